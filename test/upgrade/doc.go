@@ -5,5 +5,6 @@
 //
 //	go test -tags cluster ./test/upgrade
 //
+// They include the releases' own Go tests, whose expected failures are in differences.txt.
 // test/interop/libraries checks the released Python and TypeScript packages.
 package upgrade

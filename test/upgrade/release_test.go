@@ -85,7 +85,9 @@ func testRelease(t *testing.T, path upgradePath) {
 		{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
 		{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
 		{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, r, current) }},
-		{"ClientSuite", !r.formatOnly, func(t *testing.T) { testClientSuite(t, r, current) }},
+		{"TodaysClient", r.commit == harness.LastRelease, func(t *testing.T) { testTodaysClient(t, r, current) }},
+		{"OldClient", !r.formatOnly, func(t *testing.T) { testOldClient(t, r) }},
+		{"OldClientAndCompaction", !r.formatOnly, func(t *testing.T) { testOldClientAndCompaction(t, r, current) }},
 	} {
 		if check.applies {
 			t.Run(check.name, func(t *testing.T) {
@@ -104,29 +106,23 @@ func (r release) built(t *testing.T) release {
 }
 
 func testClientAPI(t *testing.T, old, current release) {
-	const pkg = "github.com/skeinmq/skein/client"
 	const install = `GOBIN="$PWD" go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5`
 	apidiff := filepath.Join(harness.Install(t, install+" # "+runtime.Version()), "apidiff")
 	export := filepath.Join(t.TempDir(), "client.api")
-	run(t, old.src, apidiff, "-w", export, pkg)
-	if out := run(t, current.src, apidiff, "-incompatible", export, pkg); out != "" {
+	run(t, old.src, apidiff, "-w", export, clientPackage)
+	if out := run(t, current.src, apidiff, "-incompatible", export, clientPackage); out != "" {
 		t.Errorf("incompatible changes:\n%s", out)
 	}
 }
 
-// The released Go client passes its own tests on today's brokers, and reads a compacted topic.
-// -test.run selects the slow tests too.
-func testClientSuite(t *testing.T, old, current release) {
+// The released Go client reads a compacted topic. -test.run selects the slow tests too.
+func testOldClientAndCompaction(t *testing.T, old, current release) {
 	const build = `
-		cp ../compaction_client_test.go test/cluster
-		go test -c -vet=off -ldflags=-w -tags=cluster -o ../cluster.test test/cluster/compaction_client_test.go
-		go test -c -vet=off -ldflags=-w -tags=cluster -o ../client.test ./test/client`
-	compacted := filepath.Join(current.src, "test", "faults", "cluster", "compaction_client_test.go")
-	built := harness.BuildReleased(t, old.commit, build, compacted)
-	for _, suite := range []string{"cluster", "client"} {
-		dir := filepath.Join(old.src, "test", suite)
-		run(t, dir, "env", harness.BinaryEnv+"="+current.binary, filepath.Join(built, suite+".test"), "-test.run=.", "-test.timeout=10m")
-	}
+		cp ../compaction_client_test.go test
+		go test -c -vet=off -ldflags=-w -tags=cluster -o ../compaction.test test/compaction_client_test.go`
+	source := filepath.Join(current.src, "test", "faults", "cluster", "compaction_client_test.go")
+	built := filepath.Join(harness.BuildReleased(t, old.commit, build, source), "compaction.test")
+	run(t, old.src, "env", harness.BinaryEnv+"="+current.binary, built, "-test.run=.", "-test.timeout=10m")
 }
 
 // run returns the standard output of a command that must succeed.

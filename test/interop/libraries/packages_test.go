@@ -38,6 +38,7 @@ func TestPackages(t *testing.T) {
 	t.Run("pytest", p.testPytest)
 	t.Run("other sources", p.testOtherSources)
 	t.Run("secured", p.testSecured)
+	t.Run("last release", p.testLastRelease)
 	t.Run("released", p.testReleased)
 	t.Run("programs", p.testPrograms)
 	t.Run("jobs", p.testJobs)
@@ -126,9 +127,17 @@ func (p *project) testOtherSources(t *testing.T) {
 		done`, clone, t.TempDir())
 }
 
-// testSecured runs a page in Chromium with TLS and ACLs. Up to release 0.5.0, a project also has the
-// packages' own tests, which need this cluster.
+// testSecured runs a page in Chromium with TLS and ACLs.
 func (p *project) testSecured(t *testing.T) {
+	chromium, err := exec.LookPath("chromium")
+	if err != nil {
+		t.Skip(err)
+	}
+	p.run(t, append(startSecuredCluster(t), "CHROMIUM="+chromium, "node", "browser.js")...)
+}
+
+// startSecuredCluster returns the environment of the programs that use the cluster.
+func startSecuredCluster(t *testing.T) []string {
 	security := harness.NewSecurity(t)
 	origin := fmt.Sprint("http://localhost:", testport.Reserve(t, 1))
 	c := harness.StartCluster(t, harness.ClusterOptions{Security: security, Env: map[string]string{"SKEIN_ALLOWED_ORIGINS": origin}})
@@ -138,26 +147,10 @@ func (p *project) testSecured(t *testing.T) {
 		{"principal":"app","resource":"topic","name":"*","operation":"all"},
 		{"principal":"app","resource":"topic","name":"secret","operation":"all","deny":true},
 		{"principal":"app","resource":"group","name":"*","operation":"all"}]}`)
-	env := []string{
-		"SKEIN_URL=" + urls(c), "CA_FILE=" + security.CAFile, "NODE_EXTRA_CA_CERTS=" + security.CAFile,
+	return []string{
+		"ORIGIN=" + origin, "SKEIN_URL=" + urls(c), "CA_FILE=" + security.CAFile, "NODE_EXTRA_CA_CERTS=" + security.CAFile,
 		"FAULTY_URL=" + startFaultyProxy(t, b, security), "CLOSED_URL=http://" + harness.FreeHost(t) + ":9250",
 	}
-	programs, err := filepath.Glob(filepath.Join(p.dir, "checks*.py"))
-	check(t, err)
-	for _, program := range programs {
-		t.Run(filepath.Base(program), func(t *testing.T) { p.run(t, append(env, "python3", "-W", "error", program)...) })
-	}
-	_, err = os.Stat(filepath.Join(p.dir, "checks.js"))
-	if err == nil {
-		t.Run("typescript", func(t *testing.T) { p.run(t, append(env, "node", "checks.js")...) })
-	}
-	t.Run("chromium", func(t *testing.T) {
-		chromium, err := exec.LookPath("chromium")
-		if err != nil {
-			t.Skip(err)
-		}
-		p.run(t, append(env, "CHROMIUM="+chromium, "ORIGIN="+origin, "node", "browser.js")...)
-	})
 }
 
 func urls(c *harness.Cluster) string {

@@ -31,6 +31,7 @@ func (p *project) testReleased(t *testing.T) {
 			})
 			t.Run("typescript API", func(t *testing.T) { p.compareTypeScript(t, old) })
 			t.Run("secured", old.testSecured)
+			t.Run("tests", func(t *testing.T) { old.runReleasedTests(t, commit, "old-") })
 		})
 	}
 }

@@ -1,0 +1,122 @@
+//go:build cluster
+
+package libraries
+
+import (
+	"encoding/xml"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+// testLastRelease runs the last release's own tests with today's packages.
+func (p *project) testLastRelease(t *testing.T) { p.runReleasedTests(t, harness.LastRelease, "") }
+
+// runReleasedTests runs a release's tests of the public APIs, unmodified, with p's packages and today's
+// broker. test/upgrade/differences.txt lists the expected failures, under the language with a prefix.
+//
+// released_plugin.py selects the Python tests. The TypeScript package exports nothing private.
+func (p *project) runReleasedTests(t *testing.T, commit, prefix string) {
+	root := harness.ReleasedSource(t, commit)
+	broker, err := harness.Binary()
+	check(t, err)
+	// Node finds the installed package from a directory of the project.
+	dir, err := os.MkdirTemp(p.dir, "released-")
+	check(t, err)
+	t.Cleanup(func() { check(t, os.RemoveAll(dir)) })
+	tests := filepath.Join(dir, "tests")
+	env := []string{harness.BinaryEnv + "=" + broker, "RELEASED_TESTS=" + tests, "RELEASED_PACKAGE=" + filepath.Join(root, "clients/python/src/skeinmq")}
+	harness.CopyInto(t, p.dir, "testdata/released_plugin.py")
+	pytest := []string{
+		"python3", "-m", "pytest", "-p", "released_plugin", "-p", "no:cacheprovider", "--basetemp", t.TempDir(),
+		"-c", filepath.Join(root, "clients/python/pyproject.toml"), "--rootdir", tests, "--confcutdir", tests, "-o", "pythonpath=",
+	}
+	var node []string
+
+	if programs := programsOf(root); strings.HasSuffix(programs, oldProgramsDir) {
+		// The tests are programs that need a cluster, and the Python ones call unittest.main when imported.
+		check(t, os.CopyFS(tests, os.DirFS(programs)))
+		check(t, os.WriteFile(filepath.Join(tests, "conftest.py"), []byte("import unittest\nunittest.main = lambda: None\n"), 0o644))
+		env = append(env, startSecuredCluster(t)...)
+		pytest = append(pytest, "-o", "python_files=checks*.py")
+		node = []string{"node", "--test", "--test-reporter=junit", "--test-reporter-destination=" + dir + "/typescript.xml", tests + "/checks.js"}
+	} else {
+		check(t, os.CopyFS(tests, os.DirFS(filepath.Join(root, "clients/python/tests"))))
+		check(t, os.CopyFS(filepath.Join(dir, "test"), os.DirFS(filepath.Join(root, "clients/typescript/test"))))
+		node = []string{
+			"sh", "-c", `cd "$0" && exec node test/support/run.js "$@"`, dir,
+			"--test-reporter-destination=stdout", "--test-reporter=junit", "--test-reporter-destination=typescript.xml",
+		}
+	}
+	pytest = append(pytest, "--junitxml", filepath.Join(dir, "python.xml"), tests)
+
+	for language, command := range map[string][]string{"python": pytest, "typescript": node} {
+		t.Run(language, func(t *testing.T) {
+			t.Parallel()
+			out, runErr := p.command(t, slices.Concat(env, command)...).CombinedOutput()
+			results, err := readJUnit(filepath.Join(dir, language+".xml"))
+			isUnexplained := runErr != nil && !anyFailed(results)
+			if err != nil || isUnexplained {
+				t.Fatalf("the tests ended with %v, and their report with %v:\n%s", runErr, err, out)
+			}
+			harness.CheckReleasedTests(t, commit, prefix+language, results)
+		})
+	}
+}
+
+func anyFailed(results map[string]harness.TestResult) bool {
+	for _, result := range results {
+		if result.Failed {
+			return true
+		}
+	}
+	return false
+}
+
+// junitSuite is an element of a JUnit report, as pytest and Node write it.
+type junitSuite struct {
+	Name   string       `xml:"name,attr"`
+	Suites []junitSuite `xml:"testsuite"`
+	Cases  []struct {
+		Class    string   `xml:"classname,attr"`
+		Name     string   `xml:"name,attr"`
+		Failures []string `xml:"failure"`
+		Errors   []string `xml:"error"`
+		Skipped  []string `xml:"skipped"`
+	} `xml:"testcase"`
+}
+
+func readJUnit(path string) (map[string]harness.TestResult, error) {
+	report, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	var root junitSuite
+	err = xml.Unmarshal(report, &root)
+	results := map[string]harness.TestResult{}
+	root.addResults(results)
+	return results, err
+}
+
+func (s junitSuite) addResults(results map[string]harness.TestResult) {
+	for _, c := range s.Cases {
+		problems := slices.Concat(c.Failures, c.Errors)
+		if len(c.Skipped) > 0 && len(problems) == 0 {
+			continue
+		}
+		name := c.Class + "." + c.Name
+		if c.Class == "test" { // Node gives every test this class
+			name = strings.TrimSpace(s.Name + " " + c.Name)
+		}
+		if !results[name].Failed { // names can repeat
+			results[name] = harness.TestResult{Failed: len(problems) > 0, Output: strings.Join(problems, "\n")}
+		}
+	}
+	for _, inner := range s.Suites {
+		inner.addResults(results)
+	}
+}
