@@ -70,7 +70,7 @@ func TestDevEndsAndStartsAgain(t *testing.T) {
 	testport.NeedHosts(t, hosts...)
 	flags := pflag.NewFlagSet("dev", pflag.ContinueOnError)
 	conf.RegisterFlags(flags)
-	if err := flags.Parse([]string{"--log-level", "error", "--brokers", strings.Join(hosts, ","), "--ordinal", "0", "--produce-timeout", "1m",
+	if err := flags.Parse([]string{"--log-level", "error", "--brokers", strings.Join(hosts, ","), "--ordinal", "0", "--produce-timeout", "1m", "--reserve-bytes", "16MiB",
 		"--producer-port", "0", "--consumer-port", "0", "--producer-binary-port", "0", "--metrics-port", "0", "--kafka-port", "0"}); err != nil {
 		t.Fatal(err)
 	}

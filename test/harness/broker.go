@@ -104,6 +104,9 @@ func Start(t testing.TB, o Options) *Broker {
 		"SKEIN_BROKERS":  o.Host,
 		"SKEIN_ORDINAL":  "0",
 		"SKEIN_DATA_DIR": o.Dir,
+		// This is the default on a volume of up to 800 MiB. On the host's disk, the default of 2%
+		// may be more than is free.
+		"SKEIN_RESERVE_BYTES": "16MiB",
 	}
 	if o.Security != nil {
 		maps.Copy(env, o.Security.Env(t, o.Host))
