@@ -36,11 +36,10 @@ type runningGroup struct {
 	acked map[int32]int64 // highest acknowledged commit by partition
 }
 
-func startRunningGroup(t *testing.T, most int) *runningGroup {
+func startRunningGroup(t *testing.T, most int, opts ...kgo.Opt) *runningGroup {
 	g := newRunningGroup(t, most)
-	dialer := kgo.Dialer(dialRefusedAsTimeout)
-	g.addMember(dialer)
-	g.addMember(dialer, kgo.InstanceID("static"))
+	g.addMember(opts...)
+	g.addMember(append(opts, kgo.InstanceID("static"))...)
 	return g
 }
 
@@ -75,10 +74,6 @@ func (g *runningGroup) client(opts ...kgo.Opt) *kgo.Client {
 }
 
 // dialRefusedAsTimeout makes a killed broker look like an unreachable host.
-//
-// franz-go 1.22 sends FindCoordinator to any broker, including a dead one. If that connection is
-// refused and the next lookup fails too, the member ignores RequestRetries, drops its partitions
-// and rejoins. After a dial timeout it keeps its session, so only the brokers cause a rebalance.
 func dialRefusedAsTimeout(ctx context.Context, network, addr string) (net.Conn, error) {
 	dialer := net.Dialer{Timeout: 10 * time.Second} // franz-go's default
 	conn, err := dialer.DialContext(ctx, network, addr)
@@ -157,13 +152,55 @@ func (g *runningGroup) awaitProgress() (coordinator int, generation int32) {
 	return coordinator, generation
 }
 
-func TestGroupSurvivesKilledCoordinators(t *testing.T) {
-	g := startRunningGroup(t, 0)
+// endedSessions collects the errors with which franz-go's members give up their sessions.
+type endedSessions struct {
+	mu     sync.Mutex
+	causes []error
+}
+
+func (e *endedSessions) OnGroupManageError(err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.causes = append(e.causes, err)
+}
+
+func (e *endedSessions) take() []error {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	causes := e.causes
+	e.causes = nil
+	return causes
+}
+
+func TestUnreachableCoordinatorCausesNoRebalance(t *testing.T) {
+	g := startRunningGroup(t, 0, kgo.Dialer(dialRefusedAsTimeout))
 	coordinator, generation := g.awaitProgress()
 	g.Kill(coordinator)
 	if _, after := g.awaitProgress(); after != generation {
 		t.Errorf("the failover rebalanced a stable group from generation %d to %d", generation, after)
 	}
+}
+
+// A killed broker's host refuses connections. franz-go 1.22 sends FindCoordinator to any broker,
+// including that one. If the next lookup fails too, the member ignores RequestRetries, drops its
+// partitions and rejoins. Nothing else may rebalance the group, and no commit may be lost or repeated.
+func TestGroupSurvivesKilledCoordinators(t *testing.T) {
+	var ended endedSessions
+	g := startRunningGroup(t, 0, kgo.WithHooks(&ended))
+	coordinator, generation := g.awaitProgress()
+	ended.take()
+	g.Kill(coordinator)
+	_, after := g.awaitProgress()
+	causes := ended.take()
+	for _, cause := range causes {
+		if !errors.Is(cause, syscall.ECONNREFUSED) {
+			t.Errorf("the failover ended a member's session: %v", cause)
+		}
+	}
+	if after != generation && len(causes) == 0 {
+		t.Errorf("the failover rebalanced a stable group from generation %d to %d", generation, after)
+	}
+	t.Logf("generation %d became %d; members gave up their sessions after %v", generation, after, causes)
 	g.Wipe(t, coordinator)
 	g.Start(t, coordinator)
 	g.WaitWhole(t, time.Minute)
