@@ -17,7 +17,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        lane: [static, packages, clients, clusters, race]
+        lane: [static, models, packages, clients, clusters, race]
     uses: ./.github/workflows/lane.yml
     with:
       lane: ${{ matrix.lane }}

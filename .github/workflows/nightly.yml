@@ -14,9 +14,10 @@ jobs:
       fail-fast: false
       matrix:
         lane: [full-static, full-models, full-clients, full-clusters, full-race,
-          soak-seeds, soak-faults, soak-outages, soak-loads, soak-clients, soak-race, soak-clusters,
+          soak-simulator-1, soak-simulator-2, soak-simulator-3, soak-simulator-4,
+          soak-seeds, soak-faults, soak-outages, soak-loads, soak-clients, soak-race, soak-clusters, soak-nemesis,
           ecosystem, audit]
     uses: ./.github/workflows/lane.yml
     with:
       lane: ${{ matrix.lane }}
-      minutes: 240
+      minutes: 350 # a hosted runner ends a job after 360

@@ -1,6 +1,7 @@
 package arch
 
 import (
+	"cmp"
 	"go/build"
 	"io/fs"
 	"os"
@@ -10,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 )
 
 const repository = "../../.."
@@ -208,6 +210,34 @@ func TestEachLaneIsRun(t *testing.T) {
 	}
 }
 
+// A job that its runner ends leaves no report, so a hung test must reach its own timeout first.
+func TestTimeoutsFitTheirJobs(t *testing.T) {
+	const hostedRunnerLimit = 6 * time.Hour
+	limitOf := func(file string) time.Duration {
+		workflow, err := os.ReadFile(repository + "/.github/workflows/" + file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		minutes := regexp.MustCompile(`minutes: (\d+)`).FindSubmatch(workflow)[1]
+		limit, err := time.ParseDuration(string(minutes) + "m")
+		if err != nil || limit >= hostedRunnerLimit {
+			t.Fatalf("%s allows %s minutes, which a hosted runner does not: %v", file, minutes, err)
+		}
+		return limit
+	}
+	steps, modes := readSuites(t)
+	for _, s := range steps {
+		limit := limitOf("nightly.yml")
+		if slices.Contains(modes["gate"], s.lane) {
+			limit = limitOf("ci.yml")
+		}
+		timeout, err := time.ParseDuration(cmp.Or(s.after("-timeout"), "0"))
+		if err != nil || timeout >= limit {
+			t.Errorf("step %s has the timeout %q, but its job ends after %v", s.name, s.after("-timeout"), limit)
+		}
+	}
+}
+
 // A path that has moved would silently keep its step out of ".ci/run changed".
 func TestStepsHaveBudgetsAndPaths(t *testing.T) {
 	steps, modes := readSuites(t)
@@ -222,7 +252,7 @@ func TestStepsHaveBudgetsAndPaths(t *testing.T) {
 			t.Errorf("step %s: the steps of full, and no others, must have --paths", s.name)
 		}
 		for name := range strings.SplitSeq(paths, ",") {
-			_, err := os.Stat(path.Join(repository, name))
+			_, err := os.Stat(path.Join(repository, strings.TrimPrefix(name, ":!")))
 			if err != nil && !strings.Contains(name, "*") {
 				t.Errorf("step %s: %v", s.name, err)
 			}
