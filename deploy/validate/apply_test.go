@@ -66,6 +66,62 @@ func TestApplyPasswords(t *testing.T) {
 	}
 }
 
+// A pending Job may meet the file of another revision.
+func TestPasswordFilesDoNotDependOnTheOrder(t *testing.T) {
+	secrets := map[string]string{} // by file name
+	for _, users := range []string{"{name: a}, {name: b}", "{name: b}, {name: a}", "{name: a, passwordSecret: mine}"} {
+		r := release{}.upgrade(t, chart, managed+"apply: {users: ["+users+"]}")
+		for _, source := range applyPod(t, r).Spec.Volumes[0].Projected.Sources[1:] {
+			file := source.Secret.Items[0].Path
+			if earlier, ok := secrets[file]; ok && earlier != source.Secret.Name {
+				t.Errorf("%s comes from both %s and %s", file, earlier, source.Secret.Name)
+			}
+			secrets[file] = source.Secret.Name
+		}
+	}
+}
+
+// kubectl can neither change a Job's pod nor run it again.
+func TestJobNameWithoutACluster(t *testing.T) {
+	jobName := func(text string) string {
+		manifest, err := Chart(chart, "skein", "prod", values(t, text))
+		list := objects(t, must(t, manifest, err))
+		return list[slices.IndexFunc(list, func(o Object) bool { return o.Kind == "Job" })].Name
+	}
+	for text, wantSame := range map[string]bool{
+		oneTopic + "replicas: 4":           true,
+		oneTopic + "image: {tag: new}":     false,
+		oneTopic + "podLabels: {team: a}":  false,
+		"apply: {topics: [{name: other}]}": false,
+	} {
+		if same := jobName(text) == jobName(oneTopic); same != wantSame {
+			t.Errorf("%s: the name stays: %t, want %t", text, same, wantSame)
+		}
+	}
+}
+
+func TestApplyRejectsBlankKeys(t *testing.T) {
+	for text, want := range map[string]string{
+		"topics: [{name: a}, {name: b, config: {retention: }}]": "apply.topics[1].config.retention",
+		"topics: [{name: a, config: {retention: ''}}]":          "apply.topics[0].config.retention",
+		"topics: [{name: a, partitions: }]":                     "apply.topics[0].partitions",
+		"queues: [{name: a, maxRate: ''}]":                      "apply.queues[0].maxRate",
+		"queues: [{name: a, deadLetterTopic: }]":                "apply.queues[0].deadLetterTopic",
+		"acls: [{principal: a, deny: }]":                        "apply.acls[0].deny",
+		"quotas: [{principal: a, produceRate: }]":               "apply.quotas[0].produceRate",
+	} {
+		_, err := Chart(chart, "skein", "prod", values(t, managed+"apply: {"+text+"}"))
+		if err == nil || !strings.Contains(err.Error(), want+" has no value") {
+			t.Errorf("%s: got %v, want an error for %s", text, err, want)
+		}
+	}
+	release{}.upgrade(t, chart, managed+`apply:
+  users: [{name: a, passwordSecret: ""}]
+  topics: [{name: a, config: {retention: default, retainUnsettled: false}}]
+  queues: [{name: a, deadLetterTopic: none, maxLeased: 0, topics: []}]
+  schedules: [{name: a, topic: a, every: 1h, headers: {h: ""}, value: {field: null}}]`)
+}
+
 func TestApplyPodIsAClient(t *testing.T) {
 	r := release{}.upgrade(t, chart, managed+oneTopic)
 	pod := labels.Set(applyPod(t, r).Labels)

@@ -41,21 +41,30 @@ type release map[string]map[string]any
 func (r release) serve(t *testing.T) apiServer {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		_, key, _ := strings.Cut(req.URL.Path, "/namespaces/prod/")
-		if r[key] == nil {
+		found := r[key]
+		if found == nil && key == "persistentvolumeclaims" {
+			found = map[string]any{"apiVersion": "v1", "kind": "PersistentVolumeClaimList", "items": []any{}}
+		}
+		if found == nil {
 			http.NotFound(w, req)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_ = json.NewEncoder(w).Encode(r[key])
+		_ = json.NewEncoder(w).Encode(found)
 	}))
 	t.Cleanup(server.Close)
 	return apiServer(server.URL)
 }
 
-// tryUpgrade renders the chart in dir against a cluster that contains r.
+// tryUpgrade renders the chart in dir against a cluster that contains r. Secrets outlast the upgrade.
 func (r release) tryUpgrade(t *testing.T, dir, text string) (release, error) {
 	manifest, err := ChartInCluster(dir, "skein", "prod", values(t, text), r.serve(t))
 	next := release{}
+	for key, fields := range r {
+		if strings.HasPrefix(key, "secrets/") {
+			next[key] = fields
+		}
+	}
 	for _, o := range objects(t, manifest) {
 		next[strings.ToLower(o.Kind)+"s/"+o.Name] = o.Fields
 	}

@@ -4,6 +4,12 @@ import (
 	"reflect"
 	"strings"
 	"testing"
+
+	helmchart "helm.sh/helm/v3/pkg/chart"
+	"helm.sh/helm/v3/pkg/chartutil"
+	"helm.sh/helm/v3/pkg/engine"
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
+	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 func TestErrorsNameTheRemedy(t *testing.T) {
@@ -35,6 +41,29 @@ func TestCommonNameOfTheClientCertificate(t *testing.T) {
 	for name, want := range map[string]any{"skein-tls": "mq.example.com", "skein-peer-tls": nil} {
 		if got := r["certificates/"+name]["spec"].(map[string]any)["commonName"]; got != want {
 			t.Errorf("%s has the common name %v, want %v", name, got, want)
+		}
+	}
+}
+
+// Flux appends a digest to the version, and a parent chart passes its condition and global values.
+func TestChartAsOthersPackageIt(t *testing.T) {
+	version := "0.7.0+" + strings.Repeat("ab", 32)
+	given := values(t, oneTopic+"enabled: true\nglobal: {storageClass: fast}\ndashboard: {enabled: true}")
+	manifest, err := renderChart(chart, "skein", "prod", given, func(c *helmchart.Chart, v chartutil.Values) (map[string]string, error) {
+		c.Metadata.Version = version
+		c.Metadata.AppVersion = "0.7.0+build"
+		return engine.Render(c, v)
+	})
+	for _, o := range objects(t, must(t, manifest, err)) {
+		for name, value := range (&unstructured.Unstructured{Object: o.Fields}).GetLabels() {
+			if problems := validation.IsValidLabelValue(value); len(problems) > 0 {
+				t.Errorf("%s %s has the label %s=%s: %s", o.Kind, o.Name, name, value, problems)
+			}
+		}
+	}
+	for text, want := range map[string]bool{`image: "skein:0.7.0_build"`: true, "storageClassName": false} {
+		if strings.Contains(string(manifest), text) != want {
+			t.Errorf("presence of %s should be %v", text, want)
 		}
 	}
 }

@@ -1,3 +1,6 @@
+# For a parent chart's `condition: skein.enabled`. This chart ignores it, and also `global`.
+enabled: true
+
 # Number of brokers. Three or more tolerate the loss of one. See docs/deploying.md.
 #   auto  3 on install; an upgrade keeps the current count, including after `kubectl scale`
 #   N     scale to N brokers
@@ -96,7 +99,7 @@ security:
     # Defaults to <name>.<namespace>.
     audience: ""
 
-# What a Job sets up with `broker apply` after each install and upgrade. See docs/apply.md.
+# What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/apply.md.
 # It deletes no topic, queue, schedule or user. Users, ACLs and quotas need security.enabled.
 apply:
   topics: []     # - {name: emails, config: {retainUnsettled: true}}

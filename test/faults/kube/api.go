@@ -5,6 +5,7 @@ package kube
 import (
 	"bytes"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -12,6 +13,8 @@ import (
 
 // object is a Kubernetes object as JSON.
 type object = map[string]any
+
+var errNotFound = errors.New("not found")
 
 // call sends one request as an administrator and decodes the answer into out, unless nil.
 func (p *Plane) call(method, path string, in, out any) error {
@@ -36,6 +39,9 @@ func (p *Plane) call(method, path string, in, out any) error {
 	answer, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return err
+	}
+	if resp.StatusCode == http.StatusNotFound {
+		return fmt.Errorf("%s %s: %w: %s", method, path, errNotFound, answer)
 	}
 	if resp.StatusCode >= 300 {
 		return fmt.Errorf("%s %s: %s %s", method, path, resp.Status, answer)

@@ -89,6 +89,7 @@ type Node struct {
 	addresses map[string]string // under mu: of all pods so far, by UID
 	ready     []string          // under mu: addresses of the pods that are ready and not terminating
 	images    map[string]string // under mu: executables other than the broker under test
+	admitted  bool              // under mu: whether account has a token of the current service account
 }
 
 // StartNode starts a control plane and its DNS, and runs the pods of what Plane.Helm installs, until t
@@ -131,8 +132,9 @@ func (n *Node) prepare(i int, o *harness.Options) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	p, mounts := &n.pods[i], n.Cluster.Dirs[i]+"-mounts"
-	if len(n.addresses) == 0 {
+	if !n.admitted {
 		n.admit()
+		n.admitted = true
 	}
 	if n.addresses[p.Metadata.UID] == "" { // otherwise only the container restarts
 		n.addresses[p.Metadata.UID] = n.Cluster.Net.Readdress(n.t, i, Most+1+len(n.addresses))

@@ -49,6 +49,12 @@ func program(t testing.TB, name string) string {
 	return filepath.Join(harness.Install(t, "micromamba create -q -y -p ./env -c conda-forge kubernetes-server=1.34 kubernetes-helm=4 coredns"), "env", "bin", name)
 }
 
+// clientProgram is program for kubectl and Helm 3, which cannot share an environment with Helm 4.
+func clientProgram(t testing.TB, name string) string {
+	t.Helper()
+	return filepath.Join(harness.Install(t, "micromamba create -q -y -p ./env -c conda-forge kubernetes-helm=3 kubernetes-client=1.34"), "env", "bin", name)
+}
+
 // StartPlane starts a control plane of its own for t, which ends with it. Its API server listens on host.
 func StartPlane(t testing.TB, host string) *Plane {
 	t.Helper()
@@ -77,7 +83,8 @@ func StartPlane(t testing.TB, host string) *Plane {
 		"--token-auth-file", tokens, "--authorization-mode", "RBAC", "--service-cluster-ip-range", "10.96.0.0/16", "--endpoint-reconciler-type", "none",
 		"--service-account-issuer", p.URL, "--service-account-signing-key-file", key, "--service-account-key-file", key)
 	harness.Eventually(t, ready, "the API server is ready", func() bool { return p.call("GET", "/readyz", nil, nil) == nil })
-	run(t, program(t, "kube-controller-manager"), "--kubeconfig", config, "--controllers", "statefulset-controller,endpointslice-controller,job-controller", "--leader-elect=false",
+	run(t, program(t, "kube-controller-manager"), "--kubeconfig", config, "--leader-elect=false",
+		"--controllers", "statefulset-controller,endpointslice-controller,job-controller,garbage-collector-controller",
 		"--bind-address", "127.0.0.1", "--secure-port", "0")
 	return p
 }
@@ -158,7 +165,7 @@ func run(t testing.TB, name string, args ...string) string {
 var paths = map[string]string{
 	"ServiceAccount": "/api/v1/namespaces/prod/serviceaccounts", "Secret": "/api/v1/namespaces/prod/secrets",
 	"Pod": "/api/v1/namespaces/prod/pods", "StatefulSet": "/apis/apps/v1/namespaces/prod/statefulsets",
-	"ConfigMap": "/api/v1/namespaces/prod/configmaps",
+	"ConfigMap": "/api/v1/namespaces/prod/configmaps", "Job": "/apis/batch/v1/namespaces/prod/jobs",
 }
 
 // Chart is the directory of the chart under test.
@@ -176,12 +183,21 @@ func (p *Plane) Helm(t testing.TB, chart string, values ...string) {
 
 func (p *Plane) helm(t testing.TB, chart string, flags ...string) {
 	t.Helper()
-	cmd := exec.Command(program(t, "helm"), "upgrade", "skein", chart, "--install", "--create-namespace", "--namespace", namespace, "--disable-openapi-validation")
-	cmd.Args = append(cmd.Args, flags...)
-	cmd.Env = []string{"HOME=" + p.dir, "KUBECONFIG=" + filepath.Join(p.dir, "kubeconfig")}
+	cmd := p.command(program(t, "helm"), upgradeArgs(chart, flags...)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", cmd, err, out)
 	}
+}
+
+func upgradeArgs(chart string, flags ...string) []string {
+	return append([]string{"upgrade", "skein", chart, "--install", "--create-namespace", "--disable-openapi-validation"}, flags...)
+}
+
+// command prepares Helm or kubectl to act on the release's namespace as an administrator.
+func (p *Plane) command(path string, args ...string) *exec.Cmd {
+	cmd := exec.Command(path, append(args, "--namespace", namespace)...)
+	cmd.Env = []string{"HOME=" + p.dir, "KUBECONFIG=" + filepath.Join(p.dir, "kubeconfig")}
+	return cmd
 }
 
 // secret returns the data of a Secret.

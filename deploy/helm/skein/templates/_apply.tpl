@@ -21,24 +21,82 @@ app.kubernetes.io/instance: {{ .Release.Name }}
 {{- end -}}
 {{- end }}
 
-{{/* The file for `broker apply`. Each user's password is mounted beside it. */}}
+{{/*
+The name of the file with a user's password, given the root and the user. It is derived from the user
+and its Secret, so that a Job never finds another password under that name.
+*/}}
+{{- define "skein.passwordFile" -}}
+password-{{ list (index . 1).name (include "skein.userSecret" .) | toJson | sha256sum | trunc 16 }}
+{{- end }}
+
+{{/*
+The name of the object that an entry configures, such as topics/emails, given its list and the entry.
+All ACLs of a principal form one object, however they spell it, because they are replaced together.
+*/}}
+{{- define "skein.applyObject" -}}
+{{- $section := index . 0 }}{{ $entry := index . 1 -}}
+{{- $name := $entry.name -}}
+{{- if hasKey $entry "principal" -}}
+  {{- $name = regexReplaceAll "^user:" (lower $entry.principal) "" -}}
+{{- end -}}
+{{ $section }}/{{ $name }}
+{{- end }}
+
+{{/*
+A file for `broker apply`, given the root and optionally the objects to include, as the keys of a dict.
+Each user's password is mounted beside it.
+*/}}
 {{- define "skein.applyFile" -}}
+{{- $root := first . }}{{ $includesAll := eq (len .) 1 }}{{ $included := last . -}}
 {{- $file := dict -}}
-{{- range $section, $entries := .Values.apply -}}
-  {{- if $entries }}{{ $_ := set $file $section $entries }}{{ end -}}
+{{- range $section, $entries := $root.Values.apply -}}
+  {{- $selected := list -}}
+  {{- range $entry := $entries -}}
+    {{- if eq $section "users" -}}
+      {{- $entry = dict "name" $entry.name "passwordFile" (include "skein.passwordFile" (list $root $entry)) -}}
+    {{- end -}}
+    {{- if or $includesAll (hasKey $included (include "skein.applyObject" (list $section $entry))) -}}
+      {{- $selected = append $selected $entry -}}
+    {{- end -}}
+  {{- end -}}
+  {{- if $selected }}{{ $_ := set $file $section $selected }}{{ end -}}
 {{- end -}}
-{{- if and (or $file.users $file.acls $file.quotas) (not (include "skein.security" .)) -}}
-  {{- fail "apply.users, apply.acls and apply.quotas need security.enabled=true" -}}
-{{- end -}}
-{{- $users := list -}}
-{{- $seen := dict -}}
-{{- range $i, $user := $file.users -}}
-  {{- if hasKey $seen $user.name }}{{ fail (printf "apply.users: %q is listed twice" $user.name) }}{{ end -}}
-  {{- $_ := set $seen $user.name true -}}
-  {{- $users = append $users (dict "name" $user.name "passwordFile" (printf "password-%d" $i)) -}}
-{{- end -}}
-{{- if $users }}{{ $_ := set $file "users" $users }}{{ end -}}
 {{- /* toYaml drops a final line break, which could belong to the last value. */ -}}
 {{- toYaml $file }}
 ...
+{{- end }}
+
+{{/* Rejects mistakes in the apply values that the schema cannot express. */}}
+{{- define "skein.checkApply" -}}
+{{- $apply := .Values.apply -}}
+{{- if and (or $apply.users $apply.acls $apply.quotas) (not (include "skein.security" .)) -}}
+  {{- fail "apply.users, apply.acls and apply.quotas need security.enabled=true" -}}
+{{- end -}}
+{{- $seen := dict -}}
+{{- range $apply.users -}}
+  {{- if hasKey $seen .name }}{{ fail (printf "apply.users: %q is listed twice" .name) }}{{ end -}}
+  {{- $_ := set $seen .name true -}}
+{{- end -}}
+{{- range $section, $entries := $apply -}}
+  {{- range $i, $entry := $entries -}}
+    {{- /* A schedule's record may be empty or contain null. An empty passwordSecret generates one. */ -}}
+    {{- include "skein.checkBlanks" (list (printf "apply.%s[%d]" $section $i) (omit $entry "value" "headers" "passwordSecret")) -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+Rejects keys without a value, given a path and a dict. Helm reads them as null, or as "" from --set.
+`broker apply` would take null as an order to reset the setting, which can delete records.
+*/}}
+{{- define "skein.checkBlanks" -}}
+{{- $path := index . 0 -}}
+{{- range $key, $value := index . 1 -}}
+  {{- $isEmpty := eq (toString $value | trim) "" -}}
+  {{- if or (kindIs "invalid" $value) $isEmpty -}}
+    {{- fail (printf "%s.%s has no value. Give it one or remove the key. To reset a setting of a topic or queue, write: default" $path $key) -}}
+  {{- else if kindIs "map" $value -}}
+    {{- include "skein.checkBlanks" (list (print $path "." $key) $value) -}}
+  {{- end -}}
+{{- end -}}
 {{- end }}

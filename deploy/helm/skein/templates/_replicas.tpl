@@ -12,22 +12,14 @@ Without cluster access (helm template), every lookup is empty and nothing can be
 {{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace $name -}}
 {{- $running := dig "spec" "replicas" 0 $live | int -}}
 
-{{- $claims := dict -}}
 {{- $volumes := 0 -}}
-{{- if eq $running 0 -}}
-  {{- $claims = lookup "v1" "PersistentVolumeClaim" .Release.Namespace "" -}}
-  {{- range $claims.items -}}
-    {{- if regexMatch (printf "^data-%s-[0-9]+$" (regexQuoteMeta $name)) .metadata.name -}}
-      {{- $volumes = splitList "-" .metadata.name | last | add1 | max $volumes -}}
-    {{- end -}}
-  {{- end -}}
-{{- end -}}
+{{- if eq $running 0 }}{{ $volumes = include "skein.volumes" . | int }}{{ end -}}
 
 {{- $auto := eq (toString .Values.replicas) "auto" -}}
 {{- if or $auto (kindIs "invalid" .Values.replicas) -}}
   {{- if $live -}}
     {{- $running -}}
-  {{- else if or $auto $claims -}}
+  {{- else if or $auto (include "skein.seesCluster" .) -}}
     {{- max 3 $volumes -}}
   {{- end -}}
 {{- else -}}
@@ -41,4 +33,16 @@ Without cluster access (helm template), every lookup is empty and nothing can be
   {{- end -}}
   {{- $wanted -}}
 {{- end -}}
+{{- end }}
+
+{{/* The number of brokers that the volume claims indicate: their highest ordinal plus one. */}}
+{{- define "skein.volumes" -}}
+{{- $pattern := printf "^data-%s-[0-9]+$" (include "skein.name" . | regexQuoteMeta) -}}
+{{- $volumes := 0 -}}
+{{- range (lookup "v1" "PersistentVolumeClaim" .Release.Namespace "").items -}}
+  {{- if regexMatch $pattern .metadata.name -}}
+    {{- $volumes = splitList "-" .metadata.name | last | add1 | max $volumes -}}
+  {{- end -}}
+{{- end -}}
+{{- $volumes -}}
 {{- end }}

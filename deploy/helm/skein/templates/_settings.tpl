@@ -23,6 +23,7 @@ files/settings.json is generated from the broker's own table of settings.
   {{- $_ := include "skein.checkedSetting" (list $name $value (get $rules $name)) | set $settings $name -}}
 {{- end -}}
 {{- include "skein.checkSettingPairs" (list . $settings $rules) -}}
+{{- include "skein.checkRetention" (list . $settings $rules) -}}
 {{- toYaml $settings -}}
 {{- end }}
 
@@ -71,6 +72,36 @@ files/settings.json is generated from the broker's own table of settings.
 {{- range $name, $needed := dict "auth" "admin-password-file" "oidc-issuer" "oidc-audience" "oidc-audience" "oidc-issuer" "tls-mode" "tls-cert-file" "peer-tls-mode" "peer-tls-cert-file" -}}
   {{- if and (ne (get $settings $name | default "off" | lower) "off") (not (get $settings $needed)) (not (hasKey $inEnv $needed)) -}}
     {{- fail (printf "settings.%s needs %s; see security.enabled in docs/security.md" $name $needed) -}}
+  {{- end -}}
+{{- end -}}
+{{- end }}
+
+{{/*
+Rejects an upgrade that shortens a retention by leaving it blank. With --reuse-values, Helm drops a
+blank key, so a missing one counts too.
+*/}}
+{{- define "skein.checkRetention" -}}
+{{- $root := index . 0 }}{{ $settings := index . 1 }}{{ $rules := index . 2 -}}
+{{- $live := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (include "skein.name" $root) -}}
+{{- $container := dig "spec" "template" "spec" "containers" list $live | first | default dict -}}
+{{- range $name := list "retention-age" "backup-retention" -}}
+  {{- $variable := print "SKEIN_" (upper $name | replace "-" "_") -}}
+  {{- $old := "" -}}
+  {{- range $container.env -}}
+    {{- if eq .name $variable }}{{ $old = .value | default "" }}{{ end -}}
+  {{- end -}}
+  {{- $new := get $settings $name -}}
+  {{- range $root.Values.env -}}
+    {{- if eq .name $variable }}{{ $new = or .value .valueFrom }}{{ end -}}
+  {{- end -}}
+  {{- if and $old (not $new) -}}
+    {{- $default := (get $rules $name).default -}}
+    {{- /* An unlimited retention has no amount. */ -}}
+    {{- $oldAmount := include "skein.amount" (list "duration" $old) | float64 -}}
+    {{- $defaultAmount := include "skein.amount" (list "duration" $default) | float64 -}}
+    {{- if or (not $oldAmount) (gt $oldAmount $defaultAmount) -}}
+      {{- fail (printf "settings.%s has no value, so this upgrade would shorten it from %s to %s and delete older data. Set it to one of the two" $name $old $default) -}}
+    {{- end -}}
   {{- end -}}
 {{- end -}}
 {{- end }}

@@ -1,0 +1,231 @@
+package validate
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	batchv1 "k8s.io/api/batch/v1"
+)
+
+// shop returns values with a topic of the given retention, and a user with a generated password.
+func shop(retention string) string {
+	return secured(fmt.Sprintf("topics: [{name: orders, config: {retention: %s}}], users: [{name: shop}]", retention))
+}
+
+func secured(lists string) string {
+	return "security: {enabled: true, tlsSecret: b, peerTLSSecret: c}\napply: {" + lists + "}\n"
+}
+
+func installShop(t *testing.T) *installation {
+	in := newInstallation(t)
+	in.expect(shop("1d"), "topics/orders", "users/shop")
+	return in
+}
+
+// installChart060 leaves what chart 0.6.0 does for shop("1d"). With failed, a later upgrade of that
+// chart has written the file, and has failed.
+func installChart060(t *testing.T, failed bool) *installation {
+	in := newInstallation(t)
+	in.live["statefulsets/skein"] = values(t, `
+{apiVersion: apps/v1, kind: StatefulSet, metadata: {annotations: {skein/security: required}}, spec: {replicas: 3}}`)
+	for _, name := range []string{"skein-admin", "skein-user-shop"} {
+		in.create("Secret", name, "{metadata: {annotations: {helm.sh/resource-policy: keep}}, data: {password: b2xk}}", "helm")
+	}
+	const file = "data: {skein.yaml: '{topics: [{name: orders, config: {retention: 1d}}], users: [{name: shop, passwordFile: password-0}]}'}"
+	in.create("ConfigMap", "skein-apply", file, "helm")
+	in.create("Secret", "sh.helm.release.v1.skein.v1", "metadata: {labels: {status: deployed}}", "Helm")
+	in.revisions = append(in.revisions, release{})
+	if failed {
+		in.create("ConfigMap", "skein-apply", file, "helm")
+		in.revisions = append(in.revisions, release{})
+	}
+	return in
+}
+
+func TestUpgradeAppliesOnlyChangedEntries(t *testing.T) {
+	in := installShop(t)
+	in.expect(shop("1d") + "replicas: 4")
+	in.expect(shop("1d") + "image: {tag: new}")
+	in.expect(shop("2d"), "topics/orders")
+	in.expect(shop("1d"), "topics/orders")
+	in.expect(secured("topics: [{name: new}, {name: orders, config: {retention: 1d}}], users: [{name: first}, {name: shop}]"), "topics/new", "users/first")
+}
+
+func TestACLsOfAPrincipalAreAppliedTogether(t *testing.T) {
+	const (
+		allow = "{principal: shop, producer: true, topics: [a]}"
+		deny  = "{principal: 'User:shop', producer: true, topics: [b], deny: true}"
+		other = "{principal: other, operations: []}"
+	)
+	acls := func(entries ...string) string { return secured("acls: [" + strings.Join(entries, ",") + "]") }
+	in := newInstallation(t)
+	in.upgrade(acls(deny, other))
+	in.expect(acls(allow, deny, other), "acls/User:shop", "acls/shop")
+	in.expect(acls(other, deny, allow))
+	in.expect(acls(other, deny), "acls/User:shop")
+}
+
+func TestUnfinishedChangesAreRetried(t *testing.T) {
+	in := installShop(t)
+	in.attempt(shop("2d"), false)
+	in.attempt(shop("2d"), false)
+	in.expect(shop("2d"), "topics/orders")
+	in.expect(shop("2d"))
+
+	in.attempt(shop("3d"), false) // which may have changed the topic
+	in.expect(shop("2d"), "topics/orders")
+
+	in.live["persistentvolumeclaims"] = values(t, `
+{apiVersion: v1, kind: PersistentVolumeClaimList, items: [{metadata: {name: data-skein-0}}]}`)
+	in.upgrade(shop("4d") + "replicas: 0")
+	in.expect(shop("4d")+"replicas: 3", "topics/orders")
+}
+
+// Helm 3 does not remove a key that a failed upgrade has added to the ConfigMap.
+func TestOnlyTheLatestChangesAreRetried(t *testing.T) {
+	in := installShop(t)
+	in.attempt(shop("2d"), false)
+	in.live["configmaps/skein-apply"]["data"].(map[string]any)["changes-0.yaml"] = "users: [{name: shop}]"
+	in.expect(shop("2d"), "topics/orders")
+}
+
+func TestNewClusterGetsEverything(t *testing.T) {
+	in := installShop(t)
+	in.upgrade(shop("1d") + "replicas: 0") // and no volume is left
+	in.expect(shop("1d")+"replicas: 3", "topics/orders", "users/shop")
+
+	in.revisions = nil // an uninstall, which keeps the Secrets
+	in.attempt(shop("1d"), false)
+	in.expect(shop("1d"), "topics/orders", "users/shop")
+}
+
+func TestUpgradeAfterRollback(t *testing.T) {
+	in := installShop(t)
+	in.setPassword("skein-user-shop", "rotated")
+	in.expect(shop("30d"), "topics/orders", "users/shop")
+	in.rollback()
+	in.expect(shop("1d"))
+
+	in.setPassword("skein-user-shop", "rotated again")
+	in.attempt(shop("2d"), false)
+	in.rollback()
+	in.expect(shop("2d"), "topics/orders", "users/shop")
+}
+
+func TestChangedSecretsAreApplied(t *testing.T) {
+	own := func(secret string) string {
+		return secured("users: [{name: shop}, {name: worker, passwordSecret: " + secret + "}]")
+	}
+	in := newInstallation(t)
+	in.setPassword("spare", "spare")
+	in.upgrade(own("late"))
+	in.setPassword("late", "first")
+	in.expect(own("late"), "users/worker")
+	in.setPassword("late", "first")
+	in.expect(own("late"))
+	in.setPassword("late", "second")
+	in.expect(own("late"), "users/worker")
+	in.expect(own("spare"), "users/worker")
+	delete(in.live, "secrets/skein-user-shop")
+	in.expect(own("spare"), "users/shop")
+	in.expect(own("spare"))
+
+	in.create("Secret", "parent", "{metadata: {annotations: {meta.helm.sh/release-name: skein}}, data: {password: b2xk}}", "helm")
+	in.upgrade(own("parent"))
+	in.expect(own("parent"), "users/worker")
+}
+
+func TestFirstUpgradeFromChart060(t *testing.T) {
+	for _, version := range []string{"v3.19.0", "v4.2.0"} {
+		in := installChart060(t, false)
+		in.helmVersion = version
+		in.attempt(shop("1d"), false)
+		in.expect(shop("1d"))
+	}
+	installChart060(t, false).expect(shop("2d"), "topics/orders")
+	installChart060(t, true).expect(shop("1d"), "topics/orders", "users/shop")
+
+	in := installChart060(t, false)
+	in.setPassword("skein-user-shop", "rotated")
+	in.expect(shop("1d"), "users/shop")
+}
+
+func TestRevisionsHoldNoPassword(t *testing.T) {
+	const secret = "secrets/skein-user-shop"
+	expectCopy := func(in *installation, want bool) {
+		t.Helper()
+		in.upgrade(shop("1d"))
+		if _, got := in.revisions[len(in.revisions)-1][secret]; got != want {
+			t.Errorf("with Helm %s, revision %d has the Secret: %t, want %t", in.helmVersion, len(in.revisions), got, want)
+		}
+	}
+	for version, needsCopy := range map[string]bool{"v3.19.0": true, "v4.1.1": true, "v4.2.0+a+b": false, "v4.10.0": false} {
+		fresh := newInstallation(t)
+		fresh.helmVersion = version
+		expectCopy(fresh, false)
+		expectCopy(fresh, false)
+
+		old := installChart060(t, false)
+		old.helmVersion = version
+		expectCopy(old, needsCopy)
+		expectCopy(old, needsCopy)
+		old.setPassword("skein-user-shop", "rotated")
+		expectCopy(old, false)
+		expectCopy(old, false)
+	}
+}
+
+// Helm would delete it on leaving the release.
+func TestReplacedSecretIsKept(t *testing.T) {
+	in := installChart060(t, false)
+	in.create("Secret", "skein-admin", "data: {password: bWluZQ==}", "kubectl")
+	in.upgrade(shop("1d"))
+	got := fmt.Sprint(in.live["secrets/skein-admin"])
+	if !strings.Contains(got, "helm.sh/resource-policy:keep") || !strings.Contains(got, "password:bWluZQ==") {
+		t.Errorf("the Secret is %s", got)
+	}
+
+	in.create("Secret", "skein-user-shop", "data: {password: bWluZQ==}", "kubectl")
+	in.expect(shop("1d"), "users/shop")
+	in.expect(shop("1d"))
+}
+
+func TestJobRetriesOnlyUntilBrokersAcceptItsLogin(t *testing.T) {
+	const optional = oneTopic + "security: {enabled: true, mode: optional, " + existing + "}"
+	in := newInstallation(t)
+	in.setPassword("a", "first")
+	expectRetries := func(text string, want int32) {
+		t.Helper()
+		in.upgrade(text)
+		job := typed[batchv1.Job](t, in.live["jobs/skein-apply"]).Spec
+		if *job.BackoffLimit != want || job.ActiveDeadlineSeconds == nil {
+			t.Errorf("the Job has %d retries, want %d and a deadline", *job.BackoffLimit, want)
+		}
+	}
+	expectRetries(oneTopic, 0)
+	expectRetries(optional, 3)
+	expectRetries(optional, 0)
+	in.setPassword("a", "rotated")
+	expectRetries(optional, 3)
+	expectRetries(optional, 0)
+}
+
+func TestBlankSettingsShortenNoRetention(t *testing.T) {
+	for _, tc := range []struct{ before, after, wantErr string }{
+		{"settings: {retention-age: 30d}", "settings: {retention-age: ''}", "settings.retention-age has no value"},
+		{"settings: {retention-age: 30d}", "{}", "from 30d to 7d"},
+		{"settings: {retention-age: -1}", "{}", "from -1 to 7d"},
+		{"settings: {backup-retention: 7d}", "{}", "settings.backup-retention has no value"},
+		{"settings: {retention-age: 30d}", "{settings: {retention-age: 30d}, env: [{name: SKEIN_RETENTION_AGE, value: null}]}", "has no value"},
+		{"settings: {retention-age: 30d}", "env: [{name: SKEIN_RETENTION_AGE, value: 30d}]", ""},
+		{"settings: {retention-age: 30d}", "settings: {retention-age: 7d}", ""},
+		{"settings: {retention-age: 7d}", "{}", ""},
+		{"{}", "settings: {retention-age: ''}", ""},
+	} {
+		_, err := release{}.upgrade(t, chart, tc.before).tryUpgrade(t, chart, tc.after)
+		if (err != nil) != (tc.wantErr != "") || !strings.Contains(fmt.Sprint(err), tc.wantErr) {
+			t.Errorf("from %s to %s: got %v, want %q", tc.before, tc.after, err, tc.wantErr)
+		}
+	}
+}

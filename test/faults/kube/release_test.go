@@ -1,0 +1,156 @@
+//go:build kube
+
+package kube
+
+import (
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/test/harness"
+)
+
+// release is the release skein with one broker, as an operator with one version of Helm manages it.
+type release struct {
+	t       *testing.T
+	node    *Node
+	pods    *jobRunner
+	helm    string // path of the program
+	isHelm3 bool
+}
+
+// forEachHelm runs test with Helm 3 and Helm 4, each on a control plane of its own. The image tag
+// "released" is the last release.
+func forEachHelm(t *testing.T, test func(*testing.T, *release)) {
+	broker := harness.ReleasedBroker(t, harness.LastRelease)
+	for _, version := range []struct {
+		name    string
+		program func(testing.TB, string) string
+	}{{"helm3", clientProgram}, {"helm4", program}} {
+		t.Run(version.name, func(t *testing.T) {
+			n := StartNode(t, 1, nil)
+			n.mu.Lock()
+			n.images["skein:released"] = broker
+			n.mu.Unlock()
+			test(t, &release{t: t, node: n, pods: startJobRunner(t, n), helm: version.program(t, "helm"), isHelm3: version.name == "helm3"})
+		})
+	}
+}
+
+func releasedChart(t *testing.T) string {
+	return filepath.Join(harness.ReleasedSource(t, harness.LastRelease), "deploy", "helm", "skein")
+}
+
+// succeed runs a command, and returns its output.
+func (r *release) succeed(cmd *exec.Cmd) string {
+	r.t.Helper()
+	out, err := cmd.CombinedOutput()
+	if err != nil {
+		r.t.Fatalf("%s: %v\n%s", cmd, err, out)
+	}
+	return string(out)
+}
+
+// fail runs a command that must fail with some text in its output.
+func (r *release) fail(cmd *exec.Cmd, want string) {
+	r.t.Helper()
+	out, err := cmd.CombinedOutput()
+	if err == nil || !strings.Contains(string(out), want) {
+		r.t.Fatalf("%s: %v\n%s\nwant a failure with %q", cmd, err, out, want)
+	}
+}
+
+func (r *release) helmCommand(args ...string) *exec.Cmd { return r.node.Plane.command(r.helm, args...) }
+
+func (r *release) kubectl(args ...string) *exec.Cmd {
+	return r.node.Plane.command(clientProgram(r.t, "kubectl"), args...)
+}
+
+// upgradeCommand installs or upgrades the release with the text of a values file.
+func (r *release) upgradeCommand(chart, values string, flags ...string) *exec.Cmd {
+	return r.helmCommand(upgradeArgs(chart, append(flags, "--values", tempFile(r.t, []byte(values)))...)...)
+}
+
+func (r *release) upgrade(chart, values string, flags ...string) {
+	r.t.Helper()
+	r.succeed(r.upgradeCommand(chart, values, flags...))
+}
+
+func (r *release) rollback() {
+	r.t.Helper()
+	r.succeed(r.helmCommand("rollback", "skein"))
+}
+
+// password returns the password in a Secret.
+func (r *release) password(secret string) string {
+	return string(r.node.Plane.secret(r.t, secret)["password"])
+}
+
+func (r *release) createSecret(name, password string) {
+	r.t.Helper()
+	r.succeed(r.kubectl("create", "secret", "generic", name, "--from-literal=password="+password))
+}
+
+func (r *release) editSecret(name, password string) {
+	r.t.Helper()
+	r.succeed(r.kubectl("patch", "secret", name, "--patch", `{"stringData": {"password": "`+password+`"}}`))
+}
+
+// cli runs a command line of the CLI as a user.
+func (r *release) cli(user, password, stdin, line string) (string, error) {
+	return r.pods.exec(stdin, slices.Insert(strings.Fields(line), 1,
+		"--broker=https://skein:9250", "--user="+user,
+		"--ca-file="+tempFile(r.t, r.node.Plane.secret(r.t, "skein-tls")["ca.crt"]),
+		"--password-file="+tempFile(r.t, []byte(password)),
+	)...)
+}
+
+func (r *release) admin(stdin, line string) string {
+	r.t.Helper()
+	out, err := r.cli("admin", r.password("skein-admin"), stdin, line)
+	if err != nil {
+		r.t.Fatalf("%s: %v\n%s", line, err, out)
+	}
+	return out
+}
+
+// expectLogin checks that one password of a user works, and that the others are rejected.
+// With valid empty, none works.
+func (r *release) expectLogin(user, valid string, invalid ...string) {
+	r.t.Helper()
+	if valid != "" {
+		if out, err := r.cli(user, valid, "", "whoami"); err != nil {
+			r.t.Fatalf("%s cannot log in with %q: %v\n%s", user, valid, err, out)
+		}
+	}
+	for _, password := range invalid {
+		if out, _ := r.cli(user, password, "", "whoami"); !strings.Contains(out, "status 401") {
+			r.t.Fatalf("%s logs in with %q, want status 401:\n%s", user, password, out)
+		}
+	}
+}
+
+func (r *release) expectSecret(name, want string) {
+	r.t.Helper()
+	if got := r.password(name); got != want {
+		r.t.Fatalf("the Secret %s has the password %q, want %q", name, got, want)
+	}
+}
+
+func (r *release) expectRetention(topic, want string) {
+	r.t.Helper()
+	out := r.admin("", "topics config "+topic)
+	if !strings.Contains(strings.Join(strings.Fields(out), " "), "retention "+want+" ") {
+		r.t.Fatalf("the retention of %s is not %s:\n%s", topic, want, out)
+	}
+}
+
+// lastLog returns the output of the Job's latest pod, and how many pods have run since the last call.
+func (r *release) lastLog() (log string, runs int) {
+	for ; len(r.pods.logs) > 0; runs++ {
+		log = <-r.pods.logs
+	}
+	return log, runs
+}
