@@ -290,7 +290,7 @@ paths:
       summary: Produce records that each have their own outcome and idempotency key.
       description: |
         Client libraries use this to put concurrent calls into one request. Each write runs like a produce
-        request with the body `[RECORD]`, so it can be repeated on either route if the record's text is the same.
+        request with the body `[RECORD]` or `records`, so it can be repeated on either route if that text is the same.
         The response waits for the slowest write.
       parameters:
         - name: ordered
@@ -298,6 +298,12 @@ paths:
           description: >-
             Keeps the order of writes with the same key, or without a key and with the same `partition`, through
             failures. If one fails with a status other than 400, 413 or 422, the later ones are not stored before it.
+          schema: { type: boolean, default: false }
+        - name: batches
+          in: query
+          description: >-
+            Allows writes with `records`. A request can have 16,384 records in total. Brokers up to release 0.6.0
+            reject a request with this parameter, and store none of its writes.
           schema: { type: boolean, default: false }
       requestBody:
         required: true
@@ -4921,11 +4927,15 @@ components:
       additionalProperties: false
 
     Write:
-      description: A record, with the options of the same names in a produce request.
+      description: Either `record` or `records`, with the options of the same names in a produce request.
       type: object
-      required: [record]
       properties:
         record: { $ref: "#/components/schemas/RecordInput" }
+        records:
+          description: The body of a produce request. It needs `batches=true`.
+          type: array
+          minItems: 1
+          items: { $ref: "#/components/schemas/RecordInput" }
         idempotencyKey: { type: string, minLength: 1, maxLength: 255 }
         partition: { type: integer, minimum: 0 }
         delay: { type: string }
@@ -4942,6 +4952,18 @@ components:
         offset: { $ref: "#/components/schemas/Offset" }
         timestamp: { type: integer, format: int64, description: Record timestamp in milliseconds since the epoch. }
         id: { $ref: "#/components/schemas/JobID" }
+        records:
+          description: The locations of a write with `records`, in their order.
+          type: array
+          items:
+            type: object
+            required: [partition, offset, timestamp, id]
+            properties:
+              partition: { type: integer, minimum: 0 }
+              offset: { $ref: "#/components/schemas/Offset" }
+              timestamp: { type: integer, format: int64 }
+              id: { $ref: "#/components/schemas/JobID" }
+            additionalProperties: false
         duplicate: { type: boolean, description: An earlier attempt stored the record. }
         detail: { type: string }
         reason: { type: string, description: As in Skein-Reason. }

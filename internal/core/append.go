@@ -104,8 +104,8 @@ type AppendRequest struct {
 
 // WritesRequest holds independent writes to one topic.
 type WritesRequest struct {
-	// Writes is not empty. Each has Records with exactly one record, and none of Rejection,
-	// ExpectedOffset and Stream. Writes with SharedKey are one sequence, which ends at its first invalid write.
+	// Writes is not empty. Each has Records, and none of Rejection, ExpectedOffset and Stream. Writes with
+	// SharedKey have one record each, and are one sequence, which ends at its first invalid write.
 	Writes []*AppendRequest
 	// Ordered keeps the order of writes with the same key, or without a key and with the same Partition,
 	// through failures: if a retry could cure the failure of one, the later ones fail too.
@@ -116,7 +116,8 @@ type WritesRequest struct {
 
 // WriteResult is the outcome of one write of a WritesRequest. Err is as for Append.
 type WriteResult struct {
-	Receipt   Receipt
+	Receipt   Receipt   // of the first record
+	Following []Receipt // of the other records
 	Duplicate bool
 	Err       error
 }

@@ -22,7 +22,7 @@ import (
 //     ordered request it first waits for its predecessor, and fails if that one did.
 //
 // Step 2 is skipped below Level7, and while a key may be stored under an earlier partition count or in
-// another partition.
+// another partition. A write of several records skips it too (writes_batches.go).
 
 // independentWrite is a valid write of a core.WritesRequest.
 type independentWrite struct {
@@ -60,16 +60,24 @@ func (p *Producer) AppendWrites(ctx context.Context, c core.Caller, r core.Write
 		}
 	}
 
-	if idempotent {
-		p.writeByLeader(ctx, writes, r.Ordered)
-	} else {
+	deadline := time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout)
+	switch {
+	case slices.ContainsFunc(writes, (*independentWrite).isBatch):
+		p.writeWithBatches(ctx, writes, r.Ordered, deadline)
+	case idempotent:
+		p.writeByLeader(ctx, writes, r.Ordered, deadline)
+	default:
 		p.writePlain(ctx, writes)
 	}
 	for _, w := range writes {
 		result := &results[w.index]
 		result.Err = p.explainMissingTopic(ctx, w.request, w.err)
 		if w.err == nil {
-			result.Receipt = (*receipts)(w.request).At(0)
+			stored := (*receipts)(w.request)
+			result.Receipt = stored.At(0)
+			for i := 1; i < stored.Len(); i++ {
+				result.Following = append(result.Following, stored.At(i))
+			}
 			result.Duplicate = w.duplicate
 		}
 	}
@@ -101,9 +109,8 @@ func (p *Producer) writePlain(ctx context.Context, writes []*independentWrite) {
 }
 
 // writeByLeader runs steps 2 and 3 for all leaders concurrently.
-func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite, ordered bool) {
+func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite, ordered bool, deadline time.Time) {
 	co := p.cfg.Coalescer
-	deadline := time.Now().Add(co.cfg.ProduceTimeout)
 	needsProbes := slices.ContainsFunc(writes, func(w *independentWrite) bool {
 		return w.in.UnstableKeys || len(p.earlierCounts(w.request)) > 0
 	})
@@ -156,8 +163,9 @@ type orderKey struct {
 	unordered *independentWrite
 }
 
-func (w *independentWrite) orderKey(ordered bool) orderKey {
-	key := w.records[0].Key
+// orderKey returns the order key of the record with the given index.
+func (w *independentWrite) orderKey(record int, ordered bool) orderKey {
+	key := w.records[record].Key
 	switch {
 	case w.in.SharedKey: // of two writes with the same one, the first must win
 		return orderKey{}
@@ -174,7 +182,7 @@ func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWri
 	chains := map[orderKey][]*independentWrite{}
 	for _, w := range writes {
 		if w.err != nil {
-			key := w.orderKey(ordered)
+			key := w.orderKey(0, ordered)
 			chains[key] = append(chains[key], w)
 		}
 	}

@@ -2,6 +2,7 @@ package producehttp
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,6 +25,8 @@ import (
 // checks, partition and idempotency fingerprint, and can be repeated on either route.
 const (
 	maxWrites = 128
+	// maxWriteRecords bounds the receipts of a response, which is held in memory.
+	maxWriteRecords = 16384
 	// writeOverhead is charged to the memory budget for the state of each write.
 	writeOverhead = 4 << 10
 )
@@ -31,6 +34,7 @@ const (
 // writeInput is an element of the request.
 type writeInput struct {
 	Record         json.RawMessage `json:"record"`
+	Records        json.RawMessage `json:"records"`
 	IdempotencyKey *string         `json:"idempotencyKey"`
 	Partition      *json.Number    `json:"partition"`
 	Delay          *string         `json:"delay"`
@@ -41,10 +45,13 @@ type writeInput struct {
 type writeOutcome struct {
 	Status int `json:"status"`
 	*writeReceipt
-	Detail     string `json:"detail,omitempty"`
-	Reason     string `json:"reason,omitempty"`
-	RetryAfter int    `json:"retryAfter,omitempty"` // in seconds
+	Records    []writeReceipt `json:"records,omitempty"` // for a batch, instead of writeReceipt
+	Duplicate  bool           `json:"duplicate,omitempty"`
+	Detail     string         `json:"detail,omitempty"`
+	Reason     string         `json:"reason,omitempty"`
+	RetryAfter int            `json:"retryAfter,omitempty"` // in seconds
 
+	isBatch  bool
 	err      error
 	warnings []string
 }
@@ -54,7 +61,14 @@ type writeReceipt struct {
 	Offset    topology.Offset    `json:"offset"`
 	Timestamp int64              `json:"timestamp"`
 	ID        string             `json:"id"`
-	Duplicate bool               `json:"duplicate,omitempty"`
+}
+
+// writesOptions apply to a whole request.
+type writesOptions struct {
+	ordered bool
+	// batches allows writes with "records". Brokers up to release 0.6.0 reject the whole request for this
+	// parameter. Without it they would reject only the batches, and store later writes ahead of them.
+	batches bool
 }
 
 // serveWrites handles POST /v1/topic/{topic}/writes.
@@ -63,7 +77,7 @@ func (p *Handler) serveWrites(w http.ResponseWriter, hr *http.Request) {
 	caller := httpd.CallerOf(hr)
 	envelope.share = p.cfg.Bodies.Lease(caller.Principal)
 	var inputs [][]byte
-	ordered, err := parseOrdered(hr)
+	options, err := parseWritesOptions(hr)
 	if err == nil {
 		inputs, err = p.readWrites(hr, envelope)
 	}
@@ -74,7 +88,7 @@ func (p *Handler) serveWrites(w http.ResponseWriter, hr *http.Request) {
 		return
 	}
 
-	outcomes := p.runWrites(hr.Context(), caller, envelope.Topic, inputs, ordered)
+	outcomes := p.runWrites(hr.Context(), caller, envelope.Topic, inputs, options)
 	p.release(envelope)
 	envelope.free()
 
@@ -107,34 +121,45 @@ func (p *Handler) readWrites(hr *http.Request, envelope *request) (inputs [][]by
 	return inputs, p.reserve(envelope, int64(copies+len(inputs)*writeOverhead))
 }
 
-// parseOrdered returns the only option that applies to a whole request.
-func parseOrdered(hr *http.Request) (bool, error) {
+func parseWritesOptions(hr *http.Request) (options writesOptions, _ error) {
 	query, err := url.ParseQuery(hr.URL.RawQuery)
-	values := query["ordered"]
-	query.Del("ordered")
+	var orderedErr, batchesErr error
+	options.ordered, orderedErr = takeBool(query, "ordered")
+	options.batches, batchesErr = takeBool(query, "batches")
 	if err != nil || len(query) > 0 || hr.Header["Idempotency-Key"] != nil {
-		return false, core.Invalid("request: give each write its own options, instead of a query or an Idempotency-Key header")
+		return options, core.Invalid("request: give each write its own options, instead of a query or an Idempotency-Key header")
 	}
-	if values == nil {
+	return options, cmp.Or(orderedErr, batchesErr)
+}
+
+// takeBool removes a parameter from query and returns its value, which is false by default.
+func takeBool(query url.Values, name string) (bool, error) {
+	if !query.Has(name) {
 		return false, nil
 	}
-	text := strings.Join(values, ",")
-	ordered, err := units.ParseBool(text)
+	text := strings.Join(query[name], ",")
+	query.Del(name)
+	value, err := units.ParseBool(text)
 	if err != nil {
-		return false, core.Invalid("ordered %.40q: must be true or false", text)
+		return false, core.Invalid("%s %.40q: must be true or false", name, text)
 	}
-	return ordered, nil
+	return value, nil
 }
 
 // runWrites appends the well-formed writes, and returns the outcome of each input.
-func (p *Handler) runWrites(ctx context.Context, c core.Caller, topic string, inputs [][]byte, ordered bool) []writeOutcome {
+func (p *Handler) runWrites(ctx context.Context, c core.Caller, topic string, inputs [][]byte, options writesOptions) []writeOutcome {
 	outcomes := make([]writeOutcome, len(inputs))
 	parsed := make([]*request, len(inputs))
-	valid := core.WritesRequest{Ordered: ordered}
+	valid := core.WritesRequest{Ordered: options.ordered}
+	records := 0
 	for i, input := range inputs {
 		req := newRequest()
 		req.Topic = topic
-		err := req.readWrite(input)
+		source, err := req.readWrite(input, options.batches)
+		records += source.count
+		if err == nil && records > maxWriteRecords {
+			err = core.Invalid("records: the writes of a request can have %d in total", maxWriteRecords)
+		}
 		if err == nil {
 			err = p.prepare(req)
 		}
@@ -142,6 +167,7 @@ func (p *Handler) runWrites(ctx context.Context, c core.Caller, topic string, in
 			valid.Writes = append(valid.Writes, &req.AppendRequest)
 		}
 		parsed[i] = req
+		outcomes[i].isBatch = source.isBatch
 		outcomes[i].err = err
 	}
 
@@ -165,27 +191,39 @@ func (p *Handler) runWrites(ctx context.Context, c core.Caller, topic string, in
 
 func (o *writeOutcome) setResult(topic string, result core.WriteResult) {
 	o.err = result.Err
-	if o.err == nil {
-		at := result.Receipt
+	if o.err != nil {
+		return
+	}
+	receipt := func(at core.Receipt) writeReceipt {
 		id := topology.NewJobID(topic, at.Partition, at.Offset, at.Timestamp)
-		o.writeReceipt = &writeReceipt{at.Partition, at.Offset, at.Timestamp, id.String(), result.Duplicate}
+		return writeReceipt{at.Partition, at.Offset, at.Timestamp, id.String()}
+	}
+	o.Duplicate = result.Duplicate
+	if !o.isBatch {
+		o.writeReceipt = new(receipt(result.Receipt))
+		return
+	}
+	o.Records = append(o.Records, receipt(result.Receipt))
+	for _, at := range result.Following {
+		o.Records = append(o.Records, receipt(at))
 	}
 }
 
-// readWrite makes r the request whose body is an array with the write's record.
-func (r *request) readWrite(input []byte) error {
+// readWrite makes r the request whose body is an array with the write's records.
+func (r *request) readWrite(input []byte, allowBatch bool) (source writeRecords, err error) {
 	var in writeInput
 	decoder := json.NewDecoder(bytes.NewReader(input))
 	decoder.DisallowUnknownFields()
 	if err := decoder.Decode(&in); err != nil {
-		return core.Invalid("write: %.200v", err)
+		return source, core.Invalid("write: %.200v", err)
 	}
-	if !bytes.HasPrefix(in.Record, []byte("{")) {
-		return core.Invalid(`record: must be an object such as {"value":1}`)
+	source = writeRecords{RecordSource: r, isBatch: in.Records != nil}
+	r.body, source.count, err = in.body(allowBatch)
+	if err != nil {
+		return source, err
 	}
 	r.kind = bodyRecords
-	r.body = slices.Concat([]byte("["), in.Record, []byte("]"))
-	r.Records = singleRecord{r}
+	r.Records = source
 	r.WantReceipts = true
 
 	var problems []error
@@ -201,26 +239,52 @@ func (r *request) readWrite(input []byte) error {
 	if in.DeliverAt != nil {
 		problems = append(problems, r.setDelay(deliverAtParam, *in.DeliverAt))
 	}
-	return errors.Join(problems...)
+	return source, errors.Join(problems...)
 }
 
-// singleRecord rejects an object that holds several records, as a poll's response does.
-type singleRecord struct{ core.RecordSource }
-
-func (s singleRecord) Decode(to core.RecordSink, limit int) error {
-	return s.RecordSource.Decode(&singleSink{RecordSink: to}, limit)
-}
-
-type singleSink struct {
-	core.RecordSink
-	full bool
-}
-
-func (s *singleSink) Add(r recordbatch.Record) error {
-	if s.full {
-		return core.Invalid("record: a write has exactly one")
+// body returns the JSON array of the write's records, and its length.
+func (in *writeInput) body(allowBatch bool) (array []byte, count int, _ error) {
+	switch {
+	case in.Records == nil && !bytes.HasPrefix(in.Record, []byte("{")):
+		return nil, 0, core.Invalid(`record: must be an object such as {"value":1}`)
+	case in.Records == nil:
+		return slices.Concat([]byte("["), in.Record, []byte("]")), 1, nil
+	case !allowBatch:
+		return nil, 0, core.Invalid("records: requires the parameter batches=true")
+	case in.Record != nil:
+		return nil, 0, core.Invalid("write: give either record or records")
 	}
-	s.full = true
+	err := recordjson.Elements(in.Records, func([]byte) error {
+		count++
+		return nil
+	})
+	if err != nil || count == 0 {
+		return nil, 0, core.Invalid(`records: must be an array such as [{"value":1}]`)
+	}
+	return in.Records, count, nil
+}
+
+// writeRecords rejects an object that holds several records, as a poll's response does.
+type writeRecords struct {
+	core.RecordSource
+	count   int // of objects
+	isBatch bool
+}
+
+func (s writeRecords) Decode(to core.RecordSink, limit int) error {
+	return s.RecordSource.Decode(&limitedSink{RecordSink: to, left: s.count}, limit)
+}
+
+type limitedSink struct {
+	core.RecordSink
+	left int
+}
+
+func (s *limitedSink) Add(r recordbatch.Record) error {
+	if s.left == 0 {
+		return core.Invalid("record: an object must hold exactly one")
+	}
+	s.left--
 	return s.RecordSink.Add(r)
 }
 

@@ -97,3 +97,43 @@ func TestMalformedWritesStoreNothing(t *testing.T) {
 	}
 	d.AwaitNoMemory(t)
 }
+
+func TestBatchesAsWrites(t *testing.T) {
+	d := newTestHandler(t, producing.CoalescerConfig{}, nil)
+	const batch = `[{"value":1}, {"value":2}]`
+	cases := []struct{ write, want string }{
+		{`{"records":` + batch + `,"partition":0,"idempotencyKey":"k"}`, `"records":[{"partition":0,"offset":0,`},
+		{`{"record":{"value":3},"partition":0}`, `"status":200,"partition":0,"offset":2,`},
+		{`{"records":[{"value":4}],"partition":0}`, `"records":[{"partition":0,"offset":3,`},
+		{`{"records":` + batch + `,"partition":0,"idempotencyKey":"k"}`, `}],"duplicate":true`},
+		{`{"records":[]}`, "must be an array"},
+		{`{"records":{"value":1}}`, "must be an array"},
+		{`{"records":` + batch + `,"record":{"value":1}}`, "either record or records"},
+		{`{"records":[{"records":` + batch + `}]}`, "exactly one"},
+		{`{"records":[` + strings.Repeat(`{"value":1},`, maxWriteRecords) + `{"value":1}]}`, "in total"},
+	}
+	var writes []string
+	for _, c := range cases {
+		writes = append(writes, c.write)
+	}
+	w := d.do(fixture.Call{Path: writesPath, Query: "?ordered=true&batches=true", Body: "[" + strings.Join(writes, ",") + "]"})
+	var outcomes []json.RawMessage
+	if err := json.Unmarshal(w.Body.Bytes(), &outcomes); err != nil || len(outcomes) != len(cases) {
+		t.Fatalf("status %d: %s", w.Code, w.Body)
+	}
+	for i, c := range cases {
+		if !strings.Contains(string(outcomes[i]), c.want) {
+			t.Errorf("%.80s: got %s, want %s", c.write, outcomes[i], c.want)
+		}
+	}
+
+	headers := []string{"Content-Type: " + typeRecords, "Idempotency-Key: k"}
+	alone := d.do(fixture.Call{Body: batch, Query: "?partition=0", Headers: headers})
+	if alone.Header().Get(headerDuplicate) != "true" {
+		t.Errorf("alone, the batch is no duplicate: status %d: %s", alone.Code, alone.Body)
+	}
+	if got := d.writes(t, cases[0].write)[0]; !strings.Contains(got.Detail, "batches=true") {
+		t.Errorf("a batch without the parameter: %+v", got)
+	}
+	d.AwaitNoMemory(t)
+}

@@ -4,7 +4,8 @@ package rules
 func init() {
 	faults = append(faults, []fault{
 		{"D1", "internal/consuming/poll.go", "if complete {", "if true {", "TestAnAnswerThatWasCutOffIsDeliveredAgain"},
-		{"P18", "internal/producing/writes.go", "key := w.orderKey(ordered)", "key := w.orderKey(false)", "TestP18OrderSurvivesFaults"},
+		{"P18", "internal/producing/writes.go", "key := w.orderKey(0, ordered)", "key := w.orderKey(0, false)", "TestP18OrderSurvivesFaults"},
+		{"P18", "internal/producing/writes_batches.go", "return blocksSuccessors(w.err)", "return false", "TestP18BatchesKeepTheOrderOfEachKey"},
 		{"D2", "internal/consuming/commit.go", "ses.closed || !d.isCurrent()", "ses.closed", "TestD2AckDoesNotUndoASeek"},
 		{"D3", "internal/consuming/commit.go", "err = cm.store.Flush(ctx, logs)", "", "TestManualCommitsAreDurable"},
 		{"D4", "internal/consuming/session.go", "a.Kind == core.AckLast && ses.explicit.Load()", "false", "TestExplicitModeCommitsOnlyByName"},
