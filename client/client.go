@@ -124,6 +124,8 @@ type Client struct {
 
 	receiveHeader http.Header // names the worker; not modified
 
+	lacksRelease atomic.Bool // the latest check or release of a poll response was rejected, as up to release 0.5.0
+
 	level6      atomic.Bool // a queue has reported feature level 6 or higher
 	level7      atomic.Bool // the latest level that a queue has reported is 7 or higher
 	suspectTurn sync.Mutex  // held by the worker that runs a suspect, so that those of two queues never meet

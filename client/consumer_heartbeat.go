@@ -45,11 +45,31 @@ func (k *Consumer) heartbeat(ctx context.Context) error {
 	}
 	k.noteResponse()
 	hash := res.header.Get("Skein-Assignment")
-	previous := k.assignment.Swap(hash)
-	if previous != hash {
-		trySend(k.rebalance, anySeed)
+	if k.assignment.Load() == hash || k.postponesHandover(ctx) {
+		return nil
 	}
+	k.assignment.Store(hash)
+	trySend(k.rebalance, anySeed)
 	return nil
+}
+
+// postponesHandover reports whether the member should return all that it has fetched before it
+// looks at a new assignment. It asks the broker, because the first check may still be to come.
+func (k *Consumer) postponesHandover(ctx context.Context) bool {
+	if k.cfg.Commit == AutoCommit {
+		return false
+	}
+	var ids []string
+	k.mu.Lock()
+	for _, s := range k.sources {
+		ids = append(ids, s.unprocessedResponses(0)...)
+	}
+	k.mu.Unlock()
+	if len(ids) == 0 {
+		return false
+	}
+	k.c.isRevoked(ctx, anySeed, k.cfg.ID, ids[0])
+	return k.avoidsReset()
 }
 
 func heartbeatCall(consumerID string) *call {
@@ -69,15 +89,8 @@ func (k *Consumer) sinceResponse() time.Duration {
 // checkResponses discards the source's unreturned records if a broker has revoked some of them.
 func (s *source) checkResponses(ctx context.Context) {
 	k := s.k
-	var ids []string
 	k.mu.Lock()
-	for _, o := range s.origins {
-		for _, pending := range o.pending {
-			if pending.unprocessed > 0 && !pending.discarded && time.Since(pending.received) >= heartbeatInterval/2 {
-				ids = append(ids, pending.id)
-			}
-		}
-	}
+	ids := s.unprocessedResponses(heartbeatInterval / 2)
 	k.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, 2*heartbeatInterval) // the next poll waits for this
@@ -94,10 +107,24 @@ func (s *source) checkResponses(ctx context.Context) {
 	}
 }
 
+// unprocessedResponses returns the IDs of those that have at least the given age. The caller holds
+// Consumer.mu.
+func (s *source) unprocessedResponses(minAge time.Duration) (ids []string) {
+	for _, o := range s.origins {
+		for _, pending := range o.pending {
+			if pending.unprocessed > 0 && !pending.discarded && time.Since(pending.received) >= minAge {
+				ids = append(ids, pending.id)
+			}
+		}
+	}
+	return ids
+}
+
 // isRevoked reports whether a broker confirms that records of a response can no longer be committed.
 // Brokers up to release 0.5.0 reject the question.
 func (c *Client) isRevoked(ctx context.Context, to target, consumerID, pollID string) bool {
 	res, err := c.send(ctx, to, commitCall(consumerID, pollID, map[string]bool{"check": true}))
+	c.learnReleaseSupport(err)
 	if err != nil {
 		return isStatus(err, http.StatusConflict)
 	}

@@ -16,6 +16,31 @@ import (
 //
 // If step 2 fails, as it does up to release 0.5.0, the member discards all unreturned records, and its
 // sources reset. That also redelivers the uncommitted records of the partitions that it keeps.
+//
+// AutoCommit commits before a reset, but with ManualCommit the application would see records twice. If
+// its broker cannot release, such a member therefore returns what it has fetched, and learns its new
+// assignment from the next poll. If that finds unreturned records of a lost partition, their source
+// resets only after the rest of its response.
+
+// avoidsReset reports whether a reset would repeat records, and the broker offers no release instead.
+func (k *Consumer) avoidsReset() bool {
+	return k.cfg.Commit == ManualCommit && k.c.lacksRelease.Load()
+}
+
+// learnReleaseSupport takes the outcome of a check or a release. Brokers support both or neither.
+func (c *Client) learnReleaseSupport(err error) {
+	if err == nil || errors.Is(err, ErrInvalid) {
+		c.lacksRelease.Store(err != nil)
+	}
+}
+
+// hastenReset makes the sources reset soon, because the next owner of a partition is waiting. The
+// caller holds mu.
+func (k *Consumer) hastenReset() {
+	if !k.avoidsReset() {
+		k.discardAllLocked()
+	}
+}
 
 // owns reports whether p is in the last known assignment. The caller holds mu.
 func (k *Consumer) owns(p *partitionState) bool {
@@ -48,7 +73,7 @@ func (k *Consumer) giveUp(p *partitionState) {
 	}
 	switch {
 	case needsReset:
-		k.discardAllLocked()
+		k.hastenReset()
 	case len(spans) > 0:
 		if o.releases == nil {
 			o.releases = map[*partitionState]int64{}
@@ -93,6 +118,7 @@ func (s *source) release(ctx context.Context, o *origin) {
 
 	to, _ := s.target(ctx) // anySeed after an error
 	_, err := k.c.send(ctx, to, commitCall(k.cfg.ID, open[len(open)-1].id, map[string]any{"release": list}))
+	k.c.learnReleaseSupport(err)
 	if err == nil {
 		return
 	}
@@ -104,7 +130,7 @@ func (s *source) release(ctx context.Context, o *origin) {
 	for _, pending := range open {
 		if slices.ContainsFunc(pending.spans, func(sp span) bool { return sp.shortened }) {
 			pending.incomplete = true
-			k.discardAllLocked()
+			k.hastenReset()
 		}
 	}
 }
