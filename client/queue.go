@@ -104,7 +104,7 @@ type delivery struct {
 
 // workerOptions are what Work adds to a receive. mustExist and acks need feature level 6.
 type workerOptions struct {
-	retried   bool
+	onStall   func() // see call; nil waits for the time limit
 	mustExist bool
 	acks      []*Job
 }
@@ -134,7 +134,8 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 	request := &call{
 		method: http.MethodPost, path: queuePath(r.Queue) + "/receive", query: query, header: c.receiveHeader, wait: r.Wait,
 		outlastsSlowLink: true, // the jobs are leased, so giving up would cost each a delivery
-		retried:          o.retried,
+		retried:          o.onStall != nil,
+		onStall:          o.onStall,
 	}
 	if len(acks) > 0 {
 		request.body, _ = json.Marshal(map[string][]string{"acks": receiptsOf(acks)}) // strings always encode

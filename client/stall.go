@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"errors"
 	"sync"
 	"time"
 )
@@ -13,6 +14,8 @@ import (
 //  2. Like any timeout, that closes the idle connections, and moves on to the next address.
 //  3. The retries get their full time limit, and so do all requests while responses are slow. A slow
 //     cluster thus costs one repetition, and fails no call.
+//
+// A worker's receive is repeated in the same way, but is still read to its end (work_late.go).
 //
 // A liveness probe on a new connection would not notice a dead connection to a live broker.
 const (
@@ -49,6 +52,25 @@ func (p *stallPolicy) mayAbandon(ctx context.Context, r *call) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return time.Now().After(p.patientUntil)
+}
+
+// watchForStall takes steps 1 and 2 once progress has not been called for r's stall limit.
+func (c *Client) watchForStall(ctx context.Context, addr string, r *call) (_ context.Context, progress func(), _ context.CancelFunc) {
+	silent, progress, cancel := withSilenceLimit(ctx, r.stallLimit())
+	if r.onStall == nil {
+		return silent, progress, cancel
+	}
+	context.AfterFunc(silent, func() {
+		if !errors.Is(context.Cause(silent), errSilent) {
+			return
+		}
+		c.closeIdleConnections()
+		c.stalls.bePatient(patienceAfterStall)
+		c.endpoints.timedOut(addr)
+		c.endpoints.skipSeed(addr)
+		r.onStall()
+	})
+	return ctx, progress, cancel
 }
 
 // bePatient exempts the requests that start within d from step 1.

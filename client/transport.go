@@ -42,6 +42,9 @@ type call struct {
 	outlastsProxy    bool // sendRepeatable retries any error response that is not a broker's
 	outlastsSlowLink bool // the time limit starts again whenever a part of the response arrives
 
+	// onStall, if not nil, is called instead of abandoning the request, which keeps its time limit.
+	onStall func()
+
 	produce bool                                 // use the connection pool for produce requests
 	read    func(*http.Response) ([]byte, error) // reads the body instead of readBounded; may be nil
 }
@@ -217,7 +220,7 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	var cancel context.CancelFunc
 	var progress, notStalled func()
 	if c.stalls.mayAbandon(ctx, r) {
-		ctx, notStalled, cancel = withSilenceLimit(ctx, r.stallLimit())
+		ctx, notStalled, cancel = c.watchForStall(ctx, addr, r)
 		defer cancel()
 	}
 	if r.outlastsSlowLink {

@@ -95,6 +95,7 @@ func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.
 	}
 	w.slots.drain(ctx)
 	stop()
+	source.requests.Wait()
 	end()
 	background.Wait()
 	return err

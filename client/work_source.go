@@ -7,16 +7,14 @@ import (
 	"log/slog"
 	"net/http"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 )
 
 const (
 	maxReceipts = 1000 // in a request or response
-	// A stopping worker gives its receive receiveGrace to end, because a canceled one could strand
-	// leased jobs.
-	receiveWait  = time.Second
-	receiveGrace = receiveWait + 2*time.Second
+	receiveWait = time.Second
 	// Below feature level 6, brokers deliver a suspect alone from this delivery on, but do not mark it.
 	suspectDeliveries = 4
 	announceTimeout   = 250 * time.Millisecond // short, because leased jobs are waiting
@@ -28,6 +26,8 @@ type jobSource struct {
 	cfg   WorkConfig
 	log   *slog.Logger
 	lease atomic.Int64 // the latest one, in nanoseconds
+
+	requests sync.WaitGroup // receives, which may outlast the call that made them
 
 	// Only the receiver uses these.
 	reached bool // a broker has responded, so the address is right
@@ -73,14 +73,8 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 		r.Wait = receiveWait
 	}
 
-	lasting, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer cancel()
-	defer context.AfterFunc(ctx, func() {
-		_ = pause(lasting, receiveGrace)
-		cancel()
-	})()
 	began := time.Now()
-	d, err := s.c.receive(lasting, r, workerOptions{retried: true, mustExist: level6 && s.joined, acks: acks})
+	d, err := s.receiveOrMoveOn(ctx, r, workerOptions{mustExist: level6 && s.joined, acks: acks})
 	_, rejected := errors.AsType[*Error](err)
 	fromBroker := rejected && !isFromProxy(err)
 	s.reached = s.reached || fromBroker || err == nil
@@ -100,6 +94,8 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 
 	// After a slow transfer, the leases may end before their first extension, or may have ended.
 	if len(d.jobs) > 0 && time.Since(began) > s.currentLease()/2 {
+		lasting, cancel := s.outlastStop(ctx, began)
+		defer cancel()
 		lost, _ := s.extend(lasting, d.jobs, true) // after a failure, the jobs run and keepLeases tries again
 		d.jobs = slices.DeleteFunc(d.jobs, func(job *Job) bool { return slices.Contains(lost, job) })
 		d.suspect = d.suspect && len(d.jobs) > 0
