@@ -1,14 +1,15 @@
 """A reverse proxy that injects faults."""
 
 import json
+import threading
 from collections.abc import Callable
 from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import chain, repeat
 
-from brokers import Brokers
+from brokers import TIMEOUT, Brokers
 
-Fault = Callable[[str, bytes], int | str | None]
+Fault = Callable[[str, bytes], int | str | threading.Event | None]
 """Takes a request's path and body, and returns what the proxy does:
 
 None, "pass"  forward the request
@@ -16,6 +17,7 @@ None, "pass"  forward the request
 "gateway"     forward it, and respond with a proxy's 503
 "hints"       forward it, and send interim responses first
 "async"       if it prefers respond-async, say that its acks are unconfirmed, and discard it
+an Event      forward it, and respond once the event is set
 "silence"     do nothing until the client disconnects
 "429"         reject it with that status, as a broker would
 429           reject it with that status, as a proxy would
@@ -54,6 +56,8 @@ class _Handler(BaseHTTPRequestHandler):
             self._respond(414, {})
         elif isinstance(step, int):
             self._respond(step, {})
+        elif isinstance(step, threading.Event):
+            self._forward(step, body)
         elif step.isdecimal():
             problem = json.dumps({"detail": "scripted"}).encode()
             self._respond(int(step), {"Content-Type": "application/problem+json"}, problem)
@@ -66,9 +70,11 @@ class _Handler(BaseHTTPRequestHandler):
 
     do_GET = do_PUT = do_PATCH = do_POST
 
-    def _forward(self, step: str, body: bytes) -> None:
+    def _forward(self, step: str | threading.Event, body: bytes) -> None:
         brokers = self.server.brokers
         response, content = brokers.send(self.command, self.path, body, dict(self.headers))
+        if isinstance(step, threading.Event):
+            step.wait(TIMEOUT)
         if step == "hints":
             self.wfile.write(b"HTTP/1.1 102 Processing\r\n\r\n")
             self.wfile.write(b"HTTP/1.1 103 Early Hints\r\nLink: </a.css>\r\n\r\n")

@@ -4,12 +4,15 @@ import asyncio
 import random
 import threading
 from collections.abc import Awaitable
+from itertools import islice
 from time import monotonic
-from unittest.mock import Mock
+from unittest.mock import Mock, patch
 
+import pytest
 from case import BrokerCase
 
 from skeinmq import Client, Message, NotWritten
+from skeinmq._http import NoResponse, Outcome, Response
 from skeinmq._sharing import Sharer
 
 
@@ -42,6 +45,52 @@ class CallOrder(BrokerCase):
 
     def test_broker_without_ordered_writes(self) -> None:
         self.check_order(self.proxy(lambda path, _: "400" if "ordered=" in path else None))
+
+    def test_broker_without_batch_writes(self) -> None:
+        shared = []
+
+        def fault(path: str, body: bytes) -> str | None:
+            if "batches=" in path:
+                return "400"
+            shared.append("ordered=" in path)
+            return None
+
+        self.check_order(self.proxy(fault))
+        self.assertTrue(any(shared), "single records still share requests")
+
+    def test_batches_with_overlapping_keys_share_requests(self) -> None:
+        requests = []
+        client = self.connect_async(self.proxy(lambda path, _: requests.append(path)))
+        keys = [random.Random(n).sample("abcdefghijklmnopqrst", 3) for n in range(120)]
+
+        async def main() -> None:
+            batches = [[Message([key, n], key=key) for key in keys[n]] for n in range(120)]
+            results = await asyncio.gather(*(client.produce_batch(self.topic, b) for b in batches))
+            offsets = sorted(position.offset for result in results for position in result)
+            self.assertEqual(offsets, list(range(360)))
+
+        asyncio.run(main())
+        values = self.stored(360)
+        self.assertEqual(sorted(values, key=lambda value: value[0]), sorted(values))
+        self.assertLess(len(requests), 60)
+
+    def test_large_records_share_requests_up_to_the_limit_of_a_proxy(self) -> None:
+        requests = []
+
+        def fault(path: str, body: bytes) -> int | None:
+            requests.append(path)
+            return 413 if len(body) > 1 << 20 else None
+
+        client = self.connect_async(self.proxy(fault))
+
+        async def main() -> None:
+            values = [[n, "x" * 40_000] for n in range(120)]
+            await asyncio.gather(*(client.produce(self.topic, v, key="a") for v in values))
+
+        asyncio.run(main())
+        records = islice(self.client.follow(self.topic, 0), 120)
+        self.assertEqual([record.value[0] for record in records], list(range(120)))
+        self.assertLess(len(requests), 60)
 
     def test_only_an_unresolved_call_holds_back_its_key(self) -> None:
         healed = threading.Event()
@@ -111,3 +160,33 @@ def test_call_in_flight_is_not_overtaken_after_its_successor_expires() -> None:
     assert threads.start.call_count == 1
     sharer.end(writes[0])
     assert threads.start.call_count == 2
+
+
+@pytest.mark.parametrize("status", [200, 400])
+def test_only_a_line_that_advances_outlasts_the_timeout(status: int) -> None:
+    """Each call takes 10 of 30 seconds. The last waits for a call that waits in another line."""
+    now = 0.0
+    threads = Mock()
+    connections = Mock(**{"send.return_value": Response(status, {})})
+    sharer = Sharer(Mock(timeout=30), connections, threads)
+    keys = [[b"a"]] * 8 + [[b"a", b"b"], [b"b"]]
+    writes = [sharer.begin("/topic", None, of_call, 30) for of_call in keys]
+    outcomes: list[Outcome] = []
+
+    with patch("skeinmq._sharing.time", Mock(monotonic=lambda: now)):
+        for write in writes:
+            sharer.enqueue(write, Mock(body=b""), outcomes.append)
+        sharer.dispatch(writes[0].lane)
+        for n, write in enumerate(writes):
+            now += 10
+            if n == threads.start.call_count:  # nothing more was sent
+                break
+            threads.start.call_args.args[0]()
+            sharer.end(write)
+            for waiting in reversed(writes[n + 1 :]):
+                if waiting.deadline <= now:
+                    sharer.expire(waiting)
+
+    timed_out = [outcome for outcome in outcomes if isinstance(outcome, NoResponse)]
+    assert len(outcomes) == len(writes)
+    assert len(timed_out) == (0 if status == 200 else 6)

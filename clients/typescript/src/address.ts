@@ -4,6 +4,8 @@
 //    thus costs a repetition, but no failure.
 // 2. If the client knows another broker, it probes this one on a new connection. Any response shows that
 //    the broker is alive. Without one, its requests fail and are retried elsewhere.
+//
+// A receive that is given up in either way is still read to its end (late.ts).
 
 import {
   ATTEMPT_TIMEOUT_MS,
@@ -30,6 +32,29 @@ const SLOW_PERIOD_MS = 30_000;
 const SMALL_BODY = 64 << 10;
 
 class StaleConnection extends Silence {}
+
+type OnSilence = Observer["onSilence"];
+
+/** Resolves when an exchange ends or check gives up. In the latter case it continues, and onLate gets its outcome. */
+function sendAndReadOn(
+  start: (onSilence: OnSilence) => Promise<Outcome>,
+  check: OnSilence,
+  onLate: (outcome: Promise<Outcome>) => void,
+): Promise<Outcome> {
+  return new Promise((resolve) => {
+    let isLate = false;
+    const outcome = start((ms, reused) => {
+      const cause = isLate ? undefined : check(ms, reused);
+      if (cause) {
+        isLate = true;
+        onLate(outcome);
+        resolve({ cause, code: "", sent: true });
+      }
+      return undefined;
+    });
+    void outcome.then(resolve);
+  });
+}
 
 /** The URL of a broker or a load balancer. */
 export class Address {
@@ -67,26 +92,34 @@ export class Address {
   }
 
   async #exchange(request: HttpRequest, repeatAfterMs: number): Promise<Outcome> {
-    const { waitMs = 0, body = "" } = request;
+    const { waitMs = 0, body = "", uploadLength = body.length, onLate } = request;
     const began = performance.now();
-    const uploadMs = Math.max(body.length - SMALL_BODY, 0) / SLOW_BYTES_PER_MS;
+    const uploadMs = Math.max(uploadLength - SMALL_BODY, 0) / SLOW_BYTES_PER_MS;
     const probeAfterMs = Math.max(PROBE_AFTER_MS, waitMs + PROBE_AFTER_WAIT_MS);
-    const outcome = await send(`${this.url}/v1${request.target}`, request, this.#fetch, {
-      onProgress: () => (this.#heardAt = performance.now()),
-      onSilence: (ms, reused) => {
-        const silentMs = ms - uploadMs;
-        if (request.patient || silentMs < 0) return undefined;
-        if (this.#foundDeadAt > Math.max(began, this.#heardAt)) return new Silence("the broker does not respond");
-        if (reused && silentMs >= repeatAfterMs) return new StaleConnection();
-        if (this.#hasAlternative && silentMs >= probeAfterMs) void this.#probe();
-        return undefined;
-      },
-    });
+    const checkSilence = (ms: number, reused: boolean): Silence | undefined => {
+      const silentMs = ms - uploadMs;
+      if (request.patient || silentMs < 0) return undefined;
+      if (this.#foundDeadAt > Math.max(began, this.#heardAt)) return new Silence("the broker does not respond");
+      if (reused && silentMs >= repeatAfterMs) return new StaleConnection();
+      if (this.#hasAlternative && silentMs >= probeAfterMs) void this.#probe();
+      return undefined;
+    };
 
+    // An exchange that stays open gets a copy, because a repetition shortens the request's timeout.
+    const outcome = await (onLate
+      ? sendAndReadOn((onSilence) => this.#send({ ...request }, onSilence), checkSilence, onLate)
+      : this.#send(request, checkSilence));
     // Whatever broke this connection, such as a gateway that lost its state, probably broke the others.
     if (isSilence(outcome)) closeIdleConnections(this.url);
+    return outcome;
+  }
+
+  async #send(request: HttpRequest, onSilence: OnSilence): Promise<Outcome> {
+    const began = performance.now();
+    const observer: Observer = { onProgress: () => (this.#heardAt = performance.now()), onSilence };
+    const outcome = await send(`${this.url}/v1${request.target}`, request, this.#fetch, observer);
     const now = performance.now();
-    const ms = now - began - waitMs;
+    const ms = now - began - (request.waitMs ?? 0);
     if ("status" in outcome && ms > REPEAT_AFTER_WAIT_MS) this.#slow = { ms, until: now + SLOW_PERIOD_MS };
     return outcome;
   }

@@ -3,8 +3,8 @@
 interface Line<T> {
   key: string;
   last?: Place<T>;
-  /** When a call of this line last succeeded. */
-  advancedAt: number;
+  /** No call of this line times out before this. */
+  deadline: number;
 }
 
 /** A call's place in the line of one key. A batch has a place for each of its keys. */
@@ -20,7 +20,7 @@ export class CallOrder<T> {
   readonly #lines = new Map<string, Line<T>>();
 
   join(key: string, call: T): Place<T> {
-    const line = this.#lines.get(key) ?? { key, advancedAt: 0 };
+    const line = this.#lines.get(key) ?? { key, deadline: 0 };
     const place: Place<T> = { call, line, before: line.last, after: undefined };
     if (line.last) line.last.after = place;
     else this.#lines.set(key, line);
@@ -28,11 +28,12 @@ export class CallOrder<T> {
     return place;
   }
 
-  leave({ line, before, after }: Place<T>, succeeded: boolean): void {
+  /** If the call was the first of its line, the others get at least until deadline. */
+  leave({ line, before, after }: Place<T>, deadline: number): void {
     if (before) before.after = after;
     if (after) after.before = before;
     else line.last = before;
     if (!line.last) this.#lines.delete(line.key);
-    else if (succeeded) line.advancedAt = performance.now();
+    else if (!before) line.deadline = Math.max(line.deadline, deadline);
   }
 }

@@ -15,6 +15,7 @@ import type { BatchHandler, RecordHandler } from "./group/turn.js";
 import { LONG_POLL_MS } from "./http.js";
 import * as admin from "./jobs.js";
 import { printable, randomId, stringifyJSON } from "./json.js";
+import { LateReceives } from "./late.js";
 import { Lifetime } from "./lifetime.js";
 import { paginate } from "./manage.js";
 import { checkHandler, checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
@@ -80,7 +81,6 @@ interface WirePage {
 }
 
 const RECORDS = { "Content-Type": "application/vnd.skein.records+json" };
-const MAX_SHARED_RECORD = 32 << 10;
 
 /** Returns what orders a call among the others for its topic: each record's key, or else its chosen partition. */
 function orderKeys(messages: readonly Message[], partition: number | undefined): string[] {
@@ -101,14 +101,10 @@ function produceCall(topic: string, messages: readonly Message[], options: Batch
   const deliverAt = options.deliverAt?.toISOString();
   const path = `/topic/${segment(topic)}`;
   const body = JSON.stringify(records);
-  let element: string | undefined;
+  const fields = { idempotencyKey: trimKey(idempotencyKey), partition, delay, deliverAt };
+  const element = { body, records: records.length, fields };
   // JSON would turn NaN into null, which means any partition.
   const plainPartition = partition === undefined || Number.isInteger(partition);
-  if (records.length === 1 && body.length <= MAX_SHARED_RECORD && plainPartition) {
-    // The broker recognizes a repetition by the record's exact text.
-    const fields = JSON.stringify({ idempotencyKey: trimKey(idempotencyKey), partition, delay, deliverAt });
-    element = `{"record":${body.slice(1, -1)},${fields.slice(1, -1)}}`;
-  }
   return {
     method: "POST",
     path: `${path}/messages`,
@@ -117,7 +113,7 @@ function produceCall(topic: string, messages: readonly Message[], options: Batch
     body,
     idempotencyKey,
     sharedPath: `${path}/writes`,
-    element,
+    element: plainPartition ? element : undefined,
     orderKeys: orderKeys(messages, partition),
     parse: (positions: WirePosition[]) => {
       if (positions.length !== records.length) throw new Error("expected a position for each record");
@@ -304,8 +300,10 @@ export class Client {
   /** Leases jobs, for a caller that settles them itself. */
   async receive<T = unknown>(queue: string, topic: Topics, options: ReceiveOptions = {}): Promise<LeasedJob<T>[]> {
     checkOptions(options, "maxRecords", "waitMs", "leaseMs");
-    const { jobs } = await this.#cluster.run(receiveCall<T>(queue, topic, options));
-    return jobs;
+    const late = new LateReceives(this.#cluster);
+    const { jobs } = await this.#cluster.run(late.watch(receiveCall<T>(queue, topic, options)));
+    const onlySeemedEmpty = jobs.length === 0 && (await late.wait());
+    return onlySeemedEmpty ? this.receive(queue, topic, { ...options, waitMs: 0 }) : jobs;
   }
 
   /** Acknowledges jobs. Returns those whose lease was lost, or throws LeaseLost if all were. */

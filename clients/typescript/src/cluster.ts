@@ -9,6 +9,7 @@ import {
   BAD_CERTIFICATE,
   type HttpRequest,
   type HttpResponse,
+  MAX_TIMEOUT_MS,
   MIN_ATTEMPT_MS,
   type Outcome,
   PROBLEM,
@@ -16,7 +17,7 @@ import {
 import { parseJSON } from "./json.js";
 import { builtin, host } from "./node.js";
 import { checkOptions, trimKey } from "./options.js";
-import { Lane, type Write } from "./sharing.js";
+import { type Element, Lane, renew, type Write } from "./sharing.js";
 
 export interface ClientOptions {
   /** An API token or JWT, or a function that returns the current one for each request. */
@@ -66,10 +67,12 @@ export interface Call<T> {
   onResponse?: (response: HttpResponse, broker: string) => void;
   /** Gets the Authorization header of each attempt. */
   onAuthorized?: (header: string) => void;
+  /** Gets the result of each attempt that was given up before its timeout, if it succeeds after all. */
+  onLate?(result: Promise<T | undefined>): void;
   /** For a produce, the route of the requests that calls share. */
   sharedPath?: string;
-  /** Its form in such a request, if it has one small record. */
-  element?: string;
+  /** Its form in such a request. */
+  element?: Element;
   /** It is stored after the earlier calls that have one of these keys. */
   orderKeys?: string[];
   /** Leaves the text of a successful response to parse. */
@@ -80,8 +83,6 @@ export interface Call<T> {
   signal?: AbortSignal;
 }
 
-/** Half of the brokers' default idempotency-window. A later retry could store a record twice. */
-const MAX_TIMEOUT_MS = 300_000;
 const MAX_WARNINGS = 100;
 const MAX_WORKER_NAME_BYTES = 128;
 /** A warning of brokers up to release 0.4.0, on which a user cannot act. */
@@ -166,6 +167,8 @@ export class Cluster {
   readonly #warned = new Set<string>();
   readonly #lanes = new Map<string, Lane>();
   #current: number;
+  /** Whether a queue's route has responded. Only those report the level. */
+  #levelKnown = false;
 
   constructor(url: string | readonly string[], options: ClientOptions) {
     checkOptions(options, "token", "auth", "timeoutMs", "fetch", "shareRequests", "warn", "workerName");
@@ -204,7 +207,8 @@ export class Cluster {
   async run<T>(call: Call<T>): Promise<T> {
     const deadline = performance.now() + this.#timeoutMs + (call.waitMs ?? 0);
     const shares = this.#options.shareRequests ?? !this.hasOwnFetch;
-    const write: Write = { element: shares ? call.element : undefined, deadline, places: [], blocked: undefined };
+    const element = shares ? call.element : undefined;
+    const write: Write = { element, deadline, lastDeadline: Infinity, places: [], blocked: undefined };
     const lane = call.sharedPath === undefined ? undefined : this.#lane(call.sharedPath);
     lane?.begin(write, call.orderKeys ?? []);
     let unknown = false;
@@ -228,7 +232,7 @@ export class Cluster {
         const backoffMs = Math.min(25 * 2 ** failures, 1000) * (0.5 + Math.random() / 2);
         const pauseMs = Math.max(backoffMs, attempt.retryAfterMs ?? 0);
         const isLast = call.singleAttemptMs || (call.once && unknown);
-        if (!attempt.transient || isLast || performance.now() + pauseMs >= write.deadline) {
+        if (!attempt.transient || isLast || performance.now() + pauseMs >= renew(write)) {
           throw errorFor(call, request, { ...attempt, unknown });
         }
         await sleep(pauseMs, call.signal);
@@ -261,10 +265,11 @@ export class Cluster {
     Object.assign(headers, call.headers);
     if (call.idempotencyKey !== undefined) headers["Idempotency-Key"] = toByteString(trimKey(call.idempotencyKey));
     if (call.namesWorker && this.#workerHeader) headers["Skein-Worker"] = this.#workerHeader;
-    const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body, call.waitMs) + (call.workMs ?? 0);
+    const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body?.length, call.waitMs) + (call.workMs ?? 0);
     const broker = this.#address().url;
     const target = targetOf(call);
-    const patient = call.once || call.workMs !== undefined;
+    const cannotRelease = call.onLate !== undefined && this.#levelKnown && !this.level6; // see late.ts
+    const patient = call.once || call.workMs !== undefined || cannotRelease;
     return {
       broker,
       method,
@@ -278,7 +283,13 @@ export class Cluster {
       streaming,
       signal,
       repeated: false,
+      onLate: call.onLate && ((outcome) => call.onLate?.(this.#lateResult(call, outcome))),
     };
+  }
+
+  async #lateResult<T>(call: Call<T>, outcome: Promise<Outcome>): Promise<T | undefined> {
+    const attempt = this.#judge(call, await outcome);
+    return "result" in attempt ? attempt.result : undefined;
   }
 
   async #authorize(call: Call<unknown>, request: HttpRequest, unknown: boolean): Promise<void> {
@@ -310,6 +321,7 @@ export class Cluster {
     const warning = headers["skein-warning"]?.replace(UNKNOWN_WORKER_HEADER, "");
     if (warning) this.warnOnce(warning);
     const level = Number(headers["skein-feature-level"]);
+    this.#levelKnown ||= call.path.startsWith("/queues/");
     this.level6 ||= level >= 6;
     if (level > 0) this.level7 = level >= 7;
     const patient = call.outlastsProxy === true && this.reached;

@@ -28,6 +28,10 @@ export interface HttpRequest extends Exchange {
   patient?: boolean;
   /** It was sent twice, and the first outcome is unknown. */
   repeated?: boolean;
+  /** The length of the body that earns time for its upload. The default is all of it. */
+  uploadLength?: number;
+  /** If set, an exchange that is given up before its timeout stays open, and this gets its outcome. */
+  onLate?: (outcome: Promise<Outcome>) => void;
 }
 
 /** Follows an exchange, and can end it before its timeout. */
@@ -64,6 +68,8 @@ export const ATTEMPT_TIMEOUT_MS = 10_000;
 export const LONG_POLL_MS = 2000;
 export const USER_AGENT = "skeinmq-node";
 export const MIN_ATTEMPT_MS = 100;
+/** Half of the brokers' default idempotency-window. A later retry could store a record twice. */
+export const MAX_TIMEOUT_MS = 300_000;
 export const PROBLEM = "application/problem+json";
 export const BAD_CERTIFICATE = /CERT|^UNABLE_TO_VERIFY/;
 const NOT_CONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
@@ -74,9 +80,9 @@ const TICK_MS = 100;
 const MAX_TICK_MS = 400;
 
 /** Returns the timeout of an attempt that begins now. */
-export function attemptMs(deadline: number, body = "", waitMs = 0): number {
+export function attemptMs(deadline: number, uploadLength = 0, waitMs = 0): number {
   const leftMs = Math.max(deadline - performance.now(), MIN_ATTEMPT_MS);
-  return Math.min(ATTEMPT_TIMEOUT_MS + waitMs + body.length / SLOW_BYTES_PER_MS, leftMs);
+  return Math.min(ATTEMPT_TIMEOUT_MS + waitMs + uploadLength / SLOW_BYTES_PER_MS, leftMs);
 }
 
 /** This client gave up waiting for a response. */

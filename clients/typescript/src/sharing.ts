@@ -5,13 +5,17 @@
 // alone, and retries by itself.
 //
 // A key's calls are stored in order, because only its oldest unresolved call can start a request. The
-// calls behind it may join that request, in which the broker keeps their order.
+// calls behind it may join that request, in which the broker keeps their order. A call's timeout
+// starts again whenever its line advances, so a long line is slow but does not fail.
+//
+// Batches and large records gain nothing from sharing, so they share only to keep a line moving.
 
 import { CallOrder, type Place } from "./call-order.js";
 import {
   attemptMs,
   type HttpRequest,
   type HttpResponse,
+  MAX_TIMEOUT_MS,
   MIN_ATTEMPT_MS,
   type Outcome,
   PROBLEM,
@@ -20,9 +24,18 @@ import {
 import { parseJSON } from "./json.js";
 
 const MAX_WRITES = 128;
+const MAX_RECORDS = 16384;
+const MAX_SMALL_LENGTH = 32 << 10;
 const MAX_LENGTH = 256 << 10;
+/** Applies to calls that would otherwise wait for the request. */
+const MAX_LINE_LENGTH = 4 << 20;
+/**
+ * An upload shows no progress, so a long one would hide a dead connection. A shared request therefore gets no
+ * more time than one of MAX_LENGTH, and is only as long as the link has lately carried in this time.
+ */
+const UPLOAD_MS = 2000;
 const MAX_REQUESTS = 4;
-/** Applies to calls that cannot share a request. */
+/** Applies to requests that do not start with a small call. */
 const MAX_LONE_REQUESTS = 64;
 /** How long calls go alone after a shared request has timed out, or an older broker rejected it. */
 const UNSHARED_MS = 10_000;
@@ -32,11 +45,20 @@ const UNSHARED_MS = 10_000;
  */
 const MAX_OVERTAKING = 5000;
 
+/** A produce call, as a part of a shared request. */
+export interface Element {
+  body: string;
+  records: number;
+  fields: object;
+}
+
 /** A produce call, through all of its attempts. */
 export interface Write {
   /** Its form in a shared request, if it has one. */
-  element?: string;
+  element?: Element;
   deadline: number;
+  /** Bounds deadline once the call was sent, because brokers forget its idempotency key. */
+  lastDeadline: number;
   places: Place<Write>[];
   /** Its next attempt, while that waits for an earlier call of its key. */
   blocked?: Attempt;
@@ -54,12 +76,19 @@ interface WireOutcome {
   status: number;
   reason?: string;
   retryAfter?: number;
+  records?: unknown[];
+}
+
+function encode({ body, records, fields }: Element): string {
+  // The broker recognizes a repetition by the exact text of the records.
+  const content = records === 1 ? `"record":${body.slice(1, -1)}` : `"records":${body}`;
+  return `{${content},${JSON.stringify(fields).slice(1, -1)}}`;
 }
 
 function asResponse(item: WireOutcome): HttpResponse {
   const { status } = item;
   if (typeof status !== "number") throw new TypeError("an outcome has no status");
-  if (status === 200) return { status, headers: {}, text: "", parsed: [item] };
+  if (status === 200) return { status, headers: {}, text: "", parsed: item.records ?? [item] };
   const headers = { "content-type": PROBLEM, "skein-reason": item.reason, "retry-after": String(item.retryAfter) };
   return { status, headers, text: JSON.stringify(item) };
 }
@@ -73,6 +102,26 @@ function bindContext(action: () => Promise<void>): () => void {
 
 function followsAnother(write: Write): boolean {
   return write.places.some((place) => place.before);
+}
+
+function isBatch({ element }: Write): boolean {
+  return element !== undefined && element.records > 1;
+}
+
+function isSmall({ element }: Write): boolean {
+  return element?.records === 1 && element.body.length <= MAX_SMALL_LENGTH;
+}
+
+function lengthOf(batch: Attempt[]): number {
+  return batch.reduce((sum, { request }) => sum + (request.body?.length ?? 0), 0);
+}
+
+/** Credits a call with the progress of its lines, and returns its deadline. */
+export function renew(write: Write): number {
+  for (const { line } of write.places) {
+    write.deadline = Math.max(write.deadline, Math.min(line.deadline, write.lastDeadline));
+  }
+  return write.deadline;
 }
 
 /** The produce calls for one topic. */
@@ -91,6 +140,9 @@ export class Lane {
   #sent = 0;
   #requests = 0;
   #unsharedUntil = 0;
+  #batchesUnsharedUntil = 0;
+  #maxLineLength = MAX_LINE_LENGTH;
+  #lengthPerUpload = MAX_LENGTH;
   #scheduled = false;
 
   /** send chooses the broker, and records it in the request. */
@@ -118,8 +170,10 @@ export class Lane {
   end(write: Write, succeeded: boolean): void {
     this.calls--;
     this.#unresolved.delete(write);
+    // After a failure, the calls behind it still inherit the time that it has gained in its other lines.
+    const deadline = succeeded ? performance.now() + this.#timeoutMs : renew(write);
     for (const place of write.places) {
-      this.#order.leave(place, succeeded);
+      this.#order.leave(place, deadline);
       const next = place.after?.call.blocked;
       if (next) this.#enqueue(next);
     }
@@ -155,63 +209,85 @@ export class Lane {
     return this.#front.at(-1);
   }
 
+  #mayShare(write: Write, now: number): boolean {
+    if (write.element === undefined || now < this.#unsharedUntil) return false;
+    if (isBatch(write) && now < this.#batchesUnsharedUntil) return false;
+    return isSmall(write) || write.places.some(({ before, after }) => before ?? after);
+  }
+
   /** Removes the attempts for one request from the queue. */
   #take(): Attempt[] {
     const batch: Attempt[] = [];
+    const taken = new Set<Write>();
     const now = performance.now();
     const oldest = this.#unresolved.values().next().value ?? this.#sent;
-    const isShareable = (write: Write): boolean => write.element !== undefined && now >= this.#unsharedUntil;
+    const hasExpired = (write: Write): boolean => now > renew(write) + MIN_ATTEMPT_MS;
+    const lineLength = Math.min(this.#maxLineLength, this.#lengthPerUpload);
     let length = 0;
+    let records = 0;
 
     const fits = ({ write, request }: Attempt): boolean => {
       const overtakes = this.#sent - oldest >= MAX_OVERTAKING && !this.#unresolved.has(write);
-      if (overtakes || batch.length === MAX_WRITES || length >= MAX_LENGTH) return false;
+      if (overtakes || batch.length === MAX_WRITES) return false;
+      const mayShare = this.#mayShare(write, now);
       const first = batch[0];
-      if (!first) return this.#requests < (isShareable(write) ? MAX_REQUESTS : MAX_LONE_REQUESTS);
-      const sameUser = request.headers.Authorization === first.request.headers.Authorization;
-      return sameUser && isShareable(first.write) && isShareable(write);
+      if (!first) return this.#requests < (mayShare && isSmall(write) ? MAX_REQUESTS : MAX_LONE_REQUESTS);
+      if (!write.element || !mayShare || !this.#mayShare(first.write, now)) return false;
+      const maxLength = isSmall(write) && !followsAnother(write) ? MAX_LENGTH : lineLength;
+      const hasRoom = length + write.element.body.length <= maxLength && records + write.element.records <= MAX_RECORDS;
+      return hasRoom && request.headers.Authorization === first.request.headers.Authorization;
     };
 
+    const add = (attempt: Attempt): void => {
+      const { write } = attempt;
+      write.blocked = undefined;
+      if (!this.#unresolved.has(write)) {
+        this.#unresolved.set(write, this.#sent++);
+        write.lastDeadline = now + MAX_TIMEOUT_MS;
+      }
+      batch.push(attempt);
+      taken.add(write);
+      length += write.element?.body.length ?? 0;
+      records += write.element?.records ?? 0;
+    };
+
+    /** Adds the calls directly behind one, if they wait only for calls in this request. */
+    const addFollowers = ({ write }: Attempt): void => {
+      for (const { after } of write.places) {
+        const next = after?.call.blocked;
+        if (!next || !fits(next)) continue;
+        const isNext = next.write.places.every(({ before }) => !before || taken.has(before.call));
+        if (isNext && !hasExpired(next.write)) add(next);
+      }
+    };
+
+    let followed = 0;
     for (let head = this.#peek(); head; head = this.#peek()) {
-      if (this.#hasExpired(head.write, now)) {
+      if (hasExpired(head.write)) {
         this.#front.pop();
         head.deliver({ cause: new Error("timed out waiting to be sent"), code: "", sent: false });
         continue;
       }
       if (!fits(head)) break;
       this.#front.pop();
-      let next: Attempt | undefined = head;
-      do {
-        const write: Write = next.write;
-        write.blocked = undefined;
-        write.deadline = this.#deadlineOf(write);
-        if (!this.#unresolved.has(write)) this.#unresolved.set(write, this.#sent++);
-        batch.push(next);
-        length += write.element?.length ?? 0;
-        next = write.places[0]?.after?.call.blocked;
-      } while (next && fits(next) && !this.#hasExpired(next.write, now));
+      add(head);
+      for (; followed < batch.length; followed++) addFollowers(batch[followed] as Attempt);
     }
     return batch;
-  }
-
-  /** Waiting behind calls that succeed does not count toward the timeout, or a long burst for one key would fail. */
-  #deadlineOf(write: Write): number {
-    let { deadline } = write;
-    if (this.#unresolved.has(write)) return deadline;
-    for (const { line } of write.places) deadline = Math.max(deadline, line.advancedAt + this.#timeoutMs);
-    return deadline;
-  }
-
-  #hasExpired(write: Write, now: number): boolean {
-    return now > this.#deadlineOf(write) + MIN_ATTEMPT_MS;
   }
 
   async #run(first: HttpRequest, batch: Attempt[]): Promise<void> {
     const request = batch.length === 1 ? first : this.#combine(first, batch);
     request.deadline = Math.max(...batch.map(({ write }) => write.deadline));
-    request.timeoutMs = attemptMs(request.deadline, request.body);
+    const length = lengthOf(batch);
+    request.uploadLength = batch.length === 1 ? length : Math.min(length, MAX_LENGTH);
+    request.timeoutMs = attemptMs(request.deadline, request.uploadLength);
+    const began = performance.now();
     const outcome = await this.#send(request);
     this.#requests--;
+    if (length > MAX_SMALL_LENGTH && "status" in outcome && outcome.status === 200) {
+      this.#lengthPerUpload = Math.max((length * UPLOAD_MS) / (performance.now() - began), MAX_LENGTH);
+    }
 
     const outcomes = batch.length === 1 ? [outcome] : this.#split(outcome, batch);
     for (const [i, attempt] of batch.entries()) {
@@ -227,9 +303,13 @@ export class Lane {
   #combine(first: HttpRequest, batch: Attempt[]): HttpRequest {
     const headers: Record<string, string> = { ...first.headers, "Content-Type": "application/json" };
     delete headers["Idempotency-Key"];
-    const ordered = batch.some(({ write }) => followsAnother(write));
-    const target = ordered ? `${this.path}?ordered=true` : this.path;
-    return { ...first, repeated: false, target, headers, body: `[${batch.map(({ write }) => write.element).join()}]` };
+    const writes = batch.map(({ write }) => write);
+    const query: string[] = [];
+    if (writes.some(followsAnother)) query.push("ordered=true");
+    if (writes.some(isBatch)) query.push("batches=true");
+    const target = query.length > 0 ? `${this.path}?${query.join("&")}` : this.path;
+    const body = `[${writes.map(({ element }) => element && encode(element)).join()}]`;
+    return { ...first, repeated: false, target, headers, body };
   }
 
   /** Returns the outcome of each write, or none if they must go alone. */
@@ -239,11 +319,13 @@ export class Lane {
     if ("cause" in outcome) {
       // That is all that a page learns when an older broker rejects the CORS preflight.
       if (outcome.cause instanceof TypeError && outcome.code === "") this.#stopSharing();
+      // The rejection of an unread body can arrive as a reset.
+      if (lengthOf(batch) > MAX_LENGTH) this.#shareLess(batch);
       return batch.map(() => outcome);
     }
     if (outcome.status >= 500) return batch.map(() => outcome);
     if (outcome.status < 200 || outcome.status >= 300) {
-      this.#stopSharing();
+      this.#shareLess(batch);
       return [];
     }
     try {
@@ -254,6 +336,18 @@ export class Lane {
       return responses;
     } catch (cause) {
       return batch.map(() => ({ cause, code: "", sent: true }));
+    }
+  }
+
+  /** Gives up the likeliest cause of a rejection. Proxies limit the size of a body. */
+  #shareLess(rejected: Attempt[]): void {
+    const length = lengthOf(rejected);
+    if (length > MAX_LENGTH) {
+      this.#maxLineLength = Math.max(length / 4, MAX_LENGTH);
+    } else if (rejected.some(({ write }) => isBatch(write))) {
+      this.#batchesUnsharedUntil = performance.now() + UNSHARED_MS; // brokers up to release 0.6.0 reject them
+    } else {
+      this.#stopSharing();
     }
   }
 

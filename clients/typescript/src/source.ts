@@ -3,6 +3,7 @@
 import type { Call, Cluster } from "./cluster.js";
 import { SkeinError } from "./errors.js";
 import { ATTEMPT_TIMEOUT_MS, LONG_POLL_MS } from "./http.js";
+import { LateReceives } from "./late.js";
 import { formatMs, topicList, type Topics } from "./options.js";
 import { type Delivery, lookUpCall, type QueueLookup, receiveCall, settleCall } from "./queue.js";
 import type { Job } from "./records.js";
@@ -19,6 +20,7 @@ export class Source<T> {
   leaseMs: number;
   /** The credentials of the latest request. */
   authorization: string | undefined;
+  readonly late: LateReceives;
   readonly #cluster: Cluster;
   readonly #topics: string[];
   /** Replaces the queue's setting. */
@@ -32,6 +34,7 @@ export class Source<T> {
   constructor(cluster: Cluster, queue: string, topic: Topics, leaseMs: number | undefined) {
     this.queue = queue;
     this.leaseMs = leaseMs ?? DEFAULT_LEASE_MS;
+    this.late = new LateReceives(cluster);
     this.#cluster = cluster;
     this.#topics = topicList(topic);
     this.#ownLeaseMs = leaseMs;
@@ -106,7 +109,7 @@ export class Source<T> {
       acks,
     });
     // A stopping worker lets its receive end, because an aborted one could strand leased jobs.
-    return this.send(call, ATTEMPT_TIMEOUT_MS + LONG_POLL_MS);
+    return this.send(this.late.watch(call), ATTEMPT_TIMEOUT_MS + LONG_POLL_MS);
   }
 
   /** Learns what a receive does not report below feature level 6. */

@@ -128,6 +128,7 @@ export class Worker<T> {
       await this.#drain();
       clearInterval(timer);
       this.#standby?.close();
+      await this.#source.late.wait();
     }
   }
 

@@ -109,3 +109,14 @@ within(5000, "a silent stream resumes at the next broker", async () => {
   assert.equal(record.value, 7);
   assert.deepEqual(resumedAt, [null, "5"]);
 });
+
+within(13_000, "a long line of large records leaves a dead connection", async () => {
+  let requests = 0;
+  const url = await serve((_, response, body) => {
+    if (++requests === 2) return;
+    const writes = /** @type {unknown[]} */ (JSON.parse(String(body)));
+    response.end(JSON.stringify(writes.map(() => ({ status: 200, partition: 0, offset: 0 }))));
+  });
+  const client = new Client(url);
+  await Promise.all(Array.from({ length: 40 }, () => client.produce("t", "x".repeat(40_000), { key: "a" })));
+});

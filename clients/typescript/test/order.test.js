@@ -3,7 +3,7 @@ import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "skeinmq";
 import { check, client, CLOSED_URL, faulty, stored, token, urls, utf8 } from "./support/cluster.js";
-import { reject, serve } from "./support/servers.js";
+import { forward, reject, serve } from "./support/servers.js";
 
 const STORED = '[{"status":200,"partition":0,"offset":0}]';
 let tokens = 0;
@@ -38,6 +38,60 @@ for (const [name, via] of Object.entries(clients)) {
   });
 }
 
+/**
+ * Returns a client behind a proxy, and the proxy's requests.
+ * @param {(url: string, body: Buffer) => number | false} rejects returns a status, or false to forward
+ */
+async function proxied(rejects) {
+  /** @type {string[]} */
+  const requests = [];
+  const url = await serve(async (request, response, body) => {
+    const status = rejects(String(request.url), body);
+    if (status) return reject(response, status);
+    requests.push(String(request.url));
+    const reply = await forward(`${urls[0]}${request.url}`, request, body);
+    response.writeHead(reply.status, reply.headers).end(reply.body);
+  });
+  return { via: new Client(url, { token }), requests };
+}
+
+const NUMBERS = Array.from({ length: 120 }, (_, n) => n);
+
+check("batches with overlapping keys share requests", async (topic) => {
+  const { via, requests } = await proxied(() => false);
+  const keysOf = (/** @type {number} */ n) => [`a${n % 7}`, `b${n % 5}`, `c${Math.floor(n / 2)}`];
+  const batches = NUMBERS.map((n) => keysOf(n).map((key) => ({ key, value: n })));
+  const results = await Promise.all(batches.map((batch) => via.produceBatch(topic, batch)));
+  const values = await stored(topic, 360);
+  const latest = new Map();
+  for (const n of NUMBERS) {
+    for (const [i, key] of keysOf(n).entries()) {
+      const { offset } = results[n][i];
+      assert.equal(values[Number(offset)], n);
+      assert.ok(offset > (latest.get(key) ?? -1n));
+      latest.set(key, offset);
+    }
+  }
+  assert.ok(requests.length < 20, `${requests.length} requests`);
+});
+
+check("large records share requests up to the limit of a proxy", async (topic) => {
+  const { via, requests } = await proxied((_, body) => body.length > 1 << 20 && 413);
+  const headers = { padding: "x".repeat(40_000) };
+  const results = await Promise.all(NUMBERS.map((n) => via.produce(topic, n, { key: "a", headers })));
+  const offsets = results.map(({ offset }) => Number(offset));
+  assert.deepEqual(offsets, NUMBERS);
+  assert.ok(requests.length < 60, `${requests.length} requests`);
+});
+
+check("single records share requests although the broker rejects batches", async (topic) => {
+  const { via, requests } = await proxied((url) => url.includes("batches=") && 400);
+  const batch = [0, 0].map((value) => ({ key: "a", value }));
+  await Promise.all(NUMBERS.map((n) => (n ? via.produce(topic, n, { key: "a" }) : via.produceBatch(topic, batch))));
+  assert.deepEqual(await stored(topic, 121), [0, ...NUMBERS]);
+  assert.ok(requests.length < 60, `${requests.length} requests`);
+});
+
 test("a call that is retried blocks only its key, until it fails for good", async () => {
   let status = 503;
   /** @type {string[]} */
@@ -68,4 +122,17 @@ test("a burst for one key may take longer than the timeout", async (t) => {
   });
   await Promise.all(Array.from({ length: 100 }, () => slow.produce("t", 1, { key: "a" })));
   assert.equal(now, 100_000);
+});
+
+test("calls outlast the timeout in their line after a shared request was rejected", async (t) => {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const old = new Client(CLOSED_URL, {
+    shareRequests: true,
+    fetch: async (url) => {
+      now += 1000;
+      return url.includes("ordered=") ? new Response("", { status: 400 }) : new Response(STORED);
+    },
+  });
+  await Promise.all(Array.from({ length: 100 }, () => old.produce("t", 1, { key: "a" })));
 });

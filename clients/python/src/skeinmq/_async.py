@@ -29,6 +29,7 @@ from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
 from ._hooks import Hook, with_hooks
 from ._http import DEFAULT_URL, TLS, Outcome, Request
+from ._late import LateReceives
 from ._manage import Part, Resolution
 from ._records import (
     Data,
@@ -145,9 +146,7 @@ class AsyncClient:
         if is_first:  # the other tasks that are ready can join it
             inbox.loop.call_soon(session.sharer.dispatch, write.lane)
         elif write in write.lane.behind:
-            left = write.deadline - time.monotonic()
-            timer = inbox.loop.call_later(left, session.sharer.expire, write)
-            outcome.add_done_callback(lambda _: timer.cancel())
+            _expire_later(session, write, outcome, write.deadline - time.monotonic())
         return outcome
 
     async def _items(self, first: Call[Part[T]]) -> AsyncIterator[T]:
@@ -310,7 +309,17 @@ class AsyncClient:
         lease: Duration | None = None,
     ) -> list[Job]:
         """See Client.receive."""
-        return (await self._run(_calls.receive(queue, topic, max_records, wait, lease))).jobs
+        late = LateReceives(self._sessions.get())
+        call = late.watch(_calls.receive(queue, topic, max_records, wait, lease))
+        jobs = (await self._run(call)).jobs
+        if jobs or not late.occurred:
+            return jobs
+        trio = _running_trio()
+        in_thread = trio.to_thread.run_sync if trio else asyncio.to_thread
+        released = await in_thread(late.wait)
+        if released:  # the queue only seemed empty
+            return await self.receive(queue, topic, max_records=max_records, lease=lease)
+        return []
 
     async def ack(self, jobs: Jobs) -> list[Job]:
         """See Client.ack."""
@@ -522,6 +531,18 @@ class AsyncClient:
     async def create_token(self, ttl: Duration = 900) -> str:
         """See Client.create_token."""
         return await self._run(_calls.create_token(ttl))
+
+
+def _expire_later(
+    session: Session, write: Write, outcome: "asyncio.Future[Outcome]", seconds: float
+) -> None:
+    def expire() -> None:
+        left = session.sharer.expire(write)
+        if left is not None:
+            _expire_later(session, write, outcome, left)
+
+    timer = outcome.get_loop().call_later(seconds, expire)
+    outcome.add_done_callback(lambda _: timer.cancel())
 
 
 async def _repeat(

@@ -12,7 +12,7 @@ from typing import Generic, TypeVar
 from urllib.parse import quote
 
 from ._group.buffer import GroupRecord
-from ._http import Response
+from ._http import Outcome, Response
 from ._records import (
     Dumps,
     Duration,
@@ -42,10 +42,25 @@ _FOLLOW_WAIT = 2
 """Short, because a dead connection shows only once its response is overdue."""
 _MAX_TOPICS = 8
 _MAX_REASON_BYTES = 1024
-_MAX_SHARED_RECORD = 32 << 10
 _UNIT_SECONDS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 
 _dumps = json_dumps()
+
+
+@dataclass(slots=True)
+class Element:
+    """A produce call, as a part of a shared request."""
+
+    body: bytes
+    records: int
+    options: dict[str, object]
+
+    def encode(self) -> bytes:
+        # The broker recognizes a repetition by the exact text of the records.
+        options = dump(self.options)[1:-1]
+        if self.records == 1:
+            return b'{"record":%b,%b}' % (self.body[1:-1], options)
+        return b'{"records":%b,%b}' % (self.body, options)
 
 
 @dataclass
@@ -77,10 +92,11 @@ class Call(Generic[T]):
     So is a failure of the token function."""
     shared_path: str | None = None
     """For a produce, the route of the requests that calls share."""
-    element: bytes | None = None
-    """Its form in such a request, if it has one small record."""
+    element: Element | None = None
     order_keys: Collection[OrderKey] = ()
     """It is stored after the earlier calls that have one of these."""
+    on_late: Callable[[Callable[[], Outcome]], None] | None = None
+    """See Request.on_late."""
 
 
 @dataclass
@@ -205,10 +221,7 @@ def produce(
     )
     call.order_keys = _order_keys(messages, _partition_number(partition))
     call.shared_path = f"{path}/writes"
-    if len(records) == 1 and len(call.body) <= _MAX_SHARED_RECORD:
-        # The broker recognizes a repetition by the record's exact text.
-        options = dump({"idempotencyKey": key, **call.query})
-        call.element = b'{"record":%b,%b}' % (call.body[1:-1], options[1:-1])
+    call.element = Element(call.body, len(records), {"idempotencyKey": key, **call.query})
     return call
 
 

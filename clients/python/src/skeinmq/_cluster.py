@@ -26,7 +26,7 @@ _OVERDUE_SECONDS = 2.0
 """The silence beyond a request's wait after which a reused connection counts as dead."""
 _MIN_OVERDUE_SECONDS = 4.5
 """A broker holds a write for four seconds before it reports that nothing was written."""
-_MAX_TIMEOUT = 300
+MAX_TIMEOUT = 300
 """Half of the brokers' default idempotency-window. A later retry could store a record twice."""
 _MAX_WARNINGS = 100
 _MAX_WORKER_NAME_BYTES = 128
@@ -55,8 +55,8 @@ class Cluster:
             raise ValueError("at least one URL is required")
         if token is not None and auth is not None:
             raise ValueError("pass either token or auth")
-        if not 0 < self.timeout <= _MAX_TIMEOUT:
-            raise ValueError(f"timeout must be above 0 and at most {_MAX_TIMEOUT} seconds")
+        if not 0 < self.timeout <= MAX_TIMEOUT:
+            raise ValueError(f"timeout must be above 0 and at most {MAX_TIMEOUT} seconds")
         if worker_name is not None and not 0 < len(worker_name.encode()) <= _MAX_WORKER_NAME_BYTES:
             raise ValueError(f"worker_name must have 1 to {_MAX_WORKER_NAME_BYTES} bytes")
         needs_tls = tls is not None or any(address.secure for address in self._addresses)
@@ -66,6 +66,8 @@ class Cluster:
         """Whether a broker has recognized a route, which shows that the URL is right."""
         self.level6 = False
         """Whether the cluster is known to be at feature level 6 or higher."""
+        self.level_known = False
+        """Whether a queue's route has responded. Only those report the level."""
         self.level7 = False
         """Whether the latest level that a broker has reported is 7 or higher."""
         self.id = ""
@@ -159,12 +161,15 @@ class Attempts(Generic[T]):
         self._request = Request(
             address, call.method, target, headers, call.body, timeout, self._patience(left)
         )
+        self._request.on_late = call.on_late
         return self._request
 
     def _patience(self, seconds_left: float) -> Patience:
         """A call abandons only so many attempts, so that a slow cluster still serves it."""
         call = self._call
         patience = Patience(wait=call.wait + call.work_time)
+        if call.on_late and self._cluster.level_known and not self._cluster.level6:
+            return patience  # see _late.py
         overdue = patience.wait + _OVERDUE_SECONDS
         if not call.urgent:
             overdue = max(overdue, _MIN_OVERDUE_SECONDS)
@@ -177,6 +182,7 @@ class Attempts(Generic[T]):
 
     def finish(self, outcome: Outcome) -> float | None:
         """Set result and return None, return the seconds before the next attempt, or raise."""
+        self.deadline = max(self.deadline, self._request.deadline)
         if isinstance(outcome, NoResponse):
             self._unknown |= outcome.sent
             if isinstance(outcome.cause, Abandoned | TimeoutError):
@@ -184,6 +190,8 @@ class Attempts(Generic[T]):
             untrusted = isinstance(outcome.cause, ssl.SSLCertVerificationError)
             return self._retry(self._error(repr(outcome.cause), transient=not untrusted), 0)
         self._cluster.observe(outcome)
+        if self._call.path.startswith("/queues/"):
+            self._cluster.level_known = True
         if not 200 <= outcome.status < 300:
             return self._rejected(outcome)
         try:

@@ -9,6 +9,7 @@ import ssl
 import threading
 import time
 from collections import defaultdict, deque
+from collections.abc import Callable
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -214,6 +215,11 @@ class Request:
     timeout: float
     """Seconds without progress after which the exchange fails."""
     patience: Patience
+    deadline: float = 0
+    """Set if its call has gained time by waiting in a line that advanced."""
+    on_late: "Callable[[Callable[[], Outcome]], None] | None" = None
+    """If set, an abandoned exchange stays open, because its response must not be lost. This gets a
+    function that reads on until the timeout, and must see to it that the function is called."""
     canceled: bool = False
     sock: socket.socket | None = None
 
@@ -272,6 +278,7 @@ class Connections:
             self._release(request, connection, reusable)
             return outcome
         reusable = False
+        is_late = False
         try:
             request.sock = connection.sock
             if request.canceled:
@@ -281,13 +288,30 @@ class Connections:
                 connection.sock, request.timeout, request.patience, health, reused=idle is not None
             )
             complete = _write(connection, watched, request)
+            if request.on_late:
+                abandoned = watched.await_response()
+                if abandoned:
+                    request.on_late(partial(self._read_late, request, connection, watched))
+                    is_late = True
+                    return NoResponse(abandoned, sent=True)
             response = _read(connection, watched)
             reusable = complete and connection.sock is not None
             return response
         except _FAILURES as error:
             return NoResponse(error, sent=True)
         finally:
-            self._release(request, connection, reusable)
+            if not is_late:
+                self._release(request, connection, reusable)
+
+    def _read_late(
+        self, request: Request, connection: HTTPConnection, watched: WatchedSocket
+    ) -> Outcome:
+        try:
+            return _read(connection, watched)
+        except _FAILURES as error:
+            return NoResponse(error, sent=True)
+        finally:
+            self._release(request, connection, reusable=False)
 
     def cancel(self, request: Request) -> None:
         """Make another thread's send return."""
@@ -337,7 +361,8 @@ def _close_all(idle: deque[tuple[Connection, float]]) -> None:
 
 
 def _send_through(connection: "ProxyConnection", request: Request, reused: bool) -> Outcome:
-    timeout = min(request.timeout, request.patience.on_reused) if reused else request.timeout
+    may_abandon = reused and not request.on_late  # httpx cannot read on after a timeout
+    timeout = min(request.timeout, request.patience.on_reused) if may_abandon else request.timeout
 
     def before_send() -> None:
         request.sock = connection.sock

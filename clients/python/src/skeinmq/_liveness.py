@@ -4,7 +4,8 @@
   A request that is overdue there is abandoned. Its retry gets the full timeout.
 - If the client knows another broker, a probe on a new connection checks that this one is alive.
 
-The thread that waits for the response does both, between short socket timeouts.
+The thread that waits for the response does both, between short socket timeouts. An abandoned
+receive is still read to its end, in another thread (_late.py).
 """
 
 import io
@@ -76,6 +77,27 @@ class WatchedSocket:
     patience: Patience
     health: Health
     reused: bool
+    silent_for: float = 0
+    """The seconds that the next transfer has already waited."""
+    received: bytes = b""
+    """The first byte of the response, until it is read."""
+
+    def await_response(self) -> Abandoned | None:
+        """Wait until the response begins, or return why it is overdue.
+
+        In either case it can still be read, and from here on only the timeout ends the exchange.
+        """
+        start = time.monotonic()
+        first = memoryview(bytearray(1))
+        try:
+            count = self.transfer(self.sock.recv_into, first)
+        except Abandoned as abandoned:
+            self.silent_for = time.monotonic() - start
+            return abandoned
+        finally:
+            self.patience = Patience(self.patience.wait)
+        self.received = bytes(first[:count])
+        return None
 
     def sendall(self, data: bytes) -> None:
         rest = memoryview(data)
@@ -87,8 +109,9 @@ class WatchedSocket:
         return io.BufferedReader(_Reader(self))
 
     def transfer(self, operation: Callable[[memoryview], int], data: memoryview) -> int:
-        start = time.monotonic()
-        silence = 0.0
+        silence = self.silent_for
+        start = time.monotonic() - silence
+        self.silent_for = 0
         while True:
             try:
                 count = operation(data)
@@ -127,7 +150,12 @@ class _Reader(io.RawIOBase):
         return True
 
     def readinto(self, buffer: Any) -> int:  # noqa: ANN401
-        return self._watched.transfer(self._watched.sock.recv_into, buffer)
+        watched = self._watched
+        if watched.received:
+            buffer[:1] = watched.received
+            watched.received = b""
+            return 1
+        return watched.transfer(watched.sock.recv_into, buffer)
 
     def close(self) -> None:
         self._file.close()

@@ -56,6 +56,12 @@ class Session:
         call.outlasts_proxy = True
         return self.run(call, self._authorize_in_time if self.cluster.has_token_function else None)
 
+    def run_to_clean_up(self, call: Call[T]) -> T:
+        """Like run_for_service with retries, but also after close."""
+        call.outlasts_proxy = True
+        authorization = self._authorize_in_time if self.cluster.has_token_function else None
+        return _repeat(Attempts(self.cluster, call, authorization), self.connections.send)
+
     def _authorize_in_time(self) -> str | None:
         """Call the token function in another thread, so that one call that hangs stops no loop."""
         result: Future[str | None] = Future()

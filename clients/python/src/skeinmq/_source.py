@@ -6,6 +6,7 @@ from . import _calls
 from ._calls import Call, Delivery, T, Topics
 from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import SkeinError
+from ._late import LateReceives
 from ._records import Job
 from ._session import Session
 
@@ -27,6 +28,7 @@ class Source:
         """The latest lease, in seconds."""
         self.own_lease = lease
         """Replaces the queue's setting."""
+        self.late = LateReceives(session, delays_exit=False)
         self._topics = _calls.topic_list(topic)
         self._names = ", ".join(self._topics)
         self._session = session
@@ -81,7 +83,7 @@ class Source:
         lease = self.own_lease if level6 else self._wanted_lease
         create = not (level6 and self._joined)
         call = _calls.receive(self.queue, self._topics, limit, wait, lease, create, acks)
-        return self.send(call, ATTEMPT_TIMEOUT + RECEIVE_WAIT)
+        return self.send(self.late.watch(call), ATTEMPT_TIMEOUT + RECEIVE_WAIT)
 
     def _look_up(self) -> None:
         """Learn what a receive does not report below feature level 6."""

@@ -19,6 +19,7 @@ from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
 from ._hooks import Hook, with_hooks
 from ._http import DEFAULT_URL, TLS
+from ._late import LateReceives
 from ._manage import Part, Resolution
 from ._records import (
     Data,
@@ -306,7 +307,11 @@ class Client:
         lease: Duration | None = None,
     ) -> list[Job]:
         """Lease jobs, for a caller that settles them itself."""
-        return self._run(_calls.receive(queue, topic, max_records, wait, lease)).jobs
+        late = LateReceives(self._sessions.get())
+        jobs = self._run(late.watch(_calls.receive(queue, topic, max_records, wait, lease))).jobs
+        if not jobs and late.wait():  # the queue only seemed empty
+            return self.receive(queue, topic, max_records=max_records, lease=lease)
+        return jobs
 
     def ack(self, jobs: Jobs) -> list[Job]:
         """Acknowledge jobs. Return those whose lease was lost, or raise LeaseLost if all were."""

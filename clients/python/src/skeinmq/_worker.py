@@ -163,6 +163,7 @@ class Worker(Service[Job]):
 
     def _end(self) -> None:
         self._drain()
+        self._source.late.wait()
 
     def _receive(self) -> None:
         with self._lock:
