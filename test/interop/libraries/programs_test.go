@@ -15,6 +15,9 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
+// unreleased is the version of today's packages. The others are commits.
+const unreleased = "today"
+
 var (
 	interpreters = map[string]string{".py": "python3", ".js": "node", ".cjs": "node"}
 	differsIn    = regexp.MustCompile(`Differs in (\w{8}):`)
@@ -49,7 +52,7 @@ func (p *project) testPrograms(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			differing := differingReleases(t, file)
-			today := p.runProgram(t, b, name, "today")
+			today := p.runProgram(t, b, name, unreleased)
 			if today.status != 0 || today.output == "" {
 				t.Fatalf("today's package %v", today)
 			}
@@ -89,13 +92,30 @@ func (b behavior) String() string {
 	return fmt.Sprintf("ended with status %d, and printed:\n%s", b.status, b.output)
 }
 
+// programCommand returns the command that runs a program. It builds one in Go with the version's client.
+func (p *project) programCommand(t *testing.T, name, version string) []string {
+	if filepath.Ext(name) != ".go" {
+		return []string{interpreters[filepath.Ext(name)], filepath.Join("programs", name)}
+	}
+	source, err := filepath.Abs(filepath.Join("testdata", "programs", name))
+	check(t, err)
+	if version != unreleased {
+		script := fmt.Sprintf("cp ../%s program.go; go build -ldflags=-w -o ../program program.go", name)
+		return []string{filepath.Join(harness.BuildReleased(t, version, script, source), "program")}
+	}
+	program := filepath.Join(t.TempDir(), "program")
+	p.run(t, "go", "build", "-C", harness.Root(), "-ldflags=-w", "-o", program, source)
+	return []string{program}
+}
+
 func (p *project) runProgram(t *testing.T, b *harness.Broker, name, version string) behavior {
 	broker, err := harness.Binary()
 	check(t, err)
-	cmd := p.command(t,
-		"SKEIN_URL="+b.URL(harness.AdminPort, ""), "NAME="+name+"."+version,
-		"BROKER="+broker, "FREE_HOST="+harness.FreeHost(t), "TMPDIR="+t.TempDir(),
-		interpreters[filepath.Ext(name)], filepath.Join("programs", name))
+	env := []string{
+		"SKEIN_URL=" + b.URL(harness.AdminPort, ""), "NAME=" + name + "." + version,
+		"BROKER=" + broker, "FREE_HOST=" + harness.FreeHost(t), "TMPDIR=" + t.TempDir(),
+	}
+	cmd := p.command(t, slices.Concat(env, p.programCommand(t, name, version))...)
 	var stdout, stderr strings.Builder
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr

@@ -12,6 +12,10 @@ NAME = os.environ["NAME"]
 TIMEOUT = 20
 
 
+class _Server(ThreadingHTTPServer):
+    request_queue_size = 512
+
+
 class Proxy(BaseHTTPRequestHandler):
     """Forwards requests to the broker. An instance serves one connection."""
 
@@ -19,7 +23,7 @@ class Proxy(BaseHTTPRequestHandler):
 
     @classmethod
     def start(cls) -> str:
-        server = ThreadingHTTPServer(("127.0.0.1", 0), cls)
+        server = _Server(("127.0.0.1", 0), cls)
         threading.Thread(target=server.serve_forever, daemon=True).start()
         return f"http://127.0.0.1:{server.server_port}"
 
@@ -28,11 +32,15 @@ class Proxy(BaseHTTPRequestHandler):
 
     do_GET = do_POST
 
+    def before_response(self, status: int) -> None:
+        """Called when the broker has responded."""
+
     def forward(self, body: bytes) -> None:
         with closing(HTTPConnection(urlsplit(URL).netloc)) as broker:
             broker.request(self.command, self.path, body, dict(self.headers))
             response = broker.getresponse()
             content = response.read()
+        self.before_response(response.status)
         self.send_response_only(response.status)
         for name, value in response.getheaders():
             if name not in ("Transfer-Encoding", "Content-Length"):

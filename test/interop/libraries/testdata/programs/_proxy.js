@@ -3,13 +3,13 @@ import { createServer, request } from "node:http";
 import { buffer } from "node:stream/consumers";
 
 /**
- * Sends a request on to the broker, and returns its status and body.
+ * Sends a request on to the broker, and returns its status, headers and body.
  * @param {import("node:http").IncomingMessage} incoming
  */
 export async function forward(incoming) {
   const { url, method, headers } = incoming;
   const [reply] = await once(incoming.pipe(request(`${process.env.SKEIN_URL}${url}`, { method, headers })), "response");
-  return { status: reply.statusCode, body: await buffer(reply) };
+  return { status: reply.statusCode, headers: reply.headers, body: await buffer(reply) };
 }
 
 /**
