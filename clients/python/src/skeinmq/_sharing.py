@@ -330,11 +330,16 @@ class Sharer:
                 if write.deadline > now:
                     return write.deadline - now
             lane.behind.remove(write)
+            expired = [write]
             for first in {line.first for line in write.lines.values()}:
                 may_succeed = first.in_flight or first in lane.waiting
                 if first.deadline <= write.deadline and not may_succeed:
+                    if first in lane.behind:  # in another line, where nothing would wake it now
+                        expired.append(first)
                     lane.leave_lines(first)
-        write.deliver(NoResponse(TimeoutError("waited for an earlier call of its key"), sent=False))
+        for call in expired:
+            cause = TimeoutError("waited for an earlier call of its key")
+            call.deliver(NoResponse(cause, sent=False))
         self.dispatch(lane)
         return None
 
