@@ -68,12 +68,31 @@ func testResponseIsFilledGroupByGroup(t *testing.T, b *broker) {
 	b.delete(url, b.wantBodies(url, nil, "c1")...)
 
 	b.delete(url, batch[1])
-	b.setVisibility(url, 0, batch[0])
+	b.setVisibility(url, 0, batch[2])
 	b.wantBodies(url, nil, "")
 	b.wantCounts(url, "2 2 0")
-	b.setVisibility(url, 1, batch[2])
+	b.setVisibility(url, 1, batch[0])
 	b.wantBodies(url, nil, "b1 b3")
 	b.fails(invalidValue, "DeleteMessage", request{"QueueUrl": url, "ReceiptHandle": batch[0].ReceiptHandle})
+}
+
+func TestFailingFIFOMessageReturnsAlone(t *testing.T) {
+	b := startBroker(t)
+	b.createQueue("dead.fifo", fifo)
+	url := b.createQueue("jobs.fifo", fifo)
+	b.set(url, "VisibilityTimeout", "600")
+	b.set(url, "RedrivePolicy", redriveTo("dead.fifo", "3"))
+	b.sendBatch(url, "a1 a2 a3 a4")
+	batch := b.wantBodies(url, request{"MaxNumberOfMessages": 3}, "a1 a2 a3")
+	b.delete(url, batch[0])
+	b.setVisibility(url, 0, batch[1])
+	for range 2 {
+		b.setVisibility(url, 0, b.wantBodies(url, nil, "a2")...)
+	}
+	b.wantBodies("dead.fifo", nil, "a2")
+	b.wantBodies(url, nil, "")
+	b.delete(url, batch[2])
+	b.wantBodies(url, nil, "a4")
 }
 
 func TestRepeatedReceive(t *testing.T) { inBothProtocols(t, testRepeatedReceive) }

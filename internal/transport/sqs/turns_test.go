@@ -2,6 +2,7 @@ package sqs_test
 
 import (
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/base/integration"
@@ -24,6 +25,38 @@ func testFailingMessageStopsNoOther(t *testing.T, b *broker) {
 		}
 	}
 	t.Errorf("saw %d of %d messages", len(seen), messages)
+}
+
+func TestFailingGroupsTakeOnlyTheirTurns(t *testing.T) {
+	b := startBroker(t)
+	url := b.createQueue("jobs.fifo", fifo)
+	for n := range 12 {
+		b.sendBatch(url, fmt.Sprintf("a%d b%d c%d", n, n, n))
+	}
+	const good = 40
+	for group := range good {
+		b.call("SendMessage", request{"QueueUrl": url, "MessageGroupId": fmt.Sprint(group), "MessageBody": fmt.Sprint("good", group)})
+	}
+	failed := 0
+	for deleted := 0; deleted < good; {
+		var entries []request
+		for i, m := range b.receive(url, request{"VisibilityTimeout": 600}) {
+			if strings.HasPrefix(m.Body, "good") {
+				b.delete(url, m)
+				deleted++
+			} else {
+				entries = append(entries, request{"Id": fmt.Sprint(i), "ReceiptHandle": m.ReceiptHandle, "VisibilityTimeout": 0})
+			}
+		}
+		if len(entries) > 0 {
+			b.call("ChangeMessageVisibilityBatch", request{"QueueUrl": url, "Entries": entries})
+		}
+		failed += len(entries)
+		if failed > 2*good {
+			t.Fatalf("%d deliveries failed, and %d of %d good messages ran", failed, deleted, good)
+		}
+	}
+	t.Logf("%d deliveries failed", failed)
 }
 
 func TestTimeoutsKeepBatchesFull(t *testing.T) {

@@ -12,8 +12,11 @@ import (
 //  1. PlanBatches follows each ready job with the next ones of its key.
 //  2. As Lease takes them, each passes the key on, as a job leaves its lane. It keeps the key in
 //     fields.Batch. Such entries, followed by the key's head, are the key's batch.
-//  3. A ready entry of a batch is blocked unless it is the first, and none is running. That is derived after
-//     each change, and not stored.
+//  3. A ready entry of a batch is blocked unless it is the first. That is derived after each change, and not
+//     stored.
+//
+// A job waits only for those ahead of it. The first can return while later ones are still leased, and a
+// response never passes a leased job, so the jobs that were never delivered stay behind the whole batch.
 //
 // Each job thus has its own lease and count, and finishes in any order. Keeping the key at the first job
 // would instead need a mark for each later one that has finished.
@@ -68,6 +71,9 @@ func (t *jobTable) ahead(e *entry) []*entry {
 }
 
 // PlanBatches is like Plan, but fills the response from as few keys as it can. It ignores suspects.
+//
+// A batch takes one turn, so a key that keeps failing would get ten deliveries for each fresh job. While
+// fresh jobs are ready, the followers of a returning job therefore get only the space that is left (Q3).
 func (q *Queue) PlanBatches(want int) Plan {
 	p := q.Plan(want)
 	p.IgnoreSuspects()
@@ -79,23 +85,40 @@ func (q *Queue) PlanBatches(want int) Plan {
 	// Batches that fail again and again must leave entries to other keys.
 	room := min(p.Room, q.capacity.returnRoom()/2-q.entries.batches.entries)
 
-	firsts := p.Ready
-	p.Ready = nil
-	for i, offset := range firsts {
-		p.Ready = append(p.Ready, offset)
-		limit := min(maxBatch-1, want-len(p.Ready))
-		followers, newEntries := q.followers(q.entries.active[offset], limit, room)
-		p.Ready = append(p.Ready, followers...)
+	var batches [][]topology.Offset
+	space := want
+	addFollowers := func(i int) {
+		first := q.entries.active[batches[i][0]]
+		followers, newEntries := q.followers(first, min(maxBatch-1, space), room)
+		batches[i] = append(batches[i], followers...)
+		space -= len(followers)
 		room -= newEntries
-		if len(p.Ready) < want {
-			continue
+	}
+	hasFresh := q.entries.turns.startableFresh > 0
+	var postponed []int
+	for i, offset := range p.Ready {
+		if space == 0 {
+			break
 		}
+		batches = append(batches, []topology.Offset{offset})
+		space--
+		if hasFresh && q.entries.active[offset].line == returning {
+			postponed = append(postponed, i)
+		} else {
+			addFollowers(i)
+		}
+	}
+	// If space is left, p.Short already asks for further fresh jobs, which would take it.
+	if space == 0 {
 		p.Short = q.capacity.shortage(1)
-		if i > 0 && q.next-firsts[0] < MaxPage { // the first key may have more jobs nearby
+		if len(batches) > 1 && q.next-p.Ready[0] < MaxPage { // the first key may have more jobs nearby
 			p.Short = want
 		}
-		break
 	}
+	for _, i := range postponed {
+		addFollowers(i)
+	}
+	p.Ready = slices.Concat(batches...)
 	return p
 }
 
@@ -107,7 +130,9 @@ func (q *Queue) followers(e *entry, limit, room int) (offsets []topology.Offset,
 		if other.offset <= e.offset {
 			continue
 		}
-		if other.State != ready || len(offsets) == limit {
+		// A worker does not run the jobs behind one that fails. They must not use up their deliveries there.
+		needsOwnTurn := other.Deliveries > 0 && q.hasLeftAtMost(other, 1)
+		if other.State != ready || needsOwnTurn || len(offsets) == limit {
 			return offsets, 0
 		}
 		offsets = append(offsets, other.offset)
@@ -158,17 +183,14 @@ func (q *Queue) orderBatch(key uint64) {
 	if key == 0 {
 		return
 	}
-	if len(q.entries.batches.byKey[key]) == 0 {
+	if len(q.entries.batches.byKey[key]) == 0 { // the usual case needs no list
 		if head := q.chains.heads[key]; head != nil {
 			q.setBlocked(head, false)
 		}
 		return
 	}
-	batch := q.batchOf(key)
-	mustWait := slices.ContainsFunc(batch, (*entry).isRunning)
-	for _, e := range batch {
-		q.setBlocked(e, mustWait && e.State == ready)
-		mustWait = true
+	for i, e := range q.batchOf(key) {
+		q.setBlocked(e, i > 0 && e.State == ready)
 	}
 }
 

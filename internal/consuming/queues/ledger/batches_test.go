@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
@@ -19,26 +20,16 @@ func (w *world) plan(want int) Plan {
 // checkBatches compares the batches and the blocked entries with a recount.
 func (w *world) checkBatches(q *Queue) {
 	var recount batchSet
-	isRunning := map[uint64]bool{}
 	for _, e := range q.entries.sorted() {
 		recount.add(e)
-		isRunning[e.orderKey()] = isRunning[e.orderKey()] || e.isRunning()
 	}
 	w.check(recount.entries == q.entries.batches.entries, "the batches differ from a recount")
 	for _, e := range q.entries.active {
 		batch := recount.byKey[e.orderKey()]
-		mayStart := len(batch) == 0
-		if !mayStart {
-			mayStart = batch[0] == e && !isRunning[e.orderKey()]
-		}
+		mayStart := len(batch) == 0 || batch[0] == e
 		w.check(slices.Equal(batch, q.entries.batches.byKey[e.orderKey()]), "a batch differs from a recount")
 		w.check(e.blocked == (e.State == ready && !mayStart), "the wrong entries are blocked")
 	}
-}
-
-// waitsForBatch reports whether the first job of a key may be waiting for a later one.
-func (m *reference) waitsForBatch(key uint64) bool {
-	return m.sqs && slices.ContainsFunc(m.open, func(d delivery) bool { return m.records[d.Offset].Key == key })
 }
 
 // followersIn returns the planned jobs that take no turn of their own.
@@ -50,12 +41,28 @@ func (m *reference) followersIn(plan Plan) map[topology.Offset]bool {
 	return isFollower
 }
 
-// checkExclusive fails if another receive has a job of the same key.
+// checkExclusive fails if another receive has an earlier job of the same key.
 func (m *reference) checkExclusive(d delivery) {
 	for _, other := range m.open {
-		sharesKey := m.records[other.Offset].Key == m.records[d.Offset].Key
-		if sharesKey && other.Lease != d.Lease && !m.rows[other.Offset].unordered {
-			m.t.Fatalf("two workers have one key: job %d runs beside %d", d.Offset, other.Offset)
+		isAhead := m.records[other.Offset].Key == m.records[d.Offset].Key && other.Offset < d.Offset
+		if isAhead && other.Lease != d.Lease && !m.rows[other.Offset].unordered {
+			m.t.Fatalf("two workers have one key: job %d runs behind %d", d.Offset, other.Offset)
+		}
+	}
+}
+
+// checkFollowers fails if the batch of a returning job has taken the place of a runnable fresh job.
+func (m *reference) checkFollowers(runnable []topology.Offset, plan Plan) {
+	isLeftOut := func(offset topology.Offset) bool {
+		return !m.rows[offset].returning && !slices.Contains(plan.Ready, offset)
+	}
+	if !slices.ContainsFunc(runnable, isLeftOut) || plan.Room == 0 {
+		return
+	}
+	isFollower := m.followersIn(plan)
+	for i, offset := range plan.Ready {
+		if isFollower[offset] && !isFollower[plan.Ready[i-1]] && m.rows[plan.Ready[i-1]].returning {
+			m.t.Fatalf("a returning batch takes more than its turn: job %d is in %v", offset, plan.Ready)
 		}
 	}
 }
@@ -90,24 +97,169 @@ func newBatchWorld(t *testing.T, settings string, jobs int) *world {
 	return w
 }
 
-func TestBatchReturnsInOrderOnceNoneOfItRuns(t *testing.T) {
-	w := newBatchWorld(t, `{"ordering":"key","lease":"10s"}`, 4)
-	batch := w.receive(0, 1, 2, 3)
+func (w *world) extend(d delivery, lease time.Duration) {
+	w.q().Settle([]Ref{d.Ref}, core.Settlement{Verdict: core.VerdictExtend, Delay: &lease})
+}
+
+func TestQ6JobWaitsOnlyForThoseAheadOfIt(t *testing.T) {
+	w := newBatchWorld(t, `{"ordering":"key","lease":"10s"}`, 5)
+	batch := w.receive(0, 1, 2, 3, 4)
 	w.produce(1, 0)
-	w.settle(batch[0], core.VerdictExpire)
+	w.settle(batch[1], core.VerdictExpire)
 	w.settle(batch[3], core.VerdictAck)
-	w.q().Settle([]Ref{batch[2].Ref}, core.Settlement{Verdict: core.VerdictExtend, Delay: new(time.Minute)})
-	w.advance(30 * time.Second)
+	w.extend(batch[2], time.Minute)
 	w.failover()
 	w.receive()
-	_, renewable := w.q().FindLease(func(uint64) bool { return true })
-	w.check(len(renewable) == 0, "a repeated receive would skip the first job")
 
 	w.woken = false
-	w.advance(time.Minute)
+	w.advance(30 * time.Second)
 	w.check(w.woken, "no receiver was woken")
-	again := w.receive(0, 1, 2, 4)
-	w.check(again[2].count == 2 && again[3].count == 1, "the deliveries are miscounted")
+	again := w.receive(0, 1)
+	_, renewable := w.q().FindLease(func(id uint64) bool { return id == batch[2].Lease })
+	w.check(len(renewable) == 0, "a repeated receive would skip the first job")
+	w.settle(again[0], core.VerdictAck)
+	w.settle(again[1], core.VerdictAck)
+	w.receive()
+
+	w.advance(time.Minute)
+	again = w.receive(2, 4, 5)
+	w.check(again[1].count == 2 && again[2].count == 1, "the deliveries are miscounted")
+}
+
+// poisonCase is a worker that stops each batch at one job, which always fails.
+type poisonCase struct {
+	bad           topology.Offset
+	backoff       time.Duration // 0 ends the lease at once, and leaseTime leaves it as it is
+	maxDeliveries int
+	failovers     bool // after every step
+}
+
+const poisonJobs, leaseTime = 12, 12 * time.Second
+
+func TestQ6FailingJobDiesAlone(t *testing.T) {
+	for _, bad := range []topology.Offset{0, 4, maxBatch - 1} {
+		for _, backoff := range []time.Duration{0, time.Second, 5 * time.Second, leaseTime, 20 * time.Second} {
+			for _, maxDeliveries := range []int{2, 3, 5} {
+				for _, failovers := range []bool{false, true} {
+					c := poisonCase{bad, backoff, maxDeliveries, failovers}
+					t.Run(fmt.Sprint(c), c.run)
+				}
+			}
+		}
+	}
+}
+
+func (c poisonCase) run(t *testing.T) {
+	settings := fmt.Sprintf(`{"ordering":"key","lease":%q,"maxDeliveries":%d}`, leaseTime, c.maxDeliveries)
+	w := newBatchWorld(t, settings, poisonJobs)
+	endStep := func() {
+		if c.failovers {
+			w.q().flush() // or each leader would extend the leases that have expired
+			w.failover()
+		}
+		w.checkInvariants()
+	}
+	var finished []topology.Offset
+	tries := 0
+	for range 50 {
+		for _, d := range w.lease(w.prepare(maxBatch, MaxPage), false) {
+			if d.Offset == c.bad {
+				tries++
+				w.backOff(d, c.backoff)
+				break
+			}
+			w.settle(d, core.VerdictAck)
+			finished = append(finished, d.Offset)
+		}
+		endStep()
+		w.advance(failoverGrace + time.Second)
+		endStep()
+		finished = append(finished, w.writeLetters(nil)...)
+	}
+	s := w.status()
+	if tries != c.maxDeliveries || s.Dead != 1 || s.Acked != poisonJobs-1 || !slices.IsSorted(finished) {
+		t.Errorf("after %d tries, %d jobs are dead and %d acknowledged, in the order %v", tries, s.Dead, s.Acked, finished)
+	}
+}
+
+// backOff does what ChangeMessageVisibility does.
+func (w *world) backOff(d delivery, backoff time.Duration) {
+	if backoff == 0 {
+		w.settle(d, core.VerdictExpire)
+	} else {
+		w.extend(d, backoff)
+	}
+}
+
+func TestQ6BackoffDoesNotWaitForTheRestOfItsBatch(t *testing.T) {
+	for _, backoff := range []time.Duration{0, time.Second} {
+		w := newBatchWorld(t, `{"ordering":"key","lease":"1h","maxDeliveries":0}`, 3)
+		batch := w.receive(0, 1, 2)
+		w.produce(1, 0)
+		w.settle(batch[0], core.VerdictAck)
+		bad := batch[1]
+		for range 20 {
+			w.backOff(bad, backoff)
+			w.advance(backoff + time.Millisecond)
+			bad = w.receive(1)[0]
+			w.failover()
+			w.receive()
+		}
+		w.settle(bad, core.VerdictAck)
+		w.receive()
+		w.check(w.settle(batch[2], core.VerdictAck), "the last job has lost its lease")
+		w.receive(3)
+	}
+}
+
+func TestQ3FailingKeysTakeOnlyTheirTurns(t *testing.T) {
+	const goodJobs = 40
+	for _, failing := range []struct{ keys, backlog int }{{3, 1}, {3, 4}, {3, 12}, {12, MaxPage / 10}} {
+		for _, goodKeys := range []int{1, 7, goodJobs} {
+			for want := 1; want <= maxBatch; want++ {
+				w := newBatchWorld(t, `{"ordering":"key","maxDeliveries":0}`, 0)
+				for key := range failing.keys {
+					w.produceMany(failing.backlog, uint64(1+key), 0)
+				}
+				for i := range goodJobs {
+					w.produce(uint64(1+failing.keys+i%goodKeys), 0)
+				}
+				retries := w.retriesUntilAcked(want, goodJobs, func(key uint64) bool { return key <= uint64(failing.keys) })
+				// The first deliveries of the failing keys are turns too, and the last response has spare space.
+				if retries == 0 || retries > goodJobs+failing.keys+want {
+					t.Errorf("%d retries of %+v, with %d good keys and responses of %d", retries, failing, goodKeys, want)
+				}
+			}
+		}
+	}
+}
+
+// retriesUntilAcked receives until it has acknowledged that many jobs, and counts the repeated deliveries.
+func (w *world) retriesUntilAcked(want, jobs int, fails func(key uint64) bool) (retries int) {
+	for receives := 0; jobs > 0; receives++ {
+		w.check(receives < 1000, "the good jobs starve")
+		for _, d := range w.lease(w.prepare(want, want), false) {
+			if d.count > 1 {
+				retries++
+			}
+			if fails(w.records[d.Offset].Key) {
+				w.settle(d, core.VerdictExpire)
+			} else {
+				w.settle(d, core.VerdictAck)
+				jobs--
+			}
+		}
+		w.advance(time.Millisecond)
+	}
+	return retries
+}
+
+func TestReturningBatchFillsTheSpaceThatIsLeft(t *testing.T) {
+	w := newBatchWorld(t, `{"ordering":"key","maxDeliveries":0}`, maxBatch)
+	w.receive(0, 1, 2, 3, 4, 5, 6, 7, 8, 9)
+	w.advance(time.Hour)
+	w.produceMany(3, 2, 0)
+	w.receive(0, 1, 2, 3, 4, 5, 6, 10, 11, 12)
 }
 
 func TestBatchesStayFullThroughABacklog(t *testing.T) {

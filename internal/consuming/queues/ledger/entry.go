@@ -92,7 +92,7 @@ type entry struct {
 	timer  int32 // its index in Machine.timers, while it is leased or waiting
 	dirty  bool
 
-	blocked bool // it is ready, but waits for others of its batch
+	blocked bool // it is ready, but waits for those ahead of it in its batch
 
 	// While it is ready or running:
 	returned bool // it was returning when it became ready

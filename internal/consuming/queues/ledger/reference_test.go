@@ -69,11 +69,11 @@ func TestReferenceModel(t *testing.T) {
 		list = append(list, seed)
 	}
 	for _, seed := range list {
-		config := referenceConfig{
+		config := referenceConfig{ // each field has a digit of its own, so 36 seeds cover all combinations
 			mode:   []string{"plain", "ordered", "capped"}[seed%3],
 			memory: []string{"ample", "low", "full"}[seed/3%3],
 			paced:  seed/9%2 == 1,
-			sqs:    seed%2 == 1,
+			sqs:    seed/18%2 == 1,
 		}
 		t.Run(fmt.Sprintf("%s,%s,seed=%d", config.mode, config.memory, seed), func(t *testing.T) {
 			m := newReference(t, config, uint64(seed))
@@ -119,7 +119,7 @@ func (m *reference) runnable() (offsets []topology.Offset) {
 		r := m.records[i]
 		isBlocked := false
 		if m.mode == "ordered" && r.Key != 0 {
-			isBlocked = isTaken[r.Key] || m.waitsForBatch(r.Key)
+			isBlocked = isTaken[r.Key]
 			isTaken[r.Key] = true
 		} else if tenant := m.lineOf(r.Offset).tenant; tenant != 0 {
 			isBlocked = running[tenant] >= m.limit
@@ -148,6 +148,7 @@ func (m *reference) receive(want int) []delivery {
 	runnable := m.runnable()
 	m.batches = m.sqs && m.r.IntN(4) > 0
 	plan := m.prepare(want, MaxPage)
+	m.checkFollowers(runnable, plan)
 	if m.paced && len(plan.Ready) > 1 {
 		plan.Ready = plan.Ready[:1+m.r.IntN(len(plan.Ready))]
 	}
