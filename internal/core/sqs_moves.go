@@ -37,7 +37,7 @@ type MoveTask struct {
 	Owner   PushOwner `json:"owner"`
 	// Ends excludes later messages, such as those that were moved and have failed again.
 	Ends   map[topology.Partition]topology.Offset `json:"ends,omitempty"`
-	ToMove int64                                  `json:"toMove"` // the visible messages at its start
+	ToMove int64                                  `json:"toMove"` // the messages at its start
 
 	Status  MoveStatus `json:"status"`
 	Moved   int64      `json:"moved"` // can be too low after a failover

@@ -26,15 +26,15 @@ import (
 //
 // The next coordinator simply continues. The leases of an interrupted step expire, and the keys keep its
 // messages from being copied twice.
+//
+// The task completes only when the source has no message from before its start, however long one stays in
+// flight. If some cannot be moved, it moves all others (sqs_sweep.go), and then fails.
 
 const (
 	maxRunningMoves = 32 // on a broker; further tasks wait
 	moveBatch       = 100
 	moveBatchBytes  = 256 << 10
 	moveLease       = 10 * time.Second
-	// movePatience is how long a task waits for messages that are in flight. It outlasts the leases of a
-	// previous coordinator.
-	movePatience = 2 * moveLease
 	// movePause follows a step that has moved nothing.
 	movePause = 500 * time.Millisecond
 )
@@ -43,6 +43,11 @@ const (
 type moveFailure string
 
 func (f moveFailure) Error() string { return string(f) }
+
+// unmovableError is a lasting failure that leaves some messages in the source, and need not stop the others.
+type unmovableError struct{ cause error }
+
+func (e unmovableError) Error() string { return e.cause.Error() }
 
 // movers tracks the tasks that a coordinator is running.
 type movers struct {
@@ -68,7 +73,7 @@ func (co *Coordinator) resumeMove(d *catalog.Definition) {
 	}
 	addr, _ := netip.ParseAddr(task.Owner.Addr) // invalid if it is unknown
 	caller := core.Caller{Principal: task.Owner.Principal, Origin: core.Origin{Addr: addr, Subject: task.Owner.Subject}}
-	m := &mover{co: co, broker: co.cfg.Broker(), caller: caller, source: d.Name, task: task, lastBusy: time.Now()}
+	m := &mover{co: co, broker: co.cfg.Broker(), caller: caller, source: d.Name, task: task}
 	co.movers.running.Store(task.ID, true)
 	co.tasks.start(func(ctx context.Context) {
 		defer co.movers.running.Delete(task.ID)
@@ -84,8 +89,8 @@ type mover struct {
 	caller core.Caller
 	source string
 
-	task     core.MoveTask
-	lastBusy time.Time // when a step last found messages, or could not look for any
+	task  core.MoveTask
+	sweep *sweep // nil unless one is in progress
 }
 
 // run stores the task's progress every second, and so learns of a cancellation. If that fails, the next
@@ -114,23 +119,40 @@ func (m *mover) run(ctx context.Context) {
 // step moves one batch, updates m.task, and returns the pause before the next step.
 func (m *mover) step(ctx context.Context) time.Duration {
 	began := time.Now()
-	moved, err := m.moveBatch(ctx)
+	moved, err := m.moveSome(ctx)
 	m.task.Moved += moved
-	if moved > 0 || err != nil {
-		m.lastBusy = time.Now()
-	}
 	m.task.Failure = failureReason(err)
+	foundNothing := moved == 0 && err == nil && m.sweep == nil
 	switch {
 	case m.task.Failure != "":
 		m.task.Status = core.MoveFailed
-	case moved == 0 && err == nil && m.isComplete(ctx):
+	case foundNothing && m.isComplete(ctx):
 		m.task.Status = core.MoveCompleted
-	case moved == 0:
+	case foundNothing, moved == 0 && err != nil:
 		return movePause
 	case m.task.PerSecond > 0:
 		return time.Duration(moved)*time.Second/time.Duration(m.task.PerSecond) - time.Since(began)
 	}
 	return 0
+}
+
+// moveSome leases messages for as long as that moves any, and then sweeps past those that cannot be moved.
+func (m *mover) moveSome(ctx context.Context) (moved int64, err error) {
+	if m.sweep != nil {
+		moved, err = m.sweep.movePage(ctx)
+		if m.sweep.isDone {
+			m.sweep = nil
+		}
+		return moved, err
+	}
+	moved, err = m.moveBatch(ctx)
+	if _, isUnmovable := errors.AsType[unmovableError](err); !isUnmovable {
+		return moved, err
+	}
+	if moved == 0 {
+		m.sweep = &sweep{mover: m, heldGroups: map[movedGroup]bool{}}
+	}
+	return moved, nil
 }
 
 // failureReason returns "" if a later attempt may succeed.
@@ -149,19 +171,25 @@ func failureReason(err error) string {
 	return ""
 }
 
-// isComplete follows a step that has found nothing to move.
+// isComplete reports whether the source is known to have no message from before the task's start.
 func (m *mover) isComplete(ctx context.Context) bool {
-	if m.task.Moved >= m.task.ToMove {
-		return true
-	}
 	status, err := m.co.describe(ctx, m.source)
 	if err != nil {
 		return false
 	}
-	hasMore := func(p topology.QueuePartition) bool { return p.Topic == m.source && p.Start < m.task.Ends[p.Partition] }
-	isHeldBack := status.Paused || !status.MaxRate.IsZero()
-	hasWaited := !isHeldBack && time.Since(m.lastBusy) > movePatience
-	return hasWaited || !slices.ContainsFunc(status.Partitions, hasMore)
+	hasMore := func(p topology.QueuePartition) bool {
+		return p.Topic == m.source && p.Start < min(p.End, m.task.Ends[p.Partition])
+	}
+	return !slices.ContainsFunc(status.Partitions, hasMore)
+}
+
+// batchSize returns how many messages a step may move.
+func (m *mover) batchSize() int {
+	if m.task.PerSecond == 0 {
+		return moveBatch
+	}
+	const stepsPerSecond = 5
+	return min(moveBatch, max(1, int(m.task.PerSecond)/stepsPerSecond))
 }
 
 // moveBatch returns how many messages have left the source, also after an error.
@@ -179,7 +207,7 @@ func (m *mover) moveBatch(ctx context.Context) (int64, error) {
 		destination, err := m.destinationOf(message)
 		if err != nil {
 			failure = err
-			break
+			continue
 		}
 		byDestination[destination] = append(byDestination[destination], message)
 	}
@@ -206,11 +234,7 @@ func (m *mover) receive(ctx context.Context) (messages []*movedMessage, _ error)
 		Lease: moveLease, IgnoreSuspects: true, KeyBatches: true,
 	}
 	r.MaxBytes = moveBatchBytes
-	r.MaxRecords = moveBatch
-	if m.task.PerSecond > 0 {
-		const stepsPerSecond = 5
-		r.MaxRecords = min(moveBatch, max(1, int(m.task.PerSecond)/stepsPerSecond))
-	}
+	r.MaxRecords = m.batchSize()
 	var collector messageCollector
 	r.Encoding.New = func(*core.Buffer) core.Encoder {
 		collector = nil
@@ -230,11 +254,11 @@ func (m *mover) destinationOf(message *movedMessage) (string, error) {
 	origin := &message.origin
 	switch {
 	case origin.Omitted > 0:
-		return "", moveFailure("a dead letter has no copy of its message; retry it with 'broker queues dead retry'")
+		return "", unmovableError{moveFailure("a dead letter has no copy of its message; retry it with 'broker queues dead retry'")}
 	case m.task.Destination != "":
 		return m.task.Destination, nil
 	case origin.Job.Topic == "" || origin.Job.Topic == m.source:
-		return "", moveFailure("CouldNotDetermineMessageSource")
+		return "", unmovableError{moveFailure("CouldNotDetermineMessageSource")}
 	}
 	return origin.Job.Topic, nil
 }
@@ -243,7 +267,7 @@ func (m *mover) destinationOf(message *movedMessage) (string, error) {
 func (m *mover) send(ctx context.Context, destination string, messages []*movedMessage) (failure error) {
 	q, err := m.broker.SQSQueues.FindSQSQueue(ctx, m.caller, destination) // its topic may have outlived it
 	if err != nil {
-		return err
+		return m.classify(err)
 	}
 	// An ACL for all users outlasts the account. The call above has shown that the accounts are current.
 	if m.task.Owner.IsUser && !m.co.cfg.IsUser(m.caller.Principal) {
@@ -261,7 +285,18 @@ func (m *mover) send(ctx context.Context, destination string, messages []*movedM
 		messages[i].isCopied = result.Err == nil
 		failure = worse(failure, result.Err)
 	}
-	return failure
+	return m.classify(failure)
+}
+
+// classify marks an error of a destination as an unmovableError, unless it may pass or would hit all messages.
+func (m *mover) classify(err error) error {
+	isLasting := failureReason(err) != ""
+	rejectsMessage := errors.Is(err, topology.ErrInvalid) || errors.Is(err, topology.ErrTooLarge)
+	mayHaveOtherDestinations := m.task.Destination == ""
+	if isLasting && (rejectsMessage || mayHaveOtherDestinations) {
+		return unmovableError{err}
+	}
+	return err
 }
 
 // settle returns to how many of the receipts the verdict has applied.
@@ -277,11 +312,11 @@ func (m *mover) settle(ctx context.Context, receipts []string, verdict core.Verd
 	return int64(len(receipts) - len(lost)), nil
 }
 
-// movedMessage is a message that a task has leased.
+// movedMessage is a message that a task has read.
 type movedMessage struct {
 	partition topology.Partition
 	offset    topology.Offset
-	receipt   string
+	receipt   string            // empty in a sweep
 	origin    deadletter.Origin // zero if it is no dead letter
 	content   recordbatch.Record
 	isCopied  bool
@@ -289,6 +324,11 @@ type movedMessage struct {
 
 // messageCollector is a core.Encoder that keeps a copy of each message, and encodes nothing.
 type messageCollector []*movedMessage
+
+// encoding returns an Encoding that adds to c.
+func (c *messageCollector) encoding() core.Encoding {
+	return core.Encoding{New: func(*core.Buffer) core.Encoder { return c }}
+}
 
 func (*messageCollector) Cost(r *recordbatch.Record) int { return r.Bytes() }
 func (*messageCollector) Finish() (string, [][]byte)     { return "", nil }

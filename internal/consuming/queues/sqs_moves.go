@@ -89,7 +89,7 @@ func (v *SQS) StartMove(ctx context.Context, c core.Caller, source string, optio
 	for _, p := range status.Partitions {
 		if p.Topic == source {
 			task.Ends[p.Partition] = p.End
-			task.ToMove += max(0, p.Backlog-p.Leased)
+			task.ToMove += p.Backlog + p.Delayed
 		}
 	}
 	return v.peers.changeMove(ctx, source, moveChange{Start: true, Task: task})

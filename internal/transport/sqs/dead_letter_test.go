@@ -22,6 +22,12 @@ func (b *broker) failMessages(queue, dead, bodies string) {
 	b.set(queue, "RedrivePolicy", redriveTo(dead, "1"))
 	b.sendBatch(queue, bodies)
 	b.setVisibility(queue, 0, b.wantBodies(queue, request{"VisibilityTimeout": 600}, bodies)...)
+	b.awaitLetters(queue)
+}
+
+// awaitLetters waits until all messages have left a queue.
+func (b *broker) awaitLetters(queue string) {
+	b.t.Helper()
 	nodetest.Await(b.t, "the dead letters", func() bool {
 		p := b.status(queue).Partitions[0]
 		return p.Start == p.End

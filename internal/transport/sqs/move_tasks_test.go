@@ -1,6 +1,8 @@
 package sqs_test
 
 import (
+	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -55,6 +57,101 @@ func TestMoveTaskStopsAtARejectedFIFOMessage(t *testing.T) {
 	b.awaitMove("dead.fifo", "FAILED")
 	b.wantBodies("jobs.fifo", nil, "a1")
 	b.wantCounts("dead.fifo", "2 0 0")
+}
+
+// drain deletes the messages of a queue, and returns their bodies in the order of delivery.
+func (b *broker) drain(queue string) (bodies []string) {
+	b.t.Helper()
+	for b.attributes(queue)["ApproximateNumberOfMessages"] != "0" {
+		messages := b.receive(queue, request{"VisibilityTimeout": 600})
+		for _, m := range messages {
+			bodies = append(bodies, m.Body)
+		}
+		b.delete(queue, messages...)
+	}
+	return bodies
+}
+
+func (b *broker) wantDrained(queue, want string) {
+	b.t.Helper()
+	if got := strings.Join(b.drain(queue), " "); got != want {
+		b.t.Errorf("%s had %.300q, want %.300q", queue, got, want)
+	}
+}
+
+// sendDirectly sends messages that are no dead letters, in the group a.
+func (b *broker) sendDirectly(queue string, count int) {
+	b.t.Helper()
+	for i := range count {
+		b.sendBatch(queue, fmt.Sprint("a-direct-", i))
+	}
+}
+
+func TestMoveTaskPassesDirectMessages(t *testing.T) {
+	integration.Test(t)
+	t.Parallel()
+	large := strings.Repeat("a", 100<<10) // a list of jobs omits it
+	for _, suffix := range []string{"", ".fifo"} {
+		for _, direct := range []int{1, 12} {
+			for _, rate := range []int{5, 500} {
+				t.Run(fmt.Sprintf("dead%s,direct=%d,rate=%d", suffix, direct, rate), func(t *testing.T) {
+					b := startBroker(t)
+					jobs, dead := "jobs"+suffix, "dead"+suffix
+					b.failMessages(jobs, dead, "a1")
+					b.sendDirectly(dead, direct)
+					b.failMessages("other"+suffix, dead, large)
+					b.sendBatch(jobs, "a2 a3")
+					b.setVisibility(jobs, 0, b.wantBodies(jobs, request{"VisibilityTimeout": 600}, "a2 a3")...)
+					b.awaitLetters(jobs)
+
+					b.call("StartMessageMoveTask", request{"SourceArn": arnPrefix + dead, "MaxNumberOfMessagesPerSecond": rate})
+					task := b.awaitMove(dead, "FAILED")
+					if task.Moved != 4 || task.FailureReason != "CouldNotDetermineMessageSource" {
+						t.Errorf("the task is %+v", task)
+					}
+					b.wantCounts(dead, fmt.Sprint(direct, " 0 0"))
+					b.wantOpenLetters(jobs, 0)
+					b.wantDrained("other"+suffix, large)
+					moved := b.drain(jobs)
+					if suffix == "" {
+						slices.Sort(moved)
+					}
+					if !slices.Equal(moved, []string{"a1", "a2", "a3"}) {
+						t.Errorf("moved %v", moved)
+					}
+				})
+			}
+		}
+	}
+}
+
+func TestMoveTaskPassesDirectMessagesInEachPartition(t *testing.T) {
+	integration.Test(t)
+	b := startBroker(t)
+	b.Create("dead.fifo", 3)
+	b.createQueue("dead.fifo", fifo)
+	b.sendBatch("dead.fifo", "a-direct b-direct c-direct d-direct e-direct f-direct")
+	b.failMessages("jobs.fifo", "dead.fifo", "a1 b1 c1 d1 e1 f1")
+	b.call("StartMessageMoveTask", request{"SourceArn": arnPrefix + "dead.fifo", "MaxNumberOfMessagesPerSecond": 5})
+	b.failMessages("later.fifo", "dead.fifo", "a2 b2 c2 d2 e2 f2")
+	if task := b.awaitMove("dead.fifo", "FAILED"); task.Moved != 6 {
+		t.Errorf("the task is %+v", task)
+	}
+	b.wantCounts("jobs.fifo", "6 0 0")
+	b.wantCounts("dead.fifo", "12 0 0")
+}
+
+func TestMoveTaskPassesLettersOfADeletedQueue(t *testing.T) {
+	b := startBroker(t)
+	b.failMessages("deleted.fifo", "dead.fifo", "a0 a1 a2 a3 a4 a5 a6 a7 a8 a9")
+	b.failMessages("jobs.fifo", "dead.fifo", "a10 a11")
+	b.call("DeleteQueue", request{"QueueUrl": "deleted.fifo"})
+	b.call("StartMessageMoveTask", request{"SourceArn": arnPrefix + "dead.fifo"})
+	if task := b.awaitMove("dead.fifo", "FAILED"); task.Moved != 2 || task.FailureReason != noQueue {
+		t.Errorf("the task is %+v", task)
+	}
+	b.wantDrained("jobs.fifo", "a10 a11")
+	b.wantCounts("dead.fifo", "10 0 0")
 }
 
 func TestFailedMoveTaskLosesNothing(t *testing.T) {

@@ -41,23 +41,46 @@ func (q *fifoQueue) latestTask() sqstest.MoveTask {
 	return q.mustCall("ListMessageMoveTasks", sqstest.Request{"SourceArn": deadARN}).Results[0]
 }
 
-// startMove lets the numbered messages fail, and starts a task that moves them back.
-func startMove(t *testing.T, c *nodetest.Cluster, perSecond int) (_ *fifoQueue, handle string) {
+// createRedriven creates the queue and its dead-letter queue.
+func createRedriven(t *testing.T, c *nodetest.Cluster, maxReceiveCount int) *fifoQueue {
 	q := createFIFO(t, c.API(t), c.AwaitReady)
 	q.mustCall("CreateQueue", sqstest.Request{"QueueName": deadName, "Attributes": map[string]string{"FifoQueue": "true"}})
 	q.mustCall("SetQueueAttributes", sqstest.Request{"Attributes": map[string]string{
-		"RedrivePolicy": `{"deadLetterTargetArn":"` + deadARN + `","maxReceiveCount":1}`, "MessageRetentionPeriod": "3600",
+		"RedrivePolicy":          fmt.Sprintf(`{"deadLetterTargetArn":%q,"maxReceiveCount":%d}`, deadARN, maxReceiveCount),
+		"MessageRetentionPeriod": "3600",
 	}})
+	return q
+}
+
+// failNumbered lets the numbered messages fail. The dead-letter queue has that many other messages.
+func (q *fifoQueue) failNumbered(others int64) {
 	for n := range letters {
 		_, err := q.sendNumbered(n%letterGroups, n/letterGroups)
 		q.must(err)
 	}
-	nodetest.AwaitWithin(t, fifoPatience, "the dead letters", func() bool {
+	nodetest.AwaitWithin(q.t, fifoPatience, "the dead letters", func() bool {
 		q.failBatch()
-		return q.hasVisible(deadName, letters)
+		return q.hasVisible(deadName, letters+others)
 	})
+}
+
+// startMove lets the numbered messages fail, and starts a task that moves them back.
+func startMove(t *testing.T, c *nodetest.Cluster, perSecond int) (_ *fifoQueue, handle string) {
+	q := createRedriven(t, c, 1)
+	q.failNumbered(0)
 	request := sqstest.Request{"SourceArn": deadARN, "MaxNumberOfMessagesPerSecond": perSecond}
 	return q, q.mustCall("StartMessageMoveTask", request).TaskHandle
+}
+
+func (q *fifoQueue) killEachBrokerDuringMove(c *nodetest.Cluster, size int) {
+	for broker := range size {
+		before := q.latestTask().Moved
+		nodetest.AwaitWithin(q.t, fifoPatience, "progress", func() bool { return q.latestTask().Moved > before })
+		c.Kill(broker)
+		time.Sleep(3 * time.Second)
+		c.Start(broker)
+		c.AwaitReady()
+	}
 }
 
 func TestMoveTaskSurvivesTheLossOfEachBroker(t *testing.T) {
@@ -66,20 +89,69 @@ func TestMoveTaskSurvivesTheLossOfEachBroker(t *testing.T) {
 			nodetest.Bubble(t, func(t *testing.T) {
 				c := nodetest.StartCluster(t, size)
 				q, _ := startMove(t, c, 2)
-				for broker := range size {
-					before := q.latestTask().Moved
-					nodetest.AwaitWithin(t, fifoPatience, "progress", func() bool { return q.latestTask().Moved > before })
-					c.Kill(broker)
-					time.Sleep(3 * time.Second)
-					c.Start(broker)
-					c.AwaitReady()
-				}
+				q.killEachBrokerDuringMove(c, size)
 				nodetest.AwaitWithin(t, 2*fifoPatience, "its completion", func() bool { return q.latestTask().Status == "COMPLETED" })
 				q.must(q.consume(t.Context(), letters, fifoPatience))
 				q.checkDelivered(letterGroups, lettersPerGroup, 2*letters)
 			})
 		})
 	}
+}
+
+// sendDirectly puts messages that are no letters at the head of each group of the dead-letter queue.
+func (q *fifoQueue) sendDirectly(perGroup int) (sent int64) {
+	for n := range letterGroups * perGroup {
+		q.mustCall("SendMessage", sqstest.Request{
+			"QueueUrl": deadName, "MessageBody": "direct", "MessageGroupId": fmt.Sprint(n % letterGroups), "MessageDeduplicationId": fmt.Sprint(n),
+		})
+		sent++
+	}
+	return sent
+}
+
+func TestMoveTaskWaitsForLettersInFlight(t *testing.T) {
+	for direct, wantStatus := range []string{"COMPLETED", "FAILED"} {
+		t.Run(wantStatus, func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T) {
+				q := createRedriven(t, nodetest.StartCluster(t, 1), 1)
+				others := q.sendDirectly(direct)
+				q.failNumbered(others)
+				look := sqstest.Request{"QueueUrl": deadName, "MaxNumberOfMessages": 5, "VisibilityTimeout": 90, "WaitTimeSeconds": 20}
+				q.mustCall("ReceiveMessage", look)
+				q.mustCall("StartMessageMoveTask", sqstest.Request{"SourceArn": deadARN})
+
+				time.Sleep(time.Minute)
+				task := q.latestTask()
+				if task.Status != "RUNNING" || task.Moved != letters-lettersPerGroup || task.ToMove != letters+others {
+					t.Errorf("while one group is in flight, the task is %+v", task)
+				}
+				nodetest.AwaitWithin(t, fifoPatience, "its end", func() bool { return q.latestTask().Status != "RUNNING" })
+				task = q.latestTask()
+				if task.Status != wantStatus || task.Moved != letters || !q.hasVisible(deadName, others) {
+					t.Errorf("the task has ended as %+v", task)
+				}
+				q.must(q.consume(t.Context(), letters, fifoPatience))
+				q.checkDelivered(letterGroups, lettersPerGroup, 2*letters)
+			})
+		})
+	}
+}
+
+func TestMoveTaskPassesDirectMessagesAcrossFailovers(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 3)
+		q := createRedriven(t, c, 1)
+		others := q.sendDirectly(12) // more than a batch
+		q.failNumbered(others)
+		q.mustCall("StartMessageMoveTask", sqstest.Request{"SourceArn": deadARN, "MaxNumberOfMessagesPerSecond": 2})
+		q.killEachBrokerDuringMove(c, 3)
+		nodetest.AwaitWithin(t, 2*fifoPatience, "its end", func() bool { return q.latestTask().Status != "RUNNING" })
+		if task := q.latestTask(); task.FailureReason != "CouldNotDetermineMessageSource" || !q.hasVisible(deadName, others) {
+			t.Errorf("the task has ended as %+v", task)
+		}
+		q.must(q.consume(t.Context(), letters, fifoPatience))
+		q.checkDelivered(letterGroups, lettersPerGroup, 2*letters)
+	})
 }
 
 func TestMoveTaskLeavesMessagesThatFailAgain(t *testing.T) {
