@@ -49,6 +49,19 @@ func TestScriptsLearnWhatAChangeDeletes(t *testing.T) {
 	}
 }
 
+func TestFirstQueueWarnsOfSkippedRecords(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	mustRun(t, b, "", "topics", "create", "t", "-p", "1", "--retain-unsettled")
+	mustRun(t, b, "v\n", "produce", "t")
+	for setting, warns := range map[string]bool{"from: earliest": false, "from: latest": true, "filter: a=b": true} {
+		r := run(t, b, "queues: [{name: q, topics: t, "+setting+"}]", "apply", "-f", "-", "--dry-run", "--wait", "20s")
+		if r.code != 0 || strings.Contains(r.err, "those that queue q skips (up to") != warns {
+			t.Errorf("%s: %+v", setting, r)
+		}
+	}
+}
+
 func TestConfigSurvivesAFailedDryRun(t *testing.T) {
 	t.Parallel()
 	b := stocked(t)

@@ -25,6 +25,16 @@ type aclSet struct {
 	entry  // the first
 	acls   []core.ACL
 	queues []string // that the ACLs name exactly
+
+	has map[core.ACL]bool // the elements of acls
+}
+
+// add ignores a repeated ACL, of which aliases could make millions.
+func (s *aclSet) add(acl core.ACL) {
+	if !s.has[acl] {
+		s.has[acl] = true
+		s.acls = append(s.acls, acl)
+	}
 }
 
 // flagsToKeys translates the errors of accounts.Rule.
@@ -40,7 +50,7 @@ func (cfg *config) parseACLs(m *yamlfile.Mapping) {
 	rule := accounts.Rule{
 		Producer:         m.Bool("producer"),
 		Consumer:         m.Bool("consumer"),
-		Operations:       m.List("operations"),
+		Operations:       without(m.List("operations"), nil), // each is combined with every name
 		Topics:           m.List("topics"),
 		Groups:           slices.Concat(m.List("groups"), queues),
 		TransactionalIDs: m.List("transactionalIds"),
@@ -54,7 +64,7 @@ func (cfg *config) parseACLs(m *yamlfile.Mapping) {
 	i := slices.IndexFunc(cfg.acls, func(set *aclSet) bool { return set.Name == principal })
 	if i < 0 {
 		i = len(cfg.acls)
-		cfg.acls = append(cfg.acls, &aclSet{entry: cfg.define(m, kindACLs, principal)})
+		cfg.acls = append(cfg.acls, &aclSet{entry: cfg.define(m, kindACLs, principal), has: map[core.ACL]bool{}})
 	}
 	grantsNothing := m.Has("operations") && len(rule.Operations) == 0 && !rule.Producer && !rule.Consumer
 	if grantsNothing {
@@ -70,7 +80,7 @@ func (cfg *config) parseACLs(m *yamlfile.Mapping) {
 	for _, acl := range acls {
 		acl, err := auth.CanonicalACL(acl)
 		m.Check("", err)
-		cfg.acls[i].acls = append(cfg.acls[i].acls, acl)
+		cfg.acls[i].add(acl)
 	}
 }
 

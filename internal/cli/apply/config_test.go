@@ -70,6 +70,7 @@ func TestMistakesNameTheirLine(t *testing.T) {
 		{"topics: name: a", "invalid YAML: line 1: mapping values"},
 		{"topics:\n  - name: a\n  - name: b\n   partitions: 3\n  - name: c\n", "line 4: did not find expected '-' indicator"},
 		{"topics: []\n---\ntopics:\n  - name: a\n\n queues: []", "line 6: did not find expected key"},
+		{"// exported\n{\"topics\": []}", "line 1 is a comment, which must start with #"},
 		{"topics:\n\t- name: a", "line 2 is indented with a tab"},
 		{"topics: []\n# caf\xe9", "line 2 has a control character or invalid UTF-8"},
 		{"topics: []\ntopics: []", `line 2: mapping key "topics" already defined at line 1`},
@@ -97,6 +98,7 @@ func TestMistakesNameTheirLine(t *testing.T) {
 		{"topics:\n- name: {{ name }}", "line 2: a key must be a single value"},
 		{"topics:\n- name: a\n  <<:", "line 3: the value of << must be a mapping"},
 		{"queues:\n- name: a\n  topics: a, b", "stdin:3: topics: must be a list, such as [a, b]"},
+		{"queues: [{name: a, filter: None}]", "filter: write [None] to require a header of that name"},
 		{"queues: {a: {lease: 1m}}", `queues: must be a list; start each entry with a dash and a space, as in "- name: NAME"`},
 		{"apply: {}\ntopics: [a]", `stdin:2: topics: must be indented under "apply"`},
 		{acl, "stdin:2: use either operations or"},
@@ -189,6 +191,19 @@ func TestRepetitionGivesAShortError(t *testing.T) {
 			t.Errorf("%s: got %.500v, want %q", name, err, c[1])
 		}
 	}
+}
+
+func TestRepeatedACLsCountOnce(t *testing.T) {
+	cfg := mustParse(t, "acls: [&e {principal: a, operations: [&o read, *o], topics: [&t t, *t]}, *e]")
+	if got := cfg.acls[0].acls; len(got) != 1 {
+		t.Errorf("got %v, want one ACL", got)
+	}
+}
+
+func TestLargeFileMayBeCutAnywhere(t *testing.T) {
+	const head = "queues:\n- <<:\n"
+	comment := "#" + strings.Repeat("x", 256<<10-len(head)-2) + "\n"
+	mustParse(t, comment+head+"    name: q\n")
 }
 
 func TestOwnKeysAndEarlierMergesWin(t *testing.T) {

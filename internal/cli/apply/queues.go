@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/cli/queues"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -30,11 +31,8 @@ func (cfg *config) parseQueue(m *yamlfile.Mapping) {
 	for _, topic := range q.topics {
 		m.Check("topics", topology.CheckTopicName(topic, false))
 	}
-	if filter := m.Get("filter"); filter != nil {
-		q.settings["filter"] = m.List("filter")
-		if filter.Value == yamlfile.Default || filter.Value == "none" { // not the names of headers
-			q.settings["filter"] = []string{}
-		}
+	if m.Get("filter") != nil {
+		q.settings["filter"] = parseFilter(m)
 	}
 	parsers := queues.SettingParsers()
 	for _, key := range slices.Sorted(maps.Keys(parsers)) {
@@ -52,6 +50,20 @@ func (cfg *config) parseQueue(m *yamlfile.Mapping) {
 	cfg.queues = append(cfg.queues, q)
 }
 
+// parseFilter does not take a single word for the name of a header. If the word means something else,
+// such as false, the queue would skip every record.
+func parseFilter(m *yamlfile.Mapping) []string {
+	headers := m.List("filter")
+	word := m.Get("filter").Value // "" for a list
+	switch {
+	case len(headers) == 0 || word == "" || strings.Contains(word, "="):
+		return headers
+	case word != yamlfile.Default && word != "none":
+		m.Check("filter", fmt.Errorf("write [%.60s] to require a header of that name, or [] for no filter", word))
+	}
+	return []string{}
+}
+
 // planQueue only adds topics. Removing one would drop the queue's progress in it, and a worker that
 // still used the topic would add it again and rerun its finished jobs.
 func (p *planner) planQueue(ctx context.Context, q queue) error {
@@ -63,7 +75,11 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 	if isNew {
 		current.QueueSettings = topology.DefaultQueueSettings(q.Name, current.Kafka)
 	}
-	details, err := q.compareSettings(current.Queue)
+	wanted, err := q.settingsOver(current.Queue)
+	if err != nil {
+		return err
+	}
+	details, err := compareSettings(current.Queue, wanted)
 	if err != nil {
 		return err
 	}
@@ -81,6 +97,7 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 		}
 		if exists {
 			existingTopics = append(existingTopics, name)
+			p.warnOfReleasedRecords(ctx, q, wanted, name)
 		}
 		details = append(details, "+ topic "+name)
 	}
@@ -102,16 +119,39 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 	return p.validateQueue(ctx, method, q.Name, body)
 }
 
-// compareSettings validates the settings that q would give to a queue, and returns those that differ.
-func (q queue) compareSettings(current topology.Queue) (details differences, _ error) {
+// warnOfReleasedRecords applies to a topic that keeps all its records because it has retainUnsettled
+// and no queue. A first queue that skips records lets retention delete them.
+func (p *planner) warnOfReleasedRecords(ctx context.Context, q queue, wanted topology.QueueSettings, topic string) {
+	skipsRecords := wanted.From != topology.SeekEarliest || len(wanted.Filter) > 0
+	if !skipsRecords {
+		return
+	}
+	held, _, err := p.client.TopicRetention(ctx, topic)
+	if err != nil || !held.RetainUnsettled || len(held.Queues) > 0 {
+		return // the caller need not be allowed to see this
+	}
+	amount := "up to " + command.FormatBytes(held.Bytes)
+	switch {
+	case held.UnreportedPartitions > 0:
+		amount = "an unknown amount"
+	case held.Bytes == 0:
+		return
+	}
+	p.warn(fmt.Sprintf("topic %s has kept its records for its first queue; retention can then delete those that %s skips (%s)",
+		topic, q.object, amount))
+}
+
+// settingsOver validates and returns the settings that q would give to a queue.
+func (q queue) settingsOver(current topology.Queue) (topology.QueueSettings, error) {
 	patch, err := json.Marshal(q.settings)
 	if err != nil {
-		return nil, err
+		return topology.QueueSettings{}, err
 	}
-	wanted, err := current.Patched(patch, topology.DefaultQueueSettings(q.Name, current.Kafka))
-	if err != nil {
-		return nil, err
-	}
+	return current.Patched(patch, topology.DefaultQueueSettings(q.Name, current.Kafka))
+}
+
+// compareSettings returns the settings that differ, or an error if one of them is fixed.
+func compareSettings(current topology.Queue, wanted topology.QueueSettings) (details differences, _ error) {
 	before := settingTexts(current.QueueSettings)
 	after := settingTexts(wanted)
 	var fixed differences
@@ -146,26 +186,40 @@ func settingTexts(settings topology.QueueSettings) map[string]string {
 func (p *planner) validateQueue(ctx context.Context, method, name string, body map[string]any) error {
 	body["dryRun"] = true
 	_, err := p.client.Call(ctx, method, apiclient.QueuePath(name), body, nil)
-	if apiclient.StatusOf(err) == http.StatusBadRequest && strings.Contains(err.Error(), `queue setting "dryRun"`) {
+	if rejectsField(err, "dryRun") {
 		return nil
 	}
 	return err
 }
 
+// rejectsField reports whether err is the response of a broker that is older than a field of a request.
+func rejectsField(err error, field string) bool {
+	return apiclient.StatusOf(err) == http.StatusBadRequest && strings.Contains(err.Error(), fmt.Sprintf("queue setting %q", field))
+}
+
 func (p *planner) writeQueue(ctx context.Context, method string, q queue, addedTopics []string) error {
-	body := maps.Clone(q.settings)
-	if len(addedTopics) > 0 {
-		// The route replaces the topics, and a worker may have added one since the plan was made.
-		current, _, err := p.client.Queue(ctx, q.Name)
-		switch {
-		case err == nil:
-			method = http.MethodPatch
-		case !isNotFound(err):
-			return err
-		}
-		body["topics"] = slices.Concat(current.Topics, addedTopics)
+	if len(addedTopics) == 0 {
+		_, err := p.client.Call(ctx, method, apiclient.QueuePath(q.Name), q.settings, nil)
+		return err
 	}
-	_, err := p.client.Call(ctx, method, apiclient.QueuePath(q.Name), body, nil)
+	write := func(method, topicsField string, topics []string) error {
+		body := maps.Clone(q.settings)
+		body[topicsField] = topics
+		_, err := p.client.Call(ctx, method, apiclient.QueuePath(q.Name), body, nil)
+		return err
+	}
+	// A worker may have created the queue, or added a topic, since the plan was made.
+	current, _, err := p.client.Queue(ctx, q.Name)
+	if isNotFound(err) {
+		return write(method, "topics", addedTopics)
+	}
+	if err != nil {
+		return err
+	}
+	err = write(http.MethodPatch, "addTopics", addedTopics)
+	if rejectsField(err, "addTopics") {
+		return write(http.MethodPatch, "topics", slices.Concat(current.Topics, addedTopics))
+	}
 	return err
 }
 

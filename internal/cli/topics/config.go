@@ -60,7 +60,8 @@ new records may be consumed before its older ones.`,
 				return a.configureTopics(c.Context(), client, wanted, nil, asJSON)
 			}
 			changes, err := planConfig(c.Context(), client, wanted)
-			needsPlan := dryRun || len(wanted) > 1 || a.CanAsk() && !yes
+			asks := a.CanAsk() && !yes
+			needsPlan := dryRun || asks || len(wanted) > 1
 			switch {
 			case err != nil && needsPlan:
 				return err

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"regexp"
@@ -54,8 +55,8 @@ func decode(text []byte) (documents []*yaml.Node, _ error) {
 	}
 }
 
-// checkBeginning checks the first lines of a large file on their own. A syntax tree takes about 50
-// times the memory of its text, and a mistake that a template repeats shows early.
+// checkBeginning looks for a repeated key in the first lines of a large file. A syntax tree takes
+// many times the memory of its text, and a mistake that a template repeats shows early.
 func checkBeginning(text []byte) error {
 	const beginningBytes = 256 << 10
 	if len(text) <= beginningBytes {
@@ -63,7 +64,11 @@ func checkBeginning(text []byte) error {
 	}
 	end := bytes.LastIndexByte(text[:beginningBytes], '\n') + 1
 	documents, _ := decode(text[:end]) // none if the cut has broken the syntax
-	return checkTrees(documents)
+	err := checkTrees(documents)
+	if errors.Is(err, errRepeatedKey) { // another mistake may be due to the cut
+		return err
+	}
+	return nil
 }
 
 // locate makes a syntax error name the line of its mistake.
@@ -115,6 +120,8 @@ func pasteHint(text []byte) string {
 			return fmt.Sprintf("; line %d is indented with a tab", i+1)
 		case strings.HasPrefix(line, "```"):
 			return fmt.Sprintf("; line %d is a Markdown code fence", i+1)
+		case strings.HasPrefix(line, "//"), strings.HasPrefix(line, "/*"):
+			return fmt.Sprintf("; line %d is a comment, which must start with #", i+1)
 		case strings.Contains(line, "\u00a0"):
 			return fmt.Sprintf("; line %d contains a non-breaking space", i+1)
 		}

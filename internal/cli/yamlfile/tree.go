@@ -21,6 +21,8 @@ const (
 // ErrTooLarge means that the aliases of a file expand to more than maxAliasBytes.
 var ErrTooLarge = errors.New("the aliases of a file may expand to at most " + units.FormatSize(maxAliasBytes))
 
+var errRepeatedKey = errors.New(`a key may appear only once; if these are entries of a list, start each with "- "`)
+
 // checkTrees returns the first mistake in the documents of one file, in time proportional to its length.
 // If there is none, Fields cannot fail, and a walk that follows all aliases is bounded.
 func checkTrees(documents []*yaml.Node) error {
@@ -83,8 +85,7 @@ func checkKeys(mapping *yaml.Node) error {
 			return fmt.Errorf("line %d: a key must be a single value; if this is a template such as {{ name }}, render it first", line)
 		}
 		if first, isRepeated := lines[key.Value]; isRepeated {
-			return fmt.Errorf(`line %d: mapping key %.60q already defined at line %d; remove one, or start each entry of a list with "- "`,
-				line, key.Value, first)
+			return fmt.Errorf("line %d: mapping key %.60q already defined at line %d: %w", line, key.Value, first, errRepeatedKey)
 		}
 		lines[key.Value] = line
 		if isMergeKey(key) && slices.ContainsFunc(mergeSources(pair[1]), isNotMapping) {
