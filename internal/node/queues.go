@@ -91,9 +91,12 @@ func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.
 	if keysHaveExpired || t.ID != log.Topic || start <= n.store.Info(log).Start {
 		return start
 	}
-	saved := n.producer.SaveKeys(&t, log.Partition, start)
-	if tooLarge || n.isFull(t.PartitionToken(log.Partition)) {
+	saved, loaded := n.producer.SaveKeys(&t, log.Partition, start)
+	if tooLarge && loaded {
 		return start // the keys are in memory, and their snapshot follows
+	}
+	if n.isFull(t.PartitionToken(log.Partition)) {
+		return start
 	}
 	return saved
 }

@@ -107,7 +107,7 @@ func inheritKeys(t *testing.T, gap data.OffsetRange) (*testProducer, *inheritedL
 // retainAll asks to delete every record, as several passes of retention would, and returns how far it may.
 func (d *testProducer) retainAll() (allowed topology.Offset) {
 	for range 5 {
-		allowed = d.producer.SaveKeys(&fixture.TopicA, 0, inheritedRecords)
+		allowed, _ = d.producer.SaveKeys(&fixture.TopicA, 0, inheritedRecords)
 		time.Sleep(5 * time.Second)
 	}
 	return allowed
@@ -126,6 +126,9 @@ func TestRetentionWaitsForTheKeysInAGap(t *testing.T) {
 				logs.set(func() { logs.recordsDown = true })
 				if allowed := leader.retainAll(); allowed != 0 {
 					t.Errorf("without the records, retention may go to %d", allowed)
+				}
+				if _, loaded := leader.producer.SaveKeys(&fixture.TopicA, 0, inheritedRecords); loaded {
+					t.Error("without the records, their keys count as loaded")
 				}
 				logs.set(func() { logs.recordsDown, logs.snapshotsDown = false, true })
 				if allowed := leader.retainAll(); allowed != 0 {

@@ -2,27 +2,28 @@ package dedup
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // FirstUnsaved returns the lowest offset in [from, end) that may have a remembered key which no snapshot
-// has, or else end. This broker leads the log in gen.
-func (d *Keys) FirstUnsaved(ctx context.Context, log topology.LogID, gen topology.Version, from, end topology.Offset) topology.Offset {
+// has, or else end. This broker leads the log in gen. It fails if the keys cannot be loaded before ctx ends.
+func (d *Keys) FirstUnsaved(ctx context.Context, log topology.LogID, gen topology.Version, from, end topology.Offset) (topology.Offset, error) {
 	if d.cfg.Logs.SkipUnkeyed(ctx, log, from, end) >= end {
-		return end
+		return end, nil
 	}
 	_, encoded, err := d.cfg.Logs.LatestSnapshot(ctx, log)
 	if err != nil {
-		return from
+		return 0, err
 	}
 	saved, _ := findKeySnapshot(encoded, d.kind())
 	if saved.End >= end {
-		return end
+		return end, nil
 	}
 	t, err := d.lockLoaded(ctx, log, gen)
 	if err != nil {
-		return from
+		return 0, err
 	}
 	defer d.mu.Unlock()
 	oldest := d.oldest()
@@ -31,16 +32,17 @@ func (d *Keys) FirstUnsaved(ctx context.Context, log topology.LogID, gen topolog
 			end = min(end, e.Base)
 		}
 	}
-	return max(from, end)
+	return max(from, end), nil
 }
 
 // FirstUnsaved is like Keys.FirstUnsaved, for the batches whose producer ID stands for an idempotency key.
-func (p *Sequences) FirstUnsaved(log topology.LogID, gen topology.Version, from, end topology.Offset) topology.Offset {
+func (p *Sequences) FirstUnsaved(ctx context.Context, log topology.LogID, gen topology.Version, from, end topology.Offset) (topology.Offset, error) {
+	p.awaitLoad(ctx, log, gen)
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.table(log)
-	if !p.ensureLoaded(log, t, gen) {
-		return from
+	if t.loadedFor < gen {
+		return 0, fmt.Errorf("%w: the producers of %s are not loaded yet", topology.ErrUnavailable, log)
 	}
 	from = max(from, t.savedEnd)
 	for _, pr := range t.producers {
@@ -50,5 +52,21 @@ func (p *Sequences) FirstUnsaved(log topology.LogID, gen topology.Version, from,
 			}
 		}
 	}
-	return end
+	return end, nil
+}
+
+// awaitLoad waits for one attempt to load the producers of a log, unless they are loaded for gen.
+func (p *Sequences) awaitLoad(ctx context.Context, log topology.LogID, gen topology.Version) {
+	p.mu.Lock()
+	t := p.table(log)
+	loaded := p.ensureLoaded(log, t, gen)
+	loading := t.loading
+	p.mu.Unlock()
+	if loaded || loading == nil {
+		return
+	}
+	select {
+	case <-loading:
+	case <-ctx.Done():
+	}
 }
