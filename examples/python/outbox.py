@@ -5,8 +5,10 @@ import logging
 import os
 import time
 from http import HTTPStatus
+from uuid import UUID
 
 import psycopg
+from psycopg.conninfo import conninfo_to_dict, make_conninfo
 from skeinmq import Client, NotWritten, SkeinError
 
 SCHEMA = """
@@ -18,12 +20,24 @@ CREATE TABLE skein_outbox (
     error text
 )"""
 
-# Ids become visible out of order, so a relay that remembered its last id would skip rows.
-PENDING = """
-SELECT id, idempotency_key, topic, value::text FROM skein_outbox
-WHERE error IS NULL ORDER BY id LIMIT 100 FOR UPDATE SKIP LOCKED"""
+# Deleting a row first lets the database refuse before the cluster has the job.
+TAKE_ROW = """
+DELETE FROM skein_outbox WHERE id = (
+    SELECT id FROM skein_outbox WHERE error IS NULL AND id > %s AND topic <> ALL (%s)
+    ORDER BY id LIMIT 1 FOR UPDATE SKIP LOCKED
+) RETURNING id, idempotency_key, topic, value::text"""
 
+BATCH_ROWS = 100
 INVALID_JOB = (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
+
+# These find the new primary after a failover, and leave a silent one. The URL can override them.
+CONNECTION_DEFAULTS = (
+    "target_session_attrs=read-write connect_timeout=10 keepalives_idle=10 tcp_user_timeout=30000"
+)
+
+# The rows whose jobs are stored, but whose deletion is not committed. The database may be down for
+# longer than the cluster remembers an idempotency key.
+stored: set[tuple[int, UUID]] = set()
 
 
 def enqueue(cursor: psycopg.Cursor, topic: str, value: object) -> None:
@@ -33,25 +47,46 @@ def enqueue(cursor: psycopg.Cursor, topic: str, value: object) -> None:
 
 
 def relay_batch(database: psycopg.Connection, client: Client) -> int:
-    """Delete each row only once the cluster has its job. Return the number of rows."""
+    """Relay the oldest rows, and return how many are done with.
+
+    Each row has its own transaction, so no failure brings back an earlier one.
+    """
+    done = 0
+    row_id = 0  # ids become visible out of order, so each batch starts over
+    failing_topics: list[str] = []
+    while done < BATCH_ROWS:
+        try:
+            with database.transaction():
+                row = database.execute(TAKE_ROW, (row_id, failing_topics)).fetchone()
+                if row is None:
+                    break
+                row_id, key, topic, value = row
+                if (row_id, key) not in stored:
+                    client.produce(topic, value.encode(), idempotency_key=key)
+                    stored.add((row_id, key))
+            stored.remove((row_id, key))
+        except SkeinError as error:
+            is_invalid = isinstance(error, NotWritten) and error.status in INVALID_JOB
+            if not is_invalid:
+                logging.warning("topic %s: retrying: %s", topic, error)
+                failing_topics.append(topic)
+                continue
+            set_aside(database, row_id, error)
+        done += 1
+    if failing_topics and done == 0:
+        time.sleep(1)
+    return done
+
+
+def set_aside(database: psycopg.Connection, row_id: int, error: SkeinError) -> None:
+    logging.error("row %d stays in the outbox: %s", row_id, error)
     with database.transaction():
-        rows = database.execute(PENDING).fetchall()
-        for row_id, idempotency_key, topic, value in rows:
-            try:
-                client.produce(topic, value.encode(), idempotency_key=idempotency_key)
-            except NotWritten as error:
-                if error.status not in INVALID_JOB:
-                    raise
-                logging.error("row %d stays in the outbox: %s", row_id, error)
-                update = "UPDATE skein_outbox SET error = %s WHERE id = %s"
-                database.execute(update, (str(error), row_id))
-            else:
-                database.execute("DELETE FROM skein_outbox WHERE id = %s", (row_id,))
-    return len(rows)
+        database.execute("UPDATE skein_outbox SET error = %s WHERE id = %s", (str(error), row_id))
 
 
 def relay(database_url: str, client: Client) -> None:
-    with psycopg.connect(database_url, autocommit=True) as database:
+    conninfo = make_conninfo(CONNECTION_DEFAULTS, **conninfo_to_dict(database_url))
+    with psycopg.connect(conninfo, autocommit=True) as database:
         while True:
             relayed = relay_batch(database, client)
             if relayed == 0:
@@ -63,6 +98,8 @@ if __name__ == "__main__":
     while True:
         try:
             relay(os.environ["DATABASE_URL"], skein)
-        except (psycopg.OperationalError, SkeinError) as failure:
+        except psycopg.ProgrammingError:  # such as an invalid URL, or a missing table or privilege
+            raise
+        except psycopg.Error as failure:
             logging.warning("retrying: %s", failure)
             time.sleep(1)

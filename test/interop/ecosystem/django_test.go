@@ -166,12 +166,13 @@ func TestOutboxWhileItsRelayIsKilled(t *testing.T) {
 	p.call(fmt.Sprintf("fill_outbox(0, %d)", 2*committed))
 	worker := p.start("manage.py", "skein_worker")
 
-	// The trigger holds a relay after it has produced one row, and before it commits that row's batch.
+	// The trigger holds a relay after it has produced one row, and before its commit takes effect.
 	p.db.run(`CREATE FUNCTION hold() RETURNS trigger LANGUAGE plpgsql AS 'BEGIN PERFORM pg_sleep(600); RETURN OLD; END';
 		ALTER DATABASE postgres SET client_connection_check_interval = 50`)
-	const held = "EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query LIKE 'DELETE%')"
+	const held = "EXISTS (SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query = 'COMMIT')"
 	for i := range kills {
-		p.db.run(fmt.Sprintf("CREATE TRIGGER hold BEFORE DELETE ON skein_outbox FOR EACH ROW WHEN (OLD.id > %d) EXECUTE FUNCTION hold()", 170*(i+1)))
+		p.db.run(fmt.Sprintf(`CREATE CONSTRAINT TRIGGER hold AFTER DELETE ON skein_outbox INITIALLY DEFERRED
+			FOR EACH ROW WHEN (OLD.id > %d) EXECUTE FUNCTION hold()`, 170*(i+1)))
 		relay := p.start("outbox.py")
 		p.awaitSQL(relay, held)
 		relay.Kill()
