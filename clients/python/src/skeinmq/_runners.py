@@ -9,6 +9,7 @@ from types import CoroutineType
 from typing import TypeGuard
 
 from ._fork import ending_children
+from ._garbage import Collector
 from ._service import Runner, Service, Unit
 from ._signals import Stop, handling_signals
 from ._source import RECEIVE_WAIT
@@ -46,7 +47,7 @@ class ThreadRunner(Runner[Unit]):
     def __init__(self, service: Service[Unit], handler: Handler[Unit], reuse_threads: bool) -> None:
         self._service = service
         self._handler = handler
-        self._threads = Threads()
+        self._threads = Threads(on_new_thread=Collector(service.concurrency).check)
         self._reuse_threads = reuse_threads
         self._context = contextvars.Context()  # each unit gets a copy
 

@@ -61,7 +61,7 @@ class Service(ABC, Generic[Unit]):
             raise ValueError(f"concurrency must be from 1 to {_MAX_CONCURRENCY}")
         self.name = name
         self.session = session
-        self._concurrency = concurrency
+        self.concurrency = concurrency
         self._stop_timeout = time_limit("stop_timeout", stop_timeout)
         self._context = contextvars.copy_context()  # for the token function
         self._stop: Stop | None = None

@@ -24,7 +24,8 @@ class Threads:
     ThreadPoolExecutor joins its threads at exit, so a hung handler would keep the process alive.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, on_new_thread: Task | None = None) -> None:
+        self._on_new_thread = on_new_thread  # called in the thread, before its first task
         self._lock = threading.Lock()
         # Not imported by name: gevent may replace the class after this module was imported.
         self._tasks: queue.SimpleQueue[Task | None] = queue.SimpleQueue()
@@ -52,6 +53,8 @@ class Threads:
 
     def _serve(self, first: list[Task]) -> None:
         """Take the first task out of its list, so that the Thread does not keep it alive."""
+        if self._on_new_thread is not None:
+            self._on_new_thread()
         while task := first.pop() if first else self._next_task():
             result = task()
             del task

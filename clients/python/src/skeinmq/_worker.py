@@ -170,7 +170,7 @@ class Worker(Service[Job]):
             self._carrying = self._cluster.level6
             acks = self._acks[:_MAX_CARRIED_ACKS] if self._carrying else []
             busy = len(self._held) - len(acks) + max(self._abandoned - _MAX_ABANDONED, 0)
-            if self._starting > 0 or busy >= self._concurrency:
+            if self._starting > 0 or busy >= self.concurrency:
                 woken = self._changed.wait(TICK)
                 if not woken:
                     self._stop_carrying()
@@ -182,7 +182,7 @@ class Worker(Service[Job]):
                 self._stop_carrying()
         delivery = None
         try:
-            delivery = self._source.receive(self._concurrency - busy, acks)
+            delivery = self._source.receive(self.concurrency - busy, acks)
         finally:
             self._acked(acks, delivery.lost_acks if delivery else None)
         if delivery is None:

@@ -177,7 +177,7 @@ class Consumer(Service[Turn]):
             ready = (
                 partition for partition in partitions.values() if self._is_ready(partition, now)
             )
-            turns = [Turn(p) for p in islice(ready, self._concurrency - len(self._running))]
+            turns = [Turn(p) for p in islice(ready, self.concurrency - len(self._running))]
             for turn in turns:
                 self._running[turn.partition] = turn
                 partitions[turn.partition.key] = partitions.pop(turn.partition.key)

@@ -1,0 +1,77 @@
+"""Closes the connections that ended threads have left behind.
+
+A handler may keep a connection for each thread. If that is part of a reference cycle, as Django's
+is, it outlives its thread until a full garbage collection. Python schedules those by the number of
+objects, so a database runs out of connections long before.
+
+A collection for each thread would be too slow, and one of the young generations would miss the
+connections of long jobs. So a full collection runs when the number of open files has grown.
+"""
+
+import gc
+import os
+import sys
+import threading
+import time
+
+_HOLD_FACTOR = 100
+"""After a collection, the baseline does not fall for this many times its duration. A number of
+files that merely fluctuates therefore costs little."""
+_FILES_PER_SKIP = 32
+"""Counting takes time for each file, so a process with many of them counts less often."""
+_LOCK_SECONDS = 1
+"""Limits the wait for a collection, in which a finalizer may hang."""
+
+
+class Collector:
+    """Bounds the open files that only garbage refers to, at about the concurrency."""
+
+    def __init__(self, concurrency: int) -> None:
+        self._concurrency = concurrency
+        self._lock = threading.Lock()
+        self._baseline = _count_open_files()
+        self._hold_until = 0.0
+        self._skips = 0
+
+    def check(self) -> None:
+        """Call this in each new thread, which may replace one that has ended."""
+        acquired = self._lock.acquire(timeout=_LOCK_SECONDS)
+        if not acquired:
+            return
+        try:
+            self._collect_if_grown()
+        finally:
+            self._lock.release()
+
+    def _collect_if_grown(self) -> None:
+        if self._skips > 0:
+            self._skips -= 1
+            return
+        count = _count_open_files()
+        if count is None:
+            return
+        self._skips = count // _FILES_PER_SKIP
+        now = time.monotonic()
+        if self._baseline is None:
+            self._baseline = count
+        elif now >= self._hold_until:
+            self._baseline = min(self._baseline, count)
+
+        allowance = max(self._concurrency // 2, self._baseline // 8)
+        if count <= self._baseline + allowance:
+            return
+        began = time.thread_time()  # unlike the clock, it excludes the wait for other threads
+        gc.collect()
+        self._hold_until = time.monotonic() + _HOLD_FACTOR * (time.thread_time() - began)
+        self._baseline = _count_open_files()
+
+
+def _count_open_files() -> int | None:
+    """Return None if the system does not list them, as on Windows."""
+    try:
+        if sys.platform == "linux":
+            # Since Linux 6.2 the size is the count, which is much faster than a listing.
+            return os.stat("/proc/self/fd").st_size or len(os.listdir("/proc/self/fd"))
+        return len(os.listdir("/dev/fd"))
+    except OSError:
+        return None
