@@ -5660,6 +5660,7 @@ components:
         - type: object
           properties:
             topics: { type: array, maxItems: 1000, items: { type: string }, description: Replaces the queue's topics. A removed topic's progress is dropped. }
+            addTopics: { type: array, maxItems: 1000, items: { type: string }, description: "Adds topics and keeps the others, also those that a concurrent request adds. Brokers up to release 0.6.0 reject it with 400." }
             dryRun: { type: boolean, description: "Change nothing, and respond with 200 and the queue as it would be, or with the error." }
     Queue:
       allOf:

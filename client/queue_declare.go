@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -35,43 +36,112 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 		return err
 	}
 	topics := strings.Split(topic, ",")
-	body := struct {
-		QueueSettings
-		Topics        []string `json:"topics,omitempty"`
-		Lease         string   `json:"lease,omitempty"`
-		RetryDelay    string   `json:"retryDelay,omitempty"`
-		RetryDelayMax string   `json:"retryDelayMax,omitempty"`
-	}{QueueSettings: s, Topics: topics, Lease: optionalDuration(s.Lease), RetryDelayMax: optionalDuration(s.RetryDelayMax)}
+	settings := queueChange{QueueSettings: s, Lease: optionalDuration(s.Lease), RetryDelayMax: optionalDuration(s.RetryDelayMax)}
 	if s.RetryDelay != nil {
-		body.RetryDelay = s.RetryDelay.String()
-	}
-	send := func(method string) error {
-		_, err := c.sendRepeatable(ctx, jsonCall(method, queuePath(queue), body))
-		if !errors.Is(err, ErrUnknownTopic) {
-			return err
-		}
-		for _, name := range topics {
-			err = c.DeclareTopic(ctx, name, TopicSettings{})
-			if err != nil {
-				return err
-			}
-		}
-		_, err = c.sendRepeatable(ctx, jsonCall(method, queuePath(queue), body))
-		return err
+		settings.RetryDelay = s.RetryDelay.String()
 	}
 
-	err := send(http.MethodPut)
+	creation := settings
+	creation.Topics = topics
+	err := c.sendCreatingTopics(ctx, jsonCall(http.MethodPut, queuePath(queue), creation), topics)
 	if !isStatus(err, http.StatusConflict) {
 		return err
 	}
-	current, err := c.DescribeQueue(ctx, queue)
+
+	change := settings
+	change.AddTopics = topics
+	err = c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
+	if hasDetail(err, lacksAddTopics) {
+		return c.changeQueueOnOldBroker(ctx, queue, topics, settings)
+	}
+	return err
+}
+
+// lacksAddTopics is in the response of brokers up to release 0.6.0 to queueChange.AddTopics.
+const lacksAddTopics = `queue setting "addTopics"`
+
+// queueChange is the body of a request that creates or changes a queue.
+type queueChange struct {
+	QueueSettings
+	// Topics is only for a creation. In a change, it would remove a topic that another process has just added.
+	Topics        []string `json:"topics,omitempty"`
+	AddTopics     []string `json:"addTopics,omitempty"`
+	Lease         string   `json:"lease,omitempty"`
+	RetryDelay    string   `json:"retryDelay,omitempty"`
+	RetryDelayMax string   `json:"retryDelayMax,omitempty"`
+}
+
+// sendCreatingTopics creates the topics and repeats the request, if that fails for lack of one.
+func (c *Client) sendCreatingTopics(ctx context.Context, request *call, topics []string) error {
+	_, err := c.sendRepeatable(ctx, request)
+	if !errors.Is(err, ErrUnknownTopic) {
+		return err
+	}
+	for _, name := range topics {
+		err = c.DeclareTopic(ctx, name, TopicSettings{})
+		if err != nil {
+			return err
+		}
+	}
+	_, err = c.sendRepeatable(ctx, request)
+	return err
+}
+
+// changeQueueOnOldBroker applies the settings, and then adds the topics that the queue lacks.
+func (c *Client) changeQueueOnOldBroker(ctx context.Context, queue string, topics []string, settings queueChange) error {
+	res, err := c.sendRepeatable(ctx, jsonCall(http.MethodPatch, queuePath(queue), settings))
 	if err != nil {
-		return &notSentError{err}
+		return err
 	}
-	body.Topics = nil
-	isNew := func(name string) bool { return !slices.Contains(current.Topics, name) }
-	if slices.ContainsFunc(topics, isNew) {
-		body.Topics = slices.Concat(current.Topics, topics) // a topic that is left out would lose its jobs
+	c.learnLevel(res, nil)
+	var current struct{ Topics []string }
+	err = decodeQueueResponse(res, &current)
+	if err != nil {
+		return &sendError{partition: -1, outcome: ErrOutcomeUnknown, err: err}
 	}
-	return send(http.MethodPatch)
+	for _, name := range topics {
+		if slices.Contains(current.Topics, name) {
+			continue
+		}
+		err = c.addByReceiving(ctx, queue, name)
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// addByReceiving adds a topic to a queue. Up to release 0.6.0, only a receive does that without replacing
+// the queue's list. A job that it leases is returned, and keeps its deliveries.
+func (c *Client) addByReceiving(ctx context.Context, queue, topic string) error {
+	warnPostponed := func() {
+		c.warn("the queue gains the topic only when a worker receives from it", "queue", queue, "topic", topic)
+	}
+	err := c.DeclareTopic(ctx, topic, TopicSettings{})
+	if err != nil && !errors.Is(err, ErrForbidden) { // the topic may exist
+		return err
+	}
+	if !c.level6.Load() { // returning a job would cost it a delivery
+		warnPostponed()
+		return nil
+	}
+
+	query := url.Values{"topic": {topic}, "raw": {"true"}, "wait": {"0s"}}
+	res, err := c.sendRepeatable(ctx, &call{method: http.MethodPost, path: queuePath(queue) + "/receive", query: query})
+	if errors.Is(err, ErrForbidden) {
+		warnPostponed()
+		return nil
+	}
+	if err != nil || res.status == http.StatusNoContent {
+		return err
+	}
+	jobs, err := c.decodeJobs(queue, res)
+	if err != nil || len(jobs) == 0 {
+		return err
+	}
+	_, err = c.sendRepeatable(context.WithoutCancel(ctx), settleCall("nack", jobs, settleOptions{Count: new(false)}))
+	if errors.Is(err, ErrLeaseLost) {
+		return nil
+	}
+	return err
 }

@@ -1,19 +1,24 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
+	"log/slog"
 	"maps"
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"time"
 )
 
 // TopicSettings are the settings for [Client.DeclareTopic]. What they leave out keeps the topic's value,
 // which is the default in a new topic.
 type TopicSettings struct {
-	// Partitions can only grow, which moves keys: see [Client.GrowTopic].
+	// Partitions is a minimum. A smaller topic grows, which moves keys: see [Client.GrowTopic]. A larger
+	// one keeps its partitions, and a warning is logged.
 	Partitions int `json:"partitions,omitempty"`
 	// Config has the fields of TopicConfig in the HTTP API, such as "retentionMs": "7d" and
 	// "retainUnsettled": true. A value is a string, a number, a bool, a time.Duration, or nil for the default.
@@ -21,7 +26,7 @@ type TopicSettings struct {
 }
 
 // DeclareTopic creates a topic, or changes the given settings of an existing one. It fails if one of them
-// cannot be applied, such as fewer partitions or another partitioner.
+// cannot be applied, such as another partitioner.
 func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings) error {
 	err := checkTopic(topic)
 	if err != nil {
@@ -56,7 +61,36 @@ func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings
 	if created || matches {
 		return nil
 	}
-	_, err = c.sendRepeatable(ctx, jsonCall(http.MethodPatch, "/v1/topics/"+url.PathEscape(topic), s))
+	err = c.changeTopic(ctx, topic, s)
 	c.refresh()
 	return err
+}
+
+// hasMorePartitions is in a broker's response to a count below the topic's.
+const hasMorePartitions = "partitions cannot be removed"
+
+// changeTopic lets the broker compare the partition counts, because the topic may grow at any time.
+func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings) error {
+	path := "/v1/topics/" + url.PathEscape(topic)
+	_, err := c.sendRepeatable(ctx, jsonCall(http.MethodPatch, path, s))
+	if !hasDetail(err, hasMorePartitions) {
+		return err
+	}
+	c.warn("the topic has more partitions than declared", "topic", topic, "declared", s.Partitions)
+	if len(s.Config) == 0 {
+		return nil
+	}
+	_, err = c.sendRepeatable(ctx, jsonCall(http.MethodPatch, path, TopicSettings{Config: s.Config}))
+	return err
+}
+
+// hasDetail recognizes a rejection for which released brokers give no Skein-Reason.
+func hasDetail(err error, text string) bool {
+	rejection, ok := errors.AsType[*Error](err)
+	return ok && strings.Contains(rejection.Detail, text)
+}
+
+// warn logs a warning even without Config.Logger.
+func (c *Client) warn(message string, args ...any) {
+	cmp.Or(c.cfg.Logger, slog.Default()).Warn(message, args...)
 }

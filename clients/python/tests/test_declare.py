@@ -23,7 +23,6 @@ class Declarations(BrokerCase):
         self.assertEqual(config(), {"retainUnsettled": True})
         client.declare_topic(name, 4)
         self.assertEqual(client.produce(name, 1, partition=3).partition, 3)
-        self.assertRaisesRegex(NotWritten, "partitions", client.declare_topic, name, 1)
         self.assertRaisesRegex(NotWritten, "colour", client.declare_topic, name, colour="red")
 
     def test_queue_gains_topics_and_loses_none(self) -> None:
@@ -40,3 +39,35 @@ class Declarations(BrokerCase):
         queue = self.brokers.admin("GET", f"/queues/{self.topic}")
         self.assertFalse(queue.get("maxRate"))
         self.assertEqual((queue["lease"], queue["maxDeliveries"]), ("30s", 9))
+
+    def test_partitions_are_a_minimum(self) -> None:
+        def grow(path: str, body: bytes) -> None:
+            if path.endswith(self.topic):  # just before the change arrives
+                self.brokers.admin("PATCH", f"/topics/{self.topic}", {"partitions": 6})
+
+        with self.assertLogs("skeinmq", "WARNING") as logs:
+            self.faulty(grow).declare_topic(self.topic, 3, retentionMs=3_600_000)
+        self.assertIn("more than the 3 declared partitions", logs.output[0])
+        self.client.declare_topic(self.topic, 2)
+        topic = self.brokers.admin("GET", f"/topics/{self.topic}")
+        self.assertEqual((topic["partitions"], topic["config"]["retentionMs"]), (6, 3_600_000))
+
+    def test_none_neither_resumes_nor_raises(self) -> None:
+        kept = {"paused": True, "ordering": "key", "delays": False, "filter": ["type=a"]}
+        self.client.declare_queue(self.topic, self.topic, **kept, retry_delay=3600, max_rate="5/1s")
+        resets = dict.fromkeys([*kept, "retry_delay_max", "max_rate", "colour"])
+        with self.assertLogs("skeinmq", "WARNING") as logs:
+            self.client.declare_queue(self.topic, self.topic, **resets, max_deliveries=9)
+        self.assertIn("retry_delay_max keeps its value", logs.output[0])
+        queue = self.brokers.admin("GET", f"/queues/{self.topic}")
+        self.assertEqual({name: queue[name] for name in kept}, kept)
+        self.assertEqual((queue.get("maxRate"), queue["maxDeliveries"]), (None, 9))
+        with self.assertRaisesRegex(NotWritten, "fixed"):
+            self.client.declare_queue(self.topic, self.topic, ordering="none", max_rate=None)
+
+    def test_none_keeps_the_partitioner(self) -> None:
+        name = self.topic + ".new"
+        self.client.declare_topic(name, partitioner="crc32", retentionMs="1h")
+        self.client.declare_topic(name, partitioner=None, retentionMs=None)
+        config = self.brokers.admin("GET", f"/topics/{name}")["config"]
+        self.assertEqual(config, {"partitioner": "crc32"})

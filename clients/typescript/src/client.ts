@@ -495,7 +495,7 @@ export class Client {
 
   /**
    * Creates a topic, or applies the given settings to an existing one. In config, null restores a default.
-   * It throws if the topic has more partitions, or differs in a setting that cannot change.
+   * A topic with more partitions keeps them, with a warning. Another value for a setting that cannot change throws.
    */
   async declareTopic(name: string, settings: TopicSettings = {}): Promise<void> {
     await declareTopic(this.#cluster, name, settings);

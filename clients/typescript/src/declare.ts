@@ -1,9 +1,18 @@
-// Client.declareQueue and Client.declareTopic.
+// Client.declareQueue and Client.declareTopic. Many processes may declare the same object at once, so no request
+// replaces a value that an earlier one has read.
 
 import type { Cluster } from "./cluster.js";
-import { SkeinError } from "./errors.js";
+import { LeaseLost, SkeinError } from "./errors.js";
 import { stringifyJSON } from "./json.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
+import { nackCall, receiveCall } from "./queue.js";
+
+/** A pause is an operator's decision. The others are fixed once a queue has a topic. */
+const NEVER_RESET = ["paused", "ordering", "delays", "filter"];
+
+// These rejections have no Skein-Reason in released brokers.
+const HAS_MORE_PARTITIONS = "partitions cannot be removed";
+const LACKS_ADD_TOPICS = 'queue setting "addTopics"';
 
 /** A setting that is left out keeps its value, or has its default in a new queue. */
 export interface QueueSettings {
@@ -30,10 +39,14 @@ export interface QueueSettings {
   paused?: boolean;
 }
 
-/** Like QueueSettings, but null restores a setting's default. */
+/**
+ * Like QueueSettings, but null restores a setting's default. It leaves paused, ordering, delays and filter as they
+ * are. If the broker rejects a default, the setting keeps its value, with a warning.
+ */
 export type QueueDeclaration = { [Name in keyof QueueSettings]: QueueSettings[Name] | null };
 
 export interface TopicSettings {
+  /** For declareTopic, a minimum. */
   partitions?: number;
   /** Settings as the HTTP API names them, such as { retentionMs: "7d" }. */
   config?: Record<string, unknown>;
@@ -50,9 +63,17 @@ async function send(
   try {
     return await cluster.run({ method, path, body: stringifyJSON(body), parse: (_, { status }) => status });
   } catch (error) {
-    if (error instanceof SkeinError && error.status && expected.includes(error.status)) return error.status;
+    if (hasStatus(error, ...expected)) return error.status;
     throw error;
   }
+}
+
+function hasStatus(error: unknown, ...statuses: number[]): error is SkeinError & { status: number } {
+  return error instanceof SkeinError && statuses.some((status) => status === error.status);
+}
+
+function hasDetail(error: unknown, text: string): boolean {
+  return error instanceof SkeinError && error.message.includes(text);
 }
 
 function withoutNulls(settings: object): object {
@@ -64,6 +85,32 @@ function needsPatch(status: number, settings: object): boolean {
   return status === 200 ? Object.values(settings).includes(null) : status === 409;
 }
 
+type Change = (settings: object) => Promise<void>;
+
+/** Changes an object. A reset that the broker rejects is left out, with a warning. */
+async function apply(cluster: Cluster, subject: string, change: Change, settings: object): Promise<void> {
+  const resets = Object.entries(settings).filter(([, value]) => value === null);
+  if (resets.length > 0) {
+    const rejection = await rejectionOf(change, settings);
+    if (!rejection) return;
+  }
+  await change(withoutNulls(settings));
+  for (const [name] of resets) {
+    const rejection = await rejectionOf(change, { [name]: null });
+    if (rejection) cluster.warnOnce(`${subject}: ${name} keeps its value: ${rejection.message}`);
+  }
+}
+
+async function rejectionOf(change: Change, settings: object): Promise<SkeinError | undefined> {
+  try {
+    await change(settings);
+    return undefined;
+  } catch (error) {
+    if (hasStatus(error, 400, 409)) return error;
+    throw error;
+  }
+}
+
 function durationSetting(name: string, ms: number | null | undefined): string | null | undefined {
   return ms === null ? null : formatMs(name, ms);
 }
@@ -71,13 +118,29 @@ function durationSetting(name: string, ms: number | null | undefined): string | 
 export async function declareTopic(cluster: Cluster, name: string, settings: TopicSettings): Promise<void> {
   checkOptions(settings, "partitions", "config");
   const path = `/topics/${segment(name)}`;
+  const { partitions } = settings;
   const config = settings.config ?? {};
-  const definition = { name, partitions: settings.partitions, config: withoutNulls(config) };
+  const definition = { name, partitions, config: withoutNulls(config) };
   const status = await send(cluster, "POST", "/topics", definition, 409);
   if (!needsPatch(status, config)) return;
-  const patched = await send(cluster, "PATCH", path, { ...settings, config }, 404);
-  // The conflict had another cause, such as the limit on topics. This reports it.
-  if (patched === 404) await send(cluster, "POST", "/topics", definition);
+
+  async function change(changes: object): Promise<void> {
+    try {
+      await send(cluster, "PATCH", path, { partitions, config: changes });
+    } catch (error) {
+      if (!hasDetail(error, HAS_MORE_PARTITIONS)) throw error;
+      cluster.warnOnce(`topic ${name}: it has more than the ${partitions} declared partitions`);
+      if (Object.keys(changes).length > 0) await send(cluster, "PATCH", path, { config: changes });
+    }
+  }
+
+  try {
+    await apply(cluster, `topic ${name}`, change, config);
+  } catch (error) {
+    if (!hasStatus(error, 404)) throw error;
+    // The conflict had another cause, such as the limit on topics. This reports it.
+    await send(cluster, "POST", "/topics", definition);
+  }
 }
 
 export async function declareQueue(
@@ -103,8 +166,9 @@ export async function declareQueue(
     "paused",
   );
   const { leaseMs, retryDelayMs, retryDelayMaxMs, ...rest } = settings;
+  const effective = Object.entries(rest).filter(([name, value]) => value !== null || !NEVER_RESET.includes(name));
   const changes = {
-    ...rest,
+    ...Object.fromEntries(effective),
     lease: durationSetting("leaseMs", leaseMs),
     retryDelay: durationSetting("retryDelayMs", retryDelayMs),
     retryDelayMax: durationSetting("retryDelayMaxMs", retryDelayMaxMs),
@@ -120,11 +184,35 @@ export async function declareQueue(
     return send(cluster, method, path, body, ...expected);
   }
 
+  async function change(body: object): Promise<void> {
+    try {
+      await sendCreatingTopics("PATCH", { ...body, addTopics: topics });
+      return;
+    } catch (error) {
+      if (!hasDetail(error, LACKS_ADD_TOPICS)) throw error;
+    }
+    const parse = (changed: { topics: string[] }): string[] => changed.topics;
+    const current = await cluster.run({ method: "PATCH", path, body: stringifyJSON(body), parse });
+    for (const name of topics) {
+      if (!current.includes(name)) await addByReceiving(cluster, queue, name);
+    }
+  }
+
   const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
-  if (!needsPatch(status, changes)) return;
-  const parse = (changed: { topics: string[] }): string[] => changed.topics;
-  const current = await cluster.run({ method: "PATCH", path, body: stringifyJSON(changes), parse });
-  // The list replaces the queue's, and a topic that it leaves out would lose its progress.
-  const union = new Set([...current, ...topics]);
-  if (union.size > current.length) await sendCreatingTopics("PATCH", { topics: [...union] });
+  if (needsPatch(status, changes)) await apply(cluster, `queue ${queue}`, change, changes);
+}
+
+/** Up to release 0.6.0, only a receive adds a topic without replacing the queue's list. */
+async function addByReceiving(cluster: Cluster, queue: string, topic: string): Promise<void> {
+  await send(cluster, "POST", "/topics", { name: topic }, 403, 409); // it may exist
+  const postponed = `queue ${queue}: it gains topic ${topic} only when a worker receives from it`;
+  // Below feature level 6, returning a job would cost it a delivery.
+  if (!cluster.level6) return cluster.warnOnce(postponed);
+  try {
+    const { jobs } = await cluster.run(receiveCall(queue, topic, {}));
+    if (jobs.length > 0) await cluster.run(nackCall(jobs, "", { count: false }));
+  } catch (error) {
+    if (hasStatus(error, 403)) cluster.warnOnce(postponed);
+    else if (!(error instanceof LeaseLost)) throw error;
+  }
 }

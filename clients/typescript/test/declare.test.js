@@ -17,7 +17,6 @@ check("a declared topic gets its settings", async (existing) => {
     const { config } = await api("GET", `/topics/${topic}`);
     assert.notEqual(config.retentionMs, 3600_000);
     assert.equal(config.retainUnsettled, true);
-    await assert.rejects(client.declareTopic(topic, { partitions: 1 }), /partitions/);
     await assert.rejects(client.declareTopic(topic, { config: { retainUnsetled: true } }), /retainUnsetled/);
   }
 });
@@ -38,4 +37,34 @@ check("null restores the default of a queue", async (topic) => {
   await client.declareQueue(topic, topic, { maxRate: null, leaseMs: null, maxDeliveries: undefined });
   const { maxRate, lease, maxDeliveries } = await api("GET", `/queues/${topic}`);
   assert.deepEqual([maxRate, lease, maxDeliveries], [undefined, "30s", 9]);
+});
+
+/** Returns a client, and the list of its warnings. */
+function watchedClient() {
+  /** @type {string[]} */
+  const warnings = [];
+  return { watched: new Client(urls[0], { token, warn: (text) => warnings.push(text) }), warnings };
+}
+
+check("declared partitions are a minimum", async (topic) => {
+  const { watched, warnings } = watchedClient();
+  await api("PATCH", `/topics/${topic}`, { partitions: 6 });
+  await watched.declareTopic(topic, { partitions: 3, config: { retentionMs: "1h", segmentMs: null } });
+  await client.declareTopic(topic, { partitions: 2 });
+  const { partitions, config } = await api("GET", `/topics/${topic}`);
+  assert.deepEqual([partitions, config.retentionMs], [6, 3600_000]);
+  assert.deepEqual(warnings, [`topic ${topic}: it has more than the 3 declared partitions`]);
+});
+
+check("null neither resumes nor throws", async (topic) => {
+  const { watched, warnings } = watchedClient();
+  const kept = { paused: true, ordering: /** @type {const} */ ("key"), delays: false, filter: ["type=a"] };
+  await client.declareQueue(topic, topic, { ...kept, retryDelayMs: 3600_000, maxRate: "5/1s" });
+  const resets = { paused: null, ordering: null, delays: null, filter: null, retryDelayMaxMs: null, maxRate: null };
+  await watched.declareQueue(topic, topic, { ...resets, maxDeliveries: 9 });
+  const { paused, ordering, delays, filter, maxRate, maxDeliveries } = await api("GET", `/queues/${topic}`);
+  assert.deepEqual({ paused, ordering, delays, filter }, kept);
+  assert.deepEqual([maxRate, maxDeliveries], [undefined, 9]);
+  assert.match(warnings.join(), /retryDelayMax keeps its value/);
+  await assert.rejects(client.declareQueue(topic, topic, { ordering: "none", maxRate: null }), /fixed/);
 });

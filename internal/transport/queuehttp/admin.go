@@ -51,6 +51,13 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 		return core.Invalid(`topics %.100s: must be an array of names such as ["jobs"]`, topics)
 	}
 	delete(fields, "topics")
+	if added := fields["addTopics"]; added != nil {
+		err := json.Unmarshal(added, &change.AddTopics)
+		if err != nil {
+			return core.Invalid(`addTopics %.100s: must be an array of names such as ["jobs"]`, added)
+		}
+		delete(fields, "addTopics")
+	}
 	if dryRun := fields["dryRun"]; dryRun != nil {
 		err := json.Unmarshal(dryRun, &change.ValidateOnly)
 		if err != nil {

@@ -1,9 +1,11 @@
 package client
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -26,7 +28,9 @@ func TestDeclareTopicAppliesOrRejectsEachSetting(t *testing.T) {
 			{settings{Partitions: 2, Config: config{"retentionMs": time.Hour}}, settings{Partitions: 2, Config: hour}, false},
 			{settings{}, settings{Partitions: 2, Config: hour}, false},
 			{settings{Partitions: 3, Config: config{"partitioner": "ring"}}, settings{Partitions: 3, Config: hour}, false},
-			{settings{Partitions: 1}, settings{Partitions: 3, Config: hour}, true},
+			{settings{Partitions: 1}, settings{Partitions: 3, Config: hour}, false},
+			{settings{Partitions: 2, Config: config{"retentionMs": nil}}, settings{Partitions: 3, Config: config{}}, false},
+			{settings{Partitions: 2, Config: hour}, settings{Partitions: 3, Config: hour}, false},
 			{settings{Config: config{"partitioner": "crc32"}}, settings{Partitions: 3, Config: hour}, true},
 			{settings{Config: config{"colour": "red"}}, settings{Partitions: 3, Config: hour}, true},
 			{settings{Config: config{"retentionMs": nil}}, settings{Partitions: 3, Config: config{}}, false},
@@ -58,6 +62,29 @@ func TestDeclareQueueAddsTopicsAndRemovesNone(t *testing.T) {
 		err = c.DeclareQueue(t.Context(), "q", "bulk", client.QueueSettings{Ordering: "key"})
 		if err == nil || !strings.Contains(err.Error(), "including finished ones") {
 			t.Errorf("adding key order: %v", err)
+		}
+	})
+}
+
+func TestConcurrentDeclarationsKeepEveryTopic(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 1).Client(client.Config{})
+		var topics []string
+		var declaring sync.WaitGroup
+		for i := range 8 {
+			topic := fmt.Sprint("t", i)
+			topics = append(topics, topic)
+			declaring.Go(func() {
+				err := c.DeclareQueue(t.Context(), "q", topic, client.QueueSettings{})
+				if err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		declaring.Wait()
+		status, err := c.DescribeQueue(t.Context(), "q")
+		if !slices.Equal(status.Topics, topics) {
+			t.Errorf("the queue reads %v; error %v", status.Topics, err)
 		}
 	})
 }

@@ -135,6 +135,44 @@ func TestDjangoTasksAPI(t *testing.T) {
 	p.wantSQL("SELECT string_agg(name, ' ' ORDER BY name) FROM done", "async attempt-2 due produced slow")
 }
 
+func TestDjangoKeepsAnOperatorsSettings(t *testing.T) {
+	p := newDjangoProject(t)
+	b := p.cluster.Broker(0)
+	startAndStop := func() {
+		worker := p.start("manage.py", "skein_worker")
+		worker.Await("both queues run", func() bool { return strings.Count(worker.Output(), "Running the tasks") == 2 })
+		worker.Kill()
+	}
+	want := func(path, text string) {
+		t.Helper()
+		r := b.Must(t, http.StatusOK, "GET", harness.AdminPort, path, "")
+		if !strings.Contains(r.Body, text) {
+			t.Errorf("%s lacks %s: %s", path, text, r.Body)
+		}
+	}
+
+	b.CreateTopic(t, "django.default.low", 1, "") // as a producer would
+	startAndStop()
+	want("/v1/queues/django.default", `"maxDeliveries":30,`)
+	want("/v1/topics/django.default.low", `"retainUnsettled":true`)
+
+	for _, queue := range []string{"django.default", "django.mail"} {
+		b.Must(t, http.StatusOK, "PATCH", harness.AdminPort, "/v1/queues/"+queue, `{"maxDeliveries":1}`)
+	}
+	b.Must(t, http.StatusOK, "PATCH", harness.AdminPort, "/v1/topics/django.default.normal", `{"config":{"retainUnsettled":false}}`)
+	for _, other := range p.cluster.Live() { // the worker may ask any of them
+		harness.Eventually(t, timeout, "the change arrives", func() bool {
+			r := other.Must(t, http.StatusOK, "GET", harness.AdminPort, "/v1/topics/django.default.normal", "")
+			return strings.Contains(r.Body, `"retainUnsettled":false`)
+		})
+	}
+	p.call("record.enqueue('job')")
+	startAndStop()
+	want("/v1/queues/django.default", `"maxDeliveries":1,`)
+	want("/v1/queues/django.mail", `"maxDeliveries":2,`) // QUEUE_SETTINGS
+	want("/v1/topics/django.default.normal", `"retainUnsettled":false`)
+}
+
 func TestDjangoFinishesEveryJobThroughOutages(t *testing.T) {
 	p := newDjangoProject(t)
 	worker := p.start("manage.py", "skein_worker")

@@ -47,6 +47,7 @@ func TestPackages(t *testing.T) {
 	t.Run("hosts", p.testHosts)
 	t.Run("produces", p.testProduces)
 	t.Run("old cluster", p.testOldCluster)
+	t.Run("declarations", p.testOldBrokerDeclarations)
 	t.Run("generated", p.testGenerated)
 }
 

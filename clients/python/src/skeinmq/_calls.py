@@ -464,6 +464,11 @@ def change_topic(name: str, partitions: int | None, config: Mapping[str, object]
     return Call("PATCH", f"/topics/{segment(name)}", lambda _: None, body=body)
 
 
+def look_up_topic_config(name: str) -> Call[dict[str, object]]:
+    """Its result has the topic's own settings, without the cluster's defaults."""
+    return Call("GET", f"/topics/{segment(name)}", lambda r: dict(r.json().get("config") or {}))
+
+
 def look_up_queue(queue: str) -> Call[QueueLookup]:
     def parse(response: Response) -> QueueLookup:
         status = response.json()

@@ -1,54 +1,157 @@
-"""Declarations, which create a topic or queue, or apply the given settings to an existing one."""
+"""Declarations, which create a topic or queue, or apply the given settings to an existing one.
 
-from collections.abc import Mapping
+Many processes may declare the same object at once, so no request replaces a value that an earlier
+one has read.
+"""
+
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from functools import partial
+from typing import Any
 
 from . import _calls
-from ._calls import Call, Topics, given
+from ._calls import Call, T, Topics, given
 from ._errors import SkeinError
+from ._http import Response
 from ._session import Session
 
 Settings = Mapping[str, object]
 """None restores a default, which only a PATCH can express."""
 
+_NEVER_RESET = ("paused", "ordering", "delays", "filter")
+"""A pause is an operator's decision. The others are fixed once a queue has a topic."""
+
+# These rejections have no Skein-Reason in released brokers.
+_HAS_MORE_PARTITIONS = "partitions cannot be removed"
+_LACKS_ADD_TOPICS = 'queue setting "addTopics"'
+
 
 def declare_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
     status = _status_of(session, _calls.create_topic(name, partitions, given(config)), 409)
-    if status == 409 or None in config.values():
+    if _needs_change(status, config):
+        _apply(session, f"topic {name}", partial(_change_topic, session, name, partitions), config)
+
+
+def _change_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
+    try:
         session.run(_calls.change_topic(name, partitions, config))
+    except SkeinError as error:
+        if _HAS_MORE_PARTITIONS not in str(error):
+            raise
+        text = f"topic {name}: it has more than the {partitions} declared partitions"
+        session.cluster.warn_once(text)
+        if config:
+            session.run(_calls.change_topic(name, None, config))
 
 
-def declare_queue(session: Session, queue: str, topic: Topics, settings: Settings) -> None:
+def declare_queue(
+    session: Session, queue: str, topic: Topics, settings: Settings, initial: Settings | None = None
+) -> None:
+    """initial has defaults that only a new queue gets."""
     topics = _calls.topic_list(topic)
-    create = _calls.change_queue("PUT", queue, {**given(settings), "topics": topics})
-    status = _send_with_topics(session, create, topics, 409)
-    if status is None and None not in settings.values():
+    definition = given({**(initial or {}), **settings, "topics": topics})
+    status = _send_with_topics(session, _calls.change_queue("PUT", queue, definition), topics, 409)
+    changes = {
+        name: value
+        for name, value in settings.items()
+        if value is not None or name not in _NEVER_RESET
+    }
+    if _needs_change(status, changes):
+        _apply(session, f"queue {queue}", partial(_change_queue, session, queue, topics), changes)
+
+
+def _change_queue(session: Session, queue: str, topics: list[str], settings: Settings) -> None:
+    change = _calls.change_queue("PATCH", queue, {**settings, "add_topics": topics})
+    try:
+        _send_with_topics(session, change, topics)
         return
-    # The list replaces the queue's, and a topic that left it would lose its jobs.
-    current = session.run(_calls.look_up_queue(queue)).topics
-    missing = [name for name in topics if name not in current]
-    if missing:
-        settings = {**settings, "topics": current + missing}
-    _send_with_topics(session, _calls.change_queue("PATCH", queue, settings), missing)
+    except SkeinError as error:
+        if _LACKS_ADD_TOPICS not in str(error):
+            raise
+    change = _calls.change_queue("PATCH", queue, settings)
+    current = session.run(_with_result(change, lambda response: list(response.json()["topics"])))
+    for name in topics:
+        if name not in current:
+            _add_by_receiving(session, queue, name)
 
 
-def _send_with_topics(
-    session: Session, call: Call[None], topics: list[str], *expected: int
-) -> int | None:
+def _add_by_receiving(session: Session, queue: str, topic: str) -> None:
+    """Up to release 0.6.0, only a receive adds a topic without replacing the queue's list."""
+    _status_of(session, _calls.create_topic(topic, None, {}), 403, 409)  # it may exist
+    postponed = f"queue {queue}: it gains topic {topic} only when a worker receives from it"
+    if not session.cluster.level6:  # returning a job would cost it a delivery
+        session.cluster.warn_once(postponed)
+        return
+    try:
+        jobs = session.run(_calls.receive(queue, topic, 1, 0, None)).jobs
+    except SkeinError as error:
+        if error.status != 403:
+            raise
+        session.cluster.warn_once(postponed)
+        return
+    if jobs:
+        _status_of(session, _calls.nack(jobs, 0, "", count=False), 409)  # the lease may be lost
+
+
+def _needs_change(status: int, settings: Settings) -> bool:
+    """Status 200 says that the object has the settings that were sent, which excludes resets."""
+    return None in settings.values() if status == 200 else status == 409
+
+
+def _apply(
+    session: Session, subject: str, change: Callable[[Settings], None], settings: Settings
+) -> None:
+    """Change an object. A reset that the broker rejects is left out, with a warning."""
+    resets = [name for name, value in settings.items() if value is None]
+    if resets and _rejection_of(change, settings) is None:
+        return
+    change(given(settings))
+    for name in resets:
+        rejection = _rejection_of(change, {name: None})
+        if rejection is not None:
+            session.cluster.warn_once(f"{subject}: {name} keeps its value: {rejection}")
+
+
+def _rejection_of(change: Callable[[Settings], None], settings: Settings) -> SkeinError | None:
+    try:
+        change(settings)
+    except SkeinError as error:
+        if error.status not in (400, 409):
+            raise
+        return error
+    return None
+
+
+def _send_with_topics(session: Session, call: Call[Any], topics: list[str], *expected: int) -> int:
     """Like _status_of, but create the topics if the call fails for lack of one."""
     status = _status_of(session, call, 404, *expected)
     if status != 404:
         return status
+    denial = None
     for name in topics:
-        _status_of(session, _calls.create_topic(name, None, {}), 409)
-    return _status_of(session, call, *expected)
-
-
-def _status_of(session: Session, call: Call[None], *expected: int) -> int | None:
-    """Return the status of an expected rejection, or None after a success."""
+        try:
+            _status_of(session, _calls.create_topic(name, None, {}), 409)
+        except SkeinError as error:
+            if error.status != 403:
+                raise
+            denial = error  # it does not matter if this topic exists
     try:
-        session.run(call)
+        return _status_of(session, call, *expected)
     except SkeinError as error:
-        if error.status not in expected:
+        if error.status == 404 and denial is not None:
+            raise denial from error
+        raise
+
+
+def _status_of(session: Session, call: Call[Any], *expected: int) -> int:
+    """Return the status of a success or of an expected rejection."""
+    try:
+        return session.run(_with_result(call, lambda response: response.status))
+    except SkeinError as error:
+        if error.status is None or error.status not in expected:
             raise
         return error.status
-    return None
+
+
+def _with_result(call: Call[Any], parse: Callable[[Response], T]) -> Call[T]:
+    return replace(call, parse=parse)

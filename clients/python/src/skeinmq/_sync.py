@@ -272,7 +272,8 @@ class Client:
         cannot be interrupted, so a long handler should return when job.lease_lost is set.
 
         Each job gets a new thread, so it inherits no thread-local state, such as a database
-        session. reuse_threads is faster, and replaces a thread only after its job has failed.
+        session. reuse_threads is faster, and replaces a thread only after its job has failed. Set
+        it if the handler keeps a connection for each thread, as Django's ORM does.
 
         Each hook takes the job, and returns a context manager in which the handler runs. The first
         is the outermost. A hook can replace the handler's exception, but the job still fails.
@@ -291,9 +292,11 @@ class Client:
 
         The settings are lease, max_deliveries, retry_delay, retry_delay_max, dead_letter_topic,
         max_leased, max_per_key, max_rate (such as "100/1m"), ordering, delays, filter, paused and
-        from_. None restores a default. A missing topic is created with the defaults. An existing
-        queue gains the topics, and keeps its others. Changing ordering, delays or filter fails with
-        409.
+        from_. A missing topic is created with the defaults. An existing queue gains the topics, and
+        keeps its others. Changing ordering, delays or filter fails with 409.
+
+        None restores a default, but leaves paused, ordering, delays and filter as they are. If the
+        broker rejects a default, the setting keeps its value, and a warning is logged.
         """
         _declare.declare_queue(self._sessions.get(), queue, topic, settings)
 
@@ -547,8 +550,11 @@ class Client:
     def declare_topic(self, name: str, partitions: int | None = None, **config: object) -> None:
         """Create a topic, or apply the given settings to an existing one.
 
-        Other settings stay, and None restores a default. More partitions are added, which moves
-        keys. Fewer partitions, or a setting that cannot change, raise NotWritten.
+        Other settings stay, and None restores a default if the broker accepts it. Another value for
+        a setting that cannot change raises NotWritten.
+
+        partitions is a minimum. A smaller topic grows, which moves keys. A larger one keeps its
+        partitions, and a warning is logged.
         """
         _declare.declare_topic(self._sessions.get(), name, partitions, config)
 

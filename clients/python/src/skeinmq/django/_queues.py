@@ -7,6 +7,8 @@ from typing import Any
 
 from django.core.exceptions import ImproperlyConfigured
 
+from .. import _calls
+from .._declare import declare_queue
 from .._errors import NotWritten, SkeinError
 from .._http import DEFAULT_URL
 from .._sync import Client
@@ -46,12 +48,24 @@ class Queues:
         return f"{self.name(queue)}.{level}"
 
     def declare(self, queue: str) -> None:
-        """Create a queue with its topics, or apply its settings."""
-        for topic in self.topics(queue):
+        """Create a queue with its topics, or apply its QUEUE_SETTINGS."""
+        topics = self.topics(queue)
+        for topic in topics:
+            self._declare_topic(topic)
+        settings = self.options.get("QUEUE_SETTINGS", {}).get(queue, {})
+        initial = {"max_deliveries": _MAX_DELIVERIES}
+        declare_queue(self.client._sessions.get(), self.name(queue), topics, settings, initial)
+
+    def _declare_topic(self, topic: str) -> None:
+        """Set retainUnsettled, unless an operator has. A producer may have created the topic."""
+        try:
+            config = self.client._run(_calls.look_up_topic_config(topic))
+        except SkeinError as error:
+            if error.status not in (HTTPStatus.NOT_FOUND, HTTPStatus.FORBIDDEN):
+                raise
+            config = {}
+        if "retainUnsettled" not in config:
             self.client.declare_topic(topic, retainUnsettled=True)
-        settings = {"max_deliveries": _MAX_DELIVERIES}
-        settings.update(self.options.get("QUEUE_SETTINGS", {}).get(queue, {}))
-        self.client.declare_queue(self.name(queue), self.topics(queue), **settings)
 
     def enqueue(self, queue: str, priority: int, value: object, due: datetime | None) -> str:
         """Store a job, and return its id."""
@@ -64,7 +78,7 @@ class Queues:
     def _prepare(self, topic: str) -> None:
         """Make a topic keep its jobs and accept long delays, even before any worker has started."""
         try:
-            self.client.declare_topic(topic, retainUnsettled=True)
+            self._declare_topic(topic)
         except SkeinError as error:
             if error.status == HTTPStatus.FORBIDDEN:  # a web server may have only write
                 return
