@@ -49,7 +49,6 @@ def supply(relative: str, name: str) -> None:
         setattr(module, name, getattr(released_module(relative), name))
 
 
-@pytest.hookimpl(tryfirst=True)
 def pytest_load_initial_conftests() -> None:
     for file in Path(os.environ["RELEASED_TESTS"]).glob("*.py"):
         for pattern in (PRIVATE_IMPORT, PRIVATE_PATCH):
