@@ -105,7 +105,7 @@ func TestDevOnFreePorts(t *testing.T) {
 		printed := make(greeted)
 		ended := make(chan struct{})
 		cmd := devCommand()
-		cmd.SetArgs([]string{"--free-ports", "--log-level=error", "--produce-timeout=1m"})
+		cmd.SetArgs([]string{"--free-ports", "--log-level=error", "--produce-timeout=1m", "--reserve-bytes=16MiB"})
 		cmd.SetOut(printed)
 		cmd.SilenceUsage = true
 		go func() {
