@@ -80,6 +80,14 @@ func (fo *follower) grantLease(g *generation, requested time.Duration) time.Dura
 // grantExpiry adds a tenth to a grant, because the leader's clock may be slower.
 func grantExpiry(at time.Time, length time.Duration) time.Time { return at.Add(length + length/10) }
 
+// inheritedLease returns how long an earlier lease may still run if a generation must still wait for
+// it so long. The wait includes a tenth for clock drift, which the next proposer adds again. Reporting
+// the wait itself would make it grow exponentially over a quick series of generations.
+func inheritedLease(remaining time.Duration) time.Duration {
+	remaining = max(0, remaining)
+	return remaining - remaining/11
+}
+
 // grant records f's response to a message that was sent at the given time.
 func (f *followerSession) grant(sent time.Time) { f.contact = wait.Later(f.contact, sent) }
 

@@ -45,10 +45,11 @@ func TestP8PromiseReportsLeases(t *testing.T) {
 		t.Errorf("%v after a grant: %v are left, want %v", 300*time.Millisecond, got, want)
 	}
 
-	// The generation had to wait for leases of those before it, which others have granted.
+	// The generation had to wait for leases of those before it, which others have granted. The
+	// proposer allows for drift again, so the promise must not, or the wait grows with each generation.
 	c = newCluster(t, 3)
 	for _, b := range c.brokers {
-		b.step(Opened{Gen: c.generation(1, 0), PollsFrom: c.now.Add(5 * time.Second)})
+		b.step(Opened{Gen: c.generation(1, 0), PollsFrom: c.now.Add(5 * (lease + drift))})
 	}
 	c.run()
 	for _, b := range c.brokers[:2] { // its leader, which has stopped itself, and a follower

@@ -88,7 +88,7 @@ func (s *sealer) respond(g *generation) {
 		return
 	}
 	states := s.states(g)
-	left := max(0, g.pollsFrom.Sub(s.step.now)) // other replicas may have granted leases of earlier generations
+	left := inheritedLease(g.pollsFrom.Sub(s.step.now)) // other replicas may have granted leases of earlier generations
 	if g.role == roleFollower {
 		left = max(left, g.follow.grantedUntil.Sub(s.step.now))
 	}

@@ -166,7 +166,7 @@ var faults = []fault{
 	{"P8", leaderHeartbeat, "f.term.extend(sent,", "f.term.extend(ld.step.now,", "TestP8OnlyGrantedTermsCount"},
 	{"P8", lease, "f.g.lead.usesTerms = true", "f.g.lead.usesTerms = false", "TestP8OnlyGrantedTermsCount"},
 	{"P8", lease, "wait.Later(g.follow.grantedUntil, grantExpiry(fo.step.now, length))", "grantExpiry(fo.step.now, length)", "TestP8PromiseCoversEveryGrant"},
-	{"P8", seal, "left := max(0, g.pollsFrom.Sub(s.step.now))", "left := 0 * s.cfg.Lease", "TestP8PromiseReportsLeases"},
+	{"P8", seal, "left := inheritedLease(g.pollsFrom.Sub(s.step.now))", "left := 0 * s.cfg.Lease", "TestP8PromiseReportsLeases"},
 	{"P8", leader, "case ld.withoutQuorum(g) > ld.cfg.Lease:", "case false:", "TestP8WithoutAMajorityNothingIsTaken"},
 	{"P9", follower, "case w.Base > l.next && w.Base <= l.start:", "case false:", "TestP9StartMoves"},
 	{"P9", follower, "if start > l.start {", "if start != l.start {", "TestP9StartOnlyGrows"},
