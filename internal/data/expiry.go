@@ -76,15 +76,19 @@ type expiry struct {
 
 // newExpiry measures the committed offsets of l below end, which laterBytes follow.
 func newExpiry(l *log, p Policy, end topology.Offset, laterBytes int64) (expiry, error) {
+	var err error
 	l.mu.Lock()
+	hasSizeLimit := p.RetentionBytes > 0
+	if hasSizeLimit && l.bytes+laterBytes > p.RetentionBytes {
+		err = l.load() // after a crash, the checkpoint may count segments that have been removed
+	}
 	e := expiry{log: l, policy: p, start: l.start, end: min(end, l.readLimit()), rewrites: l.rewrites}
 	bytes := l.bytes
 	isPrefix := e.end < l.end
 	l.mu.Unlock()
-	if p.RetentionBytes <= 0 {
-		return e, nil
+	if err != nil || !hasSizeLimit {
+		return e, err
 	}
-	var err error
 	if isPrefix { // an uncommitted tail may yet be truncated, so it displaces nothing
 		bytes, err = l.bytesBelow(e.end)
 	}
@@ -128,6 +132,7 @@ func (e expiry) exactStart() (topology.Offset, error) {
 func (e expiry) startAfterSegments() (topology.Offset, error) {
 	e.log.mu.Lock()
 	oldest, newest := e.log.oldest, e.log.newest
+	_, bytesBefore := e.log.segmentFrom(e.start) // recovery can bring back a segment below the start
 	e.log.mu.Unlock()
 	hasAgeLimit := e.policy.RetentionAge > 0
 	mayBeOld := hasAgeLimit && (e.isUnknown(oldest) || e.isTooOld(min(oldest, newest)))
@@ -135,7 +140,7 @@ func (e expiry) startAfterSegments() (topology.Offset, error) {
 		return 0, nil
 	}
 	var keep topology.Offset
-	rest := e.bytes
+	rest := e.bytes - bytesBefore
 	for at := e.start; at < e.end; {
 		part, err := e.partAt(at)
 		_, outOfRange := errors.AsType[*OutOfRange](err)
@@ -285,18 +290,22 @@ func (e expiry) startInSegment(oldStart topology.Offset) (topology.Offset, error
 func (l *log) firstSegment(start topology.Offset) (v view, bytesBefore int64, err error) {
 	l.mu.Lock()
 	err = l.load()
-	start = max(start, l.start)
-	from := l.end
-	for i, seg := range l.segs {
-		if l.segmentEnd(i) > start {
-			from = max(start, seg.Base)
-			break
-		}
-		bytesBefore += seg.Size
-	}
+	from, bytesBefore := l.segmentFrom(max(start, l.start))
 	l.mu.Unlock()
 	if err == nil {
 		v, err = l.view(from)
 	}
 	return v, bytesBefore, err
+}
+
+// segmentFrom returns the first offset from start on that lies in a segment, or the end of the log,
+// and the size of the segments before that. The caller holds mu.
+func (l *log) segmentFrom(start topology.Offset) (from topology.Offset, bytesBefore int64) {
+	for i, seg := range l.segs {
+		if l.segmentEnd(i) > start {
+			return max(start, seg.Base), bytesBefore
+		}
+		bytesBefore += seg.Size
+	}
+	return l.end, bytesBefore
 }

@@ -38,11 +38,10 @@ func stormWithRetention(mostBrokers int) Config {
 
 // retentionStorm writes bursts to mostly idle logs, because only those end in a gap.
 func retentionStorm(s *Sim) {
-	s.ready()
 	for i := range s.topics {
 		byAge, bySize := i%3 != 1, i%3 != 0
 		if byAge {
-			s.topics[i].policy.RetentionAge = s.between(4*time.Second, 30*time.Second)
+			s.topics[i].policy.RetentionAge = s.between(4*time.Second, 30*time.Second).Truncate(time.Millisecond)
 		}
 		if bySize {
 			s.topics[i].policy.RetentionBytes = 300 + s.rng.Int64N(3000)
