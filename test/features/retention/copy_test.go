@@ -1,6 +1,8 @@
 package retention
 
 import (
+	"crypto/rand"
+	"fmt"
 	"testing"
 	"time"
 
@@ -74,11 +76,17 @@ func TestP21UnseenRecordsDoNotExpire(t *testing.T) {
 	run(t, 3, func(c *cluster) {
 		const retention = 150 * time.Second
 		c.createTopic("events", `"retentionMs":150000`)
+		c.ok("POST /v1/topics", `{"name":"other","partitions":3}`)
 		c.produce("events")
 		first := time.Now()
 		leader := c.whileDown("events", func() {
 			time.Sleep(retention / 3)
 			c.fill("events", 30)
+			for partition := range 3 { // these occupy repair, which would otherwise begin with the end of events
+				value := make([]byte, 900<<10)
+				rand.Read(value)
+				c.ok(fmt.Sprint("POST /v1/topic/other/messages?partition=", partition), string(value), "Content-Type", "application/octet-stream")
+			}
 		})
 		c.Isolate(leader)
 		_, _ = c.api.At(c.URL(leader)).Try("POST /v1/topic/events/messages", `"never acknowledged"`)
@@ -127,8 +135,10 @@ func TestP21LimitsApplyWhileTheLeaderCopies(t *testing.T) {
 				leader := writeWithGap(c)
 				time.Sleep(time.Second) // the preview omits a write that the leader has not stored itself
 				preview := nodetest.Decode[core.TopicInfo](c.t, c.ok("PATCH /v1/topics/events", `{"dryRun":true,"config":{`+limit+`}}`))
-				if n := preview.RecordsToDelete; n == nil || *n != records-kept {
-					c.t.Errorf("the preview does not count %d records: %+v", records-kept, preview)
+				if preview.RecordsToDelete == nil {
+					c.t.Error("the preview has no count")
+				} else if n := *preview.RecordsToDelete; n != records-kept {
+					c.t.Errorf("the preview counts %d records, want %d", n, records-kept)
 				}
 				c.configure("events", limit)
 				time.Sleep(passes)
