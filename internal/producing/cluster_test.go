@@ -55,6 +55,7 @@ const (
 	appendUnable                // rejected for now
 	appendInDoubt               // stored, but no majority answers until the time is over
 	appendTruncated             // with a slowQuorum: as appendClosed, and some earlier appends in flight are removed too
+	appendFull                  // rejected at once, and not retried by the broker
 )
 
 // forwardFault is what goes wrong with a frame.
@@ -213,9 +214,13 @@ func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, roun
 		time.AfterFunc(time.Duration(w.rng.IntN(900))*time.Millisecond, func() { w.open(i, next) })
 	}
 	w.out += len(round)
-	if fault == appendUnable {
+	if fault == appendUnable || fault == appendFull {
+		err := fmt.Errorf("append: %w: the window is full", topology.ErrUnavailable)
+		if fault == appendFull {
+			err = fmt.Errorf("append: %w", topology.ErrDiskFull)
+		}
 		for _, a := range round {
-			a.Err = fmt.Errorf("append: %w: the window is full", topology.ErrUnavailable)
+			a.Err = err
 			n.release(a.Batch)
 		}
 		w.mu.Unlock()

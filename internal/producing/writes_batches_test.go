@@ -33,7 +33,7 @@ func writeBatchesUnderFaults(t *testing.T, seed uint64) {
 	}
 	w.appendFault = func(topology.Ordinal) appendFault {
 		if w.rng.IntN(20) == 0 {
-			return appendUnable
+			return appendFull
 		}
 		return appendFine
 	}
