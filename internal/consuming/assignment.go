@@ -227,12 +227,11 @@ func (as *assigner) hash(ses *session) uint64 {
 	return ses.assignment.value
 }
 
-// ownedTokens returns the distinct start tokens of the partitions assigned to the member of ses.
+// ownedTokens returns the start tokens of the partitions assigned to the member of ses.
 func (as *assigner) ownedTokens(ses *session) []token.Token {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	seen := map[token.Token]struct{}{}
 	var list []token.Token
 	for _, sub := range ses.subs {
 		as.reassign(sub)
@@ -243,11 +242,7 @@ func (as *assigner) ownedTokens(ses *session) []token.Token {
 			if owner == assign.Unassigned || sub.owners.members[owner] != ses.member.id {
 				continue
 			}
-			start := sub.topic.PartitionToken(topology.Partition(p))
-			if _, ok := seen[start]; !ok {
-				seen[start] = struct{}{}
-				list = append(list, start)
-			}
+			list = append(list, sub.topic.PartitionToken(topology.Partition(p)))
 		}
 	}
 	return list

@@ -103,8 +103,11 @@ func (w *testBroker) open() {
 	w.t.Helper()
 	cfg := w.cfg
 	one := clusterOfOne{Leadership: cfg.Leadership}
-	cfg.Lease, cfg.Quorum, cfg.Leaders, cfg.Peers, cfg.Standalone = one, one, one, one, true
-	cfg.Generations, cfg.Remote = one, one
+	cfg.Lease, cfg.Quorum, cfg.Leaders, cfg.Peers = one, one, one, one
+	cfg.Remote = one
+	if cfg.Generations == nil {
+		cfg.Generations = one
+	}
 	s := cfg.newService(w.t, consumehttp.PeerClient{})
 	w.s, w.h = s, w.router(s)
 }

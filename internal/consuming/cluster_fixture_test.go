@@ -35,16 +35,17 @@ type testCluster struct {
 	logs    *consumingtest.Logs
 	brokers []*clusterBroker
 
-	mu      sync.Mutex
-	leaders [3]topology.Ordinal // of the thirds of the ring; -1: nobody
-	version [3]topology.Version
-	begins  map[topology.LogID]topology.Offset
-	down    map[topology.Ordinal]bool
-	fault   func(to topology.Ordinal, name string) error                   // before a call or forwarded request
-	slow    func(from, to topology.Ordinal, r *http.Request) time.Duration // until a request is sent
-	late    func(to topology.Ordinal, name string) error                   // after it; errHeld: the answer is on the way until held is closed
-	held    chan struct{}
-	sent    func(name string, body []byte) // sees each call
+	mu       sync.Mutex
+	replicas []topology.Ordinal
+	leaders  [3]topology.Ordinal // of the thirds of the ring; -1: nobody
+	version  [3]topology.Version
+	begins   map[topology.LogID]topology.Offset
+	down     map[topology.Ordinal]bool
+	fault    func(to topology.Ordinal, name string) error                   // before a call or forwarded request
+	slow     func(from, to topology.Ordinal, r *http.Request) time.Duration // until a request is sent
+	late     func(to topology.Ordinal, name string) error                   // after it; errHeld: the answer is on the way until held is closed
+	held     chan struct{}
+	sent     func(name string, body []byte) // sees each call
 }
 
 var errHeld = errors.New("the answer is held")
@@ -91,7 +92,7 @@ func (k knownTopics) Lookup(name string) (topology.Topic, bool) {
 func newTestCluster(t testing.TB, change ...func(*testConfig)) *testCluster {
 	r := &testCluster{
 		t: t, topics: &consumingtest.Topics{}, logs: consumingtest.NewLogs(), leaders: [3]topology.Ordinal{0, 1, 2}, version: [3]topology.Version{1, 1, 1},
-		begins: map[topology.LogID]topology.Offset{}, down: map[topology.Ordinal]bool{},
+		begins: map[topology.LogID]topology.Offset{}, down: map[topology.Ordinal]bool{}, replicas: []topology.Ordinal{0, 1, 2},
 	}
 	for i := range 3 {
 		m := &clusterBroker{r: r, self: topology.Ordinal(i), missing: map[topology.LogID]data.OffsetRange{}, broken: map[topology.LogID]data.OffsetRange{}}
@@ -222,7 +223,13 @@ func (m *clusterBroker) Leader(start token.Token) (topology.Ordinal, error) {
 	return 0, topology.ErrUnavailable
 }
 
-func (m *clusterBroker) Replicas() []topology.Ordinal { return []topology.Ordinal{0, 1, 2} }
+func (m *clusterBroker) Replicas() []topology.Ordinal {
+	m.r.mu.Lock()
+	defer m.r.mu.Unlock()
+	return m.r.replicas
+}
+
+func (*clusterBroker) HasOnlyCopy(topology.LogID) bool { return false }
 
 func (m *clusterBroker) Copies(token.Token) bool {
 	m.r.mu.Lock()

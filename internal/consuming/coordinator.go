@@ -107,7 +107,7 @@ func (co *Coordinator) Commit(ctx context.Context, c core.Caller, r core.CommitR
 	if ses.lacksAck(r.Ack) && r.Part.IsWhole() {
 		return nil, errBareCommit
 	}
-	if co.shouldProxy(ctx, ses) {
+	if co.shouldRoute(ctx, ses) {
 		return co.acks.commit(ctx, ses, r.Ack, r.Part)
 	}
 	list, err := co.commits.commit(ctx, ses, r.Ack, r.Part)
@@ -128,7 +128,7 @@ func (co *Coordinator) Nack(ctx context.Context, c core.Caller, consumer core.Co
 	if r.Ack == "" && len(r.Records) == 0 && ses.explicit.Load() {
 		return errBareNack
 	}
-	if co.shouldProxy(ctx, ses) {
+	if co.shouldRoute(ctx, ses) {
 		return co.acks.nack(ctx, ses, r)
 	}
 	return co.commits.nack(ctx, ses, r)
@@ -166,7 +166,7 @@ func (co *Coordinator) Leave(ctx context.Context, c core.Caller, consumer core.C
 func (co *Coordinator) leave(ctx context.Context, ses *session, commit bool, ack core.Ack) (done core.AckResult, err error) {
 	switch {
 	case ses.lacksAck(ack):
-	case commit && co.shouldProxy(ctx, ses):
+	case commit && co.shouldRoute(ctx, ses):
 		if failed := co.acks.commitOnLeave(ctx, ses, ack); failed != nil {
 			co.log.Debug().Err(failed).Str("group", ses.group.name).Str("consumer", ses.id).Msg("commit on leave failed; records may be redelivered")
 			done = core.AckUnknown
@@ -213,5 +213,10 @@ func (co *Coordinator) session(ctx context.Context, c core.Consumer) (ses *sessi
 
 // shouldProxy reports whether a request also covers partitions that peers lead.
 func (co *Coordinator) shouldProxy(ctx context.Context, ses *session) bool {
-	return !co.cfg.Cluster.Standalone && ses.conn == nil && !fromPeer(ctx)
+	return ses.conn == nil && !fromPeer(ctx)
+}
+
+// shouldRoute reports whether a commit or nack may concern records that a peer delivered.
+func (co *Coordinator) shouldRoute(ctx context.Context, ses *session) bool {
+	return co.shouldProxy(ctx, ses) && !co.cluster.IsSoleReplica()
 }

@@ -70,6 +70,8 @@ func (clusterOfOne) Leader(token.Token) (topology.Ordinal, error) { return 0, ni
 
 func (clusterOfOne) Replicas() []topology.Ordinal { return []topology.Ordinal{0} }
 
+func (clusterOfOne) HasOnlyCopy(topology.LogID) bool { return true }
+
 func (clusterOfOne) Copies(token.Token) bool { return true }
 
 func (clusterOfOne) Live() []topology.Ordinal { return nil }

@@ -15,13 +15,10 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// initSparse stores the initial offsets of a group that is new to the topic, on a standalone
-// broker. The first partition is written last and marks completion. Others are omitted if they
-// start at the beginning.
-func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic, led []topology.Partition, pol core.ResetPolicy, fresh bool) error {
-	if len(led) == 0 {
-		return nil
-	}
+// initSparse stores the initial offsets of a group that is new to the topic. All partitions must
+// be loaded. The first one is written last and marks completion. Others are omitted if they start at
+// the beginning.
+func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic, led []topology.Partition, pol core.ResetPolicy) error {
 	var logs []*offsets.Log // includes offsets that an earlier attempt may not have flushed
 	known := make(map[topology.Partition]bool, len(led))
 	decided := false
@@ -33,9 +30,6 @@ func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic
 	}
 	if decided {
 		return bd.store.Flush(ctx, logs)
-	}
-	if fresh {
-		pol = core.ResetEarliest
 	}
 	decide := func(p topology.Partition) (offsets.Change, error) {
 		log := tp.Topic.Log(p)
@@ -113,13 +107,17 @@ func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp
 // loadPartition loads the offsets for a claim and stores an initial offset if needed. It blocks on
 // I/O.
 func (bd *binder) loadPartition(ctx context.Context, cl *claim) error {
-	if _, err := bd.store.Load(cl.offsets, cl.partition); err != nil || bd.cfg.Cluster.Standalone {
+	if _, err := bd.store.Load(cl.offsets, cl.partition); err != nil {
 		return err
 	}
 	g := cl.sub.group
 	g.mu.Lock()
 	pol, since := cl.sub.initialPolicy, cl.sub.since
+	sparse := cl.sub.sparse
 	g.mu.Unlock()
+	if sparse {
+		return nil
+	}
 	err := bd.initEach(ctx, g.name, since, cl.offsets, []topology.Partition{cl.partition}, func(log topology.LogID) (topology.Offset, error) {
 		return bd.offsetAtRegistration(ctx, log, pol, since)
 	})
@@ -174,9 +172,9 @@ func resetOffset(p core.ResetPolicy, start, end topology.Offset) topology.Offset
 	return start
 }
 
-// A standalone broker stores initial offsets sparsely (binder.initSparse). After it grows into a
-// cluster, a missing offset may mean either a new group or an existing group that has yet to read
-// the partition. Only the leader of partition 0 can distinguish the two.
+// A sole replica stores initial offsets sparsely (binder.initSparse). After the cluster grows, a
+// missing offset may mean either a new group or an existing group that has yet to read the
+// partition. Only the leader of partition 0 can distinguish the two.
 
 // historyCall asks the leader of partition 0 whether a group consumed the topic before its current
 // registration.

@@ -250,7 +250,7 @@ func TestReadThroughAFormerReplica(t *testing.T) {
 
 // A broker that was alone stores few positions. Once there are others, a group goes on where it was on all partitions, though it
 // asks for what comes from now on where it is new; a group that is new begins there.
-func TestGroupOfABrokerThatWasStandalone(t *testing.T) {
+func TestGroupOfABrokerThatWasAlone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		topic := r.topics.Create("t", 12)

@@ -383,7 +383,7 @@ func (g openingGeneration) Begin(topology.LogID, token.Token) (topology.Offset, 
 
 // After a crash, the high watermarks are those of the last checkpoint until the generation opens. A
 // cache that agrees with them may still lack commits.
-func TestStandaloneCacheIsNotTrustedBeforeTheGenerationOpens(t *testing.T) {
+func TestCacheIsNotTrustedBeforeTheGenerationOpens(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 1)
 	tp := w.s.store.Topic(topic)

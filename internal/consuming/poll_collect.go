@@ -157,7 +157,8 @@ func (c *collector) claim() (claim, bool) {
 	return claim{}, false
 }
 
-// fail records a read error. Transient cluster errors do not fail the poll; the client polls again.
+// fail records a read error. Transient errors do not fail the poll if another broker may be able to
+// serve the partition; the client polls again.
 func (c *collector) fail(err error) {
 	if errors.Is(err, fetch.ErrPending) {
 		return
@@ -166,11 +167,18 @@ func (c *collector) fail(err error) {
 		c.full = true
 		return
 	}
-	if !c.dp.cfg.Cluster.Standalone && (errors.Is(err, topology.ErrNotLeader) || errors.Is(err, offsets.ErrStale) || errors.Is(err, offsets.ErrCatchingUp) || errors.Is(err, fetch.ErrGap) || errors.Is(err, errNoInitialOffset)) {
+	if isTransient(err) && !c.dp.cluster.IsSoleReplica() {
 		c.notLed = err
 		return
 	}
 	c.failed = err
+}
+
+// isTransient reports whether a read error is one that a leader change or a repair causes.
+func isTransient(err error) bool {
+	moved := errors.Is(err, topology.ErrNotLeader) || errors.Is(err, offsets.ErrStale)
+	incomplete := errors.Is(err, offsets.ErrCatchingUp) || errors.Is(err, fetch.ErrGap)
+	return moved || incomplete || errors.Is(err, errNoInitialOffset)
 }
 
 // nextCandidate returns the first partition >= p in mask that is ready or has unacknowledged
@@ -199,7 +207,7 @@ func (c *collector) claimPartition(sub *subscription, p topology.Partition) (cla
 	}
 	version, err := c.dp.cluster.Lease.Serve(sub.topic.PartitionToken(p))
 	if err != nil {
-		if !c.dp.cfg.Cluster.Standalone && errors.Is(err, topology.ErrNotLeader) {
+		if errors.Is(err, topology.ErrNotLeader) {
 			c.dp.feeds.ignore(sub.feed, p, sub.topic.PartitionToken(p))
 			return claim{}, false
 		}
@@ -619,11 +627,10 @@ func allowsManyBatches(c core.Batching, waiting topology.Offset) bool {
 	return c == core.BatchesAll || c == core.BatchesAuto && waiting > backlogThreshold
 }
 
-// needsInitialOffset reports whether the group has no offset on p, which is loaded in version. A
-// cluster stores one for every partition, so leaders need not coordinate. The caller holds
-// group.mu.
+// needsInitialOffset reports whether the group has no offset on p, which is loaded in version,
+// and binding did not decide one. The caller holds group.mu.
 func (dp *dispatcher) needsInitialOffset(sub *subscription, p topology.Partition, version topology.Version) bool {
-	if dp.cfg.Cluster.Standalone {
+	if sub.sparse {
 		return false
 	}
 	if c := sub.cursors[p]; c != nil && c.version == version {

@@ -464,7 +464,7 @@ func TestPollsWithoutLeadership(t *testing.T) {
 	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
-	w.lead.set(1, topology.ErrNotLeader)
+	w.lead.set(1, topology.ErrUnavailable)
 	r := w.poll("c")
 	if r.status != 204 || r.header.Get("Retry-After") == "" || r.header.Get("Skein-Reason") != "not-leader" {
 		t.Errorf("poll without lease: %d %v", r.status, r.header)

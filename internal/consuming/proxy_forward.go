@@ -96,6 +96,9 @@ func (fw *forwarder) nack(ctx context.Context, peer topology.Ordinal, ses *sessi
 // leadersFor returns the live peers that lead partitions assigned to ses. missing reports a
 // partition without a live leader.
 func (fw *forwarder) leadersFor(ses *session) (peers []topology.Ordinal, missing bool) {
+	if fw.cluster.IsSoleReplica() { // saves each poll a pass over its partitions
+		return nil, false
+	}
 	live := fw.cfg.Cluster.Peers.Live()
 	for _, start := range fw.assigner.ownedTokens(ses) {
 		leader, err := fw.cfg.Cluster.Leaders.Leader(start)

@@ -20,6 +20,10 @@ type subscription struct {
 	creator string     // the principal of the first member, who is charged for it
 	binding wait.Mutex // held during binder.bind; taken before group.mu
 
+	// sparse means that binding decided all partitions, so one without an offset is at its beginning.
+	// Writers hold both binding and group.mu.
+	sparse bool
+
 	// Under group.mu.
 	bound   bool
 	topic   topology.Topic // topic, offsets and feed are valid while bound

@@ -29,10 +29,11 @@ type binder struct {
 // before, or if the topic was created after the group subscribed. Otherwise the reset policy
 // applies, once for all partitions.
 //
-// A cluster stores an offset for every partition (initEach). A standalone broker omits those at the
-// beginning, except on the first partition (initSparse), so a topic can cost just one offset per
-// group. That offset is written last and marks completion. After a crash before it, the other
-// initial offsets do not count as earlier consumption.
+// Leaders that decide separately store an offset for every partition (initEach). While this broker is
+// the sole replica, it decides all partitions at once. It then omits offsets at the beginning, except
+// on the first partition (initSparse), so a topic can cost just one offset per group. That offset is
+// written last and marks completion. After a crash before it, the other initial offsets do not count
+// as earlier consumption.
 func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	sub.binding.Lock()
 	defer sub.binding.Unlock()
@@ -64,10 +65,15 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	if err := bd.ledger.AddTopic(sub.creator, g.name, tp, len(led)); err != nil {
 		return err
 	}
-	if !bd.cfg.Cluster.Standalone {
-		if fresh {
-			pol = core.ResetEarliest
+	if fresh {
+		pol = core.ResetEarliest
+	}
+	sparse := len(led) >= t.Partitions && bd.cluster.IsSoleReplica()
+	if sparse {
+		if err := bd.initSparse(ctx, g.name, tp, led, pol); err != nil {
+			return fmt.Errorf("initialize the offsets of group %q on topic %q: %w", g.name, t.Name, err)
 		}
+	} else {
 		decide := func(log topology.LogID) (topology.Offset, error) { return bd.initialOffset(ctx, log, pol) }
 		if bd.cfg.Now().Sub(since) > clockSkew {
 			decide = func(log topology.LogID) (topology.Offset, error) {
@@ -78,9 +84,10 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 			// The offsets stay pending in memory, or the partition's leader initializes them later.
 			bd.log.Warn().Err(err).Str("group", g.name).Str("topic", t.Name).Msg("failed to store initial offsets; will retry")
 		}
-	} else if err := bd.initSparse(ctx, g.name, tp, led, pol, fresh); err != nil {
-		return fmt.Errorf("initialize the offsets of group %q on topic %q: %w", g.name, t.Name, err)
 	}
+	g.mu.Lock()
+	sub.sparse = sparse
+	g.mu.Unlock()
 	bd.feeds.attach(sub, t, tp)
 	return nil
 }
@@ -168,7 +175,7 @@ func (s *Service) PartitionsAdded() {
 // the start, whatever its reset policy (T5). The caller holds sub.binding.
 func (bd *binder) extend(ctx context.Context, sub *subscription, t topology.Topic, first topology.Partition, since time.Time) {
 	tp := bd.store.Topic(t)
-	if !bd.cfg.Cluster.Standalone { // there, a missing offset already means the start
+	if !sub.sparse {
 		var led []topology.Partition
 		for p := first; int(p) < t.Partitions; p++ {
 			if _, err := bd.store.Load(tp, p); err == nil {

@@ -20,7 +20,7 @@ func (n *node) makeArchiver() (err error) {
 	a := &n.archiving
 	a.logs = archiveview.New(archiveview.Config{
 		Views: n.logs, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
-		Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Peer: n.gossip.Peer, IsSingleNode: n.members.IsSingleNode,
+		Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Peer: n.gossip.Peer,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,
 		Incomplete: n.replica.IncompleteLogs, BeforeRetain: n.beforeRetain, KeepSharedKeys: n.keepSharedKeys,
 	})

@@ -35,10 +35,6 @@ type Config struct {
 	Leaders    Leaders
 	Peers      Peers
 
-	// Standalone promises that no other broker exists while this one runs. Initial offsets are then
-	// stored sparsely, the offset cache is trusted once it has been compared with the logs, nothing is
-	// proxied, and records that are missing locally are lost. It waives no check of a lease or a log.
-	Standalone bool
 	// FeatureLevel returns the cluster's feature level; nil means the latest.
 	FeatureLevel func() topology.FeatureLevel
 	// Impaired reports whether a peer is far slower than the others (O22); nil means that none is.
@@ -266,6 +262,16 @@ func (v *View) CoversReplicas(peers []topology.Ordinal) bool {
 	return !slices.ContainsFunc(v.Leaders.Replicas(), func(o topology.Ordinal) bool {
 		return o != v.Self && !slices.Contains(peers, o)
 	})
+}
+
+// IsSoleReplica reports whether this broker is the only replica of every range, and has no live peer.
+// It is false while the ranges are unknown, and stops holding when the cluster grows.
+func (v *View) IsSoleReplica() bool {
+	if len(v.Peers.Live()) > 0 {
+		return false
+	}
+	replicas := v.Leaders.Replicas()
+	return len(replicas) == 1 && replicas[0] == v.Self
 }
 
 // LiveLeader returns the leader of a range, or nil unless that is a live peer.

@@ -38,7 +38,7 @@ type Logs interface {
 // Config configures a Reader.
 type Config struct {
 	Logs           Logs
-	Remote         Remote       // nil if there are no other replicas
+	Remote         Remote
 	Archive        Archive      // nil if no records are evicted
 	Transactions   Transactions // nil if no log has any
 	Times          TimeIndex    // nil if logs have none
@@ -116,6 +116,8 @@ func (rd *Reader) KeepRemote(log topology.LogID, from topology.Offset, batches [
 // records responds. Ranges that no replica has are reported as Damaged.
 type Remote interface {
 	ReadRemote(ctx context.Context, log topology.LogID, layout topology.Layout, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	// HasOnlyCopy reports whether this broker leads a log that no other broker has ever replicated.
+	HasOnlyCopy(log topology.LogID) bool
 }
 
 // Read reads committed batches into the buffer of w, filling gaps from other replicas. It skips
@@ -200,13 +202,13 @@ type Result struct {
 // logReader reads logs, fetching missing (P2) or damaged ranges from other replicas.
 type logReader struct {
 	logs    Logs
-	remote  Remote // nil without other replicas
+	remote  Remote
 	cache   *remoteCache
 	archive Archive
 }
 
-// read is like Logs.Read, but skips a locally missing range only if the other replicas confirm that
-// it is lost (P4). Until then it returns ErrGap.
+// read is like Logs.Read, but skips a locally missing range only if there are no other replicas, or
+// they confirm that it is lost (P4). Until then it returns ErrGap.
 //
 // A remote read releases the slot while it waits, requests at least ReadBytes, and caches the
 // excess over maxBytes.
@@ -219,12 +221,12 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 		}
 		return Result{ReadResult: r}, buf, err
 	}
-	if err != nil || l.remote == nil {
+	if err != nil {
 		return Result{ReadResult: r}, buf, err
 	}
 	hole, ok := firstHole(&r)
 	switch {
-	case !ok:
+	case !ok, l.remote.HasOnlyCopy(log):
 		return Result{ReadResult: r}, buf, nil
 	case hole.From > from:
 		return Result{ReadResult: upTo(r, hole.From)}, buf, nil

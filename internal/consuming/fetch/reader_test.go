@@ -202,3 +202,5 @@ func TestTheTailNeedsNoSlot(t *testing.T) {
 		}
 	})
 }
+
+func (*fakeRemote) HasOnlyCopy(topology.LogID) bool { return false }

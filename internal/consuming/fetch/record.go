@@ -41,7 +41,9 @@ func (rd *Reader) storedAt(ctx context.Context, t *topology.Topic, p topology.Pa
 			return c, nil
 		}
 	}
-	if r.Blocked || rd.cfg.Remote != nil && (beyond || r.Next <= at) { // a leader may lack the end of its log (P2)
+	pastEnd := beyond || r.Next <= at
+	mayBeElsewhere := pastEnd && !rd.cfg.Remote.HasOnlyCopy(t.Log(p)) // a leader may lack the end of its log (P2)
+	if r.Blocked || mayBeElsewhere {
 		return data.Batch{}, ErrGap
 	}
 	return data.Batch{}, ErrNoRecord

@@ -36,7 +36,7 @@ const progressReloads = 3
 // full scans after a leadership change.
 func (ad *Admin) Progress(ctx context.Context, only string, yield func(Progress)) error {
 	if left := ad.reloads.Load(); left > 0 {
-		if err := ad.cfg.Store.LoadAll(ctx); err != nil {
+		if err := ad.cfg.Store.LoadAll(ctx, false); err != nil {
 			return fmt.Errorf("load committed offsets: %w", err)
 		}
 		if only == "" { // a burst of single-group queries must not use up the reloads

@@ -27,7 +27,8 @@ func TestStaleSettings(t *testing.T) {
 	logs, kv := consumingtest.NewLogs(), consumingtest.NewKV()
 	store := offsets.New(offsets.Config{
 		Topics: &consumingtest.Topics{}, Logs: logs, Appender: logs, KV: kv, Leadership: soleLeader{}, Generations: soleLeader{},
-		ReadLog: fetch.NewReader(fetch.Config{Logs: logs}).ReadLog, AppendTimeout: time.Minute, SnapshotAfter: 100, OnWrite: func(error) {},
+		IsSoleReplica: func() bool { return true },
+		ReadLog:       fetch.NewReader(fetch.Config{Logs: logs}).ReadLog, AppendTimeout: time.Minute, SnapshotAfter: 100, OnWrite: func(error) {},
 	})
 	view := &clusterview.View{Config: clusterview.Config{Leadership: soleLeader{}, Peers: soleLeader{}}}
 	settings := New(Config{Cluster: view, Calls: call.NewSet(0, nil), Store: store, KV: kv, MaxOffsets: 100, Now: time.Now}).Settings

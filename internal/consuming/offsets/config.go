@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// Config configures a Store. All fields but Background, Standalone and Logger are required.
+// Config configures a Store. All fields but Background and Logger are required.
 type Config struct {
 	Topics      Topics
 	Logs        Logs
@@ -25,8 +25,9 @@ type Config struct {
 	Background Appender
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
 	ReadLog func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
-	// Standalone means that no other broker writes the logs, so List can rely on the cache.
-	Standalone    bool
+	// IsSoleReplica reports whether no other broker can serve a partition that fails to load here.
+	// Such a partition is then an error, and is never skipped.
+	IsSoleReplica func() bool
 	AppendTimeout time.Duration
 	SnapshotAfter int         // records in a log
 	OnWrite       func(error) // observes each append

@@ -22,8 +22,7 @@ type GroupOffset struct {
 }
 
 // List returns the offsets of a group, or of all groups if name is empty, on the partitions
-// that this broker leads. Unless strict is set, it skips partitions that are still being
-// replicated.
+// that this broker leads. For strict, see LoadAll.
 func (s *Store) List(ctx context.Context, name string, strict bool) (list []GroupOffset, _ error) {
 	if err := s.Scan(ctx, name, strict, func(part []GroupOffset) { list = append(list, part...) }); err != nil {
 		return nil, err
@@ -35,7 +34,7 @@ func (s *Store) List(ctx context.Context, name string, strict bool) (list []Grou
 // Scan is List for one partition at a time, unsorted. yield must not keep its argument, which is
 // never empty.
 func (s *Store) Scan(ctx context.Context, name string, strict bool, yield func([]GroupOffset)) error {
-	if err := s.refreshCache(ctx, strict); err != nil {
+	if err := s.loadUnless(ctx, strict, s.isFullyCached); err != nil {
 		return err
 	}
 	if err := s.SaveCache(); err != nil {
@@ -43,7 +42,10 @@ func (s *Store) Scan(ctx context.Context, name string, strict bool, yield func([
 	}
 	var list []GroupOffset
 	for _, t := range s.topicsInUse() {
-		for _, p := range s.ledInUse(t) {
+		for _, p := range s.partitionsInUse(t) {
+			if !s.leads(t, p) {
+				continue
+			}
 			var err error
 			list = list[:0]
 			if l := s.loaded(t.Log(p)); l != nil && s.IsLed(l) {
@@ -77,18 +79,18 @@ func (s *Store) topicsInUse() map[uuid.UUID]topology.Topic {
 	return used
 }
 
-// ledInUse returns the partitions of t that this broker leads and that may have committed offsets.
-func (s *Store) ledInUse(t topology.Topic) (led []topology.Partition) {
+// partitionsInUse returns the partitions of t that may have committed offsets on this broker.
+func (s *Store) partitionsInUse(t topology.Topic) (used []topology.Partition) {
 	positions := topology.PositionsTopic(t.ID)
 	for p := range topology.Partition(t.Partitions) {
 		log := topology.LogID{Topic: positions, Partition: p}
 		inherited, _ := s.cfg.Generations.Begin(log, t.PartitionToken(p)) // a new leader may lack the whole log
 		written := inherited > 0 || s.cfg.Logs.Info(log).End > 0          // after a crash, the high watermark may be 0
-		if (written || s.loaded(t.Log(p)) != nil) && s.leads(t, p) {
-			led = append(led, p)
+		if written || s.loaded(t.Log(p)) != nil {
+			used = append(used, p)
 		}
 	}
-	return led
+	return used
 }
 
 // appendCached appends the results of List for a partition that is not loaded.

@@ -153,8 +153,8 @@ func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology
 	}
 }
 
-// LoadTopic loads and returns the partitions of a topic that this broker leads. In a cluster it
-// skips those that fail to load; a later poll initializes them.
+// LoadTopic loads and returns the partitions of a topic that this broker leads. It skips those that
+// fail to load, unless this broker is the sole replica; a later poll initializes them.
 func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 	var led []topology.Partition
 	current, _ := s.cfg.Topics.ByID(tp.Topic.ID)
@@ -163,24 +163,37 @@ func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 		switch {
 		case err == nil:
 			led = append(led, p)
-		case s.cfg.Standalone:
+		case s.cfg.IsSoleReplica():
 			return nil, err
 		}
 	}
 	return led, nil
 }
 
-// loadLed loads the committed offsets of all partitions that this broker leads. It continues past a
-// partition that fails to load, and returns that error only if all is set.
-func (s *Store) loadLed(ctx context.Context, all bool) (failed error) {
+// LoadAll loads the partitions that this broker leads and that have committed offsets. It continues
+// past a partition that fails to load, and returns that error if strict is set.
+func (s *Store) LoadAll(ctx context.Context, strict bool) error {
+	return s.loadUnless(ctx, strict, func(topology.Topic, topology.Partition) bool { return false })
+}
+
+// loadUnless is LoadAll without the partitions for which skip holds.
+func (s *Store) loadUnless(ctx context.Context, strict bool, skip func(topology.Topic, topology.Partition) bool) (failed error) {
+	sole := s.cfg.IsSoleReplica()
 	for _, t := range s.topicsInUse() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		for _, p := range s.ledInUse(t) {
-			if _, err := s.Load(s.Topic(t), p); err != nil && all {
+		for _, p := range s.partitionsInUse(t) {
+			leftToPeer := !sole && !s.leads(t, p)
+			if leftToPeer || skip(t, p) {
+				continue
+			}
+			_, err := s.Load(s.Topic(t), p)
+			switch {
+			case err == nil:
+			case strict || sole:
 				failed = err
-			} else if err != nil {
+			default:
 				s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("skipping partition: committed offsets are not loaded")
 			}
 		}
@@ -188,79 +201,21 @@ func (s *Store) loadLed(ctx context.Context, all bool) (failed error) {
 	return failed
 }
 
-// LoadAll loads the partitions led here that have committed offsets.
-func (s *Store) LoadAll(ctx context.Context) error { return s.loadCached(ctx, CachePrefix, false) }
-
-// LoadRetries loads the partitions led here that may have pending retries.
-func (s *Store) LoadRetries(ctx context.Context) error {
-	return s.loadCached(ctx, AuxPrefix, true)
-}
-
-// loadCached loads at least the partitions that have cache entries under prefix.
-func (s *Store) loadCached(ctx context.Context, prefix string, strict bool) error {
-	if err := s.refreshCache(ctx, strict); err != nil || !s.cfg.Standalone {
-		return err
+// isFullyCached reports whether p is led here but not loaded, and Load would add nothing to its cache.
+func (s *Store) isFullyCached(t topology.Topic, p topology.Partition) bool {
+	log := t.Log(p)
+	if s.loaded(log) != nil || !s.leads(t, p) {
+		return false
 	}
-	logs := map[topology.LogID]struct{}{}
-	err := s.cfg.KV.Scan([]byte(prefix), func(key, _ []byte) error {
-		if log, group, ok := parseCacheKey(key); ok && group != "" {
-			logs[log] = struct{}{}
-		}
-		return nil
-	})
-	for log := range logs {
-		if t, ok := s.cfg.Topics.ByID(log.Topic); ok && err == nil && ctx.Err() == nil && int(log.Partition) < t.Partitions {
-			_, err = s.Load(s.Topic(t), log.Partition)
-		}
+	begin, whole := s.cfg.Generations.Begin(log.Positions(), t.PartitionToken(p))
+	end := s.cfg.Logs.Info(log.Positions()).HighWatermark
+	if !whole || end < begin { // after a crash, the high watermark is that of the last checkpoint
+		return false
 	}
-	return err
-}
-
-// refreshCache loads the partitions whose cache may be out of date. In a cluster that is all that
-// this broker leads. A standalone broker only looks, once, for commits that a crash left uncached.
-func (s *Store) refreshCache(ctx context.Context, strict bool) error {
-	if !s.cfg.Standalone {
-		return s.loadLed(ctx, strict)
-	}
-	if s.recovered.Load() {
-		return nil
-	}
-	applied := map[topology.LogID]topology.Offset{}
-	err := s.cfg.KV.Scan([]byte(CachePrefix), func(key, value []byte) error {
-		if log, group, ok := parseCacheKey(key); ok && group == "" {
-			at, whole, ok := parseApplied(value)
-			if !ok {
-				return fmt.Errorf("%w: key %x", errCorruptCache, key)
-			}
-			if whole {
-				applied[log] = at
-			}
-		}
-		return nil
-	})
+	value, err := s.cfg.KV.Get(CacheKey(log, ""))
 	if err != nil {
-		return fmt.Errorf("list committed offsets: %w", err)
+		return false // Load reports it
 	}
-	for _, t := range s.topicsInUse() {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		positions := topology.PositionsTopic(t.ID)
-		for p := range topology.Partition(t.Partitions) {
-			log := topology.LogID{Topic: positions, Partition: p}
-			begin, whole := s.cfg.Generations.Begin(log, t.PartitionToken(p))
-			if !whole { // until the generation opens, the high watermark is that of the last checkpoint
-				return fmt.Errorf("list committed offsets: %w: %w", topology.ErrUnavailable, ErrCatchingUp)
-			}
-			end := max(begin, s.cfg.Logs.Info(log).HighWatermark)
-			if at, ok := applied[t.Log(p)]; end == 0 || ok && at == end {
-				continue
-			}
-			if _, err := s.Load(s.Topic(t), p); err != nil {
-				return err
-			}
-		}
-	}
-	s.recovered.Store(true)
-	return nil
+	applied, current, ok := parseApplied(value)
+	return ok && current && applied == end
 }

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"sync/atomic"
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
@@ -18,9 +17,8 @@ import (
 // Store holds the committed offsets of all groups and topics. Partitions are loaded on demand. It
 // is safe for concurrent use.
 type Store struct {
-	cfg       Config
-	log       zerolog.Logger
-	recovered atomic.Bool // the cache covers all logs; only with Standalone
+	cfg Config
+	log zerolog.Logger
 
 	mu      sync.Mutex
 	byTopic map[uuid.UUID]*Topic // under mu

@@ -32,6 +32,7 @@ func TestMain(m *testing.M) {
 
 // testCluster is three read services over one store. None of them has a group service.
 type testCluster struct {
+	single  bool // broker 0 has the only copy of each log
 	topics  *consumingtest.Topics
 	logs    *consumingtest.Logs
 	brokers []*testBroker
@@ -91,9 +92,10 @@ func newTestCluster(t *testing.T, change ...func(*testConfig)) *testCluster {
 	return r
 }
 
-// newTestBroker returns a standalone broker.
+// newTestBroker returns the broker of a cluster of one.
 func newTestBroker(t *testing.T, change ...func(*testConfig)) *testBroker {
-	r := newTestCluster(t, append(change, func(c *testConfig) { c.Standalone = true })...)
+	r := newTestCluster(t, change...)
+	r.single = true
 	r.leaders, r.down[1], r.down[2] = [3]topology.Ordinal{}, true, true
 	return r.brokers[0]
 }
@@ -204,3 +206,5 @@ func (w *testBroker) Forward(ctx context.Context, to topology.Ordinal, r *http.R
 func (w *testBroker) ReadRemote(_ context.Context, log topology.LogID, _ topology.Layout, from, _ topology.Offset, _ int, buf []byte) (data.ReadResult, []byte, error) {
 	return w.logs.Read(log, from, 1, buf)
 }
+
+func (w *testBroker) HasOnlyCopy(topology.LogID) bool { return w.single }

@@ -88,9 +88,6 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Archive == nil {
 		cfg.Archive = fetch.NoArchive{}
 	}
-	if cfg.Cluster.Standalone {
-		cfg.Remote = nil
-	}
 	cfg.Streams = StreamConfig{cmp.Or(cfg.Streams.Max, 1000), cmp.Or(cfg.Streams.Partitions, 256), cmp.Or(cfg.Streams.Heartbeat, 15*time.Second)}
 	memory := cmp.Or(cfg.ResponseMemory, 64<<20)
 	s := &Service{

@@ -53,9 +53,6 @@ func (m *Membership) Size() int {
 // IsRemoved reports whether this broker was removed from the cluster (O10).
 func (m *Membership) IsRemoved() bool { return m.Dynamic != nil && int(m.Self()) >= m.Size() }
 
-// IsSingleNode reports whether this is the only broker of a static list.
-func (m *Membership) IsSingleNode() bool { return m.Dynamic == nil && m.Cluster().Size() == 1 }
-
 // Watch passes changes of the broker count to ownership (R4).
 func (m *Membership) Watch(ctx context.Context) error {
 	if m.Dynamic == nil {

@@ -34,7 +34,6 @@ type Config struct {
 
 	Live, Replicas func() []topology.Ordinal // see claim.Cluster
 	Peer           func(topology.Ordinal) (_ topology.BrokerInfo, up bool)
-	IsSingleNode   func() bool
 	ConfirmLed     func(context.Context, []topology.GenerationID) error // see backup.Ring
 	// Incomplete lists the logs that this broker leads without having all of their records.
 	Incomplete func() []topology.LogID
@@ -126,7 +125,7 @@ func (l *Logs) ReadRange(ctx context.Context, log topology.LogID, from, to topol
 		return data.ReadResult{}, buf, err
 	}
 	res, buf, err := anycopy.Read(ctx, l, log, from, to, maxBytes, buf)
-	if errors.Is(err, anycopy.ErrGap) && l.cfg.IsSingleNode() { // no other copy exists, so damage is final
+	if errors.Is(err, anycopy.ErrGap) && l.cfg.Views.Remote().HasOnlyCopy(log) {
 		for _, gap := range l.Gaps(log, 0) {
 			if gap.From <= from && from < gap.To {
 				return data.ReadResult{Next: min(gap.To, to)}, buf, nil

@@ -11,7 +11,7 @@ type skipsDamage struct{ Led }
 // Lost also reports damage to the only copy of a log.
 func (l skipsDamage) Lost(log topology.LogID, at topology.Offset) (topology.Offset, bool) {
 	end, damaged := l.damagedAt(log, at)
-	if damaged && l.hasOnlyCopy(log) {
+	if damaged && l.src.Remote().HasOnlyCopy(log) {
 		return end, true
 	}
 	return l.Led.Lost(log, at)
@@ -25,11 +25,4 @@ func (l Led) damagedAt(log topology.LogID, at topology.Offset) (end topology.Off
 		}
 	}
 	return 0, false
-}
-
-// hasOnlyCopy reports whether this broker leads a log that no other broker has ever replicated.
-func (l Led) hasOnlyCopy(log topology.LogID) bool {
-	layout := l.src.Topics.Layout(log.Topic)
-	_, leads := l.Begin(log)
-	return leads && layout != 0 && len(l.src.Remote().Holders(layout.Token(log.Partition))) == 0
 }

@@ -44,6 +44,17 @@ func (rm Remote) Holders(start token.Token) []topology.Ordinal {
 	return slices.DeleteFunc(list, func(o topology.Ordinal) bool { return o == rm.src.Self })
 }
 
+// HasOnlyCopy reports whether this broker leads a log that no other broker has ever replicated. What
+// the local copy lacks is then lost, and readers need not wait for repair to find that out (P4).
+func (rm Remote) HasOnlyCopy(log topology.LogID) bool {
+	layout := rm.src.Topics.Layout(log.Topic)
+	if layout == 0 {
+		return false
+	}
+	_, leads := rm.src.Replication.Inherited(log, layout)
+	return leads && len(rm.Holders(layout.Token(log.Partition))) == 0
+}
+
 // ReadRemote reads committed, contiguous batches from a live peer. Offsets that no broker stores
 // any more are reported as damaged (P4).
 func (rm Remote) ReadRemote(ctx context.Context, log topology.LogID, layout topology.Layout, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
