@@ -312,6 +312,26 @@ func TestApplyWaitsThroughOutagesAndLostResponses(t *testing.T) {
 	a.wantWrites(7)
 }
 
+func TestApplyKeepsATopicThatAWorkerAddsMeanwhile(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	mustRun(t, b, "topics: [a, b, c]\nqueues: [{name: q, topics: a}]", "apply", "-f", "-", "--wait", "20s")
+	var once sync.Once
+	b.Inject(func(_ http.ResponseWriter, r *http.Request) bool {
+		if isWrite(r) {
+			once.Do(func() {
+				request := httptest.NewRequest(http.MethodPatch, b.Broker.URL+"/v1/queues/q", strings.NewReader(`{"topics":["a","c"]}`))
+				b.Upstream.ServeHTTP(httptest.NewRecorder(), request)
+			})
+		}
+		return false
+	})
+	mustRun(t, b, "queues: [{name: q, topics: b}]", "apply", "-f", "-")
+	if got := mustRun(t, b, "", "queues", "config", "q"); !strings.Contains(got, "a,b,c") {
+		t.Errorf("want the topics a, b and c:\n%s", got)
+	}
+}
+
 func TestApplyWithoutAuthentication(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
