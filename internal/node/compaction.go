@@ -37,7 +37,8 @@ func (c compactedLogs) Placement(log topology.LogID) (compaction.Placement, bool
 	}
 	at := t.PartitionToken(log.Partition)
 	r, ok := c.n.owner.Route(at)
-	p := compaction.Placement{Version: r.Generation.Version, Leads: r.Here && !r.Sealed, Replica: c.Copies(at)}
+	leads := r.Here && !r.Sealed && c.n.mayExpire(log)
+	p := compaction.Placement{Version: r.Generation.Version, Leads: leads, Replica: c.Copies(at)}
 	for _, replica := range r.Generation.Replicas {
 		if replica.Ordinal != c.n.members.Self() {
 			p.Replicas = append(p.Replicas, replica.Ordinal)

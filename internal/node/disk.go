@@ -57,7 +57,7 @@ func (n *node) openDisk() error {
 		Reserve:       reserve,
 		MaxOpenFiles:  n.files.segments,
 		Policy:        n.policy,
-		Retains:       func(log topology.LogID) bool { return n.replica.Leads(log) },
+		Retains:       n.mayExpire,
 		BeforeRetain:  n.beforeLocalRetention,
 		Logger:        n.log,
 		Registerer:    n.registry,
@@ -66,6 +66,14 @@ func (n *node) openDisk() error {
 		return err
 	}
 	return n.renewDisk()
+}
+
+// mayExpire reports whether this broker decides which records of a log go, by retention or compaction.
+// A deposed or restarted leader may have missed a change of the topic's settings (P21), so callers read
+// those afterwards.
+func (n *node) mayExpire(log topology.LogID) bool {
+	t, _ := n.catalogue.ByID(log.Topic)
+	return n.replica.Leads(log) && n.catalogue.HasCaughtUp(t.Name)
 }
 
 // beforeLocalRetention is beforeRetain for the store, which must leave a log with a logical start to

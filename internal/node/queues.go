@@ -77,10 +77,10 @@ func (n *node) checkQueueName(ctx context.Context, name string) error {
 
 // beforeRetain lets groups and queues dead-letter the records that retention is about to delete.
 func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
-	t, _ := n.catalogue.ByID(log.Topic)
-	if !n.replica.Leads(log) || !n.catalogue.HasCaughtUp(t.Name) { // the limits may have been raised
+	if !n.mayExpire(log) {
 		return 0
 	}
+	t, _ := n.catalogue.ByID(log.Topic)
 	policy, _ := n.catalogue.Policy(log.Topic)
 	tooLarge := policy.RetentionBytes > 0 && n.logs.Led().ExceedsBytes(log, policy.RetentionBytes)
 	if !tooLarge { // a size limit protects the disk, so deduplication does not delay it

@@ -24,8 +24,8 @@ func (p *Producer) SaveKeys(t *topology.Topic, partition topology.Partition, sta
 	}
 	co, log := p.cfg.Coalescer, t.Log(partition)
 	recent, err := co.cfg.Logs.OffsetForTime(log, co.cfg.Now().Add(-p.keys.Window()))
-	if errors.Is(err, anycopy.ErrGap) { // the records exist, and may have keys
-		return 0, false
+	if errors.Is(err, anycopy.ErrGap) && recent < start { // the records from there on exist, and may have keys
+		return recent, false
 	}
 	if err != nil || recent >= start { // a log that cannot be read must still expire
 		return start, true

@@ -112,4 +112,8 @@ func TestOffsetForTimeNeedsOnlyTheGapThatMayMatch(t *testing.T) {
 	if got, err := f.search(3); got != 3 || err != nil {
 		t.Errorf("a time after the gap: offset %d, %v, want 3", got, err)
 	}
+	f = &fakeLog{places: []byte("llru")}
+	if got, err := f.search(9); got != 3 || !errors.Is(err, ErrGap) {
+		t.Errorf("a time after all that can be read: offset %d, %v, want the lower bound 3 with ErrGap", got, err)
+	}
 }

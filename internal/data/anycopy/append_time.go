@@ -24,7 +24,7 @@ type SearchableCopies interface {
 }
 
 // OffsetForTime returns the first offset of a committed range whose batch was appended at t or later,
-// or the end of the range. Its errors are those of Read.
+// or the end of the range. Its errors are those of Read. With ErrGap, the offset is a lower bound.
 func OffsetForTime(ctx context.Context, c SearchableCopies, log topology.LogID, within data.OffsetRange, t time.Time) (topology.Offset, error) {
 	// Repair may fill a gap that the local search has skipped, and the search may discover damage.
 	// The gaps are therefore listed both before and after it.
@@ -65,7 +65,7 @@ func searchGap(ctx context.Context, c Copies, log topology.LogID, gap data.Offse
 			var err error
 			res, buf, err = Read(ctx, c, log, res.Next, gap.To, maxBytes, buf)
 			if err != nil {
-				return 0, err
+				return unread.From, err
 			}
 		}
 		if res.Lost() {

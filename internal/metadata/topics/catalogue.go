@@ -116,6 +116,9 @@ func (c *Catalogue) Run(ctx context.Context) error {
 			c.syncer.prepareLed(ctx)
 		case <-digests.C:
 			c.departures.watch()
+			if c.view.isBehind() { // retention waits for a replay that has failed
+				c.syncer.replayLed(ctx)
+			}
 			c.syncer.replayFollowed(ctx)
 			c.syncer.compareAll(ctx)
 		case <-c.syncer.peerUp:

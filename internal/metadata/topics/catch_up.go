@@ -18,8 +18,7 @@ var errBehind = fmt.Errorf("%w: this broker has not caught up with the topic met
 // CatchUp returns nil once List reflects every change from before this broker started (T1). The stored
 // view may lack some: it is not synced to disk, and misses what happened during the downtime.
 func (c *Catalogue) CatchUp(ctx context.Context) error {
-	behind := func(p *partition) bool { return !p.caughtUp.Load() }
-	if !slices.ContainsFunc(c.view.partitions, behind) {
+	if !c.view.isBehind() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.HoldTimeout)
@@ -27,7 +26,7 @@ func (c *Catalogue) CatchUp(ctx context.Context) error {
 	return call.Retry(ctx, call.Read, startupGrace-time.Since(c.started), func(bool) error {
 		c.syncer.replayLed(ctx)
 		c.syncer.compareAll(ctx)
-		if slices.ContainsFunc(c.view.partitions, behind) {
+		if c.view.isBehind() {
 			return errBehind
 		}
 		return nil
@@ -36,3 +35,8 @@ func (c *Catalogue) CatchUp(ctx context.Context) error {
 
 // HasCaughtUp reports, without waiting, whether CatchUp's guarantee holds for one topic.
 func (c *Catalogue) HasCaughtUp(name string) bool { return c.view.partitionOf(name).caughtUp.Load() }
+
+// isBehind reports whether the view may lack a change from before this broker started.
+func (v *view) isBehind() bool {
+	return slices.ContainsFunc(v.partitions, func(p *partition) bool { return !p.caughtUp.Load() })
+}

@@ -71,8 +71,12 @@ func (l *Logs) Led() (led []archive.Log) {
 		incomplete[log] = true
 	}
 	for _, t := range l.cfg.Topics.List() {
+		isCurrent := l.cfg.Topics.HasCaughtUp(t.Name) // before the limits are read (P21)
 		policy, _ := l.cfg.Topics.Policy(t.ID)
-		log := archive.Log{Retention: archive.Limits{Age: policy.RetentionAge, Bytes: policy.RetentionBytes}, Compacted: policy.Compact}
+		log := archive.Log{Compacted: policy.Compact}
+		if isCurrent {
+			log.Retention = archive.Limits{Age: policy.RetentionAge, Bytes: policy.RetentionBytes}
+		}
 		log.Local.Age, log.Local.Bytes, log.Tiered = l.cfg.Topics.LocalRetention(&t)
 		for p := range topology.Partition(t.Partitions) {
 			var err error

@@ -12,7 +12,8 @@ import (
 )
 
 // OffsetForTime returns the first offset whose batch was appended at t or later, or the high watermark.
-// Unlike the store's method, it also searches the records that this broker lacks.
+// Unlike the store's method, it also searches the records that this broker lacks. With anycopy.ErrGap, the
+// offset is a lower bound.
 func (l Led) OffsetForTime(log topology.LogID, t time.Time) (topology.Offset, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), remoteTimeout)
 	defer cancel()

@@ -3,6 +3,7 @@ package retention
 import (
 	"crypto/rand"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -193,6 +194,28 @@ func TestP21IsolatedLeaderAppliesNoOutdatedLimit(t *testing.T) {
 		c.AwaitSettled()
 		time.Sleep(passes)
 		c.wantStart("events", 0)
+	})
+}
+
+func TestP21IsolatedLeaderCompactsByNoOutdatedPolicy(t *testing.T) {
+	integration.Simulation(t)
+	run(t, 3, func(c *cluster) {
+		c.createTopic("state", `"cleanupPolicy":"compact","segmentMs":1000,"minCompactionLagMs":30000`)
+		c.ok("POST /v1/topic/state/messages?partitionKey=k", `"older"`)
+		c.ok("POST /v1/topic/state/messages?partitionKey=k", `"newer"`)
+		leader := int(*c.log("state").Leader)
+		c.Isolate(leader)
+		c.awaitLeader("state", leader, false)
+		other := c.api.At(c.URL((leader + 1) % c.Size()))
+		other.Want(200, "PATCH /v1/topics/state", `{"config":{"minCompactionLagMs":3600000}}`)
+		time.Sleep(90 * time.Second)
+		c.Network.Heal()
+		c.AwaitSettled()
+		time.Sleep(passes)
+		records := c.api.At(c.URL(leader)).Want(200, "GET /v1/topic/state/partitions/0/records?offset=0", "").Body
+		if !strings.Contains(records, "older") {
+			c.t.Errorf("compaction has not waited for the new lag: %s", records)
+		}
 	})
 }
 
