@@ -3,16 +3,37 @@ package apply
 import (
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 )
 
 // blanks are what an unset variable leaves after "key:".
 var blanks = []string{"", "  ", " # unset", ` ""`, ` ''`, ` " "`, " |", " >-", " &anchor"}
+
+// The blanks that some keys accept.
+var (
+	nothing   = []string{"", "  ", " # unset", " &anchor"}
+	emptyText = []string{` ""`, ` ''`}
+	anyText   = []string{` ""`, ` ''`, ` " "`}
+
+	accepted = map[string][]string{
+		"topics.config":          nothing,
+		"queues.topics":          nothing,
+		"queues.deadLetterTopic": emptyText,
+		"queues.maxRate":         emptyText,
+		"queues.push":            emptyText,
+		"schedules.cron":         emptyText,
+		"schedules.timeZone":     emptyText,
+		"schedules.key":          anyText,
+		"schedules.value":        anyText,
+	}
+)
 
 func wantNoValue(t *testing.T, text string, line int) {
 	t.Helper()
@@ -36,11 +57,13 @@ func TestEveryKeyNeedsAValue(t *testing.T) {
 		m := yamlfile.NewMapping("-", &yaml.Node{Kind: yaml.MappingNode})
 		section.parse(&config{defined: map[object]yamlfile.Position{}}, m)
 		for _, blank := range blanks {
-			wantNoValue(t, section.key+":"+blank+"\n", 1)
+			if !slices.Contains(nothing, blank) {
+				wantNoValue(t, section.key+":"+blank+"\n", 1)
+			}
 			wantNoValue(t, section.key+":\n-"+blank+"\n", 2)
 			for _, key := range m.Known() {
-				if key == "value" && strings.ContainsAny(blank, `"'`) {
-					continue // an empty record
+				if slices.Contains(accepted[section.key+"."+key], blank) {
+					continue
 				}
 				// The valid entry is merged, so that the blank key replaces one of its own.
 				entry := "{" + strings.Join(valid[section.key], ", ") + "}"
@@ -57,12 +80,56 @@ func TestNestedKeysNeedAValue(t *testing.T) {
 		wantNoValue(t, "topics:\n- name: a\n  config:\n    <<:\n      retention:"+blank+"\n", 5)
 		wantNoValue(t, "queues:\n- name: a\n  filter:\n  -"+blank+"\n", 3)
 	}
-	wantNoValue(t, schedule+"  value: &empty ''}\nqueues: [{name: q, maxRate: *empty}]", 4)
+	wantNoValue(t, schedule+"  value: &empty ''}\nqueues: [{name: q, lease: *empty}]", 4)
 	wantNoValue(t, schedule+"  value: {a: {b: }}}", 3)
 	wantNoValue(t, schedule+"  value: v, headers: {a: }}", 3)
 	wantNoValue(t, "schedules:\n- name: s\n  topic: t\n  every: 1h\n  value:\n  - a\n  -\n", 7)
-	wantNoValue(t, `{"queues": [{"name": "q", "deadLetterTopic": ""}]}`, 1)
+	wantNoValue(t, `{"queues": [{"name": "q", "from": ""}]}`, 1)
 	wantNoValue(t, "replicas: 3\napply:\n", 2)
+}
+
+// Release 0.6.0 accepted these files.
+func TestMeaningfulBlanksOnlyWarn(t *testing.T) {
+	const schedule = "schedules: [{name: s, topic: t, value: v, "
+	for _, c := range []struct{ text, sameAs, warning string }{
+		{"topics:", "topics: []", "topics has no entries"},
+		{"users:\n# - name: a", "users: []", "users has no entries"},
+		{"topics: [{name: a, config: }]", "topics: [a]", "config has no entries"},
+		{"queues: [{name: q, topics: }]", "queues: [{name: q}]", "topics has no entries"},
+		{`queues: [{name: q, deadLetterTopic: ""}]`, "queues: [{name: q, deadLetterTopic: none}]", `deadLetterTopic is "", which means none`},
+		{`queues: [{name: q, push: ''}]`, "queues: [{name: q, push: none}]", `push is ""`},
+		{schedule + `every: 1h, key: ""}]`, schedule + "every: 1h}]", `key is ""`},
+		{schedule + `every: 1h, cron: ""}]`, schedule + "every: 1h}]", `cron is ""`},
+		{schedule + `cron: "@daily", timeZone: ""}]`, schedule + `cron: "@daily"}]`, `timeZone is "", which means UTC`},
+	} {
+		var stderr strings.Builder
+		got, err := readConfig(&command.Env{In: strings.NewReader(c.text), Err: &stderr}, []string{"-"})
+		if err != nil {
+			t.Errorf("%q: %v", c.text, err)
+			continue
+		}
+		want := mustParse(t, c.sameAs)
+		if fmt.Sprint(got.topics, got.queues, got.schedules) != fmt.Sprint(want.topics, want.queues, want.schedules) {
+			t.Errorf("%q: got %v, want %v", c.text, got, want)
+		}
+		if !strings.Contains(stderr.String(), "stdin:1: "+c.warning) {
+			t.Errorf("%q: printed %q, want %q", c.text, stderr.String(), c.warning)
+		}
+	}
+}
+
+func TestEmptyRateIsUnlimited(t *testing.T) {
+	q := mustParse(t, `queues: [{name: q, maxRate: ""}]`).queues[0]
+	if got, want := fmt.Sprintf("%q", q.settings), `map["maxRate":""]`; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestRecordKeyMayBeASpace(t *testing.T) {
+	s := mustParse(t, `schedules: [{name: s, topic: t, value: v, every: 1h, key: " "}]`).schedules[0]
+	if string(s.Key) != " " {
+		t.Errorf("got the key %q, want a space", s.Key)
+	}
 }
 
 func TestWrittenNullsReset(t *testing.T) {

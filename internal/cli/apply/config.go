@@ -23,6 +23,7 @@ type config struct {
 
 	defined       map[object]yamlfile.Position
 	inChartValues bool // while a values file of the Helm chart is being parsed
+	warn          func(string)
 }
 
 // entry is an object's definition in a file.
@@ -55,7 +56,7 @@ func principalEntries(document *yamlfile.Mapping, key string) []*yaml.Node {
 
 // readConfig reads the files, and reports the first mistake of each entry.
 func readConfig(env *command.Env, files []string) (*config, error) {
-	cfg := &config{defined: map[object]yamlfile.Position{}}
+	cfg := &config{defined: map[object]yamlfile.Position{}, warn: env.Warn}
 	var problems []error
 	for _, file := range command.Distinct(files) {
 		documents, err := yamlfile.Read(env, file, "configuration file")
@@ -88,9 +89,11 @@ func (cfg *config) parseSections(document *yamlfile.Mapping) (problems []error) 
 		for _, node := range section.entries(document, section.key) {
 			m := yamlfile.NewMapping(document.At.File, node)
 			section.parse(cfg, m)
+			m.PrintWarnings(cfg.warn)
 			problems = append(problems, m.Finish())
 		}
 	}
+	document.PrintWarnings(cfg.warn)
 	return append(problems, document.Finish())
 }
 

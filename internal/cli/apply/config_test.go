@@ -3,6 +3,7 @@ package apply
 import (
 	"encoding/json"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"reflect"
@@ -17,7 +18,7 @@ import (
 )
 
 func parse(text string) (*config, error) {
-	return readConfig(&command.Env{In: strings.NewReader(text)}, []string{"-"})
+	return readConfig(&command.Env{In: strings.NewReader(text), Err: io.Discard}, []string{"-"})
 }
 
 func mustParse(t *testing.T, text string) *config {
@@ -36,7 +37,7 @@ func TestFilesAsPeopleSaveThem(t *testing.T) {
 		"plain":      plain,
 		"Notepad":    "\ufeff" + crlf,
 		"PowerShell": "\xff\xfe" + strings.Join(strings.Split(crlf, ""), "\x00") + "\x00",
-		"documents":  "---\n# none\n---\n" + strings.Replace(plain, "quotas", "---\nusers: ~\nquotas", 1) + "...\n",
+		"documents":  "---\n# none\n---\n" + strings.Replace(plain, "quotas", "---\nusers:\nquotas", 1) + "...\n",
 		"Helm":       strings.ReplaceAll(plain, "1048576", "1.048576e+06"),
 		"units":      strings.ReplaceAll(plain, "1048576", `"1 MiB"`),
 		"anchors":    "topics: [{name: 007, config: {segmentBytes: &n 1Mi}}]\nquotas: [{<<: {fetchRate: *n}, principal: no}]",

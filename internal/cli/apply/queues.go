@@ -24,10 +24,16 @@ type queue struct {
 	settings map[string]any // by API field; nil restores the default
 }
 
+// noneIfEmpty lists the settings for which the API, and so "queues config --json", spells none as "".
+var noneIfEmpty = []string{"deadLetterTopic", "maxRate", "push"}
+
 func (cfg *config) parseQueue(m *yamlfile.Mapping) {
 	name := m.Required("name")
 	m.Check("name", topology.CheckName("queue", name))
-	q := queue{entry: cfg.define(m, kindQueue, name), topics: m.List("topics"), settings: map[string]any{}}
+	q := queue{entry: cfg.define(m, kindQueue, name), settings: map[string]any{}}
+	if !m.AcceptNoEntries("topics") {
+		q.topics = m.List("topics")
+	}
 	for _, topic := range q.topics {
 		m.Check("topics", topology.CheckTopicName(topic, false))
 	}
@@ -36,6 +42,10 @@ func (cfg *config) parseQueue(m *yamlfile.Mapping) {
 	}
 	parsers := queues.SettingParsers()
 	for _, key := range slices.Sorted(maps.Keys(parsers)) {
+		if slices.Contains(noneIfEmpty, key) && m.AcceptEmptyText(key, "none") {
+			q.settings[key] = ""
+			continue
+		}
 		text, isGiven := m.Setting(key)
 		switch {
 		case !isGiven:

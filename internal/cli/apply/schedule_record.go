@@ -26,8 +26,9 @@ func parseRecord(m *yamlfile.Mapping, d *core.ScheduleDefinition) {
 	} else {
 		m.Check("", errors.New("value is required"))
 	}
-	if key := m.Text("key"); key != "" {
-		d.Key = []byte(key)
+	key := m.Data("key")
+	if key != nil && !m.AcceptEmptyText("key", "no key") {
+		d.Key = []byte(m.Scalar("key", key))
 	}
 	m.Each("headers", func(headers *yamlfile.Mapping, name string) {
 		value := headers.Scalar(name, headers.Data(name))

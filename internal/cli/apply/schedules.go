@@ -32,7 +32,13 @@ func (cfg *config) parseSchedule(m *yamlfile.Mapping) {
 	s.Topic = m.Required("topic")
 	m.Check("topic", topology.CheckTopicName(s.Topic, false))
 
-	written := core.ScheduleTiming{Every: yamlfile.Parsed(m, "every", parseInterval), Cron: m.Text("cron"), TimeZone: m.Text("timeZone")}
+	written := core.ScheduleTiming{Every: yamlfile.Parsed(m, "every", parseInterval)}
+	if !m.AcceptEmptyText("cron", "none") {
+		written.Cron = m.Text("cron")
+	}
+	if !m.AcceptEmptyText("timeZone", "UTC") {
+		written.TimeZone = m.Text("timeZone")
+	}
 	var err error
 	s.ScheduleTiming, err = timing.Normalize(written, time.Now())
 	m.Check("", err)

@@ -52,8 +52,10 @@ func readTopicsFiles(env *command.Env, files []string) (all []Definition, _ erro
 					defined[w.name] = m.At
 				}
 				all = append(all, w)
+				m.PrintWarnings(env.Warn)
 				problems = append(problems, m.Finish())
 			}
+			document.PrintWarnings(env.Warn)
 			problems = append(problems, document.Finish())
 		}
 	}
@@ -62,6 +64,9 @@ func readTopicsFiles(env *command.Env, files []string) (all []Definition, _ erro
 
 // Entries returns the topics under a key of a document. A plain name stands for {name: NAME}.
 func Entries(document *yamlfile.Mapping, key string) []*yaml.Node {
+	if document.AcceptNoEntries(key) {
+		return nil
+	}
 	var entries []*yaml.Node
 	if list := document.Get(key); list != nil && isName(list) {
 		entries = []*yaml.Node{list}
@@ -96,10 +101,12 @@ func ParseEntry(m *yamlfile.Mapping) Definition {
 	if w.partitions != 0 {
 		m.Check("partitions", topology.CheckPartitions(w.partitions))
 	}
-	m.Each("config", func(settings *yamlfile.Mapping, key string) {
-		text, _ := settings.Setting(key)
-		settings.Check(key, w.set(key, text))
-	})
+	if !m.AcceptNoEntries("config") {
+		m.Each("config", func(settings *yamlfile.Mapping, key string) {
+			text, _ := settings.Setting(key)
+			settings.Check(key, w.set(key, text))
+		})
+	}
 	if m.Contains(replicationKey) && m.Has(replicationKey) {
 		m.Check(replicationKey, checkReplicationFactor(m.Text(replicationKey)))
 	}

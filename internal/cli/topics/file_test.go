@@ -2,6 +2,7 @@ package topics
 
 import (
 	"fmt"
+	"io"
 	"strings"
 	"testing"
 
@@ -33,7 +34,9 @@ func TestTopicsFile(t *testing.T) {
 		"topics: none":                          "must be a list",
 		"topics:\n  -a":                         "must be a list",
 		"topics: {a: {partitions: 3}}":          `as in "- name: NAME"`,
-		"topics:":                               "stdin:1: topics: has no value",
+		"topics:":                               "[] <nil>",
+		`topics: ""`:                            "stdin:1: topics: has no value",
+		"topics: [{name: a, config: }]":         "[{a 0 map[]}] <nil>",
 
 		"topics: [{name: a, replicationFactor: 3}]":           "[{a 0 map[]}] <nil>",
 		"topics: [{name: a, replicationFactor: 1}]":           "every partition has three replicas",
@@ -45,7 +48,7 @@ func TestTopicsFile(t *testing.T) {
 		"topics: [{name: a, config: {retention: }}]":          "stdin:1: retention: has no value",
 		"topics: [{name: a, config: {retention: null}}]":      "map[retentionMs:<nil>]}] <nil>",
 	} {
-		if got := fmt.Sprint(readTopicsFiles(&command.Env{In: strings.NewReader(text)}, []string{"-"})); !strings.Contains(got, want) {
+		if got := fmt.Sprint(readTopicsFiles(&command.Env{In: strings.NewReader(text), Err: io.Discard}, []string{"-"})); !strings.Contains(got, want) {
 			t.Errorf("%q: got %s, want %s", text, got, want)
 		}
 	}

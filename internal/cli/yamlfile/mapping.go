@@ -22,9 +22,10 @@ import (
 type Mapping struct {
 	At Position
 
-	fields map[string]Field
-	known  []string
-	err    error
+	fields   map[string]Field
+	known    []string
+	warnings []string
+	err      error
 }
 
 // NewMapping returns the reader of a node that stems from Read.
@@ -82,6 +83,35 @@ func (m *Mapping) Finish() error {
 		return fmt.Errorf("%s: unknown key %.60q; %s", m.positionOf(key), key, hint)
 	}
 	return m.err
+}
+
+// PrintWarnings passes on the warnings about the empty values that were accepted.
+func (m *Mapping) PrintWarnings(warn func(string)) {
+	for _, warning := range m.warnings {
+		warn(warning)
+	}
+}
+
+// AcceptEmptyText reports whether a key has the value "", and then records a warning with its meaning.
+// A parser calls it instead of failing, for a key whose "" has had that meaning in a release.
+func (m *Mapping) AcceptEmptyText(key, meaning string) bool {
+	node := m.lookup(key)
+	if node == nil || !isEmptyText(node) {
+		return false
+	}
+	m.warnings = append(m.warnings, fmt.Sprintf(`%s: %s is "", which means %s`, m.positionOf(key), key, meaning))
+	return true
+}
+
+// AcceptNoEntries reports whether nothing follows a key, and then records a warning. It is for a list
+// or mapping that changes nothing if it is empty, as a template's loop or a comment can leave it.
+func (m *Mapping) AcceptNoEntries(key string) bool {
+	node := m.lookup(key)
+	if node == nil || !IsMissing(node) || !IsNull(node) {
+		return false
+	}
+	m.warnings = append(m.warnings, fmt.Sprintf("%s: %s has no entries, so it is ignored", m.positionOf(key), key))
+	return true
 }
 
 // Keys returns the keys that the mapping has, sorted.
@@ -176,7 +206,7 @@ func (m *Mapping) Bool(key string) bool { return Parsed(m, key, units.ParseBool)
 
 // Entries returns the elements of a list of mappings. example shows the first key of one.
 func (m *Mapping) Entries(key, example string) []*yaml.Node {
-	if !m.Has(key) {
+	if m.AcceptNoEntries(key) || !m.Has(key) {
 		return nil
 	}
 	node := m.Get(key)

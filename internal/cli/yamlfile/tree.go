@@ -157,6 +157,11 @@ func IsMissing(node *yaml.Node) bool {
 	return node.Kind == yaml.ScalarNode && node.Value == "" && node.Style&explicit == 0
 }
 
+// isEmptyText reports whether a value is a pair of quotes.
+func isEmptyText(node *yaml.Node) bool {
+	return node.ShortTag() == "!!str" && node.Value == "" && !IsMissing(node)
+}
+
 // isBlank reports whether a value is missing, empty or only white space.
 func isBlank(node *yaml.Node) bool {
 	isWrittenNull := IsNull(node) && !IsMissing(node)
