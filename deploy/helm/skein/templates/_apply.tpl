@@ -79,8 +79,8 @@ Each user's password is mounted beside it.
 {{- end -}}
 {{- range $section, $entries := $apply -}}
   {{- range $i, $entry := $entries -}}
-    {{- /* A schedule's record may be empty or contain null. An empty passwordSecret generates one. */ -}}
-    {{- include "skein.checkBlanks" (list (printf "apply.%s[%d]" $section $i) (omit $entry "value" "headers" "passwordSecret")) -}}
+    {{- /* A schedule's record may be empty or contain null. */ -}}
+    {{- include "skein.checkBlanks" (list (printf "apply.%s[%d]" $section $i) (omit $entry "value" "headers")) -}}
   {{- end -}}
 {{- end -}}
 {{- end }}
@@ -88,12 +88,15 @@ Each user's password is mounted beside it.
 {{/*
 Rejects keys without a value, given a path and a dict. Helm reads them as null, or as "" from --set.
 `broker apply` would take null as an order to reset the setting, which can delete records.
+For some keys, "" is a released spelling of "none". A blank config sets nothing.
 */}}
 {{- define "skein.checkBlanks" -}}
 {{- $path := index . 0 -}}
+{{- $mayBeEmpty := list "cron" "deadLetterTopic" "key" "maxRate" "passwordSecret" "push" "timeZone" -}}
 {{- range $key, $value := index . 1 -}}
-  {{- $isEmpty := eq (toString $value | trim) "" -}}
-  {{- if or (kindIs "invalid" $value) $isEmpty -}}
+  {{- $isNull := and (kindIs "invalid" $value) (ne $key "config") -}}
+  {{- $isEmpty := and (eq (toString $value | trim) "") (not (has $key $mayBeEmpty)) -}}
+  {{- if or $isNull $isEmpty -}}
     {{- fail (printf "%s.%s has no value. Give it one or remove the key. To reset a setting of a topic or queue, write: default" $path $key) -}}
   {{- else if kindIs "map" $value -}}
     {{- include "skein.checkBlanks" (list (print $path "." $key) $value) -}}
