@@ -28,6 +28,8 @@ DELETE FROM skein_outbox WHERE id = (
 ) RETURNING id, idempotency_key, topic, value::text"""
 
 BATCH_ROWS = 100
+WRITE_SECONDS = 10  # a full topic asks for a pause this long, so a write to it fails at once
+SKIP_SECONDS = 60
 INVALID_JOB = (HTTPStatus.BAD_REQUEST, HTTPStatus.REQUEST_ENTITY_TOO_LARGE)
 
 # These find the new primary after a failover, and leave a silent one. The URL can override them.
@@ -38,6 +40,10 @@ CONNECTION_DEFAULTS = (
 # The rows whose jobs are stored, but whose deletion is not committed. The database may be down for
 # longer than the cluster remembers an idempotency key.
 stored: set[tuple[int, UUID]] = set()
+
+# When each topic last failed. It is skipped until the others have no rows, or for SKIP_SECONDS.
+# This outlasts the connection, which the database may end during a slow write.
+failed_at: dict[str, float] = {}
 
 
 def enqueue(cursor: psycopg.Cursor, topic: str, value: object) -> None:
@@ -53,7 +59,8 @@ def relay_batch(database: psycopg.Connection, client: Client) -> int:
     """
     done = 0
     row_id = 0  # ids become visible out of order, so each batch starts over
-    failing_topics: list[str] = []
+    now = time.monotonic()
+    failing_topics = [topic for topic, at in failed_at.items() if now - at < SKIP_SECONDS]
     while done < BATCH_ROWS:
         try:
             with database.transaction():
@@ -70,10 +77,12 @@ def relay_batch(database: psycopg.Connection, client: Client) -> int:
             if not is_invalid:
                 logging.warning("topic %s: retrying: %s", topic, error)
                 failing_topics.append(topic)
+                failed_at[topic] = time.monotonic()
                 continue
             set_aside(database, row_id, error)
         done += 1
     if failing_topics and done == 0:
+        failed_at.clear()
         time.sleep(1)
     return done
 
@@ -94,7 +103,7 @@ def relay(database_url: str, client: Client) -> None:
 
 
 if __name__ == "__main__":
-    skein = Client(os.environ.get("SKEIN_URL", "http://127.0.0.1:9250"))
+    skein = Client(os.environ.get("SKEIN_URL", "http://127.0.0.1:9250"), timeout=WRITE_SECONDS)
     while True:
         try:
             relay(os.environ["DATABASE_URL"], skein)

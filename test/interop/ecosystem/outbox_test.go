@@ -164,6 +164,10 @@ var outboxStories = map[string]func(*outboxScene){
 	"full-topic": func(s *outboxScene) {
 		s.failTopic(func(w http.ResponseWriter, _ *http.Request) { httpd.Refuse(w, http.StatusInsufficientStorage, "full") })
 	},
+	"full-topic-and-idle-timeout": func(s *outboxScene) {
+		s.db.run("ALTER DATABASE postgres SET idle_in_transaction_session_timeout = '1s'")
+		s.failTopic(func(w http.ResponseWriter, _ *http.Request) { httpd.Refuse(w, http.StatusInsufficientStorage, "full") })
+	},
 	"unknown-outcome": func(s *outboxScene) {
 		s.failTopic(func(_ http.ResponseWriter, r *http.Request) {
 			s.forward.ServeHTTP(httptest.NewRecorder(), r)
