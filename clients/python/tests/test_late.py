@@ -35,9 +35,13 @@ class LateReceive(BrokerCase):
         self.receives += 1
         return self.arrive if self.receives == 1 else None
 
-    def work(self, handler: Callable[[Job], object]) -> threading.Thread:
+    def work(
+        self, handler: Callable[[Job], object], stop_timeout: float | None = None
+    ) -> threading.Thread:
         return self.in_background(
-            lambda: self.late_client.work(self.topic, self.topic, handler, stop=self.stop)
+            lambda: self.late_client.work(
+                self.topic, self.topic, handler, stop=self.stop, stop_timeout=stop_timeout
+            )
         )
 
     def check_released(self) -> None:
@@ -67,6 +71,16 @@ class LateReceive(BrokerCase):
         self.assertTrue(worker.is_alive())
         self.arrive.set()
         worker.join()
+        self.check_released()
+
+    def test_stop_timeout_ends_the_wait_for_the_response(self) -> None:
+        with patch("skeinmq._service._REPORT_SECONDS", 3600):
+            worker = self.work(lambda _: None, stop_timeout=0.1)
+            eventually(lambda: self.receives > 1)
+            self.stop.set()
+            worker.join()
+        self.assertEqual(self.client.describe_queue(self.topic).leased, 1)
+        self.arrive.set()
         self.check_released()
 
     def test_manual_receive_releases_the_job_after_close(self) -> None:

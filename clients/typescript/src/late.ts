@@ -29,6 +29,10 @@ export class LateReceives {
     return call;
   }
 
+  get isPending(): boolean {
+    return this.#pending.size > 0;
+  }
+
   /** Waits until all have ended, and reports whether any has returned jobs to the queue. */
   async wait(): Promise<boolean> {
     await Promise.all(this.#pending);

@@ -128,8 +128,12 @@ export class Worker<T> {
       await this.#drain();
       clearInterval(timer);
       this.#standby?.close();
-      await this.#source.late.wait();
+      await this.#awaitLateReceives();
     }
+  }
+
+  async #awaitLateReceives(): Promise<void> {
+    while (this.#source.late.isPending && !this.#lifetime.isOverdue(performance.now())) await sleep(TICK_MS);
   }
 
   #nextChange(): Promise<void> {

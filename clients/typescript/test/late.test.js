@@ -55,6 +55,16 @@ test("a worker moves on, and releases the late job before it has stopped", async
   assert.deepEqual(nacks, RELEASE);
 });
 
+test("the stop timeout ends the wait for a late job, which is still released", async (t) => {
+  useVirtualTime(t);
+  const { client, nacks } = await lateQueue(7, ["next"]);
+  const stop = new AbortController();
+  await client.work("q", "t", () => stop.abort(), { signal: stop.signal, stopTimeoutMs: 1000 });
+  assert.deepEqual(nacks, []);
+  await new Promise((resolve) => setTimeout(resolve, LATE_MS));
+  assert.deepEqual(nacks, RELEASE);
+});
+
 test("below feature level 6, a worker waits for the late job", async (t) => {
   useVirtualTime(t);
   const { client, nacks } = await lateQueue(5, ["next"]);

@@ -39,6 +39,10 @@ class LateReceives:
     def occurred(self) -> bool:
         return bool(self._readers)
 
+    @property
+    def pending(self) -> bool:
+        return any(reader.is_alive() for reader in self._readers)
+
     def wait(self) -> bool:
         """Wait until all have ended, and report whether any has returned jobs to the queue."""
         for reader in self._readers:

@@ -57,6 +57,7 @@ class Worker(Service[Job]):
         self._queue = queue
         self._cluster = session.cluster
         self._source = Source(session, queue, topic, lease)
+        self._out_of_time = False  # a stop no longer waits for handlers or late receives
 
         self._lock = threading.RLock()  # guards the rest
         self._changed = threading.Condition(self._lock)  # only the receiver waits for it
@@ -118,6 +119,7 @@ class Worker(Service[Job]):
         self._abandon(now, f"the job timed out after {self._job_timeout:g}s")
 
     def _abandon_all(self) -> None:
+        self._out_of_time = True
         self._abandon(math.inf, "the worker stopped before the job finished")
 
     def _abandon(self, until: float, reason: str) -> None:
@@ -163,7 +165,8 @@ class Worker(Service[Job]):
 
     def _end(self) -> None:
         self._drain()
-        self._source.late.wait()
+        while self._source.late.pending and not self._out_of_time:
+            time.sleep(TICK)
 
     def _receive(self) -> None:
         with self._lock:
