@@ -113,6 +113,37 @@ func TestUpgradeAfterRollback(t *testing.T) {
 	in.expect(shop("2d"), "topics/orders", "users/shop")
 }
 
+// A rollback runs no Job, so the next upgrade undoes the change in the brokers.
+func TestUpgradeCompletesARollback(t *testing.T) {
+	topic := func(config string) string { return "topics: [{name: a, config: {" + config + "}}]" }
+	for _, tc := range []struct {
+		good, mistake string
+		want          []string
+	}{
+		{"acls: [{principal: a, operations: []}]", "acls: [{principal: a, producer: true, topics: [b]}]", []string{"acls/a"}},
+		{topic("retention: 30d"), topic("retention: 1h"), []string{"topics/a"}},
+		{topic("retention: -1"), topic("retention: default"), []string{"topics/a"}},
+		{topic("retainUnsettled: true"), topic("retainUnsettled: false"), []string{"topics/a"}},
+		{topic("retention: 1d, segmentAge: 1h"), topic("retention: 1d, segmentAge: 2h"), []string{"topics/a"}},
+		// These could delete records, or revive a password.
+		{topic("retention: 30d"), topic("retention: -1"), nil},
+		{topic("retention: default"), topic("retention: 30d"), nil},
+		{topic("retention: 30d, retentionBytes: 1GiB"), topic("retention: 1h, retentionBytes: 2GiB"), nil},
+		{"users: [{name: a, passwordSecret: first}]", "users: [{name: a, passwordSecret: second}]", nil},
+	} {
+		t.Run(tc.mistake, func(t *testing.T) {
+			in := newInstallation(t)
+			in.setPassword("first", "first")
+			in.setPassword("second", "second")
+			in.upgrade(secured(tc.good))
+			in.upgrade(secured(tc.mistake))
+			in.rollback()
+			in.expect(secured(tc.good), tc.want...)
+			in.expect(secured(tc.good))
+		})
+	}
+}
+
 func TestChangedSecretsAreApplied(t *testing.T) {
 	own := func(secret string) string {
 		return secured("users: [{name: shop}, {name: worker, passwordSecret: " + secret + "}]")
@@ -133,6 +164,8 @@ func TestChangedSecretsAreApplied(t *testing.T) {
 
 	in.create("Secret", "parent", "{metadata: {annotations: {meta.helm.sh/release-name: skein}}, data: {password: b2xk}}", "helm")
 	in.upgrade(own("parent"))
+	in.expect(own("parent"), "users/worker")
+	delete(in.live, "secrets/parent") // so that the parent chart generates it again
 	in.expect(own("parent"), "users/worker")
 }
 
@@ -176,6 +209,35 @@ func TestRevisionsHoldNoPassword(t *testing.T) {
 	}
 }
 
+// With --no-hooks, Helm creates only the objects of the revision.
+func TestBrokersNeedNoHookWithoutApply(t *testing.T) {
+	const (
+		secret = "secrets/skein-admin"
+		text   = "security: {enabled: true, tlsSecret: b, peerTLSSecret: c}"
+	)
+	for _, version := range []string{"v3.19.0", "v4.2.0"} {
+		in := newInstallation(t)
+		in.helmVersion = version
+		in.upgrade(text)
+		if in.revisions[0][secret] == nil {
+			t.Errorf("with Helm %s, only a hook creates the admin password", version)
+		}
+		generated := fmt.Sprint(in.live[secret]["data"])
+		in.upgrade(text)
+		if fmt.Sprint(in.live[secret]["data"]) != generated {
+			t.Errorf("with Helm %s, an upgrade changes the admin password", version)
+		}
+		in.setPassword("skein-admin", "rotated")
+		in.upgrade(text)
+		if in.revisions[2][secret] != nil {
+			t.Errorf("with Helm %s, a revision holds the rotated password", version)
+		}
+	}
+	if installShop(t).revisions[0][secret] != nil {
+		t.Error("a release that has hooks anyway holds the admin password")
+	}
+}
+
 // Helm would delete it on leaving the release.
 func TestReplacedSecretIsKept(t *testing.T) {
 	in := installChart060(t, false)
@@ -214,13 +276,15 @@ func TestJobRetriesOnlyUntilBrokersAcceptItsLogin(t *testing.T) {
 func TestBlankSettingsShortenNoRetention(t *testing.T) {
 	for _, tc := range []struct{ before, after, wantErr string }{
 		{"settings: {retention-age: 30d}", "settings: {retention-age: ''}", "settings.retention-age has no value"},
-		{"settings: {retention-age: 30d}", "{}", "from 30d to 7d"},
-		{"settings: {retention-age: -1}", "{}", "from -1 to 7d"},
-		{"settings: {backup-retention: 7d}", "{}", "settings.backup-retention has no value"},
+		{"settings: {retention-age: -1}", "settings: {retention-age: ''}", "from -1 to 7d"},
+		{"settings: {backup-retention: 7d}", "settings: {backup-retention: ''}", "settings.backup-retention has no value"},
+		{"settings: {retention-age: 30d}", "{}", ""},
+		{"settings: {backup-retention: 7d}", "{}", ""},
+		{"env: [{name: SKEIN_RETENTION_AGE, value: 30d}]", "{}", ""},
 		{"settings: {retention-age: 30d}", "{settings: {retention-age: 30d}, env: [{name: SKEIN_RETENTION_AGE, value: null}]}", "has no value"},
 		{"settings: {retention-age: 30d}", "env: [{name: SKEIN_RETENTION_AGE, value: 30d}]", ""},
 		{"settings: {retention-age: 30d}", "settings: {retention-age: 7d}", ""},
-		{"settings: {retention-age: 7d}", "{}", ""},
+		{"settings: {retention-age: 7d}", "settings: {retention-age: ''}", ""},
 		{"{}", "settings: {retention-age: ''}", ""},
 	} {
 		_, err := release{}.upgrade(t, chart, tc.before).tryUpgrade(t, chart, tc.after)

@@ -7,7 +7,7 @@ Two objects hold the state:
   - The ConfigMap NAME-apply belongs to a revision, so a rollback restores it. It has the file of all
     entries, and the file of those that the revision's Job is to apply.
   - The Secret NAME-applied is a hook that Helm creates only after the Job has succeeded. It has that
-    revision's number, and a digest of each password. A rollback leaves it alone.
+    revision's number and entries, and a digest of each password. A rollback leaves it alone.
 
 An entry is applied if any of these holds:
 
@@ -15,6 +15,7 @@ An entry is applied if any of these holds:
   2. It differs from the entry in the live ConfigMap.
   3. The Job of the live ConfigMap was to apply it, and has not succeeded.
   4. It is a user whose Secret has changed since the last success.
+  5. It differs from the entry of the last success, as after a rollback, and can safely be restored.
 
 The Secret survives an uninstall, so both carry a random id of the installation. Chart 0.6.0 wrote only
 the file of all entries. Helm's history then tells whether and when that was applied.
@@ -25,6 +26,7 @@ the chart.
 skein.applyPlan returns YAML with:
 
   objects       a dict whose keys are the objects to apply
+  entries       all wanted entries, in the format of skein.applyEntries
   installation  the id
   digests       of the passwords, by Secret
   retry         whether running brokers may not have TLS or the admin password yet
@@ -42,7 +44,12 @@ skein.applyPlan returns YAML with:
 
 {{- $objects := dict -}}
 {{- range $object, $entries := $wanted -}}
-  {{- if ne $entries (get $applied $object) }}{{ $_ := set $objects $object true }}{{ end -}}
+  {{- $lastApplied := dig "entries" $object $entries $success -}}
+  {{- if ne $entries (get $applied $object) -}}
+    {{- $_ := set $objects $object true -}}
+  {{- else if ne $entries $lastApplied -}}
+    {{- if not (include "skein.restoreRisk" (list $object $lastApplied $entries)) }}{{ $_ := set $objects $object true }}{{ end -}}
+  {{- end -}}
 {{- end -}}
 
 {{- $digests := dict -}}
@@ -62,7 +69,32 @@ skein.applyPlan returns YAML with:
   {{- if $set }}{{ $retry = or $password.changed (not $wasSecured) }}{{ end -}}
 {{- end -}}
 
-{{- dict "objects" $objects "installation" ($installation | default (randAlphaNum 16)) "digests" $digests "retry" $retry | toYaml -}}
+{{- dict "objects" $objects "entries" $wanted "installation" ($installation | default (randAlphaNum 16)) "digests" $digests "retry" $retry | toYaml -}}
+{{- end }}
+
+{{/*
+Some text if restoring an entry could revive a password or delete records, which an upgrade that only
+scales must not do. The arguments are the object, its entry as last applied, and the one to restore.
+*/}}
+{{- define "skein.restoreRisk" -}}
+{{- $object := index . 0 -}}
+{{- if hasPrefix "users/" $object -}}
+  password
+{{- else if hasPrefix "topics/" $object -}}
+  {{- $from := (index . 1 | fromJson).config | default dict -}}
+  {{- $unlimited := list "-1" "none" "unlimited" "infinite" "forever" -}}
+  {{- range $key, $value := (index . 2 | fromJson).config -}}
+    {{- $old := get $from $key | include "skein.text" | lower -}}
+    {{- $new := include "skein.text" $value | lower -}}
+    {{- $kind := regexMatch "(?i)bytes$" $key | ternary "bytes" "duration" -}}
+    {{- $oldAmount := include "skein.amount" (list $kind $old) | float64 -}}
+    {{- $newAmount := include "skein.amount" (list $kind $new) | float64 -}}
+    {{- $grows := and $oldAmount (ge $newAmount $oldAmount) -}}
+    {{- $keepsMore := or $grows (has $new $unlimited) (eq $new "true") -}}
+    {{- $canDelete := regexMatch "(?i)retention|retain|cleanup|compaction" $key -}}
+    {{- if and $canDelete (ne $old $new) (not $keepsMore) }}{{ $key }}{{ end -}}
+  {{- end -}}
+{{- end -}}
 {{- end }}
 
 {{/* "true" in an upgrade, unless no broker is running and their volumes are gone. */}}
@@ -123,7 +155,8 @@ are the root, the ConfigMap, the last success and the wanted entries.
 
 {{/*
 The last success as YAML, given the root and the id of the installation. It has a revision, and a time
-in Unix seconds. If a hook recorded it, it also has digests. Otherwise it is Helm's deployed revision.
+in Unix seconds. If a hook recorded it, it also has entries and digests. Otherwise it is Helm's
+deployed revision.
 */}}
 {{- define "skein.lastSuccess" -}}
 {{- $root := index . 0 }}{{ $installation := index . 1 -}}
@@ -154,8 +187,8 @@ root, the Secret's name, whether the chart generates it, and the last success.
 {{- $root := index . 0 }}{{ $name := index . 1 }}{{ $generated := index . 2 }}{{ $success := index . 3 -}}
 {{- $secret := lookup "v1" "Secret" $root.Release.Namespace $name -}}
 {{- $digest := "" -}}
-{{- /* A missing Secret is about to be generated, or else has no password to apply. */ -}}
-{{- $changed := $generated -}}
+{{- /* A missing Secret is about to be created, perhaps by a parent chart. */ -}}
+{{- $changed := true -}}
 {{- if $secret.data -}}
   {{- /* With the uid as a salt, guesses cannot be tested without reading the Secret. */ -}}
   {{- $digest = print $secret.metadata.uid " " $secret.data.password | sha256sum -}}

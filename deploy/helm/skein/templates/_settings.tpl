@@ -76,10 +76,7 @@ files/settings.json is generated from the broker's own table of settings.
 {{- end -}}
 {{- end }}
 
-{{/*
-Rejects an upgrade that shortens a retention by leaving it blank. With --reuse-values, Helm drops a
-blank key, so a missing one counts too.
-*/}}
+{{/* Rejects an upgrade that shortens a retention by leaving it blank. Removing the key is allowed. */}}
 {{- define "skein.checkRetention" -}}
 {{- $root := index . 0 }}{{ $settings := index . 1 }}{{ $rules := index . 2 -}}
 {{- $live := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (include "skein.name" $root) -}}
@@ -90,11 +87,11 @@ blank key, so a missing one counts too.
   {{- range $container.env -}}
     {{- if eq .name $variable }}{{ $old = .value | default "" }}{{ end -}}
   {{- end -}}
-  {{- $new := get $settings $name -}}
+  {{- $isBlank := and (hasKey $settings $name) (not (get $settings $name)) -}}
   {{- range $root.Values.env -}}
-    {{- if eq .name $variable }}{{ $new = or .value .valueFrom }}{{ end -}}
+    {{- if eq .name $variable }}{{ $isBlank = not (or .value .valueFrom) }}{{ end -}}
   {{- end -}}
-  {{- if and $old (not $new) -}}
+  {{- if and $old $isBlank -}}
     {{- $default := (get $rules $name).default -}}
     {{- /* An unlimited retention has no amount. */ -}}
     {{- $oldAmount := include "skein.amount" (list "duration" $old) | float64 -}}

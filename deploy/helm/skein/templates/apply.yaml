@@ -178,7 +178,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
 type: Opaque
 data:
-  state: {{ dict "installation" $plan.installation "revision" .Release.Revision "digests" $plan.digests | toYaml | b64enc }}
+  state: {{ dict "installation" $plan.installation "revision" .Release.Revision "entries" $plan.entries "digests" $plan.digests | toYaml | b64enc }}
 {{- end }}
 {{- end }}
 {{- end }}

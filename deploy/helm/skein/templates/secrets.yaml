@@ -28,6 +28,9 @@ contains it, because a rollback would restore that copy.
 Charts up to 0.6.0 did put a copy into each revision. Before 4.2, Helm refuses to roll back to such a
 revision from one without the Secret. With those versions, the copy therefore stays until someone edits
 the password. From then on, that refusal protects the new password.
+
+A release without apply values must install with --no-hooks, and its brokers need the admin password.
+The revision that generates that password therefore has a copy too.
 */}}
 {{- define "skein.generatedPassword" }}
   {{- $root := index . 0 }}{{ $name := index . 1 }}
@@ -41,6 +44,8 @@ the password. From then on, that refusal protects the new password.
 
   {{- if not (include "skein.seesCluster" $root) }}
     {{- include "skein.generatedSecret" $secret }}
+  {{- else if not (or $live (include "skein.applies" $root)) }}
+    {{- include "skein.generatedSecret" (set $secret "annotations" (dict "skein/edited-at" "0")) }}
   {{- else if not (and $live.data $isKept) }}
     {{- /* The release's name lets an older chart adopt the Secret. */}}
     {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "meta.helm.sh/release-name" $root.Release.Name "meta.helm.sh/release-namespace" $root.Release.Namespace }}
