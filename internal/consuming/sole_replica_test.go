@@ -39,6 +39,42 @@ func TestClusterOfOneGrowsUnderAConsumer(t *testing.T) {
 	})
 }
 
+// The new leaders report the lag of a group that does not poll them.
+func TestIdleGroupKeepsItsLagWhenAClusterOfOneGrows(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t, func(c *testConfig) { c.CanGrow = true })
+		topic := r.topics.Create("t", 12)
+		r.set(func() {
+			r.replicas = []topology.Ordinal{0}
+			r.leaders = [3]topology.Ordinal{}
+			r.down[1], r.down[2] = true, true
+		})
+		r.brokers[0].register("c", "g", latest, "t")
+		r.produceAll(topic, "v")
+
+		r.set(func() {
+			r.replicas = []topology.Ordinal{0, 1, 2}
+			clear(r.down)
+		})
+		for i := range 3 {
+			r.lead(i, topology.Ordinal(i))
+		}
+		var lag topology.Offset
+		for _, b := range r.brokers {
+			list, err := listProgress(t, b.s, "")
+			if err != nil {
+				t.Fatal(err)
+			}
+			for _, p := range list {
+				lag += p.End - p.Offset
+			}
+		}
+		if lag != 12 {
+			t.Errorf("the lag is %d, want 12", lag)
+		}
+	})
+}
+
 // A broker is not alone merely because it knows of no other replica, or reaches none.
 func TestIsSoleReplica(t *testing.T) {
 	r := newTestCluster(t)

@@ -34,6 +34,8 @@ type binder struct {
 // on the first partition (initSparse), so a topic can cost just one offset per group. That offset is
 // written last and marks completion. After a crash before it, the other initial offsets do not count
 // as earlier consumption.
+//
+// A cluster that can grow omits none: a new leader without any offset of a group reports no lag for it.
 func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	sub.binding.Lock()
 	defer sub.binding.Unlock()
@@ -68,7 +70,8 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	if fresh {
 		pol = core.ResetEarliest
 	}
-	sparse := len(led) >= t.Partitions && bd.cluster.IsSoleReplica()
+	decidesAll := len(led) >= t.Partitions && bd.cluster.IsSoleReplica()
+	sparse := decidesAll && !bd.cfg.Cluster.CanGrow
 	if sparse {
 		if err := bd.initSparse(ctx, g.name, tp, led, pol); err != nil {
 			return fmt.Errorf("initialize the offsets of group %q on topic %q: %w", g.name, t.Name, err)

@@ -13,7 +13,7 @@ func (n *node) makeConsumers() (err error) {
 	logs, peers, log := n.logs.Client(), consumehttp.PeerClient{Transport: c}, n.component("consuming")
 	view, err := clusterview.New(clusterview.Config{
 		Self: n.members.Self(), Topics: n.catalogue, Logs: logs, Leadership: n.owner, Lease: c, Quorum: c, Leaders: c, Peers: c,
-		FeatureLevel: n.featureLevel, RetryTimeout: n.cfg.ProduceTimeout, Logger: log,
+		CanGrow: n.members.Dynamic != nil, FeatureLevel: n.featureLevel, RetryTimeout: n.cfg.ProduceTimeout, Logger: log,
 		Impaired: func(peer topology.Ordinal) bool {
 			_, impaired := n.health.Assessment().Impaired[peer]
 			return impaired

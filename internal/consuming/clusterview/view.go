@@ -35,6 +35,8 @@ type Config struct {
 	Leaders    Leaders
 	Peers      Peers
 
+	// CanGrow means that brokers can be added while this one runs.
+	CanGrow bool
 	// FeatureLevel returns the cluster's feature level; nil means the latest.
 	FeatureLevel func() topology.FeatureLevel
 	// Impaired reports whether a peer is far slower than the others (O22); nil means that none is.
