@@ -130,10 +130,15 @@ func (a *Archiver) plan(l *ledLog) bool {
 	if !s.Tiered || s.Local != l.evictFor {
 		l.evictTo = 0
 	}
-	if unsure || s.Tiered && (s.mayExceed(s.localLimits(info), info, now) || l.evictTo > info.Start || !separate && info.Start > 0) {
+	needsLogicalStart := !separate && info.Start > 0
+	mayEvict := s.mayExceed(s.localLimits(info), info, now) || l.evictTo > info.Start
+	switch {
+	case unsure, s.Tiered && needsLogicalStart, s.Tiered && mayEvict:
 		return true
+	case !separate:
+		return false
 	}
-	return separate && (start > info.Start || s.mayExceed(s.Retention, info, now) || l.expired(s.Retention, a.cfg.Age) > start)
+	return start > info.Start || s.mayExceed(s.Retention, info, now) || l.expired(s.Retention, a.cfg.Age) > start
 }
 
 // localLimits returns the limits of the local copy. Under disk pressure, each step halves it.
