@@ -4,9 +4,9 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 	"github.com/skeinmq/skein/internal/data/segment"
@@ -22,7 +22,9 @@ type retention struct {
 	checkpoints *checkpointer
 	truncator   *truncator
 
-	advancing sync.Mutex // serializes the calls of Config.BeforeRetain; taken before any other lock
+	// advancing serializes the calls of Config.BeforeRetain, which may wait for peers. It is taken before
+	// any other lock.
+	advancing wait.Mutex
 }
 
 // Retain applies the topics' age and size limits to the local copies, and returns the logs whose start
