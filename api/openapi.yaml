@@ -6509,6 +6509,16 @@ components:
               lagBytes: { type: integer, format: int64, minimum: 0 }
               missing: { type: integer, format: int64, minimum: -1, description: Records of earlier generations that the replica has yet to fetch. -1 is unknown. }
               lastHeard: { $ref: "#/components/schemas/Time" }
+              fault:
+                description: Present while the follower does not keep up with its leader, and for five seconds after. It then gets no range that another broker can take.
+                type: object
+                required: [cause, detail, since]
+                properties:
+                  cause: { type: string, enum: [failing, lagging], description: "`failing`: its writes fail. `lagging`: it stores records long after their commit." }
+                  detail: { type: string, description: The leader's latest observation. }
+                  since: { $ref: "#/components/schemas/Time" }
+                  lasting: { type: boolean, description: Whether the fault has gone on for three failure timeouts. }
+                additionalProperties: false
             additionalProperties: false
       additionalProperties: false
     Storage:

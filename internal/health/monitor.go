@@ -34,8 +34,9 @@ type Monitor struct {
 	suspects   map[topology.Ordinal]*suspect
 	verdictAt  map[topology.ImpairmentCause]time.Time // when a replica last became impaired
 	shared     map[topology.ImpairmentCause]sharedStall
-	own        stall // this broker's worst
-	excusedCPU Share // the highest of any replica
+	own        stall                                    // this broker's worst
+	spared     map[topology.Ordinal]topology.Impairment // see Assessment.Excused
+	excusedCPU Share                                    // the highest of any replica
 	probation  probation
 }
 

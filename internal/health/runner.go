@@ -43,6 +43,7 @@ type Runner struct {
 	monitor    *Monitor
 	assessment Assessment
 	changed    chan struct{}
+	probeErr   error // of the latest probe
 }
 
 // New returns a Runner and registers its peer call. It starts nothing.
@@ -104,10 +105,12 @@ func (r *Runner) probeDisk(ctx context.Context) {
 		r.mu.Lock()
 		took := r.probing.Stop()
 		pause := r.monitor.Probed(time.Now(), took)
+		r.probeErr = err
 		r.mu.Unlock()
 
-		r.probeTime.Observe(took.Seconds())
-		if err != nil { // the store reports a disk that rejects writes (O19)
+		if err == nil {
+			r.probeTime.Observe(took.Seconds())
+		} else {
 			r.cfg.Logger.Debug().Err(err).Msg("disk probe failed")
 		}
 		if !wait.Sleep(ctx, wait.UntilAligned(pause)) {
@@ -217,6 +220,13 @@ func (r *Runner) Assessment() Assessment {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.assessment
+}
+
+// ProbeFailure returns the error of the latest disk probe, or nil.
+func (r *Runner) ProbeFailure() error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.probeErr
 }
 
 // Changed is closed at the next change of the assessment. Call it before reading that.

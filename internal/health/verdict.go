@@ -59,6 +59,7 @@ type suspect struct {
 func (m *Monitor) judge(pairs []Pair) {
 	m.own = m.stallOf(m.self, Pair{m.self, m.self}) // without any link
 	m.excusedCPU = 0
+	m.spared = nil
 	for _, pair := range pairs {
 		m.examine(m.self, pair)
 		m.examine(pair[0], Pair{m.self, pair[1]})
@@ -81,6 +82,10 @@ func (m *Monitor) examine(o topology.Ordinal, others Pair) {
 	if excused && found.cause == topology.CauseCPU {
 		m.excusedCPU = max(m.excusedCPU, found.share)
 	}
+	severe := m.severity(o, others, found) >= impairedShare && m.isUp(o)
+	if severe && excused {
+		m.spare(o, others, found.cause, "moving its ranges would not help")
+	}
 	if !m.isOutlier(o, others, found) && !m.diskStillStalls(o, others) {
 		return
 	}
@@ -91,14 +96,27 @@ func (m *Monitor) examine(o topology.Ordinal, others Pair) {
 		m.suspects[o] = s
 	}
 	s.lastSeen = m.now
-	lasting := m.severity(o, others, found) >= impairedShare && m.now.Sub(s.since) >= m.limits.window
-	if lasting && !excused && m.isUp(o) && m.canCompareWith(others) {
-		if s.finding.Cause != found.cause {
-			m.verdictAt[found.cause] = m.now
-		}
-		s.impaired = true
-		s.finding = topology.Impairment{Cause: found.cause, Detail: m.describe(o, others, found.cause)}
+	lasting := severe && m.now.Sub(s.since) >= m.limits.window
+	if !lasting || excused {
+		return
 	}
+	if !m.canCompareWith(others) {
+		m.spare(o, others, found.cause, "it keeps its ranges, because another replica is down or has not reported")
+		return
+	}
+	if s.finding.Cause != found.cause {
+		m.verdictAt[found.cause] = m.now
+	}
+	s.impaired = true
+	s.finding = topology.Impairment{Cause: found.cause, Detail: m.describe(o, others, found.cause)}
+}
+
+// spare records a stall that moves no range, so that operators still see it.
+func (m *Monitor) spare(o topology.Ordinal, others Pair, cause topology.ImpairmentCause, why string) {
+	if m.spared == nil {
+		m.spared = map[topology.Ordinal]topology.Impairment{}
+	}
+	m.spared[o] = topology.Impairment{Cause: cause, Detail: m.describe(o, others, cause) + "; " + why}
 }
 
 // isStalling reports whether a broker's share is high enough for a suspicion. Once it is impaired, a
@@ -219,6 +237,10 @@ type Assessment struct {
 	Unfit     bool                                     // this broker must not take a range from a working leader
 	Withdrawn bool                                     // it must stay disconnected
 
+	// Excused holds the brokers that stall as much as impaired ones, but keep their ranges: a move would
+	// not help, or there is no report to compare with. None of them is in Impaired.
+	Excused map[topology.Ordinal]topology.Impairment
+
 	// Probation is how long this broker must stay healthy after a relapse before it is fit again.
 	Probation time.Duration
 
@@ -232,13 +254,17 @@ type Assessment struct {
 
 // Equal reports whether two assessments are the same.
 func (a Assessment) Equal(b Assessment) bool {
-	return maps.Equal(a.Impaired, b.Impaired) && a.Unfit == b.Unfit && a.Withdrawn == b.Withdrawn &&
-		a.Probation == b.Probation && a.Sync == b.Sync && a.Patience == b.Patience
+	return maps.Equal(a.Impaired, b.Impaired) && maps.Equal(a.Excused, b.Excused) &&
+		a.Unfit == b.Unfit && a.Withdrawn == b.Withdrawn && a.Probation == b.Probation && a.Sync == b.Sync && a.Patience == b.Patience
 }
 
 // Assess returns the conclusions as of the latest Tick.
 func (m *Monitor) Assess() Assessment {
 	a := Assessment{Impaired: m.impairments(), Withdrawn: m.withdrawn, Sync: m.probes.median}
+	a.Excused = maps.Clone(m.spared)
+	for o := range a.Impaired {
+		delete(a.Excused, o)
+	}
 	_, impaired := a.Impaired[m.self]
 	a.Unfit = impaired || m.probation.active || m.suspects[m.self] != nil || m.overdue()
 	if m.probation.active {

@@ -168,6 +168,9 @@ type PathFault struct {
 	Peer    topology.Ordinal
 	Relayed bool // otherwise the peer counts as down
 	Via     topology.Ordinal
+
+	// TLSError is set if the path was given up because TLS handshakes with the peer fail.
+	TLSError string
 }
 
 // PathFaults implements Gossiper.

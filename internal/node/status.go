@@ -73,6 +73,7 @@ func replicaStatus(g *topology.Generation, s *replication.RangeStatus, now time.
 			out.Connected = f.Connected
 			out.InStep = f.InSync && f.KeepsUp // InSync alone ignores unacknowledged frames
 			out.LagRecords, out.LagBytes = f.Lag, f.LagBytes
+			out.Fault = f.Fault
 			if f.Heard >= 0 {
 				out.LastHeard = now.Add(-f.Heard).UTC()
 			}

@@ -64,6 +64,9 @@ type CannotWrite struct {
 // LongCatchUp reports that a follower of Gen, which this broker leads, has a large backlog (P3).
 type LongCatchUp struct{ Gen topology.GenerationID }
 
+// FaultsChanged lists all followers that do not keep up with this broker (O24).
+type FaultsChanged struct{ Followers []topology.FaultyFollower }
+
 // Behind reports that a replica of Gen lacks the decision that created it (P2).
 type Behind struct {
 	Peer topology.Ordinal
@@ -126,6 +129,7 @@ func (Rejected) event()      {}
 func (LeaderSilent) event()  {}
 func (LostMajority) event()  {}
 func (LongCatchUp) event()   {}
+func (FaultsChanged) event() {}
 func (CannotWrite) event()   {}
 func (Health) event()        {}
 func (Persisted) event()     {}

@@ -35,7 +35,7 @@ type gossiper struct {
 func (g *gossiper) digest() topology.Digest {
 	d := topology.Digest{
 		Broker: g.members.self(), Open: slices.Clone(g.history.OpenIDs()), Pinned: g.pinned(), Cut: g.learner.allTruncated(),
-		Zones: g.planner.absentZones(), Unwritable: g.members.unwritable, Former: g.cfg.Former,
+		Zones: g.planner.absentZones(), Unwritable: g.members.unwritable, Faulty: g.members.faulty, Former: g.cfg.Former,
 	}
 	g.members.disks.describe(&d)
 	return d
@@ -80,7 +80,8 @@ func (g *gossiper) gossip() {
 		p := g.members.peers[o]
 		agrees := p.report.truncated && len(p.report.pinned) == 0 && p.report.size == g.members.size.current() &&
 			p.info.Balanced == g.balanced() && slices.Equal(p.report.open, g.history.OpenIDs())
-		if all || !agrees || (i+int(g.cfg.Self)+g.rotation)%len(live) < digestFanout {
+		isFaulty := g.members.faulty.names(o) // it must not fail back because one digest was lost
+		if all || !agrees || isFaulty || (i+int(g.cfg.Self)+g.rotation)%len(live) < digestFanout {
 			g.send(o)
 		}
 	}
@@ -108,10 +109,26 @@ func (g *gossiper) exchange(to topology.Ordinal, timeout time.Duration, done fun
 func (g *gossiper) setWritable(writable bool) {
 	if g.members.unwritable == writable {
 		g.members.unwritable = !writable
-		g.emit(Changed{})
-		for _, o := range sortedOrdinals(g.members.peers) {
-			g.send(o)
+		g.broadcast()
+	}
+}
+
+// setFaulty records the followers that do not keep up with this broker, and notifies all peers (O24).
+func (g *gossiper) setFaulty(followers faultyFollowers) {
+	for _, f := range followers {
+		if f.Lasting && !g.members.faulty.namesAsLasting(f.Ordinal) {
+			g.log(Warn, "follower keeps failing or falling behind; it gets no ranges", Field{"peer", int(f.Ordinal)})
 		}
+	}
+	g.members.faulty = followers
+	g.broadcast()
+}
+
+// broadcast publishes a change of the digest, and sends it to all live peers.
+func (g *gossiper) broadcast() {
+	g.emit(Changed{})
+	for _, o := range sortedOrdinals(g.members.peers) {
+		g.send(o)
 	}
 }
 
@@ -142,6 +159,7 @@ func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 		g.peerSeen(d.Broker, d.Open...)
 		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut}
 		p.unwritable = d.Unwritable
+		p.faulty = d.Faulty
 		if d.Cut && g.members.size.decommissioning(from) {
 			g.members.disks.recordApplied(d.Broker.Disk, d.Open)
 		}

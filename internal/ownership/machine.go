@@ -180,6 +180,8 @@ func (m *Machine) dispatch(ev Event) {
 		m.lastWriteAt = m.now
 	case Writable:
 		m.gossiper.setWritable(bool(ev))
+	case FaultsChanged:
+		m.gossiper.setFaulty(ev.Followers)
 	case Behind:
 		m.announcer.peerBehind(ev)
 	case Request:

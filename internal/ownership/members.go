@@ -22,6 +22,7 @@ type members struct {
 	peers      map[topology.Ordinal]*peer // every peer that this incarnation has seen
 	stopping   bool                       // this broker is shutting down
 	unwritable bool                       // its disk is full or fails writes (O19)
+	faulty     faultyFollowers            // those that do not keep up with it (O24)
 }
 
 type peer struct {
@@ -29,9 +30,10 @@ type peer struct {
 	up         bool
 	upSince    time.Time
 	downSince  time.Time
-	stopping   bool       // this incarnation of it said goodbye
-	unwritable bool       // as of its last digest (O19)
-	report     peerReport // zero until its first digest after coming up
+	stopping   bool            // this incarnation of it said goodbye
+	unwritable bool            // as of its last digest (O19)
+	faulty     faultyFollowers // as of its last digest (O24)
+	report     peerReport      // zero until its first digest after coming up
 }
 
 // peerReport is the content of a peer's last digest.
@@ -188,14 +190,14 @@ func (m *members) isHealthy(o topology.Ordinal) bool {
 	return !impaired && !m.isUnwritable(o)
 }
 
-// candidates returns the followers that can take over g: first the healthy ones, then the impaired,
-// and last the unwritable.
+// candidates returns the followers that can take over g: first the healthy ones, then those that are
+// impaired or do not keep up, and last the unwritable.
 func (m *members) candidates(g *topology.Generation) []topology.Ordinal {
 	var healthy, impaired, unwritable []topology.Ordinal
 	for _, r := range g.Replicas[1:] {
 		switch {
 		case !m.canLead(r):
-		case m.isHealthy(r.Ordinal):
+		case m.isHealthy(r.Ordinal) && m.keepsUpIn(g, r.Ordinal):
 			healthy = append(healthy, r.Ordinal)
 		case m.isUnwritable(r.Ordinal):
 			unwritable = append(unwritable, r.Ordinal)

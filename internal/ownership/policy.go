@@ -159,12 +159,12 @@ func (p *policy) stablePeer(o topology.Ordinal) *peer {
 
 // shouldFailBack reports whether this broker should take over g as its natural leader (O8). Both it
 // and the current leader must be stable, and must use the same kind of placement (R8). This broker
-// must also measure as healthy (O22).
+// must also measure as healthy (O22) and keep up (O24).
 func (p *policy) shouldFailBack(g *topology.Generation) bool {
 	if g.Leader == p.cfg.Self || p.members.unwritable || p.planner.placement().At(g.Start).Leader() != p.cfg.Self {
 		return false
 	}
-	if p.registers[g.ID()] != nil || p.since(p.awake) < p.cfg.ReturnDelay || p.health.Unfit {
+	if p.registers[g.ID()] != nil || p.since(p.awake) < p.cfg.ReturnDelay || !p.members.isFit() {
 		return false
 	}
 	if p.detector.isSilent(g) { // if the leader has not failed, this broker's data connections have

@@ -388,6 +388,9 @@ func (r *Runner) SetHealth(h Health) { r.put(h) }
 // DiskWait returns how long the running write of votes has taken, or 0 if there is none.
 func (r *Runner) DiskWait() time.Duration { return r.writer.running.Elapsed() }
 
+// FaultsChanged reports the followers that do not keep up with this broker (O24).
+func (r *Runner) FaultsChanged(followers []topology.FaultyFollower) { r.put(FaultsChanged{followers}) }
+
 // Writable reports whether this broker's disk accepts records (O19).
 func (r *Runner) Writable(writable bool) { r.put(Writable(writable)) }
 

@@ -47,11 +47,11 @@ func (s *scaler) cancelSplit(o topology.Ordinal)  { delete(s.splits, o) }
 // requestSplits sends SplitStart to the leader of each generation that has the start of one of this
 // broker's natural ranges inside it. That leader may be this broker.
 func (s *scaler) requestSplits(open []*topology.Generation) {
-	if s.members.departing() || s.health.Unfit || s.now.Before(s.nextRequest) {
+	if s.members.departing() || s.now.Before(s.nextRequest) {
 		return
 	}
 	for _, g := range open {
-		if _, ok := s.planner.splitPoint(g, s.cfg.Self); ok && s.members.isUp(g.Leader) {
+		if _, ok := s.planner.splitPoint(g, s.cfg.Self); ok && s.members.isUp(g.Leader) && s.members.isFit() {
 			s.nextRequest = s.now.Add(splitRetry)
 			size := s.members.size.current()
 			req := topology.SplitStart{Ordinal: s.cfg.Self, Disk: s.cfg.Disk, Run: s.cfg.Run, Size: size.N, Epoch: size.Epoch}
@@ -131,20 +131,23 @@ func (s *scaler) restartTurns(d *topology.Decision) {
 }
 
 // drainRank returns how many live brokers get their turn to drain g before this one. Its replicas come
-// first, because any other leader serves no group or queue until it has copied the internal logs.
+// first, because any other leader serves no group or queue until it has copied the internal logs. Brokers
+// that do not keep up come last (O24), but get a turn, so that the drain ends.
 func (s *scaler) drainRank(g *topology.Generation) int {
-	var replicas, others []topology.Ordinal
+	var replicas, others, behind []topology.Ordinal
 	for _, o := range s.planner.placement().Candidates(g.Start) {
 		_, isReplica := g.Replica(o)
 		switch {
 		case !s.members.isUp(o):
+		case !s.members.keepsUp(o):
+			behind = append(behind, o)
 		case isReplica:
 			replicas = append(replicas, o)
 		default:
 			others = append(others, o)
 		}
 	}
-	return slices.Index(append(replicas, others...), s.cfg.Self)
+	return slices.Index(slices.Concat(replicas, others, behind), s.cfg.Self)
 }
 
 // joinWith returns the generation after g if this broker should join the two, or nil.

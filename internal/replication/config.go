@@ -187,6 +187,7 @@ type Owner interface {
 	LeaderSilent(gen topology.GenerationID, silent bool)
 	LostMajority(gen topology.GenerationID)
 	LongCatchUp(gen topology.GenerationID)
+	FaultsChanged(followers []topology.FaultyFollower)
 	Writable(writable bool)
 	CannotWrite(gen topology.GenerationID, reason string)
 	Behind(peer topology.Ordinal, gen topology.GenerationID)

@@ -41,6 +41,7 @@ func NewCore(config CoreConfig) *Core {
 	c.leader = leader{
 		cfg: cfg, step: step, gens: gens, conns: c.conns, layouts: &c.layouts, untruncated: c.untruncated, writes: &c.writes,
 		commits: &c.commits, reads: map[uint64]*catchUpRead{}, readUntil: map[topology.Ordinal]time.Time{},
+		faults: map[topology.Ordinal]*followerFault{},
 	}
 	c.follower = follower{cfg: cfg, step: step, gens: gens, conns: c.conns, layouts: &c.layouts, untruncated: c.untruncated, writes: &c.writes}
 	c.sealer = sealer{
@@ -137,6 +138,7 @@ func (c *Core) tick() {
 			c.follower.tick(g)
 		}
 	}
+	c.leader.clearFaults()
 	c.step.lastTick = c.step.now
 }
 

@@ -77,6 +77,16 @@ func (s *watchedStore) Truncate(log topology.LogID, end topology.Offset) error {
 	return s.observe(s.Storage.Truncate(log, end))
 }
 
+// WriteFailure returns the latest error of an unwritable disk (O19), and when its writes began to
+// fail. The error is nil while the disk is writable.
+func (r *Runner) WriteFailure() (since time.Time, err error) {
+	failure := r.watched.failing()
+	if failure == nil {
+		return time.Time{}, nil
+	}
+	return time.Now().Add(-r.cfg.Now().Sub(failure.since)), failure.err
+}
+
 // watchDisk reports a full disk to the Core (P5), and an unwritable one to ownership (O19).
 func (r *Runner) watchDisk(ctx context.Context) {
 	var reported SpaceChanged

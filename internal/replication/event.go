@@ -298,6 +298,9 @@ type LostMajority struct{ Gen topology.GenerationID }
 // LongCatchUp asks for a successor of Gen, because a follower has returned with a large backlog (P3).
 type LongCatchUp struct{ Gen topology.GenerationID }
 
+// FaultsChanged lists, by ordinal, all followers that do not keep up with this broker (P22).
+type FaultsChanged struct{ Followers []topology.FaultyFollower }
+
 // CannotWrite reports that the leader of Gen assigns no more offsets, because a write failed (P5).
 type CannotWrite struct {
 	Gen    topology.GenerationID
@@ -330,6 +333,7 @@ func (*Fetched) effect()      {}
 func (*Silent) effect()       {}
 func (LostMajority) effect()  {}
 func (LongCatchUp) effect()   {}
+func (FaultsChanged) effect() {}
 func (CannotWrite) effect()   {}
 func (Behind) effect()        {}
 func (LogsTruncated) effect() {}

@@ -71,6 +71,7 @@ type span struct {
 	pinned   bool // stays active, because the store may hold records above durable
 
 	finishingEnd topology.Offset // on the leader: of the last batch that finishes a job
+	due          topology.Offset // on the leader: hw at the latest check of the followers (P22)
 
 	pending  []*pendingBatch // on the leader: unresolved or not yet stored, by offset
 	progress []progress      // on the leader: by followerSession.index

@@ -29,8 +29,9 @@ type leader struct {
 	writes      *writeQueue
 	commits     *committer
 
-	reads     map[uint64]*catchUpRead        // by ID of the Read
-	readUntil map[topology.Ordinal]time.Time // until when each peer is assumed to serve reads (P14)
+	reads     map[uint64]*catchUpRead             // by ID of the Read
+	readUntil map[topology.Ordinal]time.Time      // until when each peer is assumed to serve reads (P14)
+	faults    map[topology.Ordinal]*followerFault // of the followers that do not keep up (P22)
 }
 
 // leaderState is the part of a generation that only its leader uses.
@@ -45,6 +46,7 @@ type leaderState struct {
 	usesTerms    bool      // only granted terms extend the lease (P8)
 	lostReported time.Time // of the latest LostMajority
 	awaited      time.Time // when a follower last reported that it is still opening the generation
+	checked      time.Time // when the followers were last checked (P22)
 }
 
 // open starts the sessions of a new generation.

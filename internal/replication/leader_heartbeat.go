@@ -15,6 +15,7 @@ const openingTimeouts = 5
 func (ld *leader) tick(g *generation) {
 	ld.publishLease(g)
 	ld.stopDeferring(g)
+	ld.checkFollowers(g)
 	beat := false
 	for _, f := range g.lead.followers {
 		f.trackLag(ld.step.now)

@@ -119,6 +119,7 @@ func (ld *leader) handlePartialAck(f *followerSession, m *wire.Ack, fl *inflight
 		case wire.ReasonFailed:
 			p.pause = min(max(failurePause, 2*p.pause), maxFailurePause)
 			p.blocked = ld.step.now.Add(p.pause)
+			ld.recordFailedWrite(f)
 		}
 		if m.Seq >= p.resent { // the message was sent after the previous rejection
 			p.sent = p.acked

@@ -36,6 +36,7 @@ type followerSession struct {
 	behind        []*span // spans with unsent batches
 	reading       *catchUpRead
 	backlog       backlog
+	checkedConn   *conn // conn at the latest check (P22)
 
 	latency       time.Duration  // moving average from sending batches to their acknowledgement
 	deferred      []*groupCommit // not sent yet (P11)

@@ -254,6 +254,8 @@ func (r *Runner) dispatch(effects []Effect) {
 			r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, e.Reason) })
 		case LongCatchUp:
 			r.owner.do(func(context.Context) { r.cfg.Owner.LongCatchUp(e.Gen) })
+		case FaultsChanged:
+			r.owner.do(func(context.Context) { r.cfg.Owner.FaultsChanged(e.Followers) })
 		case Behind:
 			r.owner.do(func(context.Context) { r.cfg.Owner.Behind(e.Peer, e.Gen) })
 		case LogsTruncated:

@@ -61,6 +61,7 @@ func (n *node) LeaderSilent(_ topology.GenerationID, silent bool)             { 
 func (n *node) LostMajority(topology.GenerationID)                            {}
 func (n *node) LongCatchUp(topology.GenerationID)                             {}
 func (n *node) Behind(topology.Ordinal, topology.GenerationID)                {}
+func (n *node) FaultsChanged([]topology.FaultyFollower)                       {}
 func (n *node) Writable(writable bool)                                        { n.unwritable.Store(!writable) }
 func (n *node) LogsTruncated([]uuid.UUID)                                     {}
 func (n *node) Learn(uuid.UUID)                                               { n.learned.Add(1) }

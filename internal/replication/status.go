@@ -33,6 +33,9 @@ type FollowerStatus struct {
 	LagBytes  int64            `json:"lagBytes"` // in flight on its connection
 	Heard     time.Duration    `json:"heard"`    // since it was heard; -1: never in this generation
 	Reason    string           `json:"why,omitempty"`
+
+	// Fault is nil unless it has recently lagged or failed a write (P22).
+	Fault *topology.ReplicaFault `json:"fault,omitempty"`
 }
 
 // Status describes the open generations, by start and version.
@@ -40,14 +43,7 @@ func (r *Runner) Status() []RangeStatus {
 	now := r.cfg.Now()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	list := make([]RangeStatus, 0, len(r.core.gens.sorted))
-	for _, g := range r.core.gens.sorted {
-		s := g.status(now)
-		for i, f := range g.lead.followers {
-			s.Followers[i].KeepsUp = r.core.leader.keepsUp(f, now)
-		}
-		list = append(list, s)
-	}
+	list := r.core.Status(now)
 	scan := r.repair.lastScan()
 	for i := range list {
 		id := list[i].Generation.ID()
@@ -55,6 +51,25 @@ func (r *Runner) Status() []RangeStatus {
 		if n, ok := scan.missingBy[id]; ok && (n > 0 || len(r.core.untruncated) == 0) { // untruncated logs are not scanned
 			list[i].Missing = n
 		}
+		for _, f := range list[i].Followers {
+			if f.Fault != nil { // Config.Now is no wall clock
+				f.Fault.Since = time.Now().Add(f.Fault.Since.Sub(now)).UTC()
+			}
+		}
+	}
+	return list
+}
+
+// Status is Runner.Status without the results of repair, HasInternalLogs and Missing.
+func (c *Core) Status(now time.Time) []RangeStatus {
+	list := make([]RangeStatus, 0, len(c.gens.sorted))
+	for _, g := range c.gens.sorted {
+		s := g.status(now)
+		for i, f := range g.lead.followers {
+			s.Followers[i].KeepsUp = c.leader.keepsUp(f, now)
+			s.Followers[i].Fault = c.leader.faultOf(f.ordinal)
+		}
+		list = append(list, s)
 	}
 	return list
 }

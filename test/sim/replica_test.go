@@ -255,6 +255,8 @@ func (r *replica) do(eff replication.Effect) {
 	case replication.LongCatchUp:
 		s.tracef(b, "rep: long catch-up in %s", s.genName(e.Gen))
 		b.toOwner(ownership.LongCatchUp{Gen: e.Gen})
+	case replication.FaultsChanged:
+		b.toOwner(ownership.FaultsChanged{Followers: e.Followers})
 	case replication.Behind:
 		b.toOwner(ownership.Behind{Peer: e.Peer, Gen: e.Gen})
 	case replication.LogsTruncated:

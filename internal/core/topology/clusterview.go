@@ -96,4 +96,7 @@ type ReplicaStatus struct {
 	LagBytes   int64     `json:"lagBytes"`
 	Missing    int64     `json:"missing"` // records of earlier generations that it still has to fetch (P6), as it says itself; -1: not known
 	LastHeard  time.Time `json:"lastHeard,omitzero"`
+
+	// Fault is nil unless the leader has evidence that this follower does not keep up (P22).
+	Fault *ReplicaFault `json:"fault,omitempty"`
 }

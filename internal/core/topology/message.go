@@ -156,6 +156,9 @@ type Digest struct {
 	// Unwritable reports that the sender's disk is full or fails writes (O19).
 	Unwritable bool `json:"unwritable,omitempty"`
 
+	// Faulty lists the followers that do not keep up with the sender (O24).
+	Faulty []FaultyFollower `json:"faulty,omitempty"`
+
 	// Zones holds the zones of the brokers that the sender sees as down (R7).
 	Zones []BrokerZone `json:"zones,omitempty"`
 
