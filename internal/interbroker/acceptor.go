@@ -38,7 +38,7 @@ type acceptor struct {
 	data        map[acceptedKey]*dataConn // those on the data port, after the hello
 	lastInbound uint64
 
-	tunnels map[net.Conn]topology.BrokerInfo // dialed and accepted, with their peers; not in conns
+	tunnels map[net.Conn]tunnelEnd // dialed and accepted; not in conns
 }
 
 // listen binds the gossip and the data port and serves them.
@@ -225,8 +225,10 @@ func (acc *acceptor) runAccepted(c *dataConn) {
 	}
 }
 
-// cutAccepted closes the accepted data connections, and all tunnels, of the peers that match.
+// cutAccepted closes the accepted data connections, and all tunnels, of the peers that match. A
+// withdrawn broker spares the connections that it relays, because a quorum may depend on them.
 func (acc *acceptor) cutAccepted(which func(topology.BrokerInfo) bool) {
+	withdrawn := acc.withdrawal.Load() != nil
 	acc.mu.Lock()
 	defer acc.mu.Unlock()
 	for _, c := range acc.data {
@@ -234,8 +236,9 @@ func (acc *acceptor) cutAccepted(which func(topology.BrokerInfo) bool) {
 			c.Close()
 		}
 	}
-	for nc, peer := range acc.tunnels {
-		if which(peer) {
+	for nc, end := range acc.tunnels {
+		spared := withdrawn && end.isRelay
+		if !spared && which(end.peer) {
 			_ = nc.Close()
 		}
 	}

@@ -121,7 +121,8 @@ func (ps *peerSet) greetDataPort(ctx context.Context, info topology.BrokerInfo, 
 	return ps.exchangeDataHellos(ctx, s.route, info, ours)
 }
 
-// exchangeDataHellos sends h on a new connection, and checks that the incarnation in info responds.
+// exchangeDataHellos sends h on a new connection, and checks that the incarnation in info responds. Any
+// incarnation will do as a relay.
 func (ps *peerSet) exchangeDataHellos(ctx context.Context, r route, info topology.BrokerInfo, h hello) (net.Conn, *frameReader, topology.BrokerInfo, error) {
 	addr := discovery.Join(r.host, ps.cfg.DataPort)
 	nc, err := ps.hello.dial(ctx, r, ps.cfg.DataPort)
@@ -129,6 +130,7 @@ func (ps *peerSet) exchangeDataHellos(ctx context.Context, r route, info topolog
 		return nil, nil, info, err
 	}
 	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
+	isRelay := h.Purpose == relayPurpose
 	in := newHelloReader(nc)
 	if err = writeHello(nc, h); err == nil {
 		h, err = readHello(in)
@@ -139,7 +141,7 @@ func (ps *peerSet) exchangeDataHellos(ctx context.Context, r route, info topolog
 	} else if err == nil {
 		if _, no := ps.hello.check(h, info.Ordinal, nil); no != nil {
 			err = no
-		} else if !sameRun(h.Broker, info) {
+		} else if !isRelay && !sameRun(h.Broker, info) {
 			err = errors.New("a different incarnation of the broker responded")
 		}
 	}
@@ -202,7 +204,7 @@ func (srv *server) serveData(nc *accepted) {
 	_ = nc.SetDeadline(time.Time{})
 	srv.accepted.introduced(nc)
 	if tunnel {
-		srv.serveTunnel(nc, h.Broker, srv.tunnel)
+		srv.serveTunnel(nc, tunnelEnd{peer: h.Broker}, srv.tunnel)
 		return
 	}
 	in.grow(srv.opt.MaxFrameBytes)

@@ -78,7 +78,7 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 	hello := &handshaker{env: e, transport: newTransport(config), refusals: map[refusalKey]time.Time{}}
 	accepted := &acceptor{
 		env: e, hello: hello, conns: map[net.Conn]struct{}{}, gossip: map[*inbound]struct{}{}, data: map[acceptedKey]*dataConn{},
-		tunnels: map[net.Conn]topology.BrokerInfo{},
+		tunnels: map[net.Conn]tunnelEnd{},
 	}
 	peers := &peerSet{env: e, hello: hello, accepted: accepted, links: map[topology.Ordinal]*link{}}
 	g := &gossiper{env: e, accepted: accepted, peers: peers, streams: newStreams(peers, datalog)}

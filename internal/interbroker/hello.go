@@ -156,7 +156,7 @@ func (hs *handshaker) check(h hello, want topology.Ordinal, vouch func(topology.
 		return 0, &refusal{reason: reasonOrdinal, detail: fmt.Sprintf("broker %d at %s dialed broker %d, but this is broker %d; every broker needs the same list of hosts",
 			h.Broker.Ordinal, h.Broker.Host, h.To, self.Ordinal)}
 	}
-	if detail := hs.withdrawal.Load(); detail != nil {
+	if detail := hs.withdrawal.Load(); detail != nil && h.Purpose != relayPurpose {
 		return 0, &refusal{reason: reasonWithdrawn, detail: *detail}
 	}
 	if run, _ := hs.brokenPaths.Load(h.Broker.Ordinal); run == h.Broker.Run && !h.Relayed {

@@ -156,12 +156,13 @@ func (l *link) run() {
 	}
 }
 
-// mayBePathFault reports whether a dial has failed in a way that a relay could avoid.
+// mayBePathFault reports whether a dial has failed in a way that calls for a relay. A relay cannot avoid
+// an invalid certificate, but the attempt makes it check its own path to the peer.
 func mayBePathFault(err error) bool {
 	if no := asRefusal(err); no != nil {
-		return no.reason == reasonPath
+		return no.reason == reasonPath || no.reason == reasonTLS
 	}
-	return err != nil
+	return err != nil && !errors.Is(err, errWithdrawn)
 }
 
 // isNotRunning reports whether a dial error shows that nothing listens at the address.

@@ -10,7 +10,8 @@ import (
 )
 
 // Pings are small and use the gossip port, so they can succeed on a path that carries no work, as with
-// a wrong MTU or a filtered data port. Work that hangs or fails starts a check of the path (O23):
+// a wrong MTU, a filtered data port, or a certificate that has expired since the connection was made.
+// Work that hangs or fails starts a check of the path (O23):
 //
 //  1. A probe exchanges large hellos on a new connection to the data port. It needs no disk, so it
 //     tells a broken path from a peer that is slow to do the work.
@@ -92,8 +93,8 @@ func (l *link) carriesNoWork(ctx context.Context, direct route) bool {
 	if !l.carriesOnlyPings(ctx, direct) {
 		return false
 	}
-	third := l.thirdBroker()
-	anotherPathWorks := third != nil && l.probe(ctx, third.route)
+	third, ok := l.thirdBroker()
+	anotherPathWorks := ok && l.probe(ctx, third)
 	if !anotherPathWorks {
 		return false
 	}
@@ -165,7 +166,7 @@ func (l *link) probe(ctx context.Context, r route) bool {
 	defer cancel()
 	nc, err := hs.dial(ctx, r, hs.cfg.DataPort)
 	if err != nil {
-		return asRefusal(err) != nil // a bad certificate is no fault of the path
+		return false
 	}
 	context.AfterFunc(ctx, func() { _ = nc.Close() })
 	if err := writeHello(nc, hs.probeHello(r.to)); err != nil {

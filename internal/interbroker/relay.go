@@ -1,10 +1,12 @@
 package interbroker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
 	"net"
+	"slices"
 	"sync"
 	"time"
 
@@ -45,30 +47,44 @@ func (s *session) canRelay() bool {
 	return s != nil && !s.route.isRelayed() && s.version >= routingVersion
 }
 
-// thirdBroker returns a session with a peer other than l's, each in turn, or nil if none can relay.
-func (l *link) thirdBroker() *session {
-	var candidates []*session
-	for _, o := range l.peers.peersUp() {
-		s := l.peers.sessionOf(o)
-		if o != l.to && s.canRelay() {
-			candidates = append(candidates, s)
+// hop returns the direct route to the peer, if that can be one of the two hops of a relayed route. A
+// withdrawn broker has no sessions, but still relays (O22): that needs no disk.
+func (l *link) hop() (route, bool) {
+	if s := l.session(); s != nil {
+		return s.route, s.canRelay()
+	}
+	direct := l.directRoute()
+	eitherHasWithdrawn := l.peers.withdrawal.Load() != nil || isWithdrawal(l.refusal.Load())
+	version := int(l.version.Load())
+	isTooOld := version != 0 && version < routingVersion
+	return direct, eitherHasWithdrawn && !isTooOld && direct.host != ""
+}
+
+// thirdBroker returns the route to a peer other than l's, each in turn, or false if none can relay.
+func (l *link) thirdBroker() (route, bool) {
+	var candidates []route
+	for _, other := range l.peers.allLinks() {
+		r, ok := other.hop()
+		if ok && other != l {
+			candidates = append(candidates, r)
 		}
 	}
 	if len(candidates) == 0 {
-		return nil
+		return route{}, false
 	}
-	return candidates[l.turn.Add(1)%uint32(len(candidates))]
+	slices.SortFunc(candidates, func(a, b route) int { return cmp.Compare(a.to, b.to) })
+	return candidates[l.turn.Add(1)%uint32(len(candidates))], true
 }
 
 // findRelayed tries to connect through one other broker. It returns nil if that fails.
 func (l *link) findRelayed() *session {
-	third := l.thirdBroker()
-	if third == nil {
+	third, ok := l.thirdBroker()
+	if !ok {
 		return nil
 	}
 	direct := l.directRoute()
 	relayed := direct
-	relayed.via = l.peers.link(third.info.Ordinal)
+	relayed.via = l.peers.link(third.to)
 	if !relayed.isRelayed() || !l.probe(l.peers.ctx, relayed) {
 		return nil
 	}
@@ -84,14 +100,14 @@ func (l *link) findRelayed() *session {
 
 // dialThrough returns a connection that the peer of l relays to a target.
 func (l *link) dialThrough(ctx context.Context, target relayTarget) (net.Conn, error) {
-	s := l.session()
-	if !s.canRelay() {
+	first, ok := l.hop()
+	if !ok {
 		return nil, errors.New("the relay is down")
 	}
 	h := l.peers.hello.greet(l.to)
 	h.Purpose = relayPurpose
 	h.Target = &target
-	nc, in, _, err := l.peers.exchangeDataHellos(ctx, s.route, s.info, h)
+	nc, in, _, err := l.peers.exchangeDataHellos(ctx, first, topology.BrokerInfo{Ordinal: l.to}, h)
 	if err != nil {
 		return nil, errors.New("relay: " + err.Error()) // its type must not pass for the target's response
 	}
@@ -123,21 +139,22 @@ func (srv *server) serveRelay(nc *accepted, from topology.BrokerInfo, target rel
 	if source == nil || onward == nil || !isPeerPort {
 		return
 	}
-	s := onward.session()
+	second, ok := onward.hop()
 	relayed := source.relayed.Add(1)
 	defer source.relayed.Add(-1)
-	if !s.canRelay() || relayed > maxRelayed {
+	if !ok || relayed > maxRelayed {
 		return
 	}
 	onward.doubtPath() // the fault may be at the target
 
 	ctx, cancel := context.WithTimeout(srv.ctx, srv.cfg.FailureTimeout)
 	defer cancel()
-	out, err := srv.opt.Dial(ctx, discovery.Join(s.route.host, target.Port))
+	out, err := srv.opt.Dial(ctx, discovery.Join(second.host, target.Port))
 	if err != nil {
 		return
 	}
-	defer srv.accepted.addTunnel(out, s.info)()
+	to, _ := onward.state()
+	defer srv.accepted.addTunnel(out, tunnelEnd{peer: to, isRelay: true})()
 	if err := writeHello(nc, srv.hello.greet(from.Ordinal)); err != nil {
 		return
 	}
@@ -145,7 +162,7 @@ func (srv *server) serveRelay(nc *accepted, from topology.BrokerInfo, target rel
 	srv.accepted.introduced(nc)
 	srv.metrics.relaying.Inc()
 	defer srv.metrics.relaying.Dec()
-	srv.serveTunnel(nc, from, func(in net.Conn) { copyBothWays(relayedConn{in, in}, relayedConn{out, out}) })
+	srv.serveTunnel(nc, tunnelEnd{peer: from, isRelay: true}, func(in net.Conn) { copyBothWays(relayedConn{in, in}, relayedConn{out, out}) })
 }
 
 // copyBothWays returns when the target has closed or either connection has failed.
@@ -181,7 +198,11 @@ func (g *gossiper) PathFaults() (faults []PathFault) {
 		case s != nil && s.route.isRelayed():
 			faults = append(faults, PathFault{Peer: l.to, Relayed: true, Via: s.route.via.to})
 		case l.isPathBroken():
-			faults = append(faults, PathFault{Peer: l.to})
+			fault := PathFault{Peer: l.to}
+			if no := l.refusal.Load(); no != nil && no.reason == reasonTLS {
+				fault.TLSError = no.detail
+			}
+			faults = append(faults, fault)
 		}
 	}
 	return faults

@@ -48,6 +48,29 @@ func TestO23CutLinkIsRelayed(t *testing.T) {
 	})
 }
 
+func TestO23WithdrawnBrokerKeepsRelaying(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		w := newBubbleWorld(t, 3)
+		nodes := w.startAll(setup{before: echoAll})
+		a, relay := nodes[0], nodes[2]
+		w.faults.memory.Cut(w.hosts[0], w.hosts[1])
+		time.Sleep(5 * w.cfg.FailureTimeout)
+		before := a.peers.sessionOf(1)
+
+		relay.Withdraw("its disk hangs")
+		time.Sleep(5 * w.cfg.FailureTimeout)
+		a.expectRelayed(t)
+		if a.IsHostUp(2) || a.peers.sessionOf(1) != before {
+			t.Error("the relay is still up, or the relayed session was interrupted")
+		}
+
+		a.stop()
+		restarted := w.start(0, setup{before: echoAll})
+		time.Sleep(5 * w.cfg.FailureTimeout)
+		restarted.expectRelayed(t)
+	})
+}
+
 func TestO23RelayWithTLS(t *testing.T) {
 	w := newWorld(t, 3)
 	nodes := w.startAll(setup{before: echoAll, options: Options{TLS: certstest.Endpoint(t)}})

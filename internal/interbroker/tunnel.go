@@ -39,7 +39,7 @@ func (g *gossiper) DialTunnel(ctx context.Context, to topology.Ordinal) (net.Con
 	if err != nil {
 		return nil, err
 	}
-	remove, endCall := g.accepted.addTunnel(nc, info), g.peers.beginCall(to)
+	remove, endCall := g.accepted.addTunnel(nc, tunnelEnd{peer: info}), g.peers.beginCall(to)
 	context.AfterFunc(ctx, func() {
 		remove()
 		endCall()
@@ -53,7 +53,7 @@ func (g *gossiper) DialTunnel(ctx context.Context, to topology.Ordinal) (net.Con
 
 // serveTunnel serves an accepted connection after the hellos. The dialer has waited for the
 // response, so no bytes of the tunnel were buffered with its hello.
-func (srv *server) serveTunnel(nc *accepted, from topology.BrokerInfo, serve func(net.Conn)) {
+func (srv *server) serveTunnel(nc *accepted, from tunnelEnd, serve func(net.Conn)) {
 	defer srv.accepted.addTunnel(nc.Conn, from)()
 	srv.accepted.mu.Lock()
 	delete(srv.accepted.conns, nc) // tunnels must not use up maxAccepted
@@ -61,8 +61,14 @@ func (srv *server) serveTunnel(nc *accepted, from topology.BrokerInfo, serve fun
 	serve(nc.Conn)
 }
 
+// tunnelEnd describes the other end of a tunnel.
+type tunnelEnd struct {
+	peer    topology.BrokerInfo
+	isRelay bool // this broker only copies the bytes for two peers
+}
+
 // addTunnel has a dialed or accepted tunnel closed when its peer goes down, or by remove.
-func (acc *acceptor) addTunnel(nc net.Conn, peer topology.BrokerInfo) (remove func()) {
+func (acc *acceptor) addTunnel(nc net.Conn, end tunnelEnd) (remove func()) {
 	socket := withoutTLS(nc)
 	if relayed, ok := socket.(relayedConn); ok {
 		socket = withoutTLS(relayed.Conn)
@@ -76,7 +82,7 @@ func (acc *acceptor) addTunnel(nc net.Conn, peer topology.BrokerInfo) (remove fu
 	}
 	acc.mu.Lock()
 	defer acc.mu.Unlock()
-	acc.tunnels[nc] = peer
+	acc.tunnels[nc] = end
 	if acc.ctx.Err() != nil {
 		_ = nc.Close()
 	}
