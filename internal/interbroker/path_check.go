@@ -110,6 +110,9 @@ func (l *link) carriesOnlyPings(ctx context.Context, direct route) bool {
 		return false
 	}
 	running := wait.Sleep(ctx, time.Until(earliestEnd))
+	if s := l.session(); s != nil && s.route.isRelayed() {
+		return false // the responses came through a relay, which must not be interrupted
+	}
 	return running && l.responses.Load() != responses
 }
 
