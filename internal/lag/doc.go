@@ -1,7 +1,10 @@
-// Package lag judges whether consumer groups keep up, from the shape of their last commits and without a threshold that anybody has to choose.
+// Package lag judges whether consumer groups and queues keep up, without a lag threshold.
 //
-// A [Source] watches one cluster and tells a [Sink] what it sees: ends of partitions, commits, members, what is gone. [State] is the sink: it keeps
-// a short window of commits for each partition that a group reads, and nothing of the others. [Evaluate] turns a window into a verdict; it
-// reads no clock and does no I/O. What shows the verdicts (HTTP, metrics) or sends them to people lies in the packages below this one, and so do the
-// sources that need a client of their own.
+// A [Source] watches one cluster, and reports end offsets, commits, members and deletions to a
+// [Sink]. [State] is that sink. It keeps a window of recent commits for each partition that a group
+// reads, and a [Trend] for each topic on which the group is behind. [Evaluate] turns a window into
+// a status; it reads no clock and does no I/O.
+//
+// The subpackages hold the sources and the notifiers. docs/internals/lag-evaluation.md states the
+// rules, and maps Burrow's names to these.
 package lag

@@ -7,18 +7,18 @@ import (
 	"time"
 )
 
-// Status is a verdict. The numbers are those that dashboards and templates know.
+// Status is a verdict. Its numbers are Burrow's, which dashboards and templates rely on.
 type Status int
 
-// The verdicts. Groups are NotFound to Err, partitions OK, Warn, and Stop to Rewind.
+// A group is NotFound, OK, Warn or Err. A partition is OK, Warn, Stop, Stall or Rewind.
 const (
 	NotFound Status = iota
 	OK              // keeps up, or catches up
 	Warn            // commits, but falls behind
 	Err             // a partition is in one of the states below
-	Stop            // has stopped to commit
+	Stop            // has lag, and no longer commits
 	Stall           // the consumer is alive, but its offset does not advance
-	Rewind          // has gone back
+	Rewind          // the offset moved back
 )
 
 var statusNames = [...]string{"NOTFOUND", "OK", "WARN", "ERR", "STOP", "STALL", "REWIND"}
@@ -45,9 +45,10 @@ func (s *Status) UnmarshalText(b []byte) error {
 	return fmt.Errorf("unknown status %q", b)
 }
 
-// Limits say how windows are judged. The zero value means the defaults.
+// Limits configure the evaluation. Zero fields mean their defaults.
 type Limits struct {
-	Intervals       int           // commits in a full window, and ends that are remembered; default 10
+	Intervals       int           // commits in a full window, and end offsets kept per partition; default 10
+	Refresh         time.Duration // how often the source reports end offsets; default 10s
 	AllowedLag      int64         // a partition with no more records than this to read is OK
 	MinimumComplete float64       // share of the window, 0 to 1, below which a partition is OK unless it has stopped
 	StopAfterLeast  time.Duration // STOP comes no sooner; default 30s
@@ -58,10 +59,14 @@ type Limits struct {
 // WithDefaults fills the fields that are zero.
 func (l Limits) WithDefaults() Limits {
 	l.Intervals = cmp.Or(l.Intervals, 10)
+	l.Refresh = cmp.Or(l.Refresh, 10*time.Second)
 	l.StopAfterLeast = cmp.Or(l.StopAfterLeast, 30*time.Second)
 	l.StopAfterMost = cmp.Or(l.StopAfterMost, max(10*time.Minute, l.StopAfterLeast))
 	return l
 }
+
+// window returns the time in which a source takes a full window of samples.
+func (l *Limits) window() time.Duration { return time.Duration(l.Intervals) * l.Refresh }
 
 // Unknown stands for a lag that is not known.
 const Unknown = -1
@@ -72,10 +77,10 @@ type Slot struct {
 	Time   int64 `json:"committed"` // when it was committed
 	Order  int64 `json:"order"`
 	Lag    int64 `json:"lag"`  // when it was committed, or Unknown
-	Seen   int64 `json:"seen"` // when the monitor heard of it
+	Seen   int64 `json:"seen"` // when the monitor received it
 }
 
-// Window is what is known of a group on one partition.
+// Window holds a group's recent commits to one partition.
 type Window struct {
 	Commits  []Slot  // the last ones, oldest first, without gaps
 	Ends     []int64 // newest ends of the partition, oldest first
@@ -83,16 +88,19 @@ type Window struct {
 	CaughtUp int64   // when it was last seen with no more than the allowed lag, ms; 0 for never
 	Listed   bool    // a member was seen that owns the partition
 	Streaks  Streaks
+	// CatchingUp means that the group's lag on the whole topic is falling.
+	CatchingUp bool
 }
 
-// Judgement is what Evaluate finds.
+// Judgement is the result of Evaluate.
 type Judgement struct {
 	Status   Status
 	Complete float64 // share of the window that is filled
 	Cause    string  // for people; empty when the status is OK
 }
 
-// Evaluate judges one window. It reads no clock, so that the same window gives the same judgement.
+// Evaluate judges one window. It reads no clock, so the same input gives the same judgement.
+// [State] adds what only several partitions show: see trend.go and turns.go.
 func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
 	if limits.Strict {
 		return evaluateStrict(w, limits, now)
@@ -101,47 +109,52 @@ func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
 	if len(w.Commits) == 0 || w.Lag <= limits.AllowedLag {
 		return j
 	}
-	if waited, stopped := hasStopped(w, limits, now); stopped {
+	first, last := w.Commits[0], w.Commits[len(w.Commits)-1]
+	if hasStopped(w, limits, now) {
 		j.Status = Stop
-		j.Cause = fmt.Sprintf("no commit for %s; lag is %d", waited.Round(time.Second), w.Lag)
+		j.Cause = fmt.Sprintf("no commit for %s; lag is %d", now.Sub(time.UnixMilli(last.Time)).Round(time.Second), w.Lag)
 		return j
 	}
 	if j.Complete < limits.MinimumComplete || len(w.Commits) < 2 {
 		return j
 	}
-	last := w.Commits[len(w.Commits)-1]
 	// A rewind counts until the group has regained the window's highest offset.
 	if high := slices.MaxFunc(w.Commits, byOffset).Offset; last.Offset < high {
 		j.Status = Rewind
 		j.Cause = fmt.Sprintf("offset moved back from %d to %d", high, last.Offset)
 		return j
 	}
-	if hadLagAtMost(w.Commits, limits.AllowedLag) || w.CaughtUp >= w.Commits[0].Time {
+	if hadLagAtMost(w.Commits, limits.AllowedLag) || w.CaughtUp >= first.Time {
 		return j
 	}
-	span := time.Duration(last.Time-w.Commits[0].Time) * time.Millisecond
-	if span < limits.StopAfterLeast && j.Complete < 1 { // it has just begun, and may be at work on its first records
+	// A short window may hold nothing but one burst, or the wait for a new group's first commit.
+	longEnough := w.span() >= limits.window()*3/4
+	if j.Complete < 1 && !longEnough {
 		return j
 	}
-	switch known, falling := lagFalls(w.Commits); {
+	switch {
 	case isStalled(w.Commits):
 		// Sources also sample the offset of a live member, so the window does not prove any commit.
 		j.Status = Stall
 		j.Cause = fmt.Sprintf("offset has not advanced from %d for %s; lag is %d", last.Offset, w.duration(w.Streaks.SameOffset), w.Lag)
-	case known >= 2 && !falling:
+	case longEnough && !w.CatchingUp && losesGround(w.Commits):
 		j.Status = Warn
 		j.Cause = fmt.Sprintf("lag has not decreased for %s; lag is %d", w.duration(w.Streaks.NoDecrease), w.Lag)
 	}
 	return j
 }
 
-// hasStopped tells whether records wait for longer than the commits before were apart in all, within bounds. A group that had nothing to do
-// has not stopped, however long ago its last commit is.
-func hasStopped(w *Window, limits *Limits, now time.Time) (waited time.Duration, stopped bool) {
-	last := w.Commits[len(w.Commits)-1].Time
-	waited = now.Sub(time.UnixMilli(max(last, w.CaughtUp)))
-	span := time.Duration(last-w.Commits[0].Time) * time.Millisecond
-	return now.Sub(time.UnixMilli(last)), waited > min(max(span, limits.StopAfterLeast), limits.StopAfterMost)
+// span returns the time from the first commit of w to the last.
+func (w *Window) span() time.Duration {
+	return time.Duration(w.Commits[len(w.Commits)-1].Time-w.Commits[0].Time) * time.Millisecond
+}
+
+// hasStopped reports whether records have waited for a commit for longer than the window spans,
+// within the limits. Time in which the group had nothing to read does not count.
+func hasStopped(w *Window, limits *Limits, now time.Time) bool {
+	lastCommit := w.Commits[len(w.Commits)-1].Time
+	waited := now.Sub(time.UnixMilli(max(lastCommit, w.CaughtUp)))
+	return waited > min(max(w.span(), limits.StopAfterLeast), limits.StopAfterMost)
 }
 
 func byOffset(a, b Slot) int { return cmp.Compare(a.Offset, b.Offset) }
@@ -154,56 +167,22 @@ func isStalled(commits []Slot) bool {
 	return !slices.ContainsFunc(commits, func(c Slot) bool { return c.Offset != commits[0].Offset })
 }
 
-// lagFalls tells how many lags are known, and whether one of them is smaller than the one before.
-func lagFalls(commits []Slot) (known int, falls bool) {
-	before := int64(Unknown)
-	for _, c := range commits {
-		if c.Lag != Unknown {
-			falls = falls || c.Lag < before
-			before = c.Lag
-			known++
+// losesGround reports whether every commit advanced the offset, and yet left more lag than the one
+// before. The newest commit may have no lag yet, or repeat the one before it.
+func losesGround(commits []Slot) bool {
+	previous, last := commits[len(commits)-2], commits[len(commits)-1]
+	repeats := last.Offset == previous.Offset && last.Lag >= previous.Lag
+	if last.Lag == Unknown || repeats {
+		commits = commits[:len(commits)-1]
+	}
+	if len(commits) < trendParts {
+		return false
+	}
+	for i, c := range commits[1:] {
+		before := commits[i]
+		if before.Lag == Unknown || c.Lag <= before.Lag || c.Offset <= before.Offset {
+			return false
 		}
 	}
-	return known, falls
-}
-
-// evaluateStrict follows the rules of Burrow in their order.
-func evaluateStrict(w *Window, limits *Limits, now time.Time) Judgement {
-	j := Judgement{Status: OK}
-	if len(w.Commits) == 0 {
-		if w.Listed {
-			j.Complete = 1 / float64(limits.Intervals)
-		}
-		return j
-	}
-	j.Complete = float64(len(w.Commits)) / float64(limits.Intervals)
-	if j.Complete < limits.MinimumComplete || w.Lag <= limits.AllowedLag {
-		return j
-	}
-	first, last := w.Commits[0], w.Commits[len(w.Commits)-1]
-	_, falls := lagFalls(w.Commits)
-	wasAtEnd := slices.ContainsFunc(w.Ends, func(end int64) bool { return end <= last.Offset })
-	switch {
-	case now.Unix()*1000-last.Time > last.Time-first.Time && !wasAtEnd:
-		j.Status, j.Cause = Stop, "no commit for longer than the window spans"
-	case wentBack(w.Commits):
-		j.Status, j.Cause = Rewind, "offset moved back"
-	case hadLagAtMost(w.Commits, limits.AllowedLag):
-	case isStalled(w.Commits):
-		j.Status, j.Cause = Stall, "offset has not advanced"
-	case !falls:
-		j.Status, j.Cause = Warn, "lag has not decreased"
-	}
-	return j
-}
-
-// wentBack looks at the first place where the offset goes down, and whether a later commit made up for it.
-func wentBack(commits []Slot) bool {
-	for i := 1; i < len(commits); i++ {
-		if commits[i].Offset >= commits[i-1].Offset {
-			continue
-		}
-		return !slices.ContainsFunc(commits[i:], func(c Slot) bool { return c.Offset >= commits[i-1].Offset })
-	}
-	return false
+	return true
 }

@@ -237,10 +237,10 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 				out.Retention = min(1, float64(q.End-q.Start)/float64(max(1, q.End-q.LogStart)))
 			}
 			first := p.commits[0].Lag
-			switch _, falls := lagFalls(p.commits); {
+			switch {
 			case status != OK && q.Backlog+q.Retrying+q.dead > 0:
 				out.Status, out.Cause = status, cause
-			case out.Complete == 1 && !falls && first > 0 && q.Backlog > max(first, q.Leased):
+			case out.Complete == 1 && !lagFalls(p.commits) && first > 0 && q.Backlog > max(first, q.Leased):
 				out.Status, out.Cause = Warn, fmt.Sprintf("backlog has grown from %d to %d", first, q.Backlog)
 				if q.Limit == topology.LimitRate || q.Limit == topology.LimitPerKey {
 					out.Cause += fmt.Sprintf("; the limit %s is reached", q.Limit)

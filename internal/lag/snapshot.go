@@ -35,7 +35,8 @@ type GroupWindows struct {
 	Seen   int64                        `json:"seen"`
 	Topics map[string][]PartitionWindow `json:"topics"`
 
-	History History `json:"history,omitempty"`
+	History History          `json:"history,omitempty"`
+	Trends  map[string]Trend `json:"trends,omitempty"` // by topic
 }
 
 // PartitionWindow is the window of a group on a partition.
@@ -79,6 +80,7 @@ func (s *State) Snapshot() ([]byte, error) {
 
 func (g *group) windows(name string) GroupWindows {
 	out := GroupWindows{Group: name, Seen: g.seen, Topics: map[string][]PartitionWindow{}, History: g.history.clone()}
+	out.Trends = cloneTrends(g.trends)
 	if g.queue {
 		return out // its windows would be taken for commits
 	}
@@ -145,6 +147,7 @@ func (s *State) Adopt(w GroupWindows) {
 	if len(g.history) == 0 {
 		g.history = w.History.clone()
 	}
+	s.adoptTrends(g, w.Trends)
 	for name, list := range w.Topics {
 		if len(list) > maxTopicPartitions {
 			continue

@@ -47,7 +47,8 @@ type State struct {
 	readings map[int32]Reading
 	skipped  map[string]int64
 	tidied   time.Time
-	changes  int64 // grows with what a snapshot has to hold
+	sampled  time.Time // when the trends were last extended
+	changes  int64     // grows with what a snapshot has to hold
 }
 
 type topic struct {
@@ -88,7 +89,8 @@ type group struct {
 	members   int
 	topics    map[string][]*partition
 	history   History
-	queue     bool // it is a work queue
+	trends    map[string]Trend // by topic; only those with overdue records
+	queue     bool             // it is a work queue
 	// expired has the last commit to each topic that ExpireTopic has removed, in Unix ms.
 	expired map[string]int64
 }
@@ -97,6 +99,7 @@ type group struct {
 type partition struct {
 	commits         []Slot
 	streaks         Streaks
+	sample          trendSample
 	caughtUp        int64
 	owner, clientID string
 	member          string
@@ -194,6 +197,7 @@ func (s *State) Observe(seen ...Observation) {
 			}
 		}
 	}
+	s.sampleTrends(now)
 	if now.Sub(s.tidied) >= tidyInterval {
 		s.tidied = now
 		s.tidy(now)
@@ -213,7 +217,7 @@ func (s *State) tidy(now time.Time) {
 			s.dropGroup(name)
 			continue
 		}
-		if s.health.Up || s.lost.IsZero() { // lag is unknown during an outage
+		if !s.isBlind() {
 			s.recordHistory(g, now)
 		}
 		if !s.cfg.Limits.Strict {
@@ -409,6 +413,7 @@ func (s *State) leaveTopic(g *group, name string, now time.Time) {
 	s.held -= len(parts)
 	delete(g.topics, name)
 	delete(g.history, name)
+	delete(g.trends, name)
 	if len(g.topics) == 0 {
 		g.emptied = now.UnixMilli()
 	}

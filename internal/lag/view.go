@@ -210,20 +210,25 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 			out.Partitions = append(out.Partitions, s.judgeQueue(g, t)...)
 			continue
 		}
+		catchingUp := g.trends[t].isCatchingUp()
 		for i, p := range g.topics[t] {
 			var e *ends
 			if known := s.topics[t]; known != nil && i < len(known.parts) {
 				e = &known.parts[i]
 			}
-			status := s.judgePartition(p, e, now)
+			status := s.judgePartition(p, e, catchingUp, now)
 			status.Topic, status.Partition = t, int32(i)
 			pace.add(p, e)
 			out.Partitions = append(out.Partitions, status)
 		}
 	}
+	if !g.queue && !s.cfg.Limits.Strict {
+		s.judgeTurns(g, out.Partitions, now)
+	}
 	if !g.queue {
 		s.judgeFailures(g, out.Partitions, now)
 	}
+	s.judgeTrends(g, out.Partitions)
 	Summarize(&out, s.cfg.Limits.Strict)
 	if g.members > 0 && !s.cfg.Limits.Strict {
 		out.Desired = pace.desired(g.members, len(out.Partitions))
@@ -266,8 +271,8 @@ func Summarize(g *GroupStatus, strict bool) {
 	}
 }
 
-func (s *State) judgePartition(p *partition, e *ends, now time.Time) PartitionStatus {
-	w := Window{Commits: p.commits, CaughtUp: p.caughtUp, Listed: p.listed, Streaks: p.streaks}
+func (s *State) judgePartition(p *partition, e *ends, catchingUp bool, now time.Time) PartitionStatus {
+	w := Window{Commits: p.commits, CaughtUp: p.caughtUp, Listed: p.listed, Streaks: p.streaks, CatchingUp: catchingUp}
 	out := PartitionStatus{Owner: p.owner, ClientID: p.clientID, Member: p.member, Window: append([]Slot{}, p.commits...), Listed: p.listed}
 	last, committed := out.Committed()
 	if end, ok := e.newest(); ok {

@@ -102,6 +102,17 @@ func (b *builder) choice(key, text, def string, allowed ...string) string {
 	return cmp.Or(value, def)
 }
 
+// refresh returns how often the cluster's source reads end offsets, or 0 for the default.
+func (c *Cluster) refresh() time.Duration {
+	switch {
+	case c.Kafka != nil:
+		return c.Kafka.OffsetRefresh
+	case c.Skein != nil:
+		return c.Skein.Refresh
+	}
+	return 0
+}
+
 func (b *builder) cluster(name string, c *Cluster, judge *JudgeSettings) *watched {
 	key := "clusters." + name
 	if c == nil {
@@ -112,7 +123,7 @@ func (b *builder) cluster(name string, c *Cluster, judge *JudgeSettings) *watche
 		MaxPartitions: judge.MaxPartitions, Allow: present(b.allow, b.pattern(key+".groups.allow", c.Groups.Allow)), Deny: present(b.deny, b.pattern(key+".groups.deny", c.Groups.Deny)),
 		Limits: lag.Limits{
 			Intervals: judge.Intervals, AllowedLag: judge.AllowedLag, MinimumComplete: judge.MinimumComplete, Strict: judge.Strict,
-			StopAfterLeast: judge.StopAfterLeast, StopAfterMost: judge.StopAfterMost,
+			StopAfterLeast: judge.StopAfterLeast, StopAfterMost: judge.StopAfterMost, Refresh: c.refresh(),
 		},
 	})
 	b.report(key, err)

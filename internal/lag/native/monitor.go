@@ -104,6 +104,7 @@ func New(cfg Config) (*Monitor, error) {
 	cfg.Refresh = cmp.Or(cfg.Refresh, 10*time.Second)
 	// Windows hold one commit for each look, however often somebody asks in between.
 	cfg.State.MinDistance = cfg.Refresh * 3 / 4
+	cfg.State.Limits.Refresh = cfg.Refresh
 	// A broker sees which offsets still exist, so a topic whose consumer has died stays as long as a group would.
 	cfg.State.ExpireTopic = cmp.Or(cfg.State.ExpireTopic, 7*24*time.Hour)
 	cfg.MaxWindows = cmp.Or(cfg.MaxWindows, 30_000)

@@ -218,7 +218,7 @@ func produce(t *testing.T, topic string) {
 // monitor runs a source with a state whose windows are short, so that verdicts come within seconds.
 func monitor(t *testing.T, mode string) (*lag.State, *kafka.Source) {
 	t.Helper()
-	state, err := lag.NewState(lag.Config{Cluster: "real", Limits: lag.Limits{StopAfterLeast: 5 * time.Second, StopAfterMost: 10 * time.Second}})
+	state, err := lag.NewState(lag.Config{Cluster: "real", Limits: lag.Limits{Refresh: time.Second, StopAfterLeast: 5 * time.Second, StopAfterMost: 10 * time.Second}})
 	if err != nil {
 		t.Fatal(err)
 	}

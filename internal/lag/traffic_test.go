@@ -1,0 +1,238 @@
+package lag
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+)
+
+// placement is how a producer's records reach the partitions.
+type placement string
+
+const (
+	evenKeys      placement = "even keys"
+	skewedKeys    placement = "skewed keys"     // partition i gets a share of 1/(i+1)
+	batchesInTurn placement = "batches in turn" // each burst goes to the next partition
+	batchesRandom placement = "random batches"  // each burst goes to any partition
+)
+
+// traffic describes the producers and the group of one topic. Times are in seconds.
+type traffic struct {
+	rate       float64 // records per second, on average
+	period     int     // between bursts; 1 is a steady flow
+	writeTime  int     // over which a burst is written
+	jitter     float64 // a burst's size varies by this share, and its time by half of it
+	background float64 // the share of the rate that flows steadily
+	placement  placement
+	partitions int
+
+	members  int     // partition i belongs to member i % members
+	capacity float64 // what each member can handle, as a multiple of its own flow
+	turn     int     // how long a member stays with one partition; 0 serves all side by side
+	commit   int     // between a member's commits
+}
+
+// share returns the part of the flow that a partition gets.
+func (t *traffic) share(partition int) float64 {
+	if t.placement != skewedKeys {
+		return 1 / float64(t.partitions)
+	}
+	sum := 0.0
+	for i := range t.partitions {
+		sum += 1 / float64(i+1)
+	}
+	return 1 / float64(partition+1) / sum
+}
+
+// simulation runs traffic second by second, and reports it to states as a broker does.
+type simulation struct {
+	traffic
+	random  *rand.Rand
+	second  int
+	logs    []simulatedLog
+	readers []simulatedMember
+
+	bursts     int     // that have begun
+	nextBurst  int     // second
+	burstLeft  int     // seconds for which the current burst is still written
+	burstRate  float64 // records per second
+	burstPlace int     // its partition, if it has only one
+}
+
+// simulatedLog counts fractions of records, so that slow rates need no special case.
+type simulatedLog struct {
+	share, end, read float64
+	member           string
+	committed        Commit
+}
+
+type simulatedMember struct {
+	logs     []*simulatedLog
+	speed    float64 // records per second
+	phase    int     // of its commits
+	current  int     // the log whose turn it is
+	turnLeft int
+}
+
+var simulationStart = time.Unix(1_700_000_000, 0)
+
+func newSimulation(t traffic, random *rand.Rand) *simulation {
+	s := &simulation{traffic: t, random: random, logs: make([]simulatedLog, t.partitions), readers: make([]simulatedMember, t.members)}
+	s.nextBurst = 1 + random.IntN(min(t.period, 300))
+	for i := range s.logs {
+		log, member := &s.logs[i], &s.readers[i%t.members]
+		log.share = t.share(i)
+		log.member = fmt.Sprint("member-", i%t.members)
+		log.committed = Commit{Group: "g", Topic: "t", Partition: int32(i), Time: simulationStart}
+		member.logs = append(member.logs, log)
+		member.speed += t.rate * log.share * t.capacity
+		member.phase = random.IntN(t.commit)
+	}
+	return s
+}
+
+func (s *simulation) now() time.Time {
+	return simulationStart.Add(time.Duration(s.second) * time.Second)
+}
+
+// newState returns a state with the broker's settings, on the simulation's clock.
+func (s *simulation) newState(strict bool) *State {
+	cfg := Config{Cluster: "c", Now: s.now, Limits: Limits{Strict: strict}, ExpireTopic: 7 * 24 * time.Hour}
+	if !strict {
+		cfg.MinDistance = 7500 * time.Millisecond
+	}
+	state, err := NewState(cfg)
+	if err != nil {
+		panic(err)
+	}
+	return state
+}
+
+// refresh lets ten seconds pass, and returns what a broker would then observe.
+func (s *simulation) refresh() []Observation {
+	for range 10 {
+		s.second++
+		s.produce()
+		for i := range s.readers {
+			s.consume(&s.readers[i])
+		}
+	}
+	now := s.now()
+	ends := Ends{Partitions: make([]PartitionEnd, len(s.logs))}
+	commits := Commits{Commits: make([]Commit, len(s.logs))}
+	owners := Owners{Group: "g", Owners: make([]Owner, len(s.logs))}
+	for i := range s.logs {
+		log := &s.logs[i]
+		c := log.committed
+		if now.Sub(c.Time) >= 10*time.Second { // a live member's offset is sampled again
+			c.Time = now
+			c.End = int64(log.end)
+		}
+		c.Order = c.Time.UnixMilli()
+		commits.Commits[i] = c
+		ends.Partitions[i] = PartitionEnd{Topic: "t", Partition: int32(i), End: int64(log.end)}
+		owners.Owners[i] = Owner{Topic: "t", Partition: int32(i), Member: log.member}
+	}
+	return []Observation{ends, commits, owners}
+}
+
+// vary returns a random number between -spread and spread.
+func (s *simulation) vary(spread float64) float64 { return spread * (2*s.random.Float64() - 1) }
+
+func (s *simulation) produce() {
+	if s.second >= s.nextBurst {
+		s.beginBurst()
+	}
+	spread := s.rate * s.background
+	if s.burstLeft > 0 {
+		s.burstLeft--
+		if s.placement == evenKeys || s.placement == skewedKeys {
+			spread += s.burstRate
+		} else {
+			s.logs[s.burstPlace].end += s.burstRate
+		}
+	}
+	for i := range s.logs {
+		s.logs[i].end += spread * s.logs[i].share
+	}
+}
+
+func (s *simulation) beginBurst() {
+	size := s.rate * (1 - s.background) * float64(s.period) * (1 + s.vary(s.jitter))
+	s.burstLeft = s.writeTime
+	s.burstRate = size / float64(s.writeTime)
+	s.burstPlace = s.bursts % s.partitions
+	if s.placement == batchesRandom {
+		s.burstPlace = s.random.IntN(s.partitions)
+	}
+	s.bursts++
+	s.nextBurst = s.bursts*s.period + int(s.vary(s.jitter/2)*float64(s.period))
+}
+
+func (l *simulatedLog) unread() float64 { return float64(int64(l.end)) - l.read }
+
+func (l *simulatedLog) hasUnread() bool { return l.unread() > 0 }
+
+// take handles at most budget records, and returns how many that were.
+func (l *simulatedLog) take(budget float64) float64 {
+	unread := l.unread()
+	if budget >= unread {
+		l.read = float64(int64(l.end))
+		return unread
+	}
+	l.read += budget
+	return budget
+}
+
+func (s *simulation) consume(m *simulatedMember) {
+	if s.turn == 0 {
+		m.readSideBySide()
+	} else {
+		m.readInTurn(s.turn)
+	}
+	if s.second%s.commit != m.phase {
+		return
+	}
+	for _, log := range m.logs {
+		c := &log.committed
+		if int64(log.read) == c.Offset {
+			continue
+		}
+		c.Offset = int64(log.read)
+		c.End = int64(log.end)
+		c.Time = s.now()
+		if c.Offset == c.End {
+			c.CaughtUp = c.Time
+		}
+	}
+}
+
+func (m *simulatedMember) readSideBySide() {
+	for budget := m.speed; budget > 1e-6; {
+		ready := 0
+		for _, log := range m.logs {
+			if log.hasUnread() {
+				ready++
+			}
+		}
+		if ready == 0 {
+			return
+		}
+		each := budget / float64(ready)
+		for _, log := range m.logs {
+			budget -= log.take(each)
+		}
+	}
+}
+
+func (m *simulatedMember) readInTurn(turn int) {
+	for budget := m.speed; budget > 1e-6 && slices.ContainsFunc(m.logs, (*simulatedLog).hasUnread); {
+		if m.turnLeft == 0 || !m.logs[m.current].hasUnread() {
+			m.current = (m.current + 1) % len(m.logs)
+			m.turnLeft = turn
+		}
+		budget -= m.logs[m.current].take(budget)
+	}
+	m.turnLeft = max(0, m.turnLeft-1)
+}
