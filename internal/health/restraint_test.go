@@ -89,6 +89,27 @@ func TestO22OverloadKeepsLeadersStill(t *testing.T) {
 	}
 }
 
+func TestO22ExcusedStallIsReported(t *testing.T) {
+	expectExcused := func(c *cluster, cause topology.ImpairmentCause) {
+		t.Helper()
+		if a := c.monitors[1].Assess(); len(a.Impaired) > 0 || a.Excused[1].Cause != cause {
+			t.Errorf("want an excused stall of %s, got %+v", cause, a)
+		}
+	}
+	overloaded := newCluster(3)
+	for broker := range 3 {
+		slowdowns[topology.CauseCPU](overloaded, broker)
+	}
+	overloaded.run(20 * time.Second)
+	expectExcused(overloaded, topology.CauseCPU)
+
+	withoutNeighbor := newCluster(3)
+	withoutNeighbor.monitors[1].PeerDown(2)
+	withoutNeighbor.sync[1] = 200 * time.Millisecond
+	withoutNeighbor.run(20 * time.Second)
+	expectExcused(withoutNeighbor, topology.CauseDiskSlow)
+}
+
 func TestO22NewLeaderGetsTimeToLoad(t *testing.T) {
 	c := newCluster(3)
 	c.leads[1] = 1

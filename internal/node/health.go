@@ -78,7 +78,7 @@ func (n *node) healthChanged(a health.Assessment) {
 	} else {
 		n.gossip.Rejoin()
 	}
-	n.owner.SetHealth(ownership.Health{Impaired: a.Impaired, Unfit: a.Unfit, Sync: a.Sync, Patience: a.Patience})
+	n.owner.SetHealth(ownership.Health{Impaired: a.Impaired, Excused: a.Excused, Unfit: a.Unfit, Sync: a.Sync, Patience: a.Patience})
 }
 
 // impairments returns the impaired brokers among this one, its neighbors and the peers that have

@@ -24,6 +24,7 @@ type detector struct {
 	*env
 	history *history.History
 	members *members
+	planner *planner
 	rpc     *rpc
 
 	silentSince byGeneration[time.Time] // when replication reported missing heartbeats
@@ -80,6 +81,8 @@ func (d *detector) diagnose(g *topology.Generation) (why string, certain bool) {
 		return "shutting down", true
 	case d.outperformed(g): // that verdict already rests on the measurements of a second broker
 		return "impaired: " + string(d.health.Impaired[g.Leader].Cause), true
+	case d.leaderStaysBehind(g): // so does this one
+		return "does not keep up as a follower", true
 	case !p.up:
 		return "down", false
 	case d.isSilent(g):

@@ -44,9 +44,10 @@ type LostMajority struct{ Gen topology.GenerationID }
 // Health is the latest assessment of this broker and its neighbors (O22). Until the first, all are healthy.
 type Health struct {
 	Impaired map[topology.Ordinal]topology.Impairment
-	Unfit    bool          // this broker must not take a range from a working leader
-	Sync     time.Duration // of the slowest disk that a quorum may need
-	Patience time.Duration // extends the failure timeout while this broker is short of CPU time
+	Excused  map[topology.Ordinal]topology.Impairment // these keep their ranges although they stall
+	Unfit    bool                                     // this broker must not take a range from a working leader
+	Sync     time.Duration                            // of the slowest disk that a quorum may need
+	Patience time.Duration                            // extends the failure timeout while this broker is short of CPU time
 }
 
 // Persisted reports how long the latest write to stable storage took (O7).

@@ -56,3 +56,21 @@ func (m *members) staysBehind(o topology.Ordinal) bool {
 
 // isFit reports whether this broker may take a range from a working leader.
 func (m *members) isFit() bool { return !m.health.Unfit && m.keepsUp(m.cfg.Self) }
+
+// leaderStaysBehind reports whether the followers of g should replace a leader that does not keep up in
+// other ranges. What holds it back there also holds back the writes that are forwarded to it.
+//
+// Only a natural leader is replaced for this. A load that follows the leader then moves the range once
+// for each failback, whose delay grows.
+func (d *detector) leaderStaysBehind(g *topology.Generation) bool {
+	if !d.members.staysBehind(g.Leader) || d.planner.placement().At(g.Start).Leader() != g.Leader {
+		return false
+	}
+	if _, excused := d.health.Excused[g.Leader]; excused || d.health.Patience > 0 {
+		return false
+	}
+	better := countReplicas(g, func(r topology.Replica) bool {
+		return d.members.canLead(r) && d.members.isHealthy(r.Ordinal) && !d.members.staysBehind(r.Ordinal)
+	})
+	return better >= topology.Majority(len(g.Replicas))
+}

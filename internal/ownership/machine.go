@@ -54,7 +54,7 @@ func NewMachine(cfg Config, st State) *Machine {
 	m.members = &members{env: e, history: h, size: m.size, disks: m.disks, peers: map[topology.Ordinal]*peer{}}
 	m.planner = newPlanner(e, h, m.members, st.Zones)
 	m.detector = &detector{
-		env: e, history: h, members: m.members, rpc: m.rpc,
+		env: e, history: h, members: m.members, planner: m.planner, rpc: m.rpc,
 		silentSince: byGeneration[time.Time]{}, downSince: byGeneration[time.Time]{}, suspicions: map[suspicionKey]*suspicion{},
 	}
 	m.backoff = &backoff{env: e, registers: registers, members: m.members, timers: byGeneration[retryTimers]{}}

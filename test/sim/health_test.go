@@ -76,7 +76,7 @@ func (h *healthDriver) tick() {
 	}
 	h.assessment = a
 	s.tracef(b, "health: %+v", a)
-	b.toOwner(ownership.Health{Impaired: a.Impaired, Unfit: a.Unfit, Sync: a.Sync, Patience: a.Patience})
+	b.toOwner(ownership.Health{Impaired: a.Impaired, Excused: a.Excused, Unfit: a.Unfit, Sync: a.Sync, Patience: a.Patience})
 	if a.Withdrawn {
 		s.net.breakAll(b.ordinal) // network.open keeps it disconnected
 	}

@@ -28,6 +28,8 @@ const (
 	scaler        = "internal/ownership/scaler.go"
 	size          = "internal/ownership/size.go"
 
+	faultyFollowers = "internal/ownership/faulty_followers.go"
+
 	copies          = "internal/replication/copies.go"
 	follower        = "internal/replication/follower.go"
 	generation      = "internal/replication/generation.go"
@@ -35,6 +37,7 @@ const (
 	idle            = "internal/replication/idle.go"
 	leader          = "internal/replication/leader.go"
 	leaderDefer     = "internal/replication/leader_defer.go"
+	leaderFaults    = "internal/replication/leader_faults.go"
 	leaderHeartbeat = "internal/replication/leader_heartbeat.go"
 	leaderSend      = "internal/replication/leader_send.go"
 	leaderSession   = "internal/replication/leader_session.go"
@@ -132,12 +135,16 @@ var faults = []fault{
 	{"O20", deriver, "if !ok {\n\t\t\treturn part, false", "if !ok {\n\t\t\tcontinue", "TestO20NothingIsTruncatedWithoutEvidence"},
 	{"O20", logBounds, "; !ok || to < end {", "; ok && to < end {", "TestO20SpanEnd"},
 
-	{"O22", policy, "|| p.health.Unfit", "", "TestO22ImpairedLeaderLeadsAgainOnlyWhenFit"},
+	{"O22", faultyFollowers, "!m.health.Unfit && ", "", "TestO22ImpairedLeaderLeadsAgainOnlyWhenFit"},
 	{"O22", healthVerdict, "found.share <= ratio*theirs.share", "ratio == 0", "TestO22SharedSlownessImpairsNoBroker"},
 	{"O22", "internal/health/withdrawal.go", "a.Sync, a.Stall, b.Sync, b.Stall", "a.Sync, b.Sync", "TestO22StalledBrokerWithdrawsOnlyIfItsPeersAreFine"},
-	{"O22", healthVerdict, "lasting && !excused", "lasting", "TestO22LoadThatFollowsTheLeaderMovesItOnlyOnce"},
+	{"O22", healthVerdict, "!lasting || excused", "!lasting", "TestO22LoadThatFollowsTheLeaderMovesItOnlyOnce"},
 	{"O23", "internal/interbroker/link.go", "next = l.findRelayed()", "next = nil", "TestO23CutLinkIsRelayed"},
-	{"O23", "internal/interbroker/path_check.go", " && l.probe(ctx, third.route)", "", "TestO23PathIsGivenUpOnlyIfAnotherWorks"},
+	{"O23", "internal/interbroker/path_check.go", " && l.probe(ctx, third)", " && third.host != \"\"", "TestO23PathIsGivenUpOnlyIfAnotherWorks"},
+	{"O23", "internal/interbroker/acceptor.go", "withdrawn && end.isRelay", "withdrawn && false", "TestO23WithdrawnBrokerKeepsRelaying"},
+	{"O24", faultyFollowers, " && m.keepsUp(m.cfg.Self)", "", "TestO24FailbackWaitsUntilTheBrokerKeepsUp"},
+	{"O24", faultyFollowers, "leader != nil && leader.faulty.names(o)", "leader != nil && false", "TestO24SuccessorIsTheFollowerThatKeepsUp"},
+	{"O24", faultyFollowers, "return reports >= 2", "return reports >= 1", "TestO24TwoLastingReportsReplaceALeader"},
 	{"P1", groupCommit, "ends[len(ends)-topology.Majority(len(ends))]", "ends[len(ends)-1]", "TestP1NoMajorityNoAcknowledgement"},
 	{"P1", groupCommit, "g.lead.stopped = true\n", "l.next = l.durable\n", "TestP1F4AnOffsetIsGivenOnce"},
 	{"P1", groupCommit, "c.released = append(c.released, r)", "c.recycle(r)", "TestP1RejectedBatchesInAGroupCommit"},
@@ -210,6 +217,9 @@ var faults = []fault{
 	{"P10", idle, " || ends[0] != *e", "", "TestP10OnlyChangedLogsAreExamined"},
 	{"P10", idle, "!l.pinned && ", "", "TestP10FailedWriteKeepsALogActive"},
 
+	{"P22", leaderFaults, "l.due = l.hw", "l.due = l.next", "TestP22FollowersThatAreAllSlowKeepUp"},
+	{"P22", leaderSend, "ld.recordFailedWrite(f)", "", "TestP22FailedWriteCountsAtOnce"},
+	{"P22", leaderFaults, "case fault != nil:", "case fault != nil && false:", "TestP22FaultOutlastsAGenerationAndADisconnection"},
 	{"C1", "internal/data/compact_swap.go", "for w.written < w.next {", "for false {", "TestCompactionSurvivesAFaultAtEveryStep"},
 	{"C2", "internal/data/compact_schedule.go", " || age.Abs() < p.MinCompactionLag {", " {", "TestCompactionSchedule"},
 	{"C2", "internal/data/compact.go", "withoutLost(extents, lost)", "withoutLost(extents, lost[:0])", "TestC2CompactionWorksAroundLostRecords"},
