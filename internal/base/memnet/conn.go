@@ -21,6 +21,8 @@ type packet struct {
 // stream is one direction of a connection. Its methods need the network's lock.
 type stream struct {
 	link     *link
+	from     netip.Addr
+	queued   []packet // wait at a bottleneck
 	changed  *sync.Cond
 	unread   []packet
 	deadline time.Time // of the reader
@@ -28,13 +30,21 @@ type stream struct {
 	err      error     // the reader has closed, or the connection was reset
 }
 
-func newStream(mu *sync.Mutex, l *link) *stream {
-	s := &stream{link: l, changed: sync.NewCond(mu)}
+func newStream(mu *sync.Mutex, l *link, from netip.Addr) *stream {
+	s := &stream{link: l, from: from, changed: sync.NewCond(mu)}
 	l.streams[s] = true
 	return s
 }
 
 func (s *stream) send(p packet) {
+	if b := s.link.bottlenecks[s.from]; b != nil {
+		b.enqueue(s, p)
+		return
+	}
+	s.transmit(p)
+}
+
+func (s *stream) transmit(p packet) {
 	p.arrival = time.Now().Add(s.link.delay)
 	s.unread = append(s.unread, p)
 	s.changed.Broadcast()
@@ -49,6 +59,7 @@ func (s *stream) end() {
 func (s *stream) abort(err error) {
 	s.err = err
 	s.unread = nil
+	s.queued = nil
 	delete(s.link.streams, s)
 	s.changed.Broadcast()
 }

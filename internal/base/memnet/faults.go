@@ -1,6 +1,7 @@
 package memnet
 
 import (
+	"math"
 	"net/netip"
 	"slices"
 	"syscall"
@@ -13,6 +14,8 @@ type link struct {
 	mtu     int              // 0 for none
 	healed  chan struct{}    // nil unless the link is cut; closed when the cut ends
 	streams map[*stream]bool // those that can still be read
+
+	bottlenecks map[netip.Addr]*bottleneck // by sender
 }
 
 func (l *link) isCut() bool { return l.healed != nil }
@@ -23,7 +26,7 @@ func (n *Network) link(a, b netip.Addr) *link {
 	}
 	hosts := [2]netip.Addr{a, b}
 	if n.links[hosts] == nil {
-		n.links[hosts] = &link{streams: map[*stream]bool{}}
+		n.links[hosts] = &link{streams: map[*stream]bool{}, bottlenecks: map[netip.Addr]*bottleneck{}}
 	}
 	return n.links[hosts]
 }
@@ -60,6 +63,10 @@ func (n *Network) Heal() {
 	for _, l := range n.links {
 		l.delay = 0
 		l.mtu = 0
+		for _, b := range l.bottlenecks {
+			b.release(math.MaxInt)
+		}
+		clear(l.bottlenecks)
 		if l.isCut() {
 			close(l.healed)
 			l.healed = nil

@@ -2,7 +2,7 @@
 // waits for a real socket stops a bubble's clock; one that waits here does not. Unlike with net.Pipe,
 // writes are buffered without limit, as small writes to a socket are.
 //
-// The link between two hosts can be delayed or cut, and a host can be taken down. As with TCP, a
+// The link between two hosts can be delayed, throttled or cut, and a host can be taken down. As with TCP, a
 // connection never loses or reorders bytes.
 package memnet
 
@@ -90,8 +90,8 @@ func (n *Network) Dial(ctx context.Context, from, addr string) (net.Conn, error)
 	if l == nil || n.down[local.Addr()] || n.down[remote.Addr()] {
 		return nil, opError("dial", remote, syscall.ECONNREFUSED)
 	}
-	up := newStream(&n.mu, path)
-	down := newStream(&n.mu, path)
+	up := newStream(&n.mu, path, local.Addr())
+	down := newStream(&n.mu, path, remote.Addr())
 	l.backlog = append(l.backlog, &conn{mu: &n.mu, in: up, out: down, local: remote, remote: local})
 	l.changed.Signal()
 	return &conn{mu: &n.mu, in: down, out: up, local: local, remote: remote}, nil

@@ -219,6 +219,24 @@ func (c *Cluster) Slow(i int, oneWay time.Duration) {
 	}
 }
 
+// Throttle limits the bytes per second that a broker receives from and sends to all others, until
+// Network.Heal. A rate of 0 means no limit. Clients are unaffected.
+func (c *Cluster) Throttle(i, inbound, outbound int) {
+	self := []string{c.Host(i)}
+	var peers []string
+	for peer := 0; c.Broker(peer) != nil; peer++ {
+		if peer != i {
+			peers = append(peers, c.Host(peer))
+		}
+	}
+	if inbound > 0 {
+		c.Network.Throttle(peers, self, inbound)
+	}
+	if outbound > 0 {
+		c.Network.Throttle(self, peers, outbound)
+	}
+}
+
 // Isolate cuts a broker off from all others until Network.Heal. Clients still reach it.
 func (c *Cluster) Isolate(i int) {
 	for peer := 0; c.Broker(peer) != nil; peer++ {
