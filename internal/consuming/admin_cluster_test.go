@@ -55,7 +55,7 @@ func TestDeleteGroupReachesAll(t *testing.T) {
 				t.Error(err)
 			}
 			for i, o := range r.brokers {
-				if detail, ok := o.s.Admin.Group(context.Background(), "g"); ok {
+				if detail, ok := o.describe("g"); ok {
 					t.Errorf("broker %d still shows %+v", i, detail)
 				}
 			}
@@ -184,7 +184,7 @@ func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 	r.set(func() { r.brokers[2].bare = true })
 	var want topology.GroupDetail
 	for i, o := range r.brokers {
-		got, ok := o.s.Admin.Group(t.Context(), "g")
+		got, ok := o.describe("g")
 		if !ok || len(got.Partitions) != 12 {
 			t.Fatalf("broker %d shows %+v", i, got)
 		}
@@ -201,7 +201,7 @@ func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 				t.Errorf("broker %d shows partition %d at %d, broker 0 at %d", i, j, *got.Partitions[j].Committed, *want.Partitions[j].Committed)
 			}
 		}
-		if list := o.s.Admin.Groups(t.Context()); len(list) != 1 || list[0].Lag < 12 || list[0].Lag > 13 {
+		if list := listGroups(t, o.s); len(list) != 1 || list[0].Lag < 12 || list[0].Lag > 13 {
 			t.Errorf("broker %d lists %+v, want a lag of what was produced last", i, list)
 		}
 	}
@@ -283,7 +283,7 @@ func TestCommitLostWithItsGeneration(t *testing.T) {
 	}
 }
 
-// Who goes before he is told where a group stands is no fault of the brokers: the log has nothing of it.
+// A leader that fails is reported to the client. The log has nothing of it, nor of a client that is gone.
 func TestLogOfAClientThatIsGone(t *testing.T) {
 	for _, gone := range []bool{false, true} {
 		var log lines
@@ -292,7 +292,7 @@ func TestLogOfAClientThatIsGone(t *testing.T) {
 		r.brokers[0].register("c", "g", earliest, "t")
 		r.set(func() {
 			r.fault = func(_ topology.Ordinal, name string) error {
-				if name == callListOffsets {
+				if strings.HasPrefix(name, callListOffsets) {
 					return topology.ErrUnavailable
 				}
 				return nil
@@ -303,10 +303,10 @@ func TestLogOfAClientThatIsGone(t *testing.T) {
 		if gone {
 			cancel()
 		}
-		r.brokers[0].s.Admin.Group(ctx, "g")
+		_, err := r.brokers[0].s.Admin.Group(ctx, "g")
 		cancel()
-		if reported := log.String() != ""; reported == gone {
-			t.Errorf("the client is gone: %v; the log: %s", gone, log.String())
+		if !errors.Is(err, topology.ErrUnavailable) || log.String() != "" {
+			t.Errorf("the client is gone: %v; error: %v; the log: %s", gone, err, log.String())
 		}
 	}
 }

@@ -22,10 +22,10 @@ func TestGroupsAreDescribed(t *testing.T) {
 			w.produce(a, p, `3`)
 		}
 		w.produce(b, 0, `1`)
-		if got := w.s.Admin.Groups(t.Context()); len(got) != 0 {
+		if got := listGroups(t, w.s); len(got) != 0 {
 			t.Errorf("groups before any came: %+v", got)
 		}
-		if _, ok := w.s.Admin.Group(t.Context(), "g"); ok {
+		if _, ok := w.describe("g"); ok {
 			t.Error("a group that nobody knows is described")
 		}
 		registered := time.Now()
@@ -38,12 +38,12 @@ func TestGroupsAreDescribed(t *testing.T) {
 		w.poll("m1") // commits, not yet written
 		w.poll("m2")
 
-		list := w.s.Admin.Groups(t.Context())
+		list := listGroups(t, w.s)
 		if len(list) != 2 || list[0].Name != "g" || list[0].Members != 2 || !slices.Equal(list[0].Topics, []string{"a", "b", "unknown"}) ||
 			list[1].Name != "other" || list[1].Members != 1 || list[1].Lag != 0 {
 			t.Errorf("groups: %+v", list)
 		}
-		g, ok := w.s.Admin.Group(t.Context(), "g")
+		g, ok := w.describe("g")
 		if !ok || len(g.Members) != 2 || len(g.Partitions) != 4 {
 			t.Fatalf("group: %v %+v", ok, g)
 		}
@@ -69,7 +69,7 @@ func TestGroupsAreDescribed(t *testing.T) {
 		}
 		w.flush()
 		w.restart()
-		if again, ok := w.s.Admin.Group(t.Context(), "g"); !ok || len(again.Members) != 0 || len(again.Partitions) != 4 || *again.Partitions[0].Committed != 2 {
+		if again, ok := w.describe("g"); !ok || len(again.Members) != 0 || len(again.Partitions) != 4 || *again.Partitions[0].Committed != 2 {
 			t.Errorf("after a restart: %v %+v", ok, again)
 		}
 	})
@@ -191,7 +191,7 @@ func TestDeleteGroup(t *testing.T) {
 	}
 	w.kv.Forget()
 	w.restart()
-	if groups := w.s.Admin.Groups(t.Context()); len(groups) != 1 || groups[0].Name != "other" {
+	if groups := listGroups(t, w.s); len(groups) != 1 || groups[0].Name != "other" {
 		t.Errorf("groups after the deletion: %+v", groups)
 	}
 	w.register("m", "g", latest, "t") // a group of that name is a new one

@@ -128,6 +128,6 @@ func TestProgressOfWhatIsLedHere(t *testing.T) {
 }
 
 func listProgress(t *testing.T, s *Service, group string) (list []groupadmin.Progress, _ error) {
-	err := s.Admin.Progress(t.Context(), group, func(p groupadmin.Progress) { list = append(list, p) })
+	err := s.Admin.Progress(t.Context(), group, servedRanges(s), func(p groupadmin.Progress) { list = append(list, p) })
 	return list, err
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -68,6 +69,7 @@ func (c testConfig) newService(t testing.TB, peers consumehttp.PeerClient) *Serv
 		t.Fatal(err)
 	}
 	cfg.Topics, cfg.Logs, cfg.Forwarder, cfg.Logger, cfg.Registerer = c.Topics, c.Logs, peers, c.Logger, registry
+	cfg.Ring = thirds{cfg.Cluster, cfg.Generations}
 	s, err := New(cfg)
 	if err != nil {
 		t.Fatal(err)
@@ -324,4 +326,24 @@ func (w *testBroker) gauge(name string) float64 {
 	}
 	w.t.Fatalf("no metric %s: %v", name, err)
 	return 0
+}
+
+// describe returns the description of a group, and whether it exists.
+func (w *testBroker) describe(group string) (topology.GroupDetail, bool) {
+	w.t.Helper()
+	detail, err := w.s.Admin.Group(w.t.Context(), group)
+	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
+		w.t.Errorf("describe group %s: %v", group, err)
+	}
+	return detail, err == nil
+}
+
+// listGroups returns the complete list of groups.
+func listGroups(t testing.TB, s *Service) []topology.GroupSummary {
+	t.Helper()
+	list, err := s.Admin.Groups(t.Context())
+	if err != nil {
+		t.Errorf("list groups: %v", err)
+	}
+	return list
 }

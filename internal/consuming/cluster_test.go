@@ -110,7 +110,7 @@ func TestMembersAreTheSameEverywhere(t *testing.T) {
 	r.brokers[2].register("a", "g", earliest, "t")
 	var first []string
 	for i, m := range r.brokers {
-		detail, ok := m.s.Admin.Group(t.Context(), "g")
+		detail, ok := m.describe("g")
 		if !ok || len(detail.Members) != 2 {
 			t.Fatalf("broker %d has %+v", i, detail)
 		}
@@ -417,7 +417,7 @@ func TestAdminOfAllBrokers(t *testing.T) {
 	r.brokers[0].register("c", "g", earliest, "t")
 	wantOnce(t, r.drain("c", func(int) *clusterBroker { return r.brokers[2] }, true, 5), 24)
 	for _, m := range r.brokers {
-		detail, ok := m.s.Admin.Group(t.Context(), "g")
+		detail, ok := m.describe("g")
 		if !ok || len(detail.Partitions) != 12 {
 			t.Fatalf("broker %d shows %+v", m.self, detail)
 		}
@@ -426,7 +426,7 @@ func TestAdminOfAllBrokers(t *testing.T) {
 				t.Errorf("broker %d shows %+v", m.self, p)
 			}
 		}
-		if list := m.s.Admin.Groups(t.Context()); len(list) != 1 || list[0].Lag != 0 || list[0].Members != 1 {
+		if list := listGroups(t, m.s); len(list) != 1 || list[0].Lag != 0 || list[0].Members != 1 {
 			t.Errorf("broker %d lists %+v", m.self, list)
 		}
 	}
@@ -458,7 +458,7 @@ func TestAdminOfAllBrokers(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, m := range r.brokers {
-		if detail, ok := m.s.Admin.Group(t.Context(), "g"); ok {
+		if detail, ok := m.describe("g"); ok {
 			t.Errorf("broker %d still has %+v", m.self, detail)
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
@@ -22,6 +23,7 @@ import (
 // its default.
 type Config struct {
 	Cluster     *clusterview.View
+	Ring        groupadmin.Ring
 	Reads       *read.Service
 	Topics      offsets.Topics
 	Logs        Logs
@@ -60,8 +62,8 @@ type Config struct {
 }
 
 func (c *Config) applyDefaults() error {
-	if c.Cluster == nil || c.Reads == nil || slices.Contains([]any{c.Topics, c.Logs, c.Appender, c.KV, c.Generations, c.Forwarder}, nil) {
-		return errors.New("consuming: Cluster, Reads, Topics, Logs, Appender, KV, Generations and Forwarder are required")
+	if c.Cluster == nil || c.Reads == nil || slices.Contains([]any{c.Ring, c.Topics, c.Logs, c.Appender, c.KV, c.Generations, c.Forwarder}, nil) {
+		return errors.New("consuming: Cluster, Ring, Reads, Topics, Logs, Appender, KV, Generations and Forwarder are required")
 	}
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 2*time.Minute)
 	c.CommitInterval = cmp.Or(c.CommitInterval, 200*time.Millisecond)

@@ -15,7 +15,7 @@ func TestProgressReportsFailures(t *testing.T) {
 		want := func(step string, retries int, streak, letters int64) {
 			t.Helper()
 			var got groupadmin.Progress
-			err := w.s.Admin.Progress(t.Context(), "g", func(p groupadmin.Progress) { got = p })
+			err := w.s.Admin.Progress(t.Context(), "g", servedRanges(w.s), func(p groupadmin.Progress) { got = p })
 			if err != nil || got.Retries != retries || got.Failures.Streak != streak || got.Failures.DeadLetters != letters {
 				t.Errorf("%s: %d retries, %+v, %v; want %d, a streak of %d and %d letters", step, got.Retries, got.Failures, err, retries, streak, letters)
 			}

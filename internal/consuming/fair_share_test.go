@@ -189,7 +189,7 @@ func TestGroupListSumsLagAtEveryLevel(t *testing.T) {
 		r.brokers[0].register("c", "g", latest, "t")
 		r.produceAll(topic, "2")
 		for _, m := range r.brokers {
-			if got := m.s.Admin.Groups(t.Context()); len(got) != 1 || got[0].Lag != 6 {
+			if got := listGroups(t, m.s); len(got) != 1 || got[0].Lag != 6 {
 				t.Errorf("level %d, broker %d: got %+v, want one group with a lag of 6", level, m.self, got)
 			}
 		}

@@ -193,7 +193,7 @@ func TestIdleConsumersLeave(t *testing.T) {
 		if r := <-got; r.status != 204 {
 			t.Errorf("the long poll: %d %s", r.status, r.body)
 		}
-		if n := len(w.s.Admin.Groups(t.Context())); n != 3 {
+		if n := len(listGroups(t, w.s)); n != 3 {
 			t.Errorf("%d groups, want 3: positions stay", n)
 		}
 	})

@@ -311,13 +311,13 @@ func TestManyTopics(t *testing.T) {
 	if reads, _ := w.logs.Counts(); reads != 0 || w.kv.Updates != 0 || len(w.s.store.LoadedTopics()) != 0 {
 		t.Errorf("%d reads and %d topics loaded at the start", reads, len(w.s.store.LoadedTopics()))
 	}
-	groups := w.s.Admin.Groups(t.Context())
+	groups := listGroups(t, w.s)
 	if len(groups) != 1 || groups[0].Name != "g" || groups[0].Lag != 5000 || len(groups[0].Topics) != 5000 {
 		t.Errorf("groups: %d, %+v", len(groups), groups[0].Lag)
 	}
 	reads, _ := w.logs.Counts()
 	w.restart() // the views are in the local database now
-	w.s.Admin.Groups(t.Context())
+	listGroups(t, w.s)
 	if again, _ := w.logs.Counts(); again != reads {
 		t.Errorf("%d reads to list the groups after another start", again-reads)
 	}

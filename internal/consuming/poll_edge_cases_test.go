@@ -256,7 +256,7 @@ func TestTheLagOfAGroup(t *testing.T) {
 	for _, p := range detail.Partitions {
 		lag += p.Lag
 	}
-	if list := w.s.Admin.Groups(t.Context()); len(list) != 1 || list[0].Lag != lag || lag != 3 {
+	if list := listGroups(t, w.s); len(list) != 1 || list[0].Lag != lag || lag != 3 {
 		t.Errorf("the list says %d, the partitions %d, want 3", list[0].Lag, lag)
 	}
 }

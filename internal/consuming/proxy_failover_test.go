@@ -131,7 +131,7 @@ func TestLongPollEndsInTime(t *testing.T) {
 // owner is the member that a broker gives a partition to.
 func (m *clusterBroker) owner(group, topic string, p int) string {
 	m.t.Helper()
-	detail, ok := m.s.Admin.Group(m.t.Context(), group)
+	detail, ok := m.describe(group)
 	if !ok {
 		m.t.Fatalf("no group %q", group)
 	}

@@ -114,7 +114,7 @@ func New(cfg Config) (*Service, error) {
 		peers: s.peers, acks: s.acks,
 	}
 	s.Admin = groupadmin.New(groupadmin.Config{
-		Cluster: cfg.Cluster, Calls: calls, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
+		Cluster: cfg.Cluster, Ring: cfg.Ring, Calls: calls, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
 		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
 	})
 	s.expiry = state.Expirer(s.members)

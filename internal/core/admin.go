@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -23,6 +24,14 @@ type TopicAdmin interface {
 
 // ErrPartialList is returned by GroupAdmin.ListGroups together with the groups that it could read.
 var ErrPartialList = fmt.Errorf("%w: some groups or queues may be missing", topology.ErrUnavailable)
+
+// ErrGroupUnconfirmed means that a group was not found, but may exist in a range that cannot be read.
+var ErrGroupUnconfirmed = fmt.Errorf("%w: cannot tell whether the group exists", topology.ErrUnavailable)
+
+// IsGroupNotFound reports whether err says that no group was found, with or without certainty.
+func IsGroupNotFound(err error) bool {
+	return errors.Is(err, topology.ErrUnknownGroup) || errors.Is(err, ErrGroupUnconfirmed)
+}
 
 // GroupAdmin inspects and changes consumer groups. Errors include topology.ErrUnknownGroup, and
 // topology.ErrConflict for a change that requires a group without members.

@@ -65,6 +65,9 @@ type PartitionInfo struct {
 	// EndUnknown means that the offsets are lower bounds, because this broker lacks records and the
 	// leader did not respond.
 	EndUnknown bool `json:"endUnknown,omitempty"`
+	// SizeUnknown means that Bytes, Segments, Oldest and Newest do not describe the partition. This
+	// broker has no complete copy, and the leader did not report one.
+	SizeUnknown bool `json:"sizeUnknown,omitempty"`
 }
 
 // ClusterInfo is one broker's view of the cluster.

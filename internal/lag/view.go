@@ -28,6 +28,9 @@ type GroupStatus struct {
 	Partitions  []PartitionStatus `json:"partitions"`
 	// Unmonitored means that the status rests on one sample, because the monitor is full.
 	Unmonitored bool `json:"unmonitored,omitempty"`
+	// Incomplete means that a partition is Unknown, or that the group may read further topics whose
+	// offsets cannot be read. See CheckKnown.
+	Incomplete bool `json:"incomplete,omitempty"`
 	// Queue is set for a work queue, whose Lag is its backlog.
 	Queue *topology.QueueCounts `json:"queue,omitempty"`
 }
@@ -56,6 +59,8 @@ type PartitionStatus struct {
 	Listed      bool    `json:"-"`                           // a member was seen that owns it
 
 	Queue *topology.QueueCounts `json:"queue,omitempty"` // set for a work queue
+	// Unknown means that no leader serves the partition, so the other values are outdated or absent.
+	Unknown bool `json:"unknown,omitempty"`
 }
 
 // Committed is the newest commit.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/skeinmq/skein/internal/links/standby"
@@ -64,18 +65,26 @@ func (y *syncer) copyJobs(ctx context.Context, d *source.Description, result *sy
 	}
 }
 
-// requestProgress sends r to all leaders, and returns their problems.
+// requestProgress sends r to the leaders of the link's mirrors, and returns their problems.
 func (s *Service) requestProgress(ctx context.Context, r progressRequest) (problems []string) {
-	for _, result := range s.progressCall.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), r) {
-		problems = append(problems, result.Value...)
-		if result.Err != nil {
-			problems = append(problems, fmt.Sprintf("copy the progress of queues: broker %d: %v", result.Broker, result.Err))
+	var mirrored []topology.Topic
+	for _, t := range s.cfg.Catalog.List() {
+		if t.Import.Source == r.Link && t.Import.Closed() {
+			mirrored = append(mirrored, t)
 		}
+	}
+	gathered := s.progressCall.Gather(ctx, call.PartitionsOf(mirrored...), r, 0)
+	for _, part := range gathered.Parts {
+		problems = append(problems, part.Value...)
+	}
+	if err := gathered.Err(); err != nil {
+		problems = append(problems, fmt.Sprintf("copy the progress of queues: %v", err))
 	}
 	return problems
 }
 
-func (s *Service) handleProgress(ctx context.Context, r progressRequest) ([]string, error) {
+// handleProgress covers all of this broker's mirrors, since a further copy does no harm.
+func (s *Service) handleProgress(ctx context.Context, r progressRequest, _ call.Ranges) ([]string, error) {
 	l, err := s.link(r.Link)
 	if err != nil {
 		return nil, err

@@ -58,6 +58,7 @@ type Cluster interface {
 type Config struct {
 	Self    topology.Ordinal
 	Cluster Cluster
+	Ring    call.Ring
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
 	ReadLog      func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	FeatureLevel func() topology.FeatureLevel
@@ -89,20 +90,20 @@ type Service struct {
 	metrics *metrics
 
 	*call.Set
-	statusCall   call.Call[struct{}, map[string]localStatus]
+	statusCall   call.Query[struct{}, map[string]localStatus]
 	syncCall     call.Call[string, synced]
 	askCall      call.Call[question, []answer]
-	progressCall call.Call[progressRequest, []string]
+	progressCall call.Query[progressRequest, []string]
 }
 
 // New returns a Service. It contacts no source.
 func New(cfg Config) *Service {
 	s := &Service{cfg: cfg, links: map[string]*link{}, Set: call.NewSet(cfg.Self, cfg.Cluster)}
 	s.metrics = newMetrics(s, cfg.Registerer)
-	s.statusCall = call.New(s.Set, "links/status", s.localStatus)
+	s.statusCall = call.NewQuery(s.Set, "links/status", cfg.Ring, call.Lease, s.localStatus)
 	s.syncCall = call.New(s.Set, "links/sync", s.syncHere)
 	s.askCall = call.New(s.Set, "links/ask", s.answer)
-	s.progressCall = call.New(s.Set, "links/progress", s.handleProgress)
+	s.progressCall = call.NewQuery(s.Set, "links/progress", cfg.Ring, call.Lease, s.handleProgress)
 	for _, l := range cfg.Links {
 		s.links[l.Name] = newLink(s, l)
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links/report"
 )
 
@@ -42,13 +43,15 @@ func (m *mirror) status() report.Partition {
 	return p
 }
 
-func (s *Service) localStatus(context.Context, struct{}) (map[string]localStatus, error) {
+func (s *Service) localStatus(_ context.Context, _ struct{}, ranges call.Ranges) (map[string]localStatus, error) {
 	all := map[string]localStatus{}
 	for name, l := range s.links {
 		status := localStatus{Sync: l.syncer.latest.Load(), Partitions: map[uuid.UUID][]report.Partition{}}
 		l.mu.Lock()
 		for log, m := range l.mirrors {
-			status.Partitions[log.Topic] = append(status.Partitions[log.Topic], m.status())
+			if ranges.Contains(m.topic.PartitionToken(m.index)) {
+				status.Partitions[log.Topic] = append(status.Partitions[log.Topic], m.status())
+			}
 		}
 		l.mu.Unlock()
 		all[name] = status
@@ -61,10 +64,15 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 	if err := s.authorize(c, core.OpDescribe); err != nil {
 		return nil, err
 	}
-	links, brokers := map[string]*report.Link{}, s.collect(ctx)
+	links := map[string]*report.Link{}
+	brokers, unread := s.collect(ctx)
+	unsynced := "the metadata has not been copied yet"
+	if unread != nil {
+		unsynced = fmt.Sprintf("cannot tell whether the metadata has been copied: %v", unread)
+	}
 	for name, l := range s.links {
 		link := &report.Link{Name: name, Servers: l.Servers, Topics: []report.Topic{}}
-		link.Sync.Problems = []string{"the metadata has not been copied yet"}
+		link.Sync.Problems = []string{unsynced}
 		for _, b := range brokers {
 			if sync := b[name].Sync; sync != nil && !sync.Time.Before(link.Sync.Time) {
 				link.Sync = *sync
@@ -94,18 +102,18 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 	return list, nil
 }
 
-// collect returns the status of each leader that responds, by link.
-func (s *Service) collect(ctx context.Context) []map[string]localStatus {
+// collect returns the status of each leader that responds, by link, and an error if one is missing.
+func (s *Service) collect(ctx context.Context) (all []map[string]localStatus, _ error) {
 	if len(s.links) == 0 {
-		return nil
+		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	var all []map[string]localStatus
-	for _, r := range s.statusCall.AtLeaders(ctx, append(s.cfg.Cluster.Live(), s.cfg.Self), struct{}{}) {
-		all = append(all, r.Value) // describeTopic reports what is missing
+	gathered := s.statusCall.Gather(ctx, call.All, struct{}{}, 0)
+	for _, part := range gathered.Parts {
+		all = append(all, part.Value)
 	}
-	return all
+	return all, gathered.Err()
 }
 
 func describeTopic(t *topology.Topic, brokers []map[string]localStatus) report.Topic {

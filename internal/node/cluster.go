@@ -9,9 +9,9 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/topics"
-	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/producing"
 )
 
@@ -20,7 +20,6 @@ type cluster struct{ n *node }
 
 var (
 	_ producing.Router  = cluster{}
-	_ call.Leadership   = cluster{}
 	_ topics.Peers      = cluster{}
 	_ topics.Leadership = cluster{}
 )
@@ -63,13 +62,6 @@ func (c cluster) Leader(start token.Token) (topology.Ordinal, error) {
 		return 0, fmt.Errorf("%w: the range has no leader", topology.ErrUnavailable)
 	}
 	return r.Generation.Leader, nil
-}
-
-// MayLead implements call.Leadership.
-func (c cluster) MayLead(peer topology.Ordinal) bool {
-	routes := c.n.owner.Routes()
-	leads := slices.ContainsFunc(routes, func(r ownership.Route) bool { return r.Generation.Leader == peer })
-	return leads || len(routes) == 0 || !c.n.allLed()
 }
 
 // Replicas returns the brokers that replicate at least one range, sorted.
@@ -119,4 +111,16 @@ func (c cluster) Call(ctx context.Context, to topology.Ordinal, name string, bod
 // Forward proxies a client request to a peer.
 func (c cluster) Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
 	return c.n.proxy(ctx, to, r)
+}
+
+// ring implements groupadmin.Ring.
+type ring struct {
+	call.Ring
+	n *node
+}
+
+// HoldsAllRecords reports whether this broker replicates a log and has finished copying it.
+func (r ring) HoldsAllRecords(log topology.LogID, layout topology.Layout) bool {
+	decided, replicates := r.n.replica.DecidedEnd(log, layout)
+	return replicates && r.n.replica.Complete(log, data.OffsetRange{From: decided.Start, To: decided.End})
 }

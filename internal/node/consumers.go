@@ -34,7 +34,7 @@ func (n *node) makeConsumers() (err error) {
 	n.consumers, err = consuming.New(consuming.Config{
 		ListedBrokers: func() int { return n.members.Cluster().Size() },
 
-		Cluster: view, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, Background: n.coalescer.Background(), KV: n.db,
+		Cluster: view, Ring: ring{n.leadership, n}, Reads: n.reads, Topics: n.catalogue, Logs: logs, Appender: n.coalescer, Background: n.coalescer.Background(), KV: n.db,
 		Generations: c, Forwarder: peers,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
 		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n: n},

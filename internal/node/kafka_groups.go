@@ -18,7 +18,7 @@ import (
 func (n *node) makeKafkaGroups() error {
 	cfg := kafkagroups.Config{
 		Config: n.statelogConfig("kafka-groups"),
-		Topics: n.catalogue, Native: n.consumers.Admin, HighWatermark: n.store.HighWatermark,
+		Ring:   n.leadership, Topics: n.catalogue, Native: n.consumers.Admin, HighWatermark: n.store.HighWatermark,
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		TxnKnown: func(ctx context.Context, txn core.KafkaTxn) (bool, error) {
 			return n.transactions.IsUnfinished(ctx, txn)

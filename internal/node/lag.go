@@ -2,14 +2,13 @@ package node
 
 import (
 	"path/filepath"
-	"slices"
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
-	"github.com/skeinmq/skein/internal/ownership"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/laghttp"
 	"github.com/skeinmq/skein/internal/views/lagview"
@@ -20,17 +19,23 @@ func (n *node) makeLag() (err error) {
 	if n.cfg.LagRefresh == 0 {
 		return nil
 	}
-	source := lagview.Source{Logs: n.logs.Led(), Native: n.consumers.Admin, Queues: n.queues.Leader, Topics: n.catalogue}
+	source := lagview.Source{Self: n.members.Self(), Ring: n.leadership, Logs: n.logs.Led(), Native: n.consumers.Admin, Queues: n.queues.Leader, Topics: n.catalogue}
 	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}
-	source.CatchingUp = n.lacksInternalLogs
 	cfg := native.Config{
-		Self: n.members.Self(), Peers: cluster{n}, Look: source.Standings, Settled: n.allLed, Refresh: n.cfg.LagRefresh,
+		Self: n.members.Self(), Peers: cluster{n}, Ring: n.leadership, Sample: source.Sample, Look: source.Standings, Refresh: n.cfg.LagRefresh,
 		MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
 		HasID: func(topic string, id [16]byte) bool {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
 			return ok && t.Name == topic && t.State != topology.TopicDeleted
+		},
+		TokenOf: func(topic string, partition int32) (token.Token, bool) {
+			t, exists := n.catalogue.Lookup(topic)
+			if !exists || int(partition) >= t.Partitions {
+				return 0, false
+			}
+			return t.PartitionToken(topology.Partition(partition)), true
 		},
 		PeersReadGob: func() bool { return n.featureLevel() >= topology.Level3 },
 		File:         filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
@@ -62,25 +67,7 @@ func (n *node) registerLag(r *httpd.Router) {
 
 func (n *node) lagView() lagview.View {
 	return lagview.View{
-		Cluster: n.cfg.LagCluster, Monitor: n.lag, Store: n.store, Catalog: n.catalogue, Admin: n.groupsAndQueues(),
+		Cluster: n.cfg.LagCluster, Monitor: n.lag, Catalog: n.catalogue, Admin: n.groupsAndQueues(),
 		Ends: n.consumers.Admin.Ends, Guard: n.guard,
 	}
-}
-
-// allLed reports whether every range has a live leader, so that every committed offset is reported.
-func (n *node) allLed() bool {
-	return !slices.ContainsFunc(n.owner.Routes(), func(r ownership.Route) bool {
-		leader := r.Generation.Leader
-		return r.Sealed || leader != n.members.Self() && !n.gossip.IsHostUp(leader)
-	})
-}
-
-// lacksInternalLogs reports whether this broker leads a range whose internal logs it has yet to fetch.
-func (n *node) lacksInternalLogs() bool {
-	for _, r := range n.owner.Routes() {
-		if r.Here && !n.replica.HasInternalLogs(r.Generation.Start) {
-			return true
-		}
-	}
-	return false
 }

@@ -24,7 +24,7 @@ func (n *node) makeQueues() error {
 	}
 	logs := n.statelogConfig("queues")
 	n.queues = queues.New(queues.Config{
-		Config: logs,
+		Config: logs, Ring: n.leadership,
 		Topics: n.catalogue, Records: n.logs.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n: n, forQueues: true}, MemoryBytes: n.cfg.QueueMemory,
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
@@ -69,7 +69,7 @@ func (n *node) groupsAndQueues() groupview.Admin {
 }
 
 func (n *node) checkQueueName(ctx context.Context, name string) error {
-	if _, native := n.consumers.Admin.Group(ctx, name); native {
+	if n.consumers.Admin.HasGroup(ctx, name) {
 		return fmt.Errorf("%w: %q is a consumer group; use another name, or delete the group first", topology.ErrConflict, name)
 	}
 	return n.kafkaGroups.Admin().CheckNativeName(ctx, name)

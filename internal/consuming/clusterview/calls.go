@@ -20,11 +20,6 @@ func Broadcast[Req, Resp any](ctx context.Context, v *View, c call.Call[Req, Res
 	return c.WithTimeout(v.PeerTimeout).AtEach(ctx, v.Peers.Live(), req)
 }
 
-// AskLeaders is a Broadcast for a read of state that only leaders have; see call.Call.AtLeaders.
-func AskLeaders[Req, Resp any](ctx context.Context, v *View, c call.Call[Req, Resp], req Req) []call.Result[Resp] {
-	return c.WithTimeout(v.PeerTimeout).AtLeaders(ctx, v.Peers.Live(), req)
-}
-
 // Notify is a Broadcast that continues if ctx is canceled, and only logs failures. Its receivers have
 // another way to catch up, such as periodic gossip.
 func Notify[Req, Resp any](ctx context.Context, v *View, c call.Call[Req, Resp], req Req) (responses []Resp) {

@@ -141,16 +141,6 @@ func (v *View) Leads(t topology.Topic, p topology.Partition) bool {
 	return err == nil
 }
 
-// LeadsAll reports whether this broker leads every partition of t.
-func (v *View) LeadsAll(t topology.Topic) bool {
-	for p := range topology.Partition(t.Partitions) {
-		if !v.Leads(t, p) {
-			return false
-		}
-	}
-	return true
-}
-
 // ErrLeaseRenewing is the error of Lease.Serve when the lease has lapsed although the leader heard
 // from a quorum recently (P8). The version that Serve returns with it is valid.
 var ErrLeaseRenewing = fmt.Errorf("%w: the leader is renewing its lease", topology.ErrUnavailable)

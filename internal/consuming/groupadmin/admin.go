@@ -18,9 +18,13 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
+// electionWait is how long a read waits for a range that is missing.
+const electionWait = 2 * time.Second
+
 // Config configures an Admin. All fields but Logger are required.
 type Config struct {
 	Cluster    *clusterview.View
+	Ring       Ring
 	Calls      *call.Set
 	Reads      *read.Service
 	Store      *offsets.Store
@@ -29,6 +33,13 @@ type Config struct {
 	MaxRetries int // pending retries per group and partition
 	Now        func() time.Time
 	Logger     zerolog.Logger
+}
+
+// Ring locates the leaders of the ranges.
+type Ring interface {
+	call.Ring
+	// HoldsAllRecords reports whether this broker has a complete copy of a log.
+	HoldsAllRecords(log topology.LogID, layout topology.Layout) bool
 }
 
 // Members is the table of the consumers on this broker. Its methods do no I/O, and neither may the
@@ -65,9 +76,9 @@ type Admin struct {
 	cfg     Config
 	reloads atomic.Int32 // calls of Progress that must still load all partitions
 
-	listOffsets call.Call[string, []offsetInfo]    // of a group, or of all for ""
-	totals      call.Call[*struct{}, []topicTotal] // from feature level 4 on; the request is null
-	ends        call.Call[[]uuid.UUID, []topicBounds]
+	listOffsets call.Query[string, []offsetInfo]    // of a group, or of all for ""
+	totals      call.Query[*struct{}, []topicTotal] // from feature level 4 on; the request is null
+	ends        call.Query[[]uuid.UUID, []topicBounds]
 	seek        call.Call[seekCall, []topology.PositionChange]
 	previewSeek call.Call[seekCall, []topology.PositionChange] // a dry run, which an older broker would execute as a seek
 	deleteGroup call.Call[string, call.None]
@@ -79,9 +90,10 @@ type Admin struct {
 func New(cfg Config) *Admin {
 	ad := &Admin{cfg: cfg}
 	ad.reloads.Store(1)
-	ad.listOffsets = call.New(cfg.Calls, "consumers/positions", ad.handleListOffsets)
-	ad.totals = call.New(cfg.Calls, "consumers/totals", ad.localTotals).WithTimeout(2 * cfg.Cluster.PeerTimeout)
-	ad.ends = call.New(cfg.Calls, "consumers/ends", ad.handleEnds)
+	timeout := cfg.Cluster.PeerTimeout
+	ad.listOffsets = call.NewQuery(cfg.Calls, "consumers/positions", cfg.Ring, call.InternalLogs, ad.handleListOffsets).WithTimeout(timeout)
+	ad.totals = call.NewQuery(cfg.Calls, "consumers/totals", cfg.Ring, call.InternalLogs, ad.handleTotals).WithTimeout(2 * timeout)
+	ad.ends = call.NewQuery(cfg.Calls, "consumers/ends", cfg.Ring, call.Lease, ad.handleEnds).WithTimeout(timeout)
 	ad.seek = call.New(cfg.Calls, "consumers/seek", ad.handleSeek)
 	ad.previewSeek = call.New(cfg.Calls, "consumers/preview-seek", ad.handleSeek)
 	ad.deleteGroup = call.New(cfg.Calls, "consumers/delete", ad.handleDeleteGroup)

@@ -22,7 +22,11 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 	found := false // by any attempt
 	err := call.Retry(ctx, call.Idempotent, ad.cfg.Cluster.RetryTimeout, func(inDoubt bool) error {
 		once, err := ad.deleteOnce(ctx, name)
-		found = found || once || inDoubt && err == nil // an unconfirmed attempt may have deleted it
+		mayHaveDeleted := inDoubt && err == nil
+		found = found || once || mayHaveDeleted
+		if err == nil && !found {
+			return ad.confirmAbsent(ctx, name, "")
+		}
 		return err
 	})
 	switch {
@@ -32,6 +36,21 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 		return clusterview.PartlyDone(err)
 	}
 	return err
+}
+
+// confirmAbsent returns topology.ErrUnavailable unless every range shows that a group has no offsets in
+// a topic, or in any if topic is empty. A deletion can miss a range that changes its leader.
+func (ad *Admin) confirmAbsent(ctx context.Context, group, topic string) error {
+	gathered := ad.listOffsets.Gather(ctx, call.All, group, 0)
+	if err := gathered.Err(); err != nil {
+		return notFound(group, err)
+	}
+	for _, p := range ad.offsetsOf(gathered) {
+		if topic == "" || p.Topic.Name == topic {
+			return fmt.Errorf("%w: the offsets of group %q have moved to another broker", topology.ErrUnavailable, group)
+		}
+	}
+	return nil
 }
 
 // deleteOnce is one attempt of DeleteGroup. found reports whether any broker had the group.

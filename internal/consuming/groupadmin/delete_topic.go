@@ -26,6 +26,9 @@ func (ad *Admin) DeleteGroupTopic(ctx context.Context, group, topic string) erro
 		deleted, err := ad.deleteTopicOnce(ctx, groupTopic{group, topic})
 		mayHaveDeleted := inDoubt && err == nil
 		found = found || deleted || mayHaveDeleted
+		if err == nil && !found {
+			return ad.confirmAbsent(ctx, group, topic)
+		}
 		return err
 	})
 	switch {

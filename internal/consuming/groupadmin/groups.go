@@ -9,9 +9,10 @@ import (
 
 	"github.com/google/uuid"
 
-	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // groupView collects the data for Admin.Group.
@@ -29,7 +30,7 @@ func (v *groupView) partitions() []topology.GroupPartition {
 		t := v.topics[name]
 		for p := range topology.Partition(t.Partitions) {
 			log := t.Log(p)
-			info := v.ends.info(log)
+			info, _ := v.ends.of(&t, p) // Group has checked that all are known
 			view := topology.GroupPartition{
 				Topic: name, Partition: p, Token: t.PartitionToken(p), Start: info.Start, End: info.Visible, Owner: v.owners[log],
 				Retries: v.at[log].Retries, DeadLetterStatus: v.at[log].Letters,
@@ -50,31 +51,68 @@ func (v *groupView) partitions() []topology.GroupPartition {
 }
 
 // Group describes a group's members and its progress on every topic that it subscribes to or has
-// offsets for. ok is false if it has neither members nor offsets. Unreadable offsets are logged and
-// omitted.
-func (ad *Admin) Group(ctx context.Context, name string) (_ topology.GroupDetail, ok bool) {
-	stored, err := ad.ListOffsets(ctx, name)
-	if err != nil && ctx.Err() == nil {
-		ad.cfg.Logger.Error().Err(err).Str("group", name).Msg("failed to read committed offsets for group description")
+// offsets for. It does not wait for an election. If the missing ranges hold no partition of those
+// topics, the description is Incomplete.
+//
+// Errors: topology.ErrUnknownGroup if it has neither members nor offsets, core.ErrGroupUnconfirmed,
+// and topology.ErrUnavailable if one of its partitions cannot be read.
+func (ad *Admin) Group(ctx context.Context, name string) (none topology.GroupDetail, _ error) {
+	gathered := ad.listOffsets.Gather(ctx, call.All, name, 0)
+	stored := ad.offsetsOf(gathered)
+	live, hasMembers := ad.cfg.Members.Describe(name)
+	if !hasMembers && len(stored) == 0 {
+		return none, notFound(name, gathered.Err())
 	}
-	v := groupView{at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, hasOffsets: map[string]bool{}}
+
+	v := groupView{
+		at: map[topology.LogID]offsets.GroupOffset{}, topics: map[string]topology.Topic{}, hasOffsets: map[string]bool{},
+		owners: live.Owners,
+	}
 	for _, p := range stored {
 		v.at[p.Topic.Log(p.Partition)] = p
 		v.topics[p.Topic.Name] = *p.Topic
 		v.hasOffsets[p.Topic.Name] = true
 	}
-	live, ok := ad.cfg.Members.Describe(name)
-	detail := topology.GroupDetail{Name: name, Epoch: live.Epoch, Members: append([]topology.GroupMember{}, live.Members...)}
-	if !ok && len(stored) == 0 {
-		return detail, false
-	}
-	v.owners = live.Owners
 	for _, t := range live.Topics {
 		v.topics[t.Name] = t
 	}
-	v.ends = ad.logBounds(ctx, slices.Collect(maps.Values(v.topics)))
-	detail.Partitions = v.partitions()
-	return detail, true
+	topics := slices.Collect(maps.Values(v.topics))
+	if holdPartOfAny(gathered.Missing, topics) {
+		return none, fmt.Errorf("committed offsets of group %q: %w", name, gathered.Err())
+	}
+	v.ends = ad.logBounds(ctx, topics, 0)
+	if v.ends.err != nil {
+		return none, fmt.Errorf("lag of group %q: %w", name, v.ends.err)
+	}
+	return topology.GroupDetail{
+		Name: name, Epoch: live.Epoch, Members: append([]topology.GroupMember{}, live.Members...),
+		Partitions: v.partitions(),
+		Incomplete: ad.mayHoldOffsets(gathered.Missing),
+	}, nil
+}
+
+// notFound returns the error for a group of which no trace was found. unread is that of the Gather.
+func notFound(name string, unread error) error {
+	if unread != nil {
+		return fmt.Errorf("%w (%v)", core.ErrGroupUnconfirmed, unread)
+	}
+	return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+}
+
+// mayHoldOffsets reports whether the ranges contain a partition of any topic.
+func (ad *Admin) mayHoldOffsets(ranges call.Ranges) bool {
+	return len(ranges) > 0 && holdPartOfAny(ranges, ad.cfg.Cluster.Topics.List())
+}
+
+func holdPartOfAny(ranges call.Ranges, topics []topology.Topic) bool {
+	return slices.ContainsFunc(ranges, call.PartitionsOf(topics...))
+}
+
+// HasGroup reports whether a group has members, or offsets in a range that can be read now. It serves
+// checks of names, which must not depend on every range. False is no proof of absence.
+func (ad *Admin) HasGroup(ctx context.Context, name string) bool {
+	_, hasMembers := ad.cfg.Members.Describe(name)
+	return hasMembers || len(ad.offsetsOf(ad.listOffsets.Gather(ctx, call.All, name, 0))) > 0
 }
 
 // GroupSettings returns a group's effective settings from the broker that owns them, or the cached
@@ -136,28 +174,23 @@ type offsetInfo struct {
 	topology.DeadLetterStatus
 }
 
-// ListOffsets returns a group's committed offsets on existing topics, from this broker and its
-// peers. An empty name selects all groups.
+// ListOffsets returns a group's committed offsets on existing topics. An empty name selects all
+// groups. It fails with topology.ErrUnavailable unless every partition can be read.
 func (ad *Admin) ListOffsets(ctx context.Context, name string) ([]offsets.GroupOffset, error) {
-	list, err := ad.cfg.Store.List(ctx, name, false)
-	if err != nil {
-		return list, err
+	gathered := ad.listOffsets.Gather(ctx, call.PartitionsOf(ad.cfg.Cluster.Topics.List()...), name, electionWait)
+	if err := gathered.Err(); err != nil {
+		return nil, fmt.Errorf("committed offsets: %w", err)
 	}
-	list = append(list, ad.listPeerOffsets(ctx, name)...)
-	offsets.Sort(list)
-	return list, nil
+	return ad.offsetsOf(gathered), nil
 }
 
-// listPeerOffsets returns the offsets on partitions that peers lead, omitting unreachable peers.
-func (ad *Admin) listPeerOffsets(ctx context.Context, name string) []offsets.GroupOffset {
-	var list []offsets.GroupOffset
-	for _, r := range clusterview.AskLeaders(ctx, ad.cfg.Cluster, ad.listOffsets, name) {
-		if r.Err != nil && ctx.Err() == nil {
-			ad.cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
-		}
-		for _, i := range r.Value {
-			t, ok := ad.cfg.Cluster.Topics.ByID(i.Topic)
-			if !ok || i.Partition < 0 || int(i.Partition) >= t.Partitions || i.Offset < 0 || ad.cfg.Cluster.Leads(t, i.Partition) {
+// offsetsOf returns the leaders' offsets on existing topics, sorted.
+func (ad *Admin) offsetsOf(gathered call.Gathered[[]offsetInfo]) (list []offsets.GroupOffset) {
+	for _, part := range gathered.Parts {
+		for _, i := range part.Value {
+			t, exists := ad.cfg.Cluster.Topics.ByID(i.Topic)
+			isValid := exists && i.Partition >= 0 && int(i.Partition) < t.Partitions && i.Offset >= 0
+			if !isValid || !part.Ranges.Contains(t.PartitionToken(i.Partition)) {
 				continue
 			}
 			list = append(list, offsets.GroupOffset{
@@ -166,24 +199,19 @@ func (ad *Admin) listPeerOffsets(ctx context.Context, name string) []offsets.Gro
 			})
 		}
 	}
-	// Two brokers may briefly both claim leadership.
 	offsets.Sort(list)
-	return slices.CompactFunc(list, func(a, b offsets.GroupOffset) bool {
-		return a.Group == b.Group && a.Topic.ID == b.Topic.ID && a.Partition == b.Partition
-	})
+	return list
 }
 
-func (ad *Admin) handleListOffsets(ctx context.Context, name string) ([]offsetInfo, error) {
-	list, err := ad.cfg.Store.List(ctx, name, false)
-	if err != nil {
-		return nil, err
-	}
-	infos := make([]offsetInfo, 0, len(list))
-	for _, p := range list {
-		infos = append(infos, offsetInfo{
-			Group: p.Group, Topic: p.Topic.ID, Partition: p.Partition, Offset: p.Offset, Version: p.Version, Timestamp: p.Timestamp,
-			Retries: p.Retries, DeadLetterStatus: p.Letters,
-		})
-	}
-	return infos, nil
+func (ad *Admin) handleListOffsets(ctx context.Context, name string, ranges call.Ranges) ([]offsetInfo, error) {
+	infos := []offsetInfo{}
+	err := ad.cfg.Store.Scan(ctx, name, ranges.Contains, func(part []offsets.GroupOffset) {
+		for _, p := range part {
+			infos = append(infos, offsetInfo{
+				Group: p.Group, Topic: p.Topic.ID, Partition: p.Partition, Offset: p.Offset, Version: p.Version, Timestamp: p.Timestamp,
+				Retries: p.Retries, DeadLetterStatus: p.Letters,
+			})
+		}
+	})
+	return infos, err
 }

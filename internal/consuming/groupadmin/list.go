@@ -1,15 +1,19 @@
 package groupadmin
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/committed"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // topicTotal sums up a group's offsets on those partitions of a topic that one broker leads. The
@@ -25,69 +29,98 @@ func consumed(log committed.Bounds, at offsets.GroupOffset) int64 {
 	return log.Lag(0, margins) - log.Lag(at.Offset, margins)
 }
 
-// Groups lists the groups that have members or committed offsets, sorted by name. If offsets cannot
-// be read, it logs the error and lists the groups with members.
-func (ad *Admin) Groups(ctx context.Context) []topology.GroupSummary {
-	totals, err := ad.localTotals(ctx, nil)
-	if err != nil {
-		ad.cfg.Logger.Error().Err(err).Msg("failed to read committed offsets; listing only groups with members")
-	} else {
-		totals = append(totals, ad.peerTotals(ctx)...)
-	}
+// Groups lists the groups that have members or committed offsets, sorted by name. It waits briefly for
+// an election. If a range stays missing, it returns the groups that it has found together with
+// core.ErrPartialList. Those that have a partition in that range are Incomplete.
+func (ad *Admin) Groups(ctx context.Context) ([]topology.GroupSummary, error) {
+	totals, missing, unread := ad.gatherTotals(ctx)
 	topics := map[uuid.UUID]topology.Topic{}
 	for _, total := range totals {
 		if t, ok := ad.cfg.Cluster.Topics.ByID(total.Topic); ok {
 			topics[t.ID] = t
 		}
 	}
-	type summary struct {
-		topics  map[string]bool
-		members int
-		lag     int64
+	patience := electionWait
+	if unread != nil {
+		patience = 0 // it is used up
 	}
-	groups := map[string]*summary{}
-	of := func(name string) *summary {
-		if groups[name] == nil {
-			groups[name] = &summary{topics: map[string]bool{}}
-		}
-		return groups[name]
+	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)), patience)
+	missing = append(missing, ends.missing...)
+	unread = cmp.Or(unread, ends.err)
+
+	records := make(map[uuid.UUID]int64, len(topics))
+	for id, t := range topics {
+		records[id] = ends.records(&t)
 	}
-	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)))
-	sizes := map[uuid.UUID]int64{}
+	groups := summaries{}
 	for _, total := range totals {
 		t, ok := topics[total.Topic]
 		if !ok {
 			continue
 		}
-		g := of(total.Group)
+		g := groups.of(total.Group)
 		if !g.topics[t.Name] { // partitions without an offset count from the log start
 			g.topics[t.Name] = true
-			g.lag += ends.records(t, sizes)
+			g.lag += records[t.ID]
 		}
 		g.lag -= total.Consumed
 	}
 	for _, live := range ad.cfg.Members.Summaries() {
-		g := of(live.Name)
+		g := groups.of(live.Name)
 		g.members = live.Members
 		for _, name := range live.Topics {
 			g.topics[name] = true
 		}
 	}
-	list := make([]topology.GroupSummary, 0, len(groups))
-	for _, name := range slices.Sorted(maps.Keys(groups)) {
-		g := groups[name]
-		list = append(list, topology.GroupSummary{
-			Name: name, Members: g.members, Topics: append([]string{}, slices.Sorted(maps.Keys(g.topics))...), Lag: max(0, g.lag),
-		})
+	list := groups.sorted()
+	if unread == nil {
+		return list, nil
+	}
+	ad.markIncomplete(list, missing)
+	return list, fmt.Errorf("%w (%v)", core.ErrPartialList, unread)
+}
+
+// summaries collects the data for Admin.Groups, by group.
+type summaries map[string]*summary
+
+type summary struct {
+	topics  map[string]bool
+	members int
+	lag     int64
+}
+
+func (s summaries) of(group string) *summary {
+	if s[group] == nil {
+		s[group] = &summary{topics: map[string]bool{}}
+	}
+	return s[group]
+}
+
+func (s summaries) sorted() []topology.GroupSummary {
+	list := make([]topology.GroupSummary, 0, len(s))
+	for _, name := range slices.Sorted(maps.Keys(s)) {
+		g := s[name]
+		topics := append([]string{}, slices.Sorted(maps.Keys(g.topics))...)
+		list = append(list, topology.GroupSummary{Name: name, Members: g.members, Topics: topics, Lag: max(0, g.lag)})
 	}
 	return list
 }
 
-func (ad *Admin) localTotals(ctx context.Context, _ *struct{}) (totals []topicTotal, _ error) {
+// markIncomplete marks the groups that have a topic with a partition in the missing ranges.
+func (ad *Admin) markIncomplete(list []topology.GroupSummary, missing call.Ranges) {
+	affected := map[string]bool{}
+	for _, t := range ad.cfg.Cluster.Topics.List() {
+		affected[t.Name] = missing.HoldPartOf(&t)
+	}
+	for i := range list {
+		list[i].Incomplete = slices.ContainsFunc(list[i].Topics, func(topic string) bool { return affected[topic] })
+	}
+}
+
+func (ad *Admin) handleTotals(ctx context.Context, _ *struct{}, ranges call.Ranges) (totals []topicTotal, _ error) {
 	sums := map[topicTotal]int64{}
-	err := ad.cfg.Store.Scan(ctx, "", false, func(part []offsets.GroupOffset) {
-		log := part[0].Topic.Log(part[0].Partition)
-		info := ad.cfg.Reads.Reader.EstimateBounds(ctx, log, ad.cfg.Cluster.Logs.Info(log))
+	err := ad.cfg.Store.Scan(ctx, "", ranges.Contains, func(part []offsets.GroupOffset) {
+		info := ad.ledBounds(ctx, part[0].Topic, part[0].Partition, false).bounds()
 		for _, p := range part {
 			sums[topicTotal{Group: p.Group, Topic: p.Topic.ID}] += consumed(info, p)
 		}
@@ -102,28 +135,30 @@ func (ad *Admin) localTotals(ctx context.Context, _ *struct{}) (totals []topicTo
 	return totals, nil
 }
 
-// peerTotals omits unreachable peers. While two brokers both claim a partition, it counts twice.
-func (ad *Admin) peerTotals(ctx context.Context) (totals []topicTotal) {
+// gatherTotals returns the totals of the ranges that can be read, the other ranges, and their error.
+func (ad *Admin) gatherTotals(ctx context.Context) (totals []topicTotal, missing call.Ranges, _ error) {
 	if ad.cfg.Cluster.FeatureLevel() < topology.Level4 {
-		return ad.totalsOf(ctx, ad.listPeerOffsets(ctx, ""))
+		return ad.totalsFromOffsets(ctx)
 	}
-	for _, r := range ad.totals.AtLeaders(ctx, ad.cfg.Cluster.Peers.Live(), nil) {
-		if totals = append(totals, r.Value...); r.Err != nil && ctx.Err() == nil {
-			ad.cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch committed offsets from peer; group list is incomplete")
-		}
+	gathered := ad.totals.Gather(ctx, call.All, nil, electionWait)
+	for _, part := range gathered.Parts {
+		totals = append(totals, part.Value...)
 	}
-	return totals
+	return totals, gathered.Missing, gathered.Err()
 }
 
-// totalsOf converts offsets on partitions that peers lead.
-func (ad *Admin) totalsOf(ctx context.Context, list []offsets.GroupOffset) (totals []topicTotal) {
+// totalsFromOffsets is gatherTotals for a cluster whose brokers may not know that call.
+func (ad *Admin) totalsFromOffsets(ctx context.Context) (totals []topicTotal, missing call.Ranges, _ error) {
+	gathered := ad.listOffsets.Gather(ctx, call.All, "", electionWait)
+	list := ad.offsetsOf(gathered)
 	topics := map[uuid.UUID]topology.Topic{}
 	for _, p := range list {
 		topics[p.Topic.ID] = *p.Topic
 	}
-	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)))
+	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)), 0)
 	for _, p := range list {
-		totals = append(totals, topicTotal{p.Group, p.Topic.ID, consumed(ends.info(p.Topic.Log(p.Partition)), p)})
+		bounds, _ := ends.of(p.Topic, p.Partition)
+		totals = append(totals, topicTotal{p.Group, p.Topic.ID, consumed(bounds, p)})
 	}
-	return totals
+	return totals, append(gathered.Missing, ends.missing...), cmp.Or(gathered.Err(), ends.err)
 }

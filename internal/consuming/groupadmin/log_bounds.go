@@ -2,15 +2,15 @@ package groupadmin
 
 import (
 	"context"
-	"slices"
+	"time"
 
 	"github.com/google/uuid"
 
-	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/committed"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // topicBounds holds the bounds of the partitions that a broker leads. Those never written are
@@ -26,6 +26,8 @@ type partitionBounds struct {
 	End       topology.Offset    `json:"end"` // high watermark
 	// Transactions is set for a log that has any. Its HighWatermark equals End.
 	Transactions *core.TxnBounds `json:"transactions,omitempty"`
+	// Size is set only in response to a request for a single topic.
+	Size *committed.Size `json:"size,omitempty"`
 }
 
 func (l partitionBounds) bounds() committed.Bounds {
@@ -35,75 +37,61 @@ func (l partitionBounds) bounds() committed.Bounds {
 	return committed.Plain(data.LogInfo{Start: l.Start, HighWatermark: l.End})
 }
 
-// logBounds holds log bounds as reported by the leaders. For other logs it falls back to the local
-// bounds, which lag on a follower and are zero on a broker that is not a replica.
+// logBounds holds the bounds of some topics' logs, as reported by their leaders.
 type logBounds struct {
-	logs     clusterview.Logs
 	reported map[topology.LogID]partitionBounds
+	missing  call.Ranges
+	err      error // nil if no range is missing
 }
 
-// info returns the bounds of log.
-func (e logBounds) info(log topology.LogID) committed.Bounds {
-	info := e.logs.Info(log)
-	if l, ok := e.reported[log]; ok && (l.End >= info.HighWatermark || l.Transactions != nil) {
-		return l.bounds()
-	}
-	return committed.Plain(info)
+// of returns the bounds of a partition of one of the topics, and whether they are known.
+func (e logBounds) of(t *topology.Topic, p topology.Partition) (committed.Bounds, bool) {
+	return e.reported[t.Log(p)].bounds(), !e.missing.Contains(t.PartitionToken(p))
 }
 
-// records returns the number of records in t, memoized in known.
-func (e logBounds) records(t topology.Topic, known map[uuid.UUID]int64) int64 {
-	n, ok := known[t.ID]
-	if !ok {
-		for p := range topology.Partition(t.Partitions) {
-			n += e.info(t.Log(p)).Lag(0, t.MarginsOf(p))
-		}
-		known[t.ID] = n
+// records returns the number of records in the known partitions of t.
+func (e logBounds) records(t *topology.Topic) (n int64) {
+	for p := range topology.Partition(t.Partitions) {
+		bounds, _ := e.of(t, p)
+		n += bounds.Lag(0, t.MarginsOf(p))
 	}
 	return n
 }
 
-// Ends returns the bounds of the partitions of t that peers lead or that have transactions. It omits
-// peers that do not respond in time.
-func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds {
-	known := map[topology.Partition]committed.Bounds{}
-	for log, l := range ad.logBounds(ctx, []topology.Topic{t}).reported {
-		known[log.Partition] = l.bounds()
+// Ends returns the leaders' reports about the partitions of t. It omits the partitions that no leader
+// serves now.
+func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report {
+	known := map[topology.Partition]committed.Report{}
+	for log, l := range ad.logBounds(ctx, []topology.Topic{t}, 0).reported {
+		known[log.Partition] = committed.Report{Bounds: l.bounds(), Size: l.Size}
 	}
 	return known
 }
 
-// logBounds fetches the bounds of the topics' partitions from their leaders.
-func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBounds {
-	e := logBounds{logs: ad.cfg.Cluster.Logs, reported: map[topology.LogID]partitionBounds{}}
-	known := make(map[uuid.UUID]topology.Topic, len(topics))
+// Bounds fetches the bounds of the topics' logs from their leaders, without waiting for an election.
+// The function that it returns also reports whether a partition's bounds are known.
+func (ad *Admin) Bounds(ctx context.Context, topics []topology.Topic) func(*topology.Topic, topology.Partition) (committed.Bounds, bool) {
+	return ad.logBounds(ctx, topics, 0).of
+}
+
+func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic, patience time.Duration) logBounds {
+	byID := make(map[uuid.UUID]topology.Topic, len(topics))
 	ids := make([]uuid.UUID, 0, len(topics))
 	for _, t := range topics {
-		if _, twice := known[t.ID]; twice {
-			continue
-		}
-		if known[t.ID] = t; !ad.cfg.Cluster.LeadsAll(t) {
+		if _, twice := byID[t.ID]; !twice {
+			byID[t.ID] = t
 			ids = append(ids, t.ID)
 		}
-		for _, l := range ad.ledBounds(ctx, t) {
-			if l.Transactions != nil {
-				e.reported[t.Log(l.Partition)] = l
-			}
-		}
 	}
-	if len(ids) == 0 {
-		return e
-	}
-	for _, r := range clusterview.AskLeaders(ctx, ad.cfg.Cluster, ad.ends, ids) {
-		if r.Err != nil {
-			ad.cfg.Logger.Debug().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to fetch log bounds from leader; reporting local bounds")
-		}
-		for _, of := range r.Value {
-			t, ok := known[of.Topic]
+	gathered := ad.ends.Gather(ctx, call.PartitionsOf(topics...), ids, patience)
+	e := logBounds{reported: map[topology.LogID]partitionBounds{}, missing: gathered.Missing, err: gathered.Err()}
+	for _, part := range gathered.Parts {
+		for _, of := range part.Value {
+			t := byID[of.Topic]
 			for _, l := range of.Logs {
-				// Two brokers may briefly both claim leadership.
-				if log := t.Log(l.Partition); ok && l.Partition >= 0 && int(l.Partition) < t.Partitions && l.Start >= 0 && l.End >= l.Start && l.End >= e.reported[log].End {
-					e.reported[log] = l
+				isValid := l.Partition >= 0 && int(l.Partition) < t.Partitions && l.Start >= 0 && l.End >= l.Start
+				if isValid && part.Ranges.Contains(t.PartitionToken(l.Partition)) {
+					e.reported[t.Log(l.Partition)] = l
 				}
 			}
 		}
@@ -111,32 +99,23 @@ func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic) logBoun
 	return e
 }
 
-// ledBounds returns the bounds of the partitions of t that this broker leads.
-func (ad *Admin) ledBounds(ctx context.Context, t topology.Topic) (list []partitionBounds) {
-	for p := range topology.Partition(t.Partitions) {
-		if !ad.cfg.Cluster.Leads(t, p) {
-			continue
-		}
-		b := ad.cfg.Reads.Reader.EstimateBounds(ctx, t.Log(p), ad.cfg.Cluster.Logs.Info(t.Log(p)))
-		l := partitionBounds{Partition: p, Start: b.Start, End: b.HighWatermark}
-		if b.Transactional {
-			l.Transactions = new(b.TxnBounds)
-		}
-		list = append(list, l)
-	}
-	return list
-}
-
-func (ad *Admin) handleEnds(ctx context.Context, ids []uuid.UUID) ([]topicBounds, error) {
+func (ad *Admin) handleEnds(ctx context.Context, ids []uuid.UUID, ranges call.Ranges) ([]topicBounds, error) {
+	isDetailed := len(ids) == 1
 	list := []topicBounds{}
 	for _, id := range ids {
 		t, ok := ad.cfg.Cluster.Topics.ByID(id)
 		if !ok {
 			continue
 		}
-		of := topicBounds{Topic: id, Logs: ad.ledBounds(ctx, t)}
-		if len(ids) > 1 {
-			of.Logs = slices.DeleteFunc(of.Logs, func(l partitionBounds) bool { return l.End == 0 })
+		of := topicBounds{Topic: id}
+		for p := range topology.Partition(t.Partitions) {
+			if !ranges.Contains(t.PartitionToken(p)) {
+				continue
+			}
+			l := ad.ledBounds(ctx, &t, p, isDetailed)
+			if isDetailed || l.End > 0 {
+				of.Logs = append(of.Logs, l)
+			}
 		}
 		if len(of.Logs) > 0 {
 			list = append(list, of)
@@ -145,7 +124,19 @@ func (ad *Admin) handleEnds(ctx context.Context, ids []uuid.UUID) ([]topicBounds
 	return list, nil
 }
 
-// Bounds fetches the bounds of the topics' logs from their leaders.
-func (ad *Admin) Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) committed.Bounds {
-	return ad.logBounds(ctx, topics).info
+// ledBounds returns the bounds of a partition that this broker leads.
+func (ad *Admin) ledBounds(ctx context.Context, t *topology.Topic, p topology.Partition, withSize bool) partitionBounds {
+	log := t.Log(p)
+	info := ad.cfg.Cluster.Logs.Info(log)
+	b := ad.cfg.Reads.Reader.EstimateBounds(ctx, log, info)
+	l := partitionBounds{Partition: p, Start: b.Start, End: b.HighWatermark}
+	if b.Transactional {
+		l.Transactions = new(b.TxnBounds)
+	} else { // records on a quorum count even if this broker has not written them yet
+		l.End = max(l.End, ad.cfg.Cluster.Logs.HighWatermark(log))
+	}
+	if withSize && ad.cfg.Ring.HoldsAllRecords(log, t.Layout()) {
+		l.Size = &committed.Size{Bytes: info.Bytes, Segments: info.Segments, Oldest: info.Oldest.UTC(), Newest: info.Newest.UTC()}
+	}
+	return l
 }

@@ -1,13 +1,14 @@
 package groupadmin
 
 import (
+	"cmp"
 	"context"
-	"fmt"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Progress describes a group's committed offset on a partition that this broker leads.
@@ -28,18 +29,17 @@ type Progress struct {
 }
 
 // progressReloads is how many calls of Progress load all offsets after a leadership change. One is
-// not enough, because some offset logs may be incomplete at first.
+// not enough, because this broker may not know all topics at first.
 const progressReloads = 3
 
-// Progress yields the progress of the group named only, or of all groups if it is empty, on the
-// partitions that this broker leads. Topics without committed offsets cost nothing, except for the
-// full scans after a leadership change.
-func (ad *Admin) Progress(ctx context.Context, only string, yield func(Progress)) error {
+// Progress yields the progress of the group named only, or of all groups if it is empty, in some
+// ranges that this broker serves. After an error, it has omitted the partitions that it cannot load.
+// Topics without committed offsets cost nothing, except for the full scans after a leadership change.
+func (ad *Admin) Progress(ctx context.Context, only string, ranges call.Ranges, yield func(Progress)) (failure error) {
 	if left := ad.reloads.Load(); left > 0 {
-		if err := ad.cfg.Store.LoadAll(ctx, false); err != nil {
-			return fmt.Errorf("load committed offsets: %w", err)
-		}
-		if only == "" { // a burst of single-group queries must not use up the reloads
+		failure = ad.cfg.Store.LoadWithin(ctx, ranges.Contains)
+		loadedAll := failure == nil && slices.Equal(ranges, call.LedBy(ad.cfg.Ring, ad.cfg.Cluster.Self))
+		if loadedAll && only == "" { // a burst of single-group queries must not use up the reloads
 			ad.reloads.CompareAndSwap(left, left-1)
 		}
 	}
@@ -47,26 +47,29 @@ func (ad *Admin) Progress(ctx context.Context, only string, yield func(Progress)
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		ad.progressOn(ctx, tp, only, yield)
+		failure = cmp.Or(failure, ad.progressOn(ctx, tp, only, ranges, yield))
 	}
-	return nil
+	return failure
 }
 
 // progressOn is Progress for one topic.
-func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string, yield func(Progress)) {
+func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string, ranges call.Ranges, yield func(Progress)) (failure error) {
 	t := tp.Topic
 	if !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return only == "" || l.Has(only) }) {
-		return
+		return nil
 	}
-	known := make([]bool, t.Partitions) // offsets are loaded; a new leader may lack them
-	for p := range known {
-		_, err := ad.cfg.Store.Load(tp, topology.Partition(p))
-		known[p] = err == nil
+	known := make([]bool, t.Partitions) // it is in the ranges, and its offsets are loaded
+	for p := range topology.Partition(t.Partitions) {
+		if ranges.Contains(t.PartitionToken(p)) {
+			_, err := ad.cfg.Store.Load(tp, p)
+			known[p] = err == nil
+			failure = cmp.Or(failure, err)
+		}
 	}
 	committed := make([]map[string]offsets.Entry, t.Partitions)
 	began := map[string]int64{} // each group's oldest commit time, for partitions without an offset
 	for _, l := range tp.Loaded() {
-		if !ad.cfg.Store.IsLed(l) || int(l.Source.Partition) >= t.Partitions {
+		if !ad.cfg.Store.IsLed(l) || int(l.Source.Partition) >= t.Partitions || !known[l.Source.Partition] {
 			continue
 		}
 		committed[l.Source.Partition] = l.Entries(only)
@@ -78,12 +81,12 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 	}
 	now, ok := ad.cfg.Cluster.Topics.ByID(t.ID)
 	if !ok || now.State == topology.TopicDeleted {
-		return
+		return nil
 	}
 	t.Margins = now.Margins                     // an import loads offsets before it sets them
 	infos := make([]data.LogInfo, t.Partitions) // HighWatermark is the visible end
 	for p := range topology.Partition(t.Partitions) {
-		if known[p] || committed[p] != nil {
+		if known[p] {
 			infos[p] = ad.cfg.Cluster.Logs.Info(t.Log(p))
 			if b := ad.cfg.Reads.Reader.EstimateBounds(ctx, t.Log(p), infos[p]); b.Transactional {
 				infos[p].HighWatermark = b.Visible
@@ -97,7 +100,7 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 		for p := range topology.Partition(t.Partitions) {
 			info := &infos[p]
 			pos, stored := committed[p][group]
-			if !stored && (info.HighWatermark == 0 || !known[p]) {
+			if !stored && info.HighWatermark == 0 { // empty or unknown
 				continue
 			}
 			if !stored {
@@ -114,4 +117,5 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			yield(progress)
 		}
 	}
+	return failure
 }

@@ -17,6 +17,9 @@ import (
 // NameCheckTimeout limits how long an unavailable coordinator delays a native consumer.
 const NameCheckTimeout = 500 * time.Millisecond
 
+// electionWait is how long the list of groups waits for a coordinator.
+const electionWait = 2 * time.Second
+
 // Admin extends the administration of native groups to the Kafka groups of the whole cluster.
 type Admin struct {
 	NativeGroups
@@ -28,7 +31,7 @@ type peerCalls struct {
 	*call.Set
 
 	exists   call.Call[string, bool]
-	list     call.Call[struct{}, []topology.GroupSummary]
+	list     call.Query[struct{}, []topology.GroupSummary]
 	describe call.Call[string, topology.GroupDetail]
 	move     call.Call[moveRequest, struct{}]
 	delete   call.Call[string, struct{}]
@@ -43,7 +46,7 @@ func newPeerCalls(co *Coordinator) peerCalls {
 	return peerCalls{
 		Set:      set,
 		exists:   call.New(set, "kafka-groups/exists", co.exists),
-		list:     call.New(set, "kafka-groups/list", co.summaries),
+		list:     call.NewQuery(set, "kafka-groups/list", co.cfg.Ring, call.InternalLogs, co.summaries),
 		describe: call.New(set, "kafka-groups/describe", co.detail),
 		move:     call.New(set, "kafka-groups/move", co.move),
 		delete:   call.New(set, "kafka-groups/delete", co.remove),
@@ -71,7 +74,7 @@ func (a Admin) isKafka(ctx context.Context, group string) (bool, error) {
 // targetsKafka is isKafka, except that an existing native group takes precedence, as in Group. Its
 // administration therefore does not depend on the Kafka coordinator.
 func (a Admin) targetsKafka(ctx context.Context, group string) (bool, error) {
-	if _, native := a.NativeGroups.Group(ctx, group); native {
+	if a.HasGroup(ctx, group) {
 		return false, nil
 	}
 	return a.isKafka(ctx, group)
@@ -88,29 +91,44 @@ func (a Admin) CheckNativeName(ctx context.Context, group string) error {
 	return nil
 }
 
-// Groups lists all groups by name. It omits the Kafka groups of unreachable brokers.
-func (a Admin) Groups(ctx context.Context) []topology.GroupSummary {
-	cfg, list := a.co.cfg, a.NativeGroups.Groups(ctx)
-	if cfg.FeatureLevel() < topology.Level3 {
-		return list
+// Groups lists all groups by name. With core.ErrPartialList, it returns those that it could read.
+func (a Admin) Groups(ctx context.Context) ([]topology.GroupSummary, error) {
+	list, partial := a.NativeGroups.Groups(ctx)
+	if a.co.cfg.FeatureLevel() < topology.Level3 {
+		return list, partial
 	}
-	for _, r := range a.co.calls.list.AtLeaders(ctx, append(cfg.Cluster.Live(), cfg.Self), struct{}{}) {
-		if list = append(list, r.Value...); r.Err != nil && ctx.Err() == nil {
-			cfg.Logger.Warn().Err(r.Err).Int("peer", int(r.Broker)).Msg("failed to list Kafka groups; group list is incomplete")
-		}
+	patience := electionWait
+	if partial != nil {
+		patience = 0 // the native groups have used it up
+	}
+	gathered := a.co.calls.list.Gather(ctx, call.PartitionsOf(topology.GroupsTopic), struct{}{}, patience)
+	if partial == nil && gathered.Err() != nil {
+		partial = fmt.Errorf("%w (%v)", core.ErrPartialList, gathered.Err())
+	}
+	for _, part := range gathered.Parts {
+		list = append(list, part.Value...)
 	}
 	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
-	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name })
+	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), partial
 }
 
-// Group describes a group of either kind.
-func (a Admin) Group(ctx context.Context, name string) (topology.GroupDetail, bool) {
-	native, ok := a.NativeGroups.Group(ctx, name)
-	if ok || a.co.cfg.FeatureLevel() < topology.Level3 {
-		return native, ok
+// Group describes a group of either kind, with the errors of the native groups. If only the lag of a
+// Kafka group is unknown, the error comes with its committed offsets, which a recovery needs.
+func (a Admin) Group(ctx context.Context, name string) (none topology.GroupDetail, _ error) {
+	native, nativeErr := a.NativeGroups.Group(ctx, name)
+	if !core.IsGroupNotFound(nativeErr) || a.co.cfg.FeatureLevel() < topology.Level3 {
+		return native, nativeErr
 	}
 	d, err := a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(name), name)
-	return d, err == nil
+	switch {
+	case errors.Is(err, topology.ErrUnknownGroup):
+		return none, nativeErr
+	case err != nil:
+		return none, fmt.Errorf("%w (%v)", core.ErrGroupUnconfirmed, err)
+	case d.Incomplete:
+		return d, fmt.Errorf("%w: a partition of group %q has no reachable leader", topology.ErrUnavailable, name)
+	}
+	return d, nil
 }
 
 // Seek moves the committed offsets of a group. A Kafka group must be empty, even with r.Force.
@@ -191,14 +209,16 @@ func (co *Coordinator) exists(ctx context.Context, group string) (exists bool, e
 	return exists, err
 }
 
-func (co *Coordinator) summaries(ctx context.Context, _ struct{}) (list []topology.GroupSummary, _ error) {
-	err := co.Progress(ctx, "", func(g Progress) { list = append(list, g.summary()) })
+func (co *Coordinator) summaries(ctx context.Context, _ struct{}, ranges call.Ranges) (list []topology.GroupSummary, _ error) {
+	err := co.Progress(ctx, "", ranges, func(g Progress) { list = append(list, g.summary()) })
 	return list, err
 }
 
+// detail marks a description as Incomplete if it lacks the bounds of a partition. Its committed offsets
+// are valid, and suffice for a seek.
 func (co *Coordinator) detail(ctx context.Context, group string) (d topology.GroupDetail, err error) {
 	if group != "" {
-		err = co.Progress(ctx, group, func(g Progress) { d = g.detail() })
+		err = co.progressOf(ctx, group, func(g Progress) { d = g.detail() })
 	}
 	if d.Name == "" {
 		return d, cmp.Or(err, topology.ErrUnknownGroup)

@@ -18,9 +18,7 @@ func (leaderless) Leader(token.Token) (topology.Ordinal, error) { return 0, topo
 // oneNativeGroup holds the group "native".
 type oneNativeGroup struct{ NativeGroups }
 
-func (oneNativeGroup) Group(_ context.Context, name string) (topology.GroupDetail, bool) {
-	return topology.GroupDetail{}, name == "native"
-}
+func (oneNativeGroup) HasGroup(_ context.Context, name string) bool { return name == "native" }
 
 func (oneNativeGroup) Seek(context.Context, string, topology.SeekRequest) ([]topology.PositionChange, error) {
 	return nil, nil

@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/committed"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
@@ -24,6 +25,7 @@ type Config struct {
 	// ExpiryTime returns the current time for the purposes of Retention; default time.Now.
 	ExpiryTime func() time.Time
 
+	Ring   call.Ring
 	Topics Topics
 	Native NativeGroups
 	// HighWatermark returns the committed end of the local replica of a log.
@@ -51,8 +53,10 @@ type Topics interface {
 
 // NativeGroups administers the groups of the HTTP consumer API.
 type NativeGroups interface {
-	Groups(ctx context.Context) []topology.GroupSummary
-	Group(ctx context.Context, name string) (topology.GroupDetail, bool)
+	Groups(ctx context.Context) ([]topology.GroupSummary, error)
+	Group(ctx context.Context, name string) (topology.GroupDetail, error)
+	// HasGroup reports whether a group exists, as far as the ranges can be read now.
+	HasGroup(ctx context.Context, name string) bool
 	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
 	DeleteGroup(ctx context.Context, group string) error
 	DeleteGroupTopic(ctx context.Context, group, topic string) error
@@ -62,6 +66,6 @@ type NativeGroups interface {
 
 	// PlanSeek resolves the targets of a seek for a group with the given committed offsets.
 	PlanSeek(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error)
-	// Bounds fetches the bounds of the topics' logs from their leaders.
-	Bounds(ctx context.Context, topics []topology.Topic) func(topology.LogID) committed.Bounds
+	// Bounds fetches the bounds of the topics' logs from their leaders, and says which are known.
+	Bounds(ctx context.Context, topics []topology.Topic) func(*topology.Topic, topology.Partition) (committed.Bounds, bool)
 }

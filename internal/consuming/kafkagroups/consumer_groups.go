@@ -123,7 +123,7 @@ func (co *Coordinator) AlterGroupConfig(ctx context.Context, c core.Caller, grou
 }
 
 func (co *Coordinator) configure(ctx context.Context, r configRequest) (struct{}, error) {
-	if _, native := co.cfg.Native.Group(ctx, r.Group); native {
+	if co.cfg.Native.HasGroup(ctx, r.Group) {
 		return struct{}{}, fmt.Errorf("%w: %q is a group of the HTTP consumer API", topology.ErrConflict, r.Group)
 	}
 	if err := co.checkName(ctx, r.Group); errors.Is(err, core.ErrInconsistentProtocol) { // a config would create the group

@@ -122,7 +122,7 @@ func (co *Coordinator) checkName(ctx context.Context, group string) error {
 	if exists, err := co.exists(ctx, group); err != nil || exists {
 		return err
 	}
-	if _, native := co.cfg.Native.Group(ctx, group); native {
+	if co.cfg.Native.HasGroup(ctx, group) {
 		return fmt.Errorf("%w: %q is a group of the HTTP consumer API", core.ErrInconsistentProtocol, group)
 	}
 	if co.cfg.IsQueue == nil {
@@ -269,7 +269,10 @@ func partitionOf(o *core.KafkaOffset) groupmachine.Partition {
 // CommitOffsets implements core.KafkaGroups.
 func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, offsets []core.KafkaOffset) error {
 	if s.MemberID == "" && s.ClientHost != "" { // from a Kafka client, and possibly a tool
-		co.countBack(ctx, offsets)
+		err := co.countBack(ctx, offsets)
+		if err != nil {
+			return err
+		}
 	}
 	return co.commit(ctx, c, s.Group, offsets, func(m *groupmachine.Machine, valid []groupmachine.Offset, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
 		m.Commit(time.Now(), c.Principal, s, valid, reply)

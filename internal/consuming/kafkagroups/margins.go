@@ -26,26 +26,34 @@ func (co *Coordinator) skipMargin(o *core.KafkaOffset, topic uuid.UUID) {
 // countBack completes the arithmetic of tools that move a group back by n, such as
 // "kafka-consumer-groups --shift-by". An offset that lies n before the end of a margin, in its upper
 // half, becomes the offset n before the margin. It never raises an offset, so a wrong guess can repeat
-// records but not skip any.
-func (co *Coordinator) countBack(ctx context.Context, offsets []core.KafkaOffset) {
+// records but not skip any. It fails if the start of such a partition is unknown.
+func (co *Coordinator) countBack(ctx context.Context, offsets []core.KafkaOffset) error {
 	var topics []topology.Topic
-	moved := map[*core.KafkaOffset]topology.LogID{}
+	moved := map[*core.KafkaOffset]*topology.Topic{}
 	for i := range offsets {
 		o := &offsets[i]
 		t, _ := co.cfg.Topics.Lookup(o.Topic)
 		margins := t.MarginsOf(o.Partition)
 		for _, run := range margins {
 			if n := run[1] - o.Offset; o.Err == nil && n > 0 && n <= min((run[1]-run[0])/2, maxCountBack) {
-				o.Offset, moved[o], topics = margins.Shift(run[1], -int64(n)), t.Log(o.Partition), append(topics, t)
+				o.Offset = margins.Shift(run[1], -int64(n))
+				moved[o] = &t
+				topics = append(topics, t)
 				break
 			}
 		}
 	}
 	if len(moved) == 0 {
-		return
+		return nil
 	}
-	bounds := co.cfg.Native.Bounds(ctx, topics)
-	for o, log := range moved {
-		o.Offset, o.LeaderEpoch = max(o.Offset, bounds(log).Start), core.NoEpoch
+	boundsOf := co.cfg.Native.Bounds(ctx, topics)
+	for o, t := range moved {
+		bounds, known := boundsOf(t, o.Partition)
+		if !known {
+			return errUnknownBounds(t.Name, o.Partition)
+		}
+		o.Offset = max(o.Offset, bounds.Start)
+		o.LeaderEpoch = core.NoEpoch
 	}
+	return nil
 }

@@ -3,6 +3,7 @@ package kafkagroups
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
@@ -11,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/committed"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Progress is a group's state on the partitions that it has an offset for or is assigned. For a
@@ -22,26 +24,48 @@ type Progress struct {
 
 // PartitionProgress is a group's state on one partition.
 type PartitionProgress struct {
-	Topic     *topology.Topic
-	Partition topology.Partition
-	Committed *groupmachine.Offset // nil if there is none
-	Owner     string               // member id, or ""
-	Log       committed.Bounds
+	Topic      *topology.Topic
+	Partition  topology.Partition
+	Committed  *groupmachine.Offset // nil if there is none
+	Owner      string               // member id, or ""
+	Log        committed.Bounds
+	LogUnknown bool // no leader serves the partition, so Log is zero
 }
 
-// Progress calls yield for the named group, or for all groups if name is empty, if this broker
-// coordinates them. It copies one page of groups at a time. After an error, the groups that are
-// unavailable have been left out.
-func (co *Coordinator) Progress(ctx context.Context, name string, yield func(Progress)) (failed error) {
-	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
-	if name != "" {
-		views, err := collect(ctx, []*shard{co.logs.ShardOf(name)}, func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) { m.View(name, reply) })
-		r.report(ctx, views, true, yield)
-		return err
+func errUnknownBounds(topic string, p topology.Partition) error {
+	return fmt.Errorf("%w: no leader serves %s/%d", topology.ErrUnavailable, topic, p)
+}
+
+// CheckComplete returns topology.ErrUnavailable if the bounds of a partition are unknown.
+func (g Progress) CheckComplete() error {
+	for _, p := range g.Partitions {
+		if p.LogUnknown {
+			return errUnknownBounds(p.Topic.Name, p.Partition)
+		}
 	}
+	return nil
+}
+
+// Progress calls yield for the named group, or for all groups if name is empty, if their coordinator
+// is in the given ranges. It copies one page of groups at a time. After an error, the groups that are
+// unavailable have been left out.
+func (co *Coordinator) Progress(ctx context.Context, name string, ranges call.Ranges, yield func(Progress)) (failed error) {
+	if co.cfg.FeatureLevel() < topology.Level3 {
+		return nil
+	}
+	if name != "" {
+		if !ranges.Contains(co.logs.ShardOf(name).Token()) {
+			return nil
+		}
+		return co.progressOf(ctx, name, yield)
+	}
+	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
 	for _, s := range co.logs.Shards() {
+		if !ranges.Contains(s.Token()) {
+			continue
+		}
 		for after := ""; ; {
-			views, err := collect(ctx, []*shard{s}, func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) {
+			views, err := query(ctx, s, func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) {
 				m.ViewsAfter(after, reply)
 			})
 			if failed = cmp.Or(err, failed); len(views) == 0 {
@@ -54,6 +78,16 @@ func (co *Coordinator) Progress(ctx context.Context, name string, yield func(Pro
 	return failed
 }
 
+// progressOf calls yield if the group exists. It fails unless this broker is its coordinator.
+func (co *Coordinator) progressOf(ctx context.Context, name string, yield func(Progress)) error {
+	views, err := query(ctx, co.logs.ShardOf(name), func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) {
+		m.View(name, reply)
+	})
+	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
+	r.report(ctx, views, true, yield)
+	return err
+}
+
 // progressReader looks up each topic and the bounds of its logs once.
 type progressReader struct {
 	cfg    *Config
@@ -62,7 +96,7 @@ type progressReader struct {
 
 type topicBounds struct {
 	topology.Topic
-	bounds func(topology.LogID) committed.Bounds
+	bounds func(*topology.Topic, topology.Partition) (committed.Bounds, bool)
 }
 
 func (r *progressReader) report(ctx context.Context, views []groupmachine.View, wholeTopics bool, yield func(Progress)) {
@@ -91,7 +125,9 @@ func (r *progressReader) report(ctx context.Context, views []groupmachine.View, 
 	for _, g := range list {
 		for i := range g.Partitions {
 			p := &g.Partitions[i]
-			p.Log = r.topics[p.Topic.Name].bounds(p.Topic.Log(p.Partition))
+			bounds, known := r.topics[p.Topic.Name].bounds(p.Topic, p.Partition)
+			p.Log = bounds
+			p.LogUnknown = !known
 		}
 		yield(g)
 	}
@@ -139,7 +175,8 @@ func partitionsOf(v groupmachine.View, lookup func(string) *topology.Topic, whol
 func (g Progress) detail() topology.GroupDetail {
 	d := topology.GroupDetail{
 		Name: g.Name, Epoch: uint64(g.Generation), Members: []topology.GroupMember{}, Partitions: []topology.GroupPartition{},
-		Kafka: &topology.KafkaGroupInfo{State: string(g.State), ProtocolType: g.ProtocolType, Protocol: g.Protocol},
+		Kafka:      &topology.KafkaGroupInfo{State: string(g.State), ProtocolType: g.ProtocolType, Protocol: g.Protocol},
+		Incomplete: g.CheckComplete() != nil,
 	}
 	if g.Type == core.ConsumerGroup {
 		d.Kafka.Type = string(g.Type)
@@ -176,7 +213,7 @@ func (g Progress) detail() topology.GroupDetail {
 
 func (g Progress) summary() topology.GroupSummary {
 	d := g.detail()
-	s := topology.GroupSummary{Name: d.Name, Members: len(d.Members), Kafka: d.Kafka}
+	s := topology.GroupSummary{Name: d.Name, Members: len(d.Members), Kafka: d.Kafka, Incomplete: d.Incomplete}
 	for _, p := range d.Partitions {
 		s.Topics, s.Lag = append(s.Topics, p.Topic), s.Lag+p.Lag
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -22,19 +23,26 @@ type GroupOffset struct {
 }
 
 // List returns the offsets of a group, or of all groups if name is empty, on the partitions
-// that this broker leads. For strict, see LoadAll.
+// that this broker leads. Unless strict is set, it omits those that cannot be loaded.
 func (s *Store) List(ctx context.Context, name string, strict bool) (list []GroupOffset, _ error) {
-	if err := s.Scan(ctx, name, strict, func(part []GroupOffset) { list = append(list, part...) }); err != nil {
+	if err := s.scan(ctx, name, strict, everywhere, func(part []GroupOffset) { list = append(list, part...) }); err != nil {
 		return nil, err
 	}
 	Sort(list)
 	return list, nil
 }
 
-// Scan is List for one partition at a time, unsorted. yield must not keep its argument, which is
-// never empty.
-func (s *Store) Scan(ctx context.Context, name string, strict bool, yield func([]GroupOffset)) error {
-	if err := s.loadUnless(ctx, strict, s.isFullyCached); err != nil {
+// Scan is a strict List of the partitions within some ranges, one at a time and unsorted. yield must
+// not keep its argument, which is never empty.
+func (s *Store) Scan(ctx context.Context, name string, within func(token.Token) bool, yield func([]GroupOffset)) error {
+	return s.scan(ctx, name, true, within, yield)
+}
+
+func (s *Store) scan(ctx context.Context, name string, strict bool, within func(token.Token) bool, yield func([]GroupOffset)) error {
+	needsNoLoad := func(t topology.Topic, p topology.Partition) bool {
+		return !within(t.PartitionToken(p)) || s.isFullyCached(t, p)
+	}
+	if err := s.loadUnless(ctx, strict, needsNoLoad); err != nil {
 		return err
 	}
 	if err := s.SaveCache(); err != nil {
@@ -43,7 +51,7 @@ func (s *Store) Scan(ctx context.Context, name string, strict bool, yield func([
 	var list []GroupOffset
 	for _, t := range s.topicsInUse() {
 		for _, p := range s.partitionsInUse(t) {
-			if !s.leads(t, p) {
+			if !within(t.PartitionToken(p)) || !s.leads(t, p) {
 				continue
 			}
 			var err error

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -171,12 +172,18 @@ func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 }
 
 // LoadAll loads the partitions that this broker leads and that have committed offsets. It continues
-// past a partition that fails to load, and returns that error if strict is set.
-func (s *Store) LoadAll(ctx context.Context, strict bool) error {
-	return s.loadUnless(ctx, strict, func(topology.Topic, topology.Partition) bool { return false })
+// past a partition that fails to load, and returns that error.
+func (s *Store) LoadAll(ctx context.Context) error { return s.LoadWithin(ctx, everywhere) }
+
+func everywhere(token.Token) bool { return true }
+
+// LoadWithin is LoadAll for the partitions within some ranges.
+func (s *Store) LoadWithin(ctx context.Context, within func(token.Token) bool) error {
+	return s.loadUnless(ctx, true, func(t topology.Topic, p topology.Partition) bool { return !within(t.PartitionToken(p)) })
 }
 
-// loadUnless is LoadAll without the partitions for which skip holds.
+// loadUnless is LoadAll without the partitions for which skip holds. Unless strict is set, only a
+// sole replica reports a partition that fails to load.
 func (s *Store) loadUnless(ctx context.Context, strict bool, skip func(topology.Topic, topology.Partition) bool) (failed error) {
 	sole := s.cfg.IsSoleReplica()
 	for _, t := range s.topicsInUse() {

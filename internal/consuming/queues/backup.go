@@ -64,7 +64,7 @@ func (ld *Leader) exportLedger(ctx context.Context, t *topology.Topic, p topolog
 
 // ExportDefinitions returns the queues that this broker coordinates, without their offsets.
 func (co *Coordinator) ExportDefinitions(ctx context.Context) (groups []manifest.Group, _ error) {
-	definitions, _, err := co.coordinated(ctx)
+	definitions, err := co.coordinated(ctx)
 	for _, d := range definitions {
 		if queue := d.Queue; !d.Deleted {
 			queue.Topics = co.missingTopics(d) // the offsets name the others

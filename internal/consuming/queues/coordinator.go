@@ -49,7 +49,7 @@ func (co *Coordinator) Coordinates(ctx context.Context, name string) error {
 
 // Coordinated returns the queues that this broker coordinates.
 func (co *Coordinator) Coordinated(ctx context.Context) (list []topology.Queue, _ error) {
-	definitions, _, err := co.coordinated(ctx)
+	definitions, err := co.coordinated(ctx)
 	for _, d := range definitions {
 		if !d.Deleted && !d.ConfigOnly {
 			list = append(list, d.Queue)
@@ -59,19 +59,35 @@ func (co *Coordinator) Coordinated(ctx context.Context) (list []topology.Queue, 
 }
 
 // coordinated returns the stored definitions of the shards that this broker leads, and their number.
-func (co *Coordinator) coordinated(ctx context.Context) (all []*catalog.Definition, shards int, failure error) {
+func (co *Coordinator) coordinated(ctx context.Context) (all []*catalog.Definition, failure error) {
 	for _, shard := range co.catalogs.Shards() {
 		if co.cfg.FeatureLevel() < topology.Level5 || !shard.IsLeader() {
 			continue
 		}
 		part, err := storedDefinitions(ctx, shard)
 		if err == nil {
-			all, shards = append(all, part...), shards+1
+			all = append(all, part...)
 		} else if !errors.Is(err, topology.ErrNotLeader) {
 			failure = err
 		}
 	}
-	return all, shards, failure
+	return all, failure
+}
+
+// definitionsIn returns the definitions in some ranges, and the shards of the catalog that are there.
+func (co *Coordinator) definitionsIn(ctx context.Context, ranges call.Ranges) (all []*catalog.Definition, shards []int, _ error) {
+	for i, shard := range co.catalogs.Shards() {
+		if !ranges.Contains(shard.Token()) {
+			continue
+		}
+		part, err := storedDefinitions(ctx, shard)
+		if err != nil {
+			return nil, nil, err
+		}
+		all = append(all, part...)
+		shards = append(shards, i)
+	}
+	return all, shards, nil
 }
 
 func storedDefinitions(ctx context.Context, shard *statelog.Shard[*catalog.Machine]) ([]*catalog.Definition, error) {
@@ -166,7 +182,7 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 	}
 	listing, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
-	definitions, _, _ := co.coordinated(listing) // the other shards have their turn next time
+	definitions, _ := co.coordinated(listing) // the other shards have their turn next time
 	for _, d := range definitions {
 		attempt, cancel := context.WithTimeout(ctx, call.Timeout)
 		var err error
@@ -185,8 +201,8 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 }
 
 // addCoordinated adds the queues that this broker coordinates.
-func (co *Coordinator) addCoordinated(ctx context.Context, found *inspection) error {
-	definitions, shards, err := co.coordinated(ctx)
+func (co *Coordinator) addCoordinated(ctx context.Context, ranges call.Ranges, found *inspection) error {
+	definitions, shards, err := co.definitionsIn(ctx, ranges)
 	for _, d := range definitions {
 		if d.Deleted || d.ConfigOnly {
 			continue
@@ -195,30 +211,23 @@ func (co *Coordinator) addCoordinated(ctx context.Context, found *inspection) er
 		listed.SQS = nil
 		found.Queues = append(found.Queues, listed)
 	}
-	found.Shards = shards
+	found.Shards = len(shards)
 	return err
 }
 
-// handleReaders omits the shards that it cannot serve.
-func (co *Coordinator) handleReaders(ctx context.Context, topics []string) (readers, error) {
-	found := readers{Revisions: map[string]map[string]int64{}}
+func (co *Coordinator) handleReaders(ctx context.Context, topics []string, ranges call.Ranges) (readers, error) {
+	definitions, shards, err := co.definitionsIn(ctx, ranges)
+	if err != nil {
+		return readers{}, err
+	}
+	found := readers{Shards: shards, Revisions: map[string]map[string]int64{}}
 	for _, topic := range topics {
 		found.Revisions[topic] = map[string]int64{}
 	}
-	for i, shard := range co.catalogs.Shards() {
-		if !shard.IsLeader() {
-			continue
-		}
-		definitions, err := storedDefinitions(ctx, shard)
-		if err != nil {
-			continue
-		}
-		found.Shards = append(found.Shards, i)
-		for _, d := range definitions {
-			for _, topic := range d.Topics {
-				if queues := found.Revisions[topic]; queues != nil {
-					queues[d.Name] = d.Revision
-				}
+	for _, d := range definitions {
+		for _, topic := range d.Topics {
+			if queues := found.Revisions[topic]; queues != nil {
+				queues[d.Name] = d.Revision
 			}
 		}
 	}

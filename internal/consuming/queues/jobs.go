@@ -27,7 +27,7 @@ type Jobs struct {
 	job     call.Call[jobRequest, jobResult]
 	list    call.Call[listRequest, listResult]
 	purge   call.Call[purgeRequest, purgeResult]
-	workers call.Call[string, workersResult]
+	workers call.Query[string, workersResult]
 
 	retention call.Call[retentionQuery, core.TopicRetention]
 	history   call.Call[history.Query, history.Report]
@@ -58,7 +58,7 @@ func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	j.job = call.New(set, "queues/job", handler.handleJob)
 	j.list = call.New(set, "queues/jobs", handler.handleList)
 	j.purge = call.New(set, "queues/purge", handler.handlePurge)
-	j.workers = call.New(set, "queues/workers", s.handleWorkers)
+	j.workers = call.NewQuery(set, "queues/workers", s.cfg.Ring, call.InternalLogs, s.handleWorkers)
 	j.retention = call.New(set, "queues/retention", s.Leader.handleRetention)
 	j.history = call.New(set, "queues/history", s.Leader.handleHistory)
 	return j

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -27,6 +28,7 @@ type Leader struct {
 	rotations  rotations
 	rates      *ratelimit.Gate
 	pulls      singleflight.Group
+	opened     atomic.Pointer[openedRanges]
 	unfinished chan struct{} // wakes maintain
 
 	memory    *fair.Pool // of entries; shared with the Coordinator's definitions

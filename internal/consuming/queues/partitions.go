@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
@@ -148,6 +149,11 @@ func (ld *Leader) closeAndOpen() {
 			pt.expireCursors(true)
 		}
 	}
+	ld.openLed()
+}
+
+// openLed opens the ledgers of the partitions that this broker leads.
+func (ld *Leader) openLed() {
 	for _, t := range ld.cfg.Topics.List() {
 		ledgers := topology.LedgersTopic(t.ID)
 		if !ld.cfg.HasLogs(ledgers) {
@@ -157,6 +163,31 @@ func (ld *Leader) closeAndOpen() {
 			if _, err := ld.cfg.Cluster.Lead(t.PartitionToken(p)); err == nil && ld.hasLedger(&t, ledgers, p) {
 				_, _ = ld.open(&t, p) // a request or the next pass tries again
 			}
+		}
+	}
+}
+
+// openedRanges records that the ledgers of some ranges were opened after the last change of leadership.
+type openedRanges struct {
+	ranges  call.Ranges
+	changed <-chan struct{} // replaced at the next change
+}
+
+// eachIn calls fn for every ledger in some ranges that this broker serves. A new leader opens them first.
+func (ld *Leader) eachIn(ranges call.Ranges, fn func(*partition, *topology.Topic)) {
+	if ld.cfg.FeatureLevel() < topology.Level5 {
+		return
+	}
+	changed := ld.cfg.Cluster.Changed()
+	last := ld.opened.Load()
+	if last == nil || last.changed != changed || !slices.Equal(last.ranges, ranges) {
+		ld.openLed()
+		ld.opened.Store(&openedRanges{ranges, changed})
+	}
+	for _, pt := range ld.partitions.all() {
+		t, exists := ld.cfg.Topics.ByID(pt.log.Topic)
+		if exists && ranges.Contains(pt.token) {
+			fn(pt, &t)
 		}
 	}
 }

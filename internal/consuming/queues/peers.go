@@ -31,8 +31,8 @@ type calls struct {
 	lease   call.Call[leaseRequest, leaseResult]
 	hurry   call.Call[rotatingMember, call.None]
 	settle  call.Call[settleRequest, []int]
-	inspect call.Call[inspectRequest, inspection]
-	readers call.Call[[]string, readers]
+	inspect call.Query[inspectRequest, inspection]
+	readers call.Query[[]string, readers]
 	restore call.Call[restoreRequest, call.None]
 	tokens  call.Call[ratelimit.Request, ratelimit.Grant]
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // statusReadTime is how long a request for counts reads ahead, over all partitions.
@@ -62,10 +63,10 @@ func (pt *partition) definitions(ctx context.Context) (list []*ledger.Definition
 	return list, err
 }
 
-// Progress calls fn for the named queue, or for all if name is empty, on each partition that this
-// broker serves. After an error it has omitted some.
-func (ld *Leader) Progress(ctx context.Context, name string, fn func(*topology.Queue, topology.QueuePartition)) error {
-	return ld.progress(ctx, name, func(q *ledger.Queue, p topology.QueuePartition) func() {
+// Progress calls fn for the named queue, or for all if name is empty, on each partition in some
+// ranges that this broker serves. After an error it has omitted some.
+func (ld *Leader) Progress(ctx context.Context, name string, ranges call.Ranges, fn func(*topology.Queue, topology.QueuePartition)) error {
+	return ld.progress(ctx, name, ranges, func(q *ledger.Queue, p topology.QueuePartition) func() {
 		queue := &q.Queue
 		return func() { fn(queue, p) }
 	})
@@ -73,9 +74,9 @@ func (ld *Leader) Progress(ctx context.Context, name string, fn func(*topology.Q
 
 // progress calls visit with the ledger's lock, and then its result without, for the named queue or all.
 // It first reads ahead, for a bounded time, so that delayed and filtered records do not count as backlog.
-func (ld *Leader) progress(ctx context.Context, name string, visit func(*ledger.Queue, topology.QueuePartition) func()) (failure error) {
+func (ld *Leader) progress(ctx context.Context, name string, ranges call.Ranges, visit func(*ledger.Queue, topology.QueuePartition) func()) (failure error) {
 	deadline := time.Now().Add(statusReadTime)
-	ld.eachServed(func(pt *partition, t *topology.Topic) {
+	ld.eachIn(ranges, func(pt *partition, t *topology.Topic) {
 		p := pt.log.Partition
 		definitions, err := pt.definitions(ctx)
 		failure = cmp.Or(failure, err)

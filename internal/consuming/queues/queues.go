@@ -50,6 +50,7 @@ const (
 // Config holds the dependencies of a Service. The fields from CheckPush on are optional.
 type Config struct {
 	statelog.Config
+	Ring        call.Ring
 	Topics      Topics
 	Records     clusterview.Logs // as consumers see them
 	Reads       *read.Service
@@ -155,8 +156,8 @@ func New(cfg Config) *Service {
 		lease:   call.New(set, "queues/lease", ld.handleLease),
 		hurry:   call.New(set, "queues/hurry", ld.rotations.handleHurry),
 		settle:  call.New(set, "queues/settle", ld.handleSettle),
-		inspect: call.New(set, "queues/inspect", s.handleInspect),
-		readers: call.New(set, "queues/readers", co.handleReaders),
+		inspect: call.NewQuery(set, "queues/inspect", cfg.Ring, call.InternalLogs, s.handleInspect),
+		readers: call.NewQuery(set, "queues/readers", cfg.Ring, call.InternalLogs, co.handleReaders),
 		restore: call.New(set, "queues/restore", ld.handleRestore).WithTimeout(restoreTimeout),
 		tokens:  call.NewFrom(set, "queues/tokens", co.handleTokens),
 	}

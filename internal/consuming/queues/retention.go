@@ -196,16 +196,28 @@ func (pr *peers) findReaders(ctx context.Context, topics []string) (revisions ma
 	for _, topic := range topics {
 		revisions[topic] = map[string]int64{}
 	}
-	covered := map[int]bool{}
-	for _, result := range pr.readers.AtLeaders(ctx, append(pr.cfg.Cluster.Live(), pr.cfg.Self), topics) {
-		for _, shard := range result.Value.Shards {
-			covered[shard] = true
+	gathered := pr.readers.Gather(ctx, call.PartitionsOf(topology.QueuesTopic), topics, 0)
+	for _, part := range gathered.Parts {
+		if !part.Value.covers(part.Ranges) {
+			return nil, false
 		}
 		for _, topic := range topics {
-			maps.Copy(revisions[topic], result.Value.Revisions[topic])
+			maps.Copy(revisions[topic], part.Value.Revisions[topic])
 		}
 	}
-	return revisions, len(covered) == topology.QueuesTopic.Partitions
+	return revisions, gathered.Err() == nil
+}
+
+// covers reports whether r has every shard in the ranges. A broker of release 0.6.0 or earlier omits a
+// shard that it cannot load, instead of failing.
+func (r readers) covers(ranges call.Ranges) bool {
+	for shard := range topology.QueuesTopic.Partitions {
+		isWanted := ranges.Contains(topology.QueuesTopic.PartitionToken(topology.Partition(shard)))
+		if isWanted && !slices.Contains(r.Shards, shard) {
+			return false
+		}
+	}
+	return true
 }
 
 // updateFloors publishes the floors for AdmitRecords, which must not wait for a ledger.

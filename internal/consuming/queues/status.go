@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/consuming/queues/ratelimit"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -28,7 +29,7 @@ type inspection struct {
 	Entries    []topology.QueueEntry     `json:"entries,omitempty"`
 	Members    []topology.GroupMember    `json:"members,omitempty"` // from the coordinator
 
-	Shards int               `json:"shards,omitempty"` // of the catalog that Queues covers
+	Shards int               `json:"shards,omitempty"` // of the catalog that Queues covers; for older brokers
 	Queues []listedQueue     `json:"queues,omitempty"`
 	Totals map[string]totals `json:"totals,omitempty"` // by queue, over the partitions that the broker serves
 }
@@ -47,14 +48,15 @@ type totals struct {
 
 func isRateLimited(p topology.QueuePartition) bool { return p.Limit == topology.LimitRate }
 
-// handleInspect omits the partitions that it cannot serve. The caller notices that by their number.
-func (s *Service) handleInspect(ctx context.Context, r inspectRequest) (found inspection, err error) {
+// handleInspect omits a partition whose ledger is loading or lacks the queue, so that the other queues
+// stay readable. The caller notices that by their number.
+func (s *Service) handleInspect(ctx context.Context, r inspectRequest, ranges call.Ranges) (found inspection, err error) {
 	if r.DefinitionsOnly {
-		err = s.Coordinator.addCoordinated(ctx, &found)
+		err = s.Coordinator.addCoordinated(ctx, ranges, &found)
 		return found, err
 	}
 	found.Totals = map[string]totals{}
-	_ = s.Leader.progress(ctx, r.Queue, func(q *ledger.Queue, p topology.QueuePartition) func() {
+	_ = s.Leader.progress(ctx, r.Queue, ranges, func(q *ledger.Queue, p topology.QueuePartition) func() {
 		if sum := found.Totals[q.Name]; r.Queue == "" {
 			sum.Add(&p.QueueCounts)
 			found.Totals[q.Name] = totals{sum.QueueCounts, sum.Partitions + 1, sum.RateLimited || isRateLimited(p)}
@@ -70,7 +72,7 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest) (found in
 		found.Members = s.Coordinator.members(r.Queue)
 		return found, nil
 	}
-	err = s.Coordinator.addCoordinated(ctx, &found)
+	err = s.Coordinator.addCoordinated(ctx, ranges, &found)
 	return found, err
 }
 
@@ -97,18 +99,50 @@ func (pr *peers) resync(ctx context.Context, queue string) {
 	_, _ = pr.submitChange(ctx, r) // the caller checks the ledgers
 }
 
+// rangesOf wants the ranges of a queue's partitions, and that of its coordinator, which has the members.
+func (pr *peers) rangesOf(d *catalog.Definition) call.Want {
+	var topics []topology.Topic
+	for _, sub := range d.Subscriptions {
+		if t, ok := pr.cfg.Topics.Lookup(sub.Topic); ok {
+			topics = append(topics, t)
+		}
+	}
+	holdsPartition := call.PartitionsOf(topics...)
+	shard := topology.QueuesTopic.PartitionOf(token.OfString(d.Name))
+	coordinator := topology.QueuesTopic.PartitionToken(shard)
+	return func(r token.Range) bool { return r.Contains(coordinator) || holdsPartition(r) }
+}
+
+// untilDefined repeats a read of a queue's ledgers until all of them have the queue, or leaderWait has
+// passed. read returns how many have it.
+func (pr *peers) untilDefined(ctx context.Context, d *catalog.Definition, read func() (ledgers int, _ error)) error {
+	attempts := 0
+	return call.Retry(ctx, call.Read, leaderWait, func(bool) error {
+		attempts++
+		if attempts == 2 {
+			pr.resync(ctx, d.Name)
+		}
+		ledgers, err := read()
+		if err != nil {
+			return fmt.Errorf("some of the queue's partitions have no reachable leader: %w", err)
+		}
+		if missing := pr.partitionCount(d) - ledgers; missing > 0 {
+			return fmt.Errorf("%w: %d of the queue's partitions have no reachable leader", topology.ErrUnavailable, missing)
+		}
+		return nil
+	})
+}
+
 // inspectQueue returns the state of every partition of d, or topology.ErrUnavailable.
 func (pr *peers) inspectQueue(ctx context.Context, d *catalog.Definition, r inspectRequest) (all inspection, _ error) {
 	r.Queue = d.Name
-	attempts := 0
-	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error {
-		if attempts++; attempts == 2 {
-			pr.resync(ctx, d.Name)
-		}
+	err := pr.untilDefined(ctx, d, func() (int, error) {
+		gathered := pr.inspect.Gather(ctx, pr.rangesOf(d), r, 0)
 		all = inspection{}
-		for _, result := range pr.inspect.AtLeaders(ctx, append(pr.cfg.Cluster.Live(), pr.cfg.Self), r) {
-			all.Partitions, all.Entries = append(all.Partitions, result.Value.Partitions...), append(all.Entries, result.Value.Entries...)
-			all.Members = append(all.Members, result.Value.Members...)
+		for _, part := range gathered.Parts {
+			all.Partitions = append(all.Partitions, part.Value.Partitions...)
+			all.Entries = append(all.Entries, part.Value.Entries...)
+			all.Members = append(all.Members, part.Value.Members...)
 		}
 		order := func(a, b topology.QueuePartition) int {
 			return cmp.Or(cmp.Compare(a.Topic, b.Topic), cmp.Compare(a.Partition, b.Partition))
@@ -116,10 +150,7 @@ func (pr *peers) inspectQueue(ctx context.Context, d *catalog.Definition, r insp
 		slices.SortFunc(all.Partitions, order)
 		all.Partitions = slices.DeleteFunc(all.Partitions, func(p topology.QueuePartition) bool { return !slices.Contains(d.Topics, p.Topic) })
 		all.Partitions = slices.CompactFunc(all.Partitions, func(a, b topology.QueuePartition) bool { return order(a, b) == 0 })
-		if missing := pr.partitionCount(d) - len(all.Partitions); missing > 0 {
-			return fmt.Errorf("%w: %d of the queue's partitions have no reachable leader", topology.ErrUnavailable, missing)
-		}
-		return nil
+		return len(all.Partitions), gathered.Err()
 	})
 	return all, err
 }
@@ -169,32 +200,39 @@ func (s *Service) ListQueues(ctx context.Context, _ core.Caller) ([]topology.Que
 	return s.list(ctx, inspectRequest{})
 }
 
-// list merges every broker's part of the list of queues.
-func (pr *peers) list(ctx context.Context, r inspectRequest) (list []topology.QueueStatus, _ error) {
+// list merges the leaders' parts of the list of queues. It waits only for the coordinators. A queue is
+// Incomplete if one of its partitions is missing.
+func (pr *peers) list(ctx context.Context, r inspectRequest) ([]topology.QueueStatus, error) {
+	var gathered call.Gathered[inspection]
 	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error {
-		results, shards := pr.inspect.AtLeaders(ctx, append(pr.cfg.Cluster.Live(), pr.cfg.Self), r), 0
-		list = []topology.QueueStatus{}
-		for _, coordinator := range results {
-			shards += coordinator.Value.Shards
-			for _, q := range coordinator.Value.Queues {
-				status, partitions := topology.QueueStatus{Queue: q.Queue, Members: q.Members}, 0
-				rateLimited := false
-				for _, leader := range results {
-					sum := leader.Value.Totals[q.Name]
-					status.Add(&sum.QueueCounts)
-					partitions += sum.Partitions
-					rateLimited = rateLimited || sum.RateLimited
-				}
-				ratelimit.LimitRunnable(&status.QueueCounts, q.MaxRate, rateLimited)
-				status.Incomplete = partitions < q.Partitions
-				list = append(list, status)
-			}
-		}
-		if shards != topology.QueuesTopic.Partitions {
+		gathered = pr.inspect.Gather(ctx, call.All, r, 0)
+		if gathered.Missing.HoldPartOf(&topology.QueuesTopic) {
 			return fmt.Errorf("%w: a coordinator of queues is not reachable", topology.ErrUnavailable)
 		}
 		return nil
 	})
+	list := []topology.QueueStatus{}
+	for _, coordinator := range gathered.Parts {
+		for _, q := range coordinator.Value.Queues {
+			list = append(list, sumUp(q, gathered.Parts))
+		}
+	}
 	slices.SortFunc(list, func(a, b topology.QueueStatus) int { return cmp.Compare(a.Name, b.Name) })
 	return list, err
+}
+
+// sumUp adds the leaders' totals of a queue.
+func sumUp(q listedQueue, leaders []call.Part[inspection]) topology.QueueStatus {
+	status := topology.QueueStatus{Queue: q.Queue, Members: q.Members}
+	partitions := 0
+	rateLimited := false
+	for _, leader := range leaders {
+		sum := leader.Value.Totals[q.Name]
+		status.Add(&sum.QueueCounts)
+		partitions += sum.Partitions
+		rateLimited = rateLimited || sum.RateLimited
+	}
+	ratelimit.LimitRunnable(&status.QueueCounts, q.MaxRate, rateLimited)
+	status.Incomplete = partitions < q.Partitions
+	return status
 }

@@ -3,7 +3,6 @@ package queues
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"maps"
 	"slices"
 	"sync"
@@ -104,28 +103,36 @@ func (j *Jobs) Workers(ctx context.Context, _ core.Caller, queue string) ([]topo
 	if err != nil {
 		return nil, err
 	}
-	var byName map[string]topology.Worker
-	attempts := 0
-	err = call.Retry(ctx, call.Read, leaderWait, func(bool) error {
-		attempts++
-		if attempts == 2 {
-			j.peers.resync(ctx, queue)
+	var leaders []call.Part[workersResult]
+	err = j.peers.untilDefined(ctx, d, func() (ledgers int, _ error) {
+		gathered := j.workers.Gather(ctx, call.All, queue, 0)
+		if slices.ContainsFunc(gathered.Missing, j.peers.rangesOf(d)) {
+			return 0, gathered.Err()
 		}
-		byName = map[string]topology.Worker{}
-		missing := j.peers.partitionCount(d)
-		for _, result := range j.workers.AtEach(ctx, append(j.peers.cfg.Cluster.Live(), j.peers.cfg.Self), queue) {
-			missing -= result.Value.Partitions
-			for _, w := range result.Value.Workers {
-				byName[w.Name] = mergeWorker(byName[w.Name], w)
-			}
+		leaders = gathered.Parts
+		for _, leader := range leaders {
+			ledgers += leader.Value.Partitions
 		}
-		if missing > 0 {
-			return fmt.Errorf("%w: %d of the queue's partitions have no reachable leader", topology.ErrUnavailable, missing)
-		}
-		return nil
+		return ledgers, nil
 	})
 	if err != nil {
 		return nil, err
+	}
+
+	byName := map[string]topology.Worker{}
+	others := append(j.peers.cfg.Cluster.Live(), j.peers.cfg.Self)
+	for _, leader := range leaders {
+		others = slices.DeleteFunc(others, func(o topology.Ordinal) bool { return o == leader.Broker })
+		for _, w := range leader.Value.Workers {
+			byName[w.Name] = mergeWorker(byName[w.Name], w)
+		}
+	}
+	// An idle worker is known only to the broker that it asks, which need not lead a range.
+	for _, other := range j.workers.AtEach(ctx, others, queue) {
+		for _, w := range other.Value.Workers {
+			w.Leased = 0 // the leaders have counted them
+			byName[w.Name] = mergeWorker(byName[w.Name], w)
+		}
 	}
 	return slices.SortedFunc(maps.Values(byName), func(a, b topology.Worker) int { return cmp.Compare(a.Name, b.Name) }), nil
 }
@@ -138,9 +145,9 @@ func mergeWorker(sum, w topology.Worker) topology.Worker {
 	return w
 }
 
-// handleWorkers omits the partitions that it cannot serve. The caller notices that by their number.
-func (s *Service) handleWorkers(ctx context.Context, queue string) (workersResult, error) {
-	leased, partitions := s.Leader.countLeases(ctx, queue)
+// handleWorkers omits partitions as handleInspect does.
+func (s *Service) handleWorkers(ctx context.Context, queue string, ranges call.Ranges) (workersResult, error) {
+	leased, partitions := s.Leader.countLeases(ctx, queue, ranges)
 	result := workersResult{Workers: s.seen.list(queue), Partitions: partitions}
 	for name, count := range leased {
 		result.Workers = append(result.Workers, topology.Worker{Name: name, Leased: count})
@@ -152,9 +159,9 @@ func (s *Service) handleWorkers(ctx context.Context, queue string) (workersResul
 }
 
 // countLeases returns the number of running jobs of each worker, and how many partitions that covers.
-func (ld *Leader) countLeases(ctx context.Context, queue string) (leased map[string]int64, partitions int) {
+func (ld *Leader) countLeases(ctx context.Context, queue string, ranges call.Ranges) (leased map[string]int64, partitions int) {
 	leased = map[string]int64{}
-	ld.eachServed(func(pt *partition, _ *topology.Topic) {
+	ld.eachIn(ranges, func(pt *partition, _ *topology.Topic) {
 		err := pt.with(ctx, queue, func(q *ledger.Queue) { q.CountLeases(leased) })
 		if err == nil {
 			partitions++

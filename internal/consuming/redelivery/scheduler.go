@@ -120,7 +120,7 @@ func (s *Scheduler) Run(ctx context.Context) {
 // the dead letters of groups without members are also written.
 func (s *Scheduler) loadRetries(ctx context.Context) {
 	for wait.Sleep(ctx, loadRetriesDelay) {
-		if err := s.cfg.Store.LoadAll(ctx, true); err != nil && ctx.Err() == nil {
+		if err := s.cfg.Store.LoadAll(ctx); err != nil && ctx.Err() == nil {
 			s.cfg.Logger.Warn().Err(err).Msg("failed to load pending retries; will retry")
 			continue
 		}

@@ -30,13 +30,14 @@ func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.G
 		}
 		caughtUp := s.Lag == 0
 		s.Topics, s.Lag = without(s.Topics, gr.hidesTopic), 0
-		if caughtUp || len(s.Topics) == 0 {
+		if caughtUp || s.Incomplete || len(s.Topics) == 0 {
 			continue // a description queries every broker
 		}
 		if err := ctx.Err(); err != nil {
 			return nil, err
 		}
-		visible, _ := w.DescribeGroup(ctx, c, s.Name) // a group that is gone by now has no lag
+		visible, failure := w.DescribeGroup(ctx, c, s.Name)
+		s.Incomplete = failure != nil && !errors.Is(failure, topology.ErrUnknownGroup) // a group that is gone has no lag
 		for _, p := range visible.Partitions {
 			s.Lag += p.Lag
 		}
@@ -128,6 +129,9 @@ func (w groupAdmin) authorizePatch(ctx context.Context, c core.Caller, group str
 	d, err := w.next.DescribeGroup(ctx, c, group)
 	if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
 		return err
+	}
+	if d.Incomplete {
+		return fmt.Errorf("%w: cannot tell which topics group %q reads", topology.ErrUnavailable, group)
 	}
 	if d.Kafka != nil {
 		// It has no settings. Its members can assign themselves any topic, so a denial below would

@@ -16,6 +16,8 @@ type GroupSummary struct {
 	Members int      `json:"members"` // live ones
 	Topics  []string `json:"topics"`  // that members registered for or positions are stored of, sorted
 	Lag     int64    `json:"lag"`     // records not yet consumed, over all partitions with a position
+	// Incomplete means that some of the group's partitions cannot be read, so Lag is unknown.
+	Incomplete bool `json:"incomplete,omitempty"`
 
 	Kafka *KafkaGroupInfo `json:"kafka,omitempty"` // nil for a native group
 	Queue *QueueSettings  `json:"queue,omitempty"` // set for a work queue
@@ -29,6 +31,8 @@ type GroupDetail struct {
 	Partitions []GroupPartition `json:"partitions"`
 	Kafka      *KafkaGroupInfo  `json:"kafka,omitempty"` // nil for a native group
 	Queue      *QueueSettings   `json:"queue,omitempty"` // set for a work queue
+	// Incomplete means that the group may have offsets in further topics, which cannot be read.
+	Incomplete bool `json:"incomplete,omitempty"`
 }
 
 // GroupMember is a live member of a group.

@@ -1,5 +1,6 @@
 // Package call is the one way in which a broker runs an operation at another: a typed Call with a
-// JSON body, a fan-out (Each) and a retry loop that keeps an unknown outcome (Retry).
+// JSON body, a fan-out (Each), a read from the leaders of ranges (Gather) and a retry loop that keeps
+// an unknown outcome (Retry).
 //
 // A service defines its calls in a Set, and the node hands the Set's handlers to the transport:
 //

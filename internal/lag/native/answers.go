@@ -2,7 +2,9 @@ package native
 
 import (
 	"context"
+	"fmt"
 	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -14,27 +16,53 @@ func (m *Monitor) judges(group string, live []topology.Ordinal) bool {
 	return m.holders(group, live)[0] == m.cfg.Self
 }
 
-// Groups lists the groups of all brokers, sorted.
-func (m *Monitor) Groups(ctx context.Context) []string {
+// spareWait is how long Groups waits for a single broker that leads no range.
+const spareWait = 50 * time.Millisecond
+
+// Groups lists the groups of all brokers, sorted. With an error, which matches
+// topology.ErrUnavailable, it returns those that it has found.
+func (m *Monitor) Groups(ctx context.Context) ([]string, error) {
 	all := m.heldGroups()
-	peers := m.cfg.Peers.Live()
-	results := m.groupsCall.AtLeaders(ctx, peers, call.None{})
-	if len(results) < len(peers)-1 { // a group has two holders, so only one broker may be omitted
-		results = m.groupsCall.AtEach(ctx, peers, call.None{})
+	gathered := m.groupsCall.Gather(ctx, call.All, call.None{}, 0)
+	others := m.cfg.Peers.Live()
+	for _, part := range gathered.Parts {
+		all = append(all, part.Value...)
+		others = slices.DeleteFunc(others, func(o topology.Ordinal) bool { return o == part.Broker })
 	}
-	for _, r := range results {
+
+	// A broker without a range holds groups too. Each group has two holders, so one may stay silent.
+	ask := m.groupsCall
+	if len(others) == 1 {
+		ask = ask.WithTimeout(spareWait)
+	}
+	err := gathered.Err()
+	silent := 0
+	for _, r := range ask.AtEach(ctx, others, call.None{}) {
 		all = append(all, r.Value...)
+		if r.Err != nil {
+			silent++
+		}
+	}
+	if err == nil && silent > 1 {
+		err = fmt.Errorf("%w: %d brokers did not list their groups", topology.ErrUnavailable, silent)
 	}
 	slices.Sort(all)
-	return slices.Compact(all)
+	return slices.Compact(all), err
 }
 
-// handleGroup collects a group's offsets from all brokers and evaluates them. For a broker that does
-// not respond, its last report stands. An unknown group has the status lag.NotFound.
+// handleGroup collects a group's offsets from the leaders and evaluates them. It marks what is missing,
+// and does not wait for an election. An unknown group has the status lag.NotFound.
 func (m *Monitor) handleGroup(ctx context.Context, group string) (lag.GroupStatus, error) {
-	list := m.standsNow(ctx, group)
+	list, missing := m.gatherStandings(ctx, group)
+	g := m.evaluate(ctx, group, list)
+	m.markMissing(&g, list, missing)
+	return g, nil
+}
+
+// evaluate adds current standings to a group's windows, and returns its status.
+func (m *Monitor) evaluate(ctx context.Context, group string, list []Standing) lag.GroupStatus {
 	if len(list) > 0 && !m.meet(ctx, group, list) {
-		return m.evaluateOnce(group, list), nil
+		return m.evaluateOnce(group, list)
 	}
 	m.taking.Lock()
 	defer m.taking.Unlock()
@@ -42,32 +70,34 @@ func (m *Monitor) handleGroup(ctx context.Context, group string) (lag.GroupStatu
 		m.state.Observe(m.appendGroup([]lag.Observation{m.endsOf(group, list)}, group, list)...)
 	}
 	g, _ := m.state.Group(group)
-	return g, nil
+	return g
 }
 
-// standsNow gathers where a group stands on all partitions.
-func (m *Monitor) standsNow(ctx context.Context, group string) (all []Standing) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout/2) // whoever asks for the verdict waits too
+func (m *Monitor) gatherStandings(ctx context.Context, group string) (all []Standing, missing call.Ranges) {
+	ctx, cancel := context.WithTimeout(ctx, callTimeout/2) // the broker that asked for the status waits too
 	defer cancel()
-	for _, r := range m.standsCall.AtLeaders(ctx, m.live(), group) {
-		if all = append(all, r.Value...); r.Err != nil {
-			m.cfg.Logger.Debug().Err(r.Err).Str("group", group).Msg("cannot fetch group offsets from a broker")
-		}
+	gathered := m.standsCall.Gather(ctx, call.All, group, 0)
+	for _, part := range gathered.Parts {
+		all = append(all, part.Value...)
 	}
-	return slices.DeleteFunc(all, func(s Standing) bool { return s.Group != group })
+	return slices.DeleteFunc(all, func(s Standing) bool { return s.Group != group }), gathered.Missing
 }
 
-// Group is the verdict on a group now, by whoever judges it. ok is false when nobody knows it.
-func (m *Monitor) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
-	ask := m.groupCall.AtIfNeeded // the second holder can respond for an impaired first one
-	for _, o := range m.holders(group, m.live()) {
-		g, err := ask(ctx, o, group)
-		if err == nil && g.Status != lag.NotFound {
-			return g, true
-		}
-		ask = m.groupCall.At
+// Group returns a group's current status from one of its holders. ok is false if the group was not
+// found. In either case, the caller must consult lag.GroupStatus.CheckKnown.
+func (m *Monitor) Group(ctx context.Context, group string) (_ lag.GroupStatus, ok bool) {
+	holders := m.holders(group, m.live())
+	if len(call.LedBy(m.cfg.Ring, holders[0])) == 0 { // it may be impaired, and so have lost its ranges (O22)
+		slices.Reverse(holders)
 	}
-	return m.state.Group(group) // as it was, while the brokers find together
+	for _, o := range holders {
+		g, err := m.groupCall.At(ctx, o, group)
+		if err == nil {
+			m.markUnknown(&g, call.LedBy(m.cfg.Ring, call.NoLeader), nil) // an older holder marks nothing
+			return g, g.Status != lag.NotFound
+		}
+	}
+	return lag.GroupStatus{Cluster: m.Cluster(), Group: group, Status: lag.NotFound, Incomplete: true}, false
 }
 
 // Intervals is how many commits a full window has.
@@ -79,14 +109,26 @@ func (m *Monitor) Cluster() string { return m.state.Cluster() }
 // All are the verdicts on the groups that this broker judges.
 func (m *Monitor) All() []lag.GroupStatus {
 	live := m.live()
-	return slices.DeleteFunc(m.state.All(), func(g lag.GroupStatus) bool { return !m.judges(g.Group, live) })
+	judged := slices.DeleteFunc(m.state.All(), func(g lag.GroupStatus) bool { return !m.judges(g.Group, live) })
+	return m.markOutdated(judged)
 }
 
 // Topics lists the topics of which this broker knows ends because groups read them.
 func (m *Monitor) Topics() []string { return m.state.Topics() }
 
-// TopicEnds are the ends that groups were compared with last.
-func (m *Monitor) TopicEnds(topic string) ([]int64, bool) { return m.state.TopicEnds(topic) }
+// TopicEnds returns the ends of the last samples, and lag.Unknown for those that are outdated.
+func (m *Monitor) TopicEnds(topic string) ([]int64, bool) {
+	ends, ok := m.state.TopicEnds(topic)
+	m.mu.Lock()
+	outdated := m.coverage.outdated
+	m.mu.Unlock()
+	for p := range ends {
+		if len(outdated) > 0 && m.isIn(outdated, topic, int32(p)) {
+			ends[p] = lag.Unknown
+		}
+	}
+	return ends, ok
+}
 
 // Report tells how the monitor is doing.
 func (m *Monitor) Report() lag.Report { return m.state.Report() }

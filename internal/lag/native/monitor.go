@@ -20,6 +20,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/metric"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
@@ -60,14 +61,21 @@ type Peers interface {
 // Config tunes a Monitor.
 type Config struct {
 	Self    topology.Ordinal
-	Peers   Peers                                                               // required, like Look and HasID
-	Look    func(ctx context.Context, group string, yield func(Standing)) error // samples a group, or all if it is "", on what this broker leads
-	Settled func() bool                                                         // all partitions have a leader that is up; nil: always
-	HasID   func(topic string, id [16]byte) bool                                // whether a topic still exists
-	Refresh time.Duration                                                       // between two looks; default 10s
-	File    string                                                              // keeps the windows over a restart; empty: they are lost then
-	State   lag.Config                                                          // Cluster is required
+	Peers   Peers                                // required, like HasID
+	HasID   func(topic string, id [16]byte) bool // whether a topic still exists
+	Refresh time.Duration                        // between two looks; default 10s
+	File    string                               // keeps the windows over a restart; empty: they are lost then
+	State   lag.Config                           // Cluster is required
 	Logger  zerolog.Logger
+
+	// These four are required.
+	Ring call.Ring
+	// Sample samples all groups in the ranges that this broker serves.
+	Sample func(ctx context.Context, yield func(Standing)) error
+	// Look samples one group in some of those ranges.
+	Look func(ctx context.Context, group string, ranges call.Ranges, yield func(Standing)) error
+	// TokenOf returns a partition's place on the ring, or false if its topic does not exist.
+	TokenOf func(topic string, partition int32) (token.Token, bool)
 
 	MaxWindows int                   // group-partition pairs that this broker monitors; default 30,000
 	Registerer prometheus.Registerer // optional
@@ -91,6 +99,8 @@ type Monitor struct {
 	heard   map[string]*heard // by group
 	windows int               // of the monitored groups
 	saved   int64
+
+	coverage coverage
 }
 
 const (
@@ -199,11 +209,13 @@ func (m *Monitor) live() []topology.Ordinal { return append(m.cfg.Peers.Live(), 
 // look samples the groups on the partitions led here and reports each to its holders.
 func (m *Monitor) look(ctx context.Context) error {
 	r := reporter{m: m}
-	if err := m.cfg.Look(ctx, "", func(s Standing) { r.add(ctx, s) }); err != nil {
-		return err
-	}
+	err := m.cfg.Sample(ctx, func(s Standing) { r.add(ctx, s) })
 	for to := range r.pending {
 		r.flush(ctx, to)
+	}
+	m.checkCoverage(ctx)
+	if err != nil {
+		return err
 	}
 	m.forget()
 	m.reselect()
@@ -218,7 +230,7 @@ func (m *Monitor) forget() {
 	if len(m.heard) == 0 && !m.state.HasTopics() {
 		return
 	}
-	if m.cfg.Settled != nil && !m.cfg.Settled() {
+	if len(m.coverage.missing) > 0 {
 		return
 	}
 	m.state.Observe(lag.RoundEnd{})

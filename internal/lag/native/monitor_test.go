@@ -10,7 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -29,6 +31,8 @@ type broker struct {
 	self topology.Ordinal
 	down bool
 	file string
+
+	unready bool // it leads its ranges, but cannot serve them
 }
 
 func newRing(t *testing.T, n int) *ring {
@@ -44,16 +48,16 @@ func newRing(t *testing.T, n int) *ring {
 
 func (b *broker) open() {
 	m, err := New(Config{
-		Self: b.self, Peers: b, File: b.file, State: lag.Config{Cluster: "skein", Now: func() time.Time { return b.r.now }},
+		Self: b.self, Peers: b, Ring: b, File: b.file, State: lag.Config{Cluster: "skein", Now: func() time.Time { return b.r.now }},
 		PeersReadGob: func() bool { return b.self%2 == 0 }, // as during a feature level upgrade
 		HasID:        func(topic string, _ [16]byte) bool { return !b.r.gone[topic] },
-		Look: func(_ context.Context, group string, yield func(Standing)) error {
-			for _, s := range b.r.stands {
-				if b.r.leader(s.Partition) == b && (group == "" || group == s.Group) {
-					s.At = b.r.now.UnixMilli()
-					yield(s)
-				}
-			}
+		TokenOf:      func(_ string, p int32) (token.Token, bool) { return b.r.rangeOf(p).Start, true },
+		Sample: func(_ context.Context, yield func(Standing)) error {
+			b.standings("", yield)
+			return nil
+		},
+		Look: func(_ context.Context, group string, _ call.Ranges, yield func(Standing)) error {
+			b.standings(group, yield)
 			return nil
 		},
 	})
@@ -61,6 +65,17 @@ func (b *broker) open() {
 		b.r.t.Fatal(err)
 	}
 	b.Monitor, b.down = m, false
+}
+
+// standings yields those of a group, or of all groups, on the partitions that b serves.
+func (b *broker) standings(group string, yield func(Standing)) {
+	for _, s := range b.r.stands {
+		isSelected := group == "" || group == s.Group
+		if isSelected && !b.unready && b.r.leader(s.Partition) == b {
+			s.At = b.r.now.UnixMilli()
+			yield(s)
+		}
+	}
 }
 
 func (r *ring) leader(p int32) *broker {
@@ -71,6 +86,27 @@ func (r *ring) leader(p int32) *broker {
 	}
 	return nil
 }
+
+// rangeOf returns the range of a partition. The ring has one range for each broker.
+func (r *ring) rangeOf(p int32) token.Range {
+	return token.Ranges(len(r.brokers))[int(p)%len(r.brokers)]
+}
+
+func (b *broker) Leaders() (leaders []call.Leader) {
+	for i := range int32(len(b.r.brokers)) {
+		leaders = append(leaders, call.Leader{Range: b.r.rangeOf(i), Broker: b.r.leader(i).self})
+	}
+	return leaders
+}
+
+func (b *broker) Serving(context.Context, token.Range, call.Needs) (topology.Version, error) {
+	if b.unready {
+		return 0, topology.ErrUnavailable
+	}
+	return 1, nil
+}
+
+func (*broker) ConfirmPeer(context.Context, topology.Ordinal, call.Ranges) error { return nil }
 
 func (b *broker) Live() (live []topology.Ordinal) {
 	for _, o := range b.r.brokers {
@@ -176,8 +212,8 @@ func TestAllBrokersGiveOneVerdict(t *testing.T) {
 
 	held := 0
 	for _, b := range r.brokers {
-		if list := b.Groups(t.Context()); !slices.Equal(list, []string{"g"}) {
-			t.Errorf("broker %d lists %q", b.self, list)
+		if list, err := b.Groups(t.Context()); err != nil || !slices.Equal(list, []string{"g"}) {
+			t.Errorf("broker %d lists %q, %v", b.self, list, err)
 		}
 		held += len(b.All())
 	}

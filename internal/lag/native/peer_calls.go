@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/gob"
 	"fmt"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -17,11 +16,11 @@ type peerCalls struct {
 	*call.Set
 	standingsCall    call.Call[[]Standing, call.None]
 	standingsGobCall call.Call[call.Raw, call.None]       // much cheaper to decode than JSON
-	standsCall       call.Call[string, []Standing]        // on the partitions led there
+	standsCall       call.Query[string, []Standing]       // on the partitions led there
 	windowsCall      call.Call[string, *lag.GroupWindows] // nil if the group is not held there
 	groupCall        call.Call[string, lag.GroupStatus]
-	groupsCall       call.Call[call.None, []string]         // the groups that are judged there
-	sampledCall      call.Call[[]string, []lag.GroupStatus] // as of the last refresh
+	groupsCall       call.Query[call.None, []string]         // the groups that are held there
+	sampledCall      call.Query[[]string, []lag.GroupStatus] // as of the last refresh
 }
 
 func newPeerCalls(m *Monitor) peerCalls {
@@ -30,11 +29,11 @@ func newPeerCalls(m *Monitor) peerCalls {
 		Set:              set,
 		standingsCall:    call.New(set, "lag/standings", m.handleStandings).WithTimeout(callTimeout),
 		standingsGobCall: call.New(set, "lag/standings-gob", m.handleStandingsGob).WithTimeout(callTimeout),
-		standsCall:       call.New(set, "lag/stands", m.handleStands).WithTimeout(callTimeout),
+		standsCall:       call.NewQuery(set, "lag/stands", m.cfg.Ring, call.InternalLogs, m.handleStands).WithTimeout(callTimeout),
 		windowsCall:      call.New(set, "lag/windows", m.handleWindows).WithTimeout(callTimeout),
 		groupCall:        call.New(set, "lag/group", m.handleGroup).WithTimeout(callTimeout),
-		groupsCall:       call.New(set, "lag/groups", m.handleGroups).WithTimeout(callTimeout),
-		sampledCall:      call.New(set, "lag/sampled", m.handleSampled).WithTimeout(callTimeout),
+		groupsCall:       call.NewQuery(set, "lag/groups", m.cfg.Ring, call.InternalLogs, m.handleGroups).WithTimeout(callTimeout),
+		sampledCall:      call.NewQuery(set, "lag/sampled", m.cfg.Ring, call.InternalLogs, m.handleSampled).WithTimeout(callTimeout),
 	}
 }
 
@@ -51,11 +50,11 @@ func (m *Monitor) handleStandingsGob(ctx context.Context, body call.Raw) (call.N
 	return m.handleStandings(ctx, list)
 }
 
-func (m *Monitor) handleStands(ctx context.Context, group string) (list []Standing, err error) {
+func (m *Monitor) handleStands(ctx context.Context, group string, ranges call.Ranges) (list []Standing, err error) {
 	if group == "" {
 		return nil, fmt.Errorf("%w group name: empty", topology.ErrInvalid)
 	}
-	err = m.cfg.Look(ctx, group, func(s Standing) { list = append(list, s) })
+	err = m.cfg.Look(ctx, group, ranges, func(s Standing) { list = append(list, s) })
 	return list, err
 }
 
@@ -66,11 +65,12 @@ func (m *Monitor) handleWindows(_ context.Context, group string) (*lag.GroupWind
 	return nil, nil
 }
 
-func (m *Monitor) handleGroups(context.Context, call.None) ([]string, error) {
-	live := m.live()
-	return slices.DeleteFunc(m.heldGroups(), func(g string) bool { return !m.judges(g, live) }), nil
+// handleGroups and handleSampled return a holder's own state. Their ranges only show the caller which
+// leaders are reporting.
+func (m *Monitor) handleGroups(context.Context, call.None, call.Ranges) ([]string, error) {
+	return m.heldGroups(), nil
 }
 
-func (m *Monitor) handleSampled(_ context.Context, groups []string) ([]lag.GroupStatus, error) {
-	return m.state.Select(groups), nil
+func (m *Monitor) handleSampled(_ context.Context, groups []string, _ call.Ranges) ([]lag.GroupStatus, error) {
+	return m.markOutdated(m.state.Select(groups)), nil
 }

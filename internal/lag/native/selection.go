@@ -24,6 +24,7 @@ type heard struct {
 
 	monitored bool
 	adopted   bool // the windows of other holders were requested since monitoring began
+	seenWhole bool // every range was served at some time since the first report, so topics lacks none
 }
 
 type heardTopic struct {

@@ -45,7 +45,7 @@ func TestWindowsAreBoundedAndShared(t *testing.T) {
 		if !monitored["active"] || !monitored["other"] || unmonitored == 0 {
 			t.Errorf("%d brokers monitor %v and leave out %d groups", brokers, monitored, unmonitored)
 		}
-		groups := r.brokers[0].Groups(t.Context())
+		groups, _ := r.brokers[0].Groups(t.Context())
 		if len(groups) != 43 {
 			t.Fatalf("got %d groups, want all 43", len(groups))
 		}

@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"errors"
 	"slices"
 	"strings"
 
@@ -102,6 +103,9 @@ func (s *Source) describeNativeGroups(ctx context.Context, d *Description, topic
 			continue
 		}
 		detail, _, err := client.Group(ctx, summary.Name)
+		if err == nil && detail.Incomplete {
+			err = errors.New("the source cannot read all of its offsets")
+		}
 		var settings topology.GroupSettings
 		if err == nil {
 			settings, _, err = client.GroupSettings(ctx, summary.Name)

@@ -52,8 +52,9 @@ type Logs interface {
 
 // Groups manages consumer groups, with the errors of core.GroupAdmin.
 type Groups interface {
-	Groups(ctx context.Context) []topology.GroupSummary
-	Group(ctx context.Context, name string) (topology.GroupDetail, bool)
+	Groups(ctx context.Context) ([]topology.GroupSummary, error)
+	// Group may return committed offsets together with topology.ErrUnavailable, if only their lag is unknown.
+	Group(ctx context.Context, name string) (topology.GroupDetail, error)
 	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
 	DeleteGroup(ctx context.Context, group string) error
 	DeleteGroupTopic(ctx context.Context, group, topic string) error
@@ -124,9 +125,10 @@ type Config struct {
 	Zones func() placement.Zones
 	// Ranges are the ranges of the ring as this broker knows them.
 	Ranges func() []topology.RangeStatus
-	// Ends asks partition leaders for their bounds. It omits partitions whose leader does not
-	// respond, and those without transactions that this broker leads.
-	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds
+	// Ends asks partition leaders for their bounds and sizes. It omits those that no leader serves.
+	Ends func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report
+	// HoldsAllRecords reports whether this broker has a complete copy of a log.
+	HoldsAllRecords func(log topology.LogID, layout topology.Layout) bool
 	// Archive knows the records that have left the disks.
 	Archive Archive
 	// Peers is not needed on a single broker.

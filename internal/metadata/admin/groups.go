@@ -3,7 +3,6 @@ package admin
 import (
 	"cmp"
 	"context"
-	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -11,7 +10,7 @@ import (
 
 // ListGroups implements core.GroupAdmin.
 func (a *Admin) ListGroups(ctx context.Context, _ core.Caller) ([]topology.GroupSummary, error) {
-	return a.cfg.Groups.Groups(ctx), nil
+	return a.cfg.Groups.Groups(ctx)
 }
 
 // DescribeGroup implements core.GroupAdmin.
@@ -19,9 +18,9 @@ func (a *Admin) DescribeGroup(ctx context.Context, _ core.Caller, group string) 
 	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return topology.GroupDetail{}, err
 	}
-	g, ok := a.cfg.Groups.Group(ctx, group)
-	if !ok {
-		return g, fmt.Errorf("%w: %q", topology.ErrUnknownGroup, group)
+	g, err := a.cfg.Groups.Group(ctx, group)
+	if err != nil {
+		return topology.GroupDetail{}, err
 	}
 	return g, nil
 }

@@ -58,7 +58,9 @@ func (a *Admin) highestEnds(ctx context.Context, lost []topology.Replica) ([]top
 			add(topology.LogEnd{Log: t.Log(p), Layout: t.Layout(), End: end})
 		}
 	}
-	for _, g := range a.cfg.Groups.Groups(ctx) {
+	// Ranges are missing by now, so the view is partial. Any offset that can be read raises an end.
+	groups, _ := a.cfg.Groups.Groups(ctx)
+	for _, g := range groups {
 		detail, _ := a.cfg.Groups.Group(ctx, g.Name)
 		for _, p := range detail.Partitions {
 			if t, ok := topics[p.Topic]; ok && p.Committed != nil {

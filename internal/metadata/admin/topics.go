@@ -98,12 +98,12 @@ func (a *Admin) topicInfo(t topology.Topic) core.TopicInfo {
 	return core.TopicInfo{Topic: t, EffectiveConfig: a.cfg.Topics.EffectiveConfig(t)}
 }
 
-// describe reports the local offsets of each partition. It asks the leaders about partitions that
+// describe reports the local offsets and size of each partition. It asks the leaders about partitions that
 // this broker does not replicate or is still repairing, and about those with transactions.
 func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 	v := a.topicInfo(t)
 	infos, txnIndexes := a.cfg.Logs.TopicInfo(t.ID), a.cfg.Logs.TopicInfo(topology.TxnIndexTopic(t.ID))
-	leaderEnds := sync.OnceValue(func() map[topology.Partition]committed.Bounds {
+	leaderEnds := sync.OnceValue(func() map[topology.Partition]committed.Report {
 		ctx, cancel := context.WithTimeout(ctx, leaderEndsTimeout)
 		defer cancel()
 		return a.cfg.Ends(ctx, t)
@@ -123,7 +123,9 @@ func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 		// A leader's log has nothing beyond the decided end until its own high watermark moves.
 		leads := l.Leader != nil && *l.Leader == self
 		current := replicates && (!l.Repairing || leads)
-		if current && txnIndexes[p].End == 0 && (leads || l.Start == local) { // a follower's logical start may be too low (A3)
+		knowsStart := leads || l.Start == local // a follower's logical start may be too low (A3)
+		knowsSize := a.cfg.HoldsAllRecords(t.Log(p), t.Layout())
+		if current && knowsStart && knowsSize && txnIndexes[p].End == 0 {
 			continue
 		}
 		there, ok := leaderEnds()[p]
@@ -131,11 +133,26 @@ func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 			l.Oldest = oldest
 		}
 		l.EndUnknown = !ok && !current
+		if !knowsSize {
+			applySize(l, there.Size)
+		}
 		if there.Stable < there.HighWatermark {
 			l.StableOffset = &there.Stable
 		}
 	}
 	return v
+}
+
+// applySize replaces the size of an incomplete local copy with that of the leader's, which may be nil.
+func applySize(l *core.PartitionInfo, size *committed.Size) {
+	if size == nil {
+		l.SizeUnknown = true
+		return
+	}
+	l.Bytes = size.Bytes
+	l.Segments = size.Segments
+	l.Oldest = size.Oldest
+	l.Newest = size.Newest
 }
 
 // raiseOffsets applies bounds from another source, unless they are older than those of l.

@@ -21,7 +21,7 @@ type FormerReplicas struct {
 	Store   *data.Store
 	Topics  func() []topology.Topic
 	Moved   func(start token.Token) bool                                                        // reports whether this broker is no longer a replica
-	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds // from the leaders
+	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report // from the leaders
 	Surplus *SurplusCopies
 	MayDrop func() bool // reports whether Surplus may run
 	Logger  zerolog.Logger

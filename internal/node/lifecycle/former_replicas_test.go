@@ -39,8 +39,11 @@ func TestOldCopiesBeginWhereTheirLeadersSay(t *testing.T) {
 		Store:  store,
 		Topics: func() []topology.Topic { return []topology.Topic{topic} },
 		Moved:  func(start token.Token) bool { return topic.PartitionOf(start) != copied },
-		Ends: func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds {
-			return map[topology.Partition]committed.Bounds{copied: {Start: 9}, trimmed: {Start: 7}, emptied: {Start: 500}, unwritten: {Start: 3}}
+		Ends: func(context.Context, topology.Topic) map[topology.Partition]committed.Report {
+			from := func(start topology.Offset) committed.Report {
+				return committed.Report{Bounds: committed.Bounds{Start: start}}
+			}
+			return map[topology.Partition]committed.Report{copied: from(9), trimmed: from(7), emptied: from(500), unwritten: from(3)}
 		},
 	}
 	for range 2 {

@@ -64,6 +64,9 @@ type Shard[M Machine] struct {
 // Leader returns the broker that runs the machine.
 func (s *Shard[M]) Leader() (topology.Ordinal, error) { return s.cfg.Cluster.Leader(s.token) }
 
+// Token returns the partition's place on the ring.
+func (s *Shard[M]) Token() token.Token { return s.token }
+
 // IsLeader reports whether this broker leads the partition.
 func (s *Shard[M]) IsLeader() bool {
 	_, err := s.cfg.Cluster.Lead(s.token)

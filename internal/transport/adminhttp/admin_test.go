@@ -487,10 +487,10 @@ func TestTopicsAreShownWhereNothingIsHeld(t *testing.T) {
 	w := newWorld()
 	asked := 0
 	r := w.router(t, func(c *config) {
-		c.Ends = func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds {
+		c.Ends = func(context.Context, topology.Topic) map[topology.Partition]committed.Report {
 			asked++
-			return map[topology.Partition]committed.Bounds{
-				0: committed.Plain(data.LogInfo{Start: 3, HighWatermark: 8}), 1: committed.Plain(data.LogInfo{HighWatermark: 4}),
+			return map[topology.Partition]committed.Report{
+				0: {Bounds: committed.Plain(data.LogInfo{Start: 3, HighWatermark: 8})}, 1: {Bounds: committed.Plain(data.LogInfo{HighWatermark: 4})},
 			}
 		}
 	})

@@ -12,7 +12,7 @@ import (
 
 // This broker stores partition 1 from 2 to a high watermark of 9, and a further record.
 func TestDescribeDuringRepair(t *testing.T) {
-	type ends = map[topology.Partition]committed.Bounds
+	type ends = map[topology.Partition]committed.Report
 	for name, tc := range map[string]struct {
 		leads, notReplica bool
 		decided           topology.Offset
@@ -20,10 +20,10 @@ func TestDescribeDuringRepair(t *testing.T) {
 		want              string // start, highWatermark, repairing, endUnknown
 	}{
 		"a follower in sync":          {decided: 9, want: "2 9 <nil> <nil>"},
-		"a follower":                  {decided: 20, reported: ends{1: committed.Plain(data.LogInfo{Start: 4, HighWatermark: 30})}, want: "4 30 true <nil>"},
+		"a follower":                  {decided: 20, reported: ends{1: {Bounds: committed.Plain(data.LogInfo{Start: 4, HighWatermark: 30})}}, want: "4 30 true <nil>"},
 		"a follower without a leader": {decided: 20, want: "2 20 true true"},
 		"a leader":                    {leads: true, decided: 20, want: "2 20 true <nil>"},
-		"a new disk":                  {notReplica: true, reported: ends{1: committed.Plain(data.LogInfo{Start: 4, HighWatermark: 30})}, want: "4 30 <nil> <nil>"},
+		"a new disk":                  {notReplica: true, reported: ends{1: {Bounds: committed.Plain(data.LogInfo{Start: 4, HighWatermark: 30})}}, want: "4 30 <nil> <nil>"},
 		"a new disk without a leader": {notReplica: true, want: "2 9 <nil> true"},
 	} {
 		w := newWorld()

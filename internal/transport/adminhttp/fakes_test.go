@@ -197,17 +197,20 @@ func (w *world) LastDiskUsage() data.DiskUsage {
 	return data.DiskUsage{Total: 1000, Free: 500, Reserve: 60, Kept: 100, Full: w.full}
 }
 
-func (w *world) Groups(context.Context) []topology.GroupSummary {
+func (w *world) Groups(context.Context) ([]topology.GroupSummary, error) {
 	var list []topology.GroupSummary
 	for name, g := range w.groups {
 		list = append(list, topology.GroupSummary{Name: name, Members: len(g.Members), Topics: []string{"orders"}, Lag: 6})
 	}
-	return list
+	return list, nil
 }
 
-func (w *world) Group(_ context.Context, name string) (topology.GroupDetail, bool) {
+func (w *world) Group(_ context.Context, name string) (topology.GroupDetail, error) {
 	g, ok := w.groups[name]
-	return g, ok
+	if !ok {
+		return g, fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+	}
+	return g, nil
 }
 
 func (w *world) Seek(_ context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
@@ -285,10 +288,11 @@ func (w *world) config(t *testing.T) admin.Config {
 		DecidedEnd: func(topology.LogID, topology.Layout) (topology.LogEnd, bool) {
 			return topology.LogEnd{}, w.leads != nil || w.leader == 0
 		},
-		Ends:     func(context.Context, topology.Topic) map[topology.Partition]committed.Bounds { return nil },
-		Others:   func(context.Context) []topology.BrokerStatus { return nil },
-		Produced: func() (records, bytes int64) { return 0, 0 },
-		CaughtUp: func(context.Context) error { return nil },
+		HoldsAllRecords: func(topology.LogID, topology.Layout) bool { return true },
+		Ends:            func(context.Context, topology.Topic) map[topology.Partition]committed.Report { return nil },
+		Others:          func(context.Context) []topology.BrokerStatus { return nil },
+		Produced:        func() (records, bytes int64) { return 0, 0 },
+		CaughtUp:        func(context.Context) error { return nil },
 		Recover: func(context.Context, topology.Recover) (topology.Recovered, error) {
 			return topology.Recovered{}, topology.ErrConflict
 		},

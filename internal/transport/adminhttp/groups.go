@@ -23,6 +23,9 @@ func (a *API) listGroups(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) describeGroup(w http.ResponseWriter, r *http.Request) error {
 	g, err := a.Groups.DescribeGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"))
+	if g.Incomplete {
+		httpd.Warn(w, "some ranges cannot be read; the group may have offsets in further topics")
+	}
 	g.Members, g.Partitions = httpd.OrEmpty(g.Members), httpd.OrEmpty(g.Partitions)
 	return httpd.Respond(w, g, err)
 }

@@ -14,7 +14,7 @@ import (
 // LagSource reports the groups of one cluster. Statuses omit the topics that the caller in ctx may not
 // describe, but access to the group itself is not checked.
 type LagSource interface {
-	Groups(ctx context.Context) []string
+	Groups(ctx context.Context) ([]string, error) // with an error, some may be missing
 	Group(ctx context.Context, group string) (lag.GroupStatus, bool)
 	// Sampled may be one refresh behind. Lists must use it, because Group queries every broker.
 	Sampled(ctx context.Context, groups []string) []lag.GroupStatus
@@ -112,7 +112,8 @@ func listGroups(r *request) (all []topology.GroupSummary, _ error) {
 	if source == nil {
 		return nil, fmt.Errorf("cluster %.100q %w", r.Cluster(), topology.ErrNotFound)
 	}
-	for _, name := range source.Groups(r.ctx) {
+	names, err := source.Groups(r.ctx)
+	for _, name := range names {
 		g, _ := source.Group(r.ctx, name)
 		var topics []string
 		for _, p := range g.Partitions {
@@ -120,7 +121,7 @@ func listGroups(r *request) (all []topology.GroupSummary, _ error) {
 		}
 		all = append(all, topology.GroupSummary{Name: name, Members: g.Members, Lag: g.Lag, Topics: slices.Compact(topics)})
 	}
-	return all, nil
+	return all, err
 }
 
 func describeGroup(r *request) (topology.GroupDetail, error) {

@@ -213,7 +213,8 @@ func (c *checkup) listGroups() []topology.GroupSummary {
 		listed[g.Name] = true
 	}
 	if source := r.Lag[r.Cluster()]; source != nil {
-		for _, name := range source.Groups(r.ctx) {
+		names, _ := source.Groups(r.ctx) // ListGroups has reported a missing range
+		for _, name := range names {
 			if !listed[name] {
 				groups = append(groups, topology.GroupSummary{Name: name})
 			}

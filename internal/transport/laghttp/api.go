@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/subtle"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -20,11 +21,15 @@ import (
 // Cluster is what the API shows of one cluster. Calls may overlap.
 type Cluster interface {
 	Topics(ctx context.Context) []string
-	TopicEnds(ctx context.Context, topic string) (ends []int64, ok bool) // by partition; lag.Unknown where there is none
-	Groups(ctx context.Context) []string
-	GroupsOf(ctx context.Context, topic string) []string
-	Group(ctx context.Context, group string) (lag.GroupStatus, bool) // with status NotFound when it is false
-	Forget(ctx context.Context, group, topic string)                 // all topics when topic is empty
+	// TopicEnds returns the ends by partition, with lag.Unknown for those that were never sampled.
+	// Errors: topology.ErrUnknownTopic, topology.ErrUnavailable.
+	TopicEnds(ctx context.Context, topic string) ([]int64, error)
+	// Groups and GroupsOf return what they have found even with an error.
+	Groups(ctx context.Context) ([]string, error)
+	GroupsOf(ctx context.Context, topic string) ([]string, error)
+	// Group returns false and the status NotFound for an unknown group. See also its CheckKnown.
+	Group(ctx context.Context, group string) (lag.GroupStatus, bool)
+	Forget(ctx context.Context, group, topic string) // all topics when topic is empty
 	Intervals() int
 }
 
@@ -91,9 +96,16 @@ func RegisterGroup(r *httpd.Router, c Cluster) {
 			return
 		}
 		g, ok := c.Group(r.Context(), name)
+		if err := g.CheckKnown(); err != nil {
+			httpd.RefuseError(w, err)
+			return
+		}
 		if !ok {
 			httpd.RefuseError(w, fmt.Errorf("%w: %q has no committed offsets", topology.ErrUnknownGroup, name))
 			return
+		}
+		if g.Incomplete {
+			httpd.Warn(w, incompleteWarning)
 		}
 		httpd.WriteJSON(w, http.StatusOK, g)
 	})
@@ -162,8 +174,18 @@ func (a *API) origin(w http.ResponseWriter) {
 	}
 }
 
+const incompleteWarning = "some ranges cannot be read; the response may lack groups or topics"
+
 // envelope is what all answers have besides their own members.
 type envelope map[string]any
+
+// incompleteIf adds the member "incomplete", which Burrow does not have.
+func (e envelope) incompleteIf(isIncomplete bool) envelope {
+	if isIncomplete {
+		e["incomplete"] = true
+	}
+	return e
+}
 
 func (a *API) answer(w http.ResponseWriter, r *http.Request, status int, failed bool, message string, members envelope) {
 	members["error"], members["message"] = failed, message
@@ -172,6 +194,9 @@ func (a *API) answer(w http.ResponseWriter, r *http.Request, status int, failed 
 	if err != nil {
 		httpd.RefuseError(w, err)
 		return
+	}
+	if members["incomplete"] != nil {
+		httpd.Warn(w, incompleteWarning)
 	}
 	a.origin(w)
 	httpd.WriteText(w, status, "application/json", string(body))
@@ -205,41 +230,56 @@ func (a *API) listClusters(w http.ResponseWriter, r *http.Request) {
 	a.ok(w, r, "cluster list returned", envelope{"clusters": sortedKeys(a.cfg.Clusters)})
 }
 
-// query returns a handler that reads from the cluster in the path. It responds with 404 and the
-// message missing if the cluster is unknown or read finds nothing.
-func (a *API) query(missing, message string, read func(Cluster, *http.Request) (_ envelope, found bool)) http.HandlerFunc {
+// query returns a handler that reads from the cluster in the path. It responds with 503 if the result
+// is unknown, and with 404 and the message missing if the cluster is unknown or read finds nothing.
+func (a *API) query(missing, message string, read func(Cluster, *http.Request) (envelope, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		if c, ok := a.cfg.Clusters[r.PathValue("cluster")]; ok {
-			if members, found := read(c, r); found {
-				a.ok(w, r, message, members)
-				return
-			}
+		c, ok := a.cfg.Clusters[r.PathValue("cluster")]
+		if !ok {
+			a.refuse(w, r, http.StatusNotFound, missing)
+			return
 		}
-		a.refuse(w, r, http.StatusNotFound, missing)
+		members, err := read(c, r)
+		switch {
+		case err == nil:
+			a.ok(w, r, message, members)
+		case errors.Is(err, topology.ErrUnknownTopic), errors.Is(err, topology.ErrUnknownGroup):
+			a.refuse(w, r, http.StatusNotFound, missing)
+		default:
+			a.refuse(w, r, http.StatusServiceUnavailable, err.Error())
+		}
 	}
 }
 
-func listTopics(c Cluster, r *http.Request) (envelope, bool) {
-	return envelope{"topics": httpd.OrEmpty(c.Topics(r.Context()))}, true
+func listTopics(c Cluster, r *http.Request) (envelope, error) {
+	return envelope{"topics": httpd.OrEmpty(c.Topics(r.Context()))}, nil
 }
 
-func describeTopic(c Cluster, r *http.Request) (envelope, bool) {
-	ends, found := c.TopicEnds(r.Context(), r.PathValue("topic"))
+func describeTopic(c Cluster, r *http.Request) (envelope, error) {
+	ends, err := c.TopicEnds(r.Context(), r.PathValue("topic"))
 	ends = slices.DeleteFunc(ends, func(end int64) bool { return end == lag.Unknown })
-	return envelope{"offsets": httpd.OrEmpty(ends)}, found
+	return envelope{"offsets": httpd.OrEmpty(ends)}, err
 }
 
-func listReaders(c Cluster, r *http.Request) (envelope, bool) {
-	return envelope{"consumers": httpd.OrEmpty(c.GroupsOf(r.Context(), r.PathValue("topic")))}, true
+func listReaders(c Cluster, r *http.Request) (envelope, error) {
+	names, partial := c.GroupsOf(r.Context(), r.PathValue("topic"))
+	return envelope{"consumers": httpd.OrEmpty(names)}.incompleteIf(partial != nil), nil
 }
 
-func listGroups(c Cluster, r *http.Request) (envelope, bool) {
-	return envelope{"consumers": httpd.OrEmpty(c.Groups(r.Context()))}, true
+func listGroups(c Cluster, r *http.Request) (envelope, error) {
+	names, partial := c.Groups(r.Context())
+	return envelope{"consumers": httpd.OrEmpty(names)}.incompleteIf(partial != nil), nil
 }
 
-func describeGroup(c Cluster, r *http.Request) (envelope, bool) {
+func describeGroup(c Cluster, r *http.Request) (envelope, error) {
 	g, found := c.Group(r.Context(), r.PathValue("consumer"))
-	return envelope{"topics": g.V3Detail(c.Intervals())}, found
+	if err := g.CheckKnown(); err != nil {
+		return nil, err
+	}
+	if !found {
+		return nil, topology.ErrUnknownGroup
+	}
+	return envelope{"topics": g.V3Detail(c.Intervals())}.incompleteIf(g.Incomplete), nil
 }
 
 func (a *API) judge(w http.ResponseWriter, r *http.Request, all bool) {
@@ -248,12 +288,16 @@ func (a *API) judge(w http.ResponseWriter, r *http.Request, all bool) {
 	if c := a.cfg.Clusters[name]; c != nil {
 		g, ok = c.Group(r.Context(), group)
 	}
+	if err := g.CheckKnown(); err != nil {
+		a.refuse(w, r, http.StatusServiceUnavailable, err.Error())
+		return
+	}
 	status := http.StatusOK
 	if !ok {
 		status = http.StatusNotFound
 	}
 	g.Cluster, g.Group = name, group
-	a.answer(w, r, status, false, "consumer status returned", envelope{"status": g.V3(all)})
+	a.answer(w, r, status, false, "consumer status returned", envelope{"status": g.V3(all)}.incompleteIf(g.Incomplete))
 }
 
 func (a *API) forget(w http.ResponseWriter, r *http.Request) {

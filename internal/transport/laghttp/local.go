@@ -3,6 +3,7 @@ package laghttp
 import (
 	"context"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -13,15 +14,21 @@ type Local struct{ *lag.State }
 func (l Local) Topics(context.Context) []string { return l.State.Topics() }
 
 // TopicEnds implements Cluster.
-func (l Local) TopicEnds(_ context.Context, topic string) ([]int64, bool) {
-	return l.State.TopicEnds(topic)
+func (l Local) TopicEnds(_ context.Context, topic string) ([]int64, error) {
+	ends, ok := l.State.TopicEnds(topic)
+	if !ok {
+		return nil, topology.ErrUnknownTopic
+	}
+	return ends, nil
 }
 
 // Groups implements Cluster.
-func (l Local) Groups(context.Context) []string { return l.State.Groups() }
+func (l Local) Groups(context.Context) ([]string, error) { return l.State.Groups(), nil }
 
 // GroupsOf implements Cluster.
-func (l Local) GroupsOf(_ context.Context, topic string) []string { return l.State.GroupsOf(topic) }
+func (l Local) GroupsOf(_ context.Context, topic string) ([]string, error) {
+	return l.State.GroupsOf(topic), nil
+}
 
 // Group implements Cluster.
 func (l Local) Group(_ context.Context, group string) (lag.GroupStatus, bool) {

@@ -3,32 +3,32 @@
 package lagview
 
 import (
+	"cmp"
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
 )
 
 // Source supplies the lag monitor with this broker's committed offsets.
 type Source struct {
+	Self   topology.Ordinal
+	Ring   call.Ring
 	Logs   Logs
 	Native NativeGroups
 	Kafka  *kafkagroups.Coordinator // nil without a Kafka listener
 	Queues Queues
 	Topics Catalog
-
-	// CatchingUp reports whether a range that is led here still lacks some of its committed offsets.
-	CatchingUp func() bool
 }
 
 // Queues is implemented by *queues.Leader.
 type Queues interface {
-	Progress(ctx context.Context, name string, yield func(*topology.Queue, topology.QueuePartition)) error
+	Progress(ctx context.Context, name string, ranges call.Ranges, yield func(*topology.Queue, topology.QueuePartition)) error
 }
 
 // Logs is implemented by logview.Led.
@@ -42,13 +42,19 @@ const measureTimeout = 2 * time.Second
 
 // NativeGroups is implemented by *groupadmin.Admin.
 type NativeGroups interface {
-	Progress(ctx context.Context, group string, yield func(groupadmin.Progress)) error
+	Progress(ctx context.Context, group string, ranges call.Ranges, yield func(groupadmin.Progress)) error
 }
 
-// Standings yields committed offsets and backlogs on the partitions led here, and those of the
-// Kafka groups coordinated here. An empty group selects all groups.
-func (l Source) Standings(ctx context.Context, group string, yield func(native.Standing)) error {
-	l.awaitOffsets(ctx)
+// Sample is Standings for all groups, in all ranges that this broker serves.
+func (l Source) Sample(ctx context.Context, yield func(native.Standing)) error {
+	return l.Standings(ctx, "", call.Served(ctx, l.Ring, l.Self, call.InternalLogs), yield)
+}
+
+// Standings yields committed offsets and backlogs on the partitions in some ranges that this broker
+// serves, and those of the Kafka groups coordinated there. An empty group selects all groups. For a
+// single group, an error means that some of its standings may have been omitted.
+func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges, yield func(native.Standing)) error {
+	isGroup := false              // the name is that of a consumer group
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	backlogs := backlogs{}
 	measuring, cancel := context.WithTimeout(ctx, measureTimeout)
@@ -67,13 +73,12 @@ func (l Source) Standings(ctx context.Context, group string, yield func(native.S
 		if next := s.Margins.Skip(p.Offset); next < p.End {
 			s.Bytes, s.Since = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
 		}
+		isGroup = true
 		yield(s)
 	}
-	if err := l.Native.Progress(ctx, group, report); err != nil {
-		return err
-	}
-	l.kafkaProgress(ctx, group, report)
-	l.queueProgress(ctx, group, func(t *topology.Topic, s native.Standing) {
+	nativeErr := l.Native.Progress(ctx, group, ranges, report)
+	kafkaErr := l.kafkaProgress(ctx, group, ranges, report)
+	queueErr := l.queueProgress(ctx, group, ranges, func(t *topology.Topic, s native.Standing) {
 		if q := s.Queue; q.Backlog > 0 {
 			// Jobs finish in any order, so the newest records stand in for the backlog. Measuring from
 			// Start would count all finished jobs after one that waits.
@@ -82,31 +87,24 @@ func (l Source) Standings(ctx context.Context, group string, yield func(native.S
 		}
 		yield(s)
 	})
-	return nil
-}
-
-// awaitOffsets gives a new leader time to fetch the committed offsets. A sample would otherwise omit
-// its partitions, whose lag then stays outdated, or 0 if they were never sampled.
-func (l Source) awaitOffsets(ctx context.Context) {
-	const limit = 400 * time.Millisecond // a request for a group's lag waits a second for each broker
-	ctx, cancel := context.WithTimeout(ctx, limit)
-	defer cancel()
-	for l.CatchingUp() {
-		if !wait.Sleep(ctx, 10*time.Millisecond) {
-			return
-		}
+	switch {
+	case group == "": // unavailable Kafka groups and queues are left to the next sample
+		return nativeErr
+	case isGroup:
+		return cmp.Or(nativeErr, kafkaErr)
 	}
+	return cmp.Or(nativeErr, kafkaErr, queueErr)
 }
 
-// queueProgress yields the counts of queues on the partitions led here. Those that are unavailable
-// are left to the next sample, so that they do not hold up the samples of groups.
-func (l Source) queueProgress(ctx context.Context, name string, yield func(*topology.Topic, native.Standing)) {
+// queueProgress yields the counts of queues. It soon gives up on those that are unavailable, so that
+// they do not hold up the samples of groups.
+func (l Source) queueProgress(ctx context.Context, name string, ranges call.Ranges, yield func(*topology.Topic, native.Standing)) error {
 	const limit = 500 * time.Millisecond // for each partition
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	patience := time.AfterFunc(limit, cancel)
 	defer patience.Stop()
-	_ = l.Queues.Progress(ctx, name, func(q *topology.Queue, p topology.QueuePartition) {
+	return l.Queues.Progress(ctx, name, ranges, func(q *topology.Queue, p topology.QueuePartition) {
 		patience.Stop()
 		defer patience.Reset(limit)
 		if t, ok := l.Topics.Lookup(p.Topic); ok && !t.Import.IsStandby() { // a standby has no workers to judge
@@ -118,21 +116,23 @@ func (l Source) queueProgress(ctx context.Context, name string, yield func(*topo
 	})
 }
 
-// kafkaProgress yields the committed offsets of the Kafka groups that this broker coordinates.
-// An empty group selects all. Unavailable groups are left to the next sample.
-func (l Source) kafkaProgress(ctx context.Context, group string, yield func(groupadmin.Progress)) {
+// kafkaProgress yields the committed offsets of Kafka groups. After an error, it has omitted groups
+// that are unavailable, or partitions whose end is unknown.
+func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ranges, yield func(groupadmin.Progress)) error {
 	if l.Kafka == nil {
-		return
+		return nil
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	patience := time.AfterFunc(time.Second, cancel) // for each page of groups
 	defer patience.Stop()
-	_ = l.Kafka.Progress(ctx, group, func(g kafkagroups.Progress) {
+	var incomplete error
+	err := l.Kafka.Progress(ctx, group, ranges, func(g kafkagroups.Progress) {
 		patience.Stop()
 		defer patience.Reset(time.Second)
+		incomplete = cmp.Or(incomplete, g.CheckComplete())
 		for _, p := range g.Partitions {
-			if c := p.Committed; c != nil {
+			if c := p.Committed; c != nil && !p.LogUnknown {
 				yield(groupadmin.Progress{
 					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
 					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible,
@@ -140,6 +140,7 @@ func (l Source) kafkaProgress(ctx context.Context, group string, yield func(grou
 			}
 		}
 	})
+	return cmp.Or(err, incomplete)
 }
 
 // backlogs caches MeasureBacklog, which reads the log, for groups at the same offset.

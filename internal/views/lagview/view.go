@@ -2,27 +2,31 @@ package lagview
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/committed"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )
+
+// electionWait is how long a request waits for a range that is missing.
+const electionWait = 2 * time.Second
 
 // View implements web.Cluster across all brokers. It hides the topics and groups that the caller in
 // a context may not describe.
 type View struct {
 	Cluster string // its name in the routes
 	Monitor *native.Monitor
-	Store   *data.Store
 	Catalog Catalog
 	Admin   core.GroupAdmin                                                                     // without access checks
-	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Bounds // from the leaders
+	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report // from the leaders
 	Guard   *guard.Guard                                                                        // nil if authentication is off
 }
 
@@ -50,43 +54,55 @@ func (v View) Topics(ctx context.Context) []string {
 	return v.visible(ctx, core.ResourceTopic, names)
 }
 
-// TopicEnds returns the high watermark of each partition.
-func (v View) TopicEnds(ctx context.Context, name string) ([]int64, bool) {
+// TopicEnds returns the high watermark of each partition, or an error if one of them is unknown.
+func (v View) TopicEnds(ctx context.Context, name string) ([]int64, error) {
 	t, ok := v.Catalog.Lookup(name)
 	if !ok {
-		return nil, false
+		return nil, topology.ErrUnknownTopic
 	}
-	reported := v.Ends(ctx, t)
 	ends := make([]int64, t.Partitions)
-	for p := range ends {
-		of := topology.Partition(p)
-		ends[p] = int64(max(reported[of].HighWatermark, v.Store.Info(t.Log(of)).HighWatermark))
-	}
-	return ends, true
+	err := call.Retry(ctx, call.Read, electionWait, func(bool) error {
+		reported := v.Ends(ctx, t)
+		for p := range topology.Partition(t.Partitions) {
+			report, known := reported[p]
+			if !known {
+				return fmt.Errorf("%w: no leader serves %s/%d", topology.ErrUnavailable, name, p)
+			}
+			ends[p] = int64(report.HighWatermark)
+		}
+		return nil
+	})
+	return ends, err
 }
 
-// Groups returns the names of the monitored groups.
-func (v View) Groups(ctx context.Context) []string {
-	return v.visible(ctx, core.ResourceGroup, v.Monitor.Groups(ctx))
+// Groups returns the names of the monitored groups. With an error, some may be missing.
+func (v View) Groups(ctx context.Context) ([]string, error) {
+	names, err := v.Monitor.Groups(ctx)
+	return v.visible(ctx, core.ResourceGroup, names), err
 }
 
-// GroupsOf returns the names of the groups that consume a topic.
-func (v View) GroupsOf(ctx context.Context, topic string) []string {
+// GroupsOf returns the names of the groups that consume a topic. With an error, some may be missing.
+func (v View) GroupsOf(ctx context.Context, topic string) ([]string, error) {
 	var names []string
-	groups, _ := v.Admin.ListGroups(ctx, core.Caller{}) // it omits what it cannot list
+	groups, err := v.Admin.ListGroups(ctx, core.Caller{})
 	for _, g := range groups {
 		if slices.Contains(g.Topics, topic) {
 			names = append(names, g.Name)
 		}
 	}
-	return v.visible(ctx, core.ResourceGroup, names)
+	return v.visible(ctx, core.ResourceGroup, names), err
 }
 
-// Group returns the status of a group that has committed offsets.
-func (v View) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
-	g, ok := v.Monitor.Group(ctx, group)
-	g = v.withoutHiddenTopics(ctx, g)
-	v.completeEnds(ctx, group, g.Partitions)
+// Group returns the status of a group that has committed offsets. It waits briefly while that is unknown.
+func (v View) Group(ctx context.Context, group string) (g lag.GroupStatus, ok bool) {
+	_ = call.Retry(ctx, call.Read, electionWait, func(bool) error { // g carries the outcome
+		g, ok = v.Monitor.Group(ctx, group)
+		g = v.withoutHiddenTopics(ctx, g)
+		if g.CheckKnown() == nil {
+			v.completeEnds(ctx, group, g.Partitions)
+		}
+		return g.CheckKnown()
+	})
 	return g, ok
 }
 
@@ -108,7 +124,12 @@ func (v View) completeEnds(ctx context.Context, group string, partitions []lag.P
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	detail, _ := v.Admin.DescribeGroup(ctx, core.Caller{}, group)
+	detail, err := v.Admin.DescribeGroup(ctx, core.Caller{}, group)
+	if errors.Is(err, topology.ErrUnavailable) {
+		for _, p := range incomplete {
+			p.Unknown = true
+		}
+	}
 	for _, described := range detail.Partitions {
 		if p := incomplete[key{described.Topic, int32(described.Partition)}]; p != nil {
 			p.LogEnd = max(p.LogEnd, int64(described.End))
@@ -121,14 +142,20 @@ type ListedView struct{ View }
 
 // Group returns the status of any group that exists.
 func (v ListedView) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
-	if g, ok := v.View.Group(ctx, group); ok {
-		return g, true
+	sampled, ok := v.View.Group(ctx, group)
+	if ok {
+		return sampled, true
 	}
 	detail, err := v.Admin.DescribeGroup(ctx, core.Caller{}, group)
-	ok := err == nil
+	if err != nil {
+		sampled.Incomplete = !errors.Is(err, topology.ErrUnknownGroup)
+		return sampled, false
+	}
+	if slices.ContainsFunc(detail.Partitions, func(p topology.GroupPartition) bool { return p.Committed != nil }) {
+		return sampled, false // the monitor has missed the group
+	}
 	g := lag.GroupStatus{Cluster: v.Cluster, Group: group, Members: len(detail.Members), Partitions: []lag.PartitionStatus{}}
 	for _, p := range detail.Partitions {
-		ok = ok && p.Committed == nil // otherwise the monitor has missed the group, and its status is unknown
 		g.Partitions = append(g.Partitions, lag.PartitionStatus{
 			Topic: p.Topic, Partition: int32(p.Partition), Status: lag.OK, Member: p.Owner,
 			LogStart: int64(p.Start), LogEnd: int64(p.End), Lag: p.Lag, Window: []lag.Slot{},
@@ -137,7 +164,8 @@ func (v ListedView) Group(ctx context.Context, group string) (lag.GroupStatus, b
 	lag.Summarize(&g, false)
 	g = v.withoutHiddenTopics(ctx, g)
 	g.Cause = "no committed offsets yet"
-	return g, ok
+	g.Incomplete = detail.Incomplete
+	return g, true
 }
 
 // Sampled returns the status of groups as of the latest sample.
@@ -151,7 +179,7 @@ func (v View) Sampled(ctx context.Context, groups []string) (list []lag.GroupSta
 func (v View) withoutHiddenTopics(ctx context.Context, g lag.GroupStatus) lag.GroupStatus {
 	hidden := func(p lag.PartitionStatus) bool { return v.hides(ctx, core.ResourceTopic, p.Topic) }
 	if slices.ContainsFunc(g.Partitions, hidden) {
-		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Unmonitored: g.Unmonitored, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
+		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Unmonitored: g.Unmonitored, Incomplete: g.Incomplete, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
 		members := map[string]bool{}
 		for _, p := range g.Partitions {
 			members[p.Member] = true

@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
@@ -50,27 +48,69 @@ func (l *Leadership) renewOwnLease(start token.Token) bool {
 		l.cfg.Replication.Confirm(context.Background(), start, time.Now()) == nil && l.cfg.Replication.Lease(start)
 }
 
-// ConfirmAll returns nil if every range has a confirmed leader (P12) that can read its internal logs.
-// It skips leaders whose release lacks the call.
-func (l *Leadership) ConfirmAll(ctx context.Context) error {
-	byLeader := map[topology.Ordinal][]topology.GenerationID{}
-	for _, r := range l.cfg.Ownership.Routes() {
-		byLeader[r.Generation.Leader] = append(byLeader[r.Generation.Leader], r.Generation.ID())
+// Leaders implements call.Ring. A part of the ring without a known generation has no leader.
+func (l *Leadership) Leaders() []call.Leader {
+	routes := l.cfg.Ownership.Routes()
+	if len(routes) == 0 {
+		return []call.Leader{{Broker: call.NoLeader}} // the zero Range is the whole ring
 	}
-	if len(byLeader) == 0 {
-		return errors.New("no leader has been elected yet")
-	}
-	for _, r := range call.Each(slices.Collect(maps.Keys(byLeader)), func(leader topology.Ordinal) (null, error) {
-		if peer, up := l.cfg.Peers.Peer(leader); up && peer.Levels.Supported < topology.Level4 {
-			return nil, nil
+	leaders := make([]call.Leader, 0, len(routes))
+	for i, r := range routes {
+		leader := call.Leader{Range: r.Generation.Range, Broker: r.Generation.Leader}
+		_, isUp := l.cfg.Peers.Peer(leader.Broker)
+		if r.Sealed || !isUp {
+			leader.Broker = call.NoLeader
 		}
-		return l.confirm.At(ctx, leader, byLeader[leader])
-	}) {
-		if r.Err != nil {
-			return r.Err
+		leaders = append(leaders, leader)
+
+		next := routes[(i+1)%len(routes)].Generation.Start
+		if r.Generation.End != next {
+			leaders = append(leaders, call.Leader{Range: token.Range{Start: r.Generation.End, End: next}, Broker: call.NoLeader})
 		}
 	}
-	return nil
+	return leaders
+}
+
+// renewalWait is how long a query waits for a lease that is being renewed.
+const renewalWait = 200 * time.Millisecond
+
+var errNotReady = fmt.Errorf("%w: this broker cannot serve the range", topology.ErrUnavailable)
+
+// Serving implements call.Ring.
+func (l *Leadership) Serving(ctx context.Context, r token.Range, needs call.Needs) (topology.Version, error) {
+	version, err := l.Serve(r.Start)
+	if errors.Is(err, clusterview.ErrLeaseRenewing) {
+		ctx, cancel := context.WithTimeout(ctx, renewalWait)
+		defer cancel()
+		_ = l.cfg.Replication.Confirm(ctx, r.Start, time.Now()) // Serve reports the outcome
+		version, err = l.Serve(r.Start)
+	}
+	if err != nil {
+		return 0, err
+	}
+	if needs == call.InternalLogs && !l.cfg.Replication.HasInternalLogs(r.Start) {
+		return 0, errNotReady
+	}
+	route, _ := l.cfg.Ownership.Route(r.Start)
+	if route.Generation.Range != r || route.Generation.Version != version {
+		return 0, errNotReady
+	}
+	return version, nil
+}
+
+// ConfirmPeer implements call.Ring. It trusts a peer whose release lacks the call.
+func (l *Leadership) ConfirmPeer(ctx context.Context, peer topology.Ordinal, ranges call.Ranges) error {
+	info, isUp := l.cfg.Peers.Peer(peer)
+	if isUp && info.Levels.Supported < topology.Level4 {
+		return nil
+	}
+	var ids []topology.GenerationID
+	for _, r := range ranges {
+		route, _ := l.cfg.Ownership.Route(r.Start)
+		ids = append(ids, route.Generation.ID())
+	}
+	_, err := l.confirm.At(ctx, peer, ids)
+	return err
 }
 
 // ConfirmLed returns nil if this broker can serve the generations, and a quorum of each confirms it.

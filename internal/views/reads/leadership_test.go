@@ -1,10 +1,12 @@
 package reads
 
 import (
+	"context"
 	"errors"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 func TestP12EveryRangeNeedsAConfirmedLeader(t *testing.T) {
@@ -18,8 +20,19 @@ func TestP12EveryRangeNeedsAConfirmedLeader(t *testing.T) {
 		if harm != nil {
 			harm(c)
 		}
-		if err := c.brokers[1].leadership.ConfirmAll(t.Context()); errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
+		var queries []call.Query[call.Raw, call.Raw]
+		for _, b := range c.brokers {
+			queries = append(queries, call.NewQuery(b.calls, "test/read", b.leadership, call.InternalLogs, func(context.Context, call.Raw, call.Ranges) (call.Raw, error) {
+				b.onConfirm() // what happens during a confirmation also happens during the read
+				return nil, nil
+			}))
+		}
+		if err := queries[1].Gather(t.Context(), call.All, nil, 0).Err(); errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
 			t.Errorf("%s: %v", name, err)
+		}
+		err := c.brokers[1].leadership.ConfirmPeer(t.Context(), 0, call.Ranges{c.generation.Range})
+		if errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
+			t.Errorf("%s, at an older leader: %v", name, err)
 		}
 	}
 }

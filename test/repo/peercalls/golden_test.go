@@ -29,6 +29,9 @@ func TestPeerMessages(t *testing.T) {
 func findCalls(t *testing.T, sources []source) map[string]string {
 	calls := map[string]string{}
 	for _, s := range sources {
+		if s.Package.Name() == "call" { // it derives the name of a query's second form, which otherMessages pins
+			continue
+		}
 		parameters := map[string]bool{}
 		for _, f := range nodes[*ast.FuncType](s) {
 			for _, field := range f.Params.List {
@@ -61,13 +64,14 @@ func message(request, response types.Type) string {
 	return fmt.Sprintf("request: %s\nresponse: %s\n", shape(request), shape(response))
 }
 
-// typeArguments returns Req and Resp if t is a call.Call, or a struct that only embeds one.
+// typeArguments returns Req and Resp if t is a call.Call or a call.Query, or a struct that only embeds one.
 func typeArguments(t types.Type) *types.TypeList {
 	named, ok := types.Unalias(t).(*types.Named)
 	if !ok {
 		return nil
 	}
-	if named.Obj().Name() == "Call" && named.TypeArgs().Len() == 2 {
+	isCall := named.Obj().Name() == "Call" || named.Obj().Name() == "Query"
+	if isCall && named.TypeArgs().Len() == 2 {
 		return named.TypeArgs()
 	}
 	if s, ok := named.Underlying().(*types.Struct); ok && s.NumFields() == 1 && s.Field(0).Embedded() {
@@ -86,6 +90,7 @@ var otherMessages = map[string]struct{ pkg, name string }{
 	"ownership-copy": {"topology", "Copy"}, "ownership-copied": {"topology", "Copied"}, "ownership-digest": {"topology", "Digest"},
 	"ownership-fetch-decisions": {"topology", "FetchDecisions"}, "ownership-decisions": {"topology", "Decisions"},
 	"ownership-step-down": {"topology", "StepDown"}, "ownership-split-start": {"topology", "SplitStart"},
+	"ranges-request": {"call", "rangesRequest"}, "ranges-response": {"call", "rangesResponse"},
 	"settle-response": {"consuming", "settleResponse"}, "standing-gob": {"native", "Standing"},
 }
 

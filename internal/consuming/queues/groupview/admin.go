@@ -39,20 +39,24 @@ type Topics interface {
 	Lookup(name string) (topology.Topic, bool)
 }
 
-// ListGroups returns the other groups and core.ErrPartialList while some queues cannot be listed.
+// ListGroups returns what it can read and core.ErrPartialList while some groups or queues cannot be listed.
 func (a Admin) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error) {
 	list, err := a.Groups.ListGroups(ctx, c)
-	if err != nil || a.FeatureLevel() < topology.Level5 {
+	hasFailed := err != nil && !errors.Is(err, core.ErrPartialList)
+	if hasFailed || a.FeatureLevel() < topology.Level5 {
 		return list, err
 	}
 	listing, cancel := context.WithTimeout(ctx, listTimeout)
 	defer cancel()
-	queues, err := a.Queues.ListQueues(listing, c)
-	if err != nil {
-		err = fmt.Errorf("%w (%v)", core.ErrPartialList, err)
+	queues, queuesErr := a.Queues.ListQueues(listing, c)
+	if err == nil && queuesErr != nil {
+		err = fmt.Errorf("%w (%v)", core.ErrPartialList, queuesErr)
 	}
 	for _, q := range queues {
-		list = append(list, topology.GroupSummary{Name: q.Name, Members: len(q.Members), Topics: append([]string{}, q.Topics...), Lag: q.Backlog, Queue: &q.QueueSettings})
+		list = append(list, topology.GroupSummary{
+			Name: q.Name, Members: len(q.Members), Topics: append([]string{}, q.Topics...),
+			Lag: q.Backlog, Incomplete: q.Incomplete, Queue: &q.QueueSettings,
+		})
 	}
 	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
 	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), err
@@ -81,7 +85,7 @@ func (a Admin) DescribeGroup(ctx context.Context, c core.Caller, name string) (t
 
 // isQueue reports whether name is a queue, given the result of looking for a group of that name.
 func (a Admin) isQueue(ctx context.Context, name string, lookup error) (bool, error) {
-	if !errors.Is(lookup, topology.ErrUnknownGroup) || a.FeatureLevel() < topology.Level5 {
+	if !core.IsGroupNotFound(lookup) || a.FeatureLevel() < topology.Level5 {
 		return false, nil
 	}
 	exists, err := a.Queues.Exists(ctx, name)

@@ -1,0 +1,113 @@
+package native
+
+import (
+	"context"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/lag"
+)
+
+// Leaders push their samples, and send nothing for a range without offsets. Silence alone therefore
+// does not show a holder that a range is missing. At each refresh, a holder asks which ranges are
+// served, and treats its samples from the others as unknown.
+
+// coverage is the result of those checks. Monitor.mu guards it.
+type coverage struct {
+	missing call.Ranges // at the last check
+	// outdated adds the ranges of the check before, whose new leaders may not have reported yet.
+	outdated call.Ranges
+}
+
+// checkCoverage updates m.coverage. A broker that holds no group calls nobody.
+func (m *Monitor) checkCoverage(ctx context.Context) {
+	m.mu.Lock()
+	holdsGroups := len(m.heard) > 0
+	m.mu.Unlock()
+
+	var missing call.Ranges
+	if holdsGroups {
+		missing = m.sampledCall.Gather(ctx, call.All, nil, 0).Missing // it names no group, so nothing is read
+	}
+
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.coverage = coverage{missing: missing, outdated: slices.Concat(missing, m.coverage.missing)}
+	if len(missing) == 0 {
+		for _, h := range m.heard {
+			h.seenWhole = true
+		}
+	}
+}
+
+// markOutdated marks what the periodic samples of the groups do not cover.
+func (m *Monitor) markOutdated(groups []lag.GroupStatus) []lag.GroupStatus {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	hasGaps := len(m.coverage.outdated) > 0
+	for i := range groups {
+		g := &groups[i]
+		h := m.heard[g.Group]
+		isRestored := h == nil || len(h.topics) == 0 // from a snapshot, and not reported since
+		// The samples of a Kafka group all come from its coordinator, whichever range that is in.
+		isSilent := !isRestored && hasGaps && m.now().Sub(h.at) > missed*m.cfg.Refresh
+		switch {
+		case isRestored || isSilent:
+			markAllUnknown(g)
+		case hasGaps:
+			g.Incomplete = !h.seenWhole
+			m.markUnknown(g, m.coverage.outdated, nil)
+		}
+	}
+	return groups
+}
+
+// markMissing marks what a Gather of a group's standings did not cover.
+func (m *Monitor) markMissing(g *lag.GroupStatus, list []Standing, missing call.Ranges) {
+	m.mu.Lock()
+	h := m.heard[g.Group]
+	if h != nil && len(missing) == 0 {
+		h.seenWhole = true
+	}
+	seenWhole := h != nil && h.seenWhole
+	m.mu.Unlock()
+
+	switch {
+	case len(missing) == 0:
+	case len(list) == 0:
+		markAllUnknown(g)
+	default:
+		g.Incomplete = !seenWhole
+		m.markUnknown(g, missing, list)
+	}
+}
+
+// markUnknown marks the partitions in some ranges, except for those that have a current standing.
+func (m *Monitor) markUnknown(g *lag.GroupStatus, ranges call.Ranges, current []Standing) {
+	if len(ranges) == 0 {
+		return
+	}
+	isCurrent := make(map[lag.Place]bool, len(current))
+	for _, s := range current {
+		isCurrent[lag.Place{Topic: s.Topic, Partition: s.Partition}] = true
+	}
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		if !isCurrent[lag.Place{Topic: p.Topic, Partition: p.Partition}] && m.isIn(ranges, p.Topic, p.Partition) {
+			p.Unknown = true
+			g.Incomplete = true
+		}
+	}
+}
+
+func markAllUnknown(g *lag.GroupStatus) {
+	g.Incomplete = true
+	for i := range g.Partitions {
+		g.Partitions[i].Unknown = true
+	}
+}
+
+func (m *Monitor) isIn(ranges call.Ranges, topic string, partition int32) bool {
+	t, exists := m.cfg.TokenOf(topic, partition)
+	return exists && ranges.Contains(t)
+}
