@@ -80,7 +80,7 @@ type goPackage struct {
 // goCommand returns the arguments of "env" that run go in a released tree. With -trimpath, the tree
 // shares the build cache with the release's broker.
 func goCommand(verb string, args ...string) []string {
-	return append([]string{"GOFLAGS=-buildvcs=false -trimpath", "go", verb, "-tags=cluster"}, args...)
+	return append([]string{"GOFLAGS=-buildvcs=false -trimpath", "go", verb, "-tags=cluster,faults,kafka"}, args...)
 }
 
 func listPackages(t *testing.T, root string, patterns ...string) (packages []goPackage) {

@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
 	"regexp"
 	"slices"
@@ -73,15 +74,28 @@ func testOldClient(t *testing.T, old release) {
 	s.check("old-go")
 }
 
-// TestLastReleaseDrivesTodaysBroker runs the last release's tests of features that start a broker
-// process, except those that the release left to its soak.
+// TestLastReleaseDrivesTodaysBroker runs the last release's tests of features.
 func TestLastReleaseDrivesTodaysBroker(t *testing.T) {
+	runProcessTests(t, "broker", "./test/features/...", "./test/interop/sqsclients")
+}
+
+// TestLastReleaseFaultsAndClients runs the last release's tests of faults and of Kafka's clients.
+func TestLastReleaseFaultsAndClients(t *testing.T) {
+	for _, dir := range []string{"faults/crashes", "faults/cluster", "interop/kafkaclients"} {
+		name := path.Base(dir)
+		t.Run(name, func(t *testing.T) { runProcessTests(t, "broker-"+name, "./test/"+dir) })
+	}
+}
+
+// runProcessTests runs the last release's tests that start a broker process, with today's broker. It
+// omits those that the release left to its soak.
+func runProcessTests(t *testing.T, suite string, patterns ...string) {
 	old := releases[len(releases)-1]
 	old.src = harness.ReleasedSource(t, old.commit)
 	long := regexp.MustCompile(run(t, old.src, "bash", "-ec", `mode() { :; }; step() { :; }; source .ci/suites; printf %s "${long:?}"`))
 	s := newSuiteRun(t, old)
-	s.runSelected(func(g goTest) bool { return startsProcess(g) && !long.MatchString(g.name) }, "./test/features/...", "./test/interop/sqsclients")
-	s.check("broker")
+	s.runSelected(func(g goTest) bool { return startsProcess(g) && !long.MatchString(g.name) }, patterns...)
+	s.check(suite)
 }
 
 // suiteRun collects the results of a release's Go tests.
@@ -120,7 +134,7 @@ func (s *suiteRun) run(p goPackage, tests []goTest) {
 	}
 	binary, err := harness.Binary()
 	mustAll(t, err)
-	args := slices.Concat(s.flags, []string{"-json", "-vet=off", "-ldflags=-w", "-count=1", "-timeout=20m", "-run", "^(" + strings.Join(names, "|") + ")$"})
+	args := slices.Concat(s.flags, []string{"-json", "-vet=off", "-ldflags=-w", "-count=1", "-timeout=60m", "-run", "^(" + strings.Join(names, "|") + ")$"})
 	cmd := exec.CommandContext(t.Context(), "env", goCommand("test", args...)...)
 	cmd.Dir = p.Dir
 	cmd.Env = append(cmd.Environ(), harness.BinaryEnv+"="+binary)

@@ -130,9 +130,10 @@ func (p *project) testOtherSources(t *testing.T) {
 
 // testSecured runs a page in Chromium with TLS and ACLs.
 func (p *project) testSecured(t *testing.T) {
+	harness.Need(t, "chromium")
 	chromium, err := exec.LookPath("chromium")
 	if err != nil {
-		t.Skip(err)
+		t.Fatal(err)
 	}
 	p.run(t, append(startSecuredCluster(t), "CHROMIUM="+chromium, "node", "browser.js")...)
 }
