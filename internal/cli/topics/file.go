@@ -126,7 +126,8 @@ const replicationKey = "replicationFactor"
 func checkReplicationFactor(text string) error {
 	n, err := yamlfile.ParseCount(text)
 	isDefault := text == yamlfile.Default || text == "-1"
-	if isDefault || err == nil && n == placement.ReplicationFactor {
+	isTheFactor := err == nil && n == placement.ReplicationFactor
+	if isDefault || isTheFactor {
 		return nil
 	}
 	return fmt.Errorf("invalid value %.40q: every partition has three replicas, or one on each broker of a smaller cluster; "+

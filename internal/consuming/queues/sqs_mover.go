@@ -293,7 +293,8 @@ func (m *mover) classify(err error) error {
 	isLasting := failureReason(err) != ""
 	rejectsMessage := errors.Is(err, topology.ErrInvalid) || errors.Is(err, topology.ErrTooLarge)
 	mayHaveOtherDestinations := m.task.Destination == ""
-	if isLasting && (rejectsMessage || mayHaveOtherDestinations) {
+	othersMayMove := rejectsMessage || mayHaveOtherDestinations
+	if isLasting && othersMayMove {
 		return unmovableError{err}
 	}
 	return err
