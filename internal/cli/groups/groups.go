@@ -4,7 +4,6 @@ package groups
 
 import (
 	"bufio"
-	"context"
 	"errors"
 	"fmt"
 	"strconv"
@@ -133,61 +132,4 @@ func liveMembersHint(err error, how string) error {
 		return fmt.Errorf("%w\nStop its members first (see 'broker groups describe'), %s", err, how)
 	}
 	return err
-}
-
-func checkGroupDeletion(ctx context.Context, client *apiclient.Client, name string) error {
-	group, _, err := client.Group(ctx, name)
-	if err == nil && len(group.Members) > 0 {
-		return fmt.Errorf("group %s has live members; stop them, or wait for their sessions to time out", name)
-	}
-	return command.Explain(err, "group "+name)
-}
-
-func (a commands) groupsDeleteCommand() *cobra.Command {
-	var yes bool
-	var topic string
-	var c *cobra.Command
-	c = &cobra.Command{
-		Use: "delete GROUP...", Aliases: []string{"rm"}, Short: "Delete groups and their committed offsets",
-		Long: `Delete groups with their committed offsets, pending retries and settings. A group
-with live members cannot be deleted. On a terminal, asks for confirmation.`,
-		Example: `  broker groups delete billing --yes
-  broker groups delete billing --topic old-orders`,
-		Args: cobra.MinimumNArgs(1),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			if c.Flags().Changed("topic") { // an empty name must not delete the whole group
-				return a.deleteOffsets(ctx, client, names, topic, yes)
-			}
-			check := func(name string) error { return checkGroupDeletion(ctx, client, name) }
-			return a.DeleteEach(ctx, names, yes, "and all committed offsets", check, func(name string) error {
-				if err := client.DeleteGroup(ctx, name); err != nil {
-					return command.Explain(liveMembersHint(err, "or wait for their sessions to time out"), "group "+name)
-				}
-				fmt.Fprintf(a.Out, "Group %s deleted.\n", name)
-				return nil
-			})
-		}),
-	}
-	c.Flags().StringVarP(&topic, "topic", "t", "", "delete only the offsets and retries in this topic, which no member may read")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
-	return c
-}
-
-func (a commands) deleteOffsets(ctx context.Context, client *apiclient.Client, groups []string, topic string, yes bool) error {
-	err := topology.CheckTopicName(topic, false)
-	if err != nil {
-		return err
-	}
-	check := func(name string) error {
-		_, _, err := client.Group(ctx, name)
-		return command.Explain(err, "group "+name)
-	}
-	return a.DeleteEach(ctx, groups, yes, "from topic "+topic+", with the committed offsets there", check, func(name string) error {
-		err := client.DeleteGroupTopic(ctx, name, topic)
-		if err != nil {
-			return fmt.Errorf("group %s: %w", name, err)
-		}
-		fmt.Fprintf(a.Out, "Deleted the offsets of group %s in topic %s.\n", name, topic)
-		return nil
-	})
 }
