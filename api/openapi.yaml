@@ -5455,6 +5455,9 @@ components:
         desiredConsumers: { type: integer, minimum: 1, description: Members needed to keep up at the current rate per member. Omitted if unknown. }
         retries: { type: integer, minimum: 1, description: Failed records of a native group or a queue that will be retried. Those of a group are not part of `lag`. }
         recentDeadLetters: { type: integer, minimum: 1, description: "Dead letters of a native group since its partitions last changed leader, or of a queue since it was created." }
+        retentionUsed: { type: number, minimum: 0, description: The highest `retentionUsed` of a consumer group's partitions. }
+        lost: { type: integer, minimum: 1, description: The sum of `lost` over the partitions that have `lostAt`. }
+        lostAt: { $ref: "#/components/schemas/Time", description: The latest `lostAt` of the partitions. }
         unmonitored: { type: boolean, description: "The monitor is full (`lag-max-partitions`), so the status rests on one sample." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue, whose lag is its backlog." }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }
@@ -5479,7 +5482,9 @@ components:
         method: { type: string, enum: [exact, estimated, at-least], description: How `seconds` was determined. }
         retries: { type: integer, minimum: 1 }
         recentDeadLetters: { type: integer, minimum: 1 }
-        lost: { type: integer, minimum: 0, description: Records that were deleted before the group read them. }
+        lost: { type: integer, minimum: 0, description: "Records that were deleted before the group committed them. With `lostAt`, it includes those that the group has since skipped." }
+        lostAt: { $ref: "#/components/schemas/Time", description: "When a consumer group's `lost` last grew. Omitted an hour later." }
+        retentionUsed: { type: number, minimum: 0, description: "Share of `retentionMs` or `retentionBytes` that a consumer group's oldest unread record has used. From 0.8, the status is at least WARN." }
         retention: { type: number, minimum: 0, maximum: 1, description: "Fraction of retained records that are unconsumed. Near 1, retention may delete records before they are read." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue. The offsets of its window count acknowledged records." }
         window:

@@ -69,7 +69,8 @@ type GroupLag struct {
 	Members              int
 	Retries              int64
 	RecentDeadLetters    int64
-	Desired              int `json:"desiredConsumers"`
+	Lost                 int64 // recently, to retention
+	Desired              int   `json:"desiredConsumers"`
 	Partitions           []PartitionLag
 	Queue                *topology.QueueCounts // nil for a consumer group
 }

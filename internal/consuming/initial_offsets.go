@@ -17,7 +17,7 @@ import (
 
 // initSparse stores the initial offsets of a group that is new to the topic. All partitions must
 // be loaded. The first one is written last and marks completion. Others are omitted if they start at
-// the beginning.
+// offset 0, so that a missing offset below the log start means that records were lost.
 func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic, led []topology.Partition, pol core.ResetPolicy) error {
 	var logs []*offsets.Log // includes offsets that an earlier attempt may not have flushed
 	known := make(map[topology.Partition]bool, len(led))
@@ -39,7 +39,7 @@ func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic
 		}}, err
 	}
 	for _, p := range led[1:] {
-		if known[p] || pol == core.ResetEarliest {
+		if known[p] {
 			continue
 		}
 		if c, err := decide(p); err != nil {

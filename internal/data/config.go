@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"math"
 	"time"
 
 	"github.com/google/uuid"
@@ -46,6 +47,19 @@ type Policy struct {
 	MinCompactionLag time.Duration // younger records are not compacted
 	MaxCompactionLag time.Duration // an older record makes a pass due
 	MinDirtyRatio    float64       // the uncompacted share of a log that makes a pass due; 0 means half, or any in a small log
+}
+
+// RetentionUsed returns the share of the nearer retention limit that a record has used, given its age
+// and the bytes from it to the end of its log. From 1 on, the record may be removed.
+func (p Policy) RetentionUsed(age time.Duration, bytes int64) float64 {
+	used := 0.0
+	if p.RetentionAge > 0 {
+		used = max(used, age.Seconds()/p.RetentionAge.Seconds())
+	}
+	if p.RetentionBytes > 0 {
+		used = max(used, float64(bytes)/float64(p.RetentionBytes))
+	}
+	return math.Round(1000*used) / 1000
 }
 
 // Config tunes a Store. Dir and KV are required; any other zero field means its default.

@@ -31,9 +31,6 @@ func (QueueSample) observation() {}
 // stallFailures is the number of failed records from which a queue without any success is stalled.
 const stallFailures = 5
 
-// lossWarning is how long a partition has the status Warn after it has lost a job.
-const lossWarning = time.Hour
-
 // isMemoryLimit reports whether a QueuePartition.Limit bounds memory. A healthy queue reaches only the
 // others, which are its settings.
 func isMemoryLimit(limit string) bool { return limit == "entries" || limit == "queue-memory" }

@@ -44,6 +44,7 @@ type PartitionWindow struct {
 	CaughtUp int64   `json:"c,omitempty"`
 	Commits  []Slot  `json:"w,omitempty"`
 	Streaks  Streaks `json:"s,omitzero"`
+	Loss     Loss    `json:"l,omitzero"`
 }
 
 // Changes grows whenever a snapshot would hold something else than before.
@@ -87,7 +88,7 @@ func (g *group) windows(name string) GroupWindows {
 	for t, parts := range g.topics {
 		list := make([]PartitionWindow, len(parts))
 		for i, p := range parts {
-			list[i] = PartitionWindow{CaughtUp: p.caughtUp, Commits: slices.Clone(p.commits), Streaks: p.streaks}
+			list[i] = PartitionWindow{CaughtUp: p.caughtUp, Commits: slices.Clone(p.commits), Streaks: p.streaks, Loss: p.loss}
 		}
 		out.Topics[t] = list
 	}
@@ -156,6 +157,9 @@ func (s *State) Adopt(w GroupWindows) {
 		for i, old := range list {
 			p := parts[i]
 			p.caughtUp = max(p.caughtUp, old.CaughtUp)
+			if old.Loss.Through > p.loss.Through {
+				p.loss = old.Loss
+			}
 			if len(p.commits) == 0 {
 				p.streaks = old.Streaks
 			}

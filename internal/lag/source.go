@@ -177,6 +177,7 @@ type Backlog struct {
 	Bytes     int64     // stored, from there to the end; 0 if not known
 	Since     time.Time // when the record at Offset was written; zero if not known
 	Failures  Failures
+	Retention Retention
 	Committed int64 // when the group last committed, Unix ms; 0 if not known
 }
 

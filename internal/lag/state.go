@@ -14,6 +14,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// Never turns off Config.ExpireGroup or Config.ExpireTopic.
+const Never = time.Duration(math.MaxInt64)
+
 // Config tunes a State. Zero fields mean their defaults.
 type Config struct {
 	Cluster string // its name; required
@@ -106,6 +109,8 @@ type partition struct {
 	listed          bool
 	waits           waits
 	failures        Failures
+	loss            Loss
+	retentionUsed   float64
 	committedAt     int64       // Unix ms; unlike a slot, never the time of a sample
 	scan            *scan       // of its backlog; nil if there was none
 	queue           *queueState // nil in a consumer group
@@ -193,7 +198,7 @@ func (s *State) Observe(seen ...Observation) {
 			s.takeQueueSample(&o, now)
 		case Backlogs:
 			for i := range o.Backlogs {
-				s.takeBacklog(&o.Backlogs[i])
+				s.takeBacklog(&o.Backlogs[i], now)
 			}
 		}
 	}
@@ -251,13 +256,16 @@ func newestCommit(parts []*partition) (at int64) {
 	return at
 }
 
-func (s *State) takeBacklog(b *Backlog) {
+func (s *State) takeBacklog(b *Backlog, now time.Time) {
 	g := s.groups[b.Group]
 	if g == nil || b.Partition < 0 || int(b.Partition) >= len(g.topics[b.Topic]) {
 		return
 	}
 	p := g.topics[b.Topic][b.Partition]
 	p.failures, p.committedAt = b.Failures, b.Committed
+	if t := s.topics[b.Topic]; t != nil && int(b.Partition) < len(t.parts) {
+		s.takeRetention(p, &t.parts[b.Partition], b.Retention, now)
+	}
 	p.waits = waits{offset: b.Offset, bytes: b.Bytes, since: 0}
 	if b.Since.IsZero() {
 		return

@@ -26,6 +26,12 @@ type GroupStatus struct {
 	DeadLetters int64             `json:"recentDeadLetters,omitempty"`
 	Desired     int               `json:"desiredConsumers,omitempty"` // members that would keep up at the present pace; 0 when not known
 	Partitions  []PartitionStatus `json:"partitions"`
+
+	// These sum up the partitions of a consumer group. A queue has them in Queue.
+	RetentionUsed float64   `json:"retentionUsed,omitempty"`
+	Lost          int64     `json:"lost,omitempty"` // of the partitions that have a LostAt
+	LostAt        time.Time `json:"lostAt,omitzero"`
+
 	// Unmonitored means that the status rests on one sample, because the monitor is full.
 	Unmonitored bool `json:"unmonitored,omitempty"`
 	// Incomplete means that a partition is Unknown, or that the group may read further topics whose
@@ -57,6 +63,9 @@ type PartitionStatus struct {
 	DeadLetters int64   `json:"recentDeadLetters,omitempty"` // see Failures
 	Window      []Slot  `json:"window"`                      // last commits, oldest first
 	Listed      bool    `json:"-"`                           // a member was seen that owns it
+
+	RetentionUsed float64   `json:"retentionUsed,omitempty"` // see Retention.Used
+	LostAt        time.Time `json:"lostAt,omitzero"`         // when Lost last grew, if that is recent
 
 	Queue *topology.QueueCounts `json:"queue,omitempty"` // set for a work queue
 	// Unknown means that no leader serves the partition, so the other values are outdated or absent.
@@ -232,6 +241,7 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 	}
 	if !g.queue {
 		s.judgeFailures(g, out.Partitions, now)
+		g.judgeRetention(out.Partitions, now)
 	}
 	s.judgeTrends(g, out.Partitions)
 	Summarize(&out, s.cfg.Limits.Strict)
@@ -244,7 +254,7 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 // Summarize fills what a group's status says of all its partitions together.
 func Summarize(g *GroupStatus, strict bool) {
 	full, counted := 0, 0
-	worst := OK
+	worst := &PartitionStatus{Status: OK}
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
 		if strict || len(p.Window) > 0 {
@@ -253,10 +263,11 @@ func Summarize(g *GroupStatus, strict bool) {
 		if p.Complete >= 1 {
 			full++
 		}
-		if p.Status > worst {
-			worst = p.Status
+		if p.isWorseThan(worst) {
+			worst = p
 			g.Cause = p.Cause
 		}
+		g.addRetention(p)
 		if p.Queue != nil {
 			g.Queue = cmp.Or(g.Queue, &topology.QueueCounts{})
 			g.Queue.Add(p.Queue)
@@ -267,7 +278,7 @@ func Summarize(g *GroupStatus, strict bool) {
 		g.DeadLetters += p.DeadLetters
 		g.Seconds = max(g.Seconds, p.Seconds)
 	}
-	g.Status = min(worst, Err)
+	g.Status = min(worst.Status, Err)
 	if g.Unmonitored {
 		g.Cause = strings.TrimPrefix(g.Cause+"; not monitored (lag-max-partitions), so the status rests on one sample", "; ")
 	}

@@ -47,6 +47,7 @@ func (n *node) makeLag() (err error) {
 	n.handleCalls(n.lag.Calls())
 	collector := laghttp.NewCollector(n.lag)
 	collector.OmitPartitions = !n.cfg.LagPartitionMetrics
+	collector.MaxIdlePartitions = max(1, n.cfg.LagMaxPartitions/10)
 	return n.registry.Register(collector)
 }
 

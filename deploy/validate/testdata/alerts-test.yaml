@@ -28,6 +28,13 @@ tests:
       - {series: 'skein_lag_retention_used_ratio{job="skein",group="prompt"}', values: 0.7x40}
       - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="late"}', values: 0x10 600x29}
       - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="prompt"}', values: 0x40}
+      - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="billing"}', values: 0.9x40}
+      - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="replay"}', values: 0x38 1 0.9}
+      - {series: 'skein_lag_group_last_loss_timestamp_seconds{job="skein",group="billing"}', values: _x10 600x30}
+      - {series: 'skein_pool_used{job="skein",pool="group_offsets"}', values: 75x40}
+      - {series: 'skein_pool_limit{job="skein",pool="group_offsets"}', values: 100x40}
+      - {series: 'skein_pool_used{job="skein",pool="kafka_group_bytes"}', values: 75x40}
+      - {series: 'skein_pool_limit{job="skein",pool="kafka_group_bytes"}', values: 100x40}
       - {series: 'skein_pool_used{job="skein",pool="queue_parked_bytes"}', values: 45x40}
       - {series: 'skein_pool_limit{job="skein",pool="queue_parked_bytes"}', values: 100x40}
       - {series: 'skein_dead_letters_stuck{job="skein"}', values: 1x40}
@@ -66,6 +73,9 @@ tests:
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+          - {labels: '{alertname="SkeinGroupRecordsExpiring"}', value: 1}
+          - {labels: '{alertname="SkeinGroupRecordsLost"}', value: 1}
+          - {labels: '{alertname="SkeinGroupsNearLimit"}', value: 2}
           - {labels: '{alertname="SkeinJobsExpiring"}', value: 1}
           - {labels: '{alertname="SkeinJobsLost"}', value: 1}
           - {labels: '{alertname="SkeinWaitingJobsNearLimit"}', value: 1}

@@ -19,7 +19,7 @@ func (a commands) groupsLagCommand() *cobra.Command {
 		Long: `Show the lag status of all groups, or of one group and its partitions:
 
   OK      keeping up or catching up
-  WARN    committing, but lag is growing or records are failing
+  WARN    lag is growing, records are failing, or retention overtakes the group
   ERR     at least one partition has one of the following statuses
   STOP    no recent commits although there is lag
   STALL   committing the same offset repeatedly, or every record fails
@@ -92,6 +92,9 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 	rows := [][2]string{{"Name", g.Group}, {"Status", g.Status}, {"Lag", command.Thousands(g.Lag)}, {"Seconds", seconds(g.Seconds)}, {"Members", strconv.Itoa(g.Members)}}
 	if g.Desired > 0 {
 		rows = append(rows, [2]string{"Desired members", strconv.Itoa(g.Desired)})
+	}
+	if g.Lost > 0 {
+		rows = append(rows, [2]string{"Lost to retention", command.Thousands(g.Lost)})
 	}
 	if g.Retries > 0 {
 		rows = append(rows, [2]string{"Pending retries", command.Thousands(g.Retries)})

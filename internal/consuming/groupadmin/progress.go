@@ -26,6 +26,7 @@ type Progress struct {
 	Owner     string          // the principal that the group is charged to, or ""
 	Retries   int             // records that await redelivery
 	Failures  offsets.Failures
+	Overrun   topology.Overrun // the latest
 }
 
 // progressReloads is how many calls of Progress load all offsets after a leadership change. One is
@@ -95,6 +96,8 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			}
 		}
 	}
+	// Elsewhere, a missing offset has not been decided yet.
+	omitsZeroOffsets := ad.cfg.Cluster.IsSoleReplica() && !ad.cfg.Cluster.CanGrow
 	for group, oldest := range began {
 		owner := ad.cfg.State.Ledger.OwnerOf(group)
 		for p := range topology.Partition(t.Partitions) {
@@ -110,6 +113,9 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			progress := Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
 				Start: info.Start, End: info.HighWatermark, Member: member, Owner: owner,
+			}
+			if stored || omitsZeroOffsets {
+				progress.Overrun = topology.OverrunOf(pos.Offset, info.Start, 0, pos.Overrun)
 			}
 			if l := tp.Lookup(p); stored && l != nil {
 				progress.Retries, progress.Failures = l.PendingRetries(group), l.Failures(group)

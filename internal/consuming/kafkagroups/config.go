@@ -30,6 +30,8 @@ type Config struct {
 	Native NativeGroups
 	// HighWatermark returns the committed end of the local replica of a log.
 	HighWatermark func(topology.LogID) topology.Offset
+	// LogStart returns the start of the local replica of a log, or 0 without one. It is optional.
+	LogStart func(topology.LogID) topology.Offset
 	// TopicDeleted is false for a topic that this broker has not heard of yet.
 	TopicDeleted func(uuid.UUID) bool
 	Retention    time.Duration // of unused groups; 0 keeps them

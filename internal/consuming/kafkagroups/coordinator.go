@@ -295,6 +295,9 @@ func (co *Coordinator) commit(ctx context.Context, c core.Caller, group string, 
 		if end := co.cfg.HighWatermark(log); end >= o.Offset { // otherwise this broker has no current replica
 			stored.End = end
 		}
+		if co.cfg.LogStart != nil {
+			stored.Start = co.cfg.LogStart(log)
+		}
 		valid = append(valid, stored)
 	})
 	if err != nil {

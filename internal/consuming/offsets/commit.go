@@ -19,7 +19,9 @@ import (
 func (s *Store) Set(tp *Topic, p topology.Partition, group string, c Change) *Log {
 	l := tp.Partition(p)
 	if !c.Deleted && c.Settings == nil {
-		c.End = s.cfg.Logs.Info(l.Source).HighWatermark
+		info := s.cfg.Logs.Info(l.Source)
+		c.End = info.HighWatermark
+		c.Overrun = l.overrunAt(group, c.Entry, info.Start)
 	}
 	l.set(group, c)
 	s.markDirty(l)

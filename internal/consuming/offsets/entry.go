@@ -21,8 +21,9 @@ type Entry struct {
 	Epoch     uint64 // of the group, as the committing broker counts it
 
 	// For lag monitoring. These are not stored, so a leadership change loses them.
-	End      topology.Offset // the high watermark at that moment; 0 when not known
-	CaughtUp int64           // time of the last commit with zero lag, Unix ms; 0 if unknown
+	End      topology.Offset  // the high watermark at that moment; 0 when not known
+	CaughtUp int64            // time of the last commit with zero lag, Unix ms; 0 if unknown
+	Overrun  topology.Overrun // the latest that a commit has ended
 }
 
 // Reason is the cause of an offset change. Its values are stored.

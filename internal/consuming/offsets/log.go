@@ -153,6 +153,16 @@ func (l *Log) groups() map[string]Entry {
 	return all
 }
 
+// overrunAt returns the latest overrun of a group whose offset next is about to replace.
+func (l *Log) overrunAt(group string, next Entry, start topology.Offset) topology.Overrun {
+	before, stored := l.Get(group)
+	isFirstOffset := !stored && next.Reason != ByReset // otherwise an omitted offset stands for 0
+	if isFirstOffset || next.Reason == BySeek {
+		return before.Overrun
+	}
+	return topology.OverrunOf(before.Offset, start, next.Timestamp, before.Overrun)
+}
+
 // set queues a change to an offset or to settings, and maintains Entry.CaughtUp.
 func (l *Log) set(key string, c Change) {
 	l.mu.Lock()

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -297,11 +296,9 @@ func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, status *to
 		return
 	}
 	bytes, since := ld.cfg.Backlog(pt.log, status.Start)
-	if policy.RetentionAge > 0 && !since.IsZero() {
-		status.RetentionUsed = time.Since(since).Seconds() / policy.RetentionAge.Seconds()
+	var age time.Duration
+	if !since.IsZero() {
+		age = time.Since(since)
 	}
-	if policy.RetentionBytes > 0 {
-		status.RetentionUsed = max(status.RetentionUsed, float64(bytes)/float64(policy.RetentionBytes))
-	}
-	status.RetentionUsed = math.Round(1000*max(0, status.RetentionUsed)) / 1000
+	status.RetentionUsed = policy.RetentionUsed(age, bytes)
 }

@@ -48,6 +48,8 @@ type Standing struct {
 	Margins  topology.Margins `json:"k,omitempty"` // of the partition
 	Failures lag.Failures     `json:"f,omitzero"`  // of a native group; an older broker ignores them
 
+	Retention lag.Retention `json:"l,omitzero"` // an older broker ignores it
+
 	// Queue is set for a work queue, in place of the offsets and times. It needs topology.Level5.
 	Queue *lag.QueueSample `json:"q,omitempty"`
 }
@@ -115,8 +117,9 @@ func New(cfg Config) (*Monitor, error) {
 	// Windows hold one commit for each look, however often somebody asks in between.
 	cfg.State.MinDistance = cfg.Refresh * 3 / 4
 	cfg.State.Limits.Refresh = cfg.Refresh
-	// A broker sees which offsets still exist, so a topic whose consumer has died stays as long as a group would.
-	cfg.State.ExpireTopic = cmp.Or(cfg.State.ExpireTopic, 7*24*time.Hour)
+	// A broker sees which offsets still exist, so a group has a lag for as long as it has offsets.
+	cfg.State.ExpireGroup = lag.Never
+	cfg.State.ExpireTopic = lag.Never
 	cfg.MaxWindows = cmp.Or(cfg.MaxWindows, 30_000)
 	cfg.State.MaxPartitions = cfg.MaxWindows + cfg.MaxWindows/4 // bounds a restored snapshot
 	if cfg.State.Now == nil {
@@ -305,7 +308,10 @@ func (m *Monitor) appendGroup(seen []lag.Observation, group string, list []Stand
 		}
 		owners.Owners = append(owners.Owners, lag.Owner{Topic: s.Topic, Partition: s.Partition, Member: s.Member})
 		commits.Commits = append(commits.Commits, m.commitOf(&s, now))
-		b := lag.Backlog{Group: group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Bytes: s.Bytes, Failures: s.Failures, Committed: s.Committed}
+		b := lag.Backlog{
+			Group: group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Bytes: s.Bytes,
+			Failures: s.Failures, Retention: s.Retention, Committed: s.Committed,
+		}
 		if s.Since > 0 {
 			b.Since = time.UnixMilli(s.Since)
 		}

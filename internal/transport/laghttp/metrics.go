@@ -1,7 +1,9 @@
 package laghttp
 
 import (
+	"slices"
 	"strconv"
+	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -12,6 +14,8 @@ import (
 // Collector makes all series from one look at each cluster, when it is scraped.
 type Collector struct {
 	OmitPartitions bool // leaves out the series with a topic and partition
+	// MaxIdlePartitions bounds the partitions of idle groups that have series of their own; 0 is no bound.
+	MaxIdlePartitions int
 
 	watched []Watched
 }
@@ -57,6 +61,11 @@ var (
 		"Unconsumed fraction of a partition's retained offsets; near 1, retention may delete unread records.", ourPartition...)
 	lost = desc("skein_lag_lost_records", "Records that were deleted before a group read them.", ourPartition...)
 
+	groupRetention = desc("skein_lag_group_retention_used_ratio",
+		"Share of its topic's retention, by age or size, that a consumer group's oldest unread record has used. Absent while it is 0.", ourGroup...)
+	groupLoss = desc("skein_lag_group_last_loss_timestamp_seconds",
+		"Unix time at which retention last deleted records that a consumer group had not committed. Absent an hour later.", ourGroup...)
+
 	queueLeased    = desc("skein_lag_leased_records", "Records of a work queue that workers hold. They are part of its backlog, skein_lag_records.", ourGroup...)
 	queueDelayed   = desc("skein_lag_delayed_records", "Records of a work queue that wait for their delay or a retry. They are not part of its backlog.", ourGroup...)
 	queueRunnable  = desc("skein_lag_runnable_records", "Records of a work queue that workers could hold now, including the leased ones.", ourGroup...)
@@ -96,7 +105,11 @@ func (c Collector) collect(s Watched, out chan<- prometheus.Metric) {
 	}
 	r := s.Report()
 	if r.Health.Ready { // until then old commits would be held against the ends of today
-		for _, g := range s.All() {
+		groups := s.All()
+		if c.MaxIdlePartitions > 0 {
+			limitIdlePartitions(groups, c.MaxIdlePartitions)
+		}
+		for _, g := range groups {
 			if c.OmitPartitions {
 				g.Partitions = nil
 			}
@@ -125,6 +138,42 @@ func (c Collector) collect(s Watched, out chan<- prometheus.Metric) {
 	}
 }
 
+// idleAfter is how long a group is without members and commits before it counts as idle.
+const idleAfter = 10 * time.Minute
+
+// limitIdlePartitions keeps the partitions of the idle groups that committed last, up to limit.
+// Abandoned groups would otherwise add several series for every partition that they once read.
+func limitIdlePartitions(groups []lag.GroupStatus, limit int) {
+	type idleGroup struct {
+		*lag.GroupStatus
+		committed time.Time
+	}
+	var idle []idleGroup
+	for i := range groups {
+		g := &groups[i]
+		committed := lastCommit(g)
+		if g.Members == 0 && time.Since(committed) >= idleAfter {
+			idle = append(idle, idleGroup{g, committed})
+		}
+	}
+	slices.SortStableFunc(idle, func(a, b idleGroup) int { return b.committed.Compare(a.committed) })
+	for _, g := range idle {
+		if len(g.Partitions) > limit {
+			g.Partitions = nil
+		}
+		limit -= len(g.Partitions)
+	}
+}
+
+func lastCommit(g *lag.GroupStatus) time.Time {
+	var last int64
+	for i := range g.Partitions {
+		newest, _ := g.Partitions[i].Committed()
+		last = max(last, newest.Time)
+	}
+	return time.UnixMilli(last)
+}
+
 func collectGroup(g *lag.GroupStatus, emit func(d *prometheus.Desc, v float64, labels ...string)) {
 	emit(burrowLag, float64(g.Lag), g.Group)
 	emit(burrowStatus, float64(g.Status), g.Group)
@@ -139,6 +188,12 @@ func collectGroup(g *lag.GroupStatus, emit func(d *prometheus.Desc, v float64, l
 	}
 	emit(groupVerdict, float64(g.Status), g.Group)
 	emit(desired, float64(g.Desired), g.Group)
+	if g.RetentionUsed > 0 {
+		emit(groupRetention, g.RetentionUsed, g.Group)
+	}
+	if !g.LostAt.IsZero() {
+		emit(groupLoss, float64(g.LostAt.Unix()), g.Group)
+	}
 	if q := g.Queue; q != nil {
 		emit(queueLeased, float64(q.Leased), g.Group)
 		emit(queueDelayed, float64(q.Delayed), g.Group)

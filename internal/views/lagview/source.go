@@ -73,6 +73,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		if next := s.Margins.Skip(p.Offset); next < p.End {
 			s.Bytes, s.Since = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
 		}
+		s.Retention = lag.Retention{Used: l.retentionUsed(&s), Overrun: p.Overrun}
 		isGroup = true
 		yield(s)
 	}
@@ -94,6 +95,15 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		return cmp.Or(nativeErr, kafkaErr)
 	}
 	return cmp.Or(nativeErr, kafkaErr, queueErr)
+}
+
+// retentionUsed returns how much of its topic's retention the backlog of s has used.
+func (l Source) retentionUsed(s *native.Standing) float64 {
+	if s.Since == 0 {
+		return 0
+	}
+	policy, _ := l.Topics.Policy(s.TopicID)
+	return policy.RetentionUsed(time.Since(time.UnixMilli(s.Since)), s.Bytes)
 }
 
 // queueProgress yields the counts of queues. It soon gives up on those that are unavailable, so that
@@ -136,6 +146,7 @@ func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ran
 				yield(groupadmin.Progress{
 					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
 					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible,
+					Overrun: topology.OverrunOf(c.Offset, p.Log.Start, 0, c.Overrun),
 				})
 			}
 		}

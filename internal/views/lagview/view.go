@@ -7,6 +7,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/committed"
@@ -34,6 +36,7 @@ type View struct {
 type Catalog interface {
 	List() []topology.Topic
 	Lookup(name string) (topology.Topic, bool)
+	Policy(id uuid.UUID) (data.Policy, bool)
 }
 
 // visible returns the names that the caller may describe.

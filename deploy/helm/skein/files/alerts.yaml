@@ -168,6 +168,30 @@ groups:
           summary: Consumer group or queue {{ $labels.group }} has the lag status ERR.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
 
+      # A group that starts at the oldest record is at the limit too, until it has gained on it.
+      - alert: SkeinGroupRecordsExpiring
+        expr: max without (instance, pod) (skein_lag_group_retention_used_ratio{job="skein"}) > 0.8
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: Retention will soon delete records that the consumer group {{ $labels.group }} has not read.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-group-loses-records-to-retention
+
+      - alert: SkeinGroupRecordsLost
+        expr: time() - max without (instance, pod) (skein_lag_group_last_loss_timestamp_seconds{job="skein"}) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: Retention deleted records before the consumer group {{ $labels.group }} had committed them.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-group-loses-records-to-retention
+
+      - alert: SkeinGroupsNearLimit
+        expr: skein_pool_used{job="skein",pool=~"group_offsets|kafka_group_bytes"} / skein_pool_limit{job="skein"} > 0.7
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: Consumer groups use 70% of the pool {{ $labels.pool }}, beyond which new groups are rejected.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/operations.md#delete-idle-groups
+
       - alert: SkeinJobsExpiring
         expr: max without (instance, pod) (skein_lag_retention_used_ratio{job="skein"}) > 0.8
         labels: {severity: warning}

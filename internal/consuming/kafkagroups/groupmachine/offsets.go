@@ -30,6 +30,10 @@ type Offset struct {
 	Metadata    []byte          `json:"metadata,omitempty"`
 	Time        int64           `json:"time"`          // of the commit, Unix ms
 	End         topology.Offset `json:"end,omitempty"` // high watermark at that time; 0 if unknown
+
+	// For lag monitoring. These are not stored, so a change of coordinator loses them.
+	Start   topology.Offset  `json:"-"` // log start at that time; 0 if unknown
+	Overrun topology.Overrun `json:"-"` // the latest that a commit has ended
 }
 
 // size estimates the memory of o, which may be nil.
@@ -87,6 +91,7 @@ func (m *Machine) commit(now time.Time, principal, name string, offsets []Offset
 		case old == nil:
 			added = append(added, o)
 		case o.repeats(*old) && g.pending[o.Partition] == nil:
+			o.Overrun = old.Overrun
 			*old = o
 		case o.size() > old.size():
 			longer = append(longer, o)
@@ -129,7 +134,11 @@ func (m *Machine) commit(now time.Time, principal, name string, offsets []Offset
 
 // setOffset commits o, which overrides the pending offsets up to the given order.
 func (g *group) setOffset(o Offset, order int64) {
-	g.offsetBytes += o.size() - g.offsets[o.Partition].size()
+	old := g.offsets[o.Partition]
+	if old != nil && old.TopicID == o.TopicID {
+		o.Overrun = topology.OverrunOf(old.Offset, o.Start, o.Time, old.Overrun)
+	}
+	g.offsetBytes += o.size() - old.size()
 	g.offsets[o.Partition] = &o
 	g.supersede(o.Partition, order)
 }
