@@ -46,6 +46,11 @@ func TestMetricsPage(t *testing.T) {
 	b.CreateTopic(t, "t", 3, "")
 	b.CreateTopic(t, "jobs", 1, `{"retainUnsettled":true}`)
 	b.MustProduce(t, "t", "k", "v")
+	for name, config := range map[string]string{"expiring": `{"retentionMs":600000}`, "expired": `{"retentionMs":1000}`} {
+		b.CreateTopic(t, name, 1, config)
+		b.Register(t, name, name, name)
+		b.MustProduce(t, name, "k", "v")
+	}
 	b.Must(t, 200, "POST", harness.AdminPort, "/v1/topic/t/messages", "v", "Idempotency-Key", "1")
 	b.Register(t, "c", "g", "t")
 	b.Must(t, 201, "PUT", harness.AdminPort, "/v1/queues/lagging", `{"topics":["t"]}`)
@@ -76,11 +81,13 @@ func TestMetricsPage(t *testing.T) {
 	found := parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body)
 	maps.Copy(found, ofGroups)
 	maps.Copy(found, metricsOfACluster(t))
-	harness.Eventually(t, time.Minute, "the broker has measured what jobs hold", func() bool {
+	harness.Eventually(t, time.Minute, "retention has measured what jobs hold, and has overrun a group", func() bool {
 		later := parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body)
-		maps.DeleteFunc(later, func(name string, _ metric) bool { return !strings.HasPrefix(name, "skein_topic_held_") })
+		maps.DeleteFunc(later, func(name string, _ metric) bool {
+			return !strings.HasPrefix(name, "skein_topic_held_") && !strings.HasPrefix(name, "skein_lag_group_")
+		})
 		maps.Copy(found, later)
-		return len(later) == 2
+		return len(later) == 4
 	})
 	if len(found) < 40 {
 		t.Fatalf("only %d metrics are exposed", len(found))
