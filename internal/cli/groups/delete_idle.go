@@ -79,6 +79,9 @@ func lastCommitBefore(ctx context.Context, client *apiclient.Client, name string
 	if err != nil {
 		return time.Time{}, false, command.Explain(err, "group "+name)
 	}
+	if group.Incomplete {
+		return time.Time{}, false, fmt.Errorf("the description of group %s is incomplete; see 'broker cluster status'", name)
+	}
 	if len(group.Members) > 0 || group.Queue != nil {
 		return time.Time{}, false, nil
 	}
