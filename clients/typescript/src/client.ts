@@ -8,10 +8,12 @@ import { ConsumedRecord, type GroupRecord } from "./group/record.js";
 import {
   type ConsumeBatchesOptions,
   type ConsumeOptions,
+  type HookOptions,
   type RecordsOptions,
   resolveSettings,
 } from "./group/settings.js";
 import type { BatchHandler, RecordHandler } from "./group/turn.js";
+import { type BatchHook, type RecordHook, withHooks } from "./hooks.js";
 import { LONG_POLL_MS } from "./http.js";
 import * as admin from "./jobs.js";
 import { printable, randomId, stringifyJSON } from "./json.js";
@@ -20,13 +22,27 @@ import { Lifetime } from "./lifetime.js";
 import { paginate } from "./manage.js";
 import { checkHandler, checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
 import { listJobs, nackCall, receiveCall, settleCall, type Settlements } from "./queue.js";
-import { decodePosition, decodeRecord, encodeMessage } from "./records.js";
-import type { Job, LeasedJob, Message, Page, Produced, SkeinRecord, WirePosition, WireRecord } from "./records.js";
+import { decodePosition, decodeRecord, encodeKeyedMessage, encodeMessage, encodingQuery, toBytes } from "./records.js";
+import type { DecodeOptions, Job, KeyedMessage, LeasedJob, Message, Page, Produced, SkeinRecord } from "./records.js";
+import type { WirePosition, WireRecord } from "./records.js";
 import * as schedules from "./schedules.js";
 import { stream, type StreamOptions } from "./stream.js";
 import { type Handler, Worker, type WorkOptions } from "./worker.js";
 
-export interface BatchOptions {
+/** Has the broker check JSON against a schema of its registry, and store it in that schema's encoding. */
+export interface SchemaOptions {
+  /** "latest" or an id of the subject TOPIC-value. In a transaction, "TOPIC:latest" applies to that topic alone. */
+  schema?: string | number;
+  /** The same for keys, and the subject TOPIC-key. A key can then be any JSON. */
+  keySchema?: string | number;
+  /** Selects a Protobuf message other than the schema's first. */
+  protoMessage?: string;
+  keyProtoMessage?: string;
+}
+
+type WithKeySchema = Required<Pick<SchemaOptions, "keySchema">>;
+
+export interface BatchOptions extends SchemaOptions {
   partition?: number;
   /** How long queues hold the records back. */
   delayMs?: number;
@@ -35,21 +51,23 @@ export interface BatchOptions {
   idempotencyKey?: string;
 }
 
-export interface ProduceOptions extends BatchOptions, Pick<Message, "key" | "headers"> {}
+export interface ProduceOptions extends BatchOptions, Pick<Message, "key" | "headers" | "timestamp"> {}
 
-export interface TransactOptions {
+type KeyedProduceOptions = Omit<ProduceOptions, "key"> & Pick<KeyedMessage, "key"> & WithKeySchema;
+
+export interface TransactOptions extends SchemaOptions {
   /** Up to 500 jobs of one queue to acknowledge. */
   ack?: Job | readonly Job[];
   idempotencyKey?: string;
 }
 
-export interface GroupTransactOptions {
+export interface GroupTransactOptions extends SchemaOptions {
   /** The record or batch that a consumer's handler is processing. */
   ack: GroupRecord | readonly GroupRecord[];
   idempotencyKey?: string;
 }
 
-export interface ReceiveOptions {
+export interface ReceiveOptions extends DecodeOptions {
   maxRecords?: number;
   waitMs?: number;
   leaseMs?: number;
@@ -63,7 +81,7 @@ export interface NackOptions {
   dead?: boolean;
 }
 
-export interface ReadOptions {
+export interface ReadOptions extends DecodeOptions {
   /** The default is the oldest record. One that is out of range has status 416. */
   offset?: bigint | number;
   maxRecords?: number;
@@ -81,55 +99,92 @@ interface WirePage {
 }
 
 const RECORDS = { "Content-Type": "application/vnd.skein.records+json" };
+const SCHEMA_OPTIONS = ["schema", "keySchema", "protoMessage", "keyProtoMessage"] as const;
+const BATCH_OPTIONS = ["partition", "delayMs", "deliverAt", "idempotencyKey", ...SCHEMA_OPTIONS] as const;
+
+/** Returns the query parameters for the schema options, or undefined if there are none. */
+function schemaQuery(options: SchemaOptions): Call<unknown>["query"] {
+  const given = SCHEMA_OPTIONS.filter((name) => options[name] !== undefined);
+  for (const name of given) {
+    const value = options[name];
+    // A blank one would store the records unchecked.
+    const isValid = typeof value === "string" ? value.trim() !== "" : Number.isInteger(value);
+    if (!isValid) throw new TypeError(`${name} must be a name or an id, not "${String(value)}"`);
+  }
+  return given.length > 0 ? Object.fromEntries(given.map((name) => [name, options[name]])) : undefined;
+}
+
+/** Returns the body of a write. withTopics names each record's topic, as a transaction needs. */
+function encodeBody(messages: readonly KeyedMessage[], { keySchema }: SchemaOptions, withTopics: boolean): string {
+  const records = messages.map((message) => {
+    const record = keySchema === undefined ? encodeMessage(message as Message) : encodeKeyedMessage(message);
+    return withTopics ? { ...record, topic: message.topic } : record;
+  });
+  return keySchema === undefined ? JSON.stringify(records) : stringifyJSON(records);
+}
+
+function keyText(key: unknown): string {
+  const bytes = toBytes(key);
+  return bytes ? new TextDecoder("utf-8", { ignoreBOM: true }).decode(bytes) : stringifyJSON(key);
+}
 
 /** Returns what orders a call among the others for its topic: each record's key, or else its chosen partition. */
-function orderKeys(messages: readonly Message[], partition: number | undefined): string[] {
+function orderKeys(messages: readonly KeyedMessage[], partition: number | undefined): string[] {
   const keys: string[] = [];
   for (const { key } of messages) {
     if (typeof key === "string") keys.push(`key ${key}`);
-    else if (key) keys.push(`key ${new TextDecoder("utf-8", { ignoreBOM: true }).decode(key)}`);
+    else if (key !== undefined && key !== null) keys.push(`key ${keyText(key)}`);
     else if (partition !== undefined && partition !== null) keys.push(`partition ${partition}`);
   }
   return keys.length > 1 ? [...new Set(keys)] : keys;
 }
 
-function produceCall(topic: string, messages: readonly Message[], options: BatchOptions): Call<Produced[]> {
-  const records = messages.map(encodeMessage);
+function produceCall(topic: string, messages: readonly KeyedMessage[], options: BatchOptions): Call<Produced[]> {
+  const body = encodeBody(messages, options, false);
+  const count = messages.length;
+  const schemas = schemaQuery(options);
+  if (options.schema !== undefined && messages.some(({ value }) => toBytes(value))) {
+    throw new TypeError("with schema, the value must be JSON, not bytes");
+  }
   const { partition, delayMs } = options;
   const idempotencyKey = options.idempotencyKey ?? randomId();
   const delay = formatMs("delayMs", delayMs);
   const deliverAt = options.deliverAt?.toISOString();
   const path = `/topic/${segment(topic)}`;
-  const body = JSON.stringify(records);
   const fields = { idempotencyKey: trimKey(idempotencyKey), partition, delay, deliverAt };
-  const element = { body, records: records.length, fields };
-  // JSON would turn NaN into null, which means any partition.
+  const element = { body, records: count, fields };
+  // JSON would turn NaN into null, which means any partition. A shared request has no schemas.
   const plainPartition = partition === undefined || Number.isInteger(partition);
   return {
     method: "POST",
     path: `${path}/messages`,
-    query: { partition, delay, deliverAt },
+    query: { partition, delay, deliverAt, ...schemas },
     headers: RECORDS,
     body,
     idempotencyKey,
     sharedPath: `${path}/writes`,
-    element: plainPartition ? element : undefined,
+    element: plainPartition && !schemas ? element : undefined,
     orderKeys: orderKeys(messages, partition),
     parse: (positions: WirePosition[]) => {
-      if (positions.length !== records.length) throw new Error("expected a position for each record");
+      if (positions.length !== count) throw new Error("expected a position for each record");
       return positions.map((position) => decodePosition(topic, position));
     },
   };
 }
 
-function transactCall(messages: readonly Message[], idempotencyKey: string | undefined): Call<void> {
-  const records = messages.map((message) => ({ ...encodeMessage(message), topic: message.topic }));
-  if (records.some((record) => !record.topic)) throw new TypeError("each message of a transaction needs a topic");
+function transactCall(
+  messages: readonly KeyedMessage[],
+  options: SchemaOptions,
+  idempotencyKey: string | undefined,
+): Call<void> {
+  const body = encodeBody(messages, options, true);
+  if (messages.some((message) => !message.topic)) throw new TypeError("each message of a transaction needs a topic");
   return {
     method: "POST",
     path: "/transactions",
     headers: RECORDS,
-    body: records.length > 0 ? JSON.stringify(records) : undefined,
+    query: schemaQuery(options),
+    body: messages.length > 0 ? body : undefined,
     idempotencyKey,
     parse: ({ status }: { status: string }) => {
       if (status !== "committed" && status !== "pending") throw new Error("unknown transaction status");
@@ -143,19 +198,19 @@ function acksRecords(options: TransactOptions | GroupTransactOptions): options i
 }
 
 function readCall<T>(topic: string, partition: number, options: ReadOptions): Call<Page<T>> {
-  checkOptions(options, "offset", "maxRecords", "waitMs", "topicId", "signal");
-  const { offset, maxRecords, waitMs, topicId, signal } = options;
+  checkOptions(options, "offset", "maxRecords", "waitMs", "topicId", "signal", "decode");
+  const { offset, maxRecords, waitMs, topicId, signal, decode } = options;
   if (typeof offset === "number" && !Number.isSafeInteger(offset))
     throw new RangeError("offset must be a safe integer or a bigint");
   return {
     method: "GET",
     path: `/topic/${segment(topic)}/partitions/${segment(String(partition))}/records`,
-    query: { raw: "true", offset, maxRecords, wait: formatMs("waitMs", waitMs), topicId },
+    query: { ...encodingQuery(decode), offset, maxRecords, wait: formatMs("waitMs", waitMs), topicId },
     waitMs,
     signal,
     parse: (page: WirePage, response) =>
       printable({
-        records: page.records.map((record) => decodeRecord<T>({ ...record, topic, partition })),
+        records: page.records.map((record) => decodeRecord<T>({ ...record, topic, partition }, decode)),
         next: BigInt(page.next),
         highWatermark: BigInt(page.highWatermark),
         damaged: page.damaged.map((run) => ({ from: BigInt(run.from), to: BigInt(run.to) })),
@@ -179,16 +234,27 @@ export class Client {
    * value, and anything else as JSON. Calls with the same key are stored in the order in which they were made.
    * Throws NotWritten or OutcomeUnknown.
    */
-  async produce(topic: string, value: unknown, options: ProduceOptions = {}): Promise<Produced> {
-    checkOptions(options, "key", "headers", "partition", "delayMs", "deliverAt", "idempotencyKey");
-    const message = { value, key: options.key, headers: options.headers };
+  async produce(topic: string, value: unknown, options: ProduceOptions | KeyedProduceOptions = {}): Promise<Produced> {
+    checkOptions(options, "key", "headers", "timestamp", ...BATCH_OPTIONS);
+    const message = { value, key: options.key, headers: options.headers, timestamp: options.timestamp };
     const positions = await this.#cluster.run(produceCall(topic, [message], options));
     return positions[0] as Produced;
   }
 
+  /** With keySchema, a key can be any JSON. */
+  produceBatch(
+    topic: string,
+    messages: readonly KeyedMessage[],
+    options: BatchOptions & WithKeySchema,
+  ): Promise<Produced[]>;
   /** Like produce, for several records in one request of up to 16 MiB. */
-  async produceBatch(topic: string, messages: readonly Message[], options: BatchOptions = {}): Promise<Produced[]> {
-    checkOptions(options, "partition", "delayMs", "deliverAt", "idempotencyKey");
+  produceBatch(topic: string, messages: readonly Message[], options?: BatchOptions): Promise<Produced[]>;
+  async produceBatch(
+    topic: string,
+    messages: readonly KeyedMessage[],
+    options: BatchOptions = {},
+  ): Promise<Produced[]> {
+    checkOptions(options, ...BATCH_OPTIONS);
     if (messages.some((message) => (message.topic ?? topic) !== topic)) {
       throw new TypeError(`a message for another topic is in a batch for "${topic}"`);
     }
@@ -196,25 +262,35 @@ export class Client {
     return this.#cluster.run(produceCall(topic, messages, options));
   }
 
+  /** With keySchema, a key can be any JSON. */
+  transact(
+    messages: readonly (KeyedMessage & { topic: string })[],
+    options: (TransactOptions | GroupTransactOptions) & WithKeySchema,
+  ): Promise<void>;
   /** Writes the messages and acknowledges the jobs, or commits a consumer's records, exactly once, or does neither. */
-  async transact(
+  transact(
     messages: readonly (Message & { topic: string })[],
+    options?: TransactOptions | GroupTransactOptions,
+  ): Promise<void>;
+  async transact(
+    messages: readonly (KeyedMessage & { topic: string })[],
     options: TransactOptions | GroupTransactOptions = {},
   ): Promise<void> {
-    checkOptions(options, "ack", "idempotencyKey");
+    checkOptions(options, "ack", "idempotencyKey", ...SCHEMA_OPTIONS);
     if (acksRecords(options)) {
-      return ConsumedRecord.transact([options.ack].flat(), (query) =>
-        this.#cluster.run({ ...transactCall(messages, options.idempotencyKey ?? undefined), query }),
-      );
+      return ConsumedRecord.transact([options.ack].flat(), (ack) => {
+        const call = transactCall(messages, options, options.idempotencyKey ?? undefined);
+        return this.#cluster.run({ ...call, query: { ...call.query, ...ack } });
+      });
     }
     const [jobs, queue] = "ack" in options ? listJobs(options.ack ?? []) : [[], undefined];
     this.#mark(jobs, false);
     const idempotencyKey = options.idempotencyKey ?? (queue ? undefined : randomId()); // or the receipts identify it
-    const call = transactCall(messages, idempotencyKey);
+    const call = transactCall(messages, options, idempotencyKey);
     const receipts = jobs.map((job) => job.receipt);
     const inBody = receipts.length > 0 && this.#cluster.level6; // proxies limit the length of a URL
     if (inBody) call.body = `${JSON.stringify({ receipts })}\n${call.body ?? ""}`;
-    call.query = { queue, receipt: inBody ? undefined : receipts };
+    call.query = { ...call.query, queue, receipt: inBody ? undefined : receipts };
     await this.#cluster.run(call);
     this.#mark(jobs, true);
   }
@@ -254,11 +330,12 @@ export class Client {
     group: string,
     topic: string | readonly string[],
     handler: RecordHandler<T>,
-    options: ConsumeOptions = {},
+    options: ConsumeOptions & HookOptions<RecordHook> = {},
   ): Promise<void> {
     checkHandler(handler);
     const settings = resolveSettings(group, topic, options, 1);
-    const handleOne: BatchHandler<T> = (records, signal) => handler(records[0] as GroupRecord<T>, signal);
+    const handle = withHooks<GroupRecord<T>>(handler, options.hooks);
+    const handleOne: BatchHandler<T> = (records, signal) => handle(records[0] as GroupRecord<T>, signal);
     await consume(this.#cluster, settings, new Lifetime(options), handleOne);
   }
 
@@ -270,11 +347,12 @@ export class Client {
     group: string,
     topic: string | readonly string[],
     handler: BatchHandler<T>,
-    options: ConsumeBatchesOptions = {},
+    options: ConsumeBatchesOptions & HookOptions<BatchHook> = {},
   ): Promise<void> {
     checkHandler(handler);
     const { maxRecords = 500, ...rest } = options;
-    await consume(this.#cluster, resolveSettings(group, topic, rest, maxRecords), new Lifetime(options), handler);
+    const handle = withHooks<GroupRecord<T>[]>(handler, options.hooks);
+    await consume(this.#cluster, resolveSettings(group, topic, rest, maxRecords), new Lifetime(options), handle);
   }
 
   /**
@@ -299,7 +377,7 @@ export class Client {
 
   /** Leases jobs, for a caller that settles them itself. */
   async receive<T = unknown>(queue: string, topic: Topics, options: ReceiveOptions = {}): Promise<LeasedJob<T>[]> {
-    checkOptions(options, "maxRecords", "waitMs", "leaseMs");
+    checkOptions(options, "maxRecords", "waitMs", "leaseMs", "decode");
     const late = new LateReceives(this.#cluster);
     const { jobs } = await this.#cluster.run(late.watch(receiveCall<T>(queue, topic, options)));
     const onlySeemedEmpty = jobs.length === 0 && (await late.wait());
@@ -454,7 +532,7 @@ export class Client {
   async *follow<T = unknown>(
     topic: string,
     partition: number,
-    options: Pick<ReadOptions, "offset" | "topicId" | "signal"> = {},
+    options: Pick<ReadOptions, "offset" | "topicId" | "signal" | "decode"> = {},
   ): AsyncGenerator<SkeinRecord<T>> {
     const next: ReadOptions = { ...options, waitMs: LONG_POLL_MS };
     while (!options.signal?.aborted) {

@@ -34,7 +34,9 @@ export interface ClientOptions {
   shareRequests?: boolean;
   /** Gets the broker's warnings, failed jobs and outages. The default is console.warn. */
   warn?: (message: string, cause?: unknown) => void;
-  /** The name under which queues show this client's workers. In Node 20.16 or later, the default is HOSTNAME:PID. */
+  /** Gets a consumer's assignments, and the recoveries that follow its warnings. By default they are not logged. */
+  info?: (message: string) => void;
+  /** The name of this client's workers and group members. In Node 20.16 or later, the default is HOSTNAME:PID. */
   workerName?: string;
 }
 
@@ -154,6 +156,9 @@ interface FailedAttempt extends Failure {
 /** The brokers of a client. Requests go to one of them until it fails. */
 export class Cluster {
   readonly warn: (message: string, cause?: unknown) => void;
+  readonly info: ((message: string) => void) | undefined;
+  /** The percent-encoded name of the client's workers. */
+  readonly workerHeader: string | undefined;
   /** Whether a broker has recognized a route, which shows that the URL is right. */
   reached = false;
   /** Whether the cluster is known to be at feature level 6 or higher. */
@@ -163,7 +168,6 @@ export class Cluster {
   readonly #addresses: Address[];
   readonly #options: ClientOptions;
   readonly #timeoutMs: number;
-  readonly #workerHeader: string | undefined;
   readonly #warned = new Set<string>();
   readonly #lanes = new Map<string, Lane>();
   #current: number;
@@ -171,7 +175,7 @@ export class Cluster {
   #levelKnown = false;
 
   constructor(url: string | readonly string[], options: ClientOptions) {
-    checkOptions(options, "token", "auth", "timeoutMs", "fetch", "shareRequests", "warn", "workerName");
+    checkOptions(options, "token", "auth", "timeoutMs", "fetch", "shareRequests", "warn", "info", "workerName");
     const urls = (typeof url === "string" ? url.split(",") : url).map(parseURL);
     this.#addresses = urls.map((one) => new Address(one, options.fetch, urls.length > 1));
     this.#options = options;
@@ -183,8 +187,11 @@ export class Cluster {
     if (typeof this.#timeoutMs !== "number" || !(this.#timeoutMs > 0 && this.#timeoutMs <= MAX_TIMEOUT_MS)) {
       throw new RangeError(`timeoutMs must be above 0 and at most ${MAX_TIMEOUT_MS}`);
     }
-    this.#workerHeader = workerHeader(options.workerName);
+    if (options.info !== undefined && typeof options.info !== "function")
+      throw new TypeError("info must be a function");
+    this.workerHeader = workerHeader(options.workerName);
     this.#current = Math.floor(Math.random() * urls.length);
+    this.info = options.info;
     this.warn = options.warn ?? ((message, cause) => console.warn("skeinmq: %s", message, ...(cause ? [cause] : [])));
   }
 
@@ -264,7 +271,7 @@ export class Cluster {
     if (body !== undefined) headers["Content-Type"] = "application/json";
     Object.assign(headers, call.headers);
     if (call.idempotencyKey !== undefined) headers["Idempotency-Key"] = toByteString(trimKey(call.idempotencyKey));
-    if (call.namesWorker && this.#workerHeader) headers["Skein-Worker"] = this.#workerHeader;
+    if (call.namesWorker && this.workerHeader) headers["Skein-Worker"] = this.workerHeader;
     const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body?.length, call.waitMs) + (call.workMs ?? 0);
     const broker = this.#address().url;
     const target = targetOf(call);

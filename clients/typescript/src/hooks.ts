@@ -1,5 +1,6 @@
-// Hooks around a job's handler.
+// Hooks around the handler of a worker or a consumer.
 
+import type { GroupRecord } from "./group/record.js";
 import type { LeasedJob } from "./records.js";
 
 /**
@@ -8,21 +9,29 @@ import type { LeasedJob } from "./records.js";
  */
 export type Hook = (job: LeasedJob<unknown>, next: () => Promise<void>) => unknown;
 
-type Run<T> = (job: LeasedJob<T>, signal: AbortSignal) => unknown;
+/** Like Hook, for each call of consume's handler, including retries. */
+export type RecordHook = (record: GroupRecord, next: () => Promise<void>) => unknown;
+
+/** Like Hook, for each call of consumeBatches' handler, including retries. */
+export type BatchHook = (records: GroupRecord[], next: () => Promise<void>) => unknown;
+
+type Run<I> = (input: I, signal: AbortSignal) => unknown;
+type Around<I> = (input: I, next: () => Promise<void>) => unknown;
 
 /** The first hook is the outermost. */
-export function withHooks<T>(handler: Run<T>, hooks: readonly Hook[] = []): Run<T> {
+export function withHooks<I>(handler: Run<I>, hooks: readonly Around<I>[] = []): Run<I> {
   const areValid = Array.isArray(hooks) && hooks.every((hook) => typeof hook === "function");
   if (!areValid) throw new TypeError("hooks must be an array of functions");
-  return hooks.reduceRight(withHook<T>, handler);
+  return hooks.reduceRight(withHook<I>, handler);
 }
 
-function withHook<T>(inner: Run<T>, hook: Hook): Run<T> {
-  return async (job, signal) => {
+function withHook<I>(inner: Run<I>, hook: Around<I>): Run<I> {
+  return async (input, signal) => {
+    let result: unknown;
     let running: Promise<void> | undefined;
     let ended: Promise<void> | undefined;
     const run = async (): Promise<void> => {
-      await inner(job, signal);
+      result = await inner(input, signal);
     };
     const next = (): Promise<void> => {
       running = run();
@@ -31,11 +40,12 @@ function withHook<T>(inner: Run<T>, hook: Hook): Run<T> {
     };
 
     try {
-      await hook(job, next);
+      await hook(input, next);
     } finally {
-      await ended; // a hook that forgets to await must not end a job that is still running
+      await ended; // a hook that forgets to await must not end a call that is still running
     }
     if (!running) throw new TypeError("a hook returned without calling next, so the handler did not run");
     await running;
+    return result;
   };
 }

@@ -7,6 +7,7 @@ export type {
   ProduceOptions,
   ReadOptions,
   ReceiveOptions,
+  SchemaOptions,
   TransactOptions,
 } from "./client.js";
 export type { ClientOptions } from "./cluster.js";
@@ -35,9 +36,9 @@ export {
   UnknownSchedule,
 } from "./errors.js";
 export type { GroupRecord } from "./group/record.js";
-export type { ConsumeBatchesOptions, ConsumeOptions, RecordsOptions } from "./group/settings.js";
+export type { ConsumeBatchesOptions, ConsumeOptions, HookOptions, RecordsOptions } from "./group/settings.js";
 export type { BatchHandler, RecordHandler } from "./group/turn.js";
-export type { Hook } from "./hooks.js";
+export type { BatchHook, Hook, RecordHook } from "./hooks.js";
 export type {
   CancelOptions,
   JobFailure,
@@ -51,9 +52,21 @@ export type {
   WorkerStatus,
 } from "./jobs.js";
 export type { Topics } from "./options.js";
-export type { Data, Job, LeasedJob, Message, Page, Position, Produced, SkeinRecord } from "./records.js";
+export type {
+  Data,
+  DecodeOptions,
+  Job,
+  KeyedMessage,
+  LeasedJob,
+  Message,
+  Page,
+  Position,
+  Produced,
+  SchemaFields,
+  SkeinRecord,
+} from "./records.js";
 export type { ScheduleOptions, ScheduleStatus } from "./schedules.js";
 export type { StreamOptions } from "./stream.js";
-export { testJob } from "./testing.js";
-export type { TestJobOptions } from "./testing.js";
+export { testJob, testRecord } from "./testing.js";
+export type { TestJobOptions, TestRecordOptions } from "./testing.js";
 export type { Handler, WorkOptions } from "./worker.js";

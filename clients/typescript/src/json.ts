@@ -74,3 +74,14 @@ export function stringifyJSON(root: unknown): string {
   if (text === undefined) throw new TypeError(`a value of type ${typeof root} is not JSON`);
   return prefix === undefined ? text : text.replace(new RegExp(`"${prefix}(-?\\d+)"`, "g"), "$1");
 }
+
+/** Returns the text of a result of parseJSON, which has an infinity for a number that is too large. */
+export function restoreJSON(value: unknown): string {
+  if (typeof value === "bigint") return String(value);
+  if (value === Infinity) return "1e999";
+  if (value === -Infinity) return "-1e999";
+  if (typeof value !== "object" || value === null) return JSON.stringify(value);
+  if (Array.isArray(value)) return `[${value.map(restoreJSON).join()}]`;
+  const fields = Object.entries(value).map(([name, field]) => `${JSON.stringify(name)}:${restoreJSON(field)}`);
+  return `{${fields.join()}}`;
+}

@@ -21,6 +21,25 @@ export function checkLimit(name: string, limit = Infinity): number {
   return limit;
 }
 
+export function checkFlag(name: string, flag = false): boolean {
+  if (typeof flag !== "boolean") throw new TypeError(`${name} must be true or false`);
+  return flag;
+}
+
+/** Unlike instanceof, this also recognizes a Date of another realm. */
+export function isDate(value: unknown): value is Date {
+  return tagOf(value) === "[object Date]";
+}
+
+/** Returns a time in milliseconds since the epoch. */
+export function checkTime(name: string, time: Date | number): number {
+  const ms = isDate(time) ? time.getTime() : time;
+  if (!Number.isSafeInteger(ms)) {
+    throw new TypeError(`${name} must be a valid Date or whole milliseconds since the epoch, not ${String(time)}`);
+  }
+  return ms;
+}
+
 export function checkHandler(handler: unknown): void {
   if (typeof handler !== "function") throw new TypeError("the handler must be a function");
   if (tagOf(handler).endsWith("GeneratorFunction]")) throw new TypeError("the handler must not be a generator");
@@ -49,6 +68,11 @@ export function formatMs(name: string, ms: number | undefined): string | undefin
     throw new TypeError(`${name} must be a number of milliseconds, not ${String(ms)}`);
   }
   return `${Math.ceil(ms)}ms`;
+}
+
+/** Returns a duration for the log. */
+export function formatSeconds(ms: number): string {
+  return `${(ms / 1000).toFixed(1)}s`;
 }
 
 /** Returns the milliseconds of a duration as the broker writes it. */

@@ -3,7 +3,15 @@
 import type { Call } from "./cluster.js";
 import { host } from "./node.js";
 import { formatMs, parseMs, segment, topicList, type Topics } from "./options.js";
-import { decodeRecord, identify, type Job, type LeasedJob, type WireRecord } from "./records.js";
+import {
+  type DecodeOptions,
+  decodeRecord,
+  encodingQuery,
+  identify,
+  type Job,
+  type LeasedJob,
+  type WireRecord,
+} from "./records.js";
 import type { Trace } from "./trace.js";
 
 const MAX_REASON_BYTES = 1024;
@@ -21,7 +29,7 @@ export function listJobs<J extends Job>(jobs: J | readonly J[]): [J[], string] {
   return [listed, queue];
 }
 
-interface Receive {
+interface Receive extends DecodeOptions {
   maxRecords?: number;
   waitMs?: number;
   leaseMs?: number;
@@ -54,14 +62,14 @@ function lostAcks(acks: Job[], headers: Record<string, string | undefined>): Job
 }
 
 export function receiveCall<T>(queue: string, topic: Topics, options: Receive): Call<Delivery<T>> {
-  const { maxRecords = 1, waitMs = 0, leaseMs, mustExist, acks = [] } = options;
+  const { maxRecords = 1, waitMs = 0, leaseMs, mustExist, decode, acks = [] } = options;
   const topics = topicList(topic);
   return {
     method: "POST",
     path: `/queues/${segment(queue)}/receive`,
     query: {
       topic: topics,
-      raw: "true",
+      ...encodingQuery(decode),
       maxRecords,
       wait: formatMs("waitMs", waitMs),
       lease: formatMs("leaseMs", leaseMs),
@@ -75,7 +83,8 @@ export function receiveCall<T>(queue: string, topic: Topics, options: Receive): 
     oldStatus: topics.length > 1 ? 400 : undefined,
     parse: (items: (WireRecord & { receipt: string; deliveries: number })[] = [], { headers }) => ({
       jobs: items.map((item) => {
-        const job = Object.assign(decodeRecord<T>(item), { queue, receipt: item.receipt, deliveries: item.deliveries });
+        const record = decodeRecord<T>(item, decode);
+        const job = Object.assign(record, { queue, receipt: item.receipt, deliveries: item.deliveries });
         return identify(job, item.timestamp);
       }),
       leaseMs: Number(headers["skein-lease-ms"] ?? 0),

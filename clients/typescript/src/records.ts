@@ -1,7 +1,7 @@
 // Records, and their encoding in the broker's JSON record format.
 
-import { parseJSON, printable, stringifyJSON } from "./json.js";
-import { checkOptions, formatMs } from "./options.js";
+import { parseJSON, printable, restoreJSON, stringifyJSON } from "./json.js";
+import { checkFlag, checkOptions, checkTime, formatMs } from "./options.js";
 
 /** A key or a header's value. In a stored record it is a string if it is UTF-8. */
 export type Data = string | Uint8Array | null;
@@ -14,8 +14,33 @@ export interface Message {
   headers?: Record<string, Data> | Iterable<readonly [string, Data]>;
   /** How long queues hold the record back. */
   delayMs?: number;
+  /** When the event happened. A number is in milliseconds since the epoch. The default is the broker's time. */
+  timestamp?: Date | number;
   /** Required in a transaction. */
   topic?: string;
+}
+
+/** A record for a write with keySchema, whose key can be any JSON. */
+export interface KeyedMessage extends Omit<Message, "key"> {
+  key?: unknown;
+}
+
+export interface DecodeOptions {
+  /**
+   * Has the broker decode the keys and values that name a schema of its registry. raw is then the JSON text of a
+   * value, instead of the stored bytes.
+   */
+  decode?: boolean;
+}
+
+/** What a read with decode adds to a record that names a schema. */
+export interface SchemaFields {
+  schemaId?: number;
+  /** The key is then the decoded string, or the JSON text of any other type. */
+  keySchemaId?: number;
+  /** Why the value could not be decoded. It is then the stored bytes. */
+  decodeError?: string;
+  keyDecodeError?: string;
 }
 
 /** Where a record is stored. */
@@ -26,7 +51,7 @@ export interface Position {
 }
 
 /** A stored record. T is the type that the caller expects of its value; nothing checks it. */
-export interface SkeinRecord<T = unknown> extends Position {
+export interface SkeinRecord<T = unknown> extends Position, SchemaFields {
   /** In milliseconds since the epoch. */
   timestamp: number;
   key: Data;
@@ -37,6 +62,8 @@ export interface SkeinRecord<T = unknown> extends Position {
   value: T;
   /** The exact bytes of the value. */
   raw: Uint8Array | null;
+  /** The bytes of the key. Every record from the client has it, but as a getter, so spreading leaves it out. */
+  readonly rawKey?: Uint8Array | null;
 }
 
 /** A record that is leased from a queue. */
@@ -81,7 +108,7 @@ export interface WirePosition {
 }
 
 /** A record in a response to raw=true. */
-export interface WireRecord extends WirePosition {
+export interface WireRecord extends WirePosition, SchemaFields {
   timestamp: number | bigint;
   key: WireData;
   headers: [WireData, WireData][];
@@ -92,6 +119,7 @@ export interface WireRecord extends WirePosition {
 /** A record in a produce request. */
 interface WireMessage extends Pick<WireRecord, "key" | "headers"> {
   value: WireData | { $text: string };
+  timestamp?: number;
 }
 
 /** JSON.stringify turns these into {}. Naming the classes would make Node load them. */
@@ -104,7 +132,7 @@ function tagOf(value: unknown): string | undefined {
   return (value as { [Symbol.toStringTag]?: string } | null | undefined)?.[Symbol.toStringTag];
 }
 
-function toBytes(value: unknown): Uint8Array | undefined {
+export function toBytes(value: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
   const tag = tagOf(value);
   return tag === "ArrayBuffer" || tag === "SharedArrayBuffer" ? new Uint8Array(value as ArrayBuffer) : undefined;
@@ -120,7 +148,7 @@ function encodeData(data: unknown): WireData {
 }
 
 export function encodeMessage(message: Message): WireMessage {
-  checkOptions(message, "value", "key", "headers", "delayMs", "topic");
+  checkOptions(message, "value", "key", "headers", "delayMs", "timestamp", "topic");
   const { value, key = null, headers: given = [], delayMs } = message;
   if (OPAQUE_TYPES.has(tagOf(value))) {
     throw new TypeError("the value must be bytes or JSON; this one would be stored as {}");
@@ -133,7 +161,48 @@ export function encodeMessage(message: Message): WireMessage {
   }
   // JSON goes as text, so that the broker cannot mistake a user's object for one of its wrappers.
   const encoded = value === null || toBytes(value) ? encodeData(value) : { $text: stringifyJSON(value) };
-  return { key: encodeData(key), headers, value: encoded };
+  const record: WireMessage = { key: encodeData(key), headers, value: encoded };
+  if (message.timestamp !== undefined) record.timestamp = checkTime("timestamp", message.timestamp);
+  return record;
+}
+
+/** Like encodeMessage, but the key can be any JSON. Only stringifyJSON can write the result. */
+export function encodeKeyedMessage(message: KeyedMessage): object {
+  const { key = null } = message;
+  const record = encodeMessage({ ...message, key: null });
+  return { ...record, key: toBytes(key) ? encodeData(key) : key };
+}
+
+/** Returns the query parameter that selects the form of the records in a response. */
+export function encodingQuery(decode: boolean | undefined): { decode: "true" } | { raw: "true" } {
+  return checkFlag("decode", decode) ? { decode: "true" } : { raw: "true" };
+}
+
+/** Converts a record from a response to decode=true, which embeds JSON, into the form of raw=true. */
+export function fromDecoded<R extends WireRecord>(item: R): R {
+  const { key, value } = item;
+  if (item.keySchemaId !== undefined && typeof key !== "string") item.key = restoreJSON(key);
+  const isWrapped = value === null || item.text === true || isBase64(value);
+  if (item.schemaId === undefined && isWrapped) return item;
+  item.value = restoreJSON(value);
+  item.text = true;
+  return item;
+}
+
+function isBase64(value: WireData): boolean {
+  return typeof value === "object" && typeof value?.$base64 === "string" && Object.keys(value).length === 1;
+}
+
+export function isUndecodable(item: WireRecord): boolean {
+  return item.decodeError !== undefined || item.keyDecodeError !== undefined;
+}
+
+/** Sets only the fields that the item has, so that other records compare as they would without them. */
+export function setSchemaFields(record: SkeinRecord, item: WireRecord): void {
+  if (item.schemaId !== undefined) record.schemaId = item.schemaId;
+  if (item.keySchemaId !== undefined) record.keySchemaId = item.keySchemaId;
+  if (item.decodeError !== undefined) record.decodeError = item.decodeError;
+  if (item.keyDecodeError !== undefined) record.keyDecodeError = item.keyDecodeError;
 }
 
 export function decodeData(data: WireData): Data {
@@ -158,6 +227,11 @@ export function decodeHeaders(pairs: [WireData, WireData][]): [string, Data][] {
   return pairs.map(([name, value]) => [decodeName(name), decodeData(value)]);
 }
 
+/** Returns a record's value, given its data. Data that could not be decoded stays bytes. */
+export function decodeValue(item: WireRecord, data: Data): unknown {
+  return item.decodeError === undefined ? parseValue(data) : data;
+}
+
 export function parseValue(data: Data): unknown {
   let value: unknown = data;
   try {
@@ -180,13 +254,22 @@ export function decodePosition(topic: string, { partition, offset, timestamp }: 
   return identify(printable({ topic, partition, offset: BigInt(offset) }), timestamp);
 }
 
-export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
+const RAW_KEY = {
+  configurable: true,
+  get(this: SkeinRecord): Uint8Array | null {
+    return toRaw(this.key);
+  },
+};
+
+/** decode tells whether the response is one to decode=true. */
+export function decodeRecord<T>(item: WireRecord, decode = false): SkeinRecord<T> {
+  if (decode) item = fromDecoded(item);
   if (item.value !== null && !item.text && (item.value as { $base64?: string }).$base64 === undefined) {
     throw new Error("the broker ignored raw=true; upgrade it");
   }
   const data = decodeData(item.value);
   const headerList = decodeHeaders(item.headers);
-  return printable({
+  const record = printable({
     topic: item.topic,
     partition: item.partition,
     offset: BigInt(item.offset),
@@ -194,7 +277,9 @@ export function decodeRecord<T>(item: WireRecord): SkeinRecord<T> {
     key: decodeData(item.key),
     headers: Object.fromEntries(headerList),
     headerList,
-    value: parseValue(data) as T,
+    value: decodeValue(item, data) as T,
     raw: toRaw(data),
   });
+  setSchemaFields(record, item);
+  return Object.defineProperty(record, "rawKey", RAW_KEY);
 }

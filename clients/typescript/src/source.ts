@@ -25,19 +25,21 @@ export class Source<T> {
   readonly #topics: string[];
   /** Replaces the queue's setting. */
   readonly #ownLeaseMs: number | undefined;
+  readonly #decode: boolean;
   /** A receive has succeeded, so a missing queue was removed. */
   #joined = false;
   #removed = false;
   #failing = false;
   #clusterId: string | undefined;
 
-  constructor(cluster: Cluster, queue: string, topic: Topics, leaseMs: number | undefined) {
+  constructor(cluster: Cluster, queue: string, topic: Topics, leaseMs: number | undefined, decode: boolean) {
     this.queue = queue;
     this.leaseMs = leaseMs ?? DEFAULT_LEASE_MS;
     this.late = new LateReceives(cluster);
     this.#cluster = cluster;
     this.#topics = topicList(topic);
     this.#ownLeaseMs = leaseMs;
+    this.#decode = decode;
   }
 
   warn(text: string, cause?: unknown): void {
@@ -106,6 +108,7 @@ export class Source<T> {
       waitMs: this.#joined && acks.length === 0 ? LONG_POLL_MS : 0,
       leaseMs: level6 ? this.#ownLeaseMs : this.leaseMs,
       mustExist: level6 && this.#joined,
+      decode: this.#decode,
       acks,
     });
     // A stopping worker lets its receive end, because an aborted one could strand leased jobs.

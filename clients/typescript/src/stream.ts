@@ -4,9 +4,9 @@ import { type Cluster, sleep } from "./cluster.js";
 import { SkeinError } from "./errors.js";
 import { parseJSON } from "./json.js";
 import { checkOptions, segment } from "./options.js";
-import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
+import { type DecodeOptions, decodeRecord, encodingQuery, type SkeinRecord, type WireRecord } from "./records.js";
 
-export interface StreamOptions {
+export interface StreamOptions extends DecodeOptions {
   /** "latest" (the default), "earliest", or a time such as "15m" ago. */
   from?: string;
   /** Only records with this key. */
@@ -59,8 +59,8 @@ export async function* stream<T>(
   topic: string,
   options: StreamOptions,
 ): AsyncGenerator<SkeinRecord<T>> {
-  checkOptions(options, "from", "key", "headers", "signal");
-  const { from, key, headers = {}, signal } = options;
+  checkOptions(options, "from", "key", "headers", "signal", "decode");
+  const { from, key, headers = {}, signal, decode } = options;
   if (("key" in options && typeof key !== "string") || Object.values(headers).some((v) => typeof v !== "string")) {
     throw new TypeError("a filter must be a string; an unset one would select every record");
   }
@@ -74,7 +74,7 @@ export async function* stream<T>(
       body = await cluster.run({
         method: "GET",
         path: `/topic/${segment(topic)}/stream`,
-        query: { raw: "true", heartbeat: `${HEARTBEAT_MS}ms`, from, key, header, lastEventId },
+        query: { ...encodingQuery(decode), heartbeat: `${HEARTBEAT_MS}ms`, from, key, header, lastEventId },
         headers: { Accept: "text/event-stream, */*" }, // not EventSource's, which turns errors into events
         streaming: true,
         outlastsToken: true,
@@ -109,7 +109,7 @@ export async function* stream<T>(
       event = new Map();
       if (data && !name) gotRecords = true;
       if (name) cluster.warn(`stream of ${topic}: ${name}: ${data}`);
-      else if (data) yield decodeRecord<T>(parseJSON(data) as WireRecord);
+      else if (data) yield decodeRecord<T>(parseJSON(data) as WireRecord, decode);
     }
     const wasHealthy = gotRecords || performance.now() - openedAt > silenceMs + MAX_SILENCE_MS;
     if (wasHealthy) silenceMs = MIN_SILENCE_MS;

@@ -13,9 +13,18 @@ import { type Hook, withHooks } from "./hooks.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
 import { Lifetime } from "./lifetime.js";
 import { host } from "./node.js";
-import { checkCount, checkHandler, checkLimit, checkOptions, formatMs, segment, type Topics } from "./options.js";
+import {
+  checkCount,
+  checkFlag,
+  checkHandler,
+  checkLimit,
+  checkOptions,
+  formatMs,
+  segment,
+  type Topics,
+} from "./options.js";
 import { type Delivery, nackCall, settleCall, type Settlements } from "./queue.js";
-import type { Job, LeasedJob } from "./records.js";
+import type { DecodeOptions, Job, LeasedJob } from "./records.js";
 import { abandoned } from "./signals.js";
 import { RETRY_PAUSE_MS, Source } from "./source.js";
 import { Standby } from "./standby.js";
@@ -27,7 +36,7 @@ import { traceOf } from "./trace.js";
  */
 export type Handler<T, J = Job<T>> = (job: J, signal: AbortSignal) => unknown;
 
-export interface WorkOptions {
+export interface WorkOptions extends DecodeOptions {
   /** Jobs that run at once, up to 1,000. The default is 1. */
   concurrency?: number;
   /** How long the jobs of a crashed worker wait. The default is the queue's setting. */
@@ -95,7 +104,7 @@ export class Worker<T> {
     handler: Handler<T, LeasedJob<T>>,
     options: WorkOptions,
   ) {
-    checkOptions(options, "concurrency", "leaseMs", "jobTimeoutMs", "stopTimeoutMs", "signal", "hooks");
+    checkOptions(options, "concurrency", "leaseMs", "jobTimeoutMs", "stopTimeoutMs", "signal", "hooks", "decode");
     const { concurrency = 1, leaseMs } = options;
     checkHandler(handler);
     checkCount("concurrency", concurrency, MAX_CONCURRENCY);
@@ -104,8 +113,8 @@ export class Worker<T> {
     }
     this.#cluster = cluster;
     this.#settlements = settlements;
-    this.#source = new Source(cluster, queue, topic, leaseMs);
-    this.#handler = withHooks(handler, options.hooks);
+    this.#source = new Source(cluster, queue, topic, leaseMs, checkFlag("decode", options.decode));
+    this.#handler = withHooks<LeasedJob<T>>(handler, options.hooks);
     this.#concurrency = concurrency;
     this.#jobTimeoutMs = checkLimit("jobTimeoutMs", options.jobTimeoutMs);
     this.#lifetime = new Lifetime(options);

@@ -1,68 +1,14 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { afterEach, test } from "node:test";
+import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client, DeadLetter, LeaseLost, Postpone, Skip } from "skeinmq";
 import { api, check, client, stored, take, token, until, urls, utf8 } from "./support/cluster.js";
+import { fill, join, members, range, waitForAbort } from "./support/members.js";
 import { runProgram } from "./support/programs.js";
 import { forward, reject, serve } from "./support/servers.js";
 
-/** @import { ConsumeOptions, GroupRecord, RecordHandler } from "skeinmq" */
-
-/** @type {AbortController[]} */
-const members = [];
-afterEach(() => members.splice(0).forEach((abort) => abort.abort()));
-
-const range = (/** @type {number} */ length) => Array.from({ length }, (_, i) => i);
-
-/**
- * Produces the numbers below count.
- * @param {string} topic
- * @param {number} count
- */
-async function fill(topic, count, partition = 0, headers = {}) {
-  const messages = range(count).map((value) => ({ value, headers }));
-  await client.produceBatch(topic, messages, { partition });
-}
-
-/**
- * Starts a member of the group that is named after the topic. done has the records for which handler returned.
- * @param {string} topic
- * @param {RecordHandler<number>} [handler]
- * @param {ConsumeOptions} [options]
- */
-function join(topic, handler, options, via = client) {
-  const abort = new AbortController();
-  members.push(abort);
-  /** @type {GroupRecord<number>[]} */
-  const done = [];
-  /** @satisfies {RecordHandler<number>} */
-  const handle = async (record, signal) => {
-    await handler?.(record, signal);
-    done.push(record);
-  };
-  const ended = via.consume(topic, topic, handle, { retryDelayMs: 1, ...options, signal: abort.signal });
-
-  /** Stops the member once it has finished count records, and returns their values. */
-  async function stopAfter(/** @type {number} */ count) {
-    await until(() => done.length >= count).finally(() => abort.abort());
-    await ended;
-    return done.map((record) => record.value);
-  }
-  return { done, ended, stopAfter };
-}
-
-/**
- * Returns a handler that adds its signal to signals, and gives up by returning when that is aborted.
- * @param {AbortSignal[]} signals
- * @returns {RecordHandler<number>}
- */
-function waitForAbort(signals) {
-  return (_, signal) => {
-    signals.push(signal);
-    return once(signal, "abort");
-  };
-}
+/** @import { GroupRecord, RecordHandler } from "skeinmq" */
 
 /** Returns the value with which the group continues. */
 async function nextValue(/** @type {string} */ topic) {

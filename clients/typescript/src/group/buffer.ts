@@ -4,11 +4,14 @@ import type { WireRecord } from "../records.js";
 
 /** Sizes are those of the JSON responses. A partition with this much gets no more. */
 const PARTITION_SIZE = 512 << 10;
-/** Beyond this, a member polls only to occupy free slots, in small responses. */
+/** Beyond this, a member polls only for the partitions that have no records. */
 const PREFETCH_SIZE = 4 << 20;
 const MAX_SIZE = 32 << 20;
 const POLL_BYTES = 256 << 10;
 const SMALL_POLL_BYTES = 32 << 10;
+/** The limits of a poll's pause field: the broker's, and what it can pass on to its peers in a URL. */
+const MAX_PAUSED = 1000;
+const MAX_PAUSE_LENGTH = 48 << 10;
 
 /** An element of a poll's response. */
 export interface WireBatch {
@@ -44,8 +47,19 @@ export interface Chunk {
   next: number;
 }
 
-export function offsetAt(chunk: Chunk, index: number): bigint {
-  return BigInt((chunk.records[index] as WireRecord).offset);
+export function offsetAt({ records }: { records: WireRecord[] }, index: number): bigint {
+  return BigInt((records[index] as WireRecord).offset);
+}
+
+function brokerOf(pollId: string): string {
+  return pollId.slice(0, pollId.indexOf(".") + 1);
+}
+
+/** The first unfinished records of a partition. They can span several chunks. */
+export interface Batch {
+  readonly records: WireRecord[];
+  /** The chunk of the last record. */
+  readonly last: Chunk;
 }
 
 /** A broker that has delivered records. Only that broker can commit them. */
@@ -61,8 +75,10 @@ export class Leader {
   redeliveries: Chunk[] = [];
   /** Records were finished since the last commit began. */
   advanced = false;
+  /** A handler has committed some of its records with a transaction. */
+  hasTransactions = false;
   /** The commit in flight. It never rejects. */
-  committing: Promise<void> | undefined;
+  committing: Promise<unknown> | undefined;
 
   constructor(prefix: string) {
     this.prefix = prefix;
@@ -75,7 +91,7 @@ export class Partition {
   readonly name: string;
   readonly leader: Leader;
   /** Those with unfinished records, oldest first. */
-  readonly chunks: Chunk[] = [];
+  chunks: Chunk[] = [];
   size = 0;
   /** The offset after the last record that arrived in order, and the sequence of its response. */
   end = { offset: 0n, sequence: 0 };
@@ -97,16 +113,38 @@ export class Partition {
     return chunk ? offsetAt(chunk, chunk.next) : this.end.offset;
   }
 
-  /** Marks the records of the first chunk below end as finished. */
-  finish(chunk: Chunk, end: number): void {
-    if (end <= chunk.next) return;
-    chunk.next = end;
-    this.leader.advanced = true;
-    if (end < chunk.records.length) return;
-    this.chunks.shift();
-    this.size -= chunk.size;
-    chunk.response.unfinishedChunks--;
-    if (chunk.redelivery) this.leader.redeliveries.push(chunk);
+  /** The offset of the first unfinished record. */
+  get head(): bigint | undefined {
+    const chunk = this.chunks[0];
+    return chunk && offsetAt(chunk, chunk.next);
+  }
+
+  /** Returns up to limit records. A redelivery goes alone. The partition must have unfinished records. */
+  peek(limit: number): Batch {
+    let last = this.chunks[0] as Chunk;
+    const records = last.records.slice(last.next, last.next + limit);
+    for (let i = 1; records.length < limit && !last.redelivery; i++) {
+      const chunk = this.chunks[i];
+      if (!chunk || chunk.redelivery) break;
+      records.push(...chunk.records.slice(0, limit - records.length));
+      last = chunk;
+    }
+    return { records, last };
+  }
+
+  /** Marks the first count unfinished records as finished. */
+  finish(count: number): void {
+    for (let chunk = this.chunks[0]; chunk && count > 0; chunk = this.chunks[0]) {
+      const taken = Math.min(count, chunk.records.length - chunk.next);
+      count -= taken;
+      chunk.next += taken;
+      this.leader.advanced = true;
+      if (chunk.next < chunk.records.length) return;
+      this.chunks.shift();
+      this.size -= chunk.size;
+      chunk.response.unfinishedChunks--;
+      if (chunk.redelivery) this.leader.redeliveries.push(chunk);
+    }
   }
 }
 
@@ -114,6 +152,22 @@ export interface PollPlan {
   ahead: string[];
   pause: string[];
   maxBytes: number;
+  /** The buffer has enough work, so the poll only looks for partitions that have none. */
+  probe: boolean;
+  /** Some partitions with enough records did not fit into pause. */
+  overflows: boolean;
+}
+
+/** Returns the names of the first partitions, as many as a poll can pause. */
+function namesToPause(partitions: Partition[]): string[] {
+  const names: string[] = [];
+  let length = 0;
+  for (const { name } of partitions) {
+    length += name.length;
+    if (names.length === MAX_PAUSED || length > MAX_PAUSE_LENGTH) break;
+    names.push(name);
+  }
+  return names;
 }
 
 export class RecordBuffer {
@@ -122,25 +176,81 @@ export class RecordBuffer {
   readonly partitions = new Map<string, Partition>();
   /** The partitions with unfinished records, in the order of their next turns. */
   readonly pending = new Set<Partition>();
+  /** The partitions that start no more records, and that the member gives back once their calls have ended. */
+  readonly leaving = new Set<Partition>();
+  readonly #batching: boolean;
   #responses = 0;
 
+  /** With batching, a partition is refilled with more records, because each call takes many. */
+  constructor(batching: boolean) {
+    this.#batching = batching;
+  }
+
   /** Returns undefined while the buffer is full. */
-  planPoll(hasFreeSlot: boolean): PollPlan | undefined {
+  planPoll(): PollPlan | undefined {
     const pending = [...this.pending];
     const size = pending.reduce((sum, partition) => sum + partition.size, 0);
-    if (size >= (hasFreeSlot ? MAX_SIZE : PREFETCH_SIZE)) return undefined;
-    const prefetching = size < PREFETCH_SIZE;
-    const paused = prefetching ? pending.filter((partition) => partition.size >= PARTITION_SIZE) : pending;
+    if (size >= MAX_SIZE) return undefined;
+    const probe = size >= PREFETCH_SIZE;
+    const filled = probe ? pending : pending.filter((partition) => partition.size >= PARTITION_SIZE);
+    filled.sort((a, b) => b.size - a.size);
+    const paused = [...new Set([...this.leaving, ...filled])];
+    const pause = namesToPause(paused);
     return {
       ahead: [...this.leaders.values()].map((leader) => leader.newestId),
-      pause: paused.map((partition) => partition.name),
-      maxBytes: prefetching ? POLL_BYTES : SMALL_POLL_BYTES,
+      pause,
+      maxBytes: probe ? this.#refillBytes() : POLL_BYTES,
+      probe,
+      overflows: pause.length < paused.length,
     };
+  }
+
+  #refillBytes(): number {
+    if (!this.#batching) return SMALL_POLL_BYTES;
+    const share = Math.floor(MAX_SIZE / 2 / this.partitions.size);
+    return Math.min(Math.max(share, SMALL_POLL_BYTES), POLL_BYTES);
+  }
+
+  /** Forgets a broker's records. The next poll does not name its responses, and so releases them. */
+  removeLeader(leader: Leader): void {
+    this.leaders.delete(brokerOf(leader.prefix));
+    for (const partition of this.partitions.values()) {
+      if (partition.leader === leader) this.#remove(partition);
+    }
+  }
+
+  /**
+   * Forgets the records of a partition, after its leader has confirmed their release. Any earlier, the
+   * commit of their response would skip them. Redeliveries cannot be released, so they stay.
+   */
+  removeReleased(partition: Partition): void {
+    const { chunks, leader } = partition;
+    for (const chunk of chunks) {
+      if (!chunk.redelivery) chunk.response.unfinishedChunks--;
+    }
+    leader.advanced = true;
+    this.#remove(partition);
+
+    const redeliveries = chunks.filter(({ redelivery }) => redelivery);
+    if (partition.revoked || redeliveries.length === 0) return;
+    partition.chunks = redeliveries;
+    partition.size = redeliveries.reduce((sum, chunk) => sum + chunk.size, 0);
+    partition.end = { offset: 0n, sequence: 0 };
+    this.partitions.set(partition.name, partition);
+    this.pending.add(partition);
+  }
+
+  #remove(partition: Partition): void {
+    partition.chunks = [];
+    partition.leader.open.delete(partition);
+    this.partitions.delete(partition.name);
+    this.pending.delete(partition);
+    this.leaving.delete(partition);
   }
 
   /** Adds a response, unless it does not continue the earlier ones. That follows a seek or a new leader. */
   add({ id, batches, size }: Polled): boolean {
-    const broker = id.slice(0, id.indexOf(".") + 1);
+    const broker = brokerOf(id);
     const prefix = id.slice(0, id.lastIndexOf("-"));
     const leader = this.leaders.get(broker) ?? new Leader(prefix);
     const rewound = batches.flatMap((batch) => this.#rewoundBy(batch, prefix) ?? []);

@@ -13,8 +13,18 @@ export function positionOf(partition: Partition, offset = partition.position): P
  * because only their rejection shows a seek or a failover to a busy member.
  */
 export async function commit(member: Member, leader: Leader): Promise<void> {
-  await closeFinishedResponses(member, leader);
+  if (!leader.hasTransactions) {
+    await closeFinishedResponses(member, leader);
+    return commitParts(member, leader);
+  }
+  // While a transaction holds a partition, which can outlast its request, the commit of a whole response takes
+  // that partition's records back. A commit of offsets only fails then, so it goes first.
+  await commitParts(member, leader);
+  const isTransacting = [...leader.open].some(({ transacting }) => transacting);
+  if (!isTransacting) await closeFinishedResponses(member, leader);
+}
 
+async function commitParts(member: Member, leader: Leader): Promise<void> {
   for (const chunk of [...leader.redeliveries]) {
     const records = [positionOf(chunk.partition, offsetAt(chunk, 0))];
     const held = await member.commit(chunk.response.id, { positions: [], records });
@@ -29,6 +39,12 @@ export async function commit(member: Member, leader: Leader): Promise<void> {
     const held = await commitOffsets(member, leader, [partition]);
     if (!held) partition.revoked = true;
   }
+}
+
+/** Gives back the uncommitted records of partitions. Returns false if the leader has refused that, or is too old. */
+export function release(member: Member, leader: Leader, partitions: Partition[]): Promise<boolean> {
+  // The offset of the first unfinished record would keep the transaction markers before it.
+  return member.commit(leader.newestId, { release: partitions.map((partition) => positionOf(partition, 0n)) });
 }
 
 function isFinished(response: OpenResponse | undefined): boolean {

@@ -1,15 +1,15 @@
 // The loops of Client.consume, consumeBatches and records. See session.ts for the design.
 
-import { type Cluster, sleep } from "../cluster.js";
+import type { Cluster } from "../cluster.js";
 import { Lifetime, type Warn } from "../lifetime.js";
 import { checkOptions } from "../options.js";
-import { RETRY_PAUSE_MS } from "../source.js";
 import { Member } from "./member.js";
 import type { GroupRecord } from "./record.js";
 import { Retries } from "./retries.js";
 import { Session } from "./session.js";
 import { type RecordsOptions, resolveSettings, type Settings } from "./settings.js";
-import { type BatchHandler, type Context, Unprocessed } from "./turn.js";
+import { type BatchHandler, Unprocessed } from "./turn.js";
+import { Watchdog } from "./watchdog.js";
 
 export function consume<T>(
   cluster: Cluster,
@@ -19,22 +19,9 @@ export function consume<T>(
 ): Promise<void> {
   const member = new Member(cluster, settings);
   const warn: Warn = (text, cause) => member.warn(text, cause);
-  const context = { settings, member, retries: new Retries(settings, warn), handler };
-  return lifetime.run("records", warn, () => runSessions(context, lifetime));
-}
-
-async function runSessions<T>(context: Context<T>, lifetime: Lifetime): Promise<void> {
-  const { member } = context;
-  try {
-    while (!lifetime.stopping) {
-      const notBefore = performance.now() + RETRY_PAUSE_MS;
-      if (!member.registered) await member.register().catch((error: unknown) => member.tolerate(error));
-      if (member.registered) await new Session(context, lifetime).run();
-      if (!lifetime.stopping) await sleep(Math.max(notBefore - performance.now(), 0));
-    }
-  } finally {
-    await member.leave();
-  }
+  const retries = new Retries(settings, member);
+  const context = { settings, member, retries, watchdog: new Watchdog(settings, member, retries), handler };
+  return lifetime.run("records", warn, () => new Session(context, lifetime).run());
 }
 
 /** A call of the iterator's handler, which lasts until the loop asks for the next record. */
@@ -50,7 +37,7 @@ export async function* iterate<T>(
   topic: string | readonly string[],
   options: RecordsOptions,
 ): AsyncGenerator<GroupRecord<T>> {
-  checkOptions(options, "from", "sessionTimeoutMs", "signal");
+  checkOptions(options, "from", "sessionTimeoutMs", "signal", "decode");
   const settings = resolveSettings(group, topic, options, 1);
   // With an AbortSignal, the process's signals are left alone.
   const lifetime = new Lifetime({ signal: options.signal ?? new AbortController().signal });

@@ -4,21 +4,42 @@ import { type Call, type Cluster, targetOf } from "../cluster.js";
 import { SkeinError } from "../errors.js";
 import { ATTEMPT_TIMEOUT_MS, type HttpResponse } from "../http.js";
 import { parseJSON, randomId, stringifyJSON } from "../json.js";
-import { formatMs } from "../options.js";
+import { host } from "../node.js";
+import { formatMs, formatSeconds } from "../options.js";
 import { truncateReason } from "../queue.js";
-import type { Position } from "../records.js";
+import { encodingQuery, fromDecoded, type Position } from "../records.js";
 import { Standby } from "../standby.js";
 import type { Polled, PollPlan, WireBatch } from "./buffer.js";
+import { assignmentCall, startAt } from "./offsets.js";
 import type { Settings } from "./settings.js";
 
 /** Proxies limit the length of a URL. */
-const MAX_PAUSE_LENGTH = 4000;
-const MAX_PAUSED = 500;
+const MAX_PAUSE_IN_URL = 4000;
+const MAX_HOST_IN_ID = 64;
+const ACCEPT_RECORDS = { Accept: "application/vnd.skein.records+json" };
+/** Batches span responses, so the broker may share each response among many partitions. */
+const MIN_TURN_RECORDS = "16";
 
 export interface PollResult {
   /** Changes when the group's partitions are reassigned. */
   assignment: string | undefined;
   polled?: Polled;
+}
+
+/** A record that the member fails on, or whose call is slow, as a heartbeat reports it. */
+export interface Blocked extends Position {
+  records: number;
+  attempts: number;
+  elapsedMs: number;
+  error?: string;
+  location?: string;
+}
+
+/** Why a record is dead-lettered. */
+export interface Cause {
+  reason: string;
+  attempts: number;
+  location?: string;
 }
 
 export type PartialCommit = { positions: Position[]; records: Position[] } | { release: Position[] };
@@ -27,53 +48,96 @@ export function hasStatus(error: unknown, ...statuses: number[]): boolean {
   return error instanceof SkeinError && statuses.includes(error.status ?? 0);
 }
 
-function pauseParameter(names: string[]): string | undefined {
-  const text = names.slice(0, MAX_PAUSED).join();
-  if (text.length <= MAX_PAUSE_LENGTH) return text || undefined;
-  return text.slice(0, text.lastIndexOf(",", MAX_PAUSE_LENGTH));
+/** The id starts with the host, so that an operator can find the member's process. */
+function newMemberId(worker: string | undefined): string {
+  if (!worker) return randomId();
+  const name = decodeURIComponent(worker).replace(/[^\w.:-]/g, "_");
+  return `${name.slice(0, MAX_HOST_IN_ID)}-${randomId().replaceAll("-", "").slice(-16)}`;
 }
 
-function parsePoll({ status, headers, text }: HttpResponse): PollResult {
+/** Unlike encodeURIComponent alone, it accepts a string that was cut within a character. */
+function percentEncode(text: string): string {
+  return encodeURIComponent(text.replace(/\p{Surrogate}/gu, "\uFFFD"));
+}
+
+/** Formats an element of Skein-Skipped, which is TOPIC/PARTITION:FROM-TO without TO. */
+function describeSkipped(range: string): string {
+  const [, partition, from, to] = /^\s*(.+):(\d+)-(\d+)$/.exec(range) ?? [];
+  const offsets = to === undefined ? `skipped ${range}` : `${partition}: skipped offsets ${from} to ${BigInt(to) - 1n}`;
+  return `${offsets}, which retention deleted before they were consumed`;
+}
+
+function parsePoll({ status, headers, text }: HttpResponse, decode: boolean): PollResult {
   const assignment = headers["skein-assignment"];
   if (status === 204) return { assignment };
   const id = headers["skein-poll-id"];
   // parseJSON would always take its slow path, because each batch has a long token.
   let batches = JSON.parse(text) as WireBatch[];
   const exact = batches.every(({ records }) => Number.isSafeInteger(records.at(-1)?.offset));
-  if (!exact) batches = parseJSON(text) as WireBatch[];
+  if (decode || !exact) batches = parseJSON(text) as WireBatch[];
+  for (const batch of decode ? batches : []) batch.records = batch.records.map(fromDecoded);
   if (!id) throw new Error("it has no poll id");
   return { assignment, polled: { id, batches, size: text.length } };
 }
 
 export class Member {
-  readonly id = randomId();
+  readonly id: string;
   registered = false;
   /** The group may have removed the member after this time, for example while its process was frozen. */
   confirmedUntil = 0;
   readonly #cluster: Cluster;
   readonly #settings: Settings;
+  /** The topics in which the group may still need its first offsets. */
+  readonly #unstarted: Set<string>;
   #standby: Standby | undefined;
   #authorization: string | undefined;
-  #failing = false;
+  #loggedAssignment: string | undefined;
+  /** When the current series of failed requests began. */
+  #failingSince: number | undefined;
 
   constructor(cluster: Cluster, settings: Settings) {
+    this.id = newMemberId(cluster.workerHeader);
     this.#cluster = cluster;
     this.#settings = settings;
+    this.#unstarted = new Set(settings.topics);
   }
 
   warn(text: string, cause?: unknown): void {
     this.#cluster.warn(`group ${this.#settings.group}: ${text}`, cause);
   }
 
+  info(text: string): void {
+    this.#cluster.info?.(`group ${this.#settings.group}: ${text}`);
+  }
+
+  /** Reports whether the standby thread has kept the member in the group while the event loop was blocked. */
+  outlastsBlock(blockedMs: number): boolean {
+    return this.#standby?.available === true && blockedMs < this.#settings.handlerTimeoutMs;
+  }
+
   /** Logs the first of a series of failures that may pass, and throws any other. */
   tolerate(error: unknown): void {
     if (!(error instanceof SkeinError && error.transient)) throw error;
-    if (!this.#failing) this.warn(`retrying: ${error.message}`);
-    this.#failing = true;
+    if (this.#failingSince !== undefined) return;
+    this.warn(`retrying: ${error.message}`);
+    this.#failingSince = performance.now();
+  }
+
+  #onRecovery(): void {
+    if (this.#failingSince === undefined) return;
+    this.info(`recovered after ${formatSeconds(performance.now() - this.#failingSince)}`);
+    this.#failingSince = undefined;
   }
 
   async register(): Promise<void> {
-    const { group, topics, from, sessionTimeoutMs } = this.#settings;
+    const { group, topics, sessionTimeoutMs } = this.#settings;
+    const start = this.#settings.from;
+    for (const topic of [...this.#unstarted]) {
+      if (typeof start !== "string") await startAt((call) => this.#send(call), group, topic, start);
+      this.#unstarted.delete(topic);
+    }
+    // After a start at a time, "earliest" applies only to partitions that are added later.
+    const from = typeof start === "string" ? start : "earliest";
     const idleTimeout = formatMs("sessionTimeoutMs", sessionTimeoutMs);
     const query = { group, topic: topics, from, ackMode: "explicit", idleTimeout };
     await this.#post("register", { query, parse: () => {} });
@@ -85,31 +149,53 @@ export class Member {
   /** A poll whose plan names no response releases all records that the member holds. */
   async poll({ ahead, pause, maxBytes }: PollPlan, waitMs: number, signal: AbortSignal): Promise<PollResult> {
     const wait = formatMs("waitMs", waitMs);
+    const { decode } = this.#settings;
+    const paused = pause.join() || undefined;
+    const fitsURL = (paused?.length ?? 0) <= MAX_PAUSE_IN_URL;
     const result = await this.#confirm("poll", {
       query: {
         ack: "none",
         ahead: ahead.join() || undefined,
-        pause: pauseParameter(pause),
-        raw: "true",
+        pause: fitsURL ? paused : undefined,
+        ...encodingQuery(decode),
         maxBytes,
         wait,
       },
-      headers: { Accept: "application/vnd.skein.records+json" },
+      // In a browser, the other header would need the approval of a preflight.
+      headers: host.process?.pid ? { ...ACCEPT_RECORDS, "Poll-Min-Turn": MIN_TURN_RECORDS } : ACCEPT_RECORDS,
+      body: fitsURL ? undefined : JSON.stringify({ pause: paused }),
       waitMs,
       signal,
       parse: (_, response) => {
         const damaged = response.headers["skein-damaged"];
         if (damaged) this.warn(`skipped damaged offsets: ${damaged}`);
-        return parsePoll(response);
+        for (const range of response.headers["skein-skipped"]?.split(",") ?? []) this.warn(describeSkipped(range));
+        return parsePoll(response, decode);
       },
     });
-    this.#failing = false;
+    this.#onRecovery();
     return result;
   }
 
-  /** Returns the assignment. */
-  heartbeat(signal: AbortSignal): Promise<string | undefined> {
-    return this.#confirm("heartbeat", { signal, parse: (_, { headers }) => headers["skein-assignment"] });
+  /** Returns the assignment. blocked replaces the member's last report. */
+  heartbeat(blocked: Blocked[] | undefined, signal: AbortSignal): Promise<string | undefined> {
+    return this.#confirm("heartbeat", {
+      body: blocked && stringifyJSON({ blocked }),
+      namesWorker: blocked !== undefined,
+      signal,
+      parse: (_, { headers }) => headers["skein-assignment"],
+    });
+  }
+
+  /** Logs the member's partitions. Polls name only a hash of them, so this takes a request. */
+  async logAssignment(signal: AbortSignal): Promise<void> {
+    if (!this.#cluster.info) return;
+    const text = await this.#send(assignmentCall(this.#settings.group, this.id, signal)).catch(
+      (error: unknown) => `the assignment has changed, and cannot be read: ${String(error)}`,
+    );
+    if (signal.aborted || text === this.#loggedAssignment) return;
+    this.#loggedAssignment = text;
+    this.info(text);
   }
 
   /** Commits the responses up to ack, or a part of them. Returns false if the member no longer holds it all. */
@@ -123,9 +209,11 @@ export class Member {
     }
   }
 
-  deadLetter(ack: string, record: Position, reason: string): Promise<void> {
+  deadLetter(ack: string, record: Position, { reason, attempts, location }: Cause): Promise<void> {
+    const headers: Record<string, string> = { "Nack-Attempts": String(attempts) };
+    if (location) headers["Nack-Location"] = percentEncode(location);
     const body = stringifyJSON({ ack, records: [record], reason: truncateReason(reason), dead: true });
-    return this.#post("nack", { body, parse: () => {} });
+    return this.#post("nack", { body, headers, namesWorker: true, parse: () => {} });
   }
 
   async leave(): Promise<void> {
@@ -141,12 +229,12 @@ export class Member {
   /** Sends a request that only a member may send, and that keeps it in the group. */
   async #confirm<R>(route: string, call: Omit<Call<R>, "method" | "path">): Promise<R> {
     const sentAt = performance.now();
-    const { sessionTimeoutMs } = this.#settings;
+    const { handlerTimeoutMs, sessionTimeoutMs } = this.#settings;
     const result = await this.#post(route, call);
     this.confirmedUntil = Math.max(this.confirmedUntil, sentAt + sessionTimeoutMs);
     this.#standby?.set({
       from: Date.now() + sessionTimeoutMs / 4,
-      until: Number.MAX_SAFE_INTEGER,
+      until: Math.min(Date.now() + handlerTimeoutMs, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
       urls: this.#cluster.urls(targetOf({ path: "/consumer/heartbeat", query: { consumerId: this.id } })),
       authorization: this.#authorization,
       intervalMs: sessionTimeoutMs / 4,

@@ -3,12 +3,12 @@ import {
   type Data,
   decodeData,
   decodeHeaders,
-  parseValue,
+  decodeValue,
+  setSchemaFields,
   type SkeinRecord,
   toRaw,
   type WireRecord,
 } from "../records.js";
-import type { Chunk } from "./buffer.js";
 
 /** A record that a member of a consumer group is processing. raw is a getter, so spreading leaves it out. */
 export interface GroupRecord<T = unknown> extends SkeinRecord<T> {
@@ -26,10 +26,11 @@ export type SendTransaction = (ack: TransactionAck) => Promise<void>;
 /** The origin of the records in one call of a handler. */
 export interface Origin {
   group: string;
-  chunk: Chunk;
+  partition: { topic: string; index: number };
+  records: WireRecord[];
   attempts: number;
-  /** Commits the chunk's records below end with a transaction. */
-  transact(chunk: Chunk, end: number, send: SendTransaction): Promise<void>;
+  /** Commits the records below the index end with a transaction. */
+  transact(end: number, send: SendTransaction): Promise<void>;
 }
 
 /** A class, because encoding raw and defining toJSON for each record would cost more than all the rest. */
@@ -49,7 +50,7 @@ export class ConsumedRecord<T> implements GroupRecord<T> {
   readonly #index: number;
 
   constructor(origin: Origin, index: number) {
-    const { partition, records } = origin.chunk;
+    const { partition, records } = origin;
     const item = records[index] as WireRecord;
     this.#origin = origin;
     this.#index = index;
@@ -61,14 +62,19 @@ export class ConsumedRecord<T> implements GroupRecord<T> {
     this.key = decodeData(item.key);
     this.headerList = decodeHeaders(item.headers);
     this.headers = this.headerList.length > 0 ? Object.fromEntries(this.headerList) : {};
-    this.value = parseValue(this.#data) as T;
+    this.value = decodeValue(item, this.#data) as T;
     this.group = origin.group;
     this.attempts = origin.attempts;
+    setSchemaFields(this, item);
   }
 
   get raw(): Uint8Array | null {
     this.#data = toRaw(this.#data);
     return this.#data;
+  }
+
+  get rawKey(): Uint8Array | null {
+    return toRaw(this.key);
   }
 
   toJSON(): object {
@@ -86,6 +92,6 @@ export class ConsumedRecord<T> implements GroupRecord<T> {
       end = Math.max(end, record.#index + 1);
     }
     if (!origin) throw new TypeError("ack needs a record");
-    return origin.transact(origin.chunk, end, send);
+    return origin.transact(end, send);
   }
 }

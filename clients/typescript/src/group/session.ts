@@ -1,251 +1,326 @@
-// A member's work under one assignment.
+// The main loop of a group's member.
 //
 // 1. One poll at a time fills the buffer. It names the responses that the member still holds, so that the
 //    brokers continue after them.
 // 2. Partitions with records take turns in the consumer's slots.
-// 3. A timer commits finished records, and sends heartbeats.
+// 3. A timer commits finished records, sends heartbeats, and watches the running calls.
 //
-// There is one recovery for a rebalance, a seek, a failover and a failed transaction: the session ends.
-// It starts no more records, lets running calls finish, and commits. The first poll of the next session
-// then releases the rest. Keeping the unaffected partitions would save little more than one poll each.
+// There is one recovery for a rebalance, a seek, a failover and a failed transaction: a reset. The member
+// gives back all its unfinished records, and the brokers deliver again those that it still owns. So it
+// need not know its assignment.
+//
+// 1. It starts no more records, and waits briefly for the running calls.
+// 2. If a call takes longer, its partition stays open at its leader. The member commits and releases that
+//    leader's other partitions by name.
+// 3. It commits at all other leaders, and forgets them. The next poll then releases their records.
+// 4. It continues. When a slow call ends, its partition is committed and released in turn.
+//
+// A release never overlaps a poll, whose response could otherwise have records that the release has voided.
 
 import { sleep } from "../cluster.js";
 import { LONG_POLL_MS } from "../http.js";
 import type { Lifetime } from "../lifetime.js";
-import { host } from "../node.js";
 import { RETRY_PAUSE_MS } from "../source.js";
-import { type Leader, type Partition, type Polled, type PollPlan, RecordBuffer } from "./buffer.js";
-import { commit, positionOf } from "./commit.js";
+import { type Leader, type Partition, type PollPlan, RecordBuffer } from "./buffer.js";
+import { commit, release } from "./commit.js";
 import { hasStatus, type Member } from "./member.js";
-import { type Context, Turn } from "./turn.js";
+import { Slots } from "./slots.js";
+import type { Context } from "./turn.js";
+import { TICK_MS } from "./watchdog.js";
 
-const TICK_MS = 100;
 const HEARTBEAT_MS = 1000;
+/** How long a reset waits for running calls before it continues around them. */
+const RESET_GRACE_MS = 500;
 /** How long the last commit is retried, unless the consumer is stopping. All partitions wait for it. */
 const LAST_COMMIT_MS = 2000;
+/** How often a member with enough work polls for the partitions that have none. */
+const PROBE_MS = 500;
+/** For this long after a release, a long poll could resume one that a broker began before it. */
+const SHORT_POLLS_MS = 1000;
 
-function yieldToEventLoop(): Promise<void> {
-  return host.setImmediate ? new Promise(host.setImmediate) : sleep(0);
-}
+/** A broker refuses a release if it lacks the feature, or has not got the response open. */
+type CommitOutcome = "done" | "refused" | "failed";
 
 export class Session<T> {
   readonly #context: Context<T>;
   readonly #member: Member;
   readonly #lifetime: Lifetime;
-  readonly #buffer = new RecordBuffer();
-  readonly #turns = new Map<Partition, Turn<T>>();
-  /** Aborts the poll when the session is ending and no call runs. */
-  readonly #polling = new AbortController();
-  /** Aborts the heartbeat when it has ended. */
-  readonly #beating = new AbortController();
-  #ending = false;
+  readonly #buffer: RecordBuffer;
+  readonly #slots: Slots<T>;
+  /** Aborts the poll when a reset is due and no call runs. */
+  #polling = new AbortController();
+  /** Aborts the requests about the assignment after a reset. */
+  #assigned = new AbortController();
+  #resetting = true;
   #assignment: string | undefined;
-  /** A response that was not buffered. Its batches are removed as their partitions are released. */
-  #dropped: Polled | undefined;
   #failure: { error: unknown } | undefined;
   #heartbeatAt = performance.now() + HEARTBEAT_MS;
+  /** The broker may have a report of blocked records. */
+  #reported = false;
+  #probeAt = 0;
+  #longPollsFrom = 0;
   #wake = (): void => {};
 
   constructor(context: Context<T>, lifetime: Lifetime) {
     this.#context = context;
     this.#member = context.member;
     this.#lifetime = lifetime;
+    this.#buffer = new RecordBuffer(context.settings.maxRecords > 1);
+    this.#slots = new Slots(context, this, this.#buffer);
   }
 
   async run(): Promise<void> {
     const timer = setInterval(() => this.#tick(), TICK_MS);
     try {
-      while (!this.#ending) await this.#fill();
-      while (this.#turns.size > 0) {
-        await this.#nextChange();
-        await this.#releaseDropped();
+      while (!this.#lifetime.stopping) {
+        const notBefore = performance.now() + RETRY_PAUSE_MS;
+        await this.#serve();
+        if (!this.#lifetime.stopping) await this.#reset();
+        if (!this.#lifetime.stopping) await sleep(Math.max(notBefore - performance.now(), 0));
       }
-      await Promise.all([...this.#buffer.leaders.values()].map((leader) => this.#commitRest(leader)));
+      await this.#reset();
     } finally {
       clearInterval(timer);
-      this.#beating.abort();
+      await this.#member.leave();
     }
     if (this.#failure) throw this.#failure.error;
   }
 
-  mayStart(now: number): boolean {
-    return !this.#ending && !this.#lifetime.stopping && now < this.#member.confirmedUntil;
+  isActive(now: number): boolean {
+    return !this.#resetting && !this.#lifetime.stopping && now < this.#member.confirmedUntil;
   }
 
-  end(): void {
-    this.#ending = true;
-    // The partitions of an aborted response are unknown, so they would stay held until the last call ends.
-    if (this.#turns.size === 0) this.#polling.abort();
+  mayStart(partition: Partition, now: number): boolean {
+    return this.isActive(now) && !partition.revoked && !this.#buffer.leaving.has(partition);
+  }
+
+  requestReset(): void {
+    this.#resetting = true;
+    // The partitions of an aborted response are unknown, so they could not be released by name.
+    if (this.#slots.isIdle) this.#polling.abort();
     this.#wake();
   }
 
-  #fail(error: unknown): void {
+  onTurnEnded(partition: Partition, freed: boolean): void {
+    if (this.#resetting) this.requestReset();
+    else if (freed || this.#buffer.leaving.has(partition)) this.#wake();
+  }
+
+  fail(error: unknown): void {
     this.#failure ??= { error };
     this.#lifetime.stop();
-    this.end();
+    this.requestReset();
   }
 
   #onRequestError(error: unknown): void {
-    if (hasStatus(error, 409)) {
-      if (this.#member.registered) this.#member.warn("the membership has ended; joining again");
-      this.#member.registered = false;
-      for (const turn of this.#turns.values()) turn.onPartitionLost();
-      return this.end();
-    }
+    if (!hasStatus(error, 409)) return this.#tolerate(error);
+    if (this.#member.registered) this.#member.warn("the membership has ended; joining again");
+    this.#member.registered = false;
+    this.#watch(performance.now()); // after a block of the event loop, a response can precede the timer
+    this.#context.watchdog.onSessionEnded();
+    this.#slots.revokeAll();
+    this.requestReset();
+  }
+
+  #tolerate(error: unknown): void {
     try {
       this.#member.tolerate(error);
     } catch {
-      this.#fail(error);
+      this.fail(error);
     }
   }
 
-  /** Resolves at the next tick, or earlier if the buffer shrinks or the session can end. */
+  /** Resolves at the next tick, or earlier if the buffer shrinks or a reset can proceed. */
   #nextChange(): Promise<void> {
     return new Promise((resolve) => (this.#wake = resolve));
   }
 
   #tick(): void {
     const now = performance.now();
-    if (this.#lifetime.stopping) this.end();
-    if (this.#lifetime.isOverdue(now)) {
-      for (const turn of this.#turns.values()) turn.abandon();
-      this.#turns.clear();
-    }
+    if (this.#lifetime.stopping) this.requestReset();
+    if (this.#lifetime.isOverdue(now)) this.#slots.abandonAll();
+    this.#watch(now);
     const heartbeatIsDue = now >= this.#heartbeatAt;
-    if (heartbeatIsDue) void this.#heartbeat(now);
-    const active = !this.#ending || this.#turns.size > 0;
+    if (heartbeatIsDue && this.#member.registered) void this.#heartbeat(now);
+    const active = !this.#resetting || !this.#slots.isIdle;
     for (const leader of active ? this.#buffer.leaders.values() : []) {
-      if (leader.advanced || heartbeatIsDue) void this.#startCommit(leader);
+      if (leader.advanced || heartbeatIsDue) leader.committing ??= this.#startCommit(leader, false);
     }
-    this.#dispatch();
+    this.#slots.dispatch();
     this.#wake();
   }
 
-  // Polling and processing
+  #watch(now: number): void {
+    for (const call of this.#context.watchdog.tick(now, this.#slots.calls)) this.#slots.timeOut(call);
+  }
+
+  // Polling
+
+  /** Joins the group if necessary, and polls until a reset is due. */
+  async #serve(): Promise<void> {
+    if (!this.#member.registered) await this.#member.register().catch((error: unknown) => this.#tolerate(error));
+    if (!this.#member.registered) return;
+    this.#polling = new AbortController();
+    this.#assignment = undefined;
+    this.#probeAt = 0;
+    this.#resetting = this.#lifetime.stopping;
+    while (!this.#resetting) await this.#fill();
+  }
 
   async #fill(): Promise<void> {
-    const plan = this.#buffer.planPoll(this.#turns.size < this.#context.settings.concurrency);
-    if (!plan) return this.#nextChange();
+    if (this.#buffer.leaving.size > 0) {
+      const outcomes = await Promise.all(this.#leaders.map((leader) => this.#releaseIdle(leader)));
+      if (outcomes.some((outcome) => outcome !== "done")) this.requestReset();
+      if (this.#resetting) return;
+    }
+    const plan = this.#buffer.planPoll();
+    if (!plan || this.#isPremature(plan)) return this.#nextChange();
     try {
       await this.#poll(plan);
     } catch (error) {
-      if (!this.#ending) this.#onRequestError(error);
+      if (!this.#resetting) this.#onRequestError(error);
       await sleep(RETRY_PAUSE_MS, this.#polling.signal);
     }
   }
 
+  #isPremature({ probe }: PollPlan): boolean {
+    return probe && this.#slots.isFull && performance.now() < this.#probeAt;
+  }
+
   async #poll(plan: PollPlan): Promise<void> {
     // A paused partition may need more records at any moment.
-    const waitMs = plan.pause.length > 0 ? 0 : LONG_POLL_MS;
+    const mayWait = plan.pause.length === 0 && performance.now() >= this.#longPollsFrom;
     const changed = this.#nextChange();
-    const { assignment, polled } = await this.#member.poll(plan, waitMs, this.#polling.signal);
+    const { assignment, polled } = await this.#member.poll(plan, mayWait ? LONG_POLL_MS : 0, this.#polling.signal);
+    if (this.#assignment === undefined) void this.#member.logAssignment(this.#assigned.signal);
     this.#assignment ??= assignment;
-    if (assignment !== this.#assignment) this.end();
+    if (assignment !== this.#assignment) this.requestReset();
+    // Partitions that could not be paused would otherwise fill the buffer at once.
+    if (!polled || plan.overflows) this.#probeAt = performance.now() + PROBE_MS;
     if (!polled) return changed;
-    const buffered = !this.#ending && this.#buffer.add(polled);
-    if (buffered) return this.#dispatch();
-    this.#dropped = polled;
-    this.end();
-  }
-
-  #dispatch(): void {
-    const { retries, settings } = this.#context;
-    for (const partition of this.#buffer.pending) {
-      const now = performance.now();
-      if (this.#turns.size >= settings.concurrency || !this.mayStart(now)) return;
-      const chunk = partition.chunks[0];
-      if (!chunk || partition.revoked || this.#turns.has(partition)) continue;
-      const dueAt = retries.of(chunk)?.dueAt ?? 0;
-      if (dueAt <= now) void this.#runTurn(partition);
-    }
-  }
-
-  async #runTurn(partition: Partition): Promise<void> {
-    const turn = new Turn(this.#context, this, partition);
-    const firstChunk = partition.chunks[0];
-    this.#turns.set(partition, turn);
-    // Handlers that never wait would otherwise keep responses, timers and signals from being processed.
-    await yieldToEventLoop();
-    await turn.run().catch((error: unknown) => this.#fail(error));
-    this.#turns.delete(partition);
-    this.#buffer.pending.delete(partition);
-    if (partition.chunks.length > 0) this.#buffer.pending.add(partition);
-    this.#dispatch();
-    if (this.#ending) this.end();
-    else if (partition.chunks[0] !== firstChunk) this.#wake();
+    // During a reset too, so that its partitions can be released.
+    const continues = this.#buffer.add(polled);
+    if (continues) return this.#slots.dispatch();
+    this.#slots.abortRevoked();
+    this.requestReset();
   }
 
   // Membership
 
   async #heartbeat(now: number): Promise<void> {
     const expected = this.#assignment;
+    const { signal } = this.#assigned;
     this.#heartbeatAt = Infinity;
+    const blocked = this.#context.watchdog.blocked(now, this.#buffer.pending, this.#slots.calls);
+    this.#reported ||= blocked.length > 0;
+    // During a reset the buffer lacks records that are still failing.
+    const isIncomplete = this.#resetting && this.#slots.isIdle;
+    const report = this.#reported && !isIncomplete ? blocked : undefined;
     try {
-      const assignment = await this.#member.heartbeat(this.#beating.signal);
+      const assignment = await this.#member.heartbeat(report, signal);
+      if (report?.length === 0) this.#reported = false;
       const reassigned = expected !== undefined && assignment !== expected;
-      if (reassigned) this.end();
+      if (reassigned) this.requestReset();
     } catch (error) {
-      if (!this.#beating.signal.aborted) this.#onRequestError(error);
+      if (!signal.aborted) this.#onRequestError(error);
     }
     this.#heartbeatAt = now + HEARTBEAT_MS;
-    this.#dispatch();
+    this.#slots.dispatch();
+  }
+
+  // Resets
+
+  get #leaders(): Leader[] {
+    return [...this.#buffer.leaders.values()];
+  }
+
+  #heldAt(leader: Leader): Partition[] {
+    return [...this.#buffer.leaving].filter((one) => one.leader === leader && this.#slots.holds(one));
+  }
+
+  /** Once the consumer is stopping, it also waits for all calls. */
+  async #reset(): Promise<void> {
+    this.#resetting = true;
+    const began = performance.now();
+    let releaseAt = began + RESET_GRACE_MS;
+    for (const partition of this.#buffer.partitions.values()) this.#buffer.leaving.add(partition);
+    while (!this.#slots.isIdle) {
+      await this.#nextChange();
+      if (this.#slots.isIdle || performance.now() < releaseAt) continue;
+      const isClear = await this.#releaseAroundCalls(began);
+      if (isClear && !this.#lifetime.stopping) break;
+      releaseAt = performance.now() + RESET_GRACE_MS;
+    }
+    const unheld = this.#leaders.filter((leader) => !this.#hasHeld(leader));
+    await Promise.all(unheld.map((leader) => this.#commitRest(leader)));
+    for (const leader of unheld) this.#buffer.removeLeader(leader);
+    this.#assignment = undefined;
+    this.#assigned.abort();
+    this.#assigned = new AbortController();
+  }
+
+  #hasHeld(leader: Leader): boolean {
+    return this.#heldAt(leader).length > 0;
+  }
+
+  /** Reports whether the leaders with running calls have released their other partitions. */
+  async #releaseAroundCalls(resetBegan: number): Promise<boolean> {
+    const leaders = this.#leaders;
+    const outcomes = await Promise.all(leaders.map((leader) => this.#releaseIdle(leader)));
+    const isOverdue = performance.now() - resetBegan > this.#context.settings.sessionTimeoutMs;
+    if (isOverdue && !this.#lifetime.stopping) {
+      // The other partitions must not wait for a call whose leader is unreachable.
+      const unreachable = leaders.filter((_, i) => outcomes[i] === "failed");
+      for (const partition of unreachable.flatMap((leader) => this.#heldAt(leader))) partition.revoked = true;
+      this.#slots.abortRevoked();
+    }
+    return leaders.every((leader, i) => outcomes[i] === "done" || !this.#hasHeld(leader));
   }
 
   // Committing
 
-  #startCommit(leader: Leader): Promise<void> {
-    leader.committing ??= this.#commit(leader).finally(() => (leader.committing = undefined));
-    return leader.committing;
+  /** Commits and releases a leader's leaving partitions, except those with a running call. */
+  async #releaseIdle(leader: Leader): Promise<CommitOutcome> {
+    if (this.#idleAt(leader).length === 0) return "done";
+    while (leader.committing) await leader.committing;
+    const committing = this.#startCommit(leader, true);
+    leader.committing = committing;
+    return committing;
   }
 
-  async #commit(leader: Leader): Promise<void> {
+  #idleAt(leader: Leader): Partition[] {
+    return [...this.#buffer.leaving].filter((one) => one.leader === leader && !this.#slots.holds(one));
+  }
+
+  /** The caller stores the result in leader.committing. */
+  #startCommit(leader: Leader, releasing: boolean): Promise<CommitOutcome> {
+    return this.#commit(leader, releasing).finally(() => (leader.committing = undefined));
+  }
+
+  async #commit(leader: Leader, releasing: boolean): Promise<CommitOutcome> {
     leader.advanced = false;
     // These get no further turn, so this commit is their last.
-    const idle = this.#ending ? [...leader.open].filter((partition) => !this.#turns.has(partition)) : [];
+    const idle = releasing ? this.#idleAt(leader) : [];
+    let outcome: CommitOutcome = "done";
     try {
       await commit(this.#member, leader);
-      if (this.#turns.size > 0) await this.#release(leader, idle);
+      if (idle.length > 0) outcome = await this.#release(leader, idle);
     } catch (error) {
+      outcome = "failed";
       leader.advanced = true;
       this.#onRequestError(error);
     }
-    for (const partition of this.#buffer.partitions.values()) {
-      if (!partition.revoked) continue;
-      this.#turns.get(partition)?.onPartitionLost();
-      this.end();
-    }
+    this.#slots.abortRevoked();
+    if ([...this.#buffer.partitions.values()].some(({ revoked }) => revoked)) this.requestReset();
+    return outcome;
   }
 
-  /** Lets other members take partitions while a slow call delays the end of the session. */
-  async #release(leader: Leader, partitions: Partition[]): Promise<void> {
-    const held = partitions.filter((partition) => !partition.revoked && leader.open.has(partition));
-    if (held.length === 0) return;
-    await this.#member.commit(leader.newestId, { release: held.map((partition) => positionOf(partition)) });
-    for (const partition of held) leader.open.delete(partition);
-  }
-
-  /** Like #release, for the partitions of the dropped response. */
-  async #releaseDropped(): Promise<void> {
-    const dropped = this.#dropped;
-    if (!dropped || this.#turns.size === 0) return;
-    const idle = new Set(dropped.batches.filter(({ topic, partition }) => this.#isSettled(`${topic}/${partition}`)));
-    if (idle.size === 0) return;
-    // The offset of the first record would keep the transaction markers before it.
-    const release = [...idle].map(({ topic, partition }) => ({ topic, partition, offset: 0n }));
-    try {
-      await this.#member.commit(dropped.id, { release });
-      dropped.batches = dropped.batches.filter((batch) => !idle.has(batch));
-    } catch (error) {
-      this.#onRequestError(error);
-    }
-  }
-
-  /** Reports whether a partition has no running call, and nothing left to commit. */
-  #isSettled(name: string): boolean {
-    const partition = this.#buffer.partitions.get(name);
-    if (!partition) return true;
-    if (this.#turns.has(partition)) return false;
-    return partition.revoked || !partition.leader.open.has(partition);
+  async #release(leader: Leader, partitions: Partition[]): Promise<CommitOutcome> {
+    const released = await release(this.#member, leader, partitions);
+    if (!released) return "refused";
+    this.#longPollsFrom = performance.now() + SHORT_POLLS_MS;
+    for (const partition of partitions) this.#buffer.removeReleased(partition);
+    return "done";
   }
 
   async #commitRest(leader: Leader): Promise<void> {
@@ -253,7 +328,8 @@ export class Session<T> {
     const deadline = performance.now() + limitMs;
     await leader.committing;
     while (leader.advanced) {
-      await this.#startCommit(leader);
+      leader.committing ??= this.#startCommit(leader, false);
+      await leader.committing;
       if (!leader.advanced) return;
       if (performance.now() >= deadline) return this.#member.warn("finished records may be processed again");
       await sleep(RETRY_PAUSE_MS);

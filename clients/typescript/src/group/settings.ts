@@ -1,8 +1,12 @@
-import { checkCount, checkLimit, checkOptions, formatMs } from "../options.js";
+import { checkCount, checkFlag, checkLimit, checkOptions, checkTime, formatMs, isDate } from "../options.js";
+import type { DecodeOptions } from "../records.js";
 
-export interface RecordsOptions {
-  /** Where the group starts in a partition without a committed offset. The default is "earliest". */
-  from?: "earliest" | "latest";
+export interface RecordsOptions extends DecodeOptions {
+  /**
+   * Where the group starts in a partition without a committed offset. The default is "earliest". A Date selects the
+   * records that were stored from then on, if the group is new to the topic.
+   */
+  from?: "earliest" | "latest" | Date;
   /** How long the partitions of a crashed member wait. The default and minimum is 10 seconds. */
   sessionTimeoutMs?: number;
   /** Stops the consumer. Without it, SIGINT and SIGTERM stop consume and consumeBatches. */
@@ -20,6 +24,11 @@ export interface ConsumeOptions extends RecordsOptions {
   retryDelayMs?: number;
   /** The longest backoff. The default is 5 seconds, or retryDelayMs if that is longer. */
   retryDelayMaxMs?: number;
+  /**
+   * How long a call may run. Its signal is then aborted, and it counts as a failed attempt, so the record can run
+   * again while that call still does. The default is no limit.
+   */
+  handlerTimeoutMs?: number;
   /** How long handlers may continue after a stop. Their records are then redelivered. The default is no limit. */
   stopTimeoutMs?: number;
 }
@@ -27,6 +36,12 @@ export interface ConsumeOptions extends RecordsOptions {
 export interface ConsumeBatchesOptions extends ConsumeOptions {
   /** The largest batch, up to 10,000. The default is 500. */
   maxRecords?: number;
+}
+
+/** Adds hooks to the options of a consumer. H is RecordHook or BatchHook. */
+export interface HookOptions<H> {
+  /** Run around each call of the handler. The first is the outermost. */
+  hooks?: readonly H[];
 }
 
 /** The checked arguments of a consumer, with their defaults. */
@@ -42,6 +57,12 @@ function checkChoice<T extends string>(name: string, value: T, ...choices: T[]):
   return value;
 }
 
+function checkStart(from: Settings["from"]): Settings["from"] {
+  if (isDate(from)) return new Date(checkTime("from", from));
+  if (from === "earliest" || from === "latest") return from;
+  throw new TypeError(`from must be one of earliest, latest, or a Date, not "${String(from)}"`);
+}
+
 function isName(name: unknown): boolean {
   return typeof name === "string" && name !== "";
 }
@@ -49,7 +70,7 @@ function isName(name: unknown): boolean {
 export function resolveSettings(
   group: string,
   topic: string | readonly string[],
-  options: ConsumeOptions,
+  options: ConsumeOptions & { hooks?: unknown },
   maxRecords: number,
 ): Settings {
   checkOptions(
@@ -63,6 +84,9 @@ export function resolveSettings(
     "retryDelayMs",
     "retryDelayMaxMs",
     "stopTimeoutMs",
+    "handlerTimeoutMs",
+    "decode",
+    "hooks",
   );
   const { sessionTimeoutMs = MIN_SESSION_TIMEOUT_MS, retryDelayMs = 100 } = options;
   const { retryDelayMaxMs = Math.max(retryDelayMs, 5000) } = options;
@@ -76,7 +100,9 @@ export function resolveSettings(
   return {
     group,
     topics,
-    from: checkChoice("from", options.from ?? "earliest", "earliest", "latest"),
+    from: checkStart(options.from ?? "earliest"),
+    decode: checkFlag("decode", options.decode),
+    handlerTimeoutMs: checkLimit("handlerTimeoutMs", options.handlerTimeoutMs),
     sessionTimeoutMs,
     concurrency: checkCount("concurrency", options.concurrency ?? 1, 1000),
     maxAttempts: checkLimit("maxAttempts", options.maxAttempts),

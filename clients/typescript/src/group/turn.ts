@@ -1,16 +1,19 @@
 // Calls the handler for the records of one partition, in order.
 
-import { DeadLetter, describe, LeaseLost, Skip } from "../errors.js";
+import { LeaseLost } from "../errors.js";
 import { checkHandlerResult } from "../options.js";
+import { isUndecodable } from "../records.js";
 import { abandoned } from "../signals.js";
 import { type Chunk, offsetAt, type Partition } from "./buffer.js";
+import { HandlerCall, nameOf } from "./call.js";
 import { positionOf } from "./commit.js";
-import { hasStatus, type Member } from "./member.js";
-import { ConsumedRecord, type GroupRecord, type SendTransaction } from "./record.js";
-import { nameOf, type Retries, type Retry } from "./retries.js";
+import { type Cause, hasStatus, type Member } from "./member.js";
+import { ConsumedRecord, type GroupRecord } from "./record.js";
+import { type Retries, type Retry, timeoutError } from "./retries.js";
 import type { Settings } from "./settings.js";
+import type { Watchdog } from "./watchdog.js";
 
-/** signal is aborted when the partition may be with another member, or at the stop timeout. */
+/** signal is aborted when the partition may be with another member, and at the handler timeout or the stop timeout. */
 export type RecordHandler<T = unknown> = (record: GroupRecord<T>, signal: AbortSignal) => unknown;
 
 /** Like RecordHandler, for consecutive records of one partition. */
@@ -22,162 +25,180 @@ const TURN_MS = 5;
 /** Thrown instead of a result for a record that was neither processed nor has failed. */
 export class Unprocessed extends Error {}
 
-/** The parts of a consumer that last through all of its sessions. */
+/** The parts of a consumer that its session and its turns share. */
 export interface Context<T> {
   settings: Settings;
   member: Member;
   retries: Retries;
+  watchdog: Watchdog;
   handler: BatchHandler<T>;
 }
 
 /** What a turn needs of its session. */
-interface Owner {
-  mayStart(now: number): boolean;
-  end(): void;
+export interface TurnOwner {
+  mayStart(partition: Partition, now: number): boolean;
+  requestReset(): void;
 }
+
+/** A wrapper, because a handler can throw undefined. */
+type Failure = { error: unknown };
 
 /** The time in which a partition holds one of the consumer's slots. */
 export class Turn<T> {
+  readonly partition: Partition;
   readonly #context: Context<T>;
-  readonly #session: Owner;
-  readonly #partition: Partition;
+  readonly #session: TurnOwner;
   readonly #abort = new AbortController();
-  #calling = false;
-  #abandoned = false;
-  #transactionFailed = false;
-  /** The transactions of the current call. */
-  #transactions: Promise<void> | undefined;
+  #call: HandlerCall | undefined;
+  /** Settles the result of run, also while a call that was given up continues. */
+  #end: (conclusion?: Promise<void>) => void = () => {};
 
-  constructor(context: Context<T>, session: Owner, partition: Partition) {
+  constructor(context: Context<T>, session: TurnOwner, partition: Partition) {
     this.#context = context;
     this.#session = session;
-    this.#partition = partition;
+    this.partition = partition;
+  }
+
+  get runningCall(): HandlerCall | undefined {
+    return this.#call?.running ? this.#call : undefined;
   }
 
   /** Throws the error that must end the consumer, if any. */
-  async run(): Promise<void> {
-    const { retries, settings } = this.#context;
-    const partition = this.#partition;
-    let deadline: number | undefined;
-    for (let chunk = partition.chunks[0]; chunk && !partition.revoked; chunk = partition.chunks[0]) {
-      const now = performance.now();
-      deadline ??= now + TURN_MS;
-      const retry = retries.of(chunk);
-      if (retry && retry.dueAt > now) return;
-      if (now > deadline || !this.#session.mayStart(now)) return;
-      if (retry?.verdict) return this.#dispose(chunk, retry);
-
-      const count = retry?.singlyThrough === undefined ? settings.maxRecords : 1;
-      const end = Math.min(chunk.next + count, chunk.records.length);
-      const succeeded = await this.#call(chunk, end, (retry?.failures ?? 0) + 1);
-      if (!succeeded) return this.#afterFailure(chunk);
-      partition.finish(chunk, end);
-      if (retry) retries.clear(retry);
-    }
+  run(): Promise<void> {
+    return new Promise((resolve, reject) => {
+      this.#end = resolve;
+      this.#process().then(resolve, reject);
+    });
   }
 
   onPartitionLost(): void {
-    this.#abort.abort(new LeaseLost(`partition ${this.#partition.name} was lost`));
+    this.#abort.abort(new LeaseLost(`partition ${this.partition.name} was lost`));
   }
 
-  /** Gives up on the running call at the stop timeout. Its result is ignored. */
+  /** Ends the turn at the stop timeout. The result of the running call is ignored. */
   abandon(): void {
+    this.#end();
+    const call = this.runningCall;
+    if (!call) return;
     const reason = "the consumer stopped before the handler finished";
-    this.#abandoned = true;
-    if (!this.#calling) return;
+    this.#giveUp(call, timeoutError(reason));
+    this.#context.member.warn(`partition ${this.partition.name}: ${reason}`);
+  }
+
+  /** Ends the turn at the handler timeout. The running call fails, and its own result is ignored. */
+  timeOut(call: HandlerCall): void {
+    const error = timeoutError(`the call timed out after ${this.#context.settings.handlerTimeoutMs / 1000}s`);
+    const wasLost = this.#abort.signal.aborted;
+    this.#giveUp(call, error);
+    if (wasLost) this.#context.member.warn(`${nameOf(this.partition, call.offset)}: ${error.message}`);
+    this.#end(this.#conclude(call, { error }, wasLost));
+  }
+
+  #giveUp(call: HandlerCall, reason: DOMException): void {
+    call.running = false;
     abandoned.handlers++;
-    this.#abort.abort(new DOMException(reason, "TimeoutError"));
-    this.#context.member.warn(`partition ${this.#partition.name}: ${reason}`);
+    this.#abort.abort(reason);
   }
 
-  /** Reports whether the chunk's records below end are finished. */
-  async #call(chunk: Chunk, end: number, attempts: number): Promise<boolean> {
-    const { handler, member, retries, settings } = this.#context;
-    const origin = { group: settings.group, chunk, attempts, transact: this.#transact };
-    const records: GroupRecord<T>[] = [];
-    for (let i = chunk.next; i < end; i++) records.push(new ConsumedRecord<T>(origin, i));
+  async #process(): Promise<void> {
+    const { handler, member, retries, settings, watchdog } = this.#context;
+    const { partition } = this;
+    const { signal } = this.#abort;
+    let now = performance.now();
+    const deadline = now + TURN_MS;
+    while (partition.chunks.length > 0 && now <= deadline && this.#session.mayStart(partition, now)) {
+      const retry = retries.of(partition);
+      if (retry && retry.dueAt > now) return;
+      if (retry?.verdict) return this.#dispose(retry);
 
-    let failure: { error: unknown } | undefined;
-    this.#calling = true;
-    try {
-      const result = await handler(records, this.#abort.signal);
-      checkHandlerResult(result);
-    } catch (error) {
-      failure = { error };
+      const batch = partition.peek(retry?.records ?? settings.maxRecords);
+      const call = new HandlerCall(settings.group, member.id, batch, (retry?.failures ?? 0) + 1, now);
+      const records = batch.records.map((_, index) => new ConsumedRecord<T>(call, index));
+      let failure: Failure | undefined;
+      this.#call = call;
+      try {
+        checkHandlerResult(await handler(records, signal));
+      } catch (error) {
+        failure = { error };
+      }
+      if (!call.running) {
+        abandoned.handlers--;
+        return;
+      }
+      call.running = false;
+      now = performance.now();
+      watchdog.onCallEnded(call, now);
+      // A handler may give up by returning.
+      if (failure || call.transactions || signal.aborted) return this.#conclude(call, failure, signal.aborted);
+      this.#finish(call, retry);
     }
-    this.#calling = false;
-    if (this.#abandoned) {
-      abandoned.handlers--;
-      return false;
-    }
-    if (this.#transactions) {
-      // Even if the handler has ignored the failure, a commit would drop the record's results.
-      await this.#transactions.catch((error: unknown) => (failure ??= { error }));
-      this.#transactions = undefined;
-    }
-
-    if (this.#abort.signal.aborted) return false; // a handler may give up by returning
-    if (!failure) return true;
-    if (failure.error instanceof Unprocessed) return false;
-    const committed = chunk.next >= end;
-    if (committed) member.warn(`partition ${chunk.partition.name}: the handler failed after its commit`, failure.error);
-    else retries.fail(chunk, end, failure.error);
-    return committed;
   }
 
-  /** Applies a verdict at once, so that a stop repeats nothing. After a failed transaction, only a redelivery may. */
-  async #afterFailure(chunk: Chunk): Promise<void> {
-    if (this.#partition.chunks[0] !== chunk || this.#transactionFailed) return;
-    const retry = this.#context.retries.of(chunk);
-    if (retry?.verdict) await this.#dispose(chunk, retry);
+  #finish(call: HandlerCall, retry: Retry | undefined): void {
+    this.partition.finish(call.remaining);
+    if (!retry) return;
+    const name = nameOf(this.partition, retry.offset);
+    if (call.attempts > 1) this.#context.member.info(`${name} succeeded on attempt ${call.attempts}`);
+    this.#context.retries.clear(retry);
   }
 
-  /** Applies the verdict on a chunk's first unfinished record. */
-  async #dispose(chunk: Chunk, retry: Retry): Promise<void> {
+  /** Settles a call that has failed, has used transactions, or has lost its partition. */
+  async #conclude(call: HandlerCall, failure: Failure | undefined, isLost: boolean): Promise<void> {
     const { member, retries } = this.#context;
+    let transactionFailed = false;
+    try {
+      await call.transactions;
+    } catch (error) {
+      // Even if the handler has ignored the failure, a commit would drop the record's results.
+      failure ??= { error };
+      transactionFailed = true;
+      // The broker redelivers the records unless the transaction has committed them.
+      this.#refetch(call.last, error instanceof LeaseLost);
+    }
+    if (isLost || this.partition.revoked || failure?.error instanceof Unprocessed) return;
+    if (!failure) return this.#finish(call, retries.at(this.partition, offsetAt(call, 0)));
+    if (call.remaining === 0) {
+      return member.warn(`partition ${this.partition.name}: the handler failed after its commit`, failure.error);
+    }
+
+    const retry = retries.fail(call, failure.error);
+    // After a failed transaction, only a redelivery shows that the record is still uncommitted.
+    if (transactionFailed) return;
+    // A verdict is applied at once, so that a stop repeats nothing.
+    if (retry.verdict) return this.#dispose(retry);
+    // The broker may only have failed to load the schema in time.
+    if (call.records.some(isUndecodable)) this.#refetch(call.last, false);
+  }
+
+  /** Has the unfinished records delivered again. isGone means that the broker has taken the chunk back. */
+  #refetch(chunk: Chunk, isGone: boolean): void {
+    // Nothing else shows that of a redelivery, and a reset may keep those.
+    if (isGone && chunk.redelivery) this.partition.revoked = true;
+    this.#session.requestReset();
+  }
+
+  /** Applies the verdict on the first unfinished record. */
+  async #dispose(retry: Retry): Promise<void> {
+    const { member, retries } = this.#context;
+    const { partition } = this;
     const { error, verdict } = retry;
     if (verdict === "stop") throw error;
-    const requested = error instanceof DeadLetter || error instanceof Skip;
-    const reason = requested ? error.message : describe(error);
+    const cause = retry.last as Cause;
+    const name = nameOf(partition, retry.offset);
     if (verdict === "dead-letter") {
+      const chunk = partition.chunks[0] as Chunk;
       try {
-        await member.deadLetter(chunk.response.id, positionOf(chunk.partition, retry.offset), reason);
+        await member.deadLetter(chunk.response.id, positionOf(partition, retry.offset), cause);
       } catch (failure) {
-        member.warn(`${nameOf(chunk)} cannot be dead-lettered, and stays: ${String(failure)}`);
-        if (hasStatus(failure, 409)) this.#session.end();
+        member.warn(`${name} cannot be dead-lettered, and stays: ${String(failure)}`);
+        if (hasStatus(failure, 409)) this.#refetch(chunk, true);
         if (hasStatus(failure, 400, 403)) retry.verdict = undefined;
         retry.failures++;
         return retries.backOff(retry);
       }
     }
-    member.warn(`${nameOf(chunk)} was ${verdict === "skip" ? "skipped" : "dead-lettered"}: ${reason}`);
-    chunk.partition.finish(chunk, chunk.next + 1);
+    member.warn(`${name} was ${verdict === "skip" ? "skipped" : "dead-lettered"}: ${cause.reason}`);
+    partition.finish(1);
     retries.clear(retry);
-  }
-
-  /** Runs a call's transactions in turn. After one has failed, a later one would commit its records too. */
-  readonly #transact = (chunk: Chunk, end: number, send: SendTransaction): Promise<void> => {
-    if (!this.#calling || end <= chunk.next) throw new LeaseLost("the record is no longer being processed");
-    const previous = this.#transactions ?? Promise.resolve();
-    this.#transactions = previous.then(() => this.#sendTransaction(chunk, end, send));
-    return this.#transactions;
-  };
-
-  async #sendTransaction(chunk: Chunk, end: number, send: SendTransaction): Promise<void> {
-    const partition = this.#partition;
-    const position = `${partition.name}:${offsetAt(chunk, end - 1) + 1n}`;
-    partition.transacting = true;
-    try {
-      await partition.leader.committing;
-      await send({ consumerId: this.#context.member.id, ack: chunk.response.id, position });
-      partition.finish(chunk, end);
-    } catch (error) {
-      // The broker redelivers the records unless the transaction has committed them.
-      this.#transactionFailed = true;
-      this.#session.end();
-      throw error;
-    } finally {
-      partition.transacting = false;
-    }
   }
 }

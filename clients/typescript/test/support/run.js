@@ -58,6 +58,7 @@ async function createUser(url) {
     { principal: "app", resource: "topic", name: "*", operation: "all" },
     { principal: "app", resource: "topic", name: "secret", operation: "all", deny: true },
     { principal: "app", resource: "group", name: "*", operation: "all" },
+    { principal: "app", resource: "subject", name: "*", operation: "all" },
   ];
   await asAdmin("POST", `${url}/v1/acls`, { acls });
 }

@@ -1,0 +1,99 @@
+// Gives a consumer's slots to its partitions in turn.
+
+import { sleep } from "../cluster.js";
+import { host } from "../node.js";
+import type { Partition, RecordBuffer } from "./buffer.js";
+import type { HandlerCall } from "./call.js";
+import { type Context, Turn, type TurnOwner } from "./turn.js";
+
+/** What the slots need of their session. */
+interface Owner extends TurnOwner {
+  /** Reports whether any partition may start a record. */
+  isActive(now: number): boolean;
+  /** freed means that the buffer has shrunk. */
+  onTurnEnded(partition: Partition, freed: boolean): void;
+  fail(error: unknown): void;
+}
+
+function yieldToEventLoop(): Promise<void> {
+  return host.setImmediate ? new Promise(host.setImmediate) : sleep(0);
+}
+
+export class Slots<T> {
+  readonly #context: Context<T>;
+  readonly #session: Owner;
+  readonly #buffer: RecordBuffer;
+  /** By the partition's name. A call can outlast its partition in the buffer, and delays that partition's next call. */
+  readonly #turns = new Map<string, Turn<T>>();
+
+  constructor(context: Context<T>, session: Owner, buffer: RecordBuffer) {
+    this.#context = context;
+    this.#session = session;
+    this.#buffer = buffer;
+  }
+
+  get isIdle(): boolean {
+    return this.#turns.size === 0;
+  }
+
+  get isFull(): boolean {
+    return this.#turns.size >= this.#context.settings.concurrency;
+  }
+
+  get calls(): HandlerCall[] {
+    return [...this.#turns.values()].flatMap((turn) => turn.runningCall ?? []);
+  }
+
+  /** Reports whether a turn may still finish records of the partition, so that the broker must keep them open. */
+  holds(partition: Partition): boolean {
+    const hasTurn = this.#turns.get(partition.name)?.partition === partition;
+    return hasTurn && !partition.revoked && partition.chunks.length > 0;
+  }
+
+  /** Starts the turns for which there are slots. */
+  dispatch(): void {
+    const now = performance.now();
+    if (!this.#session.isActive(now)) return;
+    for (const partition of this.#buffer.pending) {
+      if (this.isFull) return;
+      if (this.#turns.has(partition.name) || !this.#session.mayStart(partition, now)) continue;
+      const dueAt = this.#context.retries.of(partition)?.dueAt ?? 0;
+      if (dueAt <= now) void this.#run(partition);
+    }
+  }
+
+  /** Aborts the calls whose partitions are revoked. */
+  abortRevoked(): void {
+    for (const turn of this.#turns.values()) {
+      if (turn.partition.revoked) turn.onPartitionLost();
+    }
+  }
+
+  /** Aborts all calls, because the membership has ended. */
+  revokeAll(): void {
+    for (const turn of this.#turns.values()) turn.partition.revoked = true;
+    this.abortRevoked();
+  }
+
+  timeOut(call: HandlerCall): void {
+    this.#turns.get(call.partition.name)?.timeOut(call);
+  }
+
+  abandonAll(): void {
+    for (const turn of this.#turns.values()) turn.abandon();
+  }
+
+  async #run(partition: Partition): Promise<void> {
+    const turn = new Turn(this.#context, this.#session, partition);
+    const firstChunk = partition.chunks[0];
+    this.#turns.set(partition.name, turn);
+    // Handlers that never wait would otherwise keep responses, timers and signals from being processed.
+    await yieldToEventLoop();
+    await turn.run().catch((error: unknown) => this.#session.fail(error));
+    this.#turns.delete(partition.name);
+    this.#buffer.pending.delete(partition);
+    if (partition.chunks.length > 0) this.#buffer.pending.add(partition);
+    this.dispatch();
+    this.#session.onTurnEnded(partition, partition.chunks[0] !== firstChunk);
+  }
+}

@@ -1,0 +1,116 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { testRecord } from "skeinmq";
+import { check, client, take, token, urls, utf8 } from "./support/cluster.js";
+import { join } from "./support/members.js";
+
+const ORDER = { type: "record", name: "Order", fields: [{ name: "id", type: "long" }] };
+
+/** Registers an Avro schema, and returns its id. */
+async function register(/** @type {string} */ subject, /** @type {object} */ schema) {
+  const response = await fetch(`${urls[0]}/registry/subjects/${subject}/versions`, {
+    method: "POST",
+    headers: { Authorization: `Bearer ${token}`, "Content-Type": "application/json" },
+    body: JSON.stringify({ schema: JSON.stringify(schema) }),
+  });
+  const text = await response.text();
+  assert.ok(response.ok, text);
+  return Number(JSON.parse(text).id);
+}
+
+/**
+ * Returns the first records of a topic with one partition, once for each way to read them.
+ * @param {string} topic
+ * @param {number} count
+ */
+async function readEveryWay(topic, count) {
+  const decode = true;
+  /** @type {import("skeinmq").Job[]} */
+  const jobs = [];
+  const stop = new AbortController();
+  await client.work(topic, topic, (job) => jobs.push(job) === count && stop.abort(), { decode, signal: stop.signal });
+  return [
+    jobs,
+    await take(client.follow(topic, 0, { decode }), count),
+    await take(client.stream(topic, { from: "earliest", decode }), count),
+    await take(client.records(`${topic}.group`, topic, { decode }), count),
+  ];
+}
+
+check("records are encoded and decoded by their schemas", async (topic) => {
+  const id = await register(`${topic}-value`, ORDER);
+  await register(`${topic}-key`, ORDER);
+  const big = { id: 2n ** 60n };
+  // Concurrent calls would share a request, which has no schema.
+  await Promise.all([7, 700].map((n) => client.produce(topic, { id: n }, { schema: "latest", key: "k" })));
+  await client.produceBatch(topic, [{ value: big, key: big }], { schema: id, keySchema: "latest" });
+  await client.transact([{ topic, value: { id: 8 } }], { schema: `${topic}:latest` });
+  const violation = { name: "NotWritten", status: 400, reason: "schema-violation" };
+  await assert.rejects(client.produce(topic, { id: "seven" }, { schema: "latest" }), violation);
+  await assert.rejects(client.transact([{ topic, value: {} }], { schema: "latest" }), violation);
+  await assert.rejects(client.produce(topic, { id: 1 }, { schema: "" }), /schema must be/);
+  await assert.rejects(client.produce(topic, utf8("{}"), { schema: id }), /not bytes/);
+
+  const [encoded] = await take(client.follow(topic, 0), 1);
+  assert.deepEqual(encoded.raw, new Uint8Array([0, 0, 0, 0, id, 14]));
+  for (const records of await readEveryWay(topic, 4)) {
+    const values = records.map(({ value }) => value);
+    assert.deepEqual(values, [{ id: 7 }, { id: 700 }, big, { id: 8 }]);
+    assert.ok(records.every(({ schemaId }) => schemaId === id));
+    assert.deepEqual([records[2].key, records[2].keySchemaId], [`{"id":${big.id}}`, id]);
+  }
+});
+
+check("decoding leaves other records as they are", async (topic) => {
+  const id = await register(`${topic}-value`, ORDER);
+  const truncated = new Uint8Array([0, 0, 0, 0, id]);
+  const deep = utf8("[".repeat(9000) + "1152921504606846977" + "]".repeat(9000));
+  const texts = ["null", "1e999", "plain", ""].map(utf8);
+  const values = [truncated, deep, ...texts, null, "text", { $base64: "AA==" }, { $text: "a" }, new Uint8Array([255])];
+  await client.produceBatch(
+    topic,
+    values.map((value) => ({ value })),
+  );
+  const exact = await take(client.follow(topic, 0), values.length);
+  for (const [undecodable, nested, ...others] of await readEveryWay(topic, values.length)) {
+    assert.deepEqual(undecodable.value, truncated);
+    assert.ok(undecodable.decodeError);
+    assert.deepEqual(nested.raw, deep);
+    assert.deepEqual(
+      others.map(({ value, raw }) => [value, raw]),
+      exact.slice(2).map(({ value, raw }) => [value, raw]),
+    );
+  }
+});
+
+check("a record has its timestamp and the bytes of its key", async (topic) => {
+  const key = new Uint8Array([0, 0, 0, 7]); // which is also UTF-8
+  const time = Date.now() - 60_000;
+  await client.produce(topic, 0, { key, timestamp: new Date(time) });
+  await client.produceBatch(topic, [{ value: 1, timestamp: time + 1 }]);
+  await client.transact([{ topic, value: 2, key: new Uint8Array([255]), timestamp: time + 2 }]);
+  await assert.rejects(client.produce(topic, 3, { timestamp: 1.5 }), /timestamp must be/);
+  const member = join(topic);
+  await member.stopAfter(3);
+  for (const records of [member.done, await take(client.follow(topic, 0), 3)]) {
+    const fields = records.map(({ timestamp, rawKey }) => [timestamp - time, rawKey && [...rawKey]]);
+    assert.deepEqual(fields, [
+      [0, [...key]],
+      [1, null],
+      [2, [255]],
+    ]);
+    assert.ok(!JSON.stringify(records).includes("rawKey"));
+  }
+});
+
+test("a test record is like a consumed one", async () => {
+  const topic = "ts.test-record";
+  await client.createTopic(topic, { partitions: 1 });
+  const options = { key: "k", headers: { a: "1" }, timestamp: Date.now() };
+  await client.produce(topic, { at: new Date(0) }, options);
+  const [consumed] = await take(client.records(topic, topic), 1);
+  const record = testRecord({ at: new Date(0) }, { ...options, topic, group: topic });
+  assert.deepEqual(record, consumed);
+  assert.deepEqual(record.raw, consumed.raw);
+  await assert.rejects(client.transact([], { ack: record }), /testRecord/);
+});
