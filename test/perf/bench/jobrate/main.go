@@ -3,7 +3,8 @@
 //
 //	go -C test/perf/bench run ./jobrate
 //
-// It needs Linux, redis-server, npm and pip. docs/performance.md describes the method.
+// It needs Linux, npm, pip and, for jobs, redis-server.
+// docs/performance.md describes the method.
 package main
 
 import (
@@ -25,6 +26,8 @@ import (
 const repository = "../../.."
 
 const roundTimeout = 2 * time.Minute
+
+var parts = []string{"jobs", "streams", "live"}
 
 var errBusy = errors.New("the machine is not idle")
 
@@ -53,13 +56,21 @@ func main() {
 }
 
 func run() error {
+	if len(os.Args) == 4 && os.Args[1] == goConsumerCommand {
+		return followInGo(os.Args[2], os.Args[3])
+	}
 	binary := flag.String("skein", "", "Skein `binary` to measure (default: build this checkout)")
 	rounds := flag.Int("rounds", 3, "rounds per library and load")
-	only := flag.String("only", "", "measure only `jobs` or streams")
+	only := flag.String("only", "", "measure only these `parts`, separated by commas: jobs, streams (a backlog) or live")
 	records := flag.Int("records", 150_000, "records in the shorter backlog of a stream")
+	liveFor := flag.Duration("live-for", 20*time.Second, "how long each live stream is written")
 	smoke := flag.Bool("smoke", false, "test this tool with one very short round")
 	requireIdle := flag.Bool("require-idle", false, "fail if the machine is busy before a load")
 	flag.Parse()
+	selected := parts
+	if *only != "" {
+		selected = strings.Split(*only, ",")
+	}
 	switch {
 	case flag.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
@@ -67,11 +78,15 @@ func run() error {
 		return errors.New("-rounds must be greater than 0")
 	case *records < 1:
 		return errors.New("-records must be greater than 0")
-	case !slices.Contains([]string{"", "jobs", "streams"}, *only):
-		return fmt.Errorf("invalid -only %q: must be jobs or streams", *only)
+	case *liveFor < time.Second || *liveFor > time.Minute:
+		return errors.New("-live-for must be from 1s to 1m")
+	case slices.ContainsFunc(selected, func(part string) bool { return !slices.Contains(parts, part) }):
+		return fmt.Errorf("invalid -only %q: must list jobs, streams or live", *only)
 	case *smoke:
 		*rounds = 1
 		*records = 1000
+		*liveFor = 2 * time.Second
+		liveRates = liveRates[:1]
 		loads = []load{{"Node", 5, 20}, {"Python", 5, 20}}
 	}
 
@@ -82,12 +97,12 @@ func run() error {
 		return err
 	}
 	defer b.close()
-	if err := b.start(ctx, *binary); err != nil {
+	if err := b.start(ctx, *binary, slices.Contains(selected, "jobs")); err != nil {
 		return err
 	}
 
 	var tables []string
-	if *only != "streams" {
+	if slices.Contains(selected, "jobs") {
 		var rows []row
 		for _, l := range loads {
 			if *requireIdle && !isIdle() {
@@ -101,7 +116,7 @@ func run() error {
 		}
 		tables = append(tables, table(rows))
 	}
-	if *only != "jobs" {
+	if slices.Contains(selected, "streams") {
 		if *requireIdle && !isIdle() {
 			return errBusy
 		}
@@ -110,6 +125,16 @@ func run() error {
 			return err
 		}
 		tables = append(tables, streamTable(rows))
+	}
+	if slices.Contains(selected, "live") {
+		if *requireIdle && !isIdle() {
+			return errBusy
+		}
+		rows, err := b.compareLive(ctx, *liveFor, *rounds)
+		if err != nil {
+			return err
+		}
+		tables = append(tables, liveTable(rows))
 	}
 	fmt.Printf("%s\nMedians of %d rounds. Hardware: %s.\nVersions: %s.\n", strings.Join(tables, "\n"), *rounds, hardware(), b.versions)
 	return nil

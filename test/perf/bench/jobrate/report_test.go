@@ -3,6 +3,7 @@ package main
 import (
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestTableComparesWithThePeer(t *testing.T) {
@@ -26,5 +27,22 @@ func TestStreamTableComparesWithinALanguage(t *testing.T) {
 	want := "| Python | kafka-python | 100 | 5.0 | 2.0 | 80 | |\n| Python | skeinmq | 250 (2.50×) | 5.0 | 2.0 | 80 | 90 |\n"
 	if !strings.HasSuffix(report, want) {
 		t.Errorf("%q is missing from:\n%s", want, report)
+	}
+}
+
+func TestLiveSummaryShowsAConsumerThatFallsBehind(t *testing.T) {
+	// Two records are due each second. The last call ends after the run.
+	calls := []liveCall{
+		{time.Second, []int{0}},
+		{6 * time.Second, []int{1, 2}},
+		{9 * time.Second, []int{3, 5, 6}},
+		{11 * time.Second, []int{4}},
+	}
+	got, err := summarize(calls, 2, 10*time.Second)
+	if want := (liveRound{rate: 1, batch: 2.5, ageSeconds: 8}); err != nil || got != want {
+		t.Errorf("summarize = %+v, %v; want %+v", got, err, want)
+	}
+	if _, err := summarize([]liveCall{{time.Second, []int{0, 0}}}, 2, 10*time.Second); err == nil {
+		t.Error("a repeated record was accepted")
 	}
 }

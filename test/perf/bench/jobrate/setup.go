@@ -23,11 +23,11 @@ const (
 	threeBrokers = "3 brokers"
 )
 
-// installScript gets the checkout and the broker, if any. It prints the versions.
+// installScript gets the checkout, the broker, if any, and whether Redis is needed. It prints the versions.
 const installScript = `
 commit=$(git -C "$1" describe --always --dirty || echo dev)
 {
-	redis-server --version
+	if $3; then redis-server --version; fi
 	if [ -n "$2" ]; then
 		cp "$2" broker
 	else
@@ -39,7 +39,7 @@ commit=$(git -C "$1" describe --always --dirty || echo dev)
 	python3 -m pip install --target site -r requirements.txt ./clients/python
 } >&2
 ./broker version | awk 'NR == 1 { print "Skein", $2 }'
-redis-server --version | sed -E 's/.* v=([^ ]+).*/Redis \1/'
+if $3; then redis-server --version | sed -E 's/.* v=([^ ]+).*/Redis \1/'; fi
 node -p '"BullMQ " + require("./package.json").dependencies.bullmq + " on Node " + process.versions.node'
 python3 -c 'import dramatiq, platform; print("Dramatiq", dramatiq.__version__, "on Python", platform.python_version())'
 node -p '"KafkaJS " + require("./package.json").dependencies.kafkajs'
@@ -69,7 +69,8 @@ func newBench() (*bench, error) {
 	return &bench{dir: dir, servers: map[string]*server{redis: {}, oneBroker: {}, threeBrokers: {}}}, err
 }
 
-func (b *bench) start(ctx context.Context, binary string) error {
+// start installs the libraries and starts three brokers. Only jobs need the other servers.
+func (b *bench) start(ctx context.Context, binary string, withJobs bool) error {
 	log.Print("installing")
 	root, err := filepath.Abs(repository)
 	if err == nil && binary != "" {
@@ -78,22 +79,23 @@ func (b *bench) start(ctx context.Context, binary string) error {
 	if err != nil {
 		return err
 	}
-	versions, err := b.execute(ctx, "sh", "-ec", installScript, "install", root, binary)
+	versions, err := b.execute(ctx, "sh", "-ec", installScript, "install", root, binary, fmt.Sprint(withJobs))
 	if err != nil {
 		return err
 	}
 	b.versions = strings.ReplaceAll(versions, "\n", ", ")
 
 	subnet := fmt.Sprintf("127.79.%d.", rand.IntN(256))
+	err = b.startBrokers(ctx, b.servers[threeBrokers], subnet+"3", subnet+"4", subnet+"5")
+	if err != nil || !withJobs {
+		return err
+	}
 	s := b.servers[redis]
 	s.address = subnet + "1"
 	if err := s.start(b.dir, "redis-server", "--bind", s.address, "--save", "", "--appendonly", "yes", "--appendfsync", "always"); err != nil {
 		return err
 	}
-	if err := b.startBrokers(ctx, b.servers[oneBroker], subnet+"2"); err != nil {
-		return err
-	}
-	return b.startBrokers(ctx, b.servers[threeBrokers], subnet+"3", subnet+"4", subnet+"5")
+	return b.startBrokers(ctx, b.servers[oneBroker], subnet+"2")
 }
 
 // readyScript returns when a job has passed through each broker. A new cluster takes a moment to agree
@@ -143,14 +145,27 @@ func (s *server) cpuTime() (total time.Duration) {
 	return total
 }
 
-// execute runs a command in the directory, and returns its standard output.
-func (b *bench) execute(ctx context.Context, args ...string) (string, error) {
-	var stderr strings.Builder
+func (s *server) addressFor(c consumer) string {
+	if c.kafka {
+		return s.kafkaAddress
+	}
+	return s.address
+}
+
+// command returns a command that runs in the directory.
+func (b *bench) command(ctx context.Context, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
 	cmd.Dir = b.dir
 	cmd.Env = append(cmd.Environ(), "PYTHONPATH=site")
-	cmd.Stderr = &stderr
 	cmd.WaitDelay = time.Second
+	return cmd
+}
+
+// execute runs a command, and returns its standard output.
+func (b *bench) execute(ctx context.Context, args ...string) (string, error) {
+	var stderr strings.Builder
+	cmd := b.command(ctx, args...)
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
 		return "", fmt.Errorf("%.60q: %w\n%s", args, err, &stderr)

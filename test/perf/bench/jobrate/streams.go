@@ -12,7 +12,7 @@ import (
 // longBacklogFactor is how much longer the second backlog is, which shows whether memory depends on it.
 const longBacklogFactor = 10
 
-// A consumer is a library that drains a backlog as the only member of a group.
+// A consumer is a library that reads a topic as the only member of a group.
 type consumer struct {
 	language, library string
 	kafka             bool // it uses the Kafka port
@@ -88,10 +88,7 @@ func (b *bench) drain(ctx context.Context, c consumer, l backlog) (drain, error)
 	ctx, cancel := context.WithTimeout(ctx, roundTimeout)
 	defer cancel()
 	s := b.servers[threeBrokers]
-	address := s.address
-	if c.kafka {
-		address = s.kafkaAddress
-	}
+	address := s.addressFor(c)
 	language := languages[c.language]
 	group := fmt.Sprint("g", time.Now().UnixNano())
 	before := s.cpuTime()
