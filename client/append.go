@@ -98,6 +98,6 @@ func encodeAppend(topic string, partition int32, offset int64, records []Record)
 	if partition < 0 || offset < 0 || len(records) == 0 {
 		return nil, invalid("AppendAt: partition %d, offset %d, %d records; needs a record, and no negative number", partition, offset, len(records))
 	}
-	body, err := encodeJSON(records, false)
+	body, err := encodeJSON(records, false, Schemas{})
 	return body, cmp.Or(err, checkTopic(topic))
 }

@@ -131,6 +131,11 @@ func decodeBatch(b []byte) ([]Record, int, error) {
 	if err != nil {
 		return nil, 0, err
 	}
+	return decodeRecords(h, b)
+}
+
+// decodeRecords is decodeBatch for a batch whose header h has been parsed. It verifies no checksum.
+func decodeRecords(h batchInfo, b []byte) (_ []Record, size int, err error) {
 	raw := b[batchHeaderSize:h.size:h.size]
 	switch codec := h.attributes & codecMask; codec {
 	case codecNone:

@@ -92,7 +92,8 @@ type Config struct {
 
 	// Logger receives retries, broker warnings and reports of lost records that were skipped. If it
 	// is nil they are discarded, except that a re-created topic, a declaration that took effect only in
-	// part and the errors of a handler in Consume are reported to slog.Default.
+	// part, records that retention deleted before a group consumed them, and the failed and slow calls of
+	// Consume are reported to slog.Default.
 	Logger *slog.Logger
 
 	// ClusterID is the UUID of the only cluster that the client may use; see ErrClusterMismatch.

@@ -4,24 +4,38 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"log/slog"
+	"sync"
 	"time"
 )
 
-// Consume joins a group, and calls handler for each record, one at a time. A record is committed after
-// handler has returned nil for it, so cfg.Commit must be [AutoCommit].
+// Consume joins a group, and calls handler for each record. The records of a partition are handled in
+// order, and the partitions take turns. A record is committed after handler has returned nil for it, so
+// cfg.Commit must be [AutoCommit].
 //
-// After an error, Consume logs it and calls handler again with the same record, without limit. The delay
-// doubles from 100 ms to 2 seconds. Records thus keep their order, but the member's other partitions wait
-// too. To skip a record, return nil. To handle partitions concurrently, call Consume several times.
+// After an error, Consume logs it, reports it to the cluster, and calls handler again with the same
+// record, by default without limit. The delay doubles from 100 ms to 2 seconds. For another outcome,
+// handler returns [ErrSkip], [ErrDeadLetter], [RetryAfter] or [Postpone], or an error that wraps one.
 //
-// When ctx is done or a failure is permanent, Consume waits for handler, commits, leaves the group and
-// returns that error.
+// New programs should set cfg.Concurrency, if only to 1. MaxAttempts, HandlerTimeout and StopTimeout
+// imply that:
+//
+//	                  With Concurrency              Without
+//	Calls             In their own goroutines       One at a time, in the caller's goroutine
+//	A failing record  Holds up its partition        Holds up all of the member's partitions
+//	A panic           Is a failed attempt           Reaches the caller
+//	When ctx is done  Calls get StopTimeout to end  The call's context is done too
+//	Then it returns   nil, if all went well         The error of ctx
+//
+// When ctx is done or a failure is permanent, Consume waits for the running calls, commits and leaves the
+// group.
 func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(context.Context, *Record) error) (err error) {
 	if handler == nil || cfg.Commit != AutoCommit {
 		return invalid("Consume: handler must not be nil, and Commit must be AutoCommit")
 	}
-	k, err := c.Consumer(cfg)
+	if err := cfg.checkConsumeOptions(); err != nil {
+		return err
+	}
+	k, err := c.newConsumer(cfg)
 	if err != nil {
 		return err
 	}
@@ -32,53 +46,197 @@ func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(c
 		}
 	}()
 
-	log := cmp.Or(c.cfg.Logger, slog.Default())
-	retries := backoff{initial: 100 * time.Millisecond}
+	h := &recordHandler{k: k, handler: handler}
+	if cfg.isConcurrent() {
+		return h.runConcurrently(ctx)
+	}
+	return h.runInCaller(ctx)
+}
+
+// hasConsumeOptions reports whether cfg sets a field that only Consume obeys.
+func (cfg *ConsumerConfig) hasConsumeOptions() bool {
+	return cfg.Concurrency != 0 || cfg.MaxAttempts != 0 || cfg.OnExhausted != 0 || cfg.HandlerTimeout != 0 || cfg.StopTimeout != 0
+}
+
+// isConcurrent requires that the defaults have been applied.
+func (cfg *ConsumerConfig) isConcurrent() bool { return cfg.Concurrency > 0 }
+
+// checkConsumeOptions also applies their defaults.
+func (cfg *ConsumerConfig) checkConsumeOptions() error {
+	switch {
+	case !cfg.hasConsumeOptions():
+		return nil
+	case cfg.Concurrency < 0, cfg.MaxAttempts < 0, cfg.HandlerTimeout < 0, cfg.StopTimeout < 0:
+		return invalid("Consume: Concurrency, MaxAttempts, HandlerTimeout and StopTimeout must not be negative")
+	case cfg.OnExhausted < ExhaustedDeadLetter, cfg.OnExhausted > ExhaustedStop:
+		return invalid("OnExhausted: %d; must be ExhaustedDeadLetter, ExhaustedSkip or ExhaustedStop", cfg.OnExhausted)
+	case cfg.OnExhausted != ExhaustedDeadLetter && cfg.MaxAttempts == 0:
+		return invalid("OnExhausted: needs MaxAttempts")
+	}
+	cfg.Concurrency = cmp.Or(cfg.Concurrency, 1)
+	cfg.StopTimeout = cmp.Or(cfg.StopTimeout, defaultStopTimeout)
+	return nil
+}
+
+// A recordHandler is one call of Consume.
+type recordHandler struct {
+	k         *Consumer
+	handler   func(context.Context, *Record) error
+	abandoned abandonedCalls
+}
+
+// runInCaller is Consume without Concurrency.
+func (h *recordHandler) runInCaller(ctx context.Context) error {
+	k := h.k
 	for {
 		r, err := k.next(ctx)
 		if err != nil {
 			return err
 		}
-		attempt := *r // the handler may modify it
-		err = handler(ctx, &attempt)
-		if err == nil {
-			retries.reset()
-			continue
+		retryAt, err := h.attempt(ctx, &k.cursor, r, h.handler)
+		if err != nil {
+			return err
 		}
-		k.putBack()
-		if ctx.Err() != nil {
-			return ctx.Err()
+		if !retryAt.IsZero() {
+			k.awaitRetry(ctx, retryAt)
 		}
-		log.Warn("failed to handle a record; will retry", "group", cfg.Group, "topic", r.Topic, "partition", r.Partition,
-			"offset", r.Offset, "attempt", retries.failures+1, "error", err)
-		_ = retries.wait(ctx, nil) // next reports the end of ctx
 	}
 }
 
-// putBack undoes the last call of next. The record is returned again, unless the member loses it first.
-func (k *Consumer) putBack() {
+// awaitRetry holds up the whole member until retryAt, or until it loses the record that was put back.
+func (k *Consumer) awaitRetry(ctx context.Context, retryAt time.Time) {
+	for time.Until(retryAt) > 0 {
+		if pause(ctx, min(time.Until(retryAt), heartbeatInterval)) != nil {
+			return // next reports the end of ctx
+		}
+		k.mu.Lock()
+		k.lastReceive = time.Now() // a long delay does not count toward MaxIdle
+		isLost := !k.cur.isWanted() || k.failure != nil
+		k.mu.Unlock()
+		if isLost {
+			return
+		}
+	}
+}
+
+var errConsumeStopped = &interruption{"the consumer stopped before the call finished", context.Canceled}
+
+// runConcurrently starts a turn whenever a slot is free and a partition is ready.
+func (h *recordHandler) runConcurrently(parent context.Context) error {
+	k := h.k
+	ctx, stop := context.WithCancel(parent)
+	defer stop()
+	callsCtx, interrupt := context.WithCancelCause(context.WithoutCancel(ctx))
+	defer interrupt(nil)
+
+	var turns sync.WaitGroup
+	failed := make(chan error, 1) // the first reason to stop
+	slots := make(chan struct{}, k.cfg.Concurrency)
+	for ctx.Err() == nil {
+		c, err := k.awaitTurn(ctx, slots)
+		if err != nil && ctx.Err() == nil {
+			trySend(failed, err)
+		}
+		if err != nil {
+			break
+		}
+		turns.Go(func() {
+			defer func() { <-slots }()
+			if err := h.runTurn(ctx, callsCtx, c); err != nil {
+				trySend(failed, err)
+				stop()
+			}
+		})
+	}
+
+	stop()
+	deadline := time.AfterFunc(k.cfg.StopTimeout, func() { interrupt(errConsumeStopped) })
+	defer deadline.Stop()
+	turns.Wait()
+	trySend(failed, nil)
+	return <-failed
+}
+
+// awaitTurn takes a slot, and returns the cursor of a new turn. Its batch is in use until runTurn returns.
+func (k *Consumer) awaitTurn(ctx context.Context, slots chan<- struct{}) (*cursor, error) {
+	select {
+	case slots <- struct{}{}:
+	case <-k.done:
+	case <-ctx.Done():
+	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.cur == nil { // it was the last of its batch
-		k.cur = k.returned[0]
-		k.returned = k.returned[:0]
+	k.beginReceive()
+	c := &cursor{}
+	began := k.beginTurn(ctx, c, true)
+	k.endReceive(time.Now())
+	if !began {
+		return nil, cmp.Or(k.failure, ctx.Err())
 	}
-	b := k.cur
-	p := b.partition
-	b.returned--
-	if b.retry {
-		b.span.state = retryFetched
-		delete(p.owedRetries, b.span.next)
-	} else {
-		end := b.first
-		if b.returned > 0 {
-			end = b.records[b.returned-1].Offset + 1
+	k.running[c.cur.partition] = c
+	return c, nil
+}
+
+// runTurn handles records of the batch of c until the turn is over or ctx ends. An error stops Consume.
+func (h *recordHandler) runTurn(ctx, callsCtx context.Context, c *cursor) error {
+	k := h.k
+	b := c.cur
+	var retryAt time.Time
+	var err error
+
+	k.mu.Lock()
+	k.restore(c)
+	for c.cur != nil && b.isWanted() && k.failure == nil && ctx.Err() == nil {
+		r := c.take()
+		k.mu.Unlock()
+		retryAt, err = h.attempt(callsCtx, c, r, h.callWithLimit)
+		k.mu.Lock()
+		k.markProcessed(c)
+		if err != nil || !retryAt.IsZero() || time.Since(c.turnBegan) >= turnLength {
+			break
 		}
-		b.span.returned = end
-		p.returned = end
-		p.owed = min(p.owed, end)
 	}
-	if b.pollSeq < p.minPollSeq { // the release of its partition has left this record out
-		k.discardAllLocked()
+	b.notBefore = retryAt
+	k.endTurn(c)
+	delete(k.running, b.partition)
+	k.mu.Unlock()
+
+	trySend(k.progressed, struct{}{})
+	b.response.origin.src.signal() // a reset may be waiting
+	return err
+}
+
+// callWithLimit returns the result of the handler, or why its context ended if it ignores that.
+func (h *recordHandler) callWithLimit(ctx context.Context, r *Record) error {
+	at := *r // the handler may modify r
+	stopping := ctx
+	if limit := h.k.cfg.HandlerTimeout; limit > 0 {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeoutCause(ctx, limit, &interruption{"the call timed out after " + limit.String(), context.DeadlineExceeded})
+		defer cancel()
 	}
+	result := startCall(func() error { return h.handler(ctx, r) }, func(err error) {
+		h.k.recordLog(&at).Error("a handler panicked", "location", locationOf(err))
+	})
+
+	select {
+	case err := <-result:
+		return explainInterruption(ctx, err)
+	case <-ctx.Done():
+	}
+	select {
+	case err := <-result:
+		return explainInterruption(ctx, err)
+	case <-time.After(timeoutGrace):
+	}
+	log := h.k.recordLog(&at)
+	log.Error("a handler ignores the end of its context and is still running")
+	if !h.abandoned.add(result) {
+		log.Error("too many handlers are still running; this one keeps its slot and its partition", "limit", maxAbandoned)
+		select {
+		case <-result:
+		case <-stopping.Done():
+		}
+	}
+	return context.Cause(ctx)
 }

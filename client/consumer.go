@@ -53,6 +53,15 @@ type ConsumerConfig struct {
 	// Latest.
 	StartAt Start
 
+	// StartTime, unless it is zero, replaces StartAt. A group that is new to a topic then starts at the
+	// first records stored at or after that time, by the broker's clock. A restart continues at the
+	// committed offsets.
+	StartTime time.Time
+
+	// Decode has the brokers convert keys and values that name a schema of the registry to JSON text; see
+	// [Record.Decoded]. Such polls cost more than those of stored batches.
+	Decode bool
+
 	// Commit selects when offsets are committed. The default is AutoCommit.
 	Commit CommitMode
 
@@ -67,7 +76,7 @@ type ConsumerConfig struct {
 
 	// MaxIdle limits the processing time between requests for records. A member that exceeds it
 	// leaves the group, so that its partitions are reassigned, and rejoins on its next request. The
-	// default is 5 minutes.
+	// default is 5 minutes. With Concurrency, it applies only while all calls are running.
 	MaxIdle time.Duration
 
 	// SessionTimeout is how long brokers wait for an unresponsive member, such as a killed process,
@@ -83,6 +92,26 @@ type ConsumerConfig struct {
 	// must not block or close the consumer.
 	OnAssigned func([]TopicPartition)
 	OnLost     func([]TopicPartition)
+
+	// The remaining fields are options of [Client.Consume], whose documentation says what setting any of
+	// them changes. [Client.Consumer] rejects them.
+
+	// Concurrency is how many calls run at a time, each on another partition.
+	Concurrency int
+
+	// MaxAttempts, if positive, is how often a record may fail before OnExhausted applies. Each member
+	// counts for itself, in memory.
+	MaxAttempts int
+	OnExhausted Exhausted
+
+	// HandlerTimeout, if positive, is the deadline of each call's context. If the handler has not returned
+	// 6 seconds later, Consume continues without it: the attempt has failed, its slot is free, and its
+	// partition can move to another member. The record is retried although that handler may still run.
+	HandlerTimeout time.Duration
+
+	// StopTimeout is how long running calls may continue once Consume is stopping. Their contexts are then
+	// canceled, and Consume waits 6 more seconds at most. The default is 30 seconds.
+	StopTimeout time.Duration
 }
 
 const (
@@ -153,12 +182,12 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 // Only one goroutine at a time may receive records with [Consumer.Records] or [Consumer.Poll]; a
 // concurrent call fails with [ErrInvalid]. The other methods are safe for concurrent use.
 type Consumer struct {
-	c       *Client
-	cfg     ConsumerConfig
-	log     *slog.Logger
-	feed    chan *fetchedBatch // decoded batches, in order for each source
-	decoded chan struct{}      // signaled when a response has been fed completely
-	done    chan struct{}      // closed by Close or by a permanent failure
+	c          *Client
+	cfg        ConsumerConfig
+	log        *slog.Logger
+	feed       chan *fetchedBatch // decoded batches, in order for each source
+	progressed chan struct{}      // signaled when a response has been fed completely, or a turn has ended
+	done       chan struct{}      // closed by Close or by a permanent failure
 	// rebalance requests a lookup of the assignment at the given broker.
 	rebalance    chan target
 	stop         context.CancelFunc
@@ -170,13 +199,12 @@ type Consumer struct {
 	assignment   atomic.Value  // string: the latest Skein-Assignment
 	lookingUp    atomic.Bool   // a background topic lookup is running
 	sawDamage    atomic.Bool   // an unverified batch was damaged, so brokers must verify what they send
+	checked      atomic.Bool   // a broker has shown that it can check and release responses
 	rejoin       chan struct{} // signaled when an idle member should rejoin
 
 	mu          sync.Mutex
 	partitions  map[TopicPartition]*partitionState
 	sources     map[target]*source
-	cur         *fetchedBatch   // the batch whose records are being returned
-	returned    []*fetchedBatch // fully returned, but not yet marked as processed
 	owned       []TopicPartition
 	ownedSeq    uint64    // polls with a lower sequence number began before owned was set
 	pollSeq     uint64    // sequence number of the latest poll
@@ -185,6 +213,8 @@ type Consumer struct {
 	receiving   bool      // a Records or Poll call is in progress
 	lastReceive time.Time // when the last such call returned
 	idle        bool      // MaxIdle was exceeded, so the member has left or is leaving
+	cursor                // of Records and Poll
+	turnQueue
 }
 
 // partitionState is a consumer's progress on one partition. Consumer.mu guards its fields.
@@ -201,21 +231,34 @@ type partitionState struct {
 	decodeFailures int              // consecutive failures to decode the batch at corruptAt
 	corruptAt      int64
 	commitLock     chan struct{} // a mutex, held during a commit; see withCommitLocks
+
+	queue    []*fetchedBatch // waiting for their turns, oldest first
+	buffered int             // memory of the unprocessed batches when they are decoded; 0 if there are none
+	hadTurn  bool            // since buffered was last 0
+	attempts attempts
 }
 
 // Consumer returns a new member of a consumer group. The member registers and fetches in the
 // background and retries unreachable brokers, so a broker's rejection is reported by
 // [Consumer.Records] or [Consumer.Poll]. An error matches [ErrInvalid] or [ErrClosed].
 func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
+	if cfg.hasConsumeOptions() {
+		return nil, invalid("Consumer: Concurrency, MaxAttempts, OnExhausted, HandlerTimeout and StopTimeout apply only to Consume")
+	}
+	return c.newConsumer(cfg)
+}
+
+func (c *Client) newConsumer(cfg ConsumerConfig) (*Consumer, error) {
 	if err := cfg.check(c); err != nil {
 		return nil, err
 	}
 	k := &Consumer{
 		c: c, cfg: cfg, log: c.log.With("group", cfg.Group, "consumer", cfg.ID),
-		feed: make(chan *fetchedBatch), decoded: make(chan struct{}, 1), done: make(chan struct{}), rebalance: make(chan target, 1),
+		feed: make(chan *fetchedBatch), progressed: make(chan struct{}, 1), done: make(chan struct{}), rebalance: make(chan target, 1),
 		stopped: make(chan struct{}), leaveLock: make(chan struct{}, 1),
 		started: time.Now(), lastReceive: time.Now(), rejoin: make(chan struct{}, 1),
 		partitions: map[TopicPartition]*partitionState{}, sources: map[target]*source{},
+		turnQueue: turnQueue{running: map[*partitionState]*cursor{}},
 	}
 	started := make(chan context.CancelFunc, 1)
 	if !c.tasks.start(func(ctx context.Context) {
@@ -233,6 +276,11 @@ func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
 	c.consumers[k] = struct{}{}
 	c.mu.Unlock()
 	return k, nil
+}
+
+// importantLog returns the logger for what the application must learn even without a Config.Logger.
+func (k *Consumer) importantLog() *slog.Logger {
+	return cmp.Or(k.c.cfg.Logger, slog.Default()).With("group", k.cfg.Group)
 }
 
 // ID returns the member's ID: [ConsumerConfig.ID], or the generated default.

@@ -149,9 +149,8 @@ func (k *Consumer) commitProcessed(ctx context.Context, s *source) error {
 	return k.commitEach(ctx, list)
 }
 
-// commitOld commits the processed records of responses older than autoCommitInterval, so that a
-// slow consumer does not repeat a whole response after a crash. It commits those of a lost
-// partition at any age, because the next owner is waiting.
+// commitOld commits the processed records that no poll is about to acknowledge, so that a slow consumer
+// does not repeat whole responses after a crash.
 func (k *Consumer) commitOld(ctx context.Context) {
 	k.mu.Lock()
 	list := k.targets(retryProcessed)
@@ -159,9 +158,9 @@ func (k *Consumer) commitOld(ctx context.Context) {
 	err := k.withCommitLocks(ctx, list, func(until time.Time) error {
 		k.mu.Lock()
 		groups := byOrigin(slices.DeleteFunc(list, func(p commitTarget) bool {
-			mayWait := time.Since(p.response.received) < autoCommitInterval && k.owns(p.partition)
 			// A response that is no longer pending was revoked, or committed by a poll.
-			return mayWait || p.partition.origin == nil || !slices.Contains(p.partition.origin.pending, p.response)
+			isPending := p.partition.origin != nil && slices.Contains(p.partition.origin.pending, p.response)
+			return !isPending || k.commitMayWait(p.partition)
 		}))
 		k.mu.Unlock()
 		return k.commitAll(ctx, groups, until)
@@ -169,6 +168,19 @@ func (k *Consumer) commitOld(ctx context.Context) {
 	if err = errors.Join(err, k.confirmOld(ctx)); err != nil && ctx.Err() == nil {
 		k.log.Debug("failed to commit processed records; will retry", "error", err)
 	}
+}
+
+// commitMayWait reports whether the processed records of p can be left to a poll's acknowledgement. The
+// origin of p has pending responses. The caller holds mu.
+func (k *Consumer) commitMayWait(p *partitionState) bool {
+	oldest := p.origin.pending[0] // later ones cannot be acknowledged before it
+	switch {
+	case !k.owns(p): // the next owner is waiting
+		return false
+	case p.attempts.failure != nil: // an operator may skip that record, which revokes the earlier ones
+		return false
+	}
+	return !oldest.mayBeMerged && time.Since(oldest.received) < autoCommitInterval
 }
 
 // autoCommitInterval is the age at which the processed part of a response is committed.

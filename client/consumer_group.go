@@ -47,7 +47,10 @@ func (k *Consumer) run(ctx context.Context) {
 func (k *Consumer) join(ctx context.Context) bool {
 	var b backoff
 	for {
-		err := k.register(ctx, anySeed)
+		err := k.applyStartTime(ctx)
+		if err == nil {
+			err = k.register(ctx, anySeed)
+		}
 		if err == nil {
 			return true
 		}
@@ -160,14 +163,20 @@ func (k *Consumer) isFatal(err error) bool {
 func (k *Consumer) register(ctx context.Context, to target) error {
 	q := url.Values{"consumerId": {k.cfg.ID}, "group": {k.cfg.Group}, "topic": k.cfg.Topics, "onNewGroup": {"startFromLatest"},
 		"idleTimeout": {strconv.FormatInt(k.cfg.SessionTimeout.Milliseconds(), 10)}}
-	if k.cfg.StartAt == Earliest {
+	if k.cfg.StartAt == Earliest || !k.cfg.StartTime.IsZero() {
 		q.Set("onNewGroup", "startFromEarliest")
 	}
-	_, err := k.c.send(ctx, to, &call{method: http.MethodPut, path: "/v1/consumer/register", query: q, retried: true})
-	if err == nil {
-		k.noteResponse()
+	res, err := k.c.send(ctx, to, &call{method: http.MethodPut, path: "/v1/consumer/register", query: q, retried: true})
+	if err != nil {
+		return err
 	}
-	return err
+	k.noteResponse()
+	if k.cfg.isConcurrent() && k.c.cfg.Logger == nil { // a Logger gets all warnings
+		for _, warning := range res.header.Values("Skein-Warning") { // such as for a misspelled topic
+			k.importantLog().Warn("broker warning", "warning", warning)
+		}
+	}
+	return nil
 }
 
 // goodbye removes the member from its group on all brokers.

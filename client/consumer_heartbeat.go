@@ -2,8 +2,11 @@ package client
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"net/http"
 	"net/url"
+	"slices"
 	"time"
 )
 
@@ -14,22 +17,34 @@ import (
 //     A waiting source therefore checks its unprocessed responses there.
 const heartbeatInterval = time.Second
 
-// keepAlive sends heartbeats while no poll responses arrive, until ctx ends.
+// keepAlive sends heartbeats while no poll responses arrive or records are blocked, until ctx ends.
 func (k *Consumer) keepAlive(ctx context.Context) {
+	reported := false // the cluster may have a list of blocked records
 	for pause(ctx, heartbeatInterval) == nil {
-		if k.sinceResponse() < heartbeatInterval/2 {
+		k.logSlowCalls()
+		blocked := k.blockedRecords()
+		mustReport := reported || len(blocked) > 0
+		if !mustReport && k.sinceResponse() < heartbeatInterval/2 {
 			continue
 		}
-		err := k.heartbeat(ctx)
+		request := heartbeatCall(k.cfg.ID)
+		if mustReport {
+			request.header = k.c.receiveHeader
+			request.body, _ = json.Marshal(map[string]any{"blocked": blocked}) // it always encodes
+		}
+		err := k.heartbeat(ctx, request)
 		if k.isFatal(err) {
 			k.fail(err)
 			return
 		}
+		if err == nil {
+			reported = len(blocked) > 0
+		}
 	}
 }
 
-func (k *Consumer) heartbeat(ctx context.Context) error {
-	res, err := k.c.send(ctx, anySeed, heartbeatCall(k.cfg.ID))
+func (k *Consumer) heartbeat(ctx context.Context, request *call) error {
+	res, err := k.c.send(ctx, anySeed, request)
 	switch {
 	case isStatus(err, http.StatusConflict): // the session has expired
 		k.discardAll()
@@ -59,16 +74,16 @@ func (k *Consumer) postponesHandover(ctx context.Context) bool {
 	if k.cfg.Commit == AutoCommit {
 		return false
 	}
-	var ids []string
+	var open []*pendingResponse
 	k.mu.Lock()
 	for _, s := range k.sources {
-		ids = append(ids, s.unprocessedResponses(0)...)
+		open = append(open, s.unprocessedResponses(0)...)
 	}
 	k.mu.Unlock()
-	if len(ids) == 0 {
+	if len(open) == 0 {
 		return false
 	}
-	k.c.isRevoked(ctx, anySeed, k.cfg.ID, ids[0])
+	k.c.isRevoked(ctx, anySeed, k.cfg.ID, open[0].id)
 	return k.avoidsReset()
 }
 
@@ -86,49 +101,91 @@ func (k *Consumer) sinceResponse() time.Duration {
 	return time.Since(k.started) - time.Duration(k.lastResponse.Load())
 }
 
-// checkResponses discards the source's unreturned records if a broker has revoked some of them.
+// maxChecks bounds the checks of a source in each heartbeatInterval.
+const maxChecks = 8
+
+// checkResponses drops the source's unreturned records if a broker has revoked some of them.
 func (s *source) checkResponses(ctx context.Context) {
 	k := s.k
 	k.mu.Lock()
-	ids := s.unprocessedResponses(heartbeatInterval / 2)
+	open := s.unprocessedResponses(heartbeatInterval / 2)
+	slices.SortStableFunc(open, func(a, b *pendingResponse) int { return a.checkedAt.Compare(b.checkedAt) })
 	k.mu.Unlock()
 
 	ctx, cancel := context.WithTimeout(ctx, 2*heartbeatInterval) // the next poll waits for this
 	defer cancel()
-	for _, id := range ids {
+	for _, pending := range open[:min(len(open), maxChecks)] {
 		to, _ := s.target(ctx) // anySeed after an error
-		revoked := k.c.isRevoked(ctx, to, k.cfg.ID, id)
-		if revoked {
-			k.mu.Lock()
+		revoked, err := k.c.revokedPartitions(ctx, to, k.cfg.ID, pending.id)
+		if err == nil {
+			k.checked.Store(true)
+		}
+		k.mu.Lock()
+		pending.checkedAt = time.Now()
+		mustDiscard := isStatus(err, http.StatusConflict) || !k.dropRevoked(pending, revoked)
+		if mustDiscard {
 			s.discard()
-			k.mu.Unlock()
+		}
+		k.mu.Unlock()
+		if mustDiscard {
 			return
 		}
 	}
+	s.freeMemory()
 }
 
-// unprocessedResponses returns the IDs of those that have at least the given age. The caller holds
-// Consumer.mu.
-func (s *source) unprocessedResponses(minAge time.Duration) (ids []string) {
+// dropRevoked drops the unreturned records of the named partitions, so that concurrent calls on others
+// are not disturbed. It reports false if the whole source must be discarded instead. The caller holds mu.
+func (k *Consumer) dropRevoked(pending *pendingResponse, names []string) bool {
+	if len(names) == 0 {
+		return true
+	}
+	if !k.cfg.isConcurrent() || !pending.decoded {
+		return false
+	}
+	for i := range pending.spans {
+		sp := &pending.spans[i]
+		if sp.unprocessed == 0 || !slices.Contains(names, sp.partition.String()) {
+			continue
+		}
+		if sp.retry || sp.partition.origin != pending.origin {
+			return false
+		}
+		k.giveBack(sp.partition)
+	}
+	return true
+}
+
+// unprocessedResponses returns those that have at least the given age. The caller holds Consumer.mu.
+func (s *source) unprocessedResponses(minAge time.Duration) (list []*pendingResponse) {
 	for _, o := range s.origins {
 		for _, pending := range o.pending {
 			if pending.unprocessed > 0 && !pending.discarded && time.Since(pending.received) >= minAge {
-				ids = append(ids, pending.id)
+				list = append(list, pending)
 			}
 		}
 	}
-	return ids
+	return list
 }
 
 // isRevoked reports whether a broker confirms that records of a response can no longer be committed.
-// Brokers up to release 0.5.0 reject the question.
 func (c *Client) isRevoked(ctx context.Context, to target, consumerID, pollID string) bool {
+	revoked, err := c.revokedPartitions(ctx, to, consumerID, pollID)
+	return len(revoked) > 0 || isStatus(err, http.StatusConflict)
+}
+
+// revokedPartitions names the partitions of a response that can no longer be committed. Status 409 means
+// that any may be affected. Brokers up to release 0.5.0 reject the question.
+func (c *Client) revokedPartitions(ctx context.Context, to target, consumerID, pollID string) ([]string, error) {
 	res, err := c.send(ctx, to, commitCall(consumerID, pollID, map[string]bool{"check": true}))
 	c.learnReleaseSupport(err)
-	if err != nil {
-		return isStatus(err, http.StatusConflict)
+	if rejected, ok := errors.AsType[*Error](err); ok && len(rejected.refused) > 0 {
+		return rejected.refused, nil
 	}
-	return res.header.Get("Skein-Refused") != ""
+	if err != nil {
+		return nil, err
+	}
+	return res.header.Values("Skein-Refused"), nil
 }
 
 func commitCall(consumerID, pollID string, body any) *call {

@@ -28,6 +28,19 @@ func (k *Consumer) Nack(ctx context.Context, r *Record, o NackOptions) error {
 	if r == nil || o.Delay < 0 {
 		return invalid("Nack: the record is nil, or the delay %v is negative", o.Delay)
 	}
+	return k.nack(ctx, r, nackBody{Delay: delayText(o.Delay), Reason: o.Reason}, jsonContent)
+}
+
+type nackBody struct {
+	Ack     string       `json:"ack"`
+	Records []wireOffset `json:"records"`
+	Delay   string       `json:"delay,omitempty"`
+	Reason  string       `json:"reason,omitempty"`
+	Dead    bool         `json:"dead,omitempty"`
+}
+
+// nack completes fields with r and its response, and sends them.
+func (k *Consumer) nack(ctx context.Context, r *Record, fields nackBody, header http.Header) error {
 	k.mu.Lock()
 	resp, _ := k.responseWith(r)
 	k.mu.Unlock()
@@ -35,15 +48,12 @@ func (k *Consumer) Nack(ctx context.Context, r *Record, o NackOptions) error {
 		return fmt.Errorf("client: nack of %s/%d@%d: the record was already committed or will be redelivered: %w",
 			r.Topic, r.Partition, r.Offset, ErrNotWritten)
 	}
-	body, _ := json.Marshal(struct { // strings and numbers only
-		Ack     string       `json:"ack"`
-		Records []wireOffset `json:"records"`
-		Delay   string       `json:"delay,omitempty"`
-		Reason  string       `json:"reason,omitempty"`
-	}{resp.id, []wireOffset{{r.Topic, r.Partition, r.Offset}}, delayText(o.Delay), o.Reason})
+	fields.Ack = resp.id
+	fields.Records = []wireOffset{{r.Topic, r.Partition, r.Offset}}
+	body, _ := json.Marshal(fields) // it always encodes
 	_, err := k.sendFor(ctx, resp.origin, time.Now().Add(commitRetryTimeout), &call{
 		method: http.MethodPost, path: "/v1/consumer/nack", query: url.Values{"consumerId": {k.cfg.ID}},
-		header: http.Header{"Content-Type": {"application/json"}}, body: body,
+		header: header, body: body,
 	})
 	if err != nil {
 		return k.explainClosed("nack", fmt.Errorf("client: nack of %s/%d@%d: %w", r.Topic, r.Partition, r.Offset, err))

@@ -60,6 +60,7 @@ func (k *Consumer) Poll(ctx context.Context, limit int) ([]*Record, error) {
 	for len(list) < limit {
 		k.mu.Lock()
 		r, err := k.nextRecord(ctx, false)
+		k.mu.Unlock()
 		if r == nil || err != nil {
 			break // the next call returns the error
 		}
@@ -75,21 +76,48 @@ func (k *Consumer) next(ctx context.Context) (*Record, error) {
 		k.mu.Unlock()
 		return nil, invalid("Records or Poll: another goroutine is already receiving records")
 	}
-	k.receiving = true
-	if k.idle {
-		trySend(k.rejoin, struct{}{})
+	k.beginReceive()
+	k.markProcessed(&k.cursor)
+	now := time.Now()
+	if k.turnIsOver(now) {
+		k.endTurn(&k.cursor)
 	}
-	k.markProcessed()
 	r, err := k.nextRecord(ctx, true)
-	k.mu.Lock()
-	k.receiving, k.lastReceive = false, time.Now()
+	if r == nil || k.turnBegan.After(now) { // it may have waited
+		now = time.Now()
+	}
+	k.endReceive(now)
 	k.mu.Unlock()
 	return r, err
 }
 
-// markProcessed marks all returned records as processed. The caller holds mu.
-func (k *Consumer) markProcessed() {
-	for i, b := range k.returned {
+// turnIsOver reports whether the current batch must let other partitions go first. A record that Consume
+// is retrying keeps its turn. The caller holds mu.
+func (k *Consumer) turnIsOver(now time.Time) bool {
+	if k.cur == nil || !k.isBehind(now) {
+		return false
+	}
+	retrying := !k.cur.partition.attempts.first.IsZero()
+	return !retrying && now.Sub(k.turnBegan) >= turnLength
+}
+
+// beginReceive records that the application is asking for records. The caller holds mu.
+func (k *Consumer) beginReceive() {
+	k.receiving = true
+	if k.idle {
+		trySend(k.rejoin, struct{}{})
+	}
+}
+
+// endReceive starts the time that MaxIdle limits. The caller holds mu.
+func (k *Consumer) endReceive(now time.Time) {
+	k.receiving = false
+	k.lastReceive = now
+}
+
+// markProcessed marks all records that c has returned as processed. The caller holds mu.
+func (k *Consumer) markProcessed(c *cursor) {
+	for i, b := range c.returned {
 		switch {
 		case b.retry:
 			b.span.state = max(b.span.state, retryProcessed)
@@ -97,75 +125,81 @@ func (k *Consumer) markProcessed() {
 			b.partition.processed = b.next
 		}
 		k.finish(b)
-		k.returned[i] = nil
+		c.returned[i] = nil
 	}
-	k.returned = k.returned[:0]
-	if b := k.cur; b != nil && b.returned > 0 && !b.retry && b.isHeld() {
+	c.returned = c.returned[:0]
+	if b := c.cur; b != nil && b.returned > 0 && !b.retry && b.isHeld() {
 		b.partition.processed = b.partition.returned
 	}
 }
 
 // nextRecord returns the next record. Without wait, it returns nil if none has been fetched. The
-// caller holds mu, and nextRecord releases it.
+// caller holds mu, which is released while waiting.
 func (k *Consumer) nextRecord(ctx context.Context, wait bool) (*Record, error) {
 	for {
-		if b := k.cur; b != nil && !b.isWanted() {
-			k.cur = nil
-			k.skip(b, wait)
-		} else if b != nil {
-			if k.failure != nil || ctx.Err() != nil {
-				break
-			}
-			r := &b.records[b.returned]
-			if b.returned++; b.returned == len(b.records) {
-				k.returned, k.cur = append(k.returned, b), nil
-			}
-			switch {
-			case b.retry:
-				b.span.state = retryReturned
-				if b.partition.owedRetries == nil {
-					b.partition.owedRetries = map[int64]*span{}
-				}
-				b.partition.owedRetries[b.span.next] = b.span
-			case k.cur == nil:
-				b.partition.returned, b.partition.owed = b.next, max(b.partition.owed, b.next)
-			default:
-				b.partition.returned, b.partition.owed = r.Offset+1, max(b.partition.owed, r.Offset+1)
-			}
-			b.span.returned = b.partition.returned
-			k.mu.Unlock()
-			return r, nil
+		if k.cur != nil && !k.cur.isWanted() {
+			k.leaveBatch(wait)
 		}
-		reading := k.decoding > 0
-		k.mu.Unlock()
-		var b *fetchedBatch
-		if !wait && !reading {
-			return nil, nil
+		if err := cmp.Or(k.failure, ctx.Err()); err != nil {
+			return nil, err
 		}
-		select {
-		case b = <-k.feed:
-		case <-k.decoded:
-			k.mu.Lock()
-			continue
-		case <-k.done:
-		case <-ctx.Done():
+		if k.cur != nil {
+			return k.take(), nil
 		}
-		k.mu.Lock()
-		if b == nil {
-			break
+		if !k.beginTurn(ctx, &k.cursor, wait) {
+			return nil, cmp.Or(k.failure, ctx.Err())
 		}
-		k.begin(b)
+		k.restore(&k.cursor)
 	}
-	err := k.failure
-	k.mu.Unlock()
-	return nil, cmp.Or(err, ctx.Err())
 }
 
-// begin makes b the current batch. The caller holds mu.
-func (k *Consumer) begin(b *fetchedBatch) {
-	k.cur = b
+// leaveBatch passes over the rest of the current batch, which is not wanted. processed reports whether
+// its returned records are: Poll may still be collecting them. The caller holds mu.
+func (k *Consumer) leaveBatch(processed bool) {
+	b := k.cur
+	k.cur = nil
+	if processed || b.returned == 0 || !b.span.shortened {
+		k.skip(b)
+		return
+	}
+	b.next = b.span.next
+	k.returned = append(k.returned, b)
+}
+
+// take returns the next record of the current batch. The caller holds Consumer.mu.
+func (c *cursor) take() *Record {
+	b := c.cur
 	p := b.partition
-	if b.retry || !b.isWanted() {
+	r := &b.records[b.returned]
+	b.returned++
+	end := r.Offset + 1
+	if b.returned == len(b.records) {
+		c.returned = append(c.returned, b)
+		c.cur = nil
+		end = b.next
+	}
+	if b.retry {
+		b.span.state = retryReturned
+		if p.owedRetries == nil {
+			p.owedRetries = map[int64]*span{}
+		}
+		p.owedRetries[b.span.next] = b.span
+	} else {
+		p.returned = end
+		p.owed = max(p.owed, end)
+	}
+	b.span.returned = p.returned
+	return r
+}
+
+// begin makes b, which is wanted, the current batch of c. The caller holds mu.
+func (k *Consumer) begin(c *cursor, b *fetchedBatch) {
+	c.cur = b
+	c.turnBegan = time.Now()
+	k.served = b.response
+	p := b.partition
+	p.hadTurn = true
+	if b.retry || b.returned > 0 {
 		return
 	}
 	p.response = b.response
@@ -195,22 +229,26 @@ func (b *fetchedBatch) isHeld() bool {
 
 // finish records that b no longer delays the acknowledgement of its response. The caller holds mu.
 func (k *Consumer) finish(b *fetchedBatch) {
-	if b.response.unprocessed--; b.response.unprocessed == 0 {
-		b.response.origin.src.signal()
+	p := b.partition
+	s := b.response.origin.src
+	b.response.unprocessed--
+	b.span.unprocessed--
+	p.buffered -= b.memory
+	if p.buffered == 0 {
+		p.hadTurn = false
+		s.overtakeAt = time.Time{}
+	}
+	if b.response.unprocessed == 0 {
+		s.signal()
 	}
 }
 
-// skip passes over the rest of b, which is not wanted. processed reports whether its returned records
-// are: Poll may still be collecting them. The caller holds mu.
-func (k *Consumer) skip(b *fetchedBatch, processed bool) {
-	switch {
-	case !b.span.shortened:
-		k.drop(b)
-	case processed || b.returned == 0:
+// skip passes over the rest of b, which is not wanted. The caller holds mu.
+func (k *Consumer) skip(b *fetchedBatch) {
+	if b.span.shortened {
 		k.finish(b)
-	default:
-		b.next = b.span.next
-		k.returned = append(k.returned, b)
+	} else {
+		k.drop(b)
 	}
 }
 

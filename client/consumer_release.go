@@ -51,6 +51,19 @@ func (k *Consumer) owns(p *partitionState) bool {
 // giveUp stops returning the fetched records of p. The caller holds mu.
 func (k *Consumer) giveUp(p *partitionState) {
 	p.minPollSeq = max(p.minPollSeq, k.ownedSeq)
+	k.releaseUnreturned(p)
+}
+
+// giveBack is giveUp for a partition that the member may keep. Its unreturned records are then delivered
+// again. The caller holds mu.
+func (k *Consumer) giveBack(p *partitionState) {
+	k.pollSeq++
+	p.minPollSeq = k.pollSeq
+	k.releaseUnreturned(p)
+}
+
+// releaseUnreturned takes step 1, and requests step 2. The caller holds mu.
+func (k *Consumer) releaseUnreturned(p *partitionState) {
 	o := p.origin
 	if o == nil {
 		return

@@ -41,6 +41,7 @@ func (s *source) decodeLoop(ctx context.Context) {
 		}
 		s.k.mu.Lock()
 		res.response.unprocessed--
+		res.response.decoded = true
 		if err != nil {
 			res.response.incomplete = true
 		}
@@ -64,26 +65,30 @@ func (k *Consumer) doneDecoding() {
 	k.mu.Lock()
 	k.decoding--
 	k.mu.Unlock()
-	trySend(k.decoded, struct{}{})
+	trySend(k.progressed, struct{}{})
+}
+
+func (k *Consumer) parseResponse(res *response) ([]item, error) {
+	contentType := res.header.Get("Content-Type")
+	switch {
+	case isItems(contentType):
+		return parseItems(res.body)
+	case k.cfg.Decode && strings.HasPrefix(contentType, recordsMedia):
+		return parseDecodedItems(res.body)
+	}
+	return nil, fmt.Errorf("%w: unexpected content type %q", errItem, contentType)
 }
 
 // track parses the items of a poll response and adds it to the pending responses of its origin.
 func (s *source) track(res *response, pollSeq uint64) ([]item, *pendingResponse, error) {
-	if !isItems(res.header.Get("Content-Type")) {
-		return nil, nil, fmt.Errorf("%w: unexpected content type %q", errItem, res.header.Get("Content-Type"))
+	items, err := s.k.parseResponse(res)
+	if err != nil {
+		return nil, nil, err
 	}
 	id := res.header.Get("Skein-Poll-Id")
 	end := strings.LastIndexByte(id, '-')
 	if end < 0 {
 		return nil, nil, fmt.Errorf("%w: invalid poll ID %q", errItem, id)
-	}
-	var items []item
-	for b := res.body; len(b) > 0; {
-		it, rest, err := parseItem(b)
-		if err != nil {
-			return nil, nil, err
-		}
-		items, b = append(items, it), rest
 	}
 	broker, _, named := strings.Cut(id[:end], ".")
 	if !named {
@@ -107,7 +112,7 @@ func (s *source) track(res *response, pollSeq uint64) ([]item, *pendingResponse,
 	}
 	pending := &pendingResponse{
 		id: id, received: time.Now(), origin: o, unprocessed: 1,
-		large: len(res.body) >= largeResponseBytes, spans: make([]span, 0, len(items)),
+		bytes: len(res.body), spans: make([]span, 0, len(items)),
 	}
 	for i := range items {
 		it := &items[i]
@@ -125,12 +130,16 @@ func (s *source) track(res *response, pollSeq uint64) ([]item, *pendingResponse,
 			k.giveUp(sp.partition)
 		}
 	}
+	s.overtakeAt = time.Time{}
 	k.decoding++
 	return items, pending, nil
 }
 
 // feedItem decodes an item and feeds its batches to the consumer.
 func (s *source) feedItem(ctx context.Context, it *item, pending *pendingResponse, sp *span, pollSeq uint64) error {
+	if it.decoded != nil {
+		return s.k.feedDecoded(ctx, it, pending, sp, pollSeq)
+	}
 	at := it.first
 	for b := it.batches; len(b) > 0; {
 		records, size, err := decodeBatch(b)
@@ -141,6 +150,7 @@ func (s *source) feedItem(ctx context.Context, it *item, pending *pendingRespons
 		} else if size, next, err = s.k.handleCorrupt(sp.partition, b, at, it.next, err); err != nil {
 			return err
 		}
+		stored := b[:size]
 		b = b[size:]
 		records = it.filter(records)
 		if len(b) == 0 {
@@ -149,27 +159,61 @@ func (s *source) feedItem(ctx context.Context, it *item, pending *pendingRespons
 		if len(records) == 0 {
 			continue // the next batch, or the response's acknowledgement, covers these offsets
 		}
-		for i := range records {
-			r := &records[i]
-			r.Topic, r.Partition, r.Deliveries = sp.partition.Topic, sp.partition.Partition, it.deliveries
-		}
 		batch := &fetchedBatch{
-			records: records, partition: sp.partition, first: at, next: next, response: pending,
+			records: records, item: it, stored: stored, partition: sp.partition, first: at, next: next, response: pending,
 			pollSeq: pollSeq, span: sp, retry: sp.retry,
 		}
-		if at = next; !s.k.add(batch) {
-			return nil
-		}
-		select {
-		case s.k.feed <- batch:
-		case <-ctx.Done():
-			s.k.mu.Lock()
-			s.k.drop(batch)
-			s.k.mu.Unlock()
-			return ctx.Err()
+		at = next
+		if fed, err := s.k.feedBatch(ctx, batch); !fed {
+			return err
 		}
 	}
 	return nil
+}
+
+// feedBatch passes a batch to the consumer. It reports false if the rest of its response must not be fed.
+func (k *Consumer) feedBatch(ctx context.Context, batch *fetchedBatch) (bool, error) {
+	batch.memory = batch.label(batch.records)
+	if !k.add(batch) {
+		return false, nil
+	}
+	select {
+	case k.feed <- batch:
+		return true, nil
+	case <-ctx.Done():
+		k.mu.Lock()
+		defer k.mu.Unlock()
+		k.drop(batch)
+		return false, ctx.Err()
+	}
+}
+
+// recordOverhead is roughly the size of a Record without its data.
+const recordOverhead = 160
+
+// label sets the fields that stored records lack, and returns the memory that the records use.
+func (b *fetchedBatch) label(records []Record) (memory int) {
+	for i := range records {
+		r := &records[i]
+		r.Topic = b.partition.Topic
+		r.Partition = b.partition.Partition
+		r.Deliveries = b.item.deliveries
+		memory += recordOverhead + r.size()
+	}
+	return memory
+}
+
+// decodeAgain returns the records that b had. It ignores the checksum, because the application may have
+// modified the keys and values that were returned.
+func (b *fetchedBatch) decodeAgain() []Record {
+	h, _ := parseHeader(b.stored)
+	records, _, err := decodeRecords(h, b.stored)
+	if err != nil {
+		panic("client: a batch that was decoded once is invalid: " + err.Error())
+	}
+	records = b.item.filter(records)
+	b.label(records)
+	return records
 }
 
 // add counts a batch as unprocessed. It reports false if the rest of its response must not be fed.
@@ -189,6 +233,8 @@ func (k *Consumer) add(batch *fetchedBatch) bool {
 	}
 	pending.fed = true
 	pending.unprocessed++
+	batch.span.unprocessed++
+	batch.partition.buffered += batch.memory
 	return true
 }
 

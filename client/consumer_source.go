@@ -22,7 +22,7 @@ import (
 //  1. run polls. track registers the response as a pendingResponse of its origin, the broker that
 //     served it.
 //  2. decodeLoop decodes the response into fetchedBatches and sends them on Consumer.feed.
-//  3. Consumer.nextRecord returns the record to the application.
+//  3. In a turn of its partition (consumer_turns.go), the record is returned to the application.
 //  4. The application's next call marks the record as processed.
 //  5. Once all records of a response are processed, and with ManualCommit committed, the next poll
 //     acknowledges it.
@@ -42,8 +42,11 @@ type source struct {
 	follow     followPolicy // only run uses it
 
 	// Guarded by Consumer.mu.
-	origins map[string]*origin // by broker
-	drained bool               // the last prefetch returned no records
+	origins       map[string]*origin // by broker
+	drained       bool               // the last prefetch returned no records
+	othersWanted  bool               // the application is behind, and other partitions may be waiting
+	overtakeAt    time.Time          // no overtaking poll is sent earlier
+	resetDueSince time.Time          // zero unless a reset is waiting for the application
 }
 
 // origin is a broker that has served poll responses. Consumer.mu guards its fields.
@@ -70,9 +73,14 @@ type pendingResponse struct {
 	received    time.Time
 	origin      *origin
 	spans       []span
-	unprocessed int  // batches, plus one while the response is being decoded
-	fed         bool // it has had a batch on Consumer.feed
-	large       bool // the broker probably has more records
+	unprocessed int       // batches, plus one while the response is being decoded
+	fed         bool      // it has had a batch on Consumer.feed
+	decoded     bool      // all of its batches have been fed
+	bytes       int       // of its body
+	checkedAt   time.Time // when a broker was last asked whether it is revoked
+	// mayBeMerged means that the broker may no longer accept an acknowledgement with its ID, so that its
+	// offsets must be committed first.
+	mayBeMerged bool
 	revoked     bool // its records will be redelivered, so they are not returned
 	incomplete  bool // some records were dropped, so it must not be acknowledged
 	discarded   bool // no more of its records are returned; implies incomplete
@@ -88,6 +96,7 @@ type span struct {
 	abandoned   bool  // its commit was rejected, so it will be redelivered
 	attempted   bool  // a request with an unknown outcome may have committed the redelivered record
 	state       retryState
+	unprocessed int // batches
 }
 
 // retryState is the progress of a redelivered record.
@@ -102,7 +111,11 @@ const (
 
 // fetchedBatch is a decoded batch on its way to the application.
 type fetchedBatch struct {
-	records     []Record
+	records     []Record // nil while it waits for its turn in stored form
+	stored      []byte   // nil if the records cannot be decoded again
+	item        *item
+	memory      int       // of records, in bytes; positive
+	notBefore   time.Time // when its next record is retried
 	partition   *partitionState
 	first, next int64 // next is the offset to commit once all records are processed
 	response    *pendingResponse
@@ -115,12 +128,18 @@ type fetchedBatch struct {
 // largeResponseBytes is the response size that suggests a backlog.
 const largeResponseBytes = 128 << 10
 
+// minTurn is the fewest records of a partition that are worth a place in a shared response.
+const minTurn = "16"
+
 // pollRequest is the next action of a source.
 type pollRequest struct {
-	pollSeq uint64
-	ack     *pendingResponse // acknowledged with all earlier responses of its origin; may be nil
-	ahead   []string         // ID of the newest pending response of each origin
-	wait    time.Duration
+	pollSeq   uint64
+	ack       *pendingResponse // acknowledged with all earlier responses of its origin; may be nil
+	ahead     []string         // ID of the newest pending response of each origin
+	wait      time.Duration
+	maxBytes  int
+	overtakes bool // see consumer_overtake.go
+	pause     []string
 	// unverified allows the broker to send batches without reading them.
 	unverified bool
 	// reset replaces the poll, because a response is incomplete. See source.reset.
@@ -171,6 +190,7 @@ func (s *source) run(ctx context.Context) {
 			case <-s.wake:
 			case <-checks.C:
 				s.checkResponses(ctx)
+			case <-time.After(overtakeInterval):
 			case <-ctx.Done():
 			}
 			continue
@@ -184,6 +204,13 @@ func (s *source) run(ctx context.Context) {
 			continue
 		}
 		err := s.poll(ctx, &r)
+		if r.overtakes { // such polls can follow each other without a wait
+			select {
+			case <-checks.C:
+				s.checkResponses(ctx)
+			default:
+			}
+		}
 		if err == nil {
 			b.reset()
 			continue
@@ -213,12 +240,20 @@ func (s *source) next() (pollRequest, bool) {
 	k := s.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	r := pollRequest{wait: min(k.cfg.MaxWait, maxPollWait)}
-	unread, acks, large := 0, 0, false
+	k.sweep()
 	for _, o := range s.origins {
 		if len(o.releases) > 0 {
 			return pollRequest{release: o}, true
 		}
+	}
+	if s.needsReset() {
+		return pollRequest{reset: true}, s.mayReset()
+	}
+
+	r := pollRequest{wait: min(k.cfg.MaxWait, maxPollWait), maxBytes: k.cfg.MaxBytes}
+	unread, acks := 0, 0
+	mayPrefetch := false
+	for _, o := range s.origins {
 		if len(o.pending) == 0 {
 			continue
 		}
@@ -227,9 +262,7 @@ func (s *source) next() (pollRequest, bool) {
 		for i, pending := range o.pending {
 			if pending.unprocessed > 0 {
 				unread++
-				large = large || pending.large
-			} else if pending.incomplete {
-				return pollRequest{reset: true}, true
+				mayPrefetch = pending.bytes >= largeResponseBytes && !s.drained
 			}
 			if (i == 0 || ack == o.pending[i-1]) && k.isDone(pending) {
 				ack = pending
@@ -243,10 +276,13 @@ func (s *source) next() (pollRequest, bool) {
 	}
 	slices.Sort(r.ahead)
 	switch {
-	case unread == 0 && acks > 1, unread == 1 && large && !s.drained:
+	case unread == 0 && acks > 1, unread == 1 && mayPrefetch:
 		r.wait = 0
 	case unread > 0:
-		return r, false
+		if !s.overtake(&r) {
+			return r, false
+		}
+		r.wait = 0
 	}
 	if unread == 0 {
 		s.drained = false
@@ -265,18 +301,56 @@ func (s *source) next() (pollRequest, bool) {
 	return r, true
 }
 
-// dropSettled bounds the pending responses that are done but wait behind one that is not, as when
+// hasResponse reports whether a pending response of s matches. The caller holds Consumer.mu.
+func (s *source) hasResponse(match func(*pendingResponse) bool) bool {
+	for _, o := range s.origins {
+		if slices.ContainsFunc(o.pending, match) {
+			return true
+		}
+	}
+	return false
+}
+
+// needsReset reports whether records were dropped. Records and Poll first return the rest of that
+// response. Concurrent turns do not, because a failing record could delay that for ever. The caller holds
+// Consumer.mu.
+func (s *source) needsReset() bool {
+	return s.hasResponse(func(pending *pendingResponse) bool {
+		mayEnd := pending.unprocessed == 0 || s.k.cfg.isConcurrent()
+		return pending.incomplete && mayEnd
+	})
+}
+
+// resetGrace is how long a reset waits for concurrent calls. The records of longer calls are repeated.
+const resetGrace = 2 * time.Second
+
+// mayReset stops returning the records of s, and reports whether the application is done with those
+// that it has. The caller holds Consumer.mu.
+func (s *source) mayReset() bool {
+	inUse := s.k.isInUse(func(b *fetchedBatch) bool { return b.response.origin.src == s && !b.response.revoked })
+	if s.resetDueSince.IsZero() {
+		s.resetDueSince = time.Now()
+		s.discard()
+	}
+	overdue := s.k.cfg.isConcurrent() && time.Since(s.resetDueSince) >= resetGrace
+	return !inUse || overdue
+}
+
+// dropSettled bounds the pending responses that are committed but wait behind one that is not, as when
 // the last record of a quiet partition stays uncommitted. Of each consecutive run it keeps the
 // last, whose acknowledgement covers the others. The caller holds mu.
 func (k *Consumer) dropSettled(o *origin) {
-	if k.cfg.Commit == AutoCommit {
-		return // a processed response is always done
-	}
+	isSettled := func(pending *pendingResponse) bool { return k.needsCommit(pending) && k.isDone(pending) }
 	for i := len(o.pending) - 2; i >= 0; i-- {
-		if k.isDone(o.pending[i]) && k.isDone(o.pending[i+1]) {
+		if isSettled(o.pending[i]) && isSettled(o.pending[i+1]) {
 			o.pending = slices.Delete(o.pending, i, i+1)
 		}
 	}
+}
+
+// needsCommit reports whether the offsets of a response are committed before it is acknowledged.
+func (k *Consumer) needsCommit(pending *pendingResponse) bool {
+	return k.cfg.Commit == ManualCommit || pending.mayBeMerged
 }
 
 // isDone reports whether a response may be acknowledged. It ignores partitions that another broker
@@ -285,13 +359,19 @@ func (k *Consumer) isDone(pending *pendingResponse) bool {
 	if pending.unprocessed > 0 || pending.incomplete {
 		return false
 	}
-	return k.cfg.Commit == AutoCommit || !slices.ContainsFunc(pending.spans, func(s span) bool {
-		committed := s.partition.committed >= s.next || s.next <= s.first
-		if s.retry {
-			committed = s.state == retryCommitted
-		}
-		return !committed && s.partition.origin == pending.origin
+	return !k.needsCommit(pending) || !slices.ContainsFunc(pending.spans, func(s span) bool {
+		return !k.isCommitted(&s) && s.partition.origin == pending.origin
 	})
+}
+
+// isCommitted requires that the records of sp are processed. The caller holds mu.
+func (k *Consumer) isCommitted(sp *span) bool {
+	p := sp.partition
+	if sp.retry {
+		return sp.state == retryCommitted
+	}
+	nothingToCommit := k.cfg.Commit == AutoCommit && p.committed >= p.processed // as if sp has no records
+	return p.committed >= sp.next || sp.next <= sp.first || nothingToCommit
 }
 
 // target returns the route to the source's broker, or an error if it is not directly reachable.
@@ -326,18 +406,27 @@ func (s *source) poll(ctx context.Context, r *pollRequest) error {
 	if r.wait > 0 {
 		q.Set("wait", strconv.FormatInt(r.wait.Milliseconds(), 10)+"ms")
 	}
-	if k.cfg.MaxBytes > 0 {
-		q.Set("maxBytes", strconv.Itoa(k.cfg.MaxBytes))
+	if r.maxBytes > 0 {
+		q.Set("maxBytes", strconv.Itoa(r.maxBytes))
+	}
+	if len(r.pause) > 0 {
+		q.Set("pause", strings.Join(r.pause, ","))
 	}
 	if s.to != anySeed {
 		q.Set("local", "true")
 	}
 	c := &call{method: http.MethodPost, path: "/v1/consumer/poll", query: q, header: http.Header{"Accept": {itemsMedia}}, wait: r.wait, retried: true}
-	if r.unverified = !k.sawDamage.Load(); r.unverified {
+	c.header.Set("Poll-Min-Turn", minTurn)
+	if k.cfg.Decode {
+		q.Set("decode", "true")
+		c.header.Set("Accept", recordsMedia)
+	}
+	r.unverified = !k.sawDamage.Load() && !k.cfg.Decode
+	if r.unverified {
 		c.header.Set("Skein-Verify", "client")
 	}
 	var rejected error // by receive; unlike a read error, it says nothing about the connection
-	if s.to != anySeed && s.follow.enabled() {
+	if s.to != anySeed && s.follow.enabled() && !r.overtakes && !k.cfg.Decode {
 		c.header.Set("Accept", deliveriesMedia)
 		c.read = func(resp *http.Response) ([]byte, error) {
 			if resp.StatusCode != http.StatusOK || resp.Header.Get("Content-Type") != deliveriesMedia {
@@ -399,6 +488,7 @@ func (s *source) receive(ctx context.Context, to target, r *pollRequest, res *re
 	for _, d := range res.header.Values("Skein-Damaged") {
 		k.log.Warn("skipping lost records", "range", d)
 	}
+	k.logSkipped(res.header.Get("Skein-Skipped"))
 	if res.status != http.StatusOK {
 		return nil
 	}
@@ -422,6 +512,16 @@ func (s *source) receive(ctx context.Context, to target, r *pollRequest, res *re
 	case <-ctx.Done():
 		k.doneDecoding()
 		return ctx.Err()
+	}
+}
+
+// logSkipped logs the ranges of a Skein-Skipped header, such as "orders/0:120-500,orders/3:7-90".
+func (k *Consumer) logSkipped(ranges string) {
+	if ranges == "" {
+		return
+	}
+	for skipped := range strings.SplitSeq(ranges, ",") {
+		k.importantLog().Warn("retention deleted records before the group consumed them", "offsets", skipped)
 	}
 }
 
@@ -489,6 +589,8 @@ func (o *origin) revoke() {
 		pending.revoked = true
 	}
 	o.pending, o.unconfirmed, o.acking = nil, nil, nil
+	o.src.resetDueSince = time.Time{}
+	trySend(o.src.k.progressed, struct{}{})
 }
 
 // reset revokes all pending responses so that they are redelivered. With AutoCommit it first

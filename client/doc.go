@@ -26,9 +26,18 @@
 //
 // # Consuming
 //
-// A [Consumer] is a member of a consumer group, whose members share the partitions of their topics.
-// Delivery is at least once. By default, a record counts as processed when the loop asks for the
-// next one, and is committed soon afterwards:
+// [Client.Consume] joins a consumer group, whose members share the partitions of their topics. It calls a
+// function for each record, in order for each partition, and retries a failed call. Delivery is at least
+// once:
+//
+//	cfg := client.ConsumerConfig{
+//		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest,
+//		Concurrency: 8, HandlerTimeout: 30 * time.Second,
+//	}
+//	err := c.Consume(ctx, cfg, func(ctx context.Context, rec *client.Record) error { return bill(ctx, rec) })
+//
+// A [Consumer] is such a member for a loop of your own. By default, a record counts as processed when the
+// loop asks for the next one, and is committed soon afterwards:
 //
 //	k, err := c.Consumer(client.ConsumerConfig{
 //		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest,
@@ -66,6 +75,12 @@
 // transforms and produces records exactly once. [Client.AppendAt] writes only if a partition ends
 // at an expected offset.
 //
+// # Schemas
+//
+// Keys and values are bytes. Brokers can convert them with their schema registry: [Client.SendJSON],
+// [Client.TransactJSON] and [EnqueueOptions] validate and encode JSON, and the Decode options turn it back
+// into JSON. See [Schemas] and [Decoded].
+//
 // # Errors
 //
 // Errors are wrapped, and one error can match several of the package's sentinel errors, so test them
@@ -85,9 +100,11 @@
 //
 //	Send, SendAsync                     for ProducerConfig.Timeout, 2 minutes by default
 //	Transact, AppendAt, a Job's methods for Config.RequestTimeout, 30 seconds by default
+//	SendJSON, TransactJSON              likewise
 //	Jobs, queues and schedules          likewise; a retry, purge or discard only while it had no effect
 //	Commit, Nack                        for about 10 seconds
 //	Records, Poll, Read, Process, Work  until the context is done
+//	Consume                             likewise
 //	Ping, GrowTopic, Seek, Receive      not at all
 //
 // Retries are reported only to [Config.Logger].

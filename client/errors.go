@@ -68,8 +68,9 @@ type Error struct {
 	Reason     string        // machine-readable cause (Skein-Reason); often empty
 	RetryAfter time.Duration // suggested retry delay; 0 if the broker gave none
 
-	header http.Header // of the response
-	end    *int64      // the partition's end offset, if the response reports it
+	header  http.Header // of the response
+	end     *int64      // the partition's end offset, if the response reports it
+	refused []string    // partitions that are too many for Skein-Refused headers
 }
 
 // Error returns the status, reason and detail as text.

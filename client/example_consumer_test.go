@@ -2,12 +2,52 @@ package client_test
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"log"
+	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/skeinmq/skein/client"
 )
+
+// Handle the records of several partitions at a time, until the process is told to stop.
+func ExampleClient_Consume() {
+	servers, closeServers := client.GroupForExamples() // "10.0.0.1", "10.0.0.2", "10.0.0.3"
+	defer closeServers()
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+
+	c, err := client.New(client.Config{Servers: servers})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer c.Close()
+	cfg := client.ConsumerConfig{
+		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest,
+		Concurrency: 8, HandlerTimeout: 30 * time.Second, MaxAttempts: 10,
+	}
+	err = c.Consume(ctx, cfg, func(_ context.Context, rec *client.Record) error {
+		var order struct{ OrderID int }
+		if err := json.Unmarshal(rec.Value, &order); err != nil {
+			return fmt.Errorf("%w: %w", client.ErrDeadLetter, err) // a retry cannot help
+		}
+		if order.OrderID == 3 {
+			stop() // this call still finishes, and is committed
+		}
+		fmt.Println("billed", order.OrderID)
+		return nil
+	})
+	if err != nil {
+		log.Fatal(err)
+	}
+	// Output:
+	// billed 1
+	// billed 2
+	// billed 3
+}
 
 // Consume records in a group. Offsets are committed automatically as the loop advances.
 func ExampleConsumer_Records() {

@@ -54,6 +54,14 @@ func newPanicError(value any) *panicError {
 	return p
 }
 
+// locationOf returns the line at which a handler failed, or "" if that is unknown.
+func locationOf(failure error) string {
+	if p, ok := errors.AsType[*panicError](failure); ok {
+		return p.location
+	}
+	return ""
+}
+
 // isApplication reports whether a frame belongs to the main module.
 func isApplication(f runtime.Frame) bool {
 	if strings.HasPrefix(f.Function, "main.") {

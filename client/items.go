@@ -23,8 +23,9 @@ type item struct {
 	first      int64 // records outside [first, next) are not delivered
 	next       int64
 	deliveries int
-	excluded   []byte // offsets in [first, next) that are not delivered; ascending, 8 bytes each
-	batches    []byte // complete record batches
+	excluded   []byte   // offsets in [first, next) that are not delivered; ascending, 8 bytes each
+	batches    []byte   // complete record batches
+	decoded    []Record // replaces batches in a response with ConsumerConfig.Decode
 }
 
 var errItem = errors.New("client: malformed poll response")
@@ -66,6 +67,19 @@ func parseItem(b []byte) (it item, rest []byte, err error) {
 	}
 	it.batches = b[:length:length]
 	return it, b[length:], nil
+}
+
+// parseItems returns the items of a poll response.
+func parseItems(body []byte) (items []item, _ error) {
+	for len(body) > 0 {
+		it, rest, err := parseItem(body)
+		if err != nil {
+			return nil, err
+		}
+		items = append(items, it)
+		body = rest
+	}
+	return items, nil
 }
 
 // verifyItems verifies all batches of a poll response in place of the broker.

@@ -32,6 +32,8 @@ type EnqueueOptions struct {
 	// IdempotencyKey makes a repetition of the call return the first one's id instead of storing the record
 	// again, within the brokers' idempotency-window (10 minutes by default). The default is random.
 	IdempotencyKey string
+	// Schemas has the brokers validate and convert the record.
+	Schemas Schemas
 }
 
 // Enqueue stores one record, and returns its job id. The record is routed by key. Each call makes a
@@ -40,31 +42,48 @@ type EnqueueOptions struct {
 // It retries transient failures without duplicates until ctx is done or [Config.RequestTimeout] has
 // passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown].
 func (c *Client) Enqueue(ctx context.Context, r Record, o EnqueueOptions) (id string, _ error) {
-	key := cmp.Or(o.IdempotencyKey, rand.Text())
-	body, err := encodeJSON([]Record{r}, false)
-	if err := cmp.Or(err, checkTopic(r.Topic), checkName("IdempotencyKey", key, 255)); err != nil {
-		return "", &notSentError{err}
+	positions, err := c.post(ctx, []Record{r}, o.Schemas, cmp.Or(o.IdempotencyKey, rand.Text()))
+	if err != nil {
+		return "", err
+	}
+	at := positions[0]
+	return jobID(r.Topic, at.Partition, at.Offset, at.Timestamp), nil
+}
+
+// A storedPosition is where a broker has stored a JSON record.
+type storedPosition struct {
+	Partition         int32
+	Offset, Timestamp int64
+}
+
+// post stores one or more records of a topic with one request, and returns a position for each.
+func (c *Client) post(ctx context.Context, records []Record, schemas Schemas, key string) ([]storedPosition, error) {
+	topic := records[0].Topic
+	body, err := encodeJSON(records, false, schemas)
+	if err := cmp.Or(err, checkTopic(topic), checkName("IdempotencyKey", key, 255)); err != nil {
+		return nil, &notSentError{err}
+	}
+	query := schemas.query()
+	if id := c.pinnedTopic(topic); id != "" {
+		query.Set("topicId", id)
 	}
 	res, err := c.sendRepeatable(ctx, &call{
 		method:  http.MethodPost,
-		path:    "/v1/topic/" + r.Topic + "/messages",
-		query:   queryOf(map[string]string{"topicId": c.pinnedTopic(r.Topic)}),
-		header:  http.Header{"Content-Type": {"application/vnd.skein.records+json"}, "Accept": {"application/json"}, "Idempotency-Key": {key}},
+		path:    "/v1/topic/" + topic + "/messages",
+		query:   query,
+		header:  http.Header{"Content-Type": {recordsMedia}, "Accept": {"application/json"}, "Idempotency-Key": {key}},
 		body:    body,
 		timeout: attemptTimeout,
 		produce: true,
 	})
 	if err != nil {
-		return "", err
+		return nil, err
 	}
-	var receipts []struct {
-		Partition         int32
-		Offset, Timestamp int64
+	var positions []storedPosition
+	if decodeQueueResponse(res, &positions) != nil || len(positions) != len(records) {
+		return nil, &sendError{topic: topic, partition: -1, outcome: ErrOutcomeUnknown, err: errMalformedQueueResponse}
 	}
-	if decodeQueueResponse(res, &receipts) != nil || len(receipts) != 1 {
-		return "", &sendError{topic: r.Topic, partition: -1, outcome: ErrOutcomeUnknown, err: errMalformedQueueResponse}
-	}
-	return jobID(r.Topic, receipts[0].Partition, receipts[0].Offset, receipts[0].Timestamp), nil
+	return positions, nil
 }
 
 // A JobState is where a job stands in one queue.

@@ -42,6 +42,7 @@ type ReceiveRequest struct {
 	MaxRecords   int           // up to 1,000; the default is 1
 	Wait         time.Duration // for the first record; brokers limit it to 30 seconds by default
 	Lease        time.Duration // 1 second to 12 hours; the default is the queue's
+	Decode       bool          // as in ConsumerConfig
 }
 
 // A Job is a record that a queue has leased. No other worker gets it until the lease ends. Its Generation
@@ -122,6 +123,10 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 	}
 	topics := strings.Split(r.Topic, ",")
 	query := url.Values{"topic": topics, "raw": {"true"}, "wait": {r.Wait.String()}}
+	if r.Decode {
+		query.Del("raw")
+		query.Set("decode", "true")
+	}
 	if r.MaxRecords != 0 {
 		query.Set("maxRecords", strconv.Itoa(r.MaxRecords))
 	}
@@ -163,7 +168,7 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 		}
 	}
 	if res.status != http.StatusNoContent {
-		d.jobs, err = c.decodeJobs(r.Queue, res)
+		d.jobs, err = c.decodeJobs(r, res)
 	}
 	d.suspect = len(d.jobs) == 1 && res.header.Get("Skein-Suspect") == "true"
 	return d, err
@@ -195,9 +200,9 @@ func isFromProxy(err error) bool {
 	return errors.Is(err, errMalformedQueueResponse)
 }
 
-func (c *Client) decodeJobs(queue string, res *response) ([]*Job, error) {
+func (c *Client) decodeJobs(r ReceiveRequest, res *response) ([]*Job, error) {
 	var records []struct {
-		recordJSON
+		decodedJSON
 		Receipt string
 	}
 	if err := decodeQueueResponse(res, &records); err != nil {
@@ -205,7 +210,12 @@ func (c *Client) decodeJobs(queue string, res *response) ([]*Job, error) {
 	}
 	jobs := make([]*Job, len(records))
 	for i, in := range records {
-		jobs[i] = &Job{c: c, queue: queue, Receipt: in.Receipt, Record: in.record()}
+		in.Text = in.Text || !r.Decode // with raw=true, no value is embedded
+		record, err := in.record()
+		if err != nil {
+			return nil, fmt.Errorf("%w: %w", errMalformedQueueResponse, err)
+		}
+		jobs[i] = &Job{c: c, queue: r.Queue, Receipt: in.Receipt, Record: record}
 	}
 	return jobs, nil
 }

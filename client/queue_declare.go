@@ -135,7 +135,7 @@ func (c *Client) addByReceiving(ctx context.Context, queue, topic string) error 
 	if err != nil || res.status == http.StatusNoContent {
 		return err
 	}
-	jobs, err := c.decodeJobs(queue, res)
+	jobs, err := c.decodeJobs(ReceiveRequest{Queue: queue}, res)
 	if err != nil || len(jobs) == 0 {
 		return err
 	}

@@ -3,6 +3,7 @@ package client
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"iter"
@@ -16,11 +17,12 @@ import (
 // [FromLatest], [FromOffset], [FromTime], [FromRecordTime] or [FromLast]. The zero value is
 // FromEarliest().
 type ReadFrom struct {
-	kind  readKind
-	n     int64 // offset, or how many records before the end
-	time  time.Time
-	toEnd bool
-	bytes int // stored bytes per response; 0 selects the broker's default
+	kind   readKind
+	n      int64 // offset, or how many records before the end
+	time   time.Time
+	toEnd  bool
+	decode bool
+	bytes  int // stored bytes per response; 0 selects the broker's default
 }
 
 type readKind uint8
@@ -69,6 +71,13 @@ func (f ReadFrom) ToEnd() ReadFrom {
 // about two responses, so lower the limit when reading many partitions concurrently.
 func (f ReadFrom) MaxBytes(n int) ReadFrom {
 	f.bytes = n
+	return f
+}
+
+// Decoded returns a copy of f that has the brokers convert keys and values that name a schema to JSON text;
+// see [Record.Decoded]. The records' Generation is then not set.
+func (f ReadFrom) Decoded() ReadFrom {
+	f.decode = true
 	return f
 }
 
@@ -257,6 +266,9 @@ func (r *reader) read(ctx context.Context) ([][]Record, error) {
 	for _, d := range res.header.Values("Skein-Damaged") {
 		r.c.log.Warn("skipping lost records", "range", d)
 	}
+	if r.from.decode {
+		return r.parseDecoded(res.body, next)
+	}
 	return r.decode(res.body, next)
 }
 
@@ -279,9 +291,14 @@ func (r *reader) send(ctx context.Context, q url.Values, wait time.Duration) (*r
 	if r.id = cmp.Or(r.id, r.c.pinnedTopic(r.topic)); r.id != "" {
 		q.Set("topicId", r.id)
 	}
+	accept := itemsMedia
+	if r.from.decode {
+		q.Set("decode", "true")
+		accept = recordsMedia
+	}
 	res, err := r.c.send(ctx, to, &call{
 		method: http.MethodGet, path: "/v1/topic/" + url.PathEscape(r.topic) + "/partitions/" + strconv.Itoa(int(r.partition)) + "/records",
-		query: q, header: http.Header{"Accept": {itemsMedia}}, wait: wait, retried: true,
+		query: q, header: http.Header{"Accept": {accept}}, wait: wait, retried: true,
 	})
 	if reasonOf(err) == reasonTopicChanged {
 		return nil, topicChanged(r.topic)
@@ -340,6 +357,33 @@ func (r *reader) handleOutOfRange(ctx context.Context, rejected error) error {
 
 // errRemoved makes a read retry from the log start.
 var errRemoved = fmt.Errorf("client: the offset was removed: %w", ErrUnavailable)
+
+// parseDecoded is decode for a response with decode=true.
+func (r *reader) parseDecoded(body []byte, next int64) ([][]Record, error) {
+	var page struct{ Records []decodedJSON }
+	if len(body) > 0 {
+		if err := json.Unmarshal(body, &page); err != nil {
+			return nil, fmt.Errorf("client: malformed response to a read: %w", err)
+		}
+	}
+	var records []Record
+	for i := range page.Records {
+		record, err := page.Records[i].record()
+		if err != nil {
+			return nil, fmt.Errorf("client: malformed response to a read: %w", err)
+		}
+		if r.end >= 0 && record.Offset >= r.end {
+			break
+		}
+		record.Topic = r.topic
+		record.Partition = r.partition
+		record.Deliveries = 1
+		records = append(records, record)
+	}
+	r.next = next
+	r.confirmed = true
+	return [][]Record{records}, nil
+}
 
 // decode decodes the batches of a response. The first may begin before the requested offset.
 func (r *reader) decode(b []byte, next int64) (all [][]Record, err error) {

@@ -1,6 +1,9 @@
 package client
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // A Header is a name and value attached to a [Record]. Names may repeat. A nil Value is null, which
 // differs from empty.
@@ -32,7 +35,32 @@ type Record struct {
 	Offset     int64  // within the partition
 	Generation uint32 // the leadership term in which it was written; Kafka's leader epoch
 	Deliveries int    // 1 at first and from Read; higher when the group retries the record
+
+	// Failures counts the earlier attempts of this call of Consume that failed on the record.
+	Failures int `json:",omitempty"`
+	// Decoded is set if decoding was requested, and the key or the value names a schema.
+	Decoded *Decoded `json:",omitempty"`
 }
+
+// Decoded says how a broker converted a record to JSON with the schema registry.
+type Decoded struct {
+	// SchemaID and KeySchemaID identify the schemas of the value and the key. If one is not 0, that part
+	// of the record is JSON text.
+	SchemaID, KeySchemaID int
+	// Error and KeyError say why the value or the key could not be decoded. If one is not empty, that part
+	// of the record is as it was stored.
+	Error, KeyError string
+}
+
+func (d *Decoded) failed() bool {
+	if d == nil {
+		return false
+	}
+	return d.Error != "" || d.KeyError != ""
+}
+
+// id names r in errors.
+func (r *Record) id() string { return fmt.Sprintf("%s/%d@%d", r.Topic, r.Partition, r.Offset) }
 
 // Header returns the value of the first header with the given name, and whether it exists.
 func (r *Record) Header(name string) (value []byte, ok bool) {

@@ -1,22 +1,34 @@
 package client
 
 import (
+	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"errors"
 	"time"
 	"unicode/utf8"
 )
 
+// recordsMedia is the media type of JSON records.
+const recordsMedia = "application/vnd.skein.records+json"
+
 // encodeJSON returns records as JSON lines.
-func encodeJSON(records []Record, withTopic bool) ([]byte, error) {
+func encodeJSON(records []Record, withTopic bool, schemas Schemas) ([]byte, error) {
 	var body []byte
 	for i := range records {
-		fields, err := recordFields(&records[i])
+		r := &records[i]
+		fields, err := recordFields(r)
 		if err != nil {
 			return nil, err
 		}
+		if r.Key != nil && schemas.convertsKey(r.Topic) {
+			if !json.Valid(r.Key) {
+				return nil, invalid("key %.100q of record %d: must be JSON, because it has a schema", r.Key, i)
+			}
+			fields["key"] = json.RawMessage(r.Key)
+		}
 		if withTopic {
-			fields["topic"] = records[i].Topic
+			fields["topic"] = r.Topic
 		}
 		line, err := json.Marshal(fields)
 		if err != nil {
@@ -64,6 +76,40 @@ func (r *recordJSON) record() Record {
 		Topic: r.Topic, Key: r.Key, Value: r.Value, Headers: r.Headers.headers(), Timestamp: time.UnixMilli(r.Timestamp),
 		Partition: r.Partition, Offset: r.Offset, Deliveries: r.Deliveries,
 	}
+}
+
+// decodedJSON is a record in the response to a request with decode=true.
+type decodedJSON struct {
+	recordJSON
+	Key, Value                  json.RawMessage
+	Text                        bool // Value is a string that stands for its content
+	SchemaID, KeySchemaID       int
+	DecodeError, KeyDecodeError string
+}
+
+func (r *decodedJSON) record() (Record, error) {
+	record := r.recordJSON.record()
+	decoded := Decoded{SchemaID: r.SchemaID, KeySchemaID: r.KeySchemaID, Error: r.DecodeError, KeyError: r.KeyDecodeError}
+	if decoded != (Decoded{}) {
+		record.Decoded = &decoded
+	}
+
+	// A stored document that looks like such a wrapper is itself sent as text or base64.
+	isWrapped := r.Text || string(r.Value) == "null" || bytes.HasPrefix(r.Value, []byte(`{"$base64":`))
+	var keyErr, valueErr error
+	record.Key, keyErr = unwrapJSON(r.Key, r.KeySchemaID == 0)
+	record.Value, valueErr = unwrapJSON(r.Value, r.SchemaID == 0 && isWrapped)
+	return record, errors.Join(keyErr, valueErr)
+}
+
+// unwrapJSON returns the bytes that text stands for if it is wrapped as jsonBytes, and otherwise text.
+func unwrapJSON(text json.RawMessage, isWrapped bool) ([]byte, error) {
+	if !isWrapped || text == nil {
+		return text, nil
+	}
+	var b jsonBytes
+	err := json.Unmarshal(text, &b)
+	return b, err
 }
 
 type jsonHeaders [][2]jsonBytes

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 )
@@ -40,18 +41,24 @@ func (c *Client) Transact(ctx context.Context, records ...Record) (TransactionRe
 	return c.transact(ctx, nil, records)
 }
 
-func (c *Client) transact(ctx context.Context, ack url.Values, records []Record) (result TransactionResult, _ error) {
+func (c *Client) transact(ctx context.Context, ack url.Values, records []Record) (TransactionResult, error) {
+	return c.transactWithSchemas(ctx, ack, Schemas{}, records)
+}
+
+func (c *Client) transactWithSchemas(ctx context.Context, ack url.Values, schemas Schemas, records []Record) (result TransactionResult, _ error) {
 	for i := range records {
 		if err := checkTopic(records[i].Topic); err != nil {
 			return result, &notSentError{err}
 		}
 	}
-	body, err := encodeJSON(records, true)
+	body, err := encodeJSON(records, true, schemas)
 	if err != nil {
 		return result, &notSentError{err}
 	}
+	query := schemas.query()
+	maps.Copy(query, ack)
 	request := &call{
-		method: http.MethodPost, path: "/v1/transactions", query: ack, body: body, produce: true,
+		method: http.MethodPost, path: "/v1/transactions", query: query, body: body, produce: true,
 		header: http.Header{"Content-Type": {"application/vnd.skein.records+json"}},
 	}
 	if ack == nil {

@@ -373,12 +373,14 @@ func parseError(resp *http.Response, body []byte) *Error {
 		var problem struct {
 			Title, Detail string
 			HighWatermark *int64
+			Refused       []string
 		}
 		if json.Unmarshal(body, &problem) == nil {
 			if problem.Title != "" {
 				e.Title = problem.Title
 			}
 			e.Detail, e.end = problem.Detail, problem.HighWatermark
+			e.refused = problem.Refused
 			return e
 		}
 	}

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math"
 	"sync"
-	"sync/atomic"
 	"time"
 )
 
@@ -30,24 +29,11 @@ type WorkConfig struct {
 	// JobTimeout, if positive, is the deadline of each job's context. If the handler has not returned 6
 	// seconds later, the job is nacked, and Work continues without waiting for it.
 	JobTimeout time.Duration
+	// Decode has the brokers convert keys and values that name a schema to JSON text; see [Record.Decoded].
+	Decode bool
 }
 
-const (
-	// timeoutGrace lets a handler clean up before its job can run elsewhere.
-	timeoutGrace = 6 * time.Second
-	// maxAbandoned handlers may continue after their timeout without holding a slot.
-	maxAbandoned = 100
-	workTick     = 100 * time.Millisecond
-)
-
-// An interruption is why Work canceled a job's context. It wraps the context's error.
-type interruption struct {
-	reason string
-	err    error
-}
-
-func (i *interruption) Error() string { return i.reason }
-func (i *interruption) Unwrap() error { return i.err }
+const workTick = 100 * time.Millisecond
 
 var errWorkStopped = &interruption{"the worker stopped before the job finished", context.Canceled}
 
@@ -73,7 +59,7 @@ func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.
 		return err
 	}
 	cfg.Concurrency = cmp.Or(cfg.Concurrency, 1)
-	cfg.StopTimeout = cmp.Or(cfg.StopTimeout, 30*time.Second)
+	cfg.StopTimeout = cmp.Or(cfg.StopTimeout, defaultStopTimeout)
 
 	ctx, stop := context.WithCancel(ctx)
 	lifetime, end := context.WithCancel(context.WithoutCancel(ctx))
@@ -110,7 +96,7 @@ type worker struct {
 	slots     *jobSlots
 	jobsCtx   context.Context // the parent of the handlers' contexts
 	started   int
-	abandoned atomic.Int32
+	abandoned abandonedCalls
 }
 
 func (w *worker) receiveAll(ctx context.Context) error {
@@ -213,42 +199,19 @@ func (w *worker) run(ctx context.Context, job *Job) error {
 		defer cancel()
 		overdue = time.After(max(limit, limit+timeoutGrace)) // the sum can overflow
 	}
-	result := make(chan error, 1)
-	go w.call(ctx, job, result)
+	result := startCall(func() error { return w.handler(ctx, job) }, func(err error) {
+		job.logger().Error("job panicked", "error", err)
+	})
 
 	select {
 	case err := <-result:
-		cause, interrupted := context.Cause(ctx).(*interruption)
-		if err != nil && interrupted {
-			return fmt.Errorf("%w: %w", cause, err)
-		}
-		return err
+		return explainInterruption(ctx, err)
 	case <-overdue:
 	}
 	job.logger().Error("a handler ignores its timeout and is still running")
-	awaitHandler := func() {
-		<-result
-		w.abandoned.Add(-1)
-	}
-	if w.abandoned.Add(1) <= maxAbandoned {
-		go awaitHandler()
-	} else {
+	if !w.abandoned.add(result) {
 		_ = job.Nack(context.WithoutCancel(ctx), NackOptions{Reason: context.Cause(ctx).Error()}) // or its lease ends
-		awaitHandler()
+		<-result
 	}
 	return context.Cause(ctx)
-}
-
-var errHandlerExited = errors.New("the handler called runtime.Goexit")
-
-func (w *worker) call(ctx context.Context, job *Job, result chan<- error) {
-	err := errHandlerExited
-	defer func() {
-		if p := recover(); p != nil {
-			err = newPanicError(p)
-			job.logger().Error("job panicked", "error", err)
-		}
-		result <- err
-	}()
-	err = w.handler(ctx, job)
 }

@@ -65,7 +65,7 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 		}
 	}
 	level6 := s.c.level6.Load()
-	r := ReceiveRequest{Queue: s.cfg.Queue, Topic: s.cfg.Topic, MaxRecords: limit, Lease: s.cfg.Lease}
+	r := ReceiveRequest{Queue: s.cfg.Queue, Topic: s.cfg.Topic, MaxRecords: limit, Lease: s.cfg.Lease, Decode: s.cfg.Decode}
 	if !level6 {
 		r.Lease = s.currentLease()
 	}

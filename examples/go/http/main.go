@@ -10,12 +10,14 @@ import (
 	"os"
 	"os/signal"
 	"strings"
+	"syscall"
+	"time"
 
 	"github.com/skeinmq/skein/client"
 )
 
 func main() {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	if err := run(ctx); err != nil && ctx.Err() == nil {
 		log.Fatal(err)
@@ -42,19 +44,19 @@ func run(ctx context.Context) error {
 		return err
 	}
 
-	consumer, err := c.Consumer(client.ConsumerConfig{Group: "go-http", Topics: []string{"orders"}, StartAt: client.Earliest})
-	if err != nil {
+	cfg := client.ConsumerConfig{
+		Group:          "go-http",
+		Topics:         []string{"orders"},
+		StartAt:        client.Earliest,
+		Concurrency:    4,                // partitions at a time
+		HandlerTimeout: 30 * time.Second, // a hung call fails
+		MaxAttempts:    5,                // then the record goes to dlq.go-http
+	}
+	// A record is committed only after the handler has returned nil for it.
+	return c.Consume(ctx, cfg, func(_ context.Context, record *client.Record) error {
+		_, err := fmt.Printf("%s %s\n", record.Key, record.Value)
 		return err
-	}
-	defer consumer.Close(context.Background())
-	// The client acknowledges a record only after the loop has moved past it.
-	for record, err := range consumer.Records(ctx) {
-		if err != nil {
-			return err
-		}
-		fmt.Printf("%s %s\n", record.Key, record.Value)
-	}
-	return nil
+	})
 }
 
 // createTopic chooses murmur2, which puts a key in the same partition as Kafka clients do.

@@ -38,15 +38,19 @@ import (
 	"context"
 	"crypto/tls"
 	"crypto/x509"
+	"encoding/json"
 	"errors"
+	"fmt"
 	"log"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 
 	"github.com/skeinmq/skein/client"
 )
 
-var _, _, _ = errors.New, log.Print, time.Now
+var _ = []any{json.Marshal, errors.New, fmt.Errorf, log.Print, signal.Notify, syscall.SIGTERM, time.Now}
 
 func main() {}
 `)

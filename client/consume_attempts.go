@@ -1,0 +1,222 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net/url"
+	"strconv"
+	"time"
+)
+
+// A handler of [Client.Consume] returns these errors, or wraps them with a reason, to give up its record
+// at once.
+var (
+	// ErrSkip logs and commits the record.
+	ErrSkip = errors.New("skipped by the handler")
+	// ErrDeadLetter copies the record to the topic dlq.GROUP, and commits it.
+	ErrDeadLetter = errors.New("dead-lettered by the handler")
+)
+
+// Exhausted selects what [Client.Consume] does with a record that has failed MaxAttempts times.
+type Exhausted int
+
+const (
+	ExhaustedDeadLetter Exhausted = iota // as for ErrDeadLetter
+	ExhaustedSkip                        // as for ErrSkip
+	ExhaustedStop                        // Consume returns the handler's error, and the record stays uncommitted
+)
+
+// RetryAfter returns an error that wraps err, and makes [Client.Consume] wait for delay before the next
+// attempt. The record's partition waits too.
+func RetryAfter(delay time.Duration, err error) error {
+	if err == nil {
+		err = fmt.Errorf("the handler asked for a retry after %v", delay)
+	}
+	return &delayError{error: err, delay: delay}
+}
+
+// Postpone is like [RetryAfter], but the call does not count as a failed attempt, and is not logged.
+func Postpone(delay time.Duration) error {
+	return &delayError{error: fmt.Errorf("postponed for %v", delay), delay: delay, postponed: true}
+}
+
+type delayError struct {
+	error
+	delay     time.Duration
+	postponed bool
+}
+
+func (e *delayError) Unwrap() error { return e.error }
+
+// attempts is the history of the record that Consume is handling in a partition. It outlasts a
+// redelivery of that record. Consumer.mu guards it.
+type attempts struct {
+	offset   int64
+	first    time.Time // when the first call began; zero if no record is being handled
+	failures int
+	failure  error // the latest one
+	retryAt  time.Time
+
+	began     time.Time     // of the running call; zero if there is none
+	warnAfter time.Duration // the running call is logged when it has lasted this long
+}
+
+// attempt calls the handler with r, which c has just returned. If r is not finished, it is put back, and
+// retryAt is not zero. An error stops Consume.
+func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record, call func(context.Context, *Record) error) (retryAt time.Time, _ error) {
+	k := h.k
+	p, history := k.beginCall(c, r)
+	if history.began.IsZero() { // r was redelivered during its delay
+		k.putBack(c, false)
+		return history.retryAt, nil
+	}
+
+	copied := *r // the handler may modify it
+	copied.Failures = history.failures
+	failure := call(ctx, &copied)
+	if failure == nil {
+		if history.failures > 0 {
+			k.recordLog(r).Info("a record succeeded after failures", "attempt", history.failures+1)
+		}
+		k.endCall(p, attempts{})
+		return time.Time{}, nil
+	}
+
+	history = history.after(failure)
+	k.endCall(p, history)
+	finished, err := h.applyPolicy(ctx, r, history, failure)
+	if finished {
+		k.endCall(p, attempts{})
+		return time.Time{}, nil
+	}
+	k.putBack(c, r.Decoded.failed()) // the broker may be able to decode it next time
+	return history.retryAt, err
+}
+
+// beginCall returns the partition of r and the history of r. If the next attempt is not due yet, the
+// history has no running call.
+func (k *Consumer) beginCall(c *cursor, r *Record) (*partitionState, attempts) {
+	now := time.Now()
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	p := c.latest().partition
+	if p.attempts.first.IsZero() || p.attempts.offset != r.Offset {
+		p.attempts = attempts{offset: r.Offset, first: now}
+	}
+	if !now.Before(p.attempts.retryAt) {
+		p.attempts.began = now
+		p.attempts.warnAfter = slowCallWarning
+	}
+	return p, p.attempts
+}
+
+func (k *Consumer) endCall(p *partitionState, history attempts) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	p.attempts = history
+}
+
+// after returns the history after the running call has failed.
+func (a attempts) after(failure error) attempts {
+	retries := backoff{initial: 100 * time.Millisecond, failures: a.failures}
+	delay := retries.next(nil)
+	if requested, ok := errors.AsType[*delayError](failure); ok {
+		delay = requested.delay
+	}
+	a.began = time.Time{}
+	a.retryAt = time.Now().Add(delay)
+	if !isPostponed(failure) {
+		a.failures++
+		a.failure = failure
+	}
+	return a
+}
+
+func isPostponed(failure error) bool {
+	requested, ok := errors.AsType[*delayError](failure)
+	return ok && requested.postponed
+}
+
+// applyPolicy reports whether a failed record is finished, because it was skipped or dead-lettered. An
+// error stops Consume.
+func (h *recordHandler) applyPolicy(ctx context.Context, r *Record, history attempts, failure error) (finished bool, _ error) {
+	cfg := &h.k.cfg
+	log := h.k.recordLog(r).With("attempt", history.failures, "error", failure)
+	exhausted := cfg.MaxAttempts > 0 && history.failures >= cfg.MaxAttempts
+
+	action := cfg.OnExhausted
+	switch {
+	case errors.Is(failure, ErrSkip):
+		action = ExhaustedSkip
+	case ctx.Err() != nil && cfg.isConcurrent(): // StopTimeout has passed, which is not the record's fault
+		return false, fmt.Errorf("client: consume %s: %w", r.id(), failure)
+	case ctx.Err() != nil:
+		return false, ctx.Err()
+	case errors.Is(failure, ErrDeadLetter):
+		action = ExhaustedDeadLetter
+	case isPostponed(failure):
+		return false, nil
+	case !exhausted:
+		log.Warn("failed to handle a record; will retry")
+		return false, nil
+	}
+
+	switch action {
+	case ExhaustedStop:
+		return false, fmt.Errorf("client: consume %s: attempt %d failed: %w", r.id(), history.failures, failure)
+	case ExhaustedSkip:
+		log.Warn("skipped a record")
+		return true, nil
+	}
+	if err := h.k.deadLetter(ctx, r, history); err != nil {
+		log.Error("failed to dead-letter a record; will retry", "cause", err)
+		return false, nil
+	}
+	log.Warn("dead-lettered a record")
+	return true, nil
+}
+
+// deadLetter sends the details in headers, because older brokers reject unknown fields.
+func (k *Consumer) deadLetter(ctx context.Context, r *Record, history attempts) error {
+	header := k.c.receiveHeader.Clone()
+	header.Set("Nack-Attempts", strconv.Itoa(history.failures))
+	if location := locationOf(history.failure); location != "" {
+		header.Set("Nack-Location", url.PathEscape(location))
+	}
+	return k.nack(ctx, r, nackBody{Reason: truncateReason(history.failure.Error()), Dead: true}, header)
+}
+
+// recordLog returns the logger for what happens to r.
+func (k *Consumer) recordLog(r *Record) *slog.Logger {
+	return k.importantLog().With("topic", r.Topic, "partition", r.Partition, "offset", r.Offset)
+}
+
+// putBack undoes the last take of c. The record is returned again, unless the member loses it first. With
+// refetch, the broker delivers it again.
+func (k *Consumer) putBack(c *cursor, refetch bool) {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	b := c.latest()
+	c.cur = b
+	c.returned = nil
+	p := b.partition
+	b.returned--
+	if b.retry {
+		b.span.state = retryFetched
+		delete(p.owedRetries, b.span.next)
+	} else {
+		end := b.first
+		if b.returned > 0 {
+			end = b.records[b.returned-1].Offset + 1
+		}
+		b.span.returned = end
+		p.returned = end
+		p.owed = min(p.owed, end)
+	}
+	leftOutOfRelease := b.pollSeq < p.minPollSeq
+	if leftOutOfRelease || refetch {
+		k.giveBack(p)
+	}
+}

@@ -1,0 +1,157 @@
+package client
+
+import (
+	"cmp"
+	"net/url"
+	"slices"
+	"strconv"
+	"time"
+)
+
+// A source normally polls once the application has processed its responses. While a slow or failing
+// partition holds one open, the source overtakes it:
+//
+//  1. It polls with "pause" for the partitions that have unprocessed records, and for a share of its
+//     memory. The poll does not wait, because a paused partition may run dry at any time.
+//  2. An acknowledgement covers all earlier responses, so it has to wait for the slow one. Meanwhile
+//     commitOld commits offsets.
+//  3. A stored batch is never split, so large ones can fill the memory before every partition has one.
+//     The partitions that have had a turn then give their records back. The broker continues with the
+//     others.
+//
+// Brokers up to release 0.5.0 can do neither 1 nor 3, and are not overtaken.
+const (
+	overtakeInterval = 100 * time.Millisecond // after a poll that returned nothing
+	// bufferedResponses times MaxBytes bounds the unprocessed responses of a source.
+	bufferedResponses = 8
+	// maxPauseLength keeps the URL within the 8 KiB that proxies allow.
+	maxPauseLength = 6000
+	// mergeRisk is half the number of open responses above which a broker merges the oldest.
+	mergeRisk = 16
+)
+
+// requestOtherPartitions lets each source overtake once. The caller holds mu.
+func (k *Consumer) requestOtherPartitions() {
+	for _, s := range k.sources {
+		s.othersWanted = true
+	}
+	k.signalSources()
+}
+
+// signalSources requires mu.
+func (k *Consumer) signalSources() {
+	for _, s := range k.sources {
+		s.signal()
+	}
+}
+
+// overtake makes r a poll of step 1, and reports false if none is due. The caller holds Consumer.mu.
+func (s *source) overtake(r *pollRequest) bool {
+	k := s.k
+	// A reset repeats uncommitted records, so Records and Poll first make sure that the broker can release.
+	supported := k.cfg.isConcurrent() || k.checked.Load()
+	wanted := s.othersWanted || k.starved
+	if !supported || k.c.lacksRelease.Load() || !wanted || time.Now().Before(s.overtakeAt) {
+		return false
+	}
+	unsettled := func(pending *pendingResponse) bool { return !pending.decoded || pending.incomplete }
+	if s.hasResponse(unsettled) || s.isFull() {
+		return false
+	}
+	buffered := s.bufferedPartitions()
+	if len(k.owned) > 0 && !slices.ContainsFunc(k.owned, k.hasNoRecords) {
+		return false
+	}
+
+	s.othersWanted = false
+	s.overtakeAt = time.Now().Add(overtakeInterval)
+	for _, o := range s.origins {
+		o.prepareForMerge()
+	}
+	share := s.memoryLimit() / 2 / max(1, len(k.owned))
+	r.maxBytes = max(1, min(share, k.cfg.MaxBytes/2))
+	r.pause = pauseList(buffered)
+	r.overtakes = true
+	return true
+}
+
+// hasNoRecords reports whether no batch of a partition is unprocessed. The caller holds mu.
+func (k *Consumer) hasNoRecords(tp TopicPartition) bool {
+	p := k.partitions[tp]
+	return p == nil || p.buffered == 0
+}
+
+// prepareForMerge marks the pending responses if the broker may merge them. The caller holds Consumer.mu.
+func (o *origin) prepareForMerge() {
+	if len(o.pending) == 0 {
+		return
+	}
+	if len(o.pending) < mergeRisk && !o.pending[0].mayBeMerged {
+		return
+	}
+	for _, pending := range o.pending {
+		pending.mayBeMerged = true
+	}
+}
+
+// bufferedPartitions returns the partitions with unprocessed records from s, fullest first. The caller
+// holds Consumer.mu.
+func (s *source) bufferedPartitions() (list []*partitionState) {
+	for _, p := range s.k.partitions {
+		if p.buffered > 0 && p.origin.src == s {
+			list = append(list, p)
+		}
+	}
+	slices.SortFunc(list, func(a, b *partitionState) int { return cmp.Compare(b.buffered, a.buffered) })
+	return list
+}
+
+// pauseList names as many of the partitions as fit into a URL.
+func pauseList(partitions []*partitionState) (names []string) {
+	length := 0
+	for _, p := range partitions {
+		name := p.String()
+		length += len(url.QueryEscape(name + ","))
+		if length > maxPauseLength {
+			break
+		}
+		names = append(names, name)
+	}
+	return names
+}
+
+// String returns TOPIC/PARTITION, as brokers spell it.
+func (p *partitionState) String() string { return p.Topic + "/" + strconv.Itoa(int(p.Partition)) }
+
+func (s *source) memoryLimit() int { return bufferedResponses * s.k.cfg.MaxBytes }
+
+// isFull counts whole responses, because one batch keeps all of its response in memory. The caller holds
+// Consumer.mu.
+func (s *source) isFull() bool {
+	bytes := 0
+	for _, o := range s.origins {
+		for _, pending := range o.pending {
+			if pending.unprocessed > 0 {
+				bytes += pending.bytes
+			}
+		}
+	}
+	return bytes >= s.memoryLimit()
+}
+
+// freeMemory is step 3. No poll of s may be in flight.
+func (s *source) freeMemory() {
+	k := s.k
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.c.lacksRelease.Load() || !s.isFull() || !slices.ContainsFunc(k.owned, k.hasNoRecords) {
+		return
+	}
+	for _, p := range s.bufferedPartitions() {
+		inUse := k.isInUse(func(b *fetchedBatch) bool { return b.partition == p })
+		hasRetry := slices.ContainsFunc(p.queue, func(b *fetchedBatch) bool { return b.retry }) // it cannot be released
+		if p.hadTurn && !inUse && !hasRetry {
+			k.giveBack(p)
+		}
+	}
+}

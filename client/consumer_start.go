@@ -1,0 +1,61 @@
+package client
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// applyStartTime moves the group to ConsumerConfig.StartTime in the topics to which it is new.
+func (k *Consumer) applyStartTime(ctx context.Context) error {
+	if k.cfg.StartTime.IsZero() {
+		return nil
+	}
+	for _, topic := range k.cfg.Topics {
+		err := k.seekIfNew(ctx, topic, false)
+		if isStatus(err, http.StatusConflict) { // the group has members, which may just have made this seek
+			err = k.seekIfNew(ctx, topic, true)
+		}
+		if err != nil && !isStatus(err, http.StatusNotFound) { // a topic that is created later is read whole
+			return fmt.Errorf("client: apply StartTime to %s: %w", topic, err)
+		}
+	}
+	return nil
+}
+
+func (k *Consumer) seekIfNew(ctx context.Context, topic string, force bool) error {
+	seek := func(dryRun bool) (*response, error) {
+		body := map[string]any{"topic": topic, "to": "time", "time": k.cfg.StartTime.UTC().Format(time.RFC3339Nano), "dryRun": dryRun, "force": force}
+		return k.c.send(ctx, anySeed, jsonCall(http.MethodPost, "/v1/groups/"+url.PathEscape(k.cfg.Group)+"/seek", body))
+	}
+	res, err := seek(true)
+	if err != nil {
+		return err
+	}
+	var preview struct {
+		Positions []struct {
+			From *int64
+			To   int64
+		}
+	}
+	if err := json.Unmarshal(res.body, &preview); err != nil {
+		return err
+	}
+
+	// An offset that equals its target may be from a seek that is half done.
+	isNew := false
+	for _, change := range preview.Positions {
+		if change.From == nil {
+			isNew = true
+		} else if *change.From != change.To {
+			return nil
+		}
+	}
+	if isNew {
+		_, err = seek(false)
+	}
+	return err
+}
