@@ -2130,7 +2130,7 @@ paths:
       description: |
         Queries the partition leaders for current values. See docs/lag.md.
 
-        Returns 404 for an unknown group, or if lag-refresh is 0.
+        Returns 404 for an unknown group, or if lag-refresh is 0. Returns 503 while one of the group's partitions cannot be read.
       responses:
         "200":
           description: The group's status and lag.
@@ -2140,6 +2140,7 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "503": { $ref: "#/components/responses/Unavailable" }
 
   /v3/kafka:
     get:
@@ -2239,6 +2240,10 @@ paths:
           description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
+        "503":
+          description: A partition cannot be read, so the result is unknown.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
   /v3/kafka/{cluster}/topic/{topic}/consumers:
     parameters:
@@ -2319,6 +2324,10 @@ paths:
           description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
+        "503":
+          description: A partition cannot be read, so the result is unknown.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
     delete:
       operationId: forgetLagGroup
       tags: [lag]
@@ -2360,6 +2369,10 @@ paths:
           description: Not found.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
+        "503":
+          description: A partition cannot be read, so the result is unknown.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
   /v3/kafka/{cluster}/consumer/{consumer}/lag:
     parameters:
@@ -2385,6 +2398,10 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404":
           description: Not found.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
+        "503":
+          description: A partition cannot be read, so the result is unknown.
           content:
             application/json: { schema: { $ref: "#/components/schemas/LagAnswer" } }
 
@@ -5377,6 +5394,9 @@ components:
         endUnknown:
           type: boolean
           description: The offsets are lower bounds, because this broker lacks records and the leader did not respond.
+        sizeUnknown:
+          type: boolean
+          description: The size, segments and times do not describe the partition, because neither this broker nor its leader has reported a complete copy.
       additionalProperties: false
 
     KafkaTransaction:
@@ -5411,6 +5431,7 @@ components:
         members: { type: integer, minimum: 0, description: Number of live members. }
         topics: { type: [array, "null"], items: { type: string } }
         lag: { type: integer, format: int64, minimum: 0, description: Records not consumed yet. }
+        incomplete: { type: boolean, description: "Some of the group's partitions cannot be read, so its lag is unknown and `lag` must be ignored." }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
         queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false
@@ -5426,6 +5447,7 @@ components:
         partitions:
           type: array
           items: { $ref: "#/components/schemas/GroupPartition" }
+        incomplete: { type: boolean, description: "Some ranges cannot be read, so the group may have offsets in further topics." }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
         queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false
@@ -5458,6 +5480,7 @@ components:
         retentionUsed: { type: number, minimum: 0, description: The highest `retentionUsed` of a consumer group's partitions. }
         lost: { type: integer, minimum: 1, description: The sum of `lost` over the partitions that have `lostAt`. }
         lostAt: { $ref: "#/components/schemas/Time", description: The latest `lostAt` of the partitions. }
+        incomplete: { type: boolean, description: "Some ranges cannot be read, so the group may have offsets in further topics." }
         unmonitored: { type: boolean, description: "The monitor is full (`lag-max-partitions`), so the status rests on one sample." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue, whose lag is its backlog." }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }
@@ -5505,6 +5528,7 @@ components:
       type: object
       required: [error, message, request]
       properties:
+        incomplete: { type: boolean, description: "Some ranges cannot be read, so groups or topics may be missing." }
         error: { type: boolean }
         message: { type: string }
         request:

@@ -2,6 +2,7 @@ package apiclient
 
 import (
 	"context"
+	"net/http"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -13,18 +14,25 @@ import (
 const maxDescribedGroups = 10
 
 // GroupDetails returns the assignments of the groups that have members. Above maxDescribedGroups,
-// they are estimates.
+// and while a range cannot be read, they are estimates.
 func (c *Client) GroupDetails(ctx context.Context) ([]topology.GroupDetail, error) {
 	groups, _, err := c.Groups(ctx)
 	if err != nil {
 		return nil, err
 	}
 	groups = slices.DeleteFunc(groups, func(g topology.GroupSummary) bool { return g.Members == 0 })
-	if len(groups) > maxDescribedGroups {
-		topics, _, err := c.Topics(ctx)
-		return EstimateAssignments(groups, topics), err
+	if len(groups) <= maxDescribedGroups {
+		list, err := c.describeGroups(ctx, groups)
+		if StatusOf(err) != http.StatusServiceUnavailable {
+			return list, err
+		}
 	}
-	list := make([]topology.GroupDetail, len(groups))
+	topics, _, err := c.Topics(ctx)
+	return EstimateAssignments(groups, topics), err
+}
+
+func (c *Client) describeGroups(ctx context.Context, groups []topology.GroupSummary) (list []topology.GroupDetail, err error) {
+	list = make([]topology.GroupDetail, len(groups))
 	for i, g := range groups {
 		if list[i], _, err = c.Group(ctx, g.Name); err != nil {
 			return nil, err

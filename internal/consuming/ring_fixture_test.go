@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"context"
+	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -33,6 +34,10 @@ func (r thirds) Serving(_ context.Context, third token.Range, needs call.Needs) 
 		return 0, topology.ErrUnavailable
 	}
 	return r.view.Lease.Serve(third.Start)
+}
+
+func (r thirds) Confirm(ctx context.Context, third token.Range) error {
+	return r.view.Quorum.Confirm(ctx, third.Start, time.Now())
 }
 
 func (thirds) ConfirmPeer(context.Context, topology.Ordinal, call.Ranges) error { return nil }

@@ -68,7 +68,7 @@ func (n *node) registerLag(r *httpd.Router) {
 
 func (n *node) lagView() lagview.View {
 	return lagview.View{
-		Cluster: n.cfg.LagCluster, Monitor: n.lag, Catalog: n.catalogue, Admin: n.groupsAndQueues(),
-		Ends: n.consumers.Admin.Ends, Guard: n.guard,
+		Cluster: n.cfg.LagCluster, Monitor: n.lag, Catalog: n.catalogue, Admin: currentGroups{n.groupsAndQueues(), n},
+		Ends: n.consumers.Admin.Ends, AwaitTopics: n.awaitTopics, Guard: n.guard,
 	}
 }

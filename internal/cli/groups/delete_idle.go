@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -32,7 +31,7 @@ func (a commands) deleteIdle(ctx context.Context, client *apiclient.Client, idle
 		}
 		if isIdle {
 			names = append(names, g.Name)
-			t.Row(g.Name, a.Ago(last), strconv.FormatInt(g.Lag, 10), strings.Join(g.Topics, ","))
+			t.Row(g.Name, a.Ago(last), summaryLag(g), strings.Join(g.Topics, ","))
 		}
 	}
 	if len(names) == 0 {

@@ -43,7 +43,7 @@ func (a commands) groupsListCommand() *cobra.Command {
 	c := command.List(a.conn, "groups", (*apiclient.Client).Groups, func(groups []topology.GroupSummary) *command.Table {
 		t := command.NewTable("NAME", ">MEMBERS", ">LAG", "TOPICS")
 		for _, g := range groups {
-			t.Row(g.Name, strconv.Itoa(g.Members), strconv.FormatInt(g.Lag, 10), strings.Join(g.Topics, ","))
+			t.Row(g.Name, strconv.Itoa(g.Members), summaryLag(g), strings.Join(g.Topics, ","))
 		}
 		return t
 	})

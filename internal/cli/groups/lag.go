@@ -61,13 +61,18 @@ func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (comma
 	t := command.NewTable("NAME", "STATUS", ">LAG", ">SECONDS", ">MEMBERS", ">RETRIES", ">RECENT DLQ", "CAUSE")
 	for _, g := range groups {
 		verdict, raw, err := client.GroupLag(ctx, g.Name)
+		if cause, isUnknown := whyUnknown(err); isUnknown {
+			list = append(list, unknownStatus(g.Name, cause))
+			t.Row(g.Name, unknown, summaryLag(g), "-", strconv.Itoa(g.Members), "-", "-", cause)
+			continue
+		}
 		switch {
 		case apiclient.StatusOf(err) == 404:
 			cause := "no committed offsets yet"
 			if g.Queue != nil {
 				cause = whyNoVerdict(ctx, client, g.Topics)
 			}
-			t.Row(g.Name, "-", strconv.FormatInt(g.Lag, 10), "-", strconv.Itoa(g.Members), "-", "-", cause)
+			t.Row(g.Name, "-", summaryLag(g), "-", strconv.Itoa(g.Members), "-", "-", cause)
 			continue
 		case err != nil:
 			return command.Snapshot{}, command.Explain(err, "group "+g.Name)

@@ -85,6 +85,11 @@ func (a commands) statusOfQueues(ctx context.Context, client *apiclient.Client) 
 	t := command.NewTable("NAME", "STATUS", ">BACKLOG", ">OLDEST", "CAUSE")
 	for _, q := range queues {
 		verdict, raw, err := client.GroupLag(ctx, q.Name)
+		if cause, isUnknown := whyUnknown(err); isUnknown {
+			list = append(list, unknownStatus(q.Name, cause))
+			t.Row(command.PrintableID(q.Name), unknown, unknown, "-", cause)
+			continue
+		}
 		switch {
 		case apiclient.StatusOf(err) == http.StatusNotFound:
 			verdict = apiclient.GroupLag{Status: "-", Lag: q.Backlog, Seconds: q.OldestSeconds}

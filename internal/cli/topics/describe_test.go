@@ -21,3 +21,16 @@ func TestDescribeShowsCreatorAndUnknownEnds(t *testing.T) {
 		t.Errorf("got:\n%s", &out)
 	}
 }
+
+func TestDescribeShowsNoUnknownNumber(t *testing.T) {
+	var out strings.Builder
+	a := commands{Env: &command.Env{Out: &out}}
+	known := core.PartitionInfo{Partition: 0, HighWatermark: 5, Bytes: 100}
+	topic := core.TopicInfo{Logs: []core.PartitionInfo{known, {Partition: 1, EndUnknown: true, SizeUnknown: true}}}
+	if err := a.describeTopic(topic); err != nil {
+		t.Fatal(err)
+	}
+	if !regexp.MustCompile(`(?s)Records:? +unknown\nSize:? +unknown\n.*100 B.*( +unknown){5}\n`).MatchString(out.String()) {
+		t.Errorf("got:\n%s", &out)
+	}
+}

@@ -100,15 +100,31 @@ func (a commands) topicsDescribeCommand() *cobra.Command {
 	}, "topic", (*apiclient.Client).Topic, a.describeTopic)
 }
 
+func unlessUnknown(isUnknown bool, value string) string {
+	if isUnknown {
+		return "unknown"
+	}
+	return value
+}
+
+// topicTotals formats the number of records in a topic, and their size.
+func topicTotals(topic core.TopicInfo) (records, size string) {
+	var bytes int64
+	var endUnknown, sizeUnknown bool
+	for _, l := range topic.Logs {
+		bytes += l.Bytes
+		endUnknown = endUnknown || l.EndUnknown
+		sizeUnknown = sizeUnknown || l.SizeUnknown
+	}
+	return unlessUnknown(endUnknown, command.Thousands(recordCount(topic))), unlessUnknown(sizeUnknown, command.FormatBytes(bytes))
+}
+
 func (a commands) describeTopic(topic core.TopicInfo) error {
 	out := bufio.NewWriter(a.Out)
-	var size int64
-	for _, l := range topic.Logs {
-		size += l.Bytes
-	}
+	records, size := topicTotals(topic)
 	rows := [][2]string{
 		{"Name", topic.Name}, {"Id", topic.ID.String()}, {"Partitions", command.Decimal(topic.Partitions)},
-		{"Records", command.Thousands(recordCount(topic))}, {"Size", command.FormatBytes(size)}, {"Created", command.FormatTime(topic.Created)},
+		{"Records", records}, {"Size", size}, {"Created", command.FormatTime(topic.Created)},
 	}
 	if topic.Creator != "" {
 		rows = append(rows, [2]string{"Creator", topic.Creator})
@@ -117,8 +133,12 @@ func (a commands) describeTopic(topic core.TopicInfo) error {
 	fmt.Fprint(out, command.Fields(rows...))
 	t := command.NewTable(">PARTITION", ">LEADER", ">GENERATION", ">START", ">END", ">RECORDS", ">SIZE", ">SEGMENTS")
 	for _, l := range topic.Logs {
-		t.Row(command.Decimal(l.Partition), command.Optional(l.Leader), command.Optional(l.Generation), command.Decimal(l.Start),
-			command.Decimal(l.HighWatermark), command.Decimal(topic.RecordsIn(l)), command.FormatBytes(l.Bytes), command.Decimal(l.Segments))
+		t.Row(command.Decimal(l.Partition), command.Optional(l.Leader), command.Optional(l.Generation),
+			unlessUnknown(l.EndUnknown, command.Decimal(l.Start)),
+			unlessUnknown(l.EndUnknown, command.Decimal(l.HighWatermark)),
+			unlessUnknown(l.EndUnknown, command.Decimal(topic.RecordsIn(l))),
+			unlessUnknown(l.SizeUnknown, command.FormatBytes(l.Bytes)),
+			unlessUnknown(l.SizeUnknown, command.Decimal(l.Segments)))
 	}
 	fmt.Fprint(out, "\n", t)
 	if topic.Config.RetainsUnsettled() {

@@ -25,7 +25,7 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 		mayHaveDeleted := inDoubt && err == nil
 		found = found || once || mayHaveDeleted
 		if err == nil && !found {
-			return ad.confirmAbsent(ctx, name, "")
+			return ad.ConfirmAbsent(ctx, name, "")
 		}
 		return err
 	})
@@ -38,10 +38,10 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 	return err
 }
 
-// confirmAbsent returns topology.ErrUnavailable unless every range shows that a group has no offsets in
-// a topic, or in any if topic is empty. A deletion can miss a range that changes its leader.
-func (ad *Admin) confirmAbsent(ctx context.Context, group, topic string) error {
-	gathered := ad.listOffsets.Gather(ctx, call.All, group, 0)
+// ConfirmAbsent returns topology.ErrUnavailable unless the confirmed leaders of all ranges show that a
+// group has no offsets in a topic, or in any if topic is empty (P12).
+func (ad *Admin) ConfirmAbsent(ctx context.Context, group, topic string) error {
+	gathered := ad.listOffsets.Confirmed().Gather(ctx, call.All, group, 0)
 	if err := gathered.Err(); err != nil {
 		return notFound(group, err)
 	}

@@ -27,7 +27,7 @@ func (ad *Admin) DeleteGroupTopic(ctx context.Context, group, topic string) erro
 		mayHaveDeleted := inDoubt && err == nil
 		found = found || deleted || mayHaveDeleted
 		if err == nil && !found {
-			return ad.confirmAbsent(ctx, group, topic)
+			return ad.ConfirmAbsent(ctx, group, topic)
 		}
 		return err
 	})

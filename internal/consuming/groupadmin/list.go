@@ -140,7 +140,7 @@ func (ad *Admin) gatherTotals(ctx context.Context) (totals []topicTotal, missing
 	if ad.cfg.Cluster.FeatureLevel() < topology.Level4 {
 		return ad.totalsFromOffsets(ctx)
 	}
-	gathered := ad.totals.Gather(ctx, call.All, nil, electionWait)
+	gathered := ad.totals.Confirmed().Gather(ctx, call.All, nil, electionWait)
 	for _, part := range gathered.Parts {
 		totals = append(totals, part.Value...)
 	}
@@ -149,7 +149,7 @@ func (ad *Admin) gatherTotals(ctx context.Context) (totals []topicTotal, missing
 
 // totalsFromOffsets is gatherTotals for a cluster whose brokers may not know that call.
 func (ad *Admin) totalsFromOffsets(ctx context.Context) (totals []topicTotal, missing call.Ranges, _ error) {
-	gathered := ad.listOffsets.Gather(ctx, call.All, "", electionWait)
+	gathered := ad.listOffsets.Confirmed().Gather(ctx, call.All, "", electionWait)
 	list := ad.offsetsOf(gathered)
 	topics := map[uuid.UUID]topology.Topic{}
 	for _, p := range list {

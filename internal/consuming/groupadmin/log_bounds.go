@@ -136,7 +136,10 @@ func (ad *Admin) ledBounds(ctx context.Context, t *topology.Topic, p topology.Pa
 		l.End = max(l.End, ad.cfg.Cluster.Logs.HighWatermark(log))
 	}
 	if withSize && ad.cfg.Ring.HoldsAllRecords(log, t.Layout()) {
-		l.Size = &committed.Size{Bytes: info.Bytes, Segments: info.Segments, Oldest: info.Oldest.UTC(), Newest: info.Newest.UTC()}
+		l.Size = &committed.Size{Bytes: info.Bytes, Segments: info.Segments, Newest: info.Newest.UTC()}
+		if !t.Config.Tiered() { // otherwise the oldest record may be in the archive
+			l.Size.Oldest = info.Oldest.UTC()
+		}
 	}
 	return l
 }

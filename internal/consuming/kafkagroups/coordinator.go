@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 )
 
@@ -193,9 +194,18 @@ func (co *Coordinator) Leave(ctx context.Context, c core.Caller, group string, m
 	})
 }
 
-// ListGroups implements core.KafkaGroups.
+// ListGroups implements core.KafkaGroups. Clients add up the lists of the brokers that are up, and
+// would take a range without a leader for one without groups. While there is one, this broker's groups
+// come with topology.ErrUnavailable.
 func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) ([]core.KafkaGroup, error) {
-	return collect(ctx, co.logs.Shards(), (*groupmachine.Machine).List)
+	leaderless := call.Retry(ctx, call.Read, electionWait, func(bool) error {
+		if call.LedBy(co.cfg.Ring, call.NoLeader).HoldPartOf(&topology.GroupsTopic) {
+			return fmt.Errorf("%w: some groups have no coordinator", topology.ErrUnavailable)
+		}
+		return nil
+	})
+	groups, err := collect(ctx, co.logs.Shards(), (*groupmachine.Machine).List)
+	return groups, cmp.Or(err, leaderless)
 }
 
 // collect concatenates the replies of those shards that this broker leads. After an error it still

@@ -44,12 +44,14 @@ type Query[Req, Resp any] struct {
 	Call[Req, Resp]
 	ring     Ring
 	needs    Needs
+	confirm  bool
 	read     func(context.Context, Req, Ranges) (Resp, error)
 	byRanges Call[rangesRequest[Req], rangesResponse[Resp]]
 }
 
 type rangesRequest[Req any] struct {
 	Ranges  Ranges `json:"ranges"`
+	Confirm bool   `json:"confirm,omitempty"`
 	Request Req    `json:"request"`
 }
 
@@ -76,6 +78,13 @@ func (q Query[Req, Resp]) WithTimeout(d time.Duration) Query[Req, Resp] {
 	return q
 }
 
+// Confirmed returns q for a read that must prove an absence, as before a deletion. A lease does not
+// suffice for that (P12), so each leader first asks its quorum.
+func (q Query[Req, Resp]) Confirmed() Query[Req, Resp] {
+	q.confirm = true
+	return q
+}
+
 // Served returns the ranges for which this broker, self, can serve a query now.
 func Served(ctx context.Context, ring Ring, self topology.Ordinal, needs Needs) Ranges {
 	served, _ := servable(ctx, ring, LedBy(ring, self), needs)
@@ -98,6 +107,14 @@ func (q Query[Req, Resp]) serve(ctx context.Context, r rangesRequest[Req]) (none
 	served, before := servable(ctx, q.ring, r.Ranges, q.needs)
 	if len(served) == 0 {
 		return none, nil
+	}
+	if r.Confirm {
+		for _, led := range served {
+			err := q.ring.Confirm(ctx, led)
+			if err != nil {
+				return none, err
+			}
+		}
 	}
 	resp, err := q.read(ctx, r.Request, served)
 	if err != nil {
@@ -173,13 +190,13 @@ func (q Query[Req, Resp]) assign(want Want) map[topology.Ordinal]Ranges {
 // ask makes one attempt at a leader. An older broker cannot name what it has served, so its response
 // counts for all the ranges.
 func (q Query[Req, Resp]) ask(ctx context.Context, leader topology.Ordinal, ranges Ranges, req Req) (none rangesResponse[Resp], _ error) {
-	resp, err := q.byRanges.At(ctx, leader, rangesRequest[Req]{ranges, req})
+	resp, err := q.byRanges.At(ctx, leader, rangesRequest[Req]{ranges, q.confirm, req})
 	if !errors.Is(err, topology.ErrUnknownCall) {
 		return resp, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, q.timeout)
 	defer cancel()
-	if q.needs == InternalLogs {
+	if q.confirm || q.needs == InternalLogs {
 		err := q.ring.ConfirmPeer(ctx, leader, ranges)
 		if err != nil {
 			return none, err

@@ -15,7 +15,9 @@ type Ring interface {
 	// Serving returns the generation in which this broker leads exactly r. It fails unless the broker
 	// holds the lease (P8) and has what a query needs.
 	Serving(ctx context.Context, r token.Range, needs Needs) (topology.Version, error)
-	// ConfirmPeer is Serving with InternalLogs, at a peer of release 0.6.0 or earlier.
+	// Confirm returns nil if a quorum confirms that this broker still leads r (P12).
+	Confirm(ctx context.Context, r token.Range) error
+	// ConfirmPeer is Serving with InternalLogs, and Confirm, at a peer of release 0.6.0 or earlier.
 	ConfirmPeer(ctx context.Context, peer topology.Ordinal, ranges Ranges) error
 }
 

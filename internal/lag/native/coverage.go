@@ -26,16 +26,22 @@ func (m *Monitor) checkCoverage(ctx context.Context) {
 	m.mu.Unlock()
 
 	var missing call.Ranges
+	isAlone := false // no other leader has yet to report
 	if holdsGroups {
 		missing = m.sampledCall.Gather(ctx, call.All, nil, 0).Missing // it names no group, so nothing is read
+		isAlone = len(m.cfg.Peers.Live()) == 0
 	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.coverage = coverage{missing: missing, outdated: slices.Concat(missing, m.coverage.missing)}
-	if len(missing) == 0 {
-		for _, h := range m.heard {
-			h.seenWhole = true
+	for _, h := range m.heard {
+		if len(h.topics) == 0 {
+			continue // restored from a snapshot, and not reported since
+		}
+		if isAlone || m.now().Sub(h.firstReport) >= m.cfg.Refresh {
+			h.allReported = true
+			h.seenWhole = h.seenWhole || len(missing) == 0
 		}
 	}
 }
@@ -48,13 +54,12 @@ func (m *Monitor) markOutdated(groups []lag.GroupStatus) []lag.GroupStatus {
 	for i := range groups {
 		g := &groups[i]
 		h := m.heard[g.Group]
-		isRestored := h == nil || len(h.topics) == 0 // from a snapshot, and not reported since
-		// The samples of a Kafka group all come from its coordinator, whichever range that is in.
-		isSilent := !isRestored && hasGaps && m.now().Sub(h.at) > missed*m.cfg.Refresh
 		switch {
-		case isRestored || isSilent:
+		case h == nil || !h.allReported:
 			markAllUnknown(g)
-		case hasGaps:
+		case hasGaps && m.now().Sub(h.at) > missed*m.cfg.Refresh: // such as a Kafka group without a coordinator
+			markAllUnknown(g)
+		default:
 			g.Incomplete = !h.seenWhole
 			m.markUnknown(g, m.coverage.outdated, nil)
 		}
@@ -67,6 +72,7 @@ func (m *Monitor) markMissing(g *lag.GroupStatus, list []Standing, missing call.
 	m.mu.Lock()
 	h := m.heard[g.Group]
 	if h != nil && len(missing) == 0 {
+		h.allReported = true
 		h.seenWhole = true
 	}
 	seenWhole := h != nil && h.seenWhole

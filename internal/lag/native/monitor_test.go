@@ -106,6 +106,8 @@ func (b *broker) Serving(context.Context, token.Range, call.Needs) (topology.Ver
 	return 1, nil
 }
 
+func (*broker) Confirm(context.Context, token.Range) error { return nil }
+
 func (*broker) ConfirmPeer(context.Context, topology.Ordinal, call.Ranges) error { return nil }
 
 func (b *broker) Live() (live []topology.Ordinal) {

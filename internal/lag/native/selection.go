@@ -24,7 +24,10 @@ type heard struct {
 
 	monitored bool
 	adopted   bool // the windows of other holders were requested since monitoring began
-	seenWhole bool // every range was served at some time since the first report, so topics lacks none
+
+	firstReport time.Time
+	allReported bool // every leader has had the time to report, so the samples are no partial sum
+	seenWhole   bool // besides, no range was missing at some time, so topics lacks none
 }
 
 type heardTopic struct {
@@ -46,6 +49,9 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) (moni
 		m.heard[group] = h
 	}
 	h.at = m.now()
+	if h.firstReport.IsZero() {
+		h.firstReport = h.at
+	}
 	for i := range list {
 		s := &list[i]
 		old, known := h.topics[s.Topic]

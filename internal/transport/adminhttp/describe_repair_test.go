@@ -3,6 +3,7 @@ package adminhttp_test
 import (
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -40,6 +41,22 @@ func TestDescribeDuringRepair(t *testing.T) {
 		l := topic["logs"].([]any)[1].(map[string]any)
 		if got := fmt.Sprint(l["start"], l["highWatermark"], l["repairing"], l["endUnknown"]); got != tc.want {
 			t.Errorf("%s: got %s, want %s", name, got, tc.want)
+		}
+	}
+}
+
+func TestSizeComesFromACompleteCopy(t *testing.T) {
+	for want, reported := range map[string]*committed.Size{"5000 <nil>": {Bytes: 5000}, " true": nil} {
+		r := newWorld().router(t, func(c *config) {
+			c.HoldsAllRecords = func(topology.LogID, topology.Layout) bool { return false }
+			c.Ends = func(context.Context, topology.Topic) map[topology.Partition]committed.Report {
+				return map[topology.Partition]committed.Report{1: {Size: reported}}
+			}
+		})
+		_, topic := call(t, r, "GET /v1/topics/"+topicA.Name, "")
+		l := topic["logs"].([]any)[1].(map[string]any)
+		if got := fmt.Sprint(l["bytes"], l["sizeUnknown"]); !strings.HasSuffix(got, want) {
+			t.Errorf("bytes and sizeUnknown: got %q, want %q", got, want)
 		}
 	}
 }

@@ -76,6 +76,7 @@ func loadLag(r *request) (g lag.GroupStatus, detail topology.GroupDetail, err er
 	}
 	g = lagOf(r, name)
 	g.Members = len(detail.Members)
+	g.Incomplete = g.Incomplete || detail.Incomplete
 	if g.Status != lag.NotFound {
 		return g, detail, nil
 	}

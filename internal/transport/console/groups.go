@@ -37,10 +37,14 @@ func (r *request) Outage() bool {
 	return !h.Up || !h.Ready
 }
 
-// lagOf returns a group's current lag. The status is lag.NotFound if the group is not monitored.
+// lagOf returns a group's current lag. The status is lag.NotFound if the group is not monitored, or
+// if its lag is unknown.
 func lagOf(r *request, group string) (g lag.GroupStatus) {
 	if source := r.Lag[r.Cluster()]; source != nil {
 		g, _ = source.Group(r.ctx, group)
+	}
+	if g.CheckKnown() != nil {
+		return lag.GroupStatus{Cluster: g.Cluster, Group: group}
 	}
 	return withWorstStatus(g)
 }
@@ -98,7 +102,8 @@ func addVerdicts(ctx context.Context, source LagSource, rows []groupRow) {
 		names[i] = row.Name
 	}
 	for _, g := range source.Sampled(ctx, names) {
-		if i := slices.Index(names, g.Group); i >= 0 {
+		i := slices.Index(names, g.Group)
+		if i >= 0 && !g.Incomplete && !rows[i].Incomplete {
 			rows[i].Verdict = withWorstStatus(g)
 		}
 	}

@@ -23,10 +23,15 @@ type partitionRow struct {
 
 // Skew is the ratio of the largest partition to the mean.
 func (t topicRow) Skew() string {
-	if t.Records == 0 {
+	if t.Records == 0 || t.EndUnknown() {
 		return "–"
 	}
 	return fmt.Sprintf("%.1f×", float64(t.Largest)*float64(t.Partitions)/float64(t.Records))
+}
+
+// EndUnknown reports whether the counts of records are only lower bounds.
+func (t topicRow) EndUnknown() bool {
+	return slices.ContainsFunc(t.Logs, func(l core.PartitionInfo) bool { return l.EndUnknown })
 }
 
 func describeTopic(r *request, name string) (topicRow, error) {

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"reflect"
@@ -21,15 +22,13 @@ func (g groupAdminAPI) apis() []api {
 
 func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
 	groups, err := g.cfg.Core.KafkaGroups.ListGroups(ctx, c.caller)
-	if err == nil && g.cfg.Cluster.Level() >= topology.Level5 {
-		var shares []core.KafkaGroup
-		shares, err = g.cfg.Core.ShareGroups.ListGroups(ctx, c.caller)
+	if g.cfg.Cluster.Level() >= topology.Level5 {
+		shares, sharesErr := g.cfg.Core.ShareGroups.ListGroups(ctx, c.caller)
 		groups = append(groups, shares...)
+		err = cmp.Or(err, sharesErr)
 	}
+	// As in Kafka, an error comes with the groups that could be read.
 	resp := &kmsg.ListGroupsResponse{ErrorCode: anyCoordinatorErrors.code(err)}
-	if err != nil {
-		return resp
-	}
 	wantsState, wantsType := nameFilter(req.StatesFilter), nameFilter(req.TypesFilter)
 	for _, group := range groups {
 		if state := string(group.State); wantsState(state) && wantsType(string(group.Type)) {

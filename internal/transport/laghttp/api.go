@@ -20,11 +20,11 @@ import (
 
 // Cluster is what the API shows of one cluster. Calls may overlap.
 type Cluster interface {
-	Topics(ctx context.Context) []string
 	// TopicEnds returns the ends by partition, with lag.Unknown for those that were never sampled.
 	// Errors: topology.ErrUnknownTopic, topology.ErrUnavailable.
 	TopicEnds(ctx context.Context, topic string) ([]int64, error)
-	// Groups and GroupsOf return what they have found even with an error.
+	// These three return what they have found even with an error.
+	Topics(ctx context.Context) ([]string, error)
 	Groups(ctx context.Context) ([]string, error)
 	GroupsOf(ctx context.Context, topic string) ([]string, error)
 	// Group returns false and the status NotFound for an unknown group. See also its CheckKnown.
@@ -252,7 +252,8 @@ func (a *API) query(missing, message string, read func(Cluster, *http.Request) (
 }
 
 func listTopics(c Cluster, r *http.Request) (envelope, error) {
-	return envelope{"topics": httpd.OrEmpty(c.Topics(r.Context()))}, nil
+	names, partial := c.Topics(r.Context())
+	return envelope{"topics": httpd.OrEmpty(names)}.incompleteIf(partial != nil), nil
 }
 
 func describeTopic(c Cluster, r *http.Request) (envelope, error) {

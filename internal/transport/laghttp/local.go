@@ -11,7 +11,7 @@ import (
 type Local struct{ *lag.State }
 
 // Topics implements Cluster.
-func (l Local) Topics(context.Context) []string { return l.State.Topics() }
+func (l Local) Topics(context.Context) ([]string, error) { return l.State.Topics(), nil }
 
 // TopicEnds implements Cluster.
 func (l Local) TopicEnds(_ context.Context, topic string) ([]int64, error) {

@@ -54,6 +54,7 @@ var (
 	groupBytes   = desc("skein_lag_bytes", "Total lag of a consumer group in stored bytes, where known.", ourGroup...)
 	groupSeconds = desc("skein_lag_seconds", "Age of a group's oldest unconsumed record; 0 without lag.", ourGroup...)
 	groupVerdict = desc("skein_lag_status", "Status of a group: 1 OK, 2 WARN, 3 ERR.", ourGroup...)
+	groupUnknown = desc("skein_lag_unknown", "1 while the lag of a group is unknown, and its totals and status are absent. Otherwise absent.", ourGroup...)
 	retries      = desc("skein_lag_retries", "Failed records of a native group or a queue that will be retried. Those of a group are not part of its lag. Absent without any.", ourGroup...)
 	deadLetters  = desc("skein_lag_recent_dead_letters", "Dead letters of a native group since its partitions last changed leader, or of a queue since it was created. Absent without any.", ourGroup...)
 	desired      = desc("skein_lag_desired_consumers", "Consumers needed to match the produce rate at the current rate per consumer; 0 if unknown.", ourGroup...)
@@ -174,7 +175,20 @@ func lastCommit(g *lag.GroupStatus) time.Time {
 	return time.UnixMilli(last)
 }
 
-func collectGroup(g *lag.GroupStatus, emit func(d *prometheus.Desc, v float64, labels ...string)) {
+// emitFunc adds a gauge of a cluster.
+type emitFunc func(d *prometheus.Desc, v float64, labels ...string)
+
+// collectGroup omits the series whose values are unknown.
+func collectGroup(g *lag.GroupStatus, emit emitFunc) {
+	if g.Incomplete {
+		emit(groupUnknown, 1, g.Group)
+	} else {
+		collectTotals(g, emit)
+	}
+	collectPartitions(g, emit)
+}
+
+func collectTotals(g *lag.GroupStatus, emit emitFunc) {
 	emit(burrowLag, float64(g.Lag), g.Group)
 	emit(burrowStatus, float64(g.Status), g.Group)
 	emit(groupRecords, float64(g.Lag), g.Group)
@@ -201,8 +215,14 @@ func collectGroup(g *lag.GroupStatus, emit func(d *prometheus.Desc, v float64, l
 		emit(queueRetention, q.RetentionUsed, g.Group)
 		emit(queueLoss, float64(max(0, q.LostAt.Unix())), g.Group)
 	}
+}
+
+func collectPartitions(g *lag.GroupStatus, emit emitFunc) {
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
+		if p.Unknown {
+			continue
+		}
 		labels := []string{g.Group, p.Topic, strconv.Itoa(int(p.Partition))}
 		emit(burrowPartition, float64(p.Lag), labels...)
 		newest, ok := p.Committed()

@@ -1,6 +1,7 @@
 package lagview
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -31,6 +32,9 @@ type View struct {
 	Admin   core.GroupAdmin                                                                     // without access checks
 	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report // from the leaders
 	Guard   *guard.Guard                                                                        // nil if authentication is off
+
+	// AwaitTopics returns an error while Catalog may lack topics, as after a start.
+	AwaitTopics func(context.Context) error
 }
 
 // Catalog lists the topics.
@@ -49,20 +53,24 @@ func (v View) hides(ctx context.Context, resource core.ResourceType, name string
 	return v.Guard != nil && !v.Guard.Authorizer.Permits(core.CallerFrom(ctx), core.OpDescribe, resource, name)
 }
 
-// Topics returns the names of the topics.
-func (v View) Topics(ctx context.Context) []string {
+// Topics returns the names of the topics. With an error, some may be missing.
+func (v View) Topics(ctx context.Context) ([]string, error) {
+	err := v.AwaitTopics(ctx)
 	var names []string
 	for _, t := range v.Catalog.List() {
 		names = append(names, t.Name)
 	}
-	return v.visible(ctx, core.ResourceTopic, names)
+	return v.visible(ctx, core.ResourceTopic, names), err
 }
 
 // TopicEnds returns the high watermark of each partition, or an error if one of them is unknown.
 func (v View) TopicEnds(ctx context.Context, name string) ([]int64, error) {
 	t, ok := v.Catalog.Lookup(name)
 	if !ok {
-		return nil, topology.ErrUnknownTopic
+		err := v.AwaitTopics(ctx)
+		if t, ok = v.Catalog.Lookup(name); !ok {
+			return nil, cmp.Or(err, topology.ErrUnknownTopic)
+		}
 	}
 	ends := make([]int64, t.Partitions)
 	err := call.Retry(ctx, call.Read, electionWait, func(bool) error {

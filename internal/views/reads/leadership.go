@@ -98,6 +98,11 @@ func (l *Leadership) Serving(ctx context.Context, r token.Range, needs call.Need
 	return version, nil
 }
 
+// Confirm implements call.Ring.
+func (l *Leadership) Confirm(ctx context.Context, r token.Range) error {
+	return l.cfg.Replication.Confirm(ctx, r.Start, time.Now())
+}
+
 // ConfirmPeer implements call.Ring. It trusts a peer whose release lacks the call.
 func (l *Leadership) ConfirmPeer(ctx context.Context, peer topology.Ordinal, ranges call.Ranges) error {
 	info, isUp := l.cfg.Peers.Peer(peer)

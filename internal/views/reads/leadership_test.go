@@ -3,10 +3,13 @@ package reads
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/ownership"
 )
 
 func TestP12EveryRangeNeedsAConfirmedLeader(t *testing.T) {
@@ -23,11 +26,10 @@ func TestP12EveryRangeNeedsAConfirmedLeader(t *testing.T) {
 		var queries []call.Query[call.Raw, call.Raw]
 		for _, b := range c.brokers {
 			queries = append(queries, call.NewQuery(b.calls, "test/read", b.leadership, call.InternalLogs, func(context.Context, call.Raw, call.Ranges) (call.Raw, error) {
-				b.onConfirm() // what happens during a confirmation also happens during the read
 				return nil, nil
 			}))
 		}
-		if err := queries[1].Gather(t.Context(), call.All, nil, 0).Err(); errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
+		if err := queries[1].Confirmed().Gather(t.Context(), call.All, nil, 0).Err(); errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
 			t.Errorf("%s: %v", name, err)
 		}
 		err := c.brokers[1].leadership.ConfirmPeer(t.Context(), 0, call.Ranges{c.generation.Range})
@@ -47,5 +49,28 @@ func TestSingleBrokerServesOnlyUnderALease(t *testing.T) {
 	b.onConfirm = func() { b.unleased = false }
 	if _, err := b.leadership.Serve(testToken); err != nil {
 		t.Errorf("after a pause: %v", err)
+	}
+}
+
+// withRoutes replaces the routes of an Ownership.
+type withRoutes struct {
+	Ownership
+	routes []ownership.Route
+}
+
+func (o withRoutes) Routes() []ownership.Route { return o.routes }
+
+func TestRangeWithoutAGenerationHasNoLeader(t *testing.T) {
+	thirds := token.Ranges(3)
+	route := func(i int) ownership.Route { return ownership.Route{Generation: topology.Generation{Range: thirds[i]}} }
+	l := newFakeCluster(3).brokers[0].leadership
+
+	l.cfg.Ownership = withRoutes{routes: []ownership.Route{route(0), route(2)}}
+	if got := call.LedBy(l, call.NoLeader); !slices.Equal(got, call.Ranges{thirds[1]}) {
+		t.Errorf("with a gap: %v have no leader", got)
+	}
+	l.cfg.Ownership = withRoutes{}
+	if got := call.LedBy(l, call.NoLeader); !got.HoldPartOf(&topology.GroupsTopic) {
+		t.Errorf("before the first election: %v have no leader", got)
 	}
 }
