@@ -2,6 +2,8 @@ package client
 
 import (
 	"cmp"
+	"context"
+	"encoding/json"
 	"slices"
 	"time"
 )
@@ -24,6 +26,24 @@ type blockedRecord struct {
 	Location  string `json:"location,omitempty"`
 
 	failure error
+}
+
+// keepReporting logs slow calls and reports blocked records, until ctx ends. A report is a heartbeat of its
+// own, so that a proxy that rejects its text cannot end the session.
+func (k *Consumer) keepReporting(ctx context.Context) {
+	reported := false // the cluster may have a list that is not empty
+	for pause(ctx, heartbeatInterval) == nil {
+		k.logSlowCalls()
+		blocked := k.blockedRecords()
+		if len(blocked) == 0 && !reported {
+			continue
+		}
+		request := heartbeatCall(k.cfg.ID)
+		request.header = k.c.receiveHeader
+		request.body, _ = json.Marshal(map[string]any{"blocked": blocked}) // it always encodes
+		_, _ = k.c.send(ctx, anySeed, request)                             // a list is repeated, and a stale one expires
+		reported = len(blocked) > 0
+	}
 }
 
 // blockedRecords returns the records on which Consume is failing or slow, longest first. It is never nil.

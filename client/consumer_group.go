@@ -80,6 +80,7 @@ func (k *Consumer) serve(ctx context.Context) (left bool) {
 	alive, stopHeartbeats := context.WithCancel(ctx)
 	defer stopHeartbeats()
 	heartbeats.Go(func() { k.keepAlive(alive) })
+	heartbeats.Go(func() { k.keepReporting(alive) })
 	defer k.stopSources(nil)
 	var missing time.Time // when a leader became unreachable
 	k.updateSources(ctx, &missing)

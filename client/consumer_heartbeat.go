@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"net/http"
 	"net/url"
@@ -17,34 +16,22 @@ import (
 //     A waiting source therefore checks its unprocessed responses there.
 const heartbeatInterval = time.Second
 
-// keepAlive sends heartbeats while no poll responses arrive or records are blocked, until ctx ends.
+// keepAlive sends heartbeats while no poll responses arrive, until ctx ends.
 func (k *Consumer) keepAlive(ctx context.Context) {
-	reported := false // the cluster may have a list of blocked records
 	for pause(ctx, heartbeatInterval) == nil {
-		k.logSlowCalls()
-		blocked := k.blockedRecords()
-		mustReport := reported || len(blocked) > 0
-		if !mustReport && k.sinceResponse() < heartbeatInterval/2 {
+		if k.sinceResponse() < heartbeatInterval/2 {
 			continue
 		}
-		request := heartbeatCall(k.cfg.ID)
-		if mustReport {
-			request.header = k.c.receiveHeader
-			request.body, _ = json.Marshal(map[string]any{"blocked": blocked}) // it always encodes
-		}
-		err := k.heartbeat(ctx, request)
+		err := k.heartbeat(ctx)
 		if k.isFatal(err) {
 			k.fail(err)
 			return
 		}
-		if err == nil {
-			reported = len(blocked) > 0
-		}
 	}
 }
 
-func (k *Consumer) heartbeat(ctx context.Context, request *call) error {
-	res, err := k.c.send(ctx, anySeed, request)
+func (k *Consumer) heartbeat(ctx context.Context) error {
+	res, err := k.c.send(ctx, anySeed, heartbeatCall(k.cfg.ID))
 	switch {
 	case isStatus(err, http.StatusConflict): // the session has expired
 		k.discardAll()
