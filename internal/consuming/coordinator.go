@@ -56,6 +56,7 @@ func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollReque
 	}
 	defer leave()
 	q := &pollQuery{PollRequest: r}
+	q.MinTurn = cmp.Or(r.MinTurn, minTurn(&r))
 	q.Clamp(co.limitsOf(&r))
 	if c.Via == nil && ses.explicit.Load() { // only implicit-mode clients expect one batch per partition
 		q.Batching = cmp.Or(q.Batching, core.BatchesAll)

@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -120,7 +121,7 @@ func (cm *committer) nackInMemory(ctx context.Context, ses *session, n core.Nack
 	}
 	logs := map[*offsets.Log]struct{}{}
 	for i := range list {
-		logs[cm.scheduleRetry(ses, &list[i], n.Dead)] = struct{}{}
+		logs[cm.scheduleRetry(ses, &list[i], &n)] = struct{}{}
 	}
 	cm.metrics.nacks.Add(float64(len(list)))
 	return slices.Collect(maps.Keys(logs)), nil
@@ -226,7 +227,7 @@ func (cm *committer) checkRetryLimit(ses *session, list []nackTarget) error {
 }
 
 // scheduleRetry schedules the redelivery of a nacked record. The caller holds group.mu.
-func (cm *committer) scheduleRetry(ses *session, f *nackTarget, dead bool) *offsets.Log {
+func (cm *committer) scheduleRetry(ses *session, f *nackTarget, n *core.NackRequest) *offsets.Log {
 	d, group := f.d, ses.group.name
 	l := d.sub.offsets.Partition(d.partition)
 	now := cm.cfg.Now().UnixMilli()
@@ -238,13 +239,16 @@ func (cm *committer) scheduleRetry(ses *session, f *nackTarget, dead bool) *offs
 		return l // a repeated nack must not revive a record that was dead-lettered meanwhile
 	case before:
 		r.Deliveries, r.FailedAt = old.Deliveries, old.FailedAt // a repeated nack counts once
+		r.Attempts = old.Attempts
 	case old != nil && !old.Done:
 		r.Deliveries = min(old.Deliveries+1, offsets.MaxDeliveries)
 	default:
 		r.Deliveries = 1
 	}
 	set, _ := cm.settings.Get(group)
-	if dead {
+	if n.Dead {
+		r.Attempts = max(n.Attempts, cmp.Or(r.Attempts, r.Deliveries))
+		r.Failure = n.Failure
 		r.Deliveries = max(r.Deliveries, set.MaxDeliveries)
 	}
 	delay, given, _ := core.ParseNackDelay(f.delay)

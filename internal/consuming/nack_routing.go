@@ -92,7 +92,7 @@ func (ar *ackRouter) nackByLeader(ctx context.Context, ses *session, n core.Nack
 			}
 		}
 		if parts[leader] == nil {
-			parts[leader] = &core.NackRequest{Delay: n.Delay, Reason: n.Reason, Dead: n.Dead}
+			parts[leader] = &core.NackRequest{Delay: n.Delay, Reason: n.Reason, Dead: n.Dead, Attempts: n.Attempts, Failure: n.Failure}
 		}
 		parts[leader].Records = append(parts[leader].Records, r)
 	}

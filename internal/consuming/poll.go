@@ -92,6 +92,8 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 		case err != nil || q.Wait == 0:
 		case q.StreamStart != 0 && len(p.damaged) > 0:
 			limit = 0 // a stream reports skipped records at once
+		case slices.ContainsFunc(p.damaged, isRemoved):
+			limit = 0 // further losses would not fit into the response
 		case p.outcome == core.PollEmpty || p.outcome == core.PollUnassigned:
 			p.leadersChanged = q.leadersChanged != nil && q.leadersChanged()
 		case p.outcome == core.PollNotLeader && (q.waitUnavailable || q.Local || p.renewing):
@@ -120,6 +122,8 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	p.retryNow = q.Wait > 0 && p.outcome == core.PollEmpty && !p.leadersChanged || p.reassigned
 	return p, err
 }
+
+func isRemoved(r core.LostRange) bool { return r.Removed }
 
 // growthNotice is how long added brokers are announced. One response is not enough, because the client
 // may be reading the list just then, from a broker that does not know them yet.

@@ -31,17 +31,20 @@ type collector struct {
 	paused   []core.PartitionName
 	slot     fetch.Slot
 	average  int // stored bytes per record in the last batch read, or 0
+	sharing  sharing
+	scanned  int // stored bytes that were read, including those that did not fit
 	full     bool
 	oversize bool // the poll has the higher limit of read.Service.SendFileBytes
 
 	isolating bool   // the group counts timeouts, so suspects are delivered only in probes
 	probe     *probe // nil for a normal response
 
-	response *response
-	damaged  []core.LostRange
-	owns     bool  // the member owns some partition
-	notLed   error // why some partition is not served here
-	failed   error // why some partition could not be read
+	response     *response
+	damaged      []core.LostRange // also those that retention has removed
+	removedBytes int              // length of the text of the removed ranges in damaged
+	owns         bool             // the member owns some partition
+	notLed       error            // why some partition is not served here
+	failed       error            // why some partition could not be read
 }
 
 // scan is a round-robin iterator over a session's partitions. It starts where the last poll ended
@@ -78,6 +81,7 @@ func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Respo
 	c.work.NoWait = true
 	canCatchUp := mem.ResponseBytes(fetch.CatchUpBytes) == fetch.CatchUpBytes
 	ses.group.mu.Lock()
+	c.sharing = sharing{minRecords: max(1, q.MinTurn), recent: ses.pace.recent(dp.cfg.Now())}
 	c.scan.start = ses.scanFrom
 	c.scan.next = ses.scanFrom.partition
 	c.work.CatchUp, c.slot.Semaphore = ses.catchingUp && canCatchUp, dp.reader.CatchUp
@@ -247,20 +251,28 @@ type readProgress struct {
 	size    core.Mark // end of the body before this read
 	reset   bool      // the offset was out of range and was reset to base
 	base    topology.Offset
-	failed  bool // there may be more, but it cannot be read
-	skipped bool // markers or aborted batches were read
+	removed data.OffsetRange // unread records that retention has deleted; may be empty
+	failed  bool             // there may be more, but it cannot be read
+	skipped bool             // markers or aborted batches were read
 
 	retries []readRetry
 	more    bool // more retries are due
 
 	many bool // more than one record batch is allowed
+	turn turn
 }
+
+func (t *readProgress) isTurnOver() bool { return t.turn.isOver(t.records, t.bytes) }
 
 // read fills the body from one partition.
 func (c *collector) read(ctx context.Context, cl *claim) {
 	log := cl.topic.Log(cl.partition)
-	t := readProgress{next: cl.from, size: c.body.Mark(), many: allowsManyBatches(c.batching, c.dp.reader.End(ctx, log, cl.from)-cl.from)}
+	waiting := c.dp.reader.End(ctx, log, cl.from) - cl.from
+	t := readProgress{next: cl.from, size: c.body.Mark(), many: allowsManyBatches(c.batching, waiting), turn: unlimitedTurn}
 	c.fillRetries(ctx, cl, &t)
+	if t.many && c.probe == nil {
+		t.turn = c.nextTurn(cl, waiting)
+	}
 	var err error
 	if !c.full {
 		err = c.fill(ctx, cl, log, &t)
@@ -269,6 +281,7 @@ func (c *collector) read(ctx context.Context, cl *claim) {
 		c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, t.next, err))
 		t.failed = true
 	}
+	c.full = c.full || c.records <= 0 || c.bytes <= 0 || c.isExhausted()
 	c.recordDelivery(cl, &t, c.dp.reader.End(ctx, log, t.next))
 }
 
@@ -308,6 +321,12 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	if err != nil {
 		return false, err
 	}
+	if r.Remote || r.Archived {
+		t.turn = unlimitedTurn // the rest would be expensive to read again
+	}
+	for i := range r.Batches {
+		c.scanned += r.Batches[i].Header.Size()
+	}
 	before := t.next
 	t.skipped = t.skipped || r.Removed > 0
 	c.recordDamage(cl, r.Damaged)
@@ -320,36 +339,45 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	if n := len(r.Batches); n > 0 {
 		last := &r.Batches[n-1].Header
 		c.average = last.Size() / max(1, int(last.Records))
-		if len(c.body.Files) > 0 && c.bytes < last.Size() {
+		if len(c.body.Files) > 0 && c.bytes < last.Size() && !t.isTurnOver() {
 			c.full = true // the next batch is probably as large, and would be read in vain
 		}
 		if c.oversize && len(c.body.Bytes) >= c.dp.reads.Limits.MaxBytes {
 			c.full = true // copied batches keep the usual limit, so that the buffer can be pooled
 		}
 	}
-	return whole && !c.full && (t.records == 0 || t.many) && t.next != before, nil
+	wantsMore := t.records == 0 || t.many
+	hasSpace := !c.full && !t.isTurnOver()
+	return whole && wantsMore && hasSpace && t.next != before, nil
 }
 
 // readLog returns the next batches of a claim.
 func (c *collector) readLog(ctx context.Context, cl *claim, log topology.LogID, t *readProgress) (fetch.Result, error) {
 	if c.work.CatchUp && t.many {
-		if r, ok := c.dp.reader.Locate(c.body, log, t.next, c.records, c.bytes); ok {
+		if r, ok := c.dp.reader.Locate(c.body, log, t.next, c.records, c.turnBytes(t)); ok {
 			return r, nil
 		}
 	}
-	return c.dp.reader.Read(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t.many), &c.slot)
+	return c.dp.reader.Read(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t), &c.slot)
 }
 
-// readBytes estimates the read size that fills the rest of the response.
-func (c *collector) readBytes(many bool) int {
-	if !many {
+// readBytes estimates the read size that fills the rest of the turn.
+func (c *collector) readBytes(t *readProgress) int {
+	if !t.many {
 		return 1 // exactly one batch
 	}
-	limit := min(max(c.bytes, 1), fetch.ReadBytes)
-	if guess := max(c.average, defaultRecordSize); c.records < limit/guess {
-		limit = c.records * guess
+	limit := min(max(c.turnBytes(t), 1), fetch.ReadBytes)
+	records := min(c.records, max(t.turn.records, t.turn.minRecords)-t.records)
+	if guess := max(c.average, defaultRecordSize); records < limit/guess {
+		limit = records * guess
 	}
 	return limit
+}
+
+// turnBytes estimates how many more bytes a partition may add to the response.
+func (c *collector) turnBytes(t *readProgress) int {
+	owedRecords := min(c.records, t.turn.minRecords-t.records)
+	return min(c.bytes, max(t.turn.bytes-t.bytes, owedRecords*c.average, 1))
 }
 
 // defaultRecordSize is the minimum record size that readBytes assumes.
@@ -366,6 +394,10 @@ func (c *collector) reset(ctx context.Context, cl *claim, t *readProgress, out *
 		Int64("position", int64(t.next)).Int64("offset", int64(to)).Int64("start", int64(out.Start)).Int64("end", int64(out.End)).
 		Msg("committed offset is out of range; resetting it")
 	c.dp.metrics.resets.Inc()
+	hasPosition := cl.stored || t.next > 0 // otherwise the group starts at the log start
+	if hasPosition && t.next < out.Start {
+		t.removed = data.OffsetRange{From: t.next, To: out.Start}
+	}
 	t.next = to
 	if t.records == 0 {
 		t.base, t.reset = to, true
@@ -378,6 +410,9 @@ func (c *collector) appendRecords(cl *claim, batches []data.Batch, t *readProgre
 		return c.appendBatches(f, cl, batches, t)
 	}
 	for i := range batches {
+		if t.isTurnOver() {
+			return false
+		}
 		records, err := c.work.Decode(&batches[i])
 		if errors.Is(err, fetch.ErrNoMemory) {
 			c.full = true
@@ -404,7 +439,7 @@ func (c *collector) appendRecords(cl *claim, batches []data.Batch, t *readProgre
 				part = part[:recordbatch.Consecutive(part)]
 			}
 			part = part[:upToExcluded(part, cl.excluded)]
-			n, cost := c.fitting(cl.topic.Name, part, t.many)
+			n, cost := c.fitting(cl.topic.Name, part, t)
 			if n > 0 {
 				before := c.body.Mark()
 				n = c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: h.Version, Records: part[:n]})
@@ -420,7 +455,7 @@ func (c *collector) appendRecords(cl *claim, batches []data.Batch, t *readProgre
 				t.next = part[n-1].Offset + 1
 			}
 			if n < len(part) {
-				c.full = true
+				c.full = !t.isTurnOver()
 				return false
 			}
 			records = records[n:]
@@ -437,6 +472,9 @@ func (c *collector) appendBatches(f core.BatchEncoder, cl *claim, batches []data
 	for i := range batches {
 		if c.isExhausted() {
 			c.full = true
+			return false
+		}
+		if t.isTurnOver() {
 			return false
 		}
 		h := &batches[i].Header
@@ -493,13 +531,16 @@ func (c *collector) isEmpty() bool { return len(c.response.deliveries) == 0 && c
 func (c *collector) isExhausted() bool { return c.work.Exhausted() && !c.isEmpty() }
 
 // fitting returns how many of records go into the response, and their cost, and reserves their
-// memory. Unless many is set, the byte limit splits only the first batch of a response.
-func (c *collector) fitting(topic string, records []recordbatch.Record, many bool) (n, cost int) {
+// memory. Unless t.many is set, the byte limit splits only the first batch of a response.
+func (c *collector) fitting(topic string, records []recordbatch.Record, t *readProgress) (n, cost int) {
 	first := c.isEmpty()
-	for n < len(records) && n < c.records && c.work.ApplySchemas(topic, records, n) {
+	for n < len(records) && n < c.records {
+		if t.turn.isOver(t.records+n, t.bytes+cost) || !c.work.ApplySchemas(topic, records, n) {
+			break
+		}
 		b := c.body.Cost(&records[n])
 		if cost+b > c.bytes && (n > 0 || !first) {
-			if first || many {
+			if first || t.many {
 				break
 			}
 			return 0, 0
@@ -528,6 +569,9 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 		c.discard(cl, t)
 		c.ses.signal()
 		return
+	}
+	if t.removed.From < t.removed.To {
+		c.recordRemoved(cl, t.removed)
 	}
 	if t.next != end || t.failed || t.more {
 		cl.feed.set(cl.partition)
@@ -592,6 +636,7 @@ func (c *collector) finish(ctx context.Context) (*response, core.PollOutcome, er
 	defer g.mu.Unlock()
 	a := c.response
 	c.ses.latest = a
+	c.ses.pace.bytes += c.scanned
 	c.ses.catchingUp = c.body.Mark().Bytes >= fetch.CatchUpBytes
 	switch {
 	case c.ses.closed:
@@ -713,6 +758,20 @@ func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress)
 			c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.Offset, err))
 			t.failed = true
 		}
+	}
+}
+
+// maxRemovedBytes bounds the header that lists a response's removed ranges.
+const maxRemovedBytes = 600
+
+// recordRemoved reports records that retention has deleted. Once the response can name no more, it
+// ends, and the other partitions' losses are left to the next poll.
+func (c *collector) recordRemoved(cl *claim, r data.OffsetRange) {
+	lost := core.LostRange{Topic: cl.topic.Name, Partition: cl.partition, From: r.From, To: r.To, Removed: true}
+	c.damaged = append(c.damaged, lost)
+	c.removedBytes += len(lost.String())
+	if c.removedBytes >= maxRemovedBytes {
+		c.full = true
 	}
 }
 

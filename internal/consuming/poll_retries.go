@@ -43,7 +43,7 @@ func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress,
 			return err
 		}
 		one := []recordbatch.Record{*record}
-		n, b := c.fitting(cl.topic.Name, one, t.many)
+		n, b := c.fitting(cl.topic.Name, one, t)
 		if n == 0 {
 			c.full, t.more = true, true
 			return nil

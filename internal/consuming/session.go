@@ -54,7 +54,8 @@ type pollState struct {
 	streamStart int64                      // start of the newest stream in Unix ns, or 0
 	sleeping    bool                       // a poll is waiting on wake
 	catchingUp  bool                       // the last local response was large
-	scanFrom    scanPosition               // where the next poll starts its scan
+	pace        pace
+	scanFrom    scanPosition // where the next poll starts its scan
 }
 
 // routing records how a consumer spreads its polls over the brokers.

@@ -323,14 +323,18 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 	return streamBatchResult{body: withDamage(nil, p.damaged), reason: p.outcome}, nil
 }
 
-// withDamage prepends a skip event for each damaged range.
+// withDamage prepends a skip event for each damaged or removed range.
 func withDamage(b []byte, list []core.LostRange) []byte {
 	if len(list) == 0 {
 		return b
 	}
 	var head []byte
 	for _, d := range list {
-		head = core.AppendSkipped(head, d.Partition, d.From, d.To, core.SkipDamaged)
+		reason := core.SkipDamaged
+		if d.Removed {
+			reason = core.SkipRemoved
+		}
+		head = core.AppendSkipped(head, d.Partition, d.From, d.To, reason)
 	}
 	return append(head, b...)
 }

@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -87,4 +88,10 @@ type LostRange struct {
 	Topic     string
 	Partition topology.Partition
 	From, To  topology.Offset // To is exclusive
+	Removed   bool            // deleted by retention instead of damaged; only in a PollResult
+}
+
+// String returns "topic/partition:from-to".
+func (r LostRange) String() string {
+	return fmt.Sprintf("%s/%d:%d-%d", r.Topic, r.Partition, r.From, r.To)
 }

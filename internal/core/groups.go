@@ -57,6 +57,9 @@ type PollRequest struct {
 	Follow   bool // allow several results; requires Local and an Ack other than AckLast
 	// Paused lists partitions to leave out. A leader of an older release ignores it.
 	Paused []PartitionName
+	// MinTurn is how many records a partition gets before it must leave the rest of a response to the
+	// others. 0 selects a default.
+	MinTurn int
 
 	// The remaining fields apply to polls that one broker proxies to another.
 

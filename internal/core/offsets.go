@@ -89,6 +89,10 @@ type NackRequest struct {
 	Delay   string       `json:"delay,omitempty"`   // "" for the group's retry delay
 	Reason  string       `json:"reason,omitempty"`
 	Dead    bool         `json:"dead,omitempty"` // use up the remaining deliveries
+
+	// With Dead, these describe the failure in the dead letter. Both are optional.
+	Attempts int               `json:"-"` // including those that the consumer made by itself
+	Failure  *topology.Failure `json:"-"`
 }
 
 // NackRecord identifies one record of a NackRequest.

@@ -16,7 +16,9 @@ func (ad *Admin) ExportOffsets(ctx context.Context, yield func(group string, top
 	return ad.cfg.Store.Export(ctx, func(group string, log topology.LogID, e offsets.Entry, retries []*offsets.Retry) {
 		o := manifest.Offset{Partition: log.Partition, Offset: e.Offset}
 		for _, r := range retries {
-			o.Retries = append(o.Retries, manifest.Retry(*r))
+			o.Retries = append(o.Retries, manifest.Retry{
+				Offset: r.Offset, Deliveries: r.Deliveries, Due: r.Due, FailedAt: r.FailedAt, Done: r.Done, Reason: r.Reason,
+			})
 		}
 		yield(group, log.Topic, o)
 	})

@@ -23,6 +23,11 @@ type Retry struct {
 	FailedAt   int64  // time of the last failure, ms since the epoch
 	Done       bool   // settled; kept so that reads skip it until the committed offset passes it
 	Reason     string // of the last failure
+
+	// A record can be given up early, which raises Deliveries to the group's limit. These fields then
+	// describe it in its dead letter. They are not stored, so a later leader reports Deliveries.
+	Attempts int
+	Failure  *topology.Failure
 }
 
 // NextDelivery returns the delivery count to report. It is at least 2, even after a redeliver
@@ -295,7 +300,7 @@ func (r *Retry) settled(committed topology.Offset) *Retry {
 		return nil
 	}
 	done := *r
-	done.Done, done.Reason = true, ""
+	done.Done, done.Reason, done.Failure = true, "", nil
 	return &done
 }
 

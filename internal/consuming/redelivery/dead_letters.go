@@ -94,7 +94,8 @@ func (s *Scheduler) writeDeadLetter(ctx context.Context, w offsets.RetryQueue, r
 
 	set, _ := s.cfg.Settings.Get(w.Group)
 	letter := deadletter.Letter{
-		Group: w.Group, Topic: &t, Partition: p, Offset: r.Offset, Record: &record, Deliveries: r.Deliveries, Reason: r.Reason, FailedAt: r.FailedAt,
+		Group: w.Group, Topic: &t, Partition: p, Offset: r.Offset, Record: &record,
+		Deliveries: cmp.Or(r.Attempts, r.Deliveries), Reason: r.Reason, FailedAt: r.FailedAt, Failure: r.Failure,
 	}
 	if r.Deliveries < set.MaxDeliveries {
 		letter.Reason = "retention expired before redelivery; last failure: " + cmp.Or(r.Reason, "no reason given")

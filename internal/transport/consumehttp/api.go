@@ -21,10 +21,19 @@ const (
 	pollIDHeader   = "Skein-Poll-Id" // identifies the response in a later ack
 	ackHeader      = "Skein-Ack"     // result of the request's ack
 	damagedHeader  = "Skein-Damaged" // lost ranges: topic/partition:from-to, to exclusive
+	skippedHeader  = "Skein-Skipped" // ranges that retention has deleted, likewise but on one line
 	rejectedHeader = "Skein-Refused" // rejected commits: topic/partition
 	verifyHeader   = "Skein-Verify"  // "client" sets core.Encoding.ClientVerifies
 	// assignmentHeader changes when the consumer's assignment does.
 	assignmentHeader = "Skein-Assignment"
+)
+
+// Optional request headers. Released brokers reject unknown body fields, and warn about unknown
+// parameters and about unknown headers that start with "Skein-".
+const (
+	minTurnHeader  = "Poll-Min-Turn" // core.PollRequest.MinTurn
+	attemptsHeader = "Nack-Attempts" // core.NackRequest.Attempts
+	locationHeader = "Nack-Location" // where the record has failed, percent-encoded
 )
 
 // maxBodyBytes limits the body of a registration, commit or nack.
@@ -113,7 +122,10 @@ func parseLimits(q url.Values) (l core.FetchLimits, err error) {
 
 // parseCount parses a positive integer parameter. It returns 0 if the parameter is absent.
 func parseCount(q url.Values, name string) (int, error) {
-	v := q.Get(name)
+	return parsePositive(name, q.Get(name))
+}
+
+func parsePositive(name, v string) (int, error) {
 	if v == "" {
 		return 0, nil
 	}

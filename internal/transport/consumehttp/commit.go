@@ -38,6 +38,11 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	if err != nil {
 		return err
 	}
+	isPeer := httpd.CallerOf(r).Via != nil
+	if !isPeer && !fitsHeaders(rejected) {
+		rejectPartitions(w, rejected)
+		return nil
+	}
 	for _, name := range rejected {
 		w.Header().Add(rejectedHeader, name)
 	}
@@ -45,6 +50,30 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// Limits of the rejectedHeader lines of a response. Python's http.client accepts 100 headers, and
+// nginx 4 KiB of them.
+const (
+	maxRejectedLines = 80
+	maxRejectedBytes = 3 << 10
+)
+
+func fitsHeaders(rejected []string) bool {
+	size := 0
+	for _, name := range rejected {
+		size += len(rejectedHeader+": \r\n") + len(name)
+	}
+	return len(rejected) <= maxRejectedLines && size <= maxRejectedBytes
+}
+
+// rejectPartitions lists rejected partitions in the body. The status cannot be a success, because a
+// client that reads only the headers would take the missing partitions for committed.
+func rejectPartitions(w http.ResponseWriter, rejected []string) {
+	w.Header().Set(httpd.ReasonHeader, "partitions-refused")
+	w.Header().Set(rejectedHeader, rejected[0])
+	detail := fmt.Sprintf("the records of %d partitions were revoked and will be redelivered; other partitions are not affected", len(rejected))
+	httpd.RefuseWith(w, http.StatusConflict, detail, map[string]any{"refused": rejected})
 }
 
 // checkExclusive validates a request that releases or checks records instead of committing them.

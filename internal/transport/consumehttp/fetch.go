@@ -54,7 +54,9 @@ func (a *API) handleFetch(w http.ResponseWriter, r *http.Request, q url.Values) 
 		h := w.Header()
 		h.Set("Cache-Control", "no-store")
 		h.Set(nextHeader, strconv.FormatInt(int64(res.Next), 10))
-		setDamaged(h, res.Damaged)
+		for _, lost := range res.Damaged {
+			h.Add(damagedHeader, lost.String())
+		}
 		if !res.Proxied && res.ContentType == codec.JSONType {
 			res.Parts = slices.Insert(res.Parts, 0, codec.FetchHeader(&req, res))
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -27,12 +28,29 @@ func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) e
 		httpd.WarnIfMillis(w, "delay", record.Delay)
 	}
 	n.Ack = cmp.Or(n.Ack, q.Get("ack"))
+	if n.Attempts, err = parsePositive(attemptsHeader, r.Header.Get(attemptsHeader)); err != nil {
+		return err
+	}
+	n.Failure = topology.NewFailure(httpd.DecodedHeader(r, httpd.WorkerHeader), httpd.DecodedHeader(r, locationHeader), "")
 	if err := a.cfg.Offsets.Nack(r.Context(), httpd.CallerOf(r), consumerOf(r, q), n); err != nil {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+// nackHeaders passes on the fields of n that the body cannot have.
+func nackHeaders(n *core.NackRequest) http.Header {
+	h := http.Header{}
+	if n.Attempts > 0 {
+		h.Set(attemptsHeader, strconv.Itoa(n.Attempts))
+	}
+	if n.Failure != nil {
+		h.Set(httpd.WorkerHeader, url.PathEscape(n.Failure.Worker))
+		h.Set(locationHeader, url.PathEscape(n.Failure.Location))
+	}
+	return h
 }
 
 const nackUsage = `expected {"ack":"<Skein-Poll-Id>","records":[{"topic":"t","partition":0,"offset":1}],"delay":"5s","reason":"why"}`

@@ -48,11 +48,15 @@ func (c PeerClient) Poll(ctx context.Context, to topology.Ordinal, r core.PollRe
 	if sent := r.OnSent; sent != nil {
 		ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteRequest: func(httptrace.WroteRequestInfo) { sent() }})
 	}
-	a, err := c.roundTrip(ctx, to, http.MethodPost, "/v1/consumer/poll", q, r.Encoding.MediaType, nil, reserve)
+	header := accepting(r.Encoding.MediaType)
+	if r.MinTurn > 0 {
+		header.Set(minTurnHeader, strconv.Itoa(r.MinTurn))
+	}
+	a, err := c.roundTrip(ctx, to, http.MethodPost, "/v1/consumer/poll", q, header, nil, reserve)
 	if err != nil {
 		return core.PollResult{}, err
 	}
-	res := core.PollResult{ID: a.header.Get(pollIDHeader), Ack: core.AckResult(a.header.Get(ackHeader)), Damaged: a.damaged()}
+	res := core.PollResult{ID: a.header.Get(pollIDHeader), Ack: core.AckResult(a.header.Get(ackHeader)), Damaged: parseLost(a.header)}
 	switch a.status {
 	case http.StatusOK:
 		res.Outcome, res.Payload = core.PollRecords, a.payload()
@@ -72,25 +76,25 @@ func (c PeerClient) Commit(ctx context.Context, to topology.Ordinal, r core.Comm
 	q := url.Values{}
 	encodeAck(q, r.Consumer, r.Ack)
 	if r.Part.IsWhole() {
-		return c.settle(ctx, to, "commit", q, nil)
+		return c.settle(ctx, to, "commit", q, nil, nil)
 	}
-	return c.settle(ctx, to, "commit", q, r.Part)
+	return c.settle(ctx, to, "commit", q, nil, r.Part)
 }
 
 // Nack proxies a nack.
 func (c PeerClient) Nack(ctx context.Context, to topology.Ordinal, consumer core.Consumer, r core.NackRequest) error {
-	_, err := c.settle(ctx, to, "nack", url.Values{"consumerId": {consumer.ID}}, r)
+	_, err := c.settle(ctx, to, "nack", url.Values{"consumerId": {consumer.ID}}, nackHeaders(&r), r)
 	return err
 }
 
-func (c PeerClient) settle(ctx context.Context, to topology.Ordinal, op string, q url.Values, request any) (rejected []string, err error) {
+func (c PeerClient) settle(ctx context.Context, to topology.Ordinal, op string, q url.Values, header http.Header, request any) (rejected []string, err error) {
 	var body []byte
 	if request != nil {
 		if body, err = json.Marshal(request); err != nil {
 			return nil, err
 		}
 	}
-	a, err := c.roundTrip(ctx, to, http.MethodPost, "/v1/consumer/"+op, q, "", body, nil)
+	a, err := c.roundTrip(ctx, to, http.MethodPost, "/v1/consumer/"+op, q, header, body, nil)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%s: %w", op, err)
@@ -109,7 +113,7 @@ func (c PeerClient) Fetch(ctx context.Context, to topology.Ordinal, r core.Fetch
 	encodeDecode(q, r.Encoding)
 	q.Set(topicIDParam, r.Topic.ID.String()) // the peer may know a newer topic of this name
 	path := fmt.Sprintf("/v1/topic/%s/partitions/%d/records", r.Topic.Name, r.Partition)
-	a, err := c.roundTrip(ctx, to, http.MethodGet, path, q, r.Encoding.MediaType, nil, reserve)
+	a, err := c.roundTrip(ctx, to, http.MethodGet, path, q, accepting(r.Encoding.MediaType), nil, reserve)
 	if err != nil {
 		return core.FetchResult{}, err
 	}
@@ -117,7 +121,7 @@ func (c PeerClient) Fetch(ctx context.Context, to topology.Ordinal, r core.Fetch
 		return core.FetchResult{}, a
 	}
 	next, err := strconv.ParseInt(a.header.Get(nextHeader), 10, 64)
-	return core.FetchResult{Payload: a.payload(), Next: topology.Offset(next), Damaged: a.damaged(), Proxied: true}, err
+	return core.FetchResult{Payload: a.payload(), Next: topology.Offset(next), Damaged: parseLost(a.header), Proxied: true}, err
 }
 
 // ListOffsets asks a peer where a stream starts. On this route, FromEnd always means the very end.
@@ -131,7 +135,7 @@ func (c PeerClient) ListOffsets(ctx context.Context, to topology.Ordinal, t topo
 	} else if start.Kind != core.FromEnd {
 		encodeStart(q, start)
 	}
-	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&t), q, "", nil, nil)
+	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&t), q, nil, nil, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +155,7 @@ func (c PeerClient) FetchEvents(ctx context.Context, to topology.Ordinal, r core
 	q.Set(positionParam, id.String())
 	encodeFilter(q, r.Encoding)
 	encodeDecode(q, r.Encoding)
-	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&r.Topic), q, "", nil, reserve)
+	a, err := c.roundTrip(ctx, to, http.MethodGet, streamPath(&r.Topic), q, nil, nil, reserve)
 	if err != nil {
 		return nil, err
 	}

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -23,15 +24,13 @@ const maxPeerResponse = 256 << 20
 
 // roundTrip sends a request to a peer and reads the whole response. If reserve is set, it must
 // accept the size of a successful response before the body is read.
-func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method, path string, q url.Values, accept string, body []byte, reserve func(int) error) (*peerResponse, error) {
+func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method, path string, q url.Values, header http.Header, body []byte, reserve func(int) error) (*peerResponse, error) {
 	target := (&url.URL{Path: path, RawQuery: q.Encode()}).String()
 	req, err := http.NewRequestWithContext(ctx, method, target, bytes.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	if accept != "" {
-		req.Header.Set("Accept", accept)
-	}
+	maps.Copy(req.Header, header)
 	resp, err := c.Transport.Forward(ctx, peer, req)
 	if err != nil {
 		return nil, fmt.Errorf("forward to broker %d: %w: %w", peer, topology.ErrUnavailable, err)
@@ -53,6 +52,15 @@ func (c PeerClient) roundTrip(ctx context.Context, peer topology.Ordinal, method
 		return nil, fmt.Errorf("response from broker %d: %w: %w", peer, topology.ErrUnavailable, err)
 	}
 	return &peerResponse{resp.StatusCode, resp.Header, b}, nil
+}
+
+// accepting returns the headers of a request for a media type, which may be empty.
+func accepting(mediaType string) http.Header {
+	h := http.Header{}
+	if mediaType != "" {
+		h.Set("Accept", mediaType)
+	}
+	return h
 }
 
 // readPeerBody reads at most maxPeerResponse+1 bytes, into an exactly sized buffer if the length is
@@ -77,18 +85,6 @@ func (a *peerResponse) Error() string { return a.asError().Error() }
 
 func (a *peerResponse) payload() core.Payload {
 	return codec.Passthrough(a.header.Get("Content-Type"), a.body)
-}
-
-// damaged is the inverse of setDamaged.
-func (a *peerResponse) damaged() (ranges []core.LostRange) {
-	for _, v := range a.header.Values(damagedHeader) {
-		topic, rest, _ := strings.Cut(v, "/")
-		d := core.LostRange{Topic: topic}
-		if _, err := fmt.Sscanf(rest, "%d:%d-%d", &d.Partition, &d.From, &d.To); err == nil {
-			ranges = append(ranges, d)
-		}
-	}
-	return ranges
 }
 
 func (a *peerResponse) copyTo(w http.ResponseWriter) {

@@ -24,6 +24,9 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	}
 	caller, accept := httpd.CallerOf(r), firstType(r.Header.Get("Accept"))
 	req.Consumer = consumerOf(r, q)
+	if req.MinTurn, err = parsePositive(minTurnHeader, r.Header.Get(minTurnHeader)); err != nil {
+		return err
+	}
 	decode, _ := parseBool(q, decodeParam, false)
 	raw, _ := parseBool(q, rawParam, false)
 	// Generated clients choose their own Accept header, and drop the headers of a response.
@@ -190,9 +193,6 @@ func (a *API) selectEncoding(accept string, q *core.PollRequest) {
 	}
 }
 
-// maxDamagedRanges limits the ranges that a poll reports. The broker's log has the rest.
-const maxDamagedRanges = 20
-
 func setPollHeaders(h http.Header, p *core.PollResult) {
 	h.Set("Cache-Control", "no-store")
 	if p.Ack != "" {
@@ -202,17 +202,7 @@ func setPollHeaders(h http.Header, p *core.PollResult) {
 		h.Set(pollIDHeader, p.ID)
 	}
 	h.Set(assignmentHeader, strconv.FormatUint(p.Assignment, 16))
-	setDamaged(h, p.Damaged[:min(len(p.Damaged), maxDamagedRanges)])
-}
-
-func setDamaged(h http.Header, ranges []core.LostRange) {
-	for _, d := range ranges {
-		h.Add(damagedHeader, formatDamaged(d))
-	}
-}
-
-func formatDamaged(d core.LostRange) string {
-	return fmt.Sprintf("%s/%d:%d-%d", d.Topic, d.Partition, d.From, d.To)
+	reportLost(p.Damaged, h.Add)
 }
 
 // writeEmptyPoll responds with 204 and, depending on the outcome, a retry delay and a reason.

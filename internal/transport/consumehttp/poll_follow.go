@@ -45,9 +45,7 @@ func (d *deliveryWriter) write(p *core.PollResult) (int, error) {
 	if p.Ack != "" {
 		b = fmt.Appendf(b, "\n%s: %s", ackHeader, p.Ack)
 	}
-	for _, r := range p.Damaged[:min(len(p.Damaged), maxDamagedRanges)] {
-		b = fmt.Appendf(b, "\n%s: %s", damagedHeader, formatDamaged(r))
-	}
+	reportLost(p.Damaged, func(name, value string) { b = fmt.Appendf(b, "\n%s: %s", name, value) })
 	size := p.Len()
 	binary.BigEndian.PutUint32(b, uint32(time.Since(d.began).Milliseconds()))
 	binary.BigEndian.PutUint32(b[4:], uint32(len(b)-deliveryPrefixBytes))

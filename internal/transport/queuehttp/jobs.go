@@ -2,7 +2,6 @@ package queuehttp
 
 import (
 	"errors"
-	"net"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -16,20 +15,6 @@ import (
 )
 
 const defaultListedJobs = 100
-
-// workerName returns the name that a receive gives in a header, or else the client's address. Older
-// brokers ignore a header, but would reject a parameter.
-func workerName(r *http.Request) string {
-	name := r.Header.Get("Skein-Worker")
-	if name == "" {
-		host, _, _ := net.SplitHostPort(r.RemoteAddr) // empty if it has none
-		return host
-	}
-	if decoded, err := url.PathUnescape(name); err == nil {
-		name = decoded
-	}
-	return topology.WorkerName(name)
-}
 
 func (a *API) getJob(w http.ResponseWriter, r *http.Request) error {
 	id, options, err := readJobRequest(w, r, "raw", "decode")

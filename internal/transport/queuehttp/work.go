@@ -42,7 +42,7 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	req.MustExist = !create
-	req.Worker = workerName(r)
+	req.Worker = httpd.WorkerName(r)
 	req.Acks = options[ackOption]
 	req.AsyncAcks = prefersAsync(r.Header)
 	return a.Queues.Receive(r.Context(), httpd.CallerOf(r), req, func(res *core.ReceiveResult) (int, error) {
