@@ -1431,6 +1431,12 @@ paths:
             client must verify them, and omit this header after a mismatch. Other values are ignored. See
             docs/internals/formats.md.
           schema: { type: string, example: client }
+        - name: Poll-Min-Turn
+          in: header
+          description: >-
+            The partitions that have a backlog share a response. Each gets at least this many records before the
+            next one's turn. The default is 1. With `ahead` it is `maxRecords`, or else 500.
+          schema: { type: integer, minimum: 1 }
       responses:
         "200":
           description: >-
@@ -1441,6 +1447,7 @@ paths:
             Skein-Assignment: { $ref: "#/components/headers/Assignment" }
             Skein-Ack: { $ref: "#/components/headers/Ack" }
             Skein-Damaged: { $ref: "#/components/headers/Damaged" }
+            Skein-Skipped: { $ref: "#/components/headers/Skipped" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
           content:
             application/vnd.skein.poll+json:
@@ -1475,6 +1482,7 @@ paths:
             Skein-Assignment: { $ref: "#/components/headers/Assignment" }
             Skein-Ack: { $ref: "#/components/headers/Ack" }
             Skein-Damaged: { $ref: "#/components/headers/Damaged" }
+            Skein-Skipped: { $ref: "#/components/headers/Skipped" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
@@ -1523,7 +1531,9 @@ paths:
         "409":
           description: >-
             The consumer is not registered, the response is no longer open, or another member or
-            connection now owns the partitions.
+            connection now owns the partitions. With `Skein-Reason: partitions-refused`, more partitions were
+            refused than headers can list (80, or 3 KiB). The problem's `refused` then lists them, and the
+            others were committed.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -1552,6 +1562,18 @@ paths:
         - name: ack
           in: query
           description: The poll ID or stream event ID, if the body has no `ack`.
+          schema: { type: string }
+        - name: Nack-Attempts
+          in: header
+          description: With `dead`, the number of failures that the dead letter reports. The default is the number of nacks.
+          schema: { type: integer, minimum: 1 }
+        - name: Nack-Location
+          in: header
+          description: With `dead`, the line at which the record failed, percent-encoded. It is cut to 256 bytes.
+          schema: { type: string }
+        - name: Skein-Worker
+          in: header
+          description: With `dead`, the consumer's host, percent-encoded. It is cut to 128 bytes.
           schema: { type: string }
       requestBody:
         required: false
@@ -1589,8 +1611,20 @@ paths:
       description: |
         Resets the consumer's idle timer without committing or releasing records. A consumer that is identified by id
         may send it to any broker. Send it at least three times per idle timeout.
+
+        A body replaces the consumer's report of the records that it fails on or is stuck in. A report lasts for
+        30 seconds. An invalid body is ignored with a warning.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
+        - name: Skein-Worker
+          in: header
+          description: The host that a report names, percent-encoded. The default is the client's IP address.
+          schema: { type: string }
+      requestBody:
+        required: false
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/BlockedReport" }
       responses:
         "204":
           description: The consumer is still a member.
@@ -1601,6 +1635,8 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409": { $ref: "#/components/responses/NotRegistered" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
         "500": { $ref: "#/components/responses/Internal" }
         "503": { $ref: "#/components/responses/Unavailable" }
@@ -2557,6 +2593,67 @@ paths:
         "404": { $ref: "#/components/responses/NotFound" }
         "410":
           description: The record is no longer stored.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/groups/{group}/blocked:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+    get:
+      operationId: listBlockedRecords
+      tags: [groups]
+      summary: List the records that a group's members fail on or are stuck in.
+      description: |
+        Returns what the members of a native group have reported with their heartbeats. Topics that the caller
+        may not read are left out. An unknown group has no reports.
+      responses:
+        "200":
+          description: The records, ordered by topic and partition.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/BlockedList" }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/groups/{group}/skip:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+    post:
+      operationId: skipRecord
+      tags: [groups]
+      summary: Make a native group give up one record.
+      description: |
+        The members may keep running. The partition's unacknowledged records are revoked, and are delivered again
+        without this one. The record must be at the committed offset, be delivered to a member, or await a retry.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/SkipRecord" }
+      responses:
+        "204": { description: The skip is durable. A dead letter is written afterwards. }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409":
+          description: The group has already passed the record, or has not received it. Nothing has changed.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "410":
+          description: The partition has no record at this offset.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -4647,6 +4744,11 @@ components:
         Records skipped because they are damaged or missing on disk, as `topic/partition:from-to` with `to`
         exclusive. Repeatable.
       schema: { type: string }
+    Skipped:
+      description: >-
+        Offsets that retention deleted before the group read them, as `topic/partition:from-to` with `to`
+        exclusive, separated by commas.
+      schema: { type: string }
     NoStore:
       schema: { type: string, const: no-store }
 
@@ -6108,6 +6210,57 @@ components:
         deadLetterTopic: { type: [string, "null"] }
         countTimeouts: { type: [boolean, "null"] }
       additionalProperties: false
+    BlockedReport:
+      type: object
+      properties:
+        blocked:
+          description: The first 32 are kept, if they are of the consumer's topics. An empty list ends a report.
+          type: array
+          items:
+            type: object
+            required: [topic, partition, offset]
+            properties:
+              topic: { type: string }
+              partition: { type: integer, minimum: 0 }
+              offset: { type: integer, format: int64, minimum: 0 }
+              records: { type: integer, default: 1, description: The size of the batch that starts at `offset`. }
+              attempts: { type: integer, default: 1, description: Including a running one. }
+              elapsedMs: { type: integer, format: int64, description: Since the first attempt began. }
+              error: { type: string, description: "The last failure, if there was one. It is cut to 1,024 bytes." }
+              location: { type: string, description: The line of code. It is cut to 256 bytes. }
+    BlockedList:
+      type: object
+      required: [blocked]
+      properties:
+        blocked:
+          type: array
+          items: { $ref: "#/components/schemas/BlockedRecord" }
+        incomplete:
+          type: boolean
+          description: "Reports may be missing, because a broker is unreachable, older or short of space."
+    BlockedRecord:
+      type: object
+      required: [topic, partition, offset, records, attempts, since, member, host]
+      properties:
+        topic: { type: string }
+        partition: { type: integer }
+        offset: { type: integer, format: int64 }
+        records: { type: integer, description: The size of the batch that starts at `offset`. }
+        attempts: { type: integer, description: Including a running one. }
+        since: { type: string, format: date-time, description: When the first attempt began. }
+        error: { type: string, description: The last failure. Absent if the first call is still running. }
+        location: { type: string, description: The line of code. }
+        member: { type: string }
+        host: { type: string }
+    SkipRecord:
+      type: object
+      required: [topic, partition, offset]
+      additionalProperties: false
+      properties:
+        topic: { type: string }
+        partition: { type: integer, minimum: 0 }
+        offset: { type: integer, format: int64, minimum: 0 }
+        deadLetter: { type: boolean, default: false, description: Also copy the record to the group's dead-letter topic. }
     Redeliver:
       type: object
       required: [topic, partition, offset]

@@ -118,6 +118,7 @@ func (w *testBroker) open() {
 func (w *testBroker) router(s *Service) http.Handler {
 	cfg, r := w.http, httpd.NewRouter()
 	cfg.Groups, cfg.Offsets, cfg.Fetcher, cfg.Streams = s.Coordinator, s.Coordinator, s.reads, s.Streamer
+	cfg.Blocked = s.Coordinator
 	consumehttp.New(cfg).Register(r)
 	return r
 }

@@ -4,13 +4,14 @@ import (
 	"cmp"
 	"context"
 
+	"github.com/skeinmq/skein/internal/consuming/blocked"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Coordinator implements core.Groups and core.Offsets. It finds the session of a request and
-// decides whether this broker serves it alone or with its peers.
+// Coordinator implements core.Groups, core.Offsets and core.BlockedRecords. It finds the session of a
+// request and decides whether this broker serves it alone or with its peers.
 type Coordinator struct {
 	*env
 	assigner   *assigner
@@ -21,6 +22,7 @@ type Coordinator struct {
 	acks       *ackRouter
 	proxy      *pollProxy
 	admin      *groupadmin.Admin
+	blocked    *blocked.Service
 }
 
 // Join implements core.Groups.

@@ -20,6 +20,7 @@
 // The packages below it know nothing of sessions or of the lock.
 //
 //	groupadmin   describe, seek, delete and lag
+//	blocked      members' reports of failing records, and skips
 //	redelivery   due retries; it writes dead letters with package deadletter
 //	groupstate   settings, accounting and expiry
 //	offsets      storage of committed offsets and retries
@@ -33,7 +34,7 @@
 //     the following steps at each leader.
 //  2. dispatcher.applyAck commits or releases the previous response. Service.Run flushes such commits.
 //  3. A collector claims each ready partition under group.mu, reads it without the lock, and
-//     records the delivery if the claim still holds.
+//     records the delivery if the claim still holds. The partitions share the response (poll_share.go).
 //  4. dispatcher.respond checks the lease again and passes the response to the transport.
 //  5. A following poll repeats steps 3 and 4 for a short time (poll_follow.go).
 //

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/consuming/blocked"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
@@ -58,6 +59,7 @@ type Service struct {
 	peers      *forwarder
 	acks       *ackRouter
 	proxy      *pollProxy
+	blocked    *blocked.Service
 	expiry     *groupstate.Expirer
 }
 
@@ -122,9 +124,13 @@ func New(cfg Config) (*Service, error) {
 		env: e, commits: s.commits, probes: s.probes, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers, groupStreams: map[string]*groupStream{},
 	}
+	s.blocked = blocked.New(blocked.Config{
+		Cluster: cfg.Cluster, Calls: calls, Store: e.store, State: state, Members: s.members,
+		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Registerer: cfg.Registerer,
+	})
 	s.Coordinator = &Coordinator{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
-		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, admin: s.Admin,
+		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, admin: s.Admin, blocked: s.blocked,
 	}
 	s.Holder = &Holder{env: e, commits: s.commits, members: s.members}
 	s.commits.events, e.calls = s.Streamer, s.defineCalls(calls)
@@ -190,6 +196,7 @@ func (s *Service) Run(ctx context.Context) error {
 			bound = time.Now()
 		case <-sweep.C:
 			s.members.expireIdle()
+			s.blocked.Expire()
 			s.assigner.rebalanceAfterUpgrade(s.members)
 			s.binder.bindNew(ctx)
 			s.store.Compact(ctx)

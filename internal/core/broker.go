@@ -9,6 +9,7 @@ type Broker struct {
 	Streams  Streams
 	Groups   Groups
 	Offsets  Offsets
+	Blocked  BlockedRecords
 	Metadata Metadata
 
 	Queues      Queues

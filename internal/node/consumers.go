@@ -46,7 +46,7 @@ func (n *node) makeConsumers() (err error) {
 
 func (n *node) consumerAPI() *consumehttp.API {
 	return consumehttp.New(consumehttp.Config{
-		Groups: n.core.Groups, Offsets: n.core.Offsets, Fetcher: n.core.Fetcher, Streams: n.core.Streams,
+		Groups: n.core.Groups, Offsets: n.core.Offsets, Fetcher: n.core.Fetcher, Streams: n.core.Streams, Blocked: n.core.Blocked,
 		NewDecoder: n.decoder.ForResponse, FeatureLevel: n.featureLevel,
 		Compress: n.cfg.PollCompression == "zstd", MaxIdleTimeout: n.cfg.ConsumerIdleTimeout,
 	})

@@ -22,7 +22,7 @@ func (n *node) makeCore() (err error) {
 	n.core = core.Broker{
 		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue, currentGroups{n.admin, n}),
 		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,
-		Fetcher: n.reads, Streams: n.consumers.Streamer,
+		Fetcher: n.reads, Streams: n.consumers.Streamer, Blocked: n.consumers.Coordinator,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups, ShareGroups: n.shareGroups,
 		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.groupsAndQueues(), n}, ClusterAdmin: n.admin,

@@ -147,8 +147,8 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
 		Security: n.core.SecurityAdmin, Links: n.links, Restore: n.restoreReceiver(), Transactions: n.core.Transactions,
 		Standbys: n.standbyExporter(), Backups: backupView{n}, Members: n.members, Forward: n.proxy, OpenAPI: api.OpenAPI,
-		CheckBrokerList: n.members.CheckCurrent,
-		Gatherer:        n.registry, Pprof: n.cfg.Pprof, Logger: n.component("admin"),
+		CheckBrokerList: n.members.CheckCurrent, Blocked: n.core.Blocked,
+		Gatherer: n.registry, Pprof: n.cfg.Pprof, Logger: n.component("admin"),
 	}
 	adminAPI.Register(client)
 	adminAPI.RegisterMetrics(metrics)

@@ -66,6 +66,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Streams:       streams{g, b.Streams},
 		Groups:        members,
 		Offsets:       members,
+		Blocked:       blockedRecords{g, b.Blocked, members},
 		Queues:        queues{g, b.Queues, b.Fetcher},
 		DeadLetters:   deadLetters{g, b.DeadLetters, b.Queues},
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},

@@ -19,6 +19,7 @@ type API struct {
 	Metadata core.Metadata
 	Topics   core.TopicAdmin
 	Groups   core.GroupAdmin
+	Blocked  core.BlockedRecords
 	Cluster  core.ClusterAdmin
 	Security core.SecurityAdmin
 	Links    report.Admin
@@ -56,6 +57,8 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("GET /v1/groups/{group}/config", handle(a.groupSettings))
 	r.HandleFunc("PATCH /v1/groups/{group}/config", handle(a.patchGroup))
 	r.HandleFunc("POST /v1/groups/{group}/redeliver", handle(a.redeliver))
+	r.HandleFunc("GET /v1/groups/{group}/blocked", handle(a.listBlocked))
+	r.HandleFunc("POST /v1/groups/{group}/skip", handle(a.skipRecord))
 
 	r.HandleFunc("GET /v1/transactions", handle(a.listTransactions))
 	r.HandleFunc("GET /v1/transactions/{id}", handle(a.describeTransaction))

@@ -39,12 +39,13 @@ const (
 // maxBodyBytes limits the body of a registration, commit or nack.
 const maxBodyBytes = 1 << 20
 
-// Config configures an API. The four services are required.
+// Config configures an API. The five services are required.
 type Config struct {
 	Groups  core.Groups
 	Offsets core.Offsets
 	Fetcher core.Fetcher
 	Streams core.Streams
+	Blocked core.BlockedRecords
 
 	NewDecoder   func() core.RecordDecoder    // serves decode=true; nil rejects it
 	FeatureLevel func() topology.FeatureLevel // required for decode, raw and stream filters

@@ -68,6 +68,9 @@ func (a *API) handleHeartbeat(w http.ResponseWriter, r *http.Request, q url.Valu
 	if err != nil {
 		return err
 	}
+	if err := a.reportBlocked(w, r, consumerOf(r, q)); err != nil { // a report only informs
+		httpd.Warn(w, "the body was ignored: "+err.Error())
+	}
 	w.Header().Set(assignmentHeader, strconv.FormatUint(assignment, 16))
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusNoContent)

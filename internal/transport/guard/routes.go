@@ -132,6 +132,8 @@ var Routes = map[string]Permission{
 	"PATCH /v1/groups/{group}/config":   group(core.OpAlter),
 	"POST /v1/groups/{group}/seek":      group(core.OpRead),
 	"POST /v1/groups/{group}/redeliver": group(core.OpRead),
+	"GET /v1/groups/{group}/blocked":    group(core.OpDescribe),
+	"POST /v1/groups/{group}/skip":      group(core.OpRead),
 	"DELETE /v1/groups/{group}":         group(core.OpDelete),
 
 	"DELETE /v1/groups/{group}/topics/{topic}": group(core.OpDelete),

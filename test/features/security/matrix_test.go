@@ -67,6 +67,7 @@ var routeSamples = map[string]struct {
 	"PATCH /v1/groups/{group}/config":          {body: "{}"},
 	"POST /v1/groups/{group}/seek":             {body: `{"topic":"app","to":"latest"}`},
 	"POST /v1/groups/{group}/redeliver":        {body: `{"topic":"app-missing","partition":0,"offset":0}`, status: 404},
+	"POST /v1/groups/{group}/skip":             {body: `{"topic":"app-missing","partition":0,"offset":0}`, status: 404},
 	"GET /v1/transactions/{id}":                {status: 404},
 	"POST /v1/transactions/{id}/abort":         {status: 404},
 	"POST /v1/cluster/recover":                 {body: unknownDisk, status: 400}, // after listing the logs of peers
