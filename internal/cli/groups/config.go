@@ -20,6 +20,9 @@ func (a commands) groupsConfigCommand() *cobra.Command {
 		Long: `Show or change how a group handles nacked records: the delivery limit, the retry
 backoff and the dead-letter topic. The value "default" resets a setting.
 
+The libraries' consume functions do not nack. They retry a failing record in
+place, with the limit and the backoff that the program sets.
+
 With --count-timeouts, a session timeout or consumer crash also counts as a failed
 delivery. The unacknowledged records are redelivered in smaller batches until the
 one that causes the failure is isolated, and only that one is dead-lettered.`,
@@ -81,6 +84,9 @@ one that causes the failure is isolated, and only that one is dead-lettered.`,
 			}
 			if err != nil {
 				return command.Explain(err, "group "+args[0])
+			}
+			if limit, _ := patch["maxDeliveries"].(int); limit > 0 {
+				a.Notef("Note: this limit counts nacks. A library's consume retries in place instead; limit that with its max attempts option.")
 			}
 			if asJSON {
 				return a.PrintJSON(raw)

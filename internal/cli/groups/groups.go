@@ -35,6 +35,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 its topics, and the group has one committed offset per partition.
 For work queues, see 'broker queues'.`,
 		a.groupsListCommand(), a.groupsDescribeCommand(), a.groupsLagCommand(), a.groupsSeekCommand(), a.groupsConfigCommand(), a.groupsDLQCommand(), a.groupsDeleteCommand())
+	c.AddCommand(a.groupsBlockedCommand(), a.groupsSkipCommand())
 	c.Aliases = []string{"group"}
 	return c
 }
@@ -58,7 +59,7 @@ func (a commands) groupsDescribeCommand() *cobra.Command {
 		Use: "describe GROUP...", Short: "Show a group's members, committed offsets and lag",
 		Example: `  broker groups describe billing
   broker groups describe billing --json | jq '[.partitions[].lag] | add'`,
-	}, "group", (*apiclient.Client).Group, a.describeGroup)
+	}, "group", fetchDescription, a.printDescription)
 }
 
 func (a commands) describeGroup(group topology.GroupDetail) error {

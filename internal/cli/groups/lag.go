@@ -89,8 +89,18 @@ func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name stri
 	if err != nil {
 		return command.Snapshot{}, command.Explain(err, "group "+name)
 	}
+	var blocked blockedView
+	if g.Queue == nil {
+		blocked = fetchBlocked(ctx, client, name, g.Members)
+	}
 	g.Queue = nil // its counts are not printed, so --watch must not react to them
-	return command.Snapshot{JSON: raw, State: g, Print: func() error { return a.describeLag(g) }}, nil
+	show := func() error {
+		if err := a.describeLag(g); err != nil {
+			return err
+		}
+		return a.printBlocked(blocked, "\n")
+	}
+	return command.Snapshot{JSON: raw, State: []any{g, blocked.state()}, Print: show}, nil
 }
 
 func (a commands) describeLag(g apiclient.GroupLag) error {

@@ -106,6 +106,7 @@ func (c *Config) pages() []page {
 		{"/ui/group/members", "members", "Members", showMembers, nil},
 		{"/ui/group/delete", "members", "Members", showMembers, deleteGroup},
 		{"/ui/group/seek", "seek", "Seek", showSeek, seek},
+		{"/ui/group/skip", "group", "Lag", showGroup, skipRecord},
 		{"/ui/group/dead-letters", "dead-letters", "Dead letters", showDeadLetters, redeliver},
 		{"/ui/queues", "queues", "Queues", showQueues, nil},
 		{"/ui/queues/find", "find-job", "Find a job", showFoundJob, nil},

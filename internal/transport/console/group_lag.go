@@ -18,6 +18,7 @@ type groupView struct {
 	Troubled []lagRow // partitions that are not OK, worst first
 	Largest  int64    // lag of one partition
 
+	Blocked   blockedView
 	WorkQueue *queueView // nil for a consumer group
 }
 
@@ -58,6 +59,7 @@ func showGroup(r *request) (any, error) {
 	slices.SortStableFunc(rows, func(a, b lagRow) int { return cmp.Compare(b.Status, a.Status) })
 	v.Troubled = slices.DeleteFunc(slices.Clone(rows), func(p lagRow) bool { return p.Status <= lag.OK })
 	v.List = paginate(r, rows)
+	v.Blocked = loadBlocked(r, detail)
 	v.WorkQueue, err = loadQueue(r, g, detail)
 	return v, err
 }

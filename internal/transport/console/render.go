@@ -40,6 +40,8 @@ var notices = map[string]string{
 	"deleted":          "Deleted.",
 	"produced":         "Record produced.",
 	"moved":            "Offsets moved.",
+	"skipped":          "Record skipped. Its member continues within seconds, or when its running call has ended.",
+	"dead-lettered":    "Record dead-lettered. Its member continues within seconds, or when its running call has ended.",
 	"aborted":          "Transaction aborted.",
 	"changed":          "Saved.",
 	"redelivered":      "Record scheduled for redelivery.",

@@ -1,0 +1,72 @@
+package console
+
+import (
+	"fmt"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// maxBlockedRows keeps a failure of every partition from burying the rest of a group's page.
+const maxBlockedRows = 10
+
+// blockedView shows the records that a group's members fail on or are stuck in.
+type blockedView struct {
+	Rows       []blockedRow
+	More       int
+	Incomplete bool
+}
+
+type blockedRow struct{ topology.BlockedRecord }
+
+func (b blockedRow) URL() string { return recordURL(b.Topic, b.Partition, b.Offset) }
+
+func loadBlocked(r *request, g topology.GroupDetail) (v blockedView) {
+	isNative := g.Kafka == nil && g.Queue == nil
+	if !isNative || len(g.Members) == 0 {
+		return v
+	}
+	list, err := r.Broker.Blocked.ListBlocked(r.ctx, r.Caller, g.Name)
+	v.Incomplete = err != nil || list.Incomplete
+	for _, record := range list.Records[:min(len(list.Records), maxBlockedRows)] {
+		v.Rows = append(v.Rows, blockedRow{record})
+	}
+	v.More = len(list.Records) - len(v.Rows)
+	return v
+}
+
+func readSkip(r *request) (skip topology.SkipRequest, _ error) {
+	partition, err := r.number("partition", 32)
+	if err != nil {
+		return skip, err
+	}
+	offset, err := r.number("offset", 64)
+	if err != nil {
+		return skip, err
+	}
+	action := r.Get("do")
+	if action != "skip" && action != "dead-letter" {
+		return skip, core.Invalid("action %.40q: must be skip or dead-letter", action)
+	}
+	return topology.SkipRequest{
+		Topic: r.Get("topic"), Partition: topology.Partition(partition), Offset: topology.Offset(offset), DeadLetter: action == "dead-letter",
+	}, nil
+}
+
+func skipRecord(r *request) (string, error) {
+	skip, err := readSkip(r)
+	if err != nil {
+		return "", err
+	}
+	action, done := "Skip record", "skipped"
+	effect := "It will not be delivered to the group again."
+	if skip.DeadLetter {
+		action, done = "Dead-letter record", "dead-lettered"
+		effect = "It becomes a dead letter, which you can redeliver later."
+	}
+	question := fmt.Sprintf("%s will continue after offset %d of %s / %d. %s", r.Group(), skip.Offset, skip.Topic, skip.Partition, effect)
+	if err := r.confirm(action, question); err != nil {
+		return "", err
+	}
+	return link("/ui/group", "group", r.Group(), "done", done), r.Broker.Blocked.SkipRecord(r.ctx, r.Caller, r.Group(), skip)
+}
