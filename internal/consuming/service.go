@@ -165,6 +165,7 @@ func (s *Service) Run(ctx context.Context) error {
 	spreading.Go(func() { s.redelivery.Run(ctx) })
 	spreading.Go(func() { s.expiry.Run(ctx) })
 	spreading.Go(func() { s.ledger.Run(ctx) })
+	spreading.Go(func() { s.blocked.Run(ctx) })
 	defer spreading.Wait()
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()
@@ -196,7 +197,6 @@ func (s *Service) Run(ctx context.Context) error {
 			bound = time.Now()
 		case <-sweep.C:
 			s.members.expireIdle()
-			s.blocked.Expire()
 			s.assigner.rebalanceAfterUpgrade(s.members)
 			s.binder.bindNew(ctx)
 			s.store.Compact(ctx)

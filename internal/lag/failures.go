@@ -13,6 +13,8 @@ type Failures struct {
 	Streak      int64 `json:"n,omitempty"` // records that have failed since one last succeeded
 	First       int64 `json:"f,omitempty"` // times of the failures in the streak, Unix ms
 	Last        int64 `json:"l,omitempty"`
+	// Blocked means that the member reports a record that it retries in place, or is stuck in.
+	Blocked bool `json:"b,omitempty"`
 }
 
 // failingStreak is the number of consecutive failed records that stalls a group.
@@ -51,6 +53,9 @@ func (s *State) judgeFailures(g *group, list []PartitionStatus, now time.Time) {
 		out := &list[i]
 		f := g.topics[out.Topic][out.Partition].failures
 		out.Retries, out.DeadLetters = f.Retries, f.DeadLetters
+		if f.Blocked && standsStill(out) {
+			out.Cause = "a record blocks the handler; " + out.Cause
+		}
 		streak, status := f.Streak, OK
 		if streak > 0 && f.First >= succeeded {
 			if streak = total; total > 1 || total >= consumed {

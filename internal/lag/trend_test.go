@@ -185,3 +185,12 @@ func TestFailingPartitionDoesNotWaitForItsTurn(t *testing.T) {
 		t.Errorf("the failing partition is %s, and the next is %s", g.Partitions[5].Status, g.Partitions[6].Status)
 	}
 }
+
+func TestBlockedPartitionDoesNotWaitForItsTurn(t *testing.T) {
+	w := backlogged(12, 400)
+	w.stays(t, OK, 3*time.Minute)
+	w.state.Observe(Backlogs{[]Backlog{{Group: "g", Topic: "t", Partition: 5, Failures: Failures{Blocked: true}}}})
+	if g := w.stays(t, Err, time.Minute); g.Partitions[5].Status != Stall || g.Partitions[6].Status != OK {
+		t.Errorf("the blocked partition is %s, and the next is %s", g.Partitions[5].Status, g.Partitions[6].Status)
+	}
+}

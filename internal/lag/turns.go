@@ -39,7 +39,7 @@ func (s *State) judgeTurns(g *group, list []PartitionStatus, now time.Time) {
 			continue
 		}
 		p := g.topics[out.Topic][out.Partition]
-		if p.failures.Streak > 0 {
+		if p.failures.Streak > 0 || p.failures.Blocked {
 			continue
 		}
 		if members == nil {

@@ -128,7 +128,7 @@ func TestReportsAreBoundedAndEnd(t *testing.T) {
 		if got := m.list().Records; len(got) != 32 || got[0].Error != strings.Repeat("€", 341) {
 			t.Fatalf("got %d records, want 32 with truncated errors", len(got))
 		}
-		time.Sleep(32 * time.Second)
+		time.Sleep(36 * time.Second)
 		used := m.cluster.Broker(0).Metric(`skein_pool_used{pool="blocked_report_bytes"}`)
 		if got := m.list().Records; len(got) > 0 || used != 0 {
 			t.Errorf("%d old records remain, in %v bytes", len(got), used)
@@ -137,6 +137,27 @@ func TestReportsAreBoundedAndEnd(t *testing.T) {
 		m.Want(http.StatusOK, "POST /v1/consumer/goodbye?consumerId=c", "")
 		if got := m.list().Records; len(got) > 0 {
 			t.Errorf("a former member reports %+v", got)
+		}
+	})
+}
+
+func TestLagStatusNamesABlockedPartition(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		m := start(t, 3)
+		m.API = m.At(m.cluster.URL(1))
+		statusAfter := func(d time.Duration, items ...string) string {
+			for range d / (10 * time.Second) {
+				m.report(items...)
+				time.Sleep(10 * time.Second)
+			}
+			return m.Want(http.StatusOK, "GET /v1/groups/g/lag", "").Body
+		}
+		const cause = "a record blocks the handler"
+		if got := statusAfter(2*time.Minute, failing(0, 1)); !strings.Contains(got, cause) || strings.Contains(got, "KeyError") {
+			t.Errorf("want the cause without the error, got %s", got)
+		}
+		if got := statusAfter(30 * time.Second); strings.Contains(got, cause) {
+			t.Errorf("after the report has ended, got %s", got)
 		}
 	})
 }

@@ -103,8 +103,8 @@ func (s *Service) Report(principal, group, member string, topics []string, recor
 	return s.reports.put(group, member, r)
 }
 
-// Expire frees the reports that are too old, and those of former members.
-func (s *Service) Expire() {
+// expire frees the reports that are too old, and those of former members.
+func (s *Service) expire() {
 	for _, group := range s.reports.groups() {
 		for member, r := range s.reports.of(group) {
 			if !s.isCurrent(group, member, r) {

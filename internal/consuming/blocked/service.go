@@ -7,8 +7,8 @@
 //  1. The broker that receives a report keeps it in memory, for reportLifetime.
 //  2. A reader asks all brokers, and takes each member's newest report. An empty report is kept too,
 //     because it replaces older ones at other brokers.
-//
-// Sending reports to the partitions' leaders would make reads no cheaper, and cost a call for each heartbeat.
+//  3. The lag monitor learns only which partitions are blocked (announce.go). It shows its verdicts to
+//     callers who may not read the records.
 package blocked
 
 import (
@@ -55,8 +55,9 @@ type Service struct {
 	cfg     Config
 	reports reportTable
 
-	list call.Call[string, []memberReport]
-	skip call.Call[skipCall, call.None]
+	list     call.Call[string, []memberReport]
+	announce call.Call[[]mark, call.None]
+	skip     call.Call[skipCall, call.None]
 }
 
 // New returns a Service, and adds its peer calls to cfg.Calls.
@@ -66,6 +67,7 @@ func New(cfg Config) *Service {
 	s.reports.memory.Register(cfg.Registerer)
 	s.reports.byGroup = map[string]map[string]*report{}
 	s.list = call.New(cfg.Calls, "consumers/blocked", s.localReports).WithTimeout(cfg.Cluster.PeerTimeout)
+	s.announce = call.New(cfg.Calls, "consumers/mark-blocked", s.applyMarks).WithTimeout(cfg.Cluster.PeerTimeout)
 	s.skip = call.New(cfg.Calls, "consumers/skip", s.skipLocal)
 	return s
 }

@@ -9,6 +9,31 @@ type Failures struct {
 	DeadLetters int64 // written under this leader
 	Streak      int64 // records that have failed since one last succeeded
 	First, Last int64 // times of the failures in the streak, Unix ms
+
+	// A member has reported that it is blocked below blockedEnd. That counts until blockedUntil, in Unix ms.
+	blockedEnd   topology.Offset
+	blockedUntil int64
+}
+
+// IsBlocked reports whether a member fails on a record or is stuck in one, at this committed offset.
+func (f *Failures) IsBlocked(committed topology.Offset, now int64) bool {
+	return now < f.blockedUntil && committed < f.blockedEnd
+}
+
+// MarkBlocked records a member's report. It ignores a group that has no offset here.
+func (l *Log) MarkBlocked(group string, end topology.Offset, until int64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	entry, stored := l.getLocked(group)
+	if !stored || end <= entry.Offset { // an outdated report must not replace a current one
+		return
+	}
+	if l.failuresOf(group) == nil {
+		l.failures[group] = &Failures{}
+	}
+	f := l.failures[group]
+	f.blockedEnd = end
+	f.blockedUntil = until
 }
 
 // failuresOf returns the counts of group, or nil if it has had no retries. The caller holds mu.
