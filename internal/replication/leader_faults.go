@@ -14,7 +14,8 @@ import (
 //  1. At each check, it notes the high watermark of every active log.
 //  2. A connected follower that has not stored that much by the next check has a fault. So has one
 //     that rejects a batch because its write failed.
-//  3. The fault ends when the follower has been connected for several checks without another miss.
+//  3. The fault ends after several checks without another miss. If it was lasting, the follower must
+//     have been connected for them. A brief one may have been a crash that the connection showed late.
 //
 // A fault belongs to the broker, not to a generation. A new generation turns a follower's backlog
 // into a gap, and would otherwise make it look healthy.
@@ -31,7 +32,7 @@ const (
 // followerFault is the record of a follower that has missed a check or failed a write.
 type followerFault struct {
 	topology.ReplicaFault
-	cleanFrom time.Time // it has been connected, without a miss, since then
+	cleanFrom time.Time // when the wait of step 3 began
 }
 
 // checkInterval is how long a follower may take to store a committed record. A broker that needs more
@@ -56,7 +57,7 @@ func (ld *leader) checkFollowers(g *generation) {
 		switch {
 		case stayedConnected && !wasPaused:
 			ld.checkFollower(f)
-		case fault != nil:
+		case fault != nil && fault.Lasting:
 			fault.cleanFrom = now
 		}
 	}

@@ -85,21 +85,24 @@ func TestP22FailedWriteCountsAtOnce(t *testing.T) {
 func TestP22FaultOutlastsAGenerationAndADisconnection(t *testing.T) {
 	c := three(t)
 	c.brokers[2].stalled = true
-	c.produceFor(2100*time.Millisecond, 1)
+	c.produceFor(6*time.Second, 1)
 	c.brokers[2].stalled = false
 	c.applyAll(c.decide(1, 1, 0, 0, 1))
-	c.expectFault(topology.FaultLagging, false)
+	c.expectFault(topology.FaultLagging, true)
 
 	c.disconnect(c.brokers[0], c.brokers[2])
 	c.tick(10 * time.Second)
-	c.expectFault(topology.FaultLagging, false)
+	c.expectFault(topology.FaultLagging, true)
 }
 
-func TestP22AbsenceIsNoFault(t *testing.T) {
+func TestP22CrashLeavesNoFault(t *testing.T) {
 	c := three(t)
+	c.brokers[2].stalled = true // the leader has not noticed the crash yet
+	c.produceFor(2100*time.Millisecond, 1)
 	c.disconnect(c.brokers[0], c.brokers[2])
 	c.produceFor(5*time.Second, 1)
+	c.brokers[2].stalled = false
 	c.connect(c.brokers[0], c.brokers[2])
-	c.produceFor(3*time.Second, 1)
+	c.produceFor(2*time.Second, 1)
 	c.expectFault("", false)
 }

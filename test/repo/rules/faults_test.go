@@ -219,7 +219,7 @@ var faults = []fault{
 
 	{"P22", leaderFaults, "l.due = l.hw", "l.due = l.next", "TestP22FollowersThatAreAllSlowKeepUp"},
 	{"P22", leaderSend, "ld.recordFailedWrite(f)", "", "TestP22FailedWriteCountsAtOnce"},
-	{"P22", leaderFaults, "case fault != nil:", "case fault != nil && false:", "TestP22FaultOutlastsAGenerationAndADisconnection"},
+	{"P22", leaderFaults, "fault != nil && fault.Lasting:", "fault != nil && false:", "TestP22FaultOutlastsAGenerationAndADisconnection"},
 	{"C1", "internal/data/compact_swap.go", "for w.written < w.next {", "for false {", "TestCompactionSurvivesAFaultAtEveryStep"},
 	{"C2", "internal/data/compact_schedule.go", " || age.Abs() < p.MinCompactionLag {", " {", "TestCompactionSchedule"},
 	{"C2", "internal/data/compact.go", "withoutLost(extents, lost)", "withoutLost(extents, lost[:0])", "TestC2CompactionWorksAroundLostRecords"},
