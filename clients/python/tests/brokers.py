@@ -19,7 +19,7 @@ import trustme
 from skeinmq._http import basic_auth
 
 AUTH = ("app", "pässword")
-"""A user who may do anything with groups and topics, except the topic "secret"."""
+"""A user who may do anything with groups, subjects and topics, except the topic "secret"."""
 TIMEOUT = 60
 
 _ADMIN_PASSWORD = "password of the tests"
@@ -54,7 +54,10 @@ class Brokers:
         """Make a request that must succeed, and return its body, decoded if it is JSON."""
         encoded = b"" if body is None else json.dumps(body).encode()
         headers = {"Authorization": basic_auth("admin", _ADMIN_PASSWORD)}
-        response, content = self.send(method, "/v1" + path, encoded, headers)
+        is_registry = path.startswith("/registry/")
+        response, content = self.send(
+            method, path if is_registry else "/v1" + path, encoded, headers
+        )
         assert response.status < 300, content
         is_json = "json" in response.getheader("Content-Type", "")
         return json.loads(content) if content and is_json else content
@@ -142,6 +145,7 @@ def running_brokers(directory: Path) -> Iterator[Brokers]:
         acls = [
             {**rule, "resource": "group", "name": "*"},
             {**rule, "resource": "topic", "name": "*"},
+            {**rule, "resource": "subject", "name": "*"},
             {**rule, "resource": "topic", "name": "secret", "deny": True},
         ]
         brokers.admin("PUT", f"/users/{AUTH[0]}", {"password": AUTH[1]})

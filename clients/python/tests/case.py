@@ -1,9 +1,10 @@
-"""The base class of the tests that need brokers."""
+"""The base classes of the tests that need brokers."""
 
 import asyncio
 import threading
 import unittest
 from collections.abc import Callable
+from functools import partial
 from itertools import islice
 from typing import Any
 
@@ -11,7 +12,9 @@ import pytest
 from brokers import TIMEOUT, Brokers
 from faults import Fault, Proxy, scripted
 
-from skeinmq import AsyncClient, Client
+from skeinmq import AsyncClient, Client, Message
+
+Handler = Callable[[Any], object]
 
 
 class BrokerCase(unittest.TestCase):
@@ -63,3 +66,40 @@ class BrokerCase(unittest.TestCase):
         """Return the values of a partition, which has at least count."""
         values = [r.value for r in islice(self.client.follow(topic or self.topic, 0), count)]
         return values + [r.value for r in self.client.read(topic or self.topic, 0, count).records]
+
+
+class GroupCase(BrokerCase):
+    def fill(self, count: int, partitions: int = 1) -> None:
+        if partitions > 1:
+            self.topic += ".wide"
+            self.client.create_topic(self.topic, partitions)
+        for n in range(partitions):
+            self.client.produce_batch(self.topic, map(Message, range(count)), partition=n)
+
+    def committed(self) -> list[int]:
+        partitions = self.brokers.admin("GET", f"/groups/{self.topic}")["partitions"]
+        return [partition.get("committed") or 0 for partition in partitions]
+
+    def join(
+        self,
+        handler: Handler,
+        concurrency: int = 1,
+        client: Client | None = None,
+        method: str = "consume",
+        **options: object,
+    ) -> None:
+        consume = getattr(client or self.client, method)
+        options = {"concurrency": concurrency, "stop": self.stop, **options}
+        self.in_background(partial(consume, **options), self.topic, self.topic, handler)
+
+    def reassign(self, partition: int) -> str:
+        """Register a member that is assigned the partition, and return its id."""
+        query = f"group={self.topic}&topic={self.topic}&ackMode=explicit&idleTimeout=2m"
+        for n in range(100):  # the assignment depends on the ids
+            member = f"{self.topic}.{n}"
+            self.brokers.admin("POST", f"/consumer/register?consumerId={member}&{query}")
+            group = self.brokers.admin("GET", f"/groups/{self.topic}")
+            if group["partitions"][partition].get("owner") == member:
+                return member
+            self.brokers.admin("POST", f"/consumer/goodbye?consumerId={member}")
+        self.fail("no member was assigned the partition")

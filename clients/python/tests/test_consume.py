@@ -5,33 +5,17 @@ import os
 import pickle
 import signal
 import threading
-from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import aclosing, suppress
-from functools import partial
+from collections.abc import AsyncIterator, Iterator
+from contextlib import aclosing, contextmanager, suppress
 from itertools import combinations, islice
 from typing import Any
 from unittest.mock import patch
 
 from brokers import TIMEOUT, eventually
-from case import BrokerCase
+from case import GroupCase, Handler
 
-from skeinmq import Client, DeadLetter, GroupRecord, Message, NotWritten, Postpone, SkeinError, Skip
+from skeinmq import DeadLetter, GroupRecord, Message, NotWritten, Postpone, SkeinError, Skip
 from skeinmq._group.member import Member, Poll
-
-Handler = Callable[[Any], object]
-
-
-class GroupCase(BrokerCase):
-    def fill(self, count: int, partitions: int = 1) -> None:
-        if partitions > 1:
-            self.topic += ".wide"
-            self.client.create_topic(self.topic, partitions)
-        for n in range(partitions):
-            self.client.produce_batch(self.topic, map(Message, range(count)), partition=n)
-
-    def committed(self) -> list[int]:
-        partitions = self.brokers.admin("GET", f"/groups/{self.topic}")["partitions"]
-        return [partition.get("committed") or 0 for partition in partitions]
 
 
 class Handlers(GroupCase):
@@ -164,6 +148,25 @@ class Handlers(GroupCase):
         self.consume(handler, url=self.proxy("pass,drop,pass,gateway," * 20 + "pass"))
         self.assertEqual(seen, list(range(3000)))
 
+    def test_hooks_get_what_the_handler_gets(self) -> None:
+        self.fill(2)
+        events: list[object] = []
+
+        @contextmanager
+        def hook(argument: GroupRecord | list[GroupRecord]) -> Iterator[None]:
+            events.append(len(argument) if isinstance(argument, list) else argument.value)
+            try:
+                yield
+            except KeyError:
+                raise Skip from None
+            self.stop.set()
+
+        self.consume(lambda record: {1: "one"}[record.value], hooks=[hook])
+        self.stop.clear()
+        self.fill(3)
+        self.consume(len, "consume_batches", hooks=[hook])
+        self.assertEqual((events, self.committed()), ([0, 1, 3], [5]))
+
     def test_signal_finishes_the_running_record(self) -> None:
         self.fill(3)
 
@@ -195,6 +198,7 @@ class Handlers(GroupCase):
             "session_timeout": 1,
             "retry_delay": -1,
             "max_records": 0,
+            "handler_timeout": 0,
         }
         mistakes: dict[str, Any] = {"concurrency": 2.0, "max_attempts": "3", "on_exhausted": "skip"}
         for name, value in [*invalid.items(), *mistakes.items()]:
@@ -240,10 +244,6 @@ class AsyncHandlers(Handlers):
 
 
 class Members(GroupCase):
-    def join(self, handler: Handler, concurrency: int = 1, client: Client | None = None) -> None:
-        consume = partial((client or self.client).consume, concurrency=concurrency, stop=self.stop)
-        self.in_background(consume, self.topic, self.topic, handler)
-
     def test_generator_is_rejected(self) -> None:
         def generator(record: GroupRecord) -> Iterator[None]:
             yield
@@ -284,18 +284,6 @@ class Members(GroupCase):
         eventually(lambda: self.committed() == [100] * 4)
         for n in range(4):
             self.assertEqual([r.value for r in seen if r.partition == n], list(range(100)))
-
-    def reassign(self, partition: int) -> str:
-        """Register a member that is assigned the partition, and return its id."""
-        query = f"group={self.topic}&topic={self.topic}&ackMode=explicit&idleTimeout=2m"
-        for n in range(100):  # the assignment depends on the ids
-            member = f"{self.topic}.{n}"
-            self.brokers.admin("POST", f"/consumer/register?consumerId={member}&{query}")
-            group = self.brokers.admin("GET", f"/groups/{self.topic}")
-            if group["partitions"][partition].get("owner") == member:
-                return member
-            self.brokers.admin("POST", f"/consumer/goodbye?consumerId={member}")
-        self.fail("no member was assigned the partition")
 
     def test_busy_member_hands_over_a_late_response(self) -> None:
         self.topic += ".wide"

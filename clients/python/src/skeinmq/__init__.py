@@ -16,7 +16,7 @@ from ._errors import (
     UnknownSchedule,
 )
 from ._group.buffer import GroupRecord
-from ._hooks import Hook
+from ._hooks import BatchHook, Hook, RecordHook
 from ._records import Job, Message, Page, Position, Record
 from ._status import (
     ActivityMinute,
@@ -37,6 +37,7 @@ from ._sync import Client
 __all__ = [
     "ActivityMinute",
     "AsyncClient",
+    "BatchHook",
     "Client",
     "DeadJob",
     "DeadLetter",
@@ -61,6 +62,7 @@ __all__ = [
     "QueueActivity",
     "QueueStatus",
     "Record",
+    "RecordHook",
     "RetryLater",
     "ScheduleStatus",
     "SkeinError",

@@ -27,7 +27,7 @@ from ._group.consumer import Consumer
 from ._group.handlers import Handling, iterate_async
 from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
-from ._hooks import Hook, with_hooks
+from ._hooks import BatchHook, Hook, RecordHook, with_hooks
 from ._http import DEFAULT_URL, TLS, Outcome, Request
 from ._late import LateReceives
 from ._manage import Part, Resolution
@@ -41,6 +41,8 @@ from ._records import (
     Page,
     Position,
     Record,
+    Schemas,
+    Timestamp,
     json_dumps,
 )
 from ._runners import TaskRunner
@@ -168,17 +170,23 @@ class AsyncClient:
         topic: str,
         value: object,
         *,
-        key: Data = None,
+        key: object = None,
         headers: Headers = (),
+        timestamp: Timestamp | None = None,
         partition: int | None = None,
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
         idempotency_key: IdempotencyKey = None,
+        schema: str | int | None = None,
+        key_schema: str | int | None = None,
+        proto_message: str | None = None,
+        key_proto_message: str | None = None,
     ) -> Position:
         """See Client.produce."""
-        batch = [Message(value, key=key, headers=headers)]
+        batch = [Message(value, key=key, headers=headers, timestamp=timestamp)]
+        schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
         call = _calls.produce(
-            topic, batch, partition, delay, deliver_at, idempotency_key, self._dumps
+            topic, batch, partition, delay, deliver_at, idempotency_key, schemas, self._dumps
         )
         return (await self._run(call))[0]
 
@@ -191,11 +199,16 @@ class AsyncClient:
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
         idempotency_key: IdempotencyKey = None,
+        schema: str | int | None = None,
+        key_schema: str | int | None = None,
+        proto_message: str | None = None,
+        key_proto_message: str | None = None,
     ) -> list[Position]:
         """See Client.produce_batch."""
         messages = list(messages)
+        schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
         call = _calls.produce(
-            topic, messages, partition, delay, deliver_at, idempotency_key, self._dumps
+            topic, messages, partition, delay, deliver_at, idempotency_key, schemas, self._dumps
         )
         return await self._run(call) if messages else []
 
@@ -205,10 +218,16 @@ class AsyncClient:
         *,
         ack: Ack | None = None,
         idempotency_key: IdempotencyKey = None,
+        schema: str | int | None = None,
+        key_schema: str | int | None = None,
+        proto_message: str | None = None,
+        key_proto_message: str | None = None,
     ) -> None:
         """See Client.transact."""
+        schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
+        level6 = self._cluster.level6
         await self._run(
-            _calls.transact(messages, ack, idempotency_key, self._dumps, self._cluster.level6)
+            _calls.transact(messages, ack, idempotency_key, schemas, self._dumps, level6)
         )
 
     async def consume(
@@ -225,13 +244,16 @@ class AsyncClient:
         retry_delay_max: Duration = 5,
         session_timeout: Duration = 10,
         stop: Stop | None = None,
+        handler_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
+        hooks: Sequence[RecordHook] = (),
+        decode: bool = False,
     ) -> None:
-        """Like Client.consume, in tasks. A plain def runs in threads."""
-        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        """Like Client.consume, in tasks, which a timeout cancels. A plain def runs in threads."""
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
-        consumer = Consumer(member, policy, concurrency, stop_timeout)
-        await Handling(consumer, handler, batches=False).serve_async(stop)
+        consumer = Consumer(member, policy, concurrency, handler_timeout, stop_timeout)
+        await Handling(consumer, handler, hooks, batches=False).serve_async(stop)
 
     async def consume_batches(
         self,
@@ -248,13 +270,16 @@ class AsyncClient:
         retry_delay_max: Duration = 5,
         session_timeout: Duration = 10,
         stop: Stop | None = None,
+        handler_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
+        hooks: Sequence[BatchHook] = (),
+        decode: bool = False,
     ) -> None:
         """See Client.consume_batches."""
-        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
-        consumer = Consumer(member, policy, concurrency, stop_timeout, max_records)
-        await Handling(consumer, handler, batches=True).serve_async(stop)
+        consumer = Consumer(member, policy, concurrency, handler_timeout, stop_timeout, max_records)
+        await Handling(consumer, handler, hooks, batches=True).serve_async(stop)
 
     def records(
         self,
@@ -264,9 +289,10 @@ class AsyncClient:
         from_: Start = "earliest",
         session_timeout: Duration = 10,
         stop: Stop | None = None,
+        decode: bool = False,
     ) -> AsyncGenerator[GroupRecord, None]:
         """See Client.records. With contextlib.aclosing, a break waits for the last commit."""
-        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         return iterate_async(Consumer(member, RetryPolicy()), stop)
 
     async def work(
@@ -282,6 +308,7 @@ class AsyncClient:
         stop_timeout: Duration | None = None,
         reuse_threads: bool = False,
         hooks: Sequence[Hook] = (),
+        decode: bool = False,
     ) -> None:
         """Like Client.work, with a task for each job. A plain def runs in threads.
 
@@ -290,7 +317,9 @@ class AsyncClient:
         """
         handler = with_hooks(handler, hooks, has_loop=True)
         session = self._sessions.get()
-        worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
+        worker = Worker(
+            session, queue, topic, concurrency, lease, job_timeout, stop_timeout, decode
+        )
         await TaskRunner(worker, handler, reuse_threads).serve_async(stop)
 
     async def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
@@ -307,10 +336,11 @@ class AsyncClient:
         max_records: int = 1,
         wait: Duration = 0,
         lease: Duration | None = None,
+        decode: bool = False,
     ) -> list[Job]:
         """See Client.receive."""
         late = LateReceives(self._sessions.get())
-        call = late.watch(_calls.receive(queue, topic, max_records, wait, lease))
+        call = late.watch(_calls.receive(queue, topic, max_records, wait, lease, decode=decode))
         jobs = (await self._run(call)).jobs
         if jobs or not late.occurred:
             return jobs
@@ -318,7 +348,9 @@ class AsyncClient:
         in_thread = trio.to_thread.run_sync if trio else asyncio.to_thread
         released = await in_thread(late.wait)
         if released:  # the queue only seemed empty
-            return await self.receive(queue, topic, max_records=max_records, lease=lease)
+            return await self.receive(
+                queue, topic, max_records=max_records, lease=lease, decode=decode
+            )
         return []
 
     async def ack(self, jobs: Jobs) -> list[Job]:
@@ -489,18 +521,19 @@ class AsyncClient:
         *,
         max_records: int | None = None,
         wait: Duration = 0,
+        decode: bool = False,
     ) -> Page:
         """See Client.read."""
-        return await self._run(_calls.read(topic, partition, offset, max_records, wait))
+        return await self._run(_calls.read(topic, partition, offset, max_records, wait, decode))
 
     async def follow(
-        self, topic: str, partition: int, offset: int | None = None
+        self, topic: str, partition: int, offset: int | None = None, *, decode: bool = False
     ) -> AsyncIterator[Record]:
         """See Client.follow."""
         topic_id = None
         while True:
             try:
-                page = await self._run(_calls.follow(topic, partition, offset, topic_id))
+                page = await self._run(_calls.follow(topic, partition, offset, decode, topic_id))
             except SkeinError as error:
                 if not error.transient:
                     raise

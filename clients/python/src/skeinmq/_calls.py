@@ -8,7 +8,8 @@ import uuid
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
-from typing import Generic, TypeVar
+from functools import partial
+from typing import Any, Generic, TypeVar
 from urllib.parse import quote
 
 from ._group.buffer import GroupRecord
@@ -21,9 +22,12 @@ from ._records import (
     Page,
     Position,
     Record,
+    Schemas,
+    build_record,
     decode_fields,
     decode_position,
     encode_message,
+    encoding_query,
     format_duration,
     json_dumps,
     to_seconds,
@@ -178,13 +182,15 @@ def topic_list(topics: Topics) -> list[str]:
     return list(topics)
 
 
-def _order_keys(messages: Iterable[Message], partition: int | None) -> set[OrderKey]:
+def _order_keys(messages: Iterable[Message], partition: int | None, dumps: Dumps) -> set[OrderKey]:
     keys: set[OrderKey] = set()
     for message in messages:
         if isinstance(message.key, str):
             keys.add(message.key.encode())
-        elif message.key is not None:
+        elif isinstance(message.key, bytes | bytearray | memoryview):
             keys.add(bytes(message.key))
+        elif message.key is not None:  # it has a schema
+            keys.add(dumps(message.key).encode())
         elif partition is not None:
             keys.add(partition)
     return keys
@@ -197,11 +203,12 @@ def produce(
     delay: Duration | None,
     deliver_at: datetime | None,
     idempotency_key: IdempotencyKey,
+    schemas: Schemas,
     dumps: Dumps,
 ) -> Call[list[Position]]:
     records = []
     for message in messages:
-        records.append(encode_message(message, dumps))
+        records.append(encode_message(message, dumps, schemas))
         if message.topic not in (None, topic):
             raise ValueError(f"a message for {message.topic!r} is in a batch for {topic!r}")
 
@@ -219,9 +226,12 @@ def produce(
             "deliverAt": format_time(deliver_at),
         }
     )
-    call.order_keys = _order_keys(messages, _partition_number(partition))
+    call.order_keys = _order_keys(messages, _partition_number(partition), dumps)
     call.shared_path = f"{path}/writes"
-    call.element = Element(call.body, len(records), {"idempotencyKey": key, **call.query})
+    if conversion := schemas.query():  # a shared request has no such parameters
+        call.query.update(conversion)
+    else:
+        call.element = Element(call.body, len(records), {"idempotencyKey": key, **call.query})
     return call
 
 
@@ -240,24 +250,37 @@ def _mark(jobs: list[Job], settled: bool) -> None:
 
 
 def transact(
-    messages: Iterable[Message], ack: Ack | None, key: IdempotencyKey, dumps: Dumps, level6: bool
+    messages: Iterable[Message],
+    ack: Ack | None,
+    key: IdempotencyKey,
+    schemas: Schemas,
+    dumps: Dumps,
+    level6: bool,
 ) -> Call[None]:
+    transaction = partial(_transaction, messages, schemas, dumps)
     if ack is None:
-        return _transact_jobs(messages, None, key, dumps, level6)
+        return _transact_jobs(transaction, None, key, level6)
     items = [ack] if isinstance(ack, Record) else list(ack)
     jobs = [item for item in items if isinstance(item, Job)]
     records = [item for item in items if isinstance(item, GroupRecord)]
     if len(jobs) == len(items):
-        return _transact_jobs(messages, jobs, key, dumps, level6)
+        return _transact_jobs(transaction, jobs, key, level6)
     if len(records) == len(items):
-        return _transact_records(messages, records, key, dumps)
+        return _transact_records(transaction, records, key)
     raise TypeError("ack must be jobs of a queue, or records of a consumer group")
 
 
+_Transaction = Callable[[Callable[[], None]], Call[None]]
+"""Takes what to do after the commit. It may raise, so the input is marked as unsettled first."""
+
+
 def _transaction(
-    messages: Iterable[Message], dumps: Dumps, committed: Callable[[], None]
+    messages: Iterable[Message], schemas: Schemas, dumps: Dumps, committed: Callable[[], None]
 ) -> Call[None]:
-    records = [{**encode_message(message, dumps), "topic": message.topic} for message in messages]
+    records = []
+    for message in messages:
+        topic = getattr(message, "topic", None)  # encode_message rejects other types
+        records.append({**encode_message(message, dumps, schemas.of(topic)), "topic": topic})
     if not all(record["topic"] for record in records):
         raise ValueError("each message of a transaction needs a topic")
 
@@ -266,11 +289,12 @@ def _transaction(
             raise ValueError("unknown transaction status")
         committed()
 
-    return Call("POST", "/transactions", parse, body=dump(records) if records else b"")
+    body = dump(records) if records else b""
+    return Call("POST", "/transactions", parse, {**schemas.query()}, body)
 
 
 def _transact_records(
-    messages: Iterable[Message], records: list[GroupRecord], key: IdempotencyKey, dumps: Dumps
+    transaction: _Transaction, records: list[GroupRecord], key: IdempotencyKey
 ) -> Call[None]:
     batch = records[0]._batch
     if batch is None or not batch.is_handling(records):
@@ -286,20 +310,20 @@ def _transact_records(
     def committed() -> None:
         batch.transaction_committed = end
 
-    call = _transaction(messages, dumps, committed)
+    call = transaction(committed)
     position = f"{batch.key}:{end}"
-    call.query = {"consumerId": batch.consumer_id, "ack": batch.poll_id, "position": position}
+    call.query |= {"consumerId": batch.consumer_id, "ack": batch.poll_id, "position": position}
     if key is not None:  # otherwise the position identifies a repetition
         call.idempotency_key = _idempotency_key(key)
     return call
 
 
 def _transact_jobs(
-    messages: Iterable[Message], ack: Jobs | None, key: IdempotencyKey, dumps: Dumps, level6: bool
+    transaction: _Transaction, ack: Jobs | None, key: IdempotencyKey, level6: bool
 ) -> Call[None]:
     jobs, queue = ([], None) if ack is None else _leases(ack)
     _mark(jobs, settled=False)
-    call = _transaction(messages, dumps, lambda: _mark(jobs, settled=True))
+    call = transaction(lambda: _mark(jobs, settled=True))
     call.query["queue"] = queue
     if key is not None or not jobs:  # otherwise the receipts identify a repetition
         call.idempotency_key = _idempotency_key(key)
@@ -319,12 +343,15 @@ def receive(
     lease: Duration | None,
     create: bool = True,
     acks: Sequence[Job] = (),
+    decode: bool = False,
 ) -> Call[Delivery]:
+    def build(item: dict[str, Any]) -> Job:
+        fields = decode_fields(item)
+        return Job(**fields, queue=queue, receipt=item["receipt"], deliveries=item["deliveries"])
+
     def parse(response: Response) -> Delivery:
-        jobs = [
-            Job(**decode_fields(i), queue=queue, receipt=i["receipt"], deliveries=i["deliveries"])
-            for i in (response.json() if response.status != 204 else ())
-        ]
+        items = response.json() if response.status != 204 else ()
+        jobs = [build_record(build, item, decode) for item in items]
         headers = response.headers
         lost = [acks[int(i)] for i in headers.get("skein-lost-acks", "").split(",") if i]
         confirmed = headers.get("preference-applied") != "respond-async"
@@ -344,7 +371,7 @@ def receive(
         parse,
         {
             "topic": topics,
-            "raw": "true",
+            **encoding_query(decode),
             "maxRecords": max_records,
             "wait": format_duration("wait", wait),
             "lease": format_duration("lease", lease),
@@ -412,12 +439,16 @@ def read(
     offset: int | None,
     max_records: int | None,
     wait: Duration,
+    decode: bool,
     topic_id: str | None = None,
 ) -> Call[Page]:
+    def build(item: dict[str, Any]) -> Record:
+        return Record(**decode_fields(item | {"topic": topic, "partition": partition}))
+
     def parse(response: Response) -> Page:
-        page, where = response.json(), {"topic": topic, "partition": partition}
+        page = response.json()
         return Page(
-            [Record(**decode_fields(item | where)) for item in page["records"]],
+            [build_record(build, item, decode) for item in page["records"]],
             page["next"],
             page["highWatermark"],
             [range(run["from"], run["to"]) for run in page["damaged"]],
@@ -429,7 +460,7 @@ def read(
         f"/topic/{segment(topic)}/partitions/{partition:d}/records",
         parse,
         {
-            "raw": "true",
+            **encoding_query(decode),
             "offset": offset,
             "maxRecords": max_records,
             "wait": format_duration("wait", wait),
@@ -439,8 +470,10 @@ def read(
     )
 
 
-def follow(topic: str, partition: int, offset: int | None, topic_id: str | None) -> Call[Page]:
-    call = read(topic, partition, offset, None, _FOLLOW_WAIT, topic_id)
+def follow(
+    topic: str, partition: int, offset: int | None, decode: bool, topic_id: str | None
+) -> Call[Page]:
+    call = read(topic, partition, offset, None, _FOLLOW_WAIT, decode, topic_id)
     call.outlasts_proxy = True
     return call
 

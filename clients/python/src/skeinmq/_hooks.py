@@ -7,48 +7,59 @@ from contextlib import (
     AsyncExitStack,
     ExitStack,
 )
+from typing import TypeVar
 
+from ._group.buffer import GroupRecord
 from ._records import Job
 from ._runners import Handler, is_pending, needs_loop
 
-Hook = Callable[[Job], AbstractContextManager[object] | AbstractAsyncContextManager[object]]
+Input = TypeVar("Input")
+Context = AbstractContextManager[object] | AbstractAsyncContextManager[object]
+
+Hook = Callable[[Job], Context]
 """Returns the context in which a job's handler runs. An asynchronous one needs an async handler."""
+RecordHook = Callable[[GroupRecord], Context]
+"""The same for consume."""
+BatchHook = Callable[[list[GroupRecord]], Context]
+"""The same for consume_batches."""
 
-_SUPPRESSED = "a hook suppressed the job's exception; it must raise that or another"
+_SUPPRESSED = "a hook suppressed the handler's exception; it must raise that or another"
 
 
-def with_hooks(handler: Handler[Job], hooks: Sequence[Hook], *, has_loop: bool) -> Handler[Job]:
+def with_hooks(
+    handler: Handler[Input], hooks: Sequence[Callable[[Input], Context]], *, has_loop: bool
+) -> Handler[Input]:
     """Return a handler that runs where the given one would. The first hook is the outermost."""
     if not isinstance(hooks, Sequence) or not all(map(callable, hooks)):
-        raise TypeError("hooks must be a list of functions that take a job")
+        raise TypeError("hooks must be a list of functions that take the handler's argument")
     if not hooks:
         return handler
 
-    async def run_in_task(job: Job, call: Handler[Job] = handler) -> None:
+    async def run_in_task(argument: Input, call: Handler[Input] = handler) -> None:
         async with AsyncExitStack() as stack:
             for hook in hooks:
-                context = hook(job)
+                context = hook(argument)
                 if isinstance(context, AbstractAsyncContextManager):
                     await stack.enter_async_context(context)
                 else:
                     stack.enter_context(context)
-            result = call(job)
+            result = call(argument)
             if is_pending(result):
                 await result
             return
         raise RuntimeError(_SUPPRESSED)
 
-    def run_in_thread(job: Job) -> object:
+    def run_in_thread(argument: Input) -> object:
         with ExitStack() as stack:
             for hook in hooks:
-                context = hook(job)
+                context = hook(argument)
                 if not isinstance(context, AbstractContextManager):
                     raise TypeError(f"the hook {hook!r} must return a synchronous context manager")
                 stack.enter_context(context)
-            result = handler(job)
+            result = handler(argument)
             if has_loop and is_pending(result):
                 # A context cannot move from a thread to a task, so the task enters its own.
-                return run_in_task(job, lambda _: result)
+                return run_in_task(argument, lambda _: result)
             return result
         raise RuntimeError(_SUPPRESSED)
 

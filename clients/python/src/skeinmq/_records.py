@@ -6,19 +6,24 @@ import math
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field, fields, is_dataclass
-from datetime import date, time, timedelta
+from datetime import date, datetime, time, timedelta, timezone
 from decimal import Decimal
 from enum import Enum
 from functools import cached_property, partial
-from typing import Any, NoReturn
+from typing import Any, NoReturn, TypeVar, cast
 from uuid import UUID
 
 Duration = float | timedelta
 """A number is in seconds."""
 Data = str | bytes | None
 Headers = Mapping[str, Data] | Iterable[tuple[str, Data]]
+Timestamp = datetime | int
+"""A number is in milliseconds since the epoch, like Record.timestamp."""
 Encoder = Callable[[Any], object]
 Dumps = Callable[[object], str]
+R = TypeVar("R", bound="Record")
+
+_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 
 @dataclass(frozen=True)
@@ -27,12 +32,46 @@ class Message:
 
     value: object
     _: KW_ONLY
-    key: Data = None
+    key: Any = None
+    """A str, bytes or None. With key_schema, any value that is JSON."""
     headers: Headers = ()
     delay: Duration | None = None
     """How long queues hold the record back."""
     topic: str | None = None
     """Required in a transaction."""
+    timestamp: Timestamp | None = None
+    """The time of the event. The default is the time of the write."""
+
+
+@dataclass(frozen=True)
+class Schemas:
+    """The registry's schemas with which the broker validates and encodes a write."""
+
+    value: str | int | None = None
+    key: str | int | None = None
+    proto_message: str | None = None
+    key_proto_message: str | None = None
+
+    def query(self) -> dict[str, str | int]:
+        parameters = {
+            "schema": self.value,
+            "keySchema": self.key,
+            "protoMessage": self.proto_message,
+            "keyProtoMessage": self.key_proto_message,
+        }
+        return {name: value for name, value in parameters.items() if value is not None}
+
+    def of(self, topic: str | None) -> "Schemas":
+        """Return those that apply to a topic of a transaction, where "TOPIC:ID" names one."""
+
+        def select(schema: str | int | None) -> str | int | None:
+            named = str(schema).rpartition(":")[0]
+            return schema if named in ("", topic) else None
+
+        return Schemas(select(self.value), select(self.key))
+
+
+NO_SCHEMAS = Schemas()
 
 
 @dataclass(frozen=True)
@@ -62,7 +101,21 @@ class Record:
     key: Data
     header_list: list[tuple[str, Data]]
     raw: bytes | None
-    """The exact bytes of the value."""
+    """The exact bytes of the value. With decode, a value that is JSON has its text instead."""
+
+    # Set with decode. They are not fields, so that asdict and repr leave them out.
+    schema_id = cast("int | None", None)
+    """The schema by which the value was decoded."""
+    key_schema_id = cast("int | None", None)
+    """The same for the key, which is then its JSON text unless it is a string."""
+    decode_error = cast("str | None", None)
+    """Why the value could not be decoded. It then has the stored bytes."""
+    key_decode_error = cast("str | None", None)
+
+    @property
+    def raw_key(self) -> bytes | None:
+        """The key as bytes."""
+        return self.key.encode() if isinstance(self.key, str) else self.key
 
     @cached_property
     def id(self) -> str:
@@ -121,13 +174,8 @@ class Job(Record):
         queue: str = "test",
     ) -> "Job":
         """Return the job that a handler would get for a produced value, without a broker."""
-        raw: bytes | None
-        if isinstance(value, bytes | bytearray | memoryview):
-            raw = bytes(value)
-        else:
-            raw = None if value is None else json_dumps()(value).encode()
-        pairs = list(headers.items() if isinstance(headers, Mapping) else headers)
-        return cls(topic, 0, 0, 0, key, pairs, raw, queue, "test", deliveries)
+        raw = stored_value(value)
+        return cls(topic, 0, 0, 0, key, header_pairs(headers), raw, queue, "test", deliveries)
 
 
 @dataclass(frozen=True)
@@ -215,20 +263,57 @@ def _encode_data(data: object) -> object:
     raise TypeError(f"a key or header value must be str, bytes or None, not {kind}; use str()")
 
 
-def encode_message(message: Message, dumps: Dumps) -> dict[str, object]:
+def to_milliseconds(name: str, at: object) -> int:
+    if isinstance(at, datetime):
+        if at.utcoffset() is None:
+            raise ValueError(f"{name} needs a time zone")
+        return (at - _EPOCH) // timedelta(milliseconds=1)
+    if isinstance(at, bool) or not isinstance(at, int):  # a float is probably in seconds
+        raise TypeError(f"{name} must be a datetime or an int of milliseconds, not {at!r}")
+    return at
+
+
+def header_pairs(headers: Headers) -> list[tuple[str, Data]]:
+    return list(headers.items() if isinstance(headers, Mapping) else headers)
+
+
+def stored_value(value: object) -> bytes | None:
+    """Return the bytes that produce would store."""
+    if isinstance(value, bytes | bytearray | memoryview):
+        return bytes(value)
+    return None if value is None else json_dumps()(value).encode()
+
+
+def _reject_bytes(name: str, data: object) -> None:
+    if isinstance(data, bytes | bytearray | memoryview):
+        raise TypeError(f"a {name} with a schema must be JSON, not bytes")
+
+
+def encode_message(
+    message: Message, dumps: Dumps, schemas: Schemas = NO_SCHEMAS
+) -> dict[str, object]:
     if not isinstance(message, Message):
         raise TypeError(f"expected Message(value), not {type(message).__name__}")
-    value, given = message.value, message.headers
+    value = message.value
+    if schemas.value is not None:
+        _reject_bytes("value", value)
     if value is None or isinstance(value, bytes | bytearray | memoryview):
         value = _encode_data(value)
     else:  # as text, so that the broker cannot mistake a user's object for one of its wrappers
         value = {"$text": dumps(value)}
-    pairs = given.items() if isinstance(given, Mapping) else given
-    headers = [(name, _encode_data(data)) for name, data in pairs]
+    if schemas.key is None:
+        key = _encode_data(message.key)
+    else:
+        _reject_bytes("key", message.key)
+        key = json.loads(dumps(message.key))
+    headers = [(name, _encode_data(data)) for name, data in header_pairs(message.headers)]
     if message.delay is not None:
         headers = [header for header in headers if header[0] != "skein-delay"]
         headers.append(("skein-delay", format_duration("delay", message.delay)))
-    return {"key": _encode_data(message.key), "headers": headers, "value": value}
+    record = {"key": key, "headers": headers, "value": value}
+    if message.timestamp is not None:
+        record["timestamp"] = to_milliseconds("timestamp", message.timestamp)
+    return record
 
 
 def decode_data(data: str | dict[str, str] | None) -> Data:
@@ -275,3 +360,46 @@ def decode_fields(item: dict[str, Any]) -> dict[str, Any]:
         "header_list": decode_headers(item["headers"]),
         "raw": decode_raw(item),
     }
+
+
+def encoding_query(decode: bool) -> dict[str, str]:
+    """Return the parameter that selects how a response has its records."""
+    return {"decode" if decode else "raw": "true"}
+
+
+def build_record(build: Callable[[dict[str, Any]], R], item: dict[str, Any], decode: bool) -> R:
+    """Return the record of an item. build takes it as in a response to raw=true."""
+    if not decode:
+        return build(item)
+    record = build(as_raw(item))
+    set_schemas(record, item)
+    return record
+
+
+def set_schemas(record: Record, item: dict[str, Any]) -> None:
+    record.schema_id = item.get("schemaId")
+    record.key_schema_id = item.get("keySchemaId")
+    record.decode_error = item.get("decodeError")
+    record.key_decode_error = item.get("keyDecodeError")
+    if record.decode_error is not None:
+        record.value = record.raw  # even if the bytes happen to be UTF-8
+
+
+def as_raw(item: dict[str, Any]) -> dict[str, Any]:
+    """Replace the embedded JSON in an item of a response to decode=true by its text."""
+    raw = dict(item)
+    key = item["key"]
+    if "keySchemaId" in item and not isinstance(key, str):
+        raw["key"] = _json_text(key)
+    value = item["value"]
+    is_binary = isinstance(value, dict) and value.keys() == {"$base64"}
+    is_json = value is not None and not is_binary and not item.get("text")
+    if is_json or "schemaId" in item:
+        raw["value"] = _json_text(value)
+        raw["text"] = True
+    return raw
+
+
+def _json_text(value: object) -> str:
+    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    return text.encode(errors="backslashreplace").decode()  # escapes lone surrogates

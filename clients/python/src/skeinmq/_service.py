@@ -24,6 +24,8 @@ Unit = TypeVar("Unit")
 
 TICK = 0.1
 """Seconds between checks of stop, which cannot be waited for, and of the timeouts."""
+MAX_ABANDONED = 100
+"""Handlers that may continue after their timeout without holding a slot."""
 _MAX_CONCURRENCY = 1000
 """The receipts that one request can extend."""
 _REPORT_SECONDS = 5
@@ -135,8 +137,7 @@ class Service(ABC, Generic[Unit]):
     def _abandon_all(self) -> None:
         """Stop waiting for the running handlers."""
 
-    @property
-    def _stopping(self) -> bool:
+    def _is_stopping(self) -> bool:
         requested = self._stop is not None and self._stop.is_set()
         return requested or self._interrupted or self._failure is not None
 
@@ -145,6 +146,14 @@ class Service(ABC, Generic[Unit]):
         if self._failure is None:
             log.error("%s: stopping after an error: %r", self.name, error)
             self._failure = error
+
+    def _log_crowding(self) -> None:
+        log.error(
+            "%s: %d handlers are still running after their timeout, so further ones keep their "
+            "slots; restart the worker",
+            self.name,
+            MAX_ABANDONED,
+        )
 
     def _spawn(self, function: Callable[..., object], *args: object) -> None:
         def guarded() -> None:
@@ -159,7 +168,7 @@ class Service(ABC, Generic[Unit]):
     def _serve(self) -> None:
         try:
             self._begin()
-            while not self._stopping:
+            while not self._is_stopping():
                 self._receive()
         except BaseException as error:
             self._fail(error)
@@ -178,7 +187,7 @@ class Service(ABC, Generic[Unit]):
             last = now
             if self._runner.is_closed():
                 self.interrupt()
-            if stop_at is None and self._stopping:
+            if stop_at is None and self._is_stopping():
                 stop_at = now + self._stop_timeout
                 if isinstance(self._stop, Signals) and self._stop.is_set():
                     text = "%s: finishing the running %s; signal again to exit at once"

@@ -22,7 +22,9 @@ _SUSPECT_DELIVERIES = 4
 class Source:
     """A queue's topics. Only one thread receives from them."""
 
-    def __init__(self, session: Session, queue: str, topic: Topics, lease: float | None) -> None:
+    def __init__(
+        self, session: Session, queue: str, topic: Topics, lease: float | None, decode: bool
+    ) -> None:
         self.queue = queue
         self.lease = lease or _DEFAULT_LEASE
         """The latest lease, in seconds."""
@@ -31,6 +33,7 @@ class Source:
         self.late = LateReceives(session, delays_exit=False)
         self._topics = _calls.topic_list(topic)
         self._names = ", ".join(self._topics)
+        self._decode = decode
         self._session = session
         self._cluster = session.cluster
         self._joined = False  # a receive has succeeded, so a missing queue was removed
@@ -82,7 +85,9 @@ class Source:
         wait = RECEIVE_WAIT if self._joined and not acks else 0
         lease = self.own_lease if level6 else self._wanted_lease
         create = not (level6 and self._joined)
-        call = _calls.receive(self.queue, self._topics, limit, wait, lease, create, acks)
+        call = _calls.receive(
+            self.queue, self._topics, limit, wait, lease, create, acks, self._decode
+        )
         return self.send(self.late.watch(call), ATTEMPT_TIMEOUT + RECEIVE_WAIT)
 
     def _look_up(self) -> None:

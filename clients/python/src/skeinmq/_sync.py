@@ -17,7 +17,7 @@ from ._group.consumer import Consumer
 from ._group.handlers import Handling, iterate
 from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
-from ._hooks import Hook, with_hooks
+from ._hooks import BatchHook, Hook, RecordHook, with_hooks
 from ._http import DEFAULT_URL, TLS
 from ._late import LateReceives
 from ._manage import Part, Resolution
@@ -31,6 +31,8 @@ from ._records import (
     Page,
     Position,
     Record,
+    Schemas,
+    Timestamp,
     json_dumps,
 )
 from ._runners import ThreadRunner
@@ -112,12 +114,17 @@ class Client:
         topic: str,
         value: object,
         *,
-        key: Data = None,
+        key: object = None,
         headers: Headers = (),
+        timestamp: Timestamp | None = None,
         partition: int | None = None,
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
         idempotency_key: IdempotencyKey = None,
+        schema: str | int | None = None,
+        key_schema: str | int | None = None,
+        proto_message: str | None = None,
+        key_proto_message: str | None = None,
     ) -> Position:
         """Store a record once, and return when a quorum has it.
 
@@ -125,10 +132,19 @@ class Client:
         dates, times, UUIDs, decimals, enums, dataclasses and pydantic models. Queues hold the
         record back for delay, or until deliver_at. Raises NotWritten or OutcomeUnknown.
         The result's id identifies the job. Concurrent calls with one key are stored in call order.
+
+        key is a str, bytes or None. timestamp is the time of the event, as a datetime or in
+        milliseconds, and defaults to now.
+
+        With schema, which is "latest" or an id of the subject TOPIC-value, the broker validates the
+        value and stores it in the schema's encoding. A mismatch raises NotWritten. key_schema does
+        the same for the key, which may then be any JSON. proto_message and key_proto_message select
+        a Protobuf message other than the first.
         """
-        batch = [Message(value, key=key, headers=headers)]
+        batch = [Message(value, key=key, headers=headers, timestamp=timestamp)]
+        schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
         call = _calls.produce(
-            topic, batch, partition, delay, deliver_at, idempotency_key, self._dumps
+            topic, batch, partition, delay, deliver_at, idempotency_key, schemas, self._dumps
         )
         return self._run(call)[0]
 
@@ -141,11 +157,16 @@ class Client:
         delay: Duration | None = None,
         deliver_at: datetime | None = None,
         idempotency_key: IdempotencyKey = None,
+        schema: str | int | None = None,
+        key_schema: str | int | None = None,
+        proto_message: str | None = None,
+        key_proto_message: str | None = None,
     ) -> list[Position]:
         """Like produce, for several records in one request of up to 16 MiB."""
         messages = list(messages)
+        schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
         call = _calls.produce(
-            topic, messages, partition, delay, deliver_at, idempotency_key, self._dumps
+            topic, messages, partition, delay, deliver_at, idempotency_key, schemas, self._dumps
         )
         return self._run(call) if messages else []
 
@@ -155,15 +176,21 @@ class Client:
         *,
         ack: Ack | None = None,
         idempotency_key: IdempotencyKey = None,
+        schema: str | int | None = None,
+        key_schema: str | int | None = None,
+        proto_message: str | None = None,
+        key_proto_message: str | None = None,
     ) -> None:
         """Write the messages and acknowledge the jobs exactly once, or do neither.
 
         In a consumer, ack is the current record or batch, whose offset is then committed with the
         messages. That needs feature level 7.
+
+        The schema options of produce apply to every topic, or to one, as in "orders:latest".
         """
-        self._run(
-            _calls.transact(messages, ack, idempotency_key, self._dumps, self._cluster.level6)
-        )
+        schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
+        level6 = self._cluster.level6
+        self._run(_calls.transact(messages, ack, idempotency_key, schemas, self._dumps, level6))
 
     def consume(
         self,
@@ -179,26 +206,33 @@ class Client:
         retry_delay_max: Duration = 5,
         session_timeout: Duration = 10,
         stop: Stop | None = None,
+        handler_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
+        hooks: Sequence[RecordHook] = (),
+        decode: bool = False,
     ) -> None:
         """Join a consumer group, and call handler for each record of this member's partitions.
 
         Each partition is handled in order, and up to concurrency partitions at once, in other
-        threads. from_ applies where the group has no committed offset. The partitions of a crashed
-        member move after session_timeout.
+        threads. from_ is "earliest", "latest" or a datetime, and applies to a group that is new to
+        a topic. The partitions of a crashed member move after session_timeout.
 
         Returning commits the record. After an exception, the record is retried and its partition
         waits. The delay doubles from retry_delay to retry_delay_max; see also RetryLater. A record
         is passed over only if the handler raises Skip or DeadLetter, or after max_attempts. With
         on_exhausted="stop", consume then raises the handler's error instead.
 
-        Stopping, signals and outages are handled as by work.
+        A call that has run for 30 seconds is logged. After handler_timeout it counts as a failed
+        attempt, and frees its slot and its partition. Its thread cannot be interrupted, so a long
+        handler should return when record.partition_lost is set.
+
+        Hooks, decode, stopping, signals and outages are as in work.
         """
         _require_sync(handler)
-        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
-        consumer = Consumer(member, policy, concurrency, stop_timeout)
-        Handling(consumer, handler, batches=False).serve(stop)
+        consumer = Consumer(member, policy, concurrency, handler_timeout, stop_timeout)
+        Handling(consumer, handler, hooks, batches=False).serve(stop)
 
     def consume_batches(
         self,
@@ -215,18 +249,22 @@ class Client:
         retry_delay_max: Duration = 5,
         session_timeout: Duration = 10,
         stop: Stop | None = None,
+        handler_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
+        hooks: Sequence[BatchHook] = (),
+        decode: bool = False,
     ) -> None:
         """Like consume, with up to max_records consecutive records of one partition in a call.
 
+        A call gets the records that have arrived, and never waits for more. Hooks get the list too.
         A failed batch is retried whole. Before anything is skipped or dead-lettered, its records
         are passed again one by one.
         """
         _require_sync(handler)
-        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
-        consumer = Consumer(member, policy, concurrency, stop_timeout, max_records)
-        Handling(consumer, handler, batches=True).serve(stop)
+        consumer = Consumer(member, policy, concurrency, handler_timeout, stop_timeout, max_records)
+        Handling(consumer, handler, hooks, batches=True).serve(stop)
 
     def records(
         self,
@@ -236,13 +274,14 @@ class Client:
         from_: Start = "earliest",
         session_timeout: Duration = 10,
         stop: Stop | None = None,
+        decode: bool = False,
     ) -> Generator[GroupRecord, None, None]:
         """Like consume, but yield the records. Asking for the next one commits the last.
 
         The loop ends when stop is set; signals are left alone. After a break or an exception, the
         current record is delivered again. The member leaves when the generator is closed.
         """
-        member = Member(self._sessions.get(), group, topic, from_, session_timeout)
+        member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         return iterate(Consumer(member, RetryPolicy()), stop)
 
     def work(
@@ -258,6 +297,7 @@ class Client:
         stop_timeout: Duration | None = None,
         reuse_threads: bool = False,
         hooks: Sequence[Hook] = (),
+        decode: bool = False,
     ) -> None:
         """Call handler for each job, in up to concurrency other threads.
 
@@ -278,13 +318,18 @@ class Client:
         Each hook takes the job, and returns a context manager in which the handler runs. The first
         is the outermost. A hook can replace the handler's exception, but the job still fails.
 
+        With decode, the broker converts keys and values that have a schema to JSON. If it cannot,
+        the handler gets the stored bytes, and decode_error is set.
+
         When stop is set, or without it at SIGINT or SIGTERM, work finishes the running jobs and
         returns. It waits through outages, and raises errors that would persist, such as 403.
         """
         _require_sync(handler)
         handler = with_hooks(handler, hooks, has_loop=False)
         session = self._sessions.get()
-        worker = Worker(session, queue, topic, concurrency, lease, job_timeout, stop_timeout)
+        worker = Worker(
+            session, queue, topic, concurrency, lease, job_timeout, stop_timeout, decode
+        )
         ThreadRunner(worker, handler, reuse_threads).serve(stop)
 
     def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
@@ -308,12 +353,14 @@ class Client:
         max_records: int = 1,
         wait: Duration = 0,
         lease: Duration | None = None,
+        decode: bool = False,
     ) -> list[Job]:
         """Lease jobs, for a caller that settles them itself."""
         late = LateReceives(self._sessions.get())
-        jobs = self._run(late.watch(_calls.receive(queue, topic, max_records, wait, lease))).jobs
+        call = late.watch(_calls.receive(queue, topic, max_records, wait, lease, decode=decode))
+        jobs = self._run(call).jobs
         if not jobs and late.wait():  # the queue only seemed empty
-            return self.receive(queue, topic, max_records=max_records, lease=lease)
+            return self.receive(queue, topic, max_records=max_records, lease=lease, decode=decode)
         return jobs
 
     def ack(self, jobs: Jobs) -> list[Job]:
@@ -519,11 +566,14 @@ class Client:
         *,
         max_records: int | None = None,
         wait: Duration = 0,
+        decode: bool = False,
     ) -> Page:
         """Read from an offset, or from the oldest record. An offset out of range has status 416."""
-        return self._run(_calls.read(topic, partition, offset, max_records, wait))
+        return self._run(_calls.read(topic, partition, offset, max_records, wait, decode))
 
-    def follow(self, topic: str, partition: int, offset: int | None = None) -> Iterator[Record]:
+    def follow(
+        self, topic: str, partition: int, offset: int | None = None, *, decode: bool = False
+    ) -> Iterator[Record]:
         """Like read, but yield records forever, also through outages.
 
         It raises if retention overtakes it or the topic is recreated, and logs damaged offsets.
@@ -531,7 +581,7 @@ class Client:
         topic_id = None
         while True:
             try:
-                page = self._run(_calls.follow(topic, partition, offset, topic_id))
+                page = self._run(_calls.follow(topic, partition, offset, decode, topic_id))
             except SkeinError as error:
                 if not error.transient:
                     raise

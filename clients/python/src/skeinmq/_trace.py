@@ -3,8 +3,10 @@
 import linecache
 import os
 import traceback
+from collections.abc import Iterable
 from dataclasses import dataclass
 from pathlib import PurePath
+from types import FrameType
 
 from ._errors import causes_of
 
@@ -37,13 +39,33 @@ class _Frame:
         return f"{self.path}:{self.line} in {self.function}\n    {source}".rstrip()
 
 
-def _frames_of(error: BaseException) -> list[_Frame]:
-    """Return the innermost frames, innermost first. A deep library leaves room for its callers."""
-    frames = [
+def _foreign(stack: Iterable[tuple[FrameType, int]]) -> list[_Frame]:
+    """Return the frames that are not this package's."""
+    return [
         _Frame(frame.f_code.co_filename, line or 0, frame.f_code.co_name)
-        for frame, line in traceback.walk_tb(error.__traceback__)
+        for frame, line in stack
         if not frame.f_code.co_filename.startswith(_OWN_DIRECTORY)
     ]
+
+
+def _culprit(frames: list[_Frame]) -> _Frame:
+    return next((frame for frame in frames if not frame.is_library()), frames[0])
+
+
+def _printable(text: str) -> str:
+    """A path can have surrogates, which UTF-8 cannot encode."""
+    return text.encode(errors="replace").decode()
+
+
+def current_location(stack: Iterable[FrameType]) -> str | None:
+    """Return the line of the application at which a stack, innermost first, is now."""
+    frames = _foreign((frame, frame.f_lineno) for frame in stack)
+    return _printable(_culprit(frames).location()) if frames else None
+
+
+def _frames_of(error: BaseException) -> list[_Frame]:
+    """Return the innermost frames, innermost first. A deep library leaves room for its callers."""
+    frames = _foreign(traceback.walk_tb(error.__traceback__))
     frames.reverse()
     if not all(frame.is_library() for frame in frames):
         frames[_LIBRARY_FRAMES:] = [f for f in frames[_LIBRARY_FRAMES:] if not f.is_library()]
@@ -62,7 +84,5 @@ def trace_fields(failure: BaseException) -> dict[str, str]:
             lines.append(frame.format())
     if not frames:
         return {}
-    culprit = next((frame for frame in frames if not frame.is_library()), frames[0])
-    fields = {"location": culprit.location(), "trace": "\n".join(lines)}
-    # A path can have surrogates, which UTF-8 cannot encode.
-    return {name: text.encode(errors="replace").decode() for name, text in fields.items()}
+    fields = {"location": _culprit(frames).location(), "trace": "\n".join(lines)}
+    return {name: _printable(text) for name, text in fields.items()}

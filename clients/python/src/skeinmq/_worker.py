@@ -19,14 +19,12 @@ from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import DeadLetter, Postpone, RetryLater, SkeinError, describe, unwrap
 from ._fork import ProcessPools
 from ._records import Duration, Job, to_seconds
-from ._service import TICK, Service, time_limit
+from ._service import MAX_ABANDONED, TICK, Service, time_limit
 from ._session import Session
 from ._source import RETRY_PAUSE, Source
 from ._trace import trace_fields
 
 _MAX_CARRIED_ACKS = 500
-_MAX_ABANDONED = 100
-"""Handlers that may continue after their timeout without holding a slot."""
 _MAX_STALL_LEASE = 600
 
 _suspect_turns = ProcessPools(threading.Lock)
@@ -47,6 +45,7 @@ class Worker(Service[Job]):
         lease: Duration | None,
         job_timeout: Duration | None,
         stop_timeout: Duration | None,
+        decode: bool,
     ) -> None:
         super().__init__(session, f"queue {queue}", concurrency, stop_timeout)
         if lease is not None:
@@ -56,7 +55,7 @@ class Worker(Service[Job]):
         self._job_timeout = time_limit("job_timeout", job_timeout)
         self._queue = queue
         self._cluster = session.cluster
-        self._source = Source(session, queue, topic, lease)
+        self._source = Source(session, queue, topic, lease, decode)
         self._out_of_time = False  # a stop no longer waits for handlers or late receives
 
         self._lock = threading.RLock()  # guards the rest
@@ -128,7 +127,7 @@ class Worker(Service[Job]):
             jobs = [job for job, deadline in self._running.items() if deadline <= until]
             for job in jobs:
                 del self._running[job]
-            crowded = self._abandoned >= _MAX_ABANDONED
+            crowded = self._abandoned >= MAX_ABANDONED
             self._abandoned += len(jobs)
         for job in jobs:
             log.error("queue %s: job %s: %s", self._queue, job.id, reason)
@@ -136,12 +135,7 @@ class Worker(Service[Job]):
             self._runner.cancel(job)
             self._spawn(self._report, job, partial(_calls.nack, job, None, reason))
         if jobs and crowded:
-            log.error(
-                "queue %s: %d handlers are still running after their timeout, so further ones "
-                "keep their slots; restart the worker",
-                self._queue,
-                _MAX_ABANDONED,
-            )
+            self._log_crowding()
 
     def _check_stall(self, seconds: float) -> None:
         source = self._source
@@ -172,13 +166,13 @@ class Worker(Service[Job]):
         with self._lock:
             self._carrying = self._cluster.level6
             acks = self._acks[:_MAX_CARRIED_ACKS] if self._carrying else []
-            busy = len(self._held) - len(acks) + max(self._abandoned - _MAX_ABANDONED, 0)
+            busy = len(self._held) - len(acks) + max(self._abandoned - MAX_ABANDONED, 0)
             if self._starting > 0 or busy >= self.concurrency:
                 woken = self._changed.wait(TICK)
                 if not woken:
                     self._stop_carrying()
                 return
-            if self._stopping:
+            if self._is_stopping():
                 return
             del self._acks[: len(acks)]
             if not acks:
@@ -213,7 +207,7 @@ class Worker(Service[Job]):
 
         Below feature level 6 that costs them a delivery, so they run if they still can.
         """
-        is_free = self._stopping and self._cluster.level6
+        is_free = self._is_stopping() and self._cluster.level6
         if not is_free and not self._interrupted:
             return False
         try:
@@ -310,7 +304,7 @@ class Worker(Service[Job]):
             try:
                 self._source.send(result())
             except Exception as error:
-                if isinstance(error, SkeinError) and error.transient and not self._stopping:
+                if isinstance(error, SkeinError) and error.transient and not self._is_stopping():
                     time.sleep(RETRY_PAUSE)
                     continue
                 log.warning("queue %s: job %s may run again: %s", self._queue, job.id, error)

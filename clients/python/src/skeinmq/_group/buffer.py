@@ -1,13 +1,14 @@
 """The records that a member has received and not committed. Nothing here uses the network."""
 
+import copy
 import threading
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from itertools import islice
 from typing import Any, NamedTuple, cast
 
-from .._records import Record
+from .._records import Data, Headers, Record, header_pairs, stored_value
 
 _MAX_BYTES = 64 << 20
 _MAX_PARTITION_BYTES = 1 << 20
@@ -31,6 +32,25 @@ class GroupRecord(Record):
 
     _batch = cast("Batch | None", None)  # not a field, so that asdict leaves it out
 
+    @classmethod
+    def for_test(
+        cls,
+        value: object,
+        *,
+        key: Data = None,
+        headers: Headers = (),
+        topic: str = "test",
+        partition: int = 0,
+        offset: int = 0,
+        timestamp: int = 0,
+        group: str = "test",
+        attempts: int = 1,
+    ) -> "GroupRecord":
+        """Return the record that a handler would get for a produced value, without a broker."""
+        pairs = header_pairs(headers)
+        raw = stored_value(value)
+        return cls(topic, partition, offset, timestamp, key, pairs, raw, group, attempts)
+
     def __getstate__(self) -> dict[str, Any]:
         return {**vars(self), "_batch": None}
 
@@ -42,16 +62,17 @@ class GroupRecord(Record):
 
 @dataclass(eq=False, slots=True)
 class Batch:
-    """The unfinished records of one partition from one response."""
+    """Unfinished records of one partition, from one response or from consecutive ones."""
 
     key: TopicPartition
     consumer_id: str
     poll_id: str
+    """Of the newest of those responses."""
     out_of_order: bool
     """It has one record, such as a redelivered dead letter, which moves no position."""
     records: deque[GroupRecord] = field(default_factory=deque)
     size: int = 0
-    """An estimate of its memory when it arrived, in bytes."""
+    """An estimate of its memory, in bytes."""
     lost: bool = False
     handling: int = 0
     """How many of the first records are with the handler."""
@@ -67,6 +88,11 @@ class Batch:
     def in_doubt(self) -> bool:
         return self.transaction_begun > self.transaction_committed
 
+    def take(self, records: Iterable[GroupRecord]) -> None:
+        for record in records:
+            record._batch = self
+            self.records.append(record)
+
 
 @dataclass(eq=False, slots=True)
 class Partition:
@@ -81,7 +107,12 @@ class Partition:
     """The offset after the last received record."""
     transactions: int = 0
     """Counts the handler calls that have committed by themselves."""
+    size: int = 0
+    """The sum of its batches' sizes."""
+    has_turn: bool = False
     lost: bool = False
+    draining: bool = False
+    """It starts no call. After its running one, it is committed, released and forgotten."""
 
     @property
     def is_open(self) -> bool:
@@ -92,9 +123,53 @@ class Partition:
     def in_transaction(self) -> bool:
         return bool(self.batches) and self.batches[0].transaction_begun > 0
 
-    @property
-    def size(self) -> int:
-        return sum(batch.size for batch in self.batches)
+    def append(self, batch: Batch) -> None:
+        self.batches.append(batch)
+        self.size += batch.size
+
+    def join_batches(self, records: int) -> None:
+        """Extend the first batch by the following ones, until it has that many records."""
+        first = self.batches[0]
+        while len(first.records) < records and len(self.batches) > 1:
+            second = self.batches[1]
+            in_order = not first.out_of_order and not second.out_of_order
+            if not in_order or source_of(first.poll_id) != source_of(second.poll_id):
+                return
+            first.take(second.records)
+            first.size += second.size
+            first.poll_id = second.poll_id
+            second.records.clear()
+            del self.batches[1]
+
+    def detach_call(self) -> Batch:
+        """Leave the running call its records as lost ones, and return the batch with copies."""
+        old = self.batches[0]
+        new = replace(old, records=deque())
+        new.take(map(copy.copy, islice(old.records, old.handling)))
+        for record in new.records:
+            if record.decode_error is None:
+                vars(record).pop("value", None)  # the call may still change it
+        new.take(islice(old.records, old.handling, None))
+        old.lost = True
+        old.handling = 0
+        old.records = deque()
+        self.batches[0] = new
+        return new
+
+    def remove(self, count: int) -> int:
+        """Remove the next records of the first batch, and return the offset of the last."""
+        batch = self.batches[0]
+        records = batch.records
+        freed = batch.size * count // len(records)
+        batch.size -= freed
+        self.size -= freed
+        last = records.popleft()
+        while count > 1:  # faster than a range for the usual single record
+            last = records.popleft()
+            count -= 1
+        if not records:
+            self.batches.popleft()
+        return last.offset
 
     def skip_gap(self) -> None:
         """Move a committed position to the next record. The broker rejects any it has passed."""
@@ -105,6 +180,13 @@ class Partition:
         self.lost = True
         for batch in self.batches:
             batch.lost = True
+
+    def free(self) -> None:
+        """Free the records, which form cycles with their batches. They stay unfinished."""
+        self.lose()
+        if not self.has_turn:
+            for batch in self.batches:
+                batch.records.clear()
 
 
 def source_of(poll_id: str) -> str:
@@ -117,11 +199,11 @@ def _broker_of(source: str) -> str:
 
 
 class Buffer:
-    """A member's state between two resets. Its users hold lock."""
+    """A member's state between two full resets. Its users hold lock."""
 
     def __init__(self, lock: "threading.RLock") -> None:
         self.lock = lock
-        self.partitions: dict[TopicPartition, Partition] = {}
+        self.partitions: OrderedDict[TopicPartition, Partition] = OrderedDict()
         """In the order of their next turns."""
         self.newest: dict[str, str] = {}
         """The id of the latest accepted response of each source."""
@@ -133,11 +215,21 @@ class Buffer:
         self.stale = False
         """No further record may start, and the consumer must reset. Anyone may set it."""
 
-    def is_full(self) -> bool:
-        return sum(partition.size for partition in self.partitions.values()) >= _MAX_BYTES
+    def size(self) -> int:
+        return sum(partition.size for partition in self.partitions.values())
 
-    def full_partitions(self) -> set[TopicPartition]:
-        return {key for key, p in self.partitions.items() if p.size >= _MAX_PARTITION_BYTES}
+    def is_full(self) -> bool:
+        return self.size() >= _MAX_BYTES
+
+    def share(self) -> int:
+        """Return the bytes at which a partition pauses, which also limit a response.
+
+        The second half of the buffer is given out in small equal parts. It thus does not fill,
+        which would stop the polls for partitions that have nothing.
+        """
+        if self.size() < _MAX_BYTES // 2:
+            return _MAX_PARTITION_BYTES
+        return min(_MAX_BYTES // 4 // len(self.partitions), _MAX_PARTITION_BYTES)
 
     def add(self, poll_id: str, batches: list[Batch]) -> None:
         """Accept a response, or become stale if it shows that records were taken back."""
@@ -151,8 +243,11 @@ class Buffer:
             return
         self.newest[source] = poll_id
         for batch in batches:
-            partition = self.partitions.setdefault(batch.key, Partition(batch.key))
-            partition.batches.append(batch)
+            partition = self.partitions.get(batch.key)
+            if partition is None:
+                partition = self.partitions[batch.key] = Partition(batch.key)
+                self.partitions.move_to_end(batch.key, last=False)  # it has not had a turn
+            partition.append(batch)
             if batch.out_of_order:
                 continue
             if not partition.is_open:
@@ -166,23 +261,46 @@ class Buffer:
             self.stale = True
 
     def clear(self) -> None:
-        """Free the records, which form cycles with their batches. They stay unfinished."""
         for partition in self.partitions.values():
-            partition.lose()
-            for batch in partition.batches:
-                batch.records.clear()
+            partition.free()
+
+    def drain(self, held: list[Partition]) -> None:
+        """Reset as far as possible while the held partitions have running calls.
+
+        The next poll releases the responses of the sources that are forgotten here, and those that
+        were not accepted. The other sources must release their partitions one by one.
+        """
+        kept = {partition.source for partition in held}
+        kept.update(source_of(batch.poll_id) for p in held for batch in p.batches)
+        self.newest = {source: last for source, last in self.newest.items() if source in kept}
+        self.closed = {source: last for source, last in self.closed.items() if source in kept}
+        self.finished_out_of_order = [
+            item for item in self.finished_out_of_order if source_of(item[0].poll_id) in kept
+        ]
+        self.dropped.clear()
+        for partition in self.partitions.values():
+            partition.draining = True
+        self.stale = False
+
+    def forget(self, partition: Partition) -> None:
+        """Drop a released partition. Out-of-order records cannot be released, so they stay."""
+        successor = Partition(partition.key)
+        for batch in partition.batches:
+            if batch.out_of_order and source_of(batch.poll_id) in self.newest:
+                kept = Batch(batch.key, batch.consumer_id, batch.poll_id, True, size=batch.size)
+                kept.take(map(copy.copy, batch.records))
+                successor.append(kept)
+        partition.free()
+        self.partitions[partition.key] = successor
 
     def finish(self, partition: Partition, count: int) -> None:
         """Remove the next records of a partition, so that they will be committed."""
         batch = partition.batches[0]
-        for _ in range(count):
-            offset = batch.records.popleft().offset
-            if batch.out_of_order:
-                self.finished_out_of_order.append((batch, offset))
-            else:
-                partition.position = offset + 1
-        if not batch.records:
-            partition.batches.popleft()
+        offset = partition.remove(count)
+        if batch.out_of_order:
+            self.finished_out_of_order.append((batch, offset))
+        else:
+            partition.position = offset + 1
 
     def finish_transacted(self, partition: Partition) -> None:
         """Remove the records that the handler has committed by itself."""
@@ -192,13 +310,13 @@ class Buffer:
             self.stale = True
         batch.transaction_begun = batch.transaction_committed = 0
         partition.transactions += 1
-        while batch.records and batch.records[0].offset < end:
-            batch.records.popleft()
-            batch.handling -= 1
-        if end > 0 and not batch.out_of_order:
+        count = sum(record.offset < end for record in islice(batch.records, batch.handling))
+        if count == 0:
+            return
+        batch.handling -= count
+        if not batch.out_of_order:
             partition.committed = partition.position = end
-        if not batch.records:
-            partition.batches.popleft()
+        partition.remove(count)
 
     def _rewound(self, source: str, batches: list[Batch]) -> Iterable[Partition]:
         for batch in batches:

@@ -2,19 +2,22 @@
 
 import threading
 from collections.abc import Iterable
+from contextlib import suppress
 
 from .._errors import SkeinError
-from .buffer import Buffer, Partition, source_of
+from .buffer import Buffer, Partition, TopicPartition, source_of
 from .member import Member
 
 _REVOKED = (400, 409)
 """The statuses for records that the member no longer holds."""
+_MAX_RELEASE_FAILURES = 3
 
 
 class Committer:
     def __init__(self, member: Member) -> None:
         self._member = member
         self._lock = threading.Lock()  # keeps commits in order; taken before the buffer's lock
+        self._release_failures = 0  # in a row
 
     def commit(self, buffer: Buffer, verify: bool = False) -> None:
         """Make one attempt at each source, and raise if any has failed.
@@ -35,12 +38,12 @@ class Committer:
         if failure is not None:
             raise failure
 
-    def release(self, buffer: Buffer, running: Iterable[Partition]) -> None:
+    def release(self, buffer: Buffer, running: Iterable[TopicPartition]) -> None:
         """Give up the partitions of a stale buffer that are committed and have no running call."""
         with self._lock:
             with buffer.lock:
                 held = [p for p in buffer.partitions.values() if p.is_open]
-                kept = {p.key for p in running}
+                kept = set(running)
                 kept.update(p.key for p in held if p.committed != p.position)
                 idle = [p for p in held if p.key not in kept]
                 buffer.lose(idle)
@@ -49,7 +52,51 @@ class Committer:
                     poll_ids[key] = buffer.dropped.pop(key)
             for poll_id in set(poll_ids.values()):
                 keys = [key for key in poll_ids if poll_ids[key] == poll_id]
-                self._member.release(poll_id, keys)
+                with suppress(SkeinError):  # the reset releases them too
+                    self._member.release(poll_id, keys)
+
+    def drain(self, buffer: Buffer, running: list[Partition]) -> bool:
+        """Reset a stale buffer around its running calls, or report that none can still commit."""
+        with self._lock, buffer.lock:
+            held = [partition for partition in running if not partition.lost]
+            if held:
+                buffer.drain(held)
+        return bool(held)
+
+    def release_drained(self, buffer: Buffer, partitions: list[Partition]) -> None:
+        """Release and forget draining partitions, or else make the buffer stale.
+
+        Forgetting needs the broker's confirmation, because a commit of whole responses would pass
+        the forgotten records.
+        """
+        with self._lock:
+            with buffer.lock:
+                poll_ids = {
+                    s: last for s, last in buffer.newest.items() if buffer.closed.get(s) != last
+                }
+            for source, poll_id in poll_ids.items():
+                keys = [partition.key for partition in partitions if partition.source == source]
+                if not keys:
+                    continue
+                try:
+                    self._member.release(poll_id, keys)
+                except SkeinError as error:
+                    self._release_failed(buffer, source, error)
+                    return
+            self._release_failures = 0
+            with buffer.lock:
+                for partition in partitions:
+                    buffer.forget(partition)
+
+    def _release_failed(self, buffer: Buffer, source: str, error: SkeinError) -> None:
+        buffer.stale = True
+        if error.status == 400:  # brokers up to release 0.5.0, with which a reset must wait
+            return
+        self._release_failures += 1
+        if self._release_failures >= _MAX_RELEASE_FAILURES:  # it must not stop the other sources
+            self._release_failures = 0
+            with buffer.lock:
+                buffer.lose(p for p in buffer.partitions.values() if p.source == source)
 
     def _commit_source(self, buffer: Buffer, source: str, verify: bool) -> None:
         with buffer.lock:

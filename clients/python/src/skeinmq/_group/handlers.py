@@ -5,16 +5,19 @@ import inspect
 import queue
 import sys
 import threading
-from collections.abc import AsyncGenerator, Awaitable, Callable, Generator
+import time
+from collections.abc import AsyncGenerator, Awaitable, Callable, Generator, Sequence
 from functools import partial
 from typing import Any
 
+from .._hooks import Context, with_hooks
 from .._runners import TaskRunner, ThreadRunner, is_pending, needs_loop
 from .._service import Runner
 from .._signals import Stop
 from .._threads import Inbox
 from .buffer import GroupRecord
-from .consumer import Consumer, Turn
+from .consumer import Consumer
+from .turn import Turn
 
 Event = Turn | BaseException | None
 """The next turn for an iterator, or how its consumer has ended."""
@@ -23,35 +26,46 @@ Event = Turn | BaseException | None
 class Handling:
     """Runs a consumer with a handler of records, or of lists of them."""
 
-    def __init__(self, consumer: Consumer, handler: Callable[[Any], object], batches: bool) -> None:
+    def __init__(
+        self,
+        consumer: Consumer,
+        handler: Callable[[Any], object],
+        hooks: Sequence[Callable[[Any], Context]],
+        batches: bool,
+    ) -> None:
         if not callable(handler):
             raise TypeError(f"handler must be a function, not {type(handler).__name__}")
         if inspect.isgeneratorfunction(handler) or inspect.isasyncgenfunction(handler):
             raise TypeError("handler must not be a generator")
         self._consumer = consumer
         self._handler = handler
+        self._hooks = hooks
         self._batches = batches
 
     def serve(self, stop: Stop | None) -> None:
+        self._handler = with_hooks(self._handler, self._hooks, has_loop=False)
         ThreadRunner(self._consumer, self._run, reuse_threads=True).serve(stop)
 
     async def serve_async(self, stop: Stop | None) -> None:
+        self._handler = with_hooks(self._handler, self._hooks, has_loop=True)
         run = self._run_async if needs_loop(self._handler) else self._run
         await TaskRunner(self._consumer, run, reuse_threads=True).serve_async(stop)
 
     def _run(self, turn: Turn) -> object:
-        for records in self._consumer.calls(turn):
+        for records in self._consumer.scheduler.calls(turn):
             result = self._handler(records if self._batches else records[0])
             if result is not None and is_pending(result):
                 return self._await(turn, result)
         return None
 
     async def _await(self, turn: Turn, result: Awaitable[object]) -> None:
+        turn.task = asyncio.current_task()
         await result
-        self._consumer.returned(turn)
+        self._consumer.scheduler.returned(turn, time.monotonic())
 
     async def _run_async(self, turn: Turn) -> None:
-        for records in self._consumer.calls(turn):
+        turn.task = asyncio.current_task()
+        for records in self._consumer.scheduler.calls(turn):
             result = self._handler(records if self._batches else records[0])
             if is_pending(result):
                 await result
@@ -85,7 +99,7 @@ def iterate(consumer: Consumer, stop: Stop | None) -> Generator[GroupRecord, Non
     try:
         event = events.get()
         while isinstance(event, Turn):
-            for records in consumer.calls(event):
+            for records in consumer.scheduler.calls(event):
                 yield records[0]
             turn, event = event, None
             _finish(consumer, turn)
@@ -115,7 +129,8 @@ async def iterate_async(consumer: Consumer, stop: Stop | None) -> AsyncGenerator
     try:
         event = await events.get()
         while isinstance(event, Turn):
-            for records in consumer.calls(event):
+            event.task = asyncio.current_task()
+            for records in consumer.scheduler.calls(event):
                 yield records[0]
             turn, event = event, None
             _finish(consumer, turn)
@@ -129,13 +144,13 @@ async def iterate_async(consumer: Consumer, stop: Stop | None) -> AsyncGenerator
 
 
 def _finish(consumer: Consumer, turn: Turn) -> None:
-    if consumer.is_forked():
+    if consumer.scheduler.is_forked():
         raise RuntimeError("the iterator belongs to the parent process; call records again")
     consumer.finished(turn, None)
 
 
 def _has_threads(consumer: Consumer) -> bool:
-    return not sys.is_finalizing() and not consumer.is_forked()
+    return not sys.is_finalizing() and not consumer.scheduler.is_forked()
 
 
 def _interrupt(consumer: Consumer, current: Event) -> None:

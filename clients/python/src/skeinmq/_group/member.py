@@ -1,35 +1,47 @@
 """The requests of a group's member. Each is one attempt, because the consumer's loops retry."""
 
 import os
+import re
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from itertools import islice
+from datetime import datetime
+from functools import partial
 from typing import Any, Literal
+from urllib.parse import quote
 
-from .._calls import Call, Query, T, Topics, dump, short_reason
+from .._calls import Call, Query, T, Topics, dump, segment, short_reason
 from .._cluster import ATTEMPT_TIMEOUT, log
 from .._errors import SkeinError
 from .._http import Response
 from .._records import (
     Duration,
+    as_raw,
     decode_data,
     decode_headers,
     decode_raw,
+    encoding_query,
     format_duration,
+    set_schemas,
+    to_milliseconds,
     to_seconds,
 )
 from .._session import Session
 from .buffer import Batch, GroupRecord, TopicPartition
+from .reports import Blocked
+from .retries import Retry
+from .start import Changes, start_if_new
 
-Start = Literal["earliest", "latest"]
+Start = Literal["earliest", "latest"] | datetime
 Offsets = Mapping[TopicPartition, int]
 
 _MIN_SESSION_TIMEOUT = 10
-_POLL_BYTES = 1 << 20
+_MIN_TURN = 500
+"""The fewest records of a partition in a shared response. Short runs make short batches."""
+_MAX_PAUSED = 1000
 _MAX_PAUSE_LENGTH = 6000
 """Proxies limit a URL to about 8 KiB."""
-_RECORD_OVERHEAD = 400
+RECORD_OVERHEAD = 400
 """Roughly the bytes of a record's objects."""
 
 
@@ -44,7 +56,13 @@ class Poll:
 
 class Member:
     def __init__(
-        self, session: Session, group: str, topic: Topics, start: Start, session_timeout: Duration
+        self,
+        session: Session,
+        group: str,
+        topic: Topics,
+        start: Start,
+        session_timeout: Duration,
+        decode: bool,
     ) -> None:
         self._topics = [topic] if isinstance(topic, str) else list(topic)
         self.session_timeout = to_seconds("session_timeout", session_timeout)
@@ -52,16 +70,26 @@ class Member:
             raise ValueError("group must not be empty")
         if not self._topics:
             raise ValueError("expected at least one topic")
+        self._start_time = None  # in milliseconds, until the seeks are done
+        if isinstance(start, datetime):
+            self._start_time = to_milliseconds("from_", start)
+            start = "earliest"  # for partitions and topics that are created later
         if start not in ("earliest", "latest"):
-            raise ValueError(f'from_ must be "earliest" or "latest", not {start!r}')
+            raise ValueError(f'from_ must be "earliest", "latest" or a datetime, not {start!r}')
         if self.session_timeout < _MIN_SESSION_TIMEOUT:
             raise ValueError(f"session_timeout must be at least {_MIN_SESSION_TIMEOUT} seconds")
         self.session = session
         self.group = group
         self._start = start
+        self._decode = decode
+        self._has_reported = False  # the brokers may have a list of blocked records
         self._id = f"{session.cluster.worker_header()[:64]}-{os.urandom(8).hex()}"
 
     def register(self) -> None:
+        if self._start_time is not None:
+            for topic in self._topics:
+                start_if_new(partial(self._seek, topic))
+            self._start_time = None
         query: Query = {
             "group": self.group,
             "topic": self._topics,
@@ -71,9 +99,34 @@ class Member:
         }
         self._post("register", query)
 
-    def heartbeat(self) -> str | None:
+    def _seek(self, topic: str, options: dict[str, bool]) -> Changes:
+        body = {"topic": topic, "to": "time", "time": str(self._start_time), **options}
+        path = f"/groups/{segment(self.group)}/seek"
+        call = Call(
+            "POST", path, lambda response: list(response.json()["positions"]), body=dump(body)
+        )
+        return self.session.run_for_service(call, ATTEMPT_TIMEOUT)
+
+    def heartbeat(self, blocked: Blocked | None = None) -> str | None:
         """Return a hash of the member's partitions."""
-        return self._send(Call("POST", "/consumer/heartbeat", _assignment, urgent=True))
+        call = Call("POST", "/consumer/heartbeat", _assignment, urgent=True)
+        if blocked:
+            self._has_reported = True
+        if blocked is not None and self._has_reported:
+            call.body = dump({"blocked": blocked})
+            call.names_worker = True
+        assignment = self._send(call)
+        if blocked == []:
+            self._has_reported = False
+        return assignment
+
+    def look_up_assignment(self) -> list[TopicPartition]:
+        def parse(response: Response) -> list[TopicPartition]:
+            owned = [p for p in response.json()["partitions"] if p.get("owner") == self._id]
+            return sorted(TopicPartition(p["topic"], p["partition"]) for p in owned)
+
+        call = Call("GET", f"/groups/{segment(self.group)}", parse)
+        return self.session.run_for_service(call, ATTEMPT_TIMEOUT)
 
     def leave(self) -> None:
         """Let other members take over at once. If this fails, the session expires."""
@@ -81,22 +134,30 @@ class Member:
             self._post("goodbye", {})
 
     def poll(
-        self, ahead: list[str], paused: Iterable[TopicPartition], max_records: int, wait: float
+        self,
+        ahead: list[str],
+        paused: list[TopicPartition],
+        max_records: int,
+        max_bytes: int,
+        wait: float,
     ) -> Poll:
         """Continue after the responses in ahead, and release all others."""
-        longest_name = max(map(len, self._topics)) + len("%2F1000%2C")
-        named = islice(paused, _MAX_PAUSE_LENGTH // max(longest_name, 12))
         query: Query = {
             "ack": "none",
             "ahead": ",".join(ahead) or None,
-            "pause": ",".join(map(str, named)) or None,
-            "raw": "true",
+            **encoding_query(self._decode),
             "maxRecords": max_records,
-            "maxBytes": _POLL_BYTES,
+            "maxBytes": max_bytes,
             "wait": format_duration("wait", wait),
         }
         call = Call("POST", "/consumer/poll", self._parse_poll, query, wait=wait)
+        pause = ",".join(map(str, paused[:_MAX_PAUSED]))
+        if len(pause) + len("%2F%2C") * len(paused) > _MAX_PAUSE_LENGTH:
+            call.body = dump({"pause": pause})
+        elif pause:
+            query["pause"] = pause
         call.headers["Accept"] = "application/vnd.skein.records+json"
+        call.headers["Poll-Min-Turn"] = str(_MIN_TURN)
         return self._send(call)
 
     def commit_responses(self, poll_id: str) -> bool:
@@ -108,16 +169,20 @@ class Member:
         self._post("commit", {"ack": poll_id}, body)
 
     def release(self, poll_id: str, partitions: Iterable[TopicPartition]) -> None:
-        """Give up the partitions' uncommitted records. If this fails, the next poll does it."""
+        """Give up the partitions' uncommitted records."""
         # The offset of the first record would keep the transaction markers before it.
         positions = dict.fromkeys(partitions, 0)
-        with suppress(SkeinError):
-            self._post("commit", {"ack": poll_id}, {"release": _encode(positions)})
+        self._post("commit", {"ack": poll_id}, {"release": _encode(positions)})
 
-    def dead_letter(self, batch: Batch, offset: int, reason: str) -> None:
-        records = _encode({batch.key: offset})
-        body = {"records": records, "reason": short_reason(reason), "dead": True}
-        self._post("nack", {"ack": batch.poll_id}, body)
+    def dead_letter(self, batch: Batch, retry: Retry, reason: str) -> None:
+        records = _encode({batch.key: retry.offset})
+        body = dump({"records": records, "reason": short_reason(reason), "dead": True})
+        call = Call("POST", "/consumer/nack", lambda _: None, {"ack": batch.poll_id}, body)
+        call.names_worker = True
+        call.headers["Nack-Attempts"] = str(retry.failures)
+        if retry.location is not None:
+            call.headers["Nack-Location"] = quote(retry.location)
+        self._send(call)
 
     def _post(self, route: str, query: Query, body: object = None) -> Response:
         encoded = b"" if body is None else dump(body)
@@ -133,32 +198,55 @@ class Member:
             log.warning(
                 "group %s: skipped damaged offsets %s", self.group, headers["skein-damaged"]
             )
+        if "skein-skipped" in headers:
+            self._log_skipped(headers["skein-skipped"])
         if response.status == 204:
             return Poll(None, [], _assignment(response), retry_later="retry-after" in headers)
         poll_id = headers["skein-poll-id"]
         batches = [self._decode_batch(item, poll_id) for item in response.json() if item["records"]]
-        count = sum(len(batch.records) for batch in batches)
-        for batch in batches:
-            batch.size = len(batch.records) * (len(response.body) // count + _RECORD_OVERHEAD)
+        _estimate_sizes(batches, len(response.body))
         return Poll(poll_id, batches, _assignment(response), retry_later=False)
 
+    def _log_skipped(self, header: str) -> None:
+        text = (
+            "group %s: %s: skipped offsets %s to %d, "
+            "which retention deleted before they were consumed"
+        )
+        for name, first, end in re.findall(r"([^,\s]+):(\d+)-(\d+)", header):
+            log.warning(text, self.group, name, first, int(end) - 1)
+
     def _decode_batch(self, item: dict[str, Any], poll_id: str) -> Batch:
-        key = TopicPartition(item["topic"], item["partition"])
+        topic, partition = key = TopicPartition(item["topic"], item["partition"])
+
         batch = Batch(key, self._id, poll_id, out_of_order=item.get("deliveries", 1) > 1)
-        for fields in item["records"]:
+        items = item["records"]
+        for fields in map(as_raw, items) if self._decode else items:
+            record_key = fields["key"]
             record = GroupRecord(
-                key.topic,
-                key.partition,
+                topic,
+                partition,
                 fields["offset"],
                 fields["timestamp"],
-                decode_data(fields["key"]),
+                decode_data(record_key) if type(record_key) is dict else record_key,
                 decode_headers(fields["headers"]) if fields["headers"] else [],
                 decode_raw(fields),
                 self.group,
             )
             record._batch = batch
             batch.records.append(record)
+            if self._decode:
+                set_schemas(record, fields)
         return batch
+
+
+def _estimate_sizes(batches: list[Batch], response_bytes: int) -> None:
+    """Charge each batch its values, and for each record an equal part of the rest."""
+    for batch in batches:
+        batch.size = sum([len(record.raw) for record in batch.records if record.raw])
+    rest = max(response_bytes - sum(batch.size for batch in batches), 0)
+    count = sum(len(batch.records) for batch in batches)
+    for batch in batches:
+        batch.size += len(batch.records) * (rest // count + RECORD_OVERHEAD)
 
 
 def _assignment(response: Response) -> str | None:

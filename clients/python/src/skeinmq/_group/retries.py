@@ -23,6 +23,23 @@ class Retry:
     due: float = 0
     isolate_below: int = 0
     """Records below this offset are passed one by one, to find the one that failed its batch."""
+    since: float = 0
+    """When the first failed call began."""
+    records: int = 1
+    """The size of the last failed call."""
+    error: str = ""
+    """Of the last failure, unless that was a Postpone."""
+    location: str | None = None
+    blocked_process: bool = False
+    """A session has expired while it ran, so it does not run beside another such record."""
+    verdict: Exception | None = None
+    """The last such failure, if it is to be applied instead of another call."""
+
+    def limit(self, offset: int, max_records: int) -> int:
+        """Return the most records for a call. A failed batch is repeated without newer ones."""
+        if offset < self.isolate_below:
+            return 1
+        return self.records if offset == self.offset else max_records
 
 
 class RetryPolicy:
@@ -60,5 +77,7 @@ class RetryPolicy:
             return "dead-letter"
         if not isinstance(failure, Exception):  # a cancellation or exit is not the record's fault
             return "retry"
-        exhausted = self._max_attempts is not None and retry.failures >= self._max_attempts
-        return self._on_exhausted if exhausted else "retry"
+        return self._on_exhausted if self.is_exhausted(retry.failures) else "retry"
+
+    def is_exhausted(self, failures: int) -> bool:
+        return self._max_attempts is not None and failures >= self._max_attempts

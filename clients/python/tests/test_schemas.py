@@ -1,0 +1,111 @@
+"""Tests of schemas, and of keys and values as bytes."""
+
+import asyncio
+import json
+from dataclasses import asdict
+from typing import Any
+
+from brokers import eventually
+from case import GroupCase
+
+from skeinmq import GroupRecord, Message, NotWritten, Record
+
+ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
+
+
+class Schemas(GroupCase):
+    def register(self, part: str, schema: object) -> int:
+        path = f"/registry/subjects/{self.topic}-{part}/versions"
+        return int(self.brokers.admin("POST", path, {"schema": json.dumps(schema)})["id"])
+
+    def test_every_reader_decodes(self) -> None:
+        schema_id = self.register("value", ORDER)
+        self.client.produce(self.topic, {"id": 7}, key=b"\xff", schema="latest")
+        self.stored(1)
+        queue = self.topic + ".queue"
+        seen: list[Record] = []
+
+        def take(record: Record) -> None:
+            seen.append(record)
+            self.stop.set()
+
+        seen += self.client.read(self.topic, 0, decode=True).records
+        seen.append(next(self.client.follow(self.topic, 0, decode=True)))
+        seen += self.client.receive(queue + "2", self.topic, wait=10, decode=True)
+        self.client.work(queue, self.topic, take, stop=self.stop, decode=True)
+        self.stop.clear()
+        consume = self.connect_async().consume
+        asyncio.run(consume(self.topic, self.topic, take, stop=self.stop, decode=True))
+        found = [(record.value, record.schema_id, record.raw_key) for record in seen]
+        self.assertEqual(found, [({"id": 7}, schema_id, b"\xff")] * 5)
+        stored = self.client.read(self.topic, 0).records[0]
+        self.assertEqual(stored.raw, b"\0" + schema_id.to_bytes(4, "big") + b"\x0e")
+
+    def test_mismatch_is_not_written(self) -> None:
+        self.register("value", ORDER)
+
+        async def main() -> list[object]:
+            client = self.connect_async()
+            ids = [1, "seven", 3]
+            calls = (client.produce(self.topic, {"id": n}, key="k", schema="latest") for n in ids)
+            return list(await asyncio.gather(*calls, return_exceptions=True))
+
+        error = asyncio.run(main())[1]
+        assert isinstance(error, NotWritten)
+        self.assertEqual(error.reason, "schema-violation")
+        self.stored(2)
+        records = self.client.read(self.topic, 0, decode=True).records
+        self.assertEqual([record.value["id"] for record in records], [1, 3])
+        with self.assertRaisesRegex(TypeError, "not bytes"):
+            self.client.produce(self.topic, b"{}", schema="latest")
+        with self.assertRaisesRegex(NotWritten, "schema"):
+            self.client.produce(self.topic, {"id": 1}, schema="")
+
+    def test_keys_and_transactions(self) -> None:
+        key_id = self.register("key", ORDER)
+        self.register("value", "string")
+        other = self.topic + ".other"
+        self.client.create_topic(other, 1)
+        message = Message("text", key={"id": 7}, topic=self.topic)
+        self.client.produce_batch(self.topic, [message], schema="latest", key_schema=key_id)
+        self.client.transact(
+            [message, Message(b"\xff", key=b"\xfe", topic=other)],
+            schema=f"{self.topic}:latest",
+            key_schema=f"{self.topic}:{key_id}",
+        )
+        self.stored(2)
+        records = self.client.read(self.topic, 0, decode=True).records
+        found = [(record.key, record.key_schema_id, record.value) for record in records]
+        self.assertEqual(found, [('{"id":7}', key_id, "text")] * 2)
+        self.assertEqual(self.stored(1, other), [b"\xff"])
+
+    def test_data_without_a_schema_is_unchanged(self) -> None:
+        values: list[Any] = [None, "text", b"text", b"\xff", {"$base64": "AA=="}, [1.5], b"", 2**70]
+        self.client.produce_batch(self.topic, [Message(value, key="é") for value in values])
+        self.stored(len(values))
+        plain = self.client.read(self.topic, 0).records
+        decoded = self.client.read(self.topic, 0, decode=True).records
+        self.assertEqual(list(map(asdict, decoded)), list(map(asdict, plain)))
+        self.assertEqual((plain[0].raw_key, decoded[1].schema_id), ("é".encode(), None))
+
+    def test_undecodable_record_is_fetched_again(self) -> None:
+        schema_id = self.register("value", ORDER)
+        truncated = b"\0" + schema_id.to_bytes(4, "big")
+        self.client.produce(self.topic, truncated)
+        seen: list[GroupRecord] = []
+
+        def handler(record: GroupRecord) -> None:
+            seen.append(record)
+            raise ValueError(record.decode_error)
+
+        self.join(handler, decode=True, max_attempts=2, on_exhausted="skip")
+        eventually(lambda: seen and self.committed() == [1])
+        self.assertEqual([(r.value, r.attempts) for r in seen], [(truncated, 1), (truncated, 2)])
+        self.assertIsNot(seen[0], seen[1])
+        self.assertTrue(seen[0].decode_error)
+
+
+def test_record_for_a_test() -> None:
+    record = GroupRecord.for_test({"id": (7,)}, key="k", headers={"a": "b"}, offset=3, attempts=2)
+    assert (record.value, record.raw_key, record.headers) == ({"id": [7]}, b"k", {"a": "b"})
+    assert (record.id, record.attempts, record.partition_lost) == ("test:0:3:0", 2, False)
