@@ -11,7 +11,6 @@ import (
 	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
@@ -43,7 +42,7 @@ func (p *project) testHosts(t *testing.T) {
 		{"tsc-commonjs", succeeds, []string{tool("tsc"), "--strict", "--noEmit", "--skipLibCheck", "--target", "es2022", "--module", "commonjs", "commonjs/user.ts"}},
 		{"tsc-node16", succeeds, []string{tool("tsc"), "--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "commonjs/user.ts"}},
 		{"tracing-python", tracing("python", "recipe.py"), []string{"python3", "tracing.py"}},
-		{"tracing-typescript", tracing("typescript", "recipe.js"), []string{"node", "tracing.js"}},
+		{"tracing-typescript", tracing("js", "recipe.js"), []string{"node", "tracing.js"}},
 	} {
 		t.Run(host.name, func(t *testing.T) {
 			t.Parallel()
@@ -156,13 +155,12 @@ func processPools(s *scene) {
 	s.wantReason("from a child")
 }
 
-// tracing saves the recipe in a package's README as a module, which the scene's program tests.
-func tracing(dir, module string) func(*scene) {
+// tracing saves a language's recipe in docs/tracing.md as a module, which the scene's program tests.
+func tracing(language, module string) func(*scene) {
 	return func(s *scene) {
-		readme, err := os.ReadFile(filepath.Join("../../../clients", dir, "README.md"))
+		page, err := os.ReadFile("../../../docs/tracing.md")
 		check(s.T, err)
-		_, section, _ := strings.Cut(string(readme), "## Trace jobs")
-		recipe := regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindStringSubmatch(section)[1]
+		recipe := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(string(page))[1]
 		check(s.T, os.WriteFile(filepath.Join(s.project.dir, module), []byte(recipe), 0o644))
 		succeeds(s)
 	}

@@ -1,4 +1,4 @@
-// Checks the README's recipe for OpenTelemetry, which testHosts saves as recipe.js.
+// Checks the manual's recipe for OpenTelemetry, which testHosts saves as recipe.js.
 
 import assert from "node:assert/strict";
 import { trace } from "@opentelemetry/api";
@@ -15,12 +15,16 @@ const request = () =>
   trace.getTracer("test").startActiveSpan("request", (span) => enqueue(client, QUEUE, span.spanContext().traceId));
 await Promise.all([request(), request()]);
 
-const stop = new AbortController();
-const traces = new Map();
-const handler = (/** @type {import("skeinmq").Job} */ job) => {
-  traces.set(job.value, trace.getActiveSpan()?.spanContext().traceId);
-  if (job.offset === 1n) stop.abort();
-};
-await client.work(QUEUE, QUEUE, handler, { hooks: [traced], signal: stop.signal });
-assert.equal(traces.size, 2);
-for (const [produced, handled] of traces) assert.equal(handled, produced);
+for (const method of ["work", "consume"]) {
+  const stop = new AbortController();
+  const traces = new Map();
+  const handler = (/** @type {{ value: unknown, offset: bigint }} */ record) => {
+    traces.set(record.value, trace.getActiveSpan()?.spanContext().traceId);
+    if (record.offset === 1n) stop.abort();
+  };
+  const options = { hooks: [traced], signal: stop.signal };
+  if (method === "work") await client.work(QUEUE, QUEUE, handler, options);
+  else await client.consume(`${QUEUE}-group`, QUEUE, handler, options);
+  assert.equal(traces.size, 2);
+  for (const [produced, handled] of traces) assert.equal(handled, produced);
+}

@@ -1,4 +1,4 @@
-"""Checks the README's recipe for OpenTelemetry, which testHosts saves as recipe.py."""
+"""Checks the manual's recipe for OpenTelemetry, which testHosts saves as recipe.py."""
 
 import asyncio
 import importlib
@@ -7,7 +7,7 @@ import threading
 
 from opentelemetry import trace
 from opentelemetry.sdk.trace import TracerProvider
-from skeinmq import AsyncClient, Client, Job
+from skeinmq import AsyncClient, Client, Record
 
 QUEUE = os.environ["QUEUE"]
 trace.set_tracer_provider(TracerProvider())
@@ -17,14 +17,14 @@ stop = threading.Event()
 traces: list[int] = []
 
 
-def handle(job: Job) -> None:
+def handle(record: Record) -> None:
     traces.append(trace.get_current_span().get_span_context().trace_id)
     stop.set()
 
 
-async def handle_async(job: Job) -> None:
+async def handle_async(record: Record) -> None:
     await asyncio.sleep(0)
-    handle(job)
+    handle(record)
 
 
 with trace.get_tracer("test").start_as_current_span("request") as span:
@@ -35,5 +35,7 @@ stop.clear()
 async_client = AsyncClient(os.environ["SKEIN_URL"])
 work = async_client.work(QUEUE, QUEUE, handle_async, hooks=[recipe.span], stop=stop)
 asyncio.run(asyncio.wait_for(work, 60))
+stop.clear()
+client.consume(f"{QUEUE}-group", QUEUE, handle, hooks=[recipe.span], stop=stop)
 assert span.get_span_context().is_valid
-assert traces == [span.get_span_context().trace_id] * 2
+assert traces == [span.get_span_context().trace_id] * 3
