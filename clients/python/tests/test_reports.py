@@ -1,6 +1,8 @@
 """Tests of what a group's member logs, and reports to the cluster."""
 
 import json
+import os
+import socket
 import threading
 from typing import Any
 from unittest.mock import Mock, patch
@@ -52,6 +54,37 @@ class Reports(GroupCase):
         for item in (failing, slow):
             self.assertRegex(item["location"], r"^tests/test_reports.py:\d+ in handler$")
         self.assertRegex(str(logs.output), r":2:1:\d+ has been running for \d+s; .* in handler")
+
+    def test_operator_finds_and_skips_the_failing_record(self) -> None:
+        self.fill(3)
+        seen = []
+
+        def handler(record: GroupRecord) -> None:
+            seen.append(record.value)
+            if record.value == 1:
+                raise KeyError("sku")
+
+        self.join(handler, retry_delay=3600)
+        path = f"/groups/{self.topic}"
+        eventually(lambda: self.brokers.admin("GET", f"{path}/blocked")["blocked"])
+        [blocked] = self.brokers.admin("GET", f"{path}/blocked")["blocked"]
+        self.assertEqual((blocked["offset"], blocked["attempts"]), (1, 1))
+        self.assertEqual(blocked["host"], f"{socket.gethostname()}:{os.getpid()}")
+        self.brokers.admin(
+            "POST", f"{path}/skip", {"topic": self.topic, "partition": 0, "offset": 1}
+        )
+        eventually(lambda: self.committed() == [3])
+        self.assertEqual(seen, [0, 1, 2])
+
+    def test_dead_letter_has_the_attempts_and_the_line(self) -> None:
+        letters = self.topic + ".dead"
+        self.client.create_topic(letters, 1)
+        self.brokers.admin("PATCH", f"/groups/{self.topic}/config", {"deadLetterTopic": letters})
+        self.fill(1)
+        self.join(lambda _: 1 / 0, max_attempts=3, retry_delay=0)
+        headers = next(self.client.follow(letters, 0)).headers
+        self.assertEqual(headers["skein-dlq-deliveries"], "3")
+        self.assertIn("test_reports.py", str(headers["skein-dlq-location"]))
 
     def test_assignment_and_recovery_are_logged(self) -> None:
         self.fill(1, partitions=2)
