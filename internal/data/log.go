@@ -270,6 +270,7 @@ type logEvents struct {
 	listeners  []func(topology.LogID, topology.Offset) // set before the first commit
 	recovering *RecoveryReport                         // nil once Open has returned
 	repairDue  chan struct{}                           // asks Run for a repair
+	unreadable failedReads
 
 	queueMu  sync.Mutex
 	suspects []*log // logs whose unflushed bytes a read or a sync found bad

@@ -104,7 +104,9 @@ func (l *log) read(from, to topology.Offset, maxBytes int, buf []byte) (ReadResu
 			if l.countReadError(err) {
 				continue
 			}
-			return res, buf, fmt.Errorf("read %s at %d: %w", l.id, res.Next, err)
+			err = fmt.Errorf("read %s at %d: %w", l.id, res.Next, err)
+			l.events.unreadable.observe(l.id, res.Next, err)
+			return res, buf, err
 		}
 		if to == throughWatermark && v.allowPins(res.Batches) {
 			v.markVerified(res.Batches)
@@ -159,9 +161,11 @@ func (l *log) viewTo(from, to topology.Offset) (view, error) {
 	for {
 		v, drops, err := l.snapshot(from, to)
 		if err != nil || v.seg == nil || v.handle != nil {
+			l.events.unreadable.observe(l.id, from, err)
 			return v, err
 		}
 		if v.handle, err = l.files.Reopen(l.id, v.seg, drops); v.handle != nil || err != nil {
+			l.events.unreadable.observe(l.id, from, err)
 			return v, err
 		} // otherwise the segment was removed or replaced meanwhile
 	}

@@ -255,6 +255,7 @@ func (s *Store) maintain(ctx context.Context) {
 			return
 		case <-diskTick.C:
 			s.reserve.Refresh()
+			s.retryFailedReads()
 		case <-retainTick.C:
 			s.Retain()
 		case <-s.events.repairDue:

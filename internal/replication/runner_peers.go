@@ -178,7 +178,8 @@ func (r *Runner) readForCatchUp(e *Read) {
 		bytes += len(c.Bytes)
 		b.batches = append(b.batches, ReadBatch{Base: c.Header.BaseOffset, Next: c.Header.Next(), Batch: c.Bytes})
 	}
-	if slices.ContainsFunc(slices.Concat(res.Damaged, res.Missing), func(hole data.OffsetRange) bool { return hole.From == e.From }) {
+	atHole := slices.ContainsFunc(slices.Concat(res.Damaged, res.Missing), func(hole data.OffsetRange) bool { return hole.From == e.From })
+	if atHole || data.IsDiskError(err) {
 		// A follower cannot skip offsets within a generation, and these may be lost. In the next
 		// generation it continues at the decided end, and repair takes care of the rest (P3).
 		r.owner.do(func(context.Context) { r.cfg.Owner.CannotWrite(e.Gen, "a lagging follower needs damaged records") })

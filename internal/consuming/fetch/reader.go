@@ -199,7 +199,7 @@ type Result struct {
 	Archived bool // markers and aborted batches have become empty batches (A1)
 }
 
-// logReader reads logs, fetching missing (P2) or damaged ranges from other replicas.
+// logReader reads logs, fetching missing (P2), damaged or unreadable ranges from other replicas.
 type logReader struct {
 	logs    Logs
 	remote  Remote
@@ -209,9 +209,6 @@ type logReader struct {
 
 // read is like Logs.Read, but skips a locally missing range only if there are no other replicas, or
 // they confirm that it is lost (P4). Until then it returns ErrGap.
-//
-// A remote read releases the slot while it waits, requests at least ReadBytes, and caches the
-// excess over maxBytes.
 func (l logReader) read(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
 	r, buf, err := l.logs.Read(log, from, maxBytes, buf)
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
@@ -220,6 +217,10 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 			return Result{ReadResult: r, Archived: true}, buf, err
 		}
 		return Result{ReadResult: r}, buf, err
+	}
+	if data.IsDiskError(err) && !l.remote.HasOnlyCopy(log) {
+		unread := data.OffsetRange{From: from, To: l.logs.Info(log).HighWatermark}
+		return l.readRemote(ctx, log, layout, unread, maxBytes, buf, turn)
 	}
 	if err != nil {
 		return Result{ReadResult: r}, buf, err
@@ -231,12 +232,20 @@ func (l logReader) read(ctx context.Context, log topology.LogID, layout topology
 	case hole.From > from:
 		return Result{ReadResult: upTo(r, hole.From)}, buf, nil
 	}
-	if r = l.cache.read(log, from, hole.To, maxBytes); len(r.Batches) > 0 {
+	return l.readRemote(ctx, log, layout, data.OffsetRange{From: from, To: hole.To}, maxBytes, buf, turn)
+}
+
+// readRemote reads the beginning of a hole in the local copy from another replica.
+//
+// It releases the slot while it waits, requests at least ReadBytes, and caches the excess over maxBytes.
+func (l logReader) readRemote(ctx context.Context, log topology.LogID, layout topology.Layout, hole data.OffsetRange, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
+	from := hole.From
+	if r := l.cache.read(log, from, hole.To, maxBytes); len(r.Batches) > 0 {
 		return Result{ReadResult: r, Remote: true}, buf, nil
 	}
 	held := turn.held
 	turn.Release()
-	r, buf, err = l.remote.ReadRemote(ctx, log, layout, from, hole.To, max(maxBytes, ReadBytes), buf)
+	r, buf, err := l.remote.ReadRemote(ctx, log, layout, from, hole.To, max(maxBytes, ReadBytes), buf)
 	if err == nil {
 		err = turn.Acquire(ctx, held)
 	}

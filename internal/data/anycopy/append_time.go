@@ -30,6 +30,11 @@ func OffsetForTime(ctx context.Context, c SearchableCopies, log topology.LogID, 
 	// The gaps are therefore listed both before and after it.
 	before := c.Gaps(log, within.To)
 	local, err := c.OffsetForTimeIn(log, within, t)
+	if data.IsDiskError(err) {
+		if found, remoteErr := searchGap(ctx, c, log, within, t); remoteErr == nil {
+			return found, nil
+		}
+	}
 	if err != nil {
 		return 0, err
 	}

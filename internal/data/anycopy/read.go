@@ -1,7 +1,7 @@
 // Package anycopy reads a log from whichever broker has the records (P19).
 //
 // A local copy may lack any part of its log: gaps and the tail that a new leader inherits (P2), and
-// damaged batches. Repair can take hours, so no reader waits for it. For each offset, a reader gets
+// damaged or unreadable batches. Repair can take hours, so no reader waits for it. For each offset, a reader gets
 // exactly one of these:
 //
 //   - the batch, from the local disk or from a current or former replica;
