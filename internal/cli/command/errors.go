@@ -49,12 +49,37 @@ func Explain(err error, what string) error {
 	case errors.Is(err, context.Canceled):
 		return ErrInterrupted
 	case errors.As(err, &rejected):
+		if outage, ok := outageOf(rejected); ok {
+			return fmt.Errorf("%s: %s; %s\nDetail: %w", what, outageText(outage), outageRemedy(outage), err)
+		}
 		if hint := hintFor(rejected, what); hint != "" {
 			return fmt.Errorf("%s: %w\n%s", what, err, hint)
 		}
 		return fmt.Errorf("%s: %w", what, err)
 	}
 	return err
+}
+
+// outageOf summarizes a response that reports an outage.
+func outageOf(e *apiclient.Error) (apiclient.Outage, bool) {
+	if e.Status != http.StatusServiceUnavailable && e.Status != http.StatusGatewayTimeout {
+		return apiclient.Outage{}, false
+	}
+	return apiclient.ParseOutage(e.Detail, e.Method == http.MethodGet)
+}
+
+func outageText(o apiclient.Outage) string {
+	if o.InDoubt {
+		return "outcome unknown because " + o.Why
+	}
+	return "unavailable because " + o.Why
+}
+
+func outageRemedy(o apiclient.Outage) string {
+	if o.InDoubt {
+		return "see 'broker cluster status', and check whether the change was applied before you repeat it"
+	}
+	return "retry shortly, and check 'broker cluster status'"
 }
 
 func hintFor(e *apiclient.Error, what string) string {

@@ -17,3 +17,17 @@ func TestStandbyIsNoReasonToRetry(t *testing.T) {
 		t.Error(text)
 	}
 }
+
+func TestOutageReadsAsOneSentence(t *testing.T) {
+	const chain = "forward: broker 2 did not respond: outcome unknown: context deadline exceeded"
+	for method, want := range map[string]string{
+		"GET":  "topic orders: unavailable because broker 2 does not respond; retry shortly",
+		"POST": "topic orders: outcome unknown because broker 2 does not respond; see",
+	} {
+		err := Explain(&apiclient.Error{Method: method, Status: 504, Detail: chain}, "topic orders")
+		sentence, detail, _ := strings.Cut(err.Error(), "\n")
+		if !strings.HasPrefix(sentence, want) || detail != "Detail: "+chain+" (status 504)" || apiclient.StatusOf(err) != 504 {
+			t.Errorf("%s: %v", method, err)
+		}
+	}
+}

@@ -80,8 +80,12 @@ func (n *logHandler) Handle(_ context.Context, r slog.Record) error {
 	var failure error
 	rest := ""
 	damaged, warning := "", ""
+	partition := ""
 	retrying := false
 	r.Attrs(func(a slog.Attr) bool {
+		if a.Key == "partition" {
+			partition = "partition " + a.Value.String() + ": "
+		}
 		switch err, isError := a.Value.Any().(error); {
 		case isError:
 			failure = err
@@ -102,19 +106,31 @@ func (n *logHandler) Handle(_ context.Context, r slog.Record) error {
 	case damaged != "":
 		n.env.Notef("Records %s are damaged on disk and were skipped.", damaged)
 	case retrying && r.Level >= slog.LevelWarn: // the failure persists
-		n.noteRetry(FirstLine(ConvertError(failure)) + "; see 'broker cluster status'")
+		n.noteFailure(ConvertError(failure), partition, "; see 'broker cluster status'")
 	case r.Level >= slog.LevelWarn && failure != nil:
 		n.env.Notef("%s:%s: %s", capital(r.Message), rest, FirstLine(ConvertError(failure)))
 	case r.Level >= slog.LevelWarn:
 		n.env.Notef("%s:%s", capital(r.Message), rest)
 	case failure != nil && !errors.Is(failure, context.Canceled) && !errors.Is(failure, client.ErrClosed) &&
 		!errors.Is(failure, client.ErrUnauthenticated) && !errors.Is(failure, client.ErrForbidden):
-		n.noteRetry(FirstLine(ConvertError(failure)))
+		n.noteFailure(ConvertError(failure), partition, "")
 	}
 	return nil
 }
 
-func (n *logHandler) noteRetry(text string) {
+// noteFailure notes a failure that is retried. An outage gets a summary, with the error as its detail.
+func (n *logHandler) noteFailure(err error, subject, advice string) {
+	if rejected, ok := errors.AsType[*apiclient.Error](err); ok {
+		if outage, ok := outageOf(rejected); ok {
+			outage.InDoubt = false // the library resolves that, or reports it in the end
+			n.noteRetry(subject+outageText(outage)+"; see 'broker cluster status'", "\nDetail: "+FirstLine(err))
+			return
+		}
+	}
+	n.noteRetry(FirstLine(err)+advice, "")
+}
+
+func (n *logHandler) noteRetry(text, detail string) {
 	kind := strings.Map(func(r rune) rune {
 		if unicode.IsDigit(r) {
 			return -1
@@ -132,7 +148,7 @@ func (n *logHandler) noteRetry(text string) {
 	if n.retryFor > 0 {
 		limit = " for up to " + FormatDuration(n.retryFor)
 	}
-	n.env.Notef("%s; retrying%s", text, limit)
+	n.env.Notef("%s; retrying%s%s", text, limit, detail)
 }
 
 func capital(s string) string {
