@@ -2,10 +2,15 @@ package console
 
 import (
 	"cmp"
+	"context"
+	"maps"
 	"math"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/search"
@@ -19,6 +24,11 @@ const (
 	tailSize = 200
 	// defaultScanLimit is how many records a search reads before it asks whether to continue.
 	defaultScanLimit = 1_000_000
+
+	// concurrentProbes bounds the reads that look for the partitions' bounds, each of which may hold a record.
+	concurrentProbes = 32
+	// probeTimeout exceeds the longest wait for a fetch quota.
+	probeTimeout = maxQuotaWait + 2*time.Second
 )
 
 type recordsView struct {
@@ -28,6 +38,30 @@ type recordsView struct {
 	Damaged   bool
 	Undecoded bool      // the schema registry was unavailable
 	Search    *progress // nil without a filter
+
+	Unavailable *unavailable // nil if every partition was read
+}
+
+// unavailable describes the partitions that a page leaves out.
+type unavailable struct {
+	Subject string // "Partition 2 is"
+	Err     error  // of the first
+}
+
+func describeFailed(failed map[topology.Partition]error) *unavailable {
+	partitions := slices.Sorted(maps.Keys(failed))
+	if len(partitions) == 0 {
+		return nil
+	}
+	names := make([]string, len(partitions))
+	for i, p := range partitions {
+		names[i] = strconv.Itoa(int(p))
+	}
+	subject := "Partitions " + strings.Join(names, ", ") + " are"
+	if len(partitions) == 1 {
+		subject = "Partition " + names[0] + " is"
+	}
+	return &unavailable{subject, failed[partitions[0]]}
 }
 
 // progress describes a search, including its earlier steps.
@@ -83,11 +117,11 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 	if err := cmp.Or(badScanned, badFound, badLimit); err != nil {
 		return v, err
 	}
-	spans, err := selectSpans(s.reader, from, q.Since)
+	spans, err := selectSpans(s, from, q.Since)
 	if err != nil {
 		return v, err
 	}
-	tail := formatCursor(spans, func(sp span) topology.Offset { return max(sp.from, sp.to) })
+	selected := slices.Clone(spans)
 	s.newestFirst, s.maxRows, s.maxRecords = from == "newest" || from == "live", pageSize-int(found%pageSize), limit-scanned%limit
 	if from == "live" && r.Get("start") != "" {
 		s.maxRows = tailSize
@@ -95,14 +129,26 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 	if err := s.run(spans); err != nil && (s.scanned == 0 || from == "live") {
 		return v, err // otherwise the next step reports it, if it lasts
 	}
+	v.Unavailable = describeFailed(s.failed)
+	if len(s.failed) == len(spans) && s.scanned == 0 && v.Unavailable != nil {
+		return recordsView{}, v.Unavailable.Err
+	}
 	v.Rows, v.Damaged, v.Undecoded = s.rows, s.damaged, s.decoder.unavailable
 	for _, sp := range spans {
-		v.Unread += int64(max(0, sp.to-sp.from))
+		if s.failed[sp.partition] == nil {
+			v.Unread += int64(max(0, sp.to-sp.from))
+		}
 	}
 	// A relative time must not move between steps.
 	next := []any{"time", formatInstant(q.Since), "until", formatInstant(q.Until)}
 	switch from {
 	case "live":
+		tail := formatCursor(selected, func(sp span) topology.Offset {
+			if s.failed[sp.partition] != nil {
+				return sp.from
+			}
+			return max(sp.from, sp.to)
+		})
 		v.Next = r.With(append(next, "start", tail)...)
 		return v, nil
 	case "newest":
@@ -132,7 +178,8 @@ func formatInstant(t time.Time) string {
 }
 
 // selectSpans returns the unread offsets of each selected partition.
-func selectSpans(rd *reader, from string, since time.Time) (spans []span, err error) {
+func selectSpans(s *scan, from string, since time.Time) (spans []span, err error) {
+	rd := s.reader
 	offset := int64(0)
 	switch from {
 	case "newest", "oldest", "live", "time":
@@ -153,6 +200,11 @@ func selectSpans(rd *reader, from string, since time.Time) (spans []span, err er
 	case count > maxBrowsePartitions:
 		return nil, core.Invalid("partition: choose one, because the topic has more than %d", maxBrowsePartitions)
 	}
+	// The probes run together and have their own deadline, so that a hung broker leaves time for the rest.
+	spans = make([]span, count)
+	failures := make([]error, count)
+	var probes errgroup.Group
+	probes.SetLimit(concurrentProbes)
 	for i := range count {
 		sp, probe := span{first + topology.Partition(i), topology.Offset(offset), math.MaxInt64}, core.Start{Kind: core.FromEnd}
 		if i < len(ends) {
@@ -163,19 +215,38 @@ func selectSpans(rd *reader, from string, since time.Time) (spans []span, err er
 		} else if from == "time" {
 			probe = core.Start{Kind: core.FromTime, Time: since, RecordTime: rd.r.RecordTime()}
 		}
-		res, err := rd.fetch(sp.partition, probe, core.FetchLimits{MaxRecords: 1})
-		if err != nil {
+		probes.Go(func() error {
+			ctx, cancel := context.WithTimeout(rd.r.ctx, probeTimeout)
+			defer cancel()
+			failures[i] = confirmOutage(func() (err error) {
+				spans[i], err = rd.fork(ctx).clip(sp, probe)
+				return err
+			})
+			return nil
+		})
+	}
+	_ = probes.Wait()
+	for i, sp := range spans {
+		if err := s.skip(sp.partition, failures[i]); err != nil {
 			return nil, err
 		}
-		if probe.Kind == core.FromTime {
-			if sp.from = res.next; len(res.records) > 0 {
-				sp.from = res.records[0].Offset
-			}
-		}
-		sp.from, sp.to = max(sp.from, res.start), min(sp.to, res.end)
-		spans = append(spans, sp)
 	}
 	return spans, nil
+}
+
+// clip narrows sp to the stored offsets from probe on. After an error it returns sp unchanged.
+func (rd *reader) clip(sp span, probe core.Start) (span, error) {
+	res, err := rd.fetch(sp.partition, probe, core.FetchLimits{MaxRecords: 1})
+	if err != nil {
+		return sp, err
+	}
+	if probe.Kind == core.FromTime {
+		if sp.from = res.next; len(res.records) > 0 {
+			sp.from = res.records[0].Offset
+		}
+	}
+	sp.from, sp.to = max(sp.from, res.start), min(sp.to, res.end)
+	return sp, nil
 }
 
 func formatCursor(spans []span, offsetOf func(span) topology.Offset) string {

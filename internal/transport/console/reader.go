@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -44,6 +45,13 @@ type fetched struct {
 func newReader(r *request, topic string) (*reader, error) {
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, topic)
 	return &reader{r: r, topic: t}, err
+}
+
+// fork returns a reader of the same topic that may run concurrently with rd.
+func (rd *reader) fork(ctx context.Context) *reader {
+	r := *rd.r
+	r.ctx = ctx
+	return &reader{r: &r, topic: rd.topic}
 }
 
 func fromOffset(o topology.Offset) core.Start { return core.Start{Kind: core.FromOffset, Offset: o} }

@@ -21,6 +21,7 @@ var templates = sync.OnceValue(func() *template.Template {
 		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
 		"setting": formatSetting, "verdict": verdictOf, "queueVerdict": queueVerdictOf, "arc": formatRange, "color": colorOf,
 		"format": formatName, "words": formatWords, "relative": formatRelative, "countOf": countOf,
+		"cause": causeOf,
 		"float": func(n int64) float64 { return float64(n) },
 		"deref": func(n *int64) int64 { return *n },
 		"list":  func(items ...any) []any { return items },

@@ -47,6 +47,35 @@ type scan struct {
 
 	rows    []record
 	scanned int64 // records consumed
+
+	// failed holds the partitions that an outage keeps from being read. The scan leaves their spans
+	// as they are, so that a later step tries them again.
+	failed map[topology.Partition]error
+}
+
+// confirmOutage repeats a read that fails quickly. Leaving a partition out puts its records out of
+// order, which a single lost request must not do.
+func confirmOutage(read func() error) error {
+	const attempts = 3
+	began := time.Now()
+	for attempt := 1; ; attempt++ {
+		err := read()
+		if !isOutage(err) || attempt == attempts || time.Since(began) > stepTime {
+			return err
+		}
+	}
+}
+
+// skip leaves a partition out of this step if err is an outage. It returns any other error.
+func (s *scan) skip(p topology.Partition, err error) error {
+	if !isOutage(err) || s.r.ctx.Err() != nil {
+		return err
+	}
+	if s.failed == nil {
+		s.failed = map[topology.Partition]error{}
+	}
+	s.failed[p] = err
+	return nil
 }
 
 func newScan(r *request, topic string) (*scan, error) {
@@ -92,11 +121,12 @@ func (s *scan) merge(spans []span) error {
 	for bytes := 0; len(s.rows) < s.maxRows && s.scanned < s.maxRecords && bytes < stepBytes; {
 		var next *source
 		for _, src := range sources {
-			for len(src.entries) == 0 && src.unread() {
+			for len(src.entries) == 0 && src.unread() && s.failed[src.partition] == nil {
 				if s.match != nil && !deadline.IsZero() && time.Now().After(deadline) {
 					return nil
 				}
-				if err := s.readAhead(src, maxBytes); err != nil {
+				err := confirmOutage(func() error { return s.readAhead(src, maxBytes) })
+				if err = s.skip(src.partition, err); err != nil {
 					return err
 				}
 			}

@@ -8,6 +8,7 @@ import (
 	"math/rand/v2"
 	"net/http/httptest"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -24,6 +25,9 @@ type erraticLogs struct {
 	random *rand.Rand
 	logs   [][]recordbatch.Record
 	end    topology.Offset
+
+	mu         sync.Mutex                  // partitions are probed concurrently
+	unreadable map[topology.Partition]bool // their bounds are known, but reads of records fail
 }
 
 func (l *erraticLogs) FindTopic(context.Context, core.Caller, string) (topology.Topic, error) {
@@ -31,6 +35,11 @@ func (l *erraticLogs) FindTopic(context.Context, core.Caller, string) (topology.
 }
 
 func (l *erraticLogs) Fetch(_ context.Context, _ core.Caller, r core.FetchRequest, respond core.Responder[core.FetchResult]) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.unreadable[r.Partition] && r.Start.Kind == core.FromOffset {
+		return topology.ErrUnavailable
+	}
 	if l.random.IntN(200) == 0 {
 		return topology.ErrUnavailable
 	}
@@ -97,6 +106,36 @@ func TestScanShowsEachMatchOnceAndInOrder(t *testing.T) {
 			if !slices.Equal(got, want) {
 				t.Fatalf("seed %d, from %s%s: got %q, want %q", seed, from, query, got, want)
 			}
+		}
+	}
+}
+
+func TestScanResumesAPartitionThatItLeftOut(t *testing.T) {
+	t.Parallel()
+	const records = 3 * pageSize
+	for _, from := range []string{"oldest", "newest"} {
+		logs := &erraticLogs{random: rand.New(rand.NewPCG(1, 0)), logs: make([][]recordbatch.Record, 2), end: records}
+		for offset := range logs.end {
+			logs.logs[offset%2] = append(logs.logs[offset%2], recordbatch.Record{Offset: offset, Value: []byte("1")})
+		}
+		logs.unreadable = map[topology.Partition]bool{1: true}
+		cfg := &Config{Broker: &core.Broker{Fetcher: logs}, Decoder: serde.NewDecoder(nil)}
+		shown := 0
+		for next := "/ui/topic?from=" + from; next != ""; logs.unreadable = nil {
+			in := httptest.NewRequest("GET", next, nil)
+			page, err := showRecords(&request{Config: cfg, ctx: t.Context(), in: in, Form: in.URL.Query()})
+			if err != nil {
+				t.Fatalf("%s: %v", next, err)
+			}
+			v := page.(recordsView)
+			if hasWarning := v.Unavailable != nil; hasWarning != logs.unreadable[1] {
+				t.Fatalf("%s: %d rows, unavailable: %v", next, len(v.Rows), v.Unavailable)
+			}
+			shown += len(v.Rows)
+			next = v.Next
+		}
+		if shown != records {
+			t.Errorf("from %s: the pages show %d of %d records", from, shown, records)
 		}
 	}
 }

@@ -53,6 +53,16 @@ async function load(url, id, ...signals) {
 }
 
 /**
+ * Updates an element from a loaded page, if both pages have it.
+ * @param {Document} page
+ * @param {string} id
+ */
+function patchFrom(page, id) {
+  const [old, replacement] = [document.getElementById(id), page.getElementById(id)];
+  if (old && replacement) patch(old, replacement);
+}
+
+/**
  * Reloads the live region. A region with a cursor in data-next is a tail, which gains rows instead.
  * @param {HTMLElement} live
  */
@@ -62,6 +72,7 @@ async function refresh(live) {
     patch(live, fresh);
     return;
   }
+  patchFrom(fresh.ownerDocument, "unread-partitions");
   live.dataset.next = fresh.dataset.next;
   live.prepend(...fresh.children);
   [...live.children].slice(MAX_TAIL_ROWS).forEach((row) => row.remove());
@@ -101,10 +112,7 @@ async function runSearch(warning) {
       document.querySelector(".records")?.append(...page.querySelectorAll(".records > *"));
       // An attribute that differs would make patch replace the button under the pointer.
       if (fresh.dataset.step) document.getElementById("progress")?.setAttribute("data-step", fresh.dataset.step);
-      for (const id of ["progress", "no-rows", "continue"]) {
-        const [old, replacement] = [document.getElementById(id), page.getElementById(id)];
-        if (old && replacement) patch(old, replacement);
-      }
+      for (const id of ["progress", "no-rows", "continue", "unread-partitions"]) patchFrom(page, id);
     }
   } catch (error) {
     document.getElementById("progress")?.removeAttribute("data-step");
