@@ -3672,7 +3672,7 @@ paths:
           in: query
           description: >-
             Also require that the broker has caught up with the other replicas since it started.
-            From ten seconds after the start, this is waived while no other broker has caught up.
+            This is waived once no broker has been caught up for ten seconds, unless the state of a running broker is unknown.
           schema: { type: boolean, default: false }
       security: []
       responses:
@@ -6479,6 +6479,7 @@ components:
         usage: { $ref: "#/components/schemas/BrokerUsage" }
         repair: { $ref: "#/components/schemas/RepairStatus" }
         impaired: { $ref: "#/components/schemas/Impairment" }
+        stalling: { $ref: "#/components/schemas/Impairment" }
         leaving: { type: boolean, description: The broker is decommissioning and handing over its data. `reasons` lists the remaining work. }
         troubles: { type: array, items: { $ref: "#/components/schemas/Trouble" }, description: "Problems that need an operator, even if the broker is ready. Omitted if there are none." }
         version: { type: string }
@@ -6509,6 +6510,12 @@ components:
         do: { type: string }
         peer: { type: integer, minimum: 0, description: Ordinal of the peer involved. }
         relayedPeer: { type: integer, minimum: 0, description: Ordinal of a peer that this broker reaches only through a relay. }
+        fails:
+          type: string
+          enum: [writes, reads, peers, clients, replication]
+          description: >-
+            The work that fails; absent if the broker does all of it. With `peer`, only connections to that broker fail.
+            `replication` is what a leader reports of a follower, so only the cluster status has it.
       additionalProperties: false
     Replica:
       type: object
@@ -6547,6 +6554,7 @@ components:
         usage: { $ref: "#/components/schemas/BrokerUsage" }
         repair: { $ref: "#/components/schemas/RepairStatus" }
         impaired: { $ref: "#/components/schemas/Impairment" }
+        stalling: { $ref: "#/components/schemas/Impairment" }
         impairedPeers:
           type: object
           additionalProperties: { $ref: "#/components/schemas/Impairment" }
@@ -6567,6 +6575,8 @@ components:
         bytesPerSecond: { type: integer, format: int64, description: The speed of the last ten seconds. }
         secondsLeft: { type: integer, format: int64, description: At that speed; -1 if unknown. }
         waits: { type: string, description: What a stopped copy waits for. }
+        incomplete: { type: boolean, description: "Some logs have not been checked yet, so more records may be missing." }
+        lostOffsets: { type: integer, format: int64, description: Retained offsets that no broker can supply. They do not count as missing. }
         rateLimit: { type: integer, format: int64, description: In bytes per second. }
         overridden: { type: boolean, description: The limit was set at run time. }
         availableBytes: { type: integer, format: int64, description: Free disk space outside the reserve. }

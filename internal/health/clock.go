@@ -3,6 +3,7 @@ package health
 import (
 	"context"
 	"fmt"
+	"math"
 	"slices"
 	"sync/atomic"
 	"time"
@@ -37,15 +38,23 @@ type ClockConfig struct {
 type Clock struct {
 	cfg    ClockConfig
 	offset atomic.Int64 // nanoseconds ahead of the peers
+	known  atomic.Bool  // a peer responded in the latest comparison
 }
 
 // NewClock returns a Clock. It starts nothing.
 func NewClock(cfg ClockConfig) *Clock {
 	c := &Clock{cfg: cfg}
 	metric.With(cfg.Registerer).GaugeFunc("skein_clock_offset_seconds",
-		"How far this broker's clock is known to be ahead of most of its peers'; negative if it is behind.",
-		func() float64 { return time.Duration(c.offset.Load()).Seconds() })
+		"How far this broker's clock is known to be ahead of most of its peers'; negative if it is behind, NaN if no peer responds.",
+		c.offsetSeconds)
 	return c
+}
+
+func (c *Clock) offsetSeconds() float64 {
+	if !c.known.Load() {
+		return math.NaN()
+	}
+	return time.Duration(c.offset.Load()).Seconds()
 }
 
 // Run compares the clocks until ctx ends.
@@ -76,6 +85,7 @@ func (c *Clock) compare(ctx context.Context) {
 	}
 	offset := majorityOffset(offsets)
 	previous := time.Duration(c.offset.Swap(int64(offset)))
+	c.known.Store(len(offsets) > 0)
 	if offset.Abs() >= maxClockOffset && previous.Abs() < maxClockOffset {
 		c.cfg.Logger.Error().Dur("offset", offset).Msg("clock differs from those of the other brokers")
 	}

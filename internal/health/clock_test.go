@@ -2,6 +2,7 @@ package health
 
 import (
 	"context"
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -41,5 +42,20 @@ func TestOnlyTheWrongClockIsReported(t *testing.T) {
 				t.Errorf("with a clock that is wrong by %v, the brokers report %q", wrongBy, got)
 			}
 		})
+	}
+}
+
+func TestClockOffsetIsUnknownWithoutPeers(t *testing.T) {
+	var peers []topology.Ordinal
+	clock := NewClock(ClockConfig{
+		Now:   time.Now,
+		Ask:   func(context.Context, topology.Ordinal) (time.Time, error) { return time.Now(), nil },
+		Peers: func() []topology.Ordinal { return peers },
+	})
+	for _, peers = range [][]topology.Ordinal{{1}, nil} {
+		clock.compare(t.Context())
+		if got := clock.offsetSeconds(); math.IsNaN(got) != (peers == nil) {
+			t.Errorf("with the peers %v, the offset is %v", peers, got)
+		}
 	}
 }

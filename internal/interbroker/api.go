@@ -42,6 +42,8 @@ type Gossiper interface {
 	Rejoin()
 	// WithdrawnPeers returns the detail of each peer that rejected the last dial as withdrawn.
 	WithdrawnPeers() map[topology.Ordinal]string
+	// TLSFailures returns the error of each peer whose last dial failed in the TLS handshake.
+	TLSFailures() map[topology.Ordinal]string
 	// PathFaults lists the running peers that cannot be reached directly (O23), in no order.
 	PathFaults() []PathFault
 

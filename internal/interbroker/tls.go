@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/certs"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
 )
 
@@ -64,4 +65,15 @@ func (hs *handshaker) handshake(c *accepted) bool {
 		hs.refused(-1, c.RemoteAddr().String(), &refusal{reason: reasonTLS, detail: clip(err.Error())})
 	}
 	return err == nil
+}
+
+// TLSFailures implements Gossiper.
+func (g *gossiper) TLSFailures() map[topology.Ordinal]string {
+	failures := map[topology.Ordinal]string{}
+	for _, l := range g.peers.allLinks() {
+		if no := l.refusal.Load(); no != nil && no.reason == reasonTLS {
+			failures[l.to] = no.detail
+		}
+	}
+	return failures
 }

@@ -3,8 +3,10 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"path/filepath"
 	"slices"
 	"strconv"
@@ -65,7 +67,7 @@ func (n *node) makeHealth() error {
 		Logger:     n.component("health"),
 		Registerer: n.registry,
 	})
-	return n.registry.Register(impairmentCollector{n})
+	return errors.Join(n.registry.Register(impairmentCollector{n}), n.registry.Register(failureCollector{n}))
 }
 
 func (n *node) diskProbe() func() error {
@@ -89,6 +91,9 @@ func (n *node) impairments() map[topology.Ordinal]topology.Impairment {
 	for _, fault := range n.gossip.PathFaults() {
 		if !fault.Relayed {
 			detail := fmt.Sprintf("it responds to pings, but broker %d cannot exchange large packets with its data port", n.members.Self())
+			if fault.TLSError != "" {
+				detail = fmt.Sprintf("broker %d cannot complete a TLS handshake with it: %s", n.members.Self(), fault.TLSError)
+			}
 			found[fault.Peer] = topology.Impairment{Cause: topology.CauseNetwork, Detail: detail}
 		}
 	}
@@ -98,25 +103,16 @@ func (n *node) impairments() map[topology.Ordinal]topology.Impairment {
 	return found
 }
 
-// troubles returns what an operator should fix although this broker serves.
-func (n *node) troubles() []topology.Trouble {
-	var links []topology.Trouble
-	for _, fault := range n.gossip.PathFaults() {
-		if fault.Relayed {
-			links = append(links, topology.Trouble{
-				What: fmt.Sprintf("its link to broker %d is broken, so broker %d relays their traffic", fault.Peer, fault.Via),
-				Do:   "Check the routes, firewall rules and MTU between the two hosts. They reconnect by themselves.",
-
-				RelayedPeer: &fault.Peer,
-			})
-		}
+// stalling returns this broker's stall if that has not made it impaired.
+func (n *node) stalling() *topology.Impairment {
+	if stall, excused := n.health.Assessment().Excused[n.members.Self()]; excused {
+		return &stall
 	}
-	slices.SortFunc(links, func(a, b topology.Trouble) int { return cmp.Compare(a.What, b.What) })
-	return slices.Concat(n.rejections.troubles(), links, n.watch.clock.Troubles())
+	return nil
 }
 
 var impairedDesc = prometheus.NewDesc("skein_broker_impaired",
-	"1 if this broker considers the broker with that ordinal impaired, by cause: disk-stalled, cpu, network, disk-slow.",
+	"1 if this broker considers the broker with that ordinal impaired, by cause: disk-stalled, cpu, network, disk-slow. NaN while this broker stalls without a verdict.",
 	[]string{"ordinal", "cause"}, nil)
 
 // impairmentCollector exports every cause for this broker, and the current cause for an impaired peer.
@@ -133,8 +129,13 @@ func (c impairmentCollector) Collect(ch chan<- prometheus.Metric) {
 		export(o, impairment.Cause, 1)
 	}
 	self := c.n.members.Self()
+	stalling := c.n.stalling()
 	for _, cause := range topology.ImpairmentCauses {
-		if cause != found[self].Cause {
+		switch {
+		case cause == found[self].Cause:
+		case stalling != nil && cause == stalling.Cause:
+			export(self, cause, math.NaN())
+		default:
 			export(self, cause, 0)
 		}
 	}

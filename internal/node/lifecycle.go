@@ -101,6 +101,7 @@ func (n *node) makeLifecycle() error {
 		Statuses: func(ctx context.Context) []topology.BrokerStatus {
 			return append(c.peerStatuses(ctx), n.admin.Status())
 		},
+		IsUp: n.gossip.IsHostUp,
 	}
 	n.formerReplicas = &lifecycle.FormerReplicas{
 		Store: n.store, Topics: n.catalogue.List, Ends: n.consumers.Admin.Ends, Logger: n.log,

@@ -132,6 +132,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Others:          cluster{n}.peerStatuses,
 		Troubles:        n.troubles,
 		Impairments:     n.impairments,
+		Stalling:        n.stalling,
 		Ends:            n.consumers.Admin.Ends,
 		HoldsAllRecords: ring{n.leadership, n}.HoldsAllRecords,
 		Peers:           cluster{n},

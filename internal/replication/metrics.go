@@ -61,7 +61,7 @@ var (
 	descPending = prometheus.NewDesc("skein_replication_pending_bytes", "Bytes of record batches waiting for a quorum.", nil, nil)
 	descOut     = prometheus.NewDesc("skein_replication_out_of_step_followers", "Lagging or disconnected followers of the ranges that this broker leads.", nil, nil)
 	descLag     = prometheus.NewDesc("skein_replication_lag_records", "Records not yet acknowledged by the slowest follower, over the ranges that this broker leads.", nil, nil)
-	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Committed records that are missing locally and may exist on other brokers.", nil, nil)
+	descMissing = prometheus.NewDesc("skein_repair_missing_records", "Committed records that are missing locally and may exist on other brokers; NaN until the logs are checked.", nil, nil)
 
 	descMissingBytes = prometheus.NewDesc("skein_repair_missing_bytes", "Estimated bytes that repair has yet to fetch; NaN if unknown.", nil, nil)
 	descRemaining    = prometheus.NewDesc("skein_repair_remaining_seconds", "Estimated time until repair finishes at its recent speed; NaN if unknown.", nil, nil)
@@ -113,7 +113,11 @@ func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descLag, float64(lag))
 
 	repair := c.r.RepairStatus()
-	gauge(descMissing, float64(repair.MissingRecords))
+	missing := float64(repair.MissingRecords)
+	if repair.Incomplete && missing == 0 {
+		missing = math.NaN()
+	}
+	gauge(descMissing, missing)
 	gauge(descMissingBytes, knownOrNaN(repair.MissingBytes))
 	gauge(descRemaining, knownOrNaN(repair.SecondsLeft))
 	gauge(descRateLimit, float64(repair.RateLimit))

@@ -49,6 +49,24 @@ func (s *Losses) of(log topology.LogID) []data.OffsetRange {
 	return s.lost[log]
 }
 
+// retained counts the lost offsets that are still gaps in stored logs. Retention ends a loss.
+func (s *Losses) retained(store Storage) (offsets int64) {
+	s.mu.Lock()
+	byLog := maps.Clone(s.lost)
+	s.mu.Unlock()
+	for log, pieces := range byLog {
+		if store.Info(log).End == 0 {
+			continue // this broker has given up its copy
+		}
+		for _, piece := range pieces {
+			for _, gap := range within(store.Gaps(log, piece.To), piece) {
+				offsets += int64(gap.To - gap.From)
+			}
+		}
+	}
+	return offsets
+}
+
 // ForgetMisses resets the count of a piece that has been repaired.
 func (s *Losses) ForgetMisses(log topology.LogID, piece data.OffsetRange) {
 	s.mu.Lock()

@@ -2,6 +2,7 @@ package replication
 
 import (
 	"context"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
@@ -36,14 +37,32 @@ func (r *repairer) usableSpace(disk data.DiskUsage) int64 {
 }
 
 // RepairStatus returns the progress of repair. It does not wait for the disk.
-func (r *Runner) RepairStatus() topology.RepairStatus { return r.repair.status() }
+func (r *Runner) RepairStatus() topology.RepairStatus {
+	replicated := slices.DeleteFunc(r.Status(), func(s RangeStatus) bool { return s.Role == "none" })
+	unchecked := slices.ContainsFunc(replicated, func(s RangeStatus) bool { return s.Missing < 0 })
+
+	s := r.repair.status()
+	if unchecked || len(replicated) == 0 { // a starting broker has opened no generation yet
+		s.Incomplete = true
+		s.MissingBytes = -1
+		s.SecondsLeft = -1
+	}
+	// The pacer counts fetched bytes, which are no progress unless they are stored.
+	unwritable := r.watched.failing() != nil
+	if unwritable && s.MissingRecords > 0 && s.Waits != topology.RepairWaitsForSpace {
+		s.Waits = topology.RepairWaitsForDisk
+		s.BytesPerSecond = 0
+		s.SecondsLeft = -1
+	}
+	return s
+}
 
 func (r *repairer) status() topology.RepairStatus {
 	scan := r.lastScan()
 	disk := r.cfg.Store.LastDiskUsage()
 	s := topology.RepairStatus{
 		MissingRecords: scan.missing, MissingBytes: scan.weight, AvailableBytes: availableSpace(disk),
-		RateLimit: r.rate(), Overridden: r.override.Load() > 0,
+		RateLimit: r.rate(), Overridden: r.override.Load() > 0, LostOffsets: scan.lost,
 	}
 	if scan.missing == 0 {
 		return s

@@ -24,6 +24,7 @@ type scanResult struct {
 	complete  map[topology.GenerationID]bool  // the internal logs have no gap in earlier spans
 	missingBy map[topology.GenerationID]int64 // offsets
 	missing   int64                           // their sum
+	lost      int64                           // offsets that no broker has (P4)
 
 	weight     int64 // missing bytes of user logs
 	unmeasured bool  // weight includes logs of unknown size
@@ -120,6 +121,7 @@ func (r *repairer) scan() (lacking []repairLog) {
 		result.unknownTopics = append(result.unknownTopics, unknownTopics...)
 		r.core.scanned(t, unchecked, unknownTopics)
 	}
+	result.lost = r.losses.retained(r.cfg.Store)
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if seq > r.last.seq { // otherwise a later scan has already finished

@@ -7,6 +7,8 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"fmt"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -92,6 +94,23 @@ func (s *Source) reload() error {
 	s.log.Info().Str("file", s.cfg.CertFile).Time("expires", next.chain[0].NotAfter).Msg("loaded TLS certificates")
 	if from := next.chain[0].NotBefore; time.Now().Before(from) {
 		s.log.Warn().Str("file", s.cfg.CertFile).Time("validFrom", from).Msg("certificate is not valid yet by this machine's clock; clients with the same time will reject it until then")
+	}
+	return nil
+}
+
+// CheckExpiry returns an error if handshakes fail because the certificate, one of its intermediates
+// or, between brokers, every CA has expired.
+func (s *Source) CheckExpiry() error {
+	current := s.current.Load()
+	now := time.Now()
+	for _, cert := range current.chain {
+		if now.After(cert.NotAfter) {
+			return fmt.Errorf("%s expired at %s", s.cfg.CertFile, cert.NotAfter.Format(time.RFC3339))
+		}
+	}
+	isValid := func(ca *x509.Certificate) bool { return !now.After(ca.NotAfter) }
+	if s.cfg.PeerName != "" && !slices.ContainsFunc(current.cas, isValid) {
+		return fmt.Errorf("every CA in %s has expired", s.cfg.CAFile)
 	}
 	return nil
 }

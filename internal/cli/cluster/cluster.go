@@ -7,7 +7,6 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -22,13 +21,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
-
-// errNotReady fails "cluster status" if a broker is not ready, so that it can serve as a health
-// check.
-var errNotReady = errors.New("not every broker is ready")
-
-// errNoQuorum makes it fail when a range cannot elect a leader, even if all brokers are ready.
-var errNoQuorum = errors.New("not every range has a quorum")
 
 type commands struct {
 	*command.Env
@@ -48,8 +40,16 @@ func (a commands) clusterStatusCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "status", Short: "Show brokers, leaders and replica state",
 		Long: `Show each broker's readiness, each range's leader and replica lag, and the disk
-usage of the contacted broker. The exit code is 1 if that broker is unreachable,
-any broker is impaired or not ready, or any range waits for a quorum.
+usage of the contacted broker. The exit code is 1 if:
+
+  - that broker is unreachable, or any broker is impaired or not ready;
+  - a broker fails to write or read its disk, or to connect over TLS;
+  - a replica keeps falling behind its leader;
+  - a range waits for a quorum;
+  - a replica stays disconnected, or a range stays without a leader, for 3 seconds.
+
+Other problems, such as a wrong clock, are shown but do not affect the exit code.
+"broker cluster verify --quick" fails on those too.
 
 A broker that copies older records keeps serving, and does not affect the exit code.
 The status shows its bytes and time left; "broker cluster repair --wait" waits for it.
@@ -61,9 +61,13 @@ its peers (disk-slow, cpu or network). Its ranges move to healthy replicas.`,
   broker cluster status --json | jq .storage.free`,
 		Args: cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+			fetch := settledCluster
+			if v.Watch {
+				fetch = currentCluster
+			}
 			var unhealthy error
 			err := a.Show(ctx, v, func() (command.Snapshot, error) {
-				cluster, raw, err := client.Cluster(ctx)
+				cluster, raw, err := fetch(ctx, client)
 				if err != nil {
 					return command.Snapshot{}, command.Explain(err, "cluster")
 				}
@@ -78,24 +82,6 @@ its peers (disk-slow, cpu or network). Its ranges move to healthy replicas.`,
 	}
 	v.Register(c, time.Second)
 	return c
-}
-
-func checkHealth(cluster core.ClusterInfo) error {
-	var impaired []string
-	for _, b := range cluster.Brokers {
-		if b.Impaired != nil {
-			impaired = append(impaired, fmt.Sprintf("broker %d is impaired (%s)", b.Ordinal, b.Impaired.Cause))
-		}
-	}
-	switch {
-	case len(impaired) > 0:
-		return errors.New(strings.Join(impaired, "; "))
-	case slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return !b.Ready && !b.Leaving }):
-		return errNotReady
-	case slices.ContainsFunc(cluster.Ranges, func(r topology.RangeStatus) bool { return r.State == topology.RangeWaiting }):
-		return errNoQuorum
-	}
-	return nil
 }
 
 // describePowerLoss says what the latest power loss may have cost, for a week.
@@ -114,7 +100,7 @@ func stableState(cluster core.ClusterInfo) core.ClusterInfo {
 	cluster.Brokers = slices.Clone(cluster.Brokers)
 	for i, b := range cluster.Brokers {
 		if r := b.Repair; r != nil {
-			cluster.Brokers[i].Repair = &topology.RepairStatus{MissingRecords: r.MissingRecords, Waits: r.Waits, RateLimit: r.RateLimit}
+			cluster.Brokers[i].Repair = &topology.RepairStatus{MissingRecords: r.MissingRecords, Waits: r.Waits, RateLimit: r.RateLimit, LostOffsets: r.LostOffsets}
 		}
 		if b.Impaired != nil {
 			cluster.Brokers[i].Impaired = &topology.Impairment{Cause: b.Impaired.Cause}
@@ -235,13 +221,18 @@ func replicasText(r topology.RangeStatus) string {
 			text += " leads"
 		case !p.Connected:
 			text += " disconnected"
+		case p.Fault != nil && p.Fault.Lasting:
+			text += fmt.Sprintf(" keeps %s (%s behind)", p.Fault.Cause, units.Count(p.LagRecords, "record"))
 		case p.InStep:
 			text += " in sync"
 		default:
 			text += fmt.Sprintf(" lags %s, %s", units.Count(p.LagRecords, "record"), command.FormatBytes(p.LagBytes))
 		}
-		if p.Missing > 0 {
+		switch {
+		case p.Missing > 0:
 			text += fmt.Sprintf(" (repairing %d older records)", p.Missing)
+		case p.Missing < 0 && p.Connected:
+			text += " (older records unknown)"
 		}
 		texts = append(texts, text)
 	}
@@ -289,6 +280,10 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 			ready = "no: impaired"
 		case !b.Ready:
 			ready = "no: " + strings.Join(b.Reasons, "; ")
+		case b.IsFailing():
+			ready = "yes, but failing"
+		case b.Stalling != nil:
+			ready = "yes, but stalling"
 		}
 		t.Row(columns(command.Decimal(b.Ordinal), b.Host, cmp.Or(b.Zone, "-"), ready, b.Version, a.Ago(b.Started), portsText(b.Ports))...)
 	}
@@ -297,8 +292,14 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 		if i := b.Impaired; i != nil {
 			fmt.Fprintf(out, "\nbroker %d is impaired (%s): %s\n    %s\n", b.Ordinal, i.Cause, i.Detail, i.Advice())
 		}
+		if s := b.Stalling; s != nil {
+			fmt.Fprintf(out, "\nbroker %d is stalling (%s): %s\n    %s\n", b.Ordinal, s.Cause, s.Detail, topology.StallingAdvice)
+		}
 		for _, t := range b.Troubles {
 			fmt.Fprintf(out, "\nbroker %d: %s\n    %s\n", b.Ordinal, t.What, t.Do)
+		}
+		if r := b.Repair; r != nil && r.LostOffsets > 0 {
+			fmt.Fprintf(out, "\nbroker %d lacks %s that no broker has\n    %s\n", b.Ordinal, units.Count(r.LostOffsets, "offset"), topology.LossAdvice)
 		}
 	}
 	if list := copying(cluster.Brokers); len(list) > 0 {

@@ -30,6 +30,8 @@ func (a commands) clusterRepairCommand() *cobra.Command {
 		Use: "repair", Short: "Watch and pace the copying of records between brokers",
 		Long: `Show the bytes that each broker has yet to copy after scaling, a new disk or
 downtime, with its speed and the time left. Brokers copy by themselves.
+A cluster that has lost records is not fully replicated, but --wait does not wait
+for them.
 
 --rate replaces repair-rate and drain-rate on every running broker, at once and
 until that broker restarts. The exit code is 1 if a broker does not confirm it.`,
@@ -110,7 +112,7 @@ func setRate(ctx context.Context, client *apiclient.Client, rate int64) error {
 // replicated for its old size, so that result is confirmed against the source of the broker list.
 func replicationOverview(ctx context.Context, client *apiclient.Client) (topology.Overview, error) {
 	cluster, err := client.Overview(ctx)
-	if err != nil || upkeep.Unreplicated(cluster) != "" {
+	if err != nil || upkeep.Unrepaired(cluster) != "" {
 		return cluster, err
 	}
 	return client.CheckedOverview(ctx)
@@ -127,7 +129,7 @@ func (a commands) awaitReplicated(ctx context.Context, client *apiclient.Client,
 		switch {
 		case err != nil:
 			line = "retrying: " + command.FirstLine(err)
-		case upkeep.Unreplicated(cluster) == "":
+		case upkeep.Unrepaired(cluster) == "":
 			return cluster, nil
 		default:
 			line = progressText(cluster)
@@ -149,7 +151,7 @@ func (a commands) awaitReplicated(ctx context.Context, client *apiclient.Client,
 func progressText(cluster topology.Overview) string {
 	var copied, missing, speed, seconds int64
 	timeKnown := true
-	for _, b := range copying(cluster.Brokers) {
+	for _, b := range copying(upkeep.Backlogs(cluster)) {
 		r := b.Repair
 		switch {
 		case r.Waits != "":
@@ -212,14 +214,15 @@ func (a commands) describeRepair(cluster topology.Overview, asJSON bool) error {
 	}
 	result.Reason = upkeep.Unreplicated(cluster)
 	result.Replicated = result.Reason == ""
-	for _, b := range cluster.Brokers {
+	brokers := upkeep.Backlogs(cluster)
+	for _, b := range brokers {
 		result.Brokers = append(result.Brokers, broker{b.Ordinal, b.Repair})
 	}
 	summary := "The cluster is fully replicated.\n"
 	if !result.Replicated {
 		summary = "The cluster is not fully replicated: " + result.Reason + ".\n"
 	}
-	return a.PrintResult(asJSON, result, repairTable(cluster.Brokers)+"\n"+summary)
+	return a.PrintResult(asJSON, result, repairTable(brokers)+"\n"+summary)
 }
 
 func repairTable(brokers []topology.BrokerStatus) string {
@@ -239,7 +242,11 @@ func repairTable(brokers []topology.BrokerStatus) string {
 			limit += " until restart"
 		}
 		if r.MissingRecords == 0 {
-			t.Row(ordinal, "-", "0 B", "-", limit, "-")
+			missing := "0 B"
+			if r.Incomplete {
+				missing = "unknown"
+			}
+			t.Row(ordinal, "-", missing, "-", limit, "-")
 			continue
 		}
 		missing := command.FormatBytes(r.MissingBytes)

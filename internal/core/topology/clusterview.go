@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -33,6 +34,9 @@ type BrokerStatus struct {
 
 	// Impaired is nil for a healthy broker (O22).
 	Impaired *Impairment `json:"impaired,omitempty"`
+	// Stalling is set while a broker stalls without being impaired, so that its ranges stay. The stall
+	// is excused, or cannot be compared with its neighbors (O22).
+	Stalling *Impairment `json:"stalling,omitempty"`
 	// ImpairedPeers is this broker's view of the others. The cluster status merges it into Impaired.
 	ImpairedPeers map[Ordinal]Impairment `json:"impairedPeers,omitempty"`
 }
@@ -65,6 +69,37 @@ type Trouble struct {
 
 	// RelayedPeer is a broker that this one reaches only through a relay (O23).
 	RelayedPeer *Ordinal `json:"relayedPeer,omitempty"`
+	// Fails is empty if the broker does all its work despite the trouble.
+	Fails Work `json:"fails,omitempty"`
+}
+
+// Work is a part of a broker's work that can fail.
+type Work string
+
+const (
+	WorkWrites  Work = "writes"  // storing records (O19)
+	WorkReads   Work = "reads"   // reading stored records
+	WorkPeers   Work = "peers"   // connecting to Trouble.Peer, or without one to any broker
+	WorkClients Work = "clients" // accepting clients' connections
+
+	// WorkReplication is storing what its leaders send it (P22). Only they can tell, so it appears in the
+	// cluster status, but not in a broker's own.
+	WorkReplication Work = "replication"
+)
+
+// IsFailing reports whether any of the broker's work fails.
+func (b BrokerStatus) IsFailing() bool {
+	return slices.ContainsFunc(b.Troubles, func(t Trouble) bool { return t.Fails != "" })
+}
+
+// Failure returns the trouble for which a kind of work fails on this broker as a whole.
+func (b BrokerStatus) Failure(work Work) (Trouble, bool) {
+	for _, t := range b.Troubles {
+		if t.Fails == work && t.Peer == nil {
+			return t, true
+		}
+	}
+	return Trouble{}, false
 }
 
 // States of a range.

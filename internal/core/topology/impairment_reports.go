@@ -42,7 +42,10 @@ func (i Impairment) Advice() string {
 	case CauseCPU:
 		return "Check its CPU limit and the load on its host. The broker leads again once it measures healthy."
 	case CauseNetwork:
-		return "Check its host for packet loss, a wrong MTU or a blocked data port. The broker leads again once it measures healthy."
+		return "Check its host for packet loss, a wrong MTU, a blocked data port or an invalid certificate. The broker leads again once it measures healthy."
 	}
 	return "Check the broker's log."
 }
+
+// StallingAdvice is Advice for BrokerStatus.Stalling.
+const StallingAdvice = "If this lasts, check its host, lower the load or add capacity."

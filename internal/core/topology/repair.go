@@ -10,7 +10,11 @@ const (
 const (
 	RepairWaitsForSpace  = "free disk space"
 	RepairWaitsForSource = "a replica that can supply the records"
+	RepairWaitsForDisk   = "a disk that accepts writes"
 )
+
+// LossAdvice tells an operator what RepairStatus.LostOffsets means.
+const LossAdvice = "Any records at those offsets are lost, and consumers skip them. 'broker cluster verify' names the partitions."
 
 // RepairStatus is the progress of a broker in copying the records that its replicas lack (P6).
 type RepairStatus struct {
@@ -20,6 +24,11 @@ type RepairStatus struct {
 	BytesPerSecond int64  `json:"bytesPerSecond"` // recently achieved
 	SecondsLeft    int64  `json:"secondsLeft"`    // at that speed; -1 if unknown
 	Waits          string `json:"waits,omitempty"`
+
+	// Incomplete means that some logs have not been checked yet, so more records may be missing.
+	Incomplete bool `json:"incomplete,omitempty"`
+	// LostOffsets counts the retained offsets that no broker can supply (P4). They are not missing.
+	LostOffsets int64 `json:"lostOffsets,omitempty"`
 
 	RateLimit  int64 `json:"rateLimit"`            // bytes per second
 	Overridden bool  `json:"overridden,omitempty"` // RateLimit was set at run time

@@ -1,6 +1,9 @@
 package topology
 
-import "time"
+import (
+	"fmt"
+	"time"
+)
 
 // ReplicaFaultCause is the way in which a follower does not keep up with its leader.
 type ReplicaFaultCause string
@@ -22,4 +25,13 @@ type ReplicaFault struct {
 type FaultyFollower struct {
 	Ordinal Ordinal `json:"ordinal"`
 	Lasting bool    `json:"lasting,omitempty"`
+}
+
+// Trouble describes the fault as a trouble of the follower.
+func (f *ReplicaFault) Trouble(leader Ordinal) Trouble {
+	return Trouble{
+		What:  fmt.Sprintf("it does not keep up with broker %d: %s", leader, f.Detail),
+		Do:    "Check its disk, its log and the bandwidth of its network. It gets ranges again once it keeps up.",
+		Fails: WorkReplication,
+	}
 }

@@ -120,6 +120,8 @@ type Config struct {
 	Troubles func() []topology.Trouble
 	// Impairments returns this broker's view of itself and its peers, without blocking. It is optional.
 	Impairments func() map[topology.Ordinal]topology.Impairment
+	// Stalling returns BrokerStatus.Stalling, without blocking. It is optional.
+	Stalling func() *topology.Impairment
 
 	// Zones returns the last known zone of each broker.
 	Zones func() placement.Zones

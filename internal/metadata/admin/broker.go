@@ -44,8 +44,9 @@ func (a *Admin) Status() topology.BrokerStatus {
 	s.Usage.ProducedRecords, s.Usage.ProducedBytes = a.cfg.Produced()
 	if disk.Full {
 		s.Troubles = append(s.Troubles, topology.Trouble{
-			What: "its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating",
-			Do:   "Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",
+			What:  "its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating",
+			Do:    "Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",
+			Fails: topology.WorkWrites,
 		})
 	}
 	s.Repair = new(a.cfg.Repair.RepairStatus())
@@ -53,6 +54,9 @@ func (a *Admin) Status() topology.BrokerStatus {
 		s.Troubles = append(s.Troubles, spaceTrouble(s.Repair, disk.Total))
 	}
 	s.Troubles = append(s.Troubles, a.cfg.Troubles()...)
+	if a.cfg.Stalling != nil {
+		s.Stalling = a.cfg.Stalling()
+	}
 	if a.cfg.Impairments != nil {
 		s.ImpairedPeers = maps.Clone(a.cfg.Impairments())
 	}

@@ -24,10 +24,12 @@ func (a *Admin) DescribeCluster(ctx context.Context, _ core.Caller) (core.Cluste
 	defer cancel()
 	members := a.cfg.Members.Cluster()
 	brokers := a.brokers(ctx, members)
+	ranges := a.ranges(brokers)
+	nameFaultyFollowers(brokers, ranges)
 	return core.ClusterInfo{
 		FeatureLevels: a.cfg.Levels(),
 		Waits:         a.cfg.Founding(), ClusterID: a.cfg.Ownership.ClusterID(), Size: members.Size(), Epoch: members.Epoch,
-		Brokers: brokers, Ranges: a.ranges(brokers), Generations: latest(a.cfg.Ownership.Generations()), Storage: a.storage(),
+		Brokers: brokers, Ranges: ranges, Generations: latest(a.cfg.Ownership.Generations()), Storage: a.storage(),
 	}, nil
 }
 
@@ -67,7 +69,11 @@ func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topolo
 		list[i].Zone = a.cfg.Zones().Of(topology.Ordinal(i))
 	}
 	for _, t := range self.Troubles {
-		if t.Peer != nil && int(*t.Peer) < len(list) {
+		switch {
+		case t.Peer == nil || int(*t.Peer) >= len(list):
+		case t.Fails == topology.WorkPeers:
+			list[*t.Peer].Reasons = []string{"its TLS handshake with this broker fails"}
+		default:
 			list[*t.Peer].Reasons = []string{"it rejects this broker"}
 		}
 	}
@@ -96,6 +102,7 @@ func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topolo
 		list[i].ImpairedPeers = nil
 		if impairment, ok := impairments[list[i].Ordinal]; ok {
 			list[i].Impaired = &impairment
+			list[i].Stalling = nil
 		}
 	}
 	slices.SortFunc(list, func(a, b topology.BrokerStatus) int { return cmp.Compare(a.Ordinal, b.Ordinal) })
@@ -150,4 +157,24 @@ func (a *Admin) ranges(brokers []topology.BrokerStatus) []topology.RangeStatus {
 	}
 	slices.SortFunc(list, func(a, b topology.RangeStatus) int { return cmp.Compare(a.Generation.Start, b.Generation.Start) })
 	return list
+}
+
+// nameFaultyFollowers gives a trouble to each broker that a leader has found lagging or failing for
+// some time (P22). A broker that reports its own write error needs no second one.
+func nameFaultyFollowers(brokers []topology.BrokerStatus, ranges []topology.RangeStatus) {
+	found := map[topology.Ordinal]topology.Trouble{}
+	for _, r := range ranges {
+		for _, replica := range r.Replicas {
+			if replica.Fault != nil && replica.Fault.Lasting {
+				found[replica.Ordinal] = replica.Fault.Trouble(r.Generation.Leader)
+			}
+		}
+	}
+	for i := range brokers {
+		b := &brokers[i]
+		trouble, faulty := found[b.Ordinal]
+		if _, explained := b.Failure(topology.WorkWrites); faulty && !explained {
+			b.Troubles = append(b.Troubles, trouble)
+		}
+	}
 }

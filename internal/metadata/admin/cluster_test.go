@@ -51,3 +51,15 @@ func TestWithdrawnBrokerIsListedWhileDecommissioning(t *testing.T) {
 		t.Errorf("got %+v", b)
 	}
 }
+
+func TestALastingFaultNamesTheFollower(t *testing.T) {
+	brokers := []topology.BrokerStatus{{Ordinal: 0}, {Ordinal: 1}, {Ordinal: 2}}
+	nameFaultyFollowers(brokers, []topology.RangeStatus{{Replicas: []topology.ReplicaStatus{
+		{Ordinal: 1, Fault: &topology.ReplicaFault{Detail: "it lags", Lasting: true}},
+		{Ordinal: 2, Fault: &topology.ReplicaFault{Detail: "it lagged once"}},
+	}}})
+	trouble, _ := brokers[1].Failure(topology.WorkReplication)
+	if trouble.What != "it does not keep up with broker 0: it lags" || brokers[0].IsFailing() || brokers[2].IsFailing() {
+		t.Errorf("%+v", brokers)
+	}
+}

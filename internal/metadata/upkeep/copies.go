@@ -1,7 +1,9 @@
 package upkeep
 
 import (
+	"cmp"
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/placement"
@@ -31,23 +33,34 @@ func (p *Plan) checkSpace(v *View) {
 	}
 }
 
-// checkComplete finds the brokers that report missing records or lag, without reading any.
+// checkComplete finds the brokers that report missing records or lag, or have not checked, without
+// reading any record.
 func checkComplete(v *View) (list []Finding) {
 	missing := map[topology.Ordinal]int64{}
+	unknown := map[topology.Ordinal]bool{}
 	for _, r := range v.Ranges {
 		for _, replica := range r.Replicas {
 			missing[replica.Ordinal] += max(replica.Missing, 0)
+			if replica.Missing < 0 {
+				unknown[replica.Ordinal] = true
+			}
 			if replica.Connected && !replica.InStep {
 				missing[replica.Ordinal] += replica.LagRecords
 			}
 		}
 	}
 	for o := range topology.Ordinal(v.Size) {
-		if missing[o] == 0 {
+		survey, responds := v.Surveys[o] // a silent broker has a finding of its own
+		var what string
+		switch {
+		case missing[o] > 0:
+			what = "missing " + count(missing[o], "record", "records")
+		case unknown[o] && responds:
+			what = "has not reported its missing records"
+		default:
 			continue
 		}
-		what := "missing " + count(missing[o], "record", "records")
-		if repair := v.Surveys[o].Repair; repair != nil && repair.Waits != "" {
+		if repair := survey.Repair; repair != nil && repair.Waits != "" {
 			what += "; repair waits for " + repair.Waits
 		}
 		list = append(list, Finding{Kind: kindReplica, Where: fmt.Sprintf("broker %d", o), What: what, Do: awaitRepair, Records: missing[o]})
@@ -57,9 +70,23 @@ func checkComplete(v *View) (list []Finding) {
 
 const awaitRepair = "Wait for repair before stopping another broker. It runs at repair-rate; 'broker cluster status' shows progress."
 
-// Unreplicated returns a reason why a cluster is not known to be fully replicated. It returns "" if
-// every range is on the brokers where it belongs, and all of them are in sync and complete.
+// Unreplicated returns a reason why a cluster is not known to be fully replicated, or "".
 func Unreplicated(cluster topology.Overview) string {
+	if reason := Unrepaired(cluster); reason != "" {
+		return reason
+	}
+	for _, b := range cluster.Brokers {
+		if b.Repair != nil && b.Repair.LostOffsets > 0 {
+			return fmt.Sprintf("broker %d lacks %s that no broker has; all other records are replicated",
+				b.Ordinal, count(b.Repair.LostOffsets, "offset", "offsets"))
+		}
+	}
+	return ""
+}
+
+// Unrepaired is Unreplicated without lost records, for which waiting does not help. It returns "" if
+// every range is on the brokers where it belongs, and all of them are in sync and complete.
+func Unrepaired(cluster topology.Overview) string {
 	if cluster.StaleList != "" {
 		return cluster.StaleList
 	}
@@ -73,13 +100,8 @@ func Unreplicated(cluster topology.Overview) string {
 			return rangeName(r.Generation.Range) + " has no working leader"
 		}
 		for _, replica := range r.Replicas {
-			switch {
-			case !replica.Connected:
-				return fmt.Sprintf("broker %d is disconnected", replica.Ordinal)
-			case replica.Missing < 0:
-				return fmt.Sprintf("broker %d has not reported its missing records", replica.Ordinal)
-			case replica.Missing > 0 || !replica.InStep:
-				return fmt.Sprintf("broker %d is catching up", replica.Ordinal)
+			if err := v.checkCopy(replica); err != nil {
+				return err.Error()
 			}
 		}
 	}
@@ -91,4 +113,50 @@ func Unreplicated(cluster topology.Overview) string {
 		}
 	}
 	return ""
+}
+
+// checkCopy returns nil if a replica is known to hold all records of its range.
+func (v *View) checkCopy(replica topology.ReplicaStatus) error {
+	var behind error
+	switch {
+	case !replica.Connected:
+		behind = fmt.Errorf("broker %d is disconnected", replica.Ordinal)
+	case replica.Missing < 0:
+		behind = fmt.Errorf("broker %d has not reported its missing records", replica.Ordinal)
+	case replica.Missing > 0 || !replica.InStep:
+		behind = fmt.Errorf("broker %d is catching up", replica.Ordinal)
+	default:
+		return v.checkWork(replica.Ordinal, topology.WorkReads)
+	}
+	return cmp.Or(v.checkReplicates(replica.Ordinal), behind)
+}
+
+// Backlogs returns the brokers with all that each has to copy. A broker's own report omits its lag in
+// the open generations, which only their leaders know. The size of that part is unknown.
+func Backlogs(cluster topology.Overview) []topology.BrokerStatus {
+	lag := map[topology.Ordinal]int64{}
+	for _, r := range cluster.Ranges {
+		for _, replica := range r.Replicas {
+			if !replica.InStep {
+				lag[replica.Ordinal] += replica.LagRecords
+			}
+		}
+	}
+	list := slices.Clone(cluster.Brokers)
+	for i, b := range list {
+		if b.Repair == nil || lag[b.Ordinal] == 0 {
+			continue
+		}
+		repair := *b.Repair
+		if repair.MissingRecords == 0 { // otherwise the older records dominate, and their size is the best estimate
+			repair.MissingBytes = -1
+			repair.SecondsLeft = -1
+		}
+		repair.MissingRecords += lag[b.Ordinal]
+		if _, unwritable := b.Failure(topology.WorkWrites); unwritable {
+			repair.Waits = cmp.Or(repair.Waits, topology.RepairWaitsForDisk)
+		}
+		list[i].Repair = &repair
+	}
+	return list
 }

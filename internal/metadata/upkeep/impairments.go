@@ -1,8 +1,8 @@
 package upkeep
 
 import (
+	"cmp"
 	"fmt"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -36,11 +36,12 @@ func (v *View) checkUnimpaired(broker topology.Ordinal) error {
 	return nil
 }
 
-// firstUnimpaired returns the candidate that would lead, or false if all are impaired.
-func (v *View) firstUnimpaired(candidates []topology.Ordinal) (topology.Ordinal, bool) {
-	i := slices.IndexFunc(candidates, func(o topology.Ordinal) bool { return v.impairment(o) == nil })
-	if i < 0 {
-		return 0, false
+// firstFit returns the candidate that would lead, or false if all are impaired, fail or lag.
+func (v *View) firstFit(candidates []topology.Ordinal) (topology.Ordinal, bool) {
+	for _, o := range candidates {
+		if cmp.Or(v.checkUnimpaired(o), v.checkReplicates(o), v.checkKeepsUp(o)) == nil {
+			return o, true
+		}
 	}
-	return candidates[i], true
+	return 0, false
 }

@@ -1,6 +1,7 @@
 package upkeep
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -86,7 +87,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 		g, _ := covering(open, piece.Start)
 		to := target.At(piece.Start).Replicas
 		logs, bytes := all.within(piece)
-		leader, ok := v.firstUnimpaired(to)
+		leader, ok := v.firstFit(to)
 		if !ok {
 			leader = to[0]
 		}
@@ -147,7 +148,7 @@ func (v *View) planOutage(change string, down []topology.Ordinal) (Plan, error) 
 					remaining = append(remaining, r.Ordinal)
 				}
 			}
-			if next, ok := v.firstUnimpaired(remaining); ok {
+			if next, ok := v.firstFit(remaining); ok {
 				m.To = next
 			}
 			p.Moves = append(p.Moves, m)
@@ -274,11 +275,20 @@ func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, b
 		if slices.Contains(away, r.Ordinal) {
 			continue
 		}
-		if err := v.checkUnimpaired(r.Ordinal); err != nil {
-			causes = append(causes, err.Error())
+		failure := v.checkReplicates(r.Ordinal)
+		if !slices.Contains(away, g.Leader) {
+			failure = cmp.Or(failure, v.checkConnected(g, r))
+		}
+		warnings := []error{
+			v.checkUnimpaired(r.Ordinal), cmp.Or(failure, v.checkKeepsUp(r.Ordinal)), v.checkWork(r.Ordinal, topology.WorkReads),
+		}
+		for _, err := range warnings {
+			if err != nil {
+				causes = append(causes, err.Error())
+			}
 		}
 		switch {
-		case v.isStalled(r.Ordinal):
+		case failure != nil, v.isStalled(r.Ordinal):
 		case v.serves(r):
 			left++
 		default:

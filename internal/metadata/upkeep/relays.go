@@ -7,8 +7,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// checkRelays fails if only two replicas of g remain when some brokers are away, and those two then
-// have neither a link nor a relay (O23).
+// checkRelays fails if only two replicas of g remain when some brokers are away, and those two
+// reject each other, or then have neither a link nor a relay (O23).
 func (v *View) checkRelays(g *topology.Generation, away []topology.Ordinal) error {
 	remaining := slices.DeleteFunc(members(g), func(o topology.Ordinal) bool { return slices.Contains(away, o) })
 	if len(remaining) != 2 {
@@ -16,6 +16,9 @@ func (v *View) checkRelays(g *topology.Generation, away []topology.Ordinal) erro
 	}
 	a := slices.Min(remaining)
 	b := slices.Max(remaining)
+	if err := v.checkAccepted(a, b); err != nil {
+		return err
+	}
 	if v.hasLink(a, b) {
 		return nil
 	}

@@ -59,6 +59,11 @@ func checkBrokers(v *View) (list []Finding) {
 		for _, t := range s.Troubles {
 			list = append(list, Finding{Kind: kindBroker, Where: where, What: t.What, Do: t.Do})
 		}
+		for _, b := range v.Brokers {
+			if t, behind := b.Failure(topology.WorkReplication); behind && b.Ordinal == o {
+				list = append(list, Finding{Kind: kindBroker, Where: where, What: t.What, Do: t.Do})
+			}
+		}
 		impairment := v.impairment(o)
 		if impairment != nil {
 			what := fmt.Sprintf("impaired (%s): %s", impairment.Cause, impairment.Detail)

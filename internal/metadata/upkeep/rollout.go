@@ -35,11 +35,11 @@ func (r *Rollout) CaughtUp(broker topology.Ordinal) error {
 	for i := range r.open {
 		if replica, ok := r.open[i].Replica(broker); ok {
 			if err = r.checkReplica(&r.open[i], replica); err != nil {
-				return err
+				return cmp.Or(r.view.checkReplicates(broker), err)
 			}
 		}
 	}
-	return err
+	return cmp.Or(r.view.checkReplicates(broker), err)
 }
 
 // SafeToStop returns nil if every range of the broker keeps a quorum of caught-up replicas without
@@ -48,6 +48,9 @@ func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
 	if r.view.Size < placement.ReplicationFactor {
 		return nil
 	}
+	// A broker that fails does not wait for others that do. If all disks are full, or all certificates
+	// have expired, the restart may be the remedy.
+	works := r.view.checkReplicates(broker) == nil
 	for i := range r.open {
 		g := &r.open[i]
 		if _, ok := g.Replica(broker); !ok {
@@ -63,7 +66,10 @@ func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
 			if replica.Ordinal == broker {
 				continue
 			}
+			failure := r.view.checkReplicates(replica.Ordinal)
 			switch err := r.checkReplica(g, replica); {
+			case failure != nil && works:
+				impaired = failure
 			case err == nil:
 				healthy++
 			case r.view.impairment(replica.Ordinal) != nil:
@@ -92,6 +98,57 @@ func (r *Rollout) AnyCaughtUp() bool {
 		}
 	}
 	return false
+}
+
+// CheckKnown fails if a listed broker runs but has sent no report, so that nobody can tell whether
+// it has caught up. It runs if isUp says so, or if it rejects a broker that has reported.
+func (r *Rollout) CheckKnown(isUp func(topology.Ordinal) bool) error {
+	for broker := range topology.Ordinal(r.view.Size) {
+		if _, reported := r.view.Surveys[broker]; reported {
+			continue
+		}
+		if isUp(broker) {
+			return fmt.Errorf("broker %d has not reported its state", broker)
+		}
+		for _, reporter := range slices.Sorted(maps.Keys(r.view.Surveys)) {
+			if err := r.view.checkAccepted(reporter, broker); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// CheckCopied returns nil if a broker is known to hold all earlier records of its ranges, so that
+// their former replicas may leave (O10).
+func (r *Rollout) CheckCopied(broker topology.Ordinal) error {
+	status, ok := r.view.Surveys[broker]
+	if !ok {
+		return fmt.Errorf("broker %d does not respond", broker)
+	}
+	var missing int64
+	unknown := len(checkTiles(r.open)) > 0
+	for i := range r.open {
+		g := &r.open[i]
+		if len(g.Replicas) < min(placement.ReplicationFactor, r.view.Size) {
+			unknown = true // a replica is about to be added
+		}
+		if _, isReplica := g.Replica(broker); !isReplica {
+			continue
+		}
+		_, own := r.view.replicaAt(broker, g, broker)
+		missing += max(0, own.Missing)
+		unknown = unknown || own.Missing < 0
+	}
+	switch {
+	case missing > 0 && status.Repair != nil && status.Repair.Waits != "":
+		return fmt.Errorf("broker %d still has to fetch %d records, and waits for %s", broker, missing, status.Repair.Waits)
+	case missing > 0:
+		return fmt.Errorf("broker %d still has to fetch %d records", broker, missing)
+	case unknown:
+		return fmt.Errorf("broker %d has not finished checking for missing records", broker)
+	}
+	return r.view.checkWork(broker, topology.WorkReads)
 }
 
 // checkReplica returns nil if a quorum can count on the replica.
@@ -126,15 +183,11 @@ func (r *Rollout) checkInSync(g *topology.Generation, replica topology.Replica) 
 	return nil
 }
 
-// reported returns the state of a replica of g according to reporter. Missing is -1 if unknown.
+// reported is replicaAt for a generation that accepts writes.
 func (r *Rollout) reported(reporter topology.Ordinal, g *topology.Generation, replica topology.Ordinal) topology.ReplicaStatus {
-	for _, s := range r.view.Surveys[reporter].Ranges {
-		if s.Generation.ID() != g.ID() || s.State != topology.RangeOpen {
-			continue
-		}
-		if i := slices.IndexFunc(s.Replicas, func(p topology.ReplicaStatus) bool { return p.Ordinal == replica }); i >= 0 {
-			return s.Replicas[i]
-		}
+	state, status := r.view.replicaAt(reporter, g, replica)
+	if state != topology.RangeOpen {
+		return topology.ReplicaStatus{Missing: -1}
 	}
-	return topology.ReplicaStatus{Missing: -1}
+	return status
 }

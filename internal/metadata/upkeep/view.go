@@ -115,6 +115,20 @@ func (v *View) open() []topology.Generation {
 	return open
 }
 
+// replicaAt returns the state of g and of one of its replicas according to reporter. If the reporter
+// does not know them, the state is empty and Missing is -1.
+func (v *View) replicaAt(reporter topology.Ordinal, g *topology.Generation, replica topology.Ordinal) (state string, _ topology.ReplicaStatus) {
+	for _, s := range v.Surveys[reporter].Ranges {
+		if s.Generation.ID() != g.ID() {
+			continue
+		}
+		if i := slices.IndexFunc(s.Replicas, func(p topology.ReplicaStatus) bool { return p.Ordinal == replica }); i >= 0 {
+			return s.State, s.Replicas[i]
+		}
+	}
+	return "", topology.ReplicaStatus{Missing: -1}
+}
+
 func overlap(a, b token.Range) bool { return a.Contains(b.Start) || b.Contains(a.Start) }
 
 // covering is the open generation that a token lies in.

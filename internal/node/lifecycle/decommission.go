@@ -15,6 +15,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/upkeep"
 )
 
 // Decommissioner keeps a removed broker running until other brokers have replaced it (O10).
@@ -152,37 +153,13 @@ func (d *Decommissioner) drainBlockers() string {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	reported := map[topology.Ordinal]topology.BrokerStatus{}
-	for _, s := range d.PeerStatuses(ctx) {
-		reported[s.Ordinal] = s
-	}
-	var out []string
 	size := d.Members.Size()
+	state := upkeep.NewRollout(size, d.PeerStatuses(ctx))
+	var blockers []string
 	for o := range topology.Ordinal(size) {
-		s, ok := reported[o]
-		if !ok {
-			out = append(out, fmt.Sprintf("broker %d does not respond", o))
-			continue
-		}
-		missing, unknown := int64(0), false
-		for _, r := range s.Ranges {
-			unknown = unknown || len(r.Generation.Replicas) < min(3, size) // a replica is about to be added
-			for _, replica := range r.Replicas {
-				if replica.Ordinal == o {
-					missing, unknown = missing+max(0, replica.Missing), unknown || replica.Missing < 0
-				}
-			}
-		}
-		switch {
-		case missing > 0:
-			text := fmt.Sprintf("broker %d still has to fetch %d records", o, missing)
-			if s.Repair != nil && s.Repair.Waits != "" {
-				text += ", and waits for " + s.Repair.Waits
-			}
-			out = append(out, text)
-		case unknown:
-			out = append(out, fmt.Sprintf("broker %d has not finished checking for missing records", o))
+		if err := state.CheckCopied(o); err != nil {
+			blockers = append(blockers, err.Error())
 		}
 	}
-	return strings.Join(out, "; ")
+	return strings.Join(blockers, "; ")
 }

@@ -19,6 +19,11 @@ func TestO10BrokerStaysUntilItsDataIsElsewhere(t *testing.T) {
 		"broker 2 does not respond":   func() { statuses = statuses[:2] },
 		"1 still has to fetch 7":      func() { statuses[1].Ranges[0].Replicas[0].Missing = 7 },
 		"1 has not finished checking": func() { statuses[1].Ranges[0].Replicas[0].Missing = -1 },
+		"2 has not finished checking": func() { statuses[2].Ranges[0].Replicas = nil }, // it has not opened the generation
+		"0 has not finished checking": func() { statuses[0].Ranges = nil },
+		"1: it cannot read": func() {
+			statuses[1].Troubles = []topology.Trouble{{What: "it cannot read", Fails: topology.WorkReads}}
+		},
 	} {
 		statuses, owner.released = healthyStatuses(), true
 		harm()

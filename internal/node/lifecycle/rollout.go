@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
 	"time"
@@ -27,6 +28,7 @@ const (
 type Rollout struct {
 	Members     *Membership
 	Statuses    func(context.Context) []topology.BrokerStatus // of this broker and the peers that respond
+	IsUp        func(topology.Ordinal) bool                   // whether a broker is connected to this one
 	Started     time.Time
 	StopTimeout time.Duration   // shutdown-quorum-timeout
 	Stopping    *atomic.Bool    // makes readiness fail, which peers see in this broker's status
@@ -35,6 +37,7 @@ type Rollout struct {
 
 	caughtUp      atomic.Bool // at some point since the start
 	stopRequested atomic.Bool
+	heldAt        atomic.Int64 // time after Started at which another broker last could, or might, take the traffic
 }
 
 // StopRequested reports whether AwaitSafeStop has been called.
@@ -55,20 +58,33 @@ func (g *Rollout) observe(ctx context.Context) *upkeep.Rollout {
 }
 
 // CheckCaughtUp is the readiness check that paces a rolling restart. It must not leave a load
-// balancer without endpoints, so it passes for good once the broker has caught up, and also
-// passes while no other broker could take the traffic.
+// balancer without endpoints, or keep a rollout from reaching a broken broker, so it passes for good
+// once the broker has caught up.
+//
+// It also passes while it is known that no other broker could take the traffic. That must have lasted
+// for a while, because no broker counts as caught up during a change of leaders.
 func (g *Rollout) CheckCaughtUp(ctx context.Context) error {
 	if g.caughtUp.Load() {
 		return nil
 	}
 	state := g.observe(ctx)
-	err := state.CaughtUp(g.Members.Self())
-	if err == nil {
+	behind := state.CaughtUp(g.Members.Self())
+	if behind == nil {
 		g.caughtUp.Store(true)
-	} else if time.Since(g.Started) >= peerConnectGrace && !state.AnyCaughtUp() {
 		return nil
 	}
-	return err
+	uptime := time.Since(g.Started)
+	unknown := state.CheckKnown(g.IsUp)
+	if unknown != nil || state.AnyCaughtUp() {
+		g.heldAt.Store(int64(uptime))
+	}
+	switch {
+	case unknown != nil:
+		return fmt.Errorf("%w; %w", behind, unknown)
+	case uptime-time.Duration(g.heldAt.Load()) < peerConnectGrace:
+		return behind
+	}
+	return nil
 }
 
 // AwaitSafeStop postpones a shutdown, for at most shutdown-quorum-timeout, until the other replicas

@@ -36,3 +36,45 @@ func TestShutdownWaitsForTheOtherReplicas(t *testing.T) {
 		})
 	}
 }
+
+func TestProbePassesWithoutCatchUpOnlyOnKnowledge(t *testing.T) {
+	leader := topology.Ordinal(0)
+	for name, tc := range map[string]struct {
+		up       bool // the leader, which sends no report
+		troubles []topology.Trouble
+		passes   bool
+	}{
+		"down":        {passes: true},
+		"silent":      {up: true},
+		"TLS failure": {troubles: []topology.Trouble{{Peer: &leader, Fails: topology.WorkPeers}}},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			statuses := healthyStatuses()[1:]
+			statuses[0].Troubles = tc.troubles
+			r := &Rollout{
+				Members: memberOfThree(t, 1), Started: time.Now(),
+				Statuses: func(context.Context) []topology.BrokerStatus { return statuses },
+				IsUp:     func(topology.Ordinal) bool { return tc.up },
+			}
+			time.Sleep(peerConnectGrace)
+			if err := r.CheckCaughtUp(t.Context()); (err == nil) != tc.passes {
+				t.Errorf("%s: %v", name, err)
+			}
+		})
+	}
+}
+
+func TestProbeDoesNotPassDuringAChangeOfLeaders(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		statuses := healthyStatuses()
+		statuses[1].Ranges[0].Replicas[0].Missing = 7
+		r := &Rollout{Members: memberOfThree(t, 1), Started: time.Now(), Statuses: func(context.Context) []topology.BrokerStatus { return statuses }}
+		time.Sleep(time.Minute)
+		for _, state := range []string{topology.RangeOpen, topology.RangeBetween} {
+			statuses[0].Ranges[0].State = state
+			if r.CheckCaughtUp(t.Context()) == nil {
+				t.Errorf("the probe passes while the range is %s", state)
+			}
+		}
+	})
+}

@@ -274,7 +274,7 @@ func TestCluster(t *testing.T) {
 		`"ports":{"client":9250,"consumer":9252,"metrics":9253,"producer":9251,"producerBinary":9254},"ready":true,"reasons":[],` +
 		`"repair":{"availableBytes":0,"bytesPerSecond":0,"copiedBytes":0,"missingBytes":0,"missingRecords":0,"rateLimit":33554432,"secondsLeft":0},` +
 		`"run":"44444444-4444-4444-8444-444444444444","started":"2026-01-02T03:04:05Z",` +
-		`"troubles":[{"do":"Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.",` +
+		`"troubles":[{"do":"Free space: enlarge the disk, lower retention or delete a topic. The broker resumes by itself.","fails":"writes",` +
 		`"what":"its disk is full: writes to the ranges that it leads get 507, and it has stopped replicating"}],` +
 		`"usage":{"diskBytes":1000,"freeBytes":500,"producedBytes":0,"producedRecords":0,"storedBytes":4321},"version":"v0.1.0"}]`
 	if string(b) != want {

@@ -40,6 +40,9 @@ type copyRow struct {
 
 func (c copyRow) TotalBytes() int64 { return c.CopiedBytes + c.MissingBytes }
 
+func (brokerRow) StallingAdvice() string { return topology.StallingAdvice }
+func (brokerRow) LossAdvice() string     { return topology.LossAdvice }
+
 type rangeRow struct {
 	topology.RangeStatus
 	Arc       arc
@@ -79,7 +82,7 @@ func (v *clusterView) addBroker(b *brokerRow) {
 	if b.Ready {
 		v.Ready++
 	}
-	if !b.Ready || b.Impaired != nil || len(b.Troubles) > 0 {
+	if !b.Ready || b.Impaired != nil || b.Stalling != nil || len(b.Troubles) > 0 {
 		v.Health = badge{"Degraded", "warn"}
 	}
 	if b.Zone != "" && !slices.Contains(v.Zones, b.Zone) {
@@ -127,7 +130,8 @@ func rangeHealth(s topology.RangeStatus) badge {
 	for _, replica := range s.Replicas {
 		if replica.Connected {
 			connected++
-			if replica.InStep && replica.Missing <= 0 {
+			faulty := replica.Fault != nil && replica.Fault.Lasting
+			if replica.InStep && replica.Missing == 0 && !faulty {
 				inSync++
 			}
 		}

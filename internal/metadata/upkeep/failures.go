@@ -1,0 +1,102 @@
+package upkeep
+
+import (
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// status returns a broker's survey, or else its entry in the overview.
+func (v *View) status(broker topology.Ordinal) topology.BrokerStatus {
+	if s, ok := v.Surveys[broker]; ok {
+		return s.BrokerStatus
+	}
+	for _, b := range v.Brokers {
+		if b.Ordinal == broker {
+			return b
+		}
+	}
+	return topology.BrokerStatus{}
+}
+
+// checkWork returns an error that names the broker and its own error if any of the work fails.
+func (v *View) checkWork(broker topology.Ordinal, work ...topology.Work) error {
+	status := v.status(broker)
+	for _, w := range work {
+		if t, fails := status.Failure(w); fails {
+			return fmt.Errorf("broker %d: %s", broker, t.What)
+		}
+	}
+	return nil
+}
+
+// checkReplicates fails if no quorum can count on a broker, because of its own errors or because it
+// does not keep up. One with an expired certificate still replicates, but only until any of its
+// connections closes.
+func (v *View) checkReplicates(broker topology.Ordinal) error {
+	if err := v.checkWork(broker, topology.WorkWrites, topology.WorkPeers); err != nil {
+		return err
+	}
+	for leader, fault := range v.faultsOf(broker) {
+		// Every follower lags briefly after a restart.
+		if fault.Lasting || fault.Cause == topology.FaultFailing {
+			return fmt.Errorf("broker %d: %s", broker, fault.Trouble(leader).What)
+		}
+	}
+	return nil
+}
+
+// checkKeepsUp fails if any leader has recently found a broker lagging or failing, however briefly.
+func (v *View) checkKeepsUp(broker topology.Ordinal) error {
+	for leader, fault := range v.faultsOf(broker) {
+		return fmt.Errorf("broker %d: %s", broker, fault.Trouble(leader).What)
+	}
+	return nil
+}
+
+// faultsOf yields the faults that leaders report of a follower (P22), each with its leader.
+func (v *View) faultsOf(broker topology.Ordinal) iter.Seq2[topology.Ordinal, *topology.ReplicaFault] {
+	reports := [][]topology.RangeStatus{v.Ranges}
+	for _, o := range slices.Sorted(maps.Keys(v.Surveys)) {
+		reports = append(reports, v.Surveys[o].Ranges)
+	}
+	return func(yield func(topology.Ordinal, *topology.ReplicaFault) bool) {
+		for _, ranges := range reports {
+			for i := range ranges {
+				for _, replica := range ranges[i].Replicas {
+					if replica.Ordinal != broker || replica.Fault == nil {
+						continue
+					}
+					if !yield(ranges[i].Generation.Leader, replica.Fault) {
+						return
+					}
+				}
+			}
+		}
+	}
+}
+
+// checkConnected fails if a follower of g runs, but its leader reports no connection to it.
+func (v *View) checkConnected(g *topology.Generation, follower topology.Replica) error {
+	state, atLeader := v.replicaAt(g.Leader, g, follower.Ordinal)
+	if state == topology.RangeOpen && !atLeader.Connected && v.serves(follower) {
+		return fmt.Errorf("broker %d is disconnected from the leader, broker %d", follower.Ordinal, g.Leader)
+	}
+	return nil
+}
+
+// checkAccepted fails if one of two running brokers rejects the other. No relay can help with that.
+func (v *View) checkAccepted(a, b topology.Ordinal) error {
+	for _, link := range [][2]topology.Ordinal{{a, b}, {b, a}} {
+		from, to := link[0], link[1]
+		for _, t := range v.status(from).Troubles {
+			if t.Peer != nil && *t.Peer == to {
+				return fmt.Errorf("broker %d: %s", from, t.What)
+			}
+		}
+	}
+	return nil
+}
