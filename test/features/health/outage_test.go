@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -25,7 +26,7 @@ func TestConsoleShowsTheAvailablePartitions(t *testing.T) {
 		var readable, unreadable []int
 		for p, log := range topic.Logs {
 			isOpen := func(r topology.RangeStatus) bool {
-				return r.State == topology.RangeOpen && r.Generation.Contains(log.Token)
+				return r.State == topology.RangeOpen && r.Generation.Contains(token.Token(log.Token))
 			}
 			if slices.ContainsFunc(ranges, isOpen) {
 				readable = append(readable, p)
