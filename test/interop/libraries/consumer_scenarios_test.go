@@ -17,15 +17,22 @@ import (
 // consumerScenarios run against every consumer. The slowest are first. A scenario with a fault has a
 // cluster of its own, in which all consumers meet the fault together.
 var consumerScenarios = []struct {
-	name  string
-	run   func(*groupScene)
-	fault func(*testing.T, *harness.Cluster)
+	name   string
+	run    func(*groupScene)
+	fault  func(*testing.T, *harness.Cluster)
+	shape  groupShape
+	except string // a consumer that lacks what the scenario needs
 }{
 	{name: "failing handler", run: failingHandler},
 	{name: "slow handler", run: slowHandler},
 	{name: "crash", run: crashedMember},
 	{name: "scaling", fault: scaleOutAndIn},
 	{name: "broker kill", fault: killBroker},
+	{name: "hung call in a rebalance", run: hungCallInRebalance, except: "go"},
+	{name: "200 partitions", run: manyPartitions, shape: groupShape{200, 1000, 25 * time.Millisecond}},
+	{name: "quiet topic", run: backlogBesideQuietTopic, shape: groupShape{12, 20_000, 50 * time.Millisecond}},
+	{name: "uneven traffic", run: unevenTraffic, shape: groupShape{groupPartitions, 1, 50 * time.Millisecond}},
+	{name: "cost per call", run: costPerCall, shape: groupShape{partitions: groupPartitions, backlog: 1}, except: "go-concurrent"},
 	{name: "joining a backlog", run: joinBacklog},
 	{name: "stop", run: stoppedMember},
 	{name: "seek", run: forcedSeek},
@@ -53,17 +60,20 @@ func TestConsumers(t *testing.T) {
 			continue
 		}
 		for language := range consumerPrograms(t) {
+			if language == scenario.except {
+				continue
+			}
 			start(scenario.name+"/"+language, func(t *testing.T) {
-				scenario.run(p.newGroupScene(t, shared, scenario.name, language))
+				scenario.run(p.newGroupScene(t, shared, scenario.name, language, scenario.shape))
 			})
 		}
 	}
-	start("mixed group", func(t *testing.T) { mixedGroup(p.newGroupScene(t, shared, "mixed", "all")) })
+	start("mixed group", func(t *testing.T) { mixedGroup(p.newGroupScene(t, shared, "mixed", "all", groupShape{})) })
 	running.Wait()
 }
 
 // A record is retried in place for longer than a queue would take to dead-letter it. It also fails until
-// the other partitions are done, except in Go, which handles one record at a time.
+// the other partitions are done, except in Go without Concurrency.
 func failingHandler(s *groupScene) {
 	firstFailure := sync.OnceValue(time.Now)
 	s.intercept = func(partition, offset int) bool {
@@ -126,7 +136,7 @@ func forcedSeek(s *groupScene) {
 	s.skipTo = last
 	s.mu.Unlock()
 	seek(last)
-	s.awaitReaction("the member skips ahead", func() bool { return slices.Max(s.next[:]) == s.end })
+	s.awaitReaction("the member skips ahead", func() bool { return slices.Max(s.next) == s.end })
 	s.drain()
 
 	seek(0)
@@ -141,14 +151,16 @@ func droppedConnections(s *groupScene) {
 	s.drain()
 	gateway.forgetConnections()
 	s.produce(5)
-	s.awaitReaction("the member continues", func() bool { return slices.Max(s.next[:]) > groupBacklog })
+	s.awaitReaction("the member continues", func() bool { return slices.Max(s.next) > groupBacklog })
 	s.finish(m)
 }
 
 func mixedGroup(s *groupScene) {
 	s.produce(groupBacklog)
 	var members []*groupMember
-	for language := range consumerPrograms(s.T) {
+	programs := consumerPrograms(s.T)
+	delete(programs, "go-concurrent") // each member needs a partition
+	for language := range programs {
 		s.language = language
 		members = append(members, s.join())
 	}
@@ -161,7 +173,7 @@ func (p *project) consumeThrough(t *testing.T, name string, fault func(*testing.
 	c := harness.StartCluster(t, harness.ClusterOptions{Most: 4})
 	members := map[*groupScene]*groupMember{}
 	for language := range consumerPrograms(t) {
-		s := p.newGroupScene(t, c, name, language)
+		s := p.newGroupScene(t, c, name, language, groupShape{})
 		s.mayRepeat = true
 		members[s] = s.join()
 	}

@@ -3,6 +3,7 @@
 package libraries
 
 import (
+	"cmp"
 	"encoding/json"
 	"flag"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -21,17 +23,19 @@ import (
 
 var reactionLimit = flag.Duration("reaction-limit", 15*time.Second, "for a consumer to react to a change; 5s on a quiet machine")
 
-// consumerPrograms returns the command of each consumer. It reads the topic $GROUP as the group $GROUP.
-// Its handler requests $HANDLER/PARTITION/OFFSET, and fails unless the status is 204. The test thus sees
-// every call, and decides how it ends.
+// consumerPrograms returns the command of each consumer. It reads $TOPICS as the group $GROUP, in batches
+// if $BATCHES is set. Its handler requests $HANDLER/TOPIC/PARTITION/OFFSET,OFFSET..., and fails unless the
+// status is 204. The test thus sees every call, and decides how it ends. All but "go", which sets no
+// option of Consume, run two calls at a time.
 func consumerPrograms(t *testing.T) map[string][]string {
 	self, err := os.Executable()
 	check(t, err)
 	return map[string][]string{
-		"python":     {"python3", "scenario_consumer.py"},
-		"asyncio":    {"ASYNC=1", "python3", "scenario_consumer.py"},
-		"typescript": {"node", "scenario_consumer.js"},
-		"go":         {goConsumerEnv + "=1", self},
+		"python":        {"python3", "scenario_consumer.py"},
+		"asyncio":       {"ASYNC=1", "python3", "scenario_consumer.py"},
+		"typescript":    {"node", "scenario_consumer.js"},
+		"go":            {goConsumerEnv + "=1", self},
+		"go-concurrent": {goConsumerEnv + "=1", "CONCURRENT=1", self},
 	}
 }
 
@@ -40,6 +44,13 @@ const (
 	groupBacklog    = 50                     // records per partition
 	handlerTime     = 500 * time.Millisecond // until the scene drains
 )
+
+// A groupShape is the topic with which a scene starts. The zero value has the constants above.
+type groupShape struct {
+	partitions  int
+	backlog     int // records per partition
+	handlerTime time.Duration
+}
 
 // A groupScene is a consumer group with a backlog. It fails the test if a handler skips a record, or if
 // two run on one partition at once.
@@ -51,16 +62,20 @@ type groupScene struct {
 	name     string
 	urls     []string
 	end      int // of each partition
+	groupShape
 
 	// Set before the first member starts.
-	mayRepeat bool
-	intercept func(partition, offset int) (ok bool) // runs in each handler; may be nil
+	mayRepeat  bool
+	batches    bool
+	quietTopic string                                // a second topic, whose records are only counted
+	intercept  func(partition, offset int) (ok bool) // runs in each handler; may be nil
 
 	mu       sync.Mutex
 	draining bool
-	next     [groupPartitions]int // follows the record that was handled last
-	reached  [groupPartitions]int // the highest value of next
-	running  [groupPartitions]bool
+	next     []int // follows the record that was handled last
+	reached  []int // the highest value of next
+	running  []bool
+	quiet    int // records of quietTopic that were handled
 	repeats  int
 	skipTo   int // the target of a forward seek
 }
@@ -70,14 +85,18 @@ type groupMember struct {
 	calls int // guarded by groupScene.mu
 }
 
-func (p *project) newGroupScene(t *testing.T, c *harness.Cluster, scenario, language string) *groupScene {
-	s := &groupScene{T: t, project: p, cluster: c, language: language}
+func (p *project) newGroupScene(t *testing.T, c *harness.Cluster, scenario, language string, shape groupShape) *groupScene {
+	shape = cmp.Or(shape, groupShape{groupPartitions, groupBacklog, handlerTime})
+	s := &groupScene{T: t, project: p, cluster: c, language: language, groupShape: shape}
+	s.next = make([]int, s.partitions)
+	s.reached = make([]int, s.partitions)
+	s.running = make([]bool, s.partitions)
 	s.name = strings.ReplaceAll(scenario, " ", "-") + "." + language
 	for _, b := range c.Live() {
 		s.urls = append(s.urls, b.URL(harness.AdminPort, ""))
 	}
-	s.broker().CreateTopic(t, s.name, groupPartitions, "")
-	s.produce(groupBacklog)
+	s.broker().CreateTopic(t, s.name, s.partitions, "")
+	s.produce(s.backlog)
 	return s
 }
 
@@ -85,28 +104,35 @@ func (s *groupScene) broker() *harness.Broker { return s.cluster.Live()[0] }
 
 // produce adds n records to each partition.
 func (s *groupScene) produce(n int) {
-	for p := range groupPartitions {
-		path := fmt.Sprintf("/v1/topic/%s/messages?split=lines&partition=%d", s.name, p)
-		s.broker().Must(s, http.StatusOK, "POST", harness.AdminPort, path, strings.Repeat("event\n", n))
+	for p := range s.partitions {
+		s.produceTo(s.name, p, n)
 	}
 	s.end += n
+}
+
+// produceTo adds n records to one partition. The caller keeps s.end true.
+func (s *groupScene) produceTo(topic string, partition, n int) {
+	path := fmt.Sprintf("/v1/topic/%s/messages?split=lines&partition=%d", topic, partition)
+	s.broker().Must(s, http.StatusOK, "POST", harness.AdminPort, path, strings.Repeat("event\n", n))
 }
 
 // join starts a member, and requires it to work soon after it has registered.
 func (s *groupScene) join() *groupMember {
 	m := &groupMember{}
-	handler := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var partition, offset int
-		_, err := fmt.Sscanf(r.URL.Path, "/%d/%d", &partition, &offset)
-		if err != nil {
-			s.Errorf("%s: handler path %s: %v", s.name, r.URL.Path, err)
-		}
-		w.WriteHeader(s.handle(m, partition, offset))
-	}))
+	routes := http.NewServeMux()
+	routes.HandleFunc("/{topic}/{partition}/{offsets}", func(w http.ResponseWriter, r *http.Request) {
+		numbers := s.parseNumbers(r.PathValue("partition") + "," + r.PathValue("offsets"))
+		w.WriteHeader(s.handle(m, r.PathValue("topic"), numbers[0], numbers[1:]))
+	})
+	handler := httptest.NewServer(routes)
 	s.Cleanup(handler.Close)
 
 	before, _ := s.describe()
-	settings := []string{"SKEIN_URL=" + strings.Join(s.urls, ","), "GROUP=" + s.name, "HANDLER=" + handler.URL}
+	topics := strings.TrimSuffix(s.name+","+s.quietTopic, ",")
+	settings := []string{"SKEIN_URL=" + strings.Join(s.urls, ","), "GROUP=" + s.name, "TOPICS=" + topics, "HANDLER=" + handler.URL}
+	if s.batches {
+		settings = append(settings, "BATCHES=1")
+	}
 	m.worker = s.project.start(s.T, append(settings, consumerPrograms(s.T)[s.language]...)...)
 	m.Await("it joins "+s.name, func() bool {
 		time.Sleep(100 * time.Millisecond) // a description involves every broker
@@ -117,9 +143,30 @@ func (s *groupScene) join() *groupMember {
 	return m
 }
 
-func (s *groupScene) handle(m *groupMember, partition, offset int) (status int) {
+func (s *groupScene) parseNumbers(list string) (numbers []int) {
+	for text := range strings.SplitSeq(list, ",") {
+		n, err := strconv.Atoi(text)
+		if err != nil {
+			s.Errorf("%s: a handler's path: %v", s.name, err)
+		}
+		numbers = append(numbers, n)
+	}
+	return numbers
+}
+
+func (s *groupScene) handle(m *groupMember, topic string, partition int, offsets []int) (status int) {
 	s.mu.Lock()
 	m.calls++
+	if topic == s.quietTopic {
+		s.quiet += len(offsets)
+		s.mu.Unlock()
+		return http.StatusNoContent
+	}
+	offset := offsets[0]
+	end := offset + len(offsets)
+	if !slices.IsSorted(offsets) || offsets[len(offsets)-1] != end-1 {
+		s.Errorf("%s: a batch of partition %d has the offsets %v", s.name, partition, offsets)
+	}
 	if s.running[partition] {
 		s.Errorf("%s: %d@%d started while another call had its partition", s.name, partition, offset)
 	}
@@ -135,7 +182,7 @@ func (s *groupScene) handle(m *groupMember, partition, offset int) (status int) 
 
 	ok := s.intercept == nil || s.intercept(partition, offset)
 	if ok && !draining {
-		time.Sleep(handlerTime)
+		time.Sleep(s.handlerTime)
 	}
 
 	s.mu.Lock()
@@ -144,8 +191,8 @@ func (s *groupScene) handle(m *groupMember, partition, offset int) (status int) 
 	if !ok {
 		return http.StatusInternalServerError
 	}
-	s.next[partition] = offset + 1
-	s.reached[partition] = max(s.reached[partition], offset+1)
+	s.next[partition] = end
+	s.reached[partition] = max(s.reached[partition], end)
 	return http.StatusNoContent
 }
 
@@ -193,10 +240,10 @@ func (s *groupScene) drain() {
 	s.mu.Lock()
 	s.draining = true
 	s.mu.Unlock()
-	s.await("all records are handled", func() bool { return slices.Min(s.next[:]) == s.end })
+	s.await("all records are handled", func() bool { return slices.Min(s.next) == s.end })
 	harness.Eventually(s, time.Minute, s.name+": all records are committed", func() bool {
 		_, committed := s.describe()
-		return committed == groupPartitions*s.end
+		return committed == s.partitions*s.end
 	})
 }
 

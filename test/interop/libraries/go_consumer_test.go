@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"os"
 	"os/signal"
+	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -32,20 +33,61 @@ func runGoConsumer() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	name := os.Getenv("GROUP")
-	member := client.ConsumerConfig{Group: name, Topics: []string{name}, StartAt: client.Earliest, SessionTimeout: 30 * time.Second}
-	err = c.Consume(ctx, member, func(_ context.Context, r *client.Record) error {
-		response, err := http.Get(fmt.Sprintf("%s/%d/%d", os.Getenv("HANDLER"), r.Partition, r.Offset))
+	member := client.ConsumerConfig{
+		Group: os.Getenv("GROUP"), Topics: strings.Split(os.Getenv("TOPICS"), ","), StartAt: client.Earliest, SessionTimeout: 30 * time.Second,
+	}
+	cleanStop := context.Canceled
+	if os.Getenv("CONCURRENT") != "" {
+		member.Concurrency = 2
+		cleanStop = nil
+	}
+	if os.Getenv("BATCHES") != "" {
+		err = pollBatches(ctx, c, member)
+	} else {
+		err = c.Consume(ctx, member, func(_ context.Context, r *client.Record) error { return callHandler([]*client.Record{r}) })
+	}
+	if !errors.Is(err, cleanStop) {
+		log.Fatal(err)
+	}
+}
+
+// pollBatches makes a call for each partition in a poll.
+func pollBatches(ctx context.Context, c *client.Client, cfg client.ConsumerConfig) error {
+	member, err := c.Consumer(cfg)
+	if err != nil {
+		return err
+	}
+	defer member.Close(ctx)
+	for {
+		records, err := member.Poll(ctx, 500)
 		if err != nil {
 			return err
 		}
-		defer response.Body.Close()
-		if response.StatusCode != http.StatusNoContent {
-			return errors.New(response.Status)
+		batches := map[client.TopicPartition][]*client.Record{}
+		for _, r := range records {
+			at := client.TopicPartition{Topic: r.Topic, Partition: r.Partition}
+			batches[at] = append(batches[at], r)
 		}
-		return nil
-	})
-	if !errors.Is(err, context.Canceled) {
-		log.Fatal(err)
+		for _, batch := range batches {
+			if err := callHandler(batch); err != nil {
+				return err
+			}
+		}
 	}
+}
+
+func callHandler(batch []*client.Record) error {
+	var offsets []string
+	for _, r := range batch {
+		offsets = append(offsets, strconv.FormatInt(r.Offset, 10))
+	}
+	response, err := http.Get(fmt.Sprintf("%s/%s/%d/%s", os.Getenv("HANDLER"), batch[0].Topic, batch[0].Partition, strings.Join(offsets, ",")))
+	if err != nil {
+		return err
+	}
+	defer response.Body.Close()
+	if response.StatusCode != http.StatusNoContent {
+		return errors.New(response.Status)
+	}
+	return nil
 }
