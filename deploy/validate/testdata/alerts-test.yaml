@@ -28,6 +28,9 @@ tests:
       - {series: 'skein_lag_retention_used_ratio{job="skein",group="prompt"}', values: 0.7x40}
       - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="late"}', values: 0x10 600x29}
       - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="prompt"}', values: 0x40}
+      - {series: 'skein_broker_failing{job="skein",work="writes"}', values: 1x40}
+      - {series: 'skein_lag_unknown{job="skein",group="a"}', values: 1x40}
+      - {series: 'skein_lag_unknown{job="skein",group="b"}', values: 1x40}
       - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="billing"}', values: 0.9x40}
       - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="replay"}', values: 0x38 1 0.9}
       - {series: 'skein_lag_group_last_loss_timestamp_seconds{job="skein",group="billing"}', values: _x10 600x30}
@@ -73,6 +76,8 @@ tests:
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+          - {labels: '{alertname="SkeinBrokerFailing"}', value: 1}
+          - {labels: '{alertname="SkeinLagUnknown"}', value: 1}
           - {labels: '{alertname="SkeinGroupRecordsExpiring"}', value: 1}
           - {labels: '{alertname="SkeinGroupRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinGroupsNearLimit"}', value: 2}

@@ -31,6 +31,14 @@ groups:
           summary: Broker {{ $labels.ordinal }} is impaired ({{ $labels.cause }}).
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-impaired
 
+      - alert: SkeinBrokerFailing
+        expr: skein_broker_failing{job="skein"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: A part of the work of {{ $labels.instance }} keeps failing ({{ $labels.work }}).
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-broker-is-failing
+
       - alert: SkeinBrokerStalling
         expr: avg_over_time(skein_broker_stall_ratio{job="skein"}[5m]) > 0.1
         for: 5m
@@ -167,6 +175,15 @@ groups:
         annotations:
           summary: Consumer group or queue {{ $labels.group }} has the lag status ERR.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
+
+      # The other alerts of a group cannot fire meanwhile.
+      - alert: SkeinLagUnknown
+        expr: max without (instance, pod, group) (skein_lag_unknown{job="skein"}) == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The lag of some consumer groups or queues is unknown.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/lag.md#when-the-lag-is-unknown
 
       # A group that starts at the oldest record is at the limit too, until it has gained on it.
       - alert: SkeinGroupRecordsExpiring
