@@ -23,7 +23,10 @@ type pageRequest struct {
 
 // List implements core.Transactions.
 func (co *Coordinator) List(ctx context.Context, _ core.Caller, f core.TxnFilter) (all []core.Transaction, _ error) {
-	if co.checkLevel() != nil {
+	switch err := co.checkLevel(); {
+	case errors.Is(err, topology.ErrUnavailable): // the level is not known yet
+		return nil, err
+	case err != nil:
 		return nil, nil
 	}
 	for p, s := range co.logs.Shards() {
@@ -77,7 +80,10 @@ func (co *Coordinator) callWithID(ctx context.Context, c coordinatorCall[string,
 	if err := checkID(id); err != nil {
 		return core.Transaction{}, err
 	}
-	if co.checkLevel() != nil {
+	switch err := co.checkLevel(); {
+	case errors.Is(err, topology.ErrUnavailable): // the level is not known yet
+		return core.Transaction{}, err
+	case err != nil:
 		return core.Transaction{}, core.ErrUnknownTransaction
 	}
 	return c.at(ctx, kind, co.logs.ShardOf(id), id)

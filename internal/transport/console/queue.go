@@ -54,6 +54,10 @@ func (r *request) lacksLevel6(feature string) bool {
 	if r.HasJobs() {
 		return false
 	}
+	if r.FeatureLevel() == topology.LevelUnknown {
+		r.Missing = "This broker has not joined its cluster yet, so it cannot show everything."
+		return true
+	}
 	r.Missing = fmt.Sprintf("%s needs feature level 6, and the cluster is at level %d. Upgrade all brokers, then run “broker cluster upgrade”.",
 		feature, r.FeatureLevel())
 	return true
