@@ -127,6 +127,7 @@ func (ad *Admin) handleEnds(ctx context.Context, ids []uuid.UUID, ranges call.Ra
 // ledBounds returns the bounds of a partition that this broker leads.
 func (ad *Admin) ledBounds(ctx context.Context, t *topology.Topic, p topology.Partition, withSize bool) partitionBounds {
 	log := t.Log(p)
+	knowsSize := withSize && ad.cfg.Ring.HoldsAllRecords(log, t.Layout()) // first, since a copy may finish meanwhile
 	info := ad.cfg.Cluster.Logs.Info(log)
 	b := ad.cfg.Reads.Reader.EstimateBounds(ctx, log, info)
 	l := partitionBounds{Partition: p, Start: b.Start, End: b.HighWatermark}
@@ -135,7 +136,7 @@ func (ad *Admin) ledBounds(ctx context.Context, t *topology.Topic, p topology.Pa
 	} else { // records on a quorum count even if this broker has not written them yet
 		l.End = max(l.End, ad.cfg.Cluster.Logs.HighWatermark(log))
 	}
-	if withSize && ad.cfg.Ring.HoldsAllRecords(log, t.Layout()) {
+	if knowsSize {
 		l.Size = &committed.Size{Bytes: info.Bytes, Segments: info.Segments, Newest: info.Newest.UTC()}
 		if !t.Config.Tiered() { // otherwise the oldest record may be in the archive
 			l.Size.Oldest = info.Oldest.UTC()

@@ -102,6 +102,11 @@ func (a *Admin) topicInfo(t topology.Topic) core.TopicInfo {
 // this broker does not replicate or is still repairing, and about those with transactions.
 func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 	v := a.topicInfo(t)
+	// Checked before the sizes are read, because a copy can finish in between.
+	holdsAll := make([]bool, t.Partitions)
+	for p := range topology.Partition(t.Partitions) {
+		holdsAll[p] = a.cfg.HoldsAllRecords(t.Log(p), t.Layout())
+	}
 	infos, txnIndexes := a.cfg.Logs.TopicInfo(t.ID), a.cfg.Logs.TopicInfo(topology.TxnIndexTopic(t.ID))
 	leaderEnds := sync.OnceValue(func() map[topology.Partition]committed.Report {
 		ctx, cancel := context.WithTimeout(ctx, leaderEndsTimeout)
@@ -124,7 +129,7 @@ func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 		leads := l.Leader != nil && *l.Leader == self
 		current := replicates && (!l.Repairing || leads)
 		knowsStart := leads || l.Start == local // a follower's logical start may be too low (A3)
-		knowsSize := a.cfg.HoldsAllRecords(t.Log(p), t.Layout())
+		knowsSize := holdsAll[p]
 		if current && knowsStart && knowsSize && txnIndexes[p].End == 0 {
 			continue
 		}
