@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
@@ -198,6 +199,7 @@ func (co *Coordinator) Leave(ctx context.Context, c core.Caller, group string, m
 // would take a range without a leader for one without groups. While there is one, this broker's groups
 // come with topology.ErrUnavailable.
 func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) ([]core.KafkaGroup, error) {
+	before := co.cfg.Ring.Leaders()
 	leaderless := call.Retry(ctx, call.Read, electionWait, func(bool) error {
 		if call.LedBy(co.cfg.Ring, call.NoLeader).HoldPartOf(&topology.GroupsTopic) {
 			return fmt.Errorf("%w: some groups have no coordinator", topology.ErrUnavailable)
@@ -205,7 +207,19 @@ func (co *Coordinator) ListGroups(ctx context.Context, _ core.Caller) ([]core.Ka
 		return nil
 	})
 	groups, err := collect(ctx, co.logs.Shards(), (*groupmachine.Machine).List)
-	return groups, cmp.Or(err, leaderless)
+	return groups, cmp.Or(err, leaderless, co.checkCoordinatorsWereAsked(before))
+}
+
+// checkCoordinatorsWereAsked fails if groups have moved to a broker that led no range when the request
+// arrived. The client may not have known that broker, and so have left it out.
+func (co *Coordinator) checkCoordinatorsWereAsked(before []call.Leader) error {
+	for _, now := range co.cfg.Ring.Leaders() {
+		wasLeader := slices.ContainsFunc(before, func(l call.Leader) bool { return l.Broker == now.Broker })
+		if !wasLeader && (call.Ranges{now.Range}).HoldPartOf(&topology.GroupsTopic) {
+			return fmt.Errorf("%w: some groups have just moved to another broker", topology.ErrUnavailable)
+		}
+	}
+	return nil
 }
 
 // collect concatenates the replies of those shards that this broker leads. After an error it still
