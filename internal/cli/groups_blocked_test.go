@@ -17,6 +17,16 @@ func TestDescriptionLeadsPastABlockedRecord(t *testing.T) {
 	if out := mustRun(t, b, "", "groups", "blocked", "stuck"); !strings.Contains(out, "No member") {
 		t.Errorf("without a report, got %q", out)
 	}
+	b.Do("POST /v1/consumer/heartbeat?consumerId=m", `{"blocked":[{"topic":"t","partition":0,"offset":0,"records":2}]}`, nil)
+	batch := mustRun(t, b, "", "groups", "blocked", "stuck")
+	if !strings.Contains(batch, "--offset OFFSET --dead-letter") {
+		t.Errorf("the first record of a batch is blamed:\n%s", batch)
+	}
+	_, find, _ := strings.Cut(batch, "To find it  broker ")
+	find, _, _ = strings.Cut(find, "\n")
+	if records := mustRun(t, b, "", strings.Fields(find)...); strings.Count(records, `"offset"`) != 2 {
+		t.Errorf("%s printed %s", find, records)
+	}
 	b.Do("POST /v1/consumer/heartbeat?consumerId=m", `{"blocked":[{"topic":"t","partition":0,"offset":0,"attempts":7,"error":"bad\u001b[2J","location":"app.py:12"}]}`, nil)
 
 	var out string

@@ -3,6 +3,7 @@ package consuming
 import (
 	"encoding/json"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/http/httptest"
 	"slices"
@@ -130,6 +131,42 @@ func TestPrefetchingPollsKeepTheirBatchSize(t *testing.T) {
 		if counts["t/0"] != tc.want {
 			t.Errorf("%+v: got %v", tc, counts)
 		}
+	}
+}
+
+func TestProxiedPollsAreSharedAndNameLosses(t *testing.T) {
+	r := newTestCluster(t)
+	w := r.brokers[0]
+	topic := r.topics.Create("t", 24)
+	w.register("c", "g", earliest, "t")
+	w.backlog(topic, 2, 100)
+	seen := map[string]int{}
+	query := "maxRecords=80&ack=none"
+	var ids []string
+	for range 3 { // one for each leader
+		id, counts := w.shares(query, "Poll-Min-Turn", "1")
+		maps.Copy(seen, counts)
+		ids = append(ids, id)
+		query = "maxRecords=80&ack=none&ahead=" + strings.Join(ids, ",")
+	}
+	if len(seen) != 24 {
+		t.Errorf("got %v, want all 24 partitions", seen)
+	}
+
+	for _, id := range ids {
+		w.do(t.Context(), "POST", "/v1/consumer/commit?consumerId=c&ack="+id, "", "")
+	}
+	for p := range topology.Partition(24) {
+		if err := r.logs.SetStart(topic.Log(p), 200); err != nil {
+			t.Fatal(err)
+		}
+	}
+	lost := ""
+	for range 3 {
+		lost += w.poll("c", "ack=none").header.Get("Skein-Skipped")
+	}
+	if strings.Count(lost, "-200") != 24 {
+		t.Errorf("got %q, want all 24 partitions", lost)
 	}
 }
 

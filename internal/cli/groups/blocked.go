@@ -113,7 +113,12 @@ func (a commands) blockedFields(group string, r *topology.BlockedRecord) *comman
 	t.Row("Attempts", strconv.Itoa(r.Attempts)+" in "+a.Ago(r.Since))
 	t.Row("Host", command.PrintableID(r.Host))
 	t.Row("Member", command.PrintableID(r.Member))
-	t.Row("To give up", fmt.Sprintf("broker groups skip %s --topic %s --partition %d --offset %d --dead-letter", shellWord(group), r.Topic, r.Partition, r.Offset))
+	offset := command.Decimal(r.Offset)
+	if r.Records > 1 { // the first record may be a good one
+		offset = "OFFSET"
+		t.Row("To find it", fmt.Sprintf("broker consume %s --partition %d --offset %d --num %d --json", r.Topic, r.Partition, r.Offset, r.Records))
+	}
+	t.Row("To give up", fmt.Sprintf("broker groups skip %s --topic %s --partition %d --offset %s --dead-letter", shellWord(group), r.Topic, r.Partition, offset))
 	return t
 }
 

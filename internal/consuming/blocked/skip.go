@@ -46,7 +46,8 @@ func (s *Service) Skip(ctx context.Context, group string, r topology.SkipRequest
 	if r.DeadLetter {
 		list, _ := s.List(ctx, group) // the letter is written without a report too
 		i := slices.IndexFunc(list.Records, func(b topology.BlockedRecord) bool {
-			return b.Topic == r.Topic && b.Partition == r.Partition && b.Offset == r.Offset
+			inBatch := b.Offset <= r.Offset && r.Offset-b.Offset < topology.Offset(b.Records)
+			return b.Topic == r.Topic && b.Partition == r.Partition && inBatch
 		})
 		if i >= 0 {
 			c.Report = list.Records[i]

@@ -164,6 +164,11 @@ test("redeliver a dead letter", async () => {
   await submit("Redeliver all");
   await see("All reviewed dead letters");
   assert.match(await (await poll()).text(), /"orderId":1/);
+  const blocked = [{ topic: "orders", partition: 4, offset: 0, error: MARKUP.repeat(20), location: MARKUP }];
+  await api("POST", "/v1/consumer/heartbeat?consumerId=c1", { blocked });
+  await follow("Lag");
+  await see(`at ${MARKUP}`);
+  await inspect("blocked");
   await api("POST", "/v1/consumer/goodbye?consumerId=c1");
 });
 
