@@ -15,6 +15,8 @@ type Failures struct {
 	Last        int64 `json:"l,omitempty"`
 	// Blocked means that the member reports a record that it retries in place, or is stuck in.
 	Blocked bool `json:"b,omitempty"`
+	// RetriedInPlace means the former. Unlike a slow call, it is a warning before the offset has stalled.
+	RetriedInPlace bool `json:"p,omitempty"`
 }
 
 // failingStreak is the number of consecutive failed records that stalls a group.
@@ -55,6 +57,11 @@ func (s *State) judgeFailures(g *group, list []PartitionStatus, now time.Time) {
 		out.Retries, out.DeadLetters = f.Retries, f.DeadLetters
 		if f.Blocked && standsStill(out) {
 			out.Cause = "a record blocks the handler; " + out.Cause
+		}
+		if f.RetriedInPlace && out.Status == OK {
+			out.Status = Warn
+			out.Cause = "a record keeps failing, and blocks the handler"
+			out.Cause = cause(out)
 		}
 		streak, status := f.Streak, OK
 		if streak > 0 && f.First >= succeeded {

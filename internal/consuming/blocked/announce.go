@@ -14,6 +14,7 @@ import (
 
 const (
 	announceInterval = 5 * time.Second
+	failingAfter     = 10 * time.Second // a retry that soon succeeds deserves no warning
 	markLifetime     = 3 * announceInterval
 )
 
@@ -23,6 +24,7 @@ type mark struct {
 	Topic     string             `json:"topic"`
 	Partition topology.Partition `json:"partition"`
 	End       topology.Offset    `json:"end"`
+	Failing   bool               `json:"failing,omitempty"` // for at least failingAfter; otherwise it may only be slow
 }
 
 // Run expires reports and announces the others until ctx ends.
@@ -45,9 +47,13 @@ func (s *Service) marksByLeader() map[topology.Ordinal][]mark {
 					continue
 				}
 				leader, err := s.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition))
-				if err == nil {
-					marks[leader] = append(marks[leader], mark{group, r.Topic, r.Partition, r.Offset + topology.Offset(r.Records)})
+				if err != nil {
+					continue
 				}
+				marks[leader] = append(marks[leader], mark{
+					Group: group, Topic: r.Topic, Partition: r.Partition, End: r.Offset + topology.Offset(r.Records),
+					Failing: r.Error != "" && s.cfg.Now().Sub(r.Since) >= failingAfter,
+				})
 			}
 		}
 	}
@@ -62,7 +68,7 @@ func (s *Service) applyMarks(_ context.Context, marks []mark) (call.None, error)
 			continue
 		}
 		if l := s.cfg.Store.Topic(t).Lookup(m.Partition); l != nil {
-			l.MarkBlocked(m.Group, m.End, until)
+			l.MarkBlocked(m.Group, m.End, until, m.Failing)
 		}
 	}
 	return call.None{}, nil

@@ -152,6 +152,12 @@ func TestLagStatusNamesABlockedPartition(t *testing.T) {
 			}
 			return m.Want(http.StatusOK, "GET /v1/groups/g/lag", "").Body
 		}
+		if got := statusAfter(20*time.Second, `{"topic":"t","partition":0,"offset":0,"elapsedMs":60000}`); !strings.Contains(got, `"status":"OK"`) {
+			t.Errorf("a slow call got %s", got)
+		}
+		if got := statusAfter(20*time.Second, failing(0, 5)); !strings.Contains(got, "a record keeps failing") {
+			t.Errorf("a failing record got %s", got)
+		}
 		const cause = "a record blocks the handler"
 		if got := statusAfter(2*time.Minute, failing(0, 1)); !strings.Contains(got, cause) || strings.Contains(got, "KeyError") {
 			t.Errorf("want the cause without the error, got %s", got)

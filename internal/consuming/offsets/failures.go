@@ -13,6 +13,8 @@ type Failures struct {
 	// A member has reported that it is blocked below blockedEnd. That counts until blockedUntil, in Unix ms.
 	blockedEnd   topology.Offset
 	blockedUntil int64
+	// RetriedInPlace means that the record of that report keeps failing, and is not merely slow.
+	RetriedInPlace bool
 }
 
 // IsBlocked reports whether a member fails on a record or is stuck in one, at this committed offset.
@@ -21,7 +23,7 @@ func (f *Failures) IsBlocked(committed topology.Offset, now int64) bool {
 }
 
 // MarkBlocked records a member's report. It ignores a group that has no offset here.
-func (l *Log) MarkBlocked(group string, end topology.Offset, until int64) {
+func (l *Log) MarkBlocked(group string, end topology.Offset, until int64, failing bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	entry, stored := l.getLocked(group)
@@ -34,6 +36,7 @@ func (l *Log) MarkBlocked(group string, end topology.Offset, until int64) {
 	f := l.failures[group]
 	f.blockedEnd = end
 	f.blockedUntil = until
+	f.RetriedInPlace = failing
 }
 
 // failuresOf returns the counts of group, or nil if it has had no retries. The caller holds mu.

@@ -71,6 +71,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		f := p.Failures
 		s.Failures = lag.Failures{Retries: int64(p.Retries), DeadLetters: f.DeadLetters, Streak: f.Streak, First: f.First, Last: f.Last}
 		s.Failures.Blocked = f.IsBlocked(p.Offset, now)
+		s.Failures.RetriedInPlace = s.Failures.Blocked && f.RetriedInPlace
 		if next := s.Margins.Skip(p.Offset); next < p.End {
 			s.Bytes, s.Since = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
 		}
