@@ -47,8 +47,9 @@ def parse_arguments() -> scenario.Options:
         dest="faults",
         action="append",
         choices=IMPAIRMENTS,
-        help="a fault for --scenario impaired; may be repeated. The default is all but frozen, "
-        "a hung disk that blocks writes too and needs a loop device",
+        help="a fault for --scenario impaired; may be repeated. The default is all but two: "
+        "frozen, a hung disk that blocks writes too and needs a loop device; and narrow, a link "
+        "of 2 Mbit/s that needs the kernel's htb queue",
     )
     parser.add_argument(
         "--clients",

@@ -76,6 +76,7 @@ class Canaries:
         self.interval_seconds = interval_seconds
         self.avoided_host = ""
         self.padding = ""  # enlarges the records that are written over HTTP
+        self.idempotent = False  # whether those writes have an idempotency key
         self.next_write = [0.0] * PARTITIONS
         self.max_age_seconds = math.inf  # an older record does not count as a success
         self.successes: dict[tuple[str, int], list[float]] = {}
@@ -161,7 +162,10 @@ class Canaries:
         time.sleep(max(0, self.next_write[partition] - now()))
         self.next_write[partition] = now() + self.interval_seconds
         value: dict[str, Any] = {"sent": now(), "padding": self.padding}
-        write = self.http("POST", f"/topic/{TOPIC}/messages?partition={partition}", value)
+        headers = {"Accept": "application/json"}
+        if self.idempotent:  # a new leader must then read the latest records before it writes
+            headers["Idempotency-Key"] = f"{partition}-{value['sent']}"
+        write = self.http("POST", f"/topic/{TOPIC}/messages?partition={partition}", value, headers)
         if write.status != 200:
             return
         self._succeeded(HTTP_WRITES, partition, value)

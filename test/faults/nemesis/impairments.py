@@ -14,9 +14,12 @@ from .cluster import HOSTS, PEER_PORTS, Cluster, nft
 
 GRACE_SECONDS = 10  # how long the cluster may take to work around an impaired broker
 RELAYED = "relayed"  # the condition of a broker with a broken link
+BEHIND = "behind"  # that of a broker that does not keep up with a leader
 
 LOSS_PERCENT = 30
 MTU = 1400
+NARROW_RATE = "2mbit"
+NARROW_RECORD_BYTES = 40_000  # the canaries then send about 300 KB/s to each of three brokers
 HUNG_SECONDS, WORKING_SECONDS = 3, 7
 RUNNING_SECONDS, STOPPED_SECONDS = 0.015, 0.3
 
@@ -128,6 +131,36 @@ def dropped_packets(i: int, match: str, description: str) -> Iterator[str]:
 
 
 @contextmanager
+def narrow_link(cluster: Cluster, i: int, rng: random.Random) -> Iterator[str]:
+    """Limits the broker's peer traffic in each direction, with a queue too short to delay pings."""
+    queue = rng.choice(["24kb", "64kb"])
+    dialed = f"ct mark {i + 1} ct direction"
+    ports = f"{{ {PEER_PORTS} }}"
+    classes = {
+        "1:1": [f"{dialed} original", f"ip saddr {HOSTS[i]} tcp sport {ports}"],
+        "1:2": [f"{dialed} reply", f"ip daddr {HOSTS[i]} tcp dport {ports}"],
+    }
+    _run("ip link set lo mtu 1500 gso_max_size 1500")
+    _run("tc qdisc add dev lo root handle 1: htb")
+    nft("add chain ip t narrow { type filter hook output priority 10; }")
+    try:
+        for name, matches in classes.items():
+            _run(f"tc class add dev lo parent 1: classid {name} htb rate {NARROW_RATE}")
+            _run(f"tc qdisc add dev lo parent {name} bfifo limit {queue}")
+            for packets in matches:
+                nft(f"add rule ip t narrow {packets} meta priority set {name}")
+        yield f"its peer traffic is limited to {NARROW_RATE} each way, with a queue of {queue}"
+    finally:
+        nft("flush chain ip t narrow")
+        _run("tc qdisc delete dev lo root")
+        _run("ip link set lo mtu 65536 gso_max_size 65536")
+
+
+def _run(command: str) -> None:
+    subprocess.run(command.split(), check=True)
+
+
+@contextmanager
 def throttled_cpu(cluster: Cluster, i: int, _: random.Random) -> Iterator[str]:
     ended = threading.Event()
 
@@ -154,6 +187,7 @@ class Impairment(NamedTuple):
     inject: Inject
     causes: list[str]  # of which the cluster's status must report one
     grace_seconds: float = GRACE_SECONDS
+    record_bytes: int = 0  # of random padding that the fault needs in order to show
 
 
 IMPAIRMENTS = {
@@ -162,9 +196,10 @@ IMPAIRMENTS = {
     "loss": Impairment(packet_loss, ["network"]),
     "cpu": Impairment(throttled_cpu, ["cpu"]),
     "frozen": Impairment(frozen_disk, ["disk-stalled"]),
-    "mtu": Impairment(wrong_mtu, ["network"]),
+    "mtu": Impairment(wrong_mtu, ["network"], record_bytes=2 * MTU),
+    "narrow": Impairment(narrow_link, [BEHIND, "network"], record_bytes=NARROW_RECORD_BYTES),
     "link": Impairment(cut_link, [RELAYED]),
     "reads": Impairment(hung_reads, ["disk-stalled"]),
     "intermittent": Impairment(intermittent_hangs, ["disk-slow", "disk-stalled"], 30),
 }
-DEFAULT_IMPAIRMENTS = [fault for fault in IMPAIRMENTS if fault != "frozen"]
+DEFAULT_IMPAIRMENTS = [fault for fault in IMPAIRMENTS if fault not in ("frozen", "narrow")]

@@ -11,7 +11,7 @@ from typing import Any
 from .canaries import Canaries
 from .clock import eventually, now, say
 from .cluster import HOSTS
-from .impairments import GRACE_SECONDS, IMPAIRMENTS, MTU, RELAYED, delayed_syncs
+from .impairments import BEHIND, GRACE_SECONDS, IMPAIRMENTS, RELAYED, delayed_syncs
 from .workload import Workload
 
 LOADING_SECONDS = 15  # how long a new leader may be short of CPU time
@@ -28,12 +28,15 @@ def assign_victims(faults: list[str], size: int, seed: int) -> list[tuple[str, i
 
 
 def _condition(broker: dict[str, Any]) -> str:
-    """Returns the cause of a broker's impairment, RELAYED, DOWN, or "" for a healthy one."""
+    """Returns the cause of a broker's impairment, RELAYED, BEHIND, DOWN, or "" if it is healthy."""
     if "impaired" in broker:
         return str(broker["impaired"]["cause"])
     if any("its link to" in trouble["what"] for trouble in broker.get("troubles", [])):
         return RELAYED
-    return "" if "version" in broker else DOWN
+    if "version" not in broker:
+        return DOWN
+    is_behind = any(trouble.get("fails") == "replication" for trouble in broker.get("troubles", []))
+    return BEHIND if is_behind else ""
 
 
 class Progress:
@@ -48,7 +51,7 @@ class Progress:
 
     def impair(self, fault: str, victim: int, seconds: float) -> None:
         """The other brokers must take over from an impaired one, and keep their own ranges."""
-        inject, causes, grace_seconds = IMPAIRMENTS[fault]
+        inject, causes, grace_seconds, record_bytes = IMPAIRMENTS[fault]
         seconds += grace_seconds - GRACE_SECONDS
         keeps_serving = causes == [RELAYED]
         expected = causes if keeps_serving else [*causes, DOWN]
@@ -58,7 +61,8 @@ class Progress:
             time.sleep(LOADING_SECONDS)
         self._begin(fault)
         self.canaries.avoided_host = "" if keeps_serving else HOSTS[victim]
-        self.canaries.padding = self.rng.randbytes(2 * MTU).hex() if fault == "mtu" else ""
+        self.canaries.padding = self.rng.randbytes(record_bytes).hex()
+        self.canaries.idempotent = fault == "narrow"
         generations = self._generations()
         conditions: dict[str, float] = {}  # when the status first showed each
         with inject(self.cluster, victim, self.rng) as description:
