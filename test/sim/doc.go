@@ -33,6 +33,9 @@
 // TestP21RetentionSeeds applies age and size limits while copies stay unfinished. After every event, no replica starts above a
 // record that is within the limits, and in the end the limits apply before repair has finished.
 //
+// TestPlanSeeds builds the real status from the brokers' state, under lasting faults. It carries out each restart that the
+// plan approves, and compares each report of full replication with the disks.
+//
 // TestPlacementSeeds also loses whole zones, moves brokers between zones and raises the feature level.
 //
 // # What must hold

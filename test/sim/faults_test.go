@@ -275,6 +275,21 @@ func (b *broker) leave(d time.Duration) {
 	if !b.up || s.now < b.pausedUntil {
 		return
 	}
+	b.sayGoodbye()
+	s.after(d, b.guard(func() {
+		s.tracef(b, "END")
+		if err := b.store.Close(); err != nil {
+			s.tracef(b, "close: %v", err)
+		}
+		b.end()
+		b.disk.fs.Kill()
+		b.comeBack(s.between(0, 2*time.Second))
+	}))
+}
+
+// sayGoodbye begins a graceful shutdown.
+func (b *broker) sayGoodbye() {
+	s := b.s
 	s.tracef(b, "GOODBYE")
 	b.ownerEvent(ownership.Leave{})
 	run := b.run
@@ -287,13 +302,4 @@ func (b *broker) leave(d time.Duration) {
 			})
 		}
 	}
-	s.after(d, b.guard(func() {
-		s.tracef(b, "END")
-		if err := b.store.Close(); err != nil {
-			s.tracef(b, "close: %v", err)
-		}
-		b.end()
-		b.disk.fs.Kill()
-		b.comeBack(s.between(0, 2*time.Second))
-	}))
 }

@@ -31,6 +31,9 @@ type replica struct {
 	toOwn  time.Duration      // when the last message to the machine arrives: they keep their order
 	toRep  time.Duration
 
+	writeErr      error // the latest, for the status
+	writeFailedAt time.Duration
+
 	repairs []*gapRepair // the first is in progress
 	losses  *replication.Losses
 	closing bool // this Step is about how a generation ended
@@ -309,6 +312,8 @@ func (r *replica) store(e replication.Store) {
 	for _, a := range e.Appends {
 		if a.Err != nil {
 			s.tracef(b, "store %s at %d: %v", s.logName(a.Log), a.Base, a.Err)
+			r.writeErr = a.Err
+			r.writeFailedAt = s.now
 		}
 	}
 	for _, a := range e.Appends {
