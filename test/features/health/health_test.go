@@ -27,8 +27,10 @@ type cluster struct {
 	t *testing.T
 }
 
-func start(t *testing.T, size int) cluster {
-	c := cluster{nodetest.StartCluster(t, size), t}
+func start(t *testing.T, size int) cluster { return startWith(t, size) }
+
+func startWith(t *testing.T, size int, flags ...string) cluster {
+	c := cluster{nodetest.StartCluster(t, size, flags...), t}
 	c.at(0).Want(201, "POST /v1/topics", fmt.Sprintf(`{"name":"jobs","partitions":%d}`, partitions))
 	c.expectServedAt(0)
 	return c
