@@ -62,7 +62,7 @@ func (e logBounds) records(t *topology.Topic) (n int64) {
 // serves now.
 func (ad *Admin) Ends(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report {
 	known := map[topology.Partition]committed.Report{}
-	for log, l := range ad.logBounds(ctx, []topology.Topic{t}, 0).reported {
+	for log, l := range ad.gatherBounds(ctx, []topology.Topic{t}, []uuid.UUID{t.ID}, 0).reported {
 		known[log.Partition] = committed.Report{Bounds: l.bounds(), Size: l.Size}
 	}
 	return known
@@ -74,14 +74,22 @@ func (ad *Admin) Bounds(ctx context.Context, topics []topology.Topic) func(*topo
 	return ad.logBounds(ctx, topics, 0).of
 }
 
+// logBounds fetches the bounds of the topics, without their sizes.
 func (ad *Admin) logBounds(ctx context.Context, topics []topology.Topic, patience time.Duration) logBounds {
-	byID := make(map[uuid.UUID]topology.Topic, len(topics))
-	ids := make([]uuid.UUID, 0, len(topics))
+	ids := make([]uuid.UUID, 0, len(topics)+1)
 	for _, t := range topics {
-		if _, twice := byID[t.ID]; !twice {
-			byID[t.ID] = t
-			ids = append(ids, t.ID)
-		}
+		ids = append(ids, t.ID)
+	}
+	if len(ids) == 1 {
+		ids = append(ids, uuid.Nil) // a request for a single topic would get the detailed response
+	}
+	return ad.gatherBounds(ctx, topics, ids, patience)
+}
+
+func (ad *Admin) gatherBounds(ctx context.Context, topics []topology.Topic, ids []uuid.UUID, patience time.Duration) logBounds {
+	byID := make(map[uuid.UUID]topology.Topic, len(topics))
+	for _, t := range topics {
+		byID[t.ID] = t
 	}
 	gathered := ad.ends.Gather(ctx, call.PartitionsOf(topics...), ids, patience)
 	e := logBounds{reported: map[topology.LogID]partitionBounds{}, missing: gathered.Missing, err: gathered.Err()}
