@@ -124,14 +124,20 @@ func TestMetricsPage(t *testing.T) {
 
 // metricsOfACluster is what the brokers of a cluster expose once they have talked to each other.
 func metricsOfACluster(t *testing.T) map[string]metric {
-	c := harness.StartCluster(t, harness.ClusterOptions{Security: harness.NewSecurity(t)})
+	c := harness.StartCluster(t, harness.ClusterOptions{Security: harness.NewSecurity(t), Env: map[string]string{"SKEIN_LAG_REFRESH": "500ms"}})
 	for i := range 20 {
 		c.Broker(0).MustProduce(t, "t", strconv.Itoa(i), "v")
 	}
 	found := map[string]metric{}
-	for _, b := range c.Live() {
-		maps.Copy(found, parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body))
-	}
+	groups := 0
+	harness.Eventually(t, time.Minute, "the lag of a new group is unknown", func() bool {
+		groups++ // that state is brief, so each attempt adds a group
+		c.Broker(0).Must(t, 200, "POST", harness.AdminPort, "/v1/groups/g"+strconv.Itoa(groups)+"/seek", `{"topic":"t","to":"earliest"}`)
+		for _, b := range c.Live() {
+			maps.Copy(found, parseMetrics(b.Must(t, 200, "GET", harness.MetricsPort, "/metrics", "").Body))
+		}
+		return found["skein_lag_unknown"].kind != ""
+	})
 	return found
 }
 
