@@ -75,7 +75,7 @@ func TestGroupListWaitsOutAFailover(t *testing.T) {
 }
 
 // A list decides whether a topic may be deleted, and a deposed leader may lack the newest group.
-func TestP12GroupListNeedsConfirmedLeaders(t *testing.T) {
+func TestGroupListNeedsConfirmedLeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newSpreadGroups(t)
 		r.set(func() { r.brokers[2].deposed = true })

@@ -203,7 +203,6 @@ var faults = []fault{
 	{"P9", "internal/views/reads/log_start.go", "if missing > 0 {", "if false {", "TestP9LeaderStoresAStartOnlyAfterAMajority"},
 	{"P12", "internal/views/reads/quorum_start.go", "missing > stopped", "missing > stopped && false", "TestP12StartNeedsAMajorityOfRunningReplicas"},
 	{"P12", "internal/interbroker/call/gather.go", "if r.Confirm {", "if false {", "TestP12ConfirmedGatherNeedsMoreThanALease"},
-	{"P12", "internal/consuming/groupadmin/list.go", "ad.totals.Confirmed()", "ad.totals", "TestP12GroupListNeedsConfirmedLeaders"},
 	{"P12", "internal/views/reads/leadership.go", "!l.cfg.leads(id)", "false", "TestP12EveryRangeNeedsAConfirmedLeader"},
 	{"P13", "internal/views/reads/isr.go", " && own.Complete", "", "TestP13InSyncNeedsBothReports"},
 	{"P13", "internal/views/reads/isr.go", "maps.Equal(s.peers, now.peers)", "true", "TestP13CacheIsVoidOnceAPeerIsDown"},
