@@ -284,3 +284,16 @@ check("no response is committed whole while a transaction holds its partition", 
   assert.ok(!whileHeld.includes(""), "the broker would have taken the partition's records back");
   assert.equal(commits().at(-1)?.body, "");
 });
+
+check("an operator finds a failing record and skips it", async (topic) => {
+  await fill(topic, 3);
+  const via = new Client(urls, { token, workerName: "pod-7", warn: () => {} });
+  const member = join(topic, ({ value }) => assert.notEqual(value, 1, "no sku"), { retryDelayMs: 60_000 }, via);
+  const blocked = async () => JSON.stringify(await api("GET", `/groups/${topic}/blocked`));
+  await until(async () => (await blocked()).includes("no sku"));
+  assert.match(await blocked(), /"host":"pod-7"/);
+  assert.match(await blocked(), /"location":"test\/progress\.test\.js:\d+/);
+  await api("POST", `/groups/${topic}/skip`, { topic, partition: 0, offset: 1 });
+  await until(async () => !(await blocked()).includes("no sku"));
+  assert.deepEqual(await member.stopAfter(2), [0, 2]);
+});

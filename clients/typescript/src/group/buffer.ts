@@ -9,6 +9,7 @@ const PREFETCH_SIZE = 4 << 20;
 const MAX_SIZE = 32 << 20;
 const POLL_BYTES = 256 << 10;
 const SMALL_POLL_BYTES = 32 << 10;
+const SMALL_POLL_RECORDS = 500;
 /** The limits of a poll's pause field: the broker's, and what it can pass on to its peers in a URL. */
 const MAX_PAUSED = 1000;
 const MAX_PAUSE_LENGTH = 48 << 10;
@@ -152,6 +153,7 @@ export interface PollPlan {
   ahead: string[];
   pause: string[];
   maxBytes: number;
+  maxRecords: number | undefined;
   /** The buffer has enough work, so the poll only looks for partitions that have none. */
   probe: boolean;
   /** Some partitions with enough records did not fit into pause. */
@@ -178,12 +180,12 @@ export class RecordBuffer {
   readonly pending = new Set<Partition>();
   /** The partitions that start no more records, and that the member gives back once their calls have ended. */
   readonly leaving = new Set<Partition>();
-  readonly #batching: boolean;
+  /** The most records that one call takes. */
+  readonly #batchSize: number;
   #responses = 0;
 
-  /** With batching, a partition is refilled with more records, because each call takes many. */
-  constructor(batching: boolean) {
-    this.#batching = batching;
+  constructor(batchSize: number) {
+    this.#batchSize = batchSize;
   }
 
   /** Returns undefined while the buffer is full. */
@@ -200,13 +202,16 @@ export class RecordBuffer {
       ahead: [...this.leaders.values()].map((leader) => leader.newestId),
       pause,
       maxBytes: probe ? this.#refillBytes() : POLL_BYTES,
+      // A whole number of batches leaves no small call at the end.
+      maxRecords: probe ? Math.ceil(SMALL_POLL_RECORDS / this.#batchSize) * this.#batchSize : undefined,
       probe,
       overflows: pause.length < paused.length,
     };
   }
 
+  /** A partition gets more if each call takes many records. */
   #refillBytes(): number {
-    if (!this.#batching) return SMALL_POLL_BYTES;
+    if (this.#batchSize === 1) return SMALL_POLL_BYTES;
     const share = Math.floor(MAX_SIZE / 2 / this.partitions.size);
     return Math.min(Math.max(share, SMALL_POLL_BYTES), POLL_BYTES);
   }

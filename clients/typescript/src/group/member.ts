@@ -17,8 +17,8 @@ import type { Settings } from "./settings.js";
 const MAX_PAUSE_IN_URL = 4000;
 const MAX_HOST_IN_ID = 64;
 const ACCEPT_RECORDS = { Accept: "application/vnd.skein.records+json" };
-/** Batches span responses, so the broker may share each response among many partitions. */
-const MIN_TURN_RECORDS = "16";
+/** The broker shares a response among partitions. A share must also fill a batch, or a backlog would take more calls. */
+const MIN_TURN_RECORDS = 16;
 
 export interface PollResult {
   /** Changes when the group's partitions are reassigned. */
@@ -147,9 +147,14 @@ export class Member {
   }
 
   /** A poll whose plan names no response releases all records that the member holds. */
-  async poll({ ahead, pause, maxBytes }: PollPlan, waitMs: number, signal: AbortSignal): Promise<PollResult> {
+  async poll(
+    { ahead, pause, maxBytes, maxRecords }: PollPlan,
+    waitMs: number,
+    signal: AbortSignal,
+  ): Promise<PollResult> {
     const wait = formatMs("waitMs", waitMs);
     const { decode } = this.#settings;
+    const minTurn = String(Math.max(this.#settings.maxRecords, MIN_TURN_RECORDS));
     const paused = pause.join() || undefined;
     const fitsURL = (paused?.length ?? 0) <= MAX_PAUSE_IN_URL;
     const result = await this.#confirm("poll", {
@@ -159,10 +164,11 @@ export class Member {
         pause: fitsURL ? paused : undefined,
         ...encodingQuery(decode),
         maxBytes,
+        maxRecords,
         wait,
       },
       // In a browser, the other header would need the approval of a preflight.
-      headers: host.process?.pid ? { ...ACCEPT_RECORDS, "Poll-Min-Turn": MIN_TURN_RECORDS } : ACCEPT_RECORDS,
+      headers: host.process?.pid ? { ...ACCEPT_RECORDS, "Poll-Min-Turn": minTurn } : ACCEPT_RECORDS,
       body: fitsURL ? undefined : JSON.stringify({ pause: paused }),
       waitMs,
       signal,

@@ -65,7 +65,7 @@ export class Session<T> {
     this.#context = context;
     this.#member = context.member;
     this.#lifetime = lifetime;
-    this.#buffer = new RecordBuffer(context.settings.maxRecords > 1);
+    this.#buffer = new RecordBuffer(context.settings.maxRecords);
     this.#slots = new Slots(context, this, this.#buffer);
   }
 
