@@ -98,9 +98,12 @@ func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record, call 
 // beginCall returns the partition of r and the history of r. If the next attempt is not due yet, the
 // history has no running call.
 func (k *Consumer) beginCall(c *cursor, r *Record) (*partitionState, attempts) {
-	now := time.Now()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	now := k.lastReceive // next has just read the clock, which is a large part of the cost of a record
+	if k.cfg.isConcurrent() {
+		now = time.Now()
+	}
 	p := c.latest().partition
 	if p.attempts.first.IsZero() || p.attempts.offset != r.Offset {
 		p.attempts = attempts{offset: r.Offset, first: now}

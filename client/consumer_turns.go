@@ -17,7 +17,9 @@ import (
 // A partition's batches leave its queue in the order in which they were fetched, one at a time.
 // Consumer.mu guards all of this state.
 const (
-	shareAfter = 500 * time.Millisecond
+	// shareAfter exceeds the time in which a quick application drains a full response. Turns would cost
+	// it memory and a second decoding.
+	shareAfter = 2 * time.Second
 	turnLength = 20 * time.Millisecond
 
 	// maxQueuedMemory bounds the decoded records in the queues. Further batches wait as they were

@@ -51,7 +51,7 @@ func TestEveryPartitionGetsATurn(t *testing.T) {
 		"Consume":                {12, 2000, 1, 0, "Consume"},
 		"Concurrency":            {12, 2000, 1, 0, "Concurrency"},
 		"Poll":                   {12, 2000, 1, 0, "Poll"},
-		"200 partitions":         {200, 100, 100, 256 << 10, "Consume"},
+		"200 partitions":         {200, 200, 50, 256 << 10, "Consume"},
 		"batches fill memory":    {30, 500, 50, 32 << 10, "Concurrency"},
 		"records fill the queue": {12, 15000, 1, 0, "Consume"},
 	} {
