@@ -80,13 +80,14 @@ func (c *committer) run() {
 			ctx, cancel := context.WithTimeout(context.Background(), leaveTimeout)
 			err := c.k.Commit(ctx, list...)
 			cancel()
+			earlier := c.lost
 			c.lost = nil
 			switch {
 			case err == nil:
 			case errors.Is(err, client.ErrClosed):
 				c.lost = err
 			case !errors.Is(err, client.ErrUnavailable) && !errors.Is(err, context.DeadlineExceeded): // final
-				c.lost = err
+				c.lost = firstCause(earlier, err)
 				c.env.Notef("Some printed records may be redelivered: %s", command.FirstLine(command.ConvertError(err)))
 			default:
 				c.requeue(list) // retried with the next commit
@@ -149,5 +150,14 @@ func (c *committer) close(ctx context.Context) error {
 	if len(list) == 0 {
 		return c.lost
 	}
-	return c.k.Commit(ctx, list...)
+	return firstCause(c.lost, c.k.Commit(ctx, list...))
+}
+
+// firstCause returns the result of a commit. A rejected commit revokes the records after it, so if the
+// previous commit failed too, its error is the one that names the cause.
+func firstCause(previous, err error) error {
+	if previous != nil && errors.Is(err, client.ErrNotWritten) {
+		return previous
+	}
+	return err
 }
