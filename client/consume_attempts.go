@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -56,7 +57,8 @@ type attempts struct {
 	offset   int64
 	first    time.Time // when the first call began; zero if no record is being handled
 	failures int
-	failure  error // the latest one
+	failure  string // the text of the latest one
+	location string // of the latest failure, if it is known
 	retryAt  time.Time
 
 	began     time.Time     // of the running call; zero if there is none
@@ -132,9 +134,20 @@ func (a attempts) after(failure error) attempts {
 	a.retryAt = time.Now().Add(delay)
 	if !isPostponed(failure) {
 		a.failures++
-		a.failure = failure
+		a.failure = summaryOf(failure)
+		a.location = locationOf(failure)
 	}
 	return a
+}
+
+// summaryOf returns the text by which operators know a failure. It is taken at once, because the
+// application may reuse the error. A panic's stack is left to the log.
+func summaryOf(failure error) string {
+	if p, ok := failure.(*panicError); ok {
+		return truncateReason(p.summary)
+	}
+	text := truncateReason(fmt.Sprintf("%v", failure)) // unlike Error, this survives a nil pointer
+	return cmp.Or(text, fmt.Sprintf("%T", failure))
 }
 
 func isPostponed(failure error) bool {
@@ -185,10 +198,10 @@ func (h *recordHandler) applyPolicy(ctx context.Context, r *Record, history atte
 func (k *Consumer) deadLetter(ctx context.Context, r *Record, history attempts) error {
 	header := k.c.receiveHeader.Clone()
 	header.Set("Nack-Attempts", strconv.Itoa(history.failures))
-	if location := locationOf(history.failure); location != "" {
-		header.Set("Nack-Location", url.PathEscape(location))
+	if history.location != "" {
+		header.Set("Nack-Location", url.PathEscape(history.location))
 	}
-	return k.nack(ctx, r, nackBody{Reason: truncateReason(history.failure.Error()), Dead: true}, header)
+	return k.nack(ctx, r, nackBody{Reason: history.failure, Dead: true}, header)
 }
 
 // recordLog returns the logger for what happens to r.

@@ -24,8 +24,6 @@ type blockedRecord struct {
 	ElapsedMs int64  `json:"elapsedMs"`
 	Error     string `json:"error,omitempty"`
 	Location  string `json:"location,omitempty"`
-
-	failure error
 }
 
 // keepReporting logs slow calls and reports blocked records, until ctx ends. A report is a heartbeat of its
@@ -54,7 +52,7 @@ func (k *Consumer) blockedRecords() []blockedRecord {
 		a := &p.attempts
 		running := !a.began.IsZero()
 		slow := running && time.Since(a.began) >= slowCallReport
-		failing := a.failure != nil && k.awaitsRetry(p)
+		failing := a.failures > 0 && k.awaitsRetry(p)
 		if !slow && !failing {
 			continue
 		}
@@ -62,7 +60,8 @@ func (k *Consumer) blockedRecords() []blockedRecord {
 			wireOffset: wireOffset{p.Topic, p.Partition, a.offset},
 			Attempts:   a.failures,
 			ElapsedMs:  time.Since(a.first).Milliseconds(),
-			failure:    a.failure,
+			Error:      a.failure,
+			Location:   a.location,
 		}
 		if running {
 			blocked.Attempts++
@@ -72,14 +71,7 @@ func (k *Consumer) blockedRecords() []blockedRecord {
 	k.mu.Unlock()
 
 	slices.SortFunc(list, func(a, b blockedRecord) int { return cmp.Compare(b.ElapsedMs, a.ElapsedMs) })
-	list = list[:min(len(list), maxBlocked)]
-	for i := range list {
-		if failure := list[i].failure; failure != nil { // its Error method is the application's code
-			list[i].Error = truncateReason(failure.Error())
-			list[i].Location = locationOf(failure)
-		}
-	}
-	return list
+	return list[:min(len(list), maxBlocked)]
 }
 
 // awaitsRetry reports whether the record of p.attempts is still to be handled. A seek or a rebalance may

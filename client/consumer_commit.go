@@ -177,7 +177,7 @@ func (k *Consumer) commitMayWait(p *partitionState) bool {
 	switch {
 	case !k.owns(p): // the next owner is waiting
 		return false
-	case p.attempts.failure != nil: // an operator may skip that record, which revokes the earlier ones
+	case p.attempts.failures > 0: // an operator may skip that record, which revokes the earlier ones
 		return false
 	}
 	return !oldest.mayBeMerged && time.Since(oldest.received) < autoCommitInterval

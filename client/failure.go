@@ -26,14 +26,17 @@ type JobFailure struct {
 
 // A panicError is a handler's panic.
 type panicError struct {
-	text, location, trace string
+	summary         string // text without the stack
+	text            string
+	location, trace string
 }
 
 func (p *panicError) Error() string { return p.text }
 
 // newPanicError must be called while the panicking frames are still on the stack.
 func newPanicError(value any) *panicError {
-	p := &panicError{text: fmt.Sprintf("panic: %v\n%s", value, debug.Stack())}
+	p := &panicError{summary: fmt.Sprintf("panic: %v", value)}
+	p.text = p.summary + "\n" + string(debug.Stack())
 	callers := make([]uintptr, maxTraceFrames)
 	n := runtime.Callers(3, callers) // skips Callers, this function and the deferred one
 	frames := runtime.CallersFrames(callers[:n])

@@ -38,7 +38,7 @@ func TestConsumeReportsBlockedRecords(t *testing.T) {
 			t.Fatalf("the blocked records are %+v", list)
 		}
 		failing, slow := list[0], list[1]
-		namesCause := strings.HasPrefix(failing.Error, "panic: a bug") && strings.HasPrefix(failing.Location, "consume_report_test.go:")
+		namesCause := failing.Error == "panic: a bug" && strings.HasPrefix(failing.Location, "consume_report_test.go:")
 		if failing.Offset != 1 || failing.Attempts < 5 || failing.Host == "" || !namesCause {
 			t.Errorf("the failing record is %+v", failing)
 		}
@@ -86,6 +86,23 @@ func TestConsumeWithoutOptionsReportsItsRecord(t *testing.T) {
 		}
 		s.wantCommitted(3, 0)
 	})
+}
+
+type textError struct{ text string }
+
+func (e *textError) Error() string { return e.text }
+
+func TestConsumeReportsAnyError(t *testing.T) {
+	for want, failure := range map[string]*textError{"<nil>": nil, "*client.textError": {}} {
+		withScene(t, 1, func(s *scene) {
+			s.create("t", 1, 1)
+			s.join(client.ConsumerConfig{}, func(context.Context, *client.Record) error { return failure })
+			time.Sleep(3 * time.Second)
+			if list := s.blocked(); len(list) != 1 || list[0].Error != want {
+				t.Errorf("the blocked records are %+v, want the error %s", list, want)
+			}
+		})
+	}
 }
 
 func TestConsumerLogsWhatRetentionHasDeleted(t *testing.T) {
