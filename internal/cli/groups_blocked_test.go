@@ -36,6 +36,10 @@ func TestDescriptionLeadsPastABlockedRecord(t *testing.T) {
 			return strings.Contains(out, `Blocked t/0 at offset 0 Error "bad\x1b[2J" At app.py:12 Attempts 7 in`)
 		})
 	}
+	later := []string{"groups", "skip", "stuck", "--topic", "t", "--partition", "0", "--offset", "1"}
+	if r := run(t, b, "", later...); r.code == 0 || !strings.Contains(r.err, "blocked at offset 0, not 1") {
+		t.Errorf("a skip of a later record returned %v", r.err)
+	}
 	_, suggestion, _ := strings.Cut(out, "To give up broker ")
 	mustRun(t, b, "", strings.Fields(suggestion)...)
 	if again := run(t, b, "", strings.Fields(suggestion)...); again.code == 0 || !strings.Contains(again.err, "already passed") {
@@ -47,4 +51,11 @@ func TestDescriptionLeadsPastABlockedRecord(t *testing.T) {
 	nodetest.Await(t, "the dead letter is listed", func() bool {
 		return strings.Contains(run(t, b, "", "groups", "dlq", "stuck", "--json").out, `"deliveries": 7`)
 	})
+	for _, command := range []string{"lag", "blocked", "describe"} {
+		nodetest.Await(t, "groups "+command+" shows that the record was passed", func() bool {
+			out = run(t, b, "", "groups", command, "stuck").out
+			return strings.Contains(out, "restart the member") && !strings.Contains(out, "To give up")
+		})
+	}
+	mustRun(t, b, "", append(later, "--force")...)
 }

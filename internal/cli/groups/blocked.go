@@ -3,6 +3,7 @@ package groups
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math"
 	"net/http"
@@ -19,11 +20,12 @@ import (
 
 func (a commands) groupsBlockedCommand() *cobra.Command {
 	get := func(client *apiclient.Client, ctx context.Context, group string) (blockedView, json.RawMessage, error) {
-		if _, _, err := client.Group(ctx, group); err != nil { // a misspelled name has no reports either
+		detail, _, err := client.Group(ctx, group)
+		if err != nil { // a misspelled name has no reports either
 			return blockedView{}, nil, err
 		}
 		list, raw, err := client.Blocked(ctx, group)
-		return blockedView{group: group, list: list}, raw, err
+		return blockedView{group: group, list: list, detail: detail}, raw, explainOldBroker(err)
 	}
 	return command.Describe(a.conn, &cobra.Command{
 		Use: "blocked GROUP...", Short: "Show the records that a group's members fail on or are stuck in",
@@ -34,17 +36,30 @@ its call has run for 10 seconds. Topics that you may not read are left out.`,
   broker groups blocked billing --json | jq -r '.blocked[].error'`,
 	}, kindGroup, get, func(v blockedView) error {
 		if len(v.list.Records) == 0 {
-			fmt.Fprintf(a.Out, "No member of %s reports a blocked record.\n", v.group)
+			fmt.Fprintf(a.Out, "No member of %s reports a blocked record in a topic that you may read.\n", v.group)
+			a.Notef("Kafka clients, workers of queues and libraries up to release 0.6.0 report none.")
 		}
 		return a.printBlocked(v, "")
 	})
 }
 
+var errOldBroker = errors.New("this command needs a broker later than release 0.6.0; to move past a record, use 'broker groups seek'")
+
+// explainOldBroker replaces the error of a broker that lacks the routes of blocked records.
+func explainOldBroker(err error) error {
+	rejected, ok := errors.AsType[*apiclient.Error](err)
+	if ok && strings.HasPrefix(rejected.Detail, "404 page not found") {
+		return errOldBroker
+	}
+	return err
+}
+
 // blockedView holds the reports of a group's members, or why they are unknown.
 type blockedView struct {
-	group string
-	list  topology.BlockedList
-	err   error
+	group  string
+	list   topology.BlockedList
+	detail topology.GroupDetail // zero if it is unknown
+	err    error
 }
 
 // fetchBlocked gets the reports for a command that shows more than these, and so must not fail.
@@ -57,13 +72,16 @@ func fetchBlocked(ctx context.Context, client *apiclient.Client, group string, m
 	if apiclient.StatusOf(v.err) == http.StatusNotFound {
 		v.err = nil // an older broker
 	}
+	if len(v.list.Records) > 0 {
+		v.detail, _, _ = client.Group(ctx, group) // without it, a skip is offered for every record
+	}
 	return v
 }
 
 // state returns the parts of v whose change --watch shows.
 func (v blockedView) state() (lines []string) {
 	for _, r := range v.list.Records {
-		lines = append(lines, fmt.Sprint(r.Topic, r.Partition, r.Offset, r.Attempts, r.Error))
+		lines = append(lines, fmt.Sprint(r.Topic, r.Partition, r.Offset, r.Attempts, r.Error, v.detail.HasPassed(&r)))
 	}
 	return lines
 }
@@ -80,7 +98,7 @@ func (a commands) printBlocked(v blockedView, separator string) error {
 	}
 	var out strings.Builder
 	for _, r := range records {
-		out.WriteString(separator + a.blockedFields(v.group, &r).String())
+		out.WriteString(separator + a.blockedFields(&v, &r).String())
 		separator = "\n"
 	}
 	if more := len(v.list.Records) - len(records); more > 0 {
@@ -96,7 +114,7 @@ func (a commands) printBlocked(v blockedView, separator string) error {
 	return err
 }
 
-func (a commands) blockedFields(group string, r *topology.BlockedRecord) *command.Table {
+func (a commands) blockedFields(v *blockedView, r *topology.BlockedRecord) *command.Table {
 	position := fmt.Sprintf("%s/%d at offset %d", r.Topic, r.Partition, r.Offset)
 	if r.Records > 1 {
 		position += fmt.Sprintf(", the first of a batch of %d", r.Records)
@@ -113,12 +131,16 @@ func (a commands) blockedFields(group string, r *topology.BlockedRecord) *comman
 	t.Row("Attempts", strconv.Itoa(r.Attempts)+" in "+a.Ago(r.Since))
 	t.Row("Host", command.PrintableID(r.Host))
 	t.Row("Member", command.PrintableID(r.Member))
+	if v.detail.HasPassed(r) {
+		t.Row("Passed", "yes; if the record stays listed, its call hangs: restart the member")
+		return t
+	}
 	offset := command.Decimal(r.Offset)
 	if r.Records > 1 { // the first record may be a good one
 		offset = "OFFSET"
 		t.Row("To find it", fmt.Sprintf("broker consume %s --partition %d --offset %d --num %d --json", r.Topic, r.Partition, r.Offset, r.Records))
 	}
-	t.Row("To give up", fmt.Sprintf("broker groups skip %s --topic %s --partition %d --offset %s --dead-letter", shellWord(group), r.Topic, r.Partition, offset))
+	t.Row("To give up", fmt.Sprintf("broker groups skip %s --topic %s --partition %d --offset %s --dead-letter", shellWord(v.group), r.Topic, r.Partition, offset))
 	return t
 }
 
@@ -154,10 +176,29 @@ func (a commands) printDescription(g describedGroup) error {
 	return a.printBlocked(g.blocked, "\n")
 }
 
+// checkSkipTarget fails if the partition is blocked before the record of r. A member has fetched many
+// records after the one that it fails on, so a mistyped offset would give up a good one.
+func checkSkipTarget(ctx context.Context, client *apiclient.Client, group string, r topology.SkipRequest) error {
+	list, _, _ := client.Blocked(ctx, group) // a skip needs no report
+	var err error
+	for _, blocked := range list.Records {
+		if blocked.Topic != r.Topic || blocked.Partition != r.Partition {
+			continue
+		}
+		if r.Offset < blocked.End() {
+			return nil
+		}
+		err = fmt.Errorf("%s/%d is blocked at offset %d, not %d; nothing was skipped. To give up offset %d anyway, add --force",
+			r.Topic, r.Partition, blocked.Offset, r.Offset, r.Offset)
+	}
+	return err
+}
+
 func (a commands) groupsSkipCommand() *cobra.Command {
 	var r topology.SkipRequest
 	var partition int
 	var offset int64
+	var force bool
 	c := &cobra.Command{
 		Use: "skip GROUP --topic TOPIC --partition N --offset N", Short: "Skip or dead-letter the record that holds up a group",
 		Long: `Make a group give up one record, while its members keep running. They continue
@@ -167,13 +208,19 @@ With --dead-letter, the record is copied to the group's dead-letter topic, from
 which 'broker groups dlq' can redeliver it.
 
 The command fails, and changes nothing, if the group has already passed the
-record or has not received it yet. 'broker groups blocked' names the record.`,
+record or has not received it yet. Without --force, it also fails if a member
+reports an earlier record of the partition. 'broker groups blocked' names it.`,
 		Example: `  broker groups skip billing --topic orders --partition 3 --offset 17 --dead-letter`,
 		Args:    cobra.ExactArgs(1),
 	}
 	skip := a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		if !force {
+			if err := checkSkipTarget(ctx, client, args[0], r); err != nil {
+				return err
+			}
+		}
 		if err := client.SkipRecord(ctx, args[0], r); err != nil {
-			return command.Explain(err, "group "+args[0])
+			return command.Explain(explainOldBroker(err), "group "+args[0])
 		}
 		fmt.Fprintf(a.Out, "Group %s skips offset %d of %s/%d.\n", args[0], r.Offset, r.Topic, r.Partition)
 		if r.DeadLetter {
@@ -202,5 +249,6 @@ record or has not received it yet. 'broker groups blocked' names the record.`,
 	f.IntVarP(&partition, "partition", "p", 0, "partition `N` of the record")
 	f.Int64Var(&offset, "offset", 0, "offset `N` of the record")
 	f.BoolVar(&r.DeadLetter, "dead-letter", false, "copy the record to the group's dead-letter topic")
+	f.BoolVar(&force, "force", false, "give up the record even if the partition is blocked at an earlier one")
 	return c
 }

@@ -51,7 +51,7 @@ func (s *Service) marksByLeader() map[topology.Ordinal][]mark {
 					continue
 				}
 				marks[leader] = append(marks[leader], mark{
-					Group: group, Topic: r.Topic, Partition: r.Partition, End: r.Offset + topology.Offset(r.Records),
+					Group: group, Topic: r.Topic, Partition: r.Partition, End: r.End(),
 					Failing: r.Error != "" && s.cfg.Now().Sub(r.Since) >= failingAfter,
 				})
 			}

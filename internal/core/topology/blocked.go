@@ -24,6 +24,20 @@ func (r *BlockedRecord) Truncate(maxError int) {
 	r.Host = truncated(r.Host, MaxWorkerName)
 }
 
+// End returns the offset after the records of the call. With gaps between them, it is too low.
+func (r *BlockedRecord) End() Offset { return r.Offset + Offset(r.Records) }
+
+// HasPassed reports whether the group no longer waits for a reported record, as after a skip. A member
+// keeps reporting such a record until its call has ended.
+func (g *GroupDetail) HasPassed(r *BlockedRecord) bool {
+	for _, p := range g.Partitions {
+		if p.Topic == r.Topic && p.Partition == r.Partition && p.Committed != nil {
+			return r.End() <= *p.Committed && p.Retries == 0 // a retry can lie below the committed offset
+		}
+	}
+	return false
+}
+
 // BlockedList holds what the members of a group have reported.
 type BlockedList struct {
 	Records []BlockedRecord `json:"blocked"` // ordered by topic and partition

@@ -17,7 +17,10 @@ type blockedView struct {
 	Incomplete bool
 }
 
-type blockedRow struct{ topology.BlockedRecord }
+type blockedRow struct {
+	topology.BlockedRecord
+	Passed bool // see topology.GroupDetail.HasPassed
+}
 
 func (b blockedRow) URL() string { return recordURL(b.Topic, b.Partition, b.Offset) }
 
@@ -29,7 +32,7 @@ func loadBlocked(r *request, g topology.GroupDetail) (v blockedView) {
 	list, err := r.Broker.Blocked.ListBlocked(r.ctx, r.Caller, g.Name)
 	v.Incomplete = err != nil || list.Incomplete
 	for _, record := range list.Records[:min(len(list.Records), maxBlockedRows)] {
-		v.Rows = append(v.Rows, blockedRow{record})
+		v.Rows = append(v.Rows, blockedRow{BlockedRecord: record, Passed: g.HasPassed(&record)})
 	}
 	v.More = len(list.Records) - len(v.Rows)
 	return v

@@ -29,6 +29,9 @@ func TestBlockedRecordIsShownToReadersAndSkipped(t *testing.T) {
 	}
 	v.want(skip, 200, "will continue after offset 0")
 	v.want(skip+"&confirmed=", 200, "Record skipped")
+	if page := v.want("GET /ui/group?group=billing", 200, "restart the member"); strings.Contains(page, "/ui/group/skip") {
+		t.Error("a skipped record can be skipped again")
+	}
 	v.want(skip+"&confirmed=", 409, "already passed")
 	if got := b.Committed("billing", "orders", 0); got != 1 {
 		t.Errorf("the committed offset is %d, want 1", got)
