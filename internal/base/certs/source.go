@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"crypto/tls"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"slices"
 	"sync/atomic"
@@ -98,19 +99,23 @@ func (s *Source) reload() error {
 	return nil
 }
 
-// CheckExpiry returns an error if handshakes fail because the certificate, one of its intermediates
-// or, between brokers, every CA has expired.
+// CheckExpiry returns an error if handshakes are certain to fail because a certificate has expired.
+//
+// An expired CA or intermediate may be a leftover that no verifier needs. Between brokers, it counts
+// if the chain fails without it. What clients trust is unknown, so for them only the leaf counts.
 func (s *Source) CheckExpiry() error {
 	current := s.current.Load()
 	now := time.Now()
-	for _, cert := range current.chain {
-		if now.After(cert.NotAfter) {
-			return fmt.Errorf("%s expired at %s", s.cfg.CertFile, cert.NotAfter.Format(time.RFC3339))
-		}
+	hasExpired := func(cert *x509.Certificate) bool { return now.After(cert.NotAfter) }
+	if leaf := current.chain[0]; hasExpired(leaf) {
+		return fmt.Errorf("%s expired at %s", s.cfg.CertFile, leaf.NotAfter.Format(time.RFC3339))
 	}
-	isValid := func(ca *x509.Certificate) bool { return !now.After(ca.NotAfter) }
-	if s.cfg.PeerName != "" && !slices.ContainsFunc(current.cas, isValid) {
-		return fmt.Errorf("every CA in %s has expired", s.cfg.CAFile)
+	issuers := slices.Concat(current.chain[1:], current.cas)
+	if s.cfg.PeerName == "" || !slices.ContainsFunc(issuers, hasExpired) {
+		return nil
+	}
+	if err := s.cfg.checkOwnPeerChain(current.chain, current.config.RootCAs, current.config.Time()); err != nil {
+		return fmt.Errorf("a CA that issued %s has expired: %w", s.cfg.CertFile, errors.Unwrap(err))
 	}
 	return nil
 }
