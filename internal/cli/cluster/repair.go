@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -20,6 +21,10 @@ import (
 // progressLineEvery is the interval between progress lines when standard error is not a terminal.
 const progressLineEvery = 10 * time.Second
 
+// A replica is reported as failing for some seconds after it has recovered. "repair --wait" waits up
+// to this long for that to end, so that "cluster status" passes right after it.
+const recoveryTime = 10 * time.Second
+
 func (a commands) clusterRepairCommand() *cobra.Command {
 	var (
 		rateText      string
@@ -31,7 +36,8 @@ func (a commands) clusterRepairCommand() *cobra.Command {
 		Long: `Show the bytes that each broker has yet to copy after scaling, a new disk or
 downtime, with its speed and the time left. Brokers copy by themselves.
 A cluster that has lost records is not fully replicated, but --wait does not wait
-for them.
+for them. Once everything is copied, it gives a failing broker up to 10 seconds
+to recover.
 
 --rate replaces repair-rate and drain-rate on every running broker, at once and
 until that broker restarts. The exit code is 1 if a broker does not confirm it.`,
@@ -122,17 +128,24 @@ func replicationOverview(ctx context.Context, client *apiclient.Client) (topolog
 // It outlasts restarts of the contacted broker.
 func (a commands) awaitReplicated(ctx context.Context, client *apiclient.Client, cluster topology.Overview) (topology.Overview, error) {
 	defer a.Status("")
-	var printed time.Time
+	var printed, firstReplicated time.Time
 	var err error
 	for {
 		var line string
 		switch {
 		case err != nil:
 			line = "retrying: " + command.FirstLine(err)
-		case upkeep.Unrepaired(cluster) == "":
-			return cluster, nil
-		default:
+		case upkeep.Unrepaired(cluster) != "":
 			line = progressText(cluster)
+		default:
+			if firstReplicated.IsZero() {
+				firstReplicated = time.Now()
+			}
+			recovering := slices.ContainsFunc(cluster.Brokers, failsToStore)
+			if !recovering || time.Since(firstReplicated) >= recoveryTime {
+				return cluster, nil
+			}
+			line = "all records are copied; waiting for a failing broker to recover"
 		}
 		if a.Terminal(a.Err) {
 			a.Status(line)
@@ -145,6 +158,12 @@ func (a commands) awaitReplicated(ctx context.Context, client *apiclient.Client,
 		}
 		cluster, err = replicationOverview(ctx, client)
 	}
+}
+
+func failsToStore(b topology.BrokerStatus) bool {
+	_, unwritable := b.Failure(topology.WorkWrites)
+	_, behind := b.Failure(topology.WorkReplication)
+	return unwritable || behind
 }
 
 // progressText sums up the brokers that are copying. The slowest determines the time left.
