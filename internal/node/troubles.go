@@ -30,7 +30,7 @@ func (n *node) diskTroubles() (list []topology.Trouble) {
 	if err := n.store.ReadFailure(); err != nil {
 		list = append(list, topology.Trouble{
 			What:  "it cannot read some of its records: " + err.Error(),
-			Do:    "Check the file's owner and permissions, and the kernel log. Until then, reads use another replica if there is one.",
+			Do:    "Check the file's owner and permissions, and the kernel log. If the file is gone, restart the broker to fetch it again. Until then, reads use another replica if there is one.",
 			Fails: topology.WorkReads,
 		})
 	}

@@ -87,9 +87,10 @@ const (
 	WorkReplication Work = "replication"
 )
 
-// IsFailing reports whether any of the broker's work fails.
+// IsFailing reports whether any of the broker's work fails. A failure with one peer does not count,
+// because both ends report it and the fault may be the other's.
 func (b BrokerStatus) IsFailing() bool {
-	return slices.ContainsFunc(b.Troubles, func(t Trouble) bool { return t.Fails != "" })
+	return slices.ContainsFunc(b.Troubles, func(t Trouble) bool { return t.Fails != "" && t.Peer == nil })
 }
 
 // Failure returns the trouble for which a kind of work fails on this broker as a whole.

@@ -89,6 +89,9 @@ func (c cluster) expectNamed(work topology.Work, text string) {
 			if b.Impaired != nil && b.Ordinal != victim {
 				c.t.Fatalf("broker %d finds broker %d impaired: %+v", i, b.Ordinal, b.Impaired)
 			}
+			if b.IsFailing() && b.Ordinal != victim {
+				c.t.Fatalf("broker %d shows broker %d as failing: %+v", i, b.Ordinal, b.Troubles)
+			}
 			for _, trouble := range b.Troubles {
 				aboutVictim := b.Ordinal == victim
 				if trouble.Peer != nil {
