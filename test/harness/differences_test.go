@@ -41,7 +41,7 @@ func TestEachDifferenceIsInTheChangelog(t *testing.T) {
 	for _, d := range differences {
 		suites := []string{"old-go", "old-python", "old-typescript"}
 		if d.release == LastRelease {
-			suites = append(suites, "go", "python", "typescript", "broker")
+			suites = append(suites, "go", "python", "typescript", "broker", "broker-crashes", "broker-cluster", "broker-kafkaclients")
 		}
 		if !slices.Contains(suites, d.suite) {
 			t.Errorf("%s: the suite %q does not run for %s", d.test, d.suite, d.release)

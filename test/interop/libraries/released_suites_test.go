@@ -5,6 +5,7 @@ package libraries
 import (
 	"encoding/xml"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -57,14 +58,45 @@ func (p *project) runReleasedTests(t *testing.T, commit, prefix string) {
 	for language, command := range map[string][]string{"python": pytest, "typescript": node} {
 		t.Run(language, func(t *testing.T) {
 			t.Parallel()
-			out, runErr := p.command(t, slices.Concat(env, command)...).CombinedOutput()
+			var stderr strings.Builder
+			cmd := p.command(t, slices.Concat(env, command)...)
+			cmd.Stderr = &stderr
+			out, runErr := cmd.Output()
 			results, err := readJUnit(filepath.Join(dir, language+".xml"))
-			isUnexplained := runErr != nil && !anyFailed(results)
-			if err != nil || isUnexplained {
-				t.Fatalf("the tests ended with %v, and their report with %v:\n%s", runErr, err, out)
+			if err != nil || !explainsExit(results, cmd.ProcessState.ExitCode(), stderr.String()) {
+				t.Fatalf("the tests ended with %v, and their report with %v:\n%s%s", runErr, err, out, &stderr)
 			}
 			harness.CheckReleasedTests(t, commit, prefix+language, results)
 		})
+	}
+}
+
+// explainsExit reports whether the tests' results account for the way their runner ended. Otherwise an
+// expected difference would hide an interrupted run, or the runner's own check of the brokers' logs.
+func explainsExit(results map[string]harness.TestResult, exitCode int, stderr string) bool {
+	if exitCode == 0 {
+		return true
+	}
+	// After an uncaught exception, Node prints its version and also exits with 1.
+	hasThrown := strings.Contains(stderr, "\nNode.js v")
+	return exitCode == 1 && !hasThrown && anyFailed(results)
+}
+
+func TestExpectedDifferenceHidesNoFailureOfTheRunner(t *testing.T) {
+	harness.Need(t, "node")
+	oneFailure := map[string]harness.TestResult{"expected": {Failed: true}}
+	for script, want := range map[string]bool{
+		`process.exitCode = 1`: true,
+		`process.exitCode = 2`: false, // as an interrupted pytest
+		`process.exitCode = 1; await 0; assert.doesNotMatch("panic", /panic/)`: false,
+	} {
+		var stderr strings.Builder
+		cmd := exec.CommandContext(t.Context(), "node", "--input-type=module", "-e", `import assert from "node:assert";`+script)
+		cmd.Stderr = &stderr
+		err := cmd.Run()
+		if got := explainsExit(oneFailure, cmd.ProcessState.ExitCode(), stderr.String()); got != want {
+			t.Errorf("%s: got %v, want %v, after %v:\n%s", script, got, want, err, &stderr)
+		}
 	}
 }
 
