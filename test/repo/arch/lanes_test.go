@@ -164,6 +164,23 @@ func TestEachTestBelongsToALane(t *testing.T) {
 	}
 }
 
+// The gate runs only the first seeds of a long simulation.
+func TestFullRunsAllFixedSeeds(t *testing.T) {
+	steps, _ := readSuites(t)
+	simulator := steps[slices.IndexFunc(steps, func(s step) bool { return slices.Contains(s.command, "-all-seeds") })]
+	for _, file := range readTestFiles(t) {
+		if !simulator.compiles(file) {
+			continue
+		}
+		selected := simulator.selects(file.tests())
+		for _, name := range file.tests() {
+			if strings.Contains(name, "Seeds") && !slices.Contains(selected, name) {
+				t.Errorf("%s: step %s does not run %s", file.path, simulator.name, name)
+			}
+		}
+	}
+}
+
 // Both go test ./... and .ci/run would leave out a test whose mark is in another place.
 func TestSlowTestsAreMarkedWhereCILooks(t *testing.T) {
 	mark := regexp.MustCompile(`(.*\n.*)integration\.(Test|Simulation)\(`)
