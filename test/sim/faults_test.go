@@ -208,7 +208,7 @@ func (s *Sim) mayLose(*broker) bool {
 	}
 	s.oneLeft = s.oneLeft && s.size == 1
 	if s.lossBudget == 0 {
-		if len(s.brokers) == 1 || !s.repaired() || s.single() {
+		if len(s.brokers) == 1 || !s.repaired() || s.single() || s.proposesLostDisk() {
 			return false
 		}
 		s.tracef(nil, "all is repaired, so a disk may be lost again")
@@ -216,6 +216,26 @@ func (s *Sim) mayLose(*broker) bool {
 	}
 	s.lossBudget--
 	return true
+}
+
+// proposesLostDisk reports whether a proposal that may still be decided has a destroyed disk as a replica.
+// The loss of another disk would leave its generation without a quorum.
+func (s *Sim) proposesLostDisk() bool {
+	isDestroyed := func(r topology.Replica) bool {
+		return slices.ContainsFunc(s.destroyed, func(lost topology.Replica) bool { return lost.Disk == r.Disk })
+	}
+	isClosed := func(id topology.GenerationID) bool { return s.check.decisions[id] != nil }
+	for _, proposal := range s.proposals {
+		if slices.ContainsFunc(proposal.Closes, isClosed) {
+			continue
+		}
+		for _, g := range proposal.Next {
+			if slices.ContainsFunc(g.Replicas, isDestroyed) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // repaired tells whether each replica has all that was decided before its generation (P6).

@@ -34,8 +34,11 @@ func (b *broker) ownerEvent(ev ownership.Event) {
 
 // ask is a request of another broker.
 func (o *owner) ask(from topology.Ordinal, req any, reply func(any)) {
-	if a, ok := req.(topology.Accept); ok && o.b.s.mutation == acceptLower {
-		reply = o.acceptAnyway(from, a, reply)
+	if a, ok := req.(topology.Accept); ok {
+		o.b.s.proposals = append(o.b.s.proposals, a.Decision)
+		if o.b.s.mutation == acceptLower {
+			reply = o.acceptAnyway(from, a, reply)
+		}
 	}
 	o.asked++
 	o.replies[o.asked] = reply

@@ -146,6 +146,7 @@ type Sim struct {
 	lossBudget   int                 // disks that may still be lost
 	oneLeft      bool                // one broker was to be all, and the ring has not been that of N since
 	forced       []topology.Decision // below their ends, offsets may be missing (O17)
+	proposals    []topology.Decision // all that a broker was asked to accept
 	destroyed    []topology.Replica  // every id of the disks that were taken away
 	endsLost     bool                // a script has lost every copy of some log ends, which a recovery then assumes (O17)
 
