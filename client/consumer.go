@@ -202,6 +202,9 @@ type Consumer struct {
 	checked      atomic.Bool   // a broker has shown that it can check and release responses
 	rejoin       chan struct{} // signaled when an idle member should rejoin
 
+	// sought holds the topics whose seek to StartTime may be half done. Only run uses it.
+	sought map[string]bool
+
 	mu          sync.Mutex
 	partitions  map[TopicPartition]*partitionState
 	sources     map[target]*source
@@ -258,6 +261,7 @@ func (c *Client) newConsumer(cfg ConsumerConfig) (*Consumer, error) {
 		stopped: make(chan struct{}), leaveLock: make(chan struct{}, 1),
 		started: time.Now(), lastReceive: time.Now(), rejoin: make(chan struct{}, 1),
 		partitions: map[TopicPartition]*partitionState{}, sources: map[target]*source{},
+		sought:    map[string]bool{},
 		turnQueue: turnQueue{running: map[*partitionState]*cursor{}},
 	}
 	started := make(chan context.CancelFunc, 1)

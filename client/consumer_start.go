@@ -9,6 +9,9 @@ import (
 	"time"
 )
 
+// otherSeekGrace lets another member finish its seek before this one registers.
+const otherSeekGrace = time.Second
+
 // applyStartTime moves the group to ConsumerConfig.StartTime in the topics to which it is new.
 func (k *Consumer) applyStartTime(ctx context.Context) error {
 	if k.cfg.StartTime.IsZero() {
@@ -22,6 +25,7 @@ func (k *Consumer) applyStartTime(ctx context.Context) error {
 		if err != nil && !isStatus(err, http.StatusNotFound) { // a topic that is created later is read whole
 			return fmt.Errorf("client: apply StartTime to %s: %w", topic, err)
 		}
+		delete(k.sought, topic)
 	}
 	return nil
 }
@@ -45,17 +49,25 @@ func (k *Consumer) seekIfNew(ctx context.Context, topic string, force bool) erro
 		return err
 	}
 
-	// An offset that equals its target may be from a seek that is half done.
-	isNew := false
+	missing := 0
 	for _, change := range preview.Positions {
 		if change.From == nil {
-			isNew = true
+			missing++
 		} else if *change.From != change.To {
 			return nil
 		}
 	}
-	if isNew {
-		_, err = seek(false)
+	if missing == 0 {
+		return nil
 	}
+
+	// Offsets that equal their targets are from a seek that is half done, or from a group that had caught
+	// up. A seek would make that group skip the records of its other partitions.
+	hasOffsets := missing < len(preview.Positions)
+	if hasOffsets && !k.sought[topic] {
+		return pause(ctx, otherSeekGrace)
+	}
+	k.sought[topic] = true
+	_, err = seek(false)
 	return err
 }

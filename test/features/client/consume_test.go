@@ -367,3 +367,19 @@ func TestStartTimeAppliesOnlyToANewGroup(t *testing.T) {
 		}
 	})
 }
+
+func TestStartTimeSkipsNothingInAnAddedPartition(t *testing.T) {
+	withScene(t, 1, func(s *scene) {
+		s.create("t", 1, 1)
+		m := s.join(client.ConsumerConfig{Concurrency: 1}, taking(0))
+		time.Sleep(time.Second)
+		s.check(m.stop())
+
+		s.broker.Do("PATCH /v1/topics/t", `{"partitions":2}`, nil)
+		s.broker.Add("t", 1, client.Record{Value: []byte("v")})
+		time.Sleep(time.Second)
+		s.join(client.ConsumerConfig{StartTime: time.Now()}, taking(0))
+		time.Sleep(4 * time.Second)
+		s.wantHandled(1, 0, 1)
+	})
+}
