@@ -52,6 +52,15 @@ class Times(GroupCase):
         self.assertEqual(self.first_values(1, MOMENT), ["b"])
         self.assertEqual(self.first_values(1, self.between_writes()), ["c"])
 
+    def test_start_time_does_not_apply_to_an_added_partition(self) -> None:
+        self.fill(1)
+        self.assertEqual(self.first_values(1, MOMENT), [0])
+        self.client.declare_topic(self.topic, 2)
+        self.client.produce(self.topic, "unread", partition=1)
+        start = self.between_writes()
+        self.client.produce(self.topic, "later", partition=1)
+        self.assertEqual(self.first_values(1, start), ["unread"])
+
     def test_start_time_applies_to_a_topic_that_is_new_to_a_live_group(self) -> None:
         first = self.topic
         self.fill(1)

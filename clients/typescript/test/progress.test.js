@@ -226,6 +226,37 @@ check("a group starts at a time only once", async (topic) => {
   await assert.rejects(values(new Date(NaN), 1), /from must be a valid Date/);
 });
 
+check("a start time does not apply to an added partition", async (topic) => {
+  await fill(topic, 1);
+  await join(topic).stopAfter(1);
+  await client.declareTopic(topic, { partitions: 2 });
+  await client.produce(topic, "unread", { partition: 1 });
+  await sleep(5);
+  const from = new Date();
+  await client.produce(topic, "later", { partition: 1 });
+  const [first] = await take(client.records(topic, topic, { from }), 1);
+  assert.equal(first.value, "unread");
+});
+
+check("a record that cannot be decoded is fetched again without the other partitions", async (topic) => {
+  await client.declareTopic(topic, { partitions: 2 });
+  await client.produce(topic, new Uint8Array([0, 127, 0, 0, 0, 1]), { partition: 0 }); // an unknown schema
+  await client.produce(topic, 1, { partition: 1 });
+  /** @type {string[]} */
+  const released = [];
+  /** @type {typeof fetch} */
+  const observe = (url, init) => {
+    const { release = [] } = String(url).includes("/commit") ? JSON.parse(String(init?.body ?? "{}")) : {};
+    for (const { partition } of release) released.push(String(partition));
+    return fetch(url, init);
+  };
+  /** @satisfies {RecordHandler<number>} */
+  const handler = ({ attempts, decodeError }) => assert.ok(!decodeError || attempts === 3);
+  const via = new Client(urls, { token, fetch: observe, warn: () => {} });
+  await join(topic, handler, { decode: true }, via).stopAfter(2);
+  assert.deepEqual(released, ["0", "0"]);
+});
+
 check("hooks run around each call", async (topic) => {
   await fill(topic, 1);
   /** @type {string[]} */

@@ -10,7 +10,7 @@ import { truncateReason } from "../queue.js";
 import { encodingQuery, fromDecoded, type Position } from "../records.js";
 import { Standby } from "../standby.js";
 import type { Polled, PollPlan, WireBatch } from "./buffer.js";
-import { assignmentCall, startAt } from "./offsets.js";
+import { assignmentCall, TimedStart } from "./offsets.js";
 import type { Settings } from "./settings.js";
 
 /** Proxies limit the length of a URL. */
@@ -87,8 +87,8 @@ export class Member {
   confirmedUntil = 0;
   readonly #cluster: Cluster;
   readonly #settings: Settings;
-  /** The topics in which the group may still need its first offsets. */
-  readonly #unstarted: Set<string>;
+  /** The seeks that are still to be made, one for each topic. */
+  readonly #timedStarts = new Set<TimedStart>();
   #standby: Standby | undefined;
   #authorization: string | undefined;
   #loggedAssignment: string | undefined;
@@ -99,7 +99,9 @@ export class Member {
     this.id = newMemberId(cluster.workerHeader);
     this.#cluster = cluster;
     this.#settings = settings;
-    this.#unstarted = new Set(settings.topics);
+    const { from, group, topics } = settings;
+    if (typeof from === "string") return;
+    for (const topic of topics) this.#timedStarts.add(new TimedStart((call) => this.#send(call), group, topic, from));
   }
 
   warn(text: string, cause?: unknown): void {
@@ -132,9 +134,9 @@ export class Member {
   async register(): Promise<void> {
     const { group, topics, sessionTimeoutMs } = this.#settings;
     const start = this.#settings.from;
-    for (const topic of [...this.#unstarted]) {
-      if (typeof start !== "string") await startAt((call) => this.#send(call), group, topic, start);
-      this.#unstarted.delete(topic);
+    for (const timedStart of this.#timedStarts) {
+      await timedStart.apply();
+      this.#timedStarts.delete(timedStart);
     }
     // After a start at a time, "earliest" applies only to partitions that are added later.
     const from = typeof start === "string" ? start : "earliest";

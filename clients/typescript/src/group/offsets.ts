@@ -1,10 +1,12 @@
 // The requests of a member that concern its whole group.
 
-import type { Call } from "../cluster.js";
+import { type Call, sleep } from "../cluster.js";
 import { SkeinError } from "../errors.js";
 import { segment } from "../options.js";
 
 const MAX_LOGGED_PARTITIONS = 20;
+/** The time that another member's seek gets to finish, before a registration stores offsets. */
+const OTHER_SEEK_MS = 1000;
 
 type Send = <R>(call: Call<R>) => Promise<R>;
 
@@ -14,34 +16,59 @@ interface Change {
   to: number | bigint;
 }
 
-/** Some partition has no offset, and the others are where a member that starts at the same time has put them. */
-function isNewGroup(changes: Change[]): boolean {
-  const started = changes.filter(({ from }) => from !== null && from !== undefined);
-  return started.length < changes.length && started.every(({ from, to }) => from === to);
-}
+/** Moves a group that is new to a topic to a time, which can take several attempts. */
+export class TimedStart {
+  readonly #send: Send;
+  readonly #group: string;
+  readonly #topic: string;
+  readonly #time: Date;
+  #hasBegun = false;
 
-/** Moves a group that is new to the topic to a time. It never moves a group that has offsets there. */
-export async function startAt(send: Send, group: string, topic: string, time: Date): Promise<void> {
-  const seek = (flags: { dryRun?: true; force?: boolean }): Promise<Change[]> =>
-    send({
+  constructor(send: Send, group: string, topic: string, time: Date) {
+    this.#send = send;
+    this.#group = group;
+    this.#topic = topic;
+    this.#time = time;
+  }
+
+  /** It never moves a group that has offsets in the topic. */
+  async apply(): Promise<void> {
+    for (const force of [false, true]) {
+      try {
+        const isNew = await this.#isNew();
+        if (!isNew) return;
+        this.#hasBegun = true;
+        await this.#seek({ force });
+        return;
+      } catch (error) {
+        if (!(error instanceof SkeinError)) throw error;
+        // The records of a topic that does not exist yet are all new.
+        if (error.status === 404) return;
+        // The group has members: another that starts now, or those that read other topics.
+        if (error.status !== 409 || force) throw error;
+      }
+    }
+  }
+
+  /** Reports whether the group has no offsets, apart from those of this member's seek. */
+  async #isNew(): Promise<boolean> {
+    const changes = await this.#seek({ dryRun: true });
+    const stored = changes.filter(({ from }) => from !== null && from !== undefined);
+    const hasMoved = stored.some(({ from, to }) => from !== to);
+    if (hasMoved || stored.length === changes.length) return false;
+    if (stored.length === 0 || this.#hasBegun) return true;
+    // Another member is seeking, or the topic has gained partitions, which a seek would skip.
+    await sleep(OTHER_SEEK_MS);
+    return false;
+  }
+
+  #seek(flags: { dryRun?: true; force?: boolean }): Promise<Change[]> {
+    return this.#send({
       method: "POST",
-      path: `/groups/${segment(group)}/seek`,
-      body: JSON.stringify({ topic, to: "time", time: time.toISOString(), ...flags }),
+      path: `/groups/${segment(this.#group)}/seek`,
+      body: JSON.stringify({ topic: this.#topic, to: "time", time: this.#time.toISOString(), ...flags }),
       parse: ({ positions }: { positions: Change[] }) => [...positions],
     });
-
-  for (const force of [false, true]) {
-    try {
-      const changes = await seek({ dryRun: true });
-      if (isNewGroup(changes)) await seek({ force });
-      return;
-    } catch (error) {
-      if (!(error instanceof SkeinError)) throw error;
-      // The records of a topic that does not exist yet are all new.
-      if (error.status === 404) return;
-      // The group has members: another that starts now, or those that read other topics.
-      if (error.status !== 409 || force) throw error;
-    }
   }
 }
 

@@ -101,6 +101,10 @@ export class Session<T> {
     this.#wake();
   }
 
+  giveBack(partition: Partition): void {
+    this.#buffer.leaving.add(partition);
+  }
+
   onTurnEnded(partition: Partition, freed: boolean): void {
     if (this.#resetting) this.requestReset();
     else if (freed || this.#buffer.leaving.has(partition)) this.#wake();

@@ -38,6 +38,8 @@ export interface Context<T> {
 export interface TurnOwner {
   mayStart(partition: Partition, now: number): boolean;
   requestReset(): void;
+  /** Has a partition's unfinished records delivered again, while the other partitions continue. */
+  giveBack(partition: Partition): void;
 }
 
 /** A wrapper, because a handler can throw undefined. */
@@ -167,7 +169,7 @@ export class Turn<T> {
     // A verdict is applied at once, so that a stop repeats nothing.
     if (retry.verdict) return this.#dispose(retry);
     // The broker may only have failed to load the schema in time.
-    if (call.records.some(isUndecodable)) this.#refetch(call.last, false);
+    if (call.records.some(isUndecodable)) this.#session.giveBack(this.partition);
   }
 
   /** Has the unfinished records delivered again. isGone means that the broker has taken the chunk back. */

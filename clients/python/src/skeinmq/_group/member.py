@@ -30,7 +30,7 @@ from .._session import Session
 from .buffer import Batch, GroupRecord, TopicPartition
 from .reports import Blocked
 from .retries import Retry
-from .start import Changes, start_if_new
+from .start import Changes, TimedStart
 
 Start = Literal["earliest", "latest"] | datetime
 Offsets = Mapping[TopicPartition, int]
@@ -70,9 +70,10 @@ class Member:
             raise ValueError("group must not be empty")
         if not self._topics:
             raise ValueError("expected at least one topic")
-        self._start_time = None  # in milliseconds, until the seeks are done
+        self._timed_starts: list[TimedStart] = []  # until the seeks are done
         if isinstance(start, datetime):
-            self._start_time = to_milliseconds("from_", start)
+            at = to_milliseconds("from_", start)
+            self._timed_starts = [TimedStart(partial(self._seek, t, at)) for t in self._topics]
             start = "earliest"  # for partitions and topics that are created later
         if start not in ("earliest", "latest"):
             raise ValueError(f'from_ must be "earliest", "latest" or a datetime, not {start!r}')
@@ -86,10 +87,9 @@ class Member:
         self._id = f"{session.cluster.worker_header()[:64]}-{os.urandom(8).hex()}"
 
     def register(self) -> None:
-        if self._start_time is not None:
-            for topic in self._topics:
-                start_if_new(partial(self._seek, topic))
-            self._start_time = None
+        for timed_start in self._timed_starts:
+            timed_start.apply()
+        self._timed_starts = []
         query: Query = {
             "group": self.group,
             "topic": self._topics,
@@ -99,8 +99,8 @@ class Member:
         }
         self._post("register", query)
 
-    def _seek(self, topic: str, options: dict[str, bool]) -> Changes:
-        body = {"topic": topic, "to": "time", "time": str(self._start_time), **options}
+    def _seek(self, topic: str, milliseconds: int, options: dict[str, bool]) -> Changes:
+        body = {"topic": topic, "to": "time", "time": str(milliseconds), **options}
         path = f"/groups/{segment(self.group)}/seek"
         call = Call(
             "POST", path, lambda response: list(response.json()["positions"]), body=dump(body)
