@@ -107,6 +107,8 @@ class Partition:
     """The offset after the last received record."""
     transactions: int = 0
     """Counts the handler calls that have committed by themselves."""
+    may_be_held: bool = False
+    """One of them is later than the last commit of whole responses, and may not be complete."""
     size: int = 0
     """The sum of its batches' sizes."""
     has_turn: bool = False
@@ -212,6 +214,10 @@ class Buffer:
         self.finished_out_of_order: list[tuple[Batch, int]] = []
         self.dropped: dict[TopicPartition, str] = {}
         """The partitions of a response that was not accepted, with its id, until their release."""
+        self.has_transactions = False
+        """A handler has committed records by itself."""
+        self.closing: str | None = None
+        """The source whose records must not start, because its responses are being committed."""
         self.stale = False
         """No further record may start, and the consumer must reset. Anyone may set it."""
 
@@ -310,6 +316,8 @@ class Buffer:
             self.stale = True
         batch.transaction_begun = batch.transaction_committed = 0
         partition.transactions += 1
+        partition.may_be_held = True
+        self.has_transactions = True
         count = sum(record.offset < end for record in islice(batch.records, batch.handling))
         if count == 0:
             return

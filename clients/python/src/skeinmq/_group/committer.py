@@ -42,7 +42,9 @@ class Committer:
         """Give up the partitions of a stale buffer that are committed and have no running call."""
         with self._lock:
             with buffer.lock:
-                held = [p for p in buffer.partitions.values() if p.is_open]
+                # After a drain, a partition can outlast its source. The next poll releases it.
+                known = [p for p in buffer.partitions.values() if p.source in buffer.newest]
+                held = [p for p in known if p.is_open]
                 kept = set(running)
                 kept.update(p.key for p in held if p.committed != p.position)
                 idle = [p for p in held if p.key not in kept]
@@ -104,11 +106,37 @@ class Committer:
             partitions = buffer.partitions.values()
             busy = any(source_of(b.poll_id) == source for p in partitions for b in p.batches)
             positions = {p: p.position for p in partitions if p.is_open and p.source == source}
-        if busy:
-            due = [p for p in positions if verify or p.position != p.committed]
-            self._commit_positions(buffer, source, due)
-        elif buffer.closed.get(source) != poll_id:
-            self._close_responses(buffer, poll_id, positions)
+            if not busy and buffer.closed.get(source) == poll_id:
+                return
+            # The commit of a whole response takes back the records of a partition that a
+            # transaction holds. So none may begin meanwhile, and the earlier ones must be complete.
+            if not busy and buffer.has_transactions:
+                buffer.closing = source
+        try:
+            if busy or self._is_held(buffer, poll_id):
+                due = [p for p in positions if verify or p.position != p.committed]
+                self._commit_positions(buffer, source, due)
+            else:
+                self._close_responses(buffer, poll_id, positions)
+        finally:
+            buffer.closing = None
+
+    def _is_held(self, buffer: Buffer, poll_id: str) -> bool:
+        """Report whether a transaction may still hold a partition, as it can after its response.
+
+        A commit of offsets shows that, because it fails then, without an effect.
+        """
+        source = source_of(poll_id)
+        with buffer.lock:
+            known = [p for p in buffer.partitions.values() if p.source == source]
+            positions = {p.key: p.position for p in known if p.may_be_held}
+        if not positions:
+            return False
+        try:
+            self._member.commit(poll_id, positions, {})
+        except SkeinError as error:
+            return error.transient and error.status not in _REVOKED
+        return False
 
     def _close_responses(self, buffer: Buffer, poll_id: str, ends: dict[Partition, int]) -> None:
         """Unlike a position, this also passes the transaction markers after the last record."""
@@ -122,6 +150,9 @@ class Committer:
             buffer.closed[source_of(poll_id)] = poll_id
             if not accepted:
                 buffer.stale = True
+            for partition in buffer.partitions.values():
+                if partition.source == source_of(poll_id):
+                    partition.may_be_held = False
             for partition, end in ends.items():
                 partition.committed = max(partition.committed, end)
                 if partition.position == end and not partition.lost:

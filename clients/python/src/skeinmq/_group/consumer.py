@@ -214,6 +214,7 @@ class Consumer(Service[Turn]):
                 self._outage.tolerate("commit", error)
             else:
                 self._outage.succeeded("commit")
+            self.scheduler.schedule()  # the records that have waited for the commit
 
     def _reset(self) -> None:
         self._await_calls(time.monotonic() + _RESET_WAIT)

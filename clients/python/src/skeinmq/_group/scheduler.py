@@ -216,6 +216,8 @@ class Scheduler:
     def _is_ready(self, partition: Partition, now: float) -> bool:
         if not partition.batches or partition.draining or partition.key in self.running:
             return False
+        if partition.source == self.buffer.closing:
+            return False
         if self._is_suspect(partition.key) and any(map(self._is_suspect, self.running)):
             return False
         retry = self.retry_of(partition)
