@@ -120,6 +120,10 @@ tests:
       - {series: 'skein_scrub_age_seconds{job="skein"}', values: 2000000x40}
       - {series: 'skein_scrub_enabled_seconds{job="skein"}', values: 90000x40}
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 2x40}
+      - {series: 'skein_lag_unknown{job="skein",group="new-0"}', values: _x25 1x3 stale}
+      - {series: 'skein_lag_unknown{job="skein",group="new-1"}', values: _x29 1x3 stale}
+      - {series: 'skein_lag_unknown{job="skein",group="new-2"}', values: _x33 1x3 stale}
+      - {series: 'skein_lag_unknown{job="skein",group="new-3"}', values: _x37 1x3 stale}
       - {series: 'skein_dead_letters_stuck{job="skein"}', values: 0x37 1x2}
       - {series: 'skein_tls_expiry_timestamp_seconds{job="skein"}', values: 700000x40}
       - {series: 'skein_tls_reload_failing{job="skein"}', values: 0x37 1x2}

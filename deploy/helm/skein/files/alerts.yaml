@@ -176,10 +176,11 @@ groups:
           summary: Consumer group or queue {{ $labels.group }} has the lag status ERR.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
 
-      # The other alerts of a group cannot fire meanwhile.
+      # The other alerts of a group cannot fire meanwhile. Every new group is briefly unknown, so
+      # only one that was also unknown five minutes ago counts.
       - alert: SkeinLagUnknown
-        expr: max without (instance, pod, group) (skein_lag_unknown{job="skein"}) == 1
-        for: 10m
+        expr: max without (instance, pod, group) (skein_lag_unknown{job="skein"} and skein_lag_unknown{job="skein"} offset 5m) == 1
+        for: 5m
         labels: {severity: warning}
         annotations:
           summary: The lag of some consumer groups or queues is unknown.
