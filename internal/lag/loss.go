@@ -24,6 +24,9 @@ type Retention struct {
 	// Used is the share of the limit on age or size that the oldest unread record has used.
 	Used    float64          `json:"u,omitempty"`
 	Overrun topology.Overrun `json:"o,omitzero"` // the latest
+	// EmptyTo is set if the offsets from the committed one up to it hold only transaction markers and
+	// aborted records.
+	EmptyTo int64 `json:"e,omitempty"`
 }
 
 // Loss counts the records of a partition that were deleted before a group had committed them.
@@ -31,34 +34,57 @@ type Loss struct {
 	Records int64 `json:"n"` // since the last pause of lossWarning
 	Through int64 `json:"t"` // the offsets below it have been counted
 	At      int64 `json:"a"` // when Records last grew, in Unix ms
+
+	// The offsets [EmptyFrom, EmptyTo) held no records. Once they are deleted, no source can tell.
+	EmptyFrom int64 `json:"ef,omitempty"`
+	EmptyTo   int64 `json:"et,omitempty"`
 }
 
 func (l Loss) isRecent(now time.Time) bool {
 	return l.Records > 0 && now.Sub(time.UnixMilli(l.At)) < lossWarning
 }
 
-// takeRetention records a sample of p. Margins hold no records, so they are no loss.
-func (s *State) takeRetention(p *partition, e *ends, r Retention, now time.Time) {
-	p.retentionUsed = r.Used
-	through := int64(r.Overrun.To)
-	if through <= p.loss.Through {
+// takeRetention records a sample of p.
+func (s *State) takeRetention(p *partition, e *ends, b *Backlog, now time.Time) {
+	before := p.loss
+	p.retentionUsed = b.Retention.Used
+	p.loss.add(b.Retention.Overrun, e, now)
+	if b.Offset >= e.start { // a later rewind below the start loses nothing
+		p.loss.Through = max(p.loss.Through, e.start)
+	}
+	if b.Retention.EmptyTo > b.Offset {
+		p.loss.EmptyFrom = b.Offset
+		p.loss.EmptyTo = b.Retention.EmptyTo
+	}
+	if p.loss != before {
+		s.changes++
+	}
+}
+
+// add counts the new offsets of an overrun. Margins and markers are no records, so they are no loss.
+func (l *Loss) add(overrun topology.Overrun, e *ends, now time.Time) {
+	through := int64(overrun.To)
+	if through <= l.Through {
 		return
 	}
-	lost := e.count(max(int64(r.Overrun.From), p.loss.Through), through)
-	p.loss.Through = through
-	s.changes++
+	from := max(int64(overrun.From), l.Through)
+	if l.EmptyFrom <= from && from < l.EmptyTo {
+		from = min(l.EmptyTo, through)
+	}
+	lost := e.count(from, through)
+	l.Through = through
 	if lost == 0 {
 		return
 	}
 	at := now
-	if r.Overrun.At != 0 {
-		at = time.UnixMilli(r.Overrun.At)
+	if overrun.At != 0 {
+		at = time.UnixMilli(overrun.At)
 	}
-	if !p.loss.isRecent(at) {
-		p.loss.Records = 0
+	if !l.isRecent(at) {
+		l.Records = 0
 	}
-	p.loss.Records += lost
-	p.loss.At = max(p.loss.At, at.UnixMilli())
+	l.Records += lost
+	l.At = max(l.At, at.UnixMilli())
 }
 
 // judgeRetention adds a recent or imminent loss to the statuses of the partitions of g.

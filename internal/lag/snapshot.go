@@ -157,7 +157,7 @@ func (s *State) Adopt(w GroupWindows) {
 		for i, old := range list {
 			p := parts[i]
 			p.caughtUp = max(p.caughtUp, old.CaughtUp)
-			if old.Loss.Through > p.loss.Through {
+			if p.loss == (Loss{}) || old.Loss.Through > p.loss.Through {
 				p.loss = old.Loss
 			}
 			if len(p.commits) == 0 {

@@ -202,7 +202,9 @@ func (s *State) Observe(seen ...Observation) {
 			}
 		}
 	}
-	s.sampleTrends(now)
+	if !slices.ContainsFunc(seen, isOnDemand) {
+		s.sampleTrends(now)
+	}
 	if now.Sub(s.tidied) >= tidyInterval {
 		s.tidied = now
 		s.tidy(now)
@@ -264,7 +266,7 @@ func (s *State) takeBacklog(b *Backlog, now time.Time) {
 	p := g.topics[b.Topic][b.Partition]
 	p.failures, p.committedAt = b.Failures, b.Committed
 	if t := s.topics[b.Topic]; t != nil && int(b.Partition) < len(t.parts) {
-		s.takeRetention(p, &t.parts[b.Partition], b.Retention, now)
+		s.takeRetention(p, &t.parts[b.Partition], b, now)
 	}
 	p.waits = waits{offset: b.Offset, bytes: b.Bytes, since: 0}
 	if b.Since.IsZero() {

@@ -151,6 +151,13 @@ func (s *State) sampleTrends(now time.Time) {
 	}
 }
 
+// isOnDemand reports whether an observation was made for a request about one group. It must not time
+// the samples: they would drift against the periodic reports, and count two of those as one burst.
+func isOnDemand(o Observation) bool {
+	ends, ok := o.(Ends)
+	return ok && ends.Group != ""
+}
+
 // isBlind reports whether the source has lost its cluster, so that lag is unknown.
 func (s *State) isBlind() bool { return !s.health.Up && !s.lost.IsZero() }
 

@@ -2,6 +2,7 @@ package lag
 
 import (
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -59,6 +60,24 @@ func TestRisingSawtoothWarns(t *testing.T) {
 
 			watch(batches(c.size, c.period, c.partitions, 1.05)).stays(t, OK, time.Hour)
 		})
+	}
+}
+
+func TestRequestsDoNotDisturbTheTrend(t *testing.T) {
+	quiet := watch(batches(100, 5, 12, 0.5))
+	asked := watch(batches(100, 5, 12, 0.5))
+	for i := range 30 {
+		quiet.run(10 * time.Second)
+		asked.run(10 * time.Second)
+		if i%4 == 3 { // shortly before the next refresh
+			asked.second += 9
+			asked.state.Observe(Ends{Group: "other"})
+			asked.second -= 9
+		}
+	}
+	want := quiet.state.groups["g"].trends["t"]
+	if got := asked.state.groups["g"].trends["t"]; len(want) == 0 || !slices.Equal(got, want) {
+		t.Errorf("the trend is %v, and without requests %v", got, want)
 	}
 }
 

@@ -22,6 +22,7 @@ type Progress struct {
 	CaughtUp  int64           // time of the last commit with zero lag, Unix ms; 0 if unknown
 	Start     topology.Offset // log start, sampled together with End
 	End       topology.Offset // the visible end: see core.TxnBounds
+	Stable    topology.Offset // the stable offset; may be 0 if the log has no transactions
 	Member    string          // owner of the partition, or ""
 	Owner     string          // the principal that the group is charged to, or ""
 	Retries   int             // records that await redelivery
@@ -86,11 +87,13 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 	}
 	t.Margins = now.Margins                     // an import loads offsets before it sets them
 	infos := make([]data.LogInfo, t.Partitions) // HighWatermark is the visible end
+	stable := make([]topology.Offset, t.Partitions)
 	for p := range topology.Partition(t.Partitions) {
 		if known[p] {
 			infos[p] = ad.cfg.Cluster.Logs.Info(t.Log(p))
 			if b := ad.cfg.Reads.Reader.EstimateBounds(ctx, t.Log(p), infos[p]); b.Transactional {
 				infos[p].HighWatermark = b.Visible
+				stable[p] = b.Stable
 			} else { // records on a quorum count even if this broker has not written them yet
 				infos[p].HighWatermark = max(b.HighWatermark, ad.cfg.Cluster.Logs.HighWatermark(t.Log(p)))
 			}
@@ -112,7 +115,7 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			member, _ := ad.cfg.Members.Owner(group, t.Name, p)
 			progress := Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
-				Start: info.Start, End: info.HighWatermark, Member: member, Owner: owner,
+				Start: info.Start, End: info.HighWatermark, Stable: stable[p], Member: member, Owner: owner,
 			}
 			if stored || omitsZeroOffsets {
 				progress.Overrun = topology.OverrunOf(pos.Offset, info.Start, 0, pos.Overrun)

@@ -298,7 +298,13 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.
 			return err
 		}
 	}
+	isFromBroker := s.MemberID == "" && s.ClientHost == "" // an import or a seek
 	return co.commit(ctx, c, s.Group, offsets, func(m *groupmachine.Machine, valid []groupmachine.Offset, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
+		if isFromBroker {
+			for i := range valid {
+				valid[i].Start = 0 // as in a native group, only a consumer's commit records an overrun
+			}
+		}
 		m.Commit(time.Now(), c.Principal, s, valid, reply)
 	})
 }

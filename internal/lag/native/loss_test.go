@@ -10,7 +10,7 @@ import (
 
 func TestLossIsCountedOnceAndNamedForAnHour(t *testing.T) {
 	r := newRing(t, 3)
-	r.stands = []Standing{{Group: "g", Topic: "t", Partitions: 1, Committed: r.now.UnixMilli(), Offset: 100, Start: 100, End: 100}}
+	r.stands = []Standing{{Group: "g", Topic: "t", Partitions: 1, Committed: r.now.UnixMilli(), Offset: 100, End: 100}}
 	steps := []struct {
 		overrun topology.Overrun
 		wait    time.Duration
@@ -24,6 +24,7 @@ func TestLossIsCountedOnceAndNamedForAnHour(t *testing.T) {
 		{topology.Overrun{From: 80, To: 83}, time.Minute, 3},
 	}
 	for i, step := range steps {
+		r.stands[0].Start = int64(step.overrun.To)
 		r.stands[0].Retention.Overrun = step.overrun
 		r.pass(int(step.wait/(10*time.Second)), nil)
 		want := lag.OK

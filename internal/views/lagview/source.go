@@ -75,7 +75,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		if next := s.Margins.Skip(p.Offset); next < p.End {
 			s.Bytes, s.Since = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
 		}
-		s.Retention = lag.Retention{Used: l.retentionUsed(&s), Overrun: p.Overrun}
+		s.Retention = l.retention(&p, &s)
 		isGroup = true
 		yield(s)
 	}
@@ -97,6 +97,21 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		return cmp.Or(nativeErr, kafkaErr)
 	}
 	return cmp.Or(nativeErr, kafkaErr, queueErr)
+}
+
+// retention describes how the group of p and s stands with the partition's retention.
+func (l Source) retention(p *groupadmin.Progress, s *native.Standing) lag.Retention {
+	r := lag.Retention{Used: l.retentionUsed(s), Overrun: p.Overrun}
+	if p.End <= p.Offset && p.Offset < p.Stable {
+		r.EmptyTo = int64(p.Stable)
+	}
+	// A mirror's start can pass a copied offset until the next sync. If the group runs here instead,
+	// its next commit reports the overrun.
+	mayBeCopy := p.Topic.Import.Closed() && p.Member == ""
+	if mayBeCopy && r.Overrun.At == 0 {
+		r.Overrun = topology.Overrun{}
+	}
+	return r
 }
 
 // retentionUsed returns how much of its topic's retention the backlog of s has used.
@@ -147,7 +162,7 @@ func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ran
 			if c := p.Committed; c != nil && !p.LogUnknown {
 				yield(groupadmin.Progress{
 					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
-					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible,
+					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible, Stable: p.Log.Stable,
 					Overrun: topology.OverrunOf(c.Offset, p.Log.Start, 0, c.Overrun),
 				})
 			}

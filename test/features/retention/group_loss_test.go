@@ -1,12 +1,14 @@
 package retention
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/lag"
@@ -146,6 +148,65 @@ func TestGroupLosesNothingThatExpiredBeforeItStarted(t *testing.T) {
 		if g := c.groupLag("late"); g.Status != lag.OK || g.Lost != 0 {
 			c.t.Errorf("a new group has the status %+v", g)
 		}
+	})
+}
+
+// commitAt sets the offset of a Kafka group on partition 0 of the topic of the same name.
+func (c *cluster) commitAt(name string, offset int64) {
+	c.t.Helper()
+	var offsets kadm.Offsets
+	offsets.AddOffset(name, 0, offset, -1)
+	err := kadm.NewClient(c.Kafka()).CommitAllOffsets(c.t.Context(), name, offsets)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+}
+
+func (c *cluster) wantNoLoss(group string) {
+	c.t.Helper()
+	if g := c.groupLag(group); g.Status != lag.OK || !g.LostAt.IsZero() {
+		c.t.Fatalf("want no loss, got %+v", g)
+	}
+}
+
+// Many clients commit the offset after their last record, which is that of the transaction's marker.
+func TestExpiredMarkerIsNoLoss(t *testing.T) {
+	integration.Simulation(t)
+	onOneAndThree(t, func(c *cluster) {
+		c.createTopic("orders", `"retentionMs":60000`)
+		producer := c.Kafka(kgo.TransactionalID("p"))
+		err := errors.Join(
+			producer.BeginTransaction(),
+			producer.ProduceSync(c.t.Context(), &kgo.Record{Topic: "orders"}).FirstErr(),
+			producer.EndTransaction(c.t.Context(), kgo.TryCommit),
+		)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		c.commitAt("orders", 1)
+		c.awaitDeletion("orders", 2)
+		time.Sleep(passes)
+		c.wantNoLoss("orders")
+
+		c.produce("orders")
+		c.awaitDeletion("orders", 3)
+		time.Sleep(passes)
+		c.wantLoss("orders", 1)
+	})
+}
+
+func TestRewindBelowTheStartIsNoLoss(t *testing.T) {
+	integration.Simulation(t)
+	run(t, 1, func(c *cluster) {
+		c.createTopic("orders", `"retentionMs":2000`)
+		c.produce("orders")
+		c.commitAt("orders", 1)
+		c.awaitDeletion("orders", 1)
+		time.Sleep(passes)
+		c.commitAt("orders", 0)
+		time.Sleep(passes)
+		c.commitAt("orders", 1)
+		c.wantNoLoss("orders")
 	})
 }
 

@@ -28,7 +28,7 @@ func startPrimary(t *testing.T, size int) site {
 
 // linksFlag returns the flag for a link "main" from s.
 func (s site) linksFlag(jobs bool) string {
-	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: ['*', '!local'], schema-registry: false, jobs: %t}]"
+	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: ['*', '!local'], groups: [app], schema-registry: false, jobs: %t}]"
 	file := filepath.Join(s.t.TempDir(), "links.yaml")
 	err := os.WriteFile(file, fmt.Appendf(nil, link, s.cluster.Host(0), s.cluster.URL(0), jobs), 0o600)
 	if err != nil {
