@@ -7,11 +7,9 @@ import (
 	"fmt"
 	"hash/fnv"
 	"io/fs"
-	"iter"
 	"maps"
 	"os"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 
@@ -255,33 +253,46 @@ func (m *Monitor) forget() {
 
 // take applies the standings of a periodic refresh. It overwrites list.
 func (m *Monitor) take(ctx context.Context, list []Standing) {
-	seen, monitored := make([]lag.Observation, 1), list[:0]
-	for group, standings := range byGroup(list) {
+	seen := make([]lag.Observation, 1)
+	unmonitored := map[string]bool{}
+	for _, standings := range byGroup(list) {
+		group := standings[0].Group
 		if m.meet(ctx, group, standings) {
 			seen = m.appendGroup(seen, group, standings)
-			monitored = append(monitored, standings...)
+		} else {
+			unmonitored[group] = true
 		}
 	}
+	if len(unmonitored) > 0 {
+		list = slices.DeleteFunc(list, func(s Standing) bool { return unmonitored[s.Group] })
+	}
 	// Ends are compared with every group on their partitions, so they are observed only once.
-	seen[0] = m.endsOf("", monitored)
+	seen[0] = m.endsOf("", list)
 	m.taking.Lock()
 	defer m.taking.Unlock()
 	m.state.Observe(seen...)
 }
 
-// byGroup sorts list and yields the standings of each group.
-func byGroup(list []Standing) iter.Seq2[string, []Standing] {
-	slices.SortFunc(list, func(a, b Standing) int { return strings.Compare(a.Group, b.Group) })
-	return func(yield func(string, []Standing) bool) {
-		for from, to := 0, 0; from < len(list); from = to {
-			for to < len(list) && list[to].Group == list[from].Group {
-				to++
-			}
-			if !yield(list[from].Group, list[from:to]) {
-				return
-			}
+// byGroup returns the standings of each group. Those of one topic are adjacent in list, so joining
+// such runs copies far less than a sort would. The results may alias list.
+func byGroup(list []Standing) (groups [][]Standing) {
+	index := map[string]int{}
+	for len(list) > 0 {
+		name := list[0].Group
+		n := 1
+		for n < len(list) && list[n].Group == name {
+			n++
 		}
+		run := slices.Clip(list[:n])
+		list = list[n:]
+		if i, found := index[name]; found {
+			groups[i] = append(groups[i], run...)
+			continue
+		}
+		index[name] = len(groups)
+		groups = append(groups, run)
 	}
+	return groups
 }
 
 // endsOf returns the highest end of each partition in list.

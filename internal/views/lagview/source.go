@@ -7,9 +7,12 @@ import (
 	"context"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
@@ -57,6 +60,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 	isGroup := false              // the name is that of a consumer group
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
 	backlogs := backlogs{}
+	policies := map[uuid.UUID]data.Policy{}
 	measuring, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	report := func(p groupadmin.Progress) {
@@ -75,7 +79,12 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		if next := s.Margins.Skip(p.Offset); next < p.End {
 			s.Bytes, s.Since = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
 		}
-		s.Retention = l.retention(&p, &s)
+		policy, cached := policies[p.Topic.ID]
+		if !cached {
+			policy, _ = l.Topics.Policy(p.Topic.ID)
+			policies[p.Topic.ID] = policy
+		}
+		s.Retention = retention(&p, &s, policy)
 		isGroup = true
 		yield(s)
 	}
@@ -100,8 +109,11 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 }
 
 // retention describes how the group of p and s stands with the partition's retention.
-func (l Source) retention(p *groupadmin.Progress, s *native.Standing) lag.Retention {
-	r := lag.Retention{Used: l.retentionUsed(s), Overrun: p.Overrun}
+func retention(p *groupadmin.Progress, s *native.Standing, policy data.Policy) lag.Retention {
+	r := lag.Retention{Overrun: p.Overrun}
+	if s.Since != 0 {
+		r.Used = policy.RetentionUsed(time.Duration(s.At-s.Since)*time.Millisecond, s.Bytes)
+	}
 	if p.End <= p.Offset && p.Offset < p.Stable {
 		r.EmptyTo = int64(p.Stable)
 	}
@@ -112,15 +124,6 @@ func (l Source) retention(p *groupadmin.Progress, s *native.Standing) lag.Retent
 		r.Overrun = topology.Overrun{}
 	}
 	return r
-}
-
-// retentionUsed returns how much of its topic's retention the backlog of s has used.
-func (l Source) retentionUsed(s *native.Standing) float64 {
-	if s.Since == 0 {
-		return 0
-	}
-	policy, _ := l.Topics.Policy(s.TopicID)
-	return policy.RetentionUsed(time.Since(time.UnixMilli(s.Since)), s.Bytes)
 }
 
 // queueProgress yields the counts of queues. It soon gives up on those that are unavailable, so that

@@ -31,6 +31,18 @@ func (c *cluster) logAt(broker int, topic string) core.PartitionInfo {
 	return nodetest.Decode[core.TopicInfo](c.t, r).Logs[0]
 }
 
+// storedAt returns the bytes of a topic on one broker's disk. A description may have the leader's.
+func (c *cluster) storedAt(broker int, topic string) (bytes int64) {
+	r := c.api.At(c.URL(broker)).Want(200, fmt.Sprintf("GET /v1/brokers/%d/logs", broker), "")
+	id := nodetest.Decode[core.TopicInfo](c.t, c.ok("GET /v1/topics/"+topic, "")).ID
+	for _, h := range nodetest.Decode[topology.Holdings](c.t, r).Logs {
+		if h.Log.Topic == id {
+			bytes += h.Bytes
+		}
+	}
+	return bytes
+}
+
 // awaitLeader waits until all running brokers agree on whether a broker leads a topic.
 func (c *cluster) awaitLeader(topic string, broker int, leads bool) {
 	c.t.Helper()
@@ -66,7 +78,7 @@ func (c *cluster) wantStart(topic string, want topology.Offset) {
 
 func (c *cluster) wantUnfinishedCopy(leader int, topic string, records int64) {
 	c.t.Helper()
-	if stored := c.logAt(leader, topic).Bytes; stored >= records*largeBytes {
+	if stored := c.storedAt(leader, topic); stored >= records*largeBytes {
 		c.t.Fatalf("the leader has %d bytes, so the test proves nothing", stored)
 	}
 }
@@ -172,7 +184,7 @@ func TestP21FollowersAreEvictedWhileTheLeaderCopies(t *testing.T) {
 		leader := c.replaceLeader("events")
 		c.configure("events", `"localRetentionBytes":3000000`)
 		follower := (leader + 1) % c.Size()
-		c.await("the eviction", func() bool { return c.logAt(follower, "events").Bytes < 16*largeBytes })
+		c.await("the eviction", func() bool { return c.storedAt(follower, "events") < 16*largeBytes })
 		c.wantUnfinishedCopy(leader, "events", 12)
 		c.wantStart("events", 0)
 	}, slowRepair, "--archive-url=file://"+t.TempDir())

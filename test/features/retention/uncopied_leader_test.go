@@ -23,7 +23,7 @@ func withUncopiedLeader(t *testing.T, prepare, test func(*cluster)) {
 		prepare(c)
 		leader := c.replaceLeader("t")
 		test(c)
-		if stored := c.logAt(leader, "t").Bytes; stored > 5*largeBytes {
+		if stored := c.storedAt(leader, "t"); stored > 5*largeBytes {
 			c.t.Errorf("the leader has copied %d bytes, so the test proves nothing", stored)
 		}
 	}, slowRepair, "--scrub-rate=0")
