@@ -253,9 +253,10 @@ func (m *Monitor) forget() {
 
 // take applies the standings of a periodic refresh. It overwrites list.
 func (m *Monitor) take(ctx context.Context, list []Standing) {
-	seen := make([]lag.Observation, 1)
+	groups := byGroup(list)
+	seen := make([]lag.Observation, 1, 1+3*len(groups))
 	unmonitored := map[string]bool{}
-	for _, standings := range byGroup(list) {
+	for _, standings := range groups {
 		group := standings[0].Group
 		if m.meet(ctx, group, standings) {
 			seen = m.appendGroup(seen, group, standings)

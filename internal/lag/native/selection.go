@@ -52,13 +52,14 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) (moni
 	if h.firstReport.IsZero() {
 		h.firstReport = h.at
 	}
+	var previous heardTopic
 	for i := range list {
 		s := &list[i]
-		old, known := h.topics[s.Topic]
-		if known && old.id != s.TopicID {
-			m.state.Forget(group, s.Topic)
+		topic := heardTopic{id: s.TopicID, partitions: int(max(s.Partitions, s.Partition+1))}
+		if i == 0 || s.Topic != list[i-1].Topic || topic != previous {
+			m.meetTopic(group, h, s.Topic, topic)
 		}
-		m.setTopic(h, s.Topic, heardTopic{id: s.TopicID, partitions: int(max(s.Partitions, s.Partition+1))})
+		previous = topic
 		h.owner, h.committed = cmp.Or(s.Owner, h.owner), max(h.committed, s.Committed)
 		if s.Member != "" || s.Queue != nil && h.at.Sub(s.Queue.LastReceive) < memberGrace {
 			h.attended = h.at
@@ -76,6 +77,15 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) (moni
 		m.adopt(ctx, group)
 	}
 	return monitored
+}
+
+// meetTopic records a report about a topic, which may have been created again. The caller holds mu.
+func (m *Monitor) meetTopic(group string, h *heard, name string, t heardTopic) {
+	old, known := h.topics[name]
+	if known && old.id != t.id {
+		m.state.Forget(group, name)
+	}
+	m.setTopic(h, name, t)
 }
 
 // setTopic adds or updates a topic of h, or removes it if t is zero. The caller holds mu.

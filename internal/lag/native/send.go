@@ -4,12 +4,16 @@ import (
 	"bytes"
 	"context"
 	"encoding/gob"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // standingsPerCall keeps a call below the size limit for peer calls, even with the longest names.
 const standingsPerCall = 4096
+
+// fewStandings is the length from which a buffer gets its full size, to save repeated copying.
+const fewStandings = 256
 
 // maxSendFailures is the number of failed calls after which a reporter skips a peer.
 const maxSendFailures = 2
@@ -36,6 +40,9 @@ func (r *reporter) add(ctx context.Context, s Standing) {
 	for _, to := range r.holders {
 		if len(r.pending[to]) == standingsPerCall {
 			r.flush(ctx, to)
+		}
+		if len(r.pending[to]) == fewStandings {
+			r.pending[to] = slices.Grow(r.pending[to], standingsPerCall-fewStandings)
 		}
 		r.pending[to] = append(r.pending[to], s)
 	}
