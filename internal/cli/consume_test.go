@@ -241,7 +241,9 @@ func TestConsumeGroupThatCannotCommit(t *testing.T) {
 		return true
 	})
 	r := run(t, b, "", "consume", "orders", "-g", "g", "-n", "2", "-f", "%p/%o ")
-	if r.out != "0/0 0/1 " || r.code != 1 || !strings.Contains(r.err, "the last printed records were not committed and will be redelivered: offset was not delivered (status 400)") {
+	// If the first record's commit is rejected before the next poll, its partition awaits redelivery.
+	printedTwo := r.out == "0/0 0/1 " || r.out == "0/0 1/0 "
+	if !printedTwo || r.code != 1 || !strings.Contains(r.err, "the last printed records were not committed and will be redelivered: offset was not delivered (status 400)") {
 		t.Errorf("exit code %d, stdout %q, stderr %q", r.code, r.out, r.err)
 	}
 }
