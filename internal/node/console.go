@@ -6,6 +6,8 @@ import (
 	"runtime"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -27,7 +29,11 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 	connections := call.New(n.calls, "console/connections", func(context.Context, call.None) (httpd.Connections, error) {
 		return n.listeners.pools.http.Pending.Connections(), nil
 	})
-	cfg.Connections, cfg.TopicUsage = atAllBrokers(n, connections), atAllBrokers(n, call.New(n.calls, "console/topics", n.admin.TopicUsage))
+	cfg.Connections = atAllBrokers(n, connections)
+	usage := call.NewQuery(n.calls, "console/topics", n.leadership, call.Lease, n.admin.TopicUsage)
+	cfg.TopicUsage = func(ctx context.Context) []call.Part[map[uuid.UUID]topology.TopicUsage] {
+		return usage.Gather(ctx, call.All, call.None{}, 0).Parts
+	}
 	if n.cfg.SchemaRegistry.URL == "" {
 		cfg.Registrar = n.schemas
 	}

@@ -9,12 +9,12 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// TopicUsage sums up the partitions that this broker leads. It omits those that it cannot read.
-func (a *Admin) TopicUsage(ctx context.Context, _ call.None) (map[uuid.UUID]topology.TopicUsage, error) {
+// TopicUsage sums up the partitions in some ranges that this broker leads. It omits those that it cannot read.
+func (a *Admin) TopicUsage(ctx context.Context, _ call.None, ranges call.Ranges) (map[uuid.UUID]topology.TopicUsage, error) {
 	usage, since := map[uuid.UUID]topology.TopicUsage{}, time.Now().Add(-topology.RateWindow)
 	for _, t := range a.cfg.Topics.List() {
 		for p := range topology.Partition(t.Partitions) {
-			if g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p)); !ok || g.Leader != a.cfg.Members.Self() || ctx.Err() != nil {
+			if !ranges.Contains(t.PartitionToken(p)) || ctx.Err() != nil {
 				continue
 			}
 			info, margins, u := a.cfg.Logs.Info(t.Log(p)), t.MarginsOf(p), usage[t.ID]

@@ -49,10 +49,10 @@ type Config struct {
 	Schemas      LatestSchemas
 	Registry     core.Schemas // checks permissions itself
 	Registrar    Registrar    // nil with an external registry
-	// Connections and TopicUsage query every broker, and check no permissions. Nor does
+	// Connections queries every broker, and TopicUsage the leaders. They check no permissions. Nor does
 	// DeadLetterTopic, which returns a native group's setting.
 	Connections     func(context.Context) []call.Result[httpd.Connections]
-	TopicUsage      func(context.Context) []call.Result[map[uuid.UUID]topology.TopicUsage]
+	TopicUsage      func(context.Context) []call.Part[map[uuid.UUID]topology.TopicUsage]
 	DeadLetterTopic func(group string) (_ string, known bool)
 	// Subscription returns what a native consumer reads. Its polls name only its id.
 	Subscription func(principal, id string) (group string, topics []string)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -22,6 +23,10 @@ import (
 
 // electionWait is how long a request waits for a range that is missing.
 const electionWait = 2 * time.Second
+
+// moveWait is how long a request waits for a group's status, which needs all ranges at one moment.
+// Scaling moves ranges in turn, and each new leader may wait for its predecessor's lease (P8).
+const moveWait = 4 * time.Second
 
 // View implements web.Cluster across all brokers. It hides the topics and groups that the caller in
 // a context may not describe.
@@ -106,16 +111,19 @@ func (v View) GroupsOf(ctx context.Context, topic string) ([]string, error) {
 }
 
 // Group returns the status of a group that has committed offsets. It waits briefly while that is unknown.
-func (v View) Group(ctx context.Context, group string) (g lag.GroupStatus, ok bool) {
-	_ = call.Retry(ctx, call.Read, electionWait, func(bool) error { // g carries the outcome
-		g, ok = v.Monitor.Group(ctx, group)
+func (v View) Group(ctx context.Context, group string) (lag.GroupStatus, bool) {
+	deadline := time.Now().Add(moveWait)
+	for pause := 25 * time.Millisecond; ; pause = min(2*pause, 400*time.Millisecond) {
+		g, ok := v.Monitor.Group(ctx, group)
 		g = v.withoutHiddenTopics(ctx, g)
 		if g.CheckKnown() == nil {
 			v.completeEnds(ctx, group, g.Partitions)
 		}
-		return g.CheckKnown()
-	})
-	return g, ok
+		isFinal := g.CheckKnown() == nil || time.Until(deadline) < pause
+		if isFinal || !wait.Sleep(ctx, pause) {
+			return g, ok
+		}
+	}
 }
 
 // completeEnds takes from the group's description the ends that samples lack: those of partitions
