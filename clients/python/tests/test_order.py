@@ -92,6 +92,25 @@ class CallOrder(BrokerCase):
         self.assertEqual([record.value[0] for record in records], list(range(120)))
         self.assertLess(len(requests), 60)
 
+    def test_a_failing_call_retries_without_its_followers(self) -> None:
+        failed: list[bytes] = []
+
+        def fault(path: str, body: bytes) -> str | None:
+            if b"first" not in body or len(failed) == 3:
+                return None
+            failed.append(body)
+            return "503"
+
+        client = self.connect_async(self.proxy(fault))
+
+        async def main() -> None:
+            values = ["first", *["later"] * 20]
+            await asyncio.gather(*(client.produce(self.topic, v, key="a") for v in values))
+
+        asyncio.run(main())
+        self.assertEqual([b"later" in body for body in failed], [True, False, False])
+        self.assertEqual(self.stored(21), ["first", *["later"] * 20])
+
     def test_only_an_unresolved_call_holds_back_its_key(self) -> None:
         healed = threading.Event()
 

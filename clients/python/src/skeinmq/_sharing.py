@@ -51,6 +51,8 @@ class _Line:
     writes: OrderedDict["Write", None] = field(default_factory=OrderedDict)
     deadline: float = 0
     """None of them times out before this."""
+    is_failing: bool = False
+    """The first call has failed, and retries without the others, which can thus be canceled."""
 
     @property
     def first(self) -> "Write":
@@ -97,6 +99,7 @@ class _Lane:
         for key, line in write.lines.items():
             if line.first is write:
                 line.deadline = max(line.deadline, deadline)
+                line.is_failing = False
             del line.writes[write]
             if line.writes:
                 successors.append(line.first)
@@ -232,7 +235,9 @@ class _Load:
         while candidates:
             write = candidates.popleft()
             is_next = all(self._next_in(line) is write for line in write.lines.values())
-            if is_next and write in self._lane.behind and self.fits(write, follows=True):
+            is_held = any(line.is_failing for line in write.lines.values())
+            may_follow = is_next and not is_held and write in self._lane.behind
+            if may_follow and self.fits(write, follows=True):
                 self.ordered = True
                 candidates.extend(self._add(write))
 
@@ -407,6 +412,9 @@ class Sharer:
                     line.deadline = deadline
                 if len(load.writes) > 1:  # ending one by one, they would scatter their successors
                     lane.leave_lines(write)
+            else:
+                for line in write.lines.values():
+                    line.is_failing |= line.first is write
             write.request.deadline = write.renew()
 
     def _exchange(self, lane: _Lane, load: _Load) -> list[Outcome] | None:
