@@ -13,7 +13,7 @@ import (
 func TestUpgradeListsTheConfigsThatStartToApply(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t).Proxy()
-	const upgraded = "The cluster is at feature level 7.\n"
+	const upgraded = "The cluster is at feature level 8.\n"
 	if got := mustRun(t, b, "", "cluster", "upgrade", "--dry-run"); got != upgraded {
 		t.Errorf("at the latest level:\n%s", got)
 	}

@@ -23,9 +23,11 @@ const (
 	Level6
 	// Level7 adds the stored state and peer messages that docs/internals/formats.md marks with it.
 	Level7
+	// Level8 adds the stored state and peer messages that docs/internals/formats.md marks with it.
+	Level8
 
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level7
+	LatestLevel = Level8
 )
 
 // FeatureLevels is the upgrade state of one broker: Active <= Required <= Supported. The first
