@@ -46,6 +46,9 @@ type TopicConfig struct {
 	// RetainUnsettled makes retention wait for the topic's work queues (Q10). It needs Level6.
 	RetainUnsettled *bool `json:"retainUnsettled,omitempty" yaml:"retainUnsettled,omitempty"`
 
+	// KeepKeyOrder keeps the order of each key when partitions are added (T7). It needs Level8.
+	KeepKeyOrder *bool `json:"keepKeyOrder,omitempty" yaml:"keepKeyOrder,omitempty"`
+
 	// Kafka holds Kafka topic configs as a client wrote them: those without a field above (see Rules),
 	// and those whose field would read back differently. The map is immutable; the pointer keeps
 	// topics comparable.
@@ -130,6 +133,8 @@ type Topic struct {
 	ImportEnds *[]Offset `json:"importEnds,omitempty"`
 	// Margins is indexed by partition. Use MarginsOf and AddMargins.
 	Margins *[]Margins `json:"margins,omitempty"`
+	// KeyOrder is nil unless Config.KeepKeyOrder is or was on. Use Boundaries, KeyWaits and IsGrowing.
+	KeyOrder *KeyOrder `json:"keyOrder,omitempty"`
 }
 
 // Layout returns the placement of the topic's partitions and of their offset logs.

@@ -63,6 +63,7 @@ type TopicPatch struct {
 	LocalRetentionBytes Change[int64] `json:"localRetentionBytes,omitzero"`
 
 	RetainUnsettled Change[bool] `json:"retainUnsettled,omitzero"`
+	KeepKeyOrder    Change[bool] `json:"keepKeyOrder,omitzero"`
 
 	Kafka      map[string]*string `json:"kafka,omitempty"` // a nil value removes the config
 	Partitions int                `json:"-"`               // the new partition count, or 0
@@ -89,6 +90,7 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 		"localRetentionMs":    p.LocalRetentionMS.parse,
 		"localRetentionBytes": p.LocalRetentionBytes.parse,
 		"retainUnsettled":     p.RetainUnsettled.parse,
+		"keepKeyOrder":        p.KeepKeyOrder.parse,
 		"kafka":               func(_ string, b json.RawMessage) error { return json.Unmarshal(b, &p.Kafka) },
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
@@ -120,6 +122,7 @@ func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
 	p.LocalRetentionMS.apply(&c.LocalRetentionMS)
 	p.LocalRetentionBytes.apply(&c.LocalRetentionBytes)
 	p.RetainUnsettled.apply(&c.RetainUnsettled)
+	p.KeepKeyOrder.apply(&c.KeepKeyOrder)
 	kafka := map[string]string{}
 	maps.Copy(kafka, c.KafkaConfigs())
 	for name, changed := range map[string]bool{ // a new value replaces the old one's text
@@ -180,6 +183,7 @@ func (c TopicConfig) Over(defaults TopicConfig) TopicConfig {
 	orDefault(&c.LocalRetentionMS, defaults.LocalRetentionMS)
 	orDefault(&c.LocalRetentionBytes, defaults.LocalRetentionBytes)
 	orDefault(&c.RetainUnsettled, defaults.RetainUnsettled)
+	orDefault(&c.KeepKeyOrder, defaults.KeepKeyOrder)
 	orDefault(&c.Kafka, defaults.Kafka)
 	return c
 }
