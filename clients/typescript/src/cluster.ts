@@ -25,7 +25,7 @@ export interface ClientOptions {
   auth?: { user: string; password: string };
   /** How long a request is retried, up to 5 minutes. The default is 30 seconds. */
   timeoutMs?: number;
-  /** Makes all requests instead of node:http or the global fetch, for example to present a client certificate. */
+  /** Makes all requests instead of the package's own connections, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
   /**
    * Whether concurrent produce calls share requests. The default is true, unless the client or the program has

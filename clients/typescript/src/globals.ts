@@ -1,15 +1,48 @@
-// Detects a program's changes to Node's fetch, which node:http would bypass.
+// Detects a program's changes to fetch and node:http, such as mocks, tracing and proxies, which a faster
+// transport would bypass.
 //
 // They can precede the import of this package, so the defaults are recognized by their form. Anything
-// unfamiliar counts as a change, because fetch is always correct, only slower.
+// unfamiliar counts as a change, because the slower transport is always correct.
+
+import { type Agent, builtin, type Http } from "./node.js";
 
 const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
 const NODE_FETCH_SOURCE = /internal\/deps\/undici|lazyUndici/;
+/** The forms that some functions of node:http and node:https have, from Node 20 to 25. */
+const NODE_HTTP_SOURCES = [
+  /^function request\(url, options, cb\) \{\s+return new ClientRequest\(url, options, cb\);\s+\}$/,
+  /^function request\(\.\.\.args\) \{[^]+ options\._defaultAgent = module\.exports\.globalAgent;/,
+  /^function addRequest\([^]+ this\.freeSockets\[name\]/,
+  /^function addRequest\([^]+\[kPerRequestCheckServerIdentity\]/,
+  /^function connect\(\.\.\.args\) \{\s+const normalized = /,
+  /^function createConnection\([^]+ debug\(.(http )?createConnection/,
+];
+const DEFAULT_AGENT_OPTIONS: Record<string, unknown[]> = {
+  keepAlive: [true],
+  scheduling: ["lifo"],
+  timeout: [5000],
+  noDelay: [true],
+  path: [null],
+  defaultPort: [80, 443],
+  protocol: ["http:", "https:"],
+};
+const REQUEST_CHANNELS = ["request.created", "request.start", "request.error", "response.finish"];
+
+let requestChannels: { readonly hasSubscribers: boolean }[] | undefined;
 
 const verdicts = new WeakMap<object, boolean>();
 
+function sourceOf(candidate: object): string {
+  return typeof candidate === "function" ? Function.prototype.toString.call(candidate) : "";
+}
+
 function isNodeFetch(candidate: object): boolean {
-  return NODE_FETCH_SOURCE.test(Function.prototype.toString.call(candidate));
+  return NODE_FETCH_SOURCE.test(sourceOf(candidate));
+}
+
+function isNodeHttp(candidate: object): boolean {
+  const source = sourceOf(candidate);
+  return NODE_HTTP_SOURCES.some((form) => form.test(source));
 }
 
 function symbolField(owner: object, name: string): unknown {
@@ -29,8 +62,8 @@ function isPlainAgent(dispatcher: object): boolean {
   return Object.values(options).every((value) => value === undefined || value === Infinity);
 }
 
-function isChanged(name: string | symbol, isDefault: (value: object) => boolean): boolean {
-  const value = Reflect.get(globalThis, name) as object | undefined;
+function isChanged(owner: object, name: string | symbol, isDefault: (value: object) => boolean): boolean {
+  const value = Reflect.get(owner, name) as object | undefined;
   if (!value) return false;
   if (!verdicts.has(value)) verdicts.set(value, isDefault(value));
   return !verdicts.get(value);
@@ -38,5 +71,37 @@ function isChanged(name: string | symbol, isDefault: (value: object) => boolean)
 
 /** Reports whether the global fetch or its dispatcher differs from Node's default at this moment. */
 export function fetchIsCustomized(): boolean {
-  return isChanged("fetch", isNodeFetch) || DISPATCHERS.some((name) => isChanged(name, isPlainAgent));
+  if (isChanged(globalThis, "fetch", isNodeFetch)) return true;
+  return DISPATCHERS.some((name) => isChanged(globalThis, name, isPlainAgent));
+}
+
+function hasDefaultSettings({ keepAlive, maxSockets, maxTotalSockets, options }: Agent): boolean {
+  if (!keepAlive || maxSockets !== Infinity || maxTotalSockets !== Infinity) return false;
+  for (const name in options) {
+    const value = options[name];
+    if (value !== undefined && !DEFAULT_AGENT_OPTIONS[name]?.includes(value)) return false;
+  }
+  return true;
+}
+
+function agentIsCustomized({ Agent, globalAgent }: Http): boolean {
+  if (Object.getPrototypeOf(globalAgent) !== Agent.prototype) return true;
+  if (isChanged(globalAgent, "addRequest", isNodeHttp)) return true;
+  // The agent of node:https can have a method of its own, which calls that of node:http.
+  if (isChanged(builtin("http")?.Agent.prototype ?? {}, "addRequest", isNodeHttp)) return true;
+  if (isChanged(globalAgent, "createConnection", isNodeHttp)) return true;
+  return !hasDefaultSettings(globalAgent);
+}
+
+function requestsAreObserved(): boolean {
+  const prototype = builtin("http")?.ClientRequest?.prototype ?? {};
+  if (Object.hasOwn(prototype, "end")) return true; // Node's is inherited
+  const channels = builtin("diagnostics_channel");
+  requestChannels ??= channels && REQUEST_CHANNELS.map((name) => channels.channel(`http.client.${name}`));
+  return requestChannels?.some((channel) => channel.hasSubscribers) ?? true;
+}
+
+/** Reports whether node:http or node:https, or its global agent, differs from Node's default at this moment. */
+export function httpIsCustomized(http: Http): boolean {
+  return isChanged(http, "request", isNodeHttp) || agentIsCustomized(http) || requestsAreObserved();
 }

@@ -1,7 +1,9 @@
-// Single HTTP exchanges. In Node they use node:http, which takes far less CPU time than fetch.
+// Single HTTP exchanges. They use the cheapest of a socket, node:http and fetch that bypasses none of
+// the program's changes.
 
-import { fetchIsCustomized } from "./globals.js";
-import { builtin, type Http, type IncomingMessage } from "./node.js";
+import { Connection } from "./connections.js";
+import { fetchIsCustomized, httpIsCustomized } from "./globals.js";
+import { builtin, type Bytes, type Http, type IncomingMessage } from "./node.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -73,6 +75,8 @@ export const MAX_TIMEOUT_MS = 300_000;
 export const PROBLEM = "application/problem+json";
 export const BAD_CERTIFICATE = /CERT|^UNABLE_TO_VERIFY/;
 const NOT_CONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
+const NOT_PRINTABLE_ASCII = /[^ -~]/;
+const NEEDS_ESCAPING = /[^!-~]/;
 /** An upload shows no progress, so it gets the time that it needs at this rate. */
 export const SLOW_BYTES_PER_MS = 32;
 const TICK_MS = 100;
@@ -156,7 +160,8 @@ function httpModule(url: string): Http | undefined {
 
 /** Makes the next request to a URL open a connection. fetch has no such control over its pool. */
 export function closeIdleConnections(url: string): void {
-  const { hostname, port, protocol } = new URL(url);
+  const { hostname, origin, port, protocol } = new URL(url);
+  Connection.closeIdle(origin);
   const defaultPort = protocol === "https:" ? 443 : 80;
   const prefix = `${hostname.replace(/^\[|\]$/g, "")}:${port || defaultPort}:`;
   for (const [name, sockets] of Object.entries(httpModule(url)?.globalAgent.freeSockets ?? {})) {
@@ -164,11 +169,15 @@ export function closeIdleConnections(url: string): void {
   }
 }
 
-function decodeBody(chunks: Uint8Array[], encoding: string | undefined): string {
+function toResponse(status: number, headers: HttpResponse["headers"], chunks: Bytes[]): Outcome {
   const bytes = chunks.length > 1 ? builtin("buffer")?.Buffer.concat(chunks) : chunks[0];
-  if (!bytes) return "";
-  const compressed = encoding?.toLowerCase().endsWith("gzip");
-  return String(compressed ? builtin("zlib")?.gunzipSync(bytes) : bytes);
+  if (!bytes) return { status, headers, text: "" };
+  const compressed = headers["content-encoding"]?.toLowerCase().endsWith("gzip");
+  try {
+    return { status, headers, text: String(compressed ? builtin("zlib")?.gunzipSync(bytes) : bytes) };
+  } catch (cause) {
+    return noResponse(cause);
+  }
 }
 
 /** Never rejects. */
@@ -179,11 +188,60 @@ export function send(
   observer: Observer,
 ): Promise<Outcome> {
   const http = httpModule(url);
-  if (ownFetch || request.streaming || !http || fetchIsCustomized())
-    return sendWithFetch(url, request, ownFetch, observer);
+  const needsFetch = ownFetch || request.streaming || fetchIsCustomized();
+  if (needsFetch || !http) return sendWithFetch(url, request, ownFetch, observer);
 
-  return new Promise<Outcome>((resolve, reject) => {
-    const headers = { "User-Agent": USER_AGENT, "Accept-Encoding": "gzip", ...request.headers };
+  const headers = { "User-Agent": USER_AGENT, "Accept-Encoding": "gzip", ...request.headers };
+  const needsModule = httpIsCustomized(http) || NEEDS_ESCAPING.test(url);
+  const lines = needsModule ? undefined : headerLines(headers);
+  if (lines === undefined) return sendWithModule(http, url, request, headers, observer).catch(noResponse);
+  return sendOnSocket(http, url, request, lines, observer);
+}
+
+/** Returns undefined for a value that node:http must encode or reject. */
+function headerLines(headers: Record<string, string>): string | undefined {
+  let lines = "";
+  for (const name in headers) {
+    const value = headers[name];
+    if (typeof value !== "string" || NOT_PRINTABLE_ASCII.test(value)) return undefined;
+    lines += `${name}: ${value}\r\n`;
+  }
+  return lines;
+}
+
+function sendOnSocket(http: Http, url: string, request: Exchange, lines: string, observer: Observer): Promise<Outcome> {
+  return new Promise((resolve) => {
+    const pathStart = url.indexOf("/", "https://".length);
+    let connection: Connection;
+    try {
+      connection = Connection.take(http, url.slice(0, pathStart));
+    } catch (cause) {
+      return resolve(noResponse(cause));
+    }
+    const watchdog = new Watchdog(request, observer, (error) => connection.close(error));
+    watchdog.reusedConnection = connection.reused;
+    connection.send(request.method, url.slice(pathStart), lines, request.body, {
+      onData: () => watchdog.progress(),
+      onResponse: ({ status, headers, body }) => {
+        watchdog.stop();
+        resolve(toResponse(status, headers, body));
+      },
+      onError: (cause) => {
+        watchdog.stop();
+        resolve(noResponse(cause));
+      },
+    });
+  });
+}
+
+function sendWithModule(
+  http: Http,
+  url: string,
+  request: Exchange,
+  headers: Record<string, string>,
+  observer: Observer,
+): Promise<Outcome> {
+  return new Promise((resolve, reject) => {
     const outgoing = http.request(url, { method: request.method, headers });
     const fail = (error: unknown): void => {
       watchdog.stop();
@@ -194,26 +252,21 @@ export function send(
     watchdog.reusedConnection = outgoing.reusedSocket;
     outgoing.on("error", fail);
     outgoing.on("response", (incoming: IncomingMessage) => {
-      const chunks: Uint8Array[] = [];
+      const chunks: Bytes[] = [];
       watchdog.progress();
       incoming.on("error", fail);
-      incoming.on("data", (chunk: Uint8Array) => {
+      incoming.on("data", (chunk: Bytes) => {
         watchdog.progress();
         chunks.push(chunk);
       });
       incoming.on("end", () => {
         watchdog.stop();
-        try {
-          const text = decodeBody(chunks, incoming.headers["content-encoding"]);
-          resolve({ status: incoming.statusCode, headers: incoming.headers, text });
-        } catch (error) {
-          reject(error);
-        }
+        resolve(toResponse(incoming.statusCode, incoming.headers, chunks));
       });
     });
     // With a string, Node would encode the headers as UTF-8 too, and change an idempotency key.
     outgoing.end(request.body === undefined ? undefined : builtin("buffer")?.Buffer.from(request.body));
-  }).catch(noResponse);
+  });
 }
 
 async function sendWithFetch(

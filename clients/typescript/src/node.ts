@@ -10,16 +10,42 @@ export interface IncomingMessage extends Emitter {
   headers: Record<string, string | undefined>;
 }
 
+/** A Buffer. */
+export interface Bytes {
+  readonly length: number;
+  indexOf(text: string, start: number, encoding: "latin1"): number;
+  subarray(start: number, end: number): Bytes;
+  toString(encoding?: "latin1", start?: number, end?: number): string;
+}
+
+export interface Socket extends Emitter {
+  readonly writableLength: number;
+  write(text: string): void;
+  setNoDelay(enable: boolean): void;
+  setKeepAlive(enable: boolean, delayMs: number): void;
+  setTimeout(ms: number): void;
+  ref(): void;
+  unref(): void;
+  destroy(): void;
+}
+
+export interface Agent {
+  options?: Record<string, unknown>;
+  /** By a name that starts with "HOST:PORT:". */
+  freeSockets?: Record<string, { destroy(): void }[]>;
+  keepAlive: boolean;
+  maxSockets: number;
+  maxTotalSockets: number;
+  createConnection(options: object): Socket;
+  getName(options: object): string;
+}
+
 export interface Http {
-  request(
-    url: string,
-    options: object,
-  ): Emitter & { reusedSocket: boolean; end(body?: Uint8Array): void; destroy(): void };
-  globalAgent: {
-    options?: Record<string, unknown>;
-    /** By a name that starts with "HOST:PORT:". */
-    freeSockets?: Record<string, { destroy(): void }[]>;
-  };
+  request(url: string, options: object): Emitter & { reusedSocket: boolean; end(body?: Bytes): void; destroy(): void };
+  globalAgent: Agent;
+  Agent: { prototype: object };
+  /** Only in node:http. */
+  ClientRequest?: { prototype: object };
 }
 
 export interface Thread extends Emitter {
@@ -36,12 +62,13 @@ export interface AsyncHooks {
 
 interface Modules {
   async_hooks: AsyncHooks;
-  buffer: { Buffer: { from(text: string): Uint8Array; concat(chunks: Uint8Array[]): Uint8Array } };
+  buffer: { Buffer: { from(text: string): Bytes; concat(chunks: Bytes[]): Bytes; byteLength(text: string): number } };
+  diagnostics_channel: { channel(name: string): { readonly hasSubscribers: boolean } };
   http: Http;
   https: Http;
   os: { hostname(): string };
   worker_threads: { Worker: new (source: string, options: object) => Thread };
-  zlib: { gunzipSync(bytes: Uint8Array): Uint8Array };
+  zlib: { gunzipSync(bytes: Bytes): Bytes };
 }
 
 interface Process {

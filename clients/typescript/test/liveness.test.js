@@ -74,7 +74,7 @@ within(5000, "the outcome of an abandoned request stays unknown", async () => {
   await Promise.all([2, 3].map((value) => assert.rejects(client.produce("t", value), OutcomeUnknown)));
 });
 
-for (const [name, ownFetch] of Object.entries({ "node:http": undefined, fetch })) {
+for (const [name, ownFetch] of Object.entries({ sockets: undefined, fetch })) {
   within(5000, `a silent broker is left, with ${name}`, async () => {
     const urls = [await serve(() => {}), await serve((_, response) => response.end(STORED))];
     const { offset } = await inOrder(urls, { fetch: ownFetch }).produce("t", 1);
