@@ -302,7 +302,11 @@ func TestManyTopics(t *testing.T) {
 	t.Parallel()
 	w := newTestBroker(t)
 	value := offsets.AppendEntry(nil, offsets.Entry{Offset: 1, Version: 1, Reason: offsets.ByPoll, Member: "c"})
-	for i := range 5000 {
+	topics := 5000
+	if testing.Short() { // under the race detector
+		topics = 500
+	}
+	for i := range topics {
 		topic := w.topics.Create(fmt.Sprintf("topic-%d", i), 24)
 		w.logs.Add(topic.Log(0), recordbatch.Record{Value: []byte("x")}, recordbatch.Record{Value: []byte("y")})
 		w.logs.Add(topic.Log(0).Positions(), recordbatch.Record{Key: []byte("g"), Value: value})
@@ -312,7 +316,7 @@ func TestManyTopics(t *testing.T) {
 		t.Errorf("%d reads and %d topics loaded at the start", reads, len(w.s.store.LoadedTopics()))
 	}
 	groups := listGroups(t, w.s)
-	if len(groups) != 1 || groups[0].Name != "g" || groups[0].Lag != 5000 || len(groups[0].Topics) != 5000 {
+	if len(groups) != 1 || groups[0].Name != "g" || int(groups[0].Lag) != topics || len(groups[0].Topics) != topics {
 		t.Errorf("groups: %d, %+v", len(groups), groups[0].Lag)
 	}
 	reads, _ := w.logs.Counts()
