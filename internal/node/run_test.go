@@ -36,7 +36,11 @@ func TestStopWhileStarting(t *testing.T) {
 // more: it could never take part in all of its ranges again.
 func TestLostDatabaseInACluster(t *testing.T) {
 	dir := t.TempDir()
-	store, err := data.Open(data.Config{Dir: filepath.Join(dir, "data"), KV: memfs.NewKV(memfs.New(1, 1<<30))})
+	store, err := data.Open(data.Config{
+		Dir:          filepath.Join(dir, "data"),
+		KV:           memfs.NewKV(memfs.New(1, 1<<30)),
+		ReserveBytes: 16 << 20, // the default is a share of the disk, which may be nearly full
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
