@@ -22,7 +22,6 @@ import (
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/consumingtest"
-	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -43,7 +42,7 @@ type testConfig struct {
 
 	// These hide the fields of the same name above.
 	Topics interface {
-		offsets.Topics
+		Topics
 		clusterview.Topics
 	}
 	Logs   Logs

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
@@ -25,7 +26,7 @@ type Config struct {
 	Cluster     *clusterview.View
 	Ring        groupadmin.Ring
 	Reads       *read.Service
-	Topics      offsets.Topics
+	Topics      Topics
 	Logs        Logs
 	Appender    offsets.Appender
 	KV          offsets.KV // keys begin with p/, r/, a/ or o/
@@ -88,6 +89,12 @@ type Forwarder interface {
 	Poll(ctx context.Context, to topology.Ordinal, r core.PollRequest, reserve func(bytes int) error) (core.PollResult, error)
 	Commit(ctx context.Context, to topology.Ordinal, r core.CommitRequest) (rejected []string, err error)
 	Nack(ctx context.Context, to topology.Ordinal, consumer core.Consumer, r core.NackRequest) error
+}
+
+// Topics is the topic catalog.
+type Topics interface {
+	offsets.Topics
+	keyorder.Topics
 }
 
 // Logs is the record store.

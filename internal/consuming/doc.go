@@ -24,6 +24,7 @@
 //	redelivery   due retries; it writes dead letters with package deadletter
 //	groupstate   settings, accounting and expiry
 //	offsets      storage of committed offsets and retries
+//	keyorder     the waits of partitions after a growth
 //	assign       assignment of partitions to members
 //	read         reads without a group, on top of package fetch
 //	clusterview  topics, leaders and calls to peers

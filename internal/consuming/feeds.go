@@ -68,10 +68,13 @@ func (fi *feedIndex) markNonEmpty(f *feed, t topology.Topic) {
 }
 
 // retriesDue wakes the group's consumers of the partition.
-func (fi *feedIndex) retriesDue(w offsets.RetryQueue) {
-	for _, f := range fi.byTopic.of(w.Log.Source.Topic) {
-		if f.sub.group.name == w.Group {
-			f.advanced(w.Log.Source.Partition)
+func (fi *feedIndex) retriesDue(w offsets.RetryQueue) { fi.wakeGroup(w.Log.Source, w.Group) }
+
+// wakeGroup makes the group's consumers of a partition read it again.
+func (fi *feedIndex) wakeGroup(log topology.LogID, group string) {
+	for _, f := range fi.byTopic.of(log.Topic) {
+		if f.sub.group.name == group && int(log.Partition) < len(f.watching) {
+			f.advanced(log.Partition)
 		}
 	}
 }
@@ -79,6 +82,7 @@ func (fi *feedIndex) retriesDue(w offsets.RetryQueue) {
 // attach binds sub to t, or extends it to added partitions, and starts notifying it.
 func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Topic) {
 	g := sub.group
+	fi.keyOrder.Forget(t.ID, g.name) // the group may have been deleted while it had no members
 	g.mu.Lock()
 	if g.subs[sub.name] != sub {
 		g.mu.Unlock()

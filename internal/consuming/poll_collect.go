@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -171,6 +172,10 @@ func (c *collector) fail(err error) {
 		c.full = true
 		return
 	}
+	if errors.Is(err, keyorder.ErrUnknown) {
+		c.notLed = err
+		return
+	}
 	if isTransient(err) && !c.dp.cluster.IsSoleReplica() {
 		c.notLed = err
 		return
@@ -254,6 +259,7 @@ type readProgress struct {
 	removed data.OffsetRange // unread records that retention has deleted; may be empty
 	failed  bool             // there may be more, but it cannot be read
 	skipped bool             // markers or aborted batches were read
+	waits   bool             // the record at next waits for other partitions (T9)
 
 	retries []readRetry
 	more    bool // more retries are due
@@ -295,6 +301,12 @@ func (c *collector) fill(ctx context.Context, cl *claim, log topology.LogID, t *
 	for n := 0; n < maxSkips || n < maxCompactedSkips && t.records == 0 && cl.topic.MaySkipOffsets(); n++ {
 		if t.next == c.dp.cfg.Logs.Info(log).HighWatermark {
 			return nil
+		}
+		if len(cl.topic.Boundaries()) > 0 { // this only saves a read; readLog enforces the limit
+			_, err := c.keyOrderLimit(ctx, log, t)
+			if err != nil || t.waits {
+				return err
+			}
 		}
 		if more, err := c.readOnce(ctx, cl, log, t); !more || err != nil {
 			return err
@@ -351,14 +363,24 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 	return whole && wantsMore && hasSpace && t.next != before, nil
 }
 
-// readLog returns the next batches of a claim.
+// readLog returns the next batches of a claim, up to the limit of key order. It checks that after the
+// read, because the topic can grow at any time.
 func (c *collector) readLog(ctx context.Context, cl *claim, log topology.LogID, t *readProgress) (fetch.Result, error) {
 	if c.work.CatchUp && t.many {
 		if r, ok := c.dp.reader.Locate(c.body, log, t.next, c.records, c.turnBytes(t)); ok {
-			return r, nil
+			limit, err := c.keyOrderLimit(ctx, log, t)
+			if err != nil || r.Next <= limit {
+				return r, err
+			}
 		}
 	}
-	return c.dp.reader.Read(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t), &c.slot)
+	r, err := c.dp.reader.Read(ctx, c.work, &cl.topic, cl.partition, t.next, c.readBytes(t), &c.slot)
+	if err != nil {
+		return r, err
+	}
+	limit, err := c.keyOrderLimit(ctx, log, t)
+	cutAt(&r, t.next, limit)
+	return r, err
 }
 
 // readBytes estimates the read size that fills the rest of the turn.
@@ -570,10 +592,12 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 		c.ses.signal()
 		return
 	}
+	cur.waits = t.waits
 	if t.removed.From < t.removed.To {
 		c.recordRemoved(cl, t.removed)
 	}
-	if t.next != end || t.failed || t.more {
+	hasRecords := t.next != end && !t.waits // a partition that waits is woken, and needs no share of responses
+	if hasRecords || t.failed || t.more {
 		cl.feed.set(cl.partition)
 	}
 	if len(t.retries) > 0 {

@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/consuming/redelivery"
@@ -35,6 +36,7 @@ type env struct {
 	reader   *fetch.Reader
 	ledger   *groupstate.Ledger
 	settings *groupstate.Settings
+	keyOrder *keyorder.Gate
 	calls    peerCalls
 }
 
@@ -88,6 +90,7 @@ func New(cfg Config) (*Service, error) {
 	// Each component uses only earlier ones, except that event ids lead back to their stream.
 	s.assigner = &assigner{env: e, assign: assign.Partitions}
 	s.feeds = &feedIndex{env: e, rebind: make(chan struct{}, 1)}
+	e.keyOrder = s.newKeyOrder(calls)
 	s.commits = &committer{env: e}
 	s.probes = &prober{env: e, assigner: s.assigner, commits: s.commits}
 	s.members = &membership{
@@ -117,7 +120,7 @@ func New(cfg Config) (*Service, error) {
 	}
 	s.Admin = groupadmin.New(groupadmin.Config{
 		Cluster: cfg.Cluster, Ring: cfg.Ring, Calls: calls, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
-		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
+		KeyOrder: e.keyOrder, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
 	})
 	s.expiry = state.Expirer(s.members)
 	s.Streamer = &Streamer{
@@ -167,6 +170,7 @@ func (s *Service) Run(ctx context.Context) error {
 	spreading.Go(func() { s.ledger.Run(ctx) })
 	spreading.Go(func() { s.blocked.Run(ctx) })
 	defer spreading.Wait()
+	defer s.keyOrder.Close()
 	sweep := time.NewTicker(sweepInterval)
 	defer sweep.Stop()
 	unbind := time.NewTicker(unbindInterval)

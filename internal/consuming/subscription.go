@@ -59,6 +59,7 @@ type cursor struct {
 	epoch     uint64           // incremented by each rewind, which invalidates earlier deliveries
 	version   topology.Version // generation in which it was created
 	stored    bool             // the group has a stored offset
+	waits     bool             // the last read found that other partitions must be finished first (T9)
 
 	retries map[topology.Offset]*offsets.Retry // in flight to holder, as last delivered; may be nil
 

@@ -246,7 +246,9 @@ func (pb *prober) nextProbe(ses *session) *probe {
 			if r := pb.dueSuspect(l, group, now); r != nil {
 				return &probe{sub: sub, partition: p, records: 1, retry: r}
 			}
-			if size := l.ProbeSize(group); size > 0 {
+			// A probe that waited for other partitions would keep the member from finishing them.
+			waits := sub.cursors[p] != nil && sub.cursors[p].waits
+			if size := l.ProbeSize(group); size > 0 && !waits {
 				return &probe{sub: sub, partition: p, records: size}
 			}
 		}

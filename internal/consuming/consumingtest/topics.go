@@ -93,6 +93,11 @@ func (f *Topics) Find(_ context.Context, name string) (topology.Topic, error) {
 	return topology.Topic{}, fmt.Errorf("%w: %q", topology.ErrUnknownTopic, name)
 }
 
+// Current implements keyorder.Topics.
+func (f *Topics) Current(ctx context.Context, name string) (topology.Topic, error) {
+	return f.Find(ctx, name)
+}
+
 // FindPartition implements core.PartitionFinder.
 func (f *Topics) FindPartition(_ context.Context, t topology.Topic, p topology.Partition) (topology.Topic, error) {
 	if current, ok := f.ByID(t.ID); ok && int(p) >= t.Partitions {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -30,6 +31,7 @@ type Config struct {
 	Store      *offsets.Store
 	State      *groupstate.State
 	Members    Members
+	KeyOrder   *keyorder.Gate
 	MaxRetries int // pending retries per group and partition
 	Now        func() time.Time
 	Logger     zerolog.Logger
@@ -81,6 +83,7 @@ type Admin struct {
 	ends        call.Query[[]uuid.UUID, []topicBounds]
 	seek        call.Call[seekCall, []topology.PositionChange]
 	previewSeek call.Call[seekCall, []topology.PositionChange] // a dry run, which an older broker would execute as a seek
+	holdOrder   call.Query[keyorder.Hold, call.None]
 	deleteGroup call.Call[string, call.None]
 	deleteTopic call.Call[groupTopic, bool]
 	redeliver   call.Call[redeliverCall, call.None]
@@ -96,6 +99,7 @@ func New(cfg Config) *Admin {
 	ad.ends = call.NewQuery(cfg.Calls, "consumers/ends", cfg.Ring, call.Lease, ad.handleEnds).WithTimeout(timeout)
 	ad.seek = call.New(cfg.Calls, "consumers/seek", ad.handleSeek)
 	ad.previewSeek = call.New(cfg.Calls, "consumers/preview-seek", ad.handleSeek)
+	ad.holdOrder = call.NewQuery(cfg.Calls, "consumers/hold-order", cfg.Ring, call.Lease, cfg.KeyOrder.ApplyHold).WithTimeout(timeout)
 	ad.deleteGroup = call.New(cfg.Calls, "consumers/delete", ad.handleDeleteGroup)
 	ad.deleteTopic = call.New(cfg.Calls, "consumers/delete-topic", ad.handleDeleteTopic)
 	ad.redeliver = call.New(cfg.Calls, "consumers/redeliver", ad.handleRedeliver)

@@ -40,6 +40,9 @@ func (v *groupView) partitions() []topology.GroupPartition {
 				view.Committed = &pos.Offset
 				view.End, view.Lag = info.EndFor(pos.Offset), info.Lag(pos.Offset, t.MarginsOf(p))
 			}
+			if view.Lag > 0 {
+				view.WaitsFor = v.waits(&t, p, max(pos.Offset, info.Start))
+			}
 			if stored {
 				updated := time.UnixMilli(pos.Timestamp).UTC()
 				view.Updated = &updated
@@ -48,6 +51,16 @@ func (v *groupView) partitions() []topology.GroupPartition {
 		}
 	}
 	return list
+}
+
+// waits returns the unfinished records that precede those of p at an offset (T9).
+func (v *groupView) waits(t *topology.Topic, p topology.Partition, at topology.Offset) topology.Waits {
+	return t.WaitsAt(p, at).Unfinished(func(records topology.PartitionEnd) bool {
+		info, _ := v.ends.of(t, records.Partition)
+		next := max(v.at[t.Log(records.Partition)].Offset, info.Start)
+		onlyMarkersRemain := next >= info.Visible && info.Stable >= records.End
+		return next >= records.End || onlyMarkersRemain
+	})
 }
 
 // Group describes a group's members and its progress on every topic that it subscribes to or has
@@ -74,6 +87,9 @@ func (ad *Admin) Group(ctx context.Context, name string) (none topology.GroupDet
 		v.hasOffsets[p.Topic.Name] = true
 	}
 	for _, t := range live.Topics {
+		if current, exists := ad.cfg.Cluster.Topics.ByID(t.ID); exists {
+			t.KeyOrder = current.KeyOrder // boundaries go without notice to the subscription
+		}
 		v.topics[t.Name] = t
 	}
 	topics := slices.Collect(maps.Values(v.topics))

@@ -28,6 +28,7 @@ type Progress struct {
 	Retries   int             // records that await redelivery
 	Failures  offsets.Failures
 	Overrun   topology.Overrun // the latest
+	Ordered   bool             // the partition may wait for others (T9), which those of a Kafka group never do
 }
 
 // progressReloads is how many calls of Progress load all offsets after a leadership change. One is
@@ -116,6 +117,7 @@ func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string,
 			progress := Progress{
 				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
 				Start: info.Start, End: info.HighWatermark, Stable: stable[p], Member: member, Owner: owner,
+				Ordered: len(now.Boundaries()) > 0,
 			}
 			if stored || omitsZeroOffsets {
 				progress.Overrun = topology.OverrunOf(pos.Offset, info.Start, 0, pos.Overrun)

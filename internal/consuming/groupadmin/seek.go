@@ -9,8 +9,11 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -33,7 +36,21 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 	if err != nil {
 		return nil, err
 	}
+	if len(t.Boundaries()) > 0 && !r.DryRun {
+		hold := keyorder.Hold{Group: group, Topic: t.ID, Seek: uuid.New()}
+		defer ad.releaseOrder(ctx, t, hold)
+		held := ad.holdOrder.Gather(ctx, call.PartitionsOf(t), hold, ad.cfg.Cluster.RetryTimeout)
+		if err := held.Err(); err != nil {
+			return nil, fmt.Errorf("seek on %s, which keeps key order: %w", t.Name, err)
+		}
+	}
 	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal})
+}
+
+// releaseOrder ends the hold of a seek. At a leader that misses the call, the hold expires.
+func (ad *Admin) releaseOrder(ctx context.Context, t topology.Topic, hold keyorder.Hold) {
+	hold.Release = true
+	ad.holdOrder.Gather(context.WithoutCancel(ctx), call.PartitionsOf(t), hold, 0)
 }
 
 // seekCall is a seek on partitions that the receiver leads.

@@ -297,6 +297,14 @@ func (l *Log) Durable() map[string]Entry {
 	return maps.Clone(l.entries)
 }
 
+// DurableOffset returns an offset of group that no failover can lower, or 0 if it has none.
+func (l *Log) DurableOffset(group string) topology.Offset {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	latest, _ := l.getLocked(group) // lower after a seek back
+	return min(l.entries[group].Offset, latest.Offset)
+}
+
 // dropPassed drops the settled retries and the suspects that a new committed offset has passed. A seek
 // or the group's deletion drops all of them, the hold and the failure counts. The caller holds mu.
 func (l *Log) dropPassed(group string, c *Change) {

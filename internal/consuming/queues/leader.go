@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/metric"
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/queues/dispatch"
 	"github.com/skeinmq/skein/internal/consuming/queues/history"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
@@ -27,6 +28,7 @@ type Leader struct {
 	dispatcher *dispatch.Dispatcher // shared with the Service, so that all receivers wait in one line
 	rotations  rotations
 	rates      *ratelimit.Gate
+	keyOrder   *keyorder.Gate
 	pulls      singleflight.Group
 	opened     atomic.Pointer[openedRanges]
 	unfinished chan struct{} // wakes maintain

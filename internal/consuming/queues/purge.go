@@ -191,6 +191,8 @@ func (p *purgeResult) addStep(ctx context.Context, reader *jobReader, options le
 		}
 	}
 
+	limit, _ := reader.cursor.leader.keyOrderLimit(ctx, reader.pt, reader.definition, p.Next) // 0 if unknown
+	options.BeyondLimit = page.To > limit
 	var counts topology.Purge
 	var rejected error
 	err = reader.with(ctx, func(q *ledger.Queue) { counts, rejected = q.Purge(page, options) })

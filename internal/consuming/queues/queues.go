@@ -148,6 +148,7 @@ func New(cfg Config) *Service {
 		Start: s.tasks.start, Stopping: s.tasks.ctx.Done(), Registerer: cfg.Registerer,
 	})
 	ld.dispatcher = s.dispatcher
+	ld.keyOrder = ld.newKeyOrder(set)
 	pr.calls = calls{
 		Set:     set,
 		change:  call.New(set, "queues/change", co.handleChange).WithTimeout(call.Timeout + leaderWait),
@@ -190,5 +191,6 @@ func (s *Service) Run(ctx context.Context) error {
 	}
 	s.tasks.end()
 	s.Leader.rates.Close()
+	s.Leader.keyOrder.Close()
 	return nil
 }

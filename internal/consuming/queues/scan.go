@@ -66,8 +66,11 @@ func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Que
 		if page, again = nil, nil; plan.Rescan >= 0 {
 			again, rescanErr = c.page(ctx, plan.Definition, plan.Rescan, plan.Next, 4*ledger.MaxPage)
 		}
+		waits := false // for other partitions
 		if plan.Short > 0 && plan.Room > 0 {
-			if end := c.end(ctx, plan.Next); end > plan.Next {
+			var end topology.Offset
+			end, waits, err = c.scanEnd(ctx, &plan)
+			if end > plan.Next {
 				size = min(plan.Room, max(plan.Short, 8*size)) // filters, delays and keys pass over records
 				page, err = c.page(ctx, plan.Definition, plan.Next, end, size)
 				if plan.MaxPerKey > 0 && end-plan.Next > ledger.MaxPage {
@@ -80,11 +83,26 @@ func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Que
 		case len(plan.Ready) > 0:
 			return plan, false, nil
 		default: // free memory and the end of an open transaction mark nothing
-			hasMore := plan.Overdue || c.leader.cfg.Records.HighWatermark(c.pt.log) > plan.Next
+			hasRecords := !waits && c.leader.cfg.Records.HighWatermark(c.pt.log) > plan.Next
+			hasMore := plan.Overdue || hasRecords
 			blocked := plan.Short > 0 && hasMore
 			return plan, err == nil && !blocked, err
 		}
 	}
+}
+
+// scanEnd returns how far a queue may examine records now. waits means that the next one must follow
+// the jobs of other partitions (T9). The feed is then marked later.
+func (c *cursor) scanEnd(ctx context.Context, plan *ledger.Plan) (end topology.Offset, waits bool, _ error) {
+	end = c.end(ctx, plan.Next)
+	if end <= plan.Next {
+		return end, false, nil
+	}
+	limit, err := c.leader.keyOrderLimit(ctx, c.pt, plan.Definition, plan.Next)
+	if err != nil {
+		return plan.Next, false, err
+	}
+	return min(end, limit), limit <= plan.Next, nil
 }
 
 // end returns where a committed read from next stops. Two followers form a quorum, so a producer can

@@ -166,6 +166,9 @@ func (pr *peers) describe(ctx context.Context, name string) (status topology.Que
 		return status, err
 	}
 	found, err := pr.inspectQueue(ctx, d, inspectRequest{})
+	if err == nil && d.Ordering == topology.OrderingKey {
+		pr.describeWaits(found.Partitions)
+	}
 	status.Queue, status.Partitions, status.Members = d.Queue, found.Partitions, found.Members
 	for i := range found.Partitions {
 		status.Add(&found.Partitions[i].QueueCounts)

@@ -64,6 +64,8 @@ type GroupPartition struct {
 	Updated   *time.Time  `json:"updated"`   // when Committed was stored
 	DeadLetterStatus
 	Queue *QueuePartition `json:"queue,omitempty"` // set for a work queue
+	// WaitsFor names the records that the group must finish before this partition continues (T9).
+	WaitsFor Waits `json:"waitsFor,omitempty"`
 }
 
 // DeadLetterStatus reports the dead letters of a group on one partition that could not be written.

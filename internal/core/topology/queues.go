@@ -354,6 +354,8 @@ type QueuePartition struct {
 	BacklogFull bool `json:"backlogFull,omitempty"`
 	// LastReceive is when a worker last asked the partition's leader for records.
 	LastReceive time.Time `json:"lastReceive,omitzero"`
+	// WaitsFor names the jobs that the queue must finish before this partition continues (T9).
+	WaitsFor Waits `json:"waitsFor,omitempty"`
 }
 
 // QueueStatus is a queue with its counts.

@@ -77,7 +77,7 @@ func (a Admin) DescribeGroup(ctx context.Context, c core.Caller, name string) (t
 		}
 		d.Partitions = append(d.Partitions, topology.GroupPartition{
 			Topic: p.Topic, Partition: p.Partition, Token: t.PartitionToken(p.Partition), Committed: &p.Start, Start: p.LogStart, End: p.End, Lag: p.Backlog,
-			Retries: int(p.Retrying), DeadLetterStatus: p.DeadLetterStatus, Queue: &p,
+			Retries: int(p.Retrying), DeadLetterStatus: p.DeadLetterStatus, Queue: &p, WaitsFor: p.WaitsFor,
 		})
 	}
 	return d, err

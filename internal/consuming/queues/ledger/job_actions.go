@@ -107,6 +107,8 @@ func (q *Queue) RetryDead(records []Seen) []error {
 type PurgeOptions struct {
 	Scheduled bool `json:"scheduled,omitempty"` // also those whose delay has not ended
 	DryRun    bool `json:"dryRun,omitempty"`
+	// BeyondLimit means that the page has jobs that wait for other partitions, and must get no entry (T9).
+	BeyondLimit bool `json:"-"`
 }
 
 // Purge cancels the jobs of p that are not running. Of a job that has an entry, p needs only the offset.
@@ -151,7 +153,8 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 	for _, r := range victims {
 		q.cancel(r)
 	}
-	if room, _ := q.capacity.room(); int64(room) >= counts.Scheduled {
+	room, _ := q.capacity.room()
+	if int64(room) >= counts.Scheduled && !options.BeyondLimit {
 		q.Examine(p) // so that the marks can be forgotten, and the counts are exact
 	}
 	return counts, nil

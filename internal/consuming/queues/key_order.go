@@ -1,0 +1,80 @@
+package queues
+
+import (
+	"context"
+
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// This file connects queues with key order to package keyorder (T9). The scan stops at a partition's
+// limit, so later jobs get no entry. A queue has finished the jobs below its stored floor.
+
+// newKeyOrder returns the gate of all queues, and adds its query to calls.
+func (ld *Leader) newKeyOrder(calls *call.Set) *keyorder.Gate {
+	var finished call.Query[keyorder.Query, []topology.PartitionEnd]
+	gate := keyorder.New(keyorder.Config{
+		Topics: ld.cfg.Topics, Lead: ld.cfg.Cluster.Lead, HasFinished: ld.hasFinished, Wake: ld.feeds.mark,
+		Ask: func(ctx context.Context, want call.Want, q keyorder.Query) call.Gathered[[]topology.PartitionEnd] {
+			return finished.Gather(ctx, want, q, 0)
+		},
+	})
+	finished = call.NewQuery(calls, "queues/finished", ld.cfg.Ring, call.InternalLogs, gate.Report).WithTimeout(keyorder.QueryTimeout)
+	return gate
+}
+
+// hasFinished implements keyorder.Config.HasFinished. A ledger with an older revision may still have
+// the state from before a seek, or that of a deleted queue with the same name.
+func (ld *Leader) hasFinished(ctx context.Context, queue keyorder.Reader, t *topology.Topic, jobs topology.PartitionEnd) (finished bool) {
+	pt, err := ld.openServed(t, jobs.Partition)
+	if err != nil {
+		return false
+	}
+	start := ld.cfg.Records.Info(pt.log).Start
+	_ = pt.with(ctx, queue.Name, func(q *ledger.Queue) { // without the ledger, nothing is finished
+		finished = q.Revision >= queue.Revision && max(q.DurableFloor(), start) >= jobs.End
+	})
+	return finished
+}
+
+// keyOrderLimit returns the first offset of a partition that a queue must not examine yet. It covers
+// the records that were written before the call.
+func (ld *Leader) keyOrderLimit(ctx context.Context, pt *partition, d *ledger.Definition, from topology.Offset) (topology.Offset, error) {
+	if d.Ordering != topology.OrderingKey {
+		return keyorder.NoLimit, nil
+	}
+	return ld.keyOrder.Limit(ctx, keyorder.Reader{Name: d.Name, Revision: d.Revision}, pt.log, from)
+}
+
+// waitsForOthers reports whether the unsettled jobs of a partition all lie beyond its limit.
+func (ld *Leader) waitsForOthers(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, status *topology.QueuePartition) bool {
+	if status.Backlog == 0 || len(t.Boundaries()) == 0 {
+		return false
+	}
+	limit, err := ld.keyOrderLimit(ctx, pt, d, status.Start)
+	return err == nil && limit <= status.Start
+}
+
+// describeWaits sets WaitsFor in all partitions of a queue with key order.
+func (pr *peers) describeWaits(partitions []topology.QueuePartition) {
+	type name struct {
+		topic     string
+		partition topology.Partition
+	}
+	floors := map[name]topology.Offset{}
+	for _, p := range partitions {
+		floors[name{p.Topic, p.Partition}] = p.Start
+	}
+	for i := range partitions {
+		p := &partitions[i]
+		t, exists := pr.cfg.Topics.Lookup(p.Topic)
+		if !exists || p.Backlog == 0 {
+			continue
+		}
+		p.WaitsFor = t.WaitsAt(p.Partition, p.Start).Unfinished(func(jobs topology.PartitionEnd) bool {
+			return floors[name{p.Topic, jobs.Partition}] >= jobs.End
+		})
+	}
+}
