@@ -5612,6 +5612,7 @@ components:
         retentionUsed: { type: number, minimum: 0, description: "Share of `retentionMs` or `retentionBytes` that a consumer group's oldest unread record has used. From 0.8, the status is at least WARN." }
         retention: { type: number, minimum: 0, maximum: 1, description: "Fraction of retained records that are unconsumed. Near 1, retention may delete records before they are read." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue. The offsets of its window count acknowledged records." }
+        waitsFor: { $ref: "#/components/schemas/Waits" }
         window:
           type: array
           description: Recent commits, oldest first. Times are in milliseconds since the epoch. A lag of -1 means unknown.
@@ -5665,6 +5666,17 @@ components:
         pattern: { type: string, description: The subscription pattern of a member of the consumer protocol. }
         away: { type: boolean, description: "A static member of the consumer protocol has stopped, and keeps its partitions until its session expires." }
       additionalProperties: false
+    Waits:
+      type: array
+      maxItems: 16
+      description: "With `keepKeyOrder`, the partitions that must be finished below `end` before this one continues. Only the first 16 are listed."
+      items:
+        type: object
+        required: [partition, end]
+        properties:
+          partition: { type: integer, minimum: 0 }
+          end: { $ref: "#/components/schemas/Offset" }
+        additionalProperties: false
     GroupPartition:
       type: object
       required: [topic, partition, token, committed, start, end, lag, retries, owner, updated]
@@ -5683,6 +5695,7 @@ components:
         stuckDeadLetters: { type: integer, minimum: 1, description: Dead letters that could not be written yet. They are included in retries. }
         deadLetterError: { type: string, description: Why the last attempt to write a stuck dead letter failed. }
         queue: { $ref: "#/components/schemas/QueuePartition", description: "Present for a work queue, whose lowest unsettled offset is `committed`." }
+        waitsFor: { $ref: "#/components/schemas/Waits" }
         owner: { type: string, description: "The assigned member, or empty if unassigned." }
         updated:
           description: When the offset was committed.
@@ -5851,6 +5864,7 @@ components:
             retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
             backlogFull: { type: boolean, description: "The records from `start` on exceed `retentionBytes`, so producers get 507." }
             lastReceive: { $ref: "#/components/schemas/Time" }
+            waitsFor: { $ref: "#/components/schemas/Waits" }
     QueueStatus:
       allOf:
         - $ref: "#/components/schemas/Queue"

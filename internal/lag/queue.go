@@ -42,6 +42,8 @@ type queueState struct {
 	died  time.Time // when Dead last grew
 	idle  time.Time // when workers last had nothing to do, or else the first sample
 	dead  int64     // dead letters since acknowledgements last outnumbered them, less the resolved ones
+
+	advanced time.Time // when Start last changed, or the partition had nothing unfinished
 }
 
 func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
@@ -76,7 +78,11 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 			q.dead = max(0, q.dead-resolved)
 		}
 	}
+	if q.advanced.IsZero() || o.Start != q.Start || q.Start >= q.End {
+		q.advanced = o.At
+	}
 	q.QueueSample = *o
+	p.follows = o.WaitsFor
 	// Workers that wait for the rate have nothing to acknowledge.
 	workersIdle := o.Backlog == 0 || o.Limit == topology.LimitRate && o.Leased == 0
 	if workersIdle && o.Retrying == 0 && q.dead == 0 {
@@ -234,9 +240,11 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 				out.Retention = min(1, float64(q.End-q.Start)/float64(max(1, q.End-q.LogStart)))
 			}
 			first := p.commits[0].Lag
+			waits := len(s.unfinished(p.follows, topic, g.topics[topic])) > 0
 			switch {
 			case status != OK && q.Backlog+q.Retrying+q.dead > 0:
 				out.Status, out.Cause = status, cause
+			case waits: // so its backlog can only grow
 			case out.Complete == 1 && !lagFalls(p.commits) && first > 0 && q.Backlog > max(first, q.Leased):
 				out.Status, out.Cause = Warn, fmt.Sprintf("backlog has grown from %d to %d", first, q.Backlog)
 				if q.Limit == topology.LimitRate || q.Limit == topology.LimitPerKey {
@@ -249,6 +257,7 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 		}
 		list = append(list, out)
 	}
+	s.judgeQueueWaits(topic, g.topics[topic], list)
 	return list
 }
 

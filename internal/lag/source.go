@@ -91,6 +91,10 @@ type Commit struct {
 	Order     int64     // grows with each commit of the partition; the same commit seen twice has the same order
 	End       int64     // the end of the partition at that moment, if the source knows it exactly, else 0
 	CaughtUp  time.Time // when the group had nothing to read last, if the source knows it from commits that it does not tell of
+
+	// Follows has the records of other partitions that the group must finish before the one at Offset.
+	// It may include finished ones.
+	Follows topology.Waits
 }
 
 // CommitGone means that the stored position of a group was deleted, or has expired.

@@ -115,6 +115,9 @@ type partition struct {
 	scan            *scan       // of its backlog; nil if there was none
 	queue           *queueState // nil in a consumer group
 	rounds          int         // that have ended since the last report
+
+	follows topology.Waits // see Commit.Follows
+	waited  int64          // when it was last seen waiting for them, Unix ms
 }
 
 // waits is what is known of the records behind a position.
@@ -492,7 +495,9 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 	}
 	g := s.groupOf(c.Group)
 	delete(g.expired, c.Topic)
-	p := s.stand(g, c.Topic, t)[c.Partition]
+	parts := s.stand(g, c.Topic, t)
+	p := parts[c.Partition]
+	s.takeWaits(p, c.Follows, c.Topic, parts, now)
 	lag := int64(Unknown)
 	switch {
 	case c.End > 0:

@@ -78,7 +78,7 @@ func (p *partition) idleTime(now time.Time) time.Duration {
 	if first == 0 && p.streaks.SameOffset != 0 {
 		since = p.streaks.SameOffset
 	}
-	return now.Sub(time.UnixMilli(max(since, p.caughtUp))).Round(time.Second)
+	return now.Sub(time.UnixMilli(max(since, p.caughtUp, p.waited))).Round(time.Second)
 }
 
 // workOfMembers sums up the commits that each member has made since a time.

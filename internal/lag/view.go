@@ -68,6 +68,8 @@ type PartitionStatus struct {
 	LostAt        time.Time `json:"lostAt,omitzero"`         // when Lost last grew, if that is recent
 
 	Queue *topology.QueueCounts `json:"queue,omitempty"` // set for a work queue
+	// WaitsFor names the records that the group must finish before this partition continues.
+	WaitsFor topology.Waits `json:"waitsFor,omitempty"`
 	// Unknown means that no leader serves the partition, so the other values are outdated or absent.
 	Unknown bool `json:"unknown,omitempty"`
 }
@@ -244,6 +246,7 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 		g.judgeRetention(out.Partitions, now)
 	}
 	s.judgeTrends(g, out.Partitions)
+	s.judgeWaits(g, out.Partitions)
 	Summarize(&out, s.cfg.Limits.Strict)
 	if g.members > 0 && !s.cfg.Limits.Strict {
 		out.Desired = pace.desired(g.members, len(out.Partitions))
@@ -288,7 +291,7 @@ func Summarize(g *GroupStatus, strict bool) {
 }
 
 func (s *State) judgePartition(p *partition, e *ends, catchingUp bool, now time.Time) PartitionStatus {
-	w := Window{Commits: p.commits, CaughtUp: p.caughtUp, Listed: p.listed, Streaks: p.streaks, CatchingUp: catchingUp}
+	w := Window{Commits: p.commits, CaughtUp: max(p.caughtUp, p.waited), Listed: p.listed, Streaks: p.streaks, CatchingUp: catchingUp}
 	out := PartitionStatus{Owner: p.owner, ClientID: p.clientID, Member: p.member, Window: append([]Slot{}, p.commits...), Listed: p.listed}
 	last, committed := out.Committed()
 	if end, ok := e.newest(); ok {

@@ -126,6 +126,7 @@ func (s *skein) look(ctx context.Context, out lag.Sink) error {
 			}
 			commits.Commits = append(commits.Commits, lag.Commit{
 				Group: g.Name, Topic: p.Topic, Partition: int32(p.Partition), Offset: int64(*p.Committed), Time: at, Order: at.UnixMilli(), End: end,
+				Follows: p.WaitsFor,
 			})
 		}
 		out.Observe(ends, commits, owners)

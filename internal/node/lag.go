@@ -37,6 +37,10 @@ func (n *node) makeLag() (err error) {
 			}
 			return t.PartitionToken(topology.Partition(partition)), true
 		},
+		WaitsAt: func(topic string, p topology.Partition, at topology.Offset) topology.Waits {
+			t, _ := n.catalogue.Lookup(topic)
+			return t.WaitsAt(p, at)
+		},
 		PeersReadGob: func() bool { return n.featureLevel() >= topology.Level3 },
 		File:         filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
 		State: lag.Config{Cluster: n.cfg.LagCluster, Limits: lag.Limits{StopAfterLeast: n.cfg.LagStopLeast, StopAfterMost: n.cfg.LagStopMost}},

@@ -88,7 +88,7 @@ func (a commands) describeGroup(group topology.GroupDetail) error {
 			t.Row(p.Topic, strconv.Itoa(int(p.Partition)), command.Optional(p.Committed), strconv.FormatInt(int64(p.End), 10),
 				strconv.FormatInt(p.Lag, 10), strconv.Itoa(p.Retries), p.Owner)
 		}
-		fmt.Fprint(out, "\n", t)
+		fmt.Fprint(out, "\n", t, describeWaits(group.Partitions))
 	}
 	defer a.warnStuckLetters(group)
 	return out.Flush()
@@ -112,6 +112,20 @@ func (a commands) memberTable(group topology.GroupDetail) *command.Table {
 		t.Row(cells[:len(columns)]...)
 	}
 	return t
+}
+
+// describeWaits has a line for each partition that waits for others to keep its keys in order.
+func describeWaits(partitions []topology.GroupPartition) string {
+	var text strings.Builder
+	for _, p := range partitions {
+		if len(p.WaitsFor) > 0 {
+			fmt.Fprintf(&text, "%s/%d %s.\n", p.Topic, p.Partition, p.WaitsFor)
+		}
+	}
+	if text.Len() == 0 {
+		return ""
+	}
+	return "\nTo keep each key in order after partitions were added:\n" + text.String()
 }
 
 // warnStuckLetters reports the dead letters that the brokers have failed to write.

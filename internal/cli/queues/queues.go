@@ -106,6 +106,9 @@ func (a commands) describeCommand() *cobra.Command {
 			if p.Limit != "" {
 				note = "limited by " + p.Limit
 			}
+			if len(p.WaitsFor) > 0 {
+				note += "; " + p.WaitsFor.String()
+			}
 			if p.Retaining {
 				note += "; retention waits"
 			}

@@ -48,6 +48,9 @@ type Standing struct {
 
 	Retention lag.Retention `json:"l,omitzero"` // an older broker ignores it
 
+	// Ordered means that partitions may wait for each other (T9). It needs topology.Level8.
+	Ordered bool `json:"y,omitempty"`
+
 	// Queue is set for a work queue, in place of the offsets and times. It needs topology.Level5.
 	Queue *lag.QueueSample `json:"q,omitempty"`
 }
@@ -76,6 +79,9 @@ type Config struct {
 	Look func(ctx context.Context, group string, ranges call.Ranges, yield func(Standing)) error
 	// TokenOf returns a partition's place on the ring, or false if its topic does not exist.
 	TokenOf func(topic string, partition int32) (token.Token, bool)
+
+	// WaitsAt is topology.Topic.WaitsAt. It is required if a Standing can be Ordered.
+	WaitsAt func(topic string, p topology.Partition, at topology.Offset) topology.Waits
 
 	MaxWindows int                   // group-partition pairs that this broker monitors; default 30,000
 	Registerer prometheus.Registerer // optional
@@ -315,7 +321,9 @@ func (m *Monitor) appendGroup(seen []lag.Observation, group string, list []Stand
 	backlogs := lag.Backlogs{Backlogs: make([]lag.Backlog, 0, len(list))}
 	for _, s := range list {
 		if s.Queue != nil {
-			seen = append(seen, *s.Queue)
+			sample := *s.Queue
+			sample.WaitsFor = m.follows(&s)
+			seen = append(seen, sample)
 			continue
 		}
 		owners.Owners = append(owners.Owners, lag.Owner{Topic: s.Topic, Partition: s.Partition, Member: s.Member})
@@ -332,10 +340,25 @@ func (m *Monitor) appendGroup(seen []lag.Observation, group string, list []Stand
 	return append(seen, commits, owners, backlogs)
 }
 
+// follows returns the records that precede the next one of a standing. They are not part of it,
+// because every partition of a topic can follow every other.
+func (m *Monitor) follows(s *Standing) topology.Waits {
+	p := topology.Partition(s.Partition)
+	switch {
+	case !s.Ordered:
+	case s.Queue != nil && s.Queue.Backlog > 0:
+		return m.cfg.WaitsAt(s.Topic, p, s.Queue.Start)
+	case s.Offset < s.End:
+		return m.cfg.WaitsAt(s.Topic, p, topology.Offset(max(s.Offset, s.Start)))
+	}
+	return nil
+}
+
 // commitOf is what a standing brings to the window: the last commit, with the end of the log at that moment.
 func (m *Monitor) commitOf(s *Standing, now time.Time) lag.Commit {
 	c := lag.Commit{
 		Group: s.Group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Time: time.UnixMilli(s.Committed), Order: s.Committed, End: s.Reached,
+		Follows: m.follows(s),
 	}
 	if s.CaughtUp > 0 {
 		c.CaughtUp = time.UnixMilli(s.CaughtUp)

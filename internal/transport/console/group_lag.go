@@ -84,6 +84,7 @@ func loadLag(r *request) (g lag.GroupStatus, detail topology.GroupDetail, err er
 	}
 	for _, p := range detail.Partitions {
 		status := lag.PartitionStatus{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner, LogEnd: int64(p.End), Lag: p.Lag}
+		status.WaitsFor = p.WaitsFor
 		if p.Committed != nil {
 			status.Window = []lag.Slot{{Offset: int64(*p.Committed), Lag: lag.Unknown}}
 		}

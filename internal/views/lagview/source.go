@@ -70,7 +70,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
 			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(reached), CaughtUp: p.CaughtUp,
 			Start: int64(p.Start), End: int64(p.End), Member: p.Member, Owner: p.Owner, At: now,
-			Margins: p.Topic.MarginsOf(p.Partition),
+			Margins: p.Topic.MarginsOf(p.Partition), Ordered: p.Ordered,
 		}
 		f := p.Failures
 		s.Failures = lag.Failures{Retries: int64(p.Retries), DeadLetters: f.DeadLetters, Streak: f.Streak, First: f.First, Last: f.Last}
@@ -140,7 +140,8 @@ func (l Source) queueProgress(ctx context.Context, name string, ranges call.Rang
 		if t, ok := l.Topics.Lookup(p.Topic); ok && !t.Import.IsStandby() { // a standby has no workers to judge
 			yield(&t, native.Standing{
 				Group: q.Name, Topic: t.Name, TopicID: t.ID, Partitions: int32(t.Partitions), Partition: int32(p.Partition), Owner: q.Creator,
-				Queue: &lag.QueueSample{QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != ""},
+				Ordered: q.Ordering == topology.OrderingKey && len(t.Boundaries()) > 0,
+				Queue:   &lag.QueueSample{QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != ""},
 			})
 		}
 	})
