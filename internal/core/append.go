@@ -87,6 +87,12 @@ type AppendRequest struct {
 	// then gets a single attempt, and Append succeeds even if some fail: see Receipt.Err. It requires
 	// TopicID, WantReceipts and producer IDs.
 	BatchPartitions []topology.Partition
+	// PlacedWith, if positive, is the partition count by which the client has placed the keys of Batches.
+	// If the topic keeps key order and has grown since, Append fails with ErrPartitionsAdded.
+	PlacedWith int
+	// UnstatedPlacement marks Batches of a client that places keys but does not say by which count,
+	// as the Go producer did up to release 0.6.0. The broker moves those that it has misplaced (T8).
+	UnstatedPlacement bool
 
 	// Reserved is how many bytes of the produce memory budget the caller holds for this request.
 	// Append subtracts the share that moves to the pending write. The caller releases the rest.
@@ -235,6 +241,9 @@ var (
 	ErrStaleSequence = fmt.Errorf("%w: the sequence number is older than the producer's deduplication window", topology.ErrConflict)
 	// ErrSequenceGap means that earlier batches of the producer have not arrived.
 	ErrSequenceGap = fmt.Errorf("%w: earlier batches are missing", topology.ErrUnavailable)
+	// ErrPartitionsAdded means that a batch was placed with an earlier partition count, and that no
+	// attempt has stored it or the batches behind it. Earlier batches of the request may be stored.
+	ErrPartitionsAdded = fmt.Errorf("%w: partitions were added to the topic; place the records again", topology.ErrConflict)
 	// ErrTopicChanged means that the topic's ID differs from AppendRequest.TopicID.
 	ErrTopicChanged = fmt.Errorf("%w: the topic was deleted and recreated", topology.ErrConflict)
 )

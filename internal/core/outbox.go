@@ -100,6 +100,8 @@ type SealedBatch struct {
 	RoutedPartition
 	Records int    `json:"records"`
 	Bytes   []byte `json:"batch,omitempty"`
+	// PlacedWith is the topic's partition count if it keeps key order and has grown, and otherwise 0.
+	PlacedWith int `json:"-"`
 }
 
 // Hold is a transaction's claim on the records that one poll delivered from one partition.

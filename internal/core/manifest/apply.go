@@ -139,10 +139,12 @@ func applyTopic(ctx context.Context, to Target, state topology.TopicImport, want
 		return nil, fmt.Errorf("%w: the source's topic has the id %s instead of %s, so it was deleted and recreated", topology.ErrConflict, state.SourceID, t.Import.SourceID)
 	}
 	want.Config.Partitioner = t.Config.Partitioner // fixed at creation
-	if want.Partitions <= t.Partitions && want.Config.Equal(t.Config) {
+	boundaries := extendedBoundaries(&t, want)
+	if want.Partitions <= t.Partitions && want.Config.Equal(t.Config) && boundaries == nil {
 		return &t, nil
 	}
 	patch, err := replacing(t.Config, want.Config)
+	patch.Boundaries = boundaries
 	if want.Partitions > t.Partitions {
 		patch.Partitions = want.Partitions
 	}
@@ -153,6 +155,35 @@ func applyTopic(ctx context.Context, to Target, state topology.TopicImport, want
 		}
 	}
 	return &t, err
+}
+
+// extendedBoundaries returns the boundaries of t followed by the later ones of its source, or nil if
+// there are no later ones. It removes none, because the source's broker may have an outdated view.
+func extendedBoundaries(t *topology.Topic, want Topic) []topology.Boundary {
+	if !want.KeepsKeyOrder() {
+		return nil
+	}
+	list := slices.Clone(t.Boundaries())
+	for _, b := range want.Boundaries {
+		isLater := len(list) == 0 || b.From >= list[len(list)-1].To
+		if isLater && b.To <= max(t.Partitions, want.Partitions) {
+			list = append(list, b)
+		}
+	}
+	if len(list) == len(t.Boundaries()) {
+		return nil
+	}
+	return list
+}
+
+// LowerBoundaries fits the boundaries of an imported topic to the ends with which it is about to open.
+func LowerBoundaries(ctx context.Context, to Target, t *topology.Topic, ends []topology.Offset) error {
+	boundaries, lowered := t.BoundariesUpTo(ends)
+	if !lowered {
+		return nil
+	}
+	_, err := to.UpdateImport(ctx, t, topology.TopicPatch{Boundaries: boundaries})
+	return err
 }
 
 // replacing returns the patch that turns old into want. It uses the JSON encoding, which both types

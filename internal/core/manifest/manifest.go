@@ -34,6 +34,8 @@ type Topic struct {
 	Config     topology.TopicConfig `json:"config"`
 	// Margins are those of the topic at the source. Apply ignores them.
 	Margins *[]topology.Margins `json:"margins,omitempty"`
+	// Boundaries are those of the topic at the source. They need topology.Level8.
+	Boundaries []topology.Boundary `json:"boundaries,omitempty"`
 	// FormerIDs and Jobs become those of a new topic's topology.TopicImport. Only a link sets Jobs.
 	FormerIDs string `json:"formerIds,omitempty"`
 	Jobs      bool   `json:"-"`
@@ -74,6 +76,9 @@ func (d *Document) NeedsLevel7(source topology.FeatureLevel) bool {
 	}
 	return source >= topology.Level7
 }
+
+// KeepsKeyOrder reports whether t needs topology.Level8. Release 0.6.0 would ignore the setting.
+func (t Topic) KeepsKeyOrder() bool { return t.Config.KeepsKeyOrder() }
 
 // HasQueueLimits reports whether any of the groups is a queue with maxPerKey or maxRate (Q13), which need
 // topology.Level6.

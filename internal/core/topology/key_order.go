@@ -20,12 +20,15 @@ const (
 	MaxBoundaryEnds = 32768 // the sum of Boundary.From
 )
 
+// GrowthTimeout is how long a growth may pause the writes of a topic before any broker abandons it.
+const GrowthTimeout = 4 * time.Second
+
 // KeyOrder is the state with which a topic keeps the order of each key across growths (T7). It
 // needs Level8. A value is immutable once a Topic refers to it.
 type KeyOrder struct {
 	// Boundaries lists the growths whose earlier records may still exist, oldest first.
 	Boundaries []Boundary `json:"boundaries,omitempty"`
-	// GrowingTo is the partition count of the growth in progress, or 0. Writes wait meanwhile.
+	// GrowingTo is the partition count of the growth in progress, or 0. New writes wait meanwhile.
 	GrowingTo int `json:"growingTo,omitempty"`
 	// Attempt counts the growths that began, so that a state that recurs differs from its earlier self.
 	Attempt int `json:"attempt,omitempty"`
@@ -73,6 +76,28 @@ func (t *Topic) Boundaries() []Boundary {
 
 // IsGrowing reports whether a growth is collecting the ends of the partitions.
 func (t *Topic) IsGrowing() bool { return t.KeyOrder != nil && t.KeyOrder.GrowingTo > 0 }
+
+// IsOutdated reports whether t rejects records that were placed with that many partitions (T8). A
+// count below 1 stands for the one that the topic had before its first recorded growth.
+func (t *Topic) IsOutdated(placedWith int) bool {
+	return t.Config.KeepsKeyOrder() && t.Growths != nil && placedWith < t.Partitions
+}
+
+// BoundariesUpTo returns the topic's boundaries for a copy whose partitions have the given ends,
+// and whether they differ. A reader would wait forever for an offset that the copy never got.
+func (t *Topic) BoundariesUpTo(ends []Offset) (list []Boundary, lowered bool) {
+	for _, b := range t.Boundaries() {
+		b.Ends = slices.Clone(b.Ends)
+		for p := range min(len(b.Ends), len(ends)) {
+			if b.Ends[p] > ends[p] {
+				b.Ends[p] = ends[p]
+				lowered = true
+			}
+		}
+		list = append(list, b)
+	}
+	return list, lowered
+}
 
 // CheckBoundaries rejects a list that no topic with that many partitions can have.
 func CheckBoundaries(list []Boundary, partitions int) error {

@@ -28,7 +28,7 @@ func TestTopicPatch(t *testing.T) {
 	for body, text := range map[string]string{
 		`{"retentionMs":"long"}`: `config.retentionMs is "long"; must be an integer`,
 		`{"segmentMs":1.5}`:      "config.segmentMs is 1.5",
-		`{"retention":1}`:        `unknown setting "retention"; expected cleanupPolicy, deleteRetentionMs, kafka, localRetentionBytes, localRetentionMs, maxRecordBytes, minCompactionLagMs, partitioner, remoteStorage, retainUnsettled, retentionBytes, retentionMs, segmentBytes, segmentMs, timestampType`,
+		`{"retention":1}`:        `unknown setting "retention"; expected cleanupPolicy, deleteRetentionMs, kafka, keepKeyOrder, localRetentionBytes, localRetentionMs, maxRecordBytes, minCompactionLagMs, partitioner, remoteStorage, retainUnsettled, retentionBytes, retentionMs, segmentBytes, segmentMs, timestampType`,
 		`[1]`:                    "must be a JSON object",
 	} {
 		if err := json.Unmarshal([]byte(body), &p); err == nil || !strings.Contains(err.Error(), text) {
