@@ -16,16 +16,24 @@ func (t *jobTable) Export() (_ State, lowest topology.Offset) {
 	s := t.wholeState()
 	lowest = min(s.Next, t.entries.parked.first())
 	for i := range s.Runs {
-		f := &s.Runs[i].fields
-		if f.Lease, f.Session, f.Hold = 0, 0, ""; f.State == leased || f.State == held {
-			f.State, f.Due = ready, 0
-			f.Lingers = false
-		}
-		f.Worker = ""
-		f.Started = 0
+		s.Runs[i].endDelivery()
 		lowest = min(lowest, s.Runs[i].Offset)
 	}
 	return s, lowest
+}
+
+// endDelivery removes what has a meaning only in this cluster.
+func (f *fields) endDelivery() {
+	if f.isRunning() {
+		f.State = ready
+		f.Due = 0
+		f.Lingers = false
+	}
+	f.Lease = 0
+	f.Session = 0
+	f.Hold = ""
+	f.Worker = ""
+	f.Started = 0
 }
 
 // ParseState decodes a result of Export that a client has sent.

@@ -68,13 +68,18 @@ type record struct {
 func (t *jobTable) state(entries []*entry) State {
 	s := State{Next: t.next, totals: t.outcomes.totals}
 	for _, e := range entries {
-		if n := len(s.Runs) - 1; n >= 0 && s.Runs[n].Offset+s.Runs[n].More+1 == e.offset && s.Runs[n].fields == e.fields {
-			s.Runs[n].More++
-		} else {
-			s.Runs = append(s.Runs, run{Offset: e.offset, fields: e.fields})
-		}
+		s.addEntry(e.offset, e.fields)
 	}
 	return s
+}
+
+// addEntry extends the last run, or starts another.
+func (s *State) addEntry(offset topology.Offset, f fields) {
+	if n := len(s.Runs) - 1; n >= 0 && s.Runs[n].Offset+s.Runs[n].More+1 == offset && s.Runs[n].fields == f {
+		s.Runs[n].More++
+	} else {
+		s.Runs = append(s.Runs, run{Offset: offset, fields: f})
+	}
 }
 
 func (t *jobTable) wholeState() State {
