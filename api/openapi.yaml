@@ -3086,6 +3086,63 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
 
+  /v1/standby/export:
+    post:
+      operationId: exportMetadata
+      tags: [cluster]
+      summary: Read what has changed in a part of the metadata, for another cluster's link.
+      description: |
+        Changes nothing. The items of a part are divided into 256 buckets by their names, and the response has the buckets
+        whose digests differ from `have`. It fails unless it can read the whole part. It omits what the caller may not see.
+
+        | Part | Items | Needs |
+        |---|---|---|
+        | `topics` | The revision of each topic's configs | `describe-configs` on the topic |
+        | `groups` | The offsets and settings of native groups | `describe` on the group and on the topic |
+        | `jobs` | Topic IDs, with all queues and schedules of those topics | `describe` on the cluster, `read` on the topic, and `describe` on each of its queues |
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [part]
+              properties:
+                part: { type: string, description: "`topics`, `groups` or `jobs`." }
+                topics: { type: array, items: { type: string }, description: Only these topics. By default all. }
+                groups: { type: array, items: { type: string }, description: Only these groups. By default all. }
+                have: { type: object, additionalProperties: { type: string }, description: "The digests of the caller's buckets, by index." }
+                from: { type: integer, minimum: 0, maximum: 255, description: The `next` of the previous page. }
+      responses:
+        "200":
+          description: A page of about 4 MiB at most.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [level, next]
+                properties:
+                  level: { type: integer, description: The feature level that a standby needs for this. }
+                  buckets:
+                    type: array
+                    description: Each has its `index`, and unless it is empty, its `digest` and its items.
+                    items: { type: object, additionalProperties: true }
+                  next: { type: integer, description: "The bucket after this page, or 256 on the last one." }
+                  coverage: { type: string, description: "For `jobs`. Pages fit together only if they have the same." }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409":
+          description: The route awaits a cluster upgrade.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+
   /v1/standby/definitions:
     post:
       operationId: exportJobDefinitions
@@ -3109,7 +3166,7 @@ paths:
                 type: object
                 required: [level, topics]
                 properties:
-                  level: { type: integer, description: The cluster's feature level. }
+                  level: { type: integer, description: The feature level that a standby needs for this. }
                   topics:
                     type: object
                     description: The IDs of the requested topics that exist and that the caller may read.
@@ -3141,6 +3198,12 @@ paths:
         - { name: partition, in: path, required: true, description: The partition., schema: { type: integer, minimum: 0 } }
         - { name: topicId, in: query, required: true, description: The topic's ID., schema: { $ref: "#/components/schemas/UUID" } }
         - { name: unless, in: query, description: "Omit `queues` if they still have this digest.", schema: { type: string } }
+        - name: standby
+          in: query
+          description: |
+            Identifies the caller. If `unless` is the digest that it got last, a queue may have a `change` instead of
+            its `state`, and unchanged queues are omitted.
+          schema: { $ref: "#/components/schemas/UUID" }
       responses:
         "200":
           description: The progress, in the encoding of backups.
@@ -3150,10 +3213,11 @@ paths:
                 type: object
                 required: [level, digest, end]
                 properties:
-                  level: { type: integer, description: The cluster's feature level. }
+                  level: { type: integer, description: The feature level that a standby needs for this. }
                   queues: { type: array, items: { type: object, additionalProperties: true } }
                   digest: { type: string }
                   end: { type: integer, format: int64, description: The progress refers only to lower offsets. }
+                  bytes: { type: integer, format: int64, description: The estimated size of all whole states. }
                   idle: { type: string, description: How long no worker has held a job or asked for one. Absent if none is known. }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }

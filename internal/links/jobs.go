@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -19,7 +20,13 @@ import (
 // This file runs package standby for a link with "jobs".
 
 const (
-	concurrentLedgers = 4 // partitions whose ledgers a pass copies at once
+	// A broker copies the ledgers of many partitions at once if they are small, which takes a round trip
+	// each, and of a few others, which take memory.
+	concurrentSmallLedgers = 32
+	concurrentLargeLedgers = 4
+	smallLedgerBytes       = 1 << 20
+	smallLedgerRecords     = 5_000 // stands in for the size before the first copy
+
 	// After a pass over the ledgers, a broker rests for progressRest times its duration, from
 	// syncInterval up to maxProgressRest.
 	progressRest    = 4
@@ -34,6 +41,9 @@ type progressRequest struct {
 
 // Jobs returns the job system of this cluster.
 func (s *Service) Jobs() standby.Cluster { return s.cfg.Jobs }
+
+// Groups returns the reader of this cluster's groups.
+func (s *Service) Groups() *standby.Groups { return s.groups }
 
 // copiesJobs reports whether the link makes standby topics of its mirrors.
 func (l *link) copiesJobs() bool { return l.Jobs && l.s.cfg.FeatureLevel() >= topology.Level7 }
@@ -57,7 +67,7 @@ func (y *syncer) copyJobs(ctx context.Context, d *source.Description, result *sy
 	result.Problems = append(result.Problems, followed.Problems...)
 	result.Notes = append(result.Notes, followed.Notes...)
 	result.Running = standby.Running(d.Jobs)
-	if len(followed.Problems) == 0 {
+	if len(result.Problems) == 0 {
 		result.Jobs = result.Time
 	}
 	if followed.ChangedQueues {
@@ -108,30 +118,67 @@ func (l *link) expectQueues() {
 	}
 }
 
-// followProgress copies the ledgers of this broker's mirrors until ctx ends.
+// progressLanes wake the two loops of followProgress.
+type progressLanes struct{ small, large signal }
+
+func (lanes progressLanes) notify() {
+	lanes.small.notify()
+	lanes.large.notify()
+}
+
+// followProgress copies the ledgers of this broker's mirrors until ctx ends. Small ones have their own loop,
+// so that they do not wait for large ones.
 func (l *link) followProgress(ctx context.Context) {
-	rest := syncInterval
-	for l.recopy.await(ctx, rest) {
-		began := time.Now()
-		l.copyProgress(ctx) // each mirror reports its problem
-		rest = min(max(progressRest*time.Since(began), syncInterval), maxProgressRest)
+	follow := func(wake signal, small bool, limit int) {
+		rest := syncInterval
+		for wake.await(ctx, rest) {
+			began := time.Now()
+			copyLedgers(ctx, l.standbyMirrors()[small], limit) // each mirror reports its problem
+			rest = min(max(progressRest*time.Since(began), syncInterval), maxProgressRest)
+		}
 	}
+	var running sync.WaitGroup
+	running.Go(func() { follow(l.recopy.small, true, concurrentSmallLedgers) })
+	running.Go(func() { follow(l.recopy.large, false, concurrentLargeLedgers) })
+	running.Wait()
 }
 
 // copyProgress makes one pass over this broker's mirrors, and returns the problems.
 func (l *link) copyProgress(ctx context.Context) []string {
-	var mirrors []*mirror
+	mirrors := l.standbyMirrors()
+	return slices.Concat(
+		copyLedgers(ctx, mirrors[true], concurrentSmallLedgers),
+		copyLedgers(ctx, mirrors[false], concurrentLargeLedgers),
+	)
+}
+
+// standbyMirrors returns the mirrors whose ledgers this broker copies, by whether those are small.
+func (l *link) standbyMirrors() map[bool][]*mirror {
 	l.mu.Lock()
+	defer l.mu.Unlock()
+	mirrors := map[bool][]*mirror{}
 	for _, m := range l.mirrors {
 		if l.Jobs && m.progress != nil && !m.failed && l.leader(m).MayImport() {
-			mirrors = append(mirrors, m)
+			small := m.hasSmallLedgers()
+			mirrors[small] = append(mirrors[small], m)
 		}
 	}
-	l.mu.Unlock()
+	return mirrors
+}
 
+// hasSmallLedgers needs the link's lock.
+func (m *mirror) hasSmallLedgers() bool {
+	if size, known := m.progress.Bytes(); known {
+		return size < smallLedgerBytes
+	}
+	return !m.contact.IsZero() && m.sourceEnd-m.sourceStart < smallLedgerRecords
+}
+
+// copyLedgers copies those of up to limit mirrors at once, and returns the problems.
+func copyLedgers(ctx context.Context, mirrors []*mirror, limit int) []string {
 	problems := make([]string, len(mirrors))
 	var copies errgroup.Group
-	copies.SetLimit(concurrentLedgers)
+	copies.SetLimit(limit)
 	for i, m := range mirrors {
 		copies.Go(func() error {
 			ctx, cancel := context.WithTimeout(ctx, syncTimeout)
@@ -199,7 +246,7 @@ func (sm standbyMirror) MayImport() bool {
 
 func (sm standbyMirror) FetchLedgers(ctx context.Context, unless string) (*manifest.Ledgers, error) {
 	t := &sm.m.topic
-	r := manifest.LedgersRequest{Topic: t.Name, TopicID: t.Import.SourceUUID(), Partition: sm.m.index, Unless: unless}
+	r := manifest.LedgersRequest{Topic: t.Name, TopicID: t.Import.SourceUUID(), Partition: sm.m.index, Unless: unless, Standby: t.ID}
 	ledgers, err := sm.l.src.Ledgers(ctx, r)
 	if err != nil {
 		return nil, err

@@ -41,7 +41,7 @@ type link struct {
 	copier schemaCopier
 
 	rescan, relocate signal
-	recopy           signal // wakes followProgress
+	recopy           progressLanes
 	memory           *fetchMemory
 
 	mu       sync.Mutex // guards the rest, and the mirrors
@@ -102,7 +102,8 @@ func newLink(s *Service, cfg source.Link) *link {
 	}
 	l.syncer.link, l.syncer.turn, l.held = l, make(chan struct{}, 1), map[producerKey]heldSequence{}
 	l.copier.link, l.copier.requests = l, make(chan chan struct{})
-	l.recopy = newSignal()
+	l.recopy = progressLanes{newSignal(), newSignal()}
+	l.syncer.parts = newParts(&l.syncer)
 	s.metrics.init(cfg.Name)
 	return l
 }

@@ -2,8 +2,8 @@
 //
 // Every broker has the same links, and each runs them for the partitions that it leads:
 //
-//   - The leader of a link's name copies topics, configs, committed offsets and ACLs (sync.go), and
-//     schemas (schemas.go).
+//   - The leader of a link's name copies topics and configs (sync.go). It copies committed offsets
+//     (groups.go), ACLs and schemas (schemas.go) beside them (parts.go).
 //   - A partition's leader opens a mirror for its generation (link.go), fetches committed batches
 //     from the source and imports them (fetch.go).
 //   - Until the topic is promoted, it sends the writes of Kafka clients to the source, and
@@ -68,6 +68,7 @@ type Config struct {
 	Converter source.Converter
 	Catalog   Catalog
 	Groups    core.GroupAdmin
+	Offsets   standby.LocalGroups
 	Schemas   Registry // nil if this cluster uses an external registry
 	Jobs      standby.Cluster
 	Margins   margins.Recorder
@@ -88,6 +89,7 @@ type Service struct {
 	cfg     Config
 	links   map[string]*link
 	metrics *metrics
+	groups  *standby.Groups
 
 	*call.Set
 	statusCall   call.Query[struct{}, map[string]localStatus]
@@ -104,6 +106,7 @@ func New(cfg Config) *Service {
 	s.syncCall = call.New(s.Set, "links/sync", s.syncHere)
 	s.askCall = call.New(s.Set, "links/ask", s.answer)
 	s.progressCall = call.NewQuery(s.Set, "links/progress", cfg.Ring, call.Lease, s.handleProgress)
+	s.groups = standby.NewGroups(s.Set, cfg.Ring, cfg.Offsets)
 	for _, l := range cfg.Links {
 		s.links[l.Name] = newLink(s, l)
 	}

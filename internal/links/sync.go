@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,13 +24,16 @@ import (
 const (
 	syncInterval = 5 * time.Second
 	syncTimeout  = time.Minute
-	maxListed    = 200 // problems or notes of one sync
+	// requestedSyncTimeout leaves a promotion some of a client's 15 seconds.
+	requestedSyncTimeout = 10 * time.Second
+	maxListed            = 200 // problems or notes of one sync
 )
 
 // syncer copies a link's metadata, on the broker that leads the link's name.
 type syncer struct {
 	*link
 	latest atomic.Pointer[report.Sync] // nil on other brokers
+	parts  parts
 
 	turn chan struct{} // held during a sync; guards firstEnds
 	// firstEnds stands in for the ImportEnds of topics that were opened below Level5. It has the source's
@@ -66,6 +70,11 @@ func (y *syncer) leads() bool {
 }
 
 func (y *syncer) run(ctx context.Context) {
+	var running sync.WaitGroup
+	defer running.Wait()
+	for _, p := range y.parts.all() {
+		running.Go(func() { p.run(ctx, y.src) })
+	}
 	for next := (time.Time{}); wait.Sleep(ctx, openInterval/5); {
 		if !y.leads() {
 			y.latest.Store(nil)
@@ -99,7 +108,7 @@ func (s *Service) sync(ctx context.Context, name string) (synced, error) {
 	if err != nil {
 		return synced{}, err
 	}
-	return s.syncCall.At(ctx, leader, name)
+	return s.syncCall.WithTimeout(requestedSyncTimeout).At(ctx, leader, name)
 }
 
 func (s *Service) syncHere(ctx context.Context, name string) (synced, error) {
@@ -167,72 +176,65 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 		return result, err
 	}
 	began := time.Now().UTC()
-	d, err := y.src.Describe(ctx)
+	d, err := y.src.DescribeTopics(ctx)
 	if err != nil {
 		return result, err
 	}
 	if d.ClusterID == source.KafkaClusterID(cfg.ClusterID()) {
 		return result, errors.New("the source is this cluster itself")
 	}
-	schemas := y.copier.refresh(ctx, requested)
-	result.Sync = report.Sync{Time: began, Schemas: schemas.copied, Problems: slices.Concat(d.Problems, schemas.problems), Notes: slices.Concat(d.Notes, schemas.notes)}
+	result.Sync = report.Sync{Time: began, Problems: slices.Clone(d.Problems), Notes: slices.Clone(d.Notes)}
+	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
+	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
+	result.addProblems(importInShares(d.Topics, func(topics []manifest.Topic) manifest.Result {
+		return manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Topics: topics})
+	}))
+	y.rescan.notify()
+	y.copyParts(ctx, d, requested, &result)
+	return result, nil
+}
+
+// copyParts copies all that depends on the topics in d, concurrently. They must not change any more.
+func (y *syncer) copyParts(ctx context.Context, d *source.Description, requested bool, result *synced) {
+	var jobs, groups, acls *partResult
+	var schemas *schemaPass
+	var running sync.WaitGroup
+	running.Go(func() { jobs = y.parts.jobs.refresh(ctx, d, requested) })
+	running.Go(func() { groups = y.parts.groups.refresh(ctx, d, requested) })
+	running.Go(func() { acls = y.parts.acls.refresh(ctx, d, requested) })
+	running.Go(func() { schemas = y.copier.refresh(ctx, requested) })
+	ofTopics := slices.Concat(y.copyMargins(ctx, d.Topics), y.stragglers(ctx, d.Topics))
+	running.Wait()
+
+	result.add(jobs)
+	result.Jobs = jobs.Jobs
+	result.Running = jobs.Running
+	result.Notes = append(result.Notes, y.src.UncopiedQueues(groups.described, jobs.described)...)
+
+	result.add(groups)
+	result.Groups = groups.Groups
+	result.Behind = groups.Behind
+	result.Ahead = groups.Ahead
+	result.Active = groups.Active
+	result.Short = groups.Short
+
+	result.add(acls)
+	result.Schemas = schemas.copied
+	result.Notes = append(result.Notes, schemas.notes...)
+	result.Problems = slices.Concat(result.Problems, schemas.problems, ofTopics)
+}
+
+// copyACLs adds the source's ACLs while the link has a mirror.
+func (y *syncer) copyACLs(ctx context.Context, d *source.Description, result *synced) {
+	cfg := &y.s.cfg
 	if n := len(d.Accounts.ACLs); n > 0 && cfg.Authorize == nil {
 		result.Notes = append(result.Notes, fmt.Sprintf("%d ACLs are not copied, because authentication is off in this cluster", n))
 	}
 	if cfg.Authorize == nil || !y.isFollowing() {
-		d.Accounts = manifest.Accounts{}
-	}
-	d.Accounts.ACLs = slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)
-	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
-	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
-	applied := manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &d.Document)
-	y.rescan.notify()
-	y.copyJobs(ctx, d, &result)
-	failed := map[string]bool{}
-	for _, p := range applied.Problems {
-		result.Problems, failed[p.Kind+" "+p.Name] = append(result.Problems, p.Error()), true
-	}
-	result.Behind, result.Short, result.Active = applied.Behind, applied.Short, applied.Active
-	for _, g := range d.Groups {
-		if !failed["group "+g.Name] && !slices.Contains(applied.Behind, g.Name) && !slices.Contains(applied.Active, g.Name) {
-			y.compareGroup(ctx, g, &result.Sync)
-		}
-	}
-	result.Problems = slices.Concat(result.Problems, y.copyMargins(ctx, d.Topics), y.stragglers(ctx, d.Topics))
-	return result, nil
-}
-
-// compareGroup adds a group whose offsets were imported to the list of r that describes it. An import
-// lowers no offset, so its success does not prove that the group is where it is at the source.
-func (y *syncer) compareGroup(ctx context.Context, g manifest.Group, r *report.Sync) {
-	mirror := func(name string) (topology.Topic, bool) {
-		t, _ := y.s.cfg.Catalog.Lookup(name)
-		return t, t.Import.Source == y.Name && t.Import.Closed()
-	}
-	pending := map[topology.LogID]topology.Offset{}
-	for _, o := range g.Offsets {
-		if t, ok := mirror(o.Topic); ok {
-			pending[t.Log(o.Partition)] = o.Offset
-		}
-	}
-	if len(pending) == 0 {
 		return
 	}
-	here, _ := y.s.cfg.Groups.DescribeGroup(ctx, core.Caller{}, g.Name) // after a failure, all remain pending
-	for _, p := range here.Partitions {
-		if t, ok := mirror(p.Topic); ok && p.Committed != nil {
-			if there, ok := pending[t.Log(p.Partition)]; !ok || t.MarginsOf(p.Partition).Count(there, *p.Committed) > 0 {
-				r.Ahead = append(r.Ahead, g.Name)
-				return
-			}
-			delete(pending, t.Log(p.Partition))
-		}
-	}
-	if len(pending) > 0 {
-		r.Behind = append(r.Behind, g.Name)
-	} else {
-		r.Groups = append(r.Groups, g.Name)
-	}
+	accounts := manifest.Accounts{ACLs: slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)}
+	result.addProblems(manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Accounts: accounts}))
 }
 
 // copyMargins includes the topics that are open, which may have reached a margin since the last sync.

@@ -1,9 +1,15 @@
 package node
 
 import (
+	"context"
+	"fmt"
+
 	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/queues"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/skeinmq/skein/internal/links/standby"
@@ -32,6 +38,7 @@ func (n *node) makeLinks() (err error) {
 	}
 	jobs := queues.NewStandby(n.queues)
 	n.handleCalls(jobs.Calls())
+	cfg.Offsets = linkGroups{n.consumers.Admin, n}
 	cfg.Jobs = standby.Cluster{Topics: n.catalogue, Queues: jobs, Schedules: n.schedules}
 	if follower := n.schemas.Follower(); follower != nil {
 		cfg.Schemas = follower
@@ -57,7 +64,23 @@ func (n *node) makeLinks() (err error) {
 }
 
 func (n *node) standbyExporter() *standby.Exporter {
-	return &standby.Exporter{Cluster: n.links.Jobs(), Leader: cluster{n}.Leader, FeatureLevel: n.featureLevel, Authorize: n.authorizeStandby}
+	return &standby.Exporter{
+		Cluster: n.links.Jobs(), Groups: n.links.Groups(), ListTopics: n.catalogue.List, Leader: cluster{n}.Leader,
+		FeatureLevel: n.featureLevel, Defaults: fmt.Sprint(n.cfg.Shared()),
+		Authorize: n.authorizeStandby, Permits: n.permitsStandby, CheckPolicy: n.checkPolicy,
+	}
+}
+
+func (n *node) checkPolicy() error {
+	if n.guard == nil {
+		return nil
+	}
+	_, err := n.accounts.Policy()
+	return err
+}
+
+func (n *node) permitsStandby(c core.Caller, op core.Operation, resource core.ResourceType, name string) bool {
+	return n.guard == nil || n.guard.Authorizer.Permits(c, op, resource, name)
 }
 
 func (n *node) authorizeStandby(c core.Caller, op core.Operation, resource core.ResourceType, name string) error {
@@ -65,4 +88,22 @@ func (n *node) authorizeStandby(c core.Caller, op core.Operation, resource core.
 		return nil
 	}
 	return n.guard.Authorizer.Authorize(c, op, resource, name)
+}
+
+// linkGroups implements standby.LocalGroups.
+type linkGroups struct {
+	*groupadmin.Admin
+	n *node
+}
+
+func (g linkGroups) CheckCurrent(ctx context.Context) error {
+	err := g.n.quorum.checkConnected()
+	if err != nil {
+		return err
+	}
+	return g.n.awaitTopics(ctx)
+}
+
+func (g linkGroups) ScanKafka(ctx context.Context, ranges call.Ranges, yield func(manifest.GroupOffsets)) error {
+	return g.n.kafkaGroups.ScanOffsets(ctx, ranges, yield)
 }

@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // ExportOffsets yields the committed offsets and retries on the partitions that this broker leads,
@@ -32,3 +33,25 @@ func (ad *Admin) DeadLetterTopic(group string) (_ string, known bool) {
 	settings, known := ad.cfg.State.Settings.Get(group)
 	return settings.DeadLetterTopic, known
 }
+
+// ScanNative yields each committed offset in some ranges that this broker serves, for a link. It fails
+// instead of leaving any out.
+func (ad *Admin) ScanNative(ctx context.Context, ranges call.Ranges, yield func(manifest.GroupOffsets)) error {
+	return ad.cfg.Store.Scan(ctx, "", ranges.Contains, func(part []offsets.GroupOffset) {
+		for _, o := range part {
+			topic := manifest.TopicOffsets{Topic: o.Topic.Name, Offsets: [][2]int64{{int64(o.Partition), int64(o.Offset)}}, Retries: o.Retries}
+			yield(manifest.GroupOffsets{Name: o.Group, Topics: []manifest.TopicOffsets{topic}})
+		}
+	})
+}
+
+// Subscribed returns the groups that have members, with their topics.
+func (ad *Admin) Subscribed() []topology.GroupSummary { return ad.cfg.Members.Summaries() }
+
+// CachedSettings returns a group's settings without calling a peer.
+func (ad *Admin) CachedSettings(group string) (_ topology.GroupSettings, known bool) {
+	return ad.cfg.State.Settings.Get(group)
+}
+
+// Touch records that a group is in use, so that it does not expire.
+func (ad *Admin) Touch(group string) { ad.cfg.State.Idle.Touch(group) }

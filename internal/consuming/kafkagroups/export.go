@@ -6,6 +6,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // ExportOffsets yields the committed offsets of the groups that this broker coordinates, without their
@@ -31,9 +32,28 @@ func (co *Coordinator) ExportConfigs(ctx context.Context) (groups []manifest.Gro
 	return groups, err
 }
 
+// ScanOffsets yields the groups that this broker coordinates in some ranges, for a link. It fails instead
+// of leaving any out.
+func (co *Coordinator) ScanOffsets(ctx context.Context, ranges call.Ranges, yield func(manifest.GroupOffsets)) error {
+	isWanted := func(s *shard) bool { return ranges.Contains(s.Token()) }
+	return co.eachViewIn(ctx, isWanted, func(v groupmachine.View) {
+		g := manifest.GroupOffsets{Name: v.Name, Active: len(v.Members) > 0}
+		for _, o := range v.Offsets {
+			if o.Offset >= 0 {
+				g.Topics = append(g.Topics, manifest.TopicOffsets{Topic: o.Topic, Offsets: [][2]int64{{int64(o.Index), int64(o.Offset)}}})
+			}
+		}
+		yield(g)
+	})
+}
+
 func (co *Coordinator) eachView(ctx context.Context, visit func(groupmachine.View)) error {
+	return co.eachViewIn(ctx, (*shard).IsLeader, visit)
+}
+
+func (co *Coordinator) eachViewIn(ctx context.Context, isWanted func(*shard) bool, visit func(groupmachine.View)) error {
 	for _, s := range co.logs.Shards() {
-		for after := ""; s.IsLeader(); {
+		for after := ""; isWanted(s); {
 			views, err := query(ctx, s, func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) {
 				m.ViewsAfter(after, reply)
 			})

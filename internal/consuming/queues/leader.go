@@ -39,6 +39,7 @@ type Leader struct {
 	surveys   *ledger.Budget
 	outcomes  *ledger.Budget
 	history   *history.Store
+	exports   exportCache
 	retaining prometheus.Gauge
 }
 
@@ -54,6 +55,7 @@ func newLeader(pr *peers, memory *fair.Pool) *Leader {
 		parked:     cfg.newBudget("queue_parked_bytes", cfg.MemoryBytes),
 		surveys:    cfg.newBudget("queue_survey_bytes", cfg.MemoryBytes),
 		outcomes:   cfg.newBudget("queue_outcome_bytes", cfg.MemoryBytes/2),
+		exports:    exportCache{memory: cfg.newPool("queue_export_bytes", cfg.MemoryBytes), last: map[exportKey]*ledgerExport{}},
 		history:    history.New(time.Now(), cfg.MemoryBytes/4, cfg.Registerer),
 	}
 	ld.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
@@ -69,6 +71,7 @@ func (ld *Leader) tick(ctx context.Context) {
 		pt.expireCursors(false)
 		pt.restores.expire()
 	}
+	ld.exports.expire()
 	ld.updateFloors(ctx)
 	ld.feeds.dropDeleted(ld.cfg.TopicDeleted)
 	ld.feeds.expire()

@@ -3,12 +3,12 @@ package queues
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/queues/catalog"
 	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
@@ -172,31 +172,34 @@ func (sb *Standby) Revisions(ctx context.Context, t *topology.Topic, p topology.
 	return revisions, err
 }
 
-// ExportLedgers returns the Queues, End and Idle of a partition that this broker leads.
-func (sb *Standby) ExportLedgers(ctx context.Context, t *topology.Topic, p topology.Partition) (*manifest.Ledgers, error) {
-	result := new(manifest.Ledgers)
-	var states []ledger.State
+// ExportLedgers returns the ledgers of a partition that this broker leads, without their Level. Queues has
+// every queue. One that the standby is known to have has neither a State nor a Change.
+func (sb *Standby) ExportLedgers(ctx context.Context, principal string, t *topology.Topic, r manifest.LedgersRequest) (*manifest.Ledgers, error) {
+	now := new(ledgerExport)
 	isRunning := false
-	err := sb.eachQueue(ctx, t, p, func(q *ledger.Queue) {
-		state, _ := q.Export()
-		states = append(states, state)
-		result.Queues = append(result.Queues, manifest.Ledger{Queue: q.Queue})
+	err := sb.eachQueue(ctx, t, r.Partition, func(q *ledger.Queue) {
+		now.queues = append(now.queues, exportedQueue{&q.Queue, q.Snapshot()})
 		isRunning = isRunning || q.HasRunningJobs()
 	})
 	if err != nil {
 		return nil, err
 	}
 
+	// This needs no lock of the ledger, which matters because the states can be large.
+	key := exportKey{principal, r.Standby, t.Log(r.Partition)}
+	result := now.encode(sb.ld.exports.find(key, r.Unless), r.Unless)
+	if r.Standby != uuid.Nil {
+		sb.ld.exports.put(key, now)
+	}
+
 	var lastReceive time.Time
-	for i, state := range states { // without the ledger's lock, because they can be large
-		l := &result.Queues[i]
-		l.State, _ = json.Marshal(state) // numbers and strings always encode
-		result.End = max(result.End, state.End())
-		if !l.Queue.Paused {
-			lastReceive = wait.Later(lastReceive, sb.ld.feeds.lastReceive(t.ID, l.Queue.Name))
+	for _, q := range now.queues {
+		result.End = max(result.End, q.snapshot.End())
+		if !q.Paused {
+			lastReceive = wait.Later(lastReceive, sb.ld.feeds.lastReceive(t.ID, q.Name))
 		}
 	}
-	result.End = min(result.End, sb.ld.cfg.Records.HighWatermark(t.Log(p))) // a seek can go further
+	result.End = min(result.End, sb.ld.cfg.Records.HighWatermark(key.log)) // a seek can go further
 	switch {
 	case isRunning:
 		result.Idle = new(topology.Duration(0))
@@ -206,10 +209,10 @@ func (sb *Standby) ExportLedgers(ctx context.Context, t *topology.Topic, p topol
 	return result, nil
 }
 
-// ImportLedger replaces the state of a queue on a partition that this broker leads. It calls mayImport
-// under the ledger's lock, so that no delivery lies between that check and the change.
+// ImportLedger replaces or changes the state of a queue on a partition that this broker leads. It calls
+// mayImport under the ledger's lock, so that no delivery lies between that check and the change.
 func (sb *Standby) ImportLedger(ctx context.Context, t *topology.Topic, p topology.Partition, l manifest.Ledger, mayImport func() bool) error {
-	state, err := ledger.ParseState(l.State)
+	install, err := parseLedger(l)
 	if err != nil {
 		return err
 	}
@@ -221,8 +224,24 @@ func (sb *Standby) ImportLedger(ctx context.Context, t *topology.Topic, p topolo
 		case q == nil || !sharesLedgers(&q.Queue, &l.Queue):
 			rejected = errors.New("its definition has not been copied")
 		default:
-			rejected = m.Restore(q.Definition, state)
+			rejected = install(m, q)
 		}
 	})
 	return cmp.Or(stored.wait(ctx), rejected)
+}
+
+// parseLedger returns the operation that gives a queue the progress in l.
+func parseLedger(l manifest.Ledger) (install func(*ledger.Machine, *ledger.Queue) error, _ error) {
+	if l.Change == nil {
+		state, err := ledger.ParseState(l.State)
+		return func(m *ledger.Machine, q *ledger.Queue) error { return m.Restore(q.Definition, state) }, err
+	}
+	change, err := ledger.ParseChange(l.Change)
+	return func(m *ledger.Machine, q *ledger.Queue) error {
+		applied := m.Advance(q, change)
+		if !applied {
+			return manifest.ErrOtherBase
+		}
+		return nil
+	}, err
 }

@@ -84,9 +84,32 @@ func Apply(ctx context.Context, to Target, source string, state topology.ImportS
 			own[want.Name] = t
 		}
 	}
+	topicProblems := r.Problems
+	r = ApplyGroups(ctx, to, own, doc.Groups)
+	r.Problems = append(topicProblems, r.Problems...)
+	if !doc.Schemas.IsZero() {
+		if err := to.ImportSchemas(ctx, doc.Schemas); err != nil {
+			r.Problems = append(r.Problems, Problem{Kind: "schemas", Err: err})
+		}
+	}
+	if len(doc.Schedules) > 0 {
+		if err := to.ImportSchedules(ctx, doc.Schedules); err != nil {
+			r.Problems = append(r.Problems, Problem{Kind: "schedules", Err: err})
+		}
+	}
+	if !doc.Accounts.IsZero() {
+		if err := to.ImportAccounts(ctx, doc.Accounts); err != nil {
+			r.Problems = append(r.Problems, Problem{Kind: "accounts", Err: err})
+		}
+	}
+	return r
+}
+
+// ApplyGroups is the part of Apply that imports groups. own has the topics that the source is importing.
+func ApplyGroups(ctx context.Context, to Target, own map[string]*topology.Topic, groups []Group) (r Result) {
 	ends := map[string][]topology.Offset{}
 	r.Short = map[string]string{}
-	for _, g := range doc.Groups {
+	for _, g := range groups {
 		g.Offsets = slices.DeleteFunc(slices.Clone(g.Offsets), func(o Offset) bool { return own[o.Topic] == nil || o.Offset < 0 || o.Partition < 0 })
 		short, err := clamp(ctx, to, g.Offsets, own, ends)
 		if err == nil && (len(g.Offsets) > 0 || g.IsConfigured()) {
@@ -102,21 +125,6 @@ func Apply(ctx context.Context, to Target, source string, state topology.ImportS
 			for _, topic := range short {
 				r.Short[topic] = g.Name
 			}
-		}
-	}
-	if !doc.Schemas.IsZero() {
-		if err := to.ImportSchemas(ctx, doc.Schemas); err != nil {
-			r.Problems = append(r.Problems, Problem{Kind: "schemas", Err: err})
-		}
-	}
-	if len(doc.Schedules) > 0 {
-		if err := to.ImportSchedules(ctx, doc.Schedules); err != nil {
-			r.Problems = append(r.Problems, Problem{Kind: "schedules", Err: err})
-		}
-	}
-	if !doc.Accounts.IsZero() {
-		if err := to.ImportAccounts(ctx, doc.Accounts); err != nil {
-			r.Problems = append(r.Problems, Problem{Kind: "accounts", Err: err})
 		}
 	}
 	return r

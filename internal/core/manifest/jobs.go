@@ -2,6 +2,7 @@ package manifest
 
 import (
 	"encoding/json"
+	"errors"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
@@ -35,20 +36,30 @@ type LedgersRequest struct {
 	TopicID   uuid.UUID
 	Partition topology.Partition
 	Unless    string // the Digest that the standby has, or empty
+	// Standby identifies a standby that accepts a Ledger's Change, or is uuid.Nil. The source remembers
+	// what it last sent to it.
+	Standby uuid.UUID
 }
 
 // Ledgers is the progress of all queues on one partition at one moment (M13).
 type Ledgers struct {
 	Level  topology.FeatureLevel `json:"level"`
-	Queues []Ledger              `json:"queues,omitempty"` // omitted if the request has their Digest
+	Queues []Ledger              `json:"queues,omitempty"` // without those that the standby is known to have
 	Digest string                `json:"digest"`
 	End    topology.Offset       `json:"end"` // the states refer only to lower offsets
 	// Idle is how long no worker has held a job or asked for one. It is nil if none is known.
 	Idle *topology.Duration `json:"idle,omitempty"`
+	// Bytes estimates the size of all whole states. Release 0.6.0 omits it.
+	Bytes int64 `json:"bytes,omitempty"`
 }
 
-// Ledger is the progress of one queue.
+// Ledger is the progress of one queue, as either its State or a Change.
 type Ledger struct {
 	Queue topology.Queue  `json:"queue"`
-	State json.RawMessage `json:"state"` // as in Offset.Ledger
+	State json.RawMessage `json:"state,omitempty"` // as in Offset.Ledger
+	// Change applies to the state that LedgersRequest.Unless names.
+	Change json.RawMessage `json:"change,omitempty"`
 }
+
+// ErrOtherBase means that a queue is not in the state to which a Ledger's Change applies.
+var ErrOtherBase = errors.New("its state differs from the last copy")

@@ -9,12 +9,20 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 type binding = kmsg.CreateACLsRequestCreation
+
+// DescribeACLs returns the Accounts that belong to a result of DescribeTopics.
+func (s *Source) DescribeACLs(ctx context.Context, topics *Description) *Description {
+	d := topics.part()
+	if s.ACLs && len(d.found) > 0 {
+		s.describeACLs(ctx, d)
+	}
+	return d
+}
 
 func (s *Source) describeACLs(ctx context.Context, d *Description) {
 	req := kmsg.NewPtrDescribeACLsRequest()
@@ -91,10 +99,15 @@ func describe(b binding) string {
 // the source does: a deny that cannot be expressed removes the allows that it may limit. Nor does it
 // let the source's administrators manage this cluster.
 func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL, error)) {
+	topics := d.topicNames()
 	mirrored := func(b binding) bool {
-		return b.ResourceType == kmsg.ACLResourceTypeTopic && slices.ContainsFunc(d.Topics, func(t manifest.Topic) bool {
-			return b.ResourceName == "*" || b.ResourceName == t.Name || b.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed && strings.HasPrefix(t.Name, b.ResourceName)
-		})
+		if b.ResourceType != kmsg.ACLResourceTypeTopic || len(topics) == 0 {
+			return false
+		}
+		next, isName := slices.BinarySearch(topics, b.ResourceName)
+		isPrefixed := b.ResourcePatternType == kmsg.ACLResourcePatternTypePrefixed
+		isPrefix := isPrefixed && next < len(topics) && strings.HasPrefix(topics[next], b.ResourceName)
+		return b.ResourceName == "*" || isName || isPrefix
 	}
 	const anyone = "User:*"
 	users, distrusted := map[string]bool{}, map[string]bool{}

@@ -36,6 +36,8 @@ type Source struct {
 	Admin   *kadm.Client
 	convert Converter
 	shared  atomic.Pointer[apiclient.Client] // see sharedClient
+	exports struct{ topics, groups, jobs exportCopy }
+	configs configCache
 }
 
 // Open returns a Source, which connects on demand. Call Close to release it.
@@ -78,6 +80,27 @@ type Description struct {
 	skein    bool // the source is a Skein cluster
 	metadata map[string]kmsg.MetadataResponseTopic
 	apis     *kmsg.ApiVersionsResponse // nil if unknown
+	found    map[string]manifest.Topic // also those whose configs could not be read
+	queues   []string                  // the share groups and queues, if the groups were listed
+}
+
+// part returns a description of the same topics, to which another part of the metadata can be added
+// concurrently. d is a result of DescribeTopics.
+func (d *Description) part() *Description {
+	part := *d
+	part.Problems = nil
+	part.Notes = nil
+	return &part
+}
+
+// topicNames returns those of d.Topics, sorted.
+func (d *Description) topicNames() []string {
+	var names []string
+	for _, t := range d.Topics {
+		names = append(names, t.Name)
+	}
+	slices.Sort(names)
+	return names
 }
 
 // lacks reports whether the source is known not to serve a request. A consumer needs few of them.
@@ -114,6 +137,23 @@ var errNoCredentials = errors.New("no credentials")
 
 // Describe reads the source's metadata. It fails only if the source cannot list its topics.
 func (s *Source) Describe(ctx context.Context) (*Description, error) {
+	d, err := s.DescribeTopics(ctx)
+	if err != nil {
+		return nil, err
+	}
+	jobs := s.DescribeJobs(ctx, d)
+	groups := s.DescribeGroups(ctx, d)
+	acls := s.DescribeACLs(ctx, d)
+	d.Jobs = jobs.Jobs
+	d.Groups = groups.Groups
+	d.Accounts = acls.Accounts
+	d.Problems = slices.Concat(d.Problems, jobs.Problems, groups.Problems, acls.Problems)
+	d.Notes = slices.Concat(d.Notes, jobs.Notes, s.UncopiedQueues(groups, jobs), groups.Notes, acls.Notes)
+	return d, nil
+}
+
+// DescribeTopics is the part of Describe that reads the topics and their configs.
+func (s *Source) DescribeTopics(ctx context.Context) (*Description, error) {
 	meta, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, s.Client)
 	if errors.Is(err, kerr.SaslAuthenticationFailed) || errors.Is(err, errNoCredentials) {
 		return nil, fmt.Errorf("cannot log in at %s: %w", strings.Join(s.Servers, ", "), err)
@@ -142,19 +182,15 @@ func (s *Source) Describe(ctx context.Context) (*Description, error) {
 	if apis, err := kmsg.NewPtrApiVersionsRequest().RequestWith(ctx, s.Client); err == nil && apis.ErrorCode == 0 {
 		d.apis = apis
 	}
+	d.found = found
 	s.describeTopics(ctx, d, found)
-	s.describeJobs(ctx, d)
-	s.describeGroups(ctx, d, found)
-	if s.ACLs {
-		s.describeACLs(ctx, d)
-	}
 	return d, nil
 }
 
 // topicConfigs gives the topics of a source that cannot describe any configs the one that deletes nothing.
 func (s *Source) topicConfigs(ctx context.Context, d *Description, names []string) (configs kadm.ResourceConfigs, _ error) {
 	if !d.lacks(kmsg.DescribeConfigs) {
-		return s.Admin.DescribeTopicConfigs(ctx, names...)
+		return s.readConfigs(ctx, d, names)
 	}
 	d.note("the source cannot describe topic configs, so the mirrors have unlimited retention and otherwise this cluster's defaults")
 	for _, name := range names {
@@ -165,13 +201,14 @@ func (s *Source) topicConfigs(ctx context.Context, d *Description, names []strin
 
 func (s *Source) describeTopics(ctx context.Context, d *Description, found map[string]manifest.Topic) {
 	described, err := s.topicConfigs(ctx, d, slices.Sorted(maps.Keys(found)))
+	slices.SortFunc(described, func(a, b kadm.ResourceConfig) int { return strings.Compare(a.Name, b.Name) })
 	inheritedNotes := map[string]bool{}                    // most topics have the same
 	for _, name := range slices.Sorted(maps.Keys(found)) { // by topic, which keeps it from being promoted
-		if err != nil && !slices.ContainsFunc(described, func(r kadm.ResourceConfig) bool { return r.Name == name }) {
+		_, isRead := slices.BinarySearchFunc(described, name, func(r kadm.ResourceConfig, name string) int { return strings.Compare(r.Name, name) })
+		if err != nil && !isRead {
 			d.problem("topic %s: read its configs: %v", name, err)
 		}
 	}
-	slices.SortFunc(described, func(a, b kadm.ResourceConfig) int { return strings.Compare(a.Name, b.Name) })
 	for _, r := range described {
 		t, ok := found[r.Name]
 		if !ok || r.Err != nil {

@@ -3,14 +3,19 @@ package source
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
+
+// maxGroupListBytes bounds the names in one request for offsets.
+const maxGroupListBytes = 32 << 10
 
 // isShare reports whether g has the state of each record instead of committed offsets. A Skein source
 // lists its queues as such groups.
@@ -18,17 +23,25 @@ func isShare(g kadm.ListedGroup) bool {
 	return strings.EqualFold(g.GroupType, "share") || g.ProtocolType == "share"
 }
 
-func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[string]manifest.Topic) {
+// DescribeGroups returns the Groups that belong to a result of DescribeTopics.
+func (s *Source) DescribeGroups(ctx context.Context, topics *Description) *Description {
+	d := topics.part()
+	if len(d.found) > 0 {
+		s.describeGroups(ctx, d)
+	}
+	return d
+}
+
+func (s *Source) describeGroups(ctx context.Context, d *Description) {
 	listed, err := s.Admin.ListGroups(ctx)
-	var names, queues []string
+	var names []string
 	for _, g := range listed.Sorted() {
 		if isShare(g) {
-			queues = append(queues, g.Group)
+			d.queues = append(d.queues, g.Group)
 		} else if s.Groups.Match(g.Group) {
 			names = append(names, g.Group)
 		}
 	}
-	s.noteQueues(d, queues)
 	if len(s.Groups) == 0 {
 		return
 	} else if err != nil {
@@ -36,7 +49,7 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 	}
 	var native []string
 	if s.http != nil {
-		native = s.describeNativeGroups(ctx, d, topics, listed)
+		native = s.describeNativeGroups(ctx, d, listed)
 	} else if d.skein {
 		d.note("the groups of HTTP and Go consumers are not copied: the source is Skein, which lists them only in its HTTP API; set http-servers in the link")
 	}
@@ -46,12 +59,12 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 	if len(names) == 0 {
 		return
 	}
-	fetched := s.Admin.FetchManyOffsets(ctx, names...)
+	fetched := s.fetchOffsets(ctx, names)
 	configs := kmsg.NewPtrDescribeConfigsRequest()
 	for _, name := range names {
 		g, failed := manifest.Group{Name: name, Kafka: true}, fetched[name].Err
 		for _, o := range fetched[name].Fetched.Sorted() {
-			if _, ok := topics[o.Topic]; ok && o.Err != nil {
+			if _, ok := d.found[o.Topic]; ok && o.Err != nil {
 				failed = o.Err
 			} else if ok && o.At >= 0 {
 				g.Offsets = append(g.Offsets, manifest.Offset{Topic: o.Topic, Partition: topology.Partition(o.Partition), Offset: topology.Offset(o.At), Metadata: manifest.Metadata(o.Metadata)})
@@ -71,6 +84,23 @@ func (s *Source) describeGroups(ctx context.Context, d *Description, topics map[
 	}
 }
 
+// fetchOffsets returns a response for each group. A Skein source leaves out the groups that do not fit into
+// one response, and would leave out the same ones each time, so it asks for those again.
+func (s *Source) fetchOffsets(ctx context.Context, groups []string) kadm.FetchOffsetsResponses {
+	all := kadm.FetchOffsetsResponses{}
+	for _, names := range splitNames(groups, maxGroupListBytes) {
+		for len(names) > 0 {
+			maps.Copy(all, s.Admin.FetchManyOffsets(ctx, names...))
+			asked := len(names)
+			names = slices.DeleteFunc(names, func(name string) bool { return !errors.Is(all[name].Err, kerr.CoordinatorLoadInProgress) })
+			if len(names) == asked {
+				break
+			}
+		}
+	}
+	return all
+}
+
 // noteGroupConfigs lists the configs of groups, as far as the link may describe them.
 func (s *Source) noteGroupConfigs(ctx context.Context, d *Description, req *kmsg.DescribeConfigsRequest) {
 	resp, err := req.RequestWith(ctx, s.Client)
@@ -81,54 +111,4 @@ func (s *Source) noteGroupConfigs(ctx context.Context, d *Description, req *kmsg
 			}
 		}
 	}
-}
-
-// describeNativeGroups adds the groups that the Kafka protocol does not show, and returns their names.
-func (s *Source) describeNativeGroups(ctx context.Context, d *Description, topics map[string]manifest.Topic, listed kadm.ListedGroups) (names []string) {
-	client, err := s.connectHTTP(ctx, func(warning string) { d.problem("groups at http-servers: %s", warning) })
-	var groups []topology.GroupSummary
-	if err == nil {
-		defer client.Close()
-		groups, _, err = client.Groups(ctx)
-	}
-	if err != nil {
-		d.problem("list groups at http-servers: %v", err)
-	}
-	for _, summary := range groups {
-		if summary.Kafka != nil || summary.Queue != nil || isShare(listed[summary.Name]) || !s.Groups.Match(summary.Name) {
-			continue
-		}
-		names = append(names, summary.Name)
-		if !slices.ContainsFunc(summary.Topics, func(name string) bool { return topics[name].Name != "" }) {
-			continue
-		}
-		detail, _, err := client.Group(ctx, summary.Name)
-		if err == nil && detail.Incomplete {
-			err = errors.New("the source cannot read all of its offsets")
-		}
-		var settings topology.GroupSettings
-		if err == nil {
-			settings, _, err = client.GroupSettings(ctx, summary.Name)
-		}
-		if err != nil {
-			d.problem("group %s: %v", summary.Name, err)
-			continue
-		}
-		g, retries := manifest.Group{Name: summary.Name}, 0
-		for _, p := range detail.Partitions {
-			if _, ok := topics[p.Topic]; ok && p.Committed != nil {
-				g.Offsets, retries = append(g.Offsets, manifest.Offset{Topic: p.Topic, Partition: p.Partition, Offset: *p.Committed}), retries+p.Retries
-			}
-		}
-		if settings != topology.DefaultGroupSettings(g.Name) {
-			g.Settings = &topology.GroupSettingsChange{
-				MaxDeliveries: &settings.MaxDeliveries, RetryDelay: &settings.RetryDelay, RetryDelayMax: &settings.RetryDelayMax,
-				DeadLetterTopic: &settings.DeadLetterTopic, CountTimeouts: &settings.CountTimeouts,
-			}
-		}
-		if d.Groups = append(d.Groups, g); retries > 0 {
-			d.note("group %s: %d records await redelivery, which would not happen here", g.Name, retries)
-		}
-	}
-	return names
 }

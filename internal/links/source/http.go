@@ -58,7 +58,7 @@ func (h *httpAPI) client(warn func(string)) (*apiclient.Client, error) {
 	}
 	cfg := apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true, Warn: warn}
 	if h.dial != nil {
-		cfg.Transport = &http.Transport{DialContext: h.dial}
+		cfg.Transport = &http.Transport{DialContext: h.dial, MaxIdleConnsPerHost: 256}
 	}
 	return apiclient.New(cfg)
 }

@@ -3,51 +3,140 @@ package source
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 const jobsRemedy = `set "jobs: true" and http-servers in the link`
 
+// maxDefinitionsRequest bounds the names in a manifest.JobsRequest, of which a source accepts 64 KiB.
+const maxDefinitionsRequest = 60 << 10
+
 // CanExportJobs reports whether the source is a Skein cluster that can serve a standby.
 func (d *Description) CanExportJobs() bool { return d.featureLevel() >= topology.Level7 }
 
-// describeJobs sets d.Jobs, or says why not.
-func (s *Source) describeJobs(ctx context.Context, d *Description) {
+// DescribeJobs returns the Jobs that belong to a result of DescribeTopics, or says why not.
+func (s *Source) DescribeJobs(ctx context.Context, topics *Description) *Description {
+	d := topics.part()
 	switch {
+	case len(d.found) == 0:
 	case !s.Jobs:
 		s.noteSchedules(ctx, d)
-		return
 	case !d.CanExportJobs():
 		d.problem(`read queues and schedules: the source is no Skein cluster at feature level 7; upgrade it, or remove "jobs" from the link`)
-		return
+	default:
+		s.describeJobs(ctx, d)
 	}
-	var request manifest.JobsRequest
-	for _, t := range d.Topics {
-		request.Topics = append(request.Topics, t.Name)
+	return d
+}
+
+func (s *Source) describeJobs(ctx context.Context, d *Description) {
+	read := s.readDefinitions
+	if s.canExport(d) {
+		read = s.exportJobs
 	}
-	jobs := new(manifest.Jobs)
-	err := s.call(ctx, http.MethodPost, "/v1/standby/definitions", request, jobs)
+	names := d.topicNames()
+	jobs, err := read(ctx, names)
 	if err != nil {
 		d.problem("read queues and schedules at http-servers: %v", err)
 		return
 	}
-	d.Jobs = jobs
-	for _, name := range request.Topics {
-		_, isCovered := jobs.Topics[name]
+	d.Jobs = selectJobs(jobs, names)
+	for _, name := range names {
+		_, isCovered := d.Jobs.Topics[name]
 		if !isCovered {
-			d.problem("topic %s: the source withholds its queues and schedules, which need the permission Read on it", name)
+			d.problem("topic %s: the source withholds its queues and schedules, which need the permission Read on it, and Describe on each of its queues", name)
 		}
 	}
-	for i := range jobs.Queues {
-		s.noteDependencies(d, &jobs.Queues[i].Queue)
+	for i := range d.Jobs.Queues {
+		s.noteDependencies(d, &d.Jobs.Queues[i].Queue)
 	}
+}
+
+// jobSet joins lists of queues and schedules. Of two with one name, it keeps the one that is added last.
+type jobSet struct {
+	level     topology.FeatureLevel
+	topics    map[string]uuid.UUID
+	queues    map[string]manifest.Queue
+	schedules map[string]core.Schedule
+}
+
+func newJobSet() *jobSet {
+	return &jobSet{topics: map[string]uuid.UUID{}, queues: map[string]manifest.Queue{}, schedules: map[string]core.Schedule{}}
+}
+
+func (set *jobSet) add(jobs manifest.Jobs) {
+	set.level = max(set.level, jobs.Level)
+	maps.Copy(set.topics, jobs.Topics)
+	for _, q := range jobs.Queues {
+		set.queues[q.Name] = q
+	}
+	for _, schedule := range jobs.Schedules {
+		set.schedules[schedule.Name] = schedule
+	}
+}
+
+// selectJobs returns what belongs to those of the topics that set covers.
+func selectJobs(set *jobSet, topics []string) *manifest.Jobs {
+	jobs := &manifest.Jobs{Level: set.level, Topics: map[string]uuid.UUID{}}
+	for _, name := range topics {
+		if id, ok := set.topics[name]; ok {
+			jobs.Topics[name] = id
+		}
+	}
+	isCovered := func(topic string) bool { return jobs.Topics[topic] != uuid.Nil }
+	for _, name := range slices.Sorted(maps.Keys(set.queues)) {
+		if q := set.queues[name]; slices.ContainsFunc(q.Topics, isCovered) {
+			jobs.Queues = append(jobs.Queues, q)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(set.schedules)) {
+		if schedule := set.schedules[name]; isCovered(schedule.Topic) {
+			jobs.Schedules = append(jobs.Schedules, schedule)
+		}
+	}
+	return jobs
+}
+
+func (s *Source) exportJobs(ctx context.Context, topics []string) (*jobSet, error) {
+	export, err := s.export(ctx, &s.exports.jobs, manifest.ExportRequest{Part: manifest.ExportJobs, Topics: topics})
+	if err != nil {
+		return nil, err
+	}
+	set := newJobSet()
+	for _, b := range export.Buckets {
+		set.add(manifest.Jobs{Level: export.Level, Topics: b.Topics, Queues: b.Queues, Schedules: b.Schedules})
+	}
+	return set, nil
+}
+
+// readDefinitions is exportJobs for a source at feature level 7, which needs the names of the topics.
+func (s *Source) readDefinitions(ctx context.Context, topics []string) (*jobSet, error) {
+	lists := splitNames(topics, maxDefinitionsRequest)
+	if len(lists) > 1 {
+		// A queue or schedule that moves to a topic of an earlier request is in no response, and would be
+		// deleted here. The second round finds it.
+		lists = slices.Concat(lists, lists)
+	}
+	set := newJobSet()
+	for _, names := range lists {
+		var jobs manifest.Jobs
+		err := s.call(ctx, http.MethodPost, "/v1/standby/definitions", manifest.JobsRequest{Topics: names}, &jobs)
+		if err != nil {
+			return nil, err
+		}
+		set.add(jobs)
+	}
+	return set, nil
 }
 
 // noteDependencies lists what a copied queue needs, and the link does not copy.
@@ -65,12 +154,14 @@ func (s *Source) noteDependencies(d *Description, q *topology.Queue) {
 	}
 }
 
-// noteQueues lists the share groups and queues among names that are not copied.
-func (s *Source) noteQueues(d *Description, names []string) {
+// UncopiedQueues returns the note on the share groups and queues that are not copied, if there are any. It
+// takes the results of DescribeGroups and DescribeJobs.
+func (s *Source) UncopiedQueues(groups, jobs *Description) (notes []string) {
 	const uncopied = "share group or queue %s: progress and settings are not copied, so retained jobs run again or are skipped"
-	if d.Jobs != nil {
+	names := slices.Clone(groups.queues)
+	if jobs.Jobs != nil {
 		copied := map[string]bool{}
-		for _, q := range d.Jobs.Queues {
+		for _, q := range jobs.Jobs.Queues {
 			copied[q.Name] = true
 		}
 		names = slices.DeleteFunc(names, func(name string) bool { return copied[name] })
@@ -78,13 +169,13 @@ func (s *Source) noteQueues(d *Description, names []string) {
 	list := strings.Join(names, ", ")
 	switch {
 	case len(names) == 0:
-	case d.Jobs != nil:
-		d.note("queue %s: it reads no mirrored topic", list)
-	case d.skein && !s.Jobs:
-		d.note(uncopied+"; %s", list, jobsRemedy)
-	default:
-		d.note(uncopied, list)
+		return nil
+	case jobs.Jobs != nil:
+		return []string{fmt.Sprintf("queue %s: it reads no mirrored topic", list)}
+	case groups.skein && !s.Jobs:
+		return []string{fmt.Sprintf(uncopied+"; %s", list, jobsRemedy)}
 	}
+	return []string{fmt.Sprintf(uncopied, list)}
 }
 
 // noteSchedules is for a link without jobs. It says nothing only if the source is known to have no schedule.
@@ -121,6 +212,9 @@ func (s *Source) noteOtherSchedules(ctx context.Context, d *Description) error {
 // Ledgers returns the progress of the queues on a partition.
 func (s *Source) Ledgers(ctx context.Context, r manifest.LedgersRequest) (*manifest.Ledgers, error) {
 	query := url.Values{"topicId": {r.TopicID.String()}}
+	if r.Standby != uuid.Nil { // release 0.6.0 ignores it
+		query.Set("standby", r.Standby.String())
+	}
 	if r.Unless != "" {
 		query.Set("unless", r.Unless)
 	}

@@ -28,7 +28,7 @@ type Queues interface {
 	Definitions(ctx context.Context) ([]manifest.Queue, error)
 	Replace(ctx context.Context, name string, revision int64, want *manifest.Queue) error
 	Revisions(ctx context.Context, t *topology.Topic, p topology.Partition) (map[string]int64, error)
-	ExportLedgers(ctx context.Context, t *topology.Topic, p topology.Partition) (*manifest.Ledgers, error)
+	ExportLedgers(ctx context.Context, principal string, t *topology.Topic, r manifest.LedgersRequest) (*manifest.Ledgers, error)
 	ImportLedger(ctx context.Context, t *topology.Topic, p topology.Partition, l manifest.Ledger, mayImport func() bool) error
 }
 

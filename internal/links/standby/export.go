@@ -8,14 +8,13 @@
 //     waits until the mirror has the records that they refer to.
 //  4. A promotion or failover opens the topic, which ends the copying and starts the deliveries.
 //
-// The source's side is an Exporter. It sends whole states, in the encoding of backups. Mirroring the
-// ledgers' logs would send less, but their records name the revisions and brokers of their cluster.
+// The source's side is an Exporter, which also serves the groups of links without "jobs". It sends a
+// ledger's whole state once, in the encoding of backups, and then its changes. Mirroring the ledgers' logs
+// would send every lease, and their records name the revisions and brokers of their cluster.
 package standby
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"fmt"
 	"slices"
 
@@ -35,6 +34,14 @@ type Exporter struct {
 	Leader       func(token.Token) (topology.Ordinal, error)
 	FeatureLevel func() topology.FeatureLevel
 	Authorize    func(core.Caller, core.Operation, core.ResourceType, string) error
+	// Permits is Authorize for the items of a list, whose denials are not audited.
+	Permits func(core.Caller, core.Operation, core.ResourceType, string) bool
+	// CheckPolicy fails while this broker does not know the ACLs, and Permits therefore denies everything.
+	CheckPolicy func() error
+	ListTopics  func() []topology.Topic
+	Groups      *Groups
+	// Defaults changes with the configs that topics inherit.
+	Defaults string
 }
 
 func (e *Exporter) admit(c core.Caller) error {
@@ -45,14 +52,28 @@ func (e *Exporter) admit(c core.Caller) error {
 	return topology.RequireLevel(e.FeatureLevel(), topology.Level7, Feature)
 }
 
-// Jobs fails unless it can return every queue and schedule of the topics that it covers, because a
-// standby deletes the others.
+// levelOf returns the feature level that a standby needs for the queues on some topics, and for any
+// schedule. Level 8 adds only key order to them, so a standby at level 7 can follow all other queues.
+func (e *Exporter) levelOf(topics []string) topology.FeatureLevel {
+	keepsKeyOrder := func(name string) bool {
+		t, _ := e.Topics.Lookup(name)
+		return t.Config.KeepsKeyOrder()
+	}
+	level := e.FeatureLevel()
+	if level == topology.Level8 && !slices.ContainsFunc(topics, keepsKeyOrder) {
+		return topology.Level7
+	}
+	return level
+}
+
+// Jobs serves standbys of release 0.6.0, and all standbys below topology.Level8. It fails unless it can
+// return every queue and schedule of the topics that it covers, because a standby deletes the others.
 func (e *Exporter) Jobs(ctx context.Context, c core.Caller, r manifest.JobsRequest) (*manifest.Jobs, error) {
 	err := e.admit(c)
 	if err != nil {
 		return nil, err
 	}
-	jobs := &manifest.Jobs{Level: e.FeatureLevel(), Topics: map[string]uuid.UUID{}}
+	jobs := &manifest.Jobs{Topics: map[string]uuid.UUID{}}
 	for _, name := range r.Topics {
 		t, exists := e.Topics.Lookup(name)
 		denied := e.Authorize(c, core.OpRead, core.ResourceTopic, name)
@@ -66,6 +87,7 @@ func (e *Exporter) Jobs(ctx context.Context, c core.Caller, r manifest.JobsReque
 	if err != nil {
 		return nil, err
 	}
+	var queueTopics []string
 	for _, q := range queues {
 		if !slices.ContainsFunc(q.Topics, isCovered) {
 			continue
@@ -75,7 +97,9 @@ func (e *Exporter) Jobs(ctx context.Context, c core.Caller, r manifest.JobsReque
 			return nil, err
 		}
 		jobs.Queues = append(jobs.Queues, q)
+		queueTopics = append(queueTopics, q.Topics...)
 	}
+	jobs.Level = e.levelOf(slices.DeleteFunc(queueTopics, func(topic string) bool { return !isCovered(topic) }))
 
 	schedules, err := e.Schedules.Export(ctx)
 	if err != nil {
@@ -117,23 +141,17 @@ func (e *Exporter) Ledgers(ctx context.Context, c core.Caller, r manifest.Ledger
 	if err != nil {
 		return nil, err
 	}
-	ledgers, err := e.Queues.ExportLedgers(ctx, t, r.Partition)
+	ledgers, err := e.Queues.ExportLedgers(ctx, c.Principal, t, r)
 	if err != nil {
 		return nil, err
 	}
-	digest := sha256.New()
 	for _, l := range ledgers.Queues {
 		err := e.Authorize(c, core.OpDescribe, core.ResourceGroup, l.Queue.Name)
 		if err != nil {
 			return nil, err
 		}
-		digest.Write(l.Queue.ID[:])
-		digest.Write(l.State)
 	}
-	ledgers.Level = e.FeatureLevel()
-	ledgers.Digest = hex.EncodeToString(digest.Sum(nil))
-	if ledgers.Digest == r.Unless {
-		ledgers.Queues = nil
-	}
+	ledgers.Level = e.levelOf([]string{t.Name})
+	ledgers.Queues = slices.DeleteFunc(ledgers.Queues, func(l manifest.Ledger) bool { return l.State == nil && l.Change == nil })
 	return ledgers, nil
 }

@@ -40,6 +40,7 @@ type Progress struct {
 	topic     *topology.Topic
 	partition topology.Partition
 	status    atomic.Pointer[report.Progress]
+	bytes     atomic.Int64 // of the source's ledgers; 0 if unknown
 	announced atomic.Int64 // the calls of ExpectQueues
 	covered   atomic.Int64 // those before the copy that set status
 
@@ -54,6 +55,7 @@ type Progress struct {
 type snapshot struct {
 	*manifest.Ledgers
 	asked time.Time // it has all that the source had confirmed by then
+	base  string    // the digest to which its changes and omissions refer
 }
 
 // NewProgress returns a Progress that has copied nothing.
@@ -73,6 +75,12 @@ func (p *Progress) Status() *report.Progress {
 	return status
 }
 
+// Bytes estimates the size of a whole copy, which is unknown before the source has sent one.
+func (p *Progress) Bytes() (size int64, known bool) {
+	size = p.bytes.Load()
+	return size, size > 0
+}
+
 // ExpectQueues records that the link may have created a queue, whose progress only a later Copy has.
 func (p *Progress) ExpectQueues() { p.announced.Add(1) }
 
@@ -87,6 +95,9 @@ func (p *Progress) Copy(ctx context.Context) (idle *topology.Duration, _ error) 
 	}
 	announced := p.announced.Load()
 	idle, err := p.copy(ctx)
+	if errors.Is(err, manifest.ErrOtherBase) { // the failure has cleared the digest, so this gets whole states
+		idle, err = p.copy(ctx)
+	}
 	switch {
 	case err != nil:
 		err = fmt.Errorf("copy the progress of its queues: %w", err)
@@ -113,6 +124,9 @@ func (p *Progress) copy(ctx context.Context) (idle *topology.Duration, _ error) 
 		p.pending = nil
 		return nil, nil
 	}
+	if p.pending != nil && p.pending.base != p.digest {
+		p.pending = nil
+	}
 	if p.pending != nil {
 		err := p.installPending(ctx)
 		if err != nil {
@@ -129,9 +143,19 @@ func (p *Progress) copy(ctx context.Context) (idle *topology.Duration, _ error) 
 		p.copied = asked
 		return ledgers.Idle, nil
 	}
-	p.pending = &snapshot{ledgers, asked}
+	p.bytes.Store(sizeOf(ledgers))
+	p.pending = &snapshot{ledgers, asked, p.digest}
 	p.awaitRecords(ctx, ledgers.End)
 	return ledgers.Idle, p.installPending(ctx)
+}
+
+// sizeOf also serves a source of release 0.6.0, which does not state the size, but sends whole states.
+func sizeOf(ledgers *manifest.Ledgers) int64 {
+	var received int64
+	for _, l := range ledgers.Queues {
+		received += int64(len(l.State))
+	}
+	return max(ledgers.Bytes, received)
 }
 
 func (p *Progress) awaitRecords(ctx context.Context, end topology.Offset) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -12,14 +13,21 @@ import (
 
 // Standbys serves the links that copy this cluster's jobs. standby.Exporter documents its methods.
 type Standbys interface {
+	Export(ctx context.Context, c core.Caller, r manifest.ExportRequest) (*manifest.Export, error)
 	Jobs(ctx context.Context, c core.Caller, r manifest.JobsRequest) (*manifest.Jobs, error)
 	LeaderOf(c core.Caller, r manifest.LedgersRequest) (topology.Ordinal, error)
 	Ledgers(ctx context.Context, c core.Caller, r manifest.LedgersRequest) (*manifest.Ledgers, error)
 }
 
 func (a *API) registerStandby(r *httpd.Router) {
+	r.HandleFunc("POST /v1/standby/export", handleJSON(a.export))
 	r.HandleFunc("POST /v1/standby/definitions", handleJSON(a.exportJobs))
 	r.HandleFunc("GET /v1/standby/topics/{topic}/partitions/{partition}", handle(a.exportLedgers))
+}
+
+func (a *API) export(w http.ResponseWriter, r *http.Request, req manifest.ExportRequest) error {
+	page, err := a.Standbys.Export(r.Context(), httpd.CallerOf(r), req)
+	return httpd.Respond(w, page, err)
 }
 
 func (a *API) exportJobs(w http.ResponseWriter, r *http.Request, req manifest.JobsRequest) error {
@@ -33,6 +41,12 @@ func (a *API) exportLedgers(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	req := manifest.LedgersRequest{Topic: span.Topic, TopicID: span.TopicID, Partition: span.Partition, Unless: r.URL.Query().Get("unless")}
+	if text := r.URL.Query().Get("standby"); text != "" {
+		req.Standby, err = uuid.Parse(text)
+		if err != nil {
+			return core.Invalid("standby %.40q: must be a UUID", text)
+		}
+	}
 	caller := httpd.CallerOf(r)
 	leader, err := a.Standbys.LeaderOf(caller, req)
 	if err != nil {

@@ -171,6 +171,7 @@ var Routes = map[string]Permission{
 	"POST /v1/links/{link}/promote":  cluster(core.OpAlter),
 	"POST /v1/links/{link}/failover": cluster(core.OpAlter),
 
+	"POST /v1/standby/export":                               Authenticated, // each part filters by its own permissions
 	"POST /v1/standby/definitions":                          cluster(core.OpDescribe),
 	"GET /v1/standby/topics/{topic}/partitions/{partition}": cluster(core.OpDescribe),
 

@@ -45,6 +45,8 @@ var httpSteps = []step{
 	{op: "GET /v1/brokers/$peer/logs/$id/0/sum?from=0&to=1"},
 	{op: "GET /v1/generations?key=a"},
 	{op: "GET /v1/links"},
+	{op: "POST /v1/standby/export", body: `{"part":"groups"}`},
+	{op: "POST /v1/standby/export", body: `{"part":"jobs"}`},
 	{op: "POST /v1/standby/definitions", body: `{"topics":["t"]}`},
 	{op: "GET /v1/standby/topics/t/partitions/0?topicId=$id"},
 	{op: "GET /v1/cluster", waits: reportsBrokers},

@@ -122,6 +122,7 @@ var routeSamples = map[string]struct {
 	"PUT /registry/mode/{subject}":                                       {body: `{"mode":"READWRITE"}`},
 	"DELETE /registry/mode/{subject}":                                    {status: 404},
 
+	"POST /v1/standby/export":                               {body: `{"part":"groups"}`},
 	"POST /v1/standby/definitions":                          {body: "{}"},
 	"GET /v1/standby/topics/{topic}/partitions/{partition}": {query: "?topicId=malformed", status: 400},
 

@@ -267,6 +267,7 @@ var faults = []fault{
 	{"M11", "internal/links/schemas.go", "time.Since(state.heldSince) < schemaPatience", "time.Since(state.heldSince) < 0", "TestM11RecordsWaitForTheirSchema"},
 	{"M12", "internal/links/standby/follower.go", "_, err := f.Topics.MoveImport(ctx, t, t.Import.State)", "var err error", "TestM12OnlyCurrentStandbyTopicsFollow"},
 	{"M13", "internal/links/standby/progress.go", "p.mirror.End() < s.End", "false", "TestM13ProgressFollowsTheRecords"},
+	{"M15", "internal/links/standby/groups.go", "err := gathered.Err()", "var err error", "TestM15ExportIsCompleteOrFails"},
 	{"G1", "internal/metadata/registry/subjects/machine.go", "case p.Base == m.head(), ", "case true, ", "TestFailovers"},
 	{"G1", "internal/metadata/registry/subjects/machine.go", "slices.ContainsFunc(p.Reads, c.touches)", "slices.ContainsFunc(p.Reads[:0], c.touches)", "TestFailovers"},
 	{"G1", "internal/metadata/registry/subjects/machine.go", "!repeated {", "!repeated || true {", "TestFailovers"},

@@ -1,0 +1,160 @@
+package links
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/links/source"
+)
+
+// A sync copies the topics itself, and leaves jobs, groups and ACLs to parts, so that a slow one starves no
+// other (M15):
+//
+//  1. Each part has a goroutine and timeouts of its own.
+//  2. A periodic sync waits briefly for the parts. Of one that takes longer, it reports the previous pass
+//     with that pass's time.
+//  3. A sync that an operator or a promotion requests waits for a new pass of each part (M10).
+
+const (
+	partWait = 2 * time.Second
+
+	// A long list is imported in up to concurrentImports shares, which share their commits.
+	concurrentImports = 16
+	minImportShare    = 32
+)
+
+// part copies one kind of metadata.
+type part struct {
+	name string // as the subject of a problem
+	// describe reads the part at the source, given its topics. apply imports that.
+	describe func(*source.Source, context.Context, *source.Description) *source.Description
+	apply    func(context.Context, *source.Description, *synced)
+
+	requests chan partRequest
+	latest   atomic.Pointer[partResult]
+}
+
+type partRequest struct {
+	topics *source.Description
+	done   chan struct{} // closed after the pass
+}
+
+// partResult is the immutable outcome of a pass. Its Time is when that began.
+type partResult struct {
+	synced
+	described *source.Description
+}
+
+// parts are those of one link.
+type parts struct{ jobs, groups, acls *part }
+
+func newParts(y *syncer) parts {
+	ps := parts{
+		jobs:   &part{name: "queues and schedules", describe: (*source.Source).DescribeJobs, apply: y.copyJobs},
+		groups: &part{name: "groups", describe: (*source.Source).DescribeGroups, apply: y.copyGroups},
+		acls:   &part{name: "ACLs", describe: (*source.Source).DescribeACLs, apply: y.copyACLs},
+	}
+	for _, p := range ps.all() {
+		p.requests = make(chan partRequest)
+	}
+	return ps
+}
+
+func (ps parts) all() []*part { return []*part{ps.jobs, ps.groups, ps.acls} }
+
+// run makes the requested passes until ctx ends.
+func (p *part) run(ctx context.Context, src *source.Source) {
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case r := <-p.requests:
+			p.latest.Store(p.pass(ctx, src, r.topics))
+			close(r.done)
+		}
+	}
+}
+
+func (p *part) pass(ctx context.Context, src *source.Source, topics *source.Description) *partResult {
+	result := new(partResult)
+	result.Time = time.Now().UTC()
+	reading, cancel := context.WithTimeout(ctx, syncTimeout)
+	defer cancel()
+	result.described = p.describe(src, reading, topics)
+	result.Problems = slices.Clone(result.described.Problems)
+	result.Notes = slices.Clone(result.described.Notes)
+
+	writing, cancel := context.WithTimeout(ctx, syncTimeout) // what was read in time is still imported
+	defer cancel()
+	p.apply(writing, result.described, &result.synced)
+	return result
+}
+
+// refresh starts a pass unless the last one is still running, and returns the latest result. If requested
+// is set, that is the result of a new pass, or a problem.
+func (p *part) refresh(ctx context.Context, topics *source.Description, requested bool) *partResult {
+	if !requested {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, partWait)
+		defer cancel()
+	}
+	r := partRequest{topics, make(chan struct{})}
+	select {
+	case p.requests <- r:
+	case <-ctx.Done():
+	}
+	select {
+	case <-r.done:
+		return p.latest.Load()
+	case <-ctx.Done():
+	}
+	latest := p.latest.Load()
+	if latest != nil && !requested {
+		return latest
+	}
+	unfinished := &partResult{described: new(source.Description)}
+	unfinished.Problems = []string{p.name + ": the copy has not finished yet"}
+	return unfinished
+}
+
+// add includes the result of a part in r.
+func (r *synced) add(part *partResult) {
+	if !part.Time.IsZero() && part.Time.Before(r.Time) {
+		r.Time = part.Time
+	}
+	r.Problems = append(r.Problems, part.Problems...)
+	r.Notes = append(r.Notes, part.Notes...)
+}
+
+// addProblems includes the problems of an import in r.
+func (r *synced) addProblems(applied manifest.Result) {
+	for _, p := range applied.Problems {
+		r.Problems = append(r.Problems, p.Error())
+	}
+}
+
+// importInShares calls apply for all items, and joins its results in their order.
+func importInShares[T any](items []T, apply func([]T) manifest.Result) manifest.Result {
+	size := max(minImportShare, len(items)/concurrentImports+1)
+	shares := slices.Collect(slices.Chunk(items, size))
+	results := make([]manifest.Result, len(shares))
+	var running sync.WaitGroup
+	for i, share := range shares {
+		running.Go(func() { results[i] = apply(share) })
+	}
+	running.Wait()
+
+	all := manifest.Result{Short: map[string]string{}}
+	for _, r := range results {
+		all.Problems = append(all.Problems, r.Problems...)
+		all.Behind = append(all.Behind, r.Behind...)
+		all.Active = append(all.Active, r.Active...)
+		maps.Copy(all.Short, r.Short)
+	}
+	return all
+}
