@@ -164,11 +164,18 @@ func (w queues) ListQueues(ctx context.Context, c core.Caller) ([]topology.Queue
 	return list, err
 }
 
+// QueueEntries shows why a job has failed only to a reader of its topic, because errors often quote the record.
 func (w queues) QueueEntries(ctx context.Context, c core.Caller, name string, state topology.QueueState, limit int) ([]topology.QueueEntry, error) {
 	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, name)
 	if err != nil {
 		return nil, err
 	}
 	list, err := w.next.QueueEntries(ctx, c, name, state, limit)
+	for i := range list {
+		if !gr.on(core.ResourceTopic, list[i].Topic).has(core.OpRead) {
+			list[i].Reason = ""
+			list[i].Failure = nil
+		}
+	}
 	return without(list, func(e topology.QueueEntry) bool { return gr.hidesTopic(e.Topic) }), err
 }

@@ -44,7 +44,7 @@ func (oneQueue) ListQueues(context.Context, core.Caller) ([]topology.QueueStatus
 }
 
 func (oneQueue) QueueEntries(context.Context, core.Caller, string, topology.QueueState, int) ([]topology.QueueEntry, error) {
-	return []topology.QueueEntry{{Topic: "private"}, {Topic: "t"}}, nil
+	return []topology.QueueEntry{{Topic: "private"}, {Topic: "t", Reason: "no such address"}}, nil
 }
 
 func (oneQueue) Receive(ctx context.Context, _ core.Caller, r core.ReceiveRequest, respond core.Responder[core.ReceiveResult]) error {
@@ -124,6 +124,16 @@ func TestQueuesHideTopics(t *testing.T) {
 	}
 	if !strings.Contains(g.log.String(), "change-queue") {
 		t.Errorf("the audit log is %s", &g.log)
+	}
+}
+
+func TestOnlyReadersOfATopicSeeItsJobsErrors(t *testing.T) {
+	for operation, want := range map[core.Operation]string{core.OpDescribe: "", core.OpWrite: "", core.OpRead: "no such address"} {
+		g := newTestGuard(allow("describe", "group", "q"), allow(operation, "topic", "t"))
+		list, err := wrapQueue(g).Queues.QueueEntries(t.Context(), alice, "q", "", 10)
+		if err != nil || len(list) != 1 || list[0].Reason != want {
+			t.Errorf("with %s on the topic: %+v, %v", operation, list, err)
+		}
 	}
 }
 
