@@ -209,6 +209,9 @@ func TestPolicy(t *testing.T) {
 		if p, ok := c.Policy(id); !ok || p.RetentionAge > 0 || p.RetentionBytes > 0 {
 			t.Errorf("policy of %s: %+v, %v", name, p, ok)
 		}
+		if p, _ := c.Policy(id); p.SegmentAge < 100*365*24*time.Hour {
+			t.Errorf("a quiet log of %s gains a file every %s, where 0 is segment-age", name, p.SegmentAge)
+		}
 		if _, ok := c.ByID(id); ok != (name == "topics") {
 			t.Errorf("ByID of %s says %v", name, ok)
 		}

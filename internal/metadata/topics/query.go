@@ -136,11 +136,15 @@ func (c *Catalogue) LocalRetention(t *topology.Topic) (age time.Duration, bytes 
 	return age, bytes, true
 }
 
-// internalSegmentBytes is small because internal logs free their space one segment at a time.
-const internalSegmentBytes = 1 << 20
+// internalSegmentAge makes internal logs roll by size only. They have no retention by age, so a quiet one
+// would otherwise gain an open file each day.
+const internalSegmentAge time.Duration = math.MaxInt64
+
+// internalPolicy has small segments, because internal logs free their space one segment at a time.
+var internalPolicy = data.Policy{SegmentBytes: 1 << 20, SegmentAge: internalSegmentAge}
 
 // accountsPolicy keeps at least eight records. Each one holds all accounts.
-var accountsPolicy = data.Policy{SegmentBytes: 4 << 20, RetentionBytes: 16 << 20}
+var accountsPolicy = data.Policy{SegmentBytes: 4 << 20, SegmentAge: internalSegmentAge, RetentionBytes: 16 << 20}
 
 // Policy returns the storage policy of a topic or an internal log, and false for an unknown or
 // deleted ID. The logs of topics and committed offsets have no retention limit.
@@ -150,11 +154,13 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	}
 	live := c.index.liveByID(id)
 	if live == nil {
-		return data.Policy{SegmentBytes: internalSegmentBytes, FreesSpace: id == topology.TopicsTopic.ID}, isInternal(id)
+		p := internalPolicy
+		p.FreesSpace = id == topology.TopicsTopic.ID
+		return p, isInternal(id)
 	}
 	t := live.Topic
 	if t.ID != id {
-		return data.Policy{SegmentBytes: internalSegmentBytes}, true
+		return internalPolicy, true
 	}
 	e := c.EffectiveConfig(t)
 	p := data.Policy{SegmentBytes: *e.SegmentBytes, SegmentAge: milliseconds(*e.SegmentMS)}
