@@ -91,6 +91,9 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 		result.Suspect = tk.suspect
 		return result, nil
 	}
+	if r.Lingers { // only without records, whose leases the wait would shorten
+		tk.letters.wait(ctx)
+	}
 	failure = cmp.Or(err, failure)
 	if errors.Is(failure, context.Canceled) {
 		failure = topology.ErrUnavailable

@@ -180,6 +180,7 @@ func worse(first, second error) error {
 // handleSettle returns the indexes of the lost leases, counted across the partitions.
 func (ld *Leader) handleSettle(ctx context.Context, r settleRequest) (lost []int, failure error) {
 	var changes []pending
+	var letters letterWait
 	first, applied := 0, false
 	for _, g := range r.Partitions {
 		gone := make([]int, len(g.Refs))
@@ -199,9 +200,9 @@ func (ld *Leader) handleSettle(ctx context.Context, r settleRequest) (lost []int
 					gone = nil
 					err = q.Redeliver(describe(q.Definition, &record, 0, 0))
 				case r.AnyDelivery && t.Name == r.Queue:
-					gone = q.Settle(q.Latest(g.Refs), r.Settlement)
+					letters.watch(q, func() { gone = q.Settle(q.Latest(g.Refs), r.Settlement) })
 				case r.Hold == "":
-					gone = q.Settle(g.Refs, r.Settlement)
+					letters.watch(q, func() { gone = q.Settle(g.Refs, r.Settlement) })
 				case q.Hold(r.Hold, g.Refs):
 					gone = nil
 					ld.partitions.holds(t.Log(g.Partition))
@@ -217,6 +218,9 @@ func (ld *Leader) handleSettle(ctx context.Context, r settleRequest) (lost []int
 		first += len(g.Refs)
 	}
 	if failure = worse(failure, waitAll(ctx, changes)); failure == nil {
+		if r.Verdict == core.VerdictExpire { // only SQS uses it
+			letters.wait(ctx)
+		}
 		return lost, nil
 	} else if applied && len(r.Partitions) > 1 && !call.Unknown(failure) {
 		failure = fmt.Errorf("%w: only some of the receipts were applied: %v", topology.ErrOutcomeUnknown, failure)

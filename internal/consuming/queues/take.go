@@ -41,6 +41,7 @@ type take struct {
 	leased         []leasedPartition
 	suspect        bool // the only leased record is one
 	created        core.QueueCreation
+	letters        letterWait
 }
 
 type leasedPartition struct {
@@ -156,7 +157,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		}
 		stored := pt.submit(ctx, tk.queue, func(_ *ledger.Machine, q *ledger.Queue) {
 			if q != nil {
-				result.Runs = q.Lease(g)
+				tk.letters.watch(q, func() { result.Runs = q.Lease(g) })
 			}
 		})
 		if len(result.Runs) == 0 { // the records were gone, unreadable or acknowledged late

@@ -1,6 +1,7 @@
 package sqs_test
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 
@@ -119,4 +120,34 @@ func testRedriveAllowPolicy(t *testing.T, b *broker) {
 	b.wantCounts("dead", "0 0 0")
 	b.set("dead", "RedriveAllowPolicy", "")
 	b.wantBodies("dead", nil, "poison")
+}
+
+func TestDeadLetterPrecedesTheResponseThatCausesIt(t *testing.T) {
+	b := startBroker(t)
+	now := request{"WaitTimeSeconds": 0}
+	for _, suffix := range []string{"", ".fifo"} {
+		jobs, dead := "jobs"+suffix, "dead"+suffix
+		b.failMessages(jobs, dead, "a0")
+		b.delete(dead, b.receiveOne(dead, nil))
+		wantLetter := func(cause string) {
+			t.Helper()
+			letters := b.receive(dead, now)
+			if len(letters) != 1 {
+				t.Fatalf("after %s, %s has %d messages", cause, dead, len(letters))
+			}
+			b.delete(dead, letters...)
+		}
+		for i := range 5 {
+			b.sendBatch(jobs, fmt.Sprint("b", i))
+			b.receiveOne(jobs, request{"VisibilityTimeout": 0})
+			if again := b.receive(jobs, now); len(again) > 0 {
+				t.Fatalf("%s delivered a message twice", jobs)
+			}
+			wantLetter("an empty receive")
+
+			b.sendBatch(jobs, fmt.Sprint("c", i))
+			b.setVisibility(jobs, 0, b.receiveOne(jobs, request{"VisibilityTimeout": 600}))
+			wantLetter("ChangeMessageVisibility")
+		}
+	}
 }

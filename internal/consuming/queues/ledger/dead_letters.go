@@ -33,6 +33,33 @@ type letters struct {
 	blocked    bool   // until Machine.retryLetters
 	err        string // of the last attempt
 	lacksSpace bool   // that error is a full disk or backlog
+
+	written chan struct{} // see LettersWritten; nil if nobody waits
+}
+
+func (l *letters) areInProgress() bool { return l.err == "" && l.writing > 0 }
+
+// Deaths returns how many jobs of the queue have died.
+func (q *Queue) Deaths() int64 { return q.outcomes.totals.Dead }
+
+// LettersWritten returns a channel that is closed when no dead letter is being written, or one has failed. It
+// returns nil if that is so already. The channel stays open if the queue is reset or changes its leader.
+func (q *Queue) LettersWritten() <-chan struct{} {
+	l := &q.letters
+	if !l.areInProgress() {
+		return nil
+	}
+	if l.written == nil {
+		l.written = make(chan struct{})
+	}
+	return l.written
+}
+
+func (l *letters) notifyWritten() {
+	if l.written != nil && !l.areInProgress() {
+		close(l.written)
+		l.written = nil
+	}
 }
 
 // startLetters writes the next dead letters, once their entries are stored as dead.

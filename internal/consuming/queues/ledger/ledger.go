@@ -281,6 +281,7 @@ func (q *Queue) commit() {
 func (q *Queue) publish() {
 	q.m.events.flush()
 	q.startLetters()
+	q.letters.notifyWritten()
 	q.deferReturns()
 	q.park()
 	if q.outcomes.grew {
