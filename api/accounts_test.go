@@ -6,6 +6,7 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -28,6 +29,7 @@ func (s *session) accounts() {
 	}
 	const put, remove, revoke = "PUT /v1/users/{user}", "DELETE /v1/users/{user}", "DELETE /v1/tokens/{id}"
 	const acls = `{"acls":[{"principal":"alice","resource":"topic","name":"a","prefix":true,"operation":"read"}]}`
+	imported := `{"user":"admin","secret":"` + token.Secret + `","expires":"` + time.Now().AddDate(1, 0, 0).Format(time.RFC3339) + `"}`
 	for _, e := range []exchange{
 		{"GET /v1/whoami", "", h, "", 200, "User:admin"},
 		{"POST /v1/accounts/approve", "", h, "", 204, ""},
@@ -47,6 +49,11 @@ func (s *session) accounts() {
 		{"POST /v1/tokens", "", h, `{"user":"bob"}`, 400, "does not exist"},
 		{"POST /v1/tokens", "", h, `{"ttl":"0s"}`, 400, "positive"},
 		{"POST /v1/tokens", "", h, `{"ttl":"3651d"}`, 400, "3650d"},
+		{"POST /v1/tokens/import", "", h, imported, 200, `"id":"` + token.ID},
+		{"POST /v1/tokens/import", "", h, strings.Replace(imported, "admin", "alice", 1), 409, "belongs to"},
+		{"POST /v1/tokens/import", "", h, strings.Replace(imported, token.Secret, "hunter2", 1), 400, "tokens generate"},
+		{"POST /v1/tokens/import", "", h, `{"expires":"hunter2"}`, 400, "RFC 3339"},
+		{"POST /v1/tokens/import", "", alice, imported, 403, "alter"},
 		{"GET /v1/tokens", "", h, "", 200, token.ID},
 		{revoke, "/v1/tokens/" + token.Secret, h, "", 404, "token ID not found"},
 		{revoke, "/v1/tokens/" + token.ID, h, "", 204, ""},

@@ -794,7 +794,7 @@ paths:
         - { name: limit, in: query, description: Maximum number of records., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
       responses:
         "200":
-          description: The records, without their content.
+          description: The records, without their content. `reason` needs `read` on the record's topic.
           content:
             application/json: { schema: { $ref: "#/components/schemas/QueueEntryList" } }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -2859,6 +2859,40 @@ paths:
       responses:
         "201":
           description: The token and its secret, which cannot be retrieved again.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/APIToken" }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "409": { $ref: "#/components/responses/AccountsConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/tokens/import:
+    post:
+      operationId: importToken
+      tags: [security]
+      summary: Store a given API token or SQS key, or change its expiry.
+      description: |
+        Lets several clusters accept one credential. The secret must come from `broker tokens generate`, or from a token
+        that an administrator has created in any cluster. If the user has that token already, the request sets its
+        expiry, so it can be repeated. It gets 409 if the token's ID belongs to another user or secret.
+
+        Needs `alter` on the cluster, and for a new SQS key feature level 8.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/APITokenImport" }
+      responses:
+        "200":
+          description: The token, without its secret.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/APIToken" }
@@ -6470,6 +6504,19 @@ components:
         description: { type: string, description: At most 512 bytes; 64 without `alter` on the cluster. }
         ttl: { type: string, description: "Lifetime: 30d by default and at most 3650d; without `alter` on the cluster, 15m and 1h." }
         sqs: { type: boolean, description: Create an SQS key instead of a bearer token. }
+    APITokenImport:
+      description: Has either `secret`, or `accessKeyId` and `secretAccessKey`.
+      type: object
+      additionalProperties: false
+      required: [user, expires]
+      properties:
+        user: { type: string }
+        expires: { type: string, format: date-time, description: "In the future, and within 3650 days." }
+        description: { type: string, description: "At most 512 bytes. If it is omitted, an existing token keeps its own." }
+        secret: { type: string, description: A bearer token. }
+        accessKeyId: { type: string, description: The first part of an SQS key. }
+        secretAccessKey: { type: string, description: The second part of an SQS key. }
+        dryRun: { type: boolean, description: Only check the request. }
     APIToken:
       type: object
       additionalProperties: false
@@ -6479,6 +6526,8 @@ components:
         user: { type: string }
         description: { type: string }
         expires: { type: string, format: date-time }
+        created: { type: string, format: date-time, description: "Absent for a console session, a user's own token, and one from below feature level 8." }
+        lastUsed: { type: string, format: date-time, description: "Up to an hour behind. Absent if no use was recorded, as for console sessions and users' own tokens." }
         secret: { type: string, description: The bearer token. Returned only on creation. }
         sqs: { type: boolean, description: "True for an SQS key, which has no `secret`." }
         accessKeyId: { type: string, description: The first part of an SQS key. Returned only on creation. }

@@ -1,6 +1,7 @@
 package validate
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"maps"
@@ -91,10 +92,7 @@ func (in *installation) attempt(text string, succeeds bool) (applied []string) {
 	for section, entries := range values(in.t, file) {
 		for _, entry := range entries.([]any) {
 			fields := entry.(map[string]any)
-			name, named := fields["name"]
-			if !named {
-				name = fields["principal"]
-			}
+			name := cmp.Or(fields["name"], fields["principal"], fields["user"])
 			applied = append(applied, fmt.Sprint(section, "/", name))
 		}
 	}

@@ -68,6 +68,12 @@ func (c *Client) createToken(ctx context.Context, body map[string]any, ttl time.
 	return token, err
 }
 
+// ImportToken creates a token with a given secret, or sets the expiry and description of that token.
+func (c *Client) ImportToken(ctx context.Context, r core.TokenImport) (token core.TokenInfo, err error) {
+	_, err = c.Call(ctx, http.MethodPost, "/v1/tokens/import", r, &token)
+	return token, err
+}
+
 // RevokeToken revokes an API token.
 func (c *Client) RevokeToken(ctx context.Context, id string) error {
 	return c.exec(ctx, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil)

@@ -118,6 +118,7 @@ func New(cfg Config) (*Accounts, error) {
 		cfg: &cfg, store: s,
 		authenticator: authenticator{
 			store: s, issuer: cfg.Issuer, logins: newLogins(), superuser: superuser{path: cfg.AdminPasswordFile},
+			uses: tokenUses{due: make(chan struct{}, 1)},
 		},
 	}
 	a.manager = manager{s, &a.authenticator}
@@ -135,6 +136,7 @@ func (a *Accounts) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	if a.cfg.Enabled {
 		wg.Go(func() { a.store.run(ctx) })
+		wg.Go(func() { a.uses.run(ctx, a.store) })
 		wg.Go(func() { a.superuser.watch(ctx, a.cfg.Logger) })
 		if a.issuer != nil {
 			wg.Go(func() { a.issuer.Run(ctx) })
@@ -170,6 +172,10 @@ func (a *Accounts) registerMetrics(reg prometheus.Registerer) {
 	with := metric.With(reg)
 	with.Flag("skein_accounts_stale", "1 while this broker serves only admin because it has no current copy of the users and ACLs.", func() bool { return isAny(a.Serving(), errNotLoaded, errStale) })
 	with.Flag("skein_accounts_review_required", "1 while this broker serves only admin because account changes may be lost.", func() bool { return isAny(a.Serving(), ErrReviewRequired) })
+	a.expiredLogins = newExpiredLogins(with)
+	if reg != nil {
+		reg.MustRegister(expiryCollector{&a.authenticator})
+	}
 }
 
 // Policy returns the ACLs and quotas without blocking. The pointer changes only with the accounts.

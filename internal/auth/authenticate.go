@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -30,6 +31,9 @@ type authenticator struct {
 	jwts      cache[digest, verifiedJWT]
 
 	localSessions cache[string, apiToken] // by ID
+
+	uses          tokenUses
+	expiredLogins *prometheus.CounterVec
 }
 
 type verifiedJWT struct {
@@ -56,7 +60,7 @@ func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (
 	case err != nil:
 		return "", err
 	case cr.Signature != nil:
-		return s.signaturePrincipal(cr.Signature)
+		return a.signaturePrincipal(s, cr.Signature)
 	case strings.HasPrefix(cr.Token, tokenPrefix):
 		return a.tokenPrincipal(s.Tokens[tokenID(cr.Token)], cr.Token)
 	case cr.Token != "":
@@ -141,14 +145,28 @@ func tokenID(secret string) string {
 
 // tokenPrincipal checks secret against the stored token t, which is zero for an unknown ID.
 func (a *authenticator) tokenPrincipal(t apiToken, secret string) (string, error) {
-	hash := sha256.Sum256([]byte(secret))
-	if t.isSQSKey() || !hmac.Equal(t.Hash, hash[:]) || t.expired() {
+	if t.isSQSKey() || !t.hasHashOf(secret) {
 		return "", errBadToken
 	}
 	if t.PasswordMAC != nil && !hmac.Equal(t.PasswordMAC, passwordMAC(a.superuser.login.Load().sessionKey, secret)) {
 		return "", errBadToken
 	}
+	if err := a.checkExpiry(t, errBadToken); err != nil {
+		return "", err
+	}
+	a.uses.record(t.TokenInfo)
 	return userPrefix + t.User, nil
+}
+
+// checkExpiry returns an error that names t, so the client must have shown that it holds t.
+func (a *authenticator) checkExpiry(t apiToken, rejection error) error {
+	if !t.expired() {
+		return nil
+	}
+	if t.IsManaged() {
+		a.expiredLogins.WithLabelValues(lifeLabel(t.TokenInfo)).Inc()
+	}
+	return &core.ExpiredToken{TokenInfo: t.TokenInfo, Rejection: rejection}
 }
 
 func (a *authenticator) jwt(ctx context.Context, jwt string) (string, error) {

@@ -2,6 +2,7 @@ package auth
 
 import (
 	"cmp"
+	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/json"
 	"fmt"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // document is the stored form of all accounts. A new field needs a feature level, because an older
@@ -44,23 +46,64 @@ type apiToken struct {
 	PasswordMAC []byte `json:"passwordMac,omitempty"`
 	// SQSSeed makes the token an SQS key. Hash is then that of the access key ID (level 6).
 	SQSSeed []byte `json:"sqsSeed,omitempty"`
+	// SQSMask turns the secret that the seed yields into an imported one (level 8).
+	SQSMask []byte `json:"sqsMask,omitempty"`
 }
 
 func (t apiToken) expired() bool { return !time.Now().Before(t.Expires) }
 
-// editable returns a copy without the expired tokens, except long-lived ones that were valid at deletionTime.
+func (t apiToken) hasHashOf(secret string) bool {
+	hash := sha256.Sum256([]byte(secret))
+	return hmac.Equal(t.Hash, hash[:])
+}
+
+// Expired tokens are kept for a while, so that a rejection can name them.
+const (
+	expiredTokenMemory = 35 * 24 * time.Hour // outlasts the pause of a monthly job
+	maxExpiredTokens   = 100
+)
+
+// editable returns a copy without most expired tokens. It keeps the managed ones that were valid at
+// deletionTime, and some that expired shortly before.
 func (d *document) editable(deletionTime time.Time) document {
 	c := *d
 	c.Users, c.Tokens, c.ACLs, c.Quotas = map[string]user{}, map[string]apiToken{}, slices.Clone(d.ACLs), slices.Clone(d.Quotas)
 	maps.Copy(c.Users, d.Users)
+	var remembered []apiToken
 	for id, t := range d.Tokens {
-		isLongLived := !t.isOwn() && !t.isSessionOf(t.User)
-		mayBeValid := isLongLived && t.Expires.After(deletionTime)
-		if mayBeValid || !t.expired() {
+		switch {
+		case !t.expired():
 			c.Tokens[id] = t
+		case !t.IsManaged():
+		case t.Expires.After(deletionTime):
+			c.Tokens[id] = t
+		case deletionTime.Sub(t.Expires) < expiredTokenMemory:
+			remembered = append(remembered, t)
 		}
 	}
+	// A stream of short-lived tokens must not displace the others.
+	slices.SortFunc(remembered, func(a, b apiToken) int {
+		return cmp.Or(cmp.Compare(b.Life(), a.Life()), b.Expires.Compare(a.Expires), cmp.Compare(a.ID, b.ID))
+	})
+	for _, t := range remembered[:min(len(remembered), maxExpiredTokens)] {
+		c.Tokens[t.ID] = t
+	}
 	return c
+}
+
+// putToken adds or replaces a managed token.
+func (d *document) putToken(t apiToken) error {
+	others := 0
+	for _, other := range d.Tokens {
+		if other.User == t.User && other.ID != t.ID && other.IsManaged() && !other.expired() {
+			others++
+		}
+	}
+	if others >= maxTokensPerUser {
+		return fmt.Errorf("%w: user %q has reached the limit of %d tokens", topology.ErrConflict, t.User, maxTokensPerUser)
+	}
+	d.Tokens[t.ID] = t
+	return d.checkExists(userPrefix + t.User)
 }
 
 // putUser also ends the user's console sessions and own tokens.

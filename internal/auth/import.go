@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -51,10 +52,9 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 			if _, exists := d.Tokens[id]; exists || !added[t.User] || t.expired() {
 				continue
 			}
-			if t.isSQSKey() {
-				if err := requireSQSKeys(a.cfg.FeatureLevel()); err != nil {
-					return err
-				}
+			t, err := t.atLevel(a.cfg.FeatureLevel())
+			if err != nil {
+				return err
 			}
 			d.Tokens[id] = t
 		}
@@ -80,6 +80,21 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 		}
 		return nil
 	})
+}
+
+// atLevel returns t as a cluster at the given level can store it.
+func (t apiToken) atLevel(level topology.FeatureLevel) (apiToken, error) {
+	if level < topology.Level8 {
+		t.Created = time.Time{}
+		t.LastUsed = time.Time{}
+	}
+	switch {
+	case len(t.SQSMask) > 0:
+		return t, requireImportedSQSKeys(level)
+	case t.isSQSKey():
+		return t, requireSQSKeys(level)
+	}
+	return t, nil
 }
 
 // CheckACL returns the canonical form of an ACL that Import accepts.

@@ -174,7 +174,7 @@ func (m manager) ListTokens(_ context.Context, c core.Caller) (list []core.Token
 	}
 	for _, t := range s.Tokens {
 		if !t.expired() {
-			list = append(list, t.TokenInfo)
+			list = append(list, m.auth.uses.current(t.TokenInfo))
 		}
 	}
 	slices.SortFunc(list, func(a, b core.TokenInfo) int { return cmp.Or(cmp.Compare(a.User, b.User), cmp.Compare(a.ID, b.ID)) })
@@ -187,28 +187,24 @@ func (m manager) CreateToken(ctx context.Context, c core.Caller, user, descripti
 		return core.TokenInfo{}, "", err
 	}
 	created, secret := newToken("", user, description, cmp.Or(ttl, defaultTokenTTL))
-	if err := m.addToken(ctx, c, created); err != nil {
+	if err := m.addToken(ctx, c, &created); err != nil {
 		return core.TokenInfo{}, "", err
 	}
 	return created.TokenInfo, secret, nil
 }
 
-// addToken stores a token or SQS key that an administrator created.
-func (m manager) addToken(ctx context.Context, c core.Caller, created apiToken) error {
-	user := created.User
-	return m.change(ctx, c, func(d *document) error {
-		count := 0
-		for _, t := range d.Tokens {
-			if t.User == user && !t.isSessionOf(user) && !t.isOwn() && !t.expired() {
-				count++
-			}
-		}
-		if count >= maxTokensPerUser {
-			return fmt.Errorf("%w: user %q has reached the limit of %d tokens", topology.ErrConflict, user, maxTokensPerUser)
-		}
-		d.Tokens[created.ID] = created
-		return d.checkExists(userPrefix + user)
-	})
+// addToken stores a token or SQS key that an administrator created, and sets its creation time.
+func (m manager) addToken(ctx context.Context, c core.Caller, created *apiToken) error {
+	created.Created = m.creationTime()
+	return m.change(ctx, c, func(d *document) error { return d.putToken(*created) })
+}
+
+// creationTime returns zero while the uses of a new token could not be stored.
+func (m manager) creationTime() time.Time {
+	if m.store.cfg.FeatureLevel() < topology.Level8 {
+		return time.Time{}
+	}
+	return time.Now().UTC().Truncate(time.Millisecond)
 }
 
 func newTokenInfo(idPrefix, user, description string, ttl time.Duration) core.TokenInfo {

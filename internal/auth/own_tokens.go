@@ -17,7 +17,7 @@ import (
 // for a browser. Its ID is own-RANDOM if a password created it, and own-PARENT-RANDOM if the token
 // with the ID PARENT did.
 const (
-	ownPrefix              = "own-"
+	ownPrefix              = core.OwnTokenPrefix
 	defaultOwnTokenTTL     = 15 * time.Minute
 	maxOwnTokenTTL         = time.Hour
 	maxOwnDescriptionBytes = 64
@@ -80,6 +80,16 @@ func (d *document) admitOwnToken(user string) error {
 		return fmt.Errorf("%w: user %q has reached the limit of %d short-lived tokens; reuse one until it expires", topology.ErrConflict, user, held)
 	}
 	return nil
+}
+
+// limitOwnTokens keeps the own tokens that parent has created from outliving it.
+func (d *document) limitOwnTokens(parent apiToken) {
+	for id, t := range d.Tokens {
+		if strings.HasPrefix(id, ownPrefix+parent.ID+"-") && t.Expires.After(parent.Expires) {
+			t.Expires = parent.Expires
+			d.Tokens[id] = t
+		}
+	}
 }
 
 // revokeToken also revokes the own tokens that the token created.

@@ -14,7 +14,7 @@ import (
 // A console session is an API token whose ID has sessionPrefix. Every broker therefore accepts it,
 // and it is listed and revoked like any other token.
 const (
-	sessionPrefix      = "console-"
+	sessionPrefix      = core.SessionTokenPrefix
 	sessionTTL         = 12 * time.Hour
 	maxSessionsPerUser = 20
 )

@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"context"
 	"crypto"
-	"crypto/hmac"
 	"crypto/rand"
 	"crypto/sha256"
+	"crypto/subtle"
 	"encoding/hex"
 	"strings"
 	"time"
@@ -22,12 +22,22 @@ import (
 //
 // The accounts hold the seed and a hash of the access key ID, which each request carries. Neither a
 // backup nor a client's log is therefore enough to sign. Both together are.
+//
+// An imported key has a secret that no seed yields. The accounts then also hold a mask, which is the XOR
+// of that secret and the HMAC, and so reveals nothing without the access key ID either.
 const sqsSeedBytes = 32
 
 func (t apiToken) isSQSKey() bool { return len(t.SQSSeed) > 0 }
 
 func (t apiToken) secretAccessKey(accessKeyID string) string {
-	return hex.EncodeToString(sign(crypto.SHA256, t.SQSSeed, []byte(accessKeyID)))
+	return hex.EncodeToString(t.masked(t.SQSMask, accessKeyID))
+}
+
+// masked turns a mask into its secret, and a secret into its mask. A missing mask counts as zeros.
+func (t apiToken) masked(value []byte, accessKeyID string) []byte {
+	result := sign(crypto.SHA256, t.SQSSeed, []byte(accessKeyID))
+	subtle.XORBytes(result, result, value)
+	return result
 }
 
 func newSQSKey(user, description string, ttl time.Duration) (apiToken, core.SQSKey) {
@@ -50,7 +60,7 @@ func (m manager) CreateSQSKey(ctx context.Context, c core.Caller, user, descript
 	created, key := newSQSKey(user, description, cmp.Or(ttl, defaultTokenTTL))
 	err := cmp.Or(m.admit(c), checkTokenRequest(c, user, description, ttl), requireSQSKeys(m.store.cfg.FeatureLevel()))
 	if err == nil {
-		err = m.addToken(ctx, c, created)
+		err = m.addToken(ctx, c, &created)
 	}
 	if err != nil {
 		return core.TokenInfo{}, core.SQSKey{}, err
@@ -70,29 +80,29 @@ func (a *authenticator) AccessKeyOwner(accessKeyID string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	t, err := s.sqsKey(accessKeyID)
+	t, err := a.sqsKey(s, accessKeyID)
 	if err != nil {
 		return "", err
 	}
 	return userPrefix + t.User, nil
 }
 
-func (d *document) sqsKey(accessKeyID string) (apiToken, error) {
-	t := d.Tokens[core.AccessKeyTokenID(accessKeyID)]
-	hash := sha256.Sum256([]byte(accessKeyID))
-	if !t.isSQSKey() || !hmac.Equal(t.Hash, hash[:]) || t.expired() {
+func (a *authenticator) sqsKey(s *snapshot, accessKeyID string) (apiToken, error) {
+	t := s.Tokens[core.AccessKeyTokenID(accessKeyID)]
+	if !t.isSQSKey() || !t.hasHashOf(accessKeyID) {
 		return apiToken{}, core.ErrBadAccessKey
 	}
-	return t, nil
+	return t, a.checkExpiry(t, core.ErrBadAccessKey)
 }
 
-func (d *document) signaturePrincipal(signature *core.SignatureV4) (string, error) {
-	t, err := d.sqsKey(signature.AccessKeyID)
+func (a *authenticator) signaturePrincipal(s *snapshot, signature *core.SignatureV4) (string, error) {
+	t, err := a.sqsKey(s, signature.AccessKeyID)
 	if err != nil {
 		return "", err
 	}
 	if !signature.SignedWith(t.secretAccessKey(signature.AccessKeyID)) {
 		return "", core.ErrBadSignature
 	}
+	a.uses.record(t.TokenInfo)
 	return userPrefix + t.User, nil
 }

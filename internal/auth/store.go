@@ -182,6 +182,16 @@ func (s *store) change(ctx context.Context, edit func(*document) error) error {
 	return err
 }
 
+// preview runs edit on a copy of the current document, and stores nothing.
+func (s *store) preview(ctx context.Context, edit func(*document) error) error {
+	current, err := s.refresh(ctx)
+	if err != nil {
+		return err
+	}
+	d := current.editable(s.cfg.deletionTime())
+	return edit(&d)
+}
+
 func (s *store) tryChange(ctx context.Context, edit func(*document) error) error {
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level2, "storing users, tokens, ACLs and quotas"); err != nil {
 		return err

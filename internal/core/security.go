@@ -180,16 +180,6 @@ type UserInfo struct {
 	SHA256Iterations, SHA512Iterations int `json:"-"`
 }
 
-// TokenInfo describes an API token, without its secret.
-type TokenInfo struct {
-	ID          string    `json:"id"`
-	User        string    `json:"user"`
-	Description string    `json:"description,omitempty"`
-	Expires     time.Time `json:"expires"`
-	// SQS marks an SQS key, which signs requests and is no bearer token (level 6).
-	SQS bool `json:"sqs,omitempty"`
-}
-
 // SecurityAdmin manages users, API tokens, ACLs and quotas.
 type SecurityAdmin interface {
 	ListUsers(ctx context.Context, c Caller) ([]UserInfo, error)
@@ -212,6 +202,9 @@ type SecurityAdmin interface {
 	CreateOwnToken(ctx context.Context, c Caller, description string, ttl time.Duration) (_ TokenInfo, secret string, _ error)
 	// CreateSQSKey is CreateToken for a token that only signs SQS requests.
 	CreateSQSKey(ctx context.Context, c Caller, user, description string, ttl time.Duration) (TokenInfo, SQSKey, error)
+	// ImportToken creates a token with a given secret. If the user has that token, it sets its expiry and
+	// description instead, so it can be repeated.
+	ImportToken(ctx context.Context, c Caller, r TokenImport) (TokenInfo, error)
 	RevokeToken(ctx context.Context, c Caller, id string) error
 
 	ListACLs(ctx context.Context, c Caller) ([]ACL, error)

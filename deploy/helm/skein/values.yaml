@@ -100,7 +100,7 @@ security:
     audience: ""
 
 # What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/apply.md.
-# It deletes no topic, queue, schedule or user. Users, ACLs and quotas need security.enabled.
+# It deletes no topic, queue, schedule, user or token. Users, tokens, ACLs and quotas need security.enabled.
 apply:
   topics: []     # - {name: emails, config: {retainUnsettled: true}}
   queues: []     # - {name: mailer, topics: [emails], maxDeliveries: 30}
@@ -108,6 +108,8 @@ apply:
   # passwordSecret is an existing Secret with the key password. Without it, the chart generates the
   # Secret <name>-user-<user>, which Argo CD and `helm template` would replace each time.
   users: []      # - {name: shop, passwordSecret: shop-login}
+  # secret is an existing Secret with the key token, or for sqs with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  tokens: []     # - {user: shop, secret: shop-sqs, sqs: true, expires: "2030-01-01"}
   acls: []       # - {principal: shop, producer: true, topics: [emails]}
   quotas: []     # - {principal: shop, produceRate: 10MiB}
 

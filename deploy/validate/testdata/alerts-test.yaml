@@ -12,6 +12,9 @@ tests:
       - {series: 'skein_peer_up{job="skein"}', values: 0x40}
       - {series: 'skein_accounts_stale{job="skein"}', values: 1x40}
       - {series: 'skein_accounts_review_required{job="skein"}', values: 1x40}
+      - {series: 'skein_tokens_expiring{job="skein",life="long",pod="0"}', values: 1x35 stale}
+      - {series: 'skein_tokens_expiring{job="skein",life="long",pod="1"}', values: 1x36 stale}
+      - {series: 'skein_token_expired_logins_total{job="skein",life="long"}', values: 0x9 1x30}
       - {series: 'skein_ownership_ranges{job="skein",state="sealed"}', values: 1x40}
       - {series: 'skein_produce_requests_total{job="skein",outcome="unavailable"}', values: 0+1x40}
       - {series: 'skein_replication_out_of_step_followers{job="skein"}', values: 1x40}
@@ -91,6 +94,8 @@ tests:
           - {labels: '{alertname="SkeinTransactionOpenTooLong"}', value: 1}
           - {labels: '{alertname="SkeinHTTPTransactionPendingTooLong"}', value: 1}
           - {labels: '{alertname="SkeinPoolExhausted"}', value: 3} # not the brief burst of read_bytes
+          - {labels: '{alertname="SkeinTokenExpiring"}', value: 1}
+          - {labels: '{alertname="SkeinExpiredTokenUsed"}', value: 1}
           - {labels: '{alertname="SkeinCertificateExpiring"}', value: 1}
           - {labels: '{alertname="SkeinCertificateReloadFailing"}', value: 1}
 
@@ -106,6 +111,9 @@ tests:
       - {series: 'skein_http_transactions_oldest_pending_seconds{job="skein"}', values: 240x40}
       - {series: 'up{job="skein",instance="b"}', values: 1x40}
       - {series: 'skein_accounts_stale{job="skein"}', values: 0x38 1x1}
+      - {series: 'skein_tokens_expiring{job="skein",life="long"}', values: 0x40}
+      - {series: 'skein_tokens_expiring{job="skein",life="short"}', values: 1x40}
+      - {series: 'skein_token_expired_logins_total{job="skein",life="short"}', values: 0+1x40}
       - {series: 'skein_produce_requests_total{job="skein",outcome="throttled"}', values: 0+9x40}
       - {series: 'skein_peer_up{job="skein"}', values: 1x37 0x2}
       - {series: 'skein_ownership_ranges{job="skein",state="sealed"}', values: 0x37 1x2}

@@ -231,6 +231,11 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 			return nil, err
 		}
 	}
+	if p.Shared.Accounts.HasImportedSQSKeys() { // release 0.6.0 would drop their masks
+		if err := topology.RequireLevel(target.Level, topology.Level8, "restoring accounts with imported SQS keys"); err != nil {
+			return nil, err
+		}
+	}
 	if slices.ContainsFunc(p.Groups, func(g manifest.Group) bool { return g.Queue != nil && g.Queue.Push != "" }) {
 		p.Notes = append(p.Notes, "Queues that push to a webhook are restored paused.")
 	}

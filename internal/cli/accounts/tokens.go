@@ -2,7 +2,6 @@ package accounts
 
 import (
 	"context"
-	"fmt"
 	"strconv"
 	"time"
 
@@ -14,18 +13,32 @@ import (
 
 func (a commands) tokensCommand() *cobra.Command {
 	list := command.List(a.conn, "tokens", (*apiclient.Client).Tokens, func(tokens []core.TokenInfo) *command.Table {
-		t := command.NewTable("ID", "USER", "EXPIRES", "TYPE", "DESCRIPTION")
+		t := command.NewTable("ID", "USER", "EXPIRES", "TYPE", "DESCRIPTION", "LAST USED", "WARNING")
 		for _, token := range tokens {
 			kind := "bearer"
 			if token.SQS {
 				kind = "sqs"
 			}
-			t.Row(token.ID, token.User, token.Expires.UTC().Format(time.RFC3339), kind, strconv.Quote(token.Description))
+			warning := ""
+			if token.ExpiresSoon(time.Now()) {
+				warning = "expires soon"
+			}
+			t.Row(token.ID, token.User, token.Expires.UTC().Format(time.RFC3339), kind, strconv.Quote(token.Description), lastUse(token), warning)
 		}
 		return t
 	})
 	return command.Group("tokens", "Manage API tokens", "An API token has the permissions of its user until it expires or is revoked.",
-		list, a.tokensCreateCommand(), a.tokensRevokeCommand())
+		list, a.tokensCreateCommand(), a.tokensGenerateCommand(), a.tokensImportCommand(), a.tokensRevokeCommand())
+}
+
+func lastUse(t core.TokenInfo) string {
+	switch {
+	case !t.LastUsed.IsZero():
+		return t.LastUsed.UTC().Format(time.RFC3339)
+	case t.Created.IsZero():
+		return "unknown"
+	}
+	return "never"
 }
 
 func (a commands) tokensCreateCommand() *cobra.Command {
@@ -57,12 +70,7 @@ func (a commands) tokensCreateCommand() *cobra.Command {
 			return a.PrintJSON(token)
 		}
 		a.Notef("Token %s expires at %s. Its secret is shown only once.", token.ID, token.Expires.UTC().Format(time.RFC3339))
-		if sqs {
-			_, err = fmt.Fprintf(a.Out, "AWS_ACCESS_KEY_ID=%s\nAWS_SECRET_ACCESS_KEY=%s\n", token.AccessKeyID, token.SecretAccessKey)
-			return err
-		}
-		_, err = fmt.Fprintln(a.Out, token.Secret)
-		return err
+		return a.printSecret(core.TokenSecret{Secret: token.Secret, SQSKey: token.SQSKey})
 	})
 	c.Flags().StringVar(&description, "description", "", "what the token is for")
 	c.Flags().Var(command.DurationFlag(&ttl, 0), "ttl", "how long the token is valid (default 30d; for a user without alter on the cluster 15m, and at most 1h)")

@@ -23,10 +23,10 @@ import (
 	"github.com/skeinmq/skein/internal/cli/topics"
 )
 
-const help = `Create and update the topics, queues, schedules, users, ACLs and quotas in YAML or
-JSON files. Every entry is checked before the first change, and an entry that
-matches the cluster writes nothing. The ACLs of a principal under "acls" are
-replaced. No topic, queue, schedule or user is ever deleted.
+const help = `Create and update the topics, queues, schedules, users, tokens, ACLs and quotas in
+YAML or JSON files. Every entry is checked before the first change, and an entry
+that matches the cluster writes nothing. The ACLs of a principal under "acls" are
+replaced. No topic, queue, schedule, user or token is ever deleted.
 
 A key without a value is an error; "default" or null resets a setting. A
 partition count is a minimum. A change that deletes records says how many, and
@@ -41,6 +41,8 @@ on a terminal the command asks first.
     - {name: digest, topic: emails, cron: "0 7 * * *", value: {task: digest}}
   users:
     - {name: shop, passwordFile: shop.txt}    # relative to this file
+  tokens:
+    - {user: shop, secretFile: shop.token, expires: 2030-01-01}
   acls:
     - {principal: shop, producer: true, topics: [emails]}
     - {principal: shop, consumer: true, topics: [emails], queues: [mailer]}

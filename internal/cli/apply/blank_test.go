@@ -50,6 +50,7 @@ func TestEveryKeyNeedsAValue(t *testing.T) {
 		"queues":    {"name: a"},
 		"schedules": {"name: a", "topic: t", "cron: '@daily'", "value: v"},
 		"users":     {"name: a", "passwordFile: missing.txt"},
+		"tokens":    {"user: a", "secretFile: missing.txt", "expires: 2030-01-01"},
 		"acls":      {"principal: a", "producer: true", "topics: [t]"},
 		"quotas":    {"principal: a"},
 	}

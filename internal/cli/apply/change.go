@@ -16,6 +16,7 @@ const (
 	kindQueue    = "queue"
 	kindSchedule = "schedule"
 	kindUser     = "user"
+	kindToken    = "token"
 	kindACLs     = "acls"
 	kindQuota    = "quota"
 
@@ -26,7 +27,8 @@ const (
 
 var (
 	kindTitles = map[string]string{
-		kindQueue: "Queue", kindSchedule: "Schedule", kindUser: "User", kindACLs: "ACLs of", kindQuota: "Quota of",
+		kindQueue: "Queue", kindSchedule: "Schedule", kindUser: "User", kindToken: "Token",
+		kindACLs: "ACLs of", kindQuota: "Quota of",
 	}
 	participles = map[string]string{actionCreate: "created", actionChange: "changed", actionNone: "unchanged"}
 )
@@ -39,7 +41,7 @@ type object struct {
 
 func (o object) String() string { return o.Kind + " " + command.PrintableID(o.Name) }
 
-// change describes how an object differs from its entry. It never contains a password.
+// change describes how an object differs from its entry. It never contains a secret.
 type change struct {
 	object
 	Action  string         `json:"action"`

@@ -18,6 +18,7 @@ type config struct {
 	queues    []queue
 	schedules []schedule
 	users     []user
+	tokens    []token
 	acls      []*aclSet
 	quotas    []quota
 
@@ -42,12 +43,17 @@ var sections = []struct {
 	{"queues", namedEntries, (*config).parseQueue},
 	{"schedules", namedEntries, (*config).parseSchedule},
 	{"users", namedEntries, (*config).parseUser},
+	{"tokens", tokenEntries, (*config).parseToken},
 	{"acls", principalEntries, (*config).parseACLs},
 	{"quotas", principalEntries, (*config).parseQuota},
 }
 
 func namedEntries(document *yamlfile.Mapping, key string) []*yaml.Node {
 	return document.Entries(key, "name: NAME")
+}
+
+func tokenEntries(document *yamlfile.Mapping, key string) []*yaml.Node {
+	return document.Entries(key, "user: NAME")
 }
 
 func principalEntries(document *yamlfile.Mapping, key string) []*yaml.Node {

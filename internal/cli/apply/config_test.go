@@ -150,7 +150,11 @@ func TestChartAndManualHaveEveryKey(t *testing.T) {
 		section.parse(&config{defined: map[object]yamlfile.Position{}}, m)
 		var want []string
 		for _, key := range slices.Sorted(slices.Values(m.Known())) {
-			want = append(want, strings.Replace(key, "passwordFile", "passwordSecret", 1))
+			if key == "secretFile" {
+				want = append(want, "secret", "sqs")
+			} else {
+				want = append(want, strings.Replace(key, "passwordFile", "passwordSecret", 1))
+			}
 			if !strings.Contains(manual, "`"+key+"`") {
 				t.Errorf("docs/apply.md lacks the key %s of %s", key, section.key)
 			}

@@ -53,6 +53,9 @@ func (p *planner) plan(ctx context.Context) error {
 		}
 		p.check(u.entry, func() error { return p.planUser(ctx, u) })
 	}
+	for _, t := range p.cfg.tokens {
+		p.check(t.entry, func() error { return p.planToken(ctx, t) })
+	}
 	for _, q := range p.cfg.quotas {
 		p.check(q.entry, func() error { return p.planQuota(q) })
 	}

@@ -31,14 +31,19 @@ func (cfg *config) parseUser(m *yamlfile.Mapping) {
 		cfg.users = append(cfg.users, user{entry: cfg.define(m, kindUser, name)})
 		return
 	}
-	path := m.Required("passwordFile")
-	if !filepath.IsAbs(path) {
-		path = filepath.Join(filepath.Dir(m.At.File), path)
-	}
-	password, err := apiclient.ReadSecret(path)
+	password, err := apiclient.ReadSecret(requiredPath(m, "passwordFile"))
 	m.Check("passwordFile", err)
 	m.Check("passwordFile", auth.CheckPassword(password))
 	cfg.users = append(cfg.users, user{cfg.define(m, kindUser, name), password})
+}
+
+// requiredPath returns the value of a key that names a file, relative to the file of m.
+func requiredPath(m *yamlfile.Mapping, key string) string {
+	path := m.Required(key)
+	if filepath.IsAbs(path) {
+		return path
+	}
+	return filepath.Join(filepath.Dir(m.At.File), path)
 }
 
 func parsePrincipal(m *yamlfile.Mapping) string {
@@ -51,6 +56,7 @@ func parsePrincipal(m *yamlfile.Mapping) string {
 type accountState struct {
 	caller string // the principal that runs the command
 	users  []core.UserInfo
+	tokens []core.TokenInfo
 	acls   []core.ACL
 	quotas []core.Quota
 }
@@ -61,7 +67,7 @@ func (s accountState) hasUser(name string) bool {
 
 // loadAccounts does nothing for files without accounts, which need neither authentication nor an administrator.
 func (p *planner) loadAccounts(ctx context.Context) (err error) {
-	if len(p.cfg.users)+len(p.cfg.acls)+len(p.cfg.quotas) == 0 {
+	if len(p.cfg.users)+len(p.cfg.tokens)+len(p.cfg.acls)+len(p.cfg.quotas) == 0 {
 		return nil
 	}
 	p.accounts.caller, err = p.client.WhoAmI(ctx)
@@ -71,6 +77,12 @@ func (p *planner) loadAccounts(ctx context.Context) (err error) {
 	p.accounts.users, _, err = p.client.Users(ctx)
 	if err != nil {
 		return err
+	}
+	if len(p.cfg.tokens) > 0 { // the other lists need fewer permissions
+		p.accounts.tokens, _, err = p.client.Tokens(ctx)
+		if err != nil {
+			return err
+		}
 	}
 	p.accounts.acls, _, err = p.client.ACLs(ctx)
 	if err != nil {

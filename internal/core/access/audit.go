@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"sync/atomic"
+	"time"
 
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core"
@@ -79,9 +80,16 @@ func (a *auditLog) changed(c core.Caller, action, name string, detail any, err e
 }
 
 // LoginFailed audits rejected credentials. It omits the user name, where clients often put a token
-// or password by mistake.
-func (g *Guard) LoginFailed(cr core.Credentials) {
-	withLogin(g.audit.warn(&g.audit.logins), &cr).Msg("login failed")
+// or password by mistake. It names an expired token and its user, because the accounts supply those.
+func (g *Guard) LoginFailed(cr core.Credentials, cause error) {
+	e := withLogin(g.audit.warn(&g.audit.logins), &cr)
+	if expired, ok := errors.AsType[*core.ExpiredToken](cause); ok {
+		if cr.Signature == nil { // withLogin has named an SQS key
+			e.Str("token", expired.ID)
+		}
+		e.Str("principal", "User:"+expired.User).Str("expired", expired.Expires.UTC().Format(time.RFC3339))
+	}
+	e.Msg("login failed")
 }
 
 // SignedIn audits a sign-in to the console. c.Login must be set.

@@ -51,7 +51,7 @@ func TestAuditNamesAnSQSKeyOnlyByItsTokenID(t *testing.T) {
 	_, _, _ = securityAdmin{g.Guard, leakyAccounts{}}.CreateSQSKey(t.Context(), alice, "bob", "", time.Hour)
 	random := strings.Repeat("R", 26)
 	for _, accessKeyID := range []string{"SKABCDEFGHIJKLMNOP" + random, "s3cret"} {
-		g.LoginFailed(core.Credentials{Signature: &core.SignatureV4{AccessKeyID: accessKeyID}})
+		g.LoginFailed(core.Credentials{Signature: &core.SignatureV4{AccessKeyID: accessKeyID}}, core.ErrBadAccessKey)
 	}
 	log := g.log.String()
 	for _, want := range []string{`"sqs":true`, `"method":"sqs-key"`, `"token":"abcdefghijklmnop"`} {
@@ -70,7 +70,7 @@ func TestAuditOmitsSecrets(t *testing.T) {
 	_ = admin.PutUser(t.Context(), alice, "bob", "s3cret")
 	_ = admin.RevokeToken(t.Context(), alice, "s3cret")
 	_, _, _ = admin.CreateToken(t.Context(), alice, "bob", "", time.Hour)
-	g.LoginFailed(core.Credentials{User: "s3cret", Password: "s3cret", Token: "s3cret"})
+	g.LoginFailed(core.Credentials{User: "s3cret", Password: "s3cret", Token: "s3cret"}, nil)
 	if log := g.log.String(); strings.Contains(log, "s3cret") || strings.Count(log, "administrative change") != 3 || !strings.Contains(log, "login failed") {
 		t.Errorf("unexpected audit log:\n%s", log)
 	}

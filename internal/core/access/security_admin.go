@@ -102,6 +102,17 @@ func (w securityAdmin) CreateSQSKey(ctx context.Context, c core.Caller, user, de
 	return info, key, err
 }
 
+func (w securityAdmin) ImportToken(ctx context.Context, c core.Caller, r core.TokenImport) (core.TokenInfo, error) {
+	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return core.TokenInfo{}, err
+	}
+	info, err := w.next.ImportToken(ctx, c, r)
+	if !r.DryRun {
+		w.g.audit.changed(c, "import-token", info.User, info, err) // r.User may be a misplaced secret
+	}
+	return info, err
+}
+
 func (w securityAdmin) RevokeToken(ctx context.Context, c core.Caller, id string) error {
 	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
 		return err

@@ -20,6 +20,7 @@ func (a *API) registerSecurity(r *httpd.Router) {
 	r.HandleFunc("DELETE /v1/users/{user}", handle(a.deleteUser))
 	r.HandleFunc("GET /v1/tokens", handle(a.listTokens))
 	r.HandleFunc("POST /v1/tokens", handle(a.createToken))
+	r.HandleFunc("POST /v1/tokens/import", handle(a.importToken))
 	r.HandleFunc("DELETE /v1/tokens/{id}", handle(a.revokeToken))
 	r.HandleFunc("GET /v1/acls", handle(a.listACLs))
 	r.HandleFunc("POST /v1/acls", handleJSON(a.addACLs))
@@ -96,6 +97,22 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 	w.Header().Set("Cache-Control", "no-store")
 	httpd.WriteJSON(w, http.StatusCreated, created)
 	return nil
+}
+
+func (a *API) importToken(w http.ResponseWriter, r *http.Request) error {
+	raw, release, err := httpd.ReadBody(w, r, maxBody)
+	if err != nil {
+		return err
+	}
+	defer release()
+	var body core.TokenImport
+	if httpd.DecodeJSON(raw, &body) != nil { // its error may quote the secret
+		return fmt.Errorf(`%w body: expected a JSON object with "user", an RFC 3339 time in "expires", and either "secret" or `+
+			`"accessKeyId" and "secretAccessKey"; only "description" and "dryRun" may be added`, topology.ErrInvalid)
+	}
+	body.User = strings.TrimPrefix(body.User, "User:")
+	info, err := a.Security.ImportToken(r.Context(), httpd.CallerOf(r), body)
+	return httpd.Respond(w, info, err)
 }
 
 func (a *API) revokeToken(w http.ResponseWriter, r *http.Request) error {

@@ -127,7 +127,11 @@ func showTokens(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	return searched(r, all, func(t core.TokenInfo) []string { return []string{t.ID, t.User, t.Description} }), nil
+	rows := make([]tokenRow, len(all))
+	for i, t := range all {
+		rows[i] = tokenRow{t, t.ExpiresSoon(time.Now())}
+	}
+	return searched(r, rows, func(t tokenRow) []string { return []string{t.ID, t.User, t.Description} }), nil
 }
 
 func changeTokens(r *request) (string, error) {

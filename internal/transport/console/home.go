@@ -81,6 +81,9 @@ func showHome(r *request) (any, error) {
 	} else {
 		c.skip("Brokers, disks, backups and links: you may not describe the cluster.")
 	}
+	if r.canListTokens() {
+		wg.Go(c.checkTokens)
+	}
 	if r.HasJobs() {
 		wg.Go(c.checkSchedules)
 	}

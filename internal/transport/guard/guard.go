@@ -24,7 +24,7 @@ const recheckInterval = time.Second
 type Authorizer interface {
 	core.Authorizer
 	AdmitConn(c core.Caller) error
-	LoginFailed(cr core.Credentials)
+	LoginFailed(cr core.Credentials, cause error)
 	SignedIn(c core.Caller)
 	SignedOut(c core.Caller, err error)
 }
@@ -42,7 +42,7 @@ type Guard struct {
 func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p Permission, name string) (_ core.Caller, err error) {
 	if c.Principal, err = g.Authenticator.Authenticate(ctx, cr); err != nil {
 		if errors.Is(err, topology.ErrUnauthenticated) {
-			g.Authorizer.LoginFailed(cr)
+			g.Authorizer.LoginFailed(cr, err)
 		}
 		return c, err
 	}

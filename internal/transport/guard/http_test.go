@@ -33,8 +33,8 @@ func (e expiring) AccessKeyOwner(string) (string, error) { return "", core.ErrBa
 
 func (e expiring) Expiry(core.Credentials) time.Time { return e.deadline }
 
-func (expiring) AdmitConn(core.Caller) error  { return nil }
-func (expiring) LoginFailed(core.Credentials) {}
+func (expiring) AdmitConn(core.Caller) error         { return nil }
+func (expiring) LoginFailed(core.Credentials, error) {}
 
 func (expiring) SignedIn(core.Caller)         {}
 func (expiring) SignedOut(core.Caller, error) {}

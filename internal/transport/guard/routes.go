@@ -228,6 +228,7 @@ var Routes = map[string]Permission{
 	"PUT /v1/users/{user}":    cluster(core.OpAlter),
 	"DELETE /v1/users/{user}": cluster(core.OpAlter),
 	"GET /v1/tokens":          cluster(core.OpAlter),
+	"POST /v1/tokens/import":  cluster(core.OpAlter),
 	"POST /v1/tokens":         Authenticated, // core requires alter on the cluster, except for an own token
 	"DELETE /v1/tokens/{id}":  cluster(core.OpAlter),
 	"GET /v1/acls":            cluster(core.OpAlter),

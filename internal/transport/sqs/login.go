@@ -96,7 +96,7 @@ func (s *session) signInWithKey(w http.ResponseWriter, g *guard.Guard, authoriza
 	}
 	if errors.Is(err, topology.ErrUnauthenticated) {
 		claimed := &core.SignatureV4{AccessKeyID: authorization.AccessKeyID}
-		g.Authorizer.LoginFailed(core.Credentials{RemoteAddr: r.RemoteAddr, Signature: claimed})
+		g.Authorizer.LoginFailed(core.Credentials{RemoteAddr: r.RemoteAddr, Signature: claimed}, err)
 	}
 	if err != nil {
 		return err

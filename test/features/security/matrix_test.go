@@ -78,6 +78,7 @@ var routeSamples = map[string]struct {
 	"PUT /v1/users/{user}":                     {body: `{"password":"a spare password"}`, status: 204},
 	"DELETE /v1/users/{user}":                  {status: 404},
 	"POST /v1/tokens":                          {body: `{"ttl":"1ms"}`, status: 201},
+	"POST /v1/tokens/import":                   {body: "{}", status: 400},
 	"DELETE /v1/tokens/{id}":                   {status: 404},
 	"POST /v1/acls":                            {body: spareACL, status: 204},
 	"POST /v1/acls/remove":                     {body: spareACL, status: 204},

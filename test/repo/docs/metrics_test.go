@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"encoding/json"
 	"errors"
 	"flag"
 	"fmt"
@@ -128,6 +129,11 @@ func metricsOfACluster(t *testing.T) map[string]metric {
 	for i := range 20 {
 		c.Broker(0).MustProduce(t, "t", strconv.Itoa(i), "v")
 	}
+	var token struct{ Secret string }
+	if err := json.Unmarshal([]byte(c.Broker(0).Must(t, 201, "POST", harness.AdminPort, "/v1/tokens", "{}").Body), &token); err != nil {
+		t.Fatal(err)
+	}
+	c.Broker(0).Must(t, 200, "GET", harness.AdminPort, "/v1/whoami", "", "Authorization", "Bearer "+token.Secret)
 	found := map[string]metric{}
 	groups := 0
 	harness.Eventually(t, time.Minute, "the lag of a new group is unknown", func() bool {

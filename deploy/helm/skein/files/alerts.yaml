@@ -382,6 +382,21 @@ groups:
           summary: Archived records are missing or damaged, or differ from their partition.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#backups-fail-or-fall-behind
 
+      # A token that lives for at most a day is presumably meant to run out. The range bridges a restart.
+      - alert: SkeinTokenExpiring
+        expr: max by (namespace, service) (max_over_time(skein_tokens_expiring{job="skein",life="long"}[10m])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: An API token or SQS key that is in use expires soon.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-token-expires
+
+      - alert: SkeinExpiredTokenUsed
+        expr: sum by (namespace, service) (increase(skein_token_expired_logins_total{job="skein",life="long"}[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: A client is locked out because its API token or SQS key has expired.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-token-expires
+
       - alert: SkeinCertificateExpiring
         expr: skein_tls_expiry_timestamp_seconds{job="skein"} - time() < 7 * 86400
         for: 10m

@@ -29,13 +29,18 @@ and its Secret, so that a Job never finds another password under that name.
 password-{{ list (index . 1).name (include "skein.userSecret" .) | toJson | sha256sum | trunc 16 }}
 {{- end }}
 
+{{/* The name of the file with a token, or of the directory with an SQS key, given its entry. */}}
+{{- define "skein.tokenFile" -}}
+token-{{ list .secret (.sqs | default false) | toJson | sha256sum | trunc 16 }}
+{{- end }}
+
 {{/*
 The name of the object that an entry configures, such as topics/emails, given its list and the entry.
 All ACLs of a principal form one object, however they spell it, because they are replaced together.
 */}}
 {{- define "skein.applyObject" -}}
 {{- $section := index . 0 }}{{ $entry := index . 1 -}}
-{{- $name := $entry.name -}}
+{{- $name := $entry.name | default $entry.secretFile -}}
 {{- if hasKey $entry "principal" -}}
   {{- $name = regexReplaceAll "^user:" (lower $entry.principal) "" -}}
 {{- end -}}
@@ -44,7 +49,7 @@ All ACLs of a principal form one object, however they spell it, because they are
 
 {{/*
 A file for `broker apply`, given the root and optionally the objects to include, as the keys of a dict.
-Each user's password is mounted beside it.
+Each password and token is mounted beside it.
 */}}
 {{- define "skein.applyFile" -}}
 {{- $root := first . }}{{ $includesAll := eq (len .) 1 }}{{ $included := last . -}}
@@ -54,6 +59,8 @@ Each user's password is mounted beside it.
   {{- range $entry := $entries -}}
     {{- if eq $section "users" -}}
       {{- $entry = dict "name" $entry.name "passwordFile" (include "skein.passwordFile" (list $root $entry)) -}}
+    {{- else if eq $section "tokens" -}}
+      {{- $entry = set (omit $entry "secret" "sqs") "secretFile" (include "skein.tokenFile" $entry) -}}
     {{- end -}}
     {{- if or $includesAll (hasKey $included (include "skein.applyObject" (list $section $entry))) -}}
       {{- $selected = append $selected $entry -}}
@@ -71,6 +78,15 @@ Each user's password is mounted beside it.
 {{- $apply := .Values.apply -}}
 {{- if and (or $apply.users $apply.acls $apply.quotas) (not (include "skein.security" .)) -}}
   {{- fail "apply.users, apply.acls and apply.quotas need security.enabled=true" -}}
+{{- end -}}
+{{- if and $apply.tokens (not (include "skein.security" .)) -}}
+  {{- fail "apply.tokens needs security.enabled=true" -}}
+{{- end -}}
+{{- $tokenFiles := dict -}}
+{{- range $apply.tokens -}}
+  {{- $file := include "skein.tokenFile" . -}}
+  {{- if hasKey $tokenFiles $file }}{{ fail (printf "apply.tokens: the Secret %q is listed twice" .secret) }}{{ end -}}
+  {{- $_ := set $tokenFiles $file true -}}
 {{- end -}}
 {{- $seen := dict -}}
 {{- range $apply.users -}}

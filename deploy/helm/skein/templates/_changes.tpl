@@ -14,7 +14,7 @@ An entry is applied if any of these holds:
   1. The cluster is new.
   2. It differs from the entry in the live ConfigMap.
   3. The Job of the live ConfigMap was to apply it, and has not succeeded.
-  4. It is a user whose Secret has changed since the last success.
+  4. It is a user or token whose Secret has changed since the last success.
   5. It differs from the entry of the last success, as after a rollback, and can safely be restored.
 
 The Secret survives an uninstall, so both carry a random id of the installation. Chart 0.6.0 wrote only
@@ -28,7 +28,7 @@ skein.applyPlan returns YAML with:
   objects       a dict whose keys are the objects to apply
   entries       all wanted entries, in the format of skein.applyEntries
   installation  the id
-  digests       of the passwords, by Secret
+  digests       of the passwords, by Secret, and of the tokens, by Secret and key
   retry         whether running brokers may not have TLS or the admin password yet
 */}}
 {{- define "skein.applyPlan" -}}
@@ -55,14 +55,20 @@ skein.applyPlan returns YAML with:
 {{- $digests := dict -}}
 {{- range $user := .Values.apply.users -}}
   {{- $secret := include "skein.userSecret" (list $ $user) -}}
-  {{- $password := include "skein.passwordState" (list $ $secret (not $user.passwordSecret) $success) | fromYaml -}}
+  {{- $password := include "skein.passwordState" (list $ $secret (not $user.passwordSecret) $success "password") | fromYaml -}}
   {{- $_ := set $digests $secret $password.digest -}}
   {{- if $password.changed }}{{ $_ := set $objects (print "users/" $user.name) true }}{{ end -}}
+{{- end -}}
+{{- range $token := .Values.apply.tokens -}}
+  {{- $key := ternary "AWS_SECRET_ACCESS_KEY" "token" ($token.sqs | default false) -}}
+  {{- $state := include "skein.passwordState" (list $ $token.secret false $success $key) | fromYaml -}}
+  {{- $_ := set $digests (print $token.secret "/" $key) $state.digest -}}
+  {{- if $state.changed }}{{ $_ := set $objects (print "tokens/" (include "skein.tokenFile" $token)) true }}{{ end -}}
 {{- end -}}
 
 {{- $retry := false -}}
 {{- with $secret := (include "skein.secrets" . | fromYaml).admin -}}
-  {{- $password := include "skein.passwordState" (list $ $secret (not $.Values.security.adminSecret) $success) | fromYaml -}}
+  {{- $password := include "skein.passwordState" (list $ $secret (not $.Values.security.adminSecret) $success "password") | fromYaml -}}
   {{- $_ := set $digests $secret $password.digest -}}
   {{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name -}}
   {{- $wasSecured := dig "metadata" "annotations" "skein/security" "" $set -}}
@@ -73,13 +79,13 @@ skein.applyPlan returns YAML with:
 {{- end }}
 
 {{/*
-Some text if restoring an entry could revive a password or delete records, which an upgrade that only
-scales must not do. The arguments are the object, its entry as last applied, and the one to restore.
+Some text if restoring an entry could revive a password or token, or delete records, which an upgrade
+that only scales must not do. The arguments are the object, its entry as last applied, and the one to restore.
 */}}
 {{- define "skein.restoreRisk" -}}
 {{- $object := index . 0 -}}
-{{- if hasPrefix "users/" $object -}}
-  password
+{{- if or (hasPrefix "users/" $object) (hasPrefix "tokens/" $object) -}}
+  credential
 {{- else if hasPrefix "topics/" $object -}}
   {{- $from := (index . 1 | fromJson).config | default dict -}}
   {{- $unlimited := list "-1" "none" "unlimited" "infinite" "forever" -}}
@@ -180,19 +186,19 @@ deployed revision.
 {{- end }}
 
 {{/*
-A password's digest, and whether it has changed since the last success, as YAML. The arguments are the
-root, the Secret's name, whether the chart generates it, and the last success.
+The digest of a password or token, and whether it has changed since the last success, as YAML. The
+arguments are the root, the Secret's name, whether the chart generates it, the last success, and its key.
 */}}
 {{- define "skein.passwordState" -}}
-{{- $root := index . 0 }}{{ $name := index . 1 }}{{ $generated := index . 2 }}{{ $success := index . 3 -}}
+{{- $root := index . 0 }}{{ $name := index . 1 }}{{ $generated := index . 2 }}{{ $success := index . 3 }}{{ $key := index . 4 -}}
 {{- $secret := lookup "v1" "Secret" $root.Release.Namespace $name -}}
 {{- $digest := "" -}}
 {{- /* A missing Secret is about to be created, perhaps by a parent chart. */ -}}
 {{- $changed := true -}}
 {{- if $secret.data -}}
   {{- /* With the uid as a salt, guesses cannot be tested without reading the Secret. */ -}}
-  {{- $digest = print $secret.metadata.uid " " $secret.data.password | sha256sum -}}
-  {{- $recorded := dig "digests" $name "" $success -}}
+  {{- $digest = print $secret.metadata.uid " " (get $secret.data $key) | sha256sum -}}
+  {{- $recorded := dig "digests" (eq $key "password" | ternary $name (print $name "/" $key)) "" $success -}}
   {{- $inRelease := eq (dig "metadata" "annotations" "meta.helm.sh/release-name" "" $secret) $root.Release.Name -}}
   {{- $isOurs := eq (dig "metadata" "labels" "app.kubernetes.io/name" "" $secret) "skein" -}}
   {{- $isHook := dig "metadata" "annotations" "helm.sh/hook" "" $secret | contains "upgrade" -}}
@@ -203,7 +209,7 @@ root, the Secret's name, whether the chart generates it, and the last success.
     {{- $changed = ne $digest $recorded -}}
   {{- else -}}
     {{- /* The Secret did not exist yet when the last success was rendered, or that was chart 0.6.0. */ -}}
-    {{- $writtenAt := include "skein.writtenAt" (list $secret "password" (not $generated)) | int -}}
+    {{- $writtenAt := include "skein.writtenAt" (list $secret $key (not $generated)) | int -}}
     {{- $changed = ge $writtenAt (int $success.time) -}}
   {{- end -}}
   {{- /* skein.generatedPassword is about to create this Secret again, which changes its uid. */ -}}

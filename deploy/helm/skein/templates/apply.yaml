@@ -100,6 +100,20 @@ spec:
               items: [{key: password, path: {{ include "skein.passwordFile" (list $root $user) }}}]
           {{- end }}
           {{- end }}
+          {{- range $token := .Values.apply.tokens }}
+          {{- $file := include "skein.tokenFile" $token }}
+          {{- if hasKey $objects (print "tokens/" $file) }}
+          - secret:
+              name: {{ quote $token.secret }}
+              items:
+                {{- if $token.sqs }}
+                - {key: AWS_ACCESS_KEY_ID, path: {{ $file }}/AWS_ACCESS_KEY_ID}
+                - {key: AWS_SECRET_ACCESS_KEY, path: {{ $file }}/AWS_SECRET_ACCESS_KEY}
+                {{- else }}
+                - {key: token, path: {{ $file }}}
+                {{- end }}
+          {{- end }}
+          {{- end }}
 {{- end }}
 {{- end }}
 

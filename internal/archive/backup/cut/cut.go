@@ -99,12 +99,14 @@ func (c *Cut) Log(id topology.LogID) Log {
 }
 
 // format is the highest one.
-const format = 4
+const format = 5
 
 // lowestFormat returns the first format whose readers restore c correctly.
 func (c *Cut) lowestFormat() int {
 	retains := slices.ContainsFunc(c.Document.Topics, func(t manifest.Topic) bool { return t.Config.RetainsUnsettled() })
 	switch {
+	case c.Document.Accounts.HasImportedSQSKeys(): // release 0.6.0 would drop their masks
+		return 5
 	case c.Document.NeedsLevel7(c.Level):
 		return 4
 	case retains || manifest.HasLevel6Ledgers(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs

@@ -148,7 +148,7 @@ func TestScheduleACLsRaiseTheFormat(t *testing.T) {
 }
 
 func TestSQSKeysRaiseTheFormat(t *testing.T) {
-	for want, token := range map[int]string{1: `{"id":"a"}`, 3: `{"id":"a","sqs":true}`} {
+	for want, token := range map[int]string{1: `{"id":"a"}`, 3: `{"id":"a","sqs":true}`, 5: `{"id":"a","sqs":true,"sqsMask":"AA=="}`} {
 		var c Cut
 		c.Document.Accounts.Tokens = map[string]json.RawMessage{"a": []byte(token)}
 		if got := c.lowestFormat(); got != want {

@@ -1,0 +1,144 @@
+package auth
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+func importFor(user string, s core.TokenSecret) core.TokenImport {
+	return core.TokenImport{TokenSecret: s, User: user, Expires: time.Now().Add(day)}
+}
+
+func loginWith(s core.TokenSecret) core.Credentials {
+	if s.Secret != "" {
+		return core.Credentials{Token: s.Secret}
+	}
+	return signedBy(s.SQSKey)
+}
+
+func TestTwoClustersAcceptOneToken(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		primary, standby := newLevel8Cluster(t).brokers[1], newLevel8Cluster(t).brokers[1]
+		_, created := createToken(t, primary, time.Hour)
+		_, key := createSQSKey(t, primary, time.Hour)
+		for _, s := range []core.TokenSecret{{Secret: created.Token}, {SQSKey: key}, GenerateToken(false), GenerateToken(true)} {
+			r := importFor("alice", s)
+			r.DryRun = true
+			_, err := standby.ImportToken(t.Context(), root, r)
+			wantErr(t, err, nil)
+			wantRejected(t, standby, loginWith(s), topology.ErrUnauthenticated)
+
+			for range 2 { // the second import renews an expired token
+				for _, a := range []*Accounts{primary, standby} {
+					_, err := a.ImportToken(t.Context(), root, importFor("alice", s))
+					wantErr(t, err, nil)
+					wantPrincipal(t, a, loginWith(s), "User:alice")
+				}
+				time.Sleep(day)
+				wantRejected(t, standby, loginWith(s), topology.ErrUnauthenticated)
+			}
+		}
+	})
+}
+
+func TestImportRejectsWeakAndMalformedSecrets(t *testing.T) {
+	a := newLevel6Cluster(t).withAlice(t)
+	token, key := GenerateToken(false).Secret, GenerateToken(true).SQSKey
+	const random = 26
+	start := token[:len(token)-random]
+	for _, s := range []core.TokenSecret{
+		{},
+		{Secret: "hunter2"},
+		{Secret: token[:len(token)-1]},
+		{Secret: token + "\n"},
+		{Secret: strings.Replace(token, tokenPrefix, tokenPrefix+ownPrefix, 1)},
+		{Secret: start + strings.Repeat("A", random)},
+		{Secret: start + "ABCDEFGHIJKLMNOPQRSTUVWXYZ"},
+		{Secret: token, SQSKey: key},
+		{SQSKey: core.SQSKey{AccessKeyID: key.AccessKeyID}},
+		{SQSKey: core.SQSKey{AccessKeyID: "test", SecretAccessKey: key.SecretAccessKey}},
+		{SQSKey: core.SQSKey{AccessKeyID: key.AccessKeyID[:18] + strings.Repeat("AB", random/2), SecretAccessKey: key.SecretAccessKey}},
+		{SQSKey: core.SQSKey{AccessKeyID: key.AccessKeyID, SecretAccessKey: strings.Repeat("0123456789abcdef", 4)}},
+	} {
+		_, err := a.ImportToken(t.Context(), root, importFor("alice", s))
+		wantErr(t, err, topology.ErrInvalid)
+		if s.Secret != "" && strings.Contains(err.Error(), s.Secret) {
+			t.Errorf("the error quotes the secret: %v", err)
+		}
+	}
+	for _, expires := range []time.Time{{}, time.Now(), time.Now().Add(maxTokenTTL + day)} {
+		_, err := a.ImportToken(t.Context(), root, core.TokenImport{TokenSecret: GenerateToken(false), User: "alice", Expires: expires})
+		wantErr(t, err, topology.ErrInvalid)
+	}
+}
+
+func TestImportTakesOverNoToken(t *testing.T) {
+	a, ctx := newLevel6Cluster(t).withAlice(t), t.Context()
+	wantErr(t, a.PutUser(ctx, root, "bob", "password"), nil)
+	_, login := createToken(t, a, 0)
+	_, key := createSQSKey(t, a, 0)
+	const idEnd = len(tokenPrefix) + 16
+	otherSecret := login.Token[:idEnd] + GenerateToken(false).Secret[idEnd:]
+	otherKey := core.SQSKey{AccessKeyID: key.AccessKeyID, SecretAccessKey: GenerateToken(true).SecretAccessKey}
+	for _, r := range []core.TokenImport{
+		importFor("bob", core.TokenSecret{Secret: login.Token}),
+		importFor("alice", core.TokenSecret{Secret: otherSecret}),
+		importFor("alice", core.TokenSecret{SQSKey: otherKey}),
+		importFor("alice", GenerateToken(true)), // needs level 8
+	} {
+		_, err := a.ImportToken(ctx, root, r)
+		wantErr(t, err, topology.ErrConflict)
+	}
+	_, err := a.ImportToken(ctx, core.Caller{Principal: "User:bob"}, importFor("admin", GenerateToken(false)))
+	wantErr(t, err, topology.ErrForbidden)
+	_, err = a.ImportToken(ctx, root, importFor("nobody", GenerateToken(false)))
+	wantErr(t, err, topology.ErrInvalid)
+}
+
+func TestOwnTokensEndWithAShortenedParent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newLevel8Cluster(t).brokers[1]
+		_, login := createToken(t, a, 0)
+		_, own, err := a.CreateOwnToken(t.Context(), callerWith("User:alice", login), "", time.Hour)
+		wantErr(t, err, nil)
+		r := importFor("alice", core.TokenSecret{Secret: login.Token})
+		r.Expires = time.Now().Add(time.Minute)
+		_, err = a.ImportToken(t.Context(), root, r)
+		wantErr(t, err, nil)
+		time.Sleep(time.Minute)
+		wantRejected(t, a, core.Credentials{Token: own}, errBadToken)
+	})
+}
+
+func TestABackupKeepsImportedKeysButCannotSign(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a, s := newLevel8Cluster(t).brokers[1], GenerateToken(true)
+		info, err := a.ImportToken(t.Context(), root, importFor("alice", s))
+		wantErr(t, err, nil)
+		backup, err := a.Export()
+		wantErr(t, err, nil)
+		raw, _ := hex.DecodeString(s.SecretAccessKey)
+		for _, part := range []string{s.AccessKeyID[18:], s.SecretAccessKey, base64.StdEncoding.EncodeToString(raw)} {
+			if strings.Contains(string(backup.Tokens[info.ID]), part) {
+				t.Fatalf("the backup holds part of the key: %s", backup.Tokens[info.ID])
+			}
+		}
+		if !backup.HasImportedSQSKeys() {
+			t.Error("the backup does not ask for feature level 8")
+		}
+
+		target := newCluster(t)
+		target.level = topology.Level7
+		wantErr(t, target.brokers[1].Import(t.Context(), backup), topology.ErrConflict)
+		target.level = topology.Level8
+		wantErr(t, target.brokers[1].Import(t.Context(), backup), nil)
+		wantPrincipal(t, target.brokers[1], loginWith(s), "User:alice")
+	})
+}

@@ -1,0 +1,109 @@
+package apply
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/cli/accounts"
+	"github.com/skeinmq/skein/internal/cli/yamlfile"
+	"github.com/skeinmq/skein/internal/core"
+)
+
+// token is an API token or SQS key. Its name is its ID, which is a part of its secret.
+type token struct {
+	entry
+	core.TokenImport
+}
+
+func (cfg *config) parseToken(m *yamlfile.Mapping) {
+	t := core.TokenImport{User: m.Required("user"), Description: m.Text("description")}
+	m.Required("expires")
+	t.Expires = yamlfile.Parsed(m, "expires", accounts.ParseExpiry)
+	if cfg.inChartValues && !m.Contains("secretFile") {
+		m.Get("sqs")
+		secret := m.Required("secret")
+		cfg.warn(fmt.Sprintf("%s: the token is in the Secret %q, so it is neither compared nor set", m.At, secret))
+		return
+	}
+	var err error
+	t.TokenSecret, err = accounts.ReadTokenSecret(requiredPath(m, "secretFile"))
+	if err != nil {
+		m.Check("secretFile", err)
+		return
+	}
+	id, _ := auth.CheckTokenSecret(t.TokenSecret) // it was read, and so is valid
+	cfg.tokens = append(cfg.tokens, token{cfg.define(m, kindToken, id), t})
+}
+
+func (p *planner) planToken(ctx context.Context, t token) error {
+	i := slices.IndexFunc(p.accounts.tokens, func(other core.TokenInfo) bool { return other.ID == t.Name })
+	exists := i >= 0
+	if !t.Expires.After(time.Now()) {
+		return p.planExpiredToken(t, exists)
+	}
+	if _, err := auth.CheckTokenImport(core.Caller{Principal: p.accounts.caller}, t.TokenImport); err != nil {
+		return err
+	}
+	if err := p.requireUser("User:" + t.User); err != nil {
+		return err
+	}
+
+	c := creation(t.object)
+	var err error
+	if exists {
+		c = update(t.object, tokenDifferences(p.accounts.tokens[i], t)...)
+		err = p.compareSecret(ctx, t)
+	} else {
+		err = p.checkTokenLevel(ctx, t)
+	}
+	if err != nil {
+		return err
+	}
+	p.add(c, func(ctx context.Context) error {
+		_, err := p.client.ImportToken(ctx, t.TokenImport)
+		return accounts.ExplainImport(err)
+	})
+	return nil
+}
+
+// planExpiredToken only warns if the token has run out as planned, because a file must not start to fail
+// as time passes.
+func (p *planner) planExpiredToken(t token, isValid bool) error {
+	if isValid {
+		return errors.New("expires is in the past, but the token is still valid; raise it, or run 'broker tokens revoke " + t.Name + "'")
+	}
+	p.warn(fmt.Sprintf("%s of user %q expired at %s; raise its expires, or remove the entry", t.object, t.User, formatExpiry(t.Expires)))
+	p.add(update(t.object), nil)
+	return nil
+}
+
+// compareSecret fails if the cluster's token has another secret or user. A login would show that too, but
+// would count as a use.
+func (p *planner) compareSecret(ctx context.Context, t token) error {
+	t.DryRun = true
+	_, err := p.client.ImportToken(ctx, t.TokenImport)
+	return err
+}
+
+func (p *planner) checkTokenLevel(ctx context.Context, t token) error {
+	level, err := p.featureLevel(ctx)
+	if err != nil {
+		return err
+	}
+	return auth.CheckTokenLevel(level, t.TokenSecret)
+}
+
+func tokenDifferences(current core.TokenInfo, wanted token) (d differences) {
+	d.compare("expires", formatExpiry(current.Expires), formatExpiry(wanted.Expires))
+	if wanted.Description != "" {
+		d.compare("description", strconv.Quote(current.Description), strconv.Quote(wanted.Description))
+	}
+	return d
+}
+
+func formatExpiry(t time.Time) string { return t.UTC().Format(time.RFC3339) }
