@@ -90,6 +90,13 @@ func (conn *Connection) connect(c *cobra.Command) error {
 	return nil
 }
 
+// NamesBroker reports whether a flag, the environment or a context selects a cluster. It also does if
+// that selection is invalid, which Client then reports.
+func (conn *Connection) NamesBroker() bool {
+	n, err := conn.selectSettings()
+	return err != nil || n.Broker != ""
+}
+
 func (conn *Connection) UsesTLS() bool {
 	return strings.Contains(strings.ToLower(conn.Brokers), "https://")
 }

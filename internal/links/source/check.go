@@ -29,6 +29,11 @@ type Check struct {
 	Users    []string `json:"users"`
 	Problems []string `json:"problems"`
 	Notes    []string `json:"notes"`
+	// Logins is for the result of CheckLogins.
+	Logins *Logins `json:"logins,omitempty"`
+
+	isSkein    bool
+	copiedACLs []core.ACL
 }
 
 // CheckedTopic is the size of a topic at the source. A nil field could not be read.
@@ -46,6 +51,8 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 		return nil, err
 	}
 	c := &Check{Link: s.Name, Topics: []CheckedTopic{}, Groups: len(d.Groups), ACLs: len(d.Accounts.ACLs), Users: s.users(ctx, d)}
+	c.isSkein = d.skein
+	c.copiedACLs = d.Accounts.ACLs
 	var names []string
 	partitions := kadm.TopicsSet{}
 	for _, t := range d.Topics {

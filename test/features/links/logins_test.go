@@ -1,0 +1,60 @@
+package links
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+func TestCheckNamesWhomTheStandbyWouldLockOut(t *testing.T) {
+	t.Parallel()
+	auth, login := authentication(t)
+	ctx, admin := t.Context(), core.Caller{Principal: core.Superuser}
+	source := nodetest.Start(t, auth...)
+	source.Create("t", 1)
+	primary := source.Core.SecurityAdmin
+	reads := func(user, topic string) []core.ACL {
+		return []core.ACL{{Principal: user, Resource: core.ResourceTopic, Name: topic, Operation: core.OpRead}}
+	}
+	for user, topic := range map[string]string{"ann": "t", "stays": "unselected"} {
+		must(t, primary.PutUser(ctx, admin, user, "password"))
+		must(t, primary.AddACLs(ctx, admin, reads(user, topic)))
+	}
+	info, key, err := primary.CreateSQSKey(ctx, admin, "ann", "", 0)
+	must(t, err)
+
+	b := startTarget(t, source.KafkaAddr, login+", acls: false, http-servers: '"+source.URL+"'", auth...)
+	standby := b.Core.SecurityAdmin
+	nodetest.Await(t, "the standby has loaded its accounts", func() bool {
+		_, err := standby.ListUsers(ctx, admin)
+		return err == nil
+	})
+	anonymous := []string{"check", "-f", b.file}
+	check := []string{"check", "-f", b.file, "--user=admin", "--password-file=" + strings.TrimPrefix(auth[1], "--admin-password-file=")}
+	strict := append(check, "--fail-on-lockout")
+
+	b.expect("ann: SQS key "+info.ID, anonymous...)
+	b.expect("Logins that were not compared:\n  the standby's accounts", anonymous...)
+	b.expect("error: not all logins", append(anonymous, "--fail-on-lockout")...)
+	b.expect("names the source itself", append(check, "--broker", source.ClientAddr)...)
+
+	b.expect("The standby would lock out:\n"+
+		"  User:ann: the user does not exist there\n"+
+		"  User:ann: it has no ACL for a topic there, and the link would copy none\n"+
+		"  User:ann: SQS key "+info.ID+" does not exist there, or has expired\nNot carried over", check...)
+	b.expect("error: the standby would lock out", strict...)
+
+	must(t, standby.PutUser(ctx, admin, "ann", "password"))
+	must(t, standby.AddACLs(ctx, admin, reads("ann", "t")))
+	importUntil := func(expires time.Time) {
+		_, err := standby.ImportToken(ctx, admin, core.TokenImport{TokenSecret: core.TokenSecret{SQSKey: key}, User: "ann", Expires: expires})
+		must(t, err)
+	}
+	importUntil(info.Expires.Add(-time.Hour))
+	b.expect("expires earlier there", check...)
+	importUntil(info.Expires.Truncate(time.Second)) // as "tokens list" shows it
+	b.expect("The standby has every user and token", strict...)
+}
