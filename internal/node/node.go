@@ -40,6 +40,7 @@ import (
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/localdb"
 	"github.com/skeinmq/skein/internal/metadata/admin"
+	"github.com/skeinmq/skein/internal/metadata/growth"
 	"github.com/skeinmq/skein/internal/metadata/margins"
 	"github.com/skeinmq/skein/internal/metadata/registry"
 	"github.com/skeinmq/skein/internal/metadata/schema/serde"
@@ -124,6 +125,7 @@ type node struct {
 	transactions   *transactions.Coordinator
 	txnLogs        *txnlog.Service
 	outbox         *outbox.Service
+	growth         *growth.Service
 	schedules      *schedules.Service
 	schemas        *registry.Service
 	decoder        *serde.Decoder
@@ -194,7 +196,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	}
 	for _, step := range []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeLag, n.makeLifecycle, n.makeCore,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle, n.makeCore,
 		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	} {
 		if err := step(); err != nil {
@@ -226,7 +228,7 @@ func (n *node) serve(ctx context.Context) error {
 		n.essential(n.logs.Times.Run),
 		n.essential(n.coalescer.Run),
 		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.logs.Retention.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
+		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.growth.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.logs.Retention.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
 		n.essential(n.producer.Run),
 		n.essential(parallel(n.links.Run, n.deadLetters.Run, n.push.Run, n.schedules.Run)),
 		n.essential(optional(n.backups != nil, n.backups.Run)),

@@ -147,8 +147,9 @@ func (n *node) makeServices() (err error) {
 		PurgedEnd: func(ctx context.Context, log topology.LogID) (topology.Offset, error) {
 			return n.queues.Leader.PurgedEnd(ctx, log)
 		},
-		Mirrors: func() producing.Mirrors { return n.links },
-		Logger:  n.log, Registerer: n.registry,
+		Mirrors:             func() producing.Mirrors { return n.links },
+		IsMisplacingAtPeers: n.makeMisplacingQuery(),
+		Logger:              n.log, Registerer: n.registry,
 	})
 	if err != nil {
 		return err

@@ -51,6 +51,10 @@ type ProducerConfig struct {
 	// Mirrors is required if a topic can follow a link. It is created later than the Producer.
 	Mirrors func() Mirrors
 
+	// IsMisplacingAtPeers reports whether IsMisplacing may be true at another broker. It is required if a
+	// topic can keep key order.
+	IsMisplacingAtPeers func(context.Context, TopicProducer) bool
+
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 }
@@ -64,6 +68,9 @@ type Producer struct {
 	checker    *keyChecker
 	timers     sync.Pool // of *time.Timer
 	closing    atomic.Bool
+
+	fence        fence
+	oldProducers oldProducers
 }
 
 // NewProducer checks cfg and fills its defaults. It starts nothing. A Coalescer has one Producer.
@@ -89,7 +96,9 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 			Now:         co.cfg.Now,
 			Registerer:  cfg.Registerer,
 		}),
-		checker: newKeyChecker(co.log, cfg.Registerer),
+		checker:      newKeyChecker(co.log, cfg.Registerer),
+		fence:        fence{topics: cfg.Topics, tasks: &co.tasks, byID: map[uuid.UUID]*fencedTopic{}},
+		oldProducers: oldProducers{byID: map[TopicProducer]*oldProducer{}},
 	}
 	co.producer.Store(p)
 	return p, nil
@@ -107,6 +116,7 @@ func (p *Producer) Run(ctx context.Context) error {
 		case <-tick.C:
 			p.keys.Sweep()
 			p.sharedKeys.Sweep()
+			p.fence.sweep()
 		case <-ctx.Done():
 			p.closing.Store(true)
 			return nil
@@ -156,6 +166,9 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 		}
 	}
 	if err := p.checkTopicID(ctx, req); err != nil {
+		return err
+	}
+	if err := p.holdWhileGrowing(ctx, req); err != nil {
 		return err
 	}
 	if err := p.checkDelay(ctx, req); err != nil {
@@ -229,13 +242,13 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 		return p.writeConditional(ctx, req)
 	}
 	if len(req.in.Batches) > 0 {
-		return p.storeBatches(ctx, req)
+		return p.writeBatches(ctx, req)
 	}
 	if req.in.IdempotencyKey != "" {
 		return p.writeIdempotent(ctx, req)
 	}
 	req.route()
-	return p.write(ctx, req)
+	return p.writeRejected(ctx, req, p.write(ctx, req))
 }
 
 // write writes the groups of req and waits for the outcome.
@@ -326,6 +339,7 @@ func (p *Producer) putAll(ctx context.Context, req *request) error {
 		req.stamp(g, req.now)
 		w := &g.w
 		w.now, w.held, w.requests, w.source = req.now, req.in.Reserved, counted, &req.recordList
+		w.placedWith = placedWith(&req.topic)
 		if err := co.putGroup(g, &req.topic); err != nil {
 			for j := i; j < len(req.groups); j++ {
 				req.groups[j].abandon()

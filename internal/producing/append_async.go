@@ -38,6 +38,7 @@ func (p *Producer) appendAsync(ctx context.Context, in *core.AppendRequest) erro
 	}
 	w.records, w.bytes, w.now = req.records, bytesOf(req.records), req.now
 	w.requests, w.source, w.stream, w.tag = 1, &req.recordList, in.Stream, in.Tag
+	w.placedWith = placedWith(&req.topic)
 	w.held = min(w.bytes, in.BodyBytes+unreservedCost) // the workspace covers the rest
 	req.stamp(g, req.now)
 	if err := co.budget.Wait(ctx, w.held, in.Stream.MemoryWait); err != nil {

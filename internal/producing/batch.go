@@ -36,6 +36,10 @@ type batch struct {
 	// decided marks the batch of a committed HTTP transaction, which a full backlog does not reject.
 	decided bool
 
+	// placedWith is the lowest partition count by which a record was placed, or placedInitially. It is 0
+	// if growth_fence.go does not apply to the batch.
+	placedWith int
+
 	// txn is set for a transactional batch or a marker.
 	txn *txnlog.Write
 
@@ -45,6 +49,7 @@ type batch struct {
 	duplicate bool             // stored by an earlier attempt
 	sequenced bool             // has a producer ID, epoch and sequence
 	follows   bool             // sent while an earlier frame was in flight; see dedup.Batch.Follows
+	maySkip   bool             // see dedup.Batch.MaySkip
 	pipelined bool             // from AppendBatches; see dedup.Batch.Pipelined
 	principal string           // of a client batch that this broker received
 	from      *inbound         // the frame that carried it; nil if built here
@@ -210,6 +215,9 @@ func (b *logBatches) add(w *write, rec *recordbatch.Record) {
 	if c != w.at {
 		w.at = c
 		w.span.batches++
+		if c.placedWith == 0 || w.placedWith < c.placedWith {
+			c.placedWith = w.placedWith
+		}
 		if w.mark != nil {
 			marked := *rec
 			w.mark.Apply(&marked, w.span.records, len(w.records))

@@ -31,6 +31,8 @@ type clientBatch struct {
 	from, to  int          // byte range in the body
 	bytes     int64        // keys, values and headers of its records
 	dest      *destination // shared by the batches of a partition
+	moves     keyMoves     // only with core.AppendRequest.UnstatedPlacement
+	maySkip   bool         // see dedup.Batch.MaySkip
 
 	leader topology.Ordinal // set by storePartitions
 	err    error            // set by storePartitions
@@ -79,11 +81,24 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		Reserve: func(n int) error { return req.reserve(ctx, int64(n)) }}
 	limits.MinTimestamp, limits.Timestamp = p.nativeTimestamps(&req.topic)
 	limits.CheckHeader = func(name, value []byte) error { return p.checkEncodedHeader(ctx, req, name, value) }
-	if req.in.ClassicClient && !req.topic.HasClassicPartitioning() {
+	partition, first := req.in.Partition, 0 // first is the index of the partition's first batch
+	var moves *keyMoves                     // of the current batch
+	req.placedWith = req.in.PlacedWith
+	if req.in.UnstatedPlacement {
+		req.placedWith = req.topic.Partitions
+		req.maySkip = req.topic.KeyOrder != nil
+	}
+	switch {
+	case req.in.ClassicClient && !req.topic.HasClassicPartitioning():
 		limits.CheckKey = req.checkKey
+	case req.in.UnstatedPlacement && len(req.topic.Boundaries()) > 0:
+		moves = new(keyMoves)
+		limits.CheckKey = func(key []byte) error {
+			moves.add(&req.topic, partition, key)
+			return nil
+		}
 	}
 	defer req.release()
-	partition, first := req.in.Partition, 0 // first is the index of the partition's first batch
 	for at := 0; at < len(req.in.Batches); {
 		n := len(req.batches)
 		if n < len(partitions) && partitions[n] != partition {
@@ -107,7 +122,12 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		case err != nil:
 			return core.Invalid("batch %d of the body: %w", n, err)
 		}
-		req.batches = append(req.batches, clientBatch{head: h, partition: partition, from: at, to: at + h.Size(), bytes: size})
+		b := clientBatch{head: h, partition: partition, from: at, to: at + h.Size(), bytes: size, maySkip: req.maySkip && n == first}
+		if moves != nil && h.ProducerID != noProducer {
+			b.moves = *moves
+			*moves = keyMoves{}
+		}
+		req.batches = append(req.batches, b)
 		at += h.Size()
 	}
 	if len(partitions) > 0 && len(partitions) != len(req.batches) {
@@ -146,6 +166,28 @@ func checkTimes(h recordbatch.Header) error {
 		return nil
 	}
 	return fmt.Errorf("base timestamp %d and highest timestamp %d: must be 0 to %d", h.BaseTimestamp, h.MaxTimestamp, int64(recordjson.MaxTimestamp))
+}
+
+// writeBatches writes a request that has encoded batches.
+func (p *Producer) writeBatches(ctx context.Context, req *request) error {
+	if req.in.PlacedWith > req.topic.Partitions {
+		current, err := p.cfg.Topics.FindPartition(ctx, req.topic, topology.Partition(req.in.PlacedWith-1))
+		if errors.Is(err, topology.ErrInvalid) {
+			return core.Invalid("batches: placed with %d partitions, but topic %s has %d", req.in.PlacedWith, current.Name, current.Partitions)
+		}
+		if err != nil {
+			return err
+		}
+		req.topic = current
+	}
+	if p.hasMovedKeys(req) {
+		return p.storeMoved(ctx, req)
+	}
+	err := p.storeBatches(ctx, req)
+	if req.in.UnstatedPlacement && errors.Is(err, errGrown) {
+		p.fence.refresh(&req.topic) // for the client's next attempt
+	}
+	return err
 }
 
 // storeBatches writes the batches of req through the partition's leader, and retries until the
@@ -260,6 +302,10 @@ func scopeProducer(req *request, body []byte) {
 func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, left []*clientBatch, route topology.Route, first bool) error {
 	batches := make([]*batch, 0, len(left))
 	size := int64(0)
+	placedWith := req.placedWith
+	if !route.Here && !req.topic.Config.KeepsKeyOrder() { // the leader may be of an earlier release
+		placedWith = 0
+	}
 	for i, b := range left {
 		sequenced := b.head.ProducerID != noProducer
 		var sealed *memory.Buffer
@@ -273,6 +319,7 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
 			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
 			index: i, sentFor: b.sentFor, principal: req.principal,
+			placedWith: placedWith, maySkip: b.maySkip,
 		})
 		size += int64(b.to - b.from)
 	}
@@ -369,7 +416,9 @@ func (r *request) batchesLeft(leader topology.Ordinal) (again bool, err error) {
 	if first == nil {
 		return false, nil
 	}
-	again = first.code.retry() || first.head.ProducerID != noProducer && (first.code == codeGap || first.code == codeUnknown)
+	deduplicates := first.head.ProducerID != noProducer
+	needsSequence := first.code == codeGap || first.code == codeUnknown
+	again = first.code.retry() || first.code == codePaused || (deduplicates && needsSequence)
 	return again, r.batchError(first, leader)
 }
 
@@ -381,6 +430,8 @@ func (r *request) batchError(b *clientBatch, leader topology.Ordinal) error {
 		return core.ErrKeyReused // the key already covers other batches
 	case b.code == codeStale:
 		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrStaleSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
+	case b.code == codeGrown && r.in.PlacedWith > 0:
+		return core.ErrPartitionsAdded
 	case b.code == codeGap:
 		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrSequenceGap, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
@@ -390,7 +441,7 @@ func (r *request) batchError(b *clientBatch, leader topology.Ordinal) error {
 
 // batchesFailed returns the outcome of a request whose last attempt failed with err.
 func (r *request) batchesFailed(err error) error {
-	if isUnknown(err) || errors.Is(err, core.ErrStaleSequence) || errors.Is(err, core.ErrKeyReused) {
+	if isUnknown(err) || errors.Is(err, core.ErrStaleSequence) || errors.Is(err, core.ErrKeyReused) || errors.Is(err, core.ErrPartitionsAdded) {
 		return err
 	}
 	written := false

@@ -156,6 +156,7 @@ type write struct {
 	claim    *dedup.Claim // if set, resolved before the group commit is reported as done
 
 	background bool // see BackgroundAppender
+	placedWith int  // see batch.placedWith
 
 	stream *core.AppendStream // set for an asynchronous append
 	tag    uint32

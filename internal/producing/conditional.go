@@ -78,8 +78,7 @@ func (p *Producer) confirmMismatch(ctx context.Context, at *destination, err err
 		}
 	}
 	for {
-		inherited, _ := co.cfg.Logs.Begin(at.log)
-		committed := max(inherited, co.cfg.Logs.Info(at.log).HighWatermark) >= mismatch.End
+		committed := co.committedEnd(at.log) >= mismatch.End
 		if committed && p.cfg.Transactions != nil {
 			open, err := p.cfg.Transactions.OpenTransactions(ctx, at.log)
 			committed = err == nil && (len(open) == 0 || open[0].First >= mismatch.End)

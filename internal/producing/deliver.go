@@ -194,7 +194,8 @@ func (pl *pipeline) settleWritten(rb *batch, base topology.Offset, version topol
 
 // reject settles rb as not written, or as unknown if an earlier attempt may have written it.
 func (pl *pipeline) reject(rb *batch, err error) {
-	if rb.inDoubt && rb.from == nil && !isUnknown(err) {
+	isDecided := isUnknown(err) || errors.Is(err, errGrown) // the leader has looked for those attempts
+	if rb.inDoubt && rb.from == nil && !isDecided {
 		err = errRetryFailed(err)
 	}
 	if rb.sequenced && rb.from == nil {

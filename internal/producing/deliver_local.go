@@ -140,6 +140,9 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 		if rb.txn != nil && !pl.admitTransactional(rb, g.gen) {
 			continue
 		}
+		if !pl.admitPlaced(rb, &topic, g.gen) {
+			continue
+		}
 		usesAppendTime := topic.Config.UsesAppendTime()
 		if rb.sequenced {
 			stored, err := pl.c.sequences.Admit(log, rb.producer(), g.gen, rb.inDoubt)
@@ -173,6 +176,9 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 				pl.settle(rb, stored.Base, stored.Version, nil)
 				continue
 			}
+		}
+		if pl.rejectOutdated(rb, &topic) {
+			continue
 		}
 		if err := pl.admitCopies(rb, g.gen, refused); err != nil {
 			rb.err, refused = err, append(refused, rb)
@@ -260,5 +266,6 @@ func (rb *batch) producer() dedup.Batch {
 	b := dedup.BatchOf(h)
 	b.Pipelined, b.Principal = rb.pipelined, rb.principal
 	b.Follows = rb.follows
+	b.MaySkip = rb.maySkip
 	return b
 }

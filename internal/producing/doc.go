@@ -24,5 +24,7 @@
 //   - A request with an idempotency key is stored once, whichever brokers receive it, within
 //     ProducerConfig.Idempotency. Its records are written in the generation of their claim or not
 //     at all.
+//   - A topic that keeps key order has no record beyond a boundary that was placed with a count before
+//     it (growth_fence.go).
 //   - A record with a shared key is stored once in core.SharedKeyWindow (shared_key.go).
 package producing

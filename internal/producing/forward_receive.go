@@ -91,6 +91,8 @@ func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
 		rb := &batch{dest: r.dest, sealed: memory.NewBuffer(), records: int(r.head.Records), sequenced: r.head.ProducerID > 0, inDoubt: r.again, follows: r.follows, from: in, index: i, sentFor: version}
 		rb.sealed.Bytes = append(rb.sealed.Bytes[:0], r.batch...)
 		rb.bytes = int64(r.bytes)
+		rb.placedWith = r.placedWith
+		rb.maySkip = r.maySkip
 		batches = append(batches, rb)
 	}
 	c.resolveTopics(batches, func(err error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
 // Produce frames between brokers. Integers are big-endian, and the first byte is the kind:
@@ -19,7 +20,8 @@ import (
 // Each batch carries a producer ID, epoch and sequence, except client batches that have none. The
 // name lets the leader fetch an unknown topic (T2). version is the addressed generation. Flag 1
 // means that an earlier attempt may have written the batch. Flag 2 means that an earlier frame was
-// in flight. Record bytes count keys, values and headers.
+// in flight. Flag 4 means that the size is followed by the partition count:2 by which the batch was placed.
+// Flag 8 means that it may skip sequences. Record bytes count keys, values and headers.
 const (
 	frameBatches            = 1
 	frameResults            = 2
@@ -32,6 +34,8 @@ const (
 
 	flagAgain   = 1
 	flagFollows = 2 // Level6
+	flagPlaced  = 4 // Level8
+	flagMaySkip = 8 // Level8
 
 	topicHead   = 16 + 2 + 1
 	batchHead   = 4 + 2 + 1 + 4 + 4
@@ -77,9 +81,18 @@ next:
 		if rb.follows {
 			flags |= flagFollows
 		}
+		if rb.placedWith > 0 {
+			flags |= flagPlaced
+		}
+		if rb.maySkip {
+			flags |= flagMaySkip
+		}
 		b = append(b, flags)
 		b = binary.BigEndian.AppendUint32(b, uint32(rb.bytes))
 		b = binary.BigEndian.AppendUint32(b, uint32(len(rb.sealed.Bytes)))
+		if rb.placedWith > 0 {
+			b = binary.BigEndian.AppendUint16(b, uint16(rb.placedWith))
+		}
 	}
 	pieces[0] = b
 	return pieces
@@ -93,6 +106,9 @@ type receivedBatch struct {
 	bytes   uint32 // of its records
 	batch   []byte // aliases the frame
 	head    recordbatch.Header
+
+	placedWith int
+	maySkip    bool
 }
 
 // readTopic reads a topic's ID, partition count and name.
@@ -156,7 +172,10 @@ func decodeForward(frame []byte) ([]receivedBatch, topology.Version, error) {
 			}
 			last = at
 		}
-		batches[i] = receivedBatch{dest: last, again: flags&flagAgain != 0, follows: flags&flagFollows != 0, bytes: size}
+		batches[i] = receivedBatch{dest: last, again: flags&flagAgain != 0, follows: flags&flagFollows != 0, maySkip: flags&flagMaySkip != 0, bytes: size}
+		if flags&flagPlaced != 0 {
+			batches[i].placedWith = int(r.Uint16())
+		}
 	}
 	for i := range batches {
 		c := &batches[i]
@@ -169,6 +188,9 @@ func decodeForward(frame []byte) ([]receivedBatch, topology.Version, error) {
 			return nil, 0, fmt.Errorf("%w: invalid batch %d", errFrame, i)
 		}
 		c.head = h
+		if c.placedWith == 0 && h.ProducerID != noProducer && dedup.IsBrokerID(h.ProducerID) {
+			c.placedWith = placedInitially
+		}
 	}
 	if len(r.Rest) > 0 || r.Failed {
 		return nil, 0, fmt.Errorf("%w: trailing data after the last batch", errFrame)

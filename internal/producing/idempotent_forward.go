@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -174,7 +175,7 @@ func (p *Producer) writeLocal(ctx context.Context, iw *idempotentWrite) (idempot
 	if err != nil {
 		return idempotentResult{}, err
 	}
-	w := co.claimedWrite(at, iw.records, mark, pending)
+	w := co.claimedWrite(at, iw, mark, pending)
 	if err := co.put(w); err != nil {
 		pending.Abandon()
 		return idempotentResult{}, err
@@ -192,15 +193,18 @@ func duplicateOf(entry *dedup.Entry) idempotentResult {
 	return idempotentResult{base: entry.Base, version: entry.Version, time: entry.Time, duplicate: true}
 }
 
-// claimedWrite returns the write for records whose key is claimed. It does not modify records.
-func (c *Coalescer) claimedWrite(at destination, records []recordbatch.Record, mark *dedup.Mark, claim *dedup.Claim) *write {
-	stamped := slices.Clone(records)
+// claimedWrite returns the write for the records of iw, whose key is claimed. It does not modify them.
+func (c *Coalescer) claimedWrite(at destination, iw *idempotentWrite, mark *dedup.Mark, claim *dedup.Claim) *write {
+	stamped := slices.Clone(iw.records)
 	for i := range stamped {
 		if stamped[i].Timestamp == core.NoTimestamp {
 			stamped[i].Timestamp = mark.Time
 		}
 	}
-	return &write{destination: at, records: stamped, bytes: bytesOf(records), now: c.now(), requests: 1, mark: mark, claim: claim}
+	return &write{
+		destination: at, records: stamped, bytes: bytesOf(stamped), now: c.now(), requests: 1, mark: mark, claim: claim,
+		placedWith: cmp.Or(iw.known, placedInitially),
+	}
 }
 
 // serveIdempotent executes a forwarded idempotentWrite and returns the response.

@@ -2,7 +2,6 @@ package producing
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -59,7 +58,7 @@ func (p *Producer) writeIdempotent(ctx context.Context, req *request) error {
 		if partial {
 			req.duplicate = duplicate // finding its own records does not make it a duplicate
 		}
-		if !errors.Is(err, errGrown) || req.inUse || !p.learnGrowth(ctx, &req.topic, req.topic.Partitions+1) {
+		if !p.updatePlacement(ctx, req, err) {
 			if partial && err != nil && !isUnknown(err) {
 				return errPartial(err)
 			}
@@ -76,6 +75,9 @@ func (p *Producer) attemptIdempotent(ctx context.Context, req *request) error {
 	}
 	if req.in.SharedKey {
 		return p.writeShared(ctx, req)
+	}
+	if req.topic.KeyOrder != nil { // also once the setting is off, because an earlier attempt may have had it
+		return p.writeAcrossGrowths(ctx, req, p.earlierCounts(req))
 	}
 	if err := p.routeIdempotent(ctx, req); err != nil {
 		return err

@@ -93,9 +93,13 @@ func (c *Coalescer) SkipTo(ctx context.Context, generation topology.Version, log
 // SaveProducers returns the offset below which a log's records may be evicted without losing producer
 // state. If that is less than want, it saves a snapshot in the background (A4).
 func (c *Coalescer) SaveProducers(log topology.LogID, generation topology.Version, want topology.Offset) topology.Offset {
+	return c.sequences.Save(log, generation, want, c.committedEnd(log))
+}
+
+// committedEnd returns the high watermark of a log that this broker leads.
+func (c *Coalescer) committedEnd(log topology.LogID) topology.Offset {
 	inherited, _ := c.cfg.Logs.Begin(log) // the local copy may end earlier (P2)
-	committed := max(inherited, c.cfg.Logs.Info(log).HighWatermark)
-	return c.sequences.Save(log, generation, want, committed)
+	return max(inherited, c.cfg.Logs.Info(log).HighWatermark)
 }
 
 // placement returns the offset at which rb must be stored, or false if any will do.

@@ -29,6 +29,7 @@ type pipeline struct {
 	acks    map[*core.AppendStream]*ackList // under mu: index of filling.acks
 	waits   waitState                       // under mu
 	target  int                             // under mu: request count that ends the linger
+	taken   <-chan struct{}                 // under mu: done of the group commit that was taken last
 
 	// Owned by the commit loop.
 	lastInFlight int // requests in flight when the last group commit finished
@@ -254,12 +255,27 @@ func (pl *pipeline) takeLocked() *groupCommit {
 	if len(pl.full) > 0 {
 		gc := pl.full[0]
 		pl.full = append(pl.full[:0], pl.full[1:]...)
+		pl.taken = gc.done
 		return gc
 	}
 	gc := pl.filling
 	pl.filling = newGroupCommit()
 	clear(pl.acks)
+	pl.taken = gc.done
 	return gc
+}
+
+// lastQueued returns a channel that closes once all writes so far are settled, or nil if there were none.
+func (pl *pipeline) lastQueued() <-chan struct{} {
+	pl.mu.Lock()
+	defer pl.mu.Unlock()
+	switch {
+	case !pl.filling.empty():
+		return pl.filling.done
+	case len(pl.full) > 0:
+		return pl.full[len(pl.full)-1].done
+	}
+	return pl.taken
 }
 
 // await releases pl.mu while it waits for a signal, the optional timer or the end of ctx.
@@ -384,7 +400,7 @@ func (pl *pipeline) logFailures(gc *groupCommit) {
 	var failed *logBatches
 	logs := 0
 	for _, b := range gc.order {
-		if err := b.first.err; err != nil && !errors.Is(err, topology.ErrNotLeader) && !errors.Is(err, topology.ErrUnknownTopic) && !errors.Is(err, topology.ErrConflict) {
+		if err := b.first.err; err != nil && !mustPlaceAgain(err) && !errors.Is(err, topology.ErrNotLeader) && !errors.Is(err, topology.ErrUnknownTopic) && !errors.Is(err, topology.ErrConflict) {
 			failed = b
 			logs++
 		}

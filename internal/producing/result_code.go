@@ -34,7 +34,8 @@ const (
 	codeFewReplicas resultCode = 18 // Level4: below min.insync.replicas
 	codeMismatch    resultCode = 19 // Level4: not at the expected offset; the base offset is the log's end
 	codeBacklogFull resultCode = 20 // Level6: unsettled jobs fill the partition
-	resultCodes     resultCode = 21
+	codePaused      resultCode = 21 // Level8: the topic is growing; the sender must refresh it
+	resultCodes     resultCode = 22
 )
 
 // retry reports whether the sender should retry.
@@ -67,6 +68,7 @@ func codeOf(err error) resultCode {
 		{dedup.ErrStale, codeStale}, {topology.ErrOutcomeUnknown, codeUnknown}, // these take precedence
 		{topology.ErrBacklogFull, codeBacklogFull}, // it also matches ErrDiskFull
 		{errNotHere, codeNotHere}, {dedup.ErrPending, codePending}, {dedup.ErrBehind, codeBehind}, {dedup.ErrGap, codeGap},
+		{errPaused, codePaused},
 		{errLearning, codeLearning}, {errGrown, codeGrown}, {core.ErrKeyReused, codeKeyReused}, {topology.ErrNotEnoughReplicas, codeFewReplicas},
 		{topology.ErrGenerationClosed, codeNotHere}, {topology.ErrNotLeader, codeNotHere}, {topology.ErrBusy, codeBusy},
 		{topology.ErrShuttingDown, codeStopping}, {topology.ErrUnknownTopic, codeNoTopic}, {topology.ErrDiskFull, codeFull},
@@ -100,7 +102,7 @@ func (a *resultErrors) of(code resultCode) error {
 		codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
 		codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
 		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown, codeFewReplicas: topology.ErrNotEnoughReplicas,
-		codeBacklogFull: topology.ErrBacklogFull,
+		codeBacklogFull: topology.ErrBacklogFull, codePaused: errPaused,
 	}[code]
 	switch {
 	case reason == nil:

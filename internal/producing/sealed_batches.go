@@ -49,6 +49,9 @@ func (s Sealer) Seal(ctx context.Context, c core.Caller, r *core.OutboxRequest, 
 			}
 		}
 		if err == nil {
+			err = s.p.awaitGrowth(ctx, &t, time.Now().Add(maxPause))
+		}
+		if err == nil {
 			err = s.check(ctx, &t, in.Records)
 		}
 		if err != nil {
@@ -158,7 +161,9 @@ func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []
 			}
 			b.Append(&r)
 		}
-		batches = append(batches, core.SealedBatch{RoutedPartition: core.Routed(t, p), Records: b.Count(), Bytes: b.Seal(nil)})
+		sealed := core.SealedBatch{RoutedPartition: core.Routed(t, p), Records: b.Count(), Bytes: b.Seal(nil)}
+		sealed.PlacedWith = max(0, placedWith(t))
+		batches = append(batches, sealed)
 	}
 	return batches
 }

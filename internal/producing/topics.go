@@ -22,6 +22,8 @@ type Topics interface {
 	Ensure(ctx context.Context, name string) (topology.Topic, error)
 	// Find is like Ensure, but never creates the topic.
 	Find(ctx context.Context, name string) (topology.Topic, error)
+	// Current returns the topic as a quorum confirms it during the call, and updates what Lookup finds.
+	Current(ctx context.Context, name string) (topology.Topic, error)
 	// Renew resolves the name of a topic that another broker reports as deleted. It fails like
 	// Ensure.
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)

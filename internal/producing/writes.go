@@ -93,6 +93,10 @@ func blocksSuccessors(err error) bool {
 // writePlain writes records without idempotency keys, which the pipelines forward and retry in order.
 func (p *Producer) writePlain(ctx context.Context, writes []*independentWrite) {
 	for _, w := range writes {
+		// A growth may have ended while the request was prepared. All its writes must use one count.
+		if latest := &writes[len(writes)-1].topic; latest.KeyOrder != nil && latest.ID == w.topic.ID {
+			w.topic = *latest
+		}
 		w.route()
 		w.err = p.cfg.Coalescer.checkLeader(&w.groups[0])
 		if w.err == nil {
@@ -105,6 +109,12 @@ func (p *Producer) writePlain(ctx context.Context, writes []*independentWrite) {
 			w.err = waiter.await(ctx, w.draining, w.groups[0].w.span)
 			w.inUse = waiter.gaveUp != nil
 		}
+	}
+	var pauseEnd time.Time // shared, so that the waits do not add up
+	for _, w := range writes {
+		w.pausedUntil = pauseEnd
+		w.err = p.writeRejected(ctx, w.request, w.err)
+		pauseEnd = w.pausedUntil
 	}
 }
 
@@ -204,7 +214,7 @@ func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWri
 func (p *Producer) retryAlone(ctx context.Context, w *independentWrite, deadline time.Time) {
 	code := codeOf(w.err)
 	inDoubt := code == codeUnknown
-	mayPass := code.retry() || inDoubt || code == codeGrown
+	mayPass := code.retry() || inDoubt || mustPlaceAgain(w.err)
 	if !mayPass || !time.Now().Before(deadline) {
 		return
 	}

@@ -107,7 +107,7 @@ func (p *Producer) claimRun(ctx context.Context, writes []*jointWrite) (run []*w
 		case entry != nil:
 			w.result = duplicateOf(entry)
 		case claim != nil:
-			w.claimed = co.claimedWrite(at, w.records, &w.mark, claim)
+			w.claimed = co.claimedWrite(at, w.idempotentWrite, &w.mark, claim)
 			run = append(run, w.claimed)
 		}
 	}

@@ -46,7 +46,7 @@ func New(config Config) (*Catalogue, error) {
 	c := &Catalogue{cfg: cfg, index: &index{}, capacity: newCapacity(cfg), ensuring: map[string]*ensureCall{}, started: time.Now()}
 	c.departures = &departures{cfg: cfg}
 	c.dropper = &dropper{cfg: cfg, departures: c.departures, wake: newSignal(), dropping: map[uuid.UUID]*dropState{}}
-	c.view = &view{cfg: cfg, index: c.index, placer: placer, capacity: c.capacity, dropper: c.dropper, partitions: newPartitions()}
+	c.view = &view{cfg: cfg, index: c.index, placer: placer, capacity: c.capacity, dropper: c.dropper, partitions: newPartitions(), growthBegan: newSignal()}
 	c.syncer = &syncer{cfg: cfg, index: c.index, view: c.view, dropper: c.dropper, peerUp: newSignal(), leadershipChanged: newSignal()}
 	c.resolver = &resolver{cfg: cfg, index: c.index, view: c.view, queue: make(chan uuid.UUID, 64), asked: map[uuid.UUID]time.Time{}}
 	c.writer = &writer{

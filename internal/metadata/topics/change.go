@@ -40,7 +40,8 @@ func (c *Catalogue) CreateBeyondLimits(ctx context.Context, name string) error {
 }
 
 // Update changes settings or adds partitions, and returns the result. It returns
-// topology.ErrUnknownTopic, ErrInvalid or an error of the log.
+// topology.ErrUnknownTopic, ErrInvalid or an error of the log. For a topic that keeps key order, it
+// only begins the growth: see package growth.
 func (c *Catalogue) Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
 	res, err := c.router.do(ctx, request{Op: opUpdate, Name: name, Partitions: patch.Partitions, Patch: patch})
 	return res.Topic, err
@@ -101,6 +102,10 @@ func (w *writer) execute(ctx context.Context, r request) (result, error) {
 		return w.moveImport(ctx, r)
 	case opMargin:
 		return w.addMargins(ctx, r)
+	case opEndGrowth:
+		return w.endGrowth(ctx, r)
+	case opDropBoundaries:
+		return w.dropBoundaries(ctx, r)
 	case opDelete:
 		return w.remove(ctx, r.Name, r.ID)
 	}
@@ -161,10 +166,10 @@ func (w *writer) update(ctx context.Context, r request) (result, error) {
 			return nil, err
 		}
 		var err error
-		if t, err = w.cfg.patched(*live, r.Patch); err != nil {
+		if t, err = w.updated(live, r); err != nil {
 			return nil, err
 		}
-		if t.Partitions == live.Partitions && t.Config.Equal(live.Config) {
+		if t.Partitions == live.Partitions && t.Config.Equal(live.Config) && t.KeyOrder == live.KeyOrder {
 			return nil, nil
 		}
 		t.Updated, changed = w.cfg.now(), true

@@ -46,6 +46,9 @@ func (e *entry) check() error {
 	if !e.Layout().Valid() {
 		return fmt.Errorf("%w record of topic %q: %d partitions with layout %d", topology.ErrInvalid, e.Name, e.Partitions, e.Layout())
 	}
+	if err := topology.CheckBoundaries(e.Boundaries(), e.Partitions); err != nil {
+		return err
+	}
 	return topology.CheckPartitions(e.Partitions)
 }
 

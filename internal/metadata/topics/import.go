@@ -23,7 +23,7 @@ func (c *Catalogue) CreateImport(ctx context.Context, name string, partitions in
 // UpdateImport is Update for the importer of t, which may add partitions. It fails with
 // topology.ErrConflict if the state of the import has changed since t was read.
 func (c *Catalogue) UpdateImport(ctx context.Context, t *topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
-	res, err := c.router.do(ctx, request{Op: opUpdate, Name: t.Name, Partitions: patch.Partitions, Patch: patch, ID: t.ID, Import: t.Import})
+	res, err := c.router.do(ctx, request{Op: opUpdate, Name: t.Name, Partitions: patch.Partitions, Patch: patch, Boundaries: patch.Boundaries, ID: t.ID, Import: t.Import})
 	return res.Topic, err
 }
 

@@ -30,6 +30,9 @@ const (
 	opDelete op = "delete"
 	opImport op = "import" // Level4: moves an import to its next state
 	opMargin op = "margin" // Level5: adds margins
+
+	opEndGrowth      op = "end-growth"      // Level8: finishes a growth at Ends, or abandons it
+	opDropBoundaries op = "drop-boundaries" // Level8: drops those up to Partitions
 )
 
 // request is an operation on one topic name.
@@ -44,7 +47,7 @@ type request struct {
 	// Overdraft is how far opCreate may exceed the limits. Releases up to 0.5.0 ignore it.
 	Overdraft int64 `json:"overdraft,omitempty"`
 
-	// MinPartitions makes opFind confirm a lower count with a quorum. Releases up to 0.4.0 ignore it.
+	// MinPartitions makes the leader confirm a lower count with a quorum. Releases up to 0.4.0 ignore it.
 	MinPartitions int `json:"minPartitions,omitempty"`
 
 	// Import is the state of a new topic, or the one that opImport expects.
@@ -54,7 +57,10 @@ type request struct {
 	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
 	Amended *topology.TopicImport `json:"amended,omitempty"`
 	Margins []topology.Margins    `json:"margins,omitempty"` // that opImport or opMargin adds
-	Ends    []topology.Offset     `json:"ends,omitempty"`    // that opImport records as ImportEnds
+	Ends    []topology.Offset     `json:"ends,omitempty"`    // that opImport records as ImportEnds, or opEndGrowth as a boundary
+
+	Attempt    int                 `json:"attempt,omitempty"`    // of the growth that opEndGrowth expects
+	Boundaries []topology.Boundary `json:"boundaries,omitempty"` // Level8: that an importer's opUpdate sets
 }
 
 // result is the topic after a request, or its tombstone after a deletion.

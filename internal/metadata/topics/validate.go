@@ -39,6 +39,11 @@ func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topol
 	if err != nil {
 		return next, err
 	}
+	if next.Config.KeepsKeyOrder() && next.Partitions > t.Partitions {
+		if err := checkBoundaryLimits(&t); err != nil {
+			return next, err
+		}
+	}
 	return next, c.capacity.check(chargeOf(&t, &next))
 }
 
@@ -65,6 +70,9 @@ func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology
 	if cfg.RetainUnsettled != nil {
 		has.RetainUnsettled = new(has.RetainsUnsettled())
 	}
+	if cfg.KeepKeyOrder != nil {
+		has.KeepKeyOrder = new(has.KeepsKeyOrder())
+	}
 	if cfg.Over(has).Equal(has) {
 		return nil
 	}
@@ -86,6 +94,9 @@ func (c *Config) checkLevel(r request) error {
 	}
 	if r.Patch.Apply(r.Config).Tiered() && !c.Archive {
 		return fmt.Errorf("%w config: remoteStorage (remote.storage.enable) needs brokers with archive-url", topology.ErrInvalid)
+	}
+	if r.Config.KeepKeyOrder != nil || r.Patch.KeepKeyOrder.Set {
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level8, "the topic setting keepKeyOrder")
 	}
 	if r.Config.RetainUnsettled != nil || r.Patch.RetainUnsettled.Set {
 		return topology.RequireLevel(c.FeatureLevel(), topology.Level6, "the topic setting retainUnsettled")
@@ -155,6 +166,7 @@ func (c *Config) creator(principal string) string {
 func (c *Config) patched(t topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
 	partitioner, old := t.Partitioner(), t.Config
 	t.Config = patch.Apply(t.Config)
+	t.KeyOrder = keyOrderAfter(old, &t)
 	switch {
 	case t.Partitioner() != partitioner:
 		return t, fmt.Errorf("%w config: the partitioner of topic %q is %s and cannot be changed", topology.ErrInvalid, t.Name, partitioner)

@@ -47,8 +47,9 @@ type view struct {
 	capacity *capacity
 	dropper  *dropper
 
-	loaded     atomic.Bool
-	partitions []*partition
+	loaded      atomic.Bool
+	partitions  []*partition
+	growthBegan signal
 }
 
 func (v *view) partitionOf(name string) *partition { return v.partitions[partitionID(name)] }
@@ -118,7 +119,8 @@ func (v *view) merge(ctx context.Context, e *entry) error {
 // commit stores d and the applied offset in one transaction, and then makes d visible.
 func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
 	imported := d.live != nil && d.live.Import.State != "" // its state decides on the margin after a power loss (O21)
-	err := v.cfg.KV.Update(imported, func(put func(key, value []byte), del func(key []byte)) {
+	fenced := d.live != nil && d.live.KeyOrder != nil      // a growth relies on what this broker has seen (T7)
+	err := v.cfg.KV.Update(imported || fenced, func(put func(key, value []byte), del func(key []byte)) {
 		if d.removed != nil {
 			del(liveKey(d.removed.Name))
 		}
@@ -163,6 +165,9 @@ func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
 func (v *view) putLive(e *entry) {
 	v.placer.resize(&e.Topic, e.Partitions)
 	previous := v.index.put(e)
+	if e.IsGrowing() {
+		v.growthBegan.notify()
+	}
 	if previous == nil {
 		v.capacity.replace(nil, &e.Topic)
 		return

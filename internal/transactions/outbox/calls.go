@@ -99,6 +99,8 @@ func (s *Service) placeHolds(ctx context.Context, effect redo.PlaceHolds) ([]cor
 type submission struct {
 	redo.Request
 	RepeatOnly bool `json:"repeatOnly,omitempty"` // it has no batches, and only asks for an earlier result
+	// PlacedWith has the nonzero core.SealedBatch.PlacedWith of each topic. It needs Level8.
+	PlacedWith map[string]int `json:"placedWith,omitempty"`
 }
 
 // outcome is the machine's response. A rejection is not an error of the call, which may be repeated.
@@ -135,7 +137,7 @@ func (r rejected) Unwrap() []error { return r.kinds }
 func (s *Service) handleSubmit(ctx context.Context, sub submission) (outcome, error) {
 	sub.ReplyBy = call.ReplyBy(ctx)
 	result, err := statelog.Decide(ctx, s.driver.ShardOf(sub.Key), time.Time{}, func(m *redo.Machine, reply journal.Reply[core.OutboxResult]) {
-		if sub.RepeatOnly {
+		if sub.RepeatOnly || s.isOutdated(&sub) {
 			m.Repeat(time.Now(), sub.Request, reply)
 		} else {
 			m.Submit(time.Now(), sub.Request, reply)

@@ -51,6 +51,8 @@ type Config struct {
 // Topics is the topic catalog.
 type Topics interface {
 	ByID(id uuid.UUID) (topology.Topic, bool)
+	// Current updates this broker's view of a topic.
+	Current(ctx context.Context, name string) (topology.Topic, error)
 	// Fetch returns once this broker knows the topic or its deletion, or with topology.ErrUnknownTopic.
 	Fetch(ctx context.Context, id uuid.UUID, name string) error
 }
@@ -152,11 +154,19 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequ
 	}
 	r := identify(c.Principal, in)
 	rejection := in.Rejection
-	if rejection == nil {
+	for placement := 1; rejection == nil; placement++ {
 		r.Batches, rejection = s.prepare(ctx, c, in, r.Key)
-	}
-	if rejection == nil {
-		return s.submitToLeader(ctx, submission{Request: r})
+		if rejection != nil {
+			break
+		}
+		result, err = s.submitToLeader(ctx, submission{Request: r, PlacedWith: placements(r.Batches)})
+		if !errors.Is(err, topology.ErrNotFound) { // the coordinator's response to outdated batches
+			return result, err
+		}
+		if placement == maxPlacements {
+			return core.OutboxResult{}, errOutdated
+		}
+		rejection = s.refreshTopics(ctx, r.Batches)
 	}
 	if r.Batches = nil; r.Repeatable { // the first attempt may have committed before the cause of the rejection arose
 		result, err = s.submitToLeader(ctx, submission{Request: r, RepeatOnly: true})

@@ -252,6 +252,9 @@ func (c *fastConn) readFields(req *request) error {
 	if err := req.setContentType(view(h.contentType)); err != nil {
 		return err
 	}
+	if err := req.setPlacement(view(h.placedWith), view(h.userAgent)); err != nil {
+		return err
+	}
 	req.WantReceipts = acceptsJSON(view(h.accept))
 	for _, field := range h.headers {
 		if err := req.addHeader(string(field)); err != nil {

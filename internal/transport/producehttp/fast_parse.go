@@ -30,7 +30,9 @@ type fastHead struct {
 	headers       [][]byte
 	authorization []byte
 	clusterID     []byte // Skein-Cluster-Id
-	close         bool   // the client wants the connection closed
+	placedWith    []byte
+	userAgent     []byte
+	close         bool // the client wants the connection closed
 }
 
 const (
@@ -137,10 +139,16 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		}
 		return !equalFold(name, "expect") && !equalFold(name, "origin")
 	case len("Traceparent"):
+		if equalFold(name, "placed-with") {
+			return setOnce(&h.placedWith, value)
+		}
 		return !equalFold(name, "traceparent")
 	case len("Upgrade"):
 		return !equalFold(name, "upgrade") && !equalFold(name, "trailer")
 	case len("Connection"):
+		if equalFold(name, "user-agent") {
+			return setOnce(&h.userAgent, value)
+		}
 		if equalFold(name, "connection") {
 			h.close = h.close || equalFold(value, "close")
 			return equalFold(value, "close") || equalFold(value, "keep-alive")

@@ -99,6 +99,9 @@ func (r *request) read(hr *http.Request) error {
 	if err := r.setContentType(first(h["Content-Type"])); err != nil {
 		return err
 	}
+	if err := r.setPlacement(first(h[headerPlacedWith]), first(h["User-Agent"])); err != nil {
+		return err
+	}
 	for _, accept := range h["Accept"] {
 		r.WantReceipts = r.WantReceipts || acceptsJSON(accept)
 	}

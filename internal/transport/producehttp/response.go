@@ -88,6 +88,9 @@ func writeError(w http.ResponseWriter, err error) {
 	case errors.Is(err, core.ErrTopicChanged):
 		w.Header().Set(httpd.ReasonHeader, "topic-changed")
 		httpd.RefuseError(w, err)
+	case errors.Is(err, core.ErrPartitionsAdded):
+		w.Header().Set(httpd.ReasonHeader, reasonPartitionsAdded)
+		httpd.RefuseError(w, err)
 	case errors.Is(err, core.ErrSequenceGap):
 		httpd.RefuseRetry(w, http.StatusServiceUnavailable, err.Error(), time.Second, reasonGap)
 	default:

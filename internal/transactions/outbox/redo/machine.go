@@ -23,6 +23,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -241,6 +242,16 @@ func (m *Machine) Pending() (n int, oldest time.Time) {
 		}
 	}
 	return len(m.pending), oldest
+}
+
+// WritesTo reports whether an incomplete transaction has records for a topic.
+func (m *Machine) WritesTo(topic uuid.UUID) bool {
+	for _, t := range m.byKey {
+		if t.Completed == 0 && slices.ContainsFunc(t.Batches, func(b Batch) bool { return b.TopicID == topic }) {
+			return true
+		}
+	}
+	return false
 }
 
 // IsIdle reports whether every transaction is complete.
