@@ -31,6 +31,7 @@ type topicInfo struct {
 	partitioner    string
 	leaders        []int32 // ordinal by partition; -1 if unknown
 	maxRecordBytes int     // 0 if the broker did not report it
+	keepsKeyOrder  bool
 }
 
 // differs reports whether other is a re-created topic that partitions keys differently.
@@ -385,6 +386,7 @@ func parseTopic(name string, body []byte) (*topicInfo, error) {
 		EffectiveConfig struct {
 			MaxRecordBytes int
 			Partitioner    string
+			KeepKeyOrder   bool
 		}
 		Logs []struct {
 			Partition int
@@ -398,6 +400,7 @@ func parseTopic(name string, body []byte) (*topicInfo, error) {
 		return nil, fmt.Errorf("client: the metadata of topic %q has %d partitions", name, d.Partitions)
 	}
 	t := &topicInfo{name: name, id: d.ID, partitions: d.Partitions, maxRecordBytes: d.EffectiveConfig.MaxRecordBytes}
+	t.keepsKeyOrder = d.EffectiveConfig.KeepKeyOrder
 	t.partitioner = cmp.Or(d.EffectiveConfig.Partitioner, "ring")
 	t.leaders = slices.Repeat([]int32{-1}, d.Partitions)
 	for _, l := range d.Logs {

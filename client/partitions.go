@@ -12,7 +12,8 @@ import (
 // repeat.
 //
 // Existing records stay where they are, so a key's new records may be consumed before its older
-// ones. Producers of other clients switch to the new count within about 30 seconds.
+// ones, unless the topic has the setting keepKeyOrder. Without it, producers of other clients switch
+// to the new count within about 30 seconds.
 func (c *Client) GrowTopic(ctx context.Context, topic string, partitions int) error {
 	if err := checkTopic(topic); err != nil {
 		return err

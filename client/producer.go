@@ -100,6 +100,9 @@ func (cfg *ProducerConfig) validate() error {
 // It preserves send order within each partition, and therefore for each key. Its retries are
 // idempotent: brokers deduplicate batches by producer ID and sequence number. A record that the
 // application sends again is stored again. A missing topic is created, if the brokers allow it.
+//
+// When partitions are added, keys move to other partitions. They keep their order only if the topic has
+// the setting keepKeyOrder, and the producer has neither Partitioner nor Manual.
 type Producer struct {
 	c      *Client
 	cfg    ProducerConfig

@@ -35,6 +35,7 @@ type partitionQueue struct {
 	partitionedBy *topicInfo // the metadata by which the records in flight were partitioned
 	requeue       []*batch   // batches that were not written, and must be repartitioned
 	compression   *compressionStats
+	placement     placementHeader
 }
 
 func newPartitionQueue(t *producerTopic, partition int32) *partitionQueue {
@@ -156,6 +157,10 @@ func (q *partitionQueue) deliver(pt *part) {
 	err := q.sendWithRetry(pt)
 	if err == nil {
 		pt.acknowledge()
+		return
+	}
+	if reasonOf(err) == reasonPartitionsAdded {
+		q.requeueUnwritten(pt, err)
 		return
 	}
 	q.bumpEpoch()

@@ -137,7 +137,7 @@ func (p *Producer) attempt(ctx context.Context, body []byte, parts ...*part) err
 	}
 	res, err := c.send(ctx, to, &call{
 		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(q.topic.name) + "/messages", query: query,
-		header: produceHeader, body: body, timeout: attemptTimeout, produce: true, retried: true,
+		header: q.header(), body: body, timeout: attemptTimeout, produce: true, retried: true,
 	})
 	q.observeLeader(responseHeader(res, err))
 	if err != nil {

@@ -20,7 +20,7 @@ const (
 	headerLeader     = "Skein-Leader"
 )
 
-// produceHeader is shared by all produce requests and must not be modified.
+// produceHeader has the fields that all produce requests share, and must not be modified.
 var produceHeader = http.Header{"Content-Type": {batchType}, "Accept": {"application/json"}, "User-Agent": {"skein-go"}}
 
 // sendError explains why a record is not known to be written. Its outcome covers all attempts, and

@@ -197,15 +197,14 @@ func (c *Client) ensureTopic(ctx context.Context, name string) (*topicInfo, erro
 	return info, err
 }
 
-// update applies new metadata. If the topic was re-created with another partitioning, sending stops
-// until the requests in flight have ended, because their records precede the queued ones. p.mu must
-// be held.
+// update applies new metadata. If the queued records must be repartitioned, sending stops until the
+// requests in flight have ended, because their records precede the queued ones. p.mu must be held.
 func (t *producerTopic) update(info *topicInfo) {
 	switch {
 	case info == nil || t.info == info || t.info != nil && info.grewTo(t.info):
 	case t.next != nil:
 		t.next = info
-	case t.info == nil || !t.info.differs(info):
+	case t.info == nil || !t.needsRepartition(info):
 		t.adopt(info)
 	case t.inFlight > 0:
 		t.next = info
@@ -213,6 +212,13 @@ func (t *producerTopic) update(info *topicInfo) {
 		t.adopt(info)
 		t.repartition()
 	}
+}
+
+// needsRepartition reports whether the queued records belong to other partitions under info. p.mu must
+// be held.
+func (t *producerTopic) needsRepartition(info *topicInfo) bool {
+	movesKeysInOrder := t.info.grewTo(info) && info.keepsKeyOrder && t.p.hashesKeys()
+	return movesKeysInOrder || t.info.differs(info)
 }
 
 // requestDone records the end of a queue's request, and repartitions after the last if that is due.
@@ -243,9 +249,8 @@ func (t *producerTopic) adopt(info *topicInfo) {
 	}
 }
 
-// repartition reassigns all queued records after the topic was re-created with another
-// partitioning. The records of a key are all in one queue, so they keep their order. p.mu must be
-// held.
+// repartition reassigns all queued records after the topic's partitioning has changed. The records of
+// a key are all in one queue, so they keep their order. p.mu must be held.
 func (t *producerTopic) repartition() {
 	var waiting [][]*batch
 	for _, q := range t.queues {
@@ -305,7 +310,7 @@ func (t *producerTopic) enqueue(r *Record, done func(Receipt, error), cost int) 
 func (t *producerTopic) chooseQueue(r *Record, cost int) (*partitionQueue, error) {
 	if growths := t.p.c.meta.growths.Load(); growths != t.growths {
 		t.growths = growths
-		if _, info := t.p.c.leader(t.name, 0); info != nil && t.info.grewTo(info) {
+		if _, info := t.p.c.leader(t.name, 0); info != nil && t.info.grewTo(info) && !t.needsRepartition(info) {
 			t.adopt(info)
 		}
 	}
