@@ -176,6 +176,9 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 		for _, a := range o.Partitions {
 			margins[a.Partition], ends[a.Partition] = margins[a.Partition].Add(a.Margin.From, a.Margin.To), a.End
 		}
+		if err := s.lowerBoundaries(ctx, &t, o.Partitions); err != nil {
+			return report.Outcome{Problem: fmt.Sprintf("update its boundaries: %v", err)}
+		}
 		if _, err := s.cfg.Catalog.FinishMirror(ctx, &t, margins, ends); err != nil {
 			o.Problem = err.Error()
 		}

@@ -186,6 +186,7 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 	result.Sync = report.Sync{Time: began, Problems: slices.Clone(d.Problems), Notes: slices.Clone(d.Notes)}
 	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
 	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
+	result.Problems = append(result.Problems, dropUnsupportedKeyOrder(cfg.FeatureLevel(), d.Topics)...)
 	result.addProblems(importInShares(d.Topics, func(topics []manifest.Topic) manifest.Result {
 		return manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Topics: topics})
 	}))

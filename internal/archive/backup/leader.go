@@ -363,7 +363,10 @@ func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byt
 		return nil, err
 	}
 	for _, t := range slices.DeleteFunc(topics, isRestoring) {
-		p.Topics = append(p.Topics, manifest.Topic{Name: t.Name, ID: t.ID.String(), Partitions: t.Partitions, Config: t.Config, Margins: t.Margins, FormerIDs: t.Import.Lineage()})
+		p.Topics = append(p.Topics, manifest.Topic{
+			Name: t.Name, ID: t.ID.String(), Partitions: t.Partitions, Config: t.Config,
+			Margins: t.Margins, Boundaries: t.Boundaries(), FormerIDs: t.Import.Lineage(),
+		})
 	}
 	if p.Settings, err = l.cfg.Groups.Settings(ctx); err != nil {
 		return nil, err

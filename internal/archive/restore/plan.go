@@ -271,6 +271,11 @@ func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.T
 		if p.level < topology.Level7 {
 			t.FormerIDs = "" // an older broker rejects the field
 		}
+		if !t.KeepsKeyOrder() {
+			t.Config.KeepKeyOrder = nil // false would need level 8 too
+		} else if err := topology.RequireLevel(p.level, topology.Level8, "restoring a topic with keepKeyOrder"); err != nil {
+			return err
+		}
 		if req.KeepRecords {
 			t.Config = withoutRetention(t.Config)
 		}

@@ -227,6 +227,10 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 				retainUnsettled = new(c.MaybeValue() == "true")
 			} else if c.Key == topology.FormerIDsConfig {
 				t.FormerIDs = c.MaybeValue()
+			} else if c.Key == topology.BoundariesConfig {
+				if err := json.Unmarshal([]byte(c.MaybeValue()), &t.Boundaries); err != nil {
+					d.problem("topic %s: read its boundaries: %v", t.Name, err)
+				}
 			} else if c.Key == topology.MarginsConfig {
 				if err := json.Unmarshal([]byte(c.MaybeValue()), &t.Margins); err != nil {
 					d.problem("topic %s: read its margins: %v", t.Name, err)

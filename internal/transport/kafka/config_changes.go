@@ -115,9 +115,10 @@ func (tc *topicConfig) put(p *topology.TopicPatch, value *string) {
 	p.Kafka[tc.name] = value
 }
 
-// resetOthers makes p, which has the given changes, restore all other defaults. The partitioner is kept.
+// resetOthers makes p, which has the given changes, restore all other defaults. It keeps the configs
+// that tools do not see as overrides.
 func resetOthers(p *topology.TopicPatch, current topology.TopicConfig, changes []configChange) {
-	done := map[string]bool{partitionerConfig: true}
+	done := map[string]bool{partitionerConfig: true, topology.KeepKeyOrderConfig: true}
 	for _, ch := range changes {
 		done[ch.name] = true
 	}

@@ -143,7 +143,7 @@ var retiredConfigs = []topicConfig{
 	{name: topology.ConfigTimestampDiffMS, values: longFrom(0), doc: "The default of both timestamp limits."},
 }
 
-var knownConfigs = slices.Concat(topicConfigs, retiredConfigs)
+var knownConfigs = slices.Concat(topicConfigs, retiredConfigs, []topicConfig{keepKeyOrderConfig})
 
 // topicConfigNamed treats an unknown name as a string without effect.
 func topicConfigNamed(name string) (_ *topicConfig, known bool) {

@@ -74,6 +74,7 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 				e.Value, e.ConfigSynonyms = new(maxLong), nil // Kafka's default does not apply
 			}
 		}
+		entries = append(entries, keyOrderEntries(&t, c.software == topology.LinkSoftware)...)
 		if c.software == topology.LinkSoftware {
 			scopes := strings.Trim(c.caller.Principal+"\n"+t.Import.ProducerScopes, "\n")
 			entries = append(entries, configEntry{Name: topology.ProducerScopesConfig, Value: &scopes, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
@@ -176,7 +177,8 @@ func (cfg *Config) topicConfigEntries(config topology.TopicConfig) []configEntry
 		entries[i] = cfg.topicConfigEntry(&topicConfigs[i], config)
 	}
 	for _, name := range slices.Sorted(maps.Keys(config.KafkaConfigs())) {
-		if !slices.ContainsFunc(topicConfigs, func(tc topicConfig) bool { return tc.name == name }) {
+		isListed := slices.ContainsFunc(topicConfigs, func(tc topicConfig) bool { return tc.name == name })
+		if !isListed && name != topology.KeepKeyOrderConfig { // see keyOrderEntries
 			tc, _ := topicConfigNamed(name)
 			entries = append(entries, cfg.topicConfigEntry(tc, config))
 		}

@@ -107,6 +107,8 @@ func (c *Cut) lowestFormat() int {
 	switch {
 	case c.Document.Accounts.HasImportedSQSKeys(): // release 0.6.0 would drop their masks
 		return 5
+	case slices.ContainsFunc(c.Document.Topics, manifest.Topic.KeepsKeyOrder):
+		return 5
 	case c.Document.NeedsLevel7(c.Level):
 		return 4
 	case retains || manifest.HasLevel6Ledgers(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs

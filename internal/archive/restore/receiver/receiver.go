@@ -288,6 +288,9 @@ func (s *Service) Finish(ctx context.Context, c core.Caller, name string, done C
 			return fmt.Errorf("%w: partition %d of topic %s has not reached offset %d", topology.ErrUnavailable, p, name, want)
 		}
 	}
+	if err := manifest.LowerBoundaries(ctx, s.Catalog, &t, done.Ends); err != nil {
+		return err
+	}
 	_, err = s.Catalog.FinishImport(ctx, &t, done.Margins)
 	s.audit(c, "restore-topic", name, t.Import.Source, err)
 	return err
