@@ -187,6 +187,12 @@ paths:
             names are lowercased. A body that is one record then keeps its exact bytes. `Authorization`,
             `Proxy-Authorization` and `Cookie` get 400.
           schema: { type: string }
+        - name: Placed-With
+          in: header
+          description: >-
+            For record batches: the partition count by which the client has placed their keys, or 0 if it chooses
+            partitions freely. A topic with `keepKeyOrder` rejects an earlier count with 409.
+          schema: { type: integer, minimum: 0, maximum: 12288 }
         - name: Idempotency-Key
           in: header
           description: >-
@@ -265,7 +271,8 @@ paths:
             A batch's sequence precedes the producer's stored sequence and is not a known duplicate
             (Skein-Reason `stale-sequence`), `topicId` does not match (Skein-Reason `topic-changed`), the
             partition does not end at `expectedOffset` (Skein-Reason `offset-mismatch`; the problem's
-            `highWatermark` is its end), or the topic is a mirror.
+            `highWatermark` is its end), or the topic is a mirror. Skein-Reason `partitions-added` means that
+            `Placed-With` is outdated. The first batches may be stored even so: send each alone to find out.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -2004,6 +2011,9 @@ paths:
       description: |
         A dry run returns the topic as it would be. The names of Kafka (`retention.ms`) and of topics files
         (`retention`) also work in `config`.
+
+        Adding partitions to a topic with `keepKeyOrder` pauses its writes for up to 5 seconds. After a 503, the
+        topic has its old count, but it may have the new settings.
       requestBody:
         required: true
         content:
@@ -5459,6 +5469,9 @@ components:
         retainUnsettled:
           type: boolean
           description: Whether retention keeps each record until every queue has settled it. `retentionBytes` then limits the backlog. It excludes compaction.
+        keepKeyOrder:
+          type: boolean
+          description: Whether groups and queues with key order get each key's records in order after partitions are added.
         remoteStorage:
           type: boolean
           description: Whether archived records may leave the brokers' disks. Needs `archive-url`, and excludes compaction. Defaults to true if a local retention is set.
@@ -5496,6 +5509,7 @@ components:
         minCompactionLagMs: { type: [integer, string, "null"], format: int64, minimum: 0 }
         timestampType: { type: [string, "null"] }
         retainUnsettled: { type: [boolean, string, "null"] }
+        keepKeyOrder: { type: [boolean, string, "null"] }
         remoteStorage: { type: [boolean, string, "null"] }
         localRetentionMs: { type: [integer, string, "null"], format: int64, minimum: -1 }
         localRetentionBytes: { type: [integer, string, "null"], format: int64, minimum: -1 }
@@ -5532,6 +5546,24 @@ components:
             properties:
               from: { type: integer, minimum: 1, description: The partition count before. }
               time: { $ref: "#/components/schemas/Time" }
+        keyOrder:
+          type: object
+          description: The state of `keepKeyOrder`.
+          properties:
+            boundaries:
+              type: array
+              description: The growths whose earlier records may still exist, oldest first.
+              items:
+                type: object
+                required: [from, to, ends, time]
+                properties:
+                  from: { type: integer, minimum: 1, description: The partition count before. }
+                  to: { type: integer, minimum: 2, description: The partition count after. }
+                  ends: { type: array, items: { $ref: "#/components/schemas/Offset" }, description: "By partition, the end offset at the growth." }
+                  time: { $ref: "#/components/schemas/Time" }
+            growingTo: { type: integer, description: The partition count of a growth in progress. }
+            attempt: { type: integer, description: Counts the growths that began. }
+            unannounced: { type: boolean, description: "The setting was turned on after creation, so the next growth needs every broker." }
         layout: { type: integer, description: Opaque placement of the partitions on the ring. }
         creator: { type: string, description: The principal whose topic and partition limits it counts against. }
         import:

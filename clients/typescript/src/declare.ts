@@ -48,7 +48,7 @@ export type QueueDeclaration = { [Name in keyof QueueSettings]: QueueSettings[Na
 export interface TopicSettings {
   /** For declareTopic, a minimum. */
   partitions?: number;
-  /** Settings as the HTTP API names them, such as { retentionMs: "7d" }. */
+  /** Settings as the HTTP API names them, such as { retentionMs: "7d", keepKeyOrder: true }. */
   config?: Record<string, unknown>;
 }
 

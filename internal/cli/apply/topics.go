@@ -23,8 +23,8 @@ func (p *planner) planTopic(ctx context.Context, t topic) error {
 	if err != nil {
 		return err
 	}
-	if planned.Partitions != 0 {
-		p.warn(fmt.Sprintf("adding partitions to %s moves most keys, so new records can overtake older ones of the same key", t.object))
+	if planned.ReordersKeys() {
+		p.warn(fmt.Sprintf("adding partitions to %s moves most keys, so new records can overtake older ones of the same key; keepKeyOrder prevents that", t.object))
 	}
 	planned.WarnOfExtraPartitions(p.warn)
 	p.topicChanges = append(p.topicChanges, planned)

@@ -3,6 +3,7 @@ package topics
 import (
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -25,12 +26,13 @@ A lower retention limit deletes records within seconds. So can compaction, and
 turning off --retain-unsettled. The command prints the old values and how many
 records go, and on a terminal it asks first. --dry-run only prints.
 
---partitions adds partitions. Existing records stay where they are, so a key's
-new records may be consumed before its older ones.`,
+--partitions adds partitions, which moves most keys. Existing records stay where
+they are, so a key's new records may be consumed before its older ones, unless
+the topic has --keep-key-order.`,
 		Example: `  broker topics config orders
   broker topics config orders --retention 3d --retention-bytes none
   broker topics config orders --retention-bytes 10GiB --dry-run
-  broker topics config orders --partitions 24
+  broker topics config orders --keep-key-order --partitions 24
   broker topics config orders payments --max-record-bytes default`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, names []string) error {
@@ -68,6 +70,9 @@ new records may be consumed before its older ones.`,
 			case err != nil:
 				return a.configureUnchecked(c.Context(), client, wanted[0], changes[0], asJSON)
 			case dryRun:
+				if slices.ContainsFunc(changes, Change.ReordersKeys) {
+					a.Notef("%s", reorderingRisk)
+				}
 				return a.printPlan(changes, asJSON)
 			}
 			if err := ConfirmLoss(c.Context(), a.Env, changes, yes); err != nil {
@@ -127,7 +132,7 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 			return command.Explain(err, "topic "+w.name)
 		}
 		if w.partitions != 0 {
-			a.Notef("Topic %s now has %d partitions. Adding partitions moves most keys; existing records stay in place.", w.name, topic.Partitions)
+			a.Notef("Topic %s now has %d partitions. %s", w.name, topic.Partitions, effectOnKeys(topic.Config))
 		}
 		text := command.Fields(configRows(topic)...).String()
 		if len(wanted) > 1 {
@@ -141,6 +146,16 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 		}
 	}
 	return nil
+}
+
+const reorderingRisk = "Adding partitions moves most keys; existing records stay in place. " +
+	"Without --keep-key-order, a key's new records can be consumed before its older ones."
+
+func effectOnKeys(config topology.TopicConfig) string {
+	if config.KeepsKeyOrder() {
+		return "Groups and queues get the records of each key in order."
+	}
+	return reorderingRisk
 }
 
 // configReport is the output of --json.

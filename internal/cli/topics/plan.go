@@ -69,6 +69,15 @@ func (w Definition) Plan(ctx context.Context, client *apiclient.Client, create b
 	return planUpdate(ctx, client, existing, w)
 }
 
+// ReordersKeys reports whether the change adds partitions to a topic that will not keep key order.
+func (c Change) ReordersKeys() bool {
+	keeps := c.existing.Config.KeepsKeyOrder()
+	if value, changes := c.Config["keepKeyOrder"]; changes {
+		keeps = value == true
+	}
+	return c.Partitions != 0 && !keeps
+}
+
 // Apply makes the change.
 func (c Change) Apply(ctx context.Context, client *apiclient.Client) (err error) {
 	switch c.Action {

@@ -32,13 +32,19 @@ type setting struct {
 	help           string
 }
 
-// retainFlag needs no value.
-const retainFlag = "retain-unsettled"
+const (
+	retainFlag   = "retain-unsettled"
+	keyOrderFlag = "keep-key-order"
+)
+
+// switchFlags need no value.
+var switchFlags = []string{retainFlag, keyOrderFlag}
 
 var topicSettings = []setting{
 	{flag: "retention", kafka: "retention.ms", field: "retentionMs", unitName: "retention", mayBeUnlimited: true, help: "delete records older than this: 12h, 7d, 1y, none"},
 	{flag: "retention-bytes", kafka: "retention.bytes", field: "retentionBytes", bytes: true, mayBeUnlimited: true, help: "size per partition above which the oldest segments are deleted: 10GiB, none"},
 	{flag: retainFlag, field: "retainUnsettled", onOff: true, optional: true, help: "keep each record until every queue has finished it: true, false"},
+	{flag: keyOrderFlag, kafka: topology.KeepKeyOrderConfig, field: "keepKeyOrder", onOff: true, optional: true, help: "keep each key in order when partitions are added: true, false"},
 	{flag: "max-record-bytes", field: "maxRecordBytes", bytes: true, help: "maximum record size, including key and headers: 1MiB"},
 	{flag: "segment-bytes", kafka: "segment.bytes", field: "segmentBytes", bytes: true, help: "roll a segment at this size: 128MiB"},
 	{flag: "segment-age", kafka: "segment.ms", field: "segmentMs", unitName: "segmentAge", help: "roll a segment at this age: 24h"},
@@ -192,7 +198,9 @@ func (f *settingFlags) register(c *cobra.Command, change bool) {
 		c.Flags().Var(&settingValue{setting: s}, s.flag, help)
 		command.CompleteFlag(c, s.flag, command.Words(topology.SettingKeywords[s.field]...))
 	}
-	c.Flags().Lookup(retainFlag).NoOptDefVal = "true"
+	for _, flag := range switchFlags {
+		c.Flags().Lookup(flag).NoOptDefVal = "true"
+	}
 	c.Flags().StringArrayVarP(&f.pairs, "config", "c", nil, "a setting as `NAME=VALUE`, also under Kafka's name: retention.ms=3600000 (repeatable)")
 }
 
@@ -200,8 +208,9 @@ func (f *settingFlags) register(c *cobra.Command, change bool) {
 func (f *settingFlags) patch(c *cobra.Command) (map[string]any, error) {
 	for _, arg := range c.Flags().Args() {
 		_, err := setting{onOff: true}.parse(arg)
-		if err == nil && c.Flags().Changed(retainFlag) { // it would be taken for a topic
-			return nil, fmt.Errorf("write --%s=%s, with an equals sign", retainFlag, arg)
+		given := slices.IndexFunc(switchFlags, c.Flags().Changed)
+		if err == nil && given >= 0 { // it would be taken for a topic
+			return nil, fmt.Errorf("write --%s=%s, with an equals sign", switchFlags[given], arg)
 		}
 	}
 	patch := map[string]any{}

@@ -22,7 +22,7 @@ type topicSettings map[string]json.RawMessage
 var settingNames = []string{
 	"maxRecordBytes", "retentionBytes", "retentionMs", "segmentBytes", "segmentMs",
 	"partitioner", "cleanupPolicy", "deleteRetentionMs", "minCompactionLagMs", "timestampType",
-	"remoteStorage", "localRetentionMs", "localRetentionBytes", "retainUnsettled",
+	"remoteStorage", "localRetentionMs", "localRetentionBytes", "retainUnsettled", "keepKeyOrder",
 }
 
 // decode stores the settings in v, a topology.TopicConfig or topology.TopicPatch.
@@ -61,6 +61,9 @@ func resolveSetting(given string, value json.RawMessage) (string, error) {
 		}
 		return durationNames[plain], nil
 	}
+	if given == topology.KeepKeyOrderConfig {
+		return "keepKeyOrder", nil
+	}
 	if given == topology.ConfigMaxMessageBytes {
 		return "", fmt.Errorf("config has the Kafka setting %s, which limits a batch; maxRecordBytes limits a record", given)
 	}
@@ -74,7 +77,7 @@ func resolveSetting(given string, value json.RawMessage) (string, error) {
 // parseSetting returns a keyword, a number of milliseconds or bytes, or nil for null.
 func parseSetting(name string, raw json.RawMessage) (any, error) {
 	var text *string
-	isSwitch := name == "remoteStorage" || name == "retainUnsettled"
+	isSwitch := name == "remoteStorage" || name == "retainUnsettled" || name == "keepKeyOrder"
 	switch {
 	case topology.SettingKeywords[name] != nil && string(raw) != "null":
 		return topology.ParseSettingKeyword(name, strings.Trim(string(raw), `"`))

@@ -26,12 +26,15 @@ func (f settingField) Choices() []string {
 	return topology.SettingKeywords[f.Name]
 }
 
-func isSwitch(name string) bool { return name == "remoteStorage" || name == "retainUnsettled" }
+func isSwitch(name string) bool {
+	return name == "remoteStorage" || name == "retainUnsettled" || name == "keepKeyOrder"
+}
 
 var settingFields = []settingField{
 	{Name: "retentionMs", Label: "Retention time", Hint: "For example 12h, 7d or unlimited."},
 	{Name: "retentionBytes", Label: "Retention size", Hint: "Per partition, for example 10GiB."},
 	{Name: "retainUnsettled", Label: "Keep unsettled jobs", Default: "false", Hint: "Retention waits until every queue has finished a record."},
+	{Name: "keepKeyOrder", Label: "Keep key order", Default: "false", Hint: "Each key stays in order when partitions are added."},
 	{Name: "cleanupPolicy", Label: "Cleanup policy", Hint: "Compaction keeps the last record of each key."},
 	{Name: "partitioner", Label: "Partitioner", Hint: "Fixed at creation. Kafka's Java client uses murmur2."},
 	{Name: "maxRecordBytes", Label: "Maximum record size", Hint: "Key, value and headers together."},
@@ -99,14 +102,23 @@ func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes
 		}
 		if int(n) != t.Partitions {
 			patch.Partitions = int(n)
-			changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions.\n", t.Partitions, n)
 		}
 	}
 	encoded, err := json.Marshal(values)
 	if err == nil {
 		err = json.Unmarshal(encoded, &patch)
 	}
+	if patch.Partitions != 0 {
+		changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s\n", t.Partitions, patch.Partitions, orderAfterGrowth(patch.Apply(t.Config)))
+	}
 	return patch, changes, err
+}
+
+func orderAfterGrowth(c topology.TopicConfig) string {
+	if c.KeepsKeyOrder() {
+		return "They keep their order, and writes pause briefly."
+	}
+	return "Without “Keep key order”, new records can overtake older ones of the same key."
 }
 
 type settingsView struct {
