@@ -48,9 +48,13 @@ func (ad *Admin) ScanNative(ctx context.Context, ranges call.Ranges, yield func(
 // Subscribed returns the groups that have members, with their topics.
 func (ad *Admin) Subscribed() []topology.GroupSummary { return ad.cfg.Members.Summaries() }
 
-// CachedSettings returns a group's settings without calling a peer.
-func (ad *Admin) CachedSettings(group string) (_ topology.GroupSettings, known bool) {
-	return ad.cfg.State.Settings.Get(group)
+// CachedSettings is GroupSettings, but calls a peer only while this broker has yet to receive them.
+func (ad *Admin) CachedSettings(ctx context.Context, group string) (topology.GroupSettings, error) {
+	settings, known := ad.cfg.State.Settings.Get(group)
+	if known {
+		return settings, nil
+	}
+	return ad.GroupSettings(ctx, group)
 }
 
 // Touch records that a group is in use, so that it does not expire.

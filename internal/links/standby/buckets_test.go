@@ -50,8 +50,8 @@ type storedGroups struct {
 func (storedGroups) CheckCurrent(context.Context) error  { return nil }
 func (storedGroups) Subscribed() []topology.GroupSummary { return nil }
 
-func (storedGroups) CachedSettings(group string) (topology.GroupSettings, bool) {
-	return topology.DefaultGroupSettings(group), true
+func (storedGroups) CachedSettings(_ context.Context, group string) (topology.GroupSettings, error) {
+	return topology.DefaultGroupSettings(group), nil
 }
 
 func (s storedGroups) ScanNative(_ context.Context, _ call.Ranges, yield func(manifest.GroupOffsets)) error {

@@ -29,7 +29,7 @@ type LocalGroups interface {
 	ScanKafka(ctx context.Context, ranges call.Ranges, yield func(manifest.GroupOffsets)) error
 	// Subscribed returns the native groups that have members anywhere in the cluster.
 	Subscribed() []topology.GroupSummary
-	CachedSettings(group string) (_ topology.GroupSettings, known bool)
+	CachedSettings(ctx context.Context, group string) (topology.GroupSettings, error)
 	// Touch postpones the expiry of a native group.
 	Touch(group string)
 }
@@ -74,9 +74,9 @@ func (g *Groups) Native(ctx context.Context) ([]manifest.GroupOffsets, error) {
 		all.add(group)
 	}
 	for name, group := range all {
-		settings, known := g.local.CachedSettings(name)
-		if !known {
-			return nil, fmt.Errorf("%w: the group settings are not loaded yet", topology.ErrUnavailable)
+		settings, err := g.local.CachedSettings(ctx, name)
+		if err != nil {
+			return nil, err
 		}
 		if settings != topology.DefaultGroupSettings(name) {
 			group.Settings = &settings
