@@ -19,8 +19,9 @@ func (n *node) makeKafkaGroups() error {
 	cfg := kafkagroups.Config{
 		Config: n.statelogConfig("kafka-groups"),
 		Ring:   n.leadership, Topics: n.catalogue, Native: n.consumers.Admin, HighWatermark: n.store.HighWatermark,
-		LogStart:     func(log topology.LogID) topology.Offset { return n.store.Info(log).Start },
-		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
+		LogStart: func(log topology.LogID) topology.Offset { return n.store.Info(log).Start },
+		// Kafka groups store offsets by name, and a retired topic has lost that.
+		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted || n.catalogue.IsRetired(id) },
 		TxnKnown: func(ctx context.Context, txn core.KafkaTxn) (bool, error) {
 			return n.transactions.IsUnfinished(ctx, txn)
 		},

@@ -46,7 +46,9 @@ func (c *regexCache) current(regex string) (names []string, matches map[string][
 	if time.Since(c.listed) >= matchLifetime {
 		c.listed, c.names, c.matches, c.bytes = time.Now(), nil, map[string][]string{}, 0
 		for _, t := range c.list() {
-			c.names = append(c.names, t.Name)
+			if !t.Import.IsRetired() {
+				c.names = append(c.names, t.Name)
+			}
 		}
 	}
 	matched, cached = c.matches[regex]

@@ -210,10 +210,11 @@ func (st *Stream) Finished() <-chan string { return st.end }
 // CountEnd counts the end of the stream in the metrics.
 func (st *Stream) CountEnd(why string) { st.s.metrics.streamsEnded.WithLabelValues(why).Inc() }
 
-// TopicExists reports whether the stream's topic has not been deleted.
+// TopicExists reports whether the stream's topic has been neither deleted nor retired (T10).
 func (st *Stream) TopicExists() bool {
-	_, ok := st.s.cluster.Topics.ByID(st.Topic.ID)
-	return ok || st.Topic.ID == topology.TopicsTopic.ID
+	t, ok := st.s.cluster.Topics.ByID(st.Topic.ID)
+	hasName := ok && t.Name == st.Topic.Name
+	return hasName || st.Topic.ID == topology.TopicsTopic.ID
 }
 
 // lostAccess reports whether ctx ended because the caller's credentials or permissions are no longer

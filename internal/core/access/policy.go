@@ -242,6 +242,12 @@ func (gr *grants) on(resource core.ResourceType, name string) opSet {
 	case internal:
 		return 0
 	}
+	if former, isRetired := topology.ParseRetiredName(name); isRetired && resource == core.ResourceTopic {
+		if former == "" {
+			return 0
+		}
+		return gr.on(resource, former) // a new name must not get around a deny
+	}
 	e := gr.match(resource, name)
 	if resource == core.ResourceTopic { // as in Kafka, create on the cluster covers all topics
 		e.allow |= gr.on(core.ResourceCluster, "") & canCreate

@@ -73,6 +73,11 @@ func TestACLMatching(t *testing.T) {
 		{core.Superuser, "__skein.other", 0},
 		{core.Superuser, "__debezium-heartbeat.a", canAll},
 		{"User:ci", "__debezium-heartbeat.a", canCreate},
+		{"User:alice", "__deleted.orders.0123abcd", canWrite | canDescribe | canDescribeConfigs},
+		{"User:ops", "__deleted.pub.hr.0123abcd", canAll &^ canRead},
+		{"User:ops", "__deleted.pub.hr", canAll},
+		{"User:ops", "__deleted.0123abcd", 0},
+		{core.Superuser, "__deleted.0123abcd", canAll},
 	} {
 		gr, err := g.grantsOf(core.Caller{Principal: tc.principal})
 		if got := gr.on(core.ResourceTopic, tc.topic); err != nil || got != tc.want {

@@ -20,6 +20,13 @@ type TopicImport struct {
 	// Jobs means that a link copies the topic's queues and schedules (M12). It needs Level7, and is never
 	// cleared: the copies would start to run beside their originals.
 	Jobs bool `json:"jobs,omitempty"`
+
+	// SourceCluster is the Kafka ID of the only cluster whose deletion of the topic counts (M14). It and
+	// the next fields need Level8.
+	SourceCluster string `json:"sourceCluster,omitempty"`
+	// FormerName and RetiredAtMS, in ms since the epoch, are set in the state ImportRetired.
+	FormerName  string `json:"formerName,omitempty"`
+	RetiredAtMS int64  `json:"retiredAtMs,omitempty"`
 }
 
 // A client that names its software LinkSoftware sees the topic config ProducerScopesConfig. Its value
@@ -49,6 +56,10 @@ const (
 	ImportDraining    ImportState = "draining"     // a link fetches the last records before promotion
 	ImportFailingOver ImportState = "failing-over" // a link has stopped fetching, and skips offsets
 	ImportDone        ImportState = "done"         // final
+
+	// The states of a standby topic that its source has deleted need Level8.
+	ImportRetiring ImportState = "retiring" // its queues and schedules are being removed
+	ImportRetired  ImportState = "retired"  // final; see Topic.Retired
 )
 
 // Closed reports whether only the importer may change the topic's logs (M3).
@@ -60,7 +71,7 @@ func (i TopicImport) IsStandby() bool { return i.Jobs && i.Closed() }
 // CheckQueues returns ErrUnavailable while an import decides on the state of the queues of t.
 func (t *Topic) CheckQueues() error {
 	switch {
-	case t.Import.State == ImportRestoring:
+	case t.Import.State == ImportRestoring, t.Import.IsRetired():
 		return t.CheckOpen()
 	case t.Import.IsStandby():
 		return fmt.Errorf(`%w: topic %s is a standby of link %s; its jobs run at the source until "broker link promote" or "broker link failover"`,
@@ -80,6 +91,11 @@ func (t *Topic) CheckOpen() error {
 			ErrConflict, t.Name, i.Source)
 	case i.State == ImportFailingOver:
 		return fmt.Errorf("%w: topic %s is failing over", ErrUnavailable, t.Name)
+	case i.State == ImportRetiring:
+		return fmt.Errorf("%w: topic %s was deleted at the source of link %s, and is being set aside", ErrUnavailable, t.Name, i.Source)
+	case i.IsRetired():
+		return fmt.Errorf("%w: topic %s only keeps the records of the deleted topic %s; copy them to another topic to use them",
+			ErrConflict, t.Name, i.FormerName)
 	case i.State == ImportRestoring:
 		return fmt.Errorf("%w: topic %s is being restored", ErrUnavailable, t.Name)
 	}

@@ -106,6 +106,8 @@ func (w *writer) execute(ctx context.Context, r request) (result, error) {
 		return w.endGrowth(ctx, r)
 	case opDropBoundaries:
 		return w.dropBoundaries(ctx, r)
+	case opRetire:
+		return w.retire(ctx, r)
 	case opDelete:
 		return w.remove(ctx, r.Name, r.ID)
 	}

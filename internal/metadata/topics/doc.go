@@ -1,4 +1,4 @@
-// Package topics is the catalog of topics: their names, IDs, partitions and settings (rules T1 to T6
+// Package topics is the catalog of topics: their names, IDs, partitions and settings (rules T1 to T6 and T10
 // in docs/internals/design.md).
 //
 // The source of truth is the topic log, __topics, which has 12 partitions. A record's key is a topic
@@ -15,6 +15,7 @@
 //     ask that leader before they create or reject a topic that they do not know (T2).
 //  5. localdb stores each change together with the applied offset, so replay resumes after a crash.
 //  6. A topic's data is dropped only after its deletion is known, never because it is absent.
+//  7. A topic keeps its name, unless it is a mirror that is retired (T10).
 //
 // Catalogue is the API. Its parts share only the immutable Config, and use only parts above them:
 //

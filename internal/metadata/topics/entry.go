@@ -73,10 +73,14 @@ type delta struct {
 	live      *entry // created or changed
 	removed   *entry // no longer live
 	tombstone *entry // added or refreshed
+	renamed   *entry // live under its former name
 }
 
 // recordDelta returns the change that a record of the log makes (invariants 1 and 2).
 func (x *index) recordDelta(e *entry) delta {
+	if d, isRenamed := x.renamingDelta(e); isRenamed {
+		return d
+	}
 	live, old := x.live(e.Name), x.tombstone(e.ID)
 	switch {
 	case old != nil:
@@ -94,8 +98,11 @@ func (x *index) recordDelta(e *entry) delta {
 }
 
 // peerDelta returns the change that an entry from a peer's view makes (invariant 3). The peer has
-// already resolved creation races, so a later entry with another ID proves a deletion.
+// already resolved creation races, so a later entry with another ID proves a deletion or a retirement.
 func (x *index) peerDelta(e *entry) (d delta) {
+	if d, isRenamed := x.renamingDelta(e); isRenamed {
+		return d
+	}
 	live := x.live(e.Name)
 	switch {
 	case e.State == topology.TopicDeleted:
@@ -108,6 +115,8 @@ func (x *index) peerDelta(e *entry) (d delta) {
 	case x.tombstone(e.ID) != nil:
 	case live == nil, live.ID == e.ID && live.Next < e.Next:
 		d.live = e
+	case live.ID != e.ID && live.Next < e.Next && mayBeRetired(live):
+		d.live, d.removed = e, live // its data stays until the next digest tells which it was
 	case live.ID != e.ID && live.Next < e.Next:
 		inferred := &entry{Topic: live.Topic}
 		inferred.State = topology.TopicDeleted

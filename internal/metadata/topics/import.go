@@ -47,7 +47,8 @@ func (c *Catalogue) FinishMirror(ctx context.Context, t *topology.Topic, margins
 	return res.Topic, err
 }
 
-// AmendImport sets the SourceID, ProducerScopes and Jobs of the import of t. It fails like MoveImport.
+// AmendImport sets the SourceID, SourceCluster, ProducerScopes and Jobs of the import of t. It fails
+// like MoveImport.
 func (c *Catalogue) AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error) {
 	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: t.Import.State, Amended: &amended})
 	return res.Topic, err
@@ -74,6 +75,7 @@ func (w *writer) moveImport(ctx context.Context, r request) (result, error) {
 	if r.Amended != nil {
 		next.SourceID, next.ProducerScopes = r.Amended.SourceID, r.Amended.ProducerScopes
 		next.Jobs = next.Jobs || r.Amended.Jobs
+		next.SourceCluster = r.Amended.SourceCluster
 	}
 	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
 		switch {

@@ -68,11 +68,15 @@ func (x *index) put(e *entry) (previous *entry) {
 
 // remove deletes e, which must be live.
 func (x *index) remove(e *entry) {
-	x.byName.Delete(e.Name)
-	x.count.Add(-1)
+	x.removeName(e)
 	for _, id := range topology.WithCompanions(e.ID) {
 		x.byID.Delete(id)
 	}
+}
+
+func (x *index) removeName(e *entry) {
+	x.byName.Delete(e.Name)
+	x.count.Add(-1)
 }
 
 func (x *index) putTombstone(e *entry) {

@@ -164,7 +164,10 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	}
 	e := c.EffectiveConfig(t)
 	p := data.Policy{SegmentBytes: *e.SegmentBytes, SegmentAge: milliseconds(*e.SegmentMS)}
-	if e.Deletes() && !t.Import.Closed() { // until then, the import moves the start
+	// An import moves the start itself. No queue is left to hold the unfinished jobs of a retired topic.
+	expiresRetired := t.Import.IsRetired() && !e.RetainsUnsettled()
+	expires := !t.Import.Closed() || expiresRetired
+	if e.Deletes() && expires {
 		p.RetentionAge, p.RetentionBytes = milliseconds(*e.RetentionMS), *e.RetentionBytes
 	}
 	// Eviction frees space soonest at the end of a segment.

@@ -33,6 +33,7 @@ const (
 
 	opEndGrowth      op = "end-growth"      // Level8: finishes a growth at Ends, or abandons it
 	opDropBoundaries op = "drop-boundaries" // Level8: drops those up to Partitions
+	opRetire         op = "retire"          // Level8: renames a mirror that is retiring
 )
 
 // request is an operation on one topic name.
@@ -54,7 +55,7 @@ type request struct {
 	Import topology.TopicImport `json:"import,omitzero"`
 	ID     uuid.UUID            `json:"id,omitzero"`     // of the topic that opImport, opMargin or opDelete expects; for opCreate, of the request
 	State  topology.ImportState `json:"state,omitempty"` // that opImport sets
-	// Amended, if set, has the SourceID and ProducerScopes that opImport sets.
+	// Amended, if set, has the fields of AmendImport that opImport sets.
 	Amended *topology.TopicImport `json:"amended,omitempty"`
 	Margins []topology.Margins    `json:"margins,omitempty"` // that opImport or opMargin adds
 	Ends    []topology.Offset     `json:"ends,omitempty"`    // that opImport records as ImportEnds, or opEndGrowth as a boundary

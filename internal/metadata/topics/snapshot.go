@@ -15,8 +15,8 @@ import (
 //
 //  1. Asks every broker which tombstones it still needs. If one does not respond, or has a
 //     different view, all tombstones are kept.
-//  2. Appends the kept tombstones and then the live topics again, as ordinary records. In that order
-//     they also update a view that has an earlier topic under the same name.
+//  2. Appends the kept tombstones, the retired topics and then the others again, as ordinary records.
+//     In that order they also update a view that has an earlier topic under the same name.
 //  3. Moves the log start to the first of those records. That offset is the partition's floor.
 //  4. Forgets the tombstones at or below the floor, which are the ones that it did not repeat.
 //
@@ -101,16 +101,19 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, p *partition, expired m
 	if p.unsettled {
 		return fmt.Errorf("%w: the snapshot could undo a change whose outcome is unknown", topology.ErrUnavailable)
 	}
-	var tombstones, live []topology.Topic
+	var tombstones, retired, live []topology.Topic
 	for _, e := range s.index.entriesOf(p.id) {
-		if e.State == topology.TopicActive {
+		switch {
+		case e.State == topology.TopicActive && e.Import.IsRetired():
+			retired = append(retired, e.Topic)
+		case e.State == topology.TopicActive:
 			live = append(live, e.Topic)
-		} else if !expired[e.ID] {
+		case !expired[e.ID]:
 			tombstones = append(tombstones, e.Topic)
 		}
 	}
 	floor, next := p.applied, p.applied
-	for batch := range slices.Chunk(append(tombstones, live...), maxBatch) {
+	for batch := range slices.Chunk(slices.Concat(tombstones, retired, live), maxBatch) {
 		if err := s.writer.write(ctx, p, batch); err != nil {
 			return err
 		}

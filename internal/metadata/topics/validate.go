@@ -87,6 +87,9 @@ func (c *Config) checkLevel(r request) error {
 	if r.Op == opMargin {
 		return topology.RequireLevel(c.FeatureLevel(), topology.Level5, "recording margins")
 	}
+	if r.Op == opRetire || r.State == topology.ImportRetiring {
+		return topology.RequireLevel(c.FeatureLevel(), topology.Level8, "setting a deleted topic aside")
+	}
 	if r.Op == opCreate {
 		if err := topology.RequireTopicNames(c.FeatureLevel(), r.Name); err != nil {
 			return err

@@ -124,6 +124,9 @@ func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
 		if d.removed != nil {
 			del(liveKey(d.removed.Name))
 		}
+		if d.renamed != nil {
+			del(liveKey(d.renamed.Name))
+		}
 		if d.live != nil {
 			put(liveKey(d.live.Name), mustMarshal(d.live))
 		}
@@ -147,6 +150,11 @@ func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
 	if d.live != nil {
 		p.replace(v.index.live(d.live.Name), d.live)
 		v.putLive(d.live)
+	}
+	if d.renamed != nil { // after live, so that the ID is never unknown
+		p.hash ^= d.renamed.hash()
+		v.capacity.replace(&d.renamed.Topic, nil)
+		v.index.removeName(d.renamed)
 	}
 	if d.tombstone != nil {
 		before := v.index.tombstone(d.tombstone.ID)

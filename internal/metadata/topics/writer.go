@@ -144,7 +144,10 @@ func (w *writer) decideBatch(batch []*pendingChange) (records []topology.Topic) 
 			}
 		}
 		records = append(records, *next)
-		if next.State == topology.TopicDeleted {
+		if next.Name != ch.name { // retired
+			changed[next.Name] = next
+			next = nil
+		} else if next.State == topology.TopicDeleted {
 			next = nil
 		}
 		changed[ch.name] = next

@@ -50,7 +50,7 @@ func (m metadataAPI) describeTopicPartitions(ctx context.Context, c *call, req *
 		}
 		topic := kmsg.DescribeTopicPartitionsResponseTopic{
 			ErrorCode: t.errorCode(), Topic: &t.Name, TopicID: t.ID,
-			IsInternal: t.err == nil && topology.IsInternalTopic(t.Name), AuthorizedOperations: t.operations,
+			IsInternal: t.isInternal(), AuthorizedOperations: t.operations,
 		}
 		if topic.ErrorCode != kerr.TopicAuthorizationFailed.Code {
 			topic.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceTopic, t.Name)

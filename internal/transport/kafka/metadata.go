@@ -98,6 +98,14 @@ type resolvedTopic struct {
 	operations int32 // the authorized ones
 }
 
+// isInternal also covers retired topics, so that links and subscriptions by pattern leave them out.
+func (t resolvedTopic) isInternal() bool {
+	if t.err != nil {
+		return false
+	}
+	return topology.IsInternalTopic(t.Name) || t.Import.IsRetired()
+}
+
 // errorCode reports transient errors as LEADER_NOT_AVAILABLE, which every client retries.
 func (t resolvedTopic) errorCode() int16 {
 	code := metadataErrors.code(t.err)

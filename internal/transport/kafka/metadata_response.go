@@ -65,7 +65,7 @@ func (r *metadataResponse) appendTopic(b []byte, t *resolvedTopic) []byte {
 		b = kbin.AppendUuid(b, t.ID)
 	}
 	if r.Version >= 1 {
-		b = kbin.AppendBool(b, t.err == nil && topology.IsInternalTopic(t.Name))
+		b = kbin.AppendBool(b, t.isInternal())
 	}
 	b = r.appendLength(b, t.Partitions)
 	for i := range topology.Partition(t.Partitions) {

@@ -64,6 +64,9 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 	measuring, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
 	report := func(p groupadmin.Progress) {
+		if p.Topic.Import.IsRetired() { // nobody is expected to consume it
+			return
+		}
 		// A commit stores the high watermark, which includes markers and open transactions.
 		reached := min(p.Reached, p.End)
 		s := native.Standing{
