@@ -5070,6 +5070,18 @@ components:
               name: { type: string }
               state: { type: string, enum: [following, draining, failing-over, done] }
               partitions: { type: array, items: { $ref: "#/components/schemas/LinkPartition" } }
+              standby: { type: boolean, description: Its queues and schedules run at the source. }
+        retired:
+          type: array
+          description: The topics that keep the records of those that the source has deleted.
+          items:
+            type: object
+            required: [name, formerName, time]
+            properties:
+              name: { type: string, description: Equals `formerName` until the topic has been renamed. }
+              formerName: { type: string }
+              time: { type: string, format: date-time, description: When the link followed the deletion. }
+              keptUntil: { type: string, format: date-time, description: Absent if it does not expire. }
     LinkSync:
       description: The latest copy of a link's metadata.
       type: object
@@ -5571,13 +5583,16 @@ components:
           description: Set on a topic that a link or a restore created. Clients can write to it once the state is `done`.
           required: [state, source]
           properties:
-            state: { type: string, enum: [restoring, following, draining, failing-over, done] }
+            state: { type: string, enum: [restoring, following, draining, failing-over, done, retiring, retired] }
             source: { type: string, description: The link or backup. }
             sourceId: { type: string, description: The topic's ID there. }
             producerScopes: { type: string, description: "The principals, one per line, by which a Skein source scopes the IDs of forwarded producers." }
             epoch: { type: integer, description: Counts the changes of state. }
             formerIds: { type: string, description: "The topic's IDs before `sourceId`, separated by spaces." }
             jobs: { type: boolean, description: "The link copies its queues and schedules, which start to run once the state is `done`." }
+            sourceCluster: { type: string, description: The Kafka ID of the cluster whose deletion of the topic a link follows. }
+            formerName: { type: string, description: "In the state `retired`, the topic that the source has deleted." }
+            retiredAtMs: { type: integer, format: int64, description: "When the state became `retired`, in ms since the epoch." }
         importEnds: { type: array, items: { $ref: "#/components/schemas/Offset" }, description: "By partition, the end of the mirror when a link opened the topic." }
         margins: { $ref: "#/components/schemas/Margins" }
         kafkaLimits: { type: boolean, description: "Set on every new topic. A topic without it also accepts larger batches and later timestamps from Kafka clients." }

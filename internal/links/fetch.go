@@ -372,6 +372,7 @@ func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 			continue
 		}
 		m.sourceStart, m.sourceStable, m.sourceEnd = topology.Offset(r.LogStartOffset), topology.Offset(r.LastStableOffset), topology.Offset(r.HighWatermark)
+		m.missing = false
 		if m.contact, m.asked = now, f.claimed; m.sourceStable < 0 {
 			m.sourceStable = m.sourceEnd
 		}

@@ -73,6 +73,7 @@ type mirror struct {
 	retryAt  time.Time
 	problem  error
 	failed   bool // problem is permanent
+	missing  bool // the source of a standby topic no longer shows it, so sourceEnd says nothing
 
 	end                                  topology.Offset // committed here
 	sourceStart, sourceStable, sourceEnd topology.Offset // as of contact
@@ -279,6 +280,11 @@ func (l *link) locate(ctx context.Context, running *sync.WaitGroup) {
 	defer l.mu.Unlock()
 	for _, m := range mirrors {
 		t, old := topics[m.topic.Name], m.broker
+		view := l.leader(m).View
+		isRecreated := source.Recreated(cmp.Or(source.TopicID(m.sourceID), view.SourceID), source.TopicID(t.TopicID))
+		if isRecreated || t.ErrorCode == kerr.UnknownTopicOrPartition.Code {
+			m.missing = m.topic.Import.Jobs
+		}
 		switch {
 		case err != nil && old != noBroker: // its fetches report whether that broker is gone too
 			continue
@@ -287,7 +293,10 @@ func (l *link) locate(ctx context.Context, running *sync.WaitGroup) {
 		case t.ErrorCode != 0:
 			m.broker = noBroker
 			l.report(m, fmt.Errorf("the source's topic: %w", kerr.ErrorForCode(t.ErrorCode)))
-		case source.Recreated(cmp.Or(source.TopicID(m.sourceID), l.leader(m).View.SourceID), source.TopicID(t.TopicID)):
+		case isRecreated && l.followsDeletionOf(view): // or another cluster has the address for a while
+			m.broker = noBroker
+			l.report(m, errors.New("the source has another topic of this name"))
+		case isRecreated:
 			l.report(m, permanent{errors.New("the source's topic was deleted and recreated")})
 		case int(m.index) >= len(t.Partitions) || t.Partitions[m.index].Leader < 0:
 			m.broker = noBroker

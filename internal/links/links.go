@@ -1,4 +1,4 @@
-// Package links mirrors Kafka-compatible clusters with the same offsets (M4-M13).
+// Package links mirrors Kafka-compatible clusters with the same offsets (M4-M14).
 //
 // Every broker has the same links, and each runs them for the partitions that it leads:
 //
@@ -9,6 +9,7 @@
 //   - Until the topic is promoted, it sends the writes of Kafka clients to the source, and
 //     acknowledges them when they have come back (forward.go).
 //   - With "jobs", both also copy queues and schedules (jobs.go, and package standby).
+//   - Such a link also sets aside the mirrors of deleted topics (deletions.go and retire.go).
 //   - Any broker can coordinate a promotion or a failover (promote.go, and package cutover).
 //
 // The topic catalog and the logs hold all state, so failover and scaling need no code here.
@@ -44,6 +45,10 @@ type Catalog interface {
 	MoveImport(ctx context.Context, t *topology.Topic, state topology.ImportState) (topology.Topic, error)
 	FinishMirror(ctx context.Context, t *topology.Topic, margins []topology.Margins, ends []topology.Offset) (topology.Topic, error)
 	AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error)
+	Current(ctx context.Context, name string) (topology.Topic, error)
+	EffectiveConfig(t topology.Topic) topology.TopicConfig
+	Retire(ctx context.Context, t *topology.Topic) (topology.Topic, error)
+	DeleteByID(ctx context.Context, name string, id uuid.UUID) error
 }
 
 // Cluster reports leadership and carries calls to peers.
@@ -126,13 +131,18 @@ func (s *Service) Run(ctx context.Context) error {
 		}
 		running.Go(func() { l.run(ctx, src) })
 	}
-	<-ctx.Done()
+	s.sweep(ctx)
 	return nil
 }
 
-// isMirror reports whether a link created t, which may since have been promoted.
+// isMirror reports whether a link created t, which may since have been promoted, but not deleted at
+// the source.
 func isMirror(t *topology.Topic) bool {
-	return t.Import.State != "" && t.Import.State != topology.ImportRestoring && source.IsLinkName(t.Import.Source)
+	switch t.Import.State {
+	case "", topology.ImportRestoring, topology.ImportRetiring, topology.ImportRetired:
+		return false
+	}
+	return source.IsLinkName(t.Import.Source)
 }
 
 // topicsOf returns the topics that a link created.

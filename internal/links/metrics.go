@@ -45,12 +45,13 @@ var (
 	descUnknown  = gauge("skein_link_unknown_lag_partitions", "Mirrors on this broker that have not reached the source, and so are missing from skein_link_lag_offsets.")
 	descFailed   = gauge("skein_link_failed_partitions", "Mirrors on this broker that have stopped, for example because the source diverged.")
 	descProblems = gauge("skein_link_sync_problems", "Problems of the latest copy of a link's metadata, on the broker that makes it.")
+	descRetired  = gauge("skein_link_retired_topics", "Topics that keep the records of those that a link's source has deleted, on the broker that copies its metadata.")
 	descFetched  = gauge("skein_link_fetch_bytes", "Memory reserved for fetches from a link's source. The links share half of memory-budget.")
 	descQueued   = gauge("skein_link_forward_bytes", "Bytes of forwarded batches that are not yet acknowledged; the limit is 32 MiB.")
 )
 
 func (m *metrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{descLag, descBehind, descUnknown, descFailed, descProblems, descFetched, descQueued} {
+	for _, d := range []*prometheus.Desc{descLag, descBehind, descUnknown, descFailed, descProblems, descRetired, descFetched, descQueued} {
 		ch <- d
 	}
 }
@@ -60,7 +61,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 	all := map[string]map[*prometheus.Desc]float64{}
 	valuesOf := func(link string) map[*prometheus.Desc]float64 {
 		if all[link] == nil {
-			all[link] = map[*prometheus.Desc]float64{descLag: 0, descBehind: 0, descUnknown: 0, descFailed: 0}
+			all[link] = map[*prometheus.Desc]float64{descLag: 0, descBehind: 0, descUnknown: 0, descFailed: 0, descRetired: 0}
 		}
 		return all[link]
 	}
@@ -92,6 +93,9 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		l.mu.Unlock()
 	}
 	for _, t := range m.s.cfg.Catalog.List() {
+		if t.Import.IsRetired() && m.s.leadsLink(t.Import.RetiredBy()) {
+			valuesOf(t.Import.RetiredBy())[descRetired]++
+		}
 		if !isMirror(&t) || !t.Import.Closed() {
 			continue
 		}

@@ -144,7 +144,11 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 	if r.Margin < 0 || r.Margin > maxMargin {
 		return nil, core.Invalid("margin %d: must be 1 to %d", r.Margin, int64(maxMargin))
 	}
-	return s.eachTopic(ctx, c, name, r.Topics, false, func(ctx context.Context, t topology.Topic) (o report.Outcome) {
+	var unfinished []report.Outcome // clients could not use their names
+	if len(r.Topics) == 0 {
+		unfinished = s.finishRetirements(ctx, name)
+	}
+	outcomes, err := s.eachTopic(ctx, c, name, r.Topics, false, func(ctx context.Context, t topology.Topic) (o report.Outcome) {
 		t, err := s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportFailingOver)
 		if err != nil {
 			return report.Outcome{Problem: err.Error()}
@@ -184,6 +188,7 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 		}
 		return o
 	})
+	return append(outcomes, unfinished...), err
 }
 
 // eachTopic runs open on the named topics of a link, or on all, unless they are open already.
@@ -337,17 +342,22 @@ func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.
 	if err != nil {
 		return a, err
 	}
-	a.End = part.Next() // the mirror's end is more exact: it excludes the margin of an earlier attempt
+	a.End = part.Next()          // the mirror's end is more exact: it excludes the margin of an earlier attempt
+	var assigned topology.Offset // by the source, as far as is known
 	if l := s.links[t.Import.Source]; l != nil {
 		l.mu.Lock()
 		if m := l.mirrors[t.Log(p)]; m != nil {
 			l.failForwards(m, errRetry)
 			a = m.status()
+			assigned = m.sourceEnd
 		}
 		l.mu.Unlock()
 	}
+	if a.Failed { // the source's offsets are no longer those of the mirror
+		a.SourceEnd, a.Contact = nil, time.Time{}
+	}
 	a.Problem, a.Failed = "", false
-	if err := part.SkipTo(max(part.Next(), a.End+topology.Offset(a.Lag())) + margin); err != nil {
+	if err := part.SkipTo(max(part.Next(), a.End, assigned) + margin); err != nil {
 		return a, err
 	}
 	a.Margin = topology.OffsetSpan{From: s.cfg.Margins.RecordsEnd(ctx, t, p, part.Committed()), To: part.Next()}

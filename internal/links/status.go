@@ -29,7 +29,7 @@ func (m *mirror) status() report.Partition {
 	if m.progress != nil {
 		p.Queues = m.progress.Status()
 	}
-	if !m.contact.IsZero() {
+	if !m.contact.IsZero() && !m.missing {
 		p.SourceEnd, p.Contact = new(max(m.sourceEnd, m.end)), m.asked.UTC()
 	}
 	if silence := time.Since(m.contact); m.problem != nil {
@@ -80,7 +80,8 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 		}
 		links[name] = link
 	}
-	for _, t := range s.cfg.Catalog.List() {
+	catalog := s.cfg.Catalog.List()
+	for _, t := range catalog {
 		name := t.Import.Source
 		if !isMirror(&t) || s.links[name] == nil && !t.Import.Closed() {
 			continue
@@ -93,6 +94,16 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 		link.Topics = append(link.Topics, topic)
 		if i := slices.IndexFunc(topic.Partitions, func(p report.Partition) bool { return p.Note != "" }); i >= 0 {
 			link.Sync.Notes = append(slices.Clip(link.Sync.Notes), fmt.Sprintf("topic %s: %s", t.Name, topic.Partitions[i].Note))
+		}
+	}
+	for _, t := range catalog {
+		link := links[t.Import.RetiredBy()]
+		switch {
+		case link == nil:
+		case t.Import.IsRetired():
+			link.Retired = append(link.Retired, s.describeRetired(&t))
+		case t.Import.State == topology.ImportRetiring:
+			link.Retired = append(link.Retired, report.Retired{Name: t.Name, FormerName: t.Name, Time: t.Updated})
 		}
 	}
 	list := []report.Link{}
@@ -117,7 +128,7 @@ func (s *Service) collect(ctx context.Context) (all []map[string]localStatus, _ 
 }
 
 func describeTopic(t *topology.Topic, brokers []map[string]localStatus) report.Topic {
-	topic := report.Topic{Name: t.Name, State: t.Import.State}
+	topic := report.Topic{Name: t.Name, State: t.Import.State, Standby: t.Import.IsStandby()}
 	if !t.Import.Closed() {
 		return topic
 	}

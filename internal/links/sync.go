@@ -183,6 +183,11 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 	if d.ClusterID == source.KafkaClusterID(cfg.ClusterID()) {
 		return result, errors.New("the source is this cluster itself")
 	}
+	deletionProblems, err := y.followDeletions(ctx, d)
+	if err != nil {
+		return result, err
+	}
+	d.Problems = append(d.Problems, deletionProblems...)
 	result.Sync = report.Sync{Time: began, Problems: slices.Clone(d.Problems), Notes: slices.Clone(d.Notes)}
 	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
 	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
@@ -263,6 +268,7 @@ func (y *syncer) amendImports(ctx context.Context, d *source.Description) (probl
 		}
 		amended := t.Import
 		amended.Jobs = amended.Jobs || want.Jobs
+		amended.SourceCluster = cmp.Or(amended.SourceCluster, want.Cluster)
 		amended.SourceID, amended.ProducerScopes = cmp.Or(t.Import.SourceID, want.ID), d.ProducerScopes[t.Name]
 		if want.ID = t.Import.SourceID; amended == t.Import || t.Import.State != topology.ImportFollowing {
 			continue

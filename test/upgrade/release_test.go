@@ -86,6 +86,7 @@ func testRelease(t *testing.T, path upgradePath) {
 		{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
 		{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, r, current) }},
 		{"TodaysClient", r.commit == harness.LastRelease, func(t *testing.T) { testTodaysClient(t, r, current) }},
+		{"Standby", r.level == topology.Level7, func(t *testing.T) { testStandby(t, r) }},
 		{"OldClient", !r.formatOnly, func(t *testing.T) { testOldClient(t, r) }},
 		{"OldClientAndCompaction", !r.formatOnly, func(t *testing.T) { testOldClientAndCompaction(t, r, current) }},
 	} {

@@ -123,6 +123,7 @@ func describeLink(text *strings.Builder, l report.Link, now time.Time) {
 	age("Progress of queues", copied)
 	problems = append(problems, progressProblems...)
 	describeGroups(text, l.Sync)
+	describeRetired(text, l.Retired)
 	section(text, "Problems", problems)
 	section(text, "Not carried over", l.Sync.Notes)
 }
@@ -161,6 +162,20 @@ func describeGroups(text *strings.Builder, s report.Sync) {
 	section(text, "Groups that wait for the mirror to catch up", s.Behind)
 	section(text, "Groups with higher offsets here than at the source, which are left alone", s.Ahead)
 	section(text, "Groups with members here, which are left alone", s.Active)
+}
+
+func describeRetired(text *strings.Builder, topics []report.Retired) {
+	var lines []string
+	for _, t := range topics {
+		fate := fmt.Sprintf("kept as %s until %s", t.Name, t.KeptUntil.Format(time.RFC3339))
+		if t.Name == t.FormerName {
+			fate = "being set aside"
+		} else if t.KeptUntil.IsZero() {
+			fate = fmt.Sprintf("kept as %s until you delete it", t.Name)
+		}
+		lines = append(lines, fmt.Sprintf("%s, since %s: %s", t.FormerName, t.Time.UTC().Format(time.RFC3339), fate))
+	}
+	section(text, "Deleted at the source", lines)
 }
 
 func section(text *strings.Builder, title string, lines []string) {

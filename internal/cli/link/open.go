@@ -18,7 +18,8 @@ import (
 )
 
 // announce prints a link's problems and what it does not carry over, and returns the named topics of the link, or all.
-func (a commands) announce(ctx context.Context, client *apiclient.Client, name string, topics []string) ([]report.Topic, error) {
+// Each of more adds to the text.
+func (a commands) announce(ctx context.Context, client *apiclient.Client, name string, topics []string, more ...func(*strings.Builder, report.Link)) ([]report.Topic, error) {
 	links, err := fetchLinks(ctx, client, []string{name})
 	if err != nil {
 		return nil, err
@@ -31,6 +32,9 @@ func (a commands) announce(ctx context.Context, client *apiclient.Client, name s
 	var text strings.Builder
 	section(&text, "Problems", links[0].Sync.Problems)
 	section(&text, "Not carried over", links[0].Sync.Notes)
+	for _, describe := range more {
+		describe(&text, links[0])
+	}
 	_, err = fmt.Fprint(a.Out, text.String())
 	return slices.DeleteFunc(links[0].Topics, func(t report.Topic) bool { return len(topics) > 0 && !slices.Contains(topics, t.Name) }), err
 }
@@ -174,7 +178,7 @@ more, so that no offset is used for two different records.`,
 			} else if !yes {
 				return cmp.Or(a.previewFailover(ctx, client, args[0], args[1:]), errors.New("nothing was changed; repeat the command with --yes to fail over"))
 			}
-			_, _ = a.announce(ctx, client, args[0], nil) // the failover retries, and reports what fails
+			_, _ = a.announce(ctx, client, args[0], nil, describeStandby) // the failover retries, and reports what fails
 			request := report.Failover{Topics: args[1:], Margin: topology.Offset(margin)}
 			err := a.openTopics(ctx, client, linkPath(args[0], "failover"), request, limit, func(o report.Outcome) string {
 				return fmt.Sprintf("%s is open to clients.\n%s", o.Topic, describeLoss(o.Topic, o.Partitions))
@@ -190,13 +194,26 @@ more, so that no offset is used for two different records.`,
 }
 
 func (a commands) previewFailover(ctx context.Context, client *apiclient.Client, name string, topics []string) error {
-	mirrors, err := a.announce(ctx, client, name, topics)
+	mirrors, err := a.announce(ctx, client, name, topics, describeStandby)
 	for _, t := range mirrors {
 		if err == nil && t.State != topology.ImportDone {
 			_, err = fmt.Fprintf(a.Out, "%s would be opened to clients.\n%s", t.Name, describeLoss(t.Name, t.Partitions))
 		}
 	}
 	return err
+}
+
+// describeStandby states what a failover loses besides records.
+func describeStandby(text *strings.Builder, l report.Link) {
+	describeRetired(text, l.Retired)
+	switch {
+	case !slices.ContainsFunc(l.Topics, func(t report.Topic) bool { return t.Standby }):
+	case l.Sync.Jobs.IsZero():
+		text.WriteString("The age of the copied topics, queues and schedules is unknown; the source may have created, changed or deleted any.\n")
+	default:
+		fmt.Fprintf(text, "Topics, queues and schedules are as of %s; what the source created, changed or deleted later is lost.\n",
+			l.Sync.Jobs.UTC().Format(time.RFC3339))
+	}
 }
 
 func describeLoss(topic string, partitions []report.Partition) string {
@@ -207,7 +224,7 @@ func describeLoss(topic string, partitions []report.Partition) string {
 			fmt.Fprintf(&text, "mirrored up to offset %d; ", p.End)
 		}
 		text.WriteString(describeProgress(p.Queues))
-		if p.SourceEnd == nil {
+		if p.SourceEnd == nil || p.Failed {
 			text.WriteString("the source's end is unknown; whatever was not mirrored is lost\n")
 			continue
 		}

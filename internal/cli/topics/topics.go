@@ -147,6 +147,9 @@ func (a commands) describeTopic(topic core.TopicInfo) error {
 	if topic.Import.State == topology.ImportRestoring {
 		fmt.Fprintln(out, "Its restore is unfinished: it may lack records, and rejects writes until 'broker restore' completes.")
 	}
+	if topic.Import.IsRetired() {
+		fmt.Fprintf(out, "It keeps the records of %s, which the source of link %s has deleted.\n", topic.Import.FormerName, topic.Import.RetiredBy())
+	}
 	for _, l := range topic.Logs {
 		if l.EndUnknown {
 			fmt.Fprintf(out, "Partition %d: its leader did not respond, so it may have more records.\n", l.Partition)

@@ -73,6 +73,7 @@ func (sb *Standby) handleExport(ctx context.Context, shard int) (list []manifest
 		}
 		q := manifest.Queue{Queue: d.Queue, PushOwner: d.PushOwner, Revision: d.Revision}
 		q.SQS = withOwnedTopic(q.SQS, ownedTopicOf(d))
+		q.Outdated = slices.ContainsFunc(d.Subscriptions, func(sub catalog.Subscription) bool { return sb.co.follow(&sub, 0) })
 		list = append(list, q)
 	}
 	return list, err

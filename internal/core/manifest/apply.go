@@ -75,7 +75,7 @@ func (r *Result) Err() (err error) {
 func Apply(ctx context.Context, to Target, source string, state topology.ImportState, doc *Document) (r Result) {
 	own := map[string]*topology.Topic{}
 	for _, want := range doc.Topics {
-		origin := topology.TopicImport{State: state, Source: source, SourceID: want.ID, FormerIDs: want.FormerIDs, Jobs: want.Jobs}
+		origin := topology.TopicImport{State: state, Source: source, SourceID: want.ID, FormerIDs: want.FormerIDs, Jobs: want.Jobs, SourceCluster: want.Cluster}
 		t, err := applyTopic(ctx, to, origin, want)
 		if err != nil {
 			r.Problems = append(r.Problems, Problem{"topic", want.Name, err})

@@ -28,6 +28,8 @@ type Queue struct {
 	topology.Queue
 	PushOwner *core.PushOwner `json:"pushOwner,omitempty"`
 	Revision  int64           `json:"revision"` // has a meaning only in its own cluster
+	// Outdated means that one of its topics was created or has grown, and the queue has yet to notice.
+	Outdated bool `json:"outdated,omitempty"`
 }
 
 // LedgersRequest selects the partition whose Ledgers a standby copies.

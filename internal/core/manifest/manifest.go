@@ -39,6 +39,8 @@ type Topic struct {
 	// FormerIDs and Jobs become those of a new topic's topology.TopicImport. Only a link sets Jobs.
 	FormerIDs string `json:"formerIds,omitempty"`
 	Jobs      bool   `json:"-"`
+	// Cluster becomes the SourceCluster of a new topic's topology.TopicImport.
+	Cluster string `json:"-"`
 }
 
 // Group is a consumer group without members.

@@ -27,6 +27,16 @@ type Link struct {
 	Servers []string `json:"servers,omitempty"`
 	Sync    Sync     `json:"sync"`
 	Topics  []Topic  `json:"topics"`
+	// Retired are the former mirrors of topics that the source has deleted.
+	Retired []Retired `json:"retired,omitempty"`
+}
+
+// Retired is a topic that keeps the records of one that the source has deleted.
+type Retired struct {
+	Name       string    `json:"name"` // equals FormerName until the topic has been renamed
+	FormerName string    `json:"formerName"`
+	Time       time.Time `json:"time"`               // when the link followed the deletion
+	KeptUntil  time.Time `json:"keptUntil,omitzero"` // absent if it does not expire
 }
 
 // Sync is the result of the latest copy of metadata.
@@ -51,6 +61,7 @@ type Topic struct {
 	Name       string               `json:"name"`
 	State      topology.ImportState `json:"state"`
 	Partitions []Partition          `json:"partitions,omitempty"` // until the state is done
+	Standby    bool                 `json:"standby,omitempty"`    // its queues and schedules run at the source
 }
 
 // Lag returns the sum over the partitions. It is a lower bound unless known is set.
@@ -79,7 +90,7 @@ type Partition struct {
 	Partition topology.Partition `json:"partition"`
 	End       topology.Offset    `json:"end"`
 	// SourceEnd covers all that the source had stored at Contact. Both are absent if this leader has not
-	// reached the source.
+	// reached the source, or the source no longer shows a standby topic.
 	SourceEnd *topology.Offset `json:"sourceEnd,omitempty"`
 	Contact   time.Time        `json:"contact,omitzero"`
 	// Skipped counts the offsets that the source deleted before this leader could copy them.

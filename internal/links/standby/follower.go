@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -37,8 +38,8 @@ func (c Cluster) Follow(ctx context.Context, link string, source *manifest.Jobs)
 	f := &follower{Cluster: c, link: link, topics: map[string]*topology.Topic{}}
 	for name, id := range source.Topics {
 		t, _ := c.Topics.Lookup(name)
-		isMirrored := t.Import.SourceUUID() == id && t.Import.State != topology.ImportFailingOver
-		if f.isStandby(&t) && isMirrored {
+		isImporting := t.Import.State == topology.ImportFollowing || t.Import.State == topology.ImportDraining
+		if f.isStandby(&t) && isImporting && t.Import.SourceUUID() == id {
 			f.topics[name] = &t
 		}
 	}
@@ -127,6 +128,7 @@ func (f *follower) followQueue(ctx context.Context, have, want manifest.Queue) e
 
 	want = f.translate(want)
 	want.Revision = have.Revision
+	want.Outdated = false // so that an outdated queue is replaced, and the same sync copies its progress
 	if encodeAlike(have, want) {
 		return nil
 	}
@@ -201,7 +203,36 @@ func (f *follower) followSchedules(ctx context.Context, source []core.Schedule) 
 	if err != nil {
 		return err
 	}
-	return f.Schedules.Replace(ctx, old, changes)
+	err = f.Schedules.Replace(ctx, old, changes)
+	return errors.Join(err, f.withdrawLateSchedules(ctx, old, changes))
+}
+
+// withdrawLateSchedules deletes the schedules that were just added to a topic whose retirement has begun
+// meanwhile (M14). That may have missed them, and they would then fire here, and create the topic.
+func (f *follower) withdrawLateSchedules(ctx context.Context, old, written map[string]*core.Schedule) error {
+	isRetired := map[string]bool{} // by topic
+	deletions := map[string]*core.Schedule{}
+	for name, s := range written {
+		isAdded := s != nil && (old[name] == nil || old[name].Topic != s.Topic)
+		if !isAdded {
+			continue
+		}
+		if _, isChecked := isRetired[s.Topic]; !isChecked {
+			isRetired[s.Topic] = f.hasBegunToRetire(ctx, s.Topic)
+		}
+		if isRetired[s.Topic] {
+			deletions[name] = nil
+		}
+	}
+	return f.Schedules.Replace(ctx, written, deletions)
+}
+
+func (f *follower) hasBegunToRetire(ctx context.Context, topic string) bool {
+	if f.confirm(ctx, []string{topic}) == nil {
+		return false
+	}
+	now, _ := f.Topics.Lookup(topic)
+	return now.ID != f.topics[topic].ID || now.Import.State == topology.ImportRetiring
 }
 
 // encodeAlike compares two definitions as they are stored, so that it covers every field.

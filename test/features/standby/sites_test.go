@@ -109,8 +109,14 @@ func (s site) expect(status int, request, body, text string) {
 	}
 }
 
-// awaitCopy waits until the link states that it has all that the source has now.
-func (s site) awaitCopy() {
+func (s site) link() report.Link {
+	s.t.Helper()
+	return nodetest.Decode[[]report.Link](s.t, s.Want(200, "GET /v1/links", ""))[0]
+}
+
+// catchesUp waits until the link states that it has all that the source has now, and reports whether
+// it does so in time.
+func (s site) catchesUp() bool {
 	s.t.Helper()
 	began := time.Now()
 	isStale := func(p report.Partition) bool {
@@ -118,17 +124,22 @@ func (s site) awaitCopy() {
 		return !hasProgress || !p.Contact.After(began) || p.Lag() > 0
 	}
 	hasStale := func(t report.Topic) bool { return slices.ContainsFunc(t.Partitions, isStale) }
-	var r nodetest.Response
-	defer func() {
-		if s.t.Failed() {
-			s.t.Log(r.Body)
+	for time.Since(began) < 30*time.Second {
+		link := s.link()
+		if link.Sync.Jobs.After(began) && !slices.ContainsFunc(link.Topics, hasStale) {
+			return true
 		}
-	}()
-	nodetest.Await(s.t, "a current copy", func() bool {
-		r = s.Want(200, "GET /v1/links", "")
-		link := nodetest.Decode[[]report.Link](s.t, r)[0]
-		return link.Sync.Jobs.After(began) && !slices.ContainsFunc(link.Topics, hasStale)
-	})
+		time.Sleep(max(2*time.Millisecond, time.Since(began)/50))
+	}
+	return false
+}
+
+// awaitCopy fails the test unless the link catches up.
+func (s site) awaitCopy() {
+	s.t.Helper()
+	if !s.catchesUp() {
+		s.t.Fatalf("timed out waiting for a current copy: %s", s.Want(200, "GET /v1/links", "").Body)
+	}
 }
 
 // open sends a promotion or a failover, which must succeed for all topics.

@@ -195,11 +195,6 @@ func TestDefinitionsFollowTheSource(t *testing.T) {
 		standby.Want(404, "GET /v1/schedules/deleted", "")
 		standby.expect(200, "GET /v1/queues/taken", "", `"maxDeliveries":17`)
 
-		// A source that has lost the topic says nothing about its jobs.
-		primary.Want(204, "DELETE /v1/topics/jobs", "")
-		primary.Want(204, "DELETE /v1/queues/q", "")
-		primary.createTopic("jobs", 1)
-		standby.expect(200, sync, "", "deleted and recreated")
 		standby.open("failover", "{}")
 		standby.work("second")
 	})

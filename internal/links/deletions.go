@@ -1,0 +1,112 @@
+package links
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/links/source"
+	"golang.org/x/sync/errgroup"
+)
+
+// A link with "jobs" follows the deletion of a topic in these steps (M14):
+//
+//  1. Each standby topic records the cluster that it mirrors. No other cluster decides on it.
+//  2. A sync notices that the source's list lacks the topic's ID, and asks the source for proof.
+//  3. It moves the mirror to the state retiring. From here on the source is not needed, and no failover
+//     or promotion can open the topic.
+//  4. The topic's schedules and queues are removed. Once the name is free, a schedule would create it.
+//  5. The mirror is renamed, with its records. If the source has a new topic of the name, the same sync
+//     mirrors it like any other.
+//  6. The retired topic is deleted when its retention ends.
+//
+// This file has steps 1 to 3, and retire.go the others.
+
+// proofTimeout is how long one sync asks for proofs. The remaining topics wait for the next one.
+const proofTimeout = 3 * time.Second
+
+// followDeletions retires the standby topics that the source has deleted, and sets the Cluster of the
+// topics in d. It fails if d describes another cluster, of which nothing may be copied.
+func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (problems []string, _ error) {
+	if !y.copiesJobs() {
+		return nil, nil
+	}
+	listed := map[string]string{} // IDs by name
+	for i := range d.Topics {
+		listed[d.Topics[i].Name] = d.Topics[i].ID
+		if y.s.cfg.FeatureLevel() >= topology.Level8 {
+			d.Topics[i].Cluster = d.ClusterID
+		}
+	}
+	var unlisted []topology.Topic
+	for _, t := range y.s.topicsOf(y.Name) {
+		if !t.Import.IsStandby() {
+			continue
+		}
+		if known := t.Import.SourceCluster; known != "" && known != d.ClusterID {
+			return nil, fmt.Errorf("servers belong to cluster %s, but topic %s mirrors cluster %s; nothing is copied until "+
+				"that cluster is back, or its mirrors are failed over or deleted", d.ClusterID, t.Name, known)
+		}
+		if t.Import.State == topology.ImportFollowing && listed[t.Name] != t.Import.SourceID {
+			unlisted = append(unlisted, t)
+		}
+	}
+	problems = y.markDeleted(ctx, unlisted)
+	for _, o := range y.s.finishRetirements(ctx, y.Name) {
+		problems = append(problems, fmt.Sprintf("topic %s: %s", o.Topic, o.Problem))
+	}
+	slices.Sort(problems)
+	return problems, nil
+}
+
+// markDeleted performs steps 2 and 3.
+func (y *syncer) markDeleted(ctx context.Context, unlisted []topology.Topic) []string {
+	// Topics that never get a proof must not use up the time of the others.
+	rand.Shuffle(len(unlisted), func(i, j int) { unlisted[i], unlisted[j] = unlisted[j], unlisted[i] })
+	proofCtx, cancel := context.WithTimeout(ctx, proofTimeout)
+	defer cancel()
+	problems := make([]string, len(unlisted))
+	var all errgroup.Group
+	all.SetLimit(concurrentTopics)
+	for i, t := range unlisted {
+		all.Go(func() error {
+			isDeleted, err := y.hasDeleted(proofCtx, &t)
+			if isDeleted {
+				_, err = y.s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportRetiring)
+			}
+			if err != nil {
+				problems[i] = fmt.Sprintf("topic %s: the source may have deleted it, but a failover would still open the mirror: %v", t.Name, err)
+			}
+			return nil
+		})
+	}
+	_ = all.Wait() // none returns an error
+	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+}
+
+// hasDeleted reports whether the source has deleted the topic of a mirror. An error means that this is
+// unknown.
+func (l *link) hasDeleted(ctx context.Context, t *topology.Topic) (bool, error) {
+	switch {
+	case ctx.Err() != nil:
+		return false, errors.New("a later sync will ask the source")
+	case t.Import.SourceCluster != "":
+		return l.src.HasDeleted(ctx, t)
+	case !l.Topics.Match(t.Name): // which explains why it is not listed
+		return false, nil
+	}
+	err := topology.RequireLevel(l.s.cfg.FeatureLevel(), topology.Level8, "following a deletion")
+	if err != nil {
+		return false, err
+	}
+	return false, errors.New("it went missing before feature level 8; if it was deleted, delete its schedules, its queues and the mirror here")
+}
+
+// followsDeletionOf reports whether a sync decides on t if the source no longer shows it.
+func (l *link) followsDeletionOf(t topology.TopicImport) bool {
+	return l.Jobs && t.Jobs && t.SourceCluster != ""
+}
