@@ -126,7 +126,8 @@ func (s site) catchesUp() bool {
 	hasStale := func(t report.Topic) bool { return slices.ContainsFunc(t.Partitions, isStale) }
 	for time.Since(began) < 30*time.Second {
 		link := s.link()
-		if link.Sync.Jobs.After(began) && !slices.ContainsFunc(link.Topics, hasStale) {
+		hasMetadata := link.Sync.Time.After(began) && link.Sync.Jobs.After(began)
+		if hasMetadata && !slices.ContainsFunc(link.Topics, hasStale) {
 			return true
 		}
 		time.Sleep(max(2*time.Millisecond, time.Since(began)/50))
