@@ -45,7 +45,7 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 		}
 	}
 	applied := importInShares(changed, func(groups []manifest.Group) manifest.Result {
-		return manifest.ApplyGroups(ctx, y.s.cfg.Catalog, mirrors, groups)
+		return manifest.ApplyGroups(ctx, sameMirrors{y.s.cfg.Catalog, mirrors}, mirrors, groups)
 	})
 	result.addProblems(applied)
 	result.Behind = applied.Behind
@@ -70,6 +70,23 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 			result.Groups = append(result.Groups, g.Name)
 		}
 	}
+}
+
+// sameMirrors is a target that imports no offsets for a mirror that has been retired (M14). Offsets name
+// their topic, so a long import would otherwise move a group forward in the name's next topic.
+type sameMirrors struct {
+	manifest.Target
+	mirrors map[string]*topology.Topic
+}
+
+func (s sameMirrors) ImportGroup(ctx context.Context, g manifest.Group) error {
+	for _, o := range g.Offsets {
+		now, _ := s.Lookup(o.Topic)
+		if now.ID != s.mirrors[o.Topic].ID || now.Import.State == topology.ImportRetiring {
+			return core.ErrTopicChanged
+		}
+	}
+	return s.Target.ImportGroup(ctx, g)
 }
 
 // compareAllGroups reads this cluster's groups with one call to each leader for each kind.

@@ -206,13 +206,14 @@ func (a commands) previewFailover(ctx context.Context, client *apiclient.Client,
 // describeStandby states what a failover loses besides records.
 func describeStandby(text *strings.Builder, l report.Link) {
 	describeRetired(text, l.Retired)
+	copied := slices.MinFunc([]time.Time{l.Sync.Time, l.Sync.Jobs}, time.Time.Compare)
 	switch {
 	case !slices.ContainsFunc(l.Topics, func(t report.Topic) bool { return t.Standby }):
-	case l.Sync.Jobs.IsZero():
+	case copied.IsZero():
 		text.WriteString("The age of the copied topics, queues and schedules is unknown; the source may have created, changed or deleted any.\n")
 	default:
 		fmt.Fprintf(text, "Topics, queues and schedules are as of %s; what the source created, changed or deleted later is lost.\n",
-			l.Sync.Jobs.UTC().Format(time.RFC3339))
+			copied.UTC().Format(time.RFC3339))
 	}
 }
 
