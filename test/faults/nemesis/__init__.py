@@ -15,6 +15,7 @@ time, and also check that the cluster makes progress while it lasts.
     moves     the scenario in which ranges move, and their copy never finishes
     lookups, operations, libraries
               its further canaries, for the other operations and for Skein's own libraries
+    growth    the scenario in which a topic gains partitions, and must keep each key in order
     cluster   broker processes, their disks and the links between them
     store     in a tiered run, the object store and its faults
     tiering   in a tiered run, the checks on the archive and the backups

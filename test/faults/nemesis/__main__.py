@@ -33,9 +33,18 @@ def parse_arguments() -> scenario.Options:
     parser.add_argument("seconds", type=float, help="see --scenario")
     parser.add_argument(
         "--scenario",
-        choices=["combined", "impaired", "all-slow", "shrink", "unfinished-copy", "overload"],
+        choices=[
+            "combined",
+            "growth",
+            "impaired",
+            "all-slow",
+            "shrink",
+            "unfinished-copy",
+            "overload",
+        ],
         default="combined",
-        help="combined (the default) starts rounds of random faults for the given seconds. The "
+        help="combined (the default) starts rounds of random faults for the given seconds. growth "
+        "does so while a topic with keepKeyOrder gains partitions, and needs Go and npm. The "
         "others also check progress while a fault lasts: impaired gives one broker at a time a "
         "fault for that long; all-slow slows every disk for that long; shrink scales five brokers "
         "with slow disks to three within that time; unfinished-copy moves ranges in five ways "
@@ -75,6 +84,11 @@ def parse_arguments() -> scenario.Options:
         action="store_true",
         help="wipe up to three disks at once, which must be noticed",
     )
+    parser.add_argument(
+        "--without-key-order",
+        action="store_true",
+        help="run --scenario growth without keepKeyOrder, which must be noticed",
+    )
     options = scenario.Options(**vars(parser.parse_args()))
 
     size = CONFIGS[options.config].sizes[0]
@@ -91,11 +105,13 @@ def parse_arguments() -> scenario.Options:
         parser.error("--sabotage needs --scenario combined")
     if options.scenario == "impaired" and size < 3:
         parser.error("--scenario impaired needs at least three brokers")
-    if options.scenario == "overload" and options.config != "three":
-        parser.error("--scenario overload needs --config three")
+    if options.without_key_order and options.scenario != "growth":
+        parser.error("--without-key-order needs --scenario growth")
+    if options.scenario in ("growth", "overload") and options.config != "three":
+        parser.error(f"--scenario {options.scenario} needs --config three")
     if options.scenario == "shrink" and size != 5:
         parser.error("--scenario shrink needs --config five")
-    if options.scenario != "combined" and options.seconds < shortest:
+    if options.scenario not in ("combined", "growth") and options.seconds < shortest:
         parser.error(f"a progress check needs at least {shortest} seconds")
     return options
 
@@ -138,9 +154,9 @@ def main() -> None:
         periods = 3
     if options.scenario == "unfinished-copy":
         periods = 5
+    if options.scenario in ("growth", "unfinished-copy") and options.runs("libraries"):
         try:
-            if options.runs("libraries"):
-                libraries.build(Path(root))
+            libraries.build(Path(root))
         except (OSError, subprocess.CalledProcessError) as error:
             print(f"the libraries' programs could not be built in {root}: {error}")
             sys.exit(FAILED_TO_RUN)

@@ -29,10 +29,28 @@ EXACTLY_ONCE = ("reads", "streams")  # the other readers may get a record again
 def build(root: Path) -> None:
     """Builds the programs in root. That may download packages, so it precedes the namespace."""
     subprocess.run(["go", "build", "-o", root / "canary", "."], cwd=PROGRAMS, check=True)
+    subprocess.run(["go", "build", "-o", root / "keyed", "./keyed"], cwd=PROGRAMS, check=True)
     package = root / "node_modules" / "skeinmq"
     shutil.copytree(CLIENTS / "typescript", package, ignore=shutil.ignore_patterns("node_modules"))
     subprocess.run(["npm", "run", "--silent", "prepare"], cwd=package, check=True)
-    shutil.copy(PROGRAMS / "canary.mjs", root)
+    for program in PROGRAMS.glob("*.mjs"):
+        shutil.copy(program, root)
+
+
+def start(command: list[str], arguments: list[str], log: Path) -> subprocess.Popen[str]:
+    """Starts a program, whose first argument is the brokers' URLs."""
+    urls = ",".join(f"http://{host}:{HTTP_PORT}" for host in HOSTS[:3])
+    path = f"{CLIENTS / 'python' / 'src'}:{os.environ['PYTHONPATH']}"
+    with open(log, "w") as errors:
+        return subprocess.Popen(
+            [*command, urls, *arguments],
+            env=os.environ | {"PYTHONPATH": path},
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            stderr=errors,
+            text=True,
+            start_new_session=True,
+        )
 
 
 class Library:
@@ -91,14 +109,5 @@ class Library:
             "TypeScript": ["node", str(root / "canary.mjs")],
             "Go": [str(root / "canary")],
         }
-        urls = ",".join(f"http://{host}:{HTTP_PORT}" for host in HOSTS[:3])
-        path = f"{CLIENTS / 'python' / 'src'}:{os.environ['PYTHONPATH']}"
-        with open(root / f"{self.topic}.log", "w") as log:
-            return subprocess.Popen(
-                [*commands[self.language], urls, self.topic, str(PARTITIONS)],
-                env=os.environ | {"PYTHONPATH": path},
-                stdout=subprocess.PIPE,
-                stderr=log,
-                text=True,
-                start_new_session=True,
-            )
+        log = root / f"{self.topic}.log"
+        return start(commands[self.language], [self.topic, str(PARTITIONS)], log)

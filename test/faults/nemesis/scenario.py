@@ -19,6 +19,7 @@ from .clock import eventually, now, say
 from .cluster import HOSTS, Cluster
 from .configs import CONFIGS
 from .faults import Nemesis
+from .growth import Growth
 from .history import EVENTS, TABLE, TRIMMED, History, Log, Record
 from .impairments import DEFAULT_IMPAIRMENTS
 from .jobs import Jobs
@@ -49,6 +50,7 @@ class Options:
     scenario: str
     faults: list[str] | None
     clients: list[str] | None
+    without_key_order: bool
 
     def runs(self, clients: str) -> bool:
         return not self.clients or clients in self.clients
@@ -86,6 +88,12 @@ def run(options: Options, root: Path) -> History:
         _repeat(history, cluster.supervise, lambda: w.running, 0.5 + w.rest_seconds)
         if options.scenario == "overload":
             Overload(w).run(options.seconds)
+        elif options.scenario == "growth":
+            growth = Growth(
+                w, options.seed, not options.without_key_order, partial(_repeat, history)
+            )
+            growth.run(nemesis, options.seconds)
+            growth.stop()
         elif options.runs("protocols"):
             _run_workload(w, options, nemesis, victims)
         else:
