@@ -95,6 +95,8 @@ func (n *node) makeLifecycle() error {
 	n.decommissioner = &lifecycle.Decommissioner{
 		Settings: &n.cfg, Logger: n.log, Members: n.members, Disk: n.db.Identity().Disk, PeerStatuses: c.peerStatuses, Abort: n.broken,
 		HasRecords: func() bool { return n.store.HighestVersion() > 0 },
+		IsUp:       n.gossip.IsHostUp,
+		Deadline:   lifecycle.NewStopDeadline(&n.cfg),
 	}
 	n.rollout = &lifecycle.Rollout{
 		Members: n.members, Started: n.started, StopTimeout: n.cfg.ShutdownQuorumTimeout, Stopping: &n.stopping, Abort: n.broken, Logger: n.log,

@@ -203,7 +203,7 @@ func (n *node) runListeners(ctx context.Context) error {
 	defer stop()
 	go func() {
 		left := n.decommissioner.AwaitRemoval(ctx)
-		n.rollout.AwaitSafeStop(delayed)
+		left = n.decommissioner.AwaitSafeStop(delayed, n.rollout, left)
 		n.stopping.Store(true)
 		n.log.Info().Dur("delay", n.cfg.ShutdownDelay).Msg("broker is shutting down")
 		var asked sync.WaitGroup

@@ -19,6 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/node/lifecycle"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -86,7 +87,8 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	defer func() {
 		// A blocked write may still complete, so only the end of the process releases the lock then.
-		if !errors.Is(err, errStalledShutdown) {
+		abandoned := errors.Is(err, errStalledShutdown) || errors.Is(err, lifecycle.ErrStopDeadline)
+		if !abandoned {
 			_ = lock.Close()
 		}
 	}()
@@ -158,7 +160,10 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 		}
 		return cmp.Or(err, n.close())
 	}
-	err = abandonIfStalled(ctx, serveAndClose, n.diskProbe(), n.stallLimit)
+	probe := n.diskProbe()
+	err = n.decommissioner.Deadline.Enforce(ctx, func() error {
+		return abandonIfStalled(ctx, serveAndClose, probe, n.stallLimit)
+	})
 	n.log.Info().Err(err).Msg("broker has stopped")
 	return err
 }

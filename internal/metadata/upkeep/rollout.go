@@ -45,17 +45,27 @@ func (r *Rollout) CaughtUp(broker topology.Ordinal) error {
 // SafeToStop returns nil if every range of the broker keeps a quorum of caught-up replicas without
 // it. It also returns nil where waiting cannot help: before bootstrap, and with one or two brokers.
 func (r *Rollout) SafeToStop(broker topology.Ordinal) error {
+	own := slices.DeleteFunc(slices.Clone(r.open), func(g topology.Generation) bool {
+		_, isReplica := g.Replica(broker)
+		return !isReplica
+	})
+	return r.checkQuorums(own, broker)
+}
+
+// SafeToLose is SafeToStop for all ranges, because others may still be copying those that the broker
+// has given up.
+func (r *Rollout) SafeToLose(broker topology.Ordinal) error { return r.checkQuorums(r.open, broker) }
+
+// checkQuorums returns nil if each generation has a quorum of caught-up replicas without the broker.
+func (r *Rollout) checkQuorums(generations []topology.Generation, broker topology.Ordinal) error {
 	if r.view.Size < placement.ReplicationFactor {
 		return nil
 	}
 	// A broker that fails does not wait for others that do. If all disks are full, or all certificates
 	// have expired, the restart may be the remedy.
 	works := r.view.checkReplicates(broker) == nil
-	for i := range r.open {
-		g := &r.open[i]
-		if _, ok := g.Replica(broker); !ok {
-			continue
-		}
+	for i := range generations {
+		g := &generations[i]
 		if err := r.view.checkRelays(g, []topology.Ordinal{broker}); err != nil {
 			return err
 		}

@@ -27,9 +27,12 @@ type Decommissioner struct {
 	HasRecords   func() bool                                   // of any generation
 	PeerStatuses func(context.Context) []topology.BrokerStatus // of the peers that respond
 	Abort        <-chan struct{}                               // closed when a component that draining needs has stopped
+	IsUp         func(topology.Ordinal) bool                   // whether a broker is connected to this one
+	Deadline     *StopDeadline
 
-	blockers atomic.Pointer[string] // why it has not finished
-	err      error                  // set before the listeners close if it timed out
+	blockers   atomic.Pointer[string] // why it has not finished
+	err        error                  // set before the listeners close if it timed out
+	canceledAt time.Time              // when the broker was last listed again during a drain
 }
 
 // Err returns an error if draining timed out. Call it after AwaitShutdownDelay has returned.
@@ -82,6 +85,44 @@ func (d *Decommissioner) AwaitRemoval(ctx context.Context) (left bool) {
 	}
 }
 
+// signalDelay is how long after the end of a removal its stop signal may still arrive.
+const signalDelay = time.Minute
+
+// AwaitSafeStop postpones a shutdown until the cluster can do without this broker, however often it is
+// removed and listed again meanwhile. left, and its result, say whether the broker has drained.
+//
+// Kubernetes cannot take back the deletion of a pod, so a broker must stop even if its drain is
+// canceled. If the count then falls again before the next pod runs, no process is left to drain. Such a
+// broker therefore stops only when every range, and not only its own, is complete without it.
+func (d *Decommissioner) AwaitSafeStop(ctx context.Context, rollout *Rollout, left bool) bool {
+	for {
+		var removed bool
+		if !left && time.Since(d.canceledAt) < signalDelay {
+			removed = rollout.awaitAllRanges(ctx, d.Settings.DrainTimeout, d.extendDeadline)
+		} else {
+			removed = rollout.AwaitSafeStop(ctx)
+		}
+		if left || !removed {
+			return left
+		}
+		left = d.drain()
+		if left {
+			return true
+		}
+	}
+}
+
+// extendDeadline keeps this broker running while a remaining broker may copy from it. Without one, as
+// after an uninstall, the wait cannot end.
+func (d *Decommissioner) extendDeadline() {
+	for o := range topology.Ordinal(d.Members.Size()) {
+		if o != d.Members.Self() && d.IsUp(o) {
+			d.Deadline.Extend()
+			return
+		}
+	}
+}
+
 // AwaitShutdownDelay waits for the shutdown delay or the end of ctx. A broker that learns of its
 // removal during the delay drains first.
 func (d *Decommissioner) AwaitShutdownDelay(ctx context.Context, left bool) {
@@ -120,8 +161,10 @@ func (d *Decommissioner) drain() bool {
 	for logged := began; ; {
 		if !d.Members.IsRemoved() {
 			d.Logger.Info().Msg("decommissioning canceled; the broker is listed again")
+			d.canceledAt = time.Now()
 			return false
 		}
+		d.extendDeadline()
 		why := d.drainBlockers()
 		d.blockers.Store(&why)
 		switch now := time.Now(); {

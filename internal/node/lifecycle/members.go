@@ -4,6 +4,7 @@
 //   - Levels raises the feature level on all brokers.
 //   - Rollout keeps a rolling restart from taking down two replicas of a range.
 //   - Decommissioner keeps a removed broker running until its data is elsewhere (O10).
+//   - StopDeadline ends the shutdown of a pod that hangs.
 //   - SurplusCopies and FormerReplicas free the logs of ranges that have moved (P6, P9).
 //
 // The exported fields of these types are their dependencies. All are required unless noted, and

@@ -88,30 +88,46 @@ func (g *Rollout) CheckCaughtUp(ctx context.Context) error {
 }
 
 // AwaitSafeStop postpones a shutdown, for at most shutdown-quorum-timeout, until the other replicas
-// can do without this broker. A decommissioning broker does not wait here, because it drains.
+// can do without this broker. It returns true at once if the broker is removed, because it then drains.
 //
 // The wait is part of SIGTERM handling, not a preStop hook, so that it works under any supervisor.
-func (g *Rollout) AwaitSafeStop(ctx context.Context) {
+func (g *Rollout) AwaitSafeStop(ctx context.Context) (removed bool) {
+	return g.await(ctx, g.StopTimeout, func(state *upkeep.Rollout) error {
+		return state.SafeToStop(g.Members.Self())
+	})
+}
+
+// awaitAllRanges is AwaitSafeStop for a broker that may hold the history of any range. It waits for
+// the longer of timeout and shutdown-quorum-timeout, and calls onCheck throughout.
+func (g *Rollout) awaitAllRanges(ctx context.Context, timeout time.Duration, onCheck func()) (removed bool) {
+	return g.await(ctx, max(timeout, g.StopTimeout), func(state *upkeep.Rollout) error {
+		onCheck()
+		return state.SafeToLose(g.Members.Self())
+	})
+}
+
+// await waits until check passes, and this broker has claimed the stop.
+func (g *Rollout) await(ctx context.Context, timeout time.Duration, check func(*upkeep.Rollout) error) (removed bool) {
 	g.stopRequested.Store(true)
 	if g.StopTimeout == 0 {
-		return
+		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, g.StopTimeout)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var logged time.Time
 	for sawStaying := time.Now(); !g.Members.IsRemoved(); {
 		state := g.observe(ctx)
-		blocker := state.SafeToStop(g.Members.Self())
+		blocker := check(state)
 		if blocker == nil {
-			if blocker = g.claimStop(ctx); blocker == nil {
-				return
+			if blocker = g.claimStop(ctx, check); blocker == nil {
+				return false
 			}
 		}
 		if !state.AllStopping() {
 			sawStaying = time.Now()
 		} else if time.Since(sawStaying) >= fullShutdownGrace {
 			g.Logger.Info().Msg("all reachable brokers are stopping; not waiting for quorum")
-			return
+			return false
 		}
 		if time.Since(logged) >= stopLogInterval {
 			logged = time.Now()
@@ -120,19 +136,20 @@ func (g *Rollout) AwaitSafeStop(ctx context.Context) {
 		select {
 		case <-time.After(stopCheckInterval + rand.N(stopCheckInterval)):
 		case <-g.Abort:
-			return
+			return false
 		case <-ctx.Done():
 			g.Logger.Error().AnErr("reason", blocker).Msg("shutdown-quorum-timeout expired; ranges may lose quorum")
-			return
+			return false
 		}
 	}
+	return true
 }
 
 // claimStop marks this broker unready and then checks its peers again. Of two brokers that do so
 // concurrently, at least one sees the other's mark and backs off, so they never both stop.
-func (g *Rollout) claimStop(ctx context.Context) error {
+func (g *Rollout) claimStop(ctx context.Context, check func(*upkeep.Rollout) error) error {
 	g.Stopping.Store(true)
-	err := g.observe(ctx).SafeToStop(g.Members.Self())
+	err := check(g.observe(ctx))
 	g.Stopping.Store(err == nil)
 	return err
 }
