@@ -9,11 +9,12 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node/lifecycle"
 )
 
 // troubles returns what an operator should fix although this broker runs. It does not block.
 func (n *node) troubles() []topology.Trouble {
-	return slices.Concat(n.diskTroubles(), n.certificateTroubles(), n.rejections.troubles(), n.linkTroubles(), n.watch.clock.Troubles())
+	return slices.Concat(n.diskTroubles(), n.strandedTroubles(), n.certificateTroubles(), n.rejections.troubles(), n.linkTroubles(), n.watch.clock.Troubles())
 }
 
 // diskTroubles reports this broker's own errors in writing and reading.
@@ -35,6 +36,15 @@ func (n *node) diskTroubles() (list []topology.Trouble) {
 		})
 	}
 	return list
+}
+
+// strandedTroubles names the volumes of removed brokers whose records are on no running broker.
+func (n *node) strandedTroubles() []topology.Trouble {
+	needed := n.replica.NeededBrokers()
+	if len(needed) == 0 {
+		return nil
+	}
+	return []topology.Trouble{lifecycle.StrandedTrouble(n.cfg.StatefulSet, needed, n.owner.Generations())}
 }
 
 // certificateTroubles reports this broker's expired certificates. Open connections outlast them, so

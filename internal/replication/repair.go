@@ -46,6 +46,8 @@ type repairer struct {
 
 	copied atomic.Int64 // bytes since nothing was last missing
 
+	needed atomic.Pointer[[]topology.Ordinal] // see Runner.NeededBrokers
+
 	mu   sync.Mutex
 	last scanResult // under mu
 }

@@ -128,6 +128,7 @@ func (r *Runner) Run(ctx context.Context) error {
 	wg.Go(func() { r.watchDisk(ctx) })
 	wg.Go(func() { r.repair.watchProgress(ctx) })
 	wg.Go(func() { r.repair.trackSpeed(ctx) })
+	wg.Go(func() { r.repair.watchStranded(ctx) })
 	every := max(r.core.cfg.Heartbeat/2, time.Millisecond)
 	tick := time.NewTimer(wait.UntilAligned(every))
 	defer tick.Stop()
