@@ -6789,6 +6789,8 @@ components:
         highWatermark: { type: integer, format: int64, minimum: 0 }
         bytes: { type: integer, format: int64, minimum: 0 }
         lacks: { type: integer, format: int64, minimum: 0, description: Number of records between `start` and `end` that are missing or damaged on this disk. }
+        recent: { type: integer, format: int64, minimum: 1, description: "Number of a topic's records that were appended in the last minute, if this replica knows of any." }
+        topicPartitions: { type: integer, minimum: 1, description: The topic's partition count. Present with `recent`. }
         decided: { $ref: "#/components/schemas/OffsetRange", description: "The log's bounds at the last change of leader, if this broker is a replica." }
       additionalProperties: false
     Sum:

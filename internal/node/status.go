@@ -141,6 +141,8 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		Levels:          n.levels.Stored,
 		Upgrade:         n.levels.Upgrade,
 		Logger:          n.log,
+
+		LocalOffsetForTime: n.store.OffsetForTime,
 	})
 }
 

@@ -22,7 +22,10 @@ func (a commands) clusterPlanCommand() *cobra.Command {
 		use:   "scale N", short: "Preview scaling to N brokers", example: "  broker cluster plan scale 6\n  broker cluster plan scale 3 --copy-rate 250MiB --json",
 		long: `Preview scaling to N brokers: which ranges get new leaders and replicas, how
 much data is copied, and how long that takes. Warn if the data does not fit on a
-broker's disk, or if a drain would exceed the brokers' drain-timeout.`,
+broker's disk, or if a drain would exceed the brokers' drain-timeout.
+
+Also name the busy topics that have fewer than N partitions, and so cannot use
+every broker. A topic is busy if it got a tenth of the last minute's records.`,
 		plan: func(v upkeep.View, n int) (upkeep.Plan, error) {
 			p, err := upkeep.PlanScale(v, n, zones...)
 			if err == nil {
@@ -138,6 +141,10 @@ func (a commands) describePlan(p *upkeep.Plan) error {
 	}
 	if len(p.Groups) == 0 {
 		fmt.Fprintln(out, "No consumer group is affected.")
+	}
+	for _, t := range p.NarrowTopics {
+		fmt.Fprintf(out, "Topic %s gets %s a second, but has only %s, so some brokers lead none of it. 'broker topics config --partitions' adds more.\n",
+			t.Topic, units.Count(t.RecordsPerSecond, "record"), units.Count(t.Partitions, "partition"))
 	}
 	return out.Flush()
 }

@@ -43,6 +43,11 @@ type Holding struct {
 	Bytes         int64  `json:"bytes"`
 	Lacks         int64  `json:"lacks"` // records from Start to End that are not on this disk, or damaged
 
+	// Recent counts the records that were appended within RateWindow. Unless it is 0, TopicPartitions is
+	// the topic's partition count. Internal logs and older releases have neither.
+	Recent          int64 `json:"recent,omitempty"`
+	TopicPartitions int   `json:"topicPartitions,omitempty"`
+
 	// Decided holds the log's bounds at the last change of leader, if this broker is a replica. It
 	// reveals a tail that every replica has lost.
 	Decided OffsetSpan `json:"decided,omitzero"`

@@ -141,6 +141,8 @@ type Config struct {
 	DecidedEnd func(topology.LogID, topology.Layout) (topology.LogEnd, bool)
 	// Others asks the other brokers for their status.
 	Others func(ctx context.Context) []topology.BrokerStatus
+	// LocalOffsetForTime is Logs.OffsetForTime without asking other brokers. It may be nil.
+	LocalOffsetForTime func(log topology.LogID, t time.Time) (topology.Offset, error)
 	// PeerLogs lists the logs that another broker stores.
 	PeerLogs func(ctx context.Context, o topology.Ordinal) ([]topology.Holding, error)
 	// Recover declares disks lost for good (O17).

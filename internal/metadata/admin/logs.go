@@ -7,6 +7,7 @@ import (
 	"hash/fnv"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
@@ -52,9 +53,29 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		for _, g := range a.cfg.Logs.Gaps(id, info.End) {
 			h.Lacks += int64(max(0, min(g.To, info.End)-max(g.From, info.Start)))
 		}
+		if !id.IsInternal() {
+			h.Recent = a.recentRecords(t.Topic, id, info.Newest, info.HighWatermark)
+		}
+		if h.Recent > 0 {
+			h.TopicPartitions = int(t.Partitions)
+		}
 		page.Logs = append(page.Logs, h)
 	}
 	return page, nil
+}
+
+// recentRecords counts the records within topology.RateWindow in this broker's copy of a log. It
+// returns 0 if the copy cannot tell, which leaves the count to the other replicas.
+func (a *Admin) recentRecords(t *topology.Topic, log topology.LogID, newest time.Time, end topology.Offset) int64 {
+	since := time.Now().Add(-topology.RateWindow)
+	if a.cfg.LocalOffsetForTime == nil || !newest.After(since) {
+		return 0
+	}
+	from, err := a.cfg.LocalOffsetForTime(log, since)
+	if err != nil {
+		return 0
+	}
+	return t.MarginsOf(log.Partition).Count(min(from, end), end)
 }
 
 // sumStep is the size of one read for a checksum, in bytes.

@@ -22,6 +22,8 @@ type Plan struct {
 	Copies     []Copy  `json:"copies"`     // of them, by the broker that fetches
 	Groups     []Pause `json:"groups"`     // whose consumers wait a moment
 
+	NarrowTopics []NarrowTopic `json:"narrowTopics,omitempty"` // only in a plan to scale
+
 	// These are set by EstimateTime.
 	CopySeconds int64  `json:"copySeconds,omitempty"` // until the slowest broker has finished
 	Drain       *Drain `json:"drain,omitempty"`
@@ -113,6 +115,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 		p.Copies = append(p.Copies, Copy{Broker: o, Bytes: fetches[o]})
 	}
 	p.checkSpace(&v)
+	p.NarrowTopics = all.narrowTopics(n)
 	p.pauses(&v, func(at token.Token) bool {
 		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.From != m.To && m.Contains(at) })
 	})
