@@ -184,7 +184,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The lag of some consumer groups or queues is unknown.
-          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/lag.md#when-the-lag-is-unknown
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#the-lag-is-unknown
 
       # A group that starts at the oldest record is at the limit too, until it has gained on it.
       - alert: SkeinGroupRecordsExpiring
@@ -208,7 +208,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Consumer groups use 70% of the pool {{ $labels.pool }}, beyond which new groups are rejected.
-          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/operations.md#delete-idle-groups
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#groups-are-near-their-limit
 
       - alert: SkeinJobsExpiring
         expr: max without (instance, pod) (skein_lag_retention_used_ratio{job="skein"}) > 0.8
