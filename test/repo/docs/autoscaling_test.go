@@ -1,6 +1,7 @@
 package docs
 
 import (
+	"bytes"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -21,6 +22,7 @@ func TestKEDARecipes(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	page, _, _ = bytes.Cut(page, []byte("\n## Scale the brokers"))
 	b := harness.Start(t, harness.Options{})
 	scalers := map[string]func() any{}
 	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllSubmatch(page, -1) {
