@@ -31,9 +31,9 @@ spec:
       serviceAccountName: skein
       automountServiceAccountToken: true
       enableServiceLinks: false
-      # Covers drain-timeout or shutdown-quorum-timeout, plus a minute to shut down.
-      # A restart in a healthy cluster takes seconds.
-      terminationGracePeriodSeconds: 660
+      # Covers drain-timeout, plus a minute to shut down. A restart takes seconds in a healthy cluster,
+      # and the broker itself ends it a minute after shutdown-quorum-timeout.
+      terminationGracePeriodSeconds: 604860
       securityContext:
         runAsNonRoot: true
         runAsUser: 65532
@@ -76,7 +76,7 @@ spec:
                 fieldRef:
                   fieldPath: status.podIP
             - name: SKEIN_DRAIN_TIMEOUT
-              value: 600s
+              value: 604800s
             - name: SKEIN_KAFKA_PORT
               value: "9092"
             # Keep serving until load balancers have removed the pod.

@@ -8,6 +8,16 @@ enabled: true
 #   null  like auto, but `helm template` omits the field instead of rendering 3
 replicas: auto
 
+# Let a HorizontalPodAutoscaler set the number of brokers. It needs `replicas: auto`, and the custom
+# metric skein_produce_bytes_per_second. See docs/autoscaling.md.
+autoscaling:
+  enabled: false
+  # At least 3.
+  minReplicas: 3
+  maxReplicas: 6
+  # The bytes per second that producers should write to the average broker, as a Kubernetes quantity.
+  produceRate: 10Mi
+
 # Base name of all objects. Defaults to the release name.
 name: ""
 
@@ -128,8 +138,10 @@ resources:
 memoryTarget: ""
 
 # How long a terminating pod may wait: for its data to be copied when scaling down, or for other
-# replicas to catch up when restarting. `broker cluster plan scale N` estimates the copy time.
-drainSeconds: 600
+# replicas to catch up when restarting.
+#   auto  up to a week for the copy, and ten minutes in a restart
+#   N     N seconds for either. `broker cluster plan scale` estimates the copy time.
+drainSeconds: auto
 
 # Pause in a rolling update after each broker becomes ready.
 minReadySeconds: 15

@@ -841,8 +841,8 @@ spec:
             - matchExpressions:
               - key: arch
                 operator: Exists
-      # Covers drain-timeout or shutdown-quorum-timeout, plus a minute to shut down.
-      # A restart in a healthy cluster takes seconds.
+      # Covers drain-timeout, plus a minute to shut down. A restart takes seconds in a healthy cluster,
+      # and the broker itself ends it a minute after shutdown-quorum-timeout.
       terminationGracePeriodSeconds: 3660
       securityContext:
         runAsNonRoot: true

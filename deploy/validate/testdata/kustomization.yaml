@@ -187,7 +187,7 @@ spec:
             fieldRef:
               fieldPath: status.podIP
         - name: SKEIN_DRAIN_TIMEOUT
-          value: 600s
+          value: 604800s
         - name: SKEIN_KAFKA_PORT
           value: "9092"
         - name: SKEIN_SHUTDOWN_DELAY
@@ -260,7 +260,7 @@ spec:
         seccompProfile:
           type: RuntimeDefault
       serviceAccountName: skein
-      terminationGracePeriodSeconds: 660
+      terminationGracePeriodSeconds: 604860
       topologySpreadConstraints:
       - labelSelector:
           matchLabels:

@@ -5,8 +5,9 @@ files/settings.json is generated from the broker's own table of settings.
 */}}
 {{- define "skein.settings" -}}
 {{- $rules := .Files.Get "files/settings.json" | fromJson -}}
-{{- $grace := printf "%ds" (int .Values.drainSeconds) -}}
-{{- $settings := dict "drain-timeout" $grace "shutdown-quorum-timeout" $grace "shutdown-delay" "3s" -}}
+{{- $drain := print (include "skein.drainSeconds" .) "s" -}}
+{{- $restart := eq (toString .Values.drainSeconds) "auto" | ternary "600s" $drain -}}
+{{- $settings := dict "drain-timeout" $drain "shutdown-quorum-timeout" $restart "shutdown-delay" "3s" -}}
 {{- $settings = include "skein.securitySettings" . | fromYaml | merge $settings -}}
 {{- $settings = include "skein.kafkaSettings" . | fromYaml | merge $settings -}}
 {{- $settings = include "skein.archiveSettings" . | fromYaml | merge $settings -}}
@@ -25,6 +26,11 @@ files/settings.json is generated from the broker's own table of settings.
 {{- include "skein.checkSettingPairs" (list . $settings $rules) -}}
 {{- include "skein.checkRetention" (list . $settings $rules) -}}
 {{- toYaml $settings -}}
+{{- end }}
+
+{{/* How long a removed broker may drain. "auto" is the most that drain-timeout allows. */}}
+{{- define "skein.drainSeconds" -}}
+{{ eq (toString .Values.drainSeconds) "auto" | ternary 604800 (int .Values.drainSeconds) }}
 {{- end }}
 
 {{/* The text of a setting, given its name, value and rule. Like the broker, it takes "" as unset. */}}

@@ -68,9 +68,9 @@ spec:
       affinity:
         {{- toYaml . | nindent 8 }}
       {{- end }}
-      # Covers drain-timeout or shutdown-quorum-timeout, plus a minute to shut down.
-      # A restart in a healthy cluster takes seconds.
-      terminationGracePeriodSeconds: {{ add .Values.drainSeconds 60 }}
+      # Covers drain-timeout, plus a minute to shut down. A restart takes seconds in a healthy cluster,
+      # and the broker itself ends it a minute after shutdown-quorum-timeout.
+      terminationGracePeriodSeconds: {{ include "skein.drainSeconds" . | add 60 }}
       securityContext:
         runAsNonRoot: true
         {{- with include "skein.userID" . }}
