@@ -1,6 +1,6 @@
 // Package kube installs deploy/helm with Helm on a real Kubernetes control plane: etcd, kube-apiserver, the
-// controllers of StatefulSets, Jobs and EndpointSlices, the garbage collector, and CoreDNS with its usual cache.
-// RBAC is on, so brokers have the rights that the chart gives them and no others.
+// controllers of StatefulSets, Jobs, EndpointSlices and autoscalers, the garbage collector, and CoreDNS with its
+// usual cache. RBAC is on, so brokers have the rights that the chart gives them and no others.
 //
 // Node stands in for the kubelets. It runs each pod as a process of the test harness, in a network
 // namespace with a new address, with its environment, Secrets, service account, readiness probe and grace

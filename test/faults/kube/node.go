@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -34,6 +35,7 @@ type pod struct {
 	Metadata struct {
 		Name              string
 		UID               string
+		CreationTimestamp time.Time
 		DeletionTimestamp *time.Time
 	}
 	Spec struct {
@@ -83,6 +85,8 @@ type Node struct {
 	env     map[string]string // further variables of all pods
 	account string            // folder with what pods find of their service account
 	dns     *dns
+
+	startDelay atomic.Int64 // nanoseconds for which a new pod is pending, as while its volume is attached
 
 	mu        sync.Mutex
 	pods      [Most]pod         // under mu: that run, as they were at the start
@@ -191,6 +195,7 @@ func (n *Node) run(ctx context.Context) {
 				}
 			case p.Spec.NodeName == "":
 				n.must(n.Plane.call("POST", p.path()+"/binding", object{"metadata": object{"name": p.Metadata.Name}, "target": object{"kind": "Node", "name": "node"}}, nil))
+			case up == nil && time.Since(p.Metadata.CreationTimestamp) < time.Duration(n.startDelay.Load()):
 			case up == nil:
 				n.mu.Lock()
 				n.pods[i] = p

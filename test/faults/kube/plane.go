@@ -84,7 +84,8 @@ func StartPlane(t testing.TB, host string) *Plane {
 		"--service-account-issuer", p.URL, "--service-account-signing-key-file", key, "--service-account-key-file", key)
 	harness.Eventually(t, ready, "the API server is ready", func() bool { return p.call("GET", "/readyz", nil, nil) == nil })
 	run(t, program(t, "kube-controller-manager"), "--kubeconfig", config, "--leader-elect=false",
-		"--controllers", "statefulset-controller,endpointslice-controller,job-controller,garbage-collector-controller",
+		"--controllers", "statefulset-controller,endpointslice-controller,job-controller,garbage-collector-controller,horizontal-pod-autoscaler-controller",
+		"--horizontal-pod-autoscaler-sync-period", "2s",
 		"--bind-address", "127.0.0.1", "--secure-port", "0")
 	return p
 }
@@ -166,6 +167,7 @@ var paths = map[string]string{
 	"ServiceAccount": "/api/v1/namespaces/prod/serviceaccounts", "Secret": "/api/v1/namespaces/prod/secrets",
 	"Pod": "/api/v1/namespaces/prod/pods", "StatefulSet": "/apis/apps/v1/namespaces/prod/statefulsets",
 	"ConfigMap": "/api/v1/namespaces/prod/configmaps", "Job": "/apis/batch/v1/namespaces/prod/jobs",
+	"Service": "/api/v1/namespaces/prod/services", "HorizontalPodAutoscaler": "/apis/autoscaling/v2/namespaces/prod/horizontalpodautoscalers",
 }
 
 // Chart is the directory of the chart under test.
