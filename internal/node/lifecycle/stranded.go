@@ -29,7 +29,7 @@ func StrandedTrouble(statefulSet string, needed []topology.Ordinal, history []to
 		resume = fmt.Sprintf("Scale to %d brokers, wait for 'broker cluster verify' to pass, and scale down again.", needed[0]+1)
 	}
 	return topology.Trouble{
-		What: "a drain was cut off, and no running broker has some of its records; keep " + strings.Join(volumes, ", "),
+		What: "it lacks records that no running broker has, as after a drain that was cut off; keep " + strings.Join(volumes, ", "),
 		Do: fmt.Sprintf("%s Consumers wait for those records. If the disks are gone, run 'broker cluster recover %s'.",
 			resume, strings.Join(disks, " ")),
 		Fails: topology.WorkReads,
