@@ -19,7 +19,7 @@ func TestMirrorKeepsKeyOrderAndBoundaries(t *testing.T) {
 			return nodetest.Decode[topology.Topic](t, s.Want(200, "PATCH /v1/topics/t", body))
 		}
 		grow(primary, `{"partitions":2}`)
-		standby := primary.startStandby(false)
+		standby := primary.startStandby(true)
 		standby.Want(200, "POST /v1/links/main/sync", "")
 		source := grow(primary, `{"partitions":3}`)
 		standby.Want(200, "POST /v1/links/main/sync", "")
