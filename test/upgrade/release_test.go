@@ -82,6 +82,8 @@ func testRelease(t *testing.T, path upgradePath) {
 		{"RollingUpgrade", true, func(t *testing.T) { testRollingUpgrade(t, path) }},
 		{"DataDirectories", true, func(t *testing.T) { testDataDirectories(t, path) }},
 		{"Rebalance", r.level == topology.Level1, func(t *testing.T) { testRebalance(t, r, current) }},
+		{"LinkFromIt", r.level >= topology.Level7, func(t *testing.T) { testLink(t, r, current, 265) }},
+		{"LinkToIt", r.level >= topology.Level7, func(t *testing.T) { testLink(t, current, r, 0) }},
 		{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
 		{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
 		{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, r, current) }},

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -45,7 +46,8 @@ type Cluster struct {
 	size    int       // of the broker list
 	brokers []*Broker // every incarnation, oldest first
 
-	machines sync.Map // *Machine by ordinal
+	machines    sync.Map // *Machine by ordinal
+	sourceBytes atomic.Int64
 }
 
 // StartCluster runs brokers until the test ends, and returns once they have settled. It must be
@@ -151,7 +153,7 @@ func (c *Cluster) Start(i int, flags ...string) {
 		Dial:        func(ctx context.Context, addr string) (net.Conn, error) { return c.Network.Dial(ctx, host, addr) },
 	}
 	if c.source != nil {
-		cfg.DialSource = c.source.Dial
+		cfg.DialSource = c.dialSource
 	}
 	identity := []string{
 		"--brokers-file=" + c.listFile(), fmt.Sprint("--ordinal=", i), "--bind=" + host,
