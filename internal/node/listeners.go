@@ -45,7 +45,7 @@ func (n *node) openListeners() (err error) {
 	n.listeners.pools = newPools(&n.cfg, n.files.connections(n.cfg.MaxConnections), n.registry)
 	n.listeners.proxies = httpd.NewProxies(n.cfg.ProxyProtocol.From, n.listeners.pools.http.Pending, n.files.clients, n.log, n.registry)
 	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
-		Appender: n.core.Appender, Budget: n.coalescer.Budget(), Bodies: n.listeners.pools.produceBodies,
+		Appender: n.core.Appender, Budget: n.coalescer.Budget(), Bodies: n.listeners.pools.produceBodies, BudgetWait: time.Second,
 		Schemas: n.schemas.Cache(), Authorizer: n.authorizer(),
 		MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
 	})

@@ -18,8 +18,11 @@ import (
 
 func (n *node) makeWriter() (err error) {
 	var reserve int64
-	if n.cfg.Auth.Enabled() { // one principal may fill the budget with unfinished uploads
+	switch {
+	case n.cfg.Auth.Enabled(): // one principal may fill the budget
 		reserve = fair.Bound(n.cfg.MemoryBudget) - n.cfg.MemoryBudget
+	case int64(n.cfg.MaxRequestBytes) > n.cfg.MemoryBudget/4*3: // and here one slow upload
+		reserve = n.cfg.MemoryBudget / 16
 	}
 	producers := &logview.Producers{Led: n.logs.Led()}
 	n.coalescer, err = producing.NewCoalescer(producing.CoalescerConfig{

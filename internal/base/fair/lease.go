@@ -11,6 +11,11 @@ type Lease struct {
 	pool      *Pool
 	principal string
 	held      int64
+
+	// The state of Receive, which Resize clears.
+	partial int64  // the part of held that was taken in steps, while the request may need more
+	isWhole bool   // the request has reserved all that it can wait for
+	ticket  uint64 // its place among the waiting requests; 0 until it first waits
 }
 
 // Lease returns an empty lease. p may be nil.
@@ -47,16 +52,6 @@ const Unknown = -1
 // free for it. Every principal can therefore run one request of any size while another fills the
 // pool. The caller corrects the lease with Resize.
 func (l *Lease) Admit(ctx context.Context, size int64, timeout time.Duration) error {
-	return l.admit(ctx, size, timeout, true)
-}
-
-// AdmitFully is Admit without the exception for a principal that holds nothing. It suits sizes so
-// large that one for each principal would exhaust the broker's memory.
-func (l *Lease) AdmitFully(ctx context.Context, size int64, timeout time.Duration) error {
-	return l.admit(ctx, size, timeout, false)
-}
-
-func (l *Lease) admit(ctx context.Context, size int64, timeout time.Duration, partly bool) error {
 	p := l.pool
 	if p == nil {
 		return nil
@@ -71,7 +66,7 @@ func (l *Lease) admit(ctx context.Context, size int64, timeout time.Duration, pa
 	return p.wait(ctx, l.principal, timeout, func() bool {
 		n := more
 		if !p.take(l.principal, n) {
-			if n = min(n, (p.limit+31)/32); !partly || p.held[l.principal] > 0 || !p.take(l.principal, n) {
+			if n = min(n, (p.limit+31)/32); p.held[l.principal] > 0 || !p.take(l.principal, n) {
 				return false
 			}
 		}
@@ -80,11 +75,22 @@ func (l *Lease) admit(ctx context.Context, size int64, timeout time.Duration, pa
 	})
 }
 
-// Resize sets l to the size of what the request already uses, whether or not it fits.
+// Resize sets l to the size of what the request already uses, whether or not it fits. The request no
+// longer counts as arriving.
 func (l *Lease) Resize(size int64) {
-	if l.pool != nil {
-		l.pool.Charge(l.principal, size-l.held)
-		l.held = size
+	l.isWhole = false
+	l.ticket = 0
+	p := l.pool
+	isUnchanged := size == l.held && l.partial == 0
+	if p == nil || isUnchanged {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	frees := size < l.held || l.partial > 0
+	p.setLease(l, size, 0)
+	if frees {
+		p.wake()
 	}
 }
 

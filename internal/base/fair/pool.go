@@ -22,11 +22,22 @@ type Pool struct {
 	held    map[string]int64 // by principal; no entry is 0
 	waiting map[string]int   // blocked calls by principal; no entry is 0
 	freed   chan struct{}    // closed by the next release; nil if nobody has waited since the last
+
+	// The state of Lease.Receive.
+	partialUsed int64            // the sum of partial
+	partial     map[string]int64 // the part of held in partial leases; no entry is 0
+	receivers   []*receiver      // by ticket
+	receiving   map[string]int64 // their number by principal; no entry is 0
+	tickets     uint64           // the last one given out
 }
 
 // NewPool returns an empty pool. name is its label in the metrics.
 func NewPool(name string, limit int64) *Pool {
-	return &Pool{name: name, limit: limit, rejections: newRejections(name), held: map[string]int64{}, waiting: map[string]int{}}
+	return &Pool{
+		name: name, limit: limit, rejections: newRejections(name),
+		held: map[string]int64{}, waiting: map[string]int{},
+		partial: map[string]int64{}, receiving: map[string]int64{},
+	}
 }
 
 // Register exports the pool's metrics. r may be nil.
@@ -111,12 +122,16 @@ func (p *Pool) Release(principal string, n int64) { p.Charge(principal, -n) }
 
 func (p *Pool) add(principal string, n int64) {
 	p.used += n
-	if held := p.held[principal] + n; held == 0 {
-		delete(p.held, principal)
-	} else {
-		p.held[principal] = held
+	adjust(p.held, principal, n)
+	if n < 0 {
+		p.wake()
 	}
-	if n < 0 && p.freed != nil {
+}
+
+// wake lets the blocked calls try again.
+func (p *Pool) wake() {
+	p.admitReceivers()
+	if p.freed != nil {
 		close(p.freed)
 		p.freed = nil
 	}
@@ -167,6 +182,11 @@ func (p *Pool) Blocks(principal string) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for waiter := range p.waiting {
+		if p.held[waiter] <= p.held[principal] {
+			return true
+		}
+	}
+	for waiter := range p.receiving {
 		if p.held[waiter] <= p.held[principal] {
 			return true
 		}

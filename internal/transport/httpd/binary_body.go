@@ -17,16 +17,17 @@ func ReadBinaryBody(w http.ResponseWriter, r *http.Request, limit int64) (body [
 		return nil, nil, err
 	}
 	var buf bytes.Buffer
-	upload := countBody(w, r)
+	upload := countBody(w, r, limit)
 	n, err := buf.ReadFrom(io.LimitReader(upload, limit+1))
+	upload.keep()
 	if n > limit {
 		err = ErrBodyLimit
 	} else if err == nil && n < r.ContentLength {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
-		upload.lease.Release()
+		upload.Lease.Release()
 		return nil, nil, BodyError(err, limit)
 	}
-	return buf.Bytes(), upload.lease.Release, nil
+	return buf.Bytes(), upload.Lease.Release, nil
 }

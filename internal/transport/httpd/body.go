@@ -42,9 +42,11 @@ func ReadBody(w http.ResponseWriter, r *http.Request, limit int64) (body []byte,
 		}
 		return err
 	}
-	upload := countBody(w, r)
-	defer upload.lease.Release()
-	if err = read(upload); err == nil && int64(len(body)) < r.ContentLength {
+	upload := countBody(w, r, limit)
+	defer upload.Finish(0)
+	err = read(upload)
+	upload.keep()
+	if err == nil && int64(len(body)) < r.ContentLength {
 		err = io.ErrUnexpectedEOF
 	}
 	if err != nil {
@@ -77,15 +79,16 @@ func HoldBody(w http.ResponseWriter, r *http.Request, limit int64) (body []byte,
 		return nil, nil, err
 	}
 	buf := bodies.Get().(*bytes.Buffer)
-	upload := countBody(w, r)
+	upload := countBody(w, r, limit)
 	release = func() {
-		upload.lease.Release()
+		upload.Lease.Release()
 		buf.Reset()
 		if buf.Cap() <= maxPooledJSON {
 			bodies.Put(buf)
 		}
 	}
 	n, err := buf.ReadFrom(io.LimitReader(upload, limit+1))
+	upload.keep()
 	if n > limit {
 		err = ErrBodyLimit
 	}

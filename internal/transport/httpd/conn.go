@@ -17,6 +17,8 @@ type Conn struct {
 	received func() bool
 	nc       net.Conn // nil outside a Server
 
+	pausedStreams atomic.Int32 // in Sender.Pause
+
 	mu     sync.Mutex
 	closed bool           // under mu
 	next   int            // under mu: key of the next callback

@@ -1,7 +1,6 @@
 package httpd
 
 import (
-	"io"
 	"net/http"
 	"time"
 
@@ -18,9 +17,7 @@ type Pools struct {
 
 const (
 	headBytesPerRequest = 16 << 10
-	// Smaller bodies and responses are not counted.
-	freeBodyBytes     = 4 << 10
-	freeResponseBytes = 16 << 10
+	freeResponseBytes   = 16 << 10 // smaller responses are not counted
 
 	responseWait = 10 * time.Second // for memory
 	// A client must read responsePiece bytes of a counted response in every responseTimeout.
@@ -76,29 +73,41 @@ func writeCounted(w http.ResponseWriter, size int, write func(from, to int) (int
 	}
 }
 
-// countedBody charges a request body to a lease as it arrives.
+// bufferFactor is the memory that each byte of a counted body takes, because its buffer doubles.
+const bufferFactor = 2
+
+// countedBody charges a request body to Pools.Bodies as it arrives.
 type countedBody struct {
-	src      io.Reader
-	lease    fair.Lease
+	Upload
 	received int64
 }
 
-// countBody returns the body of r. The caller must release its lease.
-func countBody(w http.ResponseWriter, r *http.Request) *countedBody {
-	b := &countedBody{src: r.Body}
+// countBody returns the body of r, of which the caller reads at most limit bytes and one more. The
+// caller must call Finish.
+func countBody(w http.ResponseWriter, r *http.Request, limit int64) *countedBody {
+	b := new(countedBody)
 	// The body of a DELETE is small, and a full pool must not hide a safeguard in it.
 	if rw := responseOf(w); rw != nil && r.Method != http.MethodDelete {
-		b.lease = rw.pools.Bodies.Lease(CallerOf(r).Principal)
+		b.Lease = rw.pools.Bodies.Lease(CallerOf(r).Principal)
 	}
+	most := r.ContentLength
+	if most < 0 {
+		most = limit + 1
+	}
+	b.Start(r.Body, SenderOf(w), bufferFactor*r.ContentLength, bufferFactor*most)
 	return b
 }
 
 func (b *countedBody) Read(p []byte) (int, error) {
-	n, err := b.src.Read(p)
-	if b.received += int64(n); b.received > freeBodyBytes {
-		if err := b.lease.Grow(2 * b.received); err != nil { // the buffer doubles
+	n, err := b.Upload.Read(p)
+	b.received += int64(n)
+	if b.received > fair.TinyRequest {
+		if err := b.Reserve(bufferFactor * b.received); err != nil {
 			return n, err
 		}
 	}
 	return n, err
 }
+
+// keep ends the upload. What has arrived stays charged to Lease.
+func (b *countedBody) keep() { b.Finish(bufferFactor * b.received) }

@@ -83,6 +83,8 @@ type Server struct {
 	running atomic.Int64 // handlers
 	quiet   chan struct{}
 
+	pausedStreams atomic.Int32 // in Sender.Pause
+
 	mu    sync.Mutex
 	conns map[net.Conn]*Conn // under mu
 }
@@ -120,6 +122,9 @@ func New(cfg Config) (*Server, error) {
 			SendPingTimeout:      30 * time.Second,
 			PingTimeout:          15 * time.Second,
 			WriteByteTimeout:     2 * time.Minute,
+
+			MaxReceiveBufferPerStream:     streamWindow,
+			MaxReceiveBufferPerConnection: 2 * streamWindow,
 		},
 	}
 	return s, nil
@@ -244,7 +249,7 @@ func (s *Server) ended(counter *atomic.Int64) {
 
 func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	s.running.Add(1)
-	rw := &response{ResponseWriter: w, pools: &s.cfg.Pools}
+	rw := &response{ResponseWriter: w, server: s, in: r, pools: &s.cfg.Pools}
 	if c := ConnOf(r.Context()); c != nil {
 		rw.pending = PendingConnOf(c.nc)
 	}
@@ -259,7 +264,7 @@ func (s *Server) finish(w *response, r *http.Request, start time.Time) {
 	defer s.ended(&s.running)
 	w.request.Release()
 	w.memory.Release()
-	w.pending.End()
+	defer w.pending.End()
 	v := recover()
 	if v != nil && v != http.ErrAbortHandler {
 		s.log.Error().Str("method", r.Method).Str("path", r.URL.Path).Str("panic", fmt.Sprint(v)).
@@ -279,4 +284,5 @@ func (s *Server) finish(w *response, r *http.Request, start time.Time) {
 	if v != nil {
 		panic(v)
 	}
+	w.discardRejected()
 }

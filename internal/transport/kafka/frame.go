@@ -17,6 +17,9 @@ const (
 	// While others wait for memory, a client has uploadTimeout to fill more than largeBodyBytes. It
 	// is disconnected up to progressTimeout later, which is still within their memoryWait.
 	uploadTimeout = 15 * time.Second
+	// A client that is on course to fill its buffer within uploadGrace may go on. Otherwise slow
+	// clients that wait for each other would all be disconnected in turn.
+	uploadGrace = 45 * time.Second
 )
 
 var errSlowUpload = errors.New("the client sends a large request slowly while others wait for its memory")
@@ -31,6 +34,7 @@ type frame struct {
 	due      int         // bytes until the read deadline is renewed
 	memory   *fair.Lease // of the buffer that is being filled, or nil
 	reserved time.Time   // set if memory is
+	leftThen int         // left at that time
 	scratch  [4]byte
 }
 
@@ -38,8 +42,21 @@ type frame struct {
 func (f *frame) resume(memory *fair.Lease) {
 	f.due, f.memory = 0, nil
 	if memory != nil && memory.Held() > largeBodyBytes {
-		f.memory, f.reserved = memory, time.Now()
+		f.memory = memory
+		f.reserved = time.Now()
+		f.leftThen = f.left
 	}
+}
+
+// isTooSlow reports whether the client must give its buffer to those who wait for memory.
+func (f *frame) isTooSlow() bool {
+	if f.memory == nil {
+		return false
+	}
+	elapsed := time.Since(f.reserved)
+	filled := float64(f.leftThen-f.left) / float64(f.memory.Held())
+	isOnCourse := elapsed < uploadGrace && elapsed.Seconds() <= filled*uploadGrace.Seconds()
+	return elapsed > uploadTimeout && !isOnCourse && f.memory.Blocks()
 }
 
 // consume calls step until it has taken n bytes from the socket.
@@ -49,7 +66,7 @@ func (f *frame) consume(n int, step func(rest int) (int, error)) {
 	}
 	for n > 0 && f.err == nil {
 		if f.due <= 0 && f.c.in.Buffered() < n {
-			if f.memory != nil && time.Since(f.reserved) > uploadTimeout && f.memory.Blocks() {
+			if f.isTooSlow() {
 				f.err = errSlowUpload
 				return
 			}

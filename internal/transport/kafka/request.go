@@ -27,7 +27,7 @@ const (
 	maxDeclaredBytes = 1 << 30
 	// maxLoginBytes limits a request that is permitted before authentication.
 	maxLoginBytes = 32 << 10
-	// A body above largeBodyBytes waits for all of its memory, even as its principal's only request.
+	// A body above largeBodyBytes must arrive within uploadTimeout while others wait for memory.
 	largeBodyBytes = 1 << 20
 	// The first freeFieldBytes of a request are not counted, so that heartbeats never wait for memory.
 	freeFieldBytes = 2 << 10
@@ -244,13 +244,10 @@ func (c *conn) reserveBody(x *exchange, size int) error {
 		return nil
 	case kmsg.Key(x.key) != kmsg.Produce:
 		x.encoded = pools.Bodies.Lease(x.caller.Principal)
-		if size > largeBodyBytes {
-			return x.encoded.AdmitFully(c.reading, int64(size), memoryWait)
-		}
-		return x.encoded.Admit(c.reading, int64(max(0, size-freeFieldBytes)), memoryWait)
+		return x.encoded.Receive(c.reading, fair.Whole(int64(size-freeFieldBytes)), memoryWait)
 	}
 	x.encoded = pools.ProduceBodies.Lease(x.caller.Principal)
-	if err := x.encoded.Admit(c.reading, int64(size), memoryWait); err != nil {
+	if err := x.encoded.Receive(c.reading, fair.Whole(int64(size)), memoryWait); err != nil {
 		return err
 	}
 	if err := c.s.cfg.Budget.Wait(c.reading, int64(size), memoryWait); err != nil {

@@ -214,6 +214,7 @@ func (c *conn) handleFrame(h frameHeader) error {
 		c.reject(h.stream, code, text, ingest.OutcomeOf(err))
 	}
 	c.at += size
+	c.endLargeFrame()
 	return nil
 }
 

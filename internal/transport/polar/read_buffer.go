@@ -5,6 +5,8 @@ import (
 	"io"
 	"os"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
 )
 
 // The read buffer starts small so that idle connections are cheap, doubles while reads fill it, and
@@ -18,6 +20,9 @@ const (
 	minReadBuffer = 4 << 10
 	maxReadBuffer = 128 << 10
 	idleBuffer    = 2 * time.Second // idle time after which the buffer shrinks
+
+	// largeFrameWait is how long a frame waits for its turn in Config.Bodies before it is rejected.
+	largeFrameWait = 10 * time.Second
 )
 
 // bufferCharge returns the part of a buffer's size that counts toward Config.Buffers.
@@ -107,23 +112,46 @@ func (c *conn) ensureSpace(n int) error {
 	}
 	// One step up to maxReadBuffer, because connections that each hold a part would block each other.
 	size := min(max(2*cap(c.buf), maxReadBuffer), n)
-	if err := c.buffer.Admit(c.ctx, bufferCharge(size), c.s.cfg.BusyTimeout); err != nil {
+	if err := c.buffer.Receive(c.ctx, fair.Whole(bufferCharge(size)), c.s.cfg.BusyTimeout); err != nil {
 		return err
 	}
 	if more := int64(size - maxReadBuffer); more > c.held {
-		err := c.share.Admit(c.ctx, more, c.s.cfg.BusyTimeout)
+		err := c.reserveShare(more, int64(n-maxReadBuffer))
 		if err == nil {
 			err = c.s.cfg.Budget.Wait(c.ctx, more-c.held, c.s.cfg.BusyTimeout)
 		}
 		if err != nil {
 			c.share.Resize(c.held)
+			c.buffer.Resize(bufferCharge(cap(c.buf)))
 			return err
 		}
 		c.held = more
-		c.share.Resize(more)
 	}
 	c.resize(size)
 	return nil
+}
+
+// reserveShare raises the connection's part of Config.Bodies to now bytes, for a frame that needs most.
+func (c *conn) reserveShare(now, most int64) error {
+	need := fair.Need{Now: now, Declared: most, Most: most}
+	if c.share.TryReceive(need) {
+		return nil
+	}
+	err := c.share.Receive(c.ctx, need, largeFrameWait)
+	c.setDeadline(deadlineNone) // the next read restarts the frame's deadline
+	return err
+}
+
+// endLargeFrame follows a frame that has been handled. The connection keeps a large buffer for the
+// next one, unless others wait for its memory.
+func (c *conn) endLargeFrame() {
+	if c.held == 0 {
+		return
+	}
+	c.share.Resize(c.held)
+	if c.share.Blocks() {
+		c.resize(maxReadBuffer)
+	}
 }
 
 // resize moves the unparsed input to a new buffer and adjusts the reservations to its size.

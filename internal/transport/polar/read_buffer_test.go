@@ -13,7 +13,7 @@ import (
 
 func TestReadBuffersAreBounded(t *testing.T) {
 	integration.Test(t)
-	pool := fair.NewPool("buffers", 8*bufferCharge(maxReadBuffer))
+	pool := fair.NewPool("buffers", 11*bufferCharge(maxReadBuffer)) // large frames may fill three quarters
 	d := startServer(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.Buffers, cfg.BusyTimeout = pool, time.Millisecond })
 	frame := produceFrame(1, "k", "a", strings.Repeat("x", maxReadBuffer-100))
 	last := len(frame) - 1
@@ -33,6 +33,10 @@ func TestReadBuffersAreBounded(t *testing.T) {
 	c.send(produceFrame(2, "k", "a", "small"))
 	if got := c.response(); got.op != opProduceResponse {
 		t.Errorf("a small frame with a full pool: %+v", got)
+	}
+	c.send(produceFrame(3, "k", "a", strings.Repeat("x", 30_000)))
+	if got := c.response(); got.op != opProduceResponse {
+		t.Errorf("a frame above the smallest buffer with a full pool: %+v", got)
 	}
 
 	for _, c := range stalled {

@@ -159,7 +159,7 @@ func (p *Handler) toUTF8(req *request) ([]byte, error) {
 		return text, httpd.BodyError(err, p.cfg.MaxRequestBytes)
 	}
 	var text memory.Buffer
-	err := p.readInto(&text, req, src, -1)
+	err := p.readInto(&text, src, -1, 0, func(more int64) error { return p.reserve(req, more) })
 	return text.Bytes, httpd.BodyError(err, p.cfg.MaxRequestBytes)
 }
 

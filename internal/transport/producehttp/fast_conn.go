@@ -1,6 +1,7 @@
 package producehttp
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -54,6 +55,8 @@ type fastConn struct {
 	out        []byte // response buffer
 	deadline   time.Time
 	writer     memoryWriter
+	body       fastBody // of the current request, unless it is read in place
+	abandoned  bool     // the request was rejected with much of its body unread
 }
 
 func newFastConn(l *fastListener, nc net.Conn) *fastConn {
@@ -277,12 +280,26 @@ func (c *fastConn) readBody(req *request) (keep bool, err error) {
 	if int64(c.end-c.at) < length {
 		c.setDeadline(c.l.f.cfg.ReadTimeout)
 	}
-	req.share = c.p.cfg.Bodies.Lease(c.caller.Principal)
-	src := fastBody{c: c, left: length}
-	err = c.p.receiveBody(req, &src, length)
-	keep = err == nil || errors.Is(err, topology.ErrBusy) && c.skipBody(src.left)
-	return keep, httpd.BodyError(err, c.p.cfg.MaxRequestBytes)
+	req.upload.Lease = c.p.cfg.Bodies.Lease(c.caller.Principal)
+	c.body = fastBody{c: c, left: length}
+	req.upload.Start(&c.body, c, length, length)
+	err = c.p.receiveBody(req, length)
+	req.upload.Finish(req.Reserved)
+	if errors.Is(err, topology.ErrBusy) {
+		return c.skipBody(c.body.left), err
+	}
+	return err == nil, httpd.BodyError(err, c.p.cfg.MaxRequestBytes)
 }
+
+// Pause implements httpd.Sender.
+func (c *fastConn) Pause(wait func(context.Context) error) error {
+	err := wait(c.l.f.accepting)
+	c.setDeadline(c.l.f.cfg.ReadTimeout)
+	return err
+}
+
+// Interrupt implements httpd.Sender.
+func (c *fastConn) Interrupt() { _ = c.nc.SetReadDeadline(time.Now()) }
 
 // bodyInPlace reads a body that fits into the buffer of the connection. The body stays valid until the
 // next request is read.
@@ -303,11 +320,7 @@ func (c *fastConn) bodyInPlace(req *request) error {
 		}
 	}
 	req.body, c.at = c.buf[c.at:to:to], to
-	if err := c.p.cfg.Budget.Reserve(c.head.length); err != nil {
-		return err
-	}
-	req.Reserved = c.head.length
-	return nil
+	return c.p.reserveBudget(req, c.head.length)
 }
 
 // fastBody reads the rest of a body, starting with the buffered bytes.
@@ -330,6 +343,7 @@ func (b *fastBody) Read(p []byte) (n int, err error) {
 // skipBody discards a body of up to maxSkip bytes, and reports whether the connection is reusable.
 func (c *fastConn) skipBody(length int64) bool {
 	if length > maxSkip {
+		c.abandoned = true
 		return false
 	}
 	n := min(length, int64(c.end-c.at))

@@ -48,6 +48,9 @@ type FastPath struct {
 	clock      dateClock
 	draining   atomic.Bool
 
+	accepting     context.Context // canceled when draining starts, which ends waits for memory
+	stopAccepting context.CancelFunc
+
 	mu    sync.Mutex
 	conns map[*fastConn]struct{} // under mu
 	all   sync.WaitGroup         // connections; Add under mu and before draining
@@ -73,6 +76,7 @@ func NewFastPath(cfg FastConfig) (*FastPath, error) {
 		conns: map[*fastConn]struct{}{},
 	}
 	f.ctx, f.cancel = context.WithCancel(context.Background())
+	f.accepting, f.stopAccepting = context.WithCancel(context.Background())
 	with := metric.With(cfg.Registerer)
 	f.handedOver = with.Counter("skein_produce_http_handed_over_connections_total", "Connections moved from the produce fast path to the general HTTP server.")
 	with.GaugeFunc("skein_produce_http_fast_connections", "Open connections on the produce fast path.", func() float64 {
@@ -107,6 +111,7 @@ func (f *FastPath) drain() {
 		return
 	}
 	f.draining.Store(true)
+	f.stopAccepting()
 	for c := range f.conns {
 		c.drain()
 	}

@@ -81,11 +81,15 @@ func (c *fastConn) appendFields(out []byte, req *request, err error, keep bool) 
 	return append(out, "\r\n\r\n"...)
 }
 
-// closeGracefully half-closes and briefly discards input. Closing with unread input would truncate
-// the response.
+// closeGracefully half-closes and discards input. Closing with unread input would truncate the
+// response.
 func (c *fastConn) closeGracefully() {
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
+		return
+	}
+	if c.abandoned {
+		httpd.DiscardRejected(c.nc, c.nc.SetReadDeadline, c.l.f.cfg.ReadTimeout)
 		return
 	}
 	_ = c.nc.SetReadDeadline(time.Now().Add(drainGrace))

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
@@ -19,6 +20,7 @@ type Config struct {
 	Appender        core.Appender
 	Budget          *memory.Budget        // the produce budget, charged for bodies as they arrive
 	Bodies          *fair.Pool            // each principal's part of Budget; may be nil
+	BudgetWait      time.Duration         // how long a request with its share of Bodies waits for Budget
 	Schemas         Schemas               // nil rejects requests that name a schema
 	Authorizer      core.Authorizer       // checks a transaction's topic before its schema is read; nil permits all
 	MaxRequestBytes int64                 // largest body, both as sent and decompressed; default 16 MiB
@@ -68,13 +70,13 @@ func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
 	req := newRequest()
 	defer req.free()
 	caller := httpd.CallerOf(hr)
-	req.share = p.cfg.Bodies.Lease(caller.Principal)
+	req.upload.Lease = p.cfg.Bodies.Lease(caller.Principal)
 	err := req.read(hr)
 	if err == nil {
 		err = p.resolveSchemas(hr.Context(), req)
 	}
 	if err == nil {
-		err = p.readBody(hr, req)
+		err = p.readBody(w, hr, req, 1)
 	}
 	if err == nil && len(req.body) == 0 {
 		req.body = nil // a CloudEvent without data has a null value
@@ -132,7 +134,7 @@ func (p *Handler) finish(req *request, err error) {
 
 func (p *Handler) release(req *request) {
 	p.cfg.Budget.Release(req.Reserved)
-	req.share.Release()
+	req.upload.Finish(0)
 }
 
 func (p *Handler) errEmpty() error {

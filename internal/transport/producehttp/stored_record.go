@@ -26,10 +26,9 @@ func (p *Handler) DecodeRecord(hr *http.Request, encoded []byte) (topic string, 
 	}
 	caller := httpd.CallerOf(hr)
 	req := newRequest()
-	req.share = p.cfg.Bodies.Lease(caller.Principal)
+	req.upload.Lease = p.cfg.Bodies.Lease(caller.Principal)
 	defer func() {
-		p.cfg.Budget.Release(req.Reserved)
-		req.share.Release()
+		p.release(req)
 		req.free()
 	}()
 	req.body = append(req.body[:0], encoded...)

@@ -58,10 +58,9 @@ func (p *Handler) RegisterTransactions(r *httpd.Router, outbox core.Outbox) {
 
 func (p *Handler) transact(w http.ResponseWriter, hr *http.Request, outbox core.Outbox) (none core.OutboxResult, _ error) {
 	caller, req := httpd.CallerOf(hr), newRequest()
-	req.share = p.cfg.Bodies.Lease(caller.Principal)
+	req.upload.Lease = p.cfg.Bodies.Lease(caller.Principal)
 	defer func() {
-		p.cfg.Budget.Release(req.Reserved)
-		req.share.Release()
+		p.release(req)
 		req.free()
 	}()
 	schemas := transactionSchemas{}
@@ -69,7 +68,7 @@ func (p *Handler) transact(w http.ResponseWriter, hr *http.Request, outbox core.
 	if err != nil {
 		return none, err
 	}
-	if err := p.readBody(hr, req); err != nil {
+	if err := p.readBody(w, hr, req, 1+transactionCopies); err != nil {
 		return none, err
 	}
 	if compression := units.Compression(req.body); compression != "" {

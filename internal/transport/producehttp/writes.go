@@ -29,6 +29,8 @@ const (
 	maxWriteRecords = 16384
 	// writeOverhead is charged to the memory budget for the state of each write.
 	writeOverhead = 4 << 10
+	// writesCopies is how many times its size a request takes in memory: each write copies its records.
+	writesCopies = 2
 )
 
 // writeInput is an element of the request.
@@ -75,11 +77,11 @@ type writesOptions struct {
 func (p *Handler) serveWrites(w http.ResponseWriter, hr *http.Request) {
 	envelope := newRequest()
 	caller := httpd.CallerOf(hr)
-	envelope.share = p.cfg.Bodies.Lease(caller.Principal)
+	envelope.upload.Lease = p.cfg.Bodies.Lease(caller.Principal)
 	var inputs [][]byte
 	options, err := parseWritesOptions(hr)
 	if err == nil {
-		inputs, err = p.readWrites(hr, envelope)
+		inputs, err = p.readWrites(w, hr, envelope)
 	}
 	if err != nil {
 		p.finish(envelope, err)
@@ -99,12 +101,12 @@ func (p *Handler) serveWrites(w http.ResponseWriter, hr *http.Request) {
 }
 
 // readWrites returns the text of each write, which aliases the body of envelope.
-func (p *Handler) readWrites(hr *http.Request, envelope *request) (inputs [][]byte, _ error) {
+func (p *Handler) readWrites(w http.ResponseWriter, hr *http.Request, envelope *request) (inputs [][]byte, _ error) {
 	envelope.Topic = hr.PathValue("topic")
 	if err := topology.CheckTopicName(envelope.Topic, false); err != nil {
 		return nil, err
 	}
-	if err := p.readBody(hr, envelope); err != nil {
+	if err := p.readBody(w, hr, envelope, writesCopies); err != nil {
 		return nil, err
 	}
 	err := recordjson.Elements(envelope.body, func(input []byte) error {
@@ -117,7 +119,7 @@ func (p *Handler) readWrites(hr *http.Request, envelope *request) (inputs [][]by
 	if err != nil {
 		return nil, core.Invalid("body: must be a JSON array of up to %d writes: %v", maxWrites, err)
 	}
-	copies := len(envelope.body) // each write keeps a copy of its record
+	copies := (writesCopies - 1) * len(envelope.body)
 	return inputs, p.reserve(envelope, int64(copies+len(inputs)*writeOverhead))
 }
 

@@ -1,0 +1,254 @@
+package fair
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/memory"
+)
+
+// Memory for requests that are still arriving.
+//
+// A sender decides how long its request takes to arrive, so every port reserves the memory for it
+// with Lease.Receive, which adds these rules to those of the pool:
+//
+//  1. The larger a request is, the less of the pool it may fill (see ceilingsFor). Whatever large
+//     requests do, smaller ones find room.
+//  2. A request grows in steps as its bytes arrive, so that a declared length alone holds little.
+//     Such partial leases together may hold only a small part of the pool.
+//  3. When no further step fits, the request reserves all that it can need at once. It never waits
+//     again, so some request always completes, and those that wait cannot deadlock.
+//  4. The large requests of a principal do so in the order in which they first had to wait.
+//
+// With steps alone, slow senders each hold a part and none completes. With whole reservations alone,
+// a few senders that declare a length and then stall keep all other large requests out.
+
+// Sizes of requests, in bytes.
+const (
+	// TinyRequest is the most that a transport may receive before it reserves memory. A tiny request
+	// is therefore complete when it takes its part of a pool, and may use all of it.
+	TinyRequest  = 4 << 10
+	smallRequest = 64 << 10
+)
+
+// Need describes the memory of a request that is still arriving, in bytes.
+type Need struct {
+	Now      int64 // in total, to receive its next bytes
+	Declared int64 // what the sender has announced; not positive if it is unknown
+	Most     int64 // in total, to complete
+}
+
+// Whole is the Need of a request that reserves its memory in one step.
+func Whole(size int64) Need { return Need{Now: size, Declared: size, Most: size} }
+
+// ceilings limit what a pool may hold once it has admitted a request. They are limits in the sense
+// of Allows, so each has a reserve for lighter principals.
+type ceilings struct {
+	used    int64
+	partial int64
+	isLarge bool
+}
+
+func (p *Pool) ceilingsFor(size int64) ceilings {
+	sixteenth := p.limit / 16
+	switch {
+	case size <= TinyRequest:
+		return ceilings{used: p.limit, partial: 6 * sixteenth}
+	case size <= smallRequest:
+		return ceilings{used: 15 * sixteenth, partial: 6 * sixteenth}
+	case size <= p.limit/32:
+		return ceilings{used: 14 * sixteenth, partial: 4 * sixteenth}
+	default:
+		return ceilings{used: 12 * sixteenth, partial: 2 * sixteenth, isLarge: true}
+	}
+}
+
+// receiver is a blocked call of Receive. The pool changes its lease under mu.
+type receiver struct {
+	lease    Lease
+	need     Need
+	admitted chan struct{}
+}
+
+// TryReceive is Receive without waiting. It reports whether l has grown.
+func (l *Lease) TryReceive(need Need) bool {
+	p := l.pool
+	if p == nil || need.Now <= l.held {
+		return true
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	isFirst := p.receiving[l.principal] == 0
+	return p.admitReceiver(l, need, isFirst)
+}
+
+// Receive raises l to at least need.Now for a request that is still arriving. It fails with
+// memory.ErrBusy when the timeout expires or ctx ends. Once the request has arrived, the caller
+// calls Resize or Release, unless the need was Whole.
+//
+// A request that needs more than large ones may hold gets all that they may hold, and the rest as
+// with Grow. A Whole one is not charged for the rest.
+func (l *Lease) Receive(ctx context.Context, need Need, timeout time.Duration) error {
+	if l.TryReceive(need) {
+		return nil
+	}
+	p := l.pool
+	if l.isWhole {
+		return p.rejectReceiver()
+	}
+	r := &receiver{lease: *l, need: need, admitted: make(chan struct{})}
+	p.enqueue(r)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	select {
+	case <-r.admitted:
+	case <-ctx.Done():
+	}
+	isAdmitted := p.dequeue(r)
+	*l = r.lease
+	if !isAdmitted {
+		return p.rejectReceiver()
+	}
+	return nil
+}
+
+func (p *Pool) rejectReceiver() error {
+	p.rejections.Inc()
+	return fmt.Errorf("%w: other requests hold the part of the pool %s that one of this size may use; retry, or send smaller requests",
+		memory.ErrBusy, p.name)
+}
+
+// enqueue adds r behind the requests that first waited before it did.
+func (p *Pool) enqueue(r *receiver) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if r.lease.ticket == 0 {
+		p.tickets++
+		r.lease.ticket = p.tickets
+	}
+	at := len(p.receivers)
+	for at > 0 && p.receivers[at-1].lease.ticket > r.lease.ticket {
+		at--
+	}
+	p.receivers = slices.Insert(p.receivers, at, r)
+	adjust(p.receiving, r.lease.principal, 1)
+	p.admitReceivers()
+}
+
+// dequeue ends the wait of r, and reports whether it was admitted.
+func (p *Pool) dequeue(r *receiver) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	at := slices.Index(p.receivers, r)
+	if at < 0 {
+		return true
+	}
+	p.receivers = slices.Delete(p.receivers, at, at+1)
+	adjust(p.receiving, r.lease.principal, -1)
+	p.admitReceivers() // the next one may need less
+	return false
+}
+
+// admitReceivers wakes the waiting requests that now fit. The caller holds mu, as for the methods below.
+func (p *Pool) admitReceivers() {
+	if len(p.receivers) == 0 {
+		return
+	}
+	isBehind := map[string]bool{} // by principal: an earlier request still waits
+	p.receivers = slices.DeleteFunc(p.receivers, func(r *receiver) bool {
+		principal := r.lease.principal
+		if !p.admitReceiver(&r.lease, r.need, !isBehind[principal]) {
+			isBehind[principal] = true
+			return false
+		}
+		adjust(p.receiving, principal, -1)
+		close(r.admitted)
+		return true
+	})
+}
+
+// admitReceiver grows l if the rules allow it. isFirst means that no earlier request of its
+// principal waits.
+func (p *Pool) admitReceiver(l *Lease, need Need, isFirst bool) bool {
+	if l.isWhole {
+		return p.takeExcess(l, need.Now)
+	}
+	if need.Now < need.Most && p.takeStep(l, need) {
+		return true
+	}
+	return p.takeWhole(l, max(need.Now, need.Most), isFirst)
+}
+
+func (p *Pool) takeStep(l *Lease, need Need) bool {
+	if need.Declared > p.limit/2 {
+		return false // a few parts of such requests would keep each other from completing
+	}
+	ceiling := p.ceilingsFor(max(need.Now, need.Declared))
+	more := need.Now - l.held
+	morePartial := need.Now - l.partial
+	fitsPool := Allows(ceiling.used, p.used, p.held[l.principal], more)
+	fitsPartial := Allows(ceiling.partial, p.partialUsed, p.partial[l.principal], morePartial)
+	if !fitsPool || !fitsPartial {
+		return false
+	}
+	p.setLease(l, need.Now, need.Now)
+	return true
+}
+
+func (p *Pool) takeWhole(l *Lease, size int64, isFirst bool) bool {
+	ceiling := p.ceilingsFor(size)
+	if ceiling.isLarge {
+		if !isFirst {
+			return false
+		}
+		// Partial leases may be waiting too, so their memory is not worth waiting for.
+		available := ceiling.used - (p.partialUsed - l.partial)
+		size = max(l.held, min(size, available))
+	}
+	if size > p.limit/2 {
+		ceiling.used += p.limit / 8 // or it would have to wait for an empty pool
+	}
+	more := size - l.held
+	held := p.held[l.principal]
+	fits := Allows(ceiling.used, p.used, held, more)
+	fitsAsOnlyRequest := held == l.held && p.used+more <= p.limit
+	if !fits && !fitsAsOnlyRequest {
+		return false
+	}
+	p.setLease(l, size, 0)
+	l.isWhole = true
+	return true
+}
+
+// takeExcess grows a lease beyond its whole reservation, by the pool's ordinary rule.
+func (p *Pool) takeExcess(l *Lease, size int64) bool {
+	size = max(l.held, min(size, p.limit))
+	if !Allows(p.limit, p.used, p.held[l.principal], size-l.held) {
+		return false
+	}
+	p.setLease(l, size, 0)
+	return true
+}
+
+// setLease sets what l holds, and how much of that counts as partial. It wakes nobody.
+func (p *Pool) setLease(l *Lease, held, partial int64) {
+	p.used += held - l.held
+	adjust(p.held, l.principal, held-l.held)
+	p.partialUsed += partial - l.partial
+	adjust(p.partial, l.principal, partial-l.partial)
+	l.held = held
+	l.partial = partial
+}
+
+// adjust adds n to a principal's count, and keeps no entry for 0.
+func adjust(counts map[string]int64, principal string, n int64) {
+	if n == 0 {
+		return
+	}
+	counts[principal] += n
+	if counts[principal] == 0 {
+		delete(counts, principal)
+	}
+}

@@ -1,0 +1,145 @@
+package fair
+
+import (
+	"errors"
+	"math/rand/v2"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/memory"
+)
+
+const (
+	testLimit   = 64 << 20
+	testLargest = 16 << 20
+)
+
+// upload receives size bytes in doubling steps, at a rate in bytes per second.
+func upload(t *testing.T, l *Lease, size, rate int64, isDeclared bool) error {
+	need := Need{Most: testLargest}
+	if isDeclared {
+		need = Whole(size)
+	}
+	for received := int64(0); received < size; received = need.Now {
+		need.Now = min(max(2*received, smallRequest), need.Most)
+		if err := l.Receive(t.Context(), need, 24*time.Hour); err != nil {
+			return err
+		}
+		time.Sleep(time.Duration(min(need.Now, size)-received) * time.Second / time.Duration(rate))
+	}
+	return nil
+}
+
+func requireEmpty(t *testing.T, p *Pool) {
+	t.Helper()
+	entries := len(p.held) + len(p.partial) + len(p.receiving) + len(p.receivers)
+	if p.used != 0 || p.partialUsed != 0 || entries != 0 {
+		t.Errorf("at rest: used %d, partial %d, %d entries", p.used, p.partialUsed, entries)
+	}
+}
+
+func TestSlowUploadsCompleteAndLeaveRoom(t *testing.T) {
+	for seed := range uint64(12) {
+		synctest.Test(t, func(t *testing.T) {
+			random := rand.New(rand.NewPCG(seed, 0))
+			principals := []string{"a", "b", "c"}[:1+seed%3]
+			p := NewPool("test", testLimit)
+			var uploads sync.WaitGroup
+			for range 60 {
+				l := p.Lease(principals[random.IntN(len(principals))])
+				size := 3<<20 + random.Int64N(testLargest-3<<20)
+				isDeclared := seed < 6 || random.IntN(2) == 0
+				uploads.Go(func() {
+					defer l.Release()
+					if err := upload(t, &l, size, 250_000, isDeclared); err != nil {
+						t.Errorf("seed %d: %v", seed, err)
+					}
+				})
+			}
+			for synctest.Wait(); p.Used() > 0; synctest.Wait() {
+				for _, need := range []Need{Whole(100), Whole(smallRequest), {Now: smallRequest, Most: testLargest}} {
+					l := p.Lease("light")
+					if len(principals) == 1 {
+						l = p.Lease("a")
+					}
+					if !l.TryReceive(need) {
+						t.Errorf("seed %d: no room for %+v while %d bytes are used", seed, need, p.Used())
+					}
+					l.Release()
+				}
+				time.Sleep(5 * time.Second)
+			}
+			uploads.Wait()
+			requireEmpty(t, p)
+		})
+	}
+}
+
+func TestDeclaredLengthHoldsLittle(t *testing.T) {
+	p := NewPool("test", testLimit)
+	for range 50 {
+		stalled := p.Lease("a")
+		if !stalled.TryReceive(Need{Now: smallRequest, Declared: testLargest, Most: testLargest}) {
+			t.Fatal("a first step did not fit")
+		}
+	}
+	if l := p.Lease("a"); !l.TryReceive(Whole(testLargest)) {
+		t.Errorf("no room for a large request while %d bytes are used", p.Used())
+	}
+}
+
+func TestLargeRequestsWaitInOrder(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("test", testLimit)
+		holder := p.Lease("a")
+		holder.TryReceive(Whole(40 << 20))
+		results := make(chan error)
+		for _, size := range []int64{16 << 20, 4 << 20} { // the second would fit
+			go func() {
+				l := p.Lease("a")
+				err := l.Receive(t.Context(), Whole(size), time.Minute)
+				l.Release()
+				results <- err
+			}()
+			time.Sleep(time.Second)
+		}
+		if !holder.Blocks() {
+			t.Error("the holder is not reported to be in the way")
+		}
+		for principal, size := range map[string]int64{"a": 1 << 20, "b": 16 << 20} {
+			l := p.Lease(principal)
+			if !l.TryReceive(Whole(size)) {
+				t.Errorf("%d bytes of %s had to wait", size, principal)
+			}
+			l.Release()
+		}
+		began := time.Now()
+		first, second := <-results, <-results
+		oneFailed := errors.Is(errors.Join(first, second), memory.ErrBusy) && (first == nil || second == nil)
+		if waited := time.Since(began); !oneFailed || waited != 58*time.Second {
+			t.Errorf("after %s: %v and %v; want the second admitted when the first gives up", waited, first, second)
+		}
+		holder.Release()
+		requireEmpty(t, p)
+	})
+}
+
+func TestRequestsAsLargeAsThePoolTakeTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("test", testLargest)
+		var uploads sync.WaitGroup
+		for range 8 {
+			uploads.Go(func() {
+				l := p.Lease("a")
+				defer l.Release()
+				if err := upload(t, &l, testLargest, 1<<20, true); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		uploads.Wait()
+		requireEmpty(t, p)
+	})
+}

@@ -1,0 +1,149 @@
+package httpd
+
+import (
+	"context"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+)
+
+const (
+	// uploadWait is how long a body waits for memory. It is less than the minute after which proxies
+	// usually give up.
+	uploadWait = 45 * time.Second
+	// While others wait for memory, a body that holds some must deliver stallBytes in every stallTimeout.
+	stallBytes   = 64 << 10
+	stallTimeout = 10 * time.Second
+
+	// The rest of a rejected body is discarded up to maxDiscardBytes, and until its sender pauses for
+	// discardPause.
+	maxDiscardBytes = 128 << 20
+	discardPause    = 5 * time.Second
+)
+
+// Sender is the connection or stream over which a body arrives.
+type Sender interface {
+	// Pause calls wait, whose duration does not count against the body's deadline. The context ends
+	// at shutdown, and has already ended if this sender must not wait.
+	Pause(wait func(context.Context) error) error
+	// Interrupt makes the current read and later ones time out. It is called from another goroutine.
+	Interrupt()
+}
+
+// Upload reads a request body and charges its memory to a pool, by the rules of fair.Lease.Receive.
+// The zero Upload charges nothing.
+type Upload struct {
+	Lease fair.Lease
+
+	src     io.Reader
+	sender  Sender // nil outside a Server; such a body never waits
+	need    fair.Need
+	watch   *stallWatch // nil unless the body is being read and holds memory
+	pending int         // bytes read since the watch was last renewed
+}
+
+// Start begins to read src. declared and most are as in fair.Need. The caller must call Finish.
+func (u *Upload) Start(src io.Reader, sender Sender, declared, most int64) {
+	u.src = src
+	u.sender = sender
+	u.need = fair.Need{Declared: declared, Most: most}
+}
+
+// TryReserve is Reserve without waiting. It reports whether the memory was reserved.
+func (u *Upload) TryReserve(total int64) bool {
+	u.need.Now = total
+	return u.Lease.TryReceive(u.need)
+}
+
+// Reserve raises the body's memory to total, and waits for it if necessary. Its error is
+// topology.ErrBusy.
+func (u *Upload) Reserve(total int64) error {
+	if u.TryReserve(total) {
+		return nil
+	}
+	if u.sender == nil {
+		return u.Lease.Receive(context.Background(), u.need, 0)
+	}
+	u.Arrived() // the wait is no stall of the sender's
+	return u.sender.Pause(func(ctx context.Context) error { return u.Lease.Receive(ctx, u.need, uploadWait) })
+}
+
+// Read implements io.Reader.
+func (u *Upload) Read(p []byte) (int, error) {
+	switch {
+	case u.sender == nil, u.Lease.Held() == 0:
+	case u.watch == nil:
+		u.watch = watchStall(u.Lease, u.sender)
+		u.pending = 0
+	case u.pending >= stallBytes:
+		u.watch.timer.Reset(stallTimeout)
+		u.pending = 0
+	}
+	n, err := u.src.Read(p)
+	u.pending += n
+	return n, err
+}
+
+// Arrived ends the demand for progress until the next Read.
+func (u *Upload) Arrived() {
+	if u.watch != nil {
+		u.watch.stop()
+		u.watch = nil
+	}
+}
+
+// Finish ends the upload, and keeps at most the given part of its memory in Lease.
+func (u *Upload) Finish(keep int64) {
+	u.Arrived()
+	u.Lease.Resize(min(keep, u.Lease.Held()))
+}
+
+// stallWatch interrupts a sender that has stalled while others wait for its memory.
+type stallWatch struct {
+	mu      sync.Mutex
+	timer   *time.Timer
+	stopped bool // under mu; the sender may then serve another request
+}
+
+func watchStall(lease fair.Lease, sender Sender) *stallWatch {
+	w := new(stallWatch)
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.timer = time.AfterFunc(stallTimeout, func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		switch {
+		case w.stopped:
+		case lease.Blocks():
+			sender.Interrupt()
+		default:
+			w.timer.Reset(time.Second)
+		}
+	})
+	return w
+}
+
+func (w *stallWatch) stop() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stopped = true
+	w.timer.Stop()
+}
+
+// DiscardRejected reads the rest of a body after its error response was sent, for at most timeout.
+// Many senders read the response only once they have written the whole body. Closing the connection
+// earlier would reset it, and they would see a broken pipe instead of the status.
+func DiscardRejected(body io.Reader, setReadDeadline func(time.Time) error, timeout time.Duration) {
+	end := time.Now().Add(timeout)
+	buf := make([]byte, 16<<10)
+	for left := maxDiscardBytes; left > 0; {
+		_ = setReadDeadline(time.Now().Add(min(discardPause, time.Until(end))))
+		n, err := body.Read(buf)
+		if err != nil {
+			return
+		}
+		left -= n
+	}
+}

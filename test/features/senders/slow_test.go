@@ -1,0 +1,267 @@
+package senders
+
+import (
+	"bufio"
+	"compress/gzip"
+	"context"
+	"encoding/base64"
+	"encoding/binary"
+	"fmt"
+	"hash/crc32"
+	"io"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+// The sizes are a sixteenth of the defaults, and of a shipper's batch of 9 MB.
+const (
+	budgetFlag  = "--memory-budget=4MiB"
+	requestFlag = "--max-request-bytes=1MiB"
+	recordFlag  = "--max-record-bytes=900KiB"
+	largeBytes  = 560_000
+	smallBytes  = 10_000
+	slowRate    = 32 << 10 // bytes per second
+)
+
+type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+
+// A sendFunc makes one attempt to store text. It returns false for a status that asks for a retry, and
+// an error if it could not read one.
+type sendFunc func(c *nodetest.Cluster, dial dialFunc, text string) (isStored bool, _ error)
+
+type slowConn struct{ net.Conn }
+
+func (c slowConn) Write(b []byte) (written int, _ error) {
+	for piece := range slices.Chunk(b, slowRate) {
+		n, err := c.Conn.Write(piece)
+		written += n
+		if err != nil {
+			return written, err
+		}
+		time.Sleep(time.Duration(n) * time.Second / slowRate)
+	}
+	return written, nil
+}
+
+// httpSender describes a POST request.
+type httpSender struct {
+	path      string
+	header    http.Header
+	encode    func(text string) string // nil sends the text
+	isChunked bool
+	isHTTP2   bool
+}
+
+func (s httpSender) send(c *nodetest.Cluster, dial dialFunc, text string) (bool, error) {
+	if s.encode != nil {
+		text = s.encode(text)
+	}
+	request, err := http.NewRequest(http.MethodPost, c.URL(0)+s.path, strings.NewReader(text))
+	if err != nil {
+		return false, err
+	}
+	if s.header != nil {
+		request.Header = s.header.Clone()
+	}
+	if s.isChunked {
+		request.ContentLength = -1
+	}
+	transport := &http.Transport{DialContext: dial, Protocols: new(http.Protocols)}
+	transport.Protocols.SetHTTP1(!s.isHTTP2)
+	transport.Protocols.SetUnencryptedHTTP2(s.isHTTP2)
+	defer transport.CloseIdleConnections()
+	response, err := transport.RoundTrip(request)
+	if err != nil {
+		return false, err
+	}
+	defer response.Body.Close()
+	body, err := io.ReadAll(response.Body)
+	switch {
+	case response.StatusCode == http.StatusOK:
+		return true, err
+	case response.StatusCode == http.StatusTooManyRequests, response.StatusCode == http.StatusServiceUnavailable:
+		return false, err
+	default:
+		return false, fmt.Errorf("status %d: %.200s", response.StatusCode, body)
+	}
+}
+
+func compress(text string) string {
+	var b strings.Builder
+	z, _ := gzip.NewWriterLevel(&b, gzip.NoCompression)
+	_, _ = io.WriteString(z, text)
+	_ = z.Close()
+	return b.String()
+}
+
+// padded returns an encoder whose JSON is as long as the text, but whose content is small.
+func padded(json string) func(string) string {
+	return func(text string) string { return json + strings.Repeat(" ", len(text)) }
+}
+
+func sendKafka(c *nodetest.Cluster, dial dialFunc, text string) (bool, error) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(c.Broker(0).KafkaAddr), kgo.Dialer(dial), kgo.DisableIdempotentWrite(),
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerLinger(0), kgo.RequestTimeoutOverhead(time.Minute))
+	if err != nil {
+		return false, err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
+	defer cancel()
+	err = client.ProduceSync(ctx, &kgo.Record{Topic: "logs", Value: []byte(text)}).FirstErr() // it retries by itself
+	return err == nil, err
+}
+
+// sendBinary speaks the protocol of docs/internals/wire.md, section 4.
+func sendBinary(c *nodetest.Cluster, dial dialFunc, text string) (bool, error) {
+	const headerBytes, opStartup, opProduce, opProduced = 13, 1, 4, 5
+	nc, err := dial(context.Background(), "tcp", c.Broker(0).BinaryAddr)
+	if err != nil {
+		return false, err
+	}
+	defer nc.Close()
+	exchange := func(op byte, body []byte) (responseOp byte, _ error) {
+		frame := binary.BigEndian.AppendUint32([]byte{1, 0, 0, 1, op}, uint32(len(body)))
+		frame = binary.BigEndian.AppendUint32(frame, crc32.ChecksumIEEE(frame))
+		if _, err := nc.Write(append(frame, body...)); err != nil {
+			return 0, err
+		}
+		var header [headerBytes]byte
+		_, err := io.ReadFull(nc, header[:])
+		return header[4], err
+	}
+	if _, err := exchange(opStartup, nil); err != nil {
+		return false, err
+	}
+	body := binary.BigEndian.AppendUint32([]byte("\x00\x04logs"), uint32(len(text)))
+	op, err := exchange(opProduce, append(body, text...))
+	return op == opProduced, err
+}
+
+func randomText(n int) string {
+	b := make([]byte, n/4*3)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(b)
+	return base64.StdEncoding.EncodeToString(b)
+}
+
+func startBroker(t *testing.T) *nodetest.Cluster {
+	c := nodetest.StartCluster(t, 1, budgetFlag, requestFlag, recordFlag)
+	c.Broker(0).Create("logs", 1)
+	return c
+}
+
+func TestSlowUploadsLeaveRoomAndComplete(t *testing.T) {
+	const messages = "/v1/topic/logs/messages"
+	sqsHeader := http.Header{"X-Amz-Target": {"AmazonSQS.ListQueues"}, "Content-Type": {"application/x-amz-json-1.0"}}
+	for _, port := range []struct {
+		name    string
+		uploads int // more than fit into the pool
+		send    sendFunc
+	}{
+		{"fast path", 12, httpSender{path: messages}.send},
+		{"chunked", 12, httpSender{path: messages, isChunked: true}.send},
+		{"HTTP2", 12, httpSender{path: messages, isHTTP2: true}.send},
+		{"gzip", 12, httpSender{path: messages, encode: compress, header: http.Header{"Content-Encoding": {"gzip"}}}.send},
+		{"writes", 12, httpSender{path: "/v1/topic/logs/writes", encode: padded(`[{"record":{"value":1}}]`)}.send},
+		{"transactions", 12, httpSender{path: "/v1/transactions", encode: padded(`{"topic":"logs","value":1}`)}.send},
+		{"SQS", 24, httpSender{path: "/", header: sqsHeader, encode: padded(`{}`)}.send},
+		{"registry", 24, httpSender{path: "/registry/subjects/s/versions", encode: padded(`{"schema":"\"int\""}`)}.send},
+		{"Kafka", 12, sendKafka},
+		{"binary", 12, sendBinary},
+	} {
+		t.Run(port.name, func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T) { testSlowUploads(t, port.uploads, port.send) })
+		})
+	}
+}
+
+func testSlowUploads(t *testing.T, uploads int, send sendFunc) {
+	c := startBroker(t)
+	large, small := randomText(largeBytes), randomText(smallBytes)
+	dialSlowly := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		nc, err := c.Dial(ctx, network, addr)
+		return slowConn{nc}, err
+	}
+	end := time.Now().Add(15 * time.Minute)
+	var senders sync.WaitGroup
+	for range uploads {
+		senders.Go(func() {
+			for time.Now().Before(end) {
+				isStored, err := send(c, dialSlowly, large)
+				if err != nil {
+					t.Errorf("a large request: %v", err)
+				}
+				if isStored || err != nil {
+					return
+				}
+				time.Sleep(time.Second)
+			}
+			t.Error("a large request never succeeded")
+		})
+	}
+	done := make(chan struct{})
+	go func() {
+		senders.Wait()
+		close(done)
+	}()
+	for {
+		began := time.Now()
+		isStored, err := send(c, c.Dial, small)
+		if waited := time.Since(began); !isStored || waited > 500*time.Millisecond {
+			t.Errorf("a small request: stored %v after %s: %v", isStored, waited, err)
+			<-done
+		}
+		select {
+		case <-done:
+			return
+		case <-time.After(2 * time.Second):
+		}
+	}
+}
+
+func TestStalledUploadYieldsOnlyToOthers(t *testing.T) {
+	for name, fields := range map[string]string{"fast path": "", "net/http": "Traceparent: p\r\n"} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T) {
+				c := startBroker(t)
+				large := randomText(largeBytes)
+				request := fmt.Sprintf("POST /v1/topic/logs/messages HTTP/1.1\r\nHost: b\r\n%sContent-Length: %d\r\n\r\n%s", fields, len(large), large)
+				statuses := make(chan int, 5)
+				for range cap(statuses) {
+					nc, err := c.Dial(t.Context(), "tcp", c.Broker(0).ClientAddr)
+					if err != nil {
+						t.Fatal(err)
+					}
+					defer nc.Close()
+					_, _ = io.WriteString(nc, request[:len(request)-1])
+					go func() {
+						if response, err := http.ReadResponse(bufio.NewReader(nc), nil); err == nil {
+							statuses <- response.StatusCode
+						}
+					}()
+				}
+				time.Sleep(time.Minute)
+				if len(statuses) > 0 {
+					t.Fatalf("a stalled upload got %d although nobody waited", <-statuses)
+				}
+				began := time.Now()
+				c.API(t).Want(http.StatusOK, "POST /v1/topic/logs/messages", large)
+				if waited := time.Since(began); waited > 2*time.Second {
+					t.Errorf("a complete request waited for %s", waited)
+				}
+				if status := <-statuses; status != http.StatusRequestTimeout {
+					t.Errorf("a stalled upload got %d", status)
+				}
+			})
+		})
+	}
+}
