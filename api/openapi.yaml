@@ -167,9 +167,17 @@ paths:
         - name: split
           in: query
           description: >-
-            `lines` stores one record per non-blank line of any text, `array` one per element of a JSON array, and
-            `none` the exact bytes of the body as one record. Not allowed with the vnd media types.
-          schema: { type: string, enum: [lines, array, none] }
+            `lines` stores one record per non-blank line of any text, `array` one per element of a JSON array,
+            `json` one per value of concatenated JSON, and `none` the exact bytes of the body as one record. Not allowed
+            with the vnd.skein and vnd.polar media types.
+          schema: { type: string, enum: [lines, array, json, none] }
+        - name: keyField
+          in: query
+          description: >-
+            The field of each JSON value that becomes its key, unless the record has its own. A dot leads into a nested
+            object or is part of a name. A record without a string, number or boolean there gets `partitionKey`, or else
+            no key and a warning.
+          schema: { type: string, minLength: 1 }
         - $ref: "#/components/parameters/Schema"
         - $ref: "#/components/parameters/KeySchema"
         - $ref: "#/components/parameters/ProtoMessage"
@@ -220,6 +228,8 @@ paths:
             request. Aliases include application/ndjson, application/jsonl and application/jsonlines.
           - `application/vnd.skein.records+json`: RecordInput objects, arrays of them, or poll and read responses,
             separated by any white space.
+          - `application/vnd.kafka.json.v2+json`, `application/vnd.kafka.binary.v2+json` and their v1: the `records` of a
+            Confluent REST Proxy request, each with a `key` and a `value` as JSON or in base64.
           - `application/cloudevents-batch+json`: a JSON array of structured CloudEvents.
           - `application/vnd.skein.recordbatch`: 1 to 64 concatenated record batches (magic 2) for each partition in
             the query. They are validated and stored without re-encoding. Batches with a producer ID (1 to 2^61-1),
@@ -5605,6 +5615,16 @@ components:
           allOf:
             - $ref: "#/components/schemas/TopicConfig"
             - required: [retentionMs, retentionBytes, maxRecordBytes, segmentBytes, segmentMs]
+        produceWarning:
+          description: >-
+            The latest warning of the past hour about a request that was probably not stored as its sender meant, such
+            as a batch that became one record. Present only when describing a single topic.
+          type: object
+          required: [text, time, broker]
+          properties:
+            text: { type: string }
+            time: { $ref: "#/components/schemas/Time" }
+            broker: { type: integer, description: The broker that received the request and logged its sender. }
         recordsToDelete:
           type: integer
           format: int64

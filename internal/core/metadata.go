@@ -34,6 +34,16 @@ type TopicInfo struct {
 	// RecordsToDelete is set by ValidateUpdateTopic if all leaders responded. It counts the offsets
 	// that are outside the retention limits in EffectiveConfig.
 	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
+
+	// ProduceWarning is set by DescribeTopic if a broker has reported one recently.
+	ProduceWarning *ProduceWarning `json:"produceWarning,omitempty"`
+}
+
+// ProduceWarning says that a request was stored, but probably not as its sender meant.
+type ProduceWarning struct {
+	Text   string           `json:"text"`
+	Time   time.Time        `json:"time"`
+	Broker topology.Ordinal `json:"broker"` // which received the request, and logged its sender
 }
 
 // RecordsIn returns the number of records in one of t.Logs, including those that compaction has removed.

@@ -11,6 +11,7 @@ func (n *node) makeCore() (err error) {
 		return err
 	}
 	n.handleCalls(n.admin.Calls())
+	n.makeProduceWarnings()
 	n.makeDeadLetters(queues.NewRetrier(n.queues))
 	jobs := queues.NewJobs(n.queues, queues.JobsConfig{
 		Letters:    n.deadLetters,
@@ -25,7 +26,7 @@ func (n *node) makeCore() (err error) {
 		Fetcher: n.reads, Streams: n.consumers.Streamer, Blocked: n.consumers.Coordinator,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups, ShareGroups: n.shareGroups,
-		Metadata: currentMetadata{n.admin, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.groupsAndQueues(), n}, ClusterAdmin: n.admin,
+		Metadata: currentMetadata{warnedMetadata{n.admin, n.produceWarnings}, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.groupsAndQueues(), n}, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts, Transactions: n.transactions, Queues: n.queues, QueueLeases: n.queues.Leader,
 	}
 	if n.cfg.Auth.Enabled() {

@@ -46,7 +46,7 @@ func (n *node) openListeners() (err error) {
 	n.listeners.proxies = httpd.NewProxies(n.cfg.ProxyProtocol.From, n.listeners.pools.http.Pending, n.files.clients, n.log, n.registry)
 	n.listeners.produceAPI = producehttp.NewHandler(producehttp.Config{
 		Appender: n.core.Appender, Budget: n.coalescer.Budget(), Bodies: n.listeners.pools.produceBodies, BudgetWait: time.Second,
-		Schemas: n.schemas.Cache(), Authorizer: n.authorizer(),
+		Schemas: n.schemas.Cache(), Authorizer: n.authorizer(), Warnings: n.produceWarnings,
 		MaxRequestBytes: int64(n.cfg.MaxRequestBytes), Registerer: n.registry,
 	})
 	n.listeners.fast, err = producehttp.NewFastPath(producehttp.FastConfig{

@@ -78,6 +78,8 @@ type node struct {
 	readClock call.Call[call.None, ageclock.Reading]
 	reserveFS vfs.FS // Config.ReserveFS
 
+	produceWarnings *admin.ProduceWarnings
+
 	dirLock    *localdb.DirLock // owned by Run
 	db         *localdb.DB
 	store      *data.Store

@@ -130,6 +130,9 @@ func (a commands) describeTopic(topic core.TopicInfo) error {
 		rows = append(rows, [2]string{"Creator", topic.Creator})
 	}
 	rows = append(rows, configRows(topic)...)
+	if w := topic.ProduceWarning; w != nil {
+		rows = append(rows, [2]string{"Produce warning", fmt.Sprintf("%s (broker %d, %s)", w.Text, w.Broker, command.FormatTime(w.Time))})
+	}
 	fmt.Fprint(out, command.Fields(rows...))
 	t := command.NewTable(">PARTITION", ">LEADER", ">GENERATION", ">START", ">END", ">RECORDS", ">SIZE", ">SEGMENTS")
 	for _, l := range topic.Logs {

@@ -76,6 +76,7 @@ func showRecords(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	showProduceWarning(r, r.ProduceWarning(s.topic.ID))
 	q, err := readQuery(r)
 	if err != nil {
 		return recordsView{}, err

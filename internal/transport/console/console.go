@@ -54,6 +54,8 @@ type Config struct {
 	Connections     func(context.Context) []call.Result[httpd.Connections]
 	TopicUsage      func(context.Context) []call.Part[map[uuid.UUID]topology.TopicUsage]
 	DeadLetterTopic func(group string) (_ string, known bool)
+	// ProduceWarning returns a topic's recent warning, or nil. It checks no permissions.
+	ProduceWarning func(topic uuid.UUID) *core.ProduceWarning
 	// Subscription returns what a native consumer reads. Its polls name only its id.
 	Subscription func(principal, id string) (group string, topics []string)
 	// TopicDefaults returns the partition count and the effective settings of a new topic.

@@ -103,11 +103,19 @@ func showTopics(r *request) (any, error) {
 	}{searched(r, rows, func(t *usageRow) []string { return []string{t.Name} }), groupsErr}, nil
 }
 
+// showProduceWarning puts a topic's warning, which may be nil, above the page.
+func showProduceWarning(r *request, w *core.ProduceWarning) {
+	if w != nil {
+		r.warn(fmt.Sprintf("Broker %d warned a producer at %s UTC: %s.", w.Broker, formatTime(w.Time.UnixMilli()), w.Text))
+	}
+}
+
 func showPartitions(r *request) (any, error) {
 	t, err := describeTopic(r, r.Get("topic"))
 	if err != nil {
 		return nil, err
 	}
+	showProduceWarning(r, t.ProduceWarning)
 	rows := make([]partitionRow, len(t.Logs))
 	for i, p := range t.Logs {
 		rows[i] = partitionRow{p, t.RecordsIn(p)}

@@ -1,7 +1,6 @@
 package producehttp
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strings"
@@ -31,6 +30,7 @@ const (
 	splitNone  = "none"
 	splitLines = "lines"
 	splitArray = "array"
+	splitJSON  = "json"
 )
 
 // setContentType decides how the body holds records. It must follow readQuery.
@@ -51,10 +51,16 @@ func (r *request) setContentType(contentType string) error {
 		r.kind = bodyEvent
 	case typeEvents:
 		r.kind = bodyEvents
+	case typeProxyJSON, "application/vnd.kafka.json.v1+json":
+		r.kind = bodyProxyJSON
+	case typeProxyBinary, "application/vnd.kafka.binary.v1+json":
+		r.kind = bodyProxyBinary
 	}
 	switch {
 	case r.BatchPartitions != nil && r.kind != bodyBatches:
 		return core.Invalid("batchPartitions: requires Content-Type %s", typeBatches)
+	case r.keyField != "" && r.kind == bodyBatches:
+		return core.Invalid("%s: not allowed with %s, which is stored as it is", keyFieldParam, typeBatches)
 	case r.split == "" && r.kind == bodyOpaque:
 		r.checkOpaqueType()
 	case r.split == "":
@@ -66,18 +72,10 @@ func (r *request) setContentType(contentType string) error {
 		r.kind = bodyArray
 	case r.split == splitLines && r.kind != bodyLines:
 		r.kind = bodyTextLines
+	case r.split == splitJSON:
+		r.kind = bodyValues
 	}
 	return nil
-}
-
-// checkOpaqueType warns about a media type that the client probably expects the broker to parse.
-func (r *request) checkOpaqueType() {
-	switch {
-	case strings.HasPrefix(r.media, "multipart/"):
-		r.warn("the multipart body is one record, including its MIME boundaries; use curl --data-binary @FILE instead of -F, or split=none to silence this warning")
-	case strings.HasPrefix(r.media, "application/vnd.skein"), strings.HasPrefix(r.media, "application/vnd.polar."), strings.HasPrefix(r.media, "application/vnd.kafka."):
-		r.warn(fmt.Sprintf("unknown Content-Type %.60q, so the body is one record; did you mean %s?", r.media, typeRecords))
-	}
 }
 
 // checkCompressed handles a body that is compressed without a Content-Encoding. It cannot be split,
@@ -85,10 +83,10 @@ func (r *request) checkOpaqueType() {
 func (r *request) checkCompressed() error {
 	text := fmt.Sprintf("the body is compressed; add Content-Encoding: %s, or split=none to store it as it is", units.Compression(r.body))
 	switch {
-	case r.kind == bodyTextLines, r.kind == bodyArray:
+	case r.kind == bodyTextLines, r.kind == bodyArray, r.kind == bodyValues:
 		return core.Invalid("request: %s", text)
 	case r.media == "", r.media == typeForm, strings.Contains(r.media, "json"), strings.HasPrefix(r.media, "text/"):
-		r.warn(text) // accompanies the parse error of a JSON batch
+		r.warnOperator(text) // accompanies the parse error of a JSON batch
 	}
 	return nil
 }
@@ -109,27 +107,17 @@ func (p *Handler) decodeText(req *request) error {
 		return err
 	}
 	req.body = text
-	if req.kind != bodyRecords && !utf8.Valid(text) {
+	if req.kind != bodyRecords && !req.kind.isProxy() && !utf8.Valid(text) {
 		req.warn(`the body is not UTF-8, so JSON consumers get base64; for Latin-1 add "; charset=iso-8859-1" to Content-Type`)
 	}
-	if req.kind == bodyLines && isObjectArray(text) && !isMultiline(text) {
-		req.warn(warningArray)
-	}
+	req.checkSplit()
 	return nil
 }
-
-const (
-	warningArray  = "the JSON array is one record; add split=array for one record per element, or split=none to silence this warning"
-	warningLines  = "the body has several lines but is one record; add split=lines for one record per line, or split=none to silence this warning"
-	warningJoined = "several JSON values are one record; send one per line as " + typeLines + hintDataBinary
-
-	hintDataBinary = " (curl -d @FILE removes line breaks: use --data-binary @FILE)"
-)
 
 // decodeSingle is decodeText for a body that is one record. Clients label arbitrary bytes as JSON,
 // so the converted text is used only if it is valid JSON.
 func (p *Handler) decodeSingle(req *request) error {
-	if req.media == typeJSON || strings.HasSuffix(req.media, "+json") {
+	if req.isLabeledJSON() {
 		text, err := p.toUTF8(req)
 		if errors.Is(err, topology.ErrBusy) {
 			return err
@@ -137,17 +125,8 @@ func (p *Handler) decodeSingle(req *request) error {
 		if err == nil && len(text) > 0 && &text[0] != &req.body[0] && recordjson.Check(text) == nil {
 			req.body = text
 		}
-	} else if req.media != "" && req.media != typeForm && req.media != "text/plain" {
-		return nil
 	}
-	switch b := req.body; {
-	case isMultiline(b) && utf8.Valid(b) && recordjson.Check(b) != nil:
-		req.warn(warningLines)
-	case isObjectArray(b):
-		req.warn(warningArray)
-	case req.media == typeForm && bytes.Contains(b, []byte("}{")) && errors.Is(recordjson.Check(b), recordjson.ErrSeveralValues):
-		req.warn(warningJoined)
-	}
+	req.checkSingle()
 	return nil
 }
 
@@ -161,11 +140,4 @@ func (p *Handler) toUTF8(req *request) ([]byte, error) {
 	var text memory.Buffer
 	err := p.readInto(&text, src, -1, 0, func(more int64) error { return p.reserve(req, more) })
 	return text.Bytes, httpd.BodyError(err, p.cfg.MaxRequestBytes)
-}
-
-func isMultiline(b []byte) bool { return bytes.IndexByte(bytes.TrimSpace(b), '\n') >= 0 }
-
-func isObjectArray(b []byte) bool {
-	rest, ok := bytes.CutPrefix(b, []byte("["))
-	return ok && bytes.HasPrefix(bytes.TrimSpace(rest), []byte("{"))
 }

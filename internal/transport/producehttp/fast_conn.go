@@ -231,6 +231,7 @@ func (c *fastConn) serveRequest() bool {
 		err = c.p.produce(c.l.f.ctx, c.caller, req)
 	}
 	c.p.finish(req, err)
+	c.p.reportWarning(c.caller, req, err)
 	keep = keep && !h.close && !c.l.f.isDraining()
 	keep = c.respond(req, err, keep) && keep
 	c.lineBreaks = maxLineBreaks

@@ -23,8 +23,14 @@ type Config struct {
 	BudgetWait      time.Duration         // how long a request with its share of Bodies waits for Budget
 	Schemas         Schemas               // nil rejects requests that name a schema
 	Authorizer      core.Authorizer       // checks a transaction's topic before its schema is read; nil permits all
+	Warnings        Warnings              // may be nil
 	MaxRequestBytes int64                 // largest body, both as sent and decompressed; default 16 MiB
 	Registerer      prometheus.Registerer // nil disables metrics
+}
+
+// Warnings shows operators that a topic gets requests which are probably not stored as they were meant.
+type Warnings interface {
+	Report(topic, principal, text string)
 }
 
 // Handler serves produce requests.
@@ -88,7 +94,15 @@ func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
 		err = p.produce(hr.Context(), caller, req)
 	}
 	p.finish(req, err)
+	p.reportWarning(caller, req, err)
 	respond(w, req, err)
+}
+
+// reportWarning passes on the warning for operators, if the request has one and was stored.
+func (p *Handler) reportWarning(c core.Caller, req *request, err error) {
+	if err == nil && req.operatorWarning != "" && p.cfg.Warnings != nil {
+		p.cfg.Warnings.Report(req.Topic, c.Principal, req.operatorWarning)
+	}
 }
 
 // prepare completes the core.AppendRequest of a request whose body has been read.
@@ -96,7 +110,8 @@ func (p *Handler) prepare(req *request) error {
 	if err := p.decodeText(req); err != nil {
 		return err
 	}
-	req.SameKey, req.BodyBytes = !req.kind.hasKeys(), int64(len(req.body))
+	req.SameKey = !req.kind.hasKeys() && req.keyField == ""
+	req.BodyBytes = int64(len(req.body))
 	if req.kind == bodyBatches && req.checkBatchOptions() == nil { // otherwise Decode reports the error
 		req.Records, req.Batches = nil, req.body
 		req.ClassicClient = req.TopicID == uuid.Nil // newer Go clients always send it

@@ -51,6 +51,7 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		lines   = "Content-Type: " + typeLines
 		records = "Content-Type: " + typeRecords
 		single  = "Content-Type: " + typeJSON
+		proxy   = "Content-Type: " + typeProxyJSON
 		one     = `null="1"@42;`
 		two     = `null="1"@42;null="2"@42;`
 		accent  = `null="\"é\""@42;`
@@ -99,6 +100,40 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		{"CR line ends", "", lines, "1\r2\r", "", "not CR"},
 		{"curl -d", "", "Content-Type: " + typeForm, "{}{}", `null="{}{}"@42;`, "--data-binary"},
 		{"curl -d with NDJSON", "", lines, "{}{}", "", "--data-binary"},
+
+		{"split JSON", "split=json", single, "{}{\n}1", `null="{}"@42;null="{\n}"@42;null="1"@42;`, ""},
+		{"split JSON labeled as lines", "split=json", lines, "1 2", two, ""},
+		{"truncated JSON", "split=json", single, "{}\n{", "", "line 2"},
+		{"array split as JSON", "split=json", single, "[{}]", `null="[{}]"@42;`, "split=array"},
+		{"array split as lines", "split=lines", single, "[{}]", `null="[{}]"@42;`, "split=array"},
+		{"values split as lines", "split=lines", single, "{}{}", `null="{}{}"@42;`, "split=json"},
+		{"joined values", "", single, "{} {}", `null="{} {}"@42;`, "split=json"},
+		{"joined indented values", "", single, "{\n}\n{\n}", `null="{\n}\n{\n}"@42;`, "split=json"},
+		{"joint in a string", "", single, `{"a":"}{"}`, `null="{\"a\":\"}{\"}"@42;`, ""},
+		{"JSON text sequence", "", "Content-Type: application/json-seq", "\x1e{}\n\x1e{}", `null="\x1e{}\n\x1e{}"@42;`, "split=json"},
+		{"array labeled as bytes", "", "Content-Type: application/octet-stream", " [{}]", `null=" [{}]"@42;`, "split=array"},
+		{"array of lines", "", single, `["a"]`, `null="[\"a\"]"@42;`, "split=array"},
+		{"unsplit CSV", "", "Content-Type: text/csv", "a\nb", `null="a\nb"@42;`, "split=lines"},
+		{"unlabeled envelope", "", single, `{"records":[{}]}`, `null="{\"records\":[{}]}"@42;`, typeProxyJSON},
+
+		{"REST Proxy JSON", "key=d", proxy, `{"records":[{"key":"a","value":1},{"value":2}]}`, `"a"="1"@42;"d"="2"@42;`, ""},
+		{"REST Proxy binary", "", "Content-Type: " + typeProxyBinary, `{"records":[{"key":"YQ==","value":"AP8="},{"value":""},{"key":"Yg=="}]}`,
+			`"a"="\x00\xff"@42;null=""@42;"b"=null@42;`, ""},
+		{"REST Proxy partition", "", proxy, `{"records":[{"value":1,"partition":0}]}`, one, "is ignored"},
+		{"REST Proxy partition in the query", "partition=0", proxy, `{"records":[{"value":1,"partition":0}]}`, one, ""},
+		{"REST Proxy long key", "", proxy, `{"records":[{"value":1},{"key":"` + strings.Repeat("k", 256) + `"}]}`, "", "key: 256 bytes"},
+		{"REST Proxy unsplit", "split=none", proxy, "1", one, ""},
+		{"REST Proxy Avro", "", "Content-Type: application/vnd.kafka.avro.v2+json", "1", one, "is one record"},
+
+		{"key field", "keyField=h", lines, `{"h":"a"}` + "\n" + `{"h":2}`, `"a"="{\"h\":\"a\"}"@42;"2"="{\"h\":2}"@42;`, ""},
+		{"key field of one record", "keyField=h.n", single, `{"h":{"n":1}}`, `"1"="{\"h\":{\"n\":1}}"@42;`, ""},
+		{"missing key field", "keyField=h&split=array", single, `[1,2]`, two, `record 1 has no string`},
+		{"key field with a default", "keyField=h&key=d&split=json", single, `{"h":1}2`, `"1"="{\"h\":1}"@42;"d"="2"@42;`, ""},
+		{"own key before the field", "keyField=h", proxy, `{"records":[{"key":"a","value":{"h":1}},{"value":{"h":2}}]}`,
+			`"a"="{\"h\":1}"@42;"2"="{\"h\":2}"@42;`, ""},
+		{"long key field", "keyField=h", lines, `{"h":"` + strings.Repeat("k", 256) + `"}`, "", "record 1: the key in field"},
+		{"empty key field", "keyField=", lines, "1", "", "keyField"},
+		{"key field with batches", "keyField=h&partition=0", "Content-Type: " + typeBatches, "1", "", "not allowed"},
 
 		{"BOM in lines", "", lines, "\ufeff1\n\ufeff2", two, ""},
 		{"BOM in JSON", "", single, "\ufeff1", one, ""},

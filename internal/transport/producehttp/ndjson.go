@@ -54,11 +54,11 @@ func lineHint(body []byte, err error) string {
 	case bytes.IndexByte(line, '\r') >= 0:
 		return " (lines must end with LF or CRLF, not CR)"
 	case errors.Is(err, recordjson.ErrSeveralValues) && bytes.IndexByte(body, '\n') < 0:
-		return hintDataBinary
+		return "; add split=json for values that share a line" + hintDataBinary
 	case string(line) == "[":
 		return " (for a JSON array add split=array)"
 	case string(line) == "{":
-		return " (NDJSON needs each value on one line, as jq -c prints it)"
+		return " (NDJSON needs each value on one line, as jq -c prints it; or add split=json)"
 	default:
 		return ""
 	}

@@ -16,7 +16,7 @@ import (
 
 // queryParameters are the parameters that readQuery understands. The router resolves their aliases.
 var queryParameters = slices.Concat(
-	[]string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", delayParam, deliverAtParam, "split"},
+	[]string{"partitionKey", "partition", "expectedOffset", "batchPartitions", "timestamp", delayParam, deliverAtParam, "split", keyFieldParam},
 	schemaParameters, []string{"topicId", keepHeadersParam},
 )
 
@@ -30,8 +30,8 @@ func (r *request) readQuery(query string) error {
 		if err != nil {
 			return core.Invalid("query: %w", err)
 		}
-		// An unset variable in a script must not turn off a condition, a schema or a delay.
-		strict := name == "expectedOffset" || name == "schema" || name == "keySchema" || name == delayParam || name == deliverAtParam
+		// An unset variable in a script must not turn off a condition, a schema, a delay or the keys.
+		strict := name == "expectedOffset" || name == "schema" || name == "keySchema" || name == delayParam || name == deliverAtParam || name == keyFieldParam
 		if value == "" && !strict || !slices.Contains(queryParameters, name) {
 			continue
 		}
@@ -61,6 +61,8 @@ func (r *request) setParameter(name, value string) (err error) {
 	switch {
 	case name == "partitionKey" && r.key == nil:
 		return r.setKey(name, value)
+	case name == keyFieldParam && r.keyField == "":
+		return r.setKeyField(value)
 	case name == "partition" && !r.HasPartition:
 		p, err := strconv.ParseUint(value, 10, 31)
 		if err != nil {
@@ -74,7 +76,7 @@ func (r *request) setParameter(name, value string) (err error) {
 	case name == delayParam, name == deliverAtParam:
 		return r.setDelay(name, value)
 	case name == "split" && r.split == "":
-		if r.split, err = units.ParseEnum(value, splitLines, splitArray, splitNone); err != nil {
+		if r.split, err = units.ParseEnum(value, splitLines, splitArray, splitJSON, splitNone); err != nil {
 			return core.Invalid("split: %w", err)
 		}
 	case name == "expectedOffset":

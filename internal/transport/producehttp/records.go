@@ -28,6 +28,10 @@ func (r *request) Decode(to core.RecordSink, limit int) error {
 		to, limit = c, math.MaxInt // the limits apply to the converted records
 		r.decoder.Schemas, like.Key = true, r.keyAsJSON(like.Key)
 	}
+	if r.keyField != "" {
+		to = &fieldKeys{RecordSink: to, req: r, fallback: like.Key, limit: limit}
+		like.Key = nil
+	}
 	addValue := func(value []byte) error {
 		rec := like
 		rec.Value = value
@@ -49,6 +53,10 @@ func (r *request) Decode(to core.RecordSink, limit int) error {
 		return r.decodeJSONRecords(to, like, limit)
 	case bodyArray, bodyEvents:
 		return recordjson.Elements(r.body, addValue)
+	case bodyValues:
+		return recordjson.Values(r.body, addValue)
+	case bodyProxyJSON, bodyProxyBinary:
+		return r.decodeProxyRecords(to, like, limit)
 	default:
 		return addValue(r.body)
 	}
@@ -128,13 +136,17 @@ func (r *request) Fingerprint() (int, []recordbatch.Record) {
 		kind = bodyOpaque // as earlier releases stored it
 	}
 	r.fingerprint[0] = recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers[r.derivedHeaders:], Value: r.body}
+	content := r.fingerprint[:]
+	if r.keyField != "" {
+		content = append(content, recordbatch.Record{Key: []byte(keyFieldParam), Value: []byte(r.keyField)})
+	}
 	if r.converter != nil { // the JSON counts, so that a retry matches after the latest schema has changed
 		schemas := recordbatch.Record{Value: r.schemas.appendTo(nil)}
 		// Under another key schema, a partition may get as many records as before, but different ones.
 		if key := r.converter.encoder.key; key.Encoder != nil && !r.SameKey && !r.HasPartition {
 			schemas.Key = strconv.AppendInt(nil, int64(key.id), 10)
 		}
-		return int(kind), append(r.fingerprint[:], schemas)
+		content = append(content, schemas)
 	}
-	return int(kind), r.fingerprint[:]
+	return int(kind), content
 }

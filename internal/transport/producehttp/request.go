@@ -17,19 +17,24 @@ import (
 type bodyKind int
 
 const (
-	bodyOpaque    bodyKind = iota // one record
-	bodyLines                     // application/x-ndjson
-	bodyFrames                    // application/vnd.polar.producer.frames
-	bodyRecords                   // application/vnd.skein.records+json
-	bodyBatches                   // application/vnd.skein.recordbatch
-	bodyTextLines                 // split=lines
-	bodyArray                     // split=array
-	bodyEvent                     // one structured CloudEvent
-	bodyEvents                    // a JSON array of CloudEvents
+	bodyOpaque      bodyKind = iota // one record
+	bodyLines                       // application/x-ndjson
+	bodyFrames                      // application/vnd.polar.producer.frames
+	bodyRecords                     // application/vnd.skein.records+json
+	bodyBatches                     // application/vnd.skein.recordbatch
+	bodyTextLines                   // split=lines
+	bodyArray                       // split=array
+	bodyEvent                       // one structured CloudEvent
+	bodyEvents                      // a JSON array of CloudEvents
+	bodyValues                      // split=json
+	bodyProxyJSON                   // application/vnd.kafka.json.v2+json
+	bodyProxyBinary                 // application/vnd.kafka.binary.v2+json
 )
 
 // hasKeys reports whether the body can give each record its own key.
-func (k bodyKind) hasKeys() bool { return k == bodyRecords || k == bodyEvent || k == bodyEvents }
+func (k bodyKind) hasKeys() bool {
+	return k == bodyRecords || k == bodyEvent || k == bodyEvents || k.isProxy()
+}
 
 // request is a parsed produce request and its result. It is the source of its own records.
 type request struct {
@@ -42,6 +47,7 @@ type request struct {
 	split          string
 	kind           bodyKind
 	key            []byte // nil if absent
+	keyField       string // the field of each value that holds its key, or empty
 	timestamp      int64  // in ms, or core.NoTimestamp
 	headers        []recordbatch.RecordHeader
 	keepHeaders    []string // in lower case
@@ -51,6 +57,8 @@ type request struct {
 	warnings       []string
 	schemas        schemaChoice
 	converter      *converter // nil without schemas
+
+	operatorWarning string // one of warnings, or empty; see warnOperator
 
 	keyBuf      []byte
 	decoder     recordjson.Decoder

@@ -182,7 +182,9 @@ func (r *request) readTransaction(hr *http.Request, schemas transactionSchemas) 
 	if err := r.setContentType(first(hr.Header["Content-Type"])); err != nil {
 		return nil, err
 	}
-	if r.kind != bodyOpaque && r.kind != bodyLines && r.kind != bodyRecords || strings.HasPrefix(r.media, "multipart/") {
+	// The label is not checked closely, since the body has one format whatever it says.
+	isPlausible := r.kind == bodyOpaque || r.kind == bodyLines || r.kind == bodyRecords || r.kind.isProxy()
+	if !isPlausible || strings.HasPrefix(r.media, "multipart/") {
 		return nil, core.Invalid("Content-Type %.60q: a transaction takes %s", r.media, typeRecords)
 	}
 	r.kind = bodyRecords

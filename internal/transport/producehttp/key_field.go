@@ -1,0 +1,59 @@
+package producehttp
+
+import (
+	"fmt"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+const keyFieldParam = "keyField"
+
+func (r *request) setKeyField(path string) error {
+	if err := topology.CheckName(keyFieldParam, path); err != nil {
+		return err
+	}
+	r.keyField = strings.Clone(path) // the fast path reuses the memory of the query
+	return nil
+}
+
+// fieldKeys is a core.RecordSink that gives each record without a key the one in its keyField.
+//
+// A record that lacks the field gets fallback or, if that is nil, a warning. Rejecting it would
+// make a shipper drop the whole batch.
+type fieldKeys struct {
+	core.RecordSink
+	req      *request
+	fallback []byte
+	limit    int // of a record with its key
+	records  int
+	warned   bool
+}
+
+// Add implements core.RecordSink.
+func (f *fieldKeys) Add(rec recordbatch.Record) error {
+	f.records++
+	if rec.Key != nil {
+		return f.RecordSink.Add(rec)
+	}
+	path := f.req.keyField
+	key := recordjson.KeyField(rec.Value, path)
+	if len(key) > maxKeyBytes {
+		return fmt.Errorf("record %d: the key in field %q has %d bytes; the limit is %d", f.records, path, len(key), maxKeyBytes)
+	}
+	rec.Key = f.req.keyAsJSON(key)
+	if key == nil {
+		rec.Key = f.fallback
+	}
+	if rec.Key == nil && !f.warned {
+		f.warned = true
+		f.req.warnOperator(fmt.Sprintf("keyField: record %d has no string, number or boolean in field %.60q, so it has no key; add partitionKey as the key of such records", f.records, path))
+	}
+	if size := rec.Bytes(); size > f.limit {
+		return fmt.Errorf("record %d: %w", f.records, core.RecordTooLarge(size, f.limit))
+	}
+	return f.RecordSink.Add(rec)
+}
