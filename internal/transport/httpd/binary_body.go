@@ -19,7 +19,7 @@ func ReadBinaryBody(w http.ResponseWriter, r *http.Request, limit int64) (body [
 	var buf bytes.Buffer
 	upload := countBody(w, r, limit)
 	n, err := buf.ReadFrom(io.LimitReader(upload, limit+1))
-	upload.keep()
+	err = upload.end(err)
 	if n > limit {
 		err = ErrBodyLimit
 	} else if err == nil && n < r.ContentLength {

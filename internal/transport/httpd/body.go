@@ -43,9 +43,8 @@ func ReadBody(w http.ResponseWriter, r *http.Request, limit int64) (body []byte,
 		return err
 	}
 	upload := countBody(w, r, limit)
-	defer upload.Finish(0)
-	err = read(upload)
-	upload.keep()
+	defer upload.Lease.Release()
+	err = upload.end(read(upload))
 	if err == nil && int64(len(body)) < r.ContentLength {
 		err = io.ErrUnexpectedEOF
 	}
@@ -88,7 +87,7 @@ func HoldBody(w http.ResponseWriter, r *http.Request, limit int64) (body []byte,
 		}
 	}
 	n, err := buf.ReadFrom(io.LimitReader(upload, limit+1))
-	upload.keep()
+	err = upload.end(err)
 	if n > limit {
 		err = ErrBodyLimit
 	}

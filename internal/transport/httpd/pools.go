@@ -80,15 +80,25 @@ const bufferFactor = 2
 type countedBody struct {
 	Upload
 	received int64
+
+	// What Admit had reserved for the response is given back until the body has arrived.
+	response      *response // nil if that was nothing
+	responseBytes int64
 }
 
 // countBody returns the body of r, of which the caller reads at most limit bytes and one more. The
-// caller must call Finish.
+// caller must call end, and then release Lease.
 func countBody(w http.ResponseWriter, r *http.Request, limit int64) *countedBody {
 	b := new(countedBody)
 	// The body of a DELETE is small, and a full pool must not hide a safeguard in it.
-	if rw := responseOf(w); rw != nil && r.Method != http.MethodDelete {
+	rw := responseOf(w)
+	if rw != nil && r.Method != http.MethodDelete {
 		b.Lease = rw.pools.Bodies.Lease(CallerOf(r).Principal)
+	}
+	if rw != nil && r.ContentLength != 0 && rw.memory.Held() > 0 {
+		b.response = rw
+		b.responseBytes = rw.memory.Held()
+		rw.memory.Release()
 	}
 	most := r.ContentLength
 	if most < 0 {
@@ -109,5 +119,12 @@ func (b *countedBody) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// keep ends the upload. What has arrived stays charged to Lease.
-func (b *countedBody) keep() { b.Finish(bufferFactor * b.received) }
+// end ends the upload, whose result was err, and returns the result for the request. What has arrived
+// stays charged to Lease.
+func (b *countedBody) end(err error) error {
+	b.Finish(bufferFactor * b.received)
+	if err != nil || b.response == nil {
+		return err
+	}
+	return b.response.memory.Admit(b.response.in.Context(), b.responseBytes, responseWait)
+}

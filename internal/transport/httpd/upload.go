@@ -13,9 +13,10 @@ const (
 	// uploadWait is how long a body waits for memory. It is less than the minute after which proxies
 	// usually give up.
 	uploadWait = 45 * time.Second
-	// While others wait for memory, a body that holds some must deliver stallBytes in every stallTimeout.
-	stallBytes   = 64 << 10
-	stallTimeout = 10 * time.Second
+	// While others wait for memory, a body must fill a sixteenth of its own in every stallTimeout, but
+	// no more than maxStallBytes.
+	maxStallBytes = 64 << 10
+	stallTimeout  = 10 * time.Second
 
 	// The rest of a rejected body is discarded up to maxDiscardBytes, and until its sender pauses for
 	// discardPause.
@@ -77,7 +78,7 @@ func (u *Upload) Read(p []byte) (int, error) {
 	case u.watch == nil:
 		u.watch = watchStall(u.Lease, u.sender)
 		u.pending = 0
-	case u.pending >= stallBytes:
+	case int64(u.pending) >= min(u.Lease.Held()/16, maxStallBytes):
 		u.watch.timer.Reset(stallTimeout)
 		u.pending = 0
 	}

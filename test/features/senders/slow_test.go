@@ -38,18 +38,41 @@ type dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error
 // an error if it could not read one.
 type sendFunc func(c *nodetest.Cluster, dial dialFunc, text string) (isStored bool, _ error)
 
-type slowConn struct{ net.Conn }
+// slowConn passes on what is written at slowRate. Write returns at once, because an HTTP/2 client
+// holds a mutex while it writes, which would stop virtual time.
+type slowConn struct {
+	net.Conn
+	pieces chan []byte
+	stop   context.CancelFunc
+}
 
-func (c slowConn) Write(b []byte) (written int, _ error) {
-	for piece := range slices.Chunk(b, slowRate) {
-		n, err := c.Conn.Write(piece)
-		written += n
-		if err != nil {
-			return written, err
+func newSlowConn(nc net.Conn) *slowConn {
+	ctx, stop := context.WithCancel(context.Background())
+	c := &slowConn{Conn: nc, pieces: make(chan []byte, 1000), stop: stop}
+	go func() {
+		for {
+			select {
+			case piece := <-c.pieces:
+				_, _ = nc.Write(piece) // the sender's next read fails too
+				time.Sleep(time.Duration(len(piece)) * time.Second / slowRate)
+			case <-ctx.Done():
+				return
+			}
 		}
-		time.Sleep(time.Duration(n) * time.Second / slowRate)
+	}()
+	return c
+}
+
+func (c *slowConn) Write(b []byte) (int, error) {
+	for piece := range slices.Chunk(slices.Clone(b), slowRate) {
+		c.pieces <- piece
 	}
-	return written, nil
+	return len(b), nil
+}
+
+func (c *slowConn) Close() error {
+	c.stop()
+	return c.Conn.Close()
 }
 
 // httpSender describes a POST request.
@@ -189,7 +212,10 @@ func testSlowUploads(t *testing.T, uploads int, send sendFunc) {
 	large, small := randomText(largeBytes), randomText(smallBytes)
 	dialSlowly := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		nc, err := c.Dial(ctx, network, addr)
-		return slowConn{nc}, err
+		if err != nil {
+			return nil, err
+		}
+		return newSlowConn(nc), nil
 	}
 	end := time.Now().Add(15 * time.Minute)
 	var senders sync.WaitGroup
@@ -264,4 +290,37 @@ func TestStalledUploadYieldsOnlyToOthers(t *testing.T) {
 			})
 		})
 	}
+}
+
+func TestSmallSlowUploadOutlastsWaitingOnes(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := startBroker(t)
+		var senders sync.WaitGroup
+		trickle := func(size int) (status int) {
+			nc, err := c.Dial(t.Context(), "tcp", c.Broker(0).ClientAddr)
+			if err != nil {
+				t.Error(err)
+				return 0
+			}
+			defer nc.Close()
+			_, _ = fmt.Fprintf(nc, "POST /v1/topic/logs/messages HTTP/1.1\r\nHost: b\r\nContent-Length: %d\r\n\r\n", size)
+			for range 40 {
+				_, _ = nc.Write(make([]byte, size/40))
+				time.Sleep(time.Second)
+			}
+			response, err := http.ReadResponse(bufio.NewReader(nc), nil)
+			if err != nil {
+				t.Error(err)
+				return 0
+			}
+			return response.StatusCode
+		}
+		for range 8 {
+			senders.Go(func() { trickle(largeBytes) })
+		}
+		if status := trickle(40_000); status != http.StatusOK {
+			t.Errorf("a steady upload of 1 kB/s got %d", status)
+		}
+		senders.Wait()
+	})
 }
