@@ -50,6 +50,9 @@ func TestFixtures(t *testing.T) {
 			if version >= 7 {
 				withAuth(t, dir, checkScheduleACL)
 			}
+			if version >= 8 {
+				withAuth(t, dir, checkImportedKey)
+			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)
 			checkDataset(t, b)
@@ -72,6 +75,11 @@ func TestFixtures(t *testing.T) {
 			if version >= 7 {
 				checkRemovedCap(t, b)
 				checkFormat7(t, b)
+			}
+			if version >= 8 {
+				checkFormat8(t, b)
+			} else {
+				b.Must(t, 409, "PATCH", port, "/v1/topics/events", `{"config":{"keepKeyOrder":true}}`)
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
@@ -123,6 +131,9 @@ func writeFixture(t *testing.T, path string, version int) {
 	if version >= 7 {
 		writeRemovedCap(t, b.Dir)
 		writeFormat7(t, b.Dir)
+	}
+	if version >= 8 {
+		writeFormat8(t, b.Dir)
 	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)

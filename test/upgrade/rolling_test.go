@@ -148,6 +148,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 			callSQS(t, c.Broker(2), nil, 400, "CreateQueue", `{"QueueName":"limited"}`)
 		}
 	}
+	if level < topology.Level8 {
+		c.Broker(2).Must(t, 409, "PATCH", port, "/v1/topics/"+topic, `{"config":{"keepKeyOrder":true}}`)
+	}
 	c.Stop(t, 0)
 	if raisesLevel {
 		wantRejectedUpgrade("broker 0 is down")
@@ -164,6 +167,7 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 		wantLevel(t, b, int(topology.LatestLevel))
 	}
 	c.Broker(0).Must(t, 200, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
+	writeGrowth(t, c.Broker(1))
 
 	if raisesLevel {
 		// The old release is now locked out, first with its directory and then with an empty one.
@@ -181,6 +185,7 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 		restart(current, 2)
 	}
 	wantLevel(t, c.Broker(2), int(topology.LatestLevel))
+	checkGrowth(t, c.Broker(2))
 
 	load.Stop(t)
 	for _, w := range workloads {

@@ -1,0 +1,112 @@
+package upgrade
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"regexp"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
+	"github.com/skeinmq/skein/test/harness"
+)
+
+// grownKeys is the number of keys that have a record on each side of the boundary.
+const grownKeys = 8
+
+// writeFormat8 stores the additions of that version.
+func writeFormat8(t *testing.T, dir string) {
+	withAuth(t, dir, writeImportedKey)
+
+	primary := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_KAFKA_PORT": fmt.Sprint(harness.KafkaPort)}})
+	primary.CreateTopic(t, "retired", 1, `{"retentionMs":-1}`)
+	primary.MustProduce(t, "retired", "k", `"kept aside"`)
+	const link = "links: [{name: retiring, servers: %q, http-servers: %q, topics: retired, jobs: true, schema-registry: false}]"
+	file := filepath.Join(t.TempDir(), "links.yaml")
+	mustAll(t, os.WriteFile(file, fmt.Appendf(nil, link, primary.Addr(harness.KafkaPort), primary.URL(port, "")), 0o600))
+
+	env := maps.Clone(datasetEnv)
+	env["SKEIN_LINKS_FILE"] = file
+	b := harness.Start(t, harness.Options{Dir: dir, Env: env})
+	wantBody(t, b, "/v1/topic/retired/partitions/0/records?offset=0", "kept aside")
+	primary.Must(t, 204, "DELETE", port, "/v1/topics/retired", "")
+	wantBody(t, b, "/v1/links", `"name":"__deleted.retired.`)
+	writeGrowth(t, b)
+	_, err := b.Stop(time.Minute)
+	mustAll(t, err)
+}
+
+func checkFormat8(t *testing.T, b *harness.Broker) {
+	checkGrowth(t, b)
+
+	list := b.Must(t, 200, "GET", port, "/v1/topics", "").Body
+	name := regexp.MustCompile(`__deleted\.retired\.\w+`).FindString(list)
+	if name == "" {
+		t.Fatalf("the retired mirror is missing from %s", list)
+	}
+	wantBody(t, b, "/v1/topics/"+name, `"formerName":"retired"`)
+	wantBody(t, b, "/v1/topic/"+name+"/partitions/0/records?offset=0", "kept aside")
+	b.Must(t, 404, "GET", port, "/v1/topics/retired", "")
+}
+
+// writeGrowth leaves a queue with key order that has not started on a topic that has grown.
+func writeGrowth(t *testing.T, b *harness.Broker) {
+	b.CreateTopic(t, "growing", 1, `{"retentionMs":-1,"keepKeyOrder":true}`)
+	b.Must(t, 201, "PUT", port, "/v1/queues/ordered", `{"topics":["growing"],"ordering":"key"}`)
+	for key := range grownKeys {
+		b.MustProduce(t, "growing", fmt.Sprint(key), `"before"`)
+	}
+	b.Must(t, 200, "PATCH", port, "/v1/topics/growing", `{"partitions":4}`)
+	for key := range grownKeys {
+		b.MustProduce(t, "growing", fmt.Sprint(key), `"after"`)
+	}
+}
+
+func checkGrowth(t *testing.T, b *harness.Broker) {
+	const receive = "/v1/queues/ordered/receive?topic=growing&maxRecords=100"
+	for _, want := range []string{"before", "after"} {
+		var held []receivedJob
+		for len(held) < grownKeys {
+			var jobs []receivedJob
+			b.MustJSON(t, &jobs, "POST", port, receive+"&wait=20s", "")
+			held = append(held, jobs...)
+		}
+		b.Must(t, 204, "POST", port, receive+"&wait=0s", "")
+		for _, job := range held {
+			if job.Value != want {
+				t.Fatalf("received %q among the records from %s the growth", job.Value, want)
+			}
+			b.Must(t, 204, "POST", port, "/v1/queues/ordered/ack?receipt="+job.Receipt, "")
+		}
+	}
+}
+
+// writeImportedKey leaves an imported SQS key that was used. A topic keeps it for checkImportedKey.
+func writeImportedKey(t *testing.T, b *harness.Broker) {
+	secret := auth.GenerateToken(true)
+	key := sqstest.Key{AccessKeyID: secret.AccessKeyID, SecretAccessKey: secret.SecretAccessKey}
+	expires := time.Now().AddDate(0, 0, 3650).Format(time.RFC3339)
+	const request = `{"user":"alice","accessKeyId":%q,"secretAccessKey":%q,"expires":%q}`
+	b.Must(t, 200, "POST", port, "/v1/tokens/import", fmt.Sprintf(request, key.AccessKeyID, key.SecretAccessKey, expires))
+	callSQS(t, b, &key, 200, "ListQueues", "{}")
+	wantBody(t, b, "/v1/tokens", `"lastUsed"`)
+
+	value, err := json.Marshal(key)
+	mustAll(t, err)
+	b.CreateTopic(t, "imported-key", 1, `{"retentionMs":-1}`)
+	b.MustProduce(t, "imported-key", "k", string(value))
+}
+
+func checkImportedKey(t *testing.T, b *harness.Broker) {
+	wantBody(t, b, "/v1/tokens", `"lastUsed"`)
+	records, _, _ := b.ReadPartition(t, "imported-key", 0, 0)
+	var key sqstest.Key
+	mustAll(t, json.Unmarshal(records[0].Value, &key))
+	callSQS(t, b, &key, 200, "ListQueues", "{}")
+	key.SecretAccessKey += "0"
+	callSQS(t, b, &key, 403, "ListQueues", "{}")
+}
