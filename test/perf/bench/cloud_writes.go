@@ -116,7 +116,7 @@ func targetPartitions(ctx context.Context, r round, broker int) (targets []int, 
 	var view struct {
 		Logs []struct{ Partition, Leader int }
 	}
-	if err := callHTTP(ctx, "GET", r.cluster.addrs[0]+":9250/v1/topics/"+r.topic.name, "", &view); err != nil {
+	if err := r.cluster.callHTTP(ctx, "GET", r.cluster.addrs[0]+":9250/v1/topics/"+r.topic.name, "", &view); err != nil {
 		return nil, err
 	}
 	for _, l := range view.Logs {

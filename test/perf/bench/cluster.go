@@ -25,6 +25,8 @@ type topic struct {
 type admin interface {
 	// configure prepares broker i in dir and returns its command line.
 	configure(ctx context.Context, i int, dir string) ([]string, error)
+	// createAccount lets loadUser use every topic and group of a secured cluster.
+	createAccount(ctx context.Context) error
 	createTopic(ctx context.Context, t topic) error
 	deleteTopic(ctx context.Context, t topic) error
 	// balance returns nil once the topic is fully replicated and the brokers lead equal shares.
@@ -36,7 +38,7 @@ type admin interface {
 // A cluster is three brokers of one product. They run until the sandbox ends.
 type cluster struct {
 	admin
-	addrs   []string
+	access  // of loads
 	brokers []*broker
 }
 
@@ -70,14 +72,22 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 	for _, h := range hosts {
 		c.addrs = append(c.addrs, h.addr)
 	}
+	var certs certificates
+	if isSecured(name) {
+		c.user = loadUser
+		if certs, c.tls, err = newCertificates(dir, c.addrs); err != nil {
+			return nil, err
+		}
+	}
+	superuser := c.as(adminUser)
 	c.admin = map[string]admin{
-		skeinDefault:  skeinAdmin{c.addrs, cfg.Skein, []string{"--kafka-port=9092"}},
-		skeinInterval: skeinAdmin{c.addrs, cfg.Skein, []string{"--flush=interval"}},
-		baseline:      skeinAdmin{c.addrs, cfg.Baseline, []string{"--kafka-port=9092"}},
-		apacheKafka:   kafkaAdmin{c.addrs, cfg.Java, cfg.KafkaClasspath},
-		floor:         floorAdmin{c.addrs},
-		jetStream:     natsAdmin{c.addrs, cfg.NATS},
-	}[name]
+		skeinDefault:  skeinAdmin{superuser, certs, cfg.Skein, []string{"--kafka-port=9092"}},
+		skeinInterval: skeinAdmin{superuser, certs, cfg.Skein, []string{"--flush=interval"}},
+		baseline:      skeinAdmin{superuser, certs, cfg.Baseline, []string{"--kafka-port=9092"}},
+		apacheKafka:   kafkaAdmin{superuser, certs, cfg.Java, cfg.KafkaClasspath},
+		floor:         floorAdmin{superuser},
+		jetStream:     natsAdmin{superuser, certs, cfg.NATS},
+	}[plainName(name)]
 	var starting errgroup.Group
 	for i, h := range hosts {
 		b := &broker{host: h, dir: filepath.Join(dir, fmt.Sprint(i)), logFile: filepath.Join(cfg.Out, fmt.Sprintf("%s-%d.log", name, i))}
@@ -95,6 +105,12 @@ func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cl
 		return nil, err
 	}
 	ready := topic{name: "ready", partitions: partitions}
+	if c.secured() {
+		createAccount := func(ctx context.Context, _ topic) error { return c.createAccount(ctx) }
+		if err := c.retry(ctx, createAccount, ready); err != nil {
+			return nil, fmt.Errorf("create an account: %w", err)
+		}
+	}
 	if err := c.prepareTopic(ctx, ready); err != nil {
 		return nil, err
 	}
@@ -110,8 +126,12 @@ func (c *cluster) prepareTopic(ctx context.Context, t topic) error {
 
 // retry repeats an operation on a topic until it succeeds, a broker exits or ctx is done.
 func (c *cluster) retry(ctx context.Context, operation func(context.Context, topic) error, t topic) error {
+	timeout := 2 * time.Second
+	if c.secured() {
+		timeout *= 5 // each attempt logs in at several brokers, which takes a cold JVM seconds
+	}
 	for pause := 20 * time.Millisecond; ; pause = min(2*pause, 300*time.Millisecond) {
-		attempt, cancel := context.WithTimeout(ctx, 2*time.Second)
+		attempt, cancel := context.WithTimeout(ctx, timeout)
 		err := operation(attempt, t)
 		cancel()
 		if err == nil || sleep(ctx, pause) != nil {

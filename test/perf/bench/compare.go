@@ -31,6 +31,7 @@ type runner struct {
 	backlogs map[string]round // filled topics that later rounds reuse, by pairing
 	failures map[string]int   // by pairing
 	repeats  int              // of noisy or failed rounds, that the run has left
+	warm     bool             // the warm-up has finished, so a cold round is worth repeating
 
 	pageReports int // when last checked
 }
@@ -49,7 +50,7 @@ func compare(ctx context.Context, cfg config) error {
 		run.clusters[name] = c
 	}
 	log.Print("all clusters are ready")
-	warmUpKafka(ctx, cfg.pairings(), cfg.Warmup, run.measure)
+	run.warm = warmUpKafka(ctx, cfg.pairings(), cfg.Warmup, run.measure)
 	run.dropBacklogs(ctx)
 
 	for _, w := range workloads {
@@ -78,7 +79,7 @@ func (cfg config) rounds(w workload) int {
 	switch {
 	case cfg.Smoke:
 		return rounds
-	case cfg.Headline:
+	case cfg.isPublished():
 		return headlineRounds(w, rounds)
 	case w.post && !w.upkeep:
 		return max(rounds, postRounds)
@@ -90,9 +91,9 @@ func (cfg config) rounds(w workload) int {
 // returns an error only if it cannot store one.
 func (run *runner) record(ctx context.Context, p pairing, number int) error {
 	isPaced := p.workload.rate > 0 && p.workload.fault == nil
-	tailsMatter := !run.cfg.Smoke && !run.cfg.Cloud && !run.cfg.Headline
+	tailsMatter := !run.cfg.Smoke && !run.cfg.Cloud && !run.cfg.isPublished()
 	measure := run.measure
-	if run.cfg.Warmup > 0 {
+	if run.warm {
 		measure = retryCold(measure)
 	}
 	for attempt := 0; run.failures[p.String()] < maxFailures; attempt++ {

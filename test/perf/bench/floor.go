@@ -27,20 +27,21 @@ const (
 	floorBlock       = 4096
 )
 
-type floorAdmin struct{ addrs []string }
+type floorAdmin struct{ access }
 
 func (a floorAdmin) configure(_ context.Context, i int, dir string) ([]string, error) {
 	peers := slices.Delete(slices.Clone(a.addrs), i, i+1)
 	return append([]string{"/proc/1/exe", floorCommand, dir}, peers...), nil // this program is the sandbox's init
 }
 
+func (floorAdmin) createAccount(context.Context) error      { return nil }
 func (floorAdmin) createTopic(context.Context, topic) error { return nil }
 func (floorAdmin) deleteTopic(context.Context, topic) error { return nil }
 func (floorAdmin) controller(context.Context) (int, error)  { return -1, nil }
 
 func (a floorAdmin) balance(ctx context.Context, _ topic) error {
 	for _, addr := range a.addrs {
-		if err := callHTTP(ctx, "POST", addr+":9251/", "ready", nil); err != nil {
+		if err := a.callHTTP(ctx, "POST", addr+":9251/", "ready", nil); err != nil {
 			return err
 		}
 	}

@@ -9,7 +9,7 @@ const (
 	headlineDrains   = 3 // rounds at least, because the first read of a backlog costs more
 )
 
-// headlineRounds returns the number of rounds of w in a headline run with the given -rounds.
+// headlineRounds returns the number of rounds of w in a published run with the given -rounds.
 func headlineRounds(w workload, rounds int) int {
 	switch {
 	case w.fault != nil:

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"strings"
 	"sync"
@@ -15,8 +14,9 @@ import (
 // postProducer sends each record in its own request to any broker, over keep-alive connections.
 // It bypasses http.Client, which would take CPU time from the brokers.
 func postProducer(ctx context.Context, r round, ack func([]byte, error)) (producer, error) {
-	const format = "POST /v1/topic/%s/messages?partitionKey=%s HTTP/1.1\r\nHost: %s\r\n" +
+	const format = "POST /v1/topic/%s/messages?partitionKey=%s HTTP/1.1\r\nHost: %s\r\n%s" +
 		"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
+	login := r.cluster.loginHeader()
 	type record struct{ key, value []byte }
 	queue := make(chan record, max(r.inFlight, r.queued))
 	ctx, cancel := context.WithCancel(ctx)
@@ -28,7 +28,7 @@ func postProducer(ctx context.Context, r round, ack func([]byte, error)) (produc
 	}
 	for i := range r.inFlight {
 		addr := r.cluster.addrs[i%brokers] + ":9251"
-		conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+		conn, err := r.cluster.dial(ctx, addr)
 		if err != nil {
 			stop()
 			return producer{}, err
@@ -37,7 +37,7 @@ func postProducer(ctx context.Context, r round, ack func([]byte, error)) (produc
 		workers.Go(func() {
 			responses := bufio.NewReader(conn)
 			for rec := range queue {
-				_, err := fmt.Fprintf(conn, format, r.topic.name, rec.key, addr, len(rec.value), rec.value)
+				_, err := fmt.Fprintf(conn, format, r.topic.name, rec.key, addr, login, len(rec.value), rec.value)
 				if err == nil {
 					_, err = readBody(http.ReadResponse(responses, nil))
 				}
@@ -54,12 +54,12 @@ func postProducer(ctx context.Context, r round, ack func([]byte, error)) (produc
 
 // callHTTP sends a request and decodes the JSON response into out, unless out is nil. Deleting a
 // missing resource succeeds.
-func callHTTP(ctx context.Context, method, target, body string, out any) error {
+func (a access) callHTTP(ctx context.Context, method, target, body string, out any) error {
 	req, err := http.NewRequestWithContext(ctx, method, "http://"+target, strings.NewReader(body))
 	if err != nil {
 		return err
 	}
-	res, err := http.DefaultClient.Do(req)
+	res, err := a.do(req)
 	if err == nil && method == "DELETE" && res.StatusCode == http.StatusNotFound {
 		return res.Body.Close()
 	}

@@ -32,9 +32,13 @@ func install(ctx context.Context, cfg *config, cache string) error {
 	}
 	cfg.Versions = map[string]string{}
 	for _, name := range cfg.clusterNames() {
+		if version, installed := cfg.Versions[plainName(name)]; installed {
+			cfg.Versions[name] = version
+			continue
+		}
 		log.Printf("installing %s", name)
 		var err error
-		switch name {
+		switch plainName(name) {
 		case apacheKafka:
 			cfg.Versions[name], err = installKafka(ctx, cfg)
 		case jetStream:
@@ -59,7 +63,7 @@ func checkPrerequisites(ctx context.Context, cfg config) (problems error) {
 		cfg.Skein:    "a -skein path that is absolute or relative to test/perf/bench",
 		cfg.Baseline: "a -baseline path that is absolute or relative to test/perf/bench",
 	}
-	if slices.Contains(cfg.clusterNames(), apacheKafka) {
+	if slices.ContainsFunc(cfg.clusterNames(), isKafkaCluster) {
 		tools[cfg.Java], tools["mvn"] = "Java 17 or later", "Maven"
 	}
 	if cfg.Cloud {

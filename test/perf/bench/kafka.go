@@ -16,6 +16,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
 // jvmOptions has the heap and collector settings of Kafka's start script. In addition, compiler
@@ -28,9 +29,8 @@ const jvmOptions = `-server -Xms1G -Xmx1G -XX:+UseG1GC -XX:MaxGCPauseMillis=20
 
 const kafkaProperties = `process.roles=broker,controller
 node.id=%[1]d
-listeners=PLAINTEXT://%[2]s:9092,CONTROLLER://%[2]s:9093
-log.dirs=%[3]s
-controller.quorum.voters=0@%[4]s:9093,1@%[5]s:9093,2@%[6]s:9093
+log.dirs=%[2]s
+controller.quorum.voters=0@%[3]s:9093,1@%[4]s:9093,2@%[5]s:9093
 controller.listener.names=CONTROLLER
 min.insync.replicas=2
 auto.create.topics.enable=false
@@ -52,31 +52,88 @@ socket.receive.buffer.bytes=-1
 replica.socket.receive.buffer.bytes=-1
 `
 
+const kafkaPlainListeners = "listeners=PLAINTEXT://%[1]s:9092,CONTROLLER://%[1]s:9093\n"
+
+// kafkaSecuredListeners has clients log in with SCRAM, and brokers with a certificate. The cipher is the
+// one that Go selects for the other systems; Java would prefer the slower AES-256.
+const kafkaSecuredListeners = `listeners=CLIENT://%[1]s:9092,CONTROLLER://%[1]s:9093,PEER://%[1]s:9094
+listener.security.protocol.map=CLIENT:SASL_SSL,CONTROLLER:SSL,PEER:SSL
+inter.broker.listener.name=PEER
+ssl.cipher.suites=TLS_AES_128_GCM_SHA256
+ssl.keystore.type=PEM
+ssl.keystore.location=%[3]s
+ssl.truststore.type=PEM
+ssl.truststore.location=%[4]s
+listener.name.controller.ssl.client.auth=required
+listener.name.peer.ssl.client.auth=required
+listener.name.client.ssl.keystore.type=PEM
+listener.name.client.ssl.keystore.location=%[2]s
+sasl.enabled.mechanisms=SCRAM-SHA-512
+listener.name.client.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
+super.users=User:CN=%[5]s;User:%[6]s
+`
+
+func isKafkaCluster(name string) bool { return plainName(name) == apacheKafka }
+
 type kafkaAdmin struct {
-	addrs           []string
+	access
+	certs           certificates
 	java, classpath string
 }
 
 func (a kafkaAdmin) configure(ctx context.Context, i int, dir string) ([]string, error) {
 	file := dir + ".properties"
-	properties := fmt.Appendf(nil, kafkaProperties, i, a.addrs[i], dir, a.addrs[0], a.addrs[1], a.addrs[2])
+	properties := fmt.Appendf(nil, kafkaProperties, i, dir, a.addrs[0], a.addrs[1], a.addrs[2])
+	format := []string{a.java, "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", a.classpath,
+		"kafka.tools.StorageTool", "format", "--cluster-id", "c2tlaW4tYmVuY2htYXJrcw", "--config", file}
+	if a.secured() {
+		properties = fmt.Appendf(properties, kafkaSecuredListeners, a.addrs[i],
+			a.certs.clientPorts.keyAndCert, a.certs.peerPorts.keyAndCert, a.certs.peerPorts.ca, peerCommonName, adminUser)
+		for _, user := range []string{adminUser, loadUser} {
+			format = append(format, "--add-scram", fmt.Sprintf("SCRAM-SHA-512=[name=%s,password=%s]", user, password))
+		}
+	} else {
+		properties = fmt.Appendf(properties, kafkaPlainListeners, a.addrs[i])
+	}
 	if err := os.WriteFile(file, properties, 0o644); err != nil {
 		return nil, err
 	}
-	_, err := execute(ctx, a.java, "-XX:TieredStopAtLevel=1", "-XX:-UsePerfData", "-cp", a.classpath,
-		"kafka.tools.StorageTool", "format", "--cluster-id", "c2tlaW4tYmVuY2htYXJrcw", "--config", file)
+	_, err := execute(ctx, format...)
 	return slices.Concat([]string{a.java, "-Djava.io.tmpdir=" + dir + "/.."}, strings.Fields(jvmOptions),
 		[]string{"-cp", a.classpath, "kafka.Kafka", file}), err
 }
 
+// newKafkaClient returns a client that reaches the cluster through a.
+func newKafkaClient(a access, opts ...kgo.Opt) (*kgo.Client, error) {
+	opts = append(opts, kgo.SeedBrokers(a.addrs...), kgo.DisableClientMetrics())
+	if a.secured() {
+		opts = append(opts, kgo.DialTLSConfig(a.tls), kgo.SASL(scram.Auth{User: a.user, Pass: password}.AsSha512Mechanism()))
+	}
+	return kgo.NewClient(opts...)
+}
+
 // call runs f with a new client, which has no cached metadata or broken connections.
 func (a kafkaAdmin) call(f func(*kgo.Client) error) error {
-	c, err := kgo.NewClient(kgo.SeedBrokers(a.addrs...), kgo.DisableClientMetrics())
+	c, err := newKafkaClient(a.access)
 	if err != nil {
 		return err
 	}
 	defer c.Close()
 	return f(c)
+}
+
+// createAccount adds the ACLs. The user exists since the disks were formatted.
+func (a kafkaAdmin) createAccount(ctx context.Context) error {
+	return a.call(func(c *kgo.Client) error {
+		acls := kadm.NewACLs().Allow("User:" + loadUser).AllowHosts("*").Topics("*").Groups("*").
+			ResourcePatternType(kadm.ACLPatternLiteral).Operations(kadm.OpAll)
+		created, err := kadm.NewClient(c).CreateACLs(ctx, acls)
+		for _, acl := range created {
+			err = errors.Join(err, acl.Err)
+		}
+		return err
+	})
 }
 
 func (a kafkaAdmin) createTopic(ctx context.Context, t topic) error {
@@ -149,8 +206,7 @@ type kafkaDriver struct{}
 
 func (kafkaDriver) connect(r round, opts ...kgo.Opt) (*kgo.Client, error) {
 	const backoff = 100 * time.Millisecond // the default of up to 5 s would dominate a failover
-	opts = append(opts, kgo.SeedBrokers(r.cluster.addrs...), kgo.DisableClientMetrics(),
-		kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
+	opts = append(opts, kgo.MetadataMinAge(backoff), kgo.RetryBackoffFn(func(int) time.Duration { return backoff }))
 	if r.software != "" {
 		opts = append(opts, kgo.SoftwareNameAndVersion(r.software, "3.0"), kgo.ClientID(r.software))
 	}
@@ -159,7 +215,7 @@ func (kafkaDriver) connect(r round, opts ...kgo.Opt) (*kgo.Client, error) {
 		opts = append(opts, kgo.DialTimeout(failoverDialTimeout),
 			kgo.ProduceRequestTimeout(half), kgo.RequestTimeoutOverhead(half))
 	}
-	return kgo.NewClient(opts...)
+	return newKafkaClient(r.cluster.access, opts...)
 }
 
 func producerOptions(r round) []kgo.Opt {

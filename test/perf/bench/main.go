@@ -37,6 +37,7 @@ type config struct {
 	Smoke              bool
 	Headline           bool   // run only what the headline table needs
 	Cloud              bool   // run the cloud workloads instead of the others
+	Secured            bool   // run only what the secured table needs
 	SQS                bool   // run the sqs command
 	Slowdown           int    // multiplies the cloud's delays, and divides its rates
 	Out, Work          string // directories for results and for temporary data
@@ -73,16 +74,17 @@ func runCommand() error {
 	flag.IntVar(&cfg.Backlog, "backlog", 400_000, "records to drain")
 	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
 	flag.BoolVar(&cfg.Headline, "headline", false, "measure the published comparison, including the libraries, with the defaults "+headlineDefaults)
+	flag.BoolVar(&cfg.Secured, "secured", false, "measure the CPU time of each product with and without TLS and logins, with the defaults "+securedDefaults)
 	flag.BoolVar(&cfg.Cloud, "cloud", false, fmt.Sprintf("run the cloud-* workloads, with %v added to each sync and %v to each round trip between brokers", cloudSync, cloudRoundTrip))
 	flag.IntVar(&cfg.Slowdown, "slowdown", 1, "with -cloud, multiply the delays and divide the rates by this `factor`, for a slow or busy machine")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
 	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` to compare with; its results are not published")
 	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to, from which -headline resumes (default: a new one in the user cache)")
 	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
-	update := flag.Bool("update", false, "with -headline, also replace the tables in docs/performance.md and README.md")
+	update := flag.Bool("update", false, "with -headline or -secured, also replace the tables in docs/performance.md and README.md")
 	flag.Parse()
-	if cfg.Headline { // parse again, so that the command line overrides its defaults
-		if err := flag.CommandLine.Parse(append(strings.Fields(headlineDefaults), os.Args[1:]...)); err != nil {
+	if defaults := cfg.modeDefaults(); defaults != "" { // parse again, so that the command line overrides them
+		if err := flag.CommandLine.Parse(append(strings.Fields(defaults), os.Args[1:]...)); err != nil {
 			return err
 		}
 	}
@@ -95,12 +97,12 @@ func runCommand() error {
 		return fmt.Errorf("-slowdown must be 1 to %d", maxSlowdown)
 	case cfg.Slowdown > 1 && !cfg.Cloud:
 		return errors.New("-slowdown requires -cloud")
-	case cfg.Headline && cfg.Cloud:
-		return errors.New("-headline and -cloud are separate runs")
+	case cfg.Headline && cfg.Cloud, cfg.Headline && cfg.Secured, cfg.Secured && cfg.Cloud:
+		return errors.New("-headline, -secured and -cloud are separate runs")
 	case *reportOnly && cfg.Out == "":
 		return errors.New("-report requires -out")
-	case *update && !cfg.Headline:
-		return errors.New("-update requires -headline; other results are not published")
+	case *update && !cfg.isPublished():
+		return errors.New("-update requires -headline or -secured; other results are not published")
 	case *update && cfg.Smoke:
 		return errors.New("-update cannot publish the results of -smoke")
 	case *reportOnly && cfg.isSubset():
@@ -108,7 +110,7 @@ func runCommand() error {
 	case *reportOnly:
 		return writeReport(cfg, *update)
 	case len(cfg.clusterNames()) == 0:
-		return errors.New("no selected system runs a selected workload; -cloud selects the cloud-* workloads and no others")
+		return errors.New("no selected system runs a selected workload; -cloud selects the cloud-* workloads and no others, and *-secured systems need -secured")
 	case cfg.Smoke:
 		cfg.Rounds, cfg.Window, cfg.Warmup, cfg.Backlog = 1, 200*time.Millisecond, 0, 5000
 	}
@@ -169,6 +171,20 @@ func subsetFlag[T any](selected *[]string, flagName string, items []T, name func
 	})
 }
 
+// modeDefaults returns the flags that the selected mode implies.
+func (cfg config) modeDefaults() string {
+	switch {
+	case cfg.Headline:
+		return headlineDefaults
+	case cfg.Secured:
+		return securedDefaults
+	}
+	return ""
+}
+
+// isPublished reports whether the mode has a table in the documentation. None has tail latencies.
+func (cfg config) isPublished() bool { return cfg.Headline || cfg.Secured }
+
 // isSubset reports whether -systems or -workloads leaves anything out.
 func (cfg config) isSubset() bool {
 	return len(cfg.Systems) < len(systems) || len(cfg.Workloads) < len(workloads)
@@ -177,21 +193,30 @@ func (cfg config) isSubset() bool {
 // pairings returns the selected combinations of system and workload.
 func (cfg config) pairings() (selected []pairing) {
 	for _, w := range workloads {
-		if w.cloud != cfg.Cloud {
+		if !slices.Contains(cfg.Workloads, w.name) {
 			continue
 		}
 		withBaseline := cfg.Baseline != "" && slices.Contains(cfg.BaselineWorkloads, w.name)
 		for _, s := range systems {
-			if cfg.Headline && !inHeadline(s, w) {
+			if s.isBaseline() && !withBaseline {
 				continue
 			}
-			if slices.Contains(cfg.Workloads, w.name) && slices.Contains(cfg.Systems, s.name) &&
-				slices.Contains(w.systems, cmp.Or(s.mirrors, s.name)) && (s.mirrors == "" || withBaseline) {
+			if slices.Contains(cfg.Systems, s.name) && slices.Contains(w.systems, s.runsAs()) && cfg.modeIncludes(s, w) {
 				selected = append(selected, pairing{s, w})
 			}
 		}
 	}
 	return selected
+}
+
+func (cfg config) modeIncludes(s system, w workload) bool {
+	switch {
+	case cfg.Headline:
+		return inHeadline(s, w)
+	case cfg.Secured:
+		return inSecuredRun(s, w)
+	}
+	return w.cloud == cfg.Cloud && !isSecured(s.name)
 }
 
 // clusterNames returns the clusters that the run needs.

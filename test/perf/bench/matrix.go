@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"time"
 )
@@ -36,10 +37,15 @@ const (
 type system struct {
 	name, title, cluster string
 	driver               driver
-	mirrors              string // the system whose workloads a baseline runs
+	mirrors              string // the system whose workloads a baseline or a secured twin runs
 }
 
-var systems = []system{
+// runsAs returns the name under which workloads list s.
+func (s system) runsAs() string { return cmp.Or(s.mirrors, s.name) }
+
+func (s system) isBaseline() bool { return plainName(s.cluster) == baseline }
+
+var systems = withSecuredTwins([]system{
 	{skeinDefault, "Skein", skeinDefault, skeinDriver{}, ""},
 	{skeinKafka, "Skein, Kafka port", skeinDefault, kafkaDriver{}, ""},
 	{skeinInterval, "Skein, no fsync", skeinInterval, skeinDriver{}, ""},
@@ -49,7 +55,7 @@ var systems = []system{
 	{kafkaFsync, "Kafka, fsync", apacheKafka, kafkaDriver{}, ""},
 	{jetStream, "NATS", jetStream, natsDriver{}, ""},
 	{floor, "Floor", floor, skeinDriver{}, ""},
-}
+})
 
 // A driver adapts a client library. Callbacks may run concurrently and must not block.
 type driver interface {

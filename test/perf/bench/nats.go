@@ -21,9 +21,24 @@ import (
 
 const natsConfig = `server_name: n%[1]d
 listen: "%[2]s:4222"
-http: "%[2]s:8222"
 jetstream { store_dir: %[3]q }
-cluster { name: bench, listen: "%[2]s:6222", routes: ["nats://%[4]s:6222", "nats://%[5]s:6222"] }
+cluster {
+  name: bench
+  listen: "%[2]s:6222"
+  routes: ["nats://%[4]s:6222", "nats://%[5]s:6222"]
+  %[6]s
+}
+`
+
+// natsSecuredConfig gives the loads' user permissions, so that the server checks them.
+const natsSecuredConfig = `https: "%[1]s:8222"
+tls { cert_file: %[2]q, key_file: %[2]q }
+authorization {
+  users: [
+    { user: %[3]q, password: %[5]q }
+    { user: %[4]q, password: %[5]q, permissions: { publish: ">", subscribe: ">" } }
+  ]
+}
 `
 
 func streamName(topic string, i int) string { return fmt.Sprint(topic, "-", i) }
@@ -37,18 +52,29 @@ func natsSubjects(topic string) (subjects [partitions]string) {
 }
 
 type natsAdmin struct {
-	addrs  []string
+	access
+	certs  certificates
 	binary string
 }
 
 func (a natsAdmin) configure(_ context.Context, i int, dir string) ([]string, error) {
-	settings := fmt.Appendf(nil, natsConfig, i, a.addrs[i], dir, a.addrs[(i+1)%brokers], a.addrs[(i+2)%brokers])
+	ports := fmt.Sprintf("http: \"%s:8222\"\n", a.addrs[i])
+	routeTLS := ""
+	if a.secured() {
+		ports = fmt.Sprintf(natsSecuredConfig, a.addrs[i], a.certs.clientPorts.keyAndCert, adminUser, loadUser, password)
+		peer := a.certs.peerPorts
+		routeTLS = fmt.Sprintf("tls { cert_file: %[1]q, key_file: %[1]q, ca_file: %[2]q }", peer.keyAndCert, peer.ca)
+	}
+	settings := fmt.Appendf([]byte(ports), natsConfig, i, a.addrs[i], dir, a.addrs[(i+1)%brokers], a.addrs[(i+2)%brokers], routeTLS)
 	file := dir + ".conf"
 	return []string{a.binary, "-c", file}, os.WriteFile(file, settings, 0o644)
 }
 
+// createAccount has nothing to do, because the configuration file has the users.
+func (natsAdmin) createAccount(context.Context) error { return nil }
+
 func (a natsAdmin) eachStream(topic string, f func(js jetstream.JetStream, stream string, i int) error) error {
-	conns, err := connectNATS(a.addrs, false)
+	conns, err := connectNATS(a.access, false)
 	defer conns.close()
 	for i, js := range conns {
 		err = errors.Join(err, f(js, streamName(topic, i), i))
@@ -100,7 +126,7 @@ func (a natsAdmin) controller(ctx context.Context) (leader int, err error) {
 	var state struct {
 		Meta struct{ Leader string } `json:"meta_cluster"`
 	}
-	if err = callHTTP(ctx, "GET", a.addrs[0]+":8222/jsz", "", &state); err == nil {
+	if err = a.callHTTP(ctx, "GET", a.addrs[0]+":8222/jsz", "", &state); err == nil {
 		_, err = fmt.Sscanf(state.Meta.Leader, "n%d", &leader)
 	}
 	return leader, err
@@ -109,16 +135,19 @@ func (a natsAdmin) controller(ctx context.Context) (leader int, err error) {
 // natsConns has a connection to each server. It moves to another server if that one fails.
 type natsConns []jetstream.JetStream
 
-func connectNATS(addrs []string, failover bool, jsOpts ...jetstream.JetStreamOpt) (conns natsConns, err error) {
+func connectNATS(a access, failover bool, jsOpts ...jetstream.JetStreamOpt) (conns natsConns, err error) {
 	opts := []nats.Option{nats.DontRandomize(), nats.MaxReconnects(-1), nats.ReconnectWait(100 * time.Millisecond)}
 	if failover { // the fourth ping without a response closes the connection
 		opts = append(opts, nats.SetCustomDialer(&net.Dialer{Timeout: failoverDialTimeout}),
 			nats.PingInterval(failoverTimeout/4), nats.MaxPingsOutstanding(3))
 		jsOpts = append(jsOpts, jetstream.WithPublishAsyncTimeout(failoverTimeout))
 	}
-	for i := range addrs {
+	if a.secured() {
+		opts = append(opts, nats.Secure(a.tls), nats.UserInfo(a.user, password))
+	}
+	for i := range a.addrs {
 		var js jetstream.JetStream
-		conn, err := nats.Connect(strings.Join(slices.Concat(addrs[i:], addrs[:i]), ","), opts...)
+		conn, err := nats.Connect(strings.Join(slices.Concat(a.addrs[i:], a.addrs[:i]), ","), opts...)
 		if err == nil {
 			js, err = jetstream.New(conn, jsOpts...)
 		}
@@ -155,7 +184,7 @@ func (natsDriver) producer(_ context.Context, r round, ack func([]byte, error)) 
 			}
 		})
 	}
-	conns, err := connectNATS(r.cluster.addrs, r.fault != nil,
+	conns, err := connectNATS(r.cluster.access, r.fault != nil,
 		jetstream.WithPublishAsyncMaxPending(1<<20), // the workload sets the bound
 		jetstream.WithPublishAsyncErrHandler(resend),
 		jetstream.WithPublishAsyncAckHandler(func(_ jetstream.JetStream, m *nats.Msg, _ *jetstream.PubAck) { ack(m.Data, nil) }))
@@ -175,7 +204,7 @@ func (natsDriver) producer(_ context.Context, r round, ack func([]byte, error)) 
 }
 
 func (natsDriver) consume(ctx context.Context, r round, deliver func([]byte)) error {
-	conns, err := connectNATS(r.cluster.addrs, r.fault != nil)
+	conns, err := connectNATS(r.cluster.access, r.fault != nil)
 	if err != nil {
 		return err
 	}

@@ -24,7 +24,7 @@ const (
 // sent once a quorum has them. A gap fails the batch, so no acknowledged record is missing. The API has
 // its own flow control and no callback per record, which is why it is not a producer.
 func saturateNATS(ctx context.Context, r round, acked *atomic.Int64) error {
-	conns, err := connectNATS(r.cluster.addrs, false)
+	conns, err := connectNATS(r.cluster.access, false)
 	if err != nil {
 		return err
 	}

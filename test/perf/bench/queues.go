@@ -7,7 +7,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"strconv"
 
@@ -56,24 +55,25 @@ func produceDelayed(ctx context.Context, r round) error {
 }
 
 func (skeinDriver) createQueue(ctx context.Context, r round, queue string) error {
-	return callHTTP(ctx, "PUT", r.cluster.addrs[0]+":9250/v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q]}`, r.topic.name), nil)
+	return r.cluster.callHTTP(ctx, "PUT", r.cluster.addrs[0]+":9250/v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q]}`, r.topic.name), nil)
 }
 
 // work makes the requests of client.Work with r.batch free slots: from feature level 6 on, each receive
 // carries the acks of the last one. It bypasses http.Client, like postProducer.
 func (skeinDriver) work(ctx context.Context, r round, queue string, worker int, deliver func([]byte)) error {
 	addr := r.cluster.addrs[worker%brokers] + ":9250"
-	conn, err := new(net.Dialer).DialContext(ctx, "tcp", addr)
+	conn, err := r.cluster.dial(ctx, addr)
 	if err != nil {
 		return err
 	}
 	context.AfterFunc(ctx, func() { conn.Close() })
 	responses := bufio.NewReader(conn)
+	login := r.cluster.loginHeader()
 	level := 0 // a broker that does not report it is below 6
 	post := func(path string, body []byte) ([]byte, error) {
-		const format = "POST /v1/queues/%s/%s HTTP/1.1\r\nHost: %s\r\nSkein-Worker: worker-%d\r\n" +
+		const format = "POST /v1/queues/%s/%s HTTP/1.1\r\nHost: %s\r\n%sSkein-Worker: worker-%d\r\n" +
 			"Content-Type: application/json\r\nContent-Length: %d\r\n\r\n%s"
-		if _, err := fmt.Fprintf(conn, format, queue, path, addr, worker, len(body), body); err != nil {
+		if _, err := fmt.Fprintf(conn, format, queue, path, addr, login, worker, len(body), body); err != nil {
 			return nil, err
 		}
 		res, err := http.ReadResponse(responses, nil)
@@ -165,7 +165,7 @@ func (d kafkaDriver) work(ctx context.Context, r round, queue string, _ int, del
 }
 
 func (natsDriver) createQueue(ctx context.Context, r round, queue string) error {
-	conns, err := connectNATS(r.cluster.addrs, false)
+	conns, err := connectNATS(r.cluster.access, false)
 	if err == nil {
 		_, err = conns.createConsumers(ctx, r, jetstream.ConsumerConfig{Durable: queue, AckPolicy: jetstream.AckExplicitPolicy, MaxAckPending: -1})
 	}
@@ -175,7 +175,9 @@ func (natsDriver) createQueue(ctx context.Context, r round, queue string) error 
 
 // work waits for the confirmation of the last acknowledgement of each batch.
 func (natsDriver) work(ctx context.Context, r round, queue string, worker int, deliver func([]byte)) error {
-	conns, err := connectNATS(r.cluster.addrs[worker%brokers:][:1], false)
+	server := r.cluster.access
+	server.addrs = server.addrs[worker%brokers:][:1]
+	conns, err := connectNATS(server, false)
 	if err != nil {
 		return err
 	}

@@ -37,6 +37,9 @@ var (
 	peerSystems  = []string{apacheKafka, kafkaFsync, jetStream}
 )
 
+// isSkein reports whether a system is the build of Skein under test, secured or not.
+func isSkein(system string) bool { return slices.Contains(skeinSystems, plainName(system)) }
+
 // A row is one metric of a workload for all systems.
 type row struct {
 	workload workload
@@ -61,11 +64,11 @@ func (all results) rows(m metric) (rows []row) {
 	return rows
 }
 
-// loses reports whether system is a Skein system that a peer beats.
+// loses reports whether system is a Skein system that a peer with the same security beats.
 func (r row) loses(system string) bool {
 	own := r.cells[system]
-	return own.measured && slices.Contains(skeinSystems, system) && slices.ContainsFunc(peerSystems, func(name string) bool {
-		peer := r.cells[name]
+	return own.measured && isSkein(system) && slices.ContainsFunc(peerSystems, func(name string) bool {
+		peer := r.cells[securedLike(system, name)]
 		if r.metric == throughput {
 			return peer.value > own.value
 		}
@@ -190,12 +193,17 @@ func table(all results) string {
 	return g.finish() + all.setupText()
 }
 
-// ratios divides Skein's figures by those of the other systems, and by its own with a smaller load.
+// ratios divides Skein's figures by those of the other systems, and by its own on the Kafka port, without
+// security, and with a smaller load.
 func ratios(all results) string {
 	var b strings.Builder
 	for _, m := range []metric{cpuPerMillion, throughput, ackMedian, ackP99, ackP999, deliveryMedian, slowestAck, slowestDelivery} {
 		for _, r := range all.rows(m) {
-			for _, system := range skeinSystems {
+			for _, s := range systems {
+				system := s.name
+				if !isSkein(system) {
+					continue
+				}
 				var parts []string
 				divide := func(name string, other summary) {
 					if own := r.cells[system]; own.measured && other.value > 0 {
@@ -203,11 +211,19 @@ func ratios(all results) string {
 					}
 				}
 				for _, name := range []string{apacheKafka, kafkaFsync, jetStream, floor, baseline, baselineKafka} {
+					name = securedLike(system, name)
 					divide(name, r.cells[name])
+				}
+				if plainName(system) == skeinDefault {
+					kafkaPort := securedLike(system, skeinKafka)
+					divide(kafkaPort, r.cells[kafkaPort])
+				}
+				if isSecured(system) {
+					divide(plainName(system), r.cells[plainName(system)])
 				}
 				divide(r.workload.scales, all.summarize(system, r.workload.scales, m))
 				if parts != nil {
-					fmt.Fprintf(&b, "%-9s %-14s %-14s %s\n", m, r.workload.name, system, strings.Join(parts, ", "))
+					fmt.Fprintf(&b, "%-9s %-14s %-19s %s\n", m, r.workload.name, system, strings.Join(parts, ", "))
 				}
 			}
 		}
@@ -225,8 +241,14 @@ func writeReport(cfg config, update bool) error {
 	if cfg.Headline {
 		fmt.Print("\n", headlineTable(all))
 	}
+	if cfg.Secured {
+		fmt.Print("\n", securedTable(all))
+	}
 	if !update {
 		return nil
+	}
+	if cfg.Secured {
+		return publishSecured(all, repository)
 	}
 	libraries, err := os.ReadFile(filepath.Join(cfg.Out, librariesFile))
 	if err != nil {

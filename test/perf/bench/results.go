@@ -87,6 +87,8 @@ func describeSetup(cfg config) setup {
 	case cfg.Headline:
 		description += fmt.Sprintf(" (%d for the backlog, %d for the failover), with a backlog of %d records",
 			max(cfg.Rounds, headlineDrains), headlineFaults, cfg.Backlog)
+	case cfg.Secured:
+		description += fmt.Sprintf(" (%d for the backlog), with a backlog of %d records", max(cfg.Rounds, headlineDrains), cfg.Backlog)
 	case !cfg.Cloud:
 		description += fmt.Sprintf(" (%d for failovers, %d for POSTs), with a backlog of %d records",
 			min(cfg.Rounds, failoverRounds), max(cfg.Rounds, postRounds), cfg.Backlog)

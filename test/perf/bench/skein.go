@@ -4,29 +4,52 @@ import (
 	"context"
 	"crypto/rand"
 	"fmt"
+	"os"
 	"strings"
 
 	"github.com/skeinmq/skein/client"
 )
 
 type skeinAdmin struct {
-	addrs  []string
+	access
+	certs  certificates
 	binary string
 	flags  []string
 }
 
 func (a skeinAdmin) configure(_ context.Context, i int, dir string) ([]string, error) {
-	return append([]string{a.binary, "serve", fmt.Sprint("--ordinal=", i),
-		"--brokers=" + strings.Join(a.addrs, ","), "--data-dir=" + dir}, a.flags...), nil
+	args := append([]string{a.binary, "serve", fmt.Sprint("--ordinal=", i),
+		"--brokers=" + strings.Join(a.addrs, ","), "--data-dir=" + dir}, a.flags...)
+	if !a.secured() {
+		return args, nil
+	}
+	clients, peers := a.certs.clientPorts, a.certs.peerPorts
+	passwordFile := dir + ".password"
+	args = append(args, "--auth=required", "--admin-password-file="+passwordFile,
+		"--tls-cert-file="+clients.keyAndCert, "--tls-key-file="+clients.keyAndCert,
+		"--peer-tls-cert-file="+peers.keyAndCert, "--peer-tls-key-file="+peers.keyAndCert, "--peer-tls-ca-file="+peers.ca)
+	return args, os.WriteFile(passwordFile, []byte(password), 0o600)
+}
+
+func (a skeinAdmin) createAccount(ctx context.Context) error {
+	api := a.addrs[0] + ":9250/v1/"
+	err := a.callHTTP(ctx, "PUT", api+"users/"+loadUser, fmt.Sprintf(`{"password":%q}`, password), nil)
+	if err != nil {
+		return err
+	}
+	const acls = `{"acls":[
+		{"principal":"User:%[1]s","resource":"topic","name":"*","operation":"all"},
+		{"principal":"User:%[1]s","resource":"group","name":"*","operation":"all"}]}`
+	return a.callHTTP(ctx, "POST", api+"acls", fmt.Sprintf(acls, loadUser), nil)
 }
 
 func (a skeinAdmin) createTopic(ctx context.Context, t topic) error {
 	body := fmt.Sprintf(`{"name":%q,"partitions":%d}`, t.name, t.partitions)
-	return callHTTP(ctx, "POST", a.addrs[0]+":9250/v1/topics", body, nil)
+	return a.callHTTP(ctx, "POST", a.addrs[0]+":9250/v1/topics", body, nil)
 }
 
 func (a skeinAdmin) deleteTopic(ctx context.Context, t topic) error {
-	return callHTTP(ctx, "DELETE", a.addrs[0]+":9250/v1/topics/"+t.name, "", nil)
+	return a.callHTTP(ctx, "DELETE", a.addrs[0]+":9250/v1/topics/"+t.name, "", nil)
 }
 
 // balance only checks, because Skein restores leadership by itself.
@@ -43,7 +66,7 @@ func (a skeinAdmin) balance(ctx context.Context, _ topic) error {
 				}
 			}
 		}
-		if err := callHTTP(ctx, "GET", addr+":9250/v1/cluster", "", &view); err != nil {
+		if err := a.callHTTP(ctx, "GET", addr+":9250/v1/cluster", "", &view); err != nil {
 			return err
 		}
 		led := 0
@@ -72,6 +95,12 @@ type skeinDriver struct{}
 
 func (skeinDriver) connect(r round) (*client.Client, error) {
 	cfg := client.Config{Servers: r.cluster.addrs}
+	if r.cluster.secured() {
+		cfg = client.Config{TLS: r.cluster.tls, User: r.cluster.user, Password: password}
+		for _, addr := range r.cluster.addrs {
+			cfg.Servers = append(cfg.Servers, "https://"+addr+":9250")
+		}
+	}
 	if r.fault != nil {
 		cfg.DialTimeout, cfg.RequestTimeout = failoverDialTimeout, failoverTimeout
 	}

@@ -143,7 +143,7 @@ func elasticMQTarget(cfg config) sqsTarget {
 	server := &broker{args: args, logFile: filepath.Join(cfg.Work, "elasticmq.log")}
 	return sqsTarget{
 		title:     "ElasticMQ " + submatch(`elasticmq-server_[\d.]+-([\d.]+)\.jar`, cfg.ElasticMQClasspath) + ", in memory",
-		cluster:   &cluster{addrs: []string{"127.0.0.1:9324"}, brokers: []*broker{server}},
+		cluster:   &cluster{access: access{addrs: []string{"127.0.0.1:9324"}}, brokers: []*broker{server}},
 		protocols: []jobProtocol{sqsProtocol{}},
 		warmup:    cfg.Warmup / time.Duration(len(sqsJobSizes)),
 	}

@@ -19,7 +19,7 @@ const (
 type measureFunc func(context.Context, pairing) (figures, error)
 
 // warmUpKafka loads Kafka until JIT compilation stays below warmShare of its CPU time in each of its
-// pairings, or until the limit has passed.
+// pairings, or until the limit has passed. It reports whether the former happened.
 //
 // Rounds alone warm it very slowly. The JVM optimizes a method after 5,000 to 15,000 calls, and a round
 // sends each broker a few hundred to a thousand requests. Each pass therefore has two phases:
@@ -30,9 +30,9 @@ type measureFunc func(context.Context, pairing) (figures, error)
 //
 // Warm pairings drop out, which leaves the time to the slowest paths, such as share groups. The
 // compiler's thresholds keep their defaults, so the final code is that of a long-running broker.
-func warmUpKafka(ctx context.Context, pairings []pairing, limit time.Duration, measure measureFunc) {
+func warmUpKafka(ctx context.Context, pairings []pairing, limit time.Duration, measure measureFunc) (warm bool) {
 	remaining := slices.DeleteFunc(slices.Clone(pairings), func(p pairing) bool {
-		return p.system.cluster != apacheKafka || p.workload.idle > 0 || p.workload.fault != nil
+		return !isKafkaCluster(p.system.cluster) || p.workload.idle > 0 || p.workload.fault != nil
 	})
 	start := time.Now()
 	hasTime := func() bool { return time.Since(start) < limit }
@@ -60,6 +60,7 @@ func warmUpKafka(ctx context.Context, pairings []pairing, limit time.Duration, m
 		remaining = slices.DeleteFunc(remaining, func(p pairing) bool { return streaks[p.String()] == warmStreak })
 		log.Printf("after %v of warm-up, %d loads remain: %v", time.Since(start).Round(time.Second), len(remaining), remaining)
 	}
+	return len(remaining) == 0
 }
 
 func logWarmUp(p pairing, f figures, err error) {
