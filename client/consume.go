@@ -89,18 +89,28 @@ type recordHandler struct {
 func (h *recordHandler) runInCaller(ctx context.Context) error {
 	k := h.k
 	for {
-		r, err := k.next(ctx)
+		retryAt, err := h.handleUntilFailure(ctx)
 		if err != nil {
 			return err
 		}
-		retryAt, err := h.attempt(ctx, &k.cursor, r, h.handler)
-		if err != nil {
-			return err
-		}
-		if !retryAt.IsZero() {
-			k.awaitRetry(ctx, retryAt)
+		k.awaitRetry(ctx, retryAt)
+	}
+}
+
+// handleUntilFailure returns the results of the first attempt that does not finish its record. It takes
+// mu only once for each record, which matters to a quick handler.
+func (h *recordHandler) handleUntilFailure(ctx context.Context) (retryAt time.Time, err error) {
+	k := h.k
+	k.mu.Lock()
+	for err == nil && retryAt.IsZero() {
+		var r *Record
+		r, err = k.advance(ctx)
+		if err == nil {
+			retryAt, err = h.attempt(ctx, &k.cursor, r, h.handler)
 		}
 	}
+	k.mu.Unlock() // not deferred, because a handler panics without mu
+	return retryAt, err
 }
 
 // awaitRetry holds up the whole member until retryAt, or until it loses the record that was put back.
@@ -187,10 +197,7 @@ func (h *recordHandler) runTurn(ctx, callsCtx context.Context, c *cursor) error 
 	k.mu.Lock()
 	k.restore(c)
 	for c.cur != nil && b.isWanted() && k.failure == nil && ctx.Err() == nil {
-		r := c.take()
-		k.mu.Unlock()
-		retryAt, err = h.attempt(callsCtx, c, r, h.callWithLimit)
-		k.mu.Lock()
+		retryAt, err = h.attempt(callsCtx, c, c.take(), h.callWithLimit)
 		k.markProcessed(c)
 		if err != nil || !retryAt.IsZero() || time.Since(c.turnBegan) >= turnLength {
 			break

@@ -66,61 +66,65 @@ type attempts struct {
 }
 
 // attempt calls the handler with r, which c has just returned. If r is not finished, it is put back, and
-// retryAt is not zero. An error stops Consume.
-func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record, call func(context.Context, *Record) error) (retryAt time.Time, _ error) {
+// retryAt is not zero. An error stops Consume. The caller holds mu, which is released meanwhile.
+func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record, call func(context.Context, *Record) error) (retryAt time.Time, err error) {
 	k := h.k
-	p, history := k.beginCall(c, r)
+	p := c.latest().partition
+	k.beginCall(&p.attempts, r.Offset)
+	history := p.attempts
+	k.mu.Unlock()
+
 	if history.began.IsZero() { // r was redelivered during its delay
 		k.putBack(c, false)
+		k.mu.Lock()
 		return history.retryAt, nil
 	}
-
 	copied := *r // the handler may modify it
 	copied.Failures = history.failures
 	failure := call(ctx, &copied)
-	if failure == nil {
-		if history.failures > 0 {
-			k.recordLog(r).Info("a record succeeded after failures", "attempt", history.failures+1)
-		}
-		k.endCall(p, attempts{})
-		return time.Time{}, nil
+	if failure != nil {
+		retryAt, err = h.handleFailure(ctx, c, p, r, history.after(failure), failure)
+	} else if history.failures > 0 {
+		k.recordLog(r).Info("a record succeeded after failures", "attempt", history.failures+1)
 	}
 
-	history = history.after(failure)
-	k.endCall(p, history)
+	k.mu.Lock()
+	if retryAt.IsZero() {
+		p.attempts = attempts{}
+	}
+	return retryAt, err
+}
+
+// beginCall makes a the history of the record at offset. If the next attempt is not due yet, the history
+// has no running call. The caller holds mu.
+func (k *Consumer) beginCall(a *attempts, offset int64) {
+	now := k.lastReceive // advance has just read the clock, which is a large part of the cost of a record
+	if k.cfg.isConcurrent() {
+		now = time.Now()
+	}
+	if a.first.IsZero() || a.offset != offset {
+		*a = attempts{offset: offset, first: now}
+	}
+	if a.retryAt.IsZero() || !now.Before(a.retryAt) {
+		a.began = now
+		a.warnAfter = slowCallWarning
+	}
+}
+
+// handleFailure stores the history of r after a failed call, and applies the policy. It returns the
+// results of attempt.
+func (h *recordHandler) handleFailure(ctx context.Context, c *cursor, p *partitionState, r *Record, history attempts, failure error) (retryAt time.Time, _ error) {
+	k := h.k
+	k.mu.Lock()
+	p.attempts = history
+	k.mu.Unlock()
+
 	finished, err := h.applyPolicy(ctx, r, history, failure)
 	if finished {
-		k.endCall(p, attempts{})
 		return time.Time{}, nil
 	}
 	k.putBack(c, r.Decoded.failed()) // the broker may be able to decode it next time
 	return history.retryAt, err
-}
-
-// beginCall returns the partition of r and the history of r. If the next attempt is not due yet, the
-// history has no running call.
-func (k *Consumer) beginCall(c *cursor, r *Record) (*partitionState, attempts) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	now := k.lastReceive // next has just read the clock, which is a large part of the cost of a record
-	if k.cfg.isConcurrent() {
-		now = time.Now()
-	}
-	p := c.latest().partition
-	if p.attempts.first.IsZero() || p.attempts.offset != r.Offset {
-		p.attempts = attempts{offset: r.Offset, first: now}
-	}
-	if !now.Before(p.attempts.retryAt) {
-		p.attempts.began = now
-		p.attempts.warnAfter = slowCallWarning
-	}
-	return p, p.attempts
-}
-
-func (k *Consumer) endCall(p *partitionState, history attempts) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	p.attempts = history
 }
 
 // after returns the history after the running call has failed.

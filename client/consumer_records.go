@@ -72,8 +72,14 @@ func (k *Consumer) Poll(ctx context.Context, limit int) ([]*Record, error) {
 // next marks all returned records as processed, and waits for the next one.
 func (k *Consumer) next(ctx context.Context) (*Record, error) {
 	k.mu.Lock()
+	r, err := k.advance(ctx)
+	k.mu.Unlock()
+	return r, err
+}
+
+// advance is next for a caller that holds mu, which is released while waiting.
+func (k *Consumer) advance(ctx context.Context) (*Record, error) {
 	if k.receiving {
-		k.mu.Unlock()
 		return nil, invalid("Records or Poll: another goroutine is already receiving records")
 	}
 	k.beginReceive()
@@ -87,7 +93,6 @@ func (k *Consumer) next(ctx context.Context) (*Record, error) {
 		now = time.Now()
 	}
 	k.endReceive(now)
-	k.mu.Unlock()
 	return r, err
 }
 
