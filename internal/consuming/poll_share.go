@@ -17,8 +17,9 @@ import (
 //     to the later ones. A turn has at least one record or stored batch.
 //  3. If the response is full before all have had a turn, the next one starts there (scan).
 //
-// Short turns have two costs, and each sets a lower bound. Released libraries pass one turn to a batch
-// handler (minTurn). And a stored batch is read again for each turn that takes a part of it (pace).
+// Short turns have costs, which set lower bounds. Released libraries pass one turn to a batch handler
+// (minTurn). A stored batch is read again for each turn that takes a part of it, and each turn has an
+// offset to store (pace).
 
 // turn limits what one partition adds to a response.
 type turn struct {
@@ -76,7 +77,7 @@ func (c *collector) nextTurn(cl *claim, waiting topology.Offset) turn {
 	t := turn{minRecords: s.minRecords, records: c.records / parts, bytes: c.bytes / parts}
 	if s.recent >= fastConsumerBytes {
 		t.records = math.MaxInt
-		t.bytes = max(t.bytes, s.recent/s.counted)
+		t.bytes = max(t.bytes, fastTurnBytes(s.recent, s.counted))
 	}
 	return t
 }
@@ -147,8 +148,21 @@ func (s *scan) hasPassed(at scanPosition, topics int) bool {
 }
 
 // fastConsumerBytes is more than a library prefetches. A session that causes so many bytes to be read
-// within seconds gets longer turns, which still come round about once a second.
+// within seconds gets longer turns, which still come round within seconds.
 const fastConsumerBytes = 8 << 20
+
+// A fast consumer's turns among many partitions are up to maxStretch times as long, because each turn
+// ends in a write to its partition's offsets log. That write costs more than sending a short turn.
+const (
+	partitionsPerStretch = 8
+	maxStretch           = 4
+)
+
+// fastTurnBytes returns the turn of a fast consumer that has a backlog in so many partitions.
+func fastTurnBytes(recent, partitions int) int {
+	stretch := min(max(1, partitions/partitionsPerStretch), maxStretch)
+	return recent * stretch / partitions
+}
 
 // pace measures how fast a session's polls read the logs.
 type pace struct {

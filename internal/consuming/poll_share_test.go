@@ -192,6 +192,21 @@ func TestAFastConsumerGetsLongerTurns(t *testing.T) {
 	})
 }
 
+func TestAFastConsumerOfManyPartitionsTakesFewTurns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestBroker(t)
+		w.fill(w.topics.Create("t", 32), 10, 10, 10<<10)
+		w.register("c", "g", earliest, "t")
+		ack, counts := w.shares("ack=none&maxBytes=1000000")
+		for range 9 {
+			ack, counts = w.shares("maxBytes=1000000&ack=" + ack)
+		}
+		if len(counts) > 2 {
+			t.Errorf("after 9 MB at once, got %v, want at most two partitions", counts)
+		}
+	})
+}
+
 func TestPollsNameWhatRetentionHasDeleted(t *testing.T) {
 	const partitions = 200
 	w := newTestBroker(t)
