@@ -71,7 +71,7 @@ type ConsumerConfig struct {
 
 	// MaxBytes limits the stored bytes per response, and must not exceed Config.MaxAnswerBytes.
 	// The default is 4 MiB, or half of MaxAnswerBytes if that is less. Brokers may send less: by
-	// default, their limit is 2 MiB with TLS or through another broker.
+	// default, their limit is 2 MiB through another broker.
 	MaxBytes int
 
 	// MaxIdle limits the processing time between requests for records. A member that exceeds it

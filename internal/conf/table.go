@@ -210,7 +210,7 @@ var table = slices.Concat(
 			"Applies to connection-bound consumers and streams. A goodbye releases partitions immediately.", func(s *Settings) *time.Duration { return &s.RejoinGrace }),
 		duration("max-poll-wait", "30s", 0, 10*time.Minute, "Maximum time that a poll may wait for records.",
 			func(s *Settings) *time.Duration { return &s.MaxPollWait }),
-		automatic("0 for 2MiB, or up to 8MiB for a Go client without TLS", size("max-poll-bytes", "0", 1<<10, 512<<20, "Maximum poll response size. A larger record batch is returned on its own. A response may also end once 64MiB were decompressed for it.",
+		automatic("0 for 2MiB, or up to 8MiB for a Go client", size("max-poll-bytes", "0", 1<<10, 512<<20, "Maximum poll response size. A larger record batch is returned on its own. A response may also end once 64MiB were decompressed for it.",
 			func(s *Settings) *int { return &s.MaxPollBytes })),
 		automatic("0 for 1/8 of the container or process memory limit, up to 64MiB", size("read-memory-budget", "0", 1<<20, 1<<40,
 			"Memory for responses to polls, reads and streams; responses proxied from other brokers get half as much again. "+

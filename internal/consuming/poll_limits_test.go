@@ -8,7 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
 
-// sendFilePoll returns a poll as the Go client sends it to a leader, without TLS.
+// sendFilePoll returns a poll as the Go client sends it to a leader.
 func sendFilePoll() core.PollRequest {
 	r := core.PollRequest{Consumer: core.Consumer{ID: "c"}, Local: true, Encoding: codec.PollBatches, Batching: core.BatchesAll}
 	r.MaxBytes = 64 << 20
@@ -26,7 +26,7 @@ func TestOnlySendFilePollsExceedTheDefaultSize(t *testing.T) {
 		"asks for more":    {0, func(*core.PollRequest) {}, 8 << 20},
 		"does not ask":     {0, func(r *core.PollRequest) { r.MaxBytes = 0 }, 2 << 20},
 		"may be proxied":   {0, func(r *core.PollRequest) { r.Local = false }, 2 << 20},
-		"uses TLS":         {0, func(r *core.PollRequest) { r.Encoding.SendFile = false }, 2 << 20},
+		"uses HTTP/2":      {0, func(r *core.PollRequest) { r.Encoding.SendFile = false }, 2 << 20},
 		"does not verify":  {0, func(r *core.PollRequest) { r.Encoding.ClientVerifies = false }, 2 << 20},
 		"configured limit": {2 << 20, func(*core.PollRequest) {}, 2 << 20},
 	} {

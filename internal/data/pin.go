@@ -123,6 +123,9 @@ func (p *Pin) SendFile(to syscall.RawConn, pos int64, n int) (sent int, _ error)
 	return sent, err
 }
 
+// ReadAt reads pinned bytes without verifying them, for a client that does so itself.
+func (p *Pin) ReadAt(b []byte, pos int64) (int, error) { return p.file.Handle.ReadAt(b, pos) }
+
 // Load reads and verifies n bytes of whole pinned batches at pos. The first has the given offset.
 // Damage is an error here. The client sees only an aborted response, so the log gives up Locate:
 // the next Read then finds the damage and has it repaired.

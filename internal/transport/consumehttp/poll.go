@@ -54,8 +54,9 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	}
 	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
 	req.Follow = req.Local && !bare && !enveloped && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
-	req.Encoding.SendFile = canSendFile(r) && !req.Follow
-	req.Encoding.ClientVerifies = accept == codec.BatchType && r.Header.Get(verifyHeader) == "client"
+	req.Encoding.ClientVerifies = accept == codec.BatchType && clientVerifies(r)
+	canCopyFile := req.Encoding.ClientVerifies && r.ProtoMajor == 1
+	req.Encoding.SendFile = (canSendFile(r) || canCopyFile) && !req.Follow
 	var frames *deliveryWriter
 	defer func() {
 		if frames != nil {

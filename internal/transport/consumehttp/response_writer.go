@@ -28,7 +28,11 @@ func (a *API) WriteRecords(w http.ResponseWriter, r *http.Request, body core.Pay
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	w.WriteHeader(http.StatusOK)
 	if len(body.Files) > 0 {
-		rest, err := out.writeFiles(parts[0], body.Files)
+		writeFile := out.sendFile
+		if copiesFiles(r) {
+			writeFile = out.copyFile
+		}
+		rest, err := out.writeFiles(parts[0], body.Files, writeFile)
 		if err != nil {
 			return 0, err
 		}

@@ -3,6 +3,7 @@ package consumehttp
 import (
 	"io"
 	"net/http"
+	"sync"
 	"syscall"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -14,18 +15,22 @@ func canSendFile(r *http.Request) bool {
 	return r.ProtoMajor == 1 && r.Method != http.MethodHead && httpd.ConnOf(r.Context()).PlainTCP()
 }
 
+// clientVerifies reports whether the client checks the checksums of the batches that it receives.
+func clientVerifies(r *http.Request) bool { return r.Header.Get(verifyHeader) == "client" }
+
+// copiesFiles reports whether the file ranges of a response go through copyFile. Only a poll has any on
+// such a connection.
+func copiesFiles(r *http.Request) bool { return clientVerifies(r) && !canSendFile(r) }
+
 // writeFiles writes the file ranges, each after the bytes of body that precede it, and returns the
 // rest of body.
-func (w *responseWriter) writeFiles(body []byte, files core.FileRanges) (rest []byte, _ error) {
+func (w *responseWriter) writeFiles(body []byte, files core.FileRanges, writeFile func(core.FileRange) error) (rest []byte, _ error) {
 	written := 0
 	for _, r := range files {
 		if err := w.write(body[written:r.At]); err != nil {
 			return nil, err
 		}
-		if err := w.flush(); err != nil {
-			return nil, err
-		}
-		if err := w.writeFile(r); err != nil {
+		if err := writeFile(r); err != nil {
 			return nil, err
 		}
 		written = r.At
@@ -33,7 +38,11 @@ func (w *responseWriter) writeFiles(body []byte, files core.FileRanges) (rest []
 	return body[written:], nil
 }
 
-func (w *responseWriter) writeFile(r core.FileRange) error {
+// sendFile passes r from the page cache to the socket.
+func (w *responseWriter) sendFile(r core.FileRange) error {
+	if err := w.flush(); err != nil {
+		return err
+	}
 	defer w.unwatch()
 	sent := 0
 	for to, direct := w.w.(io.ReaderFrom); direct; {
@@ -46,6 +55,38 @@ func (w *responseWriter) writeFile(r core.FileRange) error {
 		direct = int(n) == piece.size
 	}
 	w.unwatch() // a slow disk is not the client's fault
+	return w.loadRest(r, sent)
+}
+
+// A copyBuffer is small enough to stay in the CPU cache between the read and the encryption.
+type copyBuffer [128 << 10]byte
+
+var copyBuffers = sync.Pool{New: func() any { return new(copyBuffer) }}
+
+// copyFile replaces sendFile under TLS. It does not verify r, so the client must.
+func (w *responseWriter) copyFile(r core.FileRange) error {
+	file, isReadable := r.File.(io.ReaderAt)
+	if !isReadable {
+		return w.loadRest(r, 0)
+	}
+	buf := copyBuffers.Get().(*copyBuffer)
+	defer copyBuffers.Put(buf)
+	for sent := 0; sent < r.Len; {
+		piece := buf[:min(len(buf), r.Len-sent)]
+		n, _ := file.ReadAt(piece, r.Pos+int64(sent))
+		if n < len(piece) {
+			return w.loadRest(r, sent) // reports the error, and has the damage repaired
+		}
+		if err := w.write(piece); err != nil {
+			return err
+		}
+		sent += n
+	}
+	return nil
+}
+
+// loadRest verifies r, and writes the part that has not been sent.
+func (w *responseWriter) loadRest(r core.FileRange, sent int) error {
 	batches, err := r.File.Load(r.Pos, r.Len, r.Base)
 	if err != nil {
 		return err

@@ -32,6 +32,35 @@ func (f alphabetFile) Load(pos int64, n int, _ topology.Offset) ([]byte, error) 
 	return []byte(alphabet[pos:][:n]), f.loadErr
 }
 
+// unverifiedFile can also be read without verification, as far as its content reaches.
+type unverifiedFile struct {
+	alphabetFile
+	*strings.Reader
+}
+
+func TestFileRangesAreCopiedOnlyToClientsThatVerify(t *testing.T) {
+	api := &API{cfg: Config{Fetcher: uncontended{}, WriteTimeout: time.Minute}}
+	long := strings.Repeat(alphabet, len(copyBuffer{})/10) // several pieces
+	for name, c := range map[string]struct {
+		verify, content string
+		size            int
+		want            string
+	}{
+		"verifies":        {"client", long, len(long) - 1, long[1:]},
+		"does not verify": {"", "012345", 4, "bcde"},
+		"the read fails":  {"client", "01", 4, "bcde"},
+	} {
+		file := core.FileRange{File: unverifiedFile{Reader: strings.NewReader(c.content)}, Pos: 1, Len: c.size, At: 1}
+		r := httptest.NewRequest(http.MethodPost, "/", nil)
+		r.Header.Set(verifyHeader, c.verify)
+		w := httptest.NewRecorder()
+		_, err := api.WriteRecords(w, r, core.Payload{Parts: [][]byte{[]byte("<>")}, Files: core.FileRanges{file}})
+		if got := w.Body.String(); err != nil || got != "<"+c.want+">" {
+			t.Errorf("%s: got %.20q with %d bytes, want %.20q: %v", name, got, len(got), c.want, err)
+		}
+	}
+}
+
 type uncontended struct{ core.Fetcher }
 
 func (uncontended) MemoryContended(core.Caller) bool { return false }

@@ -40,6 +40,18 @@ func (r *damageReports) Write(line []byte) (int, error) {
 func TestBacklogWithDamagedBatches(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
+	drainDamagedBacklog(t, nil)
+}
+
+// With TLS, brokers copy the files that they would otherwise pass to sendfile.
+func TestBacklogWithDamagedBatchesOverTLS(t *testing.T) {
+	integration.Test(t)
+	t.Parallel()
+	drainDamagedBacklog(t, harness.NewSecurity(t))
+}
+
+// drainDamagedBacklog uses plaintext if security is nil.
+func drainDamagedBacklog(t *testing.T, security *harness.Security) {
 	const records = 40
 	must := func(err error) {
 		t.Helper()
@@ -53,7 +65,7 @@ func TestBacklogWithDamagedBatches(t *testing.T) {
 		return fmt.Appendf(nil, `"%x"`, noise)
 	}
 	fields := map[string]int{"offset": 7, "length": 11, "generation": 15, "count": 60, "value": 1000} // one topic each
-	cluster := harness.StartCluster(t, harness.ClusterOptions{})
+	cluster := harness.StartCluster(t, harness.ClusterOptions{Security: security})
 	cluster.WaitWhole(t, time.Minute)
 	for field := range fields {
 		cluster.Broker(0).CreateTopic(t, field, 1, "")
@@ -69,7 +81,13 @@ func TestBacklogWithDamagedBatches(t *testing.T) {
 	}
 
 	reports := damageReports{t: t}
-	c, err := client.New(client.Config{Servers: cluster.Hosts, Logger: slog.New(slog.NewTextHandler(&reports, nil))})
+	cfg := client.Config{Servers: cluster.Hosts, Logger: slog.New(slog.NewTextHandler(&reports, nil))}
+	if security != nil {
+		cfg.Servers = []string{"https://" + cluster.Hosts[0] + ":9250"}
+		cfg.TLS = security.ClientTLS(t, "")
+		cfg.User, cfg.Password = "admin", security.AdminPassword
+	}
+	c, err := client.New(cfg)
 	must(err)
 	defer c.Close()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
