@@ -78,3 +78,55 @@ func TestEveryLeaderGetsItsTurn(t *testing.T) {
 		})
 	}
 }
+
+// Workers at every broker drain the backlog of an hour ago. This broker's jobs are the youngest.
+func TestReceivesLeaveJobsToALeadersOwnReceivers(t *testing.T) {
+	const receives = 3000
+	for name, c := range map[string]struct {
+		older                time.Duration
+		minRemote, maxRemote int
+	}{
+		"a little older": {time.Minute, 6, 10}, // two leaders are sampled every restTime
+		"much older":     {10 * time.Minute, receives * 9 / 10, receives},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			backlogs := backlogSet{byKey: map[Key]*backlog{}}
+			leaders := []topology.Ordinal{0, 1, 2}
+			local := time.Now().Add(-time.Hour)
+			backlogs.observe(Key{}, 0, local.UnixMilli())
+			remote := 0
+			for range receives {
+				if i := backlogs.firstLeader(Key{}, leaders); i == 0 {
+					backlogs.observe(Key{}, 0, local.UnixMilli())
+				} else {
+					backlogs.observeServed(Key{}, leaders[i], local.Add(-c.older).UnixMilli())
+					remote++
+				}
+				time.Sleep(time.Millisecond)
+			}
+			if remote < c.minRemote || remote > c.maxRemote {
+				t.Errorf("%s: %d receives went to another broker; want %d to %d", name, remote, c.minRemote, c.maxRemote)
+			}
+		})
+	}
+}
+
+func TestOnlyRecentLocalJobsCountAsReceivers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		backlogs := backlogSet{byKey: map[Key]*backlog{}}
+		backlogs.recordTurn(Key{}, 0, time.Now()) // for another broker's receiver
+		backlogs.observe(Key{}, 1, 1)
+		backlogs.observe(Key{}, 0, noHead)
+		if backlogs.hasReceivers(Key{}) {
+			t.Error("no receiver has had a job of this broker yet")
+		}
+		backlogs.observe(Key{}, 0, 1)
+		if !backlogs.hasReceivers(Key{}) {
+			t.Error("a receiver has just had a job")
+		}
+		time.Sleep(sampleAge)
+		if backlogs.hasReceivers(Key{}) {
+			t.Error("the receiver has stopped")
+		}
+	})
+}
