@@ -204,13 +204,13 @@ func TestQueuePagesNeedPermissions(t *testing.T) {
 		"queue/jobs?": 403, "queue/job?id=t:0:0&": 403, "queues/find?id=t:0:0&": 403, "queue/dead-letters?": 403,
 	} {
 		page := v.want("GET /ui/"+path+"queue=q", status, "")
-		for _, hidden := range []string{"payload", "private", `name="do"`} {
+		for _, hidden := range []string{"payload", "private", "busy", `name="do"`} {
 			if strings.Contains(page, hidden) {
 				t.Errorf("/ui/%s shows %s", path, hidden)
 			}
 		}
 	}
-	v.want("GET /ui/queue/jobs?queue=q", 403, "busy")
+	v.want("GET /ui/queue/jobs?queue=q", 403, "t:0:0")
 	for _, change := range []string{
 		"queue?queue=q do=pause", "queue?queue=q do=purge", "queue/jobs?queue=q do=cancel&selected=t:0:0", "queue/job?queue=q do=run&selected=t:0:0",
 		"queue/dead-letters?queue=q do=discard-all", "queue/settings?queue=q lease=1m", "queue/delete?queue=q x=",

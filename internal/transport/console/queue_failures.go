@@ -56,7 +56,10 @@ func (v *failuresView) retrying(r *request) (failed []topology.QueueEntry, _ err
 func (v *failuresView) oldestFailed(r *request) (failed []topology.QueueEntry, _ error) {
 	jobs, err := oldestJobs(r, "", maxScannedJobs)
 	for _, job := range jobs {
-		if job.Reason != "" && !job.State.IsFinished() {
+		// A user who may not read the topic gets no reason.
+		awaitsRetry := job.State == topology.StateWaiting && job.Deliveries > 0
+		hasFailed := job.Reason != "" || awaitsRetry
+		if hasFailed && !job.State.IsFinished() {
 			failed = append(failed, job.QueueEntry)
 		}
 	}
