@@ -173,6 +173,35 @@ func TestDjangoKeepsAnOperatorsSettings(t *testing.T) {
 	want("/v1/topics/django.default.normal", `"retainUnsettled":false`)
 }
 
+func TestDjangoWarnsOfNamesAndStillRuns(t *testing.T) {
+	b := harness.Start(t, harness.Options{})
+	p := &djangoProject{t: t, dir: t.TempDir(), python: harness.Install(t, installDjango) + "/env/bin/python"}
+	p.db = new(postgres) // the project has no database
+	must(t, os.WriteFile(filepath.Join(p.dir, "names.py"), fmt.Appendf(nil, `
+SECRET_KEY = "unused"
+INSTALLED_APPS = ["skeinmq.django"]
+TASKS = {"default": {
+    "BACKEND": "skeinmq.django.SkeinBackend",
+    "QUEUES": ["default", "mail:bulk", "transactional-emails"],
+    "OPTIONS": {"URL": %q, "PREFIX": "acme-storefront-prod"},
+}}
+`, b.URL(harness.AdminPort, "")), 0o644))
+
+	warnings := p.run("-m", "django", "check", "--settings=names")
+	for _, want := range []string{"W001) The queue 'mail:bulk'", "W002) The result ids of queue 'transactional-emails'", "2 issues"} {
+		if !strings.Contains(warnings, want) {
+			t.Errorf("the check lacks %q:\n%s", want, warnings)
+		}
+	}
+	worker := p.start("-m", "django", "skein_worker", "--settings=names")
+	worker.Await("the other queues run", func() bool { return strings.Count(worker.Output(), "Running the tasks") == 2 })
+
+	out, err := p.command("-m", "django", "skein_worker", "--settings=names", "mail:bulk").CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "CommandError: The queue 'mail:bulk' cannot be used") {
+		t.Errorf("a worker of that queue alone ended with %v:\n%s", err, out)
+	}
+}
+
 func TestDjangoFinishesEveryJobThroughOutages(t *testing.T) {
 	p := newDjangoProject(t)
 	worker := p.start("manage.py", "skein_worker")

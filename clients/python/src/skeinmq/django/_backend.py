@@ -6,14 +6,16 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from django.core.checks import CheckMessage
 from django.core.exceptions import ImproperlyConfigured
-from django.tasks import Task, TaskResult, TaskResultStatus
+from django.tasks import DEFAULT_TASK_QUEUE_NAME, Task, TaskResult, TaskResultStatus
 from django.tasks.backends.base import BaseTaskBackend
 from django.tasks.exceptions import InvalidTask
 from django.tasks.signals import task_enqueued
 from django.utils import timezone
 from django.utils.module_loading import import_string
 
+from ._checks import check_names
 from ._queues import shared_queues
 
 
@@ -35,6 +37,10 @@ class SkeinBackend(BaseTaskBackend):
         self._queues = shared_queues(alias, self.options)
         self.client = self._queues.client
         """For the calls that Django's API lacks, such as cancel_job and put_schedule."""
+
+    def check(self, **kwargs: object) -> list[CheckMessage]:
+        """Run with Django's system checks. Without QUEUES, only the default queue is known."""
+        return check_names(self.alias, self._queues, self.queues or [DEFAULT_TASK_QUEUE_NAME])
 
     def enqueue(
         self, task: Task[Any, Any], args: Sequence[Any], kwargs: dict[str, Any]

@@ -1,5 +1,6 @@
 """Maps Django's queues and priorities to a cluster's queues and topics."""
 
+import re
 from collections.abc import Mapping
 from datetime import datetime
 from http import HTTPStatus
@@ -16,6 +17,7 @@ from .._sync import Client
 _OPTIONS = ("URL", "CLIENT", "PREFIX", "QUEUE_SETTINGS", "HOOKS")
 _MAX_DELIVERIES = 30
 """Spans almost two hours. The broker's default would not outlast a database's failover."""
+_TOPIC_NAME = re.compile(r"[A-Za-z0-9._-]{1,249}")
 
 
 class Queues:
@@ -34,6 +36,15 @@ class Queues:
         """Return the name that one of Django's queues has in the cluster."""
         prefix = self.options.get("PREFIX", "django")
         return f"{prefix}.{queue}"
+
+    def name_problem(self, queue: str) -> str:
+        """Return why a cluster rejects the name of one of Django's queues, or an empty string."""
+        if all(_TOPIC_NAME.fullmatch(topic) for topic in self.topics(queue)):
+            return ""
+        return (
+            f"The queue {queue!r} cannot be used: its name with PREFIX, {self.name(queue)!r}, "
+            "must have at most 242 characters from A-Z a-z 0-9 . _ -"
+        )
 
     def topics(self, queue: str) -> list[str]:
         """Return a queue's topics, highest priority first."""
@@ -71,6 +82,8 @@ class Queues:
         """Store a job, and return its id."""
         topic = self._topic(queue, priority)
         if topic not in self._declared:
+            if not _TOPIC_NAME.fullmatch(topic):
+                raise NotWritten(self.name_problem(queue), HTTPStatus.BAD_REQUEST)
             self._prepare(topic)
             self._declared.add(topic)
         return self.client.produce(topic, value, deliver_at=due).id

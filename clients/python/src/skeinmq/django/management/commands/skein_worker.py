@@ -72,7 +72,16 @@ def _select_queues(backend: SkeinBackend, named: list[str]) -> list[str]:
     for name in names:
         if backend.queues and name not in backend.queues:
             raise CommandError(f"{name!r} is not in QUEUES: {', '.join(sorted(backend.queues))}")
-    return names
+
+    usable = [name for name in names if not backend._queues.name_problem(name)]
+    for name in names:
+        problem = backend._queues.name_problem(name)
+        if not problem:
+            continue
+        if named or not usable:
+            raise CommandError(problem)
+        log.warning("skipping a queue. %s", problem)  # it cannot have any task
+    return usable
 
 
 def _declare(queues: Queues, queue: str, stop: threading.Event) -> None:
