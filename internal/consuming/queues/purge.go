@@ -17,6 +17,10 @@ import (
 // purgeConcurrency is how many partitions a purge works on at once.
 const purgeConcurrency = 4
 
+// purgeStep is how many jobs a purge cancels in one change of a ledger. Planning a step visits all entries
+// and lanes, of which a queue with MaxPerKey can have tens of thousands.
+const purgeStep = 4 * ledger.MaxPage
+
 // purgeRequest asks a partition's leader to purge the offsets [From, End), as far as it gets in one call.
 // Without End, it only asks where the log ends.
 type purgeRequest struct {
@@ -169,7 +173,7 @@ func (r *jobReader) read(ctx context.Context, s ledger.Stretch) (*ledger.Page, e
 // addStep purges one step of the walk, and advances p.Next.
 func (p *purgeResult) addStep(ctx context.Context, reader *jobReader, options ledger.PurgeOptions) error {
 	var walk ledger.Walk
-	err := reader.with(ctx, func(q *ledger.Queue) { walk = q.PlanWalk("", p.Next, p.End, ledger.MaxPage) })
+	err := reader.with(ctx, func(q *ledger.Queue) { walk = q.PlanWalk("", p.Next, p.End, purgeStep) })
 	if err != nil {
 		return err
 	}

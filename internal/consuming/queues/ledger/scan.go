@@ -2,7 +2,7 @@ package ledger
 
 import "github.com/skeinmq/skein/internal/core/topology"
 
-// MaxPage is the most records of a Page.
+// MaxPage is the most records of a Page that may all get entries.
 const MaxPage = 1024
 
 // Page is the records that a queue delivers from the offsets [From, To). The other offsets have no
