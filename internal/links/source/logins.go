@@ -39,6 +39,7 @@ type Accounts struct {
 	tokens    []core.TokenInfo
 	acls      []core.ACL
 	hasACLs   bool // they could be listed
+	isOpen    bool // authentication is off
 }
 
 // ReadAccounts needs alter on the cluster.
@@ -113,7 +114,8 @@ func (s *Source) readAccounts(ctx context.Context, c *Check) (*Accounts, error) 
 	fallback.clusterID = client.ClusterID()
 	accounts, err := readUsersAndACLs(ctx, client)
 	switch {
-	case apiclient.StatusOf(err) == http.StatusConflict: // authentication is off
+	case apiclient.StatusOf(err) == http.StatusConflict:
+		fallback.isOpen = true
 		return fallback, nil
 	case err != nil:
 		return fallback, err
@@ -126,6 +128,9 @@ func (s *Source) readAccounts(ctx context.Context, c *Check) (*Accounts, error) 
 // at the source by an ACL of its own.
 func (s *Source) clients(from *Accounts, c *Check) map[string]bool {
 	clients := map[string]bool{}
+	if from.isOpen {
+		clients[core.Anonymous] = true
+	}
 	for _, name := range from.users {
 		principal := "User:" + name
 		if s.isClient(from, c, principal) {
@@ -198,7 +203,8 @@ func (l *Logins) compare(clients map[string]bool, target *Accounts, copied []cor
 		if needsUser && !slices.Contains(target.users, name) {
 			l.LockedOut = append(l.LockedOut, Lockout{Principal: principal, Reason: "the user does not exist there"})
 		}
-		isGranted := granted[principal] || granted[core.AnyPrincipal]
+		isGrantedToAll := granted[core.AnyPrincipal] && principal != core.Anonymous
+		isGranted := granted[principal] || isGrantedToAll
 		if clients[principal] && !isGranted {
 			l.LockedOut = append(l.LockedOut, Lockout{Principal: principal, Reason: "it has no ACL for a topic there, and the link would copy none"})
 		}

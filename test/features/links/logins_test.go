@@ -28,12 +28,8 @@ func TestCheckNamesWhomTheStandbyWouldLockOut(t *testing.T) {
 
 	b := startTarget(t, source.KafkaAddr, login+", acls: false, http-servers: '"+source.URL+"'", auth...)
 	standby := b.Core.SecurityAdmin
-	nodetest.Await(t, "the standby has loaded its accounts", func() bool {
-		_, err := standby.ListUsers(ctx, admin)
-		return err == nil
-	})
 	anonymous := []string{"check", "-f", b.file}
-	check := []string{"check", "-f", b.file, "--user=admin", "--password-file=" + strings.TrimPrefix(auth[1], "--admin-password-file=")}
+	check := b.checkAsAdmin(auth)
 	strict := append(check, "--fail-on-lockout")
 
 	b.expect("ann: SQS key "+info.ID, anonymous...)
@@ -57,4 +53,22 @@ func TestCheckNamesWhomTheStandbyWouldLockOut(t *testing.T) {
 	b.expect("expires earlier there", check...)
 	importUntil(info.Expires.Truncate(time.Second)) // as "tokens list" shows it
 	b.expect("The standby has every user and token", strict...)
+}
+
+func TestCheckNamesTheAnonymousClientsOfAnOpenSource(t *testing.T) {
+	t.Parallel()
+	auth, _ := authentication(t)
+	source := nodetest.Start(t)
+	source.Create("t", 1)
+	b := startTarget(t, source.KafkaAddr, "http-servers: '"+source.URL+"'", auth...)
+	b.expect("User:ANONYMOUS: it has no ACL", b.checkAsAdmin(auth)...)
+}
+
+// checkAsAdmin returns the arguments of a check that can read the accounts of b. auth is its flags.
+func (b target) checkAsAdmin(auth []string) []string {
+	nodetest.Await(b.t, "the standby has loaded its accounts", func() bool {
+		_, err := b.Core.SecurityAdmin.ListUsers(b.t.Context(), core.Caller{Principal: core.Superuser})
+		return err == nil
+	})
+	return []string{"check", "-f", b.file, "--user=admin", "--password-file=" + strings.TrimPrefix(auth[1], "--admin-password-file=")}
 }
