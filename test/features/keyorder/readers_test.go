@@ -29,16 +29,17 @@ func TestT9Readers(t *testing.T) {
 		return nodetest.StartCluster(t, 1, "--lag-refresh=1s", "--lag-stop-least=3s")
 	}
 	nodetest.RunScenarios(t, start, map[string]nodetest.Scenario{
-		"a stuck group":         stuckGroup,
-		"a stuck queue":         stuckQueue,
-		"a trailing marker":     trailingMarker,
-		"a nacked record":       nackedRecord,
-		"a group at the end":    groupAtTheEnd,
-		"a Go consumer":         goConsumer,
-		"a stream":              stream,
-		"a queue without order": unorderedQueue,
-		"a purge":               purge,
-		"the setting is off":    settingTurnedOff,
+		"a stuck group":           stuckGroup,
+		"a stuck queue":           stuckQueue,
+		"a trailing marker":       trailingMarker,
+		"a nacked record":         nackedRecord,
+		"a group at the end":      groupAtTheEnd,
+		"a Go consumer":           goConsumer,
+		"a seek of one partition": seekOfOnePartition,
+		"a stream":                stream,
+		"a queue without order":   unorderedQueue,
+		"a purge":                 purge,
+		"the setting is off":      settingTurnedOff,
 	})
 }
 
@@ -157,6 +158,26 @@ func nackedRecord(t testing.TB, c *nodetest.Cluster) {
 	expectValues(t, records, 2)
 }
 
+// seekOfOnePartition rewinds partition 0 while a crash has left suspects in partition 1. Their
+// isolation must not keep the member from partition 0, for which they now wait.
+func seekOfOnePartition(t testing.TB, c *nodetest.Cluster) {
+	w := split(t, c, "crashed")
+	w.write(w.movingKey())
+	w.insist("PATCH /v1/groups/crashed/config", `{"countTimeouts":true}`)
+	w.join("crashed", explicit)
+	records, response := w.poll("crashed", "wait=2s")
+	expectValues(t, records, 1)
+	records, _ = w.poll("crashed", "wait=2s&ack="+pollID(response))
+	expectValues(t, records, 2, 3)
+
+	w.join("crashed", explicit)
+	w.insist("POST /v1/groups/crashed/seek", `{"topic":"crashed","partition":0,"to":"earliest","force":true}`)
+	records, response = w.poll("crashed", "wait=2s")
+	expectValues(t, records, 1)
+	records, _ = w.poll("crashed", "wait=2s&maxRecords=1&ack="+pollID(response))
+	expectValues(t, records, 2)
+}
+
 func groupAtTheEnd(t testing.TB, c *nodetest.Cluster) {
 	w := split(t, c, "late")
 	time.Sleep(2 * time.Second) // a new group tolerates that much clock skew
@@ -265,6 +286,21 @@ func settingTurnedOff(t testing.TB, c *nodetest.Cluster) {
 	soonAfter(t, turnOff, func() []record {
 		records, _ := w.poll("off", "wait=20s&ack=none&ahead="+pollID(first))
 		return records
+	})
+}
+
+func TestT9CommitCountsOnceItIsDurable(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		w := split(t, nodetest.StartCluster(t, 1, "--commit-interval=5s"), "t")
+		w.join("group", explicit)
+		time.Sleep(6 * time.Second) // past the flush that follows the registration
+		records, first := w.poll("group", "wait=1s")
+		expectValues(t, records, 1)
+		records, _ = w.poll("group", "wait=3s&ack="+pollID(first))
+		expectValues(t, records)
+		records, _ = w.poll("group", "wait=3s")
+		expectValues(t, records, 2)
 	})
 }
 
