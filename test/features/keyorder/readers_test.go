@@ -4,6 +4,7 @@ import (
 	"bufio"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -13,6 +14,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/integration"
@@ -128,11 +131,23 @@ func stuckQueue(t testing.TB, c *nodetest.Cluster) {
 	soonAfter(t, ack, func() []record { return w.receive("stuck-queue", "wait=20s") })
 }
 
-// trailingMarker commits record by record, which leaves the offset below the boundary.
+// trailingMarker commits record by record, which leaves the offset before two markers and an aborted record.
 func trailingMarker(t testing.TB, c *nodetest.Cluster) {
 	w := newWorld(t, c, "marker", 1)
 	key := w.movingKey()
-	w.transact(key)
+	producer := c.Kafka(kgo.TransactionalID("marker"), kgo.DefaultProduceTopic("marker"))
+	for _, outcome := range []kgo.TransactionEndTry{kgo.TryCommit, kgo.TryAbort} {
+		err := errors.Join(
+			producer.BeginTransaction(),
+			producer.ProduceSync(t.Context(), kgo.KeyStringRecord(key, "1")).FirstErr(),
+			producer.EndTransaction(t.Context(), outcome),
+		)
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	w.written[key] = 1
+	time.Sleep(time.Second) // until the last marker is written
 	w.grow(2)
 	w.write(key)
 	w.join("marker", explicit)

@@ -52,7 +52,7 @@ func (w *world) write(key string) {
 	w.post("/v1/topic/"+w.topic+"/messages", key, map[string]any{})
 }
 
-// transact is like write, but leaves a transaction marker behind the record.
+// transact is like write, but uses an HTTP transaction.
 func (w *world) transact(key string) {
 	w.t.Helper()
 	w.post("/v1/transactions", key, map[string]any{"topic": w.topic})
