@@ -14,13 +14,14 @@ import (
 
 // O10: broker 3 is listed again, but is no replica yet. The others are still copying its history.
 func TestO10CanceledDrainOutlastsTheCopy(t *testing.T) {
-	const copyTime = 2 * time.Minute
 	for name, tc := range map[string]struct {
 		canceledAgo time.Duration
+		copyTime    time.Duration
 		want        time.Duration
 	}{
-		"the drain was just canceled": {time.Second, copyTime},
-		"a later restart":             {time.Hour, 0},
+		"the drain was just canceled": {time.Second, 2 * time.Minute, 2 * time.Minute},
+		"the copy is nearly done":     {0, 0, rejoinTime},
+		"a later restart":             {time.Hour, 2 * time.Minute, 0},
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			list, err := discovery.NewStatic(3, []string{"a", "b", "c", "d"})
@@ -33,7 +34,7 @@ func TestO10CanceledDrainOutlastsTheCopy(t *testing.T) {
 			rollout := &Rollout{Members: members, StopTimeout: time.Minute, Stopping: new(atomic.Bool)}
 			rollout.Statuses = func(context.Context) []topology.BrokerStatus {
 				statuses := healthyStatuses()
-				if time.Since(began) < copyTime {
+				if time.Since(began) < tc.copyTime {
 					statuses[1].Ranges[0].Replicas[0].Missing = 7
 					statuses[2].Ranges[0].Replicas[0].Missing = 7
 				}

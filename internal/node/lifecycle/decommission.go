@@ -85,8 +85,14 @@ func (d *Decommissioner) AwaitRemoval(ctx context.Context) (left bool) {
 	}
 }
 
-// signalDelay is how long after the end of a removal its stop signal may still arrive.
-const signalDelay = time.Minute
+// These count from the moment at which a drain is canceled.
+const (
+	signalDelay = time.Minute // within which the stop signal of the removal may still arrive
+
+	// rejoinTime lets ranges return to the brokers that are listed again. Until then they share no range,
+	// so they would all stop at once, just as the ranges are given to them.
+	rejoinTime = 10 * time.Second
+)
 
 // AwaitSafeStop postpones a shutdown until the cluster can do without this broker, however often it is
 // removed and listed again meanwhile. left, and its result, say whether the broker has drained.
@@ -98,7 +104,7 @@ func (d *Decommissioner) AwaitSafeStop(ctx context.Context, rollout *Rollout, le
 	for {
 		var removed bool
 		if !left && time.Since(d.canceledAt) < signalDelay {
-			removed = rollout.awaitAllRanges(ctx, d.Settings.DrainTimeout, d.extendDeadline)
+			removed = rollout.awaitAllRanges(ctx, d.canceledAt.Add(rejoinTime), d.Settings.DrainTimeout, d.extendDeadline)
 		} else {
 			removed = rollout.AwaitSafeStop(ctx)
 		}

@@ -2,6 +2,7 @@ package lifecycle
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync/atomic"
@@ -97,11 +98,15 @@ func (g *Rollout) AwaitSafeStop(ctx context.Context) (removed bool) {
 	})
 }
 
-// awaitAllRanges is AwaitSafeStop for a broker that may hold the history of any range. It waits for
-// the longer of timeout and shutdown-quorum-timeout, and calls onCheck throughout.
-func (g *Rollout) awaitAllRanges(ctx context.Context, timeout time.Duration, onCheck func()) (removed bool) {
+// awaitAllRanges is AwaitSafeStop for a broker that may hold the history of any range. It trusts no
+// state before settled, waits for up to the longer of timeout and shutdown-quorum-timeout, and calls
+// onCheck throughout.
+func (g *Rollout) awaitAllRanges(ctx context.Context, settled time.Time, timeout time.Duration, onCheck func()) (removed bool) {
 	return g.await(ctx, max(timeout, g.StopTimeout), func(state *upkeep.Rollout) error {
 		onCheck()
+		if time.Now().Before(settled) {
+			return errors.New("ranges are returning to the brokers that are listed again")
+		}
 		return state.SafeToLose(g.Members.Self())
 	})
 }

@@ -185,12 +185,19 @@ func TestRandomCounts(t *testing.T) {
 }
 
 // A count rises in mid-drain, and falls again before Kubernetes has replaced the terminating pods.
+// From six brokers, each range also has a remaining replica, so its quorum is complete sooner.
 func TestCountFallsBeforePodsReturn(t *testing.T) {
-	s := startScalable(t, wide)
+	for _, size := range []int{6, wide} {
+		t.Run(fmt.Sprint(size), func(t *testing.T) { testCountFalls(t, size) })
+	}
+}
+
+func testCountFalls(t *testing.T, size int) {
+	s := startScalable(t, size)
 	s.startDelay.Store(int64(time.Hour))
 	s.beginDrain()
-	s.Plane.Scale(t, wide)
-	harness.Eventually(t, ready, "a terminating pod has stopped", func() bool { return len(s.Cluster.Live()) < wide })
+	s.Plane.Scale(t, size)
+	harness.Eventually(t, ready, "a terminating pod has stopped", func() bool { return len(s.Cluster.Live()) < size })
 	time.Sleep(3 * time.Second) // shutdown-delay, within which any other that has begun to stop would still drain
 	s.Plane.Scale(t, 3)
 	s.setCopyRate("1MiB")

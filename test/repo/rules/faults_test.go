@@ -211,6 +211,8 @@ var faults = []fault{
 	{"P2", "internal/views/logview/logview.go", "leads && l.src", "(leads || true) && l.src", "TestP2StateIsReplayedToTheDecidedEnd"},
 	{"P6", "internal/node/lifecycle/surplus_copies.go", " && c.Complete(l.Log, offsetsOf(l))", "", "TestP6SurplusCopyNeedsThreeConfirmations"},
 	{"O10", "internal/node/lifecycle/decommission.go", "state.CheckCopied(o); err != nil", "state.CheckCopied(o); false", "TestO10BrokerStaysUntilItsDataIsElsewhere"},
+	{"O10", "internal/node/lifecycle/rollout.go", "state.SafeToLose(", "state.SafeToStop(", "TestO10CanceledDrainOutlastsTheCopy"},
+	{"P6", "internal/replication/repair_stranded.go", "if !size.Complete {", "if true || !size.Complete {", "TestP6NamesTheBrokerThatIsStillNeeded"},
 	{"P14", leaderHeartbeat, "if !g.lead.committed {", "if true {", "TestP14CommitReachesAFollowerThatServesReads"},
 	{"P14", follower, "fo.applyMarks(l, w.HighWatermark, w.Start)", "fo.applyMarks(l, h.Next(), w.Start)", "TestP14FollowerLearnsOnlyCommittedOffsets"},
 	{"P14", "internal/consuming/read/follower_fetch.go", "max(start, info.HighWatermark)", "max(start, info.End)", "TestP14FollowerServesOnlyWhatItKnowsToBeCommitted"},
