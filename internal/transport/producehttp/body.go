@@ -38,7 +38,7 @@ func (p *Handler) readBody(w http.ResponseWriter, hr *http.Request, req *request
 	if err := p.receiveBody(req, length); err != nil || encoding == "" {
 		return httpd.BodyError(err, limit)
 	}
-	return p.decompress(req, encoding)
+	return p.decompress(req, encoding, httpd.CallerOf(hr).Principal)
 }
 
 // bound returns how many bytes are read of a body with the given length, which is negative if unknown.
@@ -150,13 +150,19 @@ var errMustWait = fmt.Errorf("%w: no memory to decompress the body", topology.Er
 
 // decompress replaces the body of req with its content. The content counts as still arriving, since
 // its size is unknown. Whenever it has to wait for memory, it starts again afterwards.
-func (p *Handler) decompress(req *request, encoding string) error {
+//
+// Slow senders can fill the part of the pool that is for arriving requests. Small content would then
+// wait with the largest requests, so it borrows its memory instead. The loan ends before any wait.
+func (p *Handler) decompress(req *request, encoding, principal string) error {
 	compressed := req.Reserved
+	loan := p.cfg.Bodies.Lease(principal)
+	defer loan.Release()
 	for {
 		var wanted int64
 		reserve := func(more int64) error {
 			wanted = req.Reserved + more
-			if !req.upload.TryReserve(wanted) {
+			loan.Release()
+			if !req.upload.TryReserve(wanted) && !p.borrow(&loan, wanted) {
 				return errMustWait
 			}
 			return p.growBudget(req, more)
@@ -168,9 +174,13 @@ func (p *Handler) decompress(req *request, encoding string) error {
 		if err == nil {
 			req.setBody(content)
 			p.releaseBudget(req, compressed)
+			if loan.Held() > 0 {
+				req.upload.Lease.Resize(req.Reserved)
+			}
 			return nil
 		}
 		content.Release()
+		loan.Release()
 		p.releaseBudget(req, req.Reserved-compressed)
 		if !errors.Is(err, errMustWait) {
 			return err
@@ -179,6 +189,12 @@ func (p *Handler) decompress(req *request, encoding string) error {
 			return err
 		}
 	}
+}
+
+// borrow raises an empty loan to size if that is small and fits at once.
+func (p *Handler) borrow(loan *fair.Lease, size int64) bool {
+	isSmall := size <= p.cfg.Bodies.Limit()/32 // fair makes larger requests take turns
+	return isSmall && loan.TryReceive(fair.Whole(size))
 }
 
 // setBody makes buf the body of r, and takes over its reference.

@@ -2,11 +2,17 @@ package producehttp
 
 import (
 	"bufio"
+	"compress/gzip"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/producing"
+	"github.com/skeinmq/skein/internal/producing/fixture"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // The sender writes more than the socket buffers hold, and only then reads.
@@ -40,5 +46,26 @@ func TestSenderOfRejectedBodyReadsItsStatus(t *testing.T) {
 				t.Errorf("got %v, %v; want status %d", response, err, c.status)
 			}
 		})
+	}
+}
+
+func TestSmallCompressedBodyPassesSlowUploads(t *testing.T) {
+	pool := fair.NewPool("bodies", 64<<20)
+	d := newTestHandler(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.Bodies = pool })
+	principal := httpd.CallerOf(new(http.Request)).Principal
+	for pool.Used() < 40<<20 { // each has sent half of its 2 MiB, or has had to reserve them all
+		upload := pool.Lease(principal)
+		if !upload.TryReceive(fair.Need{Now: 1 << 20, Declared: 2 << 20, Most: 2 << 20}) {
+			t.Fatal("a slow upload was not admitted")
+		}
+	}
+	before := pool.Used()
+	body := compressed(gzip.NewWriter, strings.Repeat("a line of a log\n", 10_000))
+	w := d.do(fixture.Call{Query: "?split=lines", Headers: []string{"Content-Encoding: gzip"}, Body: body})
+	if w.Code != http.StatusOK {
+		t.Errorf("status %d: %s", w.Code, w.Body)
+	}
+	if after := pool.Used(); after != before {
+		t.Errorf("the pool holds %d bytes, want %d", after, before)
 	}
 }
