@@ -94,6 +94,7 @@ func (r *request) checkCompressed() error {
 // decodeText converts the body of a text format to UTF-8 without a byte order mark, and warns about
 // a body that is probably not split as intended. All other bodies stay as they are.
 func (p *Handler) decodeText(req *request) error {
+	req.checkProxyLabel()
 	switch {
 	case req.kind == bodyFrames, req.kind == bodyBatches, req.split == splitNone, len(req.body) == 0:
 		return nil

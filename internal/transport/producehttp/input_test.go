@@ -114,6 +114,12 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		{"array labeled as bytes", "", "Content-Type: application/octet-stream", " [{}]", `null=" [{}]"@42;`, "split=array"},
 		{"array of lines", "", single, `["a"]`, `null="[\"a\"]"@42;`, "split=array"},
 		{"unsplit CSV", "", "Content-Type: text/csv", "a\nb", `null="a\nb"@42;`, "split=lines"},
+		{"unsplit Latin-1 lines", "", "Content-Type: text/plain", "\xe9\nb", `null="\xe9\nb"@42;`, "split=lines"},
+		{"array with a BOM", "", "Content-Type: text/plain", "\ufeff[{}]", `null="\ufeff[{}]"@42;`, "split=array"},
+		{"joined arrays", "split=json", single, "[{}][{}]", `null="[{}]"@42;null="[{}]"@42;`, "each JSON array is one record"},
+		{"joined envelopes", "split=json", single, `{"records":[{}]}1`, `null="{\"records\":[{}]}"@42;null="1"@42;`, typeProxyJSON},
+		{"envelope with a schema", "", single, `{"value_schema_id":1,"records":[]}`,
+			`null="{\"value_schema_id\":1,\"records\":[]}"@42;`, typeProxyJSON},
 		{"unlabeled envelope", "", single, `{"records":[{}]}`, `null="{\"records\":[{}]}"@42;`, typeProxyJSON},
 
 		{"REST Proxy JSON", "key=d", proxy, `{"records":[{"key":"a","value":1},{"value":2}]}`, `"a"="1"@42;"d"="2"@42;`, ""},
@@ -122,6 +128,10 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		{"REST Proxy partition", "", proxy, `{"records":[{"value":1,"partition":0}]}`, one, "is ignored"},
 		{"REST Proxy partition in the query", "partition=0", proxy, `{"records":[{"value":1,"partition":0}]}`, one, ""},
 		{"REST Proxy long key", "", proxy, `{"records":[{"value":1},{"key":"` + strings.Repeat("k", 256) + `"}]}`, "", "key: 256 bytes"},
+		{"REST Proxy type alone", "", proxy, "1", one, "so it is one record"},
+		{"REST Proxy type with undeclared gzip", "", proxy, "\x1f\x8b\b", `null="\x1f\x8b\b"@42;`, "Content-Encoding: gzip"},
+		{"REST Proxy UTF-16", "", proxy, utf16LE("\ufeff" + `{"records":[{"value":1}]}`), one, ""},
+		{"REST Proxy truncated", "", proxy, `{"records":[{"value":1}`, "", "400 Bad Request"},
 		{"REST Proxy unsplit", "split=none", proxy, "1", one, ""},
 		{"REST Proxy Avro", "", "Content-Type: application/vnd.kafka.avro.v2+json", "1", one, "is one record"},
 

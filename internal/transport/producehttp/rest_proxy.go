@@ -1,10 +1,14 @@
 package producehttp
 
 import (
+	"bytes"
+
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // The media types of Confluent REST Proxy's produce requests.
@@ -13,9 +17,27 @@ const (
 	typeProxyBinary = "application/vnd.kafka.binary.v2+json"
 )
 
-const warningProxyPartition = `the "partition" field of records is ignored; use ?partition=`
+const (
+	warningProxyPartition = `the "partition" field of records is ignored; use ?partition=`
+	warningProxyLabel     = `the body has REST Proxy's Content-Type but no "records", so it is one record; add split=none to silence this warning`
+)
 
 func (k bodyKind) isProxy() bool { return k == bodyProxyJSON || k == bodyProxyBinary }
+
+// checkProxyLabel makes a body one record if it has only the media type of a REST Proxy request. Releases
+// up to 0.6.0 stored every such body that way.
+func (r *request) checkProxyLabel() {
+	if !r.kind.isProxy() || bytes.Contains(r.body, []byte(`"records"`)) {
+		return
+	}
+	if httpd.Transcoder(r.body, r.contentType) != nil {
+		return // UTF-16 hides the name
+	}
+	r.kind = bodyOpaque
+	if units.Compression(r.body) == "" { // which has its own warning
+		r.warnOperator(warningProxyLabel)
+	}
+}
 
 // decodeProxyRecords adds the records of a REST Proxy request, with the timestamp and headers of like.
 // Its key is the default.

@@ -12,6 +12,7 @@ import (
 // Warnings about a body that looks like a batch, but is stored as one record.
 const (
 	warningArray     = "the JSON array is one record; add split=array for one record per element, or split=none to silence this warning"
+	warningArrays    = "each JSON array is one record; send one array with split=array, or its elements with split=json"
 	warningLines     = "the body has several lines but is one record; add split=lines for one record per line, or split=none to silence this warning"
 	warningJoined    = "several JSON values are one record; add split=json for one record per value, or split=none to silence this warning"
 	warningEnvelope  = `the object with "records" is one record; send it as ` + typeRecords + " or " + typeProxyJSON + ", or add split=none to silence this warning"
@@ -42,8 +43,9 @@ func (r *request) checkOpaqueType() {
 // checkSingle warns if a body that is one record looks like a batch. JSON counts under any media
 // type, because shippers differ in how they label it.
 func (r *request) checkSingle() {
-	switch b := r.body; {
-	case r.mayHoldLines() && isMultiline(b) && utf8.Valid(b) && recordjson.Check(b) != nil:
+	b := bytes.TrimPrefix(r.body, []byte("\ufeff"))
+	switch {
+	case r.mayHoldLines() && isMultiline(b) && r.isText() && recordjson.Check(b) != nil:
 		r.warnOperator(linesOrJoined(b))
 	case isBatchArray(b):
 		r.warnOperator(warningArray)
@@ -70,7 +72,9 @@ func (r *request) checkSplit() {
 		} else {
 			r.warnOperator(warningArray)
 		}
-	case isEnvelope(b) && recordjson.Check(b) == nil:
+	case r.kind == bodyValues && startsWith(b, "[", "{"):
+		r.warnOperator(warningArrays)
+	case isEnvelope(b) && r.kind == bodyValues, isEnvelope(b) && recordjson.Check(b) == nil:
 		r.warnOperator(warningEnvelope)
 	case r.kind == bodyTextLines && !isMultiline(b) && recordjson.HasJoinedObjects(b):
 		r.warnOperator(warningJoined)
@@ -85,6 +89,13 @@ func (r *request) mayHoldLines() bool {
 	default:
 		return r.isLabeledJSON()
 	}
+}
+
+// isText reports whether the body is text. Logs often have a few bytes that are not UTF-8, so a text
+// label counts unless the body has a NUL.
+func (r *request) isText() bool {
+	isLabeled := strings.HasPrefix(r.media, "text/") && bytes.IndexByte(r.body, 0) < 0
+	return isLabeled || utf8.Valid(r.body)
 }
 
 func (r *request) isLabeledJSON() bool {
@@ -109,7 +120,13 @@ func isBatchArray(b []byte) bool {
 	return isStrings || startsWith(b, "[", "{")
 }
 
-func isEnvelope(b []byte) bool { return startsWith(b, "{", `"records"`, ":", "[", "{") }
+// isEnvelope reports whether b begins like a REST Proxy request, whose schemas may come first.
+func isEnvelope(b []byte) bool {
+	if startsWith(b, "{", `"value_schema`) || startsWith(b, "{", `"key_schema`) {
+		return bytes.Contains(b, []byte(`"records"`))
+	}
+	return startsWith(b, "{", `"records"`, ":", "[", "{")
+}
 
 // startsWith reports whether b begins with the given tokens, each after any white space.
 func startsWith(b []byte, tokens ...string) bool {
