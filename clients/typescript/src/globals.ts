@@ -5,6 +5,7 @@
 // unfamiliar counts as a change, because the slower transport is always correct.
 
 import { type Agent, builtin, type Http } from "./node.js";
+import { MAX_HEAD_BYTES } from "./response-reader.js";
 
 const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
 const NODE_FETCH_SOURCE = /internal\/deps\/undici|lazyUndici/;
@@ -16,6 +17,9 @@ const NODE_HTTP_SOURCES = [
   /^function addRequest\([^]+\[kPerRequestCheckServerIdentity\]/,
   /^function connect\(\.\.\.args\) \{\s+const normalized = /,
   /^function createConnection\([^]+ debug\(.(http )?createConnection/,
+  /^function createSocket\([^]+ this\.createConnection\(options, oncreate\)/,
+  /^function onSocket\([^]+\(onSocketNT, this, socket, err\)/,
+  /^function end\(chunk, encoding, callback\) \{[^]+ this\._implicitHeader\(\);/,
 ];
 const DEFAULT_AGENT_OPTIONS: Record<string, unknown[]> = {
   keepAlive: [true],
@@ -26,6 +30,8 @@ const DEFAULT_AGENT_OPTIONS: Record<string, unknown[]> = {
   defaultPort: [80, 443],
   protocol: ["http:", "https:"],
 };
+/** Methods that Node's ClientRequest only inherits. */
+const INHERITED_METHODS = ["emit", "setHeader", "write"];
 const REQUEST_CHANNELS = ["request.created", "request.start", "request.error", "response.finish"];
 
 let requestChannels: { readonly hasSubscribers: boolean }[] | undefined;
@@ -90,12 +96,14 @@ function agentIsCustomized({ Agent, globalAgent }: Http): boolean {
   // The agent of node:https can have a method of its own, which calls that of node:http.
   if (isChanged(builtin("http")?.Agent.prototype ?? {}, "addRequest", isNodeHttp)) return true;
   if (isChanged(globalAgent, "createConnection", isNodeHttp)) return true;
+  if (isChanged(globalAgent, "createSocket", isNodeHttp)) return true;
   return !hasDefaultSettings(globalAgent);
 }
 
 function requestsAreObserved(): boolean {
   const prototype = builtin("http")?.ClientRequest?.prototype ?? {};
-  if (Object.hasOwn(prototype, "end")) return true; // Node's is inherited
+  if (isChanged(prototype, "end", isNodeHttp) || isChanged(prototype, "onSocket", isNodeHttp)) return true;
+  if (INHERITED_METHODS.some((name) => Object.hasOwn(prototype, name))) return true;
   const channels = builtin("diagnostics_channel");
   requestChannels ??= channels && REQUEST_CHANNELS.map((name) => channels.channel(`http.client.${name}`));
   return requestChannels?.some((channel) => channel.hasSubscribers) ?? true;
@@ -103,5 +111,6 @@ function requestsAreObserved(): boolean {
 
 /** Reports whether node:http or node:https, or its global agent, differs from Node's default at this moment. */
 export function httpIsCustomized(http: Http): boolean {
+  if (builtin("http")?.maxHeaderSize !== MAX_HEAD_BYTES) return true; // --max-http-header-size
   return isChanged(http, "request", isNodeHttp) || agentIsCustomized(http) || requestsAreObserved();
 }

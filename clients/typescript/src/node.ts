@@ -46,6 +46,8 @@ export interface Http {
   Agent: { prototype: object };
   /** Only in node:http. */
   ClientRequest?: { prototype: object };
+  /** Only in node:http. */
+  maxHeaderSize?: number;
 }
 
 export interface Thread extends Emitter {

@@ -3,7 +3,7 @@
 import { builtin, type Bytes } from "./node.js";
 
 /** The same as in node:http. It also bounds a chunk's size line and each trailer. */
-const MAX_HEAD_BYTES = 16 << 10;
+export const MAX_HEAD_BYTES = 16 << 10;
 const STATUS_LINE = /^HTTP\/1\.([01]) ([1-9]\d\d)(?: |$)/;
 const CONTENT_LENGTH = /^\d{1,15}$/;
 const CHUNK_SIZE = /^[\da-f]{1,12}(?=[ \t;]|$)/i;

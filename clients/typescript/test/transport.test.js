@@ -155,6 +155,11 @@ const changes = {
   "a wrapped addRequest": "wrap(http.Agent.prototype, 'addRequest');",
   "a wrapped createConnection": "wrap(http.globalAgent, 'createConnection');",
   "a wrapped end": "wrap(http.ClientRequest.prototype, 'end');",
+  "a wrapped inherited end": "wrap(http.OutgoingMessage.prototype, 'end');",
+  "a wrapped createSocket": "wrap(http.Agent.prototype, 'createSocket');",
+  "a wrapped onSocket": "wrap(http.ClientRequest.prototype, 'onSocket');",
+  "a wrapped emit": "wrap(http.ClientRequest.prototype, 'emit');",
+  "another header limit": "Object.defineProperty(http, 'maxHeaderSize', { value: 65536 });",
   "a subscriber": "(await import('node:diagnostics_channel')).subscribe('http.client.request.start', () => {});",
 };
 
