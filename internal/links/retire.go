@@ -148,6 +148,33 @@ func (r *retirement) detachQueue(ctx context.Context, q manifest.Queue) error {
 	return r.cfg.Jobs.Queues.Replace(ctx, q.Name, q.Revision, nil)
 }
 
+// CheckAutoCreate keeps the former name of a retired topic free for the source's next topic. A Kafka
+// consumer that reads the standby would otherwise create it at once, and the link could not mirror it.
+// The name is released when one of the link's topics opens, because clients then write here.
+func (s *Service) CheckAutoCreate(name string) error {
+	for _, l := range s.links {
+		if l.Jobs && l.Topics.Match(name) && l.reserves(name) {
+			return fmt.Errorf("%w: %q was deleted at the source of link %s; create it there, because a topic of this name here would keep it from being mirrored",
+				topology.ErrUnknownTopic, name, l.Name)
+		}
+	}
+	return nil
+}
+
+// reserves reports whether the link has retired a topic of this name, and has opened none.
+func (l *link) reserves(name string) bool {
+	hasRetired := false
+	for _, t := range l.s.cfg.Catalog.List() {
+		if t.Import.Source == l.Name && t.Import.State == topology.ImportDone {
+			return false
+		}
+		if t.Import.FormerName == name && t.Import.RetiredBy() == l.Name {
+			hasRetired = true
+		}
+	}
+	return hasRetired
+}
+
 // sweep finishes interrupted retirements and deletes expired topics until ctx ends. It needs neither
 // the source nor the links file.
 func (s *Service) sweep(ctx context.Context) {

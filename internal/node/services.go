@@ -82,6 +82,7 @@ func (n *node) makeCatalogue() (err error) {
 		FeatureLevel:    n.featureLevel,
 		Archive:         n.objects != nil,
 		AutoCreate:      n.cfg.TopicAutoCreate,
+		CheckAutoCreate: func(name string) error { return n.links.CheckAutoCreate(name) },
 		MaxPartitions:   n.cfg.MaxPartitions,
 		Authenticated:   n.cfg.Auth.Enabled(), MaxPrincipalPartitions: n.cfg.MaxPrincipalPartitions,
 		MaxRecordBytes: n.cfg.MaxRequestBytes,

@@ -93,6 +93,8 @@ type Config struct {
 	Brokers func() int
 	// FeatureLevel returns the cluster's feature level; nil means the latest.
 	FeatureLevel func() topology.FeatureLevel
+	// CheckAutoCreate, if set, returns why Ensure must not create a name, as a topology.ErrUnknownTopic.
+	CheckAutoCreate func(name string) error
 	// PartitionsAdded, if set, is called once Lookup shows that a topic has grown. It must not block.
 	PartitionsAdded func()
 

@@ -126,10 +126,10 @@ type ensureCall struct {
 }
 
 func (c *Catalogue) findOrCreate(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
-	if !c.cfg.AutoCreate {
+	if forbidden := c.checkAutoCreate(name); forbidden != nil {
 		res, err := c.router.do(ctx, request{Op: opFind, Name: name})
 		if errors.Is(err, topology.ErrUnknownTopic) {
-			err = errNoAutoCreate(name)
+			err = forbidden
 		}
 		return res.Topic, err
 	}
@@ -142,8 +142,14 @@ func (c *Catalogue) findOrCreate(ctx context.Context, name string, cfg topology.
 	return t, err
 }
 
-func errNoAutoCreate(name string) error {
-	return fmt.Errorf("%w: %q does not exist, and topic-auto-create is disabled", topology.ErrUnknownTopic, name)
+func (c *Catalogue) checkAutoCreate(name string) error {
+	switch {
+	case !c.cfg.AutoCreate:
+		return fmt.Errorf("%w: %q does not exist, and topic-auto-create is disabled", topology.ErrUnknownTopic, name)
+	case c.cfg.CheckAutoCreate != nil:
+		return c.cfg.CheckAutoCreate(name)
+	}
+	return nil
 }
 
 // Learn asks the peers for an unknown topic ID in the background. It drops the request if the queue
