@@ -83,7 +83,7 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 				values[descBehind] = max(values[descBehind], time.Since(copied).Seconds())
 			}
 			values[descBehind] = max(values[descBehind], time.Since(mirror.caughtUp).Seconds())
-			if mirror.contact.IsZero() {
+			if status.SourceEnd == nil {
 				values[descUnknown]++
 			}
 			if mirror.failed {

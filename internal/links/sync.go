@@ -140,6 +140,9 @@ func (y *syncer) sync(ctx context.Context, requested bool) (result synced, err e
 		if result.Problems = []string{err.Error()}; old != nil {
 			result.Time, result.Schemas, result.Notes = old.Time, old.Schemas, old.Notes
 		}
+		if old != nil && y.Jobs { // a failover must not present those topics as copied at old.Time
+			result.Problems = append(result.Problems, old.TopicProblems()...)
+		}
 		if schemas := y.copier.latest.Load(); schemas != nil { // they matter to a failover
 			result.Problems = append(result.Problems, schemas.problems...)
 		}

@@ -214,6 +214,9 @@ func describeStandby(text *strings.Builder, l report.Link) {
 	default:
 		fmt.Fprintf(text, "Topics, queues and schedules are as of %s; what the source created, changed or deleted later is lost.\n",
 			copied.UTC().Format(time.RFC3339))
+		if len(l.Sync.TopicProblems()) > 0 {
+			text.WriteString("The topics under Problems may be older, or missing with all their records, queues and schedules.\n")
+		}
 	}
 }
 

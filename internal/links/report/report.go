@@ -3,6 +3,7 @@ package report
 
 import (
 	"context"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -54,6 +55,16 @@ type Sync struct {
 	Behind []string `json:"behind,omitempty"`
 	Ahead  []string `json:"ahead,omitempty"`
 	Active []string `json:"active,omitempty"`
+}
+
+// TopicProblems returns the problems that concern a single topic.
+func (s Sync) TopicProblems() (problems []string) {
+	for _, problem := range s.Problems {
+		if strings.HasPrefix(problem, "topic ") {
+			problems = append(problems, problem)
+		}
+	}
+	return problems
 }
 
 // Topic is a topic that a link created.

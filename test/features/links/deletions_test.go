@@ -71,12 +71,14 @@ func TestLostPermissionIsNoDeletion(t *testing.T) {
 	b := startTarget(t, source.KafkaAddr, login+", acls: false, jobs: true, http-servers: '"+source.URL+"'")
 	b.awaitPartition("the mirror", func(p report.Partition) bool { return p.SourceEnd != nil })
 
+	b.expect("", "sync", "old")
 	deny := []core.ACL{{Principal: "User:standby", Resource: core.ResourceTopic, Name: "t", Operation: core.OpAll, Deny: true}}
 	must(t, security.AddACLs(t.Context(), admin, deny))
 	if got := b.link("sync", "old"); !strings.Contains(got, "topic t: the source may have deleted it") {
 		t.Errorf("the sync reports:\n%s", got)
 	}
 	b.Do("GET /v1/topics/t", "", nil)
+	b.expect("The topics under Problems may be older", "failover", "old", "--dry-run")
 
 	must(t, security.RemoveACLs(t.Context(), admin, deny))
 	source.Add("t", 0, client.Record{Value: []byte("a")})

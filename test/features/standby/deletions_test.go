@@ -94,6 +94,52 @@ func TestDeletedTopicIsKeptUntilItsRetentionEnds(t *testing.T) {
 	})
 }
 
+func TestClientsDoNotTakeTheNameOfADeletedTopic(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		primary := startPrimary(t, 1)
+		primary.createTopic("other", 1)
+		primary.addJobs("old")
+		standby := primary.startStandby(true)
+		standby.awaitCopy()
+
+		primary.deleteJobs()
+		primary.Want(204, "DELETE /v1/topics/other", "")
+		standby.Want(200, syncNow, "")
+		standby.expect(404, "POST /v1/topic/jobs/messages", "1", "deleted at the source of link main")
+		standby.Want(200, "POST /v1/topic/unrelated/messages", "1")
+
+		primary.addJobs("new")
+		standby.awaitCopy()
+		standby.open("failover", "{}")
+		standby.work("new")
+		standby.Want(200, "POST /v1/topic/other/messages", "1")
+	})
+}
+
+func TestUncopiedTopicIsStillReportedAfterTheSourceIsLost(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		primary := startPrimary(t, 1)
+		primary.addJobs("a")
+		standby := primary.startStandby(true)
+		standby.createTopic("taken", 1)
+		primary.createTopic("taken", 1)
+		standby.awaitCopy()
+
+		primary.kill()
+		time.Sleep(70 * time.Second)
+		sync := standby.link().Sync
+		if !strings.Contains(fmt.Sprint(sync.Problems), "cannot reach") {
+			t.Fatalf("the loss of the source is not among the problems %q", sync.Problems)
+		}
+		problems := sync.TopicProblems()
+		if len(problems) != 1 || !strings.HasPrefix(problems[0], "topic taken:") {
+			t.Errorf("the problems are %q", sync.Problems)
+		}
+	})
+}
+
 func TestFailbackFollowsDeletions(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
@@ -181,6 +227,9 @@ func TestUnprovenDeletionMakesTheLossUnknown(t *testing.T) {
 			isReported := strings.Contains(fmt.Sprint(link.Sync.Problems), "topic jobs: the source may have deleted it")
 			return isReported && link.Topics[0].Partitions[0].SourceEnd == nil
 		})
+		if n := c.Broker(0).Metric(`skein_link_unknown_lag_partitions{link="main"}`); n != 1 {
+			t.Errorf("the metrics count %v partitions with an unknown lag", n)
+		}
 		outcomes := nodetest.Decode[[]report.Outcome](t, standby.Want(200, "POST /v1/links/main/failover", "{}"))
 		isKnown := func(p report.Partition) bool { return p.SourceEnd != nil }
 		if outcomes[0].Problem != "" || slices.ContainsFunc(outcomes[0].Partitions, isKnown) {
