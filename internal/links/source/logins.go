@@ -40,6 +40,7 @@ type Accounts struct {
 	acls      []core.ACL
 	hasACLs   bool // they could be listed
 	isOpen    bool // authentication is off
+	isKafka   bool
 }
 
 // ReadAccounts needs alter on the cluster.
@@ -79,6 +80,9 @@ func (s *Source) CheckLogins(ctx context.Context, c *Check, target *Accounts, no
 	if err != nil {
 		l.Unknown = append(l.Unknown, fmt.Sprintf("the source's tokens and SQS keys: %v", err))
 	}
+	if from.isKafka && len(from.users) == 0 {
+		l.Unknown = append(l.Unknown, "the source's clients: it shows no users, so they are anonymous or log in by other means")
+	}
 	for _, t := range from.tokens {
 		if t.IsManaged() && s.isClient(from, c, "User:"+t.User) {
 			l.Tokens = append(l.Tokens, t)
@@ -91,7 +95,7 @@ func (s *Source) CheckLogins(ctx context.Context, c *Check, target *Accounts, no
 	case target.clusterID == from.clusterID:
 		l.Unknown = append(l.Unknown, "the standby's accounts: --broker or the context names the source itself")
 	default:
-		l.compare(s.clients(from, c), target, c.copiedACLs)
+		l.compare(s.clients(from, c), target, c)
 	}
 	return l
 }
@@ -104,6 +108,7 @@ func (s *Source) readAccounts(ctx context.Context, c *Check) (*Accounts, error) 
 	case s.http == nil && c.isSkein:
 		return fallback, errors.New("set http-servers in the link")
 	case s.http == nil:
+		fallback.isKafka = true
 		return fallback, nil
 	}
 	client, err := s.connectHTTP(ctx, nil)
@@ -191,10 +196,10 @@ func (c *Check) allowsTopic(acl core.ACL) bool {
 }
 
 // compare fills in LockedOut. clients is a result of Source.clients.
-func (l *Logins) compare(clients map[string]bool, target *Accounts, copied []core.ACL) {
+func (l *Logins) compare(clients map[string]bool, target *Accounts, c *Check) {
 	granted := map[string]bool{}
-	for _, acl := range slices.Concat(target.acls, copied) {
-		if !acl.Deny && acl.Resource == core.ResourceTopic {
+	for _, acl := range slices.Concat(target.acls, c.copiedACLs) {
+		if c.allowsTopic(acl) {
 			granted[acl.Principal] = true
 		}
 	}

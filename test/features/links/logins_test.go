@@ -44,6 +44,8 @@ func TestCheckNamesWhomTheStandbyWouldLockOut(t *testing.T) {
 	b.expect("error: the standby would lock out", strict...)
 
 	must(t, standby.PutUser(ctx, admin, "ann", "password"))
+	must(t, standby.AddACLs(ctx, admin, reads("ann", "unselected")))
+	b.expect("User:ann: it has no ACL", check...)
 	must(t, standby.AddACLs(ctx, admin, reads("ann", "t")))
 	importUntil := func(expires time.Time) {
 		_, err := standby.ImportToken(ctx, admin, core.TokenImport{TokenSecret: core.TokenSecret{SQSKey: key}, User: "ann", Expires: expires})
