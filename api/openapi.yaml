@@ -2902,7 +2902,7 @@ paths:
       description: |
         Lets several clusters accept one credential. The secret must come from `broker tokens generate`, or from a token
         that an administrator has created in any cluster. If the user has that token already, the request sets its
-        expiry, so it can be repeated. It gets 409 if the token's ID belongs to another user or secret.
+        expiry, so it can be repeated. It gets 409 if the token's ID belongs to another user or secret, or was revoked.
 
         Needs `alter` on the cluster, and for a new SQS key feature level 8.
       requestBody:

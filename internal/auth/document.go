@@ -27,6 +27,8 @@ type document struct {
 	Unreviewed bool `json:"unreviewed,omitempty"`
 	// DecoySeed lets all brokers derive the same SCRAM salt for an unknown user (level 4).
 	DecoySeed []byte `json:"decoySeed,omitempty"`
+	// Revoked has the IDs of the managed tokens that were revoked last, oldest first (level 8).
+	Revoked []string `json:"revokedTokens,omitempty"`
 }
 
 type user struct {
@@ -105,6 +107,16 @@ func (d *document) putToken(t apiToken) error {
 	d.Tokens[t.ID] = t
 	return d.checkExists(userPrefix + t.User)
 }
+
+const maxRevokedTokens = 1000
+
+// rememberRevoked keeps a token from being imported again, as the next apply of its file would do.
+func (d *document) rememberRevoked(id string) {
+	excess := max(len(d.Revoked)+1-maxRevokedTokens, 0)
+	d.Revoked = slices.Concat(d.Revoked[excess:], []string{id}) // snapshots share the old slice
+}
+
+func (d *document) wasRevoked(id string) bool { return slices.Contains(d.Revoked, id) }
 
 // putUser also ends the user's console sessions and own tokens.
 func (d *document) putUser(name string, u user) {

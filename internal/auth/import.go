@@ -49,7 +49,7 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 			}
 		}
 		for id, t := range from.Tokens {
-			if _, exists := d.Tokens[id]; exists || !added[t.User] || t.expired() {
+			if _, exists := d.Tokens[id]; exists || !added[t.User] || t.expired() || d.wasRevoked(id) {
 				continue
 			}
 			t, err := t.atLevel(a.cfg.FeatureLevel())

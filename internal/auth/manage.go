@@ -242,10 +242,14 @@ func (m manager) RevokeToken(ctx context.Context, c core.Caller, id string) erro
 		return err
 	}
 	return m.change(ctx, c, func(d *document) error {
-		if _, ok := d.Tokens[id]; !ok {
+		t, ok := d.Tokens[id]
+		if !ok {
 			return fmt.Errorf("token ID %w", topology.ErrNotFound)
 		}
 		d.revokeToken(id)
+		if t.IsManaged() && m.store.cfg.FeatureLevel() >= topology.Level8 {
+			d.rememberRevoked(id)
+		}
 		return nil
 	})
 }

@@ -103,8 +103,8 @@ func CheckTokenImport(c core.Caller, r core.TokenImport) (id string, _ error) {
 	return id, nil
 }
 
-// CheckTokenLevel returns an error if a cluster at the given level cannot store a new token with the secret s.
-func CheckTokenLevel(level topology.FeatureLevel, s core.TokenSecret) error {
+// checkTokenLevel returns an error if a cluster at the given level cannot store a new token with the secret s.
+func checkTokenLevel(level topology.FeatureLevel, s core.TokenSecret) error {
 	if s.Secret != "" {
 		return nil
 	}
@@ -140,8 +140,10 @@ func (m manager) ImportToken(ctx context.Context, c core.Caller, r core.TokenImp
 func (m manager) importInto(d *document, id string, r core.TokenImport) (apiToken, error) {
 	t, exists := d.Tokens[id]
 	switch {
+	case d.wasRevoked(id):
+		return t, fmt.Errorf("%w: token %s was revoked; replace it with one from 'broker tokens generate'", topology.ErrConflict, id)
 	case !exists:
-		if err := CheckTokenLevel(m.store.cfg.FeatureLevel(), r.TokenSecret); err != nil {
+		if err := checkTokenLevel(m.store.cfg.FeatureLevel(), r.TokenSecret); err != nil {
 			return t, err
 		}
 		t = tokenWithSecret(r.TokenSecret)

@@ -3,6 +3,7 @@ package auth
 import (
 	"encoding/base64"
 	"encoding/hex"
+	"strconv"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -141,4 +142,37 @@ func TestABackupKeepsImportedKeysButCannotSign(t *testing.T) {
 		wantErr(t, target.brokers[1].Import(t.Context(), backup), nil)
 		wantPrincipal(t, target.brokers[1], loginWith(s), "User:alice")
 	})
+}
+
+func TestARevokedTokenCannotBeImportedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		a := newLevel8Cluster(t).brokers[1]
+		for _, s := range []core.TokenSecret{GenerateToken(false), GenerateToken(true)} {
+			info, err := a.ImportToken(t.Context(), root, importFor("alice", s))
+			wantErr(t, err, nil)
+			wantErr(t, a.RevokeToken(t.Context(), root, info.ID), nil)
+			_, err = a.ImportToken(t.Context(), root, importFor("alice", s))
+			wantErr(t, err, topology.ErrConflict)
+			wantRejected(t, a, loginWith(s), topology.ErrUnauthenticated)
+		}
+	})
+}
+
+func TestRevocationsAreNotStoredBelowLevel8(t *testing.T) {
+	a := newLevel6Cluster(t).withAlice(t)
+	info, _ := createToken(t, a, 0)
+	wantErr(t, a.RevokeToken(t.Context(), root, info.ID), nil)
+	if stored := string(a.store.copy.Load().encoded); strings.Contains(stored, info.ID) {
+		t.Errorf("the accounts name the token: %s", stored)
+	}
+}
+
+func TestOnlyTheLatestRevocationsAreRemembered(t *testing.T) {
+	var d document
+	for i := range maxRevokedTokens + 1 {
+		d.rememberRevoked(strconv.Itoa(i))
+	}
+	if len(d.Revoked) != maxRevokedTokens || d.wasRevoked("0") || !d.wasRevoked("1") {
+		t.Errorf("%d are remembered, starting with %s", len(d.Revoked), d.Revoked[0])
+	}
 }

@@ -73,3 +73,29 @@ func TestTokensImport(t *testing.T) {
 	a.run("admin", 0, "tokens import admin --expires "+dateIn(2), "--secret-file", file)
 	a.wantText(mustRun(t, a.broker, "", "tokens", "list", "--token-file", file), dateIn(2), `"ci"`)
 }
+
+func TestApplyRevivesNoRevokedToken(t *testing.T) {
+	a := newApplyTest(t)
+	token := a.generateToken("shop.token")
+	file := "users: [{name: shop, passwordFile: shop.txt}]\ntokens: [{user: shop, secretFile: shop.token, expires: " + dateIn(1) + "}]"
+	a.apply("admin", file, 0, "")
+	a.run("admin", 0, "tokens revoke", strings.Split(token, "_")[1])
+	a.wantWrites(3)
+	a.wantText(a.apply("admin", file, 1, ""), "skein.yaml:2", "was revoked")
+	a.wantWrites(0)
+}
+
+func TestTokensImportReadsSpellingsOfAKey(t *testing.T) {
+	a := newApplyTest(t)
+	key := a.generateToken("key", "--sqs")
+	args := "tokens import admin --expires " + dateIn(1) + " --secret-file"
+	profile := strings.NewReplacer("AWS_ACCESS_KEY_ID=", "aws_access_key_id = ", "AWS_SECRET_ACCESS_KEY=", "aws_secret_access_key = ")
+	for _, text := range []string{
+		"[default]\n" + profile.Replace(key),
+		strings.ReplaceAll(key, "\n", " # shop\r\n"),
+	} {
+		a.run("admin", 0, args, a.save("spelled", text))
+	}
+	both := a.save("both", key+a.generateToken("other", "--sqs"))
+	a.wantText(a.run("admin", 2, args, both), "several SQS keys")
+}

@@ -47,7 +47,8 @@ func (a commands) tokensImportCommand() *cobra.Command {
 		Use: "import USER --secret-file FILE --expires TIME", Short: "Store a given token or SQS key, or change its expiry",
 		Long: `Make this cluster accept a token or SQS key that "broker tokens generate" or
 "broker tokens create" has printed, so that a client can use one credential at
-two sites. If the user has that token already, the command sets its expiry.`,
+two sites. If the user has that token already, the command sets its expiry.
+A token that this cluster has revoked is rejected.`,
 		Example: `  broker tokens import worker --secret-file sqs.env --expires 2030-01-01 --context standby`,
 		Args:    cobra.ExactArgs(1),
 	}
@@ -149,17 +150,23 @@ func ReadTokenSecret(path string) (core.TokenSecret, error) {
 	return parseTokenSecret(variables)
 }
 
-// parseTokenSecret ignores other variables beside an SQS key, such as its region.
+// parseTokenSecret ignores other variables beside an SQS key, such as its region. It also reads the
+// spelling of Amazon's credentials file.
 func parseTokenSecret(text string) (s core.TokenSecret, _ error) {
+	parts := map[string]*string{accessKeyIDVariable: &s.AccessKeyID, secretAccessKeyVariable: &s.SecretAccessKey}
 	for line := range strings.Lines(text) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")
-		value = strings.Trim(value, `"'`)
-		switch strings.TrimPrefix(name, "export ") {
-		case accessKeyIDVariable:
-			s.AccessKeyID = value
-		case secretAccessKeyVariable:
-			s.SecretAccessKey = value
+		name = strings.TrimPrefix(name, "export ")
+		part := parts[strings.ToUpper(strings.TrimSpace(name))]
+		if part == nil {
+			continue
 		}
+		value, _, _ = strings.Cut(value, " #")
+		value = strings.Trim(strings.TrimSpace(value), `"'`)
+		if *part != "" && *part != value {
+			return core.TokenSecret{}, errors.New("the file has several SQS keys; keep one")
+		}
+		*part = value
 	}
 	if s.SQSKey == (core.SQSKey{}) {
 		s.Secret = strings.TrimSpace(text)

@@ -4,10 +4,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"net/http"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/cli/accounts"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
@@ -54,14 +56,10 @@ func (p *planner) planToken(ctx context.Context, t token) error {
 	}
 
 	c := creation(t.object)
-	var err error
 	if exists {
 		c = update(t.object, tokenDifferences(p.accounts.tokens[i], t)...)
-		err = p.compareSecret(ctx, t)
-	} else {
-		err = p.checkTokenLevel(ctx, t)
 	}
-	if err != nil {
+	if err := p.tryImport(ctx, t); err != nil {
 		return err
 	}
 	p.add(c, func(ctx context.Context) error {
@@ -82,20 +80,16 @@ func (p *planner) planExpiredToken(t token, isValid bool) error {
 	return nil
 }
 
-// compareSecret fails if the cluster's token has another secret or user. A login would show that too, but
-// would count as a use.
-func (p *planner) compareSecret(ctx context.Context, t token) error {
+// tryImport fails if the cluster has revoked the token, cannot store it, or has it with another secret or
+// user. A login would show some of that too, but would count as a use.
+func (p *planner) tryImport(ctx context.Context, t token) error {
 	t.DryRun = true
 	_, err := p.client.ImportToken(ctx, t.TokenImport)
-	return err
-}
-
-func (p *planner) checkTokenLevel(ctx context.Context, t token) error {
-	level, err := p.featureLevel(ctx)
-	if err != nil {
-		return err
+	isInvalid := apiclient.StatusOf(err) == http.StatusBadRequest
+	if isInvalid && !p.accounts.hasUser(t.User) { // an earlier step creates the user, which a broker checks last
+		return nil
 	}
-	return auth.CheckTokenLevel(level, t.TokenSecret)
+	return accounts.ExplainImport(err)
 }
 
 func tokenDifferences(current core.TokenInfo, wanted token) (d differences) {
