@@ -170,7 +170,8 @@ func checkTimes(h recordbatch.Header) error {
 
 // writeBatches writes a request that has encoded batches.
 func (p *Producer) writeBatches(ctx context.Context, req *request) error {
-	if req.in.PlacedWith > req.topic.Partitions {
+	// Without the setting the count does not matter, so the write must not depend on the name's leader.
+	if req.topic.Config.KeepsKeyOrder() && req.in.PlacedWith > req.topic.Partitions {
 		current, err := p.cfg.Topics.FindPartition(ctx, req.topic, topology.Partition(req.in.PlacedWith-1))
 		if errors.Is(err, topology.ErrInvalid) {
 			return core.Invalid("batches: placed with %d partitions, but topic %s has %d", req.in.PlacedWith, current.Name, current.Partitions)

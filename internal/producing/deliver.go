@@ -59,6 +59,7 @@ func (pl *pipeline) deliver(gc *groupCommit, todo []*batch) {
 			}
 		}
 		todo = slices.DeleteFunc(todo, isSettled)
+		todo = pl.yieldToTopicLog(gc, todo)
 		if len(todo) == 0 {
 			return
 		}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"math"
+	"slices"
 	"sync"
 	"time"
 
@@ -28,10 +29,14 @@ import (
 //     so no other attempt of it can be stored later.
 //
 // The sender then places the records again (growth_retry.go). A pipeline does not retry them, because
-// that would delay the range's other topics, and the growth itself.
+// that would delay the range's other topics, and the growth itself. It does wait for step 1, unless
+// that delays a write to the topic log (yieldToTopicLog).
 
 // errPaused means that a leader does not accept placed records now.
 var errPaused = fmt.Errorf("%w: the topic keeps key order, and is getting more partitions or its state cannot be confirmed", topology.ErrUnavailable)
+
+// errUnconfirmed means that step 1 is in progress.
+var errUnconfirmed = fmt.Errorf("%w: the leader is confirming the state of the topic, which keeps key order", dedup.ErrBehind)
 
 const (
 	// refreshInterval separates the requests for the state of a topic that is growing or unreachable.
@@ -75,7 +80,7 @@ func (f *fence) of(t *topology.Topic) *fencedTopic {
 }
 
 // admit runs steps 1 and 2 for a batch that was placed with that many partitions. It updates t for step 3.
-// It returns dedup.ErrBehind while step 1 is in progress, or errPaused.
+// It returns errUnconfirmed or errPaused.
 func (f *fence) admit(t *topology.Topic, gen topology.GenerationID, placedWith int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -92,7 +97,7 @@ func (f *fence) admit(t *topology.Topic, gen topology.GenerationID, placedWith i
 		if ft.failing {
 			return errPaused
 		}
-		return dedup.ErrBehind
+		return errUnconfirmed
 	}
 	if now, _ := f.topics.Lookup(t.Name); now.ID == t.ID { // t may be older than the refresh
 		*t = now
@@ -191,6 +196,33 @@ func (pl *pipeline) admitPlaced(rb *batch, t *topology.Topic, gen topology.Gener
 		pl.blockLog(rb, err)
 	}
 	return err == nil
+}
+
+// yieldToTopicLog rejects the batches that wait for step 1, and the later ones of their logs, if a write
+// to the topic log waits for them. That write holds a lock which step 1 may need, so neither would end
+// before the produce timeout. todo has the unsettled batches of gc, and the result those that remain.
+func (pl *pipeline) yieldToTopicLog(gc *groupCommit, todo []*batch) []*batch {
+	isUnconfirmed := func(rb *batch) bool { return errors.Is(rb.err, errUnconfirmed) }
+	if !slices.ContainsFunc(todo, isUnconfirmed) || !pl.delaysTopicLog(gc) {
+		return todo
+	}
+	rejected := map[topology.LogID]bool{}
+	for _, rb := range todo {
+		if isUnconfirmed(rb) || rejected[rb.dest.log] {
+			rejected[rb.dest.log] = true
+			pl.reject(rb, errPaused)
+		}
+	}
+	return slices.DeleteFunc(todo, isSettled)
+}
+
+// delaysTopicLog reports whether gc or a queued group commit has a write to the topic log.
+func (pl *pipeline) delaysTopicLog(gc *groupCommit) bool {
+	isTopicLog := func(b *logBatches) bool { return b.log.Topic == topology.TopicsTopic.ID }
+	writesTopicLog := func(gc *groupCommit) bool { return slices.ContainsFunc(gc.order, isTopicLog) }
+	pl.mu.Lock()
+	defer pl.mu.Unlock()
+	return writesTopicLog(gc) || writesTopicLog(pl.filling) || slices.ContainsFunc(pl.full, writesTopicLog)
 }
 
 // rejectOutdated runs step 3 for rb, which is no duplicate, and reports whether it was rejected.

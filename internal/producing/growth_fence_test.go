@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"context"
 	"fmt"
 	"slices"
 	"strings"
@@ -8,6 +9,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
@@ -143,5 +145,60 @@ func TestT8RetryPlacesOnlyItsMissingRecordsAgain(t *testing.T) {
 			t.Errorf("another retry: %d %s, want %s", status, again, receipts)
 		}
 		w.wantPlacedOnce(&topic)
+	})
+}
+
+// busyCatalog responds to Current only after it has written the topic log, as the real catalog does
+// while it changes another topic.
+type busyCatalog struct {
+	Topics
+	co *Coalescer
+}
+
+func (c busyCatalog) Current(ctx context.Context, name string) (topology.Topic, error) {
+	change := []recordbatch.Record{{Value: []byte("another topic")}}
+	_, err := c.co.Append(ctx, topology.TopicsTopic.Log(0), topology.TopicsTopic.PartitionToken(0), change)
+	if err != nil {
+		return topology.Topic{}, err
+	}
+	return c.Topics.Current(ctx, name)
+}
+
+func TestT8FirstWriteDoesNotBlockTheTopicLog(t *testing.T) {
+	for _, idempotencyKey := range []string{"", "request"} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestCluster(t, 1, 1)
+			defer w.end()
+			topic := w.keepKeyOrder()
+			n := w.nodes[0]
+			n.producer.fence.topics = busyCatalog{Topics: n.producer.cfg.Topics, co: n.co}
+
+			began := time.Now()
+			status, body := n.postManyKeys(idempotencyKey)
+			if took := time.Since(began); status != 200 || took > time.Second {
+				t.Fatalf("after %s: %d %s", took, status, body)
+			}
+			w.growBehindBoundary(&topic, 17)
+			w.wantPlacedOnce(&topic)
+		})
+	}
+}
+
+// The client has heard of a growth, which this broker can neither see nor look up.
+func TestT8PlacementMattersOnlyWithTheSetting(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestCluster(t, 1, 1)
+		defer w.end()
+		post := func() int {
+			body := fixture.SealBatch(time.Now().UnixMilli(), 7, 0, 0, "x")
+			return w.nodes[0].post("?partition=4", "", string(body), "Content-Type: "+typeBatches, "Placed-With: 17").Code
+		}
+		if status := post(); status != 200 {
+			t.Errorf("without the setting: status %d", status)
+		}
+		w.keepKeyOrder()
+		if status := post(); status != 400 {
+			t.Errorf("with the setting: status %d", status)
+		}
 	})
 }

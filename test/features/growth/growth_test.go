@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -40,6 +41,30 @@ func TestT7GrowthFailsNoWrite(t *testing.T) {
 			t.Errorf("writes have failed: %q", l.failures)
 		}
 		w.check(l, 2)
+	})
+}
+
+// A leader confirms a topic before its first write, while other topics are being written to the topic log.
+func TestT8FirstWritesWhileTopicsAreCreated(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		w := startWorld(t, 3, 3, "")
+		w.slowAll(5 * time.Millisecond)
+		var applications sync.WaitGroup
+		for i := range 40 {
+			time.Sleep(4 * time.Millisecond)
+			applications.Go(func() {
+				api := w.At(w.URL(i % 3))
+				began := time.Now()
+				created, _ := api.Try("POST /v1/topics", fmt.Sprintf(`{"name":"t%d","partitions":3,"config":{%s}}`, i, keepKeyOrder))
+				written, _ := api.Try(fmt.Sprintf("POST /v1/topic/t%d/messages?partitionKey=k%d", i, i), "1")
+				succeeded := created.Status == 201 && written.Status == 200
+				if took := time.Since(began); !succeeded || took > 2*time.Second {
+					t.Errorf("topic %d after %s: statuses %d and %d: %s", i, took, created.Status, written.Status, written.Body)
+				}
+			})
+		}
+		applications.Wait()
 	})
 }
 
