@@ -139,7 +139,12 @@ func lockDataDir(ctx context.Context, cfg *conf.Settings, log zerolog.Logger) (*
 func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *localdb.DirLock) error {
 	conf.RelaxTimers()
 	memoryLimit := conf.LimitMemory()
-	n, err := openNode(cfg, members, lock)
+	// Opening cannot be canceled, so a pod that is deleted meanwhile needs the deadline too.
+	var n *node
+	err := lifecycle.NewStopDeadline(&cfg.Settings).Enforce(ctx, func() (err error) {
+		n, err = openNode(cfg, members, lock)
+		return err
+	})
 	if err != nil {
 		return err
 	}

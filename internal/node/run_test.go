@@ -4,9 +4,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -19,7 +21,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/localdb"
+	"github.com/skeinmq/skein/internal/node/lifecycle"
 	"github.com/spf13/pflag"
 )
 
@@ -76,6 +80,29 @@ func TestPodWaitsForThePreviousOne(t *testing.T) {
 			t.Fatal(err)
 		}
 		lock.Close()
+	})
+}
+
+// The kubelet would wait for as long as a drain may take.
+func TestDeletedPodAbandonsAStartThatHangs(t *testing.T) {
+	const hang = 24 * time.Hour
+	members, err := discovery.NewStatic(0, []string{"127.0.0.1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	synctest.Test(t, func(t *testing.T) {
+		// The first warning blocks. Afterwards the start fails for lack of a data directory.
+		block := sync.OnceFunc(func() { time.Sleep(hang) })
+		logger := zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(*zerolog.Event, zerolog.Level, string) { block() }))
+		cfg := Config{Settings: conf.Settings{StatefulSet: "skein", DataDir: os.DevNull}, Logger: logger}
+		signaled, cancel := context.WithCancel(t.Context())
+		cancel()
+		began := time.Now()
+		err := run(signaled, cfg, members, nil)
+		if took := time.Since(began); !errors.Is(err, lifecycle.ErrStopDeadline) || took != 11*time.Minute {
+			t.Errorf("ended after %v with %v, want the stop deadline after 11m", took, err)
+		}
+		time.Sleep(hang) // lets the abandoned start end
 	})
 }
 
