@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -73,11 +74,42 @@ func checkBrokers(cluster core.ClusterInfo) error {
 	case slices.ContainsFunc(cluster.Brokers, func(b topology.BrokerStatus) bool { return !b.Ready && !b.Leaving }):
 		return errNotReady
 	case slices.ContainsFunc(cluster.Ranges, func(r topology.RangeStatus) bool { return r.State == topology.RangeWaiting }):
-		return errNoQuorum
+		return noQuorumError(cluster)
 	case len(failing) > 0:
 		return errors.New(strings.Join(failing, "; "))
 	}
 	return nil
+}
+
+// noQuorumError names the removed brokers that stopped before they had handed over their ranges. The
+// status no longer lists them, so their disks would otherwise seem safe to delete.
+func noQuorumError(cluster core.ClusterInfo) error {
+	responds := map[topology.Ordinal]bool{}
+	for _, b := range cluster.Brokers {
+		responds[b.Ordinal] = true
+	}
+	needed := map[topology.Ordinal]bool{}
+	for _, r := range cluster.Ranges {
+		if r.State != topology.RangeWaiting {
+			continue
+		}
+		for _, replica := range r.Generation.Replicas {
+			isRemoved := int(replica.Ordinal) >= cluster.Size
+			if isRemoved && !responds[replica.Ordinal] {
+				needed[replica.Ordinal] = true
+			}
+		}
+	}
+	if len(needed) == 0 {
+		return errNoQuorum
+	}
+	ordinals := slices.Sorted(maps.Keys(needed))
+	var names []string
+	for _, o := range ordinals {
+		names = append(names, fmt.Sprintf("broker %d", o))
+	}
+	return fmt.Errorf("%w: a drain is unfinished, so keep the volume of %s; to resume it, scale to %d brokers, and down again once 'broker cluster verify' passes",
+		errNoQuorum, strings.Join(names, " and of "), slices.Max(ordinals)+1)
 }
 
 // checkRanges finds a range that is sealed, or has a disconnected replica.

@@ -32,6 +32,30 @@ func TestExitCodeOfStatus(t *testing.T) {
 	}
 }
 
+// Brokers 3 and 4 are the majority of a range when the cluster shrinks to three.
+func TestStatusNamesTheVolumesOfAnUnfinishedHandover(t *testing.T) {
+	generation := topology.Generation{Replicas: []topology.Replica{{Ordinal: 4}, {Ordinal: 1}, {Ordinal: 3}}}
+	for name, tc := range map[string]struct {
+		size     int
+		responds topology.Ordinal
+		want     string
+	}{
+		"both have stopped": {3, 1, "keep the volume of broker 3 and of broker 4; to resume it, scale to 5 brokers"},
+		"one still drains":  {3, 4, "keep the volume of broker 3; to resume it, scale to 4 brokers"},
+		"none was removed":  {5, 1, "has a quorum"},
+	} {
+		var info core.ClusterInfo
+		info.Size = tc.size
+		info.Brokers = []topology.BrokerStatus{{Ordinal: tc.responds, Ready: true}}
+		info.Ranges = []topology.RangeStatus{{State: topology.RangeWaiting, Generation: generation}}
+		got := fmt.Sprint(checkHealth(info))
+		namesVolumes := strings.Contains(got, "volume")
+		if !strings.Contains(got, tc.want) || namesVolumes != (tc.size == 3) {
+			t.Errorf("%s: got %q, want %q", name, got, tc.want)
+		}
+	}
+}
+
 func TestUnknownIsNotShownAsComplete(t *testing.T) {
 	r := topology.RangeStatus{Replicas: []topology.ReplicaStatus{{Connected: true, InStep: true, Missing: -1}}}
 	table := repairTable([]topology.BrokerStatus{{Repair: &topology.RepairStatus{Incomplete: true}}})

@@ -26,7 +26,7 @@ func StrandedTrouble(statefulSet string, needed []topology.Ordinal, history []to
 	}
 	resume := fmt.Sprintf("Start broker %d again to resume its drain.", needed[0])
 	if statefulSet != "" {
-		resume = fmt.Sprintf("Scale to %d brokers, wait for 'broker cluster verify' to pass, and scale down again.", needed[0]+1)
+		resume = fmt.Sprintf("Scale to %d brokers, and check the status, which may then name a higher count. Once 'broker cluster verify' passes, scale down again.", needed[0]+1)
 	}
 	return topology.Trouble{
 		What: "it lacks records that no running broker has, as after a drain that was cut off; keep " + strings.Join(volumes, ", "),
