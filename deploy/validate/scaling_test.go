@@ -1,12 +1,15 @@
 package validate
 
 import (
+	"cmp"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
+	appsv1 "k8s.io/api/apps/v1"
 	autoscalingv2 "k8s.io/api/autoscaling/v2"
+	corev1 "k8s.io/api/core/v1"
 )
 
 func TestDrainAndRestartTimeouts(t *testing.T) {
@@ -26,6 +29,30 @@ func TestDrainAndRestartTimeouts(t *testing.T) {
 				t.Errorf("%s does not render %s", text, part)
 			}
 		}
+	}
+}
+
+// The kubelet would otherwise give a frozen broker the grace period of a drain before it restarts it.
+func TestFailedProbeDoesNotWaitForADrain(t *testing.T) {
+	for text, want := range map[string]int64{"{}": 660, "drainSeconds: 30": 90, "drainSeconds: 3600": 3660} {
+		r := release{}.upgrade(t, chart, text)
+		pod := typed[appsv1.StatefulSet](t, r["statefulsets/skein"]).Spec.Template.Spec
+		broker := pod.Containers[0]
+		for name, probe := range map[string]*corev1.Probe{"startup": broker.StartupProbe, "liveness": broker.LivenessProbe} {
+			grace := cmp.Or(probe.TerminationGracePeriodSeconds, pod.TerminationGracePeriodSeconds)
+			if *grace != want {
+				t.Errorf("%s: a failed %s probe kills the broker after %d s, want %d", text, name, *grace, want)
+			}
+		}
+	}
+}
+
+func TestAutoscalerMaximumCanBeLowered(t *testing.T) {
+	r := release{}.upgrade(t, chart, "autoscaling: {enabled: true, minReplicas: 9, maxReplicas: 9}")
+	r = r.upgrade(t, chart, "autoscaling: {enabled: true, maxReplicas: 6}")
+	spec := typed[autoscalingv2.HorizontalPodAutoscaler](t, r["horizontalpodautoscalers/skein"]).Spec
+	if spec.MaxReplicas != 6 {
+		t.Errorf("maxReplicas = %d, want 6", spec.MaxReplicas)
 	}
 }
 
@@ -58,6 +85,8 @@ func TestAutoscalerOwnsTheCount(t *testing.T) {
 		{"stop", on + "replicas: 0", 5, 0, ""},
 		{"resume", on + "replicas: 5", 0, 5, ""},
 		{"a count", on + "replicas: 6", 5, 0, "Set replicas=auto"},
+		{"more brokers than the maximum", on, 9, 0, "would shrink the cluster from 9"},
+		{"as many as the maximum", on, 6, 6, ""},
 		{"too few", "autoscaling: {enabled: true, minReplicas: 2}", 5, 0, "minReplicas"},
 		{"crossed bounds", "autoscaling: {enabled: true, minReplicas: 7}", 5, 0, "at least autoscaling.minReplicas"},
 		{"no rate", "autoscaling: {enabled: true, produceRate: 10MiB}", 5, 0, "produceRate"},

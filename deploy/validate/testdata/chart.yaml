@@ -277,6 +277,7 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 600
+            terminationGracePeriodSeconds: 660
           livenessProbe:
             httpGet:
               path: /healthz/live
@@ -284,6 +285,7 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            terminationGracePeriodSeconds: 660
           # A restarted broker becomes ready once it has caught up, which paces rolling updates.
           readinessProbe:
             httpGet:

@@ -202,6 +202,7 @@ spec:
             path: /healthz/live
             port: metrics
           periodSeconds: 10
+          terminationGracePeriodSeconds: 660
           timeoutSeconds: 5
         name: broker
         ports:
@@ -246,6 +247,7 @@ spec:
             path: /healthz/live
             port: metrics
           periodSeconds: 1
+          terminationGracePeriodSeconds: 660
           timeoutSeconds: 3
         volumeMounts:
         - mountPath: /data

@@ -1,4 +1,11 @@
 {{- with $values := include "skein.autoscaling" . | fromYaml }}
+{{- /* Kubernetes enforces maxReplicas at once, without the steps below. */}}
+{{- $name := include "skein.name" $ }}
+{{- $running := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name | dig "spec" "replicas" 0 | int }}
+{{- $isNew := not (lookup "autoscaling/v2" "HorizontalPodAutoscaler" $.Release.Namespace $name) }}
+{{- if and $isNew (gt $running (int $values.maxReplicas)) }}
+  {{- fail (printf "autoscaling.maxReplicas=%d would shrink the cluster from %d brokers at once. Raise it, or scale down first" (int $values.maxReplicas) $running) }}
+{{- end }}
 apiVersion: autoscaling/v2
 kind: HorizontalPodAutoscaler
 metadata:

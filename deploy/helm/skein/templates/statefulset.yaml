@@ -1,5 +1,7 @@
 {{- $replicas := include "skein.replicas" . -}}
 {{- $secrets := include "skein.secrets" . | fromYaml -}}
+{{- /* A frozen broker cannot end its own shutdown, so a failed probe must not wait as long as a drain. */ -}}
+{{- $probeGrace := eq (toString .Values.drainSeconds) "auto" | ternary 660 0 -}}
 {{- include "skein.checkSecurity" . -}}
 apiVersion: apps/v1
 kind: StatefulSet
@@ -174,6 +176,9 @@ spec:
             periodSeconds: 1
             timeoutSeconds: 3
             failureThreshold: 600
+            {{- with $probeGrace }}
+            terminationGracePeriodSeconds: {{ . }}
+            {{- end }}
           livenessProbe:
             httpGet:
               path: /healthz/live
@@ -181,6 +186,9 @@ spec:
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
+            {{- with $probeGrace }}
+            terminationGracePeriodSeconds: {{ . }}
+            {{- end }}
           # A restarted broker becomes ready once it has caught up, which paces rolling updates.
           readinessProbe:
             httpGet:
