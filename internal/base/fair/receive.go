@@ -58,6 +58,8 @@ func (p *Pool) ceilingsFor(size int64) ceilings {
 		return ceilings{used: p.limit, partial: 6 * sixteenth}
 	case size <= smallRequest:
 		return ceilings{used: 15 * sixteenth, partial: 6 * sixteenth}
+	case size <= p.limit/128:
+		return ceilings{used: 14 * sixteenth, partial: 5 * sixteenth}
 	case size <= p.limit/32:
 		return ceilings{used: 14 * sixteenth, partial: 4 * sixteenth}
 	default:

@@ -143,3 +143,20 @@ func TestRequestsAsLargeAsThePoolTakeTurns(t *testing.T) {
 		requireEmpty(t, p)
 	})
 }
+
+// Without a step, a body of unknown size must reserve the most that it can need, and waits.
+func TestModestBodyOfUnknownSizePassesSlowUploads(t *testing.T) {
+	p := NewPool("test", testLimit)
+	for p.Used() < 40<<20 {
+		slow := p.Lease("a")
+		if !slow.TryReceive(Need{Now: 1 << 20, Declared: 2 << 20, Most: 2 << 20}) {
+			t.Fatal("a slow upload was not admitted")
+		}
+	}
+	l := p.Lease("a")
+	for size := int64(smallRequest); size <= 512<<10; size *= 2 {
+		if !l.TryReceive(Need{Now: size, Most: testLargest}) {
+			t.Fatalf("no room for %d bytes", size)
+		}
+	}
+}
