@@ -51,7 +51,7 @@ func TestFixtures(t *testing.T) {
 				withAuth(t, dir, checkScheduleACL)
 			}
 			if version >= 8 {
-				withAuth(t, dir, checkImportedKey)
+				withAuth(t, dir, checkImportedKeys)
 			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 			wantLevel(t, b, version)

@@ -20,7 +20,7 @@ const grownKeys = 8
 
 // writeFormat8 stores the additions of that version.
 func writeFormat8(t *testing.T, dir string) {
-	withAuth(t, dir, writeImportedKey)
+	withAuth(t, dir, writeImportedKeys)
 
 	primary := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_KAFKA_PORT": fmt.Sprint(harness.KafkaPort)}})
 	primary.CreateTopic(t, "retired", 1, `{"retentionMs":-1}`)
@@ -85,28 +85,40 @@ func checkGrowth(t *testing.T, b *harness.Broker) {
 	}
 }
 
-// writeImportedKey leaves an imported SQS key that was used. A topic keeps it for checkImportedKey.
-func writeImportedKey(t *testing.T, b *harness.Broker) {
-	secret := auth.GenerateToken(true)
-	key := sqstest.Key{AccessKeyID: secret.AccessKeyID, SecretAccessKey: secret.SecretAccessKey}
-	expires := time.Now().AddDate(0, 0, 3650).Format(time.RFC3339)
-	const request = `{"user":"alice","accessKeyId":%q,"secretAccessKey":%q,"expires":%q}`
-	b.Must(t, 200, "POST", port, "/v1/tokens/import", fmt.Sprintf(request, key.AccessKeyID, key.SecretAccessKey, expires))
-	callSQS(t, b, &key, 200, "ListQueues", "{}")
+// importedKeys are the SQS keys of the fixture. A topic keeps them for checkImportedKeys.
+type importedKeys struct{ Used, Revoked sqstest.Key }
+
+func writeImportedKeys(t *testing.T, b *harness.Broker) {
+	var keys importedKeys
+	for _, key := range []*sqstest.Key{&keys.Used, &keys.Revoked} {
+		secret := auth.GenerateToken(true)
+		key.AccessKeyID = secret.AccessKeyID
+		key.SecretAccessKey = secret.SecretAccessKey
+		mustAll(t, json.Unmarshal([]byte(importKey(t, b, 200, key)), key)) // adds its ID
+	}
+	b.Must(t, 204, "DELETE", port, "/v1/tokens/"+keys.Revoked.ID, "")
+	callSQS(t, b, &keys.Used, 200, "ListQueues", "{}")
 	wantBody(t, b, "/v1/tokens", `"lastUsed"`)
 
-	value, err := json.Marshal(key)
+	value, err := json.Marshal(keys)
 	mustAll(t, err)
-	b.CreateTopic(t, "imported-key", 1, `{"retentionMs":-1}`)
-	b.MustProduce(t, "imported-key", "k", string(value))
+	b.CreateTopic(t, "imported-keys", 1, `{"retentionMs":-1}`)
+	b.MustProduce(t, "imported-keys", "k", string(value))
 }
 
-func checkImportedKey(t *testing.T, b *harness.Broker) {
+func importKey(t *testing.T, b *harness.Broker, status int, key *sqstest.Key) (response string) {
+	const request = `{"user":"alice","accessKeyId":%q,"secretAccessKey":%q,"expires":%q}`
+	expires := time.Now().AddDate(0, 0, 3650).Format(time.RFC3339)
+	return b.Must(t, status, "POST", port, "/v1/tokens/import", fmt.Sprintf(request, key.AccessKeyID, key.SecretAccessKey, expires)).Body
+}
+
+func checkImportedKeys(t *testing.T, b *harness.Broker) {
 	wantBody(t, b, "/v1/tokens", `"lastUsed"`)
-	records, _, _ := b.ReadPartition(t, "imported-key", 0, 0)
-	var key sqstest.Key
-	mustAll(t, json.Unmarshal(records[0].Value, &key))
-	callSQS(t, b, &key, 200, "ListQueues", "{}")
-	key.SecretAccessKey += "0"
-	callSQS(t, b, &key, 403, "ListQueues", "{}")
+	records, _, _ := b.ReadPartition(t, "imported-keys", 0, 0)
+	var keys importedKeys
+	mustAll(t, json.Unmarshal(records[0].Value, &keys))
+	importKey(t, b, 409, &keys.Revoked)
+	callSQS(t, b, &keys.Used, 200, "ListQueues", "{}")
+	keys.Used.SecretAccessKey += "0"
+	callSQS(t, b, &keys.Used, 403, "ListQueues", "{}")
 }
