@@ -11,6 +11,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -63,6 +64,16 @@ func (l *erraticLogs) Fetch(_ context.Context, _ core.Caller, r core.FetchReques
 	return err
 }
 
+// browsingConfig has what the page of a topic's records needs.
+func browsingConfig(logs core.Fetcher) *Config {
+	return &Config{
+		Broker:         &core.Broker{Fetcher: logs},
+		Decoder:        serde.NewDecoder(nil),
+		Searches:       NewSearchPool(2, nil),
+		ProduceWarning: func(uuid.UUID) *core.ProduceWarning { return nil },
+	}
+}
+
 func TestScanShowsEachMatchOnceAndInOrder(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(40) {
@@ -85,7 +96,7 @@ func TestScanShowsEachMatchOnceAndInOrder(t *testing.T) {
 			logs.end++
 		}
 		for _, from := range []string{"oldest", "newest"} {
-			cfg := &Config{Broker: &core.Broker{Fetcher: logs}, Decoder: serde.NewDecoder(nil), Searches: NewSearchPool(2, nil)}
+			cfg := browsingConfig(logs)
 			var got []string
 			for next := "/ui/topic?from=" + from + query; next != ""; {
 				in := httptest.NewRequest("GET", next, nil)
@@ -119,7 +130,7 @@ func TestScanResumesAPartitionThatItLeftOut(t *testing.T) {
 			logs.logs[offset%2] = append(logs.logs[offset%2], recordbatch.Record{Offset: offset, Value: []byte("1")})
 		}
 		logs.unreadable = map[topology.Partition]bool{1: true}
-		cfg := &Config{Broker: &core.Broker{Fetcher: logs}, Decoder: serde.NewDecoder(nil)}
+		cfg := browsingConfig(logs)
 		shown := 0
 		for next := "/ui/topic?from=" + from; next != ""; logs.unreadable = nil {
 			in := httptest.NewRequest("GET", next, nil)

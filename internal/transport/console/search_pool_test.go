@@ -11,7 +11,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/metadata/schema/serde"
 )
 
 // gatedLog has one offset. Each read of it waits for a value from gate.
@@ -37,7 +36,7 @@ func (l gatedLog) Fetch(_ context.Context, c core.Caller, r core.FetchRequest, r
 func TestSearchesShareTheProcessors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		log, results := gatedLog{reading: make(chan string, 8), gate: make(chan struct{})}, make(chan error, 8)
-		cfg := &Config{Broker: &core.Broker{Fetcher: log}, Decoder: serde.NewDecoder(nil), Searches: NewSearchPool(2, nil)}
+		cfg := browsingConfig(log)
 		start := func(principal, query string, wantAdmitted bool) {
 			t.Helper()
 			go func() {

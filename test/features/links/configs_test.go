@@ -29,6 +29,7 @@ var topicSettings = map[string]struct{ value, leftOutAs string }{
 	"minCompactionLagMs":  {value: "2345"},
 	"timestampType":       {value: `"LogAppendTime"`},
 	"retainUnsettled":     {value: "true"},
+	"keepKeyOrder":        {value: "true"},
 	"remoteStorage":       {value: "false", leftOutAs: "remote.storage.enable"},
 	"localRetentionMs":    {value: "3600000", leftOutAs: "local.retention.ms"},
 	"localRetentionBytes": {value: "4000000", leftOutAs: "local.retention.bytes"},
