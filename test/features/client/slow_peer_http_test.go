@@ -138,7 +138,7 @@ var httpSteps = []step{
 	{op: "PUT /v1/users/alice", body: `{"password":"battery staple"}`, waits: announces},
 	{op: "GET /v1/users"},
 	{op: "POST /v1/tokens", body: `{"user":"alice"}`, keep: "id", waits: announces},
-	{op: "POST /v1/tokens/import", body: `{"user":"alice","secret":"skein_mzxw6ytboi2dkn3q_K5QXG2DJNZTXI33OEBCEGLRAPF","expires":"2005-01-01T00:00:00Z"}`, waits: announces},
+	{op: "POST /v1/tokens/import", body: `{"user":"alice","secret":"skein_mzxw6ytboi2dkn3q_K5QXG2DJNZTXI33OEBCEGLRAPF","expires":"2030-01-01T00:00:00Z"}`, waits: announces},
 	{op: "GET /v1/tokens"},
 	{op: "DELETE /v1/tokens/$id", waits: announces},
 	{op: "POST /v1/acls", body: `{"acls":[{"principal":"alice","resource":"topic","name":"a","operation":"read"}]}`, waits: announces},
