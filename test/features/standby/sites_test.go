@@ -127,7 +127,8 @@ func (s site) catchesUp() bool {
 	for time.Since(began) < 30*time.Second {
 		link := s.link()
 		hasMetadata := link.Sync.Time.After(began) && link.Sync.Jobs.After(began)
-		if hasMetadata && !slices.ContainsFunc(link.Topics, hasStale) {
+		hasOffsets := len(link.Sync.Behind) == 0 // they stop at the end of a mirror that lacks records
+		if hasMetadata && hasOffsets && !slices.ContainsFunc(link.Topics, hasStale) {
 			return true
 		}
 		time.Sleep(max(2*time.Millisecond, time.Since(began)/50))
