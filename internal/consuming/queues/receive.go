@@ -157,7 +157,7 @@ func (rc *receiver) askFor(ctx context.Context, source dispatch.Source, mode lea
 	if len(result.Partitions) == 0 {
 		return dispatch.Reply{Led: result.Led, Paused: result.Paused, Err: err}
 	}
-	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions), Took: time.Since(began), HasReceivers: result.HasReceivers}
+	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions), Took: time.Since(began)}
 	leased := &leases{leaseResult: result, topic: t, id: cmp.Or(result.RepeatedID, r.ID), memory: memory}
 	if !rc.keep(leased) {
 		rc.release(ctx, leased, 0)

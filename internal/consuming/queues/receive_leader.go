@@ -43,8 +43,6 @@ type leaseResult struct {
 	Suspect bool          `json:"suspect,omitempty"`
 	// RepeatedID is the id of the leases that leaseRequest.Repeat has found.
 	RepeatedID uint64 `json:"repeatedId,omitempty"`
-	// HasReceivers lets the caller leave more jobs to the leader's own receivers. An older caller ignores it.
-	HasReceivers bool `json:"hasReceivers,omitempty"`
 
 	// Without records:
 	Led    int  `json:"led"` // partitions of the topic
@@ -84,7 +82,6 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 		}
 	}
 	ld.dispatcher.Served(dispatchKey(r.Queue, t), r.MaxRecords-tk.records)
-	result.HasReceivers = ld.dispatcher.HasReceivers(dispatchKey(r.Queue, t))
 	result.Created = tk.created
 	submitted := time.Now()
 	result.Acked = ld.storeAcks(ctx, t, &r)

@@ -119,9 +119,6 @@ func (d *Dispatcher) Served(key Key, jobs int) {
 	}
 }
 
-// HasReceivers reports whether receivers at this broker are taking the jobs that it leads.
-func (d *Dispatcher) HasReceivers(key Key) bool { return d.backlogs.hasReceivers(key) }
-
 // Expire forgets the order of the leaders for keys that are no longer used.
 func (d *Dispatcher) Expire() { d.backlogs.expire() }
 

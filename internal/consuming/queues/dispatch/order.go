@@ -23,11 +23,6 @@ const (
 	// sameAge is how far apart, in ms, two heads can be without one counting as older. Without it, most
 	// receives and their acks would go to another broker for jobs that are a few milliseconds older.
 	sameAge = 100
-	// A leader whose own receivers are taking its jobs needs no help to keep moving. It is sampled only
-	// after restTime, and counts as behind only if its jobs have also waited longer by 1/ageShare. The
-	// heads of a large backlog differ by far more than sameAge, merely because partitions take turns.
-	restTime = 750 * time.Millisecond
-	ageShare = 10
 	// noHead is the head of a leader that had no records.
 	noHead = math.MaxInt64
 	// backlogLifetime is how long a backlog outlasts its last receive.
@@ -48,14 +43,12 @@ type backlogSet struct {
 
 // backlog holds heads. A leader's head is the append time of the records that it returned last.
 type backlog struct {
-	local      int64
-	localAt    time.Time                      // when a receiver of this broker last got jobs here
-	restsUntil map[topology.Ordinal]time.Time // see restTime
-	behind     map[topology.Ordinal]int64     // those that were older than local
-	turnAt     map[topology.Ordinal]time.Time // when each leader last had a turn, as far as this broker knows
-	hadJobs    bool                           // in the latest response
-	receives   int
-	used       time.Time
+	local    int64
+	behind   map[topology.Ordinal]int64     // those that were older than local
+	turnAt   map[topology.Ordinal]time.Time // when each leader last had a turn, as far as this broker knows
+	hadJobs  bool                           // in the latest response
+	receives int
+	used     time.Time
 }
 
 // firstLeader returns an index in leaders.
@@ -84,8 +77,7 @@ func (bs *backlogSet) firstLeader(key Key, leaders []topology.Ordinal) int {
 		due = now.Add(-sampleAge)
 	}
 	for i, leader := range leaders {
-		isResting := now.Before(b.restsUntil[leader])
-		if turnAt := b.turnAt[leader]; turnAt.Before(due) && !isResting {
+		if turnAt := b.turnAt[leader]; turnAt.Before(due) {
 			first = i
 			due = turnAt
 		}
@@ -105,42 +97,17 @@ func (bs *backlogSet) observe(key Key, leader topology.Ordinal, head int64) {
 	b.hadJobs = head != noHead
 	if leader == bs.self {
 		b.local = head
-		if b.hadJobs {
-			b.localAt = time.Now()
-		}
 	} else {
 		b.behind[leader] = head
 	}
 	maps.DeleteFunc(b.behind, func(_ topology.Ordinal, head int64) bool { return head >= b.local-sameAge })
 }
 
-// observeServed is observe for the jobs of another leader that has receivers of its own.
-func (bs *backlogSet) observeServed(key Key, leader topology.Ordinal, head int64) {
-	now := time.Now()
-	age := max(0, now.UnixMilli()-head)
-	bs.observe(key, leader, head+age/ageShare)
-
-	bs.mu.Lock()
-	defer bs.mu.Unlock()
-	bs.use(key).restsUntil[leader] = now.Add(restTime)
-}
-
-// hasReceivers reports whether this broker's own receivers are taking its jobs.
-func (bs *backlogSet) hasReceivers(key Key) bool {
-	bs.mu.Lock()
-	defer bs.mu.Unlock()
-	b := bs.byKey[key]
-	return b != nil && time.Since(b.localAt) < sampleAge
-}
-
 // use returns the backlog of a key, and extends its life. It requires bs.mu.
 func (bs *backlogSet) use(key Key) *backlog {
 	b := bs.byKey[key]
 	if b == nil {
-		b = &backlog{
-			local: noHead, behind: map[topology.Ordinal]int64{},
-			turnAt: map[topology.Ordinal]time.Time{}, restsUntil: map[topology.Ordinal]time.Time{},
-		}
+		b = &backlog{local: noHead, behind: map[topology.Ordinal]int64{}, turnAt: map[topology.Ordinal]time.Time{}}
 		bs.byKey[key] = b
 	}
 	b.used = time.Now()

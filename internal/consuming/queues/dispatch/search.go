@@ -58,8 +58,6 @@ type Reply struct {
 	GotJobs bool
 	Head    int64         // the latest append time of the jobs, in Unix ms
 	Took    time.Duration // to lease them, without a release of surplus ones
-	// HasReceivers is the leader's result of Dispatcher.HasReceivers.
-	HasReceivers bool
 
 	// Without jobs:
 	Led    int // partitions that have none
@@ -423,11 +421,7 @@ func (s *search) ask(ctx context.Context, source Source, expected int) {
 		} else {
 			reply.Head = noHead
 		}
-		if reply.HasReceivers && source.Leader != s.d.cfg.Self {
-			s.d.backlogs.observeServed(source.Key, source.Leader, reply.Head)
-		} else {
-			s.d.backlogs.observe(source.Key, source.Leader, reply.Head)
-		}
+		s.d.backlogs.observe(source.Key, source.Leader, reply.Head)
 		return sourceReply{Source: source, Reply: reply, expected: expected, overtaken: overtaken}
 	}
 	if s.hasOneSource() && len(s.pending) == 0 {
@@ -435,7 +429,6 @@ func (s *search) ask(ctx context.Context, source Source, expected int) {
 		return
 	}
 	s.start(source, func(context.Context) (reply sourceReply) {
-		growStack()
 		s.d.lines.track(source, func(*line) { reply = lease() })
 		return reply
 	})
