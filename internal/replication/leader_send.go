@@ -88,6 +88,7 @@ func (ld *leader) handleAck(f *followerSession, m *wire.Ack) {
 		ld.handlePartialAck(f, m, fl)
 	}
 	ld.catchUp(f)
+	f.trackLag(ld.step.now)
 }
 
 // handlePartialAck takes an Ack with rejections. Expected acknowledges the offsets below it, and is

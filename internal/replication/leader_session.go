@@ -212,6 +212,7 @@ func (ld *leader) handleEnds(f *followerSession, m *wire.Ends) {
 		}
 		ld.commits.advance(l)
 	}
+	f.trackLag(ld.step.now)
 	ld.heartbeat(f)
 	ld.catchUp(f)
 }
@@ -238,6 +239,7 @@ type followerLag struct {
 	sentAll  time.Time // becomes caughtUp once the messages that were in flight then are acknowledged
 }
 
+// trackLag runs at the start of a session, after each acknowledgement and at each tick.
 func (f *followerSession) trackLag(now time.Time) {
 	switch t := &f.lag; {
 	case !f.inSync():

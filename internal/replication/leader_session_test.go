@@ -48,6 +48,31 @@ func TestP13NewSessionMustCatchUpFirst(t *testing.T) {
 	}
 }
 
+// P13: a follower that has all records keeps up with a write in flight, even before the first tick
+// of its session. Otherwise a topic that requires all replicas rejects writes for no reason (P15).
+func TestP13NewSessionKeepsUpBeforeATick(t *testing.T) {
+	for _, missed := range []int{0, 1} {
+		c := three(t)
+		leader, third := c.brokers[0], c.brokers[2]
+		c.disconnect(leader, third)
+		for range missed {
+			c.append(0, 1, 0)
+			c.run()
+		}
+		c.connect(leader, third)
+		c.run()
+
+		c.append(0, 1, 0)
+		f := leader.core.gens.sorted[0].lead.followers[1]
+		if f.inflight.n == 0 {
+			t.Fatalf("after %d missed writes: the next write is not in flight", missed)
+		}
+		if !leader.core.leader.keepsUp(f, c.now) {
+			t.Errorf("after %d missed writes: a follower that has caught up does not keep up", missed)
+		}
+	}
+}
+
 // P2: the leader repeats Begin with each heartbeat, and a busy link takes longer than that to respond.
 func TestP2SessionStartsOverASlowLink(t *testing.T) {
 	c := newCluster(t, 3)
