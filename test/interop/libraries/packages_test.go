@@ -60,19 +60,38 @@ func backlog(b *harness.Broker, queue string) int {
 	return status.Backlog + status.Delayed
 }
 
+// testReadmes runs two programs of each README: the consumer that opens it, and the worker.
 func (p *project) testReadmes(t *testing.T) {
 	for dir, run := range map[string][]string{"python": {"python3", "readme.py"}, "typescript": {"node", "readme.mjs"}} {
-		t.Run(dir, func(t *testing.T) {
-			readme, err := os.ReadFile(filepath.Join("../../../clients", dir, "README.md"))
-			check(t, err)
-			source := string(regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindSubmatch(readme)[1])
+		readme, err := os.ReadFile(filepath.Join("../../../clients", dir, "README.md"))
+		check(t, err)
+		startFirstBlock := func(t *testing.T, text string) (*harness.Broker, worker) {
+			source := regexp.MustCompile("(?s)```\\w+\n(.*?)```").FindStringSubmatch(text)[1]
 			if n := strings.Count(source, "\n"); n > 12 {
-				t.Errorf("the worker has %d lines", n)
+				t.Errorf("the program has %d lines", n)
 			}
 			b := harness.Start(t, harness.Options{})
 			source = strings.Replace(source, "http://127.0.0.1:9250", b.URL(harness.AdminPort, ""), 1)
 			check(t, os.WriteFile(filepath.Join(p.dir, run[1]), []byte(source), 0o644))
-			w := p.start(t, run...)
+			return b, p.start(t, run...)
+		}
+
+		t.Run(dir+" consumer", func(t *testing.T) {
+			b, w := startFirstBlock(t, string(readme))
+			w.awaitOutput("user-3 viewed /pricing")
+			w.stop(t, syscall.SIGTERM)
+			var group struct{ Lag *int }
+			b.MustJSON(t, &group, "GET", harness.AdminPort, "/v1/groups/stats/lag", "")
+			if group.Lag == nil || *group.Lag != 0 {
+				t.Error("the record is not committed")
+			}
+		})
+		t.Run(dir+" worker", func(t *testing.T) {
+			_, section, found := strings.Cut(string(readme), "\n## Run jobs\n")
+			if !found {
+				t.Fatal("the README has no section on jobs")
+			}
+			b, w := startFirstBlock(t, section)
 			w.awaitOutput("queue resize: created for images")
 			w.awaitOutput("resizing 7")
 			w.stop(t, syscall.SIGTERM)
