@@ -19,7 +19,7 @@ const (
 
 const (
 	warningProxyPartition = `the "partition" field of records is ignored; use ?partition=`
-	warningProxyLabel     = `the body has REST Proxy's Content-Type but no "records", so it is one record; add split=none to silence this warning`
+	warningProxyLabel     = `the body has REST Proxy's Content-Type but does not begin with "records", so it is one record; add split=none to silence this warning`
 )
 
 func (k bodyKind) isProxy() bool { return k == bodyProxyJSON || k == bodyProxyBinary }
@@ -27,7 +27,7 @@ func (k bodyKind) isProxy() bool { return k == bodyProxyJSON || k == bodyProxyBi
 // checkProxyLabel makes a body one record if it has only the media type of a REST Proxy request. Releases
 // up to 0.6.0 stored every such body that way.
 func (r *request) checkProxyLabel() {
-	if !r.kind.isProxy() || bytes.Contains(r.body, []byte(`"records"`)) {
+	if !r.kind.isProxy() || beginsLikeProxyRequest(r.body) {
 		return
 	}
 	if httpd.Transcoder(r.body, r.contentType) != nil {
@@ -37,6 +37,12 @@ func (r *request) checkProxyLabel() {
 	if units.Compression(r.body) == "" { // which has its own warning
 		r.warnOperator(warningProxyLabel)
 	}
+}
+
+// beginsLikeProxyRequest looks at the first field, because any event can have the word "records" further on.
+func beginsLikeProxyRequest(b []byte) bool {
+	b = bytes.TrimPrefix(b, []byte("\ufeff"))
+	return startsWith(b, "{", `"records"`) || isEnvelope(b)
 }
 
 // decodeProxyRecords adds the records of a REST Proxy request, with the timestamp and headers of like.
