@@ -418,10 +418,6 @@ paths:
             The receipts of those records. Requires `queue`. Since proxies limit URLs, the body can instead start with
             the line `{"receipts":["RECEIPT"]}`.
           schema: { type: array, maxItems: 500, items: { type: string } }
-        - name: Prefer
-          in: header
-          description: With `respond-async`, slow acks hold back the response for at most 500 ms. See `Preference-Applied`.
-          schema: { type: string }
         - $ref: "#/components/parameters/Schema"
         - $ref: "#/components/parameters/KeySchema"
         - $ref: "#/components/parameters/ProtoMessage"
@@ -540,6 +536,10 @@ paths:
             Receipts to acknowledge first; in a JSON body, the array `acks`. The request then ignores `wait`. After an
             error they may or may not be applied, and can be repeated.
           schema: { type: array, maxItems: 500, items: { type: string } }
+        - name: Prefer
+          in: header
+          description: With `respond-async`, slow acks hold back the response for at most 500 ms. See `Preference-Applied`.
+          schema: { type: string }
       responses:
         "200":
           description: The leased records.
