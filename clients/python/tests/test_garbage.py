@@ -26,8 +26,8 @@ class Connection:
 class Garbage(BrokerCase):
     def setUp(self) -> None:
         super().setUp()
-        gc.disable()  # a large application rarely has a full collection
-        self.addCleanup(gc.enable)
+        self.addCleanup(gc.set_threshold, *gc.get_threshold())
+        gc.set_threshold(10**9)  # a large application rarely has a full collection
         self.local = threading.local()
         self.connections: list[weakref.ref[Connection]] = []
         self.peak = 0
@@ -68,3 +68,9 @@ class Garbage(BrokerCase):
             for _ in range(100):
                 collector.check()
         self.assertEqual(garbage.collect.call_count, 1)
+
+    def test_disabled_collection_stays_disabled(self) -> None:
+        gc.disable()
+        self.addCleanup(gc.enable)
+        self.client.work(self.topic, self.topic, self.connect_thread, stop=self.stop)
+        self.assertEqual(self.peak, CALLS)

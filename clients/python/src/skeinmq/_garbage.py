@@ -35,6 +35,8 @@ class Collector:
 
     def check(self) -> None:
         """Call this in each new thread, which may replace one that has ended."""
+        if not gc.isenabled():  # the program chooses the thread in which finalizers run
+            return
         acquired = self._lock.acquire(timeout=_LOCK_SECONDS)
         if not acquired:
             return

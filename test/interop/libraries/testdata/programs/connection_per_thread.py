@@ -40,7 +40,7 @@ def handle(job: Job) -> None:
         stop.set()
 
 
-gc.disable()  # a large application rarely has a full collection
+gc.set_threshold(10**9)  # a large application rarely has a full collection
 client = Client(URL)
 client.produce_batch(NAME, map(Message, range(JOBS)))
 client.work(NAME, NAME, handle, concurrency=8, stop=stop)
