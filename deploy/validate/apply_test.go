@@ -104,7 +104,7 @@ func TestApplyRejectsBlankKeys(t *testing.T) {
 	for text, want := range map[string]string{
 		"topics: [{name: a}, {name: b, config: {retention: }}]": "apply.topics[1].config.retention",
 		"topics: [{name: a, config: {retention: ''}}]":          "apply.topics[0].config.retention",
-		"topics: [{name: a, partitions: }]":                     "apply.topics[0].partitions",
+		"topics: [{name: a, partitions: ''}]":                   "apply.topics[0].partitions",
 		"queues: [{name: a, maxRate: }]":                        "apply.queues[0].maxRate",
 		"queues: [{name: a, deadLetterTopic: }]":                "apply.queues[0].deadLetterTopic",
 		"acls: [{principal: a, deny: }]":                        "apply.acls[0].deny",
@@ -117,7 +117,7 @@ func TestApplyRejectsBlankKeys(t *testing.T) {
 	}
 	release{}.upgrade(t, chart, managed+`apply:
   users: [{name: a, passwordSecret: ""}]
-  topics: [{name: a, config: {retention: default, retainUnsettled: false}}, {name: b, config: null}]
+  topics: [{name: a, config: {retention: default, retainUnsettled: false}}, {name: b, config: null, partitions: null}]
   queues: [{name: a, deadLetterTopic: "", push: "", maxRate: "", maxLeased: 0, topics: []}]
   schedules: [{name: a, topic: a, every: 1h, cron: "", timeZone: "", key: "", headers: {h: ""}, value: {field: null}}]`)
 }

@@ -24,12 +24,14 @@ var (
 
 	accepted = map[string][]string{
 		"topics.config":          nothing,
+		"topics.partitions":      nothing,
 		"queues.topics":          nothing,
 		"queues.deadLetterTopic": emptyText,
 		"queues.maxRate":         emptyText,
 		"queues.push":            emptyText,
 		"schedules.cron":         emptyText,
 		"schedules.timeZone":     emptyText,
+		"schedules.headers":      nothing,
 		"schedules.key":          anyText,
 		"schedules.value":        anyText,
 	}
@@ -96,6 +98,8 @@ func TestMeaningfulBlanksOnlyWarn(t *testing.T) {
 		{"topics:", "topics: []", "topics has no entries"},
 		{"users:\n# - name: a", "users: []", "users has no entries"},
 		{"topics: [{name: a, config: }]", "topics: [a]", "config has no entries"},
+		{"topics: [{name: a, partitions: }]", "topics: [a]", "partitions has no value"},
+		{schedule + "every: 1h, headers: }]", schedule + "every: 1h}]", "headers has no entries"},
 		{"queues: [{name: q, topics: }]", "queues: [{name: q}]", "topics has no entries"},
 		{`queues: [{name: q, deadLetterTopic: ""}]`, "queues: [{name: q, deadLetterTopic: none}]", `deadLetterTopic is "", which means none`},
 		{`queues: [{name: q, push: ''}]`, "queues: [{name: q, push: none}]", `push is ""`},

@@ -30,12 +30,14 @@ func parseRecord(m *yamlfile.Mapping, d *core.ScheduleDefinition) {
 	if key != nil && !m.AcceptEmptyText("key", "no key") {
 		d.Key = []byte(m.Scalar("key", key))
 	}
-	m.Each("headers", func(headers *yamlfile.Mapping, name string) {
-		value := headers.Scalar(name, headers.Data(name))
-		h := core.ScheduleHeader{Name: name, Value: []byte(value)}
-		headers.Check(name, checkHeader(h))
-		d.Headers = append(d.Headers, h)
-	})
+	if !m.AcceptNoEntries("headers") {
+		m.Each("headers", func(headers *yamlfile.Mapping, name string) {
+			value := headers.Scalar(name, headers.Data(name))
+			h := core.ScheduleHeader{Name: name, Value: []byte(value)}
+			headers.Check(name, checkHeader(h))
+			d.Headers = append(d.Headers, h)
+		})
+	}
 	if len(d.Headers) > recordjson.MaxHeaders {
 		m.Check("headers", fmt.Errorf("a record may have at most %d", recordjson.MaxHeaders))
 	}

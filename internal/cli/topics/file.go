@@ -44,6 +44,11 @@ func readTopicsFiles(env *command.Env, files []string) (all []Definition, _ erro
 			}
 			document := yamlfile.NewMapping(file, root)
 			for _, node := range Entries(document, "topics") {
+				if yamlfile.IsNull(yamlfile.Resolve(node)) {
+					at := yamlfile.Position{File: file, Line: node.Line}
+					env.Warn(fmt.Sprintf("%s: the entry has no value, so it is ignored", at))
+					continue
+				}
 				m := yamlfile.NewMapping(file, node)
 				w := ParseEntry(m)
 				if first, exists := defined[w.name]; exists {
@@ -95,7 +100,7 @@ func isName(node *yaml.Node) bool {
 func ParseEntry(m *yamlfile.Mapping) Definition {
 	w := Definition{name: m.Required("name"), config: map[string]any{}}
 	m.Check("name", topology.CheckTopicName(w.name, false))
-	if m.Has("partitions") {
+	if !m.AcceptNoValue("partitions") && m.Has("partitions") {
 		w.partitions = yamlfile.Parsed(m, "partitions", yamlfile.ParseCount)
 	}
 	if w.partitions != 0 {

@@ -37,6 +37,9 @@ func TestTopicsFile(t *testing.T) {
 		"topics:":                               "[] <nil>",
 		`topics: ""`:                            "stdin:1: topics: has no value",
 		"topics: [{name: a, config: }]":         "[{a 0 map[]}] <nil>",
+		"topics: [{name: a, partitions: }]":     "[{a 0 map[]}] <nil>",
+		"topics: [{name: a}, null]":             "[{a 0 map[]}] <nil>",
+		"topics:\n-\n- name: a":                 "[{a 0 map[]}] <nil>",
 
 		"topics: [{name: a, replicationFactor: 3}]":           "[{a 0 map[]}] <nil>",
 		"topics: [{name: a, replicationFactor: 1}]":           "every partition has three replicas",

@@ -105,12 +105,17 @@ func (m *Mapping) AcceptEmptyText(key, meaning string) bool {
 
 // AcceptNoEntries reports whether nothing follows a key, and then records a warning. It is for a list
 // or mapping that changes nothing if it is empty, as a template's loop or a comment can leave it.
-func (m *Mapping) AcceptNoEntries(key string) bool {
+func (m *Mapping) AcceptNoEntries(key string) bool { return m.acceptMissing(key, "entries") }
+
+// AcceptNoValue is like AcceptNoEntries, for a single value whose absence changes nothing.
+func (m *Mapping) AcceptNoValue(key string) bool { return m.acceptMissing(key, "value") }
+
+func (m *Mapping) acceptMissing(key, what string) bool {
 	node := m.lookup(key)
 	if node == nil || !IsMissing(node) || !IsNull(node) {
 		return false
 	}
-	m.warnings = append(m.warnings, fmt.Sprintf("%s: %s has no entries, so it is ignored", m.positionOf(key), key))
+	m.warnings = append(m.warnings, fmt.Sprintf("%s: %s has no %s, so it is ignored", m.positionOf(key), key, what))
 	return true
 }
 

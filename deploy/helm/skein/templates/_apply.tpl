@@ -104,13 +104,14 @@ Each password and token is mounted beside it.
 {{/*
 Rejects keys without a value, given a path and a dict. Helm reads them as null, or as "" from --set.
 `broker apply` would take null as an order to reset the setting, which can delete records.
-For some keys, "" is a released spelling of "none". A blank config sets nothing.
+For some keys, "" is a released spelling of "none". For others, null changes nothing.
 */}}
 {{- define "skein.checkBlanks" -}}
 {{- $path := index . 0 -}}
 {{- $mayBeEmpty := list "cron" "deadLetterTopic" "key" "maxRate" "passwordSecret" "push" "timeZone" -}}
+{{- $mayBeNull := list "config" "partitions" -}}
 {{- range $key, $value := index . 1 -}}
-  {{- $isNull := and (kindIs "invalid" $value) (ne $key "config") -}}
+  {{- $isNull := and (kindIs "invalid" $value) (not (has $key $mayBeNull)) -}}
   {{- $isEmpty := and (eq (toString $value | trim) "") (not (has $key $mayBeEmpty)) -}}
   {{- if or $isNull $isEmpty -}}
     {{- fail (printf "%s.%s has no value. Give it one or remove the key. To reset a setting of a topic or queue, write: default" $path $key) -}}
