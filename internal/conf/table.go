@@ -218,7 +218,7 @@ var table = slices.Concat(
 			func(s *Settings) *int64 { return &s.ReadMemoryBudget })),
 		duration("commit-interval", "200ms", time.Millisecond, time.Minute, "Minimum interval between writes of offsets committed by polls. Explicit commits are written immediately.", func(s *Settings) *time.Duration { return &s.CommitInterval }),
 		automatic("0 to keep groups forever", duration("group-retention", "0", time.Second, 3650*day,
-			"How long a consumer group without members keeps its committed offsets and settings. Time counts only while all brokers are up.",
+			"How long a consumer group without members keeps its committed offsets and settings. Except for Kafka groups, time counts only while all brokers are up.",
 			func(s *Settings) *time.Duration { return &s.GroupRetention })),
 		number("max-group-offsets", "250000", 100, 1_000_000_000, "Maximum committed offsets of HTTP consumer groups, on the partitions that one broker leads. "+
 			"At the limit, existing groups keep working; new groups and topics of groups are rejected with 429.", func(s *Settings) *int { return &s.MaxGroupOffsets }),
