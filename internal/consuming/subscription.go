@@ -135,6 +135,7 @@ func (sub *subscription) rewind(p topology.Partition, c *cursor) {
 	c.holder = nil
 	if !c.isSettled() {
 		c.next, c.retries = c.committed, nil
+		c.waits = false // that was found at a later offset
 		sub.feed.set(p)
 	}
 	sub.unacked[p/64] &^= 1 << (p % 64)
