@@ -1,6 +1,7 @@
 package nodetest
 
 import (
+	"regexp"
 	"runtime"
 	"strings"
 	"time"
@@ -30,18 +31,24 @@ func watchClock(done <-chan struct{}) {
 }
 
 // mutexWaiters returns the stacks of a bubble's goroutines that wait for a mutex, if all its other
-// goroutines are durably blocked. Otherwise it returns "".
+// goroutines are durably blocked. Otherwise it returns "". The first stack is the caller's.
+//
+// The runtime takes a goroutine out of its bubble while it works for the garbage collector, which
+// can last seconds on a busy machine. So the goroutines outside the bubble must be idle too.
 func mutexWaiters(stacks string) string {
 	var waiters []string
-	for stack := range strings.SplitSeq(stacks, "\n\n") {
+	for _, stack := range strings.Split(stacks, "\n\n")[1:] {
 		state, _, _ := strings.Cut(stack, "\n")
-		if !strings.Contains(state, "synctest bubble") || strings.Contains(state, "(durable)") {
-			continue
-		}
-		if !strings.Contains(state, "Mutex.") {
+		inBubble := strings.Contains(state, "synctest bubble")
+		switch {
+		case inBubble && strings.Contains(state, "(durable)"):
+		case inBubble && strings.Contains(state, "Mutex."):
+			waiters = append(waiters, stack)
+		case inBubble || !idleState.MatchString(state):
 			return ""
 		}
-		waiters = append(waiters, stack)
 	}
 	return strings.Join(waiters, "\n\n")
 }
+
+var idleState = regexp.MustCompile(`\[(chan |select|sleep|syscall|IO wait|sync\.|synctest\.)`)
