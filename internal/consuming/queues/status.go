@@ -208,11 +208,15 @@ func (s *Service) ListQueues(ctx context.Context, _ core.Caller) ([]topology.Que
 func (pr *peers) list(ctx context.Context, r inspectRequest) ([]topology.QueueStatus, error) {
 	var gathered call.Gathered[inspection]
 	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error {
-		gathered = pr.inspect.Gather(ctx, call.All, r, 0)
-		if gathered.Missing.HoldPartOf(&topology.QueuesTopic) {
-			return fmt.Errorf("%w: a coordinator of queues is not reachable", topology.ErrUnavailable)
+		latest := pr.inspect.Gather(ctx, call.All, r, 0)
+		if !latest.Missing.HoldPartOf(&topology.QueuesTopic) {
+			gathered = latest
+			return nil
 		}
-		return nil
+		if len(latest.Parts) >= len(gathered.Parts) { // the end of ctx can cut the last attempt short
+			gathered = latest
+		}
+		return fmt.Errorf("%w: a coordinator of queues is not reachable", topology.ErrUnavailable)
 	})
 	list := []topology.QueueStatus{}
 	for _, coordinator := range gathered.Parts {
