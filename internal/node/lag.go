@@ -24,8 +24,8 @@ func (n *node) makeLag() (err error) {
 		source.Kafka = n.kafkaGroups
 	}
 	cfg := native.Config{
-		Self: n.members.Self(), Peers: cluster{n}, Ring: n.leadership, Sample: source.Sample, Look: source.Standings, Refresh: n.cfg.LagRefresh,
-		MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
+		Self: n.members.Self(), Peers: cluster{n}, Ring: n.leadership, Sample: source.Sample, Look: source.Standings, Names: source.Names,
+		Refresh: n.cfg.LagRefresh, MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
 		HasID: func(topic string, id [16]byte) bool {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
 			return ok && t.Name == topic && t.State != topology.TopicDeleted

@@ -17,6 +17,8 @@ type coverage struct {
 	missing call.Ranges // at the last check
 	// outdated adds the ranges of the check before, whose new leaders may not have reported yet.
 	outdated call.Ranges
+
+	leaders, earlierLeaders []call.Leader // at the last check, and the one before
 }
 
 // checkCoverage updates m.coverage. A broker that holds no group calls nobody.
@@ -26,15 +28,22 @@ func (m *Monitor) checkCoverage(ctx context.Context) {
 	m.mu.Unlock()
 
 	var missing call.Ranges
+	var leaders []call.Leader
 	isAlone := false // no other leader has yet to report
 	if holdsGroups {
 		missing = m.sampledCall.Gather(ctx, call.All, nil, 0).Missing // it names no group, so nothing is read
+		leaders = m.cfg.Ring.Leaders()
 		isAlone = len(m.cfg.Peers.Live()) == 0
 	}
 
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.coverage = coverage{missing: missing, outdated: slices.Concat(missing, m.coverage.missing)}
+	m.coverage = coverage{
+		missing:        missing,
+		outdated:       slices.Concat(missing, m.coverage.missing),
+		leaders:        leaders,
+		earlierLeaders: m.coverage.leaders,
+	}
 	for _, h := range m.heard {
 		if len(h.topics) == 0 {
 			continue // restored from a snapshot, and not reported since
@@ -44,6 +53,15 @@ func (m *Monitor) checkCoverage(ctx context.Context) {
 			h.seenWhole = h.seenWhole || len(missing) == 0
 		}
 	}
+}
+
+// isSteady reports whether the last two checks saw the current leaders. Otherwise brokers may have
+// restarted, and the holders may lack groups that nobody has reported to them yet.
+func (m *Monitor) isSteady() bool {
+	current := m.cfg.Ring.Leaders()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.Equal(current, m.coverage.leaders) && slices.Equal(current, m.coverage.earlierLeaders)
 }
 
 // markOutdated marks what the periodic samples of the groups do not cover.

@@ -79,3 +79,17 @@ func TestFirstReportsAreNoTotal(t *testing.T) {
 		t.Errorf("restored from a snapshot: %+v", g)
 	}
 }
+
+func TestListHasTheGroupsThatRestartedHoldersLack(t *testing.T) {
+	r := newCoveredRing(t)
+	r.pass(3, nil)
+	for _, b := range r.brokers {
+		b.open() // without a snapshot
+	}
+	for _, b := range r.brokers {
+		list, err := b.Groups(t.Context())
+		if err != nil || !slices.Equal(list, []string{"g"}) {
+			t.Errorf("broker %d lists %q, %v; want g", b.self, list, err)
+		}
+	}
+}

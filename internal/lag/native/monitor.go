@@ -71,12 +71,14 @@ type Config struct {
 	State   lag.Config                           // Cluster is required
 	Logger  zerolog.Logger
 
-	// These four are required.
+	// These five are required.
 	Ring call.Ring
 	// Sample samples all groups in the ranges that this broker serves.
 	Sample func(ctx context.Context, yield func(Standing)) error
 	// Look samples one group in some of those ranges.
 	Look func(ctx context.Context, group string, ranges call.Ranges, yield func(Standing)) error
+	// Names yields the groups that a sample of some of those ranges would have. It may repeat them.
+	Names func(ctx context.Context, ranges call.Ranges, yield func(group string)) error
 	// TokenOf returns a partition's place on the ring, or false if its topic does not exist.
 	TokenOf func(topic string, partition int32) (token.Token, bool)
 

@@ -60,6 +60,10 @@ func (b *broker) open() {
 			b.standings(group, yield)
 			return nil
 		},
+		Names: func(_ context.Context, _ call.Ranges, yield func(string)) error {
+			b.standings("", func(s Standing) { yield(s.Group) })
+			return nil
+		},
 	})
 	if err != nil {
 		b.r.t.Fatal(err)

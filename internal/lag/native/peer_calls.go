@@ -5,6 +5,8 @@ import (
 	"context"
 	"encoding/gob"
 	"fmt"
+	"maps"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -65,12 +67,19 @@ func (m *Monitor) handleWindows(_ context.Context, group string) (*lag.GroupWind
 	return nil, nil
 }
 
-// handleGroups and handleSampled return a holder's own state. Their ranges only show the caller which
-// leaders are reporting.
-func (m *Monitor) handleGroups(context.Context, call.None, call.Ranges) ([]string, error) {
-	return m.heldGroups(), nil
+// handleGroups returns the groups that this broker holds. Unless the cluster is steady, it adds those
+// of its ranges.
+func (m *Monitor) handleGroups(ctx context.Context, _ call.None, ranges call.Ranges) ([]string, error) {
+	held := m.heldGroups()
+	if len(ranges) == 0 || m.isSteady() {
+		return held, nil
+	}
+	led := map[string]bool{}
+	err := m.cfg.Names(ctx, ranges, func(group string) { led[group] = true })
+	return slices.AppendSeq(held, maps.Keys(led)), err
 }
 
+// handleSampled returns a holder's own state. Its ranges only show the caller which leaders are reporting.
 func (m *Monitor) handleSampled(_ context.Context, groups []string, _ call.Ranges) ([]lag.GroupStatus, error) {
 	return m.markOutdated(m.state.Select(groups)), nil
 }

@@ -111,6 +111,20 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 	return cmp.Or(nativeErr, kafkaErr, queueErr)
 }
 
+// Names yields the groups that Standings would, without measuring their backlogs. An error means that
+// some may have been omitted.
+func (l Source) Names(ctx context.Context, ranges call.Ranges, yield func(group string)) error {
+	report := func(p groupadmin.Progress) {
+		if !p.Topic.Import.IsRetired() {
+			yield(p.Group)
+		}
+	}
+	nativeErr := l.Native.Progress(ctx, "", ranges, report)
+	kafkaErr := l.kafkaProgress(ctx, "", ranges, report)
+	queueErr := l.queueProgress(ctx, "", ranges, func(_ *topology.Topic, s native.Standing) { yield(s.Group) })
+	return cmp.Or(nativeErr, kafkaErr, queueErr)
+}
+
 // retention describes how the group of p and s stands with the partition's retention.
 func retention(p *groupadmin.Progress, s *native.Standing, policy data.Policy) lag.Retention {
 	r := lag.Retention{Overrun: p.Overrun}
