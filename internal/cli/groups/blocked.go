@@ -132,7 +132,7 @@ func (a commands) blockedFields(v *blockedView, r *topology.BlockedRecord) *comm
 	t.Row("Host", command.PrintableID(r.Host))
 	t.Row("Member", command.PrintableID(r.Member))
 	if v.detail.HasPassed(r) {
-		t.Row("Passed", "yes; the member moves on within seconds, unless its call hangs: then restart it")
+		t.Row("Passed", "yes; if the record is still listed in a minute, its call hangs: restart the member")
 		return t
 	}
 	offset := command.Decimal(r.Offset)

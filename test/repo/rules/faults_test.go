@@ -185,6 +185,7 @@ var faults = []fault{
 	{"P12", "internal/metadata/topics/change.go", "current != version", "current < version", "TestP12RegainedLeadershipConfirmsNoStaleTopic"},
 	{"P13", leaderSession, "case f.inflight.first().sent.After(t.sentAll):", "default:", "TestP13FollowerLagIsMeasuredInTime"},
 	{"P13", leaderSession, "f.synced, f.lag = false, followerLag{}", "f.synced = false", "TestP13NewSessionMustCatchUpFirst"},
+	{"P13", leaderSession, "f.trackLag(ld.step.now)", "", "TestP13NewSessionKeepsUpBeforeATick"},
 	{"P15", copies, "if p.acked >= end {", "if max(p.acked, l.hw) >= end {", "TestP15CopiesCountOnlyAcknowledgements"},
 	{"P15", "internal/producing/min_insync.go", "return r.await(ctx, end, version, since)", "return nil", "TestP15AcknowledgementNeedsTheRequiredCopies"},
 	{"P16", "internal/replication/runner_append.go", "assigned == len(all) &&", "assigned > 0 &&", "TestP16OrderedNeedsEveryOffset"},
