@@ -1,18 +1,20 @@
 """The base classes of the tests that need brokers."""
 
 import asyncio
+import itertools
 import threading
 import unittest
 from collections.abc import Callable
 from functools import partial
-from itertools import islice
 from typing import Any
+from unittest.mock import patch
 
 import pytest
 from brokers import TIMEOUT, Brokers
 from faults import Fault, Proxy, scripted
 
 from skeinmq import AsyncClient, Client, Message
+from skeinmq._group.member import Member
 
 Handler = Callable[[Any], object]
 
@@ -64,7 +66,7 @@ class BrokerCase(unittest.TestCase):
 
     def stored(self, count: int, topic: str = "") -> list[Any]:
         """Return the values of a partition, which has at least count."""
-        values = [r.value for r in islice(self.client.follow(topic or self.topic, 0), count)]
+        values = [r.value for r in itertools.islice(self.client.follow(topic or self.topic, 0), count)]
         return values + [r.value for r in self.client.read(topic or self.topic, 0, count).records]
 
 
@@ -92,8 +94,21 @@ class GroupCase(BrokerCase):
         options = {"concurrency": concurrency, "stop": self.stop, **options}
         self.in_background(partial(consume, **options), self.topic, self.topic, handler)
 
+    def fix_member_ids(self) -> None:
+        """Give later members the same ids in each run. reassign fails with 1 in 100 random ones."""
+        numbers = itertools.count()
+        initialize = Member.__init__
+
+        def initialize_with_id(member: Member, *args: Any, **options: Any) -> None:  # noqa: ANN401
+            initialize(member, *args, **options)
+            member._id = f"{self.topic}.member-{next(numbers)}"
+
+        patcher = patch.object(Member, "__init__", initialize_with_id)
+        patcher.start()
+        self.addCleanup(patcher.stop)
+
     def reassign(self, partition: int) -> str:
-        """Register a member that is assigned the partition, and return its id."""
+        """Register a member that is assigned the partition, and return its id. See fix_member_ids."""
         query = f"group={self.topic}&topic={self.topic}&ackMode=explicit&idleTimeout=2m"
         for n in range(100):  # the assignment depends on the ids
             member = f"{self.topic}.{n}"

@@ -286,6 +286,7 @@ class Members(GroupCase):
             self.assertEqual([r.value for r in seen if r.partition == n], list(range(100)))
 
     def test_busy_member_hands_over_a_late_response(self) -> None:
+        self.fix_member_ids()
         self.topic += ".wide"
         self.client.create_topic(self.topic, 4)
         partitions = self.brokers.admin("GET", f"/topics/{self.topic}")["logs"]

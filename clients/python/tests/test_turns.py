@@ -105,6 +105,7 @@ class Fairness(GroupCase):
 class SlowCalls(GroupCase):
     def hang_in(self, partition: int, fails_release: int = 0) -> None:
         """Start a member whose first call in a partition lasts until self.proceed is set."""
+        self.fix_member_ids()
         self.seen: list[tuple[int, int]] = []
         self.hung: list[GroupRecord] = []
         self.proceed = threading.Event()

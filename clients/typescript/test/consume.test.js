@@ -203,7 +203,9 @@ for (const messenger of ["poll", "heartbeat"]) {
         await client.produce(topic, 1, { partition: moved });
         await client.produce(topic, 2, { partition: busy });
       }
-      const reply = await forward(urls[0] + request.url, request, body);
+      // reassign fails with 1 in 100 random ids.
+      const path = request.url?.replace(/consumerId=[^&]+/, `consumerId=${topic}.busy`);
+      const reply = await forward(urls[0] + path, request, body);
       if (isLate) holding = true;
       if (holding && request.url?.includes(`/${messenger}`)) reply.headers["skein-assignment"] = "changed";
       if (holding && request.url?.includes("/heartbeat")) heartbeats++;

@@ -66,8 +66,21 @@ func (p *project) runReleasedTests(t *testing.T, commit, prefix string) {
 			if err != nil || !explainsExit(results, cmd.ProcessState.ExitCode(), stderr.String()) {
 				t.Fatalf("the tests ended with %v, and their report with %v:\n%s%s", runErr, err, out, &stderr)
 			}
+			dropUnluckyTests(t, results)
 			harness.CheckReleasedTests(t, commit, prefix+language, results)
 		})
+	}
+}
+
+// dropUnluckyTests removes the tests whose set-up failed by chance. Some tests of 0.6.0 try 100 ids for
+// a member that takes a partition from one with a random id, and find none in 1 of 100 runs.
+// Today's versions of those tests have fixed ids, so they still fail if the product is at fault.
+func dropUnluckyTests(t *testing.T, results map[string]harness.TestResult) {
+	for name, result := range results {
+		if strings.Contains(result.Output, "no member was assigned the partition") {
+			t.Logf("%s has no result, because of its random member id", name)
+			delete(results, name)
+		}
 	}
 }
 
