@@ -1,11 +1,11 @@
 """The base classes of the tests that need brokers."""
 
 import asyncio
-import itertools
 import threading
 import unittest
 from collections.abc import Callable
 from functools import partial
+from itertools import islice
 from typing import Any
 from unittest.mock import patch
 
@@ -66,7 +66,7 @@ class BrokerCase(unittest.TestCase):
 
     def stored(self, count: int, topic: str = "") -> list[Any]:
         """Return the values of a partition, which has at least count."""
-        values = [r.value for r in itertools.islice(self.client.follow(topic or self.topic, 0), count)]
+        values = [r.value for r in islice(self.client.follow(topic or self.topic, 0), count)]
         return values + [r.value for r in self.client.read(topic or self.topic, 0, count).records]
 
 
@@ -96,7 +96,7 @@ class GroupCase(BrokerCase):
 
     def fix_member_ids(self) -> None:
         """Give later members the same ids in each run. reassign fails with 1 in 100 random ones."""
-        numbers = itertools.count()
+        numbers = iter(range(100))
         initialize = Member.__init__
 
         def initialize_with_id(member: Member, *args: Any, **options: Any) -> None:  # noqa: ANN401
@@ -108,7 +108,7 @@ class GroupCase(BrokerCase):
         self.addCleanup(patcher.stop)
 
     def reassign(self, partition: int) -> str:
-        """Register a member that is assigned the partition, and return its id. See fix_member_ids."""
+        """Register a member that is assigned the partition, and return its id."""
         query = f"group={self.topic}&topic={self.topic}&ackMode=explicit&idleTimeout=2m"
         for n in range(100):  # the assignment depends on the ids
             member = f"{self.topic}.{n}"
