@@ -13,7 +13,7 @@ func init() {
 		{"D6", "internal/consuming/commit_routing.go", "ar.supersedeEverywhere(ctx, ses, acked)", "", "TestImplicitCommitSkipsSupersededResponses"},
 		{"D7", "internal/consuming/handover.go", "if c.isSettled() {", "if true {", "TestD7HandoverWaitsForTheOpenResponse"},
 		{"D7", "internal/consuming/proxy_fanout.go", "a.releaseAtFormerLeaders(ctx, peers)", "", "TestD7UnseenResponseDoesNotDelayAHandover"},
-		{"T9", "internal/consuming/keyorder/round.go", "if !finished[records] {", "if false {", "TestT9UnknownIsNotFinished"},
+		{"T9", "internal/consuming/keyorder/round.go", "if !finished[records] {", "if false && !finished[records] {", "TestT9UnknownIsNotFinished"},
 		{"T9", "internal/consuming/keyorder/round.go", "if isConfirmed {", "if isConfirmed || true {", "TestT9NewLeaderConfirmsItsView"},
 		{"T9", "internal/consuming/keyorder/gate.go", "found && known.scope == current", "found && known.grownTo == current.grownTo", "TestT9LimitsEndWithTheirScope"},
 		{"T9", "internal/consuming/keyorder/round.go", "if !g.isHeld(state) {", "if true {", "TestT9HoldLastsUntilItsReleaseOrDeadline"},
