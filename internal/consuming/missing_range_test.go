@@ -1,10 +1,14 @@
 package consuming
 
 import (
+	"context"
 	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -87,4 +91,49 @@ func TestGroupListNeedsConfirmedLeaders(t *testing.T) {
 			t.Errorf("delete a group that was not found: %v", err)
 		}
 	})
+}
+
+// missedTopics is the catalog of a broker that knows no topic by its id until it has fetched it.
+type missedTopics struct {
+	knownTopics
+	hasPeers bool
+	fetched  atomic.Bool
+}
+
+func (m *missedTopics) ByID(id uuid.UUID) (topology.Topic, bool) {
+	if !m.fetched.Load() {
+		return topology.Topic{}, false
+	}
+	return m.knownTopics.ByID(id)
+}
+
+func (m *missedTopics) Fetch(context.Context, uuid.UUID, string) error {
+	if !m.hasPeers {
+		return topology.ErrUnknownTopic
+	}
+	m.fetched.Store(true)
+	return nil
+}
+
+func TestLeaderThatMissedATopicReportsNoEmptyLog(t *testing.T) {
+	for _, hasPeers := range []bool{true, false} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newTestCluster(t, func(cfg *testConfig) {
+				if cfg.Self == 2 {
+					cfg.Topics = &missedTopics{knownTopics: cfg.Topics.(knownTopics), hasPeers: hasPeers}
+				}
+			})
+			topic := r.topics.Create("t", 3)
+			r.brokers[0].produce(topic, 2, "a", "b", "c")
+
+			boundsOf := r.brokers[1].s.Admin.Bounds(t.Context(), []topology.Topic{topic})
+			bounds, isKnown := boundsOf(&topic, 2)
+			if isKnown != hasPeers {
+				t.Fatalf("the leader can fetch the topic: %t, but its bounds are known: %t", hasPeers, isKnown)
+			}
+			if isKnown && bounds.HighWatermark != 3 {
+				t.Errorf("got the end %d, want 3", bounds.HighWatermark)
+			}
+		})
+	}
 }

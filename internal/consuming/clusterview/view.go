@@ -47,7 +47,7 @@ type Config struct {
 	Logger       zerolog.Logger // the zero Logger discards
 }
 
-// Topics is the topic catalog, without deleted topics. Only Find and FindPartition may block.
+// Topics is the topic catalog, without deleted topics. Only the methods that take a context may block.
 type Topics interface {
 	core.PartitionFinder
 	Lookup(name string) (topology.Topic, bool)
@@ -55,6 +55,8 @@ type Topics interface {
 	List() []topology.Topic
 	// Find asks the leader of the name before it returns topology.ErrUnknownTopic (T2).
 	Find(ctx context.Context, name string) (topology.Topic, error)
+	// Fetch returns nil once the catalog has the topic or its tombstone. The name may be empty.
+	Fetch(ctx context.Context, id uuid.UUID, name string) error
 }
 
 // Logs is this broker's record store.

@@ -93,6 +93,9 @@ func (f *Topics) Find(_ context.Context, name string) (topology.Topic, error) {
 	return topology.Topic{}, fmt.Errorf("%w: %q", topology.ErrUnknownTopic, name)
 }
 
+// Fetch implements clusterview.Topics. An id without a topic counts as deleted.
+func (f *Topics) Fetch(context.Context, uuid.UUID, string) error { return nil }
+
 // Current implements keyorder.Topics.
 func (f *Topics) Current(ctx context.Context, name string) (topology.Topic, error) {
 	return f.Find(ctx, name)

@@ -2,6 +2,7 @@ package groupadmin
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/google/uuid"
@@ -111,8 +112,16 @@ func (ad *Admin) handleEnds(ctx context.Context, ids []uuid.UUID, ranges call.Ra
 	isDetailed := len(ids) == 1
 	list := []topicBounds{}
 	for _, id := range ids {
-		t, ok := ad.cfg.Cluster.Topics.ByID(id)
-		if !ok {
+		if id == uuid.Nil {
+			continue
+		}
+		// A leader may have missed a topic's creation. The caller would take an omitted log for empty.
+		err := ad.cfg.Cluster.Topics.Fetch(ctx, id, "")
+		if err != nil {
+			return nil, fmt.Errorf("%w: the leader has not learned the topic yet: %v", topology.ErrUnavailable, err)
+		}
+		t, exists := ad.cfg.Cluster.Topics.ByID(id)
+		if !exists {
 			continue
 		}
 		of := topicBounds{Topic: id}
