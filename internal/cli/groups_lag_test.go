@@ -41,4 +41,8 @@ func TestLagShowsFailingRecords(t *testing.T) {
 	if all := strings.Join(strings.Fields(mustRun(t, b, "", "groups", "lag")), " "); !strings.Contains(all, "failing WARN 0 0.0 1 2 0 records are failing") {
 		t.Error(all)
 	}
+	description := strings.Join(strings.Fields(mustRun(t, b, "", "groups", "describe", "failing")), " ")
+	if !strings.Contains(description, "Lag 0 Pending retries 2") {
+		t.Error(description)
+	}
 }

@@ -286,6 +286,18 @@ func (d *dlq) parse(p int, r *apiclient.Record) (*deadLetter, *marker) {
 	return l, nil
 }
 
+// describeResolved says that none of the letters is open any more.
+func (d *dlq) describeResolved(letters []deadLetter) string {
+	outcome := "redelivered"
+	if slices.ContainsFunc(letters, func(l deadLetter) bool { return l.Discarded }) {
+		outcome = "redelivered or discarded"
+	}
+	if len(letters) == 1 {
+		return fmt.Sprintf("The only dead letter of group %s in topic %s has been %s.", d.group, d.topic, outcome)
+	}
+	return fmt.Sprintf("All %d dead letters of group %s in topic %s have been %s.", len(letters), d.group, d.topic, outcome)
+}
+
 func (a commands) printLetters(d *dlq, letters []deadLetter) error {
 	if d.asJSON {
 		return a.PrintJSON(append([]deadLetter{}, letters...)) // never null
@@ -310,10 +322,8 @@ func (a commands) printLetters(d *dlq, letters []deadLetter) error {
 	switch {
 	case len(letters) == 0:
 		a.Notef("Group %s has no dead letters in topic %s.", d.group, d.topic)
-	case open == 0 && slices.ContainsFunc(letters, func(l deadLetter) bool { return l.Discarded }):
-		a.Notef("All %d dead letters of group %s in topic %s have been redelivered or discarded.", len(letters), d.group, d.topic)
 	case open == 0:
-		a.Notef("All %d dead letters of group %s in topic %s have been redelivered.", len(letters), d.group, d.topic)
+		a.Notef("%s", d.describeResolved(letters))
 	}
 	if err := t.Write(a.Out); err != nil {
 		return err

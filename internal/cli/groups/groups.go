@@ -64,11 +64,15 @@ func (a commands) groupsDescribeCommand() *cobra.Command {
 
 func (a commands) describeGroup(group topology.GroupDetail) error {
 	out := bufio.NewWriter(a.Out)
-	var lag int64
+	var lag, retries int64
 	for _, p := range group.Partitions {
 		lag += p.Lag
+		retries += int64(p.Retries)
 	}
 	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", command.Thousands(lag)}}
+	if retries > 0 { // they are not lag, but the group has not finished them
+		rows = append(rows, [2]string{"Pending retries", command.Thousands(retries)})
+	}
 	if k := group.Kafka; k != nil {
 		rows = append(rows, [2]string{"Protocol", strings.TrimSpace("kafka " + k.ProtocolType + " " + k.Protocol)}, [2]string{"State", k.State})
 		if k.Type != "" {
