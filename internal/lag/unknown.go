@@ -6,6 +6,25 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+func (s *State) takeUnreadable(o Unreadable) {
+	for _, g := range s.groups {
+		g.unreadable = false
+	}
+	for _, name := range o.Groups {
+		if s.allowed(name) {
+			s.groupOf(name).unreadable = true
+		}
+	}
+}
+
+// MarkUnknown marks all partitions of the group as unknown.
+func (g *GroupStatus) MarkUnknown() {
+	g.Incomplete = true
+	for i := range g.Partitions {
+		g.Partitions[i].Unknown = true
+	}
+}
+
 // UnknownPartitions counts the partitions whose values are outdated or absent.
 func (g GroupStatus) UnknownPartitions() (n int) {
 	for i := range g.Partitions {

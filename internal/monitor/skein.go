@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -90,52 +91,71 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 	}
 }
 
-// look asks where all groups stand. A member that stays where it is counts as one that commits the same again.
+// look samples all groups. One that cannot be read does not keep it from sampling the others.
 func (s *skein) look(ctx context.Context, out lag.Sink) error {
 	s.warned.Store(false)
 	groups, _, err := s.api.Groups(ctx)
 	if err != nil {
 		return err
 	}
-	known := lag.Groups{}
+	var known lag.Groups
+	var unreadable lag.Unreadable
 	for _, g := range groups {
 		known.Groups = append(known.Groups, g.Name)
-		detail, _, err := s.api.Group(ctx, g.Name)
-		if err != nil {
-			return err
-		}
-		now := time.Now()
-		if q := detail.Queue; q != nil {
-			for _, p := range detail.Partitions {
-				if p.Queue != nil {
-					out.Observe(lag.QueueSample{QueuePartition: *p.Queue, Group: g.Name, At: now, Paused: q.Paused, Push: q.Push != ""})
-				}
-			}
+		if g.Incomplete { // its description would only wait for a leader
+			unreadable.Groups = append(unreadable.Groups, g.Name)
 			continue
 		}
-		ends, commits, owners := lag.Ends{At: now}, lag.Commits{}, lag.Owners{Group: g.Name}
-		for _, p := range detail.Partitions {
-			ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: p.Topic, Partition: int32(p.Partition), Start: int64(p.Start), End: int64(p.End)})
-			owners.Owners = append(owners.Owners, lag.Owner{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner})
-			if p.Committed == nil {
-				continue
-			}
-			at, end := now, int64(p.End)
-			if p.Owner == "" && p.Updated != nil {
-				at, end = *p.Updated, 0
-			}
-			commits.Commits = append(commits.Commits, lag.Commit{
-				Group: g.Name, Topic: p.Topic, Partition: int32(p.Partition), Offset: int64(*p.Committed), Time: at, Order: at.UnixMilli(), End: end,
-				Follows: p.WaitsFor,
-			})
+		detail, _, err := s.api.Group(ctx, g.Name)
+		switch status := apiclient.StatusOf(err); {
+		case err == nil:
+			observeGroup(&detail, out)
+		case status == http.StatusServiceUnavailable:
+			unreadable.Groups = append(unreadable.Groups, g.Name)
+		case status == http.StatusNotFound: // it was deleted after the list, and the next round removes it
+		default:
+			return err
 		}
-		out.Observe(ends, commits, owners)
 	}
-	if s.warned.Load() { // a range is unreadable, so missing groups and offsets may still exist
+	out.Observe(unreadable)
+	isPartial := s.warned.Load() || len(unreadable.Groups) > 0
+	if isPartial { // missing groups and offsets may still exist
 		return nil
 	}
 	out.Observe(known, lag.RoundEnd{})
 	return nil
+}
+
+// observeGroup reports a group's offsets. A member whose offset stays counts as committing it again.
+func observeGroup(g *topology.GroupDetail, out lag.Sink) {
+	now := time.Now()
+	if q := g.Queue; q != nil {
+		for _, p := range g.Partitions {
+			if p.Queue != nil {
+				out.Observe(lag.QueueSample{QueuePartition: *p.Queue, Group: g.Name, At: now, Paused: q.Paused, Push: q.Push != ""})
+			}
+		}
+		return
+	}
+	ends := lag.Ends{At: now}
+	owners := lag.Owners{Group: g.Name}
+	var commits lag.Commits
+	for _, p := range g.Partitions {
+		ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: p.Topic, Partition: int32(p.Partition), Start: int64(p.Start), End: int64(p.End)})
+		owners.Owners = append(owners.Owners, lag.Owner{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner})
+		if p.Committed == nil {
+			continue
+		}
+		at, end := now, int64(p.End)
+		if p.Owner == "" && p.Updated != nil {
+			at, end = *p.Updated, 0
+		}
+		commits.Commits = append(commits.Commits, lag.Commit{
+			Group: g.Name, Topic: p.Topic, Partition: int32(p.Partition), Offset: int64(*p.Committed), Time: at, Order: at.UnixMilli(), End: end,
+			Follows: p.WaitsFor,
+		})
+	}
+	out.Observe(ends, commits, owners)
 }
 
 // Written implements [lag.Dater].

@@ -158,6 +158,9 @@ func (r *Router) look(ctx context.Context) {
 		}
 		k := key{g.Cluster, g.Group}
 		seen[k] = true
+		if g.CheckKnown() != nil { // an incident neither begins nor ends
+			continue
+		}
 		i := r.incidents[k]
 		if i == nil {
 			i = &incident{told: map[string]told{}, failed: map[*Route]bool{}}

@@ -136,6 +136,8 @@ func TestIncidentsOutliveAClusterThatIsReadAnew(t *testing.T) {
 			{nil, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.Warn}}},
 			{[]string{"c"}, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.OK}, {Cluster: "c", Group: "h", Status: lag.Err}}},
 			{[]string{"c"}, nil},
+			{nil, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.OK, Partitions: []lag.PartitionStatus{{Unknown: true}}}}},
+			{nil, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.NotFound, Incomplete: true}}},
 			{nil, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.Warn}}},
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute+time.Second)

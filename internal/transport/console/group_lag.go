@@ -68,15 +68,16 @@ func showGroup(r *request) (any, error) {
 func loadLag(r *request) (g lag.GroupStatus, detail topology.GroupDetail, err error) {
 	name := r.Group()
 	if r.Broker == nil {
-		if g = lagOf(r, name); g.Status == lag.NotFound {
-			return g, detail, fmt.Errorf("%w: %.255q", topology.ErrUnknownGroup, name)
+		g, err = lagOf(r, name)
+		if err == nil && g.Status == lag.NotFound {
+			err = fmt.Errorf("%w: %.255q", topology.ErrUnknownGroup, name)
 		}
-		return g, detail, nil
+		return g, detail, err
 	}
 	if detail, err = describeGroup(r); err != nil { // also authorizes lagOf
 		return g, detail, err
 	}
-	g = lagOf(r, name)
+	g, _ = lagOf(r, name) // the description stands in for an unknown lag
 	g.Members = len(detail.Members)
 	g.Incomplete = g.Incomplete || detail.Incomplete
 	if g.Status != lag.NotFound {

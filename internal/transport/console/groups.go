@@ -38,15 +38,16 @@ func (r *request) Outage() bool {
 }
 
 // lagOf returns a group's current lag. The status is lag.NotFound if the group is not monitored, or
-// if its lag is unknown.
-func lagOf(r *request, group string) (g lag.GroupStatus) {
+// if its lag is unknown. The latter also gives an error.
+func lagOf(r *request, group string) (g lag.GroupStatus, _ error) {
 	if source := r.Lag[r.Cluster()]; source != nil {
 		g, _ = source.Group(r.ctx, group)
 	}
-	if g.CheckKnown() != nil {
-		return lag.GroupStatus{Cluster: g.Cluster, Group: group}
+	err := g.CheckKnown()
+	if err != nil {
+		return lag.GroupStatus{Cluster: g.Cluster, Group: group}, err
 	}
-	return withWorstStatus(g)
+	return withWorstStatus(g), nil
 }
 
 // withWorstStatus replaces lag.Err with the more specific status of the worst partition.
@@ -124,7 +125,7 @@ func listGroups(r *request) (all []topology.GroupSummary, _ error) {
 		for _, p := range g.Partitions {
 			topics = append(topics, p.Topic)
 		}
-		all = append(all, topology.GroupSummary{Name: name, Members: g.Members, Lag: g.Lag, Topics: slices.Compact(topics)})
+		all = append(all, topology.GroupSummary{Name: name, Members: g.Members, Lag: g.Lag, Topics: slices.Compact(topics), Incomplete: g.Incomplete})
 	}
 	return all, err
 }
