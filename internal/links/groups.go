@@ -15,7 +15,7 @@ import (
 // standing is how a group of this cluster compares with the source's, before an import.
 type standing struct {
 	usesMirror bool // the source has offsets on a topic that is being mirrored
-	unknown    bool // the group could not be read here
+	unknown    bool // some of its offsets here could not be read
 	ahead      bool // it has an offset that the source has not, which no import lowers
 	current    bool // an import would do nothing
 }
@@ -125,7 +125,8 @@ func (y *syncer) compareEachGroup(ctx context.Context, groups []manifest.Group, 
 		reads.Go(func() error {
 			detail, err := y.s.cfg.Groups.DescribeGroup(ctx, core.Caller{}, g.Name)
 			s := compareGroup(g, manifest.GroupOffsets{Topics: source.CommittedOffsets(detail)}, mirrors)
-			s.unknown = err != nil && !errors.Is(err, topology.ErrUnknownGroup)
+			isUnread := err != nil && !errors.Is(err, topology.ErrUnknownGroup)
+			s.unknown = isUnread || detail.Incomplete
 			s.current = false
 			standings[i] = s
 			return nil
