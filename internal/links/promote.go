@@ -147,6 +147,11 @@ func (s *Service) Failover(ctx context.Context, c core.Caller, name string, r re
 	var unfinished []report.Outcome // clients could not use their names
 	if len(r.Topics) == 0 {
 		unfinished = s.finishRetirements(ctx, name)
+		retired := s.retiredTopicsOf(name)
+		hasDeletedTopics := len(retired) > 0 || len(unfinished) > 0
+		if hasDeletedTopics && len(s.topicsOf(name)) == 0 {
+			return append(s.releaseNames(ctx, retired), unfinished...), nil
+		}
 	}
 	outcomes, err := s.eachTopic(ctx, c, name, r.Topics, false, func(ctx context.Context, t topology.Topic) (o report.Outcome) {
 		t, err := s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportFailingOver)

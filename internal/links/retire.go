@@ -150,7 +150,8 @@ func (r *retirement) detachQueue(ctx context.Context, q manifest.Queue) error {
 
 // CheckAutoCreate keeps the former name of a retired topic free for the source's next topic. A Kafka
 // consumer that reads the standby would otherwise create it at once, and the link could not mirror it.
-// The name is released when one of the link's topics opens, because clients then write here.
+// The name is released when one of the link's topics opens, because clients then write here, or by
+// releaseNames.
 func (s *Service) CheckAutoCreate(name string) error {
 	for _, l := range s.links {
 		if l.Jobs && l.Topics.Match(name) && l.reserves(name) {
@@ -161,18 +162,51 @@ func (s *Service) CheckAutoCreate(name string) error {
 	return nil
 }
 
-// reserves reports whether the link has retired a topic of this name, and has opened none.
+// reserves reports whether the link has retired a topic of this name, and has neither released the name
+// nor opened a topic.
 func (l *link) reserves(name string) bool {
 	hasRetired := false
 	for _, t := range l.s.cfg.Catalog.List() {
 		if t.Import.Source == l.Name && t.Import.State == topology.ImportDone {
 			return false
 		}
-		if t.Import.FormerName == name && t.Import.RetiredBy() == l.Name {
+		isReleased := t.Import.SourceCluster == ""
+		if t.Import.FormerName == name && t.Import.RetiredBy() == l.Name && !isReleased {
 			hasRetired = true
 		}
 	}
 	return hasRetired
+}
+
+// retiredTopicsOf returns the topics that a link has retired.
+func (s *Service) retiredTopicsOf(link string) []topology.Topic {
+	return slices.DeleteFunc(s.cfg.Catalog.List(), func(t topology.Topic) bool {
+		return !t.Import.IsRetired() || t.Import.RetiredBy() != link
+	})
+}
+
+// releaseNames is the failover of a link that has only retired topics, so that no open topic can record
+// it. It clears their SourceCluster, which every topic has when it is retired (M14). It returns the
+// failures, and can be repeated.
+func (s *Service) releaseNames(ctx context.Context, retired []topology.Topic) []report.Outcome {
+	ctx, cancel := context.WithTimeout(ctx, retireTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	failures := []report.Outcome{}
+	concurrently(retired, func(t topology.Topic) {
+		if t.Import.SourceCluster == "" {
+			return
+		}
+		released := t.Import
+		released.SourceCluster = ""
+		_, err := s.cfg.Catalog.AmendImport(ctx, &t, released)
+		if err != nil {
+			mu.Lock()
+			defer mu.Unlock()
+			failures = append(failures, report.Outcome{Topic: t.Import.FormerName, Problem: fmt.Sprintf("release its name: %v", err)})
+		}
+	})
+	return failures
 }
 
 // sweep finishes interrupted retirements and deletes expired topics until ctx ends. It needs neither

@@ -117,6 +117,30 @@ func TestClientsDoNotTakeTheNameOfADeletedTopic(t *testing.T) {
 	})
 }
 
+func TestFailoverWithoutMirrorsReleasesTheNames(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		primary := startPrimary(t, 1)
+		primary.addJobs("old")
+		standby := primary.startStandby(true)
+		standby.awaitCopy()
+		primary.deleteJobs()
+		standby.Want(200, syncNow, "")
+		kept := standby.retired()
+		primary.kill()
+		standby.expect(404, "POST /v1/topic/jobs/messages", "1", "deleted at the source of link main")
+
+		standby.expect(200, "POST /v1/links/main/failover", "{}", "[]")
+		standby.restart()
+		standby.Want(200, "POST /v1/topic/jobs/messages", "1")
+		standby.open("failover", "{}") // it is safe to repeat
+		if now := standby.retired(); now != kept {
+			t.Errorf("the failover changed the retired topic from %+v to %+v", kept, now)
+		}
+		standby.expect(409, "POST /v1/topic/"+kept.Name+"/messages", "1", "deleted topic jobs")
+	})
+}
+
 func TestUncopiedTopicIsStillReportedAfterTheSourceIsLost(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
