@@ -351,6 +351,21 @@ func TestDeletedTopicLeavesOnlyLaterCuts(t *testing.T) {
 	})
 }
 
+func TestCutListsRetiredTopics(t *testing.T) {
+	scenario(t, func(t *testing.T, w *world, l *modelLog) {
+		w.produce(l, 0, "a")
+		w.do(func() {
+			w.topics[0] = w.topics[0].Retired("__deleted.t.00000001", time.Now())
+			w.addTopic("__deleted.own.00000002", 1)
+		})
+		c := w.next()
+		if !slices.Equal(c.Retired, []string{l.id.Topic.String()}) {
+			t.Errorf("the cut lists %q as retired, of %+v", c.Retired, c.Document.Topics)
+		}
+		w.expect(c, l, "a")
+	})
+}
+
 func TestA14ExpiryKeepsWhatCutsNeed(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -347,6 +347,7 @@ func assemble(c *cut.Cut, parts map[topology.Ordinal]part) {
 	for _, p := range parts {
 		all.Topics, all.Settings = append(all.Topics, p.Topics...), append(all.Settings, p.Settings...)
 		all.Offsets, all.Logs, all.Omitted = append(all.Offsets, p.Offsets...), append(all.Logs, p.Logs...), append(all.Omitted, p.Omitted...)
+		all.Retired = append(all.Retired, p.Retired...)
 	}
 	byID := map[string]manifest.Topic{}
 	for _, t := range all.Topics {
@@ -359,6 +360,8 @@ func assemble(c *cut.Cut, parts map[topology.Ordinal]part) {
 	c.Document.Topics = slices.SortedFunc(maps.Values(byID), func(a, b manifest.Topic) int { return cmp.Compare(a.Name, b.Name) })
 	c.Logs = slices.DeleteFunc(all.Logs, func(l cut.Log) bool { return topicOf(l.Topic).Name == "" })
 	cut.Sort(c.Logs)
+	c.Retired = slices.DeleteFunc(all.Retired, func(id string) bool { return byID[id].Name == "" })
+	slices.Sort(c.Retired)
 
 	groups := map[groupTopic]manifest.Group{}
 	for _, g := range all.Settings {

@@ -91,6 +91,8 @@ type (
 		Logs     []cut.Log        `json:"logs"`
 		// Omitted lists the topics that were deleted before their upload, or were being restored.
 		Omitted []uuid.UUID `json:"omitted"`
+		// Retired has the IDs of those Topics that are retired, which needs topology.Level8.
+		Retired []string `json:"retired,omitempty"`
 	}
 	groupOffsets struct {
 		groupTopic
@@ -367,6 +369,9 @@ func (l *leader) finish(ctx context.Context, s *session, r packRequest) (_ []byt
 			Name: t.Name, ID: t.ID.String(), Partitions: t.Partitions, Config: t.Config,
 			Margins: t.Margins, Boundaries: t.Boundaries(), FormerIDs: t.Import.Lineage(),
 		})
+		if t.Import.IsRetired() {
+			p.Retired = append(p.Retired, t.ID.String())
+		}
 	}
 	if p.Settings, err = l.cfg.Groups.Settings(ctx); err != nil {
 		return nil, err

@@ -33,6 +33,7 @@ type source struct {
 	now     time.Time // advances a minute with each cut
 	doc     manifest.Document
 	logs    []cut.Log
+	retired []string
 	records map[string][]string // by "topic/partition": the offset and key of each readable record
 }
 
@@ -79,7 +80,7 @@ func (s *source) addTopic(r *rand.Rand, name string, partitions, maxBatches int)
 
 func (s *source) cut() cut.Info {
 	s.now = s.now.Add(time.Minute)
-	info, err := cut.Write(s.t.Context(), s.store, &cut.Cut{Cluster: s.cluster, Time: s.now, Document: s.doc, Logs: s.logs})
+	info, err := cut.Write(s.t.Context(), s.store, &cut.Cut{Cluster: s.cluster, Time: s.now, Document: s.doc, Logs: s.logs, Retired: s.retired})
 	must(s.t, err)
 	return info
 }

@@ -90,6 +90,9 @@ const (
 	Resume   Action = "resume"
 	Restored Action = "already restored"
 	Skip     Action = "skip: exists"
+	// SkipRetired is for a standby's retired topic, unless the request names it. A restore would make it
+	// an ordinary topic, which accepts writes and is never deleted.
+	SkipRetired Action = "skip: deleted"
 )
 
 // Topic is a topic of a cut, under its name in the target.
@@ -286,13 +289,16 @@ func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.T
 			t.Logs = append(t.Logs, c.Log(topology.LogID{Topic: id, Partition: partition}))
 		}
 		have, exists := existing[t.Name]
+		_, isRetired := slices.BinarySearch(c.Retired, t.ID)
 		switch same := have.Import.Source == p.Cut.Key && have.Import.SourceID == t.ID; {
-		case !exists:
-			t.Action = Create
 		case same && have.Import.Closed():
 			t.Action = Resume
 		case same:
 			t.Action = Restored
+		case isRetired && !p.Partial:
+			t.Action = SkipRetired
+		case !exists:
+			t.Action = Create
 		case req.SkipExisting:
 			t.Action = Skip
 		case have.Import.State == topology.ImportRestoring:
@@ -311,6 +317,10 @@ func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.T
 			taken = append(taken[:10], fmt.Sprintf("and %d more", len(taken)-10))
 		}
 		return fmt.Errorf("a restore never overwrites a topic, and these exist: %s\nUse --topic NAME --as NEW or --skip existing, or delete them", strings.Join(taken, ", "))
+	}
+	if slices.ContainsFunc(p.Topics, func(t Topic) bool { return t.Action == SkipRetired }) {
+		p.Notes = append(p.Notes, fmt.Sprintf("The topics marked %q keep records that the source of a link had deleted, and are not restored. "+
+			"To restore one as an ordinary topic, use --topic NAME before the cut expires.", SkipRetired))
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -76,6 +77,42 @@ func TestA15PlanSelectsOneCutAndOverwritesNothing(t *testing.T) {
 		}
 		if !strings.Contains(got, c.want) {
 			t.Errorf("%+v into %s with %+v:\n got %s\nwant %s", c.req, c.cluster, c.topics, got, c.want)
+		}
+	}
+}
+
+func TestRetiredTopicIsRestoredOnlyByName(t *testing.T) {
+	const retired, own = "__deleted.t.00000001", "__deleted.own.00000002"
+	s := newSource(t)
+	r := rand.New(rand.NewPCG(1, 1))
+	s.addTopic(r, retired, 1, 1)
+	s.addTopic(r, own, 1, 1) // a user has created it
+	id := s.doc.Topics[0].ID
+	s.retired = []string{id}
+	s.doc.Groups = []manifest.Group{{Name: "g", Offsets: []manifest.Offset{{Topic: retired}}}}
+	info := s.cut()
+	unfinished := topology.Topic{Name: retired, Import: topology.TopicImport{State: topology.ImportRestoring, Source: info.Key, SourceID: id}}
+	for _, c := range []struct {
+		named    []string
+		existing []topology.Topic
+		want     []restore.Action
+	}{
+		{want: []restore.Action{restore.SkipRetired, restore.Create}},
+		{existing: []topology.Topic{{Name: retired}}, want: []restore.Action{restore.SkipRetired, restore.Create}},
+		{named: []string{retired}, want: []restore.Action{restore.Create}},
+		{existing: []topology.Topic{unfinished}, want: []restore.Action{restore.Resume, restore.Create}},
+	} {
+		p, err := restore.NewPlan(t.Context(), s.store, restore.Request{Topics: c.named}, restore.Target{Topics: c.existing})
+		must(t, err)
+		var got []restore.Action
+		for _, topic := range p.Topics {
+			got = append(got, topic.Action)
+		}
+		isSkipped := c.want[0] == restore.SkipRetired
+		isExplained := strings.Contains(fmt.Sprint(p.Notes), "use --topic")
+		hasOffsets := len(p.Groups) > 0
+		if !slices.Equal(got, c.want) || isExplained != isSkipped || hasOffsets == isSkipped {
+			t.Errorf("%+v: the plan has %q, the groups %+v and the notes %q", c, got, p.Groups, p.Notes)
 		}
 	}
 }

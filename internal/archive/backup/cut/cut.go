@@ -37,6 +37,9 @@ type Cut struct {
 	Inconsistent string            `json:"inconsistent,omitempty"`
 	Document     manifest.Document `json:"document"`
 	Logs         []Log             `json:"logs,omitempty"` // those that were ever written, sorted by Sort
+	// Retired has the sorted IDs of the topics that a standby only keeps after their deletion (M14). Their
+	// names prove nothing, because a user can create such a name. Release 0.6.0 ignores the field.
+	Retired []string `json:"retired,omitempty"`
 }
 
 // Log is one partition in a cut, with Start <= Archived <= End. Archived objects hold the offsets
