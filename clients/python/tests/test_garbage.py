@@ -69,6 +69,21 @@ class Garbage(BrokerCase):
                 collector.check()
         self.assertEqual(garbage.collect.call_count, 1)
 
+    def test_many_threads_count_seldom_and_stay_bounded(self) -> None:
+        concurrency = 48
+        leaked: list[int] = []
+        with (
+            patch("skeinmq._garbage._count_open_files", side_effect=leaked.__len__) as count,
+            patch("skeinmq._garbage.gc.collect", side_effect=leaked.clear),
+        ):
+            collector = Collector(concurrency)
+            for thread in range(1000):
+                collector.check()
+                leaked.append(thread)
+                self.peak = max(self.peak, len(leaked))
+        self.assertLessEqual(self.peak, concurrency)
+        self.assertLess(count.call_count, 200)
+
     def test_disabled_collection_stays_disabled(self) -> None:
         gc.disable()
         self.addCleanup(gc.enable)

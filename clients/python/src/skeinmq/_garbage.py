@@ -19,6 +19,9 @@ _HOLD_FACTOR = 100
 files that merely fluctuates therefore costs little."""
 _FILES_PER_SKIP = 32
 """Counting takes time for each file, so a process with many of them counts less often."""
+_THREADS_PER_SKIP = 4
+"""Counting releases the GIL, and other new threads wait meanwhile. A worker with many threads
+therefore counts less often too."""
 _LOCK_SECONDS = 1
 """Limits the wait for a collection, in which a finalizer may hang."""
 
@@ -52,7 +55,7 @@ class Collector:
         count = _count_open_files()
         if count is None:
             return
-        self._skips = count // _FILES_PER_SKIP
+        self._skips = max(count // _FILES_PER_SKIP, self._concurrency // _THREADS_PER_SKIP)
         now = time.monotonic()
         if self._baseline is None:
             self._baseline = count
