@@ -129,12 +129,6 @@ type Groups struct {
 	Groups []string
 }
 
-// Unreadable lists all groups that exist, but whose offsets the source cannot read now. Their lag is unknown
-// until a later list omits them.
-type Unreadable struct {
-	Groups []string
-}
-
 // RoundEnd means that a source, which reports every offset in every round, has finished one. Offsets that
 // stay unreported for MissedRounds rounds were deleted.
 type RoundEnd struct{}
@@ -206,7 +200,6 @@ func (Members) observation()    {}
 func (Owners) observation()     {}
 func (Groups) observation()     {}
 func (GroupGone) observation()  {}
-func (Unreadable) observation() {}
 func (RoundEnd) observation()   {}
 func (Health) observation()     {}
 func (Reading) observation()    {}

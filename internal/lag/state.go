@@ -94,8 +94,6 @@ type group struct {
 	history   History
 	trends    map[string]Trend // by topic; only those with overdue records
 	queue     bool             // it is a work queue
-	// unreadable means that the source's last Unreadable listed the group.
-	unreadable bool
 	// expired has the last commit to each topic that ExpireTopic has removed, in Unix ms.
 	expired map[string]int64
 }
@@ -176,8 +174,6 @@ func (s *State) Observe(seen ...Observation) {
 			s.takeOwners(o, now)
 		case Groups:
 			s.takeGroups(o, now)
-		case Unreadable:
-			s.takeUnreadable(o)
 		case GroupGone:
 			s.dropGroup(o.Group)
 		case RoundEnd:
@@ -231,7 +227,7 @@ func (s *State) tidy(now time.Time) {
 			s.dropGroup(name)
 			continue
 		}
-		if !s.isBlind() && !g.unreadable {
+		if !s.isBlind() {
 			s.recordHistory(g, now)
 		}
 		if !s.cfg.Limits.Strict {
@@ -246,9 +242,6 @@ func (t *topic) isRead() bool {
 
 // expired tells whether a group is not to be shown any more.
 func (s *State) expired(g *group, now time.Time) bool {
-	if g.unreadable {
-		return false
-	}
 	if g.emptied != 0 && g.emptied < now.Add(-s.cfg.EmptyGrace).UnixMilli() {
 		return true
 	}

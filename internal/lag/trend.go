@@ -143,9 +143,6 @@ func (s *State) sampleTrends(now time.Time) {
 	}
 	s.sampled = now
 	for _, g := range s.groups {
-		if g.unreadable {
-			continue
-		}
 		for name, parts := range g.topics {
 			if t := s.topics[name]; t != nil {
 				g.extendTrend(name, now, s.sampleTopic(parts, t))

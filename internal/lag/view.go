@@ -208,7 +208,7 @@ func (s *State) All() []GroupStatus {
 
 // old is what Burrow takes for expired: a group that is known by its members alone is, too.
 func (s *State) old(g *group, now time.Time) bool {
-	return !g.unreadable && g.committed < now.Add(-s.cfg.ExpireGroup).UnixMilli()
+	return g.committed < now.Add(-s.cfg.ExpireGroup).UnixMilli()
 }
 
 // afterBlind is how long a source may take to hear what it missed while the cluster was out of reach.
@@ -250,12 +250,6 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 	Summarize(&out, s.cfg.Limits.Strict)
 	if g.members > 0 && !s.cfg.Limits.Strict {
 		out.Desired = pace.desired(g.members, len(out.Partitions))
-	}
-	if g.unreadable {
-		out.MarkUnknown()
-		if len(out.Partitions) == 0 { // it has never been read
-			out.Status = NotFound
-		}
 	}
 	return out
 }

@@ -178,11 +178,15 @@ more, so that no offset is used for two different records.`,
 			} else if !yes {
 				return cmp.Or(a.previewFailover(ctx, client, args[0], args[1:]), errors.New("nothing was changed; repeat the command with --yes to fail over"))
 			}
-			_, _ = a.announce(ctx, client, args[0], nil, describeStandby) // the failover retries, and reports what fails
+			mirrors, unknown := a.announce(ctx, client, args[0], nil, describeStandby) // the failover retries, and reports what fails
+			hasNoMirrors := unknown == nil && len(mirrors) == 0
 			request := report.Failover{Topics: args[1:], Margin: topology.Offset(margin)}
 			err := a.openTopics(ctx, client, linkPath(args[0], "failover"), request, limit, func(o report.Outcome) string {
 				return fmt.Sprintf("%s is open to clients.\n%s", o.Topic, describeLoss(o.Topic, o.Partitions))
 			})
+			if err == nil && hasNoMirrors {
+				_, err = fmt.Fprintln(a.Out, "The link has no mirrors. Clients can now use the names of its deleted topics.")
+			}
 			return command.Explain(err, "link "+args[0])
 		}),
 	}

@@ -74,9 +74,9 @@ func (m *Monitor) markOutdated(groups []lag.GroupStatus) []lag.GroupStatus {
 		h := m.heard[g.Group]
 		switch {
 		case h == nil || !h.allReported:
-			g.MarkUnknown()
+			markAllUnknown(g)
 		case hasGaps && m.now().Sub(h.at) > missed*m.cfg.Refresh: // such as a Kafka group without a coordinator
-			g.MarkUnknown()
+			markAllUnknown(g)
 		default:
 			g.Incomplete = !h.seenWhole
 			m.markUnknown(g, m.coverage.outdated, nil)
@@ -99,7 +99,7 @@ func (m *Monitor) markMissing(g *lag.GroupStatus, list []Standing, missing call.
 	switch {
 	case len(missing) == 0:
 	case len(list) == 0:
-		g.MarkUnknown()
+		markAllUnknown(g)
 	default:
 		g.Incomplete = !seenWhole
 		m.markUnknown(g, missing, list)
@@ -121,6 +121,13 @@ func (m *Monitor) markUnknown(g *lag.GroupStatus, ranges call.Ranges, current []
 			p.Unknown = true
 			g.Incomplete = true
 		}
+	}
+}
+
+func markAllUnknown(g *lag.GroupStatus) {
+	g.Incomplete = true
+	for i := range g.Partitions {
+		g.Partitions[i].Unknown = true
 	}
 }
 
