@@ -17,7 +17,9 @@ func (g *group) noteReport(topic string, partition int32) {
 
 // endRound forgets the offsets and subscriptions that the source no longer reports.
 func (s *State) endRound(now time.Time) {
+	s.partial = nil
 	for name, g := range s.groups {
+		g.seenWhole = true
 		for topic, parts := range g.topics {
 			isReported := false
 			for i, p := range parts {

@@ -133,6 +133,12 @@ type Groups struct {
 // stay unreported for MissedRounds rounds were deleted.
 type RoundEnd struct{}
 
+// PartialRound takes the place of RoundEnd if a part of the cluster could not be read. Until the next round
+// ends, all that it did not read is unknown, and so is whether further groups exist.
+type PartialRound struct {
+	Read map[string][]string // the topics whose offsets it has read, by group
+}
+
 // GroupGone means that a group was deleted.
 type GroupGone struct {
 	Group string
@@ -192,19 +198,20 @@ type Skipped struct {
 	Count  int
 }
 
-func (Ends) observation()       {}
-func (Topics) observation()     {}
-func (Commits) observation()    {}
-func (CommitGone) observation() {}
-func (Members) observation()    {}
-func (Owners) observation()     {}
-func (Groups) observation()     {}
-func (GroupGone) observation()  {}
-func (RoundEnd) observation()   {}
-func (Health) observation()     {}
-func (Reading) observation()    {}
-func (Skipped) observation()    {}
-func (Backlogs) observation()   {}
+func (Ends) observation()         {}
+func (Topics) observation()       {}
+func (Commits) observation()      {}
+func (CommitGone) observation()   {}
+func (Members) observation()      {}
+func (Owners) observation()       {}
+func (Groups) observation()       {}
+func (GroupGone) observation()    {}
+func (RoundEnd) observation()     {}
+func (PartialRound) observation() {}
+func (Health) observation()       {}
+func (Reading) observation()      {}
+func (Skipped) observation()      {}
+func (Backlogs) observation()     {}
 
 // Lease lets one of several monitors do what only one should do: notify.
 type Lease interface {

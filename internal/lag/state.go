@@ -52,6 +52,8 @@ type State struct {
 	tidied   time.Time
 	sampled  time.Time // when the trends were last extended
 	changes  int64     // grows with what a snapshot has to hold
+
+	partial *PartialRound // the last round, if it was partial
 }
 
 type topic struct {
@@ -94,6 +96,7 @@ type group struct {
 	history   History
 	trends    map[string]Trend // by topic; only those with overdue records
 	queue     bool             // it is a work queue
+	seenWhole bool             // a complete round has ended since it appeared
 	// expired has the last commit to each topic that ExpireTopic has removed, in Unix ms.
 	expired map[string]int64
 }
@@ -178,6 +181,8 @@ func (s *State) Observe(seen ...Observation) {
 			s.dropGroup(o.Group)
 		case RoundEnd:
 			s.endRound(now)
+		case PartialRound:
+			s.partial = &o
 		case Health:
 			if o.Up != s.health.Up || s.since.IsZero() {
 				if s.health.Up {
@@ -227,7 +232,7 @@ func (s *State) tidy(now time.Time) {
 			s.dropGroup(name)
 			continue
 		}
-		if !s.isBlind() {
+		if !s.isBlind() && !s.hasUnreadTopic(name, g) {
 			s.recordHistory(g, now)
 		}
 		if !s.cfg.Limits.Strict {

@@ -142,9 +142,10 @@ func (s *State) sampleTrends(now time.Time) {
 		return
 	}
 	s.sampled = now
-	for _, g := range s.groups {
+	for group, g := range s.groups {
 		for name, parts := range g.topics {
-			if t := s.topics[name]; t != nil {
+			t := s.topics[name]
+			if t != nil && !s.isUnread(group, name) {
 				g.extendTrend(name, now, s.sampleTopic(parts, t))
 			}
 		}

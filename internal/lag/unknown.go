@@ -2,26 +2,47 @@ package lag
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func (s *State) takeUnreadable(o Unreadable) {
-	for _, g := range s.groups {
-		g.unreadable = false
+// CheckComplete returns topology.ErrUnavailable if the lists of groups may lack some.
+func (s *State) CheckComplete() error {
+	s.mu.RLock()
+	defer s.mu.RUnlock()
+	if s.partial != nil {
+		return fmt.Errorf("%w: some groups or queues may be missing", topology.ErrUnavailable)
 	}
-	for _, name := range o.Groups {
-		if s.allowed(name) {
-			s.groupOf(name).unreadable = true
-		}
-	}
+	return nil
 }
 
-// MarkUnknown marks all partitions of the group as unknown.
-func (g *GroupStatus) MarkUnknown() {
-	g.Incomplete = true
-	for i := range g.Partitions {
-		g.Partitions[i].Unknown = true
+// isUnread reports whether the last round could not read a group's offsets in a topic. The caller holds mu.
+func (s *State) isUnread(group, topic string) bool {
+	return s.partial != nil && !slices.Contains(s.partial.Read[group], topic)
+}
+
+func (s *State) hasUnreadTopic(name string, g *group) bool {
+	for topic := range g.topics {
+		if s.isUnread(name, topic) {
+			return true
+		}
+	}
+	return false
+}
+
+// markUnread marks the parts of a group's status that the last round could not read.
+func (s *State) markUnread(status *GroupStatus, g *group) {
+	if s.partial == nil {
+		return
+	}
+	status.Incomplete = !g.seenWhole // it may have further topics
+	for i := range status.Partitions {
+		p := &status.Partitions[i]
+		if s.isUnread(status.Group, p.Topic) {
+			p.Unknown = true
+			status.Incomplete = true
+		}
 	}
 }
 

@@ -176,7 +176,9 @@ func (s *State) Group(name string) (GroupStatus, bool) {
 	defer s.mu.RUnlock()
 	g := s.groups[name]
 	if g == nil || s.expired(g, now) {
-		return GroupStatus{Cluster: s.cfg.Cluster, Group: name, Status: NotFound, Complete: 1, Partitions: []PartitionStatus{}}, false
+		absent := GroupStatus{Cluster: s.cfg.Cluster, Group: name, Status: NotFound, Complete: 1, Partitions: []PartitionStatus{}}
+		absent.Incomplete = s.partial != nil
+		return absent, false
 	}
 	return s.judge(name, g, now), true
 }
@@ -251,6 +253,7 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 	if g.members > 0 && !s.cfg.Limits.Strict {
 		out.Desired = pace.desired(g.members, len(out.Partitions))
 	}
+	s.markUnread(&out, g)
 	return out
 }
 

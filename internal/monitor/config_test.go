@@ -147,7 +147,8 @@ func TestURLSecretsAreNotShown(t *testing.T) {
 		t.Errorf("/v3/config shows %s", shown)
 	}
 	c := m.clusters["c"]
-	errs := []error{c.sources[0].Source.(*skein).look(t.Context(), c.state)}
+	_, lookErr := c.sources[0].Source.(*skein).look(t.Context(), c.state)
+	errs := []error{lookErr}
 	for _, http := range []string{`'http://x/SECRET'`, `{url: 'http://x/{{add "SECRET" 1}}'}`} {
 		_, err := New([]byte(config+"notify: {n: {http: "+http+"}}"), Makers{}, quiet)
 		errs = append(errs, err)

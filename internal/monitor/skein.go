@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/url"
 	"regexp"
+	"slices"
 	"sync/atomic"
 	"time"
 
@@ -78,11 +79,11 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 	tick := time.Tick(s.refresh)
 	defer s.api.Close()
 	for {
-		err := s.look(ctx, out)
+		isComplete, err := s.look(ctx, out)
 		if ctx.Err() != nil {
 			return nil
 		}
-		out.Observe(lag.Health{Up: err == nil, Ready: err == nil, Err: err})
+		out.Observe(lag.Health{Up: err == nil, Ready: isComplete, Err: err})
 		select {
 		case <-tick:
 		case <-ctx.Done():
@@ -91,39 +92,49 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 	}
 }
 
-// look samples all groups. One that cannot be read does not keep it from sampling the others.
-func (s *skein) look(ctx context.Context, out lag.Sink) error {
+// look samples all groups, and reports whether it could read the whole cluster. A group that cannot be
+// read does not keep it from sampling the others.
+func (s *skein) look(ctx context.Context, out lag.Sink) (isComplete bool, _ error) {
 	s.warned.Store(false)
 	groups, _, err := s.api.Groups(ctx)
 	if err != nil {
-		return err
+		return false, err
 	}
 	var known lag.Groups
-	var unreadable lag.Unreadable
+	read := map[string][]string{}
+	hasSkipped := false
 	for _, g := range groups {
 		known.Groups = append(known.Groups, g.Name)
 		if g.Incomplete { // its description would only wait for a leader
-			unreadable.Groups = append(unreadable.Groups, g.Name)
+			hasSkipped = true
 			continue
 		}
 		detail, _, err := s.api.Group(ctx, g.Name)
-		switch status := apiclient.StatusOf(err); {
+		status := apiclient.StatusOf(err)
+		switch {
 		case err == nil:
 			observeGroup(&detail, out)
+			read[g.Name] = topicsOf(&detail)
 		case status == http.StatusServiceUnavailable:
-			unreadable.Groups = append(unreadable.Groups, g.Name)
-		case status == http.StatusNotFound: // it was deleted after the list, and the next round removes it
+			hasSkipped = true
+		case status == http.StatusNotFound: // it was deleted after the list, and a later round removes it
 		default:
-			return err
+			return false, err
 		}
 	}
-	out.Observe(unreadable)
-	isPartial := s.warned.Load() || len(unreadable.Groups) > 0
-	if isPartial { // missing groups and offsets may still exist
-		return nil
+	if hasSkipped || s.warned.Load() {
+		out.Observe(lag.PartialRound{Read: read})
+		return false, nil
 	}
 	out.Observe(known, lag.RoundEnd{})
-	return nil
+	return true, nil
+}
+
+func topicsOf(g *topology.GroupDetail) (topics []string) {
+	for _, p := range g.Partitions {
+		topics = append(topics, p.Topic)
+	}
+	return slices.Compact(topics)
 }
 
 // observeGroup reports a group's offsets. A member whose offset stays counts as committing it again.

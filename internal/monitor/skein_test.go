@@ -40,7 +40,7 @@ func TestOnlyACompleteListDeletesAGroup(t *testing.T) {
 		outage.Store(partial)
 		for range 2 * lag.MissedRounds {
 			now = now.Add(time.Minute)
-			err := source.look(t.Context(), state)
+			_, err := source.look(t.Context(), state)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -52,23 +52,36 @@ func TestOnlyACompleteListDeletesAGroup(t *testing.T) {
 	}
 }
 
-func TestUnreadableGroupDoesNotHideTheOthers(t *testing.T) {
-	var outage atomic.Bool
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		w.Header().Set("Content-Type", "application/json")
-		name := path.Base(r.URL.Path)
-		isUnreadable := outage.Load() && name == "failing"
-		switch {
-		case name == "groups":
-			fmt.Fprintf(w, `{"groups":[{"name":"deleted"},{"name":"failing"},{"name":"listed","incomplete":%t},{"name":"well"}]}`, outage.Load())
-		case name == "deleted":
-			w.WriteHeader(http.StatusNotFound)
-		case isUnreadable:
-			w.WriteHeader(http.StatusServiceUnavailable)
-		default:
-			fmt.Fprintf(w, `{"name":%q,"partitions":[{"topic":"t","partition":0,"committed":3,"end":10,"owner":"m"}]}`, name)
-		}
-	}))
+// partlyDownCluster serves groups that an outage affects in different ways. Only "well" stays readable.
+type partlyDownCluster struct{ outage atomic.Bool }
+
+func (c *partlyDownCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	const partition = `{"topic":%q,"partition":0,"committed":3,"end":10,"owner":"m"}`
+	outage := c.outage.Load()
+	name := path.Base(r.URL.Path)
+	w.Header().Set("Content-Type", "application/json")
+	if outage {
+		w.Header().Set("Skein-Warning", "some groups or queues may be missing")
+	}
+	switch {
+	case name == "groups" && outage:
+		fmt.Fprint(w, `{"groups":[{"name":"failing"},{"name":"marked","incomplete":true},{"name":"partly"},{"name":"well"}]}`)
+	case name == "groups":
+		fmt.Fprint(w, `{"groups":[{"name":"deleted"},{"name":"failing"},{"name":"marked"},{"name":"omitted"},{"name":"partly"},{"name":"well"}]}`)
+	case name == "deleted":
+		w.WriteHeader(http.StatusNotFound)
+	case name == "failing" && outage:
+		w.WriteHeader(http.StatusServiceUnavailable)
+	case name == "partly" && !outage:
+		fmt.Fprintf(w, `{"name":%q,"partitions":[`+partition+`,`+partition+`]}`, name, "t", "u")
+	default:
+		fmt.Fprintf(w, `{"name":%q,"partitions":[`+partition+`]}`, name, "t")
+	}
+}
+
+func TestWhatARoundCannotReadIsUnknown(t *testing.T) {
+	var cluster partlyDownCluster
+	server := httptest.NewServer(&cluster)
 	defer server.Close()
 	source, err := newSkein(SkeinSettings{Brokers: []string{server.URL}})
 	if err != nil {
@@ -79,32 +92,48 @@ func TestUnreadableGroupDoesNotHideTheOthers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	pages := console.Mount(console.Config{Lag: map[string]console.LagSource{"c": laghttp.Local{State: state}}}, nil)
+	view := laghttp.Local{State: state}
+	pages := console.Mount(console.Config{Lag: map[string]console.LagSource{"c": view}}, nil)
+	describe := func(name string) string {
+		g, found := state.Group(name)
+		page := httptest.NewRecorder()
+		pages.ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/ui/group?group="+name, nil))
+		switch {
+		case g.CheckKnown() != nil:
+			return fmt.Sprint("unknown, ", page.Code)
+		case !found:
+			return fmt.Sprint("absent, ", page.Code)
+		case g.Incomplete:
+			return fmt.Sprint("at least ", g.Lag)
+		}
+		return fmt.Sprint(g.Lag)
+	}
 
-	// The first outage precedes any sample, and the second follows one.
-	for round, isOutage := range []bool{true, false, true, false} {
-		outage.Store(isOutage)
-		err := source.look(t.Context(), state)
-		if err != nil {
-			t.Fatalf("round %d: %v", round, err)
+	const unknown = "unknown, 503"
+	const absent = "absent, 404"
+	healthy := map[string]string{"failing": "7", "marked": "7", "omitted": "7", "partly": "14", "well": "7", "deleted": absent}
+	for round, step := range []struct {
+		outage bool
+		want   map[string]string
+	}{
+		{true, map[string]string{"failing": unknown, "marked": unknown, "omitted": unknown, "partly": "at least 7", "well": "at least 7"}},
+		{false, healthy},
+		{true, map[string]string{"failing": unknown, "marked": unknown, "omitted": unknown, "partly": unknown, "well": "7", "deleted": unknown}},
+		{false, healthy},
+	} {
+		cluster.outage.Store(step.outage)
+		isComplete, err := source.look(t.Context(), state)
+		if err != nil || isComplete == step.outage {
+			t.Fatalf("round %d: complete: %t, error: %v", round, isComplete, err)
 		}
-		groups := state.All()
-		if len(groups) != 3 {
-			t.Fatalf("round %d: got the groups %q", round, state.Groups())
+		_, partial := view.Groups(t.Context())
+		if (partial != nil) != step.outage {
+			t.Errorf("round %d: the list's error is %v", round, partial)
 		}
-		for _, g := range groups {
-			wantKnown := !isOutage || g.Group == "well"
-			isKnown := g.CheckKnown() == nil
-			if isKnown != wantKnown {
-				t.Errorf("round %d: the lag of %s is known: %t", round, g.Group, isKnown)
-			}
-			if isKnown && g.Lag != 7 {
-				t.Errorf("round %d: %s has a lag of %d, want 7", round, g.Group, g.Lag)
-			}
-			page := httptest.NewRecorder()
-			pages.ServeHTTP(page, httptest.NewRequest(http.MethodGet, "/ui/group?group="+g.Group, nil))
-			if (page.Code == http.StatusServiceUnavailable) == wantKnown {
-				t.Errorf("round %d: the page of %s has the status %d", round, g.Group, page.Code)
+		for name, want := range step.want {
+			got := describe(name)
+			if got != want {
+				t.Errorf("round %d: the lag of %s is %q, want %q", round, name, got, want)
 			}
 		}
 	}

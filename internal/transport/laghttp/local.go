@@ -23,11 +23,13 @@ func (l Local) TopicEnds(_ context.Context, topic string) ([]int64, error) {
 }
 
 // Groups implements Cluster.
-func (l Local) Groups(context.Context) ([]string, error) { return l.State.Groups(), nil }
+func (l Local) Groups(context.Context) ([]string, error) {
+	return l.State.Groups(), l.CheckComplete()
+}
 
 // GroupsOf implements Cluster.
 func (l Local) GroupsOf(_ context.Context, topic string) ([]string, error) {
-	return l.State.GroupsOf(topic), nil
+	return l.State.GroupsOf(topic), l.CheckComplete()
 }
 
 // Group implements Cluster.
