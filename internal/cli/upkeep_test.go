@@ -60,7 +60,7 @@ func modelResponse(c *upkeeptest.Cluster, r *http.Request) (any, error) {
 		for _, g := range c.Groups {
 			list = append(list, topology.GroupSummary{Name: g.Name, Members: 1})
 		}
-		return map[string]any{"groups": list}, nil
+		return map[string]any{"groups": list}, c.GroupsErr
 	case path == "groups":
 		i := slices.IndexFunc(c.Groups, func(g topology.GroupDetail) bool { return g.Name == parts[2] })
 		return c.Groups[i], nil
@@ -174,6 +174,22 @@ func TestClusterRecover(t *testing.T) {
 		if r := run(t, b, "", append([]string{"cluster", "recover"}, args...)...); r.code == 0 || !strings.Contains(r.err, text) {
 			t.Errorf("%v: exit code %d, %q, want %q", args, r.code, r.err, text)
 		}
+	}
+}
+
+// A broker rejects requests about groups while the hosts of a majority do not respond.
+func TestRecoverAndPlanNeedNoGroups(t *testing.T) {
+	t.Parallel()
+	b, c := served(t, 3)
+	c.Lose(1, 2)
+	c.GroupsErr = topology.ErrUnavailable
+	shown := mustRun(t, b, "", "cluster", "recover")
+	if strings.Count(shown, "--lost") != 2 {
+		t.Errorf("recover printed\n%s", shown)
+	}
+	plan := mustRun(t, b, "", "cluster", "plan", "restart", "0")
+	if !strings.Contains(plan, "The effect on consumer groups is unknown") {
+		t.Errorf("plan printed\n%s", plan)
 	}
 }
 

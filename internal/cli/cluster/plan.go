@@ -139,7 +139,10 @@ func (a commands) describePlan(p *upkeep.Plan) error {
 	for _, g := range p.Groups {
 		fmt.Fprintf(out, "Group %s pauses briefly on %d of its %s.\n", g.Group, g.Partitions, units.Count(g.Of, "partition"))
 	}
-	if len(p.Groups) == 0 {
+	switch {
+	case p.GroupsUnknown:
+		fmt.Fprintln(out, "The effect on consumer groups is unknown, because they cannot be read now.")
+	case len(p.Groups) == 0:
 		fmt.Fprintln(out, "No consumer group is affected.")
 	}
 	for _, t := range p.NarrowTopics {

@@ -55,7 +55,7 @@ brokers instead: they resume by themselves.`,
 				return err
 			}
 			ctx := c.Context()
-			view, err := upkeep.Look(ctx, client)
+			view, err := upkeep.LookAtReplicas(ctx, client)
 			if err != nil {
 				return command.Explain(err, "cluster")
 			}

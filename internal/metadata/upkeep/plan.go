@@ -22,6 +22,8 @@ type Plan struct {
 	Copies     []Copy  `json:"copies"`     // of them, by the broker that fetches
 	Groups     []Pause `json:"groups"`     // whose consumers wait a moment
 
+	GroupsUnknown bool `json:"groupsUnknown,omitempty"` // Groups is empty because they could not be read
+
 	NarrowTopics []NarrowTopic `json:"narrowTopics,omitempty"` // only in a plan to scale
 
 	// These are set by EstimateTime.
@@ -329,6 +331,7 @@ func (v *View) scaleRisks(all holders, g *topology.Generation, n int) (list []Ri
 
 // pauses are the groups with live members that consume partitions that move.
 func (p *Plan) pauses(v *View, moves func(token.Token) bool) {
+	p.GroupsUnknown = v.GroupsUnknown
 	for _, g := range v.Groups {
 		pause := Pause{Group: g.Name}
 		for _, part := range g.Partitions {

@@ -40,11 +40,29 @@ type View struct {
 	topology.Overview
 	Surveys map[topology.Ordinal]topology.Survey    // of the brokers that answered
 	Logs    map[topology.Ordinal][]topology.Holding // of the same, unless their disk is stalled
-	Groups  []topology.GroupDetail
+
+	Groups        []topology.GroupDetail
+	GroupsUnknown bool // they could not be read
 }
 
-// Look asks all brokers. One that does not answer is left out of Surveys and Logs. Errors are those of the broker that is asked first.
+// Look is LookAtReplicas, and also reads the groups. Those need a quorum, and a plan is useful without them.
 func Look(ctx context.Context, s ViewSource) (View, error) {
+	v, err := LookAtReplicas(ctx, s)
+	if err != nil || v.Waits != "" {
+		return v, err
+	}
+	groups, err := s.GroupDetails(ctx)
+	if err != nil {
+		v.GroupsUnknown = true
+		return v, ctx.Err()
+	}
+	v.Groups = groups
+	return v, nil
+}
+
+// LookAtReplicas asks all brokers, and needs no quorum. One that does not respond is left out of Surveys
+// and Logs. Errors are those of the broker that is asked first.
+func LookAtReplicas(ctx context.Context, s ViewSource) (View, error) {
 	v, err := look(ctx, s)
 	if err != nil || v.Waits != "" {
 		return v, err
@@ -63,8 +81,7 @@ func Look(ctx context.Context, s ViewSource) (View, error) {
 			v.Logs[o] = logs
 		}
 	}
-	v.Groups, err = s.GroupDetails(ctx)
-	return v, err
+	return v, nil
 }
 
 // look leaves out the logs and groups.

@@ -44,6 +44,39 @@ func newCommand(t *testing.T, b *harness.Broker, args ...string) *exec.Cmd {
 	return exec.CommandContext(t.Context(), binary, append(args, "--broker", b.Addr(harness.AdminPort))...)
 }
 
+// A host that is gone for good refuses no connection, so the survivor cannot tell its loss from a partition.
+func TestRecoverWhileTheLostHostsAreSilent(t *testing.T) {
+	t.Parallel()
+	c := start(t, harness.ClusterOptions{})
+	b := c.Broker(0)
+	ledger := harness.NewLedger()
+	load := harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "old"})
+	harness.Eventually(t, 30*time.Second, "records are stored", func() bool { return load.Acked() > 100 })
+	load.Stop(t)
+	c.WaitAlike(t, topic)
+
+	c.Pause(1)
+	c.Pause(2)
+	defer c.Kill(1, 2)
+	harness.Eventually(t, 20*time.Second, "the survivor is cut off", func() bool {
+		out, ok := command(t, b, "groups", "list")
+		return !ok && strings.Contains(out, "cannot reach a quorum")
+	})
+	shown := string(commandOutput(t, b, "cluster", "recover"))
+	_, confirm, _ := strings.Cut(shown, "\n  broker ")
+	if strings.Count(confirm, "--lost") != 2 {
+		t.Fatalf("the command does not name two disks: %s", shown)
+	}
+	commandOutput(t, b, append(strings.Fields(confirm), "--yes")...)
+
+	produce := newCommand(t, b, "produce", topic)
+	produce.Stdin = strings.NewReader("new\n")
+	out, err := produce.CombinedOutput()
+	if err != nil {
+		t.Errorf("write to the survivor: %v: %s", err, out)
+	}
+}
+
 // TestRecover loses two disks of three for good (O17). Nothing is written until an operator has named them; then the broker that is left
 // goes on alone, no offset is given twice, and the two others are made whole with empty folders.
 func TestRecover(t *testing.T) {

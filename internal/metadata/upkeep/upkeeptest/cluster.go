@@ -20,6 +20,7 @@ type Cluster struct {
 	Generations []topology.Generation        // open ones
 	Members     map[topology.Ordinal]*Member // reachable brokers
 	Groups      []topology.GroupDetail
+	GroupsErr   error                 // what reading the groups returns
 	Past        []topology.Generation // closed ones
 	Recovered   []topology.Replica    // disks that were declared lost
 }
@@ -161,7 +162,9 @@ func (c *Cluster) Sum(_ context.Context, o topology.Ordinal, log topology.LogID,
 }
 
 // GroupDetails returns the consumer groups.
-func (c *Cluster) GroupDetails(context.Context) ([]topology.GroupDetail, error) { return c.Groups, nil }
+func (c *Cluster) GroupDetails(context.Context) ([]topology.GroupDetail, error) {
+	return c.Groups, c.GroupsErr
+}
 
 // History returns the generations that covered a token.
 func (c *Cluster) History(_ context.Context, at token.Token) (list []topology.Generation, _ error) {
