@@ -89,6 +89,7 @@ func (r *rig) expect(revision int64, want topology.Offset) {
 	time.Sleep(time.Second)
 	got, err := r.limit(revision)
 	time.Sleep(time.Second)
+	synctest.Wait() // unlike the sleep, it orders the round's writes before the caller's reads
 	if err != nil || got != want {
 		r.t.Fatalf("the limit is %d (%v), want %d", got, err, want)
 	}
