@@ -9,6 +9,7 @@ import time
 from collections.abc import Callable, Iterator
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
+from http import HTTPStatus
 from http.client import HTTPResponse, HTTPSConnection
 from pathlib import Path
 from typing import Any
@@ -61,6 +62,15 @@ class Brokers:
         assert response.status < 300, content
         is_json = "json" in response.getheader("Content-Type", "")
         return json.loads(content) if content and is_json else content
+
+    def group_partitions(self, group: str) -> list[Any]:
+        """Return none until the first member, which may start in the background, has joined."""
+        headers = {"Authorization": basic_auth("admin", _ADMIN_PASSWORD)}
+        response, content = self.send("GET", f"/v1/groups/{group}", b"", headers)
+        if response.status == HTTPStatus.NOT_FOUND:
+            return []
+        assert response.status == HTTPStatus.OK, content
+        return list(json.loads(content)["partitions"])
 
     def are_ready(self) -> bool:
         try:

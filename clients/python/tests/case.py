@@ -79,7 +79,7 @@ class GroupCase(BrokerCase):
             self.client.produce_batch(self.topic, map(Message, range(count)), partition=n)
 
     def committed(self) -> list[int]:
-        partitions = self.brokers.admin("GET", f"/groups/{self.topic}")["partitions"]
+        partitions = self.brokers.group_partitions(self.topic)
         return [partition.get("committed") or 0 for partition in partitions]
 
     def join(
