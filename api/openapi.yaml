@@ -3436,6 +3436,7 @@ paths:
       summary: Turn mirrors into ordinary topics without the source.
       description: >-
         Records that were not mirrored are lost. Repeat the request while a topic has a problem.
+        If the source has deleted all topics of the link, this releases their names and lists only failures.
       parameters:
         - { name: link, in: path, required: true, description: The link's name., schema: { type: string } }
       requestBody:
