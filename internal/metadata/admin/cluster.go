@@ -152,11 +152,22 @@ func (a *Admin) ranges(brokers []topology.BrokerStatus) []topology.RangeStatus {
 				r.Replicas[i].Missing = n
 			}
 		}
+		if r.State == topology.RangeOpen && leaderRestarted(r.Generation, brokers) {
+			r.State = topology.RangeBetween
+		}
 		markIfStalled(&r, brokers)
 		list = append(list, r)
 	}
 	slices.SortFunc(list, func(a, b topology.RangeStatus) int { return cmp.Compare(a.Generation.Start, b.Generation.Start) })
 	return list
+}
+
+// leaderRestarted reports whether a later incarnation has replaced the leader of g. Such a generation
+// accepts no writes (O15), even if no replica has sealed it yet.
+func leaderRestarted(g topology.Generation, brokers []topology.BrokerStatus) bool {
+	return slices.ContainsFunc(brokers, func(b topology.BrokerStatus) bool {
+		return b.Ordinal == g.Leader && b.Run != nil && *b.Run != g.Run
+	})
 }
 
 // nameFaultyFollowers gives a trouble to each broker that a leader has found lagging or failing for

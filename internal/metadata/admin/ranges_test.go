@@ -3,6 +3,8 @@ package admin
 import (
 	"testing"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
 )
@@ -55,5 +57,35 @@ func TestRangesWithoutTheirLeader(t *testing.T) {
 	ranges := a.ranges([]topology.BrokerStatus{{Ordinal: 0, Ranges: []topology.RangeStatus{own}}, {Ordinal: 1}})
 	if len(ranges) != 1 || ranges[0].Replicas == nil || len(ranges[0].Replicas) != 0 {
 		t.Errorf("%+v", ranges)
+	}
+}
+
+func TestRangeOfARestartedLeaderIsNotOpen(t *testing.T) {
+	members, err := discovery.NewStatic(0, []string{"a", "b", "c"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := &Admin{cfg: Config{Members: members}}
+	first := uuid.UUID{1}
+	second := uuid.UUID{2}
+	tests := []struct {
+		name     string
+		run      *uuid.UUID // of the leader's broker
+		reported string
+		want     string
+	}{
+		{"same incarnation", &first, topology.RangeOpen, topology.RangeOpen},
+		{"restarted", &second, topology.RangeOpen, topology.RangeBetween},
+		{"restarted without a quorum", &second, topology.RangeWaiting, topology.RangeWaiting},
+	}
+	for _, test := range tests {
+		report := topology.RangeStatus{Generation: topology.Generation{Leader: 1, Run: first}, State: test.reported}
+		ranges := a.ranges([]topology.BrokerStatus{
+			{Ordinal: 0, Run: &uuid.UUID{3}, Ranges: []topology.RangeStatus{report}},
+			{Ordinal: 1, Run: test.run},
+		})
+		if got := ranges[0].State; got != test.want {
+			t.Errorf("%s: the range is %q, want %q", test.name, got, test.want)
+		}
 	}
 }
