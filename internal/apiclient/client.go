@@ -174,13 +174,23 @@ func (c *Client) do(ctx context.Context, r request) (_ *response, failure error)
 		case StatusOf(err) == http.StatusPreconditionFailed: // this address is in another cluster
 			last = cmp.Or(last, err)
 		case c.canFailOver(r, err):
-			last, inDoubt = err, inDoubt || OutcomeOf(err) == Unknown
+			inDoubt = inDoubt || OutcomeOf(err) == Unknown
+			if !c.hidesResponse(r, err, last) {
+				last = err
+			}
 		default:
 			return nil, err
 		}
 		c.current.CompareAndSwap(at, (at+1)%n)
 	}
 	return nil, last
+}
+
+// hidesResponse reports whether err only says that a broker is down, after another broker has explained
+// why the same read fails.
+func (c *Client) hidesResponse(r request, err, earlier error) bool {
+	isRead := c.cfg.AlwaysFailOver && r.method == http.MethodGet
+	return isRead && StatusOf(err) == 0 && StatusOf(earlier) == http.StatusServiceUnavailable
 }
 
 func (c *Client) canFailOver(r request, err error) bool {

@@ -27,6 +27,9 @@ type snapshot struct {
 	Readings []Reading         `json:"readings,omitempty"`
 	Topics   map[string]string `json:"topics,omitempty"` // ids of topics that groups read
 	Groups   []GroupWindows    `json:"groups"`
+
+	// Partial names the groups that were seen only in partial rounds, and so may read further topics.
+	Partial []string `json:"partial,omitempty"`
 }
 
 // GroupWindows are the windows of a group, to be kept or handed to another monitor.
@@ -65,6 +68,9 @@ func (s *State) Snapshot() ([]byte, error) {
 			continue // the next sample describes it
 		}
 		snap.Groups = append(snap.Groups, g.windows(name))
+		if s.partial != nil && !g.seenWhole {
+			snap.Partial = append(snap.Partial, name)
+		}
 		for t := range g.topics {
 			if known := s.topics[t]; known != nil && known.id != [16]byte{} {
 				snap.Topics[t] = hex.EncodeToString(known.id[:])
@@ -132,6 +138,13 @@ func (s *State) Restore(b []byte) error {
 	s.mu.Unlock()
 	for _, g := range snap.Groups {
 		s.Adopt(g)
+	}
+
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for name, g := range s.groups {
+		_, isPartial := slices.BinarySearch(snap.Partial, name)
+		g.seenWhole = !isPartial
 	}
 	return nil
 }

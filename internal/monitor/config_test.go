@@ -147,8 +147,7 @@ func TestURLSecretsAreNotShown(t *testing.T) {
 		t.Errorf("/v3/config shows %s", shown)
 	}
 	c := m.clusters["c"]
-	_, lookErr := c.sources[0].Source.(*skein).look(t.Context(), c.state)
-	errs := []error{lookErr}
+	errs := []error{c.sources[0].Source.(*skein).look(t.Context(), c.state)}
 	for _, http := range []string{`'http://x/SECRET'`, `{url: 'http://x/{{add "SECRET" 1}}'}`} {
 		_, err := New([]byte(config+"notify: {n: {http: "+http+"}}"), Makers{}, quiet)
 		errs = append(errs, err)

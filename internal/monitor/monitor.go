@@ -83,7 +83,10 @@ func New(text []byte, makers Makers, log func(LogSettings) zerolog.Logger) (*Mon
 		lease = m.alone
 	}
 	if len(routes) > 0 {
-		m.router = notify.New(notify.Config{Routes: routes, Look: m.all, Unread: m.unread, Every: shortest(s.Notify), Lease: lease, Logger: b.log})
+		m.router = notify.New(notify.Config{
+			Routes: routes, Look: m.all, Unread: m.unread, Partial: m.partial,
+			Every: shortest(s.Notify), Lease: lease, Logger: b.log,
+		})
 	}
 	token := b.secret("token", s.Token, s.TokenFile)
 	wrap := b.listenerTLS(s.TLS)
@@ -145,6 +148,16 @@ func (m *Monitor) all() (list []lag.GroupStatus) {
 func (m *Monitor) unread() (list []string) {
 	for name, c := range m.clusters {
 		if !c.state.Report().Health.Ready {
+			list = append(list, name)
+		}
+	}
+	return list
+}
+
+// partial returns the clusters whose list of groups may lack some.
+func (m *Monitor) partial() (list []string) {
+	for name, c := range m.clusters {
+		if c.state.CheckComplete() != nil {
 			list = append(list, name)
 		}
 	}

@@ -286,7 +286,7 @@ func TestSkeinSource(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.look(t.Context(), state); err != nil {
+	if err := s.look(t.Context(), state); err != nil {
 		t.Fatal(err)
 	}
 	times, err := s.Written(t.Context(), []lag.Place{{Topic: "t", Offset: 4}, {Topic: "gone"}})

@@ -79,11 +79,11 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 	tick := time.Tick(s.refresh)
 	defer s.api.Close()
 	for {
-		isComplete, err := s.look(ctx, out)
+		err := s.look(ctx, out)
 		if ctx.Err() != nil {
 			return nil
 		}
-		out.Observe(lag.Health{Up: err == nil, Ready: isComplete, Err: err})
+		out.Observe(lag.Health{Up: err == nil, Ready: err == nil, Err: err})
 		select {
 		case <-tick:
 		case <-ctx.Done():
@@ -92,13 +92,12 @@ func (s *skein) Run(ctx context.Context, out lag.Sink) error {
 	}
 }
 
-// look samples all groups, and reports whether it could read the whole cluster. A group that cannot be
-// read does not keep it from sampling the others.
-func (s *skein) look(ctx context.Context, out lag.Sink) (isComplete bool, _ error) {
+// look samples all groups. A group that cannot be read does not keep it from sampling the others.
+func (s *skein) look(ctx context.Context, out lag.Sink) error {
 	s.warned.Store(false)
 	groups, _, err := s.api.Groups(ctx)
 	if err != nil {
-		return false, err
+		return err
 	}
 	var known lag.Groups
 	read := map[string][]string{}
@@ -119,15 +118,15 @@ func (s *skein) look(ctx context.Context, out lag.Sink) (isComplete bool, _ erro
 			hasSkipped = true
 		case status == http.StatusNotFound: // it was deleted after the list, and a later round removes it
 		default:
-			return false, err
+			return err
 		}
 	}
 	if hasSkipped || s.warned.Load() {
 		out.Observe(lag.PartialRound{Read: read})
-		return false, nil
+		return nil
 	}
 	out.Observe(known, lag.RoundEnd{})
-	return true, nil
+	return nil
 }
 
 func topicsOf(g *topology.GroupDetail) (topics []string) {

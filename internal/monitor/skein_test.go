@@ -1,6 +1,7 @@
 package monitor
 
 import (
+	"context"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -40,7 +41,7 @@ func TestOnlyACompleteListDeletesAGroup(t *testing.T) {
 		outage.Store(partial)
 		for range 2 * lag.MissedRounds {
 			now = now.Add(time.Minute)
-			_, err := source.look(t.Context(), state)
+			err := source.look(t.Context(), state)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -83,7 +84,9 @@ func TestWhatARoundCannotReadIsUnknown(t *testing.T) {
 	var cluster partlyDownCluster
 	server := httptest.NewServer(&cluster)
 	defer server.Close()
-	source, err := newSkein(SkeinSettings{Brokers: []string{server.URL}})
+	dead := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }))
+	defer dead.Close()
+	source, err := newSkein(SkeinSettings{Brokers: []string{server.URL, dead.URL}})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,9 +125,9 @@ func TestWhatARoundCannotReadIsUnknown(t *testing.T) {
 		{false, healthy},
 	} {
 		cluster.outage.Store(step.outage)
-		isComplete, err := source.look(t.Context(), state)
-		if err != nil || isComplete == step.outage {
-			t.Fatalf("round %d: complete: %t, error: %v", round, isComplete, err)
+		err := source.look(t.Context(), state)
+		if err != nil {
+			t.Fatalf("round %d: %v", round, err)
 		}
 		_, partial := view.Groups(t.Context())
 		if (partial != nil) != step.outage {
@@ -135,6 +138,71 @@ func TestWhatARoundCannotReadIsUnknown(t *testing.T) {
 			if got != want {
 				t.Errorf("round %d: the lag of %s is %q, want %q", round, name, got, want)
 			}
+		}
+	}
+}
+
+// firstRound runs a source until it has reported its health.
+type firstRound struct {
+	*lag.State
+	stop context.CancelFunc
+}
+
+func (f firstRound) Observe(seen ...lag.Observation) {
+	f.State.Observe(seen...)
+	if _, isHealth := seen[0].(lag.Health); isHealth {
+		f.stop()
+	}
+}
+
+func TestMonitorStartsAndReloadsDuringAnOutage(t *testing.T) {
+	var cluster partlyDownCluster
+	server := httptest.NewServer(&cluster)
+	defer server.Close()
+	start := func(previous *lag.State) *lag.State {
+		source, err := newSkein(SkeinSettings{Brokers: []string{server.URL}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		state, err := lag.NewState(lag.Config{Cluster: "c"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if previous != nil {
+			snapshot, err := previous.Snapshot()
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := state.Restore(snapshot); err != nil {
+				t.Fatal(err)
+			}
+		}
+		ctx, stop := context.WithCancel(t.Context())
+		defer stop()
+		if err := source.Run(ctx, firstRound{state, stop}); err != nil {
+			t.Fatal(err)
+		}
+		return state
+	}
+
+	healthy := start(nil)
+	cluster.outage.Store(true)
+	fresh := start(nil)
+	for _, test := range []struct {
+		name         string
+		state        *lag.State
+		isIncomplete bool
+	}{
+		{"started", fresh, true},
+		{"started and reloaded", start(fresh), true},
+		{"reloaded", start(healthy), false},
+	} {
+		if !test.state.Report().Health.Ready {
+			t.Errorf("%s: the monitor is not ready, so it sends no alerts", test.name)
+		}
+		g, _ := test.state.Group("well")
+		if g.Lag != 7 || g.Incomplete != test.isIncomplete {
+			t.Errorf("%s: lag %d, incomplete: %t; want 7 and %t", test.name, g.Lag, g.Incomplete, test.isIncomplete)
 		}
 	}
 }

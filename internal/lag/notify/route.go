@@ -75,6 +75,9 @@ type Config struct {
 	Every  time.Duration            // between two looks
 	Lease  lag.Lease                // an [Alone] for the only monitor
 	Logger zerolog.Logger
+
+	// Partial returns the clusters of which Look may omit groups. It is called after Unread and before Look.
+	Partial func() []string
 }
 
 // Router looks at all groups and has routes tell of them.
@@ -151,6 +154,7 @@ func (r *Router) look(ctx context.Context) {
 	byRoute := map[*Route][]*message{}
 	seen := map[key]bool{}
 	unread := r.cfg.Unread()
+	mayLackGroups := slices.Concat(unread, r.cfg.Partial())
 	var well []*incident
 	for _, g := range r.cfg.Look() {
 		if slices.Contains(unread, g.Cluster) {
@@ -159,6 +163,9 @@ func (r *Router) look(ctx context.Context) {
 		k := key{g.Cluster, g.Group}
 		seen[k] = true
 		if g.CheckKnown() != nil { // an incident neither begins nor ends
+			continue
+		}
+		if g.Incomplete && g.Status <= lag.OK { // the trouble may be in a topic that was not read
 			continue
 		}
 		i := r.incidents[k]
@@ -174,7 +181,7 @@ func (r *Router) look(ctx context.Context) {
 		}
 	}
 	// The incident of a deleted group needs no resolution.
-	maps.DeleteFunc(r.incidents, func(k key, _ *incident) bool { return !seen[k] && !slices.Contains(unread, k.cluster) })
+	maps.DeleteFunc(r.incidents, func(k key, _ *incident) bool { return !seen[k] && !slices.Contains(mayLackGroups, k.cluster) })
 	var wg sync.WaitGroup
 	for _, list := range byRoute {
 		wg.Go(func() { r.sendAll(ctx, list) })

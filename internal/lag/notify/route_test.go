@@ -156,6 +156,39 @@ func TestIncidentsOutliveAClusterThatIsReadAnew(t *testing.T) {
 	})
 }
 
+func TestAPartialViewOpensIncidentsButClosesNone(t *testing.T) {
+	var got notes
+	var groups []lag.GroupStatus
+	var partial []string
+	r := newRouter(Config{
+		Routes:  []*Route{{Name: "a", Once: true, Close: true, Sender: &got}},
+		Look:    func() []lag.GroupStatus { return groups },
+		Partial: func() []string { return partial },
+	})
+	for _, step := range []struct {
+		name      string
+		isPartial bool
+		groups    []lag.GroupStatus
+		want      []string
+	}{
+		{"trouble in what was read", true, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.Err, Incomplete: true}}, []string{"g ERR false"}},
+		{"no trouble in what was read", true, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.OK, Incomplete: true}}, nil},
+		{"omitted", true, nil, nil},
+		{"recovered", false, []lag.GroupStatus{{Cluster: "c", Group: "g", Status: lag.OK}}, []string{"g OK true"}},
+	} {
+		got = nil
+		groups = step.groups
+		partial = nil
+		if step.isPartial {
+			partial = []string{"c"}
+		}
+		r.look(t.Context())
+		if !slices.Equal(got, step.want) {
+			t.Errorf("%s: %q, want %q", step.name, got, step.want)
+		}
+	}
+}
+
 // hanging is a Sender whose target does not answer about some groups.
 type hanging struct {
 	notes
@@ -384,6 +417,9 @@ func newRouter(cfg Config) *Router {
 	}
 	if cfg.Unread == nil {
 		cfg.Unread = func() []string { return nil }
+	}
+	if cfg.Partial == nil {
+		cfg.Partial = func() []string { return nil }
 	}
 	return New(cfg)
 }
