@@ -14,12 +14,22 @@ import (
 const maxDescribedGroups = 10
 
 // GroupDetails returns the assignments of the groups that have members. Above maxDescribedGroups,
-// and while a range cannot be read, they are estimates.
+// and while a range cannot be read, they are estimates. If further groups may exist, it also returns
+// core.ErrPartialList.
 func (c *Client) GroupDetails(ctx context.Context) ([]topology.GroupDetail, error) {
-	groups, _, err := c.Groups(ctx)
+	var list struct{ Groups []topology.GroupSummary }
+	resp, err := c.do(ctx, request{method: http.MethodGet, path: "/v1/groups", accept: "application/json", out: &list, idempotent: true})
 	if err != nil {
 		return nil, err
 	}
+	details, err := c.assignments(ctx, list.Groups)
+	if err == nil && resp.header.Get("Skein-Warning") != "" {
+		err = core.ErrPartialList
+	}
+	return details, err
+}
+
+func (c *Client) assignments(ctx context.Context, groups []topology.GroupSummary) ([]topology.GroupDetail, error) {
 	groups = slices.DeleteFunc(groups, func(g topology.GroupSummary) bool { return g.Members == 0 })
 	if len(groups) <= maxDescribedGroups {
 		list, err := c.describeGroups(ctx, groups)

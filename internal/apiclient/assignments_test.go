@@ -1,12 +1,15 @@
 package apiclient
 
 import (
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/core"
 )
 
 func TestGroupDetailsBoundsDescriptions(t *testing.T) {
@@ -32,5 +35,25 @@ func TestGroupDetailsBoundsDescriptions(t *testing.T) {
 		if err != nil || len(got) != active || len(got[0].Partitions) != 3 || described.Load() != want {
 			t.Errorf("%d active groups: got %v, %v after %d descriptions, want %d", active, got, err, described.Load(), want)
 		}
+	}
+}
+
+func TestGroupDetailsReportsAPartialList(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.URL.Path != "/v1/groups" {
+			fmt.Fprint(w, `{"name":"g"}`)
+			return
+		}
+		w.Header().Set("Skein-Warning", core.ErrPartialList.Error())
+		fmt.Fprint(w, `{"groups":[{"name":"g","members":1}]}`)
+	}))
+	defer server.Close()
+	c, err := New(Config{Brokers: server.URL})
+	if err != nil {
+		t.Fatal(err)
+	}
+	got, err := c.GroupDetails(t.Context())
+	if len(got) != 1 || !errors.Is(err, core.ErrPartialList) {
+		t.Errorf("got %v, %v; want the readable group and ErrPartialList", got, err)
 	}
 }

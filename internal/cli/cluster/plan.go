@@ -141,7 +141,7 @@ func (a commands) describePlan(p *upkeep.Plan) error {
 	}
 	switch {
 	case p.GroupsUnknown:
-		fmt.Fprintln(out, "The effect on consumer groups is unknown, because they cannot be read now.")
+		fmt.Fprintln(out, "The effect on consumer groups is unknown, because not all of them can be read now.")
 	case len(p.Groups) == 0:
 		fmt.Fprintln(out, "No consumer group is affected.")
 	}

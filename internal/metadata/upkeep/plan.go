@@ -22,7 +22,7 @@ type Plan struct {
 	Copies     []Copy  `json:"copies"`     // of them, by the broker that fetches
 	Groups     []Pause `json:"groups"`     // whose consumers wait a moment
 
-	GroupsUnknown bool `json:"groupsUnknown,omitempty"` // Groups is empty because they could not be read
+	GroupsUnknown bool `json:"groupsUnknown,omitempty"` // Groups may lack some, which could not be read
 
 	NarrowTopics []NarrowTopic `json:"narrowTopics,omitempty"` // only in a plan to scale
 

@@ -22,7 +22,8 @@ type ViewSource interface {
 	Survey(ctx context.Context, broker topology.Ordinal) (topology.Survey, error)
 	// Holdings is what a broker holds of each log, by topic id and partition.
 	Holdings(ctx context.Context, broker topology.Ordinal) ([]topology.Holding, error)
-	// GroupDetails returns the assignments of the groups that have members.
+	// GroupDetails returns the assignments of the groups that have members. With an error, it returns
+	// those that it could read.
 	GroupDetails(ctx context.Context) ([]topology.GroupDetail, error)
 }
 
@@ -42,7 +43,7 @@ type View struct {
 	Logs    map[topology.Ordinal][]topology.Holding // of the same, unless their disk is stalled
 
 	Groups        []topology.GroupDetail
-	GroupsUnknown bool // they could not be read
+	GroupsUnknown bool // some or all of them could not be read
 }
 
 // Look is LookAtReplicas, and also reads the groups. Those need a quorum, and a plan is useful without them.
@@ -51,12 +52,11 @@ func Look(ctx context.Context, s ViewSource) (View, error) {
 	if err != nil || v.Waits != "" {
 		return v, err
 	}
-	groups, err := s.GroupDetails(ctx)
+	v.Groups, err = s.GroupDetails(ctx)
 	if err != nil {
 		v.GroupsUnknown = true
 		return v, ctx.Err()
 	}
-	v.Groups = groups
 	return v, nil
 }
 

@@ -3,7 +3,6 @@ package console
 import (
 	"cmp"
 	"context"
-	"errors"
 	"math"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -92,9 +91,6 @@ func (s planSource) Holdings(ctx context.Context, o topology.Ordinal) ([]topolog
 
 func (s planSource) GroupDetails(ctx context.Context) ([]topology.GroupDetail, error) {
 	groups, groupsErr := s.Broker.GroupAdmin.ListGroups(ctx, s.Caller)
-	if errors.Is(groupsErr, core.ErrPartialList) { // an estimate must not prevent planning during an outage
-		groupsErr = nil
-	}
 	topics, topicsErr := s.Broker.Metadata.ListTopics(ctx, s.Caller)
 	return apiclient.EstimateAssignments(groups, topics), cmp.Or(groupsErr, topicsErr)
 }
