@@ -294,8 +294,15 @@ func (p *commitTarget) abandon() {
 func abandonSpans(responses []*pendingResponse, p *partitionState) {
 	for _, resp := range responses {
 		for i := range resp.spans {
-			if sp := &resp.spans[i]; sp.partition == p && !sp.retry {
-				sp.abandoned, resp.incomplete = true, true
+			sp := &resp.spans[i]
+			if sp.partition != p || sp.retry {
+				continue
+			}
+			// A span that was released whole has nothing to drop, and a reset would disturb other partitions.
+			isEmpty := sp.shortened && sp.next <= sp.first
+			if !isEmpty {
+				sp.abandoned = true
+				resp.incomplete = true
 			}
 		}
 	}

@@ -292,6 +292,32 @@ func TestAHungCallHoldsUpOnlyItsPartitionThroughARebalance(t *testing.T) {
 	}
 }
 
+// The member loses a partition before it has finished or committed any of its records.
+func TestLosingAFailingPartitionRepeatsNoOtherCall(t *testing.T) {
+	for slow := range int32(2) {
+		withScene(t, 1, func(s *scene) {
+			s.create("t", 3, 1) // the last partition stays idle, so the member keeps polling
+			earlier := s.join(client.ConsumerConfig{Concurrency: 1}, taking(0))
+			time.Sleep(time.Second)
+			s.check(earlier.stop())
+
+			s.produce("t", 2, 1, []byte("v"))
+			s.join(client.ConsumerConfig{ID: "a", Concurrency: 3}, func(_ context.Context, r *client.Record) error {
+				if r.Partition != slow && r.Failures < 5 {
+					return errDatabase
+				}
+				time.Sleep(5 * time.Second)
+				return nil
+			})
+			time.Sleep(50 * time.Millisecond)
+			s.join(client.ConsumerConfig{ID: "b", Concurrency: 1}, taking(0))
+			time.Sleep(20 * time.Second)
+			s.wantHandled(2, 0, 1)
+			s.wantCommitted(2, 0, 1)
+		})
+	}
+}
+
 func TestHandlerTimeoutGivesUpTheCall(t *testing.T) {
 	withScene(t, 1, func(s *scene) {
 		s.create("t", 2, 3)
