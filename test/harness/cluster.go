@@ -292,7 +292,7 @@ func copyDir(t testing.TB, from, to string) {
 	}
 }
 
-// WaitServing waits until all brokers that run are ready and each knows an open generation for every range.
+// WaitServing waits until all running brokers are ready, and each knows a running leader of every range.
 func (c *Cluster) WaitServing(t testing.TB, timeout time.Duration) {
 	t.Helper()
 	c.eventually(t, timeout, "all ranges are led and all live brokers ready", func() string {
@@ -310,6 +310,9 @@ func (c *Cluster) WaitServing(t testing.TB, timeout time.Duration) {
 			for _, r := range view.Ranges {
 				if r.State != "open" {
 					return fmt.Sprintf("%s sees range %d as %s: %s", b.Host, r.Generation.Start, r.State, r.Waits)
+				}
+				if c.Up(r.Generation.Leader) == nil { // the generation stays open until the failure is detected
+					return fmt.Sprintf("%s sees range %d as led by broker %d, which is down", b.Host, r.Generation.Start, r.Generation.Leader)
 				}
 			}
 		}
