@@ -28,7 +28,8 @@ type snapshot struct {
 	Topics   map[string]string `json:"topics,omitempty"` // ids of topics that groups read
 	Groups   []GroupWindows    `json:"groups"`
 
-	// Partial names the groups that were seen only in partial rounds, and so may read further topics.
+	// Partial names the groups that no complete round has covered, and that may therefore read further topics.
+	// It has an effect only after a [PartialRound], so none with a source that has no rounds.
 	Partial []string `json:"partial,omitempty"`
 }
 
@@ -68,7 +69,7 @@ func (s *State) Snapshot() ([]byte, error) {
 			continue // the next sample describes it
 		}
 		snap.Groups = append(snap.Groups, g.windows(name))
-		if s.partial != nil && !g.seenWhole {
+		if !g.seenWhole {
 			snap.Partial = append(snap.Partial, name)
 		}
 		for t := range g.topics {

@@ -159,24 +159,29 @@ func TestMonitorStartsAndReloadsDuringAnOutage(t *testing.T) {
 	var cluster partlyDownCluster
 	server := httptest.NewServer(&cluster)
 	defer server.Close()
+	restore := func(previous *lag.State) *lag.State {
+		state, err := lag.NewState(lag.Config{Cluster: "c"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if previous == nil {
+			return state
+		}
+		snapshot, err := previous.Snapshot()
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := state.Restore(snapshot); err != nil {
+			t.Fatal(err)
+		}
+		return state
+	}
 	start := func(previous *lag.State) *lag.State {
 		source, err := newSkein(SkeinSettings{Brokers: []string{server.URL}})
 		if err != nil {
 			t.Fatal(err)
 		}
-		state, err := lag.NewState(lag.Config{Cluster: "c"})
-		if err != nil {
-			t.Fatal(err)
-		}
-		if previous != nil {
-			snapshot, err := previous.Snapshot()
-			if err != nil {
-				t.Fatal(err)
-			}
-			if err := state.Restore(snapshot); err != nil {
-				t.Fatal(err)
-			}
-		}
+		state := restore(previous)
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
 		if err := source.Run(ctx, firstRound{state, stop}); err != nil {
@@ -195,7 +200,9 @@ func TestMonitorStartsAndReloadsDuringAnOutage(t *testing.T) {
 	}{
 		{"started", fresh, true},
 		{"started and reloaded", start(fresh), true},
+		{"started and reloaded twice before a round", start(restore(fresh)), true},
 		{"reloaded", start(healthy), false},
+		{"reloaded twice before a round", start(restore(healthy)), false},
 	} {
 		if !test.state.Report().Health.Ready {
 			t.Errorf("%s: the monitor is not ready, so it sends no alerts", test.name)
