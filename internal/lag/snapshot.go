@@ -27,10 +27,6 @@ type snapshot struct {
 	Readings []Reading         `json:"readings,omitempty"`
 	Topics   map[string]string `json:"topics,omitempty"` // ids of topics that groups read
 	Groups   []GroupWindows    `json:"groups"`
-
-	// Partial names the groups that no complete round has covered, and that may therefore read further topics.
-	// It has an effect only after a [PartialRound], so none with a source that has no rounds.
-	Partial []string `json:"partial,omitempty"`
 }
 
 // GroupWindows are the windows of a group, to be kept or handed to another monitor.
@@ -69,9 +65,6 @@ func (s *State) Snapshot() ([]byte, error) {
 			continue // the next sample describes it
 		}
 		snap.Groups = append(snap.Groups, g.windows(name))
-		if !g.seenWhole {
-			snap.Partial = append(snap.Partial, name)
-		}
 		for t := range g.topics {
 			if known := s.topics[t]; known != nil && known.id != [16]byte{} {
 				snap.Topics[t] = hex.EncodeToString(known.id[:])
@@ -139,13 +132,6 @@ func (s *State) Restore(b []byte) error {
 	s.mu.Unlock()
 	for _, g := range snap.Groups {
 		s.Adopt(g)
-	}
-
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	for name, g := range s.groups {
-		_, isPartial := slices.BinarySearch(snap.Partial, name)
-		g.seenWhole = !isPartial
 	}
 	return nil
 }

@@ -17,6 +17,23 @@ func (s *State) CheckComplete() error {
 	return nil
 }
 
+// ContinueRounds takes over what the rounds of another state have covered. That state must have been
+// running until now, and this one must have restored its snapshot.
+//
+// A snapshot does not hold this knowledge, because a group can add topics while no monitor runs.
+func (s *State) ContinueRounds(before *State) {
+	before.mu.RLock()
+	defer before.mu.RUnlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.partial = before.partial
+	for name, g := range s.groups {
+		if old := before.groups[name]; old != nil {
+			g.seenWhole = old.seenWhole
+		}
+	}
+}
+
 // isUnread reports whether the last round could not read a group's offsets in a topic. The caller holds mu.
 func (s *State) isUnread(group, topic string) bool {
 	return s.partial != nil && !slices.Contains(s.partial.Read[group], topic)

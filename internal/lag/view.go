@@ -433,6 +433,7 @@ type Report struct {
 	Windows  int   // partitions of all groups
 	Evicted  int64 // groups that had to make room
 	Ends     time.Time
+	Partial  bool // the last round could not read a part of the cluster
 }
 
 // Report tells how the monitor is doing.
@@ -440,5 +441,8 @@ func (s *State) Report() Report {
 	readings := s.Readings()
 	s.mu.RLock()
 	defer s.mu.RUnlock()
-	return Report{Health: s.health, Since: s.since, Readings: readings, Groups: len(s.groups), Windows: s.held, Evicted: s.evicted, Ends: s.ended, Skipped: maps.Clone(s.skipped)}
+	return Report{
+		Health: s.health, Since: s.since, Readings: readings, Groups: len(s.groups), Windows: s.held,
+		Evicted: s.evicted, Ends: s.ended, Skipped: maps.Clone(s.skipped), Partial: s.partial != nil,
+	}
 }

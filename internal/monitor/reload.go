@@ -59,6 +59,9 @@ func (m *Monitor) takeOver(ctx context.Context, from *Monitor) {
 		if err != nil {
 			m.log.Warn().Err(err).Str("cluster", name).Msg("cannot keep lag windows across reload; starting with empty windows")
 		}
+		if m.settings.Clusters[name].Skein != nil { // no other source has rounds, so none would end a partial one
+			c.state.ContinueRounds(before.state)
+		}
 	}
 	if m.alone == nil || from.alone == nil {
 		return

@@ -10,6 +10,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus/testutil"
+	"github.com/rs/zerolog"
+
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/transport/laghttp"
@@ -159,57 +162,89 @@ func TestMonitorStartsAndReloadsDuringAnOutage(t *testing.T) {
 	var cluster partlyDownCluster
 	server := httptest.NewServer(&cluster)
 	defer server.Close()
-	restore := func(previous *lag.State) *lag.State {
-		state, err := lag.NewState(lag.Config{Cluster: "c"})
+	create := func(source string) *Monitor {
+		settings := fmt.Appendf(nil, "snapshots: %s\nclusters: {c: {%s}}", t.TempDir(), source)
+		makers := Makers{Kafka: func(lag.KafkaSettings, zerolog.Logger) (lag.Source, error) { return &scripted{}, nil }}
+		m, err := New(settings, makers, quiet)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if previous == nil {
-			return state
-		}
-		snapshot, err := previous.Snapshot()
-		if err != nil {
-			t.Fatal(err)
-		}
-		if err := state.Restore(snapshot); err != nil {
-			t.Fatal(err)
-		}
-		return state
+		return m
 	}
-	start := func(previous *lag.State) *lag.State {
-		source, err := newSkein(SkeinSettings{Brokers: []string{server.URL}})
-		if err != nil {
-			t.Fatal(err)
-		}
-		state := restore(previous)
+	start := func() *Monitor { return create("skein: {brokers: ['" + server.URL + "']}") }
+	reload := func(before *Monitor) *Monitor {
+		m := start()
+		m.takeOver(t.Context(), before)
+		return m
+	}
+	restart := func(before *Monitor) *Monitor {
+		before.save()
+		m := start()
+		m.settings.Snapshots = before.settings.Snapshots
+		m.restore()
+		return m
+	}
+	read := func(m *Monitor) *Monitor {
+		c := m.clusters["c"]
 		ctx, stop := context.WithCancel(t.Context())
 		defer stop()
-		if err := source.Run(ctx, firstRound{state, stop}); err != nil {
+		if err := c.sources[0].Run(ctx, firstRound{c.state, stop}); err != nil {
 			t.Fatal(err)
 		}
-		return state
+		if len(m.unread()) > 0 {
+			t.Error("the monitor is not ready after a round, so it sends no alerts")
+		}
+		return m
+	}
+	describe := func(m *Monitor, name string) string {
+		g, _ := m.clusters["c"].state.Group(name)
+		switch {
+		case g.CheckKnown() != nil:
+			return "unknown"
+		case g.Incomplete:
+			return fmt.Sprint("at least ", g.Lag)
+		}
+		return fmt.Sprint(g.Lag)
+	}
+	exportsPartial := func(m *Monitor) bool {
+		collector := laghttp.NewCollector(m.clusters["c"].state)
+		return testutil.CollectAndCount(collector, "skein_lag_source_partial") == 1
 	}
 
-	healthy := start(nil)
+	healthy := read(start())
+	running := read(start())
 	cluster.outage.Store(true)
-	fresh := start(nil)
+	read(running)
+	fresh := read(start())
 	for _, test := range []struct {
-		name         string
-		state        *lag.State
-		isIncomplete bool
+		name    string
+		monitor *Monitor
+		want    string
 	}{
-		{"started", fresh, true},
-		{"started and reloaded", start(fresh), true},
-		{"started and reloaded twice before a round", start(restore(fresh)), true},
-		{"reloaded", start(healthy), false},
-		{"reloaded twice before a round", start(restore(healthy)), false},
+		{"started", fresh, "at least 7"},
+		{"started and reloaded", read(reload(fresh)), "at least 7"},
+		{"started and reloaded twice", read(reload(reload(fresh))), "at least 7"},
+		{"reloaded", read(reload(healthy)), "7"},
+		{"reloaded twice", read(reload(reload(healthy))), "7"},
+		{"restarted", read(restart(healthy)), "at least 7"}, // the group may have added a topic meanwhile
 	} {
-		if !test.state.Report().Health.Ready {
-			t.Errorf("%s: the monitor is not ready, so it sends no alerts", test.name)
+		if got := describe(test.monitor, "well"); got != test.want {
+			t.Errorf("%s: the lag is %q, want %q", test.name, got, test.want)
 		}
-		g, _ := test.state.Group("well")
-		if g.Lag != 7 || g.Incomplete != test.isIncomplete {
-			t.Errorf("%s: lag %d, incomplete: %t; want 7 and %t", test.name, g.Lag, g.Incomplete, test.isIncomplete)
+		if !exportsPartial(test.monitor) {
+			t.Errorf("%s: the metrics do not show the outage", test.name)
 		}
+	}
+	if exportsPartial(healthy) {
+		t.Error("the metrics show an outage after a complete round")
+	}
+	if got := describe(reload(running), "failing"); got != "unknown" {
+		t.Errorf("between a reload and its first round, an unknown lag became %q", got)
+	}
+
+	other := create("kafka: {servers: ['a:1']}")
+	other.takeOver(t.Context(), running)
+	if exportsPartial(other) {
+		t.Error("a Kafka cluster inherited the outage of the Skein cluster that had its name")
 	}
 }

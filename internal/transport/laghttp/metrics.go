@@ -74,6 +74,7 @@ var (
 	queueLoss      = desc("skein_lag_last_loss_timestamp_seconds", "Unix time at which a work queue last lost a job; 0 if it has lost none.", ourGroup...)
 
 	sourceUp = desc("skein_lag_source_up", "Whether the monitor can reach the cluster.", "cluster")
+	partial  = desc("skein_lag_source_partial", "1 while the monitor can read only a part of a Skein cluster, so groups may be missing. Otherwise absent.", "cluster")
 	age      = desc("skein_lag_ends_timestamp_seconds", "Unix time of the last refresh of log end offsets.", "cluster")
 	windows  = desc("skein_lag_windows", "Number of monitored group-partition pairs.", "cluster")
 	evicted  = desc("skein_lag_evicted_groups_total", "Groups evicted because the limit on monitored partitions was reached.", "cluster")
@@ -126,6 +127,9 @@ func (c Collector) collect(s Watched, out chan<- prometheus.Metric) {
 		}
 	}
 	emit(sourceUp, metric.Of(r.Health.Up))
+	if r.Partial {
+		emit(partial, 1)
+	}
 	if !r.Ends.IsZero() {
 		emit(age, float64(r.Ends.UnixMilli())/1000)
 	}
