@@ -98,8 +98,36 @@ func (r *release) editSecret(name, password string) {
 	r.succeed(r.kubectl("patch", "secret", name, "--patch", `{"stringData": {"password": "`+password+`"}}`))
 }
 
-// cli runs a command line of the CLI as a user.
+// isRolledOut reports whether all pods are ready, and none is about to restart.
+func (r *release) isRolledOut() bool {
+	var set struct {
+		Metadata struct{ Generation int }
+		Spec     struct{ Replicas int }
+		Status   struct {
+			ObservedGeneration int
+			UpdateRevision     string
+		}
+	}
+	must(r.t, r.node.Plane.call("GET", paths["StatefulSet"]+"/skein", nil, &set))
+	if set.Status.ObservedGeneration < set.Metadata.Generation {
+		return false
+	}
+	var updated struct{ Items []pod }
+	selector := "?labelSelector=controller-revision-hash=" + set.Status.UpdateRevision
+	must(r.t, r.node.Plane.call("GET", paths["Pod"]+selector, nil, &updated))
+	for _, p := range updated.Items {
+		isServing := slices.Contains(r.node.readyPods(), r.node.address(&p))
+		if !isServing || p.Metadata.DeletionTimestamp != nil {
+			return false
+		}
+	}
+	return len(updated.Items) == set.Spec.Replicas
+}
+
+// cli runs a command line of the CLI as a user. It first waits for the rollout, because Helm returns
+// before a changed pod has restarted, and the only broker is unavailable meanwhile.
 func (r *release) cli(user, password, stdin, line string) (string, error) {
+	harness.Eventually(r.t, ready, "the pods are rolled out", r.isRolledOut)
 	return r.pods.exec(stdin, slices.Insert(strings.Fields(line), 1,
 		"--broker=https://skein:9250", "--user="+user,
 		"--ca-file="+tempFile(r.t, r.node.Plane.secret(r.t, "skein-tls")["ca.crt"]),
