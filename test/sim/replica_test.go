@@ -312,8 +312,7 @@ func (r *replica) store(e replication.Store) {
 	for _, a := range e.Appends {
 		if a.Err != nil {
 			s.tracef(b, "store %s at %d: %v", s.logName(a.Log), a.Base, a.Err)
-			r.writeErr = a.Err
-			r.writeFailedAt = s.now
+			r.observeWrite(a.Err)
 		}
 	}
 	for _, a := range e.Appends {

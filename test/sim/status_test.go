@@ -2,8 +2,10 @@ package sim
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/google/uuid"
@@ -78,6 +80,14 @@ func (b *broker) respondingPeers() []*broker {
 		linked := b.s.net.open(b.ordinal, o.ordinal) && b.s.net.open(o.ordinal, b.ordinal)
 		return o == b || !o.up || !b.peers[o.ordinal].up || !linked
 	})
+}
+
+// observeWrite is the twin of watchedStore.observe in package replication.
+func (r *replica) observeWrite(err error) {
+	if errors.Is(err, topology.ErrDiskFull) || errors.As(err, new(syscall.Errno)) {
+		r.writeErr = err
+		r.writeFailedAt = r.b.s.now
+	}
 }
 
 func (b *broker) troubles() []topology.Trouble {

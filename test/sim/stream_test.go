@@ -115,6 +115,7 @@ func (r *replica) stream(q streaming, done func(error)) {
 		}
 		s.after(b.diskDelay(), b.guard(func() {
 			err := b.store.FillFrom(q.log, p.batches, topology.Compaction{}, false)
+			r.observeWrite(err)
 			if b.diskCrashed() {
 				return
 			}
