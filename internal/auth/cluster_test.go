@@ -27,13 +27,13 @@ type fakeCluster struct {
 	brokers    []*Accounts
 	level      topology.FeatureLevel
 	generation topology.Version
-	leaseErr   error
 	lost       bool   // gaps are permanent
 	slowDisk   bool   // the leader has not written any record yet
 	overtake   []byte // a document that lands just before the next append
 
-	mu      sync.Mutex
-	batches [][]byte // one record each; nil is a gap
+	mu       sync.Mutex
+	batches  [][]byte // one record each; nil is a gap
+	leaseErr error
 }
 
 func newCluster(t testing.TB, options ...func(*Config)) *fakeCluster {
@@ -61,7 +61,18 @@ func (c *fakeCluster) withAlice(t testing.TB) *Accounts {
 	return c.brokers[2]
 }
 
-func (c *fakeCluster) Serve(token.Token) (topology.Version, error)  { return c.generation, c.leaseErr }
+func (c *fakeCluster) Serve(token.Token) (topology.Version, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.generation, c.leaseErr
+}
+
+func (c *fakeCluster) setLeaseErr(err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.leaseErr = err
+}
+
 func (c *fakeCluster) Leader(token.Token) (topology.Ordinal, error) { return 0, nil }
 func (c *fakeCluster) Replicas() []topology.Ordinal                 { return []topology.Ordinal{0, 1, 2} }
 func (c *fakeCluster) Live() []topology.Ordinal                     { return c.Replicas() }

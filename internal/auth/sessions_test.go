@@ -100,7 +100,7 @@ func TestAdminSessionsEndWithThePassword(t *testing.T) {
 		wantPrincipal(t, c.brokers[0], stored, core.Superuser)
 
 		// Without a quorum only admin can sign in, and only at one broker.
-		c.leaseErr = topology.ErrUnavailable
+		c.setLeaseErr(topology.ErrUnavailable)
 		time.Sleep(2 * a.cfg.MaxStaleness)
 		_, err := a.OpenSession(t.Context(), callerWith("User:alice", aliceLogin))
 		wantErr(t, err, errStale)
@@ -109,7 +109,7 @@ func TestAdminSessionsEndWithThePassword(t *testing.T) {
 		wantErr(t, a.CloseSession(t.Context(), closed.Token), nil)
 		wantRejected(t, a, closed, errBadToken)
 
-		c.leaseErr = nil
+		c.setLeaseErr(nil)
 		a.store.notify(t.Context())
 		wantErr(t, os.WriteFile(a.cfg.AdminPasswordFile, []byte("rotated"), 0o600), nil)
 		wantErr(t, a.superuser.load(), nil)

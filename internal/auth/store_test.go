@@ -31,14 +31,14 @@ func TestUnconfirmedAccountsDenyAllButAdmin(t *testing.T) {
 		}
 		denies(errNotLoaded)
 		a := c.withAlice(t)
-		c.leaseErr = topology.ErrUnavailable
+		c.setLeaseErr(topology.ErrUnavailable)
 		time.Sleep(a.cfg.MaxStaleness - notifyTimeout)
 		a.store.notify(t.Context()) // retries for notifyTimeout
 		wantPrincipal(t, a, aliceLogin, "User:alice")
 		time.Sleep(time.Second)
 		denies(errStale)
 
-		c.leaseErr = nil
+		c.setLeaseErr(nil)
 		go a.Run(t.Context())
 		time.Sleep(2 * a.cfg.MaxStaleness)
 		wantPrincipal(t, a, aliceLogin, "User:alice")
@@ -134,7 +134,8 @@ func TestLostTailServesOnlyAdminUntilApproved(t *testing.T) {
 
 func TestLevel1StoresNothingButAdmitsAdmin(t *testing.T) {
 	c := newCluster(t)
-	c.level, c.leaseErr = topology.Level1, errors.New("an older release has no such call")
+	c.level = topology.Level1
+	c.setLeaseErr(errors.New("an older release has no such call"))
 	a := c.brokers[1]
 	a.store.notify(t.Context())
 	wantErr(t, a.Ready(), nil)

@@ -118,11 +118,11 @@ func TestUseIsStoredAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newLevel8Cluster(t)
 		info, key := createSQSKey(t, c.brokers[1], 0)
-		c.leaseErr = topology.ErrUnavailable
+		c.setLeaseErr(topology.ErrUnavailable)
 		wantPrincipal(t, c.brokers[1], signedBy(key), "User:alice")
 		time.Sleep(changeTimeout)
 		synctest.Wait()
-		c.leaseErr = nil
+		c.setLeaseErr(nil)
 		time.Sleep(2 * useWritePause)
 		if got := metricOf(t, c.brokers[2], "skein_token_expiry_timestamp_seconds", ""); got != float64(info.Expires.Unix()) {
 			t.Errorf("the next expiry is %v", got)
