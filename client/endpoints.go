@@ -34,6 +34,7 @@ type endpoint struct {
 	open     bool          // a probe found the expected broker, and no request has failed since
 	probed   time.Time     // start of the last probe
 	everOpen bool          // it has been open before
+	expected bool          // it should work soon, although it never has
 	failures int           // consecutive
 	retryAt  time.Time     // earliest next probe while it is not open
 	probing  chan struct{} // closed when the running probe ends; nil if there is none
@@ -59,6 +60,16 @@ func (es *endpoints) get(e endpointKey) *endpoint {
 	return es.byKey[e]
 }
 
+// hasOpen reports whether any address is in use. The caller holds mu.
+func (es *endpoints) hasOpen() bool {
+	for _, e := range es.byKey {
+		if e.open {
+			return true
+		}
+	}
+	return false
+}
+
 // failed closes an endpoint if err is a transport failure or its broker has withdrawn. It reports
 // whether the endpoint was open.
 func (es *endpoints) failed(ordinal int32, addr string, err error) bool {
@@ -77,11 +88,11 @@ func (es *endpoints) failed(ordinal int32, addr string, err error) bool {
 	return false
 }
 
-// close marks the address as unusable and schedules the next probe, sooner if it has worked before.
+// close marks the address as unusable and schedules the next probe, sooner if it is likely to succeed.
 func (e *endpoint) close() {
 	first, limit := 5*time.Second, time.Minute
-	if e.everOpen {
-		first, limit = 250*time.Millisecond, time.Second // a restarted broker leads again within seconds
+	if e.everOpen || e.expected {
+		first, limit = 250*time.Millisecond, time.Second // a broker leads within seconds of its start
 	}
 	e.open = false
 	e.retryAt = time.Now().Add(min(first<<min(e.failures, 10), limit))
@@ -199,6 +210,8 @@ func (c *Client) probe(ctx context.Context, key endpointKey, e *endpoint) {
 	}
 	c.endpoints.mu.Lock()
 	defer c.endpoints.mu.Unlock()
+	mayBeStarting := named || errors.Is(err, ErrUnavailable)
+	e.expected = mayBeStarting && c.endpoints.hasOpen() // so this client can reach advertised addresses
 	switch {
 	case verified:
 		e.open, e.everOpen, e.failures = true, true, 0
