@@ -18,7 +18,8 @@ import (
 // initSparse stores the initial offsets of a group that is new to the topic. All partitions must
 // be loaded. The first one is written last and marks completion. Others are omitted if they start at
 // offset 0, so that a missing offset below the log start means that records were lost.
-func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic, led []topology.Partition, pol core.ResetPolicy) error {
+func (bd *binder) initSparse(ctx context.Context, name string, t topology.Topic, led []topology.Partition, pol core.ResetPolicy) error {
+	tp := bd.store.Topic(t)
 	var logs []*offsets.Log // includes offsets that an earlier attempt may not have flushed
 	known := make(map[topology.Partition]bool, len(led))
 	decided := false
@@ -32,7 +33,7 @@ func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic
 		return bd.store.Flush(ctx, logs)
 	}
 	decide := func(p topology.Partition) (offsets.Change, error) {
-		log := tp.Topic.Log(p)
+		log := t.Log(p)
 		at, err := bd.initialOffset(ctx, log, pol)
 		return offsets.Change{Entry: offsets.Entry{
 			Offset: at, Version: bd.cfg.Logs.Info(log).Version, Timestamp: bd.cfg.Now().UnixMilli(), Reason: offsets.ByRegister,
@@ -61,11 +62,12 @@ func (bd *binder) initSparse(ctx context.Context, name string, tp *offsets.Topic
 // initEach stores missing initial offsets for a group that registered at since, and flushes pending
 // ones. The partitions must be loaded.
 //
-// A group that consumed the topic earlier starts at the log start, regardless of decide. While that
-// history is unknown, partitions on which decide would skip records get no offset, and the error is
-// errNoInitialOffset.
-func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp *offsets.Topic, partitions []topology.Partition, decide func(topology.LogID) (topology.Offset, error)) error {
-	was := sync.OnceValues(func() (bool, error) { return bd.consumedEarlier(ctx, name, tp.Topic, since) })
+// A group that consumed the topic earlier starts at offset 0, regardless of decide, so that its poll
+// reports what retention has deleted. While that history is unknown, partitions on which decide would
+// skip records get no offset, and the error is errNoInitialOffset.
+func (bd *binder) initEach(ctx context.Context, name string, since time.Time, t topology.Topic, partitions []topology.Partition, decide func(topology.LogID) (topology.Offset, error)) error {
+	tp := bd.store.Topic(t)
+	was := sync.OnceValues(func() (bool, error) { return bd.consumedEarlier(ctx, name, t, since) })
 	if slices.Contains(partitions, 0) {
 		_, _ = was() // evaluate before partition 0 gets an offset
 	}
@@ -78,20 +80,20 @@ func (bd *binder) initEach(ctx context.Context, name string, since time.Time, tp
 			}
 			continue
 		}
-		log := tp.Topic.Log(p)
+		log := t.Log(p)
 		at, err := decide(log)
 		if err != nil {
 			undecided = err
 			continue
 		}
-		if start := bd.cfg.Logs.Info(log).Start; at > start {
+		if at > 0 {
 			there, err := was()
-			if err != nil {
+			if err != nil && at > bd.cfg.Logs.Info(log).Start {
 				undecided = err
 				continue
 			}
 			if there {
-				at = start
+				at = 0
 			}
 		}
 		logs = append(logs, bd.store.Set(tp, p, name, offsets.Change{Entry: offsets.Entry{
@@ -118,7 +120,7 @@ func (bd *binder) loadPartition(ctx context.Context, cl *claim) error {
 	if sparse {
 		return nil
 	}
-	err := bd.initEach(ctx, g.name, since, cl.offsets, []topology.Partition{cl.partition}, func(log topology.LogID) (topology.Offset, error) {
+	err := bd.initEach(ctx, g.name, since, cl.topic, []topology.Partition{cl.partition}, func(log topology.LogID) (topology.Offset, error) {
 		return bd.offsetAtRegistration(ctx, log, pol, since)
 	})
 	if err != nil {

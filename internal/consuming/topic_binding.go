@@ -35,7 +35,7 @@ type binder struct {
 // written last and marks completion. After a crash before it, the other initial offsets do not count
 // as earlier consumption.
 //
-// A cluster that can grow omits none: a new leader without any offset of a group reports no lag for it.
+// A cluster that can grow omits none, so that its new leaders know the group without asking.
 func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	sub.binding.Lock()
 	defer sub.binding.Unlock()
@@ -73,7 +73,7 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 	decidesAll := len(led) >= t.Partitions && bd.cluster.IsSoleReplica()
 	sparse := decidesAll && !bd.cfg.Cluster.CanGrow
 	if sparse {
-		if err := bd.initSparse(ctx, g.name, tp, led, pol); err != nil {
+		if err := bd.initSparse(ctx, g.name, t, led, pol); err != nil {
 			return fmt.Errorf("initialize the offsets of group %q on topic %q: %w", g.name, t.Name, err)
 		}
 	} else {
@@ -83,7 +83,7 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 				return bd.offsetAtRegistration(ctx, log, pol, since)
 			}
 		}
-		if err := bd.initEach(ctx, g.name, since, tp, led, decide); err != nil {
+		if err := bd.initEach(ctx, g.name, since, t, led, decide); err != nil {
 			// The offsets stay pending in memory, or the partition's leader initializes them later.
 			bd.log.Warn().Err(err).Str("group", g.name).Str("topic", t.Name).Msg("failed to store initial offsets; will retry")
 		}
@@ -171,6 +171,7 @@ func (bd *binder) predates(t topology.Topic, since time.Time) bool {
 // PartitionsAdded reports that some topic has grown. It does not block.
 func (s *Service) PartitionsAdded() {
 	s.binder.grown.Store(true)
+	s.Admin.PartitionsAdded()
 	wait.Signal(s.feeds.rebind)
 }
 
@@ -185,8 +186,8 @@ func (bd *binder) extend(ctx context.Context, sub *subscription, t topology.Topi
 				led = append(led, p)
 			}
 		}
-		start := func(log topology.LogID) (topology.Offset, error) { return bd.cfg.Logs.Info(log).Start, nil }
-		if err := bd.initEach(ctx, sub.group.name, since, tp, led, start); err != nil {
+		start := func(topology.LogID) (topology.Offset, error) { return 0, nil }
+		if err := bd.initEach(ctx, sub.group.name, since, t, led, start); err != nil {
 			bd.log.Warn().Err(err).Str("group", sub.group.name).Str("topic", t.Name).Msg("failed to store initial offsets; will retry")
 		}
 	}

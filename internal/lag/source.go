@@ -92,6 +92,10 @@ type Commit struct {
 	End       int64     // the end of the partition at that moment, if the source knows it exactly, else 0
 	CaughtUp  time.Time // when the group had nothing to read last, if the source knows it from commits that it does not tell of
 
+	// Assumed means that the group has not committed yet, and has at least the records from Offset on
+	// to read. Its first commit may be lower.
+	Assumed bool
+
 	// Follows has the records of other partitions that the group must finish before the one at Offset.
 	// It may include finished ones.
 	Follows topology.Waits

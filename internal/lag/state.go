@@ -110,6 +110,7 @@ type partition struct {
 	owner, clientID string
 	member          string
 	listed          bool
+	assumed         bool // see Commit.Assumed
 	waits           waits
 	failures        Failures
 	loss            Loss
@@ -502,6 +503,10 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 	delete(g.expired, c.Topic)
 	parts := s.stand(g, c.Topic, t)
 	p := parts[c.Partition]
+	if p.assumed && !c.Assumed {
+		p.commits = nil // the first commit is no rewind
+	}
+	p.assumed = c.Assumed
 	s.takeWaits(p, c.Follows, c.Topic, parts, now)
 	lag := int64(Unknown)
 	switch {

@@ -37,6 +37,9 @@ type GroupStatus struct {
 	// Incomplete means that a partition is Unknown, or that the group may read further topics whose
 	// offsets cannot be read. See CheckKnown.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// NeverCommitted means that the lag rests on assumed offsets alone. A consumer that never commits
+	// then looks like one that is stuck on its first record.
+	NeverCommitted bool `json:"-"`
 	// Queue is set for a work queue, whose Lag is its backlog.
 	Queue *topology.QueueCounts `json:"queue,omitempty"`
 }
@@ -243,7 +246,8 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 	if !g.queue && !s.cfg.Limits.Strict {
 		s.judgeTurns(g, out.Partitions, now)
 	}
-	if !g.queue {
+	out.NeverCommitted = g.hasOnlyAssumedOffsets()
+	if !g.queue && !out.NeverCommitted {
 		s.judgeFailures(g, out.Partitions, now)
 		g.judgeRetention(out.Partitions, now)
 	}
@@ -255,6 +259,18 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 	}
 	s.markUnread(&out, g)
 	return out
+}
+
+func (g *group) hasOnlyAssumedOffsets() (found bool) {
+	for _, parts := range g.topics {
+		for _, p := range parts {
+			if len(p.commits) > 0 && !p.assumed {
+				return false
+			}
+			found = found || p.assumed
+		}
+	}
+	return found
 }
 
 // Summarize fills what a group's status says of all its partitions together.

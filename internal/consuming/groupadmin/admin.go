@@ -78,6 +78,9 @@ type Admin struct {
 	cfg     Config
 	reloads atomic.Int32 // calls of Progress that must still load all partitions
 
+	remote    atomic.Pointer[remoteGroups] // never nil
+	remoteDue atomic.Int64                 // when remote is outdated, Unix ms
+
 	listOffsets call.Query[string, []offsetInfo]    // of a group, or of all for ""
 	totals      call.Query[*struct{}, []topicTotal] // from feature level 4 on; the request is null
 	ends        call.Query[[]uuid.UUID, []topicBounds]
@@ -93,6 +96,7 @@ type Admin struct {
 func New(cfg Config) *Admin {
 	ad := &Admin{cfg: cfg}
 	ad.reloads.Store(1)
+	ad.remote.Store(&remoteGroups{})
 	timeout := cfg.Cluster.PeerTimeout
 	ad.listOffsets = call.NewQuery(cfg.Calls, "consumers/positions", cfg.Ring, call.InternalLogs, ad.handleListOffsets).WithTimeout(timeout)
 	ad.totals = call.NewQuery(cfg.Calls, "consumers/totals", cfg.Ring, call.InternalLogs, ad.handleTotals).WithTimeout(2 * timeout)
@@ -107,4 +111,7 @@ func New(cfg Config) *Admin {
 }
 
 // LeadershipChanged makes Progress load the offsets of newly led partitions. It does not block.
-func (ad *Admin) LeadershipChanged() { ad.reloads.Store(progressReloads) }
+func (ad *Admin) LeadershipChanged() {
+	ad.reloads.Store(progressReloads)
+	ad.expireRemoteGroups()
+}

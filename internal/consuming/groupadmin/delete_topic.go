@@ -58,6 +58,7 @@ func (ad *Admin) deleteTopicOnce(ctx context.Context, r groupTopic) (found bool,
 
 // handleDeleteTopic is DeleteGroupTopic for the partitions that this broker leads.
 func (ad *Admin) handleDeleteTopic(ctx context.Context, r groupTopic) (found bool, _ error) {
+	defer ad.expireRemoteGroups()
 	store := ad.cfg.Store
 	stored, err := store.List(ctx, r.Group, true)
 	if err != nil {

@@ -4,14 +4,14 @@ import (
 	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// Progress describes a group's committed offset on a partition that this broker leads.
+// Progress describes a group's position on a partition that this broker leads.
 type Progress struct {
 	Group     string
 	Topic     topology.Topic
@@ -22,12 +22,13 @@ type Progress struct {
 	CaughtUp  int64           // time of the last commit with zero lag, Unix ms; 0 if unknown
 	Start     topology.Offset // log start, sampled together with End
 	End       topology.Offset // the visible end: see core.TxnBounds
-	Stable    topology.Offset // the stable offset; may be 0 if the log has no transactions
+	Stable    topology.Offset // the stable offset
 	Member    string          // owner of the partition, or ""
 	Owner     string          // the principal that the group is charged to, or ""
 	Retries   int             // records that await redelivery
 	Failures  offsets.Failures
 	Overrun   topology.Overrun // the latest
+	Assumed   bool             // a Kafka group has not committed here, so Offset and Committed describe the assignment
 	Ordered   bool             // the partition may wait for others (T9), which those of a Kafka group never do
 }
 
@@ -46,87 +47,95 @@ func (ad *Admin) Progress(ctx context.Context, only string, ranges call.Ranges, 
 			ad.reloads.CompareAndSwap(left, left-1)
 		}
 	}
+	var remote remoteGroups
+	if !ad.cfg.Cluster.IsSoleReplica() {
+		remote = ad.findRemoteGroups(ctx)
+	}
 	for _, tp := range ad.cfg.Store.LoadedTopics() {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}
-		failure = cmp.Or(failure, ad.progressOn(ctx, tp, only, ranges, yield))
+		failure = cmp.Or(failure, ad.progressOn(ctx, tp, remote[tp.ID], only, ranges, yield))
 	}
 	return failure
 }
 
-// progressOn is Progress for one topic.
-func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, only string, ranges call.Ranges, yield func(Progress)) (failure error) {
-	t := tp.Topic
-	if !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return only == "" || l.Has(only) }) {
+// initializationTime is how long the leaders may take to store the first offsets of a new group.
+const initializationTime = 2 * time.Second
+
+// progressOn is Progress for one topic. A group that has an offset on any of its partitions is at
+// offset 0 on the others, as Group and Groups also assume.
+func (ad *Admin) progressOn(ctx context.Context, tp *offsets.Topic, remote map[string]int64, only string, ranges call.Ranges, yield func(Progress)) (failure error) {
+	began := map[string]int64{} // each group's oldest commit time, for partitions without an offset
+	for group, since := range remote {
+		if only == "" || group == only {
+			began[group] = since
+		}
+	}
+	hasOffsets := slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return only == "" || l.Has(only) })
+	if !hasOffsets && len(began) == 0 {
 		return nil
 	}
-	known := make([]bool, t.Partitions) // it is in the ranges, and its offsets are loaded
-	for p := range topology.Partition(t.Partitions) {
-		if ranges.Contains(t.PartitionToken(p)) {
-			_, err := ad.cfg.Store.Load(tp, p)
-			known[p] = err == nil
-			failure = cmp.Or(failure, err)
-		}
+	t, exists := ad.cfg.Cluster.Topics.ByID(tp.ID)
+	if !exists || t.State == topology.TopicDeleted {
+		return nil
 	}
-	committed := make([]map[string]offsets.Entry, t.Partitions)
-	began := map[string]int64{} // each group's oldest commit time, for partitions without an offset
-	for _, l := range tp.Loaded() {
-		if !ad.cfg.Store.IsLed(l) || int(l.Source.Partition) >= t.Partitions || !known[l.Source.Partition] {
+
+	var led []ledPartition
+	for p := range topology.Partition(t.Partitions) {
+		if !ranges.Contains(t.PartitionToken(p)) {
 			continue
 		}
-		committed[l.Source.Partition] = l.Entries(only)
-		for group, e := range committed[l.Source.Partition] {
+		if _, err := ad.cfg.Store.Load(tp, p); err != nil {
+			failure = cmp.Or(failure, err)
+			continue
+		}
+		part := ledPartition{partitionBounds: ad.ledBounds(ctx, &t, p, false), log: tp.Lookup(p)}
+		if part.log != nil {
+			part.entries = part.log.Entries(only)
+		}
+		for group, e := range part.entries {
 			if began[group] == 0 || e.Timestamp < began[group] {
 				began[group] = e.Timestamp
 			}
 		}
+		led = append(led, part)
 	}
-	now, ok := ad.cfg.Cluster.Topics.ByID(t.ID)
-	if !ok || now.State == topology.TopicDeleted {
-		return nil
-	}
-	t.Margins = now.Margins                     // an import loads offsets before it sets them
-	infos := make([]data.LogInfo, t.Partitions) // HighWatermark is the visible end
-	stable := make([]topology.Offset, t.Partitions)
-	for p := range topology.Partition(t.Partitions) {
-		if known[p] {
-			infos[p] = ad.cfg.Cluster.Logs.Info(t.Log(p))
-			if b := ad.cfg.Reads.Reader.EstimateBounds(ctx, t.Log(p), infos[p]); b.Transactional {
-				infos[p].HighWatermark = b.Visible
-				stable[p] = b.Stable
-			} else { // records on a quorum count even if this broker has not written them yet
-				infos[p].HighWatermark = max(b.HighWatermark, ad.cfg.Cluster.Logs.HighWatermark(t.Log(p)))
-			}
-		}
-	}
-	// Elsewhere, a missing offset has not been decided yet.
+
 	omitsZeroOffsets := ad.cfg.Cluster.IsSoleReplica() && !ad.cfg.Cluster.CanGrow
+	initializedBefore := ad.cfg.Now().Add(-initializationTime).UnixMilli()
 	for group, oldest := range began {
 		owner := ad.cfg.State.Ledger.OwnerOf(group)
-		for p := range topology.Partition(t.Partitions) {
-			info := &infos[p]
-			pos, stored := committed[p][group]
-			if !stored && info.HighWatermark == 0 { // empty or unknown
-				continue
+		for _, part := range led {
+			pos, stored := part.entries[group]
+			if !stored && part.End == 0 && omitsZeroOffsets {
+				continue // idle groups would otherwise cost a window for each unused partition
 			}
-			if !stored {
-				pos.Timestamp = oldest
-			}
-			member, _ := ad.cfg.Members.Owner(group, t.Name, p)
+			member, subscribed := ad.cfg.Members.Owner(group, t.Name, part.Partition)
+			bounds := part.bounds()
 			progress := Progress{
-				Group: group, Topic: t, Partition: p, Offset: pos.Offset, Committed: pos.Timestamp, Reached: pos.End, CaughtUp: pos.CaughtUp,
-				Start: info.Start, End: info.HighWatermark, Stable: stable[p], Member: member, Owner: owner,
-				Ordered: len(now.Boundaries()) > 0,
+				Group: group, Topic: t, Partition: part.Partition, Member: member, Owner: owner, Ordered: len(t.Boundaries()) > 0,
+				Offset: pos.Offset, Committed: cmp.Or(pos.Timestamp, oldest), Reached: pos.End, CaughtUp: pos.CaughtUp,
+				Start: bounds.Start, End: bounds.Visible, Stable: bounds.Stable,
 			}
-			if stored || omitsZeroOffsets {
-				progress.Overrun = topology.OverrunOf(pos.Offset, info.Start, 0, pos.Overrun)
+			// A new group has lost nothing, so its reset policy must have had its say.
+			isDecided := stored || omitsZeroOffsets || !subscribed && oldest < initializedBefore
+			if isDecided {
+				progress.Overrun = topology.OverrunOf(pos.Offset, bounds.Start, 0, pos.Overrun)
 			}
-			if l := tp.Lookup(p); stored && l != nil {
-				progress.Retries, progress.Failures = l.PendingRetries(group), l.Failures(group)
+			if stored {
+				progress.Retries = part.log.PendingRetries(group)
+				progress.Failures = part.log.Failures(group)
 			}
 			yield(progress)
 		}
 	}
 	return failure
+}
+
+// ledPartition is a partition that this broker leads, with its committed offsets.
+type ledPartition struct {
+	partitionBounds
+	log     *offsets.Log             // nil if it is empty
+	entries map[string]offsets.Entry // by group
 }

@@ -287,7 +287,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 	if err := ad.cfg.State.Ledger.AddTopic(seek.Principal, group, tp, t.Partitions); err != nil {
 		return nil, err
 	}
-	if err := ad.moveAll(ctx, group, tp, changes, r.Force); err != nil {
+	if err := ad.moveAll(ctx, group, &t, changes, r.Force); err != nil {
 		return nil, err
 	}
 	return changes, nil
@@ -325,9 +325,10 @@ func (ad *Admin) seekTarget(ctx context.Context, t *topology.Topic, p topology.P
 
 // moveAll durably applies changes and fills in their previous offsets. Joins are blocked meanwhile,
 // because a member that read the old offset would commit over the new one.
-func (ad *Admin) moveAll(ctx context.Context, group string, tp *offsets.Topic, changes []topology.PositionChange, force bool) error {
+func (ad *Admin) moveAll(ctx context.Context, group string, t *topology.Topic, changes []topology.PositionChange, force bool) error {
+	tp := ad.cfg.Store.Topic(*t)
 	logs := make([]*offsets.Log, 0, len(changes))
-	live := ad.cfg.Members.Seek(group, &tp.Topic, changes, force, func() {
+	live := ad.cfg.Members.Seek(group, t, changes, force, func() {
 		now := ad.cfg.Now().UnixMilli()
 		for i := range changes {
 			c := &changes[i]

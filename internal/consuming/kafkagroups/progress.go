@@ -15,8 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// Progress is a group's state on the partitions that it has an offset for or is assigned. For a
-// group that was requested by name, it includes the other partitions of the same topics.
+// Progress is a group's state on the partitions that it has an offset for or is assigned, and on the
+// added partitions of the same topics. For a group that was requested by name, it includes all of theirs.
 type Progress struct {
 	groupmachine.View
 	Partitions []PartitionProgress // sorted
@@ -27,6 +27,7 @@ type PartitionProgress struct {
 	Topic      *topology.Topic
 	Partition  topology.Partition
 	Committed  *groupmachine.Offset // nil if there is none
+	Position   *groupmachine.Offset // Committed, or else where findPositions assumes it; nil if no record waits
 	Owner      string               // member id, or ""
 	Log        committed.Bounds
 	LogUnknown bool // no leader serves the partition, so Log is zero
@@ -59,7 +60,7 @@ func (co *Coordinator) Progress(ctx context.Context, name string, ranges call.Ra
 		}
 		return co.progressOf(ctx, name, yield)
 	}
-	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
+	r := progressReader{co: co, topics: map[string]*topicBounds{}}
 	for _, s := range co.logs.Shards() {
 		if !ranges.Contains(s.Token()) {
 			continue
@@ -83,14 +84,14 @@ func (co *Coordinator) progressOf(ctx context.Context, name string, yield func(P
 	views, err := query(ctx, co.logs.ShardOf(name), func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) {
 		m.View(name, reply)
 	})
-	r := progressReader{cfg: co.cfg, topics: map[string]*topicBounds{}}
+	r := progressReader{co: co, topics: map[string]*topicBounds{}}
 	r.report(ctx, views, true, yield)
 	return err
 }
 
 // progressReader looks up each topic and the bounds of its logs once.
 type progressReader struct {
-	cfg    *Config
+	co     *Coordinator
 	topics map[string]*topicBounds // existing ones, by name
 }
 
@@ -104,7 +105,7 @@ func (r *progressReader) report(ctx context.Context, views []groupmachine.View, 
 	missing := new(topology.Topic)
 	lookup := func(name string) *topology.Topic {
 		if r.topics[name] == nil {
-			t, ok := r.cfg.Topics.Lookup(name)
+			t, ok := r.co.cfg.Topics.Lookup(name)
 			if !ok {
 				return missing
 			}
@@ -117,7 +118,7 @@ func (r *progressReader) report(ctx context.Context, views []groupmachine.View, 
 		list[i] = Progress{v, partitionsOf(v, lookup, wholeTopics)}
 	}
 	if len(added) > 0 {
-		bounds := r.cfg.Native.Bounds(ctx, added)
+		bounds := r.co.cfg.Native.Bounds(ctx, added)
 		for _, t := range added {
 			r.topics[t.Name].bounds = bounds
 		}
@@ -129,44 +130,43 @@ func (r *progressReader) report(ctx context.Context, views []groupmachine.View, 
 			p.Log = bounds
 			p.LogUnknown = !known
 		}
+		r.co.findPositions(ctx, &g)
 		yield(g)
 	}
 }
 
-// partitionsOf merges a group's offsets and assignments, and omits partitions that do not exist.
-// wholeTopics adds the other partitions of the same topics.
+// partitionsOf returns Progress.Partitions, without their bounds and positions.
 func partitionsOf(v groupmachine.View, lookup func(string) *topology.Topic, wholeTopics bool) (list []PartitionProgress) {
-	merged := map[groupmachine.Partition]PartitionProgress{}
+	topics := map[string]bool{}
+	commits := map[groupmachine.Partition]*groupmachine.Offset{}
 	for i, o := range v.Offsets {
 		if o.Offset >= 0 { // clients commit -1 to clear an offset
-			merged[o.Partition] = PartitionProgress{Committed: &v.Offsets[i]}
+			commits[o.Partition] = &v.Offsets[i]
+			topics[o.Topic] = true
 		}
 	}
+	owners := map[groupmachine.Partition]string{}
 	for _, m := range v.Members {
 		for _, p := range groupmachine.Assigned(v.ProtocolType, m.Assignment) {
 			if p.Index >= 0 && int(p.Index) < lookup(p.Topic).Partitions {
-				merged[p] = PartitionProgress{Committed: merged[p].Committed, Owner: m.MemberID}
+				owners[p] = m.MemberID
+				topics[p.Topic] = true
 			}
 		}
 	}
-	if wholeTopics {
-		topics := map[string]bool{}
-		for key := range merged {
-			topics[key.Topic] = true
-		}
-		for name := range topics {
-			for i := range topology.Partition(lookup(name).Partitions) {
-				key := groupmachine.Partition{Topic: name, Index: i}
-				if _, ok := merged[key]; !ok {
-					merged[key] = PartitionProgress{}
-				}
-			}
-		}
+	for p := range v.Starts {
+		topics[p.Topic] = true
 	}
-	for _, key := range slices.SortedFunc(maps.Keys(merged), groupmachine.Partition.Compare) {
-		p := merged[key]
-		if p.Topic, p.Partition = lookup(key.Topic), key.Index; p.Partition >= 0 && int(p.Partition) < p.Topic.Partitions {
-			list = append(list, p)
+	for _, name := range slices.Sorted(maps.Keys(topics)) {
+		t := lookup(name)
+		for i := range topology.Partition(t.Partitions) {
+			key := groupmachine.Partition{Topic: name, Index: i}
+			p := PartitionProgress{Topic: t, Partition: i, Committed: commits[key], Owner: owners[key]}
+			_, hasStart := v.Starts[key]
+			mayHavePosition := p.Committed != nil || p.Owner != "" || hasStart || !t.AddedAt(i).IsZero()
+			if mayHavePosition || wholeTopics {
+				list = append(list, p)
+			}
 		}
 	}
 	return list
@@ -189,7 +189,9 @@ func (g Progress) detail() topology.GroupDetail {
 		}
 		if c := p.Committed; c != nil {
 			out.Committed, out.Updated = &c.Offset, new(time.UnixMilli(c.Time).UTC())
-			out.End, out.Lag = p.Log.EndFor(c.Offset), p.Log.Lag(c.Offset, p.Topic.MarginsOf(p.Partition))
+		}
+		if at := p.Position; at != nil {
+			out.End, out.Lag = p.Log.EndFor(at.Offset), p.Log.Lag(at.Offset, p.Topic.MarginsOf(p.Partition))
 		}
 		d.Partitions = append(d.Partitions, out)
 	}

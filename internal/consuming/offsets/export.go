@@ -15,7 +15,7 @@ func (s *Store) Export(ctx context.Context, yield func(group string, log topolog
 			if ctx.Err() != nil {
 				return ctx.Err()
 			}
-			if !s.leads(t, p) {
+			if !s.leads(t.Layout(), p) {
 				continue
 			}
 			if _, err := s.Load(tp, p); err != nil {

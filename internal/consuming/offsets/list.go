@@ -51,7 +51,7 @@ func (s *Store) scan(ctx context.Context, name string, strict bool, within func(
 	var list []GroupOffset
 	for _, t := range s.topicsInUse() {
 		for _, p := range s.partitionsInUse(t) {
-			if !within(t.PartitionToken(p)) || !s.leads(t, p) {
+			if !within(t.PartitionToken(p)) || !s.leads(t.Layout(), p) {
 				continue
 			}
 			var err error
@@ -77,7 +77,7 @@ func (s *Store) topicsInUse() map[uuid.UUID]topology.Topic {
 	used := map[uuid.UUID]topology.Topic{}
 	ids := s.cfg.Logs.InternalTopics()
 	for _, tp := range s.LoadedTopics() {
-		ids = append(ids, tp.Topic.ID)
+		ids = append(ids, tp.ID)
 	}
 	for _, id := range ids {
 		if t, ok := s.cfg.Topics.Owner(id); ok {

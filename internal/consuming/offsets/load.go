@@ -15,9 +15,9 @@ import (
 // Errors: those of Leadership, or a read error wrapped in topology.ErrUnavailable. After an error
 // the offsets are unknown, not absent.
 func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) {
-	v, err := s.cfg.Leadership.Lead(tp.Topic.PartitionToken(p))
+	v, err := s.cfg.Leadership.Lead(tp.layout.Token(p))
 	if err != nil {
-		return 0, fmt.Errorf("committed offsets for %s/%d: %w", tp.Topic.Name, p, err)
+		return 0, fmt.Errorf("committed offsets for %s/%d: %w", tp.name, p, err)
 	}
 	if tp.IsLoaded(p, v) {
 		return v, nil
@@ -32,7 +32,7 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 	}
 	l, err := s.loadLog(tp, p)
 	if err != nil {
-		return 0, fmt.Errorf("load committed offsets for %s/%d: %w: %w", tp.Topic.Name, p, topology.ErrUnavailable, err)
+		return 0, fmt.Errorf("load committed offsets for %s/%d: %w: %w", tp.name, p, topology.ErrUnavailable, err)
 	}
 	tp.mu.Lock()
 	if l != nil {
@@ -50,8 +50,8 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 // 0 or with a snapshot, so it suffices. Loading fails unless the log is complete up to the start of
 // the current generation (F14.1).
 func (s *Store) loadLog(tp *Topic, p topology.Partition) (*Log, error) {
-	of := tp.Topic.Log(p)
-	begin, whole := s.cfg.Generations.Begin(of.Positions(), tp.Topic.PartitionToken(p))
+	of := topology.LogID{Topic: tp.ID, Partition: p}
+	begin, whole := s.cfg.Generations.Begin(of.Positions(), tp.layout.Token(p))
 	if !whole {
 		return nil, ErrCatchingUp
 	}
@@ -62,11 +62,11 @@ func (s *Store) loadLog(tp *Topic, p topology.Partition) (*Log, error) {
 	if info.HighWatermark == 0 {
 		return nil, nil
 	}
-	v, err := s.cfg.Leadership.Lead(tp.Topic.PartitionToken(p))
+	v, err := s.cfg.Leadership.Lead(tp.layout.Token(p))
 	if err != nil {
 		return nil, err
 	}
-	l := newLog(tp.Topic, p, v)
+	l := newLog(tp, p, v)
 	if err := s.readCache(l); err != nil {
 		return nil, err
 	}
@@ -158,8 +158,8 @@ func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology
 // fail to load, unless this broker is the sole replica; a later poll initializes them.
 func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 	var led []topology.Partition
-	current, _ := s.cfg.Topics.ByID(tp.Topic.ID)
-	for p := range topology.Partition(max(tp.Topic.Partitions, current.Partitions)) {
+	current, _ := s.cfg.Topics.ByID(tp.ID)
+	for p := range topology.Partition(current.Partitions) {
 		_, err := s.Load(tp, p)
 		switch {
 		case err == nil:
@@ -191,7 +191,7 @@ func (s *Store) loadUnless(ctx context.Context, strict bool, skip func(topology.
 			return ctx.Err()
 		}
 		for _, p := range s.partitionsInUse(t) {
-			leftToPeer := !sole && !s.leads(t, p)
+			leftToPeer := !sole && !s.leads(t.Layout(), p)
 			if leftToPeer || skip(t, p) {
 				continue
 			}
@@ -211,7 +211,7 @@ func (s *Store) loadUnless(ctx context.Context, strict bool, skip func(topology.
 // isFullyCached reports whether p is led here but not loaded, and Load would add nothing to its cache.
 func (s *Store) isFullyCached(t topology.Topic, p topology.Partition) bool {
 	log := t.Log(p)
-	if s.loaded(log) != nil || !s.leads(t, p) {
+	if s.loaded(log) != nil || !s.leads(t.Layout(), p) {
 		return false
 	}
 	begin, whole := s.cfg.Generations.Begin(log.Positions(), t.PartitionToken(p))

@@ -84,10 +84,10 @@ func parseChange(key string, value []byte) (Change, error) {
 	return Change{Entry: p}, err
 }
 
-func newLog(t topology.Topic, p topology.Partition, under topology.Version) *Log {
-	of := t.Log(p)
+func newLog(tp *Topic, p topology.Partition, under topology.Version) *Log {
+	of := topology.LogID{Topic: tp.ID, Partition: p}
 	return &Log{
-		id: of.Positions(), Source: of, layout: t.Layout(), start: t.PartitionToken(p), version: under, saved: -1,
+		id: of.Positions(), Source: of, layout: tp.layout, start: tp.layout.Token(p), version: under, saved: -1,
 		entries: map[string]Entry{}, aux: map[string]Change{}, suspects: map[string]suspectRange{}, failures: map[string]*Failures{},
 	}
 }

@@ -37,9 +37,11 @@ type Store struct {
 	saveMu sync.Mutex // held while the cache is saved or deleted
 }
 
-// Topic holds the offsets logs of one topic.
+// Topic holds the offsets logs of one topic. It has no partition count, which can grow: ask the catalog.
 type Topic struct {
-	Topic topology.Topic // as first seen; it may have more partitions by now
+	ID     uuid.UUID
+	name   string // for messages
+	layout topology.Layout
 
 	loading sync.Mutex // held while a partition is loaded
 	mu      sync.RWMutex
@@ -78,7 +80,10 @@ func (s *Store) Topic(t topology.Topic) *Topic {
 	defer s.mu.Unlock()
 	tp := s.byTopic[t.ID]
 	if tp == nil {
-		tp = &Topic{Topic: t, loadedIn: map[topology.Partition]topology.Version{}, logs: map[topology.Partition]*Log{}}
+		tp = &Topic{
+			ID: t.ID, name: t.Name, layout: t.Layout(),
+			loadedIn: map[topology.Partition]topology.Version{}, logs: map[topology.Partition]*Log{},
+		}
 		// Do not re-add a topic after ForgetTopic. A deletion after this check removes the entry.
 		if _, ok := s.cfg.Topics.ByID(t.ID); ok {
 			s.byTopic[t.ID] = tp
@@ -120,7 +125,7 @@ func (tp *Topic) Partition(p topology.Partition) *Log {
 	defer tp.mu.Unlock()
 	l := tp.logs[p]
 	if l == nil {
-		l = newLog(tp.Topic, p, tp.loadedIn[p])
+		l = newLog(tp, p, tp.loadedIn[p])
 		tp.logs[p] = l
 	}
 	return l
@@ -188,8 +193,8 @@ func (s *Store) IsLed(l *Log) bool {
 	return err == nil && v == l.version
 }
 
-func (s *Store) leads(t topology.Topic, p topology.Partition) bool {
-	_, err := s.cfg.Leadership.Lead(t.PartitionToken(p))
+func (s *Store) leads(layout topology.Layout, p topology.Partition) bool {
+	_, err := s.cfg.Leadership.Lead(layout.Token(p))
 	return err == nil
 }
 

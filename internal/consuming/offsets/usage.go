@@ -33,7 +33,7 @@ func (s *Store) Usage() map[string]Usage {
 		tp.mu.RUnlock()
 		led := 0
 		for _, p := range loaded {
-			if s.leads(tp.Topic, p) {
+			if s.leads(tp.layout, p) {
 				led++
 			}
 		}

@@ -23,6 +23,16 @@ func (t Topic) GrowthHistory() []Growth {
 	return *t.Growths
 }
 
+// AddedAt returns when a partition was added, or zero if GrowthHistory does not have it.
+func (t *Topic) AddedAt(p Partition) (at time.Time) {
+	for _, g := range t.GrowthHistory() {
+		if g.From <= int(p) {
+			at = g.Time
+		}
+	}
+	return at
+}
+
 // RecordGrowth notes that t is about to get more partitions.
 func (t *Topic) RecordGrowth(now time.Time) {
 	list := append(slices.Clone(t.GrowthHistory()), Growth{From: t.Partitions, Time: now})

@@ -48,6 +48,9 @@ type Standing struct {
 
 	Retention lag.Retention `json:"l,omitzero"` // an older broker ignores it
 
+	// Assumed means that the group has not committed on the partition. An older broker ignores it.
+	Assumed bool `json:"z,omitempty"`
+
 	// Ordered means that partitions may wait for each other (T9). It needs topology.Level8.
 	Ordered bool `json:"y,omitempty"`
 
@@ -360,7 +363,7 @@ func (m *Monitor) follows(s *Standing) topology.Waits {
 func (m *Monitor) commitOf(s *Standing, now time.Time) lag.Commit {
 	c := lag.Commit{
 		Group: s.Group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Time: time.UnixMilli(s.Committed), Order: s.Committed, End: s.Reached,
-		Follows: m.follows(s),
+		Follows: m.follows(s), Assumed: s.Assumed,
 	}
 	if s.CaughtUp > 0 {
 		c.CaughtUp = time.UnixMilli(s.CaughtUp)

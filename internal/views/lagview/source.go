@@ -73,7 +73,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 			Group: p.Group, Topic: p.Topic.Name, TopicID: p.Topic.ID, Partitions: int32(p.Topic.Partitions), Partition: int32(p.Partition),
 			Offset: int64(p.Offset), Committed: p.Committed, Reached: int64(reached), CaughtUp: p.CaughtUp,
 			Start: int64(p.Start), End: int64(p.End), Member: p.Member, Owner: p.Owner, At: now,
-			Margins: p.Topic.MarginsOf(p.Partition), Ordered: p.Ordered,
+			Margins: p.Topic.MarginsOf(p.Partition), Ordered: p.Ordered, Assumed: p.Assumed,
 		}
 		f := p.Failures
 		s.Failures = lag.Failures{Retries: int64(p.Retries), DeadLetters: f.DeadLetters, Streak: f.Streak, First: f.First, Last: f.Last}
@@ -164,7 +164,7 @@ func (l Source) queueProgress(ctx context.Context, name string, ranges call.Rang
 	})
 }
 
-// kafkaProgress yields the committed offsets of Kafka groups. After an error, it has omitted groups
+// kafkaProgress yields the positions of Kafka groups. After an error, it has omitted groups
 // that are unavailable, or partitions whose end is unknown.
 func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ranges, yield func(groupadmin.Progress)) error {
 	if l.Kafka == nil {
@@ -180,11 +180,11 @@ func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ran
 		defer patience.Reset(time.Second)
 		incomplete = cmp.Or(incomplete, g.CheckComplete())
 		for _, p := range g.Partitions {
-			if c := p.Committed; c != nil && !p.LogUnknown {
+			if c := p.Position; c != nil && !p.LogUnknown {
 				yield(groupadmin.Progress{
 					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
 					Offset: c.Offset, Committed: c.Time, Reached: c.End, Start: p.Log.Start, End: p.Log.Visible, Stable: p.Log.Stable,
-					Overrun: topology.OverrunOf(c.Offset, p.Log.Start, 0, c.Overrun),
+					Overrun: topology.OverrunOf(c.Offset, p.Log.Start, 0, c.Overrun), Assumed: p.Committed == nil,
 				})
 			}
 		}

@@ -30,6 +30,7 @@ type group struct {
 	machine     *Machine
 	name        string
 	offsets     map[Partition]*Offset
+	starts      map[Partition]Start
 	invited     map[string]time.Time // ids issued with ErrMemberIDRequired, and when they expire
 	deadline    time.Time            // for joining while Preparing, otherwise for syncing
 	gatherUntil time.Time            // end of Config.InitialDelay

@@ -148,13 +148,34 @@ type View struct {
 	Owner   string // the principal that it is charged to
 	Offsets []Offset
 	Config  core.KafkaGroupConfig
+	Updated int64               // when the members or their assignments last changed, Unix ms
+	Starts  map[Partition]Start // immutable
+}
+
+func (g *group) view() View {
+	return View{g.describe(), g.Owner, g.liveOffsets(), g.config, g.Updated, g.starts}
+}
+
+// Start is the offset from which lag is counted on a partition without a commit.
+type Start struct {
+	TopicID    uuid.UUID
+	Offset     topology.Offset
+	Time       int64 // of the assignment, Unix ms
+	HasRecords bool  // from Offset on
+}
+
+// SetStarts replaces a group's View.Starts. They are not stored.
+func (m *Machine) SetStarts(name string, starts map[Partition]Start) {
+	if g := m.groups[name]; g != nil {
+		g.starts = starts
+	}
 }
 
 // View returns the named group, or nothing if it does not exist.
 func (m *Machine) View(name string, reply Reply[[]View]) {
 	var views []View
 	if g := m.groups[name]; g != nil {
-		views = []View{{g.describe(), g.Owner, g.liveOffsets(), g.config}}
+		views = []View{g.view()}
 	}
 	hold(m, reply)(views, nil)
 }
@@ -168,7 +189,7 @@ func (m *Machine) ViewsAfter(name string, reply Reply[[]View]) {
 	size := 0
 	for _, g := range sorted(m.groups) {
 		if g.name > name && size < viewBytes {
-			views = append(views, View{g.describe(), g.Owner, g.liveOffsets(), g.config})
+			views = append(views, g.view())
 			size += g.stored.bytes + g.memberBytes
 		}
 	}

@@ -1,0 +1,89 @@
+package kafkagroups
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// Until its first commit, only a Kafka client knows where it reads a partition. The coordinator
+// therefore counts the records that the group must read under any reset policy: those written since
+// the partition was assigned. A partition that was added under the group counts from its beginning.
+
+// seekTimeout bounds the search for the offsets at the time of an assignment.
+const seekTimeout = 500 * time.Millisecond
+
+// findPositions sets the Position of each partition of g that has one. The bounds must be set.
+func (co *Coordinator) findPositions(ctx context.Context, g *Progress) {
+	starts := map[groupmachine.Partition]groupmachine.Start{}
+	atAssignment := map[string][]topology.PositionChange{} // by topic
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		if p.Committed != nil {
+			p.Position = p.Committed
+			continue
+		}
+		key := groupmachine.Partition{Topic: p.Topic.Name, Index: p.Partition}
+		start, known := g.Starts[key]
+		known = known && start.TopicID == p.Topic.ID
+		wasGivenUp := p.Owner == "" && g.State == core.GroupStable
+		switch {
+		case known && start.HasRecords && !wasGivenUp: // so a member that keeps restarting hides nothing
+		case known && start.Time == g.Updated:
+		case g.predates(p):
+			start = groupmachine.Start{TopicID: p.Topic.ID, Time: p.Topic.AddedAt(p.Partition).UnixMilli()}
+		case p.Owner == "" || p.LogUnknown:
+			continue
+		default:
+			start = groupmachine.Start{TopicID: p.Topic.ID, Offset: p.Log.Stable, Time: g.Updated}
+			if _, searched := atAssignment[key.Topic]; !searched {
+				atAssignment[key.Topic] = co.offsetsAfter(ctx, g.Name, key.Topic, g.Updated)
+			}
+			if found := atAssignment[key.Topic]; int(p.Partition) < len(found) {
+				start.Offset = found[p.Partition].To
+			}
+		}
+		start.HasRecords = start.HasRecords || start.Offset < p.Log.Visible
+		if start.HasRecords {
+			p.Position = &groupmachine.Offset{Offset: start.Offset, Time: start.Time}
+		}
+		if known || p.Owner != "" {
+			starts[key] = start
+		}
+	}
+	if !maps.Equal(starts, g.Starts) {
+		// If the coordinator has moved, its successor finds them again.
+		_ = co.logs.ShardOf(g.Name).With(ctx, func(m *groupmachine.Machine) { m.SetStarts(g.Name, starts) })
+	}
+}
+
+// predates reports whether p was added while the group was reading its topic, or had stopped. A
+// group that commits without members chooses its own partitions, and may leave p out.
+func (g *Progress) predates(p *PartitionProgress) bool {
+	added := p.Topic.AddedAt(p.Partition)
+	if added.IsZero() {
+		return false
+	}
+	if len(g.Members) > 0 {
+		joinedEarlier := func(m core.KafkaMember) bool { return m.Joined.Before(added) }
+		return p.Owner != "" && slices.ContainsFunc(g.Members, joinedEarlier)
+	}
+	committedLater := func(o groupmachine.Offset) bool { return o.Topic == p.Topic.Name && o.Time > added.UnixMilli() }
+	return !slices.ContainsFunc(g.Offsets, committedLater)
+}
+
+// offsetsAfter returns, by partition, the first offsets that were appended after a time in Unix ms.
+// It returns nil if a leader cannot tell, and only later records then count.
+func (co *Coordinator) offsetsAfter(ctx context.Context, group, topic string, at int64) []topology.PositionChange {
+	ctx, cancel := context.WithTimeout(ctx, seekTimeout)
+	defer cancel()
+	seek := topology.SeekRequest{Topic: topic, To: topology.SeekTime, Time: strconv.FormatInt(at+1, 10)}
+	found, _ := co.cfg.Native.PlanSeek(ctx, group, seek, nil)
+	return found
+}

@@ -1,0 +1,141 @@
+package retention
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/lag"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+// writeToEach writes one record to each of the partitions [from, to).
+func (c *cluster) writeToEach(topic string, from, to int) {
+	for p := from; p < to; p++ {
+		c.ok(fmt.Sprintf("POST /v1/topic/%s/messages?partition=%d", topic, p), "1")
+	}
+}
+
+// wantLag checks that the status, the description and the list agree on the lag of a group.
+func (c *cluster) wantLag(group string, status lag.Status, records int64) {
+	c.t.Helper()
+	if g := c.groupLag(group); g.Status != status || g.Lag != records {
+		c.t.Errorf("want %s with a lag of %d, got %+v", status, records, g)
+	}
+	var described int64
+	for _, p := range nodetest.Decode[topology.GroupDetail](c.t, c.ok("GET /v1/groups/"+group, "")).Partitions {
+		described += p.Lag
+	}
+	if described != records {
+		c.t.Errorf("the description of %s has a lag of %d, want %d", group, described, records)
+	}
+	for _, g := range nodetest.Decode[struct{ Groups []topology.GroupSummary }](c.t, c.ok("GET /v1/groups", "")).Groups {
+		if g.Name == group && g.Lag != records {
+			c.t.Errorf("the list has a lag of %d for %s, want %d", g.Lag, group, records)
+		}
+	}
+}
+
+// Of three brokers, two hold no offset of the native group.
+func TestStoppedGroupHasAPositionInAddedPartitions(t *testing.T) {
+	integration.Simulation(t)
+	onOneAndThree(t, func(c *cluster) {
+		groups := c.startGroups(1, `"retentionMs":60000`)
+		time.Sleep(passes)
+		for _, g := range groups {
+			c.ok("PATCH /v1/topics/"+g.name, `{"partitions":7}`)
+			c.writeToEach(g.name, 1, 7)
+			if got := c.groupLag(g.name).Lag; got != 6 {
+				c.t.Errorf("%s has a lag of %d at once, want 6", g.name, got)
+			}
+		}
+		time.Sleep(45 * time.Second)
+		for _, g := range groups {
+			c.wantLag(g.name, lag.Err, 6)
+		}
+		time.Sleep(15*time.Second + passes)
+		for _, g := range groups {
+			c.wantLoss(g.name, 6)
+		}
+
+		c.ok("PUT /v1/consumer/register?consumerId=back&group=native&topic=native", "")
+		var skipped []string
+		for range 6 {
+			r := c.ok("POST /v1/consumer/poll?consumerId=back&wait=1s", "")
+			skipped = append(skipped, r.Header.Values("Skein-Skipped")...)
+		}
+		if len(skipped) == 0 {
+			c.t.Error("no poll names the lost records")
+		}
+		c.ok("POST /v1/consumer/goodbye?consumerId=back", "")
+		c.wantLoss("native", 6)
+	}, "--lag-stop-most=30s")
+}
+
+func TestDeletedGroupHasNoPositionInAddedPartitions(t *testing.T) {
+	integration.Simulation(t)
+	run(t, 3, func(c *cluster) {
+		c.startGroups(1, "")
+		c.ok("PATCH /v1/topics/native", `{"partitions":7}`)
+		c.writeToEach("native", 1, 7)
+		time.Sleep(passes)
+		c.ok("DELETE /v1/groups/native", "")
+		time.Sleep(55 * time.Second)
+		c.api.Want(404, "GET /v1/groups/native/lag", "")
+	})
+}
+
+// joinKafka starts a member of the group "g" on the topic "t", which commits only when told to.
+func (c *cluster) joinKafka(reset kgo.Offset) *kgo.Client {
+	member := c.Kafka(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(reset), kgo.DisableAutoCommit())
+	time.Sleep(5 * time.Second)
+	return member
+}
+
+func TestKafkaPartitionWithoutACommitHasAPosition(t *testing.T) {
+	integration.Simulation(t)
+	onOneAndThree(t, func(c *cluster) {
+		c.ok("POST /v1/topics", `{"name":"t","partitions":3}`)
+		c.writeToEach("t", 0, 3)
+		member := c.joinKafka(kgo.NewOffset().AtEnd())
+		time.Sleep(40 * time.Second)
+		c.wantLag("g", lag.OK, 0)
+
+		c.writeToEach("t", 0, 3)
+		time.Sleep(40 * time.Second)
+		c.wantLag("g", lag.Err, 3)
+		if !c.exports("skein_lag_status", "g") || !c.exports("skein_lag_never_committed", "g") {
+			c.t.Error("the metrics lack the group")
+		}
+
+		member.Close()
+		member = c.joinKafka(kgo.NewOffset().AtStart())
+		time.Sleep(passes)
+		c.wantLag("g", lag.Err, 3)
+
+		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
+		defer cancel()
+		err := member.CommitRecords(ctx,
+			&kgo.Record{Topic: "t", Partition: 0, Offset: 1, LeaderEpoch: -1},
+			&kgo.Record{Topic: "t", Partition: 1, Offset: -1, LeaderEpoch: -1}, // below the assumed position
+		)
+		if err != nil {
+			c.t.Fatal(err)
+		}
+		time.Sleep(passes)
+		c.wantLag("g", lag.Err, 0+2+1)
+		parts := c.groupLag("g").Partitions
+		if parts[1].Status == lag.Rewind || parts[2].Status != lag.Stall || !strings.Contains(parts[2].Cause, "assigned to member") {
+			c.t.Errorf("the partitions are %+v", parts)
+		}
+		if c.exports("skein_lag_never_committed", "g") {
+			c.t.Error("the metrics say that the group has never committed")
+		}
+	}, "--lag-refresh=2s", "--lag-stop-most=30s")
+}
