@@ -68,22 +68,25 @@ func (ld *Leader) lookAhead(ctx context.Context, pt *partition, t *topology.Topi
 	if isRestoring(t) {
 		return false
 	}
+	var plan ledger.Plan
 	err := ld.trim(ctx, pt, t, d)
 	if err == nil {
-		_, _, err = ld.scan(ctx, pt, t, d.Name, 1)
+		plan, _, err = ld.scan(ctx, pt, t, d.Name, 1)
 	}
-	if err == nil && d.MaxPerKey > 0 {
-		err = ld.scanPastTenants(ctx, pt, t, d)
+	hasLimitAhead := err == nil && plan.Next < end && ld.knownLimit(ctx, pt, t, d, end) < end
+	if err == nil && (d.MaxPerKey > 0 || hasLimitAhead) {
+		err = ld.scanAhead(ctx, pt, t, d)
 	}
 	if err == nil && end > 0 {
-		err = ld.survey(ctx, pt, t, d, end)
+		err = ld.readAhead(ctx, pt, t, d, end, (*ledger.Queue).PlanSurvey, (*ledger.Queue).Survey)
 	}
 	return isUnfinished(err)
 }
 
-// scanPastTenants looks for the jobs behind a large tenant (Q13). A receive that has a job scans only
-// a few pages, so with few receives the search would hardly advance.
-func (ld *Leader) scanPastTenants(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
+// scanAhead scans until a page of jobs is ready. That finds the jobs behind a large tenant (Q13), for
+// which a receive scans too little. It also separates the runnable jobs from those beyond a limit (T9),
+// which a survey cannot do.
+func (ld *Leader) scanAhead(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition) error {
 	reached := topology.Offset(-1)
 	return forSlice(func() (done bool, _ error) {
 		plan, _, err := ld.scan(ctx, pt, t, d.Name, ledger.MaxPage)
@@ -120,8 +123,10 @@ func (ld *Leader) trim(ctx context.Context, pt *partition, t *topology.Topic, d 
 	})
 }
 
-// survey shows a queue the jobs below end that have no entry.
-func (ld *Leader) survey(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset) error {
+// readAhead shows a queue the pages below end that plan asks for, without moving its scan.
+func (ld *Leader) readAhead(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, end topology.Offset,
+	plan func(*ledger.Queue, topology.Offset) ledger.Stretch, show func(*ledger.Queue, *ledger.Page),
+) error {
 	c := ld.sideCursor(pt, t, d)
 	defer c.clear()
 	var next ledger.Stretch
@@ -132,9 +137,9 @@ func (ld *Leader) survey(ctx context.Context, pt *partition, t *topology.Topic, 
 		}
 		err = pt.with(ctx, d.Name, func(q *ledger.Queue) {
 			if page != nil {
-				q.Survey(page)
+				show(q, page)
 			}
-			next = q.PlanSurvey(end)
+			next = plan(q, end)
 		})
 		return next.IsEmpty(), err
 	})

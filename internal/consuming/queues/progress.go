@@ -96,9 +96,7 @@ func (ld *Leader) progress(ctx context.Context, name string, ranges call.Ranges,
 				continue
 			}
 			status.Topic, status.Partition = t.Name, p
-			if ld.waitsForOthers(ctx, pt, t, d, &status) {
-				status.Runnable = status.Leased
-			}
+			failure = cmp.Or(failure, ld.describeKeyOrder(ctx, pt, t, d, &status))
 			if !d.MaxRate.IsZero() {
 				ratelimit.LimitStatus(&status, d.MaxRate, ld.rates.IsLimiting(rateSource(pt, d)))
 			}

@@ -74,7 +74,7 @@ func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Que
 				size = min(plan.Room, max(plan.Short, 8*size)) // filters, delays and keys pass over records
 				page, err = c.page(ctx, plan.Definition, plan.Next, end, size)
 				if plan.MaxPerKey > 0 && end-plan.Next > ledger.MaxPage {
-					c.leader.continueLater(c.pt) // see scanPastTenants
+					c.leader.continueLater(c.pt) // see scanAhead
 				}
 			}
 		}

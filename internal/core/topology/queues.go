@@ -356,7 +356,17 @@ type QueuePartition struct {
 	LastReceive time.Time `json:"lastReceive,omitzero"`
 	// WaitsFor names the jobs that the queue must finish before this partition continues (T9).
 	WaitsFor Waits `json:"waitsFor,omitempty"`
+	// KeyStart and Next are set only for a queue with key order on a topic with boundaries, and not by
+	// release 0.7.0. Read them with FirstInKeyOrder and FirstUnscanned.
+	KeyStart Offset `json:"keyStart,omitempty"`
+	Next     Offset `json:"next,omitempty"`
 }
+
+// FirstInKeyOrder returns the offset of the first job that other partitions may wait for (T9).
+func (p *QueuePartition) FirstInKeyOrder() Offset { return max(p.Start, p.KeyStart) }
+
+// FirstUnscanned returns the offset at which the partition may wait for others.
+func (p *QueuePartition) FirstUnscanned() Offset { return max(p.Start, p.Next) }
 
 // QueueStatus is a queue with its counts.
 type QueueStatus struct {

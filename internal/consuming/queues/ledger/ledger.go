@@ -107,7 +107,8 @@ type Queue struct {
 	trimmed, cleaned topology.Offset // of the Log for which the survey started over
 	storedFloor      topology.Offset // a floor that no failover can lower
 
-	durableFloor topology.Offset // see DurableFloor
+	keySearch       keySearch
+	durableKeyFloor topology.Offset // see DurableKeyFloor
 
 	woken    bool // OnReady is due
 	parksAll bool // of the entries that have begun to wait, however few are waiting

@@ -36,6 +36,8 @@ type model struct {
 	holds  map[string]delivery
 	newest map[uint64]topology.Offset // delivered, by key
 
+	keyFloor topology.Offset // the highest that other partitions may have relied on
+
 	revived int64 // canceled jobs that were retried, and so count twice
 }
 
@@ -63,6 +65,7 @@ func (m *model) receiveSome() {
 		m.check(isDue && d.count <= m.q().MaxDeliveries, fmt.Sprint("delivered early or too often: ", d))
 		overtaken := func(earlier Seen) bool { return earlier.Key == r.Key && !m.fates[earlier.Offset].ended }
 		m.check(r.Key == 0 || !slices.ContainsFunc(m.records[:d.Offset], overtaken), fmt.Sprint("overtook its key: ", d))
+		m.check(r.Key == 0 || d.Offset >= m.keyFloor || f.retries > 0, fmt.Sprint("delivered below the key floor: ", d))
 		m.check(r.Key == 0 || d.Offset >= m.newest[r.Key], fmt.Sprint("delivered after a later record of its key: ", d))
 	}
 	m.onConfirm(func() {
@@ -202,6 +205,8 @@ func TestModel(t *testing.T) {
 					m.crash()
 				}
 				m.survey(m.r.IntN(3), 1+m.r.IntN(20))
+				m.searchKeys(1, 3)
+				m.keyFloor = max(m.keyFloor, m.q().DurableKeyFloor())
 				m.checkAccounts()
 				m.checkInvariants()
 			}

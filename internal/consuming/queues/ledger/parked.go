@@ -37,6 +37,7 @@ type parkedKey struct {
 type block struct {
 	encoded     []byte // immutable
 	first, last topology.Offset
+	firstKeyed  topology.Offset // or math.MaxInt64
 	count       int32
 	retrying    int32
 	behind      int64        // the sum of Behind
@@ -56,7 +57,7 @@ type overdue struct {
 func newBlock(encoded []byte, items []item) *block {
 	b := &block{
 		encoded: encoded, first: items[0].offset, last: items[len(items)-1].offset, count: int32(len(items)),
-		due: [kinds]int64{never, never}, since: math.MaxInt64,
+		due: [kinds]int64{never, never}, since: math.MaxInt64, firstKeyed: math.MaxInt64,
 	}
 	for i := range items {
 		it := &items[i]
@@ -66,6 +67,9 @@ func newBlock(encoded []byte, items []item) *block {
 		b.behind += int64(it.Behind)
 		if it.isRetrying() {
 			b.retrying++
+		}
+		if it.Key != 0 {
+			b.firstKeyed = min(b.firstKeyed, it.offset)
 		}
 	}
 	b.overdue = overdue{since: math.MaxInt64, until: b.firstDue()}
@@ -127,6 +131,15 @@ func (p *parkedSet) first() topology.Offset {
 		return math.MaxInt64
 	}
 	return p.blocks[0].first
+}
+
+// firstKeyed is first for the entries that have a key.
+func (p *parkedSet) firstKeyed() topology.Offset {
+	first := topology.Offset(math.MaxInt64)
+	for _, b := range p.blocks {
+		first = min(first, b.firstKeyed)
+	}
+	return first
 }
 
 // search returns the index of the first block that does not end before offset.

@@ -189,7 +189,8 @@ func (m *reference) isAccepted(err error) bool {
 
 func (m *reference) comeBack(offset topology.Offset, delay time.Duration) {
 	job := &m.rows[offset]
-	*job = row{due: m.after(delay), returning: true, unordered: job.unordered || job.outcome != ""}
+	hasRun := job.outcome == topology.StateAcked || job.outcome == topology.StateDead
+	*job = row{due: m.after(delay), returning: true, unordered: job.unordered || job.outcome != "", placeless: job.placeless || hasRun}
 }
 
 func (m *reference) retry(r Seen) {

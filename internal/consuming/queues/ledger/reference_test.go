@@ -32,6 +32,7 @@ type row struct {
 	running   bool
 	returning bool
 	unordered bool // it was revived, and may have left key order
+	placeless bool // it was revived after it had run, and so has left key order
 	waited    int  // deliveries of other jobs while it was runnable
 }
 
@@ -80,6 +81,7 @@ func TestReferenceModel(t *testing.T) {
 			for range 150 {
 				m.step()
 				m.checkStates()
+				m.checkKeyFloor()
 				m.checkInvariants()
 			}
 			m.drain()
@@ -245,6 +247,25 @@ func (m *reference) checkStates() {
 		}
 		if !matches {
 			m.t.Fatalf("a state is wrong: job %d is %s, but its row is %+v", job.Offset, job.State, want)
+		}
+	}
+}
+
+// checkKeyFloor expects the first job that has a place in a key's order (T9).
+func (m *reference) checkKeyFloor() {
+	if m.mode != "ordered" {
+		return
+	}
+	m.prepare(0, MaxPage) // finds the successors of finished jobs
+	m.searchKeys(len(m.rows), 7)
+	m.write()
+	floor := max(m.q().DurableKeyFloor(), m.start)
+	for i, job := range m.rows {
+		mayHavePlace := job.outcome == "" && m.records[i].Key != 0 && !job.placeless
+		isPassed := i < int(floor) && mayHavePlace && !job.unordered
+		holdsWrongly := i == int(floor) && !mayHavePlace
+		if isPassed || holdsWrongly {
+			m.t.Fatalf("the key floor is %d, but job %d has the key %d and is %+v", floor, i, m.records[i].Key, job)
 		}
 	}
 }

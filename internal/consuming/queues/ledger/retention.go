@@ -20,13 +20,17 @@ const (
 func (t *jobTable) floor() topology.Offset {
 	floor := min(t.next, t.entries.parked.first())
 	for _, e := range t.entries.active {
-		if e.State == seeking {
-			floor = min(floor, e.known)
-		} else {
-			floor = min(floor, e.offset)
-		}
+		floor = min(floor, e.floor())
 	}
 	return floor
+}
+
+// floor returns the lowest offset that the jobs which e stands for can have.
+func (e *entry) floor() topology.Offset {
+	if e.State == seeking {
+		return e.known
+	}
+	return e.offset
 }
 
 // Floor returns the offset below which every queue has settled every record (Q10). Without a queue it is

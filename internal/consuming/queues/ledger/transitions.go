@@ -214,6 +214,9 @@ func (q *Queue) reschedule(r Seen, at place, due int64) error {
 	if r.Offset < q.survey.to {
 		q.survey.restart()
 	}
+	if r.Key != 0 && r.Offset < q.keySearch.to { // a canceled job gets its place back
+		q.keySearch = keySearch{}
+	}
 	if isInLane {
 		q.detach(r)
 	}

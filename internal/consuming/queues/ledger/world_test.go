@@ -185,6 +185,18 @@ func (w *world) survey(pages, size int) {
 	}
 }
 
+// searchKeys reads ahead for the key floor, up to the given number of pages of up to size records.
+func (w *world) searchKeys(pages, size int) {
+	for range pages {
+		s := w.q().PlanKeySearch(topology.Offset(len(w.records)))
+		if s.IsEmpty() {
+			return
+		}
+		s.Room = size
+		w.q().SearchKeys(w.read(s))
+	}
+}
+
 func (w *world) read(s Stretch) *Page {
 	return w.page(Plan{Definition: s.Definition}, s.From, min(s.To, s.From+topology.Offset(s.Room)))
 }
