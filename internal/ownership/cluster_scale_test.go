@@ -46,8 +46,8 @@ func (w *world) leave() {
 	}
 }
 
-// R2, R4, O9, O10: the cluster grows and shrinks, gradually and at once, and reaches the ring of N
-// each time.
+// R2, R4, O9, O10: the cluster grows and shrinks, gradually and at once, and reaches the placement of
+// N each time.
 func TestScale(t *testing.T) {
 	integration.Simulation(t)
 	for _, steps := range [][]int{
@@ -96,6 +96,7 @@ func TestScaleChaos(t *testing.T) {
 
 func scaleChaos(t *testing.T, seed uint64) {
 	w := newWorld(t, seed, 1+int(seed)%4)
+	w.level = levelOf(seed)
 	w.returnDelay = []time.Duration{0, 100 * time.Millisecond, 500 * time.Millisecond}[seed%3]
 	w.startAll()
 	w.settle(3 * time.Second)
@@ -112,14 +113,7 @@ func scaleChaos(t *testing.T, seed uint64) {
 			}
 			w.run(time.Duration(1+w.rand.IntN(200)) * time.Millisecond)
 		}
-		clear(w.cut)
-		w.drop, w.dup, w.maxDelay, w.crashMid = 0, 0, 5*time.Millisecond, 0
-		for _, n := range w.nodes { // decommissioning brokers too: they hold records, and votes
-			if n.m != nil && n.m.members.stopping {
-				n.crash()
-			}
-			n.boot()
-		}
+		w.heal()
 		w.settle(60 * time.Second)
 		w.produce()
 		w.run(10 * time.Second)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 var (
@@ -17,17 +18,27 @@ var (
 
 // O11: after genesis at any size, every range has its natural leader.
 func TestGenesis(t *testing.T) {
-	for _, n := range []int{1, 2, 3, 4, 6} {
-		w := newWorld(t, uint64(n), n)
-		w.startAll()
-		if !w.runUntil(2*time.Second, w.natural) {
-			w.fail("no genesis of %d brokers", n)
-		}
-		w.log("settled")
-		if took := w.now.Sub(epoch0); took > time.Second {
-			t.Errorf("genesis of %d brokers took %v", n, took)
+	for _, level := range bothPlacements {
+		for _, n := range []int{1, 2, 3, 4, 6} {
+			w := newWorld(t, uint64(n), n)
+			w.level = level
+			w.startAll()
+			if !w.runUntil(time.Second, w.natural) {
+				w.fail("no genesis of %d brokers at level %d within a second", n, level)
+			}
 		}
 	}
+}
+
+// bothPlacements are a level with the ring placement (R2), and one with the balanced placement (R5).
+var bothPlacements = []topology.FeatureLevel{topology.Level1, topology.LatestLevel}
+
+// levelOf returns the level of a seeded run. Every fourth is a cluster that was never upgraded.
+func levelOf(seed uint64) topology.FeatureLevel {
+	if seed%4 == 3 {
+		return topology.Level1
+	}
+	return topology.LatestLevel
 }
 
 // O8: the first follower soon replaces a failed leader. O15: the leader restarts and fails back.
@@ -79,6 +90,7 @@ func seeds() int {
 
 func chaos(t *testing.T, seed uint64, n int) *world {
 	w := newWorld(t, seed, n)
+	w.level = levelOf(seed)
 	if seed%3 != 0 {
 		w.returnDelay = 100 * time.Millisecond // many more duels
 	}
@@ -95,14 +107,7 @@ func chaos(t *testing.T, seed uint64, n int) *world {
 			}
 			w.run(time.Duration(1+w.rand.IntN(200)) * time.Millisecond)
 		}
-		clear(w.cut)
-		w.drop, w.dup, w.maxDelay, w.crashMid = 0, 0, 5*time.Millisecond, 0
-		for _, n := range w.nodes {
-			if n.m != nil && n.m.members.stopping {
-				n.crash()
-			}
-			n.boot()
-		}
+		w.heal()
 		w.settle(40 * time.Second)
 		w.produce()
 		w.run(time.Second)
@@ -130,6 +135,22 @@ func chaos(t *testing.T, seed uint64, n int) *world {
 	}
 	t.Logf("seed %d, %d brokers: %d decisions, %d records acknowledged of %d, %d copies, %d disks lost", seed, n, len(w.decided), len(w.acked), w.nextRecord, w.copies, lost)
 	return w
+}
+
+// heal ends all faults, and starts every broker. Decommissioning ones hold records and votes too.
+func (w *world) heal() {
+	clear(w.cut)
+	w.drop, w.dup, w.maxDelay, w.crashMid = 0, 0, 5*time.Millisecond, 0
+	for _, n := range w.nodes {
+		if n.m != nil && n.m.members.stopping {
+			n.crash()
+		}
+		n.boot()
+		// Replication reports that heartbeats have resumed. Until then, a broker does not fail back.
+		for _, id := range sortedIDs(n.m.detector.silentSince) {
+			n.step(LeaderSilent{Gen: id, Silent: false})
+		}
+	}
 }
 
 func (w *world) fault() {

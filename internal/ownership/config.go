@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Config configures a Machine. Self, Disk, Run, Start, Size and Rand are required.
+// Config configures a Machine. Self, Disk, Run, Start, Size, Level and Rand are required.
 type Config struct {
 	Self  topology.Ordinal
 	Host  string
@@ -28,7 +28,7 @@ type Config struct {
 	ReadyFrom int64
 
 	Zone  string                       // of this broker; empty if it has none (R7)
-	Level func() topology.FeatureLevel // returns the active level without blocking; default Level1
+	Level func() topology.FeatureLevel // returns the active level without blocking
 	Logs  Logs                         // if nil, this broker neither derives log ends nor uses derived ones (O20)
 
 	// CaughtUp reports, without blocking, whether this replica of a generation has the internal logs of
@@ -61,9 +61,6 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CaughtUp == nil {
 		c.CaughtUp = func(topology.GenerationID) bool { return true }
-	}
-	if c.Level == nil {
-		c.Level = func() topology.FeatureLevel { return topology.Level1 }
 	}
 	return c
 }

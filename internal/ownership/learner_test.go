@@ -147,8 +147,21 @@ func TestO13EndsForAnEmptyDisk(t *testing.T) {
 
 // O13: an accepted or committed decision with thousands of ends is stored in parts and loads intact.
 func TestO13ManyEnds(t *testing.T) {
+	t.Run("as JSON", func(t *testing.T) { testManyEnds(t, topology.Level2) })
+	t.Run("as pages", func(t *testing.T) { testManyEnds(t, topology.LatestLevel) })
+}
+
+func testManyEnds(t *testing.T, level topology.FeatureLevel) {
 	r := member(t, 1, 3)
+	r.level = level
 	g := r.gen(0)
+	acceptedEnds := func(b topology.Ballot) []topology.LogEnd {
+		p, err := r.m.rpc.restore(r.promise(2, g, b))
+		if err != nil {
+			t.Fatal(err)
+		}
+		return p.(topology.Promise).Accepted.Ends
+	}
 	var ends []topology.LogEnd
 	for p := range topology.Partition(4000) {
 		ends = append(ends, topology.LogEnd{Log: logAt(p), Layout: 12288, Start: 1, End: topology.Offset(p) * 1e12})
@@ -156,15 +169,15 @@ func TestO13ManyEnds(t *testing.T) {
 	d := after(g, ballot(2, 0), 0, ends...)
 	r.accept(0, g, d)
 	r.start()
-	if p := r.promise(2, g, ballot(3, 2)); fmt.Sprint(p.Accepted.Ends) != fmt.Sprint(ends) {
+	if !slices.Equal(acceptedEnds(ballot(3, 2)), ends) {
 		t.Fatal("the ends of what was accepted are not what they were")
 	}
 	// One that has fewer ends leaves none of the old ones behind.
 	d.Ballot, d.Ends = ballot(4, 0), ends[:500]
 	r.accept(0, g, d)
 	r.start()
-	if p := r.promise(2, g, ballot(5, 2)); len(p.Accepted.Ends) != 500 {
-		t.Fatalf("%d ends", len(p.Accepted.Ends))
+	if n := len(acceptedEnds(ballot(5, 2))); n != 500 {
+		t.Fatalf("%d ends", n)
 	}
 	r.ask(0, topology.Commit{Decision: d})
 	r.start()

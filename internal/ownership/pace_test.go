@@ -11,9 +11,9 @@ import (
 // O7: on slow disks, the brokers that share ranges drain them in turn.
 func TestO7NeighborsTakeTurns(t *testing.T) {
 	r := member(t, 1, 4)
-	r.see(0, 2, 3)
 	r.step(Health{Sync: 100 * time.Millisecond})
 	r.step(Size{3, 2})
+	r.see(0, 2, 3)
 	if len(r.m.proposer.attempts) > 0 {
 		t.Fatal("broker 1 did not let broker 0 go first")
 	}
@@ -61,7 +61,6 @@ func TestR7ChangesAwaitTheZonesOfAddedBrokers(t *testing.T) {
 	for _, starts := range []bool{true, false} {
 		r := member(t, 0, 3)
 		r.m.cfg.Zone = "a"
-		r.m.cfg.Level = func() topology.FeatureLevel { return topology.Level3 }
 		r.m.planner.zones = map[topology.Ordinal]topology.BrokerZone{0: {Zone: "a"}}
 		seeInZone := func(o topology.Ordinal) {
 			info := infoOf(o, r.size)

@@ -8,8 +8,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func level3() topology.FeatureLevel { return topology.Level3 }
-
 func TestR7LatestZoneWins(t *testing.T) {
 	r := member(t, 0, 4)
 	info := infoOf(1, 4)
@@ -29,8 +27,9 @@ func TestR7LatestZoneWins(t *testing.T) {
 func TestR6SubstituteComesFromTheSameZone(t *testing.T) {
 	zones := placement.Zones{"a", "b", "c", "a", "b", "c"}
 	r := member(t, 0, 6)
+	r.level = topology.Level1 // so that seeing the peers starts no rebalance
 	r.see(1, 2, 3, 4, 5)
-	r.m.cfg.Level = level3
+	r.level = topology.LatestLevel
 	for o := range topology.Ordinal(6) {
 		r.m.planner.zones[o] = topology.BrokerZone{Ordinal: o, Zone: zones[o]}
 	}

@@ -290,9 +290,10 @@ func TestF19StaleSize(t *testing.T) {
 
 func TestR8TakeoverWaitsForTheSameLevel(t *testing.T) {
 	r := member(t, 0, 4)
+	r.level = topology.Level2
 	r.see(1, 2, 3)
 	r.pass(5 * time.Second)
-	r.m.cfg.Level = level3
+	r.level = topology.Level3
 	g := r.gen(2)
 	g.Start = token.At(24, 14) // broker 1 leads it in the ring, and broker 0 when balanced
 	for _, balanced := range []bool{false, true} {

@@ -154,7 +154,6 @@ func TestO13PruningWaitsForEveryReplica(t *testing.T) {
 		for _, self := range []topology.Ordinal{1, 2} {
 			r := member(t, self, 6)
 			r.m.cfg.History = 1
-			r.setLevel(topology.Level3)
 			txs := []uuid.UUID{genesisOf(6).Tx}
 			for round := range uint64(4) {
 				d := after(r.gen(0), ballot(2+round, 0), 0, topology.LogEnd{Log: logAt(0), Layout: 24, End: 1})
@@ -177,6 +176,7 @@ func TestO13PruningWaitsForEveryReplica(t *testing.T) {
 func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 	// Brokers 2 and 4 of 6 do not replicate the first range, so they get no ends.
 	r, lagging := member(t, 2, 6), member(t, 4, 6)
+	r.level = topology.Level2
 	r.m.cfg.History = 2
 	r.step(LogsTruncated{Decisions: []uuid.UUID{genesisOf(6).Tx}})
 	var all []topology.Decision
@@ -200,7 +200,7 @@ func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 	}
 	r.pass(time.Second)
 	expect(r, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13) // older releases could not read a gap
-	r.setLevel(topology.Level3)
+	r.level = topology.Level3
 	r.pass(time.Second)
 	r.start()
 	for _, d := range all {
@@ -225,7 +225,6 @@ func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 func TestViewFollowsAPrunedHistory(t *testing.T) {
 	r := member(t, 2, 6)
 	r.m.cfg.History = 2
-	r.setLevel(topology.Level3)
 	r.step(LogsTruncated{Decisions: []uuid.UUID{genesisOf(6).Tx}})
 	runner := &Runner{machine: r.m, metrics: newMetrics(nil)}
 	for round := range uint64(8) {

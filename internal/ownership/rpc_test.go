@@ -9,10 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/ownership/pages"
 )
 
-func (r *rig) setLevel(level topology.FeatureLevel) {
-	r.m.cfg.Level = func() topology.FeatureLevel { return level }
-}
-
 func idleStates(n int) []topology.LogState {
 	states := make([]topology.LogState, n)
 	for i := range states {
@@ -39,8 +35,8 @@ func (r *rig) relay(peer *rig) (size int) {
 // and returns the bytes exchanged.
 func failOver(t *testing.T, logs int, proposerLevel, peerLevel topology.FeatureLevel) int {
 	proposer, peer := member(t, 1, 3), member(t, 2, 3)
-	proposer.setLevel(proposerLevel)
-	peer.setLevel(peerLevel)
+	proposer.level = proposerLevel
+	peer.level = peerLevel
 	g, want := proposer.gen(0), idleStates(logs)
 	for i, r := range []*rig{proposer, peer} {
 		ahead := i * (logs - 1)

@@ -5,6 +5,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -48,7 +49,7 @@ func TestRunnersScale(t *testing.T) {
 			t.Fatalf("holders %v", got)
 		}
 		resize(4, 3)
-		ranges(4)
+		ranges(len(placement.New(topology.LatestLevel, make(placement.Zones, 4)).Ranges))
 		c.await(3, token.OfOrdinal(3))
 	})
 }

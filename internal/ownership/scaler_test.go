@@ -41,10 +41,16 @@ func (r *rig) present(o topology.Ordinal, n int) {
 
 // O9: the leader of the range that contains a new broker's token splits it with one decision.
 func TestO9Split(t *testing.T) {
+	t.Run("ring", func(t *testing.T) { testSplit(t, topology.Level1, token.OfOrdinal(3)) })
+	t.Run("balanced", func(t *testing.T) { testSplit(t, topology.LatestLevel, token.At(24, 5)) })
+}
+
+func testSplit(t *testing.T, level topology.FeatureLevel, at token.Token) {
 	r := member(t, 0, 3)
+	r.level = level
 	r.see(1, 2)
 	g := r.gen(0)
-	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7, HighWatermark: 7}, {Log: logAt(2), Layout: 12, End: 4, HighWatermark: 4}}
+	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7, HighWatermark: 7}, {Log: logAt(3), Layout: 12, End: 4, HighWatermark: 4}}
 	ask := r.joiner(3, 4)
 	r.ask(3, ask)
 	if len(r.seals) > 0 {
@@ -52,7 +58,7 @@ func TestO9Split(t *testing.T) {
 	}
 	r.present(3, 4)
 	c, p := must[topology.Propose](r, 1)
-	if len(p.Next) != 2 || p.Next[0].Leader != 0 || p.Next[1].Leader != 3 || p.Next[1].Start != token.OfOrdinal(3) {
+	if len(p.Next) != 2 || p.Next[0].Leader != 0 || p.Next[1].Leader != 3 || p.Next[1].Start != at {
 		t.Fatalf("%+v", p.Next)
 	}
 	r.answer(c, topology.Promise{Outcome: topology.OutcomePromised, Ballot: p.Ballot, States: r.states[g.ID()]})
@@ -188,8 +194,8 @@ func TestO10OutsiderClosesADecommissioningBrokersRange(t *testing.T) {
 		t.Fatalf("%+v", p.Next[0])
 	}
 	leaving := member(t, 3, 4)
-	leaving.see(0, 1, 2)
 	leaving.step(Size{3, 2})
+	leaving.see(0, 1, 2)
 	leaving.step(PeerDown{1})
 	leaving.pass(10 * time.Second)
 	if len(leaving.seals) > 0 {

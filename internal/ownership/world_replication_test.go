@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership/history"
@@ -311,10 +312,17 @@ func (w *world) leaders() map[token.Token]int {
 	return leads
 }
 
-// natural reports whether all brokers know the natural ring, with every range led by its natural
-// leader.
+// naturalRanges returns the ranges of the placement that the cluster must reach.
+func (w *world) naturalRanges() []placement.Range {
+	if w.target == nil || w.target.Size() != w.size {
+		w.target = placement.New(w.level, make(placement.Zones, w.size))
+	}
+	return w.target.Ranges
+}
+
+// natural reports whether all brokers know the placement's ranges, each led by its natural leader.
 func (w *world) natural() bool {
-	ranges := token.Ranges(w.size)
+	ranges := w.naturalRanges()
 	for _, n := range w.nodes[:w.size] {
 		if n.m == nil || n.fatal != nil {
 			return false
@@ -323,9 +331,9 @@ func (w *world) natural() bool {
 		if len(routes) != len(ranges) {
 			return false
 		}
-		for i, r := range ranges {
-			at := slices.IndexFunc(routes, func(x Route) bool { return x.Generation.Range == r })
-			if at < 0 || int(routes[at].Generation.Leader) != token.Ring(w.size)[i] || routes[at].Sealed || n.ordinal == int(routes[at].Generation.Leader) && !routes[at].Here {
+		for _, r := range ranges {
+			at := slices.IndexFunc(routes, func(x Route) bool { return x.Generation.Range == r.Range })
+			if at < 0 || routes[at].Generation.Leader != r.Leader() || routes[at].Sealed || n.ordinal == int(routes[at].Generation.Leader) && !routes[at].Here {
 				return false
 			}
 		}

@@ -21,7 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
-// ProducerConfig configures a Producer. Coalescer and Topics are required.
+// ProducerConfig configures a Producer. Coalescer, Topics and FeatureLevel are required.
 type ProducerConfig struct {
 	Coalescer       *Coalescer
 	Topics          Topics
@@ -29,7 +29,7 @@ type ProducerConfig struct {
 	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
 	SharedKeyBytes  int64                        // memory for shared keys; default 16 MiB
-	FeatureLevel    func() topology.FeatureLevel // of the cluster; default LevelUnknown
+	FeatureLevel    func() topology.FeatureLevel // of the cluster
 	Transactions    Transactions                 // nil: transactional batches are rejected
 
 	// Confirm returns nil if this broker still led the range at since (P12). Every broker sets it,
@@ -75,15 +75,12 @@ type Producer struct {
 
 // NewProducer checks cfg and fills its defaults. It starts nothing. A Coalescer has one Producer.
 func NewProducer(cfg ProducerConfig) (*Producer, error) {
-	if cfg.Coalescer == nil || cfg.Topics == nil {
-		return nil, errors.New("producing: Coalescer and Topics are required")
+	if cfg.Coalescer == nil || cfg.Topics == nil || cfg.FeatureLevel == nil {
+		return nil, errors.New("producing: Coalescer, Topics and FeatureLevel are required")
 	}
 	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, 16<<20)
 	cfg.SharedKeyBytes = cmp.Or(cfg.SharedKeyBytes, 16<<20)
 	cfg.ResponseTimeout = cmp.Or(cfg.ResponseTimeout, 30*time.Second)
-	if cfg.FeatureLevel == nil {
-		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LevelUnknown }
-	}
 	co := cfg.Coalescer
 	cfg.Idempotency.Logs, cfg.Idempotency.Now, cfg.Idempotency.Registerer = co.cfg.Logs, co.cfg.Now, cfg.Registerer
 	cfg.Idempotency.Shared = co.cfg.Size > 1 || co.cfg.Grows

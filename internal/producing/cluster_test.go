@@ -85,7 +85,7 @@ type testBroker struct {
 // newTestCluster makes n brokers, each of which leads its range.
 func newTestCluster(t testing.TB, n int, seed uint64) *testCluster {
 	w := &testCluster{t: t, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
-	w.level = topology.LevelUnknown
+	w.level = topology.LatestLevel
 	for i, r := range token.Ranges(n) {
 		w.gens = append(w.gens, topology.Route{Generation: topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i])}})
 	}

@@ -33,13 +33,13 @@ type TopicView interface {
 	Layout(topic uuid.UUID) topology.Layout // 0: not known
 }
 
-// CoreConfig configures a Core. Self, Disk, Incarnation and Topics are required.
+// CoreConfig configures a Core. Self, Disk, Incarnation, Topics and Level are required.
 type CoreConfig struct {
 	Self        topology.Ordinal
 	Disk        uuid.UUID // O12
 	Incarnation uuid.UUID // O15
 	Topics      TopicView
-	Level       func() topology.FeatureLevel // the active one; must not block; default Level1
+	Level       func() topology.FeatureLevel // the active one; must not block
 
 	// MaxBacklog returns how many missed bytes a returning follower is sent within a generation (P3).
 	// It must not block. The default is no limit.
@@ -60,9 +60,6 @@ func (cfg *CoreConfig) setDefaults() {
 	if cfg.Layouts == nil {
 		cfg.Layouts = map[uuid.UUID]topology.Layout{}
 	}
-	if cfg.Level == nil {
-		cfg.Level = func() topology.FeatureLevel { return topology.Level1 }
-	}
 	if cfg.MaxBacklog == nil {
 		cfg.MaxBacklog = func() int64 { return math.MaxInt64 }
 	}
@@ -73,7 +70,8 @@ func (cfg *CoreConfig) setDefaults() {
 	cfg.FailureTimeout = cmp.Or(max(cfg.FailureTimeout, 0), time.Second)
 }
 
-// Config configures a Runner. Self, Disk, Incarnation, Store, Ledger, Owner and Topics are required.
+// Config configures a Runner. Self, Disk, Incarnation, Store, Ledger, Owner, Topics and Level are
+// required.
 type Config struct {
 	Self        topology.Ordinal
 	Disk        uuid.UUID // O12
@@ -122,7 +120,7 @@ type Config struct {
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 
-	Level func() topology.FeatureLevel // the active one; must not block; default Level1
+	Level func() topology.FeatureLevel // the active one; must not block
 }
 
 func (cfg *Config) setDefaults() {

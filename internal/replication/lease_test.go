@@ -10,9 +10,20 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// P8, F20: an Ack also grants the lease, counted from when the batches were sent.
+// fixedLeases selects a level below 3, at which every response grants a lease of a second.
+func fixedLeases(cfg *CoreConfig) {
+	cfg.Level = func() topology.FeatureLevel { return topology.Level2 }
+}
+
+// eachLeaseKind runs a test with negotiated terms and with fixed leases. length is that of a grant.
+func eachLeaseKind(t *testing.T, test func(t *testing.T, c *cluster, length time.Duration)) {
+	t.Run("terms", func(t *testing.T) { test(t, three(t), 300*time.Millisecond) })
+	t.Run("fixed", func(t *testing.T) { test(t, three(t, fixedLeases), time.Second) })
+}
+
+// P8, F20: an Ack also grants a fixed lease, counted from when the batches were sent.
 func TestP8AckGrantsFromTheSendTime(t *testing.T) {
-	c := three(t)
+	c := three(t, fixedLeases)
 	c.tick(200 * time.Millisecond)
 	c.now = c.now.Add(100 * time.Millisecond)
 	sent := c.now
@@ -37,7 +48,7 @@ func TestP8PromiseReportsLeases(t *testing.T) {
 	}
 	const lease, drift = time.Second, 100 * time.Millisecond
 
-	c := three(t)
+	c := three(t, fixedLeases) // TestP8LeaseLeft has the same case with terms
 	c.append(0, 1, 0)
 	c.run()
 	c.now = c.now.Add(300 * time.Millisecond)
@@ -70,16 +81,9 @@ func TestP8PromiseReportsLeases(t *testing.T) {
 	}
 }
 
-// useTerms raises the feature level of broker 0 and returns its lease.
-func useTerms(c *cluster) *Lease {
-	leader := c.brokers[0].core
-	leader.cfg.Level = func() topology.FeatureLevel { return topology.Level3 }
-	return leader.gens.sorted[0].lease
-}
-
 func TestP8OnlyGrantedTermsCount(t *testing.T) {
 	c := three(t)
-	lease := useTerms(c)
+	lease := c.brokers[0].core.gens.sorted[0].lease
 	c.tick(2 * time.Second)
 	const granted = 250 * time.Millisecond // less than requested
 	c.brokers[1].core.cfg.Lease, c.brokers[2].core.cfg.Lease = granted, granted
@@ -100,8 +104,10 @@ func TestP8OnlyGrantedTermsCount(t *testing.T) {
 // The long grants from before an upgrade outlast the first terms.
 func TestP8PromiseCoversEveryGrant(t *testing.T) {
 	for since := time.Duration(0); since < 2*time.Second; since += 100 * time.Millisecond {
-		c := three(t)
-		lease := useTerms(c)
+		c := three(t, fixedLeases)
+		leader := c.brokers[0].core
+		leader.cfg.Level = func() topology.FeatureLevel { return topology.Level3 }
+		lease := leader.gens.sorted[0].lease
 		c.tick(since)
 		c.append(0, 1, 0)
 		c.run()
@@ -117,7 +123,7 @@ func TestP8PromiseCoversEveryGrant(t *testing.T) {
 
 func TestP8TermAdaptsToLatency(t *testing.T) {
 	c := three(t)
-	lease := useTerms(c)
+	lease := c.brokers[0].core.gens.sorted[0].lease
 	c.tick(2 * time.Second)
 	for round := range 10 { // responses arrive only twice a second
 		for range 5 {
@@ -136,8 +142,9 @@ func TestP8TermAdaptsToLatency(t *testing.T) {
 }
 
 // P8, F20: the lease counts from when the acknowledged message was sent.
-func TestP8F20LeaseCountsFromTheSending(t *testing.T) {
-	c := three(t)
+func TestP8F20LeaseCountsFromTheSending(t *testing.T) { eachLeaseKind(t, testLeaseStart) }
+
+func testLeaseStart(t *testing.T, c *cluster, length time.Duration) {
 	c.tick(200 * time.Millisecond)
 	lease := c.brokers[0].core.gens.sorted[0].lease
 	if !lease.Valid(c.now) {
@@ -148,8 +155,8 @@ func TestP8F20LeaseCountsFromTheSending(t *testing.T) {
 	sent := c.now
 	c.now = c.now.Add(900 * time.Millisecond)
 	c.run() // they are acknowledged late
-	if !lease.Valid(sent.Add(999*time.Millisecond)) || lease.Valid(sent.Add(time.Second)) {
-		t.Error("the lease does not end a second after the heartbeat was sent")
+	if end := sent.Add(length); !lease.Valid(end.Add(-time.Millisecond)) || lease.Valid(end) {
+		t.Errorf("the lease does not end %v after the heartbeat was sent", length)
 	}
 	if lease.Valid(c.now.Add(200 * time.Millisecond)) {
 		t.Error("the lease counts from the answer")
@@ -185,14 +192,16 @@ func TestP8NotBeforePollsFrom(t *testing.T) {
 }
 
 // P8: a promise reports how long the latest grant may run, and a sealed replica grants no more.
-func TestP8LeaseLeft(t *testing.T) {
-	c := three(t)
+func TestP8LeaseLeft(t *testing.T) { eachLeaseKind(t, testLeaseLeft) }
+
+func testLeaseLeft(t *testing.T, c *cluster, length time.Duration) {
 	c.tick(300 * time.Millisecond)
 	b := c.brokers[1]
 	c.now = c.now.Add(50 * time.Millisecond)
 	b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
-	if left := b.sealed[0].LeaseLeft; left < 950*time.Millisecond || left > 1050*time.Millisecond { // with 10 % for drift
-		t.Errorf("%v left", left)
+	want := length + length/10 - 50*time.Millisecond // with a tenth for drift
+	if left := b.sealed[0].LeaseLeft; left != want {
+		t.Errorf("%v left, want %v", left, want)
 	}
 	c.brokers[2].step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
 	lease := c.brokers[0].core.gens.sorted[0].lease
@@ -246,7 +255,7 @@ func TestP12OnlyLaterResponsesConfirm(t *testing.T) {
 // P12: a leader that loses and regains its range during Confirm may have missed writes.
 func TestP12LaterGenerationDoesNotConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Runner{cfg: Config{Now: time.Now}, core: NewCore(CoreConfig{Lease: time.Second})}
+		r := &Runner{cfg: Config{Now: time.Now}, core: NewCore(CoreConfig{Level: latestLevel, Lease: time.Second})}
 		lead := func(version topology.Version, contact time.Time) {
 			v := view{id: topology.GenerationID{Start: token.Min, Version: version}, tokens: token.Range{Start: token.Min, End: token.Min}, lease: &Lease{}}
 			v.lease.contact.Store(contact.Add(time.Second).UnixNano())

@@ -72,8 +72,8 @@ type view struct {
 
 // New validates cfg and loads the persisted layouts. It starts nothing.
 func New(cfg Config) (*Runner, error) {
-	if cfg.Store == nil || cfg.Ledger == nil || cfg.Owner == nil || cfg.Topics == nil {
-		return nil, errors.New("replication: Store, Ledger, Owner and Topics are required")
+	if cfg.Store == nil || cfg.Ledger == nil || cfg.Owner == nil || cfg.Topics == nil || cfg.Level == nil {
+		return nil, errors.New("replication: Store, Ledger, Owner, Topics and Level are required")
 	}
 	cfg.setDefaults()
 	watched := &watchedStore{Storage: cfg.Store, now: cfg.Now}

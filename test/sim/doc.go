@@ -28,7 +28,8 @@
 // own time. Writers then also pipeline their batches and send malformed ones, so group commits mix accepted and rejected batches.
 //
 // Repair chooses its sources and gives up by the real policy. In random runs, an operator declares the destroyed disks lost,
-// which also resumes a range that has lost its majority (O17). Runs start at feature level 1, 3 or the latest.
+// which also resumes a range that has lost its majority (O17). Random runs start at feature level 1, 3 or the latest,
+// and scripts and mutations at the latest unless they name another.
 //
 // TestP21RetentionSeeds applies age and size limits while copies stay unfinished. After every event, no replica starts above a
 // record that is within the limits, and in the end the limits apply before repair has finished.

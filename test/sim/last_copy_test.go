@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/ownership"
@@ -160,7 +161,9 @@ func TestP6RemovedBrokersHaveTheLastCopies(t *testing.T) {
 	t.Parallel()
 	scenario := func(s *Sim) {
 		s.ready()
-		s.write(s.natural(3), 5*time.Second) // broker 0 is no replica of that range
+		ranges := s.placement().Ranges
+		elsewhere := slices.IndexFunc(ranges, func(r placement.Range) bool { return !slices.Contains(r.Replicas, 0) })
+		s.write(ranges[elsewhere].Start, 5*time.Second)
 		s.wait(time.Second)
 		s.net.filter = blockRepair
 		s.resize(1)
@@ -168,7 +171,7 @@ func TestP6RemovedBrokersHaveTheLastCopies(t *testing.T) {
 		s.wait(15 * time.Second)
 		s.net.filter = nil
 	}
-	cfg := Config{Brokers: 4, Most: 5, Partitions: []int{6}}
+	cfg := Config{Brokers: 4, Most: 5, Partitions: []int{24}}
 	script(t, 1, cfg, scenario)
 	cfg.Mutation = leavesWithRecords
 	if err := tryScript(1, cfg, scenario); err == nil || !strings.Contains(err.Error(), "and still: ") {

@@ -21,7 +21,7 @@ func TestP8SuccessorWaitsForOneTerm(t *testing.T) {
 	}
 	for name, inject := range faults {
 		t.Run(name, func(t *testing.T) {
-			script(t, 3, Config{Level: topology.Level3}, func(s *Sim) {
+			script(t, 3, Config{}, func(s *Sim) {
 				s.ready()
 				s.wait(2 * time.Second)
 				at, next := s.natural(0), s.brokers[1]

@@ -21,7 +21,7 @@ func TestPlacementSeeds(t *testing.T) {
 	runSeeds(t, 3, placementRun)
 }
 
-var placementRun = Config{Most: 7, Zones: 3, Upgrades: true, Partitions: []int{12}}
+var placementRun = Config{Most: 7, Zones: 3, Level: topology.Level1, Upgrades: true, Partitions: []int{12}}
 
 // In this run a replica restarts while all other holders of a decision's log ends are decommissioned.
 func TestO10StoppedReplicaIsAwaited(t *testing.T) {
@@ -95,7 +95,7 @@ func (s *Sim) zoneFault(b *broker, down time.Duration) {
 func TestR6ZoneLossAfterScaling(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	script(t, 1, Config{Most: 6, Zones: 3, Level: topology.Level3, Partitions: []int{24}}, func(s *Sim) {
+	script(t, 1, Config{Most: 6, Zones: 3, Partitions: []int{24}}, func(s *Sim) {
 		s.ready()
 		for round, n := range []int{4, 6, 5} {
 			s.resize(n)
@@ -115,7 +115,7 @@ func TestR6ZoneLossAfterScaling(t *testing.T) {
 // its zone. A broker that did not know it would compute other ranges.
 func TestR7ZoneOfABrokerThatIsDown(t *testing.T) {
 	t.Parallel()
-	script(t, 1, Config{Brokers: 6, Zones: 3, Level: topology.Level3}, func(s *Sim) {
+	script(t, 1, Config{Brokers: 6, Zones: 3}, func(s *Sim) {
 		s.ready()
 		s.wait(2 * time.Second)
 		for _, b := range s.brokers {
@@ -136,7 +136,7 @@ func TestR7ZoneOfABrokerThatIsDown(t *testing.T) {
 
 func TestR8MixedLevelsDoNotFight(t *testing.T) {
 	t.Parallel()
-	script(t, 1, Config{Brokers: 5, Upgrades: true}, func(s *Sim) {
+	script(t, 1, Config{Brokers: 5, Level: topology.Level1, Upgrades: true}, func(s *Sim) {
 		s.ready()
 		for _, o := range []int{1, 2, 3} {
 			s.brokers[o].level = topology.Level3
@@ -161,7 +161,7 @@ func TestIdleTrafficIsBounded(t *testing.T) {
 	if os.Getenv("SKEIN_SOAK") == "1" {
 		n = 100
 	}
-	script(t, 1, Config{Brokers: n, Most: n + 1, Zones: 3, Level: topology.Level3}, func(s *Sim) {
+	script(t, 1, Config{Brokers: n, Most: n + 1, Zones: 3}, func(s *Sim) {
 		s.ready()
 		s.brokers[1].crash(false)
 		s.write(s.natural(1), 10*time.Second)

@@ -6,14 +6,13 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // O7: slow disks must not turn the many changes of a resize into competing attempts.
 func TestO7ScalingOnSlowDisks(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	script(t, 2, Config{Most: 5, Level: topology.Level3, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20}, func(s *Sim) {
+	script(t, 2, Config{Most: 5, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20}, func(s *Sim) {
 		s.ready()
 		s.wait(4 * time.Second)
 		for _, b := range s.brokers {

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"runtime/debug"
@@ -43,7 +44,7 @@ type Config struct {
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
 
-	Level    topology.FeatureLevel // at the start; default Level1
+	Level    topology.FeatureLevel // at the start; default: drawn in a random run, and otherwise the latest
 	Upgrades bool                  // the level rises to 3 during the run
 	Zones    int                   // brokers start in so many zones, round-robin
 
@@ -98,12 +99,13 @@ func Draw(seed uint64, cfg Config) Config {
 	if cfg.Script == nil { // small limits, so that a few logs and generations reach them
 		cfg.IdleAfter = time.Duration(draw(1, 1, 200, 2000)) * time.Millisecond
 		cfg.History, cfg.PagedFrom = topology.Version(draw(1, 1, 3)), draw(1, 1, 2, 64)
-		if cfg.Level == 0 && !cfg.Upgrades && cfg.Mutation == none {
+		if cfg.Level == 0 && cfg.Mutation == none {
 			cfg.Level = topology.FeatureLevel(draw(1, 3, int(topology.LatestLevel)))
 			cfg.Upgrades = cfg.Level == topology.Level1 && rng.IntN(2) == 0
 		}
 		cfg.Churn = cfg.Churn || cfg.Mutation == none && rng.IntN(2) == 0
 	}
+	cfg.Level = cmp.Or(cfg.Level, topology.LatestLevel)
 	return cfg
 }
 
@@ -161,7 +163,7 @@ type Sim struct {
 func New(seed uint64, cfg Config) *Sim {
 	cfg = Draw(seed, cfg)
 	s := &Sim{seed: seed, cfg: cfg, rng: rand.New(rand.NewPCG(seed, 0)), mutation: cfg.Mutation, places: map[token.Token]int{}, size: cfg.Brokers, epoch: 1}
-	s.level = max(cfg.Level, topology.Level1)
+	s.level = cfg.Level
 	s.net, s.check = newNetwork(s), newChecker(s)
 	for i, r := range s.pieces() {
 		s.places[r.Start] = i

@@ -70,6 +70,7 @@ func newTestCluster(t *testing.T, change ...func(*testConfig)) *testCluster {
 	for self := range topology.Ordinal(3) {
 		w := &testBroker{testCluster: r, t: t, self: self}
 		cfg := testConfig{Config: clusterview.Config{Self: self, Topics: r.topics, Logs: r.logs, Leadership: w, Lease: w, Quorum: w, Leaders: w, Peers: w}}
+		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 		for _, fn := range change {
 			fn(&cfg)
 		}

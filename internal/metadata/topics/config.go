@@ -77,8 +77,8 @@ type Defaults struct {
 	Partitioner topology.Partitioner
 }
 
-// Config configures a Catalogue. Log, Appender, KV, Data, Peers and Leadership are required; any
-// other zero field selects its default.
+// Config configures a Catalogue. Log, Appender, KV, Data, Peers, Leadership and FeatureLevel are
+// required; any other zero field selects its default.
 type Config struct {
 	Log        Log
 	Appender   Appender
@@ -91,7 +91,7 @@ type Config struct {
 	Partitions func() int
 	// Brokers returns the size of the cluster; nil means 1.
 	Brokers func() int
-	// FeatureLevel returns the cluster's feature level; nil means the latest.
+	// FeatureLevel returns the cluster's feature level.
 	FeatureLevel func() topology.FeatureLevel
 	// CheckAutoCreate, if set, returns why Ensure must not create a name, as a topology.ErrUnknownTopic.
 	CheckAutoCreate func(name string) error
@@ -126,8 +126,8 @@ func (c *Config) setDefaults() error {
 	if c.Log == nil || c.Appender == nil || c.KV == nil || c.Data == nil {
 		return errors.New("topics: Log, Appender, KV and Data are required")
 	}
-	if c.Peers == nil || c.Leadership == nil {
-		return errors.New("topics: Peers and Leadership are required")
+	if c.Peers == nil || c.Leadership == nil || c.FeatureLevel == nil {
+		return errors.New("topics: Peers, Leadership and FeatureLevel are required")
 	}
 	c.Defaults.Partitions = cmp.Or(max(c.Defaults.Partitions, 0), topology.DefaultPartitions(1))
 	if err := topology.CheckPartitions(c.Defaults.Partitions); err != nil {
@@ -138,9 +138,6 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Brokers == nil {
 		c.Brokers = func() int { return 1 }
-	}
-	if c.FeatureLevel == nil {
-		c.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 	}
 	c.Defaults.Config = c.Defaults.Config.Over(topology.TopicConfig{
 		RetentionMS:    new((7 * 24 * time.Hour).Milliseconds()),

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
@@ -35,7 +36,9 @@ func Start(t testing.TB, cfg producing.CoalescerConfig) *Service {
 		t.Fatal(err)
 	}
 	cfg.Replicator.(*fixture.Replicator).Release = s.Release
-	if s.Producer, err = producing.NewProducer(producing.ProducerConfig{Coalescer: s.Coalescer, Topics: s.Topics}); err != nil {
+	latest := func() topology.FeatureLevel { return topology.LatestLevel }
+	s.Producer, err = producing.NewProducer(producing.ProducerConfig{Coalescer: s.Coalescer, Topics: s.Topics, FeatureLevel: latest})
+	if err != nil {
 		t.Fatal(err)
 	}
 	fixture.Run(t, s.Run)
