@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release, 0.6.0.
-const LastRelease = "63e0fc0c"
+// LastRelease is the commit of the newest release, 0.7.0.
+const LastRelease = "62eba850"
 
 // compiling serializes builds of releases, which would otherwise each compile the same dependencies.
 var compiling sync.Mutex

@@ -35,13 +35,13 @@ func writeFormat8(t *testing.T, dir string) {
 	wantBody(t, b, "/v1/topic/retired/partitions/0/records?offset=0", "kept aside")
 	primary.Must(t, 204, "DELETE", port, "/v1/topics/retired", "")
 	wantBody(t, b, "/v1/links", `"name":"__deleted.retired.`)
-	writeGrowth(t, b)
+	fixtureGrowth.write(t, b)
 	_, err := b.Stop(time.Minute)
 	mustAll(t, err)
 }
 
 func checkFormat8(t *testing.T, b *harness.Broker) {
-	checkGrowth(t, b)
+	fixtureGrowth.check(t, b)
 
 	list := b.Must(t, 200, "GET", port, "/v1/topics", "").Body
 	name := regexp.MustCompile(`__deleted\.retired\.\w+`).FindString(list)
@@ -53,21 +53,27 @@ func checkFormat8(t *testing.T, b *harness.Broker) {
 	b.Must(t, 404, "GET", port, "/v1/topics/retired", "")
 }
 
-// writeGrowth leaves a queue with key order that has not started on a topic that has grown.
-func writeGrowth(t *testing.T, b *harness.Broker) {
-	b.CreateTopic(t, "growing", 1, `{"retentionMs":-1,"keepKeyOrder":true}`)
-	b.Must(t, 201, "PUT", port, "/v1/queues/ordered", `{"topics":["growing"],"ordering":"key"}`)
+// growth names a topic that grows, and its queue with key order.
+type growth struct{ topic, queue string }
+
+var fixtureGrowth = growth{topic: "growing", queue: "ordered"}
+
+// write grows the topic before the queue has started on it.
+func (g growth) write(t *testing.T, b *harness.Broker) {
+	b.CreateTopic(t, g.topic, 1, `{"retentionMs":-1,"keepKeyOrder":true}`)
+	b.Must(t, 201, "PUT", port, "/v1/queues/"+g.queue, fmt.Sprintf(`{"topics":[%q],"ordering":"key"}`, g.topic))
 	for key := range grownKeys {
-		b.MustProduce(t, "growing", fmt.Sprint(key), `"before"`)
+		b.MustProduce(t, g.topic, fmt.Sprint(key), `"before"`)
 	}
-	b.Must(t, 200, "PATCH", port, "/v1/topics/growing", `{"partitions":4}`)
+	b.Must(t, 200, "PATCH", port, "/v1/topics/"+g.topic, `{"partitions":4}`)
 	for key := range grownKeys {
-		b.MustProduce(t, "growing", fmt.Sprint(key), `"after"`)
+		b.MustProduce(t, g.topic, fmt.Sprint(key), `"after"`)
 	}
 }
 
-func checkGrowth(t *testing.T, b *harness.Broker) {
-	const receive = "/v1/queues/ordered/receive?topic=growing&maxRecords=100"
+// check finishes the jobs, of which those from before the growth must come first.
+func (g growth) check(t *testing.T, b *harness.Broker) {
+	receive := "/v1/queues/" + g.queue + "/receive?maxRecords=100&topic=" + g.topic
 	for _, want := range []string{"before", "after"} {
 		var held []receivedJob
 		for len(held) < grownKeys {
@@ -80,7 +86,7 @@ func checkGrowth(t *testing.T, b *harness.Broker) {
 			if job.Value != want {
 				t.Fatalf("received %q among the records from %s the growth", job.Value, want)
 			}
-			b.Must(t, 204, "POST", port, "/v1/queues/ordered/ack?receipt="+job.Receipt, "")
+			b.Must(t, 204, "POST", port, "/v1/queues/"+g.queue+"/ack?receipt="+job.Receipt, "")
 		}
 	}
 }

@@ -100,6 +100,9 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	if level >= topology.Level7 {
 		workloads = append(workloads, startLevel7Load(t, c, options.Security))
 	}
+	if level >= topology.Level8 {
+		workloads = append(workloads, startLevel8Load(t, c))
+	}
 	c.Broker(0).CreateTopic(t, topic, partitions, "")
 	ledger, ranges := harness.NewLedger(), c.RangesOf(t, topic)
 	load := harness.StartSteady(c, ledger, harness.SteadyOptions{Topic: topic, Name: "r", Retry: true})
@@ -167,7 +170,7 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 		wantLevel(t, b, int(topology.LatestLevel))
 	}
 	c.Broker(0).Must(t, 200, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
-	writeGrowth(t, c.Broker(1))
+	fixtureGrowth.write(t, c.Broker(1))
 
 	if raisesLevel {
 		// The old release is now locked out, first with its directory and then with an empty one.
@@ -185,7 +188,7 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 		restart(current, 2)
 	}
 	wantLevel(t, c.Broker(2), int(topology.LatestLevel))
-	checkGrowth(t, c.Broker(2))
+	fixtureGrowth.check(t, c.Broker(2))
 
 	load.Stop(t)
 	for _, w := range workloads {

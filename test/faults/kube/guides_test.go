@@ -13,8 +13,12 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// release050 is the last release whose image has no `apply` command.
-const release050 = "6831ccea"
+const (
+	// release050 is the last release whose image has no `apply` command.
+	release050 = "6831ccea"
+	// release060 is the last release whose chart applies every entry in each upgrade.
+	release060 = "63e0fc0c"
+)
 
 // quoted returns the first group of the first match in a page of the manual.
 func quoted(t *testing.T, page, pattern string) string {
@@ -82,7 +86,7 @@ func TestGuidesKeepTheCount(t *testing.T) {
 
 // The commands of docs/upgrading.md lead from an earlier release to this one and back.
 func TestGuidesUpgradeAndReturn(t *testing.T) {
-	for name, commit := range map[string]string{"0.5.0": release050, "last": harness.LastRelease} {
+	for name, commit := range map[string]string{"0.5.0": release050, "0.6.0": release060, "last": harness.LastRelease} {
 		t.Run(name, func(t *testing.T) {
 			forEachHelm(t, func(t *testing.T, r *release) { testUpgradeAndReturn(t, r, commit) })
 		})

@@ -22,9 +22,9 @@ type release struct {
 }
 
 // forEachHelm runs test with Helm 3 and Helm 4, each on a control plane of its own. The image tag
-// "released" is the last release.
+// "released" is 0.6.0.
 func forEachHelm(t *testing.T, test func(*testing.T, *release)) {
-	broker := harness.ReleasedBroker(t, harness.LastRelease)
+	broker := harness.ReleasedBroker(t, release060)
 	for _, version := range []struct {
 		name    string
 		program func(testing.TB, string) string
@@ -39,8 +39,8 @@ func forEachHelm(t *testing.T, test func(*testing.T, *release)) {
 	}
 }
 
-func releasedChart(t *testing.T) string {
-	return filepath.Join(harness.ReleasedSource(t, harness.LastRelease), "deploy", "helm", "skein")
+func chart060(t *testing.T) string {
+	return filepath.Join(harness.ReleasedSource(t, release060), "deploy", "helm", "skein")
 }
 
 // succeed runs a command, and returns its output.

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// securedValues returns values for one broker of the last release, with the given topics and users.
+// securedValues returns values for one broker of 0.6.0, with the given topics and users.
 func securedValues(topics, users string) string {
 	return fmt.Sprintf(`
 replicas: 1
@@ -32,7 +32,7 @@ func TestUpgradesApplyOnlyTheirChanges(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
 		const users = "{name: shop}, {name: worker}, {name: billing}"
 		values := securedValues(topicWithRetention("1h"), users)
-		r.upgrade(releasedChart(t), values)
+		r.upgrade(chart060(t), values)
 		leaked := r.password("skein-user-shop")
 		deleted := r.password("skein-user-worker")
 		r.admin("by-hand", "users passwd shop --new-password-file -")
@@ -95,6 +95,27 @@ func TestUpgradesApplyOnlyTheirChanges(t *testing.T) {
 	})
 }
 
+// An upgrade from the last release applies nothing, and repeating it does not change the manifest.
+func TestRepeatedUpgradeKeepsTheManifest(t *testing.T) {
+	forEachHelm(t, func(t *testing.T, r *release) {
+		values := securedValues(topicWithRetention("1h"), "{name: shop}")
+		r.upgrade(filepath.Join(harness.ReleasedSource(t, harness.LastRelease), "deploy", "helm", "skein"), values)
+		r.admin("", "topics config orders --retention 30d")
+		r.upgrade(Chart(), values)
+		r.expectRetention("orders", "30d")
+
+		values = securedValues(topicWithRetention("2h"), "{name: shop}")
+		r.upgrade(Chart(), values)
+		installed := r.succeed(r.helmCommand("get", "manifest", "skein"))
+		r.admin("", "topics config orders --retention 20d")
+		r.upgrade(Chart(), values)
+		r.expectRetention("orders", "20d")
+		if repeated := r.succeed(r.helmCommand("get", "manifest", "skein")); repeated != installed {
+			t.Errorf("the manifest has changed from\n%s\nto\n%s", installed, repeated)
+		}
+	})
+}
+
 // A Job waits for a Secret, the release is rolled back, and then the Secret is created.
 func TestLateSecretSwapsNoPasswords(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
@@ -108,7 +129,7 @@ func TestLateSecretSwapsNoPasswords(t *testing.T) {
 			r.fail(r.upgradeCommand(chart, withLateUser(user), "--timeout=5s"), "post-upgrade hooks failed")
 			r.rollback()
 		}
-		r.upgrade(releasedChart(t), values)
+		r.upgrade(chart060(t), values)
 		shop := r.password("skein-user-shop")
 		worker := r.password("skein-user-worker")
 		createLateSecret := func(user string) {
@@ -123,8 +144,8 @@ func TestLateSecretSwapsNoPasswords(t *testing.T) {
 		timeOutAndRollBack(Chart(), "billing")
 		createLateSecret("billing")
 
-		t.Log("a Job of the last release is left over")
-		timeOutAndRollBack(releasedChart(t), "audit")
+		t.Log("a Job of 0.6.0 is left over")
+		timeOutAndRollBack(chart060(t), "audit")
 		r.upgrade(Chart(), values)
 		createLateSecret("audit")
 
@@ -140,7 +161,7 @@ func TestLateSecretSwapsNoPasswords(t *testing.T) {
 func TestRollbackChangesNoPassword(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
 		values := securedValues("", "{name: shop}, {name: worker}")
-		r.upgrade(releasedChart(t), values)
+		r.upgrade(chart060(t), values)
 		admin := r.password("skein-admin")
 		shop := r.password("skein-user-shop")
 		worker := r.password("skein-user-worker")
@@ -154,7 +175,7 @@ func TestRollbackChangesNoPassword(t *testing.T) {
 		r.expectSecret("skein-user-worker", worker)
 
 		if r.isHelm3 {
-			t.Log("Helm 3 does not roll back past the first rotation of a Secret from the last release")
+			t.Log("Helm 3 does not roll back past the first rotation of a Secret from 0.6.0")
 			r.editSecret("skein-user-shop", "first")
 			r.succeed(r.kubectl("delete", "secret", "skein-user-worker"))
 			r.upgrade(Chart(), values)
@@ -193,7 +214,7 @@ func TestVersionWithBuildMetadata(t *testing.T) {
 		r.succeed(r.helmCommand("package", Chart(), "--version", version, "--app-version", version, "--destination", dir))
 		chart := filepath.Join(dir, "skein-"+version+".tgz")
 		values := securedValues(topicWithRetention("1h"), "{name: shop}")
-		r.upgrade(releasedChart(t), values)
+		r.upgrade(chart060(t), values)
 		shop := r.password("skein-user-shop")
 		r.upgrade(chart, values)
 		r.expectLogin("shop", shop)
@@ -237,7 +258,7 @@ func TestTemplateIntoKubectl(t *testing.T) {
 			}
 			return log
 		}
-		deploy(releasedChart(t), "1h", "released", 1)
+		deploy(chart060(t), "1h", "released", 1)
 		for _, retention := range []string{"2h", "3h", "2h"} {
 			if log := deploy(Chart(), retention, "released", 1); !strings.Contains(log, "orders changed") {
 				t.Errorf("the retention %s was not applied:\n%s", retention, log)
