@@ -52,6 +52,81 @@ func TestUpgradeAppliesOnlyChangedEntries(t *testing.T) {
 	in.expect(secured("topics: [{name: new}, {name: orders, config: {retention: 1d}}], users: [{name: first}, {name: shop}]"), "topics/new", "users/first")
 }
 
+// Drift checks compare the next manifest with the installed one, and some compare the hooks too.
+func TestUnchangedReleaseRendersTheSameManifest(t *testing.T) {
+	const generated = "security: {enabled: true}\napply: {topics: [{name: a}], users: [{name: shop}]}"
+	const blankLines = `apply: {schedules: [{name: a, topic: a, every: 1d, value: "one\n\ntwo\n"}]}`
+	for _, version := range []string{"v3.19.0", "v4.2.0"} {
+		for _, history := range [][]string{{shop("1d"), shop("2d")}, {generated}, {blankLines}} {
+			in := newInstallation(t)
+			in.helmVersion = version
+			for _, text := range history {
+				in.upgrade(text)
+				installed := in.manifest
+				in.expect(text)
+				if in.manifest != installed {
+					t.Errorf("with Helm %s, the manifest of %s changes:\n%s", version, text, firstDifference(installed, in.manifest))
+				}
+				hooks := in.hooks
+				in.expect(text)
+				if in.hooks != hooks {
+					t.Errorf("with Helm %s, the hooks of %s keep changing:\n%s", version, text, firstDifference(hooks, in.hooks))
+				}
+			}
+		}
+	}
+}
+
+func firstDifference(before, after string) string {
+	beforeLines := strings.Split(before, "\n")
+	afterLines := strings.Split(after, "\n")
+	for i := range min(len(beforeLines), len(afterLines)) {
+		if beforeLines[i] != afterLines[i] {
+			return "-" + beforeLines[i] + "\n+" + afterLines[i]
+		}
+	}
+	return "the number of lines differs"
+}
+
+// The changes of a revision stay applied, even if an upgrade from an earlier one has changed nothing since.
+func TestUnchangedUpgradeForgetsNoSuccess(t *testing.T) {
+	user := func(secret string) string { return secured("users: [{name: a, passwordSecret: " + secret + "}]") }
+	in := newInstallation(t)
+	in.setPassword("first", "first")
+	in.setPassword("second", "second")
+	in.upgrade(user("first"))
+	in.expect(user("second"), "users/a")
+	later := in.revisions[1]
+	in.rollback()
+	in.expect(user("first"))
+	in.rollbackTo(later)
+	in.expect(user("second"))
+}
+
+// docs/security.md has these steps for a user that was deleted, which also deletes its ACLs and quota.
+func TestDeletedUserReturnsWithItsAccess(t *testing.T) {
+	const warning = "sets the password of shop, but not its ACLs"
+	withShop := secured(`topics: [{name: a}], users: [{name: shop}],
+acls: [{principal: "User:shop", producer: true, topics: [a]}], quotas: [{principal: shop, produceRate: 1MiB}]`)
+	in := newInstallation(t)
+	expect := func(text string, wantWarning bool, want ...string) {
+		t.Helper()
+		in.expect(text, want...)
+		if strings.Contains(in.notes, warning) != wantWarning {
+			t.Errorf("want warning %t in:\n%s", wantWarning, in.notes)
+		}
+	}
+	expect(withShop, false, "acls/User:shop", "quotas/shop", "topics/a", "users/shop")
+	expect(withShop, false)
+
+	in.setPassword("skein-user-shop", "rotated")
+	expect(withShop, true, "users/shop") // ACLs that were edited by hand stay
+
+	expect(secured("topics: [{name: a}]"), false)
+	delete(in.live, "secrets/skein-user-shop")
+	expect(withShop, false, "acls/User:shop", "quotas/shop", "users/shop")
+}
+
 func TestACLsOfAPrincipalAreAppliedTogether(t *testing.T) {
 	const (
 		allow = "{principal: shop, producer: true, topics: [a]}"

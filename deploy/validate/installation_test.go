@@ -23,9 +23,12 @@ import (
 type installation struct {
 	t           *testing.T
 	helmVersion string
+	apis        []string // that the cluster serves besides Kubernetes' own
 	live        release
 	revisions   []release // their objects, without hooks
 	now         time.Time // advances with each write
+
+	manifest, hooks, notes string // of the last rendering
 }
 
 func newInstallation(t *testing.T) *installation {
@@ -42,17 +45,28 @@ func (in *installation) render(text string) (release, error) {
 	options := chartutil.ReleaseOptions{Name: "skein", Namespace: "prod", Revision: revision, IsInstall: revision == 1, IsUpgrade: revision > 1}
 	capabilities := chartutil.DefaultCapabilities.Copy()
 	capabilities.HelmVersion.Version = in.helmVersion
+	capabilities.APIVersions = slices.Concat(capabilities.APIVersions, in.apis)
 	with, err := chartutil.ToRenderValues(loaded, values(in.t, text), options, capabilities)
 	if err != nil {
 		return nil, err
 	}
 	files, err := engine.RenderWithClientProvider(loaded, with, in.live.serve(in.t))
+	in.notes = files["skein/templates/NOTES.txt"]
 	rendered := release{}
-	for name, manifest := range files {
+	in.manifest = ""
+	in.hooks = ""
+	for _, name := range slices.Sorted(maps.Keys(files)) {
 		if path.Ext(name) != ".yaml" {
 			continue
 		}
-		for _, o := range objects(in.t, []byte(manifest)) {
+		for document := range strings.SplitSeq(files[name], "\n---\n") {
+			if strings.Contains(document, "helm.sh/hook:") {
+				in.hooks += document
+			} else {
+				in.manifest += strings.TrimSpace(document)
+			}
+		}
+		for _, o := range objects(in.t, []byte(files[name])) {
 			rendered[strings.ToLower(o.Kind)+"s/"+o.Name] = o.Fields
 		}
 	}
@@ -100,10 +114,11 @@ func (in *installation) attempt(text string, succeeds bool) (applied []string) {
 	return applied
 }
 
-func (in *installation) rollback() {
-	previous := in.revisions[len(in.revisions)-2]
-	maps.Copy(in.live, previous)
-	in.revisions = append(in.revisions, previous)
+func (in *installation) rollback() { in.rollbackTo(in.revisions[len(in.revisions)-2]) }
+
+func (in *installation) rollbackTo(revision release) {
+	maps.Copy(in.live, revision)
+	in.revisions = append(in.revisions, revision)
 }
 
 // write stores an object, and records the manager as the writer of all its data and labels.

@@ -2,6 +2,7 @@ package validate
 
 import (
 	"maps"
+	"strings"
 	"testing"
 
 	helmchart "helm.sh/helm/v3/pkg/chart"
@@ -66,6 +67,24 @@ func TestSidecarOutlivesTheBroker(t *testing.T) {
 		got := release{}.podOn(t, tc.values, tc.version).Annotations
 		if !maps.Equal(got, tc.want) {
 			t.Errorf("%s with %s: annotations %v, want %v", tc.version, tc.values, got, tc.want)
+		}
+	}
+}
+
+func TestNotesWarnAboutKarpenter(t *testing.T) {
+	for _, tc := range []struct {
+		api, values string
+		want        bool
+	}{
+		{"karpenter.sh/v1", "{}", true},
+		{"karpenter.sh/v1", "drainSeconds: 600", false},
+		{"other.example/v1", "{}", false},
+	} {
+		in := newInstallation(t)
+		in.apis = []string{tc.api}
+		in.upgrade(tc.values)
+		if strings.Contains(in.notes, "Set drainSeconds") != tc.want {
+			t.Errorf("with %s and %s, want warning %t in:\n%s", tc.api, tc.values, tc.want, in.notes)
 		}
 	}
 }

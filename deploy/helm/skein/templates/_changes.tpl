@@ -17,6 +17,9 @@ An entry is applied if any of these holds:
   4. It is a user or token whose Secret has changed since the last success.
   5. It differs from the entry of the last success, as after a rollback, and can safely be restored.
 
+An upgrade that changes nothing keeps the revision numbers and the files in both, so that it renders the
+same manifest.
+
 The Secret survives an uninstall, so both carry a random id of the installation. Chart 0.6.0 wrote only
 the file of all entries. Helm's history then tells whether and when that was applied.
 
@@ -25,11 +28,14 @@ the chart.
 
 skein.applyPlan returns YAML with:
 
-  objects       a dict whose keys are the objects to apply
-  entries       all wanted entries, in the format of skein.applyEntries
-  installation  the id
-  digests       of the passwords, by Secret, and of the tokens, by Secret and key
-  retry         whether running brokers may not have TLS or the admin password yet
+  objects          a dict whose keys are the objects to apply
+  entries          all wanted entries, in the format of skein.applyEntries
+  installation     the id
+  digests          of the passwords, by Secret, and of the tokens, by Secret and key
+  retry            whether running brokers may not have TLS or the admin password yet
+  revision         the number for the ConfigMap
+  successRevision  the number for the Secret
+  keptChanges      the live ConfigMap's file of changes, if the upgrade changes nothing
 */}}
 {{- define "skein.applyPlan" -}}
 {{- $name := include "skein.name" . -}}
@@ -75,7 +81,47 @@ skein.applyPlan returns YAML with:
   {{- if $set }}{{ $retry = or $password.changed (not $wasSecured) }}{{ end -}}
 {{- end -}}
 
-{{- dict "objects" $objects "entries" $wanted "installation" ($installation | default (randAlphaNum 16)) "digests" $digests "retry" $retry | toYaml -}}
+{{- $plan := dict "objects" $objects "entries" $wanted "digests" $digests "retry" $retry -}}
+{{- $_ := set $plan "installation" ($installation | default (randAlphaNum 16)) -}}
+{{- $_ := set $plan "revision" .Release.Revision -}}
+{{- $_ := set $plan "successRevision" .Release.Revision -}}
+{{- $isUnchanged := and (not $objects) (deepEqual $wanted $applied) -}}
+{{- if and $isUnchanged (include "skein.hasSucceeded" (list $live $success)) -}}
+  {{- $_ := set $plan "revision" (get $live.metadata.annotations "skein/revision") -}}
+  {{- $_ := set $plan "successRevision" $success.revision -}}
+  {{- $_ := set $plan "keptChanges" (include "skein.liveChanges" $live) -}}
+{{- end -}}
+{{- toYaml $plan -}}
+{{- end }}
+
+{{/*
+The users that the Job applies without their ACLs or quota, as a YAML list. Deleting a user deletes those
+too, but the chart cannot tell a deleted user from one whose ACLs were edited by hand.
+*/}}
+{{- define "skein.usersWithoutAccess" -}}
+{{- $plan := include "skein.applyPlan" . | fromYaml -}}
+{{- $users := list -}}
+{{- range $user := .Values.apply.users -}}
+  {{- $isApplied := hasKey $plan.objects (print "users/" $user.name) -}}
+  {{- range $section := list "acls" "quotas" -}}
+    {{- $object := include "skein.applyObject" (list $section (dict "principal" $user.name)) -}}
+    {{- $isLeftOut := and (hasKey $plan.entries $object) (not (hasKey $plan.objects $object)) -}}
+    {{- if and $isApplied $isLeftOut }}{{ $users = append $users $user.name }}{{ end -}}
+  {{- end -}}
+{{- end -}}
+{{- uniq $users | toYaml -}}
+{{- end }}
+
+{{/* "true" if the Job of the live ConfigMap has succeeded, given the ConfigMap and the last success. */}}
+{{- define "skein.hasSucceeded" -}}
+{{- $live := index . 0 }}{{ $success := index . 1 -}}
+{{- $revision := dig "metadata" "annotations" "skein/revision" "" $live -}}
+{{- if and $success.recorded (ge (int $success.revision) (int $revision)) }}true{{ end -}}
+{{- end }}
+
+{{/* The file of changes in a live ConfigMap. Helm 3 also leaves the files of earlier failed upgrades there. */}}
+{{- define "skein.liveChanges" -}}
+{{- get .metadata.annotations "skein/changes" | get .data | trimSuffix "\n" -}}
 {{- end }}
 
 {{/*
@@ -137,12 +183,9 @@ are the root, the ConfigMap, the last success and the wanted entries.
 {{- define "skein.appliedEntries" -}}
 {{- $root := index . 0 }}{{ $live := index . 1 }}{{ $success := index . 2 }}{{ $wanted := index . 3 -}}
 {{- $applied := dig "data" "skein.yaml" "{}" $live | include "skein.applyEntries" | fromYaml -}}
-{{- with $revision := dig "metadata" "annotations" "skein/revision" "" $live -}}
-  {{- $succeeded := and $success.recorded (ge (int $success.revision) (int $revision)) -}}
-  {{- if not $succeeded -}}
-    {{- /* Helm 3 also leaves the files of earlier failed upgrades in the ConfigMap. */ -}}
-    {{- $changes := get $live.metadata.annotations "skein/changes" | get $live.data -}}
-    {{- range $object, $_ := include "skein.applyEntries" $changes | fromYaml -}}
+{{- if dig "metadata" "annotations" "skein/revision" "" $live -}}
+  {{- if not (include "skein.hasSucceeded" (list $live $success)) -}}
+    {{- range $object, $_ := include "skein.liveChanges" $live | include "skein.applyEntries" | fromYaml -}}
       {{- $_ := unset $applied $object -}}
     {{- end -}}
   {{- end -}}

@@ -117,15 +117,20 @@ spec:
 {{- end }}
 {{- end }}
 
+{{- /* The key of a file of changes. A pending Job cannot start once an upgrade or a rollback has replaced its file. */}}
+{{- define "skein.changesKey" -}}
+changes-{{ sha256sum . | trunc 16 }}.yaml
+{{- end }}
+
 {{- if include "skein.applies" . }}
 {{- include "skein.checkApply" . }}
 {{- $name := include "skein.name" . }}
 {{- $seesCluster := include "skein.seesCluster" . }}
 {{- $plan := include "skein.applyPlan" . | fromYaml }}
 {{- $changes := include "skein.applyFile" (list . $plan.objects) }}
-{{- /* A pending Job cannot start once an upgrade or a rollback has replaced its file. */}}
-{{- $changesKey := printf "changes-%s.yaml" (sha256sum $changes | trunc 16) }}
-{{- $pod := include "skein.applyPod" (list . $plan.objects $changesKey) }}
+{{- $pod := include "skein.applyPod" (list . $plan.objects (include "skein.changesKey" $changes)) }}
+{{- $noChanges := include "skein.applyFile" (list . dict) }}
+{{- $lastChanges := $plan.keptChanges | default $changes }}
 apiVersion: v1
 kind: ConfigMap
 metadata:
@@ -135,14 +140,17 @@ metadata:
   {{- if $seesCluster }}
   annotations:
     skein/installation: {{ quote $plan.installation }}
-    skein/revision: {{ quote .Release.Revision }}
-    skein/changes: {{ $changesKey }}
+    skein/revision: {{ quote $plan.revision }}
+    skein/changes: {{ include "skein.changesKey" $lastChanges }}
   {{- end }}
 data:
   skein.yaml: |
     {{- include "skein.applyFile" (list .) | nindent 4 }}
-  {{ $changesKey }}: |
-    {{- $changes | nindent 4 }}
+  {{- /* The empty file is for the Job of a later upgrade that leaves this ConfigMap as it is. */}}
+  {{- range list $lastChanges $noChanges | uniq }}
+  {{ include "skein.changesKey" . }}: |
+    {{- nindent 4 . }}
+  {{- end }}
 {{- if ne (include "skein.replicas" .) "0" }}
 ---
 # Applies the changes after each install and upgrade. Argo CD runs it as a PostSync hook.
@@ -192,7 +200,7 @@ metadata:
     helm.sh/hook-delete-policy: before-hook-creation
 type: Opaque
 data:
-  state: {{ dict "installation" $plan.installation "revision" .Release.Revision "entries" $plan.entries "digests" $plan.digests | toYaml | b64enc }}
+  state: {{ dict "installation" $plan.installation "revision" $plan.successRevision "entries" $plan.entries "digests" $plan.digests | toYaml | b64enc }}
 {{- end }}
 {{- end }}
 {{- end }}
