@@ -8,9 +8,10 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/source"
-	"golang.org/x/sync/errgroup"
 )
 
 // A link with "jobs" follows the deletion of a topic in these steps (M14):
@@ -29,15 +30,18 @@ import (
 // proofTimeout is how long one sync asks for proofs. The remaining topics wait for the next one.
 const proofTimeout = 3 * time.Second
 
+const undecided = "topic %s: the source may have deleted it, but a failover would still open the mirror: %v"
+
 // followDeletions retires the standby topics that the source has deleted, and sets the Cluster of the
-// topics in d. It fails if d describes another cluster, of which nothing may be copied.
+// topics in d. It fails if d describes another cluster or an earlier state of this one (M6), of which
+// nothing may be copied.
 func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (problems []string, _ error) {
 	if !y.copiesJobs() {
 		return nil, nil
 	}
-	listed := map[string]string{} // IDs by name
+	listed := map[string]manifest.Topic{}
 	for i := range d.Topics {
-		listed[d.Topics[i].Name] = d.Topics[i].ID
+		listed[d.Topics[i].Name] = d.Topics[i]
 		if y.s.cfg.FeatureLevel() >= topology.Level8 {
 			d.Topics[i].Cluster = d.ClusterID
 		}
@@ -51,11 +55,25 @@ func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (pr
 			return nil, fmt.Errorf("servers belong to cluster %s, but topic %s mirrors cluster %s; nothing is copied until "+
 				"that cluster is back, or its mirrors are failed over or deleted", d.ClusterID, t.Name, known)
 		}
-		if t.Import.State == topology.ImportFollowing && listed[t.Name] != t.Import.SourceID {
+		isListed := listed[t.Name].ID == t.Import.SourceID && listed[t.Name].Partitions >= t.Partitions
+		if t.Import.State == topology.ImportFollowing && !isListed {
 			unlisted = append(unlisted, t)
 		}
 	}
-	problems = y.markDeleted(ctx, unlisted)
+	deleted, problems := y.findDeleted(ctx, unlisted)
+	if err := awaitComparisons(ctx, func() error { return y.checkHistory(ctx, deleted) }); err != nil {
+		if len(problems) > 0 { // it may be the cause
+			err = fmt.Errorf("%w; %s", err, problems[0])
+		}
+		return nil, err
+	}
+	concurrently(deleted, func(t topology.Topic) {
+		if _, err := y.s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportRetiring); err != nil {
+			y.mu.Lock()
+			defer y.mu.Unlock()
+			problems = append(problems, fmt.Sprintf(undecided, t.Name, err))
+		}
+	})
 	for _, o := range y.s.finishRetirements(ctx, y.Name) {
 		problems = append(problems, fmt.Sprintf("topic %s: %s", o.Topic, o.Problem))
 	}
@@ -63,41 +81,43 @@ func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (pr
 	return problems, nil
 }
 
-// markDeleted performs steps 2 and 3.
-func (y *syncer) markDeleted(ctx context.Context, unlisted []topology.Topic) []string {
+// findDeleted performs step 2. It also records the topics that show a rollback of the source.
+func (y *syncer) findDeleted(ctx context.Context, unlisted []topology.Topic) (deleted []topology.Topic, problems []string) {
 	// Topics that never get a proof must not use up the time of the others.
 	rand.Shuffle(len(unlisted), func(i, j int) { unlisted[i], unlisted[j] = unlisted[j], unlisted[i] })
-	proofCtx, cancel := context.WithTimeout(ctx, proofTimeout)
+	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
-	problems := make([]string, len(unlisted))
-	var all errgroup.Group
-	all.SetLimit(concurrentTopics)
-	for i, t := range unlisted {
-		all.Go(func() error {
-			isDeleted, err := y.hasDeleted(proofCtx, &t)
-			if isDeleted {
-				_, err = y.s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportRetiring)
-			}
-			if err != nil {
-				problems[i] = fmt.Sprintf("topic %s: the source may have deleted it, but a failover would still open the mirror: %v", t.Name, err)
-			}
-			return nil
-		})
-	}
-	_ = all.Wait() // none returns an error
-	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
+	signs := map[uuid.UUID]string{}
+	concurrently(unlisted, func(t topology.Topic) {
+		isDeleted, err := y.hasDeleted(ctx, &t)
+		y.mu.Lock()
+		defer y.mu.Unlock()
+		switch {
+		case errors.Is(err, manifest.ErrNeverExisted):
+			signs[t.ID] = fmt.Sprintf("topic %s: the source never had what is mirrored", t.Name)
+		case err != nil:
+			signs[t.ID] = y.topicSigns[t.ID] // only an answer withdraws a sign
+			problems = append(problems, fmt.Sprintf(undecided, t.Name, err))
+		case isDeleted:
+			deleted = append(deleted, t)
+		}
+	})
+	y.mu.Lock()
+	defer y.mu.Unlock()
+	y.topicSigns = signs
+	return deleted, problems
 }
 
 // hasDeleted reports whether the source has deleted the topic of a mirror. An error means that this is
 // unknown.
 func (l *link) hasDeleted(ctx context.Context, t *topology.Topic) (bool, error) {
 	switch {
+	case !l.Topics.Match(t.Name): // which explains why it is not listed, and keeps the mirror
+		return false, nil
 	case ctx.Err() != nil:
 		return false, errors.New("a later sync will ask the source")
 	case t.Import.SourceCluster != "":
 		return l.src.HasDeleted(ctx, t)
-	case !l.Topics.Match(t.Name): // which explains why it is not listed
-		return false, nil
 	}
 	err := topology.RequireLevel(l.s.cfg.FeatureLevel(), topology.Level8, "following a deletion")
 	if err != nil {

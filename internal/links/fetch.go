@@ -32,6 +32,7 @@ type fetch struct {
 	part     *importing.Partition
 	sourceID [16]byte
 	verify   bool
+	frozen   bool // the fetch only compares (M6)
 	reached  bool // this leader has had a response for the partition
 	// last is set if the fetch starts at the last imported offset to compare it (M6).
 	last    *lastOffset
@@ -114,7 +115,7 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 		return nil, l.resumeAt.Sub(now)
 	}
 	for _, m := range l.mirrors {
-		if m.broker != broker || m.failed || !l.leader(m).MayImport() {
+		if m.broker != broker || m.failed || l.sign != "" || !l.leader(m).MayImport() {
 			continue
 		}
 		if m.fetching || now.Before(m.retryAt) {
@@ -126,6 +127,7 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 		m.fetching = true
 		fetches = append(fetches, &fetch{
 			m: m, claimed: now, schemas: m.schemas, part: m.part, sourceID: m.sourceID, verify: !m.verified, reached: !m.contact.IsZero(), compacts: t.Config.Compacts(),
+			frozen:         l.isFrozen(m),
 			tombstonesLost: t.Config.Compacts() && m.end > 0 && now.Sub(m.caughtUp) > max(life, minTombstoneLife),
 		})
 	}
@@ -177,6 +179,9 @@ func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g gr
 	for _, f := range fetches {
 		name, p := f.m.topic.Name, kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = int32(f.m.index), int64(f.offset()), req.MaxBytes/int32(min(4, len(fetches)))
+		if f.frozen && !f.verify {
+			p.PartitionMaxBytes = 1 // leaves the response to those that have yet to compare
+		}
 		if _, ok := topics[name]; !ok {
 			topics[name], req.Topics = len(req.Topics), append(req.Topics, kmsg.FetchRequestTopic{Topic: name, TopicID: f.sourceID})
 		}
@@ -232,7 +237,7 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 			return err
 		}
 		dropped := aborts.drops(h)
-		if h.Next() <= f.part.Next() {
+		if f.frozen || h.Next() <= f.part.Next() {
 			continue
 		}
 		if f.tombstonesLost && (h.BaseOffset > f.part.Next() || h.Sparse()) {
@@ -248,6 +253,9 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 		}
 	}
 	if f.last != nil && r.HighWatermark < int64(f.part.Next()) {
+		if f.frozen { // a Skein source confirms the end that it lists (P12)
+			return l.resolveRange(ctx, f)
+		}
 		return errBehind(topology.Offset(r.HighWatermark), f.part.Next())
 	}
 	return nil
@@ -285,13 +293,17 @@ func (f *fetch) skipTo(start, end topology.Offset) error {
 	next := f.part.Next()
 	switch {
 	case end < next:
-		return permanent{errBehind(end, next)}
+		return permanent{divergence{errBehind(end, next)}}
 	case start > next && (next > 0 || f.reached):
 		f.skipped = int64(start - next)
 	case start <= f.offset():
 		return fmt.Errorf("the source rejects offset %d, between its start %d and its end %d", f.offset(), start, end)
 	}
 	f.response = &kmsg.FetchResponseTopicPartition{LogStartOffset: int64(start), LastStableOffset: int64(end), HighWatermark: int64(end)}
+	if f.frozen && next > 0 { // an empty mirror has nothing to protect
+		f.skipped = 0
+		return nil
+	}
 	if err := f.part.SkipTo(start); err != nil {
 		return permanent{err}
 	}
@@ -375,6 +387,13 @@ func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 		m.missing = false
 		if m.contact, m.asked = now, f.claimed; m.sourceStable < 0 {
 			m.sourceStable = m.sourceEnd
+		}
+		if !m.verified {
+			m.compared = now
+		}
+		if f.frozen {
+			m.retryAt = now.Add(retryDelay)
+			l.relocate.notify() // which also checks the history
 		}
 		if !m.failed {
 			// A full or throttled response may have left out the record to compare.

@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,7 +59,8 @@ func (y *syncer) copyJobs(ctx context.Context, d *source.Description, result *sy
 	if d.Jobs == nil { // if the link wants them, d has the problem
 		return
 	}
-	err := y.checkSourceLevel(d.Jobs.Level)
+	recheck := func() error { return y.checkHistory(ctx, nil) } // the source may have changed since the sync began
+	err := cmp.Or(y.checkSourceLevel(d.Jobs.Level), awaitComparisons(ctx, recheck))
 	if err != nil {
 		result.Problems = append(result.Problems, err.Error())
 		return
@@ -241,10 +243,23 @@ func (sm standbyMirror) MayImport() bool {
 	}
 	sm.l.mu.Lock()
 	defer sm.l.mu.Unlock()
-	return !sm.m.failed && sm.l.leader(sm.m).MayImport()
+	return !sm.m.failed && !sm.l.isFrozen(sm.m) && sm.l.leader(sm.m).MayImport()
+}
+
+// checkThawed returns why the mirror is frozen (M6), or nil.
+func (sm standbyMirror) checkThawed() error {
+	sm.l.mu.Lock()
+	defer sm.l.mu.Unlock()
+	if sm.l.isFrozen(sm.m) {
+		return cmp.Or(sm.m.problem, errUncompared)
+	}
+	return nil
 }
 
 func (sm standbyMirror) FetchLedgers(ctx context.Context, unless string) (*manifest.Ledgers, error) {
+	if err := awaitComparisons(ctx, sm.checkThawed); err != nil {
+		return nil, err
+	}
 	t := &sm.m.topic
 	r := manifest.LedgersRequest{Topic: t.Name, TopicID: t.Import.SourceUUID(), Partition: sm.m.index, Unless: unless, Standby: t.ID}
 	ledgers, err := sm.l.src.Ledgers(ctx, r)

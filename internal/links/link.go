@@ -10,6 +10,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -49,6 +50,10 @@ type link struct {
 	workers  map[int32]*worker // by the ID of a source broker
 	resumeAt time.Time         // of fetches, under the rate limit
 
+	cleared    time.Time            // when the last checkHistory that passed began
+	sign       string               // that the source went back in time, or ""
+	topicSigns map[uuid.UUID]string // the signs that the last sync on this broker found, by mirror
+
 	queued     int            // bytes of unfinished forwards
 	queuedFrom map[string]int // the same by principal
 	held       map[producerKey]heldSequence
@@ -69,7 +74,8 @@ type mirror struct {
 
 	broker   int32 // the source's leader, or noBroker
 	sourceID [16]byte
-	verified bool // the source still has the last imported record (M6)
+	verified bool      // the source still has the last imported record (M6)
+	compared time.Time // when verified was set
 	retryAt  time.Time
 	problem  error
 	failed   bool // problem is permanent
@@ -118,6 +124,7 @@ func (l *link) run(ctx context.Context, src *source.Source) {
 	running.Go(func() { l.followProgress(ctx) })
 	running.Go(func() {
 		for l.relocate.await(ctx, locateInterval) {
+			_ = l.checkHistory(ctx, nil) // the sync reports its error
 			l.locate(ctx, &running)
 			wait.Sleep(ctx, retryDelay)
 		}
@@ -236,6 +243,11 @@ func caughtUpBound(t *topology.Topic, appended time.Time) time.Time {
 // permanent marks a problem that no retry resolves (M6, M7).
 type permanent struct{ error }
 
+func (p permanent) Unwrap() error { return p.error }
+
+// divergence marks the permanent problem that the source lacks records of the mirror.
+type divergence struct{ error }
+
 // report records a problem of m, which is retried unless it is permanent. l.mu must be held.
 func (l *link) report(m *mirror, err error) {
 	if m.failed {
@@ -329,7 +341,7 @@ func (l *link) followStarts(ctx context.Context) {
 	starts := map[*mirror]topology.Offset{}
 	l.mu.Lock()
 	for _, m := range l.mirrors {
-		if m.verified && l.leader(m).MayImport() { // a source that has diverged must not delete anything
+		if m.verified && !l.isFrozen(m) && l.leader(m).MayImport() { // a source that has diverged must not delete anything
 			starts[m] = min(m.sourceStart, m.end)
 		}
 	}

@@ -9,7 +9,8 @@
 //   - Until the topic is promoted, it sends the writes of Kafka clients to the source, and
 //     acknowledges them when they have come back (forward.go).
 //   - With "jobs", both also copy queues and schedules (jobs.go, and package standby).
-//   - Such a link also sets aside the mirrors of deleted topics (deletions.go and retire.go).
+//   - Such a link also sets aside the mirrors of deleted topics (deletions.go and retire.go), and
+//     copies nothing from a source that went back in time (history.go).
 //   - Any broker can coordinate a promotion or a failover (promote.go, and package cutover).
 //
 // The topic catalog and the logs hold all state, so failover and scaling need no code here.
@@ -97,7 +98,7 @@ type Service struct {
 	groups  *standby.Groups
 
 	*call.Set
-	statusCall   call.Query[struct{}, map[string]localStatus]
+	statusCall   call.Query[statusRequest, map[string]localStatus]
 	syncCall     call.Call[string, synced]
 	askCall      call.Call[question, []answer]
 	progressCall call.Query[progressRequest, []string]

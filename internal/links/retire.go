@@ -51,6 +51,11 @@ func (s *Service) finishRetirements(ctx context.Context, link string) (remaining
 	ctx, cancel := context.WithTimeout(ctx, retireTimeout)
 	defer cancel()
 	r.run(ctx, names)
+	for _, t := range s.retiredTopicsOf(link) {
+		if r.topics[t.Import.FormerName].ID == t.ID { // its unfinished jobs expire too, so the operator needs the time
+			s.cfg.Logger.Warn().Str("link", link).Any("retired", s.describeRetired(&t)).Msg("the source has deleted a topic")
+		}
+	}
 	for _, name := range names {
 		now, _ := s.cfg.Catalog.Lookup(name)
 		err := r.failures[name]

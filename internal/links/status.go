@@ -17,10 +17,15 @@ import (
 
 const statusTimeout = 2 * time.Second
 
+type statusRequest struct {
+	History bool `json:"history,omitempty"` // instead of the rest; brokers up to release 0.7.0 ignore it
+}
+
 // localStatus is one broker's share of a link.
 type localStatus struct {
 	Sync       *report.Sync                     `json:"sync,omitempty"`
 	Partitions map[uuid.UUID][]report.Partition `json:"partitions,omitempty"` // by topic
+	History    history                          `json:"history,omitzero"`
 }
 
 // status describes m. The link's lock must be held.
@@ -43,9 +48,13 @@ func (m *mirror) status() report.Partition {
 	return p
 }
 
-func (s *Service) localStatus(_ context.Context, _ struct{}, ranges call.Ranges) (map[string]localStatus, error) {
+func (s *Service) localStatus(_ context.Context, r statusRequest, ranges call.Ranges) (map[string]localStatus, error) {
 	all := map[string]localStatus{}
 	for name, l := range s.links {
+		if r.History {
+			all[name] = localStatus{History: l.localHistory(ranges)}
+			continue
+		}
 		status := localStatus{Sync: l.syncer.latest.Load(), Partitions: map[uuid.UUID][]report.Partition{}}
 		l.mu.Lock()
 		for log, m := range l.mirrors {
@@ -65,7 +74,7 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 		return nil, err
 	}
 	links := map[string]*report.Link{}
-	brokers, unread := s.collect(ctx)
+	brokers, unread := s.collect(ctx, statusRequest{})
 	unsynced := "the metadata has not been copied yet"
 	if unread != nil {
 		unsynced = fmt.Sprintf("cannot tell whether the metadata has been copied: %v", unread)
@@ -114,13 +123,13 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 }
 
 // collect returns the status of each leader that responds, by link, and an error if one is missing.
-func (s *Service) collect(ctx context.Context) (all []map[string]localStatus, _ error) {
+func (s *Service) collect(ctx context.Context, r statusRequest) (all []map[string]localStatus, _ error) {
 	if len(s.links) == 0 {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	gathered := s.statusCall.Gather(ctx, call.All, struct{}{}, 0)
+	gathered := s.statusCall.Gather(ctx, call.All, r, 0)
 	for _, part := range gathered.Parts {
 		all = append(all, part.Value)
 	}

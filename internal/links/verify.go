@@ -54,7 +54,7 @@ func (f *fetch) compare(h recordbatch.Header, batch []byte) error {
 		theirs.timestamp = last.timestamp // it belongs to the batch, which is another one
 	}
 	if theirs.found && theirs != last.fingerprint {
-		return permanent{fmt.Errorf("the source has other records than the mirror at offset %d: it was truncated or restored", end-1)}
+		return permanent{divergence{fmt.Errorf("the source has other records than the mirror at offset %d: it was truncated or restored", end-1)}}
 	}
 	return nil
 }

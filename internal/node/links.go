@@ -66,7 +66,7 @@ func (n *node) makeLinks() (err error) {
 func (n *node) standbyExporter() *standby.Exporter {
 	return &standby.Exporter{
 		Cluster: n.links.Jobs(), Groups: n.links.Groups(), ListTopics: n.catalogue.List, Leader: cluster{n}.Leader,
-		FeatureLevel: n.featureLevel, Defaults: fmt.Sprint(n.cfg.Shared()),
+		FeatureLevel: n.featureLevel, Defaults: fmt.Sprint(n.cfg.Shared()), CheckExisted: n.catalogue.CheckExisted,
 		Authorize: n.authorizeStandby, Permits: n.permitsStandby, CheckPolicy: n.checkPolicy,
 	}
 }

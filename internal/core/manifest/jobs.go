@@ -3,6 +3,7 @@ package manifest
 import (
 	"encoding/json"
 	"errors"
+	"fmt"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
@@ -62,6 +63,9 @@ type Ledger struct {
 	// Change applies to the state that LedgersRequest.Unless names.
 	Change json.RawMessage `json:"change,omitempty"`
 }
+
+// ErrNeverExisted means that the source neither has nor has deleted a mirrored topic or partition.
+var ErrNeverExisted = fmt.Errorf("%w: the topic never existed", topology.ErrConflict)
 
 // ErrOtherBase means that a queue is not in the state to which a Ledger's Change applies.
 var ErrOtherBase = errors.New("its state differs from the last copy")

@@ -1,20 +1,24 @@
 package source
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // HasDeleted reports whether a Skein source has deleted the topic of a mirror (M14). An error means that
-// this is unknown. It uses only requests that every release with standbys serves.
+// this is unknown, except for manifest.ErrNeverExisted. It uses only requests that every release with
+// standbys serves.
 //
 // A list of topics proves nothing: it omits those that the link may not describe, and a broker's view
 // can be behind. A broker reports a single topic as unknown only to a caller who may describe it, and
@@ -32,18 +36,41 @@ func (s *Source) HasDeleted(ctx context.Context, mirror *topology.Topic) (bool, 
 	current, _, err := client.Topic(ctx, mirror.Name)
 	switch {
 	case isUnknownTopic(err):
-		return true, nil
+		return confirmExisted(ctx, client, mirror)
 	case err != nil:
 		s.shared.CompareAndSwap(client, nil) // the next request reads the credentials again
 		client.Close()
 		return false, err
-	case current.ID == mirror.Import.SourceUUID():
+	case current.ID == mirror.Import.SourceUUID() && current.Partitions >= mirror.Partitions:
 		return false, nil
+	case current.ID == mirror.Import.SourceUUID():
+		return false, cmp.Or(s.confirmEverywhere(ctx, mirror, current.ID, current.Partitions), manifest.ErrNeverExisted)
 	case current.HasOffsetsOf(mirror.ID.String()):
 		return false, errors.New("the source's topic is a copy of this mirror; remove one of the two links")
 	}
-	err = s.confirmReplacement(ctx, mirror, current.ID)
-	return err == nil, err
+	if err := s.confirmEverywhere(ctx, mirror, current.ID, current.Partitions); err != nil {
+		return false, err
+	}
+	if mirror.Created.Sub(current.Created) > time.Hour { // a successor would be younger, give or take the clocks
+		return false, manifest.ErrNeverExisted
+	}
+	return confirmExisted(ctx, client, mirror)
+}
+
+// confirmExisted tells a deletion from a rollback to before the topic was created (M6). A source up to
+// release 0.7.0 does not tell them apart.
+func confirmExisted(ctx context.Context, client *apiclient.Client, mirror *topology.Topic) (bool, error) {
+	path := fmt.Sprintf("/v1/standby/topics/%s/partitions/0?topicId=%s", mirror.Name, mirror.Import.SourceUUID())
+	_, err := client.Call(ctx, http.MethodGet, path, nil, nil)
+	rejected, ok := errors.AsType[*apiclient.Error](err)
+	isFinal := ok && (rejected.Status == http.StatusConflict || rejected.Status == http.StatusForbidden)
+	switch {
+	case !isFinal:
+		return false, cmp.Or(err, errors.New("a broker of the source still has it"))
+	case rejected.Reason == "unknown-topic":
+		return false, manifest.ErrNeverExisted
+	}
+	return true, nil
 }
 
 // isUnknownTopic is false for the 404 of a proxy.
@@ -52,9 +79,9 @@ func isUnknownTopic(err error) bool {
 	return ok && rejected.Status == http.StatusNotFound && rejected.Reason == "unknown-topic"
 }
 
-// confirmReplacement fails unless all running brokers have the topic id under the mirror's name. One
-// alone may be behind, and still have an earlier topic than the mirror's.
-func (s *Source) confirmReplacement(ctx context.Context, mirror *topology.Topic, id uuid.UUID) error {
+// confirmEverywhere fails unless all running brokers have that id and size under the mirror's name. One
+// alone may be behind, and still have an earlier topic than the mirror's, or fewer partitions.
+func (s *Source) confirmEverywhere(ctx context.Context, mirror *topology.Topic, id uuid.UUID, partitions int) error {
 	describe := func(at kmsg.Requestor) (*kmsg.MetadataResponse, error) {
 		req := kmsg.NewPtrMetadataRequest()
 		req.Topics = []kmsg.MetadataRequestTopic{{Topic: &mirror.Name}}
@@ -68,8 +95,8 @@ func (s *Source) confirmReplacement(ctx context.Context, mirror *topology.Topic,
 			return nil, errors.New("the response omits the topic")
 		case resp.Topics[0].ErrorCode != 0:
 			return nil, kerr.ErrorForCode(resp.Topics[0].ErrorCode)
-		case resp.Topics[0].TopicID != id:
-			return nil, errors.New("the source's brokers disagree on the topic's id")
+		case resp.Topics[0].TopicID != id || len(resp.Topics[0].Partitions) != partitions:
+			return nil, errors.New("the source's brokers disagree on the topic")
 		}
 		return resp, nil
 	}

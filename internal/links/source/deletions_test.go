@@ -7,9 +7,11 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
@@ -33,10 +35,10 @@ func TestM14OnlyProofCountsAsADeletion(t *testing.T) {
 		t.Fatal(err)
 	}
 	atBrokers := uuid.UUID(metadata.Topics[0].TopicID)
-	mirror := topology.Topic{Name: "t", ID: uuid.UUID{2}}
+	mirror := topology.Topic{Name: "t", ID: uuid.UUID{2}, Created: time.Date(2027, 1, 1, 0, 1, 0, 0, time.UTC)}
 	mirror.Import = topology.TopicImport{SourceID: uuid.UUID{3}.String(), SourceCluster: KafkaClusterID(cluster)}
 	topic := func(id uuid.UUID, copyOf string) string {
-		return fmt.Sprintf(`{"id":%q,"import":{"sourceId":%q}}`, id, copyOf)
+		return fmt.Sprintf(`{"id":%q,"partitions":1,"created":"2027-01-01T00:00:00Z","import":{"sourceId":%q}}`, id, copyOf)
 	}
 
 	for name, c := range map[string]struct {
@@ -46,6 +48,7 @@ func TestM14OnlyProofCountsAsADeletion(t *testing.T) {
 	}{
 		"deleted":            {cluster, 404, "unknown-topic", "", "true <nil>"},
 		"recreated":          {cluster, 200, "", topic(atBrokers, ""), "true <nil>"},
+		"an older topic":     {cluster, 200, "", strings.Replace(topic(atBrokers, ""), "2027", "2026", 1), "false " + manifest.ErrNeverExisted.Error()},
 		"unchanged":          {cluster, 200, "", topic(uuid.UUID{3}, ""), "false <nil>"},
 		"a proxy":            {cluster, 404, "", "", "false Not Found"},
 		"no permission":      {cluster, 403, "", "", "false Forbidden"},
@@ -54,8 +57,12 @@ func TestM14OnlyProofCountsAsADeletion(t *testing.T) {
 		"a broker is behind": {cluster, 200, "", topic(uuid.UUID{4}, ""), "false the source's brokers disagree"},
 		"a link back":        {cluster, 200, "", topic(atBrokers, mirror.ID.String()), "false the source's topic is a copy"},
 	} {
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Skein-Cluster-Id", c.cluster.String())
+			if strings.HasPrefix(r.URL.Path, "/v1/standby/") { // as release 0.7.0 responds for any absent topic
+				w.WriteHeader(http.StatusConflict)
+				return
+			}
 			w.Header().Set("Skein-Reason", c.reason)
 			w.WriteHeader(c.status)
 			_, _ = io.WriteString(w, c.body)

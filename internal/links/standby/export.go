@@ -14,7 +14,9 @@
 package standby
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 
@@ -37,9 +39,10 @@ type Exporter struct {
 	// Permits is Authorize for the items of a list, whose denials are not audited.
 	Permits func(core.Caller, core.Operation, core.ResourceType, string) bool
 	// CheckPolicy fails while this broker does not know the ACLs, and Permits therefore denies everything.
-	CheckPolicy func() error
-	ListTopics  func() []topology.Topic
-	Groups      *Groups
+	CheckPolicy  func() error
+	ListTopics   func() []topology.Topic
+	CheckExisted func(ctx context.Context, name string, id uuid.UUID) error
+	Groups       *Groups
 	// Defaults changes with the configs that topics inherit.
 	Defaults string
 }
@@ -109,9 +112,13 @@ func (e *Exporter) Jobs(ctx context.Context, c core.Caller, r manifest.JobsReque
 	return jobs, nil
 }
 
-// LeaderOf returns the broker that can serve r.
+// LeaderOf returns the broker that can serve r. For an unknown topic, that is the leader of its name.
 func (e *Exporter) LeaderOf(c core.Caller, r manifest.LedgersRequest) (topology.Ordinal, error) {
 	t, err := e.topicOf(c, r)
+	if errors.Is(err, topology.ErrConflict) {
+		names := topology.TopicsTopic
+		return e.Leader(names.PartitionToken(names.PartitionOf(token.OfString(r.Topic))))
+	}
 	if err != nil {
 		return 0, err
 	}
@@ -138,6 +145,9 @@ func (e *Exporter) topicOf(c core.Caller, r manifest.LedgersRequest) (*topology.
 // Ledgers returns the progress of the queues on a partition that this broker leads.
 func (e *Exporter) Ledgers(ctx context.Context, c core.Caller, r manifest.LedgersRequest) (*manifest.Ledgers, error) {
 	t, err := e.topicOf(c, r)
+	if errors.Is(err, topology.ErrConflict) {
+		return nil, cmp.Or(e.CheckExisted(ctx, r.Topic, r.TopicID), err)
+	}
 	if err != nil {
 		return nil, err
 	}

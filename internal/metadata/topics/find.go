@@ -10,6 +10,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -179,6 +180,19 @@ func (c *Catalogue) Fetch(ctx context.Context, id uuid.UUID, name string) error 
 		}
 	}
 	return c.resolver.fetch(ctx, id)
+}
+
+// CheckExisted returns manifest.ErrNeverExisted if no topic of that name ever had the ID. It cannot
+// know that once a snapshot may have dropped the tombstone (T6). This broker must lead the name.
+func (c *Catalogue) CheckExisted(ctx context.Context, name string, id uuid.UUID) error {
+	p := c.view.partitionOf(name)
+	return c.snapshotter.asLeader(ctx, p, func() error {
+		hasAllTombstones := p.floor == 0 && c.cfg.Log.Info(p.log()).Start == 0
+		if hasAllTombstones && c.Known(id) == Unknown {
+			return manifest.ErrNeverExisted
+		}
+		return nil
+	})
 }
 
 // resolver fetches entries from peers by topic ID, for messages that name no topic (T3).

@@ -2,6 +2,7 @@ package adminhttp
 
 import (
 	"context"
+	"errors"
 	"net/http"
 
 	"github.com/google/uuid"
@@ -56,5 +57,8 @@ func (a *API) exportLedgers(w http.ResponseWriter, r *http.Request) error {
 		return a.proxy(w, r, leader)
 	}
 	ledgers, err := a.Standbys.Ledgers(r.Context(), caller, req)
+	if errors.Is(err, manifest.ErrNeverExisted) {
+		w.Header().Set(httpd.ReasonHeader, httpd.ReasonUnknownTopic)
+	}
 	return httpd.Respond(w, ledgers, err)
 }

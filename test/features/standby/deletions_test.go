@@ -5,6 +5,7 @@ import (
 	"io"
 	"net/http"
 	"os"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -65,6 +66,9 @@ func TestDeletedTopicIsKeptUntilItsRetentionEnds(t *testing.T) {
 		standby.Want(200, syncNow, "")
 		if events, err := io.ReadAll(stream.Body); err != nil || stream.StatusCode != 200 {
 			t.Errorf("the stream of the deleted topic has not ended: %s: %v", events, err)
+		}
+		if log := standby.cluster.Broker(0).Log(); !regexp.MustCompile(`warn.*keptUntil`).MatchString(log) {
+			t.Error("no warning says when the records expire")
 		}
 		standby.restart()
 		standby.awaitCopy()
@@ -282,5 +286,22 @@ func TestLinkWithoutJobsKeepsItsMirrors(t *testing.T) {
 		if strings.Contains(failover, "sourceEnd") {
 			t.Errorf("the failover claims to know the end of a recreated topic: %s", failover)
 		}
+	})
+}
+
+func TestExcludedMirrorOutlivesItsTopic(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		primary := startPrimary(t, 1)
+		primary.createTopic("other", 1)
+		primary.addJobs("kept")
+		standby := primary.startStandby(true)
+		standby.awaitCopy()
+
+		standby.restart(primary.linksFlagFor("['*', '!jobs']", true))
+		primary.deleteJobs()
+		standby.Want(200, syncNow, "")
+		standby.open("failover", "{}")
+		standby.work("kept")
 	})
 }

@@ -30,7 +30,8 @@ var (
 )
 
 // The primary is the model: after random housekeeping and a failover, both sites must show the same
-// objects, and deliver the same jobs.
+// objects, and deliver the same jobs. If the primary returns from a snapshot first, the standby must
+// alert, and keep the state that the primary had before.
 func TestFailoverGivesThePrimarysState(t *testing.T) {
 	integration.Simulation(t)
 	sizes := [][2]int{{3, 3}, {1, 1}, {1, 3}, {1, 1}, {3, 1}, {1, 1}} // of the primary and the standby
@@ -58,7 +59,9 @@ type world struct {
 	primary, standby site
 	groups           *kadm.Client // of the primary
 	isCut            bool
+	isRolledBack     bool
 	serial           int // of the last value
+	changes          []func()
 }
 
 func startWorld(t *testing.T, seed uint64, primarySize, standbySize int) *world {
@@ -78,7 +81,7 @@ func startWorld(t *testing.T, seed uint64, primarySize, standbySize int) *world 
 
 func (w *world) run() {
 	const rounds, changesPerRound = 8, 12
-	changes := []func(){
+	w.changes = []func(){
 		w.createTopic, w.changeTopic, w.deleteTopic, w.recreateTopic,
 		w.putQueue, w.putQueue, w.deleteQueue, w.putSchedule, w.deleteSchedule,
 		w.createSQSQueue, w.changeSQSQueue, w.deleteSQSQueue, w.recreateSQSQueue,
@@ -93,21 +96,32 @@ func (w *world) run() {
 		w.sendMessages()
 	}
 	w.standby.Want(200, "POST /v1/links/main/sync", "")
-	for range rounds {
-		for range changesPerRound {
-			pick(w, changes)()
+	snapshotRound := pick(w, []int{-1, w.random.IntN(rounds), rounds - 1}) // the last leaves few signs
+	var restore func()
+	for round := range rounds {
+		w.change(changesPerRound)
+		pick(w, []func(){w.cut, w.heal, w.heal, w.heal, w.restartStandby, w.restartPrimary})()
+		if round == snapshotRound {
+			w.t.Log("take a snapshot")
+			w.heal()
+			restore = w.primary.snapshot()
+			w.leaveSign()
 		}
-		pick(w, []func(){w.cut, w.heal, w.heal, w.heal, w.restartStandby})()
-		time.Sleep(time.Duration(w.random.IntN(6000)) * time.Millisecond)
+		w.pause()
 	}
 	w.heal()
 	if !w.standby.catchesUp() {
 		w.t.Errorf("the link has not caught up: %s", w.standby.Want(200, "GET /v1/links", "").Body)
 	}
+	w.standby.checkNoAlarm()
 	w.primary.cluster.Network.Down(nodetest.ClientHost)
+	w.isCut = true
+	want := w.primary.state(w.groups)
+	if restore != nil {
+		w.rollBack(restore)
+	}
 	w.standby.open("failover", "{}")
 
-	want := w.primary.state(w.groups)
 	got := w.standby.state(kadm.NewClient(w.standby.cluster.Kafka()))
 	w.t.Log("the primary has", want)
 	all := maps.Clone(want)
@@ -120,6 +134,52 @@ func (w *world) run() {
 }
 
 func pick[T any](w *world, list []T) T { return list[w.random.IntN(len(list))] }
+
+func (w *world) change(times int) {
+	for range times {
+		pick(w, w.changes)()
+	}
+}
+
+func (w *world) pause() { time.Sleep(time.Duration(w.random.IntN(6000)) * time.Millisecond) }
+
+// leaveSign makes one change by which a standby can tell a rollback, and some that may show nothing.
+func (w *world) leaveSign() {
+	pick(w, []func(){
+		func() { w.produceTo("permanent") },
+		func() { w.createNamedTopic("late") },
+		w.recreateSQSQueue,
+	})()
+	pick(w, []func(){w.work, w.putQueue, w.putSchedule, w.deleteMessage})()
+}
+
+// rollBack lets the primary return from its snapshot, and go on from there. The standby may first see
+// it when it has passed the mirrors' offsets.
+func (w *world) rollBack(restore func()) {
+	w.t.Log("roll the primary back")
+	w.isRolledBack = true
+	isAway := w.random.IntN(2) == 0
+	if isAway {
+		w.standby.kill()
+	}
+	w.heal()
+	restore()
+	w.change(6)
+	w.produceTo("permanent")
+	w.produceTo(pick(w, []string{"permanent", "late"}))
+	if isAway {
+		w.standby.restart()
+	}
+	pick(w, []func(){w.cut, w.pause, w.restartStandby})()
+	w.change(4)
+	w.heal()
+	for began := time.Now(); !w.standby.isAlerting() && time.Since(began) < 30*time.Second; {
+		time.Sleep(time.Second)
+	}
+	w.standby.checkAlarm()
+	pick(w, []func(){w.pause, w.restartStandby})()
+	time.Sleep(6 * time.Second) // for one more sync, and one more copy of progress
+}
 
 func (w *world) cut() {
 	w.isCut = true
@@ -149,11 +209,26 @@ func (w *world) restartStandby() {
 	c := w.standby.cluster
 	i := w.random.IntN(c.Size())
 	w.t.Log("restart broker", i, "of the standby")
+	if !w.isRolledBack {
+		w.standby.checkNoAlarm() // the log ends with the broker
+	}
 	c.Kill(i)
 	pick(w, []func(){w.recreateTopic, w.recreateSQSQueue})()
 	time.Sleep(time.Duration(w.random.IntN(4*c.Size())) * time.Second)
 	c.Start(i)
 	c.AwaitReady()
+}
+
+// restartPrimary kills one broker, whose ranges fail over if there are others.
+func (w *world) restartPrimary() {
+	c := w.primary.cluster
+	i := w.random.IntN(c.Size())
+	w.t.Log("restart broker", i, "of the primary")
+	w.heal() // the cluster checks its brokers from the link's address
+	c.Kill(i)
+	w.pause()
+	c.Start(i)
+	c.AwaitSettled()
 }
 
 // request sends a change to the primary, which may reject it because of the objects that exist.

@@ -27,10 +27,12 @@ func startPrimary(t *testing.T, size int) site {
 }
 
 // linksFlag returns the flag for a link "main" from s.
-func (s site) linksFlag(jobs bool) string {
-	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: ['*', '!local'], groups: [app], schema-registry: false, jobs: %t}]"
+func (s site) linksFlag(jobs bool) string { return s.linksFlagFor("['*', '!local']", jobs) }
+
+func (s site) linksFlagFor(topics string, jobs bool) string {
+	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: %s, groups: [app], schema-registry: false, jobs: %t}]"
 	file := filepath.Join(s.t.TempDir(), "links.yaml")
-	err := os.WriteFile(file, fmt.Appendf(nil, link, s.cluster.Host(0), s.cluster.URL(0), jobs), 0o600)
+	err := os.WriteFile(file, fmt.Appendf(nil, link, s.cluster.Host(0), s.cluster.URL(0), topics, jobs), 0o600)
 	if err != nil {
 		s.t.Fatal(err)
 	}

@@ -1,0 +1,128 @@
+package links
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/twmb/franz-go/pkg/kerr"
+)
+
+// A source that returns from a volume snapshot has its old cluster ID, but a standby must not follow
+// it back (M6). One partition may be all that shows it, so the whole link decides:
+//
+//  1. A rollback breaks every connection, after which each mirror compares its last record. It
+//     is frozen until a check of the link, begun after that comparison, has passed.
+//  2. A check fails on any sign: a mirror has diverged, or the source never had a topic or partition.
+//  3. It also waits for the mirrors that have yet to compare, unless another one has stayed connected.
+//
+// Nothing is stored. A frozen mirror does not change, so its next leader finds the same sign.
+
+const (
+	comparePatience = 30 * time.Second // how long mirrors that cannot compare hold up the others
+	compareWait     = 5 * time.Second  // of one sync, or one copy of progress
+)
+
+var errUncompared = errors.New("cannot tell yet whether the source still has what was mirrored")
+
+// history is what the standby partitions of one broker show about the source.
+type history struct {
+	Sign       string          `json:"sign,omitempty"`
+	Uncompared map[string]bool `json:"uncompared,omitempty"` // by topic
+	Connected  bool            `json:"connected,omitempty"`  // a mirror is thawed, or has waited long enough
+}
+
+// isFrozen reports whether m must not change yet. l.mu must be held.
+func (l *link) isFrozen(m *mirror) bool {
+	isCleared := m.verified && m.compared.Before(l.cleared)
+	return l.Jobs && m.topic.Import.Jobs && !isCleared
+}
+
+func (l *link) localHistory(ranges call.Ranges) history {
+	h := history{Uncompared: map[string]bool{}}
+	topics := l.s.topicsOf(l.Name)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, t := range topics {
+		h.Sign = cmp.Or(h.Sign, l.topicSigns[t.ID])
+		for p := range topology.Partition(t.Partitions) {
+			switch m := l.mirrors[t.Log(p)]; {
+			case !t.Import.IsStandby() || !ranges.Contains(t.PartitionToken(p)):
+			case m == nil || l.mayCompare(m):
+				h.Uncompared[t.Name] = true
+			case errors.As(m.problem, new(divergence)):
+				h.Sign = fmt.Sprintf("%s/%d: %v", t.Name, p, m.problem)
+			case m.verified && (!l.isFrozen(m) || time.Since(m.compared) > comparePatience):
+				h.Connected = true
+			}
+		}
+	}
+	return h
+}
+
+// mayCompare reports whether m has yet to show a sign or its absence. l.mu must be held.
+func (l *link) mayCompare(m *mirror) bool {
+	isDenied := errors.Is(m.problem, kerr.TopicAuthorizationFailed)
+	isAbandoned := m.missing && !(l.followsDeletionOf(l.leader(m).View) && l.Topics.Match(m.topic.Name))
+	return !m.verified && !m.failed && !isDenied && !isAbandoned
+}
+
+// checkHistory performs steps 2 and 3. It does not wait for the topics that the source has deleted.
+func (l *link) checkHistory(ctx context.Context, deleted []topology.Topic) error {
+	if !l.Jobs {
+		return nil
+	}
+	began := time.Now()
+	brokers, unread := l.s.collect(ctx, statusRequest{History: true})
+	all := history{Uncompared: map[string]bool{}}
+	for _, b := range brokers {
+		h := b[l.Name].History
+		all.Sign = cmp.Or(all.Sign, h.Sign)
+		maps.Copy(all.Uncompared, h.Uncompared)
+		all.Connected = all.Connected || h.Connected
+	}
+	for _, t := range deleted {
+		delete(all.Uncompared, t.Name)
+	}
+	isOpening := slices.ContainsFunc(l.s.topicsOf(l.Name), func(t topology.Topic) bool {
+		return t.Import.State != topology.ImportFollowing
+	})
+
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if all.Sign != "" && l.sign == "" {
+		l.log.Error().Str("sign", all.Sign).Msg("link has stopped, because its source went back in time")
+	}
+	if all.Sign != "" || !isOpening { // a failover may have opened the one topic with the sign
+		l.sign = all.Sign
+	}
+	if l.sign != "" {
+		err := fmt.Errorf("the source went back in time (%s); nothing is copied until the mirrors are failed over or deleted", l.sign)
+		for _, m := range l.mirrors {
+			l.report(m, err)
+		}
+		return err
+	}
+	if isPartial := unread != nil || len(all.Uncompared) > 0; isPartial && !all.Connected {
+		return errUncompared
+	}
+	l.cleared = wait.Later(l.cleared, began)
+	return nil
+}
+
+// awaitComparisons repeats check while it returns errUncompared, for up to compareWait.
+func awaitComparisons(ctx context.Context, check func() error) error {
+	for began := time.Now(); ; {
+		err := check()
+		if err != errUncompared || time.Since(began) > compareWait || !wait.Sleep(ctx, retryDelay) {
+			return err
+		}
+	}
+}
