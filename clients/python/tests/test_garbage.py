@@ -3,10 +3,14 @@
 import asyncio
 import gc
 import os
+import sys
 import threading
 import weakref
-from unittest.mock import patch
+from collections.abc import Callable
+from contextlib import ExitStack
+from unittest.mock import Mock, call, patch
 
+from brokers import eventually
 from case import BrokerCase
 
 from skeinmq import Message, Skip
@@ -56,25 +60,70 @@ class Garbage(BrokerCase):
         self.assertLess(self.peak, CALLS // 3)
 
     def test_fluctuating_files_are_collected_once(self) -> None:
-        counts = [10, 10, 20, 20, *[10, 20] * 50]
         with (
-            patch("skeinmq._garbage._count_open_files", side_effect=counts),
+            patch("skeinmq._garbage._count_open_files", return_value=10) as count,
             patch("skeinmq._garbage.time") as clock,
-            patch("skeinmq._garbage.gc") as garbage,
+            patch("skeinmq._garbage.gc.collect") as collect,
         ):
             clock.monotonic.return_value = 0
-            clock.thread_time.side_effect = range(len(counts))
-            collector = Collector(concurrency=4)
-            for _ in range(100):
+            clock.thread_time.side_effect = range(200)
+            collector = Collector(concurrency=1)
+            for files in [10, 30] * 50:
+                count.return_value = files
                 collector.check()
-        self.assertEqual(garbage.collect.call_count, 1)
+        self.assertEqual(collect.call_args_list.count(call()), 1)
+
+    def count_full_collections(self, handler: Callable[[object], None]) -> int:
+        with patch("skeinmq._garbage.gc.collect", wraps=gc.collect) as collect:
+            self.client.work(self.topic, self.topic, handler, stop=self.stop)
+        return collect.call_args_list.count(call())
+
+    def test_short_jobs_need_few_full_collections(self) -> None:
+        self.assertLessEqual(self.count_full_collections(self.connect_thread), CALLS // 16)
+        self.assertLess(self.peak, CALLS // 3)
+
+    def keep_connections(self, count: int) -> Callable[[object], None]:
+        """Return a handler whose first calls each open a lasting connection."""
+        jobs: list[Connection | None] = []
+
+        def handle(_: object) -> None:
+            jobs.append(Connection() if len(jobs) < count else None)
+            if len(jobs) >= CALLS:
+                self.stop.set()
+
+        return handle
+
+    def test_a_few_lasting_connections_are_no_garbage(self) -> None:
+        self.assertEqual(self.count_full_collections(self.keep_connections(4)), 0)
+
+    def test_nothing_is_collected_before_a_thread_has_ended(self) -> None:
+        with (
+            patch("skeinmq._garbage._count_open_files", side_effect=range(0, 1000, 100)),
+            patch("skeinmq._garbage.gc.collect") as collect,
+            ExitStack() as threads,
+        ):
+            collector = Collector(concurrency=2)
+            for _ in range(2):
+                threads.enter_context(collector.around_thread())
+        collect.assert_not_called()
+
+    def test_a_thread_closes_its_own_connections_of_django(self) -> None:
+        closed: list[None] = []
+        own = Mock(allow_thread_sharing=False, close=lambda: closed.append(None))
+        shared = Mock(allow_thread_sharing=True)
+        database = Mock()
+        database.connections.all.return_value = [shared, own]
+        with patch.dict(sys.modules, {"django.db": database}):
+            self.client.work(self.topic, self.topic, self.keep_connections(0), stop=self.stop)
+            eventually(lambda: len(closed) >= CALLS)
+        shared.close.assert_not_called()
 
     def test_many_threads_count_seldom_and_stay_bounded(self) -> None:
         concurrency = 48
         leaked: list[int] = []
         with (
             patch("skeinmq._garbage._count_open_files", side_effect=leaked.__len__) as count,
-            patch("skeinmq._garbage.gc.collect", side_effect=leaked.clear),
+            patch("skeinmq._garbage.gc.collect", side_effect=lambda *_: leaked.clear()),
         ):
             collector = Collector(concurrency)
             for thread in range(1000):
@@ -87,5 +136,10 @@ class Garbage(BrokerCase):
     def test_disabled_collection_stays_disabled(self) -> None:
         gc.disable()
         self.addCleanup(gc.enable)
+        self.client.work(self.topic, self.topic, self.connect_thread, stop=self.stop)
+        self.assertEqual(self.peak, CALLS)
+
+    def test_a_threshold_of_zero_disables_collection_too(self) -> None:
+        gc.set_threshold(0)
         self.client.work(self.topic, self.topic, self.connect_thread, stop=self.stop)
         self.assertEqual(self.peak, CALLS)

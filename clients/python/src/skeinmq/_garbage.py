@@ -4,8 +4,12 @@ A handler may keep a connection for each thread. If that is part of a reference 
 is, it outlives its thread until a full garbage collection. Python schedules those by the number of
 objects, so a database runs out of connections long before.
 
-A collection for each thread would be too slow, and one of the young generations would miss the
-connections of long jobs. So a full collection runs when the number of open files has grown.
+A full collection takes time for each object of the process, and unshares the memory of a forked
+one. It is therefore the last of three steps:
+
+1. A thread closes its connections to Django's databases when it ends.
+2. If the number of open files has grown by an allowance, the young generations are collected.
+3. If that frees too few, as after long jobs, all generations are.
 """
 
 import gc
@@ -13,7 +17,11 @@ import os
 import sys
 import threading
 import time
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 
+_MIN_ALLOWANCE = 16
+"""Covers the lasting connections that a program opens late, and spaces out the collections."""
 _HOLD_FACTOR = 100
 """After a collection, the baseline does not fall for this many times its duration. A number of
 files that merely fluctuates therefore costs little."""
@@ -27,7 +35,7 @@ _LOCK_SECONDS = 1
 
 
 class Collector:
-    """Bounds the open files that only garbage refers to, at about the concurrency."""
+    """Bounds the open files that only garbage refers to, at about the allowance."""
 
     def __init__(self, concurrency: int) -> None:
         self._concurrency = concurrency
@@ -35,10 +43,21 @@ class Collector:
         self._baseline = _count_open_files()
         self._hold_until = 0.0
         self._skips = 0
+        self._has_garbage = False  # until a thread has ended
+
+    @contextmanager
+    def around_thread(self) -> Iterator[None]:
+        if self._has_garbage:
+            self.check()
+        yield
+        _close_django_connections()
+        self._has_garbage = True
 
     def check(self) -> None:
         """Call this in each new thread, which may replace one that has ended."""
-        if not gc.isenabled():  # the program chooses the thread in which finalizers run
+        # A program that turns collection off chooses the thread in which finalizers run.
+        is_enabled = gc.isenabled() and gc.get_threshold()[0] != 0
+        if not is_enabled:
             return
         acquired = self._lock.acquire(timeout=_LOCK_SECONDS)
         if not acquired:
@@ -62,13 +81,24 @@ class Collector:
         elif now >= self._hold_until:
             self._baseline = min(self._baseline, count)
 
-        allowance = max(self._concurrency // 2, self._baseline // 8)
+        allowance = max(_MIN_ALLOWANCE, self._concurrency // 2, self._baseline // 8)
         if count <= self._baseline + allowance:
+            return
+        gc.collect(1)
+        count = _count_open_files()
+        if count is None or count <= self._baseline + allowance:
             return
         began = time.thread_time()  # unlike the clock, it excludes the wait for other threads
         gc.collect()
         self._hold_until = time.monotonic() + _HOLD_FACTOR * (time.thread_time() - began)
         self._baseline = _count_open_files()
+
+
+def _close_django_connections() -> None:
+    with suppress(Exception):  # the program may not use Django, or have no settings for it
+        for connection in sys.modules["django.db"].connections.all(initialized_only=True):
+            if not connection.allow_thread_sharing:
+                connection.close()
 
 
 def _count_open_files() -> int | None:

@@ -47,7 +47,7 @@ class ThreadRunner(Runner[Unit]):
     def __init__(self, service: Service[Unit], handler: Handler[Unit], reuse_threads: bool) -> None:
         self._service = service
         self._handler = handler
-        self._threads = Threads(on_new_thread=Collector(service.concurrency).check)
+        self._threads = Threads(around_thread=Collector(service.concurrency).around_thread)
         self._reuse_threads = reuse_threads
         self._context = contextvars.Context()  # each unit gets a copy
 

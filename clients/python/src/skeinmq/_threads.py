@@ -5,12 +5,13 @@ import queue
 import threading
 from collections import deque
 from collections.abc import Callable
-from contextlib import suppress
+from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
 from typing import TypeVar
 
 T = TypeVar("T")
 Task = Callable[[], object]
+Scope = Callable[[], AbstractContextManager[None]]
 
 RETIRE = object()
 """A task returns this to keep its thread from being reused."""
@@ -24,8 +25,8 @@ class Threads:
     ThreadPoolExecutor joins its threads at exit, so a hung handler would keep the process alive.
     """
 
-    def __init__(self, on_new_thread: Task | None = None) -> None:
-        self._on_new_thread = on_new_thread  # called in the thread, before its first task
+    def __init__(self, around_thread: Scope = nullcontext) -> None:
+        self._around_thread = around_thread  # entered in each thread, for all of its tasks
         self._lock = threading.Lock()
         # Not imported by name: gevent may replace the class after this module was imported.
         self._tasks: queue.SimpleQueue[Task | None] = queue.SimpleQueue()
@@ -53,15 +54,14 @@ class Threads:
 
     def _serve(self, first: list[Task]) -> None:
         """Take the first task out of its list, so that the Thread does not keep it alive."""
-        if self._on_new_thread is not None:
-            self._on_new_thread()
-        while task := first.pop() if first else self._next_task():
-            result = task()
-            del task
-            with self._lock:
-                if self._closed or result is RETIRE:
-                    return
-                self._idle += 1
+        with self._around_thread():
+            while task := first.pop() if first else self._next_task():
+                result = task()
+                del task
+                with self._lock:
+                    if self._closed or result is RETIRE:
+                        return
+                    self._idle += 1
 
     def _next_task(self) -> Task | None:
         while True:
