@@ -3,6 +3,7 @@
 import asyncio
 import json
 from dataclasses import asdict
+from decimal import Decimal
 from typing import Any
 
 from brokers import eventually
@@ -11,6 +12,7 @@ from case import GroupCase
 from skeinmq import GroupRecord, Message, NotWritten, Record
 
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
+DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 18}
 
 
 class Schemas(GroupCase):
@@ -21,6 +23,28 @@ class Schemas(GroupCase):
     def test_every_reader_decodes(self) -> None:
         schema_id = self.register("value", ORDER)
         self.client.produce(self.topic, {"id": 7}, key=b"\xff", schema="latest")
+        found = [
+            (record.value, record.schema_id, record.raw_key) for record in self.read_every_way()
+        ]
+        self.assertEqual(found, [({"id": 7}, schema_id, b"\xff")] * 5)
+        stored = self.client.read(self.topic, 0).records[0]
+        self.assertEqual(stored.raw, b"\0" + schema_id.to_bytes(4, "big") + b"\x0e")
+
+    def test_raw_has_every_digit(self) -> None:
+        digits = "1.234567890123456789"
+        fields = [{"name": "value", "type": DECIMAL}]
+        schema_id = self.register("value", {"type": "record", "name": "Price", "fields": fields})
+        key_id = self.register("key", DECIMAL)
+        number = Decimal(digits)
+        self.client.produce(
+            self.topic, {"value": number}, key=number, schema=schema_id, key_schema=key_id
+        )
+        found = [(record.key, record.raw, record.value) for record in self.read_every_way()]
+        expected = (digits, f'{{"value":{digits}}}'.encode(), {"value": float(digits)})
+        self.assertEqual(found, [expected] * 5)
+
+    def read_every_way(self) -> list[Record]:
+        """Return the topic's only record from each kind of reader, with decode."""
         self.stored(1)
         queue = self.topic + ".queue"
         seen: list[Record] = []
@@ -36,10 +60,7 @@ class Schemas(GroupCase):
         self.stop.clear()
         consume = self.connect_async().consume
         asyncio.run(consume(self.topic, self.topic, take, stop=self.stop, decode=True))
-        found = [(record.value, record.schema_id, record.raw_key) for record in seen]
-        self.assertEqual(found, [({"id": 7}, schema_id, b"\xff")] * 5)
-        stored = self.client.read(self.topic, 0).records[0]
-        self.assertEqual(stored.raw, b"\0" + schema_id.to_bytes(4, "big") + b"\x0e")
+        return seen
 
     def test_mismatch_is_not_written(self) -> None:
         self.register("value", ORDER)
@@ -81,6 +102,7 @@ class Schemas(GroupCase):
 
     def test_data_without_a_schema_is_unchanged(self) -> None:
         values: list[Any] = [None, "text", b"text", b"\xff", {"$base64": "AA=="}, [1.5], b"", 2**70]
+        values += [b' {"key": 1.10, "key": "\\u00e9\\\\", "a": "\\"value\\":}"}\n', b"1E2", b"-0"]
         self.client.produce_batch(self.topic, [Message(value, key="é") for value in values])
         self.stored(len(values))
         plain = self.client.read(self.topic, 0).records

@@ -14,7 +14,7 @@ import {
   type Outcome,
   PROBLEM,
 } from "./http.js";
-import { parseJSON } from "./json.js";
+import { parseEmbedding, parseJSON } from "./json.js";
 import { builtin, host } from "./node.js";
 import { checkOptions, trimKey } from "./options.js";
 import { type Element, Lane, renew, type Write } from "./sharing.js";
@@ -335,7 +335,8 @@ export class Cluster {
     if (status >= 200 && status < 300) {
       try {
         const empty = status === 204 || call.streaming || call.unparsed;
-        const result = call.parse((empty ? undefined : (outcome.parsed ?? parseJSON(text))) as never, outcome);
+        const parse = call.query?.decode ? parseEmbedding : parseJSON;
+        const result = call.parse((empty ? undefined : (outcome.parsed ?? parse(text))) as never, outcome);
         this.reached = true;
         return { result };
       } catch (cause) {

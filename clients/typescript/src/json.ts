@@ -75,13 +75,30 @@ export function stringifyJSON(root: unknown): string {
   return prefix === undefined ? text : text.replace(new RegExp(`"${prefix}(-?\\d+)"`, "g"), "$1");
 }
 
-/** Returns the text of a result of parseJSON, which has an infinity for a number that is too large. */
-export function restoreJSON(value: unknown): string {
-  if (typeof value === "bigint") return String(value);
-  if (value === Infinity) return "1e999";
-  if (value === -Infinity) return "-1e999";
-  if (typeof value !== "object" || value === null) return JSON.stringify(value);
-  if (Array.isArray(value)) return `[${value.map(restoreJSON).join()}]`;
-  const fields = Object.entries(value).map(([name, field]) => `${JSON.stringify(name)}:${restoreJSON(field)}`);
-  return `{${fields.join()}}`;
+/** Like parseJSON, but each member "key" or "value" is its JSON text, which has all digits. */
+export function parseEmbedding(text: string): unknown {
+  const names = /"(?:key|value)":/g; // it cannot match within a string, where quotes are escaped
+  let quoted = "";
+  let at = 0;
+  while (names.test(text)) {
+    const start = names.lastIndex;
+    quoted += text.slice(at, start);
+    at = names.lastIndex = endOfMember(text, start);
+    quoted += JSON.stringify(text.slice(start, at));
+  }
+  return parseJSON(quoted + text.slice(at));
+}
+
+/** Returns the index of the comma or brace that follows a member's value. */
+function endOfMember(text: string, at: number): number {
+  for (let depth = 0, inString = false; at < text.length; at++) {
+    const char = text[at];
+    if (char === "\\") at++;
+    else if (char === '"') inString = !inString;
+    else if (inString) continue;
+    else if (depth === 0 && (char === "," || char === "}")) break;
+    else if (char === "{" || char === "[") depth++;
+    else if (char === "}" || char === "]") depth--;
+  }
+  return at;
 }

@@ -1,6 +1,6 @@
 // Records, and their encoding in the broker's JSON record format.
 
-import { parseJSON, printable, restoreJSON, stringifyJSON } from "./json.js";
+import { parseJSON, printable, stringifyJSON } from "./json.js";
 import { checkFlag, checkOptions, checkTime, formatMs } from "./options.js";
 
 /** A key or a header's value. In a stored record it is a string if it is UTF-8. */
@@ -22,7 +22,9 @@ export interface Message {
 
 /** A record for a write with keySchema, whose key can be any JSON. */
 export interface KeyedMessage extends Omit<Message, "key"> {
-  key?: unknown;
+  // With unknown, a fake or wrapper of a write could not pass its messages on as Message.
+  // eslint-disable-next-line @typescript-eslint/no-explicit-any
+  key?: any;
 }
 
 export interface DecodeOptions {
@@ -60,7 +62,7 @@ export interface SkeinRecord<T = unknown> extends Position, SchemaFields {
   headerList: [string, Data][];
   /** Parsed if it is JSON, with a bigint for an integer beyond 2^53; else a string if it is UTF-8; else raw. */
   value: T;
-  /** The exact bytes of the value. */
+  /** The exact bytes of the value. With decode, a value that has a schema has the broker's JSON text instead. */
   raw: Uint8Array | null;
   /** The bytes of the key. Every record from the client has it, but as a getter, so spreading leaves it out. */
   readonly rawKey?: Uint8Array | null;
@@ -168,7 +170,7 @@ export function encodeMessage(message: Message): WireMessage {
 
 /** Like encodeMessage, but the key can be any JSON. Only stringifyJSON can write the result. */
 export function encodeKeyedMessage(message: KeyedMessage): object {
-  const { key = null } = message;
+  const key: unknown = message.key ?? null;
   const record = encodeMessage({ ...message, key: null });
   return { ...record, key: toBytes(key) ? encodeData(key) : key };
 }
@@ -178,19 +180,15 @@ export function encodingQuery(decode: boolean | undefined): { decode: "true" } |
   return checkFlag("decode", decode) ? { decode: "true" } : { raw: "true" };
 }
 
-/** Converts a record from a response to decode=true, which embeds JSON, into the form of raw=true. */
+/** Converts a record from parseEmbedding of a response to decode=true into the form of raw=true. */
 export function fromDecoded<R extends WireRecord>(item: R): R {
-  const { key, value } = item;
-  if (item.keySchemaId !== undefined && typeof key !== "string") item.key = restoreJSON(key);
-  const isWrapped = value === null || item.text === true || isBase64(value);
-  if (item.schemaId === undefined && isWrapped) return item;
-  item.value = restoreJSON(value);
-  item.text = true;
+  const key = item.key as string;
+  const value = item.value as string;
+  if (item.keySchemaId === undefined || key.startsWith('"')) item.key = JSON.parse(key) as WireData;
+  const isWrapped = item.text === true || value === "null" || value.startsWith('{"$base64":');
+  if (isWrapped && item.schemaId === undefined) item.value = JSON.parse(value) as WireData;
+  else item.text = true;
   return item;
-}
-
-function isBase64(value: WireData): boolean {
-  return typeof value === "object" && typeof value?.$base64 === "string" && Object.keys(value).length === 1;
 }
 
 export function isUndecodable(item: WireRecord): boolean {

@@ -2,7 +2,7 @@
 
 import { type Cluster, sleep } from "./cluster.js";
 import { SkeinError } from "./errors.js";
-import { parseJSON } from "./json.js";
+import { parseEmbedding, parseJSON } from "./json.js";
 import { checkOptions, segment } from "./options.js";
 import { type DecodeOptions, decodeRecord, encodingQuery, type SkeinRecord, type WireRecord } from "./records.js";
 
@@ -109,7 +109,7 @@ export async function* stream<T>(
       event = new Map();
       if (data && !name) gotRecords = true;
       if (name) cluster.warn(`stream of ${topic}: ${name}: ${data}`);
-      else if (data) yield decodeRecord<T>(parseJSON(data) as WireRecord, decode);
+      else if (data) yield decodeRecord<T>((decode ? parseEmbedding(data) : parseJSON(data)) as WireRecord, decode);
     }
     const wasHealthy = gotRecords || performance.now() - openedAt > silenceMs + MAX_SILENCE_MS;
     if (wasHealthy) silenceMs = MIN_SILENCE_MS;

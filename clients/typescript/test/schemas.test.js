@@ -61,11 +61,23 @@ check("records are encoded and decoded by their schemas", async (topic) => {
   }
 });
 
+check("raw has every digit of a decimal", async (topic) => {
+  const digits = "1.234567890123456789";
+  const decimal = { type: "bytes", logicalType: "decimal", precision: 38, scale: 18 };
+  const schema = await register(`${topic}-value`, { ...ORDER, fields: [{ name: "value", type: decimal }] });
+  const keySchema = await register(`${topic}-key`, decimal);
+  await client.produce(topic, { value: digits }, { key: digits, schema, keySchema });
+  for (const [{ key, raw, value }] of await readEveryWay(topic, 1)) {
+    assert.deepEqual([key, raw, value], [digits, utf8(`{"value":${digits}}`), { value: Number(digits) }]);
+  }
+});
+
 check("decoding leaves other records as they are", async (topic) => {
   const id = await register(`${topic}-value`, ORDER);
   const truncated = new Uint8Array([0, 0, 0, 0, id]);
   const deep = utf8("[".repeat(9000) + "1152921504606846977" + "]".repeat(9000));
-  const texts = ["null", "1e999", "plain", ""].map(utf8);
+  const unusual = String.raw` {"key": 1.10, "2": "\u00e9\\", "1": "\"value\":}"} `;
+  const texts = ["null", "1e999", "plain", "", "1E2", "-0", unusual].map(utf8);
   const values = [truncated, deep, ...texts, null, "text", { $base64: "AA==" }, { $text: "a" }, new Uint8Array([255])];
   await client.produceBatch(
     topic,

@@ -30,6 +30,7 @@ from ._records import (
     encoding_query,
     format_duration,
     json_dumps,
+    load_records,
     to_seconds,
 )
 
@@ -350,7 +351,7 @@ def receive(
         return Job(**fields, queue=queue, receipt=item["receipt"], deliveries=item["deliveries"])
 
     def parse(response: Response) -> Delivery:
-        items = response.json() if response.status != 204 else ()
+        items = load_records(response.body, decode) if response.status != 204 else ()
         jobs = [build_record(build, item, decode) for item in items]
         headers = response.headers
         lost = [acks[int(i)] for i in headers.get("skein-lost-acks", "").split(",") if i]
@@ -446,7 +447,7 @@ def read(
         return Record(**decode_fields(item | {"topic": topic, "partition": partition}))
 
     def parse(response: Response) -> Page:
-        page = response.json()
+        page = load_records(response.body, decode)
         return Page(
             [build_record(build, item, decode) for item in page["records"]],
             page["next"],

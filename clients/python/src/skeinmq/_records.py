@@ -3,6 +3,7 @@
 import base64
 import json
 import math
+import re
 import sys
 from collections.abc import Callable, Iterable, Mapping
 from dataclasses import KW_ONLY, dataclass, field, fields, is_dataclass
@@ -24,6 +25,8 @@ Dumps = Callable[[object], str]
 R = TypeVar("R", bound="Record")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EMBEDDING_NAME = re.compile(r'(?P<name>"(?:key|value)":)\s*')
+"""It cannot match within a string, where quotes are escaped."""
 
 
 @dataclass(frozen=True)
@@ -385,21 +388,33 @@ def set_schemas(record: Record, item: dict[str, Any]) -> None:
         record.value = record.raw  # even if the bytes happen to be UTF-8
 
 
+def load_records(body: bytes, decode: bool) -> Any:  # noqa: ANN401
+    """Parse a response. With decode, each key and value is its JSON text, which has all digits."""
+    if not decode:
+        return json.loads(body)
+    text = body.decode()
+    parts = []
+    at = 0
+    while name := _EMBEDDING_NAME.search(text, at):
+        _, end = _decoder.raw_decode(text, name.end())
+        while text[end] not in ",}":  # a stored document may end with white space
+            end += 1
+        start = name.end("name")
+        parts += [text[at:start], json.dumps(text[start:end])]
+        at = end
+    return json.loads("".join([*parts, text[at:]]))
+
+
 def as_raw(item: dict[str, Any]) -> dict[str, Any]:
-    """Replace the embedded JSON in an item of a response to decode=true by its text."""
+    """Convert an item of load_records with decode into the form of raw=true."""
     raw = dict(item)
     key = item["key"]
-    if "keySchemaId" in item and not isinstance(key, str):
-        raw["key"] = _json_text(key)
+    if "keySchemaId" not in item or key.startswith('"'):
+        raw["key"] = json.loads(key)
     value = item["value"]
-    is_binary = isinstance(value, dict) and value.keys() == {"$base64"}
-    is_json = value is not None and not is_binary and not item.get("text")
-    if is_json or "schemaId" in item:
-        raw["value"] = _json_text(value)
+    is_wrapped = item.get("text") or value == "null" or value.startswith('{"$base64":')
+    if is_wrapped and "schemaId" not in item:
+        raw["value"] = json.loads(value)
+    else:
         raw["text"] = True
     return raw
-
-
-def _json_text(value: object) -> str:
-    text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
-    return text.encode(errors="backslashreplace").decode()  # escapes lone surrogates

@@ -3,7 +3,7 @@
 import { type Call, type Cluster, targetOf } from "../cluster.js";
 import { SkeinError } from "../errors.js";
 import { ATTEMPT_TIMEOUT_MS, type HttpResponse } from "../http.js";
-import { parseJSON, randomId, stringifyJSON } from "../json.js";
+import { parseEmbedding, parseJSON, randomId, stringifyJSON } from "../json.js";
 import { host } from "../node.js";
 import { formatMs, formatSeconds } from "../options.js";
 import { truncateReason } from "../queue.js";
@@ -72,9 +72,9 @@ function parsePoll({ status, headers, text }: HttpResponse, decode: boolean): Po
   if (status === 204) return { assignment };
   const id = headers["skein-poll-id"];
   // parseJSON would always take its slow path, because each batch has a long token.
-  let batches = JSON.parse(text) as WireBatch[];
+  let batches = (decode ? parseEmbedding(text) : JSON.parse(text)) as WireBatch[];
   const exact = batches.every(({ records }) => Number.isSafeInteger(records.at(-1)?.offset));
-  if (decode || !exact) batches = parseJSON(text) as WireBatch[];
+  if (!decode && !exact) batches = parseJSON(text) as WireBatch[];
   for (const batch of decode ? batches : []) batch.records = batch.records.map(fromDecoded);
   if (!id) throw new Error("it has no poll id");
   return { assignment, polled: { id, batches, size: text.length } };

@@ -22,6 +22,7 @@ from .._records import (
     decode_raw,
     encoding_query,
     format_duration,
+    load_records,
     set_schemas,
     to_milliseconds,
     to_seconds,
@@ -203,7 +204,8 @@ class Member:
         if response.status == 204:
             return Poll(None, [], _assignment(response), retry_later="retry-after" in headers)
         poll_id = headers["skein-poll-id"]
-        batches = [self._decode_batch(item, poll_id) for item in response.json() if item["records"]]
+        items = load_records(response.body, self._decode)
+        batches = [self._decode_batch(item, poll_id) for item in items if item["records"]]
         _estimate_sizes(batches, len(response.body))
         return Poll(poll_id, batches, _assignment(response), retry_later=False)
 
