@@ -91,9 +91,9 @@ type Config struct {
 	DialContext func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Logger receives retries, broker warnings and reports of lost records that were skipped. If it
-	// is nil they are discarded, except that a re-created topic, a declaration that took effect only in
-	// part, records that retention deleted before a group consumed them, and the failed and slow calls of
-	// Consume are reported to slog.Default.
+	// is nil they are discarded, except that a re-created topic, a declaration that lowered a limit or took
+	// effect only in part, a lasting outage, records that retention deleted before a group consumed them,
+	// and the failed and slow calls of Consume are reported to slog.Default.
 	Logger *slog.Logger
 
 	// ClusterID is the UUID of the only cluster that the client may use; see ErrClusterMismatch.
@@ -351,3 +351,6 @@ func (t *tasks) stop() {
 }
 
 func (t *tasks) stopped() bool { return t.ctx.Err() != nil }
+
+// importantLog returns the logger for what the application must learn even without a Config.Logger.
+func (c *Client) importantLog() *slog.Logger { return cmp.Or(c.cfg.Logger, slog.Default()) }

@@ -282,10 +282,7 @@ func (c *Client) newConsumer(cfg ConsumerConfig) (*Consumer, error) {
 	return k, nil
 }
 
-// importantLog returns the logger for what the application must learn even without a Config.Logger.
-func (k *Consumer) importantLog() *slog.Logger {
-	return cmp.Or(k.c.cfg.Logger, slog.Default()).With("group", k.cfg.Group)
-}
+func (k *Consumer) importantLog() *slog.Logger { return k.c.importantLog().With("group", k.cfg.Group) }
 
 // ID returns the member's ID: [ConsumerConfig.ID], or the generated default.
 func (k *Consumer) ID() string { return k.cfg.ID }

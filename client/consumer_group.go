@@ -46,6 +46,7 @@ func (k *Consumer) run(ctx context.Context) {
 // permanent.
 func (k *Consumer) join(ctx context.Context) bool {
 	var b backoff
+	down := outage{log: k.importantLog()}
 	for {
 		err := k.applyStartTime(ctx)
 		if err == nil {
@@ -59,6 +60,7 @@ func (k *Consumer) join(ctx context.Context) bool {
 			return false
 		}
 		k.log.Info("failed to register the consumer; will retry", "error", err)
+		down.failed(err)
 		if b.wait(ctx, err) != nil {
 			return false
 		}

@@ -183,6 +183,7 @@ func (s *source) run(ctx context.Context) {
 	checks := time.NewTicker(heartbeatInterval)
 	defer checks.Stop()
 	var b backoff
+	down := outage{log: s.k.importantLog()}
 	for ctx.Err() == nil {
 		r, ok := s.next()
 		if !ok {
@@ -213,6 +214,7 @@ func (s *source) run(ctx context.Context) {
 		}
 		if err == nil {
 			b.reset()
+			down.reset()
 			continue
 		}
 		if ctx.Err() != nil {
@@ -227,6 +229,10 @@ func (s *source) run(ctx context.Context) {
 			level = slog.LevelWarn
 		}
 		s.k.log.Log(ctx, level, "poll failed; will retry", "broker", int(s.to), "failures", b.failures+1, "error", err)
+		othersRespond := errors.Is(err, errNoRoute) && s.k.sinceResponse() < outageGrace
+		if !othersRespond { // the source of a dead broker outlasts the failover
+			down.failed(err)
+		}
 		delay := b.next(err)
 		if errors.Is(err, errNoRoute) || err == errAgain("not-leader") {
 			delay = min(delay, failoverRetry)

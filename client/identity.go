@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"log/slog"
 	"net/http"
 	"regexp"
 	"slices"
@@ -149,7 +148,7 @@ func (c *Client) observeTopic(name, id string) error {
 	case c.cfg.PinTopics:
 		return topicChanged(name)
 	}
-	cmp.Or(c.cfg.Logger, slog.Default()).Warn("topic was deleted and re-created", "topic", name, "oldId", old, "newId", id)
+	c.importantLog().Warn("topic was deleted and re-created", "topic", name, "oldId", old, "newId", id)
 	return nil
 }
 

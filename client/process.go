@@ -61,6 +61,7 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 	defer cancel()
 	heartbeats.Go(func() { p.keepAlive(ctx) })
 
+	down := outage{log: c.importantLog().With("group", cfg.Group)}
 	for registered, retries := false, (backoff{}); ; {
 		var err error
 		if registered {
@@ -77,11 +78,13 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 			return ctx.Err()
 		case err == nil:
 			retries.reset()
+			down.reset()
 		case !errors.Is(err, ErrUnavailable) || errors.Is(err, ErrClosed):
 			c.log.Error("the consumer is stopping after a permanent failure", "group", cfg.Group, "error", err)
 			return fmt.Errorf("client: process: %w", err)
 		default:
 			c.log.Info("failed to process records; will retry", "group", cfg.Group, "error", err)
+			down.failed(err)
 			_ = retries.wait(ctx, err)
 		}
 	}

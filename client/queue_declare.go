@@ -31,6 +31,7 @@ type QueueSettings struct {
 // DeclareQueue creates a queue on a topic, or changes the given settings of an existing queue. A missing
 // topic is created with the defaults. Changing Ordering, Delays or Filter fails with status 409. topic can
 // list several topics, as in [WorkConfig]. They are added to those that the queue already reads.
+// Lowering a limit logs a warning with its old value.
 func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueSettings) error {
 	if err := errors.Join(checkName("queue", queue, 255), checkTopics(topic)); err != nil {
 		return err
@@ -48,6 +49,8 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 		return err
 	}
 
+	before := c.describe(ctx, queuePath(queue))
+	defer c.warnOfLowerLimits(ctx, queuePath(queue), before, "queue", queue)
 	change := settings
 	change.AddTopics = topics
 	err = c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
@@ -115,7 +118,7 @@ func (c *Client) changeQueueOnOldBroker(ctx context.Context, queue string, topic
 // the queue's list. A job that it leases is returned, and keeps its deliveries.
 func (c *Client) addByReceiving(ctx context.Context, queue, topic string) error {
 	warnPostponed := func() {
-		c.warn("the queue gains the topic only when a worker receives from it", "queue", queue, "topic", topic)
+		c.importantLog().Warn("the queue gains the topic only when a worker receives from it", "queue", queue, "topic", topic)
 	}
 	err := c.DeclareTopic(ctx, topic, TopicSettings{})
 	if err != nil && !errors.Is(err, ErrForbidden) { // the topic may exist

@@ -209,6 +209,7 @@ func (r *reader) async(f func() page) chan page {
 // retry calls f until it succeeds, fails permanently or ctx ends.
 func (r *reader) retry(ctx context.Context, f func() error) error {
 	var b backoff
+	down := outage{log: r.c.importantLog()}
 	for {
 		err := f()
 		if err == nil {
@@ -221,6 +222,7 @@ func (r *reader) retry(ctx context.Context, f func() error) error {
 			return fmt.Errorf("read %s/%d: %w", r.topic, r.partition, err)
 		}
 		r.c.log.Debug("read failed; will retry", "topic", r.topic, "partition", r.partition, "error", err)
+		down.failed(fmt.Errorf("read %s/%d: %w", r.topic, r.partition, err))
 		r.c.refresh()
 		if b.wait(ctx, err) != nil {
 			return ctx.Err()

@@ -11,9 +11,9 @@ import (
 // against its schema, and store it as Avro, Protobuf or JSON in Confluent's framing. A nil key or value
 // stays null. If any record does not match, nothing is written, and the error matches [ErrInvalid].
 type Schemas struct {
-	// Value and Key are "latest", or an id of the subject TOPIC-value or TOPIC-key. If one is empty, that
+	// Value and Key are an id of the subject TOPIC-value or TOPIC-key, or "latest". If one is empty, that
 	// part of a record is stored as it is. In a transaction, a prefix limits a field to one topic, as in
-	// "orders:latest".
+	// "orders:1".
 	Value, Key string
 	// ValueMessage and KeyMessage select a Protobuf message other than the schema's first.
 	ValueMessage, KeyMessage string

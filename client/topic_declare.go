@@ -1,11 +1,9 @@
 package client
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
-	"log/slog"
 	"maps"
 	"net/http"
 	"net/url"
@@ -20,13 +18,13 @@ type TopicSettings struct {
 	// Partitions is a minimum. A smaller topic grows, which moves keys: see [Client.GrowTopic]. A larger
 	// one keeps its partitions, and a warning is logged.
 	Partitions int `json:"partitions,omitempty"`
-	// Config has the fields of TopicConfig in the HTTP API, such as "retentionMs": "7d" and
+	// Config has the fields of TopicConfig in the HTTP API, such as "segmentMs": "1d" and
 	// "keepKeyOrder": true. A value is a string, a number, a bool, a time.Duration, or nil for the default.
 	Config map[string]any `json:"config,omitempty"`
 }
 
 // DeclareTopic creates a topic, or changes the given settings of an existing one. It fails if one of them
-// cannot be applied, such as another partitioner.
+// cannot be applied, such as another partitioner. Lowering a limit logs a warning with its old value.
 func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings) error {
 	err := checkTopic(topic)
 	if err != nil {
@@ -72,11 +70,13 @@ const hasMorePartitions = "partitions cannot be removed"
 // changeTopic lets the broker compare the partition counts, because the topic may grow at any time.
 func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings) error {
 	path := "/v1/topics/" + url.PathEscape(topic)
+	before := c.describe(ctx, path)
+	defer c.warnOfLowerLimits(ctx, path, before, "topic", topic)
 	_, err := c.sendRepeatable(ctx, jsonCall(http.MethodPatch, path, s))
 	if !hasDetail(err, hasMorePartitions) {
 		return err
 	}
-	c.warn("the topic has more partitions than declared", "topic", topic, "declared", s.Partitions)
+	c.importantLog().Warn("the topic has more partitions than declared", "topic", topic, "declared", s.Partitions)
 	if len(s.Config) == 0 {
 		return nil
 	}
@@ -88,9 +88,4 @@ func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings)
 func hasDetail(err error, text string) bool {
 	rejection, ok := errors.AsType[*Error](err)
 	return ok && strings.Contains(rejection.Detail, text)
-}
-
-// warn logs a warning even without Config.Logger.
-func (c *Client) warn(message string, args ...any) {
-	cmp.Or(c.cfg.Logger, slog.Default()).Warn(message, args...)
 }

@@ -101,6 +101,7 @@ type worker struct {
 
 func (w *worker) receiveAll(ctx context.Context) error {
 	var retries backoff
+	down := outage{log: w.source.c.importantLog().With("queue", w.cfg.Queue)}
 	for limit := cmp.Or(w.cfg.MaxJobs, math.MaxInt); w.started < limit; {
 		free, acks := w.slots.awaitFree(ctx, w.cfg.Concurrency)
 		if free == 0 {
@@ -116,6 +117,7 @@ func (w *worker) receiveAll(ctx context.Context) error {
 			return fmt.Errorf("client: work: %w", err)
 		case err != nil:
 			w.slots.stopCarrying(ctx)
+			down.failed(err)
 			_ = retries.wait(ctx, err)
 			continue
 		case d.suspect:
@@ -126,6 +128,7 @@ func (w *worker) receiveAll(ctx context.Context) error {
 			_ = pause(ctx, 10*time.Millisecond)
 		}
 		retries.reset()
+		down.reset()
 	}
 	return nil
 }

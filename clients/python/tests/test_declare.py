@@ -1,8 +1,11 @@
 """A declaration takes effect, or is rejected."""
 
 import asyncio
+from collections.abc import Callable
 from datetime import timedelta
+from unittest.mock import patch
 
+from brokers import eventually
 from case import BrokerCase
 
 from skeinmq import NotWritten
@@ -71,3 +74,37 @@ class Declarations(BrokerCase):
         self.client.declare_topic(name, partitioner=None, retentionMs=None)
         config = self.brokers.admin("GET", f"/topics/{name}")["config"]
         self.assertEqual(config, {"partitioner": "crc32"})
+
+    def lowered(self, declare: Callable[[], None]) -> list[str]:
+        with patch("skeinmq._limits.log.warning") as warning:
+            declare()
+        texts = [call.args[0] % call.args[1:] for call in warning.call_args_list]
+        return [text.partition("lowered ")[2] for text in texts]
+
+    def test_a_lower_limit_of_a_topic_is_logged(self) -> None:
+        client = self.connect(self.brokers.urls[0])
+
+        def declare(**config: object) -> list[str]:
+            return self.lowered(lambda: client.declare_topic(self.topic, None, **config))
+
+        self.assertEqual(declare(retentionMs="1s", retainUnsettled=True), [])  # it is empty
+        self.assertEqual(declare(retentionMs=-1), [])
+        self.assertEqual(declare(retentionMs=None), ["retentionMs from -1 to 604800000"])
+        self.assertEqual(declare(retainUnsettled=False), ["retainUnsettled from True to False"])
+        client.produce(self.topic, 1)
+        path = f"/topics/{self.topic}"
+        eventually(lambda: self.brokers.admin("GET", path)["logs"][0]["highWatermark"])
+        self.assertEqual(declare(retentionMs="1h"), ["retentionMs from 604800000 to 3600000"])
+        self.assertEqual(declare(retentionMs="1h"), [])
+
+    def test_a_lower_limit_of_a_queue_is_logged(self) -> None:
+        def declare(**settings: object) -> list[str]:
+            return self.lowered(
+                lambda: self.client.declare_queue(self.topic, self.topic, **settings)
+            )
+
+        self.assertEqual(declare(max_deliveries=0), [])
+        self.assertEqual(declare(max_deliveries=3), ["maxDeliveries from 0 to 3"])
+        self.assertEqual(declare(max_rate="100/1m"), ["maxRate from None to 100/1m"])
+        self.assertEqual(declare(max_rate="2/1s", max_deliveries=4), [])
+        self.assertEqual(declare(max_rate="900/1d"), ["maxRate from 2/1s to 900/1d"])

@@ -4,6 +4,7 @@
 import type { Cluster } from "./cluster.js";
 import { LeaseLost, SkeinError } from "./errors.js";
 import { stringifyJSON } from "./json.js";
+import { watchLimits } from "./limits.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 import { nackCall, receiveCall } from "./queue.js";
 
@@ -48,7 +49,7 @@ export type QueueDeclaration = { [Name in keyof QueueSettings]: QueueSettings[Na
 export interface TopicSettings {
   /** For declareTopic, a minimum. */
   partitions?: number;
-  /** Settings as the HTTP API names them, such as { retentionMs: "7d", keepKeyOrder: true }. */
+  /** Settings as the HTTP API names them, such as { partitioner: "murmur2", keepKeyOrder: true }. */
   config?: Record<string, unknown>;
 }
 
@@ -135,7 +136,7 @@ export async function declareTopic(cluster: Cluster, name: string, settings: Top
   }
 
   try {
-    await apply(cluster, `topic ${name}`, change, config);
+    await watchLimits(cluster, "topic", name, () => apply(cluster, `topic ${name}`, change, config));
   } catch (error) {
     if (!hasStatus(error, 404)) throw error;
     // The conflict had another cause, such as the limit on topics. This reports it.
@@ -199,7 +200,8 @@ export async function declareQueue(
   }
 
   const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
-  if (needsPatch(status, changes)) await apply(cluster, `queue ${queue}`, change, changes);
+  if (!needsPatch(status, changes)) return;
+  await watchLimits(cluster, "queue", queue, () => apply(cluster, `queue ${queue}`, change, changes));
 }
 
 /** Up to release 0.6.0, only a receive adds a topic without replacing the queue's list. */

@@ -68,3 +68,18 @@ check("null neither resumes nor throws", async (topic) => {
   assert.match(warnings.join(), /retryDelayMax keeps its value/);
   await assert.rejects(client.declareQueue(topic, topic, { ordering: "none", maxRate: null }), /fixed/);
 });
+
+check("a declaration that lowers a limit logs the old value", async (topic) => {
+  const { watched, warnings } = watchedClient();
+  for (const retentionMs of ["1s", -1, null]) await watched.declareTopic(topic, { config: { retentionMs } });
+  for (const retainUnsettled of [true, false]) await watched.declareTopic(topic, { config: { retainUnsettled } });
+  for (const maxDeliveries of [0, 3, 3, 4]) await watched.declareQueue(topic, topic, { maxDeliveries });
+  for (const maxRate of ["100/1m", "2/1s", "900/1d", null]) await watched.declareQueue(topic, topic, { maxRate });
+  assert.deepEqual(warnings, [
+    `topic ${topic}: the declaration lowered retentionMs from -1 to 604800000`,
+    `topic ${topic}: the declaration lowered retainUnsettled from true to false`,
+    `queue ${topic}: the declaration lowered maxDeliveries from 0 to 3`,
+    `queue ${topic}: the declaration lowered maxRate from none to 100/1m`,
+    `queue ${topic}: the declaration lowered maxRate from 2/1s to 900/1d`,
+  ]);
+});

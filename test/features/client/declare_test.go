@@ -88,3 +88,36 @@ func TestConcurrentDeclarationsKeepEveryTopic(t *testing.T) {
 		}
 	})
 }
+
+func TestDeclarationLogsTheOldValueOfALowerLimit(t *testing.T) {
+	logged := watchDefaultLog(t, "the declaration lowered a limit")
+	nodetest.Bubble(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, 1)
+		c := cluster.Client(client.Config{})
+		topic := func(setting string, value any) error {
+			return c.DeclareTopic(t.Context(), "t", client.TopicSettings{Config: map[string]any{setting: value}})
+		}
+		queue := func(s client.QueueSettings) error { return c.DeclareQueue(t.Context(), "q", "t", s) }
+		want := func(err error, warnings ...string) {
+			t.Helper()
+			if got := logged.take(); err != nil || !slices.Equal(got, warnings) {
+				t.Errorf("got %q and error %v, want %q", got, err, warnings)
+			}
+		}
+
+		want(queue(client.QueueSettings{MaxDeliveries: new(0)}))
+		want(queue(client.QueueSettings{MaxDeliveries: new(3)}), "queue=q setting=maxDeliveries old=0 new=3")
+		want(queue(client.QueueSettings{MaxRate: "100/1m"}), `queue=q setting=maxRate old="" new=100/1m`)
+		want(queue(client.QueueSettings{MaxRate: "2/1s", MaxDeliveries: new(4)}))
+		want(queue(client.QueueSettings{MaxRate: "900/1d"}), "queue=q setting=maxRate old=2/1s new=900/1d")
+
+		want(topic("retentionMs", time.Hour)) // the topic is empty, and had the default
+		want(topic("retentionMs", -1))
+		want(topic("retentionMs", nil), "topic=t setting=retentionMs old=-1 new=604800000")
+		want(topic("retainUnsettled", true))
+		want(topic("retainUnsettled", false), "topic=t setting=retainUnsettled old=true new=false")
+		cluster.Broker(0).Add("t", 0, client.Record{Value: []byte("1")})
+		want(topic("retentionMs", time.Hour), "topic=t setting=retentionMs old=604800000 new=3600000")
+		want(topic("retentionMs", time.Hour))
+	})
+}

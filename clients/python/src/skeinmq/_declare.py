@@ -13,6 +13,7 @@ from . import _calls
 from ._calls import Call, T, Topics, given
 from ._errors import SkeinError
 from ._http import Response
+from ._limits import watching_limits
 from ._session import Session
 
 Settings = Mapping[str, object]
@@ -29,7 +30,9 @@ _LACKS_ADD_TOPICS = 'queue setting "addTopics"'
 def declare_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
     status = _status_of(session, _calls.create_topic(name, partitions, given(config)), 409)
     if _needs_change(status, config):
-        _apply(session, f"topic {name}", partial(_change_topic, session, name, partitions), config)
+        change = partial(_change_topic, session, name, partitions)
+        with watching_limits(session, "topic", name):
+            _apply(session, f"topic {name}", change, config)
 
 
 def _change_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
@@ -57,7 +60,9 @@ def declare_queue(
         if value is not None or name not in _NEVER_RESET
     }
     if _needs_change(status, changes):
-        _apply(session, f"queue {queue}", partial(_change_queue, session, queue, topics), changes)
+        change = partial(_change_queue, session, queue, topics)
+        with watching_limits(session, "queue", queue):
+            _apply(session, f"queue {queue}", change, changes)
 
 
 def _change_queue(session: Session, queue: str, topics: list[str], settings: Settings) -> None:
