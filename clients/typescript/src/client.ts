@@ -31,7 +31,7 @@ import { type Handler, Worker, type WorkOptions } from "./worker.js";
 
 /** Has the broker check JSON against a schema of its registry, and store it in that schema's encoding. */
 export interface SchemaOptions {
-  /** "latest" or an id of the subject TOPIC-value. In a transaction, "TOPIC:latest" applies to that topic alone. */
+  /** An id of the subject TOPIC-value, or "latest". In a transaction, "TOPIC:ID" applies to that topic alone. */
   schema?: string | number;
   /** The same for keys, and the subject TOPIC-key. A key can then be any JSON. */
   keySchema?: string | number;

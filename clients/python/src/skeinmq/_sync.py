@@ -186,7 +186,7 @@ class Client:
         In a consumer, ack is the current record or batch, whose offset is then committed with the
         messages. That needs feature level 7.
 
-        The schema options of produce apply to every topic, or to one, as in "orders:latest".
+        The schema options of produce apply to every topic, or to one, as in "orders:1".
         """
         schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
         level6 = self._cluster.level6
