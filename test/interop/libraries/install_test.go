@@ -57,7 +57,7 @@ func newProject(t *testing.T, root string) *project {
 		python3 -m pip install --no-deps --target site skeinmq-*.whl
 		npm pack "$0"
 		npm install --no-audit --no-fund ./skeinmq-*.tgz
-		for name in playwright-core signal-exit @opentelemetry; do
+		for name in playwright-core signal-exit typescript @opentelemetry; do
 			ln -s "$1/node_modules/$name" node_modules/
 		done`, filepath.Join(sources, "typescript"), p.npm)
 	return p

@@ -40,6 +40,7 @@ func TestPackages(t *testing.T) {
 	t.Run("secured", p.testSecured)
 	t.Run("last release", p.testLastRelease)
 	t.Run("released", p.testReleased)
+	t.Run("older doubles", p.testOlderDoubles)
 	t.Run("programs", p.testPrograms)
 	t.Run("jobs", p.testJobs)
 	t.Run("scenarios", p.testScenarios)

@@ -93,14 +93,15 @@ func (b behavior) String() string {
 }
 
 // programCommand returns the command that runs a program. It builds one in Go with the version's client.
-func (p *project) programCommand(t *testing.T, name, version string) []string {
-	if filepath.Ext(name) != ".go" {
-		return []string{interpreters[filepath.Ext(name)], filepath.Join("programs", name)}
+// The path is relative to testdata, and to the project.
+func (p *project) programCommand(t *testing.T, path, version string) []string {
+	if filepath.Ext(path) != ".go" {
+		return []string{interpreters[filepath.Ext(path)], path}
 	}
-	source, err := filepath.Abs(filepath.Join("testdata", "programs", name))
+	source, err := filepath.Abs(filepath.Join("testdata", path))
 	check(t, err)
 	if version != unreleased {
-		script := fmt.Sprintf("cp ../%s program.go; go build -ldflags=-w -o ../program program.go", name)
+		script := fmt.Sprintf("cp ../%s program.go; go build -ldflags=-w -o ../program program.go", filepath.Base(path))
 		return []string{filepath.Join(harness.BuildReleased(t, version, script, source), "program")}
 	}
 	program := filepath.Join(t.TempDir(), "program")
@@ -115,7 +116,7 @@ func (p *project) runProgram(t *testing.T, b *harness.Broker, name, version stri
 		"SKEIN_URL=" + b.URL(harness.AdminPort, ""), "NAME=" + name + "." + version,
 		"BROKER=" + broker, "FREE_HOST=" + harness.FreeHost(t), "TMPDIR=" + t.TempDir(),
 	}
-	cmd := p.command(t, slices.Concat(env, p.programCommand(t, name, version))...)
+	cmd := p.command(t, slices.Concat(env, p.programCommand(t, filepath.Join("programs", name), version))...)
 	var stdout, stderr strings.Builder
 	cmd.Stdout = &stdout
 	cmd.Stderr = &stderr

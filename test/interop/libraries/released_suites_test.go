@@ -15,7 +15,10 @@ import (
 )
 
 // testLastRelease runs the last release's own tests with today's packages.
-func (p *project) testLastRelease(t *testing.T) { p.runReleasedTests(t, harness.LastRelease, "") }
+func (p *project) testLastRelease(t *testing.T) {
+	t.Run("doubles", p.testDoublesOfLastRelease)
+	p.runReleasedTests(t, harness.LastRelease, "")
+}
 
 // runReleasedTests runs a release's tests of the public APIs, unmodified, with p's packages and today's
 // broker. test/upgrade/differences.txt lists the expected failures, under the language with a prefix.
