@@ -68,7 +68,7 @@ class Garbage(BrokerCase):
             clock.monotonic.return_value = 0
             clock.thread_time.side_effect = range(200)
             collector = Collector(concurrency=1)
-            for files in [10, 30] * 50:
+            for files in ([10] * 5 + [30] * 5) * 10:
                 count.return_value = files
                 collector.check()
         self.assertEqual(collect.call_args_list.count(call()), 1)

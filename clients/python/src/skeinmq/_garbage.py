@@ -74,7 +74,8 @@ class Collector:
         count = _count_open_files()
         if count is None:
             return
-        self._skips = max(count // _FILES_PER_SKIP, self._concurrency // _THREADS_PER_SKIP)
+        threads = max(self._concurrency, _MIN_ALLOWANCE)
+        self._skips = max(count // _FILES_PER_SKIP, threads // _THREADS_PER_SKIP)
         now = time.monotonic()
         if self._baseline is None:
             self._baseline = count
