@@ -268,7 +268,7 @@ func (c *converter) encode(e partEncoder, part string, document []byte) (_ []byt
 	case errors.Is(err, schema.ErrTooLarge):
 		return nil, fmt.Errorf("record %d: the encoded %s exceeds %d bytes: %w", c.records, part, c.limit, topology.ErrTooLarge)
 	case err != nil:
-		return nil, &schemaViolation{record: c.records, part: part, schemaID: e.id, err: err}
+		return nil, &schemaViolation{record: c.records, part: part, schemaID: e.id, evolved: e.evolved, err: err}
 	case int64(c.kept) > c.p.cfg.MaxRequestBytes:
 		return nil, fmt.Errorf("the encoded records exceed %d bytes; send fewer per request: %w", c.p.cfg.MaxRequestBytes, topology.ErrTooLarge)
 	}
@@ -292,11 +292,16 @@ type schemaViolation struct {
 	record   int // counted from 1
 	part     string
 	schemaID int32
+	evolved  bool // as in partEncoder
 	err      error
 }
 
 func (v *schemaViolation) Error() string {
-	return fmt.Sprintf("record %d: the %s does not match schema %d: %v", v.record, v.part, v.schemaID, v.err)
+	text := fmt.Sprintf("record %d: the %s does not match schema %d: %v", v.record, v.part, v.schemaID, v.err)
+	if v.evolved {
+		text += "; if it is for an earlier version, name that schema's id instead of latest (see 'broker schemas versions')"
+	}
+	return text
 }
 
 func (v *schemaViolation) Unwrap() error { return topology.ErrInvalid }

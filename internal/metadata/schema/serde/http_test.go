@@ -276,6 +276,23 @@ func TestProduceOptions(t *testing.T) {
 	a.contains(a.do(413, "POST /v1/topic/large/messages?schema=latest", strings.Repeat("{}\n", 100), linesType), "send fewer")
 }
 
+func TestMismatchWithANewLatestSuggestsAnID(t *testing.T) {
+	t.Parallel()
+	a := api{t, nodetest.Start(t).URL}
+	const produce = "POST /v1/topic/orders/messages?schema="
+	const hint = "id instead of latest"
+	first := a.register("orders-value", "AVRO", avroOrder)
+	onlyVersion := a.do(400, produce+"latest", `{"typo":1}`)
+
+	second := a.register("orders-value", "AVRO", `{"type":"record","name":"Order","fields":[]}`)
+	a.contains(a.do(400, produce+"latest", `{"id":1}`), "$.id: unknown field", hint)
+	a.do(200, fmt.Sprint(produce, first), `{"id":1}`)
+	byID := a.do(400, fmt.Sprint(produce, second), `{"id":1}`)
+	if strings.Contains(onlyVersion+byID, hint) {
+		t.Errorf("the hint does not apply to %s and %s", onlyVersion, byID)
+	}
+}
+
 func TestRetryAfterTheSchemasChanged(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t)
