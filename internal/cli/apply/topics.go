@@ -23,9 +23,7 @@ func (p *planner) planTopic(ctx context.Context, t topic) error {
 	if err != nil {
 		return err
 	}
-	if planned.ReordersKeys() {
-		p.warn(fmt.Sprintf("adding partitions to %s moves most keys, so new records can overtake older ones of the same key; keepKeyOrder prevents that", t.object))
-	}
+	planned.WarnOfMovedKeys(p.warn)
 	planned.WarnOfExtraPartitions(p.warn)
 	p.topicChanges = append(p.topicChanges, planned)
 	c := change{object: t.object, Action: planned.Action, Topic: &planned}

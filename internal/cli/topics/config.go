@@ -3,7 +3,6 @@ package topics
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -26,9 +25,11 @@ A lower retention limit deletes records within seconds. So can compaction, and
 turning off --retain-unsettled. The command prints the old values and how many
 records go, and on a terminal it asks first. --dry-run only prints.
 
---partitions adds partitions, which moves most keys. Existing records stay where
-they are, so a key's new records may be consumed before its older ones, unless
-the topic has --keep-key-order.`,
+--partitions adds partitions, which moves most keys. It does not ask, and cannot
+be undone. Existing records stay where they are, so a key's new records may be
+consumed before its older ones. --keep-key-order prevents that, but only if it
+is set before or with --partitions. One unfinished record from before the change
+can then hold up many other keys.`,
 		Example: `  broker topics config orders
   broker topics config orders --retention 3d --retention-bytes none
   broker topics config orders --retention-bytes 10GiB --dry-run
@@ -70,8 +71,8 @@ the topic has --keep-key-order.`,
 			case err != nil:
 				return a.configureUnchecked(c.Context(), client, wanted[0], changes[0], asJSON)
 			case dryRun:
-				if slices.ContainsFunc(changes, Change.ReordersKeys) {
-					a.Notef("%s", reorderingRisk)
+				for _, change := range changes {
+					change.WarnOfMovedKeys(a.Warn)
 				}
 				return a.printPlan(changes, asJSON)
 			}
@@ -132,7 +133,8 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 			return command.Explain(err, "topic "+w.name)
 		}
 		if w.partitions != 0 {
-			a.Notef("Topic %s now has %d partitions. %s", w.name, topic.Partitions, effectOnKeys(topic.Config))
+			a.Notef("Topic %s now has %d partitions. %s", w.name, topic.Partitions, effectOnKeys(changes[i], topic.Config))
+			changes[i].warnOfCompaction(a.Warn)
 		}
 		text := command.Fields(configRows(topic)...).String()
 		if len(wanted) > 1 {
@@ -148,14 +150,17 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 	return nil
 }
 
-const reorderingRisk = "Adding partitions moves most keys; existing records stay in place. " +
-	"Without --keep-key-order, a key's new records can be consumed before its older ones."
-
-func effectOnKeys(config topology.TopicConfig) string {
-	if config.KeepsKeyOrder() {
-		return "Groups and queues get the records of each key in order."
+// effectOnKeys describes a change with a partition count, which has resulted in config.
+func effectOnKeys(c Change, config topology.TopicConfig) string {
+	switch {
+	case !config.KeepsKeyOrder():
+		return "Adding partitions moves most keys; existing records stay in place. " +
+			"Without --keep-key-order, a key's new records can be consumed before its older ones."
+	case c.Partitions == 0:
+		return "--keep-key-order covers only the partitions that are added while it is on."
 	}
-	return reorderingRisk
+	return "Groups and ordered queues get a key's new records after those from before this change, " +
+		"so one unfinished record can hold up other keys. Kafka clients do not keep that order."
 }
 
 // configReport is the output of --json.

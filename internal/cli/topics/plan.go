@@ -37,6 +37,7 @@ type Change struct {
 	created  apiclient.NewTopic // for the action create
 	existing core.TopicInfo     // for the other actions
 	next     map[string]any     // the effective settings afterward; empty if the broker has no dry runs
+	compacts bool               // afterward
 	loss     loss
 }
 
@@ -69,13 +70,23 @@ func (w Definition) Plan(ctx context.Context, client *apiclient.Client, create b
 	return planUpdate(ctx, client, existing, w)
 }
 
-// ReordersKeys reports whether the change adds partitions to a topic that will not keep key order.
-func (c Change) ReordersKeys() bool {
+// WarnOfMovedKeys calls warn for each risk of the partitions that the change adds.
+func (c Change) WarnOfMovedKeys(warn func(string)) {
 	keeps := c.existing.Config.KeepsKeyOrder()
 	if value, changes := c.Config["keepKeyOrder"]; changes {
 		keeps = value == true
 	}
-	return c.Partitions != 0 && !keeps
+	if c.Partitions != 0 && !keeps {
+		warn(fmt.Sprintf("adding partitions to topic %s moves most keys, so new records can overtake older ones of the same key; "+
+			"keepKeyOrder prevents that, but not afterwards", c.Name))
+	}
+	c.warnOfCompaction(warn)
+}
+
+func (c Change) warnOfCompaction(warn func(string)) {
+	if c.Partitions != 0 && c.compacts {
+		warn(fmt.Sprintf("topic %s is compacted: a key that moves keeps its last value in its old partition, even after a tombstone", c.Name))
+	}
 }
 
 // Apply makes the change.
@@ -122,7 +133,7 @@ func (w Definition) newTopic() apiclient.NewTopic {
 }
 
 func planUpdate(ctx context.Context, client *apiclient.Client, existing core.TopicInfo, w Definition) (Change, error) {
-	change := Change{Name: w.name, Action: "none", existing: existing}
+	change := Change{Name: w.name, Action: "none", existing: existing, compacts: existing.EffectiveConfig.Compacts()}
 	if w.partitions != 0 {
 		change.ExtraPartitions = max(0, existing.Partitions-w.partitions)
 	}
@@ -149,6 +160,7 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 		return change, err
 	}
 	change.next = configValues(after.EffectiveConfig)
+	change.compacts = after.EffectiveConfig.Compacts()
 	change.assessLoss(after)
 	return change, nil
 }

@@ -144,6 +144,9 @@ func (a commands) describeTopic(topic core.TopicInfo) error {
 			unlessUnknown(l.SizeUnknown, command.Decimal(l.Segments)))
 	}
 	fmt.Fprint(out, "\n", t)
+	if topic.EffectiveConfig.Compacts() {
+		fmt.Fprintln(out, "The counts include the records that compaction has removed.")
+	}
 	if topic.Config.RetainsUnsettled() {
 		fmt.Fprintf(out, "Unfinished jobs keep its records; see 'broker topics retention %s'.\n", topic.Name)
 	}

@@ -34,7 +34,7 @@ var settingFields = []settingField{
 	{Name: "retentionMs", Label: "Retention time", Hint: "For example 12h, 7d or unlimited."},
 	{Name: "retentionBytes", Label: "Retention size", Hint: "Per partition, for example 10GiB."},
 	{Name: "retainUnsettled", Label: "Keep unsettled jobs", Default: "false", Hint: "Retention waits until every queue has finished a record."},
-	{Name: "keepKeyOrder", Label: "Keep key order", Default: "false", Hint: "Each key stays in order when partitions are added."},
+	{Name: "keepKeyOrder", Label: "Keep key order", Default: "false", Hint: "Each key stays in order when partitions are added while this is on."},
 	{Name: "cleanupPolicy", Label: "Cleanup policy", Hint: "Compaction keeps the last record of each key."},
 	{Name: "partitioner", Label: "Partitioner", Hint: "Fixed at creation. Kafka's Java client uses murmur2."},
 	{Name: "maxRecordBytes", Label: "Maximum record size", Hint: "Key, value and headers together."},
@@ -109,14 +109,18 @@ func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes
 		err = json.Unmarshal(encoded, &patch)
 	}
 	if patch.Partitions != 0 {
-		changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s\n", t.Partitions, patch.Partitions, orderAfterGrowth(patch.Apply(t.Config)))
+		after := patch.Apply(t.Config)
+		changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s\n", t.Partitions, patch.Partitions, orderAfterGrowth(after))
+		if after.Compacts() {
+			changes += "Compaction keeps a moved key's last value in its old partition, even after a tombstone.\n"
+		}
 	}
 	return patch, changes, err
 }
 
 func orderAfterGrowth(c topology.TopicConfig) string {
 	if c.KeepsKeyOrder() {
-		return "They keep their order, and writes pause briefly."
+		return "They keep their order, except with Kafka clients, so one unfinished record can hold up other keys. Writes pause briefly."
 	}
 	return "Without “Keep key order”, new records can overtake older ones of the same key."
 }
