@@ -118,6 +118,7 @@ type RecordsRequest struct {
 	From       *int64 // offset; nil: the start of the log
 	MaxRecords int
 	Wait       time.Duration
+	Decode     bool // the keys and values that name a schema
 }
 
 // RecordsResponse is a page of records. Next is the offset of the following page.
@@ -139,6 +140,9 @@ func (c *Client) Records(ctx context.Context, r RecordsRequest) (RecordsResponse
 	}
 	if r.Wait > 0 {
 		q.Set("wait", strconv.FormatInt(r.Wait.Milliseconds(), 10)+"ms")
+	}
+	if r.Decode {
+		q.Set("decode", "true")
 	}
 	path := "/v1/topic/" + url.PathEscape(r.Topic) + "/partitions/" + strconv.Itoa(r.Partition) + "/records"
 	var page RecordsResponse

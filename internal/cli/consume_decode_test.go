@@ -61,6 +61,29 @@ func TestSchemaRoundTrip(t *testing.T) {
 	}
 }
 
+func TestJobsAndDeadLettersAreDecodedOnRequest(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.Create("orders", 1)
+	b.Create("dlq.q", 1)
+	b.Do("POST /registry/subjects/orders-value/versions", `{"schemaType":"PROTOBUF","schema":"syntax='proto3'; message Order { int64 id = 1; }"}`, nil)
+	const order = `{"id":7}`
+	mustRun(t, b, order, "produce", "orders", "--schema", "1")
+	wantRun(t, b, 0, order, "queues work q --topic orders --num 1 --decode -- sh -c", "cat; exit 65")
+	nodetest.Await(t, "the dead letter", func() bool { return b.Count("dlq.q") == 1 })
+	for _, list := range []string{"groups dlq q --values", "queues dead list q"} {
+		wantRun(t, b, 0, order, list+" --decode")
+		wantRun(t, b, 0, `\x00`, list)
+	}
+	wantRun(t, b, 2, "mutually exclusive", "groups dlq q --redeliver --all --produce --decode")
+
+	b.Add("orders", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x63?")})
+	r := run(t, b, "", strings.Fields("queues work q --topic orders --num 1 --decode -- echo ran")...)
+	if r.out != "" || !strings.Contains(r.err, "schema 99: not found") {
+		t.Errorf("with an unknown schema: %+v", r)
+	}
+}
+
 // guidHeader returns the header value that names the schema with an id.
 func guidHeader(b *nodetest.Proxy, id int) string {
 	var found struct{ GUID uuid.UUID }

@@ -138,7 +138,7 @@ func (a commands) blockedFields(v *blockedView, r *topology.BlockedRecord) *comm
 	offset := command.Decimal(r.Offset)
 	if r.Records > 1 { // the first record may be a good one
 		offset = "OFFSET"
-		t.Row("To find it", fmt.Sprintf("broker consume %s --partition %d --offset %d --num %d --json", r.Topic, r.Partition, r.Offset, r.Records))
+		t.Row("To find it", fmt.Sprintf("broker consume %s --partition %d --offset %d --num %d --json --decode", r.Topic, r.Partition, r.Offset, r.Records))
 	}
 	t.Row("To give up", fmt.Sprintf("broker groups skip %s --topic %s --partition %d --offset %s --dead-letter", shellWord(v.group), r.Topic, r.Partition, offset))
 	return t

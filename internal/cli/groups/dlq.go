@@ -67,7 +67,7 @@ appends a copy to the source topic, where every group will receive it.
 
 For a queue, 'broker queues dead' also groups letters by error and discards them.`,
 		Example: `  broker groups dlq billing
-  broker groups dlq billing --values
+  broker groups dlq billing --values --decode
   broker groups dlq billing --json | jq -r '.[] | select(.sentBack | not) | .reason'
   broker groups dlq billing --redeliver --offset 3:17 --offset 4:2
   broker groups dlq billing --redeliver --all --produce`,
@@ -83,6 +83,8 @@ For a queue, 'broker queues dead' also groups letters by error and discards them
 				return command.Usagef(c, "--all, --offset and --produce require --redeliver")
 			case d.redeliver && d.values:
 				return command.Usagef(c, "--values and --redeliver are mutually exclusive")
+			case d.redeliver && d.decode: // --produce must copy the stored bytes
+				return command.Usagef(c, "--decode and --redeliver are mutually exclusive")
 			}
 			if err := d.parseOffsets(); err != nil {
 				return command.Usage(c, err)
@@ -111,6 +113,7 @@ For a queue, 'broker queues dead' also groups letters by error and discards them
 	f.BoolVar(&d.all, "all", false, "select all dead letters not yet redelivered")
 	f.BoolVar(&d.produce, "produce", false, "produce a copy if the original record no longer exists")
 	f.BoolVar(&d.values, "values", false, "also print the value of each letter")
+	f.BoolVar(&d.decode, "decode", false, "print keys and values that have a schema as JSON")
 	f.BoolVar(&d.asJSON, "json", false, "print JSON, including redelivered letters")
 	return c
 }
@@ -147,6 +150,7 @@ type dlq struct {
 	all       bool
 	produce   bool
 	values    bool
+	decode    bool
 	asJSON    bool
 }
 
@@ -201,7 +205,7 @@ func (d *dlq) readPartition(ctx context.Context, p int) ([]deadLetter, error) {
 	if err != nil {
 		return nil, err
 	}
-	request := apiclient.RecordsRequest{Topic: d.topic, Partition: p, Wait: replicationWait}
+	request := apiclient.RecordsRequest{Topic: d.topic, Partition: p, Wait: replicationWait, Decode: d.decode}
 	for next := int64(0); next < end; {
 		page, err := d.client.Records(ctx, request)
 		if err != nil {

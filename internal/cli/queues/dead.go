@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -125,6 +126,7 @@ prints them in full, with keys and headers.`,
 	var f letterFlags
 	f.register(c)
 	limit := c.Flags().IntP("num", "n", 100, "list up to `N` letters, or all with 0; ignored with ids")
+	decode := c.Flags().Bool("decode", false, "print keys and values that have a schema as JSON")
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		q, err := f.query(c, args)
 		if err != nil {
@@ -137,6 +139,9 @@ prints them in full, with keys and headers.`,
 			*limit = 0
 		}
 		list, err := listLetters(ctx, client, q, *limit)
+		if err == nil && *decode {
+			err = decodeLetters(ctx, client, list)
+		}
 		if err != nil {
 			return err
 		}
@@ -160,6 +165,26 @@ prints them in full, with keys and headers.`,
 		return t.Write(a.Out)
 	})
 	return c
+}
+
+// decodeLetters reads each letter again from its topic, because the route that lists them cannot decode.
+func decodeLetters(ctx context.Context, client *apiclient.Client, list apiclient.DeadLetterPage) error {
+	for i := range list.Letters {
+		l := &list.Letters[i]
+		offset := int64(l.Letter.Offset)
+		page, err := client.Records(ctx, apiclient.RecordsRequest{
+			Topic: list.Topic, Partition: int(l.Letter.Partition), From: &offset, MaxRecords: 1, Wait: time.Second, Decode: true,
+		})
+		if err != nil {
+			return command.Explain(err, "topic "+list.Topic)
+		}
+		if len(page.Records) == 0 || page.Records[0].Offset != offset {
+			return fmt.Errorf("the dead letter of job %s cannot be read now; try again", l.ID)
+		}
+		decoded := page.Records[0]
+		l.Key, l.Value, l.Text = decoded.Key, decoded.Value, decoded.Text
+	}
+	return nil
 }
 
 func letterValue(l *apiclient.DeadLetter) string {

@@ -84,6 +84,7 @@ A second signal kills them.`,
 	f := c.Flags()
 	f.IntVarP(&cfg.Concurrency, "concurrency", "c", 1, "run up to `N` commands at a time")
 	f.IntVarP(&cfg.MaxJobs, "num", "n", 0, "exit after `N` deliveries (default: no limit)")
+	f.BoolVar(&cfg.Decode, "decode", false, "pass keys and values that have a schema as JSON, and fail a record that cannot be decoded")
 	f.Var(command.DurationFlag(&cfg.Lease, 0), "lease", "how long the records of a crashed worker wait for another (default: the queue's lease)")
 	f.Var(command.DurationFlag(&cfg.JobTimeout, 0), "job-timeout", "how long a command may run (default: no limit)")
 	f.Var(command.DurationFlag(&postpone, 0), "postpone", "how long exit status 75 postpones a record (default: it is a failure)")
@@ -113,6 +114,11 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Du
 	var running sync.Map // its keys are the commands' processes
 	defer killAtSecondSignal(c.Context(), &running)()
 	err = lib.Work(ctx, cfg, func(ctx context.Context, job *client.Job) error {
+		if d := job.Decoded; d != nil && d.Error+d.KeyError != "" {
+			reason := cmp.Or(d.Error, d.KeyError)
+			a.Notef("Job %s cannot be decoded on delivery %d: %q", job.ID(), job.Deliveries, reason)
+			return fmt.Errorf("cannot decode the record: %s", reason)
+		}
 		var stderr lastLine
 		cmd := jobCommand(ctx, job, argv)
 		cmd.Stdout, cmd.Stderr = a.Out, io.MultiWriter(&stderr, a.Err)
