@@ -87,18 +87,10 @@ func verdictOf(s lag.Status) badge {
 	return map[lag.Status]badge{
 		lag.NotFound: {"No data", ""},
 		lag.OK:       {"Healthy", "ok"},
-		lag.Warn:     {"Falling behind", "warn"},
+		lag.Warn:     {"Warning", "warn"},
 		lag.Err:      {"Failing", "bad"},
 		lag.Stop:     {"Stopped", "bad"},
 		lag.Stall:    {"Stalled", "bad"},
 		lag.Rewind:   {"Rewound", "bad"},
 	}[s]
-}
-
-// queueVerdictOf does not call a warning lag. A queue also gets one for failing, stuck or lost jobs.
-func queueVerdictOf(s lag.Status) badge {
-	if s == lag.Warn {
-		return badge{"Warning", "warn"}
-	}
-	return verdictOf(s)
 }

@@ -246,7 +246,6 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 			v, url := g.Verdict, link("/ui/group", "group", g.Name)
 			verdict := verdictOf(v.Status)
 			if g.Queue != nil {
-				verdict = queueVerdictOf(v.Status)
 				url = link("/ui/queue", "queue", g.Name)
 			}
 			if v.Status != lag.NotFound && !v.Unmonitored {

@@ -19,7 +19,7 @@ var files embed.FS
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
-		"setting": formatSetting, "verdict": verdictOf, "queueVerdict": queueVerdictOf, "arc": formatRange, "color": colorOf,
+		"setting": formatSetting, "verdict": verdictOf, "arc": formatRange, "color": colorOf,
 		"format": formatName, "words": formatWords, "relative": formatRelative, "countOf": countOf,
 		"cause": causeOf,
 		"float": func(n int64) float64 { return float64(n) },
