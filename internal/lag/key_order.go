@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
 	"time"
 
@@ -28,7 +29,7 @@ func (s *State) hasRecordsBelow(records topology.PartitionEnd, topic string, par
 	}
 	p := parts[i]
 	if p.queue != nil {
-		return p.queue.Start < records.End
+		return p.queue.FirstInKeyOrder() < records.End
 	}
 	e := &t.parts[i]
 	hasLag := p.lag(e) > s.cfg.Limits.AllowedLag
@@ -68,32 +69,50 @@ func (s *State) judgeQueueWaits(topic string, parts []*partition, list []Partiti
 			waits[i] = s.unfinished(p.follows, topic, parts)
 		}
 	}
+	blocks := make([]bool, len(parts))
+	isFlagged := false // some partition that blocks
+	blame := ""
 	for waiting := range waits {
 		for _, jobs := range waits[waiting] {
 			awaited := jobs.Partition
-			if len(waits[awaited]) > 0 {
+			q := parts[awaited].queue
+			jobWaitsToo := len(waits[awaited]) > 0 && q.FirstInKeyOrder() >= q.FirstUnscanned()
+			if jobWaitsToo || blocks[awaited] {
 				continue
 			}
-			status, cause := parts[awaited].queue.evaluateAwaited(waiting, s.cfg.Limits)
+			blocks[awaited] = true
+			status, cause := q.evaluateAwaited(waiting, s.cfg.Limits)
 			if status > list[awaited].Status {
 				list[awaited].Status, list[awaited].Cause = status, cause
+			} else if status != OK && q.sharesStall(&list[awaited]) {
+				list[awaited].Cause = cause
 			}
+			isFlagged = isFlagged || list[awaited].Status != OK
+			blame = cmp.Or(blame, cause)
 		}
 	}
-	for waiting := range waits {
-		for _, jobs := range waits[waiting] {
-			if list[waiting].Status == Stall && list[jobs.Partition].Status != OK {
-				list[waiting].Status = OK
-			}
+	for i, p := range parts {
+		switch {
+		case blocks[i] || !isFlagged:
+		case len(waits[i]) > 0 && list[i].Status == Stall:
+			list[i].Status = OK
+		case p.queue.sharesStall(&list[i]):
+			list[i].Cause = cmp.Or(blame, list[i].Cause)
 		}
 	}
+}
+
+// sharesStall reports whether a partition has the stall of the whole queue. Its cause names the oldest
+// job, which may be a healthy one that waits.
+func (q *queueState) sharesStall(out *PartitionStatus) bool {
+	return out.Status == Stall && q.Limit == ""
 }
 
 // evaluateAwaited judges a partition for which another waits.
 func (q *queueState) evaluateAwaited(waiting int, limits Limits) (Status, string) {
 	still := q.At.Sub(q.advanced).Round(time.Second)
 	cause := fmt.Sprintf("the job at offset %d of partition %d has been the first unfinished one for %s, and partition %d waits for it",
-		q.Start, q.Partition, still, waiting)
+		q.FirstInKeyOrder(), q.Partition, still, waiting)
 	switch {
 	case still > limits.StopAfterMost:
 		return Stall, cause

@@ -45,6 +45,21 @@ func TestPartitionThatWaitsForAnother(t *testing.T) {
 	}
 }
 
+// The oldest job of each partition has no place in key order. The whole queue stalls.
+func TestQueueBlamesTheJobThatHoldsUpKeys(t *testing.T) {
+	w := newWorld(t, Config{})
+	w.sampleQueue(20, func(i int64, a, b *QueueSample) {
+		a.Start, a.KeyStart, a.Next = 5, 1000, 1000
+		a.Backlog, a.OldestSeconds, a.WaitsFor = 50, float64(100+10*i), topology.Waits{{Partition: 1, End: 40}}
+		b.Start, b.KeyStart, b.Next = 3, 30, 40
+		b.Backlog, b.OldestSeconds, b.WaitsFor = 50, float64(10*i), waitsForFirst
+	})
+	g, _ := w.Group("g")
+	if !strings.Contains(g.Cause, "offset 30 of partition 1") || g.Partitions[0].Status != OK || len(g.Partitions[1].WaitsFor) > 0 {
+		t.Errorf("got %+v", g)
+	}
+}
+
 func TestQueuePartitionThatWaitsForAnother(t *testing.T) {
 	for name, c := range map[string]struct {
 		samples int

@@ -76,7 +76,8 @@ func (m *member) restart() {
 	m.open = nil
 }
 
-// worker holds several jobs of a queue, and settles them in any order.
+// worker holds several jobs of a queue, and settles them in any order. It leaves the jobs that have no
+// place in a key's order unfinished.
 type worker struct {
 	*order
 	w    *world
@@ -95,11 +96,16 @@ func (k *worker) step(rng *rand.Rand) {
 	}
 	var kept []record
 	for _, job := range k.held {
-		switch rng.IntN(10) {
-		case 0:
+		switch n := rng.IntN(12); {
+		case job.Key == "":
+			k.w.settle(k.reader, "nack?delay=24h", job)
+		case n == 0:
 			k.w.settle(k.reader, "nack", job)
-		case 1, 2:
+		case n <= 2:
 			kept = append(kept, job)
+		case n == 3:
+			k.ack(job)
+			k.w.killAndRetry(k.reader, job)
 		default:
 			k.ack(job)
 			k.w.settle(k.reader, "ack", job)
@@ -136,9 +142,12 @@ func runRandomReaders(t *testing.T, seed uint64, brokers int) {
 	write := func(records int) {
 		for range records {
 			key := fmt.Sprint("k", rng.IntN(keys))
-			if rng.IntN(8) == 0 {
+			switch rng.IntN(8) {
+			case 0:
 				w.transact(key)
-			} else {
+			case 1:
+				w.writeKeyless(rng.IntN(2), 1, "0s")
+			default:
 				w.write(key)
 			}
 		}
@@ -179,6 +188,8 @@ func runRandomReaders(t *testing.T, seed uint64, brokers int) {
 	read(10 + rng.IntN(20))
 	changeLeaders()
 	write(10)
+	read(rng.IntN(10))
+	w.insist("PATCH /v1/queues/queue", `{"lease":"1m"}`) // the leaders forget their limits
 	drain()
 
 	for _, r := range readers {

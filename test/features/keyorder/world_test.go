@@ -87,6 +87,7 @@ type record struct {
 	Partition int
 	Offset    int
 	Receipt   string
+	ID        string
 }
 
 // join registers a member whose id is also the name of its group.
@@ -138,6 +139,18 @@ func (w *world) settle(queue, verdict string, job record) {
 	_, _ = w.Try("POST /v1/queues/"+queue+"/"+verdict, fmt.Sprintf(`{"receipts":[%q]}`, job.Receipt))
 }
 
+// killAndRetry takes a job out of key order, and leaves it unfinished for a day. It reports false if the
+// job may still have its place.
+func (w *world) killAndRetry(queue string, job record) bool {
+	w.t.Helper()
+	r, err := w.Try("POST /v1/queues/"+queue+"/nack?dead=true", fmt.Sprintf(`{"receipts":[%q]}`, job.Receipt))
+	if err != nil || r.Status != http.StatusNoContent {
+		return false
+	}
+	w.insist("POST /v1/queues/"+queue+"/jobs/"+job.ID+"/retry?delay=24h", "")
+	return true
+}
+
 func (w *world) rewind(reader string) {
 	w.t.Helper()
 	w.insist("POST /v1/groups/"+reader+"/seek", fmt.Sprintf(`{"topic":%q,"to":"earliest","force":true}`, w.topic))
@@ -160,6 +173,7 @@ func (o *order) deliver(r record) {
 	o.t.Helper()
 	seen := o.partitions[r.Key]
 	switch {
+	case r.Key == "":
 	case r.Value > len(seen)+1:
 		o.t.Fatalf("%s got %+v after value %d of its key", o.reader, r, len(seen))
 	case r.Value == len(seen)+1:
