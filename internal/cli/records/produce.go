@@ -90,7 +90,7 @@ A missing topic is created, unless auto-creation is disabled.`,
   jq -c '.orders[]' dump.json | broker produce orders --ndjson --key customer-7
 
   # JSON lines, stored as Avro, Protobuf or JSON Schema records
-  broker produce orders --schema latest orders.ndjson
+  broker produce orders --schema 1 orders.ndjson
 
   # Copy a topic with keys, headers and timestamps
   broker consume orders --json | broker produce orders-copy --records
