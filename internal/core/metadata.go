@@ -39,7 +39,7 @@ type TopicInfo struct {
 	ProduceWarning *ProduceWarning `json:"produceWarning,omitempty"`
 }
 
-// ProduceWarning says that a request was stored, but probably not as its sender meant.
+// ProduceWarning says that a request was rejected, or probably not stored as its sender meant.
 type ProduceWarning struct {
 	Text   string           `json:"text"`
 	Time   time.Time        `json:"time"`

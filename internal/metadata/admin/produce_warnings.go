@@ -2,6 +2,8 @@ package admin
 
 import (
 	"context"
+	"fmt"
+	"hash/crc32"
 	"maps"
 	"sync"
 	"time"
@@ -16,7 +18,8 @@ import (
 )
 
 const (
-	// A broker reports one warning per topic in every warningInterval, and shows it for warningRetention.
+	// A broker reports one stored and one rejected request per topic in every warningInterval, so that
+	// a harmless warning hides no lost batch. It shows the latest for warningRetention.
 	warningInterval  = 10 * time.Minute
 	warningRetention = time.Hour
 	// maxWarnedTopics is as many as a cluster can have. It matters if topics come and go.
@@ -34,7 +37,7 @@ type ProduceWarningsConfig struct {
 	Logger       zerolog.Logger
 }
 
-// ProduceWarnings tells operators about senders that ignore the warnings in their responses. It logs
+// ProduceWarnings tells operators about senders that ignore warnings and errors in responses. It logs
 // a warning and sends it to the other brokers, so that describing a topic needs no further call.
 // Warnings are kept only in memory: a broker that misses one gets the next.
 type ProduceWarnings struct {
@@ -50,7 +53,8 @@ type ProduceWarnings struct {
 type warningState struct {
 	latest   core.ProduceWarning // of any broker
 	received time.Time           // of latest, by this broker's clock
-	reported time.Time           // when this broker last reported one itself
+	stored   time.Time           // when this broker last reported a stored request itself
+	rejected time.Time           // and a rejected one
 }
 
 type topicWarning struct {
@@ -65,20 +69,21 @@ func NewProduceWarnings(cfg ProduceWarningsConfig) *ProduceWarnings {
 	return w
 }
 
-// Report records a warning about a request that a principal has stored in a topic.
-func (w *ProduceWarnings) Report(topic, principal, text string) {
-	t, ok := w.cfg.Lookup(topic)
-	if !ok {
-		return
+// Report records a warning about a principal's request. The topic of a rejected one need not exist.
+func (w *ProduceWarnings) Report(topic, principal, text string, isRejected bool) {
+	t, exists := w.cfg.Lookup(topic)
+	if !exists { // senders choose such names freely, so they share 256 rate limits
+		t.ID = uuid.UUID{byte(crc32.ChecksumIEEE([]byte(topic)))}
+		t.Name = fmt.Sprintf("%.255s", topic)
 	}
 	self := w.cfg.Members.Self()
 	report := topicWarning{t.ID, core.ProduceWarning{Text: text, Time: time.Now().UTC(), Broker: self}}
-	if !w.store(report, true) {
+	if !w.store(report, true, isRejected) {
 		return
 	}
 	w.cfg.Logger.Warn().Str("topic", t.Name).Str("principal", principal).Str("warning", text).
 		Msg("a produce request was probably not stored as its sender meant")
-	if w.cfg.FeatureLevel() < topology.Level8 {
+	if !exists || w.cfg.FeatureLevel() < topology.Level8 {
 		return
 	}
 	var peers []topology.Ordinal
@@ -91,12 +96,12 @@ func (w *ProduceWarnings) Report(topic, principal, text string) {
 }
 
 func (w *ProduceWarnings) handleShared(_ context.Context, report topicWarning) (call.None, error) {
-	w.store(report, false)
+	w.store(report, false, false)
 	return call.None{}, nil
 }
 
 // store makes a warning the latest of its topic. It returns false if the warning was dropped.
-func (w *ProduceWarnings) store(report topicWarning, isOwn bool) bool {
+func (w *ProduceWarnings) store(report topicWarning, isOwn, isRejected bool) bool {
 	now := time.Now()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -108,11 +113,15 @@ func (w *ProduceWarnings) store(report topicWarning, isOwn bool) bool {
 	if !isKnown && len(w.topics) >= maxWarnedTopics {
 		return false
 	}
+	reported := &state.stored
+	if isRejected {
+		reported = &state.rejected
+	}
 	if isOwn {
-		if now.Sub(state.reported) < warningInterval {
+		if now.Sub(*reported) < warningInterval {
 			return false
 		}
-		state.reported = now
+		*reported = now
 	}
 	state.latest = report.Warning
 	state.received = now

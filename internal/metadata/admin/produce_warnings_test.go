@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"fmt"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -29,7 +30,7 @@ func TestProduceWarningIsRepeatedAndExpires(t *testing.T) {
 			Logger:       zerolog.New(&log),
 		})
 		for range 25 {
-			w.Report("logs", "ann", "text")
+			w.Report("logs", "ann", "text", false)
 			time.Sleep(time.Minute)
 		}
 		if n := strings.Count(log.String(), `"principal":"ann"`); n != 3 || w.Latest(topic.ID) == nil {
@@ -40,9 +41,28 @@ func TestProduceWarningIsRepeatedAndExpires(t *testing.T) {
 			t.Errorf("%+v is still shown", latest)
 		}
 		topic.ID = uuid.UUID{2}
-		w.Report("logs", "ann", "text")
+		w.Report("logs", "ann", "text", false)
 		if len(w.topics) != 1 {
 			t.Errorf("%d topics are remembered, want 1", len(w.topics))
 		}
 	})
+}
+
+func TestRejectionsForMissingTopicsAreBounded(t *testing.T) {
+	members, err := discovery.NewStatic(0, []string{"a", "b", "c"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	var log strings.Builder
+	w := NewProduceWarnings(ProduceWarningsConfig{
+		Lookup:  func(string) (topology.Topic, bool) { return topology.Topic{}, false },
+		Members: members,
+		Logger:  zerolog.New(&log),
+	})
+	for n := range 10_000 {
+		w.Report(fmt.Sprint("topic-", n), "ann", "text", true)
+	}
+	if lines := strings.Count(log.String(), "\n"); lines != 256 || len(w.topics) != 256 {
+		t.Errorf("%d log lines and %d remembered topics, want 256", lines, len(w.topics))
+	}
 }

@@ -3,6 +3,8 @@ package producehttp
 import (
 	"cmp"
 	"context"
+	"errors"
+	"fmt"
 	"net/http"
 	"time"
 
@@ -11,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/ingest"
 )
@@ -22,7 +25,7 @@ type Config struct {
 	Bodies          *fair.Pool            // each principal's part of Budget; may be nil
 	BudgetWait      time.Duration         // how long a request with its share of Bodies waits for Budget
 	Schemas         Schemas               // nil rejects requests that name a schema
-	Authorizer      core.Authorizer       // checks a transaction's topic before its schema is read; nil permits all
+	Authorizer      core.Authorizer       // for the steps that come before Appender's own check; nil permits all
 	Warnings        Warnings              // may be nil
 	MaxRequestBytes int64                 // largest body, both as sent and decompressed; default 16 MiB
 	Registerer      prometheus.Registerer // nil disables metrics
@@ -30,7 +33,7 @@ type Config struct {
 
 // Warnings shows operators that a topic gets requests which are probably not stored as they were meant.
 type Warnings interface {
-	Report(topic, principal, text string)
+	Report(topic, principal, text string, isRejected bool)
 }
 
 // Handler serves produce requests.
@@ -98,11 +101,26 @@ func (p *Handler) serve(w http.ResponseWriter, hr *http.Request) {
 	respond(w, req, err)
 }
 
-// reportWarning passes on the warning for operators, if the request has one and was stored.
+// reportWarning tells operators about a request that was stored with a warning, or that no retry can
+// store. Log shippers show no warnings, and drop such batches. The Go client handles its own errors.
 func (p *Handler) reportWarning(c core.Caller, req *request, err error) {
-	if err == nil && req.operatorWarning != "" && p.cfg.Warnings != nil {
-		p.cfg.Warnings.Report(req.Topic, c.Principal, req.operatorWarning)
+	switch acls := p.cfg.Authorizer; {
+	case p.cfg.Warnings == nil:
+	case err == nil && req.operatorWarning != "":
+		p.cfg.Warnings.Report(req.Topic, c.Principal, req.operatorWarning, false)
+	case err == nil, req.kind == bodyBatches, !isLostBatch(err):
+	case acls == nil || acls.Permits(c, core.OpWrite, core.ResourceTopic, req.Topic): // err may precede that check
+		text := fmt.Sprintf("a request was rejected: %.400s", err)
+		if req.operatorWarning != "" {
+			text += "; " + req.operatorWarning
+		}
+		p.cfg.Warnings.Report(req.Topic, c.Principal, text, true)
 	}
+}
+
+func isLostBatch(err error) bool {
+	return errors.Is(err, topology.ErrInvalid) || errors.Is(err, topology.ErrTooLarge) ||
+		errors.Is(err, topology.ErrUnknownTopic) || errors.Is(err, httpd.ErrEncoding)
 }
 
 // prepare completes the core.AppendRequest of a request whose body has been read.

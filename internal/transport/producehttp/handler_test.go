@@ -14,6 +14,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/klauspost/compress/zstd"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -363,3 +364,29 @@ func (r errReader) Read([]byte) (int, error) { return 0, r.err }
 type zeros struct{}
 
 func (zeros) Read(b []byte) (int, error) { return len(b), nil }
+
+type countedWarnings struct{ count int }
+
+func (w *countedWarnings) Report(_, _, _ string, _ bool) { w.count++ }
+
+type fixedAuthorizer struct {
+	core.Authorizer
+	permits bool
+}
+
+func (a fixedAuthorizer) Permits(core.Caller, core.Operation, core.ResourceType, string) bool {
+	return a.permits
+}
+
+func TestOnlyWritersLeaveARejectionInATopicsDescription(t *testing.T) {
+	for permits, want := range map[bool]int{true: 1, false: 0} {
+		warnings := new(countedWarnings)
+		d := newTestHandler(t, producing.CoalescerConfig{}, func(cfg *Config) {
+			cfg.Warnings = warnings
+			cfg.Authorizer = fixedAuthorizer{permits: permits}
+		})
+		if w := d.do(fixture.Call{Query: "?split=words", Body: "1"}); w.Code != 400 || warnings.count != want {
+			t.Errorf("permitted %v: status %d, and %d reports", permits, w.Code, warnings.count)
+		}
+	}
+}

@@ -12,6 +12,10 @@ import (
 
 const keyFieldParam = "keyField"
 
+const warningNoKey = "keyField: record %d has no key, because field %.60q is not a string, number or boolean of up to %d bytes; " +
+	"check the field's name, which is case-sensitive and has the form host or host.name; " +
+	"if only some records lack it, add partitionKey as their key"
+
 func (r *request) setKeyField(path string) error {
 	if err := topology.CheckName(keyFieldParam, path); err != nil {
 		return err
@@ -22,8 +26,8 @@ func (r *request) setKeyField(path string) error {
 
 // fieldKeys is a core.RecordSink that gives each record without a key the one in its keyField.
 //
-// A record that lacks the field gets fallback or, if that is nil, a warning. Rejecting it would
-// make a shipper drop the whole batch.
+// A record whose field is missing or too long for a key gets fallback or, if that is nil, a warning.
+// Rejecting it would make a shipper drop the whole batch.
 type fieldKeys struct {
 	core.RecordSink
 	req      *request
@@ -42,7 +46,7 @@ func (f *fieldKeys) Add(rec recordbatch.Record) error {
 	path := f.req.keyField
 	key := recordjson.KeyField(rec.Value, path)
 	if len(key) > maxKeyBytes {
-		return fmt.Errorf("record %d: the key in field %q has %d bytes; the limit is %d", f.records, path, len(key), maxKeyBytes)
+		key = nil
 	}
 	rec.Key = f.req.keyAsJSON(key)
 	if key == nil {
@@ -50,7 +54,7 @@ func (f *fieldKeys) Add(rec recordbatch.Record) error {
 	}
 	if rec.Key == nil && !f.warned {
 		f.warned = true
-		f.req.warnOperator(fmt.Sprintf("keyField: record %d has no string, number or boolean in field %.60q, so it has no key; add partitionKey as the key of such records", f.records, path))
+		f.req.warnOperator(fmt.Sprintf(warningNoKey, f.records, path, maxKeyBytes))
 	}
 	if size := rec.Bytes(); size > f.limit {
 		return fmt.Errorf("record %d: %w", f.records, core.RecordTooLarge(size, f.limit))

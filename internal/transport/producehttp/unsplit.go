@@ -15,10 +15,11 @@ const (
 	warningArrays    = "each JSON array is one record; send one array with split=array, or its elements with split=json"
 	warningLines     = "the body has several lines but is one record; add split=lines for one record per line, or split=none to silence this warning"
 	warningJoined    = "several JSON values are one record; add split=json for one record per value, or split=none to silence this warning"
-	warningEnvelope  = `the object with "records" is one record; send it as ` + typeRecords + " or " + typeProxyJSON + ", or add split=none to silence this warning"
+	warningEnvelope  = `the object with "records" is one record; send it as ` + typeRecords + " or " + hintProxyTypes + ", or add split=none to silence this warning"
 	warningMultipart = "the multipart body is one record, including its MIME boundaries; use curl --data-binary @FILE instead of -F, or split=none to silence this warning"
 
 	hintDataBinary = " (curl -d @FILE removes line breaks: use --data-binary @FILE)"
+	hintProxyTypes = typeProxyJSON + " (" + typeProxyBinary + " if its values are base64)"
 )
 
 // warnOperator is warn for a request that stores something else than its sender probably meant.
@@ -35,8 +36,10 @@ func (r *request) checkOpaqueType() {
 	switch {
 	case strings.HasPrefix(r.media, "multipart/"):
 		r.warnOperator(warningMultipart)
-	case strings.HasPrefix(r.media, "application/vnd.skein"), strings.HasPrefix(r.media, "application/vnd.polar."), strings.HasPrefix(r.media, "application/vnd.kafka."):
+	case strings.HasPrefix(r.media, "application/vnd.skein"), strings.HasPrefix(r.media, "application/vnd.polar."):
 		r.warnOperator(fmt.Sprintf("unknown Content-Type %.60q, so the body is one record; did you mean %s?", r.media, typeRecords))
+	case strings.HasPrefix(r.media, "application/vnd.kafka."):
+		r.warnOperator(fmt.Sprintf("the body of Content-Type %.60q is one record; send a REST Proxy request as %s", r.media, hintProxyTypes))
 	}
 }
 
