@@ -36,6 +36,9 @@ info:
     concurrent requests per connection. Headers must arrive within 10 seconds and bodies within 2 minutes. Idle
     connections close after 2 minutes. Tokens of the ring are JSON strings because they need 64 bits.
 
+    A body waits up to 45 seconds for memory, and then gets 429. A client that gives up earlier can send its timeout
+    in milliseconds as the header `Client-Timeout`, to get the 429 before then.
+
     After a rolling upgrade, a request for a new feature gets 409 until POST /v1/cluster/upgrade has raised the
     cluster's feature level. Queue routes report that level in the `Skein-Feature-Level` response header.
 
@@ -175,8 +178,8 @@ paths:
           in: query
           description: >-
             The field of each JSON value that becomes its key, unless the record has its own. A dot leads into a nested
-            object or is part of a name. A record without a string, number or boolean there gets `partitionKey`, or else
-            no key and a warning.
+            object or is part of a name. A record without a string, number or boolean of up to 255 bytes there gets
+            `partitionKey`, or else no key and a warning.
           schema: { type: string, minLength: 1 }
         - $ref: "#/components/parameters/Schema"
         - $ref: "#/components/parameters/KeySchema"
@@ -5618,8 +5621,8 @@ components:
             - required: [retentionMs, retentionBytes, maxRecordBytes, segmentBytes, segmentMs]
         produceWarning:
           description: >-
-            The latest warning of the past hour about a request that was probably not stored as its sender meant, such
-            as a batch that became one record. Present only when describing a single topic.
+            The latest warning of the past hour about a request that was rejected or probably not stored as its sender
+            meant, such as a batch that became one record. Present only when describing a single topic.
           type: object
           required: [text, time, broker]
           properties:
@@ -6031,6 +6034,8 @@ components:
             backlogFull: { type: boolean, description: "The records from `start` on exceed `retentionBytes`, so producers get 507." }
             lastReceive: { $ref: "#/components/schemas/Time" }
             waitsFor: { $ref: "#/components/schemas/Waits" }
+            keyStart: { type: integer, format: int64, description: "With key order, after partitions were added: the first unfinished job that other partitions may wait for. The default is `start`." }
+            next: { type: integer, format: int64, description: "Likewise, the first offset that the queue has not examined. `waitsFor` applies from there. The default is `start`." }
     QueueStatus:
       allOf:
         - $ref: "#/components/schemas/Queue"

@@ -17,7 +17,9 @@ import (
 //  1. The larger a request is, the less of the pool it may fill (see ceilingsFor). Whatever large
 //     requests do, smaller ones find room.
 //  2. A request grows in steps as its bytes arrive, so that a declared length alone holds little.
-//     Such partial leases together may hold only a small part of the pool.
+//     Such partial leases may have to wait again, so together they hold only a part of the pool.
+//     That part is small if rule 3 would reserve just the request's size. For an open-ended request,
+//     rule 3 reserves the limit of its route, so its steps may use all but the room for that.
 //  3. When no further step fits, the request reserves all that it can need at once. It never waits
 //     again, so some request always completes, and those that wait cannot deadlock.
 //  4. The large requests of a principal do so in the order in which they first had to wait.
@@ -33,10 +35,11 @@ const (
 	smallRequest = 64 << 10
 )
 
-// Need describes the memory of a request that is still arriving, in bytes.
+// Need describes the memory of a request that is still arriving, in bytes. The request is open-ended
+// if Most exceeds Declared, as when its body has no length or is compressed.
 type Need struct {
 	Now      int64 // in total, to receive its next bytes
-	Declared int64 // what the sender has announced; not positive if it is unknown
+	Declared int64 // for what the sender has announced; not positive if that is nothing
 	Most     int64 // in total, to complete
 }
 
@@ -46,24 +49,25 @@ func Whole(size int64) Need { return Need{Now: size, Declared: size, Most: size}
 // ceilings limit what a pool may hold once it has admitted a request. They are limits in the sense
 // of Allows, so each has a reserve for lighter principals.
 type ceilings struct {
-	used    int64
-	partial int64
-	isLarge bool
+	used      int64
+	partial   int64 // of all partial leases
+	openEnded int64 // replaces partial for an open-ended request
+	isLarge   bool
 }
 
 func (p *Pool) ceilingsFor(size int64) ceilings {
-	sixteenth := p.limit / 16
+	part := p.limit / 32
 	switch {
 	case size <= TinyRequest:
-		return ceilings{used: p.limit, partial: 6 * sixteenth}
+		return ceilings{used: p.limit, partial: 12 * part, openEnded: 22 * part}
 	case size <= smallRequest:
-		return ceilings{used: 15 * sixteenth, partial: 6 * sixteenth}
-	case size <= p.limit/128:
-		return ceilings{used: 14 * sixteenth, partial: 5 * sixteenth}
-	case size <= p.limit/32:
-		return ceilings{used: 14 * sixteenth, partial: 4 * sixteenth}
+		return ceilings{used: 30 * part, partial: 12 * part, openEnded: 22 * part}
+	case size <= part/4:
+		return ceilings{used: 28 * part, partial: 10 * part, openEnded: 21 * part}
+	case size <= part:
+		return ceilings{used: 28 * part, partial: 8 * part, openEnded: 20 * part}
 	default:
-		return ceilings{used: 12 * sixteenth, partial: 2 * sixteenth, isLarge: true}
+		return ceilings{used: 24 * part, partial: 4 * part, openEnded: 18 * part, isLarge: true}
 	}
 }
 
@@ -187,7 +191,19 @@ func (p *Pool) takeStep(l *Lease, need Need) bool {
 	if need.Declared > p.limit/2 {
 		return false // a few parts of such requests would keep each other from completing
 	}
-	ceiling := p.ceilingsFor(max(need.Now, need.Declared))
+	size := max(need.Now, need.Declared)
+	ceiling := p.ceilingsFor(size)
+	// The larger an open-ended request has grown, the likelier it needs all of Most, which may be high.
+	besideMost := p.limit - p.limit/16 - need.Most
+	switch {
+	case need.Most <= need.Declared:
+	case ceiling.isLarge:
+		ceiling.partial = min(ceiling.openEnded, max(besideMost, ceiling.partial))
+	case size > p.limit/128:
+		ceiling.partial = min(ceiling.openEnded, max(besideMost, p.limit/2))
+	default:
+		ceiling.partial = ceiling.openEnded
+	}
 	more := need.Now - l.held
 	morePartial := need.Now - l.partial
 	fitsPool := Allows(ceiling.used, p.used, p.held[l.principal], more)
@@ -206,7 +222,7 @@ func (p *Pool) takeWhole(l *Lease, size int64, isFirst bool) bool {
 			return false
 		}
 		// Partial leases may be waiting too, so their memory is not worth waiting for.
-		available := ceiling.used - (p.partialUsed - l.partial)
+		available := max(ceiling.used-(p.partialUsed-l.partial), p.limit/8)
 		size = max(l.held, min(size, available))
 	}
 	if size > p.limit/2 {
@@ -214,9 +230,12 @@ func (p *Pool) takeWhole(l *Lease, size int64, isFirst bool) bool {
 	}
 	more := size - l.held
 	held := p.held[l.principal]
+	isOnlyRequest := held == l.held
+	isMostlyPartial := p.used-p.partialUsed <= p.limit/16 // so waiting would free little
+	mayFillPool := isOnlyRequest || isMostlyPartial
 	fits := Allows(ceiling.used, p.used, held, more)
-	fitsAsOnlyRequest := held == l.held && p.used+more <= p.limit
-	if !fits && !fitsAsOnlyRequest {
+	fitsLimit := mayFillPool && p.used+more <= p.limit
+	if !fits && !fitsLimit {
 		return false
 	}
 	p.setLease(l, size, 0)

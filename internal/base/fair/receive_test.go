@@ -77,6 +77,33 @@ func TestSlowUploadsCompleteAndLeaveRoom(t *testing.T) {
 	}
 }
 
+// Each body is held while it waits for the memory of its content, so they must not fill the pool.
+func TestCompressedBodiesCannotDeadlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const compressed = 800_000
+		p := NewPool("test", testLimit)
+		var uploads sync.WaitGroup
+		for i := range int64(100) {
+			uploads.Go(func() {
+				l := p.Lease("a")
+				defer l.Release()
+				err := l.Receive(t.Context(), Need{Now: compressed, Declared: compressed, Most: compressed + testLargest}, time.Hour)
+				time.Sleep(time.Second)
+				content := Whole(compressed + (1+i%16)<<20)
+				for err == nil && l.Held() < content.Now {
+					err = l.Receive(t.Context(), content, time.Hour)
+				}
+				if err != nil {
+					t.Error(err)
+				}
+				time.Sleep(time.Second)
+			})
+		}
+		uploads.Wait()
+		requireEmpty(t, p)
+	})
+}
+
 func TestDeclaredLengthHoldsLittle(t *testing.T) {
 	p := NewPool("test", testLimit)
 	for range 50 {

@@ -79,7 +79,6 @@ const bufferFactor = 2
 // countedBody charges a request body to Pools.Bodies as it arrives.
 type countedBody struct {
 	Upload
-	received int64
 
 	// What Admit had reserved for the response is given back until the body has arrived.
 	response      *response // nil if that was nothing
@@ -104,13 +103,13 @@ func countBody(w http.ResponseWriter, r *http.Request, limit int64) *countedBody
 	if most < 0 {
 		most = limit + 1
 	}
-	b.Start(r.Body, SenderOf(w), bufferFactor*r.ContentLength, bufferFactor*most)
+	need := fair.Need{Declared: bufferFactor * r.ContentLength, Most: bufferFactor * most}
+	b.Start(r.Body, SenderOf(w), r.ContentLength, need)
 	return b
 }
 
 func (b *countedBody) Read(p []byte) (int, error) {
 	n, err := b.Upload.Read(p)
-	b.received += int64(n)
 	if b.received > fair.TinyRequest {
 		if err := b.Reserve(bufferFactor * b.received); err != nil {
 			return n, err

@@ -12,7 +12,7 @@ import (
 // costs their senders little.
 const (
 	streamWindow = 1 << 20
-	// maxPausedStreams bounds those bytes for a Server.
+	// maxPausedStreams bounds those bytes for a Server. Further streams borrow them from Pools.Bodies.
 	maxPausedStreams = 16
 )
 
@@ -29,11 +29,11 @@ func SenderOf(w http.ResponseWriter) Sender {
 
 // Pause implements Sender.
 func (w *response) Pause(wait func(context.Context) error) error {
-	ctx, cancel := context.WithCancel(drainContext(w.in.Context()))
+	ctx, cancel := WithClientTimeout(drainContext(w.in.Context()), w.in.Header.Get(TimeoutHeader))
 	defer cancel()
 	if w.in.ProtoMajor > 1 {
 		defer context.AfterFunc(w.in.Context(), cancel)()
-		resume, mayWait := w.server.pauseStream(ConnOf(w.in.Context()))
+		resume, mayWait := w.pauseStream()
 		defer resume()
 		if !mayWait {
 			cancel()
@@ -46,15 +46,24 @@ func (w *response) Pause(wait func(context.Context) error) error {
 	return err
 }
 
-// pauseStream reports whether a stream of c may wait. The caller calls resume in either case.
-func (s *Server) pauseStream(c *Conn) (resume func(), mayWait bool) {
+// pauseStream reports whether the stream may wait. The caller calls resume in either case.
+func (w *response) pauseStream() (resume func(), mayWait bool) {
+	c, s, pool := ConnOf(w.in.Context()), w.server, w.pools.Bodies
 	isOnlyOne := c.pausedStreams.Add(1) == 1
-	isWithinBound := s.pausedStreams.Add(1) <= maxPausedStreams
-	resume = func() {
-		c.pausedStreams.Add(-1)
-		s.pausedStreams.Add(-1)
+	if s.pausedStreams.Add(1) <= maxPausedStreams {
+		return func() {
+			c.pausedStreams.Add(-1)
+			s.pausedStreams.Add(-1)
+		}, isOnlyOne
 	}
-	return resume, isOnlyOne && isWithinBound
+	s.pausedStreams.Add(-1)
+	loan := pool.Lease(CallerOf(w.in).Principal)
+	mayBorrow := pool != nil && pool.Used() < pool.Limit()/2 // the rest is for the pool's own requests
+	hasLoan := mayBorrow && loan.Grow(streamWindow) == nil
+	return func() {
+		c.pausedStreams.Add(-1)
+		loan.Release()
+	}, isOnlyOne && hasLoan
 }
 
 // Interrupt implements Sender.

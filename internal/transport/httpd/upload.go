@@ -3,6 +3,7 @@ package httpd
 import (
 	"context"
 	"io"
+	"strconv"
 	"sync"
 	"time"
 
@@ -13,8 +14,8 @@ const (
 	// uploadWait is how long a body waits for memory. It is less than the minute after which proxies
 	// usually give up.
 	uploadWait = 45 * time.Second
-	// While others wait for memory, a body must fill a sixteenth of its own in every stallTimeout, but
-	// no more than maxStallBytes.
+	// While others wait for memory, a sixteenth of a body must arrive in every stallTimeout, but no more
+	// than maxStallBytes. A steady sender that needs two minutes sends a twelfth.
 	maxStallBytes = 64 << 10
 	stallTimeout  = 10 * time.Second
 
@@ -24,10 +25,26 @@ const (
 	discardPause    = 5 * time.Second
 )
 
+// TimeoutHeader has the milliseconds after which a client gives up on a silent request. With the
+// prefix "Skein-", earlier releases would warn about it.
+const TimeoutHeader = "Client-Timeout"
+
+// WithClientTimeout limits a wait for memory by the value of TimeoutHeader, if that is valid. The
+// client then learns that nothing was stored. After its own timeout, it could not know.
+func WithClientTimeout(ctx context.Context, value string) (context.Context, context.CancelFunc) {
+	millis, err := strconv.ParseUint(value, 10, 31)
+	if err != nil {
+		return context.WithCancel(ctx)
+	}
+	timeout := time.Duration(millis) * time.Millisecond
+	forResponse := min(timeout/2, time.Second)
+	return context.WithTimeout(ctx, timeout-forResponse)
+}
+
 // Sender is the connection or stream over which a body arrives.
 type Sender interface {
 	// Pause calls wait, whose duration does not count against the body's deadline. The context ends
-	// at shutdown, and has already ended if this sender must not wait.
+	// at shutdown or before the client's timeout, and has already ended if this sender must not wait.
 	Pause(wait func(context.Context) error) error
 	// Interrupt makes the current read and later ones time out. It is called from another goroutine.
 	Interrupt()
@@ -38,18 +55,21 @@ type Sender interface {
 type Upload struct {
 	Lease fair.Lease
 
-	src     io.Reader
-	sender  Sender // nil outside a Server; such a body never waits
-	need    fair.Need
-	watch   *stallWatch // nil unless the body is being read and holds memory
-	pending int         // bytes read since the watch was last renewed
+	src      io.Reader
+	sender   Sender // nil outside a Server; such a body never waits
+	need     fair.Need
+	length   int64       // negative if unknown
+	received int64       // bytes read so far
+	renewed  int64       // received when the watch was last renewed
+	watch    *stallWatch // nil unless the body is being read and holds memory
 }
 
-// Start begins to read src. declared and most are as in fair.Need. The caller must call Finish.
-func (u *Upload) Start(src io.Reader, sender Sender, declared, most int64) {
+// Start begins to read src, whose length is negative if unknown. The caller must call Finish.
+func (u *Upload) Start(src io.Reader, sender Sender, length int64, need fair.Need) {
 	u.src = src
 	u.sender = sender
-	u.need = fair.Need{Declared: declared, Most: most}
+	u.length = length
+	u.need = need
 }
 
 // TryReserve is Reserve without waiting. It reports whether the memory was reserved.
@@ -71,19 +91,26 @@ func (u *Upload) Reserve(total int64) error {
 	return u.sender.Pause(func(ctx context.Context) error { return u.Lease.Receive(ctx, u.need, uploadWait) })
 }
 
+// ReserveFinal is Reserve for a body that has arrived, and is now known to need total bytes.
+func (u *Upload) ReserveFinal(total int64) error {
+	u.need = fair.Whole(total)
+	return u.Reserve(total)
+}
+
 // Read implements io.Reader.
 func (u *Upload) Read(p []byte) (int, error) {
+	size := min(max(u.length, u.received), u.Lease.Held())
 	switch {
 	case u.sender == nil, u.Lease.Held() == 0:
 	case u.watch == nil:
 		u.watch = watchStall(u.Lease, u.sender)
-		u.pending = 0
-	case int64(u.pending) >= min(u.Lease.Held()/16, maxStallBytes):
+		u.renewed = u.received
+	case u.received-u.renewed >= min(size/16, maxStallBytes):
 		u.watch.timer.Reset(stallTimeout)
-		u.pending = 0
+		u.renewed = u.received
 	}
 	n, err := u.src.Read(p)
-	u.pending += n
+	u.received += int64(n)
 	return n, err
 }
 

@@ -28,17 +28,24 @@ func (p *Handler) readBody(w http.ResponseWriter, hr *http.Request, req *request
 	if err := httpd.CheckLength(length, limit); err != nil {
 		return err
 	}
-	sent := p.bound(length)
-	most := copies * sent
+	need := fair.Need{Declared: copies * length, Most: copies * p.bound(length)}
 	if encoding != "" {
-		most = sent + copies*p.bound(-1)
+		need = fair.Need{Declared: length, Most: p.bound(length) + copies*p.bound(-1)}
 	}
-	req.upload.Start(hr.Body, httpd.SenderOf(w), length, most)
+	req.upload.Start(hr.Body, httpd.SenderOf(w), length, need)
 	defer func() { req.upload.Finish(max(req.Reserved, copies*int64(len(req.body)))) }()
-	if err := p.receiveBody(req, length); err != nil || encoding == "" {
+	if err := p.receiveBody(req, length); err != nil {
 		return httpd.BodyError(err, limit)
 	}
-	return p.decompress(req, encoding, httpd.CallerOf(hr).Principal)
+	if encoding != "" {
+		if err := p.decompress(req, encoding, copies); err != nil {
+			return err
+		}
+	}
+	if len(req.body) <= fair.TinyRequest {
+		return nil
+	}
+	return req.upload.ReserveFinal(copies * int64(len(req.body)))
 }
 
 // bound returns how many bytes are read of a body with the given length, which is negative if unknown.
@@ -121,7 +128,7 @@ func readStart(src io.Reader, length int64) (head *memory.Buffer, isComplete boo
 func (p *Handler) readInto(buf *memory.Buffer, src io.Reader, length, reserved int64, reserve func(more int64) error) error {
 	for bound := p.bound(length); int64(len(buf.Bytes)) < bound; {
 		if int64(len(buf.Bytes)) == reserved {
-			more := min(max(reserved, fair.TinyRequest), bound-reserved)
+			more := min(p.step(reserved, length), bound-reserved)
 			if err := reserve(more); err != nil {
 				return err
 			}
@@ -145,56 +152,69 @@ func (p *Handler) readInto(buf *memory.Buffer, src io.Reader, length, reserved i
 	return nil
 }
 
+// step returns how much a full buffer grows. Doubling copies least, but can leave half of the buffer
+// unused if the length is unknown. Such a buffer doubles only while memory is plentiful.
+func (p *Handler) step(size, length int64) int64 {
+	pool := p.cfg.Bodies
+	isPlentiful := pool == nil || pool.Used()+size <= pool.Limit()/4
+	if length < 0 && !isPlentiful {
+		size /= 4
+	}
+	return max(size, fair.TinyRequest)
+}
+
 // errMustWait interrupts decompression, which must not wait for memory while it holds a decoder.
 var errMustWait = fmt.Errorf("%w: no memory to decompress the body", topology.ErrBusy)
 
-// decompress replaces the body of req with its content. The content counts as still arriving, since
-// its size is unknown. Whenever it has to wait for memory, it starts again afterwards.
-//
-// Slow senders can fill the part of the pool that is for arriving requests. Small content would then
-// wait with the largest requests, so it borrows its memory instead. The loan ends before any wait.
-func (p *Handler) decompress(req *request, encoding, principal string) error {
-	compressed := req.Reserved
-	loan := p.cfg.Bodies.Lease(principal)
-	defer loan.Release()
-	for {
-		var wanted int64
-		reserve := func(more int64) error {
-			wanted = req.Reserved + more
-			loan.Release()
-			if !req.upload.TryReserve(wanted) && !p.borrow(&loan, wanted) {
-				return errMustWait
-			}
-			return p.growBudget(req, more)
-		}
-		content := memory.NewBody(-1)
-		err := httpd.Decompress(encoding, req.body, p.cfg.MaxRequestBytes, func(src io.Reader) error {
-			return p.readInto(content, src, -1, 0, reserve)
-		})
-		if err == nil {
-			req.setBody(content)
-			p.releaseBudget(req, compressed)
-			if loan.Held() > 0 {
-				req.upload.Lease.Resize(req.Reserved)
-			}
-			return nil
-		}
-		content.Release()
-		loan.Release()
-		p.releaseBudget(req, req.Reserved-compressed)
-		if !errors.Is(err, errMustWait) {
-			return err
-		}
-		if err := req.upload.Reserve(wanted); err != nil {
-			return err
-		}
+// decompress replaces the body of req with its content. If that does not fit at once, it is only
+// measured. The request then waits for that much, like a plain one, and decompresses its body again.
+func (p *Handler) decompress(req *request, encoding string, copies int64) error {
+	size, err := p.tryDecompress(req, encoding, -1)
+	if !errors.Is(err, errMustWait) {
+		return err
 	}
+	if err := req.upload.ReserveFinal(max(req.Reserved+size, copies*size)); err != nil {
+		return err
+	}
+	_, err = p.tryDecompress(req, encoding, size)
+	return err
 }
 
-// borrow raises an empty loan to size if that is small and fits at once.
-func (p *Handler) borrow(loan *fair.Lease, size int64) bool {
-	isSmall := size <= p.cfg.Bodies.Limit()/32 // fair makes larger requests take turns
-	return isSmall && loan.TryReceive(fair.Whole(size))
+// tryDecompress is decompress without waiting. length is that of the content, or negative if unknown.
+// With errMustWait it returns that length.
+func (p *Handler) tryDecompress(req *request, encoding string, length int64) (size int64, _ error) {
+	limit := p.cfg.MaxRequestBytes
+	compressed := req.Reserved
+	reserve := func(more int64) error {
+		if !req.upload.TryReserve(req.Reserved + more) {
+			return errMustWait
+		}
+		return p.growBudget(req, more)
+	}
+	content := memory.NewBody(length)
+	err := httpd.Decompress(encoding, req.body, limit, func(src io.Reader) error {
+		readErr := p.readInto(content, src, length, 0, reserve)
+		if readErr != nil && !errors.Is(readErr, errMustWait) {
+			return readErr
+		}
+		rest, err := io.CopyN(io.Discard, src, limit+1)
+		size = int64(len(content.Bytes)) + rest
+		if size > limit {
+			return httpd.ErrBodyLimit
+		}
+		if err != io.EOF {
+			return err
+		}
+		return readErr
+	})
+	if err != nil {
+		content.Release()
+		p.releaseBudget(req, req.Reserved-compressed)
+		return size, err
+	}
+	req.setBody(content)
+	p.releaseBudget(req, compressed)
+	return size, nil
 }
 
 // setBody makes buf the body of r, and takes over its reference.

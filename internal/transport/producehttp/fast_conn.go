@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/guard"
@@ -283,7 +284,7 @@ func (c *fastConn) readBody(req *request) (keep bool, err error) {
 	}
 	req.upload.Lease = c.p.cfg.Bodies.Lease(c.caller.Principal)
 	c.body = fastBody{c: c, left: length}
-	req.upload.Start(&c.body, c, length, length)
+	req.upload.Start(&c.body, c, length, fair.Whole(length))
 	err = c.p.receiveBody(req, length)
 	req.upload.Finish(req.Reserved)
 	if errors.Is(err, topology.ErrBusy) {
@@ -294,7 +295,9 @@ func (c *fastConn) readBody(req *request) (keep bool, err error) {
 
 // Pause implements httpd.Sender.
 func (c *fastConn) Pause(wait func(context.Context) error) error {
-	err := wait(c.l.f.accepting)
+	ctx, cancel := httpd.WithClientTimeout(c.l.f.accepting, string(c.head.timeout))
+	defer cancel()
+	err := wait(ctx)
 	c.setDeadline(c.l.f.cfg.ReadTimeout)
 	return err
 }

@@ -32,7 +32,8 @@ type fastHead struct {
 	clusterID     []byte // Skein-Cluster-Id
 	placedWith    []byte
 	userAgent     []byte
-	close         bool // the client wants the connection closed
+	timeout       []byte // httpd.TimeoutHeader
+	close         bool   // the client wants the connection closed
 }
 
 const (
@@ -168,6 +169,9 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 	case len("Content-Length"):
 		if equalFold(name, "content-length") {
 			return h.contentLength(value)
+		}
+		if equalFold(name, "client-timeout") {
+			return setOnce(&h.timeout, value)
 		}
 		return !equalFold(name, "sec-fetch-site")
 	case len("Idempotency-Key"):

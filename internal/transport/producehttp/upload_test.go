@@ -3,12 +3,15 @@ package producehttp
 import (
 	"bufio"
 	"compress/gzip"
+	"compress/zlib"
 	"fmt"
 	"io"
 	"net/http"
 	"strings"
 	"testing"
 
+	"github.com/klauspost/compress/snappy"
+	"github.com/klauspost/compress/zstd"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
@@ -49,23 +52,43 @@ func TestSenderOfRejectedBodyReadsItsStatus(t *testing.T) {
 	}
 }
 
+// The content finds no steps, so it is measured and then reserved as a whole.
 func TestSmallCompressedBodyPassesSlowUploads(t *testing.T) {
 	pool := fair.NewPool("bodies", 64<<20)
-	d := newTestHandler(t, producing.CoalescerConfig{}, func(cfg *Config) { cfg.Bodies = pool })
+	d := newTestHandler(t, producing.CoalescerConfig{}, func(cfg *Config) {
+		cfg.Bodies = pool
+		cfg.MaxRequestBytes = 16 << 20
+	})
 	principal := httpd.CallerOf(new(http.Request)).Principal
-	for pool.Used() < 40<<20 { // each has sent half of its 2 MiB, or has had to reserve them all
+	for isAdmitted := true; isAdmitted; {
 		upload := pool.Lease(principal)
-		if !upload.TryReceive(fair.Need{Now: 1 << 20, Declared: 2 << 20, Most: 2 << 20}) {
-			t.Fatal("a slow upload was not admitted")
-		}
+		isAdmitted = upload.TryReceive(fair.Need{Now: 1 << 20, Most: 16 << 20})
 	}
 	before := pool.Used()
-	body := compressed(gzip.NewWriter, strings.Repeat("a line of a log\n", 10_000))
-	w := d.do(fixture.Call{Query: "?split=lines", Headers: []string{"Content-Encoding: gzip"}, Body: body})
-	if w.Code != http.StatusOK {
-		t.Errorf("status %d: %s", w.Code, w.Body)
+	content := "1" + strings.Repeat(" ", 900_000) + "2"
+	encoder, _ := zstd.NewWriter(nil)
+	bodies := [][2]string{
+		{"gzip", compressed(gzip.NewWriter, content)},
+		{"deflate", compressed(zlib.NewWriter, content)},
+		{"zstd", string(encoder.EncodeAll([]byte(content), nil))},
+		{"snappy", compressed(snappy.NewBufferedWriter, content)},
+		{"snappy", string(snappy.Encode(nil, []byte(content)))},
+	}
+	for _, body := range bodies {
+		call := fixture.Call{Query: "?split=json&partition=0", Headers: []string{"Content-Encoding: " + body[0]}, Body: body[1]}
+		if w := d.do(call); w.Code != http.StatusOK {
+			t.Errorf("%s: status %d: %s", body[0], w.Code, w.Body)
+		}
+		call.Body = call.Body[:len(call.Body)-1]
+		if w := d.do(call); w.Code != http.StatusBadRequest {
+			t.Errorf("truncated %s: status %d: %s", body[0], w.Code, w.Body)
+		}
+	}
+	if got := strings.Join(d.Store.Values(t, fixture.TopicA)[0], ""); got != strings.Repeat("12", len(bodies)) {
+		t.Errorf("stored %q", got)
 	}
 	if after := pool.Used(); after != before {
 		t.Errorf("the pool holds %d bytes, want %d", after, before)
 	}
+	d.AwaitNoMemory(t)
 }

@@ -324,3 +324,28 @@ func TestSmallSlowUploadOutlastsWaitingOnes(t *testing.T) {
 		senders.Wait()
 	})
 }
+
+func TestWaitForMemoryEndsBeforeTheClientsTimeout(t *testing.T) {
+	const messages = "POST /v1/topic/logs/messages"
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := startBroker(t)
+		large := randomText(largeBytes)
+		plain := framings[0]
+		var senders sync.WaitGroup
+		for range 5 {
+			transport := newTransport(t, c, plain)
+			senders.Go(func() { plain.post(transport, c.URL(0)+"/v1/topic/logs/messages", large, largeBytes/80) })
+		}
+		time.Sleep(45 * time.Second)
+
+		for name, header := range map[string][]string{"fast path": nil, "net/http": {"Traceparent", "p"}} {
+			began := time.Now()
+			c.API(t).Want(http.StatusTooManyRequests, messages, large, append(header, "Client-Timeout", "10000")...)
+			if waited := time.Since(began); waited < 9*time.Second || waited >= 10*time.Second {
+				t.Errorf("%s: rejected after %s", name, waited)
+			}
+		}
+		c.API(t).Want(http.StatusOK, messages, large) // it waits for 17 s
+		senders.Wait()
+	})
+}
