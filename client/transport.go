@@ -59,6 +59,22 @@ func (r *call) timeLimit(cfg *Config) time.Duration {
 	return cfg.RequestTimeout + r.wait
 }
 
+// mayWaitForMemoryBytes is the size above which a body may wait for a broker's memory.
+const mayWaitForMemoryBytes = 4 << 10
+
+// timeoutHeader returns the value of Client-Timeout, which tells the broker when r will be given up.
+// A broker that has no memory for r rejects it before then, so that its outcome is known.
+func (r *call) timeoutHeader(ctx context.Context, cfg *Config, mayAbandon bool) string {
+	limit := r.timeLimit(cfg)
+	if deadline, ok := ctx.Deadline(); ok {
+		limit = min(limit, time.Until(deadline))
+	}
+	if mayAbandon {
+		limit = min(limit, r.stallLimit())
+	}
+	return strconv.FormatInt(limit.Milliseconds(), 10)
+}
+
 // unknownWorkerHeader starts a warning of brokers up to release 0.4.0, on which a user cannot act.
 const unknownWorkerHeader = `header "Skein-Worker" was ignored`
 
@@ -219,7 +235,8 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	began := time.Now()
 	var cancel context.CancelFunc
 	var progress, notStalled func()
-	if c.stalls.mayAbandon(ctx, r) {
+	mayAbandon := c.stalls.mayAbandon(ctx, r)
+	if mayAbandon {
 		ctx, notStalled, cancel = c.watchForStall(ctx, addr, r)
 		defer cancel()
 	}
@@ -254,6 +271,9 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	}
 	if id := c.ClusterID(); id != "" {
 		req.Header.Set(headerClusterID, id)
+	}
+	if len(r.body) > mayWaitForMemoryBytes {
+		req.Header.Set("Client-Timeout", r.timeoutHeader(ctx, &c.cfg, mayAbandon))
 	}
 	if len(r.body) > 0 {
 		req.Body = io.NopCloser(bytes.NewReader(r.body))

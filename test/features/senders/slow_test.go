@@ -6,6 +6,7 @@ import (
 	"context"
 	"encoding/base64"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
@@ -18,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
@@ -325,19 +327,24 @@ func TestSmallSlowUploadOutlastsWaitingOnes(t *testing.T) {
 	})
 }
 
+// fillPool starts uploads that leave no room for another large one for 35 s after it returns.
+func fillPool(t *testing.T, c *nodetest.Cluster, large string) (wait func()) {
+	plain := framings[0]
+	var senders sync.WaitGroup
+	for range 5 {
+		transport := newTransport(t, c, plain)
+		senders.Go(func() { plain.post(transport, c.URL(0)+"/v1/topic/logs/messages", large, largeBytes/80) })
+	}
+	time.Sleep(45 * time.Second)
+	return senders.Wait
+}
+
 func TestWaitForMemoryEndsBeforeTheClientsTimeout(t *testing.T) {
 	const messages = "POST /v1/topic/logs/messages"
 	nodetest.Bubble(t, func(t *testing.T) {
 		c := startBroker(t)
 		large := randomText(largeBytes)
-		plain := framings[0]
-		var senders sync.WaitGroup
-		for range 5 {
-			transport := newTransport(t, c, plain)
-			senders.Go(func() { plain.post(transport, c.URL(0)+"/v1/topic/logs/messages", large, largeBytes/80) })
-		}
-		time.Sleep(45 * time.Second)
-
+		defer fillPool(t, c, large)()
 		for name, header := range map[string][]string{"fast path": nil, "net/http": {"Traceparent", "p"}} {
 			began := time.Now()
 			c.API(t).Want(http.StatusTooManyRequests, messages, large, append(header, "Client-Timeout", "10000")...)
@@ -346,6 +353,22 @@ func TestWaitForMemoryEndsBeforeTheClientsTimeout(t *testing.T) {
 			}
 		}
 		c.API(t).Want(http.StatusOK, messages, large) // it waits for 17 s
-		senders.Wait()
+	})
+}
+
+func TestGoClientLearnsThatItWaitedInVain(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := startBroker(t)
+		large := randomText(largeBytes)
+		defer fillPool(t, c, large)()
+		producer, err := c.Client(client.Config{}).Producer(client.ProducerConfig{Compression: client.None, Timeout: 20 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer producer.Close(t.Context())
+		_, err = producer.Send(t.Context(), client.Record{Topic: "logs", Value: []byte(large)})
+		if !errors.Is(err, client.ErrNotWritten) {
+			t.Errorf("got %v, want an error for a record that was not written", err)
+		}
 	})
 }

@@ -41,6 +41,7 @@ TLS = str | os.PathLike[str] | ssl.SSLContext
 
 _FAILURES = (OSError, HTTPException, ValueError, OverflowError, MemoryError)
 _CONNECT_TIMEOUT = 3.0
+_MAY_WAIT_FOR_MEMORY_BYTES = 4 << 10
 _IDLE_SECONDS = 30
 """Below the idle timeouts of brokers and of common load balancers."""
 _MAX_IDLE = 64
@@ -272,6 +273,8 @@ class Connections:
             connection = idle or address.connect(self._tls, min(request.timeout, _CONNECT_TIMEOUT))
         except _FAILURES as error:
             return NoResponse(error, sent=False)
+        if len(request.body) > _MAY_WAIT_FOR_MEMORY_BYTES:
+            _announce_timeout(request, reused=idle is not None)
         if not isinstance(connection, HTTPConnection):
             outcome = _send_through(connection, request, reused=idle is not None)
             reusable = isinstance(outcome, Response) and connection.sock.fileno() >= 0
@@ -358,6 +361,12 @@ class Connections:
 def _close_all(idle: deque[tuple[Connection, float]]) -> None:
     while idle:
         idle.pop()[0].close()
+
+
+def _announce_timeout(request: Request, reused: bool) -> None:
+    """Make a broker that has no memory for the request reject it before it is given up."""
+    timeout = min(request.timeout, request.patience.on_reused) if reused else request.timeout
+    request.headers = request.headers | {"Client-Timeout": str(int(timeout * 1000))}
 
 
 def _send_through(connection: "ProxyConnection", request: Request, reused: bool) -> Outcome:
