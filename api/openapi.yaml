@@ -3280,7 +3280,9 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: The partition is unknown, or its topic has another ID.
+          description: |
+            The partition is unknown, or its topic has another ID. `Skein-Reason` is `unknown-topic` if the cluster
+            knows that no topic ever had this ID.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "421": { $ref: "#/components/responses/Misdirected" }

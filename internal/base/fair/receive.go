@@ -200,7 +200,7 @@ func (p *Pool) takeStep(l *Lease, need Need) bool {
 	case ceiling.isLarge:
 		ceiling.partial = min(ceiling.openEnded, max(besideMost, ceiling.partial))
 	case size > p.limit/128:
-		ceiling.partial = min(ceiling.openEnded, max(besideMost, p.limit/2))
+		ceiling.partial = min(ceiling.openEnded, max(besideMost, p.limit/16*9))
 	default:
 		ceiling.partial = ceiling.openEnded
 	}
