@@ -30,6 +30,7 @@ const PROBE_TIMEOUT_MS = 2000;
 const SLOW_PERIOD_MS = 30_000;
 /** A longer body may still be on its way during a silence, and may delay a probe. */
 const SMALL_BODY = 64 << 10;
+const MAY_WAIT_FOR_MEMORY_BYTES = 4 << 10;
 
 class StaleConnection extends Silence {}
 
@@ -96,6 +97,11 @@ export class Address {
     const began = performance.now();
     const uploadMs = Math.max(uploadLength - SMALL_BODY, 0) / SLOW_BYTES_PER_MS;
     const probeAfterMs = Math.max(PROBE_AFTER_MS, waitMs + PROBE_AFTER_WAIT_MS);
+    if (uploadLength > MAY_WAIT_FOR_MEMORY_BYTES) {
+      // A broker that has no memory for the request rejects it before it is given up.
+      const limitMs = Math.min(request.timeoutMs, request.patient ? Infinity : repeatAfterMs + uploadMs);
+      request.headers = { ...request.headers, "Client-Timeout": String(Math.floor(limitMs)) };
+    }
     const checkSilence = (ms: number, reused: boolean): Silence | undefined => {
       const silentMs = ms - uploadMs;
       if (request.patient || silentMs < 0) return undefined;
