@@ -28,7 +28,7 @@ func main() {
 	var mu sync.Mutex
 	var handled, disordered int
 	next := map[int32]int64{}
-	cfg := client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest, Concurrency: 4}
+	cfg := client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest}
 	err = c.Consume(ctx, cfg, func(_ context.Context, r *client.Record) error {
 		mu.Lock()
 		defer mu.Unlock()
