@@ -1,10 +1,12 @@
 package client
 
 import (
+	"bytes"
 	"context"
 	"encoding/json"
 	"math"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -15,42 +17,51 @@ var limitNames = []string{
 	"retainUnsettled", "maxDeliveries", "maxLeased", "maxPerKey", "maxRate",
 }
 
-// description is a topic or a queue. It is empty if it could not be read.
+// description is a topic or a queue.
 type description struct {
+	Name                    string
 	Config, EffectiveConfig map[string]json.RawMessage
-	Logs                    []struct{ HighWatermark int64 }
+	Logs                    []logEnd
 }
 
-// describe makes one attempt, because a warning must not fail a declaration or hold it up.
-func (c *Client) describe(ctx context.Context, path string) (d description) {
-	res, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: path, timeout: attemptTimeout})
-	if err != nil {
-		return d
-	}
-	_ = json.Unmarshal(res.body, &d)
-	if d.EffectiveConfig == nil { // a queue has its settings at the top level
+type logEnd struct{ HighWatermark int64 }
+
+func parseDescription(res *response) (d description) {
+	_ = json.Unmarshal(res.body, &d) // only a warning depends on it
+	if d.EffectiveConfig == nil {    // a queue has its settings at the top level
 		_ = json.Unmarshal(res.body, &d.EffectiveConfig)
 	}
 	return d
 }
 
-// warnOfLowerLimits compares a topic or queue with its description before a declaration. An operator
-// may have raised a limit to save a backlog.
-func (c *Client) warnOfLowerLimits(ctx context.Context, path string, before description, subject ...any) {
-	after := c.describe(ctx, path)
-	if before.EffectiveConfig == nil || after.EffectiveConfig == nil {
-		return
+// sendChange sends a request of a declaration. It warns if that lowers a limit, which an operator may
+// have raised to save a backlog. Only a PATCH that names a limit costs another request.
+func (c *Client) sendChange(ctx context.Context, change *call) (*response, error) {
+	isNamed := func(name string) bool { return bytes.Contains(change.body, []byte(strconv.Quote(name))) }
+	if change.method != http.MethodPatch || !slices.ContainsFunc(limitNames, isNamed) {
+		return c.sendRepeatable(ctx, change)
 	}
-	isEmptyTopic := before.Logs != nil
-	for _, log := range before.Logs {
-		isEmptyTopic = isEmptyTopic && log.HighWatermark == 0
+	kind, read := "topic", &call{method: http.MethodGet, path: change.path}
+	if strings.HasPrefix(change.path, "/v1/queues/") { // its GET would wait for every partition's leader
+		kind, read = "queue", jsonCall(http.MethodPatch, change.path, map[string]bool{"dryRun": true})
 	}
+	read.timeout = attemptTimeout
+	before, readErr := c.send(ctx, anySeed, read)
+	after, err := c.sendRepeatable(ctx, change)
+	if readErr == nil && err == nil {
+		c.warnOfLowerLimits(kind, parseDescription(before), parseDescription(after))
+	}
+	return after, err
+}
+
+func (c *Client) warnOfLowerLimits(kind string, before, after description) {
+	hasRecords := slices.ContainsFunc(before.Logs, func(l logEnd) bool { return l.HighWatermark > 0 })
 	for _, name := range limitNames {
-		isFirstSetting := isEmptyTopic && before.Config[name] == nil // as after an automatic creation
+		isFirstSetting := kind == "topic" && !hasRecords && before.Config[name] == nil // as after an automatic creation
 		from := strings.Trim(string(before.EffectiveConfig[name]), `"`)
 		to := strings.Trim(string(after.EffectiveConfig[name]), `"`)
 		if !isFirstSetting && capacity(name, to) < capacity(name, from) {
-			c.importantLog().With(subject...).Warn("the declaration lowered a limit", "setting", name, "old", from, "new", to)
+			c.importantLog().Warn("the declaration lowered a limit", kind, after.Name, "setting", name, "old", from, "new", to)
 		}
 	}
 }

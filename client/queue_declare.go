@@ -49,8 +49,6 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 		return err
 	}
 
-	before := c.describe(ctx, queuePath(queue))
-	defer c.warnOfLowerLimits(ctx, queuePath(queue), before, "queue", queue)
 	change := settings
 	change.AddTopics = topics
 	err = c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
@@ -76,7 +74,7 @@ type queueChange struct {
 
 // sendCreatingTopics creates the topics and repeats the request, if that fails for lack of one.
 func (c *Client) sendCreatingTopics(ctx context.Context, request *call, topics []string) error {
-	_, err := c.sendRepeatable(ctx, request)
+	_, err := c.sendChange(ctx, request)
 	if !errors.Is(err, ErrUnknownTopic) {
 		return err
 	}
@@ -86,13 +84,13 @@ func (c *Client) sendCreatingTopics(ctx context.Context, request *call, topics [
 			return err
 		}
 	}
-	_, err = c.sendRepeatable(ctx, request)
+	_, err = c.sendChange(ctx, request)
 	return err
 }
 
 // changeQueueOnOldBroker applies the settings, and then adds the topics that the queue lacks.
 func (c *Client) changeQueueOnOldBroker(ctx context.Context, queue string, topics []string, settings queueChange) error {
-	res, err := c.sendRepeatable(ctx, jsonCall(http.MethodPatch, queuePath(queue), settings))
+	res, err := c.sendChange(ctx, jsonCall(http.MethodPatch, queuePath(queue), settings))
 	if err != nil {
 		return err
 	}

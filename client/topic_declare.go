@@ -70,9 +70,7 @@ const hasMorePartitions = "partitions cannot be removed"
 // changeTopic lets the broker compare the partition counts, because the topic may grow at any time.
 func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings) error {
 	path := "/v1/topics/" + url.PathEscape(topic)
-	before := c.describe(ctx, path)
-	defer c.warnOfLowerLimits(ctx, path, before, "topic", topic)
-	_, err := c.sendRepeatable(ctx, jsonCall(http.MethodPatch, path, s))
+	_, err := c.sendChange(ctx, jsonCall(http.MethodPatch, path, s))
 	if !hasDetail(err, hasMorePartitions) {
 		return err
 	}
@@ -80,7 +78,7 @@ func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings)
 	if len(s.Config) == 0 {
 		return nil
 	}
-	_, err = c.sendRepeatable(ctx, jsonCall(http.MethodPatch, path, TopicSettings{Config: s.Config}))
+	_, err = c.sendChange(ctx, jsonCall(http.MethodPatch, path, TopicSettings{Config: s.Config}))
 	return err
 }
 

@@ -108,3 +108,12 @@ class Declarations(BrokerCase):
         self.assertEqual(declare(max_rate="100/1m"), ["maxRate from None to 100/1m"])
         self.assertEqual(declare(max_rate="2/1s", max_deliveries=4), [])
         self.assertEqual(declare(max_rate="900/1d"), ["maxRate from 2/1s to 900/1d"])
+
+    def test_only_a_limit_costs_another_request(self) -> None:
+        self.client.declare_queue(self.topic, self.topic)
+        paths: list[str] = []
+        client = self.faulty(lambda path, body: paths.append(path))
+        client.declare_queue(self.topic, self.topic, lease=60)
+        self.assertEqual(len(paths), 2)  # the creation that finds it, and the change
+        client.declare_queue(self.topic, self.topic, max_deliveries=9)
+        self.assertEqual(len(paths), 2 + 3)

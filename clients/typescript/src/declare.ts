@@ -3,8 +3,7 @@
 
 import type { Cluster } from "./cluster.js";
 import { LeaseLost, SkeinError } from "./errors.js";
-import { stringifyJSON } from "./json.js";
-import { watchLimits } from "./limits.js";
+import { sendChange } from "./limits.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 import { nackCall, receiveCall } from "./queue.js";
 
@@ -62,7 +61,7 @@ async function send(
   ...expected: number[]
 ): Promise<number> {
   try {
-    return await cluster.run({ method, path, body: stringifyJSON(body), parse: (_, { status }) => status });
+    return (await sendChange(cluster, method, path, body)).status;
   } catch (error) {
     if (hasStatus(error, ...expected)) return error.status;
     throw error;
@@ -136,7 +135,7 @@ export async function declareTopic(cluster: Cluster, name: string, settings: Top
   }
 
   try {
-    await watchLimits(cluster, "topic", name, () => apply(cluster, `topic ${name}`, change, config));
+    await apply(cluster, `topic ${name}`, change, config);
   } catch (error) {
     if (!hasStatus(error, 404)) throw error;
     // The conflict had another cause, such as the limit on topics. This reports it.
@@ -192,16 +191,14 @@ export async function declareQueue(
     } catch (error) {
       if (!hasDetail(error, LACKS_ADD_TOPICS)) throw error;
     }
-    const parse = (changed: { topics: string[] }): string[] => changed.topics;
-    const current = await cluster.run({ method: "PATCH", path, body: stringifyJSON(body), parse });
+    const { after } = await sendChange(cluster, "PATCH", path, body);
     for (const name of topics) {
-      if (!current.includes(name)) await addByReceiving(cluster, queue, name);
+      if (!after.topics?.includes(name)) await addByReceiving(cluster, queue, name);
     }
   }
 
   const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
-  if (!needsPatch(status, changes)) return;
-  await watchLimits(cluster, "queue", queue, () => apply(cluster, `queue ${queue}`, change, changes));
+  if (needsPatch(status, changes)) await apply(cluster, `queue ${queue}`, change, changes);
 }
 
 /** Up to release 0.6.0, only a receive adds a topic without replacing the queue's list. */

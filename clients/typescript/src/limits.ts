@@ -2,41 +2,45 @@
 
 import type { Cluster } from "./cluster.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
-import { parseMs, segment } from "./options.js";
+import { stringifyJSON } from "./json.js";
+import { parseMs } from "./options.js";
 
 const RETENTION = ["retentionMs", "retentionBytes", "deleteRetentionMs", "minCompactionLagMs", "retainUnsettled"];
 const LIMITS = [...RETENTION, "maxRecordBytes", "maxDeliveries", "maxLeased", "maxPerKey", "maxRate"];
 
-type Change = () => Promise<void>;
-type Settings = Record<string, number | bigint | string | boolean | undefined>;
+type Settings = Record<string, unknown>;
 /** A topic, or a queue, which has its settings at the top level. */
-type Description = Settings & { config?: Settings; effectiveConfig?: Settings; logs?: { highWatermark: number }[] };
+type Description = Settings & { config?: Settings; effectiveConfig?: Settings; logs?: Settings[]; topics?: string[] };
+type Result = { after: Description; status: number };
 
-/** Compares a topic or queue before and after a change. */
-export async function watchLimits(cluster: Cluster, kind: string, name: string, change: Change): Promise<void> {
-  const before = await describe(cluster, kind, name);
-  await change();
-  const after = await describe(cluster, kind, name);
-  if (!before || !after) return;
+/** Sends a request of a declaration. Only a PATCH that names a limit costs another request. */
+export async function sendChange(cluster: Cluster, method: string, path: string, fields: object): Promise<Result> {
+  const body = stringifyJSON(fields);
+  const limits = method === "PATCH" ? LIMITS.filter((limit) => body.includes(`"${limit}"`)) : [];
+  const before = limits.length > 0 ? await describe(cluster, path) : undefined;
+  const result = await cluster.run<Result>({ method, path, body, parse: (after, { status }) => ({ after, status }) });
+  if (!before) return result;
   const isEmptyTopic = before.logs?.every((log) => log.highWatermark === 0);
-  for (const limit of LIMITS) {
+  const subject = `${before.logs ? "topic" : "queue"} ${before.name}`;
+  for (const limit of limits) {
     const isFirstSetting = isEmptyTopic && before.config?.[limit] === undefined; // as after an automatic creation
-    const from = (before.effectiveConfig ?? before)[limit] ?? "none";
-    const to = (after.effectiveConfig ?? after)[limit] ?? "none";
+    const [from, to] = [before, result.after].map((state) => (state.effectiveConfig ?? state)[limit] ?? "none");
     if (!isFirstSetting && capacity(limit, to) < capacity(limit, from)) {
-      cluster.warn(`${kind} ${name}: the declaration lowered ${limit} from ${from} to ${to}`);
+      cluster.warn(`${subject}: the declaration lowered ${limit} from ${from} to ${to}`);
     }
   }
+  return result;
 }
 
-/** Makes one attempt, because a warning must not fail a declaration or hold it up. */
-function describe(cluster: Cluster, kind: string, name: string): Promise<Description | undefined> {
-  const call = { method: "GET", path: `/${kind}s/${segment(name)}`, singleAttemptMs: ATTEMPT_TIMEOUT_MS };
-  return cluster.run({ ...call, parse: (description: Description) => description }).catch(() => undefined);
+/** A warning must not fail a declaration, or wait for every partition's leader as a queue's GET would. */
+function describe(cluster: Cluster, path: string): Promise<Description | undefined> {
+  const request = path.startsWith("/queues/") ? { method: "PATCH", body: '{"dryRun":true}' } : { method: "GET" };
+  const parse = (description: Description): Description => description;
+  return cluster.run({ ...request, path, parse, singleAttemptMs: ATTEMPT_TIMEOUT_MS }).catch(() => undefined);
 }
 
 /** Orders the values of a limit. */
-function capacity(limit: string, value: Settings[string]): number {
+function capacity(limit: string, value: unknown): number {
   if (limit === "retainUnsettled") return Number(value === true);
   const [count, period] = String(value).split("/");
   const isUnlimited = value === "none" || value === -1 || (value === 0 && limit === "maxDeliveries");

@@ -5,15 +5,13 @@ one has read.
 """
 
 from collections.abc import Callable, Mapping
-from dataclasses import replace
 from functools import partial
 from typing import Any
 
 from . import _calls
-from ._calls import Call, T, Topics, given
+from ._calls import Call, Topics, given
 from ._errors import SkeinError
-from ._http import Response
-from ._limits import watching_limits
+from ._limits import send_change
 from ._session import Session
 
 Settings = Mapping[str, object]
@@ -30,21 +28,19 @@ _LACKS_ADD_TOPICS = 'queue setting "addTopics"'
 def declare_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
     status = _status_of(session, _calls.create_topic(name, partitions, given(config)), 409)
     if _needs_change(status, config):
-        change = partial(_change_topic, session, name, partitions)
-        with watching_limits(session, "topic", name):
-            _apply(session, f"topic {name}", change, config)
+        _apply(session, f"topic {name}", partial(_change_topic, session, name, partitions), config)
 
 
 def _change_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
     try:
-        session.run(_calls.change_topic(name, partitions, config))
+        send_change(session, _calls.change_topic(name, partitions, config))
     except SkeinError as error:
         if _HAS_MORE_PARTITIONS not in str(error):
             raise
         text = f"topic {name}: it has more than the {partitions} declared partitions"
         session.cluster.warn_once(text)
         if config:
-            session.run(_calls.change_topic(name, None, config))
+            send_change(session, _calls.change_topic(name, None, config))
 
 
 def declare_queue(
@@ -60,9 +56,7 @@ def declare_queue(
         if value is not None or name not in _NEVER_RESET
     }
     if _needs_change(status, changes):
-        change = partial(_change_queue, session, queue, topics)
-        with watching_limits(session, "queue", queue):
-            _apply(session, f"queue {queue}", change, changes)
+        _apply(session, f"queue {queue}", partial(_change_queue, session, queue, topics), changes)
 
 
 def _change_queue(session: Session, queue: str, topics: list[str], settings: Settings) -> None:
@@ -74,7 +68,7 @@ def _change_queue(session: Session, queue: str, topics: list[str], settings: Set
         if _LACKS_ADD_TOPICS not in str(error):
             raise
     change = _calls.change_queue("PATCH", queue, settings)
-    current = session.run(_with_result(change, lambda response: list(response.json()["topics"])))
+    current = send_change(session, change).json()["topics"]
     for name in topics:
         if name not in current:
             _add_by_receiving(session, queue, name)
@@ -151,12 +145,8 @@ def _send_with_topics(session: Session, call: Call[Any], topics: list[str], *exp
 def _status_of(session: Session, call: Call[Any], *expected: int) -> int:
     """Return the status of a success or of an expected rejection."""
     try:
-        return session.run(_with_result(call, lambda response: response.status))
+        return send_change(session, call).status
     except SkeinError as error:
         if error.status is None or error.status not in expected:
             raise
         return error.status
-
-
-def _with_result(call: Call[Any], parse: Callable[[Response], T]) -> Call[T]:
-    return replace(call, parse=parse)

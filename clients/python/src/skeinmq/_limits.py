@@ -1,11 +1,11 @@
 """Warns when a declaration lowers a limit, which an operator may have raised to save a backlog."""
 
 import math
-from collections.abc import Iterator
-from contextlib import contextmanager
+from contextlib import suppress
+from dataclasses import replace
 from typing import Any
 
-from ._calls import Call, parse_duration, segment
+from ._calls import Call, parse_duration
 from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import SkeinError
 from ._http import Response
@@ -14,33 +14,34 @@ from ._session import Session
 _RETENTION = ("retentionMs", "retentionBytes", "deleteRetentionMs", "minCompactionLagMs")
 _DELIVERY = ("maxDeliveries", "maxLeased", "maxPerKey", "maxRate")
 _LIMITS = (*_RETENTION, "retainUnsettled", "maxRecordBytes", *_DELIVERY)
-_LOWERED = "%s %s: the declaration lowered %s from %s to %s"
 
 
-@contextmanager
-def watching_limits(session: Session, kind: str, name: str) -> Iterator[None]:
-    """Compare a topic or queue before and after the block."""
-    before = _describe(session, kind, name)
-    yield
-    after = _describe(session, kind, name)
-    if not before or not after:
-        return
-    is_empty_topic = "logs" in before and not any(p["highWatermark"] for p in before["logs"])
-    for limit in _LIMITS:
-        is_first_setting = is_empty_topic and limit not in before["config"]  # as if auto-created
-        old = before.get("effectiveConfig", before).get(limit)
-        new = after.get("effectiveConfig", after).get(limit)
-        if not is_first_setting and _capacity(limit, new) < _capacity(limit, old):
-            log.warning(_LOWERED, kind, name, limit, old, new)
+def send_change(session: Session, call: Call[Any]) -> Response:
+    """Send a request of a declaration. Only a PATCH that names a limit costs another request."""
+    limits = [name for name in _LIMITS if f'"{name}"'.encode() in call.body]
+    before = None
+    if call.method == "PATCH" and limits:
+        read = Call("GET", call.path, Response.json, single_attempt=ATTEMPT_TIMEOUT)
+        if call.path.startswith("/queues/"):  # its GET would wait for every partition's leader
+            read = replace(read, method="PATCH", body=b'{"dryRun":true}')
+        with suppress(SkeinError):  # a warning must not fail the declaration
+            before = session.run(read)
+    response: Response = session.run(replace(call, parse=lambda response: response))
+    if before:
+        for limit in limits:
+            _compare(limit, before, response.json())
+    return response
 
 
-def _describe(session: Session, kind: str, name: str) -> dict[str, Any]:
-    """Make one attempt, because a warning must not fail a declaration or hold it up."""
-    call = Call("GET", f"/{kind}s/{segment(name)}", Response.json, single_attempt=ATTEMPT_TIMEOUT)
-    try:
-        return dict(session.run(call))
-    except SkeinError:
-        return {}
+def _compare(limit: str, before: dict[str, Any], after: dict[str, Any]) -> None:
+    kind = "topic" if "logs" in before else "queue"
+    is_empty_topic = kind == "topic" and not any(p["highWatermark"] for p in before["logs"])
+    is_first_setting = is_empty_topic and limit not in before["config"]  # as if auto-created
+    old = before.get("effectiveConfig", before).get(limit)
+    new = after.get("effectiveConfig", after).get(limit)
+    if not is_first_setting and _capacity(limit, new) < _capacity(limit, old):
+        text = "%s %s: the declaration lowered %s from %s to %s"
+        log.warning(text, kind, after["name"], limit, old, new)
 
 
 def _capacity(limit: str, value: float | str | None) -> float:
