@@ -40,39 +40,41 @@ func (b *broker) truncateToDerived(d topology.Decision) {
 func TestO20ReplicaReturnsAfterItsPeersLeft(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	scale(t, 6, 6, func(s *Sim) {
-		returning := s.brokers[1]
-		writeAll := func() {
-			for o := range topology.Ordinal(6) {
-				s.write(s.natural(o), 10*time.Second)
-			}
+	scale(t, 6, 6, returnAfterPeersLeft)
+}
+
+func returnAfterPeersLeft(s *Sim) {
+	returning := s.brokers[1]
+	writeAll := func() {
+		for o := range topology.Ordinal(6) {
+			s.write(s.natural(o), 10*time.Second)
 		}
-		writeAll()
-		s.alone(returning, true)
-		s.beginAt(returning, s.natural(1))
-		s.wait(50 * time.Millisecond)
-		returning.crash(true)
-		s.alone(returning, false)
-		s.brokers[3].crash(false)
-		s.brokers[3].start()
-		writeAll()
-		missed := s.latest(s.natural(3)).ID() // after a restart or a failover, whichever came first
-		s.resize(3)
-		s.wait(15 * time.Second)
-		for _, b := range s.brokers[3:] {
-			b.crash(false)
-			b.gone = true
-		}
-		returning.start()
-		s.until("broker 1 applies a decision with derived ends", 20*time.Second, func() bool {
-			return slices.ContainsFunc(returning.owner.machine.Decisions(), func(d *topology.Decision) bool {
-				return d.NoEnds && d.Next[0].ID() == missed
-			})
+	}
+	writeAll()
+	s.alone(returning, true)
+	s.beginAt(returning, s.natural(1))
+	s.wait(50 * time.Millisecond)
+	returning.crash(true)
+	s.alone(returning, false)
+	s.brokers[3].crash(false)
+	s.brokers[3].start()
+	writeAll()
+	missed := s.latest(s.natural(3)).ID() // after a restart or a failover, whichever came first
+	s.resize(3)
+	s.wait(15 * time.Second)
+	for _, b := range s.brokers[3:] {
+		b.crash(false)
+		b.gone = true
+	}
+	returning.start()
+	s.until("broker 1 applies a decision with derived ends", 20*time.Second, func() bool {
+		return slices.ContainsFunc(returning.owner.machine.Decisions(), func(d *topology.Decision) bool {
+			return d.NoEnds && d.Next[0].ID() == missed
 		})
-		s.ring(30 * time.Second)
-		s.brokers[0].crash(false)
-		writeAll()
 	})
+	s.ring(30 * time.Second)
+	s.brokers[0].crash(false)
+	writeAll()
 }
 
 // O13: a proposer loses its disk when only a broker that is no replica, and so gets no ends, has

@@ -8,6 +8,7 @@
 //	go test ./test/sim -seeds 20000         so many new seeds (-first N: from there on; -run TestSeeds alone is enough)
 //	go test ./test/sim -run TestSeeds -seed 4711 -lines 2000
 //	go test ./test/sim -run TestF10SeedsWithFlushInterval -seeds 1000
+//	go test ./test/sim -run TestEffectHashes -hashes /tmp/before    to compare the effects of package ownership across a change
 //
 // # What can happen
 //

@@ -96,6 +96,9 @@ func (o *owner) work() {
 		o.inbox = o.inbox[1:]
 		effects := o.machine.Step(b.now(), ev)
 		b.s.traceEvent(b, ev, effects)
+		if b.s.effectHash != nil {
+			hashEffects(b.s.effectHash, b, effects)
+		}
 		for _, eff := range effects {
 			if _, persists := eff.(ownership.Persist); persists {
 				eff = b.s.mutation.effect(b, eff)

@@ -143,6 +143,8 @@ func TestO17RecoverFromAMinority(t *testing.T) {
 	})
 }
 
+var lateJoinCluster = Config{Brokers: 4, Most: 5, Partitions: []int{6}}
+
 // lateJoin is a story of a joint decision: 0, which leads two neighbours, gets it accepted by itself and 1, learns that, and
 // is cut off before anybody hears. 1 is started again, and cannot propose anything. 2 closes each of the two by itself, with what 1 tells it: what it
 // decides must be the same.
@@ -185,7 +187,7 @@ func lateJoin(s *Sim) {
 // F6, O10: a joint decision that was accepted is finished by whoever finds it, in both generations.
 func TestF6LateJoin(t *testing.T) {
 	t.Parallel()
-	cfg := Config{Brokers: 4, Most: 5, Partitions: []int{6}}
+	cfg := lateJoinCluster
 	script(t, stories, cfg, lateJoin)
 	if raceEnabled {
 		return

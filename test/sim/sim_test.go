@@ -3,6 +3,7 @@ package sim
 import (
 	"cmp"
 	"fmt"
+	"hash"
 	"math/rand/v2"
 	"runtime/debug"
 	"time"
@@ -154,6 +155,8 @@ type Sim struct {
 
 	level  topology.FeatureLevel // that all brokers have or are about to activate
 	target *placement.Placement  // cached by placement
+
+	effectHash hash.Hash // of the effects of all machines; nil unless TestEffectHashes sets it
 
 	tracing bool
 	lines   []string
