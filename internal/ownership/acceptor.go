@@ -25,17 +25,9 @@ import (
 // Invariants: a register exists only while no decision for its generation is known, its promised
 // ballot never decreases, and Accepted.Ballot <= Promised.
 type acceptor struct {
-	*env
-	history   *history.History
-	members   *members
-	deriver   *deriver
-	backoff   *backoff
-	encoder   *encoder
-	rpc       *rpc
-	onPromise func(topology.GenerationID, topology.Ballot)
+	*protocol
 
-	registers registerSet
-	waiters   []sealWaiter
+	waiters []sealWaiter
 }
 
 // registerSet holds the registers. Only the acceptor modifies it; to other parts, an entry means that
@@ -208,7 +200,7 @@ func (a *acceptor) promise(r *register, b topology.Ballot) {
 	}
 	a.respondToWaiters()
 	a.endCopy(r, topology.Copied{Outcome: topology.OutcomeHigher, Ballot: b})
-	a.onPromise(id, b)
+	a.proposer.preempt(id, b)
 	if b.Ordinal != a.cfg.Self || b.Run != a.cfg.Run {
 		a.backoff.yield(id)
 	}

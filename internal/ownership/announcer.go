@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 const (
@@ -19,10 +18,7 @@ const (
 // announcer pushes decisions to live peers (O3), in order and one at a time. It drops a peer's queue
 // when the peer goes down, and digests repair what was lost.
 type announcer struct {
-	*env
-	history *history.History
-	members *members
-	rpc     *rpc
+	*protocol
 
 	outboxes map[topology.Ordinal]*outbox // of every peer that has been up
 }

@@ -15,10 +15,6 @@ import (
 // noSplit is the value of attempt.split when the range keeps its boundaries.
 const noSplit topology.Ordinal = -1
 
-// attemptSet holds the running attempts, a joint one under both generations. Only the proposer
-// modifies it.
-type attemptSet map[topology.GenerationID]*attempt
-
 // attempt is one ballot of this broker's. It is not persisted: a restart uses a new ballot.
 type attempt struct {
 	g      topology.Generation  // the generation to close

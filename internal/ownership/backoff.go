@@ -13,9 +13,7 @@ const maxYieldDoublings = 4
 
 // backoff spaces out attempts, so that competing proposers do not preempt each other forever (O7).
 type backoff struct {
-	*env
-	registers registerSet
-	members   *members
+	*knowledge
 
 	timers byGeneration[retryTimers]
 	idleAt time.Time // this broker starts no voluntary change earlier
@@ -75,7 +73,7 @@ func (b *backoff) sealedFor(ids []topology.GenerationID) time.Duration {
 
 // settled reports whether this broker may start a voluntary change of a generation.
 func (b *backoff) settled(id topology.GenerationID) bool {
-	for _, earliest := range [...]time.Time{b.idleAt, b.timers[id].settledAt, b.members.size.resizedAt} {
+	for _, earliest := range [...]time.Time{b.idleAt, b.timers[id].settledAt, b.size.resizedAt} {
 		if b.since(earliest) < b.stagger() {
 			return false
 		}

@@ -9,19 +9,12 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // bootstrapper proposes genesis, the decision that creates the cluster (O11). Only ordinal 0 starts
 // it, once all brokers have reported a new database and the same N. Any promiser may complete it (O7).
 type bootstrapper struct {
-	*env
-	history   *history.History
-	registers registerSet
-	members   *members
-	backoff   *backoff
-	gossiper  *gossiper
-	proposer  *proposer
+	*triggers
 
 	probe *bootstrapProbe
 }
@@ -45,7 +38,7 @@ func (b *bootstrapper) run() {
 	if b.cfg.Self != 0 || b.members.departing() || b.clusterMayExist() {
 		return
 	}
-	n := b.members.size.n()
+	n := b.size.n()
 	for o := range topology.Ordinal(n) {
 		if !b.members.isUp(o) {
 			return
@@ -70,18 +63,18 @@ func (b *bootstrapper) clusterMayExist() bool {
 			return true
 		}
 	}
-	size, waited := b.members.size.current(), min(b.since(b.members.size.discoveredAt), b.since(b.awake))
+	size, waited := b.size.current(), min(b.since(b.size.discoveredAt), b.since(b.awake))
 	return size.N == 1 && size.Epoch > 1 && waited < 3*b.cfg.FailureTimeout
 }
 
 func (b *bootstrapper) startProbe() {
 	probe := &bootstrapProbe{b.now, map[topology.Ordinal]bool{}}
 	b.probe = probe
-	for o := topology.Ordinal(1); int(o) < b.members.size.n(); o++ {
+	for o := topology.Ordinal(1); int(o) < b.size.n(); o++ {
 		b.gossiper.exchange(o, b.cfg.ProposeTimeout, func(info *topology.BrokerInfo) {
 			switch {
 			case info == nil:
-			case info.Ordinal == o && info.New && info.Size == b.members.size.n() && info.Cluster == uuid.Nil:
+			case info.Ordinal == o && info.New && info.Size == b.size.n() && info.Cluster == uuid.Nil:
 				probe.ready[o] = true
 			default:
 				b.log(Debug, "peer is not ready to bootstrap the cluster", Field{"peer", int(o)}, Field{"new", info.New}, Field{"size", info.Size})
@@ -92,7 +85,7 @@ func (b *bootstrapper) startProbe() {
 
 // genesis returns the placeholder that the first decision closes. Its replicas are the first brokers.
 func (b *bootstrapper) genesis() topology.Generation {
-	size := b.members.size.current()
+	size := b.size.current()
 	g := topology.Generation{
 		Range:    token.Range{Start: topology.Genesis.Start, End: topology.Genesis.Start},
 		Replicas: []topology.Replica{b.ownDisk()}, Followers: []topology.Ordinal{}, Parents: []topology.GenerationID{},
@@ -111,11 +104,11 @@ func (b *bootstrapper) waitingFor() string {
 		return ""
 	}
 	var missing []string
-	n := b.members.size.n()
+	n := b.size.n()
 	for o := range topology.Ordinal(n) {
 		switch p := b.members.livePeer(o); {
 		case o == b.cfg.Self:
-			if !b.members.size.isNew() && b.registers[topology.Genesis] == nil {
+			if !b.size.isNew() && b.registers[topology.Genesis] == nil {
 				missing = append(missing, fmt.Sprintf("broker %d (this broker): database is not new", o))
 			}
 		case p == nil:

@@ -27,9 +27,7 @@ import (
 // which are closed by then. Truncating to the high watermark would need no peer, but could discard
 // one of the two copies of an acknowledged record.
 type deriver struct {
-	*env
-	history *history.History
-	members *members
+	*protocol
 
 	pending byGeneration[*derivation] // by the first generation that the decision closes
 }

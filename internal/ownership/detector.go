@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 const (
@@ -21,11 +20,7 @@ const (
 
 // detector judges whether the leader of a generation has failed (O8).
 type detector struct {
-	*env
-	history *history.History
-	members *members
-	planner *planner
-	rpc     *rpc
+	*knowledge
 
 	silentSince byGeneration[time.Time] // when replication reported missing heartbeats
 	downSince   byGeneration[time.Time] // when leaderFailed became true

@@ -17,8 +17,8 @@ const (
 	warnAfterFailures = 5
 )
 
-// env is what every part of a Machine embeds: the configuration, the time and the effects of the
-// current Step. It holds no protocol state.
+// env lies below all layers: the configuration, and the time and effects of the current Step. It
+// holds no protocol state.
 type env struct {
 	cfg     Config
 	now     time.Time
@@ -86,6 +86,8 @@ func (e *env) newUUID() (id uuid.UUID) {
 	id[6], id[8] = id[6]&0x0f|0x40, id[8]&0x3f|0x80
 	return id
 }
+
+type byGeneration[V any] = map[topology.GenerationID]V
 
 // sortedIDs returns the keys of m in order, because effects must not depend on map order.
 func sortedIDs[V any](m map[topology.GenerationID]V) []topology.GenerationID {

@@ -14,18 +14,7 @@ const digestFanout = 2
 // gossiper exchanges digests with the peers, passes their content to the parts that track it, and
 // fetches the decisions that this broker lacks (O13).
 type gossiper struct {
-	*env
-	history   *history.History
-	registers registerSet
-	attempts  attemptSet
-	members   *members
-	planner   *planner
-	detector  *detector
-	learner   *learner
-	deriver   *deriver
-	recovery  *recovery
-	announcer *announcer
-	rpc       *rpc
+	*protocol
 
 	rotation      int
 	fetching      map[topology.Ordinal]bool // a FetchDecisions is in flight
@@ -37,7 +26,7 @@ func (g *gossiper) digest() topology.Digest {
 		Broker: g.members.self(), Open: slices.Clone(g.history.OpenIDs()), Pinned: g.pinned(), Cut: g.learner.allTruncated(),
 		Zones: g.planner.absentZones(), Unwritable: g.members.unwritable, Faulty: g.members.faulty, Former: g.cfg.Former,
 	}
-	g.members.disks.describe(&d)
+	g.disks.describe(&d)
 	return d
 }
 
@@ -47,7 +36,7 @@ func (g *gossiper) pinned() (list []topology.Ordinal) {
 	pin := func(gens ...topology.Generation) {
 		for i := range gens {
 			for _, r := range gens[i].Replicas {
-				if g.members.size.decommissioning(r.Ordinal) {
+				if g.size.decommissioning(r.Ordinal) {
 					list = append(list, r.Ordinal)
 				}
 			}
@@ -61,7 +50,7 @@ func (g *gossiper) pinned() (list []topology.Ordinal) {
 			pin(r.Accepted.Next...)
 		}
 	}
-	for _, at := range g.attempts {
+	for _, at := range g.proposer.attempts {
 		if at.decision != nil {
 			pin(at.decision.Next...)
 		}
@@ -78,7 +67,7 @@ func (g *gossiper) gossip() {
 	g.rotation += digestFanout
 	for i, o := range live {
 		p := g.members.peers[o]
-		agrees := p.report.truncated && len(p.report.pinned) == 0 && p.report.size == g.members.size.current() &&
+		agrees := p.report.truncated && len(p.report.pinned) == 0 && p.report.size == g.size.current() &&
 			p.info.Balanced == g.balanced() && slices.Equal(p.report.open, g.history.OpenIDs())
 		isFaulty := g.members.faulty.names(o) // it must not fail back because one digest was lost
 		if all || !agrees || isFaulty || (i+int(g.cfg.Self)+g.rotation)%len(live) < digestFanout {
@@ -139,12 +128,12 @@ func (g *gossiper) peerSeen(info topology.BrokerInfo, knows ...topology.Generati
 		g.emit(Reject{info.Ordinal, err})
 		return
 	}
-	g.members.size.observe(info.Size, info.Epoch)
+	g.size.observe(info.Size, info.Epoch)
 	open := slices.DeleteFunc(slices.Clone(g.history.Open()), func(gen *topology.Generation) bool { return !slices.Contains(knows, gen.ID()) })
 	if r := g.registers[topology.Genesis]; r != nil { // a disk can be lost before the first decision (F16)
 		open = append(open, &r.Closing)
 	}
-	g.members.disks.record(info, open)
+	g.disks.record(info, open)
 	g.planner.recordZone(info)
 	if g.members.markUp(info) {
 		g.announcer.peerCameUp(info.Ordinal)
@@ -160,19 +149,19 @@ func (g *gossiper) receive(from topology.Ordinal, d topology.Digest) {
 		p.report = peerReport{at: g.now, size: Size{d.Broker.Size, d.Broker.Epoch}, open: d.Open, pinned: d.Pinned, truncated: d.Cut}
 		p.unwritable = d.Unwritable
 		p.faulty = d.Faulty
-		if d.Cut && g.members.size.decommissioning(from) {
-			g.members.disks.recordApplied(d.Broker.Disk, d.Open)
+		if d.Cut && g.size.decommissioning(from) {
+			g.disks.recordApplied(d.Broker.Disk, d.Open)
 		}
 	} else {
-		g.members.size.observe(d.Broker.Size, d.Broker.Epoch)
+		g.size.observe(d.Broker.Size, d.Broker.Epoch)
 	}
-	g.members.size.pinForGenesis(from, d.Broker)
+	g.size.pinForGenesis(from, d.Broker)
 	g.planner.mergeZones(d.Zones)
 	if slices.Contains(d.Superseded, g.ownDisk()) {
-		g.members.disks.rejectSelf(ErrSuperseded)
+		g.disks.rejectSelf(ErrSuperseded)
 		return
 	}
-	g.members.disks.merge(d)
+	g.disks.merge(d)
 	if slices.ContainsFunc(d.Open, func(id topology.GenerationID) bool { return g.history.Generation(id) == nil && !g.history.Pruned(id) }) {
 		g.fetch(from)
 	}

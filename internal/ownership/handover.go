@@ -5,7 +5,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // Reasons of a StepDown that a follower may decline.
@@ -17,11 +16,7 @@ const (
 // handover moves leadership away from a broker that is stopping or cannot write (O8, O19). The leader
 // sends StepDown to a follower, and the generation stays open until that follower proposes.
 type handover struct {
-	*env
-	history   *history.History
-	registers registerSet
-	members   *members
-	rpc       *rpc
+	*triggers
 
 	resigned     byGeneration[string]    // why this leader cannot continue
 	requestedAt  byGeneration[time.Time] // when it last sent StepDown, for a resignation or shutdown

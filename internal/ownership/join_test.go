@@ -88,10 +88,10 @@ func TestO10BothOrNeither(t *testing.T) {
 	if p := r.promiseJoint(1, ballot(4, 1), a, b); p.Outcome != topology.OutcomeHigher || p.Ballot != ballot(5, 1) {
 		t.Fatalf("promised below what one has: %+v", p)
 	}
-	if r.m.acceptor.registers[a.ID()] != nil {
+	if r.m.registers[a.ID()] != nil {
 		t.Fatal("one of the two was promised")
 	}
-	if got := r.acceptJoint(1, jointOf(a, b, ballot(4, 1)), a, b); got.Outcome != topology.OutcomeHigher || r.m.acceptor.registers[a.ID()] != nil {
+	if got := r.acceptJoint(1, jointOf(a, b, ballot(4, 1)), a, b); got.Outcome != topology.OutcomeHigher || r.m.registers[a.ID()] != nil {
 		t.Fatalf("accepted below what one has promised: %+v", got)
 	}
 	r.holdSeal, r.seals = true, nil
@@ -216,7 +216,7 @@ func TestF6NoJointDecisionOverAClosedOne(t *testing.T) {
 	if got := r.acceptJoint(1, jointOf(a, b, ballot(5, 1)), a, b); got.Outcome != topology.OutcomeClosed {
 		t.Fatalf("%+v", got)
 	}
-	if r.m.acceptor.registers[a.ID()] != nil {
+	if r.m.registers[a.ID()] != nil {
 		t.Fatal("the other one is sealed")
 	}
 }

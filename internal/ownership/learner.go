@@ -23,13 +23,9 @@ var (
 //  2. Add it to the history, and persist it in the same write that deletes its registers.
 //  3. Have replication truncate the closed generations and open their successors.
 type learner struct {
-	*env
-	history   *history.History
-	registers registerSet
-	members   *members
-	deriver   *deriver
-	encoder   *encoder
-	onCommit  func(*topology.Decision)
+	*protocol
+
+	onCommit func(*topology.Decision)
 
 	untruncated map[uuid.UUID]bool      // by Tx: decisions whose truncation is not durable yet
 	pollsFrom   byGeneration[time.Time] // of the generations that are open here (P8)
@@ -59,7 +55,7 @@ func (l *learner) replay() {
 // learn commits d, whose leaders may serve group polls from pollsFrom. It fails with
 // errParentUnknown, errEndsMissing, ErrOtherCluster or topology.ErrInvalid.
 func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
-	h, size := l.history, l.members.size
+	h, size := l.history, l.size
 	if err := history.Validate(&d); err != nil {
 		return err
 	}
@@ -145,7 +141,7 @@ func (l *learner) recordNewDisks(d *topology.Decision) (puts []KV) {
 	for _, id := range d.Closes {
 		for _, r := range l.history.Replicas(id) {
 			if next, ok := replicaIn(d.Next, r.Ordinal); ok && next != r {
-				puts = append(puts, l.members.disks.replace(topology.Replacement{Old: r, Successor: next.Disk})...)
+				puts = append(puts, l.disks.replace(topology.Replacement{Old: r, Successor: next.Disk})...)
 			}
 		}
 	}

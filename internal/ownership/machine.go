@@ -3,103 +3,27 @@ package ownership
 import (
 	"time"
 
-	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 	"github.com/skeinmq/skein/internal/ownership/pages"
 )
 
 // Machine is one broker's ownership state machine (O6). It is not safe for concurrent use.
 type Machine struct {
-	*env
-	obsolete   [][]byte // legacy keys that the first Step deletes
-	nextDigest time.Time
+	*triggers
 
-	history      *history.History
-	encoder      *encoder
-	rpc          *rpc
-	size         *clusterSize
-	disks        *diskRegistry
-	members      *members
-	planner      *planner
-	detector     *detector
-	backoff      *backoff
-	recovery     *recovery
-	deriver      *deriver
-	pruner       *pruner
-	learner      *learner
-	acceptor     *acceptor
-	announcer    *announcer
-	gossiper     *gossiper
-	proposer     *proposer
-	bootstrapper *bootstrapper
-	scaler       *scaler
-	handover     *handover
-	policy       *policy
-	monitor      *quorumMonitor
+	obsolete   [][]byte  // legacy keys that the first Step deletes
+	nextDigest time.Time // when the periodic work of tick is next due
 }
-
-type byGeneration[V any] = map[topology.GenerationID]V
 
 // NewMachine returns a machine that resumes from the persisted state. The first Step starts it.
 func NewMachine(cfg Config, st State) *Machine {
-	e := &env{cfg: cfg.withDefaults(), warned: map[string]time.Time{}}
-	h, registers, attempts := history.New(st.Cluster), restoreRegisters(st.Registers), attemptSet{}
-	m := &Machine{env: e, obsolete: st.Obsolete, history: h, encoder: &encoder{env: e}}
-	m.rpc = &rpc{env: e, encoder: m.encoder, pending: map[uint64]responseHandler{}}
-	configured := Size{cfg.Size, cfg.Epoch}
-	m.size = &clusterSize{env: e, history: h, registers: registers, latest: configured, discovered: configured, reported: st.Reported}
-	m.disks = newDiskRegistry(e, st)
-	m.members = &members{env: e, history: h, size: m.size, disks: m.disks, peers: map[topology.Ordinal]*peer{}}
-	m.planner = newPlanner(e, h, m.members, st.Zones)
-	m.detector = &detector{
-		env: e, history: h, members: m.members, planner: m.planner, rpc: m.rpc,
-		silentSince: byGeneration[time.Time]{}, downSince: byGeneration[time.Time]{}, suspicions: map[suspicionKey]*suspicion{},
-	}
-	m.backoff = &backoff{env: e, registers: registers, members: m.members, timers: byGeneration[retryTimers]{}}
-	m.recovery = &recovery{env: e, history: h, members: m.members}
-	m.deriver = &deriver{env: e, history: h, members: m.members, pending: byGeneration[*derivation]{}}
-	m.pruner = &pruner{env: e, history: h, members: m.members, encoder: m.encoder}
-	m.learner = &learner{
-		env: e, history: h, registers: registers, members: m.members, deriver: m.deriver, encoder: m.encoder,
-		onCommit: m.committed, untruncated: map[uuid.UUID]bool{}, pollsFrom: byGeneration[time.Time]{},
-	}
-	m.acceptor = &acceptor{
-		env: e, history: h, members: m.members, deriver: m.deriver, backoff: m.backoff, encoder: m.encoder, rpc: m.rpc,
-		registers: registers,
-	}
-	m.announcer = &announcer{env: e, history: h, members: m.members, rpc: m.rpc, outboxes: map[topology.Ordinal]*outbox{}}
-	m.gossiper = &gossiper{
-		env: e, history: h, registers: registers, attempts: attempts, members: m.members, planner: m.planner,
-		detector: m.detector, learner: m.learner, deriver: m.deriver, recovery: m.recovery, announcer: m.announcer, rpc: m.rpc,
-		fetching: map[topology.Ordinal]bool{}, fetchFailures: map[topology.Ordinal]int{},
-	}
-	m.proposer = &proposer{
-		env: e, history: h, members: m.members, planner: m.planner, detector: m.detector, backoff: m.backoff,
-		recovery: m.recovery, learner: m.learner, announcer: m.announcer, gossiper: m.gossiper, rpc: m.rpc, attempts: attempts,
-	}
-	m.bootstrapper = &bootstrapper{
-		env: e, history: h, registers: registers, members: m.members, backoff: m.backoff, gossiper: m.gossiper, proposer: m.proposer,
-	}
-	m.scaler = &scaler{
-		env: e, history: h, registers: registers, attempts: attempts, members: m.members, planner: m.planner, detector: m.detector,
-		backoff: m.backoff, rpc: m.rpc, splits: map[topology.Ordinal]splitRequest{}, drainSince: byGeneration[time.Time]{},
-	}
-	m.handover = &handover{
-		env: e, history: h, registers: registers, members: m.members, rpc: m.rpc,
-		renewing: byGeneration[bool]{}, resigned: byGeneration[string]{}, requestedAt: byGeneration[time.Time]{}, invitedUntil: byGeneration[time.Time]{},
-	}
-	m.policy = &policy{
-		env: e, history: h, registers: registers, members: m.members, planner: m.planner, detector: m.detector,
-		backoff: m.backoff, recovery: m.recovery, deriver: m.deriver, proposer: m.proposer, scaler: m.scaler,
-		handover: m.handover, tenures: map[token.Token]tenure{},
-	}
-	m.monitor = &quorumMonitor{env: e, history: h, members: m.members, outages: byGeneration[*outage]{}}
-	m.acceptor.onPromise, m.proposer.onSplitFailed = m.proposer.preempt, m.scaler.cancelSplit
+	m := &Machine{triggers: newTriggers(newProtocol(newKnowledge(cfg, st))), obsolete: st.Obsolete}
+	// These two callbacks are the only calls from a layer to one above it.
+	m.learner.onCommit = m.committed
+	m.proposer.onSplitFailed = m.scaler.cancelSplit
 
 	for _, d := range st.Decisions {
-		h.Add(&d)
+		m.history.Add(&d)
 		m.proposer.observe(d.Ballot)
 		m.size.observeDecision(&d)
 	}
@@ -256,7 +180,7 @@ func (m *Machine) tick() {
 				m.pruner.fold(m.monitor.forget)
 			}
 		}
-		if len(m.acceptor.registers)+len(m.proposer.attempts) == 0 {
+		if len(m.registers)+len(m.proposer.attempts) == 0 {
 			m.encoder.cache = pages.Cache{}
 		}
 	}

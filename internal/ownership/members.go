@@ -9,15 +9,11 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // members knows which brokers are up, and what follows for a generation's quorum and leadership.
 type members struct {
-	*env
-	history *history.History
-	size    *clusterSize
-	disks   *diskRegistry
+	*knowledge
 
 	peers      map[topology.Ordinal]*peer // every peer that this incarnation has seen
 	stopping   bool                       // this broker is shutting down

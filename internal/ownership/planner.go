@@ -8,7 +8,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // maxZoneWait is how long an added broker has to start and report its zone.
@@ -17,9 +16,7 @@ const maxZoneWait = 2 * time.Minute
 // planner holds the placement that this broker moves the cluster toward (R5), and builds the
 // successors that a decision names.
 type planner struct {
-	*env
-	history *history.History
-	members *members
+	*knowledge
 
 	zones map[topology.Ordinal]topology.BrokerZone // persisted (R7)
 	cache placementCache
@@ -33,17 +30,17 @@ type placementCache struct {
 	relevant  []*topology.Generation // nil after a decision
 }
 
-func newPlanner(e *env, h *history.History, m *members, zones []topology.BrokerZone) *planner {
-	p := &planner{env: e, history: h, members: m, zones: map[topology.Ordinal]topology.BrokerZone{}}
+func newPlanner(k *knowledge, zones []topology.BrokerZone) *planner {
+	p := &planner{knowledge: k, zones: map[topology.Ordinal]topology.BrokerZone{}}
 	for _, z := range zones {
 		p.zones[z.Ordinal] = z
 	}
-	p.zones[e.cfg.Self] = topology.BrokerZone{Ordinal: e.cfg.Self, Zone: e.cfg.Zone}
+	p.zones[k.cfg.Self] = topology.BrokerZone{Ordinal: k.cfg.Self, Zone: k.cfg.Zone}
 	return p
 }
 
 func (p *planner) placement() *placement.Placement {
-	c, level, n := &p.cache, p.cfg.Level(), p.members.size.n()
+	c, level, n := &p.cache, p.cfg.Level(), p.size.n()
 	if c.placement == nil || c.placement.Size() != n || c.level != level {
 		*c = placementCache{placement: placement.New(level, p.zonesOf(n)), level: level}
 	}
@@ -65,7 +62,7 @@ func (p *planner) relevant() []*topology.Generation {
 		p.cache.relevant = slices.DeleteFunc(slices.Clone(p.history.Open()), func(g *topology.Generation) bool {
 			_, named := g.Replica(p.cfg.Self)
 			_, splits := p.splitPoint(g, p.cfg.Self)
-			return !named && !splits && !p.members.size.namesDecommissioning(g) && target.At(g.Start).Leader() != p.cfg.Self
+			return !named && !splits && !p.size.namesDecommissioning(g) && target.At(g.Start).Leader() != p.cfg.Self
 		})
 	}
 	return p.cache.relevant
@@ -83,10 +80,10 @@ func (p *planner) zonesOf(n int) placement.Zones {
 // awaitsZones reports whether the placement's followers are provisional, because an added broker has not
 // reported its zone yet (R7). Moving toward them would pause ranges and start copies, only to undo both.
 func (p *planner) awaitsZones() bool {
-	if p.cfg.Zone == "" || p.since(p.members.size.resizedAt) >= maxZoneWait {
+	if p.cfg.Zone == "" || p.since(p.size.resizedAt) >= maxZoneWait {
 		return false
 	}
-	for o := range topology.Ordinal(p.members.size.n()) {
+	for o := range topology.Ordinal(p.size.n()) {
 		_, known := p.zones[o]
 		if !known && !p.members.isUp(o) {
 			return true
@@ -112,7 +109,7 @@ func (p *planner) mergeZones(list []topology.BrokerZone) {
 }
 
 func (p *planner) isAbsent(o topology.Ordinal) bool {
-	return !p.members.isUp(o) && !p.members.size.decommissioning(o)
+	return !p.members.isUp(o) && !p.size.decommissioning(o)
 }
 
 func (p *planner) setZone(z topology.BrokerZone) {
@@ -216,13 +213,13 @@ func (p *planner) incarnation(o topology.Ordinal) uuid.UUID {
 //  4. Natural replicas that are down, as long as a majority is up.
 //  5. Decommissioning replicas, if there is no live majority without them.
 func (p *planner) chooseFollowers(g *topology.Generation, target *placement.Placement, parents ...topology.Generation) {
-	g.TxLeader, g.ClusterSize, g.Epoch, g.Status = p.cfg.Self, target.Size(), p.members.size.current().Epoch, topology.StatusProposed
+	g.TxLeader, g.ClusterSize, g.Epoch, g.Status = p.cfg.Self, target.Size(), p.size.current().Epoch, topology.StatusProposed
 	g.Followers = []topology.Ordinal{}
 	g.Replicas = []topology.Replica{{Ordinal: g.Leader, Disk: p.diskFor(g.Leader, parents)}}
 	live := 1
 	add := func(o topology.Ordinal, up bool) {
 		r := topology.Replica{Ordinal: o, Disk: p.diskFor(o, parents)}
-		if _, named := g.Replica(o); named || len(g.Replicas) >= placement.ReplicationFactor || r.Disk == uuid.Nil || p.members.disks.superseded(r) {
+		if _, named := g.Replica(o); named || len(g.Replicas) >= placement.ReplicationFactor || r.Disk == uuid.Nil || p.disks.superseded(r) {
 			return
 		}
 		g.Followers, g.Replicas = append(g.Followers, o), append(g.Replicas, r)
@@ -279,5 +276,5 @@ func (p *planner) diskFor(o topology.Ordinal, parents []topology.Generation) uui
 	case peer != nil:
 		return peer.info.Disk
 	}
-	return p.members.disks.current(o)
+	return p.disks.current(o)
 }

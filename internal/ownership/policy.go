@@ -6,7 +6,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // stableTenure is how long a broker must lead a range before its earlier losses are forgotten.
@@ -18,18 +17,7 @@ const maxCatchUpWait = time.Minute
 // policy decides when this broker proposes (O7-O10). It runs at the end of every Step and reads only
 // the current state, so the order of events does not matter. Safety does not depend on it.
 type policy struct {
-	*env
-	history   *history.History
-	registers registerSet
-	members   *members
-	planner   *planner
-	detector  *detector
-	backoff   *backoff
-	recovery  *recovery
-	deriver   *deriver
-	proposer  *proposer
-	scaler    *scaler
-	handover  *handover
+	*triggers
 
 	tenures map[token.Token]tenure // of the ranges that this incarnation has led, by start
 }
@@ -55,7 +43,7 @@ func (p *policy) run() {
 	// Voluntary changes run one at a time, so those that a decommissioning broker waits for come first.
 	for _, draining := range [...]bool{true, false} {
 		for _, g := range relevant {
-			if p.members.size.namesDecommissioning(g) == draining {
+			if p.size.namesDecommissioning(g) == draining {
 				p.detector.watch(g)
 				p.consider(g)
 			}
@@ -181,7 +169,7 @@ func (p *policy) shouldFailBack(g *topology.Generation) bool {
 // has made it a follower. As the leader, it could serve no group or queue meanwhile.
 func (p *policy) awaitsInternalLogs(g *topology.Generation) bool {
 	if !p.members.votes(g) {
-		return p.members.size.namesDecommissioning(g) && slices.ContainsFunc(g.Replicas, p.members.canLead)
+		return p.size.namesDecommissioning(g) && slices.ContainsFunc(g.Replicas, p.members.canLead)
 	}
 	return !p.cfg.CaughtUp(g.ID()) && p.backoff.age(g.ID()) < maxCatchUpWait
 }

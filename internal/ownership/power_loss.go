@@ -60,7 +60,7 @@ func (p *policy) shouldResume(g *topology.Generation) bool {
 		return false
 	}
 	for _, r := range g.Replicas {
-		if r.Ordinal == p.cfg.Self || !p.members.size.decommissioning(r.Ordinal) && !p.members.peers[r.Ordinal].stopping {
+		if r.Ordinal == p.cfg.Self || !p.size.decommissioning(r.Ordinal) && !p.members.peers[r.Ordinal].stopping {
 			return r.Ordinal == p.cfg.Self
 		}
 	}

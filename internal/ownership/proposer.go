@@ -7,7 +7,6 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 const (
@@ -33,20 +32,11 @@ const (
 // Invariants: a generation has at most one attempt, and each ballot exceeds all that this broker has
 // seen. A response counts only while its attempt is running and in the phase that sent the request.
 type proposer struct {
-	*env
-	history       *history.History
-	members       *members
-	planner       *planner
-	detector      *detector
-	backoff       *backoff
-	recovery      *recovery
-	learner       *learner
-	announcer     *announcer
-	gossiper      *gossiper
-	rpc           *rpc
+	*protocol
+
 	onSplitFailed func(topology.Ordinal)
 
-	attempts attemptSet
+	attempts byGeneration[*attempt]
 	round    uint64 // the highest seen in any ballot
 }
 
@@ -91,7 +81,7 @@ func (p *proposer) quorum(at *attempt) int {
 		return len(at.g.Replicas)
 	}
 	if _, lost := p.members.remaining(&at.g); at.forced && lost {
-		return max(1, countReplicas(&at.g, func(r topology.Replica) bool { return at.counts(p.members.disks, r) }))
+		return max(1, countReplicas(&at.g, func(r topology.Replica) bool { return at.counts(p.disks, r) }))
 	}
 	return p.members.quorum(&at.g)
 }
@@ -153,7 +143,7 @@ func (p *proposer) requestPromises(at *attempt) {
 }
 
 func (p *proposer) sendPropose(at *attempt, to topology.Ordinal) {
-	size := p.members.size.current()
+	size := p.size.current()
 	req := topology.Propose{Closing: at.closing(), Next: p.successors(at), Ballot: at.ballot, Size: size.N, Epoch: size.Epoch, Forced: at.forced}
 	if at.g.Tx != uuid.Nil {
 		req.ExpectedTx = &at.g.Tx
@@ -225,7 +215,7 @@ func (p *proposer) failIfHopeless(at *attempt) {
 // checkPromises ends the first phase if the promises suffice.
 func (p *proposer) checkPromises(at *attempt) {
 	g := &at.g
-	if at.phase != proposing || countVotes(p.members.disks, at, at.promises) < p.quorum(at) {
+	if at.phase != proposing || countVotes(p.disks, at, at.promises) < p.quorum(at) {
 		return
 	}
 	if at.graceUntil.IsZero() {
@@ -234,7 +224,7 @@ func (p *proposer) checkPromises(at *attempt) {
 	}
 	// A survivor may decide without a majority only while the owner of a replaced disk is up. That
 	// broker would reject the survivor if it were a restored copy that has decided before (O12).
-	witness := func(r topology.Replica) bool { return p.members.disks.superseded(r) && p.members.isUp(r.Ordinal) }
+	witness := func(r topology.Replica) bool { return p.disks.superseded(r) && p.members.isUp(r.Ordinal) }
 	if !at.forced && p.quorum(at) < topology.Majority(len(g.Replicas)) && !slices.ContainsFunc(g.Replicas, witness) {
 		return
 	}
@@ -365,7 +355,7 @@ func (p *proposer) escalate(at *attempt, d *topology.Decision) bool {
 func (p *proposer) successors(at *attempt) []topology.Generation {
 	if at.g.ID() == topology.Genesis {
 		next := p.planner.firstGenerations(Size{at.g.ClusterSize, at.g.Epoch})
-		if size := p.members.size.discovered; next == nil && size.N < at.g.ClusterSize { // the cluster has shrunk since
+		if size := p.size.discovered; next == nil && size.N < at.g.ClusterSize { // the cluster has shrunk since
 			next = p.planner.firstGenerations(size)
 		}
 		return next
@@ -392,7 +382,7 @@ func (p *proposer) confirm(at *attempt) {
 		}
 		at.phase = confirming
 	}
-	if at.split != noSplit && (!p.members.isUp(at.split) || p.members.size.decommissioning(at.split)) {
+	if at.split != noSplit && (!p.members.isUp(at.split) || p.size.decommissioning(at.split)) {
 		p.cancelSplit(at)
 	}
 	next := p.successors(at)
@@ -525,7 +515,7 @@ func (p *proposer) sendAccept(at *attempt, to topology.Ordinal) {
 			p.exclude(at, to, "replica accepted another ballot")
 		default:
 			at.accepts[to] = true
-			if countVotes(p.members.disks, at, at.accepts) >= p.quorum(at) {
+			if countVotes(p.disks, at, at.accepts) >= p.quorum(at) {
 				p.commit(at)
 			}
 		}

@@ -16,10 +16,7 @@ const maxPruned = 16
 // settled, whether or not this broker is a replica. It may run only while the local logs are truncated
 // for every known decision.
 type pruner struct {
-	*env
-	history *history.History
-	members *members
-	encoder *encoder
+	*protocol
 
 	nextFold time.Time
 }
@@ -50,10 +47,10 @@ func (p *pruner) settled(d *topology.Decision) bool {
 // needs reports whether a replica may have yet to truncate its logs for d. A successor reports for
 // a superseded disk, because it may have kept the logs.
 func (p *pruner) needs(r topology.Replica, d *topology.Decision) bool {
-	if r.Ordinal == p.cfg.Self || !p.members.disks.state(r).mayHoldRecords() {
+	if r.Ordinal == p.cfg.Self || !p.disks.state(r).mayHoldRecords() {
 		return false
 	}
-	disks := p.members.disks.known
+	disks := p.disks.known
 	latest := disks.latest(r.Disk)
 	peer := p.members.peers[r.Ordinal]
 	lacksReport := peer == nil || !peer.report.truncated || peer.info.Disk != latest
@@ -67,7 +64,7 @@ func (p *pruner) needs(r topology.Replica, d *topology.Decision) bool {
 	} else if applied := disks[latest].Applied; applied != nil {
 		last.open = applied.Open
 	}
-	leftAfterApplying := p.members.size.decommissioning(r.Ordinal) && last.knows(d)
+	leftAfterApplying := p.size.decommissioning(r.Ordinal) && last.knows(d)
 	return !leftAfterApplying
 }
 

@@ -4,15 +4,12 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // quorumMonitor logs the generations that have lacked a quorum for a failure timeout, the brokers that
 // they wait for, and their recovery (O14).
 type quorumMonitor struct {
-	*env
-	history *history.History
-	members *members
+	*triggers
 
 	outages byGeneration[*outage]
 }

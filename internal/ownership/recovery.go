@@ -18,9 +18,7 @@ const defaultMargin = 1_000_000
 // recovery holds an operator's request to close the generations that have lost their majority (O17).
 // It is not persisted, so the operator must repeat it after a restart.
 type recovery struct {
-	*env
-	history *history.History
-	members *members
+	*knowledge
 
 	lost   map[uuid.UUID]bool // disks that were superseded at the time of the request; nil without one
 	ends   map[topology.LogID]topology.LogEnd
@@ -41,10 +39,10 @@ func (r *recovery) start(req topology.Recover) (resp topology.Recovered) {
 		r.ends[e.Log] = e
 	}
 	r.heardFrom = map[topology.Ordinal]bool{}
-	for o := range topology.Ordinal(r.members.size.n()) {
+	for o := range topology.Ordinal(r.size.n()) {
 		r.heardFrom[o] = r.members.isUp(o)
 	}
-	disks := r.members.disks
+	disks := r.disks
 	for _, lost := range req.Lost {
 		r.persist(disks.declareLost(lost))
 	}
@@ -81,7 +79,7 @@ func (r *recovery) validate(req topology.Recover) string {
 		return fmt.Sprintf("margin %d must not be negative", req.Margin)
 	}
 	for _, lost := range req.Lost {
-		seen := slices.Contains(r.members.disks.known.disksOf(lost.Ordinal, nil), lost.Disk)
+		seen := slices.Contains(r.disks.known.disksOf(lost.Ordinal, nil), lost.Disk)
 		switch p := r.members.livePeer(lost.Ordinal); {
 		case r.members.hasHeir(lost):
 			return fmt.Sprintf("broker %d is up and still has the data of disk %v", lost.Ordinal, lost.Disk)
@@ -124,7 +122,7 @@ func (r *recovery) shouldForce(g *topology.Generation) bool {
 // awaitsHeir reports whether a replica that the operator has not named has an heir that is not up.
 // The heir may be the only one to know a decision (O21).
 func (r *recovery) awaitsHeir(replica topology.Replica) bool {
-	disks := r.members.disks
+	disks := r.disks
 	named := disks.known[replica.Disk].Lost
 	return disks.state(replica) == diskInherited && !named && !r.members.hasHeir(replica)
 }
@@ -184,7 +182,7 @@ func (r *recovery) mayHaveEnds(replica topology.Replica, d *topology.Decision) b
 	}
 	p := r.members.livePeer(replica.Ordinal)
 	if p == nil {
-		return !r.members.size.decommissioning(replica.Ordinal)
+		return !r.size.decommissioning(replica.Ordinal)
 	}
 	if !r.heardFrom[replica.Ordinal] {
 		return true // it could learn the assumed ends, which omit its logs

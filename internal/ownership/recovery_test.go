@@ -201,7 +201,7 @@ func TestO17NotWhileAPeerIsAhead(t *testing.T) {
 		r.see(4)
 		r.ask(4, topology.Digest{Broker: infoOf(4, 6), Open: []topology.GenerationID{r.gen(0).ID(), later, r.gen(5).ID()}})
 		r.ask(0, topology.Recover{Lost: []topology.Replica{lostDisk(2), lostDisk(5)}})
-		if r.pass(time.Second); r.m.acceptor.registers[g.ID()] != nil || r.m.history.ClosedBy(g.ID()) != nil {
+		if r.pass(time.Second); r.m.registers[g.ID()] != nil || r.m.history.ClosedBy(g.ID()) != nil {
 			t.Errorf("joined: %v; a closed generation was forced", joined)
 		}
 	}

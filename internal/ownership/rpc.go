@@ -12,8 +12,7 @@ import (
 // a peer's, so its own vote is also persisted before it counts. Large tables travel as pages (O18),
 // but the other parts see only complete messages.
 type rpc struct {
-	*env
-	encoder *encoder
+	*knowledge
 
 	pending  map[uint64]responseHandler // by call id
 	lastCall uint64

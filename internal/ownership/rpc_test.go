@@ -82,7 +82,7 @@ func TestO18UnknownPagesAreNotAccepted(t *testing.T) {
 	g := r.gen(0)
 	d := after(g, ballot(2, 1), 1)
 	d.Pages = new(pages.Cache).Pack(pages.States(idleStates(3)), pages.Missing{}.Has)
-	if a := r.accept(1, g, d); a.Outcome != topology.OutcomeFailed || len(a.Missing) != 3*pages.HashSize || len(r.m.acceptor.registers) > 0 {
+	if a := r.accept(1, g, d); a.Outcome != topology.OutcomeFailed || len(a.Missing) != 3*pages.HashSize || len(r.m.registers) > 0 {
 		t.Fatalf("response = %+v, want three missing pages and no vote", a)
 	}
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 const (
@@ -20,15 +19,7 @@ const (
 
 // scaler finds the splits (O9), drains and joins (O10) that move the ring toward the placement.
 type scaler struct {
-	*env
-	history   *history.History
-	registers registerSet
-	attempts  attemptSet
-	members   *members
-	planner   *planner
-	detector  *detector
-	backoff   *backoff
-	rpc       *rpc
+	*triggers
 
 	splits      map[topology.Ordinal]splitRequest // received by this leader
 	nextRequest time.Time                         // when this broker next sends SplitStart
@@ -53,7 +44,7 @@ func (s *scaler) requestSplits(open []*topology.Generation) {
 	for _, g := range open {
 		if _, ok := s.planner.splitPoint(g, s.cfg.Self); ok && s.members.isUp(g.Leader) && s.members.isFit() {
 			s.nextRequest = s.now.Add(splitRetry)
-			size := s.members.size.current()
+			size := s.size.current()
 			req := topology.SplitStart{Ordinal: s.cfg.Self, Disk: s.cfg.Disk, Run: s.cfg.Run, Size: size.N, Epoch: size.Epoch}
 			s.rpc.call(g.Leader, req, s.cfg.ProposeTimeout, ignoreResponse)
 		}
@@ -61,8 +52,8 @@ func (s *scaler) requestSplits(open []*topology.Generation) {
 }
 
 func (s *scaler) splitRequested(req topology.SplitStart) {
-	s.members.size.observe(req.Size, req.Epoch)
-	if !s.members.size.decommissioning(req.Ordinal) {
+	s.size.observe(req.Size, req.Epoch)
+	if !s.size.decommissioning(req.Ordinal) {
 		s.splits[req.Ordinal] = splitRequest{req.Disk, req.Run, s.now.Add(2 * s.cfg.FailureTimeout)}
 	}
 }
@@ -124,7 +115,7 @@ func (s *scaler) shouldDrain(g *topology.Generation) bool {
 // generation after another, and one that stepped in meanwhile would only outbid it.
 func (s *scaler) restartTurns(d *topology.Decision) {
 	for _, id := range d.Closes {
-		if g := s.history.Generation(id); g != nil && s.members.size.namesDecommissioning(g) {
+		if g := s.history.Generation(id); g != nil && s.size.namesDecommissioning(g) {
 			clear(s.drainSince)
 		}
 	}
@@ -163,7 +154,7 @@ func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 			continue
 		}
 		id := next.ID()
-		idle := s.registers[id] == nil && s.attempts[id] == nil && !s.backoff.waiting(id) && s.backoff.settled(id)
+		idle := s.registers[id] == nil && s.proposer.attempts[id] == nil && !s.backoff.waiting(id) && s.backoff.settled(id)
 		alike := s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas)
 		if idle && alike && s.members.feasible(s.planner.successor("join", *g, *next)) {
 			return next
@@ -177,13 +168,13 @@ func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 // decision that names this broker. Each must also know every decision, since only the brokers that a
 // decision names hold its log ends (O13).
 func (s *scaler) releasedByPeers() bool {
-	size, timeout := s.members.size.current(), releaseTimeouts*s.cfg.FailureTimeout
+	size, timeout := s.size.current(), releaseTimeouts*s.cfg.FailureTimeout
 	for o := range topology.Ordinal(size.N) {
 		if s.members.livePeer(o) == nil {
 			return false
 		}
 	}
-	for _, d := range s.members.disks.known {
+	for _, d := range s.disks.known {
 		switch p := s.members.peers[d.Ordinal]; {
 		case d.Superseded || d.Ordinal == s.cfg.Self:
 		case p != nil && p.up:

@@ -6,14 +6,11 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // clusterSize tracks N, the number of brokers (R4). Ordinals from N up are decommissioning.
 type clusterSize struct {
-	*env
-	history   *history.History
-	registers registerSet
+	*knowledge
 
 	latest       Size      // the highest epoch seen from discovery, a peer or a decision
 	resizedAt    time.Time // when latest.N last changed in a formed cluster

@@ -20,7 +20,7 @@ type Route struct {
 func (m *Machine) Routes() []Route {
 	routes := make([]Route, 0, len(m.history.Open()))
 	for _, g := range m.history.Open() {
-		sealed := m.acceptor.registers[g.ID()] != nil
+		sealed := m.registers[g.ID()] != nil
 		r := Route{Generation: *g, Here: m.members.leads(g) && !sealed, Sealed: sealed}
 		if r.Here {
 			r.PollsFrom = m.learner.pollsFrom[g.ID()]
