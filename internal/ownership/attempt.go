@@ -23,7 +23,7 @@ type attempt struct {
 	split  topology.Ordinal     // the broker that gets a part of g (O9), or noSplit
 	forced bool                 // all remaining replicas must promise and accept (O17)
 	heirs  []topology.Replica   // of a forced attempt: the superseded replicas whose heirs vote (O21)
-	reason string
+	reason reason
 
 	ballot     topology.Ballot
 	phase      phase
@@ -80,7 +80,7 @@ func (at *attempt) generationOf(log topology.LogID, layout topology.Layout) topo
 }
 
 // resumes reports whether the attempt follows a power loss, and needs every replica or its heir (O21).
-func (at *attempt) resumes() bool { return at.reason == topology.ReasonPowerLoss }
+func (at *attempt) resumes() bool { return at.reason == reasonPowerLoss }
 
 func (at *attempt) isPresent(r topology.Replica) bool { return at.present[r.Ordinal] == r.Disk }
 
@@ -131,8 +131,8 @@ func (at *attempt) narrow() {
 		at.promises[o] = p
 	}
 	at.with, at.place = nil, 0
-	if at.reason == "join" {
-		at.reason = "finish"
+	if at.reason == reasonJoin {
+		at.reason = reasonFinish
 	}
 }
 

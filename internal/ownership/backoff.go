@@ -2,7 +2,6 @@ package ownership
 
 import (
 	"cmp"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -41,7 +40,7 @@ func (b *backoff) opened(g *topology.Generation) {
 	}
 	settleTime := settleVotes * b.voteTime()
 	idleTime := b.openTime()
-	if isScalingStep(g.Reason) {
+	if reasons[g.Reason].is(scalingStep) {
 		pause := b.sealedFor(g.Parents)
 		settleTime = max(settleTime, minSettleTime+settlePauses*pause)
 		idleTime = max(idleTime, pause)
@@ -51,11 +50,6 @@ func (b *backoff) opened(g *topology.Generation) {
 	t.settledAt = b.now.Add(min(settleTime, maxSettleTime))
 	b.timers[g.ID()] = t
 	b.idleAt = b.now.Add(min(idleTime, maxOpenTime))
-}
-
-// isScalingStep reports whether a generation's reason is one of the steps toward the placement (R5).
-func isScalingStep(reason string) bool {
-	return slices.Contains([]string{"split", "join", "drain", "return", "replicas"}, reason)
 }
 
 // sealedFor returns how long ago this broker sealed the first of the generations, or 0 if it did not.

@@ -31,7 +31,7 @@ func (b *bootstrapper) run() {
 	}
 	if r := b.registers[topology.Genesis]; r != nil {
 		if !b.now.Before(b.backoff.timers[topology.Genesis].finishAt) && b.members.hasQuorum(&r.Closing) && b.members.votes(&r.Closing) {
-			b.proposer.start(&attempt{g: r.Closing, reason: "genesis", split: noSplit})
+			b.proposer.start(&attempt{g: r.Closing, reason: reasonGenesis, split: noSplit})
 		}
 		return
 	}
@@ -49,7 +49,7 @@ func (b *bootstrapper) run() {
 	}
 	if len(b.probe.ready) == n-1 {
 		b.probe = nil
-		b.proposer.start(&attempt{g: b.genesis(), reason: "genesis", split: noSplit})
+		b.proposer.start(&attempt{g: b.genesis(), reason: reasonGenesis, split: noSplit})
 	} else if b.since(b.probe.began) > b.cfg.ProposeTimeout {
 		b.probe = nil
 	}
@@ -89,7 +89,7 @@ func (b *bootstrapper) genesis() topology.Generation {
 	g := topology.Generation{
 		Range:    token.Range{Start: topology.Genesis.Start, End: topology.Genesis.Start},
 		Replicas: []topology.Replica{b.ownDisk()}, Followers: []topology.Ordinal{}, Parents: []topology.GenerationID{},
-		ClusterSize: size.N, Epoch: size.Epoch, Reason: "genesis",
+		ClusterSize: size.N, Epoch: size.Epoch, Reason: reasonGenesis.name,
 	}
 	for o := topology.Ordinal(1); int(o) < min(3, size.N); o++ {
 		g.Followers = append(g.Followers, o)

@@ -136,7 +136,7 @@ func forcedOut(o topology.Ordinal, gens []topology.Generation) bool {
 		switch {
 		case survived || returned:
 			forced = uuid.Nil
-		case g.Reason == "recover" && len(g.Parents) > 0:
+		case g.Reason == reasonRecover.name && len(g.Parents) > 0:
 			was := named[g.Parents[0]]
 			hasNewDisk := isReplica && r.Disk != was
 			if was != uuid.Nil && !hasNewDisk {

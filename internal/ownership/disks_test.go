@@ -141,7 +141,7 @@ func TestO12SuccessorNamesNoOlderDisk(t *testing.T) {
 	if r.m.proposer.attempts[r.gen(0).ID()] != nil {
 		t.Error("the leader closes its generation for a disk that may be older than the named one")
 	}
-	next := r.m.planner.successor("restart", r.gen(0))
+	next := r.m.planner.successor(reasonRestart, r.gen(0))
 	if got, _ := next.Replica(1); got.Disk != diskOf(1) {
 		t.Errorf("the successor names disk %v, want %v", got.Disk, diskOf(1))
 	}

@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -24,19 +25,10 @@ func newMetrics(to prometheus.Registerer) *metrics {
 	}
 }
 
-// reasons are the values of the reason label. Free-text reasons count as "lost".
-var reasons = map[string]bool{
-	"genesis": true, "restart": true, "failover": true, "return": true, "goodbye": true, "new disk": true, "finish": true,
-	"split": true, "join": true, "drain": true, "replicas": true, "recover": true, topology.ReasonPowerLoss: true,
-}
-
+// decided counts the successors of d. A resignation's free text would make the label unbounded.
 func (m *metrics) decided(d *topology.Decision) {
-	for i := range d.Next {
-		reason := d.Next[i].Reason
-		if !reasons[reason] {
-			reason = "lost"
-		}
-		m.decisions.WithLabelValues(reason).Inc()
+	for _, g := range d.Next {
+		m.decisions.WithLabelValues(cmp.Or(reasons[g.Reason].name, "lost")).Inc()
 	}
 }
 

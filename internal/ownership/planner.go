@@ -137,8 +137,8 @@ func (p *planner) absentZones() (list []topology.BrokerZone) {
 }
 
 // successor returns the generation, led by this broker, that follows one parent or joins two.
-func (p *planner) successor(reason string, parents ...topology.Generation) topology.Generation {
-	next := topology.Generation{Range: parents[0].Range, Leader: p.cfg.Self, Run: p.cfg.Run, Reason: reason}
+func (p *planner) successor(why reason, parents ...topology.Generation) topology.Generation {
+	next := topology.Generation{Range: parents[0].Range, Leader: p.cfg.Self, Run: p.cfg.Run, Reason: why.name}
 	for i := range parents {
 		g := &parents[i]
 		next.End, next.Parents = g.End, append(next.Parents, g.ID())
@@ -163,14 +163,14 @@ func (p *planner) splitPoint(g *topology.Generation, o topology.Ordinal) (token.
 func (p *planner) split(g *topology.Generation, o topology.Ordinal) []topology.Generation {
 	at, ok := p.splitPoint(g, o)
 	if !ok {
-		return []topology.Generation{p.successor("finish", *g)}
+		return []topology.Generation{p.successor(reasonFinish, *g)}
 	}
 	first, second := *g, *g
 	first.End, first.Leader, first.Run = at, p.cfg.Self, p.cfg.Run
 	second.Start, second.Leader, second.Run = at, o, p.incarnation(o)
 	next := []topology.Generation{first, second}
 	for i := range next {
-		next[i].Version, next[i].Parents, next[i].Reason = g.Version+1, []topology.GenerationID{g.ID()}, "split" // O16
+		next[i].Version, next[i].Parents, next[i].Reason = g.Version+1, []topology.GenerationID{g.ID()}, reasonSplit.name // O16
 		p.chooseFollowers(&next[i], p.placement(), *g)
 	}
 	return next
@@ -185,7 +185,7 @@ func (p *planner) firstGenerations(size Size) (next []topology.Generation) {
 			return nil
 		}
 		g := topology.Generation{
-			Range: r.Range, Version: 1, Leader: r.Leader(), Run: p.incarnation(r.Leader()), Parents: []topology.GenerationID{}, Reason: "genesis",
+			Range: r.Range, Version: 1, Leader: r.Leader(), Run: p.incarnation(r.Leader()), Parents: []topology.GenerationID{}, Reason: reasonGenesis.name,
 		}
 		if size.N == 1 {
 			g.Version = max(1, p.cfg.Above+1)

@@ -35,7 +35,7 @@ func TestR6SubstituteComesFromTheSameZone(t *testing.T) {
 	}
 	r.m.members.markDown(2)
 	g := r.gen(0) // 0, 3, 1; the natural replicas are now 0, 4, 2
-	if got := r.m.planner.successor("restart", g).Followers; !slices.Equal(got, []topology.Ordinal{4, 5}) {
+	if got := r.m.planner.successor(reasonRestart, g).Followers; !slices.Equal(got, []topology.Ordinal{4, 5}) {
 		t.Errorf("followers %v, want [4 5]", got)
 	}
 }
@@ -45,7 +45,7 @@ func TestO16JoinIsAboveBoth(t *testing.T) {
 	r := member(t, 0, 3)
 	a, b := r.gen(0), r.gen(1)
 	b.Version = 7
-	for _, next := range [][]topology.Generation{{r.m.planner.successor("join", a, b)}, {r.m.planner.successor("join", b, a)}} {
+	for _, next := range [][]topology.Generation{{r.m.planner.successor(reasonJoin, a, b)}, {r.m.planner.successor(reasonJoin, b, a)}} {
 		if next[0].Version != 8 {
 			t.Errorf("version %d after %d and %d", next[0].Version, a.Version, b.Version)
 		}

@@ -60,75 +60,74 @@ func (p *policy) consider(g *topology.Generation) {
 		return
 	}
 	if p.shouldResume(g) {
-		p.proposer.start(&attempt{g: *g, reason: topology.ReasonPowerLoss, split: noSplit, forced: true, heirs: p.members.heirs(g)})
+		p.proposer.start(&attempt{g: *g, reason: reasonPowerLoss, split: noSplit, forced: true, heirs: p.members.heirs(g)})
 		return
 	}
 	if p.recovery.shouldForce(g) {
-		p.proposer.start(&attempt{g: *g, reason: "recover", split: noSplit, forced: true, heirs: p.members.heirs(g)})
+		p.proposer.start(&attempt{g: *g, reason: reasonRecover, split: noSplit, forced: true, heirs: p.members.heirs(g)})
 		return
 	}
 	if !p.members.hasQuorum(g) || p.members.departing() { // R4
 		return
 	}
-	reason := p.reasonToLead(g)
-	voluntary := reason == "" || p.canWait(g, reason)
+	why := p.reasonToLead(g)
+	canWait := why == reason{} || p.canWait(g, why)
 	busy := len(p.proposer.attempts) > 0 || !p.backoff.settled(g.ID())
-	if voluntary && busy {
+	if canWait && busy {
 		return
 	}
-	if reason != "" {
-		p.proposer.start(&attempt{g: *g, reason: reason, split: noSplit})
+	if why != (reason{}) {
+		p.proposer.start(&attempt{g: *g, reason: why, split: noSplit})
 	} else if o := p.scaler.splitFor(g); o != noSplit {
-		p.proposer.start(&attempt{g: *g, reason: "split", split: o})
+		p.proposer.start(&attempt{g: *g, reason: reasonSplit, split: o})
 	} else if with := p.scaler.joinWith(g); with != nil {
-		p.proposer.start(&attempt{g: *g, with: with, reason: "join", split: noSplit})
+		p.proposer.start(&attempt{g: *g, with: with, reason: reasonJoin, split: noSplit})
 	}
 }
 
 // canWait reports whether g accepts writes until it is closed for a reason. Such changes, like splits
 // and joins, start only while this broker has no other attempt (O7). A broker truncates and
 // opens generations one after another, so concurrent changes would keep each range closed for longer.
-func (p *policy) canWait(g *topology.Generation, reason string) bool {
-	voluntary := reason == "drain" || reason == "return" || reason == "replicas" || reason == "catch-up"
-	return voluntary && !p.detector.leaderFailed(g)
+func (p *policy) canWait(g *topology.Generation, why reason) bool {
+	return why.is(voluntary) && !p.detector.leaderFailed(g)
 }
 
-// reasonToLead returns why this broker should close g and lead its successor, or "".
-func (p *policy) reasonToLead(g *topology.Generation) string {
+// reasonToLead returns why this broker should close g and lead its successor, if there is a reason.
+func (p *policy) reasonToLead(g *topology.Generation) reason {
 	if !p.members.votes(g) {
 		_, otherDisk := g.Replica(p.cfg.Self) // then the leader names the new disk (O12)
 		switch {
 		case p.scaler.shouldDrain(g):
-			return "drain"
-		case !otherDisk && p.shouldFailBack(g) && p.members.feasible(p.planner.successor("return", *g)):
-			return "return"
+			return reasonDrain
+		case !otherDisk && p.shouldFailBack(g) && p.members.feasible(p.planner.successor(reasonReturn, *g)):
+			return reasonReturn
 		}
-		return ""
+		return reason{}
 	}
 	switch r := p.registers[g.ID()]; {
 	case r != nil && r.copying != nil:
 	case g.Leader == p.cfg.Self && g.Run != p.cfg.Run:
-		return "restart" // O15
+		return reasonRestart
 	case p.handover.isInvited(g):
-		return "goodbye"
+		return reasonGoodbye
 	case p.detector.shouldFailOver(g):
-		return "failover"
+		return reasonFailover
 	case p.followerHasNewDisk(g):
-		return "new disk" // O12
+		return reasonNewDisk
 	case p.handover.mustCloseItself(g):
-		return p.handover.resigned[g.ID()]
+		return reason{name: p.handover.resigned[g.ID()]}
 	case r == nil && p.scaler.shouldDrain(g):
-		return "drain" // O10
+		return reasonDrain
 	case p.shouldFailBack(g):
-		return "return"
+		return reasonReturn
 	case r != nil && p.backoff.shouldFinish(r):
-		return "finish" // O7
+		return reasonFinish
 	case r == nil && p.shouldRestoreReplicas(g):
-		return "replicas"
+		return reasonReplicas
 	case r == nil && p.handover.renewing[g.ID()]:
-		return "catch-up" // P3
+		return reasonCatchUp
 	}
-	return ""
+	return reason{}
 }
 
 func (p *policy) followerHasNewDisk(g *topology.Generation) bool {

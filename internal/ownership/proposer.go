@@ -126,8 +126,8 @@ func (p *proposer) callReplica(at *attempt, to topology.Ordinal, req any, done r
 }
 
 func (p *proposer) requestPromises(at *attempt) {
-	fields := about(at.g.ID(), Field{"reason", at.reason}, Field{"round", at.ballot.Round})
-	if at.reason == "failover" {
+	fields := about(at.g.ID(), Field{"reason", at.reason.name}, Field{"round", at.ballot.Round})
+	if at.reason == reasonFailover {
 		if why, _ := p.detector.diagnose(&at.g); why != "" {
 			fields = append(fields, Field{"leader", int(at.g.Leader)}, Field{"why", why})
 		}
@@ -303,7 +303,7 @@ func (p *proposer) toAdopt(at *attempt) (*topology.Decision, bool) {
 	d := at.highestAccepted(at.place)
 	if at.with != nil {
 		other := at.highestAccepted(1 - at.place)
-		if d != nil && other != nil && d.Tx == other.Tx || d == nil && other == nil && at.reason == "join" {
+		if d != nil && other != nil && d.Tx == other.Tx || d == nil && other == nil && at.reason == reasonJoin {
 			return d, true
 		}
 		// The generations continue separately. A decision for one of them alone is completed first.
@@ -343,7 +343,7 @@ func (p *proposer) escalate(at *attempt, d *topology.Decision) bool {
 		}
 	}
 	p.fail(at, "a joint decision was accepted")
-	joint := &attempt{g: at.g, with: with, place: slices.Index(d.Closes, at.g.ID()), reason: "finish", split: noSplit}
+	joint := &attempt{g: at.g, with: with, place: slices.Index(d.Closes, at.g.ID()), reason: reasonFinish, split: noSplit}
 	if at.forced {
 		joint.forced, joint.heirs, joint.reason = true, at.heirs, at.reason
 	}
@@ -415,7 +415,7 @@ func (p *proposer) confirm(at *attempt) {
 
 func (p *proposer) cancelSplit(at *attempt) {
 	p.onSplitFailed(at.split)
-	at.split, at.reason = noSplit, "finish"
+	at.split, at.reason = noSplit, reasonFinish
 }
 
 // probe checks that a broker responds. Writes wait during a split, so its timeout is short.

@@ -107,7 +107,7 @@ func (s *scaler) shouldDrain(g *topology.Generation) bool {
 			return false
 		}
 	}
-	next := s.planner.successor("drain", *g)
+	next := s.planner.successor(reasonDrain, *g)
 	return !m.size.namesDecommissioning(&next) && m.feasible(next)
 }
 
@@ -156,7 +156,7 @@ func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 		id := next.ID()
 		idle := s.registers[id] == nil && s.proposer.attempts[id] == nil && !s.backoff.waiting(id) && s.backoff.settled(id)
 		alike := s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas)
-		if idle && alike && s.members.feasible(s.planner.successor("join", *g, *next)) {
+		if idle && alike && s.members.feasible(s.planner.successor(reasonJoin, *g, *next)) {
 			return next
 		}
 	}
