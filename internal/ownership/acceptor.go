@@ -194,7 +194,9 @@ func (a *acceptor) propose(from caller, p topology.Propose) {
 // persists the register.
 func (a *acceptor) promise(r *register, b topology.Ballot) {
 	id := r.Closing.ID()
-	r.Promised, r.sealed, r.sealing = b, nil, false
+	r.Promised = b
+	r.sealed = nil // the previous ballot may have had tails copied, so the ends must be read again
+	r.sealing = false
 	if b.Ordinal != a.cfg.Self {
 		a.log(Info, "promised a ballot and sealed the generation", about(id, Field{"proposer", int(b.Ordinal)}, Field{"round", b.Round})...)
 	}

@@ -31,7 +31,7 @@ func (b *bootstrapper) run() {
 	}
 	if r := b.registers[topology.Genesis]; r != nil {
 		if !b.now.Before(b.backoff.timers[topology.Genesis].finishAt) && b.members.hasQuorum(&r.Closing) && b.members.votes(&r.Closing) {
-			b.proposer.start(&attempt{g: r.Closing, reason: reasonGenesis, split: noSplit})
+			b.proposer.start(&change{reason: reasonGenesis, closes: []topology.Generation{r.Closing}})
 		}
 		return
 	}
@@ -49,7 +49,7 @@ func (b *bootstrapper) run() {
 	}
 	if len(b.probe.ready) == n-1 {
 		b.probe = nil
-		b.proposer.start(&attempt{g: b.genesis(), reason: reasonGenesis, split: noSplit})
+		b.proposer.start(&change{reason: reasonGenesis, closes: []topology.Generation{b.genesis()}})
 	} else if b.since(b.probe.began) > b.cfg.ProposeTimeout {
 		b.probe = nil
 	}

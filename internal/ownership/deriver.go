@@ -168,13 +168,15 @@ func (r *deriver) collect(part *topology.Decision) {
 	r.emit(Truncate{d})
 }
 
-// finish calls commit for each pending decision among txs, whose truncation is now durable.
-func (r *deriver) finish(txs []uuid.UUID, commit func(topology.Decision)) {
+// finish commits each pending decision among txs, whose truncation is now durable, and asks for the
+// decisions that follow it.
+func (r *deriver) finish(txs []uuid.UUID) {
 	for _, id := range sortedIDs(r.pending) {
 		if v := r.pending[id]; v != nil && v.truncating && slices.Contains(txs, v.decision.Tx) {
 			v.truncated = true
 			r.log(Info, "truncated logs to ends derived from the current replicas", about(id)...)
-			commit(v.decision)
+			r.learner.learnAll([]topology.Decision{v.decision})
+			r.gossiper.fetchFromAll()
 		}
 	}
 }

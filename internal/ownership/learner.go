@@ -55,7 +55,7 @@ func (l *learner) replay() {
 // learn commits d, whose leaders may serve group polls from pollsFrom. It fails with
 // errParentUnknown, errEndsMissing, ErrOtherCluster or topology.ErrInvalid.
 func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
-	h, size := l.history, l.size
+	h := l.history
 	if err := history.Validate(&d); err != nil {
 		return err
 	}
@@ -97,10 +97,10 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 	d.Next = slices.Clone(d.Next)
 	h.Add(&d)
 	if d.Closes[0] == topology.Genesis {
-		size.observe(size.discovered.N, size.discovered.Epoch) // it was held back until now (O11)
-		pollsFrom = l.now                                      // there was no earlier lease
+		l.size.observe(l.size.discovered.N, l.size.discovered.Epoch) // it was held back until now (O11)
+		pollsFrom = l.now                                            // there was no earlier lease
 	}
-	size.observeDecision(&d)
+	l.size.observeDecision(&d)
 	change := Persist{Puts: append([]KV{clusterKV(h.Cluster())}, l.encoder.decisionKVs(&d)...)}
 	for _, id := range d.Closes {
 		if r := l.registers[id]; r != nil {
@@ -237,16 +237,12 @@ func (l *learner) learnAll(known []topology.Decision) {
 	}
 }
 
-// logsTruncated records durable truncations. It commits each decision that waited for one (O20), and
-// then calls catchUp.
-func (l *learner) logsTruncated(txs []uuid.UUID, catchUp func()) {
+// logsTruncated records durable truncations, and commits each decision that waited for one (O20).
+func (l *learner) logsTruncated(txs []uuid.UUID) {
 	for _, tx := range txs {
 		delete(l.untruncated, tx)
 	}
-	l.deriver.finish(txs, func(d topology.Decision) {
-		l.learnAll([]topology.Decision{d})
-		catchUp()
-	})
+	l.deriver.finish(txs)
 }
 
 func (l *learner) allTruncated() bool { return len(l.untruncated) == 0 }

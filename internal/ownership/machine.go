@@ -18,7 +18,7 @@ type Machine struct {
 // NewMachine returns a machine that resumes from the persisted state. The first Step starts it.
 func NewMachine(cfg Config, st State) *Machine {
 	m := &Machine{triggers: newTriggers(newProtocol(newKnowledge(cfg, st))), obsolete: st.Obsolete}
-	// These two callbacks are the only calls from a layer to one above it.
+	// The protocol reaches the layer above it only through these two callbacks.
 	m.learner.onCommit = m.committed
 	m.proposer.onSplitFailed = m.scaler.cancelSplit
 
@@ -117,7 +117,7 @@ func (m *Machine) dispatch(ev Event) {
 	case Fetched:
 		m.acceptor.fetched(ev)
 	case LogsTruncated:
-		m.learner.logsTruncated(ev.Decisions, m.gossiper.fetchFromAll)
+		m.learner.logsTruncated(ev.Decisions)
 	case Leave:
 		m.members.stopping = true
 	case Size:
@@ -176,8 +176,8 @@ func (m *Machine) tick() {
 		if m.learner.allTruncated() {
 			m.pruner.dropEnds()
 			if len(m.proposer.attempts) == 0 {
-				m.pruner.merge(m.monitor.forget)
-				m.pruner.fold(m.monitor.forget)
+				m.pruner.merge()
+				m.pruner.fold()
 			}
 		}
 		if len(m.registers)+len(m.proposer.attempts) == 0 {
@@ -205,5 +205,6 @@ func (m *Machine) committed(d *topology.Decision) {
 		m.detector.forget(id)
 		m.scaler.forget(id)
 		m.handover.forget(id)
+		m.monitor.forget(id)
 	}
 }

@@ -1,6 +1,7 @@
 package ownership
 
 import (
+	"cmp"
 	"slices"
 	"time"
 
@@ -45,7 +46,9 @@ func (p *policy) run() {
 		for _, g := range relevant {
 			if p.size.namesDecommissioning(g) == draining {
 				p.detector.watch(g)
-				p.consider(g)
+				if c := p.next(g); c != nil {
+					p.proposer.start(c)
+				}
 			}
 		}
 	}
@@ -54,42 +57,31 @@ func (p *policy) run() {
 	p.handover.shedIfUnwritable(relevant)
 }
 
-// consider starts an attempt on g if one is due.
-func (p *policy) consider(g *topology.Generation) {
-	if id := g.ID(); p.proposer.attempts[id] != nil || p.backoff.waiting(id) || p.deriver.pending[id] != nil {
-		return
-	}
-	if p.shouldResume(g) {
-		p.proposer.start(&attempt{g: *g, reason: reasonPowerLoss, split: noSplit, forced: true, heirs: p.members.heirs(g)})
-		return
-	}
-	if p.recovery.shouldForce(g) {
-		p.proposer.start(&attempt{g: *g, reason: reasonRecover, split: noSplit, forced: true, heirs: p.members.heirs(g)})
-		return
-	}
-	if !p.members.hasQuorum(g) || p.members.departing() { // R4
-		return
+// next returns the change of g that this broker should start now, or nil.
+func (p *policy) next(g *topology.Generation) *change {
+	switch id := g.ID(); {
+	case p.proposer.attempts[id] != nil || p.backoff.waiting(id) || p.deriver.pending[id] != nil:
+		return nil
+	case p.shouldResume(g):
+		return &change{reason: reasonPowerLoss, closes: []topology.Generation{*g}, heirs: p.members.heirs(g)}
+	case p.recovery.shouldForce(g):
+		return &change{reason: reasonRecover, closes: []topology.Generation{*g}, heirs: p.members.heirs(g)}
+	case !p.members.hasQuorum(g) || p.members.departing(): // R4
+		return nil
 	}
 	why := p.reasonToLead(g)
-	canWait := why == reason{} || p.canWait(g, why)
+	due := why != reason{}
+	urgent := due && (!why.is(voluntary) || p.detector.leaderFailed(g))
+	// A broker truncates and opens generations one after another, so concurrent changes would keep each
+	// range closed for longer. A change of a range that still takes writes therefore waits (O7).
 	busy := len(p.proposer.attempts) > 0 || !p.backoff.settled(g.ID())
-	if canWait && busy {
-		return
+	if busy && !urgent {
+		return nil
 	}
-	if why != (reason{}) {
-		p.proposer.start(&attempt{g: *g, reason: why, split: noSplit})
-	} else if o := p.scaler.splitFor(g); o != noSplit {
-		p.proposer.start(&attempt{g: *g, reason: reasonSplit, split: o})
-	} else if with := p.scaler.joinWith(g); with != nil {
-		p.proposer.start(&attempt{g: *g, with: with, reason: reasonJoin, split: noSplit})
+	if due {
+		return &change{reason: why, closes: []topology.Generation{*g}}
 	}
-}
-
-// canWait reports whether g accepts writes until it is closed for a reason. Such changes, like splits
-// and joins, start only while this broker has no other attempt (O7). A broker truncates and
-// opens generations one after another, so concurrent changes would keep each range closed for longer.
-func (p *policy) canWait(g *topology.Generation, why reason) bool {
-	return why.is(voluntary) && !p.detector.leaderFailed(g)
+	return cmp.Or(p.scaler.splitFor(g), p.scaler.joinWith(g))
 }
 
 // reasonToLead returns why this broker should close g and lead its successor, if there is a reason.

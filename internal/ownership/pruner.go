@@ -103,8 +103,8 @@ func (p *pruner) ownRanges(d *topology.Decision) (ranges []token.Range) {
 	return ranges
 }
 
-// merge merges old decisions with their parents, and calls removed for each skipped generation.
-func (p *pruner) merge(removed func(topology.GenerationID)) {
+// merge merges old decisions with their parents.
+func (p *pruner) merge() {
 	if p.cfg.Level() < topology.Level3 {
 		return
 	}
@@ -118,15 +118,14 @@ func (p *pruner) merge(removed func(topology.GenerationID)) {
 		}
 		if p.mergeable(d) && p.mergeable(parent) {
 			p.persist(p.encoder.decisionKVs(p.history.Merge(i)), idKey(decisionPrefix, skipped))
-			removed(skipped)
 			i, merges = i-1, merges+1
 		}
 	}
 }
 
-// fold folds the old decisions that merge has left, and calls removed for each skipped generation. It
-// reads the whole history, so it runs less often than merge.
-func (p *pruner) fold(removed func(topology.GenerationID)) {
+// fold folds the old decisions that merge has left. It reads the whole history, so it runs less often
+// than merge.
+func (p *pruner) fold() {
 	if p.cfg.Level() < topology.Level6 || p.now.Before(p.nextFold) {
 		return
 	}
@@ -139,9 +138,6 @@ func (p *pruner) fold(removed func(topology.GenerationID)) {
 			}
 		}
 		p.persist(p.encoder.decisionKVs(&f.Decision), obsolete...)
-		for _, id := range f.Skipped {
-			removed(id)
-		}
 	}
 }
 

@@ -165,7 +165,7 @@ func TestO13PruningWaitsForEveryReplica(t *testing.T) {
 			c.fate(r)
 			before := slices.Clone(r.m.Decisions())
 			r.m.pruner.dropEnds()
-			r.m.pruner.merge(func(topology.GenerationID) {})
+			r.m.pruner.merge()
 			if pruned := !slices.Equal(before, r.m.Decisions()); pruned != c.pruned {
 				t.Errorf("%s: broker %d pruned = %v, want %v", c.name, self, pruned, c.pruned)
 			}

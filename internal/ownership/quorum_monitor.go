@@ -19,7 +19,12 @@ type outage struct {
 	logged string // the missing brokers, as last logged
 }
 
-func (q *quorumMonitor) forget(id topology.GenerationID) { delete(q.outages, id) }
+// forget drops the outage of a closed generation. That of genesis stays until check has logged its end.
+func (q *quorumMonitor) forget(id topology.GenerationID) {
+	if id != topology.Genesis {
+		delete(q.outages, id)
+	}
+}
 
 // check examines the given generations. bootstrap is what genesis waits for.
 func (q *quorumMonitor) check(bootstrap string, open []*topology.Generation) {
@@ -27,18 +32,13 @@ func (q *quorumMonitor) check(bootstrap string, open []*topology.Generation) {
 	for _, g := range open {
 		q.update(g.ID(), q.members.waitingFor(g), "quorum lost; range is rejecting writes", "quorum restored")
 	}
-	for id := range q.outages {
-		if id != topology.Genesis && q.history.ClosedBy(id) != nil {
-			q.forget(id)
-		}
-	}
 }
 
 func (q *quorumMonitor) update(id topology.GenerationID, missing, lostMsg, restoredMsg string) {
 	switch o := q.outages[id]; {
 	case missing == "" && o == nil:
 	case missing == "":
-		q.forget(id)
+		delete(q.outages, id)
 		if o.logged != "" {
 			q.log(Info, restoredMsg, about(id, Field{"seconds", q.since(o.since).Seconds()})...)
 		}

@@ -42,17 +42,16 @@ func (r *recovery) start(req topology.Recover) (resp topology.Recovered) {
 	for o := range topology.Ordinal(r.size.n()) {
 		r.heardFrom[o] = r.members.isUp(o)
 	}
-	disks := r.disks
 	for _, lost := range req.Lost {
-		r.persist(disks.declareLost(lost))
+		r.persist(r.disks.declareLost(lost))
 	}
 	for _, lost := range req.Lost {
-		if disks.state(lost).mayHoldRecords() && !r.members.isUp(lost.Ordinal) {
+		if r.disks.state(lost).mayHoldRecords() && !r.members.isUp(lost.Ordinal) {
 			r.log(Warn, "a lost disk has a successor that may hold records; start its broker, or declare the successor lost too",
-				Field{"peer", int(lost.Ordinal)}, Field{"disk", lost.Disk}, Field{"successor", disks.known.latest(lost.Disk)})
+				Field{"peer", int(lost.Ordinal)}, Field{"disk", lost.Disk}, Field{"successor", r.disks.known.latest(lost.Disk)})
 		}
 	}
-	for id, d := range disks.known {
+	for id, d := range r.disks.known {
 		r.lost[id] = d.Superseded
 	}
 	for _, g := range r.history.Open() {
@@ -122,9 +121,8 @@ func (r *recovery) shouldForce(g *topology.Generation) bool {
 // awaitsHeir reports whether a replica that the operator has not named has an heir that is not up.
 // The heir may be the only one to know a decision (O21).
 func (r *recovery) awaitsHeir(replica topology.Replica) bool {
-	disks := r.disks
-	named := disks.known[replica.Disk].Lost
-	return disks.state(replica) == diskInherited && !named && !r.members.hasHeir(replica)
+	named := r.disks.known[replica.Disk].Lost
+	return r.disks.state(replica) == diskInherited && !named && !r.members.hasHeir(replica)
 }
 
 // covers reports whether a majority of g's disks was lost at the time of the request.

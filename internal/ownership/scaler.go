@@ -65,41 +65,41 @@ func (s *scaler) wantsSplit(o topology.Ordinal) bool {
 		p != nil && !p.stopping && req.disk == p.info.Disk && req.incarnation == p.info.Run)
 }
 
-// splitFor returns the broker for which this one should split g now, or noSplit. It splits from the
-// end, so that the part that changes hands seldom has to be split again.
-func (s *scaler) splitFor(g *topology.Generation) topology.Ordinal {
+// splitFor returns the split of g that this broker should start now, or nil. It splits from the end, so
+// that the part that changes hands seldom has to be split again.
+func (s *scaler) splitFor(g *topology.Generation) *change {
 	if !s.members.leads(g) || s.registers[g.ID()] != nil {
-		return noSplit
+		return nil
 	}
 	inside := s.planner.placement().Inside(g.Range)
 	changesHands := slices.ContainsFunc(inside, func(r placement.Range) bool {
 		return r.Leader() != s.cfg.Self && s.wantsSplit(r.Leader())
 	})
 	if !changesHands && s.planner.awaitsZones() {
-		return noSplit
+		return nil
 	}
 	for _, r := range slices.Backward(inside) {
 		if o := r.Leader(); s.wantsSplit(o) && s.members.feasible(s.planner.split(g, o)...) {
-			return o
+			return &change{reason: reasonSplit, closes: []topology.Generation{*g}, splitFor: o}
 		}
 	}
-	return noSplit
+	return nil
 }
 
 // shouldDrain reports whether this broker should close g because it names a decommissioning broker.
 // That is the leader's job. If the leader is decommissioning too, the placement's candidates step in
 // one after another, even if they are not replicas.
 func (s *scaler) shouldDrain(g *topology.Generation) bool {
-	id, m := g.ID(), s.members
+	id := g.ID()
 	switch {
-	case !m.size.namesDecommissioning(g):
+	case !s.size.namesDecommissioning(g):
 		delete(s.drainSince, id)
 		return false
 	case g.Leader == s.cfg.Self:
-		if !m.leads(g) && (m.votes(g) || slices.ContainsFunc(g.Replicas[1:], m.canLead)) {
+		if !s.members.leads(g) && (s.members.votes(g) || slices.ContainsFunc(g.Replicas[1:], s.members.canLead)) {
 			return false // the rules for a new incarnation or disk apply
 		}
-	case !m.size.decommissioning(g.Leader) && !s.detector.abandoned(g):
+	case !s.size.decommissioning(g.Leader) && !s.detector.abandoned(g):
 		return false // the leader drains it, or a follower fails over (O8)
 	default:
 		s.drainSince[id] = cmp.Or(s.drainSince[id], s.now)
@@ -108,7 +108,7 @@ func (s *scaler) shouldDrain(g *topology.Generation) bool {
 		}
 	}
 	next := s.planner.successor(reasonDrain, *g)
-	return !m.size.namesDecommissioning(&next) && m.feasible(next)
+	return !s.size.namesDecommissioning(&next) && s.members.feasible(next)
 }
 
 // restartTurns restarts the candidates' turns if d has drained a generation. A candidate drains one
@@ -141,8 +141,8 @@ func (s *scaler) drainRank(g *topology.Generation) int {
 	return slices.Index(slices.Concat(replicas, others, behind), s.cfg.Self)
 }
 
-// joinWith returns the generation after g if this broker should join the two, or nil.
-func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
+// joinWith returns the join of g and the generation after it, if this broker should start that now.
+func (s *scaler) joinWith(g *topology.Generation) *change {
 	if !s.members.leads(g) || s.registers[g.ID()] != nil || s.planner.placement().At(g.End).Start == g.End {
 		return nil
 	}
@@ -157,7 +157,7 @@ func (s *scaler) joinWith(g *topology.Generation) *topology.Generation {
 		idle := s.registers[id] == nil && s.proposer.attempts[id] == nil && !s.backoff.waiting(id) && s.backoff.settled(id)
 		alike := s.members.leads(next) && sameReplicas(g.Replicas, next.Replicas)
 		if idle && alike && s.members.feasible(s.planner.successor(reasonJoin, *g, *next)) {
-			return next
+			return &change{reason: reasonJoin, closes: []topology.Generation{*g, *next}}
 		}
 	}
 	return nil

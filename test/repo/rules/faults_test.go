@@ -1,10 +1,11 @@
 package rules
 
 const (
+	accept        = "internal/ownership/accept.go"
 	acceptor      = "internal/ownership/acceptor.go"
-	attempt       = "internal/ownership/attempt.go"
 	backoff       = "internal/ownership/backoff.go"
 	bootstrapper  = "internal/ownership/bootstrapper.go"
+	decide        = "internal/ownership/decide.go"
 	deriver       = "internal/ownership/deriver.go"
 	detector      = "internal/ownership/detector.go"
 	disks         = "internal/ownership/disks.go"
@@ -16,6 +17,7 @@ const (
 	members       = "internal/ownership/members.go"
 	planner       = "internal/ownership/planner.go"
 	policy        = "internal/ownership/policy.go"
+	propose       = "internal/ownership/propose.go"
 	proposer      = "internal/ownership/proposer.go"
 	pruner        = "internal/ownership/pruner.go"
 	recovery      = "internal/ownership/recovery.go"
@@ -27,6 +29,7 @@ const (
 	voteWriter    = "internal/ownership/writer.go"
 	scaler        = "internal/ownership/scaler.go"
 	size          = "internal/ownership/size.go"
+	split         = "internal/ownership/split.go"
 
 	faultyFollowers = "internal/ownership/faulty_followers.go"
 
@@ -59,7 +62,7 @@ var faults = []fault{
 	{"R2", ring, "End: OfOrdinal(ring[(i+1)%n])", "End: OfOrdinal(ring[min(i+1, n-1)])", "TestRingProperties"},
 	{"R3", ring, "if OfOrdinal(a) < OfOrdinal(b)", "if a < b", "TestRingProperties"},
 	{"R4", size, "epoch < s.latest.Epoch ||", "", "TestR4SizeGoesByEpoch"},
-	{"R4", proposer, "if viable(next, at.isPresent) {", "if true {", "TestR4NamesThoseThatAnswered"},
+	{"R4", decide, "case viable(next, at.isPresent):", "case true:", "TestR4NamesThoseThatAnswered"},
 	{"R5", balance, "t.even(&t.leads, t.takeLeader)", "", "TestR5DefaultTopicIsBalanced"},
 	{"R6", balance, "if t.perZone() < perZone {", "if perZone < 0 {", "TestR6AnyZonesAreSafe"},
 	{"R7", planner, "z.Started > old.Started", "z.Started != old.Started", "TestR7LatestZoneWins"},
@@ -69,11 +72,11 @@ var faults = []fault{
 	{"O1", learner, "open.Promised = r.Promised", "_ = r", "TestO1RestartSealsFirst"},
 	{"O1", seal, " || g.storing > 0 || g.flushing != 0", "", "TestO1F8SealWaitsForWhatIsInFlight"},
 	{"O1", seal, "s.early[id] = true", "", "TestO1F25SealedBeforeItIsOpen"},
-	{"O2", attempt, "d.Ballot.Compare(highest.Ballot) > 0", "d.Ballot.Compare(highest.Ballot) < 0", "TestO2TakesOverTheHighestAccepted"},
-	{"O2", attempt, "holders >= quorum {", "holders >= 1 {", "TestF9CopyAboveTheHighWatermark"},
-	{"O2", attempt, "parent != nil {", "parent != nil && false {", "TestF5EndsAreCarried"},
+	{"O2", decide, "d.Ballot.Compare(highest.Ballot) > 0", "d.Ballot.Compare(highest.Ballot) < 0", "TestO2TakesOverTheHighestAccepted"},
+	{"O2", decide, "holders >= quorum {", "holders >= 1 {", "TestF9CopyAboveTheHighWatermark"},
+	{"O2", decide, "parent != nil {", "parent != nil && false {", "TestF5EndsAreCarried"},
 	{"O2", acceptor, "if b.Compare(r.Promised) > 0 {", "if r.Promised.IsZero() {", "TestO2AcceptingIsAPromise"},
-	{"O3", proposer, "countVotes(p.disks, at, at.accepts) >= p.quorum(at)", "len(at.accepts) > 0", "TestO3AMajorityDecides"},
+	{"O3", accept, "isQuorum(p, at, at.accepts)", "len(at.accepts) > 0", "TestO3AMajorityDecides"},
 	{"O4", acceptor, "p.Ballot.Compare(higher) < 0", "p.Ballot.Compare(higher) <= 0", "TestF23EqualBallot"},
 	{"O4", machine, "m.proposer.observe(r.Promised)", "_ = r", "TestF23RoundsGrow"},
 	{"O5", acceptor, "a.persist(promises)", "defer a.persist(promises)", "TestO5PromiseIsPersistedFirst"},
@@ -91,8 +94,8 @@ var faults = []fault{
 	{"O8", policy, "case p.detector.shouldFailOver(g):", "case false:", "TestFailoverAndReturn"},
 	{"O8", detector, "d.witnessAgrees(g)", "true", "TestF22SilentLeader"},
 	{"O8", policy, "case p.handover.mustCloseItself(g):", "case false:", "TestF22LeaderGivesUp"},
-	{"O9", scaler, "return o\n", "return -1\n", "TestO9Split"},
-	{"O9", proposer, "at.present[to] == uuid.Nil", "false", "TestO9NewBrokerDoesNotAnswer"},
+	{"O9", scaler, "return &change{reason: reasonSplit, closes: []topology.Generation{*g}, splitFor: o}", "return nil", "TestO9Split"},
+	{"O9", split, "at.present[at.splitFor] == uuid.Nil", "false", "TestO9NewBrokerDoesNotAnswer"},
 	{"O10", policy, "case r == nil && p.scaler.shouldDrain(g):", "case false:", "TestO10LeaderNamesNoDecommissioningBroker"},
 	{"O10", policy, "case p.scaler.shouldDrain(g):", "case false:", "TestO10OutsiderClosesADecommissioningBrokersRange"},
 	{"O10", acceptor, "for i := range closing {", "for i := range closing[:1] {", "TestF6NoJointDecisionOverAClosedOne"},
@@ -103,7 +106,7 @@ var faults = []fault{
 	{"O12", members, "return ok && (r.Disk == m.cfg.Disk || len(g.Replicas) == 1 && m.size.n() == 1)", "return ok && r.Ordinal == m.cfg.Self", "TestF1NewDiskDoesNotVote"},
 	{"O12", policy, "case p.followerHasNewDisk(g):", "case false:", "TestF1LeaderNamesTheNewDisk"},
 	{"O12", disks, "case info.Start < known.Start || info.Start == known.Start && known.Run != info.Run:", "case info.Start < known.Start:", "TestO12Admit"},
-	{"O12", proposer, "ok && at.counts(disks, r)", "ok", "TestO12ReplacedWhileItIsDecided"},
+	{"O12", proposer, "voted && p.hasVote(at, r)", "voted", "TestO12ReplacedWhileItIsDecided"},
 	{"O13", "internal/ownership/history/catchup.go", "if !h.Names(d, o) {", "if false {", "TestO13OnlyReplicasGetTheEnds"},
 	{"O13", gossiper, "g.history.Batch(from,", "g.history.Batch(g.cfg.Self,", "TestO13EndsGoToReplicas"},
 	{"O13", pruner, "!hasEnds && p.settled(d)", "!hasEnds", "TestO13PruningWaitsForEveryReplica"},
@@ -111,7 +114,7 @@ var faults = []fault{
 	{"O13", gossiper, "!g.history.Pruned(id) })", "false })", "TestO13Digests"},
 	{"O13", learner, " && r.Accepted.Tx == d.Tx", "", "TestO13EndsComeFromTheAcceptance"},
 	{"O13", learner, "h.Attach(&d); ", "", "TestO13PruningKeepsTheChainUsable"},
-	{"O14", policy, "if !p.members.hasQuorum(g) ||", "if p.members.liveVoters(g) < len(g.Replicas) ||", "TestO14TwoOfThreeStart"},
+	{"O14", policy, "case !p.members.hasQuorum(g) ||", "case p.members.liveVoters(g) < len(g.Replicas) ||", "TestO14TwoOfThreeStart"},
 	{"O14", runner, "context.WithTimeout(ctx, c.Timeout)", "context.WithCancel(ctx)", "TestO14CallsEnd"},
 	{"O15", members, "g.Leader == m.cfg.Self && g.Run == m.cfg.Run && m.votes(g)", "g.Leader == m.cfg.Self && m.votes(g)", "TestF2OneRun"},
 	{"O15", follower, "case g.desc.Run != incarnation:", "case false:", "TestP2O15OnlyTheNamedRun"},
@@ -129,7 +132,7 @@ var faults = []fault{
 	{"O18", rpc, "x.req, x.missing.Has", "x.req, pages.All", "TestO18MessagesCarryOnlyWhatDiffers"},
 	{"O19", policy, "|| p.members.unwritable ||", "||", "TestO19UnwritableLeaderHandsOverAndReturns"},
 	{"O19", handover, "len(writable) >= topology.Majority(len(g.Replicas))", "len(writable) > 0", "TestO19NoHandOverWithoutAWritableMajority"},
-	{"O19", proposer, "if p.awaitsWritable(at) ||", "if false ||", "TestO19AttemptWaitsForAWritablePromise"},
+	{"O19", propose, "case p.awaitsWritable(at):", "case false:", "TestO19AttemptWaitsForAWritablePromise"},
 	{"O19", runnerAppend, "return ended", "return ended && failure == nil", "TestO19WriteWaitsForTheHandOver"},
 	{"O20", deriver, "Layout: e.Layout, End: end}", "Layout: e.Layout, End: max(end, e.End)}", "TestO20ReplicaCatchesUpAfterItsPeersLeft"},
 	{"O20", deriver, "if !ok {\n\t\t\treturn part, false", "if !ok {\n\t\t\tcontinue", "TestO20NothingIsTruncatedWithoutEvidence"},
@@ -158,7 +161,7 @@ var faults = []fault{
 	{"P4", leader, "if b.next <= recordsEnd {", "if b.next <= recordsEnd || true {", "TestP4DecisionResolvesWhatWasInFlight"},
 	{"P4", leader, "ld.untruncated.has(a.Log) || l.stale {", "false {", "TestP4LeaderOfAnUntruncatedLog"},
 	{"O21", acceptor, "p.Closing, p.Forced)", "p.Closing, true)", "TestO21HeirPromisesOnlyToAForcedBallot"},
-	{"O21", proposer, "return len(at.g.Replicas)\n", "return topology.Majority(len(at.g.Replicas))\n", "TestO21EveryReplicaMustPromise"},
+	{"O21", proposer, "return len(g.Replicas)\n", "return topology.Majority(len(g.Replicas))\n", "TestO21EveryReplicaMustPromise"},
 	{"O21", "internal/ownership/power_loss.go", "d.Ends[i].End += p.cfg.Margin", "d.Ends[i].End += 0", "TestO21MarginFollowsTheKnownOffsets"},
 	{"O21", "internal/ownership/disk_states.go", "return s != diskLost", "return s == diskActive", "TestO21HeirRemainsASource"},
 	{"P5", "internal/data/flush.go", "next-l.flushed >= l.cfg.MaxUnflushed", "next < 0", "TestP5PowerFailureLosesABoundedTail"},
@@ -166,8 +169,8 @@ var faults = []fault{
 	{"P5", groupCommit, "case b.failed && !g.lead.stopped:", "case false:", "TestP1F4AnOffsetIsGivenOnce"},
 	{"P6", repair, "r.repairUserLogs(ctx, logs)", "true", "TestP6RunnerRepairs"},
 	{"P6", localLogs, "gap.To > max(begin, h.HighWatermark)", "gap.To > begin", "TestP6CommittedDamageKeepsTheLogEnd"},
-	{"P7", proposer, "at.intact = false\n", "return true\n", "TestF21LostEndIsNotDecided"},
-	{"P8", proposer, "&adopted, p.leaseExpiry(p.cfg.Lease)", "&adopted, p.now", "TestP8FinishedForAnother"},
+	{"P7", propose, "foundAccepted || !p.findLoss(at)", "foundAccepted || true", "TestF21LostEndIsNotDecided"},
+	{"P8", decide, "p.leaseExpiry(p.cfg.Lease)", "p.now", "TestP8FinishedForAnother"},
 	{"P8", leaderHeartbeat, "f.grant(sent)", "f.grant(ld.step.now)", "TestP8F20LeaseCountsFromTheSending"},
 	{"P8", leaderSend, "f.grant(fl.sent)", "f.grant(ld.step.now)", "TestP8AckGrantsFromTheSendTime"},
 	{"P8", leaderHeartbeat, "f.term.extend(sent,", "f.term.extend(ld.step.now,", "TestP8OnlyGrantedTermsCount"},
