@@ -27,26 +27,27 @@ import (
 type acceptor struct {
 	*protocol
 
-	waiters []sealWaiter
+	waiters []sealWaiter // each gets one response, unless its sender repeats the request
 }
 
 // registerSet holds the registers. Only the acceptor modifies it; to other parts, an entry means that
-// the generation is sealed.
+// the generation is sealed. An entry appears with the first promise, and stays until a decision closes
+// the generation.
 type registerSet map[topology.GenerationID]*register
 
 // register is the acceptor's state for one generation. Only the RegisterState is persisted.
 type register struct {
 	RegisterState
 	sealing bool    // a Seal for Promised is in flight
-	sealed  *Sealed // its result
+	sealed  *Sealed // its result; no promise is answered while this is nil
 	copying *caller // of the Copy in flight, which has the ballot Promised
 }
 
 // sealWaiter is a proposal that waits for its generations to be sealed.
 type sealWaiter struct {
 	from   caller
-	ballot topology.Ballot
-	ids    []topology.GenerationID
+	ballot topology.Ballot         // promised in all their registers; a higher promise ends the wait
+	ids    []topology.GenerationID // in ring order
 }
 
 func restoreRegisters(states []RegisterState) registerSet {
@@ -80,9 +81,9 @@ func (a *acceptor) resealAll() {
 // rejection is the reason that a replica cannot vote, whatever the ballot.
 type rejection struct {
 	outcome topology.Outcome
-	have    topology.Version
-	known   []topology.Decision
-	text    string
+	have    topology.Version    // with OutcomeUnknown: the replica lacks the decisions above this version
+	known   []topology.Decision // with OutcomeClosed: the decisions that the proposer lacks
+	text    string              // for the log
 }
 
 // checkAll returns nil if this broker may vote on closing the generations together. asHeir lets it
@@ -155,7 +156,7 @@ func generationIDs(gens []topology.Generation) (ids []topology.GenerationID) {
 	return ids
 }
 
-// propose handles the first phase (O1).
+// propose handles phase one (O1); propose.go has the proposer's side.
 func (a *acceptor) propose(from caller, p topology.Propose) {
 	if no := a.checkAll(from.broker, p.Closing, p.Forced); no != nil {
 		a.rpc.reply(from, topology.Promise{Outcome: no.outcome, Ballot: p.Ballot, Have: no.have, Known: no.known, Text: no.text})
@@ -275,7 +276,8 @@ func (a *acceptor) responseTo(w sealWaiter) (p topology.Promise, ready bool) {
 	return p, ready
 }
 
-// accept handles the second phase (O2). Accepting also promises the ballot and seals (F3).
+// accept handles phase two (O2); accept.go has the proposer's side. A replica may have missed phase one,
+// so accepting also promises the ballot and seals (F3).
 func (a *acceptor) accept(from caller, p topology.Accept) {
 	b := p.Decision.Ballot
 	if no := a.checkAll(from.broker, p.Closing, true); no != nil { // an heir has lost records, but no vote

@@ -24,9 +24,9 @@ type announcer struct {
 }
 
 type outbox struct {
-	queue     []announcement
-	sending   bool
-	notBefore time.Time
+	queue     []announcement          // parents first; emptied when the peer goes down or restarts
+	sending   bool                    // a Commit for queue[0] is in flight
+	notBefore time.Time               // end of the pause after a failure
 	resent    byGeneration[time.Time] // when Behind may next resend the generation's decision
 }
 

@@ -14,8 +14,8 @@ const maxYieldDoublings = 4
 type backoff struct {
 	*knowledge
 
-	timers byGeneration[retryTimers]
-	idleAt time.Time // this broker starts no voluntary change earlier
+	timers byGeneration[retryTimers] // an entry is dropped when its generation is closed
+	idleAt time.Time                 // this broker starts no voluntary change earlier
 }
 
 type retryTimers struct {

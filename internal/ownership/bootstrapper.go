@@ -16,13 +16,13 @@ import (
 type bootstrapper struct {
 	*triggers
 
-	probe *bootstrapProbe
+	probe *bootstrapProbe // nil between rounds; a new N ends the round
 }
 
 // bootstrapProbe is one round of asking all brokers whether they are new.
 type bootstrapProbe struct {
 	began time.Time
-	ready map[topology.Ordinal]bool
+	ready map[topology.Ordinal]bool // peers that reported a new database and the same N
 }
 
 func (b *bootstrapper) run() {

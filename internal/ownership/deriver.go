@@ -47,10 +47,12 @@ const deriveAfter = 3
 // derivation is a known decision that this broker cannot apply without its ends.
 type derivation struct {
 	decision topology.Decision
-	due      time.Time // when to start asking for derived ends
-	covered  []token.Range
+	due      time.Time         // when to start asking for derived ends
+	covered  []token.Range     // for which a current replica has reported
 	ends     []topology.LogEnd // of the logs in covered
 
+	// truncating is set once covered is complete, and truncated once the logs are durably truncated.
+	// Neither is reset.
 	truncating, truncated bool
 }
 

@@ -22,9 +22,9 @@ const (
 type detector struct {
 	*knowledge
 
-	silentSince byGeneration[time.Time] // when replication reported missing heartbeats
-	downSince   byGeneration[time.Time] // when leaderFailed became true
-	suspicions  map[suspicionKey]*suspicion
+	silentSince byGeneration[time.Time]     // when replication reported missing heartbeats
+	downSince   byGeneration[time.Time]     // when leaderFailed became true
+	suspicions  map[suspicionKey]*suspicion // dropped when the leader comes up
 }
 
 // suspicionKey names a leader and the follower that is asked about it. A leader's ranges have
@@ -33,9 +33,9 @@ type suspicionKey struct{ leader, witness topology.Ordinal }
 
 // suspicion is the latest AskUp request to a follower.
 type suspicion struct {
-	pending bool
+	pending bool      // the request is in flight
 	at      time.Time // of the request or its response
-	down    bool
+	down    bool      // the follower agreed; never set while pending
 }
 
 func (d *detector) setSilent(ev LeaderSilent) {

@@ -36,8 +36,8 @@ var (
 // from an older disk would count as having come after it.
 type diskRegistry struct {
 	*env
-	known    diskTable
-	rejected bool // peers have rejected this broker's disk
+	known    diskTable // no entry is removed, and a superseded disk stays superseded
+	rejected bool      // peers have rejected this broker's disk
 }
 
 func newDiskRegistry(e *env, st State) *diskRegistry {

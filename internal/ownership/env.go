@@ -21,10 +21,10 @@ const (
 // holds no protocol state.
 type env struct {
 	cfg     Config
-	now     time.Time
-	started time.Time // of the first Step
-	awake   time.Time // since when Steps have come without a gap, such as a process pause
-	out     []Effect
+	now     time.Time            // of the current Step
+	started time.Time            // of the first Step
+	awake   time.Time            // since when Steps have come without a gap, such as a process pause
+	out     []Effect             // of the current Step, in order
 	warned  map[string]time.Time // when warn last logged each message
 
 	// Measurements, from which pace.go derives the timeouts.

@@ -16,7 +16,7 @@ const digestFanout = 2
 type gossiper struct {
 	*protocol
 
-	rotation      int
+	rotation      int                       // grows by digestFanout with each round, so that every peer gets its turn
 	fetching      map[topology.Ordinal]bool // a FetchDecisions is in flight
 	fetchFailures map[topology.Ordinal]int  // consecutive
 }

@@ -22,7 +22,7 @@ type handover struct {
 	requestedAt  byGeneration[time.Time] // when it last sent StepDown, for a resignation or shutdown
 	invitedUntil byGeneration[time.Time] // how long this follower acts on a StepDown
 	renewing     byGeneration[bool]      // this leader should succeed itself (P3)
-	nextShed     time.Time
+	nextShed     time.Time               // an unwritable leader repeats its requests no earlier
 }
 
 func (h *handover) forget(id topology.GenerationID) {

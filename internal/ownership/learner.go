@@ -25,7 +25,7 @@ var (
 type learner struct {
 	*protocol
 
-	onCommit func(*topology.Decision)
+	onCommit func(*topology.Decision) // runs once for each new decision, after its effects are emitted
 
 	untruncated map[uuid.UUID]bool      // by Tx: decisions whose truncation is not durable yet
 	pollsFrom   byGeneration[time.Time] // of the generations that are open here (P8)

@@ -22,23 +22,23 @@ type members struct {
 }
 
 type peer struct {
-	info       topology.BrokerInfo
-	up         bool
-	upSince    time.Time
-	downSince  time.Time
-	stopping   bool            // this incarnation of it said goodbye
-	unwritable bool            // as of its last digest (O19)
-	faulty     faultyFollowers // as of its last digest (O24)
-	report     peerReport      // zero until its first digest after coming up
+	info       topology.BrokerInfo // the latest that was admitted; it stays while the peer is down
+	up         bool                // by this broker's failure detector, which may be wrong
+	upSince    time.Time           // a restart resets it, even if the peer was never seen down
+	downSince  time.Time           // valid while up is false
+	stopping   bool                // this incarnation of it said goodbye
+	unwritable bool                // as of its last digest (O19)
+	faulty     faultyFollowers     // as of its last digest (O24)
+	report     peerReport          // zero until its first digest after coming up
 }
 
 // peerReport is the content of a peer's last digest.
 type peerReport struct {
 	at        time.Time
-	size      Size
-	open      []topology.GenerationID
-	pinned    []topology.Ordinal // decommissioning brokers that must not exit yet, under size
-	truncated bool               // its logs were truncated for every decision that it knew
+	size      Size                    // that the peer used
+	open      []topology.GenerationID // it knew every decision up to these generations
+	pinned    []topology.Ordinal      // decommissioning brokers that must not exit yet, under size
+	truncated bool                    // its logs were truncated for every decision that it knew
 }
 
 // versionAt returns the version of the reported generation that contains a token, or 0.

@@ -24,8 +24,8 @@ type planner struct {
 
 // placementCache holds what is too costly to compute in every Step.
 type placementCache struct {
-	placement *placement.Placement
-	level     topology.FeatureLevel
+	placement *placement.Placement   // nil until it is needed
+	level     topology.FeatureLevel  // for which it was computed
 	outdated  bool                   // a zone has changed; the next Tick drops the cache, which batches changes
 	relevant  []*topology.Generation // nil after a decision
 }

@@ -16,7 +16,7 @@ const stableTenure = time.Minute
 const maxCatchUpWait = time.Minute
 
 // policy decides when this broker proposes (O7-O10). It runs at the end of every Step and reads only
-// the current state, so the order of events does not matter. Safety does not depend on it.
+// the current state, so the order of events does not matter.
 type policy struct {
 	*triggers
 
@@ -27,7 +27,7 @@ type policy struct {
 type tenure struct {
 	since      time.Time // zero while another broker leads
 	losses     int       // consecutive
-	failbackAt time.Time
+	failbackAt time.Time // this broker takes the range back no earlier
 }
 
 // relevant returns the open generations on which this broker may act. Any broker may force a recovery.
@@ -84,7 +84,8 @@ func (p *policy) next(g *topology.Generation) *change {
 	return cmp.Or(p.scaler.splitFor(g), p.scaler.joinWith(g))
 }
 
-// reasonToLead returns why this broker should close g and lead its successor, if there is a reason.
+// reasonToLead returns why this broker should close g and lead its successor, or the zero reason. The
+// first case that applies wins. reason.go explains each.
 func (p *policy) reasonToLead(g *topology.Generation) reason {
 	if !p.members.votes(g) {
 		_, otherDisk := g.Replica(p.cfg.Self) // then the leader names the new disk (O12)
@@ -97,7 +98,7 @@ func (p *policy) reasonToLead(g *topology.Generation) reason {
 		return reason{}
 	}
 	switch r := p.registers[g.ID()]; {
-	case r != nil && r.copying != nil:
+	case r != nil && r.copying != nil: // another proposer is making progress
 	case g.Leader == p.cfg.Self && g.Run != p.cfg.Run:
 		return reasonRestart
 	case p.handover.isInvited(g):

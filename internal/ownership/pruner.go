@@ -18,7 +18,7 @@ const maxPruned = 16
 type pruner struct {
 	*protocol
 
-	nextFold time.Time
+	nextFold time.Time // fold does nothing earlier
 }
 
 // dropEnds deletes the log ends that no replica needs any more. There is one for each log and leader

@@ -11,7 +11,7 @@ import (
 type quorumMonitor struct {
 	*triggers
 
-	outages byGeneration[*outage]
+	outages byGeneration[*outage] // only of open generations, and of genesis
 }
 
 type outage struct {

@@ -20,9 +20,9 @@ const defaultMargin = 1_000_000
 type recovery struct {
 	*knowledge
 
-	lost   map[uuid.UUID]bool // disks that were superseded at the time of the request; nil without one
-	ends   map[topology.LogID]topology.LogEnd
-	margin topology.Offset
+	lost   map[uuid.UUID]bool                 // disks that were superseded at the time of the request; nil without one
+	ends   map[topology.LogID]topology.LogEnd // the highest that any broker knew then
+	margin topology.Offset                    // positive once there is a request
 
 	heardFrom map[topology.Ordinal]bool // the brokers whose logs ends includes
 }

@@ -14,10 +14,10 @@ import (
 type rpc struct {
 	*knowledge
 
-	pending  map[uint64]responseHandler // by call id
-	lastCall uint64
-	local    []localMessage
-	early    []earlyPromise
+	pending  map[uint64]responseHandler // by call id; each runs at most once
+	lastCall uint64                     // ids are not reused within an incarnation
+	local    []localMessage             // in order; each Step delivers all of them
+	early    []earlyPromise             // each is handled by its deadline
 }
 
 type responseHandler = func(resp any, err error)

@@ -17,7 +17,8 @@ const (
 	releaseTimeouts = 10
 )
 
-// scaler finds the splits (O9), drains and joins (O10) that move the ring toward the placement.
+// scaler finds the splits (O9), drains and joins (O10) that move the ring toward the placement. split.go
+// and join.go describe how they are carried out.
 type scaler struct {
 	*triggers
 
@@ -28,8 +29,8 @@ type scaler struct {
 
 // splitRequest is a broker's pending request to split off its natural ranges.
 type splitRequest struct {
-	disk, incarnation uuid.UUID
-	until             time.Time
+	disk, incarnation uuid.UUID // the request is void if the broker has others now
+	until             time.Time // it expires then, unless the broker repeats it
 }
 
 func (s *scaler) forget(id topology.GenerationID) { delete(s.drainSince, id) }

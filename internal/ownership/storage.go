@@ -28,9 +28,12 @@ const (
 
 // RegisterState is what a replica has promised and accepted for an open generation.
 type RegisterState struct {
-	Closing  topology.Generation `json:"closing"`
-	Promised topology.Ballot     `json:"promised"`
-	Accepted *topology.Decision  `json:"accepted,omitempty"`
+	Closing topology.Generation `json:"closing"`
+	// Promised never decreases. The replica rejects every lower ballot.
+	Promised topology.Ballot `json:"promised"`
+	// Accepted is the decision with the highest ballot that the replica has accepted, or nil. That ballot
+	// is at most Promised. The decision is not final unless a quorum has accepted it.
+	Accepted *topology.Decision `json:"accepted,omitempty"`
 }
 
 // storedRegister and storedDecision omit the log ends, which are stored in so many Parts.

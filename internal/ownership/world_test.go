@@ -47,6 +47,7 @@ type world struct {
 	nextRecord  int
 	copies      int // pieces fetched
 	trace       []string
+	onStep      func(*node, Event, []Effect) // optional; runs before the effects are executed
 }
 
 type ackedRecord struct {
@@ -287,6 +288,9 @@ func (n *node) step(ev Event) {
 	life := n.life
 	effects := n.m.Step(n.w.now, ev)
 	n.effects = effects
+	if n.w.onStep != nil {
+		n.w.onStep(n, ev, effects)
+	}
 	for _, e := range effects {
 		if n.life != life {
 			return
