@@ -47,3 +47,21 @@ func TestProgressReportsFailures(t *testing.T) {
 		want("given up", 0, 0, 4)
 	})
 }
+
+func TestNewLeaderCountsOnlyTheFailuresAfterTheLastSuccess(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestBroker(t)
+		topic := w.topics.Create("t", 1)
+		w.register("c", "g", earliest, "t")
+		w.produce(topic, 0, "0", "1", "2", "3", "4")
+		_, id := w.pollRecords("c", "none")
+		mustStatus(t, w.nack("c", id, "1h", "t/0@0", "t/0@1", "t/0@3", "t/0@4"), 204)
+		w.pollRecords("c", id)
+		w.flush()
+		w.restart()
+		list, err := listProgress(t, w.s, "g")
+		if err != nil || len(list) != 1 || list[0].Retries != 4 || list[0].Failures.Streak != 2 {
+			t.Errorf("got %+v, %v; want 4 retries and a streak of 2", list, err)
+		}
+	})
+}

@@ -47,11 +47,15 @@ func (l *Log) failuresOf(group string) *Failures {
 	}
 	f = &Failures{}
 	l.failures[group] = f
-	if e, _ := l.getLocked(group); rs.byOffset[e.Offset-1] != nil || rs.byOffset[e.Offset] != nil { // the newest record failed
-		for _, r := range rs.byOffset {
-			if !r.Done && r.Deliveries > 0 {
-				f.add(r.FailedAt, true)
-			}
+	// The streak ends at the newest record, and begins after the last one that needs no retry.
+	committed, _ := l.getLocked(group)
+	newest := committed.Offset
+	if rs.byOffset[newest] == nil {
+		newest--
+	}
+	for offset := newest; rs.byOffset[offset] != nil; offset-- {
+		if r := rs.byOffset[offset]; !r.Done && r.Deliveries > 0 {
+			f.add(r.FailedAt, true)
 		}
 	}
 	return f
