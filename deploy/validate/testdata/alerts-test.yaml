@@ -27,6 +27,9 @@ tests:
       - {series: 'skein_scrub_age_seconds{job="skein"}', values: 2000000x40}
       - {series: 'skein_scrub_enabled_seconds{job="skein"}', values: 3000000x40}
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x40}
+      - {series: 'skein_lag_status{job="skein",group="slow"}', values: 2x40}
+      - {series: 'skein_lag_status{job="skein",group="console"}', values: 3x40}
+      - {series: 'skein_lag_never_committed{job="skein",group="console"}', values: 1x40}
       - {series: 'skein_lag_retention_used_ratio{job="skein",group="late"}', values: 0.9x40}
       - {series: 'skein_lag_retention_used_ratio{job="skein",group="prompt"}', values: 0.7x40}
       - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="late"}', values: 0x10 600x29}
@@ -79,6 +82,7 @@ tests:
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+          - {labels: '{alertname="SkeinConsumerGroupBehind"}', value: 2}
           - {labels: '{alertname="SkeinBrokerFailing"}', value: 1}
           - {labels: '{alertname="SkeinLagUnknown"}', value: 1}
           - {labels: '{alertname="SkeinGroupRecordsExpiring"}', value: 1}
@@ -127,7 +131,12 @@ tests:
       - {series: 'skein_repair_lost_records_total{job="skein"}', values: 5x20 0x19}
       - {series: 'skein_scrub_age_seconds{job="skein"}', values: 2000000x40}
       - {series: 'skein_scrub_enabled_seconds{job="skein"}', values: 90000x40}
-      - {series: 'skein_lag_status{job="skein",group="billing"}', values: 2x40}
+      - {series: 'skein_lag_status{job="skein",group="billing"}', values: 1x20 2x19}
+      - {series: 'skein_lag_status{job="skein",group="flapping"}', values: 1x20 3 1 3 1 3 1 3 1 3 1 3 1 3 1 3 1 3 1 3 1}
+      - {series: 'skein_lag_status{job="skein",group="recovered"}', values: 3x36 1x3}
+      - {series: 'skein_lag_status{job="skein",group="deleted"}', values: 3x33 stale}
+      - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="replay"}', values: _x36 1 stale}
+      - {series: 'skein_lag_records{job="skein",group="replay"}', values: _x36 9 0x3}
       - {series: 'skein_lag_unknown{job="skein",group="new-0"}', values: _x25 1x3 stale}
       - {series: 'skein_lag_unknown{job="skein",group="new-1"}', values: _x29 1x3 stale}
       - {series: 'skein_lag_unknown{job="skein",group="new-2"}', values: _x33 1x3 stale}
@@ -166,6 +175,30 @@ tests:
         eval_time: 40m
         exp_samples:
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
+
+  - name: the alerts of groups and queues last through a restart
+    interval: 1m
+    input_series:
+      - {series: 'up{job="skein"}', values: 1x40}
+      - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x35 stale _ 3x2}
+      - {series: 'skein_lag_status{job="skein",group="jobs"}', values: 3x35 stale 1 3x2}
+      - {series: 'skein_lag_status{job="skein",group="slow"}', values: 2x35 stale _ 2x2}
+      - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="billing"}', values: 0.9x35 stale _ 0.9x2}
+      - {series: 'skein_lag_group_last_loss_timestamp_seconds{job="skein",group="billing"}', values: 1x35 stale _ 1x2}
+      - {series: 'skein_lag_retention_used_ratio{job="skein",group="jobs"}', values: 0.9x35 stale _ 0.9x2}
+      - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="jobs"}', values: 1x35 stale _ 1x2}
+      - {series: 'skein_lag_recent_dead_letters{job="skein",group="jobs"}', values: 1+1x35 stale _ 40+1x2}
+    promql_expr_test:
+      - expr: count by (alertname) (count_over_time(ALERTS{alertstate="firing"}[5m30s]) == 6)
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 2}
+          - {labels: '{alertname="SkeinConsumerGroupBehind"}', value: 1}
+          - {labels: '{alertname="SkeinGroupRecordsExpiring"}', value: 1}
+          - {labels: '{alertname="SkeinGroupRecordsLost"}', value: 1}
+          - {labels: '{alertname="SkeinJobsExpiring"}', value: 1}
+          - {labels: '{alertname="SkeinJobsLost"}', value: 1}
+          - {labels: '{alertname="SkeinDeadLettersGrowing"}', value: 1}
 
   - name: a link in trouble fires
     interval: 1m

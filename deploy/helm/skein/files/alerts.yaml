@@ -168,12 +168,32 @@ groups:
           summary: No broker has a copy of some committed records.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
 
+      # A group's series are absent while a broker restarts, so these rules use their last values. A
+      # queue is also OK until its workers have had time to return, which must not resolve the alert.
+      # A Kafka group that has never committed may not mean to, so only the next rule reports it.
       - alert: SkeinConsumerGroupFailing
-        expr: max without (instance, pod) (skein_lag_status{job="skein"}) >= 3
+        expr: >-
+          (
+            max without (instance, pod) (last_over_time(skein_lag_status{job="skein"}[5m])) >= 3
+            or max without (instance, pod) (max_over_time(skein_lag_status{job="skein"}[2m])) >= 3
+            and on (cluster, group) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
+          )
+          unless max without (instance, pod) (last_over_time(skein_lag_never_committed{job="skein"}[5m]))
         for: 10m
         labels: {severity: warning}
         annotations:
           summary: Consumer group or queue {{ $labels.group }} has the lag status ERR.
+          runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
+
+      # Lag that follows a daily load can look the same, so this is no reason to wake anybody.
+      - alert: SkeinConsumerGroupBehind
+        expr: >-
+          max without (instance, pod) (last_over_time(skein_lag_status{job="skein"}[5m])) >= 2
+          unless on (cluster, group) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
+        for: 30m
+        labels: {severity: info}
+        annotations:
+          summary: Consumer group or queue {{ $labels.group }} has not had the lag status OK for 30 minutes.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-consumer-gets-no-records-or-too-few
 
       # The other alerts of a group cannot fire meanwhile. Every new group is briefly unknown, so
@@ -188,7 +208,9 @@ groups:
 
       # A group that starts at the oldest record is at the limit too, until it has gained on it.
       - alert: SkeinGroupRecordsExpiring
-        expr: max without (instance, pod) (skein_lag_group_retention_used_ratio{job="skein"}) > 0.8
+        expr: >-
+          max without (instance, pod) (last_over_time(skein_lag_group_retention_used_ratio{job="skein"}[5m])) > 0.8
+          unless max without (instance, pod) (last_over_time(skein_lag_records{job="skein"}[5m])) == 0
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -196,7 +218,7 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#a-group-loses-records-to-retention
 
       - alert: SkeinGroupRecordsLost
-        expr: time() - max without (instance, pod) (skein_lag_group_last_loss_timestamp_seconds{job="skein"}) < 3600
+        expr: time() - max without (instance, pod) (last_over_time(skein_lag_group_last_loss_timestamp_seconds{job="skein"}[5m])) < 3600
         labels: {severity: warning}
         annotations:
           summary: Retention deleted records before the consumer group {{ $labels.group }} had committed them.
@@ -211,14 +233,14 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#groups-are-near-their-limit
 
       - alert: SkeinJobsExpiring
-        expr: max without (instance, pod) (skein_lag_retention_used_ratio{job="skein"}) > 0.8
+        expr: max without (instance, pod) (last_over_time(skein_lag_retention_used_ratio{job="skein"}[5m])) > 0.8
         labels: {severity: warning}
         annotations:
           summary: Retention will soon delete unfinished jobs of the queue {{ $labels.group }}.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-expire-or-are-lost
 
       - alert: SkeinJobsLost
-        expr: time() - max without (instance, pod) (skein_lag_last_loss_timestamp_seconds{job="skein"} > 0) < 3600
+        expr: time() - max without (instance, pod) (last_over_time(skein_lag_last_loss_timestamp_seconds{job="skein"}[5m]) > 0) < 3600
         labels: {severity: critical}
         annotations:
           summary: Jobs of the queue {{ $labels.group }} were deleted before they were finished.
@@ -252,8 +274,8 @@ groups:
 
       - alert: SkeinDeadLettersGrowing
         expr: >-
-          max without (instance, pod) (skein_lag_recent_dead_letters{job="skein"})
-          unless max without (instance, pod) (skein_lag_recent_dead_letters{job="skein"})
+          max without (instance, pod) (last_over_time(skein_lag_recent_dead_letters{job="skein"}[5m]))
+          unless max without (instance, pod) (last_over_time(skein_lag_recent_dead_letters{job="skein"}[5m]))
           <= max without (instance, pod) (max_over_time(skein_lag_recent_dead_letters{job="skein"}[5m] offset 15m))
         for: 1m
         labels: {severity: warning}
