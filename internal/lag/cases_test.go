@@ -55,8 +55,8 @@ type casePartition struct {
 	CurrentLag int64       `json:"current_lag"`
 }
 
-func (p *casePartition) window() Window {
-	w := Window{Ends: p.Ends, Lag: p.CurrentLag, Listed: len(p.Offsets) > 0}
+func (p *casePartition) window() burrowWindow {
+	w := burrowWindow{Ends: p.Ends, Lag: p.CurrentLag, Listed: len(p.Offsets) > 0}
 	for _, o := range p.Offsets {
 		if o == nil {
 			continue
@@ -107,7 +107,7 @@ func TestEvaluatorCases(t *testing.T) {
 			now := time.Unix(c.Now, 0)
 			if c.Kind == "partition" {
 				w := c.window()
-				j := Evaluate(&w, &limits, now)
+				j := evaluateStrict(&w, &limits, now)
 				if j.Status.String() != c.Status || !near(j.Complete, c.Complete) {
 					t.Errorf("%s, complete %g; want %s, %g (%s)", j.Status, j.Complete, c.Status, c.Complete, c.Note)
 				}
@@ -126,7 +126,7 @@ func TestEvaluatorCases(t *testing.T) {
 			for _, p := range c.Partitions {
 				w := p.window()
 				limits.Intervals = max(1, len(p.Offsets))
-				j := Evaluate(&w, &limits, now)
+				j := evaluateStrict(&w, &limits, now)
 				g.Partitions = append(g.Partitions, PartitionStatus{
 					Topic: p.Topic, Partition: p.Partition, Status: j.Status, Complete: j.Complete, Lag: p.CurrentLag, Window: w.Commits,
 				})

@@ -2,8 +2,8 @@
 //
 // A [Source] watches one cluster, and reports end offsets, commits, members and deletions to a
 // [Sink]. [State] is that sink. It keeps a window of recent commits for each partition that a group
-// reads, and a [Trend] for each topic on which the group is behind. [Evaluate] turns a window into
-// a status; it reads no clock and does no I/O.
+// reads, and a [Trend] for each topic on which the group is behind. State.judge turns them into a
+// status: stuck.go has the rule for STOP and STALL, trend.go that for WARN, and strict.go Burrow's.
 //
 // The subpackages hold the sources and the notifiers. docs/internals/lag-evaluation.md states the
 // rules, and maps Burrow's names to these.

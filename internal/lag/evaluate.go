@@ -3,47 +3,10 @@ package lag
 import (
 	"cmp"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 )
-
-// Status is a verdict. Its numbers are Burrow's, which dashboards and templates rely on.
-type Status int
-
-// A group is NotFound, OK, Warn or Err. A partition is OK, Warn, Stop, Stall or Rewind.
-const (
-	NotFound Status = iota
-	OK              // keeps up, or catches up
-	Warn            // commits, but falls behind
-	Err             // a partition is in one of the states below
-	Stop            // has lag, and no longer commits
-	Stall           // the consumer is alive, but its offset does not advance
-	Rewind          // the offset moved back
-)
-
-var statusNames = [...]string{"NOTFOUND", "OK", "WARN", "ERR", "STOP", "STALL", "REWIND"}
-
-// String is the name in capitals, as the API shows it.
-func (s Status) String() string {
-	if s < 0 || int(s) >= len(statusNames) {
-		return "UNKNOWN"
-	}
-	return statusNames[s]
-}
-
-// MarshalText writes the name.
-func (s Status) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
-
-// UnmarshalText reads the name.
-func (s *Status) UnmarshalText(b []byte) error {
-	for i, name := range statusNames {
-		if name == string(b) {
-			*s = Status(i)
-			return nil
-		}
-	}
-	return fmt.Errorf("unknown status %q", b)
-}
 
 // Limits configure the evaluation. Zero fields mean their defaults.
 type Limits struct {
@@ -52,7 +15,7 @@ type Limits struct {
 	AllowedLag      int64         // a partition with no more records than this to read is OK
 	MinimumComplete float64       // share of the window, 0 to 1, below which a partition is OK unless it has stopped
 	StopAfterLeast  time.Duration // STOP comes no sooner; default 30s
-	StopAfterMost   time.Duration // and no later; default 10m
+	StopAfterMost   time.Duration // STOP and STALL come no later; default 10m
 	Strict          bool          // judge exactly as Burrow does, with its quirks (docs/internals/lag-evaluation.md)
 }
 
@@ -68,103 +31,79 @@ func (l Limits) WithDefaults() Limits {
 // window returns the time in which a source takes a full window of samples.
 func (l *Limits) window() time.Duration { return time.Duration(l.Intervals) * l.Refresh }
 
-// Unknown stands for a lag that is not known.
-const Unknown = -1
+// recoveryTime is how long a source may take to report what it missed while the cluster was unreachable.
+const recoveryTime = 30 * time.Second
 
-// Slot is a commit in a window. Times are in milliseconds since the epoch.
-type Slot struct {
-	Offset int64 `json:"offset"`
-	Time   int64 `json:"committed"` // when it was committed
-	Order  int64 `json:"order"`
-	Lag    int64 `json:"lag"`  // when it was committed, or Unknown
-	Seen   int64 `json:"seen"` // when the monitor received it
+// judge returns the status of g. It measures each partition, and then applies the rules in turn.
+// The caller holds mu.
+func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
+	strict := s.cfg.Limits.Strict
+	isOutdated := !s.lost.IsZero() && (!s.health.Up || now.Sub(s.since) < recoveryTime)
+	if isOutdated && !strict {
+		now = s.lost // the group may have committed since
+	}
+	out := GroupStatus{Cluster: s.cfg.Cluster, Group: name, Members: g.members, Partitions: []PartitionStatus{}}
+	var pace pace
+	for _, topic := range slices.Sorted(maps.Keys(g.topics)) {
+		if g.queue {
+			out.Partitions = append(out.Partitions, s.judgeQueue(g, topic)...)
+			continue
+		}
+		catchingUp := g.trends[topic].isCatchingUp()
+		for i, p := range g.topics[topic] {
+			e := s.endsOf(topic, i)
+			status := s.measure(p, e, now)
+			status.Topic = topic
+			status.Partition = int32(i)
+			if strict {
+				s.judgeStrictly(&status, p, e, now)
+			} else {
+				status.blame(s.judgeWindow(p, status.Lag, catchingUp))
+			}
+			pace.add(p, e)
+			out.Partitions = append(out.Partitions, status)
+		}
+	}
+	if !g.queue && !strict {
+		s.judgeStuck(g, out.Partitions, now.UnixMilli())
+		s.judgeFailures(g, out.Partitions, now)
+		out.Desired = pace.desired(g.members, len(out.Partitions))
+	}
+	out.NeverCommitted = g.hasOnlyAssumedOffsets()
+	if !g.queue && !out.NeverCommitted {
+		g.judgeRetention(out.Partitions, now)
+	}
+	s.judgeTrends(g, out.Partitions)
+	s.judgeWaits(g, out.Partitions)
+	Summarize(&out, strict)
+	s.markUnread(&out, g)
+	return out
 }
 
-// Window holds a group's recent commits to one partition.
-type Window struct {
-	Commits  []Slot  // the last ones, oldest first, without gaps
-	Ends     []int64 // newest ends of the partition, oldest first
-	Lag      int64   // records from the newest commit to the newest end; 0 without a commit
-	CaughtUp int64   // when it was last seen with no more than the allowed lag, ms; 0 for never
-	Listed   bool    // a member was seen that owns the partition
-	Streaks  Streaks
-	// CatchingUp means that the group's lag on the whole topic is falling.
-	CatchingUp bool
-}
-
-// Judgement is the result of Evaluate.
-type Judgement struct {
-	Status   Status
-	Complete float64 // share of the window that is filled
-	Cause    string  // for people; empty when the status is OK
-}
-
-// Evaluate judges one window. It reads no clock, so the same input gives the same judgement.
-// [State] adds what only several partitions show: see trend.go and turns.go.
-func Evaluate(w *Window, limits *Limits, now time.Time) Judgement {
-	if limits.Strict {
-		return evaluateStrict(w, limits, now)
-	}
-	j := Judgement{Status: OK, Complete: float64(len(w.Commits)) / float64(limits.Intervals)}
-	if len(w.Commits) == 0 || w.Lag <= limits.AllowedLag {
-		return j
-	}
-	first, last := w.Commits[0], w.Commits[len(w.Commits)-1]
-	if hasStopped(w, limits, now) {
-		j.Status = Stop
-		j.Cause = fmt.Sprintf("no commit for %s; lag is %d", now.Sub(time.UnixMilli(last.Time)).Round(time.Second), w.Lag)
-		return j
-	}
-	if j.Complete < limits.MinimumComplete || len(w.Commits) < 2 {
-		return j
+// judgeWindow finds a rewind, or a lag that grows with every commit.
+func (s *State) judgeWindow(p *partition, lag int64, topicCatchesUp bool) (_ Status, cause string) {
+	limits := &s.cfg.Limits
+	if lag <= limits.AllowedLag || len(p.commits) < 2 || s.complete(p) < limits.MinimumComplete {
+		return OK, ""
 	}
 	// A rewind counts until the group has regained the window's highest offset.
-	if high := slices.MaxFunc(w.Commits, byOffset).Offset; last.Offset < high {
-		j.Status = Rewind
-		j.Cause = fmt.Sprintf("offset moved back from %d to %d", high, last.Offset)
-		return j
+	byOffset := func(a, b Slot) int { return cmp.Compare(a.Offset, b.Offset) }
+	if high := slices.MaxFunc(p.commits, byOffset).Offset; p.last().Offset < high {
+		return Rewind, fmt.Sprintf("offset moved back from %d to %d", high, p.last().Offset)
 	}
-	if hadLagAtMost(w.Commits, limits.AllowedLag) || w.CaughtUp >= first.Time {
-		return j
+	caughtUp := max(p.caughtUp, p.waited)
+	hasCaughtUp := caughtUp >= p.commits[0].Time || hadLagAtMost(p.commits, limits.AllowedLag)
+	mayBeOneBurst := p.span() < limits.window()*3/4
+	if hasCaughtUp || mayBeOneBurst || topicCatchesUp || !losesGround(p.commits) {
+		return OK, ""
 	}
-	// A short window may hold nothing but one burst, or the wait for a new group's first commit.
-	longEnough := w.span() >= limits.window()*3/4
-	if j.Complete < 1 && !longEnough {
-		return j
-	}
-	switch {
-	case isStalled(w.Commits):
-		// Sources also sample the offset of a live member, so the window does not prove any commit.
-		j.Status = Stall
-		j.Cause = fmt.Sprintf("offset has not advanced from %d for %s; lag is %d", last.Offset, w.duration(w.Streaks.SameOffset), w.Lag)
-	case longEnough && !w.CatchingUp && losesGround(w.Commits):
-		j.Status = Warn
-		j.Cause = fmt.Sprintf("lag has not decreased for %s; lag is %d", w.duration(w.Streaks.NoDecrease), w.Lag)
-	}
-	return j
+	since := max(cmp.Or(p.streaks.NoDecrease, p.commits[0].Time), caughtUp)
+	lasted := time.Duration(p.last().Time-since) * time.Millisecond
+	return Warn, fmt.Sprintf("lag has not decreased for %s; lag is %d", lasted.Round(time.Second), lag)
 }
-
-// span returns the time from the first commit of w to the last.
-func (w *Window) span() time.Duration {
-	return time.Duration(w.Commits[len(w.Commits)-1].Time-w.Commits[0].Time) * time.Millisecond
-}
-
-// hasStopped reports whether records have waited for a commit for longer than the window spans,
-// within the limits. Time in which the group had nothing to read does not count.
-func hasStopped(w *Window, limits *Limits, now time.Time) bool {
-	lastCommit := w.Commits[len(w.Commits)-1].Time
-	waited := now.Sub(time.UnixMilli(max(lastCommit, w.CaughtUp)))
-	return waited > min(max(w.span(), limits.StopAfterLeast), limits.StopAfterMost)
-}
-
-func byOffset(a, b Slot) int { return cmp.Compare(a.Offset, b.Offset) }
 
 func hadLagAtMost(commits []Slot, allowed int64) bool {
 	return slices.ContainsFunc(commits, func(c Slot) bool { return c.Lag != Unknown && c.Lag <= allowed })
-}
-
-func isStalled(commits []Slot) bool {
-	return !slices.ContainsFunc(commits, func(c Slot) bool { return c.Offset != commits[0].Offset })
 }
 
 // losesGround reports whether every commit advanced the offset, and yet left more lag than the one
@@ -185,4 +124,16 @@ func losesGround(commits []Slot) bool {
 		}
 	}
 	return true
+}
+
+func (g *group) hasOnlyAssumedOffsets() (found bool) {
+	for _, parts := range g.topics {
+		for _, p := range parts {
+			if len(p.commits) > 0 && !p.assumed {
+				return false
+			}
+			found = found || p.assumed
+		}
+	}
+	return found
 }

@@ -55,13 +55,12 @@ func (s *State) judgeFailures(g *group, list []PartitionStatus, now time.Time) {
 		out := &list[i]
 		f := g.topics[out.Topic][out.Partition].failures
 		out.Retries, out.DeadLetters = f.Retries, f.DeadLetters
-		if f.Blocked && standsStill(out) {
+		isStuck := out.Status == Stall || out.Status == Stop
+		if f.Blocked && isStuck {
 			out.Cause = "a record blocks the handler; " + out.Cause
 		}
 		if f.RetriedInPlace && out.Status == OK {
-			out.Status = Warn
-			out.Cause = "a record keeps failing, and blocks the handler"
-			out.Cause = cause(out)
+			out.blame(Warn, "a record keeps failing, and blocks the handler")
 		}
 		streak, status := f.Streak, OK
 		if streak > 0 && f.First >= succeeded {
@@ -77,8 +76,7 @@ func (s *State) judgeFailures(g *group, list []PartitionStatus, now time.Time) {
 			}
 		}
 		if status > out.Status {
-			out.Status, out.Cause = status, fmt.Sprintf("records are failing: %d since the last success", streak)
-			out.Cause = cause(out)
+			out.blame(status, fmt.Sprintf("records are failing: %d since the last success", streak))
 		}
 	}
 }

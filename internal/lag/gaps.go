@@ -43,7 +43,7 @@ type scan struct {
 
 // nextOffset returns the first offset that the group can still read. p must have a commit.
 func (p *partition) nextOffset(e *ends) int64 {
-	return max(p.commits[len(p.commits)-1].Offset, e.start)
+	return max(p.last().Offset, e.start)
 }
 
 // currentScan returns the last scan, or nil if the group has moved or the log was truncated since.
@@ -99,8 +99,9 @@ func (s *State) needsScan(p *partition, e *ends, now time.Time) bool {
 		return last.Records <= s.cfg.Limits.AllowedLag && last.End < end || now.Sub(last.at) >= rescanInterval
 	}
 	idle := len(e.list) > 1 && e.list[len(e.list)-2].end == end
-	w := Window{Commits: p.commits, CaughtUp: p.caughtUp, Lag: lag}
-	return idle || lag <= markerLag || Evaluate(&w, &s.cfg.Limits, now).Status != OK
+	mayBeStuck := now.Sub(time.UnixMilli(p.waitingSince())) > s.cfg.Limits.StopAfterLeast
+	status, _ := s.judgeWindow(p, lag, false)
+	return idle || lag <= markerLag || mayBeStuck || status != OK
 }
 
 func (s *State) takeGap(gap Gap, now time.Time) {

@@ -67,11 +67,3 @@ func (s *Streaks) extend(dropped, next Slot) {
 	s.SameOffset = since(s.SameOffset, next.Offset == dropped.Offset)
 	s.NoDecrease = since(s.NoDecrease, dropped.Lag != Unknown && next.Lag >= dropped.Lag)
 }
-
-// duration returns how long a condition that holds throughout w has lasted, given the start of its
-// streak. Time in which the group had nothing to read does not count.
-func (w *Window) duration(streak int64) time.Duration {
-	first, last := w.Commits[0].Time, w.Commits[len(w.Commits)-1].Time
-	start := max(cmp.Or(streak, first), w.CaughtUp)
-	return (time.Duration(last-start) * time.Millisecond).Round(time.Second)
-}

@@ -31,17 +31,17 @@ func TestStallReportsItsWholeDuration(t *testing.T) {
 	w := newWorld(t, Config{})
 	at := func(offset int64) func() int64 { return func() int64 { return offset } }
 	w.pass(61, 10, at(1))
-	w.expectCause(Stall, "from 1 for 10m0s")
+	w.expectCause(Stall, "from 1 for 10m5s")
 	w = w.restarted()
-	w.pass(30, 10, at(1))
-	w.expectCause(Stall, "from 1 for 15m0s")
+	w.pass(90, 10, at(1))
+	w.expectCause(Stall, "from 1 for 25m5s")
 	w.pass(19, 10, at(2))
-	w.expectCause(Stall, "from 2 for 3m0s")
+	w.expectCause(Stall, "from 2 for 3m5s")
 
 	idle := at(w.end)
 	w.pass(360, 0, idle)
-	w.pass(30, 10, idle)
-	w.expectCause(Stall, "for 4m50s") // the idle hour does not count
+	w.pass(60, 10, idle)
+	w.expectCause(Stall, "for 9m55s") // the idle hour does not count
 }
 
 func TestGrowingLagReportsItsWholeDuration(t *testing.T) {

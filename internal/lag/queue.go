@@ -43,7 +43,7 @@ type queueState struct {
 	idle  time.Time // when workers last had nothing to do, or else the first sample
 	dead  int64     // dead letters since acknowledgements last outnumbered them, less the resolved ones
 
-	advanced time.Time // when Start last changed, or the partition had nothing unfinished
+	advanced time.Time // when FirstInKeyOrder last changed, or the partition had nothing unfinished
 }
 
 func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
@@ -55,7 +55,7 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 	}
 	g := s.groupOf(o.Group)
 	g.queue, g.committed, g.seen, g.heard = true, now.UnixMilli(), now.UnixMilli(), now.UnixMilli()
-	p := s.stand(g, o.Topic, s.topicOf(o.Topic, int32(o.Partition)+1))[o.Partition]
+	p := s.partitionsOf(g, o.Topic, s.topicOf(o.Topic, int32(o.Partition)+1))[o.Partition]
 	p.rounds = 0
 	q := p.queue
 	switch {
@@ -78,7 +78,7 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 			q.dead = max(0, q.dead-resolved)
 		}
 	}
-	if q.advanced.IsZero() || o.Start != q.Start || q.Start >= q.End {
+	if q.advanced.IsZero() || o.FirstInKeyOrder() != q.FirstInKeyOrder() || q.FirstInKeyOrder() >= q.End {
 		q.advanced = o.At
 	}
 	q.QueueSample = *o

@@ -44,6 +44,7 @@ type PartitionWindow struct {
 	CaughtUp int64   `json:"c,omitempty"`
 	Commits  []Slot  `json:"w,omitempty"`
 	Streaks  Streaks `json:"s,omitzero"`
+	Rhythm   Rhythm  `json:"r,omitzero"` // an older monitor ignores it
 	Loss     Loss    `json:"l,omitzero"`
 }
 
@@ -88,7 +89,7 @@ func (g *group) windows(name string) GroupWindows {
 	for t, parts := range g.topics {
 		list := make([]PartitionWindow, len(parts))
 		for i, p := range parts {
-			list[i] = PartitionWindow{CaughtUp: p.caughtUp, Commits: slices.Clone(p.commits), Streaks: p.streaks, Loss: p.loss}
+			list[i] = PartitionWindow{CaughtUp: p.caughtUp, Commits: slices.Clone(p.commits), Streaks: p.streaks, Rhythm: p.rhythm, Loss: p.loss}
 		}
 		out.Topics[t] = list
 	}
@@ -153,12 +154,15 @@ func (s *State) Adopt(w GroupWindows) {
 		if len(list) > maxTopicPartitions {
 			continue
 		}
-		parts := s.stand(g, name, s.topicOf(name, int32(len(list))))
+		parts := s.partitionsOf(g, name, s.topicOf(name, int32(len(list))))
 		for i, old := range list {
 			p := parts[i]
 			p.caughtUp = max(p.caughtUp, old.CaughtUp)
 			if p.loss == (Loss{}) || old.Loss.Through > p.loss.Through {
 				p.loss = old.Loss
+			}
+			if old.Rhythm.Advanced > p.rhythm.Advanced {
+				p.rhythm = old.Rhythm
 			}
 			if len(p.commits) == 0 {
 				p.streaks = old.Streaks

@@ -2,6 +2,7 @@ package lag
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"time"
@@ -24,13 +25,16 @@ type traffic struct {
 	writeTime  int     // over which a burst is written
 	jitter     float64 // a burst's size varies by this share, and its time by half of it
 	background float64 // the share of the rate that flows steadily
+	wave       float64 // the rate rises and falls by this share in the course of a day
 	placement  placement
 	partitions int
 
-	members  int     // partition i belongs to member i % members
-	capacity float64 // what each member can handle, as a multiple of its own flow
-	turn     int     // how long a member stays with one partition; 0 serves all side by side
-	commit   int     // between a member's commits
+	members      int     // partition i belongs to member i % members
+	capacity     float64 // what each member can handle, as a multiple of its own flow
+	turn         int     // how long a member stays with one partition; 0 serves all side by side
+	commit       int     // between a member's commits
+	delay        int     // how old a record must be before it is handled
+	selfAssigned bool    // the consumers do not join the group, and only commit
 }
 
 // share returns the part of the flow that a partition gets.
@@ -48,10 +52,13 @@ func (t *traffic) share(partition int) float64 {
 // simulation runs traffic second by second, and reports it to states as a broker does.
 type simulation struct {
 	traffic
-	random  *rand.Rand
-	second  int
-	logs    []simulatedLog
-	readers []simulatedMember
+	random      *rand.Rand
+	second      int
+	logs        []simulatedLog
+	readers     []simulatedMember
+	side        *simulation // another topic of the same members, or nil
+	topic       string
+	everySecond func() // may be nil
 
 	bursts     int     // that have begun
 	nextBurst  int     // second
@@ -63,8 +70,17 @@ type simulation struct {
 // simulatedLog counts fractions of records, so that slow rates need no special case.
 type simulatedLog struct {
 	share, end, read float64
+	ready            float64 // the end without the delayed records
+	writes           []write // from the committed offset on
 	member           string
 	committed        Commit
+	failures         Failures
+}
+
+// write is the end of a log after a second in which it grew.
+type write struct {
+	second int
+	end    int64
 }
 
 type simulatedMember struct {
@@ -73,12 +89,13 @@ type simulatedMember struct {
 	phase    int     // of its commits
 	current  int     // the log whose turn it is
 	turnLeft int
+	halted   bool // it neither reads nor commits
 }
 
 var simulationStart = time.Unix(1_700_000_000, 0)
 
 func newSimulation(t traffic, random *rand.Rand) *simulation {
-	s := &simulation{traffic: t, random: random, logs: make([]simulatedLog, t.partitions), readers: make([]simulatedMember, t.members)}
+	s := &simulation{topic: "t", traffic: t, random: random, logs: make([]simulatedLog, t.partitions), readers: make([]simulatedMember, t.members)}
 	s.nextBurst = 1 + random.IntN(min(t.period, 300))
 	for i := range s.logs {
 		log, member := &s.logs[i], &s.readers[i%t.members]
@@ -88,6 +105,9 @@ func newSimulation(t traffic, random *rand.Rand) *simulation {
 		member.logs = append(member.logs, log)
 		member.speed += t.rate * log.share * t.capacity
 		member.phase = random.IntN(t.commit)
+		if t.selfAssigned {
+			log.member = ""
+		}
 	}
 	return s
 }
@@ -112,29 +132,52 @@ func (s *simulation) newState(strict bool) *State {
 // refresh lets ten seconds pass, and returns what a broker would then observe.
 func (s *simulation) refresh() []Observation {
 	for range 10 {
-		s.second++
-		s.produce()
-		for i := range s.readers {
-			s.consume(&s.readers[i])
+		if s.everySecond != nil {
+			s.everySecond()
+		}
+		s.step()
+		if s.side != nil {
+			s.side.step()
 		}
 	}
+	if s.side != nil {
+		return append(s.observe(), s.side.observe()...)
+	}
+	return s.observe()
+}
+
+func (s *simulation) step() {
+	s.second++
+	s.produce()
+	for i := range s.readers {
+		s.consume(&s.readers[i])
+	}
+}
+
+func (s *simulation) observe() []Observation {
 	now := s.now()
-	ends := Ends{Partitions: make([]PartitionEnd, len(s.logs))}
-	commits := Commits{Commits: make([]Commit, len(s.logs))}
-	owners := Owners{Group: "g", Owners: make([]Owner, len(s.logs))}
+	ends := Ends{Partitions: make([]PartitionEnd, 0, len(s.logs))}
+	commits := Commits{Commits: make([]Commit, 0, len(s.logs))}
+	backlogs := Backlogs{Backlogs: make([]Backlog, 0, len(s.logs))}
+	owners := Owners{Group: "g", Owners: make([]Owner, 0, len(s.logs))}
 	for i := range s.logs {
 		log := &s.logs[i]
 		c := log.committed
-		if now.Sub(c.Time) >= 10*time.Second { // a live member's offset is sampled again
+		c.Topic = s.topic
+		if log.member != "" && now.Sub(c.Time) >= 10*time.Second { // a live member's offset is sampled again
 			c.Time = now
 			c.End = int64(log.end)
 		}
 		c.Order = c.Time.UnixMilli()
-		commits.Commits[i] = c
-		ends.Partitions[i] = PartitionEnd{Topic: "t", Partition: int32(i), End: int64(log.end)}
-		owners.Owners[i] = Owner{Topic: "t", Partition: int32(i), Member: log.member}
+		commits.Commits = append(commits.Commits, c)
+		ends.Partitions = append(ends.Partitions, PartitionEnd{Topic: s.topic, Partition: c.Partition, End: int64(log.end)})
+		owners.Owners = append(owners.Owners, Owner{Topic: s.topic, Partition: c.Partition, Member: log.member})
+		if len(log.writes) > 0 {
+			since := simulationStart.Add(time.Duration(log.writes[0].second) * time.Second)
+			backlogs.Backlogs = append(backlogs.Backlogs, Backlog{Group: "g", Topic: s.topic, Partition: c.Partition, Offset: c.Offset, Since: since, Failures: log.failures})
+		}
 	}
-	return []Observation{ends, commits, owners}
+	return []Observation{ends, commits, owners, backlogs}
 }
 
 // vary returns a random number between -spread and spread.
@@ -144,17 +187,38 @@ func (s *simulation) produce() {
 	if s.second >= s.nextBurst {
 		s.beginBurst()
 	}
-	spread := s.rate * s.background
+	season := 1.0
+	if s.wave > 0 {
+		season += s.wave * math.Sin(2*math.Pi*float64(s.second)/secondsPerDay)
+	}
+	spread := s.rate * s.background * season
 	if s.burstLeft > 0 {
 		s.burstLeft--
 		if s.placement == evenKeys || s.placement == skewedKeys {
-			spread += s.burstRate
+			spread += s.burstRate * season
 		} else {
-			s.logs[s.burstPlace].end += s.burstRate
+			s.logs[s.burstPlace].end += s.burstRate * season
 		}
 	}
 	for i := range s.logs {
 		s.logs[i].end += spread * s.logs[i].share
+		s.logs[i].record(s.second, s.delay)
+	}
+}
+
+// record notes the writes of a second, and releases those that have waited for delay.
+func (l *simulatedLog) record(second, delay int) {
+	end := int64(l.end)
+	if n := len(l.writes); end > l.committed.Offset && (n == 0 || end > l.writes[n-1].end) {
+		l.writes = append(l.writes, write{second, end})
+	}
+	if delay == 0 {
+		l.ready = float64(end)
+		return
+	}
+	due, _ := slices.BinarySearchFunc(l.writes, second-delay+1, func(w write, second int) int { return w.second - second })
+	if due > 0 {
+		l.ready = float64(l.writes[due-1].end)
 	}
 }
 
@@ -170,7 +234,7 @@ func (s *simulation) beginBurst() {
 	s.nextBurst = s.bursts*s.period + int(s.vary(s.jitter/2)*float64(s.period))
 }
 
-func (l *simulatedLog) unread() float64 { return float64(int64(l.end)) - l.read }
+func (l *simulatedLog) unread() float64 { return l.ready - l.read }
 
 func (l *simulatedLog) hasUnread() bool { return l.unread() > 0 }
 
@@ -178,7 +242,7 @@ func (l *simulatedLog) hasUnread() bool { return l.unread() > 0 }
 func (l *simulatedLog) take(budget float64) float64 {
 	unread := l.unread()
 	if budget >= unread {
-		l.read = float64(int64(l.end))
+		l.read = l.ready
 		return unread
 	}
 	l.read += budget
@@ -186,14 +250,20 @@ func (l *simulatedLog) take(budget float64) float64 {
 }
 
 func (s *simulation) consume(m *simulatedMember) {
+	if m.halted {
+		return
+	}
 	if s.turn == 0 {
 		m.readSideBySide()
 	} else {
 		m.readInTurn(s.turn)
 	}
-	if s.second%s.commit != m.phase {
-		return
+	if s.second%s.commit == m.phase {
+		s.commitAll(m)
 	}
+}
+
+func (s *simulation) commitAll(m *simulatedMember) {
 	for _, log := range m.logs {
 		c := &log.committed
 		if int64(log.read) == c.Offset {
@@ -204,6 +274,9 @@ func (s *simulation) consume(m *simulatedMember) {
 		c.Time = s.now()
 		if c.Offset == c.End {
 			c.CaughtUp = c.Time
+		}
+		for len(log.writes) > 0 && log.writes[0].end <= c.Offset {
+			log.writes = log.writes[1:]
 		}
 	}
 }

@@ -247,8 +247,7 @@ func (s *State) judgeTrends(g *group, list []PartitionStatus) {
 				out.Cause = fmt.Sprintf("backlog has grown from %d to %d in %s", rise[0].Lag, rise[len(rise)-1].Lag, lasted)
 				continue
 			}
-			out.Cause = fmt.Sprintf("lag on topic %s has been growing for %s; lag is %d", topic, lasted, out.Lag)
-			out.Cause = cause(out)
+			out.blame(Warn, fmt.Sprintf("lag on topic %s has been growing for %s; lag is %d", topic, lasted, out.Lag))
 		}
 	}
 }

@@ -156,12 +156,12 @@ func TestMemberThatServesPartitionsInTurnIsNotStalled(t *testing.T) {
 	backlogged(12, 40).stays(t, OK, 2*time.Hour)
 
 	w := backlogged(12, 400)
-	w.stays(t, OK, 10*time.Minute)
-	w.run(time.Minute)
-	if g := w.stays(t, Warn, time.Hour); !strings.Contains(g.Cause, "while the member works through other partitions") {
-		t.Errorf("cause is %q", g.Cause)
-	}
+	w.stays(t, OK, 590*time.Second)
+	w.run(10 * time.Second)
+	w.stays(t, Err, time.Hour) // no turn excuses a wait of StopAfterMost
 
+	w = backlogged(12, 40)
+	w.run(time.Hour)
 	w.readers[0].speed = 0
 	w.run(2 * time.Minute)
 	w.stays(t, Err, time.Hour)
@@ -199,7 +199,7 @@ func TestFailingPartitionDoesNotWaitForItsTurn(t *testing.T) {
 	w := backlogged(12, 400)
 	w.stays(t, OK, 3*time.Minute)
 	now := w.now().UnixMilli()
-	w.state.Observe(Backlogs{[]Backlog{{Group: "g", Topic: "t", Partition: 5, Failures: Failures{Streak: 1, First: now, Last: now}}}})
+	w.logs[5].failures = Failures{Streak: 1, First: now, Last: now}
 	if g := w.stays(t, Err, time.Minute); g.Partitions[5].Status != Stall || g.Partitions[6].Status != OK {
 		t.Errorf("the failing partition is %s, and the next is %s", g.Partitions[5].Status, g.Partitions[6].Status)
 	}
@@ -208,7 +208,7 @@ func TestFailingPartitionDoesNotWaitForItsTurn(t *testing.T) {
 func TestBlockedPartitionDoesNotWaitForItsTurn(t *testing.T) {
 	w := backlogged(12, 400)
 	w.stays(t, OK, 3*time.Minute)
-	w.state.Observe(Backlogs{[]Backlog{{Group: "g", Topic: "t", Partition: 5, Failures: Failures{Blocked: true}}}})
+	w.logs[5].failures = Failures{Blocked: true}
 	if g := w.stays(t, Err, time.Minute); g.Partitions[5].Status != Stall || g.Partitions[6].Status != OK {
 		t.Errorf("the blocked partition is %s, and the next is %s", g.Partitions[5].Status, g.Partitions[6].Status)
 	}

@@ -114,7 +114,12 @@ func (s *skein) look(ctx context.Context, out lag.Sink) error {
 		case err == nil:
 			observeGroup(&detail, out)
 			read[g.Name] = topicsOf(&detail)
-		case status == http.StatusServiceUnavailable:
+		case status >= http.StatusInternalServerError:
+			hasSkipped = true
+		case status == 0: // no response: go on only if the cluster is still there
+			if _, _, err := s.api.Groups(ctx); err != nil {
+				return err
+			}
 			hasSkipped = true
 		case status == http.StatusNotFound: // it was deleted after the list, and a later round removes it
 		default:
@@ -136,7 +141,7 @@ func topicsOf(g *topology.GroupDetail) (topics []string) {
 	return slices.Compact(topics)
 }
 
-// observeGroup reports a group's offsets. A member whose offset stays counts as committing it again.
+// observeGroup reports a group's positions. It repeats those of live members, so that their windows fill.
 func observeGroup(g *topology.GroupDetail, out lag.Sink) {
 	now := time.Now()
 	if q := g.Queue; q != nil {
@@ -150,19 +155,26 @@ func observeGroup(g *topology.GroupDetail, out lag.Sink) {
 	ends := lag.Ends{At: now}
 	owners := lag.Owners{Group: g.Name}
 	var commits lag.Commits
+	// A Kafka group without any commit may not mean to make one, and must not cause notifications.
+	hasCommitted := slices.ContainsFunc(g.Partitions, func(p topology.GroupPartition) bool { return p.Committed != nil })
 	for _, p := range g.Partitions {
 		ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: p.Topic, Partition: int32(p.Partition), Start: int64(p.Start), End: int64(p.End)})
 		owners.Owners = append(owners.Owners, lag.Owner{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner})
-		if p.Committed == nil {
+		assumed := p.Committed == nil
+		if assumed && (p.Lag == 0 || !hasCommitted) {
 			continue
+		}
+		offset := int64(p.End) - p.Lag
+		if !assumed {
+			offset = int64(*p.Committed)
 		}
 		at, end := now, int64(p.End)
 		if p.Owner == "" && p.Updated != nil {
 			at, end = *p.Updated, 0
 		}
 		commits.Commits = append(commits.Commits, lag.Commit{
-			Group: g.Name, Topic: p.Topic, Partition: int32(p.Partition), Offset: int64(*p.Committed), Time: at, Order: at.UnixMilli(), End: end,
-			Follows: p.WaitsFor,
+			Group: g.Name, Topic: p.Topic, Partition: int32(p.Partition), Offset: offset, Time: at, Order: at.UnixMilli(), End: end,
+			Follows: p.WaitsFor, Assumed: assumed,
 		})
 	}
 	out.Observe(ends, commits, owners)

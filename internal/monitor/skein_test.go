@@ -69,13 +69,17 @@ func (c *partlyDownCluster) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	switch {
 	case name == "groups" && outage:
-		fmt.Fprint(w, `{"groups":[{"name":"failing"},{"name":"marked","incomplete":true},{"name":"partly"},{"name":"well"}]}`)
+		fmt.Fprint(w, `{"groups":[{"name":"failing"},{"name":"gateway"},{"name":"marked","incomplete":true},{"name":"silent"},{"name":"partly"},{"name":"well"}]}`)
 	case name == "groups":
 		fmt.Fprint(w, `{"groups":[{"name":"deleted"},{"name":"failing"},{"name":"marked"},{"name":"omitted"},{"name":"partly"},{"name":"well"}]}`)
 	case name == "deleted":
 		w.WriteHeader(http.StatusNotFound)
 	case name == "failing" && outage:
 		w.WriteHeader(http.StatusServiceUnavailable)
+	case name == "gateway":
+		w.WriteHeader(http.StatusGatewayTimeout)
+	case name == "silent":
+		panic(http.ErrAbortHandler)
 	case name == "partly" && !outage:
 		fmt.Fprintf(w, `{"name":%q,"partitions":[`+partition+`,`+partition+`]}`, name, "t", "u")
 	default:

@@ -351,15 +351,15 @@ func (m *Monitor) follows(s *Standing) topology.Waits {
 	p := topology.Partition(s.Partition)
 	switch {
 	case !s.Ordered:
-	case s.Queue != nil && s.Queue.Backlog > 0:
-		return m.cfg.WaitsAt(s.Topic, p, s.Queue.Start)
+	case s.Queue != nil && s.Queue.Backlog > 0 && s.Queue.FirstUnscanned() < s.Queue.End:
+		return m.cfg.WaitsAt(s.Topic, p, s.Queue.FirstUnscanned())
 	case s.Offset < s.End:
 		return m.cfg.WaitsAt(s.Topic, p, topology.Offset(max(s.Offset, s.Start)))
 	}
 	return nil
 }
 
-// commitOf is what a standing brings to the window: the last commit, with the end of the log at that moment.
+// commitOf returns a standing's last commit, or repeats the offset of a member that has made no new one.
 func (m *Monitor) commitOf(s *Standing, now time.Time) lag.Commit {
 	c := lag.Commit{
 		Group: s.Group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Time: time.UnixMilli(s.Committed), Order: s.Committed, End: s.Reached,
@@ -370,7 +370,7 @@ func (m *Monitor) commitOf(s *Standing, now time.Time) lag.Commit {
 	}
 	at := cmp.Or(s.At, now.UnixMilli())
 	if s.Member != "" && at-s.Committed >= m.cfg.Refresh.Milliseconds() {
-		// A member that polls and stays where it is commits that again, in a way: it has not stopped.
+		// Burrow's API hides a partition until its window is full. The verdict ignores such repeats.
 		c.Time, c.Order, c.End = time.UnixMilli(at), at, s.End
 	}
 	return c

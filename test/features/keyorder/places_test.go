@@ -8,6 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -169,9 +170,26 @@ func jobWithAPlace(t testing.TB, c *nodetest.Cluster) {
 	for _, job := range running {
 		w.settle(w.topic, "ack", job)
 	}
+	w.expectBlamed(stuck.Partition, stuck.Offset)
 
 	w.insist("POST /v1/queues/blocked/jobs/"+stuck.ID+"/cancel", "")
 	if rest := w.receiveAll(); len(running)+len(rest) != keyCount {
 		t.Errorf("%d of %d keys have run", len(running)+len(rest), keyCount)
+	}
+}
+
+// expectBlamed checks that the lag status names a job, and no other, while a worker finds nothing to run.
+func (w *world) expectBlamed(partition, offset int) {
+	w.t.Helper()
+	expectValues(w.t, w.receive(w.topic, "wait=8s"))
+	status := nodetest.Decode[lag.GroupStatus](w.t, w.insist("GET /v1/groups/"+w.topic+"/lag", ""))
+	job := fmt.Sprintf("offset %d of partition %d", offset, partition)
+	if !strings.Contains(status.Cause, job) {
+		w.t.Errorf("the cause is %q, want %s", status.Cause, job)
+	}
+	for _, p := range status.Partitions {
+		if p.Status != lag.OK && !strings.Contains(p.Cause, job) {
+			w.t.Errorf("partition %d has the cause %q, want %s", p.Partition, p.Cause, job)
+		}
 	}
 }

@@ -1,0 +1,74 @@
+package lag
+
+import (
+	"testing"
+	"time"
+)
+
+// steady returns three members that read 12 partitions at once, and commit every so many seconds.
+func steady(commit int) *watched {
+	return watch(traffic{rate: 100, period: 1, writeTime: 1, placement: evenKeys, partitions: 12, members: 3, capacity: 2, commit: commit})
+}
+
+func TestCrashLoopIsErrWithoutInterruption(t *testing.T) {
+	w := steady(5)
+	w.stays(t, OK, 5*time.Minute)
+	w.crashLoop()
+	w.run(100 * time.Second)
+	w.stays(t, Err, time.Hour)
+}
+
+func TestCommitCycleIsLearnedAndSurvivesARestart(t *testing.T) {
+	w := steady(300)
+	w.run(10 * time.Minute)
+	w.stays(t, OK, 20*time.Minute)
+
+	snapshot, err := w.state.Snapshot()
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.state = w.newState(false)
+	if err := w.state.Restore(snapshot); err != nil {
+		t.Fatal(err)
+	}
+	w.stays(t, OK, 20*time.Minute)
+
+	w.readers[0].halted = true
+	w.run(10 * time.Minute)
+	w.stays(t, Err, 20*time.Minute)
+}
+
+func TestBacklogOnAnotherTopic(t *testing.T) {
+	for name, c := range map[string]struct {
+		stuck  int // of the member's four partitions
+		within time.Duration
+	}{
+		"does not excuse a part of this topic": {2, 2 * time.Minute},
+		"excuses all of it for a while":        {4, 10 * time.Minute},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := steady(5)
+			w.addSideTopic(0)
+			w.side.logs[0].end = 1e9
+			w.stays(t, OK, 20*time.Minute)
+			w.abandon(c.stuck)
+			w.stays(t, OK, c.within-40*time.Second)
+			w.run(40 * time.Second)
+			w.stays(t, Err, time.Hour)
+		})
+	}
+}
+
+func TestRetentionDoesNotRestartTheWait(t *testing.T) {
+	w := newWorld(t, Config{})
+	w.pass(1, 10, func() int64 { return 0 })
+	for range 12 {
+		w.now = w.now.Add(10 * time.Second)
+		w.end += 10
+		w.Observe(
+			Ends{Partitions: []PartitionEnd{{Topic: "t", Start: w.end - 10, End: w.end}}},
+			Backlogs{[]Backlog{{Group: "g", Topic: "t", Since: w.now.Add(-10 * time.Second)}}},
+		)
+	}
+	w.expect(Stop, "the oldest record is always ten seconds old")
+}
