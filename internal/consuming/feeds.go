@@ -108,6 +108,7 @@ func (fi *feedIndex) attach(sub *subscription, t topology.Topic, tp *offsets.Top
 	g.wakeAll()
 	g.mu.Unlock()
 	fi.markNonEmpty(f, t)
+	fi.detachIfDeleted(sub) // a deletion since the caller's lookup has found no feed to detach
 }
 
 // detachIfDeleted unbinds sub if its topic was deleted or re-created.
