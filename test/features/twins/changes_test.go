@@ -1,0 +1,310 @@
+package twins
+
+import (
+	"bytes"
+	"compress/gzip"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/archive/restore"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
+)
+
+// The names of the changes. The first two describe how a twin starts.
+const (
+	threeBrokers   = "three brokers"
+	withStore      = "an object store"
+	restoreBackup  = "restore a backup"
+	useStandby     = "fail over to a standby"
+	createSmaller  = "create topics smaller"
+	createTwice    = "create objects twice"
+	restartOne     = "restart a broker"
+	restartAll     = "restart all brokers"
+	failOver       = "fail over"
+	replaceDisk    = "replace a disk"
+	scale          = "scale"
+	setSameValues  = "set settings to their values"
+	busyNeighbor   = "keep a neighbor busy"
+	otherEntrance  = "enter at another broker"
+	otherFraming   = "frame bodies differently"
+	otherBatchSize = "use other batch boundaries"
+)
+
+// earlyChanges come before the program declares its objects.
+var earlyChanges = []action{
+	{createSmaller, 1, func(*generator) step {
+		return does(func(w *twin) { w.createsSmaller = true }, "create topics with one partition, and grow them before their first record")
+	}},
+	{createTwice, 1, func(*generator) step {
+		return does(func(w *twin) { w.createsTwice = true }, "create and delete topics and queues before creating them")
+	}},
+}
+
+var changes = []action{
+	{restartOne, 2, restartBroker},
+	{restartAll, 1, restartAllBrokers},
+	{failOver, 1, killBroker},
+	{replaceDisk, 1, replaceBrokersDisk},
+	{scale, 1, scaleCluster},
+	{setSameValues, 1, func(*generator) step { return does((*twin).setSameValues, setSameValues) }},
+	{busyNeighbor, 1, func(*generator) step { return does((*twin).runNeighbor, busyNeighbor) }},
+	{otherEntrance, 1, func(g *generator) step {
+		n := g.IntN(12)
+		return does(func(w *twin) { w.entrance = n }, "enter at broker %d", n)
+	}},
+	{otherFraming, 1, func(g *generator) step {
+		framing := pick(g, "sequence", "gzip")
+		return does(func(w *twin) { w.framing = framing }, "frame bodies as %s", framing)
+	}},
+	{otherBatchSize, 1, func(g *generator) step {
+		n := 1 + g.IntN(3)
+		return does(func(w *twin) { w.batchSize = n }, "write and read %d records at a time", n)
+	}},
+}
+
+// Changes to the brokers
+
+// changesBrokers returns a step that starts from a healthy cluster, and ends when all ranges have leaders.
+func changesBrokers(do func(w *twin, broker int), broker int, text string) step {
+	return does(func(w *twin) {
+		w.startStoppedBrokers()
+		w.cluster.AwaitSettled()
+		do(w, broker%w.cluster.Size())
+		w.reconnect()
+	}, "%s (broker %d, modulo the size)", text, broker)
+}
+
+func (w *twin) reconnect() {
+	w.cluster.AwaitReady()
+	if w.kafkaClient != nil {
+		w.kafkaClient.Close()
+		w.kafkaClient = nil
+	}
+}
+
+func (w *twin) startStoppedBrokers() {
+	for i := range w.cluster.Size() {
+		if !w.cluster.Broker(i).Running() {
+			w.cluster.Start(i)
+			w.cluster.AwaitSettled()
+			w.reconnect()
+		}
+	}
+}
+
+func restartBroker(g *generator) step {
+	return changesBrokers(func(w *twin, i int) {
+		w.cluster.Start(i)
+		w.cluster.AwaitSettled()
+	}, g.IntN(3), restartOne)
+}
+
+func restartAllBrokers(*generator) step {
+	return changesBrokers(func(w *twin, _ int) {
+		for i := range w.cluster.Size() {
+			w.cluster.Kill(i)
+		}
+		for i := range w.cluster.Size() {
+			w.cluster.Start(i)
+		}
+		w.cluster.AwaitSettled()
+	}, 0, "kill and start all brokers")
+}
+
+// killBroker leaves the broker down until the next change or quiet point, unless it is the only one.
+func killBroker(g *generator) step {
+	return changesBrokers(func(w *twin, i int) {
+		w.cluster.Kill(i)
+		if w.cluster.Size() == 1 {
+			w.cluster.Start(i)
+		}
+	}, g.IntN(3), "kill a broker")
+}
+
+func replaceBrokersDisk(g *generator) step {
+	return changesBrokers(func(w *twin, i int) {
+		if w.cluster.Size() > 1 {
+			w.cluster.ReplaceDisk(i)
+			w.cluster.AwaitSettled()
+		}
+	}, g.IntN(3), replaceDisk)
+}
+
+func scaleCluster(g *generator) step {
+	size := 3
+	if g.brokersNow == 3 {
+		size = pick(g, 1, 4)
+	}
+	g.brokersNow = size
+	return changesBrokers(func(w *twin, _ int) {
+		w.cluster.Scale(size)
+		w.cluster.AwaitSettled()
+	}, 0, fmt.Sprint("scale to ", size))
+}
+
+// Moves to another cluster
+
+var (
+	restoreChange = action{restoreBackup, 1, func(*generator) step { return changesBrokers((*twin).restore, 0, restoreBackup) }}
+	standbyChange = action{useStandby, 1, func(*generator) step { return changesBrokers((*twin).failOverToStandby, 0, useStandby) }}
+)
+
+func (w *twin) restore(int) {
+	w.change("POST /v1/backups", "", w.asOperator()...)
+	w.moveTo(nodetest.StartCluster(w.t, 1, w.flags(w.t)...))
+	config := apiclient.Config{Brokers: w.cluster.URL(0), Transport: w.cluster.HTTP.Transport}
+	if w.hasAuth {
+		config.Credentials = apiclient.Credentials{User: "admin", Password: password}
+	}
+	client, err := apiclient.New(config)
+	w.must(err)
+	defer client.Close()
+	target, err := restore.Inspect(w.t.Context(), client)
+	w.must(err)
+	plan, err := restore.NewPlan(w.t.Context(), w.store, restore.Request{}, target)
+	w.must(err)
+	run := restore.Run{Plan: plan, Store: w.store, Client: client, Patience: time.Minute, Warn: func(text string) { w.t.Log(text) }}
+	w.must(run.Do(w.t.Context()))
+}
+
+func (w *twin) failOverToStandby(int) {
+	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: ['*'], groups: ['*'], schema-registry: false, jobs: true}]"
+	links := "--links-file=" + writeFile(w.t, fmt.Sprintf(link, w.cluster.Host(0), w.cluster.URL(0)))
+	standby := nodetest.StartStandby(w.t, w.cluster, 1, append(w.flags(w.t), links)...)
+	time.Sleep(15 * time.Second) // the link copies records at once, and offsets and jobs every five seconds
+	w.moveTo(standby)
+	w.change("POST /v1/links/main/failover", `{"margin":1}`)
+}
+
+func (w *twin) moveTo(next *nodetest.Cluster) {
+	for i := range w.cluster.Size() {
+		w.cluster.Kill(i)
+	}
+	w.cluster = next
+}
+
+// Changes to other objects, and to nothing
+
+func (w *twin) setSameValues() {
+	for _, t := range w.get("/v1/topics").get("topics").list() {
+		config := encode(t.get("config").v)
+		w.change("PATCH /v1/topics/"+t.get("name").text(), fmt.Sprintf(`{"partitions":%d,"config":%s}`, t.get("partitions").number(), config))
+	}
+	for _, q := range w.get("/v1/queues").get("queues").list() {
+		if q.get("sqs").v == nil {
+			w.change("PATCH /v1/queues/"+q.get("name").text(), fmt.Sprintf(`{"lease":%s}`, encode(q.get("lease").v)))
+		}
+	}
+}
+
+// neighbor is the name of a topic and its group, which observations leave out.
+const neighbor = "neighbor"
+
+// runNeighbor writes to a topic whose group fails on a part of it, and is then stuck.
+func (w *twin) runNeighbor() {
+	w.change("POST /v1/topic/neighbor/messages?split=lines", strings.Repeat("1\n", 500))
+	const member = "?consumerId=neighbor"
+	w.change("PUT /v1/consumer/register"+member+"&group=neighbor&topic=neighbor&from=earliest&ackMode=explicit&idleTimeout=1h", "")
+	r := w.send("POST /v1/consumer/poll"+member+"&ack=none&maxRecords=20&wait=1s", "", "Accept", jsonRecords)
+	w.send("POST /v1/consumer/nack"+member+"&ack="+r.Header.Get("Skein-Poll-Id"), `{"delay":"1h"}`)
+}
+
+// change makes a request that only this twin gets, and that must succeed.
+func (w *twin) change(request, body string, header ...string) {
+	if r := w.send(request, body, header...); r.Status >= 300 {
+		w.t.Fatalf("%s %.200s: %d %s", request, body, r.Status, r.Body)
+	}
+}
+
+// Changes to the clients
+
+// habits are the ways in which the clients of a twin carry out operations.
+type habits struct {
+	entrance  int    // modulo the number of running brokers
+	framing   string // of written records; empty for a JSON array
+	batchSize int
+
+	createsTwice   bool
+	createsSmaller bool
+	ungrown        map[string]int // the partitions that topics will get before their first record
+}
+
+const jsonRecords = "application/vnd.skein.records+json"
+
+func (h habits) frame(records []record) (body string, header []string) {
+	header = []string{"Content-Type", jsonRecords}
+	switch h.framing {
+	case "sequence":
+		for _, r := range records {
+			body += encode(r) + "\n"
+		}
+		return body, header
+	case "gzip":
+		var compressed bytes.Buffer
+		writer := gzip.NewWriter(&compressed)
+		fmt.Fprint(writer, encode(records))
+		writer.Close()
+		return compressed.String(), append(header, "Content-Encoding", "gzip")
+	}
+	return encode(records), header
+}
+
+func (h habits) kafkaCodec() kgo.CompressionCodec {
+	if h.framing == "gzip" {
+		return kgo.GzipCompression()
+	}
+	return kgo.NoCompression()
+}
+
+func (w *twin) createTopic(t topic) {
+	const format = `{"name":%q,"partitions":%d,"config":{"partitioner":%q,"keepKeyOrder":%s}}`
+	keepsKeyOrder := map[bool]string{true: "true", false: "null"}
+	if w.createsTwice {
+		w.change("POST /v1/topics", fmt.Sprintf(format, t.name, t.partitions+1, "fnv1a", keepsKeyOrder[!t.keepsKeyOrder]))
+		w.change("POST /v1/topic/"+t.name+"/messages?partitionKey=k1", "0")
+		w.change("DELETE /v1/topics/"+t.name, "")
+	}
+	partitions := t.partitions
+	if w.createsSmaller && t.partitioner != "ring" { // which maps keys by the history of the topic's size
+		w.ungrown[t.name] = partitions
+		partitions = 1
+	}
+	w.change("POST /v1/topics", fmt.Sprintf(format, t.name, partitions, t.partitioner, keepsKeyOrder[t.keepsKeyOrder]))
+}
+
+// growTopics gives the topics that were created smaller their size, after the lag monitor has seen them.
+func (w *twin) growTopics() {
+	if len(w.ungrown) == 0 {
+		return
+	}
+	time.Sleep(w.lagRefresh)
+	for _, name := range slices.Sorted(maps.Keys(w.ungrown)) {
+		w.change("PATCH /v1/topics/"+name, fmt.Sprintf(`{"partitions":%d}`, w.ungrown[name]))
+	}
+	clear(w.ungrown)
+}
+
+func (w *twin) createQueue(name, settings string) {
+	path := "/v1/queues/" + name
+	if w.createsTwice && w.send("GET "+path, "").Status == 404 {
+		w.send("PUT "+path, `{"topics":["orders"],"from":"latest","paused":true}`)
+		w.send("DELETE "+path, "")
+	}
+	w.facts.note("created", w.send("PUT "+path, settings).Status)
+}
+
+func (w *twin) createSQSQueue(name string, attributes map[string]string) {
+	create := sqstest.Request{"QueueName": name, "Attributes": attributes}
+	if w.createsTwice {
+		w.callSQS("CreateQueue", create)
+		w.callSQS("DeleteQueue", sqstest.Request{"QueueUrl": name})
+	}
+	w.callSQS("CreateQueue", create)
+}

@@ -1,0 +1,196 @@
+package twins
+
+import (
+	"math"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// This file has everything that may differ between twins. A fault does not belong here: fix it.
+
+// allowed lists fields that may differ. A pattern matches the whole key of a fact without its
+// brackets, and * matches any text.
+var allowed = []struct {
+	reason string
+	after  []string // the steps that excuse it; nil means always
+	fields *regexp.Regexp
+}{
+	{"is random", nil, anyOf("*/v1/tokens *.id", "*/v1/tokens .secret", "*.producerId")},
+	{"says where a partition is served", nil, anyOf("*.generation", "*.leader", "*.token", "*.layout", "*.coordinator", "*.module.servers")},
+	{"describes a broker, and not what it stores", nil, anyOf(
+		"metric go_*", "metric process_*", "metric skein_*_connections", "metric skein_pool_used", "metric skein_disk_*_bytes",
+		"metric skein_localdb_*", "metric skein_logs", "metric skein_log_open_files", "metric skein_log_tail_cache_bytes",
+		"metric skein_scrub_*", "metric skein_produce_idempotency_keys", "metric skein_produce_producers", "metric skein_lag_windows",
+		"metric skein_lag_ends_timestamp_seconds", "metric skein_compaction_pending_logs",
+	)},
+	{"describes the cluster's brokers", []string{threeBrokers, scale}, anyOf(
+		"metric skein_cluster_brokers", "metric skein_peer_*", "metric skein_clock_offset_seconds", "metric skein_broker_impaired",
+		"metric skein_ownership_ranges", "metric skein_replication_ranges", "metric skein_consume_groups", "metric skein_consume_members",
+	)},
+	{"describes the object store or the link", []string{withStore, useStandby}, anyOf(
+		"metric skein_archive_*", "metric skein_backup_*", "metric skein_object_store_*", "metric skein_link_*",
+	)},
+	{"counts the neighbor", []string{busyNeighbor}, anyOf(
+		"metric skein_topics", "metric skein_consume_groups", "metric skein_consume_members", "metric skein_group_retries",
+	)},
+	{"counts deleted topics", []string{createTwice}, anyOf("metric skein_topic_tombstones")},
+	{"is the history of a topic's size", []string{createSmaller, restoreBackup, useStandby}, anyOf("*.initialPartitions", "*.growths*", "*.keyOrder.*")},
+	{"is the time of the last request that set it", []string{setSameValues}, anyOf("* /v1/topics* *.updated")},
+	{"includes the headers and the compression of batches", []string{otherBatchSize, otherFraming}, anyOf("*.bytes", "*Bytes", "metric *_bytes")},
+	{"depends on when segments were rolled and removed", nil, anyOf("*.logs.segments", "*.logs.bytes")},
+	{"includes the emptied batches that compaction happens to keep", []string{"compact"}, anyOf(
+		"*.logs.oldest", "*.seconds", "metric skein_lag_seconds", "*.bytes", "*Bytes", "metric *_bytes",
+	)},
+	{"depends on the order of dead letters", nil, anyOf("*.letter.offset")},
+	{"depends on how far a queue has read ahead", nil, anyOf("*.successors", "*.lastReceive", "*.partitions*.keyStart", "*.partitions*.next")},
+	{"is a sample that the lag monitor has happened to take", nil, anyOf(
+		"*/lag *.window.*", "*.complete", "GET /v3/* .topics.*.offsets.*", "GET /v3/* .status.*.start.*",
+		"GET /v3/* *.end.lag", "GET /v3/* *.end.timestamp", "GET /v3/* *.end.observedAt",
+		"*.desiredConsumers", "metric skein_lag_desired_consumers",
+	)},
+	{"repeats the cause of one partition, and ties are broken by time", nil, anyOf("GET /v1/groups/*/lag .cause", "GET /v3/* .status.maxlag.*")},
+	{"is only in a broker's memory, as the manual says", leaderChanges, anyOf(
+		"*.members.registered", "GET /v1/groups/* .epoch", "*/workers *", "*.lastUsed",
+		"*.recentDeadLetters", "metric skein_lag_recent_dead_letters",
+	)},
+	{"says when and how an object came to this cluster", moves, anyOf(
+		"*.import.*", "*.importEnds", "*.created", "*.updated", "*.modified", "SQS attributes *Timestamp", "metric skein_topic_tombstones",
+	)},
+	{"is not copied, as the manual says", moves, anyOf("GET /v1/transactions*", "*.protocolType", "Kafka group*")},
+	{"counts a group's retries, which a link does not copy", []string{useStandby}, anyOf("GET /v1/groups/group-* *.retries", "metric skein_*_retries")},
+	{"is written out by the link", []string{useStandby}, anyOf("GET /v1/topics* *onfig.*", "*.logs.oldest", "*.logs.newest")},
+	{"includes the margin of one offset that a failover leaves", []string{useStandby}, anyOf(
+		"*.margins", "*.start", "*.end", "*.highWatermark", "*.stableOffset", "*.next", "*.logStart", "*.logEnd", "*.committed",
+		"*.end.offset", "*.offsets", "end of fetch*", "Kafka offset*", "metric burrow_*_offset",
+		"*/jobs/* HTTP-status", "*.retention", "metric skein_lag_retention_ratio", "*.bytes", "*Bytes", "metric *_bytes",
+	)},
+}
+
+var moves = []string{restoreBackup, useStandby}
+
+var leaderChanges = []string{restartOne, restartAll, failOver, replaceDisk, scale, restoreBackup, useStandby}
+
+// ages are numbers of seconds that may differ as much as times do.
+var ages = anyOf("*.seconds", "*Seconds", "metric *_seconds")
+
+var sharesOfRetention = anyOf("*.retentionUsed", "metric *_retention_used_ratio")
+
+var unobservedRoutes = anyOf(
+	// These describe the brokers, which the changes change.
+	"/v1/cluster", "/v1/brokers*", "/v1/generations", "/v1/links", "/status", "/debug/pprof*",
+	// These show what a queue happens to have in memory.
+	"/v1/queues/{queue}/records", "/v1/queues/{queue}/activity",
+	// These are constant.
+	"/v1/openapi.yaml", "/v1/topic/{topic}/messages",
+	// These show the same data as an observed route.
+	"/ui*", "/registry*", "/v1/topic/{topic}/stream", "/v1/standby/*",
+)
+
+// hasFixedOrder reports whether the program decides the order of a topic's records. Dead letters and
+// results are written in the order in which the partitions happen to be served.
+func hasFixedOrder(topic string) bool {
+	return !strings.HasPrefix(topic, "dlq.") && topic != resultsTopic
+}
+
+var (
+	randomIDs     = regexp.MustCompile(`[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}`)
+	jobTimestamps = regexp.MustCompile(`(:\d+:\d+):\d{13}`)
+	letterIDs     = regexp.MustCompile(`"skein-dlq-(timestamp|sent-back|topic-id)","[^"]*"`)
+	durations     = regexp.MustCompile(`\b(\d+h)?(\d+m)?[\d.]+m?s\b`)
+)
+
+// withoutIDs removes the random parts of ids.
+func withoutIDs(text string) string {
+	if strings.Count(text, "-") >= 4 {
+		text = randomIDs.ReplaceAllString(text, "UUID")
+	}
+	if strings.Count(text, ":") >= 3 {
+		text = jobTimestamps.ReplaceAllString(text, "$1")
+	}
+	return text
+}
+
+func withoutLetterIDs(text string) string { return letterIDs.ReplaceAllString(text, `"$1"`) }
+
+// mayDiffer reports whether a fact may have the values a and b. An absent fact is empty.
+func (c comparison) mayDiffer(key, field, a, b string) bool {
+	if strings.Contains(key, neighbor) || c.areCloseInTime(field, a, b) || c.isForgotten(key) || isKnownFault(field, a, b) {
+		return true
+	}
+	for _, rule := range allowed {
+		applies := rule.after == nil || c.hasHad(rule.after)
+		if applies && rule.fields.MatchString(field) {
+			return true
+		}
+	}
+	return false
+}
+
+func (c comparison) hasHad(steps []string) bool {
+	return slices.ContainsFunc(steps, func(name string) bool { return c.history[name] })
+}
+
+var jobDetail = regexp.MustCompile(`^(.*/jobs.*)\.(startedAt|endedAt|worker|deliveries|reason|failure\.\w+)$`)
+
+// isForgotten reports whether a fact describes a delivery that is over. The manual promises those
+// only until the partition's leader changes.
+func (c comparison) isForgotten(key string) bool {
+	match := jobDetail.FindStringSubmatch(key)
+	if match == nil || !c.hasHad(leaderChanges) {
+		return false
+	}
+	job, detail := match[1], match[2]
+	switch c.plain[job+".state"] {
+	case "leased":
+		return detail == "endedAt"
+	case "ready", "waiting", "blocked":
+		return detail == "startedAt" || detail == "endedAt" || detail == "worker"
+	}
+	return true
+}
+
+// isKnownFault matches one wrong result: until a queue has read up to a job, it shows the job as
+// ready or waiting even if an earlier job of its key blocks it.
+func isKnownFault(field, a, b string) bool {
+	isUnread := func(state string) bool { return state == "ready" || state == "waiting" }
+	return strings.HasSuffix(field, ".state") && (a == "blocked" && isUnread(b) || b == "blocked" && isUnread(a))
+}
+
+// areCloseInTime allows for the time that an operation takes, and for the moments of samples.
+func (c comparison) areCloseInTime(field, a, b string) bool {
+	if strings.HasSuffix(field, ".cause") {
+		return durations.ReplaceAllString(a, "") == durations.ReplaceAllString(b, "")
+	}
+	if sharesOfRetention.MatchString(field) { // they are rounded to 0.001, which is ten minutes
+		first, _ := strconv.ParseFloat(a, 64)
+		second, _ := strconv.ParseFloat(b, 64)
+		return math.Abs(first-second) < 0.0015
+	}
+	first, isTime := seconds(field, a)
+	second, isAlsoTime := seconds(field, b)
+	return isTime && isAlsoTime && math.Abs(first-second) <= c.tolerance.Seconds()
+}
+
+// seconds converts an age, a date, or a Unix time in seconds or milliseconds.
+func seconds(field, text string) (_ float64, ok bool) {
+	if date, err := time.Parse(time.RFC3339, text); err == nil {
+		return float64(date.UnixMilli()) / 1000, true
+	}
+	number, err := strconv.ParseFloat(text, 64)
+	if number > 1e12 {
+		return number / 1000, true
+	}
+	isAge := ages.MatchString(field) && (err == nil || text == "")
+	return number, isAge || number > 1e9
+}
+
+func anyOf(patterns ...string) *regexp.Regexp {
+	quoted := make([]string, len(patterns))
+	for i, pattern := range patterns {
+		quoted[i] = strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
+	}
+	return regexp.MustCompile("^(" + strings.Join(quoted, "|") + ")$")
+}

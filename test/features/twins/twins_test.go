@@ -1,0 +1,187 @@
+package twins
+
+import (
+	"flag"
+	"fmt"
+	"runtime/debug"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
+	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+var (
+	firstSeed    = flag.Uint64("seed", 0, "the first seed; 0 selects the fixed seeds")
+	seedCount    = flag.Uint64("seeds", 1, "the number of seeds from -seed on")
+	onlySteps    = flag.String("steps", "", "run only the steps with these comma-separated numbers")
+	shouldShrink = flag.Bool("shrink", true, "shorten a program that fails")
+)
+
+// fixedSeeds have every change between them, and most operations.
+var fixedSeeds = []uint64{4, 9, 18, 24, 32, 35}
+
+func TestTwinsAgree(t *testing.T) {
+	integration.Simulation(t)
+	defer debug.SetGCPercent(debug.SetGCPercent(400)) // the test is mostly short-lived requests
+	for _, seed := range selectedSeeds() {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			p := generate(seed).only(*onlySteps)
+			t.Log(p)
+			failure := run(t, p)
+			if failure == nil {
+				return
+			}
+			t.Error(failure)
+			if *shouldShrink {
+				p, failure = shrink(p, failure, func(p program) *mismatch { return run(t, p) })
+				t.Errorf("the shortest program that fails is %v\n%v", p, failure)
+			}
+		})
+	}
+}
+
+func selectedSeeds() (seeds []uint64) {
+	if *firstSeed == 0 && *seedCount == 1 {
+		return fixedSeeds
+	}
+	for n := range *seedCount {
+		seeds = append(seeds, max(1, *firstSeed)+n)
+	}
+	return seeds
+}
+
+// run executes a program up to its first mismatch, which it returns.
+func run(t *testing.T, p program) (failure *mismatch) {
+	completed := t.Run("run", func(t *testing.T) {
+		nodetest.Bubble(t, func(t *testing.T) {
+			twins := startPair(t, p)
+			for _, s := range p.steps {
+				failure = twins.perform(s)
+				if failure != nil {
+					failure.step = s
+				}
+				if failure != nil || t.Failed() {
+					return
+				}
+			}
+		})
+	})
+	if !completed {
+		return &mismatch{kind: "error", lines: []string{"a cluster or a client has failed; see above"}}
+	}
+	return failure
+}
+
+// pair runs two twins in lockstep. Each operation starts at the same instant in both, and the plain
+// twin waits during a change, so both see the same time pass.
+type pair struct {
+	settings
+	plain, changed *twin
+
+	lastOperation, lastChange time.Time     // when they ended
+	skew                      time.Duration // the most by which an event can be later in one twin
+}
+
+func startPair(t *testing.T, p program) *pair {
+	var store objectstore.Store
+	if slices.ContainsFunc(p.steps, func(s step) bool { return s.name == restoreBackup }) {
+		store = storetest.NewMemory()
+	}
+	return &pair{settings: p.settings, plain: startTwin(t, 1, p.settings, nil), changed: startTwin(t, p.brokers, p.settings, store)}
+}
+
+func (p *pair) perform(s step) *mismatch {
+	p.changed.history[s.name] = true
+	switch s.role {
+	case isChange:
+		p.disturb(s.do)
+		return nil
+	case isQuietPoint:
+		return p.quietPoint()
+	case isOperation:
+		p.changed.growTopics()
+	}
+	p.idleUntil(p.timersEnd())
+	failure := p.compare(s.do)
+	p.lastOperation = p.timersEnd()
+	return failure
+}
+
+// disturb applies a change. One that takes no time has not involved the brokers.
+func (p *pair) disturb(change func(*twin)) {
+	began := time.Now()
+	hasTimers := p.timersEnd().After(began)
+	change(p.changed)
+	if time.Since(began) == 0 {
+		return
+	}
+	p.both((*twin).keepMembersAlive)
+	p.lastChange = time.Now()
+	if hasTimers || p.changed.hasShortLeases { // a new leader extends the leases that it finds
+		time.Sleep(p.lagRefresh) // by when it has loaded them
+		p.changed.startTimer()
+		p.skew = max(p.skew, p.timersEnd().Sub(began))
+		p.lastOperation = p.timersEnd()
+	}
+}
+
+// quietPoint waits until no status can change any more, and compares them all. Only operations
+// affect a status, so if the last one is long past, a change must not even interrupt the alerts.
+func (p *pair) quietPoint() *mismatch {
+	p.changed.growTopics()
+	p.disturb((*twin).startStoppedBrokers)
+	atRest := p.lastOperation.Add(p.timeToVerdict())
+	if p.lastChange.After(atRest) {
+		p.idleUntil(p.lastChange.Add(alertGap))
+		if failure := p.compare((*twin).observeAlerts); failure != nil {
+			return failure
+		}
+	}
+	p.idleUntil(later(atRest, time.Now().Add(p.timeToSample())))
+	return p.compare((*twin).observe)
+}
+
+// compare runs do on both twins, and compares the facts that it notes.
+func (p *pair) compare(do func(*twin)) *mismatch {
+	p.both(func(w *twin) {
+		w.facts = facts{}
+		do(w)
+		w.finished = time.Now()
+	})
+	p.skew = max(p.skew, p.plain.finished.Sub(p.changed.finished).Abs())
+	tolerance := p.skew + p.lagRefresh + data.RetainInterval
+	return comparison{p.plain.facts, p.changed.facts, p.changed.history, tolerance}.mismatch()
+}
+
+func (p *pair) both(do func(*twin)) {
+	var running sync.WaitGroup
+	running.Go(func() { do(p.plain) })
+	running.Go(func() { do(p.changed) })
+	running.Wait()
+}
+
+func (p *pair) idleUntil(end time.Time) {
+	const heartbeatInterval = 5 * time.Second
+	for time.Now().Before(end) {
+		time.Sleep(min(time.Until(end), heartbeatInterval))
+		p.both((*twin).keepMembersAlive)
+	}
+}
+
+// timersEnd returns the time, now or later, from which no short delay or lease is pending.
+func (p *pair) timersEnd() time.Time {
+	return later(time.Now(), later(p.plain.timersEnd, p.changed.timersEnd))
+}
+
+func later(a, b time.Time) time.Time {
+	if a.After(b) {
+		return a
+	}
+	return b
+}
