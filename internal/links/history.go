@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
@@ -80,6 +79,7 @@ func (l *link) checkHistory(ctx context.Context, deleted []topology.Topic) error
 		return nil
 	}
 	began := time.Now()
+	openBefore := l.countOpening()
 	brokers, unread := l.s.collect(ctx, statusRequest{History: true})
 	all := history{Uncompared: map[string]bool{}}
 	for _, b := range brokers {
@@ -91,16 +91,17 @@ func (l *link) checkHistory(ctx context.Context, deleted []topology.Topic) error
 	for _, t := range deleted {
 		delete(all.Uncompared, t.Name)
 	}
-	isOpening := slices.ContainsFunc(l.s.topicsOf(l.Name), func(t topology.Topic) bool {
-		return t.Import.State != topology.ImportFollowing
-	})
+	openAfter := l.countOpening()
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if all.Sign != "" && l.sign == "" {
 		l.log.Error().Str("sign", all.Sign).Msg("link has stopped, because its source went back in time")
+		l.openAtSign = openBefore
 	}
-	if all.Sign != "" || !isOpening { // a failover may have opened the one topic with the sign
+	l.openAtSign = min(l.openAtSign, openAfter) // open topics can be deleted
+	hasOpenedSince := openAfter > l.openAtSign
+	if all.Sign != "" || !hasOpenedSince { // a failover may have opened the one topic with the sign
 		l.sign = all.Sign
 	}
 	if l.sign != "" {
@@ -115,6 +116,16 @@ func (l *link) checkHistory(ctx context.Context, deleted []topology.Topic) error
 	}
 	l.cleared = wait.Later(l.cleared, began)
 	return nil
+}
+
+// countOpening counts the link's topics that no longer follow the source.
+func (l *link) countOpening() (count int) {
+	for _, t := range l.s.topicsOf(l.Name) {
+		if t.Import.State != topology.ImportFollowing {
+			count++
+		}
+	}
+	return count
 }
 
 // awaitComparisons repeats check while it returns errUncompared, for up to compareWait.

@@ -52,6 +52,7 @@ type link struct {
 
 	cleared    time.Time            // when the last checkHistory that passed began
 	sign       string               // that the source went back in time, or ""
+	openAtSign int                  // countOpening when sign was set
 	topicSigns map[uuid.UUID]string // the signs that the last sync on this broker found, by mirror
 
 	queued     int            // bytes of unfinished forwards

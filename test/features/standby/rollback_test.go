@@ -169,12 +169,14 @@ func TestLinkResumesWithoutTheMirrorsThatAreAhead(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T) {
 		primary := startPrimary(t, 1)
 		primary.createTopic("other", 1)
+		primary.createTopic("opened", 1)
 		primary.addJobs("old")
 		restore := primary.snapshot()
 		primary.produce("other", "lost")
 		primary.produce("late", "lost")
 		standby := primary.startStandby(true)
 		standby.awaitCopy()
+		standby.open("failover", `{"topics":["opened"]}`) // before the rollback, so it hides no sign
 		restore()
 		primary.enqueue("new", "")
 
