@@ -71,6 +71,30 @@ func (p *Pool) ceilingsFor(size int64) ceilings {
 	}
 }
 
+// stepCeilings returns the ceilings for a request's next step.
+func (p *Pool) stepCeilings(need Need) ceilings {
+	size := max(need.Now, need.Declared)
+	ceiling := p.ceilingsFor(size)
+	if need.Most <= need.Declared {
+		return ceiling
+	}
+	if size > smallRequest {
+		// Slow open-ended requests leave room for those that can reserve their size.
+		ceiling.used = min(ceiling.used, p.limit/16*13)
+	}
+	// The larger an open-ended request has grown, the likelier it needs all of Most, which may be high.
+	besideMost := p.limit - p.limit/16 - need.Most
+	switch {
+	case ceiling.isLarge:
+		ceiling.partial = min(ceiling.openEnded, max(besideMost, ceiling.partial))
+	case size > p.limit/128:
+		ceiling.partial = min(ceiling.openEnded, max(besideMost, p.limit/16*9))
+	default:
+		ceiling.partial = ceiling.openEnded
+	}
+	return ceiling
+}
+
 // receiver is a blocked call of Receive. The pool changes its lease under mu.
 type receiver struct {
 	lease    Lease
@@ -191,19 +215,7 @@ func (p *Pool) takeStep(l *Lease, need Need) bool {
 	if need.Declared > p.limit/2 {
 		return false // a few parts of such requests would keep each other from completing
 	}
-	size := max(need.Now, need.Declared)
-	ceiling := p.ceilingsFor(size)
-	// The larger an open-ended request has grown, the likelier it needs all of Most, which may be high.
-	besideMost := p.limit - p.limit/16 - need.Most
-	switch {
-	case need.Most <= need.Declared:
-	case ceiling.isLarge:
-		ceiling.partial = min(ceiling.openEnded, max(besideMost, ceiling.partial))
-	case size > p.limit/128:
-		ceiling.partial = min(ceiling.openEnded, max(besideMost, p.limit/16*9))
-	default:
-		ceiling.partial = ceiling.openEnded
-	}
+	ceiling := p.stepCeilings(need)
 	more := need.Now - l.held
 	morePartial := need.Now - l.partial
 	fitsPool := Allows(ceiling.used, p.used, p.held[l.principal], more)

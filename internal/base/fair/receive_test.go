@@ -187,3 +187,26 @@ func TestModestBodyOfUnknownSizePassesSlowUploads(t *testing.T) {
 		}
 	}
 }
+
+func TestOpenEndedUploadsLeaveRoomForKnownSizes(t *testing.T) {
+	p := NewPool("test", testLimit)
+	for range 2 {
+		large := p.Lease("a")
+		if !large.TryReceive(Whole(15 << 20)) {
+			t.Fatal("a large request does not fit the empty pool")
+		}
+	}
+	slow := make([]Lease, 150)
+	for i := range slow {
+		slow[i] = p.Lease("a")
+	}
+	for size := int64(smallRequest); size < 400<<10; size += 16 << 10 {
+		for i := range slow {
+			slow[i].TryReceive(Need{Now: size, Most: testLargest})
+		}
+	}
+	fast := p.Lease("a")
+	if !fast.TryReceive(Whole(1 << 20)) {
+		t.Errorf("a request of 1 MiB must wait, because others hold %d bytes", p.Used())
+	}
+}
