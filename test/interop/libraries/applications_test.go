@@ -5,11 +5,13 @@ package libraries
 import (
 	"bytes"
 	"compress/gzip"
+	"context"
 	"encoding/base64"
 	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
+	"net"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -117,6 +119,19 @@ func (r slowReader) Read(p []byte) (int, error) {
 	return r.Reader.Read(p[:min(len(p), 4000)])
 }
 
+// overSlowLink has small send buffers. With the default, a whole body would collect there while the
+// broker does not read, and then arrive at once.
+var overSlowLink = &http.Client{Timeout: timeout, Transport: &http.Transport{
+	DisableKeepAlives: true,
+	DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := new(net.Dialer).DialContext(ctx, network, addr)
+		if err != nil {
+			return nil, err
+		}
+		return conn, conn.(*net.TCPConn).SetWriteBuffer(16 << 10)
+	},
+}}
+
 // slowShippers has 40 senders post 900 KB of logs each, at the same time. The costs are the broker's.
 func slowShippers(frame framing) func(*testing.T, version) result {
 	const senders = 40
@@ -140,7 +155,7 @@ func slowShippers(frame framing) func(*testing.T, version) result {
 			request.Header.Set("Content-Type", "application/x-ndjson")
 			request.Body = io.NopCloser(slowReader{bytes.NewReader(frame(request, logs))})
 			sending.Go(func() {
-				response, err := (&http.Client{Timeout: timeout}).Do(request)
+				response, err := overSlowLink.Do(request)
 				if err != nil {
 					t.Log(err)
 					return
