@@ -8,6 +8,7 @@ import threading
 import weakref
 from collections.abc import Callable
 from contextlib import ExitStack
+from itertools import product
 from unittest.mock import Mock, call, patch
 
 from brokers import eventually
@@ -82,6 +83,28 @@ class Garbage(BrokerCase):
         self.assertLessEqual(self.count_full_collections(self.connect_thread), CALLS // 16)
         self.assertLess(self.peak, CALLS // 3)
 
+    def test_old_connections_do_not_exhaust_a_pool(self) -> None:
+        pool_size = 15  # the default of SQLAlchemy
+        young: list[None] = []
+        old: list[None] = []
+
+        def collect(generation: int = 2) -> None:
+            young.clear()
+            if generation == 2:
+                old.clear()
+
+        with (
+            patch("skeinmq._garbage._count_open_files", lambda: len(young + old)),
+            patch("skeinmq._garbage.gc.collect", collect),
+        ):
+            for concurrency, leaked in product((1, 4, 8), (young, old)):
+                collect()
+                collector = Collector(concurrency)
+                for _ in range(CALLS):
+                    collector.check()
+                    leaked.append(None)
+                    self.assertLessEqual(len(leaked) + concurrency, pool_size)
+
     def keep_connections(self, count: int) -> Callable[[object], None]:
         """Return a handler whose first calls each open a lasting connection."""
         jobs: list[Connection | None] = []
@@ -93,8 +116,8 @@ class Garbage(BrokerCase):
 
         return handle
 
-    def test_a_few_lasting_connections_are_no_garbage(self) -> None:
-        self.assertEqual(self.count_full_collections(self.keep_connections(4)), 0)
+    def test_two_lasting_connections_are_no_garbage(self) -> None:
+        self.assertEqual(self.count_full_collections(self.keep_connections(2)), 0)
 
     def test_nothing_is_collected_before_a_thread_has_ended(self) -> None:
         with (

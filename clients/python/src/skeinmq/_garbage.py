@@ -20,8 +20,9 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 
-_MIN_ALLOWANCE = 16
-"""Covers the lasting connections that a program opens late, and spaces out the collections."""
+_MIN_OLD_ALLOWANCE = 4
+"""This many files may survive a young collection without causing a full one. It covers a few
+lasting connections, and must stay well below the size of a pool, which is 15 in SQLAlchemy."""
 _HOLD_FACTOR = 100
 """After a collection, the baseline does not fall for this many times its duration. A number of
 files that merely fluctuates therefore costs little."""
@@ -74,20 +75,19 @@ class Collector:
         count = _count_open_files()
         if count is None:
             return
-        threads = max(self._concurrency, _MIN_ALLOWANCE)
-        self._skips = max(count // _FILES_PER_SKIP, threads // _THREADS_PER_SKIP)
+        self._skips = max(1, count // _FILES_PER_SKIP, self._concurrency // _THREADS_PER_SKIP)
         now = time.monotonic()
         if self._baseline is None:
             self._baseline = count
         elif now >= self._hold_until:
             self._baseline = min(self._baseline, count)
 
-        allowance = max(_MIN_ALLOWANCE, self._concurrency // 2, self._baseline // 8)
+        allowance = max(self._concurrency // 2, self._baseline // 8)
         if count <= self._baseline + allowance:
             return
         gc.collect(1)
         count = _count_open_files()
-        if count is None or count <= self._baseline + allowance:
+        if count is None or count <= self._baseline + max(allowance, _MIN_OLD_ALLOWANCE):
             return
         began = time.thread_time()  # unlike the clock, it excludes the wait for other threads
         gc.collect()
