@@ -97,7 +97,8 @@ export class Address {
     const began = performance.now();
     const uploadMs = Math.max(uploadLength - SMALL_BODY, 0) / SLOW_BYTES_PER_MS;
     const probeAfterMs = Math.max(PROBE_AFTER_MS, waitMs + PROBE_AFTER_WAIT_MS);
-    if (uploadLength > MAY_WAIT_FOR_MEMORY_BYTES) {
+    const isBrowser = "origin" in globalThis; // where a gateway's CORS rules may not allow the header
+    if (uploadLength > MAY_WAIT_FOR_MEMORY_BYTES && !isBrowser) {
       // A broker that has no memory for the request rejects it before it is given up.
       const limitMs = Math.min(request.timeoutMs, request.patient ? Infinity : repeatAfterMs + uploadMs);
       request.headers = { ...request.headers, "Client-Timeout": String(Math.floor(limitMs)) };

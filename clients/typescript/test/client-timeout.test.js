@@ -4,7 +4,7 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Client } from "skeinmq";
 
-test("a large request announces its timeout", async () => {
+test("a large request announces its timeout, except in a browser", async (t) => {
   /** @type {(string | null)[]} */
   const announced = [];
   const client = new Client("http://127.0.0.1:1", {
@@ -16,5 +16,8 @@ test("a large request announces its timeout", async () => {
   });
   await client.produce("orders", "x".repeat(5000));
   await client.produce("orders", "x");
-  assert.deepEqual(announced, ["4500", null]);
+  Object.assign(globalThis, { origin: "https://shop.example" });
+  t.after(() => Reflect.deleteProperty(globalThis, "origin"));
+  await client.produce("orders", "x".repeat(5000));
+  assert.deepEqual(announced, ["4500", null, null]);
 });
