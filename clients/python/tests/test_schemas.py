@@ -10,6 +10,7 @@ from brokers import eventually
 from case import GroupCase
 
 from skeinmq import GroupRecord, Message, NotWritten, Record
+from skeinmq._records import as_raw, decode_raw, load_records
 
 ORDER = {"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]}
 DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 38, "scale": 18}
@@ -42,6 +43,15 @@ class Schemas(GroupCase):
         found = [(record.key, record.raw, record.value) for record in self.read_every_way()]
         expected = (digits, f'{{"value":{digits}}}'.encode(), {"value": float(digits)})
         self.assertEqual(found, [expected] * 5)
+
+    def test_the_layout_of_a_response_does_not_matter(self) -> None:
+        values = [{"$base64": "/w=="}, None, 1.5]
+        items = [{"key": 7, "keySchemaId": 1, "value": value} for value in values]
+        for indent, colon in ((None, ":"), (None, ": "), (1, ":"), (1, " : ")):
+            body = json.dumps(items, indent=indent, separators=(",", colon)).encode()
+            loaded = map(as_raw, load_records(body, decode=True))
+            found = [(item["key"], decode_raw(item)) for item in loaded]
+            self.assertEqual(found, [("7", b"\xff"), ("7", None), ("7", b"1.5")])
 
     def read_every_way(self) -> list[Record]:
         """Return the topic's only record from each kind of reader, with decode."""

@@ -77,28 +77,50 @@ export function stringifyJSON(root: unknown): string {
 
 /** Like parseJSON, but each member "key" or "value" is its JSON text, which has all digits. */
 export function parseEmbedding(text: string): unknown {
-  const names = /"(?:key|value)":/g; // it cannot match within a string, where quotes are escaped
-  let quoted = "";
+  const names = /"(?:key|value)"\s*:/g; // it cannot match within a string, where quotes are escaped
+  // The broker adds no white space, so any in its response belongs to a stored document.
+  const isCompact = /^[[{]+"\w+":\S/.test(text);
+  const members: string[] = [];
+  let outline = ""; // has the index of each member, which is cheaper than quoting its text
   let at = 0;
   while (names.test(text)) {
     const start = names.lastIndex;
-    quoted += text.slice(at, start);
+    outline += text.slice(at, start) + members.length;
     at = names.lastIndex = endOfMember(text, start);
-    quoted += JSON.stringify(text.slice(start, at));
+    const source = text.slice(start, at);
+    members.push(isCompact ? source : source.trim());
   }
-  return parseJSON(quoted + text.slice(at));
+  const parsed = parseJSON(outline + text.slice(at));
+  restoreMembers(parsed, members);
+  return parsed;
+}
+
+/** Replaces the indexes in each record. A reviver would be several times slower. */
+function restoreMembers(node: unknown, members: string[]): void {
+  if (typeof node !== "object" || node === null) return;
+  if ("key" in node) node.key = members[node.key as number];
+  if ("value" in node) node.value = members[node.value as number];
+  else for (const child of Object.values(node)) restoreMembers(child, members);
 }
 
 /** Returns the index of the comma or brace that follows a member's value. */
 function endOfMember(text: string, at: number): number {
-  for (let depth = 0, inString = false; at < text.length; at++) {
+  for (let depth = 0; at < text.length; at++) {
     const char = text[at];
-    if (char === "\\") at++;
-    else if (char === '"') inString = !inString;
-    else if (inString) continue;
+    if (char === '"') at = endOfString(text, at);
     else if (depth === 0 && (char === "," || char === "}")) break;
     else if (char === "{" || char === "[") depth++;
     else if (char === "}" || char === "]") depth--;
   }
   return at;
+}
+
+/** Returns the index of the closing quote, which follows an even number of backslashes. */
+function endOfString(text: string, start: number): number {
+  for (let at = text.indexOf('"', start + 1); at >= 0; at = text.indexOf('"', at + 1)) {
+    let backslashes = 0;
+    while (text[at - backslashes - 1] === "\\") backslashes++;
+    if (backslashes % 2 === 0) return at;
+  }
+  return text.length;
 }

@@ -185,7 +185,7 @@ export function fromDecoded<R extends WireRecord>(item: R): R {
   const key = item.key as string;
   const value = item.value as string;
   if (item.keySchemaId === undefined || key.startsWith('"')) item.key = JSON.parse(key) as WireData;
-  const isWrapped = item.text === true || value === "null" || value.startsWith('{"$base64":');
+  const isWrapped = item.text === true || value === "null" || /^\{\s*"\$base64"/.test(value);
   if (isWrapped && item.schemaId === undefined) item.value = JSON.parse(value) as WireData;
   else item.text = true;
   return item;

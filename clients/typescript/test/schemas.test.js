@@ -1,6 +1,6 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { testRecord } from "skeinmq";
+import { Client, testRecord } from "skeinmq";
 import { check, client, take, token, urls, utf8 } from "./support/cluster.js";
 import { join } from "./support/members.js";
 
@@ -70,6 +70,30 @@ check("raw has every digit of a decimal", async (topic) => {
   for (const [{ key, raw, value }] of await readEveryWay(topic, 1)) {
     assert.deepEqual([key, raw, value], [digits, utf8(`{"value":${digits}}`), { value: Number(digits) }]);
   }
+});
+
+/** Returns the records that a client decodes from a response. */
+async function decodePage(/** @type {string} */ body) {
+  const fake = new Client("http://127.0.0.1:1", { fetch: async () => new Response(body) });
+  return (await fake.read("orders", 0, { offset: 0, decode: true })).records;
+}
+
+const PAGE = { next: 3, highWatermark: 3, damaged: [] };
+const ITEM = { offset: 0, timestamp: 1, key: 7, keySchemaId: 1, headers: [] };
+
+test("the layout of a response does not matter", async () => {
+  const records = [{ $base64: "/w==" }, null, 1.5].map((value) => ({ ...ITEM, value }));
+  const compact = JSON.stringify({ ...PAGE, records });
+  for (const body of [compact, compact.replaceAll(":", " : "), JSON.stringify({ ...PAGE, records }, null, 1)]) {
+    const found = (await decodePage(body)).flatMap(({ key, raw }) => [key, raw]);
+    assert.deepEqual(found, ["7", new Uint8Array([255]), "7", null, "7", utf8("1.5")]);
+  }
+});
+
+test("a large decimal is a number, because a bigint would claim exact digits", async () => {
+  const page = JSON.stringify({ ...PAGE, records: [{ ...ITEM, schemaId: 1, value: "VALUE" }] });
+  const [record] = await decodePage(page.replace('"VALUE"', "[12345678901234567890.10,12345678901234567890]"));
+  assert.deepEqual(record.value, [Number("12345678901234567890.10"), 12345678901234567890n]);
 });
 
 check("decoding leaves other records as they are", async (topic) => {

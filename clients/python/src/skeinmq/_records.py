@@ -25,8 +25,9 @@ Dumps = Callable[[object], str]
 R = TypeVar("R", bound="Record")
 
 _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
-_EMBEDDING_NAME = re.compile(r'(?P<name>"(?:key|value)":)\s*')
+_EMBEDDING_NAME = re.compile(r'(?P<name>"(?:key|value)"\s*:)\s*')
 """It cannot match within a string, where quotes are escaped."""
+_COMPACT_START = re.compile(r'[\[{]+"\w+":\S')
 
 
 @dataclass(frozen=True)
@@ -389,32 +390,35 @@ def set_schemas(record: Record, item: dict[str, Any]) -> None:
 
 
 def load_records(body: bytes, decode: bool) -> Any:  # noqa: ANN401
-    """Parse a response. With decode, each key and value is its JSON text, which has all digits."""
+    """Parse a response. With decode, each key and value is paired with its exact JSON text."""
     if not decode:
         return json.loads(body)
     text = body.decode()
-    parts = []
+    # The broker adds no white space, so any in its response belongs to a stored document.
+    is_compact = _COMPACT_START.match(text)
+    members = []
+    between = []
     at = 0
     while name := _EMBEDDING_NAME.search(text, at):
-        _, end = _decoder.raw_decode(text, name.end())
-        while text[end] not in ",}":  # a stored document may end with white space
-            end += 1
-        start = name.end("name")
-        parts += [text[at:start], json.dumps(text[start:end])]
-        at = end
-    return json.loads("".join([*parts, text[at:]]))
+        between.append(text[at : name.end()])
+        parsed, at = _decoder.raw_decode(text, name.end())
+        while text[at] not in ",}":
+            at += 1
+        source = text[name.end("name") : at]
+        members.append((parsed, source if is_compact else source.strip()))
+    # NaN stands in for each member, so that none is parsed twice.
+    members.reverse()
+    return json.loads("NaN".join([*between, text[at:]]), parse_constant=lambda _: members.pop())
 
 
 def as_raw(item: dict[str, Any]) -> dict[str, Any]:
     """Convert an item of load_records with decode into the form of raw=true."""
-    raw = dict(item)
-    key = item["key"]
-    if "keySchemaId" not in item or key.startswith('"'):
-        raw["key"] = json.loads(key)
-    value = item["value"]
-    is_wrapped = item.get("text") or value == "null" or value.startswith('{"$base64":')
+    key, key_text = item["key"]
+    if "keySchemaId" in item and not isinstance(key, str):
+        key = key_text
+    value, value_text = item["value"]
+    is_binary = isinstance(value, dict) and value.keys() == {"$base64"}
+    is_wrapped = is_binary or item.get("text") or value_text == "null"
     if is_wrapped and "schemaId" not in item:
-        raw["value"] = json.loads(value)
-    else:
-        raw["text"] = True
-    return raw
+        return {**item, "key": key, "value": value}
+    return {**item, "key": key, "value": value_text, "text": True}
