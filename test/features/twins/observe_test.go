@@ -174,7 +174,7 @@ var summedMetrics = regexp.MustCompile(`^skein_(schedules|group_retries|topic_he
 
 // alertGap is how long after a change the series of an alert may be absent. Prometheus resolves the
 // alert if it scrapes within that time.
-const alertGap = 5 * time.Second
+const alertGap = 2 * time.Second
 
 var alertRules = sync.OnceValues(func() ([]byte, error) {
 	return os.ReadFile("../../../deploy/helm/skein/files/alerts.yaml")

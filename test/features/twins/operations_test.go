@@ -325,11 +325,11 @@ func (g *generator) keepLease() fate {
 }
 
 func retryJob(g *generator) step {
-	return g.actOnJob(pick(g, "retry", "retry?delay="+never.String()), pick(g, "dead", "dead", "waiting"))
+	return g.actOnJob(pick(g, "retry", "retry?delay="+never.String()), pick(g, "dead", "dead", "retrying"))
 }
 
 func cancelJob(g *generator) step {
-	return g.actOnJob("cancel?force=true", pick(g, "ready", "waiting", "leased"))
+	return g.actOnJob("cancel?force=true", pick(g, "all", "retrying", "leased"))
 }
 
 // actOnJob posts to one of the jobs that are in a state.

@@ -123,6 +123,9 @@ func (p *pair) disturb(change func(*twin)) {
 	}
 	p.both((*twin).keepMembersAlive)
 	p.lastChange = time.Now()
+	if began.Before(p.atRest()) { // a broker's downtime may not count toward a verdict
+		p.lastOperation = time.Now()
+	}
 	if hasTimers || p.changed.hasShortLeases { // a new leader extends the leases that it finds
 		time.Sleep(p.lagRefresh) // by when it has loaded them
 		p.changed.startTimer()
@@ -136,16 +139,18 @@ func (p *pair) disturb(change func(*twin)) {
 func (p *pair) quietPoint() *mismatch {
 	p.changed.growTopics()
 	p.disturb((*twin).startStoppedBrokers)
-	atRest := p.lastOperation.Add(p.timeToVerdict())
-	if p.lastChange.After(atRest) {
+	if p.lastChange.After(p.atRest()) {
 		p.idleUntil(p.lastChange.Add(alertGap))
 		if failure := p.compare((*twin).observeAlerts); failure != nil {
 			return failure
 		}
 	}
-	p.idleUntil(later(atRest, time.Now().Add(p.timeToSample())))
+	p.idleUntil(later(p.atRest(), time.Now().Add(p.timeToSample())))
 	return p.compare((*twin).observe)
 }
+
+// atRest returns when the statuses stop changing.
+func (p *pair) atRest() time.Time { return p.lastOperation.Add(p.timeToVerdict()) }
 
 // compare runs do on both twins, and compares the facts that it notes.
 func (p *pair) compare(do func(*twin)) *mismatch {
