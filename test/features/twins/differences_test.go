@@ -11,7 +11,7 @@ import (
 
 // This file has everything that may differ between twins. A fault does not belong here: fix it.
 
-// allowed lists fields that may differ. A pattern matches the whole key of a fact without its
+// allowed lists the fields that may differ. A pattern matches the whole key of a fact without its
 // brackets, and * matches any text.
 var allowed = []struct {
 	reason string
@@ -19,7 +19,7 @@ var allowed = []struct {
 	fields *regexp.Regexp
 }{
 	{"is random", nil, anyOf("*/v1/tokens *.id", "*/v1/tokens .secret", "*.producerId")},
-	{"says where a partition is served", nil, anyOf("*.generation", "*.leader", "*.token", "*.layout", "*.coordinator", "*.module.servers")},
+	{"says where a partition is served", nil, anyOf("*.generation", "*.leader", "*.token", "*.layout", "*.coordinator", "*.broker", "*.module.servers")},
 	{"describes a broker, and not what it stores", nil, anyOf(
 		"metric go_*", "metric process_*", "metric skein_*_connections", "metric skein_pool_used", "metric skein_disk_*_bytes",
 		"metric skein_localdb_*", "metric skein_logs", "metric skein_log_open_files", "metric skein_log_tail_cache_bytes",
@@ -52,8 +52,8 @@ var allowed = []struct {
 		"*.desiredConsumers", "metric skein_lag_desired_consumers",
 	)},
 	{"repeats the cause of one partition, and ties are broken by time", nil, anyOf("GET /v1/groups/*/lag .cause", "GET /v3/* .status.maxlag.*")},
-	{"is only in a broker's memory, as the manual says", leaderChanges, anyOf(
-		"*.members.registered", "GET /v1/groups/* .epoch", "*/workers *", "*.lastUsed",
+	{"is only in a broker's memory", leaderChanges, anyOf(
+		"*.members.registered", "GET /v1/groups/* .epoch", "*/workers *", "*.lastUsed", "*.produceWarning.*",
 		"*.recentDeadLetters", "metric skein_lag_recent_dead_letters",
 	)},
 	{"says when and how an object came to this cluster", moves, anyOf(

@@ -7,6 +7,8 @@
 //
 //	program_test.go      generates a program from a seed
 //	operations_test.go   what a program does to both clusters
+//	kafka_test.go        the same, over the Kafka protocol
+//	readers_test.go      the consumers and workers that those operations run
 //	changes_test.go      what only the second cluster gets
 //	observe_test.go      what is read at a quiet point
 //	differences_test.go  what may differ, and why
