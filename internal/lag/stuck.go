@@ -41,10 +41,14 @@ func (p *partition) unchangedSince() int64 {
 	for first > 0 && p.commits[first-1].Offset == p.last().Offset {
 		first--
 	}
+	since := p.commits[first].Time
 	if first == 0 && p.streaks.SameOffset != 0 {
-		return p.streaks.SameOffset
+		since = p.streaks.SameOffset
 	}
-	return p.commits[first].Time
+	if p.committedAt != 0 && p.backlog.offset == p.last().Offset {
+		return min(since, p.committedAt) // after a crash, the window may hold only later samples
+	}
+	return since
 }
 
 // waitingSince returns since when the group could have advanced, in Unix ms. p must have a commit.

@@ -262,6 +262,16 @@ func TestStalled(t *testing.T) {
 	}
 }
 
+func TestStallOutlastsTheLossOfItsWindow(t *testing.T) {
+	r := newRing(t, 1)
+	began := r.now.UnixMilli()
+	r.stands = []Standing{{Group: "g", Topic: "t", Partitions: 1, End: 9, Committed: began, Since: began, Member: "c"}}
+	r.pass(12, nil)
+	r.brokers[0].open() // without a snapshot
+	r.pass(1, nil)
+	r.ask("g", lag.Err)
+}
+
 // TestNoGroups: a broker without groups tells nobody anything.
 func TestNoGroups(t *testing.T) {
 	r := newRing(t, 3)
