@@ -13,7 +13,7 @@ import (
 //  3. Once a quorum has accepted it, the decision is final, whether or not the proposer lives to hear
 //     that. The promises for any higher ballot include one of those replicas, so its proposer adopts it.
 //  4. The proposer commits the decision (learner.learn), and announces it to all peers. Only a broker
-//     that has committed it truncates its logs and opens the successors.
+//     that knows it to be final truncates its logs and opens the successors.
 
 func (p *proposer) requestAccepts(at *attempt) { p.broadcast(at, accepting, p.sendAccept) }
 

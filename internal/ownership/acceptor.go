@@ -32,7 +32,7 @@ type acceptor struct {
 
 // registerSet holds the registers. Only the acceptor modifies it; to other parts, an entry means that
 // the generation is sealed. An entry appears with the first promise, and stays until a decision closes
-// the generation.
+// the generation. The one exception is in dropForeignGenesis.
 type registerSet map[topology.GenerationID]*register
 
 // register is the acceptor's state for one generation. Only the RegisterState is persisted.

@@ -9,8 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
-// The parts of a Machine form three layers. Each part embeds its layer, and each layer embeds the one
-// below. A part can therefore use the parts beside and below it, but none above it.
+// The parts of a Machine form three layers. A part embeds its layer if it needs other parts, and each
+// layer embeds the one below. A part can therefore use those beside and below it, but none above it.
 
 // knowledge is the lowest layer: what this broker knows of the cluster, and its means to call peers.
 // Nothing in it votes or decides.
@@ -29,8 +29,8 @@ type knowledge struct {
 	rpc       *rpc             // calls to peers and to this broker
 }
 
-// protocol is the middle layer: it makes decisions and spreads them. Unless an operator forces a
-// decision, its safety does not depend on which attempts are started, or when.
+// protocol is the middle layer: it makes decisions and spreads them. Unless a decision is forced,
+// its safety does not depend on which attempts are started, or when.
 type protocol struct {
 	*knowledge
 	proposer  *proposer  // runs both phases for a change

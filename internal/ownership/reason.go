@@ -20,6 +20,7 @@ const (
 	// scalingStep: more steps toward the placement may follow, so the range gets a longer rest (R5).
 	scalingStep
 	// forced: a majority of the disks is superseded, so all that remain vote instead (O17, O21).
+	// Each such reason also needs a case in proposer.quorum, and its margin in decide.go.
 	forced
 )
 

@@ -10,7 +10,8 @@ import "github.com/google/uuid"
 //  2. The leader starts an attempt when it has no other (scaler.splitFor). It first checks that the new
 //     broker responds, while the range still takes writes (invite).
 //  3. Both phases run as usual. The leader keeps the first part, and the new broker leads the second
-//     (planner.split). The new broker has no vote, and needs no records to start at the decided ends.
+//     (planner.split). Only the old replicas vote. The new leader needs no records to start at the
+//     decided ends.
 //  4. If the new broker disappears after the seal, the attempt cannot be undone. It continues with one
 //     successor instead (cancelSplit).
 
