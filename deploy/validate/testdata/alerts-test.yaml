@@ -28,8 +28,6 @@ tests:
       - {series: 'skein_scrub_enabled_seconds{job="skein"}', values: 3000000x40}
       - {series: 'skein_lag_status{job="skein",group="billing"}', values: 3x40}
       - {series: 'skein_lag_status{job="skein",group="slow"}', values: 2x40}
-      - {series: 'skein_lag_status{job="skein",group="console"}', values: 3x40}
-      - {series: 'skein_lag_never_committed{job="skein",group="console"}', values: 1x40}
       - {series: 'skein_lag_retention_used_ratio{job="skein",group="late"}', values: 0.9x40}
       - {series: 'skein_lag_retention_used_ratio{job="skein",group="prompt"}', values: 0.7x40}
       - {series: 'skein_lag_last_loss_timestamp_seconds{job="skein",group="late"}', values: 0x10 600x29}
@@ -38,6 +36,9 @@ tests:
       - {series: 'skein_lag_unknown{job="skein",group="a"}', values: 1x40}
       - {series: 'skein_lag_unknown{job="skein",group="b"}', values: 1x40}
       - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="billing"}', values: 0.9x40}
+      - {series: 'skein_lag_status{job="skein",group="moved",pod="skein-0"}', values: _x30 3x7 stale}
+      - {series: 'skein_lag_status{job="skein",group="moved",pod="skein-1"}', values: _x38 1x2}
+      - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="brief"}', values: _x36 1 stale}
       - {series: 'skein_lag_group_retention_used_ratio{job="skein",group="replay"}', values: 0x38 1 0.9}
       - {series: 'skein_lag_group_last_loss_timestamp_seconds{job="skein",group="billing"}', values: _x10 600x30}
       - {series: 'skein_pool_used{job="skein",pool="group_offsets"}', values: 75x40}
@@ -82,7 +83,7 @@ tests:
           - {labels: '{alertname="SkeinRecordsLost"}', value: 1}
           - {labels: '{alertname="SkeinScrubOverdue"}', value: 1}
           - {labels: '{alertname="SkeinConsumerGroupFailing"}', value: 1}
-          - {labels: '{alertname="SkeinConsumerGroupBehind"}', value: 2}
+          - {labels: '{alertname="SkeinConsumerGroupBehind"}', value: 1}
           - {labels: '{alertname="SkeinBrokerFailing"}', value: 1}
           - {labels: '{alertname="SkeinLagUnknown"}', value: 1}
           - {labels: '{alertname="SkeinGroupRecordsExpiring"}', value: 1}

@@ -186,9 +186,11 @@ func (w *twin) observeAlerts() {
 	rules, err := alertRules()
 	w.must(err)
 	w.observeMetrics(func(metric string) bool {
-		uses := strings.Count(string(rules), metric+"{")
 		isGapItself := metric == "skein_lag_unknown" // its alert waits for five minutes
-		return !isGapItself && uses > strings.Count(string(rules), "_over_time("+metric+"{")
+		needsCurrentValue := func(rule string) bool {
+			return strings.Contains(rule, metric+"{") && !strings.Contains(rule, "_over_time("+metric+"{")
+		}
+		return !isGapItself && slices.ContainsFunc(strings.Split(string(rules), "- alert:"), needsCurrentValue)
 	})
 }
 

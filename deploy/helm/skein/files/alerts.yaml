@@ -168,17 +168,16 @@ groups:
           summary: No broker has a copy of some committed records.
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
 
-      # A group's series are absent while a broker restarts, so these rules use their last values. A
-      # queue is also OK until its workers have had time to return, which must not resolve the alert.
-      # A Kafka group that has never committed may not mean to, so only the next rule reports it.
+      # A group's series are absent while a broker restarts, so an alert that is firing uses their last
+      # values. A queue is also OK until its workers have had time to return, which must not resolve it.
       - alert: SkeinConsumerGroupFailing
         expr: >-
-          (
+          max without (instance, pod) (skein_lag_status{job="skein"}) >= 3
+          or (
             max without (instance, pod) (last_over_time(skein_lag_status{job="skein"}[5m])) >= 3
             or max without (instance, pod) (max_over_time(skein_lag_status{job="skein"}[2m])) >= 3
-            and on (cluster, group) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
           )
-          unless max without (instance, pod) (last_over_time(skein_lag_never_committed{job="skein"}[5m]))
+          and on (cluster, group) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -209,8 +208,12 @@ groups:
       # A group that starts at the oldest record is at the limit too, until it has gained on it.
       - alert: SkeinGroupRecordsExpiring
         expr: >-
-          max without (instance, pod) (last_over_time(skein_lag_group_retention_used_ratio{job="skein"}[5m])) > 0.8
-          unless max without (instance, pod) (last_over_time(skein_lag_records{job="skein"}[5m])) == 0
+          max without (instance, pod) (skein_lag_group_retention_used_ratio{job="skein"}) > 0.8
+          or (
+            max without (instance, pod) (last_over_time(skein_lag_group_retention_used_ratio{job="skein"}[5m])) > 0.8
+            unless max without (instance, pod) (last_over_time(skein_lag_records{job="skein"}[5m])) == 0
+          )
+          and on (cluster, group) ALERTS{alertname="SkeinGroupRecordsExpiring", alertstate="firing"}
         for: 2m
         labels: {severity: warning}
         annotations:
