@@ -69,8 +69,7 @@ func (s *State) judge(name string, g *group, now time.Time) GroupStatus {
 		s.judgeFailures(g, out.Partitions, now)
 		out.Desired = pace.desired(g.members, len(out.Partitions))
 	}
-	out.NeverCommitted = g.hasOnlyAssumedOffsets()
-	if !g.queue && !out.NeverCommitted {
+	if !g.queue {
 		g.judgeRetention(out.Partitions, now)
 	}
 	s.judgeTrends(g, out.Partitions)
@@ -124,16 +123,4 @@ func losesGround(commits []Slot) bool {
 		}
 	}
 	return true
-}
-
-func (g *group) hasOnlyAssumedOffsets() (found bool) {
-	for _, parts := range g.topics {
-		for _, p := range parts {
-			if len(p.commits) > 0 && !p.assumed {
-				return false
-			}
-			found = found || p.assumed
-		}
-	}
-	return found
 }

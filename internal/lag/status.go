@@ -73,9 +73,6 @@ type GroupStatus struct {
 	// Incomplete means that a partition is Unknown, or that the group may read further topics whose
 	// offsets cannot be read. See CheckKnown.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// NeverCommitted means that the lag rests on assumed offsets alone. A consumer that never commits
-	// then looks like one that is stuck on its first record.
-	NeverCommitted bool `json:"-"`
 	// Queue is set for a work queue, whose Lag is its backlog.
 	Queue *topology.QueueCounts `json:"queue,omitempty"`
 }

@@ -155,13 +155,11 @@ func observeGroup(g *topology.GroupDetail, out lag.Sink) {
 	ends := lag.Ends{At: now}
 	owners := lag.Owners{Group: g.Name}
 	var commits lag.Commits
-	// A Kafka group without any commit may not mean to make one, and must not cause notifications.
-	hasCommitted := slices.ContainsFunc(g.Partitions, func(p topology.GroupPartition) bool { return p.Committed != nil })
 	for _, p := range g.Partitions {
 		ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: p.Topic, Partition: int32(p.Partition), Start: int64(p.Start), End: int64(p.End)})
 		owners.Owners = append(owners.Owners, lag.Owner{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner})
 		assumed := p.Committed == nil
-		if assumed && (p.Lag == 0 || !hasCommitted) {
+		if assumed && p.Lag == 0 {
 			continue
 		}
 		offset := int64(p.End) - p.Lag

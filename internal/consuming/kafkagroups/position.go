@@ -15,6 +15,9 @@ import (
 // Until its first commit, only a Kafka client knows where it reads a partition. The coordinator
 // therefore counts the records that the group must read under any reset policy: those written since
 // the partition was assigned. A partition that was added under the group counts from its beginning.
+//
+// A group without any commit in a topic has no position there. It may not mean to commit, like a
+// console consumer, and nothing tells that from being stuck on the first record of every partition.
 
 // seekTimeout bounds the search for the offsets at the time of an assignment.
 const seekTimeout = 500 * time.Millisecond
@@ -23,9 +26,15 @@ const seekTimeout = 500 * time.Millisecond
 func (co *Coordinator) findPositions(ctx context.Context, g *Progress) {
 	starts := map[groupmachine.Partition]groupmachine.Start{}
 	atAssignment := map[string][]topology.PositionChange{} // by topic
+	hasCommitted := map[string]bool{}                      // by topic
+	for _, p := range g.Partitions {
+		if p.Committed != nil {
+			hasCommitted[p.Topic.Name] = true
+		}
+	}
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
-		if p.Committed != nil {
+		if p.Committed != nil || !hasCommitted[p.Topic.Name] {
 			p.Position = p.Committed
 			continue
 		}
@@ -74,8 +83,9 @@ func (g *Progress) predates(p *PartitionProgress) bool {
 		joinedEarlier := func(m core.KafkaMember) bool { return m.Joined.Before(added) }
 		return p.Owner != "" && slices.ContainsFunc(g.Members, joinedEarlier)
 	}
+	hasHadMembers := g.ProtocolType != ""
 	committedLater := func(o groupmachine.Offset) bool { return o.Topic == p.Topic.Name && o.Time > added.UnixMilli() }
-	return !slices.ContainsFunc(g.Offsets, committedLater)
+	return hasHadMembers && !slices.ContainsFunc(g.Offsets, committedLater)
 }
 
 // offsetsAfter returns, by partition, the first offsets that were appended after a time in Unix ms.

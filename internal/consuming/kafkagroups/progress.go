@@ -154,9 +154,6 @@ func partitionsOf(v groupmachine.View, lookup func(string) *topology.Topic, whol
 			}
 		}
 	}
-	for p := range v.Starts {
-		topics[p.Topic] = true
-	}
 	for _, name := range slices.Sorted(maps.Keys(topics)) {
 		t := lookup(name)
 		for i := range topology.Partition(t.Partitions) {

@@ -55,7 +55,6 @@ var (
 	groupSeconds = desc("skein_lag_seconds", "Age of a group's oldest unconsumed record; 0 without lag.", ourGroup...)
 	groupVerdict = desc("skein_lag_status", "Status of a group: 1 OK, 2 WARN, 3 ERR.", ourGroup...)
 	groupUnknown = desc("skein_lag_unknown", "1 while the lag of a group is unknown, and its totals and status are absent. Otherwise absent.", ourGroup...)
-	uncommitted  = desc("skein_lag_never_committed", "1 for a Kafka group that has lag and has never committed, so it is either stuck or does not commit. Otherwise absent.", ourGroup...)
 	retries      = desc("skein_lag_retries", "Failed records of a native group or a queue that will be retried. Those of a group are not part of its lag. Absent without any.", ourGroup...)
 	deadLetters  = desc("skein_lag_recent_dead_letters", "Dead letters of a native group since its partitions last changed leader, or of a queue since it was created. Absent without any.", ourGroup...)
 	desired      = desc("skein_lag_desired_consumers", "Consumers needed to match the produce rate at the current rate per consumer; 0 if unknown.", ourGroup...)
@@ -199,9 +198,6 @@ func collectTotals(g *lag.GroupStatus, emit emitFunc) {
 	emit(groupRecords, float64(g.Lag), g.Group)
 	emit(groupBytes, float64(g.Bytes), g.Group)
 	emit(groupSeconds, g.Seconds, g.Group)
-	if g.NeverCommitted {
-		emit(uncommitted, 1, g.Group)
-	}
 	if g.Retries > 0 { // 0 may mean that the source does not know
 		emit(retries, float64(g.Retries), g.Group)
 	}

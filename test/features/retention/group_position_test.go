@@ -1,12 +1,12 @@
 package retention
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kadm"
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skeinmq/skein/internal/base/integration"
@@ -47,6 +47,9 @@ func TestStoppedGroupHasAPositionInAddedPartitions(t *testing.T) {
 	integration.Simulation(t)
 	onOneAndThree(t, func(c *cluster) {
 		groups := c.startGroups(1, `"retentionMs":60000`)
+		subscriber := c.Kafka(kgo.ConsumerGroup("kafka"), kgo.ConsumeTopics("kafka"), kgo.DisableAutoCommit())
+		time.Sleep(5 * time.Second)
+		subscriber.Close()
 		time.Sleep(passes)
 		for _, g := range groups {
 			c.ok("PATCH /v1/topics/"+g.name, `{"partitions":7}`)
@@ -109,33 +112,51 @@ func TestKafkaPartitionWithoutACommitHasAPosition(t *testing.T) {
 
 		c.writeToEach("t", 0, 3)
 		time.Sleep(40 * time.Second)
-		c.wantLag("g", lag.Err, 3)
-		if !c.exports("skein_lag_status", "g") || !c.exports("skein_lag_never_committed", "g") {
-			c.t.Error("the metrics lack the group")
+		c.wantLag("g", lag.OK, 0) // it may never commit, like a console consumer
+
+		commit := func(partition int32, next int64) {
+			err := member.CommitRecords(c.t.Context(), &kgo.Record{Topic: "t", Partition: partition, Offset: next - 1, LeaderEpoch: -1})
+			if err != nil {
+				c.t.Fatal(err)
+			}
 		}
+		commit(0, 2)
+		time.Sleep(40 * time.Second)
+		c.wantLag("g", lag.Err, 0+1+1)
 
 		member.Close()
 		member = c.joinKafka(kgo.NewOffset().AtStart())
 		time.Sleep(passes)
-		c.wantLag("g", lag.Err, 3)
+		c.wantLag("g", lag.Err, 0+1+1)
 
-		ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
-		defer cancel()
-		err := member.CommitRecords(ctx,
-			&kgo.Record{Topic: "t", Partition: 0, Offset: 1, LeaderEpoch: -1},
-			&kgo.Record{Topic: "t", Partition: 1, Offset: -1, LeaderEpoch: -1}, // below the assumed position
-		)
-		if err != nil {
-			c.t.Fatal(err)
-		}
+		commit(1, 0) // below the assumed position
 		time.Sleep(passes)
 		c.wantLag("g", lag.Err, 0+2+1)
 		parts := c.groupLag("g").Partitions
 		if parts[1].Status == lag.Rewind || parts[2].Status != lag.Stall || !strings.Contains(parts[2].Cause, "assigned to member") {
 			c.t.Errorf("the partitions are %+v", parts)
 		}
-		if c.exports("skein_lag_never_committed", "g") {
-			c.t.Error("the metrics say that the group has never committed")
+		if !c.exports("skein_lag_status", "g") {
+			c.t.Error("the metrics lack the group")
 		}
+	}, "--lag-refresh=2s", "--lag-stop-most=30s")
+}
+
+// A consumer that assigns itself partitions has no members, and may leave the added ones out.
+func TestAddedPartitionIsNoLagOfAGroupThatChoosesItsOwn(t *testing.T) {
+	integration.Simulation(t)
+	onOneAndThree(t, func(c *cluster) {
+		c.ok("POST /v1/topics", `{"name":"t","partitions":2}`)
+		c.writeToEach("t", 0, 1)
+		var offsets kadm.Offsets
+		offsets.AddOffset("t", 0, 1, -1)
+		if err := kadm.NewClient(c.Kafka()).CommitAllOffsets(c.t.Context(), "g", offsets); err != nil {
+			c.t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		c.ok("PATCH /v1/topics/t", `{"partitions":3}`)
+		c.writeToEach("t", 1, 3)
+		time.Sleep(40 * time.Second)
+		c.wantLag("g", lag.OK, 0)
 	}, "--lag-refresh=2s", "--lag-stop-most=30s")
 }
