@@ -39,6 +39,12 @@ def released_module(relative: str) -> ModuleType:
     return importlib.import_module(relative, "released")
 
 
+def is_released_module(relative: str) -> bool:
+    """A patch can also name an attribute of something that a module imports, such as gc.collect."""
+    path = Path(os.environ["RELEASED_PACKAGE"], *relative.split("."))
+    return path.is_dir() or path.with_suffix(".py").exists()
+
+
 def supply(relative: str, name: str) -> None:
     try:
         module = importlib.import_module(relative, "skeinmq")
@@ -53,7 +59,8 @@ def pytest_load_initial_conftests() -> None:
     for file in Path(os.environ["RELEASED_TESTS"]).glob("*.py"):
         for pattern in (PRIVATE_IMPORT, PRIVATE_PATCH):
             for relative, name in private_names(pattern, file.read_text()):
-                supply(relative, name)
+                if is_released_module(relative):
+                    supply(relative, name)
 
 
 def is_private(test: pytest.Item) -> bool:
