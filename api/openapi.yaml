@@ -4,7 +4,7 @@ info:
   version: "1"
   summary: A durable, ordered message log over HTTP.
   description: |
-    The Skein HTTP API. See docs/http-api.md for examples.
+    The Skein HTTP API. See docs/reference/http.md for examples.
 
     Port 9250 serves every route except /metrics. Port 9251 also serves the produce routes, and port 9252 the
     consume routes. Port 9253 serves /metrics and the health checks. All ports support HTTP/1.1 and HTTP/2
@@ -47,7 +47,7 @@ info:
 
     With authentication on, clients send an Authorization header or present a TLS client certificate; the
     header takes precedence. Health checks, /metrics and this document are public. Any other route may return
-    429 with `Retry-After` and `Skein-Reason: throttled` for a quota or the login limit. See docs/security.md.
+    429 with `Retry-After` and `Skein-Reason: throttled` for a quota or the login limit. See docs/deploy/security.md.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -74,7 +74,7 @@ tags:
   - name: schedules
     description: >-
       Records that the cluster writes at set times, exactly one for each tick.
-      A schedule has the ACLs of its topic. See docs/schedules.md.
+      A schedule has the ACLs of its topic. See docs/jobs/schedules.md.
   - name: read
     description: Read a partition without a group.
   - name: topics
@@ -2187,7 +2187,7 @@ paths:
       tags: [groups]
       summary: Get a group's status and lag.
       description: |
-        Queries the partition leaders for current values. See docs/lag.md.
+        Queries the partition leaders for current values. See docs/operate/lag.md.
 
         Returns 404 for an unknown group, or if lag-refresh is 0. Returns 503 while one of the group's partitions cannot be read.
       responses:
@@ -5943,7 +5943,7 @@ components:
       properties:
         lost: { type: array, items: { type: string }, description: "Receipts of records that were delivered again, or are dead." }
     QueueSettings:
-      description: docs/queues.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
+      description: docs/jobs/queues.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
       type: object
       properties:
         from: { type: string, description: "Where the queue starts in a topic that is added: `earliest`, `latest`, a time, or a duration ago." }

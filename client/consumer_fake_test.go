@@ -20,7 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/testport"
 )
 
-// groupFake is as much of a cluster as a consumer sees, written from docs/http-api.md: members share the partitions,
+// groupFake is as much of a cluster as a consumer sees, written from docs/reference/http.md: members share the partitions,
 // polls keep answers open, positions move by acks and commits.
 type groupFake struct {
 	t       testing.TB

@@ -19,7 +19,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/testport"
 )
 
-// produceFake answers what a producer asks brokers, each on an address of its own, as docs/http-api.md says. All brokers share
+// produceFake answers what a producer asks brokers, each on an address of its own, as docs/reference/http.md says. All brokers share
 // one memory.
 type produceFake struct {
 	t       testing.TB

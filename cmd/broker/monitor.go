@@ -40,7 +40,7 @@ func monitorCommand() *cobra.Command {
 available through a Burrow-compatible HTTP API, Prometheus metrics, webhooks and email.
 
 The monitor listens on 127.0.0.1:8000 by default and reloads its configuration on
-SIGHUP. See docs/monitor.md for all settings.
+SIGHUP. See docs/operate/monitor.md for all settings.
 
 Skein brokers also monitor their own groups; see "broker groups lag".`,
 		Example: `  broker monitor --config monitor.yaml

@@ -19,7 +19,7 @@ func serveCommand() *cobra.Command {
 		Long: `Run one broker. On SIGTERM or SIGINT it drains requests and exits with status 0.
 
 Every setting has a flag and an environment variable, such as --data-dir and
-SKEIN_DATA_DIR. The flag takes precedence. See docs/configuration.md for all settings.`,
+SKEIN_DATA_DIR. The flag takes precedence. See docs/reference/configuration.md for all settings.`,
 		Example: `  SKEIN_DATA_DIR=/var/lib/skein broker serve
   SKEIN_ORDINAL=0 SKEIN_BROKERS=10.0.0.1,10.0.0.2,10.0.0.3 SKEIN_DATA_DIR=/var/lib/skein broker serve`,
 		Args: cobra.NoArgs,

@@ -36,7 +36,7 @@ func renderAlerts(t *testing.T, text string) ([]alertRule, []byte) {
 }
 
 func TestAlertsHaveMetricsRunbooksAndTests(t *testing.T) {
-	metrics, tests := readFile(t, "../../docs/metrics.md"), readFile(t, alertTests)
+	metrics, tests := readFile(t, "../../docs/reference/metrics.md"), readFile(t, alertTests)
 	anchors := map[string]bool{}
 	for line := range strings.Lines(strings.ToLower(readFile(t, "../../docs/troubleshooting.md"))) {
 		if heading, ok := strings.CutPrefix(line, "## "); ok {

@@ -107,7 +107,7 @@ func TestAutoscalerOwnsTheCount(t *testing.T) {
 
 // A count in a values file would undo any later scaling at the next upgrade.
 func TestGuidesPutNoCountInValues(t *testing.T) {
-	pages, err := filepath.Glob("../../docs/*.md")
+	pages, err := filepath.Glob("../../docs/*/*.md")
 	if err != nil || len(pages) == 0 {
 		t.Fatalf("found %d pages: %v", len(pages), err)
 	}

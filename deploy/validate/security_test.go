@@ -184,7 +184,7 @@ func TestExistingSecretsAndExternalIssuer(t *testing.T) {
 func TestSecurityVariablesExist(t *testing.T) {
 	var documented string
 	for _, page := range []string{"configuration.md", "cli.md"} {
-		b, err := os.ReadFile("../../docs/" + page)
+		b, err := os.ReadFile("../../docs/reference/" + page)
 		documented += string(must(t, b, err))
 	}
 	for _, name := range regexp.MustCompile(`SKEIN_[A-Z_]+`).FindAllString(fmt.Sprint(release{}.upgrade(t, chart, managed)), -1) {

@@ -7,7 +7,7 @@ import (
 
 func TestInvalidSettingsAreRejected(t *testing.T) {
 	for settings, want := range map[string]string{
-		"retention-ms: 1000":                        "settings.retention-ms is not a broker setting; see docs/configuration.md for retention-age",
+		"retention-ms: 1000":                        "settings.retention-ms is not a broker setting; see docs/reference/configuration.md for retention-age",
 		"retention-agee: 3d":                        "is not a broker setting",
 		"topic-autocreate: false":                   "topic-auto-create",
 		"retention-age: 3days":                      `invalid settings.retention-age "3days"`,

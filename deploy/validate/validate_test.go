@@ -188,13 +188,13 @@ func TestManifestsFitTheBroker(t *testing.T) {
 	if uid == nil || !strings.Contains(text, "runAsUser: "+uid[1]+"\n") || !strings.Contains(text, "fsGroup: "+uid[1]+"\n") {
 		t.Errorf("the pods do not run as the user of the image, %v", uid)
 	}
-	settings := readFile(t, "../../docs/configuration.md")
+	settings := readFile(t, "../../docs/reference/configuration.md")
 	for _, name := range regexp.MustCompile(`SKEIN_[A-Z_]+`).FindAllString(text, -1) {
 		if !strings.Contains(settings, "`"+name+"`") {
 			t.Errorf("%s is no setting", name)
 		}
 	}
-	dashboard, metrics := readFile(t, filepath.Join(chart, "files", "dashboard.json")), readFile(t, "../../docs/metrics.md")
+	dashboard, metrics := readFile(t, filepath.Join(chart, "files", "dashboard.json")), readFile(t, "../../docs/reference/metrics.md")
 	if !json.Valid([]byte(dashboard)) {
 		t.Error("the dashboard is no JSON")
 	}

@@ -11,10 +11,10 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The synopsis of docs/cli.md lists every command and its subcommands, and the page names the common
+// The synopsis of docs/reference/cli.md lists every command and its subcommands, and the page names the common
 // flags. The other flags are documented by --help.
 func TestEveryCommandIsListed(t *testing.T) {
-	text, err := os.ReadFile("../../docs/cli.md")
+	text, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,11 +22,11 @@ func TestEveryCommandIsListed(t *testing.T) {
 	for _, c := range root(Options{}).Commands() {
 		line := regexp.MustCompile(`(?m)^    broker ([a-z]+ \| )*` + c.Name() + `\b.*$`).FindString(page)
 		if line == "" {
-			t.Errorf("docs/cli.md does not list %s", c.CommandPath())
+			t.Errorf("docs/reference/cli.md does not list %s", c.CommandPath())
 		}
 		for _, sub := range c.Commands() {
 			if !slices.Contains(strings.Fields(line), sub.Name()) {
-				t.Errorf("docs/cli.md does not list %s", sub.CommandPath())
+				t.Errorf("docs/reference/cli.md does not list %s", sub.CommandPath())
 			}
 		}
 		if c.HasSubCommands() {
@@ -34,7 +34,7 @@ func TestEveryCommandIsListed(t *testing.T) {
 		}
 		c.PersistentFlags().VisitAll(func(f *pflag.Flag) {
 			if !strings.Contains(page, "`--"+f.Name+"`") {
-				t.Errorf("docs/cli.md does not name --%s of %s", f.Name, c.CommandPath())
+				t.Errorf("docs/reference/cli.md does not name --%s of %s", f.Name, c.CommandPath())
 			}
 		})
 	}

@@ -16,7 +16,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-var update = flag.Bool("update", false, "write docs/configuration.md again")
+var update = flag.Bool("update", false, "write docs/reference/configuration.md again")
 
 // host is a system with that host name and memory limit.
 func host(name string, memory int64) system {
@@ -273,9 +273,9 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// TestDocs holds docs/configuration.md against the table; -update writes it.
+// TestDocs holds docs/reference/configuration.md against the table; -update writes it.
 func TestDocs(t *testing.T) {
-	const path = "../../docs/configuration.md"
+	const path = "../../docs/reference/configuration.md"
 	if *update {
 		if err := os.WriteFile(path, []byte(Markdown()), 0o644); err != nil {
 			t.Fatal(err)

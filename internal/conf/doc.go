@@ -1,5 +1,5 @@
 // Package conf holds the settings of a broker: one table with the name, default, allowed values and meaning of each, and
-// the typed struct that the table fills from flags, environment and defaults, in this order. docs/configuration.md is
+// the typed struct that the table fills from flags, environment and defaults, in this order. docs/reference/configuration.md is
 // written from the table by the test of this package:
 //
 //	go test ./internal/conf -update

@@ -30,8 +30,8 @@ Start with these 15. The sections below have every setting, with its default.
 | [` + "`topic-auto-create`" + `](#topics) | Stop producers from creating topics |
 | [` + "`group-retention`" + `](#consuming) | Expire abandoned consumer groups |
 | [` + "`stream-origins`" + `](#consuming) | Let a web page read streams |
-| [` + "`archive-url`" + `](#object-storage) | Turn on [backups](backups.md) |
-| [` + "`auth`" + `](#authentication) | Require a login and ACLs; follow [Security](security.md) |
+| [` + "`archive-url`" + `](#object-storage) | Turn on [backups](../operate/backups.md) |
+| [` + "`auth`" + `](#authentication) | Require a login and ACLs; follow [Security](../deploy/security.md) |
 | [` + "`tls-cert-file`" + `](#tls) | Encrypt client connections, together with ` + "`tls-key-file`" + ` |
 
 ## Flags and variables
@@ -49,7 +49,7 @@ Durations (` + "`50ms`" + `, ` + "`1.5d`" + `, ` + "`2w`" + `), sizes (` + "`64M
 [value syntax](cli.md#value-syntax) as the command line.
 `
 
-// Markdown is the documentation of all settings: docs/configuration.md.
+// Markdown is the documentation of all settings: docs/reference/configuration.md.
 func Markdown() string {
 	var b strings.Builder
 	b.WriteString(docsHead)

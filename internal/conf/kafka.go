@@ -25,7 +25,7 @@ type KafkaListener struct {
 const advertiseSyntax = "one HOST or HOST:PORT that clients can reach, without a scheme, in which {host}, {ordinal} and {ordinal+N} are replaced"
 
 var kafkaSettings = []Setting{
-	kafkaPort("kafka-port", "Port for Kafka clients ([kafka.md](kafka.md)). `broker dev` defaults to 9092.",
+	kafkaPort("kafka-port", "Port for Kafka clients ([kafka.md](../migrate/kafka-clients.md)). `broker dev` defaults to 9092.",
 		func(s *Settings) *KafkaListener { return &s.Kafka }),
 	kafkaAdvertise("kafka-advertise", "Address at which clients of `kafka-port` reach this broker. Defaults to the broker's host and that port.",
 		func(s *Settings) *KafkaListener { return &s.Kafka }),
@@ -35,7 +35,7 @@ var kafkaSettings = []Setting{
 		"`skein-{ordinal}.example.com:9094` or `example.com:{ordinal+31090}`.",
 		func(s *Settings) *KafkaListener { return &s.KafkaExternal }),
 	onOff("kafka-external-relay", "false", "Serve the whole cluster at one `kafka-external-advertise` address, such as a load balancer or a port forward, "+
-		"by relaying requests to the right broker ([kafka.md](kafka.md#connect-through-one-address)).",
+		"by relaying requests to the right broker ([kafka.md](../migrate/kafka-clients.md#connect-through-one-address)).",
 		func(s *Settings) *bool { return &s.KafkaExternal.Relay }),
 	choice("kafka-fetch-zstd", "auto", []string{"auto", "always", "never"}, "Whether Kafka consumers receive zstd batches as stored, or decompressed. "+
 		"`auto` sends zstd that a Kafka producer or the topic chose, and other zstd only to franz-go, Sarama and Confluent's clients.",

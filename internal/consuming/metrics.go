@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
-// metrics are documented in docs/metrics.md. They also work with a nil Registerer.
+// metrics are documented in docs/reference/metrics.md. They also work with a nil Registerer.
 type metrics struct {
 	polls      *prometheus.CounterVec
 	wait       prometheus.Histogram

@@ -6,7 +6,7 @@ import (
 	"github.com/skeinmq/skein/internal/lag"
 )
 
-// Settings are what a settings file holds. docs/monitor.md describes them.
+// Settings are what a settings file holds. docs/operate/monitor.md describes them.
 type Settings struct {
 	Listen      string              `yaml:"listen"`       // of API and metrics; default 127.0.0.1:8000
 	TLS         *ListenerTLS        `yaml:"tls"`          // serve HTTPS instead of HTTP

@@ -64,7 +64,7 @@ func exposureWarnings(cfg conf.Settings) (warnings []string) {
 	exposed := !net.ParseIP(cfg.Bind).IsLoopback()
 	if exposed && cfg.Auth.Mode != conf.AuthRequired {
 		warnings = append(warnings, "listening beyond loopback without required authentication: "+
-			"anyone who can connect can read and delete every topic; see docs/security.md")
+			"anyone who can connect can read and delete every topic; see docs/deploy/security.md")
 	}
 	if exposed && cfg.Auth.Enabled() && !cfg.TLS.Required() {
 		warnings = append(warnings, "client ports accept plaintext, which exposes passwords and tokens; "+

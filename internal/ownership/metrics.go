@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// metrics of the package; docs/metrics.md describes them. A nil Registerer exports none.
+// metrics of the package; docs/reference/metrics.md describes them. A nil Registerer exports none.
 type metrics struct {
 	decisions *prometheus.CounterVec
 	persists  prometheus.Histogram

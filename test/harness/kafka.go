@@ -37,7 +37,7 @@ func StartKafka(t testing.TB, o ClusterOptions) *KafkaCluster {
 	return c
 }
 
-// haproxyConfig is the example of docs/kafka.md, with an inherited socket.
+// haproxyConfig is the example of docs/migrate/kafka-clients.md, with an inherited socket.
 const haproxyConfig = `global
 	maxconn 2000
 listen kafka

@@ -30,10 +30,10 @@ func testNames(t *testing.T, old, current release) {
 			return slices.DeleteFunc(paths, func(p string) bool { return !name.MatchString(p) })
 		},
 		"setting": func(r release) []string {
-			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(readFile(t, r.src, "docs/configuration.md"), -1)
+			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/configuration.md"), -1)
 		},
 		"metric": func(r release) []string {
-			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/metrics.md"), -1)
+			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/metrics.md"), -1)
 		},
 	}
 	if old.level >= topology.Level3 {

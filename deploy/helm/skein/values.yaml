@@ -1,7 +1,7 @@
 # For a parent chart's `condition: skein.enabled`. This chart ignores it, and also `global`.
 enabled: true
 
-# Number of brokers. Three or more tolerate the loss of one. See docs/deploying.md.
+# Number of brokers. Three or more tolerate the loss of one. See docs/deploy/kubernetes.md.
 #   auto  3 on install; an upgrade keeps the current count, including after `kubectl scale`
 #   N     scale to N brokers
 #   0     stop all brokers without changing the cluster's size, for example for a backup
@@ -9,7 +9,7 @@ enabled: true
 replicas: auto
 
 # Let a HorizontalPodAutoscaler set the number of brokers. It needs `replicas: auto`, and the custom
-# metric skein_produce_bytes_per_second. See docs/autoscaling.md.
+# metric skein_produce_bytes_per_second. See docs/deploy/autoscaling.md.
 autoscaling:
   enabled: false
   # At least 3.
@@ -31,14 +31,14 @@ image:
   # Names of image pull secrets.
   pullSecrets: []
 
-# Broker settings from docs/configuration.md, except ports and membership. For example:
+# Broker settings from docs/reference/configuration.md, except ports and membership. For example:
 #   settings: {retention-age: 3d, flush: interval}
 settings: {}
 
 # Additional container environment variables.
 env: []
 
-# The object store for backups and tiered topics. See docs/backups.md.
+# The object store for backups and tiered topics. See docs/operate/backups.md.
 archive:
   # s3://bucket/prefix or azblob://account/container/prefix. It needs either secret or workloadIdentity.
   url: ""
@@ -62,18 +62,18 @@ archive:
 serviceAccount:
   annotations: {}
 
-# Mirror other clusters. See docs/migration.md.
+# Mirror other clusters. See docs/migrate/from-kafka.md.
 links:
   # An existing Secret with links.yaml and the files that it names. Restart the brokers after a change.
   secret: ""
 
-# Let queues push to webhooks. See docs/webhooks.md.
+# Let queues push to webhooks. See docs/jobs/webhooks.md.
 webhooks:
   # An existing Secret with webhooks.yaml and the files that it names. Restart the brokers after a change,
   # except to a signing secret.
   secret: ""
 
-# TLS, mutual TLS between brokers, authentication and ACLs. See docs/security.md.
+# TLS, mutual TLS between brokers, authentication and ACLs. See docs/deploy/security.md.
 security:
   enabled: false
   # "optional" also admits plaintext and anonymous clients, to migrate a running cluster.
@@ -109,7 +109,7 @@ security:
     # Defaults to <name>.<namespace>.
     audience: ""
 
-# What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/apply.md.
+# What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/deploy/apply.md.
 # It deletes no topic, queue, schedule, user or token. Users, tokens, ACLs and quotas need security.enabled.
 apply:
   topics: []     # - {name: emails, config: {retainUnsettled: true}}
@@ -151,7 +151,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# An Ingress for the web console and the HTTP API. Enable security first. See docs/kubernetes.md.
+# An Ingress for the web console and the HTTP API. Enable security first. See docs/deploy/chart.md.
 ingress:
   enabled: false
   # Required, as in skein.example.com.
@@ -162,7 +162,7 @@ ingress:
   tlsSecret: ""
   annotations: {}
 
-# Listeners for Kafka clients. See docs/kubernetes.md.
+# Listeners for Kafka clients. See docs/deploy/chart.md.
 kafka:
   # Port 9092, for clients inside Kubernetes: true, false or auto. auto opens the port on install
   # and leaves it as it is on upgrade. Argo CD and `helm template` always render an install.

@@ -49,7 +49,7 @@ on a terminal the command asks first.
   quotas:
     - {principal: shop, produceRate: 10MiB}
 
-The Helm chart's values.yaml is also accepted. docs/apply.md lists all keys.`
+The Helm chart's values.yaml is also accepted. docs/deploy/apply.md lists all keys.`
 
 var errIncomplete = errors.New("the configuration may be partly applied; run the command again to complete it")
 

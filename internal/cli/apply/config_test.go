@@ -144,7 +144,7 @@ func TestChartAndManualHaveEveryKey(t *testing.T) {
 	if err := json.Unmarshal(read("deploy/helm/skein/values.schema.json"), &values); err != nil {
 		t.Fatal(err)
 	}
-	manual := string(read("docs/apply.md"))
+	manual := string(read("docs/deploy/apply.md"))
 	for _, section := range sections {
 		m := yamlfile.NewMapping("-", &yaml.Node{Kind: yaml.MappingNode})
 		section.parse(&config{defined: map[object]yamlfile.Position{}}, m)
@@ -156,7 +156,7 @@ func TestChartAndManualHaveEveryKey(t *testing.T) {
 				want = append(want, strings.Replace(key, "passwordFile", "passwordSecret", 1))
 			}
 			if !strings.Contains(manual, "`"+key+"`") {
-				t.Errorf("docs/apply.md lacks the key %s of %s", key, section.key)
+				t.Errorf("docs/deploy/apply.md lacks the key %s of %s", key, section.key)
 			}
 		}
 		got := slices.Sorted(maps.Keys(values.Properties["apply"].Properties[section.key].Items.Properties))

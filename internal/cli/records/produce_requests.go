@@ -150,7 +150,7 @@ func (p *producer) sendError(b *batch, err error) error {
 			state += " (rerun with the same --idempotency-key to retry safely)"
 		}
 	} else if b.count > 1 && !p.flags.conditional && apiclient.OutcomeOf(err) == apiclient.Rejected {
-		// A request is atomic only per partition (docs/http-api.md), so some may be stored.
+		// A request is atomic only per partition (docs/reference/http.md), so some may be stored.
 		state = "not all stored"
 	}
 	return fmt.Errorf("%s: %s: %w", lineRange(b.first, b.last), state, err)

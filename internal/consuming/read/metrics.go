@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/metric"
 )
 
-// metrics are documented in docs/metrics.md. They also work with a nil Registerer.
+// metrics are documented in docs/reference/metrics.md. They also work with a nil Registerer.
 type metrics struct {
 	records, recordBytes, responseBytes, damaged, events, eventBytes prometheus.Counter
 	streamsEnded                                                     *prometheus.CounterVec

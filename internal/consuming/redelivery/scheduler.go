@@ -41,7 +41,7 @@ type Scheduler struct {
 	cfg               Config
 	leadershipChanged chan struct{}
 
-	written, cycles, dropped prometheus.Counter // documented in docs/metrics.md
+	written, cycles, dropped prometheus.Counter // documented in docs/reference/metrics.md
 }
 
 // New returns a Scheduler. It starts no goroutines.

@@ -15,7 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Headers of a dead letter (docs/http-api.md).
+// Headers of a dead letter (docs/reference/http.md).
 const (
 	HeaderPrefix     = "skein-dlq-"
 	HeaderGroup      = HeaderPrefix + "group"

@@ -93,7 +93,7 @@ var recordLines = []struct{ name, line, want, err string }{
 	{"no UTF-8", "{\"value\":\"\xff\"}", "", "not UTF-8"},
 }
 
-func TestRecordsJSON(t *testing.T) { // docs/http-api.md
+func TestRecordsJSON(t *testing.T) { // docs/reference/http.md
 	for _, c := range recordLines {
 		body := "\n" + c.line + "\r\n"
 		records, err := decode([]byte(body), recordbatch.Record{Timestamp: 9})

@@ -15,7 +15,7 @@ import (
 
 func TestAPITableIsDocumented(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/kafka.md")
+	page, err := os.ReadFile("../../../docs/migrate/kafka-clients.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,11 +32,11 @@ func TestAPITableIsDocumented(t *testing.T) {
 		if i := slices.Index(documented, entry); i >= 0 {
 			documented = slices.Delete(documented, i, i+1)
 		} else {
-			t.Errorf("docs/kafka.md does not list %q", entry)
+			t.Errorf("docs/migrate/kafka-clients.md does not list %q", entry)
 		}
 	}
 	if len(documented) > 0 {
-		t.Errorf("docs/kafka.md lists %q, which the broker does not advertise", documented)
+		t.Errorf("docs/migrate/kafka-clients.md lists %q, which the broker does not advertise", documented)
 	}
 }
 

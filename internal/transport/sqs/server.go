@@ -1,4 +1,4 @@
-// Package sqs serves Amazon SQS's JSON and query protocols on the work queues (docs/sqs.md).
+// Package sqs serves Amazon SQS's JSON and query protocols on the work queues (docs/migrate/sqs.md).
 //
 // It keeps no state. The SQS queue NAME is the queue NAME on the topic NAME, a message is a record, and
 // its visibility timeout is a lease. docs/internals/sqs.md has the mapping.

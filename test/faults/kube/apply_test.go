@@ -13,9 +13,9 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// The values file of docs/deploying.md yields a secured cluster that runs an application's jobs.
+// The values file of docs/deploy/kubernetes.md yields a secured cluster that runs an application's jobs.
 func TestValuesConfigureTheCluster(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "deploying.md"))
+	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "deploy", "kubernetes.md"))
 	must(t, err)
 	values := tempFile(t, regexp.MustCompile("(?s)```yaml\n(.*?)```").FindSubmatch(page)[1])
 	n := startNode(t)

@@ -25,7 +25,7 @@ const (
 
 var producedBytes = regexp.MustCompile(`(?m)^skein_produce_bytes_total (\S+)$`)
 
-// metricsAdapter stands in for Prometheus and its adapter, with the rule of docs/autoscaling.md.
+// metricsAdapter stands in for Prometheus and its adapter, with the rule of docs/deploy/autoscaling.md.
 type metricsAdapter struct {
 	node *Node
 

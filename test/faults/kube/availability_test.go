@@ -134,7 +134,7 @@ func testDNSCache(t *testing.T, secured bool) {
 	}
 }
 
-// With the values in docs/kubernetes.md, Kafka clients know only the address of a Service. They then
+// With the values in docs/deploy/chart.md, Kafka clients know only the address of a Service. They then
 // need neither DNS nor a dial timeout to find the pods that replace all others.
 func TestStableKafkaAddress(t *testing.T) {
 	n := startNode(t)

@@ -45,7 +45,7 @@ func (r *release) guide(page, flag, values string, extra ...string) *exec.Cmd {
 // An operator who follows the manual changes the count only by naming one.
 func TestGuidesKeepTheCount(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
-		const page = "docs/deploying.md"
+		const page = "docs/deploy/kubernetes.md"
 		values := quoted(t, page, "(?s)```yaml\n(.*?)```") + "minReadySeconds: 0\n"
 		expect := func(want int) {
 			t.Helper()
@@ -77,14 +77,14 @@ func TestGuidesKeepTheCount(t *testing.T) {
 
 		t.Log("something else scales, and both directions of an upgrade keep its count")
 		r.succeed(r.kubectl("scale", "statefulset", "skein", "--replicas=3"))
-		r.succeed(r.guide("docs/upgrading.md", "--wait", values))
+		r.succeed(r.guide("docs/operate/upgrading.md", "--wait", values))
 		expect(3)
-		r.succeed(r.guide("docs/upgrading.md", "--no-hooks", values))
+		r.succeed(r.guide("docs/operate/upgrading.md", "--no-hooks", values))
 		expect(3)
 	})
 }
 
-// The commands of docs/upgrading.md lead from an earlier release to this one and back.
+// The commands of docs/operate/upgrading.md lead from an earlier release to this one and back.
 func TestGuidesUpgradeAndReturn(t *testing.T) {
 	for name, commit := range map[string]string{"0.5.0": release050, "0.6.0": release060, "last": harness.LastRelease} {
 		t.Run(name, func(t *testing.T) {
@@ -94,7 +94,7 @@ func TestGuidesUpgradeAndReturn(t *testing.T) {
 }
 
 func testUpgradeAndReturn(t *testing.T, r *release, commit string) {
-	const page = "docs/upgrading.md"
+	const page = "docs/operate/upgrading.md"
 	broker := harness.ReleasedBroker(t, commit)
 	r.node.mu.Lock()
 	r.node.images["skein:old"] = broker

@@ -27,7 +27,7 @@ func runCommand(t *testing.T, b *nodetest.Broker, input string, args ...string) 
 	return out.String()
 }
 
-// These are the commands of docs/disaster-recovery.md.
+// These are the commands of docs/operate/standby.md.
 func TestDeletedRecordsAreCopiedBack(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// TestStoredBatches sends batches made from docs/internals/formats.md as docs/http-api.md says, over raw sockets, to the broker that
+// TestStoredBatches sends batches made from docs/internals/formats.md as docs/reference/http.md says, over raw sockets, to the broker that
 // leads the partition and to others: "Stored batches".
 func TestStoredBatches(t *testing.T) {
 	onEachSize(t, func(t *testing.T, brokers []*harness.Broker) {

@@ -13,9 +13,9 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// testFixtures runs three copies of each recipe in docs/testing.md at once.
+// testFixtures runs three copies of each recipe in docs/libraries/testing.md at once.
 func (p *project) testFixtures(t *testing.T) {
-	page, err := os.ReadFile("../../../docs/testing.md")
+	page, err := os.ReadFile("../../../docs/libraries/testing.md")
 	check(t, err)
 	dir := filepath.Join(p.dir, "fixtures")
 	check(t, os.Mkdir(dir, 0o755))

@@ -155,10 +155,10 @@ func processPools(s *scene) {
 	s.wantReason("from a child")
 }
 
-// tracing saves a language's recipe in docs/tracing.md as a module, which the scene's program tests.
+// tracing saves a language's recipe in docs/libraries/tracing.md as a module, which the scene's program tests.
 func tracing(language, module string) func(*scene) {
 	return func(s *scene) {
-		page, err := os.ReadFile("../../../docs/tracing.md")
+		page, err := os.ReadFile("../../../docs/libraries/tracing.md")
 		check(s.T, err)
 		recipe := regexp.MustCompile("(?s)```" + language + "\n(.*?)```").FindStringSubmatch(string(page))[1]
 		check(s.T, os.WriteFile(filepath.Join(s.project.dir, module), []byte(recipe), 0o644))

@@ -25,13 +25,13 @@ var tutorialStep = regexp.MustCompile("<!-- (\\w+)(?:: (.*))? -->\n```\\w+\n((?s
 // testTutorials follows the tutorials. They need the Python package, which the documentation's own
 // tests cannot install.
 func (p *project) testTutorials(t *testing.T) {
-	for _, name := range []string{"getting-started.md", "jobs.md"} {
+	for _, name := range []string{"streams.md", "jobs.md"} {
 		t.Run(name, func(t *testing.T) { p.followTutorial(t, name) })
 	}
 }
 
 func (p *project) followTutorial(t *testing.T, name string) {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", name))
+	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "start", name))
 	check(t, err)
 	binary, err := harness.Binary()
 	check(t, err)

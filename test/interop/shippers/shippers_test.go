@@ -50,7 +50,7 @@ func unpacked(t *testing.T, pattern string) string {
 // guideConfig returns the guide's block in the given language, with pairs of texts replaced.
 func guideConfig(t *testing.T, language string, replacements ...string) string {
 	t.Helper()
-	guide, err := os.ReadFile("../../../docs/shippers.md")
+	guide, err := os.ReadFile("../../../docs/streams/shippers.md")
 	must(t, err)
 	_, rest, found := strings.Cut(string(guide), "```"+language+"\n")
 	if !found {

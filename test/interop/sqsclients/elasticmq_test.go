@@ -21,7 +21,7 @@ import (
 
 const elasticMQURL = "http://127.0.0.1:9324"
 
-// Skein and ElasticMQ give the same results, except where AWS's reference or docs/sqs.md says otherwise.
+// Skein and ElasticMQ give the same results, except where AWS's reference or docs/migrate/sqs.md says otherwise.
 func TestAgainstElasticMQ(t *testing.T) {
 	jars := installJars(t, "testdata/elasticmq/pom.xml")
 	isolate(t, func(t *testing.T) {

@@ -2,7 +2,7 @@ package main
 
 import "slices"
 
-// A headline run measures what docs/performance.md publishes.
+// A headline run measures what docs/reference/performance.md publishes.
 const (
 	headlineDefaults = "-rounds=3 -warmup=20m"
 	headlineFaults   = 1 // rounds

@@ -81,7 +81,7 @@ func runCommand() error {
 	flag.StringVar(&cfg.Baseline, "baseline", "", "another Skein `binary` to compare with; its results are not published")
 	flag.StringVar(&cfg.Out, "out", "", "`directory` to add results and logs to, from which -headline resumes (default: a new one in the user cache)")
 	reportOnly := flag.Bool("report", false, "only report the results that are in -out")
-	update := flag.Bool("update", false, "with -headline or -secured, also replace the tables in docs/performance.md and README.md")
+	update := flag.Bool("update", false, "with -headline or -secured, also replace the tables in docs/reference/performance.md and README.md")
 	flag.Parse()
 	if defaults := cfg.modeDefaults(); defaults != "" { // parse again, so that the command line overrides them
 		if err := flag.CommandLine.Parse(append(strings.Fields(defaults), os.Args[1:]...)); err != nil {

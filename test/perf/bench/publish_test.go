@@ -43,7 +43,7 @@ func readPage(t *testing.T, root, page string) string {
 // copyPages returns a directory with a copy of the published pages.
 func copyPages(t *testing.T) string {
 	root := t.TempDir()
-	err := os.Mkdir(filepath.Join(root, "docs"), 0o755)
+	err := os.MkdirAll(filepath.Join(root, filepath.Dir(performancePage)), 0o755)
 	if err != nil {
 		t.Fatal(err)
 	}

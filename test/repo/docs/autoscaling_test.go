@@ -18,7 +18,7 @@ import (
 // that must return 200, and a number at valueLocation.
 func TestKEDARecipes(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "autoscaling.md"))
+	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "deploy", "autoscaling.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

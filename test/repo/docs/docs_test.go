@@ -87,7 +87,7 @@ var entrances = []entrance{
 
 func TestCommandsOfThePages(t *testing.T) {
 	integration.Test(t)
-	pages, err := filepath.Glob(filepath.Join(harness.Root(), "docs", "*.md"))
+	pages, err := filepath.Glob(filepath.Join(harness.Root(), "docs", "*", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

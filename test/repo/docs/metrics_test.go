@@ -20,7 +20,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-var update = flag.Bool("update", false, "write the table of docs/metrics.md from a running broker")
+var update = flag.Bool("update", false, "write the table of docs/reference/metrics.md from a running broker")
 
 // metric is what the exposition format tells of a metric.
 type metric struct {
@@ -28,7 +28,7 @@ type metric struct {
 	labels     map[string]bool
 }
 
-// TestMetricsPage compares the table of docs/metrics.md with what a broker exposes after it has done a bit of
+// TestMetricsPage compares the table of docs/reference/metrics.md with what a broker exposes after it has done a bit of
 // everything: metrics with labels show only then.
 func TestMetricsPage(t *testing.T) {
 	integration.Test(t)
@@ -94,7 +94,7 @@ func TestMetricsPage(t *testing.T) {
 		t.Fatalf("only %d metrics are exposed", len(found))
 	}
 	const begin, end = "<!-- metrics -->\n", "<!-- end of metrics -->\n"
-	path := filepath.Join(harness.Root(), "docs", "metrics.md")
+	path := filepath.Join(harness.Root(), "docs", "reference", "metrics.md")
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)
@@ -117,10 +117,10 @@ func TestMetricsPage(t *testing.T) {
 	has := strings.Split(documented, "\n")
 	for line := range strings.SplitSeq(want, "\n") {
 		if !slices.Contains(has, line) {
-			t.Errorf("docs/metrics.md lacks\n%s", line)
+			t.Errorf("docs/reference/metrics.md lacks\n%s", line)
 		}
 	}
-	t.Error("docs/metrics.md differs from the broker: go test ./test/repo/docs -run Metrics -update, and read the diff")
+	t.Error("docs/reference/metrics.md differs from the broker: go test ./test/repo/docs -run Metrics -update, and read the diff")
 }
 
 // metricsOfACluster is what the brokers of a cluster expose once they have talked to each other.

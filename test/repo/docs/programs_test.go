@@ -24,9 +24,9 @@ func build(t *testing.T, binary, program string) (string, error) {
 	return string(out), err
 }
 
-// TestFragmentsCompile builds the blocks of docs/client.md that are marked as compiled, each as the body of a function.
+// TestFragmentsCompile builds the blocks of docs/libraries/go.md that are marked as compiled, each as the body of a function.
 func TestFragmentsCompile(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "client.md"))
+	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "libraries", "go.md"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -29,7 +29,7 @@ during such a rollout, old and new pods could not connect to each other.
   {{- fail "this upgrade would disable TLS and authentication. Set security.enabled=true. To disable them, roll out security.mode=optional first" -}}
 {{- end -}}
 {{- if and (eq $mode "required") (not $was) (dig "spec" "replicas" 0 $live) -}}
-  {{- fail "the running brokers do not use TLS yet. Roll out security.mode=optional first, then security.mode=required; see docs/security.md" -}}
+  {{- fail "the running brokers do not use TLS yet. Roll out security.mode=optional first, then security.mode=required; see docs/deploy/security.md" -}}
 {{- end -}}
 {{- end }}
 

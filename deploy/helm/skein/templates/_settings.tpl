@@ -19,7 +19,7 @@ files/settings.json is generated from the broker's own table of settings.
     {{- range keys $rules | sortAlpha -}}
       {{- if eq (trunc 4 .) (trunc 4 $name) }}{{ $similar = append $similar . }}{{ end -}}
     {{- end -}}
-    {{- fail (printf "settings.%s is not a broker setting; see docs/configuration.md%s" $name (empty $similar | ternary "" (print " for " (join ", " $similar)))) -}}
+    {{- fail (printf "settings.%s is not a broker setting; see docs/reference/configuration.md%s" $name (empty $similar | ternary "" (print " for " (join ", " $similar)))) -}}
   {{- end -}}
   {{- $_ := include "skein.checkedSetting" (list $name $value (get $rules $name)) | set $settings $name -}}
 {{- end -}}
@@ -77,7 +77,7 @@ files/settings.json is generated from the broker's own table of settings.
 {{- end -}}
 {{- range $name, $needed := dict "auth" "admin-password-file" "oidc-issuer" "oidc-audience" "oidc-audience" "oidc-issuer" "tls-mode" "tls-cert-file" "peer-tls-mode" "peer-tls-cert-file" -}}
   {{- if and (ne (get $settings $name | default "off" | lower) "off") (not (get $settings $needed)) (not (hasKey $inEnv $needed)) -}}
-    {{- fail (printf "settings.%s needs %s; see security.enabled in docs/security.md" $name $needed) -}}
+    {{- fail (printf "settings.%s needs %s; see security.enabled in docs/deploy/security.md" $name $needed) -}}
   {{- end -}}
 {{- end -}}
 {{- end }}

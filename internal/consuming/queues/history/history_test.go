@@ -55,7 +55,7 @@ func scrape(t *testing.T, r *prometheus.Registry) (series, counted int) {
 	return series, counted
 }
 
-// docs/metrics.md states these numbers.
+// docs/reference/metrics.md states these numbers.
 func TestSeriesAreBounded(t *testing.T) {
 	for queues, want := range map[int]int{1: 38, 1000: 19_019, 1500: 19_019} {
 		registry := prometheus.NewRegistry()

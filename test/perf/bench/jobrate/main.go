@@ -4,7 +4,7 @@
 //	go -C test/perf/bench run ./jobrate
 //
 // It needs Linux, npm, pip and, for jobs, redis-server.
-// docs/performance.md describes the method.
+// docs/reference/performance.md describes the method.
 package main
 
 import (
