@@ -15,11 +15,11 @@ import (
 
 func TestAPITableIsDocumented(t *testing.T) {
 	t.Parallel()
-	page, err := os.ReadFile("../../../docs/migrate/kafka-clients.md")
+	page, err := os.ReadFile("../../../docs/reference/kafka.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, table, _ := strings.Cut(string(page), "### APIs\n\n")
+	_, table, _ := strings.Cut(string(page), "## APIs\n\n")
 	table, _, _ = strings.Cut(table, "\n\n")
 	documented := regexp.MustCompile(`\w+ \d[\d-]*`).FindAllString(table, -1)
 
@@ -32,11 +32,11 @@ func TestAPITableIsDocumented(t *testing.T) {
 		if i := slices.Index(documented, entry); i >= 0 {
 			documented = slices.Delete(documented, i, i+1)
 		} else {
-			t.Errorf("docs/migrate/kafka-clients.md does not list %q", entry)
+			t.Errorf("docs/reference/kafka.md does not list %q", entry)
 		}
 	}
 	if len(documented) > 0 {
-		t.Errorf("docs/migrate/kafka-clients.md lists %q, which the broker does not advertise", documented)
+		t.Errorf("docs/reference/kafka.md lists %q, which the broker does not advertise", documented)
 	}
 }
 

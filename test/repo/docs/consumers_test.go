@@ -26,7 +26,7 @@ var interpreters = map[string][]string{
 // TestConsumerExamples crashes each consumer while it processes its first response, then checks
 // that a restart prints and commits every record.
 func TestConsumerExamples(t *testing.T) {
-	examples := consumerBlock.FindAllStringSubmatch(readFile(t, harness.Root(), "docs", "reference", "http.md"), -1)
+	examples := consumerBlock.FindAllStringSubmatch(readFile(t, harness.Root(), "docs", "streams", "without-a-library.md"), -1)
 	if len(examples) != len(interpreters) {
 		t.Fatalf("found %d consumers, want %d", len(examples), len(interpreters))
 	}

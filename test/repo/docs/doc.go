@@ -5,7 +5,7 @@
 //	<!-- tested -->          run the shell commands
 //	<!-- tested: TEXT -->    also require TEXT in the output
 //	<!-- compiled -->        compile the Go fragment (libraries/go.md)
-//	<!-- consumer: CODE -->  crash the consumer at CODE, then restart it (reference/http.md)
+//	<!-- consumer: CODE -->  crash the consumer at CODE, then restart it (streams/without-a-library.md)
 //
 // A page's tested blocks run in order against three fresh brokers, with broker in the PATH
 // and with $U set to the API's base URL. Each page runs three times: against broker 0,
