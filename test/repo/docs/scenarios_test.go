@@ -11,14 +11,21 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// TestScenariosAreTested checks that every numbered scenario names a test, and that every test on
-// the page exists in the package named before it.
-func TestScenariosAreTested(t *testing.T) {
-	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "internals", "protocol-scenarios.md"))
-	if err != nil {
-		t.Fatal(err)
+// scenarioTables returns the last section of each subsystem's page, which lists its scenarios.
+func scenarioTables(t *testing.T) string {
+	var tables strings.Builder
+	for _, path := range filesUnder(t, "docs/internals", ".md") {
+		_, section, _ := strings.Cut(readFile(t, path), "\n## Failures that the rules prevent\n")
+		tables.WriteString(section)
 	}
-	scenarios := regexp.MustCompile(`(?m)^\| (F\d+) \|.*`).FindAllStringSubmatch(string(page), -1)
+	return tables.String()
+}
+
+// TestScenariosAreTested checks that every numbered scenario names a test, and that every test in
+// the tables exists in the package named before it.
+func TestScenariosAreTested(t *testing.T) {
+	tables := scenarioTables(t)
+	scenarios := regexp.MustCompile(`(?m)^\| (F\d+) \|.*`).FindAllStringSubmatch(tables, -1)
 	if len(scenarios) < 25 {
 		t.Errorf("found only %d numbered scenarios", len(scenarios))
 	}
@@ -29,7 +36,7 @@ func TestScenariosAreTested(t *testing.T) {
 	}
 	sources := map[string][]byte{}
 	names := 0
-	for line := range strings.Lines(string(page)) {
+	for line := range strings.Lines(tables) {
 		dir := ""
 		for _, m := range regexp.MustCompile("`([a-z/]+)`:|\\b(Test[A-Z]\\w*)|\\b(\\w+_test\\.go)").FindAllStringSubmatch(line, -1) {
 			if m[1] != "" {

@@ -1,4 +1,4 @@
-// Package rules breaks the rules of docs/internals/design.md, one after the other, and sees that the tests which the page names for each
+// Package rules breaks the rules that the pages in docs/internals define, one after the other, and checks that their tests
 // fail then. A test that passes whether its rule holds or not proves nothing.
 //
 // faults_test.go lists the mistakes, each as a text of a function and what stands there instead. The sources stay as they are:

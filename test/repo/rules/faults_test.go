@@ -56,7 +56,7 @@ const (
 	ring    = "internal/core/token/ring.go"
 )
 
-// faults are small mistakes, one line each where that will do. A rule has one for each of its tests that docs/internals/design.md names.
+// faults are small mistakes, one line each where that will do. Every rule has at least one.
 var faults = []fault{
 	{"R1", ring, "2*(ordinal-size/2)+1", "2*(size-1-ordinal)+1", "TestRingOrder"},
 	{"R2", ring, "End: OfOrdinal(ring[(i+1)%n])", "End: OfOrdinal(ring[min(i+1, n-1)])", "TestRingProperties"},

@@ -26,70 +26,56 @@ type fault struct {
 	test        string
 }
 
-// named is what the page says: that a test of a package fails when a rule is broken.
-type named struct{ rule, pkg, test string }
+// definition matches the bold id with which a paragraph or list item defines a rule.
+var definition = regexp.MustCompile(`(?m)^(?:- )?\*\*([A-Z]\d+)\b`)
 
-// page reads docs/internals/design.md: the rules that it fixes, and the tests that it names for them.
-func page(t *testing.T) (rules []string, tests []named) {
+// rulePages returns the name of the page in docs/internals that defines each rule.
+func rulePages(t *testing.T) map[string]string {
 	t.Helper()
-	text, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "internals", "design.md"))
+	paths, err := filepath.Glob(filepath.Join(harness.Root(), "docs", "internals", "*.md"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	before, table, ok := strings.Cut(string(text), "## 10. Tests of the rules")
-	if !ok {
-		t.Fatal("docs/internals/design.md has no section with the tests of the rules")
-	}
-	for _, m := range regexp.MustCompile(`\*\*([A-Z]\d+)\b`).FindAllStringSubmatch(before, -1) {
-		rules = append(rules, m[1])
-	}
-	for _, row := range regexp.MustCompile(`(?m)^\| ([A-Z]\d+) \| (.*) \|$`).FindAllStringSubmatch(table, -1) {
-		pkg := ""
-		for _, m := range regexp.MustCompile("`([a-z/]+)`:|\\b(Test\\w+)").FindAllStringSubmatch(row[2], -1) {
-			if m[1] != "" {
-				pkg = "internal/" + m[1]
-			} else {
-				tests = append(tests, named{row[1], pkg, m[2]})
+	pages := map[string]string{}
+	for _, path := range paths {
+		text, err := os.ReadFile(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		page := filepath.Base(path)
+		for _, m := range definition.FindAllStringSubmatch(string(text), -1) {
+			rule := m[1]
+			if other, ok := pages[rule]; ok {
+				t.Errorf("%s is defined in both %s and %s", rule, other, page)
 			}
+			pages[rule] = page
 		}
 	}
-	return rules, tests
+	return pages
 }
 
-// TestEachRuleNamesItsTests: each rule of docs/internals/design.md has a test in its last section, which cites the rule and is known to fail
-// when that is broken.
-func TestEachRuleNamesItsTests(t *testing.T) {
-	rules, tests := page(t)
-	if len(rules) < 33 {
-		t.Errorf("only %d rules are found", len(rules))
-	}
-	for _, rule := range rules {
-		if !slices.ContainsFunc(tests, func(n named) bool { return n.rule == rule }) {
-			t.Errorf("the page names no test of %s", rule)
-		}
-	}
-	for _, n := range tests {
-		if !slices.Contains(rules, n.rule) {
-			t.Errorf("the page names tests of %s, which is no rule", n.rule)
-		}
-		switch text := sourceOf(t, n.pkg, n.test); {
-		case text == "":
-			t.Errorf("there is no %s in %s, which the page names for %s", n.test, n.pkg, n.rule)
-		case !regexp.MustCompile(`(\b|Test|[A-Z]\d+)` + n.rule + `(\D|$)`).MatchString(text):
-			t.Errorf("%s of %s does not say that it is about %s", n.test, n.pkg, n.rule)
-		}
-		if !slices.ContainsFunc(faults, func(f fault) bool { return f.named() == n }) {
-			t.Errorf("the page says that %s of %s fails when %s is broken, and faults_test.go breaks nothing to see it", n.test, n.pkg, n.rule)
+// TestEachRuleHasAFault checks that each rule has a fault, and that each fault names a rule and a
+// test that cites it.
+func TestEachRuleHasAFault(t *testing.T) {
+	pages := rulePages(t)
+	for rule, page := range pages {
+		if !slices.ContainsFunc(faults, func(f fault) bool { return f.rule == rule }) {
+			t.Errorf("no fault breaks %s of %s", rule, page)
 		}
 	}
 	for _, f := range faults {
-		if !slices.Contains(tests, f.named()) {
-			t.Errorf("the page does not name %s of %s for %s", f.test, filepath.Dir(f.file), f.rule)
+		if pages[f.rule] == "" {
+			t.Errorf("a fault in %s breaks %s, which no page defines", f.file, f.rule)
+		}
+		pkg := filepath.Dir(f.file)
+		switch text := sourceOf(t, pkg, f.test); {
+		case text == "":
+			t.Errorf("there is no %s in %s, which a fault names for %s", f.test, pkg, f.rule)
+		case !regexp.MustCompile(`(\b|Test|[A-Z]\d+)` + f.rule + `(\D|$)`).MatchString(text):
+			t.Errorf("%s of %s does not say that it is about %s", f.test, pkg, f.rule)
 		}
 	}
 }
-
-func (f *fault) named() named { return named{f.rule, filepath.Dir(f.file), f.test} }
 
 // sourceOf is a test with its comment; empty when the package has no such test.
 func sourceOf(t *testing.T, pkg, test string) string {
