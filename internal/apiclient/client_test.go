@@ -38,7 +38,7 @@ func TestBrokerAddresses(t *testing.T) {
 	}
 }
 
-// The statuses of docs/internals/design.md, section 6, and what a broken connection tells.
+// The statuses of docs/internals/producing.md, and what a broken connection tells.
 func TestOutcomes(t *testing.T) {
 	for name, c := range map[string]struct {
 		err  error

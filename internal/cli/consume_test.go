@@ -158,7 +158,7 @@ func TestConsumeErrors(t *testing.T) {
 	}
 }
 
-// A group goes on where it stopped: what was printed is committed, and only that (docs/internals/design.md, section 7).
+// A group goes on where it stopped: what was printed is committed, and only that (docs/internals/groups.md).
 func TestConsumeGroup(t *testing.T) {
 	t.Parallel()
 	b := stocked(t)

@@ -350,7 +350,7 @@ func TestProduceGivesUp(t *testing.T) {
 }
 
 // An answer that is lost after the records were stored leads to a repetition under the same idempotency key, so nothing
-// is stored twice (docs/internals/design.md, section 6).
+// is stored twice (docs/internals/producing.md).
 func TestProduceLostAnswerIsNotDoubled(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(w http.ResponseWriter){

@@ -17,7 +17,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Section 7: a group is deleted with all its positions, or the one who asks is told that it is not.
+// docs/internals/groups.md: a group is deleted with all its positions, or the one who asks is told that it is not.
 func TestDeleteGroupReachesAll(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
@@ -63,7 +63,7 @@ func TestDeleteGroupReachesAll(t *testing.T) {
 	}
 }
 
-// Section 7: a seek goes through any broker. It waits for a partition that nobody leads for a moment, is repeated where
+// docs/internals/groups.md: a seek goes through any broker. It waits for a partition that nobody leads for a moment, is repeated where
 // nobody knows what came of it, and says what it has moved where it fails for good.
 func TestSeekThroughAnyBroker(t *testing.T) {
 	integration.Test(t)
@@ -168,7 +168,7 @@ func TestSeekThroughAnyBroker(t *testing.T) {
 	}
 }
 
-// Section 7: every broker shows where a group stands, and how far it is behind, also one that holds nothing of the topic.
+// docs/internals/groups.md: every broker shows where a group stands, and how far it is behind, also one that holds nothing of the topic.
 func TestGroupsAreShownWhereNothingIsHeld(t *testing.T) {
 	r := newTestCluster(t)
 	topic := r.topics.Create("t", 12)
@@ -246,7 +246,7 @@ func TestReadOfATopicThatIsNotKnownHere(t *testing.T) {
 	}
 }
 
-// Section 7: a manual commit answers when it is on a majority. One that was lost with its generation does not succeed when
+// docs/internals/groups.md: a manual commit answers when it is on a majority. One that was lost with its generation does not succeed when
 // it is sent again.
 func TestCommitLostWithItsGeneration(t *testing.T) {
 	for _, query := range []string{"", "&ack="} {

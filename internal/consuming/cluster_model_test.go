@@ -53,7 +53,7 @@ func (a *ringAnswer) origin() string { return a.id[:strings.LastIndexByte(a.id, 
 const ringPartitions = 6
 
 // At least once, by the word of the consumers: whatever is lost between brokers, whoever leads, restarts or loses its lease, no
-// position passes a record that no member has acked or refused, and in the end all of them were acked (docs/internals/design.md, section 7).
+// position passes a record that no member has acked or refused, and in the end all of them were acked (docs/internals/groups.md).
 func TestOnlyWhatIsAckedIsPassed(t *testing.T) {
 	integration.Simulation(t)
 	for seed := range uint64(100) {

@@ -20,7 +20,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// Section 7: a consumer that registers through one broker is a member at all, and gets everything through any of them,
+// docs/internals/groups.md: a consumer that registers through one broker is a member at all, and gets everything through any of them,
 // each record once, whether it names answers (ack) or not.
 func TestPollThroughAnyBroker(t *testing.T) {
 	for _, acks := range []bool{true, false} {
@@ -407,7 +407,7 @@ func FuzzPeerCalls(f *testing.F) {
 	})
 }
 
-// Section 7: any broker shows the positions of all partitions, and a seek or deletion through any broker reaches the
+// docs/internals/groups.md: any broker shows the positions of all partitions, and a seek or deletion through any broker reaches the
 // leaders of all of them.
 func TestAdminOfAllBrokers(t *testing.T) {
 	r := newTestCluster(t)

@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// Section 7, P4: what is damaged on the disk of the leader comes from another replica, and is never passed over, unless no
+// docs/internals/groups.md, P4: what is damaged on the disk of the leader comes from another replica, and is never passed over, unless no
 // replica has it.
 func TestDamagedRecordsComeFromReplicas(t *testing.T) {
 	r := newTestCluster(t)

@@ -103,7 +103,7 @@ func TestLeadershipMoves(t *testing.T) {
 }
 
 // A group that registers while nobody leads a partition begins there where the log stood then, not where it stands when
-// somebody leads it at last, and not at its beginning; whatever the clocks of the clients say that made the batches (§5).
+// somebody leads it at last, and not at its beginning; whatever the clocks of the clients say that made the batches (docs/internals/storage.md).
 func TestDeferredInitialOffset(t *testing.T) {
 	for _, off := range []time.Duration{0, -24 * time.Hour, 24 * time.Hour} {
 		t.Run(off.String(), func(t *testing.T) { testLateDecision(t, off) })

@@ -15,7 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// docs/internals/design.md, section 7: a poll waits for records, and the store wakes it.
+// docs/internals/groups.md: a poll waits for records, and the store wakes it.
 func TestLongPolls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)

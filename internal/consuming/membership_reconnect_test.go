@@ -21,7 +21,7 @@ func ownersOf(w *testBroker) map[topology.Partition]string {
 	return owners
 }
 
-// Section 7: a member whose connection closes and that comes back within the grace gets its partitions back; nobody else
+// docs/internals/groups.md: a member whose connection closes and that comes back within the grace gets its partitions back; nobody else
 // is given them meanwhile, and what it had open is delivered again. After the grace they go to the others.
 func TestAMemberThatComesBackHasItsPartitions(t *testing.T) {
 	for name, c := range map[string]struct {

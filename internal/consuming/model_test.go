@@ -40,7 +40,7 @@ type place3 struct {
 }
 
 // At least once: however polls, broken answers, receipts, joins, leaves, commits and restarts mix, no position passes a
-// record that was not delivered, and in the end everything was (docs/internals/design.md, section 7; F14.2, F14.5). What was refused is
+// record that was not delivered, and in the end everything was (docs/internals/groups.md; F14.2, F14.5). What was refused is
 // not delivered before it is due, and is delivered then, also where the group had not passed it.
 func TestNothingIsSkipped(t *testing.T) {
 	integration.Test(t)

@@ -17,7 +17,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
 
-// Section 7: a nack works through any broker, with and without the id of the answer, and the record comes again through any.
+// docs/internals/groups.md: a nack works through any broker, with and without the id of the answer, and the record comes again through any.
 func TestNackThroughAnyBroker(t *testing.T) {
 	for name, ack := range map[string]bool{"with ack": true, "without ack": false} {
 		t.Run(name, func(t *testing.T) {

@@ -69,7 +69,7 @@ type placed struct {
 	partition topology.Partition
 }
 
-// F14.3, F14.4; docs/internals/design.md, section 7: whatever step a crash comes between, and whatever of the local database it
+// F14.3, F14.4; docs/internals/groups.md: whatever step a crash comes between, and whatever of the local database it
 // takes, the view is a function of the log, and a commit that was answered is there.
 func TestPositionsSurviveCrashesAnywhere(t *testing.T) {
 	integration.Test(t)

@@ -49,7 +49,7 @@ func TestPollingAgainCommits(t *testing.T) {
 	}
 }
 
-// docs/internals/design.md, section 7: ack names the answer, none gives it back.
+// docs/internals/groups.md: ack names the answer, none gives it back.
 func TestPollIDs(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 1)
@@ -104,7 +104,7 @@ func TestAnAnswerThatWasCutOffIsDeliveredAgain(t *testing.T) {
 	}
 }
 
-// docs/internals/design.md, section 7; docs/internals/wire.md, 5.2: an origin is a connection or an id, another one rewinds.
+// docs/internals/groups.md; docs/internals/wire.md, 5.2: an origin is a connection or an id, another one rewinds.
 func TestAnotherSessionRewinds(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 1)
@@ -235,7 +235,7 @@ func TestBoundsOfAPoll(t *testing.T) {
 	}
 }
 
-// docs/internals/design.md, section 7: a member that does not own the partition now can not move its position, and the new owner
+// docs/internals/groups.md: a member that does not own the partition now can not move its position, and the new owner
 // begins at the committed one.
 func TestPartitionsThatChangeHands(t *testing.T) {
 	w := newTestBroker(t)
@@ -501,7 +501,7 @@ func TestPollsThatCannotRead(t *testing.T) {
 	w.want(w.poll("c"), "t@0=1")
 }
 
-// docs/internals/design.md, section 5: damage is skipped and named.
+// docs/internals/storage.md: damage is skipped and named.
 func TestDamagedRecordsAreSkipped(t *testing.T) {
 	w := newTestBroker(t)
 	topic := w.topics.Create("t", 1)

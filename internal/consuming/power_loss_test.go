@@ -83,7 +83,7 @@ func (w *storeWorld) start() {
 	w.open()
 }
 
-// P5 and section 7 of docs/internals/design.md, together: whenever the power goes, a commit that was answered with 204 is there
+// P5 and docs/internals/groups.md, together: whenever the power goes, a commit that was answered with 204 is there
 // afterwards, no position passes what was delivered, and everything is delivered in the end.
 func TestCommitsSurvivePowerCuts(t *testing.T) {
 	integration.Test(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Section 7: a long poll asks whoever leads what its consumer owns, also where that changes while it waits.
+// docs/internals/groups.md: a long poll asks whoever leads what its consumer owns, also where that changes while it waits.
 func TestLongPollFollowsTheLeader(t *testing.T) {
 	for name, c := range map[string]struct {
 		before func(r *testCluster) // the poll is sent to broker 2
@@ -51,7 +51,7 @@ func TestLongPollFollowsTheLeader(t *testing.T) {
 	}
 }
 
-// Section 7: a member that waits is given what another one leaves behind, whichever broker leads that.
+// docs/internals/groups.md: a member that waits is given what another one leaves behind, whichever broker leads that.
 func TestLongPollFollowsTheMembers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
@@ -75,7 +75,7 @@ func TestLongPollFollowsTheMembers(t *testing.T) {
 	})
 }
 
-// Section 7, P8: what a leader cannot serve yet, since its positions are not whole or the lease before its own still runs,
+// docs/internals/groups.md, P8: what a leader cannot serve yet, since its positions are not whole or the lease before its own still runs,
 // comes to a long poll that waits for it, through any broker.
 func TestLongPollWaitsForTheLeader(t *testing.T) {
 	for name, change := range map[string]func(m *clusterBroker, cannot bool){

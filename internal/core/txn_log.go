@@ -8,7 +8,7 @@ import (
 )
 
 // The types in this file connect the partitions that take part in Kafka transactions with the
-// transaction coordinator and with readers (docs/internals/design.md, "Transactions").
+// transaction coordinator and with readers (docs/internals/transactions.md).
 
 // TxnNumber identifies a transaction among those of one producer ID. It starts at 1 or above and
 // grows with each transaction.

@@ -156,7 +156,7 @@ func (s *sim) verifyLog(id topology.LogID, m *modelLog) {
 }
 
 // verifyTimes checks that a log goes by append times, however often it was recovered: no batch was appended by a clock that
-// is a day off (§5). A log whose start was interrupted may not know its times yet.
+// is a day off (docs/internals/storage.md). A log whose start was interrupted may not know its times yet.
 func (s *sim) verifyTimes(id topology.LogID, info data.LogInfo) {
 	for _, at := range []time.Time{info.Oldest, info.Newest} {
 		if !at.IsZero() && (at.Before(simBegan) || at.After(s.now)) {

@@ -71,7 +71,7 @@ func checkDamage(t *testing.T, s *data.Store, log topology.LogID, want map[topol
 }
 
 // TestFlippedByte flips a bit of each byte of each batch of a log, in turn, and wants exactly that batch to be missing
-// and reported, and all others served (section 5 of docs/internals/design.md): with and without an index, in sealed segments and
+// and reported, and all others served (docs/internals/storage.md): with and without an index, in sealed segments and
 // in the last one, before and after a restart.
 func TestFlippedByte(t *testing.T) {
 	r := newRig(t, func(cfg *data.Config) { cfg.SegmentBytes, cfg.IndexInterval = 700, 300 })

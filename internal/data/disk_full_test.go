@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/data/memfs"
 )
 
-// TestFullDisk goes through the life of a small disk (P5, section 5 of docs/internals/design.md): produce fills it up to the
+// TestFullDisk goes through the life of a small disk (P5, docs/internals/storage.md): produce fills it up to the
 // reserve, somebody else fills the rest, positions go on, space comes back, produce goes on without a restart.
 func TestFullDisk(t *testing.T) {
 	const capacity = 4 << 20

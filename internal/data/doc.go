@@ -1,4 +1,4 @@
-// Package data stores a broker's logs on one disk (docs/internals/design.md, section 5). Callers decide
+// Package data stores a broker's logs on one disk (docs/internals/storage.md). Callers decide
 // who may append, and which topics exist. The store guarantees:
 //
 //   - An acknowledged batch survives SIGKILL and, with FlushAlways, a power loss (P5).

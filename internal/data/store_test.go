@@ -102,7 +102,7 @@ func (r *rig) batch(tag string, n int) []byte {
 	return batch
 }
 
-// clockOf is how far the clock of who made a batch is off: that of the leader, or one a day behind or ahead. §5: it means
+// clockOf is how far the clock of who made a batch is off: that of the leader, or one a day behind or ahead. docs/internals/storage.md: it means
 // nothing to a log, which goes by the append time.
 func clockOf(tag string) time.Duration {
 	sum := 0

@@ -309,7 +309,7 @@ func TestRefuseCutsAPeerOff(t *testing.T) {
 	w.together(a, b)
 }
 
-// docs/internals/design.md, 9: a broker speaks the version before its own. Version 1 knows no digest in the hello.
+// docs/internals/feature-levels.md: a broker speaks the version before its own. Version 1 knows no digest in the hello.
 func TestAnOlderVersionInteroperates(t *testing.T) {
 	for _, tc := range []struct {
 		name    string

@@ -4,7 +4,7 @@
 // replicas, normally three. To change any of that, the replicas close the generation with a decision,
 // which names its successors and the offset at which each log ends. Each generation is one instance of
 // single-decree Paxos: its replicas are the acceptors, and the decision is the value. Ids such as O2
-// refer to the rules in docs/internals/design.md, section 3.
+// refer to the rules in docs/internals/ownership.md.
 //
 // # A failover
 //

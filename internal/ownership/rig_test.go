@@ -1,4 +1,4 @@
-// Scenario ids such as F3 refer to docs/internals/protocol-scenarios.md.
+// Scenario ids such as F3 refer to docs/internals/design.md.
 
 package ownership
 

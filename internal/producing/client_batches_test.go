@@ -224,7 +224,7 @@ func TestBatchesThatAreRejected(t *testing.T) {
 // day is how far the clocks of some clients are off.
 const day = 24 * time.Hour
 
-// §5: the append time of a batch is that of the leader, whatever clock made it. Nothing else of it changes, and it is known
+// docs/internals/storage.md: the append time of a batch is that of the leader, whatever clock made it. Nothing else of it changes, and it is known
 // again.
 func TestAppendTimeOfBatches(t *testing.T) {
 	now := time.UnixMilli(1_700_000_000_000)

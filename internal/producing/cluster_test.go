@@ -440,7 +440,7 @@ func (n *testBroker) put(p topology.Partition, value string) func() error {
 
 // Producers at all brokers write to all partitions while frames and answers are lost, come late, leaders change and
 // restart: what was acknowledged is there once, what was rejected is not there, what is unknown is there at most once, and
-// the records of one producer in one partition are in order (docs/internals/design.md §6; F15).
+// the records of one producer in one partition are in order (docs/internals/producing.md; F15).
 func TestClusterUnderFaults(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()

@@ -52,7 +52,7 @@ func TestRequestsOneAfterTheOtherNeverShareABatch(t *testing.T) { // docs/intern
 	}
 }
 
-func TestGroupCommitFillsWhileAnotherIsWritten(t *testing.T) { // docs/internals/design.md §6, group commits
+func TestGroupCommitFillsWhileAnotherIsWritten(t *testing.T) { // docs/internals/producing.md, group commits
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	store.Before = g.Before
 	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store)})
@@ -229,7 +229,7 @@ func TestGroupCommitsAreBounded(t *testing.T) {
 	}
 }
 
-func TestKeylessStayForABatchAndRotate(t *testing.T) { // docs/internals/design.md §6; docs/internals/wire.md 7.1
+func TestKeylessStayForABatchAndRotate(t *testing.T) { // docs/internals/producing.md; docs/internals/wire.md 7.1
 	store, g := fixture.NewStore(), fixture.NewGate(t)
 	r := runCoalescer(t, CoalescerConfig{Replicator: fixture.Replicate(store), BatchBytes: 1000})
 	one := func(values ...string) *write {
@@ -547,7 +547,7 @@ func TestBackgroundWritesShareAGroupCommit(t *testing.T) {
 	})
 }
 
-// docs/internals/design.md §6: while a range is between generations its requests are held for a bounded time.
+// docs/internals/producing.md: while a range is between generations its requests are held for a bounded time.
 func TestHoldBetweenGenerations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := runCoalescer(t, CoalescerConfig{})

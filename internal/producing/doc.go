@@ -1,4 +1,4 @@
-// Package producing implements core.Appender (docs/internals/design.md, section 6).
+// Package producing implements core.Appender (docs/internals/producing.md).
 //
 // A write takes these steps:
 //

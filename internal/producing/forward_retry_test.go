@@ -43,7 +43,7 @@ func (n *testBroker) putMany(t *testing.T, p topology.Partition, k int) func() e
 
 // A frame that was on its way for long, or waited at its leader, is taken only in the generation it was sent for. Its
 // origin may have sent the batch again since, or given it up and sent later records, to who led in between
-// (docs/internals/design.md §6: a retry inside the cluster must not write twice, and records of a key stay in order).
+// (docs/internals/producing.md: a retry inside the cluster must not write twice, and records of a key stay in order).
 func TestLateFrameIsSentBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t, 3, 1)

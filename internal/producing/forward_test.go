@@ -85,7 +85,7 @@ func codes(results []batchResult) string {
 	return strings.Join(s, " ")
 }
 
-// What a leader answers to forwarded batches (docs/internals/design.md §6: only a sequence that is remembered exactly is a duplicate;
+// What a leader answers to forwarded batches (docs/internals/producing.md: only a sequence that is remembered exactly is a duplicate;
 // an older unknown one is an error, a gap is rejected).
 func TestLeaderKnowsBatchesAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

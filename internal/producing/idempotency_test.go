@@ -46,7 +46,7 @@ func idempotentProducer(t testing.TB, store *fixture.Store, clock *fakeClock, ch
 
 func newClock() *fakeClock { return &fakeClock{t: time.UnixMilli(1_000_000_000)} }
 
-func TestIdempotencyKey(t *testing.T) { // docs/internals/design.md §6
+func TestIdempotencyKey(t *testing.T) { // docs/internals/producing.md
 	store, clock := fixture.NewStore(), newClock()
 	d := idempotentProducer(t, store, clock, nil)
 	c := fixture.Call{Query: "?partitionKey=k", Headers: []string{"Idempotency-Key: one", "Accept: application/json", "Content-Type: application/x-ndjson"},

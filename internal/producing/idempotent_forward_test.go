@@ -36,7 +36,7 @@ func (n *testBroker) post(query, key, body string, headers ...string) *httptest.
 }
 
 // An idempotency key is known at the leader of its partition, whichever broker the request and its repetition come to, and
-// whoever leads by then (docs/internals/design.md §6).
+// whoever leads by then (docs/internals/producing.md).
 func TestKeysAtAnyBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t, 3, 1)

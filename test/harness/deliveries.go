@@ -45,7 +45,7 @@ type Span struct {
 func (s *Span) End() int64 { return s.First + int64(len(s.Records)) }
 
 // Deliveries is what the members of one group were given of a topic, and what they committed. It knows what may never be
-// (docs/internals/design.md, section 7: at least once), whoever dies when:
+// (docs/internals/groups.md: at least once), whoever dies when:
 //
 //   - A record comes before one that lies below it in its partition has come: a position moved over records that nobody had.
 //   - The first deliveries of a key's records are not 0, 1, 2, …: the producer lost or doubled one, or order was lost.

@@ -13,7 +13,7 @@ import (
 // Fate is what a producer was told about a record.
 type Fate byte
 
-// A record begins Unanswered. The other fates are the outcomes of docs/internals/design.md, section 6.
+// A record begins Unanswered. The other fates are the outcomes of docs/internals/producing.md.
 const (
 	Unanswered Fate = iota // sent, no answer: may be stored, at most once
 	Acked                  // stored, exactly once

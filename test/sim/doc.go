@@ -60,7 +60,7 @@
 //   - What a decision makes covers exactly what it closes, parents are connected, and open generations cover the ring at any time.
 //   - In the end the ring is that of N: natural ranges and leaders, replicas out of 0..N-1, and the decommissioning brokers are gone.
 //
-// # Scenarios of docs/internals/protocol-scenarios.md
+// # Scenarios of docs/internals/design.md
 //
 // Where each is tested. "Seeds" are the invariants above under
 // chance; a mutation in brackets is the same rule broken on purpose, which the seeds find.

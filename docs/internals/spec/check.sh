@@ -59,7 +59,7 @@ holds O2 -DB0=3 -DA0=1
 holds O2 -DGENS=2 -DB0=2 -DB1=1 -DA0=1 -DA1=0
 holds O2 -DGENS=2 -DB0=1 -DB1=1 -DA0=1 -DA1=1 -DLOSSES=1
 '
-# One rule off each, with the claim that breaks; docs/internals/protocol-scenarios.md tells the stories.
+# One rule off each, with the claim that breaks; docs/internals/ownership.md tells the stories.
 mutations='
 none_acked_above_end O0 -DNEW_DISK_VOTES -DB0=1 -DA0=1 -DLOSSES=1
 one_decision         O0 -DNEW_DISK_VOTES -DB0=2 -DA0=0 -DLOSSES=1

@@ -10,7 +10,7 @@ import (
 // maxExamples bounds the findings that are told one by one.
 const maxExamples = 5
 
-// Checker judges what members of a group receive (docs/internals/design.md P7, §7): each record exactly once, in order per key.
+// Checker judges what members of a group receive (P7, docs/internals/groups.md): each record exactly once, in order per key.
 // Two copies of a record at different offsets are a duplicate in the log; one offset delivered twice is a redelivery,
 // which at-least-once allows. Calls may overlap.
 type Checker struct {

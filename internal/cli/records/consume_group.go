@@ -27,7 +27,7 @@ const leaveTimeout = 5 * time.Second
 const deliveryTimeout = 30 * time.Second
 
 // readGroup reads as a group member. It commits records after printing them, so delivery is at
-// least once (docs/internals/design.md, section 7).
+// least once (docs/internals/groups.md).
 func (r *consumer) readGroup(ctx context.Context) (err error) {
 	if err := r.checkTopics(ctx); err != nil {
 		return err

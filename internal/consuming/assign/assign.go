@@ -13,7 +13,7 @@ const Unassigned int32 = -1
 
 // Partitions assigns a topic's partitions to members, which must be sorted and distinct. Element p
 // of the result is the index of the owner of partition p, or Unassigned if there are no members. It
-// is a pure function, so brokers agree without coordination (docs/internals/design.md, section 7).
+// is a pure function, so brokers agree without coordination (docs/internals/groups.md).
 //
 // The result is balanced: partition counts differ by at most one. It is also sticky: every (member,
 // partition) pair has a fixed pseudorandom score, and pairs are taken in score order while the

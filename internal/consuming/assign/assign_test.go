@@ -14,7 +14,7 @@ import (
 // partitionCounts are those a topic may have, up to 192.
 var partitionCounts = []int{1, 3, 6, 12, 24, 48, 96, 192}
 
-// docs/internals/design.md, section 7: balanced, and a function of the members only.
+// docs/internals/groups.md: balanced, and a function of the members only.
 func TestAssignmentIsBalanced(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		partitions := rapid.SampledFrom(partitionCounts).Draw(t, "partitions")
@@ -70,7 +70,7 @@ func naiveAssign(topic string, partitions int, members []string) []int32 {
 	return owners
 }
 
-// docs/internals/design.md, section 7: a join or leave moves at most about twice the least possible. The least possible is what
+// docs/internals/groups.md: a join or leave moves at most about twice the least possible. The least possible is what
 // the member that comes or goes has; single cases scatter, hence the mean of many.
 func TestAssignmentIsSticky(t *testing.T) {
 	for _, c := range []struct {

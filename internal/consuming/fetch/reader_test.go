@@ -64,7 +64,7 @@ func (d *fakeRemote) ReadRemote(_ context.Context, _ topology.LogID, _ topology.
 	return r, buf, nil
 }
 
-// Section 7: older spans come from a replica that has them. A reader that takes one batch, or less, at a time has each of them
+// docs/internals/groups.md: older spans come from a replica that has them. A reader that takes one batch, or less, at a time has each of them
 // sent about once.
 func TestRemoteRangesAreFetchedOnce(t *testing.T) {
 	const end = 4000
@@ -155,7 +155,7 @@ func TestRemoteReadReleasesItsSlot(t *testing.T) {
 	}
 }
 
-// Section 7: a consumer that is far behind does not disturb those at the tail: they need no turn, and whoever is gone waits for
+// docs/internals/groups.md: a consumer that is far behind does not disturb those at the tail: they need no turn, and whoever is gone waits for
 // none.
 func TestTheTailNeedsNoSlot(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

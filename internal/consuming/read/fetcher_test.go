@@ -48,7 +48,7 @@ func (w *testBroker) page(query string) pageOf {
 	return p
 }
 
-// docs/internals/design.md, section 7: reads without a group, by offset, time and from the end.
+// docs/internals/groups.md: reads without a group, by offset, time and from the end.
 func TestReadsWithoutAGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestBroker(t)

@@ -363,7 +363,7 @@ func TestBuffersShrink(t *testing.T) {
 	}
 }
 
-func TestSetProducerOfASealedBatch(t *testing.T) { // docs/internals/design.md §6: rerouted batches carry who produced them
+func TestSetProducerOfASealedBatch(t *testing.T) { // docs/internals/producing.md: rerouted batches carry who produced them
 	build := func(set bool) []byte {
 		var b Builder
 		b.Reset(100)

@@ -32,7 +32,7 @@ const (
 	flagControl        = 0x0020 // a transaction marker
 	flagChosenZstd     = 0x1000 // the codec is Zstd, not NativeZstd
 	FlagStamped        = 0x2000 // MaxTimestamp is when the leader appended the batch: see SetAppendTime
-	FlagIdempotent     = 0x4000 // some record has a hidden header of idempotency (docs/internals/design.md, section 6)
+	FlagIdempotent     = 0x4000 // some record has a hidden header of idempotency (docs/internals/producing.md)
 	codecBits          = codecMask | flagChosenZstd
 	knownAttributes    = codecBits | flagLogAppendTime | flagTransactional | flagControl | FlagStamped | FlagIdempotent
 	magic              = 2

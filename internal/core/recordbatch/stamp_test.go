@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// §5: a stamp is the append time. It leaves all records as they were, the checksum right, and the digest the same.
+// docs/internals/storage.md: a stamp is the append time. It leaves all records as they were, the checksum right, and the digest the same.
 func TestSetAppendTime(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 300 {

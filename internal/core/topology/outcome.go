@@ -8,7 +8,7 @@ import (
 )
 
 // The outcomes of a write that did not simply succeed, kept apart because they tell the client different things
-// (docs/internals/design.md, section 6). All but ErrOutcomeUnknown mean: not written.
+// (docs/internals/producing.md). All but ErrOutcomeUnknown mean: not written.
 var (
 	// ErrUnknownTopic means that the topic does not exist and may not be created by the request. HTTP 404.
 	ErrUnknownTopic = errors.New("unknown topic")

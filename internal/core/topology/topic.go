@@ -158,7 +158,7 @@ var TopicsTopic = Topic{
 }
 
 // DefaultPartitions is the partition count of a topic that names none, on a cluster of n brokers: 4 for each broker of
-// the smallest 3·2^k that is at least n (docs/internals/design.md, section 1).
+// the smallest 3·2^k that is at least n (docs/internals/design.md).
 func DefaultPartitions(n int) int { return min(4*token.CeilSize(n), token.MaxSize) }
 
 // ErrInvalid is in the chain of each error that refuses a name or a number; its text says what is allowed.

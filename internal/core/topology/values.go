@@ -29,7 +29,7 @@ type LogID struct {
 var positionsSpace = uuid.MustParse("6f4e7a0c-3f0e-5d43-9d2c-5a1f4c0b7e11")
 
 // PositionsTopic is the id of the companion log of a topic, which has the same partitions and holds the committed
-// positions of its consumer groups (docs/internals/design.md, section 7). It is derived, so no record needs to name it.
+// positions of its consumer groups (docs/internals/groups.md). It is derived, so no record needs to name it.
 func PositionsTopic(topic uuid.UUID) uuid.UUID { return uuid.NewSHA1(positionsSpace, topic[:]) }
 
 // Positions is the companion log of l.
@@ -84,7 +84,7 @@ type Replica struct {
 	Disk    uuid.UUID `json:"disk"`
 }
 
-// GenerationID names a generation (docs/internals/design.md, section 1). It never repeats (O16).
+// GenerationID names a generation (docs/internals/design.md). It never repeats (O16).
 type GenerationID struct {
 	Start   token.Token `json:"start,string"`
 	Version Version     `json:"version"`

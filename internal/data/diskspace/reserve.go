@@ -1,4 +1,4 @@
-// Package diskspace withholds part of a disk from produce (docs/internals/design.md, section 5), so that
+// Package diskspace withholds part of a disk from produce (docs/internals/storage.md), so that
 // committed offsets, topics and the database still work when it is full. A preallocated file holds half
 // of the reserve, at most 64 MiB; the rest must stay free. If another process fills the disk, the file
 // shrinks in small steps, and its last quarter is kept for writes that free space. Produce is admitted

@@ -1,5 +1,5 @@
 // Package txnlog keeps the Kafka transaction state of the logs that this broker leads, and serves
-// it to all brokers (docs/internals/design.md, "Transactions").
+// it to all brokers (docs/internals/transactions.md).
 //
 // The state of a log lives for one generation. It is loaded on first use, from the last checkpoint
 // in the log's transaction index and the batches after it (load.go). Followers keep none. A log

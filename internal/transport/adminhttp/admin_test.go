@@ -86,7 +86,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// What the catalogue says becomes the statuses of docs/internals/design.md, section 6.
+// What the catalogue says becomes the statuses of docs/internals/producing.md.
 func TestOutcomesOfChanges(t *testing.T) {
 	for status, err := range map[int]error{421: topology.ErrNotLeader, 503: topology.ErrUnavailable, 504: topology.ErrOutcomeUnknown, 507: topology.ErrDiskFull, 500: errors.New("secret")} {
 		w := newWorld()

@@ -107,7 +107,7 @@ func SetRetry(h http.Header, after time.Duration, reason string) {
 	}
 }
 
-// RefuseError answers with the status that the outcome in the chain of err stands for (docs/internals/design.md, section 6), and
+// RefuseError answers with the status that the outcome in the chain of err stands for (docs/internals/producing.md), and
 // with its text as detail:
 //
 //	topology.ErrInvalid         400     ErrBodyTimeout               408

@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// The statuses of docs/internals/design.md, section 6.
+// The statuses of docs/internals/producing.md.
 func TestRefuseError(t *testing.T) {
 	for _, tc := range []struct {
 		name          string

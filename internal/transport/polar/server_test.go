@@ -202,7 +202,7 @@ func TestBinaryProduce(t *testing.T) { // docs/internals/wire.md 4.1 to 4.3
 	d.stop()
 }
 
-func TestBinaryOrderOnAConnection(t *testing.T) { // docs/internals/design.md §6, order
+func TestBinaryOrderOnAConnection(t *testing.T) { // docs/internals/producing.md, order
 	d := startServer(t, producing.CoalescerConfig{BatchBytes: 4 << 10}, nil)
 	c := d.started(t)
 	const frames = 2000
@@ -259,7 +259,7 @@ func TestBinaryResponsesOfAGroupCommitGoInOneWrite(t *testing.T) {
 	}
 }
 
-func TestBinaryErrors(t *testing.T) { // docs/internals/design.md §6, outcomes
+func TestBinaryErrors(t *testing.T) { // docs/internals/producing.md, outcomes
 	store := fixture.NewStore()
 	store.Fail = func(a *data.Append) error {
 		switch a.Log.Partition {

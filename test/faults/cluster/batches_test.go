@@ -91,7 +91,7 @@ func (b *batchClient) send(c *harness.Cluster, body []byte) (int, error) {
 
 // TestBatchesAcrossKills has clients with sequences send stored batches, again until they are answered, while brokers are
 // killed with SIGKILL and started again, and once all at the same moment: each batch is stored once, in order, where the
-// answer says (F15; docs/internals/design.md, section 6).
+// answer says (F15; docs/internals/producing.md).
 func TestBatchesAcrossKills(t *testing.T) {
 	t.Parallel()
 	rng := random(t)

@@ -12,7 +12,7 @@ import (
 
 // TestBinaryAcrossKills keeps windows of records in flight on connections of the binary protocol to one broker, while the
 // two others are killed and paused in turn. What is refused is not stored, what is acknowledged is, and the records of a
-// key are in the order of the connection (docs/internals/design.md, section 6).
+// key are in the order of the connection (docs/internals/producing.md).
 func TestBinaryAcrossKills(t *testing.T) {
 	t.Parallel()
 	c := start(t, harness.ClusterOptions{})

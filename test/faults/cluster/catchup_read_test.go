@@ -13,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// Section 7: groups that are far behind, of the client library and of polls that take little at a time, take turns, so that those
+// docs/internals/groups.md: groups that are far behind, of the client library and of polls that take little at a time, take turns, so that those
 // at the end hardly notice them, and need no more memory than their answers.
 func TestFarBehind(t *testing.T) {
 	c := start(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_FLUSH": "interval"}})

@@ -91,7 +91,7 @@ func (x *chaos) fault(t *testing.T) {
 
 // TestAtLeastOnce: 6 members of one group and 2 of another, in all styles in which clients consume, that die and pause at
 // every moment, at 3 brokers that are killed, paused and cut off under a load of keyed records. See harness.Deliveries for what
-// may never be; repeated deliveries need an explanation (docs/internals/design.md, section 7).
+// may never be; repeated deliveries need an explanation (docs/internals/groups.md).
 func TestAtLeastOnce(t *testing.T) {
 	for _, policy := range []string{"always", "interval"} {
 		t.Run(policy, func(t *testing.T) {

@@ -40,7 +40,7 @@ func (b *clockClient) send(t *testing.T, c *harness.Cluster) time.Time {
 
 // TestClientsWithWrongClocks: retention by age, reads and seeks by time, and where a group begins that came while nobody
 // led go by when the leader appended, on leaders and followers, before and after failovers and restarts; never by the clock
-// of a client that made the batches (§5).
+// of a client that made the batches (docs/internals/storage.md).
 func TestClientsWithWrongClocks(t *testing.T) {
 	t.Parallel()
 	rng := random(t)

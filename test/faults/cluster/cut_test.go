@@ -107,7 +107,7 @@ func TestPacketLoss(t *testing.T) {
 }
 
 // TestSlowNetwork delays all that brokers send each other, and then lets the data port of all of them hang while the
-// gossip port answers (F22 of docs/internals/protocol-scenarios.md): writes fail in time and go on by themselves afterwards.
+// gossip port answers (F22 of docs/internals/health.md): writes fail in time and go on by themselves afterwards.
 func TestSlowNetwork(t *testing.T) {
 	t.Parallel()
 	c := start(t, harness.ClusterOptions{Proxied: true})

@@ -8,7 +8,7 @@
 //
 // After each, every acknowledged record is there once, at the offset of its receipt, and at every broker; the records of a
 // key are in order; what was refused is not there (docs/internals/design.md, P1 to P7). Each logs the gaps: for how long no write of
-// a range was acknowledged. TestAtLeastOnce does the same to what consumer groups are given (docs/internals/design.md, section 7): see
+// a range was acknowledged. TestAtLeastOnce does the same to what consumer groups are given (docs/internals/groups.md): see
 // harness.Deliveries for what it knows may never be; -records, -chaos and -styles choose how much, how long, and which kinds of
 // clients. Randomness comes from one seed, which a failure prints: -seed N runs it again. With
 // SKEIN_TEST_LOGS=folder the logs of all brokers stay there.

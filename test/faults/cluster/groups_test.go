@@ -211,7 +211,7 @@ func (g *team) checkCommitted(b *harness.Broker) {
 }
 
 // TestGroupsThroughRandomBrokers: three groups whose members poll through random brokers, with acks, while brokers are
-// killed, stopped, paused, robbed of a disk and started again under load (docs/internals/design.md, section 7). No record is passed over: none below a
+// killed, stopped, paused, robbed of a disk and started again under load (docs/internals/groups.md). No record is passed over: none below a
 // committed position, and none before another one of its partition; so records of a key come in their order. Committed
 // positions survive a restart of all brokers.
 func TestGroupsThroughRandomBrokers(t *testing.T) {

@@ -98,7 +98,7 @@ func agree(t testing.TB, c *harness.Cluster, group, ids string) {
 }
 
 // TestMembersReachAll: registrations and goodbyes that a broker does not hear of, because it is down, hangs, or is cut off,
-// reach it later, so that all brokers hand out the same partitions (docs/internals/design.md, section 7).
+// reach it later, so that all brokers hand out the same partitions (docs/internals/groups.md).
 func TestMembersReachAll(t *testing.T) {
 	t.Parallel()
 	c := start(t, harness.ClusterOptions{Network: true})
@@ -179,7 +179,7 @@ func TestIdleMembersLeave(t *testing.T) {
 }
 
 // TestSeekOnClusters: a group is moved through any broker, by offset, time, earliest and latest, all of it or one partition,
-// also while a leader is gone; and is shown alike by all, where they hold replicas or not (docs/internals/design.md, section 7).
+// also while a leader is gone; and is shown alike by all, where they hold replicas or not (docs/internals/groups.md).
 func TestSeekOnClusters(t *testing.T) {
 	for _, size := range []int{3, 6} {
 		t.Run(fmt.Sprintf("brokers=%d", size), func(t *testing.T) {
@@ -284,7 +284,7 @@ func TestSeekOnClusters(t *testing.T) {
 }
 
 // TestPositionsSurviveDisks: committed positions are there after the disks of two brokers were lost in turn, with a repair
-// between, and all brokers were restarted (P7; docs/internals/design.md, section 7).
+// between, and all brokers were restarted (P7; docs/internals/groups.md).
 func TestPositionsSurviveDisks(t *testing.T) {
 	t.Parallel()
 	c := start(t, harness.ClusterOptions{})

@@ -249,7 +249,7 @@ func (g *refusers) letters(t *testing.T) map[spot]int {
 
 // TestRefusedRecords: a group that refuses one in twenty records, some of them always, while brokers are killed, paused and
 // stopped and members die. Each record is dealt with or becomes a dead letter, none is lost, and those of a key that are
-// never refused come in their order (docs/internals/design.md, section 7).
+// never refused come in their order (docs/internals/groups.md).
 func TestRefusedRecords(t *testing.T) {
 	t.Parallel()
 	rng := random(t)

@@ -65,7 +65,7 @@ func free(t *testing.T, dir string) int64 {
 
 // TestFullDisk fills a disk of 64 MiB by producing, then to the last byte by a foreign file. Produce is refused with
 // 507 and nothing crashes; polls and commits go on; once retention has freed space produce works again, in the same
-// process (docs/internals/design.md, section 5).
+// process (docs/internals/storage.md).
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	_, seed := random(t)

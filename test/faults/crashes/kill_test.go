@@ -73,7 +73,7 @@ func TestKillUnderLoad(t *testing.T) {
 }
 
 // TestKillKeepsPositions kills the broker while a group consumes: what was committed stays committed, and nothing that
-// was not committed is skipped (docs/internals/design.md, section 7).
+// was not committed is skipped (docs/internals/groups.md).
 func TestKillKeepsPositions(t *testing.T) {
 	t.Parallel()
 	rng, seed := random(t)

@@ -15,7 +15,7 @@ import (
 
 // TestRetriesAcrossKills: producers that send each record again, with the same Idempotency-Key, until it is
 // acknowledged, over ten kills of the broker. Every record is stored exactly once and in order per key: what was stored
-// before a crash is recognised after it (docs/internals/design.md, section 6).
+// before a crash is recognised after it (docs/internals/producing.md).
 func TestRetriesAcrossKills(t *testing.T) {
 	t.Parallel()
 	rng, _ := random(t)

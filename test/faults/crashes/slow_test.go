@@ -51,7 +51,7 @@ func slowPoll(t *testing.T, b *harness.Broker, consumer string) (stop func() (re
 }
 
 // TestSlowReaderSlowsNobody: members that read their answers at a byte a second do not slow the others of the group,
-// other groups, commits or produce, and what they were sent counts as not delivered (docs/internals/design.md, section 7).
+// other groups, commits or produce, and what they were sent counts as not delivered (docs/internals/groups.md).
 func TestSlowReaderSlowsNobody(t *testing.T) {
 	const (
 		partitions = 12

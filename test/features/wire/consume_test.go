@@ -424,7 +424,7 @@ func testPollingCommits(t *testing.T, b *harness.Broker) {
 	}
 }
 
-// TestPollIDs follows docs/internals/design.md, section 7: ack names an answer, ack=none commits nothing.
+// TestPollIDs follows docs/internals/groups.md: ack names an answer, ack=none commits nothing.
 func TestPollIDs(t *testing.T) { onEach(t, testPollIDs) }
 
 func testPollIDs(t *testing.T, b *harness.Broker) {

@@ -171,7 +171,7 @@ func testHTTPProduce(t *testing.T, b *harness.Broker) {
 	})
 }
 
-// TestHTTPProduceRefusals follows the table of 3.1, and the names of docs/internals/design.md, section 9.
+// TestHTTPProduceRefusals follows the table of 3.1, and the names of docs/reference/limits.md.
 func TestHTTPProduceRefusals(t *testing.T) { onEach(t, testHTTPProduceRefusals) }
 
 func testHTTPProduceRefusals(t *testing.T, b *harness.Broker) {

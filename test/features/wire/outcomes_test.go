@@ -41,7 +41,7 @@ func startupSoon(t testing.TB, b *harness.Broker) net.Conn {
 
 // TestBinaryOutcomes follows the error codes of 4.1 on three brokers that lose each other: codes 1 and 2 for what is not
 // written, and code 0 whose text begins "outcome unknown:" for what may be. Nothing of the former is stored, and the
-// latter at most once (docs/internals/design.md, section 6). A broker that runs knows a leader of each range, if not one that it can
+// latter at most once (docs/internals/producing.md). A broker that runs knows a leader of each range, if not one that it can
 // reach, so code 2 is for the moments before it does.
 func TestBinaryOutcomes(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Stopped: true, Env: map[string]string{"SKEIN_PRODUCE_TIMEOUT": "1s"}})
