@@ -103,7 +103,7 @@ func TestUnchangedUpgradeForgetsNoSuccess(t *testing.T) {
 	in.expect(user("second"))
 }
 
-// docs/deploy/security.md has these steps for a user that was deleted, which also deletes its ACLs and quota.
+// docs/deploy/credentials.md has these steps for a user that was deleted, which also deletes its ACLs and quota.
 func TestDeletedUserReturnsWithItsAccess(t *testing.T) {
 	const warning = "sets the password of shop, but not its ACLs"
 	withShop := secured(`topics: [{name: a}], users: [{name: shop}],

@@ -86,13 +86,13 @@ var table = slices.Concat(
 		list("brokers", "", "host names and addresses, without ports", "Comma-separated hosts of all brokers, in ordinal order. Leave empty for a single broker.",
 			func(s *Settings) *[]string { return &s.Brokers }),
 		text("brokers-file", "", "a file", "File that lists one host per line in ordinal order, instead of `brokers`. The broker watches the "+
-			"file, so editing it scales the cluster ([operations.md](../operate/cluster.md#scale-the-cluster)).",
+			"file, so editing it scales the cluster ([Scale a cluster](../operate/scaling.md)).",
 			func(s *Settings) *string { return &s.BrokersFile }),
 		text("stateful-set", "", "the name of a StatefulSet", "Kubernetes StatefulSet that runs the brokers, instead of `brokers`. The broker watches its replica "+
-			"count, so `kubectl scale` scales the cluster ([deploying.md](../deploy/kubernetes.md#scale-up-or-down)).",
+			"count, so `kubectl scale` scales the cluster ([Install on Kubernetes](../deploy/kubernetes.md#scale-up-or-down)).",
 			func(s *Settings) *string { return &s.StatefulSet }),
 		Setting{Name: "pod-ip", Kind: Text, Allowed: "an IP address", Help: "Address of this broker's pod, at which Kafka clients reach it while DNS caches may be stale " +
-			"([kubernetes.md](../deploy/chart.md#dns-caches)).", set: setPodIP},
+			"([The Helm chart](../deploy/chart.md#dns-caches)).", set: setPodIP},
 		matching(zonePattern, text("zone", "", zoneAllowed, "Availability zone or rack of this broker. The replicas of a range are placed in different zones.",
 			func(s *Settings) *string { return &s.Zone })),
 		text("zone-node", "", "the name of a Kubernetes node", "Node whose `topology.kubernetes.io/zone` label is used if `zone` is empty. Requires permission to get nodes.",

@@ -80,7 +80,7 @@ func (t *traffic) cycle() time.Duration {
 	return max(t.cycleOfBursts(), time.Duration(t.commit)*time.Second)
 }
 
-// deadline is the time within which docs/operate/lag.md says that a slow consumer is flagged.
+// deadline is the time within which docs/internals/lag-evaluation.md says that a slow consumer is flagged.
 func (t *traffic) deadline() time.Duration { return 5*time.Minute + 40*t.cycle() }
 
 // outcome says when a rule first flagged a case, and why. The zero value means never.
@@ -108,7 +108,7 @@ func runCase(t traffic, random *rand.Rand, duration time.Duration) (outcomes [2]
 	return outcomes
 }
 
-// TestTrafficModel measures the figures of docs/operate/lag.md, with -cases 2000 -v.
+// TestTrafficModel measures the figures of docs/internals/lag-evaluation.md, with -cases 2000 -v.
 func TestTrafficModel(t *testing.T) {
 	integration.Simulation(t)
 	var slow, healthy int

@@ -25,7 +25,7 @@ func (n *node) interimKafkaHost(listed string) string {
 	}
 	host, err := kube.InterimHost(context.Background(), net.DefaultResolver, listed, n.cfg.PodIP, cert) // has its own timeout
 	if err != nil {
-		n.log.Warn().Err(err).Msg("Kafka clients may not reach this pod until their DNS caches expire; see docs/deploy/kubernetes.md")
+		n.log.Warn().Err(err).Msg("Kafka clients may not reach this pod until their DNS caches expire; see docs/deploy/chart.md")
 	}
 	return host
 }

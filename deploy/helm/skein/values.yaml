@@ -109,7 +109,7 @@ security:
     # Defaults to <name>.<namespace>.
     audience: ""
 
-# What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/deploy/apply.md.
+# What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/deploy/gitops.md.
 # It deletes no topic, queue, schedule, user or token. Users, tokens, ACLs and quotas need security.enabled.
 apply:
   topics: []     # - {name: emails, config: {retainUnsettled: true}}

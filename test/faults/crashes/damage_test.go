@@ -35,7 +35,7 @@ func batchStarts(t *testing.T, segment []byte) (starts []int) {
 }
 
 // TestLostDatabase: a broker alone whose database is away finds its topics, their records and the positions of groups by its logs
-// (docs/operate/cluster.md), and goes on behind them. With a generation that ends at the next start nothing is cut off.
+// (docs/troubleshooting.md), and goes on behind them. With a generation that ends at the next start nothing is cut off.
 func TestLostDatabase(t *testing.T) {
 	o := harness.Options{Dir: t.TempDir(), Host: harness.FreeHost(t)}
 	b := harness.Start(t, o)

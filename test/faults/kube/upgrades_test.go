@@ -238,7 +238,7 @@ func TestVersionWithBuildMetadata(t *testing.T) {
 	})
 }
 
-// `helm template` feeds kubectl, with the command of docs/deploy/apply.md.
+// `helm template` feeds kubectl, with the command of docs/deploy/gitops.md.
 func TestTemplateIntoKubectl(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
 		r.succeed(r.kubectl("create", "namespace", namespace))
