@@ -40,7 +40,6 @@ func (n *node) makeArchiver() (err error) {
 		Logger: n.component("archive"), Registerer: n.registry,
 	})
 	n.logs.Archiver = n.archiver
-	n.runArchiver = parallel(n.archiver.Run, a.logs.Run, a.claim.Run)
 	return err
 }
 

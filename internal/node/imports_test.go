@@ -23,8 +23,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// runNode runs a single broker with optional authentication until the test ends.
-func runNode(t *testing.T) *node {
+// openTestNode opens a single broker with optional authentication until the test ends.
+func openTestNode(t *testing.T, cfg Config) *node {
 	dir := t.TempDir()
 	must := func(err error) {
 		t.Helper()
@@ -47,15 +47,25 @@ func runNode(t *testing.T) *node {
 	must(err)
 	members, err := discovery.NewStatic(0, settings.Hosts)
 	must(err)
-	n, err := openNode(Config{Settings: settings}, members, lock)
+	cfg.Settings = settings
+	n, err := openNode(cfg, members, lock)
 	must(err)
+	t.Cleanup(func() { must(errors.Join(n.close(), lock.Close())) })
+	return n
+}
+
+// runNode runs a broker until the test ends.
+func runNode(t *testing.T) *node {
+	n := openTestNode(t, Config{})
 	ctx, stop := context.WithCancel(context.Background())
 	stopped := make(chan error)
 	go func() { stopped <- n.serve(ctx) }()
 	t.Cleanup(func() {
 		stop()
 		http.DefaultClient.CloseIdleConnections()
-		must(errors.Join(<-stopped, n.close(), lock.Close()))
+		if err := <-stopped; err != nil {
+			t.Error(err)
+		}
 	})
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(2 * time.Millisecond) {
 		if reasons := n.admin.Readiness(ctx, core.Caller{}, false); len(reasons) == 0 && n.featureLevel() == topology.LatestLevel {

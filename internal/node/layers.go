@@ -6,6 +6,9 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
+// A layer is a set of components that stop together.
+type layer []func(context.Context) error
+
 // layered runs all layers concurrently and stops them in reverse order: each is canceled only after
 // all later ones have returned. A layer that returns early stops all of them.
 func layered(ctx context.Context, layers ...func(context.Context) error) error {

@@ -150,8 +150,7 @@ type node struct {
 	accountsEnd   call.Call[*struct{}, accountsEnd]
 	archiveTotals call.Call[*struct{}, archive.Totals]
 
-	archiving   archiving
-	runArchiver func(context.Context) error
+	archiving archiving
 
 	startedEmpty bool   // the data directory was new at this start
 	stopBarrier  func() // Config.StopBarrier
@@ -196,16 +195,21 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	for _, warning := range exposureWarnings(n.cfg) {
 		n.log.Warn().Msg(warning)
 	}
-	for _, step := range []func() error{
-		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle, n.makeCore,
-		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
-	} {
+	for _, step := range n.steps() {
 		if err := step(); err != nil {
 			return nil, err
 		}
 	}
 	return n, nil
+}
+
+// steps construct the components, in this order.
+func (n *node) steps() []func() error {
+	return []func() error{
+		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle, n.makeCore,
+		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
+	}
 }
 
 func (n *node) component(name string) zerolog.Logger {
@@ -222,20 +226,28 @@ func (n *node) serve(ctx context.Context) error {
 		return err
 	}
 	close(n.loaded)
-	return layered(ctx,
-		n.essential(parallel(n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run))),
-		n.essential(n.replica.Run),
-		n.essential(parallel(n.owner.Run, n.ages.Run, n.health.Run, n.watch.clock.Run, n.runGossip, n.watchRoutes, n.members.Watch)),
-		n.awaitStopBarrier,
-		n.essential(n.logs.Times.Run),
-		n.essential(n.coalescer.Run),
-		n.essential(n.txnLogs.Run),
-		n.essential(parallel(n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.growth.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.logs.Retention.Run, n.runArchiver, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run)),
-		n.essential(n.producer.Run),
-		n.essential(parallel(n.links.Run, n.deadLetters.Run, n.push.Run, n.schedules.Run)),
-		n.essential(optional(n.backups != nil, n.backups.Run)),
-		n.runListeners,
-	)
+	var runs []func(context.Context) error
+	for _, l := range n.layers() {
+		runs = append(runs, n.essential(parallel(l...)))
+	}
+	return layered(ctx, append(runs, n.runListeners)...)
+}
+
+// layers returns what runs below the listeners. The last layer stops first.
+func (n *node) layers() []layer {
+	return []layer{
+		{n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run)},
+		{n.replica.Run},
+		{n.owner.Run, n.ages.Run, n.health.Run, n.watch.clock.Run, n.runGossip, n.watchRoutes, n.members.Watch},
+		{n.awaitStopBarrier},
+		{n.logs.Times.Run},
+		{n.coalescer.Run},
+		{n.txnLogs.Run},
+		{n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.growth.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.logs.Retention.Run, n.archiver.Run, n.archiving.logs.Run, n.archiving.claim.Run, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run},
+		{n.producer.Run},
+		{n.links.Run, n.deadLetters.Run, n.push.Run, n.schedules.Run},
+		{optional(n.backups != nil, n.backups.Run)},
+	}
 }
 
 // essential wraps a layer that the listeners depend on, so that its end aborts decommissioning.
