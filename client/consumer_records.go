@@ -50,10 +50,10 @@ func (k *Consumer) Poll(ctx context.Context, limit int) ([]*Record, error) {
 	waiting, cancel := context.WithTimeout(ctx, k.cfg.MaxWait)
 	defer cancel()
 	first, err := k.next(waiting)
+	if errors.Is(err, context.DeadlineExceeded) {
+		return nil, ctx.Err() // nil if only MaxWait has passed
+	}
 	if err != nil {
-		if errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
-			return nil, nil
-		}
 		return nil, err
 	}
 	list := append(make([]*Record, 0, min(limit, 1024)), first)

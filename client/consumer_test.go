@@ -493,3 +493,18 @@ func TestConsumingBeginsBeforeTheTopicsAreLookedUp(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// canceledLate is a context whose cancellation is visible, but has not reached its children yet.
+type canceledLate struct{ context.Context }
+
+func (canceledLate) Err() error { return context.Canceled }
+
+func TestPollReportsACancellationThatComesWithMaxWait(t *testing.T) {
+	f := newGroupFake(t, 1)
+	f.create("t", 1)
+	k := f.consumer(f.client())
+	_, err := k.Poll(canceledLate{context.Background()}, 1)
+	if !errors.Is(err, context.Canceled) {
+		t.Errorf("Poll returned %v, want the error of its context", err)
+	}
+}
