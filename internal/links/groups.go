@@ -123,7 +123,10 @@ func (y *syncer) compareEachGroup(ctx context.Context, groups []manifest.Group, 
 	reads.SetLimit(concurrentImports)
 	for i, g := range groups {
 		reads.Go(func() error {
-			detail, err := y.s.cfg.Groups.DescribeGroup(ctx, core.Caller{}, g.Name)
+			detail, err := y.s.cfg.Group(ctx, g.Name)
+			if err != nil {
+				detail = topology.GroupDetail{}
+			}
 			s := compareGroup(g, manifest.GroupOffsets{Topics: source.CommittedOffsets(detail)}, mirrors)
 			isUnread := err != nil && !errors.Is(err, topology.ErrUnknownGroup)
 			s.unknown = isUnread || detail.Incomplete

@@ -4,21 +4,10 @@ import (
 	"context"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/source"
 )
-
-// describedGroup returns one description for every group.
-type describedGroup struct {
-	core.GroupAdmin
-	detail topology.GroupDetail
-}
-
-func (g describedGroup) DescribeGroup(context.Context, core.Caller, string) (topology.GroupDetail, error) {
-	return g.detail, nil
-}
 
 // The offsets that can be read equal the source's, but the group may have more in another mirror.
 func TestPartlyReadGroupIsUnknown(t *testing.T) {
@@ -26,8 +15,10 @@ func TestPartlyReadGroupIsUnknown(t *testing.T) {
 	atSource := []manifest.Group{{Name: "g", Offsets: []manifest.Offset{{Topic: "t", Offset: 5}}}}
 	here := []topology.GroupPartition{{Topic: "t", Committed: new(topology.Offset(5))}}
 	for _, incomplete := range []bool{false, true} {
-		groups := describedGroup{detail: topology.GroupDetail{Partitions: here, Incomplete: incomplete}}
-		s := New(Config{Links: []source.Link{{Name: "old"}}, Groups: groups})
+		group := func(context.Context, string) (topology.GroupDetail, error) {
+			return topology.GroupDetail{Partitions: here, Incomplete: incomplete}, nil
+		}
+		s := New(Config{Links: []source.Link{{Name: "old"}}, Group: group})
 		got := s.links["old"].syncer.compareEachGroup(t.Context(), atSource, mirrors)[0]
 		if want := (standing{usesMirror: true, unknown: incomplete}); got != want {
 			t.Errorf("with Incomplete %t: %+v, want %+v", incomplete, got, want)

@@ -73,7 +73,7 @@ type Config struct {
 	Links     []source.Link
 	Converter source.Converter
 	Catalog   Catalog
-	Groups    core.GroupAdmin
+	Group     func(ctx context.Context, name string) (topology.GroupDetail, error) // native or Kafka
 	Offsets   standby.LocalGroups
 	Schemas   Registry // nil if this cluster uses an external registry
 	Jobs      standby.Cluster

@@ -38,7 +38,7 @@ func (n *node) makeConsumers() (err error) {
 		Generations: c, Forwarder: peers,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
 		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n: n},
-		GroupRetention: n.cfg.GroupRetention, CheckGroupName: n.checkNativeGroupName,
+		GroupRetention: n.cfg.GroupRetention, CheckGroupName: n.groups.CheckNativeName,
 		Logger: log, Registerer: n.registry,
 	})
 	return err

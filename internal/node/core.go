@@ -21,12 +21,12 @@ func (n *node) makeCore() (err error) {
 	n.handleCalls(jobs.Calls())
 	n.makeSchedules(jobs)
 	n.core = core.Broker{
-		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue, currentGroups{n.admin, n}),
+		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue, n.groups.WithoutQueues()),
 		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,
 		Fetcher: n.reads, Streams: n.consumers.Streamer, Blocked: n.consumers.Coordinator,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{n}, n.leases),
 		Groups: n.consumers.Coordinator, Offsets: n.consumers.Coordinator, KafkaGroups: n.kafkaGroups, ShareGroups: n.shareGroups,
-		Metadata: currentMetadata{warnedMetadata{n.admin, n.produceWarnings}, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: currentGroups{n.groupsAndQueues(), n}, ClusterAdmin: n.admin,
+		Metadata: currentMetadata{warnedMetadata{n.admin, n.produceWarnings}, &n.quorum}, TopicAdmin: n.admin, GroupAdmin: &n.groups, ClusterAdmin: n.admin,
 		SecurityAdmin: n.accounts, Transactions: n.transactions, Queues: n.queues, QueueLeases: n.queues.Leader,
 	}
 	if n.cfg.Auth.Enabled() {

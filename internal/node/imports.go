@@ -86,7 +86,7 @@ func (t *importTarget) ImportGroup(ctx context.Context, g manifest.Group) error 
 		}
 		return t.importAt(ctx, coordinator, g)
 	}
-	if err := t.n.checkNativeGroupName(ctx, g.Name); err != nil {
+	if err := t.n.groups.CheckNativeName(ctx, g.Name); err != nil {
 		return err
 	}
 	type place struct {

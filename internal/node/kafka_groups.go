@@ -2,16 +2,15 @@ package node
 
 import (
 	"context"
-	"fmt"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/metadata/admin"
 	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/replication/statelog"
+	"github.com/skeinmq/skein/internal/views/groups"
 )
 
 // makeKafkaGroups also runs without a Kafka listener, because peers that have one call this broker.
@@ -25,7 +24,7 @@ func (n *node) makeKafkaGroups() error {
 		TxnKnown: func(ctx context.Context, txn core.KafkaTxn) (bool, error) {
 			return n.transactions.IsUnfinished(ctx, txn)
 		},
-		IsQueue:    func(ctx context.Context, name string) (bool, error) { return n.queues.Exists(ctx, name) },
+		CheckName:  n.groups.CheckKafkaName,
 		ExpiryTime: n.expiryTime(n.cfg.GroupRetention),
 		Retention:  n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	}
@@ -44,24 +43,12 @@ func (n *node) statelogConfig(component string) statelog.Config {
 
 func servesKafka(cfg *conf.Settings) bool { return cfg.Kafka.Enabled || cfg.KafkaExternal.Enabled }
 
-// groupAdmin administers the groups of all enabled protocols.
-func (n *node) groupAdmin() admin.Groups {
-	if servesKafka(&n.cfg) {
-		return n.kafkaGroups.Admin()
-	}
-	return n.consumers.Admin
-}
-
-// checkNativeGroupName permits a name while its coordinator is unavailable, so that native consumers do
-// not depend on it.
-func (n *node) checkNativeGroupName(ctx context.Context, group string) error {
-	ctx, cancel := context.WithTimeout(ctx, kafkagroups.NameCheckTimeout)
-	defer cancel()
-	if isQueue, _ := n.queues.Exists(ctx, group); isQueue {
-		return fmt.Errorf("%w: %q is a queue; use another name, or delete the queue first", topology.ErrConflict, group)
-	}
-	if servesKafka(&n.cfg) {
-		return n.kafkaGroups.Admin().CheckNativeName(ctx, group)
+// makeGroups fills in n.groups. The services that it combines already hold its name checks.
+func (n *node) makeGroups() error {
+	n.groups = groups.Directory{
+		Native: n.consumers.Admin, Kafka: n.kafkaGroups.Admin(), Queues: n.queues, ServesKafka: servesKafka(&n.cfg),
+		LookUpTopic: n.catalogue.Lookup, FeatureLevel: n.featureLevel,
+		CheckConnected: n.quorum.checkConnected, AwaitTopics: n.awaitTopics,
 	}
 	return nil
 }

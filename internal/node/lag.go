@@ -72,7 +72,7 @@ func (n *node) registerLag(r *httpd.Router) {
 
 func (n *node) lagView() lagview.View {
 	return lagview.View{
-		Cluster: n.cfg.LagCluster, Monitor: n.lag, Catalog: n.catalogue, Admin: currentGroups{n.groupsAndQueues(), n},
+		Cluster: n.cfg.LagCluster, Monitor: n.lag, Catalog: n.catalogue, Admin: &n.groups,
 		Ends: n.consumers.Admin.Ends, AwaitTopics: n.awaitTopics, Guard: n.guard,
 	}
 }

@@ -34,7 +34,7 @@ func (n *node) makeLinks() (err error) {
 	cfg := links.Config{
 		Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
-		Ring: n.leadership, Confirm: cluster{n}.Confirm, Groups: n.admin, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
+		Ring: n.leadership, Confirm: cluster{n}.Confirm, Group: n.groups.Group, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
 	jobs := queues.NewStandby(n.queues)
 	n.handleCalls(jobs.Calls())

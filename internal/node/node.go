@@ -59,6 +59,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/transport/guard"
+	"github.com/skeinmq/skein/internal/views/groups"
 	"github.com/skeinmq/skein/internal/views/logview"
 	"github.com/skeinmq/skein/internal/views/reads"
 )
@@ -121,6 +122,7 @@ type node struct {
 
 	kafkaGroups    *kafkagroups.Coordinator
 	queues         *queues.Service
+	groups         groups.Directory
 	deadLetters    *dlq.Service
 	shareGroups    *sharegroups.Coordinator
 	push           *push.Service
@@ -207,7 +209,7 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 func (n *node) steps() []func() error {
 	return []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle, n.makeCore,
+		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle, n.makeCore,
 		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
 	}
 }

@@ -1,12 +1,8 @@
 package node
 
 import (
-	"context"
-	"fmt"
-
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/consuming/queues"
-	"github.com/skeinmq/skein/internal/consuming/queues/groupview"
 	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
 	"github.com/skeinmq/skein/internal/core"
@@ -28,7 +24,7 @@ func (n *node) makeQueues() error {
 		Topics: n.catalogue, Records: n.logs.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n: n, forQueues: true}, MemoryBytes: n.cfg.QueueMemory,
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
-		IsFull:       n.isFull, Age: n.ages.Age, CheckName: n.checkQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
+		IsFull:       n.isFull, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		Broker:    func() core.Broker { return n.core },
@@ -61,18 +57,6 @@ func (n *node) authorizePush(q *topology.Queue, owner *core.PushOwner, topic str
 		return nil
 	}
 	return n.acls.AuthorizePush(q, owner, topic)
-}
-
-// groupsAndQueues administers queues along with the groups, without access checks.
-func (n *node) groupsAndQueues() groupview.Admin {
-	return groupview.Admin{Groups: n.admin, Queues: n.queues, Topics: n.catalogue, FeatureLevel: n.featureLevel}
-}
-
-func (n *node) checkQueueName(ctx context.Context, name string) error {
-	if n.consumers.Admin.HasGroup(ctx, name) {
-		return fmt.Errorf("%w: %q is a consumer group; use another name, or delete the group first", topology.ErrConflict, name)
-	}
-	return n.kafkaGroups.Admin().CheckNativeName(ctx, name)
 }
 
 // beforeRetain lets groups and queues dead-letter the records that retention is about to delete.

@@ -94,7 +94,7 @@ func (h history) Leader(start token.Token) (topology.Generation, bool) {
 
 func (n *node) makeAdmin() (*admin.Admin, error) {
 	return admin.New(admin.Config{
-		Topics: growingCatalog{n.catalogue, n.growth}, Logs: n.logs.Led(), Archive: n.logs.Evicted(), Groups: n.groupAdmin(), Ownership: history{n.owner}, Members: n.members,
+		Topics: growingCatalog{n.catalogue, n.growth}, Logs: n.logs.Led(), Archive: n.logs.Evicted(), Groups: &n.groups, Ownership: history{n.owner}, Members: n.members,
 		Broker: admin.Broker{
 			Version: n.version, Disk: n.db.Identity().Disk, FormerDisks: n.owner.Digest().Former, Run: n.run, Started: n.started,
 			Ports: func() map[string]int {

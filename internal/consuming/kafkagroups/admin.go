@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
@@ -14,17 +13,11 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// NameCheckTimeout limits how long an unavailable coordinator delays a native consumer.
-const NameCheckTimeout = 500 * time.Millisecond
-
 // electionWait is how long the list of groups waits for a coordinator.
 const electionWait = 2 * time.Second
 
-// Admin extends the administration of native groups to the Kafka groups of the whole cluster.
-type Admin struct {
-	NativeGroups
-	co *Coordinator
-}
+// Admin inspects and changes the Kafka groups of the whole cluster.
+type Admin struct{ co *Coordinator }
 
 // peerCalls holds the operations that other brokers run on a group's coordinator.
 type peerCalls struct {
@@ -60,85 +53,41 @@ func newPeerCalls(co *Coordinator) peerCalls {
 // Calls returns the handlers of the calls between brokers.
 func (co *Coordinator) Calls() call.Handlers { return co.calls.Calls() }
 
-// Admin returns the administration of both kinds of groups.
-func (co *Coordinator) Admin() Admin { return Admin{co.cfg.Native, co} }
+// Admin returns the administration of the cluster's Kafka groups.
+func (co *Coordinator) Admin() Admin { return Admin{co} }
 
-// isKafka reports whether a Kafka group has the name.
-func (a Admin) isKafka(ctx context.Context, group string) (bool, error) {
+// Exists reports whether a Kafka group has the name.
+func (a Admin) Exists(ctx context.Context, group string) (bool, error) {
 	if a.co.cfg.FeatureLevel() < topology.Level3 {
 		return false, nil
 	}
 	return a.co.calls.exists.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
 }
 
-// targetsKafka is isKafka, except that an existing native group takes precedence, as in Group. Its
-// administration therefore does not depend on the Kafka coordinator.
-func (a Admin) targetsKafka(ctx context.Context, group string) (bool, error) {
-	if a.HasGroup(ctx, group) {
-		return false, nil
-	}
-	return a.isKafka(ctx, group)
-}
-
-// CheckNativeName returns topology.ErrConflict if a Kafka group has the name. It permits the name
-// while the coordinator is unavailable, so that native consumers do not depend on it.
-func (a Admin) CheckNativeName(ctx context.Context, group string) error {
-	ctx, cancel := context.WithTimeout(ctx, NameCheckTimeout)
-	defer cancel()
-	if kafka, _ := a.isKafka(ctx, group); kafka {
-		return fmt.Errorf("%w: %q is a Kafka consumer group; use another name, or delete the group first", topology.ErrConflict, group)
-	}
-	return nil
-}
-
-// Groups lists all groups by name. With core.ErrPartialList, it returns those that it could read.
-func (a Admin) Groups(ctx context.Context) ([]topology.GroupSummary, error) {
-	list, partial := a.NativeGroups.Groups(ctx)
+// Groups lists the groups, and waits up to patience for a missing coordinator. With an error, it
+// returns the groups that it could read.
+func (a Admin) Groups(ctx context.Context, patience time.Duration) (list []topology.GroupSummary, _ error) {
 	if a.co.cfg.FeatureLevel() < topology.Level3 {
-		return list, partial
-	}
-	patience := electionWait
-	if partial != nil {
-		patience = 0 // the native groups have used it up
+		return nil, nil
 	}
 	gathered := a.co.calls.list.Gather(ctx, call.PartitionsOf(topology.GroupsTopic), struct{}{}, patience)
-	if partial == nil && gathered.Err() != nil {
-		partial = fmt.Errorf("%w (%v)", core.ErrPartialList, gathered.Err())
-	}
 	for _, part := range gathered.Parts {
 		list = append(list, part.Value...)
 	}
-	slices.SortStableFunc(list, func(x, y topology.GroupSummary) int { return cmp.Compare(x.Name, y.Name) })
-	return slices.CompactFunc(list, func(x, y topology.GroupSummary) bool { return x.Name == y.Name }), partial
+	return list, gathered.Err()
 }
 
-// Group describes a group of either kind, with the errors of the native groups. If only the lag of a
-// Kafka group is unknown, the error comes with its committed offsets, which a recovery needs.
-func (a Admin) Group(ctx context.Context, name string) (none topology.GroupDetail, _ error) {
-	native, nativeErr := a.NativeGroups.Group(ctx, name)
-	if !core.IsGroupNotFound(nativeErr) || a.co.cfg.FeatureLevel() < topology.Level3 {
-		return native, nativeErr
+// Group describes a group, or returns topology.ErrUnknownGroup.
+func (a Admin) Group(ctx context.Context, group string) (topology.GroupDetail, error) {
+	if a.co.cfg.FeatureLevel() < topology.Level3 {
+		return topology.GroupDetail{}, topology.ErrUnknownGroup
 	}
-	d, err := a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(name), name)
-	switch {
-	case errors.Is(err, topology.ErrUnknownGroup):
-		return none, nativeErr
-	case err != nil:
-		return none, fmt.Errorf("%w (%v)", core.ErrGroupUnconfirmed, err)
-	case d.Incomplete:
-		return d, fmt.Errorf("%w: a partition of group %q has no reachable leader", topology.ErrUnavailable, name)
-	}
-	return d, nil
+	return a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
 }
 
-// Seek moves the committed offsets of a group. A Kafka group must be empty, even with r.Force.
+// Seek moves the committed offsets of a group, which must be empty even with r.Force.
 func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	if kafka, err := a.targetsKafka(ctx, group); err != nil {
-		return nil, err
-	} else if !kafka {
-		return a.NativeGroups.Seek(ctx, group, r)
-	}
-	d, err := a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
+	d, err := a.Group(ctx, group)
 	if err != nil {
 		return nil, err
 	}
@@ -148,7 +97,7 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 			from[p.Partition] = *p.Committed
 		}
 	}
-	changes, err := a.PlanSeek(ctx, group, r, from)
+	changes, err := a.co.cfg.Native.PlanSeek(ctx, group, r, from)
 	if err == nil && !r.DryRun {
 		_, err = a.co.calls.move.AtLeader(ctx, call.Idempotent, a.co.logs.ShardOf(group), moveRequest{group, changes})
 	}
@@ -157,45 +106,8 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 
 // DeleteGroup deletes a group without members.
 func (a Admin) DeleteGroup(ctx context.Context, group string) error {
-	if kafka, err := a.targetsKafka(ctx, group); err != nil {
-		return err
-	} else if !kafka {
-		return a.NativeGroups.DeleteGroup(ctx, group)
-	}
 	_, err := a.co.calls.delete.AtLeader(ctx, call.Idempotent, a.co.logs.ShardOf(group), group)
 	return err
-}
-
-// DeleteGroupTopic deletes a native group's offsets in one topic.
-func (a Admin) DeleteGroupTopic(ctx context.Context, group, topic string) error {
-	isKafka, err := a.targetsKafka(ctx, group)
-	if err != nil {
-		return err
-	}
-	if isKafka {
-		return fmt.Errorf("%w: %q is a Kafka consumer group; use kafka-consumer-groups.sh --delete-offsets", topology.ErrConflict, group)
-	}
-	return a.NativeGroups.DeleteGroupTopic(ctx, group, topic)
-}
-
-// PatchGroup changes the settings of a native group. Kafka groups have none.
-func (a Admin) PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error) {
-	if a.CheckNativeName(ctx, group) != nil {
-		return topology.GroupSettings{}, errNativeOnly(group, "settings")
-	}
-	return a.NativeGroups.PatchGroup(ctx, group, patch)
-}
-
-// Redeliver delivers a record to a native group again.
-func (a Admin) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
-	if a.CheckNativeName(ctx, group) != nil {
-		return errNativeOnly(group, "redelivery")
-	}
-	return a.NativeGroups.Redeliver(ctx, group, r)
-}
-
-func errNativeOnly(group, feature string) error {
-	return fmt.Errorf("%w: %q is a Kafka consumer group, which does not support %s", topology.ErrConflict, group, feature)
 }
 
 func errLiveMembers(group string) error {

@@ -2,8 +2,8 @@
 // topology.GroupsTopic, and the leader of that partition is the group's coordinator.
 //
 // Packages classic and consumergroup make the decisions. Package statelog connects each classic.Machine to
-// its log and to the clock. Coordinator routes client requests to the machines, and Admin presents
-// Kafka groups together with native ones.
+// its log and to the clock. Coordinator routes client requests to the machines, and Admin reaches
+// the groups of the whole cluster.
 package kafkagroups
 
 import (
@@ -28,6 +28,8 @@ type Config struct {
 	Ring   call.Ring
 	Topics Topics
 	Native NativeGroups
+	// CheckName returns core.ErrInconsistentProtocol if a native group or a queue has the name.
+	CheckName func(ctx context.Context, name string) error
 	// HighWatermark returns the committed end of the local replica of a log.
 	HighWatermark func(topology.LogID) topology.Offset
 	// LogStart returns the start of the local replica of a log, or 0 without one. It is optional.
@@ -37,8 +39,6 @@ type Config struct {
 	Retention    time.Duration // of unused groups; 0 keeps them
 	MemoryBytes  int64         // limit on the groups and offsets of all shards together; default 120 MiB
 	Registerer   prometheus.Registerer
-	// IsQueue reports whether a work queue has the name.
-	IsQueue func(ctx context.Context, name string) (bool, error)
 	// TxnKnown reports whether the transaction coordinator has yet to deliver a transaction's markers.
 	TxnKnown func(context.Context, core.KafkaTxn) (bool, error)
 }
@@ -53,19 +53,10 @@ type Topics interface {
 	Find(ctx context.Context, name string) (topology.Topic, error)
 }
 
-// NativeGroups administers the groups of the HTTP consumer API.
+// NativeGroups is implemented by *groupadmin.Admin.
 type NativeGroups interface {
-	Groups(ctx context.Context) ([]topology.GroupSummary, error)
-	Group(ctx context.Context, name string) (topology.GroupDetail, error)
 	// HasGroup reports whether a group exists, as far as the ranges can be read now.
 	HasGroup(ctx context.Context, name string) bool
-	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
-	DeleteGroup(ctx context.Context, group string) error
-	DeleteGroupTopic(ctx context.Context, group, topic string) error
-	GroupSettings(ctx context.Context, group string) (topology.GroupSettings, error)
-	PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error)
-	Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error
-
 	// PlanSeek resolves the targets of a seek for a group with the given committed offsets.
 	PlanSeek(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error)
 	// Bounds fetches the bounds of the topics' logs from their leaders, and says which are known.

@@ -124,17 +124,7 @@ func (co *Coordinator) checkName(ctx context.Context, group string) error {
 	if exists, err := co.exists(ctx, group); err != nil || exists {
 		return err
 	}
-	if co.cfg.Native.HasGroup(ctx, group) {
-		return fmt.Errorf("%w: %q is a group of the HTTP consumer API", core.ErrInconsistentProtocol, group)
-	}
-	if co.cfg.IsQueue == nil {
-		return nil
-	}
-	isQueue, err := co.cfg.IsQueue(ctx, group)
-	if isQueue {
-		return fmt.Errorf("%w: %q is a queue or share group", core.ErrInconsistentProtocol, group)
-	}
-	return err
+	return co.cfg.CheckName(ctx, group)
 }
 
 // untilDraining returns a context that also ends when the caller's listener shuts down.

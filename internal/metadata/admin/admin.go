@@ -50,17 +50,11 @@ type Logs interface {
 	ReadTo(log topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 }
 
-// Groups manages consumer groups, with the errors of core.GroupAdmin.
+// Groups reads the committed offsets of consumer groups, for a recovery.
 type Groups interface {
 	Groups(ctx context.Context) ([]topology.GroupSummary, error)
 	// Group may return committed offsets together with topology.ErrUnavailable, if only their lag is unknown.
 	Group(ctx context.Context, name string) (topology.GroupDetail, error)
-	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
-	DeleteGroup(ctx context.Context, group string) error
-	DeleteGroupTopic(ctx context.Context, group, topic string) error
-	GroupSettings(ctx context.Context, group string) (topology.GroupSettings, error)
-	PatchGroup(ctx context.Context, group string, patch []byte) (topology.GroupSettings, error)
-	Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error
 }
 
 // Ownership reports the leaders of token ranges.
@@ -154,8 +148,8 @@ type Config struct {
 	Logger zerolog.Logger
 }
 
-// Admin implements core.Metadata, core.TopicAdmin, core.GroupAdmin and core.ClusterAdmin. It is
-// safe for concurrent use.
+// Admin implements core.Metadata, core.TopicAdmin and core.ClusterAdmin. It is safe for
+// concurrent use.
 type Admin struct {
 	cfg     Config
 	log     zerolog.Logger

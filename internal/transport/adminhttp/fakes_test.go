@@ -24,6 +24,7 @@ import (
 	"github.com/skeinmq/skein/internal/metadata/admin"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
+	"github.com/skeinmq/skein/internal/views/groups"
 )
 
 var (
@@ -258,6 +259,18 @@ func (w *world) Redeliver(_ context.Context, group string, r topology.RedeliverR
 	return nil
 }
 
+func (*world) HasGroup(context.Context, string) bool { return false }
+
+func (*world) ConfirmAbsent(context.Context, string, string) error { return nil }
+
+// directory returns a Directory that has only the native groups of w.
+func (w *world) directory() *groups.Directory {
+	return &groups.Directory{
+		Native: w, FeatureLevel: func() topology.FeatureLevel { return topology.Level7 },
+		CheckConnected: zero[error], AwaitTopics: w.CatchUp,
+	}
+}
+
 func (w *world) ClusterID() uuid.UUID { return uuid.MustParse("22222222-2222-4222-8222-222222222222") }
 
 func (w *world) Leader(token.Token) (topology.Generation, bool) {
@@ -339,7 +352,7 @@ func (w *world) api(t *testing.T, change ...func(*config)) *adminhttp.API {
 		t.Fatal(err)
 	}
 	return &adminhttp.API{
-		Metadata: a, Topics: a, Groups: a, Cluster: a, Members: cfg.Members,
+		Metadata: a, Topics: a, Groups: w.directory(), Cluster: a, Members: cfg.Members,
 		Forward: cfg.Forward, OpenAPI: cfg.OpenAPI, Gatherer: cfg.Gatherer, Pprof: cfg.Pprof,
 	}
 }
