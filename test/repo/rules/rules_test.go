@@ -1,6 +1,7 @@
 package rules
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"go/ast"
@@ -11,6 +12,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -75,6 +77,38 @@ func TestEachRuleHasAFault(t *testing.T) {
 			t.Errorf("%s of %s does not say that it is about %s", f.test, pkg, f.rule)
 		}
 	}
+}
+
+// TestOverviewLeadsToEachRule checks the table in design.md, on which every citation of a rule relies.
+func TestOverviewLeadsToEachRule(t *testing.T) {
+	text, err := os.ReadFile(filepath.Join(harness.Root(), "docs", "internals", "design.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	rows := regexp.MustCompile(`(?m)^\| ([A-Z]\d[^|]*) \| [^|]* \| \[[^]]*\]\(([\w-]+\.md)`)
+	listed := map[string]string{}
+	for _, row := range rows.FindAllStringSubmatch(string(text), -1) {
+		for _, rule := range expandRules(row[1]) {
+			listed[rule] = row[2]
+		}
+	}
+	for rule, page := range rulePages(t) {
+		if listed[rule] != page {
+			t.Errorf("%s is in %s, but design.md leads to %q", rule, page, listed[rule])
+		}
+	}
+}
+
+// expandRules returns each id in a list such as "P1-P3, C5".
+func expandRules(list string) (rules []string) {
+	for _, m := range regexp.MustCompile(`([A-Z])(\d+)(?:-[A-Z](\d+))?`).FindAllStringSubmatch(list, -1) {
+		first, _ := strconv.Atoi(m[2])
+		last, _ := strconv.Atoi(cmp.Or(m[3], m[2]))
+		for n := first; n <= last; n++ {
+			rules = append(rules, m[1]+strconv.Itoa(n))
+		}
+	}
+	return rules
 }
 
 // sourceOf is a test with its comment; empty when the package has no such test.
