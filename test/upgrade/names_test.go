@@ -4,6 +4,8 @@ package upgrade
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,10 +32,10 @@ func testNames(t *testing.T, old, current release) {
 			return slices.DeleteFunc(paths, func(p string) bool { return !name.MatchString(p) })
 		},
 		"setting": func(r release) []string {
-			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/configuration.md"), -1)
+			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(referencePage(t, r, "configuration.md"), -1)
 		},
 		"metric": func(r release) []string {
-			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/metrics.md"), -1)
+			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(referencePage(t, r, "metrics.md"), -1)
 		},
 	}
 	if old.level >= topology.Level3 {
@@ -123,4 +125,13 @@ func yamlPaths(t *testing.T, text string) []string {
 	}
 	walk("", root)
 	return paths
+}
+
+// referencePage reads a generated page, which releases up to 0.7.0 keep directly in docs.
+func referencePage(t *testing.T, r release, name string) string {
+	_, err := os.Stat(filepath.Join(r.src, "docs", "reference"))
+	if err != nil {
+		return readFile(t, r.src, "docs/"+name)
+	}
+	return readFile(t, r.src, "docs/reference/"+name)
 }
