@@ -40,7 +40,7 @@ func TestProgress(t *testing.T) {
 		t.Errorf("without groups: %q, %d topics in memory", got, len(w.s.store.LoadedTopics()))
 	}
 	w.register("c", "g", earliest, "t")
-	want := []string{"g t/0 0 0..2 ", "g t/1 0 0..1 "}
+	want := []string{"g t/0 0 0..2 c", "g t/1 0 0..1 c"}
 	if got := progress(t, w.s); !slices.Equal(got, want) {
 		t.Errorf("before the first poll: %q, want %q", got, want)
 	}

@@ -83,10 +83,12 @@ func (ms *membership) Owner(name, topic string, p topology.Partition) (member st
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if sub := g.subs[topic]; sub != nil && sub.bound {
-		return sub.owners.of(p), true
+	sub := g.subs[topic]
+	if sub == nil {
+		return "", false
 	}
-	return "", false
+	ms.assigner.reassign(sub) // a member that hangs sends no poll that would do so
+	return sub.owners.of(p), sub.bound
 }
 
 // Seek implements groupadmin.Members.
