@@ -85,6 +85,9 @@ func (s *State) judgeWindow(p *partition, lag int64, topicCatchesUp bool) (_ Sta
 	if lag <= limits.AllowedLag || len(p.commits) < 2 || s.complete(p) < limits.MinimumComplete {
 		return OK, ""
 	}
+	if p.waited-p.last().Time >= limits.window().Milliseconds() {
+		return OK, "" // it has only waited for other partitions since these commits
+	}
 	// A rewind counts until the group has regained the window's highest offset.
 	byOffset := func(a, b Slot) int { return cmp.Compare(a.Offset, b.Offset) }
 	if high := slices.MaxFunc(p.commits, byOffset).Offset; p.last().Offset < high {

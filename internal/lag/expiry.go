@@ -2,6 +2,7 @@ package lag
 
 import (
 	"maps"
+	"slices"
 	"time"
 )
 
@@ -28,13 +29,27 @@ func (s *State) endRound(now time.Time) {
 				case p.rounds <= MissedRounds:
 					isReported = true
 				case len(p.commits) > 0 && !g.queue: // a queue leaves only whole topics
+					p.member = memberKey{}
 					s.dropCommit(CommitGone{Group: name, Topic: topic, Partition: int32(i)})
+					s.dropUnsampledEnds(s.endsOf(topic, i))
 				}
 			}
 			if !isReported {
 				s.leaveTopic(g, topic, now)
 			}
 		}
+	}
+}
+
+// dropUnsampledEnds forgets the ends of a partition on which no consumer group has a position.
+// Without a list of topics, nothing else keeps them current. e may be nil.
+func (s *State) dropUnsampledEnds(e *ends) {
+	if e == nil || !s.listed.IsZero() || s.cfg.Limits.Strict {
+		return
+	}
+	hasPosition := func(p *partition) bool { return p.queue == nil && len(p.commits) > 0 }
+	if !slices.ContainsFunc(e.readers, hasPosition) {
+		e.list = nil
 	}
 }
 

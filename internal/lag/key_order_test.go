@@ -45,6 +45,26 @@ func TestPartitionThatWaitsForAnother(t *testing.T) {
 	}
 }
 
+func TestRewindEndsWhileAPartitionWaits(t *testing.T) {
+	w := newWorld(t, Config{})
+	sought := w.now.Add(10 * time.Second)
+	w.Observe(Commits{[]Commit{{Group: "g", Topic: "t", Partition: 1, Offset: 20, Time: w.now}}})
+	for _, want := range []Status{Rewind, Rewind, OK} {
+		w.now = w.now.Add(50 * time.Second)
+		w.Observe(
+			Ends{Partitions: []PartitionEnd{{Topic: "t", End: 1000}, {Topic: "t", Partition: 1, End: 50}}},
+			Commits{[]Commit{
+				{Group: "g", Topic: "t", Time: sought, Order: 1},
+				{Group: "g", Topic: "t", Partition: 1, Time: sought, Order: 1, Follows: waitsForFirst},
+			}},
+		)
+		g, _ := w.Group("g")
+		if got := g.Partitions[1].Status; got != want {
+			t.Errorf("%v after the seek, the status is %v, want %v", w.now.Sub(sought), got, want)
+		}
+	}
+}
+
 // The oldest job of each partition has no place in key order. The whole queue stalls.
 func TestQueueBlamesTheJobThatHoldsUpKeys(t *testing.T) {
 	w := newWorld(t, Config{})

@@ -235,11 +235,7 @@ func (s *State) leaveTopic(g *group, name string, now time.Time) {
 			if len(e.readers) == 0 {
 				e.readers = nil
 			}
-			// Without a list of topics, only consumer groups keep the ends current.
-			hasGroup := slices.ContainsFunc(e.readers, func(r *partition) bool { return r.queue == nil })
-			if !hasGroup && s.listed.IsZero() && !s.cfg.Limits.Strict {
-				e.list = nil
-			}
+			s.dropUnsampledEnds(e)
 		}
 	}
 	s.held -= len(parts)

@@ -17,7 +17,7 @@ import (
 // the partition was assigned. A partition that was added under the group counts from its beginning.
 //
 // A group without any commit in a topic has no position there. It may not mean to commit, like a
-// console consumer, and nothing tells that from being stuck on the first record of every partition.
+// console consumer, which looks the same as being stuck on the first record of every partition.
 
 // seekTimeout bounds the search for the offsets at the time of an assignment.
 const seekTimeout = 500 * time.Millisecond

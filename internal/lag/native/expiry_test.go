@@ -12,7 +12,7 @@ func TestDeletedOffsetsLeaveTheStatus(t *testing.T) {
 		committed := r.now.UnixMilli()
 		r.stands = []Standing{
 			{Group: "g", Topic: "new", Partitions: 2, Committed: committed},
-			{Group: "g", Topic: "new", Partitions: 2, Partition: 1, Committed: committed, End: 7},
+			{Group: "g", Topic: "new", Partitions: 2, Partition: 1, Committed: committed, End: 7, Member: "m"},
 			{Group: "g", Topic: "old", Partitions: 1, Committed: committed, End: 100},
 		}
 		r.pass(30, nil)
@@ -31,8 +31,12 @@ func TestDeletedOffsetsLeaveTheStatus(t *testing.T) {
 		r.pass(lag.MissedRounds+1, nil)
 		after := r.ask("g", lag.OK)
 		windows, _ := r.judge("g").usage()
-		if after.Lag != 0 || windows != 2 {
+		if after.Lag != 0 || after.Members != 0 || windows != 2 {
 			t.Errorf("restart %t: %d windows, and the status %+v", restarts, windows, after)
+		}
+		ends, _ := r.judge("g").TopicEnds("new")
+		if ends[1] != lag.Unknown {
+			t.Errorf("restart %t: the end %d outlasts the partition's last sample", restarts, ends[1])
 		}
 	}
 }
