@@ -76,6 +76,9 @@ var leaderChanges = []string{restartOne, restartAll, failOver, replaceDisk, scal
 // ages are numbers of seconds that may differ as much as times do.
 var ages = anyOf("*.seconds", "*Seconds", "metric *_seconds")
 
+// seriesOfFullWindows are absent until the monitor has ten samples of a partition, as in Burrow.
+var seriesOfFullWindows = anyOf("metric burrow_kafka_consumer_current_offset", "metric burrow_kafka_topic_partition_status")
+
 var sharesOfRetention = anyOf("*.retentionUsed", "metric *_retention_used_ratio")
 
 var unobservedRoutes = anyOf(
@@ -118,6 +121,9 @@ func withoutLetterIDs(text string) string { return letterIDs.ReplaceAllString(te
 // mayDiffer reports whether a fact may have the values a and b. An absent fact is empty.
 func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if strings.Contains(key, neighbor) || c.areCloseInTime(field, a, b) || c.isForgotten(key) || isKnownFault(field, a, b) {
+		return true
+	}
+	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
 		return true
 	}
 	for _, rule := range allowed {

@@ -110,6 +110,9 @@ func (w *twin) endTransaction(commits bool) {
 }
 
 func deleteRecords(g *generator) step {
+	if g.move != "" { // as in expireRecords
+		return produce(g)
+	}
 	t := g.topic()
 	var offsets kadm.Offsets
 	offsets.AddOffset(t.name, int32(g.IntN(t.partitions)), int64(1+g.IntN(4)), -1)
@@ -126,10 +129,12 @@ type kafkaMember struct {
 	topic      string
 	id         string
 	generation int32
+	assigned   kadm.TopicDetail
 }
 
 // join joins the group, and assigns all partitions of the topic to the member.
 func (m *kafkaMember) join(w *twin) {
+	m.revoke(w)
 	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{m.topic}}
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Group = kafkaGroup
@@ -148,7 +153,8 @@ func (m *kafkaMember) join(w *twin) {
 	w.must(kerr.ErrorForCode(joined.ErrorCode))
 	m.generation = joined.Generation
 
-	assigned := kmsg.ConsumerMemberAssignmentTopic{Topic: m.topic, Partitions: w.describeWithKafka(m.topic).Partitions.Numbers()}
+	m.assigned = w.describeWithKafka(m.topic)
+	assigned := kmsg.ConsumerMemberAssignmentTopic{Topic: m.topic, Partitions: m.assigned.Partitions.Numbers()}
 	slices.Sort(assigned.Partitions)
 	assignment := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{assigned}}
 	sync := kmsg.NewPtrSyncGroupRequest()
@@ -163,6 +169,21 @@ func (m *kafkaMember) join(w *twin) {
 	w.must(kerr.ErrorForCode(synced.ErrorCode))
 }
 
+// revoke commits offset 0 wherever the member has committed nothing, as Java's client commits its
+// positions before a rebalance. Only a coordinator's memory would have those of an earlier assignment.
+func (m *kafkaMember) revoke(w *twin) {
+	if m.assigned.Partitions == nil || w.describeWithKafka(m.topic).ID != m.assigned.ID {
+		return
+	}
+	offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
+	w.must(err)
+	for partition := range m.assigned.Partitions {
+		if _, hasCommitted := offsets.Lookup(m.topic, partition); !hasCommitted {
+			m.commit(w, m.assigned, partition, 0)
+		}
+	}
+}
+
 // heartbeat never joins again, because a member must outlast a failover of its coordinator.
 func (m *kafkaMember) heartbeat(w *twin) {
 	request := &kmsg.HeartbeatRequest{Group: kafkaGroup, MemberID: m.id, Generation: m.generation}
@@ -172,6 +193,7 @@ func (m *kafkaMember) heartbeat(w *twin) {
 }
 
 func (m *kafkaMember) leave(w *twin) {
+	m.revoke(w)
 	request := &kmsg.LeaveGroupRequest{Group: kafkaGroup, Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}}
 	response, err := request.RequestWith(w.t.Context(), w.kafka())
 	w.must(err)

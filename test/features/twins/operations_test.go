@@ -92,6 +92,9 @@ func configureTopic(g *generator) step {
 // expireRecords lets retention delete all records of a topic. Where a partial deletion ends would
 // depend on the segments.
 func expireRecords(g *generator) step {
+	if g.move != "" { // the warning about a loss stays with the cluster that had it
+		return write(g)
+	}
 	name := g.topic().name
 	return does(func(w *twin) {
 		w.configureBriefly(name, `{"retentionMs":1000,"retainUnsettled":false}`, `{"retentionMs":null}`)
