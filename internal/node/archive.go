@@ -22,7 +22,7 @@ func (n *node) makeArchiver() (err error) {
 		Views: n.logs, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
 		Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Peer: n.gossip.Peer,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,
-		Incomplete: n.replica.IncompleteLogs, BeforeRetain: n.beforeRetain, KeepSharedKeys: n.keepSharedKeys,
+		Incomplete: n.replica.IncompleteLogs, BeforeRetain: n.retention.RetentionLimit, KeepSharedKeys: n.keepSharedKeys,
 	})
 	a.cluster = a.logs.Cluster()
 	a.claim, err = claim.New(claim.Config{
@@ -52,12 +52,4 @@ func (n *node) withTieringDefaults(c topology.TopicConfig) topology.TopicConfig 
 		c.RemoteStorage, c.LocalRetentionBytes = new(true), &n.cfg.LocalRetentionBytes
 	}
 	return c
-}
-
-// tombstoneHorizon implements compaction.Config.Horizon.
-func (n *node) tombstoneHorizon(log topology.LogID, want topology.Offset) topology.Offset {
-	if n.featureLevel() < topology.Level4 {
-		return want
-	}
-	return n.archiver.Horizon(log, want)
 }

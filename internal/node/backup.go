@@ -11,7 +11,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/views/archiveview"
 )
@@ -44,20 +43,6 @@ func (n *node) describeForBackup(ctx context.Context, doc *manifest.Document) (e
 		doc.Schedules, err = n.schedules.Export(ctx)
 	}
 	return err
-}
-
-// compactionLimits keeps compaction from overtaking a cut (A13).
-type compactionLimits struct {
-	*txnlog.Service
-	n *node
-}
-
-func (c compactionLimits) CompactionLimit(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error) {
-	limit, err := c.Service.CompactionLimit(ctx, log, want)
-	if err == nil && c.n.backups != nil { // second, so that a cut captured in between has a higher end
-		limit = c.n.backups.CompactionLimit(log, limit)
-	}
-	return limit, err
 }
 
 // backupGroups implements backup.Groups.

@@ -57,8 +57,8 @@ func (n *node) openDisk() error {
 		Reserve:       reserve,
 		MaxOpenFiles:  n.files.segments,
 		Policy:        n.policy,
-		Retains:       n.mayExpire,
-		BeforeRetain:  n.beforeLocalRetention,
+		Retains:       n.retention.MayExpire,
+		BeforeRetain:  n.retention.LocalRetentionLimit,
 		Logger:        n.log,
 		Registerer:    n.registry,
 	})
@@ -66,27 +66,6 @@ func (n *node) openDisk() error {
 		return err
 	}
 	return n.renewDisk()
-}
-
-// mayExpire reports whether this broker decides which records of a log go, by retention or compaction.
-// A deposed or restarted leader may have missed a change of the topic's settings (P21), so callers read
-// those afterwards.
-func (n *node) mayExpire(log topology.LogID) bool {
-	t, _ := n.catalogue.ByID(log.Topic)
-	return n.replica.Leads(log) && n.catalogue.HasCaughtUp(t.Name)
-}
-
-// beforeLocalRetention is beforeRetain for the store, which must leave a log with a logical start to
-// the archiver (A3).
-func (n *node) beforeLocalRetention(log topology.LogID, start topology.Offset) topology.Offset {
-	if !n.archiver.MayRetain(log, 0) {
-		return 0
-	}
-	start = n.beforeRetain(log, start)
-	if !n.archiver.MayRetain(log, start) { // the first logical start will not be lower
-		return 0
-	}
-	return start
 }
 
 // renewDisk follows a power loss under flush=interval. The disk may have lost acknowledged records,

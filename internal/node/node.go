@@ -12,7 +12,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 	"github.com/rs/zerolog"
-
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
@@ -62,6 +61,7 @@ import (
 	"github.com/skeinmq/skein/internal/views/groups"
 	"github.com/skeinmq/skein/internal/views/logview"
 	"github.com/skeinmq/skein/internal/views/reads"
+	"github.com/skeinmq/skein/internal/views/retention"
 )
 
 // node holds the components of one broker. Call openNode, serve once, then close.
@@ -85,6 +85,7 @@ type node struct {
 	db         *localdb.DB
 	store      *data.Store
 	objects    objectstore.Store // nil without an object store
+	retention  retention.Guard
 	cleaner    *compaction.Cleaner
 	archiver   *archive.Archiver
 	scrubber   *scrub.Scrubber // nil if disabled
@@ -210,7 +211,7 @@ func (n *node) steps() []func() error {
 	return []func() error{
 		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
 		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle, n.makeCore,
-		n.makeSchemas, n.makeLinks, n.makeBackups, n.openListeners, n.openKafka, n.openGossip,
+		n.makeSchemas, n.makeLinks, n.makeBackups, n.makeRetention, n.openListeners, n.openKafka, n.openGossip,
 	}
 }
 

@@ -6,11 +6,8 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/queues/push"
 	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/topics"
-	"github.com/skeinmq/skein/internal/producing/dedup"
-	"github.com/skeinmq/skein/internal/views/logview"
 )
 
 func (n *node) makeQueues() error {
@@ -57,38 +54,4 @@ func (n *node) authorizePush(q *topology.Queue, owner *core.PushOwner, topic str
 		return nil
 	}
 	return n.acls.AuthorizePush(q, owner, topic)
-}
-
-// beforeRetain lets groups and queues dead-letter the records that retention is about to delete.
-func (n *node) beforeRetain(log topology.LogID, start topology.Offset) topology.Offset {
-	if !n.mayExpire(log) {
-		return 0
-	}
-	t, _ := n.catalogue.ByID(log.Topic)
-	policy, _ := n.catalogue.Policy(log.Topic)
-	tooLarge := policy.RetentionBytes > 0 && n.logs.Led().ExceedsBytes(log, policy.RetentionBytes)
-	if !tooLarge { // a size limit protects the disk, so deduplication does not delay it
-		start = n.keepSharedKeys(log, start)
-	}
-	start = min(n.consumers.BeforeRetain(log, start), n.queues.Leader.BeforeRetain(log, start))
-	keysHaveExpired := policy.RetentionBytes <= 0 && policy.RetentionAge > n.cfg.IdempotencyWindow
-	if keysHaveExpired || t.ID != log.Topic || start <= n.store.Info(log).Start {
-		return start
-	}
-	saved, loaded := n.producer.SaveKeys(&t, log.Partition, start)
-	if tooLarge && loaded {
-		return start // the keys are in memory, and their snapshot follows
-	}
-	if n.isFull(t.PartitionToken(log.Partition)) {
-		return start
-	}
-	return saved
-}
-
-// isFull reports whether a range that this broker leads rejects records for lack of disk space.
-func (n *node) isFull(start token.Token) bool { return n.admitTransaction(start, 1, false) != nil }
-
-func (n *node) keepSharedKeys(log topology.LogID, start topology.Offset) topology.Offset {
-	t, _ := n.catalogue.ByID(log.Topic)
-	return dedup.KeepSharedKeys(logview.Producers{Led: n.logs.Led()}, t.Name, log, start)
 }

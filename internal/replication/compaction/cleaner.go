@@ -40,17 +40,13 @@ type Cluster interface {
 	call.Transport
 }
 
-// Transactions is the part of txnlog.Service that compaction uses.
-type Transactions interface {
-	committed.Source
-	CompactionLimit(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error)
-}
-
 // Config configures a Cleaner. Only Horizon, Logger and Registerer are optional.
 type Config struct {
 	Store        *data.Store
 	Cluster      Cluster
-	Transactions Transactions
+	Transactions committed.Source
+	// Limit returns how far, up to want, a log that this broker leads may be compacted (X11, A13).
+	Limit func(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error)
 	// Pinned returns how long after its append a batch must stay unchanged for deduplication.
 	Pinned func(recordbatch.Header) time.Duration
 	// Horizon returns the highest offset up to want below which tombstones may be removed (A9).
@@ -165,7 +161,7 @@ func (c *Cleaner) lead(ctx context.Context, log topology.LogID, p Placement, pee
 		return err
 	}
 	if current := store.Compaction(log).Target; target > current {
-		limit, err := c.cfg.Transactions.CompactionLimit(ctx, log, target)
+		limit, err := c.cfg.Limit(ctx, log, target)
 		if err != nil {
 			return deferIfTransient(err)
 		}

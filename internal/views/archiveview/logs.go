@@ -39,7 +39,7 @@ type Config struct {
 	Incomplete func() []topology.LogID
 	// AdvanceStart makes a local start durable on a quorum (P9).
 	AdvanceStart func(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error
-	// BeforeRetain returns how far the consumer groups let retention go now.
+	// BeforeRetain returns how far retention may go now.
 	BeforeRetain func(log topology.LogID, want topology.Offset) topology.Offset
 	// KeepSharedKeys lowers want to the first record whose shared key has not expired.
 	KeepSharedKeys func(log topology.LogID, want topology.Offset) topology.Offset

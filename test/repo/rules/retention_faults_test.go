@@ -1,0 +1,24 @@
+package rules
+
+// These faults delete records that are still needed, or keep those that must go.
+func init() {
+	const guard = "internal/views/retention/guard.go"
+	faults = append(faults, []fault{
+		{"P21", guard, "g.Leads(log) && ", "", "TestP21OnlyAnInformedLeaderDeletes"},
+		{"P21", guard, "g.Topics.HasCaughtUp(t.Name)", "(g.Topics.HasCaughtUp(t.Name) || true)", "TestP21OnlyAnInformedLeaderDeletes"},
+		{"P17", guard, "{byRetention, g.sharedKeys},", "", "TestP17SharedKeysKeepRecords"},
+		{"P17", guard, "if r.tooLarge { ", "if false { ", "TestP17SharedKeysKeepRecords"},
+		{"Q10", guard, "g.Retries(r.log, r.want)", "r.want", "TestRetriesAndJobsKeepRecords"},
+		{"Q10", guard, "g.Jobs(r.log, r.want)", "r.want", "TestRetriesAndJobsKeepRecords"},
+		{"P21", guard, "{byRetention, g.idempotencyKeys},", "", "TestP21UnsavedIdempotencyKeysKeepRecords"},
+		{"P21", guard, "r.tooLarge && loaded", "r.tooLarge && (loaded || true)", "TestP21UnsavedIdempotencyKeysKeepRecords"},
+		{"P21", guard, "if g.IsFull(", "if false && g.IsFull(", "TestP21UnsavedIdempotencyKeysKeepRecords"},
+		{"X11", guard, "{byCompaction, g.transactions},", "", "TestX11TransactionsKeepRecords"},
+		{"X11", guard, "return 0, err", "return limit, err", "TestX11TransactionsKeepRecords"},
+		{"A13", guard, "{byCompaction, g.cuts},", "", "TestA13CutsKeepRecords"},
+		{"A9", guard, "{ofTombstones, g.archive},", "", "TestA9ArchiveKeepsTombstones"},
+		{"A3", guard, "!g.MayRetain(log, 0)", "!g.MayRetain(log, 0) && false", "TestA3StoreLeavesALogicalStartToTheArchiver"},
+		{"A3", guard, "!g.MayRetain(log, limit)", "!g.MayRetain(log, limit) && false", "TestA3StoreLeavesALogicalStartToTheArchiver"},
+		{"C2", guard, "h.Idempotent() || ", "", "TestC2IdempotentBatchesArePinned"},
+	}...)
+}
