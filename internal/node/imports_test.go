@@ -175,12 +175,12 @@ func TestM2M3RestoreKeepsOffsetsAndMetadata(t *testing.T) {
 		t.Errorf("records at %v, want %v", offsets, want)
 	}
 	for group, retries := range map[string]int{"kafka": 0, "native": 1} {
-		g, err := n.admin.DescribeGroup(ctx, admin, group)
+		g, err := n.groups.DescribeGroup(ctx, admin, group)
 		if must(err); *g.Partitions[0].Committed != s+3 || g.Partitions[0].Retries != retries {
 			t.Errorf("group %s: at %d, %+v", group, *g.Partitions[0].Committed, g.Partitions[0])
 		}
 	}
-	settings, err := n.admin.GroupSettings(ctx, admin, "native")
+	settings, err := n.groups.GroupSettings(ctx, admin, "native")
 	must(err)
 	for _, login := range []core.Credentials{{User: "ann", Password: "a long password"}, {Token: secret}} {
 		_, err := n.accounts.Authenticate(ctx, login)
