@@ -58,8 +58,9 @@ func (l *link) localHistory(ranges call.Ranges) history {
 				h.Uncompared[t.Name] = true
 			case errors.As(m.problem, new(divergence)):
 				h.Sign = fmt.Sprintf("%s/%d: %v", t.Name, p, m.problem)
-			case m.verified && (!l.isFrozen(m) || time.Since(m.compared) > comparePatience):
-				h.Connected = true
+			case m.verified:
+				hasWaited := time.Since(m.compared) > comparePatience
+				h.Connected = h.Connected || hasWaited || !l.isFrozen(m)
 			}
 		}
 	}
@@ -111,7 +112,8 @@ func (l *link) checkHistory(ctx context.Context, deleted []topology.Topic) error
 		}
 		return err
 	}
-	if isPartial := unread != nil || len(all.Uncompared) > 0; isPartial && !all.Connected {
+	isPartial := unread != nil || len(all.Uncompared) > 0
+	if isPartial && !all.Connected {
 		return errUncompared
 	}
 	l.cleared = wait.Later(l.cleared, began)
