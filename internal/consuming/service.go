@@ -129,7 +129,7 @@ func New(cfg Config) (*Service, error) {
 	}
 	s.blocked = blocked.New(blocked.Config{
 		Cluster: cfg.Cluster, Calls: calls, Store: e.store, State: state, Members: s.members,
-		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Registerer: cfg.Registerer,
+		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Registerer: cfg.Registerer, HasConsumed: s.Admin.HasConsumed,
 	})
 	s.Coordinator = &Coordinator{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,

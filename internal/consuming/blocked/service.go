@@ -12,6 +12,7 @@
 package blocked
 
 import (
+	"context"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -34,6 +35,8 @@ type Config struct {
 	MaxRetries int // pending retries per group and partition
 	Now        func() time.Time
 	Registerer prometheus.Registerer
+	// HasConsumed reports whether a group has an offset on any partition of t, at any leader.
+	HasConsumed func(ctx context.Context, group string, t topology.Topic) (bool, error)
 }
 
 // Members is the table of the consumers on this broker. Its methods do no I/O, and neither may the

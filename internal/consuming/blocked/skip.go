@@ -103,6 +103,9 @@ func (s *Service) skipLocal(ctx context.Context, c skipCall) (none call.None, _ 
 		return none, err
 	}
 	op := skipOp{s: s, skipCall: c, offsets: tp, log: tp.Partition(r.Partition), start: info.Start, maxDeliveries: settings.MaxDeliveries}
+	if !op.log.Has(c.Group) {
+		op.hasOtherOffsets, op.lookupErr = s.cfg.HasConsumed(ctx, c.Group, t)
+	}
 	err = s.cfg.Members.Revoke(c.Group, &t, r.Partition, op.apply)
 	if err != nil && !errors.Is(err, errPassed) {
 		return none, err
@@ -121,14 +124,18 @@ type skipOp struct {
 	log           *offsets.Log
 	start         topology.Offset // of the partition
 	maxDeliveries int
+
+	// These are the results of Config.HasConsumed, if the group has no offset in log.
+	hasOtherOffsets bool
+	lookupErr       error
 }
 
 // apply changes the stored state in memory, and returns the committed offset. See Members.Revoke.
 func (op *skipOp) apply(delivered topology.Offset) (topology.Offset, error) {
 	store, r := op.s.cfg.Store, &op.Request
 	entry, stored := op.log.Get(op.Group)
-	if !stored && delivered == 0 && !op.hasOtherOffsets() {
-		return 0, fmt.Errorf("no native group %q has consumed this topic: %w", op.Group, topology.ErrUnknownGroup)
+	if !stored && delivered == 0 && !op.hasOtherOffsets {
+		return 0, cmp.Or(op.lookupErr, fmt.Errorf("no native group %q has consumed this topic: %w", op.Group, topology.ErrUnknownGroup))
 	}
 	committed := max(entry.Offset, op.start)
 	if err := op.check(committed, delivered); err != nil {
@@ -151,13 +158,6 @@ func (op *skipOp) apply(delivered topology.Offset) (topology.Offset, error) {
 	}
 	store.Set(op.offsets, r.Partition, op.Group, offsets.Change{Entry: entry})
 	return entry.Offset, nil
-}
-
-func (op *skipOp) hasOtherOffsets() bool {
-	return slices.ContainsFunc(op.offsets.Loaded(), func(l *offsets.Log) bool {
-		_, ok := l.Get(op.Group)
-		return ok
-	})
 }
 
 // check fails unless the group is waiting for the record. It charges the group for a new retry entry.

@@ -131,6 +131,17 @@ func (ad *Admin) HasGroup(ctx context.Context, name string) bool {
 	return hasMembers || len(ad.offsetsOf(ad.listOffsets.Gather(ctx, call.All, name, 0))) > 0
 }
 
+// HasConsumed reports whether a group has an offset on any partition of t. It asks all of their leaders,
+// because none may be stored on the partitions of this broker. Errors: topology.ErrUnavailable.
+func (ad *Admin) HasConsumed(ctx context.Context, group string, t topology.Topic) (bool, error) {
+	gathered := ad.listOffsets.Gather(ctx, call.PartitionsOf(t), group, 0)
+	isOnTopic := func(o offsets.GroupOffset) bool { return o.Topic.ID == t.ID }
+	if slices.ContainsFunc(ad.offsetsOf(gathered), isOnTopic) {
+		return true, nil
+	}
+	return false, gathered.Err()
+}
+
 // GroupSettings returns a group's effective settings from the broker that owns them, or the cached
 // settings if that broker is unavailable.
 //

@@ -3,7 +3,6 @@ package groupadmin
 import (
 	"context"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
@@ -17,7 +16,8 @@ import (
 // returns once that is on a quorum. It resets the delivery count and due time of a pending retry.
 //
 // Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrGone
-// if the record is no longer stored, topology.ErrBusy, and those of Leadership and Appender.
+// if the record is no longer stored or not yet readable, topology.ErrBusy, and those of Leadership
+// and Appender.
 func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
 	if err := topology.CheckName("group", group); err != nil {
 		return err
@@ -63,7 +63,7 @@ func (ad *Admin) handleRedeliver(ctx context.Context, c redeliverCall) (none cal
 }
 
 func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.Topic, r topology.RedeliverRequest) error {
-	info, err := ad.cfg.Cluster.ConfirmedInfo(ctx, &t, r.Partition, time.Now())
+	info, err := ad.stableInfo(ctx, &t, r.Partition, time.Now())
 	if err != nil {
 		return fmt.Errorf("redeliver: %w", err)
 	}
@@ -75,11 +75,17 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
 	}
 	l := tp.Partition(r.Partition)
-	if _, ok := l.Get(group); !ok {
-		_, subscribed := ad.cfg.Members.Owner(group, t.Name, r.Partition)
-		if !subscribed && !slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { _, ok := l.Get(group); return ok }) {
+	_, subscribed := ad.cfg.Members.Owner(group, t.Name, r.Partition)
+	if !subscribed && !l.Has(group) {
+		consumed, err := ad.HasConsumed(ctx, group, t)
+		if err != nil {
+			return fmt.Errorf("redeliver: %w", err)
+		}
+		if !consumed {
 			return fmt.Errorf("redeliver: group %q has not consumed topic %q: %w", group, t.Name, topology.ErrUnknownGroup)
 		}
+	}
+	if !l.Has(group) {
 		ad.cfg.Store.Set(tp, r.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: info.Start, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.ByRegister}})
 	}
 	if l.Retry(group, r.Offset) == nil && l.RetryEntries(group) >= ad.cfg.MaxRetries {

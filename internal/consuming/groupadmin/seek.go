@@ -18,7 +18,6 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
-	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -44,7 +43,19 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 			return nil, fmt.Errorf("seek on %s, which keeps key order: %w", t.Name, err)
 		}
 	}
-	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal})
+	changes, err := ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal})
+	hadOffsets := needsOffsets(r) || slices.ContainsFunc(changes, func(c topology.PositionChange) bool { return c.From != nil })
+	for i := range changes {
+		if hadOffsets && changes[i].From == nil {
+			changes[i].From = new(topology.Offset(0)) // as Group reports a partition without a stored offset
+		}
+	}
+	return changes, err
+}
+
+// needsOffsets reports whether r is invalid for a group that has not consumed the topic.
+func needsOffsets(r topology.SeekRequest) bool {
+	return r.Partition != nil || r.To == topology.SeekShift
 }
 
 // releaseOrder ends the hold of a seek. At a leader that misses the call, the hold expires.
@@ -228,14 +239,13 @@ func (ad *Admin) handleSeek(ctx context.Context, c seekCall) ([]topology.Positio
 func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall) ([]topology.PositionChange, error) {
 	group, partitions, r := seek.Group, seek.Partitions, seek.Request
 	received := time.Now()
+	infoOf := ad.cfg.Cluster.ConfirmedInfo
+	if r.To == topology.SeekLatest || r.To == topology.SeekTime {
+		infoOf = ad.stableInfo // the group must not miss part of an open transaction
+	}
 	bounds := make(map[topology.Partition]data.LogInfo, len(partitions))
 	for _, p := range partitions {
-		info, err := ad.cfg.Cluster.ConfirmedInfo(ctx, &t, p, received)
-		if err == nil && (r.To == topology.SeekLatest || r.To == topology.SeekTime) {
-			var b committed.Bounds
-			b, err = ad.cfg.Reads.Reader.Bounds(ctx, t.Log(p), info)
-			info.HighWatermark = b.Stable // the group must not miss part of an open transaction
-		}
+		info, err := infoOf(ctx, &t, p, received)
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
 		}
@@ -255,11 +265,18 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
 		}
 	}
-	if (r.Partition != nil || r.To == topology.SeekShift) && len(seek.From) == 0 && !slices.ContainsFunc(list, func(p topology.Partition) bool {
+	hasOffsets := len(seek.From) > 0 || slices.ContainsFunc(list, func(p topology.Partition) bool {
 		_, ok := ad.cfg.Store.Get(tp, p, group)
 		return ok
-	}) {
-		return nil, fmt.Errorf("%w seek: group %q has no committed offsets on topic %q; seek all partitions to an absolute target first", topology.ErrInvalid, group, t.Name)
+	})
+	if needsOffsets(r) && !hasOffsets {
+		consumed, err := ad.HasConsumed(ctx, group, t)
+		if err != nil {
+			return nil, fmt.Errorf("seek: %w", err)
+		}
+		if !consumed {
+			return nil, fmt.Errorf("%w seek: group %q has no committed offsets on topic %q; seek all partitions to an absolute target first", topology.ErrInvalid, group, t.Name)
+		}
 	}
 	changes := make([]topology.PositionChange, 0, len(partitions))
 	for _, p := range partitions {
@@ -291,6 +308,17 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 		return nil, err
 	}
 	return changes, nil
+}
+
+// stableInfo is like ConfirmedInfo, but ends the log where an open transaction holds back its readers.
+func (ad *Admin) stableInfo(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time) (data.LogInfo, error) {
+	info, err := ad.cfg.Cluster.ConfirmedInfo(ctx, t, p, since)
+	if err != nil {
+		return info, err
+	}
+	bounds, err := ad.cfg.Reads.Reader.Bounds(ctx, t.Log(p), info)
+	info.HighWatermark = bounds.Stable
+	return info, err
 }
 
 // seekTarget returns the offset that c asks for on a partition, which may lie outside it. from is the
