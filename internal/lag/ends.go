@@ -162,6 +162,18 @@ func (s *State) takeTopics(o Topics, now time.Time) {
 	s.listed = now
 }
 
+// Identify records the id of a topic, for a source that sends no Topics. If the name had another id,
+// even in a restored snapshot, the topic was created again and its windows are dropped.
+func (s *State) Identify(name string, id [16]byte) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known := s.topicOf(name, 0).id
+	if known != id && known != [16]byte{} {
+		s.dropTopic(name, s.cfg.Now())
+	}
+	s.topicOf(name, 0).id = id
+}
+
 // isReplacedBy reports whether the topic was deleted and created again.
 func (t *topic) isReplacedBy(next Topic) bool {
 	hasOtherID := t.id != [16]byte{} && t.id != next.ID

@@ -54,7 +54,7 @@ type Members interface {
 	Summaries() []topology.GroupSummary
 	// Describe returns the group's members and their current assignment, or false if it has none.
 	Describe(group string) (Assignment, bool)
-	// Owner returns the owner of p in the group's last computed assignment, or "". subscribed reports
+	// Owner returns the owner of p in the group's current assignment, or "". subscribed reports
 	// whether the group has members that consume the topic.
 	Owner(group, topic string, p topology.Partition) (member string, subscribed bool)
 	// Seek runs store while no consumer can join the group or commit, and makes its members resume at

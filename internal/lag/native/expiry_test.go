@@ -54,3 +54,14 @@ func TestTopicEndsFollowTheLastGroup(t *testing.T) {
 		}
 	}
 }
+
+func TestWindowsOfADeletedTopicAreNotRestored(t *testing.T) {
+	r := newRing(t, 1)
+	r.stands = []Standing{{Group: "g", Topic: "t", TopicID: [16]byte{1}, Partitions: 1, Offset: 9, End: 9, Committed: r.now.UnixMilli()}}
+	r.pass(1, nil)
+	r.brokers[0].save()
+	r.brokers[0].open()
+	r.stands = []Standing{{Group: "g", Topic: "t", TopicID: [16]byte{2}, Partitions: 1, End: 3, Committed: r.now.UnixMilli()}}
+	r.pass(1, nil)
+	r.ask("g", lag.OK) // and no rewind
+}

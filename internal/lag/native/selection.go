@@ -57,7 +57,8 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) (moni
 		s := &list[i]
 		topic := heardTopic{id: s.TopicID, partitions: int(max(s.Partitions, s.Partition+1))}
 		if i == 0 || s.Topic != list[i-1].Topic || topic != previous {
-			m.meetTopic(group, h, s.Topic, topic)
+			m.state.Identify(s.Topic, s.TopicID)
+			m.setTopic(h, s.Topic, topic)
 		}
 		previous = topic
 		h.owner, h.committed = cmp.Or(s.Owner, h.owner), max(h.committed, s.Committed)
@@ -77,15 +78,6 @@ func (m *Monitor) meet(ctx context.Context, group string, list []Standing) (moni
 		m.adopt(ctx, group)
 	}
 	return monitored
-}
-
-// meetTopic records a report about a topic, which may have been created again. The caller holds mu.
-func (m *Monitor) meetTopic(group string, h *heard, name string, t heardTopic) {
-	old, known := h.topics[name]
-	if known && old.id != t.id {
-		m.state.Forget(group, name)
-	}
-	m.setTopic(h, name, t)
 }
 
 // setTopic adds or updates a topic of h, or removes it if t is zero. The caller holds mu.
