@@ -109,6 +109,14 @@ func (w *twin) endTransaction(commits bool) {
 	time.Sleep(time.Second) // its markers follow the response, and take offsets
 }
 
+// commitOpenTransaction must follow a deletion of records. A new leader knows a transaction only by the
+// records that remain, so it may let readers go further than its predecessor did (X6).
+func (w *twin) commitOpenTransaction() {
+	if w.transaction != nil {
+		w.endTransaction(true)
+	}
+}
+
 func deleteRecords(g *generator) step {
 	if g.move != "" { // as in expireRecords
 		return produce(g)
@@ -119,6 +127,7 @@ func deleteRecords(g *generator) step {
 	return does(func(w *twin) {
 		deleted, err := w.admin().DeleteRecords(w.t.Context(), offsets)
 		w.facts.note("deleted", fmt.Sprint(deleted.Sorted(), err))
+		w.commitOpenTransaction()
 		w.startTimer() // queues notice in the background
 	}, "delete the records before %v", offsets.Sorted())
 }
@@ -129,12 +138,13 @@ type kafkaMember struct {
 	topic      string
 	id         string
 	generation int32
-	assigned   kadm.TopicDetail
 }
+
+// newKafkaMember returns a member that has not joined. It can commit while the group is empty.
+func newKafkaMember(topic string) *kafkaMember { return &kafkaMember{topic: topic, generation: -1} }
 
 // join joins the group, and assigns all partitions of the topic to the member.
 func (m *kafkaMember) join(w *twin) {
-	m.revoke(w)
 	subscription := kmsg.ConsumerMemberMetadata{Topics: []string{m.topic}}
 	join := kmsg.NewPtrJoinGroupRequest()
 	join.Group = kafkaGroup
@@ -153,8 +163,7 @@ func (m *kafkaMember) join(w *twin) {
 	w.must(kerr.ErrorForCode(joined.ErrorCode))
 	m.generation = joined.Generation
 
-	m.assigned = w.describeWithKafka(m.topic)
-	assigned := kmsg.ConsumerMemberAssignmentTopic{Topic: m.topic, Partitions: m.assigned.Partitions.Numbers()}
+	assigned := kmsg.ConsumerMemberAssignmentTopic{Topic: m.topic, Partitions: w.describeWithKafka(m.topic).Partitions.Numbers()}
 	slices.Sort(assigned.Partitions)
 	assignment := kmsg.ConsumerMemberAssignment{Topics: []kmsg.ConsumerMemberAssignmentTopic{assigned}}
 	sync := kmsg.NewPtrSyncGroupRequest()
@@ -167,19 +176,21 @@ func (m *kafkaMember) join(w *twin) {
 	synced, err := sync.RequestWith(w.t.Context(), w.kafka())
 	w.must(err)
 	w.must(kerr.ErrorForCode(synced.ErrorCode))
+	time.Sleep(2 * time.Millisecond) // so that later records are newer than the assignment
 }
 
-// revoke commits offset 0 wherever the member has committed nothing, as Java's client commits its
-// positions before a rebalance. Only a coordinator's memory would have those of an earlier assignment.
-func (m *kafkaMember) revoke(w *twin) {
-	if m.assigned.Partitions == nil || w.describeWithKafka(m.topic).ID != m.assigned.ID {
-		return
-	}
+// commitPositions commits offset 0 in the partitions that the group has left out, much as Java's client
+// commits before a rebalance. Only a coordinator's memory has the positions of earlier assignments.
+func (m *kafkaMember) commitPositions(w *twin) {
 	offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
 	w.must(err)
-	for partition := range m.assigned.Partitions {
+	if len(offsets[m.topic]) == 0 {
+		return
+	}
+	topic := w.describeWithKafka(m.topic)
+	for partition := range topic.Partitions {
 		if _, hasCommitted := offsets.Lookup(m.topic, partition); !hasCommitted {
-			m.commit(w, m.assigned, partition, 0)
+			m.commit(w, topic, partition, 0)
 		}
 	}
 }
@@ -193,7 +204,7 @@ func (m *kafkaMember) heartbeat(w *twin) {
 }
 
 func (m *kafkaMember) leave(w *twin) {
-	m.revoke(w)
+	m.commitPositions(w)
 	request := &kmsg.LeaveGroupRequest{Group: kafkaGroup, Members: []kmsg.LeaveGroupRequestMember{{MemberID: m.id}}}
 	response, err := request.RequestWith(w.t.Context(), w.kafka())
 	w.must(err)
@@ -223,9 +234,10 @@ func consumeWithKafka(g *generator) step {
 	return does(func(w *twin) {
 		m, isMember := w.members[kafkaGroup].(*kafkaMember)
 		if !isMember {
-			m = &kafkaMember{topic: name}
+			m = newKafkaMember(name)
 			w.members[kafkaGroup] = m
 		}
+		m.commitPositions(w)
 		m.join(w) // the topic may have grown
 		offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
 		w.must(err)
@@ -253,6 +265,7 @@ func deleteKafkaGroup(*generator) step {
 		w.leave(kafkaGroup)
 		_, err := w.admin().DeleteGroup(w.t.Context(), kafkaGroup)
 		w.facts.note("deleted", err)
+		time.Sleep(w.timeToForget())
 	}, "stop and delete the Kafka group")
 }
 

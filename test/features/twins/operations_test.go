@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
 
@@ -28,9 +29,8 @@ var stopClients = action{draw: func(*generator) step {
 		for _, group := range slices.Sorted(maps.Keys(w.members)) {
 			w.leave(group)
 		}
-		if w.transaction != nil {
-			w.endTransaction(true)
-		}
+		newKafkaMember("orders").commitPositions(w)
+		w.commitOpenTransaction()
 	}, "stop all consumers, and commit the open transaction")
 }}
 
@@ -98,12 +98,16 @@ func expireRecords(g *generator) step {
 	name := g.topic().name
 	return does(func(w *twin) {
 		w.configureBriefly(name, `{"retentionMs":1000,"retainUnsettled":false}`, `{"retentionMs":null}`)
+		w.commitOpenTransaction()
 	}, "let the records of %s expire", name)
 }
 
 // compact runs one pass. The time of a later one would depend on the segments.
 func compact(g *generator) step {
 	if g.queues != nil { // the manual rules out jobs in a compacted topic
+		return write(g)
+	}
+	if g.move == restoreBackup && g.restores == 0 { // a backup can have values that compaction has removed
 		return write(g)
 	}
 	name := g.topic().name
@@ -116,7 +120,8 @@ func compact(g *generator) step {
 // configureBriefly gives a topic a config for long enough that all brokers have acted on it.
 func (w *twin) configureBriefly(topic, config, reset string) {
 	w.call("PATCH /v1/topics/"+topic, `{"config":`+config+"}")
-	time.Sleep(13 * time.Second) // two passes of retention
+	// Retention can need three passes: a new broker confirms its catalog, saves idempotency keys, and deletes.
+	time.Sleep(3*data.RetainInterval + 3*time.Second)
 	w.call("PATCH /v1/topics/"+topic, `{"config":`+reset+"}")
 }
 
@@ -269,6 +274,7 @@ func deleteGroup(g *generator) step {
 	return does(func(w *twin) {
 		w.leave(group.name)
 		w.call("DELETE "+path, "")
+		time.Sleep(w.timeToForget())
 	}, "stop %s, and DELETE %s", group.name, path)
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -47,6 +48,9 @@ func (s settings) flags(t *testing.T) []string {
 
 // timeToSample is how long the lag monitor may take to reflect a change.
 func (s settings) timeToSample() time.Duration { return 3 * s.lagRefresh }
+
+// timeToForget is how long the lag monitor remembers a deleted group.
+func (s settings) timeToForget() time.Duration { return (lag.MissedRounds + 2) * s.lagRefresh }
 
 // timeToVerdict is how long the status of a consumer that does nothing may keep changing.
 func (s settings) timeToVerdict() time.Duration {
