@@ -68,13 +68,15 @@ func (ld *Leader) lookAhead(ctx context.Context, pt *partition, t *topology.Topi
 	if isRestoring(t) {
 		return false
 	}
-	var plan ledger.Plan
-	err := ld.trim(ctx, pt, t, d)
-	if err == nil {
-		plan, _, err = ld.scan(ctx, pt, t, d.Name, 1)
+	if err := ld.trim(ctx, pt, t, d); err != nil {
+		return isUnfinished(err)
 	}
-	hasLimitAhead := err == nil && plan.Next < end && ld.knownLimit(ctx, pt, t, d, end) < end
-	if err == nil && (d.MaxPerKey > 0 || hasLimitAhead) {
+	plan, _, err := ld.scan(ctx, pt, t, d.Name, 1)
+	if err != nil {
+		return isUnfinished(err)
+	}
+	hasLimitAhead := plan.Next < end && ld.knownLimit(ctx, pt, t, d, end) < end
+	if d.MaxPerKey > 0 || hasLimitAhead {
 		err = ld.scanAhead(ctx, pt, t, d)
 	}
 	if err == nil && end > 0 {
