@@ -346,3 +346,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="SkeinJobsNearSizeLimit"}', value: 1}
           - {labels: '{alertname="SkeinJobsFillDisk"}', value: 1}
+
+  - name: alerts about held jobs outlast a restart, and end with their cause
+    interval: 1m
+    input_series:
+      - {series: 'skein_topic_held_limit_ratio{job="skein",instance="a",topic="t"}', values: 0.8x10 stale _ 0.8x4 0x10}
+      - {series: 'skein_topic_held_bytes{job="skein",instance="a",topic="t"}', values: 20x10 stale _ 0 20x3 0x10}
+      - {series: 'skein_disk_free_bytes{job="skein",instance="a"}', values: 50x10 stale _ 50x15}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertname=~"SkeinJobs.*",alertstate="firing"})
+        eval_time: 13m
+        exp_samples:
+          - {labels: '{alertname="SkeinJobsNearSizeLimit"}', value: 1}
+          - {labels: '{alertname="SkeinJobsFillDisk"}', value: 1}
+      - expr: count(ALERTS{alertname=~"SkeinJobs.*"})
+        eval_time: 24m
+        exp_samples: []

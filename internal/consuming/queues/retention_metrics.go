@@ -10,8 +10,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// heldInterval is long, because measuring a partition reads its index.
-const heldInterval = 15 * time.Second
+// Measuring a partition reads its index, so the interval is long. It starts short after each change of
+// leadership, while ledgers are loading.
+const (
+	minHeldInterval = 250 * time.Millisecond
+	maxHeldInterval = 15 * time.Second
+)
 
 // heldMetrics publishes what unfinished jobs keep of the partitions that this broker leads.
 type heldMetrics struct {
@@ -32,7 +36,9 @@ func newHeldMetrics(ld *Leader) heldMetrics {
 
 func (m heldMetrics) run(ctx context.Context) {
 	var previous map[string]bool
-	for wait.Sleep(ctx, heldInterval) {
+	intervals := wait.Backoff{Min: minHeldInterval, Max: maxHeldInterval}
+	for wait.Sleep(ctx, minHeldInterval) {
+		changed := m.leader.cfg.Cluster.Changed()
 		current := map[string]bool{}
 		for _, t := range m.leader.cfg.Topics.List() {
 			if t.Config.RetainsUnsettled() {
@@ -47,6 +53,13 @@ func (m heldMetrics) run(ctx context.Context) {
 			}
 		}
 		previous = current
+
+		select {
+		case <-changed:
+			intervals.Reset()
+		case <-time.After(intervals.NextWithin()):
+		case <-ctx.Done():
+		}
 	}
 }
 

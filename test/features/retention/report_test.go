@@ -16,6 +16,21 @@ func (c *cluster) retention(topic string, header ...string) core.TopicRetention 
 	return nodetest.Decode[core.TopicRetention](c.t, c.ok("GET /v1/topics/"+topic+"/retention", "", header...))
 }
 
+func TestHeldMetricsReturnSoonAfterARestart(t *testing.T) {
+	integration.Simulation(t)
+	onOneAndThree(t, func(c *cluster) {
+		c.createQueue("held", keepsJobs)
+		c.produce("held")
+		c.Start(int(*c.log("held").Leader))
+		c.AwaitSettled()
+		time.Sleep(3 * time.Second)
+		leader := c.Broker(int(*c.log("held").Leader))
+		if bytes := leader.Metric(`skein_topic_held_bytes{topic="held"}`); bytes <= 0 {
+			c.t.Errorf("the metric shows %v bytes", bytes)
+		}
+	})
+}
+
 func TestReportNamesTheJobThatFillsATopic(t *testing.T) {
 	integration.Simulation(t)
 	onOneAndThree(t, func(c *cluster) {

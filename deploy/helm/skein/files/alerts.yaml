@@ -250,7 +250,10 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-expire-or-are-lost
 
       - alert: SkeinJobsNearSizeLimit
-        expr: max without (instance, pod) (skein_topic_held_limit_ratio{job="skein"}) > 0.7
+        expr: >-
+          max without (instance, pod) (skein_topic_held_limit_ratio{job="skein"}) > 0.7
+          or max without (instance, pod) (last_over_time(skein_topic_held_limit_ratio{job="skein"}[5m])) > 0.7
+          and on (topic) ALERTS{alertname="SkeinJobsNearSizeLimit", alertstate="firing"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -258,8 +261,13 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-hold-too-much-space
 
       # A broker reports the partitions that it leads, and stores about twice as much for other leaders.
+      # It leads none just after a restart, which must not resolve the alert.
       - alert: SkeinJobsFillDisk
-        expr: sum without (topic) (skein_topic_held_bytes{job="skein"}) > skein_disk_free_bytes{job="skein"} / 3
+        expr: >-
+          sum without (topic) (skein_topic_held_bytes{job="skein"}) > skein_disk_free_bytes{job="skein"} / 3
+          or sum without (topic) (max_over_time(skein_topic_held_bytes{job="skein"}[5m]))
+          > last_over_time(skein_disk_free_bytes{job="skein"}[5m]) / 3
+          and on (instance) ALERTS{alertname="SkeinJobsFillDisk", alertstate="firing"}
         for: 5m
         labels: {severity: warning}
         annotations:
