@@ -4,7 +4,7 @@ info:
   version: "1"
   summary: A durable, ordered message log over HTTP.
   description: |
-    The Skein HTTP API. See docs/reference/http.md for examples.
+    The Skein HTTP API. docs/reference/http.md has the statuses, the record formats and examples.
 
     Port 9250 serves every route except /metrics. Port 9251 also serves the produce routes, and port 9252 the
     consume routes. Port 9253 serves /metrics and the health checks. All ports support HTTP/1.1 and HTTP/2
@@ -111,8 +111,8 @@ paths:
         `charset` of UTF-16 or ISO-8859-1; they are stored as UTF-8.
 
         `traceparent` and `tracestate` become record headers. So do the attributes of a binary CloudEvent
-        (`ce-id` becomes `ce_id`) and its `content-type`. The `partitionkey` of a CloudEvent is the default
-        key.
+        (`ce-id` becomes `ce_id`) and its `content-type`. CloudEvents may also be sent in structured or batch
+        mode. The `partitionkey` of a CloudEvent is the default key.
 
         A request whose records need more than 2.625 times memory-budget (168 MiB by default, about a million
         small records) gets 413. A request that cannot reserve its memory within 2 seconds gets 429.
@@ -224,7 +224,7 @@ paths:
       requestBody:
         required: true
         description: |
-          Must not be empty. The body is limited by max-request-bytes (16 MiB) and each record by
+          Must not be empty, unless it is a CloudEvent. The body is limited by max-request-bytes (16 MiB) and each record by
           max-record-bytes (1 MiB). It is stored as one record, unless `split` is set or it has one of these types:
 
           - `application/x-ndjson`: one JSON value per line. Blank lines are skipped, and an invalid line rejects the
@@ -318,6 +318,7 @@ paths:
           description: >-
             Keeps the order of writes with the same key, or without a key and with the same `partition`, through
             failures. If one fails with a status other than 400, 413 or 422, the later ones are not stored before it.
+            Repeat the failed writes in order, before you send more for their keys.
           schema: { type: boolean, default: false }
         - name: batches
           in: query
@@ -587,7 +588,8 @@ paths:
       description: >-
         The records are not delivered again. Repeating the request is harmless. Success means that a record is
         settled, possibly by an earlier request. A dead record's lease is reported as lost while its partition's
-        leader remembers it: for the last 256 deaths since that leader started.
+        leader remembers it: for the last 256 deaths since that leader started. So long after its lease, or after a
+        failover, a settled record may be a dead letter.
       parameters:
         - $ref: "#/components/parameters/QueueReceipt"
       requestBody:
@@ -1524,8 +1526,11 @@ paths:
         implicit mode, the last response. With offsets in the body, commits only up to them. Explicit mode
         requires `ack` or a body.
 
-        A position must lie within the delivered records, and the rest of the response stays open. Do not retry a
-        409, because the records will be redelivered.
+        A position must lie within the delivered records. It acknowledges everything below it, including
+        redelivered records, and the rest of the response stays open.
+
+        `Skein-Refused` names each partition that another member has taken over, or whose leader is changing. The
+        status is 409 if that is all of them. Do not retry a 409, because the records will be redelivered.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Ack"
@@ -1633,7 +1638,7 @@ paths:
         may send it to any broker. Send it at least three times per idle timeout.
 
         A body replaces the consumer's report of the records that it fails on or is stuck in. A report lasts for
-        30 seconds. An invalid body is ignored with a warning.
+        30 seconds, so repeat it. An invalid body is ignored with a warning.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - name: Skein-Worker
@@ -1667,7 +1672,9 @@ paths:
       operationId: goodbye
       tags: [consume]
       summary: Leave the consumer group.
-      description: A JSON or form body may also set `ack` and `commit`; the query takes precedence.
+      description: >-
+        Commits the response that `ack` names. After `Skein-Ack: unknown`, its records may be redelivered.
+        A JSON or form body may also set `ack` and `commit`; the query takes precedence.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - $ref: "#/components/parameters/Ack"
@@ -1701,7 +1708,11 @@ paths:
       tags: [read]
       summary: Read a partition without a group.
       description: |
-        Reads from the start of the partition unless one of `offset`, `time` and `last` is set.
+        Reads from the start of the partition unless one of `offset`, `time` and `last` is set. A page has up to
+        1,000 records and 2 MiB by default. With `wait`, a read at the end of the partition waits for new records.
+
+        Continue at the offset `next`. Reads skip the markers and aborted records of transactions, so a page can be
+        empty although `next` advances.
 
         `last` counts from the end of the committed records, without the margin of a restore. While a transaction is
         open, `highWatermark` is the stable offset. In a 416 for an offset beyond the end, it is the offset after
@@ -1790,8 +1801,17 @@ paths:
       description: |
         Sends one event per record until the client disconnects or the broker stops. Without a group, each
         event ID encodes the offsets of all streamed partitions. With a group, the client is a member while
-        the stream is open. In implicit mode, records are committed once the TCP peer has received them, so a
-        client crash can lose records; use `ackMode=explicit` to prevent that.
+        the stream is open, even if it hangs. In implicit mode, records are committed once the TCP peer has
+        received them, so a client crash can lose records; use `ackMode=explicit` to prevent that.
+        docs/reference/http.md has the format of the events.
+
+        In explicit mode, each connection starts at the committed offsets. To acknowledge, pass an event ID as `ack`,
+        with the `consumerId`, to /v1/consumer/commit or /v1/consumer/nack:
+
+        - Commit covers that event and all earlier ones. Retry a 503 or 504. A 409 means that the ID is from an earlier
+          connection, or that a partition has moved. Then reconnect, and the records are redelivered.
+        - Nack covers only that event, and needs no commit if the earlier events are acknowledged. If it fails with
+          anything but 409, retry or reconnect, because a later commit would pass the record.
 
         A browser EventSource receives a transient error or an unknown topic as status 200 with one
         `unavailable` event, so that it reconnects.
@@ -1870,7 +1890,7 @@ paths:
           schema: { type: string }
         - name: Last-Event-ID
           in: header
-          description: Resume after the event with this ID.
+          description: Resume exactly after the event with this ID, at any broker.
           schema: { type: string }
         - $ref: "#/components/parameters/ExpectedTopicID"
       responses:
@@ -3776,6 +3796,7 @@ paths:
       operationId: live
       tags: [cluster]
       summary: Check liveness (ports 9250 and 9253).
+      description: Over HTTP/1.x, a broker responds even at its connection limit.
       security: []
       responses:
         "200":
@@ -4676,8 +4697,8 @@ components:
       name: wait
       in: query
       description: >-
-        How long to wait for records: a duration (500ms, 10s) or integer milliseconds. Limited by
-        max-poll-wait (30s).
+        How long to wait for records: a duration (500ms, 10s) or integer milliseconds. The default is 0, and
+        the limit max-poll-wait (30s).
       schema: { type: string }
     MaxBytes:
       name: maxBytes
