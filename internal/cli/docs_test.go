@@ -2,8 +2,6 @@ package cli
 
 import (
 	"os"
-	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -11,24 +9,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// The synopsis of docs/reference/cli.md lists every command and its subcommands, and the page names the common
-// flags. The other flags are documented by --help.
-func TestEveryCommandIsListed(t *testing.T) {
+// docs/reference/cli.md names the common flags. The commands and their other flags are documented by --help.
+func TestCommonFlagsAreListed(t *testing.T) {
 	text, err := os.ReadFile("../../docs/reference/cli.md")
 	if err != nil {
 		t.Fatal(err)
 	}
 	page := string(text)
 	for _, c := range root(Options{}).Commands() {
-		line := regexp.MustCompile(`(?m)^    broker ([a-z]+ \| )*` + c.Name() + `\b.*$`).FindString(page)
-		if line == "" {
-			t.Errorf("docs/reference/cli.md does not list %s", c.CommandPath())
-		}
-		for _, sub := range c.Commands() {
-			if !slices.Contains(strings.Fields(line), sub.Name()) {
-				t.Errorf("docs/reference/cli.md does not list %s", sub.CommandPath())
-			}
-		}
 		if c.HasSubCommands() {
 			continue
 		}
