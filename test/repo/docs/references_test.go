@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,6 +15,7 @@ import (
 var (
 	fencedBlock  = regexp.MustCompile("(?ms)^```.*?^```$")
 	link         = regexp.MustCompile(`\]\(([^)#\s]*)(?:#([^)\s]*))?\)`)
+	citation     = regexp.MustCompile(`\b(docs/[\w/-]+\.md)(?:#([\w-]+))?`)
 	heading      = regexp.MustCompile(`(?m)^#+ (.*)`)
 	punctuation  = regexp.MustCompile(`[^\pL\pN _-]`)
 	messageTable = regexp.MustCompile(`(?m)^\| Message \|.*\n(?:\|.*\n)+`)
@@ -43,6 +45,44 @@ func TestLinksBetweenPages(t *testing.T) {
 			} else if anchor != "" && !hasAnchor(prose(t, target), anchor) {
 				t.Errorf("%s: %s has no heading #%s", filepath.Base(page), filepath.Base(target), anchor)
 			}
+		}
+	}
+}
+
+// TestCitedPages checks the pages and headings that the product names: in its code and messages,
+// the OpenAPI document, the chart and the alerts.
+func TestCitedPages(t *testing.T) {
+	found := 0
+	for _, dir := range []string{"api", "client", "clients", "cmd", "deploy", "examples", "internal"} {
+		for _, source := range sourcesUnder(t, dir) {
+			for _, m := range citation.FindAllStringSubmatch(readFile(t, source), -1) {
+				found++
+				page, anchor := filepath.Join(harness.Root(), m[1]), m[2]
+				if _, err := os.Stat(page); err != nil {
+					t.Errorf("%s: %v", source, err)
+				} else if anchor != "" && !hasAnchor(prose(t, page), anchor) {
+					t.Errorf("%s: %s has no heading #%s", source, m[1], anchor)
+				}
+			}
+		}
+	}
+	if found < 100 {
+		t.Errorf("found only %d citations", found)
+	}
+}
+
+// TestIndexListsEveryPage checks that docs/README.md links to each page of the manual.
+func TestIndexListsEveryPage(t *testing.T) {
+	docs := filepath.Join(harness.Root(), "docs")
+	index := filepath.Join(docs, "README.md")
+	listed := map[string]bool{index: true}
+	for _, m := range link.FindAllStringSubmatch(prose(t, index), -1) {
+		listed[filepath.Join(docs, m[1])] = true
+	}
+	internals := filesUnder(t, "docs/internals", ".md") // they have their own index
+	for _, page := range filesUnder(t, "docs", ".md") {
+		if !listed[page] && !slices.Contains(internals, page) {
+			t.Errorf("docs/README.md does not list %s", page)
 		}
 	}
 }
@@ -85,6 +125,29 @@ func hasAnchor(page, anchor string) bool {
 		}
 	}
 	return false
+}
+
+// notSources are the directories of test data, installed packages and build output.
+var notSources = []string{"testdata", "node_modules", "venv", ".venv", "__pycache__", "build", "dist"}
+
+// sourcesUnder returns the regular files under dir, except for those in notSources.
+func sourcesUnder(t *testing.T, dir string) (paths []string) {
+	t.Helper()
+	err := filepath.WalkDir(filepath.Join(harness.Root(), dir), func(path string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && slices.Contains(notSources, entry.Name()):
+			return fs.SkipDir
+		case entry.Type().IsRegular():
+			paths = append(paths, path)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return paths
 }
 
 func filesUnder(t *testing.T, dir, ext string) (paths []string) {
