@@ -14,7 +14,8 @@ import (
 //     also serve its partitions in turn. It has passed this one over only once it commits records
 //     that are a window newer than the wait.
 //
-// Membership only chooses the word: Stall if a consumer is there, and otherwise Stop.
+// Membership only chooses the word: Stall if a consumer keeps committing that offset, and otherwise
+// Stop. A source that polls offsets repeats the commit of every live member.
 
 // Rhythm is what a partition's advances have shown to be normal. All fields are in milliseconds.
 type Rhythm struct {
@@ -169,9 +170,9 @@ func (s *State) judgeStuck(g *group, list []PartitionStatus, now int64) {
 		}
 		p := g.topics[out.Topic][out.Partition]
 		since := p.waitingSince()
-		// A consumer that assigns itself partitions shows itself only by committing.
 		repeatsCommit := p.last().Time > since && now-p.last().Time <= limits.window().Milliseconds()
-		hasConsumer := p.member != memberKey{} || repeatsCommit && p.last().Seen > p.attended
+		hasLeft := p.member == memberKey{} && p.last().Seen <= p.attended
+		hasConsumer := repeatsCommit && !hasLeft
 		least := limits.window()
 		if !hasConsumer {
 			least = max(min(p.span(), least), limits.StopAfterLeast)
@@ -187,7 +188,7 @@ func (s *State) judgeStuck(g *group, list []PartitionStatus, now int64) {
 		case now-since < s.patience(p, members[p.member], out.Topic, least):
 		case !hasConsumer:
 			out.blame(Stop, fmt.Sprintf("no commit for %s; lag is %d", waited, out.Lag))
-		case !repeatsCommit || out.Complete >= limits.MinimumComplete:
+		case out.Complete >= limits.MinimumComplete:
 			out.blame(Stall, fmt.Sprintf("offset has not advanced from %d for %s; lag is %d", p.last().Offset, waited, out.Lag))
 		}
 	}

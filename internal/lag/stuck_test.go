@@ -72,3 +72,16 @@ func TestRetentionDoesNotRestartTheWait(t *testing.T) {
 	}
 	w.expect(Stop, "the oldest record is always ten seconds old")
 }
+
+// The offsets topic of a Kafka cluster shows nothing of a member that hangs.
+func TestMemberThatSendsNoCommitsHasStopped(t *testing.T) {
+	w := newWorld(t, Config{})
+	w.pass(20, 10, func() int64 { return w.end })
+	w.Observe(Members{Group: "g", Members: []Member{{ID: "m", Partitions: []TopicPartitions{{"t", []int32{0}}}}}})
+	for range 12 {
+		w.now = w.now.Add(10 * time.Second)
+		w.end += 10
+		w.ends()
+	}
+	w.expectCause(Stop, "assigned to member m")
+}
