@@ -218,6 +218,7 @@ func (w *twin) work(q reader, h handler) {
 		r := w.send(fmt.Sprintf(receive, q.name, q.topic.name, w.batchSize), "", "Skein-Worker", "worker")
 		if r.Status != http.StatusOK {
 			w.facts.noteResponse("last receive", r)
+			w.lastReceive = time.Now()
 			return
 		}
 		for _, job := range parse(r.Body).list() {
@@ -264,6 +265,7 @@ func (w *twin) receiveMessages(queue string, h handler) {
 		request := sqstest.Request{"QueueUrl": queue, "WaitTimeSeconds": 1, "AttributeNames": []string{"All"}}
 		messages := w.callSQS("ReceiveMessage", request).Messages
 		if len(messages) == 0 {
+			w.lastReceive = time.Now()
 			return
 		}
 		m := messages[0]

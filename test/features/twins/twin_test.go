@@ -57,6 +57,13 @@ func (s settings) timeToVerdict() time.Duration {
 	return 11*s.lagRefresh + s.timeToSample() + 2*time.Second
 }
 
+// timeToMissWorkers is how long a queue's status may assume that workers ask. A receive that waits leaves a
+// watch at the leaders, which stands for a worker until it expires. No setting shortens that.
+func (s settings) timeToMissWorkers() time.Duration {
+	const watchTime = 65 * time.Second
+	return watchTime + 3*s.lagRefresh + s.timeToSample()
+}
+
 // twin is a cluster, and the state of the clients that the program runs against it.
 type twin struct {
 	settings
@@ -68,6 +75,7 @@ type twin struct {
 
 	facts          facts     // of the current step
 	finished       time.Time // when the last step ended
+	lastReceive    time.Time // when a worker last found no job
 	timersEnd      time.Time
 	hasShortLeases bool
 

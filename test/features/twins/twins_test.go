@@ -150,7 +150,10 @@ func (p *pair) quietPoint() *mismatch {
 }
 
 // atRest returns when the statuses stop changing.
-func (p *pair) atRest() time.Time { return p.lastOperation.Add(p.timeToVerdict()) }
+func (p *pair) atRest() time.Time {
+	workersMissed := p.changed.lastReceive.Add(p.timeToMissWorkers())
+	return later(p.lastOperation.Add(p.timeToVerdict()), workersMissed)
+}
 
 // compare runs do on both twins, and compares the facts that it notes.
 func (p *pair) compare(do func(*twin)) *mismatch {
