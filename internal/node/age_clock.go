@@ -12,7 +12,7 @@ import (
 // clockKey holds the state of the age clock in the local database.
 const clockKey = "w/timelines"
 
-func (n *node) makeAgeClock() error {
+func (n *cluster) makeAgeClock() error {
 	saved, err := n.db.Get([]byte(clockKey))
 	if err != nil {
 		return err
@@ -21,7 +21,7 @@ func (n *node) makeAgeClock() error {
 		return n.ages.Read(), nil
 	})
 	n.ages, err = ageclock.New(ageclock.Config{
-		Wall: n.wallClock, Uptime: n.now, Saved: saved, Peers: n.clockPeers, Logger: n.component("clock"),
+		Wall: n.options.WallClock, Uptime: n.now, Saved: saved, Peers: n.clockPeers, Logger: n.component("clock"),
 		Save: func(state []byte) error {
 			return n.db.Update(true, func(put func(key, value []byte), _ func(key []byte)) { put([]byte(clockKey), state) })
 		},
@@ -33,15 +33,15 @@ func (n *node) makeAgeClock() error {
 }
 
 // expiryTime returns the clock for state that is deleted when it has been unused for a period.
-func (n *node) expiryTime(period time.Duration) func() time.Time {
+func (n *cluster) expiryTime(period time.Duration) func() time.Time {
 	return func() time.Time { return n.ages.Earliest(period) }
 }
 
-func (n *node) clockPeers() (peers []int) {
+func (n *cluster) clockPeers() (peers []int) {
 	if n.featureLevel() < topology.Level7 {
 		return nil
 	}
-	for _, peer := range (cluster{n}).Live() {
+	for _, peer := range n.Live() {
 		peers = append(peers, int(peer))
 	}
 	return peers

@@ -16,26 +16,25 @@ import (
 )
 
 // makeBackups leaves n.backups nil if no cuts are taken.
-func (n *node) makeBackups() error {
+func (n *services) makeBackups() error {
 	n.archiveTotals = call.New(n.calls, "archive/totals", func(context.Context, *struct{}) (archive.Totals, error) {
 		return n.archiver.Totals(), nil
 	})
 	if n.objects == nil || n.cfg.BackupInterval == 0 {
 		return nil
 	}
-	a := n.archiving
 	n.backups = backup.New(backup.Config{
-		Config: n.statelogConfig("backup"), Store: a.claim, Claim: a.claim, Ring: a.cluster, Topics: n.catalogue,
-		Led: archiveview.CutLogs{Logs: a.logs, Archiver: n.archiver}, Groups: backupGroups{n}, Uptime: n.now,
+		Config: n.statelogConfig("backup"), Store: n.claim, Claim: n.claim, Ring: n.archiveCluster, Topics: n.catalogue,
+		Led: archiveview.CutLogs{Logs: n.archiveLogs, Archiver: n.archiver}, Groups: backupGroups{n}, Uptime: n.now,
 		Draining: []backup.Coordinator{n.transactions, n.outbox}, Describe: n.describeForBackup,
 		Interval: n.cfg.BackupInterval, Retention: n.cfg.BackupRetention, Registerer: n.registry,
 	})
-	a.cluster.Backups = n.backups
+	n.archiveCluster.Backups = n.backups
 	n.handleCalls(n.backups.Calls())
 	return nil
 }
 
-func (n *node) describeForBackup(ctx context.Context, doc *manifest.Document) (err error) {
+func (n *services) describeForBackup(ctx context.Context, doc *manifest.Document) (err error) {
 	if doc.Accounts, err = n.accounts.Export(); err == nil {
 		doc.Schemas, err = n.schemas.Export(ctx)
 	}
@@ -46,7 +45,7 @@ func (n *node) describeForBackup(ctx context.Context, doc *manifest.Document) (e
 }
 
 // backupGroups implements backup.Groups.
-type backupGroups struct{ n *node }
+type backupGroups struct{ n *services }
 
 func (g backupGroups) NativeOffsets(ctx context.Context, visit backup.OffsetVisitor) error {
 	return g.n.consumers.Admin.ExportOffsets(ctx, visit)
@@ -74,7 +73,7 @@ func (g backupGroups) Settings(ctx context.Context) ([]manifest.Group, error) {
 }
 
 // backupView implements console.Backups and adminhttp.Backups.
-type backupView struct{ n *node }
+type backupView struct{ n *services }
 
 func (v backupView) Create(ctx context.Context) (cut.Info, error) {
 	if v.n.backups == nil {
@@ -83,10 +82,10 @@ func (v backupView) Create(ctx context.Context) (cut.Info, error) {
 	return v.n.backups.Create(ctx)
 }
 
-func (v backupView) Adopt(ctx context.Context) error { return v.n.archiving.claim.Adopt(ctx) }
+func (v backupView) Adopt(ctx context.Context) error { return v.n.claim.Adopt(ctx) }
 
 func (v backupView) Cuts() console.Cuts {
-	c := console.Cuts{Store: v.n.archiving.claim.Err()}
+	c := console.Cuts{Store: v.n.claim.Err()}
 	if v.n.backups != nil {
 		s := v.n.backups.Status()
 		c.Interval, c.Retention = v.n.cfg.BackupInterval, v.n.cfg.BackupRetention

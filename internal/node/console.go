@@ -19,7 +19,7 @@ import (
 // withConsole serves the web console in front of the client API.
 func (n *node) withConsole(api http.Handler) http.Handler {
 	cfg := console.Config{
-		Broker: &n.core, Links: n.links, Peers: adminhttp.Forwarder(n.proxy),
+		Broker: &n.core, Links: n.links, Peers: adminhttp.Forwarder(n.Forward),
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
@@ -39,7 +39,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		cfg.Registrar = n.schemas
 	}
 	if n.objects != nil {
-		cfg.Backups = backupView{n}
+		cfg.Backups = backupView{&n.services}
 	}
 	if n.lag != nil {
 		cfg.Lag = map[string]console.LagSource{n.cfg.LagCluster: n.lagView()}
@@ -50,7 +50,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 // atAllBrokers includes the brokers that are down, so that their results are errors and not absent.
 func atAllBrokers[T any](n *node, c call.Call[call.None, T]) func(context.Context) []call.Result[T] {
 	return func(ctx context.Context) []call.Result[T] {
-		live := append(cluster{n}.Live(), n.members.Self())
+		live := append(n.Live(), n.members.Self())
 		results := c.AtEach(ctx, live, call.None{})
 		for o := range topology.Ordinal(n.members.Size()) {
 			if !slices.Contains(live, o) {

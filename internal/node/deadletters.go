@@ -13,9 +13,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func (n *node) makeDeadLetters(retrier *queues.Retrier) {
+func (n *services) makeDeadLetters(retrier *queues.Retrier) {
 	n.deadLetters = dlq.New(dlq.Config{
-		Self: n.members.Self(), Cluster: cluster{n}, FeatureLevel: n.featureLevel,
+		Self: n.members.Self(), Cluster: &n.cluster, FeatureLevel: n.featureLevel,
 		Topics: n.catalogue, Queues: n.queues, Retrier: retrier, Reads: n.reads, Appender: n.producer,
 		SQSQueues: n.queues.Leader, IndexBytes: n.cfg.QueueMemory / 2, Registerer: n.registry,
 	})
@@ -25,7 +25,7 @@ func (n *node) makeDeadLetters(retrier *queues.Retrier) {
 
 // deadLetterWriter implements deadletter.Writer.
 type deadLetterWriter struct {
-	n         *node
+	n         *services
 	forQueues bool // their topics may exceed the limits, because retention can wait for their letters
 }
 

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 )
 
-func (n *node) makeGrowth() error {
+func (n *services) makeGrowth() error {
 	n.growth = growth.New(growth.Config{
 		Self:              n.members.Self(),
 		Calls:             n.calls,
@@ -20,9 +20,9 @@ func (n *node) makeGrowth() error {
 		Catalog:           n.catalogue,
 		Producer:          n.producer,
 		AwaitTransactions: n.outbox.AwaitTopic,
-		LogStart:          func(log topology.LogID) topology.Offset { return n.logs.Client().Info(log).Start },
+		LogStart:          func(log topology.LogID) topology.Offset { return n.views.Client().Info(log).Start },
 		Brokers:           n.possibleLeaders,
-		Live:              cluster{n}.Live,
+		Live:              n.Live,
 		Began:             n.catalogue.GrowthBegan(),
 		Logger:            n.component("growth"),
 	})
@@ -30,8 +30,8 @@ func (n *node) makeGrowth() error {
 }
 
 // possibleLeaders returns the members, and the brokers that are leaving but still replicate a range.
-func (n *node) possibleLeaders() []topology.Ordinal {
-	brokers := cluster{n}.Replicas()
+func (n *services) possibleLeaders() []topology.Ordinal {
+	brokers := n.Replicas()
 	for member := range topology.Ordinal(n.members.Cluster().Size()) {
 		brokers = append(brokers, member)
 	}
@@ -50,12 +50,12 @@ func (c growingCatalog) Update(ctx context.Context, name string, patch topology.
 }
 
 // makeMisplacingQuery returns producing.ProducerConfig.IsMisplacingAtPeers.
-func (n *node) makeMisplacingQuery() func(context.Context, producing.TopicProducer) bool {
+func (n *services) makeMisplacingQuery() func(context.Context, producing.TopicProducer) bool {
 	ask := call.New(n.calls, "growth/misplacing", func(_ context.Context, id producing.TopicProducer) (bool, error) {
 		return n.producer.IsMisplacing(id), nil
 	}).WithTimeout(time.Second)
 	return func(ctx context.Context, id producing.TopicProducer) bool {
 		mayBe := func(r call.Result[bool]) bool { return r.Value || r.Err != nil }
-		return slices.ContainsFunc(ask.AtEach(ctx, cluster{n}.Live(), id), mayBe)
+		return slices.ContainsFunc(ask.AtEach(ctx, n.Live(), id), mayBe)
 	}
 }

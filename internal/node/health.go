@@ -1,46 +1,31 @@
 package node
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
-	"path/filepath"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
-
-	"github.com/skeinmq/skein/internal/base/stopwatch"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/health"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/ownership"
 )
 
-// healthWatch holds the measurements that do not belong to another component.
-type healthWatch struct {
-	fs    vfs.FS // Config.FS
-	reads stopwatch.Set
-	clock *health.Clock
-}
-
-func (w *healthWatch) plainFS() vfs.FS { return cmp.Or[vfs.FS](w.fs, vfs.OS{}) }
-func (w *healthWatch) timedFS() vfs.FS { return vfs.TimeReads(w.plainFS(), &w.reads) }
-
-func (n *node) makeHealth() error {
-	n.watch.clock = health.NewClock(health.ClockConfig{
-		Now: n.wallClock,
+func (n *cluster) makeHealth() error {
+	n.clockWatch = health.NewClock(health.ClockConfig{
+		Now: n.options.WallClock,
 		Ask: func(ctx context.Context, peer topology.Ordinal) (time.Time, error) {
 			reading, err := n.readClock.At(ctx, peer, call.None{})
 			return time.UnixMilli(reading.Now), err
 		},
 		Peers: func() []topology.Ordinal {
-			return slices.DeleteFunc(cluster{n}.Live(), func(o topology.Ordinal) bool {
+			return slices.DeleteFunc(n.Live(), func(o topology.Ordinal) bool {
 				peer, _ := n.gossip.Peer(o)
 				return peer.Levels.Supported < topology.Level7
 			})
@@ -53,7 +38,7 @@ func (n *node) makeHealth() error {
 		FailureTimeout: n.cfg.FailureTimeout,
 		Calls:          n.calls,
 		Probe:          n.diskProbe(),
-		DiskWait:       func() time.Duration { return max(n.owner.DiskWait(), n.replica.DiskWait(), n.watch.reads.Oldest()) },
+		DiskWait:       func() time.Duration { return max(n.owner.DiskWait(), n.replica.DiskWait(), n.diskReads.Oldest()) },
 		Ranges: func() (pairs []health.Pair, leads int) {
 			for _, route := range n.owner.Routes() {
 				pairs = health.AppendPair(pairs, &route.Generation, n.members.Self())
@@ -70,11 +55,7 @@ func (n *node) makeHealth() error {
 	return errors.Join(n.registry.Register(impairmentCollector{n}), n.registry.Register(failureCollector{n}))
 }
 
-func (n *node) diskProbe() func() error {
-	return health.FileProbe(n.watch.plainFS(), filepath.Join(n.cfg.DataDir, "probe"))
-}
-
-func (n *node) healthChanged(a health.Assessment) {
+func (n *cluster) healthChanged(a health.Assessment) {
 	if a.Withdrawn {
 		n.gossip.Withdraw(a.Impaired[n.members.Self()].Detail)
 	} else {
@@ -85,7 +66,7 @@ func (n *node) healthChanged(a health.Assessment) {
 
 // impairments returns the impaired brokers among this one, its neighbors and the peers that have
 // withdrawn (O22) or are disconnected for a broken path (O23). It does not block.
-func (n *node) impairments() map[topology.Ordinal]topology.Impairment {
+func (n *cluster) impairments() map[topology.Ordinal]topology.Impairment {
 	found := map[topology.Ordinal]topology.Impairment{}
 	maps.Copy(found, n.health.Assessment().Impaired)
 	for _, fault := range n.gossip.PathFaults() {
@@ -104,7 +85,7 @@ func (n *node) impairments() map[topology.Ordinal]topology.Impairment {
 }
 
 // stalling returns this broker's stall if that has not made it impaired.
-func (n *node) stalling() *topology.Impairment {
+func (n *cluster) stalling() *topology.Impairment {
 	if stall, excused := n.health.Assessment().Excused[n.members.Self()]; excused {
 		return &stall
 	}
@@ -116,7 +97,7 @@ var impairedDesc = prometheus.NewDesc("skein_broker_impaired",
 	[]string{"ordinal", "cause"}, nil)
 
 // impairmentCollector exports every cause for this broker, and the current cause for an impaired peer.
-type impairmentCollector struct{ n *node }
+type impairmentCollector struct{ n *cluster }
 
 func (impairmentCollector) Describe(ch chan<- *prometheus.Desc) { ch <- impairedDesc }
 

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/skeinmq/skein/internal/archive/restore/receiver"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -18,40 +19,35 @@ import (
 	"github.com/skeinmq/skein/internal/producing/importing"
 )
 
-// imports is what links and restores write through.
-type imports struct {
-	records  *importing.Importer
-	metadata *importTarget
-}
-
-func (n *node) makeImports() error {
-	target := &importTarget{Catalogue: n.catalogue, n: n}
-	target.group = call.New(n.calls, "import/group", target.importLocal).WithTimeout(8 * time.Second)
-	n.imports = imports{records: importing.New(importLogs{cluster{n}}), metadata: target}
+// makeImports constructs what links and restores write through.
+func (n *services) makeImports() error {
+	n.importer = importing.New(importLogs{n})
+	n.importTarget = &importTarget{Catalogue: n.catalogue, n: n}
+	n.importTarget.group = call.New(n.calls, "import/group", n.importTarget.importLocal).WithTimeout(8 * time.Second)
 	return nil
 }
 
 // importLogs implements importing.Logs.
-type importLogs struct{ cluster }
+type importLogs struct{ *services }
 
 func (l importLogs) Info(log topology.LogID) data.LogInfo {
-	return l.n.logs.Client().Info(log)
+	return l.views.Client().Info(log)
 }
 
 func (l importLogs) LastAppend(log topology.LogID) (time.Time, error) {
-	return l.n.logs.Led().LastAppend(log)
+	return l.views.Led().LastAppend(log)
 }
 
-func (l importLogs) Import(ctx context.Context, list []core.Import) { l.n.producer.Import(ctx, list) }
+func (l importLogs) Import(ctx context.Context, list []core.Import) { l.producer.Import(ctx, list) }
 
 func (l importLogs) AdvanceStart(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
-	return logStarts(l.cluster).advance(ctx, t, p, start)
+	return logStarts{&l.logs}.advance(ctx, t, p, start)
 }
 
 // importTarget implements manifest.Target.
 type importTarget struct {
 	*topics.Catalogue
-	n *node
+	n *services
 	// group imports a Kafka group at its coordinator, or a native group's offsets on one topic at their
 	// leader. It returns whether the group has members.
 	group call.Call[manifest.Group, bool]
@@ -99,7 +95,7 @@ func (t *importTarget) ImportGroup(ctx context.Context, g manifest.Group) error 
 		if !ok {
 			return fmt.Errorf("topic %s: %w", o.Topic, topology.ErrUnknownTopic)
 		}
-		leader, err := cluster{t.n}.Leader(topic.PartitionToken(o.Partition))
+		leader, err := t.n.Leader(topic.PartitionToken(o.Partition))
 		if err != nil {
 			return err
 		}
@@ -189,4 +185,23 @@ func (t *importTarget) importKafkaGroup(ctx context.Context, g manifest.Group) (
 		err = cmp.Or(err, o.Err)
 	}
 	return false, err
+}
+
+func (t *importTarget) ImportSchedules(ctx context.Context, list []core.Schedule) error {
+	return t.n.schedules.Import(ctx, list)
+}
+
+func (t *importTarget) ImportSchemas(ctx context.Context, set core.SchemaSet) error {
+	return t.n.schemas.Restore(ctx, set)
+}
+
+func (n *node) restoreReceiver() *receiver.Service {
+	s := &receiver.Service{
+		Catalog: n.importTarget, Importer: n.importer, Leader: n.Leader,
+		FeatureLevel: n.featureLevel, MaxBytes: n.cfg.MemoryBudget,
+	}
+	if n.guard != nil {
+		s.Guard = n.acls
+	}
+	return s
 }

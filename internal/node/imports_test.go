@@ -116,7 +116,7 @@ func TestM2M3RestoreKeepsOffsetsAndMetadata(t *testing.T) {
 		Accounts: accounts,
 	}
 	apply := func() *manifest.Result {
-		return new(manifest.Apply(ctx, n.imports.metadata, "backup", topology.ImportRestoring, doc))
+		return new(manifest.Apply(ctx, n.importTarget, "backup", topology.ImportRestoring, doc))
 	}
 	if r := apply(); r.Err() != nil || len(r.Behind) != 2 {
 		t.Fatalf("before the records: %+v", r)
@@ -128,13 +128,13 @@ func TestM2M3RestoreKeepsOffsetsAndMetadata(t *testing.T) {
 	}
 	_, grown := n.catalogue.Update(ctx, "t", topology.TopicPatch{Partitions: 3})
 	_, transacted := n.outbox.Commit(ctx, core.Caller{}, &core.OutboxRequest{Topics: []core.OutboxRecords{{Topic: "t", Records: make([]core.OutboxRecord, 1)}}})
-	for _, err := range []error{produce(), transacted, grown, logStarts{n}.AdvanceStart(ctx, &topic, 0, 0)} {
+	for _, err := range []error{produce(), transacted, grown, logStarts{&n.logs}.AdvanceStart(ctx, &topic, 0, 0)} {
 		if !errors.Is(err, topology.ErrUnavailable) {
 			t.Errorf("a client changes a closed topic: %v", err)
 		}
 	}
 
-	importer, batches := n.imports.records, [][]byte{sparseBatch(s, s+5, s, s+3), sparseBatch(s+9, s+10, s+9)}
+	importer, batches := n.importer, [][]byte{sparseBatch(s, s+5, s, s+3), sparseBatch(s+9, s+10, s+9)}
 	first, err := importer.Open(topic, 0)
 	must(err)
 	late, err := importer.Open(topic, 0)

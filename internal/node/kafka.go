@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/kafka"
 )
@@ -18,18 +19,16 @@ import (
 // kafkaListeners are the internal and the external Kafka listener, in the order of
 // topology.KafkaAddresses. The entries of a disabled one are zero.
 type kafkaListeners struct {
-	advertised topology.KafkaAddresses
-	sockets    [2]net.Listener
-	servers    [2]*kafka.Server
+	sockets [2]net.Listener
+	servers [2]*kafka.Server
 
-	interim  string   // topology.BrokerInfo.KafkaInterim
 	goodbyes sync.Map // by ordinal: the last incarnation that announced its shutdown
 }
 
 func (n *node) openKafka() (err error) {
 	k, self := &n.listeners.kafka, n.members.Self()
 	host, _ := n.members.Cluster().Host(self)
-	metrics := kafka.NewMetrics(n.registry, cluster{n}.zone(), crossZoneBytes(n.registry, "fetch"))
+	metrics := kafka.NewMetrics(n.registry, n.zone(), crossZoneBytes(n.registry, "fetch"))
 	for i, l := range []*conf.KafkaListener{&n.cfg.Kafka, &n.cfg.KafkaExternal} {
 		if !l.Enabled {
 			continue
@@ -38,15 +37,15 @@ func (n *node) openKafka() (err error) {
 			return fmt.Errorf("bind the Kafka port: %w", err)
 		}
 		l.Port = portOf(k.sockets[i].Addr().String())
-		if k.advertised[i], err = l.Address(host, self); err != nil {
+		if n.kafkaAddrs[i], err = l.Address(host, self); err != nil {
 			return fmt.Errorf("invalid Kafka address %q: %w", l.Advertise, err)
 		}
 		var relay kafka.Relay
 		if l.Relay {
-			relay = kafkaRelay{cluster{n}}
+			relay = kafkaRelay{&n.services}
 		}
 		k.servers[i] = kafka.NewServer(kafka.Config{
-			Core: n.core, Cluster: kafkaCluster{cluster{n}, i}, Self: self, Relay: relay, Gate: &n.listeners.kafkaGate,
+			Core: n.core, Cluster: kafkaCluster{n, i}, Self: self, Relay: relay, Gate: &n.listeners.kafkaGate,
 			TopicDefaults: kafka.TopicDefaults{
 				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
 				Partitioner: n.cfg.DefaultPartitioner,
@@ -61,7 +60,7 @@ func (n *node) openKafka() (err error) {
 			Logger: n.component("kafka"), Metrics: metrics,
 		})
 	}
-	k.interim = n.interimKafkaHost(host)
+	n.kafkaInterim = n.interimKafkaHost(host)
 	if external := k.servers[1]; external != nil { // also without l.Relay, so that a rolling restart can enable it
 		n.gossip.HandleTunnel(external.ServeRelay)
 	}
@@ -82,32 +81,22 @@ func (k *kafkaListeners) run(ctx context.Context) error {
 
 // kafkaCluster implements kafka.Cluster for one listener.
 type kafkaCluster struct {
-	cluster
+	*node
 	listener int
 }
 
-func (c kafkaCluster) ID() uuid.UUID { return c.n.owner.ClusterID() }
+func (c kafkaCluster) ID() uuid.UUID { return c.owner.ClusterID() }
 
 func (c kafkaCluster) Level() topology.FeatureLevel {
 	if c.ID() == uuid.Nil {
 		return topology.LevelUnknown
 	}
-	return c.n.featureLevel()
+	return c.featureLevel()
 }
 
-func (c kafkaCluster) TopicName(id uuid.UUID) string {
-	if id == topology.GroupsTopic.ID {
-		return topology.GroupsTopic.Name
-	}
-	if t, ok := c.n.catalogue.ByID(id); ok {
-		return t.Name
-	}
-	return ""
-}
+func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.members.Size()) }
 
-func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.n.members.Size()) }
-
-func (c kafkaCluster) CatchUp(ctx context.Context) error { return c.n.catalogue.CatchUp(ctx) }
+func (c kafkaCluster) CatchUp(ctx context.Context) error { return c.catalogue.CatchUp(ctx) }
 
 // Brokers includes the peers that are down while this broker reaches no majority. Clients forget
 // brokers that are not listed, and could not find the rest of the cluster again.
@@ -119,12 +108,12 @@ func (c kafkaCluster) Brokers() []kafka.Broker {
 }
 
 func (c kafkaCluster) DownBrokers() []kafka.Broker {
-	return c.brokers(func(o topology.Ordinal, up bool) bool { return !up && int(o) < c.n.members.Size() })
+	return c.brokers(func(o topology.Ordinal, up bool) bool { return !up && int(o) < c.members.Size() })
 }
 
 func (c kafkaCluster) brokers(keep func(o topology.Ordinal, up bool) bool) (brokers []kafka.Broker) {
-	for o := range topology.Ordinal(max(c.n.members.Cluster().Known(), int(c.n.members.Self())+1)) {
-		info, up := c.n.gossip.Peer(o)
+	for o := range topology.Ordinal(max(c.members.Cluster().Known(), int(c.members.Self())+1)) {
+		info, up := c.gossip.Peer(o)
 		if host, portText, err := net.SplitHostPort(info.Kafka[c.listener]); err == nil && keep(o, up) {
 			port, _ := strconv.ParseInt(portText, 10, 32)
 			brokers = append(brokers, kafka.Broker{Ordinal: o, Host: c.hostOf(info, up, host), Port: int32(port), Zone: info.Zone})
@@ -150,3 +139,18 @@ func warnAboutKafkaAddresses(log zerolog.Logger, advertised, peerHas [2]string, 
 		}
 	}
 }
+
+// kafkaSettings returns the settings that the Kafka listener at addr reports as broker configs.
+func kafkaSettings(cfg *conf.Settings, addr net.Addr) kafka.Settings {
+	s := kafka.Settings{
+		ListenAddr: addr.String(), DataDir: cfg.DataDir, GroupRetention: cfg.GroupRetention,
+		MinSessionTimeout: groupmachine.MinSessionTimeout, MaxSessionTimeout: groupmachine.MaxSessionTimeout, MaxOffsetMetadataBytes: groupmachine.MaxMetadataBytes,
+		MaxTransactionTimeout: cfg.TransactionMaxTimeout, TransactionalIDRetention: cfg.TransactionalIDRetention,
+	}
+	if !cfg.FlushAlways {
+		s.FlushInterval = cfg.FlushInterval
+	}
+	return s
+}
+
+func servesKafka(cfg *conf.Settings) bool { return cfg.Kafka.Enabled || cfg.KafkaExternal.Enabled }

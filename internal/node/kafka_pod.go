@@ -16,7 +16,7 @@ import (
 // interimKafkaHost returns this broker's topology.BrokerInfo.KafkaInterim. An address that the operator
 // chose has none.
 func (n *node) interimKafkaHost(listed string) string {
-	if host, _, _ := net.SplitHostPort(n.listeners.kafka.advertised[0]); host != listed || !n.cfg.PodIP.IsValid() {
+	if host, _, _ := net.SplitHostPort(n.kafkaAddrs[0]); host != listed || !n.cfg.PodIP.IsValid() {
 		return ""
 	}
 	var cert *x509.Certificate
@@ -42,14 +42,14 @@ func (c kafkaCluster) hostOf(b topology.BrokerInfo, up bool, advertised string) 
 // Clients must forget them now: their addresses will soon drop packets, and a client that asks one for
 // metadata waits for its connection timeout.
 func (c kafkaCluster) withoutVanishing(brokers []kafka.Broker) []kafka.Broker {
-	if c.listener != 0 || !c.n.cfg.PodIP.IsValid() {
+	if c.listener != 0 || !c.cfg.PodIP.IsValid() {
 		return brokers
 	}
 	staying := slices.DeleteFunc(slices.Clone(brokers), func(b kafka.Broker) bool {
-		info, _ := c.n.gossip.Peer(b.Ordinal)
-		goodbye, _ := c.n.listeners.kafka.goodbyes.Load(b.Ordinal)
-		stopping := goodbye == info.Run || int(b.Ordinal) >= c.n.members.Size() || b.Ordinal == c.n.members.Self() && c.n.stopping.Load()
-		return stopping && !slices.ContainsFunc(c.n.owner.Routes(), func(r ownership.Route) bool { return r.Generation.Leader == b.Ordinal })
+		info, _ := c.gossip.Peer(b.Ordinal)
+		goodbye, _ := c.listeners.kafka.goodbyes.Load(b.Ordinal)
+		stopping := goodbye == info.Run || int(b.Ordinal) >= c.members.Size() || b.Ordinal == c.members.Self() && c.stopping.Load()
+		return stopping && !slices.ContainsFunc(c.owner.Routes(), func(r ownership.Route) bool { return r.Generation.Leader == b.Ordinal })
 	})
 	if len(staying) == 0 {
 		return brokers

@@ -9,10 +9,10 @@ import (
 )
 
 // kafkaRelay implements kafka.Relay. It checks no permissions, because the target does.
-type kafkaRelay struct{ cluster }
+type kafkaRelay struct{ *services }
 
 func (r kafkaRelay) PartitionLeader(name string, p topology.Partition) (topology.Ordinal, bool) {
-	t, ok := r.n.catalogue.Lookup(name)
+	t, ok := r.catalogue.Lookup(name)
 	if name == topology.GroupsTopic.Name {
 		t, ok = topology.GroupsTopic, true
 	}
@@ -24,15 +24,15 @@ func (r kafkaRelay) PartitionLeader(name string, p topology.Partition) (topology
 }
 
 func (r kafkaRelay) GroupCoordinator(group string) (topology.Ordinal, bool) {
-	leader, err := r.n.kafkaGroups.FindCoordinator(context.Background(), core.Caller{}, group)
+	leader, err := r.kafkaGroups.FindCoordinator(context.Background(), core.Caller{}, group)
 	return leader, err == nil
 }
 
 func (r kafkaRelay) TxnCoordinator(id string) (topology.Ordinal, bool) {
-	leader, err := r.n.transactions.FindCoordinator(context.Background(), core.Caller{}, id)
+	leader, err := r.transactions.FindCoordinator(context.Background(), core.Caller{}, id)
 	return leader, err == nil
 }
 
 func (r kafkaRelay) Dial(ctx context.Context, to topology.Ordinal) (net.Conn, error) {
-	return r.n.gossip.DialTunnel(ctx, to)
+	return r.gossip.DialTunnel(ctx, to)
 }

@@ -15,16 +15,16 @@ import (
 )
 
 // makeLag creates the lag monitor for this cluster's consumer groups.
-func (n *node) makeLag() (err error) {
+func (n *services) makeLag() (err error) {
 	if n.cfg.LagRefresh == 0 {
 		return nil
 	}
-	source := lagview.Source{Self: n.members.Self(), Ring: n.leadership, Logs: n.logs.Led(), Native: n.consumers.Admin, Queues: n.queues.Leader, Topics: n.catalogue}
+	source := lagview.Source{Self: n.members.Self(), Ring: n.leadership, Logs: n.views.Led(), Native: n.consumers.Admin, Queues: n.queues.Leader, Topics: n.catalogue}
 	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}
 	cfg := native.Config{
-		Self: n.members.Self(), Peers: cluster{n}, Ring: n.leadership, Sample: source.Sample, Look: source.Standings, Names: source.Names,
+		Self: n.members.Self(), Peers: &n.cluster, Ring: n.leadership, Sample: source.Sample, Look: source.Standings, Names: source.Names,
 		Refresh: n.cfg.LagRefresh, MaxWindows: n.cfg.LagMaxPartitions, Registerer: n.registry,
 		HasID: func(topic string, id [16]byte) bool {
 			t, ok := n.catalogue.ByID(uuid.UUID(id))
@@ -70,7 +70,7 @@ func (n *node) registerLag(r *httpd.Router) {
 	laghttp.RegisterGroup(r, lagview.ListedView{View: view})
 }
 
-func (n *node) lagView() lagview.View {
+func (n *services) lagView() lagview.View {
 	return lagview.View{
 		Cluster: n.cfg.LagCluster, Monitor: n.lag, Catalog: n.catalogue, Admin: &n.groups,
 		Ends: n.consumers.Admin.Ends, AwaitTopics: n.awaitTopics, Guard: n.guard,

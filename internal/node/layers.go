@@ -38,3 +38,14 @@ func parallel(runs ...func(context.Context) error) func(context.Context) error {
 		return g.Wait()
 	}
 }
+
+// optional returns run, or for a component that is turned off a function that only waits.
+func optional(enabled bool, run func(context.Context) error) func(context.Context) error {
+	if enabled {
+		return run
+	}
+	return func(ctx context.Context) error {
+		<-ctx.Done()
+		return nil
+	}
+}

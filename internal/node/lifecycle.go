@@ -28,7 +28,7 @@ func sourceOf(cfg *conf.Settings, log zerolog.Logger) (discovery.Source, error) 
 }
 
 // defaultPartitions returns the partition count for a new topic that does not specify one.
-func (n *node) defaultPartitions() int {
+func (n *cluster) defaultPartitions() int {
 	if n.cfg.DefaultPartitions > 0 {
 		return n.cfg.DefaultPartitions
 	}
@@ -36,7 +36,7 @@ func (n *node) defaultPartitions() int {
 }
 
 // featureLevel returns the active feature level. It does not block.
-func (n *node) featureLevel() topology.FeatureLevel {
+func (n *cluster) featureLevel() topology.FeatureLevel {
 	level := n.levels.Stored().Active
 	if level < topology.LatestLevel && n.owner.ClusterID() == uuid.Nil {
 		return topology.LevelUnknown
@@ -45,10 +45,10 @@ func (n *node) featureLevel() topology.FeatureLevel {
 }
 
 // connectOwnership registers ownership with the gossiper and adds the levels to what they exchange.
-func (n *node) connectOwnership() {
+func (n *cluster) connectOwnership() {
 	n.gossip.SetSelf(func() topology.BrokerInfo {
 		self := n.owner.Self()
-		self.Levels, self.Kafka, self.KafkaInterim = n.levels.Stored(), n.listeners.kafka.advertised, n.listeners.kafka.interim
+		self.Levels, self.Kafka, self.KafkaInterim = n.levels.Stored(), n.kafkaAddrs, n.kafkaInterim
 		return self
 	})
 	n.gossip.SetAdmission(func(peer topology.BrokerInfo) error {
@@ -90,10 +90,9 @@ func (p levelPeers) Digest(ctx context.Context, to topology.Ordinal, d topology.
 	return p.Gossiper.Digest(ctx, to, d)
 }
 
-func (n *node) makeLifecycle() error {
-	c := cluster{n}
+func (n *services) makeLifecycle() error {
 	n.decommissioner = &lifecycle.Decommissioner{
-		Settings: &n.cfg, Logger: n.log, Members: n.members, Disk: n.db.Identity().Disk, PeerStatuses: c.peerStatuses, Abort: n.broken,
+		Settings: &n.cfg, Logger: n.log, Members: n.members, Disk: n.db.Identity().Disk, PeerStatuses: n.peerStatuses, Abort: n.broken,
 		HasRecords: func() bool { return n.store.HighestVersion() > 0 },
 		IsUp:       n.gossip.IsHostUp,
 		Deadline:   lifecycle.NewStopDeadline(&n.cfg),
@@ -101,15 +100,15 @@ func (n *node) makeLifecycle() error {
 	n.rollout = &lifecycle.Rollout{
 		Members: n.members, Started: n.started, StopTimeout: n.cfg.ShutdownQuorumTimeout, Stopping: &n.stopping, Abort: n.broken, Logger: n.log,
 		Statuses: func(ctx context.Context) []topology.BrokerStatus {
-			return append(c.peerStatuses(ctx), n.admin.Status())
+			return append(n.peerStatuses(ctx), n.admin.Status())
 		},
 		IsUp: n.gossip.IsHostUp,
 	}
 	n.formerReplicas = &lifecycle.FormerReplicas{
 		Store: n.store, Topics: n.catalogue.List, Ends: n.consumers.Admin.Ends, Logger: n.log,
 		Moved: func(start token.Token) bool {
-			_, err := c.Leader(start)
-			return err == nil && !c.Copies(start)
+			_, err := n.Leader(start)
+			return err == nil && !n.Copies(start)
 		},
 		MayDrop: func() bool { return n.featureLevel() >= topology.Level3 && !n.members.IsRemoved() },
 		Surplus: &lifecycle.SurplusCopies{

@@ -30,11 +30,11 @@ var LinkConverter = source.Converter{
 }
 
 // makeLinks also runs without a links file, because a failover must work after a link was removed.
-func (n *node) makeLinks() (err error) {
+func (n *services) makeLinks() (err error) {
 	cfg := links.Config{
-		Self: n.members.Self(), Cluster: cluster{n}, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
-		Converter: LinkConverter, Margins: n.margins(), Catalog: n.imports.metadata, Importer: n.imports.records, Led: importLogs{cluster{n}},
-		Ring: n.leadership, Confirm: cluster{n}.Confirm, Group: n.groups.Group, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
+		Self: n.members.Self(), Cluster: &n.cluster, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
+		Converter: LinkConverter, Margins: n.margins(), Catalog: n.importTarget, Importer: n.importer, Led: importLogs{n},
+		Ring: n.leadership, Confirm: n.Confirm, Group: n.groups.Group, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
 	jobs := queues.NewStandby(n.queues)
 	n.handleCalls(jobs.Calls())
@@ -44,18 +44,16 @@ func (n *node) makeLinks() (err error) {
 		cfg.Schemas = follower
 	}
 	if n.guard != nil {
-		cfg.Authorize = func(c core.Caller, op core.Operation) error {
-			return n.guard.Authorizer.Authorize(c, op, core.ResourceCluster, "")
-		}
+		cfg.Authorize = n.authorizeCluster
 	}
 	if n.cfg.LinksFile != "" {
 		if cfg.Links, err = source.Load(n.cfg.LinksFile); err != nil {
 			return err
 		}
 	}
-	if n.dialSource != nil {
+	if n.options.DialSource != nil {
 		for i := range cfg.Links {
-			cfg.Links[i].DialWith(n.dialSource)
+			cfg.Links[i].DialWith(n.options.DialSource)
 		}
 	}
 	n.links = links.New(cfg)
@@ -65,35 +63,16 @@ func (n *node) makeLinks() (err error) {
 
 func (n *node) standbyExporter() *standby.Exporter {
 	return &standby.Exporter{
-		Cluster: n.links.Jobs(), Groups: n.links.Groups(), ListTopics: n.catalogue.List, Leader: cluster{n}.Leader,
+		Cluster: n.links.Jobs(), Groups: n.links.Groups(), ListTopics: n.catalogue.List, Leader: n.Leader,
 		FeatureLevel: n.featureLevel, Defaults: fmt.Sprint(n.cfg.Shared()), CheckExisted: n.catalogue.CheckExisted,
-		Authorize: n.authorizeStandby, Permits: n.permitsStandby, CheckPolicy: n.checkPolicy,
+		Authorize: n.permissions.Authorize, Permits: n.permissions.Permits, CheckPolicy: n.checkPolicy,
 	}
-}
-
-func (n *node) checkPolicy() error {
-	if n.guard == nil {
-		return nil
-	}
-	_, err := n.accounts.Policy()
-	return err
-}
-
-func (n *node) permitsStandby(c core.Caller, op core.Operation, resource core.ResourceType, name string) bool {
-	return n.guard == nil || n.guard.Authorizer.Permits(c, op, resource, name)
-}
-
-func (n *node) authorizeStandby(c core.Caller, op core.Operation, resource core.ResourceType, name string) error {
-	if n.guard == nil {
-		return nil
-	}
-	return n.guard.Authorizer.Authorize(c, op, resource, name)
 }
 
 // linkGroups implements standby.LocalGroups.
 type linkGroups struct {
 	*groupadmin.Admin
-	n *node
+	n *services
 }
 
 func (g linkGroups) CheckCurrent(ctx context.Context) error {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/api"
-	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
+	"github.com/skeinmq/skein/internal/transport/consumehttp"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/polar"
@@ -123,7 +123,7 @@ func (n *node) sqsServer() *sqs.Server {
 
 // sockets returns how a port takes connections, given the name of its setting without "-port".
 func (n *node) sockets(port string) httpd.Sockets {
-	s := httpd.Sockets{Bind: n.listen, Loopback: n.cfg.Loopback && (port == "client" || port == "metrics")}
+	s := httpd.Sockets{Bind: n.options.Listen, Loopback: n.cfg.Loopback && (port == "client" || port == "metrics")}
 	if slices.Contains(n.cfg.ProxyProtocol.Ports, port) {
 		s.Proxies = n.listeners.proxies
 	}
@@ -146,7 +146,7 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	adminAPI := &adminhttp.API{
 		Metadata: n.core.Metadata, Topics: n.core.TopicAdmin, Groups: n.core.GroupAdmin, Cluster: n.core.ClusterAdmin,
 		Security: n.core.SecurityAdmin, Links: n.links, Restore: n.restoreReceiver(), Transactions: n.core.Transactions,
-		Standbys: n.standbyExporter(), Backups: backupView{n}, Members: n.members, Forward: n.proxy, OpenAPI: api.OpenAPI,
+		Standbys: n.standbyExporter(), Backups: backupView{&n.services}, Members: n.members, Forward: n.Forward, OpenAPI: api.OpenAPI,
 		CheckBrokerList: n.members.CheckCurrent, Blocked: n.core.Blocked,
 		Gatherer: n.registry, Pprof: n.cfg.Pprof, Logger: n.component("admin"),
 	}
@@ -157,7 +157,10 @@ func (n *node) registerRoutes(client, produce, consume, metrics *httpd.Router) {
 	n.gossip.HandleForward(fromPeers(client))
 	n.handleCalls(n.catalogue.Calls())
 	n.handleCalls(n.consumers.Calls())
-	client.Handle("GET /v1/brokers", discovery.Handler(n.members, discoveryPorts(&n.cfg)))
+	ports := discovery.Ports{
+		Producer: n.cfg.ProducerPort, ProducerBinary: n.cfg.ProducerBinaryPort, Consumer: n.cfg.ConsumerPort, Client: n.cfg.ClientPort,
+	}
+	client.Handle("GET /v1/brokers", discovery.Handler(n.members, ports))
 	client.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, n.cfg.ClientPort, func() bool { return n.topicsReady() == nil }))
 	produce.Handle("GET /status", adminhttp.Status(adminhttp.StatusProducer, n.cfg.ProducerPort, nil))
 	status := adminhttp.Status(adminhttp.StatusConsumer, n.cfg.ConsumerPort, nil)
@@ -181,12 +184,6 @@ func (n *node) openBinary() (err error) {
 		return err
 	}
 	return n.listeners.binary.Listen()
-}
-
-func discoveryPorts(cfg *conf.Settings) discovery.Ports {
-	return discovery.Ports{
-		Producer: cfg.ProducerPort, ProducerBinary: cfg.ProducerBinaryPort, Consumer: cfg.ConsumerPort, Client: cfg.ClientPort,
-	}
 }
 
 // runListeners serves until ctx ends or the broker is decommissioned. It then waits for the
@@ -219,4 +216,12 @@ func (n *node) runListeners(ctx context.Context) error {
 		parallel(n.listeners.metrics.Run, n.runGates),
 		parallel(n.listeners.client.Run, n.listeners.producer.Run, n.listeners.consumer.Run, n.listeners.binary.Run, n.listeners.fast.Run, n.listeners.kafka.run),
 	)
+}
+
+func (n *node) consumerAPI() *consumehttp.API {
+	return consumehttp.New(consumehttp.Config{
+		Groups: n.core.Groups, Offsets: n.core.Offsets, Fetcher: n.core.Fetcher, Streams: n.core.Streams, Blocked: n.core.Blocked,
+		NewDecoder: n.decoder.ForResponse, FeatureLevel: n.featureLevel,
+		Compress: n.cfg.PollCompression == "zstd", MaxIdleTimeout: n.cfg.ConsumerIdleTimeout,
+	})
 }

@@ -1,185 +1,102 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus/collectors"
-	"github.com/rs/zerolog"
-	"github.com/skeinmq/skein/internal/archive"
-	"github.com/skeinmq/skein/internal/archive/backup"
-	"github.com/skeinmq/skein/internal/archive/objectstore"
-	"github.com/skeinmq/skein/internal/auth"
-	"github.com/skeinmq/skein/internal/base/ageclock"
 	"github.com/skeinmq/skein/internal/conf"
-	"github.com/skeinmq/skein/internal/consuming"
-	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
-	"github.com/skeinmq/skein/internal/consuming/queues"
-	"github.com/skeinmq/skein/internal/consuming/queues/dlq"
-	"github.com/skeinmq/skein/internal/consuming/queues/push"
-	"github.com/skeinmq/skein/internal/consuming/queues/sharegroups"
-	"github.com/skeinmq/skein/internal/consuming/read"
-	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/access"
-	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/vfs"
 	"github.com/skeinmq/skein/internal/discovery"
-	"github.com/skeinmq/skein/internal/discovery/kube"
-	"github.com/skeinmq/skein/internal/health"
-	"github.com/skeinmq/skein/internal/interbroker"
-	"github.com/skeinmq/skein/internal/interbroker/call"
-	"github.com/skeinmq/skein/internal/lag/native"
-	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/localdb"
-	"github.com/skeinmq/skein/internal/metadata/admin"
-	"github.com/skeinmq/skein/internal/metadata/growth"
-	"github.com/skeinmq/skein/internal/metadata/margins"
-	"github.com/skeinmq/skein/internal/metadata/registry"
-	"github.com/skeinmq/skein/internal/metadata/schema/serde"
-	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/node/lifecycle"
-	"github.com/skeinmq/skein/internal/ownership"
-	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/replication"
-	"github.com/skeinmq/skein/internal/replication/compaction"
-	"github.com/skeinmq/skein/internal/replication/scrub"
-	"github.com/skeinmq/skein/internal/replication/statelog"
-	"github.com/skeinmq/skein/internal/schedules"
-	"github.com/skeinmq/skein/internal/transactions"
-	"github.com/skeinmq/skein/internal/transactions/outbox"
-	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/console"
-	"github.com/skeinmq/skein/internal/transport/guard"
-	"github.com/skeinmq/skein/internal/views/groups"
-	"github.com/skeinmq/skein/internal/views/logview"
-	"github.com/skeinmq/skein/internal/views/reads"
-	"github.com/skeinmq/skein/internal/views/retention"
 )
 
-// node holds the components of one broker. Call openNode, serve once, then close.
+// node is a broker. Call openNode, serve once, then close.
+//
+// It is assembled in five stages: storage, cluster, logs, services, and the listeners here. Each embeds
+// the one before it, so its methods can name only its own components and earlier ones. It reaches a
+// later stage through hooks.
 type node struct {
-	cfg      conf.Settings
-	version  string
-	log      zerolog.Logger
-	registry *adminhttp.Registry
-	started  time.Time
-	run      uuid.UUID        // incarnation: unique to this process start (O15)
-	now      func() time.Time // a clock that also advances during suspend (P8)
+	services
 
-	wallClock func() time.Time // Config.WallClock
-	ages      *ageclock.Clock
-	readClock call.Call[call.None, ageclock.Reading]
-	reserveFS vfs.FS // Config.ReserveFS
-
-	produceWarnings *admin.ProduceWarnings
-
-	dirLock    *localdb.DirLock // owned by Run
-	db         *localdb.DB
-	store      *data.Store
-	objects    objectstore.Store // nil without an object store
-	retention  retention.Guard
-	cleaner    *compaction.Cleaner
-	archiver   *archive.Archiver
-	scrubber   *scrub.Scrubber // nil if disabled
-	gossip     interbroker.Gossiper
-	endpoints  *kube.Endpoints // nil outside Kubernetes
-	replica    *replication.Runner
-	owner      *ownership.Runner
-	health     *health.Runner
-	watch      healthWatch
-	events     owner // for replication; set with owner
-	members    *lifecycle.Membership
-	levels     *lifecycle.Levels
-	coalescer  *producing.Coalescer
-	producer   *producing.Producer
-	catalogue  *topics.Catalogue
-	reads      *read.Service
-	consumers  *consuming.Service
-	lag        *native.Monitor // nil if disabled
-	admin      *admin.Admin
-	accounts   *auth.Accounts
-	core       core.Broker
 	listeners  listeners
-	guard      *guard.Guard  // nil if authentication is off
-	acls       *access.Guard // likewise
-	tls        tlsEndpoints
-	loaded     chan struct{} // closed once the catalogue is loaded
-	rollout    *lifecycle.Rollout
-	quorum     quorumWatch
-	stopping   atomic.Bool // shutdown has begun, so readiness fails
-	files      files
-	rejections rejections
 	throughput console.Throughput
-	broken     chan struct{} // closed when a component below the listeners has stopped
-	brokenOnce sync.Once     // closes broken
+}
 
-	kafkaGroups    *kafkagroups.Coordinator
-	queues         *queues.Service
-	groups         groups.Directory
-	deadLetters    *dlq.Service
-	shareGroups    *sharegroups.Coordinator
-	push           *push.Service
-	transactions   *transactions.Coordinator
-	txnLogs        *txnlog.Service
-	outbox         *outbox.Service
-	growth         *growth.Service
-	schedules      *schedules.Service
-	schemas        *registry.Service
-	decoder        *serde.Decoder
-	imports        imports
-	links          *links.Service
-	skipped        margins.Queue
-	backups        *backup.Service // nil if no cuts are taken
-	commitGate     statelog.Gate
-	decommissioner *lifecycle.Decommissioner
-	formerReplicas *lifecycle.FormerReplicas
+// steps construct the components in this order, and start nothing. A step may take the components of
+// earlier steps. It needs a closure for a later one of its own stage, which is still nil.
+func (n *node) steps() []func() error {
+	return []func() error{
+		// storage recovers the disk.
+		n.openObjectStore, n.openDisk,
+		// cluster replicates the logs on that disk, and elects their leaders.
+		n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads,
+		// logs writes through those leaders. The catalogue of topics is such a log itself.
+		n.makeWriter, n.makeCatalogue, n.makeTxnLogs, n.makeArchiver, n.makeCleaner, n.makeScrubber,
+		// services keep their state in logs. makeCore puts their operations behind the ACLs.
+		n.makeAccounts, n.makeProducer, n.makeConsumers, n.makeKafkaGroups, n.makeQueues, n.makeGroups,
+		n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle,
+		n.makeCore, n.makeSchemas, n.makeLinks, n.makeBackups, n.makeRetention,
+		// The listeners bind their ports. That of the peers is last, because it serves at once.
+		n.openListeners, n.openKafka, n.openGossip,
+	}
+}
 
-	logs       *logview.Sources
-	leadership *reads.Leadership
-	isr        *reads.ISR
-	leases     *reads.Leases
-	starts     *reads.Starts
-
-	calls         *call.Set // of this package, and of those that have no set of their own
-	status        call.Call[call.None, topology.BrokerStatus]
-	accountsEnd   call.Call[*struct{}, accountsEnd]
-	archiveTotals call.Call[*struct{}, archive.Totals]
-
-	archiving archiving
-
-	startedEmpty bool   // the data directory was new at this start
-	stopBarrier  func() // Config.StopBarrier
-
-	listen func(addr string) (net.Listener, error)                  // Config.Listen
-	dial   func(ctx context.Context, addr string) (net.Conn, error) // Config.Dial
-
-	dialSource func(ctx context.Context, network, addr string) (net.Conn, error) // Config.DialSource
+// layers lists what runs below the listeners. All layers start together. They stop from the last to
+// the first, so each can use those before it until it has returned.
+func (n *node) layers() []layer {
+	return []layer{
+		{n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run)},
+		// Ownership seals and truncates logs through replication.
+		{n.replica.Run},
+		{n.owner.Run, n.ages.Run, n.health.Run, n.clockWatch.Run, n.runGossip, n.watchRoutes, n.members.Watch},
+		// The layers before this one still serve the last writes of other brokers.
+		{n.awaitStopBarrier},
+		// The write pipelines report their commits to the time indexes.
+		{n.views.Times.Run},
+		{n.coalescer.Run},
+		{n.txnLogs.Run},
+		// These write through the pipelines. Consumers flush their offsets when they stop.
+		{
+			n.catalogue.Run, n.accounts.Run, n.growth.Run, n.schemas.Run, n.recordMargins,
+			n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run,
+			n.views.Retention.Run, n.cleaner.Run, n.archiver.Run, n.archiveLogs.Run, n.claim.Run, n.formerReplicas.Run,
+			optional(n.scrubber != nil, n.scrubber.Run), optional(n.lag != nil, n.lag.Run), n.sampleThroughput,
+		},
+		// A stopped producer rejects new records, so the background work that may write them stops first.
+		{n.producer.Run},
+		{n.links.Run, n.deadLetters.Run, n.push.Run, n.schedules.Run},
+		// A cut reads the state of most services.
+		{optional(n.backups != nil, n.backups.Run)},
+	}
 }
 
 // openNode recovers the data directory and binds all ports, without serving. On failure it closes
 // everything that it opened.
 func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (_ *node, err error) {
-	n := &node{
-		cfg: cfg.Settings, dirLock: lock, version: cfg.Version, stopBarrier: cfg.StopBarrier, objects: cfg.ObjectStore,
+	if cfg.WallClock == nil {
+		cfg.WallClock = time.Now
+	}
+	cfg.FS = cmp.Or[vfs.FS](cfg.FS, vfs.OS{})
+	n := &node{}
+	n.storage = storage{
+		later: n, options: cfg, cfg: cfg.Settings, dirLock: lock,
 		log:     cfg.Logger.With().Int("broker", int(members.Self())).Logger(),
 		started: time.Now(), run: uuid.New(), now: replication.BootClock(),
-		loaded: make(chan struct{}), broken: make(chan struct{}),
-		listen: cfg.Listen, dial: cfg.Dial, dialSource: cfg.DialSource, wallClock: cfg.WallClock, reserveFS: cfg.ReserveFS,
 	}
-	if n.wallClock == nil {
-		n.wallClock = time.Now
-	}
+	n.loaded = make(chan struct{})
+	n.broken = make(chan struct{})
+	n.quorum.n = &n.cluster
 	n.registry = adminhttp.NewRegistry(n.diskStalled)
-	n.quorum.n = n
-	n.watch.fs = cfg.FS
 	n.members = &lifecycle.Membership{Discoverer: members, Logger: n.log}
 	n.members.Dynamic, _ = members.(*discovery.Members)
 	n.registry.MustRegister(collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
@@ -206,22 +123,8 @@ func openNode(cfg Config, members discovery.Discoverer, lock *localdb.DirLock) (
 	return n, nil
 }
 
-// steps construct the components, in this order.
-func (n *node) steps() []func() error {
-	return []func() error{
-		n.openObjectStore, n.openDisk, n.makeGossip, n.makeAgeClock, n.makeReplication, n.makeOwnership, n.makeHealth, n.makeReads, n.makeWriter, n.makeCatalogue, n.makeTxnLogs,
-		n.makeArchiver, n.makeCleaner, n.makeScrubber, n.makeAccounts, n.makeServices, n.makeKafkaGroups, n.makeQueues, n.makeGroups, n.makeImports, n.makeTransactions, n.makeOutbox, n.makeGrowth, n.makeLag, n.makeLifecycle, n.makeCore,
-		n.makeSchemas, n.makeLinks, n.makeBackups, n.makeRetention, n.openListeners, n.openKafka, n.openGossip,
-	}
-}
-
-func (n *node) component(name string) zerolog.Logger {
-	return n.log.With().Str("component", name).Logger()
-}
-
-// serve runs the broker until ctx ends or a component fails. Components stop in reverse order: the
-// broker hands over leadership and drains its listeners, consumers flush their offsets, and then
-// the write pipeline, the peer connections and the store stop.
+// serve runs the broker until ctx ends or a component fails. It then hands over leadership, drains the
+// listeners, and stops the layers.
 func (n *node) serve(ctx context.Context) error {
 	if err := n.catalogue.Load(ctx); ctx.Err() != nil {
 		return nil // stopped during startup
@@ -229,43 +132,22 @@ func (n *node) serve(ctx context.Context) error {
 		return err
 	}
 	close(n.loaded)
+	markBroken := sync.OnceFunc(func() { close(n.broken) })
 	var runs []func(context.Context) error
-	for _, l := range n.layers() {
-		runs = append(runs, n.essential(parallel(l...)))
+	for _, components := range n.layers() {
+		runs = append(runs, func(ctx context.Context) error {
+			defer markBroken() // aborts decommissioning, for which the listeners would wait
+			return parallel(components...)(ctx)
+		})
 	}
 	return layered(ctx, append(runs, n.runListeners)...)
-}
-
-// layers returns what runs below the listeners. The last layer stops first.
-func (n *node) layers() []layer {
-	return []layer{
-		{n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run)},
-		{n.replica.Run},
-		{n.owner.Run, n.ages.Run, n.health.Run, n.watch.clock.Run, n.runGossip, n.watchRoutes, n.members.Watch},
-		{n.awaitStopBarrier},
-		{n.logs.Times.Run},
-		{n.coalescer.Run},
-		{n.txnLogs.Run},
-		{n.catalogue.Run, n.accounts.Run, n.consumers.Run, n.kafkaGroups.Run, n.queues.Run, n.transactions.Run, n.outbox.Run, n.growth.Run, n.schemas.Run, optional(n.lag != nil, n.lag.Run), n.sampleThroughput, n.cleaner.Run, n.logs.Retention.Run, n.archiver.Run, n.archiving.logs.Run, n.archiving.claim.Run, optional(n.scrubber != nil, n.scrubber.Run), n.recordMargins, n.formerReplicas.Run},
-		{n.producer.Run},
-		{n.links.Run, n.deadLetters.Run, n.push.Run, n.schedules.Run},
-		{optional(n.backups != nil, n.backups.Run)},
-	}
-}
-
-// essential wraps a layer that the listeners depend on, so that its end aborts decommissioning.
-func (n *node) essential(run func(context.Context) error) func(context.Context) error {
-	return func(ctx context.Context) error {
-		defer n.brokenOnce.Do(func() { close(n.broken) })
-		return run(ctx)
-	}
 }
 
 // awaitStopBarrier keeps the lower layers running until Config.StopBarrier returns.
 func (n *node) awaitStopBarrier(ctx context.Context) error {
 	<-ctx.Done()
-	if n.stopBarrier != nil {
-		n.stopBarrier()
+	if n.options.StopBarrier != nil {
+		n.options.StopBarrier()
 	}
 	return nil
 }
@@ -286,15 +168,4 @@ func (n *node) close() error {
 		return fmt.Errorf("close broker %d: %w", n.members.Self(), err)
 	}
 	return nil
-}
-
-// optional returns run, or for a component that is turned off a function that only waits.
-func optional(enabled bool, run func(context.Context) error) func(context.Context) error {
-	if enabled {
-		return run
-	}
-	return func(ctx context.Context) error {
-		<-ctx.Done()
-		return nil
-	}
 }

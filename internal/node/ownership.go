@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/views/reads"
 )
 
-func (n *node) makeOwnership() error {
+func (n *cluster) makeOwnership() error {
 	state, err := ownership.Load(n.db)
 	if err != nil {
 		return err
@@ -49,10 +49,10 @@ func (n *node) makeOwnership() error {
 		Machine: ownership.Config{
 			Self: n.members.Self(), Host: host, Disk: id.Disk, Run: n.run, Start: id.Start,
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
-			Version: n.version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
+			Version: n.options.Version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
 			Level:       func() topology.FeatureLevel { return n.levels.Stored().Active },
 			Former:      ownership.InferFormer(state, topology.Replica{Ordinal: n.members.Self(), Disk: id.Disk}, id.Former, n.replica.Stores),
-			Importing:   func() []uuid.UUID { return importingTopics(n.catalogue.List()) },
+			Importing:   func() []uuid.UUID { return importingTopics(n.later.topics().List()) },
 			Logs:        n.replica,
 			CaughtUp:    n.replica.CaughtUp,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
@@ -91,7 +91,7 @@ const (
 // watchRoutes notifies the catalogue and the consumer groups when leadership changes, and when a
 // range led here has gained its lease and all of its internal logs (P2, P8). It also keeps one
 // write pipeline for each range.
-func (n *node) watchRoutes(ctx context.Context) error {
+func (n *services) watchRoutes(ctx context.Context) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
 	var last []serving
@@ -141,7 +141,7 @@ type serving struct {
 // unsettled reports whether the range is led here but cannot serve groups yet.
 func (s serving) unsettled() bool { return s.here && !(s.lease && s.whole) }
 
-func (n *node) serving() []serving {
+func (n *cluster) serving() []serving {
 	var list []serving
 	for _, r := range n.owner.Routes() {
 		g := &r.Generation
@@ -158,7 +158,7 @@ const firstLeadTimeout = 10 * time.Second
 
 // awaitLead delays the listeners of a single-node cluster until the broker leads and has replayed
 // its topics and accounts. Larger clusters do not wait, because an election can take arbitrarily long.
-func (n *node) awaitLead(ctx context.Context) {
+func (n *services) awaitLead(ctx context.Context) {
 	if n.members.Size() > 1 || n.members.IsRemoved() {
 		return
 	}
@@ -167,7 +167,7 @@ func (n *node) awaitLead(ctx context.Context) {
 	tick := time.NewTicker(2 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		if _, err := (cluster{n}).Serve(token.Min); err == nil && n.replica.HasInternalLogs(token.Min) && n.accounts.Ready() == nil {
+		if _, err := n.Serve(token.Min); err == nil && n.replica.HasInternalLogs(token.Min) && n.accounts.Ready() == nil {
 			n.catalogue.ReplayLed(ctx)
 			return
 		}
@@ -182,8 +182,8 @@ func (n *node) awaitLead(ctx context.Context) {
 const handOverTimeout = 5 * time.Second
 
 // handOver announces the shutdown and waits for other brokers to lead this broker's ranges (O8).
-func (n *node) handOver(ctx context.Context) {
-	if n.stopBarrier != nil || n.members.Size() == 1 && !n.members.IsRemoved() {
+func (n *cluster) handOver(ctx context.Context) {
+	if n.options.StopBarrier != nil || n.members.Size() == 1 && !n.members.IsRemoved() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
@@ -194,4 +194,14 @@ func (n *node) handOver(ctx context.Context) {
 		return
 	}
 	n.log.Info().Msg("leadership handed over")
+}
+
+// importingTopics lists the topics whose offsets belong to a link's source or a backup (M3).
+func importingTopics(topics []topology.Topic) (ids []uuid.UUID) {
+	for _, t := range topics {
+		if t.Import.Closed() {
+			ids = append(ids, t.ID)
+		}
+	}
+	return ids
 }

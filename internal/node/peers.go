@@ -23,14 +23,14 @@ const (
 	forwardingQueue  = 64 << 20
 )
 
-func (n *node) makeGossip() (err error) {
+func (n *cluster) makeGossip() (err error) {
 	crossZone := map[string]prometheus.Counter{}
 	for _, purpose := range []string{"replication", "forwarding", "streaming", "gossip"} {
 		crossZone[purpose] = crossZoneBytes(n.registry, purpose)
 	}
 	options := interbroker.Options{
 		Logger: n.log, Registerer: n.registry, CrossZone: crossZone,
-		TLS: n.tls.peer, Listen: n.listen, Dial: n.dial,
+		TLS: n.tls.peer, Listen: n.options.Listen, Dial: n.options.Dial,
 	}
 	options.OnPing = func(peer topology.Ordinal, took time.Duration) { n.health.Pinged(peer, took) }
 	options.Patience = func() time.Duration { return n.health.Assessment().Patience }
@@ -42,9 +42,9 @@ func (n *node) makeGossip() (err error) {
 	}
 	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, options)
 	n.calls = call.NewSet(n.members.Self(), n.gossip)
-	n.levels = &lifecycle.Levels{DB: n.db, Peers: n.gossip, Members: n.members, Live: cluster{n}.Live, Replicas: cluster{n}.Replicas, Logger: n.log}
+	n.levels = &lifecycle.Levels{DB: n.db, Peers: n.gossip, Members: n.members, Live: n.Live, Replicas: n.Replicas, Logger: n.log}
 	n.levels.Register(n.calls)
-	n.gossip.RegisterReroutedMessageListener(forwardingQueue, n.receive)
+	n.gossip.RegisterReroutedMessageListener(forwardingQueue, n.later.receive)
 	return n.gossip.Init()
 }
 
@@ -59,14 +59,14 @@ func (n *node) openGossip() error {
 	return n.gossip.AcceptConnections()
 }
 
-func (n *node) handleCalls(calls map[string]func(context.Context, topology.Ordinal, []byte) ([]byte, error)) {
+func (n *cluster) handleCalls(calls map[string]func(context.Context, topology.Ordinal, []byte) ([]byte, error)) {
 	for name, h := range calls {
 		n.gossip.HandleCall(name, h)
 	}
 }
 
 // runGossip keeps connections to the other brokers until ctx ends.
-func (n *node) runGossip(ctx context.Context) error {
+func (n *cluster) runGossip(ctx context.Context) error {
 	n.gossip.OpenConnections()
 	<-ctx.Done()
 	n.gossip.Close()
@@ -85,14 +85,6 @@ func neighbors(routes []ownership.Route, self topology.Ordinal) (list []topology
 	return list
 }
 
-// receive accepts records that a peer forwarded to this broker as their leader.
-func (n *node) receive(from topology.Ordinal, frame []byte, answer interbroker.Reply) {
-	err := n.coalescer.Receive(frame, func(reply []byte) { answer([][]byte{reply}, nil) })
-	if err != nil {
-		n.log.Warn().Err(err).Int("peer", int(from)).Msg("dropped a malformed forwarded frame")
-	}
-}
-
 // forwarder implements producing.Forwarder on the peer data connections.
 type forwarder struct{ g interbroker.Gossiper }
 
@@ -108,7 +100,7 @@ func (f forwarder) Forward(ctx context.Context, to topology.Ordinal, frame [][]b
 type peerWatcher struct{ n *node }
 
 func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
-	warnAboutKafkaAddresses(w.n.log, w.n.listeners.kafka.advertised, b.Kafka, b.Ordinal, w.n.cfg.KafkaExternal.Relay)
+	warnAboutKafkaAddresses(w.n.log, w.n.kafkaAddrs, b.Kafka, b.Ordinal, w.n.cfg.KafkaExternal.Relay)
 	w.n.owner.PeerSeen(b)
 	w.n.health.PeerUp(b)
 	w.n.catalogue.PeerUp()

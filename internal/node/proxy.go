@@ -7,7 +7,6 @@ import (
 	"net/url"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -18,11 +17,6 @@ const (
 	addrHeader      = "Skein-Client-Address"
 	subjectHeader   = "Skein-Client-Subject"
 )
-
-// proxy sends a request to a peer on behalf of the caller in ctx.
-func (n *node) proxy(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
-	return n.gossip.Forward(ctx, to, forPeer(ctx, r))
-}
 
 // forPeer returns a copy of r with the caller's principal in place of the client's credentials.
 func forPeer(ctx context.Context, r *http.Request) *http.Request {

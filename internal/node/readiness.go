@@ -23,7 +23,7 @@ var errCutOff = fmt.Errorf("%w: this broker cannot reach a quorum of any range",
 // quorumWatch detects that this broker is cut off. One range with a quorum is enough, so that the
 // loss of some ranges does not take the brokers of the others out of service.
 type quorumWatch struct {
-	n       *node
+	n       *cluster
 	joined  atomic.Bool               // it has reached a quorum since it started
 	resumed atomic.Bool               // and that quorum had its disks
 	contact atomic.Pointer[time.Time] // when replication last worked; nil before the first sample
@@ -125,7 +125,7 @@ func (w *quorumWatch) checkConnected() error {
 
 // accountsReady fails while the accounts are too stale to serve. It passes while they await a review,
 // which affects all brokers and needs the superuser to reach one.
-func (n *node) accountsReady() error {
+func (n *services) accountsReady() error {
 	err := n.accounts.Serving()
 	if n.cfg.Auth.Mode == conf.AuthOptional || errors.Is(err, auth.ErrReviewRequired) {
 		return n.accounts.Ready()

@@ -4,7 +4,6 @@ import (
 	"context"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
@@ -14,13 +13,13 @@ import (
 	"github.com/skeinmq/skein/internal/replication"
 )
 
-func (n *node) makeReplication() (err error) {
+func (n *cluster) makeReplication() (err error) {
 	sizes := call.New(n.calls, "repair/sizes", func(ctx context.Context, queries []replication.SizeQuery) ([]replication.Size, error) {
 		return n.replica.LocalSizes(ctx, queries)
 	})
 	n.replica, err = replication.New(replication.Config{
 		Self: n.members.Self(), Disk: n.db.Identity().Disk, Incarnation: n.run,
-		Store: n.store, Ledger: n.db, Owner: &n.events, Topics: knownTopics{n}, Streams: streams{n.gossip, sizes},
+		Store: n.store, Ledger: n.db, Owner: &n.events, Topics: knownTopics{n.later.topics}, Streams: streams{n.gossip, sizes},
 		Holders:  func(of token.Range) []topology.Ordinal { return n.owner.Holders(of) },
 		GivenUp:  func(o topology.Ordinal) bool { return n.owner.AllDisksLost(o) },
 		Departed: func(o topology.Ordinal) bool { return int(o) >= n.members.Size() && !n.gossip.IsHostUp(o) },
@@ -29,24 +28,19 @@ func (n *node) makeReplication() (err error) {
 		DrainRate: n.drainRate,
 		Skipped:   n.skipped.Add,
 		Level:     func() topology.FeatureLevel { return n.levels.Stored().Active },
-		Release:   func(batch []byte) { n.coalescer.Release(batch) },
 		Margins: func(log topology.LogID) topology.Margins {
-			t, _ := n.catalogue.ByID(log.Topic)
+			t, _ := n.later.topics().ByID(log.Topic)
 			return t.MarginsOf(log.Partition)
 		},
-		OnAppended: func(log topology.LogID, h recordbatch.Header, batch []byte) {
-			n.coalescer.OnAppended(log, h, batch)
-			n.txnLogs.Appended(log, h, batch)
-		},
-		OnTruncated: func(log topology.LogID, end topology.Offset) { n.coalescer.OnTruncated(log, end) },
-		Logger:      n.log, Registerer: n.registry,
+		Release: n.later.release, OnAppended: n.later.appended, OnTruncated: n.later.truncated,
+		Logger: n.log, Registerer: n.registry,
 	})
 	n.gossip.HandleData(interbroker.Replication, 2*n.cfg.ReplicationWindow+replicationSlack, frames{n.replica})
 	return err
 }
 
 // drainRate returns drain-rate while a decommissioning peer is running, and 0 otherwise.
-func (n *node) drainRate() int64 {
+func (n *cluster) drainRate() int64 {
 	for o := n.members.Size(); o < n.members.Cluster().Known(); o++ {
 		if n.gossip.IsHostUp(topology.Ordinal(o)) {
 			return n.cfg.DrainRate
@@ -56,10 +50,10 @@ func (n *node) drainRate() int64 {
 }
 
 // knownTopics adapts the catalogue for replication. It includes internal topics.
-type knownTopics struct{ n *node }
+type knownTopics struct{ catalogue func() *topics.Catalogue }
 
 func (k knownTopics) Known(topic uuid.UUID) replication.TopicState {
-	switch k.n.catalogue.Known(topic) {
+	switch k.catalogue().Known(topic) {
 	case topics.Known:
 		return replication.TopicKnown
 	case topics.Deleted:
@@ -68,20 +62,16 @@ func (k knownTopics) Known(topic uuid.UUID) replication.TopicState {
 	return replication.TopicUnknown
 }
 
-func (k knownTopics) Deleted(topic uuid.UUID) bool { return k.n.catalogue.IsDeleted(topic) }
+func (k knownTopics) Deleted(topic uuid.UUID) bool { return k.catalogue().IsDeleted(topic) }
 
-func (k knownTopics) Layout(topic uuid.UUID) topology.Layout { return k.n.catalogue.Layout(topic) }
+func (k knownTopics) Layout(topic uuid.UUID) topology.Layout { return k.catalogue().Layout(topic) }
 
-func (k knownTopics) Learn(topic uuid.UUID) { k.n.catalogue.Learn(topic) }
+func (k knownTopics) Learn(topic uuid.UUID) { k.catalogue().Learn(topic) }
 
 // owner passes replication events to ownership, which is constructed after replication.
 type owner struct{ *ownership.Runner }
 
-func (o owner) Sealed(s replication.Sealed) {
-	o.Runner.Sealed(ownership.Sealed{
-		Gen: s.Gen, Ballot: s.Ballot, States: s.States, LeaseLeft: s.LeaseLeft, WasLeader: s.WasLeader, Err: s.Err,
-	})
-}
+func (o owner) Sealed(s replication.Sealed) { o.Runner.Sealed(ownership.Sealed(s)) }
 
 // streams reads logs of other brokers for replication.
 type streams struct {

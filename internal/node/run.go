@@ -148,14 +148,14 @@ func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *lo
 	if err != nil {
 		return err
 	}
-	n.log.Info().Str("version", n.version).Str("dir", n.cfg.DataDir).Str("flush", flushPolicy(&n.cfg).String()).
+	n.log.Info().Str("version", n.options.Version).Str("dir", n.cfg.DataDir).Str("flush", flushPolicy(&n.cfg).String()).
 		Stringer("disk", n.db.Identity().Disk).Stringer("run", n.run).
 		Int64("memoryLimit", memoryLimit).Int("processors", runtime.GOMAXPROCS(0)).Msg("broker is starting")
 	if cfg.Opened != nil {
 		l := &n.listeners
 		cfg.Opened(Endpoints{
 			ClientAddr: l.client.Addr(), MetricsAddr: l.metrics.Addr(), BinaryAddr: l.binary.Addr(),
-			KafkaAddr: l.kafka.advertised[0], Settings: n.cfg, Core: n.core, Routes: l.routes,
+			KafkaAddr: n.kafkaAddrs[0], Settings: n.cfg, Core: n.core, Routes: l.routes,
 		})
 	}
 	serveAndClose := func() error {

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"errors"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/token"
@@ -15,8 +14,8 @@ import (
 )
 
 // peerStatuses queries all live peers concurrently and omits those that fail.
-func (c cluster) peerStatuses(ctx context.Context) (list []topology.BrokerStatus) {
-	for _, r := range c.n.status.AtEach(ctx, c.Live(), call.None{}) {
+func (n *cluster) peerStatuses(ctx context.Context) (list []topology.BrokerStatus) {
+	for _, r := range n.status.AtEach(ctx, n.Live(), call.None{}) {
 		if r.Err == nil && r.Value.Ordinal == r.Broker {
 			list = append(list, r.Value)
 		}
@@ -26,10 +25,10 @@ func (c cluster) peerStatuses(ctx context.Context) (list []topology.BrokerStatus
 
 // ranges returns the status of every range. It lists all replicas of a range led here, and only
 // this broker for a range followed here.
-func (c cluster) ranges() []topology.RangeStatus {
+func (n *cluster) ranges() []topology.RangeStatus {
 	now := time.Now()
 	led, followed := map[topology.GenerationID]replication.RangeStatus{}, map[topology.GenerationID]replication.RangeStatus{}
-	for _, s := range c.n.replica.Status() {
+	for _, s := range n.replica.Status() {
 		switch s.Role {
 		case "leader":
 			led[s.Generation.ID()] = s
@@ -38,9 +37,9 @@ func (c cluster) ranges() []topology.RangeStatus {
 		}
 	}
 	var list []topology.RangeStatus
-	for _, r := range c.n.owner.Ranges() {
+	for _, r := range n.owner.Ranges() {
 		g := r.Generation
-		out := topology.RangeStatus{Generation: g, State: topology.RangeOpen, Waits: r.Waits, PowerLoss: c.n.owner.PowerLoss(g.Range)}
+		out := topology.RangeStatus{Generation: g, State: topology.RangeOpen, Waits: r.Waits, PowerLoss: n.owner.PowerLoss(g.Range)}
 		switch {
 		case r.Waits != "":
 			out.State = topology.RangeWaiting
@@ -50,7 +49,7 @@ func (c cluster) ranges() []topology.RangeStatus {
 		if s, ok := led[g.ID()]; ok {
 			out.Replicas = replicaStatus(&g, &s, now)
 		} else if s, ok := followed[g.ID()]; ok {
-			self, _ := g.Replica(c.n.members.Self())
+			self, _ := g.Replica(n.members.Self())
 			out.Replicas = []topology.ReplicaStatus{{Ordinal: self.Ordinal, Disk: self.Disk, Role: "follower", Missing: s.Missing}}
 		}
 		list = append(list, out)
@@ -92,11 +91,11 @@ func (h history) Leader(start token.Token) (topology.Generation, bool) {
 	return r.Generation, ok && !r.Sealed
 }
 
-func (n *node) makeAdmin() (*admin.Admin, error) {
+func (n *services) makeAdmin() (*admin.Admin, error) {
 	return admin.New(admin.Config{
-		Topics: growingCatalog{n.catalogue, n.growth}, Logs: n.logs.Led(), Archive: n.logs.Evicted(), Groups: &n.groups, Ownership: history{n.owner}, Members: n.members,
+		Topics: growingCatalog{n.catalogue, n.growth}, Logs: n.views.Led(), Archive: n.views.Evicted(), Groups: &n.groups, Ownership: history{n.owner}, Members: n.members,
 		Broker: admin.Broker{
-			Version: n.version, Disk: n.db.Identity().Disk, FormerDisks: n.owner.Digest().Former, Run: n.run, Started: n.started,
+			Version: n.options.Version, Disk: n.db.Identity().Disk, FormerDisks: n.owner.Digest().Former, Run: n.run, Started: n.started,
 			Ports: func() map[string]int {
 				ports := map[string]int{
 					"client": n.cfg.ClientPort, "producer": n.cfg.ProducerPort, "consumer": n.cfg.ConsumerPort,
@@ -111,7 +110,7 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 				return ports
 			},
 			Dir: n.cfg.DataDir, Flush: flushPolicy(&n.cfg).String(),
-			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.listeners.kafka.advertised },
+			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.kafkaAddrs },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
 		CaughtUp: n.rollout.CheckCaughtUp, StopRequested: n.rollout.StopRequested,
@@ -126,17 +125,17 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 		StoredBytes:     n.store.Bytes,
 		Zones:           n.owner.Zones,
 		Founding:        n.owner.BootstrapStatus,
-		Ranges:          cluster{n}.ranges,
+		Ranges:          n.ranges,
 		Decided:         n.replica.Decided,
-		DecidedEnd:      n.logs.Led().DecidedEnd,
-		Others:          cluster{n}.peerStatuses,
+		DecidedEnd:      n.views.Led().DecidedEnd,
+		Others:          n.peerStatuses,
 		Troubles:        n.troubles,
 		Impairments:     n.impairments,
 		Stalling:        n.stalling,
 		Ends:            n.consumers.Admin.Ends,
-		HoldsAllRecords: ring{n.leadership, n}.HoldsAllRecords,
-		Peers:           cluster{n},
-		PeerLogs:        adminhttp.Forwarder(n.proxy).Logs,
+		HoldsAllRecords: ring{n.leadership, &n.cluster}.HoldsAllRecords,
+		Peers:           &n.cluster,
+		PeerLogs:        adminhttp.Forwarder(n.Forward).Logs,
 		Recover:         n.owner.Recover,
 		Levels:          n.levels.Stored,
 		Upgrade:         n.levels.Upgrade,
@@ -144,13 +143,4 @@ func (n *node) makeAdmin() (*admin.Admin, error) {
 
 		LocalOffsetForTime: n.store.OffsetForTime,
 	})
-}
-
-func (n *node) topicsReady() error {
-	select {
-	case <-n.loaded:
-		return nil
-	default:
-		return errors.New("loading the topic catalogue")
-	}
 }

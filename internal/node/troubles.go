@@ -13,12 +13,12 @@ import (
 )
 
 // troubles returns what an operator should fix although this broker runs. It does not block.
-func (n *node) troubles() []topology.Trouble {
-	return slices.Concat(n.diskTroubles(), n.strandedTroubles(), n.certificateTroubles(), n.rejections.troubles(), n.linkTroubles(), n.watch.clock.Troubles())
+func (n *cluster) troubles() []topology.Trouble {
+	return slices.Concat(n.diskTroubles(), n.strandedTroubles(), n.certificateTroubles(), n.rejections.troubles(), n.linkTroubles(), n.clockWatch.Troubles())
 }
 
 // diskTroubles reports this broker's own errors in writing and reading.
-func (n *node) diskTroubles() (list []topology.Trouble) {
+func (n *cluster) diskTroubles() (list []topology.Trouble) {
 	_, writeErr := n.replica.WriteFailure()
 	writeErr = cmp.Or(writeErr, n.health.ProbeFailure())
 	if writeErr != nil && !n.store.LastDiskUsage().Full { // the status reports a full disk itself
@@ -39,7 +39,7 @@ func (n *node) diskTroubles() (list []topology.Trouble) {
 }
 
 // strandedTroubles names the volumes of removed brokers whose records are on no running broker.
-func (n *node) strandedTroubles() []topology.Trouble {
+func (n *cluster) strandedTroubles() []topology.Trouble {
 	needed := n.replica.NeededBrokers()
 	if len(needed) == 0 {
 		return nil
@@ -49,7 +49,7 @@ func (n *node) strandedTroubles() []topology.Trouble {
 
 // certificateTroubles reports this broker's expired certificates. Open connections outlast them, so
 // nothing else shows the fault until a broker restarts.
-func (n *node) certificateTroubles() (list []topology.Trouble) {
+func (n *cluster) certificateTroubles() (list []topology.Trouble) {
 	const renew = "Renew the certificate. The broker reloads its files without a restart."
 	if peer := n.tls.peer; peer.Enabled() && n.members.Size() > 1 {
 		if err := peer.Source.CheckExpiry(); err != nil {
@@ -67,7 +67,7 @@ func (n *node) certificateTroubles() (list []topology.Trouble) {
 }
 
 // linkTroubles reports the running peers that this broker cannot reach directly.
-func (n *node) linkTroubles() (list []topology.Trouble) {
+func (n *cluster) linkTroubles() (list []topology.Trouble) {
 	for peer, detail := range n.gossip.TLSFailures() {
 		list = append(list, topology.Trouble{
 			What:  fmt.Sprintf("its TLS handshake with broker %d fails: %s", peer, detail),
@@ -95,12 +95,12 @@ var failingDesc = prometheus.NewDesc("skein_broker_failing",
 	[]string{"work"}, nil)
 
 // failureCollector exports the troubles for which work fails.
-type failureCollector struct{ n *node }
+type failureCollector struct{ n *cluster }
 
 func (failureCollector) Describe(ch chan<- *prometheus.Desc) { ch <- failingDesc }
 
 func (c failureCollector) Collect(ch chan<- prometheus.Metric) {
-	troubles := c.n.admin.Status().Troubles
+	troubles := c.n.later.brokerStatus().Troubles
 	for _, work := range []topology.Work{topology.WorkWrites, topology.WorkReads, topology.WorkPeers, topology.WorkClients} {
 		fails := slices.ContainsFunc(troubles, func(t topology.Trouble) bool { return t.Fails == work })
 		ch <- prometheus.MustNewConstMetric(failingDesc, prometheus.GaugeValue, metric.Of(fails), string(work))

@@ -73,7 +73,7 @@ func replacementStageOf(self topology.Ordinal, a health.Assessment, routes []own
 	return beingReplaced
 }
 
-func (n *node) diskStalled() bool {
+func (n *cluster) diskStalled() bool {
 	return n.health.Assessment().Impaired[n.members.Self()].Cause == topology.CauseDiskStalled
 }
 

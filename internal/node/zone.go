@@ -40,19 +40,19 @@ func crossZoneBytes(r prometheus.Registerer, purpose string) prometheus.Counter 
 }
 
 // zone returns this broker's zone in lower case, or "".
-func (c cluster) zone() string {
-	self, _ := c.n.gossip.Peer(c.n.members.Self())
+func (n *cluster) zone() string {
+	self, _ := n.gossip.Peer(n.members.Self())
 	return self.Zone
 }
 
 // nearForKeyless returns the test for leaders in this broker's zone, or nil if keyless records may go
 // to any zone.
-func (c cluster) nearForKeyless() func(topology.Ordinal) bool {
-	if !c.n.cfg.KeylessInZone {
+func (n *cluster) nearForKeyless() func(topology.Ordinal) bool {
+	if !n.cfg.KeylessInZone {
 		return nil
 	}
 	return func(o topology.Ordinal) bool {
-		peer, _ := c.n.gossip.Peer(o)
-		return peer.Zone == c.zone()
+		peer, _ := n.gossip.Peer(o)
+		return peer.Zone == n.zone()
 	}
 }

@@ -40,7 +40,7 @@ type Cluster interface {
 	call.Transport
 }
 
-// Config configures a Cleaner. Only Horizon, Logger and Registerer are optional.
+// Config configures a Cleaner. Only Logger and Registerer are optional.
 type Config struct {
 	Store        *data.Store
 	Cluster      Cluster
@@ -171,9 +171,7 @@ func (c *Cleaner) lead(ctx context.Context, log topology.LogID, p Placement, pee
 	for _, o := range p.Replicas {
 		horizon = min(horizon, peers[o].Expired)
 	}
-	if c.cfg.Horizon != nil {
-		horizon = c.cfg.Horizon(log, horizon)
-	}
+	horizon = c.cfg.Horizon(log, horizon)
 	// The horizon must not exceed the generation whose replicas allowed it.
 	if now, _ := c.cfg.Cluster.Placement(log); now.Version != p.Version {
 		return nil

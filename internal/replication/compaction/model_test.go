@@ -80,7 +80,11 @@ func (b *broker) start() {
 		Policy: func(uuid.UUID) (data.Policy, bool) { return policy, true },
 	})
 	b.m.must(err)
-	b.cleaner = compaction.New(compaction.Config{Store: b.store, Cluster: b, Transactions: b, Limit: b.CompactionLimit, Now: now, Pinned: func(recordbatch.Header) time.Duration { return 0 }})
+	b.cleaner = compaction.New(compaction.Config{
+		Store: b.store, Cluster: b, Transactions: b, Limit: b.CompactionLimit, Now: now,
+		Pinned:  func(recordbatch.Header) time.Duration { return 0 },
+		Horizon: func(_ topology.LogID, want topology.Offset) topology.Offset { return want },
+	})
 }
 
 func (b *broker) Placement(topology.LogID) (compaction.Placement, bool) {
