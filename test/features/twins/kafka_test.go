@@ -179,7 +179,7 @@ func (m *kafkaMember) join(w *twin) {
 	time.Sleep(2 * time.Millisecond) // so that later records are newer than the assignment
 }
 
-// commitPositions commits offset 0 in the partitions that the group has left out, much as Java's client
+// commitPositions commits the start of the partitions that the group has left out, much as Java's client
 // commits before a rebalance. Only a coordinator's memory has the positions of earlier assignments.
 func (m *kafkaMember) commitPositions(w *twin) {
 	offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
@@ -188,9 +188,11 @@ func (m *kafkaMember) commitPositions(w *twin) {
 		return
 	}
 	topic := w.describeWithKafka(m.topic)
-	for partition := range topic.Partitions {
+	starts, err := w.admin().ListStartOffsets(w.t.Context(), m.topic)
+	w.must(err)
+	for partition, start := range starts[m.topic] {
 		if _, hasCommitted := offsets.Lookup(m.topic, partition); !hasCommitted {
-			m.commit(w, topic, partition, 0)
+			m.commit(w, topic, partition, start.Offset)
 		}
 	}
 }
@@ -264,7 +266,7 @@ func deleteKafkaGroup(*generator) step {
 	return does(func(w *twin) {
 		w.leave(kafkaGroup)
 		_, err := w.admin().DeleteGroup(w.t.Context(), kafkaGroup)
-		w.facts.note("deleted", err)
+		w.facts.note("Kafka group deleted", err)
 		time.Sleep(w.timeToForget())
 	}, "stop and delete the Kafka group")
 }
