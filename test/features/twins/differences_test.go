@@ -42,6 +42,9 @@ var allowed = []struct {
 	{"covers the transaction markers after the last restored record", []string{restoreBackup}, anyOf("*.margins")},
 	{"is the time of the last request that set it", []string{setSameValues}, anyOf("* /v1/topics* *.updated")},
 	{"includes the headers and the compression of batches", []string{otherBatchSize, otherFraming}, anyOf("*.bytes", "*Bytes", "metric *_bytes")},
+	{"describes the largest partition, and sizes may differ or tie", []string{otherBatchSize, otherFraming, threeBrokers, scale}, anyOf(
+		"*/retention .queues.job", "*/retention .queues.state", "*/retention .queues.due",
+	)},
 	{"depends on when segments were rolled and removed", nil, anyOf("*.logs.segments", "*.logs.bytes")},
 	{"includes the emptied batches that compaction happens to keep", []string{"compact"}, anyOf(
 		"*.logs.oldest", "*.seconds", "metric skein_lag_seconds", "*.bytes", "*Bytes", "metric *_bytes",

@@ -184,7 +184,7 @@ func (m *kafkaMember) join(w *twin) {
 func (m *kafkaMember) commitPositions(w *twin) {
 	offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
 	w.must(err)
-	if len(offsets[m.topic]) == 0 {
+	if m.id == "" && len(offsets[m.topic]) == 0 {
 		return
 	}
 	topic := w.describeWithKafka(m.topic)
@@ -266,9 +266,20 @@ func deleteKafkaGroup(*generator) step {
 	return does(func(w *twin) {
 		w.leave(kafkaGroup)
 		_, err := w.admin().DeleteGroup(w.t.Context(), kafkaGroup)
-		w.facts.note("Kafka group deleted", err)
+		w.facts.note("deleted", err)
 		time.Sleep(w.timeToForget())
 	}, "stop and delete the Kafka group")
+}
+
+// deleteKafkaGroupWithoutOffsets precedes a move, which copies a group only as its offsets.
+func (w *twin) deleteKafkaGroupWithoutOffsets() {
+	offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
+	w.must(err)
+	if len(offsets) == 0 {
+		_, err := w.admin().DeleteGroup(w.t.Context(), kafkaGroup)
+		w.facts.note("deleted", err)
+		time.Sleep(w.timeToForget())
+	}
 }
 
 // describeWithKafka bypasses the client's cache of metadata.

@@ -185,6 +185,11 @@ var alertRules = sync.OnceValues(func() ([]byte, error) {
 func (w *twin) observeAlerts() {
 	rules, err := alertRules()
 	w.must(err)
+	if w.transaction != nil { // a leader reports a transaction from its first reader on
+		for _, topic := range w.get("/v1/topics").get("topics").each("name") {
+			w.get("/v1/topics/" + topic)
+		}
+	}
 	w.observeMetrics(func(metric string) bool {
 		isGapItself := metric == "skein_lag_unknown" // its alert waits for five minutes
 		needsCurrentValue := func(rule string) bool {

@@ -30,6 +30,7 @@ var stopClients = action{draw: func(*generator) step {
 			w.leave(group)
 		}
 		newKafkaMember("orders").commitPositions(w)
+		w.deleteKafkaGroupWithoutOffsets()
 		w.commitOpenTransaction()
 	}, "stop all consumers, and commit the open transaction")
 }}
