@@ -1,6 +1,7 @@
 package lag
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -24,6 +25,10 @@ type QueueSample struct {
 	Paused bool
 	Push   bool  // a webhook receives the records
 	Bytes  int64 // an estimate of the stored size of Backlog; 0 if unknown
+
+	// These stand in for the samples that a monitor has missed. They are Unix ms, and 0 from release 0.7.0.
+	AckedAt int64 // no job was acknowledged later
+	BusyAt  int64 // some job has been due, running or retrying ever since
 }
 
 func (QueueSample) observation() {}
@@ -40,10 +45,24 @@ type queueState struct {
 	QueueSample
 	acked time.Time // when Acked last grew
 	died  time.Time // when Dead last grew
-	idle  time.Time // when workers last had nothing to do, or else the first sample
+	idle  time.Time // when workers last had nothing to do
 	dead  int64     // dead letters since acknowledgements last outnumbered them, less the resolved ones
 
 	advanced time.Time // when FirstInKeyOrder last changed, or the partition had nothing unfinished
+}
+
+// newQueueState returns the state before a first sample. The queue may be far older than the monitor.
+func newQueueState(o *QueueSample) *queueState {
+	sampled := o.At.UnixMilli()
+	q := &queueState{idle: time.UnixMilli(cmp.Or(o.BusyAt, sampled))}
+	if o.Acked > 0 {
+		q.acked = time.UnixMilli(cmp.Or(o.AckedAt, sampled))
+	} else {
+		q.dead = o.Dead - o.Resolved
+	}
+	q.advanced = wait.Later(q.acked, q.idle)
+	q.QueueSample = *o
+	return q
 }
 
 func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
@@ -62,10 +81,9 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 	case q != nil && o.At.Before(q.At):
 		return
 	case q == nil || o.Acked < q.Acked || o.Dead < q.Dead: // the queue is new, or was created again
-		q = &queueState{idle: o.At}
-		if p.queue, p.commits = q, nil; o.Acked == 0 && o.Dead > 0 {
-			q.dead, q.died = o.Dead-o.Resolved, o.At
-		}
+		q = newQueueState(o)
+		p.queue = q
+		p.commits = nil
 	default:
 		acked, dead := o.Acked-q.Acked, o.Dead-q.Dead
 		if acked > 0 {
@@ -78,7 +96,7 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 			q.dead = max(0, q.dead-resolved)
 		}
 	}
-	if q.advanced.IsZero() || o.FirstInKeyOrder() != q.FirstInKeyOrder() || q.FirstInKeyOrder() >= q.End {
+	if o.FirstInKeyOrder() != q.FirstInKeyOrder() || q.FirstInKeyOrder() >= q.End {
 		q.advanced = o.At
 	}
 	q.QueueSample = *o
@@ -103,14 +121,16 @@ type queueTopic struct {
 	acked    time.Time
 	died     time.Time
 	busy     time.Time // since when some partition has had work
-	failures int64     // records that are being retried, or were given up since the last success
+	failures int64     // see failuresOf; set by judgeQueue
 	recent   int64     // acknowledgements in the windows
 }
 
 func sumQueue(parts []*partition) (t queueTopic) {
-	parts = slices.DeleteFunc(slices.Clone(parts), func(p *partition) bool { return p.queue == nil })
 	for _, p := range parts {
 		q := p.queue
+		if q == nil {
+			continue
+		}
 		if t.latest == nil || q.At.After(t.latest.At) {
 			t.latest = q
 		}
@@ -125,13 +145,18 @@ func sumQueue(parts []*partition) (t queueTopic) {
 		t.paced = t.paced || q.Limit == topology.LimitRate
 		t.limit, t.recent = max(t.limit, q.Limit), t.recent+q.Acked-p.commits[0].Offset
 	}
-	t.failures = t.Retrying
-	for _, p := range parts {
-		if !p.queue.died.Before(t.acked) {
-			t.failures += p.queue.dead
-		}
-	}
 	return t
+}
+
+// failuresOf counts a partition's jobs that are being retried, or have died since the topic's last success.
+// No ledger stores that order, so a restart would end a warning about old deaths. They therefore count only
+// until none has followed for lag-stop-most, unless no job has ever succeeded.
+func (t *queueTopic) failuresOf(q *queueState, limits Limits) int64 {
+	isDying := !q.died.Before(t.acked) && t.latest.At.Sub(t.died) <= limits.StopAfterMost
+	if isDying || t.Acked == 0 {
+		return q.Retrying + q.dead
+	}
+	return q.Retrying
 }
 
 // waitsForKeys reports whether workers hold every job that key order or maxPerKey allows to run.
@@ -164,6 +189,8 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	stalled := now.Sub(wait.Later(t.acked, t.busy)) > grace
 	stuck := stalled && overdue && !t.paced && !t.waitsForKeys()
 	asking := t.latest.Push || now.Sub(t.asked) <= grace
+	missesAcks := t.recent == 0 && now.Sub(t.acked) <= grace // the windows began after the last one
+	mostlyFails := t.failures > t.recent && !missesAcks
 	// Old dead letters alone are worth a warning, but nothing is stalled.
 	failing := t.Retrying > 0 || now.Sub(t.died) <= grace
 	switch {
@@ -182,7 +209,7 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	case stuck && asking && (t.Backlog > 1 || t.latest.Push):
 		return Stall, fmt.Sprintf("no record was acknowledged for %s; the first unsettled one is offset %d of partition %d",
 			unacked, t.oldest.Start, t.oldest.Partition)
-	case t.failures > t.recent && (t.failures > 1 || t.Acked == 0):
+	case mostlyFails && (t.failures > 1 || t.Acked == 0):
 		return Warn, fmt.Sprintf("more records fail than succeed: %d against %d", t.failures, t.recent)
 	case stuck && t.Leased > 0:
 		return Warn, fmt.Sprintf("workers hold %s and have acknowledged none for %s, while %d wait",
@@ -225,6 +252,11 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 	if t.latest == nil || g.seen-newestSample(g.topics[topic]) > max(time.Minute, 4*s.cfg.MinDistance).Milliseconds() {
 		return nil // the topic was removed from the queue
 	}
+	for _, p := range g.topics[topic] {
+		if p.queue != nil {
+			t.failures += t.failuresOf(p.queue, s.cfg.Limits)
+		}
+	}
 	status, cause := t.evaluate(g, s.cfg.Limits)
 	if status != OK && t.PushError != "" && !t.PushErrorAt.Before(t.busy.Add(-time.Minute)) {
 		cause += "; last push error: " + t.PushError
@@ -242,7 +274,7 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 			first := p.commits[0].Lag
 			waits := len(s.unfinished(p.follows, topic, g.topics[topic])) > 0
 			switch {
-			case status != OK && q.Backlog+q.Retrying+q.dead > 0:
+			case status != OK && q.Backlog+t.failuresOf(q, s.cfg.Limits) > 0:
 				out.Status, out.Cause = status, cause
 			case waits: // so its backlog can only grow
 			case out.Complete == 1 && !lagFalls(p.commits) && first > 0 && q.Backlog > max(first, q.Leased):

@@ -133,6 +133,47 @@ func TestHungWorkerWithoutBacklogWarnsEventually(t *testing.T) {
 	w.expect(Warn, "a lease outlasts lag-stop-most")
 }
 
+// A monitor that has restarted, or has taken the queue over, has only one sample.
+func TestFirstSampleOfAnOldQueue(t *testing.T) {
+	const hour = 3_600_000 // ms
+	for name, c := range map[string]struct {
+		set    func(a, b *QueueSample)
+		status Status
+	}{
+		"stalled": {func(a, _ *QueueSample) { a.Backlog, a.Runnable, a.OldestSeconds = 9, 9, 3600 }, Stall},
+		"hung":    {func(a, _ *QueueSample) { a.Backlog, a.Leased, a.OldestSeconds = 1, 1, 3600 }, Warn},
+		"failing": {func(a, _ *QueueSample) { a.Delayed, a.Retrying = 9, 9 }, Stall},
+		"draining": {func(a, _ *QueueSample) {
+			a.Backlog, a.Runnable, a.Retrying, a.OldestSeconds, a.AckedAt = 900, 900, 20, 3600, a.At.UnixMilli()
+		}, OK},
+		"of an older leader": {func(a, _ *QueueSample) {
+			a.Backlog, a.Runnable, a.OldestSeconds, a.AckedAt, a.BusyAt = 9, 9, 3600, 0, 0
+		}, OK},
+		"with old deaths in a partition without successes": {func(_, b *QueueSample) { b.Dead = 2 }, OK},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, Config{})
+			w.sampleQueue(1, func(_ int64, a, b *QueueSample) {
+				a.Acked = 100
+				a.AckedAt = a.At.UnixMilli() - hour
+				a.BusyAt = a.AckedAt
+				c.set(a, b)
+			})
+			w.expect(c.status, name)
+		})
+	}
+}
+
+func TestDeathsAfterASuccessWarnForALimitedTime(t *testing.T) {
+	w := newWorld(t, Config{})
+	w.sampleQueue(20, func(i int64, a, _ *QueueSample) { a.Acked, a.Dead = 5, 2*min(i, 1) })
+	w.expect(Warn, "the last two jobs have died")
+	w.sampleQueue(50, func(_ int64, a, _ *QueueSample) { a.Acked, a.Dead = 5, 2 })
+	w.expect(OK, "none has died for lag-stop-most")
+	w.sampleQueue(1, func(_ int64, a, _ *QueueSample) { a.Acked, a.Dead = 5, 3 })
+	w.expect(Warn, "the next job dies too")
+}
+
 func TestHungPartitionWarnsWhileAnotherFlows(t *testing.T) {
 	w := newWorld(t, Config{})
 	var acked int64

@@ -65,10 +65,11 @@ func (pt *partition) definitions(ctx context.Context) (list []*ledger.Definition
 
 // Progress calls fn for the named queue, or for all if name is empty, on each partition in some
 // ranges that this broker serves. After an error it has omitted some.
-func (ld *Leader) Progress(ctx context.Context, name string, ranges call.Ranges, fn func(*topology.Queue, topology.QueuePartition)) error {
+func (ld *Leader) Progress(ctx context.Context, name string, ranges call.Ranges, fn func(*topology.Queue, topology.QueuePartition, ledger.Activity)) error {
 	return ld.progress(ctx, name, ranges, func(q *ledger.Queue, p topology.QueuePartition) func() {
 		queue := &q.Queue
-		return func() { fn(queue, p) }
+		activity := q.Activity(&p)
+		return func() { fn(queue, p, activity) }
 	})
 }
 

@@ -213,6 +213,7 @@ func (s *Shard[M]) replay(ctx context.Context, m M, to topology.Offset) error {
 				Msg("coordinator records were lost; resuming from earlier state")
 		}
 		for _, batch := range res.Batches {
+			m.Journal().ReplayedAt = batch.Header.AppendTime()
 			records, err := decoder.Decode(batch.Bytes)
 			for i := 0; err == nil && i < len(records); i++ {
 				err = m.Apply(records[i].Value)

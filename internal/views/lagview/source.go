@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
+	"github.com/skeinmq/skein/internal/consuming/queues/ledger"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -31,7 +32,7 @@ type Source struct {
 
 // Queues is implemented by *queues.Leader.
 type Queues interface {
-	Progress(ctx context.Context, name string, ranges call.Ranges, yield func(*topology.Queue, topology.QueuePartition)) error
+	Progress(ctx context.Context, name string, ranges call.Ranges, yield func(*topology.Queue, topology.QueuePartition, ledger.Activity)) error
 }
 
 // Logs is implemented by logview.Led.
@@ -151,14 +152,16 @@ func (l Source) queueProgress(ctx context.Context, name string, ranges call.Rang
 	defer cancel()
 	patience := time.AfterFunc(limit, cancel)
 	defer patience.Stop()
-	return l.Queues.Progress(ctx, name, ranges, func(q *topology.Queue, p topology.QueuePartition) {
+	return l.Queues.Progress(ctx, name, ranges, func(q *topology.Queue, p topology.QueuePartition, a ledger.Activity) {
 		patience.Stop()
 		defer patience.Reset(limit)
 		if t, ok := l.Topics.Lookup(p.Topic); ok && !t.Import.IsStandby() { // a standby has no workers to judge
 			yield(&t, native.Standing{
 				Group: q.Name, Topic: t.Name, TopicID: t.ID, Partitions: int32(t.Partitions), Partition: int32(p.Partition), Owner: q.Creator,
 				Ordered: q.Ordering == topology.OrderingKey && len(t.Boundaries()) > 0,
-				Queue:   &lag.QueueSample{QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != ""},
+				Queue: &lag.QueueSample{
+					QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != "", AckedAt: a.AckedAt, BusyAt: a.BusyAt,
+				},
 			})
 		}
 	})

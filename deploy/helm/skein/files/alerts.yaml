@@ -169,7 +169,7 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#data-is-damaged
 
       # A group's series are absent while a broker restarts, so an alert that is firing uses their last
-      # values. A queue is also OK until its workers have had time to return, which must not resolve it.
+      # values. A queue whose last acknowledgement is unknown can also be briefly OK, which must not resolve it.
       - alert: SkeinConsumerGroupFailing
         expr: >-
           max without (instance, pod) (skein_lag_status{job="skein"}) >= 3

@@ -89,6 +89,25 @@ func TestMarksOverwrite(t *testing.T) {
 	}
 }
 
+func TestActivitySurvivesAFailover(t *testing.T) {
+	w := withRecords(t, `{}`, 0, 0)
+	produced := w.now.UnixMilli()
+	d := w.receive(0, 1)
+	w.advance(time.Second)
+	w.settle(d[0], core.VerdictAck)
+	w.write()
+	want := Activity{AckedAt: w.now.UnixMilli(), BusyAt: produced}
+	w.advance(time.Second)
+	w.settle(d[1], core.VerdictRelease)
+	for range 2 {
+		status := w.status()
+		if got := w.q().Activity(&status); got != want {
+			t.Fatalf("got %+v, want %+v", got, want)
+		}
+		w.failover()
+	}
+}
+
 func TestQ12StatesSurviveAFailover(t *testing.T) {
 	w := withRecords(t, `{"ordering":"key"}`, 1, 2, 3, 4, 4, 5)
 	w.produce(6, time.Hour)

@@ -194,6 +194,7 @@ func (m *Machine) replace(d *Definition, s *State, parked parkedSet) {
 		old.close()
 	}
 	q := m.install(d, s, parked)
+	q.outcomes.ackedAt = m.now
 	q.index()
 	q.woken = true
 	q.writeState()

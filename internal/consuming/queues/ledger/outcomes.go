@@ -35,6 +35,9 @@ var errNoMarkMemory = fmt.Errorf("%w: the queue has too many canceled or resched
 // of its entry.
 type outcomes struct {
 	totals totals
+	// ackedAt is when totals.Acked last grew, in Unix ms. It is not stored, so a replay takes the append time
+	// of the first record with that total. That is too late if the record is a snapshot.
+	ackedAt int64
 	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
 	recentlyDead []topology.Offset
 
@@ -59,6 +62,7 @@ func (o *outcomes) end(offset topology.Offset, outcome markKind, now int64) {
 	switch outcome {
 	case acked:
 		o.totals.Acked++
+		o.ackedAt = now
 		return
 	case markDead:
 		o.totals.Dead++

@@ -49,6 +49,10 @@ func (m *Machine) Apply(encoded []byte) error {
 	if len(runs) > 0 {
 		r.Runs = append(runs, r.Runs...)
 	}
+	ackedAt := m.log.ReplayedAt
+	if q != nil && q.outcomes.totals.Acked == r.Acked {
+		ackedAt = q.outcomes.ackedAt
+	}
 	if r.Keep && q != nil && q.Reset == r.Definition.Reset { // otherwise a reset was lost, which the audit repeats
 		q.Definition = r.Definition
 	}
@@ -71,6 +75,7 @@ func (m *Machine) Apply(encoded []byte) error {
 		r.Next, q.replay.rewound = min(q.next, r.From), true
 		q.replay.load(&r.State)
 	}
+	q.outcomes.ackedAt = ackedAt
 	q.departures = departures{Before: r.Departures.After, After: r.Departures.After}
 	return nil
 }

@@ -71,6 +71,28 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	return s
 }
 
+// Activity lets a lag monitor that has no earlier sample judge a queue. Times are Unix ms.
+type Activity struct {
+	AckedAt int64 // no job was acknowledged later
+	BusyAt  int64 // some job has been due, running or retrying ever since
+}
+
+// Activity returns the activity of a queue that has the given status.
+func (q *Queue) Activity(status *topology.QueuePartition) Activity {
+	busy := q.m.now - int64(status.OldestSeconds*1000)
+	for _, e := range q.entries.active {
+		if e.State == waiting && e.isRetrying() {
+			busy = min(busy, e.Since)
+		}
+	}
+	for _, b := range q.entries.parked.blocks {
+		if b.retrying > 0 {
+			busy = min(busy, b.since)
+		}
+	}
+	return Activity{AckedAt: q.outcomes.ackedAt, BusyAt: max(busy, q.Reset)} // its jobs can be older than the queue
+}
+
 // tally counts the jobs that have an entry. It takes their successors to be due if they are.
 func (s *entrySet) tally(now int64) (entries, successors tally, retrying int64) {
 	entries.oldest, successors.oldest = now, now

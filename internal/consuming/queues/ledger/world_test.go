@@ -26,6 +26,7 @@ type world struct {
 	woken    bool
 	records  []Seen // by offset
 	log      [][]byte
+	appended map[string]int64 // Unix ms, by record
 	letters  []journal.Effect
 	leases   uint64
 	batches  bool // receivers use PlanBatches
@@ -37,7 +38,7 @@ func emptyWorld(t testing.TB, memory int64) *world {
 	return &world{
 		t: t, now: time.UnixMilli(1_800_000_000_000), level: topology.LatestLevel,
 		pool: fair.NewPool("test", memory), parked: NewBudget("parked", memory), surveys: NewBudget("surveys", memory),
-		outcomes: NewBudget("outcomes", memory),
+		outcomes: NewBudget("outcomes", memory), appended: map[string]int64{},
 	}
 }
 
@@ -70,6 +71,7 @@ func (w *world) load() {
 		OnReady: func(string) { w.woken = true },
 	})
 	for _, r := range w.log {
+		w.m.Journal().ReplayedAt = w.appended[string(r)]
 		if err := w.m.Apply(r); err != nil {
 			w.t.Fatal(err)
 		}
@@ -83,6 +85,10 @@ func (w *world) write() {
 	b := j.Unwritten()
 	if b.Snapshot > 0 {
 		w.log = nil
+		clear(w.appended)
+	}
+	for _, r := range b.Records {
+		w.appended[string(r)] = w.now.UnixMilli()
 	}
 	w.log = append(w.log, b.Records[b.Snapshot/2:]...)
 	j.Written(b)

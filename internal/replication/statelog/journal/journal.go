@@ -38,6 +38,9 @@ type Batch struct {
 // Journal tracks unwritten records and the responses that wait for them. Positions count the
 // records added to this Journal: writtenTo <= queuedTo.
 type Journal struct {
+	// ReplayedAt is the append time of the record that is being replayed, in Unix ms. The driver sets it.
+	ReplayedAt int64
+
 	minLogBytes int
 	snapshot    func()
 
