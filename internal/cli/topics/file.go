@@ -148,9 +148,9 @@ func (w *Definition) set(name, text string) error {
 	if err != nil {
 		return err
 	}
-	if _, twice := w.config[s.field]; twice {
+	if _, twice := w.config[s.Name]; twice {
 		return errors.New("set twice")
 	}
-	w.config[s.field], err = s.parseAs(name, text)
+	w.config[s.Name], err = parseSetting(s, name, text)
 	return err
 }

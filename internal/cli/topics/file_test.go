@@ -47,6 +47,8 @@ func TestTopicsFile(t *testing.T) {
 		"topics: [{name: a, config: {retention: 1y}}]":        "map[retentionMs:31536000000]}] <nil>",
 		"topics: [{name: a, config: {retention: 1.5 years}}]": "map[retentionMs:47304000000]}] <nil>",
 		"topics: [{name: a, config: {retention: 6 months}}]":  "write days",
+		"topics: [{name: a, config: {RETENTION_MS: 5}}]":      "map[retentionMs:5]}] <nil>",
+		"topics: [{name: a, config: {Retention: 5}}]":         "use a number and a unit",
 		"topics: [{name: a, config: {retention: 0y}}]":        "must be greater than 0",
 		"topics: [{name: a, config: {retention: }}]":          "stdin:1: retention: has no value",
 		"topics: [{name: a, config: {retention: null}}]":      "map[retentionMs:<nil>]}] <nil>",

@@ -169,8 +169,8 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 func effectiveValues(config topology.TopicConfig) map[string]any {
 	values := configValues(config)
 	for _, s := range topicSettings {
-		if s.onOff && values[s.field] == nil {
-			values[s.field] = false
+		if s.Kind == topology.SwitchSetting && values[s.Name] == nil {
+			values[s.Name] = false
 		}
 	}
 	return values
@@ -239,11 +239,11 @@ func (c Change) details() string {
 	own := configValues(c.existing.Config)
 	for _, field := range slices.Sorted(maps.Keys(c.Config)) {
 		s, _ := findSetting(field) // every field of a change comes from topicSettings
-		text := s.formatOver(c.Config[field], c.next[field])
+		text := formatOver(s.Kind, c.Config[field], c.next[field])
 		if c.Action != "create" {
-			text = s.formatOver(own[field], c.Previous[field]) + " -> " + text
+			text = formatOver(s.Kind, own[field], c.Previous[field]) + " -> " + text
 		}
-		parts = append(parts, s.flag+" "+text)
+		parts = append(parts, s.Flag+" "+text)
 	}
 	return strings.Join(parts, ", ")
 }

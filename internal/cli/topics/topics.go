@@ -81,7 +81,7 @@ func retentionOf(t core.TopicInfo) string {
 		parts = append(parts, command.FormatDuration(time.Duration(*config.RetentionMS)*time.Millisecond))
 	}
 	if config.RetentionBytes != nil && *config.RetentionBytes >= 0 {
-		parts = append(parts, setting{bytes: true}.format(*config.RetentionBytes))
+		parts = append(parts, formatValue(topology.SizeSetting, *config.RetentionBytes))
 	}
 	switch {
 	case len(parts) > 0:

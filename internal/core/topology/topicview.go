@@ -20,6 +20,11 @@ type Change[T any] struct {
 	Value *T
 }
 
+// changeParser is a *Change of any type.
+type changeParser interface {
+	parse(name string, b json.RawMessage) error
+}
+
 // parse reads a field that is present. The error says what is allowed.
 func (c *Change[T]) parse(name string, b json.RawMessage) error {
 	c.Set, c.Value = true, nil
@@ -38,12 +43,6 @@ func (c *Change[T]) parse(name string, b json.RawMessage) error {
 
 // MarshalJSON writes the value. Leaving out a field that is not Set is up to the struct around it (omitzero).
 func (c Change[T]) MarshalJSON() ([]byte, error) { return json.Marshal(c.Value) }
-
-func (c Change[T]) apply(to **T) {
-	if c.Set {
-		*to = c.Value
-	}
-}
 
 // TopicPatch changes settings of a topic: those that are Set, and no others.
 type TopicPatch struct {
@@ -77,22 +76,10 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 		return errors.New("config must be a JSON object")
 	}
 	parsers := map[string]func(string, json.RawMessage) error{
-		"retentionMs":         p.RetentionMS.parse,
-		"retentionBytes":      p.RetentionBytes.parse,
-		"maxRecordBytes":      p.MaxRecordBytes.parse,
-		"segmentBytes":        p.SegmentBytes.parse,
-		"segmentMs":           p.SegmentMS.parse,
-		"partitioner":         p.Partitioner.parse,
-		"cleanupPolicy":       p.CleanupPolicy.parse,
-		"deleteRetentionMs":   p.DeleteRetentionMS.parse,
-		"minCompactionLagMs":  p.MinCompactionLagMS.parse,
-		"timestampType":       p.TimestampType.parse,
-		"remoteStorage":       p.RemoteStorage.parse,
-		"localRetentionMs":    p.LocalRetentionMS.parse,
-		"localRetentionBytes": p.LocalRetentionBytes.parse,
-		"retainUnsettled":     p.RetainUnsettled.parse,
-		"keepKeyOrder":        p.KeepKeyOrder.parse,
-		"kafka":               func(_ string, b json.RawMessage) error { return json.Unmarshal(b, &p.Kafka) },
+		"kafka": func(_ string, b json.RawMessage) error { return json.Unmarshal(b, &p.Kafka) },
+	}
+	for _, s := range topicSettings {
+		parsers[s.Name] = s.fieldOf(p).Addr().Interface().(changeParser).parse
 	}
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
 		parse := parsers[name]
@@ -109,31 +96,12 @@ func (p *TopicPatch) UnmarshalJSON(b []byte) error {
 // Apply is c with the changes of p. Neither shares memory with the result that anybody may write to: values of settings
 // are never changed in place.
 func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
-	p.RetentionMS.apply(&c.RetentionMS)
-	p.RetentionBytes.apply(&c.RetentionBytes)
-	p.MaxRecordBytes.apply(&c.MaxRecordBytes)
-	p.SegmentBytes.apply(&c.SegmentBytes)
-	p.SegmentMS.apply(&c.SegmentMS)
-	p.Partitioner.apply(&c.Partitioner)
-	p.CleanupPolicy.apply(&c.CleanupPolicy)
-	p.DeleteRetentionMS.apply(&c.DeleteRetentionMS)
-	p.MinCompactionLagMS.apply(&c.MinCompactionLagMS)
-	p.TimestampType.apply(&c.TimestampType)
-	p.RemoteStorage.apply(&c.RemoteStorage)
-	p.LocalRetentionMS.apply(&c.LocalRetentionMS)
-	p.LocalRetentionBytes.apply(&c.LocalRetentionBytes)
-	p.RetainUnsettled.apply(&c.RetainUnsettled)
-	p.KeepKeyOrder.apply(&c.KeepKeyOrder)
 	kafka := map[string]string{}
 	maps.Copy(kafka, c.KafkaConfigs())
-	for name, changed := range map[string]bool{ // a new value replaces the old one's text
-		"retention.ms": p.RetentionMS.Set, "retention.bytes": p.RetentionBytes.Set, ConfigMaxMessageBytes: p.MaxRecordBytes.Set,
-		"segment.bytes": p.SegmentBytes.Set, "segment.ms": p.SegmentMS.Set, "cleanup.policy": p.CleanupPolicy.Set,
-		"delete.retention.ms": p.DeleteRetentionMS.Set, "min.compaction.lag.ms": p.MinCompactionLagMS.Set,
-		"remote.storage.enable": p.RemoteStorage.Set, "local.retention.ms": p.LocalRetentionMS.Set, "local.retention.bytes": p.LocalRetentionBytes.Set,
-	} {
-		if changed {
-			delete(kafka, name)
+	for _, s := range topicSettings {
+		if s.IsChangedBy(p) {
+			s.fieldOf(&c).Set(s.fieldOf(&p).FieldByName("Value"))
+			delete(kafka, s.KafkaName) // a new value replaces the old one's text
 		}
 	}
 	for name, value := range p.Kafka {
@@ -159,16 +127,15 @@ func level3Setting(settings any) string {
 	encoded, _ := json.Marshal(settings) // numbers and strings always round-trip
 	_ = json.Unmarshal(encoded, &fields)
 	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		switch name {
-		case "retentionMs", "retentionBytes", "maxRecordBytes", "segmentBytes", "segmentMs":
-		default:
+		if s, _ := FindTopicSetting(name); s.Level != Level1 { // "kafka" has no row
 			return name
 		}
 	}
 	return ""
 }
 
-// Over is c where it says something, and defaults where it does not.
+// Over is c where it says something, and defaults where it does not. It runs for writes, so it names
+// each field instead of reflecting on topicSettings.
 func (c TopicConfig) Over(defaults TopicConfig) TopicConfig {
 	orDefault(&c.RetentionMS, defaults.RetentionMS)
 	orDefault(&c.RetentionBytes, defaults.RetentionBytes)
@@ -219,30 +186,17 @@ func CheckTopicChange(old, c TopicConfig, maxRecordBytes int) error {
 	if _, ok := c.KafkaConfigs()[ConfigMaxMessageBytes]; ok {
 		maxRecordBytes = math.MaxInt32
 	}
-	for _, s := range []struct {
-		name       string
-		value, old *int64
-		min, max   int64
-		none       bool // -1 stands for no bound
-	}{
-		{"retentionMs", c.RetentionMS, old.RetentionMS, 1, MaxSettingMS, true},
-		{"retentionBytes", c.RetentionBytes, old.RetentionBytes, 1, math.MaxInt64, true},
-		{"maxRecordBytes", widen(c.MaxRecordBytes), widen(old.MaxRecordBytes), 1, int64(maxRecordBytes), false},
-		{"segmentBytes", c.SegmentBytes, old.SegmentBytes, MinSegmentBytes, MaxSegmentBytes, false},
-		{"segmentMs", c.SegmentMS, old.SegmentMS, MinSegmentMS, MaxSettingMS, false},
-		{"deleteRetentionMs", c.DeleteRetentionMS, old.DeleteRetentionMS, 0, MaxSettingMS, false},
-		{"minCompactionLagMs", c.MinCompactionLagMS, old.MinCompactionLagMS, 0, MaxSettingMS, false},
-		{"localRetentionMs", c.LocalRetentionMS, old.LocalRetentionMS, 1, MaxSettingMS, true},
-		{"localRetentionBytes", c.LocalRetentionBytes, old.LocalRetentionBytes, 1, math.MaxInt64, true},
-	} {
-		if s.value == nil || s.old != nil && *s.old == *s.value || s.none && *s.value == -1 || *s.value >= s.min && *s.value <= s.max {
+	for _, s := range topicSettings {
+		n, isNumber := s.Value(c).(int64)
+		if !isNumber || s.Value(old) == n {
 			continue
 		}
-		none := ""
-		if s.none {
-			none = "-1 (unlimited) or "
+		if s.Name == "maxRecordBytes" {
+			s.Max = int64(maxRecordBytes)
 		}
-		return fmt.Errorf("%w config: %s is %d; must be %s%d to %d", ErrInvalid, s.name, *s.value, none, s.min, s.max)
+		if err := s.checkBounds(n); err != nil {
+			return err
+		}
 	}
 	if n := len(c.KafkaConfigs()); n > max(MaxKafkaConfigs, len(old.KafkaConfigs())) {
 		return fmt.Errorf("%w config: %d Kafka configs; the limit is %d", ErrInvalid, n, MaxKafkaConfigs)
@@ -257,62 +211,15 @@ func CheckTopicChange(old, c TopicConfig, maxRecordBytes int) error {
 	if oldLeast, oldMost := old.compactionLags(); most > 0 && least > most && (least != oldLeast || most != oldMost) {
 		return fmt.Errorf("%w config: the minimum compaction lag, %d ms, exceeds %s=%d", ErrInvalid, least, ConfigMaxCompactionLagMS, most)
 	}
-	return cmp.Or(
-		checkChoice("partitioner", c.Partitioner),
-		checkChoice("cleanupPolicy", c.CleanupPolicy),
-		checkChoice("timestampType", c.TimestampType),
-	)
+	for _, s := range topicSettings {
+		if word, isWord := s.Value(c).(string); isWord && !slices.Contains(s.Keywords, word) {
+			return fmt.Errorf("%w config: %s is %.40q; must be one of %q", ErrInvalid, s.Name, word, s.Keywords)
+		}
+	}
+	return nil
 }
 
 // compactionLags returns the minimum and maximum lag in ms, each 0 if it is not set.
 func (c TopicConfig) compactionLags() (least, most int64) {
 	return *cmp.Or(c.MinCompactionLagMS, new(int64)), c.Rules(LatestLevel).MaxCompactionLagMS()
-}
-
-// SettingKeywords lists the values of the settings that are not numbers.
-var SettingKeywords = map[string][]string{
-	"partitioner":   {string(PartitionerRing), string(PartitionerMurmur2), string(PartitionerCRC32), string(PartitionerFNV1a)},
-	"cleanupPolicy": {string(CleanupDelete), string(CleanupCompact), string(CleanupCompactDelete), string(CleanupNone)},
-	"timestampType": {string(CreateTime), string(LogAppendTime)},
-}
-
-// ParseSettingKeyword returns the canonical spelling of a value in SettingKeywords. It ignores
-// case, spaces and the order of a list.
-func ParseSettingKeyword(name, text string) (string, error) {
-	words := strings.Fields(strings.ReplaceAll(strings.ToLower(text), ",", " "))
-	slices.Sort(words)
-	list := strings.Join(slices.Compact(words), ",")
-	for _, keyword := range SettingKeywords[name] {
-		if strings.EqualFold(keyword, list) {
-			return keyword, nil
-		}
-	}
-	return "", fmt.Errorf("%.40q is not one of %q", text, SettingKeywords[name])
-}
-
-// ParseSettingSwitch returns the value of a setting that is on or off.
-func ParseSettingSwitch(text string) (bool, error) {
-	switch strings.ToLower(strings.TrimSpace(text)) {
-	case "true", "on", "yes":
-		return true, nil
-	case "false", "off", "no":
-		return false, nil
-	}
-	return false, fmt.Errorf("%.40q is neither true nor false", text)
-}
-
-func checkChoice[T ~string](name string, value *T) error {
-	choices := SettingKeywords[name]
-	if value == nil || slices.Contains(choices, string(*value)) {
-		return nil
-	}
-	return fmt.Errorf("%w config: %s is %.40q; must be one of %q", ErrInvalid, name, *value, choices)
-}
-
-func widen(v *int) *int64 {
-	if v == nil {
-		return nil
-	}
-	w := int64(*v)
-	return &w
 }

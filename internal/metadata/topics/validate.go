@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
@@ -98,11 +99,11 @@ func (c *Config) checkLevel(r request) error {
 	if r.Patch.Apply(r.Config).Tiered() && !c.Archive {
 		return fmt.Errorf("%w config: remoteStorage (remote.storage.enable) needs brokers with archive-url", topology.ErrInvalid)
 	}
-	if r.Config.KeepKeyOrder != nil || r.Patch.KeepKeyOrder.Set {
-		return topology.RequireLevel(c.FeatureLevel(), topology.Level8, "the topic setting keepKeyOrder")
-	}
-	if r.Config.RetainUnsettled != nil || r.Patch.RetainUnsettled.Set {
-		return topology.RequireLevel(c.FeatureLevel(), topology.Level6, "the topic setting retainUnsettled")
+	for _, s := range slices.Backward(topology.TopicSettings()) { // the highest level first
+		isGiven := s.Value(r.Config) != nil || s.IsChangedBy(r.Patch)
+		if isGiven && s.Level > topology.Level4 {
+			return topology.RequireLevel(c.FeatureLevel(), s.Level, "the topic setting "+s.Name)
+		}
 	}
 	if r.Import.State != "" {
 		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, "importing a topic")

@@ -41,10 +41,11 @@ func (a *API) createTopic(w http.ResponseWriter, r *http.Request, body newTopic)
 	if err != nil {
 		return err
 	}
-	var config topology.TopicConfig
-	if err := body.Config.decode(&config); err != nil {
+	patch, err := body.Config.patch()
+	if err != nil {
 		return err
 	}
+	config := patch.Apply(topology.TopicConfig{})
 	if body.DryRun {
 		_, _, err := a.Topics.ValidateCreateTopic(r.Context(), httpd.CallerOf(r), body.Name, partitions, config)
 		return httpd.NoContent(w, err)
@@ -94,8 +95,8 @@ func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	var patch topology.TopicPatch
-	if err := body.Config.decode(&patch); err != nil {
+	patch, err := body.Config.patch()
+	if err != nil {
 		return err
 	}
 	if patch.Partitions, err = parsePartitions(body.Partitions); err != nil {

@@ -2,9 +2,7 @@ package console
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
-	"strconv"
 	"strings"
 	"time"
 
@@ -15,84 +13,52 @@ import (
 
 // settingField is a topic setting in a form. An empty value selects the default.
 type settingField struct {
-	Name, Label, Hint string
-	Value, Default    string
+	topology.Setting
+	Value, Default string
 }
 
 func (f settingField) Choices() []string {
-	if isSwitch(f.Name) {
+	if f.Kind == topology.SwitchSetting {
 		return []string{"true", "false"}
 	}
-	return topology.SettingKeywords[f.Name]
+	return f.Keywords
 }
 
-func isSwitch(name string) bool {
-	return name == "remoteStorage" || name == "retainUnsettled" || name == "keepKeyOrder"
-}
+// formSettings has the most used settings first.
+var formSettings = topology.TopicSettings(
+	"retentionMs", "retentionBytes", "retainUnsettled", "keepKeyOrder", "cleanupPolicy", "partitioner", "maxRecordBytes", "timestampType",
+)
 
-var settingFields = []settingField{
-	{Name: "retentionMs", Label: "Retention time", Hint: "For example 12h, 7d or unlimited."},
-	{Name: "retentionBytes", Label: "Retention size", Hint: "Per partition, for example 10GiB."},
-	{Name: "retainUnsettled", Label: "Keep unsettled jobs", Default: "false", Hint: "Retention waits until every queue has finished a record."},
-	{Name: "keepKeyOrder", Label: "Keep key order", Default: "false", Hint: "Each key stays in order when partitions are added while this is on."},
-	{Name: "cleanupPolicy", Label: "Cleanup policy", Hint: "Compaction keeps the last record of each key."},
-	{Name: "partitioner", Label: "Partitioner", Hint: "Fixed at creation. Kafka's Java client uses murmur2."},
-	{Name: "maxRecordBytes", Label: "Maximum record size", Hint: "Key, value and headers together."},
-	{Name: "timestampType", Label: "Timestamp type", Hint: "The producer's time or the broker's."},
-	{Name: "segmentBytes", Label: "Segment size", Hint: "A segment file rolls at this size."},
-	{Name: "segmentMs", Label: "Segment age", Hint: "A segment file rolls at this age."},
-	{Name: "deleteRetentionMs", Label: "Tombstone retention", Hint: "How long compaction keeps a deletion."},
-	{Name: "minCompactionLagMs", Label: "Minimum compaction lag", Hint: "Younger records are not compacted."},
-	{Name: "remoteStorage", Label: "Tiered storage", Default: "false", Hint: "Archived records may leave the disks. Needs archive-url."},
-	{Name: "localRetentionMs", Label: "Local retention time", Default: "as retention time", Hint: "With tiered storage, older records leave the disks."},
-	{Name: "localRetentionBytes", Label: "Local retention size", Default: "as retention size", Hint: "With tiered storage, the size on disk per partition."},
-}
-
-// formatSetting returns a setting as parseSetting reads it, or "" if it is unset.
+// formatSetting returns a setting as Setting.Parse reads it, or "" if it is unset.
 func formatSetting(c topology.TopicConfig, name string) string {
-	var fields map[string]json.RawMessage
-	encoded, _ := json.Marshal(c) // numbers and strings always round-trip
-	_ = json.Unmarshal(encoded, &fields)
-	switch n, err := strconv.ParseInt(string(fields[name]), 10, 64); {
-	case err != nil:
-		return strings.Trim(string(fields[name]), `"`)
+	s, _ := topology.FindTopicSetting(name)
+	value := s.Value(c)
+	switch n, isNumber := value.(int64); {
+	case value == nil:
+		return ""
+	case !isNumber:
+		return fmt.Sprint(value)
 	case n < 0:
 		return "unlimited"
-	case strings.HasSuffix(name, "Ms"):
+	case s.Kind == topology.DurationSetting:
 		return units.FormatDuration(time.Duration(n) * time.Millisecond)
 	default:
 		return units.FormatSize(n)
 	}
 }
 
-func parseSetting(name, text string) (any, error) {
-	switch {
-	case text == "":
-		return nil, nil
-	case topology.SettingKeywords[name] != nil:
-		return topology.ParseSettingKeyword(name, text)
-	case isSwitch(name):
-		return topology.ParseSettingSwitch(text)
-	case units.IsUnlimited(text):
-		return -1, nil
-	case strings.HasSuffix(name, "Ms"):
-		d, err := units.ParseDuration(text)
-		return d.Milliseconds(), err
-	}
-	return units.ParseSize(text)
-}
-
 // readPatch returns the differences between the form and t, and describes each in a line.
-func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes string, err error) {
-	values := map[string]any{}
-	for _, f := range settingFields {
+func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes string, _ error) {
+	for _, f := range formSettings {
 		old, text := formatSetting(t.Config, f.Name), strings.TrimSpace(r.Get(f.Name))
 		if !r.Form.Has(f.Name) || text == old {
 			continue
 		}
-		if values[f.Name], err = parseSetting(f.Name, text); err != nil {
+		value, err := f.Parse(cmp.Or(text, "default"), false)
+		if err != nil {
 			return patch, "", core.Invalid("%s: %v", strings.ToLower(f.Label), err)
 		}
+		f.Set(&patch, value)
 		changes += fmt.Sprintf("%s: %s → %s\n", f.Label, cmp.Or(old, "default"), cmp.Or(text, "default"))
 	}
 	if r.Get("partitions") != "" {
@@ -104,10 +70,6 @@ func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes
 			patch.Partitions = int(n)
 		}
 	}
-	encoded, err := json.Marshal(values)
-	if err == nil {
-		err = json.Unmarshal(encoded, &patch)
-	}
 	if patch.Partitions != 0 {
 		after := patch.Apply(t.Config)
 		changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s\n", t.Partitions, patch.Partitions, orderAfterGrowth(after))
@@ -115,7 +77,7 @@ func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes
 			changes += "Compaction keeps a moved key's last value in its old partition, even after a tombstone.\n"
 		}
 	}
-	return patch, changes, err
+	return patch, changes, nil
 }
 
 func orderAfterGrowth(c topology.TopicConfig) string {
@@ -133,11 +95,10 @@ type settingsView struct {
 
 func settingsForm(r *request, t core.TopicInfo) settingsView {
 	v := settingsView{Partitions: t.Partitions}
-	for _, f := range settingFields {
-		if f.Value = formatSetting(t.Config, f.Name); f.Value == "" {
-			f.Default = cmp.Or(formatSetting(t.EffectiveConfig, f.Name), f.Default)
-		} else {
-			f.Default = "" // the broker's default is unknown
+	for _, s := range formSettings {
+		f := settingField{Setting: s, Value: formatSetting(t.Config, s.Name)}
+		if f.Value == "" { // otherwise the broker's default is unknown
+			f.Default = cmp.Or(formatSetting(t.EffectiveConfig, s.Name), s.Unset)
 		}
 		if r.in.PostForm.Has(f.Name) {
 			f.Value = r.Get(f.Name)

@@ -2,8 +2,6 @@ package kafka
 
 import (
 	"encoding/json"
-	"strconv"
-	"strings"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -14,11 +12,7 @@ var keepKeyOrderConfig = topicConfig{
 	values:   boolean,
 	fallback: "false",
 	doc:      "Whether each key keeps its order for HTTP consumers when partitions are added.",
-	field: newField(
-		func(c topology.TopicConfig) *bool { return c.KeepKeyOrder },
-		func(p *topology.TopicPatch) *topology.Change[bool] { return &p.KeepKeyOrder },
-		func(text string) bool { return strings.EqualFold(text, "true") }, strconv.FormatBool,
-	),
+	field:    settingField("keepKeyOrder"),
 }
 
 // keyOrderEntries describes the setting if it is on. Only a link sees it as an override, so that other

@@ -49,43 +49,27 @@ const (
 
 // topicConfigs lists the configs of Kafka 4.4, with its types and ranges, and Skein's partitioner.
 var topicConfigs = func() []topicConfig {
-	type (
-		config = topology.TopicConfig
-		patch  = topology.TopicPatch
-		long   = topology.Change[int64]
-	)
-	const maxMS, anyLong, anyInt = topology.MaxSettingMS, math.MaxInt64, math.MaxInt32
+	const anyInt = math.MaxInt32
 	return []topicConfig{
-		{"cleanup.policy", "log.cleanup.policy", listOf("^(compact|delete)$", "compact or delete"), "delete", cleanupField,
+		{"cleanup.policy", "log.cleanup.policy", listOf("^(compact|delete)$", "compact or delete"), "delete", settingField("cleanupPolicy"),
 			"Whether old records are deleted, compacted, or both. An empty list keeps all records."},
-		{"message.timestamp.type", "log.message.timestamp.type", oneOf(topology.SettingKeywords["timestampType"]...), "CreateTime",
-			keywordField(func(c config) *topology.TimestampType { return c.TimestampType },
-				func(p *patch) *topology.Change[topology.TimestampType] { return &p.TimestampType }),
+		{"message.timestamp.type", "log.message.timestamp.type", oneOf(topology.SettingKeywords("timestampType")...), "CreateTime", settingField("timestampType"),
 			"Whether records have the producer's timestamp or the broker's."},
-		{partitionerConfig, "", oneOf(topology.SettingKeywords["partitioner"]...), "",
-			keywordField(func(c config) *topology.Partitioner { return c.Partitioner },
-				func(p *patch) *topology.Change[topology.Partitioner] { return &p.Partitioner }),
+		{partitionerConfig, "", oneOf(topology.SettingKeywords("partitioner")...), "", settingField("partitioner"),
 			"How HTTP and Go producers map keys to partitions. It is fixed at creation."},
-		{"retention.ms", "log.retention.ms", longFrom(-1), "604800000",
-			numberField(1, maxMS, func(c config) *int64 { return c.RetentionMS }, func(p *patch) *long { return &p.RetentionMS }),
+		{"retention.ms", "log.retention.ms", longFrom(-1), "604800000", settingField("retentionMs"),
 			"How long records are kept after they were appended. -1 is unlimited."},
-		{"retention.bytes", "log.retention.bytes", longFrom(math.MinInt64), "-1",
-			numberField(1, anyLong, func(c config) *int64 { return c.RetentionBytes }, func(p *patch) *long { return &p.RetentionBytes }),
+		{"retention.bytes", "log.retention.bytes", longFrom(math.MinInt64), "-1", settingField("retentionBytes"),
 			"How many bytes each partition keeps. A negative value is unlimited."},
-		{topology.ConfigMaxMessageBytes, "message.max.bytes", intIn(0, anyInt), "1048588",
-			numberField(1, anyInt, func(c config) *int { return c.MaxRecordBytes }, func(p *patch) *topology.Change[int] { return &p.MaxRecordBytes }),
+		{topology.ConfigMaxMessageBytes, "message.max.bytes", intIn(0, anyInt), "1048588", settingField("maxRecordBytes"),
 			"The largest record batch, after compression."},
-		{"segment.bytes", "log.segment.bytes", intIn(14, anyInt), "1073741824", // Kafka 3's range; 4 starts at 1 MiB
-			numberField(topology.MinSegmentBytes, topology.MaxSegmentBytes, func(c config) *int64 { return c.SegmentBytes }, func(p *patch) *long { return &p.SegmentBytes }),
+		{"segment.bytes", "log.segment.bytes", intIn(14, anyInt), "1073741824", settingField("segmentBytes"), // Kafka 3's range; 4 starts at 1 MiB
 			"The size at which a segment file rolls. Values below 64 KiB act as 64 KiB."},
-		{"segment.ms", "log.roll.ms", longFrom(1), "604800000",
-			numberField(topology.MinSegmentMS, maxMS, func(c config) *int64 { return c.SegmentMS }, func(p *patch) *long { return &p.SegmentMS }),
+		{"segment.ms", "log.roll.ms", longFrom(1), "604800000", settingField("segmentMs"),
 			"The age at which a segment file rolls. Values below one second act as one second."},
-		{"delete.retention.ms", "log.cleaner.delete.retention.ms", longFrom(0), "86400000",
-			numberField(0, maxMS, func(c config) *int64 { return c.DeleteRetentionMS }, func(p *patch) *long { return &p.DeleteRetentionMS }),
+		{"delete.retention.ms", "log.cleaner.delete.retention.ms", longFrom(0), "86400000", settingField("deleteRetentionMs"),
 			"How long compaction keeps a tombstone."},
-		{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", longFrom(0), "0",
-			numberField(0, maxMS, func(c config) *int64 { return c.MinCompactionLagMS }, func(p *patch) *long { return &p.MinCompactionLagMS }),
+		{"min.compaction.lag.ms", "log.cleaner.min.compaction.lag.ms", longFrom(0), "0", settingField("minCompactionLagMs"),
 			"How long a record is exempt from compaction."},
 
 		{topology.ConfigCompressionType, "compression.type", oneOf(append([]string{"producer"}, topology.CompressionTypes...)...), "producer", nil,
@@ -106,13 +90,11 @@ var topicConfigs = func() []topicConfig {
 			"The most records that may be unflushed. With flush=always, none is."},
 		{flushMSConfig, "log.flush.interval.ms", longFrom(0), maxLong, nil,
 			"How long a record may be unflushed. With flush=always, none is."},
-		{remoteStorageConfig, "", boolean, "false", remoteStorageField,
+		{remoteStorageConfig, "", boolean, "false", settingField("remoteStorage"),
 			"Whether archived records may leave the brokers' disks. It needs brokers with archive-url."},
-		{localRetentionMSConfig, "log.local.retention.ms", longFrom(-2), "-2",
-			localLimitField(maxMS, func(c config) *int64 { return c.LocalRetentionMS }, func(p *patch) *long { return &p.LocalRetentionMS }),
+		{localRetentionMSConfig, "log.local.retention.ms", longFrom(-2), "-2", settingField("localRetentionMs"),
 			"With remote.storage.enable, how long records stay on the disks. -2 is the broker's default, or else retention.ms."},
-		{localRetentionBytesConfig, "log.local.retention.bytes", longFrom(-2), "-2",
-			localLimitField(anyLong, func(c config) *int64 { return c.LocalRetentionBytes }, func(p *patch) *long { return &p.LocalRetentionBytes }),
+		{localRetentionBytesConfig, "log.local.retention.bytes", longFrom(-2), "-2", settingField("localRetentionBytes"),
 			"With remote.storage.enable, how many bytes of each partition stay on the disks. -2 is the broker's default, or else retention.bytes."},
 
 		{"compression.gzip.level", "compression.gzip.level", gzipLevel, "-1", nil, docInert},
@@ -165,7 +147,7 @@ func (tc *topicConfig) override(c topology.TopicConfig) *string {
 		return &text
 	}
 	value := tc.field.get(c)
-	if value == nil && stored && tc.isTiering() && !strings.EqualFold(text, "true") {
+	if value == nil && stored && isTiering(tc.name) && !strings.EqualFold(text, "true") {
 		return &text // -2, or stored below Level4
 	}
 	// An older broker changes the field without removing the text.
@@ -188,11 +170,55 @@ func (cfg *Config) defaultOf(tc *topicConfig) *string {
 	return cmp.Or(tc.override(defaults), &tc.fallback)
 }
 
-// configField connects a config to a field of topology.TopicConfig.
-type configField struct {
-	get func(topology.TopicConfig) *string
-	// set adds a valid value to a patch. nil restores the default.
-	set func(*topology.TopicPatch, *string)
+// configField connects a config to a topic setting.
+type configField struct{ setting topology.Setting }
+
+func settingField(name string) *configField {
+	setting, _ := topology.FindTopicSetting(name)
+	return &configField{setting}
+}
+
+// get returns the setting as Kafka spells it, or nil if c lacks it.
+func (f *configField) get(c topology.TopicConfig) *string {
+	switch value := f.setting.Value(c); value {
+	case nil:
+		return nil
+	case string(topology.CleanupNone):
+		return new("")
+	default:
+		return new(fmt.Sprint(value))
+	}
+}
+
+// set adds a valid value to a patch. nil restores the default.
+func (f *configField) set(p *topology.TopicPatch, text *string) {
+	var value any
+	if text != nil {
+		value = f.parse(*text)
+	}
+	f.setting.Set(p, value)
+}
+
+// parse returns the setting's value for a valid text. A number becomes the nearest that the setting
+// permits, because Kafka applications commonly use 0 and Long.MAX_VALUE.
+func (f *configField) parse(text string) any {
+	s := f.setting
+	switch s.Kind {
+	case topology.SwitchSetting:
+		return strings.EqualFold(text, "true")
+	case topology.KeywordSetting: // cleanup.policy is a list, which may be empty
+		items := splitList(text)
+		slices.Sort(items)
+		return cmp.Or(strings.Join(slices.Compact(items), ","), string(topology.CleanupNone))
+	}
+	n, _ := strconv.ParseInt(text, 10, 64)
+	switch {
+	case n == -2 && isTiering(s.KafkaName): // the default
+		return nil
+	case n < 0:
+		return int64(-1)
+	}
+	return min(max(n, s.Min), s.Max)
 }
 
 // normalize returns what get reports after text was set.
@@ -201,55 +227,6 @@ func (f *configField) normalize(text string) string {
 	f.set(&p, &text)
 	return *cmp.Or(f.get(p.Apply(topology.TopicConfig{})), new(""))
 }
-
-func newField[T any](get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T], parse func(string) T, format func(T) string) *configField {
-	return &configField{
-		get: func(c topology.TopicConfig) *string {
-			if v := get(c); v != nil {
-				return new(format(*v))
-			}
-			return nil
-		},
-		set: func(p *topology.TopicPatch, text *string) {
-			if at(p).Set = true; text != nil {
-				at(p).Value = new(parse(*text))
-			}
-		},
-	}
-}
-
-func keywordField[T ~string](get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T]) *configField {
-	return newField(get, at, func(text string) T { return T(text) }, func(v T) string { return string(v) })
-}
-
-// numberField stores the nearest value in [low, high], because Kafka applications commonly use 0 and
-// Long.MAX_VALUE. A negative value means unlimited.
-func numberField[T int | int64](low, high int64, get func(topology.TopicConfig) *T, at func(*topology.TopicPatch) *topology.Change[T]) *configField {
-	parse := func(text string) T {
-		n, _ := strconv.ParseInt(text, 10, 64)
-		if n < 0 {
-			return -1
-		}
-		return T(min(max(n, low), high))
-	}
-	return newField(get, at, parse, func(v T) string { return strconv.FormatInt(int64(v), 10) })
-}
-
-var cleanupField = newField(
-	func(c topology.TopicConfig) *topology.CleanupPolicy { return c.CleanupPolicy },
-	func(p *topology.TopicPatch) *topology.Change[topology.CleanupPolicy] { return &p.CleanupPolicy },
-	func(text string) topology.CleanupPolicy {
-		items := splitList(text)
-		slices.Sort(items)
-		return cmp.Or(topology.CleanupPolicy(strings.Join(slices.Compact(items), ",")), topology.CleanupNone)
-	},
-	func(policy topology.CleanupPolicy) string {
-		if policy == topology.CleanupNone {
-			return ""
-		}
-		return string(policy)
-	},
-)
 
 // valueType is the set of values that a config accepts.
 type valueType struct {

@@ -1,9 +1,6 @@
 package kafka
 
 import (
-	"strconv"
-	"strings"
-
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -13,27 +10,8 @@ const (
 	localRetentionBytesConfig = "local.retention.bytes"
 )
 
-func (tc *topicConfig) isTiering() bool {
-	return tc.name == remoteStorageConfig || tc.name == localRetentionMSConfig || tc.name == localRetentionBytesConfig
-}
-
-var remoteStorageField = newField(
-	func(c topology.TopicConfig) *bool { return c.RemoteStorage },
-	func(p *topology.TopicPatch) *topology.Change[bool] { return &p.RemoteStorage },
-	func(text string) bool { return strings.EqualFold(text, "true") }, strconv.FormatBool,
-)
-
-// localLimitField is a numberField for which -2 selects the default.
-func localLimitField(high int64, get func(topology.TopicConfig) *int64, at func(*topology.TopicPatch) *topology.Change[int64]) *configField {
-	number := numberField(1, high, get, at)
-	return &configField{get: number.get, set: func(p *topology.TopicPatch, text *string) {
-		if text != nil {
-			if n, _ := strconv.ParseInt(*text, 10, 64); n == -2 {
-				text = nil
-			}
-		}
-		number.set(p, text)
-	}}
+func isTiering(name string) bool {
+	return name == remoteStorageConfig || name == localRetentionMSConfig || name == localRetentionBytesConfig
 }
 
 // gateTiering stores the configs of tiering only as text below Level4, as earlier releases did. They

@@ -80,7 +80,7 @@ func TestT7GrowthUnderFaults(t *testing.T) {
 }
 
 func growUnderFaults(t *testing.T, size int, rng *rand.Rand) {
-	partitioners := topology.SettingKeywords["partitioner"]
+	partitioners := topology.SettingKeywords("partitioner")
 	partitions := 1 + rng.IntN(3)
 	w := startWorld(t, size, partitions, fmt.Sprintf(`%s,"partitioner":%q`, keepKeyOrder, partitioners[rng.IntN(len(partitioners))]))
 	w.interval = 200 * time.Millisecond

@@ -29,7 +29,7 @@ func TestPartitionersAndGrowth(t *testing.T) {
 	c, err := client.New(client.Config{Servers: []string{b.URL}})
 	check(err)
 	defer c.Close()
-	topics := topology.SettingKeywords["partitioner"]
+	topics := topology.SettingKeywords("partitioner")
 	for _, name := range topics {
 		b.Do("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":7,"config":{"partitioner":%[1]q}}`, name), nil)
 	}
