@@ -5964,7 +5964,7 @@ components:
       properties:
         lost: { type: array, items: { type: string }, description: "Receipts of records that were delivered again, or are dead." }
     QueueSettings:
-      description: docs/jobs/queues.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
+      description: docs/reference/settings.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
       type: object
       properties:
         from: { type: string, description: "Where the queue starts in a topic that is added: `earliest`, `latest`, a time, or a duration ago." }
