@@ -32,8 +32,8 @@ type node struct {
 	throughput console.Throughput
 }
 
-// steps construct the components in this order, and start nothing. A step may take the components of
-// earlier steps. It needs a closure for a later one of its own stage, which is still nil.
+// steps construct the components in this order. A step may take the components of earlier steps. It
+// needs a closure for a later one of its own stage, which is still nil.
 func (n *node) steps() []func() error {
 	return []func() error{
 		// storage recovers the disk.
@@ -56,7 +56,7 @@ func (n *node) steps() []func() error {
 func (n *node) layers() []layer {
 	return []layer{
 		{n.store.Run, n.watchDatabase, n.tls.reload, n.checkObjectStore, optional(n.endpoints != nil, n.endpoints.Run)},
-		// Ownership seals and truncates logs through replication.
+		// Replication outlasts ownership, which seals and truncates logs through it.
 		{n.replica.Run},
 		{n.owner.Run, n.ages.Run, n.health.Run, n.clockWatch.Run, n.runGossip, n.watchRoutes, n.members.Watch},
 		// The layers before this one still serve the last writes of other brokers.
