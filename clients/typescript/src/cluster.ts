@@ -1,7 +1,7 @@
 // The choice of a broker, and retries.
 
 import { Address } from "./address.js";
-import { authorization, toByteString, TokenTimeout } from "./credentials.js";
+import { authorization, type Credentials, toByteString, TokenTimeout } from "./credentials.js";
 import { describe, ERRORS_BY_REASON, type Failure, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
 import { fetchIsCustomized } from "./globals.js";
 import {
@@ -19,10 +19,7 @@ import { builtin, host } from "./node.js";
 import { checkOptions, trimKey } from "./options.js";
 import { type Element, Lane, renew, type Write } from "./sharing.js";
 
-export interface ClientOptions {
-  /** An API token or JWT, or a function that returns the current one for each request. */
-  token?: string | (() => string | Promise<string>);
-  auth?: { user: string; password: string };
+export interface ClientOptions extends Credentials {
   /** How long a request is retried, up to 5 minutes. The default is 30 seconds. */
   timeoutMs?: number;
   /** Makes all requests instead of the package's own connections, for example to present a client certificate. */

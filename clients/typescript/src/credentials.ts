@@ -1,6 +1,10 @@
 // The Authorization header.
 
-import type { ClientOptions } from "./cluster.js";
+export interface Credentials {
+  /** An API token or JWT, or a function that returns the current one for each request. */
+  token?: string | (() => string | Promise<string>);
+  auth?: { user: string; password: string };
+}
 
 /** The token function did not settle in time. */
 export class TokenTimeout extends Error {}
@@ -25,7 +29,7 @@ async function awaitToken(token: Promise<string>, timeoutMs: number, signal?: Ab
   }
 }
 
-export async function authorization(options: ClientOptions, timeoutMs: number, signal?: AbortSignal): Promise<string> {
+export async function authorization(options: Credentials, timeoutMs: number, signal?: AbortSignal): Promise<string> {
   const { token = "", auth } = options;
   if (auth) return `Basic ${btoa(toByteString(`${auth.user}:${auth.password}`))}`;
   const result = typeof token === "function" ? token() : token;
