@@ -121,7 +121,7 @@ type queueTopic struct {
 	acked    time.Time
 	died     time.Time
 	busy     time.Time // since when some partition has had work
-	failures int64     // see failuresOf; set by judgeQueue
+	failures int64     // records that are being retried, or were given up since the last success
 	recent   int64     // acknowledgements in the windows
 }
 
@@ -145,18 +145,13 @@ func sumQueue(parts []*partition) (t queueTopic) {
 		t.paced = t.paced || q.Limit == topology.LimitRate
 		t.limit, t.recent = max(t.limit, q.Limit), t.recent+q.Acked-p.commits[0].Offset
 	}
-	return t
-}
-
-// failuresOf counts a partition's jobs that are being retried, or have died since the topic's last success.
-// No ledger stores that order, so a restart would end a warning about old deaths. They therefore count only
-// until none has followed for lag-stop-most, unless no job has ever succeeded.
-func (t *queueTopic) failuresOf(q *queueState, limits Limits) int64 {
-	isDying := !q.died.Before(t.acked) && t.latest.At.Sub(t.died) <= limits.StopAfterMost
-	if isDying || t.Acked == 0 {
-		return q.Retrying + q.dead
+	t.failures = t.Retrying
+	for _, p := range parts {
+		if p.queue != nil && !p.queue.died.Before(t.acked) {
+			t.failures += p.queue.dead
+		}
 	}
-	return q.Retrying
+	return t
 }
 
 // waitsForKeys reports whether workers hold every job that key order or maxPerKey allows to run.
@@ -252,11 +247,6 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 	if t.latest == nil || g.seen-newestSample(g.topics[topic]) > max(time.Minute, 4*s.cfg.MinDistance).Milliseconds() {
 		return nil // the topic was removed from the queue
 	}
-	for _, p := range g.topics[topic] {
-		if p.queue != nil {
-			t.failures += t.failuresOf(p.queue, s.cfg.Limits)
-		}
-	}
 	status, cause := t.evaluate(g, s.cfg.Limits)
 	if status != OK && t.PushError != "" && !t.PushErrorAt.Before(t.busy.Add(-time.Minute)) {
 		cause += "; last push error: " + t.PushError
@@ -273,8 +263,12 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 			}
 			first := p.commits[0].Lag
 			waits := len(s.unfinished(p.follows, topic, g.topics[topic])) > 0
+			hasWork := q.Backlog+q.Retrying > 0
+			onlyDeathsCount := t.Backlog+t.Retrying == 0
+			diedLately := t.latest.At.Sub(q.died) <= s.cfg.Limits.StopAfterMost
+			hasDeaths := q.dead > 0 && (onlyDeathsCount || diedLately)
 			switch {
-			case status != OK && q.Backlog+t.failuresOf(q, s.cfg.Limits) > 0:
+			case status != OK && (hasWork || hasDeaths):
 				out.Status, out.Cause = status, cause
 			case waits: // so its backlog can only grow
 			case out.Complete == 1 && !lagFalls(p.commits) && first > 0 && q.Backlog > max(first, q.Leased):

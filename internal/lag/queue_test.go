@@ -164,14 +164,14 @@ func TestFirstSampleOfAnOldQueue(t *testing.T) {
 	}
 }
 
-func TestDeathsAfterASuccessWarnForALimitedTime(t *testing.T) {
+func TestDeathsWarnUntilTheNextSuccess(t *testing.T) {
 	w := newWorld(t, Config{})
 	w.sampleQueue(20, func(i int64, a, _ *QueueSample) { a.Acked, a.Dead = 5, 2*min(i, 1) })
 	w.expect(Warn, "the last two jobs have died")
 	w.sampleQueue(50, func(_ int64, a, _ *QueueSample) { a.Acked, a.Dead = 5, 2 })
-	w.expect(OK, "none has died for lag-stop-most")
-	w.sampleQueue(1, func(_ int64, a, _ *QueueSample) { a.Acked, a.Dead = 5, 3 })
-	w.expect(Warn, "the next job dies too")
+	w.expect(Warn, "nothing has happened since")
+	w.sampleQueue(1, func(_ int64, a, _ *QueueSample) { a.Acked, a.Dead = 6, 2 })
+	w.expect(OK, "the next job succeeds")
 }
 
 func TestHungPartitionWarnsWhileAnotherFlows(t *testing.T) {
