@@ -87,6 +87,9 @@ func (w *twin) reconnect() {
 		w.kafkaClient.Close()
 		w.kafkaClient = nil
 	}
+	if w.transaction != nil { // it would learn of added brokers only after minutes
+		w.must(w.transaction.Ping(w.t.Context()))
+	}
 }
 
 func (w *twin) startStoppedBrokers() {

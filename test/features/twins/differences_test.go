@@ -125,7 +125,7 @@ func withoutLetterIDs(text string) string { return letterIDs.ReplaceAllString(te
 
 // mayDiffer reports whether a fact may have the values a and b. An absent fact is empty.
 func (c comparison) mayDiffer(key, field, a, b string) bool {
-	if strings.Contains(key, neighbor) || c.areCloseInTime(field, a, b) || c.isForgotten(key) || isKnownFault(field, a, b) {
+	if strings.Contains(key, neighbor) || c.areCloseInTime(field, a, b) || c.isForgotten(key) || c.isKnownFault(key, field, a, b) {
 		return true
 	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
@@ -163,11 +163,22 @@ func (c comparison) isForgotten(key string) bool {
 	return true
 }
 
-// isKnownFault matches one wrong result: until a queue has read up to a job, it shows the job as
-// ready or waiting even if an earlier job of its key blocks it.
-func isKnownFault(field, a, b string) bool {
-	isUnread := func(state string) bool { return state == "ready" || state == "waiting" }
-	return strings.HasSuffix(field, ".state") && (a == "blocked" && isUnread(b) || b == "blocked" && isUnread(a))
+var (
+	queueNames = regexp.MustCompile(`queue-\d`)
+	verdicts   = anyOf("*.status", "*.cause", "metric *_status", "GET /v3/*/status *")
+)
+
+// isKnownFault matches two wrong results. Neither can be corrected without more state in a queue.
+func (c comparison) isKnownFault(key, field, a, b string) bool {
+	// Until a queue has read up to a job, it shows the job as ready or waiting even if its key blocks it.
+	states := []string{a, b}
+	isUnread := slices.Contains(states, "ready") || slices.Contains(states, "waiting")
+	if strings.HasSuffix(field, ".state") && isUnread && slices.Contains(states, "blocked") {
+		return true
+	}
+	// Only the monitor's samples show that jobs have died since the last success, so a restart ends that warning.
+	cause := c.plain["GET /v1/groups/"+queueNames.FindString(key)+"/lag .cause"]
+	return strings.Contains(cause, "more records fail than succeed") && c.hasHad(leaderChanges) && verdicts.MatchString(field)
 }
 
 // areCloseInTime allows for the time that an operation takes, and for the moments of samples.
