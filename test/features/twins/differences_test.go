@@ -64,7 +64,7 @@ var allowed = []struct {
 	{"says when and how an object came to this cluster", moves, anyOf(
 		"*.import.*", "*.importEnds", "*.created", "*.updated", "*.modified", "SQS attributes *Timestamp", "metric skein_topic_tombstones",
 	)},
-	{"is not copied, as the manual says", moves, anyOf("GET /v1/transactions*", "*.protocolType", "Kafka group*")},
+	{"is not copied, as the manual says", moves, anyOf("GET /v1/transactions*", "GET /v1/topics* *.creator", "*.protocolType", "Kafka group*")},
 	{"counts a group's retries, which a link does not copy", []string{useStandby}, anyOf("GET /v1/groups/group-* *.retries", "metric skein_*_retries")},
 	{"is written out by the link", []string{useStandby}, anyOf("GET /v1/topics* *onfig.*", "*.logs.oldest", "*.logs.newest")},
 	{"includes the margin of one offset that a failover leaves", []string{useStandby}, anyOf(

@@ -228,9 +228,12 @@ func startGroup(g *generator) step {
 	g.groups = append(g.groups, group)
 	from := pick(g, "earliest", "earliest", "latest")
 	stops := g.oneIn(2)
+	isFirstStart := len(g.groups) <= 2
 	return does(func(w *twin) {
 		m := w.join(group, from)
-		w.send("POST /v1/consumer/poll?ack=none&maxRecords=1&wait=100ms&"+m.id(), "")
+		if isFirstStart { // a later poll would pass the expired records of whichever partition it reads first
+			w.send("POST /v1/consumer/poll?ack=none&maxRecords=1&wait=100ms&"+m.id(), "")
+		}
 		if stops {
 			w.leave(group.name)
 		}
