@@ -36,12 +36,13 @@ var archiveSettings = section("Object storage", everyone,
 	text("archive-encryption", "", "`AES256`, `aws:kms`, or the id, ARN or alias of a KMS key",
 		"Server-side encryption that each upload asks for. By default the bucket decides.",
 		func(s *Settings) *string { return &s.Archive.Encryption }),
-	secret(text("archive-access-key", "", "any text", "Access key id for an `s3://` store.",
-		func(s *Settings) *string { return &s.Archive.AccessKey })),
-	secret(text("archive-secret-key", "", "any text", "Secret of `archive-access-key`, or an Azure account key. Prefer the variable: other users of the machine can see flags.",
-		func(s *Settings) *string { return &s.Archive.SecretKey })),
-	secret(text("archive-session-token", "", "any text", "Session token of a temporary `archive-access-key`, or an Azure SAS token. The broker cannot renew it.",
-		func(s *Settings) *string { return &s.Archive.SessionToken })),
+	// A secret must accept any text, because the error for an invalid value quotes it.
+	text("archive-access-key", "", "any text", "Access key id for an `s3://` store.",
+		func(s *Settings) *string { return &s.Archive.AccessKey }),
+	text("archive-secret-key", "", "any text", "Secret of `archive-access-key`, or an Azure account key. Prefer the variable: other users of the machine can see flags.",
+		func(s *Settings) *string { return &s.Archive.SecretKey }),
+	text("archive-session-token", "", "any text", "Session token of a temporary `archive-access-key`, or an Azure SAS token. The broker cannot renew it.",
+		func(s *Settings) *string { return &s.Archive.SessionToken }),
 	onOff("archive-workload-identity", "false", "Use workload identity instead of keys. On Azure: Microsoft Entra Workload ID. On AWS: IRSA, EKS Pod Identity, an ECS task role "+
 		"or the instance metadata service.", func(s *Settings) *bool { return &s.Archive.WorkloadIdentity }),
 	automatic("0 for no backups", duration("backup-interval", "30s", 100*time.Millisecond, 6*time.Hour,
@@ -50,13 +51,6 @@ var archiveSettings = section("Object storage", everyone,
 	duration("backup-retention", "24h", time.Second, 365*day, "How far back a restore can go. At least four times `backup-interval`.",
 		func(s *Settings) *time.Duration { return &s.BackupRetention }),
 )
-
-// secret keeps the value of row out of the log. The row must accept any text, because the error for
-// an invalid value quotes it.
-func secret(row Setting) Setting {
-	row.secret = true
-	return row
-}
 
 // checkArchive rejects credentials in the URLs, which are logged. objectstore.Open checks the rest.
 func (s *Settings) checkArchive(map[string]value, system) error {

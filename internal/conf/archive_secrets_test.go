@@ -12,7 +12,7 @@ func TestArchiveCredentialsAreNeverShown(t *testing.T) {
 		"SKEIN_ARCHIVE_URL": "s3://id:hunter2@bucket", "SKEIN_ARCHIVE_ENDPOINT": "https://store.example?key=hunter2",
 	} {
 		s, err := Load(nil, func(variable string) (string, bool) { return value, variable == name })
-		if shown := fmt.Sprint(err, s.Changed(), s.Shared()); strings.Contains(shown, "hunter2") || (err == nil) != (value == "hunter2") {
+		if shown := fmt.Sprint(err, s.Shared()); strings.Contains(shown, "hunter2") || (err == nil) != (value == "hunter2") {
 			t.Errorf("%s: %s", name, shown)
 		}
 	}

@@ -67,8 +67,8 @@ func TestDefaults(t *testing.T) {
 	if !reflect.DeepEqual(s, want) {
 		t.Errorf("defaults are\n%+v, want\n%+v", s, want)
 	}
-	if s.Changed() != nil || s.Addr(9250) != ":9250" {
-		t.Errorf("changed %v, address %s", s.Changed(), s.Addr(9250))
+	if s.Addr(9250) != ":9250" {
+		t.Errorf("address %s", s.Addr(9250))
 	}
 }
 
@@ -99,10 +99,6 @@ func TestPrecedence(t *testing.T) {
 	}
 	if s.Ordinal != 2 || s.Bind != "::1" || s.Addr(9250) != "[::1]:9250" || !slices.Equal(s.Hosts, []string{"10.0.0.1", "10.0.0.2", "::1"}) {
 		t.Errorf("ordinal %d, bind %q, hosts %q", s.Ordinal, s.Bind, s.Hosts)
-	}
-	want := "brokers= 10.0.0.1, 10.0.0.2 ,::1 data-dir=/data flush=interval segment-bytes=64MiB retention-bytes=1GiB linger=0 pprof=true"
-	if got := strings.Join(s.Changed(), " "); got != want {
-		t.Errorf("changed\n%s, want\n%s", got, want)
 	}
 }
 

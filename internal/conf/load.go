@@ -79,12 +79,6 @@ func load(flags *pflag.FlagSet, env func(string) (string, bool), sys system) (Se
 		if err := row.set(&s, v.text); err != nil {
 			return Settings{}, refuse(row.Name, v, "allowed: "+row.Allowed+row.Kind.form())
 		}
-		if row.secret {
-			v.text = "[redacted]"
-		}
-		if v.source != "" {
-			s.changed = append(s.changed, row.Name+"="+v.text)
-		}
 	}
 	if err := s.resolve(given, sys); err != nil {
 		return Settings{}, err

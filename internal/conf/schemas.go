@@ -17,9 +17,10 @@ var schemaSettings = section("Schemas", everyone,
 		func(s *Settings) *string { return &s.SchemaRegistry.URL }),
 	text("schema-registry-user", "", "a name", "User or API key for `schema-registry-url`.",
 		func(s *Settings) *string { return &s.SchemaRegistry.User }),
-	secret(text("schema-registry-password", "", "any text", "Password of `schema-registry-user`, or a bearer token if there is no user. "+
+	// A secret must accept any text, because the error for an invalid value quotes it.
+	text("schema-registry-password", "", "any text", "Password of `schema-registry-user`, or a bearer token if there is no user. "+
 		"Prefer the variable: other users of the machine can see flags.",
-		func(s *Settings) *string { return &s.SchemaRegistry.Password })),
+		func(s *Settings) *string { return &s.SchemaRegistry.Password }),
 )
 
 // checkSchemaRegistry rejects credentials in the URL, which is logged. remote.New checks the rest.

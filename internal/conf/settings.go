@@ -142,8 +142,6 @@ type Settings struct {
 	ShutdownTimeout time.Duration // the end of a drain
 
 	ShutdownQuorumTimeout time.Duration // longest wait for other replicas before a shutdown; 0 disables it
-
-	changed []string
 }
 
 // ListChanges tells that the list of brokers is no setting: it is read elsewhere, and may change while the broker runs.
@@ -169,7 +167,3 @@ func (s Settings) Gossip() GossipConfig {
 
 // Addr is where the broker listens for port, in the form of package net.
 func (s Settings) Addr(port int) string { return net.JoinHostPort(s.Bind, strconv.Itoa(port)) }
-
-// Changed lists the settings that do not come from their default, as name=value, in the order of the table: what the log
-// tells at the start.
-func (s Settings) Changed() []string { return append([]string(nil), s.changed...) }

@@ -21,9 +21,8 @@ type Setting struct {
 	Section string // what it belongs to; settings of a section stand together
 	Scope   string // the commands that take it, with commas
 
-	secret bool // never logged
-	rule   rule
-	set    func(s *Settings, text string) error // refuses with errNotAllowed or a better reason
+	rule rule
+	set  func(s *Settings, text string) error // refuses with errNotAllowed or a better reason
 }
 
 // Kind says how the text of a setting reads.
