@@ -31,7 +31,7 @@ func TestKilledInTheFirstFill(t *testing.T) {
 				if filled := strings.HasPrefix(got, "0@1 5@1 10@2 30@2 "); !strings.HasSuffix(got, "399@3 500@4") || done && !filled {
 					t.Errorf("known %v, killed in step %d%s: %s, missing %v", known, step, when, got, missing)
 				}
-				if info := r.store.Info(log); info.End != 505 || len(r.store.Report().Damaged) > 0 || r.store.UncleanReboot() {
+				if info := r.store.Info(log); info.End != 505 || r.store.Report().Damaged > 0 || r.store.UncleanReboot() {
 					t.Errorf("known %v, killed in step %d%s: %+v, %+v", known, step, when, info, r.store.Report())
 				}
 			}

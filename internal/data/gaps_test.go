@@ -130,7 +130,7 @@ func TestPlaced(t *testing.T) {
 		if got := r.store.Spans(log); !reflect.DeepEqual(got, []data.Span{{Version: 1, First: 0}, {Version: 4, First: 30}}) {
 			t.Errorf("%s: stretches %v", when, got)
 		}
-		if got := r.store.Damaged(log); got != nil || len(r.store.Report().Damaged) > 0 {
+		if got := r.store.Damaged(log); got != nil || r.store.Report().Damaged > 0 {
 			t.Errorf("%s: damaged %v", when, got)
 		}
 		if info := r.store.Info(log); info.End != 37 || info.Version != 4 || info.HighWatermark != 0 {

@@ -55,8 +55,8 @@ func (l *log) reportDamage(d segment.Damage) {
 		return known != d && d.From <= known.From && known.To <= d.To
 	})
 	l.metrics.damaged.Add(float64(fresh))
-	if r := l.events.recovering; r != nil && len(r.Damaged) < maxReported {
-		r.Damaged = append(r.Damaged, LogDamage{Log: l.id, OffsetRange: OffsetRange{From: from, To: d.To}})
+	if r := l.events.recovering; r != nil && r.Damaged < maxReported {
+		r.Damaged++
 	}
 	withLog(l.logger.Error(), l.id).
 		Int64("from", int64(from)).Int64("to", int64(d.To)).Int64("segment", int64(d.Base)).Int64("position", d.Pos).

@@ -98,9 +98,7 @@ func (l *log) checkLastSegment(seg *segment.Segment, mayTruncate bool) error {
 func (l *log) countTruncated(n int64) {
 	l.metrics.truncated.Add(float64(n))
 	if r := l.events.recovering; r != nil {
-		if r.TruncatedBytes += n; len(r.Truncations) < maxReported {
-			r.Truncations = append(r.Truncations, Truncation{Log: l.id, End: l.end, Bytes: n})
-		}
+		r.TruncatedBytes += n
 	}
 }
 

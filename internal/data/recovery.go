@@ -330,15 +330,15 @@ func (rec *recovery) trimFiles(l *log) error {
 
 func (rec *recovery) logReport() {
 	r, event := rec.report, rec.logger.Info()
-	if r.JournalDamaged > 0 || len(r.Damaged) > 0 || r.CheckpointsLost {
+	if r.JournalDamaged > 0 || r.Damaged > 0 || r.CheckpointsLost {
 		event = rec.logger.Error()
 	}
 	event.Bool("clean", r.Clean).Int("logs", r.Logs).Int("rounds", r.JournalRecords).Int64("bytes", r.JournalBytes).
-		Int64("cut", r.TruncatedBytes).Int("damaged", len(r.Damaged)).Bool("notesLost", r.CheckpointsLost).
+		Int64("cut", r.TruncatedBytes).Int("damaged", r.Damaged).Bool("notesLost", r.CheckpointsLost).
 		Bool("directIO", rec.writes.directJournal()).Dur("took", r.Took).Msg("data directory opened")
 }
 
-// maxReported bounds the lists of a RecoveryReport, but not its counts.
+// maxReported bounds RecoveryReport.Damaged.
 const maxReported = 1000
 
 // RecoveryReport describes what Open found.
@@ -346,26 +346,12 @@ type RecoveryReport struct {
 	Clean           bool // the last run stopped cleanly, or there was none
 	CheckpointsLost bool // the checkpoints were lost, so the logs were rebuilt from their files
 	Logs            int
-	JournalRecords  int          // group commits replayed
-	JournalBytes    int64        // bytes of batches replayed
-	JournalDamaged  int          // unreadable journal records
-	TruncatedBytes  int64        // truncated bytes: unacknowledged or, with FlushInterval, unflushed
-	Truncations     []Truncation // the first 1000 truncations
-	Damaged         []LogDamage  // the first 1000 damaged ranges that recovery encountered
+	JournalRecords  int   // group commits replayed
+	JournalBytes    int64 // bytes of batches replayed
+	JournalDamaged  int   // unreadable journal records
+	TruncatedBytes  int64 // truncated bytes: unacknowledged or, with FlushInterval, unflushed
+	Damaged         int   // damaged ranges that recovery encountered, up to maxReported
 	Took            time.Duration
-}
-
-// Truncation describes a truncation by recovery.
-type Truncation struct {
-	Log   topology.LogID
-	End   topology.Offset // the new log end
-	Bytes int64
-}
-
-// LogDamage is a damaged range of a log.
-type LogDamage struct {
-	Log topology.LogID
-	OffsetRange
 }
 
 // recoverCompaction loads the compaction states and completes swaps, before any log is loaded.
