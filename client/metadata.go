@@ -25,7 +25,6 @@ type brokerSet struct {
 
 // topicInfo is the parsed response of GET /v1/topics/{topic}. It is immutable.
 type topicInfo struct {
-	name           string
 	id             string // changes when the topic is deleted and re-created
 	partitions     int
 	partitioner    string
@@ -399,7 +398,7 @@ func parseTopic(name string, body []byte) (*topicInfo, error) {
 	if d.Partitions < 1 || d.Partitions > maxParts {
 		return nil, fmt.Errorf("client: the metadata of topic %q has %d partitions", name, d.Partitions)
 	}
-	t := &topicInfo{name: name, id: d.ID, partitions: d.Partitions, maxRecordBytes: d.EffectiveConfig.MaxRecordBytes}
+	t := &topicInfo{id: d.ID, partitions: d.Partitions, maxRecordBytes: d.EffectiveConfig.MaxRecordBytes}
 	t.keepsKeyOrder = d.EffectiveConfig.KeepKeyOrder
 	t.partitioner = cmp.Or(d.EffectiveConfig.Partitioner, "ring")
 	t.leaders = slices.Repeat([]int32{-1}, d.Partitions)

@@ -154,18 +154,6 @@ func (p *Pool) Held(principal string) int64 {
 	return p.held[principal]
 }
 
-// Largest returns the principal that holds the most, and among equals the first by name.
-func (p *Pool) Largest() (principal string, held int64) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	for name, n := range p.held {
-		if n > held || n == held && name < principal {
-			principal, held = name, n
-		}
-	}
-	return principal, held
-}
-
 // Used returns the units that all principals hold.
 func (p *Pool) Used() int64 {
 	p.mu.Lock()

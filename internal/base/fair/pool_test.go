@@ -51,8 +51,8 @@ func TestLighterPrincipalGrowsAfterTheHeaviestIsStopped(t *testing.T) {
 	if got := fill(p, "light"); got < 350 {
 		t.Errorf("the lighter principal grew from 300 to %d", got)
 	}
-	if name, _ := p.Largest(); name != "heavy" {
-		t.Errorf("the largest holder is %q", name)
+	if heavy, light := p.Held("heavy"), p.Held("light"); heavy < light {
+		t.Errorf("the heavier principal holds %d, and the lighter one %d", heavy, light)
 	}
 }
 

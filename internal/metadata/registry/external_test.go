@@ -74,9 +74,9 @@ func TestExternal(t *testing.T) {
 			t.Errorf("schema 7 in %s: %v", subject, err)
 		}
 	}
-	if _, err := s.Cache().ByID(ctx, 8); err != nil {
+	if _, err := s.Cache().Find(ctx, schema.Ref{ID: 8}); err != nil {
 		t.Errorf("a reference to another context: %v", err)
-	} else if got, err := s.Cache().ByID(ctx, 7); err != nil || got.Text() != `"int"` {
+	} else if got, err := s.Cache().Find(ctx, schema.Ref{ID: 7}); err != nil || got.Schema.Text() != `"int"` {
 		t.Errorf("the other context's schema 7 replaced that of the default one: %v", err)
 	}
 	for last, want := range map[byte]error{1: nil, 2: topology.ErrInvalid, 3: topology.ErrNotFound} {
@@ -85,7 +85,7 @@ func TestExternal(t *testing.T) {
 		}
 	}
 	for id, want := range map[int32]error{1: topology.ErrUnavailable, 2: topology.ErrUnavailable, 3: topology.ErrUnavailable, 4: topology.ErrNotFound} {
-		if _, err := s.Cache().ByID(ctx, id); !errors.Is(err, want) {
+		if _, err := s.Cache().Find(ctx, schema.Ref{ID: id}); !errors.Is(err, want) {
 			t.Errorf("schema %d: got %v, want %v", id, err, want)
 		}
 	}

@@ -121,9 +121,6 @@ func (p *Partition) Committed() topology.Offset { return p.committed }
 // had none. It fails if no replica could supply that batch.
 func (p *Partition) LastAppend() (time.Time, error) { return p.lastAppend.UTC(), p.lastAppendErr }
 
-// Buffered returns the bytes that wait for Flush.
-func (p *Partition) Buffered() int { return len(p.buf) }
-
 // Err returns the error of Flush that ended p, or nil.
 func (p *Partition) Err() error { return p.err }
 

@@ -155,11 +155,7 @@ func binaryHeads(b []byte) (heads []int) {
 //
 // Each block has a 3-byte header (last:1 bit | type:2 bits = 0 | size:21 bits) before its content.
 // Integers are little-endian. There is no dictionary or checksum.
-const (
-	rawFrameHead  = 4 + 1 + 1 + 4
-	rawBlockHead  = 3
-	rawBlockBytes = 128 << 10 // the largest block that the format allows
-)
+const rawBlockBytes = 128 << 10 // the largest block that the format allows
 
 func appendRawFrameHead(b []byte, content int) []byte {
 	b = append(b, 0x28, 0xb5, 0x2f, 0xfd, 0x80, (17-10)<<3)

@@ -13,7 +13,6 @@ import (
 // Conn is the identity of one client connection. All requests that come over it have the same *Conn, on HTTP/2 the
 // concurrent ones too. Pointers compare.
 type Conn struct {
-	id       uint64
 	received func() bool
 	nc       net.Conn // nil outside a Server
 
@@ -25,9 +24,7 @@ type Conn struct {
 	calls  map[int]func() // under mu
 }
 
-var lastConn atomic.Uint64
-
-func newConn(received func() bool) *Conn { return &Conn{id: lastConn.Add(1), received: received} }
+func newConn(received func() bool) *Conn { return &Conn{received: received} }
 
 // Received tells whether the machine of the client has confirmed all that was written to the connection so far, and the
 // client has not cut it: then the client has it, unless it failed by itself. It waits for nothing, and is false where
@@ -53,9 +50,6 @@ func (c *Conn) PlainTCP() bool {
 	socket := tracked(c.nc)
 	return socket != nil && !socket.s.cfg.TLS.Enabled()
 }
-
-// ID numbers the connections of this process, from 1.
-func (c *Conn) ID() uint64 { return c.id }
 
 // OnClose has fn called once when the connection is closed, from whichever side; at once when it is closed already.
 // Calls come one after the other from the goroutine that closes, in no order, so fn must be quick and must not wait for

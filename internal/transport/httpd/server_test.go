@@ -230,14 +230,14 @@ func TestConnIdentity(t *testing.T) {
 		c.OnClose(func() { closed.Add(1) })
 		cancel := c.OnClose(func() { closed.Add(1000) })
 		cancel()
-		httpd.WriteText(w, 200, "", fmt.Sprint(c.ID()))
+		httpd.WriteText(w, 200, "", fmt.Sprintf("%p", c))
 	})
 	s := start(t, httpd.Config{Handler: r})
 	seen := map[string]bool{}
 	for name, c := range map[string]*http.Client{"HTTP/1.1": h1(t), "HTTP/2": h2(t)} {
 		_, first := get(t, c, s.url("/id"))
 		_, second := get(t, c, s.url("/id"))
-		if first != second || first == "0" || seen[first] {
+		if first != second || first == "0x0" || seen[first] {
 			t.Errorf("%s: ids %q and %q, seen before %v", name, first, second, seen)
 		}
 		seen[first] = true

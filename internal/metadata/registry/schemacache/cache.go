@@ -145,12 +145,6 @@ func (c *Cache) Peek(ref schema.Ref) (s schema.Registered, known bool, err error
 	return s, false, nil
 }
 
-// ByID is Find for an id.
-func (c *Cache) ByID(ctx context.Context, id int32) (*schema.Schema, error) {
-	s, err := c.Find(ctx, schema.Ref{ID: id})
-	return s.Schema, err
-}
-
 // Find returns the schema with an id or a GUID. While the registry is unavailable, it keeps returning
 // a schema that it has.
 func (c *Cache) Find(ctx context.Context, ref schema.Ref) (none schema.Registered, _ error) {

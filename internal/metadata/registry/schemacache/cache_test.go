@@ -57,7 +57,8 @@ func TestLifetimes(t *testing.T) {
 		c := New(r, nil)
 		want := func(step, text string, wantErr error, requests int) {
 			t.Helper()
-			s, err := c.ByID(t.Context(), 1)
+			found, err := c.Find(t.Context(), schema.Ref{ID: 1})
+			s := found.Schema
 			if !errors.Is(err, wantErr) || err == nil && s.Text() != text || r.requests != requests {
 				t.Fatalf("%s: got %v, %v after %d requests", step, s, err, r.requests)
 			}
@@ -123,7 +124,7 @@ func TestReferencesAreBounded(t *testing.T) {
 	}
 	refer(300)
 	for id, cause := range map[int32]string{1: "a cycle", 3: "a dangling reference", 100: "a long chain"} {
-		if _, err := New(r, nil).ByID(t.Context(), id); !errors.Is(err, topology.ErrInvalid) {
+		if _, err := New(r, nil).Find(t.Context(), schema.Ref{ID: id}); !errors.Is(err, topology.ErrInvalid) {
 			t.Errorf("%s: %v", cause, err)
 		}
 	}
