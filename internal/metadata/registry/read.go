@@ -13,14 +13,20 @@ import (
 	"github.com/skeinmq/skein/internal/metadata/schema"
 )
 
+// currentFor returns the current state, and a filter for the subjects on which the caller has op.
+func (s *Service) currentFor(ctx context.Context, c core.Caller, op core.Operation) (*view, func(string) bool, error) {
+	permitted, err := s.access.Filter(c, op, core.ResourceSubject)
+	if err != nil {
+		return nil, nil, err
+	}
+	state, err := s.replica.current(ctx)
+	return state, permitted, err
+}
+
 // Select returns the versions of all subjects with a prefix on which the caller has op, sorted by
 // subject and version. The prefix selects a context, or subjects.AnyContext.
 func (s *Service) Select(ctx context.Context, c core.Caller, op core.Operation, prefix string, withDeleted, latestOnly bool) ([]core.SchemaVersion, error) {
-	permitted, err := s.access.Filter(c, op, core.ResourceSubject)
-	if err != nil {
-		return nil, err
-	}
-	state, err := s.replica.current(ctx)
+	state, permitted, err := s.currentFor(ctx, c, op)
 	if err != nil {
 		return nil, err
 	}
@@ -37,11 +43,7 @@ func (s *Service) Select(ctx context.Context, c core.Caller, op core.Operation, 
 
 // Aliases returns the sorted aliases that the caller may describe, by the subject that they stand for.
 func (s *Service) Aliases(ctx context.Context, c core.Caller) (map[string][]string, error) {
-	permitted, err := s.access.Filter(c, core.OpDescribe, core.ResourceSubject)
-	if err != nil {
-		return nil, err
-	}
-	state, err := s.replica.current(ctx)
+	state, permitted, err := s.currentFor(ctx, c, core.OpDescribe)
 	if err != nil {
 		return nil, err
 	}
@@ -55,11 +57,7 @@ func (s *Service) Aliases(ctx context.Context, c core.Caller) (map[string][]stri
 
 // Contexts returns the contexts in which the caller may describe something, and the default one.
 func (s *Service) Contexts(ctx context.Context, c core.Caller) ([]string, error) {
-	permitted, err := s.access.Filter(c, core.OpDescribe, core.ResourceSubject)
-	if err != nil {
-		return nil, err
-	}
-	state, err := s.replica.current(ctx)
+	state, permitted, err := s.currentFor(ctx, c, core.OpDescribe)
 	if err != nil {
 		return nil, err
 	}

@@ -8,8 +8,8 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/prometheus/client_golang/prometheus/promauto"
 
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
@@ -50,7 +50,7 @@ func New(config Config) (*Catalogue, error) {
 	c.syncer = &syncer{cfg: cfg, index: c.index, view: c.view, dropper: c.dropper, peerUp: newSignal(), leadershipChanged: newSignal()}
 	c.resolver = &resolver{cfg: cfg, index: c.index, view: c.view, queue: make(chan uuid.UUID, 64), asked: map[uuid.UUID]time.Time{}}
 	c.writer = &writer{
-		cfg: cfg, changes: registerMetrics(promauto.With(cfg.Registerer), c.index),
+		cfg: cfg, changes: registerMetrics(metric.With(cfg.Registerer), c.index),
 		index: c.index, placer: placer, capacity: c.capacity, dropper: c.dropper, view: c.view, syncer: c.syncer,
 	}
 	c.router = &router{cfg: cfg, view: c.view, writer: c.writer}
@@ -65,14 +65,12 @@ func New(config Config) (*Catalogue, error) {
 	return c, nil
 }
 
-func registerMetrics(f promauto.Factory, x *index) (changes *prometheus.CounterVec) {
-	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_topics", Help: "Number of topics, excluding internal topics."},
+func registerMetrics(f metric.Factory, x *index) (changes *prometheus.CounterVec) {
+	f.GaugeFunc("skein_topics", "Number of topics, excluding internal topics.",
 		func() float64 { return float64(x.count.Load()) })
-	f.NewGaugeFunc(prometheus.GaugeOpts{Name: "skein_topic_tombstones", Help: "Number of deleted topics that this broker remembers."},
+	f.GaugeFunc("skein_topic_tombstones", "Number of deleted topics that this broker remembers.",
 		func() float64 { return float64(x.tombstones.Load()) })
-	return f.NewCounterVec(prometheus.CounterOpts{
-		Name: "skein_topic_changes_total", Help: "Topics created, changed and deleted through this broker.",
-	}, []string{"change"})
+	return f.CounterVec("skein_topic_changes_total", "Topics created, changed and deleted through this broker.", "change")
 }
 
 // Load reads the stored view, replays the tail of the log and drops the data of deleted topics. It

@@ -109,7 +109,7 @@ func checkBoundaryLimits(t *topology.Topic) error {
 
 func (w *writer) endGrowth(ctx context.Context, r request) (result, error) {
 	ended := false
-	res, err := w.changeKeyOrder(ctx, r, func(live *topology.Topic) (*topology.Topic, error) {
+	res, err := w.changeByID(ctx, r, func(live *topology.Topic) (*topology.Topic, error) {
 		ended = live.IsGrowing() && live.KeyOrder.Attempt == r.Attempt
 		if !ended {
 			return nil, nil
@@ -147,7 +147,7 @@ func (w *writer) afterGrowth(t topology.Topic, ends []topology.Offset) (*topolog
 }
 
 func (w *writer) dropBoundaries(ctx context.Context, r request) (result, error) {
-	return w.changeKeyOrder(ctx, r, func(live *topology.Topic) (*topology.Topic, error) {
+	return w.changeByID(ctx, r, func(live *topology.Topic) (*topology.Topic, error) {
 		state := live.KeyOrderState()
 		state.Boundaries = slices.DeleteFunc(slices.Clone(state.Boundaries), func(b topology.Boundary) bool { return b.To <= r.Partitions })
 		if len(state.Boundaries) == len(live.Boundaries()) {
@@ -159,8 +159,8 @@ func (w *writer) dropBoundaries(ctx context.Context, r request) (result, error) 
 	})
 }
 
-// changeKeyOrder runs decide on the topic with the name and ID of r.
-func (w *writer) changeKeyOrder(ctx context.Context, r request, decide decider) (result, error) {
+// changeByID runs decide on the topic with the name and ID of r.
+func (w *writer) changeByID(ctx context.Context, r request, decide decider) (result, error) {
 	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
 		if live == nil || live.ID != r.ID {
 			return nil, nil

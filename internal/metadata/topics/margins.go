@@ -14,21 +14,11 @@ func (c *Catalogue) AddMargins(ctx context.Context, t *topology.Topic, margins [
 }
 
 func (w *writer) addMargins(ctx context.Context, r request) (result, error) {
-	live, err := w.change(ctx, r.Name, func(live *topology.Topic) (*topology.Topic, error) {
-		if live == nil || live.ID != r.ID {
-			return nil, nil
-		}
+	return w.changeByID(ctx, r, func(live *topology.Topic) (*topology.Topic, error) {
 		t := *live
-		if t.Updated = w.cfg.now(); !t.AddMargins(r.Margins) {
+		if !t.AddMargins(r.Margins) {
 			return nil, nil
 		}
 		return &t, nil
 	})
-	if err != nil {
-		return result{}, err
-	}
-	if live == nil || live.ID != r.ID {
-		return result{}, errUnknownTopic(r.Name)
-	}
-	return result{entry: *live}, nil
 }
