@@ -11,7 +11,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -164,9 +163,9 @@ func (rg *registrar) exchange(ctx context.Context, peer topology.Ordinal) {
 func (rg *registrar) digest() string {
 	sum := uint64(0) // order-independent
 	for _, ses := range rg.members.sessionsByID() {
-		sum += assign.Mix(uint64(token.OfString(ses.id)) ^ assign.Mix(uint64(ses.registeredMS())))
+		sum += token.Mix(uint64(token.OfString(ses.id)) ^ token.Mix(uint64(ses.registeredMS())))
 		if ses.explicit.Load() {
-			sum += assign.Mix(uint64(token.OfString(ses.id)))
+			sum += token.Mix(uint64(token.OfString(ses.id)))
 		}
 	}
 	return strconv.FormatUint(sum, 16)

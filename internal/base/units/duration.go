@@ -68,7 +68,12 @@ func FormatDuration(d time.Duration) string {
 	if d%day == 0 {
 		return strconv.FormatInt(int64(d/day), 10) + "d"
 	}
-	s := strings.Replace(d.String(), "µ", "u", 1)
+	return strings.Replace(TrimDuration(d), "µ", "u", 1)
+}
+
+// TrimDuration formats d in Go's syntax without trailing zero units: "1h" instead of "1h0m0s".
+func TrimDuration(d time.Duration) string {
+	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
 		s = strings.TrimSuffix(s, "0s")
 	}

@@ -30,14 +30,7 @@ func FormatDuration(d time.Duration) string {
 			return sign + out
 		}
 	}
-	s := d.String()
-	if strings.HasSuffix(s, "m0s") {
-		s = strings.TrimSuffix(s, "0s")
-	}
-	if strings.HasSuffix(s, "h0m") {
-		s = strings.TrimSuffix(s, "0m")
-	}
-	return sign + out + s
+	return sign + out + units.TrimDuration(d)
 }
 
 // ParseTime parses the value of a time flag, and warns if it is an implausible number.

@@ -83,7 +83,7 @@ func (a *assignment) hash(topic string, members []string) {
 	salt := uint64(token.OfString(topic))
 	a.partitions = make([]uint64, len(a.owners))
 	for p := range a.partitions {
-		a.partitions[p] = Mix(salt + uint64(p+1)*0x9e3779b97f4a7c15)
+		a.partitions[p] = token.Mix(salt + uint64(p+1)*0x9e3779b97f4a7c15)
 	}
 }
 
@@ -98,7 +98,7 @@ func (a *assignment) place(from, upto uint64) {
 			if !a.hasCapacity(m) {
 				continue
 			}
-			if s := Mix(h ^ a.partitions[p]); s >= from && (s < upto || upto == math.MaxUint64) {
+			if s := token.Mix(h ^ a.partitions[p]); s >= from && (s < upto || upto == math.MaxUint64) {
 				a.pairs = append(a.pairs, pair{s, int32(p), int32(m)})
 			}
 		}
@@ -121,13 +121,4 @@ func (a *assignment) place(from, upto uint64) {
 
 func (a *assignment) hasCapacity(m int) bool {
 	return a.load[m] < a.quota || a.load[m] == a.quota && a.extra > 0
-}
-
-// Mix spreads each bit of h over all of the result (the finalizer of murmur3).
-func Mix(h uint64) uint64 {
-	h ^= h >> 33
-	h *= 0xff51afd7ed558ccd
-	h ^= h >> 33
-	h *= 0xc4ceb9fe1a85ec53
-	return h ^ h>>33
 }

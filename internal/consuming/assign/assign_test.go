@@ -55,7 +55,7 @@ func naiveAssign(topic string, partitions int, members []string) []int32 {
 		for p := range owners {
 			for m, id := range members {
 				full := load[m] > partitions/len(members) || load[m] == partitions/len(members) && extra == 0
-				s := Mix(uint64(token.OfString(id)) ^ Mix(uint64(token.OfString(topic))+uint64(p+1)*0x9e3779b97f4a7c15))
+				s := token.Mix(uint64(token.OfString(id)) ^ token.Mix(uint64(token.OfString(topic))+uint64(p+1)*0x9e3779b97f4a7c15))
 				if owners[p] == Unassigned && !full && s < best {
 					best, bp, bm = s, p, m
 				}

@@ -55,8 +55,8 @@ func Of(key []byte) Token {
 	h2 ^= uint64(n)
 	h1 += h2
 	h2 += h1
-	h1 = finalize(h1)
-	h2 = finalize(h2)
+	h1 = Mix(h1)
+	h2 = Mix(h2)
 	return Token(h1 + h2)
 }
 
@@ -67,7 +67,8 @@ func mix1(k uint64) uint64 { return bits.RotateLeft64(k*c1, 31) * c2 }
 
 func mix2(k uint64) uint64 { return bits.RotateLeft64(k*c2, 33) * c1 }
 
-func finalize(h uint64) uint64 {
+// Mix spreads each bit of h over all of the result (the finalizer of murmur3).
+func Mix(h uint64) uint64 {
 	h ^= h >> 33
 	h *= 0xff51afd7ed558ccd
 	h ^= h >> 33
