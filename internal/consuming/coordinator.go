@@ -5,9 +5,7 @@ import (
 	"context"
 
 	"github.com/skeinmq/skein/internal/consuming/blocked"
-	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Coordinator implements core.Groups, core.Offsets and core.BlockedRecords. It finds the session of a
@@ -21,7 +19,6 @@ type Coordinator struct {
 	dispatcher *dispatcher
 	acks       *ackRouter
 	proxy      *pollProxy
-	admin      *groupadmin.Admin
 	blocked    *blocked.Service
 }
 
@@ -135,18 +132,6 @@ func (co *Coordinator) Nack(ctx context.Context, c core.Caller, consumer core.Co
 		return co.acks.nack(ctx, ses, r)
 	}
 	return co.commits.nack(ctx, ses, r)
-}
-
-// Committed implements core.Offsets.
-func (co *Coordinator) Committed(ctx context.Context, _ core.Caller, group string) (list []core.PartitionOffset, err error) {
-	if err := topology.CheckName("group", group); err != nil {
-		return nil, err
-	}
-	stored, err := co.admin.ListOffsets(ctx, group)
-	for _, p := range stored {
-		list = append(list, core.PartitionOffset{Topic: p.Topic.Name, Partition: p.Partition, Offset: p.Offset})
-	}
-	return list, err
 }
 
 // Leave implements core.Groups.

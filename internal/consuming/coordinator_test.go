@@ -42,9 +42,8 @@ func TestCoreOperationsNeedNoTransport(t *testing.T) {
 	if _, err := groups.Commit(ctx, caller, core.CommitRequest{Consumer: consumer, Ack: ack}); err != nil {
 		t.Fatal(err)
 	}
-	got, err := groups.Committed(ctx, caller, "g")
-	if want := []core.PartitionOffset{{Topic: "t", Offset: 2}}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("committed offsets are %v (%v), want %v", got, err, want)
+	if got := w.listed("g"); len(got) != 1 || got[0].Topic.Name != "t" || got[0].Partition != 0 || got[0].Offset != 2 {
+		t.Errorf("committed offsets are %+v, want t/0 at 2", got)
 	}
 	if err := w.s.reads.Fetch(ctx, caller, core.FetchRequest{Topic: topic, Partition: 1}, nil); !errors.Is(err, topology.ErrInvalid) {
 		t.Errorf("fetch of an unknown partition: %v", err)

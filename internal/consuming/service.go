@@ -133,7 +133,7 @@ func New(cfg Config) (*Service, error) {
 	})
 	s.Coordinator = &Coordinator{
 		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
-		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, admin: s.Admin, blocked: s.blocked,
+		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, blocked: s.blocked,
 	}
 	s.Holder = &Holder{env: e, commits: s.commits, members: s.members}
 	s.commits.events, e.calls = s.Streamer, s.defineCalls(calls)

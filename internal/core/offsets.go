@@ -11,15 +11,13 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Offsets commits and reports the progress of consumer groups.
+// Offsets commits the progress of consumer groups.
 type Offsets interface {
 	// Commit durably commits delivered records. It returns the partitions, as "topic/partition",
 	// that the consumer no longer holds, and an error if that is all of them.
 	Commit(ctx context.Context, c Caller, r CommitRequest) (rejected []string, err error)
 	// Nack durably schedules delivered records for redelivery.
 	Nack(ctx context.Context, c Caller, consumer Consumer, r NackRequest) error
-	// Committed returns a group's stored offsets on all partitions whose leader is reachable.
-	Committed(ctx context.Context, c Caller, group string) ([]PartitionOffset, error)
 }
 
 // CommitRequest commits the response that Ack refers to, or a part of it.

@@ -2,7 +2,6 @@ package node_test
 
 import (
 	"bytes"
-	"slices"
 	"testing"
 	"time"
 
@@ -63,8 +62,11 @@ func TestProduceFetchAndCommitThroughCore(t *testing.T) {
 	}
 
 	must(broker.Offsets.Commit(ctx, caller, core.CommitRequest{Consumer: consumer, Ack: ack}))
-	committed, err := broker.Offsets.Committed(ctx, caller, "g")
-	if want := []core.PartitionOffset{{Topic: "letters", Offset: 2}}; err != nil || !slices.Equal(committed, want) {
-		t.Errorf("committed %v, %v; want %v", committed, err, want)
+	group, err := broker.GroupAdmin.DescribeGroup(ctx, caller, "g")
+	if err != nil || len(group.Partitions) != 1 {
+		t.Fatalf("group %+v, %v; want one partition", group, err)
+	}
+	if p := group.Partitions[0]; p.Topic != "letters" || p.Committed == nil || *p.Committed != 2 {
+		t.Errorf("partition %+v; want letters committed at 2", p)
 	}
 }

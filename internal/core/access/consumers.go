@@ -103,12 +103,3 @@ func (w consumers) Nack(ctx context.Context, c core.Caller, consumer core.Consum
 	}
 	return w.offsets.Nack(ctx, c, consumer, r)
 }
-
-func (w consumers) Committed(ctx context.Context, c core.Caller, group string) ([]core.PartitionOffset, error) {
-	gr, err := w.g.require(c, core.OpDescribe, core.ResourceGroup, group)
-	if err != nil {
-		return nil, err
-	}
-	list, err := w.offsets.Committed(ctx, c, group)
-	return without(list, func(p core.PartitionOffset) bool { return gr.hidesTopic(p.Topic) }), err
-}
