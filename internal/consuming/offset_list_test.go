@@ -15,7 +15,7 @@ import (
 // listed returns the offsets of a group on the partitions that w leads.
 func (w *testBroker) listed(group string) []offsets.GroupOffset {
 	w.t.Helper()
-	list, err := w.s.store.List(w.t.Context(), group, true)
+	list, err := w.s.store.List(w.t.Context(), group)
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -405,11 +405,11 @@ func TestCacheIsNotTrustedBeforeTheGenerationOpens(t *testing.T) {
 		t.Fatal(err)
 	}
 	store := restarted.store
-	if list, err := store.List(t.Context(), "", true); !errors.Is(err, topology.ErrUnavailable) {
+	if list, err := store.List(t.Context(), ""); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("before the generation opens: %v, %v; want ErrUnavailable", list, err)
 	}
 	open = true
-	if list, err := store.List(t.Context(), "", true); err != nil || len(list) != 1 {
+	if list, err := store.List(t.Context(), ""); err != nil || len(list) != 1 {
 		t.Errorf("afterwards: %v, %v; want one offset", list, err)
 	}
 }

@@ -20,7 +20,7 @@ func TestNothingIsDeletedBeforeTheOffsetsArrive(t *testing.T) {
 		r.lead(0, 1)
 
 		// The expiry and the deletion of groups act on this list.
-		if list, err := leader.s.store.List(t.Context(), "", true); !errors.Is(err, topology.ErrUnavailable) {
+		if list, err := leader.s.store.List(t.Context(), ""); !errors.Is(err, topology.ErrUnavailable) {
 			t.Errorf("the list of offsets is %v, %v, want ErrUnavailable", list, err)
 		}
 		if allowed := leader.s.BeforeRetain(topic.Log(0), 5); allowed != 0 {
@@ -31,7 +31,7 @@ func TestNothingIsDeletedBeforeTheOffsetsArrive(t *testing.T) {
 			leader.partial, leader.bare = false, false
 			leader.copied = map[topology.LogID]topology.Offset{topic.Log(0): 0}
 		})
-		if list, err := leader.s.store.List(t.Context(), "", true); len(list) != 1 || err != nil {
+		if list, err := leader.s.store.List(t.Context(), ""); len(list) != 1 || err != nil {
 			t.Errorf("the list of offsets is %v, %v, want one", list, err)
 		}
 		if allowed := leader.s.BeforeRetain(topic.Log(0), 5); allowed != 5 {

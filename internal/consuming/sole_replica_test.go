@@ -112,11 +112,11 @@ func TestSoleReplicaListsAllOffsetsOrFails(t *testing.T) {
 	w := newTestBroker(t)
 	w.topics.Create("t", 1)
 	w.register("c", "g", earliest, "t")
-	if list, err := w.s.store.List(t.Context(), "", false); err != nil || len(list) != 1 {
+	if list, err := w.s.store.List(t.Context(), ""); err != nil || len(list) != 1 {
 		t.Fatalf("as the leader: %v, %v; want one offset", list, err)
 	}
 	w.lead.set(1, topology.ErrUnavailable)
-	if list, err := w.s.store.List(t.Context(), "", false); !errors.Is(err, topology.ErrUnavailable) {
+	if list, err := w.s.store.List(t.Context(), ""); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("between generations: %v, %v; want ErrUnavailable", list, err)
 	}
 }

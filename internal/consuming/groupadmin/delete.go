@@ -76,7 +76,7 @@ func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err e
 // deleteLocal is DeleteGroup for the partitions that this broker leads.
 func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
 	defer ad.expireRemoteGroups()
-	stored, err := ad.cfg.Store.List(ctx, name, true)
+	stored, err := ad.cfg.Store.List(ctx, name)
 	if err != nil {
 		return err
 	}

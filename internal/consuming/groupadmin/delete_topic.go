@@ -60,7 +60,7 @@ func (ad *Admin) deleteTopicOnce(ctx context.Context, r groupTopic) (found bool,
 func (ad *Admin) handleDeleteTopic(ctx context.Context, r groupTopic) (found bool, _ error) {
 	defer ad.expireRemoteGroups()
 	store := ad.cfg.Store
-	stored, err := store.List(ctx, r.Group, true)
+	stored, err := store.List(ctx, r.Group)
 	if err != nil {
 		return false, err
 	}

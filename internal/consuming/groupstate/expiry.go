@@ -124,7 +124,7 @@ func (ex *Expirer) propose(ctx context.Context) error {
 
 // storedByGroup returns the committed offsets on the partitions that this broker leads.
 func (ex *Expirer) storedByGroup(ctx context.Context) (map[string][]offsets.GroupOffset, error) {
-	list, err := ex.cfg.Store.List(ctx, "", true)
+	list, err := ex.cfg.Store.List(ctx, "")
 	stored := map[string][]offsets.GroupOffset{}
 	for _, p := range list {
 		stored[p.Group] = append(stored[p.Group], p)

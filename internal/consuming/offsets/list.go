@@ -23,26 +23,22 @@ type GroupOffset struct {
 }
 
 // List returns the offsets of a group, or of all groups if name is empty, on the partitions
-// that this broker leads. Unless strict is set, it omits those that cannot be loaded.
-func (s *Store) List(ctx context.Context, name string, strict bool) (list []GroupOffset, _ error) {
-	if err := s.scan(ctx, name, strict, everywhere, func(part []GroupOffset) { list = append(list, part...) }); err != nil {
+// that this broker leads. It fails if one of them cannot be loaded.
+func (s *Store) List(ctx context.Context, name string) (list []GroupOffset, _ error) {
+	if err := s.Scan(ctx, name, everywhere, func(part []GroupOffset) { list = append(list, part...) }); err != nil {
 		return nil, err
 	}
 	Sort(list)
 	return list, nil
 }
 
-// Scan is a strict List of the partitions within some ranges, one at a time and unsorted. yield must
+// Scan is a List of the partitions within some ranges, one at a time and unsorted. yield must
 // not keep its argument, which is never empty.
 func (s *Store) Scan(ctx context.Context, name string, within func(token.Token) bool, yield func([]GroupOffset)) error {
-	return s.scan(ctx, name, true, within, yield)
-}
-
-func (s *Store) scan(ctx context.Context, name string, strict bool, within func(token.Token) bool, yield func([]GroupOffset)) error {
 	needsNoLoad := func(t topology.Topic, p topology.Partition) bool {
 		return !within(t.PartitionToken(p)) || s.isFullyCached(t, p)
 	}
-	if err := s.loadUnless(ctx, strict, needsNoLoad); err != nil {
+	if err := s.loadUnless(ctx, needsNoLoad); err != nil {
 		return err
 	}
 	if err := s.SaveCache(); err != nil {

@@ -179,12 +179,11 @@ func everywhere(token.Token) bool { return true }
 
 // LoadWithin is LoadAll for the partitions within some ranges.
 func (s *Store) LoadWithin(ctx context.Context, within func(token.Token) bool) error {
-	return s.loadUnless(ctx, true, func(t topology.Topic, p topology.Partition) bool { return !within(t.PartitionToken(p)) })
+	return s.loadUnless(ctx, func(t topology.Topic, p topology.Partition) bool { return !within(t.PartitionToken(p)) })
 }
 
-// loadUnless is LoadAll without the partitions for which skip holds. Unless strict is set, only a
-// sole replica reports a partition that fails to load.
-func (s *Store) loadUnless(ctx context.Context, strict bool, skip func(topology.Topic, topology.Partition) bool) (failed error) {
+// loadUnless is LoadAll without the partitions for which skip holds.
+func (s *Store) loadUnless(ctx context.Context, skip func(topology.Topic, topology.Partition) bool) (failed error) {
 	sole := s.cfg.IsSoleReplica()
 	for _, t := range s.topicsInUse() {
 		if ctx.Err() != nil {
@@ -195,13 +194,8 @@ func (s *Store) loadUnless(ctx context.Context, strict bool, skip func(topology.
 			if leftToPeer || skip(t, p) {
 				continue
 			}
-			_, err := s.Load(s.Topic(t), p)
-			switch {
-			case err == nil:
-			case strict || sole:
+			if _, err := s.Load(s.Topic(t), p); err != nil {
 				failed = err
-			default:
-				s.log.Debug().Err(err).Str("topic", t.Name).Int32("partition", int32(p)).Msg("skipping partition: committed offsets are not loaded")
 			}
 		}
 	}
