@@ -181,9 +181,11 @@ func (c *Cleaner) lead(ctx context.Context, log topology.LogID, p Placement, pee
 	}
 	own := c.status(log)
 	for _, o := range p.Holders {
-		peer := peers[o]
+		peer, hasResponded := peers[o] // until then, its target may be higher than this broker's
 		blocksHorizon := own.Expired > own.Horizon && peer.Expired <= own.Horizon
-		if peer.Horizon < own.Horizon || slices.Contains(p.Replicas, o) && (peer.Target < own.Target || blocksHorizon) {
+		mayDiffer := !hasResponded || peer.Target < own.Target || blocksHorizon
+		isReplicaDue := mayDiffer && slices.Contains(p.Replicas, o)
+		if peer.Horizon < own.Horizon || isReplicaDue {
 			if peer, err := c.exchange(ctx, log, o); err == nil { // otherwise the next step retries
 				peers[o] = peer
 			}

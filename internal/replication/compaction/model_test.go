@@ -367,3 +367,16 @@ func TestChecksOfDeletedTopicsAreForgotten(t *testing.T) {
 		t.Error("the check was remembered")
 	}
 }
+
+// A broker that returns with its old disk can lead a log that was compacted in its absence.
+func TestLeaderLearnsTheTargetOfItsFollowers(t *testing.T) {
+	m := newModel(t, 1)
+	leader, follower := m.replicas[0], m.replicas[1]
+	follower.catchUp()
+	m.must(follower.store.AdvanceCompaction(log, m.end(), 0))
+
+	leader.cleaner.Step(t.Context())
+	if got := leader.store.Compaction(log); got.Cleaned != m.end() {
+		t.Errorf("the leader is at %+v, want it cleaned up to %d", got, m.end())
+	}
+}
