@@ -5544,7 +5544,7 @@ components:
           description: Configs as a Kafka client wrote them, unless another field shows the same.
       additionalProperties: false
     TopicPatch:
-      description: Settings to apply. null is the broker's default. Strings take units ("7d", "1Gi") or "unlimited".
+      description: Settings to apply. null or "default" is the broker's default. Strings take units ("7d", "1y", "365 days", "1Gi") or "unlimited".
       type: object
       properties:
         retentionMs: { type: [integer, string, "null"], format: int64, minimum: -1 }
