@@ -13,8 +13,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// maxWriteBytes is the largest record that Write accepts. It leaves room for the encoding of a batch
-// and of a frame between brokers.
+// maxWriteBytes is the largest record, whatever a topic allows. It leaves room for the encoding of a
+// batch and of a frame between brokers.
 const maxWriteBytes = recordbatch.MaxSize - 1<<20
 
 // Write stores a record that the broker itself generates, and returns once it is on a quorum. The

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
@@ -71,5 +72,15 @@ func TestWrite(t *testing.T) {
 	_ = d.producer.Run(ctx)
 	if err := d.producer.Write(t.Context(), "a", "dlq:4", null); !errors.Is(err, topology.ErrShuttingDown) {
 		t.Errorf("while the broker stops: %v", err)
+	}
+}
+
+func TestTopicCannotAllowARecordThatFitsNoBatch(t *testing.T) {
+	d := idempotentProducer(t, fixture.NewStore(), newClock(), nil)
+	d.topics.Limit = 2 * recordbatch.MaxSize
+	in := &core.AppendRequest{Topic: "a", Records: core.Records{{Value: make([]byte, recordbatch.MaxSize)}}}
+	_, err := d.producer.Append(t.Context(), core.Caller{}, in)
+	if !errors.Is(err, topology.ErrTooLarge) {
+		t.Errorf("got %v, want an error that the record is too large", err)
 	}
 }

@@ -87,7 +87,7 @@ func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.Out
 	if err := t.CheckOpen(); err != nil {
 		return err
 	}
-	limit := s.p.cfg.Topics.EffectiveMaxRecordBytes(*t)
+	limit := min(s.p.cfg.Topics.EffectiveMaxRecordBytes(*t), maxWriteBytes)
 	lowest, highest := s.p.nativeTimestamps(t)
 	for i := range records {
 		r := &records[i]
