@@ -20,24 +20,8 @@ func (l Led) Backlog(log topology.LogID, from topology.Offset) (bytes int64, sin
 	return b.bytes, b.since, err
 }
 
-// backlogSize is a leader's result of Backlog.
-type backlogSize struct {
-	Bytes int64     `json:"bytes"`
-	Since time.Time `json:"since"`
-}
-
-func (x *TimeIndexes) serveBacklog(_ context.Context, req entriesRequest) (backlogSize, error) {
-	bytes, since, err := x.src.Led().Backlog(req.Log, req.From)
-	return backlogSize{bytes, since}, err
-}
-
-// MeasureBacklog is like Backlog, but asks other brokers about the gaps. A Kafka group's coordinator may
-// hold no replica of the log at all, and then asks the leader.
+// MeasureBacklog is like Backlog, but asks other brokers about the gaps.
 func (l Led) MeasureBacklog(ctx context.Context, log topology.LogID, from topology.Offset) (bytes int64, since time.Time, _ error) {
-	if leader, isRemote := l.remoteLeader(log); isRemote {
-		size, err := l.src.Times.backlog.At(ctx, leader, entriesRequest{Log: log, From: from})
-		return size.Bytes, size.Since, err
-	}
 	b, err := l.backlog(log, from)
 	if len(b.unindexed) > 0 {
 		l.src.Times.fetchInherited(ctx, l.src.Times.of(log))
@@ -63,17 +47,6 @@ func (l Led) MeasureBacklog(ctx context.Context, log topology.LogID, from topolo
 		}
 	}
 	return b.bytes, b.since, nil
-}
-
-// remoteLeader returns the leader of a log of which this broker is no replica.
-func (l Led) remoteLeader(log topology.LogID) (_ topology.Ordinal, isRemote bool) {
-	layout := l.src.Topics.Layout(log.Topic)
-	if layout == 0 {
-		return 0, false
-	}
-	route, exists := l.src.Ownership.Route(layout.Token(log.Partition))
-	_, isReplica := route.Generation.Replica(l.src.Self)
-	return route.Generation.Leader, exists && !isReplica
 }
 
 // ExceedsBytes reports whether a log is known to be larger than limit, including the records that this

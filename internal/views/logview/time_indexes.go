@@ -39,7 +39,6 @@ const (
 type TimeIndexes struct {
 	src     *Sources
 	entries call.Call[entriesRequest, call.Raw]
-	backlog call.Call[entriesRequest, backlogSize]
 	toSave  chan *indexedLog // logs for which the leader has reported a complete entry
 	scans   chan struct{}    // semaphore that bounds the memory for decoding
 
@@ -47,7 +46,7 @@ type TimeIndexes struct {
 	logs map[topology.LogID]*indexedLog // under mu
 }
 
-// NewTimeIndexes returns the value for src.Times, and adds its calls to calls.
+// NewTimeIndexes returns the value for src.Times, and adds its call to calls.
 func NewTimeIndexes(src *Sources, calls *call.Set) *TimeIndexes {
 	x := &TimeIndexes{
 		src:    src,
@@ -56,7 +55,6 @@ func NewTimeIndexes(src *Sources, calls *call.Set) *TimeIndexes {
 		logs:   map[topology.LogID]*indexedLog{},
 	}
 	x.entries = call.New(calls, "logs/time-index", x.serveEntries).WithTimeout(fetchTimeout)
-	x.backlog = call.New(calls, "logs/backlog", x.serveBacklog).WithTimeout(fetchTimeout)
 	return x
 }
 

@@ -17,9 +17,10 @@ import (
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
 
-// The names of the changes. The first two describe how a twin starts.
+// The names of the changes. The first three describe a twin's cluster.
 const (
 	threeBrokers   = "three brokers"
+	fourBrokers    = "four brokers"
 	withStore      = "an object store"
 	restoreBackup  = "restore a backup"
 	useStandby     = "fail over to a standby"
@@ -147,6 +148,7 @@ func scaleCluster(g *generator) step {
 	}
 	g.brokersNow = size
 	return changesBrokers(func(w *twin, _ int) {
+		w.history[fourBrokers] = w.history[fourBrokers] || size == 4
 		w.cluster.Scale(size)
 		w.cluster.AwaitSettled()
 	}, 0, fmt.Sprint("scale to ", size))
