@@ -110,7 +110,7 @@ func (q *queueState) sharesStall(out *PartitionStatus) bool {
 
 // evaluateAwaited judges a partition for which another waits.
 func (q *queueState) evaluateAwaited(waiting int, limits Limits) (Status, string) {
-	still := q.At.Sub(q.advanced).Round(time.Second)
+	still := limits.waitOf(q.advanced, q.first, q.At).Round(time.Second)
 	cause := fmt.Sprintf("the job at offset %d of partition %d has been the first unfinished one for %s, and partition %d waits for it",
 		q.FirstInKeyOrder(), q.Partition, still, waiting)
 	switch {

@@ -43,6 +43,7 @@ func isMemoryLimit(limit string) bool { return limit == "entries" || limit == "q
 // queueState is the latest sample of a partition, and what the earlier ones add.
 type queueState struct {
 	QueueSample
+	first time.Time // of the first sample
 	acked time.Time // when Acked last grew
 	died  time.Time // when Dead last grew
 	idle  time.Time // when workers last had nothing to do
@@ -54,7 +55,7 @@ type queueState struct {
 // newQueueState returns the state before a first sample. The queue may be far older than the monitor.
 func newQueueState(o *QueueSample) *queueState {
 	sampled := o.At.UnixMilli()
-	q := &queueState{idle: time.UnixMilli(cmp.Or(o.BusyAt, sampled))}
+	q := &queueState{first: o.At, idle: time.UnixMilli(cmp.Or(o.BusyAt, sampled))}
 	if o.Acked > 0 {
 		q.acked = time.UnixMilli(cmp.Or(o.AckedAt, sampled))
 	} else {
@@ -120,6 +121,7 @@ type queueTopic struct {
 	asked    time.Time // by a worker
 	acked    time.Time
 	died     time.Time
+	first    time.Time // of the monitor's first sample
 	busy     time.Time // since when some partition has had work
 	failures int64     // records that are being retried, or were given up since the last success
 	recent   int64     // acknowledgements in the windows
@@ -136,6 +138,9 @@ func sumQueue(parts []*partition) (t queueTopic) {
 		}
 		if t.oldest == nil || q.OldestSeconds > t.OldestSeconds {
 			t.oldest = q
+		}
+		if t.first.IsZero() || q.first.Before(t.first) {
+			t.first = q.first
 		}
 		if t.busy.IsZero() || q.idle.Before(t.busy) {
 			t.busy = q.idle
@@ -175,16 +180,26 @@ func busyTopic(g *group, now time.Time, grace time.Duration) string {
 	return ""
 }
 
+// waitOf returns how long a queue has made no progress. The time before the monitor's first sample may
+// have been an outage of the brokers, so it counts only once the wait is too long in any case.
+func (l *Limits) waitOf(since, firstSample, now time.Time) time.Duration {
+	if now.Sub(since) > l.StopAfterMost {
+		return now.Sub(since)
+	}
+	return now.Sub(wait.Later(since, firstSample))
+}
+
 // evaluate judges a topic of the queue g as of its latest sample.
 func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	grace := limits.StopAfterLeast // for which nothing may happen
 	now := t.latest.At
 	overdue := t.Backlog > t.Leased && t.OldestSeconds > grace.Seconds()
-	unacked := now.Sub(wait.Later(t.acked, t.busy)).Round(time.Second)
-	stalled := now.Sub(wait.Later(t.acked, t.busy)) > grace
+	unacked := limits.waitOf(wait.Later(t.acked, t.busy), t.first, now)
+	stalled := unacked > grace
+	unacked = unacked.Round(time.Second)
 	stuck := stalled && overdue && !t.paced && !t.waitsForKeys()
 	asking := t.latest.Push || now.Sub(t.asked) <= grace
-	missesAcks := t.recent == 0 && now.Sub(t.acked) <= grace // the windows began after the last one
+	missesAcks := !t.acked.After(t.first) && now.Sub(t.acked) <= grace // they came just before the first sample
 	mostlyFails := t.failures > t.recent && !missesAcks
 	// Old dead letters alone are worth a warning, but nothing is stalled.
 	failing := t.Retrying > 0 || now.Sub(t.died) <= grace

@@ -146,6 +146,9 @@ func TestFirstSampleOfAnOldQueue(t *testing.T) {
 		"draining": {func(a, _ *QueueSample) {
 			a.Backlog, a.Runnable, a.Retrying, a.OldestSeconds, a.AckedAt = 900, 900, 20, 3600, a.At.UnixMilli()
 		}, OK},
+		"after a short outage": {func(a, _ *QueueSample) {
+			a.Backlog, a.Runnable, a.OldestSeconds, a.AckedAt = 9, 9, 3600, a.At.Add(-2*time.Minute).UnixMilli()
+		}, OK},
 		"of an older leader": {func(a, _ *QueueSample) {
 			a.Backlog, a.Runnable, a.OldestSeconds, a.AckedAt, a.BusyAt = 9, 9, 3600, 0, 0
 		}, OK},
@@ -161,6 +164,15 @@ func TestFirstSampleOfAnOldQueue(t *testing.T) {
 			})
 			w.expect(c.status, name)
 		})
+	}
+}
+
+func TestMostlyFailingQueueWarnsThroughALongGrace(t *testing.T) {
+	w := newWorld(t, Config{Limits: Limits{StopAfterLeast: 5 * time.Minute}})
+	w.sampleQueue(1, func(int64, *QueueSample, *QueueSample) {})
+	for range 40 {
+		w.sampleQueue(1, func(_ int64, a, _ *QueueSample) { a.Acked, a.Delayed, a.Retrying = 1, 3, 3 })
+		w.expect(Warn, "three jobs have failed, and one has succeeded")
 	}
 }
 
