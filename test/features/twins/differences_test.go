@@ -39,12 +39,12 @@ var allowed = []struct {
 	{"counts deleted topics", []string{createTwice}, anyOf("metric skein_topic_tombstones")},
 	{"is the history of a topic's size", []string{createSmaller, restoreBackup, useStandby}, anyOf("*.initialPartitions", "*.growths*", "*.keyOrder.*")},
 	{"is null for a partition that was added after its group stopped", []string{createSmaller}, anyOf("GET /v1/groups/* .partitions.updated")},
-	{"covers the transaction markers after the last restored record", []string{restoreBackup}, anyOf("*.margins")},
 	{"is the time of the last request that set it", []string{setSameValues}, anyOf("* /v1/topics* *.updated")},
 	{"includes the headers and the compression of batches", []string{otherBatchSize, otherFraming}, anyOf("*.bytes", "*Bytes", "metric *_bytes")},
 	{"describes the largest partition, and sizes may differ or tie", []string{otherBatchSize, otherFraming, threeBrokers, scale}, anyOf(
 		"*/retention .queues.job", "*/retention .queues.state", "*/retention .queues.due",
 	)},
+	{"includes transaction markers, which a restore leaves out", []string{restoreBackup}, anyOf("*/lag *.bytes", "metric skein_lag_bytes")},
 	{"depends on when segments were rolled and removed", nil, anyOf("*.logs.segments", "*.logs.bytes")},
 	{"includes the emptied batches that compaction happens to keep", []string{"compact"}, anyOf(
 		"*.logs.oldest", "*.seconds", "metric skein_lag_seconds", "*.bytes", "*Bytes", "metric *_bytes",

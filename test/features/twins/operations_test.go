@@ -24,7 +24,10 @@ var (
 )
 
 // stopClients precedes a move to another cluster, which has no members and no open transactions.
-var stopClients = action{draw: func(*generator) step {
+var stopClients = action{draw: func(g *generator) step {
+	topics := slices.Clone(g.topics)
+	g.serial += 2
+	last := []record{{Key: kafkaKeyPrefix, Value: g.serial - 1}, {Key: kafkaKeyPrefix, Value: g.serial}}
 	return does(func(w *twin) {
 		for _, group := range slices.Sorted(maps.Keys(w.members)) {
 			w.leave(group)
@@ -32,7 +35,11 @@ var stopClients = action{draw: func(*generator) step {
 		newKafkaMember("orders").commitPositions(w)
 		w.deleteKafkaGroupWithoutOffsets()
 		w.commitOpenTransaction()
-	}, "stop all consumers, and commit the open transaction")
+		// A restore turns the markers at the end of a log into a margin, which is no lag.
+		for _, t := range topics {
+			w.produce(w.kafka(), *t, last)
+		}
+	}, "stop all consumers, commit the open transaction, and produce %v", last)
 }}
 
 // Topics
