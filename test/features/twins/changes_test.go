@@ -44,7 +44,7 @@ var earlyChanges = []action{
 		return does(func(w *twin) { w.createsSmaller = true }, "create topics with one partition, and grow them before their first record")
 	}},
 	{createTwice, 1, func(*generator) step {
-		return does(func(w *twin) { w.createsTwice = true }, "create and delete topics and queues before creating them")
+		return does(func(w *twin) { w.createsTwice = true }, "create and delete topics, queues and users before creating them")
 	}},
 }
 
@@ -303,6 +303,17 @@ func (w *twin) createQueue(name, settings string) {
 		w.send("DELETE "+path, "")
 	}
 	w.facts.note("created", w.send("PUT "+path, settings).Status)
+}
+
+func (w *twin) createUser() {
+	const create = "PUT /v1/users/ann"
+	body := fmt.Sprintf(`{"password":%q}`, password)
+	if w.createsTwice && !w.history["manage a user"] {
+		w.change(create, body, as("admin")...)
+		w.change("PUT /v1/quotas", `{"principal":"User:ann","produceBytesPerSecond":1000000}`, as("admin")...)
+		w.change("DELETE /v1/users/ann", "", as("admin")...)
+	}
+	w.call(create, body, as("admin")...)
 }
 
 func (w *twin) createSQSQueue(name string, attributes map[string]string) {

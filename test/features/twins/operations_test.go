@@ -209,7 +209,10 @@ func writeInTransaction(g *generator) step {
 	for i := range records {
 		records[i].Topic = g.topic().name
 	}
-	return calls("POST /v1/transactions %s", encode(records))
+	header := []string{"Idempotency-Key", fmt.Sprint("transaction-", g.serial)}
+	s := callsWith(header, "POST /v1/transactions %s", encode(records))
+	g.repeatable = append(g.repeatable, s)
+	return s
 }
 
 // Consumer groups
@@ -515,7 +518,7 @@ var accountFeature = feature{
 
 func createUser(g *generator) step {
 	g.hasAuth = true
-	return callsWith(as("admin"), `PUT /v1/users/ann {"password":%q}`, password)
+	return does((*twin).createUser, "create the user ann")
 }
 
 func changeACL(g *generator) step {
