@@ -201,6 +201,7 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	asking := t.latest.Push || now.Sub(t.asked) <= grace
 	missesAcks := !t.acked.After(t.first) && now.Sub(t.acked) <= grace // they came just before the first sample
 	mostlyFails := t.failures > t.recent && !missesAcks
+	isSingleFailure := t.failures <= 1 && t.Acked > 0
 	// Old dead letters alone are worth a warning, but nothing is stalled.
 	failing := t.Retrying > 0 || now.Sub(t.died) <= grace
 	switch {
@@ -219,7 +220,7 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	case stuck && asking && (t.Backlog > 1 || t.latest.Push):
 		return Stall, fmt.Sprintf("no record was acknowledged for %s; the first unsettled one is offset %d of partition %d",
 			unacked, t.oldest.Start, t.oldest.Partition)
-	case mostlyFails && (t.failures > 1 || t.Acked == 0):
+	case mostlyFails && !isSingleFailure:
 		return Warn, fmt.Sprintf("more records fail than succeed: %d against %d", t.failures, t.recent)
 	case stuck && t.Leased > 0:
 		return Warn, fmt.Sprintf("workers hold %s and have acknowledged none for %s, while %d wait",
@@ -281,9 +282,11 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 			hasWork := q.Backlog+q.Retrying > 0
 			onlyDeathsCount := t.Backlog+t.Retrying == 0
 			diedLately := t.latest.At.Sub(q.died) <= s.cfg.Limits.StopAfterMost
-			hasDeaths := q.dead > 0 && (onlyDeathsCount || diedLately)
+			deathsCount := onlyDeathsCount || diedLately
+			hasDeaths := q.dead > 0 && deathsCount
+			sharesStatus := hasWork || hasDeaths
 			switch {
-			case status != OK && (hasWork || hasDeaths):
+			case status != OK && sharesStatus:
 				out.Status, out.Cause = status, cause
 			case waits: // so its backlog can only grow
 			case out.Complete == 1 && !lagFalls(p.commits) && first > 0 && q.Backlog > max(first, q.Leased):

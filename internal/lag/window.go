@@ -186,7 +186,10 @@ func (s *State) insert(p *partition, c Slot) (newest bool) {
 // areTooClose reports whether two commits count as one. Only in Burrow do they if the clock went back.
 func (s *State) areTooClose(first, second Slot) bool {
 	distance := second.Time - first.Time
-	return distance < s.cfg.MinDistance.Milliseconds() && (distance >= 0 || s.cfg.Limits.Strict)
+	if distance < 0 && !s.cfg.Limits.Strict {
+		return false
+	}
+	return distance < s.cfg.MinDistance.Milliseconds()
 }
 
 func (s *State) takeBacklog(b *Backlog, now time.Time) {

@@ -183,7 +183,8 @@ const handOverTimeout = 5 * time.Second
 
 // handOver announces the shutdown and waits for other brokers to lead this broker's ranges (O8).
 func (n *cluster) handOver(ctx context.Context) {
-	if n.options.StopBarrier != nil || n.members.Size() == 1 && !n.members.IsRemoved() {
+	isOnlyBroker := n.members.Size() == 1 && !n.members.IsRemoved()
+	if n.options.StopBarrier != nil || isOnlyBroker {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
