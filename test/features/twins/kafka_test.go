@@ -106,7 +106,9 @@ func (w *twin) endTransaction(commits bool) {
 	w.facts.note("end of the transaction", w.transaction.EndTransaction(w.t.Context(), kgo.TransactionEndTry(commits)))
 	w.transaction.Close()
 	w.transaction = nil
-	time.Sleep(time.Second) // its markers follow the response, and take offsets
+	// The coordinator records a second later that the markers are stored. A restart before that repeats
+	// them, and each takes an offset (X1).
+	time.Sleep(2 * time.Second)
 }
 
 // commitOpenTransaction must follow a deletion of records. A new leader knows a transaction only by the
