@@ -40,6 +40,7 @@ type cluster struct {
 	admin
 	access  // of loads
 	brokers []*broker
+	counted bool // its meters report counts instead of times
 }
 
 type broker struct {
@@ -49,6 +50,7 @@ type broker struct {
 	logFile string
 	process *os.Process
 	exited  chan struct{}
+	kernel  *kernelCounters // if the cluster is counted
 }
 
 func startCluster(ctx context.Context, cfg config, name string, subnet int) (*cluster, error) {

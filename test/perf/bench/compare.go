@@ -44,6 +44,9 @@ func compare(ctx context.Context, cfg config) error {
 	for i, name := range cfg.clusterNames() {
 		log.Printf("starting %s", name)
 		c, err := startCluster(ctx, cfg, name, i)
+		if err == nil && cfg.Counts {
+			err = c.startCounting()
+		}
 		if err != nil {
 			return fmt.Errorf("start %s: %w", name, err)
 		}
@@ -77,7 +80,7 @@ func compare(ctx context.Context, cfg config) error {
 func (cfg config) rounds(w workload) int {
 	rounds := min(cfg.Rounds, cmp.Or(w.rounds, cfg.Rounds))
 	switch {
-	case cfg.Smoke:
+	case cfg.Smoke, cfg.Counts:
 		return rounds
 	case cfg.isPublished():
 		return headlineRounds(w, rounds)
@@ -91,7 +94,7 @@ func (cfg config) rounds(w workload) int {
 // returns an error only if it cannot store one.
 func (run *runner) record(ctx context.Context, p pairing, number int) error {
 	isPaced := p.workload.rate > 0 && p.workload.fault == nil
-	tailsMatter := !run.cfg.Smoke && !run.cfg.Cloud && !run.cfg.isPublished()
+	tailsMatter := !run.cfg.Smoke && !run.cfg.Cloud && !run.cfg.Counts && !run.cfg.isPublished()
 	measure := run.measure
 	if run.warm {
 		measure = retryCold(measure)
@@ -204,9 +207,9 @@ func (run *runner) settle(c *cluster) {
 	const interval = 200 * time.Millisecond
 	m := newMeter(c)
 	for range 50 {
-		before := m.sample(0).brokers
+		before := m.brokerTime()
 		time.Sleep(interval)
-		if m.sample(0).brokers-before < interval.Seconds()/3 {
+		if m.brokerTime()-before < interval.Seconds()/3 {
 			break
 		}
 	}

@@ -38,6 +38,7 @@ type config struct {
 	Headline           bool   // run only what the headline table needs
 	Cloud              bool   // run the cloud workloads instead of the others
 	Secured            bool   // run only what the secured table needs
+	Counts             bool   // count the work per record instead of timing it
 	SQS                bool   // run the sqs command
 	Slowdown           int    // multiplies the cloud's delays, and divides its rates
 	Out, Work          string // directories for results and for temporary data
@@ -75,6 +76,7 @@ func runCommand() error {
 	flag.BoolVar(&cfg.Smoke, "smoke", false, "test this tool with one very short round and no warm-up")
 	flag.BoolVar(&cfg.Headline, "headline", false, "measure the published comparison, including the libraries, with the defaults "+headlineDefaults)
 	flag.BoolVar(&cfg.Secured, "secured", false, "measure the CPU time of each product with and without TLS and logins, with the defaults "+securedDefaults)
+	flag.BoolVar(&cfg.Counts, "counts", false, "count Skein's requests, system calls, traffic and allocations per record, as root, with the defaults "+countsDefaults)
 	flag.BoolVar(&cfg.Cloud, "cloud", false, fmt.Sprintf("run the cloud-* workloads, with %v added to each sync and %v to each round trip between brokers", cloudSync, cloudRoundTrip))
 	flag.IntVar(&cfg.Slowdown, "slowdown", 1, "with -cloud, multiply the delays and divide the rates by this `factor`, for a slow or busy machine")
 	flag.StringVar(&cfg.Skein, "skein", "", "Skein `binary` to measure (default: build this checkout)")
@@ -97,8 +99,8 @@ func runCommand() error {
 		return fmt.Errorf("-slowdown must be 1 to %d", maxSlowdown)
 	case cfg.Slowdown > 1 && !cfg.Cloud:
 		return errors.New("-slowdown requires -cloud")
-	case cfg.Headline && cfg.Cloud, cfg.Headline && cfg.Secured, cfg.Secured && cfg.Cloud:
-		return errors.New("-headline, -secured and -cloud are separate runs")
+	case cfg.selectedModes() > 1:
+		return errors.New("-headline, -secured, -counts and -cloud are separate runs")
 	case *reportOnly && cfg.Out == "":
 		return errors.New("-report requires -out")
 	case *update && !cfg.isPublished():
@@ -109,6 +111,8 @@ func runCommand() error {
 		return errors.New("-report covers all results; omit -systems and -workloads")
 	case *reportOnly:
 		return writeReport(cfg, *update)
+	case cfg.Counts && os.Geteuid() != 0:
+		return errors.New("-counts requires root, to read the kernel's tracepoints")
 	case len(cfg.clusterNames()) == 0:
 		return errors.New("no selected system runs a selected workload; -cloud selects the cloud-* workloads and no others, and *-secured systems need -secured")
 	case cfg.Smoke:
@@ -171,6 +175,15 @@ func subsetFlag[T any](selected *[]string, flagName string, items []T, name func
 	})
 }
 
+func (cfg config) selectedModes() (n int) {
+	for _, selected := range []bool{cfg.Headline, cfg.Secured, cfg.Counts, cfg.Cloud} {
+		if selected {
+			n++
+		}
+	}
+	return n
+}
+
 // modeDefaults returns the flags that the selected mode implies.
 func (cfg config) modeDefaults() string {
 	switch {
@@ -178,6 +191,8 @@ func (cfg config) modeDefaults() string {
 		return headlineDefaults
 	case cfg.Secured:
 		return securedDefaults
+	case cfg.Counts:
+		return countsDefaults
 	}
 	return ""
 }
@@ -215,6 +230,8 @@ func (cfg config) modeIncludes(s system, w workload) bool {
 		return inHeadline(s, w)
 	case cfg.Secured:
 		return inSecuredRun(s, w)
+	case cfg.Counts:
+		return inCountsRun(s, w)
 	}
 	return w.cloud == cfg.Cloud && !isSecured(s.name)
 }

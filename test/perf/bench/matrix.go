@@ -162,7 +162,7 @@ var workloads = []workload{
 		measure: measureTransactions, size: 1024, codec: "zstd", linger: linger},
 	{name: "drain", title: "Drain a backlog", systems: products,
 		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 1},
-	{name: "drain-10x", title: "Drain a 10× backlog", systems: []string{skeinDefault}, scales: "drain",
+	{name: "drain-10x", title: "Drain a 10× backlog", systems: []string{skeinDefault, skeinKafka, apacheKafka}, scales: "drain",
 		measure: measureDrain, size: 1024, codec: "zstd", linger: linger, inFlight: inFlight, backlogs: 10},
 	{name: "drain-lz4", title: "Drain lz4 as kafka-python", systems: kafkaPorts, software: "kafka-python", firstRead: true,
 		measure: measureDrain, size: 1024, codec: "lz4", linger: linger, inFlight: inFlight, backlogs: 1},

@@ -15,8 +15,10 @@ import (
 
 // A meter measures the resources that a cluster uses. It collects errors, and figures returns them.
 type meter struct {
+	cluster   *cluster
 	pids      []int
 	compilers []string // /proc directories of JIT compiler threads
+	overhead  figures  // what a sample adds to the counts of a counted cluster
 	err       error
 }
 
@@ -25,11 +27,12 @@ type sample struct {
 	at                               time.Time
 	records, pageReports             int
 	brokers, compilers, client, idle float64
+	counts                           figures // of a counted cluster
 }
 
 // newMeter finds the brokers' compiler threads and resets their peak RSS.
 func newMeter(c *cluster) *meter {
-	m := &meter{}
+	m := &meter{cluster: c}
 	for _, b := range c.brokers {
 		m.pids = append(m.pids, b.process.Pid)
 		dir := fmt.Sprint("/proc/", b.process.Pid)
@@ -43,13 +46,18 @@ func newMeter(c *cluster) *meter {
 			}
 		}
 	}
+	if c.counted {
+		first := m.counts()
+		m.overhead = m.counts().minus(first)
+	}
 	return m
 }
 
 func (m *meter) sample(records int) sample {
 	s := sample{at: time.Now(), records: records, pageReports: pageReports(), client: m.cpuTime(os.Getpid())}
-	for _, pid := range m.pids {
-		s.brokers += m.cpuTime(pid)
+	s.brokers = m.brokerTime()
+	if m.cluster.counted {
+		s.counts = m.counts()
 	}
 	for _, thread := range m.compilers {
 		s.compilers += m.number(thread+"/schedstat", `^(\d+)`) / 1e9
@@ -59,6 +67,19 @@ func (m *meter) sample(records int) sample {
 	return s
 }
 
+func (m *meter) brokerTime() (seconds float64) {
+	for _, pid := range m.pids {
+		seconds += m.cpuTime(pid)
+	}
+	return seconds
+}
+
+func (m *meter) counts() figures {
+	counts, err := m.cluster.readCounts()
+	m.check(err)
+	return counts
+}
+
 // figures returns the rates between two samples. Broker CPU excludes JIT compilation.
 func (m *meter) figures(from, to sample) (figures, error) {
 	seconds, records := to.at.Sub(from.at).Seconds(), float64(to.records-from.records)
@@ -66,6 +87,12 @@ func (m *meter) figures(from, to sample) (figures, error) {
 	compiling := min(total, to.compilers-from.compilers) // the clocks are not read at the same instant
 	if records == 0 {
 		return nil, errors.New("no record completed during the measurement")
+	}
+	if m.cluster.counted {
+		if m.err != nil {
+			return nil, m.err
+		}
+		return to.counts.minus(from.counts).minus(m.overhead).dividedBy(records), nil
 	}
 	f := figures{
 		cpuPerMillion:    (total - compiling) / records * 1e6,

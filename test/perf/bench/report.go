@@ -2,6 +2,7 @@ package main
 
 import (
 	"fmt"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,7 +15,7 @@ type section struct {
 	title  string
 }
 
-var sections = []section{
+var timedSections = []section{
 	{cpuPerMillion, "Broker CPU seconds per million records"},
 	{throughput, "Thousand records per second"},
 	{ackMedian, "Median acknowledgement time, ms"},
@@ -109,6 +110,8 @@ func formatNumber(v float64) string {
 		return fmt.Sprintf("%.0f", v)
 	case v >= 10:
 		return fmt.Sprintf("%.1f", v)
+	case v > 0 && v < 0.1: // two significant digits
+		return fmt.Sprintf("%.*f", 1-int(math.Floor(math.Log10(v))), v)
 	}
 	return fmt.Sprintf("%.2f", v)
 }
@@ -179,8 +182,8 @@ func (all results) setupText() string {
 	return text
 }
 
-// table renders all results in Markdown.
-func table(all results) string {
+// table renders the given sections of the results in Markdown.
+func table(all results, sections []section) string {
 	g := newGrid(all, "Workload")
 	for _, sec := range sections {
 		for i, r := range all.rows(sec.metric) {
@@ -237,7 +240,11 @@ func writeReport(cfg config, update bool) error {
 	if err != nil {
 		return err
 	}
-	fmt.Print(table(all), "\n", ratios(all))
+	if cfg.Counts {
+		fmt.Print(table(all, countSections))
+		return nil
+	}
+	fmt.Print(table(all, timedSections), "\n", ratios(all))
 	if cfg.Headline {
 		fmt.Print("\n", headlineTable(all))
 	}

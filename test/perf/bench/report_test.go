@@ -35,7 +35,7 @@ func requireText(t *testing.T, text string, parts ...string) {
 }
 
 func TestReport(t *testing.T) {
-	requireText(t, table(example),
+	requireText(t, table(example, timedSections),
 		"| Workload | Skein | Kafka |\n",
 		"| Drain a backlog | 3 ▼ | 1.50 † |\n",
 		"| Drain a backlog | 300 | 200 † |\n",
@@ -58,7 +58,7 @@ func TestLaterRunReplacesItsCells(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	requireText(t, table(all), "| Drain a backlog | 3 | 4 |\n", "combines 2 runs")
+	requireText(t, table(all, timedSections), "| Drain a backlog | 3 | 4 |\n", "combines 2 runs")
 }
 
 func TestTruncatedResultsNameTheLine(t *testing.T) {

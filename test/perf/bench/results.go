@@ -89,6 +89,8 @@ func describeSetup(cfg config) setup {
 			max(cfg.Rounds, headlineDrains), headlineFaults, cfg.Backlog)
 	case cfg.Secured:
 		description += fmt.Sprintf(" (%d for the backlog), with a backlog of %d records", max(cfg.Rounds, headlineDrains), cfg.Backlog)
+	case cfg.Counts:
+		description += fmt.Sprintf(", with a backlog of %d records", cfg.Backlog)
 	case !cfg.Cloud:
 		description += fmt.Sprintf(" (%d for failovers, %d for POSTs), with a backlog of %d records",
 			min(cfg.Rounds, failoverRounds), max(cfg.Rounds, postRounds), cfg.Backlog)

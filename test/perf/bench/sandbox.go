@@ -24,11 +24,14 @@ func enterSandbox(ctx context.Context, cfg config) error {
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), sandboxEnv + "=" + string(encoded)}
 	cmd.Stderr = os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{
-		Cloneflags:  syscall.CLONE_NEWUSER | syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID,
-		UidMappings: []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}},
-		GidMappings: []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}},
-		Setsid:      true, // Ctrl-C must not reach the brokers first and be recorded as their failure
-		Pdeathsig:   syscall.SIGKILL,
+		Cloneflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS | syscall.CLONE_NEWPID,
+		Setsid:     true, // Ctrl-C must not reach the brokers first and be recorded as their failure
+		Pdeathsig:  syscall.SIGKILL,
+	}
+	if !cfg.Counts { // the root of a user namespace may not open tracepoints
+		cmd.SysProcAttr.Cloneflags |= syscall.CLONE_NEWUSER
+		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{HostID: os.Getuid(), Size: 1}}
+		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{HostID: os.Getgid(), Size: 1}}
 	}
 	if err := cmd.Run(); err != nil {
 		return fmt.Errorf("the run is incomplete: %w", err)
@@ -42,6 +45,10 @@ func runSandbox() error {
 	var cfg config
 	if err := json.Unmarshal([]byte(os.Getenv(sandboxEnv)), &cfg); err != nil {
 		return err
+	}
+	// Without a user namespace, new mounts could propagate to the host.
+	if err := syscall.Mount("", "/", "", syscall.MS_REC|syscall.MS_PRIVATE, ""); err != nil {
+		return fmt.Errorf("make the sandbox's mounts private: %w", err)
 	}
 	if err := syscall.Mount("proc", "/proc", "proc", syscall.MS_NOSUID|syscall.MS_NODEV|syscall.MS_NOEXEC, ""); err != nil {
 		return fmt.Errorf("mount /proc in the sandbox: %w", err)
