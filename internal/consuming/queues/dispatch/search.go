@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"runtime"
 	"slices"
 	"time"
 
@@ -429,6 +430,7 @@ func (s *search) ask(ctx context.Context, source Source, expected int) {
 		return
 	}
 	s.start(source, func(context.Context) (reply sourceReply) {
+		growStack()
 		s.d.lines.track(source, func(*line) { reply = lease() })
 		return reply
 	})
@@ -438,6 +440,15 @@ func (s *search) ask(ctx context.Context, source Source, expected int) {
 			return
 		}
 	}
+}
+
+// growStack gives a new goroutine the stack that a call for leases needs. The runtime would otherwise
+// double it several times during the call, and adjust dozens of frames each time.
+//
+//go:noinline
+func growStack() {
+	var frame [8 << 10]byte
+	runtime.KeepAlive(&frame)
 }
 
 // start makes a call in the background. A search has at most one in flight for each source.
