@@ -69,6 +69,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease, s
 	}
 	rejected := map[uuid.UUID]error{}
 	taken := map[uuid.UUID]int{}
+	heads := map[uuid.UUID]int64{}
 	for _, v := range visits {
 		if v.Err = rejected[v.TopicID]; v.Err != nil {
 			continue
@@ -76,6 +77,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease, s
 		wanted := tk.records
 		tk.from(ctx, v.topic, v.feed, v.PartitionLease)
 		taken[v.TopicID] += wanted - tk.records
+		heads[v.TopicID] = max(heads[v.TopicID], headOf(*v.PartitionLease))
 		if errors.Is(v.Err, errScanning) || errors.Is(v.Err, errNotStored) || errors.Is(v.Err, errMoving) {
 			v.Err = nil // the dispatcher goes on
 		} else if errors.Is(v.Err, topology.ErrUnknownGroup) {
@@ -83,7 +85,7 @@ func (tk *take) fromAll(ctx context.Context, partitions []core.PartitionLease, s
 		}
 	}
 	for _, source := range sources {
-		tk.leader.dispatcher.Served(source.Key, taken[source.TopicID])
+		tk.leader.dispatcher.Served(source.Key, taken[source.TopicID], heads[source.TopicID])
 	}
 	staged.store(ctx)
 	tk.finish(ctx)

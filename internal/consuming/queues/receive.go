@@ -157,7 +157,7 @@ func (rc *receiver) askFor(ctx context.Context, source dispatch.Source, mode lea
 	if len(result.Partitions) == 0 {
 		return dispatch.Reply{Led: result.Led, Paused: result.Paused, Err: err}
 	}
-	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions), Took: time.Since(began)}
+	reply := dispatch.Reply{GotJobs: true, Head: headOf(result.Partitions...), Took: time.Since(began)}
 	leased := &leases{leaseResult: result, topic: t, id: cmp.Or(result.RepeatedID, r.ID), memory: memory}
 	if !rc.keep(leased) {
 		rc.release(ctx, leased, 0)
@@ -165,9 +165,12 @@ func (rc *receiver) askFor(ctx context.Context, source dispatch.Source, mode lea
 	return reply
 }
 
-// headOf returns the latest append time of the leased batches, in Unix ms.
-func headOf(leased []core.PartitionLease) (head int64) {
+// headOf returns the latest append time of the leased batches, in Unix ms, or 0 without any.
+func headOf(leased ...core.PartitionLease) (head int64) {
 	for _, p := range leased {
+		if len(p.Batches) == 0 {
+			continue
+		}
 		if h, err := recordbatch.ParseHeader(p.Batches[len(p.Batches)-1]); err == nil {
 			head = max(head, h.AppendTime())
 		}

@@ -67,9 +67,11 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 	}
 	ld.stageAcks(ctx, t, &r)
 	routes, f := ld.feeds.get(t, r.Queue)
+	var head int64
 	for _, p := range f.marked(len(r.Acks) > 0) {
 		l := &core.PartitionLease{Partition: p}
 		tk.from(ctx, t, f, l)
+		head = max(head, headOf(*l))
 		failure = cmp.Or(l.Err, failure)
 		if errors.Is(l.Err, errMoving) {
 			continue // it has taken no time
@@ -81,7 +83,7 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 			break
 		}
 	}
-	ld.dispatcher.Served(dispatchKey(r.Queue, t), r.MaxRecords-tk.records)
+	ld.dispatcher.Served(dispatchKey(r.Queue, t), r.MaxRecords-tk.records, head)
 	result.Created = tk.created
 	submitted := time.Now()
 	result.Acked = ld.storeAcks(ctx, t, &r)

@@ -147,7 +147,7 @@ func (b *broker) handleLease(_ context.Context, key Key) (reply Reply, err error
 		commit = b.commit
 		err = b.failure
 	})
-	b.Served(key, jobs)
+	b.Served(key, jobs, 0)
 	if jobs == 0 {
 		return Reply{Led: 1}, err
 	}

@@ -111,11 +111,11 @@ func New(cfg Config) *Dispatcher {
 }
 
 // Served reports that a request has leased so many jobs at this broker, which may be none. The leases
-// need not be stored yet.
-func (d *Dispatcher) Served(key Key, jobs int) {
+// need not be stored yet. head is the latest append time of the jobs, in Unix ms.
+func (d *Dispatcher) Served(key Key, jobs int, head int64) {
 	d.watches.served(key, jobs)
 	if jobs > 0 {
-		d.backlogs.recordTurn(key, d.cfg.Self, time.Now())
+		d.backlogs.recordOwnTurn(key, head)
 	}
 }
 

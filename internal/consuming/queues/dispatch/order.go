@@ -100,6 +100,11 @@ func (bs *backlogSet) observe(key Key, leader topology.Ordinal, head int64) {
 	} else {
 		b.behind[leader] = head
 	}
+	b.forgetCaughtUp()
+}
+
+// forgetCaughtUp keeps only the heads that are older than this broker's.
+func (b *backlog) forgetCaughtUp() {
 	maps.DeleteFunc(b.behind, func(_ topology.Ordinal, head int64) bool { return head >= b.local-sameAge })
 }
 
@@ -141,6 +146,18 @@ func (bs *backlogSet) recordTurn(key Key, leader topology.Ordinal, at time.Time)
 	if at.After(b.turnAt[leader]) {
 		b.turnAt[leader] = at
 	}
+}
+
+// recordOwnTurn records that this broker has leased jobs to a receiver of any broker. The turn postpones
+// this broker's next sample of itself, so it must also supply the head that the sample would find.
+// Otherwise two brokers could send each other all of their receives until the backlog ends.
+func (bs *backlogSet) recordOwnTurn(key Key, head int64) {
+	bs.mu.Lock()
+	defer bs.mu.Unlock()
+	b := bs.use(key)
+	b.turnAt[bs.self] = time.Now()
+	b.local = head
+	b.forgetCaughtUp()
 }
 
 // sinceOwnTurn returns how long ago this broker last had a turn, or 0 if it knows of none.

@@ -78,3 +78,29 @@ func TestEveryLeaderGetsItsTurn(t *testing.T) {
 		})
 	}
 }
+
+// Each of two brokers has got its first jobs from the other, and knows nothing of its own.
+func TestBrokersDoNotTradeReceives(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCluster(t, 2)
+		key := Key{Topic: "jobs"}
+		const rounds = 200
+		for i, b := range c.brokers {
+			b.produce(key.Topic, 2*rounds)
+			b.Served(key, 1, 0)
+			b.backlogs.observe(key, c.all[1-i], 0)
+		}
+		for range rounds {
+			for _, b := range c.brokers {
+				got, err := b.receive(Request{}, key.Topic)
+				if got == nil {
+					t.Fatalf("broker %d got no job: %v", b.self, err)
+				}
+			}
+		}
+		calls, _ := c.takeCalls()
+		if calls["lease"] != len(c.brokers) {
+			t.Errorf("%d receives went to the other broker; want one sample by each", calls["lease"])
+		}
+	})
+}
