@@ -35,9 +35,11 @@ func (b *Builder) Rebuild(dst []byte, h Header, records []Record) ([]byte, Heade
 	for i := range records {
 		size += records[i].Bytes() + 2*minRecordSize
 	}
-	if b.Reset(h.BaseTimestamp); size > keepBytes { // large batches would leave several times their size as garbage
-		b.records = slices.Grow(buffer, size)
+	b.Reset(h.BaseTimestamp)
+	if size <= keepBytes {
+		buffer = b.records // Reset has dropped a large one
 	}
+	b.records = slices.Grow(buffer, size) // growing by record would leave several times the size as garbage
 	for i := range records {
 		r := records[i]
 		if h.Attributes&flagLogAppendTime != 0 {
