@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -106,19 +107,24 @@ func Request[M Machine, T any](ctx context.Context, s *Shard[M], received time.T
 func (s *Shard[M]) With(ctx context.Context, fn func(M)) error { return s.with(ctx, time.Time{}, fn) }
 
 func (s *Shard[M]) with(ctx context.Context, received time.Time, fn func(M)) error {
-	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
-	defer cancel()
-	for {
-		if err := s.try(ctx, received, fn); !errors.Is(err, topology.ErrUnavailable) || !wait.Sleep(ctx, retryInterval) {
-			return err
-		}
+	// Almost every request finds the machine loaded, so only a replay or a retry pays for a timer.
+	deadline := time.Now().Add(loadTimeout)
+	err := s.try(ctx, deadline, received, fn)
+	if !errors.Is(err, topology.ErrUnavailable) {
+		return err
 	}
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
+	for errors.Is(err, topology.ErrUnavailable) && wait.Sleep(ctx, retryInterval) {
+		err = s.try(ctx, deadline, received, fn)
+	}
+	return err
 }
 
-func (s *Shard[M]) try(ctx context.Context, received time.Time, fn func(M)) error {
+func (s *Shard[M]) try(ctx context.Context, deadline, received time.Time, fn func(M)) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if err := s.load(ctx); err != nil {
+	if err := s.load(ctx, deadline); err != nil {
 		return err
 	}
 	if !received.IsZero() && received.Before(s.since) {
@@ -154,8 +160,8 @@ func (s *Shard[M]) enter(generation topology.Version) {
 }
 
 // load returns nil if this broker holds the lease and the machine is current. If necessary, it
-// builds the machine from the log. The caller holds mu.
-func (s *Shard[M]) load(ctx context.Context) error {
+// builds the machine from the log, until the deadline. The caller holds mu.
+func (s *Shard[M]) load(ctx context.Context, deadline time.Time) error {
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), s.spec.Level, s.spec.Name); err != nil {
 		return fmt.Errorf("%w: %v", topology.ErrNotLeader, err)
 	}
@@ -180,6 +186,8 @@ func (s *Shard[M]) load(ctx context.Context) error {
 		s.replayedTo = info.Start
 	}
 	m := *s.loading
+	ctx, cancel := context.WithDeadline(ctx, deadline)
+	defer cancel()
 	if err := s.replay(ctx, m, max(begin, info.HighWatermark)); err != nil {
 		return fmt.Errorf("%w: %v", errLoading, err)
 	}
@@ -258,6 +266,8 @@ func (s *Shard[M]) Run(ctx context.Context) {
 		case <-changed:
 			backoff.Reset() // or a burst of changes would postpone the load, since a lease signals nothing
 		case <-s.wake:
+			// The runtime runs a woken goroutine next. Requests that are ready to run would just miss the write.
+			runtime.Gosched()
 		case <-timer:
 		}
 	}
@@ -280,9 +290,7 @@ func (s *Shard[M]) step(ctx context.Context) (next time.Time, _ error) {
 		return time.Time{}, nil
 	}
 	if s.enter(generation); s.machine == nil {
-		ctx, cancel := context.WithTimeout(ctx, loadTimeout)
-		defer cancel()
-		return time.Time{}, s.load(ctx) // success signals Run
+		return time.Time{}, s.load(ctx, time.Now().Add(loadTimeout)) // success signals Run
 	}
 	machine := s.machine
 	m := *machine
