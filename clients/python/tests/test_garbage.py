@@ -3,6 +3,7 @@
 import asyncio
 import gc
 import os
+import sqlite3
 import sys
 import threading
 import weakref
@@ -104,6 +105,7 @@ class Garbage(BrokerCase):
                     collector.check()
                     leaked.append(None)
                     self.assertLessEqual(len(leaked) + concurrency, pool_size)
+                    self.assertLessEqual(len(leaked), 3 * concurrency)
 
     def keep_connections(self, count: int) -> Callable[[object], None]:
         """Return a handler whose first calls each open a lasting connection."""
@@ -133,13 +135,29 @@ class Garbage(BrokerCase):
     def test_a_thread_closes_its_own_connections_of_django(self) -> None:
         closed: list[None] = []
         own = Mock(allow_thread_sharing=False, close=lambda: closed.append(None))
-        shared = Mock(allow_thread_sharing=True)
+        own.connection = object()
+        shared = Mock(allow_thread_sharing=True, connection=object())
         database = Mock()
         database.connections.all.return_value = [shared, own]
         with patch.dict(sys.modules, {"django.db": database}):
             self.client.work(self.topic, self.topic, self.keep_connections(0), stop=self.stop)
             eventually(lambda: len(closed) >= CALLS)
         shared.close.assert_not_called()
+
+    def test_a_connection_stays_open_while_the_program_has_its_cursor(self) -> None:
+        own = Mock(allow_thread_sharing=False, vendor="sqlite")
+        own.connection = sqlite3.connect(":memory:")
+        database = Mock()
+        database.connections.all.return_value = [own]
+        collector = Collector(concurrency=1)
+        with patch.dict(sys.modules, {"django.db": database}):
+            with collector.around_thread():
+                cursor = own.connection.cursor()
+            own.close.assert_not_called()
+            with collector.around_thread():
+                del cursor
+            own.close.assert_called_once()
+        own.connection.close()
 
     def test_many_threads_count_seldom_and_stay_bounded(self) -> None:
         concurrency = 48
@@ -162,7 +180,7 @@ class Garbage(BrokerCase):
         self.client.work(self.topic, self.topic, self.connect_thread, stop=self.stop)
         self.assertEqual(self.peak, CALLS)
 
-    def test_a_threshold_of_zero_disables_collection_too(self) -> None:
+    def test_a_threshold_of_zero_keeps_connections_bounded(self) -> None:
         gc.set_threshold(0)
         self.client.work(self.topic, self.topic, self.connect_thread, stop=self.stop)
-        self.assertEqual(self.peak, CALLS)
+        self.assertLess(self.peak, CALLS // 3)

@@ -7,7 +7,7 @@ objects, so a database runs out of connections long before.
 A full collection takes time for each object of the process, and unshares the memory of a forked
 one. It is therefore the last of three steps:
 
-1. A thread closes its connections to Django's databases when it ends.
+1. A thread closes its connections to Django's databases when it ends, unless the program kept them.
 2. If the number of open files has grown by an allowance, the young generations are collected.
 3. If that frees too few, as after long jobs, all generations are.
 """
@@ -19,10 +19,11 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from typing import Any
 
-_MIN_OLD_ALLOWANCE = 4
-"""This many files may survive a young collection without causing a full one. It covers a few
-lasting connections, and must stay well below the size of a pool, which is 15 in SQLAlchemy."""
+_MIN_OLD_ALLOWANCE = 2
+"""This many files may survive a young collection without causing a full one. It covers two
+lasting connections. With a running job's, they are the three that the README allows a thread."""
 _HOLD_FACTOR = 100
 """After a collection, the baseline does not fall for this many times its duration. A number of
 files that merely fluctuates therefore costs little."""
@@ -56,9 +57,7 @@ class Collector:
 
     def check(self) -> None:
         """Call this in each new thread, which may replace one that has ended."""
-        # A program that turns collection off chooses the thread in which finalizers run.
-        is_enabled = gc.isenabled() and gc.get_threshold()[0] != 0
-        if not is_enabled:
+        if not gc.isenabled():  # the program chooses the thread in which finalizers run
             return
         acquired = self._lock.acquire(timeout=_LOCK_SECONDS)
         if not acquired:
@@ -75,7 +74,7 @@ class Collector:
         count = _count_open_files()
         if count is None:
             return
-        self._skips = max(1, count // _FILES_PER_SKIP, self._concurrency // _THREADS_PER_SKIP)
+        self._skips = max(count // _FILES_PER_SKIP, self._concurrency // _THREADS_PER_SKIP)
         now = time.monotonic()
         if self._baseline is None:
             self._baseline = count
@@ -98,8 +97,16 @@ class Collector:
 def _close_django_connections() -> None:
     with suppress(Exception):  # the program may not use Django, or have no settings for it
         for connection in sys.modules["django.db"].connections.all(initialized_only=True):
-            if not connection.allow_thread_sharing:
+            if not connection.allow_thread_sharing and not _is_kept(connection):
                 connection.close()
+
+
+def _is_kept(connection: Any) -> bool:  # noqa: ANN401
+    """Report whether the program still has the driver's connection, or a cursor of it."""
+    known_references = 2  # Django's, and the argument of getrefcount
+    if connection.vendor == "sqlite" and sys.version_info >= (3, 11):
+        known_references += 2  # from its own cache of statements
+    return sys.getrefcount(connection.connection) > known_references
 
 
 def _count_open_files() -> int | None:
