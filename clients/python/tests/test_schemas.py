@@ -53,6 +53,17 @@ class Schemas(GroupCase):
             found = [(item["key"], decode_raw(item)) for item in loaded]
             self.assertEqual(found, [("7", b"\xff"), ("7", None), ("7", b"1.5")])
 
+    def test_a_key_has_one_text_unless_that_would_round_it(self) -> None:
+        texts = {
+            r'{"id": "Zo\u00eb\u0008"}': r'{"id":"Zoë\b"}',
+            "[19.90,0.00001,1.500000000000000000]": "[19.9,1e-05,1.5]",
+            "[-1.234567890123456789]": "[-1.234567890123456789]",
+            "1e99999999999999999999": "1e99999999999999999999",
+        }
+        for source, expected in texts.items():
+            body = f'{{"key":{source},"keySchemaId":1,"value":1}}'.encode()
+            self.assertEqual(as_raw(load_records(body, decode=True))["key"], expected)
+
     def read_every_way(self) -> list[Record]:
         """Return the topic's only record from each kind of reader, with decode."""
         self.stored(1)

@@ -75,6 +75,27 @@ export function stringifyJSON(root: unknown): string {
   return prefix === undefined ? text : text.replace(new RegExp(`"${prefix}(-?\\d+)"`, "g"), "$1");
 }
 
+/**
+ * Returns the same text however a document was spelled, or a copy of its source if that would round a number.
+ * Programs store this text as a key, so its form must not change.
+ */
+export function canonicalJSON(source: string): string {
+  const tokens = source.match(/"(?:[^"\\]|\\.)*"|\d[\d.eE+-]*/g) ?? [];
+  if (tokens.some(isRounded)) return structuredClone(source); // a slice would keep its whole response alive
+  return stringifyJSON(parseJSON(source));
+}
+
+/** Reports whether parseJSON changes the value of a string or a number. */
+function isRounded(token: string): boolean {
+  const isStringOrInteger = /^"|^\d+$/.test(token);
+  return !isStringOrInteger && significantDigits(token) !== significantDigits(String(Number(token)));
+}
+
+function significantDigits(number: string): string {
+  const mantissa = number.replace(/\.|e.*/gi, "");
+  return mantissa.replace(/^0+|0+$/g, "");
+}
+
 /** Like parseJSON, but each member "key" or "value" is its JSON text, which has all digits. */
 export function parseEmbedding(text: string): unknown {
   const names = /"(?:key|value)"\s*:/g; // it cannot match within a string, where quotes are escaped

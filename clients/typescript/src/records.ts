@@ -1,6 +1,6 @@
 // Records, and their encoding in the broker's JSON record format.
 
-import { parseJSON, printable, stringifyJSON } from "./json.js";
+import { canonicalJSON, parseJSON, printable, stringifyJSON } from "./json.js";
 import { checkFlag, checkOptions, checkTime, formatMs } from "./options.js";
 
 /** A key or a header's value. In a stored record it is a string if it is UTF-8. */
@@ -185,6 +185,7 @@ export function fromDecoded<R extends WireRecord>(item: R): R {
   const key = item.key as string;
   const value = item.value as string;
   if (item.keySchemaId === undefined || key.startsWith('"')) item.key = JSON.parse(key) as WireData;
+  else item.key = canonicalJSON(key);
   const isWrapped = item.text === true || value === "null" || /^\{\s*"\$base64"/.test(value);
   if (isWrapped && item.schemaId === undefined) item.value = JSON.parse(value) as WireData;
   else item.text = true;

@@ -90,6 +90,21 @@ test("the layout of a response does not matter", async () => {
   }
 });
 
+test("a key has one text, unless that would round it", async () => {
+  const texts = {
+    '{"id": "Zo\\u00eb\\u0008"}': '{"id":"Zoë\\b"}',
+    "[19.90,1E2,0.0,12345678901234567890]": "[19.9,100,0,12345678901234567890]",
+    '["1.234567890123456789", 1.500000000000000000]': '["1.234567890123456789",1.5]',
+    "[-1.234567890123456789]": "[-1.234567890123456789]",
+    "1e999": "1e999",
+  };
+  const page = JSON.stringify({ ...PAGE, records: [{ ...ITEM, key: "KEY", value: 1 }] });
+  for (const [source, expected] of Object.entries(texts)) {
+    const [record] = await decodePage(page.replace('"KEY"', source));
+    assert.equal(record.key, expected);
+  }
+});
+
 test("a large decimal is a number, because a bigint would claim exact digits", async () => {
   const page = JSON.stringify({ ...PAGE, records: [{ ...ITEM, schemaId: 1, value: "VALUE" }] });
   const [record] = await decodePage(page.replace('"VALUE"', "[12345678901234567890.10,12345678901234567890]"));

@@ -6,9 +6,10 @@ import math
 import re
 import sys
 from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, fields, is_dataclass
 from datetime import date, datetime, time, timedelta, timezone
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
 from enum import Enum
 from functools import cached_property, partial
 from typing import Any, NoReturn, TypeVar, cast
@@ -200,6 +201,7 @@ def _reject_constant(name: str) -> NoReturn:
 
 
 _decoder = json.JSONDecoder(parse_constant=_reject_constant)
+_exact_decoder = json.JSONDecoder(parse_float=Decimal)
 
 
 def parse_value(raw: bytes | None) -> object:
@@ -415,10 +417,25 @@ def as_raw(item: dict[str, Any]) -> dict[str, Any]:
     """Convert an item of load_records with decode into the form of raw=true."""
     key, key_text = item["key"]
     if "keySchemaId" in item and not isinstance(key, str):
-        key = key_text
+        key = _canonical_key(key, key_text)
     value, value_text = item["value"]
     is_binary = isinstance(value, dict) and value.keys() == {"$base64"}
     is_wrapped = is_binary or item.get("text") or value_text == "null"
     if is_wrapped and "schemaId" not in item:
         return {**item, "key": key, "value": value}
     return {**item, "key": key, "value": value_text, "text": True}
+
+
+def _canonical_key(key: object, source: str) -> str:
+    """Return the same text however a key was spelled, or its source if that would round a number.
+
+    Programs store this text, so its form must not change.
+    """
+    text = json.dumps(key, ensure_ascii=False, separators=(",", ":"))
+    text = text.encode(errors="backslashreplace").decode()  # escapes lone surrogates
+    if text == source:
+        return text
+    with suppress(InvalidOperation):  # an exponent may be too large even for a Decimal
+        if _exact_decoder.decode(text) == _exact_decoder.decode(source):
+            return text
+    return source
