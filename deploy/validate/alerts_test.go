@@ -73,6 +73,13 @@ func TestAlertValues(t *testing.T) {
 	}
 }
 
+func TestDisabledLagAlertDoesNotReturnUnderAnotherName(t *testing.T) {
+	_, file := renderAlerts(t, "alerts: {enabled: true, disabled: [SkeinConsumerGroupFailing]}")
+	if strings.Contains(string(file), "skein_lag_status") {
+		t.Errorf("an alert still reports the lag status:\n%s", file)
+	}
+}
+
 func TestAlertsPassPromtool(t *testing.T) {
 	if _, err := exec.LookPath("promtool"); err != nil {
 		t.Skip(err)

@@ -233,7 +233,7 @@ dashboard:
 alerts:
   enabled: false
   labels: {}
-  # Alerts to omit, such as SkeinConsumerGroupFailing.
+  # Alerts to omit, such as SkeinConsumerGroupFailing, which also omits SkeinConsumerGroupBehind.
   disabled: []
   # PromQL matchers for this cluster, as in job="skein". Defaults to the ServiceMonitor's targets.
   selector: ""

@@ -362,3 +362,20 @@ tests:
       - expr: count(ALERTS{alertname=~"SkeinJobs.*"})
         eval_time: 24m
         exp_samples: []
+
+  - name: the alerts of one release neither start nor suppress those of another
+    interval: 1m
+    input_series:
+      - {series: 'skein_lag_status{job="skein",namespace="stage",group="slow"}', values: 3x50}
+      - {series: 'skein_lag_status{job="skein",namespace="prod",group="slow"}', values: 2x50}
+      - {series: 'skein_lag_status{job="skein",namespace="stage",group="brief"}', values: 3x50}
+      - {series: 'skein_lag_status{job="skein",namespace="prod",group="brief"}', values: 1x20 3x9 1x20}
+      - {series: 'skein_lag_group_retention_used_ratio{job="skein",namespace="stage",group="brief"}', values: 0.9x50}
+      - {series: 'skein_lag_group_retention_used_ratio{job="skein",namespace="prod",group="brief"}', values: 0x20 0.9 stale}
+      - {series: 'skein_topic_held_limit_ratio{job="skein",namespace="stage",topic="t"}', values: 0.9x50}
+      - {series: 'skein_topic_held_limit_ratio{job="skein",namespace="prod",topic="t"}', values: 0x20 0.8 stale}
+    promql_expr_test:
+      - expr: count by (alertname) (last_over_time(ALERTS{namespace="prod",alertstate="firing"}[1h]))
+        eval_time: 50m
+        exp_samples:
+          - {labels: '{alertname="SkeinConsumerGroupBehind"}', value: 1}

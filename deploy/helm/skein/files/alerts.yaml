@@ -177,7 +177,7 @@ groups:
             max without (instance, pod) (last_over_time(skein_lag_status{job="skein"}[5m])) >= 3
             or max without (instance, pod) (max_over_time(skein_lag_status{job="skein"}[2m])) >= 3
           )
-          and on (cluster, group) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
+          and ignoring (alertname, alertstate, severity) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
         for: 10m
         labels: {severity: warning}
         annotations:
@@ -188,7 +188,7 @@ groups:
       - alert: SkeinConsumerGroupBehind
         expr: >-
           max without (instance, pod) (last_over_time(skein_lag_status{job="skein"}[5m])) >= 2
-          unless on (cluster, group) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
+          unless ignoring (alertname, alertstate, severity) ALERTS{alertname="SkeinConsumerGroupFailing", alertstate="firing"}
         for: 30m
         labels: {severity: info}
         annotations:
@@ -213,7 +213,7 @@ groups:
             max without (instance, pod) (last_over_time(skein_lag_group_retention_used_ratio{job="skein"}[5m])) > 0.8
             unless max without (instance, pod) (last_over_time(skein_lag_records{job="skein"}[5m])) == 0
           )
-          and on (cluster, group) ALERTS{alertname="SkeinGroupRecordsExpiring", alertstate="firing"}
+          and ignoring (alertname, alertstate, severity) ALERTS{alertname="SkeinGroupRecordsExpiring", alertstate="firing"}
         for: 2m
         labels: {severity: warning}
         annotations:
@@ -253,7 +253,7 @@ groups:
         expr: >-
           max without (instance, pod) (skein_topic_held_limit_ratio{job="skein"}) > 0.7
           or max without (instance, pod) (last_over_time(skein_topic_held_limit_ratio{job="skein"}[5m])) > 0.7
-          and on (topic) ALERTS{alertname="SkeinJobsNearSizeLimit", alertstate="firing"}
+          and ignoring (alertname, alertstate, severity) ALERTS{alertname="SkeinJobsNearSizeLimit", alertstate="firing"}
         for: 1m
         labels: {severity: warning}
         annotations:
@@ -267,7 +267,7 @@ groups:
           sum without (topic) (skein_topic_held_bytes{job="skein"}) > skein_disk_free_bytes{job="skein"} / 3
           or sum without (topic) (max_over_time(skein_topic_held_bytes{job="skein"}[5m]))
           > last_over_time(skein_disk_free_bytes{job="skein"}[5m]) / 3
-          and on (instance) ALERTS{alertname="SkeinJobsFillDisk", alertstate="firing"}
+          and ignoring (alertname, alertstate, severity) ALERTS{alertname="SkeinJobsFillDisk", alertstate="firing"}
         for: 5m
         labels: {severity: warning}
         annotations:

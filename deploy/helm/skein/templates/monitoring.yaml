@@ -35,6 +35,8 @@ data:
 {{- $selector := .Values.alerts.selector | default (printf "namespace=%q,service=\"%s-brokers\"" .Release.Namespace (include "skein.name" .)) }}
 {{- $group := first (.Files.Get "files/alerts.yaml" | fromYaml).groups }}
 {{- $disabled := .Values.alerts.disabled | default list }}
+{{- /* The second alert would report the groups that the first no longer does. */}}
+{{- if has "SkeinConsumerGroupFailing" $disabled }}{{ $disabled = append $disabled "SkeinConsumerGroupBehind" }}{{ end }}
 {{- $rules := list }}
 {{- range $rule := $group.rules }}
   {{- $_ := set $rule "expr" (replace "job=\"skein\"" $selector $rule.expr) }}
