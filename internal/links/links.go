@@ -152,10 +152,11 @@ func (s *Service) topicsOf(name string) []topology.Topic {
 }
 
 // isFollowing reports whether the source still decides on the link's metadata, which it does until all
-// topics are open.
-func (l *link) isFollowing() bool {
+// topics are open or orphans.
+func (l *link) isFollowing(ctx context.Context) bool {
 	topics := l.s.topicsOf(l.Name)
-	return len(topics) == 0 || slices.ContainsFunc(topics, func(t topology.Topic) bool { return t.Import.Closed() })
+	hasOpen := slices.ContainsFunc(topics, func(t topology.Topic) bool { return !t.Import.Closed() })
+	return !hasOpen || slices.ContainsFunc(topics, func(t topology.Topic) bool { return t.Import.Closed() && !l.isOrphan(ctx, &t) })
 }
 
 func (s *Service) authorize(c core.Caller, op core.Operation) error {

@@ -76,6 +76,9 @@ func (m *metrics) Collect(ch chan<- prometheus.Metric) {
 		values[descQueued] = float64(l.queued)
 		for log, mirror := range l.mirrors {
 			opened[log] = true
+			if mirror.missing && !l.Topics.Match(mirror.topic.Name) {
+				continue // it was kept on purpose, and has nothing to catch up with
+			}
 			status := mirror.status()
 			values[descLag] += float64(status.Lag())
 			if status.Queues != nil {

@@ -52,12 +52,33 @@ func (s *Service) Promote(ctx context.Context, c core.Caller, name string, r rep
 	if err != nil {
 		return nil, err
 	}
-	return s.eachTopic(ctx, c, name, r.Topics, r.DryRun, func(ctx context.Context, t topology.Topic) report.Outcome {
+	outcomes, err := s.eachTopic(ctx, c, name, r.Topics, r.DryRun, func(ctx context.Context, t topology.Topic) report.Outcome {
 		if problem := metadata.obstacle(t.Name); problem != "" {
 			return report.Outcome{Problem: problem}
 		}
 		return s.promote(ctx, t, quiet, r.DryRun)
 	})
+	return slices.DeleteFunc(outcomes, func(o report.Outcome) bool {
+		t, _ := s.cfg.Catalog.Lookup(o.Topic)
+		return len(r.Topics) == 0 && s.links[name].isOrphan(ctx, &t)
+	}), err
+}
+
+// isOrphan reports whether t is a standby topic that the source has deleted, and that stays because the
+// link excludes it. Only a failover can open it.
+func (l *link) isOrphan(ctx context.Context, t *topology.Topic) bool {
+	if !t.Import.Closed() || !l.followsDeletionOf(t.Import) || l.Topics.Match(t.Name) {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
+	defer cancel()
+	select {
+	case <-l.ready:
+		isDeleted, _ := l.src.HasDeleted(ctx, t) // without proof, it counts as a mirror
+		return isDeleted
+	default:
+		return false
+	}
 }
 
 func (s *Service) promote(ctx context.Context, t topology.Topic, quiet time.Duration, dryRun bool) (o report.Outcome) {

@@ -86,7 +86,7 @@ func (c *schemaCopier) run(ctx context.Context) {
 }
 
 func (l *link) follow(ctx context.Context, set core.SchemaSet) (rejected, kept []string, err error) {
-	return l.s.cfg.Schemas.Follow(ctx, "link:"+l.Name, set, l.isFollowing())
+	return l.s.cfg.Schemas.Follow(ctx, "link:"+l.Name, set, l.isFollowing(ctx))
 }
 
 // refresh starts a pass if one is due or forced, waits a moment for it, and returns the latest result.

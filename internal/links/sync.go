@@ -239,7 +239,7 @@ func (y *syncer) copyACLs(ctx context.Context, d *source.Description, result *sy
 	if n := len(d.Accounts.ACLs); n > 0 && cfg.Authorize == nil {
 		result.Notes = append(result.Notes, fmt.Sprintf("%d ACLs are not copied, because authentication is off in this cluster", n))
 	}
-	if cfg.Authorize == nil || !y.isFollowing() {
+	if cfg.Authorize == nil || !y.isFollowing(ctx) {
 		return
 	}
 	accounts := manifest.Accounts{ACLs: slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)}

@@ -300,7 +300,11 @@ func TestExcludedMirrorOutlivesItsTopic(t *testing.T) {
 
 		standby.restart(primary.linksFlagFor("['*', '!jobs']", true))
 		primary.deleteJobs()
-		standby.Want(200, syncNow, "")
+		time.Sleep(time.Minute)
+		if lag := standby.cluster.Broker(0).Metric(`skein_link_lag_seconds{link="main"}`); lag > 10 {
+			t.Errorf("the link lags by %v seconds", lag)
+		}
+		standby.open("promote", "{}")
 		standby.open("failover", "{}")
 		standby.work("kept")
 	})
