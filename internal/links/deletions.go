@@ -1,6 +1,7 @@
 package links
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,8 +34,8 @@ const proofTimeout = 3 * time.Second
 const undecided = "topic %s: the source may have deleted it, but a failover would still open the mirror: %v"
 
 // followDeletions retires the standby topics that the source has deleted, and sets the Cluster of the
-// topics in d. It fails if d describes another cluster or an earlier state of this one (M6), of which
-// nothing may be copied.
+// topics in d. It fails if d describes another cluster or an earlier state of this one (M6). Of the
+// latter, it mirrors the new topics, and nothing else may be copied.
 func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (problems []string, _ error) {
 	if !y.copiesJobs() {
 		return nil, nil
@@ -62,6 +63,12 @@ func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (pr
 	}
 	deleted, problems := y.findDeleted(ctx, unlisted)
 	if err := awaitComparisons(ctx, func() error { return y.checkHistory(ctx, deleted) }); err != nil {
+		known := map[string]bool{} // includes retired topics, whose deletion must not be undone
+		for _, t := range y.s.cfg.Catalog.List() {
+			known[cmp.Or(t.Import.FormerName, t.Name)] = true
+		}
+		d.Topics = slices.DeleteFunc(d.Topics, func(t manifest.Topic) bool { return known[t.Name] })
+		y.copyTopics(ctx, d, new(synced))
 		if len(problems) > 0 { // it may be the cause
 			err = fmt.Errorf("%w; %s", err, problems[0])
 		}

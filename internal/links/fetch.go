@@ -32,7 +32,7 @@ type fetch struct {
 	part     *importing.Partition
 	sourceID [16]byte
 	verify   bool
-	frozen   bool // the fetch only compares (M6)
+	frozen   bool // the source may have gone back in time (M6)
 	reached  bool // this leader has had a response for the partition
 	// last is set if the fetch starts at the last imported offset to compare it (M6).
 	last    *lastOffset
@@ -115,7 +115,7 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 		return nil, l.resumeAt.Sub(now)
 	}
 	for _, m := range l.mirrors {
-		if m.broker != broker || m.failed || l.sign != "" || !l.leader(m).MayImport() {
+		if m.broker != broker || m.failed || !l.leader(m).MayImport() {
 			continue
 		}
 		if m.fetching || now.Before(m.retryAt) {
@@ -179,9 +179,6 @@ func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g gr
 	for _, f := range fetches {
 		name, p := f.m.topic.Name, kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = int32(f.m.index), int64(f.offset()), req.MaxBytes/int32(min(4, len(fetches)))
-		if f.frozen && !f.verify {
-			p.PartitionMaxBytes = 1 // leaves the response to those that have yet to compare
-		}
 		if _, ok := topics[name]; !ok {
 			topics[name], req.Topics = len(req.Topics), append(req.Topics, kmsg.FetchRequestTopic{Topic: name, TopicID: f.sourceID})
 		}
@@ -237,7 +234,7 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 			return err
 		}
 		dropped := aborts.drops(h)
-		if f.frozen || h.Next() <= f.part.Next() {
+		if h.Next() <= f.part.Next() {
 			continue
 		}
 		if f.tombstonesLost && (h.BaseOffset > f.part.Next() || h.Sparse()) {
@@ -300,10 +297,6 @@ func (f *fetch) skipTo(start, end topology.Offset) error {
 		return fmt.Errorf("the source rejects offset %d, between its start %d and its end %d", f.offset(), start, end)
 	}
 	f.response = &kmsg.FetchResponseTopicPartition{LogStartOffset: int64(start), LastStableOffset: int64(end), HighWatermark: int64(end)}
-	if f.frozen && next > 0 { // an empty mirror has nothing to protect
-		f.skipped = 0
-		return nil
-	}
 	if err := f.part.SkipTo(start); err != nil {
 		return permanent{err}
 	}
@@ -391,8 +384,7 @@ func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 		if !m.verified {
 			m.compared = now
 		}
-		if f.frozen {
-			m.retryAt = now.Add(retryDelay)
+		if f.frozen && l.sign == "" {
 			l.relocate.notify() // which also checks the history
 		}
 		if !m.failed {

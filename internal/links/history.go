@@ -22,14 +22,17 @@ import (
 //  2. A check fails on any sign: a mirror has diverged, or the source never had a topic or partition.
 //  3. It also waits for the mirrors that have yet to compare, unless another one has stayed connected.
 //
-// Nothing is stored. A frozen mirror does not change, so its next leader finds the same sign.
+// A frozen mirror keeps its start and its ledgers, but appends if its own comparison has passed:
+// ledgers and committed offsets refer only to the records that it already has.
+//
+// Nothing is stored. A diverged mirror does not change, so its next leader finds the same sign.
 
 const (
 	comparePatience = 30 * time.Second // how long mirrors that cannot compare hold up the others
 	compareWait     = 5 * time.Second  // of one sync, or one copy of progress
 )
 
-var errUncompared = errors.New("cannot tell yet whether the source still has what was mirrored")
+var errUncompared = errors.New("the source has not shown that it still has all that was mirrored")
 
 // history is what the standby partitions of one broker show about the source.
 type history struct {
@@ -38,7 +41,7 @@ type history struct {
 	Connected  bool            `json:"connected,omitempty"`  // a mirror is thawed, or has waited long enough
 }
 
-// isFrozen reports whether m must not change yet. l.mu must be held.
+// isFrozen reports whether m may do nothing but append. l.mu must be held.
 func (l *link) isFrozen(m *mirror) bool {
 	isCleared := m.verified && m.compared.Before(l.cleared)
 	return l.Jobs && m.topic.Import.Jobs && !isCleared
@@ -97,7 +100,7 @@ func (l *link) checkHistory(ctx context.Context, deleted []topology.Topic) error
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if all.Sign != "" && l.sign == "" {
-		l.log.Error().Str("sign", all.Sign).Msg("link has stopped, because its source went back in time")
+		l.log.Error().Str("sign", all.Sign).Msg("link copies only records, because its source went back in time")
 		l.openAtSign = openBefore
 	}
 	l.openAtSign = min(l.openAtSign, openAfter) // open topics can be deleted
@@ -106,11 +109,11 @@ func (l *link) checkHistory(ctx context.Context, deleted []topology.Topic) error
 		l.sign = all.Sign
 	}
 	if l.sign != "" {
-		err := fmt.Errorf("the source went back in time (%s); nothing is copied until the mirrors are failed over or deleted", l.sign)
 		for _, m := range l.mirrors {
-			l.report(m, err)
+			m.compared = time.Now() // freezes it, even if an earlier check has yet to pass
 		}
-		return err
+		return fmt.Errorf("the source went back in time (%s); only new records and topics are copied: "+
+			"fail over all topics, or accept the rollback: delete that mirror, or restart this cluster if the topic is open", l.sign)
 	}
 	isPartial := unread != nil || len(all.Uncompared) > 0
 	if isPartial && !all.Connected {

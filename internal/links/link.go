@@ -76,7 +76,7 @@ type mirror struct {
 	broker   int32 // the source's leader, or noBroker
 	sourceID [16]byte
 	verified bool      // the source still has the last imported record (M6)
-	compared time.Time // when verified was set
+	compared time.Time // when verified was set, or the link last had a sign
 	retryAt  time.Time
 	problem  error
 	failed   bool // problem is permanent

@@ -10,7 +10,7 @@
 //     acknowledges them when they have come back (forward.go).
 //   - With "jobs", both also copy queues and schedules (jobs.go, and package standby).
 //   - Such a link also sets aside the mirrors of deleted topics (deletions.go and retire.go), and
-//     copies nothing from a source that went back in time (history.go).
+//     does not follow a source back in time (history.go).
 //   - Any broker can coordinate a promotion or a failover (promote.go, and package cutover).
 //
 // The topic catalog and the logs hold all state, so failover and scaling need no code here.

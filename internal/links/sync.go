@@ -80,9 +80,11 @@ func (y *syncer) run(ctx context.Context) {
 			y.latest.Store(nil)
 			next = time.Time{}
 		} else if time.Now().After(next) {
-			result, _ := y.sync(ctx, false) // a failure is among its problems
+			result, err := y.sync(ctx, false) // a failure is among its problems
 			if next = time.Now().Add(syncInterval); len(result.Problems) > 0 && len(y.s.topicsOf(y.Name)) == 0 {
 				next = time.Now().Add(time.Second) // the cluster or the source may be starting
+			} else if errors.Is(err, errUncompared) {
+				next = time.Now() // the sync has spent its interval waiting
 			}
 		}
 	}
@@ -146,7 +148,7 @@ func (y *syncer) sync(ctx context.Context, requested bool) (result synced, err e
 		if schemas := y.copier.latest.Load(); schemas != nil { // they matter to a failover
 			result.Problems = append(result.Problems, schemas.problems...)
 		}
-		err = fmt.Errorf("%w: %v", topology.ErrUnavailable, err)
+		err = fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 	}
 	if old != nil && result.Jobs.IsZero() {
 		result.Jobs = old.Jobs
@@ -192,15 +194,20 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 	}
 	d.Problems = append(d.Problems, deletionProblems...)
 	result.Sync = report.Sync{Time: began, Problems: slices.Clone(d.Problems), Notes: slices.Clone(d.Notes)}
-	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
-	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
-	result.Problems = append(result.Problems, dropUnsupportedKeyOrder(cfg.FeatureLevel(), d.Topics)...)
-	result.addProblems(importInShares(d.Topics, func(topics []manifest.Topic) manifest.Result {
-		return manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Topics: topics})
-	}))
-	y.rescan.notify()
+	y.copyTopics(ctx, d, &result)
 	y.copyParts(ctx, d, requested, &result)
 	return result, nil
+}
+
+// copyTopics creates or updates the mirrors of the topics in d.
+func (y *syncer) copyTopics(ctx context.Context, d *source.Description, result *synced) {
+	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
+	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
+	result.Problems = append(result.Problems, dropUnsupportedKeyOrder(y.s.cfg.FeatureLevel(), d.Topics)...)
+	result.addProblems(importInShares(d.Topics, func(topics []manifest.Topic) manifest.Result {
+		return manifest.Apply(ctx, y.s.cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Topics: topics})
+	}))
+	y.rescan.notify()
 }
 
 // copyParts copies all that depends on the topics in d, concurrently. They must not change any more.

@@ -31,7 +31,7 @@ var (
 
 // The primary is the model: after random housekeeping and a failover, both sites must show the same
 // objects, and deliver the same jobs. If the primary returns from a snapshot first, the standby must
-// alert, and keep the state that the primary had before.
+// alert, and keep the state that the primary had before. It may add later records and topics.
 func TestFailoverGivesThePrimarysState(t *testing.T) {
 	integration.Simulation(t)
 	sizes := [][2]int{{3, 3}, {1, 1}, {1, 3}, {1, 1}, {3, 1}, {1, 1}} // of the primary and the standby
@@ -127,7 +127,8 @@ func (w *world) run() {
 	all := maps.Clone(want)
 	maps.Copy(all, got)
 	for _, object := range slices.Sorted(maps.Keys(all)) {
-		if got[object] != want[object] {
+		isNewTopic := w.isRolledBack && want[object] == "" && strings.HasPrefix(object, "topic ")
+		if got[object] != want[object] && !isNewTopic {
 			w.t.Errorf("%s:\nstandby: %s\nprimary: %s", object, got[object], want[object])
 		}
 	}
@@ -258,6 +259,9 @@ func (w *world) callSQS(operation string, request sqstest.Request) *sqstest.Resp
 
 func (w *world) nextValue() string {
 	w.serial++
+	if w.isRolledBack {
+		return fmt.Sprintf("later-%d", w.serial) // which valuePattern ignores
+	}
 	return fmt.Sprintf("value-%d", w.serial)
 }
 
@@ -364,6 +368,9 @@ func (w *world) produceTo(topic string) {
 	for range 1 + w.random.IntN(4) {
 		value := w.nextValue()
 		delay := pick(w, []string{"", "", "", "&delay=1h"})
+		if w.isRolledBack {
+			delay = "" // the counts cannot tell later jobs apart
+		}
 		w.request("POST /v1/topic/"+topic+"/messages?partitionKey="+value+delay, `"`+value+`"`)
 	}
 }
@@ -376,7 +383,11 @@ func (w *world) work() {
 		return
 	}
 	for _, j := range nodetest.Decode[[]job](w.t, r) {
-		w.request(queue+pick(w, []string{"/ack?", "/ack?", "/nack?delay=1h&", "/nack?dead=true&"})+"receipt="+j.Receipt, "")
+		actions := []string{"/ack?", "/ack?", "/nack?delay=1h&", "/nack?dead=true&"}
+		if w.isRolledBack {
+			actions = actions[:3] // a dead letter would be a later record with an earlier value
+		}
+		w.request(queue+pick(w, actions)+"receipt="+j.Receipt, "")
 	}
 }
 

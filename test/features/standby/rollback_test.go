@@ -76,7 +76,8 @@ func (s site) produce(topic string, values ...string) {
 }
 
 // The topic "jobs" never shows the rollback itself, but must keep its records, progress and definitions.
-func TestOneSignStopsTheWholeLink(t *testing.T) {
+// New records and topics still arrive.
+func TestOneSignProtectsTheWholeLink(t *testing.T) {
 	integration.Simulation(t)
 	nothing := func(site) {}
 	for name, c := range map[string]struct {
@@ -118,10 +119,10 @@ func TestOneSignStopsTheWholeLink(t *testing.T) {
 				standby.checkAlarm()
 
 				standby.open("failover", "{}")
-				standby.work()
+				standby.work("foreign")
 				standby.Want(200, "GET /v1/schedules/later", "")
 				standby.Want(200, "GET /v1/topics/kept", "")
-				standby.Want(404, "GET /v1/topics/foreign", "")
+				standby.Want(200, "GET /v1/topics/foreign", "")
 				if retired := standby.link().Retired; len(retired) > 0 {
 					t.Errorf("the standby has retired %+v", retired)
 				}
@@ -191,7 +192,7 @@ func TestLinkResumesWithoutTheMirrorsThatAreAhead(t *testing.T) {
 	})
 }
 
-// After a failover of the one topic with the sign, the others must still not follow.
+// After a failover of the one topic with the sign, the others must keep their progress and get new records.
 func TestPartialFailoverKeepsTheAlarm(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
@@ -207,9 +208,62 @@ func TestPartialFailoverKeepsTheAlarm(t *testing.T) {
 		time.Sleep(12 * time.Second)
 
 		standby.open("failover", `{"topics":["other"]}`)
+		primary.enqueue("new", "")
 		time.Sleep(12 * time.Second)
 		standby.open("failover", "{}")
-		standby.work()
+		standby.work("new")
+	})
+}
+
+func TestRollbackDoesNotReviveARetiredTopic(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		primary := startPrimary(t, 1)
+		primary.produce("deleted", "old")
+		standby := primary.startStandby(true)
+		standby.awaitCopy()
+		restore := primary.snapshot()
+		primary.produce("late", "lost")
+		primary.Want(204, "DELETE /v1/topics/deleted", "")
+		standby.awaitCopy()
+
+		restore()
+		time.Sleep(15 * time.Second)
+		standby.checkAlarm()
+		standby.Want(404, "GET /v1/topics/deleted", "")
+	})
+}
+
+// Without http-servers, the standby cannot tell why the topic "other" is missing.
+func TestUncomparedMirrorHoldsUpNoRecordsOrTopics(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		primary := startPrimary(t, 1)
+		primary.createTopic("other", 1)
+		primary.createTopic("live", 1)
+		standby := primary.startStandby(true)
+		standby.awaitCopy()
+		standby.kill()
+		primary.Want(204, "DELETE /v1/topics/other", "")
+		primary.createTopic("fresh", 1)
+		primary.produce("live", "arrived")
+
+		flag := primary.linksFlag(true)
+		file := strings.TrimPrefix(flag, "--links-file=")
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		closedPort := "http://" + primary.cluster.Host(0) + ":9259"
+		err = os.WriteFile(file, []byte(strings.Replace(string(text), primary.cluster.URL(0), closedPort, 1)), 0o600)
+		if err != nil {
+			t.Fatal(err)
+		}
+		standby.restart(flag)
+		time.Sleep(3 * time.Second)
+		standby.expect(200, "GET /v1/topic/live/partitions/0/records?offset=0", "", "arrived")
+		time.Sleep(15 * time.Second)
+		standby.Want(200, "GET /v1/topics/fresh", "")
 	})
 }
 
