@@ -12,12 +12,16 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Until its first commit, only a Kafka client knows where it reads a partition. The coordinator
-// therefore counts the records that the group must read under any reset policy: those written since
-// the partition was assigned. A partition that was added under the group counts from its beginning.
+// Until its first commit, only a Kafka client knows where it reads a partition. It may start at
+// the end, some time after the assignment, and then has nothing to commit. The coordinator therefore
+// counts only the records written over startupTime after the last rebalance. A partition that was
+// added to a stopped group counts from its beginning, until a member joins.
 //
 // A group without any commit in a topic has no position there. It may not mean to commit, like a
 // console consumer, which looks the same as being stuck on the first record of every partition.
+
+// startupTime is how long a member may take to start reading: Kafka's default max.poll.interval.ms.
+const startupTime = 5 * time.Minute
 
 // seekTimeout bounds the search for the offsets at the time of an assignment.
 const seekTimeout = 500 * time.Millisecond
@@ -32,6 +36,7 @@ func (co *Coordinator) findPositions(ctx context.Context, g *Progress) {
 			hasCommitted[p.Topic.Name] = true
 		}
 	}
+	started := g.Updated + startupTime.Milliseconds()
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
 		if p.Committed != nil || !hasCommitted[p.Topic.Name] {
@@ -42,17 +47,18 @@ func (co *Coordinator) findPositions(ctx context.Context, g *Progress) {
 		start, known := g.Starts[key]
 		known = known && start.TopicID == p.Topic.ID
 		wasGivenUp := p.Owner == "" && g.State == core.GroupStable
+		isRead := p.Owner != "" && !p.LogUnknown && time.Now().UnixMilli() > started
 		switch {
-		case known && start.HasRecords && !wasGivenUp: // so a member that keeps restarting hides nothing
-		case known && start.Time == g.Updated:
+		case known && start.HasRecords && !wasGivenUp && !isRead: // so a member that keeps restarting hides nothing
+		case known && start.Time == started:
 		case g.predates(p):
 			start = groupmachine.Start{TopicID: p.Topic.ID, Time: p.Topic.AddedAt(p.Partition).UnixMilli()}
-		case p.Owner == "" || p.LogUnknown:
+		case !isRead:
 			continue
 		default:
-			start = groupmachine.Start{TopicID: p.Topic.ID, Offset: p.Log.Stable, Time: g.Updated}
+			start = groupmachine.Start{TopicID: p.Topic.ID, Offset: p.Log.Stable, Time: started}
 			if _, searched := atAssignment[key.Topic]; !searched {
-				atAssignment[key.Topic] = co.offsetsAfter(ctx, g.Name, key.Topic, g.Updated)
+				atAssignment[key.Topic] = co.offsetsAfter(ctx, g.Name, key.Topic, started)
 			}
 			if found := atAssignment[key.Topic]; int(p.Partition) < len(found) {
 				start.Offset = found[p.Partition].To
@@ -72,16 +78,12 @@ func (co *Coordinator) findPositions(ctx context.Context, g *Progress) {
 	}
 }
 
-// predates reports whether p was added while the group was reading its topic, or had stopped. A
-// group that commits without members chooses its own partitions, and may leave p out.
+// predates reports whether p was added after the group had stopped. A group that commits without
+// members chooses its own partitions, and may leave p out.
 func (g *Progress) predates(p *PartitionProgress) bool {
 	added := p.Topic.AddedAt(p.Partition)
-	if added.IsZero() {
+	if len(g.Members) > 0 || added.UnixMilli() < g.Updated {
 		return false
-	}
-	if len(g.Members) > 0 {
-		joinedEarlier := func(m core.KafkaMember) bool { return m.Joined.Before(added) }
-		return p.Owner != "" && slices.ContainsFunc(g.Members, joinedEarlier)
 	}
 	hasHadMembers := g.ProtocolType != ""
 	committedLater := func(o groupmachine.Offset) bool { return o.Topic == p.Topic.Name && o.Time > added.UnixMilli() }

@@ -94,6 +94,9 @@ func TestDeletedGroupHasNoPositionInAddedPartitions(t *testing.T) {
 	})
 }
 
+// startupTime is how long after a rebalance a Kafka member may still skip records.
+const startupTime = 5 * time.Minute
+
 // joinKafka starts a member of the group "g" on the topic "t", which commits only when told to.
 func (c *cluster) joinKafka(reset kgo.Offset) *kgo.Client {
 	member := c.Kafka(kgo.ConsumerGroup("g"), kgo.ConsumeTopics("t"), kgo.ConsumeResetOffset(reset), kgo.DisableAutoCommit())
@@ -107,7 +110,7 @@ func TestKafkaPartitionWithoutACommitHasAPosition(t *testing.T) {
 		c.ok("POST /v1/topics", `{"name":"t","partitions":3}`)
 		c.writeToEach("t", 0, 3)
 		member := c.joinKafka(kgo.NewOffset().AtEnd())
-		time.Sleep(40 * time.Second)
+		time.Sleep(startupTime)
 		c.wantLag("g", lag.OK, 0)
 
 		c.writeToEach("t", 0, 3)
@@ -139,6 +142,33 @@ func TestKafkaPartitionWithoutACommitHasAPosition(t *testing.T) {
 		if !c.exports("skein_lag_status", "g") {
 			c.t.Error("the metrics lack the group")
 		}
+	}, "--lag-refresh=2s", "--lag-stop-most=30s")
+}
+
+func TestRecordsThatAKafkaMemberMayHaveSkippedAreNoLag(t *testing.T) {
+	integration.Simulation(t)
+	run(t, 1, func(c *cluster) {
+		c.ok("POST /v1/topics", `{"name":"t","partitions":2}`)
+		member := c.joinKafka(kgo.NewOffset().AtEnd())
+		c.ok("PATCH /v1/topics/t", `{"partitions":3}`)
+		c.writeToEach("t", 0, 3)
+		if err := member.CommitRecords(c.t.Context(), &kgo.Record{Topic: "t", LeaderEpoch: -1}); err != nil {
+			c.t.Fatal(err)
+		}
+		time.Sleep(40 * time.Second)
+		c.wantLag("g", lag.OK, 0)
+		member.ForceMetadataRefresh()
+		time.Sleep(startupTime + time.Minute)
+		c.wantLag("g", lag.OK, 0)
+
+		c.writeToEach("t", 1, 3)
+		time.Sleep(40 * time.Second)
+		c.wantLag("g", lag.Err, 2)
+
+		member.Close()
+		c.joinKafka(kgo.NewOffset().AtEnd())
+		time.Sleep(startupTime + time.Minute)
+		c.wantLag("g", lag.OK, 0)
 	}, "--lag-refresh=2s", "--lag-stop-most=30s")
 }
 

@@ -160,7 +160,7 @@ func (g *group) view() View {
 type Start struct {
 	TopicID    uuid.UUID
 	Offset     topology.Offset
-	Time       int64 // of the assignment, Unix ms
+	Time       int64 // from which records count, Unix ms
 	HasRecords bool  // from Offset on
 }
 
