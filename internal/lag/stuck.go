@@ -14,6 +14,8 @@ import (
 //     also serve its partitions in turn. It has passed this one over only once it commits records
 //     that are a window newer than the wait.
 //
+// While the member drains a backlog, the wait must end, so a wait that is too long is only Warn.
+//
 // Membership only chooses the word: Stall if a consumer keeps committing that offset, and otherwise
 // Stop. A source that polls offsets repeats the commit of every live member.
 
@@ -76,11 +78,15 @@ func (s *State) learnRhythm(g *group, p *partition, e *ends, at int64) {
 	if method == atLeast {
 		written = p.caughtUp // the other bound
 	}
+	pause := min(wait, at-member.previous)
+	if p.rhythm.Advanced != 0 {
+		pause = min(pause, 2*p.rhythm.Wait) // a much longer one is an outage, until it recurs
+	}
 	p.rhythm = Rhythm{
 		Advanced: at,
-		Age:      min(at-max(written, p.caughtUp), most),
+		Age:      at - max(written, p.caughtUp),
 		Wait:     usual(p.rhythm.Wait, wait),
-		Pause:    usual(p.rhythm.Pause, min(wait, at-member.previous)),
+		Pause:    usual(p.rhythm.Pause, pause),
 	}
 }
 
@@ -175,7 +181,8 @@ func (s *State) judgeStuck(g *group, list []PartitionStatus, now int64) {
 		hasConsumer := repeatsCommit && !hasLeft
 		least := limits.window()
 		if !hasConsumer {
-			least = max(min(p.span(), least), limits.StopAfterLeast)
+			nextRun := time.Duration(s.limit(p.rhythm.Wait, least)) * time.Millisecond // of a periodic job
+			least = max(min(p.span(), nextRun), limits.StopAfterLeast)
 		}
 		if now-since < s.limit(p.rhythm.Pause, least) {
 			continue
@@ -184,8 +191,15 @@ func (s *State) judgeStuck(g *group, list []PartitionStatus, now int64) {
 			members = s.workOfMembers(g, list, now)
 		}
 		waited := (time.Duration(now-since) * time.Millisecond).Round(time.Second)
+		w := members[p.member]
+		isFailing := p.failures.Streak > 0 || p.failures.Blocked
+		isBusy := w.Advanced != 0 && !isFailing
+		turn := time.Duration(w.backlogAge(out.Topic))*time.Millisecond + limits.window()
+		normal := max(min(p.rhythm.Wait, 2*w.Age), w.Pause)
 		switch {
-		case now-since < s.patience(p, members[p.member], out.Topic, least):
+		case isBusy && now-since < s.limit(normal, max(least, turn)):
+		case isBusy && s.awaitsTurn(g, p, w, out.Topic, now):
+			out.blame(Warn, fmt.Sprintf("offset has not advanced for %s, while the member works through other partitions; lag is %d", waited, out.Lag))
 		case !hasConsumer:
 			out.blame(Stop, fmt.Sprintf("no commit for %s; lag is %d", waited, out.Lag))
 		case out.Complete >= limits.MinimumComplete:
@@ -194,12 +208,18 @@ func (s *State) judgeStuck(g *group, list []PartitionStatus, now int64) {
 	}
 }
 
-// patience returns the wait on p that is too long, given its member's work.
-func (s *State) patience(p *partition, w *work, topic string, least time.Duration) int64 {
-	isFailing := p.failures.Streak > 0 || p.failures.Blocked
-	if w.Advanced == 0 || isFailing {
-		return s.limit(p.rhythm.Pause, least)
+// awaitsTurn reports whether p's member is draining a backlog that p is queued behind.
+func (s *State) awaitsTurn(g *group, p *partition, w *work, topic string, now int64) bool {
+	age := w.backlogAge(topic) - w.Pause // rare commits make no backlog
+	wait := now - p.waitingSince()
+	slack := s.cfg.Limits.window().Milliseconds() / 2
+	switch {
+	case p.member == memberKey{}:
+		return false
+	case w.topics[topic].Advanced == 0 && p.caughtUp > now-age+slack:
+		return false // p kept up beside this backlog of another topic
+	case g.trends[topic].isCatchingUp():
+		return 2*age > wait // a turn may go on into newer records
 	}
-	turn := time.Duration(w.backlogAge(topic))*time.Millisecond + s.cfg.Limits.window()
-	return s.limit(max(p.rhythm.Wait, w.Pause), max(least, turn))
+	return age+slack > wait
 }

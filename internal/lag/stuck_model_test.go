@@ -207,7 +207,8 @@ func (c stuckCase) runHealthy() (alerts bool, errShare float64) {
 }
 
 // runFaulty returns for how many seconds records waited behind a fault until the group became ERR for good.
-func (c stuckCase) runFaulty(f fault) int {
+// flagged also accepts WARN while the member really works through a backlog.
+func (c stuckCase) runFaulty(f fault) (err, flagged int) {
 	if f.prepare != nil {
 		f.prepare(c.simulation)
 	}
@@ -222,12 +223,29 @@ func (c stuckCase) runFaulty(f fault) int {
 	}
 	waitingSince = max(waitingSince, c.logs[0].writes[0].second)
 	lastOK := waitingSince - 10
+	lastMissed := lastOK
+	excusedUntil := 0
 	for c.second < waitingSince+3600 {
-		if !c.isErr() {
-			lastOK = c.second
+		if !c.readers[0].halted && (c.readsBacklog() || c.side != nil && c.side.readsBacklog()) {
+			excusedUntil = c.second + 10 + max(100, 2*c.commit) // its last commit is recent for so long
+		}
+		if c.isErr() {
+			continue
+		}
+		lastOK = c.second
+		if g, _ := c.state.Group("g"); g.Status != Warn || c.second > excusedUntil {
+			lastMissed = c.second
 		}
 	}
-	return lastOK + 10 - waitingSince
+	return lastOK + 10 - waitingSince, lastMissed + 10 - waitingSince
+}
+
+// readsBacklog reports whether the first member still serves records that are five minutes old,
+// and overdue by a window.
+func (s *simulation) readsBacklog() bool {
+	return slices.ContainsFunc(s.readers[0].logs, func(l *simulatedLog) bool {
+		return len(l.writes) > 0 && s.second-l.writes[0].second >= max(300, s.delay+100)
+	})
 }
 
 func (s *simulation) isDeploying() bool {
@@ -286,9 +304,11 @@ func TestStuckModel(t *testing.T) {
 		h := habits[seed%uint64(len(habits))]
 		f := faults[seed%uint64(len(faults))]
 		c := newStuckCase(seed, h)
-		after := time.Duration(c.runFaulty(f)) * time.Second
-		inTime := after <= 10*time.Minute+10*time.Second // the next sample shows it
-		if !inTime {
+		err, flagged := c.runFaulty(f)
+		after := time.Duration(err) * time.Second
+		const deadline = 600 + 10 // the next sample shows it
+		inTime := err <= deadline
+		if flagged > deadline {
 			t.Errorf("seed %d: %s, %s: ERR after %s: %+v", seed, h.name, f.name, after, c.traffic)
 		}
 		for _, name := range []string{h.name, f.name} {

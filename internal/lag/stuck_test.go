@@ -59,6 +59,59 @@ func TestBacklogOnAnotherTopic(t *testing.T) {
 	}
 }
 
+func TestCatchingUpInTurnsAfterAnOutageWarns(t *testing.T) {
+	w := steady(5)
+	w.turn = 400
+	w.run(5 * time.Minute)
+	w.commitAll(&w.readers[0])
+	w.readers[0].halted = true
+	w.run(2 * time.Hour)
+	w.readers[0].halted = false
+	w.run(time.Minute)
+	w.stays(t, Warn, time.Hour)
+}
+
+func TestWaitBehindAnotherTopicWarnsUntilItsBacklogEnds(t *testing.T) {
+	w := backlogged(1, 0)
+	w.abandon(1)
+	w.addSideTopic(0)
+	w.side.logs[0].end = 36_000 // half an hour of work
+	w.run(10 * time.Minute)
+	w.stays(t, Warn, 20*time.Minute)
+	w.run(3 * time.Minute)
+	w.stays(t, Err, time.Hour)
+}
+
+func TestOneOutageIsNoRhythm(t *testing.T) {
+	exit := func(w *watched) {
+		w.readers[0].halted = true
+		w.assign(0, "")
+	}
+	for name, c := range map[string]struct {
+		fail    func(*watched)
+		ok, err time.Duration
+	}{
+		"hangs":                  {func(w *watched) { w.readers[0].halted = true }, time.Minute, 110 * time.Second},
+		"leaves out a partition": {func(w *watched) { w.abandon(1) }, time.Minute, 110 * time.Second},
+		"exits, as a job would":  {exit, 4 * time.Minute, 340 * time.Second},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := steady(5)
+			w.readers[0].speed *= 100
+			w.run(2 * time.Minute)
+			exit(w)
+			w.run(4 * time.Minute)
+			w.readers[0].halted = false
+			w.assign(0, "back")
+			w.run(10 * time.Second)
+			c.fail(w)
+			w.stays(t, OK, c.ok)
+			w.run(c.err - c.ok)
+			w.stays(t, Err, 20*time.Minute)
+		})
+	}
+}
+
 func TestRetentionDoesNotRestartTheWait(t *testing.T) {
 	w := newWorld(t, Config{})
 	w.pass(1, 10, func() int64 { return 0 })

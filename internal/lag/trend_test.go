@@ -158,7 +158,7 @@ func TestMemberThatServesPartitionsInTurnIsNotStalled(t *testing.T) {
 	w := backlogged(12, 400)
 	w.stays(t, OK, 590*time.Second)
 	w.run(10 * time.Second)
-	w.stays(t, Err, time.Hour) // no turn excuses a wait of StopAfterMost
+	w.stays(t, Warn, time.Hour)
 
 	w = backlogged(12, 40)
 	w.run(time.Hour)
