@@ -164,6 +164,7 @@ func (p *Pool) enqueue(r *receiver) {
 	}
 	p.receivers = slices.Insert(p.receivers, at, r)
 	adjust(p.receiving, r.lease.principal, 1)
+	p.partialWaiting += r.lease.partial
 	p.admitReceivers()
 }
 
@@ -177,6 +178,7 @@ func (p *Pool) dequeue(r *receiver) bool {
 	}
 	p.receivers = slices.Delete(p.receivers, at, at+1)
 	adjust(p.receiving, r.lease.principal, -1)
+	p.partialWaiting -= r.lease.partial
 	p.admitReceivers() // the next one may need less
 	return false
 }
@@ -189,11 +191,13 @@ func (p *Pool) admitReceivers() {
 	isBehind := map[string]bool{} // by principal: an earlier request still waits
 	p.receivers = slices.DeleteFunc(p.receivers, func(r *receiver) bool {
 		principal := r.lease.principal
+		partial := r.lease.partial
 		if !p.admitReceiver(&r.lease, r.need, !isBehind[principal]) {
 			isBehind[principal] = true
 			return false
 		}
 		adjust(p.receiving, principal, -1)
+		p.partialWaiting -= partial
 		close(r.admitted)
 		return true
 	})
@@ -208,7 +212,24 @@ func (p *Pool) admitReceiver(l *Lease, need Need, isFirst bool) bool {
 	if need.Now < need.Most && p.takeStep(l, need) {
 		return true
 	}
+	if p.isCrowdedOut(l, need) {
+		return false
+	}
 	return p.takeWhole(l, max(need.Now, need.Most), isFirst)
+}
+
+// isCrowdedOut reports whether partial leases leave too little for a request that declares a large
+// size. takeWhole would admit it only to be rejected later. It can wait without a deadlock while any
+// of them is still arriving.
+func (p *Pool) isCrowdedOut(l *Lease, need Need) bool {
+	if !p.ceilingsFor(need.Declared).isLarge {
+		return false
+	}
+	likely := min(need.Most, 3*need.Declared) // a small compressed body must not wait for the route's limit
+	others := p.partialUsed - l.partial
+	isCrowded := others > p.limit/4
+	someAreArriving := p.partialUsed > p.partialWaiting
+	return isCrowded && someAreArriving && others+likely > p.limit
 }
 
 func (p *Pool) takeStep(l *Lease, need Need) bool {

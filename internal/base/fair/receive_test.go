@@ -35,9 +35,32 @@ func upload(t *testing.T, l *Lease, size, rate int64, isDeclared bool) error {
 func requireEmpty(t *testing.T, p *Pool) {
 	t.Helper()
 	entries := len(p.held) + len(p.partial) + len(p.receiving) + len(p.receivers)
-	if p.used != 0 || p.partialUsed != 0 || entries != 0 {
+	if p.used != 0 || p.partialUsed != 0 || p.partialWaiting != 0 || entries != 0 {
 		t.Errorf("at rest: used %d, partial %d, %d entries", p.used, p.partialUsed, entries)
 	}
+}
+
+func TestLargeUploadWaitsForOpenEndedOnesThatLeaveItNoSpace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("test", testLimit)
+		var uploads sync.WaitGroup
+		start := func(size, rate int64, isDeclared bool) {
+			l := p.Lease("a")
+			uploads.Go(func() {
+				defer l.Release()
+				if err := upload(t, &l, size, rate, isDeclared); err != nil {
+					t.Errorf("%d bytes: %v", size, err)
+				}
+			})
+		}
+		for range 80 {
+			start(480<<10, 40<<10, false)
+		}
+		time.Sleep(9 * time.Second)
+		start(31<<20, 1<<30, true)
+		uploads.Wait()
+		requireEmpty(t, p)
+	})
 }
 
 func TestSlowUploadsCompleteAndLeaveRoom(t *testing.T) {
