@@ -173,7 +173,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	}
 	req.workspace = &p.cfg.Coalescer.workspace
 	known := req.topic.ID != uuid.Nil
-	limit := min(p.cfg.Topics.EffectiveMaxRecordBytes(req.topic)+req.slack, maxWriteBytes)
+	limit := min(p.cfg.Topics.EffectiveMaxRecordBytes(req.topic)+req.slack, maxClientRecordBytes)
 	if len(req.in.Batches) > 0 {
 		err = p.parseBatches(ctx, req, limit)
 	} else {

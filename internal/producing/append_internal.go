@@ -13,9 +13,13 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// maxWriteBytes is the largest record, whatever a topic allows. It leaves room for the encoding of a
-// batch and of a frame between brokers.
+// maxWriteBytes is the largest record that Write accepts. It leaves room for the encoding of a batch
+// and of a frame between brokers.
 const maxWriteBytes = recordbatch.MaxSize - 1<<20
+
+// maxClientRecordBytes is the largest record of a client, whatever its topic allows. It has few
+// headers, so most of its margin is for a codec that enlarges it.
+const maxClientRecordBytes = recordbatch.MaxSize - 64<<10
 
 // Write stores a record that the broker itself generates, and returns once it is on a quorum. The
 // topic's record size limit does not apply. The first record written under an idempotency key wins,

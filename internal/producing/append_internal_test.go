@@ -84,3 +84,13 @@ func TestTopicCannotAllowARecordThatFitsNoBatch(t *testing.T) {
 		t.Errorf("got %v, want an error that the record is too large", err)
 	}
 }
+
+func TestTopicCanAllowARecordThatJustFitsABatch(t *testing.T) {
+	d := idempotentProducer(t, fixture.NewStore(), newClock(), nil)
+	d.topics.Limit = 2 * recordbatch.MaxSize
+	in := &core.AppendRequest{Topic: "a", Records: core.Records{{Value: make([]byte, 67_000_000)}}}
+	_, err := d.producer.Append(t.Context(), core.Caller{}, in)
+	if err != nil {
+		t.Error(err)
+	}
+}

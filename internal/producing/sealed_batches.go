@@ -87,7 +87,7 @@ func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.Out
 	if err := t.CheckOpen(); err != nil {
 		return err
 	}
-	limit := min(s.p.cfg.Topics.EffectiveMaxRecordBytes(*t), maxWriteBytes)
+	limit := min(s.p.cfg.Topics.EffectiveMaxRecordBytes(*t), maxClientRecordBytes)
 	lowest, highest := s.p.nativeTimestamps(t)
 	for i := range records {
 		r := &records[i]
