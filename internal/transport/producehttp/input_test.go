@@ -148,7 +148,7 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 			`"a"="{\"h\":1}"@42;"2"="{\"h\":2}"@42;`, ""},
 		{"long key field", "keyField=h", lines, `{"h":1}` + "\n" + `{"h":"` + strings.Repeat("k", 256) + `"}`,
 			`"1"="{\"h\":1}"@42;null="{\"h\":\"` + strings.Repeat("k", 256) + `\"}"@42;`, "record 2 has no key"},
-		{"long key field with a default", "keyField=h&key=d", lines, `{"h":"` + strings.Repeat("k", 256) + `"}`, `"d"="{\"h\":\"` + strings.Repeat("k", 256) + `\"}"@42;`, ""},
+		{"long key field with a default", "keyField=h&key=d", lines, `{"h":"` + strings.Repeat("k", 256) + `"}`, `"d"="{\"h\":\"` + strings.Repeat("k", 256) + `\"}"@42;`, "more than 255 bytes"},
 		{"empty key field", "keyField=", lines, "1", "", "keyField"},
 		{"key field with batches", "keyField=h&partition=0", "Content-Type: " + typeBatches, "1", "", "not allowed"},
 

@@ -16,6 +16,8 @@ const warningNoKey = "keyField: record %d has no key, because field %.60q is not
 	"check the field's name, which is case-sensitive and has the form host or host.name; " +
 	"if only some records lack it, add partitionKey as their key"
 
+const warningLongKey = "keyField: record %d has partitionKey as its key, because field %.60q has more than %d bytes"
+
 func (r *request) setKeyField(path string) error {
 	if err := topology.CheckName(keyFieldParam, path); err != nil {
 		return err
@@ -26,7 +28,7 @@ func (r *request) setKeyField(path string) error {
 
 // fieldKeys is a core.RecordSink that gives each record without a key the one in its keyField.
 //
-// A record whose field is missing or too long for a key gets fallback or, if that is nil, a warning.
+// A record whose field is missing or too long for a key gets fallback, which may be nil.
 // Rejecting it would make a shipper drop the whole batch.
 type fieldKeys struct {
 	core.RecordSink
@@ -45,19 +47,28 @@ func (f *fieldKeys) Add(rec recordbatch.Record) error {
 	}
 	path := f.req.keyField
 	key := recordjson.KeyField(rec.Value, path)
-	if len(key) > maxKeyBytes {
+	isTooLong := len(key) > maxKeyBytes
+	if isTooLong {
 		key = nil
 	}
 	rec.Key = f.req.keyAsJSON(key)
 	if key == nil {
 		rec.Key = f.fallback
 	}
-	if rec.Key == nil && !f.warned {
-		f.warned = true
-		f.req.warnOperator(fmt.Sprintf(warningNoKey, f.records, path, maxKeyBytes))
+	if rec.Key == nil {
+		f.warnOnce(warningNoKey)
+	} else if isTooLong {
+		f.warnOnce(warningLongKey)
 	}
 	if size := rec.Bytes(); size > f.limit {
 		return fmt.Errorf("record %d: %w", f.records, core.RecordTooLarge(size, f.limit))
 	}
 	return f.RecordSink.Add(rec)
+}
+
+func (f *fieldKeys) warnOnce(format string) {
+	if !f.warned {
+		f.warned = true
+		f.req.warnOperator(fmt.Sprintf(format, f.records, f.req.keyField, maxKeyBytes))
+	}
 }
