@@ -68,7 +68,9 @@ func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (pr
 			known[cmp.Or(t.Import.FormerName, t.Name)] = true
 		}
 		d.Topics = slices.DeleteFunc(d.Topics, func(t manifest.Topic) bool { return known[t.Name] })
-		y.copyTopics(ctx, d, new(synced))
+		var copied synced
+		y.copyTopics(ctx, d, &copied)
+		problems = append(problems, copied.Problems...)
 		if len(problems) > 0 { // it may be the cause
 			err = fmt.Errorf("%w; %s", err, problems[0])
 		}
