@@ -90,6 +90,9 @@ func runCommand() error {
 			return err
 		}
 	}
+	if cfg.Counts && cfg.Out != "" {
+		cfg.Out = filepath.Join(cfg.Out, "counts") // or they would replace the times of the same workloads
+	}
 	switch {
 	case flag.NArg() > 0:
 		return fmt.Errorf("unexpected argument %q", flag.Arg(0))
@@ -113,6 +116,8 @@ func runCommand() error {
 		return writeReport(cfg, *update)
 	case cfg.Counts && os.Geteuid() != 0:
 		return errors.New("-counts requires root, to read the kernel's tracepoints")
+	case cfg.Counts && len(cfg.clusterNames()) == 0:
+		return fmt.Errorf("-counts runs only the workloads %v, on Skein and on a -baseline", countedWorkloads)
 	case len(cfg.clusterNames()) == 0:
 		return errors.New("no selected system runs a selected workload; -cloud selects the cloud-* workloads and no others, and *-secured systems need -secured")
 	case cfg.Smoke:

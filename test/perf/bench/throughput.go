@@ -97,15 +97,25 @@ func measureLoad(ctx context.Context, r round, load func(context.Context, *atomi
 
 // measureDrain reads the backlog in a new group and measures from 10% to 85% of it. That excludes
 // joining the group, and the client has prefetched equally far at both ends.
+//
+// Counts cover the whole backlog, because the client goes on prefetching while they are read.
 func measureDrain(ctx context.Context, r round) (figures, error) {
 	ctx, t := newTasks(ctx)
 	defer t.stop()
 	var received atomic.Int64
 	samples := make(chan sample, 2)
 	m := newMeter(r.cluster)
+	first := r.backlog / 10
+	last := r.backlog * 85 / 100
+	if r.cluster.counted {
+		first = 0
+		last = r.backlog
+		samples <- m.sample(first)
+	}
 	t.start(func() error {
 		return r.driver.consume(ctx, r, func([]byte) {
-			if n := int(received.Add(1)); n == r.backlog/10 || n == r.backlog*85/100 {
+			n := int(received.Add(1))
+			if n == first || n == last {
 				samples <- m.sample(n)
 			}
 		})
