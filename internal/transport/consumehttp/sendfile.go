@@ -43,17 +43,19 @@ func (w *responseWriter) sendFile(r core.FileRange) error {
 	if err := w.flush(); err != nil {
 		return err
 	}
-	to, isDirect := w.w.(io.ReaderFrom)
-	if !isDirect {
-		return w.loadRest(r, 0)
+	defer w.unwatch()
+	sent := 0
+	for to, direct := w.w.(io.ReaderFrom); direct; {
+		w.watch()
+		piece := filePiece{file: r.File, pos: r.Pos + int64(sent), size: min(r.Len-sent, stallBytes)}
+		n, err := to.ReadFrom(piece)
+		if sent += int(n); err != nil || sent == r.Len {
+			return err
+		}
+		direct = int(n) == piece.size
 	}
-	// A client that reads slowly can restart the watch only briefly, because SendFile gives up on it.
-	sent, err := to.ReadFrom(filePiece{FileRange: r, onWritable: w.watch})
 	w.unwatch() // a slow disk is not the client's fault
-	if err != nil || int(sent) == r.Len {
-		return err
-	}
-	return w.loadRest(r, int(sent))
+	return w.loadRest(r, sent)
 }
 
 // A copyBuffer is small enough to stay in the CPU cache between the read and the encryption.
@@ -95,8 +97,9 @@ func (w *responseWriter) loadRest(r core.FileRange, sent int) error {
 // filePiece carries part of a file through net/http, whose ReadFrom counts the bytes and passes the
 // connection to WriteTo. For any destination other than a socket it is empty.
 type filePiece struct {
-	core.FileRange
-	onWritable func()
+	file core.SegmentFile
+	pos  int64
+	size int
 }
 
 func (filePiece) Read([]byte) (int, error) { return 0, io.EOF }
@@ -110,19 +113,6 @@ func (p filePiece) WriteTo(w io.Writer) (int64, error) {
 	if err != nil {
 		return 0, err
 	}
-	n, err := p.File.SendFile(watchedSocket{socket, p.onWritable}, p.Pos, p.Len)
+	n, err := p.file.SendFile(socket, p.pos, p.size)
 	return int64(n), err
-}
-
-// watchedSocket calls onWritable when a write begins, and whenever the client has made space for more.
-type watchedSocket struct {
-	syscall.RawConn
-	onWritable func()
-}
-
-func (s watchedSocket) Write(write func(fd uintptr) bool) error {
-	return s.RawConn.Write(func(fd uintptr) bool {
-		s.onWritable()
-		return write(fd)
-	})
 }
