@@ -64,7 +64,7 @@ func (p *project) compareTypeScript(t *testing.T, old *project) {
 	for _, list := range lists {
 		for _, name := range regexp.MustCompile(`\w+`).FindAllString(list[1], -1) {
 			instance := name
-			if name == "Handler" { // its parameter has no default
+			if name == "Handler" || name == "HookOptions" { // their parameters have no default
 				instance += "<unknown>"
 			}
 			fmt.Fprintf(&program, "type %s = Assignable<keyof Old.%s, keyof New.%[2]s>;\n", name, instance)
