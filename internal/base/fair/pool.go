@@ -29,6 +29,7 @@ type Pool struct {
 	partial        map[string]int64 // the part of held in partial leases; no entry is 0
 	receivers      []*receiver      // by ticket
 	receiving      map[string]int64 // their number by principal; no entry is 0
+	hasCrowdedOut  bool             // isCrowdedOut holds for one of them
 	tickets        uint64           // the last one given out
 }
 

@@ -20,8 +20,8 @@ import (
 //     Such partial leases may have to wait again, so together they hold only a part of the pool.
 //     That part is small if rule 3 would reserve just the request's size. For an open-ended request,
 //     rule 3 reserves the limit of its route, so its steps may use all but the room for that.
-//  3. When no further step fits, the request reserves all that it can need at once. It never waits
-//     again, so some request always completes, and those that wait cannot deadlock.
+//  3. When no further step fits, the request reserves all that it can need at once. It waits for no
+//     partial lease again, so some request always completes, and those that wait cannot deadlock.
 //  4. The large requests of a principal do so in the order in which they first had to wait.
 //
 // With steps alone, slow senders each hold a part and none completes. With whole reservations alone,
@@ -81,6 +81,9 @@ func (p *Pool) stepCeilings(need Need) ceilings {
 	if size > smallRequest {
 		// Slow open-ended requests leave room for those that can reserve their size.
 		ceiling.used = min(ceiling.used, p.limit/16*13)
+		if p.partialUsed > p.limit/4 {
+			ceiling.used = p.limit / 4 * 3 // a large request may need the rest for its excess
+		}
 	}
 	// The larger an open-ended request has grown, the likelier it needs all of Most, which may be high.
 	besideMost := p.limit - p.limit/16 - need.Most
@@ -118,18 +121,18 @@ func (l *Lease) TryReceive(need Need) bool {
 // memory.ErrBusy when the timeout expires or ctx ends. Once the request has arrived, the caller
 // calls Resize or Release, unless the need was Whole.
 //
-// A request that needs more than large ones may hold gets all that they may hold, and the rest as
-// with Grow. A Whole one is not charged for the rest.
+// A request that needs more than large ones may hold gets all that they may hold, and the rest as it
+// arrives. It waits for the rest only if partial leases and waiting requests leave room for it.
+// A Whole one is not charged for the rest.
 func (l *Lease) Receive(ctx context.Context, need Need, timeout time.Duration) error {
 	if l.TryReceive(need) {
 		return nil
 	}
 	p := l.pool
-	if l.isWhole {
+	r := &receiver{lease: *l, need: need, admitted: make(chan struct{})}
+	if !p.enqueue(r) {
 		return p.rejectReceiver()
 	}
-	r := &receiver{lease: *l, need: need, admitted: make(chan struct{})}
-	p.enqueue(r)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
@@ -150,10 +153,13 @@ func (p *Pool) rejectReceiver() error {
 		memory.ErrBusy, p.name)
 }
 
-// enqueue adds r behind the requests that first waited before it did.
-func (p *Pool) enqueue(r *receiver) {
+// enqueue adds r behind the requests that first waited before it did. It reports false if r may not wait.
+func (p *Pool) enqueue(r *receiver) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if r.lease.isWhole && !p.willHaveRoom(r.need.Now) {
+		return false
+	}
 	if r.lease.ticket == 0 {
 		p.tickets++
 		r.lease.ticket = p.tickets
@@ -166,6 +172,7 @@ func (p *Pool) enqueue(r *receiver) {
 	adjust(p.receiving, r.lease.principal, 1)
 	p.partialWaiting += r.lease.partial
 	p.admitReceivers()
+	return true
 }
 
 // dequeue ends the wait of r, and reports whether it was admitted.
@@ -185,6 +192,7 @@ func (p *Pool) dequeue(r *receiver) bool {
 
 // admitReceivers wakes the waiting requests that now fit. The caller holds mu, as for the methods below.
 func (p *Pool) admitReceivers() {
+	p.hasCrowdedOut = false
 	if len(p.receivers) == 0 {
 		return
 	}
@@ -194,6 +202,9 @@ func (p *Pool) admitReceivers() {
 		partial := r.lease.partial
 		if !p.admitReceiver(&r.lease, r.need, !isBehind[principal]) {
 			isBehind[principal] = true
+			if p.isCrowdedOut(&r.lease, r.need) {
+				p.hasCrowdedOut = true
+			}
 			return false
 		}
 		adjust(p.receiving, principal, -1)
@@ -218,6 +229,15 @@ func (p *Pool) admitReceiver(l *Lease, need Need, isFirst bool) bool {
 	return p.takeWhole(l, max(need.Now, need.Most), isFirst)
 }
 
+// willHaveRoom reports whether size fits once the requests that have their memory are complete.
+func (p *Pool) willHaveRoom(size int64) bool {
+	retained := p.partialUsed
+	for _, r := range p.receivers {
+		retained += r.lease.held - r.lease.partial
+	}
+	return retained+size <= p.limit
+}
+
 // isCrowdedOut reports whether partial leases leave too little for a request that declares a large
 // size. takeWhole would admit it only to be rejected later. It can wait without a deadlock while any
 // of them is still arriving.
@@ -229,12 +249,17 @@ func (p *Pool) isCrowdedOut(l *Lease, need Need) bool {
 	others := p.partialUsed - l.partial
 	isCrowded := others > p.limit/4
 	someAreArriving := p.partialUsed > p.partialWaiting
-	return isCrowded && someAreArriving && others+likely > p.limit
+	fits := others+likely <= p.limit/8*7 // the others go on growing once it is admitted
+	return isCrowded && someAreArriving && !fits
 }
 
 func (p *Pool) takeStep(l *Lease, need Need) bool {
 	if need.Declared > p.limit/2 {
 		return false // a few parts of such requests would keep each other from completing
+	}
+	outgrowsSmall := l.held <= smallRequest && need.Now > smallRequest
+	if outgrowsSmall && p.hasCrowdedOut {
+		return false // or new requests would replace those that complete, and starve the waiting one
 	}
 	ceiling := p.stepCeilings(need)
 	more := need.Now - l.held

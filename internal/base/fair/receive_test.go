@@ -63,6 +63,80 @@ func TestLargeUploadWaitsForOpenEndedOnesThatLeaveItNoSpace(t *testing.T) {
 	})
 }
 
+func TestSteadyOpenEndedUploadsDoNotStarveALargeOne(t *testing.T) {
+	const slowUploadTime = 12 * time.Second
+	for _, large := range []struct {
+		principal string
+		size      int64
+	}{{"shipper", 31 << 20}, {"shipper", 44 << 20}, {"other", 31 << 20}} {
+		synctest.Test(t, func(t *testing.T) {
+			p := NewPool("test", testLimit)
+			var uploads sync.WaitGroup
+			send := func(principal string, size, rate int64, isDeclared bool) {
+				l := p.Lease(principal)
+				defer l.Release()
+				if err := upload(t, &l, size, rate, isDeclared); err != nil {
+					t.Errorf("%d bytes of %s: %v", size, principal, err)
+				}
+			}
+			for range 120 {
+				uploads.Go(func() {
+					for range 10 {
+						send("shipper", 480<<10, 40<<10, false)
+					}
+				})
+				time.Sleep(slowUploadTime / 120)
+			}
+			uploads.Go(func() {
+				start := time.Now()
+				send(large.principal, large.size, 1<<30, true)
+				if took := time.Since(start); took > slowUploadTime {
+					t.Errorf("%+v took %v", large, took)
+				}
+			})
+			synctest.Wait()
+			small := p.Lease("shipper")
+			if !small.TryReceive(Need{Now: smallRequest, Most: testLargest}) {
+				t.Errorf("a small request waits behind %+v", large)
+			}
+			small.Release()
+			uploads.Wait()
+			requireEmpty(t, p)
+		})
+	}
+}
+
+func TestRestOfALargeUploadWaitsOnlyForRequestsThatCanComplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("test", testLimit)
+		for range 80 {
+			slow := p.Lease("a")
+			slow.TryReceive(Need{Now: 512 << 10, Most: testLargest})
+		}
+		large := p.Lease("a")
+		receive := func(size int64) error {
+			return large.Receive(t.Context(), Need{Now: size, Most: 32 << 20}, time.Hour)
+		}
+		if err := receive(8 << 20); err != nil {
+			t.Fatal(err)
+		}
+		complete := p.Lease("a")
+		complete.Resize(12 << 20)
+		time.AfterFunc(time.Second, complete.Release)
+
+		start := time.Now()
+		if err := receive(16 << 20); err != nil {
+			t.Errorf("beside a complete request: %v", err)
+		}
+		if err := receive(32 << 20); !errors.Is(err, memory.ErrBusy) {
+			t.Errorf("beside 40 MiB of partial leases: got %v, want ErrBusy", err)
+		}
+		if waited := time.Since(start); waited != time.Second {
+			t.Errorf("waited %v, want 1s", waited)
+		}
+	})
+}
+
 func TestSlowUploadsCompleteAndLeaveRoom(t *testing.T) {
 	for seed := range uint64(12) {
 		synctest.Test(t, func(t *testing.T) {
