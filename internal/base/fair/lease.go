@@ -14,7 +14,7 @@ type Lease struct {
 
 	// The state of Receive, which Resize clears.
 	partial int64  // the part of held that was taken in steps, while the request may need more
-	isWhole bool   // the request has reserved all that it can wait for
+	isWhole bool   // the request has made its whole reservation, and takes no more steps
 	ticket  uint64 // its place among the waiting requests; 0 until it first waits
 }
 

@@ -20,9 +20,13 @@ import (
 //     Such partial leases may have to wait again, so together they hold only a part of the pool.
 //     That part is small if rule 3 would reserve just the request's size. For an open-ended request,
 //     rule 3 reserves the limit of its route, so its steps may use all but the room for that.
-//  3. When no further step fits, the request reserves all that it can need at once. It waits for no
-//     partial lease again, so some request always completes, and those that wait cannot deadlock.
+//  3. When no further step fits, the request reserves all that it can need at once. It then
+//     completes or is rejected, so those that wait cannot deadlock.
 //  4. The large requests of a principal do so in the order in which they first had to wait.
+//  5. If partial leases leave too little for rule 3, a request reserves what they leave, and takes
+//     the excess as it arrives. It waits for the excess only while running requests can free it.
+//  6. If its declared size shows that the excess will not fit, it waits before it reserves. As an
+//     exception to rule 1, no request then takes the step beyond smallRequest.
 //
 // With steps alone, slow senders each hold a part and none completes. With whole reservations alone,
 // a few senders that declare a length and then stall keep all other large requests out.
@@ -100,9 +104,10 @@ func (p *Pool) stepCeilings(need Need) ceilings {
 
 // receiver is a blocked call of Receive. The pool changes its lease under mu.
 type receiver struct {
-	lease    Lease
-	need     Need
-	admitted chan struct{}
+	lease      Lease
+	need       Need
+	isAdmitted bool
+	done       chan struct{} // closed when the pool admits or rejects the request
 }
 
 // TryReceive is Receive without waiting. It reports whether l has grown.
@@ -122,21 +127,18 @@ func (l *Lease) TryReceive(need Need) bool {
 // calls Resize or Release, unless the need was Whole.
 //
 // A request that needs more than large ones may hold gets all that they may hold, and the rest as it
-// arrives. It waits for the rest only if partial leases and waiting requests leave room for it.
-// A Whole one is not charged for the rest.
+// arrives. A Whole one is not charged for the rest.
 func (l *Lease) Receive(ctx context.Context, need Need, timeout time.Duration) error {
 	if l.TryReceive(need) {
 		return nil
 	}
 	p := l.pool
-	r := &receiver{lease: *l, need: need, admitted: make(chan struct{})}
-	if !p.enqueue(r) {
-		return p.rejectReceiver()
-	}
+	r := &receiver{lease: *l, need: need, done: make(chan struct{})}
+	p.enqueue(r)
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	select {
-	case <-r.admitted:
+	case <-r.done:
 	case <-ctx.Done():
 	}
 	isAdmitted := p.dequeue(r)
@@ -153,13 +155,10 @@ func (p *Pool) rejectReceiver() error {
 		memory.ErrBusy, p.name)
 }
 
-// enqueue adds r behind the requests that first waited before it did. It reports false if r may not wait.
-func (p *Pool) enqueue(r *receiver) bool {
+// enqueue adds r behind the requests that first waited before it did.
+func (p *Pool) enqueue(r *receiver) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if r.lease.isWhole && !p.willHaveRoom(r.need.Now) {
-		return false
-	}
 	if r.lease.ticket == 0 {
 		p.tickets++
 		r.lease.ticket = p.tickets
@@ -172,7 +171,6 @@ func (p *Pool) enqueue(r *receiver) bool {
 	adjust(p.receiving, r.lease.principal, 1)
 	p.partialWaiting += r.lease.partial
 	p.admitReceivers()
-	return true
 }
 
 // dequeue ends the wait of r, and reports whether it was admitted.
@@ -181,7 +179,7 @@ func (p *Pool) dequeue(r *receiver) bool {
 	defer p.mu.Unlock()
 	at := slices.Index(p.receivers, r)
 	if at < 0 {
-		return true
+		return r.isAdmitted
 	}
 	p.receivers = slices.Delete(p.receivers, at, at+1)
 	adjust(p.receiving, r.lease.principal, -1)
@@ -190,27 +188,33 @@ func (p *Pool) dequeue(r *receiver) bool {
 	return false
 }
 
-// admitReceivers wakes the waiting requests that now fit. The caller holds mu, as for the methods below.
+// admitReceivers wakes the waiting requests that now fit, or that may wait no longer. The caller
+// holds mu, as for the methods below.
 func (p *Pool) admitReceivers() {
 	p.hasCrowdedOut = false
 	if len(p.receivers) == 0 {
 		return
 	}
 	isBehind := map[string]bool{} // by principal: an earlier request still waits
+	var wholeWaiting int64        // held by the earlier whole leases that still wait
 	p.receivers = slices.DeleteFunc(p.receivers, func(r *receiver) bool {
-		principal := r.lease.principal
-		partial := r.lease.partial
-		if !p.admitReceiver(&r.lease, r.need, !isBehind[principal]) {
-			isBehind[principal] = true
-			if p.isCrowdedOut(&r.lease, r.need) {
-				p.hasCrowdedOut = true
-			}
-			return false
+		l := &r.lease
+		partial := l.partial
+		r.isAdmitted = p.admitReceiver(l, r.need, !isBehind[l.principal])
+		canFit := p.partialWaiting+wholeWaiting+r.need.Now <= p.limit
+		mayWait := !l.isWhole || canFit // rule 5
+		if r.isAdmitted || !mayWait {
+			adjust(p.receiving, l.principal, -1)
+			p.partialWaiting -= partial
+			close(r.done)
+			return true
 		}
-		adjust(p.receiving, principal, -1)
-		p.partialWaiting -= partial
-		close(r.admitted)
-		return true
+		isBehind[l.principal] = true
+		wholeWaiting += l.held - l.partial
+		if p.isCrowdedOut(l, r.need) {
+			p.hasCrowdedOut = true
+		}
+		return false
 	})
 }
 
@@ -229,18 +233,8 @@ func (p *Pool) admitReceiver(l *Lease, need Need, isFirst bool) bool {
 	return p.takeWhole(l, max(need.Now, need.Most), isFirst)
 }
 
-// willHaveRoom reports whether size fits once the requests that have their memory are complete.
-func (p *Pool) willHaveRoom(size int64) bool {
-	retained := p.partialUsed
-	for _, r := range p.receivers {
-		retained += r.lease.held - r.lease.partial
-	}
-	return retained+size <= p.limit
-}
-
 // isCrowdedOut reports whether partial leases leave too little for a request that declares a large
-// size. takeWhole would admit it only to be rejected later. It can wait without a deadlock while any
-// of them is still arriving.
+// size (rule 6). It can wait without a deadlock while any of them is still arriving.
 func (p *Pool) isCrowdedOut(l *Lease, need Need) bool {
 	if !p.ceilingsFor(need.Declared).isLarge {
 		return false

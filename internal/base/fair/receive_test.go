@@ -106,35 +106,53 @@ func TestSteadyOpenEndedUploadsDoNotStarveALargeOne(t *testing.T) {
 	}
 }
 
-func TestRestOfALargeUploadWaitsOnlyForRequestsThatCanComplete(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		p := NewPool("test", testLimit)
-		for range 80 {
-			slow := p.Lease("a")
-			slow.TryReceive(Need{Now: 512 << 10, Most: testLargest})
-		}
-		large := p.Lease("a")
-		receive := func(size int64) error {
-			return large.Receive(t.Context(), Need{Now: size, Most: 32 << 20}, time.Hour)
-		}
-		if err := receive(8 << 20); err != nil {
-			t.Fatal(err)
-		}
-		complete := p.Lease("a")
-		complete.Resize(12 << 20)
-		time.AfterFunc(time.Second, complete.Release)
+func TestLargeUploadWaitsForItsExcessOnlyWhileOthersCanFreeIt(t *testing.T) {
+	for _, tc := range []struct {
+		name    string
+		partial int // leases of 512 KiB, before the upload waits
+		later   int // requests that take 64 KiB while it waits, and then wait too
+		want    error
+	}{
+		{name: "a complete request ends"},
+		{name: "partial leases end", partial: 40},
+		{name: "waiting requests hold the memory", later: 100, want: memory.ErrBusy},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := NewPool("test", testLimit)
+			for range tc.partial {
+				l := p.Lease("a")
+				l.TryReceive(Need{Now: 512 << 10, Most: testLargest})
+				time.AfterFunc(time.Second, l.Release)
+			}
+			large := p.Lease("a")
+			if !large.TryReceive(Need{Now: 20 << 20, Most: 60 << 20}) {
+				t.Fatalf("%s: the upload was not admitted", tc.name)
+			}
+			complete := p.Lease("a")
+			complete.Resize(5 << 20)
+			time.AfterFunc(time.Second, complete.Release)
+			var uploads sync.WaitGroup
+			for range tc.later {
+				uploads.Go(func() {
+					time.Sleep(time.Second / 2)
+					l := p.Lease("a")
+					defer l.Release()
+					if err := upload(t, &l, 2*smallRequest, 2*smallRequest, false); err != nil {
+						t.Errorf("%s: %v", tc.name, err)
+					}
+				})
+			}
 
-		start := time.Now()
-		if err := receive(16 << 20); err != nil {
-			t.Errorf("beside a complete request: %v", err)
-		}
-		if err := receive(32 << 20); !errors.Is(err, memory.ErrBusy) {
-			t.Errorf("beside 40 MiB of partial leases: got %v, want ErrBusy", err)
-		}
-		if waited := time.Since(start); waited != time.Second {
-			t.Errorf("waited %v, want 1s", waited)
-		}
-	})
+			began := time.Now()
+			err := large.Receive(t.Context(), Whole(60<<20), time.Hour)
+			waited := time.Since(began)
+			if !errors.Is(err, tc.want) || waited != time.Second {
+				t.Errorf("%s: got %v after %v, want %v after 1s", tc.name, err, waited, tc.want)
+			}
+			large.Release()
+			uploads.Wait()
+		})
+	}
 }
 
 func TestSlowUploadsCompleteAndLeaveRoom(t *testing.T) {
