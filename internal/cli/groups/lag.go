@@ -21,8 +21,8 @@ func (a commands) groupsLagCommand() *cobra.Command {
   OK      keeping up or catching up
   WARN    lag is growing, records are failing, or retention overtakes the group
   ERR     at least one partition has one of the following statuses
-  STOP    no recent commits although there is lag
-  STALL   committing the same offset repeatedly, or every record fails
+  STOP    records have waited too long, and the partition has no consumer
+  STALL   members are alive, but the offset does not advance or every record fails
   REWIND  the committed offset moved backward`,
 		Example: `  broker groups lag
   broker groups lag billing --watch
