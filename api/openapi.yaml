@@ -477,8 +477,8 @@ paths:
         "408": { $ref: "#/components/responses/Timeout" }
         "409":
           description: >-
-            The consumer no longer holds all records of the poll, or is not registered: poll again. With `queue`, a
-            lease was lost (Skein-Reason `lease-lost`).
+            The consumer no longer holds all records of the poll, or is not registered (Skein-Reason `poll-lost`):
+            poll again. With `queue`, a lease was lost (`lease-lost`).
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
