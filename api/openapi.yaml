@@ -1558,7 +1558,7 @@ paths:
             The consumer is not registered, the response is no longer open, or another member or
             connection now owns the partitions. With `Skein-Reason: partitions-refused`, more partitions were
             refused than headers can list (80, or 3 KiB). The problem's `refused` then lists them, and the
-            others were committed.
+            others were committed. With `superseded`, a later poll has replaced the response.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -3427,7 +3427,10 @@ paths:
             schema:
               type: object
               properties:
-                topics: { type: array, items: { type: string }, description: Defaults to all topics of the link. }
+                topics:
+                  type: array
+                  items: { type: string }
+                  description: Defaults to all topics of the link, except excluded mirrors whose topic the source has deleted.
                 quiet: { type: string, default: 30s, description: How long the source must have had no writes of its own. }
                 dryRun: { type: boolean, description: Only report the problems for which a promotion would wait. }
       responses:
@@ -4866,7 +4869,7 @@ components:
       schema: { type: integer, minimum: 1 }
     Reason:
       description: Machine-readable cause.
-      schema: { type: string, enum: [busy, unavailable, shutting-down, withdrawn, disk-full, backlog-full] }
+      schema: { type: string, enum: [busy, unavailable, shutting-down, withdrawn, disk-full, backlog-full, throttled, sequence-gap] }
     Assignment:
       description: A hash of the consumer's partitions as this broker knows them. It changes on a rebalance and when a topic is re-created.
       schema: { type: string }
@@ -4910,7 +4913,7 @@ components:
                   error_code: { type: integer, description: "Confluent's code, such as 40401 for an unknown subject." }
                   message: { type: string }
     Unauthenticated:
-      description: Credentials are missing, wrong, expired or revoked.
+      description: Credentials are missing, wrong, expired or revoked (Skein-Reason `unauthenticated`).
       headers:
         WWW-Authenticate:
           description: The Basic and Bearer challenges. Browsers receive only Bearer.
@@ -4918,7 +4921,7 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Forbidden:
-      description: The principal lacks a permission, or the browser's origin is not allowed.
+      description: The principal lacks a permission (Skein-Reason `forbidden`), or the browser's origin is not allowed (`cross-origin`).
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Registered:
@@ -4935,7 +4938,7 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     NotFound:
-      description: The topic, group or queue does not exist. The request had no effect.
+      description: The topic (Skein-Reason `unknown-topic`), group or queue (`unknown-queue`) does not exist. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     JobGone:
