@@ -19,7 +19,8 @@ func (a commands) groupsLagCommand() *cobra.Command {
 		Long: `Show the lag status of all groups, or of one group and its partitions:
 
   OK      keeping up or catching up
-  WARN    lag is growing, records are failing, or retention overtakes the group
+  WARN    lag is growing, a partition has long waited for its turn, records are
+          failing, or retention overtakes the group
   ERR     at least one partition has one of the following statuses
   STOP    records have waited too long, and the partition has no consumer
   STALL   members are alive, but the offset does not advance or every record fails

@@ -71,6 +71,7 @@ func (a commands) linkPromoteCommand() *cobra.Command {
 		Use: "promote LINK [TOPIC...]", Short: "Turn mirrors into ordinary topics, without losing a record",
 		Long: `End the mirroring of the given topics, or of all, and store their writes here.
 This cannot be undone. Move the producers and consumers to this cluster first.
+An excluded mirror whose topic the source has deleted needs a failover instead.
 
 The command waits until a topic has caught up, and the source has neither an open
 transaction nor a producer of its own. It then pauses writes until the last
