@@ -46,6 +46,9 @@ func newPools(cfg *conf.Settings, connections int64, registry prometheus.Registe
 			Responses: newPool(registry, "http_response_bytes", bytes),
 		},
 	}
+	largestRequest := 2 * int64(cfg.MaxRequestBytes) // a body beside its decompressed or parsed copy
+	p.produceBodies.SetLargestRequest(largestRequest)
+	p.http.Bodies.SetLargestRequest(largestRequest)
 	p.kafka = kafka.Pools{
 		Logins: p.http.Pending, Bodies: p.http.Bodies, ProduceBodies: p.produceBodies,
 		Decoding:  newPool(registry, "kafka_decode_bytes", bytes),

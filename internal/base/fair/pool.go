@@ -24,12 +24,12 @@ type Pool struct {
 	freed   chan struct{}    // closed by the next release; nil if nobody has waited since the last
 
 	// The state of Lease.Receive.
+	largestRequest int64            // see SetLargestRequest
 	partialUsed    int64            // the sum of partial
 	partialWaiting int64            // the part of that sum whose requests are in receivers
 	partial        map[string]int64 // the part of held in partial leases; no entry is 0
 	receivers      []*receiver      // by ticket
 	receiving      map[string]int64 // their number by principal; no entry is 0
-	hasCrowdedOut  bool             // isCrowdedOut holds for one of them
 	tickets        uint64           // the last one given out
 }
 

@@ -19,14 +19,13 @@ import (
 //  2. A request grows in steps as its bytes arrive, so that a declared length alone holds little.
 //     Such partial leases may have to wait again, so together they hold only a part of the pool.
 //     That part is small if rule 3 would reserve just the request's size. For an open-ended request,
-//     rule 3 reserves the limit of its route, so its steps may use all but the room for that.
+//     rule 3 reserves the limit of its route, so its steps may use all but the room for the largest
+//     request (see SetLargestRequest).
 //  3. When no further step fits, the request reserves all that it can need at once. It then
 //     completes or is rejected, so those that wait cannot deadlock.
 //  4. The large requests of a principal do so in the order in which they first had to wait.
 //  5. If partial leases leave too little for rule 3, a request reserves what they leave, and takes
 //     the excess as it arrives. It waits for the excess only while running requests can free it.
-//  6. If its declared size shows that the excess will not fit, it waits before it reserves. As an
-//     exception to rule 1, no request then takes the step beyond smallRequest.
 //
 // With steps alone, slow senders each hold a part and none completes. With whole reservations alone,
 // a few senders that declare a length and then stall keep all other large requests out.
@@ -53,25 +52,25 @@ func Whole(size int64) Need { return Need{Now: size, Declared: size, Most: size}
 // ceilings limit what a pool may hold once it has admitted a request. They are limits in the sense
 // of Allows, so each has a reserve for lighter principals.
 type ceilings struct {
-	used      int64
-	partial   int64 // of all partial leases
-	openEnded int64 // replaces partial for an open-ended request
-	isLarge   bool
+	used    int64
+	partial int64 // of all partial leases
+	margin  int64 // what the additional steps of an open-ended request leave for smaller ones
+	isLarge bool
 }
 
 func (p *Pool) ceilingsFor(size int64) ceilings {
-	part := p.limit / 32
+	sixteenth := p.limit / 16
 	switch {
 	case size <= TinyRequest:
-		return ceilings{used: p.limit, partial: 12 * part, openEnded: 22 * part}
+		return ceilings{used: p.limit, partial: 6 * sixteenth}
 	case size <= smallRequest:
-		return ceilings{used: 30 * part, partial: 12 * part, openEnded: 22 * part}
-	case size <= part/4:
-		return ceilings{used: 28 * part, partial: 10 * part, openEnded: 21 * part}
-	case size <= part:
-		return ceilings{used: 28 * part, partial: 8 * part, openEnded: 20 * part}
+		return ceilings{used: 15 * sixteenth, partial: 6 * sixteenth}
+	case size <= p.limit/128:
+		return ceilings{used: 14 * sixteenth, partial: 5 * sixteenth, margin: sixteenth}
+	case size <= p.limit/32:
+		return ceilings{used: 14 * sixteenth, partial: 4 * sixteenth, margin: sixteenth + p.limit/64}
 	default:
-		return ceilings{used: 24 * part, partial: 4 * part, openEnded: 18 * part, isLarge: true}
+		return ceilings{used: 12 * sixteenth, partial: 2 * sixteenth, margin: sixteenth + p.limit/32, isLarge: true}
 	}
 }
 
@@ -85,22 +84,17 @@ func (p *Pool) stepCeilings(need Need) ceilings {
 	if size > smallRequest {
 		// Slow open-ended requests leave room for those that can reserve their size.
 		ceiling.used = min(ceiling.used, p.limit/16*13)
-		if p.partialUsed > p.limit/4 {
-			ceiling.used = p.limit / 4 * 3 // a large request may need the rest for its excess
-		}
 	}
-	// The larger an open-ended request has grown, the likelier it needs all of Most, which may be high.
-	besideMost := p.limit - p.limit/16 - need.Most
-	switch {
-	case ceiling.isLarge:
-		ceiling.partial = min(ceiling.openEnded, max(besideMost, ceiling.partial))
-	case size > p.limit/128:
-		ceiling.partial = min(ceiling.openEnded, max(besideMost, p.limit/16*9))
-	default:
-		ceiling.partial = ceiling.openEnded
-	}
+	besideLargest := p.limit - p.largestRequest
+	openEnded := min(besideLargest+p.limit/16, p.limit/16*11) // only small requests use that sixteenth
+	ceiling.partial = max(ceiling.partial, openEnded-ceiling.margin)
 	return ceiling
 }
+
+// SetLargestRequest sets the most memory that one request can need. The additional steps of
+// open-ended requests above smallRequest leave that much free.
+// It must be called before the pool is used.
+func (p *Pool) SetLargestRequest(size int64) { p.largestRequest = size }
 
 // receiver is a blocked call of Receive. The pool changes its lease under mu.
 type receiver struct {
@@ -191,7 +185,6 @@ func (p *Pool) dequeue(r *receiver) bool {
 // admitReceivers wakes the waiting requests that now fit, or that may wait no longer. The caller
 // holds mu, as for the methods below.
 func (p *Pool) admitReceivers() {
-	p.hasCrowdedOut = false
 	if len(p.receivers) == 0 {
 		return
 	}
@@ -211,9 +204,6 @@ func (p *Pool) admitReceivers() {
 		}
 		isBehind[l.principal] = true
 		wholeWaiting += l.held - l.partial
-		if p.isCrowdedOut(l, r.need) {
-			p.hasCrowdedOut = true
-		}
 		return false
 	})
 }
@@ -227,33 +217,12 @@ func (p *Pool) admitReceiver(l *Lease, need Need, isFirst bool) bool {
 	if need.Now < need.Most && p.takeStep(l, need) {
 		return true
 	}
-	if p.isCrowdedOut(l, need) {
-		return false
-	}
 	return p.takeWhole(l, max(need.Now, need.Most), isFirst)
-}
-
-// isCrowdedOut reports whether partial leases leave too little for a request that declares a large
-// size (rule 6). It can wait without a deadlock while any of them is still arriving.
-func (p *Pool) isCrowdedOut(l *Lease, need Need) bool {
-	if !p.ceilingsFor(need.Declared).isLarge {
-		return false
-	}
-	likely := min(need.Most, 3*need.Declared) // a small compressed body must not wait for the route's limit
-	others := p.partialUsed - l.partial
-	isCrowded := others > p.limit/4
-	someAreArriving := p.partialUsed > p.partialWaiting
-	fits := others+likely <= p.limit/8*7 // the others go on growing once it is admitted
-	return isCrowded && someAreArriving && !fits
 }
 
 func (p *Pool) takeStep(l *Lease, need Need) bool {
 	if need.Declared > p.limit/2 {
 		return false // a few parts of such requests would keep each other from completing
-	}
-	outgrowsSmall := l.held <= smallRequest && need.Now > smallRequest
-	if outgrowsSmall && p.hasCrowdedOut {
-		return false // or new requests would replace those that complete, and starve the waiting one
 	}
 	ceiling := p.stepCeilings(need)
 	more := need.Now - l.held

@@ -40,9 +40,10 @@ func requireEmpty(t *testing.T, p *Pool) {
 	}
 }
 
-func TestLargeUploadWaitsForOpenEndedOnesThatLeaveItNoSpace(t *testing.T) {
+func TestLargeUploadCompletesBesideOpenEndedOnes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPool("test", testLimit)
+		p.SetLargestRequest(2 * testLargest)
 		var uploads sync.WaitGroup
 		start := func(size, rate int64, isDeclared bool) {
 			l := p.Lease("a")
@@ -63,14 +64,73 @@ func TestLargeUploadWaitsForOpenEndedOnesThatLeaveItNoSpace(t *testing.T) {
 	})
 }
 
+// The streams never end, so a request that waited for them would starve.
+func TestLargestAndSmallRequestsFitBesideStreams(t *testing.T) {
+	for _, tc := range []struct{ limit, largest, need int64 }{
+		{limit: 64 << 20, largest: 32 << 20, need: 32 << 20},
+		{limit: 64 << 20, largest: 64 << 20, need: 40 << 20},
+		{limit: 32 << 20, largest: 32 << 20, need: 20 << 20},
+		{limit: 16 << 20, largest: 32 << 20, need: 10 << 20},
+		{limit: 256 << 20, largest: 32 << 20, need: 32 << 20},
+	} {
+		for _, streamSize := range []int64{100 << 10, 800 << 10, 3 << 20} {
+			p := NewPool("test", tc.limit)
+			p.SetLargestRequest(tc.largest)
+			for hasStep := true; hasStep; {
+				stream := p.Lease("a")
+				hasStep = p.takeStep(&stream, Need{Now: streamSize, Most: testLargest})
+			}
+			large := p.Lease("a")
+			for size := int64(1 << 20); size <= tc.need; size += 1 << 20 {
+				if !large.TryReceive(Need{Now: size, Most: tc.need}) {
+					t.Errorf("%+v: no room for %d bytes beside streams of %d", tc, size, streamSize)
+					break
+				}
+			}
+			large.Release()
+			for i := range tc.limit / 16 / smallRequest {
+				small := p.Lease("a")
+				if !p.takeStep(&small, Need{Now: smallRequest, Most: testLargest}) {
+					t.Errorf("%+v: no step for small request %d beside streams of %d", tc, i, streamSize)
+					break
+				}
+			}
+		}
+	}
+}
+
+func TestRequestsThatFitDoNotWaitForStreams(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := NewPool("test", testLargest)
+		p.SetLargestRequest(2 * testLargest)
+		for range 36 {
+			stream := p.Lease("a")
+			stream.TryReceive(Need{Now: 128 << 10, Most: testLargest})
+		}
+		for _, size := range []int64{11 << 20, 200 << 10} {
+			began := time.Now()
+			l := p.Lease("a")
+			err := upload(t, &l, size, 1<<30, size > 1<<20)
+			if took := time.Since(began); err != nil || took > time.Second {
+				t.Errorf("%d bytes: got %v after %v", size, err, took)
+			}
+			l.Release()
+		}
+	})
+}
+
 func TestSteadyOpenEndedUploadsDoNotStarveALargeOne(t *testing.T) {
-	const slowUploadTime = 12 * time.Second
+	const (
+		slowUploadTime = 12 * time.Second
+		loadTime       = 10 * slowUploadTime // at least
+	)
 	for _, large := range []struct {
 		principal string
 		size      int64
 	}{{"shipper", 31 << 20}, {"shipper", 44 << 20}, {"other", 31 << 20}} {
 		synctest.Test(t, func(t *testing.T) {
 			p := NewPool("test", testLimit)
+			p.SetLargestRequest(2 * large.size)
 			var uploads sync.WaitGroup
 			send := func(principal string, size, rate int64, isDeclared bool) {
 				l := p.Lease(principal)
@@ -90,16 +150,10 @@ func TestSteadyOpenEndedUploadsDoNotStarveALargeOne(t *testing.T) {
 			uploads.Go(func() {
 				start := time.Now()
 				send(large.principal, large.size, 1<<30, true)
-				if took := time.Since(start); took > slowUploadTime {
+				if took := time.Since(start); took > loadTime/2 { // it waits its turn behind earlier uploads
 					t.Errorf("%+v took %v", large, took)
 				}
 			})
-			synctest.Wait()
-			small := p.Lease("shipper")
-			if !small.TryReceive(Need{Now: smallRequest, Most: testLargest}) {
-				t.Errorf("a small request waits behind %+v", large)
-			}
-			small.Release()
 			uploads.Wait()
 			requireEmpty(t, p)
 		})
@@ -119,6 +173,7 @@ func TestLargeUploadWaitsForItsExcessOnlyWhileOthersCanFreeIt(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			p := NewPool("test", testLimit)
+			p.SetLargestRequest(60 << 20)
 			for range tc.partial {
 				l := p.Lease("a")
 				l.TryReceive(Need{Now: 512 << 10, Most: testLargest})

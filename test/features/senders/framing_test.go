@@ -1,6 +1,7 @@
 package senders
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"io"
@@ -55,6 +56,7 @@ type load struct {
 	waves    []wave
 	isShared bool // HTTP/2 has one connection, as from a proxy
 	route    route
+	shrink   int // replaces the flag, unless it is 0
 }
 
 // route has a body that is padded with spaces to the size of a wave, so that little is stored.
@@ -66,8 +68,9 @@ var (
 )
 
 // The loads fit the default budget, or exceed it for less time than a request may wait.
+// The window of a waiting HTTP/2 stream does not shrink, so loads with many of those have their full size.
 var loads = []load{
-	{name: "shippers", waves: []wave{{senders: 40, size: 900 * kB, rate: 40 * kB}}},
+	{name: "shippers", waves: []wave{{senders: 40, size: 900 * kB, rate: 40 * kB}}, shrink: 1},
 	{name: "phones", waves: []wave{{senders: 120, size: 200 * kB, rate: 2500}}},
 	{name: "proxy", waves: []wave{{senders: 32, size: 900 * kB, rate: 9 * mB}}, isShared: true},
 	{name: "proxy with large bodies", waves: []wave{{senders: 6, size: 3 * mB, rate: 30 * mB}}, isShared: true},
@@ -77,7 +80,7 @@ var loads = []load{
 	}},
 	{name: "more than fit", waves: []wave{{senders: 24, size: 3 * mB, rate: 300 * kB}}},
 	{name: "largest bodies", waves: []wave{{senders: 4, size: 16 * mB, rate: 2 * mB}}},
-	{name: "writes", waves: []wave{{senders: 40, size: 900 * kB, rate: 90 * kB}}, route: writesRoute},
+	{name: "writes", waves: []wave{{senders: 40, size: 900 * kB, rate: 90 * kB}}, route: writesRoute, shrink: 1},
 }
 
 func TestFramingDoesNotDecideTheOutcome(t *testing.T) {
@@ -90,11 +93,12 @@ func testLoads(t *testing.T, loads []load) {
 		if load.route.path == "" {
 			load.route = messagesRoute
 		}
+		load.shrink = cmp.Or(load.shrink, *shrink)
 		t.Run(load.name, func(t *testing.T) {
 			nodetest.Bubble(t, func(t *testing.T) {
 				c := nodetest.StartCluster(t, 1,
-					fmt.Sprint("--memory-budget=", defaultBudget / *shrink),
-					fmt.Sprint("--max-request-bytes=", defaultMaxRequest / *shrink))
+					fmt.Sprint("--memory-budget=", defaultBudget/load.shrink),
+					fmt.Sprint("--max-request-bytes=", defaultMaxRequest/load.shrink))
 				c.Broker(0).Create("logs", 1)
 				c.Broker(0).Create("small", 1)
 				for _, framing := range framings {
@@ -116,7 +120,7 @@ func testLoad(t *testing.T, c *nodetest.Cluster, load load, framing framing) {
 	total := 0
 	for _, wave := range load.waves {
 		total += wave.senders
-		body := framing.encode(load.route.body + strings.Repeat(" ", wave.size / *shrink))
+		body := framing.encode(load.route.body + strings.Repeat(" ", wave.size/load.shrink))
 		for range wave.senders {
 			transport := shared
 			if !load.isShared {
@@ -124,7 +128,7 @@ func testLoad(t *testing.T, c *nodetest.Cluster, load load, framing framing) {
 			}
 			senders.Go(func() {
 				time.Sleep(wave.after)
-				outcome := framing.post(transport, c.URL(0)+load.route.path, body, wave.rate / *shrink)
+				outcome := framing.post(transport, c.URL(0)+load.route.path, body, wave.rate/load.shrink)
 				mu.Lock()
 				defer mu.Unlock()
 				outcomes[outcome]++
@@ -145,7 +149,7 @@ func testLoad(t *testing.T, c *nodetest.Cluster, load load, framing framing) {
 		if waited := time.Since(began); outcome != "200 OK" || waited > 500*time.Millisecond {
 			t.Errorf("%s: a small write got %s after %s", framing.name, outcome, waited)
 		}
-		if used := c.Broker(0).Metric(bodyPool); int(used) > defaultBudget / *shrink {
+		if used := c.Broker(0).Metric(bodyPool); int(used) > defaultBudget/load.shrink {
 			t.Errorf("%s: bodies hold %.0f bytes", framing.name, used)
 		}
 		select {
