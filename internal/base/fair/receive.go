@@ -19,8 +19,8 @@ import (
 //  2. A request grows in steps as its bytes arrive, so that a declared length alone holds little.
 //     Such partial leases may have to wait again, so together they hold only a part of the pool.
 //     That part is small if rule 3 would reserve just the request's size. For an open-ended request,
-//     rule 3 reserves the limit of its route, so its steps may use all but the room for the largest
-//     request (see SetLargestRequest).
+//     rule 3 reserves the limit of its route, so its steps may use up to half of the pool, if that
+//     leaves room for the largest request (see SetLargestRequest).
 //  3. When no further step fits, the request reserves all that it can need at once. It then
 //     completes or is rejected, so those that wait cannot deadlock.
 //  4. The large requests of a principal do so in the order in which they first had to wait.
@@ -60,17 +60,18 @@ type ceilings struct {
 
 func (p *Pool) ceilingsFor(size int64) ceilings {
 	sixteenth := p.limit / 16
+	raised := p.additionalPartial()
 	switch {
 	case size <= TinyRequest:
 		return ceilings{used: p.limit, partial: 6 * sixteenth}
 	case size <= smallRequest:
-		return ceilings{used: 15 * sixteenth, partial: 6 * sixteenth}
+		return ceilings{used: 15*sixteenth + raised/4, partial: 6 * sixteenth}
 	case size <= p.limit/128:
-		return ceilings{used: 14 * sixteenth, partial: 5 * sixteenth, margin: sixteenth}
+		return ceilings{used: 14*sixteenth + raised/2, partial: 5 * sixteenth, margin: sixteenth}
 	case size <= p.limit/32:
-		return ceilings{used: 14 * sixteenth, partial: 4 * sixteenth, margin: sixteenth + p.limit/64}
+		return ceilings{used: 14*sixteenth + raised/2, partial: 4 * sixteenth, margin: sixteenth + p.limit/64}
 	default:
-		return ceilings{used: 12 * sixteenth, partial: 2 * sixteenth, margin: sixteenth + p.limit/32, isLarge: true}
+		return ceilings{used: 12*sixteenth + raised, partial: 2 * sixteenth, margin: sixteenth + p.limit/32, isLarge: true}
 	}
 }
 
@@ -85,15 +86,23 @@ func (p *Pool) stepCeilings(need Need) ceilings {
 		// Slow open-ended requests leave room for those that can reserve their size.
 		ceiling.used = min(ceiling.used, p.limit/16*13)
 	}
-	besideLargest := p.limit - p.largestRequest
-	openEnded := min(besideLargest+p.limit/16, p.limit/16*11) // only small requests use that sixteenth
-	ceiling.partial = max(ceiling.partial, openEnded-ceiling.margin)
+	ceiling.partial = max(ceiling.partial, p.openEndedShare()-ceiling.margin)
 	return ceiling
 }
 
+// openEndedShare returns what partial leases may hold after the step of an open-ended request.
+func (p *Pool) openEndedShare() int64 { return min(p.limit-p.largestRequest, p.limit/2) }
+
+// additionalPartial returns about how much partial leases hold only because of openEndedShare. It
+// raises the ceilings, because all of those requests may be waiting. A modest flow of others would
+// otherwise keep every one of them from completing.
+func (p *Pool) additionalPartial() int64 {
+	partial := min(p.partialUsed, p.openEndedShare()-p.limit/16)
+	return max(partial-p.limit/4, 0)
+}
+
 // SetLargestRequest sets the most memory that one request can need. The additional steps of
-// open-ended requests above smallRequest leave that much free.
-// It must be called before the pool is used.
+// open-ended requests leave that much free. It must be called before the pool is used.
 func (p *Pool) SetLargestRequest(size int64) { p.largestRequest = size }
 
 // receiver is a blocked call of Receive. The pool changes its lease under mu.
@@ -243,20 +252,17 @@ func (p *Pool) takeWhole(l *Lease, size int64, isFirst bool) bool {
 			return false
 		}
 		// Partial leases may be waiting too, so their memory is not worth waiting for.
-		available := max(ceiling.used-(p.partialUsed-l.partial), p.limit/8)
+		available := p.limit/16*12 - (p.partialUsed - l.partial)
 		size = max(l.held, min(size, available))
 	}
 	if size > p.limit/2 {
-		ceiling.used += p.limit / 8 // or it would have to wait for an empty pool
+		ceiling.used += (p.limit - ceiling.used) / 2 // or it would have to wait for an empty pool
 	}
 	more := size - l.held
 	held := p.held[l.principal]
-	isOnlyRequest := held == l.held
-	isMostlyPartial := p.used-p.partialUsed <= p.limit/16 // so waiting would free little
-	mayFillPool := isOnlyRequest || isMostlyPartial
 	fits := Allows(ceiling.used, p.used, held, more)
-	fitsLimit := mayFillPool && p.used+more <= p.limit
-	if !fits && !fitsLimit {
+	fitsAsOnlyRequest := held == l.held && p.used+more <= p.limit
+	if !fits && !fitsAsOnlyRequest {
 		return false
 	}
 	p.setLease(l, size, 0)

@@ -80,18 +80,17 @@ func TestLargestAndSmallRequestsFitBesideStreams(t *testing.T) {
 				stream := p.Lease("a")
 				hasStep = p.takeStep(&stream, Need{Now: streamSize, Most: testLargest})
 			}
-			large := p.Lease("a")
-			for size := int64(1 << 20); size <= tc.need; size += 1 << 20 {
-				if !large.TryReceive(Need{Now: size, Most: tc.need}) {
-					t.Errorf("%+v: no room for %d bytes beside streams of %d", tc, size, streamSize)
-					break
-				}
-			}
-			large.Release()
 			for i := range tc.limit / 16 / smallRequest {
 				small := p.Lease("a")
 				if !p.takeStep(&small, Need{Now: smallRequest, Most: testLargest}) {
 					t.Errorf("%+v: no step for small request %d beside streams of %d", tc, i, streamSize)
+					break
+				}
+			}
+			large := p.Lease("a")
+			for size := int64(1 << 20); size <= tc.need; size += 1 << 20 {
+				if !large.TryReceive(Need{Now: size, Most: tc.need}) {
+					t.Errorf("%+v: no room for %d bytes beside streams of %d", tc, size, streamSize)
 					break
 				}
 			}
@@ -117,6 +116,48 @@ func TestRequestsThatFitDoNotWaitForStreams(t *testing.T) {
 			l.Release()
 		}
 	})
+}
+
+// The burst fills the part for steps and waits, while the steady uploads never leave the pool empty.
+func TestOpenEndedBurstCompletesBesideSteadyUploads(t *testing.T) {
+	const (
+		uploadSeconds = 4
+		steadySize    = 1 << 20
+		steadyTime    = 2 * time.Minute
+	)
+	for _, tc := range []struct{ limit, steadyAtOnce, burstSize int64 }{
+		{limit: 64 << 20, steadyAtOnce: 8, burstSize: 2 << 20},
+		{limit: 64 << 20, steadyAtOnce: 15, burstSize: 2 << 20},
+		{limit: 64 << 20, steadyAtOnce: 15, burstSize: 1 << 20},
+		{limit: 128 << 20, steadyAtOnce: 40, burstSize: 2 << 20},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := NewPool("test", tc.limit)
+			p.SetLargestRequest(2 * testLargest)
+			var uploads sync.WaitGroup
+			start := func(after time.Duration, size int64, isDeclared bool) {
+				uploads.Go(func() {
+					time.Sleep(after)
+					began := time.Now()
+					l := p.Lease("a")
+					defer l.Release()
+					err := upload(t, &l, size, size/uploadSeconds, isDeclared)
+					if took := time.Since(began); err != nil || took > steadyTime/2 {
+						t.Errorf("%+v: %d bytes got %v after %v", tc, size, err, took)
+					}
+				})
+			}
+			interval := uploadSeconds * time.Second / time.Duration(tc.steadyAtOnce)
+			for after := time.Duration(0); after < steadyTime; after += interval {
+				start(after, steadySize, true)
+			}
+			for range tc.limit / tc.burstSize * 5 / 4 {
+				start(5*time.Second, tc.burstSize, false)
+			}
+			uploads.Wait()
+			requireEmpty(t, p)
+		})
+	}
 }
 
 func TestSteadyOpenEndedUploadsDoNotStarveALargeOne(t *testing.T) {
