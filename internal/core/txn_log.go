@@ -24,6 +24,7 @@ type TxnProducer struct {
 // Errors of transactional writes. A fenced producer gets ErrStaleEpoch.
 var (
 	ErrTxnState      = fmt.Errorf("%w: the request is not part of an open transaction", topology.ErrConflict)
+	ErrTxnSequence   = fmt.Errorf("%w: an earlier transaction has used the batch's sequence number", topology.ErrConflict)
 	ErrTxnProducerID = fmt.Errorf("%w: the producer id does not belong to the transactional id", topology.ErrConflict)
 	// ErrTxnConcurrent and ErrTxnCoordinator are transient.
 	ErrTxnConcurrent  = fmt.Errorf("%w: the previous transaction is still ending", topology.ErrUnavailable)

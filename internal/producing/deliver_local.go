@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -162,6 +163,9 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 				continue
 			case err != nil:
 				pl.blockLog(rb, err)
+				continue
+			case stored != nil && rb.repeatsEndedTransaction(stored):
+				pl.reject(rb, core.ErrTxnSequence)
 				continue
 			case stored != nil:
 				if err := pl.copyRule(rb, g.gen).confirm(ctx, stored.Base+topology.Offset(rb.records), stored.Version, began); err != nil {

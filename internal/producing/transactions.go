@@ -10,6 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/producing/dedup"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/transactions/txnlog/txnstate"
 )
@@ -62,6 +63,11 @@ func (pl *pipeline) admitTransactional(rb *batch, gen topology.GenerationID) boo
 	}
 	pl.reject(rb, err)
 	return false
+}
+
+// repeatsEndedTransaction reports whether rb has the sequence of a batch in an earlier transaction (X2).
+func (rb *batch) repeatsEndedTransaction(stored *dedup.StoredBatch) bool {
+	return rb.txn != nil && rb.txn.HasEnded(rb.producer().ProducerID, stored.Base)
 }
 
 // isMarker reports whether rb ends a transaction.

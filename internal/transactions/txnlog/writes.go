@@ -29,6 +29,14 @@ type Write struct {
 	log *ledLog
 }
 
+// HasEnded reports whether the transaction of a producer's stored batch at base has ended. Admit must
+// have returned nil.
+func (w *Write) HasEnded(producerID int64, base topology.Offset) bool {
+	w.log.mu.Lock()
+	defer w.log.mu.Unlock()
+	return w.log.index.HasEnded(producerID, base)
+}
+
 // MarkerAppender appends markers to the logs that this broker leads.
 type MarkerAppender interface {
 	// AppendMarkers writes m in one group commit per range, and sets each Offset or Err.

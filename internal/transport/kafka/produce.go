@@ -39,7 +39,8 @@ var produceErrors = errorMap{
 	{core.ErrTxnForbidden, kerr.TransactionalIDAuthorizationFailed},
 	{core.ErrTxnState, kerr.InvalidTxnState},
 	{core.ErrTxnProducerID, kerr.InvalidProducerIDMapping},
-	{core.ErrTxnConcurrent, kerr.NotEnoughReplicas}, // as in Kafka: every client retries it
+	{core.ErrTxnSequence, kerr.InvalidProducerIDMapping}, // librdkafka can abort; a sequence error would be fatal
+	{core.ErrTxnConcurrent, kerr.NotEnoughReplicas},      // as in Kafka: every client retries it
 	{core.ErrTxnCoordinator, kerr.NotEnoughReplicas},
 	{topology.ErrNotEnoughReplicas, kerr.NotEnoughReplicas},
 	{topology.ErrNotEnoughCopies, kerr.NotEnoughReplicasAfterAppend},

@@ -60,6 +60,7 @@ var suites = []suite{
 	{"txn-produce", txnProduceCases, false},
 	{"txn-read", txnReadCases, false},
 	{"txn-end", endTxnCases, false},
+	{"txn-sequences", transactionSequenceCases, false},
 	{"txn-admin", transactionAdminCases, false},
 	{"txn-acls", transactionACLCases, true},
 	{"sasl", saslCases, true},

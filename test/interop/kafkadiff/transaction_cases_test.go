@@ -202,6 +202,28 @@ func endTxnCases(t *target) {
 	t.check("timed out: recover", 4, slow.init(time.Minute))
 }
 
+func transactionSequenceCases(t *target) {
+	topic, x := t.topic("t", 1), t.newTxn("sequences")
+	const transactional = 0x10
+	batch := t.batch(0, func(h header) {
+		h.Attributes = transactional
+		h.ProducerID, h.ProducerEpoch, h.FirstSequence = x.producer, x.epoch, 0
+	}, values(1, 1)...)
+	request := produce(topic, 0, batch)
+	request.TransactionID = &x.id
+	try := func(name string) {
+		p := t.send(9, request).(*kmsg.ProduceResponse).Topics[0].Partitions[0]
+		t.note(name, fmt.Sprint(errorName(p.ErrorCode), p.BaseOffset))
+	}
+	t.send(3, x.addPartitions(topic, 0))
+	try("first")
+	try("duplicate")
+	t.send(4, x.end(false))
+	t.awaitTxn(x, "Complete")
+	t.send(3, x.addPartitions(topic, 0))
+	try("duplicate of an aborted batch")
+}
+
 func transactionAdminCases(t *target) {
 	topic, idle, open := t.topic("t", 1), t.newTxn("idle"), t.newTxn("open")
 	open, _ = t.initTxn(open, time.Minute)

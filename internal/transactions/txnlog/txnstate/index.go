@@ -129,6 +129,12 @@ func (x *Index) Lose(end topology.Offset) {
 	x.Advance(end)
 }
 
+// HasEnded reports whether a marker has ended the transaction of a producer's batch at base.
+func (x *Index) HasEnded(producerID int64, base topology.Offset) bool {
+	first, isOpen := x.first[producerID]
+	return base < x.end && (!isOpen || base < first)
+}
+
 // End returns the offset up to which the batches have taken effect.
 func (x *Index) End() topology.Offset { return x.end }
 
