@@ -164,7 +164,7 @@ func (pl *pipeline) prepare(ctx context.Context, g *leaderBatches, at *localAtte
 			case err != nil:
 				pl.blockLog(rb, err)
 				continue
-			case stored != nil && rb.repeatsEndedTransaction(stored):
+			case stored != nil && pl.repeatsEndedTransaction(rb, stored):
 				pl.reject(rb, core.ErrTxnSequence)
 				continue
 			case stored != nil:

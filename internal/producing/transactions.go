@@ -66,8 +66,12 @@ func (pl *pipeline) admitTransactional(rb *batch, gen topology.GenerationID) boo
 }
 
 // repeatsEndedTransaction reports whether rb has the sequence of a batch in an earlier transaction (X2).
-func (rb *batch) repeatsEndedTransaction(stored *dedup.StoredBatch) bool {
-	return rb.txn != nil && rb.txn.HasEnded(rb.producer().ProducerID, stored.Base)
+func (pl *pipeline) repeatsEndedTransaction(rb *batch, stored *dedup.StoredBatch) bool {
+	if rb.txn == nil || !rb.txn.HasEnded(rb.producer().ProducerID, stored.Base) {
+		return false
+	}
+	// A new leader does not know which transactions of deleted records are open (X6).
+	return stored.Base >= pl.c.producer.Load().logStart(rb.dest.log)
 }
 
 // isMarker reports whether rb ends a transaction.

@@ -2,7 +2,9 @@ package kafka_test
 
 import (
 	"testing"
+	"time"
 
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -15,14 +17,15 @@ import (
 
 // classicProducer has the transactional id "x", and writes to topic "t" with the requests before KIP-890.
 type classicProducer struct {
-	t      *testing.T
-	client *kgo.Client
-	id     int64
-	epoch  int16
+	t       *testing.T
+	options []kgo.Opt
+	client  *kgo.Client
+	id      int64
+	epoch   int16
 }
 
-func newClassicProducer(t *testing.T, b *nodetest.Broker) *classicProducer {
-	p := &classicProducer{t: t}
+func newClassicProducer(t *testing.T, b *nodetest.Broker, options ...kgo.Opt) *classicProducer {
+	p := &classicProducer{t: t, options: append(options, kgo.MaxVersions(kversion.V3_4_0()))}
 	p.connect(b)
 	nodetest.Await(t, "the coordinator serves", func() bool {
 		resp := request[*kmsg.InitProducerIDResponse](t, p.client, &kmsg.InitProducerIDRequest{
@@ -36,7 +39,7 @@ func newClassicProducer(t *testing.T, b *nodetest.Broker) *classicProducer {
 }
 
 func (p *classicProducer) connect(b *nodetest.Broker) {
-	p.client = newClient(p.t, b, kgo.MaxVersions(kversion.V3_4_0()))
+	p.client = newClient(p.t, b, p.options...)
 }
 
 func (p *classicProducer) addPartition() {
@@ -118,6 +121,31 @@ func TestX2BatchIsNoDuplicateOfAnEarlierTransaction(t *testing.T) {
 	p.connect(nodetest.Start(t, dir))
 	p.produce("x", 0, -1, kerr.InvalidProducerIDMapping)
 	p.produce("x", 1, 2, nil)
+}
+
+// After the restart, only the snapshot of producers knows the batch. Its transaction is still open.
+func TestX2DuplicateOfADeletedBatchIsAcknowledged(t *testing.T) {
+	integration.Test(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 1)
+		c.Broker(0).Create("t", 1)
+		p := newClassicProducer(t, c.Broker(0), kgo.Dialer(c.Dial))
+		p.addPartition()
+		p.produce("x", 0, 0, nil)
+		for range 18 { // a snapshot is due after 16 MiB
+			c.Broker(0).Add("t", 0, noiseRecords(1_000_000)...)
+		}
+		time.Sleep(time.Second)
+		if got := deleteBefore(t, p.client, "t", -1); got.LowWatermark != 19 {
+			t.Fatalf("the deletion returned %+v", got)
+		}
+
+		c.Stop(0)
+		c.Start(0)
+		c.AwaitReady()
+		p.connect(c.Broker(0))
+		p.produce("x", 0, 0, nil)
+	})
 }
 
 func TestX3MarkersUseTheDiskReserve(t *testing.T) {
