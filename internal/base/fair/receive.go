@@ -44,6 +44,10 @@ type Need struct {
 	Now      int64 // in total, to receive its next bytes
 	Declared int64 // for what the sender has announced; not positive if that is nothing
 	Most     int64 // in total, to complete
+
+	// SharesConnection is set while other requests use the same connection. Only one of them may wait,
+	// so their steps may use most of the margin for smaller requests.
+	SharesConnection bool
 }
 
 // Whole is the Need of a request that reserves its memory in one step.
@@ -85,6 +89,9 @@ func (p *Pool) stepCeilings(need Need) ceilings {
 	if size > smallRequest {
 		// Slow open-ended requests leave room for those that can reserve their size.
 		ceiling.used = min(ceiling.used, p.limit/16*13)
+	}
+	if need.SharesConnection {
+		ceiling.margin /= 4
 	}
 	ceiling.partial = max(ceiling.partial, p.openEndedShare()-ceiling.margin)
 	return ceiling

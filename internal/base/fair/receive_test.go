@@ -160,6 +160,21 @@ func TestOpenEndedBurstCompletesBesideSteadyUploads(t *testing.T) {
 	}
 }
 
+func TestRequestsOfOneConnectionUseMostOfTheMargin(t *testing.T) {
+	p := NewPool("test", testLimit)
+	p.SetLargestRequest(2 * testLargest)
+	for i := range 30 {
+		stream := p.Lease("a")
+		if !p.takeStep(&stream, Need{Now: 1 << 20, Most: testLargest, SharesConnection: true}) {
+			t.Fatalf("no step for stream %d", i)
+		}
+	}
+	small := p.Lease("a")
+	if !p.takeStep(&small, Need{Now: smallRequest, Most: testLargest}) {
+		t.Errorf("no step for a small request while %d bytes are used", p.Used())
+	}
+}
+
 func TestSteadyOpenEndedUploadsDoNotStarveALargeOne(t *testing.T) {
 	const (
 		slowUploadTime = 12 * time.Second

@@ -16,6 +16,7 @@ type Conn struct {
 	received func() bool
 	nc       net.Conn // nil outside a Server
 
+	requests      atomic.Int32 // whose handlers are running
 	pausedStreams atomic.Int32 // in Sender.Pause
 
 	mu     sync.Mutex

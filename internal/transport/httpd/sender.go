@@ -69,6 +69,9 @@ func (w *response) pauseStream() (resume func(), mayWait bool) {
 // Interrupt implements Sender.
 func (w *response) Interrupt() { _ = w.setReadDeadline(time.Now()) }
 
+// SharesConnection implements Sender.
+func (w *response) SharesConnection() bool { return ConnOf(w.in.Context()).requests.Load() > 1 }
+
 func (w *response) setReadDeadline(t time.Time) error {
 	return http.NewResponseController(w.ResponseWriter).SetReadDeadline(t)
 }

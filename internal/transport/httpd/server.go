@@ -252,6 +252,8 @@ func (s *Server) serveHTTP(w http.ResponseWriter, r *http.Request) {
 	rw := &response{ResponseWriter: w, server: s, in: r, pools: &s.cfg.Pools}
 	if c := ConnOf(r.Context()); c != nil {
 		rw.pending = PendingConnOf(c.nc)
+		c.requests.Add(1)
+		defer c.requests.Add(-1)
 	}
 	rw.pending.Begin()
 	defer s.finish(rw, r, time.Now())

@@ -48,6 +48,8 @@ type Sender interface {
 	Pause(wait func(context.Context) error) error
 	// Interrupt makes the current read and later ones time out. It is called from another goroutine.
 	Interrupt()
+	// SharesConnection reports whether other requests are running on the sender's connection.
+	SharesConnection() bool
 }
 
 // Upload reads a request body and charges its memory to a pool, by the rules of fair.Lease.Receive.
@@ -75,6 +77,7 @@ func (u *Upload) Start(src io.Reader, sender Sender, length int64, need fair.Nee
 // TryReserve is Reserve without waiting. It reports whether the memory was reserved.
 func (u *Upload) TryReserve(total int64) bool {
 	u.need.Now = total
+	u.need.SharesConnection = u.sender != nil && u.sender.SharesConnection()
 	return u.Lease.TryReceive(u.need)
 }
 

@@ -305,6 +305,9 @@ func (c *fastConn) Pause(wait func(context.Context) error) error {
 // Interrupt implements httpd.Sender.
 func (c *fastConn) Interrupt() { _ = c.nc.SetReadDeadline(time.Now()) }
 
+// SharesConnection implements httpd.Sender.
+func (c *fastConn) SharesConnection() bool { return false }
+
 // bodyInPlace reads a body that fits into the buffer of the connection. The body stays valid until the
 // next request is read.
 func (c *fastConn) bodyInPlace(req *request) error {

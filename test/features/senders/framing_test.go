@@ -68,11 +68,11 @@ var (
 )
 
 // The loads fit the default budget, or exceed it for less time than a request may wait.
-// The window of a waiting HTTP/2 stream does not shrink, so loads with many of those have their full size.
+// The window of an HTTP/2 stream does not shrink, so loads with many streams have their full size.
 var loads = []load{
 	{name: "shippers", waves: []wave{{senders: 40, size: 900 * kB, rate: 40 * kB}}, shrink: 1},
 	{name: "phones", waves: []wave{{senders: 120, size: 200 * kB, rate: 2500}}},
-	{name: "proxy", waves: []wave{{senders: 32, size: 900 * kB, rate: 9 * mB}}, isShared: true},
+	{name: "proxy", waves: []wave{{senders: 32, size: 900 * kB, rate: 9 * mB}}, isShared: true, shrink: 1},
 	{name: "proxy with large bodies", waves: []wave{{senders: 6, size: 3 * mB, rate: 30 * mB}}, isShared: true},
 	{name: "fast among slow", waves: []wave{
 		{senders: 6, size: 3 * mB, rate: 30 * kB},
