@@ -46,7 +46,7 @@ type Need struct {
 	Most     int64 // in total, to complete
 
 	// SharesConnection is set while other requests use the same connection. Only one of them may wait,
-	// so their steps may use most of the margin for smaller requests.
+	// so their steps may use most of the room that open-ended requests leave for others.
 	SharesConnection bool
 }
 
@@ -75,7 +75,7 @@ func (p *Pool) ceilingsFor(size int64) ceilings {
 	case size <= p.limit/32:
 		return ceilings{used: 14*sixteenth + raised/2, partial: 4 * sixteenth, margin: sixteenth + p.limit/64}
 	default:
-		return ceilings{used: 12*sixteenth + raised, partial: 2 * sixteenth, margin: sixteenth + p.limit/32, isLarge: true}
+		return ceilings{used: 12*sixteenth + raised, partial: 2 * sixteenth, margin: 2*sixteenth + p.limit/32, isLarge: true}
 	}
 }
 
@@ -86,12 +86,11 @@ func (p *Pool) stepCeilings(need Need) ceilings {
 	if need.Most <= need.Declared {
 		return ceiling
 	}
-	if size > smallRequest {
-		// Slow open-ended requests leave room for those that can reserve their size.
-		ceiling.used = min(ceiling.used, p.limit/16*13)
-	}
 	if need.SharesConnection {
 		ceiling.margin /= 4
+	} else if size > smallRequest {
+		// Slow open-ended requests leave room for those that can reserve their size.
+		ceiling.used = min(ceiling.used, p.limit/16*14) - p.limit/32
 	}
 	ceiling.partial = max(ceiling.partial, p.openEndedShare()-ceiling.margin)
 	return ceiling

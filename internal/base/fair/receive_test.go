@@ -175,6 +175,53 @@ func TestRequestsOfOneConnectionUseMostOfTheMargin(t *testing.T) {
 	}
 }
 
+func TestMediumRequestsDoNotWaitForLargeUploads(t *testing.T) {
+	const mediumSize = 1 << 20
+	for _, tc := range []struct {
+		uploads, size    int64
+		isDeclared       bool
+		mediums          int
+		sharesConnection bool
+	}{
+		{uploads: 6, size: 8 << 20, mediums: 4},
+		{uploads: 6, size: 8 << 20, mediums: 6, sharesConnection: true},
+		{uploads: 3, size: 16 << 20, isDeclared: true, mediums: 8, sharesConnection: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p := NewPool("test", testLimit)
+			p.SetLargestRequest(2 * testLargest)
+			var uploads sync.WaitGroup
+			for i := range tc.uploads {
+				uploads.Go(func() {
+					time.Sleep(time.Duration(i) * time.Millisecond)
+					l := p.Lease("a")
+					defer l.Release()
+					if err := upload(t, &l, tc.size, 1<<20, tc.isDeclared); err != nil {
+						t.Errorf("%+v: %v", tc, err)
+					}
+				})
+			}
+			need := Need{Now: mediumSize, Most: testLargest, SharesConnection: tc.sharesConnection}
+			time.Sleep(time.Second / 10)
+			for p.Used() > 0 {
+				mediums := make([]Lease, tc.mediums)
+				for i := range mediums {
+					mediums[i] = p.Lease("a")
+					if !mediums[i].TryReceive(need) {
+						t.Errorf("%+v: request %d must wait while %d bytes are used", tc, i, p.Used())
+					}
+				}
+				for i := range mediums {
+					mediums[i].Release()
+				}
+				time.Sleep(time.Second)
+			}
+			uploads.Wait()
+			requireEmpty(t, p)
+		})
+	}
+}
+
 func TestSteadyOpenEndedUploadsDoNotStarveALargeOne(t *testing.T) {
 	const (
 		slowUploadTime = 12 * time.Second
