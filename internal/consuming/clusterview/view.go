@@ -17,6 +17,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -178,10 +179,19 @@ func (v *View) Confirmed(ctx context.Context, t *topology.Topic, p topology.Part
 	return readErr
 }
 
-// ConfirmedInfo returns the bounds of p as read by a confirmed leader.
+// ConfirmedInfo returns the bounds of p as read by a confirmed leader. Two followers form a quorum,
+// so the leader may still be writing an acknowledged record. It has until fetch.LocalWriteWait after since.
 func (v *View) ConfirmedInfo(ctx context.Context, t *topology.Topic, p topology.Partition, since time.Time) (info data.LogInfo, _ error) {
+	log := t.Log(p)
 	err := v.Confirmed(ctx, t, p, since, func() error {
-		info = v.Logs.Info(t.Log(p))
+		acked := v.Logs.HighWatermark(log)
+		info = v.Logs.Info(log)
+		for info.HighWatermark < acked && time.Since(since) < fetch.LocalWriteWait {
+			if !wait.Sleep(ctx, 5*time.Millisecond) {
+				return ctx.Err()
+			}
+			info = v.Logs.Info(log)
+		}
 		return nil
 	})
 	return info, err
