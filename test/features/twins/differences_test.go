@@ -146,7 +146,7 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isForgotten(key) || c.differsByDeadJobs(key, field) || c.differsByMarkers(key) || c.isUndercount(field, a, b) {
 		return true
 	}
-	if c.differsByMargin(key, field, a, b) || c.isForgottenLoss(key, field) || c.isCopiedDefault(key, a, b) {
+	if c.differsByMargin(key, field, a, b) || c.differsByMemoryOfLoss(key, field) || c.isCopiedDefault(key, a, b) {
 		return true
 	}
 	if c.isOmittedOffset(key, a, b) || c.isAgeOfAGap(key, field) || c.isLossOfAGap(key, field, a, b) {
@@ -366,17 +366,25 @@ var (
 	losses     = anyOf("*.lost", "metric skein_lag_lost_records")
 )
 
-// isForgottenLoss reports whether a fact is the warning of a group that has a lower loss in the changed twin.
-// The manual says that removing several brokers at once can end it.
-func (c comparison) isForgottenLoss(key, field string) bool {
+// differsByMemoryOfLoss reports whether a fact is the warning of a group whose loss only one twin remembers.
+// The manual says that removing several brokers at once can end it, and that a broker that has missed the
+// group's deletion can bring it back.
+func (c comparison) differsByMemoryOfLoss(key, field string) bool {
 	group := groupNames.FindString(key)
 	isWarning := verdicts.MatchString(field) || losses.MatchString(field) || timesOfLoss.MatchString(field)
-	if !c.history[removedSeveral] || group == "" || !isWarning {
+	if group == "" || !isWarning {
 		return false
 	}
-	for other, lost := range c.plain {
-		isLoss := strings.Contains(other, group) && losses.MatchString(itemNames.ReplaceAllString(other, ""))
-		if isLoss && parse(c.changed[other]).number() < parse(lost).number() {
+	isForgotten := c.history[removedSeveral] && hasHigherLoss(c.plain, c.changed, group)
+	isRestored := c.history[missedDeletion(group)] && hasHigherLoss(c.changed, c.plain, group)
+	return isForgotten || isRestored
+}
+
+// hasHigherLoss reports whether one twin counts more lost records than the other, for a group or a partition of it.
+func hasHigherLoss(one, other facts, group string) bool {
+	for key, lost := range one {
+		isLoss := strings.Contains(key, group) && losses.MatchString(itemNames.ReplaceAllString(key, ""))
+		if isLoss && parse(other[key]).number() < parse(lost).number() {
 			return true
 		}
 	}
@@ -538,6 +546,24 @@ func TestOnlyGapsExcuseAnotherLoss(t *testing.T) {
 		twins := comparison{plain: facts{c.key: c.plain}, changed: facts{c.key: c.changed}, gaps: map[string]int{"orders 0": 1}}
 		if got := twins.mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("%s may be %q and %q: got %t, want %t", c.key, c.plain, c.changed, got, c.mayDiffer)
+		}
+	}
+}
+
+func TestAMissedDeletionExcusesOnlyAHigherLoss(t *testing.T) {
+	const lost = "GET /v1/groups/group-0/lag .lost"
+	for i, c := range []struct {
+		after, plain, changed string
+		mayDiffer             bool
+	}{
+		{missedDeletion("group-0"), "", "4", true},
+		{missedDeletion("group-0"), "4", "", false},
+		{missedDeletion("group-1"), "", "4", false},
+		{failOver, "", "4", false},
+	} {
+		twins := comparison{plain: facts{lost: c.plain}, changed: facts{lost: c.changed}, history: map[string]bool{c.after: true}}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}
 	}
 }

@@ -350,9 +350,15 @@ func deleteGroup(g *generator) step {
 	return does(func(w *twin) {
 		w.leave(group.name)
 		w.call("DELETE "+path, "")
+		if len(w.cluster.Running()) < w.cluster.Size() {
+			w.history[missedDeletion(group.name)] = true
+		}
 		time.Sleep(w.timeToForget())
 	}, "stop %s, and DELETE %s", group.name, path)
 }
+
+// missedDeletion is in a twin's history if a broker was down while the group's offsets were deleted.
+func missedDeletion(group string) string { return "a broker has missed the deletion of " + group }
 
 // Queues
 
