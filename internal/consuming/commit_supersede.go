@@ -90,10 +90,18 @@ func (ar *ackRouter) advanceEpoch(ses *session) int64 {
 }
 
 // release supersedes the open responses of ses at this broker and has their records redelivered.
-func (ar *ackRouter) release(ctx context.Context, ses *session) error {
+func (ar *ackRouter) release(ses *session) (hadOpen bool, _ error) {
 	ses.supersede()
-	_, err := ar.dispatcher.applyAck(ctx, ses, core.Ack{Kind: core.AckNone})
-	return err
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	if ses.closed {
+		return false, core.ErrNotRegistered
+	}
+	hadOpen = len(ses.responses()) > 0
+	ses.lost = false
+	ar.dispatcher.countRestart(ses, core.Ack{Kind: core.AckNone})
+	ses.keepPrefetched(nil)
+	return hadOpen, nil
 }
 
 // releaseEverywhere is release at every broker.
@@ -102,7 +110,8 @@ func (ar *ackRouter) releaseEverywhere(ctx context.Context, ses *session) error 
 	defer ses.lacksLast.Store(false)
 	// A client that disconnects must not cancel the release. For failures, see step 3.
 	_, _ = ar.settlePeers(context.WithoutCancel(ctx), ses, settleRequest{Release: true})
-	return ar.release(ctx, ses)
+	_, err := ar.release(ses)
+	return err
 }
 
 // supersedeEverywhere is supersede at every broker. A consumer that keeps polling one broker costs

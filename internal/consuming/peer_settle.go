@@ -41,6 +41,7 @@ type settleResponse struct {
 	LocalBrokers []topology.Ordinal `json:"localBrokers,omitempty"` // session.localBrokers; older brokers omit it
 	PeersSettled bool               `json:"peersSettled,omitempty"` // session.peersSettled before a poll cleared it; likewise
 	Rotation     rotation           `json:"rotation,omitempty"`     // session.rotation; likewise
+	NoneOpen     bool               `json:"noneOpen,omitempty"`     // a release has found no response; likewise
 }
 
 // settlement combines the settleResponses of all peers.
@@ -73,6 +74,9 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 		a := settleResponse{LacksLast: len(res.Value) == 0} // empty if the peer has no session
 		if res.Err == nil && len(res.Value) > 0 {
 			res.Err = json.Unmarshal(res.Value, &a)
+		}
+		if r.Release && !a.NoneOpen {
+			ses.parked.cancel(res.Broker) // its response may be in transit, and can no longer be committed
 		}
 		if res.Err != nil {
 			results[i].Err = peerFailure(res.Broker, res.Err)
@@ -142,10 +146,11 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 	}
 	ses.soleEntry.Store(false)
 	if r.Release {
-		if err := ar.release(ctx, ses); err != nil {
+		hadOpen, err := ar.release(ses)
+		if err != nil {
 			return nil, err
 		}
-		return json.Marshal(settleResponse{LacksLast: true, Rotation: ses.currentRotation()})
+		return json.Marshal(settleResponse{LacksLast: true, Rotation: ses.currentRotation(), NoneOpen: !hadOpen})
 	}
 	if ses.explicit.Load() { // the sender missed the change of mode
 		info := ses.info(ar.cfg.Now())

@@ -167,6 +167,46 @@ func TestNoResponseOfAPollThatWasOvertaken(t *testing.T) {
 	})
 }
 
+// ack=none releases the response of a parked poll, so the next poll must not relay it.
+func TestReleasedResponseOfAParkedPollIsNotRelayed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic := r.topics.Create("t", 3)
+		entry := r.brokers[0]
+		entry.register("c", "g", earliest, "t")
+		done := make(chan reply)
+		poll := func() { done <- entry.poll("c", "wait=5s", "ack=none") }
+		commit := func(rep reply) {
+			entry.mustCall(http.StatusNoContent, "commit", "consumerId=c&ack="+rep.header.Get(pollIDHeader), "")
+		}
+
+		go poll()
+		time.Sleep(20 * time.Millisecond)
+		r.brokers[2].produce(topic, 2, "2")
+		commit(<-done)
+
+		inTransit := make(chan struct{})
+		r.set(func() {
+			r.held = inTransit
+			r.late = func(to topology.Ordinal, name string) error {
+				if to == 1 && name == "/v1/consumer/poll" {
+					return errHeld
+				}
+				return nil
+			}
+		})
+		r.brokers[1].produce(topic, 1, "1")
+		synctest.Wait()
+		r.set(func() { r.late = nil })
+		go poll()
+		synctest.Wait()
+		close(inTransit)
+		second := <-done
+		entry.want(second, "t@0=1")
+		commit(second)
+	})
+}
+
 // A poll that was left waiting before it was sent does not come late and take back what the consumer was given through another broker.
 func TestAPollThatIsNotSentYetIsNotLeftWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

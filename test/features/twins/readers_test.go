@@ -126,10 +126,6 @@ func (w *twin) join(group reader, from string) httpMember {
 	return m
 }
 
-// roundTrip lets the requests that a broker has forwarded for one poll arrive before the next poll. Virtual
-// time passes only once they have. A late one would release the next response, which is then redelivered.
-const roundTrip = time.Microsecond
-
 // maxRounds ends a reader that a faulty broker feeds forever.
 const maxRounds = 1000
 
@@ -143,7 +139,6 @@ func (w *twin) consume(group reader, h handler) {
 			request += "&pause=" + strings.Join(paused, ",")
 		}
 		r := w.send(request, "", "Accept", jsonRecords)
-		time.Sleep(roundTrip)
 		for skipped := range strings.FieldsSeq(strings.ReplaceAll(r.Header.Get("Skein-Skipped"), ",", " ")) {
 			w.noteSkipped(group.name, skipped)
 		}
