@@ -68,7 +68,9 @@ func (m *Monitor) handleWindows(_ context.Context, group string) (*lag.GroupWind
 		return nil, nil
 	}
 	for topic := range w.Topics {
-		if !m.cfg.HasID(topic, m.state.TopicID(topic)) {
+		id := m.state.TopicID(topic)
+		isKnown := id != [16]byte{} // adopted windows have no id until their topic is reported
+		if isKnown && !m.cfg.HasID(topic, id) {
 			delete(w.Topics, topic)
 			delete(w.Trends, topic)
 			delete(w.History, topic)
