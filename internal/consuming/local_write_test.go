@@ -46,6 +46,17 @@ func TestNewGroupStartsAfterARecordThatTheLeaderIsStillWriting(t *testing.T) {
 	})
 }
 
+func TestGroupFromEarliestDoesNotWaitForTheLeadersWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w, _ := newWritingBroker(t)
+		began := time.Now()
+		w.register("c", "g", earliest, "t")
+		if took := time.Since(began); took >= localWriteTime {
+			t.Errorf("the registration took %v", took)
+		}
+	})
+}
+
 func TestSeekSeesARecordThatTheLeaderIsStillWriting(t *testing.T) {
 	for _, request := range []topology.SeekRequest{
 		{Topic: "t", To: topology.SeekLatest},

@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -78,7 +77,10 @@ func (bd *binder) bind(ctx context.Context, sub *subscription) error {
 			return fmt.Errorf("initialize the offsets of group %q on topic %q: %w", g.name, t.Name, err)
 		}
 	} else {
-		deadline := time.Now().Add(fetch.LocalWriteWait) // for all partitions together
+		deadline := time.Now() // for all partitions together
+		if pol != core.ResetEarliest {
+			deadline = deadline.Add(bd.cluster.PeerTimeout / 2) // a peer may be waiting for this registration
+		}
 		decide := func(log topology.LogID) (topology.Offset, error) {
 			// Two followers form a quorum, so the leader may still be writing an acknowledged record.
 			acked := bd.cfg.Logs.HighWatermark(log)
