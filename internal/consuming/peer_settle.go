@@ -76,7 +76,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 			res.Err = json.Unmarshal(res.Value, &a)
 		}
 		if r.Release && !a.NoneOpen {
-			ses.parked.cancel(res.Broker) // its response may be in transit, and can no longer be committed
+			ses.parked.invalidate(res.Broker)
 		}
 		if res.Err != nil {
 			results[i].Err = peerFailure(res.Broker, res.Err)
@@ -146,6 +146,9 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 	}
 	ses.soleEntry.Store(false)
 	if r.Release {
+		for _, peer := range ar.cluster.Peers.Live() { // the sender releases there too
+			ses.parked.invalidate(peer)
+		}
 		hadOpen, err := ar.release(ses)
 		if err != nil {
 			return nil, err

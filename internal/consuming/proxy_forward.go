@@ -58,6 +58,7 @@ func (fw *forwarder) pollOnce(ctx context.Context, peer topology.Ordinal, ses *s
 
 // ack commits response id at peer, as a poll there would. On failure the records are redelivered.
 func (fw *forwarder) ack(ctx context.Context, peer topology.Ordinal, ses *session, id string, ahead []string) core.AckResult {
+	ses.parked.invalidate(peer) // the ack releases later responses
 	ctx, cancel := context.WithTimeout(ctx, read.ForwardGrace)
 	defer cancel()
 	a, err := fw.cfg.Forwarder.Poll(ctx, peer, core.PollRequest{

@@ -107,6 +107,17 @@ func (st *parkedPolls) cancel(peer topology.Ordinal) {
 	}
 }
 
+// invalidate drops the poll at peer, unless a client is waiting for it. Whatever releases a session's
+// responses at a peer calls it, because that poll's response may be in transit, and could not be committed.
+func (st *parkedPolls) invalidate(peer topology.Ordinal) {
+	st.mu.Lock()
+	defer st.mu.Unlock()
+	if p := st.byPeer[peer]; p != nil && !p.waited {
+		p.cancel()
+		st.forget(peer, p)
+	}
+}
+
 // cancelAll drops all polls, when the session ends or moves to another proxy.
 func (st *parkedPolls) cancelAll() {
 	st.mu.Lock()

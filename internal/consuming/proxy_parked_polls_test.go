@@ -167,43 +167,79 @@ func TestNoResponseOfAPollThatWasOvertaken(t *testing.T) {
 	})
 }
 
-// ack=none releases the response of a parked poll, so the next poll must not relay it.
+// The response of a parked poll can be released while it is in transit. The next poll must not relay it.
 func TestReleasedResponseOfAParkedPollIsNotRelayed(t *testing.T) {
+	for _, releasedBy := range []string{"ack=none", "another broker", "a repeated ack"} {
+		t.Run(releasedBy, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { releaseResponseInTransit(t, releasedBy) })
+		})
+	}
+}
+
+func releaseResponseInTransit(t *testing.T, releasedBy string) {
+	r := newTestCluster(t)
+	topic := r.topics.Create("t", 3)
+	entry := r.brokers[0]
+	entry.register("c", "g", earliest, "t")
+	ack := "ack=none"
+	done := make(chan reply)
+	poll := func() { done <- entry.poll("c", "wait=5s", ack) }
+	pollAtTheTail := func(leader int) (id string) {
+		go poll()
+		time.Sleep(20 * time.Millisecond)
+		r.brokers[leader].produce(topic, topology.Partition(leader), "earlier")
+		id = (<-done).header.Get(pollIDHeader)
+		entry.mustCall(http.StatusNoContent, "commit", "consumerId=c&ack="+id, "")
+		return id
+	}
+	if id := pollAtTheTail(1); releasedBy == "a repeated ack" {
+		ack = "ack=" + id
+	}
+	pollAtTheTail(2) // which parks a poll at broker 1
+
+	inTransit := make(chan struct{})
+	r.set(func() {
+		r.held = inTransit
+		r.late = func(to topology.Ordinal, name string) error {
+			if to == 1 && name == "/v1/consumer/poll" {
+				return errHeld
+			}
+			return nil
+		}
+	})
+	r.brokers[1].produce(topic, 1, "later")
+	synctest.Wait()
+	r.set(func() { r.late = nil })
+	if releasedBy == "another broker" {
+		r.brokers[2].mustCall(http.StatusNoContent, "commit", "consumerId=c&ack=none", "")
+	}
+	go poll()
+	synctest.Wait()
+	close(inTransit)
+	last := <-done
+	entry.want(last, `t@1="later"`)
+	entry.mustCall(http.StatusNoContent, "commit", "consumerId=c&ack="+last.header.Get(pollIDHeader), "")
+}
+
+func TestReleaseDoesNotDelayAWaitingPoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		topic := r.topics.Create("t", 3)
 		entry := r.brokers[0]
 		entry.register("c", "g", earliest, "t")
+		r.brokers[1].produce(topic, 1, "0")
+		ahead := "ahead=" + entry.poll("c", "ack=none").header.Get(pollIDHeader)
 		done := make(chan reply)
-		poll := func() { done <- entry.poll("c", "wait=5s", "ack=none") }
-		commit := func(rep reply) {
-			entry.mustCall(http.StatusNoContent, "commit", "consumerId=c&ack="+rep.header.Get(pollIDHeader), "")
-		}
+		go func() { done <- entry.poll("c", "wait=5s", "ack=none", ahead) }()
+		synctest.Wait()
+		entry.mustCall(http.StatusNoContent, "commit", "consumerId=c&ack=none", "")
+		synctest.Wait()
 
-		go poll()
-		time.Sleep(20 * time.Millisecond)
-		r.brokers[2].produce(topic, 2, "2")
-		commit(<-done)
-
-		inTransit := make(chan struct{})
-		r.set(func() {
-			r.held = inTransit
-			r.late = func(to topology.Ordinal, name string) error {
-				if to == 1 && name == "/v1/consumer/poll" {
-					return errHeld
-				}
-				return nil
-			}
-		})
+		produced := time.Now()
 		r.brokers[1].produce(topic, 1, "1")
-		synctest.Wait()
-		r.set(func() { r.late = nil })
-		go poll()
-		synctest.Wait()
-		close(inTransit)
-		second := <-done
-		entry.want(second, "t@0=1")
-		commit(second)
+		if rep := <-done; rep.status != http.StatusOK || time.Since(produced) > 0 {
+			t.Errorf("got status %d after %v, want records at once", rep.status, time.Since(produced))
+		}
 	})
 }
 
