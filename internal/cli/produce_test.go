@@ -412,6 +412,28 @@ func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
 	}
 }
 
+// The failed lines are only those that were in flight, so the error must also mention the rest.
+func TestProduceReportsUnreadInputAfterAFailedDrain(t *testing.T) {
+	integration.Test(t)
+	t.Parallel()
+	b := one(startBroker(t), "t")
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+		if !strings.HasSuffix(r.URL.Path, "/messages") {
+			return false
+		}
+		cancel()
+		w.WriteHeader(http.StatusServiceUnavailable)
+		return true
+	})
+	r := runCtx(ctx, t, b, now, strings.Repeat("x\n", 100), "produce", "t")
+	listsLines := strings.Contains(r.err, "stdin lines 1 to ")
+	if r.code != 130 || !listsLines || !strings.Contains(r.err, "the remaining input was not stored") {
+		t.Errorf("exit code %d, stderr %q", r.code, r.err)
+	}
+}
+
 func TestProduceWithoutBroker(t *testing.T) {
 	addr := unreachable(t)
 	r := run(t, nil, "1\n", "produce", "t", "--broker", addr, "--retry-for", "0s")

@@ -164,10 +164,12 @@ func (a commands) produce(c *cobra.Command, f produceFlags, topic string, files 
 	}
 
 	err = p.run(ctx, files)
-	if err == nil && ctx.Err() != nil && !p.interactive {
-		err = fmt.Errorf("%w: the remaining input was not stored", command.ErrInterrupted)
+	drainTimedOut := errors.As(err, new(*failures)) && errors.Is(err, command.ErrInterrupted)
+	stoppedReading := ctx.Err() != nil && !p.interactive
+	if stoppedReading && (err == nil || drainTimedOut) {
+		err = errors.Join(err, fmt.Errorf("%w: the remaining input was not stored", command.ErrInterrupted))
 	}
-	if errors.As(err, new(*failures)) && errors.Is(err, command.ErrInterrupted) { // keep the list of lines, which Explain might drop
+	if drainTimedOut { // keep the list of lines, which Explain might drop
 		return fmt.Errorf("%w\n%s", err, p.summary())
 	}
 	if err != nil {
