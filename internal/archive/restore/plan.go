@@ -363,7 +363,10 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 		for _, o := range source.Offsets {
 			if t := topics[o.Topic]; t != nil && o.Partition >= 0 && int(o.Partition) < t.Partitions {
 				// A Kafka client can commit any offset, also one that does not exist.
-				o.Topic, o.Offset = t.Name, min(o.Offset, p.end(t.Logs[o.Partition]))
+				end := p.end(t.Logs[o.Partition])
+				o.Topic = t.Name
+				o.Offset = min(o.Offset, end)
+				o.Retries = o.RetriesBelow(end)
 				g.Offsets = append(g.Offsets, o)
 			}
 		}
