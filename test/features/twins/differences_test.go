@@ -152,6 +152,9 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isOmittedOffset(key, a, b) || c.isAgeOfAGap(key, field) || c.isLossOfAGap(key, field, a, b) {
 		return true
 	}
+	if c.isLagOfAnAddedPartition(key, field) {
+		return true
+	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
 		return true
 	}
@@ -291,6 +294,35 @@ func (c comparison) isAgeOfAGap(key, field string) bool {
 		}
 		hasLag := parse(c.plain[partition+".lag"]).number() > 0
 		if hasLag && !c.isRecord(partitionItem.FindStringSubmatch(other)[1], parse(offset).number()) {
+			return true
+		}
+	}
+	return false
+}
+
+var (
+	lagOfKafkaGroup = anyOf("*"+kafkaGroup+"*lag*", "*"+kafkaGroup+"/status *", "metric *"+kafkaGroup+"*")
+	burrowPartition = regexp.MustCompile(`.*\.topics\.(\w+)\[(\d+)].*`)
+)
+
+// isLagOfAnAddedPartition reports whether a fact includes the lag of a partition that was added after the
+// Kafka group had stopped. A copy lacks the group's type, so it counts none there, as the manual says.
+func (c comparison) isLagOfAnAddedPartition(key, field string) bool {
+	const group = "GET /v1/groups/" + kafkaGroup + " "
+	lacksType := c.hasHad(moves) && c.changed[group+".protocolType"] == ""
+	isAboutLag := lagOfKafkaGroup.MatchString(key) || field == "metric burrow_kafka_topic_partition_offset"
+	if !lacksType || !isAboutLag {
+		return false
+	}
+	key = partitionLabels.ReplaceAllString(key, "[$2 $1]")
+	key = burrowPartition.ReplaceAllString(key, "[$1 $2]")
+	own := partitionItem.FindString(key) // empty for a total
+	for other, lag := range c.plain {
+		partition, isLag := strings.CutSuffix(other, ".lag")
+		if !isLag || !strings.HasPrefix(other, group+".partitions"+own) {
+			continue
+		}
+		if c.plain[partition+".committed"] == "" && lag != "0" && c.changed[other] == "0" {
 			return true
 		}
 	}
@@ -562,6 +594,28 @@ func TestAMissedDeletionExcusesOnlyAHigherLoss(t *testing.T) {
 		{failOver, "", "4", false},
 	} {
 		twins := comparison{plain: facts{lost: c.plain}, changed: facts{lost: c.changed}, history: map[string]bool{c.after: true}}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
+		}
+	}
+}
+
+func TestACopyMayMissOnlyTheLagOfAnAddedPartition(t *testing.T) {
+	const group = "GET /v1/groups/" + kafkaGroup + " "
+	const partition = group + ".partitions[orders 3]"
+	for i, c := range []struct {
+		after, committed, protocolType string
+		mayDiffer                      bool
+	}{
+		{restoreBackup, "", "", true},
+		{restoreBackup, "1", "", false},
+		{restoreBackup, "", "consumer", false},
+		{restartAll, "", "", false},
+	} {
+		withLag := func(lag string) facts {
+			return facts{partition + ".lag": lag, partition + ".committed": c.committed, group + ".protocolType": c.protocolType}
+		}
+		twins := comparison{plain: withLag("2"), changed: withLag("0"), history: map[string]bool{c.after: true}}
 		if got := twins.mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}
