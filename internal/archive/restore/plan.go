@@ -366,7 +366,7 @@ func (p *Plan) addGroups(groups []manifest.Group) {
 				end := p.end(t.Logs[o.Partition])
 				o.Topic = t.Name
 				o.Offset = min(o.Offset, end)
-				o.Retries = o.RetriesBelow(end)
+				o.Retries = slices.DeleteFunc(slices.Clone(o.Retries), func(r manifest.Retry) bool { return r.Offset >= end })
 				g.Offsets = append(g.Offsets, o)
 			}
 		}

@@ -56,8 +56,10 @@ func (ad *Admin) importInMemory(group string, tp *offsets.Topic, list []manifest
 		if !ok || stored.Offset < o.Offset {
 			ad.cfg.Store.Set(tp, o.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: o.Offset, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.BySeek}})
 		}
+		// A retry beyond the end would apply to a future record.
+		end := max(ad.cfg.Cluster.Logs.Info(l.Source).End, ad.cfg.Cluster.Logs.HighWatermark(l.Source))
 		for _, r := range o.Retries {
-			if l.Retry(group, r.Offset) != nil {
+			if r.Offset >= end || l.Retry(group, r.Offset) != nil {
 				continue
 			}
 			if err := ad.cfg.State.Ledger.AddRetries(ad.cfg.State.Ledger.OwnerOf(group), group, groupstate.RetryBytes+int64(len(r.Reason))); err != nil {

@@ -35,7 +35,7 @@ var ErrActiveGroup = errors.New("the group has members in this cluster")
 // Result reports what Apply left undone.
 type Result struct {
 	Problems []Problem
-	// Behind lists the groups with an offset or a retry above the end of its partition.
+	// Behind lists the groups with an offset that was lowered to the end of its partition.
 	Behind []string
 	// Short names one such group for each topic whose partition was too short.
 	Short  map[string]string
@@ -219,8 +219,8 @@ func replacing(old, want topology.TopicConfig) (patch topology.TopicPatch, _ err
 	return patch, err
 }
 
-// clamp lowers offsets to the ends of their partitions and drops the retries beyond them. It returns the
-// topics for which it did either, and caches the ends.
+// clamp lowers offsets to the ends of their partitions, and returns the topics of those that were above.
+// It caches the ends. They may be outdated, so retries are left to the leaders.
 func clamp(ctx context.Context, to Target, offsets []Offset, topics map[string]*topology.Topic, ends map[string][]topology.Offset) (short []string, err error) {
 	for i := range offsets {
 		o := &offsets[i]
@@ -233,12 +233,9 @@ func clamp(ctx context.Context, to Target, offsets []Offset, topics map[string]*
 			return nil, fmt.Errorf("%w: topic %s has no partition %d yet", topology.ErrUnavailable, o.Topic, o.Partition)
 		}
 		end := ends[o.Topic][o.Partition]
-		retries := o.RetriesBelow(end)
-		if o.Offset > end || len(retries) < len(o.Retries) {
-			short = append(short, o.Topic)
+		if o.Offset > end {
+			short, o.Offset = append(short, o.Topic), end
 		}
-		o.Offset = min(o.Offset, end)
-		o.Retries = retries
 	}
 	return short, nil
 }

@@ -23,23 +23,13 @@ func (s *shortTarget) ImportGroup(_ context.Context, g Group) error {
 	return nil
 }
 
-// A follower's end can be outdated, so the caller must learn that it has to apply the group again.
-func TestGroupIsBehindUntilItsRetriesFit(t *testing.T) {
+func TestAnOutdatedEndDropsNoRetry(t *testing.T) {
 	own := map[string]*topology.Topic{"t": {Name: "t", Partitions: 1}}
 	groups := []Group{{Name: "g", Offsets: []Offset{{Topic: "t", Offset: 1, Retries: []Retry{{Offset: 2}}}}}}
-	for _, c := range []struct {
-		end, offset     topology.Offset
-		retries, behind int
-	}{
-		{end: 0, offset: 0, retries: 0, behind: 1},
-		{end: 2, offset: 1, retries: 0, behind: 1},
-		{end: 3, offset: 1, retries: 1, behind: 0},
-	} {
-		target := &shortTarget{end: c.end}
-		result := ApplyGroups(t.Context(), target, own, groups)
-		got := target.imported.Offsets[0]
-		if got.Offset != c.offset || len(got.Retries) != c.retries || len(result.Behind) != c.behind {
-			t.Errorf("imported %+v with %v behind, want %+v", got, result.Behind, c)
-		}
+	target := &shortTarget{end: 1}
+	result := ApplyGroups(t.Context(), target, own, groups)
+	got := target.imported.Offsets[0]
+	if got.Offset != 1 || len(got.Retries) != 1 || len(result.Behind) > 0 {
+		t.Errorf("imported %+v with %v behind, want offset 1 and its retry", got, result.Behind)
 	}
 }

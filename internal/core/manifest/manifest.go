@@ -103,11 +103,6 @@ type Offset struct {
 	LedgerPage *LedgerPage `json:"ledgerPage,omitempty"`
 }
 
-// RetriesBelow returns a copy of the retries that lie below end.
-func (o *Offset) RetriesBelow(end topology.Offset) []Retry {
-	return slices.DeleteFunc(slices.Clone(o.Retries), func(r Retry) bool { return r.Offset >= end })
-}
-
 // LedgerPage is a part of an Offset's Ledger. The pages are imported in order, and take effect with
 // the last one.
 type LedgerPage struct {
