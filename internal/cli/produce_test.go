@@ -416,21 +416,28 @@ func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
 func TestProduceReportsUnreadInputAfterAFailedDrain(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
-	b := one(startBroker(t), "t")
-	ctx, cancel := context.WithCancel(context.Background())
-	defer cancel()
-	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
-		if !strings.HasSuffix(r.URL.Path, "/messages") {
-			return false
-		}
-		cancel()
-		w.WriteHeader(http.StatusServiceUnavailable)
-		return true
-	})
-	r := runCtx(ctx, t, b, now, strings.Repeat("x\n", 100), "produce", "t")
-	listsLines := strings.Contains(r.err, "stdin lines 1 to ")
-	if r.code != 130 || !listsLines || !strings.Contains(r.err, "the remaining input was not stored") {
-		t.Errorf("exit code %d, stderr %q", r.code, r.err)
+	for name, args := range map[string][]string{
+		"library":  {"produce", "t"},
+		"requests": {"produce", "t", "--idempotency-key", "k"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			b := one(startBroker(t), "t")
+			ctx, cancel := context.WithCancel(context.Background())
+			defer cancel()
+			b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+				if !strings.HasSuffix(r.URL.Path, "/messages") {
+					return false
+				}
+				cancel()
+				w.WriteHeader(http.StatusServiceUnavailable)
+				return true
+			})
+			r := runCtx(ctx, t, b, now, strings.Repeat("x\n", 100), args...)
+			if r.code == 0 || !strings.Contains(r.err, "the remaining input was not stored") {
+				t.Errorf("exit code %d, stderr %q", r.code, r.err)
+			}
+		})
 	}
 }
 

@@ -36,6 +36,8 @@ const (
 // maxRetry is the library's limit on ProducerConfig.Timeout.
 const maxRetry = 12 * time.Hour
 
+var errInputLeft = fmt.Errorf("%w: the remaining input was not stored", command.ErrInterrupted)
+
 // produceFlags are the flags of produce.
 type produceFlags struct {
 	key            string
@@ -164,19 +166,21 @@ func (a commands) produce(c *cobra.Command, f produceFlags, topic string, files 
 	}
 
 	err = p.run(ctx, files)
-	drainTimedOut := errors.As(err, new(*failures)) && errors.Is(err, command.ErrInterrupted)
+	summary := p.summary()
 	stoppedReading := ctx.Err() != nil && !p.interactive
-	if stoppedReading && (err == nil || drainTimedOut) {
-		err = errors.Join(err, fmt.Errorf("%w: the remaining input was not stored", command.ErrInterrupted))
+	if stoppedReading && err == nil {
+		err = errInputLeft
+	} else if stoppedReading && !f.conditional { // err names only the lines that were in flight
+		summary = errInputLeft.Error() + "\n" + summary
 	}
-	if drainTimedOut { // keep the list of lines, which Explain might drop
-		return fmt.Errorf("%w\n%s", err, p.summary())
+	if errors.As(err, new(*failures)) && errors.Is(err, command.ErrInterrupted) { // keep the list of lines, which Explain might drop
+		return fmt.Errorf("%w\n%s", err, summary)
 	}
 	if err != nil {
-		return fmt.Errorf("%w\n%s", command.Explain(err, "topic "+topic), p.summary())
+		return fmt.Errorf("%w\n%s", command.Explain(err, "topic "+topic), summary)
 	}
 	if a.Terminal(a.Err) {
-		a.Notef("%s", p.summary())
+		a.Notef("%s", summary)
 	}
 	return nil
 }
