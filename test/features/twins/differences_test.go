@@ -311,7 +311,7 @@ func (c comparison) isLagOfAnAddedPartition(key, field string) bool {
 	const group = "GET /v1/groups/" + kafkaGroup + " "
 	lacksType := c.hasHad(moves) && c.changed[group+".protocolType"] == ""
 	isAboutLag := lagOfKafkaGroup.MatchString(key) || field == "metric burrow_kafka_topic_partition_offset"
-	if !lacksType || !isAboutLag {
+	if !lacksType || !isAboutLag || !c.history[growTopic] {
 		return false
 	}
 	key = partitionLabels.ReplaceAllString(key, "[$2 $1]")
@@ -615,7 +615,7 @@ func TestACopyMayMissOnlyTheLagOfAnAddedPartition(t *testing.T) {
 		withLag := func(lag string) facts {
 			return facts{partition + ".lag": lag, partition + ".committed": c.committed, group + ".protocolType": c.protocolType}
 		}
-		twins := comparison{plain: withLag("2"), changed: withLag("0"), history: map[string]bool{c.after: true}}
+		twins := comparison{plain: withLag("2"), changed: withLag("0"), history: map[string]bool{c.after: true, growTopic: true}}
 		if got := twins.mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}

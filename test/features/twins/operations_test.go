@@ -60,7 +60,7 @@ var topicFeature = feature{
 		{"write without keys", 1, writeWithoutKeys},
 		{"write idempotently", 2, writeIdempotently},
 		{"write in a transaction", 1, writeInTransaction},
-		{"add partitions", 2, addPartitions},
+		{growTopic, 2, addPartitions},
 		{"configure a topic", 1, configureTopic},
 		{expire, 1, expireRecords},
 		{recreate, 1, recreateTopic},
@@ -98,6 +98,8 @@ func recreateTopic(g *generator) step {
 		w.startTimer() // its readers notice in the background
 	}, "delete and create the topic %+v", t)
 }
+
+const growTopic = "add partitions"
 
 func addPartitions(g *generator) step {
 	t := g.topic()
