@@ -60,7 +60,7 @@ func (m *Monitor) handleStands(ctx context.Context, group string, ranges call.Ra
 	return list, err
 }
 
-// handleWindows omits deleted topics, which a restored snapshot can still have. The caller would take
+// handleWindows omits topics that it knows to be deleted, as in a restored snapshot. The caller would take
 // their windows for those of a new topic with the same name.
 func (m *Monitor) handleWindows(_ context.Context, group string) (*lag.GroupWindows, error) {
 	w, ok := m.state.Windows(group)
