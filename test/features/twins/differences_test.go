@@ -152,7 +152,7 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isOmittedOffset(key, a, b) || c.isAgeOfAGap(key, field) || c.isLossOfAGap(key, field, a, b) {
 		return true
 	}
-	if c.isLagOfAnAddedPartition(key, field) {
+	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(field, a, b) {
 		return true
 	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
@@ -410,6 +410,17 @@ func (c comparison) differsByMemoryOfLoss(key, field string) bool {
 	isForgotten := c.history[removedSeveral] && hasHigherLoss(c.plain, c.changed, group)
 	isRestored := c.history[missedDeletion(group)] && hasHigherLoss(c.changed, c.plain, group)
 	return isForgotten || isRestored
+}
+
+// isLossFoundAgain reports whether a fact is the time of a loss that is later in the changed twin. The manual
+// says that removing several brokers at once can start the warning anew.
+func (c comparison) isLossFoundAgain(field, plain, changed string) bool {
+	if !c.history[removedSeveral] || !timesOfLoss.MatchString(field) || plain == "" {
+		return false
+	}
+	first, _ := seconds(field, plain)
+	second, _ := seconds(field, changed)
+	return second > first
 }
 
 // hasHigherLoss reports whether one twin counts more lost records than the other, for a group or a partition of it.
