@@ -152,7 +152,7 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isOmittedOffset(key, a, b) || c.isAgeOfAGap(key, field) || c.isLossOfAGap(key, field, a, b) {
 		return true
 	}
-	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(field, a, b) {
+	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(field, a, b) || c.differsByPassedGap(key, field, a, b) {
 		return true
 	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
@@ -314,9 +314,7 @@ func (c comparison) isLagOfAnAddedPartition(key, field string) bool {
 	if !lacksType || !isAboutLag || !c.history[growTopic] {
 		return false
 	}
-	key = partitionLabels.ReplaceAllString(key, "[$2 $1]")
-	key = burrowPartition.ReplaceAllString(key, "[$1 $2]")
-	own := partitionItem.FindString(key) // empty for a total
+	own := partitionOf(key)
 	for other, lag := range c.plain {
 		partition, isLag := strings.CutSuffix(other, ".lag")
 		if !isLag || !strings.HasPrefix(other, group+".partitions"+own) {
@@ -327,6 +325,65 @@ func (c comparison) isLagOfAnAddedPartition(key, field string) bool {
 		}
 	}
 	return false
+}
+
+// partitionOf returns the partition that a fact describes, such as "[orders 1]". It is empty for a total.
+func partitionOf(key string) string {
+	key = partitionLabels.ReplaceAllString(key, "[$2 $1]")
+	key = burrowPartition.ReplaceAllString(key, "[$1 $2]")
+	return partitionItem.FindString(key)
+}
+
+var (
+	httpGroupNames = regexp.MustCompile(`group-\d`)
+	digits         = regexp.MustCompile(`\d+`)
+	offsetsAndLags = anyOf(
+		"*.committed", "*.end.offset", "*.lag", "*.current-lag", "*.current_lag", "*.totallag", "*/lag *.bytes", "*/lag *.retention",
+		"metric burrow_kafka_consumer_current_offset", "metric burrow_kafka_consumer_*lag*",
+		"metric skein_lag_records", "metric skein_lag_bytes", "metric skein_lag_retention_ratio",
+	)
+)
+
+// differsByPassedGap reports whether a fact is computed from a group's committed offset, and no record lies
+// between the twins' offsets. The manual says that an offset can stop on either side of such a gap. At a
+// boundary of key order, the side depends on the emptied batches that compaction happens to keep.
+func (c comparison) differsByPassedGap(key, field, a, b string) bool {
+	group := httpGroupNames.FindString(key)
+	a = digits.ReplaceAllString(a, "0")
+	b = digits.ReplaceAllString(b, "0")
+	isSameCause := strings.HasSuffix(field, ".cause") && c.areCloseInTime(field, a, b)
+	isComputed := isSameCause || offsetsAndLags.MatchString(field) || backlogAges.MatchString(field)
+	if group == "" || !isComputed || !c.history[compactOnce] {
+		return false
+	}
+	partitions := "GET /v1/groups/" + group + " .partitions" + partitionOf(key)
+	for other, offset := range c.plain {
+		isOffset := strings.HasPrefix(other, partitions) && strings.HasSuffix(other, ".committed")
+		if isOffset && offset != c.changed[other] && c.isGap(strings.TrimSuffix(other, ".committed")) {
+			return true
+		}
+	}
+	return false
+}
+
+// isGap reports whether no record lies between the twins' committed offsets in a group's partition.
+func (c comparison) isGap(item string) bool {
+	var first, second, start, end int
+	text := fmt.Sprintln(c.plain[item+".committed"], c.changed[item+".committed"], c.plain[item+".start"], c.plain[item+".end"])
+	if _, err := fmt.Sscan(text, &first, &second, &start, &end); err != nil {
+		return false
+	}
+	partition := partitionItem.FindStringSubmatch(item)[1]
+	deleted := 0
+	for offset := min(first, second); offset < max(first, second); offset++ {
+		if c.isRecord(partition, offset) || offset >= end {
+			return false
+		}
+		if offset < start {
+			deleted++
+		}
+	}
+	return deleted <= c.gaps[partition]
 }
 
 // isUndercount reports whether a new leader lacks some of a queue's count of resolved dead letters.
@@ -627,6 +684,33 @@ func TestACopyMayMissOnlyTheLagOfAnAddedPartition(t *testing.T) {
 			return facts{partition + ".lag": lag, partition + ".committed": c.committed, group + ".protocolType": c.protocolType}
 		}
 		twins := comparison{plain: withLag("2"), changed: withLag("0"), history: map[string]bool{c.after: true, growTopic: true}}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
+		}
+	}
+}
+
+func TestOnlyAGapExcusesAnotherCommittedOffset(t *testing.T) {
+	const partition = "GET /v1/groups/group-0 .partitions[orders 1]"
+	for i, c := range []struct {
+		plain, changed string
+		deletedGaps    int
+		mayDiffer      bool
+	}{
+		{"3", "5", 0, true},
+		{"5", "3", 0, true},
+		{"3", "6", 0, false},
+		{"6", "8", 0, false},
+		{"3", "", 0, false},
+		{"1", "3", 0, false},
+		{"1", "3", 1, true},
+	} {
+		committedAt := func(offset string) facts {
+			return facts{partition + ".committed": offset, partition + ".start": "2", partition + ".end": "7", "fetched [orders 1:5]": "k=1"}
+		}
+		history := map[string]bool{compactOnce: true}
+		gaps := map[string]int{"orders 1": c.deletedGaps}
+		twins := comparison{committedAt(c.plain), committedAt(c.changed), history, gaps, 0}
 		if got := twins.mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}

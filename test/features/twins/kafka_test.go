@@ -86,6 +86,10 @@ func (w *twin) produce(producer *kgo.Client, t topic, records []record) {
 	}
 }
 
+// parkedPollsEnd is twice the time for which a broker keeps an ended poll parked at its peers. A parked poll
+// commits past aborted records. One broker parks none, so it would pass them only at the next poll.
+const parkedPollsEnd = 500 * time.Millisecond
+
 // produceInTransaction begins a transaction and leaves it open, or ends the one that is open.
 func produceInTransaction(g *generator) step {
 	t := *g.topic()
@@ -93,6 +97,7 @@ func produceInTransaction(g *generator) step {
 	commits := !g.oneIn(3)
 	return does(func(w *twin) {
 		if w.transaction != nil {
+			time.Sleep(parkedPollsEnd)
 			w.endTransaction(commits)
 			return
 		}
