@@ -413,14 +413,24 @@ func TestProduceRetriesAfterAnInterruptionEnd(t *testing.T) {
 }
 
 // The failed lines are only those that were in flight, so the error must also mention the rest.
-func TestProduceReportsUnreadInputAfterAFailedDrain(t *testing.T) {
+func TestProduceReportsEveryLineAfterAFailedDrain(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
-	for name, args := range map[string][]string{
-		"library":  {"produce", "t"},
-		"requests": {"produce", "t", "--idempotency-key", "k"},
+	const unread = "the remaining input was not stored"
+	const unknown = "stdin lines 1 to 100: outcome unknown"
+	for _, c := range []struct {
+		name  string
+		flags []string
+		hangs bool // otherwise the broker responds with 503
+		code  int
+		want  []string
+	}{
+		{"library", nil, false, 130, []string{"stdin lines 1 to ", unread}},
+		{"key", []string{"--idempotency-key", "k"}, false, 1, []string{"stdin lines 1 to ", unread}},
+		{"key without a response", []string{"--idempotency-key", "k"}, true, 130, []string{unknown, unread}},
+		{"condition without a response", []string{"--expected-offset", "0"}, true, 130, []string{unknown}},
 	} {
-		t.Run(name, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			t.Parallel()
 			b := one(startBroker(t), "t")
 			ctx, cancel := context.WithCancel(context.Background())
@@ -429,13 +439,23 @@ func TestProduceReportsUnreadInputAfterAFailedDrain(t *testing.T) {
 				if !strings.HasSuffix(r.URL.Path, "/messages") {
 					return false
 				}
+				_, _ = io.Copy(io.Discard, r.Body) // only then does the server notice a disconnect
 				cancel()
+				if c.hangs {
+					<-r.Context().Done()
+				}
 				w.WriteHeader(http.StatusServiceUnavailable)
 				return true
 			})
+			args := append([]string{"produce", "t"}, c.flags...)
 			r := runCtx(ctx, t, b, now, strings.Repeat("x\n", 100), args...)
-			if r.code == 0 || !strings.Contains(r.err, "the remaining input was not stored") {
-				t.Errorf("exit code %d, stderr %q", r.code, r.err)
+			if r.code != c.code {
+				t.Errorf("exit code %d, want %d; stderr %q", r.code, c.code, r.err)
+			}
+			for _, want := range c.want {
+				if !strings.Contains(r.err, want) {
+					t.Errorf("stderr %q lacks %q", r.err, want)
+				}
 			}
 		})
 	}

@@ -149,6 +149,9 @@ func (p *producer) sendError(b *batch, err error) error {
 		if p.flags.idempotencyKey != "" {
 			state += " (rerun with the same --idempotency-key to retry safely)"
 		}
+		if errors.Is(err, context.Canceled) { // Explain would drop the lines and their state
+			err = command.ErrInterrupted
+		}
 	} else if b.count > 1 && !p.flags.conditional && apiclient.OutcomeOf(err) == apiclient.Rejected {
 		// A request is atomic only per partition (docs/reference/http.md), so some may be stored.
 		state = "not all stored"
