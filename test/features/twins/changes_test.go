@@ -154,12 +154,27 @@ func scaleCluster(g *generator) step {
 
 func scaleTo(size int) step {
 	return changesBrokers(func(w *twin, _ int) {
-		if size < w.cluster.Size()-1 {
-			w.history[removedSeveral] = true
-		}
+		removesSeveral := size < w.cluster.Size()-1
 		w.cluster.Scale(size)
 		w.cluster.AwaitSettled()
+		if removesSeveral {
+			w.history[removedSeveral] = true
+			w.noteGroupsBehind()
+		}
 	}, 0, fmt.Sprint("scale to ", size))
+}
+
+// behindAtRemoval is in a twin's history if the group's offset was below a log's start when several brokers left.
+func behindAtRemoval(group string) string { return removedSeveral + " during a loss of " + group }
+
+func (w *twin) noteGroupsBehind() {
+	for _, group := range w.get("/v1/groups").get("groups").each("name") {
+		for _, p := range w.get("/v1/groups/" + group).get("partitions").list() {
+			if p.get("committed").number() < p.get("start").number() {
+				w.history[behindAtRemoval(group)] = true
+			}
+		}
+	}
 }
 
 // Moves to another cluster

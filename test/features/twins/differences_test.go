@@ -152,7 +152,7 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isOmittedOffset(key, a, b) || c.isAgeOfAGap(key, field) || c.isLossOfAGap(key, field, a, b) {
 		return true
 	}
-	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(field, a, b) || c.differsByPassedGap(key, field, a, b) {
+	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(key, field, a, b) || c.differsByPassedGap(key, field, a, b) {
 		return true
 	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
@@ -336,54 +336,70 @@ func partitionOf(key string) string {
 
 var (
 	httpGroupNames = regexp.MustCompile(`group-\d`)
-	digits         = regexp.MustCompile(`\d+`)
+	decimals       = regexp.MustCompile(`\d+(\.\d+)?`)
 	offsetsAndLags = anyOf(
-		"*.committed", "*.end.offset", "*.lag", "*.current-lag", "*.current_lag", "*.totallag", "*/lag *.bytes", "*/lag *.retention",
+		"*.committed", "*.end.offset", "*.lag", "*.current-lag", "*.current_lag", "*.totallag", "*/lag *.retention", "*/lag *.cause",
 		"metric burrow_kafka_consumer_current_offset", "metric burrow_kafka_consumer_*lag*",
-		"metric skein_lag_records", "metric skein_lag_bytes", "metric skein_lag_retention_ratio",
+		"metric skein_lag_records", "metric skein_lag_retention_ratio",
 	)
 )
 
-// differsByPassedGap reports whether a fact is computed from a group's committed offset, and no record lies
-// between the twins' offsets. The manual says that an offset can stop on either side of such a gap. At a
-// boundary of key order, the side depends on the emptied batches that compaction happens to keep.
+// differsByPassedGap reports whether a fact is computed from a group's committed offsets, and differs by no
+// more than the gaps between the twins' offsets. The manual says that an offset can stop on either side of a
+// gap. At a boundary of key order, the side depends on the emptied batches that compaction happens to keep.
 func (c comparison) differsByPassedGap(key, field, a, b string) bool {
 	group := httpGroupNames.FindString(key)
-	a = digits.ReplaceAllString(a, "0")
-	b = digits.ReplaceAllString(b, "0")
-	isSameCause := strings.HasSuffix(field, ".cause") && c.areCloseInTime(field, a, b)
-	isComputed := isSameCause || offsetsAndLags.MatchString(field) || backlogAges.MatchString(field)
-	if group == "" || !isComputed || !c.history[compactOnce] {
+	if group == "" || !offsetsAndLags.MatchString(field) || !c.history[compactOnce] {
 		return false
 	}
 	partitions := "GET /v1/groups/" + group + " .partitions" + partitionOf(key)
-	for other, offset := range c.plain {
-		isOffset := strings.HasPrefix(other, partitions) && strings.HasSuffix(other, ".committed")
-		if isOffset && offset != c.changed[other] && c.isGap(strings.TrimSuffix(other, ".committed")) {
-			return true
+	gaps := 0
+	for other := range c.plain {
+		item, isOffset := strings.CutSuffix(other, ".committed")
+		if isOffset && strings.HasPrefix(item, partitions) {
+			gaps += c.gapBetweenOffsets(item)
 		}
 	}
-	return false
+	return differsByAtMost(gaps, durations.ReplaceAllString(a, ""), durations.ReplaceAllString(b, ""))
 }
 
-// isGap reports whether no record lies between the twins' committed offsets in a group's partition.
-func (c comparison) isGap(item string) bool {
+// gapBetweenOffsets returns the distance between the twins' committed offsets in a group's partition. It
+// returns 0 if a record lies between them.
+func (c comparison) gapBetweenOffsets(item string) int {
 	var first, second, start, end int
 	text := fmt.Sprintln(c.plain[item+".committed"], c.changed[item+".committed"], c.plain[item+".start"], c.plain[item+".end"])
 	if _, err := fmt.Sscan(text, &first, &second, &start, &end); err != nil {
-		return false
+		return 0
 	}
 	partition := partitionItem.FindStringSubmatch(item)[1]
-	deleted := 0
-	for offset := min(first, second); offset < max(first, second); offset++ {
-		if c.isRecord(partition, offset) || offset >= end {
-			return false
-		}
-		if offset < start {
-			deleted++
+	from := min(first, second)
+	to := max(first, second)
+	deleted := min(to, start) - from
+	if to > end || deleted > c.gaps[partition] {
+		return 0
+	}
+	for offset := from; offset < to; offset++ {
+		if c.isRecord(partition, offset) {
+			return 0
 		}
 	}
-	return deleted <= c.gaps[partition]
+	return to - from
+}
+
+// differsByAtMost reports whether two texts differ only in their numbers, and each by no more than limit.
+func differsByAtMost(limit int, a, b string) bool {
+	if decimals.ReplaceAllString(a, "0") != decimals.ReplaceAllString(b, "0") {
+		return false
+	}
+	others := decimals.FindAllString(b, -1)
+	for i, number := range decimals.FindAllString(a, -1) {
+		first, _ := strconv.ParseFloat(number, 64)
+		second, _ := strconv.ParseFloat(others[i], 64)
+		if math.Abs(first-second) > float64(limit) {
+			return false
+		}
+	}
+	return true
 }
 
 // isUndercount reports whether a new leader lacks some of a queue's count of resolved dead letters.
@@ -470,9 +486,10 @@ func (c comparison) differsByMemoryOfLoss(key, field string) bool {
 }
 
 // isLossFoundAgain reports whether a fact is the time of a loss that is later in the changed twin. The manual
-// says that removing several brokers at once can start the warning anew.
-func (c comparison) isLossFoundAgain(field, plain, changed string) bool {
-	if !c.history[removedSeveral] || !timesOfLoss.MatchString(field) || plain == "" {
+// says that removing several brokers at once can start the warning anew, unless the group has moved on.
+func (c comparison) isLossFoundAgain(key, field, plain, changed string) bool {
+	mayFindAgain := c.history[behindAtRemoval(groupNames.FindString(key))]
+	if !mayFindAgain || !timesOfLoss.MatchString(field) || plain == "" {
 		return false
 	}
 	first, _ := seconds(field, plain)
@@ -711,6 +728,31 @@ func TestOnlyAGapExcusesAnotherCommittedOffset(t *testing.T) {
 		history := map[string]bool{compactOnce: true}
 		gaps := map[string]int{"orders 1": c.deletedGaps}
 		twins := comparison{committedAt(c.plain), committedAt(c.changed), history, gaps, 0}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
+		}
+	}
+}
+
+func TestAGapExcusesOnlyItsOwnSize(t *testing.T) {
+	const group = "GET /v1/groups/group-0"
+	const partition = group + " .partitions[orders 1]"
+	for i, c := range []struct {
+		key, plain, changed string
+		mayDiffer           bool
+	}{
+		{partition + ".lag", "4", "2", true},
+		{partition + ".lag", "4", "1", false},
+		{partition + ".lag", "2", "", false},
+		{group + " .partitions[orders 2].lag", "4", "2", false},
+		{group + "/lag .lag", "504", "502", true},
+		{group + "/lag .lag", "504", "0", false},
+		{group + "/lag .partitions[orders 1].cause", "at 3 for 16s; lag is 4", "at 5 for 9s; lag is 2", true},
+		{group + "/lag .partitions[orders 1].cause", "deleted 500 records", "deleted 1 records", false},
+	} {
+		plain := facts{partition + ".committed": "3", partition + ".start": "0", partition + ".end": "7", c.key: c.plain}
+		changed := facts{partition + ".committed": "5", partition + ".start": "0", partition + ".end": "7", c.key: c.changed}
+		twins := comparison{plain: plain, changed: changed, history: map[string]bool{compactOnce: true}}
 		if got := twins.mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}
