@@ -43,3 +43,11 @@ jobs:
         with:
           name: logs-and-durations-${{ inputs.lane }}
           path: /tmp/results
+      - uses: actions/upload-artifact@v4
+        if: ${{ failure() }}
+        with:
+          name: failed-runs-${{ inputs.lane }}
+          path: |
+            /tmp/skein-failed-*
+            /tmp/nemesis-*
+          if-no-files-found: ignore

@@ -4,6 +4,7 @@ package crashes
 
 import (
 	"flag"
+	"fmt"
 	"math/rand/v2"
 	"testing"
 	"time"
@@ -27,5 +28,6 @@ func random(t *testing.T) (*rand.Rand, uint64) {
 			t.Logf("again with -seed %d", seed)
 		}
 	})
+	harness.KeepOnFailure(t, "seed", func() string { return fmt.Sprintln(seed) })
 	return rand.New(rand.NewPCG(seed, 0)), seed
 }
