@@ -344,6 +344,8 @@ var (
 	)
 )
 
+const roundingError = 1e-9
+
 // differsByPassedGap reports whether a fact is computed from a group's committed offsets, and differs by no
 // more than the gaps between the twins' offsets. The manual says that an offset can stop on either side of a
 // gap. At a boundary of key order, the side depends on the emptied batches that compaction happens to keep.
@@ -360,7 +362,12 @@ func (c comparison) differsByPassedGap(key, field, a, b string) bool {
 			gaps += c.gapBetweenOffsets(item)
 		}
 	}
-	return differsByAtMost(gaps, durations.ReplaceAllString(a, ""), durations.ReplaceAllString(b, ""))
+	limit := float64(gaps)
+	if strings.Contains(field, "retention") { // a share of the partition's offsets
+		stored := parse(c.plain[partitions+".end"]).number() - parse(c.plain[partitions+".start"]).number()
+		limit = limit/float64(max(1, stored)) + roundingError
+	}
+	return differsByAtMost(limit, durations.ReplaceAllString(a, ""), durations.ReplaceAllString(b, ""))
 }
 
 // gapBetweenOffsets returns the distance between the twins' committed offsets in a group's partition. It
@@ -387,7 +394,7 @@ func (c comparison) gapBetweenOffsets(item string) int {
 }
 
 // differsByAtMost reports whether two texts differ only in their numbers, and each by no more than limit.
-func differsByAtMost(limit int, a, b string) bool {
+func differsByAtMost(limit float64, a, b string) bool {
 	if decimals.ReplaceAllString(a, "0") != decimals.ReplaceAllString(b, "0") {
 		return false
 	}
@@ -395,7 +402,7 @@ func differsByAtMost(limit int, a, b string) bool {
 	for i, number := range decimals.FindAllString(a, -1) {
 		first, _ := strconv.ParseFloat(number, 64)
 		second, _ := strconv.ParseFloat(others[i], 64)
-		if math.Abs(first-second) > float64(limit) {
+		if math.Abs(first-second) > limit {
 			return false
 		}
 	}
@@ -747,6 +754,8 @@ func TestAGapExcusesOnlyItsOwnSize(t *testing.T) {
 		{group + " .partitions[orders 2].lag", "4", "2", false},
 		{group + "/lag .lag", "504", "502", true},
 		{group + "/lag .lag", "504", "0", false},
+		{group + "/lag .partitions[orders 1].retention", "0.5", "0.25", true},
+		{group + "/lag .partitions[orders 1].retention", "0.5", "0", false},
 		{group + "/lag .partitions[orders 1].cause", "at 3 for 16s; lag is 4", "at 5 for 9s; lag is 2", true},
 		{group + "/lag .partitions[orders 1].cause", "deleted 500 records", "deleted 1 records", false},
 	} {
