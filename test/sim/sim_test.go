@@ -293,6 +293,9 @@ func (s *Sim) heal() {
 // operate is what people do about a broker that the others refuse: its data is set aside (O12).
 func (s *Sim) operate() {
 	for _, b := range s.brokers {
+		if b.refused { // it has ended since heal started the others
+			b.revive()
+		}
 		for _, o := range s.brokers {
 			if b != o && b.up && o.up && o.admit(b.self()) != nil {
 				s.tracef(b, "is refused by b%d: %v", o.ordinal, o.admit(b.self()))
