@@ -227,12 +227,16 @@ const resultsTopic = "results"
 // mixedOutcomes is in a twin's history if jobs failed in the last step in which a job of the queue succeeded.
 func mixedOutcomes(queue string) string { return "successes and failures in " + queue }
 
+// receiveWait is how long a worker waits for a job, in seconds. A new leader hands out none until its
+// predecessor's lease has expired, which takes up to 1.1 s (P8). The wait must also end before a short timer.
+const receiveWait = 2
+
 // work runs jobs until none is ready.
 func (w *twin) work(q reader, h handler) {
-	const receive = "POST /v1/queues/%s/receive?topic=%s&create=false&wait=1s&maxRecords=%d"
+	const receive = "POST /v1/queues/%s/receive?topic=%s&create=false&wait=%ds&maxRecords=%d"
 	var hasSucceeded, hasFailed bool
 	for range maxRounds {
-		r := w.send(fmt.Sprintf(receive, q.name, q.topic.name, w.batchSize), "", "Skein-Worker", "worker")
+		r := w.send(fmt.Sprintf(receive, q.name, q.topic.name, receiveWait, w.batchSize), "", "Skein-Worker", "worker")
 		if r.Status != http.StatusOK {
 			w.facts.noteResponse("last receive", r)
 			w.lastReceive = time.Now()
@@ -285,7 +289,7 @@ func (w *twin) settleJob(queue, receipt string, d delivery, f fate) {
 // receiveMessages takes one message at a time, because a batch can have several of a FIFO group.
 func (w *twin) receiveMessages(queue string, h handler) {
 	for range maxRounds {
-		request := sqstest.Request{"QueueUrl": queue, "WaitTimeSeconds": 1, "AttributeNames": []string{"All"}}
+		request := sqstest.Request{"QueueUrl": queue, "WaitTimeSeconds": receiveWait, "AttributeNames": []string{"All"}}
 		messages := w.callSQS("ReceiveMessage", request).Messages
 		if len(messages) == 0 {
 			w.lastReceive = time.Now()
