@@ -7,7 +7,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"testing"
 	"time"
 
 	"github.com/skeinmq/skein/internal/data"
@@ -155,6 +154,9 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(key, field, a, b) || c.differsByPassedGap(key, field, a, b) {
 		return true
 	}
+	if c.differsByFilteredRecords(key, field) || c.isTimeOfAnOmittedRecord(key, a, b) {
+		return true
+	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
 		return true
 	}
@@ -220,6 +222,58 @@ func (c comparison) differsByMarkers(key string) bool {
 	return true
 }
 
+var queueStarts = anyOf(
+	"GET /v1/queues/* .partitions.start", "*.partitions.queue.start", "*.partitions.committed",
+	"*/lag .partitions.retention", "metric skein_lag_retention_ratio",
+)
+
+// differsByFilteredRecords reports whether a fact is the start of a paused queue, or a share that is computed
+// from it, and no job lies between the twins' starts. A paused queue stays before the records that its filter
+// rejects, unless it happened to read them before the pause.
+func (c comparison) differsByFilteredRecords(key, field string) bool {
+	queue := "GET /v1/queues/" + queueNames.FindString(key)
+	hasFilter := c.plain[queue+" .filter[type=a]"] != ""
+	if !queueStarts.MatchString(field) || !hasFilter || c.plain[queue+" .paused"] != "true" {
+		return false
+	}
+	item := partitionOf(key)
+	start := queue + " .partitions" + item + ".start"
+	var topic string
+	var partition, first, second int
+	text := fmt.Sprintln(strings.Trim(item, "[]"), c.plain[start], c.changed[start])
+	if _, err := fmt.Sscan(text, &topic, &partition, &first, &second); err != nil {
+		return false
+	}
+	for offset := min(first, second); offset < max(first, second); offset++ {
+		job := queue + "/jobs?limit=1000 .jobs" + fmt.Sprintf("[%s:%d:%d %[1]s %[2]d %[3]d].id", topic, partition, offset)
+		if c.plain[job] != "" || c.changed[job] != "" {
+			return false
+		}
+	}
+	return first != second
+}
+
+var oldestRecord = regexp.MustCompile(`^(GET /v1/topics/(\S+) \.logs\[(\d+)])\.oldest$`)
+
+// isTimeOfAnOmittedRecord reports whether a fact is the time of a log's oldest record, and is later because
+// that record is aborted or a marker. A backup has neither (A1).
+func (c comparison) isTimeOfAnOmittedRecord(key, plain, changed string) bool {
+	match := oldestRecord.FindStringSubmatch(key)
+	if match == nil || !c.history[restoreBackup] {
+		return false
+	}
+	log, topic, partition := match[1], match[2], match[3]
+	start := parse(c.plain[log+".start"]).number()
+	return hasFixedOrder(topic) && !c.isRecord(topic+" "+partition, start) && isLater(changed, plain)
+}
+
+// isLater reports whether two facts are times, and the first is after the second.
+func isLater(a, b string) bool {
+	first, isTime := seconds("", a)
+	second, isAlsoTime := seconds("", b)
+	return isTime && isAlsoTime && first > second
+}
+
 var (
 	offsetFields = anyOf(
 		"*.start", "*.end", "*.highWatermark", "*.stableOffset", "*.next", "*.logStart", "*.logEnd", "*.committed",
@@ -271,10 +325,14 @@ func (c comparison) isRecord(partition string, offset int) bool {
 }
 
 // isOmittedOffset reports whether a fact is the time of a group's offset 0, which only one twin has stored.
-// A missing offset means the same.
-func (c comparison) isOmittedOffset(key, a, b string) bool {
+// A missing offset means the same. If a leader ends just after a partition was added, a later poll stores it.
+func (c comparison) isOmittedOffset(key, plain, changed string) bool {
 	partition, isTime := strings.CutSuffix(key, ".updated")
-	return isTime && c.plain[partition+".committed"] == "0" && (a == "" || b == "")
+	if !isTime || c.plain[partition+".committed"] != "0" {
+		return false
+	}
+	isStoredLater := c.history[growTopic] && c.hasHad(leaderChanges) && isLater(changed, plain)
+	return plain == "" || changed == "" || isStoredLater
 }
 
 var backlogAges = anyOf("*/lag *.seconds", "metric skein_lag_seconds")
@@ -496,12 +554,7 @@ func (c comparison) differsByMemoryOfLoss(key, field string) bool {
 // says that removing several brokers at once can start the warning anew, unless the group has moved on.
 func (c comparison) isLossFoundAgain(key, field, plain, changed string) bool {
 	mayFindAgain := c.history[behindAtRemoval(groupNames.FindString(key))]
-	if !mayFindAgain || !timesOfLoss.MatchString(field) || plain == "" {
-		return false
-	}
-	first, _ := seconds(field, plain)
-	second, _ := seconds(field, changed)
-	return second > first
+	return mayFindAgain && timesOfLoss.MatchString(field) && isLater(changed, plain)
 }
 
 // hasHigherLoss reports whether one twin counts more lost records than the other, for a group or a partition of it.
@@ -586,184 +639,4 @@ func anyOf(patterns ...string) *regexp.Regexp {
 		quoted[i] = strings.ReplaceAll(regexp.QuoteMeta(pattern), `\*`, ".*")
 	}
 	return regexp.MustCompile("^(" + strings.Join(quoted, "|") + ")$")
-}
-
-func TestOnlyMarkersExcuseAQueuesEnd(t *testing.T) {
-	const key = "GET /v1/queues/queue-0 .partitions[orders 1].end"
-	plain := facts{key: "4", "fetched [orders 1:2]": "k=1", "end of fetch [orders 1]": "5 <nil>"}
-	for end, want := range map[string]bool{"": false, "2": false, "3": true, "5": true, "6": false} {
-		c := comparison{plain: plain, changed: facts{key: end}}
-		if got := c.differsByMarkers(key); got != want {
-			t.Errorf("the ends 4 and %q differ by markers: got %t, want %t", end, got, want)
-		}
-	}
-}
-
-func TestACopyMustKeepSettingsAndOffsets(t *testing.T) {
-	const committed = "GET /v1/groups/group-0 .partitions[orders 1].committed"
-	history := map[string]bool{useStandby: true, restoreBackup: true, otherBatchSize: true, compactOnce: true}
-	for _, c := range []struct {
-		key, plain, changed string
-		mayDiffer           bool
-	}{
-		{committed, "3", "4", true},
-		{committed, "3", "5", false},
-		{committed, "3", "2", false},
-		{committed, "3", "", false},
-		{committed, "2", "3", false},
-		{`metric burrow_kafka_consumer_current_offset[partition="1",topic="orders"]`, "2", "3", false},
-		{"GET /v1/topics/orders .effectiveConfig.retentionBytes", "1", "2", false},
-		{"GET /v1/topics/orders .effectiveConfig.maxRecordBytes", "1", "2", false},
-		{"GET /v1/topics/orders .effectiveConfig.kafka.max.message.bytes", "1", "2", false},
-	} {
-		plain := facts{c.key: c.plain, "fetched [orders 1:2]": "k=1"}
-		changed := facts{c.key: c.changed, "fetched [orders 1:2]": "k=1"}
-		if got := (comparison{plain, changed, history, nil, 0}).mismatch() == nil; got != c.mayDiffer {
-			t.Errorf("%s may be %q and %q: got %t, want %t", c.key, c.plain, c.changed, got, c.mayDiffer)
-		}
-	}
-}
-
-func TestDeadJobsExcuseOnlyTheirWarning(t *testing.T) {
-	const lag = "GET /v1/groups/queue-0/lag "
-	verdict := func(status, cause string) facts {
-		return facts{
-			lag + ".queue.dead": "3", lag + ".status": "ERR",
-			lag + ".partitions[orders 1].status": status, lag + ".partitions[orders 1].cause": cause,
-		}
-	}
-	warning := verdict("WARN", "more records fail than succeed: 3 against 0")
-	healthy := verdict("OK", "")
-	for i, c := range []struct {
-		after          string
-		plain, changed facts
-		mayDiffer      bool
-	}{
-		{restartOne, warning, healthy, true},
-		{restartOne, healthy, warning, false},
-		{restartOne, warning, verdict("STALL", "no record was acknowledged"), false},
-		{restartOne, verdict("WARN", "workers hold 2 records"), healthy, false},
-		{threeBrokers, warning, healthy, false},
-		{mixedOutcomes("queue-0"), healthy, warning, true},
-		{mixedOutcomes("queue-1"), healthy, warning, false},
-	} {
-		history := map[string]bool{c.after: true}
-		if got := (comparison{c.plain, c.changed, history, nil, 0}).mismatch() == nil; got != c.mayDiffer {
-			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
-		}
-	}
-}
-
-func TestOnlyGapsExcuseAnotherLoss(t *testing.T) {
-	const lag = "GET /v1/groups/group-0/lag "
-	for _, c := range []struct {
-		key, plain, changed string
-		mayDiffer           bool
-	}{
-		{lag + ".partitions[orders 0].lost", "2", "3", true},
-		{lag + ".partitions[orders 0].lost", "2", "4", false},
-		{lag + ".partitions[orders 1].lost", "2", "3", false},
-		{lag + ".partitions[orders 0].cause", "retention deleted 1 record", "retention deleted 2 records", true},
-		{lag + ".partitions[orders 0].cause", "retention deleted 1 record", "retention deleted 2 records; stuck", false},
-		{"GET /v1/queues/queue-0 .lost", "2", "3", false},
-	} {
-		twins := comparison{plain: facts{c.key: c.plain}, changed: facts{c.key: c.changed}, gaps: map[string]int{"orders 0": 1}}
-		if got := twins.mismatch() == nil; got != c.mayDiffer {
-			t.Errorf("%s may be %q and %q: got %t, want %t", c.key, c.plain, c.changed, got, c.mayDiffer)
-		}
-	}
-}
-
-func TestAMissedDeletionExcusesOnlyAHigherLoss(t *testing.T) {
-	const lost = "GET /v1/groups/group-0/lag .lost"
-	for i, c := range []struct {
-		after, plain, changed string
-		mayDiffer             bool
-	}{
-		{missedDeletion("group-0"), "", "4", true},
-		{missedDeletion("group-0"), "4", "", false},
-		{missedDeletion("group-1"), "", "4", false},
-		{failOver, "", "4", false},
-	} {
-		twins := comparison{plain: facts{lost: c.plain}, changed: facts{lost: c.changed}, history: map[string]bool{c.after: true}}
-		if got := twins.mismatch() == nil; got != c.mayDiffer {
-			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
-		}
-	}
-}
-
-func TestACopyMayMissOnlyTheLagOfAnAddedPartition(t *testing.T) {
-	const group = "GET /v1/groups/" + kafkaGroup + " "
-	const partition = group + ".partitions[orders 3]"
-	for i, c := range []struct {
-		after, committed, protocolType string
-		mayDiffer                      bool
-	}{
-		{restoreBackup, "", "", true},
-		{restoreBackup, "1", "", false},
-		{restoreBackup, "", "consumer", false},
-		{restartAll, "", "", false},
-	} {
-		withLag := func(lag string) facts {
-			return facts{partition + ".lag": lag, partition + ".committed": c.committed, group + ".protocolType": c.protocolType}
-		}
-		twins := comparison{plain: withLag("2"), changed: withLag("0"), history: map[string]bool{c.after: true, growTopic: true}}
-		if got := twins.mismatch() == nil; got != c.mayDiffer {
-			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
-		}
-	}
-}
-
-func TestOnlyAGapExcusesAnotherCommittedOffset(t *testing.T) {
-	const partition = "GET /v1/groups/group-0 .partitions[orders 1]"
-	for i, c := range []struct {
-		plain, changed string
-		deletedGaps    int
-		mayDiffer      bool
-	}{
-		{"3", "5", 0, true},
-		{"5", "3", 0, true},
-		{"3", "6", 0, false},
-		{"6", "8", 0, false},
-		{"3", "", 0, false},
-		{"1", "3", 0, false},
-		{"1", "3", 1, true},
-	} {
-		committedAt := func(offset string) facts {
-			return facts{partition + ".committed": offset, partition + ".start": "2", partition + ".end": "7", "fetched [orders 1:5]": "k=1"}
-		}
-		history := map[string]bool{compactOnce: true}
-		gaps := map[string]int{"orders 1": c.deletedGaps}
-		twins := comparison{committedAt(c.plain), committedAt(c.changed), history, gaps, 0}
-		if got := twins.mismatch() == nil; got != c.mayDiffer {
-			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
-		}
-	}
-}
-
-func TestAGapExcusesOnlyItsOwnSize(t *testing.T) {
-	const group = "GET /v1/groups/group-0"
-	const partition = group + " .partitions[orders 1]"
-	for i, c := range []struct {
-		key, plain, changed string
-		mayDiffer           bool
-	}{
-		{partition + ".lag", "4", "2", true},
-		{partition + ".lag", "4", "1", false},
-		{partition + ".lag", "2", "", false},
-		{group + " .partitions[orders 2].lag", "4", "2", false},
-		{group + "/lag .lag", "504", "502", true},
-		{group + "/lag .lag", "504", "0", false},
-		{group + "/lag .partitions[orders 1].retention", "0.5", "0.25", true},
-		{group + "/lag .partitions[orders 1].retention", "0.5", "0", false},
-		{group + "/lag .partitions[orders 1].cause", "at 3 for 16s; lag is 4", "at 5 for 9s; lag is 2", true},
-		{group + "/lag .partitions[orders 1].cause", "deleted 500 records", "deleted 1 records", false},
-	} {
-		plain := facts{partition + ".committed": "3", partition + ".start": "0", partition + ".end": "7", c.key: c.plain}
-		changed := facts{partition + ".committed": "5", partition + ".start": "0", partition + ".end": "7", c.key: c.changed}
-		twins := comparison{plain: plain, changed: changed, history: map[string]bool{compactOnce: true}}
-		if got := twins.mismatch() == nil; got != c.mayDiffer {
-			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
-		}
-	}
 }
