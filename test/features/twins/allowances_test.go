@@ -231,3 +231,49 @@ func TestARestoreMayOmitOnlyTheTimeOfAGap(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAnotherPositionExcusesAWait(t *testing.T) {
+	const queue = "GET /v1/queues/queue-0 "
+	const wait = "GET /v1/groups/queue-0 .partitions[orders 1].waitsFor[0].end"
+	for i, c := range []struct {
+		paused, next, wait string
+		mayDiffer          bool
+	}{
+		{"true", "", "", true},
+		{"true", "", "4", false}, // only the verdicts differ
+		{"true", "1", "", false},
+		{"false", "", "", false},
+	} {
+		state := func(next, end, status string) facts {
+			return facts{
+				queue + ".paused": c.paused, queue + ".partitions[orders 1].next": next, wait: end,
+				"GET /v1/groups/queue-0/lag .partitions[orders 0].status": status,
+			}
+		}
+		twins := comparison{plain: state("1", "4", "STALL"), changed: state(c.next, c.wait, "STOP")}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
+		}
+	}
+}
+
+func TestOnlyMarkersExcuseTheSizeOfABacklog(t *testing.T) {
+	const lag = "GET /v1/groups/queue-0/lag "
+	for i, c := range []struct {
+		size, end string
+		mayDiffer bool
+	}{
+		{".partitions[orders 1].bytes", "1", true},
+		{".bytes", "1", true},
+		{".partitions[orders 1].bytes", "2", false},
+		{".partitions[orders 0].bytes", "1", false},
+	} {
+		state := func(size, end string) facts {
+			return facts{lag + c.size: size, lag + ".partitions[orders 1].logEnd": end, "end of fetch [orders 1]": "2 <nil>"}
+		}
+		twins := comparison{plain: state("78", "2"), changed: state("162", c.end)}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
+		}
+	}
+}

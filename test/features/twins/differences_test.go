@@ -47,7 +47,7 @@ var allowed = []struct {
 	{"describes the largest partition, and sizes may differ or tie", []string{otherBatchSize, otherFraming, threeBrokers, scale}, anyOf(
 		"*/retention .queues.job", "*/retention .queues.state", "*/retention .queues.due",
 	)},
-	{"includes transaction markers, which a restore leaves out", []string{restoreBackup}, anyOf("*/lag *.bytes", "metric skein_lag_bytes")},
+	{"includes transaction markers, which a restore leaves out", []string{restoreBackup}, backlogSizes},
 	{"depends on when segments were rolled and removed", nil, anyOf("*.logs.segments", "*.logs.bytes")},
 	{"includes the emptied batches that compaction happens to keep", []string{compactOnce}, sizes},
 	{"is the age of such a batch", []string{compactOnce}, anyOf("*.logs.oldest", "*.seconds", "metric skein_lag_seconds")},
@@ -157,6 +157,9 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.differsByFilteredRecords(key, field) || c.isTimeOfAnOmittedRecord(key, a, b) {
 		return true
 	}
+	if c.isSizeWithMarkers(key, field) || c.differsByWaits(key, field) {
+		return true
+	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
 		return true
 	}
@@ -220,6 +223,57 @@ func (c comparison) differsByMarkers(key string) bool {
 		}
 	}
 	return true
+}
+
+var backlogSizes = anyOf("*/lag *.bytes", "metric skein_lag_bytes")
+
+// isSizeWithMarkers reports whether a fact is the size of a queue's backlog, which is estimated from ends
+// that differ by markers.
+func (c comparison) isSizeWithMarkers(key, field string) bool {
+	if !backlogSizes.MatchString(field) {
+		return false
+	}
+	partitions := "GET /v1/groups/" + queueNames.FindString(key) + "/lag .partitions" + partitionOf(key)
+	for other := range c.plain {
+		if strings.HasPrefix(other, partitions) && strings.HasSuffix(other, ".logEnd") && c.differsByMarkers(other) {
+			return true
+		}
+	}
+	return false
+}
+
+var readerNames = regexp.MustCompile(`(queue|group)-\d`)
+
+// differsByWaits reports whether a fact says what a partition waits for at a boundary of key order, or is a
+// verdict that follows from that. Waits may differ only where the positions that they are computed from may.
+func (c comparison) differsByWaits(key, field string) bool {
+	name := readerNames.FindString(key)
+	if strings.Contains(field, ".waitsFor") {
+		return c.mayWaitOtherwise(name, key)
+	}
+	if !verdicts.MatchString(field) {
+		return false
+	}
+	for _, twin := range []facts{c.plain, c.changed} {
+		for other := range twin {
+			isWait := strings.HasPrefix(other, "GET /v1/groups/"+name+" ") && strings.Contains(other, ".waitsFor")
+			if isWait && c.plain[other] != c.changed[other] && c.mayWaitOtherwise(name, other) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// mayWaitOtherwise reports whether a queue had examined more of the partition in one twin when it was paused,
+// or a group's offsets lie on different sides of a gap. The API says that waits apply from those positions.
+func (c comparison) mayWaitOtherwise(name, wait string) bool {
+	if httpGroupNames.MatchString(name) {
+		return c.history[compactOnce] && c.gapsBetweenOffsets("GET /v1/groups/"+name+" .partitions") > 0
+	}
+	queue := "GET /v1/queues/" + name
+	next := queue + " .partitions" + partitionOf(wait) + ".next"
+	return c.plain[queue+" .paused"] == "true" && c.plain[next] != c.changed[next]
 }
 
 var queueStarts = anyOf(
@@ -413,19 +467,23 @@ func (c comparison) differsByPassedGap(key, field, a, b string) bool {
 		return false
 	}
 	partitions := "GET /v1/groups/" + group + " .partitions" + partitionOf(key)
-	gaps := 0
-	for other := range c.plain {
-		item, isOffset := strings.CutSuffix(other, ".committed")
-		if isOffset && strings.HasPrefix(item, partitions) {
-			gaps += c.gapBetweenOffsets(item)
-		}
-	}
-	limit := float64(gaps)
+	limit := float64(c.gapsBetweenOffsets(partitions))
 	if strings.Contains(field, "retention") { // a share of the partition's offsets
 		stored := parse(c.plain[partitions+".end"]).number() - parse(c.plain[partitions+".start"]).number()
 		limit = limit/float64(max(1, stored)) + roundingError
 	}
 	return differsByAtMost(limit, durations.ReplaceAllString(a, ""), durations.ReplaceAllString(b, ""))
+}
+
+// gapsBetweenOffsets adds up gapBetweenOffsets for the partitions whose facts have a prefix.
+func (c comparison) gapsBetweenOffsets(prefix string) (gaps int) {
+	for key := range c.plain {
+		item, isOffset := strings.CutSuffix(key, ".committed")
+		if isOffset && strings.HasPrefix(item, prefix) {
+			gaps += c.gapBetweenOffsets(item)
+		}
+	}
+	return gaps
 }
 
 // gapBetweenOffsets returns the distance between the twins' committed offsets in a group's partition. It
