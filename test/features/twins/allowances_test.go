@@ -2,7 +2,7 @@ package twins
 
 import "testing"
 
-// These tests show that each rule of differences_test.go excuses no more than it states.
+// These tests give the rules of differences_test.go some differences that they must not excuse.
 
 func TestOnlyMarkersExcuseAQueuesEnd(t *testing.T) {
 	const key = "GET /v1/queues/queue-0 .partitions[orders 1].end"
@@ -186,23 +186,29 @@ func TestAGapExcusesOnlyItsOwnSize(t *testing.T) {
 
 func TestOnlyFilteredRecordsExcuseAQueuesStart(t *testing.T) {
 	const queue = "GET /v1/queues/queue-0"
-	const start = queue + " .partitions[orders 1].start"
 	for i, c := range []struct {
-		paused, changed string
-		mayDiffer       bool
+		paused, job, start, committed string
+		mayDiffer                     bool
 	}{
-		{"true", "2", true},
-		{"true", "3", false},
-		{"true", "", false},
-		{"false", "2", false},
+		{"true", "orders:1:2", "2", "2", true},
+		{"true", "orders:1:2", "3", "3", false},
+		{"true", "orders:1:2", "2", "500", false},
+		{"true", "orders:1:2", "2", "", false},
+		{"true", "orders:1:2", "", "", false},
+		{"true", "", "500", "500", false},
+		{"false", "orders:1:2", "2", "2", false},
 	} {
-		startingAt := func(offset string) facts {
+		startingAt := func(start, committed string) facts {
 			return facts{
-				start: offset, queue + " .paused": c.paused, queue + " .filter[type=a]": "type=a",
-				queue + "/jobs?limit=1000 .jobs[orders:1:2 orders 1 2].id": "orders:1:2",
+				queue + " .paused":                                         c.paused,
+				queue + " .filter[type=a]":                                 "type=a",
+				queue + " .partitions[orders 1].start":                     start,
+				queue + "/jobs?limit=1000 .jobs[orders:1:2 orders 1 2].id": c.job,
+				"GET /v1/groups/queue-0 .partitions[orders 1].committed":   committed,
+				"end of fetch [orders 1]":                                  "4 <nil>",
 			}
 		}
-		twins := comparison{plain: startingAt("0"), changed: startingAt(c.changed)}
+		twins := comparison{plain: startingAt("0", "0"), changed: startingAt(c.start, c.committed)}
 		if got := twins.mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}
@@ -234,24 +240,30 @@ func TestARestoreMayOmitOnlyTheTimeOfAGap(t *testing.T) {
 
 func TestOnlyAnotherPositionExcusesAWait(t *testing.T) {
 	const queue = "GET /v1/queues/queue-0 "
-	const wait = "GET /v1/groups/queue-0 .partitions[orders 1].waitsFor[0].end"
+	const lag = "GET /v1/groups/queue-0/lag .partitions"
 	for i, c := range []struct {
-		paused, next, wait string
-		mayDiffer          bool
+		paused, next, wait, key string
+		mayDiffer               bool
 	}{
-		{"true", "", "", true},
-		{"true", "", "4", false}, // only the verdicts differ
-		{"true", "1", "", false},
-		{"false", "", "", false},
+		{"true", "", "", lag + "[orders 0].status", true},
+		{"true", "", "4", lag + "[orders 0].status", false}, // only the verdicts differ
+		{"true", "1", "", lag + "[orders 0].status", false},
+		{"false", "", "", lag + "[orders 0].status", false},
+		{"true", "", "", lag + "[orders 2].status", false},
+		{"true", "", "", "GET /v3/kafka/skein/consumer/queue-0/status .status.totallag", false},
 	} {
-		state := func(next, end, status string) facts {
+		state := func(next, wait, cause, fact string) facts {
 			return facts{
-				queue + ".paused": c.paused, queue + ".partitions[orders 1].next": next, wait: end,
-				"GET /v1/groups/queue-0/lag .partitions[orders 0].status": status,
+				queue + ".paused":                    c.paused,
+				queue + ".partitions[orders 1].next": next,
+				lag + "[orders 1].waitsFor[0].end":   wait,
+				lag + "[orders 0].cause":             cause,
+				c.key:                                fact,
 			}
 		}
-		twins := comparison{plain: state("1", "4", "STALL"), changed: state(c.next, c.wait, "STOP")}
-		if got := twins.mismatch() == nil; got != c.mayDiffer {
+		plain := state("1", "4", "partition 1 waits for it", "5")
+		changed := state(c.next, c.wait, "the queue is paused", "4")
+		if got := (comparison{plain: plain, changed: changed}).mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}
 	}
@@ -260,18 +272,25 @@ func TestOnlyAnotherPositionExcusesAWait(t *testing.T) {
 func TestOnlyMarkersExcuseTheSizeOfABacklog(t *testing.T) {
 	const lag = "GET /v1/groups/queue-0/lag "
 	for i, c := range []struct {
-		size, end string
-		mayDiffer bool
+		field, size, end string
+		mayDiffer        bool
 	}{
-		{".partitions[orders 1].bytes", "1", true},
-		{".bytes", "1", true},
-		{".partitions[orders 1].bytes", "2", false},
-		{".partitions[orders 0].bytes", "1", false},
+		{".partitions[orders 1].bytes", "162", "1", true},
+		{".bytes", "162", "1", true},
+		{".bytes", "1000", "1", false},
+		{".bytes", "", "1", false},
+		{".partitions[orders 1].bytes", "162", "2", false},
+		{".partitions[orders 0].bytes", "162", "1", false},
 	} {
 		state := func(size, end string) facts {
-			return facts{lag + c.size: size, lag + ".partitions[orders 1].logEnd": end, "end of fetch [orders 1]": "2 <nil>"}
+			return facts{
+				lag + c.field:                          size,
+				lag + ".partitions[orders 1].logEnd":   end,
+				"GET /v1/topics/orders .logs[1].bytes": "162",
+				"end of fetch [orders 1]":              "2 <nil>",
+			}
 		}
-		twins := comparison{plain: state("78", "2"), changed: state("162", c.end)}
+		twins := comparison{plain: state("78", "2"), changed: state(c.size, c.end)}
 		if got := twins.mismatch() == nil; got != c.mayDiffer {
 			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
 		}

@@ -154,10 +154,10 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(key, field, a, b) || c.differsByPassedGap(key, field, a, b) {
 		return true
 	}
-	if c.differsByFilteredRecords(key, field) || c.isTimeOfAnOmittedRecord(key, a, b) {
+	if c.differsByFilteredRecords(key, field, a, b) || c.isTimeOfAnOmittedRecord(key, a, b) {
 		return true
 	}
-	if c.isSizeWithMarkers(key, field) || c.differsByWaits(key, field) {
+	if c.isSizeWithMarkers(key, field, a, b) || c.differsByWaits(key, field, a, b) {
 		return true
 	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
@@ -228,78 +228,103 @@ func (c comparison) differsByMarkers(key string) bool {
 var backlogSizes = anyOf("*/lag *.bytes", "metric skein_lag_bytes")
 
 // isSizeWithMarkers reports whether a fact is the size of a queue's backlog, which is estimated from ends
-// that differ by markers.
-func (c comparison) isSizeWithMarkers(key, field string) bool {
+// that differ by markers. The estimates differ by no more than the size of those logs.
+func (c comparison) isSizeWithMarkers(key, field, a, b string) bool {
 	if !backlogSizes.MatchString(field) {
 		return false
 	}
 	partitions := "GET /v1/groups/" + queueNames.FindString(key) + "/lag .partitions" + partitionOf(key)
+	stored := 0
 	for other := range c.plain {
 		if strings.HasPrefix(other, partitions) && strings.HasSuffix(other, ".logEnd") && c.differsByMarkers(other) {
-			return true
+			topic, partition := splitPartition(partitionOf(other))
+			stored += parse(c.plain["GET /v1/topics/"+topic+" .logs["+partition+"].bytes"]).number()
 		}
 	}
-	return false
+	return differsByAtMost(float64(stored), a, b)
 }
 
-var readerNames = regexp.MustCompile(`(queue|group)-\d`)
+// splitPartition splits an item such as "[orders 1]".
+func splitPartition(item string) (topic, partition string) {
+	topic, partition, _ = strings.Cut(strings.Trim(item, "[]"), " ")
+	return topic, partition
+}
+
+var (
+	readerNames     = regexp.MustCompile(`(queue|group)-\d`)
+	statusesOrCause = anyOf("*.status", "*.cause", "metric *_status")
+	listedIfNotOK   = anyOf("GET /v3/*/status .status.partitions.*")
+)
 
 // differsByWaits reports whether a fact says what a partition waits for at a boundary of key order, or is a
-// verdict that follows from that. Waits may differ only where the positions that they are computed from may.
-func (c comparison) differsByWaits(key, field string) bool {
+// verdict whose cause is such a wait. Waits may differ only where the positions that they are computed from may.
+func (c comparison) differsByWaits(key, field, a, b string) bool {
 	name := readerNames.FindString(key)
 	if strings.Contains(field, ".waitsFor") {
-		return c.mayWaitOtherwise(name, key)
+		return c.mayWaitOtherwise(name, partitionOf(key))
 	}
-	if !verdicts.MatchString(field) {
+	isListedOnce := listedIfNotOK.MatchString(field) && (a == "" || b == "")
+	if !isListedOnce && !statusesOrCause.MatchString(field) {
 		return false
 	}
+	lag := "GET /v1/groups/" + name + "/lag .partitions"
+	var hasOtherWait, isCausedByWait bool
 	for _, twin := range []facts{c.plain, c.changed} {
-		for other := range twin {
-			isWait := strings.HasPrefix(other, "GET /v1/groups/"+name+" ") && strings.Contains(other, ".waitsFor")
-			if isWait && c.plain[other] != c.changed[other] && c.mayWaitOtherwise(name, other) {
-				return true
+		for other, text := range twin {
+			if !strings.HasPrefix(other, lag) || c.plain[other] == c.changed[other] {
+				continue
+			}
+			if strings.Contains(other, ".waitsFor") && c.mayWaitOtherwise(name, partitionOf(other)) {
+				hasOtherWait = true
+			}
+			if strings.HasPrefix(other, lag+partitionOf(key)) && strings.Contains(text, "waits for") {
+				isCausedByWait = true
 			}
 		}
 	}
-	return false
+	return hasOtherWait && isCausedByWait
 }
 
-// mayWaitOtherwise reports whether a queue had examined more of the partition in one twin when it was paused,
-// or a group's offsets lie on different sides of a gap. The API says that waits apply from those positions.
-func (c comparison) mayWaitOtherwise(name, wait string) bool {
+// mayWaitOtherwise reports whether a queue had examined more of a partition in one twin when it was paused, or
+// a group's offsets in its topic lie on different sides of a gap. Waits are computed from those positions.
+func (c comparison) mayWaitOtherwise(name, item string) bool {
 	if httpGroupNames.MatchString(name) {
-		return c.history[compactOnce] && c.gapsBetweenOffsets("GET /v1/groups/"+name+" .partitions") > 0
+		topic, _ := splitPartition(item)
+		return c.history[compactOnce] && c.gapsBetweenOffsets("GET /v1/groups/"+name+" .partitions["+topic+" ") > 0
 	}
 	queue := "GET /v1/queues/" + name
-	next := queue + " .partitions" + partitionOf(wait) + ".next"
+	next := queue + " .partitions" + item + ".next"
 	return c.plain[queue+" .paused"] == "true" && c.plain[next] != c.changed[next]
 }
 
-var queueStarts = anyOf(
-	"GET /v1/queues/* .partitions.start", "*.partitions.queue.start", "*.partitions.committed",
-	"*/lag .partitions.retention", "metric skein_lag_retention_ratio",
+var (
+	queueStarts     = anyOf("GET /v1/queues/* .partitions.start", "*.partitions.queue.start", "*.partitions.committed")
+	retentionRatios = anyOf("*/lag .partitions.retention", "metric skein_lag_retention_ratio")
 )
 
 // differsByFilteredRecords reports whether a fact is the start of a paused queue, or a share that is computed
 // from it, and no job lies between the twins' starts. A paused queue stays before the records that its filter
 // rejects, unless it happened to read them before the pause.
-func (c comparison) differsByFilteredRecords(key, field string) bool {
+func (c comparison) differsByFilteredRecords(key, field, a, b string) bool {
 	queue := "GET /v1/queues/" + queueNames.FindString(key)
-	hasFilter := c.plain[queue+" .filter[type=a]"] != ""
-	if !queueStarts.MatchString(field) || !hasFilter || c.plain[queue+" .paused"] != "true" {
+	if c.plain[queue+" .filter[type=a]"] == "" || c.plain[queue+" .paused"] != "true" {
 		return false
 	}
 	item := partitionOf(key)
 	start := queue + " .partitions" + item + ".start"
-	var topic string
-	var partition, first, second int
-	text := fmt.Sprintln(strings.Trim(item, "[]"), c.plain[start], c.changed[start])
-	if _, err := fmt.Sscan(text, &topic, &partition, &first, &second); err != nil {
+	isStart := queueStarts.MatchString(field) && a == c.plain[start] && b == c.changed[start]
+	isShare := retentionRatios.MatchString(field) && differsByAtMost(1, a, b)
+	if !isStart && !isShare {
+		return false
+	}
+	topic, partition := splitPartition(item)
+	var first, second, end int
+	text := fmt.Sprintln(c.plain[start], c.changed[start], c.plain["end of fetch "+item])
+	if _, err := fmt.Sscan(text, &first, &second, &end); err != nil || max(first, second) > end {
 		return false
 	}
 	for offset := min(first, second); offset < max(first, second); offset++ {
-		job := queue + "/jobs?limit=1000 .jobs" + fmt.Sprintf("[%s:%d:%d %[1]s %[2]d %[3]d].id", topic, partition, offset)
+		job := queue + "/jobs?limit=1000 .jobs" + fmt.Sprintf("[%s:%s:%d %[1]s %[2]s %[3]d].id", topic, partition, offset)
 		if c.plain[job] != "" || c.changed[job] != "" {
 			return false
 		}

@@ -12,7 +12,7 @@
 //	changes_test.go      what only the second cluster gets
 //	observe_test.go      what is read at a quiet point
 //	differences_test.go  what may differ, and why
-//	allowances_test.go   checks that those rules excuse no more
+//	allowances_test.go   what those rules must not excuse
 //	shrink_test.go       shortens a program that fails
 //	regression_test.go   programs that have failed
 //
