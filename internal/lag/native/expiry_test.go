@@ -41,6 +41,24 @@ func TestDeletedOffsetsLeaveTheStatus(t *testing.T) {
 	}
 }
 
+func TestWindowsOutlastAnOutageOfTheOnlyReporter(t *testing.T) {
+	r := newRing(t, 3)
+	judge := r.judge("g")
+	reporter := r.brokers[(judge.self+1)%3]
+	r.stands = []Standing{{Group: "g", Topic: "t", Partitions: 3, Partition: int32(reporter.self), End: 9, Committed: r.now.UnixMilli()}}
+	r.pass(2, nil)
+	reporter.unready = true
+	r.pass(2*missed, nil)
+
+	reporter.unready = false
+	if err := judge.look(t.Context()); err != nil { // before the reporter's next refresh
+		t.Fatal(err)
+	}
+	if _, ok := judge.state.Windows("g"); !ok {
+		t.Error("the judge has dropped the group's windows")
+	}
+}
+
 // The ends are exported as metrics, which must not outlast the broker's last group.
 func TestTopicEndsFollowTheLastGroup(t *testing.T) {
 	r := newRing(t, 3)

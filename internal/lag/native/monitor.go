@@ -234,7 +234,8 @@ func (m *Monitor) look(ctx context.Context) error {
 	return nil
 }
 
-// forget lets go what nobody has told of for a while, unless whoever could tell is away, and topics that are gone.
+// forget drops the groups and topics that nobody has reported for a while. It drops nothing while a range
+// is missing, or before the range's new leader has had a refresh to report.
 func (m *Monitor) forget() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -242,7 +243,7 @@ func (m *Monitor) forget() {
 	if len(m.heard) == 0 && !m.state.HasTopics() {
 		return
 	}
-	if len(m.coverage.missing) > 0 {
+	if len(m.coverage.outdated) > 0 {
 		return
 	}
 	m.state.Observe(lag.RoundEnd{})
