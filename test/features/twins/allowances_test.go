@@ -1,6 +1,9 @@
 package twins
 
-import "testing"
+import (
+	"fmt"
+	"testing"
+)
 
 // These tests give the rules of differences_test.go some differences that they must not excuse.
 
@@ -50,6 +53,9 @@ func TestDeadJobsExcuseOnlyTheirWarning(t *testing.T) {
 	}
 	warning := verdict("WARN", "more records fail than succeed: 3 against 0")
 	healthy := verdict("OK", "")
+	stall := func(failures int) facts {
+		return verdict("STALL", fmt.Sprint(failures, " records have failed, and none has succeeded for 1m"))
+	}
 	for i, c := range []struct {
 		after          string
 		plain, changed facts
@@ -60,6 +66,12 @@ func TestDeadJobsExcuseOnlyTheirWarning(t *testing.T) {
 		{restartOne, warning, verdict("STALL", "no record was acknowledged"), false},
 		{restartOne, verdict("WARN", "workers hold 2 records"), healthy, false},
 		{threeBrokers, warning, healthy, false},
+		{restartOne, stall(7), warning, true},
+		{restartOne, stall(8), warning, false},
+		{restartOne, stall(9), stall(6), true},
+		{restartOne, stall(9), stall(5), false},
+		{restartOne, stall(6), stall(7), false},
+		{restartOne, stall(6), verdict("STALL", "no record was acknowledged"), false},
 		{mixedOutcomes("queue-0"), healthy, warning, true},
 		{mixedOutcomes("queue-1"), healthy, warning, false},
 	} {
@@ -184,7 +196,7 @@ func TestAGapExcusesOnlyItsOwnSize(t *testing.T) {
 	}
 }
 
-func TestOnlyFilteredRecordsExcuseAQueuesStart(t *testing.T) {
+func TestNoJobLiesBetweenAQueuesStarts(t *testing.T) {
 	const queue = "GET /v1/queues/queue-0"
 	for i, c := range []struct {
 		paused, job, start, committed string
@@ -201,7 +213,6 @@ func TestOnlyFilteredRecordsExcuseAQueuesStart(t *testing.T) {
 		startingAt := func(start, committed string) facts {
 			return facts{
 				queue + " .paused":                                         c.paused,
-				queue + " .filter[type=a]":                                 "type=a",
 				queue + " .partitions[orders 1].start":                     start,
 				queue + "/jobs?limit=1000 .jobs[orders:1:2 orders 1 2].id": c.job,
 				"GET /v1/groups/queue-0 .partitions[orders 1].committed":   committed,

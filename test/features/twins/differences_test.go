@@ -154,7 +154,7 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(key, field, a, b) || c.differsByPassedGap(key, field, a, b) {
 		return true
 	}
-	if c.differsByFilteredRecords(key, field, a, b) || c.isTimeOfAnOmittedRecord(key, a, b) {
+	if c.differsByUnreadRecords(key, field, a, b) || c.isTimeOfAnOmittedRecord(key, a, b) {
 		return true
 	}
 	if c.isSizeWithMarkers(key, field, a, b) || c.differsByWaits(key, field, a, b) {
@@ -302,12 +302,12 @@ var (
 	retentionRatios = anyOf("*/lag .partitions.retention", "metric skein_lag_retention_ratio")
 )
 
-// differsByFilteredRecords reports whether a fact is the start of a paused queue, or a share that is computed
-// from it, and no job lies between the twins' starts. A paused queue stays before the records that its filter
-// rejects, unless it happened to read them before the pause.
-func (c comparison) differsByFilteredRecords(key, field, a, b string) bool {
+// differsByUnreadRecords reports whether a fact is the start of a paused queue, or a share that is computed
+// from it, and no job lies between the twins' starts. A paused queue stays before the records that were
+// purged or that its filter rejects, unless it has happened to read them.
+func (c comparison) differsByUnreadRecords(key, field, a, b string) bool {
 	queue := "GET /v1/queues/" + queueNames.FindString(key)
-	if c.plain[queue+" .filter[type=a]"] == "" || c.plain[queue+" .paused"] != "true" {
+	if c.plain[queue+" .paused"] != "true" {
 		return false
 	}
 	item := partitionOf(key)
@@ -574,9 +574,9 @@ func (w *twin) hasAwaitedJob() bool {
 	return false
 }
 
-// differsByDeadJobs reports whether a fact is a verdict on a queue, and the twins differ only in its
-// warning about dead jobs. The manual says that a restart, a failover or scaling can end the warning, and
-// that it may or may not count the jobs that died around the last success.
+// differsByDeadJobs reports whether a fact is a verdict on a queue, and the twins differ only in the
+// dead jobs that it counts. The manual says that a restart, a failover or scaling can end their count, and
+// that it may or may not include the jobs that died around the last success.
 func (c comparison) differsByDeadJobs(key, field string) bool {
 	queue := queueNames.FindString(key)
 	lag := "GET /v1/groups/" + queue + "/lag "
@@ -597,8 +597,8 @@ func (c comparison) differsByDeadJobs(key, field string) bool {
 		if c.plain[status] == c.changed[status] && hasSameCause {
 			continue
 		}
-		hasEnded := mayHaveEnded && warnsAboutFailures(c.plain, c.changed, subject)
-		hasAppeared := isAmbiguous && warnsAboutFailures(c.changed, c.plain, subject)
+		hasEnded := mayHaveEnded && countsMoreDeadJobs(c.plain, c.changed, lag, subject)
+		hasAppeared := isAmbiguous && countsMoreDeadJobs(c.changed, c.plain, lag, subject)
 		if !hasEnded && !hasAppeared {
 			return false
 		}
@@ -607,11 +607,34 @@ func (c comparison) differsByDeadJobs(key, field string) bool {
 	return differs
 }
 
-// warnsAboutFailures reports whether one twin has that warning, and the other has no worse status.
-func warnsAboutFailures(one, other facts, subject string) bool {
-	warns := one[subject+".status"] == "WARN" && strings.Contains(one[subject+".cause"], "more records fail than succeed")
-	isNoWorse := other[subject+".status"] == "OK" || other[subject+".status"] == "WARN"
-	return warns && isNoWorse
+// stallFailures is the number of failures from which a queue without a success is stalled.
+const stallFailures = 5
+
+var causeOfStall = regexp.MustCompile(`(\d+) records have failed, and none has succeeded`)
+
+// failuresInStall returns the number of failures that the cause of a stall names, or 0.
+func failuresInStall(cause string) int {
+	match := causeOfStall.FindStringSubmatch(cause)
+	if match == nil {
+		return 0
+	}
+	return parse(match[1]).number()
+}
+
+// countsMoreDeadJobs reports whether one twin's verdict is about failures, and the other's follows from
+// leaving out some of the dead jobs. Jobs that are being retried count in both.
+func countsMoreDeadJobs(one, other facts, lag, subject string) bool {
+	isMild := other[subject+".status"] == "OK" || other[subject+".status"] == "WARN"
+	if one[subject+".status"] == "WARN" {
+		return isMild && strings.Contains(one[subject+".cause"], "more records fail than succeed")
+	}
+	counted := failuresInStall(one[subject+".cause"])
+	withoutDead := counted - parse(one[lag+".queue.dead"]).number()
+	if isMild {
+		return counted > 0 && withoutDead < stallFailures
+	}
+	remaining := failuresInStall(other[subject+".cause"])
+	return max(withoutDead, stallFailures) <= remaining && remaining < counted
 }
 
 var (
@@ -676,12 +699,14 @@ func (c comparison) isLossOfAGap(key, field, a, b string) bool {
 	return groupNames.MatchString(key) && gaps > 0 && max(difference, -difference) <= gaps
 }
 
+var jobStates = anyOf("*.state", "*.runs.states.*")
+
 // isKnownFault matches a wrong result whose correction takes more state. Until a queue has read up to
 // a job, it shows the job as ready or waiting even if its key blocks it.
 func isKnownFault(field, a, b string) bool {
 	states := []string{a, b}
 	isUnread := slices.Contains(states, "ready") || slices.Contains(states, "waiting")
-	return strings.HasSuffix(field, ".state") && isUnread && slices.Contains(states, "blocked")
+	return jobStates.MatchString(field) && isUnread && slices.Contains(states, "blocked")
 }
 
 // areCloseInTime allows for the time that an operation takes, and for the moments of samples.

@@ -132,6 +132,7 @@ func deleteRecords(g *generator) step {
 	if g.move != "" { // as in expireRecords
 		return produce(g)
 	}
+	g.repeatable = nil // the manual says that their keys may or may not be forgotten
 	t := g.topic()
 	var offsets kadm.Offsets
 	offsets.AddOffset(t.name, int32(g.IntN(t.partitions)), int64(1+g.IntN(4)), -1)

@@ -62,6 +62,7 @@ func deliveryOf(record, batch value) delivery {
 }
 
 // noteDelivery notes that a reader got a record, and its place in the order if the manual promises one.
+// An operator can redeliver a record before its first delivery, which then comes out of turn, as a retry.
 func (w *twin) noteDelivery(r reader, d delivery) {
 	w.facts.append(fmt.Sprintf("delivered [%d:%d]", d.partition, d.offset), fmt.Sprintf("%s=%s #%d", d.key, d.value, d.count))
 	id := r.name + " " + d.value
@@ -70,7 +71,8 @@ func (w *twin) noteDelivery(r reader, d delivery) {
 	}
 	isFirst := !w.delivered[id]
 	w.delivered[id] = true
-	if !isFirst || !r.isOrdered || d.key == "" {
+	isRetry := httpGroupNames.MatchString(r.name) && d.count > 0
+	if !isFirst || isRetry || !r.isOrdered || d.key == "" {
 		return
 	}
 	scope := fmt.Sprint(d.key, " in ", d.partition)

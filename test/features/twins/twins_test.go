@@ -160,12 +160,14 @@ func (p *pair) quietPoint() *mismatch {
 
 // awaitCompaction waits for the passes that idempotency keys have postponed, once a key may be gone. The
 // manual says that a replica tries again after idempotency-window, or sooner if it restarts. While the keys
-// are there, the program goes on, and so checks that no twin compacts them.
+// are there, the program goes on, and so checks that no twin compacts them. A pass stops at the segment of
+// the first key, however, and the copy that a new replica makes can have other segments.
 func (p *pair) awaitCompaction(nextStep string) {
 	const longestStep = 3 * time.Minute
 	mayHaveExpired := time.Since(p.started) > idempotencyWindow-longestStep
 	blocksNextPass := p.changed.history[expire] && nextStep == compactOnce // its own records are gone
-	mayDiffer := mayHaveExpired || p.changed.history[deleteSome] || blocksNextPass
+	hasOtherSegments := p.changed.history[scale] || p.changed.history[replaceDisk]
+	mayDiffer := mayHaveExpired || p.changed.history[deleteSome] || blocksNextPass || hasOtherSegments
 	if !p.changed.history[compactOnce] || !mayDiffer {
 		return
 	}
