@@ -36,6 +36,15 @@ func (s *Service) WrapCluster(wrap func(statelog.Cluster) statelog.Cluster) {
 	s.cfg.Cluster = wrap(s.cfg.Cluster)
 }
 
+// BeforePlanSeek makes each seek call fn before it resolves its targets. The service must be idle.
+func (s *Service) BeforePlanSeek(fn func()) {
+	plan := s.cfg.PlanSeek
+	s.cfg.PlanSeek = func(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error) {
+		fn()
+		return plan(ctx, group, r, from)
+	}
+}
+
 // ReceiptOfUnknownTopic returns a valid receipt for a topic ID that the cluster never had.
 func ReceiptOfUnknownTopic(queue string) string {
 	var r receipt

@@ -13,24 +13,24 @@ import (
 // drops the records before its target, and keeps the state of the others. Any other seek delivers all
 // records from its target on again.
 func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	status, err := s.DescribeQueue(ctx, core.Caller{}, queue)
+	partitions, err := s.describeTopic(ctx, queue, r.Topic)
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Contains(status.Topics, r.Topic) { // the caller may not be allowed to see the others
-		return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrInvalid, queue, r.Topic)
-	}
-	partitions := map[topology.Partition]topology.QueuePartition{}
 	from := map[topology.Partition]topology.Offset{}
-	for _, p := range status.Partitions {
-		if p.Topic == r.Topic {
-			partitions[p.Partition] = p
-			from[p.Partition] = p.Start
-		}
+	for partition, p := range partitions {
+		from[partition] = p.Start
 	}
 	changes, err := s.cfg.PlanSeek(ctx, queue, r, from)
 	if err != nil {
 		return changes, err
+	}
+	// The counts must include the records that were stored while the targets were resolved.
+	isBeyondCounts := func(c topology.PositionChange) bool { return c.To > partitions[c.Partition].End }
+	if slices.ContainsFunc(changes, isBeyondCounts) {
+		if partitions, err = s.describeTopic(ctx, queue, r.Topic); err != nil {
+			return nil, err
+		}
 	}
 
 	errTooOld := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "keeping them")
@@ -41,7 +41,7 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 		request.Starts = append(request.Starts, core.PartitionOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To})
 		estimateReset(c, &p)
 		switch {
-		case !isForward(&r, p.Start, c.To):
+		case !isForward(&r, from[c.Partition], c.To):
 		case errTooOld == nil:
 			request.Forward = append(request.Forward, c.Partition)
 			c.MaxRepeated = 0
@@ -53,6 +53,24 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 		_, err = s.submitChange(ctx, request)
 	}
 	return changes, err
+}
+
+// describeTopic returns the status of a queue in each partition of one of its topics.
+func (s *Service) describeTopic(ctx context.Context, queue, topic string) (map[topology.Partition]topology.QueuePartition, error) {
+	status, err := s.describe(ctx, queue)
+	if err != nil {
+		return nil, err
+	}
+	if !slices.Contains(status.Topics, topic) { // the caller may not be allowed to see the others
+		return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrInvalid, queue, topic)
+	}
+	partitions := map[topology.Partition]topology.QueuePartition{}
+	for _, p := range status.Partitions {
+		if p.Topic == topic {
+			partitions[p.Partition] = p
+		}
+	}
+	return partitions, nil
 }
 
 // isForward reports whether a seek skips records. One to the current position is a replay, unless its
