@@ -414,10 +414,10 @@ func (c comparison) isOmittedOffset(key, plain, changed string) bool {
 	return plain == "" || changed == "" || isStoredLater
 }
 
-var backlogAges = anyOf("*/lag *.seconds", "metric skein_lag_seconds")
+var backlogAges = anyOf("*/lag *.seconds", "*/lag *.method", "metric skein_lag_seconds")
 
-// isAgeOfAGap reports whether a fact is the age of a group's backlog that begins with aborted records. A
-// copy lacks them and their time, as the manual says.
+// isAgeOfAGap reports whether a fact is the age of a group's backlog that begins with aborted records, or
+// says how it was found. A copy lacks those records and their time, as the manual says.
 func (c comparison) isAgeOfAGap(key, field string) bool {
 	group := groupNames.FindString(key)
 	if group == "" || !backlogAges.MatchString(field) || !c.hasHad(moves) {

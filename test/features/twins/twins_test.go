@@ -171,6 +171,9 @@ func (p *pair) awaitCompaction(nextStep string) {
 	if !p.changed.history[compactOnce] || !mayDiffer {
 		return
 	}
+	if hasOtherSegments { // a broker that returns with an old copy must first learn of the pass
+		p.idleUntil(p.lastChange.Add(retentionPasses * data.RetainInterval))
+	}
 	deadline := time.Now().Add(idempotencyWindow + 2*data.RetainInterval)
 	for p.plain.hasPendingCompaction() || p.changed.hasPendingCompaction() {
 		if time.Now().After(deadline) {
