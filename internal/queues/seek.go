@@ -25,10 +25,11 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 	if err != nil {
 		return changes, err
 	}
-	// The counts must include the records that were stored while the targets were resolved.
+	// The skipped jobs include those that were stored while the targets were resolved.
+	recent := partitions
 	isBeyondCounts := func(c topology.PositionChange) bool { return c.To > partitions[c.Partition].End }
 	if slices.ContainsFunc(changes, isBeyondCounts) {
-		if partitions, err = s.describeTopic(ctx, queue, r.Topic); err != nil {
+		if recent, err = s.describeTopic(ctx, queue, r.Topic); err != nil {
 			return nil, err
 		}
 	}
@@ -39,9 +40,11 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 		c := &changes[i]
 		p := partitions[c.Partition]
 		request.Starts = append(request.Starts, core.PartitionOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To})
-		estimateReset(c, &p)
+		c.MaxSkipped = maxSkipped(recent[c.Partition], c.To)
+		c.MaxSkippedDelayed = min(c.MaxSkipped, recent[c.Partition].Delayed)
+		c.MaxRepeated = maxRepeated(p, c.To)
 		switch {
-		case !isForward(&r, from[c.Partition], c.To):
+		case !isForward(&r, p.Start, c.To):
 		case errTooOld == nil:
 			request.Forward = append(request.Forward, c.Partition)
 			c.MaxRepeated = 0
@@ -87,11 +90,13 @@ func isForward(r *topology.SeekRequest, from, to topology.Offset) bool {
 	return to > from
 }
 
-// estimateReset sets the bounds of the jobs that are affected if p starts over at c.To.
-func estimateReset(c *topology.PositionChange, p *topology.QueuePartition) {
-	unsettled := p.Backlog + p.Delayed
-	c.MaxSkipped = max(0, min(unsettled, int64(c.To-p.Start)))
-	c.MaxSkippedDelayed = min(c.MaxSkipped, p.Delayed)
-	remaining := unsettled - c.MaxSkipped
-	c.MaxRepeated = max(0, int64(p.End-c.To)-remaining)
+// maxSkipped returns an upper bound of the unsettled jobs that are dropped if p starts over at an offset.
+func maxSkipped(p topology.QueuePartition, to topology.Offset) int64 {
+	return max(0, min(p.Backlog+p.Delayed, int64(to-p.Start)))
+}
+
+// maxRepeated returns an upper bound of the finished jobs that run again if p starts over at an offset.
+func maxRepeated(p topology.QueuePartition, to topology.Offset) int64 {
+	remaining := p.Backlog + p.Delayed - maxSkipped(p, to)
+	return max(0, int64(p.End-to)-remaining)
 }
