@@ -28,6 +28,7 @@ var allowed = []struct {
 		"metric skein_localdb_*", "metric skein_logs", "metric skein_log_open_files", "metric skein_log_tail_cache_bytes",
 		"metric skein_scrub_*", "metric skein_produce_idempotency_keys", "metric skein_produce_producers", "metric skein_lag_windows",
 		"metric skein_lag_ends_timestamp_seconds", "metric skein_compaction_pending_logs", "metric skein_consume_answers_in_flight_bytes",
+		"metric skein_http_requests_running",
 	)},
 	{"describes the cluster's brokers", []string{threeBrokers, scale}, anyOf(
 		"metric skein_cluster_brokers", "metric skein_peer_*", "metric skein_clock_offset_seconds", "metric skein_broker_impaired",
@@ -93,6 +94,9 @@ var ages = anyOf("*.seconds", "*Seconds", "metric *_seconds")
 var seriesOfFullWindows = anyOf("metric burrow_kafka_consumer_current_offset", "metric burrow_kafka_topic_partition_status")
 
 var timesOfLoss = anyOf("*.lostAt", "metric *_last_loss_timestamp_seconds")
+
+// timesOfDeadLetters can be those of a retention pass, which dead-letters the retries that it deletes.
+var timesOfDeadLetters = anyOf("GET /v1/topics/dlq.* .logs.oldest", "GET /v1/topics/dlq.* .logs.newest")
 
 var sharesOfRetention = anyOf("*.retentionUsed", "metric *_retention_used_ratio")
 
@@ -722,7 +726,8 @@ func (c comparison) areCloseInTime(field, a, b string) bool {
 	first, isTime := seconds(field, a)
 	second, isAlsoTime := seconds(field, b)
 	tolerance := c.tolerance
-	if timesOfLoss.MatchString(field) { // the tolerance covers one pass
+	isTimeOfExpiry := c.history[expire] && timesOfDeadLetters.MatchString(field)
+	if isTimeOfExpiry || timesOfLoss.MatchString(field) { // the tolerance covers one pass
 		tolerance += (retentionPasses - 1) * data.RetainInterval
 	}
 	return isTime && isAlsoTime && math.Abs(first-second) <= tolerance.Seconds()

@@ -86,6 +86,7 @@ type pair struct {
 
 	started                   time.Time
 	lastOperation, lastChange time.Time     // when they ended
+	lastExpiry                time.Time     // when retention last ended deleting records
 	skew                      time.Duration // the most by which an event can be later in one twin
 }
 
@@ -103,6 +104,7 @@ func (p *pair) perform(s step) *mismatch {
 	p.changed.history[s.name] = true
 	switch s.role {
 	case isChange:
+		p.idleUntil(p.lastExpiry.Add(p.lagRefresh)) // the manual says that a loss can be missed until it is sampled
 		p.disturb(s.do)
 		return nil
 	case isQuietPoint:
@@ -114,6 +116,9 @@ func (p *pair) perform(s step) *mismatch {
 	p.awaitCompaction(s.name)
 	failure := p.compare(s.do)
 	p.lastOperation = p.timersEnd()
+	if s.name == expire {
+		p.lastExpiry = time.Now()
+	}
 	return failure
 }
 
