@@ -43,6 +43,12 @@ func TestP1FullDiskIsNoFailedWrite(t *testing.T) {
 	nodes[0].mustStore(t)
 	usage := nodes[0].store.DiskUsage()
 	nodes[0].fs.SetForeign(usage.Free - (reserveBytes - usage.Reserve) - 2000) // bytes until produce requests are rejected
+
+	// A store that last saw ample space admits writes unchecked for a moment. A fast machine fills
+	// this small reserve within it.
+	if free := nodes[0].store.DiskUsage().Free; free > reserveBytes {
+		t.Fatalf("%d bytes are free, want less than the reserve", free)
+	}
 	var refused error
 	for refused == nil {
 		refused = nodes[0].write(t, 1, 0)[0].Err
