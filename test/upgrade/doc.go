@@ -4,7 +4,4 @@
 // tests build the releases from Git history and need the cluster build tag:
 //
 //	go test -tags cluster ./test/upgrade
-//
-// They include the releases' own Go tests, whose expected failures are in differences.txt.
-// test/interop/libraries checks the released Python and TypeScript packages.
 package upgrade

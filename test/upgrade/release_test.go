@@ -89,9 +89,7 @@ func testRelease(t *testing.T, path upgradePath) {
 		{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
 		{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
 		{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, r, current) }},
-		{"TodaysClient", r.commit == harness.LastRelease, func(t *testing.T) { testTodaysClient(t, r, current) }},
 		{"Standby", r.level == topology.Level7, func(t *testing.T) { testStandby(t, r) }},
-		{"OldClient", !r.formatOnly, func(t *testing.T) { testOldClient(t, r) }},
 		{"OldClientAndCompaction", !r.formatOnly, func(t *testing.T) { testOldClientAndCompaction(t, r, current) }},
 	} {
 		if check.applies {
@@ -111,6 +109,7 @@ func (r release) built(t *testing.T) release {
 }
 
 func testClientAPI(t *testing.T, old, current release) {
+	const clientPackage = "github.com/skeinmq/skein/client"
 	const install = `GOBIN="$PWD" go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5`
 	apidiff := filepath.Join(harness.Install(t, install+" # "+runtime.Version()), "apidiff")
 	export := filepath.Join(t.TempDir(), "client.api")

@@ -55,7 +55,7 @@ func newProject(t *testing.T, root string) *project {
 		python: harness.Install(t, "python3 -m pip install --target . -r requirements.txt", "testdata/requirements.txt"),
 		npm:    harness.Install(t, "npm install --ignore-scripts --no-audit", "testdata/package.json"),
 	}
-	check(t, os.CopyFS(p.dir, os.DirFS(programsOf(root))))
+	check(t, os.CopyFS(p.dir, os.DirFS(filepath.Join(root, "test/interop/libraries/testdata"))))
 	check(t, os.WriteFile(filepath.Join(p.dir, "package.json"), []byte(`{"type":"module","scripts":{"start":"node scenario.js"}}`), 0o644))
 	sources := t.TempDir()
 	check(t, os.CopyFS(sources, os.DirFS(filepath.Join(root, "clients"))))
@@ -68,17 +68,6 @@ func newProject(t *testing.T, root string) *project {
 			ln -s "$1/node_modules/$name" node_modules/
 		done`, filepath.Join(sources, "typescript"), p.npm)
 	return p
-}
-
-// oldProgramsDir has the test programs of the releases up to 0.5.0, and their packages' tests.
-const oldProgramsDir = "test/libraries/testdata"
-
-// programsOf returns the directory of the test programs in a source tree.
-func programsOf(root string) string {
-	if _, err := os.Stat(filepath.Join(root, oldProgramsDir)); err == nil {
-		return filepath.Join(root, oldProgramsDir)
-	}
-	return filepath.Join(root, "test/interop/libraries/testdata")
 }
 
 // command returns a command that runs in the project, until the timeout or the end of the test.

@@ -24,7 +24,7 @@ func (p *project) testOldCluster(t *testing.T) {
 	if !isSoak() {
 		t.Skip("it builds the release; set SKEIN_SOAK=1")
 	}
-	old := harness.ReleasedBroker(t, releases[0])
+	old := harness.ReleasedBroker(t, "fb3d656c")
 	t.Run("scenarios", func(t *testing.T) { p.runScenarios(t, old) })
 	t.Run("produces", func(t *testing.T) { p.runProduces(t, old, 1000) })
 }

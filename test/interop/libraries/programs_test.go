@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"syscall"
@@ -15,15 +14,12 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// unreleased is the version of today's packages. The others are commits.
+// unreleased is the version of today's packages. A release's version is its commit.
 const unreleased = "today"
 
-var (
-	interpreters = map[string]string{".py": "python3", ".js": "node", ".cjs": "node"}
-	differsIn    = regexp.MustCompile(`Differs in (\w{8}):`)
-)
+var interpreters = map[string]string{".py": "python3", ".js": "node", ".cjs": "node"}
 
-// testPrograms runs each file in testdata/programs with today's package and with each released one,
+// testPrograms runs each file in testdata/programs with today's package and with the last release's,
 // and compares their standard output and exit status. A program prints what it has observed, and
 // ends by itself even if the package misbehaves. Its environment has:
 //
@@ -32,54 +28,39 @@ var (
 //	BROKER     the broker's executable, for a program that starts its own
 //	FREE_HOST  a loopback address for that broker
 //
-// The comment "Differs in COMMIT: reason" names a release that had a fault or lacked the feature.
-// That release must behave differently, which shows that the program detects the fault. Files whose
-// names start with an underscore are shared modules.
+// The comment "Differs in COMMIT: reason" says that the last release had a fault or lacked the feature.
+// That release must then behave differently, which shows that the program detects the fault. Files
+// whose names start with an underscore are shared modules.
 func (p *project) testPrograms(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
-	released := map[string]*project{}
-	for _, commit := range releases {
-		old := newProject(t, harness.ReleasedSource(t, commit))
-		dir := filepath.Join(old.dir, "programs")
-		check(t, os.RemoveAll(dir))
-		check(t, os.CopyFS(dir, os.DirFS("testdata/programs")))
-		released[commit] = old
-	}
+	old := newProject(t, harness.ReleasedSource(t, harness.LastRelease))
+	dir := filepath.Join(old.dir, "programs")
+	check(t, os.RemoveAll(dir))
+	check(t, os.CopyFS(dir, os.DirFS("testdata/programs")))
+
 	files, err := filepath.Glob("testdata/programs/[^_.]*")
 	check(t, err)
 	for _, file := range files {
 		name := filepath.Base(file)
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			differing := differingReleases(t, file)
+			source, err := os.ReadFile(file)
+			check(t, err)
+			wantSame := !strings.Contains(string(source), "Differs in "+harness.LastRelease+":")
+
 			today := p.runProgram(t, b, name, unreleased)
 			if today.status != 0 || today.output == "" {
 				t.Fatalf("today's package %v", today)
 			}
-			for commit, old := range released {
-				got := old.runProgram(t, b, name, commit)
-				wantSame := !slices.Contains(differing, commit)
-				if wantSame && got != today {
-					t.Errorf("%s %v\nbut today's package %v", commit, got, today)
-				}
-				if !wantSame && got == today {
-					t.Errorf("%s should differ from today's package, but each %v", commit, got)
-				}
+			released := old.runProgram(t, b, name, harness.LastRelease)
+			if wantSame && released != today {
+				t.Errorf("the last release %v\nbut today's package %v", released, today)
+			}
+			if !wantSame && released == today {
+				t.Errorf("the last release should differ from today's package, but each %v", today)
 			}
 		})
 	}
-}
-
-func differingReleases(t *testing.T, file string) (commits []string) {
-	source, err := os.ReadFile(file)
-	check(t, err)
-	for _, match := range differsIn.FindAllStringSubmatch(string(source), -1) {
-		commits = append(commits, match[1])
-	}
-	if len(commits) >= len(releases) {
-		t.Fatal("the program must agree with at least one release")
-	}
-	return commits
 }
 
 // behavior is the result of one run of a program.

@@ -1,7 +1,4 @@
-"""AsyncClient runs a plain def outside the event loop, so it may start a loop of its own.
-
-Differs in fb3d656c: it called every handler in the event loop.
-"""
+"""AsyncClient runs a plain def outside the event loop, so it may start a loop of its own."""
 
 import asyncio
 import threading

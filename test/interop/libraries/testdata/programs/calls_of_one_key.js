@@ -1,5 +1,4 @@
 // 400 concurrent produce calls share a key, and each response takes 100 ms.
-// Differs in 63e0fc0c: it sent batches and large records one at a time.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "skeinmq";

@@ -1,7 +1,4 @@
-"""400 concurrent produce calls share a key, and each response takes 100 ms.
-
-Differs in 63e0fc0c: it sent them one at a time, and those at the end of the line timed out.
-"""
+"""400 concurrent produce calls share a key, and each response takes 100 ms."""
 
 import asyncio
 import threading

@@ -1,5 +1,4 @@
 // A worker with a listening port finishes its job at SIGTERM, and then cleans up for seven seconds.
-// Differs in 6831ccea: the library ended the process after five seconds.
 
 import { createServer } from "node:http";
 import { setTimeout as sleep } from "node:timers/promises";

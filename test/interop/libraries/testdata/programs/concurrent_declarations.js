@@ -1,6 +1,4 @@
 // One service declares a queue over a slow link, while others add their topics and take jobs.
-// Differs in fb3d656c: it had no declarations.
-// Differs in 63e0fc0c: it replaced the queue's topics with a list that it had read earlier.
 
 import { Client } from "skeinmq";
 import { forward, serve } from "./_proxy.js";

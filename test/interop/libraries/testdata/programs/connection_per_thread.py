@@ -1,8 +1,4 @@
-"""A handler keeps a connection for each thread, and the database's limit is not reached.
-
-Differs in fb3d656c: the connections of ended threads stayed open.
-Differs in 63e0fc0c: the same.
-"""
+"""A handler keeps a connection for each thread, and the database's limit is not reached."""
 
 import gc
 import os

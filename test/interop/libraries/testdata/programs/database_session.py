@@ -1,7 +1,4 @@
-"""A job commits only its own rows, although SQLAlchemy keeps a session for each thread.
-
-Differs in 6831ccea: it reused threads.
-"""
+"""A job commits only its own rows, although SQLAlchemy keeps a session for each thread."""
 
 import tempfile
 import threading

@@ -1,7 +1,4 @@
-"""A write succeeds although all idle connections lead to a frozen broker.
-
-Differs in 6831ccea: it spent its timeout on them.
-"""
+"""A write succeeds although all idle connections lead to a frozen broker."""
 
 import threading
 import time

@@ -1,7 +1,4 @@
-"""Each write gets its own position through a proxy that sends interim responses.
-
-Differs in 6831ccea: it took status 103 as final.
-"""
+"""Each write gets its own position through a proxy that sends interim responses."""
 
 from _common import NAME, Proxy
 from skeinmq import Client

@@ -1,5 +1,4 @@
 // A custom fetch, and then a replaced global one, reads each call's tenant from AsyncLocalStorage.
-// Differs in 6831ccea: concurrent calls shared the first one's request.
 
 import { AsyncLocalStorage } from "node:async_hooks";
 import { Client } from "skeinmq";

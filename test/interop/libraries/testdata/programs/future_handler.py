@@ -1,7 +1,4 @@
-"""AsyncClient awaits the future that a plain def returns.
-
-Differs in 6831ccea: it called every def outside the event loop.
-"""
+"""AsyncClient awaits the future that a plain def returns."""
 
 import asyncio
 

@@ -1,5 +1,4 @@
 // A proxy compresses responses for clients that accept gzip.
-// Differs in 6831ccea: Accept-Encoding was missing.
 
 import { gzipSync } from "node:zlib";
 import { Client } from "skeinmq";

@@ -1,6 +1,4 @@
 // The response to a receive is seconds late, as after packet loss. Its job has one delivery.
-//
-// Differs in 63e0fc0c: it dropped the response, so the job died without having run.
 package main
 
 import (

@@ -1,5 +1,4 @@
 // A worker keeps running while its broker restarts without its data.
-// Differs in 6831ccea: the worker took the queue for deleted, and waited forever.
 
 import { spawn } from "node:child_process";
 import { EventEmitter, once } from "node:events";

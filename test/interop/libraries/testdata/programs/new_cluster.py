@@ -1,7 +1,4 @@
-"""A worker goes on when its broker restarts without data.
-
-Differs in 6831ccea: it took the queue for deleted.
-"""
+"""A worker goes on when its broker restarts without data."""
 
 import os
 import queue

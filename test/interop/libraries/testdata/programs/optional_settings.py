@@ -1,8 +1,4 @@
-"""A program passes its unset options as None, to a queue that an operator has configured.
-
-Differs in fb3d656c: it had no declarations.
-Differs in 63e0fc0c: None resumed the queue, or raised.
-"""
+"""A program passes its unset options as None, to a queue that an operator has configured."""
 
 import json
 from urllib.request import Request, urlopen

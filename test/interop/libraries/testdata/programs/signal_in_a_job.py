@@ -1,7 +1,4 @@
-"""A job finishes and is acknowledged, whatever the program's own SIGTERM handler does.
-
-Differs in 6831ccea: it called that handler at once.
-"""
+"""A job finishes and is acknowledged, whatever the program's own SIGTERM handler does."""
 
 import json
 import os

@@ -1,7 +1,4 @@
-"""One SIGTERM stops both a worker and the server around it.
-
-Differs in fb3d656c: it never called the program's own handler.
-"""
+"""One SIGTERM stops both a worker and the server around it."""
 
 import os
 import signal

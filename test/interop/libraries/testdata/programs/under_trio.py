@@ -1,7 +1,4 @@
-"""The single requests of AsyncClient work under trio.
-
-Differs in 6831ccea: it needed an asyncio loop.
-"""
+"""The single requests of AsyncClient work under trio."""
 
 import trio
 from _common import NAME, URL

@@ -1,5 +1,4 @@
 // A proxy rejects requests without User-Agent, and sends early hints for the others.
-// Differs in 6831ccea: the header was missing.
 
 import { Client } from "skeinmq";
 import { forward, serve } from "./_proxy.js";

@@ -1,7 +1,4 @@
-"""AsyncClient works where no thread can start, as in an atexit function on Python 3.12.1.
-
-Differs in 6831ccea: it needed a thread for every request.
-"""
+"""AsyncClient works where no thread can start, as in an atexit function on Python 3.12.1."""
 
 import asyncio
 from unittest.mock import patch
