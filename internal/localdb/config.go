@@ -44,7 +44,7 @@ type Identity struct {
 	Ordinal topology.Ordinal `json:"ordinal"` // of the broker that the folder belongs to
 	Schema  int              `json:"schema"`  // required feature level; repeated in the SCHEMA file
 
-	Level topology.FeatureLevel `json:"level,omitempty"` // active feature level; 0 means Level1
+	Level topology.FeatureLevel `json:"level,omitempty"` // stored active feature level; absent until one is raised
 
 	Former []uuid.UUID `json:"former,omitempty"` // the ids that RenewDisk has replaced (O21)
 }

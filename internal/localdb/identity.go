@@ -14,7 +14,8 @@ import (
 )
 
 // schema is the format version of a new directory. RaiseLevels raises it to the required feature
-// level, which older releases refuse to open.
+// level, which older releases refuse to open. Open never raises it, so a broker that was started by
+// mistake and has written nothing can be rolled back.
 const schema = 1
 
 const schemaFormat = "skein local database, schema %d\n"

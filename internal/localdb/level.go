@@ -9,20 +9,30 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Levels returns the feature levels of the directory.
+// Levels returns the feature levels at which a broker runs on this directory. They are at least
+// topology.BaseLevel, even while the directory stores lower ones and so still admits the release that
+// wrote it.
 func (id Identity) Levels() topology.FeatureLevels {
 	return topology.FeatureLevels{
-		Active: max(id.Level, topology.Level1), Required: topology.FeatureLevel(id.Schema), Supported: topology.LatestLevel,
+		Active:    max(id.Level, topology.BaseLevel),
+		Required:  max(topology.FeatureLevel(id.Schema), topology.BaseLevel),
+		Supported: topology.LatestLevel,
 	}
 }
 
-// RaiseLevels durably raises the active and required levels to at least those of to, and reports
-// whether either changed.
+// IgnoredKafkaConfigs reports whether the stored level is one at which topics stored the configs of
+// topology.TopicConfig.StoredRules without applying them.
+func (id Identity) IgnoredKafkaConfigs() bool { return id.Level < 4 }
+
+// RaiseLevels durably raises the stored active and required levels to at least those of to and
+// topology.BaseLevel, and reports whether either changed.
 func (db *DB) RaiseLevels(to topology.FeatureLevels) (raised bool, _ error) {
+	to.Active = max(to.Active, topology.BaseLevel)
+	to.Required = max(to.Required, topology.BaseLevel)
 	db.identityMu.Lock()
 	defer db.identityMu.Unlock()
 	id := db.Identity()
-	if have := id.Levels(); to.Active <= have.Active && to.Required <= have.Required {
+	if to.Active <= id.Level && int(to.Required) <= id.Schema {
 		return false, nil
 	}
 	if to.Active > to.Required || to.Required > topology.LatestLevel {

@@ -38,9 +38,6 @@ func (n *cluster) expiryTime(period time.Duration) func() time.Time {
 }
 
 func (n *cluster) clockPeers() (peers []int) {
-	if n.featureLevel() < topology.Level7 {
-		return nil
-	}
 	for _, peer := range n.Live() {
 		peers = append(peers, int(peer))
 	}

@@ -54,6 +54,8 @@ type cluster struct {
 	kafkaAddrs   topology.KafkaAddresses // announced to peers; set by openKafka
 	kafkaInterim string                  // likewise; see topology.BrokerInfo
 	startedEmpty bool                    // the data directory was new at this start
+
+	ignoredKafkaConfigs bool // before this start; see warnAboutStoredRules
 }
 
 // makeReads connects the rules for readers and the views of the logs. The catalogue, the cleaner and

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"math"
-	"slices"
 	"strconv"
 	"time"
 
@@ -24,12 +23,7 @@ func (n *cluster) makeHealth() error {
 			reading, err := n.readClock.At(ctx, peer, call.None{})
 			return time.UnixMilli(reading.Now), err
 		},
-		Peers: func() []topology.Ordinal {
-			return slices.DeleteFunc(n.Live(), func(o topology.Ordinal) bool {
-				peer, _ := n.gossip.Peer(o)
-				return peer.Levels.Supported < topology.Level7
-			})
-		},
+		Peers:      n.Live,
 		Logger:     n.component("health"),
 		Registerer: n.registry,
 	})

@@ -35,13 +35,13 @@ func (n *cluster) defaultPartitions() int {
 	return topology.DefaultPartitions(n.members.Cluster().Size())
 }
 
-// featureLevel returns the active feature level. It does not block.
+// featureLevel returns the active feature level, or LevelUnknown while a broker that has not joined its
+// cluster may still learn a higher one. It does not block.
 func (n *cluster) featureLevel() topology.FeatureLevel {
-	level := n.levels.Stored().Active
-	if level < topology.LatestLevel && n.owner.ClusterID() == uuid.Nil {
+	if n.db.Identity().Level < topology.LatestLevel && n.owner.ClusterID() == uuid.Nil {
 		return topology.LevelUnknown
 	}
-	return level
+	return n.levels.Stored().Active
 }
 
 // connectOwnership registers ownership with the gossiper and adds the levels to what they exchange.
@@ -110,7 +110,7 @@ func (n *services) makeLifecycle() error {
 			_, err := n.Leader(start)
 			return err == nil && !n.Copies(start)
 		},
-		MayDrop: func() bool { return n.featureLevel() >= topology.Level3 && !n.members.IsRemoved() },
+		MayDrop: func() bool { return !n.members.IsRemoved() },
 		Surplus: &lifecycle.SurplusCopies{
 			Self: n.members.Self(), Store: n.store, Open: history{n.owner}.Leader, Logger: n.log,
 			UnlessReplica: n.replica.UnlessReplica, Complete: n.replica.Complete,

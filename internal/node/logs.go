@@ -275,9 +275,6 @@ func (s logStarts) advance(ctx context.Context, t *topology.Topic, p topology.Pa
 	if err != nil {
 		return topology.ErrNotLeader
 	}
-	if err := topology.RequireLevel(s.n.featureLevel(), topology.Level3, "deleting records"); err != nil {
-		return err
-	}
 	if err := s.n.archiver.DeleteRecords(ctx, t.Log(p), generation, start); err != nil {
 		return err
 	}

@@ -33,12 +33,6 @@ func (n *cluster) makeOwnership() error {
 			log := topology.LogID{Topic: topology.TopicsTopic.ID, Partition: p}
 			n.store.SetHighWatermark(log, n.store.Info(log).End) // this disk is the majority
 		}
-		// Stored accounts prove feature level 2, and level 1 would ignore them.
-		if n.store.Info(topology.AccountsTopic.Log(0)).End != 0 {
-			if err := n.levels.Raise(topology.FeatureLevels{Active: topology.Level2, Required: topology.Level2}); err != nil {
-				return err
-			}
-		}
 	}
 	zone, err := zoneOf(&n.cfg, n.db, n.log)
 	if err != nil {
@@ -70,11 +64,22 @@ func (n *cluster) makeOwnership() error {
 		n.log.Warn().Msg("a two-broker cluster rejects writes while either broker is down; use three to tolerate a failure")
 	}
 	n.startedEmpty = n.owner.Self().New && n.store.HighestVersion() == 0
+	n.ignoredKafkaConfigs = id.IgnoredKafkaConfigs() && n.owner.ClusterID() != uuid.Nil
+	// The only replica needs no peer to write, even if the list of brokers has grown.
+	isOnlyReplica := slices.Equal(n.Replicas(), []topology.Ordinal{n.members.Self()})
+	if members.Size() == 1 || isOnlyReplica {
+		if err := n.levels.StoreBase(); err != nil {
+			return err
+		}
+	}
 	n.connectOwnership()
 	n.gossip.SetNeighbors(neighbors(n.owner.Routes(), n.members.Self()))
 	n.gossip.SetDigest(n.owner.Digest)
 	n.gossip.HandleRefused(func(by topology.Ordinal, reason, detail string) {
-		n.rejections.record(by, reason, detail)
+		isNew := n.rejections.record(by, reason, detail)
+		if isNew && reason == "version" {
+			n.log.Error().Int("peer", int(by)).Str("remedy", versionRemedy).Msg("peer runs a release that is too far from this one for a rolling upgrade")
+		}
 		if reason == interbroker.ReasonAdmission {
 			n.owner.Rejected(by, ownership.RejectionError(detail))
 		}

@@ -24,13 +24,18 @@ type rejection struct {
 // rejectionTTL is how long a rejection is reported unless it is repeated.
 const rejectionTTL = 10 * time.Second
 
-func (r *rejections) record(by topology.Ordinal, reason, detail string) {
+const versionRemedy = "Stop all brokers and start them with the newer release, or roll back the broker that was upgraded."
+
+// record reports whether the peer's previous rejection had another reason, or has expired.
+func (r *rejections) record(by topology.Ordinal, reason, detail string) (isNew bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.by == nil {
 		r.by = map[topology.Ordinal]rejection{}
 	}
+	previous := r.by[by]
 	r.by[by] = rejection{time.Now(), reason, detail}
+	return previous.reason != reason || time.Since(previous.at) > rejectionTTL
 }
 
 // troubles returns the current rejections, sorted by ordinal.
@@ -48,7 +53,7 @@ func (r *rejections) troubles() []topology.Trouble {
 		case "cluster":
 			do = "Correct the misplaced broker's host list, or give it a data directory of this cluster."
 		case "version":
-			do = "Upgrade the older broker."
+			do = versionRemedy
 		}
 		list = append(list, topology.Trouble{Peer: &by, What: fmt.Sprintf("rejected by broker %d: %s", by, no.detail), Do: do})
 	}

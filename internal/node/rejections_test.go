@@ -24,3 +24,16 @@ func TestRefusalsAreToldWhileTheyLast(t *testing.T) {
 		}
 	})
 }
+
+func TestRepeatedRejectionIsNotNew(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var r rejections
+		if !r.record(1, "version", "") || r.record(1, "version", "") || !r.record(2, "version", "") {
+			t.Error("only the first rejection by each peer is new")
+		}
+		time.Sleep(rejectionTTL + 1)
+		if !r.record(1, "version", "") {
+			t.Error("a rejection that returns after it has expired is new")
+		}
+	})
+}

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release, 0.8.0.
-const LastRelease = "5be36902"
+// LastRelease is the commit of the newest release, 0.9.0.
+const LastRelease = "f5787ada"
 
 // compiling serializes builds of releases, which would otherwise each compile the same dependencies.
 var compiling sync.Mutex

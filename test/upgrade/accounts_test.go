@@ -39,12 +39,10 @@ func checkAccountsAreUnreadable(t *testing.T, b *harness.Broker, status int) {
 	b.Must(t, 404, "GET", port, fmt.Sprintf(read, topology.AccountsTopic.ID), "")
 }
 
-func TestAdminCanUpgradeWithAuthRequired(t *testing.T) {
+func TestDirectoryWithoutAccountsTakesThemAtOnce(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
 	withAuth(t, extractFixture(t, "testdata/format1.zip"), func(t *testing.T, b *harness.Broker) {
-		b.Must(t, 409, "PUT", port, "/v1/users/alice", `{"password":"fixture"}`)
-		b.Must(t, 200, "POST", port, "/v1/cluster/upgrade", "")
 		writeAccounts(t, b)
 		checkAccounts(t, b)
 	})

@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -16,7 +17,7 @@ import (
 
 var writeFlag = flag.Int("write-fixture", 0, "write the fixture of this format version with the broker under test")
 
-// Every format version has a fixture, which opens at its own feature level and can be upgraded.
+// Every format version has a fixture, which opens whole and reaches the base level by itself.
 func TestFixtures(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
@@ -54,7 +55,7 @@ func TestFixtures(t *testing.T) {
 				withAuth(t, dir, checkImportedKeys)
 			}
 			b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
-			wantLevel(t, b, version)
+			wantLevel(t, b, max(version, int(topology.BaseLevel)))
 			checkDataset(t, b)
 			if version >= 4 {
 				checkFormat4(t, b)
@@ -65,12 +66,6 @@ func TestFixtures(t *testing.T) {
 			if version >= 6 {
 				checkParkedJobs(t, b)
 				checkJobOperations(t, b)
-			} else {
-				b.Must(t, 409, "POST", port, "/v1/queues/any/purge", "")
-				b.Must(t, 409, "PUT", port, "/v1/schedules/daily", `{"topic":"reports","value":1,"cron":"@daily"}`)
-				b.Must(t, 409, "POST", port, "/v1/queues/any/dead-letters/discard?all=true", "")
-				callSQS(t, b, nil, 400, "CreateQueue", `{"QueueName":"any"}`)
-				b.Must(t, 404, "GET", port, "/v1/topics/any", "")
 			}
 			if version >= 7 {
 				checkRemovedCap(t, b)
@@ -79,16 +74,27 @@ func TestFixtures(t *testing.T) {
 			if version >= 8 {
 				checkFormat8(t, b)
 			} else {
-				b.Must(t, 409, "PATCH", port, "/v1/topics/events", `{"config":{"keepKeyOrder":true}}`)
+				fixtureGrowth.write(t, b) // a feature that the directory's level lacked
+				fixtureGrowth.check(t, b)
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
 				checkAccountsAreUnreadable(t, b, 404)
 			}
+			wantStoredLevel(t, dir, max(version, int(topology.BaseLevel)))
 			b.Must(t, 200, "POST", port, "/v1/cluster/upgrade", "")
 			b.Kill()
 			wantLevel(t, harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv}), int(topology.LatestLevel))
 		})
+	}
+}
+
+// wantStoredLevel checks the file by which a release decides whether it may open a directory.
+func wantStoredLevel(t *testing.T, dir string, level int) {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(dir, "db", "SCHEMA"))
+	if want := fmt.Sprintf("skein local database, schema %d\n", level); string(text) != want {
+		t.Errorf("SCHEMA holds %q, %v; want %q", text, err, want)
 	}
 }
 

@@ -38,6 +38,7 @@ var releases = []release{
 	{commit: "63e0fc0c", level: topology.Level7}, // 0.6.0
 	{commit: "62eba850", level: topology.Level8}, // 0.7.0
 	{commit: "5be36902", level: topology.Level8}, // 0.8.0
+	{commit: "f5787ada", level: topology.Level8}, // 0.9.0
 }
 
 func lastReleaseBelow(level topology.FeatureLevel) release {

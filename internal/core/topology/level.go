@@ -26,12 +26,13 @@ const (
 	// Level8 adds the stored state and peer messages that docs/internals/formats.md marks with it.
 	Level8
 
+	// BaseLevel is the lowest level at which this release runs. Data of lower levels is read as it is.
+	BaseLevel FeatureLevel = 8
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level8
+	LatestLevel FeatureLevel = 8
 )
 
-// FeatureLevels is the upgrade state of one broker: Active <= Required <= Supported. The first
-// release does not report it, so all fields are zero for such a peer.
+// FeatureLevels is the upgrade state of one broker: BaseLevel <= Active <= Required <= Supported.
 type FeatureLevels struct {
 	Active    FeatureLevel `json:"active"`    // features up to this level may be used
 	Required  FeatureLevel `json:"required"`  // releases below this level are locked out

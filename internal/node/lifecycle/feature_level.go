@@ -27,6 +27,12 @@ import (
 //
 // A record in the topic log would not be enough, because a broker replicates data before it has
 // read that log.
+//
+// A broker runs at topology.BaseLevel or higher, whatever its directory stores, so a peer that lacks
+// that level is rejected. The broker stores the base level just before it could first write in that
+// level's formats: when it admits its first peer, or at its start if it needs no peer. Storing it on
+// opening would be simpler, but a broker that was upgraded by mistake among much older ones could
+// then not be rolled back.
 
 // Levels stores and raises this broker's feature levels.
 type Levels struct {
@@ -58,10 +64,10 @@ func (l *Levels) Register(calls *call.Set) {
 	})
 }
 
-// Stored returns the levels in the local database. It does not block.
+// Stored returns the levels in the local database, or the base level if they are lower. It does not block.
 func (l *Levels) Stored() topology.FeatureLevels { return l.DB.Identity().Levels() }
 
-// Raise persists the maximum of the stored levels and to, and disconnects peers that lack support.
+// Raise persists the maximum of Stored and to, and disconnects peers that lack support.
 func (l *Levels) Raise(to topology.FeatureLevels) error {
 	raised, err := l.DB.RaiseLevels(to)
 	if !raised {
@@ -75,6 +81,11 @@ func (l *Levels) Raise(to topology.FeatureLevels) error {
 		}
 	}
 	return nil
+}
+
+// StoreBase persists the base level, which locks out the releases that do not support it.
+func (l *Levels) StoreBase() error {
+	return l.Raise(topology.FeatureLevels{Active: topology.BaseLevel, Required: topology.BaseLevel})
 }
 
 // Upgrade raises the cluster to the latest feature level. All brokers must be up, including those
@@ -110,11 +121,11 @@ func (l *Levels) Upgrade(ctx context.Context) error {
 	return nil
 }
 
-// Adopt takes over a peer's levels. A peer that belongs to no cluster cannot raise the levels of a
-// broker that does.
+// Adopt takes over the levels of an admitted peer. A peer that belongs to no cluster cannot raise a
+// broker that does above the base level.
 func (l *Levels) Adopt(peer topology.BrokerInfo, cluster uuid.UUID) error {
 	if peer.Cluster == uuid.Nil && cluster != uuid.Nil {
-		return nil
+		return l.StoreBase()
 	}
 	return l.Raise(peer.Levels)
 }

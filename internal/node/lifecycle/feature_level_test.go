@@ -5,6 +5,8 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/localdb"
@@ -46,10 +48,11 @@ func TestLevelIsActiveOnlyAfterAllBrokersRequireIt(t *testing.T) {
 		}
 		count := func() (required, active int) {
 			for _, b := range brokers {
-				if b.Stored().Required == topology.LatestLevel {
+				stored := b.DB.Identity()
+				if stored.Schema == int(topology.LatestLevel) {
 					required++
 				}
-				if b.Stored().Active == topology.LatestLevel {
+				if stored.Level == topology.LatestLevel {
 					active++
 				}
 			}
@@ -62,6 +65,28 @@ func TestLevelIsActiveOnlyAfterAllBrokersRequireIt(t *testing.T) {
 		err = brokers[0].Upgrade(t.Context())
 		if _, active := count(); err != nil || active != 3 {
 			t.Errorf("after call %d failed: %v; %d brokers use the level", failing, err, active)
+		}
+	}
+}
+
+func TestAdmittingAnyPeerStoresTheBaseLevel(t *testing.T) {
+	cluster := uuid.New()
+	for _, c := range []struct {
+		name string
+		peer topology.BrokerInfo
+		want topology.FeatureLevel
+	}{
+		{"member at a lower level", topology.BrokerInfo{Cluster: cluster, Levels: topology.FeatureLevels{Active: 1, Required: 1}}, topology.BaseLevel},
+		{"empty broker at a higher level", topology.BrokerInfo{Levels: topology.FeatureLevels{Active: 99, Required: 99}}, topology.BaseLevel},
+	} {
+		db, err := localdb.Open(localdb.Config{Dir: t.TempDir()})
+		if err != nil {
+			t.Fatal(err)
+		}
+		levels := &Levels{DB: db, Live: func() []topology.Ordinal { return nil }}
+		err = errors.Join(levels.Adopt(c.peer, cluster), db.Close())
+		if id := db.Identity(); err != nil || id.Level != c.want || id.Schema != int(c.want) {
+			t.Errorf("%s: stored %+v, %v; want level %d", c.name, id, err, c.want)
 		}
 	}
 }
