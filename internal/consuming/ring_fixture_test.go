@@ -40,8 +40,6 @@ func (r thirds) Confirm(ctx context.Context, third token.Range) error {
 	return r.view.Quorum.Confirm(ctx, third.Start, time.Now())
 }
 
-func (thirds) ConfirmPeer(context.Context, topology.Ordinal, call.Ranges) error { return nil }
-
 func (thirds) HoldsAllRecords(topology.LogID, topology.Layout) bool { return true }
 
 // servedRanges returns the ranges that s leads.

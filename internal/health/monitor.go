@@ -42,7 +42,6 @@ type Monitor struct {
 
 type peer struct {
 	incarnation uuid.UUID
-	hasVitals   bool // false for releases up to 0.4.0
 	up          bool
 	downSince   time.Time
 	delay       meter // of the pings to it
@@ -84,11 +83,10 @@ func NewMonitor(self topology.Ordinal, failureTimeout time.Duration) *Monitor {
 // TickInterval returns how often Tick must be called.
 func (m *Monitor) TickInterval() time.Duration { return m.limits.tick }
 
-// PeerUp records a live peer. A new incarnation starts without a history. hasVitals is whether its
-// release exchanges vitals.
-func (m *Monitor) PeerUp(o topology.Ordinal, incarnation uuid.UUID, hasVitals bool) {
+// PeerUp records a live peer. A new incarnation starts without a history.
+func (m *Monitor) PeerUp(o topology.Ordinal, incarnation uuid.UUID) {
 	if p := m.peers[o]; p == nil || p.incarnation != incarnation {
-		m.peers[o] = &peer{incarnation: incarnation, hasVitals: hasVitals}
+		m.peers[o] = &peer{incarnation: incarnation}
 		delete(m.suspects, o)
 	}
 	m.peers[o].up = true
@@ -166,7 +164,7 @@ func (m *Monitor) Tick(now time.Time, s Sample) (exchange []topology.Ordinal) {
 	}
 	for _, pair := range pairs {
 		for _, o := range pair {
-			if !m.isUp(o) || m.isOldRelease(o) {
+			if !m.isUp(o) {
 				continue
 			}
 			if now.Sub(m.peers[o].exchangedAt) >= m.limits.exchange {
@@ -278,17 +276,10 @@ func (m *Monitor) isUp(o topology.Ordinal) bool {
 	return o == m.self
 }
 
-// isOldRelease reports whether a peer runs a release that sends no vitals.
-func (m *Monitor) isOldRelease(o topology.Ordinal) bool {
-	p := m.peers[o]
-	return p != nil && !p.hasVitals
-}
-
-// hasReport reports whether the vitals of a broker are current. An old release counts as healthy, so
-// that a stalled broker also withdraws during a rolling upgrade.
+// hasReport reports whether the vitals of a broker are current.
 func (m *Monitor) hasReport(o topology.Ordinal) bool {
 	if p := m.peers[o]; p != nil {
-		return !p.hasVitals || m.now.Sub(p.reportedAt) <= m.limits.window
+		return m.now.Sub(p.reportedAt) <= m.limits.window
 	}
 	return o == m.self
 }

@@ -30,7 +30,7 @@ func newCluster(size int) *cluster {
 		m := NewMonitor(self, time.Second)
 		for peer := range topology.Ordinal(size) {
 			if peer != self {
-				m.PeerUp(peer, uuid.UUID{1}, true)
+				m.PeerUp(peer, uuid.UUID{1})
 			}
 		}
 		c.monitors = append(c.monitors, m)

@@ -197,8 +197,7 @@ func (r *Runner) record(peer topology.Ordinal, v Vitals) {
 func (r *Runner) PeerUp(peer topology.BrokerInfo) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	hasVitals := peer.Levels.Supported >= topology.Level6
-	r.monitor.PeerUp(peer.Ordinal, peer.Run, hasVitals)
+	r.monitor.PeerUp(peer.Ordinal, peer.Run)
 }
 
 // PeerDown is Monitor.PeerDown.

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"context"
 	"errors"
 	"sync"
 	"testing"
@@ -11,11 +12,11 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// F22: an idle broker notices that its disk hangs, also if its peers run a release without vitals.
+// F22: an idle broker notices that its disk hangs.
 func TestF22HungDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		diskResponds := make(chan struct{})
-		r := runAmongOldReleases(t, func() { <-diskResponds })
+		r := runAmongHealthyPeers(t, func() { <-diskResponds })
 
 		time.Sleep(4 * time.Second)
 		if err := r.CheckServing(); !errors.Is(err, topology.ErrUnavailable) {
@@ -29,27 +30,11 @@ func TestF22HungDisk(t *testing.T) {
 	})
 }
 
-// O22: the first broker of a rolling upgrade cannot know whether its peers are as slow as it is.
-func TestO22SlownessIsNotComparedWithOldReleases(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		const delay = 200 * time.Millisecond
-		r := runAmongOldReleases(t, func() { time.Sleep(delay) })
-		for range 50 {
-			r.Pinged(1, delay)
-			r.Pinged(2, delay)
-			time.Sleep(delay)
-			if a := r.Assessment(); a.Unfit || len(a.Impaired) > 0 {
-				t.Fatalf("it concludes %+v", a)
-			}
-		}
-	})
-}
-
-// runAmongOldReleases runs broker 0 until the test ends. Its peers send no vitals.
-func runAmongOldReleases(t *testing.T, probe func()) *Runner {
+// runAmongHealthyPeers runs broker 0 until the test ends.
+func runAmongHealthyPeers(t *testing.T, probe func()) *Runner {
 	r := New(Config{
 		FailureTimeout: time.Second,
-		Calls:          call.NewSet(0, nil),
+		Calls:          call.NewSet(0, healthyPeers{}),
 		Probe: func() error {
 			probe()
 			return nil
@@ -64,4 +49,11 @@ func runAmongOldReleases(t *testing.T, probe func()) *Runner {
 	t.Cleanup(running.Wait)
 	running.Go(func() { _ = r.Run(t.Context()) })
 	return r
+}
+
+// healthyPeers responds to every exchange with vitals that show no stall.
+type healthyPeers struct{}
+
+func (healthyPeers) Call(context.Context, topology.Ordinal, string, []byte) ([]byte, error) {
+	return []byte("{}"), nil
 }

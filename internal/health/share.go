@@ -41,8 +41,7 @@ func (l *limits) decay(s Share, elapsed time.Duration) Share {
 	return s * Share(math.Exp(-float64(elapsed)/float64(l.memory)))
 }
 
-// toScore encodes a share as release 0.5.0 does. That release suspects a broker from about
-// impairedShare on.
+// toScore encodes a share as the duration that Vitals carries.
 func (l *limits) toScore(s Share) time.Duration { return time.Duration(s * Share(l.memory/4)) }
 
 func (l *limits) fromScore(score time.Duration) Share {

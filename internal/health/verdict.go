@@ -24,10 +24,6 @@ func (s stall) has(cause topology.ImpairmentCause) bool {
 func (m *Monitor) stallOf(o topology.Ordinal, others Pair) stall {
 	vitals := m.vitalsOf(o)
 	disk := vitals.Disk
-	slowDisk := vitals.Sync >= max(m.limits.slowSync, outlierRatio*m.probes.median)
-	if disk == 0 && slowDisk && slices.Contains(vitals.Impaired, o) {
-		disk = maxShare // release 0.5.0 reports only its verdict
-	}
 	network := min(m.linkShare(o, others[0]), m.linkShare(o, others[1]))
 	paused := m.limits.fromScore(vitals.Paused)
 	worst := max(disk, network, paused)
@@ -141,9 +137,6 @@ func (m *Monitor) severity(o topology.Ordinal, others Pair, found stall) Share {
 // isOutlier reports whether a broker stalls far more than both others do for the same cause, or for
 // lack of CPU time, which can look like any cause.
 func (m *Monitor) isOutlier(o topology.Ordinal, others Pair, found stall) bool {
-	if m.isOldRelease(others[0]) && m.isOldRelease(others[1]) {
-		return false // they may be just as slow
-	}
 	ratio := Share(outlierRatio)
 	if s := m.suspects[o]; s != nil && s.impaired {
 		ratio /= 2 // so that the verdict does not flap

@@ -9,8 +9,6 @@ const (
 	// maxStreams is how many requests a broker accepts at once on one connection. Most of them are parked
 	// for waiting clients, whose shares bound them much earlier.
 	maxStreams = 1 << 16
-	// minStreams is what releases up to 0.4.0 accept.
-	minStreams = 4096
 
 	// reservedPerName is how many calls of each name can start whatever the others hold.
 	reservedPerName = 8
@@ -49,9 +47,9 @@ func (s semaphore) acquire(ctx context.Context) bool {
 
 func (s semaphore) release() { <-s }
 
-// newCallSlots returns the slots for a peer that accepts the given number of streams.
-func newCallSlots(streams uint32) *callSlots {
-	shared := min(max(streams, minStreams), maxStreams) - reservedStreams
+// newCallSlots returns the slots for a connection that carries the given number of streams.
+func newCallSlots(streams int) *callSlots {
+	shared := streams - reservedStreams
 	return &callSlots{shared: make(semaphore, shared), large: make(semaphore, maxLarge), byName: map[string]*nameSlots{}}
 }
 

@@ -12,9 +12,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// testStreams is small, so that a test can fill the slots.
+const testStreams = 4096
+
 func TestFloodsOfCallsLeaveSlotsForOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		slots := newCallSlots(minStreams)
+		slots := newCallSlots(testStreams)
 		// flood returns how many of its calls have started.
 		flood := func(name string, calls, bodyBytes int) int {
 			var started atomic.Int32
@@ -42,14 +45,14 @@ func TestFloodsOfCallsLeaveSlotsForOthers(t *testing.T) {
 			}
 			total += started
 		}
-		if free := minStreams - total; free < 256 {
+		if free := testStreams - total; free < 256 {
 			t.Errorf("%d streams are left for ownership", free)
 		}
 	})
 }
 
 func TestParkedCallsDisplaceNoOthers(t *testing.T) {
-	const calls = minStreams + 100
+	const calls = testStreams + 100
 	arrived := make(chan error, 2*calls)
 	leave := make(chan struct{})
 	nodes := newWorld(t, 2).startAll(setup{before: func(g *gossiper) {

@@ -131,19 +131,19 @@ func (hs *handshaker) dialHello(ctx context.Context, r route) (*clientConn, hell
 		}
 		return nil, hello{}, 0, err
 	}
-	c.slots = newCallSlots(cc.State().MaxConcurrentStreams)
+	c.slots = newCallSlots(maxStreams)
 	if counter := hs.crossZone(h.Broker, gossipPurpose); counter != nil {
 		w.crossZone.Store(&counter)
 	}
 	hs.greeted(to, true)
-	if version >= 2 && h.Digest != nil {
+	if h.Digest != nil {
 		hs.takeDigest(to, *h.Digest)
 	}
 	return c, h, version, nil
 }
 
 func (hs *handshaker) sayHello(ctx context.Context, c *clientConn, r route) (hello, int, error) {
-	ours := hs.greetWithDigest(r.to, hs.opt.HighestVersion)
+	ours := hs.greetWithDigest(r.to)
 	ours.Relayed = r.isRelayed()
 	body, err := json.Marshal(ours)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// hello opens each connection, in both directions. Older versions ignore unknown fields.
+// hello opens each connection, in both directions. A receiver ignores unknown fields.
 type hello struct {
 	Cluster  uuid.UUID           `json:"cluster"` // zero before genesis is known (O11)
 	Lowest   int                 `json:"lowest"`  // protocol versions that the sender supports
@@ -26,9 +26,9 @@ type hello struct {
 	Broker   topology.BrokerInfo `json:"broker"`
 	To       topology.Ordinal    `json:"to"`                // the intended recipient
 	Purpose  string              `json:"purpose,omitempty"` // of a data connection
-	Digest   *topology.Digest    `json:"digest,omitempty"`  // from version 2 on, on the gossip port (O13)
+	Digest   *topology.Digest    `json:"digest,omitempty"`  // on the gossip port (O13)
 
-	// From routingVersion on (O23).
+	// For probes and relays (O23).
 	Relayed bool         `json:"relayed,omitempty"` // the connection passes through another broker
 	Target  *relayTarget `json:"target,omitempty"`  // of a relay
 	Padding string       `json:"padding,omitempty"` // of a probe
@@ -118,10 +118,7 @@ type handshaker struct {
 // lowestVersion returns the oldest protocol version that this broker accepts. It rises with the
 // required feature level, which locks out older releases even if their disk is empty.
 func (hs *handshaker) lowestVersion(self topology.BrokerInfo) int {
-	if required := self.Levels.Required; required > topology.Level1 {
-		return int(required) + 1
-	}
-	return hs.opt.LowestVersion
+	return max(hs.opt.LowestVersion, int(self.Levels.Required)+1)
 }
 
 // greet returns this broker's hello to a peer.
@@ -130,10 +127,10 @@ func (hs *handshaker) greet(to topology.Ordinal) hello {
 	return hello{Cluster: self.Cluster, Lowest: hs.lowestVersion(self), Highest: hs.opt.HighestVersion, Broker: self, To: to}
 }
 
-// greetWithDigest adds the digest of known generations, for peers that may support version 2.
-func (hs *handshaker) greetWithDigest(to topology.Ordinal, version int) hello {
+// greetWithDigest adds the digest of known generations.
+func (hs *handshaker) greetWithDigest(to topology.Ordinal) hello {
 	h := hs.greet(to)
-	if version >= 2 && hs.digest != nil {
+	if hs.digest != nil {
 		d := hs.digest()
 		h.Digest = &d
 	}
@@ -150,8 +147,9 @@ func (hs *handshaker) check(h hello, want topology.Ordinal, vouch func(topology.
 		return 0, &refusal{reason: reasonCluster, detail: fmt.Sprintf("broker %d at %s belongs to cluster %s, broker %d to cluster %s",
 			h.Broker.Ordinal, h.Broker.Host, h.Cluster, self.Ordinal, self.Cluster)}
 	case version < max(h.Lowest, hs.lowestVersion(self)):
-		return 0, &refusal{reason: reasonVersion, detail: fmt.Sprintf("broker %d supports interbroker protocol versions %d to %d, broker %d supports %d to %d",
-			h.Broker.Ordinal, h.Lowest, h.Highest, self.Ordinal, hs.lowestVersion(self), hs.opt.HighestVersion)}
+		return 0, &refusal{reason: reasonVersion, detail: fmt.Sprintf("brokers %d (release %q) and %d (release %q) cannot run in one cluster: "+
+			"they support interbroker protocol versions %d to %d and %d to %d",
+			h.Broker.Ordinal, h.Broker.Version, self.Ordinal, self.Version, h.Lowest, h.Highest, hs.lowestVersion(self), hs.opt.HighestVersion)}
 	case want >= 0 && h.Broker.Ordinal != want, h.To != self.Ordinal, h.Broker.Ordinal == self.Ordinal:
 		return 0, &refusal{reason: reasonOrdinal, detail: fmt.Sprintf("broker %d at %s dialed broker %d, but this is broker %d; every broker needs the same list of hosts",
 			h.Broker.Ordinal, h.Broker.Host, h.To, self.Ordinal)}

@@ -44,7 +44,6 @@ type link struct {
 
 	// See path_check.go and relay.go.
 	doubt     chan struct{} // signals that the direct path needs a check
-	version   atomic.Int32  // of the last session
 	responses atomic.Uint64 // to pings and hellos
 	roundTrip atomic.Int64  // of the last successful ping, in nanoseconds
 	turn      atomic.Uint32 // selects the next third broker
@@ -313,7 +312,6 @@ func (l *link) set(s *session) {
 	l.sess = s
 	if s != nil {
 		l.info = s.info
-		l.version.Store(int32(s.version))
 		l.responses.Add(1)
 	}
 	l.mu.Unlock()

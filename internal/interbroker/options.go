@@ -13,10 +13,9 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// Versions of the peer protocol. Version 2 added a digest to the hello (O13). From then on, a release
-// that supports feature level L speaks version L+1.
+// Versions of the peer protocol. A release that supports feature level L speaks version L+1.
 const (
-	lowestVersion  = 1
+	lowestVersion  = 9
 	highestVersion = int(topology.LatestLevel) + 1
 )
 

@@ -81,7 +81,7 @@ func (l *link) checkPath(ctx context.Context) {
 
 		peer, _ := l.state()
 		direct := l.directRoute()
-		if l.version.Load() >= int32(routingVersion) && l.carriesNoWork(ctx, direct) {
+		if l.carriesNoWork(ctx, direct) {
 			l.avoidPath(ctx, peer, direct)
 		}
 		wait.Sleep(ctx, l.peers.cfg.FailureTimeout/2)

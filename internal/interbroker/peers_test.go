@@ -231,6 +231,12 @@ func TestRefusals(t *testing.T) {
 			reasonVersion, "protocol versions",
 		},
 		{
+			"an unsupported release",
+			setup{},
+			setup{options: Options{LowestVersion: 1, HighestVersion: lowestVersion - 1}, info: func(b *topology.BrokerInfo) { b.Version = "ancient" }},
+			reasonVersion, `release "ancient"`,
+		},
+		{
 			"a list of brokers in another order",
 			setup{}, setup{hosts: []string{"127.0.0.2", "127.0.0.1"}},
 			reasonOrdinal, "same list of hosts",
@@ -309,48 +315,25 @@ func TestRefuseCutsAPeerOff(t *testing.T) {
 	w.together(a, b)
 }
 
-// docs/internals/feature-levels.md: a broker speaks the version before its own. Version 1 knows no digest in the hello.
-func TestAnOlderVersionInteroperates(t *testing.T) {
-	for _, tc := range []struct {
-		name    string
-		version int
-		digests bool
-	}{{"one version older", 1, false}, {"the same version", 2, true}} {
-		t.Run(tc.name, func(t *testing.T) {
-			w := newWorld(t, 2)
-			got := make(chan topology.Digest, 100)
-			before := func(g *gossiper) {
-				g.SetDigest(func() topology.Digest { return topology.Digest{Open: []topology.GenerationID{{Start: 7, Version: 3}}} })
-				g.RegisterGenListener(genFunc(func(_ context.Context, _ topology.Ordinal, req any) (any, error) {
-					if d, ok := req.(topology.Digest); ok {
-						got <- d
-						return d, nil
-					}
-					return topology.Promise{Outcome: topology.OutcomePromised}, nil
-				}))
-			}
-			a := w.start(0, setup{before: before})
-			b := w.start(1, setup{before: before, options: Options{HighestVersion: tc.version}})
-			w.together(a, b)
-			p, err := b.SetGenerationAsProposed(t.Context(), 0, topology.Propose{Closing: make([]topology.Generation, 1)})
-			if err != nil || p.Outcome != topology.OutcomePromised {
-				t.Fatalf("a proposal across versions: %+v, %v", p, err)
-			}
-			if !tc.digests {
-				if len(got) > 0 {
-					t.Error("a digest went to or came from a broker of version 1")
-				}
-				return
-			}
-			select {
-			case d := <-got:
-				if len(d.Open) != 1 || d.Open[0].Version != 3 {
-					t.Errorf("digest %+v", d)
-				}
-			case <-time.After(patience):
-				t.Error("no digest came")
-			}
-		})
+// O13: a broker learns the open generations of a peer from its hello.
+func TestHelloCarriesADigest(t *testing.T) {
+	w := newWorld(t, 2)
+	got := make(chan topology.Digest, 100)
+	before := func(g *gossiper) {
+		g.SetDigest(func() topology.Digest { return topology.Digest{Open: []topology.GenerationID{{Start: 7, Version: 3}}} })
+		g.RegisterGenListener(genFunc(func(_ context.Context, _ topology.Ordinal, req any) (any, error) {
+			got <- req.(topology.Digest)
+			return req, nil
+		}))
+	}
+	w.together(w.start(0, setup{before: before}), w.start(1, setup{before: before}))
+	select {
+	case d := <-got:
+		if len(d.Open) != 1 || d.Open[0].Version != 3 {
+			t.Errorf("digest %+v", d)
+		}
+	case <-time.After(patience):
+		t.Error("no digest came")
 	}
 }
 

@@ -23,8 +23,6 @@ const (
 	relayPurpose = "relay"
 	// maxRelayed limits the connections that a broker relays for one peer.
 	maxRelayed = 1024
-	// routingVersion is the first protocol version with relays and probes.
-	routingVersion = int(topology.Level7) + 1
 )
 
 // route is a way to reach a peer.
@@ -42,22 +40,15 @@ type relayTarget struct {
 	Port int              `json:"port"`
 }
 
-// canRelay reports whether a session, which may be nil, can be one of the two hops of a route.
-func (s *session) canRelay() bool {
-	return s != nil && !s.route.isRelayed() && s.version >= routingVersion
-}
-
 // hop returns the direct route to the peer, if that can be one of the two hops of a relayed route. A
 // withdrawn broker has no sessions, but still relays (O22): that needs no disk.
 func (l *link) hop() (route, bool) {
 	if s := l.session(); s != nil {
-		return s.route, s.canRelay()
+		return s.route, !s.route.isRelayed()
 	}
 	direct := l.directRoute()
 	eitherHasWithdrawn := l.peers.withdrawal.Load() != nil || isWithdrawal(l.refusal.Load())
-	version := int(l.version.Load())
-	isTooOld := version != 0 && version < routingVersion
-	return direct, eitherHasWithdrawn && !isTooOld && direct.host != ""
+	return direct, eitherHasWithdrawn && direct.host != ""
 }
 
 // thirdBroker returns the route to a peer other than l's, each in turn, or false if none can relay.

@@ -150,7 +150,7 @@ func (srv *server) serveHello(w http.ResponseWriter, r *http.Request, in *inboun
 		refuse(-1, http.StatusBadRequest, &refusal{reason: reasonMalformed, detail: err.Error()})
 		return
 	}
-	version, no := srv.hello.check(h, -1, srv.peers.vouch)
+	_, no := srv.hello.check(h, -1, srv.peers.vouch)
 	if no != nil {
 		refuse(h.Broker.Ordinal, http.StatusForbidden, no)
 		return
@@ -158,9 +158,9 @@ func (srv *server) serveHello(w http.ResponseWriter, r *http.Request, in *inboun
 	in.hello.Stop()
 	srv.accepted.welcome(in, h.Broker)
 	srv.hello.greeted(h.Broker.Ordinal, false)
-	writeJSON(w, srv.hello.greetWithDigest(h.Broker.Ordinal, version))
+	writeJSON(w, srv.hello.greetWithDigest(h.Broker.Ordinal))
 	srv.peers.heard(h.Broker, h.source(in.nc))
-	if version >= 2 && h.Digest != nil {
+	if h.Digest != nil {
 		srv.hello.takeDigest(h.Broker.Ordinal, *h.Digest)
 	}
 }

@@ -26,7 +26,7 @@ type QueueSample struct {
 	Push   bool  // a webhook receives the records
 	Bytes  int64 // an estimate of the stored size of Backlog; 0 if unknown
 
-	// These stand in for the samples that a monitor has missed. They are Unix ms, and 0 from release 0.7.0.
+	// These stand in for the samples that a monitor has missed. They are Unix ms, or 0 if unknown.
 	AckedAt int64 // no job was acknowledged later
 	BusyAt  int64 // some job has been due, running or retrying ever since
 }

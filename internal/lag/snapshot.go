@@ -44,7 +44,7 @@ type PartitionWindow struct {
 	CaughtUp int64   `json:"c,omitempty"`
 	Commits  []Slot  `json:"w,omitempty"`
 	Streaks  Streaks `json:"s,omitzero"`
-	Rhythm   Rhythm  `json:"r,omitzero"` // an older monitor ignores it
+	Rhythm   Rhythm  `json:"r,omitzero"`
 	Loss     Loss    `json:"l,omitzero"`
 }
 

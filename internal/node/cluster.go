@@ -64,12 +64,12 @@ func (n *cluster) makeReads() error {
 	})
 	cfg := &reads.Config{
 		Self: n.members.Self(), Ownership: n.owner, Replication: n.replica, Peers: n.gossip, Calls: n.calls,
-		Live: n.Live, Now: n.now, Status: n.status,
+		Live: n.Live, Now: n.now,
 	}
 	n.leadership, n.isr = reads.NewLeadership(cfg), reads.NewISR(cfg)
 	n.views = &logview.Sources{
 		Self: n.members.Self(), Store: n.store, Ownership: n.owner, Replication: n.replica, Peers: n.gossip,
-		HasArchive: n.objects != nil, FeatureLevel: n.featureLevel, Serve: n.leadership.Serve,
+		HasArchive: n.objects != nil, Serve: n.leadership.Serve,
 	}
 	n.views.Times = logview.NewTimeIndexes(n.views, n.calls)
 	n.views.Retention = logview.NewRetention(n.views, logview.RetentionConfig{

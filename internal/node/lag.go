@@ -41,8 +41,7 @@ func (n *services) makeLag() (err error) {
 			t, _ := n.catalogue.Lookup(topic)
 			return t.WaitsAt(p, at)
 		},
-		PeersReadGob: func() bool { return n.featureLevel() >= topology.Level3 },
-		File:         filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
+		File: filepath.Join(n.cfg.DataDir, "lag"), Logger: n.component("lag"),
 		State: lag.Config{Cluster: n.cfg.LagCluster, Limits: lag.Limits{StopAfterLeast: n.cfg.LagStopLeast, StopAfterMost: n.cfg.LagStopMost}},
 	}
 	if n.lag, err = native.New(cfg); err != nil {

@@ -50,7 +50,6 @@ func (n *cluster) makeOwnership() error {
 			Self: n.members.Self(), Host: host, Disk: id.Disk, Run: n.run, Start: id.Start,
 			Size: members.Size(), Epoch: members.Epoch, Above: n.store.HighestVersion(),
 			Version: n.options.Version, ReadyFrom: n.started.UnixMilli(), Zone: strings.ToLower(zone),
-			Level:       func() topology.FeatureLevel { return n.levels.Stored().Active },
 			Former:      ownership.InferFormer(state, topology.Replica{Ordinal: n.members.Self(), Disk: id.Disk}, id.Former, n.replica.Stores),
 			Importing:   func() []uuid.UUID { return importingTopics(n.later.topics().List()) },
 			Logs:        n.replica,

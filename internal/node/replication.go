@@ -27,7 +27,6 @@ func (n *cluster) makeReplication() (err error) {
 		FailureTimeout: n.cfg.FailureTimeout, RepairRate: n.cfg.RepairRate, FlushOnSeal: !n.cfg.FlushAlways, Now: n.now,
 		DrainRate: n.drainRate,
 		Skipped:   n.skipped.Add,
-		Level:     func() topology.FeatureLevel { return n.levels.Stored().Active },
 		Margins: func(log topology.LogID) topology.Margins {
 			t, _ := n.later.topics().ByID(log.Topic)
 			return t.MarginsOf(log.Partition)

@@ -211,7 +211,7 @@ func (n *services) makeQueues() error {
 func (n *services) makeGroups() error {
 	n.groups = groups.Directory{
 		Native: n.consumers.Admin, Kafka: n.kafkaGroups.Admin(), Queues: n.queues, ServesKafka: servesKafka(&n.cfg),
-		LookUpTopic: n.catalogue.Lookup, FeatureLevel: n.featureLevel,
+		LookUpTopic:    n.catalogue.Lookup,
 		CheckConnected: n.quorum.checkConnected, AwaitTopics: n.awaitTopics,
 	}
 	return nil
@@ -268,7 +268,7 @@ func (n *services) makeSchemas() (err error) {
 // makeRetention fills in n.retention. The store, the archiver and the cleaner already hold its methods.
 func (n *services) makeRetention() error {
 	n.retention = retention.Guard{
-		Topics: n.catalogue, FeatureLevel: n.featureLevel, IdempotencyWindow: n.cfg.IdempotencyWindow,
+		Topics: n.catalogue, IdempotencyWindow: n.cfg.IdempotencyWindow,
 		Leads: n.replica.Leads, ExceedsBytes: n.views.Led().ExceedsBytes, IsFull: n.isFull,
 		LocalStart: func(log topology.LogID) topology.Offset { return n.store.Info(log).Start },
 		SharedKeys: n.keepSharedKeys, Retries: n.consumers.BeforeRetain, Jobs: n.queues.Leader.BeforeRetain, SaveKeys: n.producer.SaveKeys,

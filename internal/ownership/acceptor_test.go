@@ -67,7 +67,7 @@ func TestO1RestartSealsFirst(t *testing.T) {
 	}
 	order := &told{}
 	runner, err := New(RunnerConfig{
-		Machine: Config{Size: 3, Level: latestLevel, Rand: rand.New(rand.NewPCG(1, 2))}, Ledger: &memory{}, Peers: line{}, Replication: order,
+		Machine: Config{Size: 3, Rand: rand.New(rand.NewPCG(1, 2))}, Ledger: &memory{}, Peers: line{}, Replication: order,
 	})
 	if err != nil {
 		t.Fatal(err)

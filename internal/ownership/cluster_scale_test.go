@@ -96,7 +96,6 @@ func TestScaleChaos(t *testing.T) {
 
 func scaleChaos(t *testing.T, seed uint64) {
 	w := newWorld(t, seed, 1+int(seed)%4)
-	w.level = levelOf(seed + seed/4) // so that the level does not follow from the size
 	w.returnDelay = []time.Duration{0, 100 * time.Millisecond, 500 * time.Millisecond}[seed%3]
 	w.startAll()
 	w.settle(3 * time.Second)

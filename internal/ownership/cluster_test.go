@@ -8,7 +8,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 var (
@@ -18,27 +17,13 @@ var (
 
 // O11: after genesis at any size, every range has its natural leader.
 func TestGenesis(t *testing.T) {
-	for _, level := range bothPlacements {
-		for _, n := range []int{1, 2, 3, 4, 6} {
-			w := newWorld(t, uint64(n), n)
-			w.level = level
-			w.startAll()
-			if !w.runUntil(time.Second, w.natural) {
-				w.fail("no genesis of %d brokers at level %d within a second", n, level)
-			}
+	for _, n := range []int{1, 2, 3, 4, 6} {
+		w := newWorld(t, uint64(n), n)
+		w.startAll()
+		if !w.runUntil(time.Second, w.natural) {
+			w.fail("no genesis of %d brokers within a second", n)
 		}
 	}
-}
-
-// bothPlacements are a level with the ring placement (R2), and one with the balanced placement (R5).
-var bothPlacements = []topology.FeatureLevel{topology.Level1, topology.LatestLevel}
-
-// levelOf returns the level of a seeded run. Every fourth is a cluster that was never upgraded.
-func levelOf(seed uint64) topology.FeatureLevel {
-	if seed%4 == 3 {
-		return topology.Level1
-	}
-	return topology.LatestLevel
 }
 
 // O8: the first follower soon replaces a failed leader. O15: the leader restarts and fails back.
@@ -90,7 +75,6 @@ func seeds() int {
 
 func chaos(t *testing.T, seed uint64, n int) *world {
 	w := newWorld(t, seed, n)
-	w.level = levelOf(seed)
 	if seed%3 != 0 {
 		w.returnDelay = 100 * time.Millisecond // many more duels
 	}

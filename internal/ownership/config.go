@@ -9,7 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Config configures a Machine. Self, Disk, Run, Start, Size, Level and Rand are required.
+// Config configures a Machine. Self, Disk, Run, Start, Size and Rand are required.
 type Config struct {
 	Self  topology.Ordinal
 	Host  string
@@ -27,9 +27,8 @@ type Config struct {
 	Version   string // of the program, for BrokerInfo
 	ReadyFrom int64
 
-	Zone  string                       // of this broker; empty if it has none (R7)
-	Level func() topology.FeatureLevel // returns the active level without blocking
-	Logs  Logs                         // if nil, this broker neither derives log ends nor uses derived ones (O20)
+	Zone string // of this broker; empty if it has none (R7)
+	Logs Logs   // if nil, this broker neither derives log ends nor uses derived ones (O20)
 
 	// CaughtUp reports, without blocking, whether this replica of a generation has the internal logs of
 	// the earlier ones. The default is true.

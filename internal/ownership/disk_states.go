@@ -115,8 +115,8 @@ func (t diskTable) allLost(o topology.Ordinal, gens []topology.Generation) bool 
 	forcedOut := forcedOut(o, gens)
 	for _, id := range ids {
 		state := t.state(id)
-		declaredByOldRelease := forcedOut && state == diskReplaced
-		if state.mayHoldRecords() && !declaredByOldRelease {
+		wasDeclared := forcedOut && state == diskReplaced
+		if state.mayHoldRecords() && !wasDeclared {
 			return false
 		}
 	}
@@ -124,7 +124,7 @@ func (t diskTable) allLost(o topology.Ordinal, gens []topology.Generation) bool 
 }
 
 // forcedOut reports whether a forced recovery went ahead without a broker, which has not returned
-// since. Releases up to 0.3.0 left no other trace of an operator's declaration.
+// since. That may be the only stored trace of an operator's declaration, with no disk marked lost.
 func forcedOut(o topology.Ordinal, gens []topology.Generation) bool {
 	named := byGeneration[uuid.UUID]{}
 	var forced uuid.UUID

@@ -171,7 +171,7 @@ func (d *diskRegistry) describe(digest *topology.Digest) {
 }
 
 // merge persists what a peer's digest says about disks. What an active disk says about its own
-// predecessors overrides other evidence, and older releases say it too.
+// predecessors overrides other evidence.
 func (d *diskRegistry) merge(digest topology.Digest) {
 	sender := topology.Replica{Ordinal: digest.Broker.Ordinal, Disk: digest.Broker.Disk}
 	var puts []KV

@@ -200,7 +200,7 @@ func TestO17DeclarationCoversOnlyEarlierDisks(t *testing.T) {
 	}
 }
 
-// Releases up to 0.4.0 report that a disk is superseded, but not by which.
+// A peer may know that a disk is superseded, but not by which.
 func TestO17DeclarationWithoutKnownSuccessors(t *testing.T) {
 	r := member(t, 0, 3)
 	r.meet(diskAt(3))

@@ -68,9 +68,6 @@ func about(id topology.GenerationID, more ...Field) []Field {
 
 func (e *env) since(t time.Time) time.Duration { return e.now.Sub(t) }
 
-// balanced reports whether this broker uses the balanced placement (R5).
-func (e *env) balanced() bool { return e.cfg.Level() >= topology.Level3 }
-
 // ownDisk returns this broker as a replica.
 func (e *env) ownDisk() topology.Replica {
 	return topology.Replica{Ordinal: e.cfg.Self, Disk: e.cfg.Disk}

@@ -8,7 +8,7 @@ import (
 
 // Each leader reports, in its digests, the followers that do not keep up with it (P22). Such a broker
 // gets no range that another can take (O24). A broker that no leader reports keeps up: that covers
-// idle ranges, added brokers, and leaders of releases that send no reports.
+// idle ranges and added brokers.
 
 // faultyFollowers is one leader's report.
 type faultyFollowers []topology.FaultyFollower

@@ -68,7 +68,7 @@ func (g *gossiper) gossip() {
 	for i, o := range live {
 		p := g.members.peers[o]
 		agrees := p.report.truncated && len(p.report.pinned) == 0 && p.report.size == g.size.current() &&
-			p.info.Balanced == g.balanced() && slices.Equal(p.report.open, g.history.OpenIDs())
+			slices.Equal(p.report.open, g.history.OpenIDs())
 		isFaulty := g.members.faulty.names(o) // it must not fail back because one digest was lost
 		if all || !agrees || isFaulty || (i+int(g.cfg.Self)+g.rotation)%len(live) < digestFanout {
 			g.send(o)

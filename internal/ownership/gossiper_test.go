@@ -86,7 +86,7 @@ func (silence) ReadBrokerIsUp(ctx context.Context, _, _ topology.Ordinal) (bool,
 func TestO14CallsEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, err := New(RunnerConfig{
-			Machine: Config{Size: 3, Level: latestLevel, Rand: rand.New(rand.NewPCG(1, 2))}, Ledger: &memory{}, Peers: silence{}, Replication: &logs{},
+			Machine: Config{Size: 3, Rand: rand.New(rand.NewPCG(1, 2))}, Ledger: &memory{}, Peers: silence{}, Replication: &logs{},
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -7,11 +7,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Reasons of a StepDown that a follower may decline.
-const (
-	slowReason       = "slow leader" // sent by releases up to 0.4.0
-	unwritableReason = "disk is not writable"
-)
+// unwritableReason is the reason of a StepDown that a follower may decline.
+const unwritableReason = "disk is not writable"
 
 // handover moves leadership away from a broker that is stopping or cannot write (O8, O19). The leader
 // sends StepDown to a follower, and the generation stays open until that follower proposes.
@@ -52,10 +49,8 @@ func (h *handover) request(g *topology.Generation, reason string) bool {
 
 // invited handles a leader's StepDown. A broker with the same impairment ignores it.
 func (h *handover) invited(req topology.StepDown) {
-	switch {
-	case req.Reason == slowReason && h.health.Unfit:
-	case req.Reason == unwritableReason && h.members.unwritable:
-	case h.history.IsOpen(req.Generation):
+	isAsUnwritable := req.Reason == unwritableReason && h.members.unwritable
+	if !isAsUnwritable && h.history.IsOpen(req.Generation) {
 		h.invitedUntil[req.Generation] = h.now.Add(h.turn())
 	}
 }

@@ -31,17 +31,6 @@ type learner struct {
 	pollsFrom   byGeneration[time.Time] // of the generations that are open here (P8)
 }
 
-// migrate rewrites a history that was loaded from the legacy keys.
-func (l *learner) migrate(obsolete [][]byte) {
-	if len(obsolete) > 0 {
-		puts := []KV{clusterKV(l.history.Cluster())}
-		for _, d := range l.history.Decisions() {
-			puts = append(puts, l.encoder.decisionKVs(d)...)
-		}
-		l.persist(puts, obsolete...)
-	}
-}
-
 // replay applies every decision again, because a crash may have come between its Persist and Apply.
 func (l *learner) replay() {
 	for _, d := range l.history.Decisions() {
@@ -88,7 +77,7 @@ func (l *learner) learn(d topology.Decision, pollsFrom time.Time) error {
 		return errEndsMissing
 	}
 	// A merged decision has ends only if a recovery assumed them (O17). They truncate nothing, and its
-	// successor is closed, so they are not stored. Older releases would reject them.
+	// successor is closed, so they are not stored.
 	if d.Pruned && !d.NoEnds {
 		l.emit(Truncate{d})
 		d.Ends, d.NoEnds = nil, true

@@ -147,13 +147,7 @@ func TestO13EndsForAnEmptyDisk(t *testing.T) {
 
 // O13: an accepted or committed decision with thousands of ends is stored in parts and loads intact.
 func TestO13ManyEnds(t *testing.T) {
-	t.Run("as JSON", func(t *testing.T) { testManyEnds(t, topology.Level2) })
-	t.Run("as pages", func(t *testing.T) { testManyEnds(t, topology.LatestLevel) })
-}
-
-func testManyEnds(t *testing.T, level topology.FeatureLevel) {
 	r := member(t, 1, 3)
-	r.level = level
 	g := r.gen(0)
 	acceptedEnds := func(b topology.Ballot) []topology.LogEnd {
 		p, err := r.m.rpc.restore(r.promise(2, g, b))

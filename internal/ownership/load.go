@@ -3,7 +3,6 @@ package ownership
 import (
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -20,9 +19,6 @@ type Ledger interface {
 	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
 }
 
-// ErrLargerCluster means that a data directory must be started as a member of its multi-node cluster.
-var ErrLargerCluster = errors.New("data directory belongs to a larger cluster")
-
 // State is what a Machine persisted before it started.
 type State struct {
 	Cluster   uuid.UUID
@@ -30,12 +26,11 @@ type State struct {
 	Registers []RegisterState
 	Disks     []DiskInfo
 	Zones     []topology.BrokerZone
-	Reported  Size     // as reported to the proposer of genesis, if N is not 0 (O11)
-	Rejected  bool     // peers have rejected this disk for good (O12)
-	Obsolete  [][]byte // keys of the legacy single-node format, which Decisions replaces
+	Reported  Size // as reported to the proposer of genesis, if N is not 0 (O11)
+	Rejected  bool // peers have rejected this disk for good (O12)
 }
 
-// Load reads the state of a Machine. It converts generations in the legacy format to decisions.
+// Load reads the state of a Machine.
 func Load(ledger Ledger) (State, error) {
 	var st State
 	id, err := ledger.Get([]byte(clusterKey))
@@ -47,7 +42,7 @@ func Load(ledger Ledger) (State, error) {
 			return State{}, fmt.Errorf("read the cluster id: %w", err)
 		}
 	}
-	for _, load := range []func(Ledger, *State) error{loadMembership, loadDecisions, loadRegisters, loadLegacy} {
+	for _, load := range []func(Ledger, *State) error{loadMembership, loadDecisions, loadRegisters} {
 		if err := load(ledger, &st); err != nil {
 			return State{}, err
 		}
@@ -72,9 +67,7 @@ func loadMembership(ledger Ledger, st *State) error {
 		return fmt.Errorf("read the cluster size: %w", err)
 	}
 	if size != nil {
-		if json.Unmarshal(size, &st.Reported.N) == nil { // the legacy encoding
-			st.Reported.Epoch = 1
-		} else if err := json.Unmarshal(size, &st.Reported); err != nil {
+		if err := json.Unmarshal(size, &st.Reported); err != nil {
 			return fmt.Errorf("read the cluster size: %w", err)
 		}
 	}
@@ -104,7 +97,7 @@ func loadParts(ledger Ledger, prefix string) (map[string][][]topology.LogEnd, er
 	return parts, err
 }
 
-// decodePart reverses encoder.endParts.
+// decodePart reverses encoder.endParts. A stored table of any size may be JSON.
 func decodePart(value []byte) (ends []topology.LogEnd, err error) {
 	if pages.IsRows(value) {
 		return pages.DecodePart(value)
@@ -183,26 +176,6 @@ func loadRegisters(ledger Ledger, st *State) error {
 			r.Accepted.Ends = ends
 		}
 		st.Registers = append(st.Registers, r)
-		return nil
-	})
-}
-
-// loadLegacy converts the generations that early single-node brokers stored without decisions.
-func loadLegacy(ledger Ledger, st *State) error {
-	before, converted := topology.Genesis, len(st.Decisions) > 0
-	return scanJSON(ledger, legacyPrefix, "generation", func(key []byte, g topology.Generation) error {
-		if g.ClusterSize != 1 {
-			return fmt.Errorf("generation %d of token %d was decided by %d brokers: %w", g.Version, g.Start, g.ClusterSize, ErrLargerCluster)
-		}
-		st.Obsolete = append(st.Obsolete, slices.Clone(key))
-		if converted {
-			return nil
-		}
-		st.Decisions = append(st.Decisions, topology.Decision{
-			Closes: []topology.GenerationID{before}, Next: []topology.Generation{g}, NoEnds: true,
-			Ballot: topology.Ballot{Round: 1, Ordinal: g.Leader, Run: g.Run}, Tx: g.Tx, Cluster: st.Cluster,
-		})
-		before = g.ID()
 		return nil
 	})
 }

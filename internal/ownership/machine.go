@@ -11,13 +11,12 @@ import (
 type Machine struct {
 	*triggers
 
-	obsolete   [][]byte  // legacy keys that the first Step deletes
 	nextDigest time.Time // when the periodic work of tick is next due
 }
 
 // NewMachine returns a machine that resumes from the persisted state. The first Step starts it.
 func NewMachine(cfg Config, st State) *Machine {
-	m := &Machine{triggers: newTriggers(newProtocol(newKnowledge(cfg, st))), obsolete: st.Obsolete}
+	m := &Machine{triggers: newTriggers(newProtocol(newKnowledge(cfg, st)))}
 	// The protocol reaches the layer above it only through these two callbacks.
 	m.learner.onCommit = m.committed
 	m.proposer.onSplitFailed = m.scaler.cancelSplit
@@ -68,7 +67,6 @@ func (m *Machine) start() {
 	for _, disk := range m.cfg.Former {
 		m.persist(m.disks.supersede(topology.Replica{Ordinal: m.cfg.Self, Disk: disk}))
 	}
-	m.learner.migrate(m.obsolete)
 	m.acceptor.dropForeignGenesis()
 	m.learner.replay()
 	m.acceptor.resealAll()

@@ -25,7 +25,6 @@ type planner struct {
 // placementCache holds what is too costly to compute in every Step.
 type placementCache struct {
 	placement *placement.Placement   // nil until it is needed
-	level     topology.FeatureLevel  // for which it was computed
 	outdated  bool                   // a zone has changed; the next Tick drops the cache, which batches changes
 	relevant  []*topology.Generation // nil after a decision
 }
@@ -40,9 +39,9 @@ func newPlanner(k *knowledge, zones []topology.BrokerZone) *planner {
 }
 
 func (p *planner) placement() *placement.Placement {
-	c, level, n := &p.cache, p.cfg.Level(), p.size.n()
-	if c.placement == nil || c.placement.Size() != n || c.level != level {
-		*c = placementCache{placement: placement.New(level, p.zonesOf(n)), level: level}
+	c, n := &p.cache, p.size.n()
+	if c.placement == nil || c.placement.Size() != n {
+		*c = placementCache{placement: placement.New(p.zonesOf(n))}
 	}
 	return c.placement
 }
@@ -179,7 +178,7 @@ func (p *planner) split(g *topology.Generation, o topology.Ordinal) []topology.G
 // firstGenerations returns the generations that genesis creates, one for each range of the
 // placement (O11). It returns nil if a natural leader is down.
 func (p *planner) firstGenerations(size Size) (next []topology.Generation) {
-	target := placement.New(p.cfg.Level(), p.zonesOf(size.N))
+	target := placement.New(p.zonesOf(size.N))
 	for _, r := range target.Ranges {
 		if !p.members.isUp(r.Leader()) {
 			return nil

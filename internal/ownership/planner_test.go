@@ -27,9 +27,8 @@ func TestR7LatestZoneWins(t *testing.T) {
 func TestR6SubstituteComesFromTheSameZone(t *testing.T) {
 	zones := placement.Zones{"a", "b", "c", "a", "b", "c"}
 	r := member(t, 0, 6)
-	r.level = topology.Level1 // so that seeing the peers starts no rebalance
+	r.holdSeal = true // so that the rebalance that the peers allow decides nothing
 	r.see(1, 2, 3, 4, 5)
-	r.level = topology.LatestLevel
 	for o := range topology.Ordinal(6) {
 		r.m.planner.zones[o] = topology.BrokerZone{Ordinal: o, Zone: zones[o]}
 	}

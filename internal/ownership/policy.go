@@ -138,8 +138,7 @@ func (p *policy) stablePeer(o topology.Ordinal) *peer {
 }
 
 // shouldFailBack reports whether this broker should take over g as its natural leader (O8). Both it
-// and the current leader must be stable, and must use the same kind of placement (R8). This broker
-// must also measure as healthy (O22) and keep up (O24).
+// and the current leader must be stable. This broker must also measure as healthy (O22) and keep up (O24).
 func (p *policy) shouldFailBack(g *topology.Generation) bool {
 	if g.Leader == p.cfg.Self || p.members.unwritable || p.planner.placement().At(g.Start).Leader() != p.cfg.Self {
 		return false
@@ -154,7 +153,7 @@ func (p *policy) shouldFailBack(g *topology.Generation) bool {
 		return false
 	}
 	leader := p.stablePeer(g.Leader)
-	return !p.now.Before(p.tenures[g.Start].failbackAt) && leader != nil && leader.info.Balanced == p.balanced()
+	return !p.now.Before(p.tenures[g.Start].failbackAt) && leader != nil
 }
 
 // awaitsInternalLogs reports whether this broker is copying the internal logs of g, or will once a drain

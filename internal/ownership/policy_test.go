@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -285,22 +284,6 @@ func TestF19StaleSize(t *testing.T) {
 	leaving.pass(5 * time.Second)
 	if len(leaving.seals) > 0 {
 		t.Fatal("a leaver proposes itself")
-	}
-}
-
-func TestR8TakeoverWaitsForTheSameLevel(t *testing.T) {
-	r := member(t, 0, 4)
-	r.level = topology.Level2
-	r.see(1, 2, 3)
-	r.pass(5 * time.Second)
-	r.level = topology.Level3
-	g := r.gen(2)
-	g.Start = token.At(24, 14) // broker 1 leads it in the ring, and broker 0 when balanced
-	for _, balanced := range []bool{false, true} {
-		r.m.members.peers[1].info.Balanced = balanced
-		if got := r.m.policy.shouldFailBack(&g); got != balanced {
-			t.Errorf("leader is balanced: %t, takeover: %t", balanced, got)
-		}
 	}
 }
 

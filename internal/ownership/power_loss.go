@@ -19,9 +19,6 @@ import (
 //  2. Once every replica or its heir is up, one of them starts a forced attempt that needs them all.
 //     That quorum intersects all others, so it finds any decision that may have been chosen.
 //  3. Otherwise each log ends at the highest end among them, plus a margin.
-//
-// Keeping the disk id and marking the promise instead would need less code, but an older proposer
-// would ignore the mark and truncate acknowledged records (F10).
 
 // inherits reports whether g names this broker with a former id of its disk.
 func (m *members) inherits(g *topology.Generation) bool {
@@ -83,14 +80,12 @@ func (p *proposer) addMargins(at *attempt, d *topology.Decision) {
 			d.Ends[i].End += p.cfg.Margin
 		}
 	}
-	if p.cfg.Level() >= topology.Level5 { // older releases expect no empty batch there, so it stays a gap
-		d.Margin = p.cfg.Margin
-	}
+	d.Margin = p.cfg.Margin
 }
 
-// InferFormer adds to a disk's former ids those that an older release replaced without recording
-// them. stores reports whether the disk has a log in a range. A disk stores only the ranges that it
-// has replicated, so an open generation that names another id there names a former one.
+// InferFormer adds to a disk's former ids those that its database does not list, although its history
+// names them. stores reports whether the disk has a log in a range. A disk stores only the ranges that
+// it has replicated, so an open generation that names another id there names a former one.
 func InferFormer(st State, self topology.Replica, former []uuid.UUID, stores func(token.Range) bool) []uuid.UUID {
 	h := history.New(st.Cluster)
 	for _, d := range st.Decisions {

@@ -105,9 +105,6 @@ func (p *pruner) ownRanges(d *topology.Decision) (ranges []token.Range) {
 
 // merge merges old decisions with their parents.
 func (p *pruner) merge() {
-	if p.cfg.Level() < topology.Level3 {
-		return
-	}
 	for i, merges := 0, 0; i < len(p.history.Decisions()) && merges < maxPruned; i++ {
 		d := p.history.Decisions()[i]
 		skipped := d.Closes[0]
@@ -126,7 +123,7 @@ func (p *pruner) merge() {
 // fold folds the old decisions that merge has left. It reads the whole history, so it runs less often
 // than merge.
 func (p *pruner) fold() {
-	if p.cfg.Level() < topology.Level6 || p.now.Before(p.nextFold) {
+	if p.now.Before(p.nextFold) {
 		return
 	}
 	p.nextFold = p.now.Add(time.Duration(p.cfg.History) * p.cfg.DigestInterval)

@@ -176,7 +176,6 @@ func TestO13PruningWaitsForEveryReplica(t *testing.T) {
 func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 	// Brokers 2 and 4 of 6 do not replicate the first range, so they get no ends.
 	r, lagging := member(t, 2, 6), member(t, 4, 6)
-	r.level = topology.Level2
 	r.m.cfg.History = 2
 	r.step(LogsTruncated{Decisions: []uuid.UUID{genesisOf(6).Tx}})
 	var all []topology.Decision
@@ -198,9 +197,6 @@ func TestO13PruningKeepsTheChainUsable(t *testing.T) {
 			t.Fatalf("versions = %v, want %v and no fatal error", got, want)
 		}
 	}
-	r.pass(time.Second)
-	expect(r, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13) // older releases could not read a gap
-	r.level = topology.Level3
 	r.pass(time.Second)
 	r.start()
 	for _, d := range all {

@@ -6,7 +6,7 @@ import "github.com/skeinmq/skein/internal/core/topology"
 //
 // To add a reason, add a row to the table below, and return it from policy.reasonToLead (policy.go).
 // Scheduling and the metric follow from the row. The name is stored and sent to peers, so it must never
-// change. An older release treats a name that it does not know like a resignation, which is safe.
+// change. A broker treats a name that it does not know like a resignation, which is safe.
 type reason struct {
 	name   string // the successors' Generation.Reason, and a label of skein_ownership_decisions_total
 	traits trait  // any combination

@@ -28,7 +28,6 @@ type rig struct {
 	former []uuid.UUID
 	run    uuid.UUID
 	above  topology.Version
-	level  topology.FeatureLevel
 	kept   map[string][]byte
 	m      *Machine
 	now    time.Time
@@ -52,18 +51,16 @@ func runOf(o topology.Ordinal) uuid.UUID  { return named(0x40, o) }
 
 var clusterID = named(0xc1, 0)
 
-func latestLevel() topology.FeatureLevel { return topology.LatestLevel }
-
 func ballot(round uint64, o topology.Ordinal) topology.Ballot {
 	return topology.Ballot{Round: round, Ordinal: o, Run: runOf(o)}
 }
 
 func infoOf(o topology.Ordinal, size int) topology.BrokerInfo {
-	return topology.BrokerInfo{Ordinal: o, Disk: diskOf(o), Run: runOf(o), Start: 1, Size: size, Epoch: 1, Cluster: clusterID, Balanced: true}
+	return topology.BrokerInfo{Ordinal: o, Disk: diskOf(o), Run: runOf(o), Start: 1, Size: size, Epoch: 1, Cluster: clusterID}
 }
 
 // genesisOf is a first decision of n brokers, with one range each. Above three brokers, that is a
-// cluster that was created below level 3, and that has yet to reach the balanced placement.
+// cluster on the ring placement, which has yet to reach the balanced placement.
 func genesisOf(n int) topology.Decision {
 	d := topology.Decision{Closes: []topology.GenerationID{topology.Genesis}, Ballot: ballot(1, 0), Tx: named(0x71, 0), Cluster: clusterID, Ends: []topology.LogEnd{}}
 	for i, r := range token.Ranges(n) {
@@ -98,7 +95,6 @@ func after(g topology.Generation, b topology.Ballot, leader topology.Ordinal, en
 func newRig(t *testing.T, self topology.Ordinal, size int) *rig {
 	r := &rig{
 		t: t, self: self, size: size, epoch: 1, disk: diskOf(self), run: runOf(self), kept: map[string][]byte{}, now: epoch0,
-		level:  topology.LatestLevel,
 		states: map[topology.GenerationID][]topology.LogState{}, leaseLeft: 400 * time.Millisecond, replies: map[uint64]any{},
 	}
 	r.start()
@@ -120,7 +116,7 @@ func (r *rig) start() {
 	}
 	r.m = NewMachine(Config{
 		Self: r.self, Disk: r.disk, Former: r.former, Run: r.run, Start: 1, Size: r.size, Epoch: r.epoch, Above: r.above,
-		Level: func() topology.FeatureLevel { return r.level }, Rand: rand.New(rand.NewPCG(1, 2)),
+		Rand: rand.New(rand.NewPCG(1, 2)),
 	}, st)
 	r.calls, r.out, r.seals = nil, nil, nil
 	r.step(Tick{})

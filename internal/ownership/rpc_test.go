@@ -33,10 +33,8 @@ func (r *rig) relay(peer *rig) (size int) {
 
 // failOver closes a range whose two survivors disagree on two logs. It checks the stored decision
 // and returns the bytes exchanged.
-func failOver(t *testing.T, logs int, proposerLevel, peerLevel topology.FeatureLevel) int {
+func failOver(t *testing.T, logs int) int {
 	proposer, peer := member(t, 1, 3), member(t, 2, 3)
-	proposer.level = proposerLevel
-	peer.level = peerLevel
 	g, want := proposer.gen(0), idleStates(logs)
 	for i, r := range []*rig{proposer, peer} {
 		ahead := i * (logs - 1)
@@ -51,9 +49,8 @@ func failOver(t *testing.T, logs int, proposerLevel, peerLevel topology.FeatureL
 	proposer.sealed(proposer.seals[0])
 	size += proposer.relay(peer)
 	for _, r := range []*rig{proposer, peer} {
-		isJSON := r.kept[string(partKey(endsPrefix, g.ID(), 0))][0] == '['
-		if isJSON != (r.m.cfg.Level() < topology.Level3) {
-			t.Errorf("broker %d at level %d: ends stored as JSON = %v", r.self, r.m.cfg.Level(), isJSON)
+		if r.kept[string(partKey(endsPrefix, g.ID(), 0))][0] == '[' {
+			t.Errorf("broker %d stored the ends as JSON", r.self)
 		}
 		r.start()
 		if !slices.Equal(r.m.history.ClosedBy(g.ID()).Ends, pages.States(want).Raise(nil)) {
@@ -64,17 +61,12 @@ func failOver(t *testing.T, logs int, proposerLevel, peerLevel topology.FeatureL
 }
 
 func TestO18MessagesCarryOnlyWhatDiffers(t *testing.T) {
-	few := failOver(t, 256, topology.Level3, topology.Level3)
-	many := failOver(t, 64*256, topology.Level3, topology.Level3)
+	few := failOver(t, 256)
+	many := failOver(t, 64*256)
 	t.Logf("%d and %d bytes", few, many)
 	if many > few*5/4 {
 		t.Errorf("64 times the idle logs took %d bytes instead of %d", many, few)
 	}
-}
-
-func TestO18BrokersActivateTheLevelAtDifferentTimes(t *testing.T) {
-	failOver(t, 256, topology.Level2, topology.Level3)
-	failOver(t, 256, topology.Level3, topology.Level2)
 }
 
 func TestO18UnknownPagesAreNotAccepted(t *testing.T) {

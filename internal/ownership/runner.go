@@ -89,8 +89,8 @@ func New(cfg RunnerConfig) (*Runner, error) {
 	switch {
 	case cfg.Ledger == nil || cfg.Peers == nil || cfg.Replication == nil:
 		return nil, errors.New("ownership: Ledger, Peers and Replication are required")
-	case cfg.Machine.Size < 1 || cfg.Machine.Level == nil || cfg.Machine.Rand == nil:
-		return nil, errors.New("ownership: Size, Level and Rand of the machine are required")
+	case cfg.Machine.Size < 1 || cfg.Machine.Rand == nil:
+		return nil, errors.New("ownership: Size and Rand of the machine are required")
 	}
 	if cfg.State.Rejected {
 		return nil, fmt.Errorf("disk %v: %w", cfg.Machine.Disk, advise(ErrSuperseded))

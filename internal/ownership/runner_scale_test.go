@@ -49,7 +49,7 @@ func TestRunnersScale(t *testing.T) {
 			t.Fatalf("holders %v", got)
 		}
 		resize(4, 3)
-		ranges(len(placement.New(topology.LatestLevel, make(placement.Zones, 4)).Ranges))
+		ranges(len(placement.New(make(placement.Zones, 4)).Ranges))
 		c.await(3, token.OfOrdinal(3))
 	})
 }

@@ -78,7 +78,7 @@ func (c *club) boot(i int, start uint64) {
 	o := topology.Ordinal(i)
 	r, err := New(RunnerConfig{
 		Machine: Config{
-			Self: o, Disk: diskOf(o), Run: uuid.New(), Start: start, Size: len(c.runners), Epoch: 1, Level: latestLevel, Rand: rand.New(rand.NewPCG(uint64(i), start)),
+			Self: o, Disk: diskOf(o), Run: uuid.New(), Start: start, Size: len(c.runners), Epoch: 1, Rand: rand.New(rand.NewPCG(uint64(i), start)),
 		},
 		State: st, Ledger: c.kept[i], Peers: line{c, o}, Replication: &logs{c, i}, Registerer: prometheus.NewRegistry(),
 	})
@@ -297,7 +297,7 @@ func TestRunnerHandleRefusesWhatItDoesNotKnow(t *testing.T) {
 func TestGivenUpRequestsAreForgotten(t *testing.T) {
 	kept := &memory{rig: rig{kept: map[string][]byte{}}}
 	r, err := New(RunnerConfig{
-		Machine: Config{Disk: diskOf(0), Run: uuid.New(), Start: 1, Size: 3, Epoch: 1, Level: latestLevel, Rand: rand.New(rand.NewPCG(0, 0))},
+		Machine: Config{Disk: diskOf(0), Run: uuid.New(), Start: 1, Size: 3, Epoch: 1, Rand: rand.New(rand.NewPCG(0, 0))},
 		Ledger:  kept, Peers: line{}, Replication: &logs{},
 	})
 	if err != nil {

@@ -41,13 +41,8 @@ func (r *rig) present(o topology.Ordinal, n int) {
 
 // O9: the leader of the range that contains a new broker's token splits it with one decision.
 func TestO9Split(t *testing.T) {
-	t.Run("ring", func(t *testing.T) { testSplit(t, topology.Level1, token.OfOrdinal(3)) })
-	t.Run("balanced", func(t *testing.T) { testSplit(t, topology.LatestLevel, token.At(24, 5)) })
-}
-
-func testSplit(t *testing.T, level topology.FeatureLevel, at token.Token) {
+	at := token.At(24, 5)
 	r := member(t, 0, 3)
-	r.level = level
 	r.see(1, 2)
 	g := r.gen(0)
 	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7, HighWatermark: 7}, {Log: logAt(3), Layout: 12, End: 4, HighWatermark: 4}}
@@ -270,5 +265,25 @@ func TestO10ReleasedByThoseThatLeaveToo(t *testing.T) {
 	tell(4)
 	if !r.m.Released() {
 		t.Fatal("it stays though nothing names it")
+	}
+}
+
+// O10: a peer that stops while a generation names it still needs the ends of the decision that replaces it.
+func TestO10StoppedReplicaIsAwaited(t *testing.T) {
+	for name, pinned := range map[string][]topology.Ordinal{"still named": {4}, "released": nil} {
+		r := newRig(t, 3, 5)
+		r.ask(0, topology.Commit{Decision: genesisOf(3)})
+		r.step(Size{3, 2})
+		for _, o := range []topology.Ordinal{0, 1, 2, 4} {
+			info := infoOf(o, 3)
+			info.Epoch = 2
+			r.step(PeerSeen{info})
+			r.ask(o, topology.Digest{Broker: info, Open: r.m.history.OpenIDs(), Pinned: pinned})
+		}
+		r.step(PeerLeaving{Ordinal: 4})
+		r.step(PeerDown{4})
+		if got, want := r.m.Released(), pinned == nil; got != want {
+			t.Errorf("broker 4 stopped when it was %s: Released = %t, want %t", name, got, want)
+		}
 	}
 }

@@ -65,7 +65,7 @@ func TestO5PersistWaitsForTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ledger := hungLedger{&memory{rig: rig{kept: map[string][]byte{}}}, make(chan struct{})}
 		r, err := New(RunnerConfig{
-			Machine: Config{Self: 1, Disk: diskOf(1), Run: runOf(1), Start: 1, Size: 3, Epoch: 1, Level: latestLevel, Rand: rand.New(rand.NewPCG(1, 2))},
+			Machine: Config{Self: 1, Disk: diskOf(1), Run: runOf(1), Start: 1, Size: 3, Epoch: 1, Rand: rand.New(rand.NewPCG(1, 2))},
 			Ledger:  ledger, Peers: line{}, Replication: &logs{},
 		})
 		if err != nil {

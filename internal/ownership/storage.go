@@ -15,7 +15,7 @@ import (
 // sort) and version (4 bytes). Integers are big-endian, and values are JSON unless stated.
 const (
 	clusterKey     = "g/cluster"   // the cluster id, 16 bytes
-	sizeKey        = "g/size"      // the Size reported before genesis; a bare number is N with epoch 1
+	sizeKey        = "g/size"      // the Size reported before genesis
 	rejectedKey    = "g/refused"   // empty; present if peers have rejected this disk
 	diskPrefix     = "g/disk/"     // <ordinal 4><disk 16>: DiskInfo
 	zonePrefix     = "g/zone/"     // <ordinal 4>: topology.BrokerZone
@@ -23,7 +23,6 @@ const (
 	endsPrefix     = "g/ends/"     // <id><number 4>: a part of that decision's log ends
 	promisePrefix  = "g/promise/"  // <id>: storedRegister, the promise and accepted decision
 	acceptedPrefix = "g/accepted/" // <id><number 4>: a part of the accepted decision's log ends
-	legacyPrefix   = "g/gen/"      // generations of early single-node brokers
 )
 
 // RegisterState is what a replica has promised and accepted for an open generation.
@@ -111,7 +110,7 @@ type encoder struct {
 
 // paged reports whether a table of so many logs is sent and stored as pages.
 func (e *encoder) paged(logs int) bool {
-	return logs >= e.cfg.PagedFrom && e.cfg.Level() >= topology.Level3
+	return logs >= e.cfg.PagedFrom
 }
 
 // endParts encodes ends as JSON arrays or, in a large table, as rows.

@@ -141,7 +141,7 @@ func TestO5PersistWaitsForSpace(t *testing.T) {
 		c := &club{t: t, runners: make([]*Runner, 3), down: make([]atomic.Bool, 3)}
 		ledger := fullLedger{&memory{rig: rig{kept: map[string][]byte{}}}, make(chan struct{})}
 		r, err := New(RunnerConfig{
-			Machine: Config{Self: 1, Disk: diskOf(1), Run: runOf(1), Start: 1, Size: 3, Epoch: 1, Level: latestLevel, Rand: rand.New(rand.NewPCG(1, 2))},
+			Machine: Config{Self: 1, Disk: diskOf(1), Run: runOf(1), Start: 1, Size: 3, Epoch: 1, Rand: rand.New(rand.NewPCG(1, 2))},
 			Ledger:  ledger, Peers: line{c, 1}, Replication: &logs{c, 1},
 		})
 		if err != nil {

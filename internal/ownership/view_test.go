@@ -35,7 +35,7 @@ func TestO21HeirRemainsASource(t *testing.T) {
 		{name: "a lost disk's successor loses power", disks: []DiskInfo{lost(former), successor}, reasons: []string{"power loss"}},
 		{name: "a successor from a recovery loses power", disks: []DiskInfo{superseded, successor}, reasons: []string{"recover"}, named: true},
 		{name: "the survivor of a recovery loses power", disks: []DiskInfo{superseded}, reasons: []string{"recover"}, leads: true},
-		{name: "an older release recovered", disks: []DiskInfo{superseded}, reasons: []string{"recover"}, lost: true},
+		{name: "a recovery is the only trace of a declaration", disks: []DiskInfo{superseded}, reasons: []string{"recover"}, lost: true},
 	} {
 		g := topology.Generation{Version: 1, Replicas: []topology.Replica{stays, former}}
 		v := &view{disks: map[uuid.UUID]DiskInfo{}, generations: []topology.Generation{g}}

@@ -315,7 +315,7 @@ func (w *world) leaders() map[token.Token]int {
 // naturalRanges returns the ranges of the placement that the cluster must reach.
 func (w *world) naturalRanges() []placement.Range {
 	if w.target == nil || w.target.Size() != w.size {
-		w.target = placement.New(w.level, make(placement.Zones, w.size))
+		w.target = placement.New(make(placement.Zones, w.size))
 	}
 	return w.target.Ranges
 }

@@ -31,8 +31,7 @@ type world struct {
 	nodes []*node
 	cut   map[[2]int]bool // links that carry nothing, each way
 
-	level  topology.FeatureLevel // set before the first start
-	target *placement.Placement  // cached by naturalRanges
+	target *placement.Placement // cached by naturalRanges
 
 	drop, dup   float64       // of messages
 	maxDelay    time.Duration // of a message
@@ -108,7 +107,7 @@ var epoch0 = time.Unix(1_700_000_000, 0)
 
 func newWorld(t *testing.T, seed uint64, n int) *world {
 	w := &world{
-		t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 7)), now: epoch0, cut: map[[2]int]bool{}, level: topology.LatestLevel,
+		t: t, seed: seed, rand: rand.New(rand.NewPCG(seed, 7)), now: epoch0, cut: map[[2]int]bool{},
 		maxDelay: 5 * time.Millisecond, size: n, epoch: 1, decided: map[topology.GenerationID]uuid.UUID{}, made: map[topology.GenerationID]*topology.Decision{}, final: map[string]int{},
 	}
 	for i := range n {
@@ -214,7 +213,7 @@ func (n *node) boot() {
 	n.fatal = nil
 	n.m = NewMachine(Config{
 		Self: topology.Ordinal(n.ordinal), Disk: n.disk, Run: n.run, Start: n.start, Size: n.size, Epoch: n.epoch, ReturnDelay: n.w.returnDelay,
-		Level: func() topology.FeatureLevel { return n.w.level }, Rand: rand.New(rand.NewPCG(n.w.rand.Uint64(), 1)), Logs: n.store,
+		Rand: rand.New(rand.NewPCG(n.w.rand.Uint64(), 1)), Logs: n.store,
 	}, st)
 	n.w.log("broker %d starts, run %.4s, disk %.4s", n.ordinal, n.run, n.disk)
 	n.beat(n.life)

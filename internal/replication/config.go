@@ -33,13 +33,12 @@ type TopicView interface {
 	Layout(topic uuid.UUID) topology.Layout // 0: not known
 }
 
-// CoreConfig configures a Core. Self, Disk, Incarnation, Topics and Level are required.
+// CoreConfig configures a Core. Self, Disk, Incarnation and Topics are required.
 type CoreConfig struct {
 	Self        topology.Ordinal
 	Disk        uuid.UUID // O12
 	Incarnation uuid.UUID // O15
 	Topics      TopicView
-	Level       func() topology.FeatureLevel // the active one; must not block
 
 	// MaxBacklog returns how many missed bytes a returning follower is sent within a generation (P3).
 	// It must not block. The default is no limit.
@@ -70,8 +69,7 @@ func (cfg *CoreConfig) setDefaults() {
 	cfg.FailureTimeout = cmp.Or(max(cfg.FailureTimeout, 0), time.Second)
 }
 
-// Config configures a Runner. Self, Disk, Incarnation, Store, Ledger, Owner, Topics and Level are
-// required.
+// Config configures a Runner. Self, Disk, Incarnation, Store, Ledger, Owner and Topics are required.
 type Config struct {
 	Self        topology.Ordinal
 	Disk        uuid.UUID // O12
@@ -119,8 +117,6 @@ type Config struct {
 
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
-
-	Level func() topology.FeatureLevel // the active one; must not block
 }
 
 func (cfg *Config) setDefaults() {

@@ -60,7 +60,7 @@ type frameItem struct {
 // open reports the local ends to the leader of a new generation.
 func (fo *follower) open(g *generation) {
 	if cn := fo.conns.latest(g.desc.Leader, false); cn != nil && g.desc.Leader != fo.cfg.Self {
-		fo.sendEnds(cn, g, 0)
+		fo.sendEnds(cn, g)
 	}
 }
 
@@ -68,7 +68,7 @@ func (fo *follower) open(g *generation) {
 func (fo *follower) connected(cn *conn) {
 	for _, g := range fo.gens.sorted {
 		if g.role == roleFollower && g.desc.Leader == cn.peer && !g.sealed {
-			fo.sendEnds(cn, g, 0)
+			fo.sendEnds(cn, g)
 		}
 	}
 }
@@ -124,15 +124,15 @@ func (fo *follower) accepts(id topology.GenerationID, incarnation uuid.UUID) (*g
 
 func (fo *follower) handleBegin(cn *conn, m *wire.Begin) {
 	if g, reason := fo.accepts(m.Gen, m.Incarnation); reason != wire.ReasonNone {
-		fo.step.send(cn, &wire.Ends{Gen: m.Gen, Session: m.Session, Reason: reason, Disk: fo.cfg.Disk})
+		fo.step.send(cn, &wire.Ends{Gen: m.Gen, Reason: reason, Disk: fo.cfg.Disk})
 	} else {
 		fo.heardLeader(g)
-		fo.sendEnds(cn, g, m.Session)
+		fo.sendEnds(cn, g)
 	}
 }
 
-func (fo *follower) sendEnds(to *conn, g *generation, session uint64) {
-	m := &wire.Ends{Gen: g.id, Session: session, Disk: fo.cfg.Disk}
+func (fo *follower) sendEnds(to *conn, g *generation) {
+	m := &wire.Ends{Gen: g.id, Disk: fo.cfg.Disk}
 	g.activateChanged(g.begins)
 	for _, l := range g.active {
 		if l.durable > l.begin {
@@ -146,7 +146,7 @@ func (fo *follower) handleHeartbeat(cn *conn, m *wire.Heartbeat) {
 	a := fo.step.heartbeatAcks.take()
 	g, reason := fo.accepts(m.Gen, m.Incarnation)
 	*a = wire.HeartbeatAck{Gen: m.Gen, Sent: m.Sent, Reason: reason, Full: fo.space.Full}
-	if fo.space.Full && fo.cfg.Level() >= topology.Level7 {
+	if fo.space.Full {
 		a.Depletion = uint8(fo.space.Depletion)
 	}
 	if reason == wire.ReasonNone {

@@ -139,12 +139,10 @@ func newCluster(t testing.TB, n int, tune ...func(*CoreConfig)) *cluster {
 	return c
 }
 
-func latestLevel() topology.FeatureLevel { return topology.LatestLevel }
-
 // start begins a new incarnation, which keeps only the disk.
 func (b *broker) start(run byte, tune ...func(*CoreConfig)) {
 	b.run = uuid.UUID{0xf, byte(b.ordinal), run}
-	cfg := CoreConfig{Self: b.ordinal, Disk: b.disk, Incarnation: b.run, Topics: b, Level: latestLevel, Window: 1 << 20}
+	cfg := CoreConfig{Self: b.ordinal, Disk: b.disk, Incarnation: b.run, Topics: b, Window: 1 << 20}
 	for _, f := range tune {
 		f(&cfg)
 	}

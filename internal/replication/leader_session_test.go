@@ -9,7 +9,7 @@ import (
 
 // P13: a follower that always has messages in flight keeps up; one that stops acknowledging does not.
 func TestP13FollowerLagIsMeasuredInTime(t *testing.T) {
-	c := NewCore(CoreConfig{Level: latestLevel, FailureTimeout: time.Second})
+	c := NewCore(CoreConfig{FailureTimeout: time.Second})
 	f, now := &followerSession{synced: true}, time.Unix(1000, 0)
 	run := func(acknowledge bool) {
 		for range 200 {

@@ -49,11 +49,8 @@ const (
 	termDecay         = 32 // each request is at most 1/termDecay shorter than the previous one
 )
 
-// requestTerm returns the term for the next heartbeat to f, or 0 below feature level 3.
+// requestTerm returns the term for the next heartbeat to f.
 func (ld *leader) requestTerm(f *followerSession) time.Duration {
-	if !f.g.lead.usesTerms && ld.cfg.Level() < topology.Level3 {
-		return 0
-	}
 	f.g.lead.usesTerms = true
 	t := &f.term
 	if t.renewed.IsZero() {

@@ -8,22 +8,12 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/replication/wire"
 )
 
-// fixedLeases selects a level below 3, at which every response grants a lease of a second.
-func fixedLeases(cfg *CoreConfig) {
-	cfg.Level = func() topology.FeatureLevel { return topology.Level2 }
-}
-
-// eachLeaseKind runs a test with negotiated terms and with fixed leases. length is that of a grant.
-func eachLeaseKind(t *testing.T, test func(t *testing.T, c *cluster, length time.Duration)) {
-	t.Run("terms", func(t *testing.T) { test(t, three(t), 300*time.Millisecond) })
-	t.Run("fixed", func(t *testing.T) { test(t, three(t, fixedLeases), time.Second) })
-}
-
-// P8, F20: an Ack also grants a fixed lease, counted from when the batches were sent.
+// P8, F20: an Ack keeps the lease renewable, counted from when the batches were sent.
 func TestP8AckGrantsFromTheSendTime(t *testing.T) {
-	c := three(t, fixedLeases)
+	c := three(t)
 	c.tick(200 * time.Millisecond)
 	c.now = c.now.Add(100 * time.Millisecond)
 	sent := c.now
@@ -31,8 +21,8 @@ func TestP8AckGrantsFromTheSendTime(t *testing.T) {
 	c.now = c.now.Add(900 * time.Millisecond)
 	c.run() // and is acknowledged late
 	lease := c.brokers[0].core.gens.sorted[0].lease
-	if !lease.Valid(sent.Add(999*time.Millisecond)) || lease.Valid(sent.Add(time.Second)) {
-		t.Error("the lease does not end a second after the chunks were sent")
+	if !lease.Renewable(sent.Add(999*time.Millisecond)) || lease.Renewable(sent.Add(time.Second)) {
+		t.Error("the lease is not renewable until a second after the batches were sent")
 	}
 }
 
@@ -48,9 +38,18 @@ func TestP8PromiseReportsLeases(t *testing.T) {
 	}
 	const lease, drift = time.Second, 100 * time.Millisecond
 
-	c := three(t, fixedLeases) // TestP8LeaseLeft has the same case with terms
-	c.append(0, 1, 0)
-	c.run()
+	// A heartbeat without a term is granted the whole lease. TestP8LeaseLeft has the case with a term.
+	c := newCluster(t, 3)
+	c.connectAll()
+	for _, b := range c.brokers {
+		b.step(Opened{Gen: c.generation(1, 0)})
+	}
+	for len(c.queue) > 0 {
+		if m, ok := c.queue[0].msg.(*wire.Heartbeat); ok {
+			m.Term = 0
+		}
+		c.deliver(0)
+	}
 	c.now = c.now.Add(300 * time.Millisecond)
 	if got, want := left(c, c.brokers[1]), lease+drift-300*time.Millisecond; got != want {
 		t.Errorf("%v after a grant: %v are left, want %v", 300*time.Millisecond, got, want)
@@ -101,23 +100,18 @@ func TestP8OnlyGrantedTermsCount(t *testing.T) {
 	}
 }
 
-// The long grants from before an upgrade outlast the first terms.
+// An Ack grants no term, and must not shorten the grant of the heartbeat before it.
 func TestP8PromiseCoversEveryGrant(t *testing.T) {
-	for since := time.Duration(0); since < 2*time.Second; since += 100 * time.Millisecond {
-		c := three(t, fixedLeases)
-		leader := c.brokers[0].core
-		leader.cfg.Level = func() topology.FeatureLevel { return topology.Level3 }
-		lease := leader.gens.sorted[0].lease
-		c.tick(since)
-		c.append(0, 1, 0)
-		c.run()
-		b := c.brokers[1]
-		b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
-		left := b.sealed[0].LeaseLeft
-		if !lease.Valid(c.now) || lease.Valid(c.now.Add(left)) || since > time.Second && left > 330*time.Millisecond {
-			t.Errorf("%v after the upgrade: the promise reports %v, and the lease has %v left",
-				since, left, time.Unix(0, lease.until.Load()).Sub(c.now))
-		}
+	c := three(t)
+	lease := c.brokers[0].core.gens.sorted[0].lease
+	c.tick(time.Second)
+	c.append(0, 1, 0)
+	c.run()
+	b := c.brokers[1]
+	b.step(SealRequested{Gen: c.generation(1, 0), Ballot: topology.Ballot{Round: 1}})
+	left := b.sealed[0].LeaseLeft
+	if !lease.Valid(c.now) || lease.Valid(c.now.Add(left)) {
+		t.Errorf("the promise reports %v, and the lease has %v left", left, time.Unix(0, lease.until.Load()).Sub(c.now))
 	}
 }
 
@@ -142,9 +136,9 @@ func TestP8TermAdaptsToLatency(t *testing.T) {
 }
 
 // P8, F20: the lease counts from when the acknowledged message was sent.
-func TestP8F20LeaseCountsFromTheSending(t *testing.T) { eachLeaseKind(t, testLeaseStart) }
-
-func testLeaseStart(t *testing.T, c *cluster, length time.Duration) {
+func TestP8F20LeaseCountsFromTheSending(t *testing.T) {
+	const length = 300 * time.Millisecond // of a term
+	c := three(t)
 	c.tick(200 * time.Millisecond)
 	lease := c.brokers[0].core.gens.sorted[0].lease
 	if !lease.Valid(c.now) {
@@ -192,9 +186,9 @@ func TestP8NotBeforePollsFrom(t *testing.T) {
 }
 
 // P8: a promise reports how long the latest grant may run, and a sealed replica grants no more.
-func TestP8LeaseLeft(t *testing.T) { eachLeaseKind(t, testLeaseLeft) }
-
-func testLeaseLeft(t *testing.T, c *cluster, length time.Duration) {
+func TestP8LeaseLeft(t *testing.T) {
+	const length = 300 * time.Millisecond // of a term
+	c := three(t)
 	c.tick(300 * time.Millisecond)
 	b := c.brokers[1]
 	c.now = c.now.Add(50 * time.Millisecond)
@@ -255,7 +249,7 @@ func TestP12OnlyLaterResponsesConfirm(t *testing.T) {
 // P12: a leader that loses and regains its range during Confirm may have missed writes.
 func TestP12LaterGenerationDoesNotConfirm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &Runner{cfg: Config{Now: time.Now}, core: NewCore(CoreConfig{Level: latestLevel, Lease: time.Second})}
+		r := &Runner{cfg: Config{Now: time.Now}, core: NewCore(CoreConfig{Lease: time.Second})}
 		lead := func(version topology.Version, contact time.Time) {
 			v := view{id: topology.GenerationID{Start: token.Min, Version: version}, tokens: token.Range{Start: token.Min, End: token.Min}, lease: &Lease{}}
 			v.lease.contact.Store(contact.Add(time.Second).UnixNano())

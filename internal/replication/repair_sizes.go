@@ -95,7 +95,7 @@ func (s *logCopies) keepOnly(logs []repairLog) {
 }
 
 // measure asks the sources for the size of the gaps that are new or have changed by a tenth, because
-// record sizes vary. A size stays unknown if all sources are down or of an older release.
+// record sizes vary. A size stays unknown if all sources are down.
 func (r *repairer) measure(ctx context.Context, logs []repairLog) {
 	outdated := map[topology.GenerationID][]repairLog{}
 	for _, l := range logs {

@@ -72,8 +72,8 @@ type view struct {
 
 // New validates cfg and loads the persisted layouts. It starts nothing.
 func New(cfg Config) (*Runner, error) {
-	if cfg.Store == nil || cfg.Ledger == nil || cfg.Owner == nil || cfg.Topics == nil || cfg.Level == nil {
-		return nil, errors.New("replication: Store, Ledger, Owner, Topics and Level are required")
+	if cfg.Store == nil || cfg.Ledger == nil || cfg.Owner == nil || cfg.Topics == nil {
+		return nil, errors.New("replication: Store, Ledger, Owner and Topics are required")
 	}
 	cfg.setDefaults()
 	watched := &watchedStore{Storage: cfg.Store, now: cfg.Now}
@@ -101,7 +101,7 @@ func New(cfg Config) (*Runner, error) {
 	}
 	r.core = NewCore(CoreConfig{
 		Self: cfg.Self, Disk: cfg.Disk, Incarnation: cfg.Incarnation, Topics: cfg.Topics, Layouts: known,
-		Window: cfg.Window, Level: cfg.Level, Lease: cfg.Lease, Heartbeat: cfg.Heartbeat, FailureTimeout: cfg.FailureTimeout,
+		Window: cfg.Window, Lease: cfg.Lease, Heartbeat: cfg.Heartbeat, FailureTimeout: cfg.FailureTimeout,
 		FlushOnSeal: cfg.FlushOnSeal, Started: cfg.Now(), MaxBacklog: r.repair.maxBacklog,
 	})
 	r.led.Store(&[]view{})

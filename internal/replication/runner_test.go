@@ -220,7 +220,7 @@ func (n *node) start(self topology.Ordinal) {
 	}
 	n.store, n.run = store, uuid.New()
 	n.Runner, err = New(Config{
-		Self: self, Disk: n.disk, Incarnation: n.run, Store: store, Ledger: n.kv, Owner: n, Topics: n, Streams: n, Level: latestLevel,
+		Self: self, Disk: n.disk, Incarnation: n.run, Store: store, Ledger: n.kv, Owner: n, Topics: n, Streams: n,
 		Heartbeat: 20 * time.Millisecond, FailureTimeout: 500 * time.Millisecond, Lease: 500 * time.Millisecond,
 		RepairRate:  n.repairRate,
 		GivenUp:     func(o topology.Ordinal) bool { return n.nodes[o].givenUp.Load() },

@@ -17,7 +17,7 @@ func (v *ClusterView) placement(n int) []placement.Range {
 			zones[b.Ordinal] = b.Zone
 		}
 	}
-	return placement.New(v.FeatureLevels.Active, zones).Ranges
+	return placement.New(zones).Ranges
 }
 
 // misplaced describes a range that differs from the placement of n brokers, or returns "".

@@ -15,8 +15,7 @@ import (
 
 // broker is one broker: a disk that lasts, and a process that comes and goes.
 type broker struct {
-	zone  string
-	level topology.FeatureLevel
+	zone string
 
 	s       *Sim
 	ordinal topology.Ordinal
@@ -175,7 +174,7 @@ func (b *broker) start() {
 	b.owner.machine = ownership.NewMachine(ownership.Config{
 		Self: b.ordinal, Host: "b", Disk: d.id, Run: b.run, Start: d.start, Size: b.size, Epoch: b.epoch,
 		Rand: rand.New(rand.NewPCG(s.rng.Uint64(), 7)), Above: b.store.HighestVersion(),
-		Zone: b.zone, ReadyFrom: b.now().UnixMilli(), Level: func() topology.FeatureLevel { return b.level },
+		Zone: b.zone, ReadyFrom: b.now().UnixMilli(),
 		History: s.cfg.History, PagedFrom: s.cfg.PagedFrom, Logs: spanLogs{b},
 		Former: b.formerDisks(st), Margin: simMargin,
 	}, st)

@@ -29,8 +29,7 @@
 // own time. Writers then also pipeline their batches and send malformed ones, so group commits mix accepted and rejected batches.
 //
 // Repair chooses its sources and gives up by the real policy. In random runs, an operator declares the destroyed disks lost,
-// which also resumes a range that has lost its majority (O17). Random runs start at feature level 1, 3 or the latest,
-// and scripts and mutations at the latest unless they name another.
+// which also resumes a range that has lost its majority (O17).
 //
 // TestP21RetentionSeeds applies age and size limits while copies stay unfinished. After every event, no replica starts above a
 // record that is within the limits, and in the end the limits apply before repair has finished.
@@ -38,7 +37,8 @@
 // TestPlanSeeds builds the real status from the brokers' state, under lasting faults. It carries out each restart that the
 // plan approves, and compares each report of full replication with the disks.
 //
-// TestPlacementSeeds also loses whole zones, moves brokers between zones and raises the feature level.
+// TestPlacementSeeds also loses whole zones, and moves brokers between zones. TestStoredRingSeeds starts five
+// brokers from a stored history with one range each, which they place again.
 //
 // # What must hold
 //

@@ -67,20 +67,20 @@ func hashedRuns() []hashedRun {
 		cfg.Think = 120 * time.Millisecond
 		return cfg
 	}
-	destroyed := blackouts(topology.LatestLevel)
+	destroyed := blackouts()
 	destroyed.Brokers = 3
 	destroyed.DestroysDisk = true
 	return []hashedRun{
 		{"faults", 40, storm(Config{})},
 		{"scaling", 24, storm(Config{Most: 4, Brokers: 3, Kinds: scaling.Kinds})},
-		{"ring", 20, storm(Config{Most: 5, Level: topology.Level1, Kinds: scaling.Kinds})},
-		{"zones", 4, storm(Config{Most: 5, Zones: 3, Level: topology.Level1, Upgrades: true, Partitions: []int{12}})},
+		{"ring", 20, storm(Config{Brokers: 5, StoredRing: true, Kinds: scaling.Kinds})},
+		{"zones", 4, storm(Config{Most: 5, Zones: 3, Partitions: []int{12}})},
 		{"backlog", 10, storm(Config{Brokers: 3, MaxBacklog: 200})},
 		{"disks", 10, storm(Config{Brokers: 3, Kinds: []kind{badDisk, slowDisk, impairment, lostDisk, kill}})},
-		{"blackouts", 16, storm(blackouts(topology.LatestLevel))},
+		{"blackouts", 16, storm(blackouts())},
 		{"destroyed", 10, storm(destroyed)},
 		{"interrupted", 30, story(Config{Brokers: 3, Most: 4, Partitions: []int{12}}, interruptScaling)},
-		{"interrupted-ring", 26, story(Config{Brokers: 3, Most: 5, Level: topology.Level1, Partitions: []int{12}}, interruptScaling)},
+		{"interrupted-five", 26, story(Config{Brokers: 3, Most: 5, Partitions: []int{12}}, interruptScaling)},
 		{"late-join", 6, story(lateJoinCluster, lateJoin)},
 		{"derived-ends", 2, story(Config{Brokers: 6, Partitions: []int{6}}, returnAfterPeersLeft)},
 		{"recovery", 2, story(shortHistory, func(s *Sim) { recoverOutdatedSurvivor(s, 3, true, false) })},

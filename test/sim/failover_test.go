@@ -3,13 +3,11 @@ package sim
 import (
 	"testing"
 	"time"
-
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 func TestO13HistoryWaitsForAbsentReplicas(t *testing.T) {
 	t.Parallel()
-	script(t, 2, Config{Level: topology.Level3, History: 2, PagedFrom: 1}, func(s *Sim) {
+	script(t, 2, Config{History: 2, PagedFrom: 1}, func(s *Sim) {
 		s.ready()
 		at, leader, absent := s.natural(0), s.brokers[0], s.brokers[2]
 		s.write(at, time.Second)

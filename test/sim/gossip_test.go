@@ -89,7 +89,7 @@ func (b *broker) see(info topology.BrokerInfo) {
 	p.lastPong = b.s.now
 	if !p.up || p.info != info {
 		p.up, p.info = true, info
-		b.health.monitor.PeerUp(info.Ordinal, info.Run, true)
+		b.health.monitor.PeerUp(info.Ordinal, info.Run)
 		b.ownerEvent(ownership.PeerSeen{Info: info})
 	}
 	if p.conn == nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 var ageCycles = flag.Int("age-cycles", 0, "run TestO13StateLevelsOff for so many cycles, with the default length of the history")
@@ -61,7 +60,7 @@ func (s *Sim) scaleAndRestart(n int) {
 func TestO13StateLevelsOff(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	cfg := Config{Most: 5, Level: topology.LatestLevel, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20, History: 1}
+	cfg := Config{Most: 5, Partitions: []int{12}, Window: 16 << 20, SegmentBytes: 1 << 20, History: 1}
 	cycles := 16 // the size reaches its level in about the fifth, and then varies by a third
 	if *ageCycles > 0 {
 		cfg.History = 0
@@ -92,7 +91,7 @@ func TestO13StateLevelsOff(t *testing.T) {
 func TestO13PruningSurvivesARestart(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	script(t, 1, Config{Most: 4, Level: topology.LatestLevel, Partitions: []int{12}, History: 1}, func(s *Sim) {
+	script(t, 1, Config{Most: 4, Partitions: []int{12}, History: 1}, func(s *Sim) {
 		s.ready()
 		s.scaleAndRestart(4)
 		s.resize(3)
@@ -107,24 +106,5 @@ func TestO13PruningSurvivesARestart(t *testing.T) {
 				return namesRemoved && len(d.Ends) > 0
 			})
 		})
-	})
-}
-
-// A cluster at level 5 can still roll back to a release that rejects folded decisions.
-func TestO13NoFoldsBelowLevel6(t *testing.T) {
-	integration.Simulation(t)
-	t.Parallel()
-	hasFold := func(b *broker) bool { return slices.ContainsFunc(b.owner.machine.Decisions(), history.IsFolded) }
-	script(t, 1, Config{Most: 4, Level: topology.Level5, History: 1}, func(s *Sim) {
-		s.ready()
-		s.scaleAndRestart(4)
-		s.scaleAndRestart(3)
-		s.wait(3 * time.Second)
-		s.expect(!slices.ContainsFunc(s.here(), hasFold), "a broker has folded decisions at level 5")
-		s.level = topology.Level6
-		for _, b := range s.brokers {
-			b.level = s.level
-		}
-		s.until("a broker folds decisions", 5*time.Second, func() bool { return slices.ContainsFunc(s.here(), hasFold) })
 	})
 }

@@ -13,24 +13,14 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// TestPlacementSeeds mixes scaling, zone loss, zone changes and a rising feature level with all
-// other faults (R5-R8).
+// TestPlacementSeeds mixes scaling, zone loss and zone changes with all other faults (R5-R7).
 func TestPlacementSeeds(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
 	runSeeds(t, 3, placementRun)
 }
 
-var placementRun = Config{Most: 7, Zones: 3, Level: topology.Level1, Upgrades: true, Partitions: []int{12}}
-
-// In this run a replica restarts while all other holders of a decision's log ends are decommissioned.
-func TestO10StoppedReplicaIsAwaited(t *testing.T) {
-	integration.Simulation(t)
-	t.Parallel()
-	if err := attemptSeed(216, placementRun); err != nil {
-		t.Fatal(err)
-	}
-}
+var placementRun = Config{Most: 7, Zones: 3, Partitions: []int{12}}
 
 func zoneName(i int) string { return fmt.Sprint("z", i) }
 
@@ -41,26 +31,17 @@ func (s *Sim) placement() *placement.Placement {
 		for o := range zones {
 			zones[o] = s.brokers[o].zone
 		}
-		s.target = placement.New(s.level, zones)
+		s.target = placement.New(zones)
 	}
 	return s.target
 }
 
 // pieces cuts the ring wherever a range may start during the run.
 func (s *Sim) pieces() []token.Range {
-	if s.cfg.Upgrades || s.cfg.Level >= topology.Level3 && s.cfg.Most > 3 {
+	if s.cfg.Most > 3 {
 		return token.Ranges(topology.DefaultPartitions(s.cfg.Most))
 	}
 	return token.Ranges(s.cfg.Most)
-}
-
-// upgrade activates level 3 on each broker at a different moment.
-func (s *Sim) upgrade() {
-	s.tracef(nil, "UPGRADE")
-	s.level, s.target = topology.Level3, nil
-	for _, b := range s.brokers {
-		s.after(s.between(0, 3*time.Second), func() { b.level = topology.Level3 })
-	}
 }
 
 // loseZone cuts the power of a zone and returns its brokers.
@@ -130,24 +111,6 @@ func TestR7ZoneOfABrokerThatIsDown(t *testing.T) {
 		})
 		s.brokers[5].moveTo(zoneName(0))
 		s.brokers[5].start()
-		s.ring(time.Minute)
-	})
-}
-
-func TestR8MixedLevelsDoNotFight(t *testing.T) {
-	t.Parallel()
-	script(t, 1, Config{Brokers: 5, Level: topology.Level1, Upgrades: true}, func(s *Sim) {
-		s.ready()
-		for _, o := range []int{1, 2, 3} {
-			s.brokers[o].level = topology.Level3
-		}
-		s.wait(10 * time.Second)
-		s.brokers[2].level = topology.Level1 // as with an empty disk, before it hears from a peer
-		s.wait(5 * time.Second)
-		last := s.lastDecision
-		s.wait(20 * time.Second)
-		s.expect(s.lastDecision == last, "ranges keep changing hands")
-		s.upgrade()
 		s.ring(time.Minute)
 	})
 }

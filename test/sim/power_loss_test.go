@@ -19,26 +19,20 @@ const simMargin = 16
 
 var blackoutKinds = []kind{blackout, blackout, powerCut, kill, crashEffects, crashDisk, cutBoth, isolate, breakConn, slowDisk, pause, goodbye}
 
-func blackouts(level topology.FeatureLevel) Config {
-	return Config{Interval: true, Blackouts: true, Kinds: blackoutKinds, Level: level}
+func blackouts() Config {
+	return Config{Interval: true, Blackouts: true, Kinds: blackoutKinds}
 }
 
 // TestO21BlackoutSeeds cuts the power of any number of brokers, also while they recover.
 func TestO21BlackoutSeeds(t *testing.T) {
 	t.Parallel()
-	runSeeds(t, 20, blackouts(topology.LatestLevel))
-}
-
-// Below level 5 a margin is a gap.
-func TestO21BlackoutSeedsAtLevel4(t *testing.T) {
-	t.Parallel()
-	runSeeds(t, 11, blackouts(topology.Level4))
+	runSeeds(t, 20, blackouts())
 }
 
 func TestO21BlackoutSeedsWithADestroyedDisk(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	cfg := blackouts(topology.LatestLevel)
+	cfg := blackouts()
 	cfg.Brokers = 3
 	cfg.DestroysDisk = true
 	runSeeds(t, 20, cfg)
@@ -46,7 +40,7 @@ func TestO21BlackoutSeedsWithADestroyedDisk(t *testing.T) {
 
 func TestO21ScaleBlackoutSeeds(t *testing.T) {
 	t.Parallel()
-	cfg := blackouts(topology.LatestLevel)
+	cfg := blackouts()
 	cfg.Most = 6
 	if !*allSeeds && *manySeeds == 0 && *oneSeed == 0 {
 		t.Skip("needs -all-seeds")
@@ -59,7 +53,7 @@ func TestO21MajorityResumesWithoutReusingOffsets(t *testing.T) {
 	t.Parallel()
 	for _, c := range []struct{ brokers, cut int }{{1, 1}, {2, 2}, {3, 2}, {3, 3}} {
 		t.Run(fmt.Sprintf("%d of %d", c.cut, c.brokers), func(t *testing.T) {
-			cfg := blackouts(topology.LatestLevel)
+			cfg := blackouts()
 			cfg.Brokers = c.brokers
 			script(t, 2, cfg, func(s *Sim) {
 				at, last := s.writeUnflushed(simMargin + 5)
@@ -79,7 +73,7 @@ func TestO21MajorityResumesWithoutReusingOffsets(t *testing.T) {
 // The third replica may have the only copy, so the other two wait for it.
 func TestO21RangeWaitsForEveryReplica(t *testing.T) {
 	t.Parallel()
-	script(t, 2, blackouts(topology.LatestLevel), func(s *Sim) {
+	script(t, 2, blackouts(), func(s *Sim) {
 		at, _ := s.writeUnflushed(5)
 		s.wait(200 * time.Millisecond)
 		s.brokers[2].flush()
@@ -97,7 +91,7 @@ func TestO21RangeWaitsForEveryReplica(t *testing.T) {
 // If the third disk is lost too, an operator can resume the range on the heirs (O17).
 func TestO21OperatorResumesWithHeirs(t *testing.T) {
 	t.Parallel()
-	script(t, 2, blackouts(topology.LatestLevel), func(s *Sim) {
+	script(t, 2, blackouts(), func(s *Sim) {
 		s.ready()
 		at := s.natural(0)
 		last := s.write(at, time.Second)
@@ -117,10 +111,10 @@ func TestO21OperatorResumesWithHeirs(t *testing.T) {
 	})
 }
 
-// Release 0.3.0 renewed disk ids without recording the former ones.
+// A database may not list the former ids of its disk.
 func TestO21FormerIDsAreInferred(t *testing.T) {
 	t.Parallel()
-	script(t, 2, blackouts(topology.Level4), func(s *Sim) {
+	script(t, 2, blackouts(), func(s *Sim) {
 		at, last := s.writeUnflushed(5)
 		s.wait(200 * time.Millisecond) // until every disk has the log
 		s.powerOff(s.brokers...)

@@ -23,7 +23,7 @@ const loadingTime = 15 * time.Second
 // quietCluster configures a story whose only faults are its own.
 func quietCluster(brokers int, story func(*Sim)) Config {
 	return Config{
-		Brokers: brokers, Level: topology.LatestLevel, Partitions: []int{24}, Window: 16 << 20, SegmentBytes: 1 << 20,
+		Brokers: brokers, Partitions: []int{24}, Window: 16 << 20, SegmentBytes: 1 << 20,
 		Loss: 1e-9, Slow: 20 * time.Millisecond,
 		Script: func(s *Sim) {
 			s.ready()
@@ -230,5 +230,5 @@ func TestO22ImpairmentSeeds(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
 	faults := []kind{impairment, impairment, impairment, kill, powerCut, crashEffects, cutOneWay, isolate, goodbye, lostDisk}
-	runSeeds(t, 20, Config{Most: 5, Level: topology.LatestLevel, Kinds: faults, Faulty: 20 * time.Second, Every: 2 * time.Second, Think: 200 * time.Millisecond})
+	runSeeds(t, 20, Config{Most: 5, Kinds: faults, Faulty: 20 * time.Second, Every: 2 * time.Second, Think: 200 * time.Millisecond})
 }

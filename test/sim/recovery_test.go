@@ -36,7 +36,7 @@ func TestO17SurvivorMissedManyDecisions(t *testing.T) {
 	}
 }
 
-// Releases up to 0.4.0 merged decisions that a replica had not applied yet.
+// A stored history may have merged decisions that a replica has not applied yet.
 func TestO17SurvivorMissedMergedDecisions(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
@@ -47,7 +47,7 @@ func TestO17SurvivorMissedMergedDecisions(t *testing.T) {
 	}
 }
 
-var shortHistory = Config{Brokers: 4, Partitions: []int{6}, Level: topology.LatestLevel, History: 2}
+var shortHistory = Config{Brokers: 4, Partitions: []int{6}, History: 2}
 
 // hasMerged reports whether the broker's history of a range has a merged decision.
 func (b *broker) hasMerged(at token.Token) bool {

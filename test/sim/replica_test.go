@@ -77,7 +77,7 @@ func (b *broker) startReplica() {
 	b.replica = r
 	r.core = replication.NewCore(replication.CoreConfig{
 		Self: b.ordinal, Disk: b.disk.id, Incarnation: b.run, Topics: r, Started: b.now(), Window: s.cfg.Window, FlushOnSeal: s.cfg.Interval,
-		IdleAfter: s.cfg.IdleAfter, Level: func() topology.FeatureLevel { return b.level },
+		IdleAfter:  s.cfg.IdleAfter,
 		MaxBacklog: func() int64 { return cmp.Or(s.cfg.MaxBacklog, math.MaxInt64) },
 	})
 	b.every(40*time.Millisecond, func() { r.step(replication.Tick{}) })

@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"hash"
 	"math/rand/v2"
@@ -45,9 +44,8 @@ type Config struct {
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
 
-	Level    topology.FeatureLevel // at the start; default: drawn in a random run, and otherwise the latest
-	Upgrades bool                  // the level rises to 3 during the run
-	Zones    int                   // brokers start in so many zones, round-robin
+	StoredRing bool // five brokers start from a stored history on the ring placement (R2)
+	Zones      int  // brokers start in so many zones, round-robin
 
 	IdleAfter time.Duration    // P10
 	History   topology.Version // O13
@@ -100,13 +98,8 @@ func Draw(seed uint64, cfg Config) Config {
 	if cfg.Script == nil { // small limits, so that a few logs and generations reach them
 		cfg.IdleAfter = time.Duration(draw(1, 1, 200, 2000)) * time.Millisecond
 		cfg.History, cfg.PagedFrom = topology.Version(draw(1, 1, 3)), draw(1, 1, 2, 64)
-		if cfg.Level == 0 && cfg.Mutation == none {
-			cfg.Level = topology.FeatureLevel(draw(1, 3, int(topology.LatestLevel)))
-			cfg.Upgrades = cfg.Level == topology.Level1 && rng.IntN(2) == 0
-		}
 		cfg.Churn = cfg.Churn || cfg.Mutation == none && rng.IntN(2) == 0
 	}
-	cfg.Level = cmp.Or(cfg.Level, topology.LatestLevel)
 	return cfg
 }
 
@@ -153,8 +146,7 @@ type Sim struct {
 	destroyed    []topology.Replica  // every id of the disks that were taken away
 	endsLost     bool                // a script has lost every copy of some log ends, which a recovery then assumes (O17)
 
-	level  topology.FeatureLevel // that all brokers have or are about to activate
-	target *placement.Placement  // cached by placement
+	target *placement.Placement // cached by placement
 
 	effectHash hash.Hash // of the effects of all machines; nil unless TestEffectHashes sets it
 
@@ -166,7 +158,6 @@ type Sim struct {
 func New(seed uint64, cfg Config) *Sim {
 	cfg = Draw(seed, cfg)
 	s := &Sim{seed: seed, cfg: cfg, rng: rand.New(rand.NewPCG(seed, 0)), mutation: cfg.Mutation, places: map[token.Token]int{}, size: cfg.Brokers, epoch: 1}
-	s.level = cfg.Level
 	s.net, s.check = newNetwork(s), newChecker(s)
 	for i, r := range s.pieces() {
 		s.places[r.Start] = i
@@ -181,7 +172,6 @@ func New(seed uint64, cfg Config) *Sim {
 		if cfg.Retention { // base/ageclock deals with wrong clocks
 			b.skew, b.drift = 0, 0
 		}
-		b.level = s.level
 		if cfg.Zones > 0 {
 			b.zone = zoneName(i % cfg.Zones)
 		}
@@ -221,6 +211,9 @@ func (s *Sim) Run() (err error) {
 			err = fmt.Errorf("at %s: panic: %v\n%s", seconds(s.now), r, debug.Stack())
 		}
 	}()
+	if s.cfg.StoredRing {
+		s.loadStoredRing()
+	}
 	s.weather(s.cfg.Loss, s.cfg.Dup, s.cfg.Late, s.cfg.Slow)
 	for _, b := range s.brokers[:s.size] {
 		s.after(s.between(0, 300*time.Millisecond), b.start)
@@ -237,9 +230,6 @@ func (s *Sim) Run() (err error) {
 		for _, w := range s.writers {
 			w.start()
 		}
-		if s.cfg.Upgrades {
-			s.after(s.between(0, s.cfg.Faulty/2), s.upgrade)
-		}
 		if s.mutation != diskIgnored {
 			s.startOperator()
 		}
@@ -254,7 +244,7 @@ func (s *Sim) Run() (err error) {
 func (s *Sim) settle() {
 	s.heal()
 	s.awaitWrites(20 * time.Second)
-	if s.cfg.Most > s.cfg.Brokers {
+	if s.cfg.Most > s.cfg.Brokers || s.cfg.StoredRing {
 		s.awaitRing(130 * time.Second) // who lost a range often comes back late
 	}
 	for _, w := range s.writers {

@@ -62,7 +62,7 @@ func (b *broker) admin() *admin.Admin {
 		Troubles:      b.troubles,
 		Impairments:   func() map[topology.Ordinal]topology.Impairment { return b.health.assessment.Impaired },
 		Zones:         func() placement.Zones { return b.owner.machine.Zones() },
-		Levels:        func() topology.FeatureLevels { return topology.FeatureLevels{Active: b.level} },
+		Levels:        func() topology.FeatureLevels { return topology.FeatureLevels{Active: topology.LatestLevel} },
 		Ranges:        b.rangeStatuses,
 		Others: func(context.Context) (list []topology.BrokerStatus) {
 			for _, peer := range b.respondingPeers() {

@@ -32,17 +32,18 @@ type Placement struct {
 	perZone int // most replicas of a range in one zone
 }
 
-// New returns the placement of len(zones) brokers at a feature level.
-func New(level topology.FeatureLevel, zones Zones) *Placement {
+// New returns the placement of len(zones) brokers.
+func New(zones Zones) *Placement {
 	p := Ring(len(zones))
-	if level >= topology.Level3 && len(zones) > ReplicationFactor && len(zones) <= MaxBalanced {
+	if len(zones) > ReplicationFactor && len(zones) <= MaxBalanced {
 		p.Ranges, p.zones, p.perZone = balance(zones), slices.Clone(zones), zones.ReplicasPerZone()
 	}
 	return p
 }
 
 // Ring returns the placement in which each of n brokers leads the range that starts at its token,
-// and the next two brokers follow (R2). It ignores zones.
+// and the next two brokers follow (R2). It ignores zones. A stored history may have these ranges at
+// any size, and ownership then moves them toward New.
 func Ring(n int) *Placement {
 	p := &Placement{perZone: ReplicationFactor}
 	for _, o := range token.Ring(n) {

@@ -24,8 +24,6 @@ func roundRobin(n, count int) Zones {
 	return zones
 }
 
-func balanced(zones Zones) *Placement { return New(topology.Level3, zones) }
-
 // shares counts the partitions of a topic that each broker leads and stores.
 func shares(p *Placement, partitions int) (leads, stores []int) {
 	leads, stores = make([]int, p.Size()), make([]int, p.Size())
@@ -44,7 +42,7 @@ func ceilDiv(a, b int) int { return (a + b - 1) / b }
 func TestR5DefaultTopicIsBalanced(t *testing.T) {
 	for n := 3; n <= 24; n++ {
 		partitions := topology.DefaultPartitions(n)
-		leads, stores := shares(balanced(make(Zones, n)), partitions)
+		leads, stores := shares(New(make(Zones, n)), partitions)
 		limit := 1.2 * float64(partitions) / float64(n)
 		if float64(slices.Max(leads)) > limit || float64(slices.Max(stores)) > 3*limit {
 			t.Errorf("%d brokers lead %v and store %v", n, leads, stores)
@@ -54,7 +52,7 @@ func TestR5DefaultTopicIsBalanced(t *testing.T) {
 
 func TestR5OlderTopicsAreBalanced(t *testing.T) {
 	for n := 3; n <= 60; n++ {
-		p := balanced(make(Zones, n))
+		p := New(make(Zones, n))
 		for partitions := 12; partitions <= topology.DefaultPartitions(n); partitions *= 2 {
 			leads, stores := shares(p, partitions)
 			slack := 1 // a leader must store its partition, even if it is among the fullest
@@ -71,13 +69,10 @@ func TestR5OlderTopicsAreBalanced(t *testing.T) {
 func TestR5FullRingsKeepTheRingPlacement(t *testing.T) {
 	for _, n := range []int{1, 2, 3, 6, 12, 24, 48, 96} {
 		for zones := range 2 {
-			if got := balanced(roundRobin(n, zones)); !reflect.DeepEqual(got.Ranges, Ring(n).Ranges) {
+			if got := New(roundRobin(n, zones)); !reflect.DeepEqual(got.Ranges, Ring(n).Ranges) {
 				t.Errorf("%d brokers in %d zones: %v", n, zones, got.Ranges)
 			}
 		}
-	}
-	if got := New(topology.Level2, roundRobin(5, 3)); !reflect.DeepEqual(got, Ring(5)) {
-		t.Errorf("level 2: %v", got.Ranges)
 	}
 }
 
@@ -102,7 +97,7 @@ func TestR5AnAddedBrokerMovesLittle(t *testing.T) {
 	for _, zones := range []int{0, 3} {
 		for n := 4; n <= 60; n++ {
 			partitions := topology.DefaultPartitions(n)
-			leaders, copies := moved(balanced(roundRobin(n-1, zones)), balanced(roundRobin(n, zones)), partitions)
+			leaders, copies := moved(New(roundRobin(n-1, zones)), New(roundRobin(n, zones)), partitions)
 			if leaders > 2*ceilDiv(partitions, n) || copies > 3*ceilDiv(3*partitions, n) {
 				t.Errorf("broker %d in %d zones moves %d leaders and %d replicas of %d partitions", n-1, zones, leaders, copies, partitions)
 			}
@@ -128,7 +123,7 @@ func mostPeers(p *Placement) int {
 func TestR5PeersAreBounded(t *testing.T) {
 	for _, n := range []int{50, 100, 140, 400} {
 		for _, zones := range []int{0, 3} {
-			if got := mostPeers(balanced(roundRobin(n, zones))); got > 32 {
+			if got := mostPeers(New(roundRobin(n, zones))); got > 32 {
 				t.Errorf("one of %d brokers in %d zones has %d peers", n, zones, got)
 			}
 		}
@@ -138,7 +133,7 @@ func TestR5PeersAreBounded(t *testing.T) {
 func TestR5FailoverIsSpread(t *testing.T) {
 	for n := 4; n <= 24; n++ {
 		heirs := make([][]topology.Ordinal, n)
-		for _, r := range balanced(roundRobin(n, 3)).Ranges {
+		for _, r := range New(roundRobin(n, 3)).Ranges {
 			heirs[r.Leader()] = append(heirs[r.Leader()], r.Replicas[1])
 		}
 		for o, list := range heirs {
@@ -157,7 +152,7 @@ func TestR6AnyZonesAreSafe(t *testing.T) {
 		for o := range zones {
 			zones[o] = names[rng.IntN(len(names))]
 		}
-		p, allowed := balanced(zones), []int{3, 3, 2, 1, 1, 1}[len(zones.Names())]
+		p, allowed := New(zones), []int{3, 3, 2, 1, 1, 1}[len(zones.Names())]
 		for i, r := range p.Ranges {
 			_, most := zones.Fullest(r.Replicas)
 			distinct := slices.Compact(slices.Sorted(slices.Values(r.Replicas)))
@@ -165,7 +160,7 @@ func TestR6AnyZonesAreSafe(t *testing.T) {
 				t.Fatalf("seed %d, zones %q: %v", seed, zones, r)
 			}
 		}
-		if leaders, _ := moved(p, balanced(make(Zones, len(zones))), topology.DefaultPartitions(len(zones))); leaders > 0 {
+		if leaders, _ := moved(p, New(make(Zones, len(zones))), topology.DefaultPartitions(len(zones))); leaders > 0 {
 			t.Fatalf("seed %d: zones %q change %d leaders", seed, zones, leaders)
 		}
 	}
@@ -178,7 +173,7 @@ func TestR6StorageIsEvenWithinAZone(t *testing.T) {
 	}
 	for _, zones := range layouts {
 		partitions := topology.DefaultPartitions(len(zones))
-		_, stores := shares(balanced(zones), partitions)
+		_, stores := shares(New(zones), partitions)
 		for o, n := range stores {
 			if n > ceilDiv(partitions, len(zones.Brokers(zones[o]))) {
 				t.Errorf("zones %v: broker %d stores %d of %d partitions", zones, o, n, partitions)
@@ -192,7 +187,7 @@ func TestR3PlacementIsStable(t *testing.T) {
 	sum := crc32.NewIEEE()
 	for n := 1; n <= 50; n++ {
 		for zones := range 5 {
-			fmt.Fprint(sum, balanced(roundRobin(n, zones)).Ranges)
+			fmt.Fprint(sum, New(roundRobin(n, zones)).Ranges)
 		}
 	}
 	if got := sum.Sum32(); got != 0xb4c2df9a {
@@ -207,7 +202,7 @@ func BenchmarkNew(b *testing.B) {
 				zones := roundRobin(n, count)
 				var p *Placement
 				for b.Loop() {
-					p = balanced(zones)
+					p = New(zones)
 				}
 				b.ReportMetric(float64(len(p.Ranges)), "ranges")
 				b.ReportMetric(float64(mostPeers(p)), "peers")

@@ -28,8 +28,7 @@ import (
 // Invariant: every wanted range is either missing, or in exactly one part.
 //
 // A broker is always asked for all its wanted ranges, and its response replaces its earlier one.
-// Asking only for the remainder would count a range twice after a split or a merge, or at an older
-// broker, which responds for everything that it leads.
+// Asking only for the remainder would count a range twice after a split or a merge.
 
 // gatherSuffix turns the name of a call into that of its variant with ranges.
 const gatherSuffix = "/ranges"
@@ -40,7 +39,7 @@ var (
 )
 
 // Query is a Call that reads state which only the leaders of ranges have. Its plain form, as used by
-// At and by older brokers, covers the ranges that the receiver can serve, without naming them.
+// At, covers the ranges that the receiver can serve, without naming them.
 type Query[Req, Resp any] struct {
 	Call[Req, Resp]
 	ring     Ring
@@ -89,8 +88,8 @@ func (q Query[Req, Resp]) Confirmed() Query[Req, Resp] {
 	return q
 }
 
-// WithHint returns q with an addition to its request, which older brokers ignore. It extends a
-// request that is no JSON object, and so cannot gain a field.
+// WithHint returns q with an addition to its request. It extends a request that is no JSON object,
+// and so cannot gain a field.
 func (q Query[Req, Resp]) WithHint(hint json.RawMessage) Query[Req, Resp] {
 	q.hint = hint
 	return q
@@ -149,8 +148,7 @@ func (q Query[Req, Resp]) serve(ctx context.Context, r rangesRequest[Req]) (none
 // Part is one leader's response to a Gather.
 type Part[T any] struct {
 	Broker topology.Ordinal
-	// Ranges are those that Value covers. The Value of an older broker may cover further ranges.
-	Ranges Ranges
+	Ranges Ranges // that Value covers
 	Value  T
 }
 
@@ -181,7 +179,7 @@ func (q Query[Req, Resp]) Gather(ctx context.Context, want Want, req Req, patien
 			return slices.Equal(latest[broker].Value.Served, ranges)
 		})
 		results := EachOf(work, func(broker topology.Ordinal, ranges Ranges) (rangesResponse[Resp], error) {
-			return q.ask(ctx, broker, ranges, req)
+			return q.byRanges.At(ctx, broker, rangesRequest[Req]{ranges, q.confirm, req, q.hint})
 		})
 		for _, r := range results {
 			latest[r.Broker] = r
@@ -204,28 +202,6 @@ func (q Query[Req, Resp]) assign(want Want) map[topology.Ordinal]Ranges {
 		}
 	}
 	return byLeader
-}
-
-// ask makes one attempt at a leader. An older broker cannot name what it has served, so its response
-// counts for all the ranges.
-func (q Query[Req, Resp]) ask(ctx context.Context, leader topology.Ordinal, ranges Ranges, req Req) (none rangesResponse[Resp], _ error) {
-	resp, err := q.byRanges.At(ctx, leader, rangesRequest[Req]{ranges, q.confirm, req, q.hint})
-	if !errors.Is(err, topology.ErrUnknownCall) {
-		return resp, err
-	}
-	ctx, cancel := context.WithTimeout(ctx, q.timeout)
-	defer cancel()
-	if q.confirm || q.needs == InternalLogs {
-		err := q.ring.ConfirmPeer(ctx, leader, ranges)
-		if err != nil {
-			return none, err
-		}
-	}
-	value, err := q.At(ctx, leader, req)
-	if err != nil {
-		return none, err
-	}
-	return rangesResponse[Resp]{ranges, value}, nil
 }
 
 // accept selects the responses whose brokers still lead all that they have served.

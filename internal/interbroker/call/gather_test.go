@@ -5,7 +5,6 @@ import (
 	"errors"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -24,7 +23,6 @@ type sixths struct {
 	version  topology.Version
 	unready  map[token.Range]bool
 	deposed  bool // no quorum confirms any leader
-	older    map[topology.Ordinal]bool
 	calls    map[topology.Ordinal]int
 	whenRead func(broker topology.Ordinal) // runs under mu
 }
@@ -38,7 +36,7 @@ var thirds = token.Ranges(3)
 
 // newSixths returns a cluster whose brokers 0 to 2 lead a third each.
 func newSixths() *sixths {
-	c := &sixths{unready: map[token.Range]bool{}, older: map[topology.Ordinal]bool{}, calls: map[topology.Ordinal]int{}}
+	c := &sixths{unready: map[token.Range]bool{}, calls: map[topology.Ordinal]int{}}
 	c.leaders = []Leader{{thirds[0], 0}, {thirds[1], 1}, {thirds[2], 2}}
 	for self := range topology.Ordinal(4) {
 		b := sixthsBroker{c, self}
@@ -91,21 +89,10 @@ func (b sixthsBroker) Confirm(context.Context, token.Range) error {
 	return nil
 }
 
-func (b sixthsBroker) ConfirmPeer(ctx context.Context, peer topology.Ordinal, ranges Ranges) error {
-	served, _ := servable(ctx, sixthsBroker{b.sixths, peer}, ranges, InternalLogs)
-	if !slices.Equal(served, ranges) {
-		return topology.ErrUnavailable
-	}
-	return nil
-}
-
 func (b sixthsBroker) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
 	b.mu.Lock()
 	b.calls[to]++
 	b.mu.Unlock()
-	if b.older[to] && strings.HasSuffix(name, gatherSuffix) {
-		return nil, topology.ErrUnknownCall
-	}
 	return b.queries[to].set.Calls()[name](ctx, b.self, body)
 }
 
@@ -123,10 +110,6 @@ func TestGatherCountsEachRangeOnceOrNamesIt(t *testing.T) {
 			c.leaders[1].Broker = 2
 			c.unready[thirds[1]] = true
 		}, Ranges{thirds[1]}},
-		"an older leader is not ready": {func(c *sixths) {
-			c.older[1] = true
-			c.unready[thirds[1]] = true
-		}, Ranges{thirds[1]}},
 		"the generation changes during every read": {func(c *sixths) {
 			c.leaders = []Leader{{thirds[0], 0}, {thirds[1], 0}, {thirds[2], 0}}
 			c.whenRead = func(topology.Ordinal) { c.version++ }
@@ -135,8 +118,7 @@ func TestGatherCountsEachRangeOnceOrNamesIt(t *testing.T) {
 			c.leaders[1].Broker = NoLeader
 			c.after(soon, func() { c.leaders[1].Broker = 2 })
 		}},
-		"an older broker takes over a range that was read": {prepare: func(c *sixths) {
-			c.older[2] = true
+		"a broker takes over a range that was read": {prepare: func(c *sixths) {
 			c.leaders[1].Broker = NoLeader
 			c.after(soon, func() { c.leaders = []Leader{{thirds[0], 2}, {thirds[1], 2}, {thirds[2], 2}} })
 		}},

@@ -17,8 +17,6 @@ type Ring interface {
 	Serving(ctx context.Context, r token.Range, needs Needs) (topology.Version, error)
 	// Confirm returns nil if a quorum confirms that this broker still leads r (P12).
 	Confirm(ctx context.Context, r token.Range) error
-	// ConfirmPeer is Serving with InternalLogs, and Confirm, at a peer of release 0.6.0 or earlier.
-	ConfirmPeer(ctx context.Context, peer topology.Ordinal, ranges Ranges) error
 }
 
 // Leader names the broker that leads a range.

@@ -93,7 +93,7 @@ func (m *Monitor) Group(ctx context.Context, group string) (_ lag.GroupStatus, o
 	for _, o := range holders {
 		g, err := m.groupCall.At(ctx, o, group)
 		if err == nil {
-			m.markUnknown(&g, call.LedBy(m.cfg.Ring, call.NoLeader), nil) // an older holder marks nothing
+			m.markUnknown(&g, call.LedBy(m.cfg.Ring, call.NoLeader), nil) // the holder may not know of the election yet
 			return g, g.Status != lag.NotFound
 		}
 	}

@@ -40,21 +40,21 @@ type Standing struct {
 	Bytes      int64    `json:"b,omitempty"` // from Offset to End
 	Since      int64    `json:"w,omitempty"` // when the record at Offset was written, ms; 0 when there is none
 	Member     string   `json:"m,omitempty"` // that owns the partition
-	At         int64    `json:"a,omitempty"` // when this was so, by the clock that Committed is of, ms; 0 from brokers that do not tell
+	At         int64    `json:"a,omitempty"` // when this was so, by the clock that Committed is of, ms; 0 if unknown
 	Owner      string   `json:"x,omitempty"` // the principal that the group belongs to, if known
 
 	Margins  topology.Margins `json:"k,omitempty"` // of the partition
-	Failures lag.Failures     `json:"f,omitzero"`  // of a native group; an older broker ignores them
+	Failures lag.Failures     `json:"f,omitzero"`  // of a native group
 
-	Retention lag.Retention `json:"l,omitzero"` // an older broker ignores it
+	Retention lag.Retention `json:"l,omitzero"`
 
-	// Assumed means that the group has not committed on the partition. An older broker ignores it.
+	// Assumed means that the group has not committed on the partition.
 	Assumed bool `json:"z,omitempty"`
 
-	// Ordered means that partitions may wait for each other (T9). It needs topology.Level8.
+	// Ordered means that partitions may wait for each other (T9).
 	Ordered bool `json:"y,omitempty"`
 
-	// Queue is set for a work queue, in place of the offsets and times. It needs topology.Level5.
+	// Queue is set for a work queue, in place of the offsets and times.
 	Queue *lag.QueueSample `json:"q,omitempty"`
 }
 
@@ -90,8 +90,6 @@ type Config struct {
 
 	MaxWindows int                   // group-partition pairs that this broker monitors; default 30,000
 	Registerer prometheus.Registerer // optional
-
-	PeersReadGob func() bool // whether all peers know lag/standings-gob; nil means false
 }
 
 // Monitor judges groups. All methods may be called from any goroutine.

@@ -53,9 +53,8 @@ func newRing(t *testing.T, n int) *ring {
 func (b *broker) open() {
 	m, err := New(Config{
 		Self: b.self, Peers: b, Ring: b, File: b.file, State: lag.Config{Cluster: "skein", Now: func() time.Time { return b.r.now }},
-		PeersReadGob: func() bool { return b.self%2 == 0 }, // as during a feature level upgrade
-		HasID:        func(topic string, id [16]byte) bool { return !b.r.gone[topic] && id != b.r.deletedID },
-		TokenOf:      func(_ string, p int32) (token.Token, bool) { return b.r.rangeOf(p).Start, true },
+		HasID:   func(topic string, id [16]byte) bool { return !b.r.gone[topic] && id != b.r.deletedID },
+		TokenOf: func(_ string, p int32) (token.Token, bool) { return b.r.rangeOf(p).Start, true },
 		Sample: func(_ context.Context, yield func(Standing)) error {
 			b.standings("", yield)
 			return nil
@@ -115,8 +114,6 @@ func (b *broker) Serving(context.Context, token.Range, call.Needs) (topology.Ver
 }
 
 func (*broker) Confirm(context.Context, token.Range) error { return nil }
-
-func (*broker) ConfirmPeer(context.Context, topology.Ordinal, call.Ranges) error { return nil }
 
 func (b *broker) Live() (live []topology.Ordinal) {
 	for _, o := range b.r.brokers {

@@ -16,40 +16,34 @@ import (
 // peerCalls are the calls between monitors. A string is the name of a group.
 type peerCalls struct {
 	*call.Set
-	standingsCall    call.Call[[]Standing, call.None]
-	standingsGobCall call.Call[call.Raw, call.None]       // much cheaper to decode than JSON
-	standsCall       call.Query[string, []Standing]       // on the partitions led there
-	windowsCall      call.Call[string, *lag.GroupWindows] // nil if the group is not held there
-	groupCall        call.Call[string, lag.GroupStatus]
-	groupsCall       call.Query[call.None, []string]         // the groups that are held there
-	sampledCall      call.Query[[]string, []lag.GroupStatus] // as of the last refresh
+	standingsCall call.Call[call.Raw, call.None]       // gob, which is much cheaper to decode than JSON
+	standsCall    call.Query[string, []Standing]       // on the partitions led there
+	windowsCall   call.Call[string, *lag.GroupWindows] // nil if the group is not held there
+	groupCall     call.Call[string, lag.GroupStatus]
+	groupsCall    call.Query[call.None, []string]         // the groups that are held there
+	sampledCall   call.Query[[]string, []lag.GroupStatus] // as of the last refresh
 }
 
 func newPeerCalls(m *Monitor) peerCalls {
 	set := call.NewSet(m.cfg.Self, m.cfg.Peers)
 	return peerCalls{
-		Set:              set,
-		standingsCall:    call.New(set, "lag/standings", m.handleStandings).WithTimeout(callTimeout),
-		standingsGobCall: call.New(set, "lag/standings-gob", m.handleStandingsGob).WithTimeout(callTimeout),
-		standsCall:       call.NewQuery(set, "lag/stands", m.cfg.Ring, call.InternalLogs, m.handleStands).WithTimeout(callTimeout),
-		windowsCall:      call.New(set, "lag/windows", m.handleWindows).WithTimeout(callTimeout),
-		groupCall:        call.New(set, "lag/group", m.handleGroup).WithTimeout(callTimeout),
-		groupsCall:       call.NewQuery(set, "lag/groups", m.cfg.Ring, call.InternalLogs, m.handleGroups).WithTimeout(callTimeout),
-		sampledCall:      call.NewQuery(set, "lag/sampled", m.cfg.Ring, call.InternalLogs, m.handleSampled).WithTimeout(callTimeout),
+		Set:           set,
+		standingsCall: call.New(set, "lag/standings-gob", m.handleStandings).WithTimeout(callTimeout),
+		standsCall:    call.NewQuery(set, "lag/stands", m.cfg.Ring, call.InternalLogs, m.handleStands).WithTimeout(callTimeout),
+		windowsCall:   call.New(set, "lag/windows", m.handleWindows).WithTimeout(callTimeout),
+		groupCall:     call.New(set, "lag/group", m.handleGroup).WithTimeout(callTimeout),
+		groupsCall:    call.NewQuery(set, "lag/groups", m.cfg.Ring, call.InternalLogs, m.handleGroups).WithTimeout(callTimeout),
+		sampledCall:   call.NewQuery(set, "lag/sampled", m.cfg.Ring, call.InternalLogs, m.handleSampled).WithTimeout(callTimeout),
 	}
 }
 
-func (m *Monitor) handleStandings(ctx context.Context, list []Standing) (call.None, error) {
-	m.take(ctx, list)
-	return call.None{}, nil
-}
-
-func (m *Monitor) handleStandingsGob(ctx context.Context, body call.Raw) (call.None, error) {
+func (m *Monitor) handleStandings(ctx context.Context, body call.Raw) (call.None, error) {
 	var list []Standing
 	if err := gob.NewDecoder(bytes.NewReader(body)).Decode(&list); err != nil {
 		return call.None{}, fmt.Errorf("%w group offsets: %w", topology.ErrInvalid, err)
 	}
-	return m.handleStandings(ctx, list)
+	m.take(ctx, list)
+	return call.None{}, nil
 }
 
 func (m *Monitor) handleStands(ctx context.Context, group string, ranges call.Ranges) (list []Standing, err error) {

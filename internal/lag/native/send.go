@@ -61,12 +61,11 @@ func (r *reporter) flush(ctx context.Context, to topology.Ordinal) {
 }
 
 // send reports at most standingsPerCall standings to a peer that holds their groups.
-func (m *Monitor) send(ctx context.Context, to topology.Ordinal, list []Standing) (err error) {
+func (m *Monitor) send(ctx context.Context, to topology.Ordinal, list []Standing) error {
 	var body bytes.Buffer
-	if m.cfg.PeersReadGob == nil || !m.cfg.PeersReadGob() {
-		_, err = m.standingsCall.At(ctx, to, list)
-	} else if err = gob.NewEncoder(&body).Encode(list); err == nil {
-		_, err = m.standingsGobCall.At(ctx, to, body.Bytes())
+	if err := gob.NewEncoder(&body).Encode(list); err != nil {
+		return err
 	}
+	_, err := m.standingsCall.At(ctx, to, body.Bytes())
 	return err
 }

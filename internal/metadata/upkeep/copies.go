@@ -105,7 +105,7 @@ func Unrepaired(cluster topology.Overview) string {
 			}
 		}
 	}
-	target := placement.New(v.FeatureLevels.Active, v.zones())
+	target := placement.New(v.zones())
 	for _, piece := range target.Pieces(startsOf(open)) {
 		g, _ := covering(open, piece.Start)
 		if want := target.At(piece.Start).Replicas; !sameMembers(members(&g), want) {

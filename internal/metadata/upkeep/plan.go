@@ -84,7 +84,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 	if warning, ok := tooFewZones(zones); ok && len(zones.Names()) < len(v.zones().Names()) {
 		p.Risks = append(p.Risks, Risk{Where: "cluster", What: warning})
 	}
-	target := placement.New(v.FeatureLevels.Active, zones)
+	target := placement.New(zones)
 	all := v.holders()
 	fetches := map[topology.Ordinal]int64{}
 	for _, piece := range target.Pieces(startsOf(open)) {

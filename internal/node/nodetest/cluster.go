@@ -292,7 +292,7 @@ func isSettled(view core.ClusterInfo) bool {
 			zones[b.Ordinal] = b.Zone
 		}
 	}
-	placed := placement.New(view.FeatureLevels.Active, zones).Ranges
+	placed := placement.New(zones).Ranges
 	return slices.EqualFunc(view.Ranges, placed, func(got topology.RangeStatus, want placement.Range) bool {
 		for _, r := range got.Replicas {
 			if !r.InStep || r.Missing != 0 {

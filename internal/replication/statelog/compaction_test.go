@@ -56,7 +56,6 @@ func runSized(t *testing.T, logEnd topology.Offset) (*Shard[*sized], *sized) {
 	})}
 	d := New(Config{
 		Cluster: m, Logs: m, Appender: m, ReadLog: m.readSlowly,
-		FeatureLevel: func() topology.FeatureLevel { return topology.Level3 },
 	}, Spec[*sized]{Topic: topology.Topic{Partitions: 1}, New: func(topology.Partition) *sized { return m }})
 	go d.Run(t.Context())
 	return d.Shards()[0], m

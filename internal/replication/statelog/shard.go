@@ -162,9 +162,6 @@ func (s *Shard[M]) enter(generation topology.Version) {
 // load returns nil if this broker holds the lease and the machine is current. If necessary, it
 // builds the machine from the log, until the deadline. The caller holds mu.
 func (s *Shard[M]) load(ctx context.Context, deadline time.Time) error {
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), s.spec.Level, s.spec.Name); err != nil {
-		return fmt.Errorf("%w: %v", topology.ErrNotLeader, err)
-	}
 	if s.stopped {
 		return topology.ErrNotLeader
 	}

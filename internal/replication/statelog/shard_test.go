@@ -79,12 +79,12 @@ func (f *fakeLeader) AppendIn(_ context.Context, v topology.Version, _ topology.
 func (f *fakeLeader) start(t *testing.T) *Shard[stateless] {
 	f.generation, f.changed = 7, make(chan struct{})
 	d := New(Config{
-		Cluster: f, Logs: f, Appender: f, FeatureLevel: func() topology.FeatureLevel { return topology.Level3 },
+		Cluster: f, Logs: f, Appender: f,
 		ReadLog: func(context.Context, topology.LogID, topology.Layout, topology.Offset, int, []byte) (data.ReadResult, []byte, error) {
 			return data.ReadResult{}, nil, nil
 		},
 	}, Spec[stateless]{
-		Level: topology.Level3, Topic: topology.Topic{Partitions: 1},
+		Topic:   topology.Topic{Partitions: 1},
 		New:     func(topology.Partition) stateless { return stateless{journal.New(1<<20, nil), &f.starts} },
 		Perform: func(ctx context.Context, call any) error { return call.(func(context.Context) error)(ctx) },
 	})

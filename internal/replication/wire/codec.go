@@ -87,10 +87,10 @@ func AppendHead(b []byte, m Message) []byte {
 	case *Begin:
 		b = appendGen(b, m.Gen)
 		b = append(b, m.Incarnation[:]...)
-		b = be.AppendUint64(b, m.Session)
+		b = be.AppendUint64(b, 0) // unused
 	case *Ends:
 		b = appendGen(b, m.Gen)
-		b = be.AppendUint64(b, m.Session)
+		b = be.AppendUint64(b, 0) // unused
 		b = append(b, byte(m.Reason))
 		b = append(b, m.Disk[:]...)
 		for _, l := range m.Logs {
@@ -120,7 +120,7 @@ func AppendHead(b []byte, m Message) []byte {
 	return b
 }
 
-// appendTerm omits a zero term, which yields the encoding of older releases.
+// appendTerm omits a zero term, as in a rejected heartbeat's response.
 func appendTerm(b []byte, term time.Duration) []byte {
 	if term == 0 {
 		return b
@@ -130,6 +130,13 @@ func appendTerm(b []byte, term time.Duration) []byte {
 
 // reader decodes and validates the fields of a payload.
 type reader struct{ binread.BigEndian }
+
+// unused reads eight bytes that must be zero.
+func (r *reader) unused() {
+	if r.Uint64() != 0 {
+		r.Failed = true
+	}
+}
 
 // space reads 0 for a disk with space, and otherwise 1 plus its depletion.
 func (r *reader) space() (full bool, depletion uint8) {
@@ -209,9 +216,12 @@ func Decode(kind byte, payload []byte) (Message, error) {
 		a.Rejected = entries(&r, rejectionSize, func() Rejection { return Rejection{Log: r.log(), Reason: r.reason(), Expected: r.offset()} })
 		m = a
 	case KindBegin:
-		m = &Begin{Gen: r.gen(), Incarnation: r.id(), Session: r.Uint64()}
+		m = &Begin{Gen: r.gen(), Incarnation: r.id()}
+		r.unused()
 	case KindEnds:
-		e := &Ends{Gen: r.gen(), Session: r.Uint64(), Reason: r.reason(), Disk: r.id()}
+		gen := r.gen()
+		r.unused()
+		e := &Ends{Gen: gen, Reason: r.reason(), Disk: r.id()}
 		e.Logs = entries(&r, endSize, func() SpanEnd { return SpanEnd{Log: r.log(), End: r.offset()} })
 		m = e
 	case KindHeartbeat:

@@ -76,17 +76,15 @@ func (r Reason) String() string {
 type Begin struct {
 	Gen         topology.GenerationID
 	Incarnation uuid.UUID
-	Session     uint64 // echoed in Ends, for leaders up to release 0.5.0
 }
 
 // Ends reports the durable ends of a follower's non-empty spans. A follower also sends it unasked,
-// with Session 0, when it opens a generation or accepts a connection.
+// when it opens a generation or accepts a connection.
 type Ends struct {
-	Gen     topology.GenerationID
-	Session uint64
-	Reason  Reason
-	Disk    uuid.UUID // of the follower (O12)
-	Logs    []SpanEnd
+	Gen    topology.GenerationID
+	Reason Reason
+	Disk   uuid.UUID // of the follower (O12)
+	Logs   []SpanEnd
 }
 
 // SpanEnd is an offset of a log.
@@ -100,7 +98,7 @@ type Heartbeat struct {
 	Gen         topology.GenerationID
 	Incarnation uuid.UUID
 	Sent        int64
-	Term        time.Duration // requested lease term (P8); 0 below feature level 3
+	Term        time.Duration // requested lease term (P8)
 	Marks       []Mark
 }
 
@@ -117,7 +115,7 @@ type HeartbeatAck struct {
 	Term   time.Duration // granted lease term, or 0
 	Reason Reason
 	Full   bool // the follower has no space for produce requests (P5)
-	// Depletion is the diskspace.Depletion of a full follower. It is 0 below Level7.
+	// Depletion is the diskspace.Depletion of a full follower.
 	Depletion uint8
 }
 

@@ -24,7 +24,7 @@ func (l *Logs) Cluster() *Cluster { return &Cluster{logs: l, cfg: &l.cfg} }
 
 // ID returns the cluster id, or uuid.Nil while this broker must not use an object store.
 func (c *Cluster) ID() uuid.UUID {
-	if !c.logs.archives() {
+	if !c.cfg.Views.HasArchive {
 		return uuid.Nil
 	}
 	return c.ClusterID()
@@ -70,7 +70,7 @@ func (c *Cluster) Deleted() []topology.Topic {
 
 func (c *Cluster) Sweeps() bool {
 	_, err := c.cfg.Owner.Lead(token.Token(0))
-	return err == nil && c.logs.archives()
+	return err == nil && c.cfg.Views.HasArchive
 }
 
 func (c *Cluster) OldestCut(ctx context.Context) (archive.Cut, error) {

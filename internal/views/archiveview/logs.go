@@ -57,15 +57,7 @@ type Logs struct {
 // New returns the logs of a broker.
 func New(cfg Config) *Logs { return &Logs{cfg.Views.Consumed(), cfg, newPressure(cfg.Calls)} }
 
-// archives reports whether this broker copies its logs to an object store.
-func (l *Logs) archives() bool {
-	return l.cfg.Views.HasArchive && l.cfg.Views.FeatureLevel() >= topology.Level4
-}
-
 func (l *Logs) Led() (led []archive.Log) {
-	if l.cfg.Views.FeatureLevel() < topology.Level4 {
-		return nil
-	}
 	incomplete := map[topology.LogID]bool{}
 	for _, log := range l.cfg.Incomplete() {
 		incomplete[log] = true

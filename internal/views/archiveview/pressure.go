@@ -47,7 +47,7 @@ func (p *pressure) affects(replicas []topology.Replica) bool {
 // ctx ends.
 func (l *Logs) Run(ctx context.Context) error {
 	for wait.Sleep(ctx, pressureInterval) {
-		if u := l.DiskUsage(); l.archives() && (u.Full || u.Free-u.Kept < min(u.Total/10, maxPressureBytes)) {
+		if u := l.DiskUsage(); l.cfg.Views.HasArchive && (u.Full || u.Free-u.Kept < min(u.Total/10, maxPressureBytes)) {
 			calls, cancel := context.WithTimeout(ctx, pressureInterval)
 			l.pressure.report.AtEach(calls, append(l.cfg.Live(), l.cfg.Views.Self), call.None{}) // the next round repeats it
 			cancel()

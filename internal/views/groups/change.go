@@ -48,8 +48,7 @@ func (d *Directory) DeleteGroup(ctx context.Context, c core.Caller, name string)
 
 // DeleteGroupTopic implements core.GroupAdmin.
 func (d *Directory) DeleteGroupTopic(ctx context.Context, _ core.Caller, name, topic string) error {
-	tooOld := topology.RequireLevel(d.FeatureLevel(), topology.Level7, "deleting a group's offsets in one topic")
-	if err := cmp.Or(d.CheckConnected(), tooOld); err != nil {
+	if err := d.CheckConnected(); err != nil {
 		return err
 	}
 	switch isQueue, err := d.targetsQueue(ctx, name); {

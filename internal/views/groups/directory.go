@@ -25,8 +25,7 @@ type Directory struct {
 	// ServesKafka is false without a Kafka listener. Kafka groups are then hidden.
 	ServesKafka bool
 
-	LookUpTopic  func(name string) (topology.Topic, bool)
-	FeatureLevel func() topology.FeatureLevel
+	LookUpTopic func(name string) (topology.Topic, bool)
 	// CheckConnected returns an error while this broker is cut off from the cluster.
 	CheckConnected func() error
 	// AwaitTopics returns an error while this broker may lack topics, as after a start.
@@ -70,7 +69,7 @@ func (d Directory) WithoutQueues() *Directory {
 	return &d
 }
 
-func (d *Directory) hasQueues() bool { return d.Queues != nil && d.FeatureLevel() >= topology.Level5 }
+func (d *Directory) hasQueues() bool { return d.Queues != nil }
 
 // targetsQueue reports whether a request for name goes to a queue.
 func (d *Directory) targetsQueue(ctx context.Context, name string) (bool, error) {

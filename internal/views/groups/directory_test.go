@@ -65,7 +65,6 @@ func TestNativeGroupsNeedNoOtherCoordinator(t *testing.T) {
 		"queues": {Queues: leaderlessQueues{}},
 	} {
 		d.Native = oneNativeGroup{}
-		d.FeatureLevel = func() topology.FeatureLevel { return topology.Level5 }
 		d.CheckConnected = func() error { return nil }
 		d.AwaitTopics = func(context.Context) error { return nil }
 		synctest.Test(t, func(t *testing.T) {

@@ -29,19 +29,18 @@ import (
 // Sources are the components that the views combine. Some of them are built on a view themselves, so
 // a field may be set after a view was created, but all are set before any is used.
 type Sources struct {
-	Self         topology.Ordinal
-	Store        *data.Store
-	Topics       Topics
-	Ownership    Ownership
-	Replication  Replication
-	Peers        Peers
-	Archiver     Archiver
-	Times        *TimeIndexes
-	Retention    *Retention
-	HasArchive   bool // archive-url is set
-	FeatureLevel func() topology.FeatureLevel
-	Serve        func(start token.Token) (topology.Version, error)   // fails without the lease (P8)
-	CheckCopy    func(ctx context.Context, log topology.LogID) error // fails if it may hold deleted keys (C5)
+	Self        topology.Ordinal
+	Store       *data.Store
+	Topics      Topics
+	Ownership   Ownership
+	Replication Replication
+	Peers       Peers
+	Archiver    Archiver
+	Times       *TimeIndexes
+	Retention   *Retention
+	HasArchive  bool                                                // archive-url is set
+	Serve       func(start token.Token) (topology.Version, error)   // fails without the lease (P8)
+	CheckCopy   func(ctx context.Context, log topology.LogID) error // fails if it may hold deleted keys (C5)
 
 	deleted  deletedOffsets
 	slowPeer atomic.Pointer[topology.Ordinal] // see Remote.liveHolders

@@ -25,10 +25,11 @@ type Producers struct {
 	Append func(ctx context.Context, log topology.LogID, start token.Token, records []recordbatch.Record) (topology.Offset, error)
 }
 
-// SaveSnapshot does nothing below feature level 3.
+// SaveSnapshot appends a snapshot to the partition's producer log, and drops the earlier ones once
+// they are many or large.
 func (l Producers) SaveSnapshot(ctx context.Context, of topology.LogID, producers, keys []byte) error {
 	t, ok := l.src.Topics.ByID(of.Topic)
-	if !ok || l.src.FeatureLevel() < topology.Level3 {
+	if !ok {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, remoteTimeout)

@@ -23,9 +23,8 @@ func TestOldRecordsAreReadFromThoseWhoWereReplicas(t *testing.T) {
 	}
 	first := gen(token.Range{Start: token.Min, End: token.Min}, 1, 0, 1, 2)
 	low, high := gen(token.Range{Start: token.Min, End: 0}, 2, 3, 4, 5), gen(token.Range{Start: 0, End: token.Min}, 2, 6, 7, 8)
-	latest := func() topology.FeatureLevel { return topology.LatestLevel }
 	owner, err := ownership.New(ownership.RunnerConfig{
-		Machine: ownership.Config{Self: 3, Size: 9, Level: latest, Rand: rand.New(rand.NewPCG(1, 1))},
+		Machine: ownership.Config{Self: 3, Size: 9, Rand: rand.New(rand.NewPCG(1, 1))},
 		State: ownership.State{Decisions: []topology.Decision{
 			{Closes: []topology.GenerationID{topology.Genesis}, Next: []topology.Generation{first}},
 			{Closes: []topology.GenerationID{first.ID()}, Next: []topology.Generation{low, high}},

@@ -36,7 +36,7 @@ func newFakeReplica(t *testing.T) *fakeReplica {
 	t.Cleanup(func() { _ = store.Close() })
 	r := &fakeReplica{t: t, topic: topology.Topic{ID: uuid.New(), Partitions: 1}, decided: map[topology.LogID]topology.LogEnd{}, onInherit: func() {}}
 	r.log = r.topic.Log(0)
-	r.Sources = &Sources{Store: store, Topics: r, Replication: r, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }}
+	r.Sources = &Sources{Store: store, Topics: r, Replication: r}
 	return r
 }
 

@@ -89,7 +89,7 @@ func (l Led) Expired(ctx context.Context, log topology.LogID, p data.Policy) (_ 
 	return data.OffsetRange{From: info.Start, To: start}, exact, err
 }
 
-// RemoteExpiries implements anycopy.ExpiringCopies. Brokers up to release 0.6.0 do not respond.
+// RemoteExpiries implements anycopy.ExpiringCopies.
 func (l Led) RemoteExpiries(ctx context.Context, q data.ExpiryQuery) iter.Seq[data.Expiry] {
 	return func(yield func(data.Expiry) bool) {
 		layout := l.src.Topics.Layout(q.Log.Topic)

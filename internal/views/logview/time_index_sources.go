@@ -44,7 +44,7 @@ func (x *TimeIndexes) fetchInherited(ctx context.Context, l *indexedLog) {
 	x.fetch(ctx, l, begin)
 }
 
-// fetch extends an index up to an offset, as far as peers have the entries. Older releases have none.
+// fetch extends an index up to an offset, as far as peers have the entries.
 func (x *TimeIndexes) fetch(ctx context.Context, l *indexedLog, to topology.Offset) {
 	select {
 	case l.fetching <- struct{}{}:

@@ -69,7 +69,7 @@ func (c *fakeCluster) Call(ctx context.Context, to topology.Ordinal, name string
 }
 
 func (c *fakeCluster) Peer(o topology.Ordinal) (topology.BrokerInfo, bool) {
-	return topology.BrokerInfo{Levels: topology.FeatureLevels{Supported: topology.LatestLevel}}, !c.brokers[o].down
+	return topology.BrokerInfo{}, !c.brokers[o].down
 }
 
 func (c *fakeCluster) IsHostStopped(o topology.Ordinal) bool { return c.brokers[o].stopped }

@@ -43,18 +43,15 @@ func (l *Leases) TopicDeleted(topic uuid.UUID) { l.grants.addDeletion(topic, l.c
 
 // request returns an empty lease if the leader does not respond. It takes no context, because
 // fetches share the result.
-func (l *Leases) request(leader topology.Ordinal) (lease readLease) {
+func (l *Leases) request(leader topology.Ordinal) readLease {
+	if _, up := l.cfg.Peers.Peer(leader); !up {
+		return readLease{}
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), isrTimeout)
 	defer cancel()
-	switch peer, up := l.cfg.Peers.Peer(leader); {
-	case !up:
-	case peer.Levels.Supported < topology.Level4: // it lacks the call
-		reports, _ := l.isr.reportsOf(ctx, leader)
-		lease.Generations = keptUpIn(reports, l.cfg.Self)
-	default:
-		if granted, err := l.lease.At(ctx, leader, nil); err == nil {
-			lease = granted
-		}
+	lease, err := l.lease.At(ctx, leader, nil)
+	if err != nil {
+		return readLease{}
 	}
 	return lease
 }
@@ -112,13 +109,12 @@ func (v *replicaView) InZone(start token.Token, zone string) (topology.Ordinal, 
 	return 0, false
 }
 
-// servesFetchesOf reports whether every Kafka client of a leader can fetch from a follower. Earlier
-// releases reject fetches on followers.
+// servesFetchesOf reports whether every Kafka client of a leader can fetch from a follower.
 func servesFetchesOf(follower, leader *topology.BrokerInfo) bool {
 	for i, address := range leader.Kafka {
 		if address != "" && follower.Kafka[i] == "" {
 			return false
 		}
 	}
-	return follower.Levels.Supported >= topology.Level4
+	return true
 }

@@ -53,26 +53,6 @@ func replicaReports(ranges []replication.RangeStatus) (reports []replicaReport) 
 	return reports
 }
 
-// reportsFromStatus derives the reports of a broker whose release cannot send them.
-func reportsFromStatus(status *topology.BrokerStatus) (reports []replicaReport) {
-	for _, s := range status.Ranges {
-		if s.State != topology.RangeOpen {
-			continue
-		}
-		r := replicaReport{Generation: s.Generation.ID()}
-		for _, replica := range s.Replicas {
-			if replica.Ordinal == status.Ordinal {
-				r.Complete = replica.Missing == 0
-			}
-			if replica.Connected && replica.InStep {
-				r.KeepingUp = append(r.KeepingUp, replica.Ordinal)
-			}
-		}
-		reports = append(reports, r)
-	}
-	return reports
-}
-
 // inSyncReplicas combines the reports of all brokers.
 func inSyncReplicas(reports map[topology.Ordinal][]replicaReport) map[topology.GenerationID][]topology.Ordinal {
 	isr := map[topology.GenerationID][]topology.Ordinal{}
@@ -152,18 +132,10 @@ func (i *ISR) fetchReports(peers []topology.Ordinal) map[topology.Ordinal][]repl
 	ctx, cancel := context.WithTimeout(context.Background(), isrTimeout)
 	defer cancel()
 	reports := map[topology.Ordinal][]replicaReport{i.cfg.Self: replicaReports(i.cfg.Replication.Status())}
-	for _, r := range call.Each(peers, func(o topology.Ordinal) ([]replicaReport, error) { return i.reportsOf(ctx, o) }) {
+	for _, r := range i.reports.AtEach(ctx, peers, nil) {
 		if r.Err == nil {
 			reports[r.Broker] = r.Value
 		}
 	}
 	return reports
-}
-
-func (i *ISR) reportsOf(ctx context.Context, o topology.Ordinal) ([]replicaReport, error) {
-	if peer, _ := i.cfg.Peers.Peer(o); peer.Levels.Supported < topology.Level4 {
-		status, err := i.cfg.Status.At(ctx, o, call.None{})
-		return reportsFromStatus(&status), err
-	}
-	return i.reports.At(ctx, o, nil)
 }

@@ -41,22 +41,6 @@ func TestP13InSyncNeedsBothReports(t *testing.T) {
 	}
 }
 
-func TestInSyncFromStatusOfOlderBrokers(t *testing.T) {
-	g := topology.Generation{Version: 2}
-	reports := map[topology.Ordinal][]replicaReport{}
-	for o, replicas := range [][]topology.ReplicaStatus{
-		{{Connected: true, InStep: true}, {Ordinal: 1, Connected: true, InStep: true, Missing: -1}, {Ordinal: 2, Connected: true, InStep: true, Missing: -1}},
-		{{Ordinal: 1, Missing: 7}},
-		{{Ordinal: 2}},
-	} {
-		status := topology.BrokerStatus{Ordinal: topology.Ordinal(o), Ranges: []topology.RangeStatus{{Generation: g, State: topology.RangeOpen, Replicas: replicas}}}
-		reports[status.Ordinal] = reportsFromStatus(&status)
-	}
-	if got := inSyncReplicas(reports)[g.ID()]; !slices.Equal(got, []topology.Ordinal{0, 2}) {
-		t.Errorf("ISR = %v, want [0 2]", got)
-	}
-}
-
 func TestP13CacheIsVoidOnceAPeerIsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newFakeCluster(3)

@@ -14,18 +14,11 @@ import (
 
 // Leadership checks that this broker's view of a range is current.
 type Leadership struct {
-	cfg     *Config
-	confirm call.Call[[]topology.GenerationID, null]
+	cfg *Config
 }
 
-// NewLeadership adds its call to cfg.Calls, as the other constructors do.
-func NewLeadership(cfg *Config) *Leadership {
-	l := &Leadership{cfg: cfg}
-	l.confirm = call.New(cfg.Calls, "cluster/confirm", func(ctx context.Context, ids []topology.GenerationID) (null, error) {
-		return nil, l.ConfirmLed(ctx, ids)
-	})
-	return l
-}
+// NewLeadership returns the rule for the broker that cfg describes.
+func NewLeadership(cfg *Config) *Leadership { return &Leadership{cfg: cfg} }
 
 // Serve returns the version under which this broker leads the range that contains start, and an
 // error unless it holds the lease (P8).
@@ -101,21 +94,6 @@ func (l *Leadership) Serving(ctx context.Context, r token.Range, needs call.Need
 // Confirm implements call.Ring.
 func (l *Leadership) Confirm(ctx context.Context, r token.Range) error {
 	return l.cfg.Replication.Confirm(ctx, r.Start, time.Now())
-}
-
-// ConfirmPeer implements call.Ring. It trusts a peer whose release lacks the call.
-func (l *Leadership) ConfirmPeer(ctx context.Context, peer topology.Ordinal, ranges call.Ranges) error {
-	info, isUp := l.cfg.Peers.Peer(peer)
-	if isUp && info.Levels.Supported < topology.Level4 {
-		return nil
-	}
-	var ids []topology.GenerationID
-	for _, r := range ranges {
-		route, _ := l.cfg.Ownership.Route(r.Start)
-		ids = append(ids, route.Generation.ID())
-	}
-	_, err := l.confirm.At(ctx, peer, ids)
-	return err
 }
 
 // ConfirmLed returns nil if this broker can serve the generations, and a quorum of each confirms it.

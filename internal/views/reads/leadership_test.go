@@ -32,9 +32,12 @@ func TestP12EveryRangeNeedsAConfirmedLeader(t *testing.T) {
 		if err := queries[1].Confirmed().Gather(t.Context(), call.All, nil, 0).Err(); errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
 			t.Errorf("%s: %v", name, err)
 		}
-		err := c.brokers[1].leadership.ConfirmPeer(t.Context(), 0, call.Ranges{c.generation.Range})
+		if name == "leader down" {
+			continue // it cannot be asked
+		}
+		err := c.brokers[0].leadership.ConfirmLed(t.Context(), []topology.GenerationID{c.generation.ID()})
 		if errors.Is(err, topology.ErrUnavailable) != (harm != nil) {
-			t.Errorf("%s, at an older leader: %v", name, err)
+			t.Errorf("%s: ConfirmLed = %v", name, err)
 		}
 	}
 }

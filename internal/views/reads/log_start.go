@@ -44,9 +44,8 @@ func NewStarts(cfg *Config, leases *Leases, local LocalStarts) *Starts {
 	}
 }
 
-// Advance raises the local start of a partition that this broker leads. It needs feature level 3.
-// The followers store the start first, so that this broker never reports one that its successor
-// could lack.
+// Advance raises the local start of a partition that this broker leads. The followers store the
+// start first, so that this broker never reports one that its successor could lack.
 func (s *Starts) Advance(ctx context.Context, t *topology.Topic, p topology.Partition, start topology.Offset) error {
 	route, ok := s.cfg.Ownership.Route(t.PartitionToken(p))
 	if !ok || !route.Here {

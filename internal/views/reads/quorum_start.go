@@ -37,18 +37,14 @@ var errNoQuorum = fmt.Errorf("%w: this broker cannot reach a quorum of the parti
 //     a majority before the eviction. No replica is excused from this.
 func (s *Starts) Highest(ctx context.Context, log topology.LogID, at token.Token) (topology.Offset, error) {
 	own := s.local.AssumedStart(log)
-	highest, missing, stopped := s.askMajority(ctx, s.first, log, at, topology.Level4, 0)
+	highest, missing, stopped := s.askMajority(ctx, s.first, log, at)
 	if missing > stopped {
 		return 0, errNoQuorum
 	}
 	if highest = max(highest, own); !s.local.MayBeEvicted(log, highest) {
 		return highest, nil
 	}
-	var agrees topology.Offset // a release that lacks the call is taken at its word in step 1
-	if s.local.StoredStartsEnd(log) > 0 {
-		agrees = highest + 1
-	}
-	end, missing, _ := s.askMajority(ctx, s.logical, log, at, topology.Level5, agrees)
+	end, missing, _ := s.askMajority(ctx, s.logical, log, at)
 	switch end = max(end, s.local.StoredStartsEnd(log)); {
 	case end > 0:
 		return min(highest, end-1), nil
@@ -63,9 +59,9 @@ func (s *Starts) Highest(ctx context.Context, log topology.LogID, at token.Token
 
 // askMajority returns the highest response of enough replicas to form a majority with this broker.
 // missing counts the responses that it lacks for that, and stopped the replicas that are not
-// running. A release that does not support level counts as responding with fallback.
-func (s *Starts) askMajority(ctx context.Context, ask call.Call[topology.LogID, topology.Offset], log topology.LogID, at token.Token,
-	level topology.FeatureLevel, fallback topology.Offset) (highest topology.Offset, missing, stopped int) {
+// running.
+func (s *Starts) askMajority(ctx context.Context, ask call.Call[topology.LogID, topology.Offset], log topology.LogID,
+	at token.Token) (highest topology.Offset, missing, stopped int) {
 	route, _ := s.cfg.Ownership.Route(at)
 	missing = topology.Majority(len(route.Generation.Replicas)) // 1 for an unknown range
 	if _, ok := route.Generation.Replica(s.cfg.Self); ok {
@@ -75,9 +71,9 @@ func (s *Starts) askMajority(ctx context.Context, ask call.Call[topology.LogID, 
 		if missing == 0 || r.Ordinal == s.cfg.Self {
 			continue
 		}
-		peer, responded := s.cfg.Peers.Peer(r.Ordinal)
-		offset := fallback
-		if responded && peer.Levels.Supported >= level {
+		_, responded := s.cfg.Peers.Peer(r.Ordinal)
+		var offset topology.Offset
+		if responded {
 			ctx, cancel := context.WithTimeout(ctx, replicaTimeout)
 			var err error
 			offset, err = ask.At(ctx, r.Ordinal, log)

@@ -30,9 +30,6 @@ type Config struct {
 	Calls       *call.Set                 // receives the calls between brokers
 	Live        func() []topology.Ordinal // the peers that are up
 	Now         func() time.Time          // also advances during suspend
-
-	// Status fetches the status of a peer whose release lacks the calls of feature level 4.
-	Status call.Call[call.None, topology.BrokerStatus]
 }
 
 // Ownership is implemented by *ownership.Runner.
@@ -62,7 +59,7 @@ type Peers interface {
 	IsHostStopped(o topology.Ordinal) bool
 }
 
-// null is the JSON null that released brokers send in place of a body.
+// null is the JSON null that brokers send in place of a body.
 type null = *struct{}
 
 // leads reports whether this broker leads the given generation.

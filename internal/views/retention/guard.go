@@ -29,7 +29,6 @@ type Limit func(log topology.LogID, want topology.Offset) topology.Offset
 // the fields may be set late, but before any method is called. Only Cuts is optional.
 type Guard struct {
 	Topics            Topics
-	FeatureLevel      func() topology.FeatureLevel
 	IdempotencyWindow time.Duration
 	Leads             func(topology.LogID) bool                  // under a valid lease
 	ExceedsBytes      func(log topology.LogID, limit int64) bool // of the whole log
@@ -199,8 +198,5 @@ func (g *Guard) cuts(r request) (topology.Offset, error) {
 
 // archive keeps the tombstones that the archive lacks, or that may delete an evicted record (A9).
 func (g *Guard) archive(r request) (topology.Offset, error) {
-	if g.FeatureLevel() < topology.Level4 {
-		return r.want, nil
-	}
 	return g.Archive(r.log, r.want), nil
 }

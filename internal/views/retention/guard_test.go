@@ -32,7 +32,6 @@ type broker struct {
 	tooLarge, full   bool
 	keysUnread       bool
 	noBackups        bool
-	level3           bool
 	retentionAge     time.Duration
 	start            topology.Offset
 	transactionsErr  error
@@ -82,20 +81,14 @@ func (b *broker) guard() *Guard {
 	g := &Guard{
 		Topics:            b,
 		IdempotencyWindow: time.Hour,
-		FeatureLevel: func() topology.FeatureLevel {
-			if b.level3 {
-				return topology.Level3
-			}
-			return topology.LatestLevel
-		},
-		Leads:        func(topology.LogID) bool { return !b.deposed },
-		ExceedsBytes: func(topology.LogID, int64) bool { return true }, // also the limit 0, which means none
-		LocalStart:   func(topology.LogID) topology.Offset { return b.start },
-		IsFull:       func(token.Token) bool { return b.full },
-		SharedKeys:   b.component("shared keys"),
-		Retries:      b.component("retries"),
-		Jobs:         b.component("jobs"),
-		Archive:      b.component("archive"),
+		Leads:             func(topology.LogID) bool { return !b.deposed },
+		ExceedsBytes:      func(topology.LogID, int64) bool { return true }, // also the limit 0, which means none
+		LocalStart:        func(topology.LogID) topology.Offset { return b.start },
+		IsFull:            func(token.Token) bool { return b.full },
+		SharedKeys:        b.component("shared keys"),
+		Retries:           b.component("retries"),
+		Jobs:              b.component("jobs"),
+		Archive:           b.component("archive"),
 		SaveKeys: func(_ *topology.Topic, _ topology.Partition, want topology.Offset) (topology.Offset, bool) {
 			return b.component("keys")(testLog, want), !b.keysUnread
 		},
@@ -205,7 +198,6 @@ func TestA9ArchiveKeepsTombstones(t *testing.T) {
 	cases{
 		"not archived": {broker{needs: needs}, limits{all, all, kept}},
 		"full disk":    {broker{needs: needs, full: true}, limits{all, all, kept}},
-		"level 3":      {broker{needs: needs, level3: true}, nothingKept},
 	}.check(t)
 }
 

@@ -66,7 +66,6 @@ var faults = []fault{
 	{"R5", balance, "t.even(&t.leads, t.takeLeader)", "", "TestR5DefaultTopicIsBalanced"},
 	{"R6", balance, "if t.perZone() < perZone {", "if perZone < 0 {", "TestR6AnyZonesAreSafe"},
 	{"R7", planner, "z.Started > old.Started", "z.Started != old.Started", "TestR7LatestZoneWins"},
-	{"R8", policy, "leader.info.Balanced == p.balanced()", "true", "TestR8TakeoverWaitsForTheSameLevel"},
 
 	{"O1", acceptor, "ready = false", "", "TestF8PromiseWaitsForTheSeal"},
 	{"O1", learner, "open.Promised = r.Promised", "_ = r", "TestO1RestartSealsFirst"},
@@ -100,6 +99,7 @@ var faults = []fault{
 	{"O10", policy, "case p.scaler.shouldDrain(g):", "case false:", "TestO10OutsiderClosesADecommissioningBrokersRange"},
 	{"O10", acceptor, "for i := range closing {", "for i := range closing[:1] {", "TestF6NoJointDecisionOverAClosedOne"},
 	{"O10", scaler, "slices.Contains(r.pinned, s.cfg.Self) {", "int(d.Ordinal) < size.N && slices.Contains(r.pinned, s.cfg.Self) {", "TestO10ReleasedByThoseThatLeaveToo"},
+	{"O10", scaler, " || slices.Contains(p.report.pinned, d.Ordinal)", "", "TestO10StoppedReplicaIsAwaited"},
 	{"O10", scaler, "|| r.size != size ", "", "TestO10ReleasedUnderTheNInForce"},
 	{"O11", bootstrapper, "if len(b.probe.ready) == n-1 {", "if true {", "TestF7Genesis"},
 	{"O11", bootstrapper, "if p.info.Cluster != uuid.Nil {", "if p.stopping {", "TestO11NoSecondCluster"},
