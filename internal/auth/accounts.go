@@ -78,13 +78,12 @@ type Config struct {
 	// EarliestTime returns the earliest current time by the clocks of a recent period. It may be nil.
 	EarliestTime func(period time.Duration) time.Time
 
-	Self         topology.Ordinal
-	Log          Log
-	Appender     Appender
-	Cluster      Cluster
-	FeatureLevel func() topology.FeatureLevel
-	Logger       zerolog.Logger
-	Registerer   prometheus.Registerer // may be nil
+	Self       topology.Ordinal
+	Log        Log
+	Appender   Appender
+	Cluster    Cluster
+	Logger     zerolog.Logger
+	Registerer prometheus.Registerer // may be nil
 }
 
 // deletionTime returns the time up to which expired API tokens may be deleted. A clock that is ahead

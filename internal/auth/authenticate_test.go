@@ -135,17 +135,20 @@ func TestCertificatesAndCachedJWTsExpire(t *testing.T) {
 	})
 }
 
+// storedUser has the password of aliceLogin.
+const storedUser = `{"scramSha256":{"salt":"QUJDREVGR0hJSktMTU5PUFFSU1RVVldYWVo=","iterations":4096,` +
+	`"storedKey":"w/YiXax2lwuvkQ4xbwulGNKov3BSOKolxcwdOJ/OEdE=","serverKey":"FdGVZnqU3BJVeq1dvczUZgf7u5mdoejhcm6oNUJE5lc="},` +
+	`"updated":"2000-01-01T00:00:00Z"}`
+
 func TestUnknownUserHasOneSaltOnAllBrokers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		a := c.withAlice(t)
-		if seed := a.store.copy.Load().DecoySeed; seed != nil {
-			t.Fatal("an older broker would drop the seed")
-		}
-		c.level = topology.Level4
+		c.load(t, `{"users":{"alice":`+storedUser+`}}`) // without a seed
+		a := c.brokers[2]
 		go a.Run(t.Context())
 		synctest.Wait()
 		a.store.notify(t.Context())
+		wantPrincipal(t, a, aliceLogin, "User:alice")
 		real, _ := a.SCRAMKey("alice", crypto.SHA256)
 		want := decoy(a.store.copy.Load().DecoySeed, "nobody", crypto.SHA256).Salt
 		wantErr(t, a.PutUser(t.Context(), root, "bob", "x"), nil)

@@ -25,7 +25,6 @@ var (
 // fakeCluster connects three brokers through an in-memory log that broker 0 leads.
 type fakeCluster struct {
 	brokers    []*Accounts
-	level      topology.FeatureLevel
 	generation topology.Version
 	lost       bool   // gaps are permanent
 	slowDisk   bool   // the leader has not written any record yet
@@ -37,12 +36,12 @@ type fakeCluster struct {
 }
 
 func newCluster(t testing.TB, options ...func(*Config)) *fakeCluster {
-	c := &fakeCluster{level: topology.Level2}
+	c := &fakeCluster{}
 	file := passwordFile(t, adminLogin.Password)
 	for self := range topology.Ordinal(3) {
 		cfg := Config{
 			Enabled: true, AdminPasswordFile: file, MaxStaleness: time.Hour, Self: self,
-			Log: c, Appender: c, Cluster: c, FeatureLevel: func() topology.FeatureLevel { return c.level },
+			Log: c, Appender: c, Cluster: c,
 			Authorize: func(core.Caller, core.Operation) error { return nil },
 		}
 		for _, option := range options {
@@ -159,4 +158,12 @@ func wantRejected(t testing.TB, a *Accounts, cr core.Credentials, want error) {
 	t.Helper()
 	_, err := a.Authenticate(t.Context(), cr)
 	wantErr(t, err, want)
+}
+
+// load makes a stored document the current one of all brokers.
+func (c *fakeCluster) load(t *testing.T, stored string) {
+	key := offsetKey(c.HighWatermark(topology.LogID{}))
+	_, err := c.Append(t.Context(), topology.LogID{}, logToken, []recordbatch.Record{{Key: []byte(key), Value: []byte(stored)}})
+	wantErr(t, err, nil)
+	c.brokers[0].store.notify(t.Context())
 }

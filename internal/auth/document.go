@@ -22,12 +22,11 @@ type document struct {
 	ACLs   []core.ACL          `json:"acls,omitempty"`
 	Quotas []core.Quota        `json:"quotas,omitempty"`
 
-	// Unreviewed means that later changes may be lost. It needs no feature level: a broker that
-	// ignores it behaves as it would without it.
+	// Unreviewed means that later changes may be lost.
 	Unreviewed bool `json:"unreviewed,omitempty"`
-	// DecoySeed lets all brokers derive the same SCRAM salt for an unknown user (level 4).
+	// DecoySeed lets all brokers derive the same SCRAM salt for an unknown user.
 	DecoySeed []byte `json:"decoySeed,omitempty"`
-	// Revoked has the IDs of the managed tokens that were revoked last, oldest first (level 8).
+	// Revoked has the IDs of the managed tokens that were revoked last, oldest first.
 	Revoked []string `json:"revokedTokens,omitempty"`
 }
 
@@ -35,7 +34,7 @@ type user struct {
 	SHA256 verifier `json:"scramSha256,omitzero"`
 	SHA512 verifier `json:"scramSha512,omitzero"`
 	// Latest is empty if both verifiers stem from one password. Otherwise they were set separately,
-	// one may be missing, and Latest names the hash of the one that checks plain passwords (level 4).
+	// one may be missing, and Latest names the hash of the one that checks plain passwords.
 	Latest  string    `json:"latest,omitempty"`
 	Updated time.Time `json:"updated"`
 }
@@ -44,11 +43,11 @@ type apiToken struct {
 	core.TokenInfo
 	Hash []byte `json:"sha256"` // of the secret, which is random and so needs no key derivation
 	// PasswordMAC ties a session of the superuser to its password, which can change without a change
-	// to the document (level 4).
+	// to the document.
 	PasswordMAC []byte `json:"passwordMac,omitempty"`
-	// SQSSeed makes the token an SQS key. Hash is then that of the access key ID (level 6).
+	// SQSSeed makes the token an SQS key. Hash is then that of the access key ID.
 	SQSSeed []byte `json:"sqsSeed,omitempty"`
-	// SQSMask turns the secret that the seed yields into an imported one (level 8).
+	// SQSMask turns the secret that the seed yields into an imported one.
 	SQSMask []byte `json:"sqsMask,omitempty"`
 }
 

@@ -1,12 +1,10 @@
 package auth
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
 	"maps"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -35,7 +33,7 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 		return a.cfg.errDisabled()
 	}
 	var from document
-	if err := cmp.Or(topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level4, "importing accounts"), convertJSON(accounts, &from)); err != nil {
+	if err := convertJSON(accounts, &from); err != nil {
 		return err
 	}
 	return a.store.change(ctx, func(d *document) error {
@@ -52,17 +50,10 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 			if _, exists := d.Tokens[id]; exists || !added[t.User] || t.expired() || d.wasRevoked(id) {
 				continue
 			}
-			t, err := t.atLevel(a.cfg.FeatureLevel())
-			if err != nil {
-				return err
-			}
 			d.Tokens[id] = t
 		}
 		for _, acl := range from.ACLs {
 			acl, err := CheckACL(acl)
-			if err == nil {
-				err = requireACLLevel(a.cfg.FeatureLevel(), acl)
-			}
 			if err != nil {
 				return err
 			}
@@ -80,21 +71,6 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 		}
 		return nil
 	})
-}
-
-// atLevel returns t as a cluster at the given level can store it.
-func (t apiToken) atLevel(level topology.FeatureLevel) (apiToken, error) {
-	if level < topology.Level8 {
-		t.Created = time.Time{}
-		t.LastUsed = time.Time{}
-	}
-	switch {
-	case len(t.SQSMask) > 0:
-		return t, requireImportedSQSKeys(level)
-	case t.isSQSKey():
-		return t, requireSQSKeys(level)
-	}
-	return t, nil
 }
 
 // CheckACL returns the canonical form of an ACL that Import accepts.

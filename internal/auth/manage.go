@@ -62,14 +62,6 @@ func (m manager) changeWith(ctx context.Context, c core.Caller, op core.Operatio
 	})
 }
 
-// requireLevel4 accepts an empty feature at any level.
-func (m manager) requireLevel4(feature string) error {
-	if feature == "" {
-		return nil
-	}
-	return topology.RequireLevel(m.store.cfg.FeatureLevel(), topology.Level4, feature)
-}
-
 // ApproveAccounts makes the accounts count again after a loss of changes.
 func (m manager) ApproveAccounts(ctx context.Context, c core.Caller) error {
 	if err := m.admit(c); err != nil {
@@ -96,7 +88,7 @@ func (m manager) ListUsers(_ context.Context, c core.Caller) (list []core.UserIn
 
 // PutUser keeps an existing user's tokens, but ends the user's console sessions and own tokens.
 func (m manager) PutUser(ctx context.Context, c core.Caller, name, password string) error {
-	if err := cmp.Or(m.admit(c), checkUserName(name), m.requireLevel4(level4Principal(userPrefix+name))); err != nil {
+	if err := cmp.Or(m.admit(c), checkUserName(name)); err != nil {
 		return err
 	}
 	u, err := newUser(password)
@@ -113,7 +105,7 @@ func (m manager) PutUser(ctx context.Context, c core.Caller, name, password stri
 // caller means to replace would go on working with the other mechanism.
 func (m manager) PutSCRAM(ctx context.Context, c core.Caller, name string, credential core.SCRAMCredential) error {
 	v, err := verifierOf(credential)
-	if err := cmp.Or(m.admit(c), checkUserName(name), err, m.requireLevel4("a separate SCRAM credential")); err != nil {
+	if err := cmp.Or(m.admit(c), checkUserName(name), err); err != nil {
 		return err
 	}
 	return m.change(ctx, c, func(d *document) error {
@@ -129,7 +121,7 @@ func (m manager) PutSCRAM(ctx context.Context, c core.Caller, name string, crede
 
 // DeleteSCRAM implements core.SecurityAdmin.
 func (m manager) DeleteSCRAM(ctx context.Context, c core.Caller, name string, hash crypto.Hash) error {
-	if err := cmp.Or(m.admit(c), checkUserName(name), m.requireLevel4("a separate SCRAM credential")); err != nil {
+	if err := cmp.Or(m.admit(c), checkUserName(name)); err != nil {
 		return err
 	}
 	other := crypto.SHA256
@@ -195,17 +187,11 @@ func (m manager) CreateToken(ctx context.Context, c core.Caller, user, descripti
 
 // addToken stores a token or SQS key that an administrator created, and sets its creation time.
 func (m manager) addToken(ctx context.Context, c core.Caller, created *apiToken) error {
-	created.Created = m.creationTime()
+	created.Created = creationTime()
 	return m.change(ctx, c, func(d *document) error { return d.putToken(*created) })
 }
 
-// creationTime returns zero while the uses of a new token could not be stored.
-func (m manager) creationTime() time.Time {
-	if m.store.cfg.FeatureLevel() < topology.Level8 {
-		return time.Time{}
-	}
-	return time.Now().UTC().Truncate(time.Millisecond)
-}
+func creationTime() time.Time { return time.Now().UTC().Truncate(time.Millisecond) }
 
 func newTokenInfo(idPrefix, user, description string, ttl time.Duration) core.TokenInfo {
 	return core.TokenInfo{
@@ -247,7 +233,7 @@ func (m manager) RevokeToken(ctx context.Context, c core.Caller, id string) erro
 			return fmt.Errorf("token ID %w", topology.ErrNotFound)
 		}
 		d.revokeToken(id)
-		if t.IsManaged() && m.store.cfg.FeatureLevel() >= topology.Level8 {
+		if t.IsManaged() {
 			d.rememberRevoked(id)
 		}
 		return nil
@@ -281,10 +267,6 @@ func (m manager) addACLs(ctx context.Context, c core.Caller, acls []core.ACL, mo
 	return m.change(ctx, c, func(d *document) error {
 		for _, a := range acls {
 			if err := d.checkExists(a.Principal); err != nil && mode == strict {
-				return err
-			}
-			err := CheckACLLevel(m.store.cfg.FeatureLevel(), a)
-			if err != nil {
 				return err
 			}
 			if i := indexACL(d.ACLs, a); i < 0 {
@@ -327,13 +309,8 @@ func (m manager) ListQuotas(_ context.Context, c core.Caller) ([]core.Quota, err
 // PutQuota replaces or removes a principal's quota.
 func (m manager) PutQuota(ctx context.Context, c core.Caller, q core.Quota) (err error) {
 	q.Principal, err = normalizePrincipal(q.Principal)
-	if err := cmp.Or(m.admit(c), err, checkLimits(q), m.requireLevel4(level4Principal(q.Principal))); err != nil {
+	if err := cmp.Or(m.admit(c), err, checkLimits(q)); err != nil {
 		return err
-	}
-	if q.Inherit {
-		if err := m.requireLevel4("a quota that inherits"); err != nil {
-			return err
-		}
 	}
 	return m.change(ctx, c, func(d *document) error {
 		if d.indexQuota(q.Principal) < 0 { // ChangeQuota may have added it before its user
@@ -349,7 +326,7 @@ func (m manager) PutQuota(ctx context.Context, c core.Caller, q core.Quota) (err
 // ChangeQuota implements core.SecurityAdmin.
 func (m manager) ChangeQuota(ctx context.Context, c core.Caller, change core.QuotaChange) error {
 	principal, err := normalizePrincipal(change.Principal)
-	if err := cmp.Or(m.admit(c), err, m.requireLevel4("a quota that inherits")); err != nil {
+	if err := cmp.Or(m.admit(c), err); err != nil {
 		return err
 	}
 	return m.changeWith(ctx, c, core.OpAlterConfigs, func(d *document) error {

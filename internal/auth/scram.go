@@ -17,7 +17,7 @@ func (a *authenticator) SCRAMKey(name string, hash crypto.Hash) (core.SCRAMKey, 
 	return core.SCRAMKey{Salt: v.Salt, Iterations: v.Iterations, ServerKey: v.ServerKey}, err
 }
 
-// localDecoySeed stands in for document.DecoySeed below feature level 4.
+// localDecoySeed stands in for document.DecoySeed until that is stored.
 var localDecoySeed = []byte(rand.Text())
 
 // decoy matches no password, but has a salt like a real user's and takes as long to check.

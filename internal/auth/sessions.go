@@ -50,7 +50,7 @@ func (m manager) OpenSession(ctx context.Context, c core.Caller) (string, error)
 func (m manager) storeSession(ctx context.Context, cr *core.Credentials) (string, error) {
 	user := cr.User
 	session, secret := newToken(sessionPrefix, user, "console session", sessionTTL)
-	if user == superuserName && m.store.cfg.FeatureLevel() >= topology.Level4 {
+	if user == superuserName {
 		session.PasswordMAC = passwordMAC(sessionKeyOf(cr.Password), secret)
 	}
 	err := m.store.change(ctx, func(d *document) error {

@@ -88,7 +88,6 @@ func TestChangeThatLosesTheRaceIsCheckedAgain(t *testing.T) {
 func TestAdminSessionsEndWithThePassword(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCluster(t)
-		c.level = topology.Level4
 		a := c.withAlice(t)
 		open := func() core.Credentials {
 			secret, err := a.OpenSession(t.Context(), callerWith(core.Superuser, adminLogin))

@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // An SQS key is an API token with a seed. Signature Version 4 needs the secret itself, so a hash of
@@ -51,14 +50,10 @@ func newSQSKey(user, description string, ttl time.Duration) (apiToken, core.SQSK
 	return t, core.SQSKey{AccessKeyID: accessKeyID, SecretAccessKey: t.secretAccessKey(accessKeyID)}
 }
 
-func requireSQSKeys(level topology.FeatureLevel) error {
-	return topology.RequireLevel(level, topology.Level6, "an SQS key")
-}
-
 // CreateSQSKey implements core.SecurityAdmin.
 func (m manager) CreateSQSKey(ctx context.Context, c core.Caller, user, description string, ttl time.Duration) (core.TokenInfo, core.SQSKey, error) {
 	created, key := newSQSKey(user, description, cmp.Or(ttl, defaultTokenTTL))
-	err := cmp.Or(m.admit(c), checkTokenRequest(c, user, description, ttl), requireSQSKeys(m.store.cfg.FeatureLevel()))
+	err := cmp.Or(m.admit(c), checkTokenRequest(c, user, description, ttl))
 	if err == nil {
 		err = m.addToken(ctx, c, &created)
 	}

@@ -24,12 +24,6 @@ func signedBy(key core.SQSKey) core.Credentials {
 	return core.Credentials{Signature: &core.SignatureV4{AccessKeyID: key.AccessKeyID, Scope: scope, StringsToSign: []string{text}, MAC: mac}}
 }
 
-func newLevel6Cluster(t *testing.T, options ...func(*Config)) *fakeCluster {
-	c := newCluster(t, options...)
-	c.level = topology.Level6
-	return c
-}
-
 func createSQSKey(t *testing.T, a *Accounts, ttl time.Duration) (core.TokenInfo, core.SQSKey) {
 	t.Helper()
 	info, key, err := a.CreateSQSKey(t.Context(), root, "alice", "", ttl)
@@ -48,7 +42,7 @@ func wantOwner(t *testing.T, a *Accounts, accessKeyID, want string, wantError er
 
 func TestSQSKeysEndAsTokensDo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c, ctx := newLevel6Cluster(t), t.Context()
+		c, ctx := newCluster(t), t.Context()
 		a, other := c.withAlice(t), c.brokers[0]
 		_, expiring := createSQSKey(t, a, time.Minute)
 		info, revoked := createSQSKey(t, a, 0)
@@ -79,7 +73,7 @@ func TestSQSKeysEndAsTokensDo(t *testing.T) {
 }
 
 func TestSQSKeysAndBearerTokensAreNotInterchangeable(t *testing.T) {
-	a := newLevel6Cluster(t).withAlice(t)
+	a := newCluster(t).withAlice(t)
 	info, key := createSQSKey(t, a, 0)
 	for _, secret := range []string{key.AccessKeyID, key.SecretAccessKey, tokenPrefix + info.ID + "_" + key.AccessKeyID[18:]} {
 		wantRejected(t, a, core.Credentials{Token: secret}, topology.ErrUnauthenticated)
@@ -96,7 +90,7 @@ func TestSQSKeysAndBearerTokensAreNotInterchangeable(t *testing.T) {
 }
 
 func TestABackupKeepsSQSKeysButCannotSign(t *testing.T) {
-	a := newLevel6Cluster(t).withAlice(t)
+	a := newCluster(t).withAlice(t)
 	info, key := createSQSKey(t, a, 0)
 	backup, err := a.Export()
 	wantErr(t, err, nil)
@@ -111,24 +105,14 @@ func TestABackupKeepsSQSKeysButCannotSign(t *testing.T) {
 	wantRejected(t, a, signedBy(core.SQSKey{AccessKeyID: guess, SecretAccessKey: stored.secretAccessKey(guess)}), core.ErrBadAccessKey)
 	wantRejected(t, a, signedBy(core.SQSKey{AccessKeyID: key.AccessKeyID, SecretAccessKey: "guess"}), core.ErrBadSignature)
 
-	if !backup.HasSQSKeys() {
-		t.Error("the backup does not ask for feature level 6")
-	}
-	target := newCluster(t)
-	target.level = topology.Level5
-	restored := target.brokers[1]
-	wantErr(t, restored.Import(t.Context(), backup), topology.ErrConflict)
-	_, _, err = restored.CreateSQSKey(t.Context(), root, superuserName, "", 0)
-	wantErr(t, err, topology.ErrConflict)
-
-	target.level = topology.Level6
+	restored := newCluster(t).brokers[1]
 	wantErr(t, restored.Import(t.Context(), backup), nil)
 	wantPrincipal(t, restored, signedBy(key), "User:alice")
 }
 
 // The stored form and the derivation must keep accepting this signature, which botocore made.
 func TestStoredSQSKeyFormat(t *testing.T) {
-	a := newLevel6Cluster(t).brokers[1]
+	a := newCluster(t).brokers[1]
 	wantErr(t, a.Import(t.Context(), manifest.Accounts{
 		Users: map[string]json.RawMessage{"alice": []byte(`{}`)},
 		Tokens: map[string]json.RawMessage{"abcdefghijklmnop": []byte(`{
@@ -147,10 +131,10 @@ func TestStoredSQSKeyFormat(t *testing.T) {
 }
 
 func TestPlaceholderAccessKeysWorkUntilAuthenticationIsRequired(t *testing.T) {
-	required := newLevel6Cluster(t).withAlice(t)
+	required := newCluster(t).withAlice(t)
 	wantOwner(t, required, "test", "", core.ErrBadAccessKey)
 
-	optional := newLevel6Cluster(t, func(cfg *Config) { cfg.Optional = true }).withAlice(t)
+	optional := newCluster(t, func(cfg *Config) { cfg.Optional = true }).withAlice(t)
 	wantOwner(t, optional, "test", "", nil)
 	wantOwner(t, optional, core.AccessKeyPrefix+strings.Repeat("A", 42), "", core.ErrBadAccessKey)
 	wantOwner(t, optional, tokenPrefix+"id_secret", "", core.ErrBadAccessKey)

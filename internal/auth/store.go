@@ -97,7 +97,7 @@ func (s *store) run(ctx context.Context) {
 		c, err := s.refresh(ctx)
 		if err != nil {
 			pause = retryInterval
-		} else if s.needsDecoySeed(&c.document) { // the cluster was just upgraded
+		} else if c.needsDecoySeed() { // the users were stored without one
 			s.storeDecoySeed(ctx)
 		}
 		if _, state := s.current(); state != reported && state != errNotLoaded {
@@ -142,11 +142,9 @@ func (s *store) refresh(ctx context.Context) (_ *snapshot, err error) {
 	if c := s.copy.Load(); c != nil {
 		next.snapshot, known = c.snapshot, c.digest[:]
 	}
-	encoded := emptyDocument // level 1 stores nothing, and its leader may be an older release
-	if s.cfg.FeatureLevel() != topology.Level1 {
-		if encoded, err = atLeader(ctx, s, s.readCall, known); err != nil {
-			return nil, err
-		}
+	encoded, err := atLeader(ctx, s, s.readCall, known)
+	if err != nil {
+		return nil, err
 	}
 	if next.snapshot == nil || len(encoded) > 0 && !bytes.Equal(encoded, next.encoded) {
 		if next.snapshot, err = newSnapshot(encoded, s.cfg.Optional); err != nil {
@@ -193,9 +191,6 @@ func (s *store) preview(ctx context.Context, edit func(*document) error) error {
 }
 
 func (s *store) tryChange(ctx context.Context, edit func(*document) error) error {
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level2, "storing users, tokens, ACLs and quotas"); err != nil {
-		return err
-	}
 	old, err := s.refresh(ctx)
 	if err != nil {
 		return err
@@ -204,7 +199,7 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 	if err := edit(&d); err != nil {
 		return err
 	}
-	if s.needsDecoySeed(&d) {
+	if d.needsDecoySeed() {
 		d.DecoySeed = []byte(rand.Text())
 	}
 	encoded, err := json.Marshal(d)
@@ -218,8 +213,8 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 	return err
 }
 
-func (s *store) needsDecoySeed(d *document) bool {
-	return d.DecoySeed == nil && len(d.Users) > 0 && !d.Unreviewed && s.cfg.FeatureLevel() >= topology.Level4
+func (d *document) needsDecoySeed() bool {
+	return d.DecoySeed == nil && len(d.Users) > 0 && !d.Unreviewed
 }
 
 func isAny(err error, targets ...error) bool {

@@ -1,6 +1,7 @@
 package auth
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -132,17 +133,6 @@ func TestLostTailServesOnlyAdminUntilApproved(t *testing.T) {
 	}
 }
 
-func TestLevel1StoresNothingButAdmitsAdmin(t *testing.T) {
-	c := newCluster(t)
-	c.level = topology.Level1
-	c.setLeaseErr(errors.New("an older release has no such call"))
-	a := c.brokers[1]
-	a.store.notify(t.Context())
-	wantErr(t, a.Ready(), nil)
-	wantPrincipal(t, a, adminLogin, core.Superuser)
-	wantErr(t, a.PutUser(t.Context(), root, "alice", "x"), topology.ErrConflict)
-}
-
 func TestSizeLimit(t *testing.T) {
 	var acls []core.ACL
 	for i := range maxDocumentBytes / 500 {
@@ -161,8 +151,10 @@ func TestDeleteUserLeavesNothing(t *testing.T) {
 		t.Errorf("a secret is stored: %s", stored)
 	}
 	wantErr(t, a.DeleteUser(ctx, root, "alice"), nil)
-	if stored := string(a.store.copy.Load().encoded); stored != "{}" {
-		t.Errorf("still stored: %s", stored)
+	left := a.store.copy.Load()
+	onlySeed, _ := json.Marshal(document{DecoySeed: left.DecoySeed})
+	if string(left.encoded) != string(onlySeed) {
+		t.Errorf("still stored: %s", left.encoded)
 	}
 }
 
@@ -193,15 +185,11 @@ func TestACLValidation(t *testing.T) {
 	}
 }
 
-func TestConfigACLsNeedLevel4(t *testing.T) {
+func TestTheBroaderOfTwoACLsStays(t *testing.T) {
 	c, ctx := newCluster(t), t.Context()
 	a, broad := c.withAlice(t), readACL("User:alice", "t")
-	narrow, configs := broad, broad
-	narrow.ExcludeConfigs, configs.Operation = true, "AlterConfigs"
-	for _, acl := range []core.ACL{narrow, configs} {
-		wantErr(t, a.AddACLs(ctx, root, []core.ACL{acl}), topology.ErrConflict)
-	}
-	c.level = topology.Level4
+	narrow := broad
+	narrow.ExcludeConfigs = true
 	wantErr(t, a.AddACLs(ctx, root, []core.ACL{narrow}), nil)
 	wantErr(t, a.RemoveACLs(ctx, root, []core.ACL{broad}), nil)
 	wantErr(t, a.AddACLs(ctx, root, []core.ACL{narrow, broad, narrow}), nil)

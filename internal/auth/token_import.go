@@ -103,18 +103,6 @@ func CheckTokenImport(c core.Caller, r core.TokenImport) (id string, _ error) {
 	return id, nil
 }
 
-// checkTokenLevel returns an error if a cluster at the given level cannot store a new token with the secret s.
-func checkTokenLevel(level topology.FeatureLevel, s core.TokenSecret) error {
-	if s.Secret != "" {
-		return nil
-	}
-	return requireImportedSQSKeys(level)
-}
-
-func requireImportedSQSKeys(level topology.FeatureLevel) error {
-	return topology.RequireLevel(level, topology.Level8, "an imported SQS key")
-}
-
 // ImportToken implements core.SecurityAdmin.
 func (m manager) ImportToken(ctx context.Context, c core.Caller, r core.TokenImport) (core.TokenInfo, error) {
 	id, err := CheckTokenImport(c, r)
@@ -143,13 +131,10 @@ func (m manager) importInto(d *document, id string, r core.TokenImport) (apiToke
 	case d.wasRevoked(id):
 		return t, fmt.Errorf("%w: token %s was revoked; replace it with one from 'broker tokens generate'", topology.ErrConflict, id)
 	case !exists:
-		if err := checkTokenLevel(m.store.cfg.FeatureLevel(), r.TokenSecret); err != nil {
-			return t, err
-		}
 		t = tokenWithSecret(r.TokenSecret)
 		t.ID = id
 		t.User = r.User
-		t.Created = m.creationTime()
+		t.Created = creationTime()
 	case t.User != r.User:
 		return t, fmt.Errorf("%w: token %s belongs to user %q", topology.ErrConflict, id, t.User)
 	case !t.hasSecret(r.TokenSecret):

@@ -26,7 +26,7 @@ func loginWith(s core.TokenSecret) core.Credentials {
 
 func TestTwoClustersAcceptOneToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		primary, standby := newLevel8Cluster(t).brokers[1], newLevel8Cluster(t).brokers[1]
+		primary, standby := newClusterStoringUses(t).brokers[1], newClusterStoringUses(t).brokers[1]
 		_, created := createToken(t, primary, time.Hour)
 		_, key := createSQSKey(t, primary, time.Hour)
 		for _, s := range []core.TokenSecret{{Secret: created.Token}, {SQSKey: key}, GenerateToken(false), GenerateToken(true)} {
@@ -50,7 +50,7 @@ func TestTwoClustersAcceptOneToken(t *testing.T) {
 }
 
 func TestImportRejectsWeakAndMalformedSecrets(t *testing.T) {
-	a := newLevel6Cluster(t).withAlice(t)
+	a := newCluster(t).withAlice(t)
 	token, key := GenerateToken(false).Secret, GenerateToken(true).SQSKey
 	const random = 26
 	start := token[:len(token)-random]
@@ -81,7 +81,7 @@ func TestImportRejectsWeakAndMalformedSecrets(t *testing.T) {
 }
 
 func TestImportTakesOverNoToken(t *testing.T) {
-	a, ctx := newLevel6Cluster(t).withAlice(t), t.Context()
+	a, ctx := newCluster(t).withAlice(t), t.Context()
 	wantErr(t, a.PutUser(ctx, root, "bob", "password"), nil)
 	_, login := createToken(t, a, 0)
 	_, key := createSQSKey(t, a, 0)
@@ -92,7 +92,6 @@ func TestImportTakesOverNoToken(t *testing.T) {
 		importFor("bob", core.TokenSecret{Secret: login.Token}),
 		importFor("alice", core.TokenSecret{Secret: otherSecret}),
 		importFor("alice", core.TokenSecret{SQSKey: otherKey}),
-		importFor("alice", GenerateToken(true)), // needs level 8
 	} {
 		_, err := a.ImportToken(ctx, root, r)
 		wantErr(t, err, topology.ErrConflict)
@@ -105,7 +104,7 @@ func TestImportTakesOverNoToken(t *testing.T) {
 
 func TestOwnTokensEndWithAShortenedParent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newLevel8Cluster(t).brokers[1]
+		a := newClusterStoringUses(t).brokers[1]
 		_, login := createToken(t, a, 0)
 		_, own, err := a.CreateOwnToken(t.Context(), callerWith("User:alice", login), "", time.Hour)
 		wantErr(t, err, nil)
@@ -120,7 +119,7 @@ func TestOwnTokensEndWithAShortenedParent(t *testing.T) {
 
 func TestABackupKeepsImportedKeysButCannotSign(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a, s := newLevel8Cluster(t).brokers[1], GenerateToken(true)
+		a, s := newClusterStoringUses(t).brokers[1], GenerateToken(true)
 		info, err := a.ImportToken(t.Context(), root, importFor("alice", s))
 		wantErr(t, err, nil)
 		backup, err := a.Export()
@@ -131,14 +130,8 @@ func TestABackupKeepsImportedKeysButCannotSign(t *testing.T) {
 				t.Fatalf("the backup holds part of the key: %s", backup.Tokens[info.ID])
 			}
 		}
-		if !backup.HasImportedSQSKeys() {
-			t.Error("the backup does not ask for feature level 8")
-		}
 
 		target := newCluster(t)
-		target.level = topology.Level7
-		wantErr(t, target.brokers[1].Import(t.Context(), backup), topology.ErrConflict)
-		target.level = topology.Level8
 		wantErr(t, target.brokers[1].Import(t.Context(), backup), nil)
 		wantPrincipal(t, target.brokers[1], loginWith(s), "User:alice")
 	})
@@ -146,7 +139,7 @@ func TestABackupKeepsImportedKeysButCannotSign(t *testing.T) {
 
 func TestARevokedTokenCannotBeImportedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newLevel8Cluster(t).brokers[1]
+		a := newClusterStoringUses(t).brokers[1]
 		for _, s := range []core.TokenSecret{GenerateToken(false), GenerateToken(true)} {
 			info, err := a.ImportToken(t.Context(), root, importFor("alice", s))
 			wantErr(t, err, nil)
@@ -156,15 +149,6 @@ func TestARevokedTokenCannotBeImportedAgain(t *testing.T) {
 			wantRejected(t, a, loginWith(s), topology.ErrUnauthenticated)
 		}
 	})
-}
-
-func TestRevocationsAreNotStoredBelowLevel8(t *testing.T) {
-	a := newLevel6Cluster(t).withAlice(t)
-	info, _ := createToken(t, a, 0)
-	wantErr(t, a.RevokeToken(t.Context(), root, info.ID), nil)
-	if stored := string(a.store.copy.Load().encoded); strings.Contains(stored, info.ID) {
-		t.Errorf("the accounts name the token: %s", stored)
-	}
 }
 
 func TestOnlyTheLatestRevocationsAreRemembered(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // The accounts record when each managed token was last used. Every broker can then warn before it
@@ -19,8 +18,6 @@ import (
 //  2. The first login of a token in each hour wakes a goroutine, which stores all uses in one change.
 //     Hours follow the clock, so the tokens of all busy clients share that change.
 //  3. The goroutine then pauses, which bounds the changes however many tokens there are.
-//
-// Below level 8 nothing is stored, and core.TokenInfo counts every token as in use.
 const (
 	maxUsePeriod  = time.Hour
 	usePeriods    = 16 // in the life of a token, at least
@@ -80,11 +77,9 @@ func (u *tokenUses) run(ctx context.Context, s *store) {
 			return
 		}
 		u.forgetDeleted(s.copy.Load().snapshot) // a login has needed the copy
-		if s.cfg.FeatureLevel() >= topology.Level8 {
-			if err := u.store(ctx, s); err != nil {
-				s.cfg.Logger.Debug().Err(err).Msg("could not store the last use of tokens; retrying")
-				wait.Signal(u.due)
-			}
+		if err := u.store(ctx, s); err != nil {
+			s.cfg.Logger.Debug().Err(err).Msg("could not store the last use of tokens; retrying")
+			wait.Signal(u.due)
 		}
 		if !wait.Sleep(ctx, useWritePause) {
 			return

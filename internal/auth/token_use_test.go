@@ -14,14 +14,13 @@ import (
 
 const day = 24 * time.Hour
 
-// newLevel8Cluster returns brokers that store uses. They refresh only after a change, so that weeks of
+// newClusterStoringUses returns brokers that refresh only after a change, so that weeks of
 // virtual time cost nothing.
-func newLevel8Cluster(t *testing.T) *fakeCluster {
+func newClusterStoringUses(t *testing.T) *fakeCluster {
 	c := newCluster(t, func(cfg *Config) {
 		cfg.MaxStaleness = maxTokenTTL
 		cfg.Registerer = prometheus.NewRegistry()
 	})
-	c.level = topology.Level8
 	c.withAlice(t)
 	for _, b := range c.brokers {
 		go b.uses.run(t.Context(), b.store)
@@ -70,7 +69,7 @@ func TestWarningBeforeATokenExpires(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := newLevel8Cluster(t)
+				c := newClusterStoringUses(t)
 				info, login := createToken(t, c.brokers[1], tc.life)
 				step := min(tc.every, 6*time.Hour)
 				for age := time.Duration(0); age < tc.life; age += step {
@@ -95,7 +94,7 @@ func TestWarningBeforeATokenExpires(t *testing.T) {
 
 func TestBusyTokensShareOneChangeAnHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLevel8Cluster(t)
+		c := newClusterStoringUses(t)
 		_, login := createToken(t, c.brokers[1], 0)
 		_, key := createSQSKey(t, c.brokers[1], 0)
 		before := c.HighWatermark(logID)
@@ -116,7 +115,7 @@ func TestBusyTokensShareOneChangeAnHour(t *testing.T) {
 
 func TestUseIsStoredAfterAnOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLevel8Cluster(t)
+		c := newClusterStoringUses(t)
 		info, key := createSQSKey(t, c.brokers[1], 0)
 		c.setLeaseErr(topology.ErrUnavailable)
 		wantPrincipal(t, c.brokers[1], signedBy(key), "User:alice")
@@ -130,26 +129,23 @@ func TestUseIsStoredAfterAnOutage(t *testing.T) {
 	})
 }
 
-func TestTokensFromBelowLevel8CountAsInUse(t *testing.T) {
+func TestStoredTokensWithoutCreationTimeCountAsInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newLevel8Cluster(t)
-		c.level = topology.Level7
-		createToken(t, c.brokers[1], 0)
-		_, login := createToken(t, c.brokers[1], 0)
-		wantPrincipal(t, c.brokers[1], login, "User:alice")
-		time.Sleep(23 * day)
-		if stored := string(c.brokers[2].store.copy.Load().encoded); strings.Contains(stored, "created") || strings.Contains(stored, "lastUsed") {
-			t.Errorf("level 7 has stored %s", stored)
+		c := newClusterStoringUses(t)
+		const secret = "skein_aaaaaaaaaaaaaaaa_BBBBBBBBBBBBBBBBBBBBBBBBBB"
+		c.load(t, `{"users":{"alice":`+storedUser+`},"tokens":{"aaaaaaaaaaaaaaaa":{"id":"aaaaaaaaaaaaaaaa","user":"alice",`+
+			`"expires":"2000-01-31T00:00:00Z","sha256":"hFBNOKolpWYCU+GNE/sjjublEoj3SpGeeF/8LeMCukc="}}}`)
+		time.Sleep(24 * day)
+		if got := metricOf(t, c.brokers[2], "skein_tokens_expiring", longLife); got != 1 {
+			t.Errorf("%v unused tokens are reported, want 1", got)
 		}
-		if got := metricOf(t, c.brokers[2], "skein_tokens_expiring", longLife); got != 2 {
-			t.Errorf("%v tokens are reported, want 2", got)
-		}
+		wantPrincipal(t, c.brokers[1], core.Credentials{Token: secret}, "User:alice")
 	})
 }
 
 func TestOnlyItsHolderLearnsThatATokenHasExpired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		a := newLevel8Cluster(t).brokers[1]
+		a := newClusterStoringUses(t).brokers[1]
 		named := func(cr core.Credentials) string {
 			_, err := a.Authenticate(t.Context(), cr)
 			wantErr(t, err, topology.ErrUnauthenticated)

@@ -22,7 +22,7 @@ func TestJobsShowTheirPast(t *testing.T) {
 	}
 	nodetest.Await(t, "the dead letters", func() bool { return b.Count("dlq.q") == 2 })
 
-	for _, id := range []string{"jobs/0@0", "'jobs:0:0'", "`jobs:0:0`", "“jobs:0:0”"} {
+	for _, id := range []string{"'jobs:0:0'", "`jobs:0:0`", "“jobs:0:0”"} {
 		wantRun(t, b, 0, `Failed on 127.0.0.1 Failed at mail.py:3 Last error: KeyError Trace: inner\x1b outer`, "jobs get", id)
 	}
 	wantRun(t, b, 0, "KeyError export.py:9 1 ", "queues dead errors q")

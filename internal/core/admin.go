@@ -42,7 +42,7 @@ type GroupAdmin interface {
 	SeekGroup(ctx context.Context, c Caller, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
 	DeleteGroup(ctx context.Context, c Caller, group string) error
 	// DeleteGroupTopic deletes a native group's offsets and retries in one topic, which no member may
-	// subscribe to. It needs topology.Level7.
+	// subscribe to.
 	DeleteGroupTopic(ctx context.Context, c Caller, group, topic string) error
 	GroupSettings(ctx context.Context, c Caller, group string) (topology.GroupSettings, error)
 	// UpdateGroup applies a JSON merge patch to the group's settings.

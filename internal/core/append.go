@@ -59,7 +59,7 @@ type AppendRequest struct {
 	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string
 	// SharedKey makes IdempotencyKey a deduplication id: it is shared by all principals, ignores the content,
-	// and matches for SharedKeyWindow. It requires a single record, and topology.Level6.
+	// and matches for SharedKeyWindow. It requires a single record.
 	SharedKey bool
 	// Rejection, if set, is the result unless an earlier attempt stored the records. Nothing is
 	// written, so Records need no values. It requires Records, IdempotencyKey and MustExist.
@@ -70,8 +70,8 @@ type AppendRequest struct {
 	// ExpectedOffset, if set, is the offset that the first record must get. Otherwise Append fails
 	// with *topology.OffsetMismatch. It requires Records for one partition, and excludes Stream.
 	ExpectedOffset *topology.Offset
-	// Delay, if set, is how long the headers of Records delay their delivery to queues (Q7). It needs
-	// topology.Level5, and must end within the topic's retention.
+	// Delay, if set, is how long the headers of Records delay their delivery to queues (Q7). It must
+	// end within the topic's retention.
 	Delay *time.Duration
 
 	Records RecordSource

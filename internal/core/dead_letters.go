@@ -11,7 +11,7 @@ import (
 )
 
 // DeadLetters serves the open dead letters of queues, from any broker. A letter is open until it is
-// retried or discarded. All operations need topology.Level6.
+// retried or discarded.
 //
 // A call works for a few seconds at most. If more remains, its result has a cursor in Next, even if it
 // is otherwise empty. The caller then repeats the call with that cursor in After.
@@ -42,9 +42,9 @@ type DeadLetterQuery struct {
 	Error string           // an error group, or any error in it; empty matches all
 	After string           // a cursor
 
-	// Location is a result of topology.Failure.Where. It needs topology.Level7. Empty matches all.
+	// Location is a result of topology.Failure.Where. Empty matches all.
 	Location string
-	// ByLocation divides the groups of a count by location. Below topology.Level7 it is ignored.
+	// ByLocation divides the groups of a count by location.
 	ByLocation bool
 }
 
@@ -70,7 +70,7 @@ type DeadLetter struct {
 	Failure    *topology.Failure `json:"failure,omitempty"`
 	// Verified means that a broker of this cluster wrote the letter. No other letter is retried.
 	Verified bool `json:"verified"`
-	// TopicID is the ID of the job's topic, if the letter names it. It needs topology.Level7.
+	// TopicID is the ID of the job's topic, if the letter names it.
 	TopicID string `json:"topicId,omitempty"`
 
 	// Record has the job's key, headers and value. They are empty if OmittedBytes is set: the letter has
@@ -152,7 +152,7 @@ type DeadLetterAction struct {
 	Discard bool
 	// Produce appends a copy of a job whose record is gone to its topic, for all readers of that topic.
 	Produce bool
-	// OnlyThisQueue makes the other queues of the topic pass over such a copy. It needs Level7.
+	// OnlyThisQueue makes the other queues of the topic pass over such a copy.
 	OnlyThisQueue bool
 	DryRun        bool
 	// Sources, unless it is nil, limits a retry to the topics for which the caller was authorized.

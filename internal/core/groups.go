@@ -55,7 +55,7 @@ type PollRequest struct {
 	Batching Batching
 	Local    bool // read only the partitions that this broker leads
 	Follow   bool // allow several results; requires Local and an Ack other than AckLast
-	// Paused lists partitions to leave out. A leader of an older release ignores it.
+	// Paused lists partitions to leave out.
 	Paused []PartitionName
 	// MinTurn is how many records a partition gets before it must leave the rest of a response to the
 	// others. 0 selects a default.

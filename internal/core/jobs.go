@@ -8,9 +8,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Jobs finds and changes single jobs of work queues (Q12), from any broker. All operations need
-// topology.Level6. A queue that does not exist yields topology.ErrUnknownGroup, a job whose record was
-// deleted topology.ErrGone, and any other id that names no job ErrUnknownJob.
+// Jobs finds and changes single jobs of work queues (Q12), from any broker. A queue that does not
+// exist yields topology.ErrUnknownGroup, a job whose record was deleted topology.ErrGone, and any other
+// id that names no job ErrUnknownJob.
 type Jobs interface {
 	// Job returns a job with its record. The state is on a quorum.
 	Job(ctx context.Context, c Caller, r JobRequest) (topology.Job, error)
@@ -28,7 +28,7 @@ type Jobs interface {
 	Workers(ctx context.Context, c Caller, queue string) ([]topology.Worker, error)
 	// Retention reports which queues and jobs keep the records of a topic.
 	Retention(ctx context.Context, c Caller, topic string) (TopicRetention, error)
-	// Activity returns the last hour of some topics of a queue, or of all for nil. It needs topology.Level7.
+	// Activity returns the last hour of some topics of a queue, or of all for nil.
 	Activity(ctx context.Context, c Caller, queue string, topics []string) (topology.QueueActivity, error)
 }
 

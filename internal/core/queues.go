@@ -12,7 +12,7 @@ import (
 )
 
 // Queues serves work queues (Q1-Q9) from any broker. A queue that does not exist yields
-// topology.ErrUnknownGroup. All operations need topology.Level5.
+// topology.ErrUnknownGroup.
 type Queues interface {
 	// Receive leases records. When it starts, it creates the queue or adds the topic if necessary. It
 	// fails with topology.ErrUnknownGroup if either is removed while it waits, and with
@@ -59,7 +59,7 @@ var (
 type ReceiveRequest struct {
 	FetchLimits
 	Queue  string
-	Topics []string      // highest priority first; more than one needs topology.Level6
+	Topics []string      // highest priority first
 	Lease  time.Duration // 0 means the queue's
 	// Encoding gets each record as a run of its own, with RecordRun.Receipt and Deliveries.
 	Encoding Encoding
@@ -69,8 +69,6 @@ type ReceiveRequest struct {
 	// IgnoreSuspects keeps responses full for a caller whose jobs ordinarily fail by timing out (Q5).
 	IgnoreSuspects bool
 
-	// The remaining fields need topology.Level6.
-
 	// MustExist keeps the request from creating the queue or adding the topic.
 	MustExist bool
 	// Acks are receipts to acknowledge first. A request with any does not wait for records. After an
@@ -79,7 +77,7 @@ type ReceiveRequest struct {
 	// AsyncAcks lets the response leave slow Acks unconfirmed, so that they hold back no job.
 	AsyncAcks bool
 
-	// These serve SQS clients, and have no effect below topology.Level7.
+	// These serve SQS clients.
 
 	// KeyBatches lets a response have several records of a key, in a queue with key order (Q6).
 	KeyBatches bool
@@ -95,7 +93,7 @@ type ReceiveResult struct {
 	Records int
 	Paused  bool // the queue is known to be paused
 
-	Lease time.Duration // that was granted; 0 if an older leader did not report it
+	Lease time.Duration // that was granted
 	// Suspect means that the only record may crash its worker, and must run without any other (Q5).
 	Suspect  bool
 	Created  QueueCreation
@@ -127,7 +125,7 @@ const (
 	VerdictRelease         // redeliver after Settlement.Delay or at once, and do not count this delivery
 	VerdictExpire          // end the lease as its deadline would
 	// VerdictReserve extends the lease of a record that its worker has not started. If the lease expires
-	// before a VerdictExtend, the delivery is not counted. It needs topology.Level6.
+	// before a VerdictExtend, the delivery is not counted.
 	VerdictReserve
 )
 
@@ -142,7 +140,7 @@ type Settlement struct {
 	AnyDelivery bool `json:"anyDelivery,omitempty"`
 	// Lingers applies LeaseHolder.Lingers to a VerdictExpire, as to a deadline.
 	Lingers bool `json:"lingers,omitempty"`
-	// Failure has no worker, which the leader adds. Below topology.Level7 it is ignored.
+	// Failure has no worker, which the leader adds.
 	Failure *topology.Failure `json:"failure,omitempty"`
 }
 
@@ -182,7 +180,7 @@ type QueueChange struct {
 	// PushOwner is the caller whose permissions were checked for the setting "push", if any were.
 	PushOwner *PushOwner `json:"pushOwner,omitempty"`
 
-	// SQS needs topology.Level6. With QueueCreate, it makes any existing queue a conflict.
+	// With QueueCreate, SQS makes any existing queue a conflict.
 	SQS *topology.SQSChange `json:"sqs,omitempty"`
 
 	Kafka        bool               `json:"kafka,omitempty"`        // a new queue gets Kafka's defaults

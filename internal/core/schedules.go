@@ -10,8 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Schedules write a record to a topic at set times. They need topology.Level6. A missing schedule is
-// topology.ErrNotFound.
+// Schedules write a record to a topic at set times. A missing schedule is topology.ErrNotFound.
 type Schedules interface {
 	// PutSchedule creates or replaces a schedule. It changes nothing if the definition is the current one.
 	PutSchedule(ctx context.Context, c Caller, r SchedulePut) (_ ScheduleStatus, created bool, _ error)
@@ -22,8 +21,7 @@ type Schedules interface {
 	// ListSchedules fails unless it can reach every coordinator.
 	ListSchedules(ctx context.Context, c Caller, q ScheduleQuery) (SchedulePage, error)
 	// RunSchedule writes the schedule's record once more, even during a pause. jobID is empty if the request
-	// is stored, but the record is not written yet. Repeating it can write a second record. It needs
-	// topology.Level7.
+	// is stored, but the record is not written yet. Repeating it can write a second record.
 	RunSchedule(ctx context.Context, c Caller, target ScheduleTarget) (jobID string, _ error)
 	// ScheduleOutcomes looks up the recent jobs of up to MaxScheduleOutcomes schedules that were returned
 	// to the caller. An unavailable queue makes a result incomplete, and is no error.
@@ -106,7 +104,7 @@ type Schedule struct {
 	// Writing is a tick that has fired, while its record is not known to be written. Its offset is a
 	// lower bound.
 	Writing ScheduleRun `json:"writing,omitzero"`
-	// Earlier has the runs before Last, the latest first. It is immutable. Older brokers drop it.
+	// Earlier has the runs before Last, the latest first. It is immutable.
 	Earlier []ScheduleRun `json:"earlier,omitempty"`
 	// Skipped is the latest tick that SkipIfUnfinished has left out.
 	Skipped int64 `json:"skipped,omitempty"`

@@ -82,10 +82,10 @@ const (
 	ResourceTopic   ResourceType = "topic"
 	ResourceGroup   ResourceType = "group"
 	ResourceCluster ResourceType = "cluster"
-	// These need feature level 4. A subject is a sequence of versions in the schema registry.
+	// A subject is a sequence of versions in the schema registry.
 	ResourceTransactionalID ResourceType = "transactional-id"
 	ResourceSubject         ResourceType = "subject"
-	// ResourceSchedule reserves the names of schedules. It needs feature level 7.
+	// ResourceSchedule reserves the names of schedules.
 	ResourceSchedule ResourceType = "schedule"
 )
 
@@ -102,7 +102,7 @@ const (
 	OpAlter    Operation = "alter"
 	OpDescribe Operation = "describe"
 
-	// These need feature level 4. Altering configs implies describing them.
+	// Altering configs implies describing them.
 	OpDescribeConfigs Operation = "describe-configs"
 	OpAlterConfigs    Operation = "alter-configs"
 	// OpIdempotentWrite on the cluster allows getting a producer ID, as write on any topic does.
@@ -117,9 +117,9 @@ type ACL struct {
 	Prefix    bool         `json:"prefix,omitempty"`
 	Operation Operation    `json:"operation"`
 	Deny      bool         `json:"deny,omitempty"`
-	// Host limits the ACL to clients with an IP address, or in a CIDR network (level 4).
+	// Host limits the ACL to clients with an IP address, or in a CIDR network.
 	Host string `json:"host,omitempty"`
-	// ExcludeConfigs gives the operation Kafka's meaning (level 4). Without it, describe and alter,
+	// ExcludeConfigs gives the operation Kafka's meaning. Without it, describe and alter,
 	// whether named or implied, include OpDescribeConfigs and OpAlterConfigs, and listing users and
 	// ACLs is part of alter instead of describe.
 	ExcludeConfigs bool `json:"excludeConfigs,omitempty"`
@@ -143,7 +143,7 @@ type Quota struct {
 	ProduceBytesPerSecond int64  `json:"produceBytesPerSecond,omitempty"`
 	FetchBytesPerSecond   int64  `json:"fetchBytesPerSecond,omitempty"`
 	Connections           int    `json:"connections,omitempty"`
-	// Inherit takes each limit that is zero from the default, as Kafka does (level 4).
+	// Inherit takes each limit that is zero from the default, as Kafka does.
 	Inherit bool `json:"inherit,omitempty"`
 }
 

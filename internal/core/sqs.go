@@ -7,7 +7,7 @@ import (
 )
 
 // SQSQueues finds the queues that SQS clients see: each queue that reads the topic with its own name. Any
-// other name yields topology.ErrUnknownGroup. All operations need topology.Level6.
+// other name yields topology.ErrUnknownGroup.
 //
 // SQS's producers look queues up too, so these operations need only describe on the topic.
 type SQSQueues interface {

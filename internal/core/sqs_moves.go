@@ -8,8 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// SQSMoves manages the tasks that move the messages of a dead-letter queue to other queues. All operations
-// need topology.Level7.
+// SQSMoves manages the tasks that move the messages of a dead-letter queue to other queues.
 type SQSMoves interface {
 	// StartMove stores a task, which then receives and sends with the caller's permissions and quotas. It fails
 	// with topology.ErrConflict if the source has an active task.

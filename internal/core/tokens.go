@@ -24,11 +24,11 @@ type TokenInfo struct {
 	User        string    `json:"user"`
 	Description string    `json:"description,omitempty"`
 	Expires     time.Time `json:"expires"`
-	// Created is zero for a token from before level 8, an own token and a console session.
+	// Created is zero for an own token, a console session and a token that was stored without it.
 	Created time.Time `json:"created,omitzero"`
-	// LastUsed can be up to an hour behind. It is zero if no use was recorded (level 8).
+	// LastUsed can be up to an hour behind. It is zero if no use was recorded.
 	LastUsed time.Time `json:"lastUsed,omitzero"`
-	// SQS marks an SQS key, which signs requests and is no bearer token (level 6).
+	// SQS marks an SQS key, which signs requests and is no bearer token.
 	SQS bool `json:"sqs,omitempty"`
 }
 
@@ -49,8 +49,8 @@ func (t TokenInfo) Life() time.Duration { return t.Expires.Sub(t.Created) }
 // IsShortLived reports whether t is known to be valid for at most a day.
 func (t TokenInfo) IsShortLived() bool { return t.Life() <= maxShortLife }
 
-// IsInUse reports whether a managed token was used within a quarter of its life. A token from before
-// level 8 always counts, because its earlier uses are unknown.
+// IsInUse reports whether a managed token was used within a quarter of its life. A token without
+// Created always counts, because its earlier uses are unknown.
 func (t TokenInfo) IsInUse(now time.Time) bool {
 	if !t.IsManaged() || !now.Before(t.Expires) {
 		return false

@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Transactions coordinates the transactions of Kafka producers. It needs feature level 4.
+// Transactions coordinates the transactions of Kafka producers.
 //
 // A producer's operations must reach the coordinator of its transactional id, except CommitOffsets.
 // Other brokers return topology.ErrNotLeader. topology.ErrUnavailable means that the coordinator

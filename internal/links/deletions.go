@@ -38,15 +38,13 @@ const undecided = "the source may have deleted it, but a failover would still op
 // topics in d. It fails if d describes another cluster or an earlier state of this one (M6). Of the
 // latter, it mirrors the new topics, and nothing else may be copied.
 func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (problems []string, _ error) {
-	if !y.copiesJobs() {
+	if !y.Jobs {
 		return nil, nil
 	}
 	listed := map[string]manifest.Topic{}
 	for i := range d.Topics {
 		listed[d.Topics[i].Name] = d.Topics[i]
-		if y.s.cfg.FeatureLevel() >= topology.Level8 {
-			d.Topics[i].Cluster = d.ClusterID
-		}
+		d.Topics[i].Cluster = d.ClusterID
 	}
 	var unlisted []topology.Topic
 	for _, t := range y.s.topicsOf(y.Name) {
@@ -129,11 +127,7 @@ func (l *link) hasDeleted(ctx context.Context, t *topology.Topic) (bool, error) 
 	case t.Import.SourceCluster != "":
 		return l.src.HasDeleted(ctx, t)
 	}
-	err := topology.RequireLevel(l.s.cfg.FeatureLevel(), topology.Level8, "following a deletion")
-	if err != nil {
-		return false, err
-	}
-	return false, errors.New("it went missing before feature level 8; if it was deleted, delete its schedules, its queues and the mirror here")
+	return false, errors.New("it went missing before the mirror had recorded the source's cluster; if it was deleted, delete its schedules, its queues and the mirror here")
 }
 
 // followsDeletionOf reports whether a sync decides on t if the source no longer shows it.

@@ -169,7 +169,7 @@ func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g gr
 	if l.RateLimit > 0 {
 		req.MaxBytes = int32(min(g.maxBytes, l.RateLimit/4))
 	}
-	if l.copiesJobs() {
+	if l.Jobs {
 		req.Rack = topology.StandbyRack
 	}
 	type key struct {

@@ -2,14 +2,12 @@ package links
 
 import (
 	"context"
-	"errors"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/source"
-	"golang.org/x/sync/errgroup"
 )
 
 // standing is how a group of this cluster compares with the source's, before an import.
@@ -30,11 +28,7 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 			mirrors[t.Name] = &t
 		}
 	}
-	compare := y.compareAllGroups
-	if y.s.cfg.FeatureLevel() < topology.Level8 {
-		compare = y.compareEachGroup
-	}
-	standings := compare(ctx, d.Groups, mirrors)
+	standings := y.compareGroups(ctx, d.Groups, mirrors)
 
 	var changed []manifest.Group
 	for i, g := range d.Groups {
@@ -89,8 +83,8 @@ func (s sameMirrors) ImportGroup(ctx context.Context, g manifest.Group) error {
 	return s.Target.ImportGroup(ctx, g)
 }
 
-// compareAllGroups reads this cluster's groups with one call to each leader for each kind.
-func (y *syncer) compareAllGroups(ctx context.Context, groups []manifest.Group, mirrors map[string]*topology.Topic) []standing {
+// compareGroups reads this cluster's groups with one call to each leader for each kind.
+func (y *syncer) compareGroups(ctx context.Context, groups []manifest.Group, mirrors map[string]*topology.Topic) []standing {
 	standings := make([]standing, len(groups))
 	for _, isKafka := range []bool{false, true} {
 		if !slices.ContainsFunc(groups, func(g manifest.Group) bool { return g.Kafka == isKafka }) {
@@ -112,30 +106,6 @@ func (y *syncer) compareAllGroups(ctx context.Context, groups []manifest.Group, 
 			}
 		}
 	}
-	return standings
-}
-
-// compareEachGroup is compareAllGroups for a cluster below feature level 8. A description lacks a group's
-// settings and does not prove its kind, so no group counts as current.
-func (y *syncer) compareEachGroup(ctx context.Context, groups []manifest.Group, mirrors map[string]*topology.Topic) []standing {
-	standings := make([]standing, len(groups))
-	var reads errgroup.Group
-	reads.SetLimit(concurrentImports)
-	for i, g := range groups {
-		reads.Go(func() error {
-			detail, err := y.s.cfg.Group(ctx, g.Name)
-			if err != nil {
-				detail = topology.GroupDetail{}
-			}
-			s := compareGroup(g, manifest.GroupOffsets{Topics: source.CommittedOffsets(detail)}, mirrors)
-			isUnread := err != nil && !errors.Is(err, topology.ErrUnknownGroup)
-			s.unknown = isUnread || detail.Incomplete
-			s.current = false
-			standings[i] = s
-			return nil
-		})
-	}
-	_ = reads.Wait() // none returns an error
 	return standings
 }
 

@@ -46,9 +46,6 @@ func (s *Service) Jobs() standby.Cluster { return s.cfg.Jobs }
 // Groups returns the reader of this cluster's groups.
 func (s *Service) Groups() *standby.Groups { return s.groups }
 
-// copiesJobs reports whether the link makes standby topics of its mirrors.
-func (l *link) copiesJobs() bool { return l.Jobs && l.s.cfg.FeatureLevel() >= topology.Level7 }
-
 // checkSourceLevel rejects state of which this cluster could drop a part.
 func (l *link) checkSourceLevel(level topology.FeatureLevel) error {
 	return topology.RequireLevel(l.s.cfg.FeatureLevel(), level, standby.Feature)

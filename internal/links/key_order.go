@@ -5,21 +5,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/links/report"
 )
-
-// dropUnsupportedKeyOrder removes keepKeyOrder from the topics if this cluster cannot store it. Their
-// records are still mirrored, but the problems prevent a promotion.
-func dropUnsupportedKeyOrder(level topology.FeatureLevel, topics []manifest.Topic) (problems []string) {
-	unsupported := topology.RequireLevel(level, topology.Level8, "its setting keepKeyOrder")
-	for i := range topics {
-		if unsupported != nil && topics[i].KeepsKeyOrder() {
-			topics[i].Config.KeepKeyOrder = nil
-			problems = append(problems, report.OfTopic(topics[i].Name, "%v", unsupported))
-		}
-	}
-	return problems
-}
 
 // lowerBoundaries fits the boundaries of a topic that is failing over to its ends, which the source's
 // may have exceeded by more than the margin.

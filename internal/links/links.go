@@ -75,7 +75,6 @@ type Config struct {
 	Links     []source.Link
 	Converter source.Converter
 	Catalog   Catalog
-	Group     func(ctx context.Context, name string) (topology.GroupDetail, error) // native or Kafka
 	Offsets   standby.LocalGroups
 	Schemas   Registry // nil if this cluster uses an external registry
 	Jobs      standby.Cluster

@@ -34,7 +34,7 @@ type question struct {
 	Partitions []topology.Partition `json:"partitions"`
 	Quiet      time.Duration        `json:"quiet,omitempty"`
 	Margin     topology.Offset      `json:"margin,omitempty"`
-	// Floors has offsets below which the margin must not start. Brokers up to release 0.8.0 ignore it.
+	// Floors has offsets below which the margin must not start.
 	Floors map[topology.Partition]topology.Offset `json:"floors,omitempty"`
 }
 

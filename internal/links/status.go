@@ -20,7 +20,7 @@ import (
 const statusTimeout = 2 * time.Second
 
 type statusRequest struct {
-	History bool `json:"history,omitempty"` // instead of the rest; brokers up to release 0.7.0 ignore it
+	History bool `json:"history,omitempty"` // instead of the rest
 }
 
 // localStatus is one broker's share of a link.

@@ -36,8 +36,8 @@ type syncer struct {
 	parts  parts
 
 	turn chan struct{} // held during a sync; guards firstEnds
-	// firstEnds stands in for the ImportEnds of topics that were opened below Level5. It has the source's
-	// ends when this broker first saw the topic open.
+	// firstEnds stands in for the ImportEnds of topics that were opened without storing them. It has the
+	// source's ends when this broker first saw the topic open.
 	firstEnds map[string][]topology.Offset
 }
 
@@ -98,7 +98,7 @@ func (s *Service) Sync(ctx context.Context, c core.Caller, name string) (report.
 		return report.Sync{}, err
 	}
 	result, err := s.sync(ctx, name)
-	if err == nil && s.links[name].copiesJobs() {
+	if err == nil && s.links[name].Jobs {
 		result.Problems = slices.Concat(result.Problems, s.requestProgress(ctx, progressRequest{Link: name, Wait: true}))
 	}
 	return *shortened(result.Sync), err
@@ -179,9 +179,6 @@ func shorten(list []string) []string {
 
 func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synced, _ error) {
 	cfg := &y.s.cfg
-	if err := topology.RequireLevel(cfg.FeatureLevel(), topology.Level4, "a link"); err != nil {
-		return result, err
-	}
 	began := time.Now().UTC()
 	d, err := y.src.DescribeTopics(ctx)
 	if err != nil {
@@ -204,8 +201,7 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 // copyTopics creates or updates the mirrors of the topics in d.
 func (y *syncer) copyTopics(ctx context.Context, d *source.Description, result *synced) {
 	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
-	result.Problems = append(result.Problems, y.resolveRetainUnsettled(d.Topics)...)
-	result.Problems = append(result.Problems, dropUnsupportedKeyOrder(y.s.cfg.FeatureLevel(), d.Topics)...)
+	y.resolveRetainUnsettled(d.Topics)
 	result.addProblems(importInShares(d.Topics, func(topics []manifest.Topic) manifest.Result {
 		return manifest.Apply(ctx, y.s.cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Topics: topics})
 	}))
@@ -273,7 +269,7 @@ func (y *syncer) copyMargins(ctx context.Context, atSource []manifest.Topic) (pr
 func (y *syncer) amendImports(ctx context.Context, d *source.Description) (problems []string) {
 	for i := range d.Topics {
 		want := &d.Topics[i]
-		want.Jobs = y.copiesJobs() && d.CanExportJobs()
+		want.Jobs = y.Jobs && d.IsSupportedSkein()
 		t, _ := y.s.cfg.Catalog.Lookup(want.Name)
 		if t.Import.Source != y.Name || source.Recreated(t.Import.SourceID, want.ID) {
 			continue
@@ -296,8 +292,7 @@ func (y *syncer) amendImports(ctx context.Context, d *source.Description) (probl
 
 // resolveRetainUnsettled replaces what the source reports for that setting with what the mirror
 // should store. If the source does not report it, the mirror keeps its own value.
-func (y *syncer) resolveRetainUnsettled(topics []manifest.Topic) (problems []string) {
-	unsupported := topology.RequireLevel(y.s.cfg.FeatureLevel(), topology.Level6, "its setting retainUnsettled")
+func (y *syncer) resolveRetainUnsettled(topics []manifest.Topic) {
 	for i := range topics {
 		want := &topics[i]
 		switch {
@@ -306,12 +301,8 @@ func (y *syncer) resolveRetainUnsettled(topics []manifest.Topic) (problems []str
 			want.Config.RetainUnsettled = mirror.Config.RetainUnsettled
 		case !want.Config.RetainsUnsettled():
 			want.Config.RetainUnsettled = nil
-		case unsupported != nil: // the records are still mirrored, but the problem prevents a promotion
-			want.Config.RetainUnsettled = nil
-			problems = append(problems, report.OfTopic(want.Name, "%v", unsupported))
 		}
 	}
-	return problems
 }
 
 // opensOtherTopic reports whether an ACL of the source grants access to a topic here that merely has

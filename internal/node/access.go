@@ -23,7 +23,7 @@ func (n *services) makeAccess() {
 		return
 	}
 	n.acls = access.New(access.Config{
-		Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit"), FeatureLevel: n.featureLevel,
+		Policy: n.accounts.Policy, AutoCreate: n.cfg.TopicAutoCreate, Audit: n.component("audit"),
 		TopicName: n.TopicName, IsUser: n.accounts.IsUser,
 		// With its reserve, the pool leaves a quarter of the limit to clients that have not logged in.
 		Connections: newPool(n.registry, "connections", max(1, n.files.connections(n.cfg.MaxConnections)*3/5)),

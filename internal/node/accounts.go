@@ -21,7 +21,7 @@ func (n *services) makeAccounts() (err error) {
 		Enabled: s.Enabled(), Optional: s.Mode == conf.AuthOptional,
 		AdminPasswordFile: s.AdminPasswordFile, MaxStaleness: s.MaxStaleness, EarliestTime: n.ages.Earliest,
 		Self: n.members.Self(), Log: n.views.Consumed(), Appender: n.coalescer,
-		Cluster: &n.cluster, FeatureLevel: n.featureLevel, Logger: n.component("auth"), Registerer: n.registry,
+		Cluster: &n.cluster, Logger: n.component("auth"), Registerer: n.registry,
 		Authorize: n.authorizeCluster,
 	}
 	switch {

@@ -26,7 +26,7 @@ func (n *services) makeBackups() error {
 	n.backups = backup.New(backup.Config{
 		Config: n.statelogConfig("backup"), Store: n.claim, Claim: n.claim, Ring: n.archiveCluster, Topics: n.catalogue,
 		Led: archiveview.CutLogs{Logs: n.archiveLogs, Archiver: n.archiver}, Groups: backupGroups{n}, Uptime: n.now,
-		Draining: []backup.Coordinator{n.transactions, n.outbox}, Describe: n.describeForBackup,
+		Draining: []backup.Coordinator{n.transactions, n.outbox}, Describe: n.describeForBackup, FeatureLevel: n.featureLevel,
 		Interval: n.cfg.BackupInterval, Retention: n.cfg.BackupRetention, Registerer: n.registry,
 	})
 	n.archiveCluster.Backups = n.backups

@@ -41,7 +41,7 @@ func (n *services) makeCore() (err error) {
 
 func (n *services) makeProduceWarnings() {
 	n.produceWarnings = admin.NewProduceWarnings(admin.ProduceWarningsConfig{
-		Lookup: n.catalogue.Lookup, Members: n.members, Peers: &n.cluster, FeatureLevel: n.featureLevel,
+		Lookup: n.catalogue.Lookup, Members: n.members, Peers: &n.cluster,
 		Logger: n.component("producing"),
 	})
 	n.handleCalls(n.produceWarnings.Calls())

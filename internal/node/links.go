@@ -34,7 +34,7 @@ func (n *services) makeLinks() (err error) {
 	cfg := links.Config{
 		Self: n.members.Self(), Cluster: &n.cluster, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("links"),
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.importTarget, Importer: n.importer, Led: importLogs{n}, Copies: n.views.Consumed(),
-		Ring: n.leadership, Confirm: n.Confirm, Group: n.groups.Group, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
+		Ring: n.leadership, Confirm: n.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
 	cfg.Generations = n.owner.Generations
 	jobs := queues.NewStandby(n.queues)

@@ -58,7 +58,7 @@ func (n *logs) makeWriter() (err error) {
 		Now:        n.options.WallClock,
 		Replicas: reads.MinInSync{CopyCounter: n.replica, ISR: n.isr, Setting: func(topic uuid.UUID) int {
 			t, _ := n.catalogue.ByID(topic)
-			return n.catalogue.Rules(t).MinInSyncReplicas()
+			return t.Config.Rules().MinInSyncReplicas()
 		}},
 		Router:    &n.cluster,
 		Forwarder: forwarder{n.gossip},
@@ -108,7 +108,6 @@ func (n *logs) makeCatalogue() (err error) {
 		Partitions:      n.defaultPartitions,
 		PartitionsAdded: n.later.partitionsAdded,
 		Brokers:         func() int { return n.members.Cluster().Size() },
-		FeatureLevel:    n.featureLevel,
 		Archive:         n.objects != nil,
 		AutoCreate:      n.cfg.TopicAutoCreate,
 		CheckAutoCreate: n.later.checkAutoCreate,

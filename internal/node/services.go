@@ -281,7 +281,7 @@ func (n *services) makeRetention() error {
 }
 
 func (n *services) margins() margins.Recorder {
-	return margins.Recorder{Catalog: n.catalogue, ReadLog: n.reads.Reader.ReadLog, FeatureLevel: n.featureLevel, Logger: n.component("margins")}
+	return margins.Recorder{Catalog: n.catalogue, ReadLog: n.reads.Reader.ReadLog, Logger: n.component("margins")}
 }
 
 func (n *services) recordMargins(ctx context.Context) error { return n.margins().Run(ctx, &n.skipped) }

@@ -15,7 +15,7 @@ import (
 // This file applies a topic's size limits, timestamp limits and compression.type to every protocol.
 
 func (p *Producer) rules(t *topology.Topic) topology.TopicRules {
-	return t.Config.Rules(p.cfg.FeatureLevel())
+	return t.Config.Rules()
 }
 
 // codecOf returns the codec that a topic requires, or AnyCodec.

@@ -394,14 +394,13 @@ type equipped struct {
 	archiver *archive.Archiver
 }
 
-func (e *equipped) ID() uuid.UUID                                         { return clusterID }
-func (e *equipped) Replicas() []topology.Ordinal                          { return []topology.Ordinal{0, 1, 2} }
-func (e *equipped) Supports(topology.Ordinal, topology.FeatureLevel) bool { return true }
-func (e *equipped) EvictedPrefix() string                                 { return "" }
-func (e *equipped) Deleted() []topology.Topic                             { return nil }
-func (e *equipped) Sweeps() bool                                          { return false }
-func (e *equipped) NewestCut() time.Time                                  { return time.Time{} }
-func (e *equipped) Compaction(topology.LogID) topology.Compaction         { return topology.Compaction{} }
+func (e *equipped) ID() uuid.UUID                                 { return clusterID }
+func (e *equipped) Replicas() []topology.Ordinal                  { return []topology.Ordinal{0, 1, 2} }
+func (e *equipped) EvictedPrefix() string                         { return "" }
+func (e *equipped) Deleted() []topology.Topic                     { return nil }
+func (e *equipped) Sweeps() bool                                  { return false }
+func (e *equipped) NewestCut() time.Time                          { return time.Time{} }
+func (e *equipped) Compaction(topology.LogID) topology.Compaction { return topology.Compaction{} }
 
 func (e *equipped) TimestampBound(topology.LogID, recordbatch.Header) (int64, bool) { return 0, false }
 

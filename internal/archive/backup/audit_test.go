@@ -227,20 +227,6 @@ func TestA21BriefStepMisdatesNoCut(t *testing.T) {
 	})
 }
 
-// Release 0.3.0 sends no age.
-func TestA21FutureCutOfAnOldDriverHasNoAge(t *testing.T) {
-	scenario(t, func(t *testing.T, w *world, _ *modelLog) {
-		w.stop()
-		st := w.brokers[0].service.status
-		for _, ago := range []time.Duration{time.Minute, -time.Hour} {
-			_, _ = st.receive(t.Context(), Status{Verdict: Verdict{Consistent: time.Now().Add(-ago)}})
-			if got := st.get(); got.Age != time.Minute {
-				t.Errorf("after a cut from %s ago: %+v", ago, got)
-			}
-		}
-	})
-}
-
 // The driver's clock is behind, and an attempt with a later time has reached only another broker.
 func TestStaleSessionStopsBlocking(t *testing.T) {
 	scenario(t, func(t *testing.T, w *world, _ *modelLog) {

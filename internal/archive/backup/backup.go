@@ -50,6 +50,8 @@ type Config struct {
 	Draining []Coordinator // those that Config.Gate pauses
 	// Describe adds the accounts and schemas to a document.
 	Describe func(ctx context.Context, doc *manifest.Document) error
+	// FeatureLevel returns the level that a cut records.
+	FeatureLevel func() topology.FeatureLevel
 
 	Now    func() time.Time // the wall clock; default time.Now
 	Uptime func() time.Time // a clock that never steps, and advances during suspend

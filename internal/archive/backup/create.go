@@ -75,9 +75,6 @@ func (d *demand) end(info cut.Info, err error) {
 // Create takes a cut that begins after the call. It returns once that cut is stored and consistent,
 // and an audit has found all of its objects.
 func (s *Service) Create(ctx context.Context) (cut.Info, error) {
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level5, "a backup on request"); err != nil {
-		return cut.Info{}, err
-	}
 	var r createResponse
 	for giveUp := time.Now().Add(warnAfter); ; {
 		var err error

@@ -134,9 +134,6 @@ func (d *driver) verify(ctx context.Context, t *taken, err error) (cut.Info, err
 // take takes one cut. After a failure it lists the store first, so that commits are not paused while
 // the store is down.
 func (d *driver) take(ctx context.Context) (_ *taken, err error) {
-	if err := topology.RequireLevel(d.cfg.FeatureLevel(), topology.Level4, "a backup"); err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, d.cfg.cutTimeout())
 	defer cancel()
 	if epoch := d.cfg.Claim.Epoch(); !d.synced || epoch != d.epoch {
@@ -325,9 +322,6 @@ func (d *driver) pack(ctx context.Context, broker topology.Ordinal, at time.Time
 
 // fetchResult returns a broker's encoded part, or nil if it is still uploading.
 func (d *driver) fetchResult(ctx context.Context, broker topology.Ordinal, at time.Time) (encoded []byte, _ error) {
-	if d.cfg.FeatureLevel() < topology.Level6 {
-		return d.calls.result.At(ctx, broker, at)
-	}
 	for {
 		page, err := d.calls.page.At(ctx, broker, pageRequest{Time: at, At: uint(len(encoded))})
 		if err != nil || page.Total == 0 {

@@ -91,7 +91,7 @@ type (
 		Logs     []cut.Log        `json:"logs"`
 		// Omitted lists the topics that were deleted before their upload, or were being restored.
 		Omitted []uuid.UUID `json:"omitted"`
-		// Retired has the IDs of those Topics that are retired, which needs topology.Level8.
+		// Retired has the IDs of those Topics that are retired.
 		Retired []string `json:"retired,omitempty"`
 	}
 	groupOffsets struct {
@@ -112,8 +112,7 @@ type calls struct {
 	prepare                      call.Call[prepareRequest, []byte]
 	pause, offsets, ends, resume call.Call[time.Time, string]
 	pack                         call.Call[packRequest, struct{}]
-	result                       call.Call[time.Time, []byte]       // nil until the packs are uploaded
-	page                         call.Call[pageRequest, resultPage] // replaces result from Level6 on
+	page                         call.Call[pageRequest, resultPage]
 }
 
 func (l *leader) register(set *call.Set) calls {
@@ -135,7 +134,6 @@ func (l *leader) register(set *call.Set) calls {
 		ends:    step("backup/ends", l.captureEnds),
 		resume:  step("backup/resume", l.resume),
 		pack:    call.New(set, "backup/pack", l.startPacking),
-		result:  call.New(set, "backup/result", l.result),
 		page:    call.New(set, "backup/page", l.page),
 	}
 }

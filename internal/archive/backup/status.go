@@ -27,7 +27,7 @@ type Verdict struct {
 	Damaged    int       `json:"damaged,omitempty"` // partitions of the newest cut that lack objects
 	Damage     string    `json:"damage,omitempty"`  // describes one of them
 	// Age is the time since that cut began or that damage was found, by no wall clock (A21). It is 0
-	// without a verdict, and from release 0.3.0.
+	// without a verdict.
 	Age time.Duration `json:"age,omitempty"`
 }
 
@@ -67,9 +67,6 @@ func (st *status) get() Status {
 
 func (st *status) receive(ctx context.Context, s Status) (struct{}, error) {
 	st.attempted(s.Newest, s.Error)
-	if age := st.cfg.Now().Sub(s.Consistent); s.Age == 0 && !s.Consistent.IsZero() && age > -stepSize {
-		s.Age = max(1, age) // a cut from the future has no known age
-	}
 	if s.Age > 0 {
 		st.decide(s.Verdict, st.cfg.Uptime().Add(-s.Age))
 	}

@@ -88,11 +88,12 @@ func (w *world) start() {
 	for _, b := range w.brokers {
 		cfg := Config{
 			Config: statelog.Config{
-				Self: b.self, Cluster: b, Gate: &b.gate, FeatureLevel: func() topology.FeatureLevel { return topology.Level5 },
+				Self: b.self, Cluster: b, Gate: &b.gate,
 				Logger: zerolog.New(io.Discard).Hook(w),
 			},
 			Store: b, Claim: ownStore{}, Now: b.now, Uptime: time.Now, Ring: b, Topics: catalog{b}, Led: b, Groups: b, Draining: []Coordinator{b},
 			Describe: func(context.Context, *manifest.Document) error { return nil }, Interval: w.interval, Retention: w.retention,
+			FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel },
 		}
 		b.handlers, b.loops = call.Handlers{}, nil
 		if w.archives != nil {

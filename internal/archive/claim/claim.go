@@ -19,7 +19,6 @@ package claim
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"sync"
@@ -59,8 +58,6 @@ type Cluster interface {
 	// Live returns the peers that are up, and Replicas the brokers that replicate any range.
 	Live() []topology.Ordinal
 	Replicas() []topology.Ordinal
-	// Supports reports whether a live peer's release has a feature level.
-	Supports(peer topology.Ordinal, level topology.FeatureLevel) bool
 	// EvictedPrefix returns a prefix of keys that hold evicted records, or "" if it knows of none.
 	EvictedPrefix() string
 }
@@ -92,8 +89,6 @@ type Store struct {
 	cfg       Config
 	recognize call.Call[string, ballot]
 	forget    call.Call[call.None, call.None]
-	probe     call.Call[call.None, call.Raw]
-	probeText []byte
 
 	rounds    chan struct{} // a lock that is held during a round, and guards renewedAt
 	renewedAt time.Time
@@ -109,10 +104,9 @@ type Store struct {
 
 // New returns a Store, which accepts writes only while Run is running.
 func New(cfg Config) (*Store, error) {
-	s := &Store{Store: cfg.Store, cfg: cfg, rounds: make(chan struct{}, 1), probeText: []byte(rand.Text()), verdict: errUndecided, sharing: map[topology.Ordinal]error{}}
+	s := &Store{Store: cfg.Store, cfg: cfg, rounds: make(chan struct{}, 1), verdict: errUndecided, sharing: map[topology.Ordinal]error{}}
 	s.recognize = call.New(cfg.Calls, "archive/recognize", s.recognizeToken)
 	s.forget = call.New(cfg.Calls, "archive/forget", s.forgetToken)
-	s.probe = call.NewFrom(cfg.Calls, "archive/probe", s.readProbe)
 	if cfg.Store == nil {
 		s.verdict = errNoStore
 		return s, nil

@@ -44,7 +44,6 @@ func snapshotOf(disks []disk) []disk {
 type cluster struct {
 	t       *testing.T
 	disks   []disk
-	old     map[topology.Ordinal]bool // brokers of release 0.3.0
 	evicted string
 	dropPut func(from topology.Ordinal, deliver func()) bool // if true, the upload fails, and may be delivered later
 	brokers []*broker
@@ -87,9 +86,7 @@ func (c *cluster) start(stores ...*storetest.Memory) *cluster {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	for _, b := range c.brokers {
-		if !c.old[b.self] {
-			running.Go(func() { _ = b.claim.Run(ctx) })
-		}
+		running.Go(func() { _ = b.claim.Run(ctx) })
 	}
 	c.stop = func() { cancel(); running.Wait() }
 	return c
@@ -103,7 +100,7 @@ func (c *cluster) want(errs ...error) {
 	for i, b := range c.brokers {
 		want, ctx := errs[min(i, len(errs)-1)], context.Background()
 		put, del := b.claim.Put(ctx, "key"), b.claim.Delete(ctx, "key")
-		if !c.old[b.self] && !(errors.Is(put, want) && errors.Is(del, want)) && (want != errAny || put == nil || del == nil) {
+		if !(errors.Is(put, want) && errors.Is(del, want)) && (want != errAny || put == nil || del == nil) {
 			c.t.Fatalf("broker %d: put: %v; delete: %v; want %v", i, put, del, want)
 		}
 	}
@@ -125,8 +122,6 @@ func (b *broker) evicts() bool {
 func (b *broker) ID() uuid.UUID         { return uuid.Max }
 func (b *broker) EvictedPrefix() string { return b.evicted }
 
-func (b *broker) Supports(peer topology.Ordinal, _ topology.FeatureLevel) bool { return !b.old[peer] }
-
 func (b *broker) Replicas() (all []topology.Ordinal) {
 	for o := range topology.Ordinal(len(b.disks)) {
 		all = append(all, o)
@@ -139,9 +134,6 @@ func (b *broker) Live() []topology.Ordinal {
 }
 
 func (b *broker) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
-	if b.old[to] && name != "archive/probe" {
-		b.t.Errorf("release 0.3.0 gets %s", name)
-	}
 	return b.brokers[to].calls.Calls()[name](ctx, b.self, body)
 }
 
@@ -281,19 +273,14 @@ func TestA19StoreOfOneBrokerJustifiesNoEviction(t *testing.T) {
 	})
 }
 
-func TestStoreOfAnOldRelease(t *testing.T) {
+func TestStoreWithEvictedRecordsAndNoMarkers(t *testing.T) {
 	inBubble(t, 3, func(c *cluster, store *storetest.Memory) {
-		c.old, c.evicted = map[topology.Ordinal]bool{1: true, 2: true}, "topics/t/"
+		c.evicted = "topics/t/"
 		_ = store.Put(context.Background(), "topics/t/0/object")
 		c.start(storetest.NewMemory()).want(ErrOtherStore)
 		c.start(store, storetest.NewMemory()).want(errAny)
 		if c.start(store).want(nil); !c.brokers[0].evicts() {
-			t.Error("the upgraded broker does not evict")
-		}
-		for _, old := range []map[topology.Ordinal]bool{nil, {0: true, 1: true, 2: true}, {0: true}, nil} { // a rollback
-			c.stop()
-			c.old = old
-			c.start(store).want(nil)
+			t.Error("the broker does not evict")
 		}
 	})
 }

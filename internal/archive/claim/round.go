@@ -1,17 +1,14 @@
 package claim
 
 import (
-	"bytes"
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -123,8 +120,8 @@ func (s *Store) round(ctx context.Context) error {
 	return err
 }
 
-// claim is step 3. Releases up to 0.3.0 wrote no markers, so evicted records must show that the
-// store is the one that they used.
+// claim is step 3. A store that is in use may have no markers, so it must have the evicted
+// records, if there are any.
 func (s *Store) claim(ctx context.Context, token string) (verdict, err error) {
 	if token != "" {
 		return nil, nil
@@ -156,11 +153,7 @@ func (s *Store) poll(ctx context.Context, own ballot) votes {
 		}
 	}
 	count(own)
-	putProbe := sync.OnceValue(func() error { return s.Store.Put(ctx, s.probeKey(s.cfg.Self), s.probeText) })
 	results := call.Each(s.cfg.Cluster.Live(), func(peer topology.Ordinal) (ballot, error) {
-		if !s.cfg.Cluster.Supports(peer, topology.Level5) {
-			return s.probeOldRelease(ctx, peer, putProbe)
-		}
 		token, err := s.read(ctx, peer)
 		if err != nil {
 			return ballot{}, err
@@ -187,29 +180,6 @@ func (s *Store) poll(ctx context.Context, own ballot) votes {
 	return v
 }
 
-func (s *Store) probeKey(writer topology.Ordinal) string {
-	return fmt.Sprintf("checks/%s-%d", s.cfg.Cluster.ID(), writer)
-}
-
-// probeOldRelease has a peer that keeps no marker read an object of this broker instead.
-func (s *Store) probeOldRelease(ctx context.Context, peer topology.Ordinal, put func() error) (ballot, error) {
-	if err := put(); err != nil {
-		return ballot{}, err
-	}
-	read, err := s.probe.At(ctx, peer, call.None{})
-	return ballot{Matches: bytes.Equal(read, s.probeText)}, err
-}
-
-// readProbe serves the peers of release 0.3.0, which evict only after others have read their probe.
-func (s *Store) readProbe(ctx context.Context, from topology.Ordinal, _ call.None) (call.Raw, error) {
-	if s.Store == nil {
-		return nil, errNoStore
-	}
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	return s.Get(ctx, s.probeKey(from), 0, objectstore.ToEnd)
-}
-
 // Adopt makes the configured store the cluster's own, on an operator's word. Another copy of the
 // cluster loses it. Adopt fails if the brokers that accept another store outvote this one.
 func (s *Store) Adopt(ctx context.Context) error {
@@ -217,11 +187,10 @@ func (s *Store) Adopt(ctx context.Context) error {
 		return errNoStore
 	}
 	if s.cfg.Cluster.ID() == uuid.Nil {
-		return fmt.Errorf("%w: the cluster has not formed yet, or its feature level is below 4", topology.ErrConflict)
+		return fmt.Errorf("%w: the cluster has not formed yet", topology.ErrConflict)
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	peers := slices.DeleteFunc(s.cfg.Cluster.Live(), func(o topology.Ordinal) bool { return !s.cfg.Cluster.Supports(o, topology.Level5) })
 	var err error
 	if s.Confirm(ctx) != nil && s.Err() != nil {
 		s.rounds <- struct{}{}
@@ -230,7 +199,7 @@ func (s *Store) Adopt(ctx context.Context) error {
 		<-s.rounds
 	}
 	if err == nil {
-		s.forget.AtEach(ctx, peers, call.None{}) // a peer that misses it votes in the round
+		s.forget.AtEach(ctx, s.cfg.Cluster.Live(), call.None{}) // a peer that misses it votes in the round
 		err = s.round(ctx)
 	}
 	if err != nil {

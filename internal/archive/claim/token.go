@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// recordKey has a prefix of its own: other packages, and older releases, scan and prune theirs.
+// recordKey has a prefix of its own: other packages scan and prune theirs.
 var recordKey = []byte("store/claim")
 
 // record is what a broker has written to its marker (docs/internals/formats.md, "Archive").

@@ -11,15 +11,10 @@ import (
 
 	"github.com/skeinmq/skein/internal/archive/restore/receiver"
 	"github.com/skeinmq/skein/internal/core/manifest"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-const (
-	// stateBytes is the size of the groups' state at which a request takes no more, and that of a page.
-	stateBytes = 1 << 20
-	// wholeLedgerBytes is the largest ledger that release 0.4.0 can restore. It does not know pages.
-	wholeLedgerBytes = 15 << 20
-)
+// stateBytes is the size of the groups' state at which a request takes no more, and that of a page.
+const stateBytes = 1 << 20
 
 // stateSize estimates the encoded size of offsets.
 func stateSize(offsets ...manifest.Offset) (n int) {
@@ -49,10 +44,6 @@ func split[T any](items []T, maxItems int, size func(T) int) (runs [][]T) {
 // groupParts divides the groups into parts that have either settings, or offsets on one topic. Each of
 // the large ones has a single ledger, which must be sent in pages.
 func (r *Run) groupParts() (small, large []manifest.Group) {
-	maxWhole := stateBytes
-	if r.Plan.level < topology.Level6 {
-		maxWhole = wholeLedgerBytes
-	}
 	topics := map[string]*restoring{}
 	for _, t := range r.topics {
 		topics[t.Name] = t
@@ -72,7 +63,7 @@ func (r *Run) groupParts() (small, large []manifest.Group) {
 			if g.Kafka { // Kafka's tools subtract the offset from the end, and know nothing of margins
 				o.Offset = topics[o.Topic].margins[o.Partition].Skip(o.Offset)
 			}
-			if len(o.Ledger) > maxWhole {
+			if len(o.Ledger) > stateBytes {
 				large = append(large, partWith(o))
 			} else {
 				byTopic[o.Topic] = append(byTopic[o.Topic], o)

@@ -1,29 +1,35 @@
 package restore
 
 import (
+	"errors"
 	"testing"
+	"time"
 
-	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func TestQueuesOfLevel7NeedATargetOfLevel7(t *testing.T) {
-	queue := manifest.Group{Queue: new(topology.Queue)}
-	for _, c := range []struct {
-		group          manifest.Group
-		source, target topology.FeatureLevel
-		rejected       bool
+func TestTargetNeedsTheLevelOfTheCut(t *testing.T) {
+	const base = topology.BaseLevel
+	for _, test := range []struct {
+		cut, target topology.FeatureLevel
+		want        error
 	}{
-		{queue, topology.Level7, topology.Level6, true},
-		{queue, topology.Level7, topology.LevelUnknown, true},
-		{queue, topology.Level7, topology.Level7, false},
-		{queue, topology.Level6, topology.Level6, false},
-		{manifest.Group{}, topology.Level7, topology.Level6, false},
+		{base, base, nil},
+		{base, topology.LevelUnknown, nil},
+		{topology.LevelUnknown, base, nil},
+		{topology.LevelUnknown, base - 1, topology.ErrConflict},
+		{base + 1, base, topology.ErrConflict},
 	} {
-		p := Plan{Groups: []manifest.Group{c.group}, level: c.target}
-		err := p.requireLevel7(c.source)
-		if (err != nil) != c.rejected {
-			t.Errorf("%+v: %v", c, err)
+		store := storetest.NewMemory()
+		c := &cut.Cut{Cluster: "source", Time: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC), Level: test.cut}
+		if _, err := cut.Write(t.Context(), store, c); err != nil {
+			t.Fatal(err)
+		}
+		_, err := NewPlan(t.Context(), store, Request{Cluster: c.Cluster}, Target{Cluster: "target", Level: test.target})
+		if !errors.Is(err, test.want) {
+			t.Errorf("%+v: got %v", test, err)
 		}
 	}
 }

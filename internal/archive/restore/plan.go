@@ -64,7 +64,7 @@ func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
 	for _, t := range topics {
 		target.Topics = append(target.Topics, t.Topic)
 	}
-	if cluster, _, err := client.Cluster(ctx); err == nil { // otherwise only the brokers check the level
+	if cluster, _, err := client.Cluster(ctx); err == nil {
 		target.Level = cluster.FeatureLevels.Active
 	}
 	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
@@ -129,7 +129,6 @@ type Plan struct {
 	Margin  topology.Offset
 	Notes   []string
 
-	level   topology.FeatureLevel // of the target
 	scan    *Scan
 	release func() // nil without a pin
 }
@@ -147,11 +146,6 @@ func (p *Plan) end(l cut.Log) topology.Offset { return l.End + p.Margin }
 // NewPlan selects a cut and compares it with the target. It fails if a topic's name is taken (A15),
 // or the id of a schema that it needs.
 func NewPlan(ctx context.Context, store objectstore.Store, req Request, target Target) (_ *Plan, err error) {
-	if req.Salvage && target.Level != 0 {
-		if err := topology.RequireLevel(target.Level, topology.Level5, "--salvage"); err != nil {
-			return nil, err
-		}
-	}
 	existing := map[string]topology.Topic{}
 	for _, t := range target.Topics {
 		existing[t.Name] = t
@@ -167,8 +161,12 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if err != nil {
 		return nil, err
 	}
+	if target.Level != topology.LevelUnknown { // brokers below the cut's level could drop a part of it
+		if err := topology.RequireLevel(target.Level, max(c.Level, topology.BaseLevel), "restoring this backup"); err != nil {
+			return nil, err
+		}
+	}
 	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Salvage: req.Salvage, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
-	p.level = target.Level
 	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
 	p.Shared.Schedules = nil
 	if p.Partial || req.SkipAccounts {
@@ -206,39 +204,6 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if !req.SkipSchedules {
 		p.addSchedules(c.Document.Schedules)
 	}
-	if err := p.requireLevel7(c.Level); err != nil {
-		return nil, err
-	}
-	if len(p.Schedules) > 0 && target.Level != 0 {
-		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring schedules"); err != nil {
-			return nil, fmt.Errorf("%w\nTo restore without them, use --skip schedules", err)
-		}
-	}
-	if manifest.HasQueues(p.Groups) && target.Level != 0 {
-		if err := topology.RequireLevel(target.Level, topology.Level5, "restoring queues"); err != nil {
-			return nil, err
-		}
-	}
-	if manifest.HasLevel6Ledgers(p.Groups) { // even if the level is unknown, because release 0.4.0 would drop them
-		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring these queues"); err != nil {
-			return nil, err
-		}
-	}
-	if manifest.HasQueueLimits(p.Groups) { // likewise
-		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring an SQS queue, or one with maxPerKey or maxRate"); err != nil {
-			return nil, err
-		}
-	}
-	if p.Shared.Accounts.HasSQSKeys() { // release 0.4.0 would drop their seeds
-		if err := topology.RequireLevel(target.Level, topology.Level6, "restoring accounts with SQS keys"); err != nil {
-			return nil, err
-		}
-	}
-	if p.Shared.Accounts.HasImportedSQSKeys() { // release 0.6.0 would drop their masks
-		if err := topology.RequireLevel(target.Level, topology.Level8, "restoring accounts with imported SQS keys"); err != nil {
-			return nil, err
-		}
-	}
 	if slices.ContainsFunc(p.Groups, func(g manifest.Group) bool { return g.Queue != nil && g.Queue.Push != "" }) {
 		p.Notes = append(p.Notes, "Queues that push to a webhook are restored paused.")
 	}
@@ -253,15 +218,6 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	return p, nil
 }
 
-// requireLevel7 fails also if the target's level is unknown, because release 0.5.0 would not object.
-func (p *Plan) requireLevel7(source topology.FeatureLevel) error {
-	planned := manifest.Document{Groups: p.Groups, Schedules: p.Schedules, Accounts: p.Shared.Accounts}
-	if !planned.NeedsLevel7(source) {
-		return nil
-	}
-	return topology.RequireLevel(p.level, topology.Level7, "restoring the queues, schedules or schedule ACLs of this backup")
-}
-
 func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.Topic) error {
 	var taken []string
 	for _, source := range req.wanted(c) {
@@ -271,14 +227,6 @@ func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.T
 		}
 		t := Topic{Topic: source, Original: source.Name}
 		t.Name = cmp.Or(req.As, t.Name)
-		if p.level < topology.Level7 {
-			t.FormerIDs = "" // an older broker rejects the field
-		}
-		if !t.KeepsKeyOrder() {
-			t.Config.KeepKeyOrder = nil // false would need level 8 too
-		} else if err := topology.RequireLevel(p.level, topology.Level8, "restoring a topic with keepKeyOrder"); err != nil {
-			return err
-		}
 		if req.KeepRecords {
 			t.Config = withoutRetention(t.Config)
 		}

@@ -338,7 +338,7 @@ func TestA17FailedPartKeepsNoOtherTopicClosed(t *testing.T) {
 	}
 }
 
-// Release 0.4.0 kept every reason whole, so that a ledger could exceed the limit of a peer call.
+// A stored ledger may have every reason whole, and so exceed the limit of a peer call.
 func TestLargeLedgerIsRestoredInPages(t *testing.T) {
 	t.Parallel()
 	const retries = 2500

@@ -146,9 +146,6 @@ func TestSalvageSkipsNothingForAnOutageOrAnExpiredCut(t *testing.T) {
 	if err := expired.Do(t.Context()); !errors.Is(err, cut.ErrExpired) || s.checkOpenTopics(b) > 0 || b.Count("a") != 0 {
 		t.Errorf("error %v, and %d offsets", err, b.Count("a"))
 	}
-	if _, err := restore.NewPlan(t.Context(), s.store, restore.Request{Salvage: true}, restore.Target{Level: topology.Level4}); !strings.Contains(fmt.Sprint(err), "level 5") {
-		t.Errorf("at level 4: %v", err)
-	}
 }
 
 // The first batch has deleted records, and every second response is lost.

@@ -6,7 +6,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // AdmitConn counts c.Conn toward the caller's connections until it closes, or returns a
@@ -29,8 +28,7 @@ func (g *Guard) AdmitConn(c core.Caller) error {
 
 // connCounter tracks the connections of each principal.
 type connCounter struct {
-	pool  *fair.Pool
-	level func() topology.FeatureLevel // required with pool
+	pool *fair.Pool
 
 	mu   sync.Mutex
 	open map[string]map[core.Conn]fair.Lease
@@ -47,8 +45,6 @@ func (cc *connCounter) add(principal string, conn core.Conn, quota int) (added b
 	}
 	lease := cc.pool.Lease(principal)
 	switch {
-	case quota <= 0 && cc.pool != nil && cc.level() < topology.Level4:
-		lease.Resize(1) // only counted, so that a rolling upgrade cuts off no client
 	case quota <= 0:
 		if lease.Grow(1) != nil {
 			return false, &core.Throttled{Limit: "share of max-connections", RetryAfter: time.Second}

@@ -23,8 +23,6 @@ type Config struct {
 	AutoCreate bool
 	// Connections gives a share to each principal without a connection quota. It may be nil.
 	Connections *fair.Pool
-	// FeatureLevel is required with Connections, whose shares are enforced from level 4.
-	FeatureLevel func() topology.FeatureLevel
 	// TopicName returns the name of the topic with an ID, or "" if this broker knows none.
 	TopicName func(id uuid.UUID) string
 	// IsUser reports whether a principal has an account in this cluster. If it is nil, none has.
@@ -51,7 +49,7 @@ func New(cfg Config) *Guard {
 		cfg: cfg, audit: newAuditLog(cfg.Audit),
 		produced: byteMeter{name: "produce quota", buckets: map[string]*rate.Limiter{}},
 		fetched:  byteMeter{name: "fetch quota", buckets: map[string]*rate.Limiter{}},
-		conns:    connCounter{pool: cfg.Connections, level: cfg.FeatureLevel, open: map[string]map[core.Conn]fair.Lease{}},
+		conns:    connCounter{pool: cfg.Connections, open: map[string]map[core.Conn]fair.Lease{}},
 	}
 }
 

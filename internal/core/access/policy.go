@@ -71,7 +71,8 @@ func effectOf(acl core.ACL) effect {
 	if acl.Resource == core.ResourceCluster {
 		ops |= listsOf(acl, ops)
 	}
-	// In 0.3.0, describe and alter on a group covered its configs, whoever had added the ACL.
+	// On a group, describe and alter cover its configs even with ExcludeConfigs. Stored ACLs rely on
+	// that, and narrowing a stored deny would grant access.
 	withConfigs := !acl.ExcludeConfigs || acl.Resource == core.ResourceGroup
 	if withConfigs && ops&canDescribe != 0 {
 		ops |= canDescribeConfigs

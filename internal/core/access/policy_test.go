@@ -2,6 +2,7 @@ package access
 
 import (
 	"bytes"
+	"encoding/json"
 	"net/netip"
 	"sync/atomic"
 	"testing"
@@ -145,5 +146,24 @@ func TestQuotaInheritsOnlyIfMarked(t *testing.T) {
 	}
 	if q := x.grantsOf("Cert:app", core.Origin{Subject: "CN=app"}).quota; q.ProduceBytesPerSecond != 4 || q.FetchBytesPerSecond != 2 {
 		t.Errorf("got %+v", q)
+	}
+}
+
+func TestStoredACLsCoverConfigs(t *testing.T) {
+	for stored, covers := range map[string]bool{
+		`{"resource":"topic","operation":"alter"}`:                       true,
+		`{"resource":"topic","operation":"alter","excludeConfigs":true}`: false,
+		`{"resource":"group","operation":"alter","excludeConfigs":true}`: true,
+	} {
+		var acl core.ACL
+		if err := json.Unmarshal([]byte(stored), &acl); err != nil {
+			t.Fatal(err)
+		}
+		allows := effectOf(acl).allow.has(core.OpAlterConfigs)
+		acl.Deny = true
+		denies := effectOf(acl).deny.has(core.OpAlterConfigs)
+		if allows != covers || denies != covers {
+			t.Errorf("%s allows altering configs: %t, and as a deny denies it: %t; want %t", stored, allows, denies, covers)
+		}
 	}
 }

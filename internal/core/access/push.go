@@ -24,8 +24,8 @@ func (g *Guard) pushOwner(c core.Caller) *core.PushOwner {
 // AuthorizePush returns nil if a queue may still push a topic's records. It runs for every record, so it
 // audits nothing.
 //
-// A queue has no owner if it got its webhook below topology.Level6, from a backup or without
-// authentication. Its creator then stands in, if it has one.
+// A queue has no owner if its stored definition names none, or if it got its webhook from a backup or
+// without authentication. Its creator then stands in, if it has one.
 func (g *Guard) AuthorizePush(q *topology.Queue, owner *core.PushOwner, topic string) error {
 	knowsOrigin := owner != nil
 	if !knowsOrigin {

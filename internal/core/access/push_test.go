@@ -2,11 +2,13 @@ package access
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/netip"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -87,5 +89,20 @@ func TestCreatorDoesNotPushWithTheACLsOfACertificate(t *testing.T) {
 	g.cfg.IsUser = func(string) bool { return true }
 	if err := g.AuthorizePush(&topology.Queue{Name: "q", Creator: alice.Principal}, nil, "t"); !errors.Is(err, topology.ErrForbidden) {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestStoredWebhookWithoutAnOwnerPushesAsItsCreator(t *testing.T) {
+	var q manifest.Queue
+	if err := json.Unmarshal([]byte(`{"name":"q","topics":["t"],"push":"hook","creator":"User:alice"}`), &q); err != nil {
+		t.Fatal(err)
+	}
+	alterQueue := allow("alter", "group", "q")
+	for want, acls := range map[error][]core.ACL{nil: {alterQueue, allow("read", "topic", "t")}, topology.ErrForbidden: {alterQueue}} {
+		g := newTestGuard(acls...)
+		g.cfg.IsUser = func(string) bool { return true }
+		if err := g.AuthorizePush(&q.Queue, q.PushOwner, "t"); !errors.Is(err, want) {
+			t.Errorf("with %d ACLs: got %v, want %v", len(acls), err, want)
+		}
 	}
 }

@@ -147,8 +147,7 @@ func TestConnectionQuota(t *testing.T) {
 
 func TestConnectionShare(t *testing.T) {
 	g, pool := newTestGuard(), fair.NewPool("connections", 20)
-	level := topology.Level4
-	g.conns.pool, g.conns.level = pool, func() topology.FeatureLevel { return level }
+	g.conns.pool = pool
 	var conns []*fakeConn
 	admit := func(principal string) error {
 		conns = append(conns, &fakeConn{})
@@ -167,13 +166,11 @@ func TestConnectionShare(t *testing.T) {
 	if err := admit("a"); err != nil {
 		t.Errorf("after closing connections: %v", err)
 	}
-	level = topology.Level3
-	for range pool.Limit() {
-		if err := admit("a"); err != nil {
-			t.Fatalf("before the upgrade: %v", err)
+	for i := 0; admit(fmt.Sprint("other", i)) == nil; i++ {
+		if i > 2*int(pool.Limit()) {
+			t.Fatal("the pool admits any number of principals")
 		}
 	}
-	level = topology.Level4
 	if b, admin := admit("b"), admit(core.Superuser); !errors.Is(b, topology.ErrBusy) || admin != nil {
 		t.Errorf("with a full pool, b got %v and admin got %v, want only b rejected", b, admin)
 	}

@@ -2,7 +2,7 @@ package deadletter
 
 import "github.com/skeinmq/skein/internal/core/recordbatch"
 
-// headerOnlyQueue names the only queue for which a record is a job. It needs Level7.
+// headerOnlyQueue names the only queue for which a record is a job.
 const headerOnlyQueue = recordbatch.HiddenPrefix + "queue"
 
 // AddressTo makes all other queues pass over the copy of a dead job.

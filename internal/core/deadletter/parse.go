@@ -16,7 +16,7 @@ const KafkaHeaderPrefix = "__dlq.errors."
 // written them.
 type Origin struct {
 	Job        topology.JobID
-	TopicID    string // empty if an older broker wrote the letter
+	TopicID    string // empty if the letter does not name it
 	Deliveries int
 	Reason     string
 	Failure    *topology.Failure

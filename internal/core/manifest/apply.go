@@ -168,7 +168,7 @@ func applyTopic(ctx context.Context, to Target, state topology.TopicImport, want
 // extendedBoundaries returns the boundaries of t followed by the later ones of its source, or nil if
 // there are no later ones. It removes none, because the source's broker may have an outdated view.
 func extendedBoundaries(t *topology.Topic, want Topic) []topology.Boundary {
-	if !want.KeepsKeyOrder() {
+	if !want.Config.KeepsKeyOrder() {
 		return nil
 	}
 	list := slices.Clone(t.Boundaries())

@@ -52,7 +52,7 @@ type Ledgers struct {
 	End    topology.Offset       `json:"end"` // the states refer only to lower offsets
 	// Idle is how long no worker has held a job or asked for one. It is nil if none is known.
 	Idle *topology.Duration `json:"idle,omitempty"`
-	// Bytes estimates the size of all whole states. Release 0.6.0 omits it.
+	// Bytes estimates the size of all whole states.
 	Bytes int64 `json:"bytes,omitempty"`
 }
 

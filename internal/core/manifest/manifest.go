@@ -9,7 +9,6 @@ package manifest
 import (
 	"bytes"
 	"encoding/json"
-	"slices"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -22,7 +21,7 @@ type Document struct {
 	Groups   []Group        `json:"groups,omitempty"`
 	Accounts Accounts       `json:"accounts,omitzero"`
 	Schemas  core.SchemaSet `json:"schemas,omitzero"`
-	// Schedules need topology.Level6. Only backups have them.
+	// Only backups have Schedules.
 	Schedules []core.Schedule `json:"schedules,omitempty"`
 }
 
@@ -34,7 +33,7 @@ type Topic struct {
 	Config     topology.TopicConfig `json:"config"`
 	// Margins are those of the topic at the source. Apply ignores them.
 	Margins *[]topology.Margins `json:"margins,omitempty"`
-	// Boundaries are those of the topic at the source. They need topology.Level8.
+	// Boundaries are those of the topic at the source.
 	Boundaries []topology.Boundary `json:"boundaries,omitempty"`
 	// FormerIDs and Jobs become those of a new topic's topology.TopicImport. Only a link sets Jobs.
 	FormerIDs string `json:"formerIds,omitempty"`
@@ -53,41 +52,13 @@ type Group struct {
 	// KafkaConfig is what a Kafka group has changed.
 	KafkaConfig core.KafkaGroupConfig `json:"kafkaConfig,omitzero"`
 	// Queue is set for a work queue. Its Topics are only those that do not exist, because Offsets names
-	// the others. It needs topology.Level5.
+	// the others.
 	Queue *topology.Queue `json:"queue,omitempty"`
 }
 
 // IsConfigured reports whether g has settings or a config to import.
 func (g Group) IsConfigured() bool {
 	return g.Settings != nil || g.Queue != nil || g.KafkaConfig != core.KafkaGroupConfig{}
-}
-
-// HasQueues reports whether any of the groups is a work queue.
-func HasQueues(groups []Group) bool {
-	return slices.ContainsFunc(groups, func(g Group) bool { return g.Queue != nil })
-}
-
-// NeedsLevel7 reports whether release 0.5.0 could misread d, which comes from a cluster at the given
-// level. That holds for any queue or schedule: a ledger does not show all that it depends on, such as the
-// lanes of a removed maxPerKey (Q13).
-func (d *Document) NeedsLevel7(source topology.FeatureLevel) bool {
-	hasJobs := HasQueues(d.Groups) || len(d.Schedules) > 0
-	reservesNames := slices.ContainsFunc(d.Accounts.ACLs, func(acl core.ACL) bool { return acl.Resource == core.ResourceSchedule })
-	if !hasJobs && !reservesNames {
-		return false
-	}
-	return source >= topology.Level7
-}
-
-// KeepsKeyOrder reports whether t needs topology.Level8. Release 0.6.0 would ignore the setting.
-func (t Topic) KeepsKeyOrder() bool { return t.Config.KeepsKeyOrder() }
-
-// HasQueueLimits reports whether any of the groups is a queue with maxPerKey or maxRate (Q13), which need
-// topology.Level6.
-func HasQueueLimits(groups []Group) bool {
-	return slices.ContainsFunc(groups, func(g Group) bool {
-		return g.Queue != nil && g.Queue.RequireLevel(topology.Level5) != nil
-	})
 }
 
 // Offset is a committed offset. It has no leader epoch, because a Java consumer stops reading if
@@ -109,21 +80,6 @@ type LedgerPage struct {
 	At    int    `json:"at"`    // the position of Bytes
 	Total int    `json:"total"` // the size of the ledger
 	Bytes []byte `json:"bytes"`
-}
-
-// HasLevel6Ledgers reports whether any of the groups has a ledger with parked entries (Q11) or marks (Q12).
-func HasLevel6Ledgers(groups []Group) bool {
-	// In a string, the quotes would be escaped.
-	parked := []byte(`"parked":[`)
-	marks := []byte(`"marks":[`)
-	for _, g := range groups {
-		for _, o := range g.Offsets {
-			if bytes.Contains(o.Ledger, parked) || bytes.Contains(o.Ledger, marks) {
-				return true
-			}
-		}
-	}
-	return false
 }
 
 // Metadata is the bytes that a Kafka client has committed with an offset. In JSON it is a string if
@@ -170,17 +126,6 @@ type Accounts struct {
 	Tokens map[string]json.RawMessage `json:"tokens,omitempty"`
 	ACLs   []core.ACL                 `json:"acls,omitempty"`
 	Quotas []core.Quota               `json:"quotas,omitempty"`
-}
-
-// HasSQSKeys reports whether any of the tokens is an SQS key, which needs topology.Level6.
-func (a Accounts) HasSQSKeys() bool {
-	for _, encoded := range a.Tokens {
-		var token core.TokenInfo
-		if json.Unmarshal(encoded, &token) == nil && token.SQS {
-			return true
-		}
-	}
-	return false
 }
 
 // IsZero reports whether a has nothing to import.

@@ -14,7 +14,7 @@ import (
 type Codec uint8
 
 // Gzip, Snappy, LZ4 and Zstd were chosen by a Kafka producer or by the topic, so Kafka consumers
-// are expected to have them. Storing them needs topology.Level4.
+// are expected to have them.
 const (
 	AnyCodec Codec = iota // no codec is required
 	Uncompressed

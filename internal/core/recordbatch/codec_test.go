@@ -99,13 +99,11 @@ func TestImportAcceptsLargeZstdWindows(t *testing.T) {
 	frame := func(content []byte) []byte { // a window of 128 MiB and one raw block
 		return append([]byte{0x28, 0xb5, 0x2f, 0xfd, 0, 17 << 3, byte(len(content)<<3 | 1), 0, 0}, content...)
 	}
-	for to, want := range map[Codec]Codec{AnyCodec: Zstd, NativeZstd: NativeZstd} {
-		batch := framed(codecZstd, slices.Concat(frame(raw[:4]), frame(raw[4:])))
-		if in, err := new(Decoder).Import(nil, batch, Limits{}, to); err != nil || in.Transcoded != nil {
-			t.Fatalf("got %+v, %v", in, err)
-		}
-		wantRecords(t, batch, want, raw)
+	batch := framed(codecZstd, slices.Concat(frame(raw[:4]), frame(raw[4:])))
+	if in, err := new(Decoder).Import(nil, batch, Limits{}, AnyCodec); err != nil || in.Transcoded != nil {
+		t.Fatalf("got %+v, %v", in, err)
 	}
+	wantRecords(t, batch, Zstd, raw)
 }
 
 func TestImportLimitsTheBatchAsSentAndAsStored(t *testing.T) {

@@ -1,8 +1,8 @@
 package recordbatch
 
-// Below topology.Level4, a batch that was produced with gzip is stored as NativeZstd, and Export
-// restores gzip, which every Kafka client decodes. Released readers reject unknown batch attributes,
-// so the origin is kept in the unused bit of the zstd frame header, which decoders must ignore.
+// A stored NativeZstd batch may have been produced with gzip. It then has the unused bit of its zstd frame
+// header set, which decoders must ignore, and Export restores gzip, which every Kafka client decodes.
+// No new batch gets the mark.
 const (
 	posFrameDescriptor = HeaderSize + 4
 	frameWasGzip       = 1 << 4

@@ -2,28 +2,29 @@ package recordbatch
 
 import (
 	"bytes"
+	"encoding/hex"
 	"testing"
 )
 
-func TestTranscodedBatchesStayCompressed(t *testing.T) {
-	for name, exportedAs := range map[string]int16{"gzip": codecGzip, "snappy": codecNone, "lz4": codecNone} {
-		for _, size := range []int{minSizedFrame, 1 << 20} {
-			codec, raw := clientCodecs[name], encodedValue(make([]byte, size))
-			var d Decoder
-			in, err := d.Import(nil, framed(codec.id, codec.encode(nil, raw)), Limits{}, NativeZstd)
-			if err != nil || in.Header.Attributes != codecZstd {
-				t.Fatalf("%s, %d bytes: stored as %+v, %v", name, size, in.Header, err)
-			}
-			estimate := ExportSize(in.Header, in.Transcoded)
-			out, err := Export(make([]byte, 0, estimate), in.Header, in.Transcoded)
-			if err != nil || cap(out) != estimate || estimate > 4*size {
-				t.Fatalf("%s, %d bytes: exported into %d bytes, estimated %d: %v", name, size, cap(out), estimate, err)
-			}
-			h, checkErr := Check(out)
-			got, err := d.unpack(h, out[HeaderSize:])
-			if err != nil || checkErr != nil || h.Attributes != exportedAs || !bytes.Equal(got, raw) {
-				t.Errorf("%s, %d bytes: exported as %+v, %v", name, size, h, err)
-			}
-		}
+// markedBatch has one record with a value of 1,000 zero bytes. It was produced with gzip, and stored as zstd.
+const markedBatch = "00000000000000000000004d0000000002856c145a00040000000000000000000000000000000000000007000000000000000900000000000000000001" +
+	"28b52ffd5000f1028d000048de0f000e0001d00f00015409022de509"
+
+func TestStoredBatchWithTheGzipMarkIsExportedAsGzip(t *testing.T) {
+	stored, _ := hex.DecodeString(markedBatch)
+	value := make([]byte, 1000)
+	var d Decoder
+	if records, err := d.Decode(stored); err != nil || len(records) != 1 || !bytes.Equal(records[0].Value, value) {
+		t.Fatalf("decoded %d records, %v", len(records), err)
 	}
+	h, err := Check(stored)
+	if err != nil {
+		t.Fatal(err)
+	}
+	estimate := ExportSize(h, stored)
+	exported, err := Export(make([]byte, 0, estimate), h, stored)
+	if err != nil || cap(exported) != estimate {
+		t.Fatalf("exported into %d bytes, estimated %d: %v", cap(exported), estimate, err)
+	}
+	wantRecords(t, exported, Gzip, encodedValue(value))
 }

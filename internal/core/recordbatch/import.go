@@ -16,9 +16,6 @@ var (
 	ErrUnknownCodec = errors.New("the compression codec is unknown")
 )
 
-// minSizedFrame is the smallest input whose size the zstd encoder records, which DecodedSize needs.
-const minSizedFrame = 256
-
 // Imported is a client's batch, ready to be stored.
 type Imported struct {
 	Header      Header
@@ -32,7 +29,7 @@ type Imported struct {
 // place: some clients leave the highest timestamp unset, and Kafka ignores most attributes.
 //
 // The records stay as they are if to is AnyCodec or their own codec, unless consumers could misread
-// them. If to is NativeZstd, the result is Native, for clusters below topology.Level4.
+// them. to must not be NativeZstd.
 func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, error) {
 	limits.kafka = true
 	sent, err := checkImport(b, &limits)
@@ -43,9 +40,6 @@ func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, erro
 	h.Attributes &= codecMask | flagTransactional
 	id, from := h.Attributes&codecMask, min(h.Codec(), Zstd)
 	clamped := id == codecZstd && clampWindows(body)
-	if to == NativeZstd && id == codecNone {
-		to = Uncompressed // which is Native already, and needs no memory for a copy
-	}
 	limits.rewrites = to != AnyCodec && codecAttributes[to]&codecMask != id
 	raw, err := d.unpackWithin(h, body, limits)
 	if err != nil {
@@ -55,11 +49,8 @@ func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, erro
 	if err != nil {
 		return Imported{}, err
 	}
-	switch {
-	case to == AnyCodec:
+	if to == AnyCodec {
 		to = from
-	case to == NativeZstd && id != codecZstd && (len(raw) < minSizedFrame || !pays(len(raw), len(body))):
-		to = Uncompressed
 	}
 	h.MaxTimestamp = all.timestamp
 	h = h.WithCodec(to)
@@ -80,10 +71,6 @@ func (d *Decoder) Import(dst, b []byte, limits Limits, to Codec) (Imported, erro
 		raw = renumber(raw, int(h.Records))
 	}
 	dst, h = appendBatch(dst[:0], h, to, raw)
-	if from == Gzip && to == NativeZstd {
-		dst[posFrameDescriptor] |= frameWasGzip
-		h = h.complete(dst)
-	}
 	if over(int64(len(dst)), limits.Batch) || max(len(dst), HeaderSize+len(raw)) > MaxSize {
 		return Imported{}, fmt.Errorf("the batch has %d bytes in the topic's codec, which exceeds max.message.bytes: %w", len(dst), topology.ErrTooLarge)
 	}

@@ -67,7 +67,7 @@ func TestImportCodecs(t *testing.T) {
 				t.Errorf("%s, %d bytes, truncated: %v", name, size, err)
 			}
 			batch := framed(codec.id, body)
-			in, err := d.Import(nil, batch, Limits{Unpacked: len(raw)}, NativeZstd)
+			in, err := d.Import(nil, batch, Limits{Unpacked: len(raw)}, Uncompressed)
 			if err != nil {
 				t.Fatalf("%s, %d bytes: %v", name, size, err)
 			}
@@ -115,7 +115,7 @@ func TestImportReservesNothingForAnUncompressedBatch(t *testing.T) {
 		t.Errorf("reserved %d bytes", n)
 		return nil
 	}}
-	for _, to := range []Codec{AnyCodec, Uncompressed, NativeZstd} {
+	for _, to := range []Codec{AnyCodec, Uncompressed} {
 		if in, err := new(Decoder).Import(nil, b.Seal(nil), limits, to); err != nil || in.Transcoded != nil {
 			t.Errorf("to codec %d: %d bytes were transcoded: %v", to, len(in.Transcoded), err)
 		}

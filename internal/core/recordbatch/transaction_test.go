@@ -44,7 +44,7 @@ func TestImportKeepsTheTransactionalBitInEveryCodec(t *testing.T) {
 		if _, err := new(Decoder).Import(nil, bytes.Clone(sent), Limits{}, AnyCodec); !errors.Is(err, ErrNotAllowed) {
 			t.Errorf("codec %d outside a transaction: %v", from, err)
 		}
-		for _, to := range []Codec{AnyCodec, Uncompressed, Gzip, Snappy, LZ4, Zstd, NativeZstd} {
+		for _, to := range []Codec{AnyCodec, Uncompressed, Gzip, Snappy, LZ4, Zstd} {
 			stored := bytes.Clone(sent)
 			in, err := new(Decoder).Import(nil, stored, Limits{Transactional: true}, to)
 			if in.Transcoded != nil {

@@ -59,14 +59,14 @@ type Decision struct {
 	Forced  bool           `json:"forced,omitempty"`
 	NoEnds  bool           `json:"noEnds,omitempty"` // Ends were left out, as they go to replicas only (O13)
 
-	// Margin is how many offsets at the end of each log have no records after a power loss (O21). It
-	// needs Level5. Importing lists the topics that are exempt. See RecordsEnd.
+	// Margin is how many offsets at the end of each log have no records after a power loss (O21).
+	// Importing lists the topics that are exempt. See RecordsEnd.
 	Margin    Offset      `json:"margin,omitempty"`
 	Importing []uuid.UUID `json:"importing,omitempty"`
 
 	// Pruned is set if generations between Closes and Next were removed from the history (O13).
 	Pruned bool `json:"pruned,omitempty"`
-	// Pages replaces Ends in a message between brokers at Level3.
+	// Pages replaces Ends in a message between brokers.
 	Pages []byte `json:"pages,omitempty"`
 }
 

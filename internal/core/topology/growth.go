@@ -15,7 +15,7 @@ type Growth struct {
 // maxGrowths bounds a topic's history, which keeps its first and its latest entries.
 const maxGrowths = 64
 
-// GrowthHistory returns the topic's growths since Level4, oldest first. The slice is immutable.
+// GrowthHistory returns the growths that the topic has recorded, oldest first. The slice is immutable.
 func (t Topic) GrowthHistory() []Growth {
 	if t.Growths == nil {
 		return nil

@@ -14,8 +14,8 @@ const (
 // UnknownLocation groups and selects the failures that have no location.
 const UnknownLocation = "(unknown)"
 
-// Failure says where a delivery has failed. It is immutable, and needs Level7. It is separate from the
-// reason, which programs compare and group.
+// Failure says where a delivery has failed. It is immutable. It is separate from the reason,
+// which programs compare and group.
 type Failure struct {
 	Worker   string `json:"worker,omitempty"`
 	Location string `json:"location,omitempty"` // one line, such as "shop/mail.py:12 in send"

@@ -3,7 +3,6 @@ package topology
 import (
 	"encoding/json"
 	"fmt"
-	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -45,14 +44,10 @@ func NewJobID(topic string, p Partition, offset Offset, timestamp int64) JobID {
 // idPadding has the spaces and quotes that copying an id from JSON, a log or a chat adds.
 const idPadding = " \t\r\n\u00a0\ufeff\"'`‘’“”"
 
-// loggedID is TOPIC/PARTITION@OFFSET, by which the workers of releases up to 0.5.0 log a job.
-var loggedID = regexp.MustCompile(`^([^:/]+)/(\d+)@(\d+)$`)
-
 // ParseJobID parses the text of an id, and ignores its padding.
 func ParseJobID(text string) (JobID, error) {
 	invalid := fmt.Errorf("%w job id %.300q: must be TOPIC:PARTITION:OFFSET:TIMESTAMP, such as images:4:17:1798268895947", ErrInvalid, text)
 	text = strings.Trim(text, idPadding)
-	text = loggedID.ReplaceAllString(text, "$1:$2:$3")
 	parts := strings.Split(text, ":")
 	if len(parts) < 3 || len(parts) > 4 || CheckTopicName(parts[0], false) != nil {
 		return JobID{}, invalid
@@ -85,7 +80,7 @@ const (
 
 	// StateRetrying is no job's state. In a list, it selects the unfinished jobs that have failed before.
 	StateRetrying QueueState = "retrying"
-	// These select jobs of any state, and need Level7.
+	// These select jobs of any state.
 	StateAll    QueueState = "all"
 	StateRecent QueueState = "recent" // those whose deliveries ended last, newest first
 )

@@ -10,7 +10,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// GroupsTopic is the internal log of Kafka groups and their offsets. It needs Level3. Kafka clients
+// GroupsTopic is the internal log of Kafka groups and their offsets. Kafka clients
 // can describe it, but no API returns its records, which are not in Kafka's format.
 var GroupsTopic = Topic{
 	Name:       "__consumer_offsets",

@@ -23,8 +23,8 @@ const (
 // GrowthTimeout is how long a growth may pause the writes of a topic before any broker abandons it.
 const GrowthTimeout = 4 * time.Second
 
-// KeyOrder is the state with which a topic keeps the order of each key across growths (T7). It
-// needs Level8. A value is immutable once a Topic refers to it.
+// KeyOrder is the state with which a topic keeps the order of each key across growths (T7).
+// A value is immutable once a Topic refers to it.
 type KeyOrder struct {
 	// Boundaries lists the growths whose earlier records may still exist, oldest first.
 	Boundaries []Boundary `json:"boundaries,omitempty"`

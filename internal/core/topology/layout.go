@@ -13,8 +13,8 @@ import (
 // A layout is one of:
 //
 //   - A base of 1 or 3·2^k. The first base partitions start the equal parts of the ring, in order.
-//     Below Level3 this is the only kind, and it equals the partition count; that is why the JSON
-//     fields that hold a layout are named "partitions".
+//     A topic without a FixedLayout has its initial partition count as its base; that is why the
+//     JSON fields that hold a layout are named "partitions".
 //   - A rotation (see RotatedLayout).
 //
 // All other partitions take consecutive slots. Slots 0 to 2 are the thirds of the ring, and later

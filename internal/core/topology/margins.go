@@ -13,7 +13,6 @@ import (
 type Margins [][2]Offset
 
 // A catalog entry keeps topicMargins runs in all, but minMargins to maxMargins for each partition.
-// Below Level5, no partition has more than minMargins.
 const (
 	minMargins   = 4
 	maxMargins   = 64

@@ -47,7 +47,7 @@ type Promise struct {
 	// Joint answers a joint ballot, instead of Accepted: what was accepted before of each of Closing, in that order (O10).
 	Joint []*Decision `json:"joint,omitempty"`
 
-	// Pages replaces States in a message between brokers at Level3.
+	// Pages replaces States in a message between brokers.
 	Pages []byte `json:"pages,omitempty"`
 }
 

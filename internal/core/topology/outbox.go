@@ -2,7 +2,7 @@ package topology
 
 import "github.com/google/uuid"
 
-// OutboxTopic is the internal log of HTTP transactions. It needs Level4. No topic can have its name,
+// OutboxTopic is the internal log of HTTP transactions. No topic can have its name,
 // and no API returns its records.
 var OutboxTopic = Topic{
 	Name:       "@outbox",

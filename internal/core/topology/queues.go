@@ -15,7 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 )
 
-// QueuesTopic is the internal log of the definitions of work queues. It needs Level5. A name has the
+// QueuesTopic is the internal log of the definitions of work queues. A name has the
 // same coordinator here as in GroupsTopic.
 var QueuesTopic = Topic{
 	Name:       "@queues",
@@ -25,7 +25,6 @@ var QueuesTopic = Topic{
 }
 
 // LedgersTopic returns the ID of the logs that hold the state of all queues on a topic's partitions.
-// They need Level5.
 func LedgersTopic(topic uuid.UUID) uuid.UUID { return uuid.NewSHA1(topic, []byte("ledgers")) }
 
 // Record headers that delay delivery to a queue (Q7).
@@ -87,7 +86,7 @@ type QueueSettings struct {
 	Push            string   `json:"push"`   // the name of a webhook
 	Paused          bool     `json:"paused"`
 
-	// These limits need Level6, and are omitted while they are unset (Q13).
+	// These limits are omitted while they are unset (Q13).
 	MaxPerKey int  `json:"maxPerKey,omitempty"` // running jobs of one record key in a partition
 	MaxRate   Rate `json:"maxRate,omitzero"`    // deliveries of the whole queue
 }
@@ -356,8 +355,8 @@ type QueuePartition struct {
 	LastReceive time.Time `json:"lastReceive,omitzero"`
 	// WaitsFor names the jobs that the queue must finish before this partition continues (T9).
 	WaitsFor Waits `json:"waitsFor,omitempty"`
-	// KeyStart and Next are set only for a queue with key order on a topic with boundaries, and not by
-	// release 0.7.0. Read them with FirstInKeyOrder and FirstUnscanned.
+	// KeyStart and Next are set only for a queue with key order on a topic with boundaries.
+	// Read them with FirstInKeyOrder and FirstUnscanned.
 	KeyStart Offset `json:"keyStart,omitempty"`
 	Next     Offset `json:"next,omitempty"`
 }

@@ -29,18 +29,18 @@ func TestParseRate(t *testing.T) {
 	}
 }
 
-func TestQueueLimitsNeedLevel6AndAreOtherwiseOmitted(t *testing.T) {
+func TestUnsetQueueLimitsAreOmitted(t *testing.T) {
 	defaults := DefaultQueueSettings("q", false)
 	for set, unset := range map[string]string{
 		`{"maxPerKey":4}`: `{"maxPerKey":0}`, `{"maxRate":"10/s"}`: `{"maxRate":null}`, `{"maxRate":"1/h"}`: `{"maxRate":0}`,
 	} {
 		limited, err := defaults.Patched([]byte(set), defaults)
-		if err != nil || limited.RequireLevel(Level5) == nil || limited.RequireLevel(Level6) != nil {
+		if err != nil || limited.MaxPerKey == 0 && limited.MaxRate.IsZero() {
 			t.Errorf("%s gives %+v, %v", set, limited, err)
 		}
 		plain, err := limited.Patched([]byte(unset), defaults)
 		encoded, _ := json.Marshal(plain)
-		if err != nil || plain.RequireLevel(Level5) != nil || !strings.HasSuffix(string(encoded), `"paused":false}`) {
+		if err != nil || !strings.HasSuffix(string(encoded), `"paused":false}`) {
 			t.Errorf("%s gives %s, %v", unset, encoded, err)
 		}
 	}

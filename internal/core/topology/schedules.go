@@ -7,7 +7,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// SchedulesTopic is the internal log of schedules and their ticks. It needs Level6.
+// SchedulesTopic is the internal log of schedules and their ticks.
 var SchedulesTopic = Topic{
 	Name:       "@schedules",
 	ID:         uuid.MustParse("9d1f6c47-2b8e-5c31-a4d0-6e7b35c8f106"),

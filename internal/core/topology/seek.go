@@ -34,8 +34,7 @@ type SeekRequest struct {
 	Time      string     `json:"time,omitempty"`      // for SeekTime; see units.ParseTime
 	Clock     string     `json:"clock,omitempty"`     // for SeekTime; empty means ClockAppend
 	Force     bool       `json:"force,omitempty"`     // seek even if the group has live members
-	// DryRun only reports the changes. It belongs in the body because older brokers reject unknown
-	// fields, but ignore unknown query parameters.
+	// DryRun only reports the changes.
 	DryRun bool `json:"dryRun,omitempty"`
 }
 
@@ -57,7 +56,7 @@ type PositionChange struct {
 func (r *SeekRequest) Warnings(changes []PositionChange) (warnings []string) {
 	clamped := 0
 	for _, c := range changes {
-		if c.Requested != nil || r.To == SeekOffset && c.To != *r.Offset { // older brokers omit Requested
+		if c.Requested != nil {
 			clamped++
 		}
 	}

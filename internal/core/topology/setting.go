@@ -52,8 +52,6 @@ func isSpellingOf(text, name string) bool {
 
 // Parse returns the value that text spells, as an int64, bool or string, or nil for the default. It does
 // not check the bounds. With bareMillis, a duration without a unit is in milliseconds.
-//
-// Only the result may be stored or sent to a broker, since an older one knows fewer spellings.
 func (s Setting) Parse(text string, bareMillis bool) (any, error) {
 	switch {
 	case strings.EqualFold(strings.TrimSpace(text), "default"):

@@ -16,8 +16,8 @@ const (
 	MaxSQSBytes = 32 << 10 // of the names and values of its attributes and tags
 )
 
-// SQSDefinition is what SQS clients have set on a queue, besides its QueueSettings. It needs Level6, and
-// is immutable once it is stored.
+// SQSDefinition is what SQS clients have set on a queue, besides its QueueSettings. It is
+// immutable once it is stored.
 type SQSDefinition struct {
 	Attributes map[string]string `json:"attributes,omitempty"`
 	Tags       map[string]string `json:"tags,omitempty"`
@@ -35,7 +35,7 @@ type SQSChange struct {
 }
 
 // SQSAllowedSources is the attribute with the comma-separated queues whose dead letters a queue takes. Without
-// it, the queue takes all. It needs Level7.
+// it, the queue takes all.
 const SQSAllowedSources = "allowedSources"
 
 // AllowsSource reports whether a queue takes the dead letters of another. d may be nil.

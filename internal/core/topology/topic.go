@@ -29,24 +29,22 @@ type TopicConfig struct {
 	SegmentBytes   *int64 `json:"segmentBytes,omitempty" yaml:"segmentBytes,omitempty"`     // a segment file rolls at this size
 	SegmentMS      *int64 `json:"segmentMs,omitempty" yaml:"segmentMs,omitempty"`           // and at this age
 
-	// The next settings need Level3.
-
 	Partitioner        *Partitioner   `json:"partitioner,omitempty" yaml:"partitioner,omitempty"` // fixed at creation
 	CleanupPolicy      *CleanupPolicy `json:"cleanupPolicy,omitempty" yaml:"cleanupPolicy,omitempty"`
 	DeleteRetentionMS  *int64         `json:"deleteRetentionMs,omitempty" yaml:"deleteRetentionMs,omitempty"`   // how long compaction keeps a tombstone
 	MinCompactionLagMS *int64         `json:"minCompactionLagMs,omitempty" yaml:"minCompactionLagMs,omitempty"` // younger records are not compacted
 	TimestampType      *TimestampType `json:"timestampType,omitempty" yaml:"timestampType,omitempty"`
 
-	// The settings of tiering need Level4 (A3, A4). The local limits apply only with RemoteStorage.
+	// These are the settings of tiering (A3, A4). The local limits apply only with RemoteStorage.
 
 	RemoteStorage       *bool  `json:"remoteStorage,omitempty" yaml:"remoteStorage,omitempty"`             // archived records may leave the disks
 	LocalRetentionMS    *int64 `json:"localRetentionMs,omitempty" yaml:"localRetentionMs,omitempty"`       // older records do; -1 keeps them
 	LocalRetentionBytes *int64 `json:"localRetentionBytes,omitempty" yaml:"localRetentionBytes,omitempty"` // bytes kept on disk per partition; -1 is no bound
 
-	// RetainUnsettled makes retention wait for the topic's work queues (Q10). It needs Level6.
+	// RetainUnsettled makes retention wait for the topic's work queues (Q10).
 	RetainUnsettled *bool `json:"retainUnsettled,omitempty" yaml:"retainUnsettled,omitempty"`
 
-	// KeepKeyOrder keeps the order of each key when partitions are added (T7). It needs Level8.
+	// KeepKeyOrder keeps the order of each key when partitions are added (T7).
 	KeepKeyOrder *bool `json:"keepKeyOrder,omitempty" yaml:"keepKeyOrder,omitempty"`
 
 	// Kafka holds Kafka topic configs as a client wrote them: those without a field above (see Rules),
@@ -70,7 +68,7 @@ const (
 	CleanupDelete        CleanupPolicy = "delete"
 	CleanupCompact       CleanupPolicy = "compact"
 	CleanupCompactDelete CleanupPolicy = "compact,delete"
-	CleanupNone          CleanupPolicy = "none" // keeps all records; needs Level4
+	CleanupNone          CleanupPolicy = "none" // keeps all records
 )
 
 // Compacts reports whether the topic keeps only the latest record of each key.
@@ -116,20 +114,20 @@ type Topic struct {
 
 	// InitialPartitions is the count at creation if partitions were added since, and otherwise 0.
 	InitialPartitions int `json:"initialPartitions,omitempty"`
-	// Growths needs Level4. Use GrowthHistory; the pointer keeps topics comparable.
+	// Growths may lack the earliest ones. Use GrowthHistory; the pointer keeps topics comparable.
 	Growths *[]Growth `json:"growths,omitempty"`
 	// FixedLayout is 0 if the layout equals the count at creation. Use Layout.
 	FixedLayout Layout `json:"layout,omitempty"`
 	// Creator is the principal whose limits the topic counts against. It is empty for anonymous
-	// clients and below Level4.
+	// clients, and in a topic that was stored without it.
 	Creator string `json:"creator,omitempty"`
-	// KafkaLimits is set on topics created from Level4 on. Without it, Kafka clients may also send what
-	// earlier releases accepted: any batch of small enough records, and timestamps far in the future.
+	// KafkaLimits is set on every new topic, and has no effect. It must stay as it was stored, because
+	// brokers compare their catalogs by a digest of this JSON.
 	KafkaLimits bool `json:"kafkaLimits,omitempty"`
 	// Import is set on a topic that a link or a restore created.
 	Import TopicImport `json:"import,omitzero"`
 	// ImportEnds has the offset up to which a link had mirrored each partition when it opened the topic.
-	// It needs Level5.
+	// An open topic may have been stored without it.
 	ImportEnds *[]Offset `json:"importEnds,omitempty"`
 	// Margins is indexed by partition. Use MarginsOf and AddMargins.
 	Margins *[]Margins `json:"margins,omitempty"`

@@ -3,7 +3,7 @@ package topology
 import "fmt"
 
 // TopicImport describes a topic whose records come from elsewhere and keep their offsets (M1-M3).
-// It needs Level4. An ordinary topic has the zero value.
+// An ordinary topic has the zero value.
 type TopicImport struct {
 	State ImportState `json:"state"`
 	// Source names the link or the backup, and SourceID the topic there.
@@ -15,14 +15,13 @@ type TopicImport struct {
 	// Epoch counts the changes of State, so that a state that recurs differs from its earlier self.
 	Epoch int `json:"epoch,omitempty"`
 
-	// FormerIDs is the Lineage of the topic at the source. It needs Level7.
+	// FormerIDs is the Lineage of the topic at the source.
 	FormerIDs string `json:"formerIds,omitempty"`
-	// Jobs means that a link copies the topic's queues and schedules (M12). It needs Level7, and is never
+	// Jobs means that a link copies the topic's queues and schedules (M12). It is never
 	// cleared: the copies would start to run beside their originals.
 	Jobs bool `json:"jobs,omitempty"`
 
-	// SourceCluster is the Kafka ID of the only cluster whose deletion of the topic counts (M14). It and
-	// the next fields need Level8.
+	// SourceCluster is the Kafka ID of the only cluster whose deletion of the topic counts (M14).
 	SourceCluster string `json:"sourceCluster,omitempty"`
 	// FormerName and RetiredAtMS, in ms since the epoch, are set in the state ImportRetired.
 	FormerName  string `json:"formerName,omitempty"`
@@ -57,7 +56,7 @@ const (
 	ImportFailingOver ImportState = "failing-over" // a link has stopped fetching, and skips offsets
 	ImportDone        ImportState = "done"         // final
 
-	// The states of a standby topic that its source has deleted need Level8.
+	// These are the states of a standby topic that its source has deleted.
 	ImportRetiring ImportState = "retiring" // its queues and schedules are being removed
 	ImportRetired  ImportState = "retired"  // final; see Topic.Retired
 )

@@ -8,7 +8,7 @@ import (
 )
 
 // A retired topic holds the records of a mirror whose topic was deleted at the source (M14). It has the
-// mirror's ID and logs under another name, so that the old name is free again. It needs Level8.
+// mirror's ID and logs under another name, so that the old name is free again.
 const (
 	retiredNamePrefix   = "__deleted."
 	retiredSourcePrefix = "retired/" // no link has such a name, so none takes the topic for its mirror

@@ -6,7 +6,7 @@ import (
 	"strconv"
 )
 
-// Kafka topic configs that have no field in TopicConfig and take effect from Level4 on.
+// Kafka topic configs that have no field in TopicConfig.
 const (
 	ConfigCompressionType      = "compression.type"
 	ConfigMaxDecompressedBytes = "max.decompressed.message.bytes"
@@ -41,20 +41,15 @@ func (c TopicConfig) MaxBatchBytes(maxRecordBytes int) int {
 }
 
 // TopicRules is a typed view of the Kafka configs that are in force for a topic. Its methods do not
-// allocate. Earlier releases stored values without checking them, so an invalid one counts as unset.
+// allocate. A stored value may never have been checked, so an invalid one counts as unset.
 type TopicRules struct {
-	active     bool
 	appendTime bool
 	values     map[string]string
 }
 
-// Rules returns the configs in force at a feature level. Below Level4 there are none, because older
-// brokers would not apply them.
-func (c TopicConfig) Rules(level FeatureLevel) TopicRules {
-	if level < Level4 {
-		return TopicRules{}
-	}
-	return TopicRules{active: true, appendTime: c.UsesAppendTime(), values: c.KafkaConfigs()}
+// Rules returns the Kafka configs that are in force.
+func (c TopicConfig) Rules() TopicRules {
+	return TopicRules{appendTime: c.UsesAppendTime(), values: c.KafkaConfigs()}
 }
 
 func (r TopicRules) integer(name string, least, fallback int64) int64 {
@@ -85,7 +80,7 @@ func (r TopicRules) MaxDecompressedRecordBytes() int {
 // Kafka's default limit on future timestamps applies only to Kafka clients.
 func (r TopicRules) TimestampRange(now int64, kafkaClient bool) (lowest, highest int64) {
 	lowest, highest = math.MinInt64, math.MaxInt64
-	if !r.active || r.appendTime {
+	if r.appendTime {
 		return lowest, highest
 	}
 	after := int64(math.MaxInt64)
@@ -125,15 +120,15 @@ func (r TopicRules) MinDirtyRatio() (float64, bool) {
 	return ratio, err == nil && ratio >= 0 && ratio <= 1
 }
 
-// StoredRule is a stored Kafka config that is inert below Level4.
+// StoredRule is a stored Kafka config that TopicRules reads.
 type StoredRule struct {
 	Name, Value string
 	Valid       bool // an invalid value stays without effect
 }
 
-// StoredRules lists the configs of c that Level4 puts in force.
+// StoredRules lists the configs of c that TopicRules reads.
 func (c TopicConfig) StoredRules() (list []StoredRule) {
-	r := c.Rules(Level4)
+	r := c.Rules()
 	_, hasRatio := r.MinDirtyRatio()
 	for _, rule := range []StoredRule{
 		{Name: ConfigCompressionType, Valid: r.CompressionType() != "" || r.values[ConfigCompressionType] == "producer"},

@@ -22,26 +22,24 @@ func TestTimestampRange(t *testing.T) {
 	appendTime.TimestampType = new(topology.LogAppendTime)
 	for name, tc := range map[string]struct {
 		config          topology.TopicConfig
-		level           topology.FeatureLevel
 		kafka           bool
 		lowest, highest int64
 	}{
-		"default for Kafka clients": {withKafka(), topology.Level4, true, low, now + 3600000},
-		"default for others":        {withKafka(), topology.Level4, false, low, high},
-		"both limits":               {both, topology.Level4, false, now - 10, now},
-		"below level 4":             {both, topology.Level3, true, low, high},
-		"append time":               {appendTime, topology.Level4, true, low, high},
-		"no overflow":               {withKafka(topology.ConfigTimestampAfterMS, "9223372036854775806"), topology.Level4, true, low, high},
-		"Kafka 3's limit":           {withKafka(topology.ConfigTimestampDiffMS, "5", topology.ConfigTimestampAfterMS, "7"), topology.Level4, true, now - 5, now + 7},
-		"invalid stored value":      {withKafka(topology.ConfigTimestampBeforeMS, "-1"), topology.Level4, false, low, high},
+		"default for Kafka clients": {withKafka(), true, low, now + 3600000},
+		"default for others":        {withKafka(), false, low, high},
+		"both limits":               {both, false, now - 10, now},
+		"append time":               {appendTime, true, low, high},
+		"no overflow":               {withKafka(topology.ConfigTimestampAfterMS, "9223372036854775806"), true, low, high},
+		"Kafka 3's limit":           {withKafka(topology.ConfigTimestampDiffMS, "5", topology.ConfigTimestampAfterMS, "7"), true, now - 5, now + 7},
+		"invalid stored value":      {withKafka(topology.ConfigTimestampBeforeMS, "-1"), false, low, high},
 	} {
-		if lowest, highest := tc.config.Rules(tc.level).TimestampRange(now, tc.kafka); lowest != tc.lowest || highest != tc.highest {
+		if lowest, highest := tc.config.Rules().TimestampRange(now, tc.kafka); lowest != tc.lowest || highest != tc.highest {
 			t.Errorf("%s: %d to %d, want %d to %d", name, lowest, highest, tc.lowest, tc.highest)
 		}
 	}
 }
 
-func TestRulesIgnoreInvalidAndPrematureValues(t *testing.T) {
+func TestRulesIgnoreInvalidValues(t *testing.T) {
 	count := func(r topology.TopicRules) (n int) {
 		_, hasRatio := r.MinDirtyRatio()
 		for _, set := range []bool{hasRatio, r.CompressionType() != "", r.MinInSyncReplicas() > 0, r.MaxCompactionLagMS() > 0, r.MaxDecompressedRecordBytes() > 0} {
@@ -55,8 +53,8 @@ func TestRulesIgnoreInvalidAndPrematureValues(t *testing.T) {
 		topology.ConfigMaxCompactionLagMS, "1", topology.ConfigMaxDecompressedBytes, "9")
 	invalid := withKafka(topology.ConfigMinDirtyRatio, "NaN", topology.ConfigCompressionType, "producer", topology.ConfigMinInSyncReplicas, "-3",
 		topology.ConfigMaxCompactionLagMS, "9223372036854775807", topology.ConfigMaxDecompressedBytes, "x")
-	if a, b, c := count(valid.Rules(topology.Level4)), count(valid.Rules(topology.Level3)), count(invalid.Rules(topology.Level4)); a != 5 || b != 0 || c != 0 {
-		t.Errorf("rules in force: %d valid, %d below level 4, %d invalid; want 5, 0, 0", a, b, c)
+	if a, b := count(valid.Rules()), count(invalid.Rules()); a != 5 || b != 0 {
+		t.Errorf("rules in force: %d valid, %d invalid; want 5, 0", a, b)
 	}
 }
 

@@ -2,7 +2,7 @@ package topology
 
 import "math"
 
-// A Setting declares a topic setting. The API, the CLI, topic files, the console, the level checks and
+// A Setting declares a topic setting. The API, the CLI, topic files, the console and
 // docs/reference/settings.md derive from it. The Kafka listener adds Kafka's own ranges and texts.
 type Setting struct {
 	Name      string // in JSON
@@ -11,7 +11,6 @@ type Setting struct {
 	KafkaName string
 
 	field     string // of TopicConfig and TopicPatch
-	Level     FeatureLevel
 	Kind      SettingKind
 	Min, Max  int64    // of a duration or size
 	Unlimited bool     // -1 is also valid, and means no limit
@@ -32,83 +31,82 @@ const (
 	KeywordSetting
 )
 
-// topicSettings is ordered by Level, so a new setting goes last.
 var topicSettings = []Setting{{
 	Name: "retentionMs", Flag: "retention", FileName: "retention", KafkaName: "retention.ms",
-	field: "RetentionMS", Level: Level1, Kind: DurationSetting, Min: 1, Max: MaxSettingMS, Unlimited: true,
+	field: "RetentionMS", Kind: DurationSetting, Min: 1, Max: MaxSettingMS, Unlimited: true,
 	Help:  "delete records older than this: 12h, 7d, 1y, none",
 	Label: "Retention time", Hint: "For example 12h, 7d or unlimited.",
 }, {
 	Name: "retentionBytes", Flag: "retention-bytes", KafkaName: "retention.bytes",
-	field: "RetentionBytes", Level: Level1, Kind: SizeSetting, Min: 1, Max: math.MaxInt64, Unlimited: true,
+	field: "RetentionBytes", Kind: SizeSetting, Min: 1, Max: math.MaxInt64, Unlimited: true,
 	Help:  "size per partition above which the oldest segments are deleted: 10GiB, none",
 	Label: "Retention size", Hint: "Per partition, for example 10GiB.",
 }, {
 	Name: "maxRecordBytes", Flag: "max-record-bytes", KafkaName: ConfigMaxMessageBytes,
-	field: "MaxRecordBytes", Level: Level1, Kind: SizeSetting, Min: 1, Max: math.MaxInt32, // CheckTopicChange lowers Max
+	field: "MaxRecordBytes", Kind: SizeSetting, Min: 1, Max: math.MaxInt32, // CheckTopicChange lowers Max
 	Help:  "maximum record size, including key and headers: 1MiB",
 	Label: "Maximum record size", Hint: "Key, value and headers together.",
 }, {
 	Name: "segmentBytes", Flag: "segment-bytes", KafkaName: "segment.bytes",
-	field: "SegmentBytes", Level: Level1, Kind: SizeSetting, Min: MinSegmentBytes, Max: MaxSegmentBytes,
+	field: "SegmentBytes", Kind: SizeSetting, Min: MinSegmentBytes, Max: MaxSegmentBytes,
 	Help:  "roll a segment at this size: 128MiB",
 	Label: "Segment size", Hint: "A segment file rolls at this size.",
 }, {
 	Name: "segmentMs", Flag: "segment-age", FileName: "segmentAge", KafkaName: "segment.ms",
-	field: "SegmentMS", Level: Level1, Kind: DurationSetting, Min: MinSegmentMS, Max: MaxSettingMS,
+	field: "SegmentMS", Kind: DurationSetting, Min: MinSegmentMS, Max: MaxSettingMS,
 	Help:  "roll a segment at this age: 24h",
 	Label: "Segment age", Hint: "A segment file rolls at this age.",
 }, {
 	Name: "partitioner", Flag: "partitioner", KafkaName: "partitioner",
-	field: "Partitioner", Level: Level3, Kind: KeywordSetting,
+	field: "Partitioner", Kind: KeywordSetting,
 	Keywords: []string{string(PartitionerRing), string(PartitionerMurmur2), string(PartitionerCRC32), string(PartitionerFNV1a)},
 	Help:     "hash of keys, fixed at creation: ring, murmur2, crc32, fnv1a",
 	Label:    "Partitioner", Hint: "Fixed at creation. Kafka's Java client uses murmur2.",
 }, {
 	Name: "cleanupPolicy", Flag: "cleanup-policy", KafkaName: "cleanup.policy",
-	field: "CleanupPolicy", Level: Level3, Kind: KeywordSetting,
+	field: "CleanupPolicy", Kind: KeywordSetting,
 	Keywords: []string{string(CleanupDelete), string(CleanupCompact), string(CleanupCompactDelete), string(CleanupNone)},
 	Help:     `how old records are discarded: delete, compact, "compact,delete", none`,
 	Label:    "Cleanup policy", Hint: "Compaction keeps the last record of each key.",
 }, {
 	Name: "deleteRetentionMs", Flag: "delete-retention", FileName: "deleteRetention", KafkaName: "delete.retention.ms",
-	field: "DeleteRetentionMS", Level: Level3, Kind: DurationSetting, Max: MaxSettingMS,
+	field: "DeleteRetentionMS", Kind: DurationSetting, Max: MaxSettingMS,
 	Help:  "how long compaction keeps a tombstone: 24h",
 	Label: "Tombstone retention", Hint: "How long compaction keeps a deletion.",
 }, {
 	Name: "minCompactionLagMs", Flag: "compaction-lag", FileName: "compactionLag", KafkaName: "min.compaction.lag.ms",
-	field: "MinCompactionLagMS", Level: Level3, Kind: DurationSetting, Max: MaxSettingMS,
+	field: "MinCompactionLagMS", Kind: DurationSetting, Max: MaxSettingMS,
 	Help:  "minimum age of a record before it is compacted: 1h",
 	Label: "Minimum compaction lag", Hint: "Younger records are not compacted.",
 }, {
 	Name: "timestampType", Flag: "timestamp-type", KafkaName: "message.timestamp.type",
-	field: "TimestampType", Level: Level3, Kind: KeywordSetting,
+	field: "TimestampType", Kind: KeywordSetting,
 	Keywords: []string{string(CreateTime), string(LogAppendTime)},
 	Help:     "source of record timestamps: CreateTime, LogAppendTime",
 	Label:    "Timestamp type", Hint: "The producer's time or the broker's.",
 }, {
 	Name: "remoteStorage", Flag: "remote-storage", KafkaName: "remote.storage.enable",
-	field: "RemoteStorage", Level: Level4, Kind: SwitchSetting, Unset: "false",
+	field: "RemoteStorage", Kind: SwitchSetting, Unset: "false",
 	Help:  "let archived records leave the disks: true, false",
 	Label: "Tiered storage", Hint: "Archived records may leave the disks. Needs archive-url.",
 }, {
 	Name: "localRetentionMs", Flag: "local-retention", FileName: "localRetention", KafkaName: "local.retention.ms",
-	field: "LocalRetentionMS", Level: Level4, Kind: DurationSetting, Min: 1, Max: MaxSettingMS, Unlimited: true, Unset: "as retention time",
+	field: "LocalRetentionMS", Kind: DurationSetting, Min: 1, Max: MaxSettingMS, Unlimited: true, Unset: "as retention time",
 	Help:  "with remote storage, keep records on the disks this long: 6h, none",
 	Label: "Local retention time", Hint: "With tiered storage, older records leave the disks.",
 }, {
 	Name: "localRetentionBytes", Flag: "local-retention-bytes", KafkaName: "local.retention.bytes",
-	field: "LocalRetentionBytes", Level: Level4, Kind: SizeSetting, Min: 1, Max: math.MaxInt64, Unlimited: true, Unset: "as retention size",
+	field: "LocalRetentionBytes", Kind: SizeSetting, Min: 1, Max: math.MaxInt64, Unlimited: true, Unset: "as retention size",
 	Help:  "with remote storage, keep this much per partition on the disks: 1GiB, none",
 	Label: "Local retention size", Hint: "With tiered storage, the size on disk per partition.",
 }, {
 	Name: "retainUnsettled", Flag: "retain-unsettled",
-	field: "RetainUnsettled", Level: Level6, Kind: SwitchSetting, Unset: "false",
+	field: "RetainUnsettled", Kind: SwitchSetting, Unset: "false",
 	Help:  "keep each record until every queue has finished it: true, false",
 	Label: "Keep unsettled jobs", Hint: "Retention waits until every queue has finished a record.",
 }, {
 	Name: "keepKeyOrder", Flag: "keep-key-order", KafkaName: KeepKeyOrderConfig,
-	field: "KeepKeyOrder", Level: Level8, Kind: SwitchSetting, Unset: "false",
+	field: "KeepKeyOrder", Kind: SwitchSetting, Unset: "false",
 	Help:  "keep each key in order when partitions are added: true, false",
 	Label: "Keep key order", Hint: "Each key stays in order when partitions are added while this is on.",
 }}

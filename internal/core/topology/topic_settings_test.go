@@ -36,10 +36,6 @@ func TestEveryFieldHasARow(t *testing.T) {
 			t.Errorf("topic_settings.go lacks %s", name)
 		}
 	}
-	byLevel := func(a, b topology.Setting) int { return cmp.Compare(a.Level, b.Level) }
-	if !slices.IsSortedFunc(topology.TopicSettings(), byLevel) {
-		t.Error("the rows are not ordered by level")
-	}
 }
 
 func TestEveryRowIsComplete(t *testing.T) {
@@ -48,8 +44,8 @@ func TestEveryRowIsComplete(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, s := range topology.TopicSettings() {
-		if s.Flag == "" || s.Help == "" || s.Label == "" || s.Hint == "" || s.Level < topology.Level1 {
-			t.Errorf("%s lacks a flag, a text or a level", s.Name)
+		if s.Flag == "" || s.Help == "" || s.Label == "" || s.Hint == "" {
+			t.Errorf("%s lacks a flag or a text", s.Name)
 		}
 		for _, entry := range []string{s.Name + ":\n", s.Name + ": { type: ["} {
 			if !strings.Contains(string(openAPI), " "+entry) {
@@ -166,8 +162,8 @@ func TestSettingsPage(t *testing.T) {
 			t.Errorf("topicDefaults lacks %s", s.Name)
 		}
 		meanings = append(meanings, fmt.Sprintf("| `%s` | %s | %s | %s |", s.Name, byDefault, allowedValues(s), meaning))
-		spellings = append(spellings, fmt.Sprintf("| `%s` | `--%s` | `%s` | %s | %s | %d |",
-			s.Name, s.Flag, cmp.Or(s.FileName, s.Name), code(s.KafkaName), s.Label, s.Level))
+		spellings = append(spellings, fmt.Sprintf("| `%s` | `--%s` | `%s` | %s | %s |",
+			s.Name, s.Flag, cmp.Or(s.FileName, s.Name), code(s.KafkaName), s.Label))
 	}
 	page := strings.NewReplacer("{{meanings}}", strings.Join(meanings, "\n"), "{{spellings}}", strings.Join(spellings, "\n")).Replace(string(template))
 

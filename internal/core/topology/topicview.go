@@ -115,25 +115,6 @@ func (p TopicPatch) Apply(c TopicConfig) TopicConfig {
 	return c
 }
 
-// Level3Setting returns the name of a setting in c that needs Level3, or "".
-func (c TopicConfig) Level3Setting() string { return level3Setting(c) }
-
-// Level3Setting returns the name of a setting in p that needs Level3, or "".
-func (p TopicPatch) Level3Setting() string { return level3Setting(p) }
-
-// level3Setting inspects the encoded form, which is what an older broker would receive.
-func level3Setting(settings any) string {
-	var fields map[string]json.RawMessage
-	encoded, _ := json.Marshal(settings) // numbers and strings always round-trip
-	_ = json.Unmarshal(encoded, &fields)
-	for _, name := range slices.Sorted(maps.Keys(fields)) {
-		if s, _ := FindTopicSetting(name); s.Level != Level1 { // "kafka" has no row
-			return name
-		}
-	}
-	return ""
-}
-
 // Over is c where it says something, and defaults where it does not. It runs for writes, so it names
 // each field instead of reflecting on topicSettings.
 func (c TopicConfig) Over(defaults TopicConfig) TopicConfig {
@@ -221,5 +202,5 @@ func CheckTopicChange(old, c TopicConfig, maxRecordBytes int) error {
 
 // compactionLags returns the minimum and maximum lag in ms, each 0 if it is not set.
 func (c TopicConfig) compactionLags() (least, most int64) {
-	return *cmp.Or(c.MinCompactionLagMS, new(int64)), c.Rules(LatestLevel).MaxCompactionLagMS()
+	return *cmp.Or(c.MinCompactionLagMS, new(int64)), c.Rules().MaxCompactionLagMS()
 }

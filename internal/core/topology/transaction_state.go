@@ -2,7 +2,7 @@ package topology
 
 import "github.com/google/uuid"
 
-// TransactionStateTopic is the internal log of the transaction coordinators. It needs Level4. No API
+// TransactionStateTopic is the internal log of the transaction coordinators. No API
 // returns its records.
 var TransactionStateTopic = Topic{
 	Name:       "__transaction_state",

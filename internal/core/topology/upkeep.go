@@ -44,7 +44,7 @@ type Holding struct {
 	Lacks         int64  `json:"lacks"` // records from Start to End that are not on this disk, or damaged
 
 	// Recent counts the records that were appended within RateWindow. Unless it is 0, TopicPartitions is
-	// the topic's partition count. Internal logs and older releases have neither.
+	// the topic's partition count. Internal logs have neither.
 	Recent          int64 `json:"recent,omitempty"`
 	TopicPartitions int   `json:"topicPartitions,omitempty"`
 

@@ -48,7 +48,7 @@ func (l LogID) Producers() LogID {
 // TxnIndexTopic returns the ID of the logs that hold checkpoints of a topic's transaction state.
 func TxnIndexTopic(topic uuid.UUID) uuid.UUID { return uuid.NewSHA1(topic, []byte("txn-index")) }
 
-// TxnIndex returns the log that holds checkpoints of l's transaction state. It needs Level4.
+// TxnIndex returns the log that holds checkpoints of l's transaction state.
 func (l LogID) TxnIndex() LogID {
 	return LogID{Topic: TxnIndexTopic(l.Topic), Partition: l.Partition}
 }
@@ -63,7 +63,6 @@ func StartsTopic(topic uuid.UUID) uuid.UUID {
 }
 
 // Starts returns the log whose end is one above the logical start of l, or 0 while l has none (A3).
-// It needs Level4.
 func (l LogID) Starts() LogID { return LogID{Topic: StartsTopic(l.Topic), Partition: l.Partition} }
 
 // IsStarts reports whether l is a result of Starts.

@@ -69,7 +69,7 @@ func (s *Source) describeACLs(ctx context.Context, d *Description) {
 
 // describeNativeACLs adds all ACLs of subjects and schedules, which the Kafka protocol cannot list.
 func (s *Source) describeNativeACLs(ctx context.Context, d *Description) {
-	client, err := s.connectHTTP(ctx, nil)
+	client, err := s.connectHTTP(ctx)
 	var acls []core.ACL
 	if err == nil {
 		defer client.Close()

@@ -17,8 +17,7 @@ import (
 )
 
 // HasDeleted reports whether a Skein source has deleted the topic of a mirror (M14). An error means that
-// this is unknown, except for manifest.ErrNeverExisted. It uses only requests that every release with
-// standbys serves.
+// this is unknown, except for manifest.ErrNeverExisted.
 //
 // A list of topics proves nothing: it omits those that the link may not describe, and a broker's view
 // can be behind. A broker reports a single topic as unknown only to a caller who may describe it, and
@@ -57,8 +56,7 @@ func (s *Source) HasDeleted(ctx context.Context, mirror *topology.Topic) (bool, 
 	return confirmExisted(ctx, client, mirror)
 }
 
-// confirmExisted tells a deletion from a rollback to before the topic was created (M6). A source up to
-// release 0.7.0 does not tell them apart.
+// confirmExisted tells a deletion from a rollback to before the topic was created (M6).
 func confirmExisted(ctx context.Context, client *apiclient.Client, mirror *topology.Topic) (bool, error) {
 	path := fmt.Sprintf("/v1/standby/topics/%s/partitions/0?topicId=%s", mirror.Name, mirror.Import.SourceUUID())
 	_, err := client.Call(ctx, http.MethodGet, path, nil, nil)

@@ -59,7 +59,7 @@ func TestM14OnlyProofCountsAsADeletion(t *testing.T) {
 	} {
 		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			w.Header().Set("Skein-Cluster-Id", c.cluster.String())
-			if strings.HasPrefix(r.URL.Path, "/v1/standby/") { // as release 0.7.0 responds for any absent topic
+			if strings.HasPrefix(r.URL.Path, "/v1/standby/") { // the topic has existed
 				w.WriteHeader(http.StatusConflict)
 				return
 			}

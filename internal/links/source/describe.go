@@ -122,8 +122,14 @@ func (d *Description) featureLevel() topology.FeatureLevel {
 	return topology.LevelUnknown
 }
 
-const unreportedRetention = "config retainUnsettled: release 0.5.0 does not report it, so a failover can delete unfinished jobs; " +
-	"upgrade the source, or set it on the mirrors"
+// IsSupportedSkein reports whether the source is a Skein cluster that can export its metadata (M15).
+func (d *Description) IsSupportedSkein() bool { return d.featureLevel() >= topology.BaseLevel }
+
+// isOutdatedSkein reports whether the source is known to be a Skein cluster that has no export.
+// DescribeTopics reports that as one problem, and the other parts do not repeat it.
+func (d *Description) isOutdatedSkein() bool {
+	return d.skein && d.apis != nil && !d.IsSupportedSkein()
+}
 
 func (d *Description) problem(format string, args ...any) {
 	d.Problems = append(d.Problems, fmt.Sprintf(format, args...))
@@ -193,6 +199,10 @@ func (s *Source) DescribeTopics(ctx context.Context) (*Description, error) {
 	}
 	d.found = found
 	s.describeTopics(ctx, d, found)
+	if d.isOutdatedSkein() {
+		d.problem("the source is a Skein cluster below feature level %d, whose queues, schedules and native groups cannot be copied; "+
+			`upgrade its brokers, then run "broker cluster upgrade" there`, topology.BaseLevel)
+	}
 	return d, nil
 }
 
@@ -228,7 +238,7 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 		partitioner := string(topology.PartitionerMurmur2)
 		var retainUnsettled *bool // nil if the source does not report it
 		for _, c := range r.Configs {
-			if c.Key == "partitioner" { // every release of Skein reports it, and Kafka does not
+			if c.Key == "partitioner" { // Skein reports it, and Kafka does not
 				d.skein, partitioner = true, c.MaybeValue()
 			} else if c.Key == topology.ProducerScopesConfig {
 				d.ProducerScopes[t.Name] = c.MaybeValue()
@@ -256,9 +266,6 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 		var unused map[string]string
 		t.Config, unused = s.convert.Configs(own, inherited)
 		t.Config.RetainUnsettled = retainUnsettled
-		if retainUnsettled == nil && d.featureLevel() >= topology.Level6 {
-			inheritedNotes[unreportedRetention] = true
-		}
 		for _, name := range slices.Sorted(maps.Keys(unused)) {
 			if value, ok := own[name]; ok {
 				d.topicNote(t.Name, "config %s=%.100s: %s", name, value, unused[name])

@@ -8,7 +8,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/manifest"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // maxSelectionBytes bounds a list of names in a request. Two of them and the digests fit into the 64 KiB
@@ -17,7 +16,7 @@ const maxSelectionBytes = 24 << 10
 
 // canExport reports whether the source serves manifest.ExportRequest.
 func (s *Source) canExport(d *Description) bool {
-	return s.http != nil && d.featureLevel() >= topology.Level8
+	return s.http != nil && d.IsSupportedSkein()
 }
 
 // exportCopy is the link's copy of one part of the source's export (M15). The zero value is empty. A digest

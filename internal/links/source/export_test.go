@@ -49,17 +49,11 @@ func TestRequestsFitWithTheMostTopics(t *testing.T) {
 	for i := range 20_000 {
 		names = append(names, fmt.Sprint(i, strings.Repeat("x", i%245)))
 	}
-	lists := splitNames(names, maxDefinitionsRequest)
+	lists := splitNames(names, maxSelectionBytes)
 	if !slices.Equal(slices.Concat(lists...), names) {
-		t.Fatal("the requests do not have all names")
+		t.Fatal("the lists do not have all names")
 	}
-	for _, list := range lists {
-		if body, _ := json.Marshal(manifest.JobsRequest{Topics: list}); len(body) > maxBody {
-			t.Fatalf("a request for definitions has %d bytes", len(body))
-		}
-	}
-
-	longest := selection(splitNames(names, maxSelectionBytes)[0])
+	longest := selection(lists[0])
 	r := manifest.ExportRequest{Part: manifest.ExportGroups, Topics: longest, Groups: longest, Have: map[int]string{}}
 	for i := range manifest.ExportBuckets {
 		r.Have[i] = strings.Repeat("d", 16)

@@ -236,7 +236,7 @@ func (e *entry) connect(l *Link, dir string) (err error) {
 	}
 	if len(e.HTTPServers) > 0 {
 		l.http = &httpAPI{servers: e.HTTPServers, tls: config.Clone(), sasl: s.SASL}
-		if _, err := l.http.client(nil); err != nil {
+		if _, err := l.http.client(); err != nil {
 			return fmt.Errorf("http-servers: %w", err)
 		}
 	}

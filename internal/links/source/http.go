@@ -51,12 +51,12 @@ func (h *httpAPI) credentials() (c apiclient.Credentials, err error) {
 	return c, err
 }
 
-func (h *httpAPI) client(warn func(string)) (*apiclient.Client, error) {
+func (h *httpAPI) client() (*apiclient.Client, error) {
 	c, err := h.credentials()
 	if err != nil {
 		return nil, err
 	}
-	cfg := apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true, Warn: warn}
+	cfg := apiclient.Config{Brokers: strings.Join(h.servers, ","), Credentials: c, AlwaysFailOver: true}
 	if h.dial != nil {
 		cfg.Transport = &http.Transport{DialContext: h.dial, MaxIdleConnsPerHost: 256}
 	}
@@ -68,14 +68,14 @@ func KafkaClusterID(id uuid.UUID) string { return base64.RawURLEncoding.EncodeTo
 
 // connectHTTP returns a client of a broker in http-servers that responds, and belongs to the source.
 // The caller closes it.
-func (s *Source) connectHTTP(ctx context.Context, warn func(string)) (*apiclient.Client, error) {
+func (s *Source) connectHTTP(ctx context.Context) (*apiclient.Client, error) {
 	req := kmsg.NewPtrMetadataRequest()
 	req.Topics = []kmsg.MetadataRequestTopic{}
 	meta, err := req.RequestWith(ctx, s.Client)
 	if err != nil {
 		return nil, err
 	}
-	client, err := s.http.client(warn)
+	client, err := s.http.client()
 	if err != nil {
 		return nil, err
 	}

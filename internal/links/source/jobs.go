@@ -18,21 +18,15 @@ import (
 
 const jobsRemedy = `set "jobs: true" and http-servers in the link`
 
-// maxDefinitionsRequest bounds the names in a manifest.JobsRequest, of which a source accepts 64 KiB.
-const maxDefinitionsRequest = 60 << 10
-
-// CanExportJobs reports whether the source is a Skein cluster that can serve a standby.
-func (d *Description) CanExportJobs() bool { return d.featureLevel() >= topology.Level7 }
-
 // DescribeJobs returns the Jobs that belong to a result of DescribeTopics, or says why not.
 func (s *Source) DescribeJobs(ctx context.Context, topics *Description) *Description {
 	d := topics.part()
 	switch {
-	case len(d.found) == 0:
+	case len(d.found) == 0 || d.isOutdatedSkein():
 	case !s.Jobs:
 		s.noteSchedules(ctx, d)
-	case !d.CanExportJobs():
-		d.problem(`read queues and schedules: the source is no Skein cluster at feature level 7; upgrade it, or remove "jobs" from the link`)
+	case !d.IsSupportedSkein():
+		d.problem(`read queues and schedules: the source does not report that it is a Skein cluster; if it is none, remove "jobs" from the link`)
 	default:
 		s.describeJobs(ctx, d)
 	}
@@ -40,17 +34,13 @@ func (s *Source) DescribeJobs(ctx context.Context, topics *Description) *Descrip
 }
 
 func (s *Source) describeJobs(ctx context.Context, d *Description) {
-	read := s.readDefinitions
-	if s.canExport(d) {
-		read = s.exportJobs
-	}
 	names := d.topicNames()
-	jobs, err := read(ctx, names)
+	export, err := s.export(ctx, &s.exports.jobs, manifest.ExportRequest{Part: manifest.ExportJobs, Topics: names})
 	if err != nil {
 		d.problem("read queues and schedules at http-servers: %v", err)
 		return
 	}
-	d.Jobs = selectJobs(jobs, names)
+	d.Jobs = selectJobs(export, names)
 	for _, name := range names {
 		_, isCovered := d.Jobs.Topics[name]
 		if !isCovered {
@@ -62,81 +52,26 @@ func (s *Source) describeJobs(ctx context.Context, d *Description) {
 	}
 }
 
-// jobSet joins lists of queues and schedules. Of two with one name, it keeps the one that is added last.
-type jobSet struct {
-	level     topology.FeatureLevel
-	topics    map[string]uuid.UUID
-	queues    map[string]manifest.Queue
-	schedules map[string]core.Schedule
-}
-
-func newJobSet() *jobSet {
-	return &jobSet{topics: map[string]uuid.UUID{}, queues: map[string]manifest.Queue{}, schedules: map[string]core.Schedule{}}
-}
-
-func (set *jobSet) add(jobs manifest.Jobs) {
-	set.level = max(set.level, jobs.Level)
-	maps.Copy(set.topics, jobs.Topics)
-	for _, q := range jobs.Queues {
-		set.queues[q.Name] = q
+// selectJobs returns what belongs to those of the topics that an export covers, sorted by name.
+func selectJobs(export *manifest.Export, topics []string) *manifest.Jobs {
+	exported := map[string]uuid.UUID{}
+	jobs := &manifest.Jobs{Level: export.Level, Topics: map[string]uuid.UUID{}}
+	for _, b := range export.Buckets {
+		maps.Copy(exported, b.Topics)
+		jobs.Queues = append(jobs.Queues, b.Queues...)
+		jobs.Schedules = append(jobs.Schedules, b.Schedules...)
 	}
-	for _, schedule := range jobs.Schedules {
-		set.schedules[schedule.Name] = schedule
-	}
-}
-
-// selectJobs returns what belongs to those of the topics that set covers.
-func selectJobs(set *jobSet, topics []string) *manifest.Jobs {
-	jobs := &manifest.Jobs{Level: set.level, Topics: map[string]uuid.UUID{}}
 	for _, name := range topics {
-		if id, ok := set.topics[name]; ok {
+		if id, ok := exported[name]; ok {
 			jobs.Topics[name] = id
 		}
 	}
 	isCovered := func(topic string) bool { return jobs.Topics[topic] != uuid.Nil }
-	for _, name := range slices.Sorted(maps.Keys(set.queues)) {
-		if q := set.queues[name]; slices.ContainsFunc(q.Topics, isCovered) {
-			jobs.Queues = append(jobs.Queues, q)
-		}
-	}
-	for _, name := range slices.Sorted(maps.Keys(set.schedules)) {
-		if schedule := set.schedules[name]; isCovered(schedule.Topic) {
-			jobs.Schedules = append(jobs.Schedules, schedule)
-		}
-	}
+	jobs.Queues = slices.DeleteFunc(jobs.Queues, func(q manifest.Queue) bool { return !slices.ContainsFunc(q.Topics, isCovered) })
+	jobs.Schedules = slices.DeleteFunc(jobs.Schedules, func(s core.Schedule) bool { return !isCovered(s.Topic) })
+	slices.SortFunc(jobs.Queues, func(a, b manifest.Queue) int { return strings.Compare(a.Name, b.Name) })
+	slices.SortFunc(jobs.Schedules, func(a, b core.Schedule) int { return strings.Compare(a.Name, b.Name) })
 	return jobs
-}
-
-func (s *Source) exportJobs(ctx context.Context, topics []string) (*jobSet, error) {
-	export, err := s.export(ctx, &s.exports.jobs, manifest.ExportRequest{Part: manifest.ExportJobs, Topics: topics})
-	if err != nil {
-		return nil, err
-	}
-	set := newJobSet()
-	for _, b := range export.Buckets {
-		set.add(manifest.Jobs{Level: export.Level, Topics: b.Topics, Queues: b.Queues, Schedules: b.Schedules})
-	}
-	return set, nil
-}
-
-// readDefinitions is exportJobs for a source at feature level 7, which needs the names of the topics.
-func (s *Source) readDefinitions(ctx context.Context, topics []string) (*jobSet, error) {
-	lists := splitNames(topics, maxDefinitionsRequest)
-	if len(lists) > 1 {
-		// A queue or schedule that moves to a topic of an earlier request is in no response, and would be
-		// deleted here. The second round finds it.
-		lists = slices.Concat(lists, lists)
-	}
-	set := newJobSet()
-	for _, names := range lists {
-		var jobs manifest.Jobs
-		err := s.call(ctx, http.MethodPost, "/v1/standby/definitions", manifest.JobsRequest{Topics: names}, &jobs)
-		if err != nil {
-			return nil, err
-		}
-		set.add(jobs)
-	}
-	return set, nil
 }
 
 // noteDependencies lists what a copied queue needs, and the link does not copy.
@@ -180,7 +115,7 @@ func (s *Source) UncopiedQueues(groups, jobs *Description) (notes []string) {
 
 // noteSchedules is for a link without jobs. It says nothing only if the source is known to have no schedule.
 func (s *Source) noteSchedules(ctx context.Context, d *Description) {
-	if d.featureLevel() < topology.Level6 {
+	if !d.IsSupportedSkein() {
 		return
 	}
 	if s.http != nil {
@@ -212,7 +147,7 @@ func (s *Source) noteOtherSchedules(ctx context.Context, d *Description) error {
 // Ledgers returns the progress of the queues on a partition.
 func (s *Source) Ledgers(ctx context.Context, r manifest.LedgersRequest) (*manifest.Ledgers, error) {
 	query := url.Values{"topicId": {r.TopicID.String()}}
-	if r.Standby != uuid.Nil { // release 0.6.0 ignores it
+	if r.Standby != uuid.Nil {
 		query.Set("standby", r.Standby.String())
 	}
 	if r.Unless != "" {
@@ -243,7 +178,7 @@ func (s *Source) sharedClient(ctx context.Context) (*apiclient.Client, error) {
 	if client != nil {
 		return client, nil
 	}
-	client, err := s.connectHTTP(ctx, nil)
+	client, err := s.connectHTTP(ctx)
 	if err == nil {
 		s.share(client)
 	}

@@ -111,7 +111,7 @@ func (s *Source) readAccounts(ctx context.Context, c *Check) (*Accounts, error) 
 		fallback.isKafka = true
 		return fallback, nil
 	}
-	client, err := s.connectHTTP(ctx, nil)
+	client, err := s.connectHTTP(ctx)
 	if err != nil {
 		return fallback, err
 	}

@@ -2,35 +2,26 @@ package source
 
 import (
 	"context"
-	"errors"
 	"maps"
-	"math/rand/v2"
 	"regexp"
 	"slices"
 	"strings"
-	"sync"
 
-	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kadm"
-	"golang.org/x/sync/errgroup"
 )
-
-// concurrentGroups is how many groups a link reads at once from a source without an export.
-const concurrentGroups = 32
 
 // plainName matches the items of Patterns that select only themselves, and need no escapes in JSON.
 var plainName = regexp.MustCompile(`^[\w.-]+$`)
 
 // describeNativeGroups adds the groups that the Kafka protocol does not show, and returns their names.
 func (s *Source) describeNativeGroups(ctx context.Context, d *Description, listed kadm.ListedGroups) (names []string) {
-	read := s.readEachGroup
-	if s.canExport(d) {
-		read = s.exportGroups
+	if d.isOutdatedSkein() {
+		return nil
 	}
 	isSelected := func(name string) bool { return s.Groups.Match(name) && !isShare(listed[name]) }
-	groups, err := read(ctx, d, isSelected)
+	groups, err := s.exportGroups(ctx, d, isSelected)
 	if err != nil {
 		d.problem("list groups at http-servers: %v", err)
 	}
@@ -114,86 +105,4 @@ func (s *Source) namedGroups() (names []string) {
 		names = append(names, p.text)
 	}
 	return names
-}
-
-// readEachGroup is exportGroups for a source below feature level 8, which takes two requests for each
-// group. A group that cannot be read has a problem, and no topics.
-func (s *Source) readEachGroup(ctx context.Context, d *Description, isSelected func(string) bool) ([]manifest.GroupOffsets, error) {
-	var mu sync.Mutex // guards d's problems
-	problem := func(format string, args ...any) {
-		mu.Lock()
-		defer mu.Unlock()
-		d.problem(format, args...)
-	}
-	client, err := s.connectHTTP(ctx, func(warning string) { problem("groups at http-servers: %s", warning) })
-	if err != nil {
-		return nil, err
-	}
-	defer client.Close()
-	summaries, _, err := client.Groups(ctx)
-	summaries = slices.DeleteFunc(summaries, func(g topology.GroupSummary) bool {
-		return g.Kafka != nil || g.Queue != nil || !isSelected(g.Name)
-	})
-
-	groups := make([]manifest.GroupOffsets, len(summaries))
-	var reads errgroup.Group
-	reads.SetLimit(concurrentGroups)
-	for _, i := range rand.Perm(len(summaries)) { // if time runs out, the next pass reaches others
-		g := &groups[i]
-		g.Name = summaries[i].Name
-		if !slices.ContainsFunc(summaries[i].Topics, func(name string) bool { return d.found[name].Name != "" }) {
-			continue
-		}
-		reads.Go(func() error {
-			err := readGroup(ctx, client, summaries[i], g)
-			if err != nil {
-				problem("group %s: %v", g.Name, err)
-			}
-			return nil
-		})
-	}
-	_ = reads.Wait() // none returns an error
-	slices.Sort(d.Problems)
-	return groups, err
-}
-
-// readGroup sets the topics and settings of g, unless it fails.
-func readGroup(ctx context.Context, client *apiclient.Client, summary topology.GroupSummary, g *manifest.GroupOffsets) error {
-	detail, _, err := client.Group(ctx, g.Name)
-	if err != nil {
-		return err
-	}
-	if detail.Incomplete {
-		return errors.New("the source cannot read all of its offsets")
-	}
-	settings, _, err := client.GroupSettings(ctx, g.Name)
-	if err != nil {
-		return err
-	}
-	if settings != topology.DefaultGroupSettings(g.Name) {
-		g.Settings = &settings
-	}
-	g.Topics = CommittedOffsets(detail)
-	for _, topic := range summary.Topics { // it may have no offsets in them
-		g.Topics = append(g.Topics, manifest.TopicOffsets{Topic: topic})
-	}
-	return nil
-}
-
-// CommittedOffsets returns the offsets in the description of a group.
-func CommittedOffsets(detail topology.GroupDetail) (topics []manifest.TopicOffsets) {
-	index := map[string]int{}
-	for _, p := range detail.Partitions {
-		if p.Committed == nil {
-			continue
-		}
-		if _, known := index[p.Topic]; !known {
-			index[p.Topic] = len(topics)
-			topics = append(topics, manifest.TopicOffsets{Topic: p.Topic})
-		}
-		t := &topics[index[p.Topic]]
-		t.Offsets = append(t.Offsets, [2]int64{int64(p.Partition), int64(*p.Committed)})
-		t.Retries += p.Retries
-	}
-	return topics
 }

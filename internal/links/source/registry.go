@@ -53,7 +53,7 @@ func readRegistry[T any](ctx context.Context, s *Source, read func(*remote.Clien
 	api := cmp.Or(s.registry, s.http)
 	url := api.servers[0]
 	if s.registry == nil {
-		client, err := s.connectHTTP(ctx, nil)
+		client, err := s.connectHTTP(ctx)
 		if err != nil {
 			return result, err
 		}
@@ -70,7 +70,7 @@ func readRegistry[T any](ctx context.Context, s *Source, read func(*remote.Clien
 	}
 	defer client.Close()
 	result, err = read(client)
-	// The cluster is too old, below feature level 4, or has an external registry.
+	// The cluster has an external registry, or none.
 	absent := []int{http.StatusNotFound, http.StatusConflict, http.StatusNotImplemented}
 	if e, ok := errors.AsType[remote.StatusError](err); ok && s.registry == nil && slices.Contains(absent, e.Status) {
 		return result, ErrNoRegistry

@@ -38,7 +38,7 @@ func (e *Exporter) Export(ctx context.Context, c core.Caller, r manifest.ExportR
 	if r.From < 0 || r.From >= manifest.ExportBuckets {
 		return nil, core.Invalid("from %d: must be 0 to %d", r.From, manifest.ExportBuckets-1)
 	}
-	err := topology.RequireLevel(e.FeatureLevel(), topology.Level8, "an export for a link")
+	err := e.checkJoined()
 	if err != nil {
 		return nil, err
 	}
@@ -139,7 +139,7 @@ func (e *Exporter) addGroups(ctx context.Context, c core.Caller, r manifest.Expo
 }
 
 // addJobs covers a topic only if the caller may read it and describe all of its queues, because a standby
-// deletes those that it does not get (M12). It sets the Level and the Coverage of page.
+// deletes those that it does not get (M12). It sets the Coverage of page.
 func (e *Exporter) addJobs(ctx context.Context, c core.Caller, r manifest.ExportRequest, all *buckets, page *manifest.Export) error {
 	err := e.admit(c)
 	if err != nil {
@@ -174,15 +174,12 @@ func (e *Exporter) addJobs(ctx context.Context, c core.Caller, r manifest.Export
 		b.Topics[name] = id
 	}
 	slices.SortFunc(queues, func(a, b manifest.Queue) int { return cmp.Compare(a.Name, b.Name) })
-	var queueTopics []string
 	for _, q := range queues {
 		if slices.ContainsFunc(q.Topics, isCovered) {
 			b := all.of(q.Name)
 			b.Queues = append(b.Queues, q)
-			queueTopics = append(queueTopics, q.Topics...)
 		}
 	}
-	page.Level = e.levelOf(slices.DeleteFunc(queueTopics, func(topic string) bool { return !isCovered(topic) }))
 	slices.SortFunc(schedules, func(a, b core.Schedule) int { return cmp.Compare(a.Name, b.Name) })
 	for _, s := range schedules {
 		if isCovered(s.Topic) {

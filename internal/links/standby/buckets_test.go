@@ -71,7 +71,7 @@ func exporterOf(here, peer storedGroups, denied ...string) *Exporter {
 	return &Exporter{
 		Cluster:      Cluster{topicView{}, new(fakeQueues), new(fakeSchedules)},
 		Groups:       NewGroups(call.NewSet(0, cluster), cluster, here),
-		FeatureLevel: func() topology.FeatureLevel { return topology.Level8 },
+		FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel },
 		CheckPolicy:  func() error { return nil },
 		ListTopics: func() []topology.Topic {
 			return []topology.Topic{{Name: "t", ID: uuid.UUID{1}}, {Name: "u", ID: uuid.UUID{2}}}
@@ -203,27 +203,19 @@ func TestGroupsArriveInPages(t *testing.T) {
 	}
 }
 
-// orderedView has topics that keep their key order.
-type orderedView struct{ topicView }
-
-func (v orderedView) Lookup(name string) (topology.Topic, bool) {
-	t, exists := v.topicView.Lookup(name)
-	t.Config.KeepKeyOrder = new(true)
-	return t, exists
+func TestExportStatesTheLevel(t *testing.T) {
+	page, err := exporterOf(storedGroups{}, storedGroups{}).Export(t.Context(), core.Caller{}, manifest.ExportRequest{Part: manifest.ExportJobs})
+	if err != nil || page.Level != topology.LatestLevel {
+		t.Errorf("got %+v, %v", page, err)
+	}
 }
 
-// Release 0.6.0 rejects jobs whose level is above its own.
-func TestOnlyKeyOrderNeedsAStandbyAtLevel8(t *testing.T) {
-	for want, topics := range map[topology.FeatureLevel]Topics{topology.Level7: topicView{}, topology.Level8: orderedView{}} {
-		e := exporterOf(storedGroups{}, storedGroups{})
-		e.Topics = topics
-		jobs, err := e.Jobs(t.Context(), core.Caller{}, manifest.JobsRequest{Topics: []string{"t"}})
-		if err != nil || jobs.Level != want {
-			t.Errorf("definitions: %+v, error %v; want level %d", jobs, err, want)
-		}
-		page, err := e.Export(t.Context(), core.Caller{}, manifest.ExportRequest{Part: manifest.ExportJobs})
-		if err != nil || page.Level != want {
-			t.Errorf("export: %+v, error %v; want level %d", page, err, want)
-		}
+func TestBrokerThatHasNotJoinedExportsNothing(t *testing.T) {
+	e := exporterOf(storedGroups{}, storedGroups{})
+	e.FeatureLevel = func() topology.FeatureLevel { return topology.LevelUnknown }
+	_, ofTopics := e.Export(t.Context(), core.Caller{}, manifest.ExportRequest{Part: manifest.ExportTopics})
+	_, ofLedgers := e.Ledgers(t.Context(), core.Caller{}, manifest.LedgersRequest{Topic: "t"})
+	if !errors.Is(ofTopics, topology.ErrUnavailable) || !errors.Is(ofLedgers, topology.ErrUnavailable) {
+		t.Errorf("got %v and %v", ofTopics, ofLedgers)
 	}
 }

@@ -48,68 +48,12 @@ type Exporter struct {
 }
 
 func (e *Exporter) admit(c core.Caller) error {
-	err := e.Authorize(c, core.OpDescribe, core.ResourceCluster, "")
-	if err != nil {
-		return err
-	}
-	return topology.RequireLevel(e.FeatureLevel(), topology.Level7, Feature)
+	return cmp.Or(e.Authorize(c, core.OpDescribe, core.ResourceCluster, ""), e.checkJoined())
 }
 
-// levelOf returns the feature level that a standby needs for the queues on some topics, and for any
-// schedule. Level 8 adds only key order to them, so a standby at level 7 can follow all other queues.
-func (e *Exporter) levelOf(topics []string) topology.FeatureLevel {
-	keepsKeyOrder := func(name string) bool {
-		t, _ := e.Topics.Lookup(name)
-		return t.Config.KeepsKeyOrder()
-	}
-	level := e.FeatureLevel()
-	if level == topology.Level8 && !slices.ContainsFunc(topics, keepsKeyOrder) {
-		return topology.Level7
-	}
-	return level
-}
-
-// Jobs serves standbys of release 0.6.0, and all standbys below topology.Level8. It fails unless it can
-// return every queue and schedule of the topics that it covers, because a standby deletes the others.
-func (e *Exporter) Jobs(ctx context.Context, c core.Caller, r manifest.JobsRequest) (*manifest.Jobs, error) {
-	err := e.admit(c)
-	if err != nil {
-		return nil, err
-	}
-	jobs := &manifest.Jobs{Topics: map[string]uuid.UUID{}}
-	for _, name := range r.Topics {
-		t, exists := e.Topics.Lookup(name)
-		denied := e.Authorize(c, core.OpRead, core.ResourceTopic, name)
-		if exists && denied == nil {
-			jobs.Topics[name] = t.ID
-		}
-	}
-	isCovered := func(topic string) bool { return jobs.Topics[topic] != uuid.Nil }
-
-	queues, err := e.Queues.Definitions(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var queueTopics []string
-	for _, q := range queues {
-		if !slices.ContainsFunc(q.Topics, isCovered) {
-			continue
-		}
-		err := e.Authorize(c, core.OpDescribe, core.ResourceGroup, q.Name)
-		if err != nil {
-			return nil, err
-		}
-		jobs.Queues = append(jobs.Queues, q)
-		queueTopics = append(queueTopics, q.Topics...)
-	}
-	jobs.Level = e.levelOf(slices.DeleteFunc(queueTopics, func(topic string) bool { return !isCovered(topic) }))
-
-	schedules, err := e.Schedules.Export(ctx)
-	if err != nil {
-		return nil, err
-	}
-	jobs.Schedules = slices.DeleteFunc(schedules, func(s core.Schedule) bool { return !isCovered(s.Topic) })
-	return jobs, nil
+// checkJoined keeps a broker with an empty disk from telling a link that the cluster has no topics.
+func (e *Exporter) checkJoined() error {
+	return topology.RequireLevel(e.FeatureLevel(), topology.BaseLevel, "an export for a link")
 }
 
 // LeaderOf returns the broker that can serve r. For an unknown topic, that is the leader of its name.
@@ -161,7 +105,7 @@ func (e *Exporter) Ledgers(ctx context.Context, c core.Caller, r manifest.Ledger
 			return nil, err
 		}
 	}
-	ledgers.Level = e.levelOf([]string{t.Name})
+	ledgers.Level = e.FeatureLevel()
 	ledgers.Queues = slices.DeleteFunc(ledgers.Queues, func(l manifest.Ledger) bool { return l.State == nil && l.Change == nil })
 	return ledgers, nil
 }

@@ -34,8 +34,8 @@ type LocalGroups interface {
 	Touch(group string)
 }
 
-// Groups reads all consumer groups of this cluster at once, on both sides of a link. It needs
-// topology.Level8, and is safe for concurrent use.
+// Groups reads all consumer groups of this cluster at once, on both sides of a link. It is safe
+// for concurrent use.
 type Groups struct {
 	local LocalGroups
 	page  call.Query[groupsRequest, groupsPage]

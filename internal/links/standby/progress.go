@@ -143,19 +143,10 @@ func (p *Progress) copy(ctx context.Context) (idle *topology.Duration, _ error) 
 		p.copied = asked
 		return ledgers.Idle, nil
 	}
-	p.bytes.Store(sizeOf(ledgers))
+	p.bytes.Store(ledgers.Bytes)
 	p.pending = &snapshot{ledgers, asked, p.digest}
 	p.awaitRecords(ctx, ledgers.End)
 	return ledgers.Idle, p.installPending(ctx)
-}
-
-// sizeOf also serves a source of release 0.6.0, which does not state the size, but sends whole states.
-func sizeOf(ledgers *manifest.Ledgers) int64 {
-	var received int64
-	for _, l := range ledgers.Queues {
-		received += int64(len(l.State))
-	}
-	return max(ledgers.Bytes, received)
 }
 
 func (p *Progress) awaitRecords(ctx context.Context, end topology.Offset) {

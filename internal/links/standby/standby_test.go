@@ -2,7 +2,6 @@ package standby
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"testing"
 	"testing/synctest"
@@ -160,31 +159,5 @@ func TestNewQueueMakesTheProgressUnknown(t *testing.T) {
 	_, err = progress.Copy(t.Context())
 	if err != nil || progress.Status() != nil {
 		t.Errorf("after a later copy without queues: status %+v, error %v", progress.Status(), err)
-	}
-}
-
-func TestExportOmitsNoQueueOfACoveredTopic(t *testing.T) {
-	export := func(denied core.ResourceType) (*manifest.Jobs, error) {
-		e := Exporter{
-			Cluster:      Cluster{topicView{}, new(fakeQueues), new(fakeSchedules)},
-			FeatureLevel: func() topology.FeatureLevel { return topology.Level7 },
-			Authorize: func(_ core.Caller, _ core.Operation, resource core.ResourceType, _ string) error {
-				if resource == denied {
-					return topology.ErrForbidden
-				}
-				return nil
-			},
-		}
-		return e.Jobs(t.Context(), core.Caller{}, manifest.JobsRequest{Topics: []string{"t"}})
-	}
-	for _, denied := range []core.ResourceType{core.ResourceCluster, core.ResourceGroup} {
-		_, err := export(denied)
-		if !errors.Is(err, topology.ErrForbidden) {
-			t.Errorf("without access to the %s: %v", denied, err)
-		}
-	}
-	jobs, err := export(core.ResourceTopic)
-	if err != nil || len(jobs.Topics)+len(jobs.Queues)+len(jobs.Schedules) > 0 {
-		t.Errorf("without access to the topic: %+v, %v", jobs, err)
 	}
 }

@@ -30,11 +30,10 @@ const (
 
 // ProduceWarningsConfig holds the dependencies of ProduceWarnings. All are required.
 type ProduceWarningsConfig struct {
-	Lookup       func(name string) (topology.Topic, bool)
-	Members      discovery.Discoverer
-	Peers        call.Transport
-	FeatureLevel func() topology.FeatureLevel
-	Logger       zerolog.Logger
+	Lookup  func(name string) (topology.Topic, bool)
+	Members discovery.Discoverer
+	Peers   call.Transport
+	Logger  zerolog.Logger
 }
 
 // ProduceWarnings tells operators about senders that ignore warnings and errors in responses. It logs
@@ -83,7 +82,7 @@ func (w *ProduceWarnings) Report(topic, principal, text string, isRejected bool)
 	}
 	w.cfg.Logger.Warn().Str("topic", t.Name).Str("principal", principal).Str("warning", text).
 		Msg("a produce request was probably not stored as its sender meant")
-	if !exists || w.cfg.FeatureLevel() < topology.Level8 {
+	if !exists {
 		return
 	}
 	var peers []topology.Ordinal

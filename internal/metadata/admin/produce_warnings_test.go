@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
@@ -23,11 +24,10 @@ func TestProduceWarningIsRepeatedAndExpires(t *testing.T) {
 		var log strings.Builder
 		topic := topology.Topic{ID: uuid.UUID{1}, Name: "logs"}
 		w := NewProduceWarnings(ProduceWarningsConfig{
-			Lookup:       func(string) (topology.Topic, bool) { return topic, true },
-			Members:      members,
-			Peers:        nil, // below level 8, no peer is called
-			FeatureLevel: func() topology.FeatureLevel { return topology.Level7 },
-			Logger:       zerolog.New(&log),
+			Lookup:  func(string) (topology.Topic, bool) { return topic, true },
+			Members: members,
+			Peers:   unreachablePeers{},
+			Logger:  zerolog.New(&log),
 		})
 		for range 25 {
 			w.Report("logs", "ann", "text", false)
@@ -65,4 +65,10 @@ func TestRejectionsForMissingTopicsAreBounded(t *testing.T) {
 	if lines := strings.Count(log.String(), "\n"); lines != 256 || len(w.topics) != 256 {
 		t.Errorf("%d log lines and %d remembered topics, want 256", lines, len(w.topics))
 	}
+}
+
+type unreachablePeers struct{}
+
+func (unreachablePeers) Call(context.Context, topology.Ordinal, string, []byte) ([]byte, error) {
+	return nil, topology.ErrUnavailable
 }

@@ -32,13 +32,12 @@ type Catalog interface {
 	AddMargins(ctx context.Context, t *topology.Topic, margins []topology.Margins) error
 }
 
-// Recorder records margins. Below topology.Level5 it records none.
+// Recorder records margins.
 type Recorder struct {
 	Catalog Catalog
 	// ReadLog reads committed batches from any replica.
-	ReadLog      func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
-	FeatureLevel func() topology.FeatureLevel
-	Logger       zerolog.Logger
+	ReadLog func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	Logger  zerolog.Logger
 }
 
 // RecordsEnd steps back from end over empty batches and transaction markers, because most clients
@@ -65,9 +64,6 @@ func coversWithoutRecords(h recordbatch.Header, from, to topology.Offset) bool {
 // Copy gives a mirror the margins of its source that it has reached. A mirror may hold records that
 // the source lost later, so only the end of each run is taken from the source.
 func (r Recorder) Copy(ctx context.Context, t topology.Topic, source []topology.Margins) error {
-	if r.FeatureLevel() < topology.Level5 {
-		return nil
-	}
 	return r.record(ctx, t, source, func(run [2]topology.Offset) topology.Offset { return run[1] })
 }
 
@@ -81,9 +77,6 @@ func (r Recorder) Run(ctx context.Context, q *Queue) error {
 
 // drain leaves the runs in q that it could not record.
 func (r Recorder) drain(ctx context.Context, q *Queue) {
-	if r.FeatureLevel() < topology.Level5 {
-		return
-	}
 	var all errgroup.Group
 	all.SetLimit(concurrentTopics)
 	for id, runs := range q.take() {

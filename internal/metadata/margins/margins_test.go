@@ -47,13 +47,13 @@ func readLog(_ context.Context, _ topology.LogID, _ topology.Layout, from topolo
 	return data.ReadResult{Batches: []data.Batch{{Header: h}}}, nil, err
 }
 
-func newRecorder(level topology.FeatureLevel) (Recorder, *cluster) {
+func newRecorder() (Recorder, *cluster) {
 	c := &cluster{topic: topology.Topic{ID: uuid.UUID{1}, Partitions: 1}}
-	return Recorder{Catalog: c, ReadLog: readLog, FeatureLevel: func() topology.FeatureLevel { return level }}, c
+	return Recorder{Catalog: c, ReadLog: readLog}, c
 }
 
 func TestA18CopiedMarginCoversNoRecord(t *testing.T) {
-	r, c := newRecorder(topology.Level5)
+	r, c := newRecorder()
 	// The source lost offsets 5 to 9 after they were mirrored, and the mirror has not reached the second run.
 	for range 2 {
 		if err := r.Copy(t.Context(), c.topic, []topology.Margins{{{5, 100}, {200, 300}}, {{1, 2}}}); err != nil {
@@ -66,15 +66,10 @@ func TestA18CopiedMarginCoversNoRecord(t *testing.T) {
 }
 
 func TestQueuedRunsAreRecordedOnce(t *testing.T) {
-	r, c := newRecorder(topology.Level4)
+	r, c := newRecorder()
 	var q Queue
 	q.Add(c.topic.Log(0), 11, 500)
 	q.Add(topology.LogID{Topic: deleted}, 1, 2)
-	r.drain(t.Context(), &q)
-	if c.writes != 0 {
-		t.Error("a write below level 5")
-	}
-	r.FeatureLevel = func() topology.FeatureLevel { return topology.Level5 }
 	for _, c.err = range []error{topology.ErrUnavailable, nil} {
 		r.drain(t.Context(), &q)
 	}

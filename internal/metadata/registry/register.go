@@ -253,9 +253,6 @@ func (s *Service) Register(ctx context.Context, c core.Caller, v core.SchemaVers
 			}
 			return err
 		})
-		if level := s.replica.cfg.FeatureLevel(); !change.IsZero() && level < topology.Level5 && next.parsed.NeedsLevel5() {
-			return subjects.Change{}, core.InvalidSchema.Errorf("%v", topology.RequireLevel(level, topology.Level5, "a schema that release 0.3.0 cannot parse"))
-		}
 		reads := []string{name, v.Subject}
 		for i, r := range next.References {
 			if reads = append(reads, r.Subject); i < len(v.References) { // which may name an alias

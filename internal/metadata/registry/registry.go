@@ -10,7 +10,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/registry/remote"
 	"github.com/skeinmq/skein/internal/metadata/registry/schemacache"
@@ -219,9 +218,6 @@ func (s *Service) requireAdmin(c core.Caller) error {
 
 // Export returns the registry's contents for a backup. It checks no permissions.
 func (s *Service) Export(ctx context.Context) (core.SchemaSet, error) {
-	if s.replica.cfg.FeatureLevel() < topology.Level4 {
-		return core.SchemaSet{}, nil
-	}
 	v, err := s.replica.current(ctx)
 	if err != nil {
 		return core.SchemaSet{}, err
@@ -232,9 +228,6 @@ func (s *Service) Export(ctx context.Context) (core.SchemaSet, error) {
 // Restore adds what is missing of an exported set, with the same ids. It checks no permissions, and
 // can be repeated.
 func (s *Service) Restore(ctx context.Context, set core.SchemaSet) (err error) {
-	if s.replica.cfg.FeatureLevel() < topology.Level5 { // a leader of 0.3.0 would drop them, and the loop never end
-		set.Retired, set.ForgottenID = nil, 0
-	}
 	for done := false; err == nil && !done; {
 		err = s.replica.change(ctx, func(state *subjects.State) (subjects.Change, error) {
 			change, err := state.Restore(set)

@@ -49,7 +49,7 @@ type view struct {
 func newReplica(cfg statelog.Config) *replica {
 	r := &replica{cfg: cfg, calls: call.NewSet(cfg.Self, cfg.Cluster), syncing: make(chan struct{}, 1)}
 	r.driver = statelog.New(cfg, statelog.Spec[*subjects.Machine]{
-		Name: feature, Level: topology.Level4, Topic: topology.SchemasTopic,
+		Name: feature, Topic: topology.SchemasTopic,
 		New: func(topology.Partition) *subjects.Machine { return subjects.NewMachine(minLogBytes) },
 
 		KeepsHistory: true, // a snapshot makes every broker fetch the registry again
@@ -67,9 +67,6 @@ func newReplica(cfg statelog.Config) *replica {
 // current returns a view with every change that was committed before the call (G4). Concurrent
 // callers share a request to the leader.
 func (r *replica) current(ctx context.Context) (*view, error) {
-	if err := topology.RequireLevel(r.cfg.FeatureLevel(), topology.Level4, feature); err != nil {
-		return nil, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()
 	arrived := r.syncs.Load()
@@ -151,8 +148,8 @@ func (r *replica) change(ctx context.Context, plan func(*subjects.State) (subjec
 	return busy("conflicting changes to the schema registry kept overtaking this one")
 }
 
-// propose repeats p until it has a verdict. Every error is topology.ErrOutcomeUnknown, because a leader
-// of 0.3.0 reports a proposal that it may have stored as unavailable.
+// propose repeats p until it has a verdict. Every error is topology.ErrOutcomeUnknown, because an
+// earlier attempt may have been stored.
 func (r *replica) propose(ctx context.Context, p subjects.Proposal) (committed, repeated bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, leaderTimeout)
 	defer cancel()

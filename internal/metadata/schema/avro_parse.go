@@ -10,8 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/twmb/avro"
 )
 
 var avroPrimitives = []string{"null", "boolean", "int", "long", "float", "double", "bytes", "string"}
@@ -19,7 +17,7 @@ var avroPrimitives = []string{"null", "boolean", "int", "long", "float", "double
 var jsonStringsAndComments = regexp.MustCompile(`"(?:[^"\\]|\\.)*"|//[^\r\n]*|(?s:/\*.*?\*/)`)
 
 // parseAvroDocument is parseDocument for JSON that may have comments and repeated members. The
-// compact text has neither, so stricter parsers and older brokers read the same schema from it.
+// compact text has neither, so stricter parsers read the same schema from it.
 func parseAvroDocument(text string) (compact string, tree any, err error) {
 	if compact, tree, err = parseDocument(text); err == nil {
 		return compact, tree, nil
@@ -58,7 +56,7 @@ func (s *Schema) parseAvro(text string, references []Reference) error {
 	if c.finish(inherited, &referenceFlaw); c.err != nil {
 		return c.err
 	}
-	s.avro, s.flaw, s.repaired = root, c.flaw, c.repaired || referenceFlaw != nil
+	s.avro, s.flaw = root, c.flaw
 	s.text, s.normalized = compact, marshalTree(normalized)
 	s.setIdentity(s.normalized)
 	s.shape = sha256.Sum256(appendAvroShape([]byte(root.signature), root, map[*avroType]bool{}))
@@ -98,25 +96,6 @@ func (s *Schema) Resolved() string {
 	return marshalTree(resolved)
 }
 
-// passesAvroLibrary reports whether the parser of release 0.3.0 accepts s. That fills in defaults
-// without a limit, so s must have no flaw.
-func (s *Schema) passesAvroLibrary() bool {
-	all, _ := flatten(s.references)
-	var cache avro.SchemaCache
-	names := avro.WithLaxNames(func(name string) error { return avro.JavaNaming(strings.ReplaceAll(name, "-", "_")) })
-	seen := map[string]bool{}
-	for i, r := range append(all, Reference{Schema: s}) {
-		if i < len(all) && seen[r.Schema.text] {
-			continue
-		}
-		seen[r.Schema.text] = true
-		if _, err := cache.Parse(r.Schema.text, names); err != nil {
-			return false
-		}
-	}
-	return true
-}
-
 // appendAvroShape appends the definitions of the named types in t, in the order of their first use.
 func appendAvroShape(dst []byte, t *avroType, seen map[*avroType]bool) []byte {
 	if t == nil || seen[t] {
@@ -143,9 +122,8 @@ type avroCompiler struct {
 	records, unions []*avroType // which finish completes
 	steps           int         // remaining for checking defaults
 
-	repaired bool  // a type was used before its definition, or defined twice
-	flaw     error // the first mistake that leaves the encoding of records clear
-	err      error // the first other mistake
+	flaw error // the first mistake that leaves the encoding of records clear
+	err  error // the first other mistake
 }
 
 func (c *avroCompiler) fail(format string, args ...any) {
@@ -294,7 +272,7 @@ func (c *avroCompiler) find(name, namespace string) (*avroType, any) {
 		c.fail("%w", errLongName)
 		return &avroType{}, nil
 	}
-	c.named[full], c.repaired = &avroType{name: full, signature: full}, true
+	c.named[full] = &avroType{name: full, signature: full}
 	return c.named[full], full
 }
 
@@ -397,7 +375,7 @@ func (c *avroCompiler) define(t *avroType, object map[string]any, enclosing stri
 	t.definition = digest(attributes)
 
 	if earlier != nil {
-		if c.repaired = true; !earlier.hasLayoutOf(t) {
+		if !earlier.hasLayoutOf(t) {
 			c.fail("%q has two different definitions", t.name)
 		}
 		return earlier, t.name

@@ -42,7 +42,7 @@ func (s *Schema) parseJSONSchema(text string, references []Reference) error {
 		if again != nil {
 			return err
 		}
-		s.json, s.repaired = repaired, true
+		s.json = repaired
 	}
 	s.json.constraints = digest(repairJSONSchema(tree))
 	return nil

@@ -36,7 +36,7 @@ func (s *Schema) parseProtobuf(text string, references []Reference) error {
 	}
 	err := s.compileProtobuf(text, newProtoSources(references, false))
 	if err != nil && s.compileProtobuf(text, newProtoSources(references, true)) == nil {
-		s.repaired, err = true, nil
+		return nil
 	}
 	return err
 }

@@ -79,9 +79,8 @@ type Schema struct {
 	separators int         // likewise; they approximate the number of declarations
 	noEncoder  error       // see WithoutEncoder
 
-	shape    [sha256.Size]byte // see Equivalent
-	flaw     error             // see Flaw
-	repaired bool              // parsing needed a tolerance that release 0.3.0 lacks
+	shape [sha256.Size]byte // see Equivalent
+	flaw  error             // see Flaw
 
 	// The field for the format is set, unless the schema is opaque.
 	avro  *avroType
@@ -258,11 +257,6 @@ func (s *Schema) Identity() [sha256.Size]byte { return s.identity }
 // it ignores the order of Protobuf's fields, and whether an Avro type is inline or in a reference.
 // It does not cover the references of other formats.
 func Equivalent(a, b *Schema) bool { return a.shape == b.shape }
-
-// NeedsLevel5 reports whether release 0.3.0 would fail to parse s.
-func (s *Schema) NeedsLevel5() bool {
-	return s.flaw != nil || s.repaired || s.avro != nil && !s.passesAvroLibrary()
-}
 
 // Serialized returns a Protobuf schema as a base64 FileDescriptorProto, and any other as Text does.
 func (s *Schema) Serialized() string {

@@ -277,36 +277,32 @@ func TestLastOfRepeatedAvroMembersCounts(t *testing.T) {
 	}
 }
 
-// Confluent's registry accepts all of these. Those that release 0.3.0 could not read again must say so.
+// Confluent's registry accepts all of these.
 func TestToleratedSpellings(t *testing.T) {
 	t.Parallel()
 	const record = `{"type":"record","name":"R","fields":[%s]}`
 	for _, c := range []struct {
-		format      schema.Format
-		text        string
-		needsLevel5 bool
+		format schema.Format
+		text   string
 	}{
-		{schema.Avro, "/* licence */ " + fmt.Sprintf(record, `{"name":"a","doc":"http://a/*","type":"int"} // a`+"\n"), false},
-		{schema.Avro, fmt.Sprintf(record, `{"name":"a","type":"F"},{"name":"b","type":{"type":"fixed","name":"F","size":1}}`), true},
-		{schema.Avro, fmt.Sprintf(record, repeat(2, `{"name":"f%[1]d","type":{"type":"record","name":"N","fields":[]}}`, ",")), true},
-		{schema.Avro, fmt.Sprintf(record, `{"name":"a","type":"int","aliases":["b"]},{"name":"b","type":"int"}`), true},
-		{schema.Avro, `{"type":"enum","name":"E","symbols":["A"],"default":"B"}`, true},
-		{schema.Avro, `{"type":"bytes","logicalType":"decimal","precision":64,"scale":127}`, true},
-		{schema.Protobuf, proto3 + `message M { int32 c = 1 [(confluent.field_meta) = {params: [{key: "connect.type", value: "int16"}]}]; }`, true},
-		{schema.Protobuf, proto3 + `package io.confluent.x; import "confluent/meta.proto"; message M { int32 c = 1 [(confluent.field_meta).doc = "d"]; }`, true},
-		{schema.Protobuf, proto3 + `import "validate/validate.proto"; option (a.b) = 1; message M { option c = 2; string s = 1 [(validate.rules).string.min_len = 1]; }`, true},
-		{schema.Protobuf, proto3 + `message M { repeated by_idEntry by_id = 1; message by_idEntry { option map_entry = true; string key = 1; int32 value = 2; } }`, false},
-		{schema.Protobuf, proto3 + `message M {` + repeat(200, `optional int32 f%[1]d = %[2]d;`, "") + `oneof o { int32 a = 300; int32 b = 301; } }`, false},
-		{schema.JSON, `{"properties":{"examples":{"type":"string","examples":"a"}},"required":["examples","examples"]}`, true},
-		{schema.JSON, `{"enum":["a","a"]}`, true},
-		{schema.JSON, `{"$schema":"https://json-schema.org/draft/2020-12/schema","properties":{"a":{"$id":"#/properties/a"}}}`, true},
-		{schema.JSON, `{"$schema":"https://example.com/draft"}`, true},
-		{schema.JSON, `{"anyOf":[{"pattern":"\\p{Alpha}"},{"pattern":"a++"}]}`, true},
+		{schema.Avro, "/* licence */ " + fmt.Sprintf(record, `{"name":"a","doc":"http://a/*","type":"int"} // a`+"\n")},
+		{schema.Avro, fmt.Sprintf(record, `{"name":"a","type":"F"},{"name":"b","type":{"type":"fixed","name":"F","size":1}}`)},
+		{schema.Avro, fmt.Sprintf(record, repeat(2, `{"name":"f%[1]d","type":{"type":"record","name":"N","fields":[]}}`, ","))},
+		{schema.Avro, fmt.Sprintf(record, `{"name":"a","type":"int","aliases":["b"]},{"name":"b","type":"int"}`)},
+		{schema.Avro, `{"type":"enum","name":"E","symbols":["A"],"default":"B"}`},
+		{schema.Avro, `{"type":"bytes","logicalType":"decimal","precision":64,"scale":127}`},
+		{schema.Protobuf, proto3 + `message M { int32 c = 1 [(confluent.field_meta) = {params: [{key: "connect.type", value: "int16"}]}]; }`},
+		{schema.Protobuf, proto3 + `package io.confluent.x; import "confluent/meta.proto"; message M { int32 c = 1 [(confluent.field_meta).doc = "d"]; }`},
+		{schema.Protobuf, proto3 + `import "validate/validate.proto"; option (a.b) = 1; message M { option c = 2; string s = 1 [(validate.rules).string.min_len = 1]; }`},
+		{schema.Protobuf, proto3 + `message M { repeated by_idEntry by_id = 1; message by_idEntry { option map_entry = true; string key = 1; int32 value = 2; } }`},
+		{schema.Protobuf, proto3 + `message M {` + repeat(200, `optional int32 f%[1]d = %[2]d;`, "") + `oneof o { int32 a = 300; int32 b = 301; } }`},
+		{schema.JSON, `{"properties":{"examples":{"type":"string","examples":"a"}},"required":["examples","examples"]}`},
+		{schema.JSON, `{"enum":["a","a"]}`},
+		{schema.JSON, `{"$schema":"https://json-schema.org/draft/2020-12/schema","properties":{"a":{"$id":"#/properties/a"}}}`},
+		{schema.JSON, `{"$schema":"https://example.com/draft"}`},
+		{schema.JSON, `{"anyOf":[{"pattern":"\\p{Alpha}"},{"pattern":"a++"}]}`},
 	} {
 		s := parse(t, c.format, c.text)
-		if s.NeedsLevel5() != c.needsLevel5 {
-			t.Errorf("NeedsLevel5 is %t for %.200s", s.NeedsLevel5(), c.text)
-		}
 		if parse(t, c.format, s.Text()).Identity() != s.Identity() || !schema.Equivalent(parse(t, c.format, s.Normalized()), s) {
 			t.Errorf("%.200s changes when it is stored as\n%.500s", c.text, s.Normalized())
 		}
@@ -323,7 +319,7 @@ func TestFlawedSchemas(t *testing.T) {
 	t.Parallel()
 	lenient := func(format schema.Format, text string) *schema.Schema {
 		s, err := schema.ParseLeniently(format, text, nil)
-		if _, strict := schema.Parse(format, text, nil); err != nil || strict == nil || s.Flaw() == nil || !s.NeedsLevel5() {
+		if _, strict := schema.Parse(format, text, nil); err != nil || strict == nil || s.Flaw() == nil {
 			t.Fatalf("%s: got %v, and %v from Parse", text, err, strict)
 		}
 		return s
@@ -446,6 +442,6 @@ func TestOptionalHasNoEffectOnAnExtension(t *testing.T) {
 	t.Parallel()
 	const text = proto3 + `import "google/protobuf/descriptor.proto"; extend google.protobuf.FieldOptions { %s int32 n = 5000; }`
 	if parse(t, schema.Protobuf, fmt.Sprintf(text, "optional")).Identity() != parse(t, schema.Protobuf, fmt.Sprintf(text, "")).Identity() {
-		t.Error("the identity differs from the one that release 0.3.0 stored")
+		t.Error("the identity differs from the one that registries have stored")
 	}
 }

@@ -146,7 +146,7 @@ func (c *capacity) exceeded(ch charge, pendingTimes int64) (rejections prometheu
 	total = total.less(ch.overdraft)
 	own = own.less(ch.overdraft)
 	maxTopics, maxPartitions := int64(c.cfg.MaxTopics), int64(c.cfg.MaxPartitions)
-	shared := c.cfg.Authenticated && c.cfg.FeatureLevel() >= topology.Level4
+	shared := c.cfg.Authenticated
 	if !shared {
 		own.topics = total.topics
 	}

@@ -102,15 +102,11 @@ func TestConcurrentCreationsFillTheLimitExactly(t *testing.T) {
 	})
 }
 
-func TestCreatorNeedsLevel4(t *testing.T) {
-	for level, want := range map[topology.FeatureLevel]string{topology.Level3: "", topology.Level4: "User:a"} {
-		d := newDisk()
-		c := open(t, d, func(cfg *topics.Config) {
-			cfg.Authenticated, cfg.FeatureLevel = true, func() topology.FeatureLevel { return level }
-		})
-		wantLimit(t, create(as(t, "User:a"), c, "t", 1), "")
-		if got, _ := open(t, d).Lookup("t"); got.Creator != want {
-			t.Errorf("level %d stores the creator %q, want %q", level, got.Creator, want)
-		}
+func TestCreatorAndKafkaLimitsAreStored(t *testing.T) {
+	d := newDisk()
+	c := open(t, d, func(cfg *topics.Config) { cfg.Authenticated = true })
+	wantLimit(t, create(as(t, "User:a"), c, "t", 1), "")
+	if got, _ := open(t, d).Lookup("t"); got.Creator != "User:a" || !got.KafkaLimits {
+		t.Errorf("stored %+v", got)
 	}
 }

@@ -24,7 +24,6 @@ func TestNewChecksItsConfig(t *testing.T) {
 	for name, change := range map[string]func(*topics.Config){
 		"no log":               func(c *topics.Config) { c.Log = nil },
 		"no peers":             func(c *topics.Config) { c.Peers = nil },
-		"no feature level":     func(c *topics.Config) { c.FeatureLevel = nil },
 		"too many partitions":  func(c *topics.Config) { c.Defaults.Partitions = 12289 },
 		"impossible retention": func(c *topics.Config) { c.Defaults.Config.RetentionMS = new(int64(0)) },
 	} {

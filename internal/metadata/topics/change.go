@@ -54,8 +54,7 @@ func (c *Catalogue) Delete(ctx context.Context, name string) error {
 	return err
 }
 
-// DeleteByID is like Delete, but spares a topic that has the name under another ID. The leader compares
-// them only from Level6 on.
+// DeleteByID is like Delete, but spares a topic that has the name under another ID.
 func (c *Catalogue) DeleteByID(ctx context.Context, name string, id uuid.UUID) error {
 	_, err := c.router.do(ctx, request{Op: opDelete, Name: name, ID: id})
 	return err
@@ -132,10 +131,11 @@ func (w *writer) create(ctx context.Context, r request) (result, error) {
 		}
 		now := w.cfg.now()
 		t := topology.Topic{Name: r.Name, ID: id, Partitions: r.Partitions, Config: r.Config, State: topology.TopicActive, Created: now, Updated: now}
-		t.Creator, t.KafkaLimits = w.cfg.creator(r.Principal), w.cfg.FeatureLevel() >= topology.Level4
+		t.Creator = w.cfg.creator(r.Principal)
+		t.KafkaLimits = true
 		t.Config = w.cfg.withPartitioner(t.Config, r.Import.State != "")
 		if t.Import = r.Import; r.Partitions == 0 {
-			t.Partitions = w.cfg.defaultPartitions()
+			t.Partitions = w.cfg.Partitions()
 		}
 		return &t, nil
 	})

@@ -71,21 +71,22 @@ func TestGrowthKeepsTheLayout(t *testing.T) {
 	}
 }
 
-func TestNewKindsOfTopicsNeedLevel3(t *testing.T) {
-	c := open(t, newDisk(), func(cfg *topics.Config) {
-		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.Level2 }
-		cfg.Defaults.Partitions = 2
-	})
-	if old, err := c.Ensure(bg(t), "old"); err != nil || old.Partitions != 3 || old.FixedLayout != 0 {
-		t.Errorf("got %+v, %v", old, err)
-	}
-	_, _, count := c.Create(bg(t), "t", 5, topology.TopicConfig{})
-	_, _, setting := c.Create(bg(t), "t", 3, topology.TopicConfig{CleanupPolicy: new(topology.CleanupCompact)})
-	_, growth := c.Update(bg(t), "old", topology.TopicPatch{Partitions: 6})
-	_, reset := c.Update(bg(t), "old", topology.TopicPatch{DeleteRetentionMS: topology.Change[int64]{Set: true}})
-	for i, err := range []error{count, setting, growth, reset} {
-		if !errors.Is(err, topology.ErrConflict) {
-			t.Errorf("change %d: got %v, want a feature level error", i, err)
+func TestTieringNeedsAnArchive(t *testing.T) {
+	tiered := topology.TopicConfig{RemoteStorage: new(true)}
+	patch := topology.TopicPatch{RemoteStorage: topology.Change[bool]{Set: true, Value: new(true)}}
+	for hasArchive, want := range map[bool]error{false: topology.ErrInvalid, true: nil} {
+		c := open(t, newDisk(), func(cfg *topics.Config) { cfg.Archive = hasArchive })
+		if _, err := c.Ensure(bg(t), "plain"); err != nil {
+			t.Fatal(err)
+		}
+		_, _, dryCreation := c.ValidateCreate(bg(t), "t", 1, tiered)
+		_, _, creation := c.Create(bg(t), "t", 1, tiered)
+		_, dryUpdate := c.ValidateUpdate(bg(t), "plain", patch)
+		_, update := c.Update(bg(t), "plain", patch)
+		for i, err := range []error{dryCreation, creation, dryUpdate, update} {
+			if !errors.Is(err, want) {
+				t.Errorf("archive %t, change %d: got %v, want %v", hasArchive, i, err, want)
+			}
 		}
 	}
 }

@@ -77,7 +77,7 @@ type Defaults struct {
 	Partitioner topology.Partitioner
 }
 
-// Config configures a Catalogue. Log, Appender, KV, Data, Peers, Leadership and FeatureLevel are
+// Config configures a Catalogue. Log, Appender, KV, Data, Peers and Leadership are
 // required; any other zero field selects its default.
 type Config struct {
 	Log        Log
@@ -91,14 +91,12 @@ type Config struct {
 	Partitions func() int
 	// Brokers returns the size of the cluster; nil means 1.
 	Brokers func() int
-	// FeatureLevel returns the cluster's feature level.
-	FeatureLevel func() topology.FeatureLevel
 	// CheckAutoCreate, if set, returns why Ensure must not create a name, as a topology.ErrUnknownTopic.
 	CheckAutoCreate func(name string) error
 	// PartitionsAdded, if set, is called once Lookup shows that a topic has grown. It must not block.
 	PartitionsAdded func()
 
-	// Authenticated gives each principal a share of MaxTopics and MaxPartitions, from Level4 on.
+	// Authenticated gives each principal a share of MaxTopics and MaxPartitions.
 	Authenticated bool
 	// MaxPrincipalPartitions limits the partitions of one creator; 0 means its fair share.
 	MaxPrincipalPartitions int
@@ -126,8 +124,8 @@ func (c *Config) setDefaults() error {
 	if c.Log == nil || c.Appender == nil || c.KV == nil || c.Data == nil {
 		return errors.New("topics: Log, Appender, KV and Data are required")
 	}
-	if c.Peers == nil || c.Leadership == nil || c.FeatureLevel == nil {
-		return errors.New("topics: Peers, Leadership and FeatureLevel are required")
+	if c.Peers == nil || c.Leadership == nil {
+		return errors.New("topics: Peers and Leadership are required")
 	}
 	c.Defaults.Partitions = cmp.Or(max(c.Defaults.Partitions, 0), topology.DefaultPartitions(1))
 	if err := topology.CheckPartitions(c.Defaults.Partitions); err != nil {

@@ -60,8 +60,7 @@ func (d *departures) observe() (keepBefore time.Time, _ error) {
 	if size != d.record.Brokers {
 		d.record.Brokers, d.stored = size, false
 	}
-	// After a rollback, an older release would not keep the record current.
-	if d.stored || d.cfg.FeatureLevel() < topology.Level4 {
+	if d.stored {
 		return d.record.KeepBefore, nil
 	}
 	value, err := json.Marshal(d.record)

@@ -278,13 +278,10 @@ func (d *disk) produce(id uuid.UUID) {
 	d.data[topology.PositionsTopic(id)] = true
 }
 
-func latestLevel() topology.FeatureLevel { return topology.LatestLevel }
-
 func (d *disk) config() topics.Config {
 	return topics.Config{
 		Log: d, Appender: d, KV: d, Data: d, Peers: soleBroker{}, Leadership: soleBroker{}, AutoCreate: true,
-		FeatureLevel: latestLevel,
-		HoldTimeout:  time.Nanosecond, // tests see the result of the first attempt
+		HoldTimeout: time.Nanosecond, // tests see the result of the first attempt
 	}
 }
 

@@ -80,7 +80,7 @@ func (c *Catalogue) Renew(ctx context.Context, t *topology.Topic) (topology.Topi
 }
 
 // DefaultPartitions returns the partition count of a topic that Ensure would create now.
-func (c *Catalogue) DefaultPartitions() int { return c.cfg.defaultPartitions() }
+func (c *Catalogue) DefaultPartitions() int { return c.cfg.Partitions() }
 
 // Ensure finds a topic or, with AutoCreate, creates it with the defaults (T2). It asks the name's
 // leader first, so concurrent calls create one topic. It returns topology.ErrInvalid for an invalid

@@ -13,9 +13,6 @@ func (c *Catalogue) CreateImport(ctx context.Context, name string, partitions in
 	if err := c.cfg.checkNew(name, partitions, cfg); err != nil {
 		return topology.Topic{}, err
 	}
-	if state.FormerIDs != "" && c.cfg.FeatureLevel() < topology.Level7 {
-		state.FormerIDs = "" // an older broker would drop them, and then see another import
-	}
 	res, err := c.router.do(ctx, request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg, Import: state})
 	return res.Topic, err
 }
@@ -92,7 +89,7 @@ func (w *writer) moveImport(ctx context.Context, r request) (result, error) {
 		t := *live
 		t.Import, t.Updated, written = next, w.cfg.now(), true
 		t.AddMargins(r.Margins)
-		if r.Ends != nil && w.cfg.FeatureLevel() >= topology.Level5 {
+		if r.Ends != nil {
 			t.ImportEnds = &r.Ends
 		}
 		return &t, nil

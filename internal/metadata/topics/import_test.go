@@ -5,11 +5,10 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/metadata/topics"
 )
 
 func TestImportChangesStateByCompareAndSwap(t *testing.T) {
-	c := open(t, newDisk(), func(cfg *topics.Config) { cfg.FeatureLevel = func() topology.FeatureLevel { return topology.Level4 } })
+	c := open(t, newDisk())
 	move := func(from topology.Topic, state topology.ImportState, want error) topology.Topic {
 		t.Helper()
 		moved, err := c.MoveImport(bg(t), &from, state)

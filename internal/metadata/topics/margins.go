@@ -6,8 +6,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// AddMargins records runs of offsets without records, indexed by partition (A18). It can be repeated,
-// and needs Level5.
+// AddMargins records runs of offsets without records, indexed by partition (A18). It can be repeated.
 func (c *Catalogue) AddMargins(ctx context.Context, t *topology.Topic, margins []topology.Margins) error {
 	_, err := c.router.do(ctx, request{Op: opMargin, Name: t.Name, ID: t.ID, Margins: margins})
 	return err

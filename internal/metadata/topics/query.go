@@ -97,11 +97,6 @@ func (c *Catalogue) EffectiveMaxRecordBytes(t topology.Topic) int {
 	return *c.cfg.Defaults.Config.MaxRecordBytes
 }
 
-// Rules returns the Kafka configs that are in force for t at the cluster's feature level.
-func (c *Catalogue) Rules(t topology.Topic) topology.TopicRules {
-	return t.Config.Rules(c.cfg.FeatureLevel())
-}
-
 // MaxBatchBytes returns the limit on a compressed batch that a Kafka client sends to t.
 func (c *Catalogue) MaxBatchBytes(t topology.Topic) int {
 	return t.Config.MaxBatchBytes(*c.cfg.Defaults.Config.MaxRecordBytes)
@@ -124,7 +119,7 @@ func (c *Catalogue) LocalRetention(t *topology.Topic) (age time.Duration, bytes 
 		return 0, 0, false
 	}
 	e := t.Config.Over(c.cfg.Defaults.Config)
-	if !e.Tiered() || c.cfg.FeatureLevel() < topology.Level4 {
+	if !e.Tiered() {
 		return 0, 0, false
 	}
 	if e.LocalRetentionMS != nil {
@@ -180,7 +175,7 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	}
 	if p.Compact = e.Compacts(); p.Compact {
 		p.DeleteRetention, p.MinCompactionLag = milliseconds(*e.DeleteRetentionMS), milliseconds(*e.MinCompactionLagMS)
-		rules := c.Rules(t)
+		rules := t.Config.Rules()
 		if ratio, ok := rules.MinDirtyRatio(); ok {
 			p.MinDirtyRatio = max(ratio, math.SmallestNonzeroFloat64) // 0 would select the default
 		}

@@ -29,7 +29,7 @@ func retire(t *testing.T, c *topics.Catalogue, mirror topology.Topic) topology.T
 }
 
 func TestRetire(t *testing.T) {
-	c := open(t, newDisk(), func(cfg *topics.Config) { cfg.FeatureLevel = func() topology.FeatureLevel { return topology.Level8 } })
+	c := open(t, newDisk())
 	for _, test := range []struct {
 		name, former string
 		retains      bool
@@ -71,7 +71,6 @@ func TestT10MissedRetirementKeepsTheData(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				c := startChurning(t, false)
-				c.level.Store(int32(topology.Level8))
 				leader := c.brokers[0].cat
 				mirror, err := leader.CreateImport(bg(t), "t", 1, topology.TopicConfig{}, following)
 				if err != nil {
@@ -116,7 +115,6 @@ func TestT10MissedRetirementKeepsTheData(t *testing.T) {
 func TestT10MissedRetirementAndDeletionDropTheData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := startChurning(t, false)
-		c.level.Store(int32(topology.Level8))
 		mirror, err := c.brokers[0].cat.CreateImport(bg(t), "t", 1, topology.TopicConfig{}, following)
 		if err != nil {
 			t.Fatal(err)

@@ -28,12 +28,12 @@ const (
 	opCreate op = "create"
 	opUpdate op = "update"
 	opDelete op = "delete"
-	opImport op = "import" // Level4: moves an import to its next state
-	opMargin op = "margin" // Level5: adds margins
+	opImport op = "import" // moves an import to its next state
+	opMargin op = "margin" // adds margins
 
-	opEndGrowth      op = "end-growth"      // Level8: finishes a growth at Ends, or abandons it
-	opDropBoundaries op = "drop-boundaries" // Level8: drops those up to Partitions
-	opRetire         op = "retire"          // Level8: renames a mirror that is retiring
+	opEndGrowth      op = "end-growth"      // finishes a growth at Ends, or abandons it
+	opDropBoundaries op = "drop-boundaries" // drops those up to Partitions
+	opRetire         op = "retire"          // renames a mirror that is retiring
 )
 
 // request is an operation on one topic name.
@@ -43,12 +43,12 @@ type request struct {
 	Partitions int                  `json:"partitions,omitempty"`
 	Config     topology.TopicConfig `json:"config"`
 	Patch      topology.TopicPatch  `json:"patch"`
-	Principal  string               `json:"principal,omitempty"` // of a creation; ignored below Level4
+	Principal  string               `json:"principal,omitempty"` // of a creation
 
-	// Overdraft is how far opCreate may exceed the limits. Releases up to 0.5.0 ignore it.
+	// Overdraft is how far opCreate may exceed the limits.
 	Overdraft int64 `json:"overdraft,omitempty"`
 
-	// MinPartitions makes the leader confirm a lower count with a quorum. Releases up to 0.4.0 ignore it.
+	// MinPartitions makes the leader confirm a lower count with a quorum.
 	MinPartitions int `json:"minPartitions,omitempty"`
 
 	// Import is the state of a new topic, or the one that opImport expects.
@@ -61,7 +61,7 @@ type request struct {
 	Ends    []topology.Offset     `json:"ends,omitempty"`    // that opImport records as ImportEnds, or opEndGrowth as a boundary
 
 	Attempt    int                 `json:"attempt,omitempty"`    // of the growth that opEndGrowth expects
-	Boundaries []topology.Boundary `json:"boundaries,omitempty"` // Level8: that an importer's opUpdate sets
+	Boundaries []topology.Boundary `json:"boundaries,omitempty"` // that an importer's opUpdate sets
 }
 
 // result is the topic after a request, or its tombstone after a deletion.
@@ -94,7 +94,7 @@ func (rt *router) do(ctx context.Context, r request) (res result, _ error) {
 
 // attempt executes r once, locally or at the leader.
 func (rt *router) attempt(ctx context.Context, r request) (result, error) {
-	if err := rt.cfg.checkLevel(r); err != nil {
+	if err := rt.cfg.checkArchive(r.Patch.Apply(r.Config)); err != nil {
 		return result{}, err
 	}
 	start := rt.view.partitionOf(r.Name).token()

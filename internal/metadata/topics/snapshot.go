@@ -33,12 +33,12 @@ type snapshotter struct {
 	view       *view
 	writer     *writer
 
-	releaseCall call.Call[releaseRequest, []uuid.UUID] // needs Level4
+	releaseCall call.Call[releaseRequest, []uuid.UUID]
 }
 
 // snapshotAll snapshots the partitions that this broker leads, where that is due.
 func (s *snapshotter) snapshotAll(ctx context.Context) {
-	if !s.view.loaded.Load() || s.cfg.FeatureLevel() < topology.Level4 {
+	if !s.view.loaded.Load() {
 		return
 	}
 	for _, p := range s.view.partitions {

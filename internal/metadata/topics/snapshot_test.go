@@ -22,16 +22,14 @@ const expiry = 12 * time.Minute
 // churning is a running cluster that snapshots its log early. Use it inside a synctest bubble.
 type churning struct {
 	*cluster
-	t     *testing.T
-	size  atomic.Int32
-	level atomic.Int32
-	stop  func()
+	t    *testing.T
+	size atomic.Int32
+	stop func()
 }
 
 func startChurning(t *testing.T, followed bool) *churning {
 	c := &churning{t: t}
 	c.size.Store(3)
-	c.level.Store(int32(topology.Level4))
 	c.cluster = newCluster(t, c.configure)
 	c.followed = followed
 	c.stop = c.run()
@@ -42,7 +40,6 @@ func startChurning(t *testing.T, followed bool) *churning {
 func (c *churning) configure(cfg *topics.Config) {
 	cfg.SnapshotAfter, cfg.DigestInterval = 2, 20*time.Second
 	cfg.Brokers = func() int { return int(c.size.Load()) }
-	cfg.FeatureLevel = func() topology.FeatureLevel { return topology.FeatureLevel(c.level.Load()) }
 }
 
 // restart reopens a broker after meanwhile has changed its disk.
@@ -139,16 +136,12 @@ func TestT6NeededTombstonesStay(t *testing.T) {
 			d.inUse = map[uuid.UUID]bool{topology.PositionsTopic(id): is}
 		}
 	}
-	level := func(l topology.FeatureLevel) step {
-		return func(c *churning, _ uuid.UUID) { c.level.Store(int32(l)) }
-	}
 	for name, tc := range map[string]struct {
 		begin, end step
 		permanent  bool
 	}{
-		"a member is down":      {begin: down(true), end: down(false)},
-		"a decision names it":   {begin: use(true), end: use(false)},
-		"below feature level 4": {begin: level(topology.Level3), end: level(topology.Level4)},
+		"a member is down":    {begin: down(true), end: down(false)},
+		"a decision names it": {begin: use(true), end: use(false)},
 		"its data remains": {
 			begin: func(c *churning, id uuid.UUID) {
 				c.brokers[2].d.produce(id)

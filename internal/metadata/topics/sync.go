@@ -36,7 +36,7 @@ type digest struct {
 	Partition topology.Partition `json:"partition"`
 	Hash      uint64             `json:"hash,string"`
 	After     topology.Offset    `json:"after"` // requests the entries with a higher Next; -1 for all
-	// Led requires the receiver to lead the partition, and to replay it first. An older broker ignores it.
+	// Led requires the receiver to lead the partition, and to replay it first.
 	Led bool `json:"led,omitempty"`
 }
 

@@ -5,32 +5,29 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // ValidateCreate returns the topic that Create would create, without an ID, or else the existing
 // topic of that name. It uses only this broker's view.
 func (c *Catalogue) ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error) {
-	create := request{Op: opCreate, Name: name, Partitions: partitions, Config: cfg}
-	if err := cmp.Or(c.cfg.checkNew(name, partitions, cfg), c.cfg.checkLevel(create), c.cfg.checkLocalLimits(topology.TopicConfig{}, cfg)); err != nil {
+	if err := cmp.Or(c.cfg.checkNew(name, partitions, cfg), c.cfg.checkArchive(cfg), c.cfg.checkLocalLimits(topology.TopicConfig{}, cfg)); err != nil {
 		return topology.Topic{}, false, err
 	}
 	if t, ok := c.Lookup(name); ok {
 		return t, false, nil
 	}
-	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.cfg.defaultPartitions()), Config: c.cfg.withPartitioner(cfg, false), Creator: c.cfg.creator(core.CallerFrom(ctx).Principal)}
+	t := topology.Topic{Name: name, Partitions: cmp.Or(partitions, c.cfg.Partitions()), Config: c.cfg.withPartitioner(cfg, false), Creator: c.cfg.creator(core.CallerFrom(ctx).Principal)}
 	return t, true, c.capacity.check(chargeOf(nil, &t))
 }
 
 // ValidateUpdate returns the topic as Update would leave it.
 func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
 	t, err := c.Find(ctx, name)
-	if err := cmp.Or(err, c.cfg.checkLevel(request{Op: opUpdate, Patch: patch})); err != nil {
+	if err := cmp.Or(err, c.cfg.checkArchive(patch.Apply(topology.TopicConfig{}))); err != nil {
 		return topology.Topic{}, err
 	}
 	if err := (request{Partitions: patch.Partitions}).checkWriter(&t); err != nil {
@@ -82,85 +79,26 @@ func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology
 	return fmt.Errorf("%w: topic %q exists with the settings %s, not %s", topology.ErrConflict, live.Name, a, b)
 }
 
-// checkLevel rejects a request that older brokers would misread. It runs on the broker that
-// received the request, because an older leader would drop the fields that it does not know.
-func (c *Config) checkLevel(r request) error {
-	if r.Op == opMargin {
-		return topology.RequireLevel(c.FeatureLevel(), topology.Level5, "recording margins")
-	}
-	if r.Op == opRetire || r.State == topology.ImportRetiring {
-		return topology.RequireLevel(c.FeatureLevel(), topology.Level8, "setting a deleted topic aside")
-	}
-	if r.Op == opCreate {
-		if err := topology.RequireTopicNames(c.FeatureLevel(), r.Name); err != nil {
-			return err
-		}
-	}
-	if r.Patch.Apply(r.Config).Tiered() && !c.Archive {
+// checkArchive rejects settings that turn on tiering if this broker has no object store.
+func (c *Config) checkArchive(given topology.TopicConfig) error {
+	if given.Tiered() && !c.Archive {
 		return fmt.Errorf("%w config: remoteStorage (remote.storage.enable) needs brokers with archive-url", topology.ErrInvalid)
 	}
-	for _, s := range slices.Backward(topology.TopicSettings()) { // the highest level first
-		isGiven := s.Value(r.Config) != nil || s.IsChangedBy(r.Patch)
-		if isGiven && s.Level > topology.Level4 {
-			return topology.RequireLevel(c.FeatureLevel(), s.Level, "the topic setting "+s.Name)
-		}
-	}
-	if r.Import.State != "" {
-		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, "importing a topic")
-	}
-	if feature := c.level4Setting(r.Patch.Apply(r.Config)); feature != "" {
-		return topology.RequireLevel(c.FeatureLevel(), topology.Level4, feature)
-	}
-	feature := cmp.Or(r.Config.Level3Setting(), r.Patch.Level3Setting())
-	switch {
-	case feature != "":
-		feature = "the topic setting " + feature
-	case r.Patch.Partitions != 0:
-		feature = "adding partitions"
-	case r.Partitions != 0 && !token.ValidSize(r.Partitions):
-		feature = "a partition count other than 1, 3, 6, 12, 24, ..."
-	default:
-		return nil
-	}
-	return topology.RequireLevel(c.FeatureLevel(), topology.Level3, feature)
-}
-
-// level4Setting names a value that an older broker would misread, or would reject in later changes.
-func (c *Config) level4Setting(cfg topology.TopicConfig) string {
-	_, fromKafka := cfg.KafkaConfigs()[topology.ConfigMaxMessageBytes]
-	switch {
-	case cfg.CleanupPolicy != nil && *cfg.CleanupPolicy == topology.CleanupNone:
-		return "a topic without a cleanup policy"
-	case cfg.RemoteStorage != nil || cfg.LocalRetentionMS != nil || cfg.LocalRetentionBytes != nil:
-		return "tiered storage"
-	case fromKafka && cfg.MaxRecordBytes != nil && *cfg.MaxRecordBytes > c.MaxRecordBytes:
-		return "max.message.bytes above max-request-bytes"
-	}
-	return ""
-}
-
-// defaultPartitions returns the default count, rounded up if older brokers would reject it.
-func (c *Config) defaultPartitions() int {
-	n := c.Partitions()
-	if !token.ValidSize(n) && c.FeatureLevel() < topology.Level3 {
-		return token.CeilSize(n)
-	}
-	return n
+	return nil
 }
 
 // withPartitioner adds the default partitioner to the config of a new topic. An imported topic keeps
 // the partitioner that placed its records.
 func (c *Config) withPartitioner(cfg topology.TopicConfig, imported bool) topology.TopicConfig {
-	if p := c.Defaults.Partitioner; cfg.Partitioner == nil && p != "" && !imported && c.FeatureLevel() >= topology.Level3 {
+	if p := c.Defaults.Partitioner; cfg.Partitioner == nil && p != "" && !imported {
 		cfg.Partitioner = &p
 	}
 	return cfg
 }
 
-// creator returns what a new topic records of its principal. An older broker would drop the field,
-// and its digest would then never match.
+// creator returns what a new topic records of its principal.
 func (c *Config) creator(principal string) string {
-	if !c.Authenticated || c.FeatureLevel() < topology.Level4 {
+	if !c.Authenticated {
 		return ""
 	}
 	return principal
@@ -175,9 +113,7 @@ func (c *Config) patched(t topology.Topic, patch topology.TopicPatch) (topology.
 	case t.Partitioner() != partitioner:
 		return t, fmt.Errorf("%w config: the partitioner of topic %q is %s and cannot be changed", topology.ErrInvalid, t.Name, partitioner)
 	case patch.Partitions > t.Partitions:
-		if c.FeatureLevel() >= topology.Level4 {
-			t.RecordGrowth(c.now())
-		}
+		t.RecordGrowth(c.now())
 		t.InitialPartitions, t.Partitions = cmp.Or(t.InitialPartitions, t.Partitions), patch.Partitions
 	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
 		// The libraries' declarations recognize the last four words.

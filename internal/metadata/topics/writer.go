@@ -11,7 +11,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
-	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -138,10 +137,7 @@ func (w *writer) decideBatch(batch []*pendingChange) (records []topology.Topic) 
 			ch.charge = added
 		}
 		if before == nil {
-			// Other counts come from a broker that has already activated Level3.
-			if w.cfg.FeatureLevel() >= topology.Level3 || !token.ValidSize(next.Partitions) {
-				w.placer.place(next)
-			}
+			w.placer.place(next)
 		}
 		records = append(records, *next)
 		if next.Name != ch.name { // retired

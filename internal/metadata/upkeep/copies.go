@@ -16,13 +16,10 @@ func (p *Plan) checkSpace(v *View) {
 	for i := range p.Copies {
 		c := &p.Copies[i]
 		s := v.Surveys[c.Broker]
-		if s.Usage == nil {
+		if s.Usage == nil || s.Repair == nil {
 			continue // the broker is new, or down, which is a risk of its own
 		}
-		available := s.Usage.FreeBytes // older releases do not report their reserve
-		if s.Repair != nil {
-			available = s.Repair.AvailableBytes
-		}
+		available := s.Repair.AvailableBytes
 		c.Shortfall = topology.RepairShortfall(s.Usage.DiskBytes, available, c.Bytes)
 		if c.Shortfall > 0 {
 			p.Risks = append(p.Risks, Risk{Where: fmt.Sprintf("broker %d", c.Broker), What: fmt.Sprintf(

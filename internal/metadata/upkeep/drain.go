@@ -8,11 +8,10 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Brokers that predate drain-rate report no drain settings. They drain at repair-rate, so the
-// estimate uses their defaults.
+// The estimate assumes these defaults for the settings of a broker that does not respond.
 const (
-	defaultRepairRate  = 32 << 20
-	legacyDrainTimeout = 10 * time.Minute
+	defaultRepairRate   = 32 << 20
+	defaultDrainTimeout = 10 * time.Minute
 )
 
 // DefaultCopyRate is the assumed speed at which one broker copies data, in bytes per second.
@@ -56,7 +55,7 @@ func (p *Plan) EstimateTime(v View, n int, copyRate int64) {
 	}
 	d := Drain{Seconds: p.CopySeconds}
 	for o := topology.Ordinal(n); int(o) < v.Size; o++ {
-		seconds := cmp.Or(v.Surveys[o].DrainTimeoutMS, legacyDrainTimeout.Milliseconds()) / 1000
+		seconds := cmp.Or(v.Surveys[o].DrainTimeoutMS, defaultDrainTimeout.Milliseconds()) / 1000
 		d.TimeoutSeconds = min(seconds, cmp.Or(d.TimeoutSeconds, seconds))
 	}
 	p.Drain = &d

@@ -10,7 +10,7 @@ import (
 )
 
 // checkSettings finds settings that must agree or differ across brokers. It skips the settings that
-// a broker does not report, as older releases do not.
+// a broker does not report.
 func checkSettings(v *View) (list []Finding) {
 	values := map[string]map[string][]topology.Ordinal{} // by setting and value
 	advertisers := map[string][]topology.Ordinal{}

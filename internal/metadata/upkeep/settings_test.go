@@ -12,7 +12,7 @@ func TestCheckSettings(t *testing.T) {
 		0: {Settings: map[string]string{"auth": "required", "lease": "1s"}, Kafka: topology.KafkaAddresses{"a:1", "x:1"}},
 		1: {Settings: map[string]string{"auth": "off", "lease": "1s"}, Kafka: topology.KafkaAddresses{"b:1", "x:1"}},
 		2: {Settings: map[string]string{"auth": "required", "lease": "1s"}},
-		3: {}, // an older release
+		3: {},
 	}}
 	var got []string
 	for _, f := range checkSettings(&v) {

@@ -57,10 +57,7 @@ func (v *View) checkZones(open []topology.Generation) (list []Finding) {
 			})
 		}
 	}
-	remedy := "Start the brokers that are down; replicas then move automatically."
-	if v.FeatureLevels.Active < topology.Level3 {
-		remedy = "Run 'broker cluster upgrade' to enable zone-aware placement."
-	}
+	const remedy = "Start the brokers that are down; replicas then move automatically."
 	allowed := zones.ReplicasPerZone()
 	for i := range open {
 		g := &open[i]

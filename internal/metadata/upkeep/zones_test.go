@@ -43,7 +43,7 @@ func TestPlanZoneLoss(t *testing.T) {
 
 func TestPlanScaleWithZones(t *testing.T) {
 	v := zonedRing(t, "aabc")
-	v.FeatureLevels.Active = topology.Level3
+	v.FeatureLevels.Active = topology.LatestLevel
 	for want, added := range map[string][]string{"zones b, c": nil, "zones d, a": {"d", "A"}} {
 		if p, err := PlanScale(v, 6, added...); err != nil || !strings.HasSuffix(p.Change, want) {
 			t.Errorf("%q, %v; want %q", p.Change, err, want)

@@ -20,15 +20,11 @@ func TestRestoreKeepsKeyOrderAndBoundaries(t *testing.T) {
 	b.Do("PATCH /v1/topics/t", `{"partitions":5}`, nil)
 	b.next()
 
-	_, err := restore.NewPlan(t.Context(), b.store, restore.Request{}, restore.Target{Level: topology.Level7})
-	if err == nil || !strings.Contains(err.Error(), "keepKeyOrder needs feature level 8") {
-		t.Errorf("a plan for a cluster at level 7: %v", err)
-	}
 	target := nodetest.Start(t)
 	api, err := apiclient.New(apiclient.Config{Brokers: target.URL, Timeout: time.Minute})
 	b.must(err)
 	defer api.Close()
-	plan, err := restore.NewPlan(t.Context(), b.store, restore.Request{}, restore.Target{Level: topology.Level8})
+	plan, err := restore.NewPlan(t.Context(), b.store, restore.Request{}, restore.Target{Level: topology.LatestLevel})
 	b.must(err)
 	b.must((&restore.Run{Plan: plan, Store: b.store, Client: api, Patience: time.Minute, Warn: func(text string) { t.Error(text) }}).Do(t.Context()))
 

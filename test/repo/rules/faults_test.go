@@ -455,7 +455,6 @@ var faults = []fault{
 	{"A19", "internal/archive/claim/claim.go", " || asked && reason == nil {", " || asked || reason == nil {", "TestA19StoreOfOneBrokerJustifiesNoEviction"},
 	{"A20", "internal/archive/transfer.go", "l.listed && min(l.repairTo, info.HighWatermark) > l.end ||", "", "TestA20LostObjectIsUploadedAgain"},
 	{"A20", "internal/archive/archiver.go", "i < len(l.cover) && l.cover[i].First <= missing", "i >= 0", "TestA20KnownLossCostsNoRequests"},
-	{"A21", "internal/archive/backup/status.go", " && age > -stepSize", "", "TestA21FutureCutOfAnOldDriverHasNoAge"},
 	{"A21", "internal/archive/delete.go", ", s.cfg.Cluster.NewestCut().UnixMilli())", ")", "TestA21DeletionIsDatedAfterTheNewestCut"},
 	{"A21", "internal/archive/backup/clock.go", "elapsed < stepHold", "false", "TestA21BriefStepMisdatesNoCut"},
 }

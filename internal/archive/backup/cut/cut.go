@@ -29,7 +29,7 @@ var ErrDamaged = errors.New("backup is damaged")
 type Cut struct {
 	Cluster string    `json:"cluster"`
 	Time    time.Time `json:"time"` // in whole milliseconds; everything acknowledged before it is included
-	// Level is the cluster's feature level. Releases up to 0.5.0 do not record it.
+	// Level is the cluster's feature level. A cut of a format below 4 may lack it.
 	Level topology.FeatureLevel `json:"level,omitempty"`
 	// Parent is the time of the cut whose extents this one reuses, or zero.
 	Parent time.Time `json:"parent,omitzero"`
@@ -38,7 +38,7 @@ type Cut struct {
 	Document     manifest.Document `json:"document"`
 	Logs         []Log             `json:"logs,omitempty"` // those that were ever written, sorted by Sort
 	// Retired has the sorted IDs of the topics that a standby only keeps after their deletion (M14). Their
-	// names prove nothing, because a user can create such a name. Release 0.6.0 ignores the field.
+	// names prove nothing, because a user can create such a name.
 	Retired []string `json:"retired,omitempty"`
 }
 
@@ -101,32 +101,8 @@ func (c *Cut) Log(id topology.LogID) Log {
 	return l
 }
 
-// format is the highest one.
+// format is that of new cuts. Each format only adds fields to the one before, so all are decoded alike.
 const format = 5
-
-// lowestFormat returns the first format whose readers restore c correctly.
-func (c *Cut) lowestFormat() int {
-	retains := slices.ContainsFunc(c.Document.Topics, func(t manifest.Topic) bool { return t.Config.RetainsUnsettled() })
-	switch {
-	case c.Document.Accounts.HasImportedSQSKeys(): // release 0.6.0 would drop their masks
-		return 5
-	case slices.ContainsFunc(c.Document.Topics, manifest.Topic.KeepsKeyOrder):
-		return 5
-	case c.Document.NeedsLevel7(c.Level):
-		return 4
-	case retains || manifest.HasLevel6Ledgers(c.Document.Groups): // release 0.4.0 would ignore both, and lose jobs
-		return 3
-	case manifest.HasQueueLimits(c.Document.Groups): // and these, with the jobs that wait for their key
-		return 3
-	case len(c.Document.Schedules) > 0: // it would ignore these too
-		return 3
-	case c.Document.Accounts.HasSQSKeys(): // it would drop their seeds
-		return 3
-	case manifest.HasQueues(c.Document.Groups): // release 0.3.0 would restore them as groups
-		return 2
-	}
-	return 1
-}
 
 type stored struct {
 	Format int `json:"format"`
@@ -138,7 +114,7 @@ func Write(ctx context.Context, store objectstore.Store, c *Cut) (Info, error) {
 	if err := c.checkNewPacks(ctx, store); err != nil {
 		return Info{}, err
 	}
-	encoded, err := Marshal(stored{c.lowestFormat(), c})
+	encoded, err := Marshal(stored{format, c})
 	if err != nil {
 		return Info{}, err
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
-	"flag"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -15,13 +14,10 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
-
-var update = flag.Bool("update", false, "rewrite the store in testdata")
 
 // sample writes a cut of a log with four records, of which the second is in an open transaction.
 func sample(t testing.TB, store objectstore.Store) (*Cut, Info) {
@@ -44,7 +40,7 @@ func sample(t testing.TB, store objectstore.Store) (*Cut, Info) {
 		Topics: []manifest.Topic{{Name: "t", ID: l.Topic.String(), Partitions: 2}},
 		Groups: []manifest.Group{{Name: "g", Kafka: true, Offsets: []manifest.Offset{{Topic: "t", Partition: 1, Offset: 1}}}},
 	}}
-	if _, err := Write(context.Background(), store, c); err == nil && !*update {
+	if _, err := Write(context.Background(), store, c); err == nil {
 		t.Fatal("a cut was written before its pack (A13)")
 	}
 	if err := packer.Flush(context.Background()); err != nil {
@@ -75,9 +71,6 @@ func TestStoredFormat(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if *update && os.MkdirAll(dir, 0o755) == nil {
-		sample(t, store)
-	}
 	want, wantInfo := sample(t, storetest.NewMemory())
 	cuts, err := List(t.Context(), store)
 	if err != nil || len(cuts) != 1 || cuts[0].Key != wantInfo.Key || !cuts[0].Parent.Equal(want.Parent) {
@@ -91,6 +84,47 @@ func TestStoredFormat(t *testing.T) {
 		if text, err := values(store, got.Logs[0], topology.Offset(from)); text != want || err != nil {
 			t.Errorf("from offset %d: %q, %v; want %q", from, text, err, want)
 		}
+	}
+}
+
+// Each file has the same queue, and what its format has added.
+func TestStoredFormatsWithQueues(t *testing.T) {
+	for file, want := range map[string]struct {
+		maxPerKey     int
+		level         topology.FeatureLevel
+		keepsKeyOrder bool
+	}{
+		"format2.cut": {},
+		"format3.cut": {maxPerKey: 4},
+		"format4.cut": {maxPerKey: 4, level: 7},
+		"format5.cut": {maxPerKey: 4, level: 8, keepsKeyOrder: true},
+	} {
+		encoded, err := os.ReadFile(filepath.Join("testdata", file))
+		if err != nil {
+			t.Fatal(err)
+		}
+		c, err := decode(encoded)
+		if err != nil {
+			t.Fatalf("%s: %v", file, err)
+		}
+		topic, group := c.Document.Topics[0], c.Document.Groups[0]
+		if c.Level != want.level || topic.Config.KeepsKeyOrder() != want.keepsKeyOrder || group.Queue.MaxPerKey != want.maxPerKey {
+			t.Errorf("%s: level %d, %+v, %+v; want %+v", file, c.Level, topic, group.Queue, want)
+		}
+		end := c.Log(topology.LogID{Topic: uuid.MustParse(topic.ID)}).End
+		if ledger := string(group.Offsets[0].Ledger); ledger != `{"next":3}` || end != 4 {
+			t.Errorf("%s: the ledger is %s, and the log ends at %d", file, ledger, end)
+		}
+	}
+}
+
+func TestNewCutsHaveTheLatestFormat(t *testing.T) {
+	store := storetest.NewMemory()
+	_, info := sample(t, store)
+	encoded, _ := store.Get(t.Context(), info.Key, 0, objectstore.ToEnd)
+	var header struct{ Format int }
+	if err := Unmarshal(encoded, &header); err != nil || header.Format != 5 {
+		t.Errorf("format %d, %v; want 5, which the previous release reads", header.Format, err)
 	}
 }
 
@@ -113,47 +147,6 @@ func TestNoChangedByteGoesUnnoticed(t *testing.T) {
 			stored[i] ^= 0x20
 		}
 		_ = store.Put(t.Context(), key, stored)
-	}
-}
-
-func TestQueueLimitsRaiseTheFormat(t *testing.T) {
-	for want, settings := range map[int]topology.QueueSettings{2: {}, 3: {MaxPerKey: 4}} {
-		var c Cut
-		c.Document.Groups = []manifest.Group{{Name: "q", Queue: &topology.Queue{QueueSettings: settings}}}
-		if got := c.lowestFormat(); got != want {
-			t.Errorf("%+v needs format %d, want %d", settings, got, want)
-		}
-	}
-}
-
-func TestQueuesOfLevel7RaiseTheFormat(t *testing.T) {
-	for level, want := range map[topology.FeatureLevel]int{topology.Level6: 2, topology.Level7: 4} {
-		c := Cut{Level: level, Document: manifest.Document{Groups: []manifest.Group{{Queue: new(topology.Queue)}}}}
-		got := c.lowestFormat()
-		if got != want {
-			t.Errorf("a queue of level %d needs format %d, want %d", level, got, want)
-		}
-	}
-}
-
-func TestScheduleACLsRaiseTheFormat(t *testing.T) {
-	for resource, want := range map[core.ResourceType]int{core.ResourceTopic: 1, core.ResourceSchedule: 4} {
-		c := Cut{Level: topology.Level7}
-		c.Document.Accounts.ACLs = []core.ACL{{Resource: resource}}
-		got := c.lowestFormat()
-		if got != want {
-			t.Errorf("an ACL for a %s needs format %d, want %d", resource, got, want)
-		}
-	}
-}
-
-func TestSQSKeysRaiseTheFormat(t *testing.T) {
-	for want, token := range map[int]string{1: `{"id":"a"}`, 3: `{"id":"a","sqs":true}`, 5: `{"id":"a","sqs":true,"sqsMask":"AA=="}`} {
-		var c Cut
-		c.Document.Accounts.Tokens = map[string]json.RawMessage{"a": []byte(token)}
-		if got := c.lowestFormat(); got != want {
-			t.Errorf("%s needs format %d, want %d", token, got, want)
-		}
 	}
 }
 

@@ -37,10 +37,9 @@ type Catalog interface {
 
 // Service receives restores. Its fields must not change after the first call.
 type Service struct {
-	Catalog      Catalog
-	Importer     *importing.Importer
-	Leader       func(token.Token) (topology.Ordinal, error)
-	FeatureLevel func() topology.FeatureLevel
+	Catalog  Catalog
+	Importer *importing.Importer
+	Leader   func(token.Token) (topology.Ordinal, error)
 	// MaxBytes limits the batches of one request.
 	MaxBytes int64
 	// Guard is nil if authentication is off.
@@ -56,12 +55,10 @@ type Guard interface {
 // Authorize returns an error unless c may restore. Every operation checks it, and a transport can do
 // so before it reads a large request.
 func (s *Service) Authorize(c core.Caller) error {
-	if s.Guard != nil {
-		if err := s.Guard.AuthorizeRestore(c); err != nil {
-			return err
-		}
+	if s.Guard == nil {
+		return nil
 	}
-	return topology.RequireLevel(s.FeatureLevel(), topology.Level4, "restoring a backup")
+	return s.Guard.AuthorizeRestore(c)
 }
 
 func (s *Service) audit(c core.Caller, action, name string, detail any, err error) {
@@ -188,8 +185,6 @@ func (s *Service) restoring(ctx context.Context, c core.Caller, span Span) (topo
 		err = core.Invalid("offsets: from %d is above to %d", span.From, span.To)
 	case span.Lost > span.To-span.From:
 		err = core.Invalid("lost %d: must not exceed the %d offsets of the request", span.Lost, span.To-span.From)
-	case span.Lost > 0:
-		err = topology.RequireLevel(s.FeatureLevel(), topology.Level5, "salvaging a damaged backup")
 	}
 	return t, err
 }

@@ -266,8 +266,8 @@ func (p parser) parse(ctx context.Context, ref schema.Ref, id int32, source core
 	return e.parsed, nil
 }
 
-// parseText waits until the text fits within maxParsingBytes, and parses it. Release 0.3.0 may have
-// registered one that is too heavy by now.
+// parseText waits until the text fits within maxParsingBytes, and parses it. A registered schema is
+// parsed even if it is too heavy to be registered today.
 func (c *Cache) parseText(ctx context.Context, format schema.Format, text string, refs []schema.Reference, registered bool) (*schema.Schema, error) {
 	total, err := schema.Weigh(format, text, refs)
 	if err != nil && !registered {

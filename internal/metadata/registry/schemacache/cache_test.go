@@ -164,3 +164,19 @@ func TestLargeSchemasAreParsedInTurn(t *testing.T) {
 		}
 	})
 }
+
+func TestStoredSchemaThatIsTooHeavyToRegisterIsParsed(t *testing.T) {
+	// Only strings and comments are exempt from the limit.
+	padding := strings.Repeat(" ", schema.MaxBytes/2)
+	imported := core.Schema{Type: "PROTOBUF", Text: `syntax = "proto3";` + padding + `message A {}`}
+	stored := core.Schema{Type: "PROTOBUF", Text: `syntax = "proto3"; import "a.proto";` + padding + `message B { A a = 1; }`}
+	stored.References = []core.SchemaReference{{Name: "a.proto", Subject: "a", Version: 1}}
+	r := &registry{schemas: map[int32]core.Schema{1: imported, 2: stored}}
+	c := New(r, nil)
+	if _, err := c.Parse(t.Context(), core.SchemaVersion{Schema: stored}, r.Resolve); !strings.Contains(fmt.Sprint(err), "exceed the limit") {
+		t.Errorf("as a new schema: %v", err)
+	}
+	if _, err := c.Find(t.Context(), schema.Ref{ID: 2}); err != nil {
+		t.Errorf("as a stored schema: %v", err)
+	}
+}

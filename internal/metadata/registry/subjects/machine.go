@@ -84,7 +84,7 @@ type Proposal struct {
 	Base   string `json:"base"`
 	Change Change `json:"change"`
 	// Reads names the subjects and contexts whose versions and settings the proposer has relied on,
-	// beyond what State.rebase checks again. Without it, any later change conflicts, as in 0.3.0.
+	// beyond what State.rebase checks again. Without it, any later change conflicts.
 	Reads []string `json:"reads,omitempty"`
 }
 
