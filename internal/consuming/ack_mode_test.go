@@ -105,14 +105,6 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 	}
 }
 
-func TestExplicitModeRequiresFeatureLevel(t *testing.T) {
-	w := newTestBroker(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
-	if detail := w.mustCall(409, "register", explicitQuery, "").detail(); !strings.Contains(detail, "cluster upgrade") {
-		t.Errorf("the error gives no remedy: %s", detail)
-	}
-	w.mustCall(409, "poll", "", "")
-}
-
 func TestExplicitRegistrationForms(t *testing.T) {
 	for _, c := range []struct{ query, body string }{
 		{"consumerId=c&groupId=g&topic=t&onNewGroup=EARLIEST&ackMode=Explicit", ""},

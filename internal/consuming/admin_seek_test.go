@@ -33,9 +33,6 @@ func TestRelativeSeekAndDryRun(t *testing.T) {
 		lost := false
 		r.set(func() {
 			r.late = func(to topology.Ordinal, name string) error {
-				if name == callSeek && step.dryRun {
-					t.Error("a dry run used the call that older brokers execute")
-				}
 				if name == callSeek && to == 1 && !lost { // the retry must not shift again
 					lost = true
 					return errors.New("response lost")

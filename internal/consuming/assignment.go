@@ -6,7 +6,6 @@ import (
 	"maps"
 	"slices"
 	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
@@ -18,8 +17,7 @@ import (
 type assigner struct {
 	*env
 
-	assign     func(topic string, partitions int, members []string) []int32 // replaced in tests
-	unbalanced atomic.Bool                                                  // some assignment was computed below Level3
+	assign func(topic string, partitions int, members []string) []int32 // replaced in tests
 }
 
 // rebalance tracks whether a group's assignment is current. It is computed lazily by a poll,
@@ -149,11 +147,7 @@ func (as *assigner) compute(g *group) {
 		for i, f := range feeds {
 			topics[i].Owners = as.assign(f.sub.name, counts[i], topics[i].Members)
 		}
-		if as.cluster.FeatureLevel() >= topology.Level3 { // all brokers must compute the same result
-			assign.Balance(topics)
-		} else {
-			as.unbalanced.Store(true)
-		}
+		assign.Balance(topics)
 	}()
 	g.rebalance.current = changes
 	for i, f := range feeds {
@@ -162,19 +156,6 @@ func (as *assigner) compute(g *group) {
 			as.metrics.reassigned(moved)
 			as.logMoved(sub, moved)
 		}
-	}
-}
-
-// rebalanceAfterUpgrade invalidates the assignments that were computed below Level3.
-func (as *assigner) rebalanceAfterUpgrade(members *membership) {
-	if as.cluster.FeatureLevel() < topology.Level3 || !as.unbalanced.Swap(false) {
-		return
-	}
-	for _, g := range members.liveGroups() {
-		g.mu.Lock()
-		g.rebalance.changed()
-		g.wakeAll()
-		g.mu.Unlock()
 	}
 }
 

@@ -60,9 +60,6 @@ func (c testConfig) newService(t testing.TB, peers consumehttp.PeerClient) *Serv
 	view, reads, cfg, registry := c.viewConfig, c.readConfig, c.Config, prometheus.NewRegistry()
 	var err error
 	view.Topics, view.Logs, view.Logger = c.Topics, c.Logs, c.Logger
-	if view.FeatureLevel == nil {
-		view.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
-	}
 	if cfg.Cluster, err = clusterview.New(view); err != nil {
 		t.Fatal(err)
 	}

@@ -385,7 +385,7 @@ func FuzzPeerCalls(f *testing.F) {
 	f.Add("consumers/members", []byte(`[{"id":"c","group":"g","topics":["t"],"registered":5,"seenMs":7,"ageMs":7}]`))
 	f.Add("consumers/members", []byte(`null`))
 	f.Add("consumers/goodbye", []byte(`{"id":"c","at":9}`))
-	f.Add(callMember, []byte(`"c"`))
+	f.Add(callMember, []byte(`{"id":"c"}`))
 	f.Add(callDigest, []byte(`"0"`))
 	f.Add(callHistory, []byte(`{"group":"g","topic":"8e70f84b-284b-4a01-b5c7-506df5bd3995","since":5}`))
 	f.Add(callEnds, []byte(`["8e70f84b-284b-4a01-b5c7-506df5bd3995"]`))

@@ -128,7 +128,7 @@ func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acke
 }
 
 func (ar *ackRouter) supersedeAtPeers(ctx context.Context, ses *session) {
-	// For failures, see step 3, which also covers brokers that predate this call.
+	// For failures, see step 3.
 	clusterview.Notify(ctx, ar.cluster, ar.calls.supersede, supersedeRequest{ses.key(), ar.advanceEpoch(ses)})
 }
 

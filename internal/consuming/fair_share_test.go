@@ -59,24 +59,6 @@ func TestConsumerIDsAreScopedByPrincipal(t *testing.T) {
 	}
 }
 
-func TestConsumerIDsAreGlobalBelowLevel4(t *testing.T) {
-	r := newTestCluster(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level3 } })
-	r.topics.Create("t", 3)
-	r.brokers[0].expectAs(200, "a", "register?consumerId=x&group=a.g&topic=t")
-	r.brokers[1].expectAs(400, "b", "register?consumerId=x&group=b.g&topic=t")
-
-	// Messages of an older broker name no principal.
-	s := r.brokers[0].s
-	if member, _ := s.Calls()[callMember](t.Context(), 2, []byte(`"x"`)); !strings.Contains(string(member), `"owner":"a"`) {
-		t.Errorf("got the member %s, want that of a", member)
-	}
-	notice := fmt.Appendf(nil, `{"id":"x","at":%d}`, time.Now().Add(time.Minute).UnixMilli())
-	if _, err := s.Calls()["consumers/goodbye"](t.Context(), 2, notice); err != nil {
-		t.Fatal(err)
-	}
-	r.brokers[0].expectAs(409, "a", "poll?consumerId=x")
-}
-
 func TestConsumerSlotsHaveAShare(t *testing.T) {
 	r := newTestCluster(t, func(c *testConfig) { c.MaxConsumers = 20 })
 	r.topics.Create("t", 3)
@@ -181,17 +163,15 @@ func TestRetriesHaveAShare(t *testing.T) {
 	}
 }
 
-func TestGroupListSumsLagAtEveryLevel(t *testing.T) {
-	for _, level := range []topology.FeatureLevel{topology.Level3, topology.Level4} {
-		r := newTestCluster(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return level } })
-		topic := r.topics.Create("t", 6)
-		r.produceAll(topic, "1")
-		r.brokers[0].register("c", "g", latest, "t")
-		r.produceAll(topic, "2")
-		for _, m := range r.brokers {
-			if got := listGroups(t, m.s); len(got) != 1 || got[0].Lag != 6 {
-				t.Errorf("level %d, broker %d: got %+v, want one group with a lag of 6", level, m.self, got)
-			}
+func TestGroupListSumsLag(t *testing.T) {
+	r := newTestCluster(t)
+	topic := r.topics.Create("t", 6)
+	r.produceAll(topic, "1")
+	r.brokers[0].register("c", "g", latest, "t")
+	r.produceAll(topic, "2")
+	for _, m := range r.brokers {
+		if got := listGroups(t, m.s); len(got) != 1 || got[0].Lag != 6 {
+			t.Errorf("broker %d: got %+v, want one group with a lag of 6", m.self, got)
 		}
 	}
 }

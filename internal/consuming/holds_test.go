@@ -17,9 +17,7 @@ type holdTest struct {
 }
 
 func newHoldTest(t *testing.T) *holdTest {
-	r := newTestCluster(t, func(c *testConfig) {
-		c.FeatureLevel, c.IdleTimeout = func() topology.FeatureLevel { return topology.Level4 }, time.Hour
-	})
+	r := newTestCluster(t, func(c *testConfig) { c.IdleTimeout = time.Hour })
 	h := &holdTest{r, r.brokers[0], r.topics.Create("t", 1)}
 	h.produce(h.topic, 0, "0", "1", "2")
 	h.request(200, "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t&from=earliest&ackMode=explicit", "")

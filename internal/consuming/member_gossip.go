@@ -211,11 +211,7 @@ func (rg *registrar) handleMembers(ctx context.Context, list []memberInfo) (call
 	return json.Marshal(rg.members.departed(list))
 }
 
-func (rg *registrar) handleMember(ctx context.Context, id string) (*memberInfo, error) {
-	return rg.handleScopedMember(ctx, consumerKey{ID: id})
-}
-
-func (rg *registrar) handleScopedMember(_ context.Context, key consumerKey) (*memberInfo, error) {
+func (rg *registrar) handleMember(_ context.Context, key consumerKey) (*memberInfo, error) {
 	ses, err := rg.members.findForPeer(key)
 	if err != nil {
 		return nil, nil

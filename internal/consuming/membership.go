@@ -27,11 +27,10 @@ type membership struct {
 	mu           sync.RWMutex
 	groups       map[string]*group // those with members
 	byID         map[consumerKey]*session
-	lastByID     map[string]*session // the latest session with each id, for as long as ids are not scoped
 	byConn       map[core.Conn]*session
 	expired      map[core.Conn]*expiredSession // idle connections that rejoin with their next request
 	disconnected map[*session]time.Time        // end of the rejoin grace period
-	tombstones   map[consumerKey]tombstone     // by tombstoneKey
+	tombstones   map[consumerKey]tombstone
 }
 
 // find returns the session for key, or for conn if key has no id.
@@ -128,7 +127,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	if r.Conn != nil {
 		old = ms.byConn[r.Conn]
 	} else {
-		old = ms.sameID(r.key())
+		old = ms.byID[r.key()]
 	}
 	if err := ms.checkOwner(&r, old); err != nil {
 		return nil, nil, err
@@ -212,7 +211,7 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	if r.Conn != nil {
 		ms.byConn[r.Conn] = ses
 	} else {
-		ms.byID[ses.key()], ms.lastByID[ses.id] = ses, ses
+		ms.byID[ses.key()] = ses
 	}
 	return ses, old, nil
 }
@@ -251,9 +250,6 @@ func (ms *membership) detach(ses *session) (gone bool, off func()) {
 	if ses.conn == nil {
 		if ms.byID[ses.key()] == ses {
 			delete(ms.byID, ses.key())
-		}
-		if ms.lastByID[ses.id] == ses {
-			delete(ms.lastByID, ses.id)
 		}
 	} else if ms.byConn[ses.conn] == ses {
 		delete(ms.byConn, ses.conn)

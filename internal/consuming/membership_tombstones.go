@@ -68,7 +68,7 @@ func (ms *membership) departed(list []memberInfo) []leaveNotice {
 	defer ms.mu.RUnlock()
 	gone := []leaveNotice{}
 	for _, m := range list {
-		if t, ok := ms.tombstones[ms.tombstoneKey(m.key())]; ok && t.at >= m.Registered {
+		if t, ok := ms.tombstones[m.key()]; ok && t.at >= m.Registered {
 			gone = append(gone, leaveNotice{consumerKey: m.key(), At: t.at, Failed: t.failed})
 		}
 	}
@@ -80,7 +80,7 @@ func (ms *membership) departed(list []memberInfo) []leaveNotice {
 func (ms *membership) addTombstone(g leaveNotice) {
 	ms.mu.Lock()
 	defer ms.mu.Unlock()
-	key := ms.tombstoneKey(g.consumerKey)
+	key := g.consumerKey
 	if old, ok := ms.tombstones[key]; ok && old.at >= g.At || !ok && ms.pools.tombstones.Reserve(key.Owner, 1) != nil {
 		return
 	}
@@ -103,7 +103,7 @@ func (ms *membership) expireTombstones() {
 // registeredAt returns the registration time of r, ordered after any tombstone for its id. ok is
 // false for gossip about a member that has since left. The caller holds mu.
 func (ms *membership) registeredAt(r *registration, now time.Time) (at time.Time, ok bool) {
-	t, gone := ms.tombstones[ms.tombstoneKey(r.key())]
+	t, gone := ms.tombstones[r.key()]
 	gone = gone && r.Conn == nil
 	if r.fromPeer {
 		return r.registered, !gone || r.registered.UnixMilli() > t.at

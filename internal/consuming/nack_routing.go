@@ -44,7 +44,7 @@ func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequ
 	}
 	switch {
 	case found:
-		return nil // older brokers report a superseded response as an error
+		return nil
 	case done:
 		return clusterview.PartlyDone(failed)
 	}

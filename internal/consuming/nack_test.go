@@ -639,7 +639,7 @@ func TestRetryOfARecordThatIsGone(t *testing.T) {
 	}
 }
 
-// Snapshots hold what waits, and a view that an earlier version left behind is built again from the log.
+// Snapshots hold the pending retries, and a cache without bit 62 is rebuilt from the log.
 func TestRetriesInSnapshotsAndOldCaches(t *testing.T) {
 	w := newTestBroker(t, func(c *testConfig) { c.SnapshotAfter = 4 })
 	topic := w.topics.Create("t", 1)
@@ -671,7 +671,7 @@ func TestRetriesInSnapshotsAndOldCaches(t *testing.T) {
 	check()
 	w.kv.Forget()
 	check()
-	// As an earlier version saves it: no entries of retries, and an applied offset without the mark.
+	// No entries of retries, and an applied offset without the mark.
 	w.flush()
 	_ = w.kv.Update(true, func(put func(key, value []byte), del func(key []byte)) {
 		for k := range w.kv.Entries {
@@ -679,7 +679,7 @@ func TestRetriesInSnapshotsAndOldCaches(t *testing.T) {
 				del([]byte(k))
 			}
 		}
-		put(offsets.CacheKey(topic.Log(0), ""), binary.BigEndian.AppendUint64(nil, uint64(w.logs.Info(positions).HighWatermark)))
+		put([]byte("p/"+string(topic.ID[:])+"\x00\x00\x00\x00"), binary.BigEndian.AppendUint64(nil, uint64(w.logs.Info(positions).HighWatermark)))
 	})
 	check()
 }

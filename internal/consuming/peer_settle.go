@@ -35,13 +35,13 @@ type settleResponse struct {
 	Epoch  int64 `json:"life,omitempty"`   // latest session epoch known to this broker
 
 	Rejected  []string    `json:"rejected,omitempty"`  // partitions that were not committed
-	LacksLast bool        `json:"lacksLast,omitempty"` // see session.knowsLast; older brokers omit it
+	LacksLast bool        `json:"lacksLast,omitempty"` // see session.knowsLast
 	Explicit  *memberInfo `json:"explicit,omitempty"`  // the member, if it is in explicit mode; nothing was committed
 
-	LocalBrokers []topology.Ordinal `json:"localBrokers,omitempty"` // session.localBrokers; older brokers omit it
-	PeersSettled bool               `json:"peersSettled,omitempty"` // session.peersSettled before a poll cleared it; likewise
-	Rotation     rotation           `json:"rotation,omitempty"`     // session.rotation; likewise
-	NoneOpen     bool               `json:"noneOpen,omitempty"`     // a release has found no response; likewise
+	LocalBrokers []topology.Ordinal `json:"localBrokers,omitempty"` // session.localBrokers
+	PeersSettled bool               `json:"peersSettled,omitempty"` // session.peersSettled before a poll cleared it
+	Rotation     rotation           `json:"rotation,omitempty"`     // session.rotation
+	NoneOpen     bool               `json:"noneOpen,omitempty"`     // a release has found no response
 }
 
 // settlement combines the settleResponses of all peers.

@@ -45,16 +45,6 @@ func (rg *registrar) register(ctx context.Context, r registration) (known bool, 
 	if err := r.Validate(rg.cfg.MaxTopics); err != nil {
 		return false, err
 	}
-	if r.Explicit && !r.fromPeer { // a Level1 broker would drop the mode and commit implicitly
-		if err := topology.RequireLevel(rg.cluster.FeatureLevel(), topology.Level2, "ackMode=explicit"); err != nil {
-			return false, err
-		}
-	}
-	if !r.fromPeer {
-		if err := topology.RequireTopicNames(rg.cluster.FeatureLevel(), r.Topics...); err != nil {
-			return false, err
-		}
-	}
 	if rg.cfg.CheckGroupName != nil && !r.fromPeer && rg.members.group(r.Group) == nil {
 		if err := rg.cfg.CheckGroupName(ctx, r.Group); err != nil {
 			return false, err
@@ -180,13 +170,7 @@ func (rg *registrar) fetchMember(ctx context.Context, key consumerKey) error {
 	defer cancel()
 	var responded []topology.Ordinal
 	for _, peer := range slices.Concat(rg.cluster.LiveByHealth()) {
-		var m *memberInfo
-		var err error
-		if rg.scopesIDs() {
-			m, err = rg.calls.scopedMember.At(ctx, peer, key)
-		} else {
-			m, err = rg.calls.member.At(ctx, peer, key.ID)
-		}
+		m, err := rg.calls.member.At(ctx, peer, key)
 		if err != nil {
 			continue
 		}

@@ -96,7 +96,7 @@ func New(cfg Config) (*Service, error) {
 	s.members = &membership{
 		env: e, idle: state.Idle, assigner: s.assigner, feeds: s.feeds, probes: s.probes,
 		pools:  newMemberPools(cfg.MaxConsumers, cfg.Registerer),
-		groups: map[string]*group{}, byID: map[consumerKey]*session{}, lastByID: map[string]*session{}, byConn: map[core.Conn]*session{},
+		groups: map[string]*group{}, byID: map[consumerKey]*session{}, byConn: map[core.Conn]*session{},
 		expired: map[core.Conn]*expiredSession{}, disconnected: map[*session]time.Time{}, tombstones: map[consumerKey]tombstone{},
 	}
 	s.binder = &binder{env: e, feeds: s.feeds, members: s.members}
@@ -201,7 +201,6 @@ func (s *Service) Run(ctx context.Context) error {
 			bound = time.Now()
 		case <-sweep.C:
 			s.members.expireIdle()
-			s.assigner.rebalanceAfterUpgrade(s.members)
 			s.binder.bindNew(ctx)
 			s.store.Compact(ctx)
 			s.saveCache()

@@ -5,14 +5,10 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // A session belongs to the principal that registered it, and other principals cannot find it. Each
 // principal has its own consumer ids, except within a group that several principals share.
-//
-// Below feature level 4, ids are unique across principals: an older broker keeps one session for
-// each id, and its messages name no principal.
 
 // consumerKey identifies a consumer that registered by id. Peer messages embed it.
 type consumerKey struct {
@@ -24,31 +20,14 @@ func (ses *session) key() consumerKey    { return consumerKey{ses.id, ses.owner}
 func (r *registration) key() consumerKey { return consumerKey{r.ID, r.owner} }
 func (m *memberInfo) key() consumerKey   { return consumerKey{m.ID, m.Owner} }
 
-func (e *env) scopesIDs() bool { return e.cluster.FeatureLevel() >= topology.Level4 }
-
-// sameID returns the session that has the id of key in its scope, or nil. The caller holds mu.
-func (ms *membership) sameID(key consumerKey) *session {
-	if ses := ms.byID[key]; ses != nil || ms.scopesIDs() {
-		return ses
-	}
-	return ms.lastByID[key.ID]
-}
-
 // findForPeer returns the session that a peer's message refers to.
 func (ms *membership) findForPeer(key consumerKey) (*session, error) {
 	ms.mu.RLock()
 	defer ms.mu.RUnlock()
-	if ses := ms.sameID(key); ses != nil {
+	if ses := ms.byID[key]; ses != nil {
 		return ses, nil
 	}
 	return nil, core.ErrNotRegistered
-}
-
-func (ms *membership) tombstoneKey(key consumerKey) consumerKey {
-	if !ms.scopesIDs() {
-		key.Owner = ""
-	}
-	return key
 }
 
 // Subscription returns the group and topics of the caller's consumer, without resetting its idle

@@ -69,13 +69,6 @@ func TestClosedConnectionCountsAsCrash(t *testing.T) {
 	}
 }
 
-func TestCountTimeoutsRequiresFeatureLevel(t *testing.T) {
-	w := newTestBroker(t, func(c *testConfig) { c.FeatureLevel = func() topology.FeatureLevel { return topology.Level1 } })
-	if _, err := w.s.Admin.PatchGroup(t.Context(), "g", []byte(`{"countTimeouts":true}`)); err == nil {
-		t.Error("countTimeouts was accepted although an older broker would drop it")
-	}
-}
-
 // The consumer fails whenever it holds a poison record, losing everything that it holds. With
 // maxDeliveries 1, a single misattributed failure would dead-letter an innocent record.
 func TestOnlyPoisonRecordsAreDeadLettered(t *testing.T) {

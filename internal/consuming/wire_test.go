@@ -26,7 +26,7 @@ const (
 // Peer calls and stored names. Released brokers depend on them.
 const (
 	callDigest        = "consumers/digest"
-	callMember        = "consumers/member"
+	callMember        = "consumers/scoped-member"
 	callHistory       = "consumers/before"
 	callListOffsets   = "consumers/positions"
 	callSeek          = "consumers/seek"

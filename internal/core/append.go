@@ -52,9 +52,6 @@ type AppendRequest struct {
 	// SpreadKeyless sends records without a key to all partitions in turn. Otherwise they prefer the
 	// partitions that this broker leads.
 	SpreadKeyless bool
-	// ClassicClient means that the client may have partitioned Batches without knowing the topic's
-	// partitioner. See topology.Topic.HasClassicPartitioning.
-	ClassicClient bool
 	// IdempotencyKey, if set, makes a retry return the result of the first attempt. Keys and
 	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string
@@ -90,9 +87,6 @@ type AppendRequest struct {
 	// PlacedWith, if positive, is the partition count by which the client has placed the keys of Batches.
 	// If the topic keeps key order and has grown since, Append fails with ErrPartitionsAdded.
 	PlacedWith int
-	// UnstatedPlacement marks Batches of a client that places keys but does not say by which count,
-	// as the Go producer did up to release 0.6.0. The broker moves those that it has misplaced (T8).
-	UnstatedPlacement bool
 
 	// Reserved is how many bytes of the produce memory budget the caller holds for this request.
 	// Append subtracts the share that moves to the pending write. The caller releases the rest.

@@ -3,13 +3,10 @@ package node
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/metadata/growth"
 	"github.com/skeinmq/skein/internal/metadata/topics"
-	"github.com/skeinmq/skein/internal/producing"
 )
 
 func (n *services) makeGrowth() error {
@@ -47,15 +44,4 @@ type growingCatalog struct {
 
 func (c growingCatalog) Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
 	return c.growth.Update(ctx, name, patch)
-}
-
-// makeMisplacingQuery returns producing.ProducerConfig.IsMisplacingAtPeers.
-func (n *services) makeMisplacingQuery() func(context.Context, producing.TopicProducer) bool {
-	ask := call.New(n.calls, "growth/misplacing", func(_ context.Context, id producing.TopicProducer) (bool, error) {
-		return n.producer.IsMisplacing(id), nil
-	}).WithTimeout(time.Second)
-	return func(ctx context.Context, id producing.TopicProducer) bool {
-		mayBe := func(r call.Result[bool]) bool { return r.Value || r.Err != nil }
-		return slices.ContainsFunc(ask.AtEach(ctx, n.Live(), id), mayBe)
-	}
 }

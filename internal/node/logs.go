@@ -172,7 +172,7 @@ func (n *logs) TopicName(id uuid.UUID) string {
 
 func (n *logs) makeTxnLogs() error {
 	n.txnLogs = txnlog.New(txnlog.Config{
-		Self: n.members.Self(), Cluster: &n.cluster, Appender: n.coalescer, FeatureLevel: n.featureLevel, Logger: n.component("txnlog"),
+		Self: n.members.Self(), Cluster: &n.cluster, Appender: n.coalescer, Logger: n.component("txnlog"),
 		Store: &logview.Transactions{Consumed: n.views.Consumed(), FlushAlways: n.cfg.FlushAlways}, Topics: n.catalogue, Markers: n.coalescer,
 		Registry:     n.later.txnRegistry,
 		LogicalStart: n.views.Evicted().Start, MaxOpen: n.cfg.MaxProducers, Registerer: n.registry,

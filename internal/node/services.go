@@ -103,16 +103,15 @@ func (n *services) makeProducer() (err error) {
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
 		Idempotency:    dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
 		SharedKeyBytes: max(n.cfg.MemoryBudget, minPoolBytes),
-		FeatureLevel:   n.featureLevel, Confirm: n.Confirm, Transactions: n.txnLogs, LogicalStart: n.views.Evicted().Start,
+		Confirm:        n.Confirm, Transactions: n.txnLogs, LogicalStart: n.views.Evicted().Start,
 		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {
 			return n.queues.Leader.AdmitRecords(&t, p, finishing)
 		},
 		PurgedEnd: func(ctx context.Context, log topology.LogID) (topology.Offset, error) {
 			return n.queues.Leader.PurgedEnd(ctx, log)
 		},
-		Mirrors:             func() producing.Mirrors { return n.links },
-		IsMisplacingAtPeers: n.makeMisplacingQuery(),
-		Logger:              n.log, Registerer: n.registry,
+		Mirrors: func() producing.Mirrors { return n.links },
+		Logger:  n.log, Registerer: n.registry,
 	})
 	return err
 }
@@ -122,7 +121,7 @@ func (n *services) makeConsumers() (err error) {
 	view, err := clusterview.New(clusterview.Config{
 		Self: n.members.Self(), Topics: n.catalogue, Logs: logs, Leadership: n.owner,
 		Lease: &n.cluster, Quorum: &n.cluster, Leaders: &n.cluster, Peers: &n.cluster,
-		CanGrow: n.members.Dynamic != nil, FeatureLevel: n.featureLevel, RetryTimeout: n.cfg.ProduceTimeout, Logger: log,
+		CanGrow: n.members.Dynamic != nil, RetryTimeout: n.cfg.ProduceTimeout, Logger: log,
 		Impaired: func(peer topology.Ordinal) bool {
 			_, impaired := n.health.Assessment().Impaired[peer]
 			return impaired

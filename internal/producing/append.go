@@ -21,16 +21,15 @@ import (
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
-// ProducerConfig configures a Producer. Coalescer, Topics and FeatureLevel are required.
+// ProducerConfig configures a Producer. Coalescer and Topics are required.
 type ProducerConfig struct {
 	Coalescer       *Coalescer
 	Topics          Topics
 	MaxRequestBytes int64         // largest batch of a native client after decompression; default 16 MiB
 	ResponseTimeout time.Duration // wait for a write before its outcome is reported as unknown; default 30s
 	Idempotency     dedup.KeysConfig
-	SharedKeyBytes  int64                        // memory for shared keys; default 16 MiB
-	FeatureLevel    func() topology.FeatureLevel // of the cluster
-	Transactions    Transactions                 // nil: transactional batches are rejected
+	SharedKeyBytes  int64        // memory for shared keys; default 16 MiB
+	Transactions    Transactions // nil: transactional batches are rejected
 
 	// Confirm returns nil if this broker still led the range at since (P12). Every broker sets it,
 	// with or without peers.
@@ -51,10 +50,6 @@ type ProducerConfig struct {
 	// Mirrors is required if a topic can follow a link. It is created later than the Producer.
 	Mirrors func() Mirrors
 
-	// IsMisplacingAtPeers reports whether IsMisplacing may be true at another broker. It is required if a
-	// topic can keep key order.
-	IsMisplacingAtPeers func(context.Context, TopicProducer) bool
-
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 }
@@ -68,15 +63,13 @@ type Producer struct {
 	checker    *keyChecker
 	timers     sync.Pool // of *time.Timer
 	closing    atomic.Bool
-
-	fence        fence
-	oldProducers oldProducers
+	fence      fence
 }
 
 // NewProducer checks cfg and fills its defaults. It starts nothing. A Coalescer has one Producer.
 func NewProducer(cfg ProducerConfig) (*Producer, error) {
-	if cfg.Coalescer == nil || cfg.Topics == nil || cfg.FeatureLevel == nil {
-		return nil, errors.New("producing: Coalescer, Topics and FeatureLevel are required")
+	if cfg.Coalescer == nil || cfg.Topics == nil {
+		return nil, errors.New("producing: Coalescer and Topics are required")
 	}
 	cfg.MaxRequestBytes = cmp.Or(cfg.MaxRequestBytes, 16<<20)
 	cfg.SharedKeyBytes = cmp.Or(cfg.SharedKeyBytes, 16<<20)
@@ -93,9 +86,8 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 			Now:         co.cfg.Now,
 			Registerer:  cfg.Registerer,
 		}),
-		checker:      newKeyChecker(co.log, cfg.Registerer),
-		fence:        fence{topics: cfg.Topics, tasks: &co.tasks, byID: map[uuid.UUID]*fencedTopic{}},
-		oldProducers: oldProducers{byID: map[TopicProducer]*oldProducer{}},
+		checker: newKeyChecker(co.log, cfg.Registerer),
+		fence:   fence{topics: cfg.Topics, tasks: &co.tasks, byID: map[uuid.UUID]*fencedTopic{}},
 	}
 	co.producer.Store(p)
 	return p, nil
@@ -157,11 +149,6 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if req.topic, err = lookupTopic(p.cfg.Topics, req.in.Topic); err != nil {
 		return err
 	}
-	if req.in.ExpectedOffset != nil {
-		if err := topology.RequireLevel(p.cfg.FeatureLevel(), topology.Level4, "expectedOffset"); err != nil {
-			return err
-		}
-	}
 	if err := p.checkTopicID(ctx, req); err != nil {
 		return err
 	}
@@ -182,7 +169,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := p.checkSharedKey(req); err != nil {
+	if err := req.checkSharedKey(); err != nil {
 		return err
 	}
 	if req.topic.ID == uuid.Nil { // a new topic counts against the principal's limits

@@ -195,7 +195,7 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 	}
 	spare := memory.NewBuffer()
 	defer spare.Release()
-	limits := c.p.kafkaLimits(t, len(b.Bytes))
+	limits := c.p.kafkaLimits(t)
 	c.recordErrors -= min(len(b.Bytes)/recordErrorBytes, maxRecordErrors)
 	limits.Reserve, limits.RecordErrors = reserve, freeRecordErrors-c.recordErrors
 	limits.Transactional = c.p.cfg.Transactions != nil
@@ -204,7 +204,7 @@ func (c *batchesCall) add(i int, t *topology.Topic, d *recordbatch.Decoder, rese
 	if sample != nil {
 		limits.CheckKey = sample.add
 	}
-	in, err := d.Import(spare.Bytes, b.Bytes, limits, c.p.kafkaCodec(t))
+	in, err := d.Import(spare.Bytes, b.Bytes, limits, codecOf(t))
 	if err != nil {
 		c.expanded += int64(d.Held())
 		if invalid, ok := errors.AsType[recordbatch.RecordErrors](err); ok {

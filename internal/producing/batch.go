@@ -49,7 +49,6 @@ type batch struct {
 	duplicate bool             // stored by an earlier attempt
 	sequenced bool             // has a producer ID, epoch and sequence
 	follows   bool             // sent while an earlier frame was in flight; see dedup.Batch.Follows
-	maySkip   bool             // see dedup.Batch.MaySkip
 	pipelined bool             // from AppendBatches; see dedup.Batch.Pipelined
 	principal string           // of a client batch that this broker received
 	from      *inbound         // the frame that carried it; nil if built here

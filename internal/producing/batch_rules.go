@@ -14,13 +14,9 @@ import (
 
 // This file applies a topic's size limits, timestamp limits and compression.type to every protocol.
 
-func (p *Producer) rules(t *topology.Topic) topology.TopicRules {
-	return t.Config.Rules(p.cfg.FeatureLevel())
-}
-
 // codecOf returns the codec that a topic requires, or AnyCodec.
-func (p *Producer) codecOf(t *topology.Topic) recordbatch.Codec {
-	return recordbatch.CodecNamed(p.rules(t).CompressionType())
+func codecOf(t *topology.Topic) recordbatch.Codec {
+	return recordbatch.CodecNamed(t.Config.Rules(topology.LatestLevel).CompressionType())
 }
 
 // codecAt is codecOf for the batches that this broker builds.
@@ -30,25 +26,17 @@ func (c *Coalescer) codecAt(at *destination) recordbatch.Codec {
 		return recordbatch.AnyCodec
 	}
 	t, _ := p.cfg.Topics.Lookup(at.name)
-	return p.codecOf(&t)
+	return codecOf(&t)
 }
 
-// kafkaCodec returns the codec in which a Kafka client's batch is stored.
-func (p *Producer) kafkaCodec(t *topology.Topic) recordbatch.Codec {
-	if p.cfg.FeatureLevel() < topology.Level4 {
-		return recordbatch.NativeZstd
-	}
-	return p.codecOf(t)
-}
-
-// kafkaLimits returns the limits on a Kafka client's batch of size bytes.
+// kafkaLimits returns the limits on a Kafka client's batch.
 //
 // As in Kafka, the topic limits the batch as sent. Kafka has no limit on its expansion, but here
-// brokers and native clients decompress whole batches. JSON may enlarge a key or header sixfold, and
-// also a value on brokers that predate Level4, so those have a lower limit.
-func (p *Producer) kafkaLimits(t *topology.Topic, size int) recordbatch.Limits {
-	rules, maxBatch, maxRecord := p.rules(t), p.cfg.Topics.MaxBatchBytes(*t), p.cfg.Topics.EffectiveMaxRecordBytes(*t)
-	lowest, highest := rules.TimestampRange(p.cfg.Coalescer.now(), t.KafkaLimits)
+// brokers and native clients decompress whole batches. JSON may enlarge a key or header sixfold, so
+// those have a lower limit.
+func (p *Producer) kafkaLimits(t *topology.Topic) recordbatch.Limits {
+	rules, maxBatch, maxRecord := t.Config.Rules(topology.LatestLevel), p.cfg.Topics.MaxBatchBytes(*t), p.cfg.Topics.EffectiveMaxRecordBytes(*t)
+	lowest, highest := rules.TimestampRange(p.cfg.Coalescer.now(), true)
 	limits := recordbatch.Limits{
 		Batch:            min(maxBatch, maxWriteBytes),
 		Unpacked:         int(min(maxWriteBytes, max(maxReservation(&p.cfg.Coalescer.workspace), p.cfg.MaxRequestBytes))),
@@ -61,26 +49,15 @@ func (p *Producer) kafkaLimits(t *topology.Topic, size int) recordbatch.Limits {
 	if limits.Unpacked < maxWriteBytes {
 		limits.UnpackedSource = "memory-budget"
 	}
-	if p.cfg.FeatureLevel() < topology.Level4 {
-		limits.Record = limits.KeyAndHeaders
-	}
-	if !t.KafkaLimits { // it also accepts what earlier releases did: any batch of small enough records
-		if limits.Batch = maxWriteBytes; size > maxBatch {
-			limits.Record, limits.RecordSource = maxRecord, "max.message.bytes"
-			if p.maxUnpacked() < limits.Unpacked {
-				limits.Unpacked, limits.UnpackedSource = p.maxUnpacked(), "max-request-bytes"
-			}
-		}
-	}
 	return limits
 }
 
-// minRecordExpansion is the size to which any part of a Kafka client's record may always decompress.
+// minRecordExpansion is the size to which the key and headers of a Kafka client's record may always decompress.
 const minRecordExpansion = 16 << 20
 
 // nativeTimestamps returns the timestamp range for native clients, as in recordbatch.Limits.
 func (p *Producer) nativeTimestamps(t *topology.Topic) (lowest, highest int64) {
-	lowest, highest = p.rules(t).TimestampRange(p.cfg.Coalescer.now(), false)
+	lowest, highest = t.Config.Rules(topology.LatestLevel).TimestampRange(p.cfg.Coalescer.now(), false)
 	return max(lowest, 0), highest
 }
 

@@ -31,8 +31,6 @@ type clientBatch struct {
 	from, to  int          // byte range in the body
 	bytes     int64        // keys, values and headers of its records
 	dest      *destination // shared by the batches of a partition
-	moves     keyMoves     // only with core.AppendRequest.UnstatedPlacement
-	maySkip   bool         // see dedup.Batch.MaySkip
 
 	leader topology.Ordinal // set by storePartitions
 	err    error            // set by storePartitions
@@ -82,22 +80,6 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 	limits.MinTimestamp, limits.Timestamp = p.nativeTimestamps(&req.topic)
 	limits.CheckHeader = func(name, value []byte) error { return p.checkEncodedHeader(ctx, req, name, value) }
 	partition, first := req.in.Partition, 0 // first is the index of the partition's first batch
-	var moves *keyMoves                     // of the current batch
-	req.placedWith = req.in.PlacedWith
-	if req.in.UnstatedPlacement {
-		req.placedWith = req.topic.Partitions
-		req.maySkip = req.topic.KeyOrder != nil
-	}
-	switch {
-	case req.in.ClassicClient && !req.topic.HasClassicPartitioning():
-		limits.CheckKey = req.checkKey
-	case req.in.UnstatedPlacement && len(req.topic.Boundaries()) > 0:
-		moves = new(keyMoves)
-		limits.CheckKey = func(key []byte) error {
-			moves.add(&req.topic, partition, key)
-			return nil
-		}
-	}
 	defer req.release()
 	for at := 0; at < len(req.in.Batches); {
 		n := len(req.batches)
@@ -122,12 +104,7 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		case err != nil:
 			return core.Invalid("batch %d of the body: %w", n, err)
 		}
-		b := clientBatch{head: h, partition: partition, from: at, to: at + h.Size(), bytes: size, maySkip: req.maySkip && n == first}
-		if moves != nil && h.ProducerID != noProducer {
-			b.moves = *moves
-			*moves = keyMoves{}
-		}
-		req.batches = append(req.batches, b)
+		req.batches = append(req.batches, clientBatch{head: h, partition: partition, from: at, to: at + h.Size(), bytes: size})
 		at += h.Size()
 	}
 	if len(partitions) > 0 && len(partitions) != len(req.batches) {
@@ -181,14 +158,7 @@ func (p *Producer) writeBatches(ctx context.Context, req *request) error {
 		}
 		req.topic = current
 	}
-	if p.hasMovedKeys(req) {
-		return p.storeMoved(ctx, req)
-	}
-	err := p.storeBatches(ctx, req)
-	if req.in.UnstatedPlacement && errors.Is(err, errGrown) {
-		p.fence.refresh(&req.topic) // for the client's next attempt
-	}
-	return err
+	return p.storeBatches(ctx, req)
 }
 
 // storeBatches writes the batches of req through the partition's leader, and retries until the
@@ -204,7 +174,7 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		b.dest = at
 	}
 	body := req.in.Buffer
-	if codec := p.codecOf(&req.topic); codec != recordbatch.AnyCodec {
+	if codec := codecOf(&req.topic); codec != recordbatch.AnyCodec {
 		var err error
 		if body, err = p.recodeBatches(ctx, req, codec); err != nil {
 			return err
@@ -303,10 +273,6 @@ func scopeProducer(req *request, body []byte) {
 func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, left []*clientBatch, route topology.Route, first bool) error {
 	batches := make([]*batch, 0, len(left))
 	size := int64(0)
-	placedWith := req.placedWith
-	if !route.Here && !req.topic.Config.KeepsKeyOrder() { // the leader may be of an earlier release
-		placedWith = 0
-	}
 	for i, b := range left {
 		sequenced := b.head.ProducerID != noProducer
 		var sealed *memory.Buffer
@@ -320,7 +286,7 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
 			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
 			index: i, sentFor: b.sentFor, principal: req.principal,
-			placedWith: placedWith, maySkip: b.maySkip,
+			placedWith: req.in.PlacedWith,
 		})
 		size += int64(b.to - b.from)
 	}

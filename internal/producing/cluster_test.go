@@ -42,8 +42,7 @@ type testCluster struct {
 	forwardFault func(from, to topology.Ordinal) forwardFault
 
 	// Set before the first write.
-	level topology.FeatureLevel
-	slow  *slowQuorum // nil: a batch commits as soon as it has its offset
+	slow *slowQuorum // nil: a batch commits as soon as it has its offset
 }
 
 // appendFault is what goes wrong when a leader appends.
@@ -85,7 +84,6 @@ type testBroker struct {
 // newTestCluster makes n brokers, each of which leads its range.
 func newTestCluster(t testing.TB, n int, seed uint64) *testCluster {
 	w := &testCluster{t: t, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
-	w.level = topology.LatestLevel
 	for i, r := range token.Ranges(n) {
 		w.gens = append(w.gens, topology.Route{Generation: topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i])}})
 	}
@@ -103,9 +101,7 @@ func (w *testCluster) start(self topology.Ordinal) *testBroker {
 		w.t.Fatal(err)
 	}
 	n.co = co.Coalescer
-	n.producer, err = NewProducer(ProducerConfig{
-		Coalescer: n.co, Topics: fixture.NewTopics(fixture.TopicA), FeatureLevel: func() topology.FeatureLevel { return w.level },
-	})
+	n.producer, err = NewProducer(ProducerConfig{Coalescer: n.co, Topics: fixture.NewTopics(fixture.TopicA)})
 	if err != nil {
 		w.t.Fatal(err)
 	}

@@ -22,9 +22,6 @@ func (p *Producer) checkDelay(ctx context.Context, req *request) error {
 	if req.in.Delay == nil {
 		return nil
 	}
-	if err := topology.RequireLevel(p.cfg.FeatureLevel(), topology.Level5, "a delay"); err != nil {
-		return err
-	}
 	if err := ensureTopic(ctx, p.cfg.Topics, &req.topic, true); err != nil && !errors.Is(err, topology.ErrUnknownTopic) {
 		return err
 	}
@@ -50,7 +47,7 @@ func (p *Producer) checkRecordDelays(req *request) error {
 
 func (p *Producer) checkDelayHeaders(t *topology.Topic, headers []recordbatch.RecordHeader) error {
 	for _, h := range headers {
-		if !isDelayHeader(h.Key) || p.cfg.FeatureLevel() < topology.Level5 {
+		if !isDelayHeader(h.Key) {
 			continue
 		}
 		now := time.Now().Truncate(time.Millisecond)

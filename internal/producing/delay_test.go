@@ -10,21 +10,19 @@ import (
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
 
-func TestDelayNeedsItsLevelAndRetention(t *testing.T) {
+func TestDelayMustEndWithinRetention(t *testing.T) {
 	hour, forever := new(time.Hour.Milliseconds()), new(int64(-1))
 	for name, tc := range map[string]struct {
-		level  topology.FeatureLevel
 		config topology.TopicConfig
 		delay  time.Duration
 		want   error
 	}{
-		"level 4":             {topology.Level4, topology.TopicConfig{RetentionMS: hour}, time.Second, topology.ErrConflict},
-		"within retention":    {topology.Level5, topology.TopicConfig{RetentionMS: hour}, time.Hour - time.Second, nil},
-		"at retention":        {topology.Level5, topology.TopicConfig{RetentionMS: hour}, time.Hour, topology.ErrInvalid},
-		"unlimited retention": {topology.Level5, topology.TopicConfig{RetentionMS: forever}, 1000 * time.Hour, nil},
-		"compacted":           {topology.Level5, topology.TopicConfig{RetentionMS: hour, CleanupPolicy: new(topology.CleanupCompact)}, 2 * time.Hour, nil},
+		"within retention":    {topology.TopicConfig{RetentionMS: hour}, time.Hour - time.Second, nil},
+		"at retention":        {topology.TopicConfig{RetentionMS: hour}, time.Hour, topology.ErrInvalid},
+		"unlimited retention": {topology.TopicConfig{RetentionMS: forever}, 1000 * time.Hour, nil},
+		"compacted":           {topology.TopicConfig{RetentionMS: hour, CleanupPolicy: new(topology.CleanupCompact)}, 2 * time.Hour, nil},
 	} {
-		p := &Producer{cfg: ProducerConfig{Topics: fixture.NewTopics(), FeatureLevel: func() topology.FeatureLevel { return tc.level }}}
+		p := &Producer{cfg: ProducerConfig{Topics: fixture.NewTopics()}}
 		req := &request{in: &core.AppendRequest{Delay: &tc.delay}, topic: fixture.TopicA}
 		req.topic.Config = tc.config
 		if err := p.checkDelay(t.Context(), req); !errors.Is(err, tc.want) {

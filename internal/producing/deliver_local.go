@@ -272,6 +272,5 @@ func (rb *batch) producer() dedup.Batch {
 	b := dedup.BatchOf(h)
 	b.Pipelined, b.Principal = rb.pipelined, rb.principal
 	b.Follows = rb.follows
-	b.MaySkip = rb.maySkip
 	return b
 }

@@ -92,7 +92,6 @@ func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
 		rb.sealed.Bytes = append(rb.sealed.Bytes[:0], r.batch...)
 		rb.bytes = int64(r.bytes)
 		rb.placedWith = r.placedWith
-		rb.maySkip = r.maySkip
 		batches = append(batches, rb)
 	}
 	c.resolveTopics(batches, func(err error) {

@@ -21,21 +21,20 @@ import (
 // name lets the leader fetch an unknown topic (T2). version is the addressed generation. Flag 1
 // means that an earlier attempt may have written the batch. Flag 2 means that an earlier frame was
 // in flight. Flag 4 means that the size is followed by the partition count:2 by which the batch was placed.
-// Flag 8 means that it may skip sequences. Record bytes count keys, values and headers.
+// Other flags are ignored. Record bytes count keys, values and headers.
 const (
 	frameBatches            = 1
 	frameResults            = 2
 	frameIdempotent         = 3
 	frameIdempotentResult   = 4
-	frameIdempotentV2       = 5 // Level4
-	frameSharedKey          = 6 // Level6
-	frameJoint              = 7 // Level7
-	frameResultsOverlapping = 8 // Level7: frameResults from a leader that overlaps its commits
+	frameIdempotentV2       = 5
+	frameSharedKey          = 6
+	frameJoint              = 7
+	frameResultsOverlapping = 8 // frameResults from a leader that overlaps its commits
 
 	flagAgain   = 1
-	flagFollows = 2 // Level6
-	flagPlaced  = 4 // Level8
-	flagMaySkip = 8 // Level8
+	flagFollows = 2
+	flagPlaced  = 4
 
 	topicHead   = 16 + 2 + 1
 	batchHead   = 4 + 2 + 1 + 4 + 4
@@ -84,9 +83,6 @@ next:
 		if rb.placedWith > 0 {
 			flags |= flagPlaced
 		}
-		if rb.maySkip {
-			flags |= flagMaySkip
-		}
 		b = append(b, flags)
 		b = binary.BigEndian.AppendUint32(b, uint32(rb.bytes))
 		b = binary.BigEndian.AppendUint32(b, uint32(len(rb.sealed.Bytes)))
@@ -108,7 +104,6 @@ type receivedBatch struct {
 	head    recordbatch.Header
 
 	placedWith int
-	maySkip    bool
 }
 
 // readTopic reads a topic's ID, partition count and name.
@@ -172,7 +167,7 @@ func decodeForward(frame []byte) ([]receivedBatch, topology.Version, error) {
 			}
 			last = at
 		}
-		batches[i] = receivedBatch{dest: last, again: flags&flagAgain != 0, follows: flags&flagFollows != 0, maySkip: flags&flagMaySkip != 0, bytes: size}
+		batches[i] = receivedBatch{dest: last, again: flags&flagAgain != 0, follows: flags&flagFollows != 0, bytes: size}
 		if flags&flagPlaced != 0 {
 			batches[i].placedWith = int(r.Uint16())
 		}

@@ -45,7 +45,7 @@ func (p *Producer) setMark(req *request) {
 		req.mark.Request = dedup.DigestRequest(req.in)
 	}
 	req.mark.Owner = 0
-	if req.principal != "" && p.cfg.FeatureLevel() >= topology.Level4 {
+	if req.principal != "" {
 		req.mark.Owner = dedup.OwnerOf(req.principal)
 	}
 }

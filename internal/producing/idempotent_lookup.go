@@ -23,9 +23,8 @@ var errRekeyed = fmt.Errorf("%w: records were stored under this idempotency key,
 // writes nothing. If it returns true, the groups of req have the locations of all records. If it
 // returns false without an error, the request may be written.
 func (p *Producer) findStored(ctx context.Context, req *request) (bool, error) {
-	// Below level 4, a leader may not know probes.
-	if req.in.Rejection == nil && !req.in.UnstableKeys || p.cfg.FeatureLevel() < topology.Level4 {
-		return false, req.in.Rejection
+	if req.in.Rejection == nil && !req.in.UnstableKeys {
+		return false, nil
 	}
 	unstable := req.in.UnstableKeys && !req.in.HasPartition
 	for _, partitions := range append(p.earlierCounts(req), req.topic.Partitions) {

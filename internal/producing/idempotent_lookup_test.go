@@ -28,9 +28,6 @@ func TestRejectedRetryFindsItsRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w, topic := newTestCluster(t, 3, 1), fixture.TopicA
 		defer w.end()
-		for _, n := range w.nodes {
-			n.producer.cfg.FeatureLevel = func() topology.FeatureLevel { return topology.Level4 }
-		}
 		rejection := core.Invalid("record")
 		send := func(broker int, in core.AppendRequest, keys ...string) (receipts []core.Receipt, _ error) {
 			var records core.Records
@@ -111,7 +108,6 @@ func TestRetryWithoutTheRegistry(t *testing.T) {
 		defer w.end()
 		post := func(broker int, key string, registry error) *httptest.ResponseRecorder {
 			p, router, response := w.nodes[broker].producer, httpd.NewRouter(), httptest.NewRecorder()
-			p.cfg.FeatureLevel = func() topology.FeatureLevel { return topology.Level4 }
 			producehttp.NewHandler(producehttp.Config{Appender: p, Budget: p.cfg.Coalescer.Budget(), Schemas: oneSchema{err: registry}}).Register(router)
 			r := httptest.NewRequest("POST", "/v1/topic/a/messages?schema=latest&keySchema=latest&partitionKey=7", strings.NewReader("1"))
 			r.Header.Set("Idempotency-Key", key)

@@ -17,7 +17,7 @@ import (
 //	3:1 | topic id:16 | layout:2 | length of name:1 | name | partition:2 | key:16 | request:16 | time:8 | records:4 |
 //	batches, not compressed, one after the other
 //
-// If a field that needs Level4 is set, the first byte is replaced by:
+// If one of these fields is set, they replace the first byte:
 //
 //	5:1 | known partitions:2 | owner:4 | records of a probe:4 | expected offset, or -1:8
 //

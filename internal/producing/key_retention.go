@@ -19,9 +19,6 @@ const keyLoadSlice = 200 * time.Millisecond
 //
 // loaded is false while this broker has yet to read those keys, so that a deletion would lose them at once.
 func (p *Producer) SaveKeys(t *topology.Topic, partition topology.Partition, start topology.Offset) (allowed topology.Offset, loaded bool) {
-	if p.cfg.FeatureLevel() < topology.Level3 { // there are no snapshots
-		return start, true
-	}
 	co, log := p.cfg.Coalescer, t.Log(partition)
 	recent, err := co.cfg.Logs.OffsetForTime(log, co.cfg.Now().Add(-p.keys.Window()))
 	if errors.Is(err, anycopy.ErrGap) && recent < start { // the records from there on exist, and may have keys

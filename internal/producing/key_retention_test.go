@@ -99,7 +99,6 @@ func inheritKeys(t *testing.T, gap data.OffsetRange) (*testProducer, *inheritedL
 	}
 	first.stop()
 	latest := func(cfg *ProducerConfig) {
-		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 	}
 	return newTestProducer(t, CoalescerConfig{Replicator: fixture.Replicate(logs.Store), Logs: logs, Size: 3}, latest), logs
 }

@@ -95,7 +95,6 @@ func newTestProducer(t testing.TB, cc CoalescerConfig, change func(*ProducerConf
 	t.Helper()
 	d := &testProducer{testCoalescer: runCoalescer(t, cc), topics: fixture.NewTopics(fixture.TopicA), router: httpd.NewRouter()}
 	cfg := ProducerConfig{Coalescer: d.Coalescer, Topics: d.topics}
-	cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 	if change != nil {
 		change(&cfg)
 	}

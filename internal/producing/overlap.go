@@ -6,7 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
@@ -125,16 +124,11 @@ func (w *overlapWindow) startLocal(f *flight, until time.Time) {
 // one frame in flight, each would wait for the sync of another's frame and then for its own, which is
 // slower than if no broker overlapped.
 func (pl *pipeline) announcesOverlap() bool {
-	p := pl.c.producer.Load()
-	return pl.pace.isSlow() && p != nil && p.cfg.FeatureLevel() >= topology.Level7
+	return pl.pace.isSlow()
 }
 
 // canForward reports whether f fits into one frame that continues those in flight.
 func (w *overlapWindow) canForward(f *flight) bool {
-	p := w.pl.c.producer.Load()
-	if p == nil || p.cfg.FeatureLevel() < topology.Level6 { // an older leader ignores flagFollows
-		return false
-	}
 	perLog := f.longest
 	for _, earlier := range w.flights {
 		perLog += earlier.longest

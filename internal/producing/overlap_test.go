@@ -159,7 +159,6 @@ func TestP16ForwardersOverlapWithTheirLeader(t *testing.T) {
 			w := newTestCluster(t, 3, 1)
 			defer w.end()
 			w.slowDown(60*time.Millisecond, time.Millisecond)
-			w.level = topology.Level7
 			for _, i := range hadFastCommit {
 				w.nodes[i].co.fast.record()
 			}
@@ -301,27 +300,24 @@ func onCall[F any](nth int, fault F) func(topology.Ordinal) F {
 }
 
 // A leader accepts any sequence of a producer that it does not know, but not if an earlier frame may
-// be missing. Below level 6 it cannot be told so, and frames do not overlap.
+// be missing.
 func TestP16FirstFrameOfAnUnknownProducerIsLost(t *testing.T) {
-	for _, level := range []topology.FeatureLevel{topology.Level5, topology.Level6} {
-		synctest.Test(t, func(t *testing.T) {
-			w := newSlowCluster(t, 1)
-			defer w.end()
-			w.level = level
-			n, p := w.nodes[1], w.led(0)
-			w.warmUp(n, w.ledNext(0, p))
-			first := onCall(1, forwardDropped)
-			w.forwardFault = func(from, _ topology.Ordinal) forwardFault { return first(from) }
-			values := numbered("v", 4)
-			n.putSpaced(p, values)
-			if got := w.values(fixture.TopicA.Log(p)); !slices.Equal(got, values) {
-				t.Errorf("level %d: stored %v, want %v", level, got, values)
-			}
-			if overlaps := w.overlapped() > 0; overlaps != (level == topology.Level6) {
-				t.Errorf("level %d: frames overlap: %t", level, overlaps)
-			}
-		})
-	}
+	synctest.Test(t, func(t *testing.T) {
+		w := newSlowCluster(t, 1)
+		defer w.end()
+		n, p := w.nodes[1], w.led(0)
+		w.warmUp(n, w.ledNext(0, p))
+		first := onCall(1, forwardDropped)
+		w.forwardFault = func(from, _ topology.Ordinal) forwardFault { return first(from) }
+		values := numbered("v", 4)
+		n.putSpaced(p, values)
+		if got := w.values(fixture.TopicA.Log(p)); !slices.Equal(got, values) {
+			t.Errorf("stored %v, want %v", got, values)
+		}
+		if w.overlapped() == 0 {
+			t.Error("no frames overlapped")
+		}
+	})
 }
 
 // A leader that does not respond gets a bounded number of frames. Later writes stay queued.

@@ -103,15 +103,6 @@ func (r *request) checkPartition() error {
 		p, r.topic.Name, units.Count(r.topic.Partitions, "partition"), r.topic.Partitions-1)
 }
 
-// checkKey rejects a key that does not belong in the requested partition.
-func (r *request) checkKey(key []byte) error {
-	if want := r.topic.PartitionOfKey(key); want != r.in.Partition {
-		return fmt.Errorf("the topic's %s partitioner puts this key in partition %d, not %d; upgrade the client, or pass topicId to choose partitions freely",
-			r.topic.Partitioner(), want, r.in.Partition)
-	}
-	return nil
-}
-
 // routeEach groups records with different keys by partition. Keyless records join the first keyed
 // record: as a separate group, they could land in another group's partition out of request order.
 func (r *request) routeEach() {

@@ -32,8 +32,6 @@ type request struct {
 	batches  []clientBatch // set instead of records for encoded batches
 
 	pausedUntil time.Time // see pauseEnd
-	placedWith  int       // the partition count by which batches were placed, or 0
-	maySkip     bool      // see dedup.Batch.MaySkip; for the first batch of each partition
 
 	duplicate bool // see core.AppendResult
 	inUse     bool // a group commit still references it, so it must not be pooled

@@ -30,11 +30,11 @@ const (
 	codeFailed      resultCode = 14 // the leader logs the cause
 	codeKeyReused   resultCode = 15
 	codeInvalid     resultCode = 16
-	codeGrown       resultCode = 17 // Level4: the sender must refresh the topic
-	codeFewReplicas resultCode = 18 // Level4: below min.insync.replicas
-	codeMismatch    resultCode = 19 // Level4: not at the expected offset; the base offset is the log's end
-	codeBacklogFull resultCode = 20 // Level6: unsettled jobs fill the partition
-	codePaused      resultCode = 21 // Level8: the topic is growing; the sender must refresh it
+	codeGrown       resultCode = 17 // the sender must refresh the topic
+	codeFewReplicas resultCode = 18 // below min.insync.replicas
+	codeMismatch    resultCode = 19 // not at the expected offset; the base offset is the log's end
+	codeBacklogFull resultCode = 20 // unsettled jobs fill the partition
+	codePaused      resultCode = 21 // the topic is growing; the sender must refresh it
 	resultCodes     resultCode = 22
 )
 

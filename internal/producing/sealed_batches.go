@@ -151,7 +151,7 @@ func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []
 	b := newBuilder()
 	defer freeBuilder(b)
 	b.SetPayoff(nil)
-	b.SetCodec(s.p.codecOf(t))
+	b.SetCodec(codecOf(t))
 	for _, p := range slices.Sorted(maps.Keys(byPartition)) {
 		b.Reset(now)
 		for _, i := range byPartition[p] {

@@ -4,19 +4,18 @@ import (
 	"context"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
 // checkSharedKey validates a request with core.AppendRequest.SharedKey, once it is decoded.
-func (p *Producer) checkSharedKey(req *request) error {
-	if !req.in.SharedKey {
+func (r *request) checkSharedKey() error {
+	if !r.in.SharedKey {
 		return nil
 	}
-	if req.in.IdempotencyKey == "" || len(req.records) != 1 || req.in.ExpectedOffset != nil {
+	if r.in.IdempotencyKey == "" || len(r.records) != 1 || r.in.ExpectedOffset != nil {
 		return core.Invalid("request: SharedKey requires IdempotencyKey and a single record, and excludes ExpectedOffset")
 	}
-	return topology.RequireLevel(p.cfg.FeatureLevel(), topology.Level6, "a deduplication id")
+	return nil
 }
 
 // keysFor returns the table for the kind of key in mark.

@@ -49,16 +49,10 @@ func (n *testBroker) wantSent(m message, want sent) {
 	}
 }
 
-func newLevel6Cluster(t *testing.T, brokers int, seed uint64) *testCluster {
-	w := newTestCluster(t, brokers, seed)
-	w.level = topology.Level6
-	return w
-}
-
 func TestSharedKeyMatchesForFiveMinutes(t *testing.T) {
 	for _, brokers := range []int{1, 3} {
 		synctest.Test(t, func(t *testing.T) {
-			w := newLevel6Cluster(t, brokers, 1)
+			w := newTestCluster(t, brokers, 1)
 			defer w.end()
 			p := w.led(0)
 			group := fixture.KeyOf(t, fixture.TopicA, p)
@@ -96,7 +90,7 @@ func TestSharedKeyMatchesForFiveMinutes(t *testing.T) {
 // P17: the window starts when the record is appended, not when its request began to wait for a leader.
 func TestSharedKeyWindowStartsAtTheAppend(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLevel6Cluster(t, 1, 1)
+		w := newTestCluster(t, 1, 1)
 		defer w.end()
 		m := message{"", "id", fixture.KeyOf(t, fixture.TopicA, 0), "body"}
 		w.seal(0)
@@ -110,7 +104,7 @@ func TestSharedKeyWindowStartsAtTheAppend(t *testing.T) {
 func TestSharedKeysThrottleApartFromOrdinaryKeys(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const limit = 8
-		w := newLevel6Cluster(t, 3, 1)
+		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		leader, p := w.nodes[0], w.led(0)
 		leader.producer.sharedKeys = dedup.NewSharedKeys(dedup.SharedKeysConfig{Logs: leader, MemoryBytes: limit * 64})
@@ -153,7 +147,7 @@ func TestSharedKeysThrottleApartFromOrdinaryKeys(t *testing.T) {
 
 func TestSharedKeysAcrossAddedPartitions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w, topic := newLevel6Cluster(t, 3, 1), fixture.TopicA
+		w, topic := newTestCluster(t, 3, 1), fixture.TopicA
 		defer w.end()
 		numbered := func(i int) message { return message{"", fmt.Sprint(i), fmt.Sprint("group", i), "body"} }
 		var results []sent
@@ -179,7 +173,7 @@ func TestSharedKeysUnderFaults(t *testing.T) {
 	const messages = 20
 	for seed := range uint64(10) {
 		synctest.Test(t, func(t *testing.T) {
-			w := newLevel6Cluster(t, 3, seed)
+			w := newTestCluster(t, 3, seed)
 			defer w.end()
 			w.forwardFault = func(_, _ topology.Ordinal) forwardFault {
 				return []forwardFault{forwardLost, forwardUnanswered, forwardLate, forwardFine}[min(w.rng.IntN(10), 3)]
@@ -220,7 +214,6 @@ func TestSharedKeyBatchesUnderFaults(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newTestCluster(t, 3, seed)
 			defer w.end()
-			w.level = []topology.FeatureLevel{topology.Level6, topology.Level7}[min(seed, 1)]
 			w.forwardFault = func(_, _ topology.Ordinal) forwardFault {
 				return []forwardFault{forwardLost, forwardUnanswered, forwardLate, forwardFine}[min(w.rng.IntN(10), 3)]
 			}
@@ -262,7 +255,7 @@ func (n *testBroker) sendUntilStored(group string, ids []string) {
 
 func TestSharedKeyRequirements(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newLevel6Cluster(t, 1, 1)
+		w := newTestCluster(t, 1, 1)
 		defer w.end()
 		m := message{"", "id", fixture.KeyOf(t, fixture.TopicA, 0), "body"}
 		for name, change := range map[string]func(*core.AppendRequest){
@@ -276,11 +269,6 @@ func TestSharedKeyRequirements(t *testing.T) {
 				t.Errorf("%s: %v", name, err)
 			}
 		}
-		w.level = topology.Level5
-		if _, err := w.nodes[0].submit("", m.request()); !errors.Is(err, topology.ErrConflict) {
-			t.Errorf("at level 5: %v", err)
-		}
-		w.level = topology.Level6
 		w.nodes[0].wantSent(m, sent{0, 0, false})
 	})
 }

@@ -58,7 +58,6 @@ func (d *slowDisk) write(takes time.Duration) {
 
 // slowDown must be called before the first write.
 func (w *testCluster) slowDown(sync, roundTrip time.Duration) {
-	w.level = topology.Level6
 	w.slow = &slowQuorum{w: w, sync: sync, roundTrip: roundTrip, committed: map[topology.LogID]topology.Offset{}}
 }
 

@@ -21,8 +21,8 @@ import (
 //  3. A write that this attempt leaves unsettled continues alone, with the usual retries. In an
 //     ordered request it first waits for its predecessor, and fails if that one did.
 //
-// Step 2 is skipped below Level7, and while a key may be stored under an earlier partition count or in
-// another partition. A write of several records skips it too (writes_batches.go).
+// Step 2 is skipped while a key may be stored under an earlier partition count or in another
+// partition. A write of several records skips it too (writes_batches.go).
 
 // independentWrite is a valid write of a core.WritesRequest.
 type independentWrite struct {
@@ -124,7 +124,7 @@ func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite
 	needsProbes := slices.ContainsFunc(writes, func(w *independentWrite) bool {
 		return w.in.UnstableKeys || len(p.earlierCounts(w.request)) > 0
 	})
-	if needsProbes || p.cfg.FeatureLevel() < topology.Level7 {
+	if needsProbes {
 		p.writeSeparately(ctx, writes, ordered, deadline)
 		return
 	}

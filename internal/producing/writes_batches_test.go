@@ -23,7 +23,6 @@ func TestP18BatchesKeepTheOrderOfEachKey(t *testing.T) {
 func writeBatchesUnderFaults(t *testing.T, seed uint64) {
 	w := newTestCluster(t, 3, seed)
 	defer w.end()
-	w.level = topology.Level7
 	faults := []forwardFault{forwardUnsent, forwardLost, forwardUnanswered, forwardHangs, forwardLate}
 	w.forwardFault = func(_, _ topology.Ordinal) forwardFault {
 		if w.rng.IntN(4) == 0 {

@@ -29,7 +29,6 @@ func TestP18WritesTravelTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t, 3, 1)
 		defer w.end()
-		w.level = topology.Level7
 		frames, commits := 0, 0
 		w.forwardFault = func(_, _ topology.Ordinal) forwardFault {
 			frames++
@@ -71,10 +70,6 @@ func writeInOrderUnderFaults(t *testing.T, seed uint64) {
 	w := newTestCluster(t, 3, seed)
 	defer w.end()
 	closes := w.overlapIf(seed%2 == 1)
-	w.level = topology.Level7
-	if seed%3 == 0 {
-		w.level = topology.Level6
-	}
 	w.appendFault = func(topology.Ordinal) appendFault {
 		if w.rng.IntN(15) == 0 {
 			return closes

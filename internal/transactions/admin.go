@@ -23,12 +23,6 @@ type pageRequest struct {
 
 // List implements core.Transactions.
 func (co *Coordinator) List(ctx context.Context, _ core.Caller, f core.TxnFilter) (all []core.Transaction, _ error) {
-	switch err := co.checkLevel(); {
-	case errors.Is(err, topology.ErrUnavailable): // the level is not known yet
-		return nil, err
-	case err != nil:
-		return nil, nil
-	}
 	for p, s := range co.logs.Shards() {
 		if f.Local {
 			if _, err := s.Leader(); err != nil { // no other broker would list this shard either
@@ -80,12 +74,6 @@ func (co *Coordinator) callWithID(ctx context.Context, c coordinatorCall[string,
 	if err := checkID(id); err != nil {
 		return core.Transaction{}, err
 	}
-	switch err := co.checkLevel(); {
-	case errors.Is(err, topology.ErrUnavailable): // the level is not known yet
-		return core.Transaction{}, err
-	case err != nil:
-		return core.Transaction{}, core.ErrUnknownTransaction
-	}
 	return c.at(ctx, kind, co.logs.ShardOf(id), id)
 }
 
@@ -124,7 +112,7 @@ func (co *Coordinator) AbortAt(ctx context.Context, _ core.Caller, p core.Produc
 		var lookup core.PartitionLookup
 		err = lookup.Resolve(ctx, co.cfg.Topics, &t, partition)
 	}
-	if err = cmp.Or(err, co.checkLevel()); err != nil {
+	if err != nil {
 		return err
 	}
 	r := producerRequest{p, txnmachine.Participants{Logs: []topology.LogID{t.Log(partition)}}}

@@ -81,7 +81,7 @@ func New(cfg Config) *Coordinator {
 	shardBytes := cfg.MemoryBytes / shardCount()
 	var events *observer
 	co.logs = statelog.New(cfg.Config, statelog.Spec[*machine]{
-		Name: "a Kafka transaction", Level: topology.Level4, Topic: topology.TransactionStateTopic,
+		Topic: topology.TransactionStateTopic,
 		New: func(p topology.Partition) *machine {
 			return txnmachine.New(txnmachine.Config{
 				NewProducerID: func() int64 { return newProducerID(p) }, MaxTimeout: cfg.MaxTimeout, Retention: cfg.Retention,

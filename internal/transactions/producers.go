@@ -23,10 +23,6 @@ func checkID(id string) error {
 	return nil
 }
 
-func (co *Coordinator) checkLevel() error {
-	return topology.RequireLevel(co.cfg.FeatureLevel(), topology.Level4, "a Kafka transaction")
-}
-
 // FindCoordinator implements core.Transactions.
 func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, id string) (topology.Ordinal, error) {
 	return co.logs.ShardOf(id).Leader()

@@ -40,9 +40,6 @@ func (co *Coordinator) register(ctx context.Context, r joinRequest) (core.TxnNum
 	if checkID(r.Producer.TransactionalID) != nil {
 		return 0, core.ErrTxnProducerID
 	}
-	if err := co.checkLevel(); err != nil {
-		return 0, err
-	}
 	// The caller writes nothing unless the join succeeds, so a lost response leaves no write in doubt.
 	return co.calls.join.at(ctx, call.Read, co.logs.ShardOf(r.Producer.TransactionalID), r)
 }

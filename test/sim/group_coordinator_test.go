@@ -77,7 +77,7 @@ func groupConfig(lookUpTopic func(string) (consumergroup.Topic, bool)) groupmach
 		NewID:        func() string { ids++; return fmt.Sprint(ids) },
 		TopicDeleted: func(uuid.UUID) bool { return false }, LookUpTopic: lookUpTopic,
 		InitialDelay: 100 * time.Millisecond, MaxBytes: 1 << 20, SnapshotBytes: 8 << 10,
-		Members: fair.NewPool("members", 1<<20), StoresOwners: func() bool { return true }, Rejected: func(groupmachine.Pool, string) {},
+		Members: fair.NewPool("members", 1<<20), Rejected: func(groupmachine.Pool, string) {},
 	}
 }
 

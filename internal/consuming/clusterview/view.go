@@ -25,8 +25,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// Config configures a View. All interfaces and FeatureLevel are required; any other zero field
-// selects its default.
+// Config configures a View. All interfaces are required; any other zero field selects its default.
 type Config struct {
 	Self       topology.Ordinal
 	Topics     Topics
@@ -39,8 +38,6 @@ type Config struct {
 
 	// CanGrow means that brokers can be added while this one runs.
 	CanGrow bool
-	// FeatureLevel returns the cluster's feature level.
-	FeatureLevel func() topology.FeatureLevel
 	// Impaired reports whether a peer is far slower than the others (O22); nil means that none is.
 	Impaired func(topology.Ordinal) bool
 
@@ -110,9 +107,6 @@ type View struct{ Config }
 func New(cfg Config) (*View, error) {
 	if slices.Contains([]any{cfg.Topics, cfg.Logs, cfg.Leadership, cfg.Lease, cfg.Quorum, cfg.Leaders, cfg.Peers}, nil) {
 		return nil, errors.New("clusterview: all interfaces of Config are required")
-	}
-	if cfg.FeatureLevel == nil {
-		return nil, errors.New("clusterview: FeatureLevel is required")
 	}
 	cfg.RetryTimeout, cfg.PeerTimeout = cmp.Or(cfg.RetryTimeout, 4*time.Second), cmp.Or(cfg.PeerTimeout, time.Second)
 	return &View{cfg}, nil

@@ -83,10 +83,10 @@ type Admin struct {
 	remoteDue atomic.Int64                 // when remote is outdated, Unix ms
 
 	listOffsets call.Query[string, []offsetInfo]    // of a group, or of all for ""
-	totals      call.Query[*struct{}, []topicTotal] // from feature level 4 on; the request is null
+	totals      call.Query[*struct{}, []topicTotal] // the request is null
 	ends        call.Query[[]uuid.UUID, []topicBounds]
 	seek        call.Call[seekCall, []topology.PositionChange]
-	previewSeek call.Call[seekCall, []topology.PositionChange] // a dry run, which an older broker would execute as a seek
+	previewSeek call.Call[seekCall, []topology.PositionChange] // a dry run
 	holdOrder   call.Query[keyorder.Hold, call.None]
 	deleteGroup call.Call[string, call.None]
 	deleteTopic call.Call[groupTopic, bool]

@@ -171,16 +171,6 @@ func (ad *Admin) PatchGroup(ctx context.Context, group string, body []byte) (top
 	if err := requested.Patch(body); err != nil {
 		return topology.GroupSettings{}, err
 	}
-	if requested.CountTimeouts != nil && *requested.CountTimeouts {
-		if err := topology.RequireLevel(ad.cfg.Cluster.FeatureLevel(), topology.Level2, "countTimeouts"); err != nil {
-			return topology.GroupSettings{}, err
-		}
-	}
-	if requested.DeadLetterTopic != nil {
-		if err := topology.RequireTopicNames(ad.cfg.Cluster.FeatureLevel(), *requested.DeadLetterTopic); err != nil {
-			return topology.GroupSettings{}, err
-		}
-	}
 	ad.cfg.State.Idle.Touch(group)
 	c, err := ad.cfg.State.Settings.Patch(ctx, group, body)
 	if err != nil {

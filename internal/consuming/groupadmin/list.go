@@ -137,28 +137,9 @@ func (ad *Admin) handleTotals(ctx context.Context, _ *struct{}, ranges call.Rang
 
 // gatherTotals returns the totals of the ranges that can be read, the other ranges, and their error.
 func (ad *Admin) gatherTotals(ctx context.Context) (totals []topicTotal, missing call.Ranges, _ error) {
-	if ad.cfg.Cluster.FeatureLevel() < topology.Level4 {
-		return ad.totalsFromOffsets(ctx)
-	}
 	gathered := ad.totals.Confirmed().Gather(ctx, call.All, nil, electionWait)
 	for _, part := range gathered.Parts {
 		totals = append(totals, part.Value...)
 	}
 	return totals, gathered.Missing, gathered.Err()
-}
-
-// totalsFromOffsets is gatherTotals for a cluster whose brokers may not know that call.
-func (ad *Admin) totalsFromOffsets(ctx context.Context) (totals []topicTotal, missing call.Ranges, _ error) {
-	gathered := ad.listOffsets.Confirmed().Gather(ctx, call.All, "", electionWait)
-	list := ad.offsetsOf(gathered)
-	topics := map[uuid.UUID]topology.Topic{}
-	for _, p := range list {
-		topics[p.Topic.ID] = *p.Topic
-	}
-	ends := ad.logBounds(ctx, slices.Collect(maps.Values(topics)), 0)
-	for _, p := range list {
-		bounds, _ := ends.of(p.Topic, p.Partition)
-		totals = append(totals, topicTotal{p.Group, p.Topic.ID, consumed(bounds, p)})
-	}
-	return totals, append(gathered.Missing, ends.missing...), cmp.Or(gathered.Err(), ends.err)
 }

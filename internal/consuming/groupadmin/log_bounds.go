@@ -30,7 +30,7 @@ type partitionBounds struct {
 	Transactions *core.TxnBounds `json:"transactions,omitempty"`
 	// Size is set only in response to a request for a single topic.
 	Size *committed.Size `json:"size,omitempty"`
-	// Backlogs responds to a backlogsHint. Releases up to 0.8.0 omit it.
+	// Backlogs responds to a backlogsHint.
 	Backlogs map[topology.Offset]committed.Backlog `json:"backlogs,omitempty"`
 }
 

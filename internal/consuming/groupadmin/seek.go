@@ -73,7 +73,7 @@ type seekCall struct {
 	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
 	// From replaces the stored offsets in PlanSeek.
 	From map[topology.Partition]topology.Offset `json:"from,omitempty"`
-	// Principal is charged for new offsets. An older broker ignores it.
+	// Principal is charged for new offsets.
 	Principal string `json:"principal,omitempty"`
 }
 
@@ -87,9 +87,6 @@ func (ad *Admin) checkSeek(ctx context.Context, group string, r *topology.SeekRe
 	}
 	if err := normalizeSeek(r); err != nil {
 		return topology.Topic{}, nil, fmt.Errorf("%w seek: %w", topology.ErrInvalid, err)
-	}
-	if err := ad.cfg.Reads.CheckClock(r.Clock == topology.ClockRecord); err != nil {
-		return topology.Topic{}, nil, err
 	}
 	t, err := ad.cfg.Cluster.FindTopic(ctx, r.Topic)
 	if err != nil {
@@ -211,15 +208,7 @@ func (ad *Admin) seekAt(ctx context.Context, leader topology.Ordinal, c seekCall
 	if call.Retryable(err) {
 		err = fmt.Errorf("seek on %s at broker %d: %w", t.Name, leader, err)
 	}
-	if err != nil {
-		return nil, err
-	}
-	for i := range changes { // an older broker does not report clamping
-		if c.Request.To == topology.SeekOffset && changes[i].To != *c.Request.Offset {
-			changes[i].Requested = c.Request.Offset
-		}
-	}
-	return changes, nil
+	return changes, err
 }
 
 func (ad *Admin) handleSeek(ctx context.Context, c seekCall) ([]topology.PositionChange, error) {

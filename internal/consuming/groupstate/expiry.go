@@ -29,8 +29,7 @@ import (
 // key of that group's reading. Values are big-endian nanoseconds.
 const activityPrefix = "a/"
 
-// expireCall returns the groups that the receiver also finds idle. An older broker fails the call, so
-// nothing expires during a rolling upgrade.
+// expireCall returns the groups that the receiver also finds idle.
 type expireCall struct {
 	Groups []string `json:"groups"`
 	Delete bool     `json:"delete,omitempty"`

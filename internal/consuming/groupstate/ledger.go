@@ -102,7 +102,7 @@ func (gl *Ledger) add(principal, group string, offsets, retries int64) error {
 	if growth == 0 && (a.owner != "" || principal == "" || size == 0 && !pool.Allows(principal, 1)) {
 		return nil
 	}
-	if principal == "" { // also a request that an older broker has forwarded
+	if principal == "" {
 		principal = a.owner
 	}
 	gl.changed = true
@@ -211,14 +211,9 @@ func (gl *Ledger) Load() error {
 // ownersPerUpdate keeps a database transaction below 64 KiB.
 const ownersPerUpdate = 64
 
-// Save stores the owners that have changed, from feature level 4 on.
+// Save stores the owners that have changed.
 func (gl *Ledger) Save() error {
 	gl.mu.Lock()
-	if gl.cfg.Cluster.FeatureLevel() < topology.Level4 {
-		maps.DeleteFunc(gl.unsaved, func(group string, _ bool) bool { return gl.groups[group] == nil })
-		gl.mu.Unlock()
-		return nil
-	}
 	groups := slices.Collect(maps.Keys(gl.unsaved))
 	clear(gl.unsaved)
 	gl.mu.Unlock()

@@ -62,7 +62,7 @@ func (k *settingsCache) of(group string) (c topology.GroupSettingsChange, known 
 type settingsCall struct {
 	Group string          `json:"group"`
 	Patch json.RawMessage `json:"patch,omitempty"`
-	// Principal is charged for new settings. An older broker ignores it.
+	// Principal is charged for new settings.
 	Principal string `json:"principal,omitempty"`
 }
 

@@ -58,18 +58,12 @@ func (co *Coordinator) Admin() Admin { return Admin{co} }
 
 // Exists reports whether a Kafka group has the name.
 func (a Admin) Exists(ctx context.Context, group string) (bool, error) {
-	if a.co.cfg.FeatureLevel() < topology.Level3 {
-		return false, nil
-	}
 	return a.co.calls.exists.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
 }
 
 // Groups lists the groups, and waits up to patience for a missing coordinator. With an error, it
 // returns the groups that it could read.
 func (a Admin) Groups(ctx context.Context, patience time.Duration) (list []topology.GroupSummary, _ error) {
-	if a.co.cfg.FeatureLevel() < topology.Level3 {
-		return nil, nil
-	}
 	gathered := a.co.calls.list.Gather(ctx, call.PartitionsOf(topology.GroupsTopic), struct{}{}, patience)
 	for _, part := range gathered.Parts {
 		list = append(list, part.Value...)
@@ -79,9 +73,6 @@ func (a Admin) Groups(ctx context.Context, patience time.Duration) (list []topol
 
 // Group describes a group, or returns topology.ErrUnknownGroup.
 func (a Admin) Group(ctx context.Context, group string) (topology.GroupDetail, error) {
-	if a.co.cfg.FeatureLevel() < topology.Level3 {
-		return topology.GroupDetail{}, topology.ErrUnknownGroup
-	}
 	return a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
 }
 

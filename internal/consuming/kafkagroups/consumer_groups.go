@@ -15,9 +15,6 @@ import (
 
 // ConsumerHeartbeat implements core.KafkaGroups.
 func (co *Coordinator) ConsumerHeartbeat(ctx context.Context, c core.Caller, r core.ConsumerHeartbeat) (none core.ConsumerAssignment, _ error) {
-	if err := topology.RequireLevel(co.cfg.FeatureLevel(), topology.Level4, "the consumer group protocol"); err != nil {
-		return none, err
-	}
 	if err := checkHeartbeat(&r); err != nil {
 		return none, err
 	}
@@ -92,7 +89,7 @@ func (co *Coordinator) lookUpTopic(name string) (consumergroup.Topic, bool) {
 
 // GroupConfig implements core.KafkaGroups.
 func (co *Coordinator) GroupConfig(ctx context.Context, _ core.Caller, group string) (core.KafkaGroupConfig, error) {
-	if err := topology.CheckKafkaGroupID(group); err != nil || co.cfg.FeatureLevel() < topology.Level4 {
+	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return core.KafkaGroupConfig{}, err
 	}
 	return co.calls.config.AtLeader(ctx, call.Read, co.logs.ShardOf(group), group)
@@ -112,9 +109,6 @@ type configRequest struct {
 
 // AlterGroupConfig implements core.KafkaGroups.
 func (co *Coordinator) AlterGroupConfig(ctx context.Context, c core.Caller, group string, patch core.KafkaGroupConfigPatch) error {
-	if err := topology.RequireLevel(co.cfg.FeatureLevel(), topology.Level4, "a group config"); err != nil {
-		return err
-	}
 	if err := topology.CheckKafkaGroupID(group); err != nil {
 		return err
 	}

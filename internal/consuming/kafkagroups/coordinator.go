@@ -45,7 +45,7 @@ func New(cfg Config) *Coordinator {
 	}
 	co := &Coordinator{cfg: &cfg}
 	co.logs = statelog.New(cfg.Config, statelog.Spec[*groupmachine.Machine]{
-		Name: "a Kafka group", Level: topology.Level3, Topic: topology.GroupsTopic, New: co.newMachine,
+		Topic: topology.GroupsTopic, New: co.newMachine,
 	})
 	co.regexes.list = func() []topology.Topic { return cfg.Topics.List() }
 	co.regexes.running = newMatchPool()
@@ -59,8 +59,7 @@ func (co *Coordinator) newMachine(partition topology.Partition) *groupmachine.Ma
 		NewID: uuid.NewString, TopicDeleted: co.cfg.TopicDeleted, LookUpTopic: co.lookUpTopic,
 		InitialDelay: initialDelay, SnapshotBytes: snapshotBytes,
 		MaxBytes: co.pools.shardBytes, Members: co.pools.members,
-		StoresOwners: func() bool { return co.cfg.FeatureLevel() >= topology.Level4 },
-		Rejected:     func(pool groupmachine.Pool, principal string) { co.pools.rejected(pool, partition, principal) },
+		Rejected: func(pool groupmachine.Pool, principal string) { co.pools.rejected(pool, partition, principal) },
 	})
 }
 
@@ -117,9 +116,6 @@ func (co *Coordinator) FindCoordinator(_ context.Context, _ core.Caller, group s
 func (co *Coordinator) checkName(ctx context.Context, group string) error {
 	if err := core.CheckKafkaGroupID(group); err != nil {
 		return err
-	}
-	if err := topology.CheckName("group", group); err != nil && co.cfg.FeatureLevel() < topology.Level4 {
-		return fmt.Errorf("%w: %w", core.ErrInvalidGroupID, err) // an older coordinator would reject its members
 	}
 	if exists, err := co.exists(ctx, group); err != nil || exists {
 		return err

@@ -62,9 +62,6 @@ const batchEntries = 30_000
 // is in the given ranges. It asks the leaders once for each batch of groups. After an error, the
 // groups that are unavailable have been left out.
 func (co *Coordinator) Progress(ctx context.Context, name string, ranges call.Ranges, scope Scope, yield func(Progress)) (failed error) {
-	if co.cfg.FeatureLevel() < topology.Level3 {
-		return nil
-	}
 	if name != "" {
 		if !ranges.Contains(co.logs.ShardOf(name).Token()) {
 			return nil

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -16,9 +15,6 @@ const maxTxnAge = 15 * time.Minute
 
 // CommitTxnOffsets implements core.KafkaGroups.
 func (co *Coordinator) CommitTxnOffsets(ctx context.Context, c core.Caller, s core.KafkaSession, txn core.KafkaTxn, offsets []core.KafkaOffset) error {
-	if err := topology.RequireLevel(co.cfg.FeatureLevel(), topology.Level4, "a transaction"); err != nil {
-		return err
-	}
 	return co.commit(ctx, c, s.Group, offsets, func(m *groupmachine.Machine, valid []groupmachine.Offset, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
 		m.CommitTxn(time.Now(), cmp.Or(c.Received, time.Now()), c.Principal, s, txn, valid, reply)
 	})

@@ -23,9 +23,8 @@ import (
 // so the first key is unambiguous. A partition's entries and applied offset change in one
 // transaction. They may lag the log by one save interval, and Load replays the difference.
 //
-// Older versions do not maintain r/ keys. Bit 62 of applied marks those keys as current; without it
-// the state is rebuilt from the log. To an older version a marked offset is past the end of the
-// log, so it rebuilds too.
+// Bit 62 of applied marks the r/ keys as current. A partition that is stored without it may lack
+// some, so its state is rebuilt from the log.
 const (
 	CachePrefix = "p/"
 	AuxPrefix   = "r/"

@@ -8,7 +8,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// What earlier versions make of retries: they take them for positions that they cannot read, and pass over them.
 func TestRetriesAreNotOffsets(t *testing.T) {
 	b := appendRetry(nil, &Retry{Deliveries: 3, Due: 5, FailedAt: 4, Reason: "why"})
 	if _, err := DecodeEntry(b); !errors.Is(err, errCorruptEntry) {

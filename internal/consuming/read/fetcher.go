@@ -31,9 +31,6 @@ func (s *Service) Fetch(ctx context.Context, c core.Caller, q core.FetchRequest,
 		return err
 	}
 	t, p := q.Topic, q.Partition
-	if err := s.CheckClock(q.Start.RecordTime); err != nil {
-		return err
-	}
 	if sent, err := s.fetchFromLeader(ctx, q, respond); sent || err != nil {
 		return err
 	}

@@ -75,7 +75,6 @@ func newTestCluster(t *testing.T, change ...func(*testConfig)) *testCluster {
 	for self := range topology.Ordinal(3) {
 		w := &testBroker{testCluster: r, t: t, self: self}
 		cfg := testConfig{Config: clusterview.Config{Self: self, Topics: r.topics, Logs: r.logs, Leadership: w, Lease: w, Quorum: w, Leaders: w, Peers: w}}
-		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 		for _, fn := range change {
 			fn(&cfg)
 		}
@@ -87,7 +86,7 @@ func newTestCluster(t *testing.T, change ...func(*testConfig)) *testCluster {
 			t.Fatal(err)
 		}
 		router := httpd.NewRouter()
-		consumehttp.New(consumehttp.Config{Fetcher: w.s, Streams: w.s, FeatureLevel: cfg.FeatureLevel}).Register(router)
+		consumehttp.New(consumehttp.Config{Fetcher: w.s, Streams: w.s, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }}).Register(router)
 		w.h, r.brokers = router, append(r.brokers, w)
 		t.Cleanup(func() {
 			if n := w.s.Reader.Memory.Used() + w.s.Proxied.Used(); n != 0 {

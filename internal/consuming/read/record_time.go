@@ -9,14 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// CheckClock rejects record time while an older leader would use the append time instead.
-func (s *Service) CheckClock(recordTime bool) error {
-	if !recordTime {
-		return nil
-	}
-	return topology.RequireLevel(s.cluster.FeatureLevel(), topology.Level4, "starting at a record timestamp")
-}
-
 // OffsetForRecordTime returns the first record within bounds whose timestamp is at or after when, as
 // Kafka's ListOffsets does, or else the end of bounds.
 func (s *Service) OffsetForRecordTime(ctx context.Context, t *topology.Topic, p topology.Partition, bounds data.OffsetRange, when time.Time) (topology.Offset, error) {

@@ -43,9 +43,6 @@ type Stream struct {
 
 // OpenStream validates q and admits a stream. The caller must call its ReleaseSlot.
 func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.StreamSink) (*Stream, error) {
-	if err := s.CheckClock(q.Start.RecordTime); err != nil {
-		return nil, err
-	}
 	if len(q.Partitions) > s.cfg.Streams.Partitions {
 		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)

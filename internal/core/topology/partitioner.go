@@ -58,12 +58,6 @@ func (t Topic) PartitionOf(tok token.Token) Partition {
 // remaining slots to the last part, which adds at most 5% up to 32 parts but 2,400% at 1,000.
 func wholeSlots(n int) bool { return n <= 32 || token.MaxSize%n == 0 }
 
-// HasClassicPartitioning reports whether the first release of the Go client, which always uses
-// token.Index, computes the right partition for every key.
-func (t *Topic) HasClassicPartitioning() bool {
-	return t.Partitions == 1 || t.Partitioner() == PartitionerRing && wholeSlots(t.Partitions)
-}
-
 // murmur2 is the 32-bit MurmurHash2 with Kafka's seed.
 func murmur2(b []byte) uint32 {
 	const seed, m = 0x9747b28c, 0x5bd1e995

@@ -15,12 +15,13 @@ import (
 //
 // key and request are digests, and time is the request's arrival in ms since the epoch. total is
 // the number of its records in this log, and index is this record's position among them. Version
-// 3 marks the only record of a shared key, and its time is that of the leader's claim.
+// 1 names no owner, even if its key is scoped to a principal. Version 3 marks the only record of a
+// shared key, and its time is that of the leader's claim.
 const (
 	markHeader      = recordbatch.HiddenPrefix + "idem"
 	markVersion     = 1
-	markWithOwner   = 2 // the version that needs Level4
-	markShared      = 3 // the version that needs Level6
+	markWithOwner   = 2
+	markShared      = 3
 	markFixedBytes  = 1 + 16 + 16 + 8
 	markSharedBytes = 1 + 16 + 8 + 4
 )
@@ -31,7 +32,7 @@ type Mark struct {
 	Key     Digest
 	Request Digest
 	Time    int64
-	Owner   uint32          // from OwnerOf; 0 if anonymous, and below Level4
+	Owner   uint32          // from OwnerOf; 0 if anonymous
 	Shared  bool            // see core.AppendRequest.SharedKey; Request is then zero
 	Floor   topology.Offset // an attempt that is stored below it does not match; only Keys.Claim reads it
 	buf     []byte

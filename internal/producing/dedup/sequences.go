@@ -121,9 +121,6 @@ type Batch struct {
 	// Follows means that its predecessor may still be on its way, or have been rejected. Unless its
 	// sequence is 0, the batch is accepted only directly behind a known one (P16).
 	Follows bool
-	// MaySkip means that the sequences between the producer's last batch and this one may belong to
-	// records that were written to other partitions (T8).
-	MaySkip bool
 	// Principal sent the batch to this broker. It is empty if anonymous or unknown.
 	Principal string
 }

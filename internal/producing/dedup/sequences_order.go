@@ -61,8 +61,6 @@ func (pr *producer) checkNew(c Batch, gen topology.Version) error {
 			return nil
 		case !isAfter(c.Sequence, pr.next):
 			return ErrStale
-		case c.MaySkip:
-			return nil
 		case pr.isCurrent() || IsBrokerID(pr.id):
 			return pr.gap(c, gen)
 		}

@@ -5,7 +5,6 @@ import (
 	"testing"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
@@ -36,8 +35,7 @@ func Start(t testing.TB, cfg producing.CoalescerConfig) *Service {
 		t.Fatal(err)
 	}
 	cfg.Replicator.(*fixture.Replicator).Release = s.Release
-	latest := func() topology.FeatureLevel { return topology.LatestLevel }
-	s.Producer, err = producing.NewProducer(producing.ProducerConfig{Coalescer: s.Coalescer, Topics: s.Topics, FeatureLevel: latest})
+	s.Producer, err = producing.NewProducer(producing.ProducerConfig{Coalescer: s.Coalescer, Topics: s.Topics})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -99,7 +99,7 @@ func (s *Service) placeHolds(ctx context.Context, effect redo.PlaceHolds) ([]cor
 type submission struct {
 	redo.Request
 	RepeatOnly bool `json:"repeatOnly,omitempty"` // it has no batches, and only asks for an earlier result
-	// PlacedWith has the nonzero core.SealedBatch.PlacedWith of each topic. It needs Level8.
+	// PlacedWith has the nonzero core.SealedBatch.PlacedWith of each topic.
 	PlacedWith map[string]int `json:"placedWith,omitempty"`
 }
 
@@ -156,7 +156,7 @@ func (s *Service) handleSubmit(ctx context.Context, sub submission) (outcome, er
 type floorsRequest struct {
 	Partitions []core.RoutedPartition `json:"partitions"`
 	Bytes      int64                  `json:"bytes"` // of their batches
-	// Finishing means that the transaction acknowledges jobs. Releases up to 0.5.0 ignore it.
+	// Finishing means that the transaction acknowledges jobs.
 	Finishing bool `json:"finishing,omitempty"`
 }
 

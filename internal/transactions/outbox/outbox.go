@@ -101,7 +101,7 @@ func New(cfg Config) *Service {
 	backlog.Register(cfg.Registerer)
 	results.Register(cfg.Registerer)
 	s.driver = statelog.New(cfg.Config, statelog.Spec[*redo.Machine]{
-		Name: feature, Level: topology.Level4, Topic: topology.OutboxTopic, Perform: s.perform,
+		Topic: topology.OutboxTopic, Perform: s.perform,
 		New: func(p topology.Partition) *redo.Machine {
 			return redo.New(redo.Config{Partition: p, Window: cfg.Window, Backlog: backlog, Results: results, MinLogBytes: minLogBytes})
 		},
@@ -109,8 +109,6 @@ func New(cfg Config) *Service {
 	s.makeCalls()
 	return s
 }
-
-const feature = "an HTTP transaction"
 
 // Run serves until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
@@ -128,15 +126,6 @@ func (s *Service) Run(ctx context.Context) error {
 // Commit implements core.Outbox.
 func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequest) (result core.OutboxResult, err error) {
 	defer func() { s.metrics.count(result, err) }()
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level4, feature); err != nil {
-		return result, err
-	}
-	if in.Position != nil {
-		err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level7, "a transaction that acknowledges part of a poll")
-		if err != nil {
-			return result, err
-		}
-	}
 	if in.PollID != "" {
 		if _, err := s.cfg.Holder.Deliverer(in.PollID); err != nil {
 			return result, err

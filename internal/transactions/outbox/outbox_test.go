@@ -28,7 +28,7 @@ func (deletedTopics) Seal(context.Context, core.Caller, *core.OutboxRequest, tok
 // Only the coordinator knows whether an earlier attempt committed before the topic was deleted.
 func TestRepeatIsNotRejectedWithoutItsCoordinator(t *testing.T) {
 	s := New(Config{
-		Config:   statelog.Config{Cluster: leaderless{}, FeatureLevel: func() topology.FeatureLevel { return topology.Level4 }},
+		Config:   statelog.Config{Cluster: leaderless{}, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }},
 		Producer: deletedTopics{},
 	})
 	for key, want := range map[string]error{"k": topology.ErrOutcomeUnknown, "": topology.ErrUnknownTopic} {
@@ -60,7 +60,7 @@ func (noRecords) Seal(context.Context, core.Caller, *core.OutboxRequest, token.T
 func commit(t *testing.T, p Producer, key string, call func(context.Context) (string, error)) (result core.OutboxResult, err error) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{
-			Config:   statelog.Config{Cluster: scripted{call: call}, FeatureLevel: func() topology.FeatureLevel { return topology.Level4 }},
+			Config:   statelog.Config{Cluster: scripted{call: call}, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }},
 			Producer: p, LeaderTimeout: time.Second,
 		})
 		result, err = s.Commit(t.Context(), core.Caller{}, &core.OutboxRequest{IdempotencyKey: key})
@@ -98,7 +98,7 @@ func TestH4OnlyTheCoordinatorSaysNotStarted(t *testing.T) {
 	}
 }
 
-// A coordinator of 0.3.0 waits for all of redo.Patience, whatever the deadline of the call.
+// A coordinator may load its log first, and then wait for all of redo.Patience.
 func TestSubmissionOutlastsThePatienceOfItsCoordinator(t *testing.T) {
 	result, err := commit(t, noRecords{}, "k", func(ctx context.Context) (string, error) {
 		if !wait.Sleep(ctx, redo.Patience+time.Second) {

@@ -53,9 +53,6 @@ func (s *Service) checkpoint(ctx context.Context, l *ledLog) error {
 
 // store appends c to the index in the generation of l, and returns the new end of the index.
 func (s *Service) store(ctx context.Context, l *ledLog, c txnstate.Checkpoint) (topology.Offset, error) {
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level4, "a transaction"); err != nil {
-		return 0, err
-	}
 	value, err := c.Encode()
 	if err != nil {
 		return 0, err

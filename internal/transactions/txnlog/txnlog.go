@@ -41,11 +41,10 @@ const (
 
 // Config holds the dependencies of a Service.
 type Config struct {
-	Self         topology.Ordinal
-	Cluster      Cluster
-	Appender     Appender
-	FeatureLevel func() topology.FeatureLevel
-	Logger       zerolog.Logger
+	Self     topology.Ordinal
+	Cluster  Cluster
+	Appender Appender
+	Logger   zerolog.Logger
 
 	Store   Store
 	Topics  Topics

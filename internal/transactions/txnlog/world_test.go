@@ -52,7 +52,7 @@ type coordinated struct {
 func newWorld(t *testing.T, maxOpen int) *world {
 	w := &world{t: t, gen: 1, producers: map[int64]*coordinated{}, afterAnswer: func() {}, fault: func() error { return nil }}
 	w.s = New(Config{
-		Cluster: w, Appender: w, Logger: zerolog.Nop(), FeatureLevel: func() topology.FeatureLevel { return topology.Level4 },
+		Cluster: w, Appender: w, Logger: zerolog.Nop(),
 		Store: worldStore{w}, Topics: w, Markers: w, Registry: func() core.TxnRegistry { return w }, MaxOpen: maxOpen,
 	})
 	t.Cleanup(w.s.jobs.stop)

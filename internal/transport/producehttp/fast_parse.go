@@ -31,7 +31,6 @@ type fastHead struct {
 	authorization []byte
 	clusterID     []byte // Skein-Cluster-Id
 	placedWith    []byte
-	userAgent     []byte
 	timeout       []byte // httpd.TimeoutHeader
 	close         bool   // the client wants the connection closed
 }
@@ -147,9 +146,6 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 	case len("Upgrade"):
 		return !equalFold(name, "upgrade") && !equalFold(name, "trailer")
 	case len("Connection"):
-		if equalFold(name, "user-agent") {
-			return setOnce(&h.userAgent, value)
-		}
 		if equalFold(name, "connection") {
 			h.close = h.close || equalFold(value, "close")
 			return equalFold(value, "close") || equalFold(value, "keep-alive")

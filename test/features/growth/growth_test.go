@@ -170,26 +170,6 @@ func TestT7WritesResumeWhenTheDriverDies(t *testing.T) {
 	})
 }
 
-func TestT8OldGoProducerKeepsTheOrder(t *testing.T) {
-	integration.Simulation(t)
-	nodetest.Bubble(t, func(t *testing.T) {
-		w := startWorld(t, 3, 3, keepKeyOrder+`,"partitioner":"murmur2"`)
-		w.slowAll(5 * time.Millisecond)
-		w.interval = 80 * time.Millisecond
-		l := w.newLoad()
-		old := l.runOldProducer(topology.PartitionerMurmur2)
-		for _, partitions := range []int{7, 14} {
-			time.Sleep(200 * time.Millisecond)
-			w.Want(200, "PATCH /v1/topics/t", partitionsBody(partitions))
-			time.Sleep(200 * time.Millisecond)
-			w.must(old.GrowTopic(t.Context(), "t", partitions)) // only updates its metadata
-			time.Sleep(2 * time.Second)
-		}
-		l.finish()
-		w.check(l, 2)
-	})
-}
-
 // Clients that choose partitions for their own reasons are neither rejected nor moved.
 func TestT8ChosenPartitionsStay(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T) {

@@ -1,11 +1,8 @@
 package growth
 
 import (
-	"bytes"
-	"context"
 	"encoding/json"
 	"fmt"
-	"net"
 	"strconv"
 	"strings"
 	"sync"
@@ -211,31 +208,4 @@ func (l *load) runProducer(name string, c *client.Client, cfg client.ProducerCon
 			l.w.t.Error(err)
 		}
 	})
-}
-
-// runOldProducer starts a producer that behaves like that of release 0.6.0: it uses a new partition count
-// at once, keeps its queued records where they are, and does not state the count.
-func (l *load) runOldProducer(partitioner topology.Partitioner) *client.Client {
-	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		conn, err := l.w.Dial(ctx, network, addr)
-		if err != nil {
-			return nil, err
-		}
-		return withoutPlacement{conn}, nil
-	}
-	c, err := client.New(client.Config{Servers: l.w.URLs(), DialContext: dial})
-	l.w.must(err)
-	l.w.t.Cleanup(func() { c.Close() })
-	l.runProducer("old", c, client.ProducerConfig{Partitioner: func(r *client.Record, partitions int) int32 {
-		topic := topology.Topic{Partitions: partitions, Config: topology.TopicConfig{Partitioner: &partitioner}}
-		return int32(topic.PartitionOfKey(r.Key))
-	}})
-	return c
-}
-
-// withoutPlacement renames a header in the requests of a connection.
-type withoutPlacement struct{ net.Conn }
-
-func (c withoutPlacement) Write(b []byte) (int, error) {
-	return c.Conn.Write(bytes.ReplaceAll(b, []byte("Placed-With:"), []byte("Unknown-One:")))
 }

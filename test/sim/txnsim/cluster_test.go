@@ -43,7 +43,7 @@ func newCluster(w *world) *cluster {
 	}}
 	c.groups = shard[*groupmachine.Machine]{world: w, newMachine: func() *groupmachine.Machine {
 		return groupmachine.New(groupmachine.Config{
-			TopicDeleted: func(uuid.UUID) bool { return false }, StoresOwners: func() bool { return true },
+			TopicDeleted:  func(uuid.UUID) bool { return false },
 			SnapshotBytes: 2 << 10, MaxBytes: 1 << 20, Members: fair.NewPool("members", 1<<20),
 		})
 	}}

@@ -30,8 +30,8 @@ const (
 	metadataAllowance   = 32   // per offset; enough for Kafka Streams
 )
 
-// maxInherited is the largest inherited state that still gets a reserve. It covers a shard that
-// release 0.2.0 has filled.
+// maxInherited is the largest inherited state that still gets a reserve. It covers the fullest shard
+// that a log can hold.
 const maxInherited = 96 << 20
 
 // owners names the principals that a group is charged to. "" is anonymous or unknown.
@@ -86,8 +86,8 @@ func (m *Machine) Bytes() int { return m.bytes }
 // Owner returns the principal or anonymous client that a group's offsets are charged to.
 func (m *Machine) Owner(name string) string { return cmp.Or(m.groups[name], &group{}).holder() }
 
-// inherit keeps the reserve open if the loaded state is larger than the limit permits, because an
-// earlier release or setting wrote it.
+// inherit keeps the reserve open if the loaded state is larger than the limit permits, because it was
+// written under a higher one.
 func (m *Machine) inherit() {
 	if int64(m.bytes) > fair.Bound(m.metadataLimit()) && m.bytes <= maxInherited {
 		m.inherited = m.bytes - m.cfg.MaxBytes

@@ -1,7 +1,6 @@
 package groupmachine
 
 import (
-	"bytes"
 	"fmt"
 	"testing"
 	"time"
@@ -138,17 +137,22 @@ func TestMembersHaveAShare(t *testing.T) {
 	d.expect(d.members.Used(), int64(0))
 }
 
-func TestStateAboveTheLimitLoads(t *testing.T) {
-	d := newDriverOf(t, 4<<20)
-	d.level3 = true
-	d.expect(d.stores("a", "g", 1, 0), true)
-	d.fill("a", 100, 0)
-	d.expect(bytes.Contains(bytes.Join(d.log, nil), []byte("wner")), false)
-	size := d.m.bytes
-
-	d.level3, d.maxBytes = false, 1<<20
+// The stored records name no owners.
+func TestStoredStateAboveTheLimitLoads(t *testing.T) {
+	const stored = `{"group":%q,"offsets":[{"topic":"orders","partition":0,` +
+		`"topicId":"00000000-0000-0000-0000-000000000000","offset":7,"leaderEpoch":-1}]}`
+	d := newDriverOf(t, 1<<20)
+	d.log = [][]byte{fmt.Appendf(nil, stored, "g")}
+	for i := range 4000 {
+		d.log = append(d.log, fmt.Appendf(nil, stored, fmt.Sprint("stored-", i)))
+	}
 	d.failOver()
+	size := d.m.bytes
+	d.expect(size > 2*d.maxBytes, true)
+	d.expect(len(d.m.groups), len(d.log))
+	d.expect(d.m.groups["g"].offsets[Partition{"orders", 0}].Offset, topology.Offset(7))
 	d.expect(d.m.held[""], size)
+	d.principal = "a"
 	d.stablePair("", "")
 	d.expect(d.m.Owner("g"), "a")
 	d.expect(d.stores("b", "b.group", 100, 0), true)

@@ -38,10 +38,9 @@ type Config struct {
 	InitialDelay  time.Duration
 	SnapshotBytes int // a smaller log is never replaced by a snapshot
 
-	MaxBytes     int         // limit on the estimated memory of groups and offsets; see fair.Allows
-	Members      *fair.Pool  // estimated memory of members; Close releases this Machine's part
-	StoresOwners func() bool // whether records may name principals
-	Rejected     func(pool Pool, principal string)
+	MaxBytes int        // limit on the estimated memory of groups and offsets; see fair.Allows
+	Members  *fair.Pool // estimated memory of members; Close releases this Machine's part
+	Rejected func(pool Pool, principal string)
 }
 
 // Reply receives the response to a request.

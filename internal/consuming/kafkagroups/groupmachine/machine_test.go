@@ -39,7 +39,6 @@ type driver struct {
 	principal  string // of all requests
 	members    *fair.Pool
 	maxBytes   int
-	level3     bool
 	rejections int
 }
 
@@ -60,8 +59,7 @@ func (d *driver) failOver() {
 			return consumergroup.Topic{Name: name, Partitions: 2}, true
 		},
 		InitialDelay: time.Second, SnapshotBytes: 4096, MaxBytes: d.maxBytes, Members: d.members,
-		StoresOwners: func() bool { return !d.level3 },
-		Rejected:     func(Pool, string) { d.rejections++ },
+		Rejected: func(Pool, string) { d.rejections++ },
 	})
 	for _, r := range d.log {
 		d.expect(d.m.Apply(r), nil)

@@ -20,7 +20,7 @@ type record struct {
 	Txn        *txnChange       `json:"txn,omitempty"`
 	Supersedes int64            `json:"supersedes,omitempty"` // the last pendingOffset.Order that Offsets override
 	Deleted    bool             `json:"deleted,omitempty"`
-	owners                      // of the group, in every record from feature level 4 on
+	owners                      // of the group; absent if they are anonymous or unknown
 }
 
 // offsetsPerRecord keeps a record below 6 MiB.
@@ -76,7 +76,7 @@ func (m *Machine) write(r record) {
 
 // queue adds the group's owners to a record and queues it.
 func (m *Machine) queue(r record) {
-	if g := m.groups[r.Group]; g != nil && m.cfg.StoresOwners() {
+	if g := m.groups[r.Group]; g != nil {
 		r.owners = g.owners
 	}
 	m.log.Add(r)
