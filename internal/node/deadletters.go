@@ -15,7 +15,7 @@ import (
 
 func (n *services) makeDeadLetters(retrier *queues.Retrier) {
 	n.deadLetters = dlq.New(dlq.Config{
-		Self: n.members.Self(), Cluster: &n.cluster, FeatureLevel: n.featureLevel,
+		Self: n.members.Self(), Cluster: &n.cluster,
 		Topics: n.catalogue, Queues: n.queues, Retrier: retrier, Reads: n.reads, Appender: n.producer,
 		SQSQueues: n.queues.Leader, IndexBytes: n.cfg.QueueMemory / 2, Registerer: n.registry,
 	})

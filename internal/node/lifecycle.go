@@ -2,6 +2,7 @@ package node
 
 import (
 	"context"
+	"fmt"
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
@@ -42,6 +43,14 @@ func (n *cluster) featureLevel() topology.FeatureLevel {
 		return topology.LevelUnknown
 	}
 	return level
+}
+
+// checkJoined returns topology.ErrUnavailable while a broker with an empty disk has not joined its cluster.
+func (n *cluster) checkJoined() error {
+	if n.featureLevel() == topology.LevelUnknown {
+		return fmt.Errorf("%w: this broker has not joined its cluster yet", topology.ErrUnavailable)
+	}
+	return nil
 }
 
 // connectOwnership registers ownership with the gossiper and adds the levels to what they exchange.

@@ -179,7 +179,7 @@ func (n *services) makeQueues() error {
 	}
 	logs := n.statelogConfig("queues")
 	n.queues = queues.New(queues.Config{
-		Config: logs, Ring: n.leadership,
+		Config: logs, Ring: n.leadership, CheckJoined: n.checkJoined,
 		Topics: n.catalogue, Records: n.views.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n: n, forQueues: true}, MemoryBytes: n.cfg.QueueMemory,
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
@@ -247,7 +247,7 @@ func (n *services) makeSchedules(jobs schedules.Queues) {
 	n.schedules = schedules.New(schedules.Config{
 		Config: n.statelogConfig("schedules"),
 		Topics: n.catalogue, Sealer: n.producer.Sealer(n.catalogue.DefaultPartitions), Writer: n.outbox.Writer(),
-		Queues: jobs, Authorize: n.permissions.AuthorizeTick, Registerer: n.registry,
+		Queues: jobs, CheckJoined: n.checkJoined, Authorize: n.permissions.AuthorizeTick, Registerer: n.registry,
 	})
 	n.handleCalls(n.schedules.Calls())
 }

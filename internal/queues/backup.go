@@ -19,9 +19,6 @@ import (
 // ExportLedgers visits each queue on each partition that this broker leads, and fails unless it has
 // all of them (A11). The offset is the lowest unsettled one.
 func (ld *Leader) ExportLedgers(ctx context.Context, visit func(queue *topology.Queue, topic uuid.UUID, o manifest.Offset)) error {
-	if ld.cfg.FeatureLevel() < topology.Level5 {
-		return nil
-	}
 	for _, t := range ld.cfg.Topics.List() {
 		ledgers := topology.LedgersTopic(t.ID)
 		for p := range topology.Partition(t.Partitions) {
@@ -89,10 +86,8 @@ func (co *Coordinator) missingTopics(d *catalog.Definition) (names []string) {
 // restored. A queue that pushes is created paused, and one that is pushing now is left alone.
 func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 	r := changeRequest{QueueChange: core.QueueChange{Name: g.Name, Mode: core.QueueEnsure, Force: true, ConfigOnly: g.Queue.ConfigOnly}, Restore: g.Queue}
-	if s.cfg.FeatureLevel() >= topology.Level6 {
-		r.AddTopics = g.Queue.Topics
-		r.AllowMissing = len(r.AddTopics) > 0
-	}
+	r.AddTopics = g.Queue.Topics
+	r.AllowMissing = len(r.AddTopics) > 0
 	restored := map[string]map[topology.Partition]*ledger.State{}
 	var pages []manifest.Offset
 	for _, o := range g.Offsets {
@@ -107,9 +102,6 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 		if err != nil {
 			return err
 		}
-		if err := state.CheckLevel(s.cfg.FeatureLevel()); err != nil { // an older leader would not check
-			return err
-		}
 		if restored[o.Topic] == nil {
 			restored[o.Topic] = map[topology.Partition]*ledger.State{}
 		}
@@ -122,7 +114,7 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 		return err
 	}
 	d := result.Definition
-	if !selectsAlike(&d.QueueSettings, &g.Queue.QueueSettings) || s.strandsLanes(&d.QueueSettings, &g.Queue.QueueSettings) {
+	if !selectsAlike(&d.QueueSettings, &g.Queue.QueueSettings) {
 		return nil // the entries would mean something else, so it starts at the lowest one
 	}
 	for _, o := range pages {
@@ -148,10 +140,4 @@ func isRestoring(t *topology.Topic) bool { return t.CheckQueues() != nil }
 // selectsAlike reports whether a queue with the settings a can use the entries of one with b.
 func selectsAlike(a, b *topology.QueueSettings) bool {
 	return a.Ordering == b.Ordering && a.Delays == b.Delays && slices.Equal(a.Filter, b.Filter)
-}
-
-// strandsLanes reports whether a queue with the settings a could lose the jobs that wait in the lanes of
-// one with b. An older broker finds those only while MaxPerKey is set (Q13).
-func (pr *peers) strandsLanes(a, b *topology.QueueSettings) bool {
-	return a.MaxPerKey == 0 && b.MaxPerKey > 0 && pr.cfg.FeatureLevel() < topology.Level7
 }

@@ -129,8 +129,7 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 			return err
 		}
 	}
-	changesOwner := r.PushOwner != nil || d.Push != before.Push
-	if changesOwner && co.cfg.FeatureLevel() >= topology.Level6 {
+	if r.PushOwner != nil || d.Push != before.Push {
 		d.PushOwner = r.PushOwner
 	}
 	topics := d.Topics
@@ -148,8 +147,6 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 		return fmt.Errorf("%w topics: got %d; the limit is %d", topology.ErrInvalid, len(topics), core.MaxQueueTopics)
 	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
 		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
-	case len(d.Topics) > 0 && co.strandsLanes(&d.QueueSettings, &before):
-		return topology.RequireLevel(topology.Level6, topology.Level7, "removing maxPerKey from a queue that has a topic")
 	case len(d.Topics) > 0 && !selectsAlike(&d.QueueSettings, &before):
 		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; %s", topology.ErrConflict, replacementAdvice)
 	}

@@ -28,7 +28,7 @@ type Coordinator struct {
 
 func newCoordinator(pr *peers, memory *fair.Pool) *Coordinator {
 	catalogs := statelog.New(pr.cfg.Config, statelog.Spec[*catalog.Machine]{
-		Name: feature, Level: topology.Level5, Topic: topology.QueuesTopic,
+		Name: feature, Topic: topology.QueuesTopic,
 		New: func(topology.Partition) *catalog.Machine { return catalog.New(memory, minLogBytes) },
 	})
 	return &Coordinator{peers: pr, catalogs: catalogs, movers: movers{slots: pr.cfg.newPool("sqs_move_tasks", maxRunningMoves)}}
@@ -61,7 +61,7 @@ func (co *Coordinator) Coordinated(ctx context.Context) (list []topology.Queue, 
 // coordinated returns the stored definitions of the shards that this broker leads, and their number.
 func (co *Coordinator) coordinated(ctx context.Context) (all []*catalog.Definition, failure error) {
 	for _, shard := range co.catalogs.Shards() {
-		if co.cfg.FeatureLevel() < topology.Level5 || !shard.IsLeader() {
+		if !shard.IsLeader() {
 			continue
 		}
 		part, err := storedDefinitions(ctx, shard)
@@ -202,7 +202,7 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 
 // addCoordinated adds the queues that this broker coordinates.
 func (co *Coordinator) addCoordinated(ctx context.Context, ranges call.Ranges, found *inspection) error {
-	definitions, shards, err := co.definitionsIn(ctx, ranges)
+	definitions, _, err := co.definitionsIn(ctx, ranges)
 	for _, d := range definitions {
 		if d.Deleted || d.ConfigOnly {
 			continue
@@ -211,7 +211,6 @@ func (co *Coordinator) addCoordinated(ctx context.Context, ranges call.Ranges, f
 		listed.SQS = nil
 		found.Queues = append(found.Queues, listed)
 	}
-	found.Shards = len(shards)
 	return err
 }
 

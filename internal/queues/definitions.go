@@ -27,32 +27,16 @@ type changeRequest struct {
 	Delete    bool   `json:"delete,omitempty"`
 	Pull      bool   `json:"pull,omitempty"`   // a leader asks, and applies the result itself
 	Resync    bool   `json:"resync,omitempty"` // copy the definition to the ledgers even if they should have it
-	// AllowMissing also adds topics that do not exist yet. It needs topology.Level6.
+	// AllowMissing also adds topics that do not exist yet.
 	AllowMissing bool `json:"allowMissing,omitempty"`
 	// Forward lists the partitions of Starts that keep their state from the new start on.
 	Forward []topology.Partition `json:"forward,omitempty"`
 	// Restore, if set, has the settings for a queue that does not exist yet.
 	Restore *topology.Queue `json:"restore,omitempty"`
-	// IfOwns, if set, limits Delete to a queue that owns the topic with this ID. It needs topology.Level6.
+	// IfOwns, if set, limits Delete to a queue that owns the topic with this ID.
 	IfOwns uuid.UUID `json:"ifOwns,omitzero"`
-	// Move, if set, changes the queue's move tasks. It needs topology.Level7.
+	// Move, if set, changes the queue's move tasks.
 	Move *moveChange `json:"move,omitempty"`
-}
-
-// requireLevel rejects settings that an older coordinator would drop from a restore, or call unknown.
-func (r *changeRequest) requireLevel(level topology.FeatureLevel) error {
-	if r.Restore != nil {
-		return r.Restore.RequireLevel(level)
-	}
-	if level >= topology.Level6 {
-		return nil
-	}
-	if r.SQS != nil {
-		return topology.RequireLevel(level, topology.Level6, "an SQS queue")
-	}
-	defaults := topology.DefaultQueueSettings(r.Name, r.Kafka)
-	requested, _ := defaults.Patched(r.Settings, defaults) // the coordinator reports invalid settings
-	return requested.RequireLevel(level)
 }
 
 type changeResult struct {
@@ -64,9 +48,6 @@ type changeResult struct {
 
 func (pr *peers) submitChange(ctx context.Context, r changeRequest) (changeResult, error) {
 	if err := pr.check(r.Name); err != nil {
-		return changeResult{}, err
-	}
-	if err := r.requireLevel(pr.cfg.FeatureLevel()); err != nil {
 		return changeResult{}, err
 	}
 	result, err := pr.change.AtLeader(ctx, call.Idempotent, pr.coordinatorOf(r.Name), r)

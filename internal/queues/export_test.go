@@ -36,11 +36,6 @@ func (s *Service) WrapCluster(wrap func(statelog.Cluster) statelog.Cluster) {
 	s.cfg.Cluster = wrap(s.cfg.Cluster)
 }
 
-// SetFeatureLevel replaces the cluster's feature level. The service must be idle.
-func (s *Service) SetFeatureLevel(level topology.FeatureLevel) {
-	s.cfg.FeatureLevel = func() topology.FeatureLevel { return level }
-}
-
 // AroundPlanSeek makes each seek call fn before and after it resolves its targets. The service must be idle.
 func (s *Service) AroundPlanSeek(fn func()) {
 	plan := s.cfg.PlanSeek

@@ -50,9 +50,6 @@ type clusterHistory struct {
 // readHistory asks every broker, because any of them may have led a partition within the last hour.
 func (j *Jobs) readHistory(ctx context.Context, queue string, named []string, endings int) (*clusterHistory, error) {
 	cfg := &j.peers.cfg
-	if err := topology.RequireLevel(cfg.FeatureLevel(), topology.Level7, "a queue's recent activity"); err != nil {
-		return nil, err
-	}
 	names, err := j.topicsOf(ctx, queue, named)
 	if err != nil {
 		return nil, err

@@ -72,12 +72,6 @@ func (j *Jobs) ListJobs(ctx context.Context, c core.Caller, r core.JobListReques
 
 // addByPosition fills the page. Its cursor is the position of the next job, as an id without a timestamp.
 func (l *listing) addByPosition(ctx context.Context) error {
-	if l.State == topology.StateAll { // an older leader would find no such job
-		err := topology.RequireLevel(l.jobs.peers.cfg.FeatureLevel(), topology.Level7, "listing the jobs of all states")
-		if err != nil {
-			return err
-		}
-	}
 	var from topology.JobID
 	if l.After != "" {
 		var err error

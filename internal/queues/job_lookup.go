@@ -7,8 +7,8 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
-// QueuesByTopic returns the sorted names of the queues that read each topic. It needs topology.Level6,
-// and fails unless it reaches every coordinator.
+// QueuesByTopic returns the sorted names of the queues that read each topic. It fails unless it
+// reaches every coordinator.
 func (j *Jobs) QueuesByTopic(ctx context.Context) (map[string][]string, error) {
 	all, err := j.peers.list(ctx, inspectRequest{DefinitionsOnly: true})
 	if err != nil {

@@ -207,9 +207,6 @@ func (j *Jobs) topicOf(ctx context.Context, queue string, id topology.JobID) (t 
 
 // topicsOf returns the named topics of a queue in order, or all of them for nil.
 func (j *Jobs) topicsOf(ctx context.Context, queue string, named []string) ([]string, error) {
-	if err := topology.RequireLevel(j.peers.cfg.FeatureLevel(), topology.Level6, "finding and changing jobs"); err != nil {
-		return nil, err
-	}
 	d, err := j.peers.definition(ctx, queue)
 	if err != nil {
 		return nil, err

@@ -74,7 +74,7 @@ func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, err
 	}
 	pt = &partition{log: t.Log(p), token: t.PartitionToken(p)}
 	pt.shard = statelog.NewShard(&ld.cfg.Config, &statelog.Spec[*ledger.Machine]{
-		Name: feature, Level: topology.Level5, Topic: topology.Topic{ID: topology.LedgersTopic(t.ID), FixedLayout: t.Layout()},
+		Name: feature, Topic: topology.Topic{ID: topology.LedgersTopic(t.ID), FixedLayout: t.Layout()},
 		Perform: func(ctx context.Context, effect any) error {
 			l := effect.(*ledger.Letter)
 			l.Err = ld.writeLetter(ctx, pt.log, l)
@@ -85,7 +85,7 @@ func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, err
 			pt.unaudited.Store(true)
 			pt.retention.floor.Store(nil)
 			return ledger.New(ledger.Config{
-				Parked: ld.parked, Surveys: ld.surveys, Outcomes: ld.outcomes, Level: ld.cfg.FeatureLevel,
+				Parked: ld.parked, Surveys: ld.surveys, Outcomes: ld.outcomes,
 				Self: ld.cfg.Self, Memory: ld.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { ld.feeds.mark(pt.log, queue) },
 				OnEvents: func(q *topology.Queue, events []history.Event) { ld.history.Record(q, pt.log, events) },
 			})
@@ -121,9 +121,7 @@ func (ld *Leader) findLedger(t *topology.Topic, ledgers uuid.UUID, p topology.Pa
 func (ld *Leader) followLeadership(ctx context.Context) {
 	for backoff := (wait.Backoff{Min: 250 * time.Millisecond, Max: 30 * time.Second}); ; {
 		changed := ld.cfg.Cluster.Changed()
-		if ld.cfg.FeatureLevel() >= topology.Level5 {
-			ld.closeAndOpen()
-		}
+		ld.closeAndOpen()
 		select {
 		case <-changed:
 			backoff.Reset()
@@ -175,9 +173,6 @@ type openedRanges struct {
 
 // eachIn calls fn for every ledger in some ranges that this broker serves. A new leader opens them first.
 func (ld *Leader) eachIn(ranges call.Ranges, fn func(*partition, *topology.Topic)) {
-	if ld.cfg.FeatureLevel() < topology.Level5 {
-		return
-	}
 	changed := ld.cfg.Cluster.Changed()
 	last := ld.opened.Load()
 	if last == nil || last.changed != changed || !slices.Equal(last.ranges, ranges) {

@@ -39,7 +39,7 @@ type calls struct {
 
 // check rejects a request for a queue that cannot exist.
 func (pr *peers) check(queue string) error {
-	if err := topology.RequireLevel(pr.cfg.FeatureLevel(), topology.Level5, feature); err != nil {
+	if err := pr.cfg.CheckJoined(); err != nil {
 		return err
 	}
 	if topology.CheckKafkaGroupID(queue) != nil {

@@ -57,6 +57,8 @@ type Config struct {
 	DeadLetters deadletter.Writer
 	MemoryBytes int64 // for definitions and entries; parked entries and surveys each get as much, and marks half
 
+	// CheckJoined returns topology.ErrUnavailable until this broker has joined its cluster.
+	CheckJoined func() error
 	// HasLogs reports whether this broker stores any log with the given topic ID.
 	HasLogs func(uuid.UUID) bool
 	// TopicDeleted is false for a topic that this broker has not heard of yet.
@@ -144,8 +146,8 @@ func New(cfg Config) *Service {
 
 	set := call.NewSet(cfg.Self, cfg.Cluster)
 	s.dispatcher = dispatch.New(dispatch.Config{
-		Self: cfg.Self, Cluster: cfg.Cluster, Calls: set, FeatureLevel: cfg.FeatureLevel, Count: ld.countReady,
-		Start: s.tasks.start, Stopping: s.tasks.ctx.Done(), Registerer: cfg.Registerer,
+		Self: cfg.Self, Cluster: cfg.Cluster, Calls: set, Count: ld.countReady,
+		Start: s.tasks.start, Registerer: cfg.Registerer,
 	})
 	ld.dispatcher = s.dispatcher
 	ld.keyOrder = ld.newKeyOrder(set)

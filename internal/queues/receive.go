@@ -80,15 +80,6 @@ func (s *Service) newReceiver(c core.Caller, r core.ReceiveRequest) (*receiver, 
 	if err != nil {
 		return nil, err
 	}
-	if r.MustExist || len(r.Acks) > 0 {
-		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "a receive with ack or create=false"); err != nil {
-			return nil, err
-		}
-	}
-	if s.cfg.FeatureLevel() < topology.Level7 {
-		r.Attempt = ""
-		r.Lingers = false
-	}
 	r.Clamp(s.cfg.Reads.Limits)
 	rc := &receiver{s: s, caller: c, ReceiveRequest: r}
 	if len(r.Acks) > 0 {

@@ -25,12 +25,10 @@ type leaseRequest struct {
 	Worker     string          `json:"worker,omitempty"`
 	Above      []uuid.UUID     `json:"above,omitempty"` // the receive's topics of higher priority
 
-	IgnoreSuspects bool `json:"ignoreSuspects,omitempty"` // an older leader isolates them anyway
-
-	// These need topology.Level7.
-	KeyBatches bool `json:"keyBatches,omitempty"`
-	Lingers    bool `json:"lingers,omitempty"`
-	Repeat     bool `json:"repeat,omitempty"` // only renew the leases of an earlier attempt
+	IgnoreSuspects bool `json:"ignoreSuspects,omitempty"`
+	KeyBatches     bool `json:"keyBatches,omitempty"`
+	Lingers        bool `json:"lingers,omitempty"`
+	Repeat         bool `json:"repeat,omitempty"` // only renew the leases of an earlier attempt
 }
 
 type leaseResult struct {

@@ -27,9 +27,6 @@ func (s *Service) checkTopics(topics []string) error {
 			return fmt.Errorf("%w topic %q: given twice, so its priority is unclear", topology.ErrInvalid, name)
 		}
 	}
-	if len(topics) > 1 {
-		return topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "a receive from several topics")
-	}
 	return nil
 }
 

@@ -57,7 +57,7 @@ func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 	}
 	retains := t.Config.RetainsUnsettled()
 	exists, known := ld.findLedger(&t, topology.LedgersTopic(t.ID), log.Partition)
-	if ld.cfg.FeatureLevel() < topology.Level5 || !exists {
+	if !exists {
 		if retains || !known {
 			return 0
 		}
@@ -157,7 +157,7 @@ func (ld *Leader) expireQueue(ctx context.Context, pt *partition, t *topology.To
 
 // readers is a coordinator's part of the queues of some topics.
 type readers struct {
-	Shards    []int                       `json:"shards"`    // of the catalog that it covers
+	Shards    []int                       `json:"shards"`    // of the catalog that it covers; release 0.9.0 requires them
 	Revisions map[string]map[string]int64 `json:"revisions"` // by topic and queue
 }
 
@@ -202,26 +202,11 @@ func (pr *peers) findReaders(ctx context.Context, topics []string) (revisions ma
 	}
 	gathered := pr.readers.Gather(ctx, call.PartitionsOf(topology.QueuesTopic), topics, 0)
 	for _, part := range gathered.Parts {
-		if !part.Value.covers(part.Ranges) {
-			return nil, false
-		}
 		for _, topic := range topics {
 			maps.Copy(revisions[topic], part.Value.Revisions[topic])
 		}
 	}
 	return revisions, gathered.Err() == nil
-}
-
-// covers reports whether r has every shard in the ranges. A broker of release 0.6.0 or earlier omits a
-// shard that it cannot load, instead of failing.
-func (r readers) covers(ranges call.Ranges) bool {
-	for shard := range topology.QueuesTopic.Partitions {
-		isWanted := ranges.Contains(topology.QueuesTopic.PartitionToken(topology.Partition(shard)))
-		if isWanted && !slices.Contains(r.Shards, shard) {
-			return false
-		}
-	}
-	return true
 }
 
 // updateFloors publishes the floors for AdmitRecords, which must not wait for a ledger.

@@ -44,7 +44,6 @@ func TestRetentionDoesNotTakeAnAbsentLedgerForNone(t *testing.T) {
 		b.topic = topology.Topic{ID: uuid.New(), Partitions: 1}
 		cfg := Config{Topics: b, IsFull: func(token.Token) bool { return false }}
 		cfg.Cluster, cfg.Logs = b, b
-		cfg.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 		leader := &Leader{peers: &peers{cfg: cfg}}
 		if got := leader.BeforeRetain(b.topic.Log(0), 9); got != tc.want {
 			t.Errorf("%s: retention may go to %d, want %d", name, got, tc.want)

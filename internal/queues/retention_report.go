@@ -21,10 +21,7 @@ type retentionQuery struct {
 // Retention implements core.Jobs.
 func (j *Jobs) Retention(ctx context.Context, _ core.Caller, topic string) (report core.TopicRetention, _ error) {
 	cfg := &j.peers.cfg
-	if err := topology.RequireLevel(cfg.FeatureLevel(), topology.Level7, "a report of what jobs retain"); err != nil {
-		return report, err
-	}
-	if err := topology.CheckTopicName(topic, false); err != nil {
+	if err := cmp.Or(cfg.CheckJoined(), topology.CheckTopicName(topic, false)); err != nil {
 		return report, err
 	}
 	t, err := cfg.Topics.Find(ctx, topic)

@@ -6,7 +6,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -78,7 +77,7 @@ func (rs *rotations) handleHurry(_ context.Context, m rotatingMember) (call.None
 
 // hurryOthers follows a fetch that had records. A lost notice only slows the member down.
 func (ld *Leader) hurryOthers(m rotatingMember) {
-	if ld.cfg.FeatureLevel() >= topology.Level6 && ld.rotations.claimNotice(m) {
+	if ld.rotations.claimNotice(m) {
 		ld.tasks.start(func(ctx context.Context) { ld.hurry.AtEach(ctx, ld.cfg.Cluster.Live(), m) })
 	}
 }

@@ -34,7 +34,6 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 		}
 	}
 
-	errTooOld := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "keeping them")
 	request := changeRequest{QueueChange: core.QueueChange{Name: queue, Force: r.Force}}
 	for i := range changes {
 		c := &changes[i]
@@ -42,14 +41,10 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 		request.Starts = append(request.Starts, core.PartitionOffset{Topic: c.Topic, Partition: c.Partition, Offset: c.To})
 		c.MaxSkipped = maxSkipped(recent[c.Partition], c.To)
 		c.MaxSkippedDelayed = min(c.MaxSkipped, recent[c.Partition].Delayed)
-		c.MaxRepeated = maxRepeated(p, c.To)
-		switch {
-		case !isForward(&r, p.Start, c.To):
-		case errTooOld == nil:
+		if isForward(&r, p.Start, c.To) {
 			request.Forward = append(request.Forward, c.Partition)
-			c.MaxRepeated = 0
-		case c.MaxRepeated > 0 && !r.Force && !r.DryRun:
-			return nil, fmt.Errorf("the seek would discard later acknowledgements, which needs force: %w", errTooOld)
+		} else {
+			c.MaxRepeated = maxRepeated(p, c.To)
 		}
 	}
 	if !r.DryRun {

@@ -20,7 +20,6 @@ func TestSeekCountsJobsThatAreStoredMeanwhile(t *testing.T) {
 
 		synctest.Wait() // the service is idle
 		service := f.Core.Queues.(*queues.Service)
-		service.SetFeatureLevel(topology.Level5) // only there can a forward seek repeat jobs
 		service.AroundPlanSeek(func() { f.add(0, "new") })
 
 		request := topology.SeekRequest{Topic: "jobs", To: topology.SeekLatest, DryRun: true}

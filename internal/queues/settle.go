@@ -25,11 +25,6 @@ func (s *Service) Settle(ctx context.Context, _ core.Caller, r core.SettleReques
 	if err = cmp.Or(s.check(r.Queue), err, checkSettlement(&r.Settlement)); err != nil {
 		return nil, err
 	}
-	if r.Verdict == core.VerdictReserve {
-		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "started=false"); err != nil {
-			return nil, err
-		}
-	}
 	indexes, err := s.settleAll(ctx, call.Idempotent, settleRequest{Queue: r.Queue, Settlement: r.Settlement}, receipts)
 	if err != nil {
 		return nil, err

@@ -75,14 +75,7 @@ func (v *SQS) CachedSQSQueue(ctx context.Context, _ core.Caller, name string) (c
 	return v.withTopic(ctx, q)
 }
 
-func (v *SQS) requireLevel() error {
-	return topology.RequireLevel(v.peers.cfg.FeatureLevel(), topology.Level6, "the SQS protocol")
-}
-
 func (v *SQS) definition(ctx context.Context, name string) (*topology.Queue, error) {
-	if err := v.requireLevel(); err != nil {
-		return nil, err
-	}
 	d, err := v.peers.definition(ctx, name)
 	if err != nil {
 		return nil, err
@@ -122,9 +115,6 @@ func (v *SQS) CountSQSQueue(ctx context.Context, _ core.Caller, name string) (co
 
 // ListSQSQueues implements core.SQSQueues.
 func (v *SQS) ListSQSQueues(ctx context.Context, _ core.Caller) (list []topology.Queue, _ error) {
-	if err := v.requireLevel(); err != nil {
-		return nil, err
-	}
 	all, err := v.peers.list(ctx, inspectRequest{DefinitionsOnly: true})
 	if err != nil {
 		return nil, err
@@ -194,11 +184,8 @@ func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error 
 	return err
 }
 
-// hasGroup reports whether a consumer group keeps a topic. That needs a tombstone, and so Level7.
+// hasGroup reports whether a consumer group keeps a topic.
 func (v *SQS) hasGroup(ctx context.Context, topic string) (bool, error) {
-	if v.peers.cfg.FeatureLevel() < topology.Level7 {
-		return false, nil
-	}
 	groups, err := v.groups.ListGroups(ctx, core.Caller{})
 	if err != nil {
 		return false, fmt.Errorf("%w: cannot tell whether a group reads topic %s: %v", topology.ErrUnavailable, topic, err)

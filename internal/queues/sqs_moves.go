@@ -50,16 +50,8 @@ func (c *moveChange) applyTo(tasks []core.MoveTask) ([]core.MoveTask, error) {
 	return append([]core.MoveTask{latest}, tasks[1:]...), nil
 }
 
-func (pr *peers) requireMoves() error {
-	return topology.RequireLevel(pr.cfg.FeatureLevel(), topology.Level7, "a move task")
-}
-
 // changeMove returns the task as it is stored afterwards.
 func (pr *peers) changeMove(ctx context.Context, source string, change moveChange) (core.MoveTask, error) {
-	err := pr.requireMoves()
-	if err != nil {
-		return core.MoveTask{}, err
-	}
 	result, err := pr.submitChange(ctx, changeRequest{QueueChange: core.QueueChange{Name: source, ConfigOnly: true}, Move: &change})
 	if err != nil {
 		return core.MoveTask{}, err
@@ -106,10 +98,6 @@ func (v *SQS) CancelMove(ctx context.Context, _ core.Caller, source string, id u
 
 // ListMoves implements core.SQSMoves.
 func (v *SQS) ListMoves(ctx context.Context, _ core.Caller, source string) ([]core.MoveTask, error) {
-	err := v.peers.requireMoves()
-	if err != nil {
-		return nil, err
-	}
 	d, err := v.peers.definition(ctx, source)
 	if err != nil {
 		return nil, err

@@ -19,7 +19,7 @@ import (
 func (co *Coordinator) leaveTombstone(ctx context.Context, d *catalog.Definition) error {
 	d.Moves = nil
 	madeBySQS := d.SQS != nil && !d.SQS.Created.IsZero()
-	if !madeBySQS || !readsOwnTopic(&d.Queue) || co.cfg.FeatureLevel() < topology.Level7 {
+	if !madeBySQS || !readsOwnTopic(&d.Queue) {
 		return nil
 	}
 	id := ownTopicID(d)

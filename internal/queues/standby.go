@@ -19,8 +19,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// Standby reads and replaces whole queues for a link, on both of its sides (M12, M13). It needs
-// topology.Level7, and is safe for concurrent use.
+// Standby reads and replaces whole queues for a link, on both of its sides (M12, M13). It is safe for
+// concurrent use.
 type Standby struct {
 	co *Coordinator
 	ld *Leader

@@ -20,7 +20,7 @@ type inspectRequest struct {
 	Queue string              `json:"queue,omitempty"`
 	State topology.QueueState `json:"state,omitempty"`
 	Limit int                 `json:"limit,omitempty"` // of entries
-	// DefinitionsOnly omits the counts from a list. It needs topology.Level6.
+	// DefinitionsOnly omits the counts from a list.
 	DefinitionsOnly bool `json:"definitionsOnly,omitempty"`
 }
 
@@ -29,7 +29,6 @@ type inspection struct {
 	Entries    []topology.QueueEntry     `json:"entries,omitempty"`
 	Members    []topology.GroupMember    `json:"members,omitempty"` // from the coordinator
 
-	Shards int               `json:"shards,omitempty"` // of the catalog that Queues covers; for older brokers
 	Queues []listedQueue     `json:"queues,omitempty"`
 	Totals map[string]totals `json:"totals,omitempty"` // by queue, over the partitions that the broker serves
 }
@@ -195,17 +194,17 @@ func (s *Service) QueueEntries(ctx context.Context, _ core.Caller, name string, 
 	return append([]topology.QueueEntry{}, oldest(found.Entries, limit)...), err
 }
 
-// ListQueues implements core.Queues. Below topology.Level5 there are none.
+// ListQueues implements core.Queues.
 func (s *Service) ListQueues(ctx context.Context, _ core.Caller) ([]topology.QueueStatus, error) {
-	if level := s.cfg.FeatureLevel(); level < topology.Level5 {
-		return []topology.QueueStatus{}, topology.RequireLevel(level, topology.Level1, feature)
-	}
 	return s.list(ctx, inspectRequest{})
 }
 
 // list merges the leaders' parts of the list of queues. It waits only for the coordinators. A queue is
 // Incomplete if one of its partitions is missing.
 func (pr *peers) list(ctx context.Context, r inspectRequest) ([]topology.QueueStatus, error) {
+	if err := pr.cfg.CheckJoined(); err != nil {
+		return nil, err
+	}
 	var gathered call.Gathered[inspection]
 	err := call.Retry(ctx, call.Read, leaderWait, func(bool) error {
 		latest := pr.inspect.Gather(ctx, call.All, r, 0)

@@ -2,13 +2,11 @@ package schedules
 
 import (
 	"context"
-	"errors"
 	"testing"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/replication/statelog"
 	"github.com/skeinmq/skein/internal/schedules/timetable"
 )
 
@@ -41,22 +39,5 @@ func TestUnknownJobStateStaysUnknown(t *testing.T) {
 		if len(call.Failures) != 1 || len(remaining) != 1 || remaining[0].Name != "free" {
 			t.Errorf("%+v may fire, with the results %+v", remaining, call)
 		}
-	}
-}
-
-func TestNewFeaturesNeedLevel7(t *testing.T) {
-	s := &Service{cfg: Config{Config: statelog.Config{FeatureLevel: func() topology.FeatureLevel { return topology.Level6 }}}}
-	check := func(cron string, skips bool) error {
-		return s.normalize(&core.ScheduleDefinition{Topic: "t", ScheduleTiming: core.ScheduleTiming{Cron: cron}, SkipIfUnfinished: skips})
-	}
-	_, runErr := s.RunSchedule(t.Context(), core.Caller{}, core.ScheduleTarget{Name: "a"})
-	for i, err := range []error{runErr, check("0 0 l * *", false), check("@daily", true)} {
-		if !errors.Is(err, topology.ErrConflict) {
-			t.Errorf("case %d: got %v", i, err)
-		}
-	}
-	err := check("0 0 1 JUL *", false)
-	if err != nil {
-		t.Error(err)
 	}
 }

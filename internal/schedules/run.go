@@ -53,10 +53,6 @@ func (s *Service) RunSchedule(ctx context.Context, c core.Caller, target core.Sc
 
 // checkRunnable rejects a request that would wait for an operator, and then run when nobody expects it.
 func (s *Service) checkRunnable(ctx context.Context, c core.Caller, name string) error {
-	err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level7, "running a schedule now")
-	if err != nil {
-		return err
-	}
 	status, err := s.DescribeSchedule(ctx, c, name)
 	if err != nil {
 		return err

@@ -44,6 +44,8 @@ type Config struct {
 	Sealer Sealer
 	Writer Writer
 	Queues Queues
+	// CheckJoined returns topology.ErrUnavailable until this broker has joined its cluster.
+	CheckJoined func() error
 	// Authorize returns nil if the creator of a schedule may write size bytes to a topic now.
 	Authorize  func(creator core.PushOwner, topic string, size int) error
 	Registerer prometheus.Registerer
@@ -132,7 +134,7 @@ func New(cfg Config) *Service {
 	}
 	count := func(state timetable.State, n int) { counts.WithLabelValues(string(state)).Add(float64(n)) }
 	s.driver = statelog.New(cfg.Config, statelog.Spec[*timetable.Machine]{
-		Name: feature, Level: topology.Level6, Topic: topology.SchedulesTopic, Perform: newPerformer(&s.cfg).perform,
+		Name: feature, Topic: topology.SchedulesTopic, Perform: newPerformer(&s.cfg).perform,
 		New: func(p topology.Partition) *timetable.Machine {
 			return timetable.New(timetable.Config{Partition: p, Memory: memory, MinLogBytes: minLogBytes, Count: count})
 		},
@@ -159,12 +161,8 @@ func (s *Service) Run(ctx context.Context) error {
 	return nil
 }
 
-func (s *Service) requireLevel() error {
-	return topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, feature)
-}
-
 func (s *Service) checkName(name string) error {
-	return cmp.Or(s.requireLevel(), topology.CheckName("schedule name", name))
+	return cmp.Or(s.cfg.CheckJoined(), topology.CheckName("schedule name", name))
 }
 
 // request runs fn on the machine of a shard, and returns its result once that is on a quorum.
@@ -175,7 +173,7 @@ func request[T any](ctx context.Context, shard *statelog.Shard[*timetable.Machin
 }
 
 // normalize validates a definition as far as that does not depend on its topic.
-func (s *Service) normalize(d *core.ScheduleDefinition) (err error) {
+func normalize(d *core.ScheduleDefinition) (err error) {
 	if err := topology.CheckTopicName(d.Topic, false); err != nil {
 		return err
 	}
@@ -186,15 +184,12 @@ func (s *Service) normalize(d *core.ScheduleDefinition) (err error) {
 		return core.Invalid("headers: each tick sets %s", topology.HeaderScheduledAt)
 	}
 	d.ScheduleTiming, err = timing.Normalize(d.ScheduleTiming, time.Now())
-	if err != nil {
-		return err
-	}
-	return d.RequireLevel(s.cfg.FeatureLevel())
+	return err
 }
 
 // PutSchedule implements core.Schedules. Like a produce request, it may create the topic.
 func (s *Service) PutSchedule(ctx context.Context, c core.Caller, r core.SchedulePut) (core.ScheduleStatus, bool, error) {
-	if err := cmp.Or(s.checkName(r.Name), s.normalize(&r.Definition)); err != nil {
+	if err := cmp.Or(s.checkName(r.Name), normalize(&r.Definition)); err != nil {
 		return core.ScheduleStatus{}, false, err
 	}
 	sample := core.OutboxRequest{
@@ -276,7 +271,7 @@ func (s *Service) handleDescribe(ctx context.Context, name string) (lookup, erro
 
 // ListSchedules implements core.Schedules.
 func (s *Service) ListSchedules(ctx context.Context, _ core.Caller, q core.ScheduleQuery) (core.SchedulePage, error) {
-	if err := s.requireLevel(); err != nil {
+	if err := s.cfg.CheckJoined(); err != nil {
 		return core.SchedulePage{}, err
 	}
 	shards := s.driver.Shards()
@@ -333,9 +328,6 @@ func (s *Service) handleList(ctx context.Context, r listRequest) (core.ScheduleP
 
 // Export returns all schedules, for a backup.
 func (s *Service) Export(ctx context.Context) (all []core.Schedule, _ error) {
-	if s.cfg.FeatureLevel() < topology.Level6 {
-		return nil, nil
-	}
 	for p, shard := range s.driver.Shards() {
 		r := listRequest{core.ScheduleQuery{Limit: core.MaxSchedulePage}, p}
 		for more := true; more; {
@@ -357,7 +349,7 @@ func (s *Service) Export(ctx context.Context) (all []core.Schedule, _ error) {
 func (s *Service) Import(ctx context.Context, list []core.Schedule) error {
 	byShard := map[*statelog.Shard[*timetable.Machine]][]core.Schedule{}
 	for _, schedule := range list {
-		if err := cmp.Or(s.checkName(schedule.Name), s.normalize(&schedule.ScheduleDefinition)); err != nil {
+		if err := cmp.Or(s.checkName(schedule.Name), normalize(&schedule.ScheduleDefinition)); err != nil {
 			return fmt.Errorf("%.255q: %w", schedule.Name, err)
 		}
 		shard := s.driver.ShardOf(schedule.Name)

@@ -18,7 +18,7 @@ import (
 const replacementsPerCall = 64
 
 // Replace stores each schedule of want, or deletes it if it is nil, for a link (M12). It leaves a schedule
-// alone that is no longer as in old, and then fails with topology.ErrConflict. It needs topology.Level7.
+// alone that is no longer as in old, and then fails with topology.ErrConflict.
 func (s *Service) Replace(ctx context.Context, old, want map[string]*core.Schedule) error {
 	byShard := map[*statelog.Shard[*timetable.Machine]][]timetable.Replacement{}
 	for name, schedule := range want {

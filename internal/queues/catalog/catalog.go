@@ -35,9 +35,7 @@ type Definition struct {
 	Deleted       bool           `json:"deleted,omitempty"`
 	Synced        bool           `json:"synced,omitempty"` // every ledger has this revision
 
-	PushOwner *core.PushOwner `json:"pushOwner,omitempty"` // needs topology.Level6
-
-	// These need topology.Level7.
+	PushOwner *core.PushOwner `json:"pushOwner,omitempty"`
 	Moves     []core.MoveTask `json:"moves,omitempty"`     // newest first
 	Tombstone *Tombstone      `json:"tombstone,omitempty"` // keeps a Deleted definition
 }
@@ -60,15 +58,14 @@ type Subscription struct {
 	Starts map[topology.Partition]Start `json:"starts,omitempty"`
 }
 
-// IsEarly reports whether the topic did not exist when it was added, and has not been found since. That
-// needs topology.Level6.
+// IsEarly reports whether the topic did not exist when it was added, and has not been found since.
 func (s *Subscription) IsEarly() bool { return s.ID == uuid.Nil }
 
 // Start is the offset at which a revision has put a queue.
 type Start struct {
 	Offset topology.Offset `json:"offset"`
 	Reset  int64           `json:"reset"`
-	// Skip is the revision of a later forward seek to Offset, or 0. It needs topology.Level6.
+	// Skip is the revision of a later forward seek to Offset, or 0.
 	Skip int64 `json:"skip,omitempty"`
 }
 

@@ -25,7 +25,6 @@ type cluster struct {
 	surplus atomic.Int32 // jobs that were leased and released
 
 	mu      sync.Mutex // also guards the brokers
-	level   topology.FeatureLevel
 	changed chan struct{}
 	calls   map[string]int // between brokers
 }
@@ -47,7 +46,7 @@ type broker struct {
 
 func newCluster(t *testing.T, size int) *cluster {
 	ctx, stop := context.WithCancel(t.Context())
-	c := &cluster{t: t, ctx: ctx, level: topology.Level7, changed: make(chan struct{}), calls: map[string]int{}}
+	c := &cluster{t: t, ctx: ctx, changed: make(chan struct{}), calls: map[string]int{}}
 	t.Cleanup(func() {
 		stop()
 		c.running.Wait()
@@ -55,7 +54,7 @@ func newCluster(t *testing.T, size int) *cluster {
 	for i := range topology.Ordinal(size) {
 		b := &broker{c: c, self: i, ready: map[string]int{}, marked: make(chan struct{})}
 		set := call.NewSet(i, b)
-		b.Dispatcher = New(Config{Self: i, Cluster: c, Calls: set, FeatureLevel: c.featureLevel, Count: b.count, Start: c.start, Stopping: ctx.Done()})
+		b.Dispatcher = New(Config{Self: i, Cluster: c, Calls: set, Count: b.count, Start: c.start})
 		b.lease = call.New(set, "lease", b.handleLease)
 		b.handlers = set.Calls()
 		c.brokers = append(c.brokers, b)
@@ -76,11 +75,6 @@ func (c *cluster) locked(fn func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	fn()
-}
-
-func (c *cluster) featureLevel() (level topology.FeatureLevel) {
-	c.locked(func() { level = c.level })
-	return level
 }
 
 func (c *cluster) Changed() (changed <-chan struct{}) {

@@ -73,16 +73,14 @@ type Cluster interface {
 
 // Config holds the dependencies of a Dispatcher. Only Registerer is optional.
 type Config struct {
-	Self         topology.Ordinal
-	Cluster      Cluster
-	Calls        *call.Set // gets the Dispatcher's calls
-	FeatureLevel func() topology.FeatureLevel
+	Self    topology.Ordinal
+	Cluster Cluster
+	Calls   *call.Set // gets the Dispatcher's calls
 	// Count fails if it has found no job, and could not look at every partition. An error that is not
 	// call.Retryable makes the receivers ask for leases, which either repairs or reports it.
 	Count func(ctx context.Context, key Key, want int) (Count, error)
 	// Start runs fn in a goroutine, and returns false if the broker has stopped.
 	Start      func(fn func(context.Context)) bool
-	Stopping   <-chan struct{} // closed when the contexts of those goroutines end
 	Registerer prometheus.Registerer
 }
 
@@ -100,11 +98,10 @@ type Dispatcher struct {
 func New(cfg Config) *Dispatcher {
 	pool := fair.NewPool("queue_waits", maxWaits)
 	pool.Register(cfg.Registerer)
-	lines := &lineSet{cfg: cfg, pool: pool, bySource: map[Source]*line{}}
+	lines := &lineSet{cfg: cfg, bySource: map[Source]*line{}}
 	backlogs := &backlogSet{self: cfg.Self, byKey: map[Key]*backlog{}}
 	watches := &watchSet{cfg: cfg, pool: pool, backlogs: backlogs, byKey: map[Key]*watchList{}}
 	lines.probeCall = call.NewFrom(cfg.Calls, "queues/probe", watches.handleProbe)
-	lines.awaitCall = call.New(cfg.Calls, "queues/await", watches.handleAwait).WithTimeout(awaitTime + call.Timeout)
 	watches.offerCall = call.NewFrom(cfg.Calls, "queues/offer", lines.handleOffer)
 	pace := &leasePace{latest: map[topology.Ordinal]timedCall{}}
 	return &Dispatcher{cfg: cfg, lines: lines, watches: watches, backlogs: backlogs, pace: pace}

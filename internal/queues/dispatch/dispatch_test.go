@@ -214,22 +214,19 @@ func TestQ14SlowLeaderDelaysOnlyItsOwnJobs(t *testing.T) {
 		"hung":      func(b *broker) { b.hung = true },
 	}
 	for name, fault := range faults {
-		for _, level := range []topology.FeatureLevel{topology.Level5, topology.Level6} {
-			synctest.Test(t, func(t *testing.T) {
-				c := newCluster(t, 4)
-				c.level = level
-				fault(c.brokers[3])
-				c.brokers[3].produce("jobs", 10)
-				done := make(chan Source, 100)
-				c.brokers[0].work(done, "jobs")
-				for i := range 100 {
-					if took := c.deliver(i%3, "jobs", done); took > Patience+offerTime {
-						t.Fatalf("%s at level %d: job %d took %v", name, level, i, took)
-					}
-					time.Sleep(170 * time.Millisecond)
+		synctest.Test(t, func(t *testing.T) {
+			c := newCluster(t, 4)
+			fault(c.brokers[3])
+			c.brokers[3].produce("jobs", 10)
+			done := make(chan Source, 100)
+			c.brokers[0].work(done, "jobs")
+			for i := range 100 {
+				if took := c.deliver(i%3, "jobs", done); took > Patience+offerTime {
+					t.Fatalf("%s: job %d took %v", name, i, took)
 				}
-			})
-		}
+				time.Sleep(170 * time.Millisecond)
+			}
+		})
 	}
 }
 
@@ -347,57 +344,35 @@ func TestOvertakenTopicIsReported(t *testing.T) {
 	})
 }
 
-func TestLevel5MakesOnlyReleasedCalls(t *testing.T) {
+func TestWaitsBeyondTheirSharePoll(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := newCluster(t, 3)
-		c.level = topology.Level5
-		done := make(chan Source, 1)
-		c.brokers[0].work(done, "jobs")
-		for i := range 6 {
-			time.Sleep(7 * time.Second)
-			if took := c.deliver(i%3, "jobs", done); took >= offerTime {
-				t.Errorf("a job took %v", took)
-			}
+		const limit, excess = 20, 10
+		c := newCluster(t, 2)
+		pool := fair.NewPool("queue_waits", limit)
+		c.brokers[1].watches.pool = pool
+		done := make(chan Source, limit+excess+1)
+		startWait := func(principal, topic string) {
+			c.start(func(ctx context.Context) {
+				woken, _ := c.brokers[0].Wait(ctx, Waiter{Principal: principal, Jobs: 1}, []Source{{Key{Topic: topic}, 1}}, time.Now().Add(time.Hour), nil)
+				woken.Done(true)
+				done <- woken.Source
+			})
+			time.Sleep(4 * hop)
 		}
-		if calls, total := c.takeCalls(); total != calls["lease"]+calls["queues/await"] {
-			t.Errorf("calls: %v", calls)
+		for i := range limit + excess {
+			startWait("greedy", fmt.Sprint(i))
+		}
+		startWait("modest", "other")
+		if used := pool.Used(); used != limit+1 {
+			t.Errorf("the pool has %d in use", used)
+		}
+		if took := c.deliver(1, "other", done); took >= offerTime {
+			t.Errorf("the other principal's job took %v", took)
+		}
+		if took := c.deliver(1, fmt.Sprint(limit), done); took > pollInterval+4*hop {
+			t.Errorf("a job beyond the share took %v", took)
 		}
 	})
-}
-
-func TestWaitsBeyondTheirSharePoll(t *testing.T) {
-	for level, cost := range map[topology.FeatureLevel]int{topology.Level5: awaitCost, topology.Level6: 1} {
-		synctest.Test(t, func(t *testing.T) {
-			const limit, excess = 20, 10
-			c := newCluster(t, 2)
-			c.level = level
-			pool := fair.NewPool("queue_waits", int64(limit*cost))
-			c.brokers[0].lines.pool = pool
-			c.brokers[1].watches.pool = pool
-			done := make(chan Source, limit+excess+1)
-			startWait := func(principal, topic string) {
-				c.start(func(ctx context.Context) {
-					woken, _ := c.brokers[0].Wait(ctx, Waiter{Principal: principal, Jobs: 1}, []Source{{Key{Topic: topic}, 1}}, time.Now().Add(time.Hour), nil)
-					woken.Done(true)
-					done <- woken.Source
-				})
-				time.Sleep(4 * hop)
-			}
-			for i := range limit + excess {
-				startWait("greedy", fmt.Sprint(i))
-			}
-			startWait("modest", "other")
-			if used := pool.Used(); used != int64((limit+1)*cost) {
-				t.Errorf("level %d: the pool has %d in use", level, used)
-			}
-			if took := c.deliver(1, "other", done); took >= offerTime {
-				t.Errorf("level %d: the other principal's job took %v", level, took)
-			}
-			if took := c.deliver(1, fmt.Sprint(limit), done); took > pollInterval+4*hop {
-				t.Errorf("level %d: a job beyond the share took %v", level, took)
-			}
-		})
-	}
 }
 
 func TestNothingOutlastsTheLastWatch(t *testing.T) {

@@ -9,7 +9,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -19,16 +18,14 @@ import (
 const (
 	// pollInterval applies to a line that the pool queue_waits has no space for.
 	pollInterval = 2 * time.Second
-	// awaitCost is what a call of queues/await takes from that pool. It holds a stream and goroutines.
-	awaitCost = 8
+	// maxRetrySpread bounds retrySpread.
+	maxRetrySpread = 10 * time.Second
 )
 
 // lineSet holds what this broker knows of each source, and the receivers that wait for it.
 type lineSet struct {
 	cfg       Config
-	pool      *fair.Pool
 	probeCall call.Call[probeRequest, probeResult]
-	awaitCall call.Call[awaitRequest, int]
 
 	mu       sync.Mutex // also guards the lines and their places
 	bySource map[Source]*line
@@ -253,11 +250,6 @@ func (ls *lineSet) track(source Source, run func(*line)) {
 	ls.update(l)
 }
 
-// canProbe is false for a leader that may run an older release.
-func (ls *lineSet) canProbe(leader topology.Ordinal) bool {
-	return leader == ls.cfg.Self || ls.cfg.FeatureLevel() >= topology.Level6
-}
-
 // probe asks a leader how many jobs it has, and records the watch that this may leave.
 func (ls *lineSet) probe(ctx context.Context, leader topology.Ordinal, r probeRequest) (result probeResult, err error) {
 	ls.track(Source{r.Key, leader}, func(l *line) {
@@ -332,21 +324,12 @@ func (ls *lineSet) nextProbe(l *line) (probeRequest, bool) {
 
 // poll returns for how many jobs to wake receivers. Unless it gets a watch, it returns 0 only after a wait.
 func (ls *lineSet) poll(ctx context.Context, leader topology.Ordinal, r probeRequest) (int, error) {
-	if ls.canProbe(leader) {
-		result, err := ls.probe(ctx, leader, r)
-		rejected := err == nil && result.Ready == 0 && !result.Watching
-		if rejected {
-			wait.Sleep(ctx, pollInterval)
-		}
-		return result.Ready, err
-	}
-	share := ls.pool.Lease(r.Principal)
-	defer share.Release()
-	if share.Grow(awaitCost) != nil {
+	result, err := ls.probe(ctx, leader, r)
+	rejected := err == nil && result.Ready == 0 && !result.Watching
+	if rejected {
 		wait.Sleep(ctx, pollInterval)
-		return r.Want, nil
 	}
-	return ls.awaitCall.At(ctx, leader, awaitRequest{r.Key, r.Want})
+	return result.Ready, err
 }
 
 // retrySpread spreads the attempts of the pumps over a millisecond each. All lines of a leader fail
@@ -354,7 +337,7 @@ func (ls *lineSet) poll(ctx context.Context, leader topology.Ordinal, r probeReq
 func (ls *lineSet) retrySpread() time.Duration {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
-	return rand.N(1 + min(time.Duration(ls.pumps)*time.Millisecond, awaitTime))
+	return rand.N(1 + min(time.Duration(ls.pumps)*time.Millisecond, maxRetrySpread))
 }
 
 // wakeAndWait wakes receivers, waits for their attempts, and reports whether any got jobs.

@@ -378,10 +378,6 @@ func (s *search) probeAll(ctx context.Context, t *Topic, candidates []int) {
 	for _, i := range candidates {
 		source := Source{t.Key, t.Leaders[i]}
 		expected := t.Led[i]
-		if !s.d.lines.canProbe(source.Leader) {
-			s.ready = append(s.ready, sourceReply{Source: source, expected: expected})
-			continue
-		}
 		probed = append(probed, source)
 		s.start(source, func(ctx context.Context) sourceReply {
 			result, err := s.d.lines.probe(ctx, source.Leader, r)

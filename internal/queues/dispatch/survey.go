@@ -20,7 +20,7 @@ const (
 // each took the leaders in turn would all pass over the same one for a long time.
 func (d *Dispatcher) survey(ctx context.Context, key Key, leaders []topology.Ordinal) {
 	overdue := d.backlogs.overdue(key, leaders)
-	if len(overdue) < 2 || d.cfg.FeatureLevel() < topology.Level7 {
+	if len(overdue) < 2 {
 		return
 	}
 	overdue = overdue[:min(len(overdue), maxSurveyed)]

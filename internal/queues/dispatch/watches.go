@@ -22,8 +22,6 @@ const (
 	// ownJobsTime is how long a broker that has jobs of its own is offered only those that no other broker
 	// can take. A job that stays at its leader reaches a worker two round trips sooner.
 	ownJobsTime = time.Second
-	// awaitTime is how long a leader keeps a call of queues/await.
-	awaitTime = 10 * time.Second
 )
 
 // watchSet holds the watches that brokers have left at this one.
@@ -282,41 +280,4 @@ func (ws *watchSet) served(key Key, jobs int) {
 		}
 	}
 	wait.Signal(list.poked)
-}
-
-type awaitRequest struct {
-	Key
-	Want int `json:"want"`
-}
-
-// handleAwait stands in for a watch below feature level 6. It returns how many jobs are ready, up to
-// r.Want, or 0 after awaitTime.
-func (ws *watchSet) handleAwait(ctx context.Context, r awaitRequest) (int, error) {
-	timeout := time.NewTimer(awaitTime)
-	defer timeout.Stop()
-	for {
-		changed := ws.cfg.Cluster.Changed()
-		count, err := ws.cfg.Count(ctx, r.Key, r.Want)
-		if isPermanent(err) {
-			return r.Want, nil // each receiver gets its own error
-		}
-		if count.Ready > 0 {
-			return count.Ready, nil
-		}
-		recheck := awaitTime
-		if count.Blocked || err != nil {
-			recheck = recheckInterval
-		}
-		select {
-		case <-count.Changed:
-		case <-changed:
-		case <-time.After(recheck):
-		case <-timeout.C:
-			return 0, nil
-		case <-ws.cfg.Stopping:
-			return 0, topology.ErrShuttingDown
-		case <-ctx.Done():
-			return 0, nil
-		}
-	}
 }

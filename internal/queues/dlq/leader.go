@@ -36,11 +36,9 @@ type selection struct {
 	To         topology.Offset    `json:"to"`
 	IDs        []topology.JobID   `json:"jobs,omitempty"`
 	ErrorGroup string             `json:"errorGroup,omitempty"`
-	IsSQSQueue bool               `json:"sqsQueue,omitempty"` // an older leader ignores it
-
-	// These need Level7.
-	Location   string `json:"location,omitempty"`
-	ByLocation bool   `json:"byLocation,omitempty"`
+	IsSQSQueue bool               `json:"sqsQueue,omitempty"`
+	Location   string             `json:"location,omitempty"`
+	ByLocation bool               `json:"byLocation,omitempty"`
 }
 
 // matcher returns the test of IDs, ErrorGroup and Location.

@@ -34,7 +34,7 @@ type resolveRequest struct {
 	Discard bool     `json:"discard,omitempty"`
 	Produce bool     `json:"produce,omitempty"`
 	DryRun  bool     `json:"dryRun,omitempty"`
-	// OnlyThisQueue needs Level7.
+
 	OnlyThisQueue bool `json:"onlyThisQueue,omitempty"`
 	// WasRetried means that the caller has retried the jobs, so only their markers are missing.
 	WasRetried bool `json:"wasRetried,omitempty"`

@@ -2,8 +2,7 @@
 // those of consumer groups, which have the same format.
 //
 // All state is in the dead-letter topic. A letter is open until a marker with its offset follows it in
-// the same partition (see deadletter.Marker). Markers have the format of release 0.4.0, so its tools
-// agree on which letters are open. An SQS dead-letter queue also closes letters (sqs.go).
+// the same partition (see deadletter.Marker). An SQS dead-letter queue also closes letters (sqs.go).
 //
 //  1. Any broker accepts a request, and visits the partitions of the dead-letter topic in order
 //     (service.go). When its time is up, it returns its position as a cursor (cursor.go).
@@ -47,17 +46,16 @@ const (
 
 // Config holds the dependencies of a Service. Only Registerer is optional.
 type Config struct {
-	Self         topology.Ordinal
-	Cluster      Cluster
-	FeatureLevel func() topology.FeatureLevel
-	Topics       Topics
-	Queues       Queues
-	Retrier      Retrier
-	SQSQueues    SQSQueues
-	Reads        *read.Service
-	Appender     Appender
-	IndexBytes   int64 // for the cache of open letters
-	Registerer   prometheus.Registerer
+	Self       topology.Ordinal
+	Cluster    Cluster
+	Topics     Topics
+	Queues     Queues
+	Retrier    Retrier
+	SQSQueues  SQSQueues
+	Reads      *read.Service
+	Appender   Appender
+	IndexBytes int64 // for the cache of open letters
+	Registerer prometheus.Registerer
 }
 
 // Appender is implemented by *producing.Producer.
@@ -142,9 +140,6 @@ type walk struct {
 
 // run checks a query, and calls visit with its walk while it holds a slot.
 func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery, visit func(*walk) error) error {
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level6, "managing dead letters"); err != nil {
-		return err
-	}
 	if len(q.IDs) > core.MaxDeadLetterPage {
 		return core.Invalid("ids: there are %d, and the limit is %d", len(q.IDs), core.MaxDeadLetterPage)
 	}
@@ -168,12 +163,8 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 		}
 	}
 	w.selection = selection{Queue: q.Queue, Principal: c.Principal, Topic: w.topic.Name, TopicID: w.topic.ID, IDs: q.IDs}
-	levelErr := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level7, "selecting dead letters by location")
-	if q.Location != "" && levelErr != nil { // an older leader would select more than was meant
-		return levelErr
-	}
 	w.selection.Location = q.Location
-	w.selection.ByLocation = q.ByLocation && levelErr == nil
+	w.selection.ByLocation = q.ByLocation
 	w.selection.IsSQSQueue, err = s.isSQSQueue(ctx, &w.topic)
 	if err != nil {
 		return err
@@ -281,13 +272,8 @@ func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.
 	if a.All == a.IsNarrowed() {
 		return result, core.Invalid("selection: give job ids, an error, or else all=true; nothing was changed")
 	}
-	if a.OnlyThisQueue {
-		if !a.Produce {
-			return result, core.Invalid("onlyThisQueue: it applies to copies, so it needs produce")
-		}
-		if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.Level7, "onlyThisQueue"); err != nil {
-			return result, err
-		}
+	if a.OnlyThisQueue && !a.Produce {
+		return result, core.Invalid("onlyThisQueue: it applies to copies, so it needs produce")
 	}
 	kind := call.Idempotent
 	if a.DryRun {

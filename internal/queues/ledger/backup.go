@@ -86,17 +86,6 @@ func ParseState(encoded []byte) (*State, error) {
 	return s, nil
 }
 
-// CheckLevel returns an error if a broker at the given level would ignore parts of s.
-func (s *State) CheckLevel(level topology.FeatureLevel) error {
-	if len(s.Parked) > 0 {
-		return topology.RequireLevel(level, topology.Level6, "restoring this many waiting jobs")
-	}
-	if len(s.Marks) > 0 {
-		return topology.RequireLevel(level, topology.Level6, "restoring the outcomes of jobs")
-	}
-	return nil
-}
-
 // mayHave reports whether r is valid in an exported state, given the keys of its other entries. It adds
 // the key of r to those.
 func (s *State) mayHave(r run, keys map[uint64]bool) bool {
@@ -122,22 +111,9 @@ func (m *Machine) Restore(d *Definition, s *State) error {
 	if q == nil || q.Deleted || q.Reset != d.Reset {
 		return nil
 	}
-	if err := s.CheckLevel(m.cfg.Level()); err != nil {
-		return err
-	}
-	if m.cfg.Level() < topology.Level6 {
-		s = &State{Next: s.Next, totals: s.totals, Runs: s.Runs}
-	}
 	parked, err := loadParked(s.Parked)
 	if err != nil {
 		return errState
-	}
-	hasKeys := len(parked.keys) > 0 || slices.ContainsFunc(s.Runs, func(r run) bool { return r.Key != 0 })
-	if hasKeys && q.MaxPerKey == 0 && q.Ordering != topology.OrderingKey {
-		err := topology.RequireLevel(m.cfg.Level(), topology.Level7, "restoring a queue whose maxPerKey was removed")
-		if err != nil {
-			return err
-		}
 	}
 	m.replace(q.Definition, s, parked)
 	return nil

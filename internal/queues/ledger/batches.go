@@ -77,8 +77,7 @@ func (t *jobTable) ahead(e *entry) []*entry {
 func (q *Queue) PlanBatches(want int) Plan {
 	p := q.Plan(want)
 	p.IgnoreSuspects()
-	mayBatch := q.Ordering == topology.OrderingKey && q.m.cfg.Level() >= topology.Level7
-	if !mayBatch || len(p.Ready) == 0 {
+	if q.Ordering != topology.OrderingKey || len(p.Ready) == 0 {
 		return p
 	}
 	want = min(want, q.MaxLeased-q.entries.running)

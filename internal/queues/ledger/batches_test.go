@@ -294,12 +294,6 @@ func TestLetterWaitsForLastDeliveriesAheadOfIt(t *testing.T) {
 	w.check(slices.Equal(w.writeLetters(nil), []topology.Offset{2}), "the last letter was not written")
 }
 
-func TestNoBatchBelowLevel7(t *testing.T) {
-	w := newBatchWorld(t, `{"ordering":"key"}`, 2)
-	w.level = topology.Level6
-	w.receive(0)
-}
-
 func TestLastDeliveryLingersUntilTheNextReceive(t *testing.T) {
 	w := newWorld(t, `{"maxDeliveries":1}`)
 	w.lingers = true

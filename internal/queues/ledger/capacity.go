@@ -65,7 +65,7 @@ func (c *capacity) inherit() {
 // be parked.
 func (c *capacity) room() (int, string) {
 	n, limit := c.entryRoom()
-	if n == 0 || !c.m.mayPark() {
+	if n == 0 {
 		return n, limit
 	}
 	parkable := c.parkingRoom()
@@ -77,12 +77,8 @@ func (c *capacity) room() (int, string) {
 
 // entryRoom returns how many entries may be added or unparked, and if that is none, the limit.
 func (c *capacity) entryRoom() (int, string) {
-	count := len(c.jobs.entries.active)
-	guaranteed := minEntries - count
-	if c.m.mayPark() { // which bounds the waiting and the returning ones
-		count -= c.jobs.entries.waiting
-		guaranteed += c.jobs.entries.waiting + c.jobs.entries.returned
-	}
+	count := len(c.jobs.entries.active) - c.jobs.entries.waiting // parking bounds the waiting and the returning ones
+	guaranteed := minEntries - count + c.jobs.entries.returned
 	pool := c.m.cfg.Memory
 	n := min(topology.MaxQueueEntries-count, MaxPage)
 	switch {

@@ -264,7 +264,7 @@ func ParseChange(encoded []byte) (*Change, error) {
 }
 
 // Advance applies a result of ParseChange to old, which is invalid afterwards. It does nothing and returns
-// false if old has moved away from the base of c. It needs Level7.
+// false if old has moved away from the base of c.
 func (m *Machine) Advance(old *Queue, c *Change) (applied bool) {
 	if old.summary() != c.Base {
 		return false

@@ -132,7 +132,7 @@ func (q *Queue) hasFailingLetter(offset topology.Offset) bool {
 	return e != nil && e.State == dead && q.letters.err != ""
 }
 
-// CountResolved notes that the letters of n dead jobs were retried or discarded. It needs Level6.
+// CountResolved notes that the letters of n dead jobs were retried or discarded.
 func (q *Queue) CountResolved(n int64) {
 	q.flush()
 	q.outcomes.totals.Resolved = min(q.outcomes.totals.Resolved+n, q.outcomes.totals.Dead)

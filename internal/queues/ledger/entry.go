@@ -43,14 +43,14 @@ type fields struct {
 	Hold       string `json:"hold,omitempty"`
 
 	Unstarted bool `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
-	// Worker is the name of the holder of Lease, until that gives it up. It needs Level6.
+	// Worker is the name of the holder of Lease, until that gives it up.
 	Worker string `json:"worker,omitempty"`
 
-	// These need Level7, and no parked entry has them.
+	// No parked entry has these.
 	Batch   uint64 `json:"batch,omitempty"`   // the Key that it has passed on before finishing (batches.go)
 	Lingers bool   `json:"lingers,omitempty"` // see core.LeaseHolder
 
-	// These need Level7. Parking drops Failure, so it has no column.
+	// Parking drops Failure, so it has no column.
 	Started int64             `json:"started,omitempty"` // when Lease began; kept as long as Worker
 	Failure *topology.Failure `json:"failure,omitempty"` // belongs to Reason
 }

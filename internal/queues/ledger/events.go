@@ -55,9 +55,6 @@ func (q *Queue) reportFailure(e *entry, given *topology.Failure) *topology.Failu
 	if e.isRunning() { // otherwise this delivery has failed already
 		q.report(e, history.Failed)
 	}
-	if q.m.cfg.Level() < topology.Level7 {
-		return nil
-	}
 	if e.Worker == "" {
 		return given
 	}

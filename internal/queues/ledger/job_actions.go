@@ -16,8 +16,7 @@ var (
 	// session would lose the other acknowledgements of its request too.
 	ErrPinned = errors.New("a transaction, a Kafka consumer or a webhook has the job")
 
-	errSettling  = fmt.Errorf("%w: the record is still being settled", topology.ErrUnavailable)
-	errUntracked = fmt.Errorf("%w: the partition's leader has not reached feature level 6 yet", topology.ErrUnavailable)
+	errSettling = fmt.Errorf("%w: the record is still being settled", topology.ErrUnavailable)
 )
 
 // Cancel finishes a job without running it (Q12). With force, that includes a leased one, and a
@@ -27,8 +26,6 @@ func (q *Queue) Cancel(r Seen, force bool) error {
 	q.trackOutcomes()
 	job := q.Job(r)
 	switch {
-	case !q.outcomes.tracked:
-		return errUntracked
 	case job.State == topology.StateCanceled:
 		return nil
 	case force && q.hasFailingLetter(r.Offset):
@@ -61,8 +58,6 @@ func (q *Queue) Retry(r Seen, delay time.Duration) error {
 	q.trackOutcomes()
 	job := q.Job(r)
 	switch {
-	case !q.outcomes.tracked:
-		return errUntracked
 	case job.State.IsRunning():
 		return ErrRunning
 	case job.State == topology.StateReady && delay <= 0:
@@ -138,9 +133,6 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 
 	defer q.commit()
 	q.trackOutcomes()
-	if !q.outcomes.tracked {
-		return topology.Purge{}, errUntracked
-	}
 	if lacksEntry {
 		if !q.hasMarkRoom() {
 			return topology.Purge{}, errNoMarkMemory

@@ -164,23 +164,6 @@ func TestQ12RetryMovesTheDueTime(t *testing.T) {
 	w.check(w.receive(0)[0].count == 1, "a finished job kept its deliveries")
 }
 
-func TestQ12OnlyAckedJobsShowAcked(t *testing.T) {
-	w := withRecords(t, "", 0, 0)
-	w.level = topology.Level5
-	w.settle(w.receive(0, 1)[0], core.VerdictDead)
-	w.writeLetters(nil)
-	w.check(!slices.ContainsFunc(w.log, func(r []byte) bool { return strings.Contains(string(r), "outcomesFrom") }), "level 5 stores outcomes")
-
-	w.level = topology.Level6
-	w.produce(0, 0)
-	w.produce(0, 0)
-	p := w.prepare(10, 10)
-	w.q().Lease(&Grant{Reset: p.Reset, Gone: []topology.Offset{2}})
-	w.settle(w.receive(3)[0], core.VerdictAck)
-	w.failover()
-	w.wantStates("settled leased settled acked")
-}
-
 func TestQ12ForgottenOutcomesAreUnknown(t *testing.T) {
 	w := newWorld(t, `{"ordering":"key","deadLetterTopic":""}`)
 	w.outcomes = NewBudget("outcomes", 8<<10)
@@ -243,7 +226,6 @@ func TestQ12BackupKeepsCancels(t *testing.T) {
 	w.define(2, 2, "")
 	state, err := ParseState(encoded)
 	w.must(err)
-	w.check(state.CheckLevel(topology.Level5) != nil, "an older cluster would run the canceled job")
 	w.must(w.m.Restore(w.q().Definition, state))
 	w.failover()
 	w.receive(0, 2)

@@ -46,10 +46,6 @@ func (q *Queue) Lease(g *Grant) []core.LeasedRun {
 			q.readyAfter(e, e.fields, unreadableDelay)
 		}
 	}
-	holder := g.Holder
-	if q.m.cfg.Level() < topology.Level6 {
-		holder.Worker = ""
-	}
 	started := make([]*entry, 0, 16)
 	for _, offset := range g.Offsets {
 		e := q.leasable(offset, started)
@@ -58,7 +54,7 @@ func (q *Queue) Lease(g *Grant) []core.LeasedRun {
 		case q.isSpent(e):
 			q.kill(e, reasonExpired, e.Failure)
 		default:
-			q.start(e, holder, g.Lease)
+			q.start(e, g.Holder, g.Lease)
 			started = append(started, e)
 		}
 	}

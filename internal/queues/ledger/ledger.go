@@ -44,8 +44,7 @@ type Config struct {
 	Parked      *Budget    // likewise, for parked entries
 	Surveys     *Budget    // and for surveys
 	Outcomes    *Budget    // and for marks
-	Level       func() topology.FeatureLevel
-	MinLogBytes int // before a snapshot
+	MinLogBytes int        // before a snapshot
 	// OnReady is called when Plan may have more for a queue. It must not block or call the Machine.
 	OnReady func(queue string)
 	// OnEvents gets the starts and ends of deliveries, before they are stored. The same rules apply, and it
@@ -130,9 +129,6 @@ func (m *Machine) Bytes() int { return int(m.bytes) }
 
 // session returns the value of fields.Session for this broker.
 func (m *Machine) session() int32 { return int32(m.cfg.Self) + 1 }
-
-// mayPark reports whether every broker can read parked entries.
-func (m *Machine) mayPark() bool { return m.cfg.Level() >= topology.Level6 }
 
 // Queue returns the named queue for an operation at the given time, or nil.
 func (m *Machine) Queue(now time.Time, name string) *Queue {

@@ -41,7 +41,7 @@ type outcomes struct {
 	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
 	recentlyDead []topology.Offset
 
-	tracked  bool // from is set; only from Level6 on
+	tracked  bool // from is set; see trackOutcomes
 	from     topology.Offset
 	marks    markSet
 	detached markSet // of the kind markDetached
@@ -205,9 +205,10 @@ func (o *outcomes) load(s *State) {
 	}
 }
 
-// trackOutcomes starts to record outcomes, once every broker would keep them.
+// trackOutcomes starts to record outcomes. A stored state without OutcomesFrom has no marks either, so the
+// outcomes below its next stay unknown.
 func (q *Queue) trackOutcomes() {
-	if o := &q.outcomes; !o.tracked && q.m.cfg.Level() >= topology.Level6 {
+	if o := &q.outcomes; !o.tracked {
 		o.tracked = true
 		o.from = q.next
 		o.fromChanged = true

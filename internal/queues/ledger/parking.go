@@ -104,7 +104,7 @@ func (q *Queue) unparkDue(want int) {
 func (q *Queue) deferReturns() {
 	for _, e := range slices.Backward(q.entries.newlyReturned) {
 		isSurplus := q.capacity.hasEnoughReturns() || q.capacity.displacesEarlierReturn(e)
-		if !q.m.mayPark() || !isSurplus {
+		if !isSurplus {
 			break
 		}
 		staysActive := e.Batch != 0 || e.blocked || q.isSpent(e)
@@ -122,11 +122,8 @@ func (q *Queue) park() {
 	parksAll := q.parksAll
 	q.entries.newlyWaiting = nil
 	q.parksAll = false
-	if q.entries.waiting == 0 || !q.m.mayPark() {
+	if q.entries.waiting == 0 {
 		return
-	}
-	if q.entries.waiting-len(candidates) > maxUnparked { // they began to wait below Level6
-		candidates = q.entries.sorted()
 	}
 	keep := maxUnparked
 	if len(candidates) > 0 && (parksAll || !q.capacity.hasSpareMemory()) {

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"bytes"
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
@@ -18,9 +17,8 @@ import (
 )
 
 // smallWorld has room for about 1,300 entries that are not parked.
-func smallWorld(t *testing.T, level topology.FeatureLevel, settings string) *world {
+func smallWorld(t *testing.T, settings string) *world {
 	w := emptyWorld(t, 1<<20)
-	w.level = level
 	w.load()
 	w.define(1, 1, settings)
 	return w
@@ -51,7 +49,7 @@ func (w *world) settleAll(s core.Settlement) (all []delivery) {
 
 func TestQ11WaitingJobsBlockNoOther(t *testing.T) {
 	const n = 20_000
-	w := smallWorld(t, topology.Level6, "")
+	w := smallWorld(t, "")
 	w.produceMany(n, 0, time.Hour)
 	w.produceMany(n, 0, 0)
 	retries := w.settleAll(core.Settlement{Verdict: core.VerdictNack, Delay: new(2 * time.Hour), Reason: strings.Repeat("é", 500)})
@@ -75,7 +73,7 @@ func TestQ11WaitingJobsBlockNoOther(t *testing.T) {
 
 func TestQ11FullPoolStopsOnlyQueuesThatGrow(t *testing.T) {
 	const n = 10_000 // with their keys, over a third of the pool
-	w := smallWorld(t, topology.Level6, `{"ordering":"key"}`)
+	w := smallWorld(t, `{"ordering":"key"}`)
 	schedule := func(count int) {
 		for range count {
 			w.produce(uint64(len(w.records)+1), time.Hour)
@@ -102,22 +100,8 @@ func TestQ11FullPoolStopsOnlyQueuesThatGrow(t *testing.T) {
 	w.check(!deliversNewJobs() && w.status().Limit == LimitMemory, "the queue grows beyond its share")
 }
 
-func TestQ11NothingIsParkedBelowLevel6(t *testing.T) {
-	const n = 5000
-	w := smallWorld(t, topology.Level5, "")
-	w.produceMany(n, 0, time.Hour)
-	w.produce(0, 0)
-	w.receive()
-	w.failover()
-	w.define(2, 1, "")
-	log := bytes.Join(w.log, nil)
-	w.check(!bytes.Contains(log, []byte("parked")) && !bytes.Contains(log, []byte("keep")), "the log has a member of level 6")
-	w.level = topology.Level6
-	w.receive(n)
-}
-
 func TestParkedJobsAreRestored(t *testing.T) {
-	w := smallWorld(t, topology.Level6, `{"ordering":"key"}`)
+	w := smallWorld(t, `{"ordering":"key"}`)
 	for i := range 6000 {
 		w.produce(uint64(i%3000), time.Duration(6000-i)*time.Second)
 	}
@@ -127,10 +111,8 @@ func TestParkedJobsAreRestored(t *testing.T) {
 	state, err := ParseState(encoded)
 	w.check(err == nil && lowest == 0 && len(state.Parked) > 0, fmt.Sprint("the export is invalid: ", err))
 
-	restored := smallWorld(t, topology.Level5, `{"ordering":"key"}`)
+	restored := smallWorld(t, `{"ordering":"key"}`)
 	restored.records = w.records
-	w.check(restored.m.Restore(restored.q().Definition, state) != nil, "level 5 stored parked entries")
-	restored.level = topology.Level6
 	w.check(restored.m.Restore(restored.q().Definition, state) == nil, "the restore failed")
 	restored.failover()
 	w.check(slices.Equal(restored.q().Entries("", 100), w.q().Entries("", 6000)[:100]), "the oldest entries differ")

@@ -22,11 +22,10 @@ type State struct {
 	Next topology.Offset `json:"next"`
 	totals
 	Runs []run `json:"runs,omitempty"` // in ascending order
-	// Parked has the blocks of further entries, in ascending order. Only a whole state has any, and only
-	// from Level6 on.
+	// Parked has the blocks of further entries, in ascending order. Only a whole state has any.
 	Parked [][]byte `json:"parked,omitempty"`
 
-	// These need Level6 too. A change has them only if it changes them.
+	// A change has these only if it changes them.
 	OutcomesFrom *topology.Offset `json:"outcomesFrom,omitempty"`
 	Marks        []storedMark     `json:"marks,omitempty"` // to be applied in this order
 }
@@ -58,7 +57,7 @@ type record struct {
 	Number     int64           `json:"number"`
 	Queue      string          `json:"queue,omitempty"`
 	Definition *Definition     `json:"definition,omitempty"`
-	Keep       bool            `json:"keep,omitempty"` // Definition replaces only the settings; needs Level6
+	Keep       bool            `json:"keep,omitempty"` // Definition replaces only the settings
 	Parts      int             `json:"parts,omitempty"`
 	From       topology.Offset `json:"from,omitempty"` // Next before the change
 	Departures departures      `json:"departures,omitzero"`

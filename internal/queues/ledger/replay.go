@@ -11,7 +11,6 @@ import (
 // replay fills a jobTable from stored records. Its entries are not linked until Queue.index.
 type replay struct {
 	*jobTable
-	mayPark  func() bool
 	rewound  bool                     // records were lost
 	replaced map[topology.Offset]bool // loaded since repack
 }
@@ -84,7 +83,7 @@ func (m *Machine) Apply(encoded []byte) error {
 func (m *Machine) install(d *Definition, s *State, parked parkedSet) *Queue {
 	q := &Queue{m: m, jobTable: jobTable{Definition: d, now: &m.now, chains: newKeyChains()}}
 	q.capacity = capacity{m: m, jobs: &q.jobTable, survey: &q.survey}
-	q.replay = replay{jobTable: &q.jobTable, mayPark: m.mayPark}
+	q.replay = replay{jobTable: &q.jobTable}
 	q.entries = entrySet{active: map[topology.Offset]*entry{}, parked: parked, holds: map[string][]*entry{}, timers: &m.timers}
 	q.entries.alarm.queue = q
 	q.replay.load(s)
@@ -143,9 +142,6 @@ func (rp *replay) replacesKey(key uint64, offset topology.Offset) bool {
 func (rp *replay) repack() {
 	rp.entries.parked.take(slices.Sorted(maps.Keys(rp.replaced))...)
 	rp.replaced = nil
-	if !rp.mayPark() {
-		return
-	}
 	candidates := slices.DeleteFunc(rp.entries.sorted(), func(e *entry) bool { return e.State != waiting || e.Batch != 0 })
 	var items []item
 	for _, e := range candidates[min(len(candidates), maxUnparked):] {

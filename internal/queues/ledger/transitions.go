@@ -61,15 +61,13 @@ func (q *Queue) start(e *entry, holder core.LeaseHolder, lease time.Duration) {
 	f.Deliveries++
 	f.Lease = holder.ID
 	f.Worker = holder.Worker
+	f.Started = q.m.now
 	f.Lingers = holder.Lingers
 	f.Nacked = false
 	f.Unstarted = false
 	f.Session = 0
 	if holder.Session {
 		f.Session = q.m.session()
-	}
-	if q.m.cfg.Level() >= topology.Level7 {
-		f.Started = q.m.now
 	}
 	q.reportStart(e)
 	if !e.blocked { // a batch takes one turn

@@ -53,7 +53,7 @@ func TestQ3RetryPassesAParkedBacklog(t *testing.T) {
 
 func TestQ3FailingJobsLeaveEntriesToFreshOnes(t *testing.T) {
 	const jobs = 4000
-	w := smallWorld(t, topology.Level6, `{"maxDeliveries":0}`)
+	w := smallWorld(t, `{"maxDeliveries":0}`)
 	w.produceMany(jobs, 0, 0)
 	tried := map[topology.Offset]bool{}
 	for range 2 * jobs / 100 {
@@ -91,22 +91,6 @@ func TestQ13RetriesHoldBackNoOtherJob(t *testing.T) {
 	w.produceFor("tenant", jobs, 0)
 	tried := w.settleAll(core.Settlement{Verdict: core.VerdictNack, Delay: new(time.Hour)})
 	w.check(len(tried) == jobs, fmt.Sprintf("%d jobs were tried", len(tried)))
-}
-
-// Release 0.5.0 leaves a retry at the head of its lane.
-func TestQ13LoadedRetriesLeaveTheirLanes(t *testing.T) {
-	w := newWorld(t, `{"maxPerKey":4}`)
-	for offset := range topology.Offset(4) {
-		w.records = append(w.records, Seen{Offset: offset, Tenant: 9, Key: uint64(1 + offset%2)})
-	}
-	active := fields{State: waiting, Due: w.now.Add(time.Hour).UnixMilli(), Deliveries: 1, Tenant: 9, Key: 1, Behind: 1}
-	parked := active
-	parked.Key = 2
-	state := &State{Next: 4, Runs: []run{{fields: active}}, Parked: [][]byte{encodeBlock([]item{{1, parked}})}}
-	w.must(w.m.Restore(w.q().Definition, state))
-	w.survey(10, MaxPage)
-	w.check(w.status().Backlog == 2, "the jobs behind the retries are not backlog")
-	w.receive(2, 3)
 }
 
 func TestQ13LostDepartureSkipsNoJob(t *testing.T) {

@@ -20,7 +20,6 @@ type world struct {
 	parked   *Budget
 	surveys  *Budget
 	outcomes *Budget
-	level    topology.FeatureLevel
 	self     topology.Ordinal
 	m        *Machine
 	woken    bool
@@ -36,7 +35,7 @@ type world struct {
 // emptyWorld has no machine yet.
 func emptyWorld(t testing.TB, memory int64) *world {
 	return &world{
-		t: t, now: time.UnixMilli(1_800_000_000_000), level: topology.LatestLevel,
+		t: t, now: time.UnixMilli(1_800_000_000_000),
 		pool: fair.NewPool("test", memory), parked: NewBudget("parked", memory), surveys: NewBudget("surveys", memory),
 		outcomes: NewBudget("outcomes", memory), appended: map[string]int64{},
 	}
@@ -67,7 +66,6 @@ func (w *world) load() {
 	w.letters = nil
 	w.m = New(Config{
 		Self: w.self, Memory: w.pool, Parked: w.parked, Surveys: w.surveys, Outcomes: w.outcomes, MinLogBytes: 4 << 10,
-		Level:   func() topology.FeatureLevel { return w.level },
 		OnReady: func(string) { w.woken = true },
 	})
 	for _, r := range w.log {

@@ -68,7 +68,7 @@ type stored struct {
 	core.Schedule
 	Batch int32 `json:"batch,omitempty"` // the number of the batch with the tick in Writing
 	Fired int64 `json:"fired,omitempty"` // the latest tick that has fired; Next is later, or 0
-	// Requested is the time of a manual tick that has not fired, or 0. It needs topology.Level7.
+	// Requested is the time of a manual tick that has not fired, or 0.
 	Requested int64 `json:"requested,omitempty"`
 }
 
