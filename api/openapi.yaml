@@ -32,7 +32,7 @@ info:
     also report ignored headers such as `X-Idempotency-Key`, `Partition-Key` and unknown `Skein-*` names.
 
     Bodies may be chunked. `deflate` may be zlib or raw, and `snappy` block or framed. JSON may have a byte order
-    mark, or a `charset` of UTF-16, Latin-1 or Windows-1252. Admin bodies are limited to 64 KiB, and HTTP/2 to 256
+    mark, or else a `charset` that browsers know, such as Latin-1. Admin bodies are limited to 64 KiB, and HTTP/2 to 256
     concurrent requests per connection. Headers must arrive within 10 seconds and bodies within 2 minutes. Idle
     connections close after 2 minutes. Tokens of the ring are JSON strings because they need 64 bits.
 
@@ -107,8 +107,8 @@ paths:
       summary: Produce one or more records.
       description: |
         The media type and `split` determine how the body is divided into records. The request's key, headers
-        and timestamp are the defaults for each record. Text formats may have a byte order mark, or a
-        `charset` of UTF-16 or ISO-8859-1; they are stored as UTF-8.
+        and timestamp are the defaults for each record. Text formats may have a byte order mark, or else a
+        `charset` that browsers know, such as UTF-16 or ISO-8859-1; they are stored as UTF-8.
 
         `traceparent` and `tracestate` become record headers. So do the attributes of a binary CloudEvent
         (`ce-id` becomes `ce_id`) and its `content-type`. CloudEvents may also be sent in structured or batch

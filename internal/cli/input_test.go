@@ -29,7 +29,7 @@ func TestProduceInput(t *testing.T) {
 	}{
 		"BOM":                  {"-K:", "\ufeffk:x\nk:y\n", "k=x[] k=y[]", "", 0},
 		"UTF-16":               {"-K:", powerShell("k:é\nk:😀\n"), "k=é[] k=😀[]", "", 0},
-		"UTF-16 without a BOM": {"--ndjson", "{\x00}\x00", "", "UTF-16", 1},
+		"UTF-16 without a BOM": {"--ndjson", "{\x00}\x00", "", "JSON", 1},
 		"Latin-1":              {"--ndjson", "\"\xe9\"", "=\"\xe9\"[]", "not UTF-8", 0},
 		"CR line ends":         {"", "a\rb\r", "=a\rb[]", "carriage return", 0},
 		"CSV quotes":           {"-K,", `"k","x"`, `"k"="x"[]`, "does not parse CSV", 0},

@@ -35,7 +35,7 @@ func TestParseFile(t *testing.T) {
 		{"byte order mark", "\xef\xbb\xbf# epoch 7\na\n", 7, []string{"a"}, ""},
 		{"CR line breaks", "a # first\rb\r", 1234, []string{"a", "b"}, ""},
 		{"UTF-16", "\xff\xfea\x00\r\x00\n\x00b\x00", 1234, []string{"a", "b"}, ""},
-		{"UTF-16 without byte order mark", "a\x00\n\x00", 0, nil, "UTF-16"},
+		{"UTF-16 without byte order mark", "a\x00\n\x00", 0, nil, "line 1"},
 		{"a port", "a\nb:9250\n", 0, nil, `line 2: "b:9250" has a port`},
 		{"two in a line", "a b\n", 0, nil, "line 1"},
 		{"a last line without end", "a\nb", 1234, []string{"a", "b"}, ""},

@@ -57,7 +57,7 @@ func (c *Config) addAWS(env func(string) string) (*awsProfile, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if text, err = units.TrimBOM(text); err != nil {
+		if text, err = units.DecodeText(text); err != nil {
 			return nil, fmt.Errorf("%s: %w", path, err)
 		}
 		parsed, err := ini.LoadSources(ini.LoadOptions{InsensitiveKeys: true, SpaceBeforeInlineComment: true}, text)

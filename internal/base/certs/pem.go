@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"os"
 	"strings"
+
+	"github.com/skeinmq/skein/internal/base/units"
 )
 
 // LoadKeyPair is like tls.LoadX509KeyPair, but its errors name the file at fault and the remedy.
@@ -37,7 +39,10 @@ func AppendCAs(pool *x509.CertPool, text []byte) error {
 
 func readPEM(path string) ([]byte, error) {
 	text, err := os.ReadFile(path)
-	return bytes.TrimPrefix(text, []byte("\ufeff")), err
+	if err != nil {
+		return nil, err
+	}
+	return units.DecodeText(text)
 }
 
 func parseKeyPair(certFile, keyFile string, certPEM, keyPEM []byte) (tls.Certificate, error) {
@@ -113,8 +118,6 @@ func describeContents(text []byte) string {
 		return "the file is empty"
 	case block == nil && bytes.Contains(text, []byte("-----BEGIN")):
 		return malformedPEM
-	case startsWith("\xff\xfe"), startsWith("\xfe\xff"):
-		return "the file is in UTF-16; save it as UTF-8"
 	case startsWith("\xfe\xed\xfe\xed"):
 		return "the file is a Java keystore; convert it with keytool -importkeystore -deststoretype PKCS12, and then openssl pkcs12 -nodes"
 	case startsWith("LS0tLS1CRUdJT"): // -----BEGIN

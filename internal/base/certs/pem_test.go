@@ -36,7 +36,6 @@ func TestErrorsNameTheFileAndTheRemedy(t *testing.T) {
 		{slices.Concat(ca.Cert, broker.Cert), broker.Key, ca.Cert, "crt: the key belongs to certificate 2 (CN=broker); put that certificate first"},
 		{relabel(cert, "CERTIFICATE REQUEST", nil), broker.Key, ca.Cert, "crt: no PEM certificate found: the file is a signing request"},
 		{[]byte("\xfe\xed\xfe\xed"), broker.Key, ca.Cert, "Java keystore"},
-		{[]byte("\xff\xfe-\x00"), broker.Key, ca.Cert, "UTF-16"},
 		{broker.Cert, broker.Key, base64.StdEncoding.AppendEncode(nil, ca.Cert), "ca: no PEM certificate found: the file is base64-encoded"},
 		{broker.Cert, broker.Key, slices.Concat(ca.Cert, relabel(negativeSerial, "CERTIFICATE", nil)),
 			fmt.Sprintf("ca: certificate 2, at line %d: x509: negative serial number; remove", bytes.Count(ca.Cert, []byte("\n"))+1)},
@@ -65,5 +64,17 @@ func TestSubjectIsFormattedAsInKafka(t *testing.T) {
 	const want = `2.5.4.5=#130137,O=Zoë\ ,CN=app\,O\=other,DC=org`
 	if got := Subject(&x509.Certificate{RawSubject: must(asn1.Marshal(name))}); got != want {
 		t.Errorf("got %s, want %s", got, want)
+	}
+}
+
+func TestFilesMayHaveAByteOrderMark(t *testing.T) {
+	utf16 := []byte("\xff\xfe")
+	for _, b := range broker.Cert {
+		utf16 = append(utf16, b, 0)
+	}
+	cfg := newSource(t, "").cfg
+	install(t, cfg, Pair{utf16, slices.Concat([]byte("\ufeff"), broker.Key)}, ca.Cert)
+	if _, err := NewSource(cfg); err != nil {
+		t.Error(err)
 	}
 }

@@ -16,7 +16,7 @@ var unitWords = map[string]string{
 var durationTerm = regexp.MustCompile(`(\d\.?) ?([A-Za-z]+)(?:,? and |,? )?`)
 
 // Abbreviate rewrites a duration such as "1 hour 30 minutes" for ParseDuration, and returns any other
-// text unchanged. Use it only where the parsed value is stored: older brokers cannot read the words.
+// text unchanged. Use it only where the parsed value is stored: ParseDuration rejects the words.
 func Abbreviate(s string) string {
 	const maxBytes = 100
 	_, err := ParseDurationOrMillis(s)

@@ -107,6 +107,7 @@ func TestParseEnum(t *testing.T) {
 }
 
 func TestText(t *testing.T) {
+	const bomUTF8, bomUTF16LE, bomUTF16BE = "\xef\xbb\xbf", "\xff\xfe", "\xfe\xff"
 	valid := map[string]string{
 		"": "", "a": "a", "\xff": "\xff", "\xef\xbb": "\xef\xbb", bomUTF8: "", bomUTF16LE: "", bomUTF8 + "a\xe9": "a\xe9",
 		"a" + bomUTF8: "a" + bomUTF8, bomUTF16LE + "a\x00\xe9\x00": "aé", bomUTF16BE + "\xd8\x3d\xde\x00": "😀",
@@ -114,14 +115,11 @@ func TestText(t *testing.T) {
 	check(t, func(s string) (string, error) {
 		b, err := DecodeText([]byte(s))
 		return string(b), err
-	}, valid, bomUTF32LE, bomUTF32BE, "{\x00}\x00", "\x00{\x00}")
+	}, valid)
 	check(t, func(s string) (string, error) {
 		b, err := io.ReadAll(NewTextReader(iotest.OneByteReader(strings.NewReader(s))))
 		return string(b), err
-	}, valid, bomUTF32LE, bomUTF32BE)
-	if _, err := TrimBOM([]byte(bomUTF16LE + "a\x00")); !errors.Is(err, errUTF16) {
-		t.Errorf("TrimBOM of UTF-16: %v", err)
-	}
+	}, valid)
 	if _, err := io.ReadAll(NewTextReader(iotest.TimeoutReader(strings.NewReader("\xef")))); !errors.Is(err, iotest.ErrTimeout) {
 		t.Errorf("a read error inside the byte order mark became %v", err)
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 )
 
 // Env is the process that a command runs in: its standard streams, environment variables and clock.
@@ -120,7 +121,11 @@ func (env *Env) ReadSecret(name string) (string, error) {
 			return "", fmt.Errorf("read a secret from stdin: %w", err)
 		}
 	}
-	secret := strings.TrimPrefix(strings.TrimSuffix(string(line), "\r"), "\ufeff")
+	text, err := units.DecodeText(line)
+	if err != nil {
+		return "", fmt.Errorf("read a secret from stdin: %w", err)
+	}
+	secret := strings.TrimSuffix(string(text), "\r")
 	if secret == "" || len(line) > apiclient.MaxSecretBytes {
 		return "", fmt.Errorf("expected a secret of 1 to %d bytes on stdin", apiclient.MaxSecretBytes)
 	}

@@ -152,9 +152,7 @@ func (in *input) readLines(ctx context.Context, f io.Reader, line inputLine) err
 // checkFirstLine warns about text that will not be split as intended. It is not an error, because
 // lines may hold binary data.
 func (in *input) checkFirstLine(line inputLine, data []byte) {
-	if _, err := units.TrimBOM(data); err != nil {
-		in.p.Warn(line.file + " looks like UTF-16 without a byte order mark; convert it to UTF-8, or use --raw for binary data")
-	} else if !in.p.flags.records && bytes.IndexByte(data, '\r') >= 0 {
+	if !in.p.flags.records && bytes.IndexByte(data, '\r') >= 0 {
 		in.p.Warn(line.where() + " contains a carriage return; only LF and CRLF end a line")
 	}
 }

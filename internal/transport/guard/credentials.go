@@ -6,12 +6,10 @@ import (
 	"fmt"
 	"net/http"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
-	"golang.org/x/text/encoding/charmap"
 )
 
 // tokenCookie carries a bearer token for a browser's EventSource, which cannot set headers. Only the
@@ -36,9 +34,6 @@ func ParseAuthorization(cr core.Credentials, header string) (core.Credentials, e
 		return cr, nil
 	case strings.EqualFold(scheme, "Basic"):
 		pair, err := base64.StdEncoding.DecodeString(value)
-		if err == nil && !utf8.Valid(pair) { // Python's requests and the browser's btoa send Latin-1
-			pair, err = charmap.ISO8859_1.NewDecoder().Bytes(pair)
-		}
 		if bytes.ContainsAny(pair, "\r\n") {
 			return cr, errLineBreak
 		}

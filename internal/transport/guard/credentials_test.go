@@ -14,7 +14,7 @@ func TestBasicPasswordEncodings(t *testing.T) {
 		err        error
 	}{
 		{"bär", "bär", nil},
-		{"b\xe4r", "bär", nil},
+		{"b\xe4r", "b\xe4r", nil},
 		{"bar\r", "", errLineBreak},
 		{"bar\n", "", errLineBreak},
 	} {

@@ -12,7 +12,6 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/recordjson"
-	"golang.org/x/text/encoding/charmap"
 )
 
 // readRecordHeaders turns HTTP headers into record headers, in this order: the W3C trace context,
@@ -98,9 +97,6 @@ func (r *request) readCloudEvent(h http.Header) error {
 	names := namesWithPrefix(h, prefix)
 	for _, name := range names {
 		value := first(h[name])
-		if !utf8.ValidString(value) { // Node and Python send header text as Latin-1
-			value, _ = charmap.ISO8859_1.NewDecoder().String(value) // every byte is valid
-		}
 		if decoded, err := url.PathUnescape(value); err == nil && utf8.ValidString(decoded) {
 			value = decoded // not every SDK percent-encodes, so other values are kept as sent
 		}

@@ -1,14 +1,10 @@
 package producehttp
 
 import (
-	"bytes"
-
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // The media types of Confluent REST Proxy's produce requests.
@@ -24,24 +20,16 @@ const (
 
 func (k bodyKind) isProxy() bool { return k == bodyProxyJSON || k == bodyProxyBinary }
 
-// checkProxyLabel makes a body one record if it has only the media type of a REST Proxy request. Releases
-// up to 0.6.0 stored every such body that way.
-func (r *request) checkProxyLabel() {
-	if !r.kind.isProxy() || beginsLikeProxyRequest(r.body) {
-		return
-	}
-	if httpd.Transcoder(r.body, r.contentType) != nil {
-		return // UTF-16 hides the name
-	}
-	r.kind = bodyOpaque
-	if units.Compression(r.body) == "" { // which has its own warning
+// checkProxyLabel makes a body one record if it has only the media type of a REST Proxy request.
+func (r *request) checkProxyLabel(text []byte) {
+	if r.kind.isProxy() && !beginsLikeProxyRequest(text) {
+		r.kind = bodyOpaque
 		r.warnOperator(warningProxyLabel)
 	}
 }
 
 // beginsLikeProxyRequest looks at the first field, because any event can have the word "records" further on.
 func beginsLikeProxyRequest(b []byte) bool {
-	b = bytes.TrimPrefix(b, []byte("\ufeff"))
 	return startsWith(b, "{", `"records"`) || isEnvelope(b)
 }
 

@@ -43,10 +43,9 @@ func (r *request) checkOpaqueType() {
 	}
 }
 
-// checkSingle warns if a body that is one record looks like a batch. JSON counts under any media
+// checkSingle warns if b, the text of a single record, looks like a batch. JSON counts under any media
 // type, because shippers differ in how they label it.
-func (r *request) checkSingle() {
-	b := bytes.TrimPrefix(r.body, []byte("\ufeff"))
+func (r *request) checkSingle(b []byte) {
 	switch {
 	case r.mayHoldLines() && isMultiline(b) && r.isText() && recordjson.Check(b) != nil:
 		r.warnOperator(linesOrJoined(b))
