@@ -49,13 +49,12 @@ func (s *session) links() {
 
 // standby reads the jobs of a broker as its standby would.
 func (s *session) standby(b *nodetest.Broker) {
-	const definitions, ledgers = "POST /v1/standby/definitions", "GET /v1/standby/topics/{topic}/partitions/{partition}"
+	const ledgers = "GET /v1/standby/topics/{topic}/partitions/{partition}"
 	const export = "POST /v1/standby/export"
 	var topic struct{ ID string }
 	b.Do("GET /v1/topics/mirror-a", "", &topic)
 	b.Do("PUT /v1/queues/copied", `{"topics":["mirror-a"]}`, nil)
 	for _, e := range []exchange{
-		{definitions, "", []string{"Content-Type", asJSON}, `{"topics":["mirror-a"]}`, 200, `"name":"copied"`},
 		{export, "", []string{"Content-Type", asJSON}, `{"part":"jobs","topics":["mirror-a"]}`, 200, `"name":"copied"`},
 		{export, "", []string{"Content-Type", asJSON}, `{"part":"topics","have":{"0":"old"}}`, 200, `"mirror-b":`},
 		{export, "", []string{"Content-Type", asJSON}, `{"part":"users"}`, 400, "must be topics, groups or jobs"},

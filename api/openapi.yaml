@@ -323,8 +323,7 @@ paths:
         - name: batches
           in: query
           description: >-
-            Allows writes with `records`. A request can have 16,384 records in total. Brokers up to release 0.6.0
-            reject a request with this parameter, and store none of its writes.
+            Allows writes with `records`. A request can have 16,384 records in total.
           schema: { type: boolean, default: false }
       requestBody:
         required: true
@@ -1369,10 +1368,6 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
-        "409":
-          description: "`ackMode=explicit` awaits a cluster upgrade."
-          content:
-            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "429": { $ref: "#/components/responses/Busy" }
@@ -1400,10 +1395,6 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
-        "409":
-          description: "`ackMode=explicit` awaits a cluster upgrade."
-          content:
-            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "429": { $ref: "#/components/responses/Busy" }
@@ -2068,10 +2059,6 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
-        "409":
-          description: The change awaits a cluster upgrade.
-          content:
-            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -2547,7 +2534,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: The group has live members, and neither `force` nor `dryRun` is set; or a broker is too old for the request.
+          description: The group has live members, and neither `force` nor `dryRun` is set.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -2599,10 +2586,6 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
-        "409":
-          description: The change awaits a cluster upgrade.
-          content:
-            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -2927,7 +2910,7 @@ paths:
         that an administrator has created in any cluster. If the user has that token already, the request sets its
         expiry, so it can be repeated. It gets 409 if the token's ID belongs to another user or secret, or was revoked.
 
-        Needs `alter` on the cluster, and for a new SQS key feature level 8.
+        Needs `alter` on the cluster.
       requestBody:
         required: true
         content:
@@ -3209,54 +3192,6 @@ paths:
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
-        "409":
-          description: The route awaits a cluster upgrade.
-          content:
-            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
-        "413": { $ref: "#/components/responses/TooLarge" }
-        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
-        "421": { $ref: "#/components/responses/Misdirected" }
-        "500": { $ref: "#/components/responses/Internal" }
-        "503": { $ref: "#/components/responses/Unavailable" }
-        "504": { $ref: "#/components/responses/Unknown" }
-
-  /v1/standby/definitions:
-    post:
-      operationId: exportJobDefinitions
-      tags: [cluster]
-      summary: Read the queues and schedules of some topics, for another cluster's link.
-      description: Changes nothing. Needs `describe` on the cluster and on each of the queues.
-      requestBody:
-        required: true
-        content:
-          application/json:
-            schema:
-              type: object
-              properties:
-                topics: { type: array, items: { type: string } }
-      responses:
-        "200":
-          description: The definitions, in the encoding of backups.
-          content:
-            application/json:
-              schema:
-                type: object
-                required: [level, topics]
-                properties:
-                  level: { type: integer, description: The feature level that a standby needs for this. }
-                  topics:
-                    type: object
-                    description: The IDs of the requested topics that exist and that the caller may read.
-                    additionalProperties: { $ref: "#/components/schemas/UUID" }
-                  queues: { type: array, items: { type: object, additionalProperties: true } }
-                  schedules: { type: array, items: { type: object, additionalProperties: true } }
-        "400": { $ref: "#/components/responses/BadRequest" }
-        "401": { $ref: "#/components/responses/Unauthenticated" }
-        "403": { $ref: "#/components/responses/Forbidden" }
-        "409":
-          description: The route awaits a cluster upgrade.
-          content:
-            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -6000,7 +5935,7 @@ components:
         - type: object
           properties:
             topics: { type: array, maxItems: 1000, items: { type: string }, description: Replaces the queue's topics. A removed topic's progress is dropped. }
-            addTopics: { type: array, maxItems: 1000, items: { type: string }, description: "Adds topics and keeps the others, also those that a concurrent request adds. Brokers up to release 0.6.0 reject it with 400." }
+            addTopics: { type: array, maxItems: 1000, items: { type: string }, description: "Adds topics and keeps the others, also those that a concurrent request adds." }
             dryRun: { type: boolean, description: "Change nothing, and respond with 200 and the queue as it would be, or with the error." }
     Queue:
       allOf:
@@ -6449,7 +6384,7 @@ components:
           items: { $ref: "#/components/schemas/BlockedRecord" }
         incomplete:
           type: boolean
-          description: "Reports may be missing, because a broker is unreachable, older or short of space."
+          description: "Reports may be missing, because a broker is unreachable or short of space."
     BlockedRecord:
       type: object
       required: [topic, partition, offset, records, attempts, since, member, host]
@@ -6626,7 +6561,7 @@ components:
         user: { type: string }
         description: { type: string }
         expires: { type: string, format: date-time }
-        created: { type: string, format: date-time, description: "Absent for a console session, a user's own token, and one from below feature level 8." }
+        created: { type: string, format: date-time, description: "Absent for a console session, a user's own token, and one that was stored without this time." }
         lastUsed: { type: string, format: date-time, description: "Up to an hour behind. Absent if no use was recorded, as for console sessions and users' own tokens." }
         secret: { type: string, description: The bearer token. Returned only on creation. }
         sqs: { type: boolean, description: "True for an SQS key, which has no `secret`." }

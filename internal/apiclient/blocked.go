@@ -8,7 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Blocked lists the records that hold up a group. Brokers up to release 0.6.0 return status 404.
+// Blocked lists the records that hold up a group.
 func (c *Client) Blocked(ctx context.Context, group string) (topology.BlockedList, json.RawMessage, error) {
 	return getRaw[topology.BlockedList](ctx, c, groupPath(group)+"/blocked")
 }

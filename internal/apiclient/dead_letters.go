@@ -51,8 +51,7 @@ func letterOptions(q core.DeadLetterQuery) url.Values {
 	return options
 }
 
-// DeadLetters returns a page of up to limit open letters. Status 409 means that the cluster is below
-// feature level 6, and 404 without a Reason that the broker is older.
+// DeadLetters returns a page of up to limit open letters.
 func (c *Client) DeadLetters(ctx context.Context, q core.DeadLetterQuery, limit int) (DeadLetterPage, error) {
 	options := letterOptions(q)
 	options.Set("limit", strconv.Itoa(limit))

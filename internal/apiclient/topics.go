@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"net/http"
 	"net/url"
-	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -56,29 +55,18 @@ func (c *Client) patchTopic(ctx context.Context, name string, patch topicPatch) 
 	return topic, err
 }
 
-// ValidateNewTopic returns the error that creating t would return, unless the topic exists. A
-// broker without dry runs accepts everything.
+// ValidateNewTopic returns the error that creating t would return, unless the topic exists.
 func (c *Client) ValidateNewTopic(ctx context.Context, t NewTopic) error {
 	_, err := c.Call(ctx, http.MethodPost, "/v1/topics", struct {
 		NewTopic
 		DryRun bool `json:"dryRun"`
 	}{t, true}, nil)
-	return unlessNoDryRuns(err)
-}
-
-// ValidateTopicUpdate returns the topic as UpdateTopic would leave it, or the zero value if the
-// broker has no dry runs.
-func (c *Client) ValidateTopicUpdate(ctx context.Context, name string, partitions int, config map[string]any) (core.TopicInfo, error) {
-	topic, err := c.patchTopic(ctx, name, topicPatch{Partitions: partitions, Config: config, DryRun: true})
-	return topic, unlessNoDryRuns(err)
-}
-
-// unlessNoDryRuns drops the error with which older brokers reject the field dryRun.
-func unlessNoDryRuns(err error) error {
-	if StatusOf(err) == http.StatusBadRequest && strings.Contains(err.Error(), `unknown field "dryRun"`) {
-		return nil
-	}
 	return err
+}
+
+// ValidateTopicUpdate returns the topic as UpdateTopic would leave it.
+func (c *Client) ValidateTopicUpdate(ctx context.Context, name string, partitions int, config map[string]any) (core.TopicInfo, error) {
+	return c.patchTopic(ctx, name, topicPatch{Partitions: partitions, Config: config, DryRun: true})
 }
 
 // DeleteTopic deletes a topic with its records and committed offsets.

@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"net/http"
 	"testing"
 
 	"github.com/skeinmq/skein/client"
@@ -35,13 +34,4 @@ func TestJobsShowTheirPast(t *testing.T) {
 	wantRun(t, b, 0, "its handler may continue", "jobs cancel q jobs:0:3 --force")
 	wantRun(t, b, 0, "its handler may continue", "jobs get jobs:0:3")
 	wantRun(t, b, 0, "MAX RUN 20", "queues activity q")
-
-	b.Inject(func(w http.ResponseWriter, r *http.Request) bool { // as release 0.5.0 does
-		isUnknown := r.URL.Query().Has("byLocation")
-		if isUnknown {
-			nodetest.Reject(w, http.StatusBadRequest, "invalid parameter")
-		}
-		return isUnknown
-	})
-	wantRun(t, b, 0, "ERROR 2 ", "queues dead errors q")
 }

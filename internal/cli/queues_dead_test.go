@@ -68,24 +68,23 @@ func TestQueuesDead(t *testing.T) {
 
 func TestGroupsDLQRetriesAQueueInTheBrokerIfItCan(t *testing.T) {
 	t.Parallel()
-	for _, isOld := range []bool{false, true} {
+	for _, isDenied := range []bool{false, true} {
 		b := startBroker(t)
 		deadJobs(t, b, "first", "second")
-		if isOld {
+		if isDenied {
 			b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
-				isNew := strings.Contains(r.URL.Path, "/dead-letters")
-				if isNew {
-					nodetest.Reject(w, http.StatusNotFound, "no such route")
+				isBulk := strings.Contains(r.URL.Path, "/dead-letters")
+				if isBulk {
+					nodetest.Reject(w, http.StatusForbidden, "denied")
 				}
-				return isNew
+				return isBulk
 			})
-			wantRun(t, b, 1, "use 'broker groups dlq q'", "queues dead list q")
 		}
 		wantRun(t, b, 0, "second job-1", "groups dlq q --values")
 		wantRun(t, b, 0, "jobs/0@1 sent back", "groups dlq q --redeliver --all")
 		oneByOne := slices.ContainsFunc(b.Requests(), func(r string) bool { return strings.Contains(r, "/redeliver") })
-		if oneByOne != isOld {
-			t.Errorf("old broker: %v; requests: %q", isOld, b.Requests())
+		if oneByOne != isDenied {
+			t.Errorf("denied: %v; requests: %q", isDenied, b.Requests())
 		}
 		wantRun(t, b, 0, "no open dead letters", "queues dead list q --broker", b.Broker.URL)
 		wantRun(t, b, 0, `"backlog": 2`, "queues describe q --json")

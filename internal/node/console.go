@@ -21,7 +21,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 	cfg := console.Config{
 		Broker: &n.core, Links: n.links, Peers: adminhttp.Forwarder(n.Forward),
 		Guard: n.guard, Sessions: n.accounts, Origins: n.cfg.AllowedOrigins,
-		Throughput: &n.throughput, TopicDefaults: n.topicDefaults, FeatureLevel: n.featureLevel,
+		Throughput: &n.throughput, TopicDefaults: n.topicDefaults,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
 		DeadLetterTopic: n.consumers.Admin.DeadLetterTopic, Subscription: n.consumers.Subscription,
 		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),

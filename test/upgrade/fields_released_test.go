@@ -293,13 +293,17 @@ func shownFields(t *testing.T, b *harness.Broker) values {
 func storedFields(t *testing.T, b *harness.Broker) values {
 	v := values{}
 	v.get(t, b, "topic", "full")
-	var stored struct{ Queues, Schedules []map[string]any }
-	b.MustJSON(t, &stored, "POST", port, "/v1/standby/definitions", `{"topics":["full","jobs","ticks","`+sqsQueue+`"]}`)
-	for _, q := range stored.Queues {
-		v.add("queue", q["name"].(string), q)
+	var stored struct {
+		Buckets []struct{ Queues, Schedules []map[string]any }
 	}
-	for _, s := range stored.Schedules {
-		v.add("schedule", s["name"].(string), s)
+	b.MustJSON(t, &stored, "POST", port, "/v1/standby/export", `{"part":"jobs","topics":["full","jobs","ticks","`+sqsQueue+`"]}`)
+	for _, bucket := range stored.Buckets {
+		for _, q := range bucket.Queues {
+			v.add("queue", q["name"].(string), q)
+		}
+		for _, s := range bucket.Schedules {
+			v.add("schedule", s["name"].(string), s)
+		}
 	}
 	return v
 }

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -67,7 +66,7 @@ A token that this cluster has revoked is rejected.`,
 		}
 		token, err := client.ImportToken(ctx, r)
 		if err != nil {
-			return ExplainImport(err)
+			return command.Explain(err, "token")
 		}
 		if asJSON {
 			return a.PrintJSON(token)
@@ -80,14 +79,6 @@ A token that this cluster has revoked is rejected.`,
 	c.Flags().StringVar(&description, "description", "", "what the token is for (default: unchanged)")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
-}
-
-// ExplainImport explains an error of apiclient.Client.ImportToken.
-func ExplainImport(err error) error {
-	if apiclient.StatusOf(err) == http.StatusMethodNotAllowed { // it takes the path for a token's ID
-		return errors.New("this broker cannot import tokens; upgrade it")
-	}
-	return command.Explain(err, "token")
 }
 
 // ParseExpiry reads a time without a zone as UTC, so that it means the same at all sites.

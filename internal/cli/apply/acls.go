@@ -107,7 +107,7 @@ func (p *planner) planACLs(ctx context.Context) {
 	var all aclDiff
 	for _, set := range p.cfg.acls {
 		diff := compareACLs(current[set.Name], set.acls)
-		p.check(set.entry, func() error { return p.checkACLs(ctx, diff, &result) })
+		p.check(set.entry, func() error { return p.checkACLs(diff, &result) })
 		if len(diff.added) > 0 {
 			p.warnOfUnknownQueues(ctx, set)
 		}
@@ -171,14 +171,9 @@ func formatACL(acl core.ACL) string {
 }
 
 // checkACLs validates the changes of one principal. result is the policy after all changes.
-func (p *planner) checkACLs(ctx context.Context, diff aclDiff, result *core.Policy) error {
+func (p *planner) checkACLs(diff aclDiff, result *core.Policy) error {
 	for _, acl := range diff.added {
-		level, err := p.featureLevel(ctx)
-		if err != nil {
-			return err
-		}
-		err = errors.Join(p.requireUser(acl.Principal), auth.CheckACLLevel(level, acl))
-		if err != nil {
+		if err := p.requireUser(acl.Principal); err != nil {
 			return err
 		}
 	}

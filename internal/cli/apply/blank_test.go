@@ -91,7 +91,6 @@ func TestNestedKeysNeedAValue(t *testing.T) {
 	wantNoValue(t, "replicas: 3\napply:\n", 2)
 }
 
-// Release 0.6.0 accepted these files.
 func TestMeaningfulBlanksOnlyWarn(t *testing.T) {
 	const schedule = "schedules: [{name: s, topic: t, value: v, "
 	for _, c := range []struct{ text, sameAs, warning string }{

@@ -9,7 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/cli/topics"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // planner makes one plan. It only reads from the cluster.
@@ -20,7 +19,6 @@ type planner struct {
 	warn   func(string)
 
 	accounts accountState
-	level    topology.FeatureLevel // cached by featureLevel
 
 	steps        []step
 	topicChanges []topics.Change
@@ -93,23 +91,6 @@ func (p *planner) check(e entry, plan func() error) {
 func (p *planner) add(c change, run func(context.Context) error) {
 	explained := func(ctx context.Context) error { return command.Explain(run(ctx), c.object.String()) }
 	p.steps = append(p.steps, step{changes: []change{c}, run: explained})
-}
-
-// featureLevel returns the cluster's level. If the caller may not see it, or the broker does not know
-// it yet, it returns the latest level and so leaves the check to the write.
-func (p *planner) featureLevel(ctx context.Context) (topology.FeatureLevel, error) {
-	if p.level != topology.LevelUnknown {
-		return p.level, nil
-	}
-	cluster, _, err := p.client.Cluster(ctx)
-	if isTransient(err) {
-		return 0, err
-	}
-	p.level = cluster.FeatureLevels.Active
-	if p.level == topology.LevelUnknown {
-		p.level = topology.LatestLevel
-	}
-	return p.level, nil
 }
 
 func isNotFound(err error) bool { return apiclient.StatusOf(err) == http.StatusNotFound }

@@ -191,20 +191,11 @@ func settingTexts(settings topology.QueueSettings) map[string]string {
 	return texts
 }
 
-// validateQueue has the broker check permissions, webhooks and the name. A broker without dry runs
-// rejects the field, and then only the write checks them.
+// validateQueue has the broker check permissions, webhooks and the name.
 func (p *planner) validateQueue(ctx context.Context, method, name string, body map[string]any) error {
 	body["dryRun"] = true
 	_, err := p.client.Call(ctx, method, apiclient.QueuePath(name), body, nil)
-	if rejectsField(err, "dryRun") {
-		return nil
-	}
 	return err
-}
-
-// rejectsField reports whether err is the response of a broker that is older than a field of a request.
-func rejectsField(err error, field string) bool {
-	return apiclient.StatusOf(err) == http.StatusBadRequest && strings.Contains(err.Error(), fmt.Sprintf("queue setting %q", field))
 }
 
 func (p *planner) writeQueue(ctx context.Context, method string, q queue, addedTopics []string) error {
@@ -219,18 +210,14 @@ func (p *planner) writeQueue(ctx context.Context, method string, q queue, addedT
 		return err
 	}
 	// A worker may have created the queue, or added a topic, since the plan was made.
-	current, _, err := p.client.Queue(ctx, q.Name)
+	_, _, err := p.client.Queue(ctx, q.Name)
 	if isNotFound(err) {
 		return write(method, "topics", addedTopics)
 	}
 	if err != nil {
 		return err
 	}
-	err = write(http.MethodPatch, "addTopics", addedTopics)
-	if rejectsField(err, "addTopics") {
-		return write(http.MethodPatch, "topics", slices.Concat(current.Topics, addedTopics))
-	}
-	return err
+	return write(http.MethodPatch, "addTopics", addedTopics)
 }
 
 // without returns the distinct items that are not among the excluded ones, in their order.

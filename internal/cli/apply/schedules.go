@@ -77,14 +77,7 @@ func (p *planner) planSchedule(ctx context.Context, s schedule) error {
 		_, _, err := p.client.PutSchedule(ctx, s.Name, s.request(), apiclient.SchemaChoice{})
 		return err
 	})
-	if c.Action == actionNone {
-		return nil
-	}
-	level, err := p.featureLevel(ctx)
-	if err != nil {
-		return err
-	}
-	return s.RequireLevel(level)
+	return nil
 }
 
 func (s schedule) request() apiclient.NewSchedule {

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/cli/accounts"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -64,7 +65,7 @@ func (p *planner) planToken(ctx context.Context, t token) error {
 	}
 	p.add(c, func(ctx context.Context) error {
 		_, err := p.client.ImportToken(ctx, t.TokenImport)
-		return accounts.ExplainImport(err)
+		return command.Explain(err, "token")
 	})
 	return nil
 }
@@ -89,7 +90,7 @@ func (p *planner) tryImport(ctx context.Context, t token) error {
 	if isInvalid && !p.accounts.hasUser(t.User) { // an earlier step creates the user, which a broker checks last
 		return nil
 	}
-	return accounts.ExplainImport(err)
+	return command.Explain(err, "token")
 }
 
 func tokenDifferences(current core.TokenInfo, wanted token) (d differences) {

@@ -109,7 +109,7 @@ func setRate(ctx context.Context, client *apiclient.Client, rate int64) error {
 		return command.Explain(err, "cluster")
 	}
 	if len(change.Unconfirmed) > 0 {
-		return fmt.Errorf("the rate is set, except on brokers that are unreachable or run an older release: %s", ordinals(change.Unconfirmed))
+		return fmt.Errorf("the rate is set, except on brokers that are unreachable: %s", ordinals(change.Unconfirmed))
 	}
 	return nil
 }

@@ -49,7 +49,7 @@ func (f *ClockFlag) Register(c *cobra.Command, other string) {
 	CompleteFlag(c, "time", Words(topology.ClockAppend, topology.ClockRecord))
 }
 
-// Wire returns the clock for a request. It omits the default, which older brokers would reject.
+// Wire returns the clock for a request. It omits the default.
 func (f *ClockFlag) Wire() string {
 	if f.Record {
 		return topology.ClockRecord

@@ -30,7 +30,7 @@ var workers = []worker{
 	{"mailer-2", client.WorkConfig{Queue: "mailer", Topic: customerMail, Concurrency: 2}, sendMail},
 }
 
-// run ignores a failure of the queue, so that the rest of the demo also runs below feature level 5.
+// run ignores a failure of the queue, so that the demo goes on if its user deletes or changes it.
 func (w worker) run(ctx context.Context, cfg client.Config) error {
 	cfg.WorkerName = w.name
 	c, err := client.New(cfg)
@@ -45,12 +45,11 @@ func (w worker) run(ctx context.Context, cfg client.Config) error {
 	return nil
 }
 
-// prepareJobs sets up the mailer and its schedules. A cluster below feature level 6 rejects that, and
-// the workers then create the queue with its defaults.
+// prepareJobs sets up the mailer and its schedules.
 func prepareJobs(ctx context.Context, api *apiclient.Client) error {
 	settings := map[string]any{"topics": []string{customerMail}, "retryDelay": "1m", "maxDeliveries": 4, "maxRate": "20/s"}
 	_, err := api.Call(ctx, http.MethodPut, apiclient.QueuePath("mailer"), settings, nil)
-	if isUnanswered(err) {
+	if err != nil && apiclient.StatusOf(err) != http.StatusConflict {
 		return err
 	}
 	schedules := map[string]apiclient.NewSchedule{
@@ -60,7 +59,7 @@ func prepareJobs(ctx context.Context, api *apiclient.Client) error {
 	for name, s := range schedules {
 		s.Topic = customerMail
 		_, _, err := api.PutSchedule(ctx, name, s, apiclient.SchemaChoice{})
-		if isUnanswered(err) {
+		if err != nil {
 			return err
 		}
 	}

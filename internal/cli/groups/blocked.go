@@ -3,10 +3,8 @@ package groups
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"math"
-	"net/http"
 	"regexp"
 	"strconv"
 	"strings"
@@ -25,7 +23,7 @@ func (a commands) groupsBlockedCommand() *cobra.Command {
 			return blockedView{}, nil, err
 		}
 		list, raw, err := client.Blocked(ctx, group)
-		return blockedView{group: group, list: list, detail: detail}, raw, explainOldBroker(err)
+		return blockedView{group: group, list: list, detail: detail}, raw, err
 	}
 	return command.Describe(a.conn, &cobra.Command{
 		Use: "blocked GROUP...", Short: "Show the records that a group's members fail on or are stuck in",
@@ -37,21 +35,10 @@ its call has run for 10 seconds. Topics that you may not read are left out.`,
 	}, kindGroup, get, func(v blockedView) error {
 		if len(v.list.Records) == 0 {
 			fmt.Fprintf(a.Out, "No member of %s reports a blocked record in a topic that you may read.\n", v.group)
-			a.Notef("Kafka clients, workers of queues and libraries up to release 0.6.0 report none.")
+			a.Notef("Kafka clients and workers of queues report none.")
 		}
 		return a.printBlocked(v, "")
 	})
-}
-
-var errOldBroker = errors.New("this command needs a broker later than release 0.6.0; to move past a record, use 'broker groups seek'")
-
-// explainOldBroker replaces the error of a broker that lacks the routes of blocked records.
-func explainOldBroker(err error) error {
-	rejected, ok := errors.AsType[*apiclient.Error](err)
-	if ok && strings.HasPrefix(rejected.Detail, "404 page not found") {
-		return errOldBroker
-	}
-	return err
 }
 
 // blockedView holds the reports of a group's members, or why they are unknown.
@@ -69,9 +56,6 @@ func fetchBlocked(ctx context.Context, client *apiclient.Client, group string, m
 		return v
 	}
 	v.list, _, v.err = client.Blocked(ctx, group)
-	if apiclient.StatusOf(v.err) == http.StatusNotFound {
-		v.err = nil // an older broker
-	}
 	if len(v.list.Records) > 0 {
 		v.detail, _, _ = client.Group(ctx, group) // without it, a skip is offered for every record
 	}
@@ -109,7 +93,7 @@ func (a commands) printBlocked(v blockedView, separator string) error {
 	case v.err != nil:
 		a.Notef("Warning: blocked records are unknown: %s", command.FirstLine(v.err))
 	case v.list.Incomplete:
-		a.Notef("Warning: blocked records may be missing, because a broker is unreachable, older or short of space.")
+		a.Notef("Warning: blocked records may be missing, because a broker is unreachable or short of space.")
 	}
 	return err
 }
@@ -220,7 +204,7 @@ reports an earlier record of the partition. 'broker groups blocked' names it.`,
 			}
 		}
 		if err := client.SkipRecord(ctx, args[0], r); err != nil {
-			return command.Explain(explainOldBroker(err), "group "+args[0])
+			return command.Explain(err, "group "+args[0])
 		}
 		fmt.Fprintf(a.Out, "Group %s skips offset %d of %s/%d.\n", args[0], r.Offset, r.Topic, r.Partition)
 		if r.DeadLetter {

@@ -434,7 +434,7 @@ func (a commands) redeliver(ctx context.Context, d *dlq, letters []deadLetter) e
 // recreated, the same offset holds an unrelated record.
 func (d *dlq) originExists(ctx context.Context, l *deadLetter) (bool, error) {
 	if l.topicID == "" {
-		return true, nil // written by an older broker
+		return true, nil // the letter has no such header
 	}
 	id, known := d.topicIDs[l.Origin.Topic]
 	if !known {

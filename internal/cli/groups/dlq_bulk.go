@@ -17,7 +17,7 @@ type bulkResult struct {
 }
 
 // retryInBroker retries all letters of a queue, which is far faster than redelivering each. It returns nil
-// if it cannot be used: for a consumer group, an older cluster, or a caller who may read only some topics.
+// if it cannot be used: for a consumer group, a queue that is gone, or a caller who may read only some topics.
 func (d *dlq) retryInBroker(ctx context.Context) (*bulkResult, error) {
 	if group, _, err := d.client.Group(ctx, d.group); err != nil || group.Queue == nil {
 		return nil, nil // a lasting error also fails the first redelivery

@@ -161,11 +161,8 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, grou
 		err := command.CheckEach(topics, func(topic string) error {
 			preview := request
 			preview.Topic, preview.DryRun = topic, true
-			if _, err := client.Seek(ctx, group, preview); !isTooOldForDryRun(err) {
-				return command.Explain(err, kind+" "+group)
-			}
-			_, _, err := client.Topic(ctx, topic)
-			return command.Explain(err, "topic "+topic)
+			_, err := client.Seek(ctx, group, preview)
+			return command.Explain(err, kind+" "+group)
 		})
 		if err != nil {
 			return nil, err
@@ -175,9 +172,6 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, grou
 	for _, topic := range topics {
 		request.Topic = topic
 		moved, err := client.Seek(ctx, group, request)
-		if isTooOldForDryRun(err) {
-			return changes, fmt.Errorf("the broker is too old for --dry-run, --time record and relative seeks: %w", err)
-		}
 		if err != nil {
 			return changes, command.Explain(liveMembersHint(err, "or use --force unless it is a Kafka group"), kind+" "+group)
 		}
@@ -187,11 +181,6 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, grou
 		changes = append(changes, moved...)
 	}
 	return changes, nil
-}
-
-// isTooOldForDryRun reports whether the broker rejected a field of a newer release.
-func isTooOldForDryRun(err error) bool {
-	return apiclient.StatusOf(err) == 400 && strings.Contains(err.Error(), "unknown field")
 }
 
 // checkAmbiguousOffset accepts a number that looks like a time only if every topic has that offset.

@@ -105,7 +105,7 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 			add(name, fmt.Sprintf("%s (%s)", command.FormatTime(t), a.relative(t)))
 		}
 	}
-	if letter := cause.letter; letter != nil && job.Reason == "" { // the broker is older, or did not write it
+	if letter := cause.letter; letter != nil && job.Reason == "" { // only the letter has the error
 		job.Reason = letter.Error
 		job.Failure = letter.Failure
 		job.Deliveries = letter.Deliveries

@@ -2,9 +2,7 @@ package queues
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"net/http"
 	"slices"
 	"strconv"
 	"strings"
@@ -62,15 +60,6 @@ func (f *letterFlags) query(c *cobra.Command, args []string) (core.DeadLetterQue
 	return q, nil
 }
 
-// explainLetters is explain for the routes of dead letters, which an older broker lacks.
-func explainLetters(err error, queue string) error {
-	rejected, ok := errors.AsType[*apiclient.Error](err)
-	if ok && rejected.Status == http.StatusNotFound && rejected.Reason == "" {
-		return fmt.Errorf("%w\nThe broker may be too old for this command; use 'broker groups dlq %s'", err, queue)
-	}
-	return explain(err, queue)
-}
-
 // noLetters says why a query has found nothing. topic is where it has looked.
 func noLetters(q core.DeadLetterQuery, topic string) string {
 	switch {
@@ -98,7 +87,7 @@ func listLetters(ctx context.Context, client *apiclient.Client, q core.DeadLette
 		}
 		page, err := client.DeadLetters(ctx, q, size)
 		if err != nil {
-			return list, explainLetters(err, q.Queue)
+			return list, explain(err, q.Queue)
 		}
 		list.Topic = page.Topic
 		list.Letters = append(list.Letters, page.Letters...)
@@ -238,9 +227,9 @@ or discard.`,
 			return err
 		}
 		q.ByLocation = *byLocation || !f.asJSON
-		counts, err := countLetters(ctx, client, q)
+		counts, err := client.CountDeadLetters(ctx, q)
 		if err != nil {
-			return explainLetters(err, q.Queue)
+			return explain(err, q.Queue)
 		}
 		if f.asJSON {
 			return a.PrintJSON(counts)
@@ -251,17 +240,6 @@ or discard.`,
 		return a.errorTable(counts).Write(a.Out)
 	})
 	return c
-}
-
-// countLetters does without locations if the broker is too old to know that parameter.
-func countLetters(ctx context.Context, client *apiclient.Client, q core.DeadLetterQuery) (core.DeadLetterCounts, error) {
-	counts, err := client.CountDeadLetters(ctx, q)
-	rejected, ok := errors.AsType[*apiclient.Error](err)
-	if ok && rejected.Status == http.StatusBadRequest && q.ByLocation {
-		q.ByLocation = false
-		return client.CountDeadLetters(ctx, q)
-	}
-	return counts, err
 }
 
 // errorTable has a column for locations only if some are known.

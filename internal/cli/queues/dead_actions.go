@@ -85,7 +85,7 @@ func (r *letterAction) run(ctx context.Context, dryRun, yes bool) error {
 	preview.DryRun = true
 	plan, err := r.client.ResolveDeadLetters(ctx, preview, nil)
 	if err != nil {
-		return explainLetters(err, queue)
+		return explain(err, queue)
 	}
 	if plan.Matched == 0 {
 		return r.reportNone(&plan, dryRun)

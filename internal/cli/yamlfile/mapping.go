@@ -93,7 +93,7 @@ func (m *Mapping) PrintWarnings(warn func(string)) {
 }
 
 // AcceptEmptyText reports whether a key has the value "", and then records a warning with its meaning.
-// A parser calls it instead of failing, for a key whose "" has had that meaning in a release.
+// A parser calls it instead of failing, for a key whose "" has that meaning.
 func (m *Mapping) AcceptEmptyText(key, meaning string) bool {
 	node := m.lookup(key)
 	if node == nil || !isEmptyText(node) {

@@ -2,7 +2,7 @@
 //
 // Such files often come from templates, in which an unset variable leaves a key without a value. YAML
 // reads that as null, but here it is an error: only a null that is written out resets a setting.
-// The Accept methods of Mapping make the exceptions that older files need.
+// The Accept methods of Mapping make the exceptions, for blanks that have a meaning.
 //
 // The package works on the syntax tree and never decodes it with the YAML library, which expands
 // aliases before it measures them, and compares every pair of a mapping's keys.

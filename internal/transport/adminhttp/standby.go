@@ -15,25 +15,18 @@ import (
 // Standbys serves the links that copy this cluster's jobs. standby.Exporter documents its methods.
 type Standbys interface {
 	Export(ctx context.Context, c core.Caller, r manifest.ExportRequest) (*manifest.Export, error)
-	Jobs(ctx context.Context, c core.Caller, r manifest.JobsRequest) (*manifest.Jobs, error)
 	LeaderOf(c core.Caller, r manifest.LedgersRequest) (topology.Ordinal, error)
 	Ledgers(ctx context.Context, c core.Caller, r manifest.LedgersRequest) (*manifest.Ledgers, error)
 }
 
 func (a *API) registerStandby(r *httpd.Router) {
 	r.HandleFunc("POST /v1/standby/export", handleJSON(a.export))
-	r.HandleFunc("POST /v1/standby/definitions", handleJSON(a.exportJobs))
 	r.HandleFunc("GET /v1/standby/topics/{topic}/partitions/{partition}", handle(a.exportLedgers))
 }
 
 func (a *API) export(w http.ResponseWriter, r *http.Request, req manifest.ExportRequest) error {
 	page, err := a.Standbys.Export(r.Context(), httpd.CallerOf(r), req)
 	return httpd.Respond(w, page, err)
-}
-
-func (a *API) exportJobs(w http.ResponseWriter, r *http.Request, req manifest.JobsRequest) error {
-	jobs, err := a.Standbys.Jobs(r.Context(), httpd.CallerOf(r), req)
-	return httpd.Respond(w, jobs, err)
 }
 
 func (a *API) exportLedgers(w http.ResponseWriter, r *http.Request) error {

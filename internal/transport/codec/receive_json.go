@@ -11,23 +11,12 @@ import (
 // ReceiveJSON encodes the records that a queue has leased as a JSON array:
 //
 //	[{"receipt":"…","topic":"t","partition":0,"deliveries":1,"id":"…","offset":7,…}]
-var ReceiveJSON = receiveEncoding(true)
+var ReceiveJSON = core.Encoding{MediaType: JSONType, New: func(b *core.Buffer) core.Encoder {
+	b.Bytes = append(b.Bytes, '[')
+	return receiveEncoder{b}
+}}
 
-// ReceiveJSONWithoutIDs is for clusters below topology.Level6. A response can be produced again, and
-// older brokers would reject the ids in it.
-var ReceiveJSONWithoutIDs = receiveEncoding(false)
-
-func receiveEncoding(withIDs bool) core.Encoding {
-	return core.Encoding{MediaType: JSONType, New: func(b *core.Buffer) core.Encoder {
-		b.Bytes = append(b.Bytes, '[')
-		return receiveEncoder{b, withIDs}
-	}}
-}
-
-type receiveEncoder struct {
-	*core.Buffer
-	withIDs bool
-}
+type receiveEncoder struct{ *core.Buffer }
 
 // leaseOverhead estimates the bytes that the receipt, the id and the location add to a record.
 const leaseOverhead = 192
@@ -46,11 +35,9 @@ func (f receiveEncoder) Append(r *core.RecordRun) int {
 	b = append(append(b, `","topic":"`...), r.Topic.Name...)
 	b = strconv.AppendInt(append(b, `","partition":`...), int64(r.Partition), 10)
 	b = strconv.AppendInt(append(b, `,"deliveries":`...), int64(r.Deliveries), 10)
-	if f.withIDs {
-		id := topology.NewJobID(r.Topic.Name, r.Partition, r.Records[0].Offset, r.Records[0].Timestamp)
-		b = append(b, `,"id":"`...)
-		b = append(id.Append(b), '"')
-	}
+	id := topology.NewJobID(r.Topic.Name, r.Partition, r.Records[0].Offset, r.Records[0].Timestamp)
+	b = append(b, `,"id":"`...)
+	b = append(id.Append(b), '"')
 	f.Bytes = appendRecord(b, &r.Records[0], f.DecodedAt(0))
 	f.Bytes[len(b)] = ',' // replaces the record's opening brace
 	return 1

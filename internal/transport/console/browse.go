@@ -214,7 +214,7 @@ func selectSpans(s *scan, from string, since time.Time) (spans []span, err error
 		if i < len(starts) {
 			sp.from = max(sp.from, starts[i])
 		} else if from == "time" {
-			probe = core.Start{Kind: core.FromTime, Time: since, RecordTime: rd.r.RecordTime()}
+			probe = core.Start{Kind: core.FromTime, Time: since, RecordTime: true}
 		}
 		probes.Go(func() error {
 			ctx, cancel := context.WithTimeout(rd.r.ctx, probeTimeout)

@@ -39,16 +39,15 @@ const (
 // Config configures the console.
 type Config struct {
 	// Broker and the fields up to Lag are nil in the lag monitor, which serves only the lag pages.
-	Broker       *core.Broker
-	Peers        Peers
-	Links        report.Admin
-	Throughput   *Throughput
-	FeatureLevel func() topology.FeatureLevel
-	Decoder      *serde.Decoder
-	Searches     *SearchPool
-	Schemas      LatestSchemas
-	Registry     core.Schemas // checks permissions itself
-	Registrar    Registrar    // nil with an external registry
+	Broker     *core.Broker
+	Peers      Peers
+	Links      report.Admin
+	Throughput *Throughput
+	Decoder    *serde.Decoder
+	Searches   *SearchPool
+	Schemas    LatestSchemas
+	Registry   core.Schemas // checks permissions itself
+	Registrar  Registrar    // nil with an external registry
 	// Connections queries every broker, and TopicUsage the leaders. They check no permissions. Nor does
 	// DeadLetterTopic, which returns a native group's setting.
 	Connections     func(context.Context) []call.Result[httpd.Connections]

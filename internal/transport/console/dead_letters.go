@@ -20,7 +20,7 @@ import (
 type deadLetter struct {
 	Origin                    topology.RedeliverRequest
 	Group, Reason, Deliveries string
-	topicID                   string // empty if an older broker wrote it
+	topicID                   string // empty if the letter has no such header
 	Redelivered               bool
 	partition                 topology.Partition // of the letter itself, as is offset
 	offset                    topology.Offset
@@ -76,9 +76,6 @@ func scanDeadLetters(r *request) (*scan, error) {
 
 func showDeadLetters(r *request) (any, error) {
 	g, err := describeGroup(r)
-	if next, moved := movedToQueues(r, g, "/ui/queue/dead-letters"); moved {
-		return next, nil
-	}
 	if err == nil && g.Kafka != nil {
 		return recordsView{}, nil
 	}

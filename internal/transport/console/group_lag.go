@@ -41,8 +41,9 @@ func (p lagRow) URL() string {
 
 func showGroup(r *request) (any, error) {
 	g, detail, err := loadLag(r)
-	if next, moved := movedToQueues(r, detail, "/ui/queue"); moved {
-		return next, nil
+	// Pages that know only a name link to a queue as a group. A redirect would lose a form's error.
+	if detail.Queue != nil && r.Queue == nil && !r.isPost() {
+		return redirect(withQuery("/ui/queue", r.in.URL.Query(), []any{"group", "", "queue", r.Group()})), nil
 	}
 	if err != nil {
 		return nil, err

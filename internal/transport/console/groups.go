@@ -136,9 +136,6 @@ func describeGroup(r *request) (topology.GroupDetail, error) {
 
 func showMembers(r *request) (any, error) {
 	g, err := describeGroup(r)
-	if next, moved := movedToQueues(r, g, "/ui/queue/workers"); moved {
-		return next, nil
-	}
 	if err != nil {
 		return nil, err
 	}

@@ -19,8 +19,7 @@ const (
 	checkTimeout     = 8 * time.Second
 	maxCheckedGroups = 5000
 	verdictsPerCall  = 200
-	maxCheckedTopics = 100  // of dead letters
-	checkedLetters   = 1000 // the newest offsets of each partition
+	maxCheckedTopics = 100 // of dead letters
 )
 
 const (
@@ -84,9 +83,7 @@ func showHome(r *request) (any, error) {
 	if r.canListTokens() {
 		wg.Go(c.checkTokens)
 	}
-	if r.HasJobs() {
-		wg.Go(c.checkSchedules)
-	}
+	wg.Go(c.checkSchedules)
 	groups := c.listGroups()
 	wg.Go(func() { c.checkVerdicts(groups) })
 	c.checkDeadLetters(groups, topics)
@@ -290,7 +287,7 @@ func (c *checkup) checkDeadLetters(groups []topology.GroupSummary, topics []core
 	}
 	var forbidden, unset, unread []string
 	var failure error
-	budget, checked := stepBytes/4, 0
+	checked := 0
 	for _, g := range groups {
 		topic, known := c.r.DeadLetterTopic(g.Name)
 		if g.Queue != nil {
@@ -307,32 +304,14 @@ func (c *checkup) checkDeadLetters(groups []topology.GroupSummary, topics []core
 		} else if !exists[topic] {
 			continue
 		}
-		if c.r.FeatureLevel() >= topology.Level6 {
-			err := errTooManyLetters
-			if checked++; checked <= maxCheckedTopics {
-				err = c.countLetters(g, topic)
-			}
-			if err != nil {
-				unread, failure = append(unread, g.Name), cmp.Or(failure, err)
-			}
-			continue
+		checked++
+		err := errTooManyLetters
+		if checked <= maxCheckedTopics {
+			err = c.countLetters(g, topic)
 		}
-		found, err := letters{}, errTooManyLetters
-		if checked++; checked <= maxCheckedTopics && budget > 0 {
-			found, err = findLetters(c.r, g.Name, topic, checkedLetters, min(budget, 2*fetchBytes))
-			budget -= found.bytes
-		}
-		if err == nil && found.partial {
-			err = errTooManyLetters
-		}
-		if count := formatCount(len(found.open)); len(found.open) > 0 {
-			if err != nil {
-				count = "at least " + count
-			}
-			cause := count + " not redelivered; one failed with: " + cmp.Or(found.open[len(found.open)-1].Reason, "no reason")
-			c.report(badge{"Dead letters", "warn"}, kindOf(g), g.Name, cause, link("/ui/group/dead-letters", "group", g.Name))
-		} else if err != nil {
-			unread, failure = append(unread, g.Name), cmp.Or(failure, err)
+		if err != nil {
+			unread = append(unread, g.Name)
+			failure = cmp.Or(failure, err)
 		}
 	}
 	c.skipGroups("The dead letters", forbidden, "you may not read their topic")

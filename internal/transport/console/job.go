@@ -28,8 +28,6 @@ type jobRow struct {
 
 func (j jobRow) URL() string { return link("/ui/queue/job", "queue", j.Queue, "id", j.ID) }
 
-func (j jobRow) RecordURL() string { return recordURL(j.Topic, j.Partition, j.Offset) }
-
 // Headline returns the line of the job's error that names its cause.
 func (j jobRow) Headline() string {
 	first, _, _ := strings.Cut(strings.TrimSpace(j.Reason), "\n")
@@ -82,8 +80,8 @@ func (j jobRow) DueAt() time.Time {
 	return j.Since
 }
 
-// oldestJobs needs neither feature level 6 nor permission to read. It returns no records, and only jobs
-// that the queue has examined.
+// oldestJobs needs no permission to read. It returns no records, and only jobs that the queue
+// has examined.
 func oldestJobs(r *request, state topology.QueueState, limit int) ([]jobRow, error) {
 	entries, err := r.Broker.Queues.QueueEntries(r.ctx, r.Caller, r.Group(), state, limit)
 	rows := make([]jobRow, len(entries))

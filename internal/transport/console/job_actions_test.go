@@ -12,13 +12,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// scriptedQueue has one job that waits for a retry. It stands in for a cluster at a lower feature level, and
-// for failures that a real one has only by chance. Its other methods panic.
+// scriptedQueue has one job that waits for a retry. It stands in for failures that a real
+// cluster has only by chance. Its other methods panic.
 type scriptedQueue struct {
 	core.Queues
 	core.Jobs
 	core.DeadLetters
-	core.GroupAdmin
 	cancelErrors []error // by offset
 	isLate       bool    // requests have too little time for a second call
 }
@@ -31,18 +30,6 @@ func (scriptedQueue) FindQueue(_ context.Context, _ core.Caller, name string) (t
 
 func (scriptedQueue) DescribeQueue(context.Context, core.Caller, string) (topology.QueueStatus, error) {
 	return topology.QueueStatus{}, topology.ErrUnavailable
-}
-
-func (scriptedQueue) DescribeGroup(context.Context, core.Caller, string) (topology.GroupDetail, error) {
-	return topology.GroupDetail{Queue: &topology.QueueSettings{}}, nil
-}
-
-func (scriptedQueue) GroupSettings(context.Context, core.Caller, string) (topology.GroupSettings, error) {
-	return topology.GroupSettings{}, nil
-}
-
-func (scriptedQueue) QueueEntries(context.Context, core.Caller, string, topology.QueueState, int) ([]topology.QueueEntry, error) {
-	return []topology.QueueEntry{retryingEntry}, nil
 }
 
 func (scriptedQueue) Job(context.Context, core.Caller, core.JobRequest) (topology.Job, error) {
@@ -69,12 +56,9 @@ func (scriptedQueue) ResolveDeadLetters(_ context.Context, _ core.Caller, a core
 }
 
 // check requests a page, or posts a form to it, and checks the status and the texts of the response.
-func (q scriptedQueue) check(t *testing.T, level topology.FeatureLevel, path, form string, status int, texts ...string) {
+func (q scriptedQueue) check(t *testing.T, path, form string, status int, texts ...string) {
 	t.Helper()
-	cfg := Config{
-		Broker:       &core.Broker{Queues: q, Jobs: q, DeadLetters: q, GroupAdmin: q},
-		FeatureLevel: func() topology.FeatureLevel { return level },
-	}
+	cfg := Config{Broker: &core.Broker{Queues: q, Jobs: q, DeadLetters: q}}
 	req := httptest.NewRequest(http.MethodGet, path+"?queue=q", nil)
 	if form != "" {
 		req = httptest.NewRequest(http.MethodPost, path+"?queue=q", strings.NewReader(form))
@@ -95,27 +79,16 @@ func (q scriptedQueue) check(t *testing.T, level topology.FeatureLevel, path, fo
 	}
 }
 
-func TestQueuePagesSayWhatLevel5Lacks(t *testing.T) {
-	const why = "needs feature level 6, and the cluster is at level 5"
-	for page, shown := range map[string]string{
-		"jobs": "disk 7 is full", "failures": "disk * is full", "dead-letters": "No dead letters", "workers": "No Kafka members",
-		"schedules": "A schedule", "settings": "Review changes",
-	} {
-		scriptedQueue{}.check(t, topology.Level5, "/ui/queue/"+page, "", http.StatusOK, why, shown)
-	}
-	scriptedQueue{}.check(t, topology.Level5, "/ui/queue", "", http.StatusOK, "disk 7 is full", "Pause queue")
-}
-
 func TestBulkActionsKeepTheirOutcomesApart(t *testing.T) {
 	q := scriptedQueue{cancelErrors: []error{nil, topology.ErrOutcomeUnknown, topology.ErrBusy, core.ErrJobRunning}}
 	const form = "do=cancel&confirmed=&selected=t:0:0&selected=t:0:1&selected=t:0:2&selected=t:0:3"
-	q.check(t, topology.Level6, "/ui/queue/jobs", form, http.StatusGatewayTimeout,
+	q.check(t, "/ui/queue/jobs", form, http.StatusGatewayTimeout,
 		"Canceled 1 job.", "t:0:1 may or may not have been changed", "t:0:2 was not changed", "t:0:3 is left as it is")
-	q.check(t, topology.Level6, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusGatewayTimeout,
+	q.check(t, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusGatewayTimeout,
 		"Retried 7 jobs.", "further letters may or may not have been changed")
 }
 
 func TestLetterActionContinuesWhenTimeIsShort(t *testing.T) {
-	scriptedQueue{isLate: true}.check(t, topology.Level6, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusOK,
+	scriptedQueue{isLate: true}.check(t, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusOK,
 		"Retried 7 jobs.", "More dead letters remain.", `name="reviewed" value="second"`)
 }

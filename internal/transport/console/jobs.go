@@ -50,9 +50,8 @@ func stateChoices(r *request, selected string, status *topology.QueueStatus) []s
 		{Value: "dead", Label: "Dead"},
 		{Value: "canceled", Label: "Canceled"},
 		{Value: "acked", Label: "Acked"},
-	}
-	if r.HasHistory() {
-		choices = append(choices, stateChoice{Value: "recent", Label: "Recent"}, stateChoice{Value: "all", Label: "All"})
+		{Value: "recent", Label: "Recent"},
+		{Value: "all", Label: "All"},
 	}
 	return slices.DeleteFunc(choices, func(c stateChoice) bool { return c.isRare && c.Value != selected })
 }
@@ -103,9 +102,6 @@ func (f jobFilter) matches(r *request, job *topology.Job, rec *decodedRecord) bo
 }
 
 func showJobs(r *request) (any, error) {
-	if r.lacksLevel6("Listing all jobs with their payloads, and canceling or retrying them,") {
-		return showOldestJobs(r, nil)
-	}
 	id, err := topology.ParseJobIDIn(r.Queue.Name, r.Get("q"))
 	isSearchByID := err == nil && slices.Contains(r.Queue.Topics, id.Topic)
 	if isSearchByID && !r.isPost() {
@@ -152,7 +148,7 @@ func showJobs(r *request) (any, error) {
 	return v, nil
 }
 
-// showOldestJobs shows what is left of the list without feature level 6, or after a denial.
+// showOldestJobs shows what is left of the list after a denial.
 func showOldestJobs(r *request, denial error) (any, error) {
 	rows, err := oldestJobs(r, "", pageSize)
 	if err != nil {

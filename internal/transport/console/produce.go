@@ -40,7 +40,7 @@ func showProduce(r *request) (any, error) {
 	var v produceView
 	latest := func(part string) *schema.Schema {
 		_, s, err := r.Schemas.Latest(ctx, r.Get("topic")+"-"+part)
-		if err != nil && !errors.Is(err, topology.ErrNotFound) && !errors.Is(err, topology.ErrConflict) { // below level 4
+		if err != nil && !errors.Is(err, topology.ErrNotFound) {
 			v.Warning = err
 		}
 		return s

@@ -36,40 +36,13 @@ func findQueue(r *request) error {
 	return nil
 }
 
-// movedToQueues returns the redirect to path if a link leads to a queue under Groups, where releases up to
-// 0.4.0 had its pages. A form is not redirected, because its error would be lost.
-func movedToQueues(r *request, g topology.GroupDetail, path string) (_ redirect, moved bool) {
-	isGroupURL := r.Get("queue") == ""
-	if g.Queue == nil || !isGroupURL || r.isPost() {
-		return "", false
-	}
-	return redirect(withQuery(path, r.in.URL.Query(), []any{"group", "", "queue", r.Group()})), true
-}
-
-// HasJobs reports whether the cluster's feature level has job ids, workers and schedules.
-func (r *request) HasJobs() bool { return r.Broker != nil && r.FeatureLevel() >= topology.Level6 }
-
-// lacksLevel6 reports whether the feature level is too low for a feature. If so, the page says that.
-func (r *request) lacksLevel6(feature string) bool {
-	if r.HasJobs() {
-		return false
-	}
-	if r.FeatureLevel() == topology.LevelUnknown {
-		r.Missing = "This broker has not joined its cluster yet, so it cannot show everything."
-		return true
-	}
-	r.Missing = fmt.Sprintf("%s needs feature level 6, and the cluster is at level %d. Upgrade all brokers, then run “broker cluster upgrade”.",
-		feature, r.FeatureLevel())
-	return true
-}
-
 // queueView is the part of a group's page that only a work queue has. The lag monitor sets only the counts.
 type queueView struct {
 	topology.QueueCounts
 	Settings *topology.QueueSettings
 	Limits   []string // that hold jobs back in some partition
 	Oldest   []jobRow
-	Activity *activityView // nil below feature level 7
+	Activity *activityView
 
 	// These are nil if they are unknown.
 	Workers     *int64
@@ -91,12 +64,8 @@ func loadQueue(r *request, g lag.GroupStatus, detail topology.GroupDetail) (*que
 			v.Limits = append(v.Limits, limit)
 		}
 	}
-	if r.HasJobs() {
-		v.addWorkersAndLetters(r)
-	}
-	if r.HasHistory() {
-		v.Activity = loadActivity(r)
-	}
+	v.addWorkersAndLetters(r)
+	v.Activity = loadActivity(r)
 	var err error
 	v.Oldest, err = oldestJobs(r, "", overviewJobs)
 	return v, err

@@ -8,9 +8,6 @@ import (
 	"github.com/skeinmq/skein/internal/lag"
 )
 
-// HasHistory reports whether the cluster's feature level has the recent past of queues.
-func (r *request) HasHistory() bool { return r.Broker != nil && r.FeatureLevel() >= topology.Level7 }
-
 // activityView is the last hour of a queue.
 type activityView struct {
 	Err                     error

@@ -22,14 +22,10 @@ type failuresView struct {
 
 func showFailures(r *request) (any, error) {
 	var v failuresView
-	var jobs []topology.QueueEntry
-	if r.lacksLevel6("Grouping dead letters, and all retrying jobs, by error") {
-		jobs, v.RetryingErr = v.oldestFailed(r)
-	} else {
-		jobs, v.RetryingErr = v.retrying(r)
-		v.Dead, v.DeadErr = countLetters(r, true)
-		v.DeadRows = paginate(r, v.Dead.Errors)
-	}
+	jobs, err := v.retrying(r)
+	v.RetryingErr = err
+	v.Dead, v.DeadErr = countLetters(r, true)
+	v.DeadRows = paginate(r, v.Dead.Errors)
 	v.Examined = len(jobs)
 	counts := map[core.ErrorGroup]int64{}
 	for _, job := range jobs {
@@ -50,19 +46,5 @@ func (v *failuresView) retrying(r *request) (failed []topology.QueueEntry, _ err
 		failed = append(failed, job.QueueEntry)
 	}
 	v.HasMore = page.Next != ""
-	return failed, err
-}
-
-func (v *failuresView) oldestFailed(r *request) (failed []topology.QueueEntry, _ error) {
-	jobs, err := oldestJobs(r, "", maxScannedJobs)
-	for _, job := range jobs {
-		// A user who may not read the topic gets no reason.
-		awaitsRetry := job.State == topology.StateWaiting && job.Deliveries > 0
-		hasFailed := job.Reason != "" || awaitsRetry
-		if hasFailed && !job.State.IsFinished() {
-			failed = append(failed, job.QueueEntry)
-		}
-	}
-	v.HasMore = len(jobs) == maxScannedJobs
 	return failed, err
 }

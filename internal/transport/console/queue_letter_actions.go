@@ -44,9 +44,6 @@ func readLetterAction(r *request) (a core.DeadLetterAction, err error) {
 // resolveLetters retries or discards the letters that existed at the dry run. The form's cursor "reviewed"
 // excludes later ones, so a job that dies again is not retried twice.
 func resolveLetters(r *request) (string, error) {
-	if !r.HasJobs() {
-		return redeliver(r)
-	}
 	a, err := readLetterAction(r)
 	if err != nil {
 		return "", err

@@ -59,9 +59,6 @@ func (v lettersView) Groups() []core.ErrorGroup {
 }
 
 func showQueueLetters(r *request) (any, error) {
-	if r.lacksLevel6("Filtering, selecting and discarding dead letters") {
-		return showDeadLetters(r)
-	}
 	var v lettersView
 	if text := r.Get("error"); text != "" {
 		v.Error = deadletter.ErrorGroup(text)

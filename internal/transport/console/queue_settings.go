@@ -45,7 +45,6 @@ func queueFields(s *topology.QueueSettings) []queueField {
 }
 
 func showQueueSettings(r *request) (any, error) {
-	r.lacksLevel6("A rate limit, or a limit per key,")
 	fields := queueFields(&r.Queue.QueueSettings)
 	for i, f := range fields {
 		if r.in.PostForm.Has(f.Name) {

@@ -47,14 +47,14 @@ func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	}
 	v.want("GET /ui/groups", 200, `href="/ui/queues">1 queue<`)
 	v.want("GET /ui/topic/readers?topic=t", 200, `href="/ui/queue?queue=q"`)
-	v.want("GET /ui/group/members?group=q", 200, "No workers")
+	v.want("GET /ui/queue/workers?queue=q", 200, "No workers")
 
 	settle(1, "nack?dead=true&reason=bad-image")
 	settle(9, "nack?reason=disk-full")
 	awaitLag(lag.Stall, 0, "10 records have failed")
 	v.want("GET /ui/group?group=q", 200, "disk-full")
 	nodetest.Await(t, "the dead letter", func() bool {
-		return strings.Contains(v.want("GET /ui/group/dead-letters?group=q", 200, ""), "bad-image")
+		return strings.Contains(v.want("GET /ui/queue/dead-letters?queue=q", 200, ""), "bad-image")
 	})
 	for p := 0; ; p++ {
 		if len(b.Stored("dlq.q", p)) > 0 {
@@ -64,8 +64,8 @@ func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	}
 	settle(1, "ack?")
 
-	v.want("GET /ui/group/seek?group=q&topic=t&to=latest", 200, "Skips 9")
-	v.want("POST /ui/group/seek?group=q&topic=t&to=latest", 200, "Offsets moved")
+	v.want("GET /ui/queue/seek?queue=q&topic=t&to=latest", 200, "Skips 9")
+	v.want("POST /ui/queue/seek?queue=q&topic=t&to=latest", 200, "Offsets moved")
 	awaitLag(lag.OK, 0, "")
 
 	b.Do("PATCH /v1/groups/q/config", `{"maxDeliveries":77}`, nil)

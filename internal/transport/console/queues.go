@@ -43,7 +43,6 @@ func showQueues(r *request) (any, error) {
 			l.Rows[i].Verdict = g.Verdict
 		}
 	}
-	r.lacksLevel6("Finding, canceling and retrying single jobs")
 	return l, err
 }
 
@@ -57,9 +56,6 @@ type foundJob struct {
 // showFoundJob looks for a job in the queues that read its topic. Each of them runs it separately.
 func showFoundJob(r *request) (any, error) {
 	none := list[foundJob]{}
-	if r.lacksLevel6("Finding a job by its id") {
-		return none, nil
-	}
 	text := r.Get("id")
 	id, err := topology.ParseJobID(text)
 	isMessageID := topology.IsMessageID(text)

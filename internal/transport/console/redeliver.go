@@ -3,8 +3,6 @@ package console
 import (
 	"errors"
 	"fmt"
-	"maps"
-	"math"
 	"slices"
 	"strconv"
 	"time"
@@ -26,60 +24,14 @@ var errTooManyLetters = fmt.Errorf("%w for the console: use broker groups dlq", 
 
 // letters is the result of reading a dead-letter topic for one group.
 type letters struct {
-	topic   topology.Topic
-	open    []*deadLetter // not redelivered
-	spans   []span        // by partition
-	bytes   int
-	partial bool // older or damaged records were not read
+	topic topology.Topic
+	open  []*deadLetter // not redelivered
+	spans []span        // by partition
+	bytes int
 }
 
-// findLetters reads the newest offsets of each partition. Marks follow their letters, so it takes
-// letters only from partitions that it has read to the end, even if it fails.
-func findLetters(r *request, group, topic string, newest topology.Offset, maxBytes int) (found letters, _ error) {
-	rd, err := newReader(r, topic)
-	if err != nil {
-		return found, err
-	}
-	found.topic = rd.topic
-	for p := range topology.Partition(rd.topic.Partitions) {
-		res, err := rd.fetch(p, core.Start{Kind: core.FromEnd}, core.FetchLimits{MaxRecords: 1})
-		if err != nil {
-			return found, err
-		}
-		sp, open := span{p, max(res.start, res.end-newest), res.end}, map[topology.Offset]*deadLetter{}
-		found.spans, found.partial = append(found.spans, sp), found.partial || sp.from > res.start
-		for ; sp.unread(); sp.from = res.next {
-			if found.bytes >= maxBytes {
-				return found, errTooManyLetters
-			}
-			if res, err = rd.read(sp, sp.to-sp.from, fetchBytes); err != nil {
-				return found, err
-			}
-			for _, rec := range res.records {
-				if found.bytes += costOf(&rec); dlqHeader(&rec, deadletter.HeaderGroup) != group {
-					continue
-				}
-				if offset, ok := parseMark(&rec); ok {
-					delete(open, offset)
-				} else if l := parseDeadLetter(p, &rec); l != nil {
-					open[rec.Offset] = l
-				}
-			}
-		}
-		for _, offset := range slices.Sorted(maps.Keys(open)) {
-			found.open = append(found.open, open[offset])
-		}
-	}
-	found.partial = found.partial || rd.damaged
-	return found, nil
-}
-
-// listOpenLetters returns all open letters of the request's group. Only older brokers need findLetters,
-// whose limit includes the closed letters and those of other groups.
+// listOpenLetters returns all open letters of the request's group.
 func listOpenLetters(r *request, topic string) (found letters, err error) {
-	if r.FeatureLevel() < topology.Level7 {
-		return findLetters(r, r.Group(), topic, math.MaxInt64, redeliverBytes)
-	}
 	found.topic, err = r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, topic)
 	if err != nil {
 		return found, err
@@ -145,9 +97,6 @@ func redeliver(r *request) (string, error) {
 // later ones, so a record that fails again is not redelivered twice.
 func redeliverAll(r *request, topic string) (string, error) {
 	found, err := listOpenLetters(r, topic)
-	if err == nil && found.partial {
-		err = fmt.Errorf("%w: some of its records are damaged", topology.ErrUnavailable)
-	}
 	if err != nil {
 		return "", fmt.Errorf("topic %s: %w", topic, err)
 	}

@@ -3,15 +3,12 @@ package console
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"slices"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/deadletter"
-	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -20,37 +17,30 @@ type failingGroup struct {
 	core.Fetcher
 	core.Appender
 	core.GroupAdmin
-	log         []recordbatch.Record
+	core.DeadLetters
+	end         topology.Offset // of the dead-letter topic
+	open        []core.DeadLetter
 	redelivered []topology.Offset
 }
 
-func (g *failingGroup) add(headers []recordbatch.RecordHeader) {
-	g.log = append(g.log, recordbatch.Record{Offset: topology.Offset(len(g.log)), Headers: headers})
-}
-
 func (g *failingGroup) fail(offset topology.Offset) {
-	g.add([]recordbatch.RecordHeader{
-		{Key: deadletter.HeaderGroup, Value: []byte("g")},
-		{Key: deadletter.HeaderPartition, Value: []byte("0")},
-		{Key: deadletter.HeaderOffset, Value: fmt.Append(nil, offset)},
-	})
+	g.open = append(g.open, core.DeadLetter{Job: topology.JobID{Offset: offset}, Letter: core.LetterLocation{Offset: g.end}})
+	g.end++
 }
 
 func (g *failingGroup) FindTopic(_ context.Context, _ core.Caller, name string) (topology.Topic, error) {
 	return topology.Topic{Name: name, Partitions: 1}, nil
 }
 
-func (g *failingGroup) Fetch(_ context.Context, _ core.Caller, r core.FetchRequest, respond core.Responder[core.FetchResult]) error {
-	if encoder := r.Encoding.New(&core.Buffer{}); r.Start.Kind == core.FromOffset {
-		encoder.Append(&core.RecordRun{Records: g.log[r.Start.Offset:]})
-	}
-	end := topology.Offset(len(g.log))
-	_, err := respond(&core.FetchResult{Next: end, HighWatermark: end})
-	return err
+func (g *failingGroup) ListDeadLetters(context.Context, core.Caller, core.DeadLetterQuery, int) (core.DeadLetterPage, error) {
+	return core.DeadLetterPage{Letters: slices.Clone(g.open)}, nil
 }
 
+// Append closes the letter that a mark names.
 func (g *failingGroup) Append(_ context.Context, _ core.Caller, r *core.AppendRequest) (core.AppendResult, error) {
-	g.add(r.Records.(core.Records)[0].Headers)
+	offset, isMark := parseMark(&r.Records.(core.Records)[0])
+	g.open = slices.DeleteFunc(g.open, func(l core.DeadLetter) bool { return isMark && l.Letter.Offset == offset })
+	g.end++
 	return core.AppendResult{}, nil
 }
 
@@ -67,10 +57,9 @@ func TestRedeliverAllContinuesWhenTimeIsShort(t *testing.T) {
 	}
 	form := url.Values{"group": {"g"}, "confirmed": {""}}
 	r := &request{
-		Config: &Config{Broker: &core.Broker{Fetcher: g, Appender: g, GroupAdmin: g}},
+		Config: &Config{Broker: &core.Broker{Fetcher: g, Appender: g, GroupAdmin: g, DeadLetters: g}},
 		Form:   form, in: &http.Request{URL: &url.URL{}, PostForm: form},
 	}
-	r.FeatureLevel = func() topology.FeatureLevel { return topology.Level6 }
 	for sent := 1; sent <= len(want); sent++ {
 		var cancel context.CancelFunc
 		r.ctx, cancel = context.WithTimeout(t.Context(), redeliverMargin-1)

@@ -29,8 +29,6 @@ type request struct {
 	Queue *topology.Queue
 	// Outcome says what a bulk action has done, and Warnings what it has not.
 	Outcome, Warnings []string
-	// Missing says what the page lacks at the cluster's feature level.
-	Missing string
 
 	ctx context.Context
 	w   http.ResponseWriter
@@ -107,10 +105,6 @@ func (r *request) time(name string) (time.Time, error) {
 	}
 	return t, nil
 }
-
-// RecordTime reports whether the cluster can find an offset by record timestamp. If not, a start time
-// is an append time.
-func (r *request) RecordTime() bool { return r.FeatureLevel() >= topology.Level4 }
 
 // Can reports whether to offer an operation on the page's topic or group, or on the cluster. The
 // core interfaces enforce the permission.

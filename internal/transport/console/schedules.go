@@ -119,9 +119,6 @@ type schedulesView struct {
 // showSchedules lists all schedules, or those that write to the topics of r.Queue.
 func showSchedules(r *request) (any, error) {
 	var v schedulesView
-	if r.lacksLevel6("A schedule") {
-		return v, nil
-	}
 	q := core.ScheduleQuery{After: r.Get("after"), Limit: pageSize + 1}
 	if r.Queue != nil && len(r.Queue.Topics) == 1 {
 		q.Topic = r.Queue.Topics[0]

@@ -46,9 +46,8 @@ func readSeek(r *request) (req topology.SeekRequest, err error) {
 		return req, err
 	case topology.SeekTime:
 		t, err := r.time("time")
-		if req.Time = formatInstant(t); r.RecordTime() {
-			req.Clock = topology.ClockRecord
-		}
+		req.Time = formatInstant(t)
+		req.Clock = topology.ClockRecord
 		return req, err
 	}
 	return req, nil
@@ -56,9 +55,6 @@ func readSeek(r *request) (req topology.SeekRequest, err error) {
 
 func showSeek(r *request) (any, error) {
 	g, err := describeGroup(r)
-	if next, moved := movedToQueues(r, g, "/ui/queue/seek"); moved {
-		return next, nil
-	}
 	if err != nil {
 		return nil, err
 	}

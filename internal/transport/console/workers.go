@@ -11,9 +11,6 @@ type workerRow struct {
 }
 
 func showWorkers(r *request) (any, error) {
-	if r.lacksLevel6("Listing workers") {
-		return showMembers(r)
-	}
 	workers, err := r.Broker.Jobs.Workers(r.ctx, r.Caller, r.Queue.Name)
 	if err != nil {
 		return nil, err

@@ -47,8 +47,7 @@ type Config struct {
 	Streams core.Streams
 	Blocked core.BlockedRecords
 
-	NewDecoder   func() core.RecordDecoder    // serves decode=true; nil rejects it
-	FeatureLevel func() topology.FeatureLevel // required for decode, raw and stream filters
+	NewDecoder func() core.RecordDecoder // serves decode=true; nil rejects it
 
 	Compress       bool          // compress binary poll responses with zstd
 	WriteTimeout   time.Duration // for a client to read one response; default 2m
@@ -103,7 +102,7 @@ func parseQuery(r *http.Request) (url.Values, error) {
 	return q, nil
 }
 
-// consumerID returns the consumerId parameter or its older spelling.
+// consumerID returns the consumerId parameter or its alias.
 func consumerID(q url.Values) string {
 	return cmp.Or(q.Get("consumerId"), q.Get("consumer_id"))
 }

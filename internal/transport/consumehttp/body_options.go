@@ -11,7 +11,7 @@ import (
 )
 
 // readBodyOptions adds the named fields of an optional JSON or form body to q. Other bodies only
-// get a warning, because the first release accepted any.
+// get a warning, because clients of PolarStreams may send any.
 func readBodyOptions(w http.ResponseWriter, r *http.Request, q url.Values, names ...string) error {
 	if r.ContentLength == 0 {
 		return nil

@@ -16,8 +16,7 @@ const (
 	rawParam    = "raw"    // see core.Encoding.Raw
 )
 
-// applyDecode applies decodeParam and rawParam to e. It checks the feature level, because an older
-// broker would ignore them in a proxied request.
+// applyDecode applies decodeParam and rawParam to e.
 func (a *API) applyDecode(q url.Values, e *core.Encoding) error {
 	decode, err := parseBool(q, decodeParam, false)
 	raw, rawErr := parseBool(q, rawParam, false)
@@ -30,14 +29,14 @@ func (a *API) applyDecode(q url.Values, e *core.Encoding) error {
 		return nil // these always have the exact bytes
 	case raw:
 		e.Raw = true
-		return topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level5, "raw=true")
+		return nil
 	case e.MediaType == codec.BinaryType, e.MediaType == codec.BatchType:
 		return fmt.Errorf("%w decode: requires a JSON response; send Accept: %s", topology.ErrInvalid, codec.RecordsType)
 	case a.cfg.NewDecoder == nil:
 		return fmt.Errorf("%w decode: this broker has no schema registry", topology.ErrInvalid)
 	}
 	e.NewDecoder = a.cfg.NewDecoder
-	return topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level4, "decode=true")
+	return nil
 }
 
 // encodeDecode passes the choice of applyDecode on to a peer.

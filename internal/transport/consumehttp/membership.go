@@ -18,8 +18,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// ackModeHeader confirms the ack mode of a registration. A broker that predates ackMode ignores
-// the parameter and omits this header.
+// ackModeHeader confirms the ack mode of a registration. Client libraries check it.
 const ackModeHeader = "Skein-Ack-Mode"
 
 func (a *API) handleJoin(w http.ResponseWriter, r *http.Request, q url.Values) error {

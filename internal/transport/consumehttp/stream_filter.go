@@ -40,7 +40,7 @@ func (a *API) applyFilter(q url.Values, e *core.Encoding) (core.RecordFilter, er
 	}
 	e.New = codec.FilterEvents(query)
 	e.Filter = url.Values{"key": keys, "header": headers}.Encode()
-	return filter, topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level5, "a stream filter")
+	return filter, nil
 }
 
 // encodeFilter passes the choice of applyFilter on to a peer.

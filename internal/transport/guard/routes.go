@@ -172,7 +172,6 @@ var Routes = map[string]Permission{
 	"POST /v1/links/{link}/failover": cluster(core.OpAlter),
 
 	"POST /v1/standby/export":                               Authenticated, // each part filters by its own permissions
-	"POST /v1/standby/definitions":                          cluster(core.OpDescribe),
 	"GET /v1/standby/topics/{topic}/partitions/{partition}": cluster(core.OpDescribe),
 
 	"POST /v1/backups":       cluster(core.OpAlter),

@@ -8,8 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// WorkerHeader names the client's process for operators. Older brokers ignore a header, but would
-// reject a parameter.
+// WorkerHeader names the client's process for operators.
 const WorkerHeader = "Skein-Worker"
 
 // WorkerName returns the name in WorkerHeader, or else the client's address.

@@ -44,7 +44,7 @@ func (a aclAPI) create(ctx context.Context, c *call, req *kmsg.CreateACLsRequest
 	resp := &kmsg.CreateACLsResponse{Results: make([]kmsg.CreateACLsResponseResult, len(req.Creations))}
 	for i, binding := range req.Creations {
 		acl, err := aclOf(binding)
-		acl.ExcludeConfigs = a.cfg.Cluster.Level() >= topology.Level4
+		acl.ExcludeConfigs = true
 		if a.cfg.Guard == nil {
 			err = errAuthOff
 		} else if err == nil {

@@ -9,7 +9,6 @@ import (
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -46,16 +45,6 @@ type api struct {
 	start func(context.Context, *call, kmsg.Request) finisher
 	// pipelined lets the next request start before this one finishes.
 	pipelined bool
-	// level is the feature level from which the request is advertised. It is served at any level,
-	// because the client may have learned of it from a broker that is ahead of this one.
-	level topology.FeatureLevel
-}
-
-func fromLevel(level topology.FeatureLevel, apis ...api) []api {
-	for i := range apis {
-		apis[i].level = level
-	}
-	return apis
 }
 
 // A finisher waits for the outcome of a request. Each is called exactly once, in request order,
@@ -100,10 +89,8 @@ type session struct {
 	remoteAddr net.Addr
 	// software and softwareVersion name the client library. Both are empty before ApiVersions v3.
 	software, softwareVersion string
-	// advertisedBelow4 means that the latest ApiVersions response lacked the requests of feature level 4.
-	advertisedBelow4 bool
-	encrypted        bool // the socket may carry TLS
-	relayed          bool // the socket is a tunnel from the broker that the client connected to
+	encrypted                 bool // the socket may carry TLS
+	relayed                   bool // the socket is a tunnel from the broker that the client connected to
 
 	login login
 	// cutOffSince is when the connection first got Metadata from a broker without a majority, or zero.

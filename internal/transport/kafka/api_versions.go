@@ -17,9 +17,7 @@ func newAPITable(cfg *Config) apiTable {
 	t := apiTable{}
 	apiVersions := func(_ context.Context, c *call, req *kmsg.ApiVersionsRequest) kmsg.Response {
 		c.software, c.softwareVersion = req.ClientSoftwareName, req.ClientSoftwareVersion
-		level := cfg.Cluster.Level()
-		c.advertisedBelow4 = level < topology.Level4
-		return withFeatures(t.advertise(c.session, level), level)
+		return withFeatures(t.advertise(), cfg.Cluster.Level())
 	}
 	for _, a := range append(supportedAPIs(cfg), handle(0, 4, apiVersions)) {
 		t[a.key] = a
@@ -31,19 +29,16 @@ func newAPITable(cfg *Config) apiTable {
 // choose a protocol. The others would promise requests that Skein lacks.
 func withFeatures(resp *kmsg.ApiVersionsResponse, level topology.FeatureLevel) *kmsg.ApiVersionsResponse {
 	const name = topology.KafkaLevelFeature
-	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MinVersion: int16(topology.Level1), MaxVersion: int16(topology.LatestLevel)}}
+	resp.SupportedFeatures = []kmsg.ApiVersionsResponseSupportedFeature{{Name: name, MinVersion: int16(topology.BaseLevel), MaxVersion: int16(topology.LatestLevel)}}
 	resp.FinalizedFeatures = []kmsg.ApiVersionsResponseFinalizedFeature{{Name: name, MinVersionLevel: int16(level), MaxVersionLevel: int16(level)}}
 	add := func(name string, version int16) {
 		resp.SupportedFeatures = append(resp.SupportedFeatures, kmsg.ApiVersionsResponseSupportedFeature{Name: name, MinVersion: version, MaxVersion: version})
 		resp.FinalizedFeatures = append(resp.FinalizedFeatures, kmsg.ApiVersionsResponseFinalizedFeature{Name: name, MinVersionLevel: version, MaxVersionLevel: version})
 	}
-	if level >= topology.Level4 {
-		add("transaction.version", 2) // KIP-890
-		add("group.version", 1)       // KIP-848
-	}
-	if level >= topology.Level5 {
-		add("share.version", 2) // KIP-932 and KIP-1191
-	}
+	add("transaction.version", 2) // KIP-890
+	add("group.version", 1)       // KIP-848
+	add("share.version", 2)       // KIP-932 and KIP-1191
+
 	resp.FinalizedFeaturesEpoch = int64(level) // which only grows
 	return resp
 }
@@ -59,17 +54,10 @@ func (t apiTable) rejectVersion() (kmsg.Response, error) {
 	}, nil
 }
 
-func (t apiTable) advertise(s *session, level topology.FeatureLevel) *kmsg.ApiVersionsResponse {
+func (t apiTable) advertise() *kmsg.ApiVersionsResponse {
 	resp := kmsg.NewPtrApiVersionsResponse()
 	for _, key := range slices.Sorted(maps.Keys(t)) {
-		if level < t[key].level || kmsg.Key(key) == kmsg.ConsumerGroupHeartbeat && s.hidesHeartbeat(level) {
-			continue
-		}
-		highest := t[key].max
-		if kmsg.Key(key) == kmsg.ListTransactions && level < topology.Level5 { // a relay passes it on to 0.3.0
-			highest = 1
-		}
-		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: t[key].min, MaxVersion: highest})
+		resp.ApiKeys = append(resp.ApiKeys, kmsg.ApiVersionsResponseApiKey{ApiKey: key, MinVersion: t[key].min, MaxVersion: t[key].max})
 	}
 	return resp
 }

@@ -67,7 +67,6 @@ func (cfg *Config) configPatch(current topology.TopicConfig, changes []configCha
 		}
 		tc.put(&patch, &value)
 	}
-	cfg.gateTiering(&patch)
 	return patch, nil
 }
 

@@ -137,6 +137,16 @@ func topicConfigNamed(name string) (_ *topicConfig, known bool) {
 	return &topicConfig{name: name, values: anyText, doc: "Unknown to Skein, and without effect."}, false
 }
 
+const (
+	remoteStorageConfig       = "remote.storage.enable"
+	localRetentionMSConfig    = "local.retention.ms"
+	localRetentionBytesConfig = "local.retention.bytes"
+)
+
+func isTiering(name string) bool {
+	return name == remoteStorageConfig || name == localRetentionMSConfig || name == localRetentionBytesConfig
+}
+
 // override returns the topic's own value as it was written, or nil.
 func (tc *topicConfig) override(c topology.TopicConfig) *string {
 	text, stored := c.KafkaConfigs()[tc.name]
@@ -148,9 +158,9 @@ func (tc *topicConfig) override(c topology.TopicConfig) *string {
 	}
 	value := tc.field.get(c)
 	if value == nil && stored && isTiering(tc.name) && !strings.EqualFold(text, "true") {
-		return &text // -2, or stored below Level4
+		return &text // -2, or text that was stored without its setting, and so has no effect
 	}
-	// An older broker changes the field without removing the text.
+	// Stored text can be stale: it counts only if it spells the value of the field.
 	if value != nil && stored && tc.field.normalize(text) == *value {
 		return &text
 	}
@@ -164,8 +174,6 @@ func (cfg *Config) defaultOf(tc *topicConfig) *string {
 		return new(strconv.Itoa(topology.Majority(cfg.replicationFactor())))
 	case tc.name == topology.ConfigMaxMessageBytes:
 		return new(strconv.Itoa(topology.TopicConfig{}.MaxBatchBytes(*defaults.MaxRecordBytes)))
-	case tc.name == topology.ConfigTimestampAfterMS && cfg.Cluster.Level() < topology.Level4:
-		return new(maxLong)
 	}
 	return cmp.Or(tc.override(defaults), &tc.fallback)
 }

@@ -104,7 +104,7 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 	return a.cfg.brokerEntries(), nil
 }
 
-// retainUnsettledEntry reports true as an override, which an older link lists as not carried over.
+// retainUnsettledEntry reports true as an override, which is how a link learns of it.
 func retainUnsettledEntry(config topology.TopicConfig) configEntry {
 	e := configEntry{Name: topology.RetainUnsettledConfig, Value: new("false"), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig}
 	if config.RetainsUnsettled() {

@@ -202,7 +202,7 @@ func (c *conn) readRequests(ctx context.Context) error {
 	return nil
 }
 
-// awaitLevel keeps Kafka clients out until every broker understands what they write.
+// awaitLevel keeps Kafka clients out until this broker has joined its cluster, and so knows its level.
 func (c *conn) awaitLevel() error {
 	cluster := c.s.cfg.Cluster
 	for end := time.Now().Add(startupWait); cluster.Level() == topology.LevelUnknown && time.Now().Before(end); {
@@ -210,10 +210,7 @@ func (c *conn) awaitLevel() error {
 			break
 		}
 	}
-	if c.router != nil {
-		return topology.RequireLevel(cluster.Level(), topology.Level4, "kafka-external-relay")
-	}
-	return topology.RequireLevel(cluster.Level(), topology.Level3, "the Kafka listener")
+	return topology.RequireLevel(cluster.Level(), topology.BaseLevel, "the Kafka listener")
 }
 
 func (c *conn) writeResponses() {

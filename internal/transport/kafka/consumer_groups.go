@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -28,14 +27,7 @@ var consumerHeartbeatErrors = append(errorMap{
 type consumerGroupAPI struct{ cfg *Config }
 
 func (g consumerGroupAPI) apis() []api {
-	return append(fromLevel(topology.Level4, timed(0, 1, g.describe)), handle(0, 1, g.heartbeat))
-}
-
-// hidesHeartbeat reports whether ConsumerGroupHeartbeat is left out of ApiVersions. Below level 4,
-// clients then report its absence or fall back to the classic protocol. librdkafka would instead wait
-// forever and log nothing, so it is offered a heartbeat that fails.
-func (s *session) hidesHeartbeat(level topology.FeatureLevel) bool {
-	return level < topology.Level4 && !s.librdkafkaSince(2, 4) // the first version with KIP-848
+	return []api{timed(0, 1, g.describe), handle(0, 1, g.heartbeat)}
 }
 
 func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
@@ -52,7 +44,7 @@ func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.Cons
 		r.Owned[i] = core.KafkaPartitions{TopicID: t.TopicID, Partitions: t.Partitions}
 	}
 	var result core.ConsumerAssignment
-	err := g.checkHeartbeat(req)
+	err := checkHeartbeat(req)
 	if err == nil {
 		result, err = g.cfg.Core.KafkaGroups.ConsumerHeartbeat(ctx, c.caller, r)
 	}
@@ -73,10 +65,7 @@ func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.Cons
 }
 
 // checkHeartbeat makes the checks whose outcome the core types cannot express.
-func (g consumerGroupAPI) checkHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) error {
-	if err := topology.RequireLevel(g.cfg.Cluster.Level(), topology.Level4, "group.protocol=consumer"); errors.Is(err, topology.ErrConflict) {
-		return withCode(kerr.UnsupportedVersion, err)
-	}
+func checkHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) error {
 	isEmpty := func(s *string) bool { return s != nil && *s == "" }
 	if req.Version >= 1 && req.MemberID == "" || isEmpty(req.InstanceID) || isEmpty(req.RackID) {
 		return core.Invalid("heartbeat: the member id, instance id and rack must not be empty")

@@ -22,11 +22,9 @@ func (g groupAdminAPI) apis() []api {
 
 func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
 	groups, err := g.cfg.Core.KafkaGroups.ListGroups(ctx, c.caller)
-	if g.cfg.Cluster.Level() >= topology.Level5 {
-		shares, sharesErr := g.cfg.Core.ShareGroups.ListGroups(ctx, c.caller)
-		groups = append(groups, shares...)
-		err = cmp.Or(err, sharesErr)
-	}
+	shares, sharesErr := g.cfg.Core.ShareGroups.ListGroups(ctx, c.caller)
+	groups = append(groups, shares...)
+	err = cmp.Or(err, sharesErr)
 	// As in Kafka, an error comes with the groups that could be read.
 	resp := &kmsg.ListGroupsResponse{ErrorCode: anyCoordinatorErrors.code(err)}
 	wantsState, wantsType := nameFilter(req.StatesFilter), nameFilter(req.TypesFilter)
@@ -91,7 +89,7 @@ func (g groupAdminAPI) delete(ctx context.Context, c *call, req *kmsg.DeleteGrou
 	for _, name := range slices.DeleteFunc(req.Groups, seenBefore[string]()) {
 		err := g.cfg.Core.KafkaGroups.Delete(ctx, c.caller, name)
 		code := groupErrors.code(err)
-		if errors.Is(err, topology.ErrUnknownGroup) && g.cfg.Cluster.Level() >= topology.Level5 {
+		if errors.Is(err, topology.ErrUnknownGroup) {
 			code = shareGroupErrors.code(g.cfg.Core.ShareGroups.Delete(ctx, c.caller, name))
 		}
 		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: code})

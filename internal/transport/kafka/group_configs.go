@@ -22,7 +22,7 @@ const (
 
 func (a configsAPI) groupEntries(ctx context.Context, c *call, group string) ([]configEntry, error) {
 	config, err := a.cfg.Core.KafkaGroups.GroupConfig(ctx, c.caller, group)
-	if err != nil || a.cfg.Cluster.Level() < topology.Level4 {
+	if err != nil {
 		return nil, groupConfigError(err)
 	}
 	entry := func(name, doc string, own int32, fallback time.Duration) configEntry {

@@ -89,16 +89,7 @@ func (g groupAPI) coordinatorOf(ctx context.Context, c *call, req *kmsg.FindCoor
 	case groupKey:
 		return g.cfg.Core.KafkaGroups.FindCoordinator(ctx, c.caller, key)
 	case transactionKey:
-		switch err := g.cfg.admitTransactions(c); {
-		case err == nil:
-			return g.cfg.Core.Transactions.FindCoordinator(ctx, c.caller, key)
-		case !errors.Is(err, errNoTransactions):
-			return 0, err
-		case req.Version >= 4: // the Java client hides the message of an authorization failure
-			return 0, withCode(kerr.UnsupportedVersion, err)
-		default: // librdkafka retries every other error
-			return 0, withCode(kerr.TransactionalIDAuthorizationFailed, err)
-		}
+		return g.cfg.Core.Transactions.FindCoordinator(ctx, c.caller, key)
 	}
 	return 0, withCode(kerr.InvalidRequest, errors.New("only groups and transactions have a coordinator"))
 }

@@ -31,7 +31,7 @@ type scriptedPeers struct {
 	tunnels chan net.Conn // the peers' ends, after the hello
 }
 
-func (*scriptedPeers) Level() topology.FeatureLevel                     { return topology.Level4 }
+func (*scriptedPeers) Level() topology.FeatureLevel                     { return topology.LatestLevel }
 func (*scriptedPeers) CutOff() bool                                     { return false }
 func (*scriptedPeers) GroupCoordinator(string) (topology.Ordinal, bool) { return 1, true }
 func (*scriptedPeers) TxnCoordinator(string) (topology.Ordinal, bool)   { return 2, true }

@@ -18,9 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-type upgradedCluster struct{ Cluster }
+type joinedCluster struct{ Cluster }
 
-func (upgradedCluster) Level() topology.FeatureLevel { return topology.Level3 }
+func (joinedCluster) Level() topology.FeatureLevel { return topology.LatestLevel }
 
 // withServer runs test in a synctest bubble, and then checks that all memory was released. send
 // writes to a new connection, which has no buffer, and returns when the server is idle.
@@ -30,7 +30,7 @@ func withServer(t *testing.T, test func(t *testing.T, send func([]byte) net.Conn
 		pools := Pools{nil, pool(), pool(), pool(), pool(), pool(), pool(), pool()}
 		s := NewServer(Config{
 			Pools:   pools,
-			Cluster: upgradedCluster{}, Budget: &memory.Budget{Limit: 4 << 20}, MaxRequestBytes: 1 << 20,
+			Cluster: joinedCluster{}, Budget: &memory.Budget{Limit: 4 << 20}, MaxRequestBytes: 1 << 20,
 			MaxFrameBytes: 8 << 20, MaxBufferedBytes: 8 << 20,
 			Metrics: NewMetrics(prometheus.NewRegistry(), "", nil),
 		})

@@ -126,9 +126,6 @@ func (a configsAPI) findQueue(ctx context.Context, c *call, op core.Operation, n
 }
 
 func (a configsAPI) shareEntries(ctx context.Context, c *call, group string) (entries []configEntry, _ error) {
-	if a.cfg.Cluster.Level() < topology.Level5 {
-		return nil, nil
-	}
 	q, _, err := a.findQueue(ctx, c, core.OpDescribeConfigs, group)
 	if err != nil {
 		return nil, err
@@ -142,9 +139,6 @@ func (a configsAPI) shareEntries(ctx context.Context, c *call, group string) (en
 
 // alterShareGroup changes configs that all have a shareConfig.
 func (a configsAPI) alterShareGroup(ctx context.Context, c *call, group string, configs []kmsg.IncrementalAlterConfigsRequestResourceConfig, validateOnly bool) error {
-	if err := topology.RequireLevel(a.cfg.Cluster.Level(), topology.Level5, "a share group config"); err != nil {
-		return err
-	}
 	q, exists, err := a.findQueue(ctx, c, core.OpAlterConfigs, group)
 	if err != nil {
 		return err

@@ -39,7 +39,7 @@ type shareAPI struct {
 }
 
 func (a shareAPI) apis() []api {
-	return fromLevel(topology.Level5, handle(1, 2, a.fetch), handle(1, 2, a.acknowledge))
+	return []api{handle(1, 2, a.fetch), handle(1, 2, a.acknowledge)}
 }
 
 // fetch applies a request's acknowledgements, and then waits for records. It returns with the first

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"reflect"
 	"slices"
@@ -33,25 +32,18 @@ var shareGroupErrors = append(errorMap{
 type shareGroupAPI struct{ cfg *Config }
 
 func (g shareGroupAPI) apis() []api {
-	return fromLevel(topology.Level5, handle(1, 1, g.heartbeat), timed(1, 1, g.describe),
-		timed(0, 1, g.describeOffsets), timed(0, 0, g.alterOffsets), timed(0, 0, g.deleteOffsets))
-}
-
-// requireShareGroups fails below the feature level of queues.
-func (cfg *Config) requireShareGroups() error {
-	err := topology.RequireLevel(cfg.Cluster.Level(), topology.Level5, "a share group")
-	if errors.Is(err, topology.ErrConflict) {
-		return withCode(kerr.UnsupportedVersion, err)
+	return []api{
+		handle(1, 1, g.heartbeat), timed(1, 1, g.describe),
+		timed(0, 1, g.describeOffsets), timed(0, 0, g.alterOffsets), timed(0, 0, g.deleteOffsets),
 	}
-	return err
 }
 
 func (g shareGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
 	var result core.ConsumerAssignment
-	err := g.cfg.requireShareGroups()
+	var err error
 	if req.RackID != nil && *req.RackID == "" {
 		err = core.Invalid("heartbeat: the rack must not be empty")
-	} else if err == nil {
+	} else {
 		result, err = g.cfg.Core.ShareGroups.Heartbeat(ctx, c.caller, core.ShareHeartbeat{
 			Group: req.GroupID, MemberID: req.MemberID, Epoch: req.MemberEpoch, ClientID: c.clientID, ClientHost: c.clientHost(),
 			Rack: emptyIfNull(req.RackID), Topics: req.SubscribedTopicNames,
@@ -75,10 +67,11 @@ func (g shareGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ShareGr
 func (g shareGroupAPI) describe(ctx context.Context, c *call, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
 	resp, size := kmsg.NewPtrShareGroupDescribeResponse(), 0
 	for _, name := range req.GroupIDs {
-		out, err := kmsg.NewShareGroupDescribeResponseGroup(), g.cfg.requireShareGroups()
+		out := kmsg.NewShareGroupDescribeResponseGroup()
+		var err error
 		if size >= maxGroupsBytes {
 			err = errResponseFull
-		} else if err == nil {
+		} else {
 			err = g.describeGroup(ctx, c, name, &out)
 		}
 		out.GroupID = name

@@ -15,10 +15,11 @@ import (
 func (g shareGroupAPI) describeOffsets(ctx context.Context, c *call, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	resp, size := kmsg.NewPtrDescribeShareGroupOffsetsResponse(), 0
 	for _, in := range req.Groups {
-		out, err := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: in.GroupID}, g.cfg.requireShareGroups()
+		out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: in.GroupID}
+		var err error
 		if size >= maxGroupsBytes {
 			err = errResponseFull
-		} else if err == nil {
+		} else {
 			out.Topics, err = g.groupOffsets(ctx, c, in)
 		}
 		out.ErrorCode, out.ErrorMessage = shareGroupErrors.describe(err)
@@ -71,10 +72,7 @@ func (g shareGroupAPI) alterOffsets(ctx context.Context, c *call, req *kmsg.Alte
 			offsets = append(offsets, core.KafkaOffset{Topic: t.Topic, Partition: topology.Partition(p.Partition), Offset: topology.Offset(p.StartOffset)})
 		}
 	}
-	err := g.cfg.requireShareGroups()
-	if err == nil {
-		err = g.cfg.Core.ShareGroups.AlterOffsets(ctx, c.caller, req.GroupID, offsets)
-	}
+	err := g.cfg.Core.ShareGroups.AlterOffsets(ctx, c.caller, req.GroupID, offsets)
 	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 	if resp.ErrorCode, resp.ErrorMessage = shareGroupErrors.describe(err); err != nil {
 		return resp
@@ -96,10 +94,7 @@ func (g shareGroupAPI) deleteOffsets(ctx context.Context, c *call, req *kmsg.Del
 	for _, t := range req.Topics {
 		topics = append(topics, core.KafkaOffset{Topic: t.Topic})
 	}
-	err := g.cfg.requireShareGroups()
-	if err == nil {
-		err = g.cfg.Core.ShareGroups.DeleteOffsets(ctx, c.caller, req.GroupID, topics)
-	}
+	err := g.cfg.Core.ShareGroups.DeleteOffsets(ctx, c.caller, req.GroupID, topics)
 	resp := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
 	if resp.ErrorCode, resp.ErrorMessage = shareGroupErrors.describe(err); err != nil {
 		return resp

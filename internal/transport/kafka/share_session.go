@@ -101,9 +101,6 @@ func (s *shareSession) leave() { <-s.turn }
 
 // check rejects a request before it can take memory for a session.
 func (ss *shareSessions) check(c *call, key shareKey) error {
-	if err := ss.cfg.requireShareGroups(); err != nil {
-		return err
-	}
 	if err := topology.CheckKafkaGroupID(key.group); err != nil {
 		return err
 	}

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"slices"
 	"testing"
 
 	"github.com/google/uuid"
@@ -16,14 +15,12 @@ import (
 // partitionZeroLeader leads only partition 0, which is empty. It counts the closed partitions.
 type partitionZeroLeader struct {
 	Cluster
-	level  topology.FeatureLevel
 	closed int
 	// closedWithAcks counts those that were closed together with their acknowledgements.
 	closedWithAcks int
 }
 
-func (l *partitionZeroLeader) Level() topology.FeatureLevel { return l.level }
-func (*partitionZeroLeader) TopicName(uuid.UUID) string     { return "t" }
+func (*partitionZeroLeader) TopicName(uuid.UUID) string { return "t" }
 
 func (*partitionZeroLeader) Lease(_ context.Context, _ core.Caller, r *core.LeaseRequest) (func(), error) {
 	for i, p := range r.Partitions {
@@ -46,7 +43,7 @@ func (l *partitionZeroLeader) SettleOffsets(_ context.Context, _ core.Caller, _ 
 }
 
 func newShareAPI() (shareAPI, *partitionZeroLeader) {
-	l := &partitionZeroLeader{level: topology.Level5}
+	l := &partitionZeroLeader{}
 	cfg := &NewServer(Config{Cluster: l, Core: core.Broker{QueueLeases: l}, Pools: Pools{FetchSessions: fair.NewPool("test", 16*entryBytes)}}).cfg
 	return shareAPI{cfg, cfg.shares}, l
 }
@@ -122,18 +119,5 @@ func TestShareSessionNeedsMemory(t *testing.T) {
 	opened, grown := fetchShare(a, conn, 0, 0), fetchShare(a, conn, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15)
 	if used := a.cfg.Pools.FetchSessions.Used(); opened != nil || grown != kerr.ShareSessionLimitReached || used != 0 || len(conn.shares) != 0 {
 		t.Errorf("got %v and %v, and kept %d bytes", opened, grown, used)
-	}
-}
-
-func TestShareGroupsNeedLevel5(t *testing.T) {
-	a, l := newShareAPI()
-	for level, want := range map[topology.FeatureLevel]error{topology.Level4: kerr.UnsupportedVersion, topology.Level5: nil} {
-		l.level = level
-		resp := withFeatures(newAPITable(a.cfg).advertise(new(session), level), level)
-		hasKey := slices.ContainsFunc(resp.ApiKeys, func(k kmsg.ApiVersionsResponseApiKey) bool { return k.ApiKey >= int16(kmsg.ShareGroupHeartbeat) })
-		hasFeature := slices.ContainsFunc(resp.FinalizedFeatures, func(f kmsg.ApiVersionsResponseFinalizedFeature) bool { return f.Name == "share.version" })
-		if err := fetchShare(a, new(session), 0, 0); err != want || hasKey != (want == nil) || hasFeature != (want == nil) {
-			t.Errorf("level %d: got %v; the requests are advertised: %t; the feature: %t", level, err, hasKey, hasFeature)
-		}
 	}
 }

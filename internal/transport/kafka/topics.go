@@ -256,7 +256,6 @@ func (cfg *Config) updateTopic(ctx context.Context, c *call, name string, patch 
 	if err := checkWritableName(name); err != nil {
 		return err
 	}
-	cfg.gateTiering(&patch)
 	update := cfg.Core.TopicAdmin.UpdateTopic
 	if validateOnly {
 		update = cfg.Core.TopicAdmin.ValidateUpdateTopic

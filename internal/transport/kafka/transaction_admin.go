@@ -41,7 +41,7 @@ const idMatchTimeout = 2 * time.Second
 type transactionAdminAPI struct{ cfg *Config }
 
 func (a transactionAdminAPI) apis() []api {
-	return fromLevel(topology.Level4, timed(0, 2, a.list), timed(0, 0, a.describe), timed(0, 1, a.writeMarkers))
+	return []api{timed(0, 2, a.list), timed(0, 0, a.describe), timed(0, 1, a.writeMarkers)}
 }
 
 func (a transactionAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) kmsg.Response {

@@ -35,31 +35,12 @@ func transactionCode(err error, knowsFenced bool) int16 {
 	return transactionErrors.code(err)
 }
 
-var (
-	errNoTransactions = errors.New("transactions need feature level 4; run `broker cluster upgrade`, or unset transactional.id")
-	errStaleVersions  = errors.New("the connection negotiated its versions before transactions were enabled")
-)
-
-// admitTransactions precedes the first requests of a transactional producer. A client keeps the
-// versions of a connection, so one from before the upgrade is closed to make it negotiate again.
-func (cfg *Config) admitTransactions(c *call) error {
-	if cfg.Cluster.Level() < topology.Level4 {
-		return errNoTransactions
-	}
-	if c.advertisedBelow4 {
-		c.login.disconnect(errStaleVersions)
-		return topology.ErrUnavailable
-	}
-	return nil
-}
-
 // transactionAPI serves transactional producers. Version 5 of EndTxn and TxnOffsetCommit belongs to
 // the protocol of KIP-890.
 type transactionAPI struct{ cfg *Config }
 
 func (a transactionAPI) apis() []api {
-	return fromLevel(topology.Level4,
-		timed(0, 5, a.addPartitions), timed(0, 4, a.addOffsets), timed(0, 5, a.commitOffsets), timed(0, 5, a.end))
+	return []api{timed(0, 5, a.addPartitions), timed(0, 4, a.addOffsets), timed(0, 5, a.commitOffsets), timed(0, 5, a.end)}
 }
 
 func txnProducer(id string, producerID int64, epoch int16) core.TxnProducer {
@@ -73,13 +54,12 @@ func (c *call) clientHost() string {
 
 // initProducer serves InitProducerId with a transactional id.
 func (a transactionAPI) initProducer(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
-	next, err := core.NoProducer, a.cfg.admitTransactions(c)
+	var next core.ProducerEpoch
+	var err error
 	switch {
 	case *req.TransactionalID == "", (req.ProducerID == -1) != (req.ProducerEpoch == -1):
 		err = kerr.InvalidRequest
-	case errors.Is(err, errNoTransactions):
-		err = kerr.TransactionalIDAuthorizationFailed // which no client retries
-	case err == nil:
+	default:
 		next, err = a.cfg.Core.Transactions.InitProducer(ctx, c.caller, core.TxnInit{
 			TxnProducer: txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch),
 			Timeout:     time.Duration(req.TransactionTimeoutMillis) * time.Millisecond, ClientHost: c.clientHost(),

@@ -133,7 +133,7 @@ func (r *request) checkBatchOptions() error {
 func (r *request) Fingerprint() (int, []recordbatch.Record) {
 	kind := r.kind
 	if kind == bodyEvent {
-		kind = bodyOpaque // as earlier releases stored it
+		kind = bodyOpaque // stored fingerprints do not tell the two apart
 	}
 	r.fingerprint[0] = recordbatch.Record{Timestamp: r.timestamp, Key: r.key, Headers: r.headers[r.derivedHeaders:], Value: r.body}
 	content := r.fingerprint[:]

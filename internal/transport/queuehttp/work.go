@@ -21,9 +21,6 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	req := core.ReceiveRequest{Queue: r.PathValue("queue"), Topics: receivedTopics(options), Encoding: codec.ReceiveJSON}
-	if a.FeatureLevel() < topology.Level6 {
-		req.Encoding = codec.ReceiveJSONWithoutIDs
-	}
 	if len(req.Topics) == 0 {
 		return core.Invalid("request: name the topic to receive from, as in ?topic=jobs")
 	}

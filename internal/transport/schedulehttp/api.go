@@ -120,7 +120,6 @@ func (a *API) presentAll(r *http.Request, list []core.ScheduleStatus, withOutcom
 	outcomes, err := a.Schedules.ScheduleOutcomes(r.Context(), httpd.CallerOf(r), list)
 	for i := range outcomes {
 		shown[i].Outcomes = &outcomes[i]
-		// A plain response lacks it, because an older broker would reject that response in a PUT.
 		shown[i].TimeZoneData = list[i].ZoneData
 	}
 	return shown, err

@@ -86,11 +86,8 @@ const useEncryptedVolumes = "encrypt the brokers' volumes instead"
 
 func (a *attributeChange) addLegacyDelivery(value string) error {
 	a.store(attrLegacy, value)
-	switch value {
-	case "true":
+	if value == "true" || value == "false" {
 		return nil
-	case "false":
-		return topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level7, attrLegacy+"=false")
 	}
 	return invalidAttribute(attrLegacy, value, "Must be false or true")
 }

@@ -151,7 +151,7 @@ func (c *creation) definition() core.QueueChange {
 	if c.attributes.isFIFO {
 		defaults["ordering"] = topology.OrderingKey
 	}
-	if c.attributes.stored[attrLegacy] == nil && c.FeatureLevel() >= topology.Level7 {
+	if c.attributes.stored[attrLegacy] == nil {
 		c.attributes.stored[attrLegacy] = new("false")
 	}
 	for name, value := range defaults {

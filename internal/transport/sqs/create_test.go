@@ -41,7 +41,6 @@ func TestCreationDuringADeletion(t *testing.T) {
 		session: &session{request: httptest.NewRequest(http.MethodPost, "/", nil)},
 		ctx:     t.Context(),
 	}
-	c.FeatureLevel = func() topology.FeatureLevel { return topology.LatestLevel }
 	_, err := createQueue(c, &createQueueRequest{QueueName: "jobs"})
 	if err != nil || !b.isCreated {
 		t.Errorf("got %v; the queue is created: %t", err, b.isCreated)

@@ -32,18 +32,13 @@ func TestClientsRetryExactlyTheTransientErrors(t *testing.T) {
 	}
 }
 
-func TestOnlyAKnownLowLevelIsUnsupported(t *testing.T) {
-	for level, want := range map[topology.FeatureLevel]string{
-		topology.LevelUnknown: "ServiceUnavailable;Receiver", // the broker is joining
-		topology.Level5:       codePrefix + "UnsupportedOperation;Sender",
-	} {
-		server := NewServer(Config{FeatureLevel: func() topology.FeatureLevel { return level }})
-		r := httptest.NewRequest(http.MethodPost, "/", nil)
-		r.Header.Set(targetHeader, targetPrefix+"ListQueues")
-		w := httptest.NewRecorder()
-		server.Mount(http.NotFoundHandler()).ServeHTTP(w, r)
-		if got := w.Header().Get("X-Amzn-Query-Error"); got != want {
-			t.Errorf("at level %d the error is %s, want %s", level, got, want)
-		}
+func TestJoiningBrokerAsksForARetry(t *testing.T) {
+	server := NewServer(Config{FeatureLevel: func() topology.FeatureLevel { return topology.LevelUnknown }})
+	r := httptest.NewRequest(http.MethodPost, "/", nil)
+	r.Header.Set(targetHeader, targetPrefix+"ListQueues")
+	w := httptest.NewRecorder()
+	server.Mount(http.NotFoundHandler()).ServeHTTP(w, r)
+	if got, want := w.Header().Get("X-Amzn-Query-Error"), "ServiceUnavailable;Receiver"; got != want {
+		t.Errorf("the error is %s, want %s", got, want)
 	}
 }

@@ -171,7 +171,7 @@ func checkRequest(t *testing.T, r *http.Request, parse responseParser) {
 	b := new(memoryBroker)
 	server := NewServer(Config{
 		Broker:       core.Broker{Appender: b, Queues: b, SQSQueues: b, GroupAdmin: b},
-		FeatureLevel: func() topology.FeatureLevel { return topology.Level7 },
+		FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel },
 	})
 	w := httptest.NewRecorder()
 	server.Mount(http.NotFoundHandler()).ServeHTTP(w, r)

@@ -7,7 +7,6 @@ import (
 	"reflect"
 
 	"github.com/prometheus/client_golang/prometheus"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
@@ -15,7 +14,6 @@ type operation struct {
 	serve func(*call) error
 	// isList means that the response can be large, and needs memory of its own.
 	isList bool
-	level  topology.FeatureLevel // if it needs more than Level6
 }
 
 var operations = map[string]operation{
@@ -39,9 +37,9 @@ var operations = map[string]operation{
 	"UntagQueue":                 {serve: handle(untagQueue)},
 	"ListQueueTags":              {serve: handle(listQueueTags)},
 
-	"StartMessageMoveTask":  {serve: handle(startMoveTask), level: topology.Level7},
-	"CancelMessageMoveTask": {serve: handle(cancelMoveTask), level: topology.Level7},
-	"ListMessageMoveTasks":  {serve: handle(listMoveTasks), level: topology.Level7},
+	"StartMessageMoveTask":  {serve: handle(startMoveTask)},
+	"CancelMessageMoveTask": {serve: handle(cancelMoveTask)},
+	"ListMessageMoveTasks":  {serve: handle(listMoveTasks)},
 
 	"AddPermission":    {serve: rejectPermissions},
 	"RemovePermission": {serve: rejectPermissions},

@@ -76,7 +76,7 @@ func (q queue) isFIFO() bool {
 }
 
 // hasLegacyDelivery reports whether a response has at most one message of each group, and a message is
-// dead-lettered as soon as its last timeout ends. The workers of a queue from before Level7 may rely on both.
+// dead-lettered as soon as its last timeout ends. That is so unless the queue stores "false".
 func (q queue) hasLegacyDelivery() bool { return q.stored(attrLegacy) != "false" }
 
 // deduplicatesAcrossPartitions reports whether a send must look for its id in every partition, because a

@@ -51,7 +51,7 @@ func (a *attributeChange) addRedriveAllowPolicy(value string) error {
 		return nil
 	}
 	a.stored[topology.SQSAllowedSources] = new(strings.Join(names, ","))
-	return topology.RequireLevel(a.cfg.FeatureLevel(), topology.Level7, "a RedriveAllowPolicy other than allowAll")
+	return nil
 }
 
 // decodePolicy parses the JSON of an attribute into v, and reports whether it is valid and has no other members.

@@ -145,10 +145,8 @@ func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
 		writeFailure(w, r, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", session.operation))
 		return
 	}
-	if err := topology.RequireLevel(s.cfg.FeatureLevel(), max(op.level, topology.Level6), "the SQS operation "+session.operation); err != nil {
-		if !isAny(err, topology.ErrUnavailable) { // a broker that is still joining asks for a retry
-			err = errUnsupported.withMessage("%v", err)
-		}
+	// A broker that has not joined its cluster asks for a retry.
+	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.BaseLevel, "SQS"); err != nil {
 		writeFailure(w, r, err)
 		return
 	}

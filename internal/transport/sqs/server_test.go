@@ -13,7 +13,7 @@ import (
 func TestLongHostIsRejected(t *testing.T) {
 	server := NewServer(Config{
 		Broker:       core.Broker{SQSQueues: new(memoryBroker)},
-		FeatureLevel: func() topology.FeatureLevel { return topology.Level6 },
+		FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel },
 	})
 	for length, want := range map[int]int{maxHostBytes: http.StatusOK, maxHostBytes + 1: http.StatusBadRequest} {
 		r := httptest.NewRequest(http.MethodPost, "/", nil)

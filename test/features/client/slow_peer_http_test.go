@@ -47,7 +47,6 @@ var httpSteps = []step{
 	{op: "GET /v1/links"},
 	{op: "POST /v1/standby/export", body: `{"part":"groups"}`},
 	{op: "POST /v1/standby/export", body: `{"part":"jobs"}`},
-	{op: "POST /v1/standby/definitions", body: `{"topics":["t"]}`},
 	{op: "GET /v1/standby/topics/t/partitions/0?topicId=$id"},
 	{op: "GET /v1/cluster", waits: reportsBrokers},
 	{op: "POST /v1/cluster/upgrade", waits: reportsBrokers},

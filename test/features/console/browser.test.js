@@ -406,7 +406,7 @@ test("inspect a queue whose webhook fails", async () => {
   await api("POST", `${path}/nack`, { receipts: [dead.receipt], dead: true, reason: `corrupt ${MARKUP}` });
   await api("POST", `${path}/nack`, { receipts: failed.map((/** @type {{receipt: string}} */ r) => r.receipt), reason: `busy ${MARKUP}` });
   await api("PATCH", path, { push: "broken" });
-  await page.goto(`/ui/group?group=${encodeURIComponent(queue)}`); // its address up to release 0.4.0
+  await page.goto(`/ui/group?group=${encodeURIComponent(queue)}`); // redirects to the queue's page
   await see("last push error: status 502");
   await see(`busy ${MARKUP}`);
   await see(`kind=${MARKUP}`);

@@ -124,7 +124,6 @@ var routeSamples = map[string]struct {
 	"DELETE /registry/mode/{subject}":                                    {status: 404},
 
 	"POST /v1/standby/export":                               {body: `{"part":"groups"}`},
-	"POST /v1/standby/definitions":                          {body: "{}"},
 	"GET /v1/standby/topics/{topic}/partitions/{partition}": {query: "?topicId=malformed", status: 400},
 
 	"POST /v1/backups":                                       {status: 409},
