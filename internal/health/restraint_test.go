@@ -176,9 +176,10 @@ func TestO22OverloadDoesNotClearAStallingDisk(t *testing.T) {
 	c.expectHealthy(t)
 }
 
-func TestO22VitalsOfRelease050(t *testing.T) {
+// The vitals of one peer suffice for a verdict on it, whatever the cause.
+func TestO22VitalsNameTheCause(t *testing.T) {
 	for cause, vitals := range map[topology.ImpairmentCause]Vitals{
-		topology.CauseDiskSlow: {Sync: 200 * time.Millisecond, Impaired: []topology.Ordinal{1}},
+		topology.CauseDiskSlow: {Sync: 200 * time.Millisecond, Disk: maxShare},
 		topology.CauseCPU:      {Paused: time.Second},
 		topology.CauseNetwork:  {Delays: map[topology.Ordinal]time.Duration{0: time.Second, 2: time.Second}},
 	} {

@@ -411,7 +411,7 @@ func rawData(t *testing.T, a *node, h hello, run bool) net.Conn {
 }
 
 func strangerHello() hello {
-	return hello{Lowest: 1, Highest: 2, Purpose: "replication", Broker: topology.BrokerInfo{Ordinal: 5, Run: uuid.New(), Disk: uuid.New()}}
+	return hello{Lowest: lowestVersion, Highest: highestVersion, Purpose: "replication", Broker: topology.BrokerInfo{Ordinal: 5, Run: uuid.New(), Disk: uuid.New()}}
 }
 
 // What is no frame cuts the connection and reaches no handler.

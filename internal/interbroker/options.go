@@ -15,7 +15,7 @@ import (
 
 // Versions of the peer protocol. A release that supports feature level L speaks version L+1.
 const (
-	lowestVersion  = 9
+	lowestVersion  = int(topology.BaseLevel) + 1
 	highestVersion = int(topology.LatestLevel) + 1
 )
 

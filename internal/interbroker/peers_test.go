@@ -234,7 +234,7 @@ func TestRefusals(t *testing.T) {
 			"an unsupported release",
 			setup{},
 			setup{options: Options{LowestVersion: 1, HighestVersion: lowestVersion - 1}, info: func(b *topology.BrokerInfo) { b.Version = "ancient" }},
-			reasonVersion, `release "ancient"`,
+			reasonVersion, "ancient",
 		},
 		{
 			"a list of brokers in another order",

@@ -183,7 +183,7 @@ func (n *logs) makeTxnLogs() error {
 func (n *logs) makeArchiver() (err error) {
 	n.archiveLogs = archiveview.New(archiveview.Config{
 		Views: n.views, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
-		Live: n.Live, Replicas: n.Replicas, Peer: n.gossip.Peer,
+		Live: n.Live, Replicas: n.Replicas,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,
 		Incomplete: n.replica.IncompleteLogs, BeforeRetain: n.retention.RetentionLimit, KeepSharedKeys: n.keepSharedKeys,
 	})

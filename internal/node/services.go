@@ -94,7 +94,7 @@ type services struct {
 func (n *services) statelogConfig(component string) statelog.Config {
 	return statelog.Config{
 		Self: n.members.Self(), Cluster: &n.cluster, Logs: n.store, Appender: n.coalescer, ReadLog: n.reads.Reader.ReadLog,
-		FeatureLevel: n.featureLevel, Gate: &n.commitGate, Logger: n.component(component),
+		Gate: &n.commitGate, Logger: n.component(component),
 	}
 }
 

@@ -32,6 +32,7 @@ func TestR6SubstituteComesFromTheSameZone(t *testing.T) {
 	for o := range topology.Ordinal(6) {
 		r.m.planner.zones[o] = topology.BrokerZone{Ordinal: o, Zone: zones[o]}
 	}
+	r.m.planner.cache = placementCache{}
 	r.m.members.markDown(2)
 	g := r.gen(0) // 0, 3, 1; the natural replicas are now 0, 4, 2
 	if got := r.m.planner.successor(reasonRestart, g).Followers; !slices.Equal(got, []topology.Ordinal{4, 5}) {

@@ -48,6 +48,7 @@ func TestStoredRingIsPlacedAgain(t *testing.T) {
 	_, st := storedRig(t, "ring-of-five", 0, 5)
 	w := newWorld(t, 1, 5)
 	for _, d := range st.Decisions {
+		w.decided[d.Closes[0]] = d.Tx
 		for _, g := range d.Next {
 			w.made[g.ID()] = &d
 			w.nodes[g.Leader].disk = g.Replicas[0].Disk

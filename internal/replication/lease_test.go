@@ -2,6 +2,7 @@ package replication
 
 import (
 	"errors"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -44,7 +45,10 @@ func TestP8PromiseReportsLeases(t *testing.T) {
 	for _, b := range c.brokers {
 		b.step(Opened{Gen: c.generation(1, 0)})
 	}
-	for len(c.queue) > 0 {
+	for slices.ContainsFunc(c.brokers, (*broker).busy) || len(c.queue) > 0 {
+		if len(c.queue) == 0 {
+			continue
+		}
 		if m, ok := c.queue[0].msg.(*wire.Heartbeat); ok {
 			m.Term = 0
 		}

@@ -52,7 +52,7 @@ var someLogs = []topology.LogID{{Partition: 3}}
 // beginTransaction starts a Coordinator with one open transaction.
 func beginTransaction(t *testing.T, l *leader) (*Coordinator, core.TxnProducer) {
 	co := New(Config{
-		Config:  statelog.Config{Cluster: l, Logs: l, Appender: l, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }},
+		Config:  statelog.Config{Cluster: l, Logs: l, Appender: l},
 		Markers: l, Confirm: l.confirm, MaxTimeout: time.Hour, Retention: 24 * time.Hour, MemoryBytes: 1 << 20,
 	})
 	go func() { _ = co.Run(t.Context()) }()

@@ -51,10 +51,9 @@ type Config struct {
 	Logs     Logs
 	Appender Appender
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
-	ReadLog      func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
-	FeatureLevel func() topology.FeatureLevel
-	Gate         *Gate // see Decide
-	Logger       zerolog.Logger
+	ReadLog func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
+	Gate    *Gate // see Decide
+	Logger  zerolog.Logger
 }
 
 // Cluster reports leadership and carries calls to peers.
@@ -86,8 +85,7 @@ type Appender interface {
 
 // Spec describes one kind of state machine.
 type Spec[M Machine] struct {
-	Name  string                // for errors, such as "a Kafka group"
-	Level topology.FeatureLevel // the first that has Topic
+	Name  string // for errors, such as "a Kafka group"
 	Topic topology.Topic
 	New   func(topology.Partition) M // returns a Machine without state
 	// Perform makes one attempt at the Call of a journal.Effect, within the deadline of ctx. After an

@@ -28,7 +28,7 @@ func (deletedTopics) Seal(context.Context, core.Caller, *core.OutboxRequest, tok
 // Only the coordinator knows whether an earlier attempt committed before the topic was deleted.
 func TestRepeatIsNotRejectedWithoutItsCoordinator(t *testing.T) {
 	s := New(Config{
-		Config:   statelog.Config{Cluster: leaderless{}, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }},
+		Config:   statelog.Config{Cluster: leaderless{}},
 		Producer: deletedTopics{},
 	})
 	for key, want := range map[string]error{"k": topology.ErrOutcomeUnknown, "": topology.ErrUnknownTopic} {
@@ -60,7 +60,7 @@ func (noRecords) Seal(context.Context, core.Caller, *core.OutboxRequest, token.T
 func commit(t *testing.T, p Producer, key string, call func(context.Context) (string, error)) (result core.OutboxResult, err error) {
 	synctest.Test(t, func(t *testing.T) {
 		s := New(Config{
-			Config:   statelog.Config{Cluster: scripted{call: call}, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }},
+			Config:   statelog.Config{Cluster: scripted{call: call}},
 			Producer: p, LeaderTimeout: time.Second,
 		})
 		result, err = s.Commit(t.Context(), core.Caller{}, &core.OutboxRequest{IdempotencyKey: key})

@@ -34,11 +34,6 @@ func (c *Cluster) ClusterID() uuid.UUID         { return c.cfg.Owner.ClusterID()
 func (c *Cluster) Live() []topology.Ordinal     { return c.cfg.Live() }
 func (c *Cluster) Replicas() []topology.Ordinal { return c.cfg.Replicas() }
 
-func (c *Cluster) Supports(peer topology.Ordinal, level topology.FeatureLevel) bool {
-	info, _ := c.cfg.Peer(peer)
-	return info.Levels.Supported >= level
-}
-
 func (c *Cluster) Generations() (list []topology.Generation) {
 	for _, route := range c.cfg.Owner.Routes() {
 		list = append(list, route.Generation)

@@ -32,8 +32,7 @@ type Config struct {
 	Transactions *txnlog.Service
 	Calls        *call.Set
 
-	Live, Replicas func() []topology.Ordinal // see claim.Cluster
-	Peer           func(topology.Ordinal) (_ topology.BrokerInfo, up bool)
+	Live, Replicas func() []topology.Ordinal                            // see claim.Cluster
 	ConfirmLed     func(context.Context, []topology.GenerationID) error // see backup.Ring
 	// Incomplete lists the logs that this broker leads without having all of their records.
 	Incomplete func() []topology.LogID
