@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // These functions let a client apply the broker's rules to a series of changes before it sends the first.
@@ -22,18 +21,6 @@ func CanonicalPrincipal(principal string) (string, error) { return normalizePrin
 
 // CanonicalACL returns an ACL as AddACLs would store it.
 func CanonicalACL(acl core.ACL) (core.ACL, error) { return normalizeACL(acl, strict) }
-
-// CheckACLLevel returns an error if a cluster at the given level cannot enforce a canonical ACL.
-func CheckACLLevel(level topology.FeatureLevel, acl core.ACL) error {
-	if err := requireACLLevel(level, acl); err != nil {
-		return err
-	}
-	feature := level4Feature(acl)
-	if feature == "" {
-		return nil
-	}
-	return topology.RequireLevel(level, topology.Level4, feature)
-}
 
 // RequiredUser returns the user that must exist before a canonical principal can have ACLs or a quota.
 func RequiredUser(principal string) (name string, required bool) {

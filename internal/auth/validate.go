@@ -32,9 +32,6 @@ const (
 	oidcPrefix = "OIDC:"
 )
 
-// simpleUserName matches the names that brokers accept below Level4.
-var simpleUserName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._@+-]{0,127}$`)
-
 // operations lists what can be granted on each resource type.
 var operations = map[core.ResourceType][]core.Operation{
 	core.ResourceTopic:           {core.OpAll, core.OpRead, core.OpWrite, core.OpCreate, core.OpDelete, core.OpAlter, core.OpDescribe, core.OpAlterConfigs, core.OpDescribeConfigs},
@@ -142,37 +139,6 @@ func (d *document) checkExists(principal string) error {
 
 func isConfigOperation(op core.Operation) bool {
 	return op == core.OpAlterConfigs || op == core.OpDescribeConfigs
-}
-
-// level4Principal describes a principal that an older broker could not manage, or returns "".
-func level4Principal(principal string) string {
-	if name, isUser := strings.CutPrefix(principal, userPrefix); isUser && !simpleUserName.MatchString(name) {
-		return fmt.Sprintf("the principal %q", principal)
-	}
-	return ""
-}
-
-// level4Feature names a part of a that an older broker would ignore, or returns "".
-func level4Feature(a core.ACL) string {
-	switch {
-	case a.Host != "":
-		return "an ACL for a host"
-	case level4Principal(a.Principal) != "", a.Principal == core.Superuser:
-		return "an ACL for " + a.Principal
-	case a.ExcludeConfigs, isConfigOperation(a.Operation):
-		return "a separate ACL for configs"
-	case !slices.Contains(operations[a.Resource], a.Operation), a.Resource == core.ResourceTransactionalID, a.Resource == core.ResourceSubject:
-		return fmt.Sprintf("an ACL for %s on a %s", a.Operation, a.Resource)
-	}
-	return ""
-}
-
-// requireACLLevel rejects an ACL for schedules while some broker might not enforce it.
-func requireACLLevel(level topology.FeatureLevel, a core.ACL) error {
-	if a.Resource != core.ResourceSchedule {
-		return nil
-	}
-	return topology.RequireLevel(level, topology.Level7, "an ACL for a schedule")
 }
 
 func checkLimits(q core.Quota) error {

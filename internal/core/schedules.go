@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"slices"
-	"strings"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -45,17 +44,6 @@ type ScheduleDefinition struct {
 	ScheduleTiming
 	// SkipIfUnfinished leaves out a tick until every queue on the topic has finished the previous job.
 	SkipIfUnfinished bool `json:"skipIfUnfinished,omitempty"`
-}
-
-// RequireLevel returns an error if the brokers of a level would ignore or reject a part of d.
-func (d *ScheduleDefinition) RequireLevel(level topology.FeatureLevel) error {
-	switch {
-	case d.SkipIfUnfinished:
-		return topology.RequireLevel(level, topology.Level7, "skipIfUnfinished")
-	case slices.Contains(strings.Fields(strings.ToUpper(d.Cron)), "L"):
-		return topology.RequireLevel(level, topology.Level7, "L in a cron expression")
-	}
-	return nil
 }
 
 // ScheduleHeader is a header of a schedule's records.

@@ -59,7 +59,7 @@ func testFieldsSurvive(t *testing.T, size int) {
 	want.compare(t, "a restart", storedFields(t, origin.Broker(0)), never)
 
 	s.command(origin, "backups", "create")
-	s.checkRejected(harness.ReleasedBroker(t, lastReleaseBelow(topology.Level7).commit), origin)
+	s.checkRejected(harness.ReleasedBroker(t, lastReleaseBelow(7).commit), origin)
 	standby := s.failOver(origin)
 	want.compare(t, "a failover", storedFields(t, standby.Broker(0)), func(f fate) string { return f.link })
 	checkCopiedJobs(t, standby.Broker(0))

@@ -12,7 +12,6 @@ import (
 	"sync"
 	"testing"
 
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -38,7 +37,7 @@ func testNames(t *testing.T, old, current release) {
 			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(referencePage(t, r, "metrics.md"), -1)
 		},
 	}
-	if old.level >= topology.Level3 {
+	if old.level >= 3 {
 		kinds["Kafka request"] = func(r release) []string { return kafkaVersions(t, r.binary) }
 	}
 	for kind, list := range kinds {

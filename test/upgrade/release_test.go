@@ -29,16 +29,16 @@ type release struct {
 
 // releases has a row for every release and every earlier format version, oldest first.
 var releases = []release{
-	{commit: "e50e5cd", level: topology.Level1}, // 0.1.0
-	{commit: "26f937b", level: topology.Level2, formatOnly: true},
-	{commit: "726e448", level: topology.Level3},  // 0.2.0
-	{commit: "d4824ad0", level: topology.Level4}, // 0.3.0
-	{commit: "fb3d656c", level: topology.Level5}, // 0.4.0
-	{commit: "6831ccea", level: topology.Level6}, // 0.5.0
-	{commit: "63e0fc0c", level: topology.Level7}, // 0.6.0
-	{commit: "62eba850", level: topology.Level8}, // 0.7.0
-	{commit: "5be36902", level: topology.Level8}, // 0.8.0
-	{commit: "f5787ada", level: topology.Level8}, // 0.9.0
+	{commit: "e50e5cd", level: 1}, // 0.1.0
+	{commit: "26f937b", level: 2, formatOnly: true},
+	{commit: "726e448", level: 3},  // 0.2.0
+	{commit: "d4824ad0", level: 4}, // 0.3.0
+	{commit: "fb3d656c", level: 5}, // 0.4.0
+	{commit: "6831ccea", level: 6}, // 0.5.0
+	{commit: "63e0fc0c", level: 7}, // 0.6.0
+	{commit: "62eba850", level: 8}, // 0.7.0
+	{commit: "5be36902", level: 8}, // 0.8.0
+	{commit: "f5787ada", level: 8}, // 0.9.0
 }
 
 func lastReleaseBelow(level topology.FeatureLevel) release {
@@ -84,13 +84,13 @@ func testRelease(t *testing.T, path upgradePath) {
 	}{
 		{"RollingUpgrade", true, func(t *testing.T) { testRollingUpgrade(t, path) }},
 		{"DataDirectories", true, func(t *testing.T) { testDataDirectories(t, path) }},
-		{"Rebalance", r.level == topology.Level1, func(t *testing.T) { testRebalance(t, r, current) }},
-		{"LinkFromIt", r.level >= topology.Level7, func(t *testing.T) { testLink(t, r, current, 265) }},
-		{"LinkToIt", r.level >= topology.Level7, func(t *testing.T) { testLink(t, current, r, 0) }},
+		{"Rebalance", r.level == 1, func(t *testing.T) { testRebalance(t, r, current) }},
+		{"LinkFromIt", r.level >= 7, func(t *testing.T) { testLink(t, r, current, 265) }},
+		{"LinkToIt", r.level >= 7, func(t *testing.T) { testLink(t, current, r, 0) }},
 		{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
 		{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
 		{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, r, current) }},
-		{"Standby", r.level == topology.Level7, func(t *testing.T) { testStandby(t, r) }},
+		{"Standby", r.level == 7, func(t *testing.T) { testStandby(t, r) }},
 		{"OldClientAndCompaction", !r.formatOnly, func(t *testing.T) { testOldClientAndCompaction(t, r, current) }},
 	} {
 		if check.applies {

@@ -69,38 +69,38 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 		Env: maps.Clone(datasetEnv), Prepare: func(i int, o *harness.Options) { o.Binary = binaries[i] },
 	}
 	options.Env["SKEIN_RETURN_DELAY"] = "200ms"
-	if level >= topology.Level2 {
+	if level >= 2 {
 		options.Security = harness.NewSecurity(t)
 	}
-	if level >= topology.Level3 {
+	if level >= 3 {
 		options.Env["SKEIN_KAFKA_PORT"] = fmt.Sprint(harness.KafkaPort)
 	}
-	if level >= topology.Level4 {
+	if level >= 4 {
 		maps.Copy(options.Env, level4Env(t))
 	}
 	c := harness.StartCluster(t, options)
 	flags := cliFlags(c, options.Security)
 	writeDataset(t, c.Broker(0))
 	var workloads []workload
-	if level >= topology.Level2 {
+	if level >= 2 {
 		workloads = append(workloads, startAccountChanges(t, c))
 	}
-	if level >= topology.Level3 {
+	if level >= 3 {
 		workloads = append(workloads, startKafkaLoad(t, c, options.Security))
 	}
-	if level >= topology.Level4 {
+	if level >= 4 {
 		workloads = append(workloads, startLevel4Load(t, c, options.Env))
 	}
-	if level >= topology.Level5 {
+	if level >= 5 {
 		workloads = append(workloads, startQueueLoad(t, c))
 	}
-	if level >= topology.Level6 {
+	if level >= 6 {
 		workloads = append(workloads, startLevel6Load(t, c))
 	}
-	if level >= topology.Level7 {
+	if level >= 7 {
 		workloads = append(workloads, startLevel7Load(t, c, options.Security))
 	}
-	if level >= topology.Level8 {
+	if level >= 8 {
 		workloads = append(workloads, startLevel8Load(t, c))
 	}
 	c.Broker(0).CreateTopic(t, topic, partitions, "")
@@ -143,7 +143,7 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 	if raisesLevel {
 		wantRejectedUpgrade("broker 0 runs a release")
 	}
-	if level < topology.Level6 {
+	if level < 6 {
 		for _, limit := range []string{`{"maxPerKey":4}`, `{"maxRate":"10/s"}`} {
 			c.Broker(2).Must(t, 409, "PUT", port, "/v1/queues/limited", limit)
 		}
@@ -151,7 +151,7 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 			callSQS(t, c.Broker(2), nil, 400, "CreateQueue", `{"QueueName":"limited"}`)
 		}
 	}
-	if level < topology.Level8 {
+	if level < 8 {
 		c.Broker(2).Must(t, 409, "PATCH", port, "/v1/topics/"+topic, `{"config":{"keepKeyOrder":true}}`)
 	}
 	c.Stop(t, 0)
@@ -159,7 +159,7 @@ func testRollingUpgrade(t *testing.T, path upgradePath) {
 		wantRejectedUpgrade("broker 0 is down")
 	}
 	start(0, current)
-	if level < topology.Level2 {
+	if level < 2 {
 		c.Broker(0).Must(t, 409, "PATCH", port, "/v1/groups/strict/config", `{"countTimeouts":true}`)
 	}
 

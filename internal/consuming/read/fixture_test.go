@@ -86,7 +86,7 @@ func newTestCluster(t *testing.T, change ...func(*testConfig)) *testCluster {
 			t.Fatal(err)
 		}
 		router := httpd.NewRouter()
-		consumehttp.New(consumehttp.Config{Fetcher: w.s, Streams: w.s, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel }}).Register(router)
+		consumehttp.New(consumehttp.Config{Fetcher: w.s, Streams: w.s}).Register(router)
 		w.h, r.brokers = router, append(r.brokers, w)
 		t.Cleanup(func() {
 			if n := w.s.Reader.Memory.Used() + w.s.Proxied.Used(); n != 0 {

@@ -8,24 +8,7 @@ type FeatureLevel int
 
 const (
 	// LevelUnknown is reported by a broker with an empty disk that has not joined a cluster yet.
-	LevelUnknown FeatureLevel = iota
-	// Level1 is the first released format.
-	Level1
-	// Level2 adds consumer group state that Level1 brokers would ignore.
-	Level2
-	// Level3 adds balanced placement, any partition count, log compaction and the Kafka listener.
-	Level3
-	// Level4 adds Kafka and HTTP transactions, tiered storage, links and the schema registry.
-	Level4
-	// Level5 adds work queues, share groups, push to webhooks and recorded offset margins.
-	Level5
-	// Level6 adds job ids, queue limits, retention that waits for queues, schedules and SQS queues.
-	Level6
-	// Level7 adds the stored state and peer messages that docs/internals/formats.md marks with it.
-	Level7
-	// Level8 adds the stored state and peer messages that docs/internals/formats.md marks with it.
-	Level8
-
+	LevelUnknown FeatureLevel = 0
 	// BaseLevel is the lowest level at which this release runs. Data of lower levels is read as it is.
 	BaseLevel FeatureLevel = 8
 	// LatestLevel is the highest level that this release supports.

@@ -91,17 +91,6 @@ type QueueSettings struct {
 	MaxRate   Rate `json:"maxRate,omitzero"`    // deliveries of the whole queue
 }
 
-// RequireLevel returns an error if a cluster at the given level cannot enforce s.
-func (s *QueueSettings) RequireLevel(level FeatureLevel) error {
-	switch {
-	case s.MaxPerKey != 0:
-		return RequireLevel(level, Level6, "maxPerKey")
-	case !s.MaxRate.IsZero():
-		return RequireLevel(level, Level6, "maxRate")
-	}
-	return nil
-}
-
 // DefaultQueueSettings returns the settings of a new queue. One that a Kafka client creates behaves
 // like Kafka's share groups.
 func DefaultQueueSettings(queue string, kafka bool) QueueSettings {
@@ -265,14 +254,6 @@ type Queue struct {
 	ConfigOnly bool `json:"configOnly,omitempty"`
 
 	SQS *SQSDefinition `json:"sqs,omitempty"` // nil unless an SQS client has changed the queue; lists omit it
-}
-
-// RequireLevel returns an error if a cluster at the given level cannot store q.
-func (q *Queue) RequireLevel(level FeatureLevel) error {
-	if q.SQS != nil {
-		return RequireLevel(level, Level6, "an SQS queue")
-	}
-	return q.QueueSettings.RequireLevel(level)
 }
 
 // QueueCounts counts the records of a queue.

@@ -41,14 +41,3 @@ func CheckTopicName(name string, internal bool) error {
 	}
 	return nil
 }
-
-// RequireTopicNames returns an error if a name may not be stored or sent to peers at the given level.
-// Brokers before Level4 treat every name that begins with "__" as internal.
-func RequireTopicNames(level FeatureLevel, names ...string) error {
-	for _, name := range names {
-		if strings.HasPrefix(name, "__") && !IsInternalTopic(name) {
-			return RequireLevel(level, Level4, "a topic name that begins with __")
-		}
-	}
-	return nil
-}

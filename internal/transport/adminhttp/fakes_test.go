@@ -266,7 +266,7 @@ func (*world) ConfirmAbsent(context.Context, string, string) error { return nil 
 // directory returns a Directory that has only the native groups of w.
 func (w *world) directory() *groups.Directory {
 	return &groups.Directory{
-		Native: w, FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel },
+		Native:         w,
 		CheckConnected: zero[error], AwaitTopics: w.CatchUp,
 	}
 }
