@@ -1104,7 +1104,11 @@ paths:
         order. The action covers the letters that existed at its first request. Repeat the request with `after` until the
         response has no `next`. Repeating it after an error loses no job.
 
-        Needs `read` and `write` on the dead-letter topic, and `read` on the jobs' topics.
+        If a job's record is gone, the letter's copy is appended to the job's topic as a new job. The topic's other queues
+        pass over it, but its consumer groups receive it.
+
+        Needs `read` and `write` on the dead-letter topic, and `read` on the jobs' topics. A copy also needs `write` on
+        those; without it, the letter is skipped as `gone`.
       parameters:
         - { name: all, in: query, description: As in the body., schema: { type: boolean } }
         - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
@@ -1146,8 +1150,8 @@ paths:
       tags: [queues]
       summary: Close dead letters without running their jobs.
       description: |
-        Selection and cursors work as for a retry. The letters stay in the dead-letter topic until its retention deletes
-        them. Needs `read` and `write` on that topic.
+        Selection and cursors work as for a retry. The letters stay in the dead-letter topic, unless that has a
+        retention. Needs `read` and `write` on that topic.
       parameters:
         - { name: all, in: query, description: As in the body., schema: { type: boolean } }
         - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
@@ -2088,11 +2092,11 @@ paths:
     get:
       operationId: describeTopicRetention
       tags: [topics]
-      summary: Show which queues and jobs keep the records of a topic with `retainUnsettled`.
+      summary: Show which queues and jobs keep the records of a topic from retention.
       description: Sizes are of one replica, and include archived records.
       responses:
         "200":
-          description: The report. Without `retainUnsettled`, all sizes are 0.
+          description: The report. If retention waits for no job, all sizes are 0.
           content:
             application/json: { schema: { $ref: "#/components/schemas/TopicRetention" } }
         "400": { $ref: "#/components/responses/BadRequest" }
@@ -5456,7 +5460,10 @@ components:
           description: Minimum age of a record before it is compacted.
         retainUnsettled:
           type: boolean
-          description: Whether retention keeps each record until every queue has settled it. `retentionBytes` then limits the backlog. It excludes compaction.
+          description: >-
+            Unset, `retentionMs` deletes no unfinished job of a queue, except of SQS queues and share groups. With true, no limit
+            deletes a record until every queue has settled it, even before the first queue exists; `retentionBytes` then limits
+            the backlog, and compaction is excluded. With false, unfinished jobs expire.
         keepKeyOrder:
           type: boolean
           description: Whether groups and queues with key order get each key's records in order after partitions are added.
@@ -5965,7 +5972,7 @@ components:
         backlog: { type: integer, format: int64, description: Records that are due or leased. }
         runnable: { type: integer, format: int64, description: "The part of the backlog that workers hold, or could hold now. It omits records that wait for their key, the end of a pause or a limit." }
         estimated: { type: boolean, description: "Some records have not been read yet, and count as due." }
-        retentionUsed: { type: number, description: The share of `retentionMs` or `retentionBytes` that the oldest unsettled record has used. Absent with `retainUnsettled`. }
+        retentionUsed: { type: number, description: The share of `retentionMs` or `retentionBytes` that the oldest unsettled record has used. A limit that waits for the queue does not count. }
         leased: { type: integer, format: int64 }
         delayed: { type: integer, format: int64, description: "Jobs in the state `waiting`, for their delay or a retry." }
         retrying: { type: integer, format: int64, description: Unsettled records whose last delivery failed. }
@@ -5993,7 +6000,7 @@ components:
             end: { $ref: "#/components/schemas/Offset" }
             limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `maxPerKey`, `maxRate`, `entries` or `queue-memory`." }
             retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
-            backlogFull: { type: boolean, description: "The records from `start` on exceed `retentionBytes`, so producers get 507." }
+            backlogFull: { type: boolean, description: "Producers get 507, because the records from `start` on exceed `retentionBytes`, or have expired while disk space is short." }
             lastReceive: { $ref: "#/components/schemas/Time" }
             waitsFor: { $ref: "#/components/schemas/Waits" }
             keyStart: { type: integer, format: int64, description: "With key order, after partitions were added: the first unfinished job that other partitions may wait for. The default is `start`." }
@@ -6105,7 +6112,7 @@ components:
       required: [topic, retainUnsettled, heldBytes, largestPartitionBytes, deadBytes, queues, unreportedPartitions]
       properties:
         topic: { type: string }
-        retainUnsettled: { type: boolean }
+        retainUnsettled: { type: boolean, description: "Whether retention waits for jobs, by the topic's setting or by default." }
         limitBytes: { type: integer, format: int64, description: "`retentionBytes`, if it is set. A partition that holds more rejects producers." }
         heldBytes: { type: integer, format: int64, description: The size of all partitions from their oldest unfinished jobs on. A topic without queues holds everything. }
         largestPartitionBytes: { type: integer, format: int64, description: The largest part of `heldBytes` in one partition. }
@@ -6211,12 +6218,11 @@ components:
         dryRun: { type: boolean, description: Only count. }
         after: { type: string, description: As in the query. }
         deadLetterTopic: { type: string, description: As in the query. }
-        onlyThisQueue: { type: boolean, description: "With `produce`, the other queues of the topic pass over the copies." }
+        onlyThisQueue: { type: boolean, description: "The other queues of the topic pass over the copies, even with `produce`." }
         produce:
           type: boolean
           description: >-
-            If a job's record is gone, append the letter's copy to the job's topic as a new job. Every queue and group on that
-            topic receives it. Needs `write` on the topic.
+            Make the copy of a job whose record is gone a job for every queue of its topic. Needs `write` on the topic.
       additionalProperties: false
     DeadLetterDiscard:
       type: object

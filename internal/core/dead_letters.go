@@ -150,10 +150,13 @@ type DeadLetterAction struct {
 	DeadLetterQuery
 	All     bool
 	Discard bool
-	// Produce appends a copy of a job whose record is gone to its topic, for all readers of that topic.
+	// A retry appends a copy of a job whose record is gone to its topic. With Produce, the copy is a job
+	// for every queue of that topic.
 	Produce bool
-	// OnlyThisQueue makes the other queues of the topic pass over such a copy.
+	// OnlyThisQueue makes the other queues pass over the copy even with Produce.
 	OnlyThisQueue bool
+	// WithoutCopies skips such jobs instead, because the caller may not write to their topics.
+	WithoutCopies bool
 	DryRun        bool
 	// Sources, unless it is nil, limits a retry to the topics for which the caller was authorized.
 	Sources []string
@@ -164,7 +167,7 @@ type SkipReason string
 
 // Values of SkipReason. Brokers and clients exchange these strings.
 const (
-	SkipGone         SkipReason = "gone"         // the job's record no longer exists; Produce would copy it
+	SkipGone         SkipReason = "gone"         // the job's record no longer exists, and the caller may not produce a copy
 	SkipNoCopy       SkipReason = "no-copy"      // likewise, but no copy can be produced
 	SkipUnsubscribed SkipReason = "unsubscribed" // the queue does not read the job's topic
 	SkipUnverified   SkipReason = "unverified"   // see DeadLetter.Verified

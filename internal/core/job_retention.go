@@ -6,16 +6,16 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// TopicRetention says what unfinished jobs keep of a topic with retainUnsettled (Q10). Sizes are of
-// one replica, and include archived records.
+// TopicRetention says what unfinished jobs keep of a topic (Q10). Sizes are of one replica, and include
+// archived records.
 type TopicRetention struct {
 	Topic           string `json:"topic"`
-	RetainUnsettled bool   `json:"retainUnsettled"`
-	LimitBytes      int64  `json:"limitBytes,omitempty"` // retentionBytes, which applies to each partition
+	RetainUnsettled bool   `json:"retainUnsettled"`      // retention waits for jobs, by the setting or by default
+	LimitBytes      int64  `json:"limitBytes,omitempty"` // retentionBytes, if it rejects producers instead of deleting
 	HeldBytes
 	// DeadBytes precede the held ones, and are kept for jobs that have died within the retention.
 	DeadBytes int64 `json:"deadBytes"`
-	// Queues are those that hold any bytes, largest first. A topic without queues keeps everything.
+	// Queues are those that hold any bytes, largest first.
 	Queues []QueueRetention `json:"queues"`
 	// UnreportedPartitions are missing from the sizes, because their leaders did not respond.
 	UnreportedPartitions int `json:"unreportedPartitions"`

@@ -201,7 +201,9 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 // copyTopics creates or updates the mirrors of the topics in d.
 func (y *syncer) copyTopics(ctx context.Context, d *source.Description, result *synced) {
 	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
-	y.resolveRetainUnsettled(d.Topics)
+	if !d.IsSupportedSkein() {
+		y.keepRetainUnsettled(d.Topics)
+	}
 	result.addProblems(importInShares(d.Topics, func(topics []manifest.Topic) manifest.Result {
 		return manifest.Apply(ctx, y.s.cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Topics: topics})
 	}))
@@ -290,18 +292,11 @@ func (y *syncer) amendImports(ctx context.Context, d *source.Description) (probl
 	return problems
 }
 
-// resolveRetainUnsettled replaces what the source reports for that setting with what the mirror
-// should store. If the source does not report it, the mirror keeps its own value.
-func (y *syncer) resolveRetainUnsettled(topics []manifest.Topic) {
+// keepRetainUnsettled lets mirrors keep their own value of that setting, which their source does not have.
+func (y *syncer) keepRetainUnsettled(topics []manifest.Topic) {
 	for i := range topics {
-		want := &topics[i]
-		switch {
-		case want.Config.RetainUnsettled == nil:
-			mirror, _ := y.s.cfg.Catalog.Lookup(want.Name)
-			want.Config.RetainUnsettled = mirror.Config.RetainUnsettled
-		case !want.Config.RetainsUnsettled():
-			want.Config.RetainUnsettled = nil
-		}
+		mirror, _ := y.s.cfg.Catalog.Lookup(topics[i].Name)
+		topics[i].Config.RetainUnsettled = mirror.Config.RetainUnsettled
 	}
 }
 

@@ -17,15 +17,15 @@ func (n *services) makeCore() (err error) {
 	n.handleCalls(n.admin.Calls())
 	n.makeProduceWarnings()
 	n.makeDeadLetters(queues.NewRetrier(n.queues))
-	jobs := queues.NewJobs(n.queues, queues.JobsConfig{
+	n.jobs = queues.NewJobs(n.queues, queues.JobsConfig{
 		Letters:    n.deadLetters,
 		CheckDelay: n.producer.CheckRetained,
 		Brokers:    func() int { return n.members.Cluster().Size() },
 	})
-	n.handleCalls(jobs.Calls())
-	n.makeSchedules(jobs)
+	n.handleCalls(n.jobs.Calls())
+	n.makeSchedules(n.jobs)
 	n.core = core.Broker{
-		Jobs: jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue, n.groups.WithoutQueues()),
+		Jobs: n.jobs, DeadLetters: n.deadLetters, SQSQueues: queues.NewSQS(n.queues, n.catalogue, n.groups.WithoutQueues()),
 		Appender: n.producer, Outbox: n.outbox, Schedules: n.schedules,
 		Fetcher: n.reads, Streams: n.consumers.Streamer, Blocked: n.consumers.Coordinator,
 		Logs:   n.reads.LeaderLogs(n.store, logStarts{&n.logs}, n.leases),

@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/access"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/queues"
 	"github.com/skeinmq/skein/internal/queues/dlq"
 )
@@ -21,6 +24,50 @@ func (n *services) makeDeadLetters(retrier *queues.Retrier) {
 	})
 	n.handleCalls(retrier.Calls())
 	n.handleCalls(n.deadLetters.Calls())
+}
+
+// unlimited is the retention of a dead-letter topic that has none of its own. A letter is the last copy of
+// its job, and nobody has decided yet that it may go.
+const unlimited int64 = -1
+
+// keepDeadLetters gives that retention to the dead-letter topics that the broker has not created with it,
+// until ctx ends. Each broker looks at the queues and groups that it leads.
+func (n *services) keepDeadLetters(ctx context.Context) error {
+	intervals := wait.Backoff{Min: time.Second, Max: time.Minute}
+	for wait.Sleep(ctx, intervals.Next(0)) {
+		pass, cancel := context.WithTimeout(ctx, call.Timeout)
+		names := n.consumers.Admin.DeadLetterTopics()
+		coordinated, _ := n.queues.Coordinator.Coordinated(pass) // the next pass gets the others
+		for _, q := range coordinated {
+			names = append(names, q.DeadLetterTopic)
+		}
+		for _, name := range names {
+			n.keepDeadLetterTopic(pass, name)
+		}
+		cancel()
+	}
+	return nil
+}
+
+func (n *services) keepDeadLetterTopic(ctx context.Context, name string) {
+	followsBroker := func(t topology.Topic) bool { return t.Config.RetentionMS == nil && !t.Import.Closed() }
+	cached, exists := n.catalogue.Lookup(name)
+	if !exists || !followsBroker(cached) {
+		return
+	}
+	current, err := n.catalogue.Current(ctx, name) // an operator may just have set a retention
+	if err != nil || !followsBroker(current) {
+		return
+	}
+	var patch topology.TopicPatch
+	setting, _ := topology.FindTopicSetting("retentionMs")
+	setting.Set(&patch, unlimited)
+	_, err = n.catalogue.Update(ctx, name, patch)
+	if err != nil {
+		n.log.Warn().Err(err).Str("topic", name).Msg("cannot stop a dead-letter topic from expiring; will retry")
+		return
+	}
+	n.log.Info().Str("topic", name).Msg("dead-letter topic has no retention of its own, and now keeps its records")
 }
 
 // deadLetterWriter implements deadletter.Writer.
@@ -54,9 +101,10 @@ func (d deadLetterWriter) create(ctx context.Context, group, topic string) error
 		}
 	}
 	ctx = core.WithCaller(ctx, owner)
-	_, _, err := d.n.catalogue.Create(ctx, topic, 0, topology.TopicConfig{})
+	config := topology.TopicConfig{RetentionMS: new(unlimited)}
+	_, _, err := d.n.catalogue.Create(ctx, topic, 0, config)
 	if d.forQueues && errors.Is(err, topology.ErrConflict) {
-		if d.n.catalogue.CreateBeyondLimits(ctx, topic) == nil {
+		if d.n.catalogue.CreateBeyondLimits(ctx, topic, config) == nil {
 			return nil
 		}
 	}

@@ -21,6 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/replication/scrub"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/views/archiveview"
+	"github.com/skeinmq/skein/internal/views/diskpressure"
 	"github.com/skeinmq/skein/internal/views/logview"
 	"github.com/skeinmq/skein/internal/views/reads"
 )
@@ -38,6 +39,7 @@ type logs struct {
 	scrubber  *scrub.Scrubber // nil if disabled
 
 	archiver       *archive.Archiver
+	diskPressure   *diskpressure.Monitor
 	archiveLogs    *archiveview.Logs
 	archiveCluster *archiveview.Cluster
 	claim          *claim.Store
@@ -181,9 +183,10 @@ func (n *logs) makeTxnLogs() error {
 }
 
 func (n *logs) makeArchiver() (err error) {
+	n.diskPressure = diskpressure.New(diskpressure.Config{Disk: n.store, Calls: n.calls, Live: n.Live, Route: n.owner.Route})
 	n.archiveLogs = archiveview.New(archiveview.Config{
 		Views: n.views, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
-		Live: n.Live, Replicas: n.Replicas,
+		Live: n.Live, Replicas: n.Replicas, IsShort: n.diskPressure.IsShort,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,
 		Incomplete: n.replica.IncompleteLogs, BeforeRetain: n.retention.RetentionLimit, KeepSharedKeys: n.keepSharedKeys,
 	})

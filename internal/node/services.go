@@ -64,6 +64,7 @@ type services struct {
 	consumers   *consuming.Service
 	kafkaGroups *kafkagroups.Coordinator
 	queues      *queues.Service
+	jobs        *queues.Jobs
 	shareGroups *sharegroups.Coordinator
 	push        *push.Service
 	deadLetters *dlq.Service
@@ -106,6 +107,10 @@ func (n *services) makeProducer() (err error) {
 		Confirm:        n.Confirm, Transactions: n.txnLogs, LogicalStart: n.views.Evicted().Start,
 		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {
 			return n.queues.Leader.AdmitRecords(&t, p, finishing)
+		},
+		CheckSpace: func(log topology.LogID) error { return n.queues.Leader.CheckSpace(log) },
+		JobRetention: func(ctx context.Context, t *topology.Topic) (core.TopicRetention, error) {
+			return n.jobs.RecentRetention(ctx, t)
 		},
 		PurgedEnd: func(ctx context.Context, log topology.LogID) (topology.Offset, error) {
 			return n.queues.Leader.PurgedEnd(ctx, log)
@@ -182,7 +187,7 @@ func (n *services) makeQueues() error {
 		Topics: n.catalogue, Records: n.views.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n: n, forQueues: true}, MemoryBytes: n.cfg.QueueMemory,
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
-		IsFull:       n.isFull, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
+		IsFull:       n.isFull, IsShort: n.diskPressure.IsShort, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		Broker:    func() core.Broker { return n.core },

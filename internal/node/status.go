@@ -129,7 +129,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 		Decided:         n.replica.Decided,
 		DecidedEnd:      n.views.Led().DecidedEnd,
 		Others:          n.peerStatuses,
-		Troubles:        n.troubles,
+		Troubles:        func() []topology.Trouble { return append(n.troubles(), n.queues.Leader.Troubles()...) },
 		Impairments:     n.impairments,
 		Stalling:        n.stalling,
 		Ends:            n.consumers.Admin.Ends,

@@ -43,6 +43,12 @@ type ProducerConfig struct {
 	// records. It is required if a topic can have retainUnsettled, and called only for such a topic.
 	AdmitJobs func(t topology.Topic, p topology.Partition, finishing bool) error
 
+	// CheckSpace returns topology.ErrBacklogFull if a queue keeps expired records of a log that this broker
+	// leads while disk space is short. JobRetention reports what the queues of a topic keep. Both are nil if
+	// there are no queues.
+	CheckSpace   func(topology.LogID) error
+	JobRetention func(context.Context, *topology.Topic) (core.TopicRetention, error)
+
 	// PurgedEnd returns the offset below which shared keys no longer match, in a log that this broker leads.
 	// It is nil if there are no queues.
 	PurgedEnd func(context.Context, topology.LogID) (topology.Offset, error)
@@ -121,7 +127,7 @@ func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendReq
 	req := requests.Get().(*request)
 	req.in, req.principal, req.draining = in, c.Principal, c.Draining
 	err := p.run(ctx, req)
-	err = p.explainMissingTopic(ctx, req, err)
+	err = p.explain(ctx, req, err)
 	res := core.AppendResult{Duplicate: req.duplicate}
 	res.Leader, res.HasLeader = p.leaderOf(req)
 	if err == nil && in.WantReceipts {
@@ -132,8 +138,12 @@ func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendReq
 	return res, err
 }
 
-// explainMissingTopic replaces the error of a request whose topic was recreated while it ran.
-func (p *Producer) explainMissingTopic(ctx context.Context, req *request, err error) error {
+// explain adds the causes that a leader's result cannot carry: the queue behind a full backlog, or that the
+// topic was recreated while the request ran.
+func (p *Producer) explain(ctx context.Context, req *request, err error) error {
+	if errors.Is(err, topology.ErrBacklogFull) {
+		return p.nameHolder(ctx, req.topic, err)
+	}
 	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && req.in.TopicID == uuid.Nil {
 		return checkRecreated(ctx, p.cfg.Topics, &req.topic, err)
 	}
@@ -199,7 +209,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	if err := p.checkTimestamps(req); err != nil {
 		return err
 	}
-	if err := p.checkRecordDelays(req); err != nil {
+	if err := p.checkRecordDelays(ctx, req); err != nil {
 		return err
 	}
 	if err := req.topic.CheckOpen(); err != nil {

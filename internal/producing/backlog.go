@@ -1,8 +1,12 @@
 package producing
 
 import (
+	"context"
+	"errors"
+	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -10,16 +14,39 @@ import (
 // checkBacklog returns topology.ErrBacklogFull if unsettled jobs fill a partition that this broker leads (Q10).
 // A mirror or a restore takes all that its source holds.
 func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition, finishing bool) error {
-	if !t.Config.RetainsUnsettled() || t.Import.Closed() {
+	if t.Import.Closed() {
+		return nil
+	}
+	if p.cfg.CheckSpace != nil && !finishing {
+		err := p.cfg.CheckSpace(t.Log(partition))
+		if err != nil {
+			return err
+		}
+	}
+	if !t.Config.RetainsUnsettled() {
 		return nil
 	}
 	return p.cfg.AdmitJobs(*t, partition, finishing)
 }
 
+// nameHolder adds to a topology.ErrBacklogFull the queue that keeps most of t, unless it names one.
+func (p *Producer) nameHolder(ctx context.Context, t topology.Topic, err error) error {
+	_, isNamed := errors.AsType[topology.HeldByError](err)
+	if isNamed || p.cfg.JobRetention == nil {
+		return err
+	}
+	report, _ := p.cfg.JobRetention(ctx, &t) // the error is true without the name
+	if len(report.Queues) == 0 {
+		return err
+	}
+	return fmt.Errorf("queue %q: %w", report.Queues[0].Queue, err)
+}
+
 // admitBacklog checks rb, which follows the rejected batches of its group commit. Space that is freed
 // meanwhile must not let rb overtake them. A transaction that has been decided must be able to finish.
 func (pl *pipeline) admitBacklog(rb *batch, t *topology.Topic, rejected []*batch) error {
-	if !t.Config.RetainsUnsettled() || rb.decided || rb.isMarker() {
+	isInternal := t.ID == uuid.Nil
+	if isInternal || rb.decided || rb.isMarker() {
 		return nil
 	}
 	if rb.dest.finishing { // dead letters have no order

@@ -109,7 +109,7 @@ func (s Sealer) check(ctx context.Context, t *topology.Topic, records []core.Out
 		case ms != core.NoTimestamp && (ms < lowest || ms > highest):
 			err = fmt.Errorf("timestamp %d: outside the topic's message.timestamp.before.max.ms and message.timestamp.after.max.ms", ms)
 		default:
-			err = s.p.checkDelayHeaders(t, r.Headers)
+			err = s.p.checkDelayHeaders(ctx, t, r.Headers)
 		}
 		if err != nil {
 			return core.Invalid("record %d of the request, for topic %s: %w", r.Number, t.Name, err)

@@ -71,7 +71,7 @@ func (p *Producer) AppendWrites(ctx context.Context, c core.Caller, r core.Write
 	}
 	for _, w := range writes {
 		result := &results[w.index]
-		result.Err = p.explainMissingTopic(ctx, w.request, w.err)
+		result.Err = p.explain(ctx, w.request, w.err)
 		if w.err == nil {
 			stored := (*receipts)(w.request)
 			result.Receipt = stored.At(0)

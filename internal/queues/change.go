@@ -107,6 +107,10 @@ func (co *Coordinator) hasMemberOfRemovedTopic(old, d *catalog.Definition) bool 
 const replacementAdvice = "create another queue with from=latest once this one is empty " +
 	"(by default, a new queue runs all retained jobs again, including finished ones)"
 
+// formerDeliveries is in stored definitions whose creation gave no maxDeliveries. Repeating such a
+// creation is no conflict.
+const formerDeliveries = 5
+
 // edit applies r to d. It modifies nothing that d shares with the stored definition.
 func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision int64, r *changeRequest) (err error) {
 	before, defaults := d.QueueSettings, topology.DefaultQueueSettings(d.Name, d.Kafka)
@@ -116,6 +120,9 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	}
 	if mustMatch {
 		d.QueueSettings = defaults
+		if before.MaxDeliveries == formerDeliveries {
+			d.MaxDeliveries = formerDeliveries
+		}
 	}
 	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
 		return err

@@ -14,7 +14,7 @@ import (
 // jobHandler serves the calls of Jobs and Retrier at a partition's leader.
 type jobHandler struct {
 	leader     *Leader
-	checkDelay func(*topology.Topic, time.Duration) error // only handleJob needs it
+	checkDelay func(t *topology.Topic, delay time.Duration, retentionWaits bool) error // only handleJob needs it
 }
 
 func (h *jobHandler) handleJob(ctx context.Context, r jobRequest) (result jobResult, _ error) {
@@ -36,7 +36,7 @@ func (h *jobHandler) handleJob(ctx context.Context, r jobRequest) (result jobRes
 		return unknownJob("the record at offset %d has another timestamp; the topic may have been created again", r.Offset), nil
 	}
 	if r.Retry != nil {
-		if err := h.checkRetry(reader.topic, stored.appended, *r.Retry); err != nil {
+		if err := h.checkRetry(reader.topic, &reader.definition.Queue, stored.appended, *r.Retry); err != nil {
 			return result, err
 		}
 	}
@@ -78,15 +78,16 @@ func unknownJob(format string, args ...any) jobResult {
 
 // checkRetry rejects a delay during which retention would delete the job. Retention counts from the
 // append time.
-func (h *jobHandler) checkRetry(t *topology.Topic, appended time.Time, delay time.Duration) error {
+func (h *jobHandler) checkRetry(t *topology.Topic, q *topology.Queue, appended time.Time, delay time.Duration) error {
 	if delay <= 0 {
 		return nil
 	}
-	if err := h.checkDelay(t, delay); err != nil {
+	waits := t.Config.WaitsFor(q)
+	if err := h.checkDelay(t, delay, waits); err != nil {
 		return core.Invalid("delay or deliverAt: %w", err)
 	}
 	age := time.Since(appended)
-	if !t.Config.RetainsUnsettled() && h.checkDelay(t, age+delay) != nil {
+	if !waits && h.checkDelay(t, age+delay, false) != nil {
 		return core.Invalid("delay or deliverAt: the job is %s old, so retention would delete it first; raise the retentionMs of topic %s, or set retainUnsettled",
 			age.Round(time.Second), t.Name)
 	}

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -31,13 +32,14 @@ type Jobs struct {
 
 	retention call.Call[retentionQuery, core.TopicRetention]
 	history   call.Call[history.Query, history.Report]
+	reports   recentReports
 }
 
 // JobsConfig holds what Jobs needs besides its Service. All fields are required.
 type JobsConfig struct {
 	Letters Letters
-	// CheckDelay returns an error unless a topic keeps a new record for the given time.
-	CheckDelay func(*topology.Topic, time.Duration) error
+	// CheckDelay returns an error unless a topic keeps a new job for the given time.
+	CheckDelay func(t *topology.Topic, delay time.Duration, retentionWaits bool) error
 	// Brokers returns the size of the cluster.
 	Brokers func() int
 }
@@ -55,6 +57,7 @@ func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
 	handler := &jobHandler{leader: s.Leader, checkDelay: cfg.CheckDelay}
 	j := &Jobs{peers: s.peers, cfg: cfg, Set: set}
+	j.reports.byTopic = map[uuid.UUID]recentReport{}
 	j.job = call.New(set, "queues/job", handler.handleJob)
 	j.list = call.New(set, "queues/jobs", handler.handleList)
 	j.purge = call.New(set, "queues/purge", handler.handlePurge)
@@ -113,6 +116,9 @@ func (j *Jobs) CancelJob(ctx context.Context, c core.Caller, queue string, id to
 func (j *Jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, delay time.Duration) (topology.Job, error) {
 	ctx = core.WithCaller(ctx, c)
 	before, err := j.run(ctx, call.Read, queue, id, jobRequest{}, nil)
+	if errors.Is(err, topology.ErrGone) {
+		return topology.Job{}, fmt.Errorf("%w; if the job is dead, retry its dead letter", err)
+	}
 	if err != nil {
 		return topology.Job{}, err
 	}

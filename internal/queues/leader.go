@@ -31,7 +31,8 @@ type Leader struct {
 	keyOrder   *keyorder.Gate
 	pulls      singleflight.Group
 	opened     atomic.Pointer[openedRanges]
-	unfinished chan struct{} // wakes maintain
+	held       atomic.Pointer[heldLogs] // as of updateFloors
+	unfinished chan struct{}            // wakes maintain
 
 	memory    *fair.Pool // of entries; shared with the Coordinator's definitions
 	cache     *fair.Pool // of cursors
@@ -58,6 +59,7 @@ func newLeader(pr *peers, memory *fair.Pool) *Leader {
 		exports:    exportCache{memory: cfg.newPool("queue_export_bytes", cfg.MemoryBytes), last: map[exportKey]*ledgerExport{}},
 		history:    history.New(time.Now(), cfg.MemoryBytes/4, cfg.Registerer),
 	}
+	ld.held.Store(new(heldLogs))
 	ld.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
 		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")
 	ld.rates = ratelimit.NewGate(pr.askTokens, ld.feeds.mark)

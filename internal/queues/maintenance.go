@@ -46,8 +46,10 @@ func (ld *Leader) maintain(ctx context.Context) {
 func (ld *Leader) maintainPartition(ctx context.Context, pt *partition, t *topology.Topic, survey bool) {
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
-	if start := pt.retention.wanted(t); start > ld.cfg.Records.Info(pt.log).Start && !t.Config.RetainsUnsettled() {
-		ld.expire(ctx, pt, t, start)
+	wanted := pt.retention.wanted(t)
+	start := ld.cfg.Records.Info(pt.log).Start
+	if wanted.start > start {
+		ld.expire(ctx, pt, t, wanted, start)
 	}
 	var end topology.Offset
 	if survey {

@@ -102,7 +102,7 @@ func (ld *Leader) progress(ctx context.Context, name string, ranges call.Ranges,
 				ratelimit.LimitStatus(&status, d.MaxRate, ld.rates.IsLimiting(rateSource(pt, d)))
 			}
 			status.LastReceive = ld.feeds.lastReceive(t.ID, d.Name).UTC()
-			ld.describeRetention(pt, t, &status) // it reads the disk, so it must not hold the ledger
+			ld.describeRetention(pt, t, d, &status) // it reads the disk, so it must not hold the ledger
 			if d.Push != "" && ld.cfg.PushStatus != nil {
 				status.PushStatus = ld.cfg.PushStatus(d.Queue, d.PushOwner, t.Name)
 			}

@@ -2,9 +2,9 @@ package queues
 
 import (
 	"context"
-	"fmt"
 	"maps"
 	"slices"
+	"sort"
 	"sync/atomic"
 	"time"
 
@@ -15,13 +15,15 @@ import (
 )
 
 // Retention asks before it deletes records, and asks again a few seconds later if it is held back.
+// Each queue of the partition then does one of two things:
 //
-// On an ordinary topic, each queue first gives up on its jobs among those records (Q5). That includes the
-// ones that it has not examined, since only reading them tells which are delayed or filtered out.
+//   - If retention waits for it (topology.TopicConfig.WaitsFor), it lets go only the records below its
+//     floor (Q10). A ledger can lack a queue, as on a partition that was just added. The floor therefore
+//     counts only for records that are older than the last comparison with the coordinators.
+//   - Otherwise it gives up on its jobs among those records (Q5). That includes the ones that it has not
+//     examined, since only reading them tells which are delayed or filtered out.
 //
-// On a topic with retainUnsettled, retention stops at the ledger's floor (Q10). A ledger can lack a
-// queue, as on a partition that was just added. The floor therefore counts only for records that are older
-// than the last comparison with the coordinators.
+// Without retainUnsettled, a size limit waits for no queue, so one queue can do both.
 
 // retentionState is what a partition's leader knows about retention without asking the ledger.
 type retentionState struct {
@@ -33,20 +35,23 @@ type retentionState struct {
 // retentionRequest is the start that retention last wanted, under the topic's settings at that time.
 type retentionRequest struct {
 	start   topology.Offset
+	forced  topology.Offset // the part of start for which retention waits for no queue
 	updated time.Time
 }
 
-// wanted returns the start that retention wants, or 0 if it has not asked since t changed.
-func (rs *retentionState) wanted(t *topology.Topic) topology.Offset {
-	if r := rs.request.Load(); r != nil && r.updated.Equal(t.Updated) {
-		return r.start
+// wanted returns what retention wants, or zero if it has not asked since t changed.
+func (rs *retentionState) wanted(t *topology.Topic) retentionRequest {
+	r := rs.request.Load()
+	if r == nil || !r.updated.Equal(t.Updated) {
+		return retentionRequest{}
 	}
-	return 0
+	return *r
 }
 
-// waitsAt reports whether retention wants to delete a record from floor on. A margin holds none.
+// waitsAt reports whether retention waits to delete a record from floor on. A margin holds none.
 func (rs *retentionState) waitsAt(t *topology.Topic, p topology.Partition, floor topology.Offset) bool {
-	return t.MarginsOf(p).Count(floor, rs.wanted(t)) > 0
+	r := rs.wanted(t)
+	return t.MarginsOf(p).Count(max(floor, r.forced), r.start) > 0
 }
 
 // BeforeRetain is called before retention moves the start of log, and returns how far it may move now.
@@ -63,28 +68,57 @@ func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 		}
 		return start
 	}
-	if !retains && ld.cfg.IsFull(t.PartitionToken(log.Partition)) {
-		return start // letters would take the space that only retention can free
+	if t.Config.ExpiresUnsettled() && ld.cfg.IsFull(t.PartitionToken(log.Partition)) {
+		return start // even if the ledger cannot be loaded
 	}
 	pt, err := ld.open(&t, log.Partition)
 	if err != nil {
 		return 0
 	}
-	pt.retention.request.Store(&retentionRequest{start, t.Updated})
+	request := retentionRequest{start: start, forced: ld.startBySize(pt, &t, start), updated: t.Updated}
+	pt.retention.request.Store(&request)
+
 	ctx, cancel := context.WithTimeout(ld.tasks.ctx, 2*scanSlice)
 	defer cancel()
-	if !retains {
-		return ld.expire(ctx, pt, &t, start)
+	released := ld.release(ctx, pt, &t, start)
+	if retains {
+		return released
 	}
-	history := ld.deadHistory(pt, &t)
-	stored := ld.cfg.Records.Info(log).Start
-	var allowed topology.Offset
-	_ = pt.shard.With(ctx, func(m *ledger.Machine) { // without the ledger, everything stays
-		start = m.FirstDead(stored, start, func(died time.Time) bool { return ld.cfg.Age(died).Abs() < history })
-		allowed = m.Release(time.Now(), start)
-		pt.retention.unconfirmed.Store(m.Confirmed() < ld.cfg.Records.HighWatermark(log))
+	return ld.expire(ctx, pt, &t, request, released)
+}
+
+// startBySize returns how far, up to start, the size limit deletes records whose jobs are unfinished.
+func (ld *Leader) startBySize(pt *partition, t *topology.Topic, start topology.Offset) topology.Offset {
+	policy, _ := ld.cfg.Topics.Policy(t.ID)
+	if policy.RetentionBytes <= 0 || t.Config.RetainsUnsettled() {
+		return 0
+	}
+	first := min(start, ld.cfg.Records.Info(pt.log).Start)
+	deleted := sort.Search(int(start-first), func(i int) bool {
+		laterBytes, _ := ld.cfg.Backlog(pt.log, first+topology.Offset(i)+1)
+		return laterBytes < policy.RetentionBytes
 	})
-	if allowed < start {
+	return first + topology.Offset(deleted)
+}
+
+// release returns how far, up to start, the queues that retention waits for have finished. It returns 0
+// if there is none.
+func (ld *Leader) release(ctx context.Context, pt *partition, t *topology.Topic, start topology.Offset) topology.Offset {
+	history := ld.deadHistory(pt, t)
+	stored := ld.cfg.Records.Info(pt.log).Start
+	var allowed topology.Offset
+	var isAwaited bool
+	_ = pt.shard.With(ctx, func(m *ledger.Machine) { // without the ledger, everything stays
+		_, queue := m.Floor(time.Now(), t.Config)
+		isAwaited = queue != "" || t.Config.RetainsUnsettled()
+		if !isAwaited {
+			return
+		}
+		start = m.FirstDead(stored, start, func(died time.Time) bool { return ld.cfg.Age(died).Abs() < history })
+		allowed = m.Release(time.Now(), t.Config, start)
+		pt.retention.unconfirmed.Store(m.Confirmed() < ld.cfg.Records.HighWatermark(pt.log))
+	})
+	if isAwaited && allowed < start {
 		ld.continueLater(pt) // a queue may only have to pass over filtered records
 	}
 	return allowed
@@ -94,25 +128,40 @@ func (ld *Leader) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 // shortage of space ends that early, because the dead letter has a copy.
 func (ld *Leader) deadHistory(pt *partition, t *topology.Topic) time.Duration {
 	policy, _ := ld.cfg.Topics.Policy(t.ID)
-	if ld.cfg.IsFull(pt.token) || ld.exceedsBytes(pt.log, 0, policy.RetentionBytes) {
+	if ld.cfg.IsFull(pt.token) || ld.cfg.IsShort(pt.token) || ld.exceedsBytes(pt.log, 0, policy.RetentionBytes) {
 		return 0
 	}
 	return policy.RetentionAge
 }
 
-// expire makes the queues of a partition give up on the jobs below start, and returns how far they are.
-func (ld *Leader) expire(ctx context.Context, pt *partition, t *topology.Topic, start topology.Offset) topology.Offset {
+// expire makes the queues of a partition give up on the jobs that retention does not wait for, and returns
+// how far it may go. released is the result of release.
+func (ld *Leader) expire(ctx context.Context, pt *partition, t *topology.Topic, r retentionRequest, released topology.Offset) topology.Offset {
 	definitions, err := pt.definitions(ctx)
 	if err != nil {
 		return 0
 	}
-	allowed := start
+	isFull := ld.cfg.IsFull(pt.token)
+	allowed := r.start
 	for _, d := range definitions {
-		reached, err := ld.expireQueue(core.WithCaller(ctx, core.Caller{Principal: d.Creator}), pt, t, d, start)
-		allowed = min(allowed, reached)
-		if isUnfinished(err) || ctx.Err() != nil {
-			ld.continueLater(pt)
+		var reached topology.Offset
+		expired := r.start
+		if t.Config.WaitsFor(&d.Queue) {
+			reached = released
+			expired = r.forced
 		}
+		switch {
+		case reached >= expired:
+		case isFull: // letters would take the space that only retention can free
+			reached = expired
+		default:
+			given, err := ld.expireQueue(core.WithCaller(ctx, core.Caller{Principal: d.Creator}), pt, t, d, expired)
+			reached = max(reached, given)
+			if isUnfinished(err) || ctx.Err() != nil {
+				ld.continueLater(pt)
+			}
+		}
+		allowed = min(allowed, reached)
 	}
 	return allowed
 }
@@ -207,88 +256,4 @@ func (pr *peers) findReaders(ctx context.Context, topics []string) (revisions ma
 		}
 	}
 	return revisions, gathered.Err() == nil
-}
-
-// updateFloors publishes the floors for AdmitRecords, which must not wait for a ledger.
-func (ld *Leader) updateFloors(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, maintenanceInterval)
-	defer cancel()
-	retaining := 0
-	ld.eachServed(func(pt *partition, t *topology.Topic) {
-		if !t.Config.RetainsUnsettled() {
-			pt.retention.floor.Store(nil)
-			return
-		}
-		var floor topology.Offset
-		if pt.shard.With(ctx, func(m *ledger.Machine) { floor = m.Floor(time.Now()) }) != nil {
-			return
-		}
-		pt.retention.floor.Store(&floor)
-		if pt.retention.waitsAt(t, pt.log.Partition, max(floor, ld.cfg.Records.Info(pt.log).Start)) {
-			retaining++
-		}
-	})
-	ld.retaining.Set(float64(retaining))
-}
-
-// minBacklogAllowance is the least by which the writes that finish jobs may exceed retentionBytes. The
-// last request that a producer got in can already exceed a small limit by about half of it.
-const minBacklogAllowance = 32 << 20
-
-// AdmitRecords returns topology.ErrBacklogFull if the records from the floor on exceed the retentionBytes
-// of a partition that this broker leads. t has retainUnsettled. Records that are finishing jobs have an
-// allowance, or a worker that writes to its own topic could never drain it.
-func (ld *Leader) AdmitRecords(t *topology.Topic, p topology.Partition, finishing bool) error {
-	policy, _ := ld.cfg.Topics.Policy(t.ID)
-	if policy.RetentionBytes <= 0 {
-		return nil
-	}
-	floor := ld.cfg.Records.Info(t.Log(p)).Start
-	if ld.hasLedger(t, topology.LedgersTopic(t.ID), p) {
-		pt, err := ld.open(t, p)
-		if err != nil {
-			return nil // the write fails for the same reason
-		}
-		known := pt.retention.floor.Load()
-		if known == nil {
-			return nil // a new leader must not take settled records for a backlog
-		}
-		floor = max(floor, *known)
-	}
-	limit := policy.RetentionBytes
-	if finishing {
-		limit += max(limit/4, minBacklogAllowance)
-	}
-	if ld.exceedsBytes(t.Log(p), floor, limit) {
-		return fmt.Errorf("%s/%d: %w", t.Name, p, topology.ErrBacklogFull)
-	}
-	return nil
-}
-
-// exceedsBytes reports whether a log from an offset on is larger than limit, if that is positive.
-func (ld *Leader) exceedsBytes(log topology.LogID, from topology.Offset, limit int64) bool {
-	if limit <= 0 {
-		return false
-	}
-	bytes, _ := ld.cfg.Backlog(log, from)
-	return bytes > limit
-}
-
-// describeRetention adds to a queue's status how its oldest unsettled record stands with retention.
-func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, status *topology.QueuePartition) {
-	policy, _ := ld.cfg.Topics.Policy(t.ID)
-	if t.Config.RetainsUnsettled() {
-		status.Retaining = pt.retention.waitsAt(t, pt.log.Partition, status.Start)
-		status.BacklogFull = ld.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)
-		return
-	}
-	if status.Backlog+status.Delayed == 0 {
-		return
-	}
-	bytes, since := ld.cfg.Backlog(pt.log, status.Start)
-	var age time.Duration
-	if !since.IsZero() {
-		age = time.Since(since)
-	}
-	status.RetentionUsed = policy.RetentionUsed(age, bytes)
 }

@@ -28,7 +28,7 @@ func newHeldMetrics(ld *Leader) heldMetrics {
 	return heldMetrics{
 		leader: ld,
 		bytes: with.GaugeVec("skein_topic_held_bytes",
-			"Disk space that retainUnsettled keeps, from the oldest unfinished job on, in the partitions that this broker leads.", "topic"),
+			"Disk space that queues keep from retention, from the oldest unfinished job on, in the partitions that this broker leads.", "topic"),
 		ratio: with.GaugeVec("skein_topic_held_limit_ratio",
 			"Largest share of retentionBytes that retainUnsettled keeps in a partition that this broker leads. Above 1, producers are rejected.", "topic"),
 	}
@@ -41,7 +41,8 @@ func (m heldMetrics) run(ctx context.Context) {
 		changed := m.leader.cfg.Cluster.Changed()
 		current := map[string]bool{}
 		for _, t := range m.leader.cfg.Topics.List() {
-			if t.Config.RetainsUnsettled() {
+			mayWait := !t.Config.ExpiresUnsettled() && m.leader.cfg.HasLogs(topology.LedgersTopic(t.ID))
+			if mayWait || t.Config.RetainsUnsettled() {
 				m.measure(ctx, &t)
 				current[t.Name] = true
 			}
@@ -78,7 +79,7 @@ func (m heldMetrics) measure(ctx context.Context, t *topology.Topic) {
 	}
 	var ratio float64
 	policy, _ := cfg.Topics.Policy(t.ID)
-	if policy.RetentionBytes > 0 {
+	if policy.RetentionBytes > 0 && t.Config.RetainsUnsettled() {
 		ratio = float64(largest) / float64(policy.RetentionBytes)
 	}
 	m.bytes.WithLabelValues(t.Name).Set(float64(onDisk))

@@ -29,11 +29,13 @@ func (j *Jobs) Retention(ctx context.Context, _ core.Caller, topic string) (repo
 		return report, err
 	}
 	report = core.TopicRetention{Topic: t.Name, RetainUnsettled: t.Config.RetainsUnsettled(), Queues: []core.QueueRetention{}}
-	if !report.RetainUnsettled {
+	if t.Config.ExpiresUnsettled() {
 		return report, nil
 	}
-	policy, _ := cfg.Topics.Policy(t.ID)
-	report.LimitBytes = max(0, policy.RetentionBytes)
+	if report.RetainUnsettled {
+		policy, _ := cfg.Topics.Policy(t.ID)
+		report.LimitBytes = max(0, policy.RetentionBytes)
+	}
 
 	byLeader := map[topology.Ordinal][]topology.Partition{}
 	for p := range topology.Partition(t.Partitions) {
@@ -64,6 +66,7 @@ func (j *Jobs) Retention(ctx context.Context, _ core.Caller, topic string) (repo
 
 // addRetention adds the report of further partitions.
 func addRetention(sum *core.TopicRetention, part core.TopicRetention) {
+	sum.RetainUnsettled = sum.RetainUnsettled || part.RetainUnsettled
 	sum.Add(part.HeldBytes)
 	sum.DeadBytes += part.DeadBytes
 	sum.UnreportedPartitions += part.UnreportedPartitions
@@ -110,7 +113,9 @@ func (ld *Leader) partitionRetention(ctx context.Context, t *topology.Topic, p t
 	log := t.Log(p)
 	start := ld.cfg.Records.Info(log).Start
 	if !ld.hasLedger(t, topology.LedgersTopic(t.ID), p) {
-		report.HeldBytes = ld.heldFrom(log, start)
+		if t.Config.RetainsUnsettled() {
+			report.HeldBytes = ld.heldFrom(log, start)
+		}
 		return report, nil
 	}
 	pt, err := ld.open(t, p)
@@ -122,11 +127,13 @@ func (ld *Leader) partitionRetention(ctx context.Context, t *topology.Topic, p t
 	var floors map[string]topology.Offset
 	var floor, firstDead topology.Offset
 	err = pt.shard.With(ctx, func(m *ledger.Machine) {
-		floors = m.Floors(time.Now())
-		floor = max(start, m.Floor(time.Now()))
+		floors = m.Floors(time.Now(), t.Config)
+		floor, _ = m.Floor(time.Now(), t.Config)
+		floor = max(start, floor)
 		firstDead = m.FirstDead(start, floor, func(died time.Time) bool { return ld.cfg.Age(died).Abs() < history })
 	})
-	if err != nil {
+	report.RetainUnsettled = len(floors) > 0 || t.Config.RetainsUnsettled()
+	if err != nil || !report.RetainUnsettled {
 		return report, err
 	}
 	report.HeldBytes = ld.heldFrom(log, floor)

@@ -18,7 +18,7 @@ import (
 // leaveTombstone prepares d for its deletion.
 func (co *Coordinator) leaveTombstone(ctx context.Context, d *catalog.Definition) error {
 	d.Moves = nil
-	madeBySQS := d.SQS != nil && !d.SQS.Created.IsZero()
+	madeBySQS := d.SQS.CreatedQueue()
 	if !madeBySQS || !readsOwnTopic(&d.Queue) {
 		return nil
 	}

@@ -30,7 +30,9 @@ func newDefineRequest(d *catalog.Definition, sub *catalog.Subscription, dropped 
 		Starts: map[topology.Partition]catalog.Start{},
 	}
 	r.Definition.Topics = nil
-	r.Definition.SQS = nil
+	if d.SQS != nil {
+		r.Definition.SQS = &topology.SQSDefinition{Created: d.SQS.Created} // retention needs no more
+	}
 	if dropped {
 		r.Definition.Queue, r.Definition.Deleted = topology.Queue{Name: d.Name}, true
 	}

@@ -22,7 +22,7 @@ func (d *dlq) retryInBroker(ctx context.Context) (*bulkResult, error) {
 	if group, _, err := d.client.Group(ctx, d.group); err != nil || group.Queue == nil {
 		return nil, nil // a lasting error also fails the first redelivery
 	}
-	action := core.DeadLetterAction{DeadLetterQuery: core.DeadLetterQuery{Queue: d.group, Topic: d.topic}, All: true, DryRun: true}
+	action := core.DeadLetterAction{DeadLetterQuery: core.DeadLetterQuery{Queue: d.group, Topic: d.topic}, All: true, Produce: d.produce, DryRun: true}
 	plan, err := d.client.ResolveDeadLetters(ctx, action, nil)
 	switch apiclient.StatusOf(err) {
 	case http.StatusNotFound, http.StatusConflict, http.StatusForbidden:

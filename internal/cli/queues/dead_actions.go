@@ -21,9 +21,8 @@ func (a commands) deadRetryCommand() *cobra.Command {
 and starts with no deliveries. A job that dies again gets a new letter, which
 this run leaves alone. It is safe to repeat the command after an interruption.
 
-A retry needs the job's record. If retention has deleted that, --produce appends
-the letter's copy to the topic, where every queue and group receives it.
-With --only-this-queue, the other queues do not.
+If retention has deleted a job's record, the letter's copy is appended to the
+topic as a new job. The other queues pass over it, but consumer groups get it.
 
 On a terminal, asks for confirmation. Exits with 1 if a letter cannot be
 retried, or if an id or --error matches none.`,
@@ -32,8 +31,8 @@ retried, or if an id or --error matches none.`,
   broker queues dead retry resize --all --yes`,
 	}
 	action := new(core.DeadLetterAction)
-	c.Flags().BoolVar(&action.Produce, "produce", false, "produce a copy of a job whose record no longer exists")
-	c.Flags().BoolVar(&action.OnlyThisQueue, "only-this-queue", false, "with --produce, make the topic's other queues pass over the copy")
+	c.Flags().BoolVar(&action.Produce, "produce", false, "let all queues of the topic run such a copy")
+	c.Flags().BoolVar(&action.OnlyThisQueue, "only-this-queue", false, "let only this queue run it, even with --produce")
 	return a.withLetterAction(c, action)
 }
 
@@ -41,7 +40,7 @@ func (a commands) deadDiscardCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "discard QUEUE [ID...]", Short: "Give up on dead jobs",
 		Long: `Give up on dead jobs, selected by id, by --error or with --all. Their letters are
-no longer listed or counted, but stay in their topic until retention deletes them.
+no longer listed or counted, but stay in their topic, unless it has a retention.
 
 On a terminal, asks for confirmation. Exits with 1 if an id or --error matches
 no letter.`,
@@ -198,7 +197,7 @@ func summarize(r *apiclient.DeadLetterResult, queue string) string {
 }
 
 var skipAdvice = map[core.SkipReason]string{
-	core.SkipGone:         "the job's record no longer exists; add --produce to append a copy to its topic, and --only-this-queue to spare its other queues",
+	core.SkipGone:         "the job's record no longer exists, and appending a copy needs write on all topics of the queue",
 	core.SkipNoCopy:       "the job's record no longer exists, and no copy can be produced",
 	core.SkipUnsubscribed: "the queue no longer reads the job's topic",
 	core.SkipUnverified:   "no broker of this cluster wrote the letter",

@@ -69,6 +69,8 @@ func retainsLess(before, after topology.TopicConfig) bool {
 		return true
 	case before.RetainsUnsettled() && !after.RetainsUnsettled():
 		return true
+	case !before.ExpiresUnsettled() && after.ExpiresUnsettled():
+		return true
 	}
 	return isLower(after.RetentionMS, before.RetentionMS) || isLower(after.RetentionBytes, before.RetentionBytes)
 }

@@ -14,7 +14,7 @@ import (
 func (a commands) topicsRetentionCommand() *cobra.Command {
 	return command.Describe(a.conn, &cobra.Command{
 		Use: "retention TOPIC...", Short: "Show which queues and jobs keep a topic's records",
-		Long: `Show which queues and jobs keep the records of a topic with --retain-unsettled.
+		Long: `Show which queues and jobs keep the records of a topic from retention.
 An unfinished job keeps all later records of its partition. To free them, finish
 or cancel the job, or delete its queue.`,
 		Example: `  broker topics retention orders`,
@@ -23,8 +23,8 @@ or cancel the job, or delete its queue.`,
 
 func (a commands) describeRetention(r core.TopicRetention) error {
 	out := bufio.NewWriter(a.Out)
-	if !r.RetainUnsettled {
-		fmt.Fprintf(out, "Retention does not wait for the jobs of %s. To change that:\n  broker topics config %[1]s --retain-unsettled\n", r.Topic)
+	if !r.RetainUnsettled && r.UnreportedPartitions == 0 {
+		fmt.Fprintf(out, "Retention waits for no job of %s: it has no queue, only SQS queues and share groups, or --retain-unsettled=false.\n", r.Topic)
 		return out.Flush()
 	}
 	largest := command.FormatBytes(r.Largest)

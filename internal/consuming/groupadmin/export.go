@@ -34,6 +34,17 @@ func (ad *Admin) DeadLetterTopic(group string) (_ string, known bool) {
 	return settings.DeadLetterTopic, known
 }
 
+// DeadLetterTopics returns those of the groups that have state in the logs which this broker leads.
+func (ad *Admin) DeadLetterTopics() (topics []string) {
+	for group := range ad.cfg.Store.Usage() {
+		topic, known := ad.DeadLetterTopic(group)
+		if known {
+			topics = append(topics, topic)
+		}
+	}
+	return topics
+}
+
 // ScanNative yields each committed offset in some ranges that this broker serves, for a link. It fails
 // instead of leaving any out.
 func (ad *Admin) ScanNative(ctx context.Context, ranges call.Ranges, yield func(manifest.GroupOffsets)) error {

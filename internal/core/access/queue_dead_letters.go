@@ -3,6 +3,7 @@ package access
 import (
 	"cmp"
 	"context"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -88,7 +89,8 @@ func (w deadLetters) ResolveDeadLetters(ctx context.Context, c core.Caller, a co
 	return res, err
 }
 
-// authorizeRetry checks the topics of the selected jobs, or else all of the queue's. It sets a.Sources.
+// authorizeRetry checks the topics of the selected jobs, or else all of the queue's. It sets a.Sources and
+// a.WithoutCopies.
 func (w deadLetters) authorizeRetry(c core.Caller, a *core.DeadLetterAction, sources []string) error {
 	a.Sources = append([]string{}, sources...)
 	if len(a.IDs) > 0 {
@@ -97,8 +99,13 @@ func (w deadLetters) authorizeRetry(c core.Caller, a *core.DeadLetterAction, sou
 			a.Sources = append(a.Sources, id.Topic)
 		}
 	}
-	if err := w.g.authorizeSources(c, a.Queue, a.Sources); err != nil || !a.Produce {
+	if err := w.g.authorizeSources(c, a.Queue, a.Sources); err != nil {
 		return err
+	}
+	if !a.Produce {
+		isUnwritable := func(topic string) bool { return !w.g.Permits(c, core.OpWrite, core.ResourceTopic, topic) }
+		a.WithoutCopies = slices.ContainsFunc(a.Sources, isUnwritable)
+		return nil
 	}
 	for _, topic := range a.Sources {
 		if err := w.g.Authorize(c, core.OpWrite, core.ResourceTopic, topic); err != nil {

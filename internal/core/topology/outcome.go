@@ -38,8 +38,8 @@ var (
 	// ErrOutcomeUnknown means that the write may or may not be stored: retry with the same idempotency key. HTTP 504.
 	ErrOutcomeUnknown = errors.New("outcome unknown")
 
-	// ErrBacklogFull means that unsettled jobs fill a partition's retentionBytes (Q10). It matches
-	// ErrDiskFull, because clients treat both alike.
+	// ErrBacklogFull means that unsettled jobs fill a partition's retentionBytes, or keep expired records
+	// while disk space is short (Q10). It matches ErrDiskFull, because clients treat both alike.
 	ErrBacklogFull error = backlogFull{}
 
 	// ErrNotEnoughReplicas means that fewer replicas keep up than the topic's min.insync.replicas.
@@ -51,7 +51,15 @@ var (
 type backlogFull struct{}
 
 func (backlogFull) Error() string {
-	return "unsettled jobs fill the partition; finish the oldest, which 'broker topics retention' names, or raise the topic's retentionBytes"
+	return "unfinished jobs use up the partition's space; finish the oldest, which 'broker topics retention' names, " +
+		"delete their queue if nobody uses it, or add space"
 }
 
 func (backlogFull) Unwrap() error { return ErrDiskFull }
+
+// HeldByError is an ErrBacklogFull that names the queue whose jobs keep the records.
+type HeldByError struct{ Queue string }
+
+func (e HeldByError) Error() string { return fmt.Sprintf("queue %q: %v", e.Queue, ErrBacklogFull) }
+
+func (HeldByError) Unwrap() error { return ErrBacklogFull }

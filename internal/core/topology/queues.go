@@ -91,6 +91,9 @@ type QueueSettings struct {
 	MaxRate   Rate `json:"maxRate,omitzero"`    // deliveries of the whole queue
 }
 
+// queueDeliveries lets a job outlast an outage: with the default backoff, they take almost two hours.
+const queueDeliveries = 30
+
 // DefaultQueueSettings returns the settings of a new queue. One that a Kafka client creates behaves
 // like Kafka's share groups.
 func DefaultQueueSettings(queue string, kafka bool) QueueSettings {
@@ -100,7 +103,11 @@ func DefaultQueueSettings(queue string, kafka bool) QueueSettings {
 		RetryDelayMax: g.RetryDelayMax, Ordering: OrderingNone, Filter: []string{},
 	}
 	if !kafka {
-		s.From, s.RetryDelay, s.DeadLetterTopic, s.Delays = SeekEarliest, g.RetryDelay, g.DeadLetterTopic, true
+		s.From = SeekEarliest
+		s.MaxDeliveries = queueDeliveries
+		s.RetryDelay = g.RetryDelay
+		s.DeadLetterTopic = g.DeadLetterTopic
+		s.Delays = true
 	}
 	return s
 }
@@ -270,7 +277,7 @@ type QueueCounts struct {
 	// Estimated means that some records have not been read yet, and count as due.
 	Estimated bool `json:"estimated,omitempty"`
 	// RetentionUsed is how much of retentionMs or retentionBytes the oldest unsettled record has used.
-	// Retention deletes it at 1. It is 0 if retention waits for the queue.
+	// Retention deletes it at 1. A limit that waits for the queue does not count.
 	RetentionUsed float64 `json:"retentionUsed,omitempty"`
 
 	// The totals count since the queue was created.
@@ -330,8 +337,10 @@ type QueuePartition struct {
 	Limit string `json:"limit,omitempty"`
 	// Retaining means that retention is waiting for the record at Start (Q10).
 	Retaining bool `json:"retaining,omitempty"`
-	// BacklogFull means that the records from Start on exceed retentionBytes, so producers are rejected (Q10).
+	// BacklogFull means that producers are rejected because of the records from Start on (Q10).
 	BacklogFull bool `json:"backlogFull,omitempty"`
+	// Compacted means that compaction deletes the unfinished jobs of the topic. A share group never has it (Q16).
+	Compacted bool `json:"compacted,omitempty"`
 	// LastReceive is when a worker last asked the partition's leader for records.
 	LastReceive time.Time `json:"lastReceive,omitzero"`
 	// WaitsFor names the jobs that the queue must finish before this partition continues (T9).

@@ -38,6 +38,9 @@ type SQSChange struct {
 // it, the queue takes all.
 const SQSAllowedSources = "allowedSources"
 
+// CreatedQueue reports whether an SQS client has created the queue, and not only changed it. d may be nil.
+func (d *SQSDefinition) CreatedQueue() bool { return d != nil && !d.Created.IsZero() }
+
 // AllowsSource reports whether a queue takes the dead letters of another. d may be nil.
 func (d *SQSDefinition) AllowsSource(queue string) bool {
 	if d == nil {

@@ -41,7 +41,7 @@ type TopicConfig struct {
 	LocalRetentionMS    *int64 `json:"localRetentionMs,omitempty" yaml:"localRetentionMs,omitempty"`       // older records do; -1 keeps them
 	LocalRetentionBytes *int64 `json:"localRetentionBytes,omitempty" yaml:"localRetentionBytes,omitempty"` // bytes kept on disk per partition; -1 is no bound
 
-	// RetainUnsettled makes retention wait for the topic's work queues (Q10).
+	// RetainUnsettled says whether retention waits for the topic's work queues (Q10). See WaitsFor.
 	RetainUnsettled *bool `json:"retainUnsettled,omitempty" yaml:"retainUnsettled,omitempty"`
 
 	// KeepKeyOrder keeps the order of each key when partitions are added (T7).
@@ -86,8 +86,21 @@ func (c TopicConfig) Tiered() bool {
 	return c.RemoteStorage != nil && *c.RemoteStorage && !c.Compacts()
 }
 
-// RetainsUnsettled reports whether retention keeps a record until every queue has settled it.
+// RetainsUnsettled reports whether no limit deletes a record until every queue has settled it. A topic
+// without a queue then keeps everything.
 func (c TopicConfig) RetainsUnsettled() bool { return c.RetainUnsettled != nil && *c.RetainUnsettled }
+
+// ExpiresUnsettled reports whether retention waits for no queue.
+func (c TopicConfig) ExpiresUnsettled() bool { return c.RetainUnsettled != nil && !*c.RetainUnsettled }
+
+// WaitsFor reports whether the age limit spares the unsettled jobs of q. By default it does, unless q's
+// protocol defines that its records expire.
+func (c TopicConfig) WaitsFor(q *Queue) bool {
+	if c.RetainUnsettled != nil {
+		return *c.RetainUnsettled
+	}
+	return !q.Kafka && !q.SQS.CreatedQueue()
+}
 
 // TimestampType selects whether consumers see the producer's or the broker's timestamp.
 type TimestampType string

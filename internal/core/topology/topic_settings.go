@@ -101,9 +101,9 @@ var topicSettings = []Setting{{
 	Label: "Local retention size", Hint: "With tiered storage, the size on disk per partition.",
 }, {
 	Name: "retainUnsettled", Flag: "retain-unsettled",
-	field: "RetainUnsettled", Kind: SwitchSetting, Unset: "false",
-	Help:  "keep each record until every queue has finished it: true, false",
-	Label: "Keep unsettled jobs", Hint: "Retention waits until every queue has finished a record.",
+	field: "RetainUnsettled", Kind: SwitchSetting, Unset: "by age, while a queue reads it",
+	Help:  "keep unfinished jobs also without a queue, for SQS and beyond the size limit, or let them expire: true, false",
+	Label: "Keep unsettled jobs", Hint: "True also covers SQS, the size limit and a topic without a queue. False lets jobs expire.",
 }, {
 	Name: "keepKeyOrder", Flag: "keep-key-order", KafkaName: KeepKeyOrderConfig,
 	field: "KeepKeyOrder", Kind: SwitchSetting, Unset: "false",

@@ -236,14 +236,16 @@ func (s *Source) describeTopics(ctx context.Context, d *Description, found map[s
 		}
 		own, inherited, isDefault := map[string]string{}, map[string]string{}, map[string]bool{}
 		partitioner := string(topology.PartitionerMurmur2)
-		var retainUnsettled *bool // nil if the source does not report it
+		var retainUnsettled *bool // nil unless the source has set it
 		for _, c := range r.Configs {
 			if c.Key == "partitioner" { // Skein reports it, and Kafka does not
 				d.skein, partitioner = true, c.MaybeValue()
 			} else if c.Key == topology.ProducerScopesConfig {
 				d.ProducerScopes[t.Name] = c.MaybeValue()
 			} else if c.Key == topology.RetainUnsettledConfig {
-				retainUnsettled = new(c.MaybeValue() == "true")
+				if c.Source == kmsg.ConfigSourceDynamicTopicConfig {
+					retainUnsettled = new(c.MaybeValue() == "true")
+				}
 			} else if c.Key == topology.FormerIDsConfig {
 				t.FormerIDs = c.MaybeValue()
 			} else if c.Key == topology.BoundariesConfig {

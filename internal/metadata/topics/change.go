@@ -31,11 +31,11 @@ func (c *Catalogue) Create(ctx context.Context, name string, partitions int, cfg
 // maxOverdraft is how many topics CreateBeyondLimits can add to a cluster or a creator at its limit.
 const maxOverdraft = 16
 
-// CreateBeyondLimits creates a topic with one partition and the default settings, even at a limit on
+// CreateBeyondLimits creates a topic with one partition and valid settings, even at a limit on
 // topics or partitions. It is for a topic without which jobs cannot finish.
-func (c *Catalogue) CreateBeyondLimits(ctx context.Context, name string) error {
+func (c *Catalogue) CreateBeyondLimits(ctx context.Context, name string, cfg topology.TopicConfig) error {
 	principal := core.CallerFrom(ctx).Principal
-	_, err := c.router.do(ctx, request{Op: opCreate, Name: name, ID: uuid.New(), Partitions: 1, Principal: principal, Overdraft: maxOverdraft})
+	_, err := c.router.do(ctx, request{Op: opCreate, Name: name, ID: uuid.New(), Partitions: 1, Config: cfg, Principal: principal, Overdraft: maxOverdraft})
 	return err
 }
 

@@ -65,9 +65,6 @@ func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology
 			topology.ErrConflict, live.Name, units.Count(live.Partitions, "partition"), partitions)
 	}
 	has := live.Config.Over(c.Defaults.Config)
-	if cfg.RetainUnsettled != nil {
-		has.RetainUnsettled = new(has.RetainsUnsettled())
-	}
 	if cfg.KeepKeyOrder != nil {
 		has.KeepKeyOrder = new(has.KeepsKeyOrder())
 	}

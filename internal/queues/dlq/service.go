@@ -272,9 +272,6 @@ func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.
 	if a.All == a.IsNarrowed() {
 		return result, core.Invalid("selection: give job ids, an error, or else all=true; nothing was changed")
 	}
-	if a.OnlyThisQueue && !a.Produce {
-		return result, core.Invalid("onlyThisQueue: it applies to copies, so it needs produce")
-	}
 	kind := call.Idempotent
 	if a.DryRun {
 		kind = call.Read
@@ -292,7 +289,7 @@ func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.
 				result.Start = w.cursor.String()
 			}
 		}
-		req := resolveRequest{Discard: a.Discard, Produce: a.Produce, OnlyThisQueue: a.OnlyThisQueue, DryRun: a.DryRun}
+		req := resolveRequest{Discard: a.Discard, Produce: !a.WithoutCopies, OnlyThisQueue: a.OnlyThisQueue || !a.Produce, DryRun: a.DryRun}
 		req.Sources = slices.DeleteFunc(slices.Clone(w.queue.Topics), func(topic string) bool {
 			return a.Sources != nil && !slices.Contains(a.Sources, topic)
 		})

@@ -7,10 +7,10 @@ import (
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
 
-// Floors returns each queue's own Floor, by name.
-func (m *Machine) Floors(now time.Time) map[string]topology.Offset {
+// Floors returns the own Floor of each queue that retention waits for, by name.
+func (m *Machine) Floors(now time.Time, topic topology.TopicConfig) map[string]topology.Offset {
 	floors := map[string]topology.Offset{}
-	for _, q := range m.Queues(now) {
+	for _, q := range m.awaited(now, topic) {
 		floors[q.Name] = q.floor()
 	}
 	return floors

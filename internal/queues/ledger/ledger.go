@@ -54,7 +54,7 @@ type Config struct {
 
 // Definition is a queue's definition, as it applies to one partition. It is immutable.
 type Definition struct {
-	topology.Queue       // without Topics
+	topology.Queue       // without Topics; of SQS, it has only Created
 	Revision       int64 `json:"revision"` // grows with every change; at least the Unix ms of the change
 	// Reset is the revision that last moved the queue to Start in this partition.
 	Reset   int64           `json:"reset"`
@@ -156,6 +156,11 @@ func (m *Machine) sorted() (list []*Queue) {
 func (m *Machine) Define(now time.Time, d *Definition) {
 	m.now = now.UnixMilli()
 	switch q := m.queues[d.Name]; {
+	case q != nil && q.Revision == d.Revision && q.SQS == nil && d.SQS != nil:
+		// A stored definition may lack SQS. It is filled in after each load, so nothing is written.
+		completed := *q.Definition
+		completed.SQS = d.SQS
+		q.Definition = &completed
 	case q != nil && q.Revision >= d.Revision:
 	case q != nil && !q.Deleted && !d.Deleted && q.Reset == d.Reset:
 		skips := d.Skip > q.Skip

@@ -1,7 +1,6 @@
 package ledger
 
 import (
-	"math"
 	"slices"
 	"time"
 
@@ -33,18 +32,23 @@ func (e *entry) floor() topology.Offset {
 	return e.offset
 }
 
-// Floor returns the offset below which every queue has settled every record (Q10). Without a queue it is
-// 0, because jobs can precede their first worker.
-func (m *Machine) Floor(now time.Time) topology.Offset {
-	queues := m.Queues(now)
-	if len(queues) == 0 {
-		return 0
+// awaited returns the queues for which the retention of a topic waits.
+func (m *Machine) awaited(now time.Time, topic topology.TopicConfig) []*Queue {
+	return slices.DeleteFunc(m.Queues(now), func(q *Queue) bool { return !topic.WaitsFor(&q.Queue) })
+}
+
+// Floor returns the offset below which every queue that retention waits for has settled every record
+// (Q10), and the queue that stands there. Without such a queue it returns 0 and "", because jobs can
+// precede their first worker.
+func (m *Machine) Floor(now time.Time, topic topology.TopicConfig) (floor topology.Offset, queue string) {
+	for _, q := range m.awaited(now, topic) {
+		own := q.floor()
+		if queue == "" || own < floor {
+			floor = own
+			queue = q.Name
+		}
 	}
-	floor := topology.Offset(math.MaxInt64)
-	for _, q := range queues {
-		floor = min(floor, q.floor())
-	}
-	return floor
+	return floor, queue
 }
 
 // Confirm takes the revisions of all queues of the topic, as their coordinators had them after the log
@@ -84,11 +88,12 @@ func (m *Machine) FirstDead(from, to topology.Offset, isRecent func(died time.Ti
 
 // Release returns how far, up to start, retention may go without deleting an unsettled record (Q10). A
 // failover could undo a settlement that is not stored yet, so only a later call passes such a record.
-func (m *Machine) Release(now time.Time, start topology.Offset) topology.Offset {
-	floor := min(start, m.confirmed, m.Floor(now))
+func (m *Machine) Release(now time.Time, topic topology.TopicConfig, start topology.Offset) topology.Offset {
+	floor, _ := m.Floor(now, topic)
+	floor = min(floor, start, m.confirmed)
 	m.released = floor
 	allowed := floor
-	for _, q := range m.Queues(now) {
+	for _, q := range m.awaited(now, topic) {
 		q.flush()
 		journal.Hold(m.log, func(stored topology.Offset, _ error) { q.storedFloor = stored })(floor, nil)
 		allowed = min(allowed, q.storedFloor)

@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"encoding/json"
 	"errors"
 	"fmt"
 	"testing"
@@ -16,20 +17,42 @@ func TestQ10RetentionWaitsForStoredSettlementsOfAllQueues(t *testing.T) {
 	w.settle(list[0], core.VerdictAck)
 	w.write()
 	outdated := w.m.Confirm(map[string]int64{"q": 1, "other": 1}, 2)
-	w.check(len(outdated) == 1 && w.m.Release(w.now, 2) == 0, "retention passed a queue that the ledger lacks")
+	w.check(len(outdated) == 1 && w.m.Release(w.now, topology.TopicConfig{}, 2) == 0, "retention passed a queue that the ledger lacks")
 	w.m.Confirm(map[string]int64{"q": 1}, 2)
-	w.check(w.m.Release(w.now, 2) == 1, "retention did not stop at the leased job")
+	w.check(w.m.Release(w.now, topology.TopicConfig{}, 2) == 1, "retention did not stop at the leased job")
 	w.check(errors.Is(w.q().Redeliver(w.records[0]), topology.ErrGone), "a released record was redelivered")
 	w.settle(list[1], core.VerdictAck)
-	w.check(w.m.Release(w.now, 2) == 1, "retention passed an ack that is not stored")
+	w.check(w.m.Release(w.now, topology.TopicConfig{}, 2) == 1, "retention passed an ack that is not stored")
 	w.write()
-	w.check(w.m.Release(w.now, 2) == 2, "retention did not pass a stored ack")
+	w.check(w.m.Release(w.now, topology.TopicConfig{}, 2) == 2, "retention did not pass a stored ack")
 	w.define(2, 2, "")
-	w.check(w.m.Release(w.now, 2) == 0, "retention ignored a seek")
+	w.check(w.m.Release(w.now, topology.TopicConfig{}, 2) == 0, "retention ignored a seek")
 	w.m.Define(w.now, &Definition{Queue: topology.Queue{Name: "q"}, Revision: 3, Deleted: true})
-	if allowed := w.m.Release(w.now, 2); allowed != 0 {
+	if allowed := w.m.Release(w.now, topology.TopicConfig{}, 2); allowed != 0 {
 		t.Errorf("without a queue, retention may go to %d", allowed)
 	}
+}
+
+// A stored definition does not say that SQS has created its queue, until the leader has compared it with
+// the coordinator's.
+func TestQ10StoredSQSQueueExpiresOnceItsDefinitionIsCompleted(t *testing.T) {
+	w := emptyWorld(t, 64<<20)
+	w.load()
+	var stored Definition
+	err := json.Unmarshal([]byte(`{"name":"q","lease":"30s","maxLeased":50000,"ordering":"none","revision":7,"reset":7,"start":0}`), &stored)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.m.Define(w.now, &stored)
+	w.failover()
+	_, awaited := w.m.Floor(w.now, topology.TopicConfig{})
+	w.check(awaited == "q", "retention does not wait for a queue of unknown origin")
+
+	current := stored
+	current.SQS = &topology.SQSDefinition{Created: w.now}
+	w.m.Define(w.now, &current)
+	_, awaited = w.m.Floor(w.now, topology.TopicConfig{})
+	w.check(awaited == "", "retention waits for an SQS queue")
 }
 
 func TestQ10ParkedJobHoldsRetention(t *testing.T) {
@@ -37,7 +60,8 @@ func TestQ10ParkedJobHoldsRetention(t *testing.T) {
 	w.pool.Charge("other", w.pool.Limit()/2)
 	w.produce(0, time.Hour)
 	w.settle(w.receive(0)[0], core.VerdictAck)
-	w.check(len(w.q().entries.active) == 0 && w.m.Floor(w.now) == 1, "the floor omits the parked job")
+	floor, _ := w.m.Floor(w.now, topology.TopicConfig{})
+	w.check(len(w.q().entries.active) == 0 && floor == 1, "the floor omits the parked job")
 }
 
 // expire drives Retain until it allows start, and returns the number of letters.

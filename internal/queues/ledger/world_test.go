@@ -50,6 +50,7 @@ func newWorld(t testing.TB, settings string) *world {
 
 func (w *world) define(revision, reset int64, settings string) {
 	defaults := topology.DefaultQueueSettings("q", false)
+	defaults.MaxDeliveries = 5 // so that a few failures reach the last delivery
 	s, err := defaults.Patched([]byte(settings), defaults)
 	if err != nil {
 		w.t.Fatal(err)

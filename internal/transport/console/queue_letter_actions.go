@@ -17,7 +17,7 @@ import (
 const resolveMargin = 8 * time.Second
 
 var skipReasons = map[core.SkipReason]string{
-	core.SkipGone:         "the job's record no longer exists",
+	core.SkipGone:         "the job's record no longer exists, and you may not write a copy to its topic",
 	core.SkipNoCopy:       "the job's record no longer exists, and no copy can be produced",
 	core.SkipUnsubscribed: "the queue no longer reads the job's topic",
 	core.SkipUnverified:   "no broker of this cluster wrote the letter",
@@ -30,7 +30,6 @@ func readLetterAction(r *request) (a core.DeadLetterAction, err error) {
 	}
 	a.Queue = r.Get("queue")
 	a.Discard = verb == "discard"
-	a.Produce = r.in.PostForm.Has("produce")
 	if isAll {
 		a.Error = r.Get("error")
 		a.Location = r.Get("location")
@@ -99,9 +98,8 @@ func runLetterAction(ctx context.Context, r *request, a core.DeadLetterAction) (
 func askToResolve(r *request, a core.DeadLetterAction, plan *core.DeadLetterResult) error {
 	isCounted := plan.Next == ""
 	skipped := describeSkipped(plan, len(a.IDs), true)
-	gone := countSkipped(plan)[core.SkipGone]
 	changes := plan.Matched - plan.Skipped
-	if isCounted && changes+gone == 0 {
+	if isCounted && changes == 0 {
 		r.report("Nothing was changed: no open dead letter qualifies.")
 		r.warn(skipped...)
 		return nil
@@ -123,11 +121,10 @@ func askToResolve(r *request, a core.DeadLetterAction, plan *core.DeadLetterResu
 		question.Action = "Discard dead letters"
 		effect = "This discards " + amount + ". The jobs do not run again, and the letters are no longer listed or counted."
 	}
-	question.Effect = strings.Join(append([]string{effect}, skipped...), "\n\n")
-	if gone > 0 {
-		label := "Produce a copy of " + countOf(gone, "job") + " without a record. Every queue and group on the topic receives it."
-		question.Option = &option{Name: "produce", Label: label, Required: isCounted && changes == 0}
+	if plan.Produced > 0 {
+		effect += " The topic gets a copy of " + countOf(plan.Produced, "job") + " whose record is gone. Other queues pass over it, but consumer groups receive it."
 	}
+	question.Effect = strings.Join(append([]string{effect}, skipped...), "\n\n")
 	r.Form.Set("reviewed", plan.Start)
 	return question
 }

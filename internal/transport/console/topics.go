@@ -126,7 +126,7 @@ func showPartitions(r *request) (any, error) {
 		Retention    core.TopicRetention
 		RetentionErr error
 	}{Topic: t, List: paginate(r, rows)}
-	if t.Config.RetainsUnsettled() {
+	if !t.Config.ExpiresUnsettled() {
 		page.Retention, page.RetentionErr = r.Broker.Jobs.Retention(r.ctx, r.Caller, t.Name)
 	}
 	return page, nil

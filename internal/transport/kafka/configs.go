@@ -104,11 +104,11 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 	return a.cfg.brokerEntries(), nil
 }
 
-// retainUnsettledEntry reports true as an override, which is how a link learns of it.
+// retainUnsettledEntry reports a stored value as an override, which is how a link tells false from unset.
 func retainUnsettledEntry(config topology.TopicConfig) configEntry {
 	e := configEntry{Name: topology.RetainUnsettledConfig, Value: new("false"), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig}
-	if config.RetainsUnsettled() {
-		e.Value = new("true")
+	if config.RetainUnsettled != nil {
+		e.Value = new(strconv.FormatBool(*config.RetainUnsettled))
 		e.Source = kmsg.ConfigSourceDynamicTopicConfig
 	}
 	return e

@@ -70,7 +70,7 @@ var (
 	queueLeased    = desc("skein_lag_leased_records", "Records of a work queue that workers hold. They are part of its backlog, skein_lag_records.", ourGroup...)
 	queueDelayed   = desc("skein_lag_delayed_records", "Records of a work queue that wait for their delay or a retry. They are not part of its backlog.", ourGroup...)
 	queueRunnable  = desc("skein_lag_runnable_records", "Records of a work queue that workers could hold now, including the leased ones.", ourGroup...)
-	queueRetention = desc("skein_lag_retention_used_ratio", "Share of its topic's retention that a work queue's oldest unsettled record has used; 0 with retainUnsettled.", ourGroup...)
+	queueRetention = desc("skein_lag_retention_used_ratio", "Share of its topic's retention that a work queue's oldest unsettled record has used. A limit that waits for the queue does not count.", ourGroup...)
 	queueLoss      = desc("skein_lag_last_loss_timestamp_seconds", "Unix time at which a work queue last lost a job; 0 if it has lost none.", ourGroup...)
 
 	sourceUp = desc("skein_lag_source_up", "Whether the monitor can reach the cluster.", "cluster")

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/anycopy"
@@ -34,6 +35,8 @@ type Config struct {
 
 	Live, Replicas func() []topology.Ordinal                            // see claim.Cluster
 	ConfirmLed     func(context.Context, []topology.GenerationID) error // see backup.Ring
+	// IsShort reports whether a replica of a range has little disk space left.
+	IsShort func(start token.Token) bool
 	// Incomplete lists the logs that this broker leads without having all of their records.
 	Incomplete func() []topology.LogID
 	// AdvanceStart makes a local start durable on a quorum (P9).
@@ -49,12 +52,11 @@ type Config struct {
 // Logs implements archive.Logs.
 type Logs struct {
 	logview.Consumed
-	cfg      Config
-	pressure *pressure
+	cfg Config
 }
 
 // New returns the logs of a broker.
-func New(cfg Config) *Logs { return &Logs{cfg.Views.Consumed(), cfg, newPressure(cfg.Calls)} }
+func New(cfg Config) *Logs { return &Logs{cfg.Views.Consumed(), cfg} }
 
 func (l *Logs) Led() (led []archive.Log) {
 	incomplete := map[topology.LogID]bool{}
@@ -82,7 +84,8 @@ func (l *Logs) Led() (led []archive.Log) {
 			log.Incomplete = incomplete[log.ID]
 			if log.Tiered {
 				route, _ := l.cfg.Owner.Route(t.PartitionToken(p))
-				log.Replicas, log.Pressed = route.Generation.Replicas, l.pressure.affects(route.Generation.Replicas)
+				log.Replicas = route.Generation.Replicas
+				log.Pressed = l.cfg.IsShort(t.PartitionToken(p))
 			}
 			led = append(led, log)
 		}
