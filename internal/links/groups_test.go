@@ -27,6 +27,8 @@ type partlyRead struct {
 	failure error
 }
 
+func (partlyRead) CheckCurrent(context.Context) error { return nil }
+
 func (g partlyRead) ScanKafka(_ context.Context, _ call.Ranges, yield func(manifest.GroupOffsets)) error {
 	yield(manifest.GroupOffsets{Name: "g", Topics: []manifest.TopicOffsets{{Topic: "t", Offsets: [][2]int64{{0, 5}}}}})
 	return g.failure
