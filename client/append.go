@@ -37,8 +37,7 @@ func (e *OffsetConflict) Is(target error) bool { return target == ErrNotWritten 
 // ignored.
 //
 // It retries transient failures without duplicates until ctx is done or [Config.RequestTimeout] has
-// passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown]. The cluster must be at
-// feature level 4 or higher.
+// passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown].
 func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, offset int64, records ...Record) (next int64, err error) {
 	body, err := encodeAppend(topic, partition, offset, records)
 	if err != nil {
@@ -60,7 +59,7 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 		if err == nil {
 			var receipts []struct{ Offset int64 }
 			if json.Unmarshal(res.body, &receipts) != nil || len(receipts) != len(records) || receipts[0].Offset != offset {
-				failure.outcome, failure.err = ErrOutcomeUnknown, errors.New("the broker ignored expectedOffset; upgrade it")
+				failure.outcome, failure.err = ErrOutcomeUnknown, errors.New("the response does not confirm the expected offset")
 				return 0, failure
 			}
 			return offset + int64(len(records)), nil

@@ -18,7 +18,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 	"unicode/utf8"
 )
@@ -125,11 +124,7 @@ type Client struct {
 
 	receiveHeader http.Header // names the worker; not modified
 
-	lacksRelease atomic.Bool // the latest check or release of a poll response was rejected, as up to release 0.5.0
-
-	level6      atomic.Bool // a queue has reported feature level 6 or higher
-	level7      atomic.Bool // the latest level that a queue has reported is 7 or higher
-	suspectTurn sync.Mutex  // held by the worker that runs a suspect, so that those of two queues never meet
+	suspectTurn sync.Mutex // held by the worker that runs a suspect, so that those of two queues never meet
 
 	mu        sync.Mutex
 	consumers map[*Consumer]struct{} // open consumers; guarded by mu
@@ -175,7 +170,7 @@ func New(cfg Config) (*Client, error) {
 	c.receiveHeader = http.Header{"Content-Type": {"application/json"}, "Skein-Worker": {url.PathEscape(cfg.WorkerName)}}
 	c.tasks.init()
 	c.meta.init()
-	c.identity = identity{cluster: cfg.ClusterID, foreign: map[string]string{}, topics: map[string]string{}}
+	c.identity = identity{cluster: cfg.ClusterID, topics: map[string]string{}}
 	c.endpoints.init(seeds, mathrand.IntN(len(seeds)))
 	return c, nil
 }

@@ -198,7 +198,6 @@ func (h *recordHandler) applyPolicy(ctx context.Context, r *Record, history atte
 	return true, nil
 }
 
-// deadLetter sends the details in headers, because older brokers reject unknown fields.
 func (k *Consumer) deadLetter(ctx context.Context, r *Record, history attempts) error {
 	header := k.c.receiveHeader.Clone()
 	header.Set("Nack-Attempts", strconv.Itoa(history.failures))

@@ -199,7 +199,6 @@ type Consumer struct {
 	assignment   atomic.Value  // string: the latest Skein-Assignment
 	lookingUp    atomic.Bool   // a background topic lookup is running
 	sawDamage    atomic.Bool   // an unverified batch was damaged, so brokers must verify what they send
-	checked      atomic.Bool   // a broker has shown that it can check and release responses
 	rejoin       chan struct{} // signaled when an idle member should rejoin
 
 	// sought holds the topics whose seek to StartTime may be half done. Only run uses it.

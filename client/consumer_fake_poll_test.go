@@ -244,7 +244,7 @@ func (f *groupFake) commit(w http.ResponseWriter, id, ack string, body []byte) {
 	}
 	s, i := f.open(id, ack)
 	switch {
-	case len(body) > 0 && len(p.Positions)+len(p.Records) == 0: // like release 0.5.0
+	case len(body) > 0 && len(p.Positions)+len(p.Records) == 0: // the fake has no checks or releases
 		http.Error(w, "the body names no positions", http.StatusBadRequest)
 		return
 	case len(p.Positions)+len(p.Records) == 0 && s != nil:

@@ -10,7 +10,7 @@ import (
 )
 
 // deliveriesMedia requests a following poll, whose response carries several deliveries (see
-// docs/internals/formats.md). Older brokers ignore the parameter and send one.
+// docs/internals/formats.md).
 const deliveriesMedia = itemsMedia + "; framing=deliveries"
 
 const (

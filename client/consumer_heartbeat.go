@@ -37,7 +37,7 @@ func (k *Consumer) heartbeat(ctx context.Context) error {
 		k.discardAll()
 		return k.register(ctx, anySeed)
 	case isStatus(err, http.StatusNotFound), isStatus(err, http.StatusMethodNotAllowed), isDenied(err):
-		// Release 0.1.0 has no heartbeats, and a proxy may not pass them on.
+		// A proxy may not pass heartbeats on.
 		if k.sinceResponse() < minSessionTimeout/3 {
 			return nil
 		}
@@ -47,31 +47,12 @@ func (k *Consumer) heartbeat(ctx context.Context) error {
 	}
 	k.noteResponse()
 	hash := res.header.Get("Skein-Assignment")
-	if k.assignment.Load() == hash || k.postponesHandover(ctx) {
+	if k.assignment.Load() == hash {
 		return nil
 	}
 	k.assignment.Store(hash)
 	trySend(k.rebalance, anySeed)
 	return nil
-}
-
-// postponesHandover reports whether the member should return all that it has fetched before it
-// looks at a new assignment. It asks the broker, because the first check may still be to come.
-func (k *Consumer) postponesHandover(ctx context.Context) bool {
-	if k.cfg.Commit == AutoCommit {
-		return false
-	}
-	var open []*pendingResponse
-	k.mu.Lock()
-	for _, s := range k.sources {
-		open = append(open, s.unprocessedResponses(0)...)
-	}
-	k.mu.Unlock()
-	if len(open) == 0 {
-		return false
-	}
-	k.c.isRevoked(ctx, anySeed, k.cfg.ID, open[0].id)
-	return k.avoidsReset()
 }
 
 func heartbeatCall(consumerID string) *call {
@@ -104,9 +85,6 @@ func (s *source) checkResponses(ctx context.Context) {
 	for _, pending := range open[:min(len(open), maxChecks)] {
 		to, _ := s.target(ctx) // anySeed after an error
 		revoked, err := k.c.revokedPartitions(ctx, to, k.cfg.ID, pending.id)
-		if err == nil {
-			k.checked.Store(true)
-		}
 		k.mu.Lock()
 		pending.checkedAt = time.Now()
 		mustDiscard := isStatus(err, http.StatusConflict) || !k.dropRevoked(pending, revoked)
@@ -162,10 +140,9 @@ func (c *Client) isRevoked(ctx context.Context, to target, consumerID, pollID st
 }
 
 // revokedPartitions names the partitions of a response that can no longer be committed. Status 409 means
-// that any may be affected. Brokers up to release 0.5.0 reject the question.
+// that any may be affected.
 func (c *Client) revokedPartitions(ctx context.Context, to target, consumerID, pollID string) ([]string, error) {
 	res, err := c.send(ctx, to, commitCall(consumerID, pollID, map[string]bool{"check": true}))
-	c.learnReleaseSupport(err)
 	if rejected, ok := errors.AsType[*Error](err); ok && len(rejected.refused) > 0 {
 		return rejected.refused, nil
 	}

@@ -18,8 +18,6 @@ import (
 //  3. A stored batch is never split, so large ones can fill the memory before every partition has one.
 //     The partitions that have had a turn then give their records back. The broker continues with the
 //     others.
-//
-// Brokers up to release 0.5.0 can do neither 1 nor 3, and are not overtaken.
 const (
 	overtakeInterval = 100 * time.Millisecond // after a poll that returned nothing
 	// bufferedResponses times MaxBytes bounds the unprocessed responses of a source.
@@ -48,10 +46,8 @@ func (k *Consumer) signalSources() {
 // overtake makes r a poll of step 1, and reports false if none is due. The caller holds Consumer.mu.
 func (s *source) overtake(r *pollRequest) bool {
 	k := s.k
-	// A reset repeats uncommitted records, so Records and Poll first make sure that the broker can release.
-	supported := k.cfg.isConcurrent() || k.checked.Load()
 	wanted := s.othersWanted || k.starved
-	if !supported || k.c.lacksRelease.Load() || !wanted || time.Now().Before(s.overtakeAt) {
+	if !wanted || time.Now().Before(s.overtakeAt) {
 		return false
 	}
 	unsettled := func(pending *pendingResponse) bool { return !pending.decoded || pending.incomplete }
@@ -144,7 +140,7 @@ func (s *source) freeMemory() {
 	k := s.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.c.lacksRelease.Load() || !s.isFull() || !slices.ContainsFunc(k.owned, k.hasNoRecords) {
+	if !s.isFull() || !slices.ContainsFunc(k.owned, k.hasNoRecords) {
 		return
 	}
 	for _, p := range s.bufferedPartitions() {

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"math"
 	"slices"
 )
@@ -14,33 +13,8 @@ import (
 //     would skip the other records.
 //  3. The returned records are committed as usual, which ends the handover.
 //
-// If step 2 fails, as it does up to release 0.5.0, the member discards all unreturned records, and its
-// sources reset. That also redelivers the uncommitted records of the partitions that it keeps.
-//
-// AutoCommit commits before a reset, but with ManualCommit the application would see records twice. If
-// its broker cannot release, such a member therefore returns what it has fetched, and learns its new
-// assignment from the next poll. If that finds unreturned records of a lost partition, their source
-// resets only after the rest of its response.
-
-// avoidsReset reports whether a reset would repeat records, and the broker offers no release instead.
-func (k *Consumer) avoidsReset() bool {
-	return k.cfg.Commit == ManualCommit && k.c.lacksRelease.Load()
-}
-
-// learnReleaseSupport takes the outcome of a check or a release. Brokers support both or neither.
-func (c *Client) learnReleaseSupport(err error) {
-	if err == nil || errors.Is(err, ErrInvalid) {
-		c.lacksRelease.Store(err != nil)
-	}
-}
-
-// hastenReset makes the sources reset soon, because the next owner of a partition is waiting. The
-// caller holds mu.
-func (k *Consumer) hastenReset() {
-	if !k.avoidsReset() {
-		k.discardAllLocked()
-	}
-}
+// If step 2 fails, the member discards all unreturned records, and its sources reset. That also
+// redelivers the uncommitted records of the partitions that it keeps.
 
 // owns reports whether p is in the last known assignment. The caller holds mu.
 func (k *Consumer) owns(p *partitionState) bool {
@@ -86,7 +60,7 @@ func (k *Consumer) releaseUnreturned(p *partitionState) {
 	}
 	switch {
 	case needsReset:
-		k.hastenReset()
+		k.discardAllLocked()
 	case len(spans) > 0:
 		if o.releases == nil {
 			o.releases = map[*partitionState]int64{}
@@ -131,19 +105,16 @@ func (s *source) release(ctx context.Context, o *origin) {
 
 	to, _ := s.target(ctx) // anySeed after an error
 	_, err := k.c.send(ctx, to, commitCall(k.cfg.ID, open[len(open)-1].id, map[string]any{"release": list}))
-	k.c.learnReleaseSupport(err)
 	if err == nil {
 		return
 	}
-	if !errors.Is(err, ErrInvalid) { // that is expected of an older broker
-		k.log.Debug("failed to release the records of lost partitions", "error", err)
-	}
+	k.log.Debug("failed to release the records of lost partitions", "error", err)
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	for _, pending := range open {
 		if slices.ContainsFunc(pending.spans, func(sp span) bool { return sp.shortened }) {
 			pending.incomplete = true
-			k.hastenReset()
+			k.discardAllLocked()
 		}
 	}
 }

@@ -29,7 +29,7 @@ type DeadJob struct {
 type DeadLetterFilter struct {
 	IDs      []string // unless nil, 1 to 1,000 job ids
 	Error    string   // an error group, or any error in it
-	Location string   // of a group or a failure; needs feature level 7
+	Location string   // of a group or a failure
 }
 
 // ListDeadLetters yields the dead jobs of a queue. It ends after an error.
@@ -86,7 +86,7 @@ func (c *Client) GroupDeadLetters(ctx context.Context, queue string) ([]ErrorGro
 }
 
 // GroupDeadLettersByLocation is like [Client.GroupDeadLetters], but also separates the lines of code at
-// which the jobs failed. To select such a group, give its Error and its Location. It needs feature level 7.
+// which the jobs failed. To select such a group, give its Error and its Location.
 func (c *Client) GroupDeadLettersByLocation(ctx context.Context, queue string) ([]ErrorGroup, error) {
 	return c.groupDeadLetters(ctx, queue, true)
 }
@@ -146,7 +146,7 @@ type DeadLetterAction struct {
 	// Produce makes a retry append a copy of each job whose record retention has deleted. Every queue and
 	// group on the job's topic receives the copy.
 	Produce bool `json:"produce,omitempty"`
-	// Location is that of a group or a failure. It needs feature level 7.
+	// Location is that of a group or a failure.
 	Location string `json:"location,omitempty"`
 }
 

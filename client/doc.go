@@ -66,8 +66,7 @@
 //
 // [Client.Enqueue] stores a job and returns its id, which [Client.GetJob], [Client.CancelJob] and
 // [Client.RetryJob] take. [Client.ListJobs], [Client.PurgeQueue] and [Client.RetryDeadLetters] act on many
-// jobs, and [Client.PutSchedule] makes the cluster enqueue them at set times. Apart from Enqueue, these
-// need feature level 6.
+// jobs, and [Client.PutSchedule] makes the cluster enqueue them at set times.
 //
 // # Atomic writes
 //
@@ -121,7 +120,4 @@
 // can, and through [Config.Servers] otherwise. Producers and consumers exchange Kafka record batches
 // (magic 2), which brokers store without re-encoding. The package imports no broker code, and its
 // only third-party dependency is a zstd codec.
-//
-// Some methods need a feature level. A cluster's level rises when its operator runs "broker cluster
-// upgrade" after updating all brokers; new clusters start at the latest level.
 package client

@@ -17,7 +17,7 @@ const (
 // A JobFailure says where a job last failed. A field is empty if the worker did not report it.
 //
 // [Client.Work] reports the location and the trace of a panic. An error has no location, and has a trace
-// only if %+v prints more than its message. The cluster must be at feature level 7.
+// only if %+v prints more than its message.
 type JobFailure struct {
 	Worker   string
 	Location string // the innermost line of the application's own code
@@ -75,11 +75,8 @@ func isApplication(f runtime.Frame) bool {
 }
 
 // failureOptions returns the nack for a handler's error.
-func (j *Job) failureOptions(failure error) settleOptions {
+func failureOptions(failure error) settleOptions {
 	o := settleOptions{Reason: truncateReason(failure.Error())}
-	if !j.c.level7.Load() { // an older broker would reject the other fields
-		return o
-	}
 	if p, ok := errors.AsType[*panicError](failure); ok {
 		o.Location = p.location
 		o.Trace = p.trace

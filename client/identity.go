@@ -3,13 +3,10 @@ package client
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"regexp"
 	"slices"
-	"strconv"
 	"sync"
 )
 
@@ -21,7 +18,6 @@ const (
 	reasonTopicChanged    = "topic-changed"
 
 	brokersPath = "/v1/brokers"
-	noClusterID = "00000000-0000-0000-0000-000000000000" // of a broker that has not joined a cluster
 )
 
 var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}$`)
@@ -32,12 +28,9 @@ var uuidPattern = regexp.MustCompile(`^[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}
 //     one. An advertised address never pins it: behind a port forward it may lead elsewhere.
 //  2. Every later request carries the id, and a broker of another cluster rejects it unprocessed.
 //     Checking once per connection would miss a backend that changes behind a proxy.
-//  3. Brokers that predate the header are asked for their id on each probe and metadata refresh.
-//     An address that fails this check gets no other requests until it passes.
 type identity struct {
 	mu      sync.Mutex
 	cluster string            // "" until pinned; never changes afterwards
-	foreign map[string]string // address -> the other cluster that step 3 found there
 	topics  map[string]string // name -> latest id, or the first id with Config.PinTopics
 }
 
@@ -74,21 +67,10 @@ func retryable(r *call, err error) error {
 func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*response, error) {
 	id := &c.identity
 	discovering := r.path == brokersPath
-	id.mu.Lock()
-	pinned, other := id.cluster, id.foreign[addr]
-	id.mu.Unlock()
-	if other != "" && !discovering {
-		return nil, &mismatchError{addr, other, pinned}
-	}
-
 	res, err := c.exchange(ctx, addr, r)
 	got := responseHeader(res, err).Get(headerClusterID)
 	if reasonOf(err) == reasonClusterMismatch {
 		return nil, &mismatchError{addr, got, c.ClusterID()}
-	}
-	discovered := discovering && err == nil
-	if discovered && got == "" {
-		got = c.fetchClusterID(ctx, addr, res)
 	}
 
 	configured := slices.Contains(c.endpoints.seeds, addr)
@@ -99,13 +81,11 @@ func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*r
 	}
 	switch {
 	case got == id.cluster:
-		delete(id.foreign, addr)
 	case got == "" || id.cluster == "":
-		if discovered && !configured {
+		if discovering && err == nil && !configured {
 			return nil, &transportError{op: r.String(), addr: addr, err: errors.New("cannot verify the broker's cluster")}
 		}
 	case discovering:
-		id.foreign[addr] = got
 		return nil, &mismatchError{addr, got, id.cluster}
 	default:
 		// The request left before a concurrent one pinned another cluster.
@@ -115,22 +95,6 @@ func (c *Client) exchangeVerified(ctx context.Context, addr string, r *call) (*r
 		}
 	}
 	return res, err
-}
-
-// fetchClusterID fetches the cluster id of a broker whose discovery response has no id header. It
-// returns "" if the id is not available.
-func (c *Client) fetchClusterID(ctx context.Context, addr string, discovered *response) string {
-	var d discovery
-	if json.Unmarshal(discovered.body, &d) != nil || d.Self == nil {
-		return ""
-	}
-	path := brokersPath + "/" + strconv.Itoa(int(*d.Self))
-	res, err := c.exchange(ctx, addr, &call{method: http.MethodGet, path: path, timeout: probeTimeout})
-	var broker struct{ ClusterID string }
-	if err != nil || json.Unmarshal(res.body, &broker) != nil || broker.ClusterID == noClusterID {
-		return ""
-	}
-	return broker.ClusterID
 }
 
 // observeTopic records a topic's id. A changed id is an error with Config.PinTopics, and otherwise a

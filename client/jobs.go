@@ -105,7 +105,7 @@ const (
 // StateRetrying is no job's state. In a [JobFilter], it selects the unfinished jobs that have failed before.
 const StateRetrying JobState = "retrying"
 
-// These select jobs of any state in a [JobFilter], and need feature level 7.
+// These select jobs of any state in a [JobFilter].
 const (
 	StateAll    JobState = "all"
 	StateRecent JobState = "recent" // those whose deliveries ended last, newest first

@@ -21,7 +21,7 @@ func (c *Client) manage(ctx context.Context, request *call, result any) error {
 		err = failure.err
 	}
 	if err != nil {
-		return explainOldBroker(err, http.StatusNotFound, "this request")
+		return err
 	}
 	if result == nil && res.status == http.StatusNoContent {
 		return nil
@@ -30,20 +30,6 @@ func (c *Client) manage(ctx context.Context, request *call, result any) error {
 	if err != nil && !isRead {
 		return &sendError{partition: -1, outcome: ErrOutcomeUnknown, err: err}
 	}
-	return err
-}
-
-// explainOldBroker adds the feature level to err's detail, if it has the status with which brokers up to
-// release 0.4.0 reject a feature that they do not know. Later brokers name the level themselves.
-func explainOldBroker(err error, status int, feature string) error {
-	rejection, ok := errors.AsType[*Error](err)
-	if !ok || rejection.Status != status || isFromProxy(err) {
-		return err
-	}
-	if rejection.Reason != "" || rejection.header.Get("Skein-Feature-Level") != "" {
-		return err
-	}
-	rejection.Detail += "; " + feature + " needs feature level 6"
 	return err
 }
 

@@ -43,8 +43,7 @@ const (
 // [Client.Transact].
 //
 // Process retries transient failures, and always returns a non-nil error after leaving the group:
-// the context's error, the error of transform, or a permanent failure. The cluster must be at
-// feature level 4 or higher.
+// the context's error, the error of transform, or a permanent failure.
 func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(context.Context, []*Record) ([]Record, error)) error {
 	member := ConsumerConfig{Group: cfg.Group, Topics: cfg.Topics, ID: cfg.ID, StartAt: cfg.StartAt, SessionTimeout: cfg.SessionTimeout}
 	if err := member.check(c); err != nil {

@@ -100,7 +100,7 @@ func (p *Producer) firstAttempt(body []byte, parts []*part) {
 	err := p.attempt(ctx, body, parts...)
 	for _, pt := range parts {
 		if len(parts) > 1 && isRejected(err) {
-			// Either the broker predates batchPartitions, or one of the partitions is at fault.
+			// One of the partitions may be at fault, or a proxy may limit the size of a body.
 			pt.queue.separateUntil = time.Now().Add(combinePause)
 		} else {
 			pt.err = err

@@ -68,8 +68,7 @@ type settlement struct {
 }
 
 // Receive leases records from a queue, which it creates if necessary. It returns none if none is ready
-// within r.Wait, and does not retry. Most programs use [Client.Work] instead. The cluster must be at
-// feature level 5 or higher.
+// within r.Wait, and does not retry. Most programs use [Client.Work] instead.
 func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) {
 	if err := errors.Join(checkName("Queue", r.Queue, 255), checkTopics(r.Topic)); err != nil {
 		return nil, err
@@ -78,8 +77,8 @@ func (c *Client) Receive(ctx context.Context, r ReceiveRequest) ([]*Job, error) 
 	return d.jobs, err
 }
 
-// checkTopics validates topics that are separated by commas. A slice would make the released structs
-// that hold them incomparable.
+// checkTopics validates topics that are separated by commas. A slice would make the structs that hold
+// them incomparable.
 func checkTopics(list string) error {
 	topics := strings.Split(list, ",")
 	if len(topics) > maxPriorities {
@@ -96,14 +95,14 @@ func checkTopics(list string) error {
 // A delivery is the response to a receive.
 type delivery struct {
 	jobs     []*Job
-	lease    time.Duration // 0 if the broker does not report it
-	suspect  bool          // the only job may have crashed a worker
+	lease    time.Duration
+	suspect  bool // the only job may have crashed a worker
 	created  bool
 	lostAcks []*Job
 	ackErr   error // the acks must be repeated
 }
 
-// workerOptions are what Work adds to a receive. mustExist and acks need feature level 6.
+// workerOptions are what Work adds to a receive.
 type workerOptions struct {
 	onStall   func() // see call; nil waits for the time limit
 	mustExist bool
@@ -148,10 +147,6 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 		request.header.Set("Prefer", "respond-async") // a slow ack must not hold back the next jobs
 	}
 	res, err := c.send(ctx, anySeed, request)
-	c.learnLevel(res, err)
-	if err != nil && len(topics) > 1 {
-		return d, explainOldBroker(err, http.StatusBadRequest, "a receive from several topics")
-	}
 	if err != nil {
 		return d, err
 	}
@@ -172,17 +167,6 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 	}
 	d.suspect = len(d.jobs) == 1 && res.header.Get("Skein-Suspect") == "true"
 	return d, err
-}
-
-// learnLevel takes the cluster's feature level from the outcome of a request to a queue.
-func (c *Client) learnLevel(res *response, err error) {
-	level, _ := strconv.Atoi(responseHeader(res, err).Get("Skein-Feature-Level"))
-	if level >= 6 {
-		c.level6.Store(true)
-	}
-	if level > 0 {
-		c.level7.Store(level >= 7)
-	}
 }
 
 func decodeQueueResponse(res *response, v any) error {
@@ -236,7 +220,7 @@ func (j *Job) Nack(ctx context.Context, o NackOptions) error {
 }
 
 // Postpone has the job delivered again after o.Delay, which may be 0 to 7 days. This delivery does not
-// count toward the queue's limit, unless the cluster is below feature level 6.
+// count toward the queue's limit.
 func (j *Job) Postpone(ctx context.Context, o NackOptions) error {
 	return j.settle(ctx, JobResult{Verdict: JobPostponed, Delay: o.Delay, Reason: o.Reason})
 }
@@ -276,16 +260,14 @@ func (j *Job) sendResult(ctx context.Context, r JobResult) error {
 		return err
 	case r.Verdict == JobAcked:
 		return j.send(ctx, "ack", settleOptions{})
-	case r.Verdict == JobPostponed && !j.c.level6.Load():
-		j.logger().Warn("below feature level 6, postponing a job uses up a delivery")
 	}
-	return j.send(ctx, "nack", j.nackOptions(r))
+	return j.send(ctx, "nack", nackOptions(r))
 }
 
 // nackOptions requires a result other than JobAcked.
-func (j *Job) nackOptions(r JobResult) settleOptions {
+func nackOptions(r JobResult) settleOptions {
 	o := settleOptions{Reason: truncateReason(r.Reason), Delay: optionalDuration(r.Delay), Dead: r.Verdict == JobDead}
-	if r.Verdict == JobPostponed && j.c.level6.Load() {
+	if r.Verdict == JobPostponed {
 		o.Count = new(false)
 	}
 	return o

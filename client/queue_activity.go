@@ -24,7 +24,7 @@ type ActivityMinute struct {
 	MeanRunSeconds, MaxRunSeconds   float64
 }
 
-// GetQueueActivity returns a queue's throughput and timings for the last hour. It needs feature level 7.
+// GetQueueActivity returns a queue's throughput and timings for the last hour.
 func (c *Client) GetQueueActivity(ctx context.Context, queue string) (activity QueueActivity, _ error) {
 	if err := checkQueue(queue); err != nil {
 		return activity, err

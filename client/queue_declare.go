@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"net/url"
-	"slices"
 	"strings"
 	"time"
 )
@@ -51,15 +49,8 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 
 	change := settings
 	change.AddTopics = topics
-	err = c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
-	if hasDetail(err, lacksAddTopics) {
-		return c.changeQueueOnOldBroker(ctx, queue, topics, settings)
-	}
-	return err
+	return c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
 }
-
-// lacksAddTopics is in the response of brokers up to release 0.6.0 to queueChange.AddTopics.
-const lacksAddTopics = `queue setting "addTopics"`
 
 // queueChange is the body of a request that creates or changes a queue.
 type queueChange struct {
@@ -85,64 +76,5 @@ func (c *Client) sendCreatingTopics(ctx context.Context, request *call, topics [
 		}
 	}
 	_, err = c.sendChange(ctx, request)
-	return err
-}
-
-// changeQueueOnOldBroker applies the settings, and then adds the topics that the queue lacks.
-func (c *Client) changeQueueOnOldBroker(ctx context.Context, queue string, topics []string, settings queueChange) error {
-	res, err := c.sendChange(ctx, jsonCall(http.MethodPatch, queuePath(queue), settings))
-	if err != nil {
-		return err
-	}
-	c.learnLevel(res, nil)
-	var current struct{ Topics []string }
-	err = decodeQueueResponse(res, &current)
-	if err != nil {
-		return &sendError{partition: -1, outcome: ErrOutcomeUnknown, err: err}
-	}
-	for _, name := range topics {
-		if slices.Contains(current.Topics, name) {
-			continue
-		}
-		err = c.addByReceiving(ctx, queue, name)
-		if err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-// addByReceiving adds a topic to a queue. Up to release 0.6.0, only a receive does that without replacing
-// the queue's list. A job that it leases is returned, and keeps its deliveries.
-func (c *Client) addByReceiving(ctx context.Context, queue, topic string) error {
-	warnPostponed := func() {
-		c.importantLog().Warn("the queue gains the topic only when a worker receives from it", "queue", queue, "topic", topic)
-	}
-	err := c.DeclareTopic(ctx, topic, TopicSettings{})
-	if err != nil && !errors.Is(err, ErrForbidden) { // the topic may exist
-		return err
-	}
-	if !c.level6.Load() { // returning a job would cost it a delivery
-		warnPostponed()
-		return nil
-	}
-
-	query := url.Values{"topic": {topic}, "raw": {"true"}, "wait": {"0s"}}
-	res, err := c.sendRepeatable(ctx, &call{method: http.MethodPost, path: queuePath(queue) + "/receive", query: query})
-	if errors.Is(err, ErrForbidden) {
-		warnPostponed()
-		return nil
-	}
-	if err != nil || res.status == http.StatusNoContent {
-		return err
-	}
-	jobs, err := c.decodeJobs(ReceiveRequest{Queue: queue}, res)
-	if err != nil || len(jobs) == 0 {
-		return err
-	}
-	_, err = c.sendRepeatable(context.WithoutCancel(ctx), settleCall("nack", jobs, settleOptions{Count: new(false)}))
-	if errors.Is(err, ErrLeaseLost) {
-		return nil
-	}
 	return err
 }

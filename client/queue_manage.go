@@ -26,7 +26,7 @@ type QueueStatus struct {
 	Acked, Canceled, Dead, Lost int64
 }
 
-// DescribeQueue counts the jobs of a queue. The cluster must be at feature level 5 or higher.
+// DescribeQueue counts the jobs of a queue.
 func (c *Client) DescribeQueue(ctx context.Context, queue string) (status QueueStatus, _ error) {
 	if err := checkQueue(queue); err != nil {
 		return status, err

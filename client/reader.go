@@ -51,7 +51,7 @@ func FromOffset(offset int64) ReadFrom { return ReadFrom{kind: readOffset, n: of
 func FromTime(t time.Time) ReadFrom { return ReadFrom{kind: readTime, time: t} }
 
 // FromRecordTime returns a ReadFrom that starts at the first record whose timestamp is at or after
-// t, as Kafka clients do. The cluster must be at feature level 4 or higher.
+// t, as Kafka clients do.
 func FromRecordTime(t time.Time) ReadFrom { return ReadFrom{kind: readRecordTime, time: t} }
 
 // FromLast returns a ReadFrom that starts n offsets before the end, or at the oldest retained

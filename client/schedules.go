@@ -25,7 +25,7 @@ type Schedule struct {
 	TimeZone string        // the IANA zone of Cron; the default is UTC
 	Paused   *bool         // if nil, a new schedule runs, and an existing one stays as it is
 
-	// SkipIfUnfinished leaves out a tick while the previous job has not finished. It needs feature level 7.
+	// SkipIfUnfinished leaves out a tick while the previous job has not finished.
 	SkipIfUnfinished bool
 }
 
@@ -108,9 +108,7 @@ func encodeSchedule(s *Schedule) ([]byte, error) {
 	fields["cron"] = s.Cron
 	fields["timeZone"] = s.TimeZone
 	fields["paused"] = s.Paused
-	if s.SkipIfUnfinished { // older brokers reject the field
-		fields["skipIfUnfinished"] = true
-	}
+	fields["skipIfUnfinished"] = s.SkipIfUnfinished
 	if s.Every != 0 {
 		fields["every"] = s.Every.String()
 	}
@@ -158,7 +156,7 @@ func (c *Client) ListSchedules(ctx context.Context, f ScheduleFilter) iter.Seq2[
 
 // RunSchedule writes a schedule's record now, even during a pause, and returns its job's id. The id is
 // empty if the cluster has stored the request, but has not written the record yet. A request whose
-// outcome is unknown is not repeated. It needs feature level 7, and fails with [ErrUnknownSchedule].
+// outcome is unknown is not repeated. It fails with [ErrUnknownSchedule].
 func (c *Client) RunSchedule(ctx context.Context, name string) (jobID string, _ error) {
 	path, err := schedulePath(name)
 	if err != nil {

@@ -82,7 +82,7 @@ func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings)
 	return err
 }
 
-// hasDetail recognizes a rejection for which released brokers give no Skein-Reason.
+// hasDetail recognizes a rejection for which brokers give no Skein-Reason.
 func hasDetail(err error, text string) bool {
 	rejection, ok := errors.AsType[*Error](err)
 	return ok && strings.Contains(rejection.Detail, text)

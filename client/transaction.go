@@ -32,8 +32,7 @@ type TransactionWrite struct {
 // which keys and values are base64, is limited to 4 MiB.
 //
 // It retries transient failures without duplicates until ctx is done or [Config.RequestTimeout] has
-// passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown]. The cluster must be at
-// feature level 4 or higher.
+// passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown].
 func (c *Client) Transact(ctx context.Context, records ...Record) (TransactionResult, error) {
 	if len(records) == 0 {
 		return TransactionResult{}, &notSentError{invalid("Transact: no records")}

@@ -75,9 +75,6 @@ func (r *call) timeoutHeader(ctx context.Context, cfg *Config, mayAbandon bool) 
 	return strconv.FormatInt(limit.Milliseconds(), 10)
 }
 
-// unknownWorkerHeader starts a warning of brokers up to release 0.4.0, on which a user cannot act.
-const unknownWorkerHeader = `header "Skein-Worker" was ignored`
-
 var errSilent = errors.New("no data arrived within the time limit")
 
 // withSilenceLimit returns a context that ends once progress has not been called for limit.
@@ -298,9 +295,7 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		resp.Body = watchedBody{resp.Body, progress}
 	}
 	for _, warning := range resp.Header.Values("Skein-Warning") {
-		if !strings.HasPrefix(warning, unknownWorkerHeader) {
-			c.log.Warn("broker warning", "warning", warning)
-		}
+		c.log.Warn("broker warning", "warning", warning)
 	}
 	var body []byte
 	if r.read != nil {

@@ -14,7 +14,7 @@ import (
 type WorkConfig struct {
 	Queue string
 	// Topic is one topic, or up to eight that are separated by commas, highest priority first. A topic's
-	// jobs start only while the earlier topics have none. More than one needs feature level 6.
+	// jobs start only while the earlier topics have none.
 	Topic string
 	// Concurrency is how many jobs run at a time. The default is 1.
 	Concurrency int
@@ -50,7 +50,7 @@ var errWorkStopped = &interruption{"the worker stopped before the job finished",
 // Work creates a missing queue when it starts. It retries transient failures, and waits for a missing
 // topic or a queue that was deleted later. When ctx is done or a failure is permanent, it stops
 // receiving, waits for the running jobs and returns that error, so a clean stop matches
-// [context.Canceled]. It returns nil only after MaxJobs. The cluster must be at feature level 5 or higher.
+// [context.Canceled]. It returns nil only after MaxJobs.
 //
 // Failed jobs, panics, and a queue that was created or deleted are logged to Config.Logger, or else to
 // slog.Default.
@@ -153,9 +153,8 @@ func (w *worker) start(ctx context.Context, jobs []*Job) {
 }
 
 // handBack returns unstarted jobs to the queue if the worker is stopping, and reports whether it has.
-// Below feature level 6 that would cost them a delivery, so they run.
 func (w *worker) handBack(ctx context.Context, jobs []*Job) bool {
-	if ctx.Err() == nil || !w.c.level6.Load() {
+	if ctx.Err() == nil {
 		return false
 	}
 	_, err := w.source.settle(context.WithoutCancel(ctx), "nack", jobs, settleOptions{Count: new(false)})

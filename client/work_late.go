@@ -11,8 +11,6 @@ import (
 // leased jobs. Their leases would expire, which uses up a delivery. So that request stays open for
 // its time limit, and its jobs return to the queue without counting the delivery. The worker has not
 // kept slots for them.
-//
-// Below feature level 6 every delivery counts, so there the worker waits for the time limit.
 const (
 	// receiveGrace is the least time that a stopping worker gives a receive to end.
 	receiveGrace = receiveWait + 2*time.Second
@@ -33,9 +31,7 @@ func (s *jobSource) receiveOrMoveOn(ctx context.Context, r ReceiveRequest, o wor
 	outcomes := make(chan outcome)
 	stalled := make(chan struct{}, 1)
 	movedOn := make(chan struct{})
-	if s.c.level6.Load() {
-		o.onStall = func() { trySend(stalled, struct{}{}) }
-	}
+	o.onStall = func() { trySend(stalled, struct{}{}) }
 	s.requests.Go(func() {
 		lasting, cancel := s.outlastStop(ctx, time.Now())
 		defer cancel()

@@ -38,10 +38,8 @@ func newJobSlots(source *jobSource) *jobSlots {
 func (s *jobSlots) awaitFree(ctx context.Context, concurrency int) (free int, acks []*Job) {
 	for ctx.Err() == nil {
 		s.mu.Lock()
-		s.carrying = s.source.c.level6.Load()
-		if s.carrying {
-			acks = s.takeAcks(maxCarriedAcks)
-		}
+		s.carrying = true
+		acks = s.takeAcks(maxCarriedAcks)
 		free = concurrency - len(s.held) + len(acks)
 		if free <= 0 && len(acks) > 0 { // unconfirmed acks hold the slots, so no receive can carry these
 			s.acks = slices.Concat(acks, s.acks)
@@ -76,7 +74,7 @@ func (s *jobSlots) add(job *Job, cancel context.CancelCauseFunc) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.held[job] = cancel
-	s.carrying = s.source.c.level6.Load()
+	s.carrying = true
 	s.planExtension(s.source.nextExtension(nil))
 }
 
@@ -102,14 +100,14 @@ func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
 		// A plain nack would retry a dead letter, or use up a delivery of a postponed job. A failed
 		// Ack is not repeated, because the handler may have undone its work.
 		if own.result.Verdict != JobAcked && !errors.Is(own.err, ErrInvalid) {
-			s.report(ctx, job, "nack", job.nackOptions(own.result))
+			s.report(ctx, job, "nack", nackOptions(own.result))
 			return
 		}
 		failure = cmp.Or(failure, own.err) // an ack now would drop the outputs of a failed Ack
 	}
 	if failure != nil {
 		job.logger().Warn("job failed", "reason", failure.Error())
-		s.report(ctx, job, "nack", job.failureOptions(failure))
+		s.report(ctx, job, "nack", failureOptions(failure))
 		return
 	}
 	s.mu.Lock()

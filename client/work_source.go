@@ -13,11 +13,9 @@ import (
 )
 
 const (
-	maxReceipts = 1000 // in a request or response
-	receiveWait = time.Second
-	// Below feature level 6, brokers deliver a suspect alone from this delivery on, but do not mark it.
-	suspectDeliveries = 4
-	announceTimeout   = 250 * time.Millisecond // short, because leased jobs are waiting
+	maxReceipts     = 1000 // in a request or response
+	receiveWait     = time.Second
+	announceTimeout = 250 * time.Millisecond // short, because leased jobs are waiting
 )
 
 // A jobSource makes the requests with which a worker gets and keeps the jobs of its queue.
@@ -58,23 +56,13 @@ func (s *jobSource) nextExtension(err error) time.Time {
 
 // receive makes one attempt. After an error, the acks must be repeated.
 func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delivery, error) {
-	subscribed := s.joined && !s.removed
-	if !subscribed && !s.c.level6.Load() {
-		if err := s.lookUp(ctx); err != nil {
-			return delivery{}, err
-		}
-	}
-	level6 := s.c.level6.Load()
 	r := ReceiveRequest{Queue: s.cfg.Queue, Topic: s.cfg.Topic, MaxRecords: limit, Lease: s.cfg.Lease, Decode: s.cfg.Decode}
-	if !level6 {
-		r.Lease = s.currentLease()
-	}
 	if s.joined && len(acks) == 0 {
 		r.Wait = receiveWait
 	}
 
 	began := time.Now()
-	d, err := s.receiveOrMoveOn(ctx, r, workerOptions{mustExist: level6 && s.joined, acks: acks})
+	d, err := s.receiveOrMoveOn(ctx, r, workerOptions{mustExist: s.joined, acks: acks})
 	_, rejected := errors.AsType[*Error](err)
 	fromBroker := rejected && !isFromProxy(err)
 	s.reached = s.reached || fromBroker || err == nil
@@ -85,9 +73,6 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 	s.joined = true
 	s.removed = false
 	s.setLease(d.lease)
-	if !level6 && len(d.jobs) == 1 && d.jobs[0].Deliveries >= suspectDeliveries {
-		d.suspect = true
-	}
 	if d.created {
 		s.announce(ctx)
 	}
@@ -121,41 +106,11 @@ func (s *jobSource) tolerates(err error) bool {
 	return false
 }
 
-type queueStatus struct {
-	Topics  []string
-	Lease   string
-	Backlog int64
-}
-
-func (s *jobSource) describe(ctx context.Context, timeout time.Duration) (status queueStatus, _ error) {
-	res, err := s.c.send(ctx, anySeed, &call{method: http.MethodGet, path: queuePath(s.cfg.Queue), timeout: timeout})
-	s.c.learnLevel(res, err)
-	if err == nil {
-		err = decodeQueueResponse(res, &status)
-	}
-	return status, err
-}
-
-// lookUp learns what a receive does not report below feature level 6.
-func (s *jobSource) lookUp(ctx context.Context) error {
-	status, err := s.describe(ctx, attemptTimeout)
-	_, rejected := errors.AsType[*Error](err)
-	switch {
-	case rejected && !s.removed:
-		return nil
-	case err != nil:
-		return err
-	case s.removed && !slices.Contains(status.Topics, s.cfg.Topic):
-		return &Error{Status: http.StatusNotFound, Reason: reasonUnknownQueue}
-	}
-	lease, _ := time.ParseDuration(status.Lease)
-	s.setLease(lease)
-	return nil
-}
-
 func (s *jobSource) announce(ctx context.Context) {
 	var backlog any = "unknown"
-	if status, err := s.describe(ctx, announceTimeout); err == nil {
+	var status struct{ Backlog int64 }
+	res, err := s.c.send(ctx, anySeed, &call{method: http.MethodGet, path: queuePath(s.cfg.Queue), timeout: announceTimeout})
+	if err == nil && decodeQueueResponse(res, &status) == nil {
 		backlog = status.Backlog
 	}
 	s.log.Warn("created the queue", "topic", s.cfg.Topic, "backlog", backlog)
@@ -163,7 +118,7 @@ func (s *jobSource) announce(ctx context.Context) {
 
 func (s *jobSource) extend(ctx context.Context, jobs []*Job, started bool) (lost []*Job, _ error) {
 	o := extension(s.currentLease())
-	if !started && s.c.level6.Load() {
+	if !started {
 		o.Started = new(false)
 	}
 	return s.settle(ctx, "extend", jobs, o)

@@ -62,11 +62,8 @@ func (f *queueFake) workOnce(t *testing.T, cfg Config, handler func(context.Cont
 		n := len(f.bodies[verb])
 		f.mu.Unlock()
 
-		w.Header().Set("Skein-Feature-Level", "6")
 		switch {
 		case f.intercept(w, verb, n):
-		case r.Method == http.MethodGet:
-			fmt.Fprint(w, `{"topics":["t"],"lease":"30s"}`)
 		case verb == "receive":
 			fmt.Fprint(w, fakeJobs("r"))
 		default:

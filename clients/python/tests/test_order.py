@@ -43,20 +43,8 @@ class CallOrder(BrokerCase):
         steps = random.Random(1).choices(["pass", "pass", "drop", "503", "gateway"], k=16)
         self.check_order(self.proxy(",".join([*steps, "pass"])))
 
-    def test_broker_without_ordered_writes(self) -> None:
+    def test_rejected_shared_requests(self) -> None:
         self.check_order(self.proxy(lambda path, _: "400" if "ordered=" in path else None))
-
-    def test_broker_without_batch_writes(self) -> None:
-        shared = []
-
-        def fault(path: str, body: bytes) -> str | None:
-            if "batches=" in path:
-                return "400"
-            shared.append("ordered=" in path)
-            return None
-
-        self.check_order(self.proxy(fault))
-        self.assertTrue(any(shared), "single records still share requests")
 
     def test_batches_with_overlapping_keys_share_requests(self) -> None:
         requests = []

@@ -288,9 +288,9 @@ export class Client {
     const idempotencyKey = options.idempotencyKey ?? (queue ? undefined : randomId()); // or the receipts identify it
     const call = transactCall(messages, options, idempotencyKey);
     const receipts = jobs.map((job) => job.receipt);
-    const inBody = receipts.length > 0 && this.#cluster.level6; // proxies limit the length of a URL
-    if (inBody) call.body = `${JSON.stringify({ receipts })}\n${call.body ?? ""}`;
-    call.query = { ...call.query, queue, receipt: inBody ? undefined : receipts };
+    // They go in the body, because proxies limit the length of a URL.
+    if (receipts.length > 0) call.body = `${JSON.stringify({ receipts })}\n${call.body ?? ""}`;
+    call.query = { ...call.query, queue };
     await this.#cluster.run(call);
     this.#mark(jobs, true);
   }
@@ -450,7 +450,7 @@ export class Client {
     return this.#cluster.run(admin.purgeCall(queue, options));
   }
 
-  /** Returns a queue's throughput and timings for the last hour. It needs feature level 7. */
+  /** Returns a queue's throughput and timings for the last hour. */
   async getQueueActivity(queue: string): Promise<QueueActivity> {
     return this.#cluster.run(activityCall(queue));
   }

@@ -3,10 +3,10 @@
 import { Address } from "./address.js";
 import { authorization, type Credentials, toByteString, TokenTimeout } from "./credentials.js";
 import { describe, ERRORS_BY_REASON, type Failure, NotWritten, OutcomeUnknown, SkeinError } from "./errors.js";
-import { fetchIsCustomized } from "./globals.js";
 import {
   attemptMs,
   BAD_CERTIFICATE,
+  fetchIsCustomized,
   type HttpRequest,
   type HttpResponse,
   MAX_TIMEOUT_MS,
@@ -22,7 +22,7 @@ import { type Element, Lane, renew, type Write } from "./sharing.js";
 export interface ClientOptions extends Credentials {
   /** How long a request is retried, up to 5 minutes. The default is 30 seconds. */
   timeoutMs?: number;
-  /** Makes all requests instead of the package's own connections, for example to present a client certificate. */
+  /** Makes all requests instead of node:http, for example to present a client certificate. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
   /**
    * Whether concurrent produce calls share requests. The default is true, unless the client or the program has
@@ -54,8 +54,6 @@ export interface Call<T> {
   /** Whether the call ends at an attempt whose outcome is unknown. */
   once?: boolean;
   namesWorker?: boolean;
-  /** The status with which brokers up to release 0.4.0 reject it, if they lack its feature. */
-  oldStatus?: number;
   /** If set, the timeout of the only attempt. The worker's loops retry by themselves. */
   singleAttemptMs?: number;
   /** Whether any response that is not a broker's is transient, once a broker was reached. */
@@ -87,8 +85,6 @@ export interface Call<T> {
 
 const MAX_WARNINGS = 100;
 const MAX_WORKER_NAME_BYTES = 128;
-/** A warning of brokers up to release 0.4.0, on which a user cannot act. */
-const UNKNOWN_WORKER_HEADER = /header "Skein-Worker" was ignored; .*?Skein-Verify(, )?/;
 
 /** Resolves after ms, or as soon as signal is aborted. */
 export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
@@ -161,18 +157,12 @@ export class Cluster {
   readonly workerHeader: string | undefined;
   /** Whether a broker has recognized a route, which shows that the URL is right. */
   reached = false;
-  /** Whether the cluster is known to be at feature level 6 or higher. */
-  level6 = false;
-  /** Whether the latest level that a broker has reported is 7 or higher. */
-  level7 = false;
   readonly #addresses: Address[];
   readonly #options: ClientOptions;
   readonly #timeoutMs: number;
   readonly #warned = new Set<string>();
   readonly #lanes = new Map<string, Lane>();
   #current: number;
-  /** Whether a queue's route has responded. Only those report the level. */
-  #levelKnown = false;
 
   constructor(url: string | readonly string[], options: ClientOptions) {
     checkOptions(options, "token", "auth", "timeoutMs", "fetch", "shareRequests", "warn", "info", "workerName");
@@ -275,8 +265,7 @@ export class Cluster {
     const timeoutMs = call.singleAttemptMs ?? attemptMs(deadline, body?.length, call.waitMs) + (call.workMs ?? 0);
     const broker = this.#address().url;
     const target = targetOf(call);
-    const cannotRelease = call.onLate !== undefined && this.#levelKnown && !this.level6; // see late.ts
-    const patient = call.once || call.workMs !== undefined || cannotRelease;
+    const patient = call.once || call.workMs !== undefined;
     return {
       broker,
       method,
@@ -327,12 +316,8 @@ export class Cluster {
       return { text: `${String(cause)} ${code}`.trim(), unknown: sent, transient, cause };
     }
     const { status, headers, text } = outcome;
-    const warning = headers["skein-warning"]?.replace(UNKNOWN_WORKER_HEADER, "");
+    const warning = headers["skein-warning"];
     if (warning) this.warnOnce(warning);
-    const level = Number(headers["skein-feature-level"]);
-    this.#levelKnown ||= call.path.startsWith("/queues/");
-    this.level6 ||= level >= 6;
-    if (level > 0) this.level7 = level >= 7;
     const patient = call.outlastsProxy === true && this.reached;
     if (status >= 200 && status < 300) {
       try {
@@ -353,10 +338,8 @@ export class Cluster {
     // A proxy's 503, unlike a broker's, can follow a request that it has passed on.
     const rejected = !fromProxy && [503, 507].includes(status);
     const mayPass = [408, 421, 429].includes(status) || status >= 500;
-    const isOldBroker = !fromProxy && reason === "" && headers["skein-feature-level"] === undefined;
-    const hint = isOldBroker && status === call.oldStatus ? "; this request needs feature level 6" : "";
     return {
-      text: `${status} ${detail ?? text.slice(0, 200).trim()}${hint}`,
+      text: `${status} ${detail ?? text.slice(0, 200).trim()}`,
       status,
       reason,
       unknown: status >= 500 && !rejected,

@@ -3,7 +3,7 @@
 import type { Call, Cluster } from "./cluster.js";
 import { OutcomeUnknown, SkeinError } from "./errors.js";
 import type { JobFailure } from "./jobs.js";
-import { flag, level6, listCall, paginate, type Part } from "./manage.js";
+import { flag, listCall, paginate, type Part } from "./manage.js";
 import { checkOptions, segment } from "./options.js";
 import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
 
@@ -26,12 +26,12 @@ export interface DeadLetterFilter {
   ids?: readonly string[];
   /** An error group, or any error in it. */
   error?: string;
-  /** The location of a group or a failure. It needs feature level 7. */
+  /** The location of a group or a failure. */
   location?: string;
 }
 
 export interface GroupDeadLettersOptions {
-  /** Also separates the lines of code at which the jobs failed. It needs feature level 7. */
+  /** Also separates the lines of code at which the jobs failed. */
   byLocation?: boolean;
 }
 
@@ -138,7 +138,7 @@ export async function resolveDeadLetters(
   options: RetryDeadLettersOptions,
 ): Promise<DeadLetterResult> {
   const { ids, error, location, all, dryRun, produce } = options;
-  const call = level6<Part<DeadLetterResult>>({
+  const call: Call<Part<DeadLetterResult>> = {
     method: "POST",
     path: `${pathOf(queue)}/${action}`,
     query: { all: flag("all", all), dryRun: flag("dryRun", dryRun), produce: flag("produce", produce) },
@@ -146,7 +146,7 @@ export async function resolveDeadLetters(
     workMs: WORK_MS,
     once: !dryRun,
     parse: (counts: DeadLetterResult & { next?: string }) => ({ items: [counts], next: counts.next }),
-  });
+  };
   const sum: DeadLetterResult = { matched: 0, retried: 0, produced: 0, finished: 0, discarded: 0, skipped: 0 };
   try {
     for await (const counts of paginate(cluster, call)) {

@@ -2,17 +2,15 @@
 // replaces a value that an earlier one has read.
 
 import type { Cluster } from "./cluster.js";
-import { LeaseLost, SkeinError } from "./errors.js";
+import { SkeinError } from "./errors.js";
 import { sendChange } from "./limits.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
-import { nackCall, receiveCall } from "./queue.js";
 
 /** A pause is an operator's decision. The others are fixed once a queue has a topic. */
 const NEVER_RESET = ["paused", "ordering", "delays", "filter"];
 
-// These rejections have no Skein-Reason in released brokers.
+/** This rejection has no Skein-Reason. */
 const HAS_MORE_PARTITIONS = "partitions cannot be removed";
-const LACKS_ADD_TOPICS = 'queue setting "addTopics"';
 
 /** A setting that is left out keeps its value, or has its default in a new queue. */
 export interface QueueSettings {
@@ -185,33 +183,9 @@ export async function declareQueue(
   }
 
   async function change(body: object): Promise<void> {
-    try {
-      await sendCreatingTopics("PATCH", { ...body, addTopics: topics });
-      return;
-    } catch (error) {
-      if (!hasDetail(error, LACKS_ADD_TOPICS)) throw error;
-    }
-    const { after } = await sendChange(cluster, "PATCH", path, body);
-    for (const name of topics) {
-      if (!after.topics?.includes(name)) await addByReceiving(cluster, queue, name);
-    }
+    await sendCreatingTopics("PATCH", { ...body, addTopics: topics });
   }
 
   const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
   if (needsPatch(status, changes)) await apply(cluster, `queue ${queue}`, change, changes);
-}
-
-/** Up to release 0.6.0, only a receive adds a topic without replacing the queue's list. */
-async function addByReceiving(cluster: Cluster, queue: string, topic: string): Promise<void> {
-  await send(cluster, "POST", "/topics", { name: topic }, 403, 409); // it may exist
-  const postponed = `queue ${queue}: it gains topic ${topic} only when a worker receives from it`;
-  // Below feature level 6, returning a job would cost it a delivery.
-  if (!cluster.level6) return cluster.warnOnce(postponed);
-  try {
-    const { jobs } = await cluster.run(receiveCall(queue, topic, {}));
-    if (jobs.length > 0) await cluster.run(nackCall(jobs, "", { count: false }));
-  } catch (error) {
-    if (hasStatus(error, 403)) cluster.warnOnce(postponed);
-    else if (!(error instanceof LeaseLost)) throw error;
-  }
 }

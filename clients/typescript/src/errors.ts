@@ -101,7 +101,7 @@ export class RetryLater extends Error {
   }
 }
 
-/** Like RetryLater, but this delivery does not count toward the queue's limit. Below feature level 6 it does. */
+/** Like RetryLater, but this delivery does not count toward the queue's limit. */
 export class Postpone extends RetryLater {
   override name = "Postpone";
 }

@@ -1,8 +1,5 @@
-// Single HTTP exchanges. They use the cheapest of a socket, node:http and fetch that bypasses none of
-// the program's changes.
+// Single HTTP exchanges. In Node they use node:http, which takes far less CPU time than fetch.
 
-import { Connection } from "./connections.js";
-import { fetchIsCustomized, httpIsCustomized } from "./globals.js";
 import { builtin, type Bytes, type Http, type IncomingMessage } from "./node.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
@@ -75,13 +72,24 @@ export const MAX_TIMEOUT_MS = 300_000;
 export const PROBLEM = "application/problem+json";
 export const BAD_CERTIFICATE = /CERT|^UNABLE_TO_VERIFY/;
 const NOT_CONNECTED = /^(ECONNREFUSED|ENOTFOUND|EAI_AGAIN|UND_ERR_CONNECT_TIMEOUT)$/;
-const NOT_PRINTABLE_ASCII = /[^ -~]/;
-const NEEDS_ESCAPING = /[^!-~]/;
 /** An upload shows no progress, so it gets the time that it needs at this rate. */
 export const SLOW_BYTES_PER_MS = 32;
 const TICK_MS = 100;
 /** A longer tick means that the event loop was blocked, so that no response could be read. */
 const MAX_TICK_MS = 400;
+/** Where undici keeps the dispatcher of the global fetch. */
+const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
+
+const fetchAtImport = globalThis.fetch;
+
+/** Reports whether node:http would bypass a mock or a proxy that the program has installed for fetch. */
+export function fetchIsCustomized(): boolean {
+  if (globalThis.fetch !== fetchAtImport) return true;
+  return DISPATCHERS.some((name) => {
+    const dispatcher = Reflect.get(globalThis, name) as object | undefined;
+    return dispatcher !== undefined && dispatcher.constructor.name !== "Agent";
+  });
+}
 
 /** Returns the timeout of an attempt that begins now. */
 export function attemptMs(deadline: number, uploadLength = 0, waitMs = 0): number {
@@ -160,8 +168,7 @@ function httpModule(url: string): Http | undefined {
 
 /** Makes the next request to a URL open a connection. fetch has no such control over its pool. */
 export function closeIdleConnections(url: string): void {
-  const { hostname, origin, port, protocol } = new URL(url);
-  Connection.closeIdle(origin);
+  const { hostname, port, protocol } = new URL(url);
   const defaultPort = protocol === "https:" ? 443 : 80;
   const prefix = `${hostname.replace(/^\[|\]$/g, "")}:${port || defaultPort}:`;
   for (const [name, sockets] of Object.entries(httpModule(url)?.globalAgent.freeSockets ?? {})) {
@@ -190,59 +197,29 @@ export function send(
   const http = httpModule(url);
   const needsFetch = ownFetch || request.streaming || fetchIsCustomized();
   if (needsFetch || !http) return sendWithFetch(url, request, ownFetch, observer);
-
-  const headers = { "User-Agent": USER_AGENT, "Accept-Encoding": "gzip", ...request.headers };
-  const needsModule = httpIsCustomized(http) || NEEDS_ESCAPING.test(url);
-  const lines = needsModule ? undefined : headerLines(headers);
-  if (lines === undefined) return sendWithModule(http, url, request, headers, observer).catch(noResponse);
-  return sendOnSocket(http, url, request, lines, observer);
+  return sendWithModule(http, url, request, observer).catch(noResponse);
 }
 
-/** Returns undefined for a value that node:http must encode or reject. */
-function headerLines(headers: Record<string, string>): string | undefined {
-  let lines = "";
-  for (const name in headers) {
-    const value = headers[name];
-    if (typeof value !== "string" || NOT_PRINTABLE_ASCII.test(value)) return undefined;
-    lines += `${name}: ${value}\r\n`;
+/** By origin, the options of node:http that name it. Given a URL, Node would parse it for every request. */
+const endpoints = new Map<string, { protocol: string; hostname: string; port: string }>();
+
+function requestOptions(url: string, request: Exchange): object {
+  const pathStart = url.indexOf("/", "https://".length);
+  const origin = url.slice(0, pathStart);
+  let endpoint = endpoints.get(origin);
+  if (!endpoint) {
+    const { protocol, hostname, port } = new URL(origin);
+    endpoint = { protocol, hostname: hostname.replace(/^\[|\]$/g, ""), port };
+    endpoints.set(origin, endpoint);
   }
-  return lines;
+  const { protocol, hostname, port } = endpoint;
+  const headers = { "User-Agent": USER_AGENT, "Accept-Encoding": "gzip", ...request.headers };
+  return { protocol, hostname, port, path: url.slice(pathStart), method: request.method, headers };
 }
 
-function sendOnSocket(http: Http, url: string, request: Exchange, lines: string, observer: Observer): Promise<Outcome> {
-  return new Promise((resolve) => {
-    const pathStart = url.indexOf("/", "https://".length);
-    let connection: Connection;
-    try {
-      connection = Connection.take(http, url.slice(0, pathStart));
-    } catch (cause) {
-      return resolve(noResponse(cause));
-    }
-    const watchdog = new Watchdog(request, observer, (error) => connection.close(error));
-    watchdog.reusedConnection = connection.reused;
-    connection.send(request.method, url.slice(pathStart), lines, request.body, {
-      onData: () => watchdog.progress(),
-      onResponse: ({ status, headers, body }) => {
-        watchdog.stop();
-        resolve(toResponse(status, headers, body));
-      },
-      onError: (cause) => {
-        watchdog.stop();
-        resolve(noResponse(cause));
-      },
-    });
-  });
-}
-
-function sendWithModule(
-  http: Http,
-  url: string,
-  request: Exchange,
-  headers: Record<string, string>,
-  observer: Observer,
-): Promise<Outcome> {
+function sendWithModule(http: Http, url: string, request: Exchange, observer: Observer): Promise<Outcome> {
   return new Promise((resolve, reject) => {
-    const outgoing = http.request(url, { method: request.method, headers });
+    const outgoing = http.request(requestOptions(url, request));
     const fail = (error: unknown): void => {
       watchdog.stop();
       reject(error);

@@ -1,7 +1,7 @@
 // The requests that inspect and change jobs and queues.
 
 import type { Call } from "./cluster.js";
-import { flag, level6, listCall, optionalDate, type Part } from "./manage.js";
+import { flag, listCall, optionalDate, type Part } from "./manage.js";
 import { checkOptions, formatMs, segment } from "./options.js";
 import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
 
@@ -41,8 +41,8 @@ export interface JobStatus<T = unknown> {
 
 export interface JobFilter {
   /**
-   * The default is all unfinished jobs. "retrying" selects those of them that have failed before. From feature level 7
-   * on, "all" selects every job, and "recent" those whose deliveries ended last, newest first.
+   * The default is all unfinished jobs. "retrying" selects those of them that have failed before.
+   * "all" selects every job, and "recent" those whose deliveries ended last, newest first.
    */
   state?: JobState | "retrying" | "recent" | "all";
   topic?: string;
@@ -141,7 +141,7 @@ function jobPath(queue: string, id: string): string {
 }
 
 export function getJobCall<T>(queue: string, id: string): Call<JobStatus<T>> {
-  return level6({ method: "GET", path: jobPath(queue, id), query: { raw: "true" }, parse: decodeJob<T> });
+  return { method: "GET", path: jobPath(queue, id), query: { raw: "true" }, parse: decodeJob<T> };
 }
 
 export function listJobsCall<T>(queue: string, filter: JobFilter): Call<Part<JobStatus<T>>> {
@@ -153,13 +153,13 @@ export function listJobsCall<T>(queue: string, filter: JobFilter): Call<Part<Job
 export function cancelJobCall(queue: string, id: string, options: CancelOptions): Call<JobStatus> {
   checkOptions(options, "force");
   const query = { force: flag("force", options.force) };
-  return level6({ method: "POST", path: `${jobPath(queue, id)}/cancel`, query, parse: decodeJob });
+  return { method: "POST", path: `${jobPath(queue, id)}/cancel`, query, parse: decodeJob };
 }
 
 export function retryJobCall(queue: string, id: string, options: RetryOptions): Call<JobStatus> {
   checkOptions(options, "delayMs", "deliverAt");
   const query = { delay: formatMs("delayMs", options.delayMs), deliverAt: options.deliverAt?.toISOString() };
-  return level6({ method: "POST", path: `${jobPath(queue, id)}/retry`, query, once: true, parse: decodeJob });
+  return { method: "POST", path: `${jobPath(queue, id)}/retry`, query, once: true, parse: decodeJob };
 }
 
 export function queueStatusCall(queue: string): Call<QueueStatus> {
@@ -182,14 +182,14 @@ export function pauseCall(queue: string, paused: boolean): Call<void> {
 export function purgeCall(queue: string, options: PurgeOptions): Call<PurgeResult> {
   checkOptions(options, "topic", "scheduled", "dryRun");
   const { topic, scheduled, dryRun } = options;
-  return level6({
+  return {
     method: "POST",
     path: `/queues/${segment(queue)}/purge`,
     query: { topic, scheduled: flag("scheduled", scheduled), dryRun: flag("dryRun", dryRun) },
     workMs: PURGE_MS,
     once: !dryRun,
     parse: (counts: PurgeResult) => ({ purged: counts.purged, scheduled: counts.scheduled, running: counts.running }),
-  });
+  };
 }
 
 export function listWorkersCall(queue: string): Call<Part<WorkerStatus>> {

@@ -3,8 +3,6 @@
 // The caller asks again on a new connection, but the first request may have leased jobs. Their leases
 // would expire, which uses up a delivery. So that request stays open until its timeout, and its jobs
 // return to the queue without counting the delivery. The caller has not kept slots for them.
-//
-// Below feature level 6 every delivery counts, so there a receive is never overdue.
 
 import type { Call, Cluster } from "./cluster.js";
 import { type Delivery, nackCall } from "./queue.js";
@@ -41,7 +39,7 @@ export class LateReceives {
 
   async #release(jobs: Job[]): Promise<void> {
     if (!jobs[0]) return;
-    const call = nackCall(jobs, "", this.#cluster.level6 ? { count: false } : { delayMs: 0 });
+    const call = nackCall(jobs, "", { count: false });
     try {
       await this.#cluster.run({ ...call, outlastsProxy: true, inLoop: true });
     } catch (error) {

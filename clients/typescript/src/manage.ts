@@ -8,11 +8,6 @@ export interface Part<T> {
   next: string | undefined;
 }
 
-/** Marks a call whose route brokers up to release 0.4.0 lack. */
-export function level6<T>(call: Call<T>): Call<T> {
-  return { ...call, oldStatus: 404 };
-}
-
 /** Returns the call for the first page of a list, whose items are in the given member of each response. */
 export function listCall<W, T>(
   path: string,
@@ -20,7 +15,7 @@ export function listCall<W, T>(
   decode: (item: W) => T,
   query: Call<unknown>["query"] = {},
 ): Call<Part<T>> {
-  return level6({
+  return {
     method: "GET",
     path,
     query,
@@ -28,7 +23,7 @@ export function listCall<W, T>(
       items: (page[member] as W[]).map(decode),
       next: page.next as string | undefined,
     }),
-  });
+  };
 }
 
 /** Yields the items of all pages. */

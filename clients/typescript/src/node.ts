@@ -13,41 +13,17 @@ export interface IncomingMessage extends Emitter {
 /** A Buffer. */
 export interface Bytes {
   readonly length: number;
-  indexOf(text: string, start: number, encoding: "latin1"): number;
-  subarray(start: number, end: number): Bytes;
-  toString(encoding?: "latin1", start?: number, end?: number): string;
 }
 
-export interface Socket extends Emitter {
-  readonly writableLength: number;
-  write(text: string): void;
-  setNoDelay(enable: boolean): void;
-  setKeepAlive(enable: boolean, delayMs: number): void;
-  setTimeout(ms: number): void;
-  ref(): void;
-  unref(): void;
-  destroy(): void;
-}
-
-export interface Agent {
+interface Agent {
   options?: Record<string, unknown>;
   /** By a name that starts with "HOST:PORT:". */
   freeSockets?: Record<string, { destroy(): void }[]>;
-  keepAlive: boolean;
-  maxSockets: number;
-  maxTotalSockets: number;
-  createConnection(options: object): Socket;
-  getName(options: object): string;
 }
 
 export interface Http {
-  request(url: string, options: object): Emitter & { reusedSocket: boolean; end(body?: Bytes): void; destroy(): void };
+  request(options: object): Emitter & { reusedSocket: boolean; end(body?: Bytes): void; destroy(): void };
   globalAgent: Agent;
-  Agent: { prototype: object };
-  /** Only in node:http. */
-  ClientRequest?: { prototype: object };
-  /** Only in node:http. */
-  maxHeaderSize?: number;
 }
 
 export interface Thread extends Emitter {
@@ -64,8 +40,7 @@ export interface AsyncHooks {
 
 interface Modules {
   async_hooks: AsyncHooks;
-  buffer: { Buffer: { from(text: string): Bytes; concat(chunks: Bytes[]): Bytes; byteLength(text: string): number } };
-  diagnostics_channel: { channel(name: string): { readonly hasSubscribers: boolean } };
+  buffer: { Buffer: { from(text: string): Bytes; concat(chunks: Bytes[]): Bytes } };
   http: Http;
   https: Http;
   os: { hostname(): string };

@@ -2,7 +2,7 @@
 
 import type { Call } from "./cluster.js";
 import { host } from "./node.js";
-import { formatMs, parseMs, segment, topicList, type Topics } from "./options.js";
+import { formatMs, segment, topicList, type Topics } from "./options.js";
 import {
   type DecodeOptions,
   decodeRecord,
@@ -41,19 +41,12 @@ interface Receive extends DecodeOptions {
 /** The response to a receive. */
 export interface Delivery<T> {
   jobs: LeasedJob<T>[];
-  /** 0 if the broker does not report it. */
   leaseMs: number;
   /** The only job may have crashed a worker. */
   suspect: boolean;
   created: boolean;
   /** Undefined if the broker did not wait for the acks, which must then be repeated. */
   lostAcks: Job[] | undefined;
-}
-
-export interface QueueLookup {
-  topics: string[];
-  leaseMs: number;
-  backlog: number;
 }
 
 function lostAcks(acks: Job[], headers: Record<string, string | undefined>): Job[] | undefined {
@@ -63,12 +56,11 @@ function lostAcks(acks: Job[], headers: Record<string, string | undefined>): Job
 
 export function receiveCall<T>(queue: string, topic: Topics, options: Receive): Call<Delivery<T>> {
   const { maxRecords = 1, waitMs = 0, leaseMs, mustExist, decode, acks = [] } = options;
-  const topics = topicList(topic);
   return {
     method: "POST",
     path: `/queues/${segment(queue)}/receive`,
     query: {
-      topic: topics,
+      topic: topicList(topic),
       ...encodingQuery(decode),
       maxRecords,
       wait: formatMs("waitMs", waitMs),
@@ -80,7 +72,6 @@ export function receiveCall<T>(queue: string, topic: Topics, options: Receive): 
     body: acks.length > 0 ? JSON.stringify({ acks: acks.map((job) => job.receipt) }) : undefined,
     waitMs,
     namesWorker: true,
-    oldStatus: topics.length > 1 ? 400 : undefined,
     parse: (items: (WireRecord & { receipt: string; deliveries: number })[] = [], { headers }) => ({
       jobs: items.map((item) => {
         const record = decodeRecord<T>(item, decode);
@@ -95,16 +86,8 @@ export function receiveCall<T>(queue: string, topic: Topics, options: Receive): 
   };
 }
 
-export function lookUpCall(queue: string): Call<QueueLookup> {
-  return {
-    method: "GET",
-    path: `/queues/${segment(queue)}`,
-    parse: ({ topics, lease, backlog }: { topics: string[]; lease: string; backlog: number }) => ({
-      topics,
-      leaseMs: parseMs(lease),
-      backlog,
-    }),
-  };
+export function backlogCall(queue: string): Call<number> {
+  return { method: "GET", path: `/queues/${segment(queue)}`, parse: ({ backlog }: { backlog: number }) => backlog };
 }
 
 /** The call's result is the jobs whose leases were lost. */

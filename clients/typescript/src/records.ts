@@ -242,7 +242,7 @@ export function parseValue(data: Data): unknown {
   }
 }
 
-/** Adds the job id. Brokers up to release 0.4.0 send none, so it is computed. */
+/** Adds the job id. */
 export function identify<P extends Position>(stored: P, timestamp: number | bigint | undefined): P & Identified {
   const place = `${stored.topic}:${stored.partition}:${stored.offset}`;
   const value = timestamp === undefined ? place : `${place}:${timestamp}`;
@@ -264,7 +264,7 @@ const RAW_KEY = {
 export function decodeRecord<T>(item: WireRecord, decode = false): SkeinRecord<T> {
   if (decode) item = fromDecoded(item);
   if (item.value !== null && !item.text && (item.value as { $base64?: string }).$base64 === undefined) {
-    throw new Error("the broker ignored raw=true; upgrade it");
+    throw new Error("a value is neither text nor base64");
   }
   const data = decodeData(item.value);
   const headerList = decodeHeaders(item.headers);

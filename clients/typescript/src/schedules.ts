@@ -2,7 +2,7 @@
 
 import type { Call, Cluster } from "./cluster.js";
 import { OutcomeUnknown } from "./errors.js";
-import { level6, listCall, optionalDate, type Part } from "./manage.js";
+import { listCall, optionalDate, type Part } from "./manage.js";
 import { checkOptions, formatMs, parseMs, segment } from "./options.js";
 import { type Data, decodeData, decodeHeaders, encodeMessage, type Message, parseValue } from "./records.js";
 import type { WireData } from "./records.js";
@@ -96,16 +96,15 @@ export function putScheduleCall<T>(
   options: ScheduleOptions,
 ): Call<ScheduleStatus<T>> {
   checkOptions(options, "everyMs", "cron", "timeZone", "key", "headers", "paused", "skipIfUnfinished");
-  const { everyMs, cron, timeZone, key, headers, paused } = options;
+  const { everyMs, cron, timeZone, key, headers, paused, skipIfUnfinished } = options;
   const record = encodeMessage({ value, key, headers });
   const every = formatMs("everyMs", everyMs);
-  const skipIfUnfinished = options.skipIfUnfinished || undefined; // older brokers reject the field
   const body = JSON.stringify({ ...record, topic, every, cron, timeZone, paused, skipIfUnfinished });
-  return level6({ method: "PUT", path: pathOf(name), body, parse: decodeSchedule<T> });
+  return { method: "PUT", path: pathOf(name), body, parse: decodeSchedule<T> };
 }
 
 export function getScheduleCall<T>(name: string): Call<ScheduleStatus<T>> {
-  return level6({ method: "GET", path: pathOf(name), parse: decodeSchedule<T> });
+  return { method: "GET", path: pathOf(name), parse: decodeSchedule<T> };
 }
 
 export function runScheduleCall(name: string): Call<string | undefined> {
@@ -120,7 +119,7 @@ export function listSchedulesCall(filter: { topic?: string }): Call<Part<Schedul
 
 export async function deleteSchedule(cluster: Cluster, name: string): Promise<void> {
   try {
-    await cluster.run(level6({ method: "DELETE", path: pathOf(name), parse: () => {} }));
+    await cluster.run({ method: "DELETE", path: pathOf(name), parse: () => {} });
   } catch (error) {
     const deletedByLostAttempt = error instanceof OutcomeUnknown && error.reason === "unknown-schedule";
     if (!deletedByLostAttempt) throw error;

@@ -37,7 +37,7 @@ const UPLOAD_MS = 2000;
 const MAX_REQUESTS = 4;
 /** Applies to requests that do not start with a small call. */
 const MAX_LONE_REQUESTS = 64;
-/** How long calls go alone after a shared request has timed out, or an older broker rejected it. */
+/** How long calls go alone after a shared request has timed out or was rejected. */
 const UNSHARED_MS = 10_000;
 /**
  * Calls that may be sent while an earlier one is unresolved. A partition remembers 10,000 idempotency
@@ -140,7 +140,6 @@ export class Lane {
   #sent = 0;
   #requests = 0;
   #unsharedUntil = 0;
-  #batchesUnsharedUntil = 0;
   #maxLineLength = MAX_LINE_LENGTH;
   #lengthPerUpload = MAX_LENGTH;
   #scheduled = false;
@@ -211,7 +210,6 @@ export class Lane {
 
   #mayShare(write: Write, now: number): boolean {
     if (write.element === undefined || now < this.#unsharedUntil) return false;
-    if (isBatch(write) && now < this.#batchesUnsharedUntil) return false;
     return isSmall(write) || write.places.some(({ before, after }) => before ?? after);
   }
 
@@ -317,7 +315,7 @@ export class Lane {
     // One stalled partition would otherwise fail every retry of the other calls too.
     if (timedOut(outcome)) this.#stopSharing();
     if ("cause" in outcome) {
-      // That is all that a page learns when an older broker rejects the CORS preflight.
+      // That is all that a page learns when a gateway rejects the CORS preflight.
       if (outcome.cause instanceof TypeError && outcome.code === "") this.#stopSharing();
       // The rejection of an unread body can arrive as a reset.
       if (lengthOf(batch) > MAX_LENGTH) this.#shareLess(batch);
@@ -344,8 +342,6 @@ export class Lane {
     const length = lengthOf(rejected);
     if (length > MAX_LENGTH) {
       this.#maxLineLength = Math.max(length / 4, MAX_LENGTH);
-    } else if (rejected.some(({ write }) => isBatch(write))) {
-      this.#batchesUnsharedUntil = performance.now() + UNSHARED_MS; // brokers up to release 0.6.0 reject them
     } else {
       this.#stopSharing();
     }

@@ -5,13 +5,11 @@ import { SkeinError } from "./errors.js";
 import { ATTEMPT_TIMEOUT_MS, LONG_POLL_MS } from "./http.js";
 import { LateReceives } from "./late.js";
 import { formatMs, topicList, type Topics } from "./options.js";
-import { type Delivery, lookUpCall, type QueueLookup, receiveCall, settleCall } from "./queue.js";
+import { backlogCall, type Delivery, receiveCall, settleCall } from "./queue.js";
 import type { Job } from "./records.js";
 
 export const RETRY_PAUSE_MS = 250;
 const DEFAULT_LEASE_MS = 30_000;
-/** Below feature level 6, brokers deliver a suspect alone from here on, but do not mark it. */
-const SUSPECT_DELIVERIES = 4;
 
 /** A queue's topics. */
 export class Source<T> {
@@ -71,9 +69,6 @@ export class Source<T> {
     this.#removed = this.#failing = false;
     this.leaseMs = delivery.leaseMs || this.leaseMs;
     const { jobs } = delivery;
-    if (!this.#cluster.level6 && jobs.length === 1) {
-      delivery.suspect ||= jobs.some((job) => job.deliveries >= SUSPECT_DELIVERIES);
-    }
     if (delivery.created) await this.#announce();
 
     // After a slow transfer or a blocked event loop, another worker may have these jobs by now.
@@ -86,8 +81,7 @@ export class Source<T> {
 
   /** Returns the jobs whose leases are lost, or undefined if the attempt failed. */
   async extend(jobs: Job[], started = true): Promise<Job[] | undefined> {
-    const waiting = !started && this.#cluster.level6;
-    const fields = { lease: formatMs("leaseMs", this.leaseMs), started: waiting ? false : undefined };
+    const fields = { lease: formatMs("leaseMs", this.leaseMs), started: started ? undefined : false };
     const timeoutMs = Math.min(Math.max(this.leaseMs / 4, 1000), ATTEMPT_TIMEOUT_MS);
     try {
       return await this.send(settleCall("extend", jobs, fields), timeoutMs);
@@ -100,35 +94,16 @@ export class Source<T> {
   }
 
   async #receive(maxRecords: number, acks: Job[]): Promise<Delivery<T>> {
-    const subscribed = this.#joined && !this.#removed;
-    if (!subscribed && !this.#cluster.level6) await this.#lookUp();
-    const { level6 } = this.#cluster;
     const call = receiveCall<T>(this.queue, this.#topics, {
       maxRecords,
       waitMs: this.#joined && acks.length === 0 ? LONG_POLL_MS : 0,
-      leaseMs: level6 ? this.#ownLeaseMs : this.leaseMs,
-      mustExist: level6 && this.#joined,
+      leaseMs: this.#ownLeaseMs,
+      mustExist: this.#joined,
       decode: this.#decode,
       acks,
     });
     // A stopping worker lets its receive end, because an aborted one could strand leased jobs.
     return this.send(this.late.watch(call), ATTEMPT_TIMEOUT_MS + LONG_POLL_MS);
-  }
-
-  /** Learns what a receive does not report below feature level 6. */
-  async #lookUp(): Promise<void> {
-    let status: QueueLookup;
-    try {
-      status = await this.send(lookUpCall(this.queue), ATTEMPT_TIMEOUT_MS);
-    } catch (error) {
-      const responded = error instanceof SkeinError && error.status !== undefined;
-      if (this.#removed || !responded || !this.#cluster.reached) throw error;
-      return;
-    }
-    this.leaseMs = this.#ownLeaseMs ?? status.leaseMs;
-    if (this.#removed && !this.#topics.some((topic) => status.topics.includes(topic))) {
-      throw new SkeinError("the queue does not read the topic", { status: 404, reason: "unknown-queue" });
-    }
   }
 
   /** A new cluster at the same address has never had the queue, so the worker joins as it did at its start. */
@@ -150,7 +125,7 @@ export class Source<T> {
       this.#removed = true;
       return;
     }
-    const missingTopic = error.status === 404 && this.#cluster.reached; // 0.4.0 gives no reason
+    const missingTopic = error.status === 404 && this.#cluster.reached;
     if (!error.transient && !missingTopic) throw error;
     if (!this.#failing) this.warn(`retrying: ${error.message}`);
     this.#failing = true;
@@ -158,7 +133,7 @@ export class Source<T> {
 
   async #announce(): Promise<void> {
     // Briefly, because leased jobs are waiting.
-    const status = await this.send(lookUpCall(this.queue), RETRY_PAUSE_MS).catch(() => undefined);
-    this.warn(`created for ${this.#topics.join()}; its backlog is ${status?.backlog ?? "unknown"}`);
+    const backlog = await this.send(backlogCall(this.queue), RETRY_PAUSE_MS).catch(() => undefined);
+    this.warn(`created for ${this.#topics.join()}; its backlog is ${backlog ?? "unknown"}`);
   }
 }

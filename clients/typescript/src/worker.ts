@@ -152,8 +152,8 @@ export class Worker<T> {
   // Receiving
 
   async #receive(): Promise<void> {
-    this.#carrying = this.#cluster.level6;
-    const carried = this.#carrying ? Math.min(this.#acks.length, MAX_CARRIED_ACKS) : 0;
+    this.#carrying = true;
+    const carried = Math.min(this.#acks.length, MAX_CARRIED_ACKS);
     // Jobs whose acks are being repeated still hold their slots, so more than all slots can be taken.
     const free = this.#concurrency - this.#held.size + carried;
     if (free <= 0) {
@@ -177,11 +177,6 @@ export class Worker<T> {
     }
   }
 
-  /** Below feature level 6, returning an unstarted job would cost it a delivery, so it runs. */
-  get #handsBack(): boolean {
-    return this.#lifetime.stopping && this.#cluster.level6;
-  }
-
   async #handBack(jobs: Job[]): Promise<void> {
     try {
       await this.#source.send(nackCall(jobs, "", { count: false }));
@@ -191,7 +186,7 @@ export class Worker<T> {
   }
 
   async #start(jobs: LeasedJob<T>[]): Promise<void> {
-    if (this.#handsBack) return this.#handBack(jobs);
+    if (this.#lifetime.stopping) return this.#handBack(jobs);
     const now = performance.now();
     const starts = jobs.map((received) => {
       const job = { ...received }; // the handler may change its copy
@@ -200,7 +195,7 @@ export class Worker<T> {
       this.#settlements.set(job.receipt, undefined);
       return () => this.#handle(received, job, slot);
     });
-    this.#carrying = this.#cluster.level6;
+    this.#carrying = true;
     this.#planExtension(now + this.#source.leaseMs / 4); // before a handler can block
     for (const start of starts) void start();
 
@@ -213,7 +208,7 @@ export class Worker<T> {
     this.#stopCarrying();
     let extendAt: number | undefined;
     while (this.#held.size > 0 || isolating.has(this.#cluster)) {
-      if (this.#handsBack) return this.#handBack(suspect);
+      if (this.#lifetime.stopping) return this.#handBack(suspect);
       if (extendAt === undefined || performance.now() >= extendAt) {
         const lost = await this.#source.extend(suspect, false);
         if (lost?.length) return;
@@ -268,12 +263,9 @@ export class Worker<T> {
   }
 
   #nackFor(job: Job, error: unknown): Call<unknown> {
-    const trace = this.#cluster.level7 ? traceOf(error) : {};
+    const trace = traceOf(error);
     if (error instanceof DeadLetter) return nackCall(job, error.message, { dead: true, ...trace });
-    if (error instanceof Postpone) {
-      if (this.#cluster.level6) return nackCall(job, error.message, { delayMs: error.delayMs, count: false });
-      this.#cluster.warnOnce("below feature level 6, Postpone uses up a delivery");
-    }
+    if (error instanceof Postpone) return nackCall(job, error.message, { delayMs: error.delayMs, count: false });
     if (error instanceof RetryLater) {
       return nackCall(job, error.message || `the handler threw ${error.name}`, { delayMs: error.delayMs, ...trace });
     }

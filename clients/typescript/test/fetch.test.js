@@ -10,7 +10,7 @@ import { promisify } from "node:util";
 const SET_AGENT = `
   new Headers();
   const key = Symbol.for("undici.globalDispatcher.1");
-  globalThis[key] = new globalThis[key].constructor({ connect: { ca: [] } });`;
+  globalThis[key] = new (class ProxyAgent extends globalThis[key].constructor {})();`;
 const WRAP_FETCH = `
   const original = fetch;
   globalThis.fetch = function fetch(url, init) { return original(url, init); };`;
@@ -19,11 +19,11 @@ const cases = [
   { name: "the default dispatcher", later: "new Headers();", want: ["http", "http"] },
   { name: "a dispatcher set before the import", before: SET_AGENT, want: ["fetch", "fetch"] },
   { name: "a dispatcher set later", later: SET_AGENT, want: ["http", "fetch"] },
-  { name: "a fetch replaced before the import", before: WRAP_FETCH, want: ["fetch", "fetch"] },
+  { name: "a fetch that is passed", options: "{ fetch }", want: ["fetch", "fetch"] },
   { name: "a fetch replaced later", later: WRAP_FETCH, want: ["http", "fetch"] },
 ];
 
-for (const { name, before = "", later = "", want } of cases) {
+for (const { name, before = "", later = "", options = "{}", want } of cases) {
   test(`the transport with ${name}`, async (t) => {
     /** @type {string[]} */
     const transports = [];
@@ -37,7 +37,7 @@ for (const { name, before = "", later = "", want } of cases) {
     const program = `
       ${before}
       const { Client } = await import("skeinmq");
-      const client = new Client("http://127.0.0.1:${port}");
+      const client = new Client("http://127.0.0.1:${port}", ${options});
       await client.produce("orders", 1);
       ${later}
       await client.produce("orders", 2);`;

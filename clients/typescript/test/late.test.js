@@ -16,16 +16,13 @@ function jobs(receipt) {
 
 /**
  * Returns a client of a queue whose first receive takes LATE_MS. Later ones get the ready and the released jobs.
- * @param {number} level
  * @param {string[]} ready
  */
-async function lateQueue(level, ready = []) {
+async function lateQueue(ready = []) {
   /** @type {object[]} */
   const nacks = [];
   let receives = 0;
-  const url = await serve(({ url = "", method }, response, body) => {
-    response.setHeader("Skein-Feature-Level", level);
-    if (method === "GET") return response.end('{"topics":["t"],"lease":"30s"}');
+  const url = await serve(({ url = "" }, response, body) => {
     if (url.includes("/nack")) {
       nacks.push(JSON.parse(String(body)));
       ready.push("released");
@@ -35,14 +32,16 @@ async function lateQueue(level, ready = []) {
     const receipt = ready.shift();
     return receipt ? response.end(jobs(receipt)) : setTimeout(() => response.writeHead(204).end(), 500);
   });
-  return { client: new Client(url, { warn: () => {} }), nacks };
+  const client = new Client(url, { warn: () => {} });
+  await client.ack(/** @type {never} */ ({ queue: "q", receipt: "earlier" })); // only a reused connection can be stale
+  return { client, nacks };
 }
 
 const RELEASE = [{ reason: "", count: false, receipts: ["late"] }];
 
 test("a worker moves on, and releases the late job before it has stopped", async (t) => {
   useVirtualTime(t);
-  const { client, nacks } = await lateQueue(7, ["next"]);
+  const { client, nacks } = await lateQueue(["next"]);
   const stop = new AbortController();
   /** @type {[string, boolean][]} */
   const started = [];
@@ -57,7 +56,7 @@ test("a worker moves on, and releases the late job before it has stopped", async
 
 test("the stop timeout ends the wait for a late job, which is still released", async (t) => {
   useVirtualTime(t);
-  const { client, nacks } = await lateQueue(7, ["next"]);
+  const { client, nacks } = await lateQueue(["next"]);
   const stop = new AbortController();
   await client.work("q", "t", () => stop.abort(), { signal: stop.signal, stopTimeoutMs: 1000 });
   assert.deepEqual(nacks, []);
@@ -65,19 +64,9 @@ test("the stop timeout ends the wait for a late job, which is still released", a
   assert.deepEqual(nacks, RELEASE);
 });
 
-test("below feature level 6, a worker waits for the late job", async (t) => {
-  useVirtualTime(t);
-  const { client, nacks } = await lateQueue(5, ["next"]);
-  const stop = new AbortController();
-  await client.work("q", "t", (job) => stop.abort(job.receipt), { signal: stop.signal });
-  assert.equal(stop.signal.reason, "late");
-  assert.deepEqual(nacks, []);
-});
-
 test("a manual receive does not take a late job for an empty queue", async (t) => {
   useVirtualTime(t);
-  const { client, nacks } = await lateQueue(7);
-  await client.ack(/** @type {never} */ ({ queue: "q", receipt: "earlier" })); // opens the connection
+  const { client, nacks } = await lateQueue();
   const [job] = await client.receive("q", "t");
   assert.equal(job?.receipt, "released");
   assert.deepEqual(nacks, RELEASE);

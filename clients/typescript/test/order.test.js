@@ -11,7 +11,7 @@ let tokens = 0;
 const clients = {
   "shared requests": client,
   retries: faulty("503,drop,pass,429,gateway,pass,504,pass"),
-  "an older broker": faulty("400,pass"),
+  "a rejected shared request": faulty("400,pass"),
   "a custom fetch": new Client(urls, { token, fetch }),
   "tokens that arrive in reverse": new Client(urls, { token: () => sleep(Math.max(90 - tokens++, 0), token) }),
 };
@@ -84,14 +84,6 @@ check("large records share requests up to the limit of a proxy", async (topic) =
   assert.ok(requests.length < 60, `${requests.length} requests`);
 });
 
-check("single records share requests although the broker rejects batches", async (topic) => {
-  const { via, requests } = await proxied((url) => url.includes("batches=") && 400);
-  const batch = [0, 0].map((value) => ({ key: "a", value }));
-  await Promise.all(NUMBERS.map((n) => (n ? via.produce(topic, n, { key: "a" }) : via.produceBatch(topic, batch))));
-  assert.deepEqual(await stored(topic, 121), [0, ...NUMBERS]);
-  assert.ok(requests.length < 60, `${requests.length} requests`);
-});
-
 test("a call that is retried blocks only its key, until it fails for good", async () => {
   let status = 503;
   /** @type {string[]} */
@@ -127,12 +119,12 @@ test("a burst for one key may take longer than the timeout", async (t) => {
 test("calls outlast the timeout in their line after a shared request was rejected", async (t) => {
   let now = 0;
   t.mock.method(performance, "now", () => now);
-  const old = new Client(CLOSED_URL, {
+  const rejected = new Client(CLOSED_URL, {
     shareRequests: true,
     fetch: async (url) => {
       now += 1000;
       return url.includes("ordered=") ? new Response("", { status: 400 }) : new Response(STORED);
     },
   });
-  await Promise.all(Array.from({ length: 100 }, () => old.produce("t", 1, { key: "a" })));
+  await Promise.all(Array.from({ length: 100 }, () => rejected.produce("t", 1, { key: "a" })));
 });

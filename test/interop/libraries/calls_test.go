@@ -36,7 +36,7 @@ var callScenarios = map[string]func(*scene){
 	"snake case":         declaration(`"retentionMs":"30d"`, `"retention_ms":60000`, "retentionMs"),
 	"Kafka name":         declaration(`"retentionBytes":-1`, `"retention.bytes":"1GiB"`, "retentionBytes"),
 	"switch":             declaration(`"retainUnsettled":true`, `"retain_unsettled":"off"`, "retainUnsettled"),
-	"default":            declaration(`"retentionMs":"30d"`, `"retentionMs":"default"`, ""), // released programs rely on that
+	"default":            declaration(`"retentionMs":"30d"`, `"retentionMs":"default"`, ""),
 	"null":               declaration(`"retentionMs":"30d"`, `"retention":null`, "retentionMs"),
 	"starts deleting":    declaration(`"cleanupPolicy":"compact"`, `"cleanup.policy":"delete,compact"`, "cleanupPolicy"),
 	"starts compacting":  declaration(`"cleanupPolicy":"delete"`, `"cleanup_policy":"compact"`, "cleanupPolicy"),

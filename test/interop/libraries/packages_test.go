@@ -47,8 +47,6 @@ func TestPackages(t *testing.T) {
 	t.Run("tours", p.testTours)
 	t.Run("hosts", p.testHosts)
 	t.Run("produces", p.testProduces)
-	t.Run("old cluster", p.testOldCluster)
-	t.Run("declarations", p.testOldBrokerDeclarations)
 	t.Run("generated", p.testGenerated)
 }
 

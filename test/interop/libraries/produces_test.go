@@ -19,29 +19,15 @@ import (
 
 func isSoak() bool { return os.Getenv("SKEIN_SOAK") == "1" }
 
-// testOldCluster runs today's packages and workers against release 0.4.0.
-func (p *project) testOldCluster(t *testing.T) {
-	if !isSoak() {
-		t.Skip("it builds the release; set SKEIN_SOAK=1")
-	}
-	old := harness.ReleasedBroker(t, "fb3d656c")
-	t.Run("scenarios", func(t *testing.T) { p.runScenarios(t, old) })
-	t.Run("produces", func(t *testing.T) { p.runProduces(t, old, 1000) })
-}
-
+// testProduces has each library make concurrent single calls, while responses are lost and the broker
+// that serves them is killed. Every hundredth call is invalid.
 func (p *project) testProduces(t *testing.T) {
 	calls := 1000
 	if isSoak() {
 		calls = 10_000
 	}
-	p.runProduces(t, "", calls)
-}
-
-// runProduces has each library make concurrent single calls, while responses are lost and the broker
-// that serves them is killed. Every hundredth call is invalid.
-func (p *project) runProduces(t *testing.T, binary string, calls int) {
 	const partitions = 6
-	c := harness.StartCluster(t, harness.ClusterOptions{Prepare: func(_ int, o *harness.Options) { o.Binary = binary }})
+	c := harness.StartCluster(t, harness.ClusterOptions{})
 	for topic, program := range map[string][]string{
 		"python":     {"python3", "produces.py"},
 		"asyncio":    {"ASYNC=1", "python3", "produces.py"},
@@ -70,7 +56,7 @@ func (p *project) runProduces(t *testing.T, binary string, calls int) {
 		if want := calls - calls/100; stored != want {
 			t.Errorf("%s: %d records are stored, want %d", topic, stored, want)
 		}
-		if binary == "" && faults.shared.Load() < int64(calls/2) {
+		if faults.shared.Load() < int64(calls/2) {
 			t.Errorf("%s: only %d records shared a request", topic, faults.shared.Load())
 		}
 	}

@@ -17,51 +17,42 @@ import (
 
 // scenarios run against every worker. The slowest are first.
 var scenarios = []struct {
-	name        string
-	needsLevel6 bool
-	run         func(*scene)
+	name string
+	run  func(*scene)
 }{
-	{"crash", true, crash},
-	{"hang", false, hang},
-	{"blocked runtime", false, blockedRuntime},
-	{"deleted queue", true, deletedQueue},
-	{"lost lease", false, lostLease},
-	{"forced cancel", true, forcedCancel},
-	{"proxy errors", false, proxyErrors},
-	{"wrong certificate", false, wrongCertificate},
-	{"wrong CA", false, wrongCA},
-	{"default port", false, defaultPort},
-	{"failure", false, loggedFailure("fail")},
-	{"abrupt failure", false, loggedFailure("panic")},
-	{"new queue", true, newQueue},
-	{"stop", false, gracefulStop},
-	{"stop timeout", false, stopTimeout},
-	{"second signal", false, secondSignal},
-	{"postpone", true, postpone},
-	{"priorities", false, priorities},
-	{"shared requests", true, sharedRequests},
+	{"crash", crash},
+	{"hang", hang},
+	{"blocked runtime", blockedRuntime},
+	{"deleted queue", deletedQueue},
+	{"lost lease", lostLease},
+	{"forced cancel", forcedCancel},
+	{"proxy errors", proxyErrors},
+	{"wrong certificate", wrongCertificate},
+	{"wrong CA", wrongCA},
+	{"default port", defaultPort},
+	{"failure", loggedFailure("fail")},
+	{"abrupt failure", loggedFailure("panic")},
+	{"new queue", newQueue},
+	{"stop", gracefulStop},
+	{"stop timeout", stopTimeout},
+	{"second signal", secondSignal},
+	{"postpone", postpone},
+	{"priorities", priorities},
+	{"shared requests", sharedRequests},
 }
 
-func (p *project) testScenarios(t *testing.T) { p.runScenarios(t, "") }
-
-// runScenarios uses the broker under test, or the given one of release 0.4.0.
-func (p *project) runScenarios(t *testing.T, oldBroker string) {
-	b := harness.Start(t, harness.Options{Binary: oldBroker})
+func (p *project) testScenarios(t *testing.T) {
+	b := harness.Start(t, harness.Options{})
 	// The scenarios mostly wait, so t.Parallel would run too few at a time.
 	slots := make(chan struct{}, 15)
 	var running sync.WaitGroup
 	for _, scenario := range scenarios {
-		if scenario.needsLevel6 && oldBroker != "" {
-			continue
-		}
 		for name, program := range workerPrograms(t) {
 			slots <- struct{}{}
 			running.Go(func() {
 				defer func() { <-slots }()
 				t.Run(scenario.name+"/"+name, func(t *testing.T) {
-					s := p.newScene(t, b, program)
-					s.isOld = oldBroker != ""
-					scenario.run(s)
+					scenario.run(p.newScene(t, b, program))
 				})
 			})
 		}
@@ -153,22 +144,12 @@ func forcedCancel(s *scene) {
 	s.awaitCounts(w, counts{Acked: 1})
 }
 
-// An urgent job overtakes the backlog of a busy worker. An old cluster makes the worker fail instead.
+// An urgent job overtakes the backlog of a busy worker.
 func priorities(s *scene) {
 	urgent := s.queue + ".urgent"
 	s.broker.CreateTopic(s, urgent, 1, "")
 	s.create(`"lease":"1h"`, "wait", "ok", "ok")
 	w := s.start("TOPICS=" + urgent + "," + s.queue)
-	if s.isOld {
-		<-w.Done()
-		if w.cmd.ProcessState.Success() || !strings.Contains(w.Output(), "needs feature level 6") {
-			s.Errorf("the worker ended with %v, and printed:\n%s", w.cmd.ProcessState, w.Output())
-		}
-		if strings.Contains(w.Output(), "Skein-Worker") {
-			s.Errorf("the worker warns about its own header:\n%s", w.Output())
-		}
-		return
-	}
 	w.awaitOutput("start wait")
 	s.broker.Must(s, http.StatusOK, "POST", harness.AdminPort, "/v1/topic/"+urgent+"/messages", "block")
 	s.openGate()

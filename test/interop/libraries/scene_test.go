@@ -58,7 +58,6 @@ type scene struct {
 	program []string
 	queue   string
 	gate    string
-	isOld   bool // the broker is of release 0.4.0
 
 	proxyURL    string
 	proxyStatus atomic.Int32 // unless 0, the proxy itself responds with it

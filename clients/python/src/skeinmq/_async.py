@@ -225,10 +225,7 @@ class AsyncClient:
     ) -> None:
         """See Client.transact."""
         schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
-        level6 = self._cluster.level6
-        await self._run(
-            _calls.transact(messages, ack, idempotency_key, schemas, self._dumps, level6)
-        )
+        await self._run(_calls.transact(messages, ack, idempotency_key, schemas, self._dumps))
 
     async def consume(
         self,

@@ -88,8 +88,6 @@ class Call(Generic[T]):
     """Whether it keeps a session or lease alive, and so leaves a silent connection sooner."""
     headers: dict[str, str] = field(default_factory=dict)
     names_worker: bool = False
-    old_status: int | None = None
-    """The status with which brokers up to release 0.4.0 reject it, if they lack its feature."""
     single_attempt: float | None = None
     """If set, the timeout of the only attempt. The worker's loops retry by themselves."""
     outlasts_proxy: bool = False
@@ -110,20 +108,13 @@ class Delivery:
 
     jobs: list[Job]
     lease: float
-    """In seconds, or 0 if the broker does not report it."""
+    """In seconds."""
     suspect: bool
     """The only job may have crashed a worker."""
     created: bool
     lost_acks: list[Job] | None
     """None if the acks are not confirmed yet, and must be repeated."""
     cluster_id: str
-
-
-@dataclass
-class QueueLookup:
-    topics: list[str]
-    lease: float
-    backlog: int
 
 
 def segment(name: str) -> str:
@@ -256,16 +247,15 @@ def transact(
     key: IdempotencyKey,
     schemas: Schemas,
     dumps: Dumps,
-    level6: bool,
 ) -> Call[None]:
     transaction = partial(_transaction, messages, schemas, dumps)
     if ack is None:
-        return _transact_jobs(transaction, None, key, level6)
+        return _transact_jobs(transaction, None, key)
     items = [ack] if isinstance(ack, Record) else list(ack)
     jobs = [item for item in items if isinstance(item, Job)]
     records = [item for item in items if isinstance(item, GroupRecord)]
     if len(jobs) == len(items):
-        return _transact_jobs(transaction, jobs, key, level6)
+        return _transact_jobs(transaction, jobs, key)
     if len(records) == len(items):
         return _transact_records(transaction, records, key)
     raise TypeError("ack must be jobs of a queue, or records of a consumer group")
@@ -319,9 +309,7 @@ def _transact_records(
     return call
 
 
-def _transact_jobs(
-    transaction: _Transaction, ack: Jobs | None, key: IdempotencyKey, level6: bool
-) -> Call[None]:
+def _transact_jobs(transaction: _Transaction, ack: Jobs | None, key: IdempotencyKey) -> Call[None]:
     jobs, queue = ([], None) if ack is None else _leases(ack)
     _mark(jobs, settled=False)
     call = transaction(lambda: _mark(jobs, settled=True))
@@ -329,10 +317,8 @@ def _transact_jobs(
     if key is not None or not jobs:  # otherwise the receipts identify a repetition
         call.idempotency_key = _idempotency_key(key)
     receipts = [job.receipt for job in jobs]
-    if receipts and level6:  # proxies limit the length of a URL
+    if receipts:  # in the body, because proxies limit the length of a URL
         call.body = dump({"receipts": receipts}) + b"\n" + call.body
-    elif receipts:
-        call.query["receipt"] = receipts
     return call
 
 
@@ -365,13 +351,12 @@ def receive(
             cluster_id=headers.get("skein-cluster-id", ""),
         )
 
-    topics = topic_list(topic)
     return Call(
         "POST",
         f"/queues/{segment(queue)}/receive",
         parse,
         {
-            "topic": topics,
+            "topic": topic_list(topic),
             **encoding_query(decode),
             "maxRecords": max_records,
             "wait": format_duration("wait", wait),
@@ -382,7 +367,6 @@ def receive(
         wait=to_seconds("wait", wait),
         headers={"Prefer": "respond-async"} if acks else {},  # a slow ack then delays no job
         names_worker=True,
-        old_status=400 if len(topics) > 1 else None,
     )
 
 
@@ -503,12 +487,8 @@ def look_up_topic_config(name: str) -> Call[dict[str, object]]:
     return Call("GET", f"/topics/{segment(name)}", lambda r: dict(r.json().get("config") or {}))
 
 
-def look_up_queue(queue: str) -> Call[QueueLookup]:
-    def parse(response: Response) -> QueueLookup:
-        status = response.json()
-        return QueueLookup(status["topics"], parse_duration(status["lease"]), status["backlog"])
-
-    return Call("GET", f"/queues/{segment(queue)}", parse)
+def look_up_backlog(queue: str) -> Call[int]:
+    return Call("GET", f"/queues/{segment(queue)}", lambda r: int(r.json()["backlog"]))
 
 
 def change_queue(method: str, queue: str, settings: Mapping[str, object]) -> Call[None]:

@@ -30,8 +30,6 @@ MAX_TIMEOUT = 300
 """Half of the brokers' default idempotency-window. A later retry could store a record twice."""
 _MAX_WARNINGS = 100
 _MAX_WORKER_NAME_BYTES = 128
-_IGNORED_HINTS = ('"Skein-Worker"', '"pause"')
-"""Older brokers warn that they ignore these, on which a user cannot act."""
 
 Token = str | Callable[[], str]
 
@@ -64,12 +62,6 @@ class Cluster:
         self.current = random.choice(self._addresses)
         self.reached = False
         """Whether a broker has recognized a route, which shows that the URL is right."""
-        self.level6 = False
-        """Whether the cluster is known to be at feature level 6 or higher."""
-        self.level_known = False
-        """Whether a queue's route has responded. Only those report the level."""
-        self.level7 = False
-        """Whether the latest level that a broker has reported is 7 or higher."""
         self.id = ""
         """The latest cluster id that a broker has reported."""
         self.size = len(self._addresses)
@@ -85,14 +77,8 @@ class Cluster:
 
     def observe(self, response: Response) -> None:
         for text in response.warnings:
-            if not any(f"{hint} was ignored" in text for hint in _IGNORED_HINTS):
-                self.warn_once(text)
+            self.warn_once(text)
         self.id = response.headers.get("skein-cluster-id") or self.id
-        level = response.headers.get("skein-feature-level", "")
-        if level.isdecimal() and int(level) >= 6:
-            self.level6 = True
-        if level.isdecimal():
-            self.level7 = int(level) >= 7
 
     def authorization(self) -> str | None:
         if self._auth is not None:
@@ -168,8 +154,6 @@ class Attempts(Generic[T]):
         """A call abandons only so many attempts, so that a slow cluster still serves it."""
         call = self._call
         patience = Patience(wait=call.wait + call.work_time)
-        if call.on_late and self._cluster.level_known and not self._cluster.level6:
-            return patience  # see _late.py
         overdue = patience.wait + _OVERDUE_SECONDS
         if not call.urgent:
             overdue = max(overdue, _MIN_OVERDUE_SECONDS)
@@ -191,8 +175,6 @@ class Attempts(Generic[T]):
             transient = self._patient or not untrusted
             return self._retry(self._error(repr(outcome.cause), transient=transient), 0)
         self._cluster.observe(outcome)
-        if self._call.path.startswith("/queues/"):
-            self._cluster.level_known = True
         if not 200 <= outcome.status < 300:
             return self._rejected(outcome)
         try:
@@ -222,9 +204,6 @@ class Attempts(Generic[T]):
             self._unknown |= status >= 500 and status not in (503, 507)
             if reason or status != 404:
                 self._cluster.reached = True
-            is_old_broker = not reason and "skein-feature-level" not in response.headers
-            if is_old_broker and status == self._call.old_status:
-                detail += "; this request needs feature level 6"
         failure = self._error(f"{status} {detail}", status, reason, transient)
         after = response.headers.get("retry-after", "")
         return self._retry(failure, int(after) if status in (429, 507) and after.isdecimal() else 0)

@@ -20,9 +20,8 @@ Settings = Mapping[str, object]
 _NEVER_RESET = ("paused", "ordering", "delays", "filter")
 """A pause is an operator's decision. The others are fixed once a queue has a topic."""
 
-# These rejections have no Skein-Reason in released brokers.
 _HAS_MORE_PARTITIONS = "partitions cannot be removed"
-_LACKS_ADD_TOPICS = 'queue setting "addTopics"'
+"""This rejection has no Skein-Reason."""
 
 
 def declare_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
@@ -61,35 +60,7 @@ def declare_queue(
 
 def _change_queue(session: Session, queue: str, topics: list[str], settings: Settings) -> None:
     change = _calls.change_queue("PATCH", queue, {**settings, "add_topics": topics})
-    try:
-        _send_with_topics(session, change, topics)
-        return
-    except SkeinError as error:
-        if _LACKS_ADD_TOPICS not in str(error):
-            raise
-    change = _calls.change_queue("PATCH", queue, settings)
-    current = send_change(session, change).json()["topics"]
-    for name in topics:
-        if name not in current:
-            _add_by_receiving(session, queue, name)
-
-
-def _add_by_receiving(session: Session, queue: str, topic: str) -> None:
-    """Up to release 0.6.0, only a receive adds a topic without replacing the queue's list."""
-    _status_of(session, _calls.create_topic(topic, None, {}), 403, 409)  # it may exist
-    postponed = f"queue {queue}: it gains topic {topic} only when a worker receives from it"
-    if not session.cluster.level6:  # returning a job would cost it a delivery
-        session.cluster.warn_once(postponed)
-        return
-    try:
-        jobs = session.run(_calls.receive(queue, topic, 1, 0, None)).jobs
-    except SkeinError as error:
-        if error.status != 403:
-            raise
-        session.cluster.warn_once(postponed)
-        return
-    if jobs:
-        _status_of(session, _calls.nack(jobs, 0, "", count=False), 409)  # the lease may be lost
+    _send_with_topics(session, change, topics)
 
 
 def _needs_change(status: int, settings: Settings) -> bool:

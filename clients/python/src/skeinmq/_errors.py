@@ -91,10 +91,7 @@ class RetryLater(Exception):
 
 
 class Postpone(RetryLater):
-    """Like RetryLater, but this delivery does not count toward the queue's limit.
-
-    Below feature level 6 it does count.
-    """
+    """Like RetryLater, but this delivery does not count toward the queue's limit."""
 
 
 def _restore(kind: type[RetryLater], args: tuple[object, ...]) -> RetryLater:

@@ -3,8 +3,6 @@
 The caller asks again on a new connection, but the first request may have leased jobs. Their leases
 would expire, which uses up a delivery. So a thread reads on until that request's timeout, and
 returns its jobs to the queue without counting the delivery. The caller has not kept slots for them.
-
-Below feature level 6 every delivery counts, so there a receive is never overdue.
 """
 
 import contextvars
@@ -70,7 +68,7 @@ class LateReceives:
         if not jobs:
             return
         self._session.cluster.observe(outcome)
-        release = _calls.nack(jobs, 0, "", count=not self._session.cluster.level6)
+        release = _calls.nack(jobs, 0, "", count=False)
         try:
             self._session.run_to_clean_up(release)
         except SkeinError as error:

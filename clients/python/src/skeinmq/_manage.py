@@ -57,7 +57,7 @@ def following(call: Call[Part[T]], part: Part[T]) -> Call[Part[T]] | None:
 
 
 def _call(method: str, path: str, decode: Callable[[Item], T], query: Query) -> Call[T]:
-    return Call(method, path, lambda response: decode(response.json()), query, old_status=404)
+    return Call(method, path, lambda response: decode(response.json()), query)
 
 
 def _list(path: str, member: str, decode: Callable[[Item], T], query: Query) -> Call[Part[T]]:
@@ -364,7 +364,7 @@ def put_schedule(
         "cron": cron,
         "timeZone": time_zone,
         "paused": paused,
-        "skipIfUnfinished": skip_if_unfinished or None,  # older brokers reject the field
+        "skipIfUnfinished": skip_if_unfinished,
     }
     call = _call("PUT", f"/schedules/{segment(name)}", _schedule, {})
     call.body = dump({**encode_message(message, dumps), **given(settings)})
@@ -385,7 +385,7 @@ def run_schedule(name: str) -> Call[str | None]:
 
 
 def delete_schedule(name: str) -> Call[None]:
-    return Call("DELETE", f"/schedules/{segment(name)}", lambda _: None, old_status=404)
+    return Call("DELETE", f"/schedules/{segment(name)}", lambda _: None)
 
 
 @contextmanager

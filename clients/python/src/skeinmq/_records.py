@@ -351,7 +351,7 @@ def decode_raw(item: dict[str, Any]) -> bytes | None:
     if isinstance(value, dict) and "$base64" in value:
         return base64.b64decode(value["$base64"])
     if value is not None:
-        raise ValueError("the broker ignored raw=true; upgrade it")
+        raise ValueError("a value is neither text nor base64")
     return None
 
 

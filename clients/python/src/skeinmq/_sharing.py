@@ -38,7 +38,7 @@ _MAX_REQUESTS = 4
 _MAX_LONE_REQUESTS = 64
 """Applies to requests that do not start with a small call."""
 _UNSHARED_SECONDS = 10
-"""How long calls go alone after a shared request has timed out, or an older broker rejected it."""
+"""How long calls go alone after a shared request has timed out or was rejected."""
 _MAX_OVERTAKING = 5000
 """Calls that may be sent while an earlier one is unresolved. A partition remembers 10,000
 idempotency keys by default, and must still know that call's key when it is retried."""
@@ -68,7 +68,6 @@ class _Lane:
     requests: int = 0
     sent: int = 0
     unshared_until: float = 0
-    batches_unshared_until: float = 0
     max_line_bytes: int = _MAX_LINE_BYTES
     waiting: deque["Write"] = field(default_factory=deque)
     """Unresolved calls come first, so that they never wait behind calls that wait for them."""
@@ -121,8 +120,6 @@ class _Lane:
     def may_share(self, write: "Write", now: float) -> bool:
         if write.element is None or now < self.unshared_until:
             return False
-        if write.is_batch and now < self.batches_unshared_until:
-            return False
         return write.is_small or any(len(line.writes) > 1 for line in write.lines.values())
 
     def may_start(self, write: "Write", now: float) -> bool:
@@ -140,8 +137,6 @@ class _Lane:
         """Give up the likeliest cause of a rejection. Proxies limit the size of a body."""
         if rejected.size > _MAX_BYTES:
             self.max_line_bytes = max(rejected.size // 4, _MAX_BYTES)
-        elif rejected.has_batches:  # as brokers up to release 0.6.0 do
-            self.batches_unshared_until = time.monotonic() + _UNSHARED_SECONDS
         else:
             self.suspend_sharing()
 

@@ -15,8 +15,6 @@ RETRY_PAUSE = 0.25
 RECEIVE_WAIT = 2
 """A stopping worker lets its receive end, because a canceled one could strand leased jobs."""
 _DEFAULT_LEASE = 30
-_SUSPECT_DELIVERIES = 4
-"""Below feature level 6, brokers deliver a suspect alone from here on, but do not mark it."""
 
 
 class Source:
@@ -41,10 +39,6 @@ class Source:
         self._removed = False
         self._failing = False
 
-    @property
-    def _wanted_lease(self) -> float:
-        return self.own_lease or self.lease
-
     def send(self, call: Call[T], single_attempt: float | None = None) -> T:
         return self._session.run_for_service(call, single_attempt)
 
@@ -59,15 +53,13 @@ class Source:
         self._cluster_id = delivery.cluster_id
         self._removed = self._failing = False
         self.lease = delivery.lease or self.lease
-        if not self._cluster.level6 and len(delivery.jobs) == 1:
-            delivery.suspect |= delivery.jobs[0].deliveries >= _SUSPECT_DELIVERIES
         if delivery.created:
             self._announce()
         return delivery
 
     def extend(self, jobs: list[Job], started: bool = True) -> list[Job] | None:
         """Return the jobs whose leases are lost, or None if the attempt failed."""
-        call = _calls.extend(jobs, self._wanted_lease, started or not self._cluster.level6)
+        call = _calls.extend(jobs, self.own_lease or self.lease, started)
         call.urgent = True
         try:
             return self.send(call, min(max(self.lease / 4, 1), ATTEMPT_TIMEOUT))
@@ -78,29 +70,12 @@ class Source:
         return None
 
     def _receive(self, limit: int, acks: list[Job]) -> Delivery:
-        subscribed = self._joined and not self._removed
-        if not subscribed and not self._cluster.level6:
-            self._look_up()
-        level6 = self._cluster.level6
         wait = RECEIVE_WAIT if self._joined and not acks else 0
-        lease = self.own_lease if level6 else self._wanted_lease
-        create = not (level6 and self._joined)
+        create = not self._joined
         call = _calls.receive(
-            self.queue, self._topics, limit, wait, lease, create, acks, self._decode
+            self.queue, self._topics, limit, wait, self.own_lease, create, acks, self._decode
         )
         return self.send(self.late.watch(call), ATTEMPT_TIMEOUT + RECEIVE_WAIT)
-
-    def _look_up(self) -> None:
-        """Learn what a receive does not report below feature level 6."""
-        try:
-            status = self.send(_calls.look_up_queue(self.queue), ATTEMPT_TIMEOUT)
-        except SkeinError as error:
-            if self._removed or error.status is None or not self._cluster.reached:
-                raise
-            return
-        self.lease = self.own_lease or status.lease
-        if self._removed and self._topics[0] not in status.topics:
-            raise SkeinError("the queue does not read the topic", 404, "unknown-queue")
 
     def _tolerate(self, error: SkeinError) -> None:
         is_new_cluster = self._cluster_id != "" and self._cluster.id != self._cluster_id
@@ -114,7 +89,7 @@ class Source:
                 log.warning(text, self.queue, self._names)
             self._removed = True
             return
-        missing_topic = error.status == 404 and self._cluster.reached  # 0.4.0 gives no reason
+        missing_topic = error.status == 404 and self._cluster.reached
         if not error.transient and not missing_topic:
             raise error
         if not self._failing:
@@ -124,5 +99,5 @@ class Source:
     def _announce(self) -> None:
         backlog = "unknown"
         with suppress(SkeinError):  # briefly, because leased jobs are waiting
-            backlog = str(self.send(_calls.look_up_queue(self.queue), RETRY_PAUSE).backlog)
+            backlog = str(self.send(_calls.look_up_backlog(self.queue), RETRY_PAUSE))
         log.warning("queue %s: created for %s; its backlog is %s", self.queue, self._names, backlog)

@@ -184,13 +184,12 @@ class Client:
         """Write the messages and acknowledge the jobs exactly once, or do neither.
 
         In a consumer, ack is the current record or batch, whose offset is then committed with the
-        messages. That needs feature level 7.
+        messages.
 
         The schema options of produce apply to every topic, or to one, as in "orders:1".
         """
         schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
-        level6 = self._cluster.level6
-        self._run(_calls.transact(messages, ack, idempotency_key, schemas, self._dumps, level6))
+        self._run(_calls.transact(messages, ack, idempotency_key, schemas, self._dumps))
 
     def consume(
         self,
@@ -394,7 +393,7 @@ class Client:
         "retrying" selects the unfinished jobs that have failed before. records includes the records
         of up to 64 KiB. The jobs are fetched a page at a time, so the list is not a snapshot.
 
-        From feature level 7 on, "all" selects every job, and "recent" those whose deliveries ended
+        The state "all" selects every job, and "recent" those whose deliveries ended
         last, newest first.
         """
         return self._items(_manage.list_jobs(queue, state, topic, records))
@@ -449,7 +448,7 @@ class Client:
         return self._run(_manage.purge_queue(queue, topic, scheduled, dry_run))
 
     def get_queue_activity(self, queue: str) -> QueueActivity:
-        """Return a queue's throughput and timings for the last hour. It needs feature level 7."""
+        """Return a queue's throughput and timings for the last hour."""
         return self._run(_manage.get_queue_activity(queue))
 
     def list_workers(self, queue: str) -> list[WorkerStatus]:
@@ -471,7 +470,7 @@ class Client:
         """Count a queue's dead jobs by error, largest group first.
 
         by_location also separates the lines of code at which they failed. To select such a group,
-        pass its error and its location. That needs feature level 7.
+        pass its error and its location.
 
         Beyond 1,000 groups, the smallest are left out, and the counts are lower bounds.
         """

@@ -54,7 +54,6 @@ class Worker(Service[Job]):
                 raise ValueError("lease must be from 1 second to 12 hours")
         self._job_timeout = time_limit("job_timeout", job_timeout)
         self._queue = queue
-        self._cluster = session.cluster
         self._source = Source(session, queue, topic, lease, decode)
         self._out_of_time = False  # a stop no longer waits for handlers or late receives
 
@@ -164,8 +163,8 @@ class Worker(Service[Job]):
 
     def _receive(self) -> None:
         with self._lock:
-            self._carrying = self._cluster.level6
-            acks = self._acks[:_MAX_CARRIED_ACKS] if self._carrying else []
+            self._carrying = True
+            acks = self._acks[:_MAX_CARRIED_ACKS]
             busy = len(self._held) - len(acks) + max(self._abandoned - MAX_ABANDONED, 0)
             if self._starting > 0 or busy >= self.concurrency:
                 woken = self._changed.wait(TICK)
@@ -195,7 +194,7 @@ class Worker(Service[Job]):
             return
         now = time.monotonic()
         with self._lock:
-            self._carrying = self._cluster.level6
+            self._carrying = True
             self._held.update(jobs)
             self._running.update(dict.fromkeys(jobs, now + self._job_timeout))
             self._starting += len(jobs)
@@ -203,15 +202,11 @@ class Worker(Service[Job]):
         self._runner.start(jobs)
 
     def _hand_back(self, jobs: list[Job]) -> bool:
-        """Return unstarted jobs to the queue if the worker is stopping, and report whether it has.
-
-        Below feature level 6 that costs them a delivery, so they run if they still can.
-        """
-        is_free = self._is_stopping() and self._cluster.level6
-        if not is_free and not self._interrupted:
+        """Return unstarted jobs if the worker is stopping, and report whether it has."""
+        if not self._is_stopping():
             return False
         try:
-            self._source.send(_calls.nack(jobs, 0, "", count=not is_free))
+            self._source.send(_calls.nack(jobs, 0, "", count=False))
         except SkeinError as error:
             log.warning("queue %s: unstarted jobs wait for their leases: %s", self._queue, error)
         return True
@@ -286,13 +281,11 @@ class Worker(Service[Job]):
     def _nack(self, job: Job, failure: BaseException | None) -> Call[list[Job]]:
         if failure is None:  # an ack would drop the job or its outputs
             return _calls.nack(job, None, "its transaction or nack failed")
-        trace = trace_fields(failure) if self._cluster.level7 else None
+        trace = trace_fields(failure)
         if isinstance(failure, DeadLetter):
             return _calls.nack(job, None, str(failure), dead=True, trace=trace)
         if isinstance(failure, Postpone):
-            if self._cluster.level6:
-                return _calls.nack(job, failure.delay, str(failure), count=False)
-            self._cluster.warn_once("below feature level 6, Postpone uses up a delivery")
+            return _calls.nack(job, failure.delay, str(failure), count=False)
         if isinstance(failure, RetryLater):
             reason = str(failure) or f"the handler raised {type(failure).__name__}"
             return _calls.nack(job, failure.delay, reason, trace=trace)

@@ -38,7 +38,7 @@ const PROBE_MS = 500;
 /** For this long after a release, a long poll could resume one that a broker began before it. */
 const SHORT_POLLS_MS = 1000;
 
-/** A broker refuses a release if it lacks the feature, or has not got the response open. */
+/** A broker refuses a release if it does not have the response open. */
 type CommitOutcome = "done" | "refused" | "failed";
 
 export class Session<T> {

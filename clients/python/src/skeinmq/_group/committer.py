@@ -82,18 +82,16 @@ class Committer:
                     continue
                 try:
                     self._member.release(poll_id, keys)
-                except SkeinError as error:
-                    self._release_failed(buffer, source, error)
+                except SkeinError:
+                    self._release_failed(buffer, source)
                     return
             self._release_failures = 0
             with buffer.lock:
                 for partition in partitions:
                     buffer.forget(partition)
 
-    def _release_failed(self, buffer: Buffer, source: str, error: SkeinError) -> None:
+    def _release_failed(self, buffer: Buffer, source: str) -> None:
         buffer.stale = True
-        if error.status == 400:  # brokers up to release 0.5.0, with which a reset must wait
-            return
         self._release_failures += 1
         if self._release_failures >= _MAX_RELEASE_FAILURES:  # it must not stop the other sources
             self._release_failures = 0

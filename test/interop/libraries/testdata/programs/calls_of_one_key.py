@@ -24,7 +24,7 @@ def small(client: AsyncClient, topic: str, n: int) -> Awaitable[object]:
 
 
 async def burst(
-    call: Callable[[AsyncClient, str, int], Awaitable[object]], old_broker: bool = False
+    call: Callable[[AsyncClient, str, int], Awaitable[object]], rejects_sharing: bool = False
 ) -> str:
     in_flight = threading.Lock()
     overlapped = threading.Event()
@@ -39,7 +39,7 @@ async def burst(
                 in_flight.release()
             else:
                 overlapped.set()
-            if old_broker:  # it rejects a parameter that it does not know
+            if rejects_sharing:  # the broker rejects an unknown parameter
                 self.path = self.path.replace("ordered=", "unknown=")
             super().forward(body)
 
@@ -50,7 +50,7 @@ async def burst(
         results = await asyncio.gather(*calls, return_exceptions=True)
     failed = any(isinstance(result, Exception) for result in results)
     summary = f"{call.__name__}: {'some failed' if failed else 'all stored'}"
-    if old_broker:  # it cannot keep the order within a request
+    if rejects_sharing:  # the calls must then go one at a time
         return summary
     in_turn = not overlapped.is_set() and (failed or len(requests) >= CALLS)
     return f"{summary}, {'one at a time' if in_turn else 'several at a time'}"
@@ -59,7 +59,7 @@ async def burst(
 async def main() -> None:
     print(await burst(batch))
     print(await burst(large))
-    print(await burst(small, old_broker=True))
+    print(await burst(small, rejects_sharing=True))
 
 
 asyncio.run(main())

@@ -27,5 +27,5 @@ class Balancer(Proxy):
 client = Client(Balancer.start(), timeout=15)
 with ThreadPoolExecutor(CONNECTIONS) as pool:
     list(pool.map(lambda n: client.produce(f"{NAME}.{n}", "before"), range(CONNECTIONS)))
-time.sleep(6)  # for a balancer to notice; release 0.4.0 drops idle connections meanwhile
+time.sleep(6)  # for a balancer to notice
 print("stored at", client.produce(NAME, "after").offset)

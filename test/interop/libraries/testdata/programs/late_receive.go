@@ -18,7 +18,7 @@ import (
 )
 
 const (
-	late    = 7500 * time.Millisecond // release 0.6.0 waits for 4.5 seconds, and earlier ones for at least 10
+	late    = 7500 * time.Millisecond // a worker moves on after 4.5 seconds
 	timeout = 20 * time.Second
 )
 

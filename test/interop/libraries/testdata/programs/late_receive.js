@@ -7,7 +7,7 @@ import { Client } from "skeinmq";
 import { forward, serve } from "./_proxy.js";
 
 const { SKEIN_URL, NAME = "" } = process.env;
-/** Release 0.6.0 waits for 4.5 seconds, and earlier ones for at least 10. */
+/** A worker moves on after 4.5 seconds. */
 const LATE_MS = 7500;
 const TIMEOUT_MS = 20_000;
 
@@ -31,7 +31,7 @@ async function prepare(name) {
     response.writeHead(status, headers).end(body);
   });
   await new Client(SKEIN_URL).createTopic(name, { partitions: 1 });
-  const settings = JSON.stringify({ topics: [name], maxDeliveries: 1 }); // release 0.4.0 has no declareQueue
+  const settings = JSON.stringify({ topics: [name], maxDeliveries: 1 });
   const declared = await fetch(`${SKEIN_URL}/v1/queues/${name}`, { method: "PUT", body: settings });
   assert.ok(declared.ok, await declared.text());
   const client = new Client(url);

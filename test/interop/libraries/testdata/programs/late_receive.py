@@ -11,7 +11,7 @@ from _common import NAME, TIMEOUT, URL, Proxy
 from skeinmq import AsyncClient, Client, Job
 
 LATE = 7.5
-"""Seconds. Release 0.6.0 waits for 4.5, and earlier ones for at least 10."""
+"""Seconds. A worker moves on after 4.5."""
 
 
 def late_proxy() -> str:
@@ -67,7 +67,7 @@ def receive_async(name: str) -> list[Job]:
 def report(get_jobs: Callable[[str], list[Job]]) -> str:
     name = f"{NAME}.{get_jobs.__name__}"
     Client(URL).create_topic(name, 1)
-    settings = json.dumps({"topics": [name], "maxDeliveries": 1})  # 0.4.0 has no declare_queue
+    settings = json.dumps({"topics": [name], "maxDeliveries": 1})
     urlopen(Request(f"{URL}/v1/queues/{name}", settings.encode(), method="PUT")).close()
     return f"{get_jobs.__name__}: deliveries {[job.deliveries for job in get_jobs(name)]}"
 
