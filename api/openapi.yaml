@@ -5195,6 +5195,12 @@ components:
       additionalProperties: false
       properties:
         status: { type: string, enum: [committed, pending] }
+        jobIds:
+          description: >-
+            The job id of each record, in request order. It is null if the record is pending or was dropped. The list is
+            absent if there are no records, and can be during a rolling upgrade.
+          type: array
+          items: { type: [string, "null"] }
         writes:
           description: One item per partition. Its records have consecutive offsets, in request order.
           type: array

@@ -66,6 +66,7 @@ type OutboxResult struct {
 	Pending   bool            `json:"pending,omitempty"`
 	Duplicate bool            `json:"duplicate,omitempty"`
 	Receipts  []OutboxReceipt `json:"receipts"`
+	Layout    OutboxLayout    `json:"layout,omitempty"`
 }
 
 // OutboxReceipt locates a transaction's records in one partition. Their offsets are consecutive.
@@ -102,6 +103,8 @@ type SealedBatch struct {
 	Bytes   []byte `json:"batch,omitempty"`
 	// PlacedWith is the topic's partition count if it keeps key order and has grown, and otherwise 0.
 	PlacedWith int `json:"-"`
+	// Contents is known only to the broker that sealed the batch.
+	Contents []SealedRecord `json:"-"`
 }
 
 // Hold is a transaction's claim on the records that one poll delivered from one partition.

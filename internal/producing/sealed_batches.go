@@ -154,14 +154,16 @@ func (s Sealer) encode(batches []core.SealedBatch, t *topology.Topic, records []
 	b.SetCodec(codecOf(t))
 	for _, p := range slices.Sorted(maps.Keys(byPartition)) {
 		b.Reset(now)
+		contents := make([]core.SealedRecord, 0, len(byPartition[p]))
 		for _, i := range byPartition[p] {
 			r := records[i].Record
 			if r.Timestamp == core.NoTimestamp || t.Config.UsesAppendTime() {
 				r.Timestamp = now
 			}
 			b.Append(&r)
+			contents = append(contents, core.SealedRecord{Number: records[i].Number, Timestamp: r.Timestamp})
 		}
-		sealed := core.SealedBatch{RoutedPartition: core.Routed(t, p), Records: b.Count(), Bytes: b.Seal(nil)}
+		sealed := core.SealedBatch{RoutedPartition: core.Routed(t, p), Records: b.Count(), Bytes: b.Seal(nil), Contents: contents}
 		sealed.PlacedWith = max(0, placedWith(t))
 		batches = append(batches, sealed)
 	}

@@ -144,7 +144,7 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequ
 	r := identify(c.Principal, in)
 	rejection := in.Rejection
 	for placement := 1; rejection == nil; placement++ {
-		r.Batches, rejection = s.prepare(ctx, c, in, r.Key)
+		rejection = s.prepare(ctx, c, in, &r)
 		if rejection != nil {
 			break
 		}
@@ -157,7 +157,9 @@ func (s *Service) Commit(ctx context.Context, c core.Caller, in *core.OutboxRequ
 		}
 		rejection = s.refreshTopics(ctx, r.Batches)
 	}
-	if r.Batches = nil; r.Repeatable { // the first attempt may have committed before the cause of the rejection arose
+	r.Batches = nil
+	r.Layout = nil
+	if r.Repeatable { // the first attempt may have committed before the cause of the rejection arose
 		result, err = s.submitToLeader(ctx, submission{Request: r, RepeatOnly: true})
 		if !errors.Is(err, topology.ErrNotFound) {
 			return result, err
@@ -191,24 +193,27 @@ func identify(principal string, in *core.OutboxRequest) redo.Request {
 	return r
 }
 
-// prepare encodes the records, and asks the leader of each partition for its floor. A partition that
-// cannot be written thus fails the request, instead of leaving it pending.
-func (s *Service) prepare(ctx context.Context, c core.Caller, in *core.OutboxRequest, key string) ([]redo.Batch, error) {
-	sealed, err := s.cfg.Producer.Seal(ctx, c, in, token.OfString(key))
+// prepare encodes the records into r, and asks the leader of each partition for its floor. A partition
+// that cannot be written thus fails the request, instead of leaving it pending.
+func (s *Service) prepare(ctx context.Context, c core.Caller, in *core.OutboxRequest, r *redo.Request) error {
+	sealed, err := s.cfg.Producer.Seal(ctx, c, in, token.OfString(r.Key))
 	if err != nil {
-		return nil, err
+		return err
 	}
 	batches := make([]redo.Batch, len(sealed))
 	for i := range sealed {
 		batches[i].SealedBatch = sealed[i]
+		batches[i].Contents = nil // the layout is all that a coordinator keeps of them
 	}
+	r.Batches = batches
+	r.Layout = core.LayoutOf(sealed)
 	ctx, cancel := context.WithTimeout(ctx, s.cfg.LeaderTimeout)
 	defer cancel()
 	err = call.Retry(ctx, call.Read, s.cfg.LeaderTimeout, func(bool) error { return s.setFloors(ctx, batches, len(in.Receipts) > 0) })
 	if call.Retryable(err) {
 		err = unavailable(err)
 	}
-	return batches, err
+	return err
 }
 
 func (s *Service) setFloors(ctx context.Context, batches []redo.Batch, finishing bool) error {

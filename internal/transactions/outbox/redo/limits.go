@@ -24,7 +24,7 @@ func (t *transaction) resultSize() int64 {
 	if !t.Repeatable {
 		return 0
 	}
-	n := resultBytes + len(t.Principal)
+	n := resultBytes + len(t.Principal) + len(t.Layout)
 	for i := range t.Batches {
 		n += receiptBytes + len(t.Batches[i].Topic)
 	}

@@ -48,10 +48,11 @@ type Request struct {
 	Digest    string `json:"digest"` // of the content
 	Principal string `json:"principal,omitempty"`
 	// Repeatable means that the client can send the request again, so its result is needed.
-	Repeatable bool    `json:"repeatable,omitempty"`
-	ConsumerID string  `json:"consumer,omitempty"`
-	PollID     string  `json:"poll,omitempty"`
-	Batches    []Batch `json:"batches,omitempty"`
+	Repeatable bool              `json:"repeatable,omitempty"`
+	ConsumerID string            `json:"consumer,omitempty"`
+	PollID     string            `json:"poll,omitempty"`
+	Batches    []Batch           `json:"batches,omitempty"`
+	Layout     core.OutboxLayout `json:"layout,omitempty"`
 	// Queue and Leases, its receipts, replace the consumer until the decision. PollID is their digest.
 	Queue  string   `json:"queue,omitempty"`
 	Leases []string `json:"leases,omitempty"`
@@ -220,7 +221,7 @@ func (m *Machine) Repeat(now time.Time, r Request, reply journal.Reply[core.Outb
 	case t.Digest != r.Digest:
 		reply(core.OutboxResult{}, Rejection{core.ErrKeyReused})
 	case t.Completed != 0:
-		reply(core.OutboxResult{Duplicate: true, Receipts: t.Receipts}, nil)
+		reply(core.OutboxResult{Duplicate: true, Receipts: t.Receipts, Layout: t.Layout}, nil)
 	default:
 		m.wait(now, r.ReplyBy, t, true, reply)
 	}
@@ -357,9 +358,10 @@ func (m *Machine) respond(w *waiter, err error) {
 	case err != nil:
 		reply(core.OutboxResult{}, err)
 	case t.Completed != 0:
-		reply(core.OutboxResult{Duplicate: w.duplicate, Receipts: t.Receipts}, nil)
+		reply(core.OutboxResult{Duplicate: w.duplicate, Receipts: t.Receipts, Layout: t.Layout}, nil)
 	default:
-		journal.Hold(m.log, reply)(core.OutboxResult{Pending: true, Duplicate: w.duplicate, Receipts: slices.Clone(t.receipts)}, nil)
+		result := core.OutboxResult{Pending: true, Duplicate: w.duplicate, Receipts: slices.Clone(t.receipts), Layout: t.Layout}
+		journal.Hold(m.log, reply)(result, nil)
 	}
 }
 
