@@ -24,10 +24,9 @@ import (
 //	A failing record  Holds up its partition        Holds up all of the member's partitions
 //	A panic           Is a failed attempt           Reaches the caller
 //	When ctx is done  Calls get StopTimeout to end  The call's context is done too
-//	Then it returns   nil, if all went well         The error of ctx
 //
 // When ctx is done or a failure is permanent, Consume waits for the running calls, commits and leaves the
-// group.
+// group. It then returns that failure, or else nil. The record of an interrupted call is delivered again.
 func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(context.Context, *Record) error) (err error) {
 	if handler == nil || cfg.Commit != AutoCommit {
 		return invalid("Consume: handler must not be nil, and Commit must be AutoCommit")
@@ -90,11 +89,19 @@ func (h *recordHandler) runInCaller(ctx context.Context) error {
 	k := h.k
 	for {
 		retryAt, err := h.handleUntilFailure(ctx)
+		if isStop(ctx, err) {
+			return nil
+		}
 		if err != nil {
 			return err
 		}
 		k.awaitRetry(ctx, retryAt)
 	}
+}
+
+// isStop reports whether err says only that ctx has ended.
+func isStop(ctx context.Context, err error) bool {
+	return ctx.Err() != nil && errors.Is(err, ctx.Err())
 }
 
 // handleUntilFailure returns the results of the first attempt that does not finish its record. It takes

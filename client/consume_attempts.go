@@ -171,7 +171,8 @@ func (h *recordHandler) applyPolicy(ctx context.Context, r *Record, history atte
 	case errors.Is(failure, ErrSkip):
 		action = ExhaustedSkip
 	case ctx.Err() != nil && cfg.isConcurrent(): // StopTimeout has passed, which is not the record's fault
-		return false, fmt.Errorf("client: consume %s: %w", r.id(), failure)
+		log.Warn("the stop interrupted a call; its record will be delivered again")
+		return false, nil
 	case ctx.Err() != nil:
 		return false, ctx.Err()
 	case errors.Is(failure, ErrDeadLetter):

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 var limitNames = []string{
@@ -88,8 +87,8 @@ func capacity(name, value string) float64 {
 	case name == "retainUnsettled" && value != "true":
 		return 0
 	case isRate:
-		d, _ := time.ParseDuration(strings.Replace(period, "1d", "24h", 1)) // the longest period
-		return n / d.Seconds()
+		ms, _ := parseMillis(period)
+		return n / ms
 	case isUnlimited:
 		return math.Inf(1)
 	}

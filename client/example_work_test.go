@@ -38,7 +38,7 @@ func ExampleClient_Work() {
 		log.Fatal(err)
 	}
 	cfg := client.WorkConfig{Queue: "resize", Topic: "images", Concurrency: 8, JobTimeout: time.Minute, StopTimeout: 25 * time.Second}
-	if err := c.Work(ctx, cfg, resize); !errors.Is(err, context.Canceled) {
+	if err := c.Work(ctx, cfg, resize); err != nil {
 		log.Fatal(err)
 	}
 }

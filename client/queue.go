@@ -210,7 +210,20 @@ func queuePath(queue string) string { return "/v1/queues/" + url.PathEscape(queu
 // that they exist exactly once however often the job is delivered. They follow the rules of
 // [Client.Transact].
 func (j *Job) Ack(ctx context.Context, outputs ...Record) error {
-	return j.settle(ctx, JobResult{Verdict: JobAcked, Outputs: outputs})
+	_, err := j.Transact(ctx, outputs...)
+	return err
+}
+
+// Transact is [Job.Ack] for a caller that needs the result, such as the job ids of the outputs.
+func (j *Job) Transact(ctx context.Context, outputs ...Record) (TransactionResult, error) {
+	r := JobResult{Verdict: JobAcked, Outputs: outputs}
+	if len(outputs) == 0 || j.trial != nil {
+		return TransactionResult{JobIDs: make([]string, len(outputs))}, j.settle(ctx, r)
+	}
+	j.verdict.Store(&settlement{result: r})
+	result, err := j.c.transact(ctx, url.Values{"queue": {j.queue}, "receipt": {j.Receipt}}, outputs)
+	j.verdict.Store(&settlement{result: r, err: err})
+	return result, err
 }
 
 // Nack reports that the job has failed. It is delivered again after o.Delay or the queue's backoff,
@@ -254,11 +267,7 @@ func (j *Job) settle(ctx context.Context, r JobResult) error {
 }
 
 func (j *Job) sendResult(ctx context.Context, r JobResult) error {
-	switch {
-	case len(r.Outputs) > 0:
-		_, err := j.c.transact(ctx, url.Values{"queue": {j.queue}, "receipt": {j.Receipt}}, r.Outputs)
-		return err
-	case r.Verdict == JobAcked:
+	if r.Verdict == JobAcked {
 		return j.send(ctx, "ack", settleOptions{})
 	}
 	return j.send(ctx, "nack", nackOptions(r))

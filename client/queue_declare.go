@@ -2,8 +2,10 @@ package client
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 )
@@ -29,7 +31,8 @@ type QueueSettings struct {
 // DeclareQueue creates a queue on a topic, or changes the given settings of an existing queue. A missing
 // topic is created with the defaults. Changing Ordering, Delays or Filter fails with status 409. topic can
 // list several topics, as in [WorkConfig]. They are added to those that the queue already reads.
-// Lowering a limit logs a warning with its old value.
+// Lowering a limit logs a warning with its old value. If nothing differs, the caller needs only the
+// permission to describe the queue.
 func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueSettings) error {
 	if err := errors.Join(checkName("queue", queue, 255), checkTopics(topic)); err != nil {
 		return err
@@ -40,6 +43,27 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 		settings.RetryDelay = s.RetryDelay.String()
 	}
 
+	return c.declare(ctx, declaration{
+		path:    queuePath(queue),
+		compare: func(current []byte) difference { return compareQueue(topics, settings, current) },
+		write:   func() error { return c.writeQueue(ctx, queue, topics, settings) },
+	})
+}
+
+func compareQueue(topics []string, settings queueChange, description []byte) difference {
+	current := map[string]any{"maxRate": "none"} // brokers omit it while it is unset
+	if json.Unmarshal(description, &current) != nil {
+		return difference{found: true}
+	}
+	d := compareSettings(settings, current)
+	subscribed, _ := current["topics"].([]any)
+	for _, name := range topics {
+		d.found = d.found || !slices.Contains(subscribed, any(name))
+	}
+	return d
+}
+
+func (c *Client) writeQueue(ctx context.Context, queue string, topics []string, settings queueChange) error {
 	creation := settings
 	creation.Topics = topics
 	err := c.sendCreatingTopics(ctx, jsonCall(http.MethodPut, queuePath(queue), creation), topics)

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -25,6 +26,7 @@ type TopicSettings struct {
 
 // DeclareTopic creates a topic, or changes the given settings of an existing one. It fails if one of them
 // cannot be applied, such as another partitioner. Lowering a limit logs a warning with its old value.
+// If nothing differs, the caller needs only the permission to describe the topic.
 func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings) error {
 	err := checkTopic(topic)
 	if err != nil {
@@ -41,6 +43,31 @@ func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings
 		return &notSentError{invalid("Config: %w", err)}
 	}
 
+	warnOfPartitions := sync.OnceFunc(func() {
+		c.importantLog().Warn("the topic has more partitions than declared", "topic", topic, "declared", s.Partitions)
+	})
+	return c.declare(ctx, declaration{
+		path:    topicPath(topic),
+		compare: func(current []byte) difference { return compareTopic(s, current, warnOfPartitions) },
+		write:   func() error { return c.writeTopic(ctx, topic, s, warnOfPartitions) },
+	})
+}
+
+func topicPath(topic string) string { return "/v1/topics/" + url.PathEscape(topic) }
+
+// compareTopic calls onLarger if the topic has more partitions than declared.
+func compareTopic(s TopicSettings, description []byte, onLarger func()) difference {
+	var current TopicSettings
+	if json.Unmarshal(description, &current) != nil || current.Partitions < max(s.Partitions, 1) || s.Partitions < 0 {
+		return difference{found: true}
+	}
+	if s.Partitions > 0 && current.Partitions > s.Partitions {
+		onLarger()
+	}
+	return compareSettings(s.Config, current.Config)
+}
+
+func (c *Client) writeTopic(ctx context.Context, topic string, s TopicSettings, onLarger func()) error {
 	creation := struct {
 		Name string `json:"name"`
 		TopicSettings
@@ -59,7 +86,7 @@ func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings
 	if created || matches {
 		return nil
 	}
-	err = c.changeTopic(ctx, topic, s)
+	err = c.changeTopic(ctx, topic, s, onLarger)
 	c.refresh()
 	return err
 }
@@ -68,13 +95,13 @@ func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings
 const hasMorePartitions = "partitions cannot be removed"
 
 // changeTopic lets the broker compare the partition counts, because the topic may grow at any time.
-func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings) error {
-	path := "/v1/topics/" + url.PathEscape(topic)
+func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings, onLarger func()) error {
+	path := topicPath(topic)
 	_, err := c.sendChange(ctx, jsonCall(http.MethodPatch, path, s))
 	if !hasDetail(err, hasMorePartitions) {
 		return err
 	}
-	c.importantLog().Warn("the topic has more partitions than declared", "topic", topic, "declared", s.Partitions)
+	onLarger()
 	if len(s.Config) == 0 {
 		return nil
 	}

@@ -17,6 +17,9 @@ type TransactionResult struct {
 	// the cluster writes the remaining records when the partition returns.
 	Pending bool
 	Writes  []TransactionWrite // one for each partition
+	// JobIDs has the [Job.ID] of each record, in the order of the call. An id is "" if its record is
+	// pending or its topic was deleted, and can be during a rolling upgrade of the brokers.
+	JobIDs []string
 }
 
 // A TransactionWrite locates a transaction's records in one partition. Their offsets are
@@ -67,7 +70,7 @@ func (c *Client) transactWithSchemas(ctx context.Context, ack url.Values, schema
 	if err != nil {
 		return result, err
 	}
-	return parseTransaction(res)
+	return parseTransaction(res, len(records))
 }
 
 // sendRepeatable retries a write that is safe to repeat, for up to RequestTimeout. Once an attempt has an
@@ -98,8 +101,9 @@ func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, 
 	}
 }
 
-func parseTransaction(res *response) (result TransactionResult, _ error) {
+func parseTransaction(res *response, records int) (result TransactionResult, _ error) {
 	var response struct {
+		JobIDs []string
 		Writes []struct {
 			TransactionWrite
 			Offset *int64
@@ -109,6 +113,8 @@ func parseTransaction(res *response) (result TransactionResult, _ error) {
 		return result, fmt.Errorf("client: %w: malformed response to a transaction: %v", ErrOutcomeUnknown, err)
 	}
 	result.Pending = res.status == http.StatusAccepted
+	result.JobIDs = make([]string, records)
+	copy(result.JobIDs, response.JobIDs)
 	for _, w := range response.Writes {
 		if w.TransactionWrite.Offset = -1; w.Offset != nil {
 			w.TransactionWrite.Offset = *w.Offset

@@ -49,8 +49,7 @@ var errWorkStopped = &interruption{"the worker stopped before the job finished",
 //
 // Work creates a missing queue when it starts. It retries transient failures, and waits for a missing
 // topic or a queue that was deleted later. When ctx is done or a failure is permanent, it stops
-// receiving, waits for the running jobs and returns that error, so a clean stop matches
-// [context.Canceled]. It returns nil only after MaxJobs.
+// receiving and waits for the running jobs. It then returns that failure, or else nil.
 //
 // Failed jobs, panics, and a queue that was created or deleted are logged to Config.Logger, or else to
 // slog.Default.
@@ -102,19 +101,20 @@ type worker struct {
 	abandoned abandonedCalls
 }
 
+// receiveAll returns nil when ctx ends or MaxJobs have started.
 func (w *worker) receiveAll(ctx context.Context) error {
 	var retries backoff
 	down := outage{log: w.source.log}
 	for limit := cmp.Or(w.cfg.MaxJobs, math.MaxInt); w.started < limit; {
 		free, acks := w.slots.awaitFree(ctx, w.cfg.Concurrency)
 		if free == 0 {
-			return ctx.Err()
+			return nil
 		}
 		d, err := w.source.receive(ctx, min(free, limit-w.started, maxReceipts), acks)
 		w.slots.acked(ctx, acks, d.lostAcks, cmp.Or(err, d.ackErr))
 		switch {
 		case err != nil && ctx.Err() != nil:
-			return ctx.Err()
+			return nil
 		case err != nil && !w.source.tolerates(err):
 			w.source.log.Error("the worker is stopping after a permanent failure", "error", err)
 			return fmt.Errorf("client: work: %w", err)

@@ -57,7 +57,9 @@ class Checks(BrokerCase):
             self.client.produce(self.topic, raw)
         for url in self.brokers.urls:  # two of them are not the leader
             records = list(islice(self.connect(url).follow(self.topic, 0), len(values) + 3))
-            self.assertEqual([r.value for r in records], [*values, {"n": 1.1}, "NaN", ""])
+            found = [r.raw if r.raw == b"\xff\x00" else r.value for r in records[:-2]]
+            self.assertEqual(found, [*values, {"n": 1.1}])
+            self.assertEqual([r.text for r in records[-2:]], ["NaN", ""])
             self.assertEqual(records[-3].raw, b' {"n": 1.10}\n')
             self.assertEqual((records[0].key, records[0].header_list), (b"\xff", headers))
 

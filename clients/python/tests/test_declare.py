@@ -3,12 +3,13 @@
 import asyncio
 from collections.abc import Callable
 from datetime import timedelta
+from typing import Any
 from unittest.mock import patch
 
 from brokers import eventually
 from case import BrokerCase
 
-from skeinmq import NotWritten
+from skeinmq import Client, NotWritten
 
 
 class Declarations(BrokerCase):
@@ -109,11 +110,40 @@ class Declarations(BrokerCase):
         self.assertEqual(declare(max_rate="2/1s", max_deliveries=4), [])
         self.assertEqual(declare(max_rate="900/1d"), ["maxRate from 2/1s to 900/1d"])
 
-    def test_only_a_limit_costs_another_request(self) -> None:
-        self.client.declare_queue(self.topic, self.topic)
-        paths: list[str] = []
-        client = self.faulty(lambda path, body: paths.append(path))
-        client.declare_queue(self.topic, self.topic, lease=60)
-        self.assertEqual(len(paths), 2)  # the creation that finds it, and the change
+    def test_a_worker_needs_no_permission_unless_something_differs(self) -> None:
+        config: dict[str, Any] = {"retentionMs": timedelta(hours=36), "segmentMs": "1d"}
+        settings = {"lease": 90, "max_rate": "100/m", "max_per_key": 0, "from_": "earliest"}
+        admin = self.connect(self.brokers.urls[0])
+        admin.declare_topic(self.topic, 2, **config)
+        admin.declare_queue(self.topic, self.topic, **settings)
+        self.brokers.admin("PUT", "/users/worker", {"password": "pässword"})
+        acl = {"principal": "worker", "name": self.topic, "operation": "read"}
+        acls = [acl | {"resource": resource} for resource in ("topic", "group")]
+        self.brokers.admin("POST", "/acls", {"acls": acls})
+        worker = Client(self.brokers.urls[0], auth=("worker", "pässword"), tls=self.brokers.ca)
+        self.addCleanup(worker.close)
+
+        worker.declare_topic(self.topic, 2, **config)
+        worker.declare_queue(self.topic, self.topic, **settings, paused=None)
+        with self.assertLogs("skeinmq", "WARNING") as logs:
+            worker.declare_queue(self.topic, self.topic, max_deliveries=None)
+        self.assertIn("cannot restore maxDeliveries", logs.output[0])
+        for change in (
+            lambda: worker.declare_queue(self.topic, self.topic, lease=60),
+            lambda: worker.declare_queue(self.topic, self.topic, max_rate="100/s"),
+            lambda: worker.declare_queue(self.topic, "another"),
+            lambda: worker.declare_topic(self.topic, 3),
+            lambda: worker.declare_topic(self.topic, retentionMs="1d"),
+        ):
+            self.assertRaisesRegex(NotWritten, "403", change)
+
+    def test_no_difference_costs_one_request(self) -> None:
+        self.client.declare_queue(self.topic, self.topic, max_deliveries=9)
+        bodies: list[bytes] = []
+        client = self.faulty(lambda path, body: bodies.append(body))
         client.declare_queue(self.topic, self.topic, max_deliveries=9)
-        self.assertEqual(len(paths), 2 + 3)
+        self.assertEqual(bodies, [b""])
+
+    def test_an_outage_is_not_taken_for_a_difference(self) -> None:
+        self.client.declare_queue(self.topic, self.topic)
+        self.faulty("503,403,503,pass").declare_queue(self.topic, self.topic)

@@ -21,6 +21,9 @@ class Schemas(GroupCase):
         path = f"/registry/subjects/{self.topic}-{part}/versions"
         return int(self.brokers.admin("POST", path, {"schema": json.dumps(schema)})["id"])
 
+    def await_records(self, count: int) -> None:
+        eventually(lambda: len(self.client.read(self.topic, 0).records) >= count)
+
     def test_every_reader_decodes(self) -> None:
         schema_id = self.register("value", ORDER)
         self.client.produce(self.topic, {"id": 7}, key=b"\xff", schema="latest")
@@ -66,7 +69,7 @@ class Schemas(GroupCase):
 
     def read_every_way(self) -> list[Record]:
         """Return the topic's only record from each kind of reader, with decode."""
-        self.stored(1)
+        self.await_records(1)
         queue = self.topic + ".queue"
         seen: list[Record] = []
 
@@ -95,7 +98,7 @@ class Schemas(GroupCase):
         error = asyncio.run(main())[1]
         assert isinstance(error, NotWritten)
         self.assertEqual(error.reason, "schema-violation")
-        self.stored(2)
+        self.await_records(2)
         records = self.client.read(self.topic, 0, decode=True).records
         self.assertEqual([record.value["id"] for record in records], [1, 3])
         with self.assertRaisesRegex(TypeError, "not bytes"):
@@ -115,17 +118,17 @@ class Schemas(GroupCase):
             schema=f"{self.topic}:latest",
             key_schema=f"{self.topic}:{key_id}",
         )
-        self.stored(2)
+        self.await_records(2)
         records = self.client.read(self.topic, 0, decode=True).records
         found = [(record.key, record.key_schema_id, record.value) for record in records]
         self.assertEqual(found, [('{"id":7}', key_id, "text")] * 2)
-        self.assertEqual(self.stored(1, other), [b"\xff"])
+        self.assertEqual(next(self.client.follow(other, 0)).raw, b"\xff")
 
     def test_data_without_a_schema_is_unchanged(self) -> None:
         values: list[Any] = [None, "text", b"text", b"\xff", {"$base64": "AA=="}, [1.5], b"", 2**70]
         values += [b' {"key": 1.10, "key": "\\u00e9\\\\", "a": "\\"value\\":}"}\n', b"1E2", b"-0"]
         self.client.produce_batch(self.topic, [Message(value, key="é") for value in values])
-        self.stored(len(values))
+        self.await_records(len(values))
         plain = self.client.read(self.topic, 0).records
         decoded = self.client.read(self.topic, 0, decode=True).records
         self.assertEqual(list(map(asdict, decoded)), list(map(asdict, plain)))
@@ -143,7 +146,8 @@ class Schemas(GroupCase):
 
         self.join(handler, decode=True, max_attempts=2, on_exhausted="skip")
         eventually(lambda: seen and self.committed() == [1])
-        self.assertEqual([(r.value, r.attempts) for r in seen], [(truncated, 1), (truncated, 2)])
+        self.assertEqual([(r.raw, r.attempts) for r in seen], [(truncated, 1), (truncated, 2)])
+        self.assertRaisesRegex(ValueError, "cannot be decoded", lambda: seen[0].value)
         self.assertIsNot(seen[0], seen[1])
         self.assertTrue(seen[0].decode_error)
 

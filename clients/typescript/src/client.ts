@@ -67,6 +67,12 @@ export interface GroupTransactOptions extends SchemaOptions {
   idempotencyKey?: string;
 }
 
+/**
+ * The job id of each message of a transaction. An id is undefined if its partition is unavailable, in which case the
+ * cluster writes the message later, and can be during a rolling upgrade.
+ */
+export type JobIds = (string | undefined)[];
+
 export interface ReceiveOptions extends DecodeOptions {
   maxRecords?: number;
   waitMs?: number;
@@ -176,7 +182,7 @@ function transactCall(
   messages: readonly KeyedMessage[],
   options: SchemaOptions,
   idempotencyKey: string | undefined,
-): Call<void> {
+): Call<JobIds> {
   const body = encodeBody(messages, options, true);
   if (messages.some((message) => !message.topic)) throw new TypeError("each message of a transaction needs a topic");
   return {
@@ -186,8 +192,9 @@ function transactCall(
     query: schemaQuery(options),
     body: messages.length > 0 ? body : undefined,
     idempotencyKey,
-    parse: ({ status }: { status: string }) => {
+    parse: ({ status, jobIds }: { status: string; jobIds?: (string | null)[] }) => {
       if (status !== "committed" && status !== "pending") throw new Error("unknown transaction status");
+      return messages.map((_, i) => jobIds?.[i] ?? undefined);
     },
   };
 }
@@ -263,25 +270,30 @@ export class Client {
   }
 
   /** With keySchema, a key can be any JSON. */
-  transact(
+  transact<R extends JobIds | void = JobIds>(
     messages: readonly (KeyedMessage & { topic: string })[],
     options: (TransactOptions | GroupTransactOptions) & WithKeySchema,
-  ): Promise<void>;
-  /** Writes the messages and acknowledges the jobs, or commits a consumer's records, exactly once, or does neither. */
-  transact(
+  ): Promise<R>;
+  /**
+   * Writes the messages and acknowledges the jobs, or commits a consumer's records, exactly once, or does neither.
+   * It resolves to the messages' job ids. R lets a function that is declared as `Promise<void>` return the call.
+   */
+  transact<R extends JobIds | void = JobIds>(
     messages: readonly (Message & { topic: string })[],
     options?: TransactOptions | GroupTransactOptions,
-  ): Promise<void>;
+  ): Promise<R>;
   async transact(
     messages: readonly (KeyedMessage & { topic: string })[],
     options: TransactOptions | GroupTransactOptions = {},
-  ): Promise<void> {
+  ): Promise<JobIds> {
     checkOptions(options, "ack", "idempotencyKey", ...SCHEMA_OPTIONS);
     if (acksRecords(options)) {
-      return ConsumedRecord.transact([options.ack].flat(), (ack) => {
+      let ids: JobIds = [];
+      await ConsumedRecord.transact([options.ack].flat(), async (ack) => {
         const call = transactCall(messages, options, options.idempotencyKey ?? undefined);
-        return this.#cluster.run({ ...call, query: { ...call.query, ...ack } });
+        ids = await this.#cluster.run({ ...call, query: { ...call.query, ...ack } });
       });
+      return ids;
     }
     const [jobs, queue] = "ack" in options ? listJobs(options.ack ?? []) : [[], undefined];
     this.#mark(jobs, false);
@@ -291,8 +303,9 @@ export class Client {
     // They go in the body, because proxies limit the length of a URL.
     if (receipts.length > 0) call.body = `${JSON.stringify({ receipts })}\n${call.body ?? ""}`;
     call.query = { ...call.query, queue };
-    await this.#cluster.run(call);
+    const ids = await this.#cluster.run(call);
     this.#mark(jobs, true);
+    return ids;
   }
 
   /** Keeps work from acknowledging jobs that their handler has tried to settle. */
@@ -370,6 +383,7 @@ export class Client {
   /**
    * Creates a queue, or adds the topics to an existing queue and changes the given settings. A missing topic is
    * created with the defaults. Changing ordering, delays or filter fails with status 409.
+   * If nothing differs, the caller needs only the permission to describe the queue.
    */
   async declareQueue(queue: string, topic: Topics, settings: QueueDeclaration = {}): Promise<void> {
     await declareQueue(this.#cluster, queue, topic, settings);
@@ -574,6 +588,7 @@ export class Client {
   /**
    * Creates a topic, or applies the given settings to an existing one. In config, null restores a default.
    * A topic with more partitions keeps them, with a warning. Another value for a setting that cannot change throws.
+   * If nothing differs, the caller needs only the permission to describe the topic.
    */
   async declareTopic(name: string, settings: TopicSettings = {}): Promise<void> {
     await declareTopic(this.#cluster, name, settings);

@@ -75,6 +75,8 @@ export interface Call<T> {
   element?: Element;
   /** It is stored after the earlier calls that have one of these keys. */
   orderKeys?: string[];
+  /** The response embeds keys and values, as one to decode=true does. parse gets their JSON text. */
+  embeds?: boolean;
   /** Leaves the text of a successful response to parse. */
   unparsed?: boolean;
   /** Leaves the body of a successful response to parse. */
@@ -322,7 +324,7 @@ export class Cluster {
     if (status >= 200 && status < 300) {
       try {
         const empty = status === 204 || call.streaming || call.unparsed;
-        const parse = call.query?.decode ? parseEmbedding : parseJSON;
+        const parse = call.query?.decode || call.embeds ? parseEmbedding : parseJSON;
         const result = call.parse((empty ? undefined : (outcome.parsed ?? parse(text))) as never, outcome);
         this.reached = true;
         return { result };

@@ -2,13 +2,15 @@
 // replaces a value that an earlier one has read.
 
 import type { Cluster } from "./cluster.js";
+import { compareSettings, type Difference, DIFFERENT, writeIfDifferent } from "./difference.js";
 import { SkeinError } from "./errors.js";
 import { sendChange } from "./limits.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 
 /** A pause is an operator's decision. The others are fixed once a queue has a topic. */
 const NEVER_RESET = ["paused", "ordering", "delays", "filter"];
-
+/** Brokers omit these values from the description of a queue. */
+const UNSET_LIMITS = { maxPerKey: 0, maxRate: "none" };
 /** This rejection has no Skein-Reason. */
 const HAS_MORE_PARTITIONS = "partitions cannot be removed";
 
@@ -119,26 +121,38 @@ export async function declareTopic(cluster: Cluster, name: string, settings: Top
   const { partitions } = settings;
   const config = settings.config ?? {};
   const definition = { name, partitions, config: withoutNulls(config) };
-  const status = await send(cluster, "POST", "/topics", definition, 409);
-  if (!needsPatch(status, config)) return;
+  const warnOfPartitions = (): void =>
+    cluster.warnOnce(`topic ${name}: it has more than the ${partitions} declared partitions`);
+
+  function compare(current: Required<TopicSettings>): Difference {
+    const declared = partitions ?? current.partitions;
+    const hasEnough = declared > 0 && current.partitions >= declared;
+    if (!hasEnough) return DIFFERENT;
+    if (current.partitions > declared) warnOfPartitions();
+    return compareSettings(config, current.config);
+  }
 
   async function change(changes: object): Promise<void> {
     try {
       await send(cluster, "PATCH", path, { partitions, config: changes });
     } catch (error) {
       if (!hasDetail(error, HAS_MORE_PARTITIONS)) throw error;
-      cluster.warnOnce(`topic ${name}: it has more than the ${partitions} declared partitions`);
+      warnOfPartitions();
       if (Object.keys(changes).length > 0) await send(cluster, "PATCH", path, { config: changes });
     }
   }
 
-  try {
-    await apply(cluster, `topic ${name}`, change, config);
-  } catch (error) {
-    if (!hasStatus(error, 404)) throw error;
-    // The conflict had another cause, such as the limit on topics. This reports it.
-    await send(cluster, "POST", "/topics", definition);
-  }
+  await writeIfDifferent(cluster, path, compare, async () => {
+    const status = await send(cluster, "POST", "/topics", definition, 409);
+    if (!needsPatch(status, config)) return;
+    try {
+      await apply(cluster, `topic ${name}`, change, config);
+    } catch (error) {
+      if (!hasStatus(error, 404)) throw error;
+      // The conflict had another cause, such as the limit on topics. This reports it.
+      await send(cluster, "POST", "/topics", definition);
+    }
+  });
 }
 
 export async function declareQueue(
@@ -186,6 +200,13 @@ export async function declareQueue(
     await sendCreatingTopics("PATCH", { ...body, addTopics: topics });
   }
 
-  const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
-  if (needsPatch(status, changes)) await apply(cluster, `queue ${queue}`, change, changes);
+  function compare(current: { topics: string[] }): Difference {
+    const hasTopics = topics.every((name) => current.topics.includes(name));
+    return hasTopics ? compareSettings(changes, { ...UNSET_LIMITS, ...current }) : DIFFERENT;
+  }
+
+  await writeIfDifferent(cluster, path, compare, async () => {
+    const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
+    if (needsPatch(status, changes)) await apply(cluster, `queue ${queue}`, change, changes);
+  });
 }

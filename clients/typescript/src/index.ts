@@ -3,6 +3,7 @@ export { Client } from "./client.js";
 export type {
   BatchOptions,
   GroupTransactOptions,
+  JobIds,
   NackOptions,
   ProduceOptions,
   ReadOptions,

@@ -1,7 +1,8 @@
 // Records, and their encoding in the broker's JSON record format.
 
-import { canonicalJSON, parseJSON, printable, stringifyJSON } from "./json.js";
+import { canonicalJSON, printable, stringifyJSON } from "./json.js";
 import { checkFlag, checkOptions, checkTime, formatMs } from "./options.js";
+import { type HasValue, setValue, TEXT } from "./value.js";
 
 /** A key or a header's value. In a stored record it is a string if it is UTF-8. */
 export type Data = string | Uint8Array | null;
@@ -40,7 +41,7 @@ export interface SchemaFields {
   schemaId?: number;
   /** The key is then the decoded string, or the JSON text of any other type. */
   keySchemaId?: number;
-  /** Why the value could not be decoded. It is then the stored bytes. */
+  /** Why the value could not be decoded. raw then has the stored bytes, and reading value throws. */
   decodeError?: string;
   keyDecodeError?: string;
 }
@@ -53,15 +54,13 @@ export interface Position {
 }
 
 /** A stored record. T is the type that the caller expects of its value; nothing checks it. */
-export interface SkeinRecord<T = unknown> extends Position, SchemaFields {
+export interface SkeinRecord<T = unknown> extends Position, HasValue<T>, SchemaFields {
   /** In milliseconds since the epoch. */
   timestamp: number;
   key: Data;
   /** The last value of each name in headerList. */
   headers: Record<string, Data>;
   headerList: [string, Data][];
-  /** Parsed if it is JSON, with a bigint for an integer beyond 2^53; else a string if it is UTF-8; else raw. */
-  value: T;
   /** The exact bytes of the value. With decode, a value that has a schema has the broker's JSON text instead. */
   raw: Uint8Array | null;
   /** The bytes of the key. Every record from the client has it, but as a getter, so spreading leaves it out. */
@@ -180,8 +179,10 @@ export function encodingQuery(decode: boolean | undefined): { decode: "true" } |
   return checkFlag("decode", decode) ? { decode: "true" } : { raw: "true" };
 }
 
+type Embedded = Pick<WireRecord, "key" | "value" | "text" | "schemaId" | "keySchemaId">;
+
 /** Converts a record from parseEmbedding of a response to decode=true into the form of raw=true. */
-export function fromDecoded<R extends WireRecord>(item: R): R {
+export function fromDecoded<R extends Embedded>(item: R): R {
   const key = item.key as string;
   const value = item.value as string;
   if (item.keySchemaId === undefined || key.startsWith('"')) item.key = JSON.parse(key) as WireData;
@@ -226,22 +227,6 @@ export function decodeHeaders(pairs: [WireData, WireData][]): [string, Data][] {
   return pairs.map(([name, value]) => [decodeName(name), decodeData(value)]);
 }
 
-/** Returns a record's value, given its data. Data that could not be decoded stays bytes. */
-export function decodeValue(item: WireRecord, data: Data): unknown {
-  return item.decodeError === undefined ? parseValue(data) : data;
-}
-
-export function parseValue(data: Data): unknown {
-  let value: unknown = data;
-  try {
-    // The broker sends very long text in base64 too.
-    if (data instanceof Uint8Array) value = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(data);
-    return typeof value === "string" ? parseJSON(value) : value;
-  } catch {
-    return value;
-  }
-}
-
 /** Adds the job id. */
 export function identify<P extends Position>(stored: P, timestamp: number | bigint | undefined): P & Identified {
   const place = `${stored.topic}:${stored.partition}:${stored.offset}`;
@@ -268,7 +253,7 @@ export function decodeRecord<T>(item: WireRecord, decode = false): SkeinRecord<T
   }
   const data = decodeData(item.value);
   const headerList = decodeHeaders(item.headers);
-  const record = printable({
+  const fields = printable({
     topic: item.topic,
     partition: item.partition,
     offset: BigInt(item.offset),
@@ -276,9 +261,11 @@ export function decodeRecord<T>(item: WireRecord, decode = false): SkeinRecord<T
     key: decodeData(item.key),
     headers: Object.fromEntries(headerList),
     headerList,
-    value: decodeValue(item, data) as T,
+    value: null as T,
     raw: toRaw(data),
   });
+  const record = Object.defineProperties(fields, { rawKey: RAW_KEY, text: TEXT }) as SkeinRecord<T>;
+  setValue(record, data, item.decodeError);
   setSchemaFields(record, item);
-  return Object.defineProperty(record, "rawKey", RAW_KEY);
+  return record;
 }

@@ -4,8 +4,9 @@ import type { Call, Cluster } from "./cluster.js";
 import { OutcomeUnknown } from "./errors.js";
 import { listCall, optionalDate, type Part } from "./manage.js";
 import { checkOptions, formatMs, parseMs, segment } from "./options.js";
-import { type Data, decodeData, decodeHeaders, encodeMessage, type Message, parseValue } from "./records.js";
+import { type Data, decodeData, decodeHeaders, encodeMessage, fromDecoded, type Message, toRaw } from "./records.js";
 import type { WireData } from "./records.js";
+import { type HasValue, setValue, TEXT } from "./value.js";
 
 /** Needs either everyMs or cron. */
 export interface ScheduleOptions extends Pick<Message, "key" | "headers"> {
@@ -21,11 +22,11 @@ export interface ScheduleOptions extends Pick<Message, "key" | "headers"> {
   skipIfUnfinished?: boolean;
 }
 
-export interface ScheduleStatus<T = unknown> {
+export interface ScheduleStatus<T = unknown> extends HasValue<T> {
   name: string;
   topic: string;
-  /** As a handler gets it. */
-  value: T;
+  /** The bytes of the value. It is not enumerable. */
+  readonly raw: Uint8Array | null;
   key: Data;
   headers: Record<string, Data>;
   /** The value, key and headers are left out, because the caller may not read the topic. */
@@ -45,9 +46,10 @@ export interface ScheduleStatus<T = unknown> {
 
 interface WireSchedule
   extends Pick<ScheduleStatus, "name" | "topic" | "cron" | "timeZone" | "paused" | "lastJobId" | "error"> {
-  value?: unknown;
+  /** JSON text, like key. */
+  value?: string;
   text?: boolean;
-  key?: WireData;
+  key?: string;
   headers?: [WireData, WireData][];
   redacted?: boolean;
   every?: string;
@@ -57,18 +59,14 @@ interface WireSchedule
   lastSkipped?: string;
 }
 
-/** Brokers embed a value that is JSON, unless it looks like their wrapper. */
-function decodeValue({ value = null, text }: WireSchedule): unknown {
-  const isWrapped = typeof value === "object" && value !== null && Object.keys(value).join() === "$base64";
-  return text || isWrapped ? parseValue(decodeData(value as WireData)) : value;
-}
-
 function decodeSchedule<T>(item: WireSchedule): ScheduleStatus<T> {
-  const { name, topic, key = null, headers = [], redacted = false, cron, timeZone, paused, lastJobId, error } = item;
-  return {
+  const { name, topic, headers = [], redacted = false, cron, timeZone, paused, lastJobId, error } = item;
+  const { key, value } = fromDecoded({ key: item.key ?? "null", value: item.value ?? "null", text: item.text });
+  const data = decodeData(value);
+  const fields = {
     name,
     topic,
-    value: decodeValue(item) as T,
+    value: null as T,
     key: decodeData(key),
     headers: Object.fromEntries(decodeHeaders(headers)),
     redacted,
@@ -83,6 +81,9 @@ function decodeSchedule<T>(item: WireSchedule): ScheduleStatus<T> {
     skipIfUnfinished: item.skipIfUnfinished,
     lastSkipped: optionalDate(item.lastSkipped),
   };
+  const schedule = Object.defineProperties(fields, { raw: { value: toRaw(data) }, text: TEXT }) as ScheduleStatus<T>;
+  setValue(schedule, data);
+  return schedule;
 }
 
 function pathOf(name: string): string {
@@ -100,11 +101,11 @@ export function putScheduleCall<T>(
   const record = encodeMessage({ value, key, headers });
   const every = formatMs("everyMs", everyMs);
   const body = JSON.stringify({ ...record, topic, every, cron, timeZone, paused, skipIfUnfinished });
-  return { method: "PUT", path: pathOf(name), body, parse: decodeSchedule<T> };
+  return { method: "PUT", path: pathOf(name), body, embeds: true, parse: decodeSchedule<T> };
 }
 
 export function getScheduleCall<T>(name: string): Call<ScheduleStatus<T>> {
-  return { method: "GET", path: pathOf(name), parse: decodeSchedule<T> };
+  return { method: "GET", path: pathOf(name), embeds: true, parse: decodeSchedule<T> };
 }
 
 export function runScheduleCall(name: string): Call<string | undefined> {
@@ -114,7 +115,8 @@ export function runScheduleCall(name: string): Call<string | undefined> {
 
 export function listSchedulesCall(filter: { topic?: string }): Call<Part<ScheduleStatus>> {
   checkOptions(filter, "topic");
-  return listCall("/schedules", "schedules", decodeSchedule<unknown>, { topic: filter.topic, limit: 100 });
+  const query = { topic: filter.topic, limit: 100 };
+  return { ...listCall("/schedules", "schedules", decodeSchedule<unknown>, query), embeds: true };
 }
 
 export async function deleteSchedule(cluster: Cluster, name: string): Promise<void> {

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { Client } from "skeinmq";
-import { api, check, token, urls } from "./support/cluster.js";
+import { api, check, faulty, token, urls } from "./support/cluster.js";
+import { forward, reject, serve } from "./support/servers.js";
 
 const client = new Client(urls[0], { token }); // the broker that api asks
 
@@ -82,4 +83,39 @@ check("a declaration that lowers a limit logs the old value", async (topic) => {
     `queue ${topic}: the declaration lowered maxRate from none to 100/1m`,
     `queue ${topic}: the declaration lowered maxRate from 2/1s to 900/1d`,
   ]);
+});
+
+check("a declaration writes only a difference", async (topic) => {
+  const topicSettings = { partitions: 2, config: { retentionMs: "36h", segmentMs: 3600_000 } };
+  const queueSettings = { leaseMs: 90_000, maxRate: "100/m", maxPerKey: 0, filter: ["type=a"], paused: null };
+  await client.declareTopic(topic, topicSettings);
+  await client.declareQueue(topic, topic, queueSettings);
+  let writes = 0;
+  const url = await serve(async (request, response, body) => {
+    if (request.method !== "GET") {
+      writes++;
+      return reject(response, 403);
+    }
+    const reply = await forward(`${urls[0]}${request.url}`, request, body);
+    response.writeHead(reply.status, reply.headers).end(reply.body);
+  });
+  /** @type {string[]} */
+  const warnings = [];
+  const worker = new Client(url, { token, warn: (text) => warnings.push(text) });
+
+  await worker.declareTopic(topic, topicSettings);
+  await worker.declareQueue(topic, topic, queueSettings);
+  assert.equal(writes, 0);
+  await faulty("503,403,503,pass").declareQueue(topic, topic, queueSettings);
+  await worker.declareQueue(topic, topic, { maxDeliveries: null });
+  assert.match(warnings.join(), /cannot restore maxDeliveries/);
+  for (const change of [
+    () => worker.declareQueue(topic, topic, { leaseMs: 60_000 }),
+    () => worker.declareQueue(topic, topic, { maxRate: "100/s" }),
+    () => worker.declareQueue(topic, "another"),
+    () => worker.declareTopic(topic, { partitions: 3 }),
+    () => worker.declareTopic(topic, { config: { retentionMs: "1d" } }),
+  ]) {
+    await assert.rejects(change, { name: "NotWritten", status: 403 });
+  }
 });

@@ -253,7 +253,8 @@ check("a record that cannot be decoded is fetched again without the other partit
   /** @satisfies {RecordHandler<number>} */
   const handler = ({ attempts, decodeError }) => assert.ok(!decodeError || attempts === 3);
   const via = new Client(urls, { token, fetch: observe, warn: () => {} });
-  await join(topic, handler, { decode: true }, via).stopAfter(2);
+  const member = join(topic, handler, { decode: true }, via);
+  await assert.rejects(member.stopAfter(2), /value cannot be decoded/); // it reads the values afterwards
   assert.deepEqual(released, ["0", "0"]);
 });
 

@@ -32,8 +32,12 @@ check("values are exact", async (topic) => {
     for (const source of [broker.follow(topic, 0), broker.stream(topic, { from: "earliest" })]) {
       const records = await take(source, values.length + 3);
       assert.deepEqual(
-        records.map((r) => r.value),
-        [...values, { n: 1.1 }, "\ufeff1", ""],
+        records.slice(0, -2).map((r, i) => (values[i] instanceof Uint8Array ? r.raw : r.value)),
+        [...values, { n: 1.1 }],
+      );
+      assert.deepEqual(
+        records.slice(-2).map((r) => r.text),
+        ["\ufeff1", ""],
       );
       assert.deepEqual(records[values.length].raw, utf8(' {"n": 1.10}\n'));
       assert.deepEqual([records[0].key, records[0].headerList], [new Uint8Array([255]), headers]);

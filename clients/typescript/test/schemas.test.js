@@ -111,6 +111,11 @@ test("a large decimal is a number, because a bigint would claim exact digits", a
   assert.deepEqual(record.value, [Number("12345678901234567890.10"), 12345678901234567890n]);
 });
 
+/** A copy has value only if that is JSON. */
+function contentOf(/** @type {import("skeinmq").SkeinRecord} */ record) {
+  return [{ ...record }.value, record.raw];
+}
+
 check("decoding leaves other records as they are", async (topic) => {
   const id = await register(`${topic}-value`, ORDER);
   const truncated = new Uint8Array([0, 0, 0, 0, id]);
@@ -124,13 +129,11 @@ check("decoding leaves other records as they are", async (topic) => {
   );
   const exact = await take(client.follow(topic, 0), values.length);
   for (const [undecodable, nested, ...others] of await readEveryWay(topic, values.length)) {
-    assert.deepEqual(undecodable.value, truncated);
+    assert.deepEqual(undecodable.raw, truncated);
+    assert.throws(() => undecodable.value, /cannot be decoded/);
     assert.ok(undecodable.decodeError);
     assert.deepEqual(nested.raw, deep);
-    assert.deepEqual(
-      others.map(({ value, raw }) => [value, raw]),
-      exact.slice(2).map(({ value, raw }) => [value, raw]),
-    );
+    assert.deepEqual(others.map(contentOf), exact.slice(2).map(contentOf));
   }
 });
 

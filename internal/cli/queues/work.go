@@ -151,10 +151,7 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Du
 		}
 		return err
 	})
-	switch {
-	case c.Context().Err() != nil && errors.Is(err, context.Canceled):
-		return nil // a signal is how a worker normally ends
-	case ctx.Err() != nil && c.Context().Err() == nil:
+	if ctx.Err() != nil && c.Context().Err() == nil { // the command could not be started
 		return context.Cause(ctx)
 	}
 	return explain(command.ConvertError(err), cfg.Queue)

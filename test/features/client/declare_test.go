@@ -1,11 +1,14 @@
 package client
 
 import (
+	"errors"
 	"fmt"
+	"net/http"
 	"reflect"
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -120,4 +123,50 @@ func TestDeclarationLogsTheOldValueOfALowerLimit(t *testing.T) {
 		want(topic("retentionMs", time.Hour), "topic=t setting=retentionMs old=604800000 new=3600000")
 		want(topic("retentionMs", time.Hour))
 	})
+}
+
+func TestADeclarationWritesOnlyADifference(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t).Proxy()
+	c, err := client.New(client.Config{Servers: []string{b.URL}, Via: client.Through})
+	noError(t, err)
+	defer c.Close()
+	topic := client.TopicSettings{Partitions: 2, Config: map[string]any{"retentionMs": 36 * time.Hour, "segmentMs": "1d", "keepKeyOrder": true}}
+	queue := client.QueueSettings{Lease: 90 * time.Second, RetryDelayMax: 24 * time.Hour, MaxRate: "100/m", MaxDeliveries: new(0)}
+	noError(t, c.DeclareTopic(limit(t), "t", topic))
+	noError(t, c.DeclareQueue(limit(t), "q", "t,u", queue))
+
+	var writes, failingReads atomic.Int32
+	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+		switch {
+		case r.Method != http.MethodGet:
+			writes.Add(1)
+			nodetest.Reject(w, http.StatusForbidden, "needs alter")
+		case r.URL.Path == "/v1/queues/q" && failingReads.Add(-1) >= 0:
+			nodetest.Reject(w, http.StatusServiceUnavailable, "no leader")
+		default:
+			return false
+		}
+		return true
+	})
+	noError(t, c.DeclareTopic(limit(t), "t", topic))
+	noError(t, c.DeclareQueue(limit(t), "q", "u", queue))
+	if writes.Load() != 0 {
+		t.Errorf("%d writes, although nothing differs", writes.Load())
+	}
+	failingReads.Store(3)
+	noError(t, c.DeclareQueue(limit(t), "q", "u", queue))
+	noError(t, c.DeclareTopic(limit(t), "t", client.TopicSettings{Config: map[string]any{"retentionBytes": nil}}))
+
+	for name, err := range map[string]error{
+		"another topic":     c.DeclareQueue(limit(t), "q", "v", queue),
+		"another lease":     c.DeclareQueue(limit(t), "q", "t", client.QueueSettings{Lease: time.Minute}),
+		"another rate":      c.DeclareQueue(limit(t), "q", "t", client.QueueSettings{MaxRate: "100/1s"}),
+		"more partitions":   c.DeclareTopic(limit(t), "t", client.TopicSettings{Partitions: 3}),
+		"another retention": c.DeclareTopic(limit(t), "t", client.TopicSettings{Config: map[string]any{"retentionMs": "1d"}}),
+	} {
+		if !errors.Is(err, client.ErrForbidden) {
+			t.Errorf("%s: got %v, want ErrForbidden", name, err)
+		}
+	}
 }

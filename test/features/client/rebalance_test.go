@@ -56,7 +56,8 @@ func (b *backlog) join(id string, via client.Via, loop memberLoop) {
 	c := b.cluster.Client(client.Config{Via: via, Logger: slog.New(slog.DiscardHandler)})
 	b.members.Go(func() {
 		err := loop(b, c, client.ConsumerConfig{Group: "g", Topics: []string{"t"}, ID: id, StartAt: client.Earliest})
-		if !errors.Is(err, context.Canceled) || errors.Is(err, client.ErrNotWritten) {
+		stopped := b.ctx.Err() != nil && (err == nil || errors.Is(err, context.Canceled))
+		if !stopped || errors.Is(err, client.ErrNotWritten) {
 			b.Errorf("member %s: %v", id, err)
 		}
 	})

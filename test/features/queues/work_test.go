@@ -17,7 +17,7 @@ func (q *queue) work(c *client.Client, cfg client.WorkConfig, handler func(conte
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() {
-		if err := c.Work(ctx, cfg, handler); !errors.Is(err, context.Canceled) {
+		if err := c.Work(ctx, cfg, handler); err != nil {
 			q.Errorf("Work returned %v", err)
 		}
 	})
@@ -107,7 +107,7 @@ func workStops(q *queue) {
 			q.status()
 			return ctx.Err()
 		})
-		if stop(); !errors.Is(err, context.Canceled) {
+		if stop(); err != nil {
 			q.Errorf("Work returned %v", err)
 		}
 	}

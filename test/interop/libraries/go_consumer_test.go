@@ -36,12 +36,12 @@ func runGoConsumer() {
 	member := client.ConsumerConfig{
 		Group: os.Getenv("GROUP"), Topics: strings.Split(os.Getenv("TOPICS"), ","), StartAt: client.Earliest, SessionTimeout: 30 * time.Second,
 	}
-	cleanStop := context.Canceled
+	var cleanStop error
 	if os.Getenv("CONCURRENT") != "" {
 		member.Concurrency = 2
-		cleanStop = nil
 	}
 	if os.Getenv("BATCHES") != "" {
+		cleanStop = context.Canceled
 		err = pollBatches(ctx, c, member)
 	} else {
 		err = c.Consume(ctx, member, func(_ context.Context, r *client.Record) error { return callHandler([]*client.Record{r}) })

@@ -30,7 +30,7 @@ func runGoWorker() {
 	cfg.Concurrency, _ = strconv.Atoi(os.Getenv("CONCURRENCY"))
 	cfg.JobTimeout, _ = time.ParseDuration(os.Getenv("JOB_TIMEOUT") + "s")
 	cfg.StopTimeout, _ = time.ParseDuration(os.Getenv("STOP_TIMEOUT") + "s")
-	if err := c.Work(ctx, cfg, handleInGo); !errors.Is(err, context.Canceled) {
+	if err := c.Work(ctx, cfg, handleInGo); err != nil {
 		log.Fatal(err)
 	}
 }

@@ -222,10 +222,11 @@ class AsyncClient:
         key_schema: str | int | None = None,
         proto_message: str | None = None,
         key_proto_message: str | None = None,
-    ) -> None:
+    ) -> list[str | None]:
         """See Client.transact."""
         schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
-        await self._run(_calls.transact(messages, ack, idempotency_key, schemas, self._dumps))
+        call = _calls.transact(messages, ack, idempotency_key, schemas, self._dumps)
+        return await self._run(call)
 
     async def consume(
         self,

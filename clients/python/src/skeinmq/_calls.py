@@ -42,6 +42,7 @@ OrderKey = bytes | int
 IdempotencyKey = str | uuid.UUID | None
 Query = dict[str, str | int | list[str] | None]
 Topics = str | Sequence[str]
+JobIds = list[str | None]
 
 _FOLLOW_WAIT = 2
 """Short, because a dead connection shows only once its response is overdue."""
@@ -247,7 +248,7 @@ def transact(
     key: IdempotencyKey,
     schemas: Schemas,
     dumps: Dumps,
-) -> Call[None]:
+) -> Call[JobIds]:
     transaction = partial(_transaction, messages, schemas, dumps)
     if ack is None:
         return _transact_jobs(transaction, None, key)
@@ -261,13 +262,13 @@ def transact(
     raise TypeError("ack must be jobs of a queue, or records of a consumer group")
 
 
-_Transaction = Callable[[Callable[[], None]], Call[None]]
+_Transaction = Callable[[Callable[[], None]], Call[JobIds]]
 """Takes what to do after the commit. It may raise, so the input is marked as unsettled first."""
 
 
 def _transaction(
     messages: Iterable[Message], schemas: Schemas, dumps: Dumps, committed: Callable[[], None]
-) -> Call[None]:
+) -> Call[JobIds]:
     records = []
     for message in messages:
         topic = getattr(message, "topic", None)  # encode_message rejects other types
@@ -275,10 +276,12 @@ def _transaction(
     if not all(record["topic"] for record in records):
         raise ValueError("each message of a transaction needs a topic")
 
-    def parse(response: Response) -> None:
-        if response.json()["status"] not in ("committed", "pending"):
+    def parse(response: Response) -> JobIds:
+        result = response.json()
+        if result["status"] not in ("committed", "pending"):
             raise ValueError("unknown transaction status")
         committed()
+        return result.get("jobIds") or [None] * len(records)
 
     body = dump(records) if records else b""
     return Call("POST", "/transactions", parse, {**schemas.query()}, body)
@@ -286,7 +289,7 @@ def _transaction(
 
 def _transact_records(
     transaction: _Transaction, records: list[GroupRecord], key: IdempotencyKey
-) -> Call[None]:
+) -> Call[JobIds]:
     batch = records[0]._batch
     if batch is None or not batch.is_handling(records):
         raise ValueError("ack must be records of the handler's current call")
@@ -309,7 +312,9 @@ def _transact_records(
     return call
 
 
-def _transact_jobs(transaction: _Transaction, ack: Jobs | None, key: IdempotencyKey) -> Call[None]:
+def _transact_jobs(
+    transaction: _Transaction, ack: Jobs | None, key: IdempotencyKey
+) -> Call[JobIds]:
     jobs, queue = ([], None) if ack is None else _leases(ack)
     _mark(jobs, settled=False)
     call = transaction(lambda: _mark(jobs, settled=True))

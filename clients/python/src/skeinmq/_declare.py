@@ -4,12 +4,14 @@ Many processes may declare the same object at once, so no request replaces a val
 one has read.
 """
 
+import json
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any
 
 from . import _calls
 from ._calls import Call, Topics, given
+from ._difference import Difference, compare_settings, write_if_different
 from ._errors import SkeinError
 from ._limits import send_change
 from ._session import Session
@@ -19,15 +21,33 @@ Settings = Mapping[str, object]
 
 _NEVER_RESET = ("paused", "ordering", "delays", "filter")
 """A pause is an operator's decision. The others are fixed once a queue has a topic."""
-
+_UNSET_LIMITS = {"maxPerKey": 0, "maxRate": "none"}
+"""Brokers omit these values from the description of a queue."""
 _HAS_MORE_PARTITIONS = "partitions cannot be removed"
 """This rejection has no Skein-Reason."""
 
 
 def declare_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
-    status = _status_of(session, _calls.create_topic(name, partitions, given(config)), 409)
-    if _needs_change(status, config):
-        _apply(session, f"topic {name}", partial(_change_topic, session, name, partitions), config)
+    change = _calls.change_topic(name, partitions, config)
+
+    def compare(current: dict[str, Any]) -> Difference:
+        if partitions is not None and not 0 < partitions <= current["partitions"]:
+            return Difference(found=True)
+        if partitions is not None and partitions < current["partitions"]:
+            _warn_of_partitions(session, name, partitions)
+        return compare_settings(json.loads(change.body)["config"], current["config"])
+
+    def write() -> None:
+        status = _status_of(session, _calls.create_topic(name, partitions, given(config)), 409)
+        if _needs_change(status, config):
+            change_topic = partial(_change_topic, session, name, partitions)
+            _apply(session, f"topic {name}", change_topic, config)
+
+    write_if_different(session, change.path, compare, write)
+
+
+def _warn_of_partitions(session: Session, name: str, declared: int | None) -> None:
+    session.cluster.warn_once(f"topic {name}: it has more than the {declared} declared partitions")
 
 
 def _change_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
@@ -36,8 +56,7 @@ def _change_topic(session: Session, name: str, partitions: int | None, config: S
     except SkeinError as error:
         if _HAS_MORE_PARTITIONS not in str(error):
             raise
-        text = f"topic {name}: it has more than the {partitions} declared partitions"
-        session.cluster.warn_once(text)
+        _warn_of_partitions(session, name, partitions)
         if config:
             send_change(session, _calls.change_topic(name, None, config))
 
@@ -47,15 +66,26 @@ def declare_queue(
 ) -> None:
     """initial has defaults that only a new queue gets."""
     topics = _calls.topic_list(topic)
-    definition = given({**(initial or {}), **settings, "topics": topics})
-    status = _send_with_topics(session, _calls.change_queue("PUT", queue, definition), topics, 409)
     changes = {
         name: value
         for name, value in settings.items()
         if value is not None or name not in _NEVER_RESET
     }
-    if _needs_change(status, changes):
-        _apply(session, f"queue {queue}", partial(_change_queue, session, queue, topics), changes)
+    change = _calls.change_queue("PATCH", queue, changes)
+
+    def compare(current: dict[str, Any]) -> Difference:
+        if not set(topics) <= set(current["topics"]):
+            return Difference(found=True)
+        return compare_settings(json.loads(change.body), _UNSET_LIMITS | current)
+
+    def write() -> None:
+        definition = given({**(initial or {}), **settings, "topics": topics})
+        creation = _calls.change_queue("PUT", queue, definition)
+        if _needs_change(_send_with_topics(session, creation, topics, 409), changes):
+            change_queue = partial(_change_queue, session, queue, topics)
+            _apply(session, f"queue {queue}", change_queue, changes)
+
+    write_if_different(session, change.path, compare, write)
 
 
 def _change_queue(session: Session, queue: str, topics: list[str], settings: Settings) -> None:

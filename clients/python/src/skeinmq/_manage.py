@@ -1,5 +1,6 @@
 """The routes that inspect and change jobs, queues, dead letters and schedules."""
 
+import json
 import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
@@ -19,7 +20,6 @@ from ._records import (
     decode_headers,
     encode_message,
     format_duration,
-    parse_value,
 )
 from ._status import (
     ActivityMinute,
@@ -316,14 +316,14 @@ class Resolution:
 # Schedules
 
 
-def _schedule_value(item: Item) -> object:
+def _schedule_value(item: Item) -> bytes | None:
     """Decode a value of a response without raw=true, which embeds JSON."""
     value = item.get("value")
     is_wrapped = isinstance(value, dict) and list(value) == ["$base64"]
-    if not is_wrapped and not item.get("text"):
-        return value
+    if value is not None and not is_wrapped and not item.get("text"):
+        return json.dumps(value, separators=(",", ":")).encode()
     data = decode_data(value)
-    return parse_value(data.encode() if isinstance(data, str) else data)
+    return data.encode() if isinstance(data, str) else data
 
 
 def _schedule(item: Item) -> ScheduleStatus:
@@ -331,7 +331,7 @@ def _schedule(item: Item) -> ScheduleStatus:
     return ScheduleStatus(
         name=item["name"],
         topic=item["topic"],
-        value=_schedule_value(item),
+        raw=_schedule_value(item),
         key=decode_data(item.get("key")),
         headers=dict(decode_headers(item.get("headers", ()))),
         redacted=item.get("redacted", False),

@@ -94,8 +94,35 @@ class Position:
         return f"{self.topic}:{self.partition}:{self.offset}"
 
 
+class HasValue:
+    """Reads raw as JSON or as text. Neither is a field, so printing and copying never raise."""
+
+    raw: bytes | None
+
+    @cached_property
+    def value(self) -> Any:  # noqa: ANN401
+        """The value, parsed as JSON. A null value is None. Raises ValueError if it is not JSON."""
+        if self.raw is None:
+            return None
+        if decode_error := getattr(self, "decode_error", None):
+            raise ValueError(f"the value cannot be decoded: {decode_error}; its bytes are in raw")
+        try:
+            return _parse_json(self.raw.decode())
+        except (ValueError, RecursionError) as error:
+            problem = f"the value is not JSON ({error}); read text instead, or its bytes from raw"
+            raise ValueError(problem) from None
+
+    @property
+    def text(self) -> str:
+        """The value as text. A null value is "". Raises ValueError if it is not UTF-8."""
+        try:
+            return (self.raw or b"").decode()
+        except UnicodeDecodeError:
+            raise ValueError("the value is not UTF-8; read its bytes from raw") from None
+
+
 @dataclass(eq=False)
-class Record:
+class Record(HasValue):
     """A stored record. Its key and header values are str if they are UTF-8."""
 
     topic: str
@@ -114,7 +141,7 @@ class Record:
     key_schema_id = cast("int | None", None)
     """The same for the key, which is then its JSON text unless it is a string."""
     decode_error = cast("str | None", None)
-    """Why the value could not be decoded. It then has the stored bytes."""
+    """Why the value could not be decoded. raw then has the stored bytes."""
     key_decode_error = cast("str | None", None)
 
     @property
@@ -132,11 +159,6 @@ class Record:
         """The last value of each name in header_list."""
         return dict(self.header_list)
 
-    @cached_property
-    def value(self) -> Any:  # noqa: ANN401
-        """The parsed value if it is JSON, a str if it is other UTF-8, and otherwise raw."""
-        return parse_value(self.raw)
-
 
 class _UnlockedProperty(cached_property[Any]):
     def __get__(self, instance: object, owner: type | None = None) -> Any:  # noqa: ANN401
@@ -149,7 +171,7 @@ class _UnlockedProperty(cached_property[Any]):
 if sys.version_info < (3, 12):
     # These versions compute a cached property under one lock for all records. It would stay locked
     # in a child that is forked while another thread parses a value.
-    for _member in (*vars(Position).values(), *vars(Record).values()):
+    for _member in (*vars(Position).values(), *vars(HasValue).values(), *vars(Record).values()):
         if isinstance(_member, cached_property):
             _member.__class__ = _UnlockedProperty
 
@@ -204,19 +226,12 @@ _decoder = json.JSONDecoder(parse_constant=_reject_constant)
 _exact_decoder = json.JSONDecoder(parse_float=Decimal)
 
 
-def parse_value(raw: bytes | None) -> object:
-    if raw is None:
-        return None
-    try:
-        text = raw.decode()
-    except UnicodeDecodeError:
-        return raw
-    try:
-        trimmed = text.strip(" \t\n\r")  # faster than the regular expressions of decode
-        value, end = _decoder.raw_decode(trimmed)
-    except (ValueError, RecursionError):
-        return text
-    return value if end == len(trimmed) else text
+def _parse_json(text: str) -> object:
+    trimmed = text.strip(" \t\n\r")  # faster than the regular expressions of decode
+    value, end = _decoder.raw_decode(trimmed)
+    if end != len(trimmed):
+        raise json.JSONDecodeError("Extra data", trimmed, end)
+    return value
 
 
 def _to_json(encoder: Encoder | None, value: object) -> object:
@@ -387,8 +402,6 @@ def set_schemas(record: Record, item: dict[str, Any]) -> None:
     record.key_schema_id = item.get("keySchemaId")
     record.decode_error = item.get("decodeError")
     record.key_decode_error = item.get("keyDecodeError")
-    if record.decode_error is not None:
-        record.value = record.raw  # even if the bytes happen to be UTF-8
 
 
 def load_records(body: bytes, decode: bool) -> Any:  # noqa: ANN401

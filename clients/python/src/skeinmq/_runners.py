@@ -19,8 +19,6 @@ Handler = Callable[[Unit], object]
 
 CANCEL_SECONDS = RECEIVE_WAIT + 1
 """How long a service waits for its requests once canceled, and for handlers that have timed out."""
-_NO_LOOP_ERRORS = ("no running event loop", "There is no current event loop", "Non-thread-safe")
-"""Start the messages with which asyncio rejects a call from another thread."""
 
 
 def is_pending(result: object) -> TypeGuard[Awaitable[object]]:
@@ -89,11 +87,7 @@ class ThreadRunner(Runner[Unit]):
 
 
 class TaskRunner(ThreadRunner[Unit]):
-    """Runs a plain def in threads, and any other handler in the event loop.
-
-    A def may need the loop too, to return a future. Only its failure in a thread reveals that. It
-    is then called again in the loop, and stays there if it returns an awaitable.
-    """
+    """Runs a plain def in threads, and any other handler in the event loop."""
 
     def __init__(self, service: Service[Unit], handler: Handler[Unit], reuse_threads: bool) -> None:
         super().__init__(service, handler, reuse_threads)
@@ -132,16 +126,9 @@ class TaskRunner(ThreadRunner[Unit]):
         return self._inbox.loop.is_closed()
 
     def _raised(self, unit: Unit, error: BaseException) -> None:
-        if type(error) is RuntimeError and str(error).startswith(_NO_LOOP_ERRORS):
-            self._warn("the handler needs the event loop, and is called again there; use async def")
-            self._inbox.post(partial(self._start_task, unit, self._try_in_loop))
-        else:
-            super()._raised(unit, error)
-
-    def _try_in_loop(self, unit: Unit) -> object:
-        result = self._handler(unit)
-        self._in_loop |= is_pending(result)
-        return result
+        if type(error) is RuntimeError:  # as asyncio raises when it is called from another thread
+            self._warn("a def runs in a thread; if the handler needs the event loop, use async def")
+        super()._raised(unit, error)
 
     def _await(self, unit: Unit, awaitable: object) -> None:
         self._inbox.post(partial(self._start_task, unit, lambda _: awaitable))

@@ -2,9 +2,9 @@
 
 from dataclasses import dataclass, fields
 from datetime import datetime, timedelta
-from typing import Any, Literal
+from typing import Literal
 
-from ._records import Data, Record
+from ._records import Data, HasValue, Record
 
 JobState = Literal[
     "ready", "leased", "waiting", "blocked", "held", "acked", "canceled", "dead", "settled"
@@ -169,13 +169,13 @@ class DeadLetterResult:
 
 
 @dataclass(frozen=True, kw_only=True)
-class ScheduleStatus:
-    """A schedule, with its last and next runs."""
+class ScheduleStatus(HasValue):
+    """A schedule, with its last and next runs. It has value and text, as a record does."""
 
     name: str
     topic: str
-    value: Any
-    """As a handler gets it."""
+    raw: bytes | None
+    """The bytes of the value. JSON may be spelled differently than in the jobs."""
     key: Data
     headers: dict[str, Data]
     redacted: bool

@@ -180,8 +180,11 @@ class Client:
         key_schema: str | int | None = None,
         proto_message: str | None = None,
         key_proto_message: str | None = None,
-    ) -> None:
+    ) -> list[str | None]:
         """Write the messages and acknowledge the jobs exactly once, or do neither.
+
+        Returns the job id of each message. An id is None if its partition is unavailable, in which
+        case the cluster writes the message later, and can be during a rolling upgrade.
 
         In a consumer, ack is the current record or batch, whose offset is then committed with the
         messages.
@@ -189,7 +192,7 @@ class Client:
         The schema options of produce apply to every topic, or to one, as in "orders:1".
         """
         schemas = Schemas(schema, key_schema, proto_message, key_proto_message)
-        self._run(_calls.transact(messages, ack, idempotency_key, schemas, self._dumps))
+        return self._run(_calls.transact(messages, ack, idempotency_key, schemas, self._dumps))
 
     def consume(
         self,
@@ -341,6 +344,8 @@ class Client:
 
         None restores a default, but leaves paused, ordering, delays and filter as they are. If the
         broker rejects a default, the setting keeps its value, and a warning is logged.
+
+        If nothing differs, the caller needs only the permission to describe the queue.
         """
         _declare.declare_queue(self._sessions.get(), queue, topic, settings)
 
@@ -604,6 +609,8 @@ class Client:
 
         partitions is a minimum. A smaller topic grows, which reorders keys unless it has
         keepKeyOrder=True. A larger one keeps its partitions, and a warning is logged.
+
+        If nothing differs, the caller needs only the permission to describe the topic.
         """
         _declare.declare_topic(self._sessions.get(), name, partitions, config)
 

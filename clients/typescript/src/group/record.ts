@@ -3,12 +3,12 @@ import {
   type Data,
   decodeData,
   decodeHeaders,
-  decodeValue,
   setSchemaFields,
   type SkeinRecord,
   toRaw,
   type WireRecord,
 } from "../records.js";
+import { setValue, toText } from "../value.js";
 
 /** A record that a member of a consumer group is processing. raw is a getter, so spreading leaves it out. */
 export interface GroupRecord<T = unknown> extends SkeinRecord<T> {
@@ -42,7 +42,7 @@ export class ConsumedRecord<T> implements GroupRecord<T> {
   key: Data;
   headers: Record<string, Data>;
   headerList: [string, Data][];
-  value: T;
+  value!: T;
   group: string;
   attempts: number;
   #data: Data;
@@ -62,7 +62,7 @@ export class ConsumedRecord<T> implements GroupRecord<T> {
     this.key = decodeData(item.key);
     this.headerList = decodeHeaders(item.headers);
     this.headers = this.headerList.length > 0 ? Object.fromEntries(this.headerList) : {};
-    this.value = decodeValue(item, this.#data) as T;
+    setValue(this, this.#data, item.decodeError);
     this.group = origin.group;
     this.attempts = origin.attempts;
     setSchemaFields(this, item);
@@ -71,6 +71,10 @@ export class ConsumedRecord<T> implements GroupRecord<T> {
   get raw(): Uint8Array | null {
     this.#data = toRaw(this.#data);
     return this.#data;
+  }
+
+  get text(): string {
+    return toText(this.#data);
   }
 
   get rawKey(): Uint8Array | null {

@@ -13,8 +13,8 @@ const topics = process.env.TOPICS?.split(",") ?? QUEUE;
 async function handle(job, signal) {
   if (SIGNAL_EXIT) onExit(() => {}); // as execa does for a child
   signal.addEventListener("abort", () => console.log("handler canceled"));
-  console.log("start", job.value, job.receipt, job.id);
-  switch (job.value) {
+  console.log("start", job.text, job.receipt, job.id);
+  switch (job.text) {
     case "slow":
       return sleep(1000);
     case "fail":

@@ -26,13 +26,13 @@ def say(line: str) -> None:
 
 
 def finish(job: Job) -> None:
-    if job.value in ("fail", "panic"):
+    if job.text in ("fail", "panic"):
         raise RuntimeError("out of paper")
-    if job.value == "crash":
+    if job.text == "crash":
         os._exit(137)
-    if job.value == "postpone" and not os.path.exists(GATE):
+    if job.text == "postpone" and not os.path.exists(GATE):
         raise Postpone(0.05)
-    while job.value in ("wait", "block") and not os.path.exists(GATE):
+    while job.text in ("wait", "block") and not os.path.exists(GATE):
         if job.lease_lost:
             say("handler canceled")
             raise RuntimeError("canceled")
@@ -40,15 +40,15 @@ def finish(job: Job) -> None:
 
 
 def handle(job: Job) -> None:
-    say(f"start {job.value} {job.receipt} {job.id}")
-    time.sleep(SECONDS.get(job.value, 0))
+    say(f"start {job.text} {job.receipt} {job.id}")
+    time.sleep(SECONDS.get(job.text, 0))
     finish(job)
 
 
 async def handle_async(job: Job) -> None:
-    say(f"start {job.value} {job.receipt} {job.id}")
-    await asyncio.sleep(SECONDS.get(job.value, 0))
-    while job.value == "wait" and not os.path.exists(GATE) and not job.lease_lost:
+    say(f"start {job.text} {job.receipt} {job.id}")
+    await asyncio.sleep(SECONDS.get(job.text, 0))
+    while job.text == "wait" and not os.path.exists(GATE) and not job.lease_lost:
         await asyncio.sleep(0.05)
     finish(job)
 

@@ -111,8 +111,9 @@ async function schedules() {
   await client.putSchedule(second, topic, bytes, { cron: "0 3 * * *", timeZone: "Europe/Berlin", paused: true });
   const b = await client.getSchedule(second);
   console.log(`schedule: ${b.cron} ${b.timeZone}, paused ${b.paused}, next run ${!!b.nextRun}`);
-  const values = (await collect(client.listSchedules({ topic }))).map((s) => s.value);
-  console.log(`schedules: ${values.length}, with their values: ${isDeepStrictEqual(values, [{ n: 1 }, bytes])}`);
+  const values = (await collect(client.listSchedules({ topic }))).map((s) => s.raw);
+  const intact = isDeepStrictEqual(values, [new TextEncoder().encode('{"n":1}'), bytes]);
+  console.log(`schedules: ${values.length}, with their values: ${intact}`);
   await client.deleteSchedule(second);
   console.log("get a deleted schedule:", await failure(client.getSchedule(second)));
 

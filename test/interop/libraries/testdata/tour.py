@@ -131,8 +131,8 @@ def schedules() -> None:
     client.put_schedule(second, topic, b"\xff", cron="0 3 * * *", time_zone=zone, paused=True)
     s = client.get_schedule(second)
     print(f"schedule: {s.cron} {s.time_zone}, paused {flag(s.paused)}, next run {flag(s.next_run)}")
-    values = [s.value for s in client.list_schedules(topic=topic)]
-    intact = values == [{"n": 1}, b"\xff"]
+    values = [s.raw for s in client.list_schedules(topic=topic)]
+    intact = values == [b'{"n":1}', b"\xff"]
     print(f"schedules: {len(values)}, with their values: {flag(intact)}")
     client.delete_schedule(second)
     print("get a deleted schedule:", failure(lambda: client.get_schedule(second)))

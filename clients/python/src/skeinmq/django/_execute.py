@@ -54,7 +54,10 @@ def execute(backend: SkeinBackend, queue: str, job: Job) -> None:
 
 
 def _running_result(backend: SkeinBackend, queue: str, job: Job) -> TaskResult[Any, Any]:
-    fields = job.value if isinstance(job.value, dict) else {}
+    try:
+        fields = job.value if isinstance(job.value, dict) else {}
+    except ValueError:  # it is not JSON
+        fields = {}
     path = fields.get("task")
     args = fields.get("args", [])
     kwargs = fields.get("kwargs", {})

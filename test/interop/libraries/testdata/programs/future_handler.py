@@ -1,4 +1,4 @@
-"""AsyncClient awaits the future that a plain def returns."""
+"""AsyncClient awaits the future that a lambda returns."""
 
 import asyncio
 
@@ -20,7 +20,7 @@ async def run(style: str) -> None:
 
     async with AsyncClient(URL) as client:
         await client.produce_batch(NAME + style, map(Message, range(5)), partition=0)
-        await client.work(NAME + style, NAME + style, handle, stop=stop)
+        await client.work(NAME + style, NAME + style, lambda job: handle(job), stop=stop)
     print(style, done)
 
 

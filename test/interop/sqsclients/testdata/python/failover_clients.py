@@ -18,7 +18,7 @@ from skeinmq import Client, Job
 
 def work() -> None:
     def run(job: Job) -> None:
-        print("ran", job.value)
+        print("ran", job.text)
 
     login = ("worker", os.environ["PASSWORD"])
     client = Client(os.environ["AWS_ENDPOINT_URL"], auth=login, tls=os.environ["AWS_CA_BUNDLE"])
