@@ -2507,9 +2507,10 @@ paths:
         partitions. A target outside the log is clamped, which adds `requested` and a warning. If a partition has no
         leader for produce-timeout, the 503 says how many moved.
 
-        A queue stands at its oldest unfinished job. A forward seek drops the jobs before the target, and changes no
-        later job. Any other seek runs all jobs from the target on again. Repeating a seek to an offset or a time
-        counts as a seek back.
+        A queue stands at its oldest unfinished job. Its seek to a time runs the finished jobs from then on again, except
+        the canceled ones, and drops no job. That needs `force` only for leased jobs of a queue with key order. Any other
+        forward seek drops the jobs before the target, and changes no later job. A seek back runs all jobs from the
+        target on again. Repeating a seek to an offset counts as a seek back.
       parameters:
         - name: partition
           in: query
@@ -5453,7 +5454,7 @@ components:
         cleanupPolicy:
           type: string
           enum: [delete, compact, "compact,delete", none]
-          description: Whether retention, compaction or both discard old records.
+          description: Whether retention, compaction or both discard old records. Compaction gets 400 while a queue reads the topic, and so does a queue on a compacted topic.
         deleteRetentionMs:
           type: integer
           format: int64
@@ -5919,7 +5920,7 @@ components:
       description: docs/reference/settings.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
       type: object
       properties:
-        from: { type: string, description: "Where the queue starts in a topic that is added: `earliest`, `latest`, a time, or a duration ago." }
+        from: { type: string, description: "Where the queue starts in a topic that is added: `earliest`, `latest`, a time, or a duration ago. The default is `earliest`. If it was never set, adding a topic gets 400 once another queue has finished jobs of that topic, also in a receive." }
         lease: { type: string, description: "The default duration of a lease, `1s` to `12h`." }
         maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: Deliveries after which a record is dead-lettered. 0 is unlimited. }
         maxLeased: { type: integer, minimum: 1, maximum: 50000, description: Open leases per partition. }
@@ -6006,6 +6007,7 @@ components:
             end: { $ref: "#/components/schemas/Offset" }
             limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `maxPerKey`, `maxRate`, `entries` or `queue-memory`." }
             retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
+            compacted: { type: boolean, description: "The topic is compacted, which deletes a job when a later one has its key. Set its `cleanupPolicy` to `delete`." }
             backlogFull: { type: boolean, description: "Producers get 507, because the records from `start` on exceed `retentionBytes`, or have expired while disk space is short." }
             lastReceive: { $ref: "#/components/schemas/Time" }
             waitsFor: { $ref: "#/components/schemas/Waits" }

@@ -240,6 +240,8 @@ func (q *queueState) evaluate(limits Limits) (Status, string) {
 	switch {
 	case full && q.Backlog > 0:
 		return Stall, fmt.Sprintf("%s cannot be delivered; the limit %s is reached", units.Count(q.Backlog, "record"), q.Limit)
+	case q.Compacted:
+		return Warn, "the topic is compacted, which deletes a job when a later one has its key; set its cleanupPolicy to delete"
 	case q.At.Sub(q.LostAt) < lossWarning:
 		return Warn, fmt.Sprintf("jobs were deleted before they were finished; partition %d has lost %d", q.Partition, q.Lost)
 	case q.BacklogFull:

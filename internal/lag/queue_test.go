@@ -53,6 +53,9 @@ func TestQueueVerdicts(t *testing.T) {
 		"a delayed job that keeps too many records": {func(_ int64, a, _ *QueueSample) {
 			a.Delayed, a.Start, a.BacklogFull = 1, 17, true
 		}, Warn, "producers are rejected"},
+		"a compacted topic": {func(_ int64, a, _ *QueueSample) {
+			a.Compacted = true
+		}, Warn, "the topic is compacted"},
 		"busy workers at maxLeased": {func(i int64, a, _ *QueueSample) {
 			a.Acked, a.Backlog, a.Leased, a.Runnable, a.Limit = i, 100, 1, 1, "maxLeased"
 		}, OK, ""},

@@ -113,6 +113,8 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.kafkaAddrs },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
+		CheckCompactable: func(ctx context.Context, topic string) error { return n.queues.CheckCompactable(ctx, topic) },
+
 		CaughtUp: n.rollout.CheckCaughtUp, StopRequested: n.rollout.StopRequested,
 		Checks: []admin.Check{
 			{Name: "disk", Ready: n.health.CheckServing},

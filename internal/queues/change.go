@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -104,9 +105,6 @@ func (co *Coordinator) hasMemberOfRemovedTopic(old, d *catalog.Definition) bool 
 	return false
 }
 
-const replacementAdvice = "create another queue with from=latest once this one is empty " +
-	"(by default, a new queue runs all retained jobs again, including finished ones)"
-
 // formerDeliveries is in stored definitions whose creation gave no maxDeliveries. Repeating such a
 // creation is no conflict.
 const formerDeliveries = 5
@@ -126,6 +124,10 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	}
 	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
 		return err
+	}
+	var given struct{ From json.RawMessage }
+	if json.Unmarshal(r.Settings, &given) == nil && given.From != nil {
+		d.FromIsGiven = string(given.From) != "null"
 	}
 	if err := editSQS(d, &before, r.SQS); err != nil {
 		return err
@@ -155,7 +157,7 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
 		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
 	case len(d.Topics) > 0 && !selectsAlike(&d.QueueSettings, &before):
-		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; %s", topology.ErrConflict, replacementAdvice)
+		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; create another queue with from=latest once this one is empty", topology.ErrConflict)
 	}
 	d.ConfigOnly = d.ConfigOnly && r.ConfigOnly && len(topics) == 0
 	if err := editKafkaConfigs(d, r.KafkaConfigs); err != nil {
@@ -191,7 +193,7 @@ func (co *Coordinator) editTopics(ctx context.Context, d *catalog.Definition, re
 		if i, had := slices.BinarySearch(d.Topics, name); had {
 			sub = d.Subscriptions[i]
 			co.follow(&sub, revision)
-		} else if err := co.subscribe(ctx, &sub, d, name, revision, r.AllowMissing); err != nil {
+		} else if err := co.subscribe(ctx, &sub, d, name, revision, r); err != nil {
 			return err
 		} else {
 			d.Dropped = slices.DeleteFunc(slices.Clone(d.Dropped), func(old catalog.Subscription) bool { return old.ID == sub.ID })
@@ -227,16 +229,19 @@ func (co *Coordinator) editTopics(ctx context.Context, d *catalog.Definition, re
 }
 
 // subscribe decides where d starts in a topic that it did not have.
-func (co *Coordinator) subscribe(ctx context.Context, sub *catalog.Subscription, d *catalog.Definition, name string, revision int64, allowMissing bool) error {
+func (co *Coordinator) subscribe(ctx context.Context, sub *catalog.Subscription, d *catalog.Definition, name string, revision int64, r *changeRequest) error {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return fmt.Errorf("topics: %w", err)
 	}
 	t, err := co.cfg.Topics.Find(ctx, name)
-	if allowMissing && errors.Is(err, topology.ErrUnknownTopic) {
+	if r.AllowMissing && errors.Is(err, topology.ErrUnknownTopic) {
 		*sub = catalog.Subscription{Topic: name, Reset: revision} // follow completes it
 		return nil
 	}
 	if err != nil {
+		return err
+	}
+	if err := co.checkSubscription(ctx, d, &t, r); err != nil {
 		return err
 	}
 	*sub = catalog.Subscription{Topic: name, ID: t.ID, Created: t.Created, Partitions: t.Partitions, Reset: revision}

@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/queues/catalog"
@@ -35,6 +36,9 @@ type calls struct {
 	readers call.Query[[]string, readers]
 	restore call.Call[restoreRequest, call.None]
 	tokens  call.Call[ratelimit.Request, ratelimit.Grant]
+
+	repeat    call.Call[repeatRequest, repeatResult]
+	holdOrder call.Query[keyorder.Hold, call.None]
 }
 
 // check rejects a request for a queue that cannot exist.

@@ -97,6 +97,7 @@ func (ld *Leader) progress(ctx context.Context, name string, ranges call.Ranges,
 				continue
 			}
 			status.Topic, status.Partition = t.Name, p
+			status.Compacted = t.Config.Compacts() && !d.Kafka
 			failure = cmp.Or(failure, ld.describeKeyOrder(ctx, pt, t, d, &status))
 			if !d.MaxRate.IsZero() {
 				ratelimit.LimitStatus(&status, d.MaxRate, ld.rates.IsLimiting(rateSource(pt, d)))

@@ -14,8 +14,8 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// purgeConcurrency is how many partitions a purge works on at once.
-const purgeConcurrency = 4
+// partitionConcurrency is how many partitions a purge or a seek works on at once.
+const partitionConcurrency = 4
 
 // purgeStep is how many jobs a purge cancels in one change of a ledger. Planning a step visits all entries
 // and lanes, of which a queue with MaxPerKey can have tens of thousands.
@@ -106,9 +106,9 @@ func (j *Jobs) planPurge(ctx context.Context, r *core.PurgeRequest) (partitions 
 }
 
 // forEach calls fn for a few partitions at a time, until one fails.
-func forEach(ctx context.Context, partitions []*purgedPartition, fn func(context.Context, *purgedPartition) error) error {
+func forEach[P any](ctx context.Context, partitions []P, fn func(context.Context, P) error) error {
 	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(purgeConcurrency)
+	group.SetLimit(partitionConcurrency)
 	for _, p := range partitions {
 		group.Go(func() error {
 			if err := ctx.Err(); err != nil {

@@ -1,4 +1,4 @@
-// Package queues serves work queues: groups whose workers lease single records (Q1-Q13). HTTP workers,
+// Package queues serves work queues: groups whose workers lease single records (Q1-Q16). HTTP workers,
 // Kafka share groups and push all use this one engine.
 //
 // A queue has two kinds of state, both on statelog:
@@ -165,6 +165,9 @@ func New(cfg Config) *Service {
 		readers: call.NewQuery(set, "queues/readers", cfg.Ring, call.InternalLogs, co.handleReaders),
 		restore: call.New(set, "queues/restore", ld.handleRestore).WithTimeout(restoreTimeout),
 		tokens:  call.NewFrom(set, "queues/tokens", co.handleTokens),
+
+		repeat:    call.New(set, "queues/repeat", ld.handleRepeat),
+		holdOrder: call.NewQuery(set, "queues/hold-order", cfg.Ring, call.Lease, ld.keyOrder.ApplyHold),
 	}
 	return s
 }

@@ -9,14 +9,21 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Seek moves a queue, whose position in a partition is its lowest unsettled offset (Q8). A forward seek
-// drops the records before its target, and keeps the state of the others. Any other seek delivers all
-// records from its target on again.
+// Seek moves a queue, whose position in a partition is its lowest unsettled offset (Q8). A seek to a time
+// only repeats finished jobs (Q15). A forward seek drops the records before its target, and keeps the state
+// of the others. Any other seek delivers all records from its target on again.
 func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	partitions, err := s.describeTopic(ctx, queue, r.Topic)
+	status, err := s.describe(ctx, queue)
 	if err != nil {
 		return nil, err
 	}
+	if !slices.Contains(status.Topics, r.Topic) { // the caller may not be allowed to see the others
+		return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrInvalid, queue, r.Topic)
+	}
+	if r.To == topology.SeekTime {
+		return s.seekToTime(ctx, &status, &r)
+	}
+	partitions := partitionsOf(&status, r.Topic)
 	from := map[topology.Partition]topology.Offset{}
 	for partition, p := range partitions {
 		from[partition] = p.Start
@@ -29,9 +36,10 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 	recent := partitions
 	isBeyondCounts := func(c topology.PositionChange) bool { return c.To > partitions[c.Partition].End }
 	if slices.ContainsFunc(changes, isBeyondCounts) {
-		if recent, err = s.describeTopic(ctx, queue, r.Topic); err != nil {
+		if status, err = s.describe(ctx, queue); err != nil {
 			return nil, err
 		}
+		recent = partitionsOf(&status, r.Topic)
 	}
 
 	request := changeRequest{QueueChange: core.QueueChange{Name: queue, Force: r.Force}}
@@ -53,22 +61,15 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 	return changes, err
 }
 
-// describeTopic returns the status of a queue in each partition of one of its topics.
-func (s *Service) describeTopic(ctx context.Context, queue, topic string) (map[topology.Partition]topology.QueuePartition, error) {
-	status, err := s.describe(ctx, queue)
-	if err != nil {
-		return nil, err
-	}
-	if !slices.Contains(status.Topics, topic) { // the caller may not be allowed to see the others
-		return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrInvalid, queue, topic)
-	}
+// partitionsOf returns the status of a queue in each partition of one of its topics.
+func partitionsOf(status *topology.QueueStatus, topic string) map[topology.Partition]topology.QueuePartition {
 	partitions := map[topology.Partition]topology.QueuePartition{}
 	for _, p := range status.Partitions {
 		if p.Topic == topic {
 			partitions[p.Partition] = p
 		}
 	}
-	return partitions, nil
+	return partitions
 }
 
 // isForward reports whether a seek skips records. One to the current position is a replay, unless its

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -22,6 +23,8 @@ type inspectRequest struct {
 	Limit int                 `json:"limit,omitempty"` // of entries
 	// DefinitionsOnly omits the counts from a list.
 	DefinitionsOnly bool `json:"definitionsOnly,omitempty"`
+	// FinishedIn, if set, asks only for the finished jobs of that topic.
+	FinishedIn uuid.UUID `json:"finishedIn,omitzero"`
 }
 
 type inspection struct {
@@ -31,6 +34,8 @@ type inspection struct {
 
 	Queues []listedQueue     `json:"queues,omitempty"`
 	Totals map[string]totals `json:"totals,omitempty"` // by queue, over the partitions that the broker serves
+
+	Finished map[string]int64 `json:"finished,omitempty"` // by queue
 }
 
 type listedQueue struct {
@@ -50,6 +55,10 @@ func isRateLimited(p topology.QueuePartition) bool { return p.Limit == topology.
 // handleInspect omits a partition whose ledger is loading or lacks the queue, so that the other queues
 // stay readable. The caller notices that by their number.
 func (s *Service) handleInspect(ctx context.Context, r inspectRequest, ranges call.Ranges) (found inspection, err error) {
+	if r.FinishedIn != uuid.Nil {
+		found.Finished, err = s.Leader.countFinished(ctx, r.FinishedIn, ranges)
+		return found, err
+	}
 	if r.DefinitionsOnly {
 		err = s.Coordinator.addCoordinated(ctx, ranges, &found)
 		return found, err

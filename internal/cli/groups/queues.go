@@ -24,13 +24,16 @@ func (a commands) queuesSeekCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "seek QUEUE --to TARGET", Short: "Skip a queue's jobs, or run them again",
 		Long: `Move a queue within a topic. A queue stands at its oldest unfinished job.
-Seeking forward drops the jobs before the target, including waiting ones, and
-changes no later job. Seeking back, or to earliest, runs all jobs from the
-target on again.
+
+A seek to a time runs the finished jobs from then on again, except the canceled
+ones. It drops no job. A seek to latest or a later offset drops the jobs before
+the target, including waiting ones. A seek to earliest or an earlier offset runs
+all jobs from there on again.
 
 ` + seekTargets + `
 
-The command fails while jobs are leased, unless it has --force.`,
+The command fails while jobs are leased, unless it has --force. A seek to a time
+needs that only if the queue has key order.`,
 		Example: `  broker queues seek resize --to 2h --dry-run
   broker queues seek resize --topic images --to earliest`,
 	}

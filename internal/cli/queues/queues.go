@@ -109,6 +109,9 @@ func (a commands) describeCommand() *cobra.Command {
 			if len(p.WaitsFor) > 0 {
 				note += "; " + p.WaitsFor.String()
 			}
+			if p.Compacted {
+				note += "; compaction deletes jobs"
+			}
 			if p.Retaining {
 				note += "; retention waits"
 			}

@@ -20,8 +20,6 @@ func retentionAdvice(ctx context.Context, client *apiclient.Client, topics []str
 		limited := isLimit(config.RetentionMS) || isLimit(config.RetentionBytes)
 		switch {
 		case err != nil || config.RetainsUnsettled():
-		case config.Compacts():
-			advice += fmt.Sprintf("\nTopic %s is compacted, so a job is lost if a later one has its key.\n", name)
 		case config.Deletes() && limited:
 			advice += fmt.Sprintf("\nRetention can delete unfinished jobs. To keep them:\n  broker topics config %s --retain-unsettled\n", name)
 		}

@@ -14,7 +14,8 @@ import (
 // that another is still finished, and pass its boundary too early. A seek therefore holds the group
 // at its boundaries on all leaders first, and releases it afterwards.
 //
-// A queue needs no hold. Its seek is a new revision, and a leader reports nothing for an older one.
+// So does a queue's seek to a time. Its other seeks need no hold: each is a new revision, and a leader
+// reports nothing for an older one.
 
 // maxHold ends a hold whose release was lost. It is longer than a seek takes.
 const maxHold = 30 * time.Second

@@ -100,6 +100,8 @@ type Config struct {
 	Broker      Broker
 	StoredBytes func() int64 // of all segments
 	Checks      []Check      // all must pass for readiness
+	// CheckCompactable rejects the compaction of a topic that a queue reads.
+	CheckCompactable func(ctx context.Context, topic string) error
 	// Founding names the brokers that genesis waits for, or returns "".
 	Founding func() string
 

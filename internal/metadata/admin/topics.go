@@ -49,6 +49,9 @@ func (a *Admin) EnsureTopic(ctx context.Context, c core.Caller, name string, p t
 
 // CreateTopic implements core.TopicAdmin.
 func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	if err := a.checkCompaction(ctx, name, cfg); err != nil {
+		return core.TopicInfo{}, false, err
+	}
 	t, created, err := a.cfg.Topics.Create(core.WithCaller(ctx, c), name, partitions, cfg)
 	return a.topicInfo(t), created, err
 }
@@ -58,12 +61,18 @@ func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, pat
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return core.TopicInfo{}, err
 	}
+	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
+		return core.TopicInfo{}, err
+	}
 	t, err := a.cfg.Topics.Update(ctx, name, patch)
 	return a.topicInfo(t), err
 }
 
 // ValidateCreateTopic implements core.TopicAdmin.
 func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
+	if err := a.checkCompaction(ctx, name, cfg); err != nil {
+		return core.TopicInfo{}, false, err
+	}
 	t, isNew, err := a.cfg.Topics.ValidateCreate(core.WithCaller(ctx, c), name, partitions, cfg)
 	return a.topicInfo(t), isNew, err
 }
@@ -71,6 +80,9 @@ func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name str
 // ValidateUpdateTopic implements core.TopicAdmin.
 func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
 	if err := topology.CheckTopicName(name, false); err != nil {
+		return core.TopicInfo{}, err
+	}
+	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.ValidateUpdate(ctx, name, patch)
@@ -84,6 +96,17 @@ func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name str
 		a.log.Debug().Err(err).Str("topic", name).Msg("could not count the records that a change would delete")
 	}
 	return info, nil
+}
+
+// checkCompaction rejects settings that would begin to compact the jobs of a queue (Q16).
+func (a *Admin) checkCompaction(ctx context.Context, name string, requested topology.TopicConfig) error {
+	if !requested.Compacts() {
+		return nil
+	}
+	if t, err := a.cfg.Topics.Find(ctx, name); err == nil && t.Config.Compacts() {
+		return nil
+	}
+	return a.cfg.CheckCompactable(ctx, name)
 }
 
 // DeleteTopic implements core.TopicAdmin.

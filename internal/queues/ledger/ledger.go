@@ -190,7 +190,7 @@ func (q *Queue) adopt(d *Definition) {
 	}
 }
 
-func (m *Machine) replace(d *Definition, s *State, parked parkedSet) {
+func (m *Machine) replace(d *Definition, s *State, parked parkedSet) *Queue {
 	if old := m.queues[d.Name]; old != nil {
 		old.close()
 	}
@@ -200,6 +200,7 @@ func (m *Machine) replace(d *Definition, s *State, parked parkedSet) {
 	q.woken = true
 	q.writeState()
 	q.commit()
+	return q
 }
 
 // Start implements statelog.Machine.

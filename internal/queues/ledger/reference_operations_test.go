@@ -33,6 +33,7 @@ func (m *reference) step() {
 		{5, func() { m.redeliver(r) }},
 		{1, m.purgeAll},
 		{1, func() { m.seek(r.Offset) }},
+		{2, func() { m.seekToTime(r.Offset) }},
 		{1, func() { m.retain(r.Offset) }},
 		{2, func() { m.changeLimit(m.r.IntN(5)) }},
 		{4, m.changeLeader},
@@ -241,6 +242,59 @@ func (m *reference) seek(to topology.Offset) {
 		m.skipTo(to)
 		m.dropBelow(to)
 	}
+}
+
+// seekToTime repeats the finished jobs from an offset on, except the canceled ones. The other rows stay.
+func (m *reference) seekToTime(from topology.Offset) {
+	m.prepare(0, MaxPage) // finds the successors of finished jobs
+	var repeated []topology.Offset
+	for _, job := range m.q().Jobs(m.records[from:]) {
+		outcome := m.rows[job.Offset].outcome
+		isForgotten := job.State == topology.StateSettled
+		if outcome != "" && (outcome != topology.StateCanceled || isForgotten) {
+			repeated = append(repeated, job.Offset)
+		}
+	}
+	r, err := m.countRepeats(from, 1+m.r.IntN(50))
+	if m.mode == "ordered" && len(repeated) > 0 && m.q().skips(repeated[0]) {
+		m.check(errors.Is(err, topology.ErrConflict), "a seek has repeated jobs that their keys pass over")
+		return
+	}
+	m.must(err)
+	m.check(int(r.Jobs) == len(repeated), fmt.Sprintf("counted %d jobs to repeat, want %v", r.Jobs, repeated))
+	if len(repeated) == 0 {
+		return
+	}
+
+	isAccepted := m.isAccepted(m.repeat(&r))
+	for _, offset := range repeated {
+		if m.mode != "ordered" && offset < r.At {
+			m.comeBack(offset, 0)
+			m.rows[offset].due = max(m.rows[offset].due, m.records[offset].Since)
+		} else if m.mode == "ordered" && isAccepted {
+			m.rows[offset] = row{due: m.records[offset].Since}
+		}
+	}
+	if m.mode == "ordered" && isAccepted {
+		m.rejoinKeyOrder(r.From)
+	}
+}
+
+// rejoinKeyOrder puts the unfinished jobs from an offset on behind their predecessors, which ends their leases.
+func (m *reference) rejoinKeyOrder(from topology.Offset) {
+	for offset := from; int(offset) < len(m.rows); offset++ {
+		job := &m.rows[offset]
+		if job.running {
+			m.stop(offset, "")
+			job.due = m.after(0)
+		}
+		if job.returning {
+			job.due = max(job.due, m.after(0))
+		}
+		job.unordered = false
+		job.placeless = false
+	}
+	m.restartTurns()
 }
 
 func (m *reference) retain(start topology.Offset) {

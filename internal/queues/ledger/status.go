@@ -71,6 +71,11 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	return s
 }
 
+// Finished returns how many jobs were acknowledged, died or were canceled.
+func (t *jobTable) Finished() int64 {
+	return t.outcomes.totals.Acked + t.outcomes.totals.Dead + t.outcomes.totals.Canceled
+}
+
 // Activity lets a lag monitor that has no earlier sample judge a queue. Times are Unix ms.
 type Activity struct {
 	AckedAt int64 // no job was acknowledged later

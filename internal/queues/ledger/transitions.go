@@ -30,7 +30,7 @@ import (
 //	not held        forward seek                        finished        settle
 //	dead            its letter is written               finished        settle
 //	dead            an operator drops its letter        finished        dropLetter
-//	finished        retry, redelivery                   ready, waiting  revive
+//	finished        retry, redelivery, seek to a time   ready, waiting  revive
 //
 // A verdict also applies after its lease has expired, until the next delivery (Q2). A job passes its key
 // on when it finishes, but its lane as soon as it starts. In a batch, it passes its key when the next job starts.

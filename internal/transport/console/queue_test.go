@@ -64,6 +64,7 @@ func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	}
 	settle(1, "ack?")
 
+	v.want("GET /ui/queue/seek?queue=q&topic=t&to=time&time=2020-01-01T00:00:00Z", 200, "Unfinished and canceled jobs stay")
 	v.want("GET /ui/queue/seek?queue=q&topic=t&to=latest", 200, "Skips 9")
 	v.want("POST /ui/queue/seek?queue=q&topic=t&to=latest", 200, "Offsets moved")
 	awaitLag(lag.OK, 0, "")

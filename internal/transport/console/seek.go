@@ -8,13 +8,14 @@ import (
 )
 
 type seekView struct {
-	Topics   []string
-	Members  int
-	Kafka    bool
-	Queue    bool
-	Time     string // absolute, so that the seek uses the time of its preview
-	Warnings []string
-	Changes  list[seekRow]
+	Topics     []string
+	Members    int
+	Kafka      bool
+	Queue      bool
+	EndsLeases bool   // a queue's seek needs force while jobs are leased
+	Time       string // absolute, so that the seek uses the time of its preview
+	Warnings   []string
+	Changes    list[seekRow]
 }
 
 type seekRow struct {
@@ -26,6 +27,8 @@ func (c seekRow) Effect() badge {
 	switch {
 	case c.From == nil:
 		return badge{"First offset", ""}
+	case c.MaxRepeated > 0:
+		return badge{"Replays " + formatCount(c.MaxRepeated), "warn"}
 	case c.To < *c.From:
 		return badge{"Replays " + formatCount(c.margins.Count(c.To, *c.From)), "warn"}
 	case c.To > *c.From:
@@ -70,6 +73,7 @@ func showSeek(r *request) (any, error) {
 	if err != nil {
 		return v, err
 	}
+	v.EndsLeases = v.Queue && (req.To != topology.SeekTime || g.Queue.Ordering == topology.OrderingKey)
 	req.DryRun, req.Force = true, true
 	changes, err := r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, g.Name, req)
 	t, _ := r.Broker.Metadata.DescribeTopic(r.ctx, r.Caller, req.Topic) // without it, margins count as records

@@ -10,10 +10,8 @@ import (
 	"strconv"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -157,23 +155,4 @@ func TestWorkersDrainAFullBacklogAndAFullDisk(t *testing.T) {
 		harness.Eventually(t, patience, "the queue to hold retention back", func() bool { return q.status().Partitions[0].Retaining })
 		q.drain(n)
 	})
-}
-
-func TestCompactedJobsAreLost(t *testing.T) {
-	t.Parallel()
-	c := start(t, 1, map[string]string{"SKEIN_IDEMPOTENCY_WINDOW": "1s"}) // compaction waits for it
-	c.createTopic("latest", 1, `"segmentMs":1000`)
-	c.produce("latest", 0, 1000, func(i int) record { return record{Key: strconv.Itoa(i % 10), Value: "job"} })
-	queues := []queue{c.createQueue("plain", "latest"), c.createQueue("ordered", "latest", `"ordering":"key"`)}
-	for _, q := range queues {
-		q.settle("ack", q.receive(20, 5*time.Second)[:10]...)
-		q.awaitStatus(patience, func(s topology.QueueStatus) bool { return !s.Estimated })
-	}
-	c.call("PATCH /v1/topics/latest", `{"config":{"cleanupPolicy":"compact"}}`, nil)
-	for _, q := range queues {
-		harness.Eventually(t, patience, "a loss without a worker", func() bool { return q.status().Lost > 900 })
-		held := int(q.status().Leased)
-		q.work(10, "ack")
-		q.awaitCounts(counts{backlog: held, leased: held, acked: 20, lost: 980 - held})
-	}
 }

@@ -55,7 +55,7 @@ func produceDelayed(ctx context.Context, r round) error {
 }
 
 func (skeinDriver) createQueue(ctx context.Context, r round, queue string) error {
-	return r.cluster.callHTTP(ctx, "PUT", r.cluster.addrs[0]+":9250/v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q]}`, r.topic.name), nil)
+	return r.cluster.callHTTP(ctx, "PUT", r.cluster.addrs[0]+":9250/v1/queues/"+queue, fmt.Sprintf(`{"topics":[%q],"from":"earliest"}`, r.topic.name), nil)
 }
 
 // work makes the requests of client.Work with r.batch free slots: from feature level 6 on, each receive

@@ -1,0 +1,86 @@
+package ledger
+
+import (
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// countRepeats is the first step of a seek to a time, in pages of up to size records.
+func (w *world) countRepeats(from topology.Offset, size int) (Repetition, error) {
+	r := NewRepetition(from)
+	for s := w.q().PlanRepeat(&r); !s.IsEmpty(); s = w.q().PlanRepeat(&r) {
+		s.Room = size
+		if err := w.q().CountRepeats(&r, w.read(s)); err != nil {
+			return r, err
+		}
+	}
+	return r, nil
+}
+
+// repeat is the second step.
+func (w *world) repeat(r *Repetition) error {
+	if w.q().Ordering == topology.OrderingKey {
+		for s := w.q().PlanRewind(r); !s.IsEmpty(); s = w.q().PlanRewind(r) {
+			w.must(w.q().CountRepeats(r, w.read(s)))
+		}
+		_, err := w.q().Rewind(r)
+		return err
+	}
+	r.At = r.From
+	for s := w.q().PlanRepeat(r); !s.IsEmpty(); s = w.q().PlanRepeat(r) {
+		if err := w.q().Repeat(r, w.read(s)); err != nil {
+			return err
+		}
+		w.write()
+	}
+	return nil
+}
+
+func TestQ15RepeatedJobsKeepKeyOrder(t *testing.T) {
+	w := newWorld(t, `{"ordering":"key"}`)
+	w.produce(1, time.Hour)
+	for _, key := range []uint64{2, 1, 2, 2, 2} {
+		w.produce(key, 0)
+	}
+	w.must(w.cancel(3))
+	w.settle(w.receive(1)[0], core.VerdictAck)
+	w.settle(w.receive(4)[0], core.VerdictAck)
+	w.q().Settle([]Ref{w.receive(5)[0].Ref}, core.Settlement{Verdict: core.VerdictNack, Delay: new(time.Minute)})
+
+	r, err := w.countRepeats(0, MaxPage)
+	w.must(err)
+	w.produce(1, 0) // the scan goes on between the steps
+	w.receive()
+	w.must(w.repeat(&r))
+	w.failover()
+	for _, offset := range []topology.Offset{1, 4} {
+		w.settle(w.receive(offset)[0], core.VerdictAck)
+	}
+	w.receive()
+	w.advance(2 * time.Minute)
+	w.settle(w.receive(5)[0], core.VerdictAck)
+	w.advance(time.Hour)
+	for _, offset := range []topology.Offset{0, 2, 6} {
+		w.settle(w.receive(offset)[0], core.VerdictAck)
+	}
+	w.receive()
+	w.wantStates("acked acked acked canceled acked acked acked")
+	w.check(w.status().Lost == 0, "a key has counted its jobs twice")
+}
+
+func TestQ15RepeatedJobsAreParked(t *testing.T) {
+	const n = 200_000
+	w := newWorld(t, "")
+	w.produceMany(n, 0, 0)
+	w.settleAll(core.Settlement{})
+	r, err := w.countRepeats(0, MaxPage)
+	w.must(err)
+	w.must(w.repeat(&r))
+	w.failover()
+	w.advance(time.Millisecond)
+	w.check(w.parked.ByCreator.Used() < 5*n, "a repeated job takes over 5 bytes")
+	w.check(len(w.settleAll(core.Settlement{})) == n, "not all jobs were repeated")
+}

@@ -1,0 +1,103 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/queues/catalog"
+	"github.com/skeinmq/skein/internal/queues/ledger"
+)
+
+// checkSubscription rejects a new topic of d whose jobs would be lost, or run again unasked (Q16).
+//
+// The error is topology.ErrInvalid, because a declaration takes a conflict to mean that its queue exists.
+func (co *Coordinator) checkSubscription(ctx context.Context, d *catalog.Definition, t *topology.Topic, r *changeRequest) error {
+	if r.Kafka || r.Restore != nil {
+		return nil
+	}
+	if t.Config.Compacts() {
+		current, err := co.cfg.Topics.Current(ctx, t.Name) // compaction may just have been turned off
+		if err != nil {
+			return err
+		}
+		if current.Config.Compacts() {
+			return fmt.Errorf("%w topic %s: it is compacted, which deletes a job when a later one has its key; "+
+				"give queue %q a topic whose cleanupPolicy is delete, or use a consumer group", topology.ErrInvalid, t.Name, d.Name)
+		}
+	}
+
+	hasStart := slices.ContainsFunc(r.Starts, func(o core.PartitionOffset) bool { return o.Topic == t.Name })
+	if hasStart || d.FromIsGiven || d.From != topology.SeekEarliest || r.SQS != nil {
+		return nil
+	}
+	other, jobs, err := co.mostFinished(ctx, t, d.Name)
+	if jobs == 0 {
+		return err
+	}
+	return fmt.Errorf(`%w from: queue %q must set it, because queue %q has finished %s of topic %s; `+
+		`"earliest" runs all retained jobs, including those, and "latest" runs only the jobs that are added from now on`,
+		topology.ErrInvalid, d.Name, other, units.Count(jobs, "job"), t.Name)
+}
+
+// mostFinished returns the queue that has finished the most jobs of t, leaving out one. After an error, it
+// has counted only some partitions.
+func (pr *peers) mostFinished(ctx context.Context, t *topology.Topic, except string) (queue string, jobs int64, _ error) {
+	gathered := pr.inspect.Gather(ctx, call.PartitionsOf(*t), inspectRequest{DefinitionsOnly: true, FinishedIn: t.ID}, leaderWait)
+	finished := map[string]int64{}
+	for _, part := range gathered.Parts {
+		for name, n := range part.Value.Finished {
+			finished[name] += n
+		}
+	}
+	delete(finished, except)
+	for _, name := range slices.Sorted(maps.Keys(finished)) {
+		if finished[name] > jobs {
+			queue = name
+			jobs = finished[name]
+		}
+	}
+	if err := gathered.Err(); err != nil {
+		return queue, jobs, fmt.Errorf("cannot tell whether another queue has finished jobs of topic %s: %w", t.Name, err)
+	}
+	return queue, jobs, nil
+}
+
+// countFinished returns how many jobs each queue has finished in a topic's partitions in some ranges.
+func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges call.Ranges) (finished map[string]int64, failure error) {
+	finished = map[string]int64{}
+	ld.eachIn(ranges, func(pt *partition, t *topology.Topic) {
+		if t.ID != topic || failure != nil {
+			return
+		}
+		failure = pt.shard.With(ctx, func(m *ledger.Machine) {
+			for _, q := range m.Queues(time.Now()) {
+				finished[q.Name] += q.Finished()
+			}
+		})
+	})
+	return finished, failure
+}
+
+// CheckCompactable returns topology.ErrInvalid if a queue reads a topic, or will once that exists. It
+// ignores share groups, which Kafka allows on a compacted topic.
+func (s *Service) CheckCompactable(ctx context.Context, topic string) error {
+	all, err := s.list(ctx, inspectRequest{DefinitionsOnly: true})
+	for i := range all {
+		if q := &all[i]; !q.Kafka && slices.Contains(q.Topics, topic) {
+			return fmt.Errorf("%w cleanupPolicy: queue %q reads topic %s, and compaction would delete a job when a later one has its key; "+
+				"remove the topic from the queue first", topology.ErrInvalid, q.Name, topic)
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("cannot tell whether a queue reads topic %s: %w", topic, err)
+	}
+	return nil
+}

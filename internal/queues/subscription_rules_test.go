@@ -1,0 +1,136 @@
+package queues_test
+
+import (
+	"encoding/json"
+	"errors"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+	"github.com/skeinmq/skein/internal/queues"
+)
+
+func (f fixture) tryChange(r core.QueueChange) error {
+	r.Mode = core.QueueEnsure
+	_, _, err := f.Core.Queues.ChangeQueue(f.t.Context(), core.Caller{}, r)
+	return err
+}
+
+// tryWork makes a worker's first receive.
+func (f fixture) tryWork(queue string, topics ...string) error {
+	r := core.ReceiveRequest{Queue: queue, Topics: topics}
+	r.Encoding.New = func(*core.Buffer) core.Encoder { return collector{new([]job)} }
+	return f.Core.Queues.Receive(f.t.Context(), core.Caller{}, r, func(*core.ReceiveResult) (int, error) { return 0, nil })
+}
+
+func (f fixture) wantInvalid(err error, parts ...string) {
+	f.t.Helper()
+	for _, part := range parts {
+		if !errors.Is(err, topology.ErrInvalid) || !strings.Contains(err.Error(), part) {
+			f.t.Fatalf("got %v, want an invalid request that names %s", err, part)
+		}
+	}
+}
+
+func TestQ16FurtherQueueNeedsFrom(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		f := fixture{nodetest.StartCluster(t, 3).Broker(0), t}
+		f.Create("jobs", 3)
+		f.Create("other", 1)
+		jobs := []string{"jobs"}
+		for p, value := range []string{"a", "b", "c"} {
+			f.add(p, value)
+		}
+		leased := f.receiveAll("a", "b", "c")
+		f.must(f.tryChange(core.QueueChange{Name: "in-time", AddTopics: jobs}))
+		f.must(f.settle(core.Settlement{}, leased...))
+
+		f.must(f.tryWork("existing", "other"))
+		for _, err := range []error{
+			f.tryWork("new", "jobs"),
+			f.tryWork("new", "other", "jobs"),
+			f.tryWork("existing", "jobs"),
+			f.tryChange(core.QueueChange{Name: "new", AddTopics: jobs}),
+			f.tryChange(core.QueueChange{Name: "new", Topics: &jobs, Settings: []byte(`{"from":null}`), ValidateOnly: true}),
+		} {
+			f.wantInvalid(err, `queue "q" has finished 3 jobs`, `"earliest"`, `"latest"`)
+		}
+		if _, err := f.Core.Queues.FindQueue(t.Context(), core.Caller{}, "new"); !errors.Is(err, topology.ErrUnknownGroup) {
+			t.Errorf("a rejected queue: got %v", err)
+		}
+
+		f.must(f.tryWork("in-time", "jobs"))
+		f.must(f.tryChange(core.QueueChange{Name: "existing", Settings: []byte(`{"from":"earliest"}`)}))
+		f.must(f.tryWork("existing", "jobs"))
+		f.must(f.tryChange(core.QueueChange{Name: "all", AddTopics: jobs, Settings: []byte(`{"from":"earliest"}`)}))
+		f.must(f.tryChange(core.QueueChange{Name: "recent", AddTopics: jobs, Settings: []byte(`{"from":"latest"}`)}))
+		f.must(f.tryChange(core.QueueChange{Name: "share", AddTopics: jobs, Kafka: true}))
+		f.must(f.tryChange(core.QueueChange{Name: "jobs", AddTopics: jobs, SQS: &topology.SQSChange{}}))
+	})
+}
+
+func TestQ16NoQueueOnACompactedTopic(t *testing.T) {
+	f := start(t, 1)
+	ctx, admin := t.Context(), f.Core.TopicAdmin
+	var compact topology.TopicPatch
+	f.must(json.Unmarshal([]byte(`{"cleanupPolicy":"compact"}`), &compact))
+	compacted := compact.Apply(topology.TopicConfig{})
+
+	_, _, err := admin.CreateTopic(ctx, core.Caller{}, "table", 1, compacted)
+	f.must(err)
+	f.wantInvalid(f.tryWork("q", "table"), "compacted")
+	f.wantInvalid(f.tryChange(core.QueueChange{Name: "q", AddTopics: []string{"table"}}), "compacted")
+
+	f.must(f.tryWork("q", "jobs", "later"))
+	_, err = admin.UpdateTopic(ctx, core.Caller{}, "jobs", compact)
+	f.wantInvalid(err, `queue "q"`)
+	_, err = admin.ValidateUpdateTopic(ctx, core.Caller{}, "jobs", compact)
+	f.wantInvalid(err, `queue "q"`)
+	_, _, err = admin.CreateTopic(ctx, core.Caller{}, "later", 1, compacted)
+	f.wantInvalid(err, `queue "q"`)
+
+	// Kafka allows a share group on a compacted topic.
+	f.Create("shared", 1)
+	f.must(f.tryChange(core.QueueChange{Name: "share", AddTopics: []string{"table", "shared"}, Kafka: true}))
+	_, err = admin.UpdateTopic(ctx, core.Caller{}, "shared", compact)
+	f.must(err)
+	status, err := f.Core.Queues.DescribeQueue(ctx, core.Caller{}, "share")
+	if err != nil || status.Partitions[0].Compacted {
+		t.Errorf("the status of a share group: %+v, %v", status, err)
+	}
+}
+
+// A restore is the only way left to a queue on a compacted topic.
+func TestStoredQueueOnACompactedTopicRunsAndCountsItsLosses(t *testing.T) {
+	for _, ordering := range []string{topology.OrderingNone, topology.OrderingKey} {
+		nodetest.Bubble(t, func(t *testing.T) {
+			f := fixture{nodetest.StartCluster(t, 1, "--idempotency-window=1s").Broker(0), t} // compaction waits for it
+			f.Do("POST /v1/topics", `{"name":"jobs","partitions":1,"config":{"cleanupPolicy":"compact","minCompactionLagMs":"1d","segmentMs":1000}}`, nil)
+			stored := &topology.Queue{Topics: []string{"jobs"}, QueueSettings: topology.DefaultQueueSettings("q", false)}
+			stored.Ordering = ordering
+			f.must(f.Core.Queues.(*queues.Service).Import(t.Context(), manifest.Group{Name: "q", Queue: stored}))
+			f.change(core.QueueChange{AddTopics: []string{"jobs"}, Settings: []byte(`{"lease":"1h"}`)})
+			f.add(0, slices.Repeat(strings.Split("0123456789", ""), 100)...)
+			leased, err := f.tryReceive(t.Context(), 20, time.Second, nil)
+			f.must(err)
+			f.must(f.settle(core.Settlement{}, leased[:10]...))
+			if !f.status().Partitions[0].Compacted {
+				t.Error("the status does not say that the topic is compacted")
+			}
+
+			f.Do("PATCH /v1/topics/jobs", `{"config":{"cleanupPolicy":"compact","minCompactionLagMs":0}}`, nil)
+			nodetest.AwaitWithin(t, 5*time.Minute, "a loss without a worker", func() bool { return f.status().Lost > 900 })
+			held := int64(len(leased) - 10)
+			f.must(f.settle(core.Settlement{}, f.receiveAll(strings.Split("0123456789", "")...)...))
+			nodetest.Await(t, "the final counts", func() bool {
+				s := f.status()
+				return s.Backlog == held && s.Leased == held && s.Acked == 20 && s.Lost == 980-held
+			})
+		})
+	}
+}
