@@ -130,7 +130,7 @@ func (db *DB) verify() error {
 	db.summary.Checksum = now.checksum
 	switch {
 	case now.version == 0 && (!witnessed || db.hasOtherDisk(seen.Disk)):
-		// The database is new, or was created by a release that writes no summaries.
+		// The database is new, or has never had a summary.
 		db.summary.Database = uuid.New()
 		return db.witness.clear()
 	case !witnessed:
@@ -146,7 +146,11 @@ func (db *DB) verify() error {
 		return nil
 	}
 	if db.badger.MaxVersion() > now.version {
-		db.log.Info().Msg("local database was last written by an older release; recomputed its checksum")
+		// A writer that keeps no summary can open only the first schema.
+		if db.storedIdentity().Schema > schema {
+			return db.damaged("it has entries that are newer than transaction %d, which is its last", now.stored.Seq)
+		}
+		db.log.Info().Msg("local database was last written without a summary; recomputed its checksum")
 		return nil
 	}
 	// Badger writes one transaction to a new log before DB.wrote can sync the previous log. A power
@@ -178,11 +182,16 @@ func (db *DB) hasOtherDisk(disk uuid.UUID) bool {
 
 // storedDisk returns the disk ID in the database, or uuid.Nil if it has no readable identity.
 func (db *DB) storedDisk() uuid.UUID {
+	return db.storedIdentity().Disk
+}
+
+// storedIdentity returns the identity in the database, or the zero value if it has no readable one.
+func (db *DB) storedIdentity() Identity {
 	var id Identity
 	if text, err := db.get(identityKey); err != nil || json.Unmarshal(text, &id) != nil {
-		return uuid.Nil
+		return Identity{}
 	}
-	return id.Disk
+	return id
 }
 
 // damaged returns an ErrDamaged with the given cause.

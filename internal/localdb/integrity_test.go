@@ -226,6 +226,16 @@ func TestAlternatingReleases(t *testing.T) {
 	}
 }
 
+func TestStaleSummaryIsDamageAboveTheFirstSchema(t *testing.T) {
+	dir := t.TempDir()
+	db := openDB(t, dir)
+	_, err := db.RaiseLevels(db.Identity().Levels())
+	must(t, err)
+	mustClose(t, db)
+	writeAsOlderRelease(t, dir, "stray", "v")
+	wantDamaged(t, Config{Dir: dir}, "entries that are newer")
+}
+
 // Whichever unsynced sectors reach the disk, the database opens with a prefix of its updates that
 // includes the synced ones.
 func TestPowerCut(t *testing.T) {

@@ -142,6 +142,14 @@ func (db *DB) openBadger() (err error) {
 	return db.damaged("%w", err)
 }
 
+// dropStoredBallast removes the ballast if the disk has ample space to allocate it again. A stored
+// one may be a single extent, of which a copy-on-write file system frees no part.
+func (db *DB) dropStoredBallast(free int64) {
+	if free > 8*ballastBytes {
+		_ = os.Remove(db.ballastPath())
+	}
+}
+
 // prepare checks the tables and frees the space that badger needs to open. It returns the paths of
 // the write-ahead logs that badger will flush to tables.
 func (db *DB) prepare() ([]string, error) {
@@ -156,9 +164,7 @@ func (db *DB) prepare() ([]string, error) {
 		if err := overwriteInPlace(db.kv); err != nil {
 			db.log.Warn().Err(err).Str("dir", db.kv).Msg("cannot disable copy-on-write; a full disk may crash the broker")
 		}
-		if space.Free > 8*ballastBytes { // an older release allocated one extent, which cannot shrink
-			_ = os.Remove(db.ballastPath())
-		}
+		db.dropStoredBallast(space.Free)
 	}
 	// The directories must be durable before the witness refers to their contents.
 	if err := errors.Join(syncDir(db.dir), syncDir(filepath.Dir(db.dir))); err != nil {

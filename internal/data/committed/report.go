@@ -9,7 +9,7 @@ import (
 // Report is what a leader reports about one of its partitions.
 type Report struct {
 	Bounds
-	Size *Size // nil if the leader is still copying records, or is of release 0.6.0 or earlier
+	Size *Size // nil if the leader is still copying records
 
 	Backlogs map[topology.Offset]Backlog // those that were requested, if the leader could measure them
 }

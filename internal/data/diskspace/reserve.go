@@ -107,7 +107,7 @@ func Open(cfg Config) (*Reserve, error) {
 	if r.held > r.hold && r.file.Truncate(r.hold) == nil {
 		r.held = r.hold
 	}
-	// An older release allocated one extent, of which a truncation would free nothing.
+	// The stored reserve may be one extent, of which a truncation would free nothing.
 	if space.CopyOnWrite && space.Free > 2*cfg.Bytes && r.file.Truncate(0) == nil {
 		r.held = 0
 	}

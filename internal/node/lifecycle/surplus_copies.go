@@ -22,7 +22,7 @@ const (
 )
 
 // holdsRequest asks a replica of an open generation whether it has every record from the Start
-// to the End of these logs. Older releases check from the beginning, which is stricter.
+// to the End of these logs.
 type holdsRequest struct {
 	Generation topology.GenerationID `json:"generation"`
 	Logs       []topology.LogEnd     `json:"logs"`
