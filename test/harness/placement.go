@@ -11,6 +11,9 @@ import (
 
 // placement returns the ranges that a cluster of n brokers converges to.
 func (v *ClusterView) placement(n int) []placement.Range {
+	if v.FeatureLevels.Active < 3 { // only the earlier releases of test/upgrade report such a level
+		return placement.Ring(n).Ranges
+	}
 	zones := make(placement.Zones, n)
 	for _, b := range v.Brokers {
 		if b.Ordinal < n {

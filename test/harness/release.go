@@ -28,14 +28,6 @@ func ReleasedBroker(t testing.TB, commit string) string {
 	return filepath.Join(dir, "broker")
 }
 
-// ReleasedReader returns test/upgrade/testdata/reader, built with the Go client of a commit.
-func ReleasedReader(t testing.TB, commit string) string {
-	t.Helper()
-	source := filepath.Join(Root(), "test", "upgrade", "testdata", "reader", "main.go")
-	dir := BuildReleased(t, commit, "cp ../main.go .; go build -ldflags=-w -o ../reader main.go", source)
-	return filepath.Join(dir, "reader")
-}
-
 // BuildReleased is Install for a script that runs in a temporary source tree of a commit. The tree's
 // parent holds the inputs, and is the directory that is cached for this Go version and returned.
 func BuildReleased(t testing.TB, commit, script string, inputs ...string) string {

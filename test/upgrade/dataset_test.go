@@ -45,14 +45,24 @@ func writeDataset(t *testing.T, b *harness.Broker) {
 // checkDataset verifies everything that writeDataset stored, and appends to it.
 func checkDataset(t *testing.T, b *harness.Broker) {
 	t.Helper()
+	checkDatasetSettings(t, b)
+	b.Must(t, 200, "POST", port, fmt.Sprintf("/v1/topic/events/messages?partitionKey=k%d", datasetRecords), strconv.Itoa(datasetRecords), "Skein-Header", "source=web")
+	checkGroupResumes(t, b, datasetRecords+1)
+	checkDatasetRecords(t, b, datasetRecords+1)
+}
+
+func checkDatasetSettings(t *testing.T, b *harness.Broker) {
+	t.Helper()
 	b.Must(t, 404, "GET", port, "/v1/topics/deleted", "")
 	wantBody(t, b, "/v1/topics/events", `"maxRecordBytes":123456`)
 	wantBody(t, b, "/v1/groups/billing/config", `"maxDeliveries":7`)
-	b.Must(t, 200, "POST", port, fmt.Sprintf("/v1/topic/events/messages?partitionKey=k%d", datasetRecords), strconv.Itoa(datasetRecords), "Skein-Header", "source=web")
+}
 
+func checkGroupResumes(t *testing.T, b *harness.Broker, end int64) {
+	t.Helper()
 	b.Register(t, "reader", "billing", "events")
 	want := []int64{2} // the retry, then everything after the committed offset
-	for o := int64(5); o <= datasetRecords; o++ {
+	for o := int64(5); o < end; o++ {
 		want = append(want, o)
 	}
 	var got []int64
@@ -62,16 +72,19 @@ func checkDataset(t *testing.T, b *harness.Broker) {
 		for _, r := range records {
 			got, ack = append(got, r.Offset), id
 		}
-		return slices.Contains(got, 2) && slices.Contains(got, datasetRecords)
+		return slices.Contains(got, 2) && slices.Contains(got, end-1)
 	})
 	if slices.Sort(got); !slices.Equal(slices.Compact(got), want) {
 		t.Errorf("the group received offsets %v, want %v", got, want)
 	}
+}
 
+func checkDatasetRecords(t *testing.T, b *harness.Broker, count int) {
+	t.Helper()
 	var records []harness.Record
 	harness.Eventually(t, 10*time.Second, "all records are readable", func() bool {
 		records, _, _ = b.ReadPartition(t, "events", 0, 0)
-		return len(records) == datasetRecords+1
+		return len(records) == count
 	})
 	for i, r := range records {
 		got := fmt.Sprintf("%d %s %s %s", r.Offset, r.Key, r.Value, r.Headers)

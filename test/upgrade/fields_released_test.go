@@ -9,7 +9,6 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -59,7 +58,6 @@ func testFieldsSurvive(t *testing.T, size int) {
 	want.compare(t, "a restart", storedFields(t, origin.Broker(0)), never)
 
 	s.command(origin, "backups", "create")
-	s.checkRejected(harness.ReleasedBroker(t, lastReleaseBelow(7).commit), origin)
 	standby := s.failOver(origin)
 	want.compare(t, "a failover", storedFields(t, standby.Broker(0)), func(f fate) string { return f.link })
 	checkCopiedJobs(t, standby.Broker(0))
@@ -130,15 +128,6 @@ func (s *sites) restart(c site) {
 func (s *sites) command(c site, args ...string) string {
 	s.t.Helper()
 	return run(s.t, "", s.binary, append(args, cliFlags(c.Cluster, s.security)...)...)
-}
-
-// checkRejected checks that a release does not restore a backup whose queues it could misread.
-func (s *sites) checkRejected(binary string, c site) {
-	args := append([]string{"restore", "--from", c.store, "--topic", "jobs", "--as", "copy", "--yes"}, cliFlags(c.Cluster, s.security)...)
-	out, err := exec.CommandContext(s.t.Context(), binary, args...).CombinedOutput()
-	if err == nil || !strings.Contains(string(out), "needs a newer release") {
-		s.t.Errorf("an older release does not reject the backup: %v\n%s", err, out)
-	}
 }
 
 // failOver kills the primary, and returns its standby. The link has only the documented permissions.

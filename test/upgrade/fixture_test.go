@@ -111,6 +111,14 @@ func extractFixture(t *testing.T, path string) string {
 	return dir
 }
 
+// withBroker runs fn on a broker with a directory, and stops it.
+func withBroker(t *testing.T, dir string, fn func(*testing.T, *harness.Broker)) {
+	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+	fn(t, b)
+	_, err := b.Stop(time.Minute)
+	mustAll(t, err)
+}
+
 func writeFixture(t *testing.T, path string, version int) {
 	b := harness.Start(t, harness.Options{Env: datasetEnv})
 	writeDataset(t, b)
@@ -127,11 +135,11 @@ func writeFixture(t *testing.T, path string, version int) {
 		withKafka(t, b.Dir, writeFormat3)
 	}
 	if version >= 5 {
-		writeQueues(t, b.Dir)
+		withBroker(t, b.Dir, writeQueues)
 	}
 	if version >= 6 {
 		writeParkedJobs(t, b.Dir)
-		writeJobOperations(t, b.Dir)
+		withBroker(t, b.Dir, writeJobOperations)
 		writeSQS(t, b.Dir)
 	}
 	if version >= 7 {

@@ -4,8 +4,6 @@ package upgrade
 
 import (
 	"fmt"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -24,6 +22,7 @@ import (
 func testNames(t *testing.T, old, current release) {
 	kinds := map[string]func(release) []string{
 		"command or flag": func(r release) []string { return cachedCommandNames(t, r.binary) },
+		"Kafka request":   func(r release) []string { return kafkaVersions(t, r.binary) },
 		"chart value":     func(r release) []string { return yamlPaths(t, readFile(t, r.src, "deploy/helm/skein/values.yaml")) },
 		"route or field": func(r release) []string {
 			name := regexp.MustCompile(`^ paths \S+ (get|put|post|patch|delete)$|^ components schemas \S+ properties \S+$`)
@@ -31,14 +30,11 @@ func testNames(t *testing.T, old, current release) {
 			return slices.DeleteFunc(paths, func(p string) bool { return !name.MatchString(p) })
 		},
 		"setting": func(r release) []string {
-			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(referencePage(t, r, "configuration.md"), -1)
+			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/configuration.md"), -1)
 		},
 		"metric": func(r release) []string {
-			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(referencePage(t, r, "metrics.md"), -1)
+			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/metrics.md"), -1)
 		},
-	}
-	if old.level >= 3 {
-		kinds["Kafka request"] = func(r release) []string { return kafkaVersions(t, r.binary) }
 	}
 	for kind, list := range kinds {
 		released, have := list(old), list(current)
@@ -46,12 +42,15 @@ func testNames(t *testing.T, old, current release) {
 			t.Errorf("found only %d released names of kind %q", len(released), kind)
 		}
 		for _, name := range released {
-			if !slices.Contains(have, name) {
+			if !slices.Contains(have, name) && !slices.Contains(removedNames, name) {
 				t.Errorf("released %s is gone: %s", kind, name)
 			}
 		}
 	}
 }
+
+// removedNames are the last release's names whose removal has an upgrade step in the changelog.
+var removedNames = []string{" paths /v1/standby/definitions post"}
 
 // kafkaVersions lists each version of each request that a broker advertises.
 func kafkaVersions(t *testing.T, binary string) (names []string) {
@@ -124,13 +123,4 @@ func yamlPaths(t *testing.T, text string) []string {
 	}
 	walk("", root)
 	return paths
-}
-
-// referencePage reads a generated page, which releases up to 0.7.0 keep directly in docs.
-func referencePage(t *testing.T, r release, name string) string {
-	_, err := os.Stat(filepath.Join(r.src, "docs", "reference"))
-	if err != nil {
-		return readFile(t, r.src, "docs/"+name)
-	}
-	return readFile(t, r.src, "docs/reference/"+name)
 }

@@ -22,8 +22,7 @@ func receiveJobs(t *testing.T, b *harness.Broker, query string) (jobs []received
 
 // writeQueues leaves a queue with key order that has an acknowledged record, a nacked one with a
 // successor, and one that is delayed until the year 2200.
-func writeQueues(t *testing.T, dir string) {
-	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
+func writeQueues(t *testing.T, b *harness.Broker) {
 	b.CreateTopic(t, "jobs", 1, `{"retentionMs":-1}`)
 	b.Must(t, 201, "PUT", port, "/v1/queues/workers", `{"topics":["jobs"],"ordering":"key","maxDeliveries":7}`)
 	b.Must(t, 200, "POST", port, "/v1/topic/jobs/messages?deliverAt=2200-01-01T00:00:00Z", `"delayed"`)
@@ -33,8 +32,6 @@ func writeQueues(t *testing.T, dir string) {
 	jobs := receiveJobs(t, b, "maxRecords=10")
 	b.Must(t, 204, "POST", port, "/v1/queues/workers/ack?receipt="+jobs[0].Receipt, "")
 	b.Must(t, 204, "POST", port, "/v1/queues/workers/nack?delay=0s&reason=failed&receipt="+jobs[1].Receipt, "")
-	_, err := b.Stop(time.Minute)
-	mustAll(t, err)
 }
 
 func checkQueues(t *testing.T, b *harness.Broker) {
@@ -72,9 +69,8 @@ func checkParkedJobs(t *testing.T, b *harness.Broker) {
 
 // writeJobOperations leaves a queue with limits whose jobs are acknowledged, dead, canceled and rescheduled,
 // and a paused schedule.
-func writeJobOperations(t *testing.T, dir string) {
+func writeJobOperations(t *testing.T, b *harness.Broker) {
 	const queue = "/v1/queues/printing"
-	b := harness.Start(t, harness.Options{Dir: dir, Env: datasetEnv})
 	b.CreateTopic(t, "prints", 1, `{"retentionMs":-1}`)
 	b.Must(t, 201, "PUT", port, queue, `{"topics":["prints"],"maxPerKey":2,"maxRate":"100/1s","deadLetterTopic":""}`)
 	for _, settle := range []string{"/ack?", "/nack?dead=true&"} {
@@ -88,8 +84,6 @@ func writeJobOperations(t *testing.T, dir string) {
 		b.Must(t, 200, "POST", port, queue+"/jobs/"+action, "")
 	}
 	b.Must(t, 201, "PUT", port, "/v1/schedules/nightly", `{"topic":"prints","value":1,"cron":"0 3 * * *","timeZone":"Europe/Berlin","paused":true}`)
-	_, err := b.Stop(time.Minute)
-	mustAll(t, err)
 }
 
 func checkJobOperations(t *testing.T, b *harness.Broker) {

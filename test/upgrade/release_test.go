@@ -8,7 +8,6 @@ import (
 	"os/exec"
 	"path/filepath"
 	"runtime"
-	"slices"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -17,37 +16,24 @@ import (
 
 // release is a source tree and the broker built from it.
 type release struct {
-	commit string
-	level  topology.FeatureLevel // the highest that it supports
-
-	// formatOnly marks a commit that was not released. It creates clusters at a level that the
-	// next release can run at, but does not start at.
-	formatOnly bool
+	name, commit string
+	format       int // the highest feature level that it supports
 
 	src, binary string
 }
 
-// releases has a row for every release and every earlier format version, oldest first.
+// releases has a row for every release, oldest first.
 var releases = []release{
-	{commit: "e50e5cd", level: 1}, // 0.1.0
-	{commit: "26f937b", level: 2, formatOnly: true},
-	{commit: "726e448", level: 3},  // 0.2.0
-	{commit: "d4824ad0", level: 4}, // 0.3.0
-	{commit: "fb3d656c", level: 5}, // 0.4.0
-	{commit: "6831ccea", level: 6}, // 0.5.0
-	{commit: "63e0fc0c", level: 7}, // 0.6.0
-	{commit: "62eba850", level: 8}, // 0.7.0
-	{commit: "5be36902", level: 8}, // 0.8.0
-	{commit: "f5787ada", level: 8}, // 0.9.0
+	{name: "0.1.0", commit: "e50e5cd", format: 1},
+	{name: "0.2.0", commit: "726e448", format: 3},
+	{name: "0.3.0", commit: "d4824ad0", format: 4},
+	{name: "0.4.0", commit: "fb3d656c", format: 5},
+	{name: "0.5.0", commit: "6831ccea", format: 6},
+	{name: "0.6.0", commit: "63e0fc0c", format: 7},
+	{name: "0.7.0", commit: "62eba850", format: 8},
+	{name: "0.8.0", commit: "5be36902", format: 8},
+	{name: "0.9.0", commit: "f5787ada", format: 8},
 }
-
-func lastReleaseBelow(level topology.FeatureLevel) release {
-	first := slices.IndexFunc(releases, func(r release) bool { return r.level >= level })
-	return releases[first-1]
-}
-
-// upgradePath describes a cluster that origin created and that old runs at origin's level.
-type upgradePath struct{ origin, old, current release }
 
 // TestReleased builds the releases from Git history and compares each with the broker under test.
 // The checks mostly wait, so one release is checked while the next one is built.
@@ -55,43 +41,46 @@ func TestReleased(t *testing.T) {
 	t.Parallel()
 	binary, err := harness.Binary()
 	mustAll(t, err)
-	current := release{level: topology.LatestLevel, src: harness.Root(), binary: binary}
-	if newest := releases[len(releases)-1]; newest.commit != harness.LastRelease {
-		t.Errorf("harness.LastRelease is %s, want %s", harness.LastRelease, newest.commit)
+	current := release{format: int(topology.LatestLevel), src: harness.Root(), binary: binary}
+	last := releases[len(releases)-1]
+	if last.commit != harness.LastRelease {
+		t.Errorf("harness.LastRelease is %s, want %s", harness.LastRelease, last.commit)
 	}
-	for i, origin := range releases {
-		old := origin
-		if origin.formatOnly {
-			old = releases[i+1]
-		}
-		name := origin.commit
-		if name == harness.LastRelease {
+	for _, r := range releases {
+		name := r.name
+		if r == last {
 			name = "last" // selected by the gate
 		}
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			testRelease(t, upgradePath{origin: origin.built(t), old: old.built(t), current: current})
+			testRelease(t, r.built(t), last, current)
 		})
 	}
 }
 
-func testRelease(t *testing.T, path upgradePath) {
-	r, current := path.origin, path.current
+func testRelease(t *testing.T, r, last, current release) {
+	isFirst := r.commit == releases[0].commit
+	isLast := r.commit == last.commit
 	for _, check := range []struct {
 		name    string
 		applies bool
 		run     func(*testing.T)
 	}{
-		{"RollingUpgrade", true, func(t *testing.T) { testRollingUpgrade(t, path) }},
-		{"DataDirectories", true, func(t *testing.T) { testDataDirectories(t, path) }},
-		{"Rebalance", r.level == 1, func(t *testing.T) { testRebalance(t, r, current) }},
-		{"LinkFromIt", r.level >= 7, func(t *testing.T) { testLink(t, r, current, 265) }},
-		{"LinkToIt", r.level >= 7, func(t *testing.T) { testLink(t, current, r, 0) }},
-		{"NewMixedCluster", !r.formatOnly, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
-		{"Names", !r.formatOnly, func(t *testing.T) { testNames(t, r, current) }},
-		{"ClientAPI", !r.formatOnly, func(t *testing.T) { testClientAPI(t, r, current) }},
-		{"Standby", r.level == 7, func(t *testing.T) { testStandby(t, r) }},
-		{"OldClientAndCompaction", !r.formatOnly, func(t *testing.T) { testOldClientAndCompaction(t, r, current) }},
+		// The stored data of every release opens.
+		{"DataDirectories", true, func(t *testing.T) { testDataDirectories(t, r, current) }},
+		{"Backup", r.format >= 4, func(t *testing.T) { testBackup(t, r, current) }},
+		{"MistakenRollingUpgrade", !isLast, func(t *testing.T) { testMistakenRollingUpgrade(t, r, current) }},
+		{"FiveBrokers", isFirst, func(t *testing.T) { testFiveBrokers(t, r, current) }},
+		{"RollingFromALowerLevel", isFirst, func(t *testing.T) { testRollingFromALowerLevel(t, r, last.built(t), current) }},
+		{"StoredConfigsAreAnnounced", r.format == 3, func(t *testing.T) { testStoredConfigsAreAnnounced(t, r, current) }},
+
+		// Only the last release runs beside this one.
+		{"RollingUpgrade", isLast, func(t *testing.T) { testRollingUpgrade(t, r, current) }},
+		{"LinkFromIt", isLast, func(t *testing.T) { testLink(t, r, current, 265) }},
+		{"LinkToIt", isLast, func(t *testing.T) { testLink(t, current, r, 0) }},
+		{"NewMixedCluster", isLast, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
+		{"Names", isLast, func(t *testing.T) { testNames(t, r, current) }},
+		{"ClientAPI", isLast, func(t *testing.T) { testClientAPI(t, r, current) }},
 	} {
 		if check.applies {
 			t.Run(check.name, func(t *testing.T) {
@@ -118,16 +107,6 @@ func testClientAPI(t *testing.T, old, current release) {
 	if out := run(t, current.src, apidiff, "-incompatible", export, clientPackage); out != "" {
 		t.Errorf("incompatible changes:\n%s", out)
 	}
-}
-
-// The released Go client reads a compacted topic. -test.run selects the slow tests too.
-func testOldClientAndCompaction(t *testing.T, old, current release) {
-	const build = `
-		cp ../compaction_client_test.go test
-		go test -c -vet=off -ldflags=-w -tags=cluster -o ../compaction.test test/compaction_client_test.go`
-	source := filepath.Join(current.src, "test", "faults", "cluster", "compaction_client_test.go")
-	built := filepath.Join(harness.BuildReleased(t, old.commit, build, source), "compaction.test")
-	run(t, old.src, "env", harness.BinaryEnv+"="+current.binary, built, "-test.run=.", "-test.timeout=10m")
 }
 
 // run returns the standard output of a command that must succeed.

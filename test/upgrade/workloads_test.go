@@ -20,7 +20,7 @@ import (
 	"github.com/twmb/franz-go/pkg/sasl/scram"
 )
 
-// workload uses the features of one level during a rolling upgrade.
+// workload uses the features of one level while brokers change releases.
 type workload interface {
 	// step checks that the features work after a broker was restarted.
 	step(t *testing.T, restarted *harness.Broker)
@@ -190,6 +190,7 @@ func (k *kafkaLoad) awaitCommits(t *testing.T, n int64) {
 }
 
 func (k *kafkaLoad) finish(t *testing.T) {
+	k.awaitCommits(t, 4*tableKeys) // enough updates for compaction to remove most
 	k.stop()
 	produced := int(k.produced.Load())
 	k.awaitCommits(t, int64(produced))

@@ -2,9 +2,6 @@
 
 package cluster
 
-// test/upgrade also runs this file alone in the released source tree, against today's broker. It may
-// use only what the client and the harness had then.
-
 import (
 	"context"
 	"fmt"

@@ -13,13 +13,6 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-const (
-	// release050 is the last release whose image has no `apply` command.
-	release050 = "6831ccea"
-	// release060 is the last release whose chart applies every entry in each upgrade.
-	release060 = "63e0fc0c"
-)
-
 // quoted returns the first group of the first match in a page of the manual.
 func quoted(t *testing.T, page, pattern string) string {
 	t.Helper()
@@ -84,22 +77,18 @@ func TestGuidesKeepTheCount(t *testing.T) {
 	})
 }
 
-// The commands of docs/operate/upgrading.md lead from an earlier release to this one and back.
+// The commands of docs/operate/upgrading.md lead from the last release to this one and back.
 func TestGuidesUpgradeAndReturn(t *testing.T) {
-	for name, commit := range map[string]string{"0.5.0": release050, "0.6.0": release060, "last": harness.LastRelease} {
-		t.Run(name, func(t *testing.T) {
-			forEachHelm(t, func(t *testing.T, r *release) { testUpgradeAndReturn(t, r, commit) })
-		})
-	}
+	forEachHelm(t, testUpgradeAndReturn)
 }
 
-func testUpgradeAndReturn(t *testing.T, r *release, commit string) {
+func testUpgradeAndReturn(t *testing.T, r *release) {
 	const page = "docs/operate/upgrading.md"
-	broker := harness.ReleasedBroker(t, commit)
+	broker := harness.ReleasedBroker(t, harness.LastRelease)
 	r.node.mu.Lock()
 	r.node.images["skein:old"] = broker
 	r.node.mu.Unlock()
-	chart := filepath.Join(harness.ReleasedSource(t, commit), "deploy", "helm", "skein")
+	chart := filepath.Join(harness.ReleasedSource(t, harness.LastRelease), "deploy", "helm", "skein")
 	r.upgrade(chart, "{replicas: 1, minReadySeconds: 0, security: {enabled: true}}", "--set-string", "image.tag=old", "--wait")
 	r.node.await(t, 1)
 	r.admin("", "topics create orders --partitions 1")

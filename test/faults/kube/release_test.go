@@ -12,6 +12,10 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
+// release060 is the last release whose chart applies every entry in each upgrade. Today's chart reads
+// what that one stored.
+const release060 = "63e0fc0c"
+
 // release is the release skein with one broker, as an operator with one version of Helm manages it.
 type release struct {
 	t       *testing.T

@@ -19,11 +19,10 @@ var jvmFlags = []string{"-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-Use
 // readers are clients that share no code with this release.
 type readers struct {
 	classPath string
-	released  map[string]string // the program of each release's Go client, by commit
 }
 
 func buildReaders(t *testing.T) readers {
-	harness.Need(t, "java", "javac", "mvn", "kcat", "git")
+	harness.Need(t, "java", "javac", "mvn", "kcat")
 	run := func(dir, name string, args ...string) {
 		cmd := exec.CommandContext(t.Context(), name, args...)
 		cmd.Dir, cmd.Env = dir, append(os.Environ(), "MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" "+strings.Join(jvmFlags, " "))
@@ -34,23 +33,18 @@ func buildReaders(t *testing.T) readers {
 		"-DincludeArtifactIds=kafka-clients,slf4j-api,zstd-jni,lz4-java,snappy-java")
 	jars, err := os.ReadFile(filepath.Join(classes, "path"))
 	must(t, err)
-	r := readers{classPath: classes + ":" + string(jars), released: map[string]string{}}
+	r := readers{classPath: classes + ":" + string(jars)}
 	run("", "javac", "-J"+jvmFlags[0], "-Xlint:all", "-Werror", "-d", classes, "-cp", r.classPath, "testdata/Read.java")
-	for _, commit := range []string{"e50e5cd", "726e448"} {
-		r.released[commit] = harness.ReleasedReader(t, commit)
-	}
 	return r
 }
 
 // check compares what each client reads with the records of each partition. The Kafka clients log in.
 func (r readers) check(c cluster, topic string, partitions [][]harness.Record, user, password string) {
 	t := c.t
-	var whole, abridged []string
+	var whole []string
 	for p, records := range partitions {
 		for _, record := range records {
 			whole = append(whole, fmt.Sprintf("%d/%d %s", p, record.Offset, record.Value))
-			line := fmt.Sprintf("%d/%d %.12s %d", p, record.Offset, record.Value, len(record.Value))
-			abridged = append(abridged, line, line) // with and without a group
 		}
 	}
 	compare := func(reader string, want []string, name string, args ...string) {
@@ -65,7 +59,4 @@ func (r readers) check(c cluster, topic string, partitions [][]harness.Record, u
 	compare("Java", whole, "java", append(slices.Clone(jvmFlags), "-cp", r.classPath, "Read", properties, topic)...)
 	compare("kcat", whole, "kcat", "-b", addr, "-C", "-e", "-q", "-t", topic, "-f", `%p/%o %s\n`, "-X", "fetch.wait.max.ms=50",
 		"-X", "security.protocol=sasl_plaintext", "-X", "sasl.mechanism=PLAIN", "-X", "sasl.username="+user, "-X", "sasl.password="+password)
-	for commit, program := range r.released {
-		compare("the Go client of "+commit, abridged, program, c.any().URL(harness.AdminPort, ""), topic, fmt.Sprint(len(partitions)), commit)
-	}
 }
