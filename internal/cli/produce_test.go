@@ -235,7 +235,7 @@ func TestProduceShowsProgressOnATerminal(t *testing.T) {
 	var errs strings.Builder
 	in, out := io.Pipe()
 	go func() {
-		fmt.Fprintln(out, "1")
+		fmt.Fprintln(out, "one")
 		for !strings.Contains(errsText(&errs), "1 stored (") {
 			time.Sleep(5 * time.Millisecond)
 		}

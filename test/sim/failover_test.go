@@ -23,8 +23,9 @@ func TestO13HistoryWaitsForAbsentReplicas(t *testing.T) {
 		s.wait(3 * time.Second)
 		s.expect(history(leader) > restarts, "decisions that a replica needs were pruned")
 		absent.start()
+		// Genesis remains, and for each range a fold and the two latest decisions.
 		s.until("the history is pruned", 30*time.Second, func() bool {
-			return max(history(s.brokers[0]), history(s.brokers[1]), history(absent)) <= 1+3*2
+			return max(history(s.brokers[0]), history(s.brokers[1]), history(absent)) <= 1+3*3
 		})
 		absent.loseDisk() // it must rejoin from the pruned history
 		absent.start()

@@ -10,11 +10,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// JobsRequest selects the topics whose Jobs a standby copies.
-type JobsRequest struct {
-	Topics []string `json:"topics"`
-}
-
 // Jobs has all queues and schedules of some topics, for a standby (M12).
 type Jobs struct {
 	Level topology.FeatureLevel `json:"level"`

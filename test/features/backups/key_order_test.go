@@ -2,7 +2,6 @@ package backups
 
 import (
 	"slices"
-	"strings"
 	"testing"
 	"time"
 

@@ -333,7 +333,7 @@ var faults = []fault{
 	{"Q10", "internal/queues/ledger/retention.go", "min(allowed, q.storedFloor)", "min(allowed, floor)", "TestQ10RetentionWaitsForStoredSettlementsOfAllQueues"},
 	{"Q10", "internal/queues/ledger/retention.go", "floor := min(t.next, t.entries.parked.first())", "floor := t.next", "TestQ10ParkedJobHoldsRetention"},
 	{"Q11", "internal/queues/ledger/budget.go", "s.held < s.granted+minBudgetBytes", "s.held < minBudgetBytes", "TestQ11FullPoolStopsOnlyQueuesThatGrow"},
-	{"Q11", "internal/queues/ledger/parking.go", "q.entries.waiting == 0 ||", "q.entries.waiting >= 0 ||", "TestQ11WaitingJobsBlockNoOther"},
+	{"Q11", "internal/queues/ledger/parking.go", "q.entries.waiting == 0 {", "q.entries.waiting >= 0 {", "TestQ11WaitingJobsBlockNoOther"},
 	{"Q12", "internal/queues/ledger/scan.go", "if !q.outcomes.isCanceled(r.Offset) {\n\t\t\t\tq.survey.pop", "if true {\n\t\t\t\tq.survey.pop", "TestQ12StatesSurviveAFailover"},
 	{"Q12", "internal/queues/ledger/locate.go", "t.outcomes.isCanceled(offset) || ", "", "TestQ12CanceledJobPassesItsKey"},
 	{"Q12", "internal/queues/ledger/outcomes.go", "o.countLost(1, now)", "o.countLost(1, now)\n\t\treturn", "TestQ12OnlyAckedJobsShowAcked"},
