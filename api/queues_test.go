@@ -16,7 +16,7 @@ func (s *session) queues() {
 		return records[0].Receipt
 	}
 	s.do(exchange{"POST /v1/topic/{topic}/messages", "/v1/topic/jobs/messages?delay=1ms", h, "1", 200, ""})
-	s.do(exchange{"PUT" + op, path, h, `{"topics":["jobs"]}`, 201, `"maxDeliveries":5`})
+	s.do(exchange{"PUT" + op, path, h, `{"topics":["jobs"]}`, 201, `"maxDeliveries":30`})
 	stale := receive()
 	s.do(exchange{"POST" + op + "/nack", path + "/nack?delay=0s&reason=busy&receipt=" + stale, nil, "", 204, ""})
 	both := func(receipt string) string { return `{"receipts":["` + stale + `","` + receipt + `"]}` }
@@ -35,7 +35,7 @@ func (s *session) queues() {
 		{"GET" + op + "/jobs/{id}", path + "/jobs/jobs:0:99", nil, "", 404, "no such job"},
 		{"POST" + op + "/jobs/{id}/cancel", path + "/jobs/" + id + "/cancel", nil, "", 409, `"state":"leased"`},
 		{"POST" + op + "/purge", path + "/purge", nil, "", 200, `"running":1`},
-		{"GET /v1/topics/{topic}/retention", "/v1/topics/jobs/retention", nil, "", 200, `"retainUnsettled":false`},
+		{"GET /v1/topics/{topic}/retention", "/v1/topics/jobs/retention", nil, "", 200, `"queue":"resize"`},
 		{"GET" + op + "/workers", path + "/workers", nil, "", 200, `"leased":1`},
 		{"GET" + op, path, nil, "", 200, `"leased":1`},
 		{"GET /v1/queues", "", nil, "", 200, `"name":"resize"`},

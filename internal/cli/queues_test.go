@@ -35,7 +35,7 @@ func TestQueues(t *testing.T) {
 	has(queues("create resize -t jobs --max-deliveries 9 --retry-delay 1d --dead-letter-topic none"), "Max deliveries 9 Max leased 2000 Max per key none Max rate none Retry delay 24h")
 	has(queues("config resize --max-per-key 4 --max-rate 6000/m"), "Max per key 4 Max rate 6000/1m")
 	has(queues("config resize --max-rate none"), "Max rate none")
-	has(queues("config resize --max-deliveries default --paused=false"), "Max deliveries 5")
+	has(queues("config resize --max-deliveries default --paused=false"), "Max deliveries 30")
 	has(queues("config resize"), "Dead letter topic none")
 	mustRun(t, b, "later\n", "produce", "jobs", "--delay", "1h")
 	mustRun(t, b, "one\ntwo\n", "produce", "jobs")

@@ -112,8 +112,8 @@ security:
 # What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/deploy/gitops.md.
 # It deletes no topic, queue, schedule, user or token. Users, tokens, ACLs and quotas need security.enabled.
 apply:
-  topics: []     # - {name: emails, config: {retainUnsettled: true}}
-  queues: []     # - {name: mailer, topics: [emails], maxDeliveries: 30}
+  topics: []     # - {name: emails, partitions: 12}
+  queues: []     # - {name: mailer, topics: [emails]}
   schedules: []  # - {name: digest, topic: emails, cron: "0 7 * * *", value: {task: digest}}
   # passwordSecret is an existing Secret with the key password. Without it, the chart generates the
   # Secret <name>-user-<user>, which Argo CD and `helm template` would replace each time.

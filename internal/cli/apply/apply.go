@@ -34,9 +34,9 @@ on a terminal the command asks first.
 
   topics:
     - name: emails
-      config: {retention: 7d, retainUnsettled: true}
+      config: {retention: 7d}
   queues:
-    - {name: mailer, topics: [emails], maxDeliveries: 30}
+    - {name: mailer, topics: [emails]}
   schedules:
     - {name: digest, topic: emails, cron: "0 7 * * *", value: {task: digest}}
   users:

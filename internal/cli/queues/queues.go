@@ -3,7 +3,6 @@ package queues
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -90,16 +89,10 @@ func (a commands) listCommand() *cobra.Command {
 }
 
 func (a commands) describeCommand() *cobra.Command {
-	var advice func() string // for the queue that was fetched last
-	fetch := func(client *apiclient.Client, ctx context.Context, name string) (topology.QueueStatus, json.RawMessage, error) {
-		q, raw, err := client.Queue(ctx, name)
-		advice = func() string { return retentionAdvice(ctx, client, q.Topics) }
-		return q, raw, err
-	}
 	return command.Describe(a.conn, &cobra.Command{
 		Use: "describe QUEUE...", Short: "Show a queue's settings, and its counts in each partition",
 		Example: "  broker queues describe resize --json | jq .backlog",
-	}, "queue", fetch, func(q topology.QueueStatus) error {
+	}, "queue", (*apiclient.Client).Queue, func(q topology.QueueStatus) error {
 		t := countsTable("TOPIC", ">PARTITION")
 		for _, p := range q.Partitions {
 			note := ""
@@ -121,7 +114,7 @@ func (a commands) describeCommand() *cobra.Command {
 			t.Row(counts(p.QueueCounts, note, p.Topic, command.Decimal(p.Partition))...)
 		}
 		t.Row(counts(q.QueueCounts, "", "Total", "")...)
-		_, err := fmt.Fprint(a.Out, settingsTable(q.Queue), "\n", t, advice())
+		_, err := fmt.Fprint(a.Out, settingsTable(q.Queue), "\n", t)
 		return err
 	})
 }

@@ -128,7 +128,7 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 		} else if *asJSON {
 			return a.PrintJSON(q)
 		}
-		_, err = fmt.Fprint(a.Out, settingsTable(q), retentionAdvice(c.Context(), client, q.Topics))
+		_, err = fmt.Fprint(a.Out, settingsTable(q))
 		return err
 	}
 	return c

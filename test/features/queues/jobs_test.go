@@ -132,7 +132,7 @@ func unknownJobs(q *queue) {
 	}
 	for _, request := range []string{
 		"GET jobs/17", "GET jobs/$Q:0:-1", "GET jobs/$Q:0:1:x", "GET jobs?state=done", "GET jobs?limit=0", "GET jobs?after=x", "GET jobs?topic=other",
-		"POST jobs/$Q:0:1/cancel?forse=true", "POST jobs/$Q:0:1/retry?delay=8d", "POST jobs/$Q:0:1/retry?delay=-1s",
+		"POST jobs/$Q:0:1/cancel?forse=true", "POST jobs/$Q:0:1/retry?delay=3651d", "POST jobs/$Q:0:1/retry?delay=-1s",
 		"POST jobs/$Q:0:1/retry?deliverAt=1798268895", "POST purge?dry=true", "POST purge?topic=", "POST purge?topic=other",
 	} {
 		q.want(400, strings.Replace(request, " ", " /v1/queues/$Q/", 1), "")

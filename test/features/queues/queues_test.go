@@ -315,7 +315,7 @@ func definitions(q *queue) {
 		q.want(409, "PATCH /v1/queues/$Q", fixed)
 	}
 	changed := nodetest.Decode[topology.Queue](q, q.want(200, "PATCH /v1/queues/$Q", `{"maxDeliveries":null,"lease":"2m"}`))
-	if changed.MaxDeliveries != 5 || changed.Lease.String() != "2m" || changed.From != "latest" || changed.DeadLetterTopic != "dlq."+q.name {
+	if changed.MaxDeliveries != 30 || changed.Lease.String() != "2m" || changed.From != "latest" || changed.DeadLetterTopic != "dlq."+q.name {
 		q.Errorf("the queue is %+v", changed)
 	}
 	q.produce("", "new1")
@@ -532,8 +532,8 @@ func invalidDelays(q *queue) {
 		{"POST /v1/transactions?delay=1s", `{"topic":"$Q","value":1}`, "skein-delay"},
 	})
 	q.want(404, "GET /v1/topics/$Q-new", "")
-	q.wantNone()
 	nodetest.Await(q, "a delay beyond the new retention to be rejected", func() bool { return q.do(produce+"delay=2h", "1").Status == 400 })
+	q.wantNone() // it creates the queue, for which retention waits
 	q.want(200, produce+"delay=59m", "1", "Idempotency-Key", "once")
 	if r := q.want(200, produce+"delay=59m", "1", "Idempotency-Key", "once"); r.Header.Get("Skein-Duplicate") != "true" {
 		q.Errorf("the retry got %+v", r)
