@@ -5585,7 +5585,7 @@ components:
             retiredAtMs: { type: integer, format: int64, description: "When the state became `retired`, in ms since the epoch." }
         importEnds: { type: array, items: { $ref: "#/components/schemas/Offset" }, description: "By partition, the end of the mirror when a link opened the topic." }
         margins: { $ref: "#/components/schemas/Margins" }
-        kafkaLimits: { type: boolean, description: "Set on every new topic. A topic without it also accepts larger batches and later timestamps from Kafka clients." }
+        kafkaLimits: { type: boolean, description: "Set on every new topic. It has no effect." }
         config: { $ref: "#/components/schemas/TopicConfig" }
         state: { type: string, enum: [active, deleted] }
         created: { $ref: "#/components/schemas/Time" }

@@ -62,7 +62,9 @@ func TestRejectionsNameTheirRule(t *testing.T) {
 		b.Reset(0)
 		b.SetCodec(recordbatch.Zstd)
 		b.Append(&r)
-		_, err := new(recordbatch.Decoder).Import(nil, b.Seal(nil), p.kafkaLimits(&topology.Topic{}), recordbatch.AnyCodec)
+		limits := p.kafkaLimits(&topology.Topic{})
+		limits.Batch = maxWriteBytes
+		_, err := new(recordbatch.Decoder).Import(nil, b.Seal(nil), limits, recordbatch.AnyCodec)
 		if err == nil || errors.Is(err, recordbatch.ErrCorrupt) || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want an error that mentions %q", err, want)
 		}

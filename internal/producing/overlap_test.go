@@ -261,7 +261,8 @@ func TestP16LateFramesBehindAnAbandonedBatch(t *testing.T) {
 				return encodeResults([]batchResult{{code: codeFull}}), nil
 			}
 			response, err := n.Forward(ctx, to, frame, release)
-			if isGap := slices.Equal(response, encodeResults([]batchResult{{code: codeGap}})); isGap {
+			results, _ := decodeResults(response)
+			if isGap := len(results) == 1 && results[0].code == codeGap; isGap {
 				for _, original := range late {
 					if _, err := n.Forward(ctx, to, [][]byte{original}, func() {}); err != nil {
 						t.Error(err)

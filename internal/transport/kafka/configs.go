@@ -69,11 +69,6 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 			return nil, err
 		}
 		entries := a.cfg.topicConfigEntries(t.Config)
-		for i := range entries {
-			if e := &entries[i]; !t.KafkaLimits && e.Name == topology.ConfigTimestampAfterMS && e.Source != kmsg.ConfigSourceDynamicTopicConfig {
-				e.Value, e.ConfigSynonyms = new(maxLong), nil // Kafka's default does not apply
-			}
-		}
 		entries = append(entries, keyOrderEntries(&t, c.software == topology.LinkSoftware)...)
 		if c.software == topology.LinkSoftware {
 			scopes := strings.Trim(c.caller.Principal+"\n"+t.Import.ProducerScopes, "\n")
