@@ -3,7 +3,6 @@ package client
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -48,7 +47,7 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 		retried: true,
 		query:   url.Values{"partition": {strconv.Itoa(int(partition))}, "expectedOffset": {strconv.FormatInt(offset, 10)}},
 		header: http.Header{
-			"Content-Type": {"application/vnd.skein.records+json"}, "Accept": {"application/json"}, "Idempotency-Key": {rand.Text()},
+			"Content-Type": {"application/vnd.skein.records+json"}, "Accept": {"application/json"}, "Idempotency-Key": {newIdempotencyKey()},
 		},
 	}
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)

@@ -42,7 +42,7 @@ type EnqueueOptions struct {
 // It retries transient failures without duplicates until ctx is done or [Config.RequestTimeout] has
 // passed. Every error matches [ErrNotWritten] or [ErrOutcomeUnknown].
 func (c *Client) Enqueue(ctx context.Context, r Record, o EnqueueOptions) (id string, _ error) {
-	positions, err := c.post(ctx, []Record{r}, o.Schemas, cmp.Or(o.IdempotencyKey, rand.Text()))
+	positions, err := c.post(ctx, []Record{r}, o.Schemas, cmp.Or(o.IdempotencyKey, newIdempotencyKey()))
 	if err != nil {
 		return "", err
 	}
@@ -230,3 +230,6 @@ func (c *Client) ListJobs(ctx context.Context, queue string, f JobFilter) iter.S
 		return jobs, page.Next, err
 	})
 }
+
+// newIdempotencyKey returns a key for the retries of one call. Brokers tell it from a chosen key by its prefix.
+func newIdempotencyKey() string { return "skein-" + rand.Text() }

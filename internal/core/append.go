@@ -2,6 +2,7 @@ package core
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"time"
@@ -38,6 +39,13 @@ type Appender interface {
 	// ActiveProducers lists the idempotent producers of a partition that this broker leads.
 	ActiveProducers(ctx context.Context, c Caller, topic string, p topology.Partition) ([]ActiveProducer, error)
 }
+
+// GeneratedKeyPrefix begins the idempotency keys that Skein and its libraries make up for their own
+// retries. However many there are, they do not evict the keys that applications have chosen.
+const GeneratedKeyPrefix = "skein-"
+
+// NewIdempotencyKey returns a random key with GeneratedKeyPrefix.
+func NewIdempotencyKey() string { return GeneratedKeyPrefix + rand.Text() }
 
 // AppendRequest requires Topic and either Records or Batches.
 type AppendRequest struct {

@@ -2,7 +2,6 @@ package producing
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"time"
@@ -33,7 +32,7 @@ func (p *Producer) writeConditional(ctx context.Context, req *request) error {
 	if req.in.IdempotencyKey != "" {
 		return p.writeIdempotent(ctx, req)
 	}
-	req.in.IdempotencyKey = rand.Text()
+	req.in.IdempotencyKey = core.NewIdempotencyKey()
 	err := p.writeIdempotent(ctx, req)
 	req.in.IdempotencyKey, req.duplicate = "", false
 	return err

@@ -40,13 +40,12 @@ func knownPartitions(t *topology.Topic) int {
 func (p *Producer) setMark(req *request) {
 	req.mark.Time = req.now
 	req.mark.Shared = req.in.SharedKey
-	req.mark.Request = dedup.Digest{}
-	if !req.in.SharedKey {
-		req.mark.Request = dedup.DigestRequest(req.in)
-	}
-	req.mark.Owner = 0
-	if req.principal != "" {
+	if req.in.SharedKey {
+		req.mark.Request = dedup.Digest{}
 		req.mark.Owner = dedup.OwnerOf(req.principal)
+	} else {
+		req.mark.Request = dedup.DigestRequest(req.in)
+		req.mark.Owner = dedup.OwnerOfKey(req.principal, req.in.IdempotencyKey)
 	}
 }
 

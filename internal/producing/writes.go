@@ -2,7 +2,6 @@ package producing
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"slices"
@@ -42,7 +41,7 @@ func (p *Producer) AppendWrites(ctx context.Context, c core.Caller, r core.Write
 	var writes []*independentWrite
 	for i, in := range r.Writes {
 		if idempotent && !hasKey(in) {
-			in.IdempotencyKey = rand.Text() // on another path, it could overtake the others
+			in.IdempotencyKey = core.NewIdempotencyKey() // on another path, it could overtake the others
 		}
 		req := requests.Get().(*request)
 		defer req.free()

@@ -2,10 +2,11 @@ package producing
 
 import (
 	"context"
-	"crypto/rand"
 	"slices"
 	"sync"
 	"time"
+
+	"github.com/skeinmq/skein/internal/core"
 )
 
 // A write of several records may span partitions and leaders, so it cannot join an attempt for one
@@ -23,7 +24,7 @@ func (w *independentWrite) isBatch() bool { return len(w.records) > 1 }
 func (p *Producer) writeWithBatches(ctx context.Context, writes []*independentWrite, ordered bool, deadline time.Time) {
 	for _, w := range writes {
 		if w.in.IdempotencyKey == "" {
-			w.in.IdempotencyKey = rand.Text() // the steps retry
+			w.in.IdempotencyKey = core.NewIdempotencyKey() // the steps retry
 		}
 	}
 	var singles []*independentWrite

@@ -153,7 +153,8 @@ function produceCall(topic: string, messages: readonly KeyedMessage[], options: 
     throw new TypeError("with schema, the value must be JSON, not bytes");
   }
   const { partition, delayMs } = options;
-  const idempotencyKey = options.idempotencyKey ?? randomId();
+  // Brokers tell a generated key from a chosen one by its prefix.
+  const idempotencyKey = options.idempotencyKey ?? `skein-${randomId()}`;
   const delay = formatMs("delayMs", delayMs);
   const deliverAt = options.deliverAt?.toISOString();
   const path = `/topic/${segment(topic)}`;

@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"cmp"
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -22,6 +21,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -267,7 +267,7 @@ func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 	if p.flags.compression, err = units.ParseEnum(f.compression, "zstd", "none", "gzip"); err != nil {
 		return nil, fmt.Errorf("--compression: %w", err)
 	}
-	p.keyPrefix = cmp.Or(f.idempotencyKey, "cli-"+rand.Text())
+	p.keyPrefix = cmp.Or(f.idempotencyKey, core.NewIdempotencyKey())
 	if err := topology.CheckName("idempotency key", p.keyPrefix); err != nil {
 		return nil, err
 	}

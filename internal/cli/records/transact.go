@@ -2,7 +2,6 @@ package records
 
 import (
 	"context"
-	"crypto/rand"
 	"fmt"
 	"io"
 	"time"
@@ -46,7 +45,7 @@ Transient failures are retried without creating duplicates.`,
 					return command.Usage(c, err)
 				}
 			case r.PollID == "":
-				r.IdempotencyKey = "cli-" + rand.Text()
+				r.IdempotencyKey = core.NewIdempotencyKey()
 			}
 			client, err := a.conn.Client(c)
 			if err != nil {

@@ -27,12 +27,6 @@ func (d Digest) ForPartitions(n int) Digest {
 	return Digest(sum[:16])
 }
 
-// OwnerOf returns the nonzero Mark.Owner of a principal.
-func OwnerOf(principal string) uint32 {
-	d := DigestKey(principal)
-	return binary.BigEndian.Uint32(d[:]) | 1
-}
-
 // DigestRequest hashes the destination and content of r. The result is stored in the log, so the
 // computation must not change.
 func DigestRequest(r *core.AppendRequest) Digest {

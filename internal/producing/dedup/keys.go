@@ -128,7 +128,7 @@ func newKeys(cfg KeysConfig) *Keys {
 	return &Keys{cfg: cfg, started: cfg.Now(), scanWindow: cfg.Window, tables: map[topology.LogID]*keyTable{}}
 }
 
-// NewKeys returns a Keys for ordinary keys. A full partition forgets its oldest ones.
+// NewKeys returns a Keys for ordinary keys. A full partition forgets some early (owner.go).
 func NewKeys(cfg KeysConfig) *Keys {
 	d := newKeys(cfg)
 	with := metric.With(cfg.Registerer)

@@ -9,7 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// evictingIndex is the keyIndex of ordinary keys. Beyond its limit, it forgets the oldest.
+// evictingIndex is the keyIndex of ordinary keys. Beyond its limit, it forgets the oldest keys
+// of the largest owners.
 type evictingIndex struct {
 	limit     int
 	window    time.Duration
@@ -17,6 +18,7 @@ type evictingIndex struct {
 
 	entries map[Digest]Entry
 	held    map[uint32]int // number of entries by owner
+	squares int            // sum of the squares of held
 	order   []keyAge       // next to evict first, from head on; may include replaced keys
 	head    int
 }
@@ -43,7 +45,7 @@ func (x *evictingIndex) get(key Digest) (Entry, bool) {
 func (x *evictingIndex) add(key Digest, e Entry) {
 	x.remove(key)
 	x.entries[key] = e
-	x.held[e.owner]++
+	x.count(e.owner, 1)
 	x.order = append(x.order, keyAge{key, e.Time})
 }
 
@@ -56,15 +58,28 @@ func (x *evictingIndex) remove(key Digest) {
 		return
 	}
 	delete(x.entries, key)
-	x.held[e.owner]--
-	if x.held[e.owner] == 0 {
-		delete(x.held, e.owner)
+	x.count(e.owner, -1)
+}
+
+// count changes the number of an owner's entries.
+func (x *evictingIndex) count(owner uint32, by int) {
+	before := x.held[owner]
+	after := before + by
+	x.squares += after*after - before*before
+	x.held[owner] = after
+	if after == 0 {
+		delete(x.held, owner)
 	}
 }
+
+// isSpared reports whether an owner holds fewer entries than the owner of an average entry. That is
+// never true of the largest. An average over owners would let a few tiny ones expose all others.
+func (x *evictingIndex) isSpared(owner uint32) bool { return x.held[owner]*len(x.entries) < x.squares }
 
 func (x *evictingIndex) clear() {
 	clear(x.entries)
 	clear(x.held)
+	x.squares = 0
 	x.order = nil
 	x.head = 0
 }
@@ -78,8 +93,7 @@ func (x *evictingIndex) truncate(end topology.Offset) bool {
 	return true
 }
 
-// prune drops expired and excess entries. The keys of an owner that holds fewer than the average
-// are spared, and move to the end of the order.
+// prune drops expired and excess entries. The keys that it spares move to the end of the order.
 func (x *evictingIndex) prune(now time.Time) {
 	oldest := now.Add(-x.window).UnixMilli()
 	for ; x.head < len(x.order); x.head++ {
@@ -92,7 +106,7 @@ func (x *evictingIndex) prune(now time.Time) {
 			if len(x.entries) <= x.limit {
 				break
 			}
-			if x.held[e.owner]*len(x.held) < len(x.entries) {
+			if x.isSpared(e.owner) {
 				x.order = append(x.order, age)
 				continue
 			}

@@ -32,7 +32,7 @@ type Mark struct {
 	Key     Digest
 	Request Digest
 	Time    int64
-	Owner   uint32          // from OwnerOf; 0 if anonymous
+	Owner   uint32          // from OwnerOf or OwnerOfKey
 	Shared  bool            // see core.AppendRequest.SharedKey; Request is then zero
 	Floor   topology.Offset // an attempt that is stored below it does not match; only Keys.Claim reads it
 	buf     []byte

@@ -134,7 +134,8 @@ def given(fields: Mapping[str, T | None]) -> dict[str, T]:
 
 def _idempotency_key(key: IdempotencyKey) -> str:
     if key is None:
-        return os.urandom(16).hex()
+        # Brokers tell it from a chosen key by its prefix.
+        return f"skein-{os.urandom(16).hex()}"
     if not isinstance(key, str | uuid.UUID):
         raise TypeError(f"idempotency_key must be a str or a UUID, not {type(key).__name__}")
     text = str(key)
