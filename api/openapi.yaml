@@ -2505,9 +2505,13 @@ paths:
       tags: [groups]
       summary: Reset a group's committed offsets for one topic.
       description: |
-        Discards the pending retries of those partitions. A group without offsets on the topic must seek all
-        partitions. A target outside the log is clamped, which adds `requested` and a warning. If a partition has no
-        leader for produce-timeout, the 503 says how many moved.
+        A group's seek to a past time is a replay, and drops nothing. A partition that is behind that time stays
+        where it is, which adds `requested` and a warning. To skip its unread records, seek to `latest` first, or seek
+        it to the `requested` offset. Any other seek also discards the pending retries of its partitions.
+
+        A group without offsets on the topic must seek all partitions, and starts at the target. A target outside the
+        log is clamped, which adds `requested` and a warning. If a partition has no leader for produce-timeout, the
+        503 says how many moved.
 
         A queue stands at its oldest unfinished job. Its seek to a time runs the finished jobs from then on again, except
         the canceled ones, and drops no job. That needs `force` only for leased jobs of a queue with key order. Any other
@@ -6461,7 +6465,7 @@ components:
         partition: { type: integer, minimum: 0 }
         from: { type: [integer, "null"], minimum: 0 }
         to: { $ref: "#/components/schemas/Offset" }
-        requested: { type: integer, description: "The target, if it was outside the log and had to be clamped. The response then has a Skein-Warning header." }
+        requested: { type: integer, description: "The target, if it was outside the log and had to be clamped, or if a group is behind a past time. The response then has a Skein-Warning header." }
         maxSkipped: { type: integer, description: "For a queue, an upper bound of the unfinished jobs that the seek drops." }
         maxSkippedDelayed: { type: integer, description: An upper bound of the waiting ones among them. }
         maxRepeated: { type: integer, description: "For a queue, an upper bound of the finished jobs that run again." }

@@ -216,7 +216,7 @@ func TestGroups(t *testing.T) {
 	golden(t, "groups-describe", mustRunAt(t, b, b.Group("live").Members[0].LastSeen.Add(time.Hour), "groups", "describe", "billing", "live"))
 	targets := strings.NewReplacer("SIXTH", times[5].Format(time.RFC3339Nano), "SECOND", fmt.Sprint(times[1].UnixMilli()))
 	var seeks strings.Builder
-	for _, to := range []string{"earliest", "latest", "1", "SIXTH", "@SECOND", "1h"} {
+	for _, to := range []string{"earliest", "1", "latest", "SIXTH", "@SECOND", "1h"} {
 		seeks.WriteString("$ --to " + to + "\n" + mustRunAt(t, b, times[0].Add(time.Hour), "groups", "seek", "billing", "--topic", "orders", "--to", targets.Replace(to)))
 	}
 	seeks.WriteString("$ --json\n" + mustRun(t, b, "", "groups", "seek", "billing", "-t", "orders", "-p", "2", "--to", "latest", "--json"))

@@ -119,6 +119,7 @@ func TestRecordTimeAgreesWithKafka(t *testing.T) {
 					t.Errorf("consume --from %s %s %s printed the offsets %q", when, clock, group, got)
 				}
 			}
+			mustRun(t, b, "", "groups", "seek", "s", "-t", "t", "--to", "latest")
 			got := mustRun(t, b, "", "groups", "seek", "s", "-t", "t", "--to", when, "--json", clock)
 			if !strings.Contains(strings.ReplaceAll(got, " ", ""), fmt.Sprintf(`"to":%d`, want)) {
 				t.Errorf("seek --to %s %s: %s, want offset %d", when, clock, got, want)

@@ -100,6 +100,7 @@ func TestSeek(t *testing.T) {
 			{"offset on all is kept within the logs", topology.SeekRequest{To: "offset", Offset: offset(3)}, []topology.Offset{3, 1}},
 			{"offset", topology.SeekRequest{To: "offset", Offset: offset(2), Partition: partition(0)}, []topology.Offset{2}},
 			{"time", topology.SeekRequest{To: "time", Time: fmt.Sprint(began.Add(time.Minute).UnixMilli())}, []topology.Offset{1, 0}},
+			{"latest again", topology.SeekRequest{To: "latest", Partition: partition(0)}, []topology.Offset{4}},
 			{"time, RFC 3339", topology.SeekRequest{To: "time", Time: began.Add(2 * time.Minute).UTC().Format(time.RFC3339)}, []topology.Offset{2, 0}},
 		} {
 			c.r.Topic = "t"

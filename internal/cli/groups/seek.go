@@ -36,10 +36,14 @@ is rejected instead if it looks like a timestamp or --partition is given.`
 func (a commands) groupsSeekCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "seek GROUP --topic TOPIC --to TARGET", Short: "Reset the committed offsets of a group",
-		Long: `Reset a group's committed offsets on a topic and discard its pending retries
-there.
+		Long: `Reset a group's committed offsets on a topic.
 
 ` + seekTargets + `
+
+A seek to a past time is a replay, and drops nothing. It leaves a partition alone
+if the group has not reached that time there. To skip those unread records, seek
+to latest first, or use --to-datetime. Any other seek also discards the pending
+retries.
 
 The command fails while the group has live members. With --force, they continue
 from the new offsets on their next poll. Kafka groups cannot be forced.
@@ -102,7 +106,7 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 				return err
 			}
 		}
-		changes, err := a.seek(c.Context(), client, kind, args[0], topics, request)
+		changes, err := a.seek(c.Context(), client, kind, args[0], topics, request, datetime != "" && kind == kindGroup)
 		if err == nil || len(changes) > 0 {
 			err = errors.Join(err, a.printChanges(changes, asJSON))
 		}
@@ -115,7 +119,7 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 	f.StringArrayVarP(&topics, "topic", "t", nil, "topic to seek on; may be repeated")
 	f.IntVarP(&partition, "partition", "p", 0, "seek only this partition (default: all)")
 	f.StringVar(&to, "to", "", "`TARGET`: earliest, latest, an offset, +N, -N or a time")
-	f.StringVar(&datetime, "to-datetime", "", "seek to a `TIME` as Kafka's tools do: by record timestamps, and in UTC unless it has a zone")
+	f.StringVar(&datetime, "to-datetime", "", "seek to a `TIME` as Kafka's tools do: by record timestamps, in UTC unless it has a zone, and for a group also forward")
 	clock.Register(c, "--to")
 	f.BoolVar(&dryRun, "dry-run", false, "show the new offsets without changing anything")
 	f.BoolVar(&force, "force", false, "seek even if the group has live members")
@@ -151,7 +155,8 @@ func (a commands) seekRequest(to string) (topology.SeekRequest, error) {
 }
 
 // seek applies request once to each topic. With an error it returns the changes already made.
-func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, group string, topics []string, request topology.SeekRequest) ([]topology.PositionChange, error) {
+// maySkip makes a seek to a past time move partitions forward too.
+func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, group string, topics []string, request topology.SeekRequest, maySkip bool) ([]topology.PositionChange, error) {
 	if request.Offset != nil && request.Offset.LooksLikeTime() {
 		if err := a.checkAmbiguousOffset(ctx, client, topics, int64(*request.Offset)); err != nil {
 			return nil, err
@@ -172,6 +177,9 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, grou
 	for _, topic := range topics {
 		request.Topic = topic
 		moved, err := client.Seek(ctx, group, request)
+		if err == nil && maySkip {
+			err = moveHeldBack(ctx, client, group, request, moved)
+		}
 		if err != nil {
 			return changes, command.Explain(liveMembersHint(err, "or use --force unless it is a Kafka group"), kind+" "+group)
 		}
@@ -181,6 +189,23 @@ func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, grou
 		changes = append(changes, moved...)
 	}
 	return changes, nil
+}
+
+// moveHeldBack moves the partitions that a seek has left behind its time, and updates their changes.
+func moveHeldBack(ctx context.Context, client *apiclient.Client, group string, seek topology.SeekRequest, changes []topology.PositionChange) error {
+	for i, c := range changes {
+		if !seek.HeldBack(c) {
+			continue
+		}
+		moved, err := client.Seek(ctx, group, topology.SeekRequest{
+			Topic: c.Topic, Partition: &c.Partition, To: topology.SeekOffset, Offset: c.Requested, Force: seek.Force, DryRun: seek.DryRun,
+		})
+		if err != nil {
+			return fmt.Errorf("partition %d and later ones may not have moved forward: %w", c.Partition, err)
+		}
+		copy(changes[i:i+1], moved)
+	}
+	return nil
 }
 
 // checkAmbiguousOffset accepts a number that looks like a time only if every topic has that offset.

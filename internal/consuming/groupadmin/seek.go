@@ -22,8 +22,8 @@ import (
 )
 
 // Seek moves a group's committed offsets on a topic, discards its pending retries there, and
-// returns once that is durable. A dry run only reports the changes, and is allowed while members
-// are live.
+// returns once that is durable. A seek to a past time drops nothing: see replay. A dry run only
+// reports the changes, and is allowed while members are live.
 //
 // Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrConflict for an unforced seek
 // with live members, and those of the Appender.
@@ -35,6 +35,9 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 	if err != nil {
 		return nil, err
 	}
+	if n := ad.cfg.Members.LiveMembers(group); n > 0 && !r.Force && !r.DryRun {
+		return nil, liveMembersError(group, n)
+	}
 	if len(t.Boundaries()) > 0 && !r.DryRun {
 		hold := keyorder.Hold{Group: group, Topic: t.ID, Seek: uuid.New()}
 		defer ad.releaseOrder(ctx, t, hold)
@@ -43,14 +46,64 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 			return nil, fmt.Errorf("seek on %s, which keeps key order: %w", t.Name, err)
 		}
 	}
-	changes, err := ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal})
-	hadOffsets := needsOffsets(r) || slices.ContainsFunc(changes, func(c topology.PositionChange) bool { return c.From != nil })
+	c := seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal}
+	if r.IsReplay(ad.cfg.Now()) {
+		return ad.replay(ctx, t, c)
+	}
+	changes, err := ad.seekAtLeaders(ctx, t, c)
+	fillOmittedOffsets(r, changes)
+	return changes, err
+}
+
+// fillOmittedOffsets reports a partition without a stored offset as Group does, and returns true, unless
+// the group is new to the topic.
+func fillOmittedOffsets(r topology.SeekRequest, changes []topology.PositionChange) (hasOffsets bool) {
+	hasOffsets = needsOffsets(r) || slices.ContainsFunc(changes, func(c topology.PositionChange) bool { return c.From != nil })
 	for i := range changes {
-		if hadOffsets && changes[i].From == nil {
-			changes[i].From = new(topology.Offset(0)) // as Group reports a partition without a stored offset
+		if hasOffsets && changes[i].From == nil {
+			changes[i].From = new(topology.Offset(0))
 		}
 	}
-	return changes, err
+	return hasOffsets
+}
+
+// replay is a seek to a past time. It leaves the partitions alone that are behind that time, and keeps the
+// retries of the records before it. A group that is new to the topic starts at the time.
+//
+// The plan is made here, because a leader cannot tell a new group from one whose offsets it omits.
+func (ad *Admin) replay(ctx context.Context, t topology.Topic, c seekCall) ([]topology.PositionChange, error) {
+	plan, err := ad.preview(ctx, t, c)
+	if err != nil {
+		return nil, err
+	}
+	hasOffsets := fillOmittedOffsets(c.Request, plan)
+	moves := topology.HoldBack(plan)
+	if c.Request.DryRun {
+		return plan, nil
+	}
+	if !hasOffsets {
+		return ad.seekAtLeaders(ctx, t, c)
+	}
+
+	// The leaders get offsets. If they looked up the time again, they could find a later one.
+	c.Request = topology.SeekRequest{Topic: t.Name, To: topology.SeekShift, Shift: new(int64(0)), Force: c.Request.Force}
+	c.Replay = true
+	c.Partitions = nil
+	c.Shifted = map[topology.Partition]topology.Offset{}
+	for _, move := range moves {
+		c.Partitions = append(c.Partitions, move.Partition)
+		c.Shifted[move.Partition] = move.To
+	}
+	if _, err := ad.seekAtLeaders(ctx, t, c); err != nil {
+		return nil, err
+	}
+	return plan, nil
+}
+
+// preview returns the changes that c would make now.
+func (ad *Admin) preview(ctx context.Context, t topology.Topic, c seekCall) ([]topology.PositionChange, error) {
+	c.Request.DryRun = true
+	return ad.seekAtLeaders(ctx, t, c)
 }
 
 // needsOffsets reports whether r is invalid for a group that has not consumed the topic.
@@ -69,8 +122,10 @@ type seekCall struct {
 	Group      string               `json:"group"`
 	Partitions []topology.Partition `json:"partitions"`
 	Request    topology.SeekRequest `json:"request"`
-	// Shifted holds the targets of a relative seek, resolved beforehand so that a retry is idempotent.
+	// Shifted holds the targets of a relative seek or a replay, resolved beforehand so that a retry is idempotent.
 	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
+	// Replay keeps the pending retries below the targets.
+	Replay bool `json:"replay,omitempty"`
 	// From replaces the stored offsets in PlanSeek.
 	From map[topology.Partition]topology.Offset `json:"from,omitempty"`
 	// Principal is charged for new offsets.
@@ -132,13 +187,8 @@ func normalizeSeek(r *topology.SeekRequest) (err error) {
 // that fails may have moved some partitions. Unless it is relative, it is safe to repeat.
 func (ad *Admin) seekAtLeaders(ctx context.Context, t topology.Topic, c seekCall) ([]topology.PositionChange, error) {
 	r := c.Request
-	if n := ad.cfg.Members.LiveMembers(c.Group); n > 0 && !r.Force && !r.DryRun {
-		return nil, liveMembersError(c.Group, n)
-	}
-	if r.To == topology.SeekShift && !r.DryRun {
-		preview := c
-		preview.Request.DryRun = true
-		plan, err := ad.seekAtLeaders(ctx, t, preview)
+	if r.To == topology.SeekShift && !r.DryRun && c.Shifted == nil {
+		plan, err := ad.preview(ctx, t, c)
 		if err != nil {
 			return nil, err
 		}
@@ -293,7 +343,7 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 	if err := ad.cfg.State.Ledger.AddTopic(seek.Principal, group, tp, t.Partitions); err != nil {
 		return nil, err
 	}
-	if err := ad.moveAll(ctx, group, &t, changes, r.Force); err != nil {
+	if err := ad.moveAll(ctx, &seek, &t, changes); err != nil {
 		return nil, err
 	}
 	return changes, nil
@@ -342,17 +392,19 @@ func (ad *Admin) seekTarget(ctx context.Context, t *topology.Topic, p topology.P
 
 // moveAll durably applies changes and fills in their previous offsets. Joins are blocked meanwhile,
 // because a member that read the old offset would commit over the new one.
-func (ad *Admin) moveAll(ctx context.Context, group string, t *topology.Topic, changes []topology.PositionChange, force bool) error {
+func (ad *Admin) moveAll(ctx context.Context, seek *seekCall, t *topology.Topic, changes []topology.PositionChange) error {
+	group := seek.Group
 	tp := ad.cfg.Store.Topic(*t)
 	logs := make([]*offsets.Log, 0, len(changes))
-	live := ad.cfg.Members.Seek(group, t, changes, force, func() {
+	live := ad.cfg.Members.Seek(group, t, changes, seek.Request.Force, func() {
 		now := ad.cfg.Now().UnixMilli()
 		for i := range changes {
 			c := &changes[i]
 			if before, ok := ad.cfg.Store.Get(tp, c.Partition, group); ok {
 				c.From = &before.Offset
 			}
-			logs = append(logs, ad.cfg.Store.Set(tp, c.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: c.To, Timestamp: now, Reason: offsets.BySeek}}))
+			entry := offsets.Entry{Offset: c.To, Timestamp: now, Reason: offsets.BySeek}
+			logs = append(logs, ad.cfg.Store.Set(tp, c.Partition, group, offsets.Change{Entry: entry, Replay: seek.Replay}))
 		}
 	})
 	if live > 0 {
@@ -366,13 +418,12 @@ func liveMembersError(group string, members int) error {
 	return fmt.Errorf(`%w: group %q has live members (%d); stop them or set "force": true`, topology.ErrConflict, group, members)
 }
 
-// PlanSeek is a dry run of Seek for a group whose committed offsets are stored elsewhere, such as a
-// Kafka group. from holds those offsets.
+// PlanSeek resolves the targets of a seek for a group whose committed offsets are stored elsewhere, such
+// as a Kafka group. from holds those offsets. It holds back no partition.
 func (ad *Admin) PlanSeek(ctx context.Context, group string, r topology.SeekRequest, from map[topology.Partition]topology.Offset) ([]topology.PositionChange, error) {
 	t, partitions, err := ad.checkSeek(ctx, group, &r)
 	if err != nil {
 		return nil, err
 	}
-	r.DryRun = true
-	return ad.seekAtLeaders(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, From: from})
+	return ad.preview(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, From: from})
 }

@@ -76,7 +76,8 @@ func (a Admin) Group(ctx context.Context, group string) (topology.GroupDetail, e
 	return a.co.calls.describe.AtLeader(ctx, call.Read, a.co.logs.ShardOf(group), group)
 }
 
-// Seek moves the committed offsets of a group, which must be empty even with r.Force.
+// Seek moves the committed offsets of a group, which must be empty even with r.Force. A replay moves
+// none of them forward.
 func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
 	d, err := a.Group(ctx, group)
 	if err != nil {
@@ -89,8 +90,15 @@ func (a Admin) Seek(ctx context.Context, group string, r topology.SeekRequest) (
 		}
 	}
 	changes, err := a.co.cfg.Native.PlanSeek(ctx, group, r, from)
-	if err == nil && !r.DryRun {
-		_, err = a.co.calls.move.AtLeader(ctx, call.Idempotent, a.co.logs.ShardOf(group), moveRequest{group, changes})
+	if err != nil {
+		return nil, err
+	}
+	moves := changes
+	if r.IsReplay(time.Now()) {
+		moves = topology.HoldBack(changes)
+	}
+	if !r.DryRun {
+		_, err = a.co.calls.move.AtLeader(ctx, call.Idempotent, a.co.logs.ShardOf(group), moveRequest{group, moves})
 	}
 	return changes, err
 }

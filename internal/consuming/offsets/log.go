@@ -48,6 +48,7 @@ type Change struct {
 	hold     *Hold
 	Settings []byte // as stored
 	Deleted  bool
+	Replay   bool // a seek that keeps the pending retries below its offset; not stored
 }
 
 // value encodes c, which must not be a deletion.
@@ -306,7 +307,8 @@ func (l *Log) DurableOffset(group string) topology.Offset {
 }
 
 // dropPassed drops the settled retries and the suspects that a new committed offset has passed. A seek
-// or the group's deletion drops all of them, the hold and the failure counts. The caller holds mu.
+// or the group's deletion drops all of them, the hold and the failure counts, except for the retries that
+// a replay would not repeat. The caller holds mu.
 func (l *Log) dropPassed(group string, c *Change) {
 	rs := l.retries[group]
 	all := c.Deleted || c.Reason == BySeek
@@ -321,7 +323,10 @@ func (l *Log) dropPassed(group string, c *Change) {
 		return
 	}
 	for _, o := range rs.sorted() {
-		if all || rs.byOffset[o].Done && o < c.Offset {
+		isPassed := o < c.Offset
+		isSettled := isPassed && rs.byOffset[o].Done
+		isKept := isPassed && c.Replay
+		if isSettled || (all && !isKept) {
 			l.setRetry(group, o, nil)
 		}
 	}

@@ -44,7 +44,7 @@ type PositionChange struct {
 	Partition Partition `json:"partition"`
 	From      *Offset   `json:"from"` // nil if there was no committed offset
 	To        Offset    `json:"to"`
-	Requested *Offset   `json:"requested,omitempty"` // set if the target was outside the log and To was clamped
+	Requested *Offset   `json:"requested,omitempty"` // the target, if it was clamped to the log or held back
 
 	// For a queue, these are upper bounds of the jobs that the seek affects.
 	MaxSkipped        int64 `json:"maxSkipped,omitempty"`        // unsettled ones that never run
@@ -56,7 +56,7 @@ type PositionChange struct {
 func (r *SeekRequest) Warnings(changes []PositionChange) (warnings []string) {
 	clamped := 0
 	for _, c := range changes {
-		if c.Requested != nil {
+		if c.Requested != nil && !r.HeldBack(c) {
 			clamped++
 		}
 	}
@@ -67,6 +67,7 @@ func (r *SeekRequest) Warnings(changes []PositionChange) (warnings []string) {
 			warnings = append(warnings, fmt.Sprintf("%d was used as an offset, but looks like a timestamp or date", *r.Offset))
 		}
 	}
+	warnings = append(warnings, r.replayWarnings(changes)...)
 	if warning := units.TimeWarning(r.Time); warning != "" {
 		warnings = append(warnings, warning)
 	}

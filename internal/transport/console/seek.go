@@ -20,7 +20,8 @@ type seekView struct {
 
 type seekRow struct {
 	topology.PositionChange
-	margins topology.Margins
+	margins  topology.Margins
+	heldBack bool
 }
 
 func (c seekRow) Effect() badge {
@@ -31,6 +32,8 @@ func (c seekRow) Effect() badge {
 		return badge{"Replays " + formatCount(c.MaxRepeated), "warn"}
 	case c.To < *c.From:
 		return badge{"Replays " + formatCount(c.margins.Count(c.To, *c.From)), "warn"}
+	case c.heldBack:
+		return badge{"Unchanged: behind that time", ""}
 	case c.To > *c.From:
 		return badge{"Skips " + formatCount(c.margins.Count(*c.From, c.To)), "bad"}
 	}
@@ -79,7 +82,7 @@ func showSeek(r *request) (any, error) {
 	t, _ := r.Broker.Metadata.DescribeTopic(r.ctx, r.Caller, req.Topic) // without it, margins count as records
 	rows := make([]seekRow, len(changes))
 	for i, c := range changes {
-		rows[i] = seekRow{c, t.MarginsOf(c.Partition)}
+		rows[i] = seekRow{c, t.MarginsOf(c.Partition), req.HeldBack(c)}
 	}
 	v.Time, v.Warnings, v.Changes = req.Time, req.Warnings(changes), paginate(r, rows)
 	return v, err

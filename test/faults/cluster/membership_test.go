@@ -246,6 +246,7 @@ func TestSeekOnClusters(t *testing.T) {
 			shown(scaled(1, 1), "after latest")
 			seek(1, all(`"to":"earliest"`))
 			shown(scaled(0, 1), "after earliest")
+			seek(1, all(`"to":"latest"`)) // a seek to a past time moves no partition forward
 			seek(0, all(fmt.Sprintf(`"to":"time","time":%q`, cut.Add(2*time.Millisecond).UTC().Format(time.RFC3339Nano))))
 			shown(scaled(1, 2), "after a time")
 			seek(size/2, all(`"to":"offset","offset":1`))

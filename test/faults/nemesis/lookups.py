@@ -143,7 +143,8 @@ class Lookups:
             self.w.history.violate("a valid seek was rejected", str(response.body))
         if response.status != 200:
             return False
-        self._check_time("a seek", write, response.body["positions"][0]["to"])
+        change = response.body["positions"][0]  # the group may be behind that time
+        self._check_time("a seek", write, change.get("requested", change["to"]))
         return True
 
     def _get_job(self, write: Write) -> bool:

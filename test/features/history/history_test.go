@@ -2,6 +2,7 @@ package history
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -273,7 +274,7 @@ func (h *history) checkSeek(want int) {
 		h.partition, h.appended[want].Format(time.RFC3339Nano))
 	var result struct{ Positions []topology.PositionChange }
 	h.Broker(0).Do("POST /v1/groups/readers/seek", request, &result)
-	if len(result.Positions) != 1 || int(result.Positions[0].To) != want {
+	if len(result.Positions) != 1 || int(*cmp.Or(result.Positions[0].Requested, &result.Positions[0].To)) != want {
 		h.t.Errorf("the seek resolves to %+v, want offset %d", result.Positions, want)
 	}
 }
