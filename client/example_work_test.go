@@ -34,7 +34,7 @@ func ExampleClient_Work() {
 	}
 	defer c.Close()
 
-	if err := c.DeclareQueue(ctx, "resize", "images", client.QueueSettings{MaxDeliveries: new(10)}); err != nil {
+	if err := c.DeclareQueue(ctx, "resize", "images", client.QueueSettings{MaxRate: "100/1m"}); err != nil {
 		log.Fatal(err)
 	}
 	cfg := client.WorkConfig{Queue: "resize", Topic: "images", Concurrency: 8, JobTimeout: time.Minute, StopTimeout: 25 * time.Second}

@@ -27,7 +27,7 @@ var (
 )
 
 // Delay returns a record header that makes queues deliver the record d after it is stored. Consumer
-// groups ignore it. The delay must end within the topic's retention, or the record is dead-lettered.
+// groups ignore it. Unless a queue reads the topic, the delay must end within the topic's retention.
 func Delay(d time.Duration) Header { return Header{"skein-delay", []byte(max(d, 0).String())} }
 
 // DeliverAt is like [Delay], for a time on the brokers' clocks.

@@ -10,4 +10,5 @@ try {
   if (!(error instanceof NotWritten && error.status === 409)) throw error; // 409: it has another partitioner
 }
 await client.produce("orders", { source: "javascript-http" }, { key: "customer-7" });
+await client.declareQueue("javascript-http", "orders", { from: "earliest" }); // other queues read it too
 await client.work("javascript-http", "orders", (job) => console.log(job.key, job.value));

@@ -13,4 +13,5 @@ def bill(job: Job) -> None:
     print("billed", job.key, job.value, flush=True)
 
 
+client.declare_queue("billing", "orders", from_="earliest")  # other queues read it too
 client.work("billing", "orders", bill, concurrency=8)

@@ -61,10 +61,7 @@ def _change_topic(session: Session, name: str, partitions: int | None, config: S
             send_change(session, _calls.change_topic(name, None, config))
 
 
-def declare_queue(
-    session: Session, queue: str, topic: Topics, settings: Settings, initial: Settings | None = None
-) -> None:
-    """initial has defaults that only a new queue gets."""
+def declare_queue(session: Session, queue: str, topic: Topics, settings: Settings) -> None:
     topics = _calls.topic_list(topic)
     changes = {
         name: value
@@ -79,7 +76,7 @@ def declare_queue(
         return compare_settings(json.loads(change.body), _UNSET_LIMITS | current)
 
     def write() -> None:
-        definition = given({**(initial or {}), **settings, "topics": topics})
+        definition = given({**settings, "topics": topics})
         creation = _calls.change_queue("PUT", queue, definition)
         if _needs_change(_send_with_topics(session, creation, topics, 409), changes):
             change_queue = partial(_change_queue, session, queue, topics)

@@ -15,8 +15,6 @@ from .._http import DEFAULT_URL
 from .._sync import Client
 
 _OPTIONS = ("URL", "CLIENT", "PREFIX", "QUEUE_SETTINGS", "HOOKS")
-_MAX_DELIVERIES = 30
-"""Spans almost two hours. The broker's default would not outlast a database's failover."""
 _TOPIC_NAME = re.compile(r"[A-Za-z0-9._-]{1,249}")
 
 
@@ -64,8 +62,7 @@ class Queues:
         for topic in topics:
             self._declare_topic(topic)
         settings = self.options.get("QUEUE_SETTINGS", {}).get(queue, {})
-        initial = {"max_deliveries": _MAX_DELIVERIES}
-        declare_queue(self.client._sessions.get(), self.name(queue), topics, settings, initial)
+        declare_queue(self.client._sessions.get(), self.name(queue), topics, settings)
 
     def _declare_topic(self, topic: str) -> None:
         """Set retainUnsettled, unless an operator has. A producer may have created the topic."""
