@@ -14,5 +14,5 @@ if (call === "declare") {
     .catch((error) => console.log(error instanceof OutcomeUnknown ? "outcome unknown" : "not written"));
 } else {
   const records = call === "stream" ? client.stream(QUEUE, { from: "earliest" }) : client.follow(QUEUE, 0, { offset: 0 });
-  for await (const record of records) console.log("value", record.value);
+  for await (const record of records) console.log("value", record.text);
 }

@@ -20,4 +20,4 @@ elif sys.argv[1] == "produce":
         print("not written")
 else:
     for record in Client(URL).follow(TOPIC, 0, 0):
-        print("value", record.value, flush=True)
+        print("value", record.text, flush=True)
