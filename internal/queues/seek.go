@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -20,7 +21,7 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 	if !slices.Contains(status.Topics, r.Topic) { // the caller may not be allowed to see the others
 		return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrInvalid, queue, r.Topic)
 	}
-	if r.To == topology.SeekTime {
+	if _, err := units.ParseEnum(r.To, topology.SeekTime); err == nil { // in any spelling that a seek accepts
 		return s.seekToTime(ctx, &status, &r)
 	}
 	partitions := partitionsOf(&status, r.Topic)

@@ -98,6 +98,7 @@ func TestQ15SeekToTimeRepeatsOnlyFinishedJobs(t *testing.T) {
 		preview.DryRun = true
 		f.seek(preview, 3)
 		f.receive()
+		request.To = "Time" // as any target may be spelled
 		f.seek(request, 3)
 		f.must(f.settle(core.Settlement{}, running...))
 		f.must(f.settle(core.Settlement{}, f.receiveAll("a", "b", "c")...))
