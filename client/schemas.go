@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"crypto/rand"
 	"net/url"
 	"strings"
 )
@@ -48,7 +47,7 @@ func (c *Client) SendJSON(ctx context.Context, schemas Schemas, records ...Recor
 			return nil, &notSentError{invalid("SendJSON: the records have the topics %q and %q; use one, or TransactJSON", topic, records[i].Topic)}
 		}
 	}
-	positions, err := c.post(ctx, records, schemas, rand.Text())
+	positions, err := c.post(ctx, records, schemas, newIdempotencyKey())
 	if err != nil {
 		return nil, err
 	}
