@@ -12,10 +12,6 @@ import (
 // breaks has a line for each change that the last release's manual needs today. Making a release
 // empties the list.
 var breaks = []intendedBreak{
-	{"TestPackages/pages/python", "Read plain text from `text`", edit{"clients/python/README.md", "in job.value:", "in job.text:"}},
-	{"TestPackages/pages/python", "Read plain text from `text`", edit{"clients/python/README.md", "job.value)", "job.text)"}},
-	{"TestPackages/pages/typescript", "Read plain text from `text`", edit{"clients/typescript/README.md", "job.value)", "job.text)"}},
-	{"TestPackages/pages/typescript", "Read plain text from `text`", edit{"clients/typescript/README.md", "job.value.includes", "job.text.includes"}},
 	{"TestPackages/guides/browsers.md", "Read plain text from `text`", edit{"docs/streams/browsers.md", "record.value)", "record.text)"}},
 	{"TestPackages/guides/key-order.md", "Read plain text from `text`", edit{"docs/streams/key-order.md", "record.value)", "record.text)"}},
 }
