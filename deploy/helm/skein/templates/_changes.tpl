@@ -20,8 +20,8 @@ An entry is applied if any of these holds:
 An upgrade that changes nothing keeps the revision numbers and the files in both, so that it renders the
 same manifest.
 
-The Secret survives an uninstall, so both carry a random id of the installation. Chart 0.6.0 wrote only
-the file of all entries. Helm's history then tells whether and when that was applied.
+The Secret survives an uninstall, so both carry a random id of the installation. A ConfigMap may have
+only the file of all entries. Helm's history then tells whether and when that was applied.
 
 The Job could not keep this state in the brokers instead: it runs their image, which may be older than
 the chart.
@@ -190,7 +190,7 @@ are the root, the ConfigMap, the last success and the wanted entries.
     {{- end -}}
   {{- end -}}
 {{- else -}}
-  {{- /* Chart 0.6.0 applied the whole file, unless the upgrade that wrote it failed. */ -}}
+  {{- /* Such a ConfigMap's whole file was applied, unless the upgrade that wrote it failed. */ -}}
   {{- $lastSucceeded := and $success.revision (eq (add1 $success.revision) (int64 $root.Release.Revision)) -}}
   {{- $writtenEarlier := lt (include "skein.writtenAt" (list $live "skein.yaml" true) | int) (int $success.time) -}}
   {{- if not (or $lastSucceeded $writtenEarlier) }}{{ $applied = dict }}{{ end -}}
@@ -251,7 +251,7 @@ arguments are the root, the Secret's name, whether the chart generates it, the l
   {{- else if $recorded -}}
     {{- $changed = ne $digest $recorded -}}
   {{- else -}}
-    {{- /* The Secret did not exist yet when the last success was rendered, or that was chart 0.6.0. */ -}}
+    {{- /* The Secret did not exist yet when the last success was rendered, or that recorded no digests. */ -}}
     {{- $writtenAt := include "skein.writtenAt" (list $secret $key (not $generated)) | int -}}
     {{- $changed = ge $writtenAt (int $success.time) -}}
   {{- end -}}

@@ -1,8 +1,8 @@
 {{/*
 The security mode, "required" or "optional", or nothing if security is disabled.
 
-With --reuse-values from chart 0.1.0, values.yaml does not apply. Every template therefore allows
-for missing security values and supplies the defaults itself.
+With --reuse-values, the stored values replace values.yaml, and may have no security values. Every
+template therefore supplies the defaults itself.
 */}}
 {{- define "skein.security" -}}
 {{- if (.Values.security).enabled }}{{ .Values.security.mode | default "required" }}{{ end -}}

@@ -25,7 +25,7 @@ data:
 The Secret with a generated password, given the root and its name. A hook creates it, and no revision
 contains it, because a rollback would restore that copy.
 
-Charts up to 0.6.0 did put a copy into each revision. Before 4.2, Helm refuses to roll back to such a
+A stored revision may have a copy all the same. Before 4.2, Helm refuses to roll back to such a
 revision from one without the Secret. With those versions, the copy therefore stays until someone edits
 the password. From then on, that refusal protects the new password.
 
