@@ -56,3 +56,21 @@ func TestQueuesStatus(t *testing.T) {
 		t.Errorf("want only the paused queue in:\n%s", all)
 	}
 }
+
+func TestQueuesReplayAndRename(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.Create("mails", 1)
+	mustRun(t, b, "reminder\n", "produce", "mails", "--delay", "3d")
+	mustRun(t, b, "invoice\n", "produce", "mails")
+	mustRun(t, b, "", "queues", "work", "mail", "--topic", "mails", "--num", "1", "--", "true")
+
+	wantRun(t, b, 0, "runs again: up to 1", "queues seek mail --to 1h")
+	wantRun(t, b, 0, "reminder", "jobs list mail --state waiting")
+	wantRun(t, b, 0, "invoice", "jobs list mail --state ready")
+
+	const cause = `queue "mail" has finished 1 job of topic mails`
+	wantRun(t, b, 1, cause, "queues work renamed --topic mails --num 1 -- true")
+	wantRun(t, b, 1, cause, "queues create renamed -t mails")
+	wantRun(t, b, 0, "", "queues create renamed -t mails --from latest")
+}

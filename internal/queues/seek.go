@@ -21,9 +21,6 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 	if !slices.Contains(status.Topics, r.Topic) { // the caller may not be allowed to see the others
 		return nil, fmt.Errorf("%w: queue %q does not read topic %q", topology.ErrInvalid, queue, r.Topic)
 	}
-	if _, err := units.ParseEnum(r.To, topology.SeekTime); err == nil { // in any spelling that a seek accepts
-		return s.seekToTime(ctx, &status, &r)
-	}
 	partitions := partitionsOf(&status, r.Topic)
 	from := map[topology.Partition]topology.Offset{}
 	for partition, p := range partitions {
@@ -32,6 +29,9 @@ func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest
 	changes, err := s.cfg.PlanSeek(ctx, queue, r, from)
 	if err != nil {
 		return changes, err
+	}
+	if _, err := units.ParseEnum(r.To, topology.SeekTime); err == nil { // in any spelling that a seek accepts
+		return s.seekToTime(ctx, &status, &r, changes)
 	}
 	// The skipped jobs include those that were stored while the targets were resolved.
 	recent := partitions

@@ -30,16 +30,8 @@ type repeatResult struct {
 
 // seekToTime repeats the finished jobs from the targets on (Q15). It changes nothing until it has counted
 // them in every partition.
-func (s *Service) seekToTime(ctx context.Context, status *topology.QueueStatus, r *topology.SeekRequest) ([]topology.PositionChange, error) {
+func (s *Service) seekToTime(ctx context.Context, status *topology.QueueStatus, r *topology.SeekRequest, targets []topology.PositionChange) ([]topology.PositionChange, error) {
 	partitions := partitionsOf(status, r.Topic)
-	ends := map[topology.Partition]topology.Offset{}
-	for partition, p := range partitions {
-		ends[partition] = p.End // finished jobs can lie beyond the queue's position
-	}
-	targets, err := s.cfg.PlanSeek(ctx, status.Name, *r, ends)
-	if err != nil {
-		return nil, err
-	}
 	t, err := s.cfg.Topics.Current(ctx, r.Topic)
 	if err != nil {
 		return nil, err
