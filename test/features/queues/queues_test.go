@@ -63,6 +63,8 @@ func ack(q *queue) {
 	}
 	q.awaitCounts("acked=3")
 	q.wantNone()
+	q.want(400, "POST /v1/queues/$Q-other/receive?topic=$Q", "")
+	q.want(201, "PUT /v1/queues/$Q-other", `{"from":"earliest"}`)
 	if r := q.want(200, "POST /v1/queues/$Q-other/receive", `{"topic":"$Q","wait":"30s","maxRecords":1,"lease":null}`); !strings.Contains(r.Body, `"a1"`) {
 		q.Errorf("another queue received %s", r.Body)
 	}
