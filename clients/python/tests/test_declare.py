@@ -61,11 +61,11 @@ class Declarations(BrokerCase):
         self.client.declare_queue(self.topic, self.topic, **kept, retry_delay=3600, max_rate="5/1s")
         resets = dict.fromkeys([*kept, "retry_delay_max", "max_rate", "colour"])
         with self.assertLogs("skeinmq", "WARNING") as logs:
-            self.client.declare_queue(self.topic, self.topic, **resets, max_deliveries=9)
+            self.client.declare_queue(self.topic, self.topic, **resets, max_deliveries=99)
         self.assertIn("retry_delay_max keeps its value", logs.output[0])
         queue = self.brokers.admin("GET", f"/queues/{self.topic}")
         self.assertEqual({name: queue[name] for name in kept}, kept)
-        self.assertEqual((queue.get("maxRate"), queue["maxDeliveries"]), (None, 9))
+        self.assertEqual((queue.get("maxRate"), queue["maxDeliveries"]), (None, 99))
         with self.assertRaisesRegex(NotWritten, "fixed"):
             self.client.declare_queue(self.topic, self.topic, ordering="none", max_rate=None)
 
