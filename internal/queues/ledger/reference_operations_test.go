@@ -251,6 +251,9 @@ func (m *reference) seekToTime(from topology.Offset) {
 	for _, job := range m.q().Jobs(m.records[from:]) {
 		outcome := m.rows[job.Offset].outcome
 		isForgotten := job.State == topology.StateSettled
+		if isForgotten && job.Offset < m.q().Start {
+			continue
+		}
 		if outcome != "" && (outcome != topology.StateCanceled || isForgotten) {
 			repeated = append(repeated, job.Offset)
 		}

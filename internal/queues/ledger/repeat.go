@@ -42,8 +42,14 @@ func (q *Queue) PlanRepeat(r *Repetition) Stretch {
 	return Stretch{Definition: q.Definition, From: r.At, To: r.End, Room: MaxPage}
 }
 
+// repeats leaves out the jobs that the queue has passed over, at its creation or by a seek. They may never
+// have run here, and another queue may have run or canceled them.
 func (q *Queue) repeats(job *Job) bool {
-	return job.place == placeFinished && job.State != topology.StateCanceled && job.Offset >= q.m.released
+	wasPassedOver := job.State == topology.StateSettled && job.Offset < q.Start
+	if wasPassedOver || job.State == topology.StateCanceled {
+		return false
+	}
+	return job.place == placeFinished && job.Offset >= q.m.released
 }
 
 // CountRepeats adds a page to r. It fails if Rewind could not repeat a job.

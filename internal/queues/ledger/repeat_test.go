@@ -71,6 +71,23 @@ func TestQ15RepeatedJobsKeepKeyOrder(t *testing.T) {
 	w.check(w.status().Lost == 0, "a key has counted its jobs twice")
 }
 
+// A queue that replaces another starts behind the jobs of that one.
+func TestQ15JobsBeforeTheStartAreNotRepeated(t *testing.T) {
+	w := withRecords(t, "", 0, 0, 0)
+	late := *w.q().Definition
+	late.Revision = 2
+	late.Reset = 2
+	late.Start = 2
+	w.m.Define(w.now, &late)
+	w.settle(w.receive(2)[0], core.VerdictAck)
+
+	r, err := w.countRepeats(0, MaxPage)
+	w.must(err)
+	w.must(w.repeat(&r))
+	w.advance(time.Millisecond)
+	w.receive(2)
+}
+
 func TestQ15RepeatedJobsAreParked(t *testing.T) {
 	const n = 200_000
 	w := newWorld(t, "")
