@@ -86,8 +86,10 @@ const fetchAtImport = globalThis.fetch;
 export function fetchIsCustomized(): boolean {
   if (globalThis.fetch !== fetchAtImport) return true;
   return DISPATCHERS.some((name) => {
-    const dispatcher = Reflect.get(globalThis, name) as object | undefined;
-    return dispatcher !== undefined && dispatcher.constructor.name !== "Agent";
+    const dispatcher = Reflect.get(globalThis, name) as { dispatch: unknown } | undefined;
+    if (dispatcher === undefined) return false;
+    const hasInterceptors = dispatcher.dispatch !== dispatcher.constructor.prototype.dispatch;
+    return hasInterceptors || dispatcher.constructor.name !== "Agent";
   });
 }
 

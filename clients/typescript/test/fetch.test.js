@@ -11,6 +11,13 @@ const SET_AGENT = `
   new Headers();
   const key = Symbol.for("undici.globalDispatcher.1");
   globalThis[key] = new (class ProxyAgent extends globalThis[key].constructor {})();`;
+// undici's compose returns such a proxy of the agent.
+const INTERCEPT = `
+  new Headers();
+  const key = Symbol.for("undici.globalDispatcher.1");
+  const agent = globalThis[key];
+  const dispatch = (options, handler) => agent.dispatch(options, handler);
+  globalThis[key] = new Proxy(agent, { get: (target, name) => (name === "dispatch" ? dispatch : target[name]) });`;
 const WRAP_FETCH = `
   const original = fetch;
   globalThis.fetch = function fetch(url, init) { return original(url, init); };`;
@@ -19,6 +26,7 @@ const cases = [
   { name: "the default dispatcher", later: "new Headers();", want: ["http", "http"] },
   { name: "a dispatcher set before the import", before: SET_AGENT, want: ["fetch", "fetch"] },
   { name: "a dispatcher set later", later: SET_AGENT, want: ["http", "fetch"] },
+  { name: "an interceptor set later", later: INTERCEPT, want: ["http", "fetch"] },
   { name: "a fetch that is passed", options: "{ fetch }", want: ["fetch", "fetch"] },
   { name: "a fetch replaced later", later: WRAP_FETCH, want: ["http", "fetch"] },
 ];
