@@ -245,7 +245,7 @@ func (q *queueState) evaluate(limits Limits) (Status, string) {
 	case q.At.Sub(q.LostAt) < lossWarning:
 		return Warn, fmt.Sprintf("jobs were deleted before they were finished; partition %d has lost %d", q.Partition, q.Lost)
 	case q.BacklogFull:
-		return Warn, fmt.Sprintf("producers are rejected; partition %d has no space left because of its unfinished job at offset %d",
+		return Warn, fmt.Sprintf("producers are rejected; partition %d has no space left because of its dead letters or its unfinished job at offset %d",
 			q.Partition, q.Start)
 	case full:
 		return Warn, fmt.Sprintf("new records will not be delivered; the limit %s is reached", q.Limit)

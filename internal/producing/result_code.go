@@ -109,6 +109,8 @@ func (a *resultErrors) of(code resultCode) error {
 		a.made[code] = fmt.Errorf("the range leader, broker %d, could not write the records", a.to)
 	case code == codeNotHere:
 		a.made[code] = fmt.Errorf("%w: broker %d does not lead the range now", reason, a.to)
+	case code == codeBacklogFull:
+		a.made[code] = fmt.Errorf("%w: reported by the range leader, broker %d; see 'broker cluster status'", reason, a.to)
 	default:
 		a.made[code] = fmt.Errorf("%w: reported by the range leader, broker %d", reason, a.to)
 	}

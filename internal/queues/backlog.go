@@ -3,7 +3,6 @@ package queues
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -14,17 +13,28 @@ import (
 )
 
 // Retention that waits must not fill the disks (Q10). A leader therefore rejects the records of a partition
-// in two cases, and takes those of all others:
+// in these cases, and takes those of all others:
 //
 //   - Retention waits for a queue there, and a replica is short of space.
+//   - A replica is short of space, and a queue there is turning its jobs into letters that never expire.
 //   - The topic has retainUnsettled, and the records from the floor on exceed its retentionBytes.
 
-// heldLog is a partition whose retention waits for a queue.
+// heldLog is a partition whose records a queue keeps, as jobs or as dead letters.
 type heldLog struct {
-	topic string
-	queue string // with the oldest unsettled job
-	token token.Token
+	topic   string
+	token   token.Token
+	queue   string
+	letters string // the topic that the queue's letters are filling; empty if retention waits for its jobs
 }
+
+func (h heldLog) Error() string {
+	if h.letters == "" {
+		return h.Unwrap().Error()
+	}
+	return fmt.Sprintf("dead letters of queue %q are filling topic %s; fix its workers or delete it, and give that topic a retention", h.queue, h.letters)
+}
+
+func (h heldLog) Unwrap() error { return topology.HeldByError{Queue: h.queue} }
 
 // heldLogs is immutable.
 type heldLogs map[topology.LogID]heldLog
@@ -58,6 +68,7 @@ func (ld *Leader) updateFloors(ctx context.Context) {
 			retaining++
 		}
 	})
+	ld.holdLetterSources(ctx, held)
 	ld.held.Store(&held)
 	ld.retaining.Set(float64(retaining))
 }
@@ -69,26 +80,28 @@ func (ld *Leader) CheckSpace(log topology.LogID) error {
 	if !isHeld || !ld.cfg.IsShort(h.token) {
 		return nil
 	}
-	return fmt.Errorf("%s/%d: disk space is short: %w", h.topic, log.Partition, topology.HeldByError{Queue: h.queue})
+	return fmt.Errorf("%s/%d: disk space is short: %w", h.topic, log.Partition, h)
 }
 
 // Troubles names the queues because of which CheckSpace rejects records.
 func (ld *Leader) Troubles() (list []topology.Trouble) {
-	topics := map[string][]string{} // by queue
 	for _, h := range *ld.held.Load() {
-		if ld.cfg.IsShort(h.token) && !slices.Contains(topics[h.queue], h.topic) {
-			topics[h.queue] = append(topics[h.queue], h.topic)
+		if !ld.cfg.IsShort(h.token) {
+			continue
 		}
+		rejects := fmt.Sprintf("disk space is short, so it rejects writes to some partitions of %s, because ", h.topic)
+		trouble := topology.Trouble{
+			What: rejects + fmt.Sprintf("unfinished jobs of queue %q keep expired records there", h.queue),
+			Do:   "Finish the jobs that 'broker topics retention' names, delete the queue if nobody uses it, or add disk space.",
+		}
+		if h.letters != "" {
+			trouble.What = rejects + fmt.Sprintf("dead letters of queue %q are filling topic %s", h.queue, h.letters)
+			trouble.Do = "Fix the queue's workers or delete it. Then give that topic a retention, or add disk space."
+		}
+		list = append(list, trouble)
 	}
-	for _, queue := range slices.Sorted(maps.Keys(topics)) {
-		slices.Sort(topics[queue])
-		list = append(list, topology.Trouble{
-			What: fmt.Sprintf("disk space is short, so it rejects writes to the partitions of %s in which unfinished jobs of queue %q keep expired records",
-				strings.Join(topics[queue], ", "), queue),
-			Do: "Finish the jobs that 'broker topics retention' names, delete the queue if nobody uses it, or add disk space.",
-		})
-	}
-	return list
+	slices.SortFunc(list, func(a, b topology.Trouble) int { return strings.Compare(a.What, b.What) })
+	return slices.Compact(list)
 }
 
 // minBacklogAllowance is the least by which the writes that finish jobs may exceed retentionBytes. The
@@ -141,6 +154,9 @@ func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, d *ledger.
 		status.Retaining = pt.retention.waitsAt(t, pt.log.Partition, status.Start)
 		status.BacklogFull = status.Retaining && ld.cfg.IsShort(pt.token)
 		policy.RetentionAge = 0
+	}
+	if (*ld.held.Load())[pt.log].queue == d.Name {
+		status.BacklogFull = ld.cfg.IsShort(pt.token)
 	}
 	if t.Config.RetainsUnsettled() {
 		status.BacklogFull = status.BacklogFull || ld.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)

@@ -42,6 +42,8 @@ type Leader struct {
 	history   *history.Store
 	exports   exportCache
 	retaining prometheus.Gauge
+
+	shortageLetters shortageLetters
 }
 
 func newLeader(pr *peers, memory *fair.Pool) *Leader {

@@ -3,6 +3,7 @@ package retention
 import (
 	"fmt"
 	"net/http"
+	"strings"
 	"testing"
 	"time"
 
@@ -94,5 +95,35 @@ func TestExistingDeadLetterTopicExpiresOnlyIfItSaysSo(t *testing.T) {
 		for _, topic := range kept {
 			c.wantNoDeletion(topic)
 		}
+	}, shortWeek)
+}
+
+// A worker gives up on every job. Its letters never expire, but they stop only its own topic.
+func TestDeadLettersDoNotFillTheDisk(t *testing.T) {
+	integration.Simulation(t)
+	onOneAndThree(t, func(c *cluster) {
+		c.createTopic("mails", "")
+		c.createPlainQueue("mails", "mails")
+		c.createTopic("stream", "")
+		c.setFreeSpace(0, 48<<20)
+		for rejected := 0; rejected < 20; {
+			if c.produceLarge("mails") == http.StatusOK {
+				c.kill("mails")
+				rejected = 0
+			} else {
+				rejected++
+			}
+			c.produce("stream")
+			time.Sleep(time.Second)
+		}
+		if status := c.ok("GET /v1/cluster", "").Body; !strings.Contains(status, "are filling topic dlq.mails") {
+			c.t.Errorf("the status does not name the letters: %s", status)
+		}
+		if !c.queue("mails").Partitions[0].BacklogFull {
+			c.t.Error("the queue's status does not show the rejections")
+		}
+
+		c.configure("dlq.mails", `"retentionMs":2000`)
+		c.await("writes to resume", func() bool { return c.produceLarge("mails") == http.StatusOK })
 	}, shortWeek)
 }
