@@ -32,7 +32,7 @@ info:
     also report ignored headers such as `X-Idempotency-Key`, `Partition-Key` and unknown `Skein-*` names.
 
     Bodies may be chunked. `deflate` may be zlib or raw, and `snappy` block or framed. JSON may have a byte order
-    mark, or else a `charset` that browsers know, such as Latin-1. Admin bodies are limited to 64 KiB, and HTTP/2 to 256
+    mark, or else a `charset` that browsers know, such as `ISO-8859-1`. Admin bodies are limited to 64 KiB, and HTTP/2 to 256
     concurrent requests per connection. Headers must arrive within 10 seconds and bodies within 2 minutes. Idle
     connections close after 2 minutes. Tokens of the ring are JSON strings because they need 64 bits.
 

@@ -62,7 +62,7 @@ func TestQueues(t *testing.T) {
 		"queues work q -t t --job-timeout -1s -- x":   {2, "--job-timeout"},
 		"queues work q -t t --postpone 0 -- x":        {2, "--postpone"},
 		"queues work q -t t --postpone 8d -- x":       {2, "at most 7d"},
-		"produce jobs --delay 9999d":                  {1, "retention"},
+		"produce jobs --delay 9999d":                  {1, "the limit is 3650d"},
 	} {
 		if r := run(t, b, "x\n", strings.Fields(line)...); r.code != want.code || !strings.Contains(r.err, want.err) {
 			t.Errorf("%s: %+v, want %+v", line, r, want)

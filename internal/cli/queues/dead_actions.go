@@ -182,7 +182,7 @@ func summarize(r *apiclient.DeadLetterResult, queue string) string {
 		parts = append(parts, verb+" "+command.Count(n, noun)+rest)
 	}
 	add(r.Retried, "retry", "retried", "job", "")
-	add(r.Produced, "produce", "produced", "job", " again, for all readers of the topic")
+	add(r.Produced, "produce", "produced", "job", " again, as a copy in the topic")
 	add(r.Finished, "close", "closed", "letter", " without a retry (job already finished)")
 	add(r.Discarded, "discard", "discarded", "dead letter", "")
 	add(r.Skipped, "skip", "skipped", "letter", " that cannot be retried")

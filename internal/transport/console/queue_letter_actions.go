@@ -136,7 +136,7 @@ func describeResult(result *core.DeadLetterResult) (lines []string) {
 		}
 	}
 	add(result.Retried, "job", "Retried %s.")
-	add(result.Produced, "job", "Produced %s again, for all readers of the topic.")
+	add(result.Produced, "job", "Produced %s again, as a copy in the topic.")
 	add(result.Finished, "dead letter", "Closed %s whose job has finished since.")
 	add(result.Discarded, "dead letter", "Discarded %s.")
 	return lines
