@@ -87,6 +87,7 @@ var fields = map[string]fate{
 	"queue.configOnly":      leftOut("false for any queue that has a topic"),
 	"queue.moves":           leftOut("a task runs in the cluster that started it, and its messages stay in their queue"),
 	"queue.tombstone":       leftOut("only a deleted queue has one"),
+	"queue.fromIsGiven":     leftOut("a copy only asks for from again when it gets a further topic"),
 	"queue.revision":        ofTheCluster,
 	"queue.subscriptions":   ofTheCluster,
 	"queue.dropped":         ofTheCluster,

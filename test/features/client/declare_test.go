@@ -63,7 +63,7 @@ func TestDeclareQueueAddsTopicsAndRemovesNone(t *testing.T) {
 			t.Errorf("the queue reads %v; error %v", status.Topics, err)
 		}
 		err = c.DeclareQueue(t.Context(), "q", "bulk", client.QueueSettings{Ordering: "key"})
-		if err == nil || !strings.Contains(err.Error(), "including finished ones") {
+		if err == nil || !strings.Contains(err.Error(), "create another queue with from=latest") {
 			t.Errorf("adding key order: %v", err)
 		}
 	})
