@@ -213,15 +213,11 @@ func deletedOriginal(q *queue) {
 	q.produce("partition=0", "a1", "b1")
 	q.kill("bad", "a1", "b1")
 	q.deleteRecords(q.name, 0, 1)
-	q.resolve("retry?all=true&dryRun=true", "retried=1 skipped=1 gone")
-	skipped := q.resolve("retry?all=true", "retried=1 skipped=1 gone").SkippedLetters[0]
-	if l := q.wantOpen("", "a1")["a1"]; skipped.ID != l.ID || skipped.Letter != l.Letter {
-		q.Errorf("skipped %+v, and %+v is open", skipped, l)
-	}
-	q.takeOne("b1", 1)
-	q.resolve("retry?all=true&produce=true&dryRun=true", "produced=1")
+	q.resolve("retry?all=true&dryRun=true", "retried=1 produced=1")
 	q.wantNone()
-	q.resolve("retry?all=true&produce=true", "produced=1")
+	q.resolve("retry?id="+q.wantOpen("", "a1", "b1")["b1"].ID, "retried=1")
+	q.takeOne("b1", 1)
+	q.resolve("retry?all=true", "produced=1")
 	if j := q.takeOne("a1", 1); j.Key != "a" || len(j.Headers) != 0 {
 		q.Errorf("the copy is %+v", j)
 	}
@@ -240,8 +236,9 @@ func recreatedTopics(q *queue) {
 	q.want(201, "POST /v1/topics", `{"name":"$Q","partitions":1}`)
 	q.produce("partition=0&timestamp=1798268895947", "b1") // it has the dead job's id
 	q.settle("ack", q.takeOne("b1", 1))
-	start := q.resolve("retry?all=true&dryRun=true", "skipped=1 gone").Start
-	q.resolve("retry?all=true", "skipped=1 gone")
+	start := q.resolve("retry?all=true&dryRun=true", "produced=1").Start
+	q.resolve("retry?all=true", "produced=1")
+	q.settle("ack", q.takeOne("a1", 1))
 	q.wantNone()
 
 	q.want(204, "DELETE /v1/topics/dlq.$Q", "")
@@ -291,7 +288,7 @@ func retryOfOneJob(q *queue) {
 	q.produce("partition=0", "a1", "b1")
 	q.kill("timeout", "a1", "b1")
 	letters := q.wantOpen("", "a1", "b1")
-	q.want(400, "POST /v1/queues/$Q/jobs/"+letters["a1"].ID+"/retry?delay=8d", "")
+	q.want(400, "POST /v1/queues/$Q/jobs/"+letters["a1"].ID+"/retry?delay=3651d", "")
 	q.wantOpen("", "a1", "b1")
 
 	q.want(200, "POST /v1/queues/$Q/jobs/"+letters["a1"].ID+"/retry", "")

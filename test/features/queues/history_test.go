@@ -131,7 +131,7 @@ func panicsAreLocated(q *queue) {
 	if len(merged) != 1 || len(groups) != 2 || !strings.HasSuffix(groups[0].Location, " in queues.sendMail") {
 		q.Fatalf("the groups are %+v, and by location %+v", merged, groups)
 	}
-	status, err := c.GetJob(q.Context(), q.name, q.name+"/0@0")
+	status, err := c.GetJob(q.Context(), q.name, q.name+":0:0")
 	must(q, err)
 	if status.Failure.Location != groups[0].Location || !strings.Contains(status.Failure.Trace, "panicsAreLocated") {
 		q.Errorf("the dead job is %+v", status)

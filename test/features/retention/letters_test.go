@@ -127,3 +127,29 @@ func TestDeadLettersDoNotFillTheDisk(t *testing.T) {
 		c.await("writes to resume", func() bool { return c.produceLarge("mails") == http.StatusOK })
 	}, shortWeek)
 }
+
+func TestCopyOfADeadJobNeedsWriteOnItsTopic(t *testing.T) {
+	integration.Simulation(t)
+	run(t, 1, func(c *cluster) {
+		c.createTopic("mails", "")
+		c.createPlainQueue("mails", "mails")
+		c.produce("mails")
+		c.kill("mails")
+		c.awaitDeletion("mails", 1)
+		c.addUser("support")
+		c.allow("support", "all", "group", "mails")
+		c.allow("support", "all", "topic", "dlq.mails")
+		c.allow("support", "read", "topic", "mails")
+		retry := func() core.DeadLetterResult {
+			return nodetest.Decode[core.DeadLetterResult](c.t, c.ok("POST /v1/queues/mails/dead-letters/retry?all=true", "", as("support")...))
+		}
+
+		if result := retry(); result.Skipped != 1 || result.SkippedLetters[0].Reason != core.SkipGone {
+			c.t.Errorf("without the permission: %+v", result)
+		}
+		c.allow("support", "write", "topic", "mails")
+		if result := retry(); result.Produced != 1 {
+			c.t.Errorf("with the permission: %+v", result)
+		}
+	}, withAccounts(t, shortWeek)...)
+}
