@@ -144,7 +144,7 @@ func (sb *Standby) planReplacement(ctx context.Context, old *catalog.Definition,
 	if sharesLedgers(&old.Queue, &d.Queue) {
 		d.Topics, d.Subscriptions, d.Dropped = old.Topics, old.Subscriptions, old.Dropped
 	}
-	return d, sb.co.editTopics(ctx, d, revision, r.Want.Topics, &changeRequest{AllowMissing: true})
+	return d, sb.co.editTopics(ctx, d, revision, r.Want.Topics, &changeRequest{AllowMissing: true, Restore: &r.Want.Queue})
 }
 
 func sharesLedgers(a, b *topology.Queue) bool {
