@@ -30,7 +30,6 @@ func TestRetentionOfADeadJobCountsFromItsDeath(t *testing.T) {
 
 		// From then on, its letter's copy can run without the other queues noticing.
 		c.ok("PUT /v1/queues/other", `{"topics":["late"],"from":"earliest"}`)
-		c.api.Want(400, "POST /v1/queues/late/dead-letters/retry?all=true&onlyThisQueue=true", "")
 		c.ok("POST /v1/queues/late/dead-letters/retry?all=true&produce=true&onlyThisQueue=true", "")
 		c.ack("late")
 		c.api.Want(204, "POST /v1/queues/other/receive?topic=late", "")

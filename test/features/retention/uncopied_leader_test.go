@@ -112,7 +112,7 @@ func TestUncopiedLeaderDeadLettersDelayedJobs(t *testing.T) {
 		c.createQueue("t", "")
 		c.writeHistory("?delay=1h", false)
 	}, func(c *cluster) {
-		c.configure("t", `"retentionMs":2000`)
+		c.configure("t", `"retentionMs":2000,"retainUnsettled":false`)
 		c.awaitFinalStart(uncopiedRecords)
 		if letters := c.letters("t"); letters != uncopiedRecords {
 			c.t.Errorf("%d dead letters, want %d", letters, uncopiedRecords)

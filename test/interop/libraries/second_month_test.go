@@ -88,7 +88,7 @@ func startMonth(t *testing.T) *month {
 		{"principal":"shop","resource":"topic","name":"*","operation":"write"},
 		{"principal":"shop","resource":"topic","name":"*","operation":"read"},
 		{"principal":"shop","resource":"group","name":"*","operation":"read"}]}`)
-	for name, file := range map[string]string{"python": "service.py", "typescript": "service.js", "go": "service.go"} {
+	for name, file := range map[string]string{"python": "mail_service.py", "typescript": "mail_service.js", "go": "mail_service.go"} {
 		m.call(http.StatusCreated, "POST", "/v1/topics", fmt.Sprintf(`{"name":%q}`, name))
 		env := []string{
 			"SKEIN_URL=" + urls(m.cluster), "TOPIC=" + name, "OUTAGE=" + m.outage,
