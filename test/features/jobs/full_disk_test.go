@@ -16,7 +16,7 @@ func TestDeadLettersAndTransactionsDrainAFullDisk(t *testing.T) {
 		c.createTopic("jobs", 1, keepsJobs)
 		c.createTopic("results", 1, "")
 		q := c.createQueue("jobs", "jobs")
-		n := q.fill("disk-full")
+		n := q.fillDisk()
 		q.call("POST /v1/queues/jobs/nack?dead=true&receipt="+q.receive(1, 20*time.Second)[0].Receipt, "", nil)
 		for range n - 1 {
 			receipt := q.receive(1, 20*time.Second)[0].Receipt

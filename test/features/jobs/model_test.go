@@ -284,7 +284,7 @@ func (m *model) checkProgress(q *queueModel) {
 
 // expireAll lets retention delete every record, and checks what has become of the jobs.
 func (m *model) expireAll() {
-	m.call("PATCH /v1/topics/"+m.topic, `{"config":{"retentionMs":1}}`, nil)
+	m.call("PATCH /v1/topics/"+m.topic, `{"config":{"retentionMs":1,"retainUnsettled":false}}`, nil)
 	for _, q := range m.queues {
 		for _, j := range slices.Concat(q.jobs[:]...) {
 			if j.phase == due && j.Deliveries == 0 {

@@ -106,6 +106,16 @@ func (q queue) fill(reason string) (n int) {
 	}
 }
 
+// fillDisk returns the number of jobs that fit. A queue stops short of a full disk, so another topic takes the rest.
+func (q queue) fillDisk() (n int) {
+	q.createTopic("ballast", 1, `"retentionMs":-1`)
+	for q.produceLarge().Status == http.StatusOK {
+		n++
+	}
+	queue{q.cluster, "", "ballast"}.fill("disk-full")
+	return n
+}
+
 // drain finishes n jobs, after which writes must resume.
 func (q queue) drain(n int) {
 	q.work(n, "ack")
@@ -151,7 +161,7 @@ func TestWorkersDrainAFullBacklogAndAFullDisk(t *testing.T) {
 
 		c.createTopic("unbounded", 1, keepsJobs)
 		q := c.createQueue("unbounded", "unbounded")
-		n = q.fill("disk-full")
+		n = q.fillDisk()
 		harness.Eventually(t, patience, "the queue to hold retention back", func() bool { return q.status().Partitions[0].Retaining })
 		q.drain(n)
 	})

@@ -199,7 +199,8 @@ func (m *month) replayBesideReminders() {
 func (m *month) tryToRename() {
 	for _, s := range m.services {
 		renamed := m.start(s, "send-"+s.name)
-		renamed.awaitOutput(fmt.Sprintf("because queue %q has finished", s.name))
+		cause := fmt.Sprintf("because queue %q has finished", s.name)
+		harness.Eventually(m, timeout, "the rejection", func() bool { return strings.Contains(renamed.Output(), cause) })
 		<-renamed.Done()
 		if renamed.cmd.ProcessState.Success() || strings.Contains(renamed.Output(), "sent ") {
 			m.Errorf("the renamed worker ended with %v, and printed:\n%s", renamed.cmd.ProcessState, renamed.Output())
