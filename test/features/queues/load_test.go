@@ -102,7 +102,7 @@ func retention(q *queue) {
 	q.produce("partition=0&delay=1h", "delayed1")
 	q.produce("partition=0", "failed1", "unread1")
 	q.settle("nack?delay=1h", q.takeOne("failed1", 1))
-	q.want(200, "PATCH /v1/topics/$Q", `{"config":{"retentionMs":1000}}`)
+	q.want(200, "PATCH /v1/topics/$Q", `{"config":{"retentionMs":1000,"retainUnsettled":false}}`)
 	q.letters().take("", "delayed1", "failed1")
 	q.awaitCounts("dead=2 lost=1")
 	q.wantNone()
