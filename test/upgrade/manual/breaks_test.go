@@ -14,6 +14,10 @@ import (
 var breaks = []intendedBreak{
 	{"TestPackages/guides/browsers.md", "Read plain text from `text`", edit{"docs/streams/browsers.md", "record.value)", "record.text)"}},
 	{"TestPackages/guides/key-order.md", "Read plain text from `text`", edit{"docs/streams/key-order.md", "record.value)", "record.text)"}},
+	{"TestPackages/examples", "set `from`", edit{"examples/javascript/http-orders.js", "await client.work(",
+		`await client.declareQueue("javascript-http", "orders", { from: "earliest" }); await client.work(`}},
+	{"TestPackages/examples", "set `from`", edit{"examples/python/http_exactly_once.py", "client.work(",
+		`client.declare_queue("billing", "orders", from_="earliest"); client.work(`}},
 }
 
 type intendedBreak struct {
