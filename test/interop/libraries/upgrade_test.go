@@ -103,6 +103,12 @@ func (r *roundTrip) finish(t *testing.T, b *harness.Broker) {
 	r.producer.wantSuccess(t)
 	count := r.stored()
 	r.awaitHandled(count)
+	// A range has just moved back. A consumer that stops with a commit still at its old leader reports an unknown outcome.
+	harness.Eventually(t, timeout, "the group's last commit", func() bool {
+		var group struct{ Lag *int }
+		b.MustJSON(t, &group, "GET", harness.AdminPort, "/v1/groups/"+r.topic+"-group/lag", "")
+		return group.Lag != nil && *group.Lag == 0
+	})
 	for _, reader := range r.readers {
 		reader.stop(t, syscall.SIGTERM)
 	}
