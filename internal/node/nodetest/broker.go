@@ -12,6 +12,7 @@ import (
 	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -36,6 +37,7 @@ type Broker struct {
 	cancel   context.CancelFunc
 	stopping <-chan struct{}
 	stopped  chan struct{}
+	killed   atomic.Bool
 	log      logBuffer
 }
 
@@ -109,7 +111,7 @@ func (b *Broker) Running() bool {
 	case <-b.stopping:
 		return false
 	default:
-		return true
+		return !b.killed.Load()
 	}
 }
 

@@ -178,8 +178,10 @@ func (c *Cluster) Stop(i int) {
 // Kill looks like SIGKILL to peers and clients: connections are reset, and nothing is handed over.
 // The broker still closes its files in order, so use a process to test recovery from a crash.
 func (c *Cluster) Kill(i int) {
+	b := c.Broker(i)
+	b.killed.Store(true) // a client may ask whether it is running as soon as its connection is reset
 	c.Network.Down(c.Host(i))
-	c.Broker(i).cancel()
+	b.cancel()
 	c.HTTP.CloseIdleConnections()
 }
 
