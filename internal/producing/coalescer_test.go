@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -109,11 +110,16 @@ func TestOrderWhileTheRingChanges(t *testing.T) {
 		for _, l := range r.pipelines.Load().all {
 			seen[l] = true
 		}
-		r.SetRanges(token.Ranges(1 + resized*5%7))
+		ring := token.Ranges(1 + resized*5%7)
+		r.SetRanges(ring)
+		// SetRanges drops a ring that the next one supersedes, so hold the commit until this one is in use.
+		for !slices.Equal(r.pipelines.Load().ranges, ring) {
+			runtime.Gosched()
+		}
 	}
 	checkOrder(t, r)
 	if made := len(seen); made < 20 {
-		t.Errorf("%d lanes were made: the ring has hardly changed", made)
+		t.Errorf("%d pipelines were made: the ring has hardly changed", made)
 	}
 }
 
