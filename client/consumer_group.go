@@ -161,15 +161,27 @@ func (k *Consumer) isFatal(err error) bool {
 		errors.Is(err, ErrClusterMismatch) || errors.Is(err, ErrTopicChanged) || isDenied(err)
 }
 
+// registerCall states the start and the ack mode, so that they do not depend on a broker's defaults.
+func (cfg *ConsumerConfig) registerCall() *call {
+	from := "earliest"
+	if cfg.StartAt == Latest && cfg.StartTime.IsZero() {
+		from = "latest"
+	}
+	query := url.Values{
+		"consumerId":  {cfg.ID},
+		"group":       {cfg.Group},
+		"topic":       cfg.Topics,
+		"from":        {from},
+		"ackMode":     {"explicit"},
+		"idleTimeout": {strconv.FormatInt(cfg.SessionTimeout.Milliseconds(), 10)},
+	}
+	return &call{method: http.MethodPut, path: "/v1/consumer/register", query: query, retried: true}
+}
+
 // register joins the group at the given broker, which notifies the others. For a known member it
 // acts as a heartbeat.
 func (k *Consumer) register(ctx context.Context, to target) error {
-	q := url.Values{"consumerId": {k.cfg.ID}, "group": {k.cfg.Group}, "topic": k.cfg.Topics, "onNewGroup": {"startFromLatest"},
-		"idleTimeout": {strconv.FormatInt(k.cfg.SessionTimeout.Milliseconds(), 10)}}
-	if k.cfg.StartAt == Earliest || !k.cfg.StartTime.IsZero() {
-		q.Set("onNewGroup", "startFromEarliest")
-	}
-	res, err := k.c.send(ctx, to, &call{method: http.MethodPut, path: "/v1/consumer/register", query: q, retried: true})
+	res, err := k.c.send(ctx, to, k.cfg.registerCall())
 	if err != nil {
 		return err
 	}

@@ -66,7 +66,7 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 		if registered {
 			registered, err = p.step(ctx)
 		} else {
-			err = p.register(ctx)
+			_, err = c.send(ctx, anySeed, p.cfg.registerCall())
 			registered = err == nil
 		}
 		failed, inTransform := errors.AsType[transformError](err)
@@ -92,7 +92,7 @@ func (c *Client) Process(ctx context.Context, cfg ProcessConfig, transform func(
 // transformError keeps an error of the application from being retried.
 type transformError struct{ error }
 
-// processor is a group member in explicit mode with one poll at a time. A [Consumer] returns
+// processor is a group member with one poll at a time. A [Consumer] returns
 // records across responses and brokers, while a transaction acknowledges exactly one response.
 type processor struct {
 	c          *Client
@@ -106,18 +106,6 @@ type processor struct {
 func (p *processor) request(route string, query url.Values) *call {
 	query.Set("consumerId", p.cfg.ID)
 	return &call{method: http.MethodPost, path: "/v1/consumer/" + route, query: query, retried: true}
-}
-
-func (p *processor) register(ctx context.Context) error {
-	from := "latest"
-	if p.cfg.StartAt == Earliest {
-		from = "earliest"
-	}
-	_, err := p.c.send(ctx, anySeed, p.request("register", url.Values{
-		"group": {p.cfg.Group}, "topic": p.cfg.Topics, "from": {from}, "ackMode": {"explicit"},
-		"idleTimeout": {strconv.FormatInt(p.cfg.SessionTimeout.Milliseconds(), 10)},
-	}))
-	return err
 }
 
 // keepAlive keeps the session from expiring during a slow transform. The next poll notices failures.
@@ -150,7 +138,10 @@ func (p *processor) leave(ctx context.Context) {
 // redelivered only if their transaction did not commit.
 func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 	poll := p.request("poll", url.Values{
-		"wait": {maxPollWait.String()}, "maxRecords": {strconv.Itoa(p.maxRecords)}, "maxBytes": {strconv.Itoa(processBytes)},
+		"ack":        {"none"}, // only a transaction acknowledges a response
+		"wait":       {maxPollWait.String()},
+		"maxRecords": {strconv.Itoa(p.maxRecords)},
+		"maxBytes":   {strconv.Itoa(processBytes)},
 	})
 	poll.header, poll.wait = http.Header{"Accept": {itemsMedia}}, maxPollWait
 	res, err := p.c.send(ctx, anySeed, poll)

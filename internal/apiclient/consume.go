@@ -22,13 +22,13 @@ type Consumer struct {
 
 // Register adds m to its group. It is idempotent.
 func (c *Client) Register(ctx context.Context, m Consumer) error {
-	policy := "startFromEarliest"
+	from := "earliest"
 	if m.Latest {
-		policy = "startFromLatest"
+		from = "latest"
 	}
 	_, err := c.do(ctx, request{
 		method: http.MethodPut, path: "/v1/consumer/register", idempotent: true,
-		query: url.Values{"consumerId": {m.ID}, "group": {m.Group}, "topic": m.Topics, "onNewGroup": {policy}},
+		query: url.Values{"consumerId": {m.ID}, "group": {m.Group}, "topic": m.Topics, "from": {from}, "ackMode": {"explicit"}},
 	})
 	return err
 }
@@ -78,10 +78,7 @@ func (c *Client) PollBinary(ctx context.Context, p PollRequest) (PollResponse, [
 }
 
 func (c *Client) poll(ctx context.Context, p PollRequest, accept string, out any) (*response, error) {
-	q := url.Values{"consumerId": {p.ID}}
-	if p.Ack != "" {
-		q.Set("ack", p.Ack)
-	}
+	q := url.Values{"consumerId": {p.ID}, "ack": {p.Ack}}
 	if p.Wait > 0 {
 		q.Set("wait", strconv.FormatInt(p.Wait.Milliseconds(), 10)+"ms")
 	}
@@ -94,12 +91,9 @@ func (c *Client) poll(ctx context.Context, p PollRequest, accept string, out any
 	return c.do(ctx, request{method: http.MethodPost, path: "/v1/consumer/poll", query: q, accept: accept, out: out, wait: p.Wait})
 }
 
-// Commit commits the poll response with the id ack, or the latest one if ack is empty.
+// Commit commits the poll response with the id ack.
 func (c *Client) Commit(ctx context.Context, id, ack string) error {
-	q := url.Values{"consumerId": {id}}
-	if ack != "" {
-		q.Set("ack", ack)
-	}
+	q := url.Values{"consumerId": {id}, "ack": {ack}}
 	_, err := c.do(ctx, request{method: http.MethodPost, path: "/v1/consumer/commit", query: q, idempotent: true})
 	return err
 }
