@@ -111,6 +111,32 @@ func (r release) verify(t *testing.T, prefix string, ca []byte, host string, usa
 	return err
 }
 
+// auth returns each value of SKEIN_AUTH in the brokers' container.
+func (r release) auth(t *testing.T) (stated []string) {
+	t.Helper()
+	for _, variable := range typed[appsv1.StatefulSet](t, r["statefulsets/skein"]).Spec.Template.Spec.Containers[0].Env {
+		if variable.Name == "SKEIN_AUTH" {
+			stated = append(stated, variable.Value)
+		}
+	}
+	return stated
+}
+
+// A broker on a network does not start unless auth is stated.
+func TestAuthIsStatedOnce(t *testing.T) {
+	for text, want := range map[string]string{
+		"security: {enabled: false}":                                            "off",
+		"{security: {enabled: false}, settings: {auth: 'off'}}":                 "off",
+		"{security: {enabled: false}, env: [{name: SKEIN_AUTH, value: 'off'}]}": "off",
+		"security: {enabled: true, mode: optional}":                             "optional",
+		"security: {enabled: true}":                                             "required",
+	} {
+		if got := (release{}).upgrade(t, chart, text).auth(t); !slices.Equal(got, []string{want}) {
+			t.Errorf("%s: SKEIN_AUTH is %q, want %q", text, got, want)
+		}
+	}
+}
+
 func TestGeneratedSecrets(t *testing.T) {
 	first := release{}.upgrade(t, chart, "security: {enabled: true}")
 	if n := len(first.file(t, "SKEIN_ADMIN_PASSWORD_FILE")); n != 32 {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"sigs.k8s.io/yaml"
 )
 
@@ -116,6 +117,7 @@ func TestChartAndKustomizationAgree(t *testing.T) {
 			})
 			if o.Kind == "StatefulSet" {
 				delete(o.Fields["metadata"].(map[string]any), "annotations") // only the chart records its replica count
+				removeVariable(o.Fields, "SKEIN_AUTH")                       // which an overlay sets
 			}
 			list[o.Kind+" "+o.Name] = o.Fields
 		}
@@ -132,6 +134,15 @@ func TestChartAndKustomizationAgree(t *testing.T) {
 	if len(fromChart) != len(fromKustomization) {
 		t.Errorf("the chart makes %v, the kustomization %v", slices.Sorted(maps.Keys(fromChart)), slices.Sorted(maps.Keys(fromKustomization)))
 	}
+}
+
+// removeVariable removes an environment variable from the container of a StatefulSet.
+func removeVariable(set map[string]any, name string) {
+	containers, _, _ := unstructured.NestedFieldNoCopy(set, "spec", "template", "spec", "containers")
+	container := containers.([]any)[0].(map[string]any)
+	container["env"] = slices.DeleteFunc(container["env"].([]any), func(variable any) bool {
+		return variable.(map[string]any)["name"] == name
+	})
 }
 
 // A wrong value is refused with its name before anything is changed.

@@ -207,6 +207,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
+            - name: SKEIN_AUTH
+              value: "off"
             - name: SKEIN_DRAIN_TIMEOUT
               value: "604800s"
             - name: SKEIN_KAFKA_PORT

@@ -889,6 +889,8 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: spec.nodeName
+            - name: SKEIN_AUTH
+              value: "off"
             - name: SKEIN_DRAIN_TIMEOUT
               value: "3600s"
             - name: SKEIN_KAFKA_PORT

@@ -85,6 +85,8 @@ oidc-token-file: /var/run/secrets/kubernetes.io/serviceaccount/token
 ca-file: /etc/skein/tls/ca.crt
 user: admin
 password-file: /etc/skein/admin/password
+{{- else -}}
+auth: "off"
 {{- end }}
 {{- end }}
 

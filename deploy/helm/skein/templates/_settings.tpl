@@ -28,6 +28,17 @@ files/settings.json is generated from the broker's own table of settings.
 {{- toYaml $settings -}}
 {{- end }}
 
+{{/* The settings that .Values.env overrides, as the keys of a YAML dict. */}}
+{{- define "skein.settingsInEnv" -}}
+{{- $names := dict -}}
+{{- range .Values.env -}}
+  {{- if hasPrefix "SKEIN_" .name -}}
+    {{- $_ := set $names (trimPrefix "SKEIN_" .name | lower | replace "_" "-") true -}}
+  {{- end -}}
+{{- end -}}
+{{- toYaml $names -}}
+{{- end }}
+
 {{/* How long a removed broker may drain. "auto" is the most that drain-timeout allows. */}}
 {{- define "skein.drainSeconds" -}}
 {{ eq (toString .Values.drainSeconds) "auto" | ternary 604800 (int .Values.drainSeconds) }}
@@ -62,8 +73,7 @@ files/settings.json is generated from the broker's own table of settings.
 {{/* Rejects settings that contradict each other, unless env may override one of them. */}}
 {{- define "skein.checkSettingPairs" -}}
 {{- $root := index . 0 }}{{ $settings := index . 1 }}{{ $rules := index . 2 -}}
-{{- $inEnv := dict -}}
-{{- range $root.Values.env }}{{ $_ := set $inEnv (trimPrefix "SKEIN_" .name | lower | replace "_" "-") true }}{{ end -}}
+{{- $inEnv := include "skein.settingsInEnv" $root | fromYaml -}}
 {{- range list (list "max-record-bytes" 1 "max-request-bytes") (list "max-request-bytes" 1 "memory-budget")
                (list "heartbeat-interval" 2 "failure-timeout") (list "lag-stop-least" 1 "lag-stop-most") -}}
   {{- $low := index . 0 }}{{ $factor := index . 1 }}{{ $high := index . 2 }}{{ $amount := dict -}}

@@ -124,9 +124,13 @@ spec:
                 fieldRef:
                   fieldPath: spec.nodeName
             {{- end }}
+            {{- /* A server-side apply rejects a variable that is listed twice. */}}
+            {{- $inEnv := include "skein.settingsInEnv" . | fromYaml }}
             {{- range $name, $value := include "skein.settings" . | fromYaml }}
+            {{- if not (hasKey $inEnv $name) }}
             - name: SKEIN_{{ $name | replace "-" "_" | upper }}
               value: {{ include "skein.text" $value | quote }}
+            {{- end }}
             {{- end }}
             {{- with $secret := (.Values.archive).secret }}
             {{- $azure := hasPrefix "azblob:" $.Values.archive.url }}
