@@ -12,21 +12,16 @@ import (
 // order, and the partitions take turns. A record is committed after handler has returned nil for it, so
 // cfg.Commit must be [AutoCommit].
 //
-// After an error, Consume logs it, reports it to the cluster, and calls handler again with the same
-// record, by default without limit. The delay doubles from 100 ms to 2 seconds. For another outcome,
-// handler returns [ErrSkip], [ErrDeadLetter], [RetryAfter] or [Postpone], or an error that wraps one.
+// After an error or a panic, Consume logs it, reports it to the cluster, and calls handler again with the
+// same record, by default without limit. The delay doubles from 100 ms to 2 seconds. The record's partition
+// waits, and the others continue. For another outcome, handler returns [ErrSkip], [ErrDeadLetter],
+// [RetryAfter] or [Postpone], or an error that wraps one.
 //
-// New programs should set cfg.Concurrency, if only to 1. MaxAttempts, HandlerTimeout and StopTimeout
-// imply that:
+// Each call runs in its own goroutine. By default there is one call at a time; see cfg.Concurrency.
 //
-//	                  With Concurrency              Without
-//	Calls             In their own goroutines       One at a time, in the caller's goroutine
-//	A failing record  Holds up its partition        Holds up all of the member's partitions
-//	A panic           Is a failed attempt           Reaches the caller
-//	When ctx is done  Calls get StopTimeout to end  The call's context is done too
-//
-// When ctx is done or a failure is permanent, Consume waits for the running calls, commits and leaves the
-// group. It then returns that failure, or else nil. The record of an interrupted call is delivered again.
+// When ctx is done or a failure is permanent, the running calls get cfg.StopTimeout to end. Consume then
+// commits, leaves the group, and returns that failure, or else nil. The record of an interrupted call is
+// delivered again.
 func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(context.Context, *Record) error) (err error) {
 	if handler == nil || cfg.Commit != AutoCommit {
 		return invalid("Consume: handler must not be nil, and Commit must be AutoCommit")
@@ -46,10 +41,7 @@ func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(c
 	}()
 
 	h := &recordHandler{k: k, handler: handler}
-	if cfg.isConcurrent() {
-		return h.runConcurrently(ctx)
-	}
-	return h.runInCaller(ctx)
+	return h.run(ctx)
 }
 
 // hasConsumeOptions reports whether cfg sets a field that only Consume obeys.
@@ -57,14 +49,12 @@ func (cfg *ConsumerConfig) hasConsumeOptions() bool {
 	return cfg.Concurrency != 0 || cfg.MaxAttempts != 0 || cfg.OnExhausted != 0 || cfg.HandlerTimeout != 0 || cfg.StopTimeout != 0
 }
 
-// isConcurrent requires that the defaults have been applied.
-func (cfg *ConsumerConfig) isConcurrent() bool { return cfg.Concurrency > 0 }
+// hasHandler reports whether Consume drives k, rather than Records or Poll.
+func (k *Consumer) hasHandler() bool { return k.cfg.Concurrency > 0 }
 
 // checkConsumeOptions also applies their defaults.
 func (cfg *ConsumerConfig) checkConsumeOptions() error {
 	switch {
-	case !cfg.hasConsumeOptions():
-		return nil
 	case cfg.Concurrency < 0, cfg.MaxAttempts < 0, cfg.HandlerTimeout < 0, cfg.StopTimeout < 0:
 		return invalid("Consume: Concurrency, MaxAttempts, HandlerTimeout and StopTimeout must not be negative")
 	case cfg.OnExhausted < ExhaustedDeadLetter, cfg.OnExhausted > ExhaustedStop:
@@ -84,62 +74,10 @@ type recordHandler struct {
 	abandoned abandonedCalls
 }
 
-// runInCaller is Consume without Concurrency.
-func (h *recordHandler) runInCaller(ctx context.Context) error {
-	k := h.k
-	for {
-		retryAt, err := h.handleUntilFailure(ctx)
-		if isStop(ctx, err) {
-			return nil
-		}
-		if err != nil {
-			return err
-		}
-		k.awaitRetry(ctx, retryAt)
-	}
-}
-
-// isStop reports whether err says only that ctx has ended.
-func isStop(ctx context.Context, err error) bool {
-	return ctx.Err() != nil && errors.Is(err, ctx.Err())
-}
-
-// handleUntilFailure returns the results of the first attempt that does not finish its record. It takes
-// mu only once for each record, which matters to a quick handler.
-func (h *recordHandler) handleUntilFailure(ctx context.Context) (retryAt time.Time, err error) {
-	k := h.k
-	k.mu.Lock()
-	for err == nil && retryAt.IsZero() {
-		var r *Record
-		r, err = k.advance(ctx)
-		if err == nil {
-			retryAt, err = h.attempt(ctx, &k.cursor, r, h.handler)
-		}
-	}
-	k.mu.Unlock() // not deferred, because a handler panics without mu
-	return retryAt, err
-}
-
-// awaitRetry holds up the whole member until retryAt, or until it loses the record that was put back.
-func (k *Consumer) awaitRetry(ctx context.Context, retryAt time.Time) {
-	for time.Until(retryAt) > 0 {
-		if pause(ctx, min(time.Until(retryAt), heartbeatInterval)) != nil {
-			return // next reports the end of ctx
-		}
-		k.mu.Lock()
-		k.lastReceive = time.Now() // a long delay does not count toward MaxIdle
-		isLost := !k.cur.isWanted() || k.failure != nil
-		k.mu.Unlock()
-		if isLost {
-			return
-		}
-	}
-}
-
 var errConsumeStopped = &interruption{"the consumer stopped before the call finished", context.Canceled}
 
-// runConcurrently starts a turn whenever a slot is free and a partition is ready.
-func (h *recordHandler) runConcurrently(parent context.Context) error {
+// run starts a turn whenever a slot is free and a partition is ready.
+func (h *recordHandler) run(parent context.Context) error {
 	k := h.k
 	ctx, stop := context.WithCancel(parent)
 	defer stop()
@@ -204,7 +142,7 @@ func (h *recordHandler) runTurn(ctx, callsCtx context.Context, c *cursor) error 
 	k.mu.Lock()
 	k.restore(c)
 	for c.cur != nil && b.isWanted() && k.failure == nil && ctx.Err() == nil {
-		retryAt, err = h.attempt(callsCtx, c, c.take(), h.callWithLimit)
+		retryAt, err = h.attempt(callsCtx, c, c.take())
 		k.markProcessed(c)
 		if err != nil || !retryAt.IsZero() || time.Since(c.turnBegan) >= turnLength {
 			break

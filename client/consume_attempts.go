@@ -67,10 +67,10 @@ type attempts struct {
 
 // attempt calls the handler with r, which c has just returned. If r is not finished, it is put back, and
 // retryAt is not zero. An error stops Consume. The caller holds mu, which is released meanwhile.
-func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record, call func(context.Context, *Record) error) (retryAt time.Time, err error) {
+func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record) (retryAt time.Time, err error) {
 	k := h.k
 	p := c.latest().partition
-	k.beginCall(&p.attempts, r.Offset)
+	p.attempts.beginCall(r.Offset)
 	history := p.attempts
 	k.mu.Unlock()
 
@@ -81,7 +81,7 @@ func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record, call 
 	}
 	copied := *r // the handler may modify it
 	copied.Failures = history.failures
-	failure := call(ctx, &copied)
+	failure := h.callWithLimit(ctx, &copied)
 	if failure != nil {
 		retryAt, err = h.handleFailure(ctx, c, p, r, history.after(failure), failure)
 	} else if history.failures > 0 {
@@ -96,12 +96,9 @@ func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record, call 
 }
 
 // beginCall makes a the history of the record at offset. If the next attempt is not due yet, the history
-// has no running call. The caller holds mu.
-func (k *Consumer) beginCall(a *attempts, offset int64) {
-	now := k.lastReceive // advance has just read the clock, which is a large part of the cost of a record
-	if k.cfg.isConcurrent() {
-		now = time.Now()
-	}
+// has no running call.
+func (a *attempts) beginCall(offset int64) {
+	now := time.Now()
 	if a.first.IsZero() || a.offset != offset {
 		*a = attempts{offset: offset, first: now}
 	}
@@ -170,11 +167,9 @@ func (h *recordHandler) applyPolicy(ctx context.Context, r *Record, history atte
 	switch {
 	case errors.Is(failure, ErrSkip):
 		action = ExhaustedSkip
-	case ctx.Err() != nil && cfg.isConcurrent(): // StopTimeout has passed, which is not the record's fault
+	case ctx.Err() != nil: // StopTimeout has passed, which is not the record's fault
 		log.Warn("the stop interrupted a call; its record will be delivered again")
 		return false, nil
-	case ctx.Err() != nil:
-		return false, ctx.Err()
 	case errors.Is(failure, ErrDeadLetter):
 		action = ExhaustedDeadLetter
 	case isPostponed(failure):

@@ -17,8 +17,8 @@ import (
 type Start int
 
 const (
-	Latest   Start = iota // start at the end, and receive only new records
-	Earliest              // start at the oldest retained record
+	Earliest Start = iota // start at the oldest retained record
+	Latest                // start at the end, and receive only new records
 )
 
 // CommitMode selects how a consumer commits offsets.
@@ -50,7 +50,7 @@ type ConsumerConfig struct {
 	ID string
 
 	// StartAt applies to partitions on which the group has no committed offset. The default is
-	// Latest.
+	// Earliest.
 	StartAt Start
 
 	// StartTime, unless it is zero, replaces StartAt. A group that is new to a topic then starts at the
@@ -76,7 +76,7 @@ type ConsumerConfig struct {
 
 	// MaxIdle limits the processing time between requests for records. A member that exceeds it
 	// leaves the group, so that its partitions are reassigned, and rejoins on its next request. The
-	// default is 5 minutes. With Concurrency, it applies only while all calls are running.
+	// default is 5 minutes. In Consume, it applies only while Concurrency calls are running.
 	MaxIdle time.Duration
 
 	// SessionTimeout is how long brokers wait for an unresponsive member, such as a killed process,
@@ -93,10 +93,9 @@ type ConsumerConfig struct {
 	OnAssigned func([]TopicPartition)
 	OnLost     func([]TopicPartition)
 
-	// The remaining fields are options of [Client.Consume], whose documentation says what setting any of
-	// them changes. [Client.Consumer] rejects them.
+	// The remaining fields are options of [Client.Consume]. [Client.Consumer] rejects them.
 
-	// Concurrency is how many calls run at a time, each on another partition.
+	// Concurrency is how many calls run at a time, each on another partition. The default is 1.
 	Concurrency int
 
 	// MaxAttempts, if positive, is how often a record may fail before OnExhausted applies. Each member

@@ -186,7 +186,7 @@ func (k *Consumer) register(ctx context.Context, to target) error {
 		return err
 	}
 	k.noteResponse()
-	if k.cfg.isConcurrent() && k.c.cfg.Logger == nil { // a Logger gets all warnings
+	if k.hasHandler() && k.c.cfg.Logger == nil { // a Logger gets all warnings
 		for _, warning := range res.header.Values("Skein-Warning") { // such as for a misspelled topic
 			k.importantLog().Warn("broker warning", "warning", warning)
 		}

@@ -105,7 +105,7 @@ func (k *Consumer) dropRevoked(pending *pendingResponse, names []string) bool {
 	if len(names) == 0 {
 		return true
 	}
-	if !k.cfg.isConcurrent() || !pending.decoded {
+	if !k.hasHandler() || !pending.decoded {
 		return false
 	}
 	for i := range pending.spans {

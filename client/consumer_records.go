@@ -72,13 +72,7 @@ func (k *Consumer) Poll(ctx context.Context, limit int) ([]*Record, error) {
 // next marks all returned records as processed, and waits for the next one.
 func (k *Consumer) next(ctx context.Context) (*Record, error) {
 	k.mu.Lock()
-	r, err := k.advance(ctx)
-	k.mu.Unlock()
-	return r, err
-}
-
-// advance is next for a caller that holds mu, which is released while waiting.
-func (k *Consumer) advance(ctx context.Context) (*Record, error) {
+	defer k.mu.Unlock()
 	if k.receiving {
 		return nil, invalid("Records or Poll: another goroutine is already receiving records")
 	}
@@ -96,14 +90,9 @@ func (k *Consumer) advance(ctx context.Context) (*Record, error) {
 	return r, err
 }
 
-// turnIsOver reports whether the current batch must let other partitions go first. A record that Consume
-// is retrying keeps its turn. The caller holds mu.
+// turnIsOver reports whether the current batch must let other partitions go first. The caller holds mu.
 func (k *Consumer) turnIsOver(now time.Time) bool {
-	if k.cur == nil || !k.isBehind(now) {
-		return false
-	}
-	retrying := !k.cur.partition.attempts.first.IsZero()
-	return !retrying && now.Sub(k.turnBegan) >= turnLength
+	return k.cur != nil && k.isBehind(now) && now.Sub(k.turnBegan) >= turnLength
 }
 
 // beginReceive records that the application is asking for records. The caller holds mu.

@@ -322,7 +322,7 @@ func (s *source) hasResponse(match func(*pendingResponse) bool) bool {
 // Consumer.mu.
 func (s *source) needsReset() bool {
 	return s.hasResponse(func(pending *pendingResponse) bool {
-		mayEnd := pending.unprocessed == 0 || s.k.cfg.isConcurrent()
+		mayEnd := pending.unprocessed == 0 || s.k.hasHandler()
 		return pending.incomplete && mayEnd
 	})
 }
@@ -338,7 +338,7 @@ func (s *source) mayReset() bool {
 		s.resetDueSince = time.Now()
 		s.discard()
 	}
-	overdue := s.k.cfg.isConcurrent() && time.Since(s.resetDueSince) >= resetGrace
+	overdue := s.k.hasHandler() && time.Since(s.resetDueSince) >= resetGrace
 	return !inUse || overdue
 }
 

@@ -98,7 +98,7 @@ func (k *Consumer) beginTurn(ctx context.Context, c *cursor, wait bool) bool {
 		if !wait && !feeding {
 			return false
 		}
-		if k.cfg.isConcurrent() && !k.starved {
+		if k.hasHandler() && !k.starved {
 			k.starved = true
 			k.signalSources()
 		}

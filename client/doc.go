@@ -27,21 +27,16 @@
 // # Consuming
 //
 // [Client.Consume] joins a consumer group, whose members share the partitions of their topics. It calls a
-// function for each record, in order for each partition, and retries a failed call. Delivery is at least
-// once:
+// function for each record, in order for each partition, and retries a failed call. A new group starts at
+// the oldest record, and delivery is at least once:
 //
-//	cfg := client.ConsumerConfig{
-//		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest,
-//		Concurrency: 8, HandlerTimeout: 30 * time.Second,
-//	}
+//	cfg := client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}}
 //	err := c.Consume(ctx, cfg, func(ctx context.Context, rec *client.Record) error { return bill(ctx, rec) })
 //
 // A [Consumer] is such a member for a loop of your own. By default, a record counts as processed when the
 // loop asks for the next one, and is committed soon afterwards:
 //
-//	k, err := c.Consumer(client.ConsumerConfig{
-//		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest,
-//	})
+//	k, err := c.Consumer(client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}})
 //	if err != nil {
 //		return err
 //	}

@@ -26,7 +26,7 @@ func ExampleClient_Consume() {
 	}
 	defer c.Close()
 	cfg := client.ConsumerConfig{
-		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest,
+		Group: "billing", Topics: []string{"orders"},
 		Concurrency: 8, HandlerTimeout: 30 * time.Second, MaxAttempts: 10,
 	}
 	err = c.Consume(ctx, cfg, func(_ context.Context, rec *client.Record) error {
@@ -61,7 +61,7 @@ func ExampleConsumer_Records() {
 		log.Fatal(err)
 	}
 	defer c.Close()
-	consumer, err := c.Consumer(client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest})
+	consumer, err := c.Consumer(client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -94,7 +94,7 @@ func ExampleConsumer_Commit() {
 	}
 	defer c.Close()
 	consumer, err := c.Consumer(client.ConsumerConfig{
-		Group: "billing", Topics: []string{"orders"}, StartAt: client.Earliest, Commit: client.ManualCommit,
+		Group: "billing", Topics: []string{"orders"}, Commit: client.ManualCommit,
 	})
 	if err != nil {
 		log.Fatal(err)

@@ -48,7 +48,6 @@ func run(ctx context.Context) error {
 	cfg := client.ConsumerConfig{
 		Group:          "go-http",
 		Topics:         []string{"orders"},
-		StartAt:        client.Earliest,
 		Concurrency:    4,                // partitions at a time
 		HandlerTimeout: 30 * time.Second, // a hung call fails
 		MaxAttempts:    5,                // then the record goes to dlq.go-http

@@ -18,7 +18,7 @@ func (c *Consumer) libraryMember(ctx context.Context, i int) error {
 		return err
 	}
 	defer lib.Close()
-	config := client.ConsumerConfig{Group: c.cfg.Group, Topics: []string{c.cfg.Topic}, ID: c.ids[i], StartAt: client.Earliest, MaxWait: drainWait, MaxBytes: c.cfg.MaxByte}
+	config := client.ConsumerConfig{Group: c.cfg.Group, Topics: []string{c.cfg.Topic}, ID: c.ids[i], MaxWait: drainWait, MaxBytes: c.cfg.MaxByte}
 	if c.cfg.Latest {
 		config.StartAt = client.Latest
 	}

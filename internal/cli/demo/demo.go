@@ -117,7 +117,7 @@ func produce(ctx context.Context, c *client.Client) error {
 }
 
 func bill(ctx context.Context, c *client.Client, id string) error {
-	consumer, err := c.Consumer(client.ConsumerConfig{Group: "cashier", ID: id, Topics: []string{orders}, StartAt: client.Earliest})
+	consumer, err := c.Consumer(client.ConsumerConfig{Group: "cashier", ID: id, Topics: []string{orders}})
 	if err != nil {
 		return err
 	}
@@ -137,7 +137,7 @@ func bill(ctx context.Context, c *client.Client, id string) error {
 // stall takes one record and never finishes it, while its session stays alive.
 func stall(ctx context.Context, c *client.Client) error {
 	consumer, err := c.Consumer(client.ConsumerConfig{
-		Group: "analytics", ID: "analytics-1", Topics: []string{pageViews}, StartAt: client.Earliest,
+		Group: "analytics", ID: "analytics-1", Topics: []string{pageViews},
 		Commit: client.ManualCommit, MaxIdle: 24 * time.Hour,
 	})
 	if err != nil {

@@ -36,7 +36,7 @@ func (r *consumer) readGroup(ctx context.Context) (err error) {
 		return err
 	}
 	config := client.ConsumerConfig{
-		Group: r.flags.group, Topics: r.topics, ID: r.flags.id, StartAt: client.Earliest, Commit: client.ManualCommit, MaxWait: endWait,
+		Group: r.flags.group, Topics: r.topics, ID: r.flags.id, Commit: client.ManualCommit, MaxWait: endWait,
 	}
 	if r.start.latest {
 		config.StartAt = client.Latest

@@ -113,7 +113,6 @@ func (s *scene) produce(topic string, partitions, records int, value []byte) {
 // join starts a member. By default it reads the topic t.
 func (s *scene) join(cfg client.ConsumerConfig, handler func(context.Context, *client.Record) error) *member {
 	cfg.Group = "g"
-	cfg.StartAt = client.Earliest
 	if cfg.Topics == nil {
 		cfg.Topics = []string{"t"}
 	}

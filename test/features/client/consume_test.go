@@ -16,33 +16,56 @@ import (
 
 var errDatabase = errors.New("the database is down")
 
-func TestConsumeWithoutOptionsWorksAsReleased(t *testing.T) {
+func TestConsumeWithoutOptionsSkipsNothing(t *testing.T) {
 	withScene(t, 1, func(s *scene) {
 		s.create("t", 3, 5)
-		var calls, others atomic.Int32
-		var failing atomic.Pointer[client.Record]
-		m := s.join(client.ConsumerConfig{}, func(ctx context.Context, r *client.Record) error {
-			failing.CompareAndSwap(nil, r)
-			if r.Partition != failing.Load().Partition {
-				others.Add(1)
+		var running atomic.Int32
+		var healed atomic.Bool
+		m := s.join(client.ConsumerConfig{}, func(_ context.Context, r *client.Record) error {
+			if running.Add(1) > 1 {
+				t.Error("two calls run at once")
 			}
-			if calls.Add(1) == 10 {
-				<-ctx.Done()
+			defer running.Add(-1)
+			time.Sleep(30 * time.Millisecond)
+			switch {
+			case healed.Load():
+			case isAt(r, 0, 2):
+				return errDatabase
+			case isAt(r, 1, 2):
+				panic("bug")
 			}
-			return errDatabase
+			return nil
 		})
-		time.Sleep(20 * time.Second)
-		if err := m.stop(); err != nil || calls.Load() != 10 || others.Load() != 0 {
-			t.Errorf("Consume returned %v after %d calls, %d of them on other partitions", err, calls.Load(), others.Load())
-		}
+		time.Sleep(10 * time.Second)
+		s.wantHandled(2, 0, 1)
+		s.wantCommitted(2, 0, 1)
+		s.wantHandled(5, 2)
+		s.wantCommitted(5, 2)
 
-		defer func() {
-			if p := recover(); p != "bug" {
-				t.Errorf("the caller recovered %v", p)
-			}
-		}()
-		cfg := client.ConsumerConfig{Group: "g", Topics: []string{"t"}, StartAt: client.Earliest}
-		_ = s.client.Consume(s.Context(), cfg, func(context.Context, *client.Record) error { panic("bug") })
+		healed.Store(true)
+		time.Sleep(3 * time.Second)
+		s.check(m.stop())
+		s.wantHandled(5, 0, 1, 2)
+		s.wantCommitted(5, 0, 1, 2)
+	})
+}
+
+func TestLatestSkipsOnlyTheRecordsBeforeANewGroup(t *testing.T) {
+	withScene(t, 1, func(s *scene) {
+		s.create("t", 1, 5)
+		var calls atomic.Int32
+		m := s.join(client.ConsumerConfig{StartAt: client.Latest}, func(context.Context, *client.Record) error {
+			calls.Add(1)
+			return nil
+		})
+		time.Sleep(3 * time.Second)
+		s.produce("t", 1, 2, []byte("new"))
+		time.Sleep(3 * time.Second)
+		s.check(m.stop())
+		if calls.Load() != 2 {
+			t.Errorf("got %d calls, want one for each of the 2 new records", calls.Load())
+		}
+		s.wantCommitted(7, 0)
 	})
 }
 

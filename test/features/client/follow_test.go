@@ -59,7 +59,7 @@ func TestFollowingPollsThroughProxy(t *testing.T) {
 			defer c.Close()
 			producer, err := c.Producer(client.ProducerConfig{})
 			must(err)
-			k, err := c.Consumer(client.ConsumerConfig{Group: "g", Topics: []string{"t"}, StartAt: client.Earliest})
+			k, err := c.Consumer(client.ConsumerConfig{Group: "g", Topics: []string{"t"}})
 			must(err)
 
 			var sent, next int64

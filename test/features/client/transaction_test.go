@@ -49,7 +49,7 @@ func TestTransactions(t *testing.T) {
 
 	// The first run fails at record 4. The second loses its session before a transaction, and stops at
 	// a record that is added last.
-	cfg := client.ProcessConfig{Group: "g", Topics: []string{"in"}, ID: "p", StartAt: client.Earliest, MaxRecords: 4}
+	cfg := client.ProcessConfig{Group: "g", Topics: []string{"in"}, ID: "p", MaxRecords: 4}
 	stop, expelled := client.ErrUnavailable, false // Process must not take it for its own
 	for _, last := range []int64{4, 10} {
 		err := c.Process(limit(t), cfg, func(_ context.Context, in []*client.Record) (out []client.Record, _ error) {

@@ -31,7 +31,7 @@ func main() {
 
 	_, err = bufio.NewReader(os.Stdin).ReadString('\n')
 	check(err)
-	cfg := client.ConsumerConfig{Group: "Go", Topics: []string{topic}, StartAt: client.Earliest, Concurrency: 4}
+	cfg := client.ConsumerConfig{Group: "Go", Topics: []string{topic}, Concurrency: 4}
 	check(c.Consume(ctx, cfg, func(_ context.Context, record *client.Record) error {
 		fmt.Printf("read %s %s\n", record.Key, record.Value)
 		time.Sleep(handlingTime)
