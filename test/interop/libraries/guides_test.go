@@ -51,14 +51,18 @@ type guideReader struct {
 	printed string   // by the last commands
 }
 
+func (p *project) newGuideReader(t *testing.T, b *harness.Broker) *guideReader {
+	binary, err := harness.Binary()
+	check(t, err)
+	r := &guideReader{project: p, workDir: t.TempDir(), address: b.URL(harness.AdminPort, "")}
+	check(t, os.Symlink(binary, filepath.Join(r.workDir, "broker")))
+	return r
+}
+
 func (p *project) followGuide(t *testing.T, path string) {
 	page, err := os.ReadFile(filepath.Join(harness.Root(), "docs", path))
 	check(t, err)
-	binary, err := harness.Binary()
-	check(t, err)
-	r := &guideReader{project: p, workDir: t.TempDir()}
-	r.address = harness.Start(t, harness.Options{}).URL(harness.AdminPort, "")
-	check(t, os.Symlink(binary, filepath.Join(r.workDir, "broker")))
+	r := p.newGuideReader(t, harness.Start(t, harness.Options{}))
 
 	var prelude string
 	var saved worker

@@ -30,7 +30,7 @@ type recipe struct {
 }
 
 // anyValue has the fields that the handlers read.
-const anyValue = `{"path":"/","image":7,"email":"ann@example.com","step":"paid"}`
+const anyValue = `{"path":"/","image":7,"email":"ann@example.com","version":1,"step":"paid","cost":2}`
 
 const (
 	pythonReadme     = "clients/python/README.md"

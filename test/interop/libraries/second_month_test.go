@@ -162,18 +162,18 @@ func (m *month) send(batch string) {
 
 // outlastTheRetention returns once retention has twice deleted a new record of a topic without a queue.
 // It has then had a whole pass over every older record.
-func (m *month) outlastTheRetention(topic string) {
-	m.admin().CreateTopic(m, topic, 1, "")
+func outlastTheRetention(t *testing.T, b *harness.Broker, topic string) {
+	b.CreateTopic(t, topic, 1, "")
 	for deleted := range int64(2) {
-		m.admin().MustProduce(m, topic, "", "1")
-		harness.Eventually(m, timeout, "retention", func() bool { return m.admin().Topic(m, topic).Logs[0].Start > deleted })
+		b.MustProduce(t, topic, "", "1")
+		harness.Eventually(t, timeout, "retention", func() bool { return b.Topic(t, topic).Logs[0].Start > deleted })
 	}
 }
 
 func (m *month) pauseBeyondTheRetention() {
 	m.stopWorkers()
 	m.enqueue("paused", 0)
-	m.outlastTheRetention("during-pause")
+	outlastTheRetention(m.T, m.admin(), "during-pause")
 	m.startWorkers()
 	m.await("sent", "paused", 1)
 }
