@@ -20,6 +20,7 @@ func TestErrorsNameTheEquivalent(t *testing.T) {
 		"topics alter-config t --set a=b":     "use 'broker topics config'",
 		"topics consume t":                    "use 'broker consume'",
 		"topics craete t -p 1":                `did you mean "create"`,
+		"topics create t --partitons 1":       `did you mean --partitions?`,
 		"topics alter t":                      `did you mean "config"`,
 		"groups reset g":                      `did you mean "seek"`,
 		"links list":                          `did you mean "status"`,

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/spelling"
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 )
@@ -157,6 +158,12 @@ func withEquivalent(c *cobra.Command, err error) error {
 		} else if !isFlag && strings.Contains(c.Use, name) {
 			return fmt.Errorf("unknown flag: %s; %s: %s", flag, e.hint, strings.TrimSuffix(c.UseLine(), " [flags]"))
 		}
+	}
+	flags := []string{"--help"}
+	c.Flags().VisitAll(func(f *pflag.Flag) { flags = append(flags, "--"+f.Name) })
+	// In a short name, two edits make another word.
+	if nearest, edits := spelling.Nearest(flag, flags); edits <= min(2, len(flag)/3) && strings.HasPrefix(flag, "--") {
+		return fmt.Errorf("%w; did you mean %s?", err, nearest)
 	}
 	return err
 }

@@ -6,6 +6,8 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+
+	"github.com/skeinmq/skein/internal/base/spelling"
 )
 
 // parameterAliases maps a folded name to the parameter that it means on routes that have that
@@ -128,30 +130,11 @@ func suggest(name string, names []string) string {
 	folded := foldName(name[:min(len(name), 40)])
 	best := parameterHints[folded]
 	if !slices.Contains(names, best) {
-		distance := func(n string) int { return EditDistance(folded, foldName(n)) }
+		distance := func(n string) int { return spelling.Distance(folded, foldName(n)) }
 		best = slices.MinFunc(names, func(a, b string) int { return distance(a) - distance(b) })
 		if distance(best) > 2 {
 			return "expected " + strings.Join(names, ", ")
 		}
 	}
 	return fmt.Sprintf("did you mean %q?", best)
-}
-
-// EditDistance is the Levenshtein distance in bytes.
-func EditDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := range len(a) {
-		diagonal := row[0]
-		row[0]++
-		for j := range len(b) {
-			if a[i] != b[j] {
-				diagonal++
-			}
-			diagonal, row[j+1] = row[j+1], min(diagonal, row[j]+1, row[j+1]+1)
-		}
-	}
-	return row[len(b)]
 }

@@ -8,9 +8,9 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/skeinmq/skein/internal/base/spelling"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/twmb/franz-go/pkg/kerr"
 )
 
@@ -73,7 +73,7 @@ func (cfg *Config) configPatch(current topology.TopicConfig, changes []configCha
 func checkUnknownConfig(name string, inFullListing bool) error {
 	if len(name) <= maxConfigBytes {
 		for _, tc := range knownConfigs {
-			if tc.synonym != "" && name == tc.synonym || httpd.EditDistance(strings.ToLower(name), tc.name) <= 2 {
+			if tc.synonym != "" && name == tc.synonym || spelling.Distance(strings.ToLower(name), tc.name) <= 2 {
 				return core.Invalid("config: unknown topic config %q; did you mean %q?", name, tc.name)
 			}
 		}
