@@ -74,7 +74,7 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 }
 
 // CheckACL returns the canonical form of an ACL that Import accepts.
-func CheckACL(acl core.ACL) (core.ACL, error) { return normalizeACL(acl, lenient) }
+func CheckACL(acl core.ACL) (core.ACL, error) { return normalizeACL(acl, stored) }
 
 func convertJSON(from, to any) error {
 	encoded, err := json.Marshal(from)

@@ -266,7 +266,9 @@ func (m manager) addACLs(ctx context.Context, c core.Caller, acls []core.ACL, mo
 	}
 	return m.change(ctx, c, func(d *document) error {
 		for _, a := range acls {
-			if err := d.checkExists(a.Principal); err != nil && mode == strict {
+			// Kafka's tools may add ACLs before their user, but a missing user with a * is a pattern.
+			mustExist := mode == strict || strings.Contains(a.Principal, "*")
+			if err := d.checkExists(a.Principal); err != nil && mustExist {
 				return err
 			}
 			if i := indexACL(d.ACLs, a); i < 0 {
@@ -281,7 +283,7 @@ func (m manager) addACLs(ctx context.Context, c core.Caller, acls []core.ACL, mo
 
 // RemoveACLs is atomic. It fails if an ACL does not exist, so that a typo cannot pass for a revocation.
 func (m manager) RemoveACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
-	acls, err := normalizeACLs(acls, lenient)
+	acls, err := normalizeACLs(acls, stored)
 	if err := cmp.Or(m.admit(c), err); err != nil {
 		return err
 	}

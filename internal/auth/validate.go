@@ -48,6 +48,7 @@ type validation int
 const (
 	strict  validation = iota // only those that have an effect
 	lenient                   // also those that Kafka stores, and that nothing checks here
+	stored                    // also those that checkLiteral rejects, which must stay removable and restorable
 )
 
 var (
@@ -181,7 +182,7 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 		return a, invalid("resource %q: must be topic, group, transactional-id, subject, schedule or cluster", a.Resource)
 	}
 	allowed := operations[resource]
-	if mode == lenient {
+	if mode != strict {
 		allowed = kafkaOperations
 	}
 	op, err := units.ParseEnum(string(a.Operation), allowed...)
@@ -194,6 +195,11 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 	}
 	if a.Host == "*" {
 		a.Host = ""
+	}
+	if mode != stored {
+		if err := checkLiteral(a); err != nil {
+			return a, err
+		}
 	}
 	switch {
 	case a.Host != "" && !a.Network().IsValid():
@@ -209,9 +215,46 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 	case a.Name == "*" && !a.Prefix:
 		return a, nil
 	case strings.HasSuffix(a.Name, "*"):
-		return a, invalid("name %q: patterns are not supported; use a prefix ACL without the *", a.Name)
+		return a, errPattern(a.Name)
 	case resource == core.ResourceTopic:
 		return a, topology.CheckTopicName(a.Name, true)
 	}
 	return a, checkText(string(resource)+" name", a.Name, 1, maxNameBytes)
+}
+
+// paddedAttribute matches a space around a value in a subject, where certs.Subject would escape it.
+var paddedAttribute = regexp.MustCompile(`= |[^\\] [,+]`)
+
+// checkLiteral rejects pasted spaces and a * that was meant as a pattern. Names are compared exactly,
+// so such an ACL would look right and match nothing. The principal must be canonical.
+func checkLiteral(a core.ACL) error {
+	_, principal, _ := strings.Cut(a.Principal, ":")
+	switch {
+	case isPadded(a.Name):
+		return invalid("name %+q: must not start or end with a space or an invisible character", a.Name)
+	case a.Name != "*" && strings.Contains(a.Name, "*"):
+		return errPattern(a.Name)
+	case isPadded(principal), isSubject(a.Principal) && paddedAttribute.MatchString(principal):
+		return invalid("principal %+q: has a stray space or invisible character", a.Principal)
+	}
+	if _, isUser := RequiredUser(a.Principal); isUser {
+		return nil // a user's name may contain *, so addACLs looks it up
+	}
+	if isSubject(a.Principal) {
+		principal = strings.Replace(principal, "CN=*.", "CN=", 1) // a wildcard certificate
+	}
+	if strings.Contains(principal, "*") {
+		return invalid("principal %q: patterns are not supported; * alone matches every authenticated principal, "+
+			"and a wildcard certificate is named by its subject, such as User:CN=*.example.com", a.Principal)
+	}
+	return nil
+}
+
+func isPadded(name string) bool {
+	invisible := func(r rune) bool { return unicode.IsSpace(r) || unicode.Is(unicode.Cf, r) }
+	return name != strings.TrimFunc(name, invisible)
+}
+
+func errPattern(name string) error {
+	return invalid("name %q: patterns are not supported; use * alone for all names, or a prefix ACL without the *", name)
 }
