@@ -35,15 +35,19 @@ class BrokerCase(unittest.TestCase):
 
     def connect(self, url: str | list[str] = "", timeout: float = 30) -> Client:
         url = url or self.brokers.urls
-        client = Client(url, token=lambda: self.token + "\n", tls=self.brokers.ca, timeout=timeout)
+        client = Client(url, token=lambda: self.token + "\n", tls=self._ca(url), timeout=timeout)
         self.addCleanup(client.close)
         return client
 
     def connect_async(self, url: str | list[str] = "", timeout: float = 30) -> AsyncClient:
         url = url or self.brokers.urls
-        client = AsyncClient(url, token=self.token, tls=self.brokers.ca, timeout=timeout)
+        client = AsyncClient(url, token=self.token, tls=self._ca(url), timeout=timeout)
         self.addCleanup(lambda: asyncio.run(client.aclose()))
         return client
+
+    def _ca(self, url: str | list[str]) -> str | None:
+        """Proxies speak plain HTTP, for which a client with credentials takes no CA."""
+        return self.brokers.ca if "https://" in str(url) else None
 
     def proxy(self, fault: Fault | str) -> str:
         """Return the URL of a proxy that applies a fault, or a script of them."""

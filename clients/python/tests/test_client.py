@@ -66,7 +66,7 @@ class Checks(BrokerCase):
     def test_retries_store_a_record_once(self) -> None:
         self.faulty("drop,504,429,gateway,pass").produce(self.topic, 1)
         self.faulty("drop,pass").transact([Message(2, topic=self.topic)])
-        self.connect([self.brokers.closed_url] * 3 + self.brokers.urls[:1]).produce(self.topic, 3)
+        self.connect([self.brokers.closed_url] * 3 + [self.proxy("pass")]).produce(self.topic, 3)
         self.assertEqual(self.stored(3), [1, 2, 3])
 
     def test_interim_responses_are_skipped(self) -> None:
@@ -114,6 +114,10 @@ class Checks(BrokerCase):
         self.assertRaises(ValueError, self.client.produce, self.topic, float("nan"))
         self.assertRaises(ValueError, self.client.produce, "..", 1)
         self.assertRaises(ValueError, Client, "localhost:9250")
+        with self.assertRaisesRegex(ValueError, "https://"):
+            Client(self.brokers.closed_url, auth=("user", "password"), tls=self.brokers.ca)
+        with self.assertRaisesRegex(ValueError, "https://"):
+            Client([*self.brokers.urls, self.brokers.closed_url], token=self.token)
         self.assertRaises(TypeError, self.client.produce, self.topic, 1, delay="10m")
         self.assertRaises(TypeError, self.client.work, "q", self.topic, asyncio.sleep)
 
@@ -349,7 +353,7 @@ class Checks(BrokerCase):
         self.assertEqual(self.stored(5), ["drop,400"] * 2 + ["404,pass"] * 2 + ["pass"])
 
     def test_unavailable_broker_is_left(self) -> None:
-        urls = [self.proxy("503"), self.brokers.urls[0]]
+        urls = [self.proxy("503"), self.proxy("pass")]
         with patch("random.choice", lambda addresses: addresses[0]):
             self.assertEqual(self.connect(urls).produce(self.topic, 1).offset, 0)
 

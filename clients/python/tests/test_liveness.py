@@ -45,7 +45,7 @@ class Silence(BrokerCase):
         self.assertEqual(len(swallowed), 1)
 
     def test_frozen_broker_is_left(self) -> None:
-        client = self.connect([self.proxy(lambda *_: "silence"), self.brokers.urls[0]])
+        client = self.connect([self.proxy(lambda *_: "silence"), self.proxy("pass")])
         self.assertEqual(client.produce(self.topic, 1).offset, 0)
 
     def test_slow_broker_is_kept(self) -> None:

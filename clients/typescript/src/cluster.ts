@@ -174,6 +174,11 @@ export class Cluster {
     this.#timeoutMs = options.timeoutMs ?? 30_000;
     if (urls.length === 0) throw new TypeError("at least one URL is required");
     if (options.token !== undefined && options.auth) throw new TypeError("pass either token or auth");
+    const hasCredentials = options.token !== undefined || Boolean(options.auth);
+    const secure = urls.filter((one) => one.startsWith("https://"));
+    if (hasCredentials && secure.length > 0 && secure.length < urls.length) {
+      throw new TypeError("with TLS and credentials, every URL must start with https://");
+    }
     if (typeof (options.shareRequests ?? true) !== "boolean")
       throw new TypeError("shareRequests must be true or false");
     if (typeof this.#timeoutMs !== "number" || !(this.#timeoutMs > 0 && this.#timeoutMs <= MAX_TIMEOUT_MS)) {

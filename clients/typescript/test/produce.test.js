@@ -13,7 +13,7 @@ check("null is no idempotency key", async (topic) => {
 check("retries store a record once", async (topic) => {
   await faulty("drop,504,429,gateway,pass").produce(topic, 1);
   await faulty("drop,pass").transact([{ topic, value: 2 }]);
-  await connect([CLOSED_URL, CLOSED_URL, CLOSED_URL, urls[0]]).produce(topic, 3);
+  await connect([CLOSED_URL, CLOSED_URL, CLOSED_URL, `${FAULTY_URL}/pass`]).produce(topic, 3);
   assert.deepEqual(await stored(topic, 3), [1, 2, 3]);
 });
 
@@ -83,7 +83,7 @@ test("a stalled write fails no other", async () => {
 
 check("an unavailable broker is left", async (topic) => {
   const random = mock.method(Math, "random", () => 0);
-  const moving = connect([`${FAULTY_URL}/503`, urls[0]]);
+  const moving = connect([`${FAULTY_URL}/503`, `${FAULTY_URL}/pass`]);
   random.mock.restore();
   assert.equal((await moving.produce(topic, 1)).offset, 0n);
 });

@@ -65,6 +65,9 @@ check("errors name the cause", async (topic) => {
   await assert.rejects(client.produce(topic, 1, { delay: 5 }), /unknown option "delay"/);
   await assert.rejects(take(client.stream(topic, { key: undefined }), 1), TypeError);
   assert.throws(() => new Client("localhost:9250"), TypeError);
+  for (const login of [{ token }, { auth: { user: "app", password: "password" } }]) {
+    assert.throws(() => new Client([...urls, FAULTY_URL], login), /every URL must start with https/);
+  }
 });
 
 test("every broker filters the partitions of every leader", async () => {

@@ -58,6 +58,9 @@ class Cluster:
         if worker_name is not None and not 0 < len(worker_name.encode()) <= _MAX_WORKER_NAME_BYTES:
             raise ValueError(f"worker_name must have 1 to {_MAX_WORKER_NAME_BYTES} bytes")
         needs_tls = tls is not None or any(address.secure for address in self._addresses)
+        has_credentials = token is not None or auth is not None
+        if needs_tls and has_credentials and not all(address.secure for address in self._addresses):
+            raise ValueError("with TLS and credentials, every URL must start with https://")
         self.tls = tls_context(tls) if needs_tls else None
         self.current = random.choice(self._addresses)
         self.reached = False
