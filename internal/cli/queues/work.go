@@ -54,7 +54,7 @@ After a signal, no more records are received, and running commands may finish.
 A second signal kills them.`,
 		Example: `  broker queues work resize --topic jobs --concurrency 8 -- ./resize.sh
   broker queues work resize --topic urgent --topic jobs -- ./resize.sh
-  broker queues work mail --topic signups -- sh -c 'jq -r .address | xargs ./welcome'`,
+  broker queues work mail --topic signups -- sh -c './welcome "$(jq -r .address)"'`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, args []string) error {
 			if c.ArgsLenAtDash() != 1 || len(args) == 1 {
