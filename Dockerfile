@@ -4,7 +4,7 @@
 # non-root user and writes only to /data, so the root file system can be read-only:
 #
 #   docker build -t skein .
-#   docker run --read-only -v skein-data:/data -p 9250-9254:9250-9254 skein
+#   docker run --read-only -v skein-data:/data -p 127.0.0.1:9250-9254:9250-9254 -e SKEIN_AUTH=off skein
 
 # deploy/release.sh replaces this stage with a directory that must have the same files.
 FROM golang:1.26 AS build
@@ -25,6 +25,9 @@ COPY --from=build --chown=65532:65532 /data /data
 COPY LICENSE /LICENSE
 USER 65532:65532
 ENV SKEIN_DATA_DIR=/data
+# `broker serve` refuses to start until this is required or off. If it were unset, the broker would
+# listen on the container's loopback address, where nobody can reach it.
+ENV SKEIN_AUTH=
 VOLUME /data
 # Port 9092 serves Kafka clients if SKEIN_KAFKA_PORT is set to it.
 EXPOSE 9092 9250 9251 9252 9253 9254 9255 9256

@@ -17,6 +17,8 @@ x-broker: &broker
   restart: unless-stopped
   read_only: true
   environment: &environment
+    # Anyone who can connect has full access, so the ports are published only on 127.0.0.1.
+    SKEIN_AUTH: "off"
     SKEIN_BROKERS: skein-0,skein-1,skein-2
     SKEIN_KAFKA_PORT: "9092"
     # The host cannot resolve container names, so its listener advertises the published ports.

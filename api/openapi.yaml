@@ -43,7 +43,8 @@ info:
     cluster's feature level. Queue routes report that level in the `Skein-Feature-Level` response header.
 
     A cross-origin browser request that changes state, including a group stream, gets 403 with `Skein-Reason:
-    cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins).
+    cross-origin` unless its origin is listed in allowed-origins (or, for streams, stream-origins). While the
+    auth setting is not set, a request whose Host is neither an IP address nor localhost gets 403 with `foreign-host`.
 
     With authentication on, clients send an Authorization header or present a TLS client certificate; the
     header takes precedence. Health checks, /metrics and this document are public. Any other route may return
@@ -6603,7 +6604,7 @@ components:
           type: string
           enum: [topic, group, cluster, transactional-id, subject, schedule, delegation-token, user]
           description: Only Kafka clients can add ACLs for the last two, which have no effect.
-        name: { type: string, description: "A topic, group or transactional id, or `*` for all. Omit it for the cluster." }
+        name: { type: string, description: "A topic, group or transactional id, or `*` for all. Omit it for the cluster. A new ACL's name must have no other `*`, and no spaces around it." }
         prefix: { type: boolean, description: Match all names that start with `name`. }
         operation:
           type: string

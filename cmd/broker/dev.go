@@ -247,6 +247,7 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 	for i, host := range hosts {
 		own := cfg
 		own.Ordinal, own.Bind, own.Hosts, own.DataDir = topology.Ordinal(i), host, hosts, devDir(o.dir, i, len(hosts))
+		own.Brokers = nil // here --brokers is a count
 		own.DefaultPartitions = max(own.DefaultPartitions, topology.DefaultPartitions(len(hosts)))
 		done := sync.OnceFunc(busy.Done)
 		g.Go(func() error {

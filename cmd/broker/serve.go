@@ -19,22 +19,28 @@ func serveCommand() *cobra.Command {
 		Long: `Run one broker. On SIGTERM or SIGINT it drains requests and exits with status 0.
 
 Every setting has a flag and an environment variable, such as --data-dir and
-SKEIN_DATA_DIR. The flag takes precedence. See docs/reference/configuration.md for all settings.`,
+SKEIN_DATA_DIR. The flag takes precedence. See docs/reference/configuration.md for all settings.
+An unknown SKEIN_ variable is an error.
+
+Until --auth is set, the broker serves only this machine. To serve others, set it to
+required (see docs/deploy/security.md), or to off, which admits anyone who can connect.`,
 		Example: `  SKEIN_DATA_DIR=/var/lib/skein broker serve
-  SKEIN_ORDINAL=0 SKEIN_BROKERS=10.0.0.1,10.0.0.2,10.0.0.3 SKEIN_DATA_DIR=/var/lib/skein broker serve`,
+  broker serve --auth off --ordinal 0 --brokers 10.0.0.1,10.0.0.2,10.0.0.3 --data-dir /var/lib/skein`,
 		Args: cobra.NoArgs,
 	}
 	conf.RegisterFlags(cmd.Flags())
 	cmd.RunE = func(cmd *cobra.Command, _ []string) error {
-		cfg, err := conf.Load(cmd.Flags(), os.LookupEnv)
+		cfg, err := conf.LoadStrict(cmd.Flags(), os.Environ(), command.Variables()...)
 		if err != nil {
 			return err
 		}
 		log := newLogger(cfg, os.Stderr)
-		for _, name := range conf.UnknownVariables(os.Environ(), command.Variables()...) {
-			log.Warn().Str("variable", name).Msg("ignoring an unknown environment variable; check its spelling")
+		opened := func(e node.Endpoints) {
+			if cfg.Auth.LocalOnly() {
+				log.Warn().Str("address", e.ClientAddr).Msg("auth is not set, so this broker serves only this machine; to serve others, " + conf.AuthChoices)
+			}
 		}
-		return node.Run(cmd.Context(), node.Config{Settings: cfg, Version: buildInfo().Version, Logger: log})
+		return node.Run(cmd.Context(), node.Config{Settings: cfg, Version: buildInfo().Version, Logger: log, Opened: opened})
 	}
 	return cmd
 }

@@ -15,7 +15,7 @@ const (
 
 // Auth holds the authentication settings. It names files and contains no secrets.
 type Auth struct {
-	Mode              string
+	Mode              string // empty if it is not set
 	AdminPasswordFile string
 	MaxStaleness      time.Duration
 
@@ -26,13 +26,17 @@ type Auth struct {
 // Enabled reports whether the broker checks credentials and ACLs.
 func (a Auth) Enabled() bool { return a.Mode == AuthOptional || a.Mode == AuthRequired }
 
+// LocalOnly reports whether auth is not set. Such a broker needs no login, and serves only this machine.
+func (a Auth) LocalOnly() bool { return a.Mode == "" }
+
 var authSettings = section("Authentication", everyone,
-	choice("auth", AuthOff, []string{AuthOff, AuthOptional, AuthRequired},
+	choice("auth", "", []string{AuthOff, AuthOptional, AuthRequired},
 		"`required` denies whatever no ACL allows. `optional` is for migration: clients without credentials "+
-			"keep full access, except to users, tokens, ACLs and quotas.",
+			"keep full access, except to users, tokens, ACLs and quotas. `off` admits anyone who can connect. "+
+			"Until it is set, the broker serves only this machine ([Security](../deploy/security.md#choose-who-may-connect)).",
 		func(s *Settings, word string) { s.Auth.Mode = word }),
 	text("admin-password-file", "", "a path",
-		"File with the password of the superuser `admin`. Required unless `auth` is `off`. Changes apply without a restart.",
+		"File with the password of the superuser `admin`. Needed if `auth` is `required` or `optional`. Changes apply without a restart.",
 		func(s *Settings) *string { return &s.Auth.AdminPasswordFile }),
 	duration("auth-max-staleness", "30s", 2*time.Second, day,
 		"How long a broker uses its copy of the users and ACLs without confirmation from a quorum. "+

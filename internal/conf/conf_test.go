@@ -4,6 +4,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"os"
 	"reflect"
 	"regexp"
@@ -42,7 +43,7 @@ func TestDefaults(t *testing.T) {
 		t.Fatal(err)
 	}
 	want := Settings{
-		Ordinal: 0, Hosts: []string{"box"}, DrainTimeout: 10 * time.Minute,
+		Ordinal: 0, Hosts: []string{"127.0.0.1"}, DrainTimeout: 10 * time.Minute,
 		HeartbeatInterval: 100 * time.Millisecond, FailureTimeout: time.Second, Lease: time.Second, ReturnDelay: 3 * time.Second,
 		ReplicationWindow: 16 << 20, RepairRate: 32 << 20, DrainRate: 1 << 30, ProduceTimeout: 4 * time.Second,
 		ClientPort: 9250, ProducerPort: 9251, ConsumerPort: 9252, MetricsPort: 9253, ProducerBinaryPort: 9254, GossipPort: 9255,
@@ -60,7 +61,7 @@ func TestDefaults(t *testing.T) {
 		TransactionMemory: 60 << 20, TransactionMaxTimeout: 15 * time.Minute, TransactionalIDRetention: 7 * day,
 		LagMaxPartitions: 30_000, LagRefresh: 10 * time.Second, LagPartitionMetrics: true, LagCluster: "skein", LagStopLeast: 30 * time.Second, LagStopMost: 10 * time.Minute, MaxStreams: 1000, StreamPartitions: 256, StreamHeartbeat: 15 * time.Second,
 		PeerTLS: TLS{PeerName: "peer.skein.internal"},
-		Auth:    Auth{Mode: AuthOff, MaxStaleness: 30 * time.Second},
+		Auth:    Auth{MaxStaleness: 30 * time.Second},
 
 		LogLevel: "info", LogFormat: "json", BackupInterval: 30 * time.Second, BackupRetention: 24 * time.Hour, ShutdownTimeout: 25 * time.Second,
 	}
@@ -191,7 +192,9 @@ func TestWhoAndWhere(t *testing.T) {
 		"ordinal given, pod of other": {map[string]string{"SKEIN_BROKERS": "a,b", "SKEIN_ORDINAL": "0"}, "skein-1", 0, "", "a b"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, err := load(nil, vars(test.env), host(test.hostname, 0))
+			env := map[string]string{"SKEIN_AUTH": "off"}
+			maps.Copy(env, test.env)
+			s, err := load(nil, vars(env), host(test.hostname, 0))
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -288,17 +291,6 @@ func TestDocs(t *testing.T) {
 		if !strings.Contains(string(text), "`--"+row.Name+"`<br>`"+row.Env()+"`") {
 			t.Errorf("%s has no row for %s", path, row.Name)
 		}
-	}
-}
-
-func TestUnknownVariables(t *testing.T) {
-	got := UnknownVariables([]string{
-		"PATH=/bin", "SKEIN_FLUSH=always", "SKEIN_RETENTON_AGE=1d", "SKEIN_BROKER=127.0.0.1:9250", "SKEIN_FLUSCH=",
-		"SKEIN_SERVICE_HOST=10.0.0.1", "SKEIN_SERVICE_PORT_CLIENT=9250", "SKEIN_PORT=tcp://10.0.0.1:9250", "SKEIN_PORT_9250_TCP_ADDR=10.0.0.1",
-		"SKEIN_HEADLESS_SERVICE_PORT=9250", "SKEIN_HEADLESS_PORT_9250_TCP=tcp://10.0.0.1:9250",
-	}, "SKEIN_BROKER")
-	if want := []string{"SKEIN_FLUSCH", "SKEIN_RETENTON_AGE"}; !slices.Equal(got, want) {
-		t.Errorf("got %q, want %q", got, want)
 	}
 }
 

@@ -14,7 +14,7 @@ and so on.
 
 ## Common settings
 
-Start with these 15. The sections below have every setting, with its default.
+Start with these 16. The sections below have every setting, with its default.
 
 | Setting | Set it to |
 |---|---|
@@ -31,8 +31,9 @@ Start with these 15. The sections below have every setting, with its default.
 | [` + "`group-retention`" + `](#consuming) | Expire abandoned consumer groups |
 | [` + "`stream-origins`" + `](#consuming) | Let a web page read streams |
 | [` + "`archive-url`" + `](#object-storage) | Turn on [backups](../operate/backups.md) |
-| [` + "`auth`" + `](#authentication) | Require a login and ACLs; follow [Security](../deploy/security.md) |
+| [` + "`auth`" + `](#authentication) | Serve other machines, with or without a login; follow [Security](../deploy/security.md) |
 | [` + "`tls-cert-file`" + `](#tls) | Encrypt client connections, together with ` + "`tls-key-file`" + ` |
+| [` + "`peer-tls-cert-file`" + `](#tls) | Keep strangers off the ports between brokers |
 
 ## Flags and variables
 
@@ -41,8 +42,8 @@ value stops startup with an error that names the setting, the value, its source 
 
     invalid setting flush = "sometimes" (SKEIN_FLUSH); allowed: always or interval
 
-At startup the broker logs a warning about unknown ` + "`SKEIN_`" + ` variables. It ignores the service variables
-that Kubernetes injects, such as a ` + "`tcp://`" + ` URL in ` + "`SKEIN_PRODUCER_PORT`" + ` for a service named
+An unknown flag or ` + "`SKEIN_`" + ` variable also stops ` + "`broker serve`" + `, and the error names the nearest setting. The broker ignores the
+[variables of the CLI](cli.md), and those that Kubernetes injects, such as a ` + "`tcp://`" + ` URL in ` + "`SKEIN_PRODUCER_PORT`" + ` for a service named
 ` + "`skein-producer`" + `.
 
 Durations (` + "`50ms`" + `, ` + "`1.5d`" + `, ` + "`2w`" + `), sizes (` + "`64MiB`" + `, ` + "`1Gi`" + `, ` + "`10MB`" + `) and keywords use the same

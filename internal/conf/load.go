@@ -111,7 +111,7 @@ func find(row Setting, flags *pflag.FlagSet, env func(string) (string, bool)) va
 // serviceLink says whether text is what Kubernetes puts into the environment for a service: one with the name
 // skein-producer makes SKEIN_PRODUCER_PORT a URL.
 func serviceLink(text string) bool {
-	return strings.HasPrefix(text, "tcp://") || strings.HasPrefix(text, "udp://")
+	return strings.HasPrefix(text, "tcp://") || strings.HasPrefix(text, "udp://") || strings.HasPrefix(text, "sctp://")
 }
 
 func refuse(name string, v value, why string) error {
@@ -122,7 +122,8 @@ func refuse(name string, v value, why string) error {
 // resolve finds what depends on other settings or on the system, and refuses what does not go together.
 func (s *Settings) resolve(given map[string]value, sys system) error {
 	for _, step := range []func(map[string]value, system) error{
-		s.resolveHosts, s.resolveOrdinal, s.resolveBind, s.resolveSizes, s.checkPorts, s.checkKafkaRelay, s.checkTLS, s.checkAuth, s.checkPod, s.checkArchive, s.checkSchemaRegistry,
+		s.resolveHosts, s.resolveOrdinal, s.resolveBind, s.resolveSizes, s.checkPorts, s.checkKafkaRelay, s.checkTLS, s.checkAuth,
+		s.findSecuritySetting, s.checkPod, s.checkArchive, s.checkSchemaRegistry,
 	} {
 		if err := step(given, sys); err != nil {
 			return err
@@ -181,10 +182,10 @@ func (s *Settings) alone(sys system) string {
 	if addr, err := netip.ParseAddr(s.Bind); err == nil && !addr.IsUnspecified() {
 		return s.Bind
 	}
-	if host, err := sys.hostname(); err == nil && checkHost(host) == nil {
+	if host, err := sys.hostname(); err == nil && checkHost(host) == nil && !s.Auth.LocalOnly() {
 		return host
 	}
-	return "127.0.0.1"
+	return LocalHost
 }
 
 // checkHost refuses what is neither a host name nor an address. The error goes on from "entry 2".

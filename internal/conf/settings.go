@@ -36,7 +36,7 @@ type Settings struct {
 
 	// Where it listens. Port 0 takes a free one.
 
-	Bind               string // address to bind; "" is all interfaces
+	Bind               string // address to bind; "" is all interfaces, or LocalHost if Auth.LocalOnly
 	Loopback           bool   // bind was not set, so the client and metrics ports also listen on 127.0.0.1
 	ClientPort         int    // discovery, admin, and the produce and consume paths
 	ProducerPort       int    // produce over HTTP
@@ -125,7 +125,8 @@ type Settings struct {
 	SQSURL              string        // that the URLs of SQS queues begin with; empty means the request's host
 	SQSEncryptedVolumes bool          // the operator declares that stored records are encrypted
 
-	Auth Auth
+	Auth            Auth
+	securitySetting string // flag or variable of a TLS or authentication setting that was given, if any
 
 	// The process.
 

@@ -11,7 +11,7 @@ import (
 func (s Settings) Shared() map[string]string {
 	shared := map[string]string{}
 	for name, value := range map[string]any{
-		"auth": s.Auth.Mode, "oidc-issuer": strconv.Quote(s.Auth.OIDCIssuer), "oidc-audience": strconv.Quote(s.Auth.OIDCAudience),
+		"auth": cmp.Or(s.Auth.Mode, AuthOff), "oidc-issuer": strconv.Quote(s.Auth.OIDCIssuer), "oidc-audience": strconv.Quote(s.Auth.OIDCAudience),
 
 		"tls-cert-file": setOrUnset(s.TLS.CertFile != ""), "peer-tls-cert-file": setOrUnset(s.PeerTLS.CertFile != ""),
 		"kafka-port": setOrUnset(s.Kafka.Enabled), "kafka-external-port": setOrUnset(s.KafkaExternal.Enabled),

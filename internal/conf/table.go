@@ -118,7 +118,8 @@ var table = slices.Concat(
 			"The higher of this and `repair-rate` applies.", func(s *Settings) *int64 { return &s.DrainRate }),
 	),
 	section(network, everyone,
-		text("bind", "", "an IP address", "Address to listen on. Defaults to this broker's entry in `brokers` if that is an IP address, otherwise all interfaces. "+
+		text("bind", "", "an IP address", "Address to listen on. Defaults to this broker's entry in `brokers` if that is an IP address, otherwise all interfaces, "+
+			"or 127.0.0.1 while `auth` is not set. "+
 			"Unless it is set, `client-port` and `metrics-port` also listen on 127.0.0.1 if they are free there.", func(s *Settings) *string { return &s.Bind }),
 		port("client-port", "9250", "Port for discovery and the admin API. It also serves the produce and consume routes, so most clients need only this port.",
 			func(s *Settings) *int { return &s.ClientPort }),

@@ -33,8 +33,8 @@ var tlsSettings = section("TLS", everyone,
 	text("peer-tls-name", "peer.skein.internal", "a DNS name", "Subject alternative name that identifies a broker's certificate. "+
 		"It need not resolve, and wildcards do not match it. Never issue it to a client.",
 		func(s *Settings) *string { return &s.PeerTLS.PeerName }),
-	choice("peer-tls-mode", "required", tlsModes, "With `peer-tls-cert-file`, `optional` uses plaintext with brokers that have no TLS yet. "+
-		"The peer ports are unprotected until it is `required`.", func(s *Settings, word string) { s.PeerTLS.Optional = word == "optional" }),
+	choice("peer-tls-mode", "required", tlsModes, "`optional` leaves the peer ports unprotected. With `peer-tls-cert-file`, it uses plaintext "+
+		"with brokers that have no TLS yet. Without, it lets a cluster with `auth=required` rely on a firewall or service mesh.", func(s *Settings, word string) { s.PeerTLS.Optional = word == "optional" }),
 )
 
 // checkTLS rejects incomplete TLS settings, which would otherwise leave a port in plaintext.
@@ -49,11 +49,13 @@ func (s *Settings) checkTLS(given map[string]value, _ system) error {
 		{"peer-tls-cert-file", "peer-tls-ca-file"},
 		{"peer-tls-key-file", "peer-tls-cert-file"},
 		{"peer-tls-ca-file", "peer-tls-cert-file"},
-		{"peer-tls-mode", "peer-tls-cert-file"},
 	} {
 		if isSet(rule.name) && !isSet(rule.needs) {
 			return refuse(rule.name, given[rule.name], "requires "+rule.needs)
 		}
+	}
+	if isSet("peer-tls-mode") && !s.PeerTLS.Optional && !isSet("peer-tls-cert-file") {
+		return refuse("peer-tls-mode", given["peer-tls-mode"], "requires peer-tls-cert-file")
 	}
 	if name := s.PeerTLS.PeerName; checkHost(name) != nil || net.ParseIP(name) != nil {
 		return refuse("peer-tls-name", given["peer-tls-name"], "allowed: a DNS name")

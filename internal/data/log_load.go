@@ -9,7 +9,15 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/segment"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
+
+// HasSegments reports whether the store in dir has a segment file of a log. It only reads, and the
+// store need not exist or be open.
+func HasSegments(dir string, id topology.LogID) (bool, error) {
+	bases, err := segment.NewDir(vfs.OS{}, dir).List(id)
+	return len(bases) > 0, err
+}
 
 // load lists the segments at first use, and compares them with the checkpoint. Bytes beyond its end
 // were never acknowledged and are truncated, except during recovery, when the journal may still extend

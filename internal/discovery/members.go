@@ -27,6 +27,9 @@ type MembersConfig struct {
 	Source Source
 	Path   string         // of the file that keeps the last list; "": it is not kept
 	Logger zerolog.Logger // the zero Logger discards
+
+	// CheckHosts, if set, can reject a list of the source. The last list then stays.
+	CheckHosts func(hosts []string) error
 }
 
 // Members is a Discoverer whose Cluster changes as its Source tells. When the source has nothing to say the last list stays,
@@ -92,7 +95,7 @@ func (m *Members) CheckCurrent(ctx context.Context) error {
 	if slices.Equal(latest.Hosts, inUse.Hosts) {
 		return nil
 	}
-	_, err = successor(inUse, latest)
+	_, err = m.admit(inUse, latest)
 	if err != nil {
 		return fmt.Errorf("the changed broker list is rejected: %w", err)
 	}
@@ -183,6 +186,16 @@ func (m *Members) Learn(o topology.Ordinal, host string) {
 	}
 }
 
+// admit is successor for a list that passes CheckHosts.
+func (m *Members) admit(was, c Cluster) (Cluster, error) {
+	if m.cfg.CheckHosts != nil {
+		if err := m.cfg.CheckHosts(c.Hosts); err != nil {
+			return Cluster{}, err
+		}
+	}
+	return successor(was, c)
+}
+
 // set adopts a list unless it is invalid or older than the current one (R4).
 func (m *Members) set(c Cluster) {
 	m.changing.Lock()
@@ -190,7 +203,7 @@ func (m *Members) set(c Cluster) {
 	m.mu.Lock()
 	was, first, gone := m.cluster, !m.heard, m.gone
 	m.mu.Unlock()
-	c, err := successor(was, c)
+	c, err := m.admit(was, c)
 	if err != nil {
 		if err.Error() != m.rejected {
 			m.rejected = err.Error()

@@ -69,6 +69,28 @@ func follow(t *testing.T, self topology.Ordinal, path string, log *bytes.Buffer)
 }
 
 // R4: only a list with a higher epoch changes N; what is refused is logged once.
+func TestMembersKeepTheLastListThatPassesTheCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		source := make(lists)
+		m, err := discovery.NewMembers(discovery.MembersConfig{Source: source, CheckHosts: func(hosts []string) error {
+			if slices.Contains(hosts, "remote") {
+				return topology.ErrInvalid
+			}
+			return nil
+		}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		go m.Run(t.Context())
+		source <- discovery.Cluster{Epoch: 1, Hosts: []string{"a"}}
+		source <- discovery.Cluster{Epoch: 2, Hosts: []string{"a", "remote"}}
+		synctest.Wait()
+		if hosts := m.Cluster().Hosts; !slices.Equal(hosts, []string{"a"}) {
+			t.Errorf("hosts are %v", hosts)
+		}
+	})
+}
+
 func TestMembersFollowTheEpoch(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer

@@ -24,11 +24,8 @@ func (n *services) makeAccounts() (err error) {
 		Cluster: &n.cluster, Logger: n.component("auth"), Registerer: n.registry,
 		Authorize: n.authorizeCluster,
 	}
-	switch {
-	case cfg.Optional:
+	if cfg.Optional {
 		cfg.Logger.Warn().Msg("auth is optional; clients without credentials have full access to data")
-	case !cfg.Enabled && s.AdminPasswordFile+s.OIDCIssuer != "":
-		cfg.Logger.Warn().Msg("auth is off; admin-password-file and oidc-issuer have no effect")
 	}
 	if cfg.Enabled && s.OIDCIssuer != "" {
 		cfg.Issuer, err = oidc.New(oidc.Config{

@@ -53,7 +53,7 @@ func (n *cluster) makeGossip() (err error) {
 func (n *node) openGossip() error {
 	n.handleCalls(n.calls.Calls())
 	n.gossip.RegisterHostUpDownListener(peerWatcher{n})
-	if n.cfg.Auth.Enabled() && !mayHavePeers(n.cfg) {
+	if n.cfg.Auth.Enabled() && !n.cfg.MayHavePeers() {
 		return nil
 	}
 	return n.gossip.AcceptConnections()

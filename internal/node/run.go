@@ -73,6 +73,9 @@ type Endpoints struct {
 // Run runs a broker until ctx ends, the broker is decommissioned, or a component fails. With a
 // dynamic broker list, it first waits for the list to include this broker.
 func Run(ctx context.Context, cfg Config) (err error) {
+	if err := checkExposure(ctx, cfg.Settings); err != nil {
+		return err
+	}
 	settings := &cfg.Settings
 	source, err := sourceOf(settings, cfg.Logger)
 	if err != nil {
@@ -103,6 +106,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 
 	members, err := discovery.NewMembers(discovery.MembersConfig{
 		Self: settings.Ordinal, Source: source, Path: filepath.Join(settings.DataDir, "brokers.json"), Logger: cfg.Logger,
+		CheckHosts: cfg.Settings.CheckExposure,
 	})
 	if err != nil {
 		return err
@@ -115,6 +119,10 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		defer stop()
 		if members.Await(ctx) != nil {
 			return nil // stopped before it was listed
+		}
+		// The list may be the one that the last run saved.
+		if err := settings.CheckExposure(members.Cluster().Hosts); err != nil {
+			return err
 		}
 		host, _ := members.Cluster().Host(settings.Ordinal)
 		settings.Bind = cmp.Or(settings.Bind, discovery.BindHost(host))
@@ -137,6 +145,9 @@ func lockDataDir(ctx context.Context, cfg *conf.Settings, log zerolog.Logger) (*
 }
 
 func run(ctx context.Context, cfg Config, members discovery.Discoverer, lock *localdb.DirLock) error {
+	if cfg.Settings.Auth.LocalOnly() {
+		cfg.Settings.Bind = cmp.Or(cfg.Settings.Bind, conf.LocalHost)
+	}
 	conf.RelaxTimers()
 	memoryLimit := conf.LimitMemory()
 	// Opening cannot be canceled, so a pod that is deleted meanwhile needs the deadline too.

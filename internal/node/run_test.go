@@ -94,7 +94,8 @@ func TestDeletedPodAbandonsAStartThatHangs(t *testing.T) {
 		// The first warning blocks. Afterwards the start fails for lack of a data directory.
 		block := sync.OnceFunc(func() { time.Sleep(hang) })
 		logger := zerolog.New(io.Discard).Hook(zerolog.HookFunc(func(*zerolog.Event, zerolog.Level, string) { block() }))
-		cfg := Config{Settings: conf.Settings{StatefulSet: "skein", DataDir: os.DevNull}, Logger: logger}
+		settings := conf.Settings{StatefulSet: "skein", DataDir: os.DevNull, Auth: conf.Auth{Mode: conf.AuthOptional}}
+		cfg := Config{Settings: settings, Logger: logger}
 		signaled, cancel := context.WithCancel(t.Context())
 		cancel()
 		began := time.Now()

@@ -80,7 +80,7 @@ func (n *storage) checkObjectStore(ctx context.Context) error {
 // openDisk opens the reserve file, the local database and the log store. The latter two can release
 // the reserve, so a broker can start on a full disk.
 func (n *storage) openDisk() error {
-	dir := filepath.Join(n.cfg.DataDir, "data")
+	dir := storeDir(n.cfg.DataDir)
 	reserve, err := diskspace.Open(diskspace.Config{Dir: dir, FS: n.options.ReserveFS, Bytes: n.cfg.ReserveBytes, Logger: n.log})
 	if err != nil {
 		return err
@@ -146,6 +146,8 @@ func (n *storage) renewDisk() error {
 		Msg("unclean reboot with flush=interval; the disk keeps its flushed records and takes a new id")
 	return nil
 }
+
+func storeDir(dataDir string) string { return filepath.Join(dataDir, "data") }
 
 func databaseDir(dataDir string) string { return filepath.Join(dataDir, "db") }
 

@@ -3,7 +3,6 @@ package node
 import (
 	"context"
 	"fmt"
-	"net"
 	"sync"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -54,25 +53,4 @@ func (t tlsEndpoints) reload(ctx context.Context) error {
 	}
 	<-ctx.Done()
 	return nil
-}
-
-func mayHavePeers(cfg conf.Settings) bool { return cfg.ListChanges() || len(cfg.Hosts) > 1 }
-
-// exposureWarnings describes how cfg leaves the broker unprotected. These are not errors, because a
-// service mesh or firewall may provide the protection.
-func exposureWarnings(cfg conf.Settings) (warnings []string) {
-	exposed := !net.ParseIP(cfg.Bind).IsLoopback()
-	if exposed && cfg.Auth.Mode != conf.AuthRequired {
-		warnings = append(warnings, "listening beyond loopback without required authentication: "+
-			"anyone who can connect can read and delete every topic; see docs/deploy/security.md")
-	}
-	if exposed && cfg.Auth.Enabled() && !cfg.TLS.Required() {
-		warnings = append(warnings, "client ports accept plaintext, which exposes passwords and tokens; "+
-			"set tls-cert-file with tls-mode=required")
-	}
-	if mayHavePeers(cfg) && cfg.Auth.Enabled() && !cfg.PeerTLS.Required() {
-		warnings = append(warnings, "INSECURE: anyone who can connect to the peer ports can bypass authentication and ACLs; "+
-			"set peer-tls-cert-file with peer-tls-mode=required")
-	}
-	return warnings
 }

@@ -35,7 +35,7 @@ const (
 	readyTimeout = 30 * time.Second
 )
 
-// Options say how a broker is started. The zero value is `broker serve` with a data folder of its own.
+// Options say how a broker is started. The zero value is `broker serve --auth off` with a data folder of its own.
 type Options struct {
 	Binary  string            // executable; default: the broker under test
 	Args    []string          // default: serve
@@ -46,7 +46,8 @@ type Options struct {
 	Wrapper []string          // command that becomes the broker, which it is given as its last arguments
 	NoReady bool              // do not wait until it is ready
 
-	Security *Security // enables TLS and authentication
+	Security    *Security // enables TLS and authentication
+	DefaultAuth bool      // leaves SKEIN_AUTH unset, instead of "off"
 }
 
 // Broker is a running broker process.
@@ -108,6 +109,9 @@ func Start(t testing.TB, o Options) *Broker {
 		// This is the default on a volume of up to 800 MiB. On the host's disk, the default of 2%
 		// may be more than is free.
 		"SKEIN_RESERVE_BYTES": "16MiB",
+	}
+	if o.Args[0] == "serve" && !o.DefaultAuth {
+		env["SKEIN_AUTH"] = "off"
 	}
 	if o.Security != nil {
 		maps.Copy(env, o.Security.Env(t, o.Host))

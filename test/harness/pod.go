@@ -35,6 +35,7 @@ func (p Pod) Become(o *Options, env map[string]string) {
 	o.Wrapper = []string{"unshare", "--mount", "--uts", "sh", "-c", surroundings, "pod", p.Name, p.Account, names, target}
 	o.Env = map[string]string{
 		"SKEIN_BROKERS": "", "SKEIN_BROKERS_FILE": "", "SKEIN_ORDINAL": "", "SKEIN_BIND": o.Host,
+		"SKEIN_AUTH":              "", // as in the image, so that the manifest must set it
 		"KUBERNETES_SERVICE_HOST": cmp.Or(p.APIHost, "127.0.0.1"), "KUBERNETES_SERVICE_PORT": strconv.Itoa(p.APIPort),
 	}
 	if o.Netns != "" {

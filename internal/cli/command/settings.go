@@ -15,9 +15,14 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Variables returns the environment variables that the client commands read.
+// Variables returns the environment variables of the client commands and of the programs around them.
 func Variables() []string {
-	names := []string{"SKEIN_CONTEXT", "SKEIN_CONTEXTS_FILE"}
+	names := []string{
+		"SKEIN_CONTEXT", "SKEIN_CONTEXTS_FILE",
+		"SKEIN_URL", // of the example programs
+		// "queues work" passes these to its command.
+		"SKEIN_JOB_ID", "SKEIN_JOB_TOPIC", "SKEIN_JOB_PARTITION", "SKEIN_JOB_OFFSET", "SKEIN_JOB_KEY", "SKEIN_JOB_DELIVERIES", "SKEIN_JOB_RECEIPT",
+	}
 	settingsFromEnv(func(name string) string {
 		names = append(names, name)
 		return ""

@@ -42,7 +42,7 @@ type Broker struct {
 }
 
 // Start runs a broker until the test ends, and returns once it is ready. The flags are those of
-// "broker serve". The environment is ignored, and writes are acknowledged before fsync.
+// "broker serve". The environment is ignored, auth is off, and writes are acknowledged before fsync.
 func Start(t testing.TB, flags ...string) *Broker {
 	t.Helper()
 	return StartWithStore(t, nil, flags...)
@@ -71,7 +71,7 @@ func (b *Broker) launch(cfg node.Config, flags []string) {
 	b.t.Helper()
 	set := pflag.NewFlagSet("serve", pflag.ContinueOnError)
 	conf.RegisterFlags(set)
-	b.must(set.Parse(append([]string{"--flush=interval", "--reserve-bytes=1MiB"}, flags...)))
+	b.must(set.Parse(append([]string{"--auth=off", "--flush=interval", "--reserve-bytes=1MiB"}, flags...)))
 	settings, err := conf.Load(set, func(string) (string, bool) { return "", false })
 	b.must(err)
 

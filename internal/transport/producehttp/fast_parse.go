@@ -21,6 +21,7 @@ const (
 // fastHead is the head of a plain produce request. All slices alias the bytes it was parsed from.
 type fastHead struct {
 	size          int // bytes of the head, with the empty line
+	host          []byte
 	topic         []byte
 	query         []byte
 	length        int64 // of the body, > 0
@@ -131,6 +132,7 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 	case len("Host"):
 		if equalFold(name, "host") {
 			*hosts++
+			h.host = value
 			return plainHost(value)
 		}
 	case len("Accept"):

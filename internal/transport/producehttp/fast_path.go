@@ -24,6 +24,7 @@ type FastConfig struct {
 	Guard             *guard.Guard     // nil if authentication is off
 	Gate              *httpd.Gate      // while it is closed, requests go to net/http; may be nil
 	ClusterID         func() uuid.UUID // requests with another Skein-Cluster-Id go to net/http; nil: all with that header
+	LocalOnly         bool             // requests that httpd.RequireLocalHost rejects go to net/http
 	ReadHeaderTimeout time.Duration    // from the first byte of a request to the end of its head; default 10s
 	ReadTimeout       time.Duration    // from there to the end of the body; default 2m
 	IdleTimeout       time.Duration    // between two requests; default 2m

@@ -101,7 +101,7 @@ func TestStatefulSet(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Size: 1, Most: 3, Stopped: true, Prepare: func(i int, o *harness.Options) {
 		harness.Pod{
 			Name: fmt.Sprintf("skein-%d", i), Account: account, Hosts: names, APIPort: set.Listener.Addr().(*net.TCPAddr).Port,
-		}.Become(o, map[string]string{"SKEIN_STATEFUL_SET": "skein"})
+		}.Become(o, map[string]string{"SKEIN_STATEFUL_SET": "skein", "SKEIN_AUTH": "off"})
 	}})
 	text := "127.0.0.1 localhost\n"
 	for i, host := range c.Hosts {

@@ -1,10 +1,12 @@
 """Broker processes, their disks and the links between them."""
 
 import base64
+import functools
 import http.client
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -47,6 +49,14 @@ ADMIN = basic_auth("admin", ADMIN_PASSWORD)
 
 def nft(command: str) -> None:
     subprocess.run(["nft", command], check=True)
+
+
+@functools.cache
+def inherited_environment(binary: str) -> dict[str, str]:
+    """Omit the SKEIN_* variables that a broker would reject, such as SKEIN_SOAK."""
+    usage = subprocess.check_output([binary, "serve", "--help"], text=True)
+    settings = re.findall(r"\[(SKEIN_\w+)\]", usage)
+    return {k: v for k, v in os.environ.items() if k in settings or not k.startswith("SKEIN_")}
 
 
 class Response(NamedTuple):
@@ -270,7 +280,7 @@ class Cluster:
         with open(self.root / f"broker{i}.log", "ab") as log:
             self.processes[i] = subprocess.Popen(
                 [*machine, *SLOW_DISK, str(self.sync_control(i)), self.binary, "serve"],
-                env=settings | self.settings | dict(os.environ),
+                env=settings | self.settings | inherited_environment(self.binary),
                 stdout=log,
                 stderr=log,
                 group=FIRST_GID + i,

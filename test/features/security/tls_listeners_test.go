@@ -19,7 +19,7 @@ import (
 
 // withoutAuth reduces a harness.Security to TLS.
 func withoutAuth() map[string]string {
-	return map[string]string{"SKEIN_AUTH": "", "SKEIN_ADMIN_PASSWORD_FILE": "", "SKEIN_RETURN_DELAY": "100ms"}
+	return map[string]string{"SKEIN_AUTH": "off", "SKEIN_ADMIN_PASSWORD_FILE": "", "SKEIN_RETURN_DELAY": "100ms"}
 }
 
 // dialPort connects with TLS, or in plaintext if cfg is nil.

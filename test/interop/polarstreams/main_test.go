@@ -83,8 +83,10 @@ func (c *cluster) service() string { return "polar://" + c.hosts[len(c.hosts)-1]
 func (c *cluster) start(t *testing.T, i int) {
 	t.Helper()
 	n := &node{cmd: exec.Command(binary, "serve")}
-	n.cmd.Env = append(os.Environ(), "SKEIN_BROKERS="+strings.Join(c.hosts, ","), "SKEIN_ORDINAL="+strconv.Itoa(i),
-		"SKEIN_DATA_DIR="+filepath.Join(c.dir, strconv.Itoa(i)))
+	n.cmd.Env = []string{
+		"SKEIN_BROKERS=" + strings.Join(c.hosts, ","), "SKEIN_ORDINAL=" + strconv.Itoa(i),
+		"SKEIN_DATA_DIR=" + filepath.Join(c.dir, strconv.Itoa(i)),
+	}
 	n.cmd.Stdout, n.cmd.Stderr = &n.log, &n.log
 	if err := n.cmd.Start(); err != nil {
 		t.Fatal(err)

@@ -21,7 +21,7 @@ func (a skeinAdmin) configure(_ context.Context, i int, dir string) ([]string, e
 	args := append([]string{a.binary, "serve", fmt.Sprint("--ordinal=", i),
 		"--brokers=" + strings.Join(a.addrs, ","), "--data-dir=" + dir}, a.flags...)
 	if !a.secured() {
-		return args, nil
+		return append(args, "--auth=off"), nil
 	}
 	clients, peers := a.certs.clientPorts, a.certs.peerPorts
 	passwordFile := dir + ".password"

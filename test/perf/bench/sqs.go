@@ -95,7 +95,7 @@ func skeinTarget(cfg config, title string, hosts ...string) sqsTarget {
 	c := &cluster{}
 	for i, host := range hosts {
 		dir := filepath.Join(cfg.Work, host)
-		args := []string{cfg.Skein, "serve", fmt.Sprint("--ordinal=", i), "--brokers=" + strings.Join(hosts, ","), "--bind=" + host, "--data-dir=" + dir}
+		args := []string{cfg.Skein, "serve", "--auth=off", fmt.Sprint("--ordinal=", i), "--brokers=" + strings.Join(hosts, ","), "--bind=" + host, "--data-dir=" + dir}
 		c.addrs = append(c.addrs, host+":9250")
 		c.brokers = append(c.brokers, &broker{args: args, logFile: dir + ".log"})
 	}

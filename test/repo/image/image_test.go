@@ -62,7 +62,7 @@ func parse(t *testing.T) dockerfile {
 		uid:         uid,
 		entrypoint:  append(words(one(`^ENTRYPOINT \[(.*)\]$`)), words(one(`^CMD \[(.*)\]$`))...),
 		healthcheck: words(one(`^HEALTHCHECK .*CMD \[(.*)\]$`)),
-		env:         []string{one(`^ENV (.*)$`)},
+		env:         []string{one(`^ENV (SKEIN_DATA_DIR=.*)$`), one(`^ENV (SKEIN_AUTH=.*)$`)},
 	}
 }
 
@@ -115,8 +115,13 @@ func TestImage(t *testing.T) {
 		cmd.SysProcAttr = &syscall.SysProcAttr{Chroot: root, Credential: &syscall.Credential{Uid: uint32(d.uid), Gid: uint32(d.uid)}}
 		return cmd
 	}
+	// If the broker wrongly starts, it ends at the unusable data directory.
+	refusal, err := inside(d.entrypoint, "SKEIN_BROKERS="+host, "SKEIN_DATA_DIR=/read-only").CombinedOutput()
+	if err == nil || !strings.Contains(string(refusal), "SKEIN_AUTH=required") {
+		t.Errorf("without SKEIN_AUTH: %v\n%s", err, refusal)
+	}
 	var log bytes.Buffer
-	broker := inside(d.entrypoint, "SKEIN_BROKERS="+host)
+	broker := inside(d.entrypoint, "SKEIN_BROKERS="+host, "SKEIN_AUTH=off")
 	broker.Stdout, broker.Stderr = &log, &log
 	if err := broker.Start(); err != nil {
 		t.Fatal(err)

@@ -100,7 +100,7 @@ func (i pulledImage) checkRuns(t *testing.T) {
 	inside := func(args ...string) *exec.Cmd {
 		cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
 		cmd.Dir = "/"
-		cmd.Env = append([]string{"SKEIN_BROKERS=" + host}, i.Config.Env...)
+		cmd.Env = slices.Concat(i.Config.Env, []string{"SKEIN_BROKERS=" + host, "SKEIN_AUTH=off"})
 		cmd.SysProcAttr = &syscall.SysProcAttr{
 			Chroot:     i.root,
 			Credential: &syscall.Credential{Uid: 65532, Gid: 65532},

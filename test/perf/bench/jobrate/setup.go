@@ -112,7 +112,7 @@ func (b *bench) startBrokers(ctx context.Context, s *server, hosts ...string) er
 	var urls []string
 	for i, host := range hosts {
 		urls = append(urls, "http://"+host+":9250")
-		err := s.start(b.dir, "./broker", "serve", fmt.Sprint("--ordinal=", i), "--brokers="+strings.Join(hosts, ","), "--bind="+host, "--data-dir="+host, "--kafka-port=9092")
+		err := s.start(b.dir, "./broker", "serve", "--auth=off", fmt.Sprint("--ordinal=", i), "--brokers="+strings.Join(hosts, ","), "--bind="+host, "--data-dir="+host, "--kafka-port=9092")
 		if err != nil {
 			return err
 		}

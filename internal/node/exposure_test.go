@@ -14,9 +14,8 @@ func TestExposureWarnings(t *testing.T) {
 		cfg  conf.Settings
 		want string
 	}{
-		"loopback":          {conf.Settings{Bind: "127.0.0.2"}, ""},
-		"all interfaces":    {conf.Settings{}, "without required authentication"},
-		"optional auth":     {conf.Settings{Auth: conf.Auth{Mode: conf.AuthOptional}, TLS: required}, "without required authentication"},
+		"loopback":          {conf.Settings{Auth: auth, Bind: "127.0.0.2"}, ""},
+		"auth off":          {conf.Settings{Auth: conf.Auth{Mode: conf.AuthOff}, Hosts: hosts}, ""},
 		"optional TLS":      {conf.Settings{Auth: auth, TLS: optional}, "exposes passwords"},
 		"no peer TLS":       {conf.Settings{Auth: auth, TLS: required, StatefulSet: "skein"}, "peer ports"},
 		"optional peer TLS": {conf.Settings{Auth: auth, TLS: required, PeerTLS: optional, Hosts: hosts}, "peer ports"},
