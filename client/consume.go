@@ -17,7 +17,7 @@ import (
 // waits, and the others continue. For another outcome, handler returns [ErrSkip], [ErrDeadLetter],
 // [RetryAfter] or [Postpone], or an error that wraps one.
 //
-// Each call runs in its own goroutine. By default there is one call at a time; see cfg.Concurrency.
+// The calls run in other goroutines than the caller's, by default one at a time; see cfg.Concurrency.
 //
 // When ctx is done or a failure is permanent, the running calls get cfg.StopTimeout to end. Consume then
 // commits, leaves the group, and returns that failure, or else nil. The record of an interrupted call is
@@ -95,9 +95,10 @@ func (h *recordHandler) run(parent context.Context) error {
 		if err != nil {
 			break
 		}
+		t := &turn{recordHandler: h, cursor: c, batch: c.cur, ctx: ctx, callsCtx: callsCtx}
 		turns.Go(func() {
 			defer func() { <-slots }()
-			if err := h.runTurn(ctx, callsCtx, c); err != nil {
+			if err := t.run(); err != nil {
 				trySend(failed, err)
 				stop()
 			}
@@ -112,7 +113,7 @@ func (h *recordHandler) run(parent context.Context) error {
 	return <-failed
 }
 
-// awaitTurn takes a slot, and returns the cursor of a new turn. Its batch is in use until runTurn returns.
+// awaitTurn takes a slot, and returns the cursor of a new turn. Its batch is in use until the turn is over.
 func (k *Consumer) awaitTurn(ctx context.Context, slots chan<- struct{}) (*cursor, error) {
 	select {
 	case slots <- struct{}{}:
@@ -130,65 +131,4 @@ func (k *Consumer) awaitTurn(ctx context.Context, slots chan<- struct{}) (*curso
 	}
 	k.running[c.cur.partition] = c
 	return c, nil
-}
-
-// runTurn handles records of the batch of c until the turn is over or ctx ends. An error stops Consume.
-func (h *recordHandler) runTurn(ctx, callsCtx context.Context, c *cursor) error {
-	k := h.k
-	b := c.cur
-	var retryAt time.Time
-	var err error
-
-	k.mu.Lock()
-	k.restore(c)
-	for c.cur != nil && b.isWanted() && k.failure == nil && ctx.Err() == nil {
-		retryAt, err = h.attempt(callsCtx, c, c.take())
-		k.markProcessed(c)
-		if err != nil || !retryAt.IsZero() || time.Since(c.turnBegan) >= turnLength {
-			break
-		}
-	}
-	b.notBefore = retryAt
-	k.endTurn(c)
-	delete(k.running, b.partition)
-	k.mu.Unlock()
-
-	trySend(k.progressed, struct{}{})
-	b.response.origin.src.signal() // a reset may be waiting
-	return err
-}
-
-// callWithLimit returns the result of the handler, or why its context ended if it ignores that.
-func (h *recordHandler) callWithLimit(ctx context.Context, r *Record) error {
-	at := *r // the handler may modify r
-	stopping := ctx
-	if limit := h.k.cfg.HandlerTimeout; limit > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeoutCause(ctx, limit, &interruption{"the call timed out after " + limit.String(), context.DeadlineExceeded})
-		defer cancel()
-	}
-	result := startCall(func() error { return h.handler(ctx, r) }, func(err error) {
-		h.k.recordLog(&at).Error("a handler panicked", "location", locationOf(err))
-	})
-
-	select {
-	case err := <-result:
-		return explainInterruption(ctx, err)
-	case <-ctx.Done():
-	}
-	select {
-	case err := <-result:
-		return explainInterruption(ctx, err)
-	case <-time.After(timeoutGrace):
-	}
-	log := h.k.recordLog(&at)
-	log.Error("a handler ignores the end of its context and is still running")
-	if !h.abandoned.add(result) {
-		log.Error("too many handlers are still running; this one keeps its slot and its partition", "limit", maxAbandoned)
-		select {
-		case <-result:
-		case <-stopping.Done():
-		}
-	}
-	return context.Cause(ctx)
 }

@@ -65,36 +65,6 @@ type attempts struct {
 	warnAfter time.Duration // the running call is logged when it has lasted this long
 }
 
-// attempt calls the handler with r, which c has just returned. If r is not finished, it is put back, and
-// retryAt is not zero. An error stops Consume. The caller holds mu, which is released meanwhile.
-func (h *recordHandler) attempt(ctx context.Context, c *cursor, r *Record) (retryAt time.Time, err error) {
-	k := h.k
-	p := c.latest().partition
-	p.attempts.beginCall(r.Offset)
-	history := p.attempts
-	k.mu.Unlock()
-
-	if history.began.IsZero() { // r was redelivered during its delay
-		k.putBack(c, false)
-		k.mu.Lock()
-		return history.retryAt, nil
-	}
-	copied := *r // the handler may modify it
-	copied.Failures = history.failures
-	failure := h.callWithLimit(ctx, &copied)
-	if failure != nil {
-		retryAt, err = h.handleFailure(ctx, c, p, r, history.after(failure), failure)
-	} else if history.failures > 0 {
-		k.recordLog(r).Info("a record succeeded after failures", "attempt", history.failures+1)
-	}
-
-	k.mu.Lock()
-	if retryAt.IsZero() {
-		p.attempts = attempts{}
-	}
-	return retryAt, err
-}
-
 // beginCall makes a the history of the record at offset. If the next attempt is not due yet, the history
 // has no running call.
 func (a *attempts) beginCall(offset int64) {
@@ -109,7 +79,7 @@ func (a *attempts) beginCall(offset int64) {
 }
 
 // handleFailure stores the history of r after a failed call, and applies the policy. It returns the
-// results of attempt.
+// results of [turn.supervise].
 func (h *recordHandler) handleFailure(ctx context.Context, c *cursor, p *partitionState, r *Record, history attempts, failure error) (retryAt time.Time, _ error) {
 	k := h.k
 	k.mu.Lock()
