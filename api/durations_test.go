@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestJobDurationsWithoutAUnitGetAWarning(t *testing.T) {
+func TestJobDurationsWithoutAUnitAreRejected(t *testing.T) {
 	b := startWithRecords(t)
 	b.Do("PUT /v1/queues/q", `{"topics":["t"]}`, nil)
 	for _, c := range []struct{ request, body string }{
@@ -17,14 +17,13 @@ func TestJobDurationsWithoutAUnitGetAWarning(t *testing.T) {
 		{"PATCH /v1/queues/q", `{"lease":"$D"}`},
 		{"PATCH /v1/groups/g/config", `{"retryDelay":"$D"}`},
 	} {
-		for duration, want := range map[string]bool{"3600": true, "3600ms": false} {
+		for duration, want := range map[string][]string{"3600": {"400 Bad", "write 3600s"}, "3600ms": {"HTTP/1.1 20"}} {
 			fill := strings.NewReplacer("$D", duration).Replace
-			header := expect(t, b, fill(c.request), fill(c.body), "HTTP/1.1 20")
-			warnings := strings.Join(header.Values("Skein-Warning"), "; ")
-			if strings.Contains(warnings, "in milliseconds") != want {
-				t.Errorf("%s %s: got the warnings %q", fill(c.request), fill(c.body), warnings)
-			}
+			expect(t, b, fill(c.request), fill(c.body), want...)
 		}
 	}
-	expect(t, b, "PATCH /v1/queues/q", `{"retryDelay":"60","lease":"5 minutes"}`, `"retryDelay":"60ms"`, `"lease":"5m"`)
+	expect(t, b, "POST /v1/queues/q/nack?receipt=r&delay=3600", "", "400 Bad", "write 3600s")
+	expect(t, b, "POST /v1/consumer/nack?consumerId=c", `{"delay":"3600"}`, "400 Bad", "write 3600s")
+	expect(t, b, "POST /v1/topic/t/writes", `[{"record":{"value":1},"delay":"3600"}]`, `"status":400`, "write 3600s")
+	expect(t, b, "PATCH /v1/queues/q", `{"retryDelay":"0","lease":"5 minutes"}`, `"retryDelay":"0s"`, `"lease":"5m"`)
 }

@@ -43,12 +43,13 @@ func startWithRecords(t *testing.T) *nodetest.Broker {
 func TestInputOfRegistration(t *testing.T) {
 	b := startWithRecords(t)
 	const register = "PUT /v1/consumer/register"
-	expect(t, b, register, `{"consumer_id":"c","group.id":"g","topic":"t","ack_mode":"explicit","autoOffsetReset":"earliest","idle_timeout":3600000,"grup":1}`,
-		"Skein-Ack-Mode: explicit", `did you mean "group"?`, "idleTimeout 1h exceeds")
+	expect(t, b, register, `{"consumer_id":"c","group.id":"g","topic":"t","ack_mode":"explicit","autoOffsetReset":"earliest","idle_timeout":3600000}`,
+		"Skein-Ack-Mode: explicit", "idleTimeout 1h exceeds")
 	expect(t, b, "POST /v1/consumer/poll?consumerId=c", "", "[1,2]")
 	expect(t, b, register+"?consumerId=d&topic=t&idleTimeout=1h", `{"group":"g"}`, "200 OK", "in the body were ignored", "exceeds")
 	expect(t, b, register+"?consumerId=e&topic=t", `{"ackMode":`, "200 OK", "body was ignored")
 	expect(t, b, register+"?group=h", `{"id":"f","topics":["t"],"ackMode":"explicit"}`, "200 OK", "in the query were ignored")
+	expect(t, b, register, `{"id":"j","topic":"t","grup":"g"}`, "400 Bad", `did you mean \"group\"?`)
 	b.Create("u", 1)
 	if h := expect(t, b, register+"?consumerId=i&topic=t&topic=u&idleTimeout=2m", "", "200 OK"); h.Get("Skein-Warning") != "" {
 		t.Errorf("unexpected warning: %v", h)
@@ -106,9 +107,5 @@ func TestInputThatLimitsAWrite(t *testing.T) {
 	if n, committed := b.Count("t"), b.Committed("g", "t", 0); n != 2 || committed != 0 {
 		t.Errorf("%d records and committed offset %d, want 2 and 0", n, committed)
 	}
-	expect(t, b, "DELETE /v1/topics/t?dryRun=false", "", "204 No")
-}
-
-func TestInputRetryDelayWithoutUnit(t *testing.T) {
-	expect(t, nodetest.Start(t), "PATCH /v1/groups/g/config", `{"retryDelay":"30"}`, `"retryDelay":"30ms"`)
+	expect(t, b, "DELETE /v1/topics/t", "{}", "204 No")
 }

@@ -20,16 +20,20 @@ info:
 
     Fixed path segments may be singular or plural, and `messages` and `records` are interchangeable. Query
     parameter names ignore case, `_`, `-` and `.`, and common aliases such as `key` and `groupId` work.
-    Unknown parameters are ignored. They are reported in a `Skein-Warning` response header, as is other input
-    that is accepted but suspicious. However, a write gets 400 for a dry-run parameter that it does not
-    implement, a DELETE for a `topic` or `partition` parameter, and a reader for a filter that it lacks.
 
     The aliases are `key` for `partitionKey`; `groupId` and `consumerGroup` for `group`; `consumer` for
     `consumerId`; `topics` for `topic`; `limit` and `maxPollRecords` for `maxRecords`; and `onNewGroup`, `from` and
-    `autoOffsetReset` for each other. A documented name takes precedence over its aliases, and a trailing `[]` is
-    ignored. If a single-valued parameter is repeated, the first value is used, with a warning. The dry-run
-    parameters are `dryRun`, `validateOnly` and `preview`. A response has at most six warnings of 400 bytes, which
-    also report ignored headers such as `X-Idempotency-Key`, `Partition-Key` and unknown `Skein-*` names.
+    `autoOffsetReset` for each other. A trailing `[]` is ignored.
+
+    A request gets 400, and has no effect, if it has an unknown query parameter, different values for a
+    single-valued one, an unknown `Skein-` header, a near miss of one of its route's headers, such as
+    `X-Idempotency-Key`, or a header in place of a parameter, such as `Partition-Key`. Some requests get a
+    `Skein-Warning` response header instead: those to PolarStreams' routes on ports 9251 and 9252, to /v1/brokers,
+    /status, /metrics, /registry and /v3, and a produce request with `keepHeaders`. Even they get 400 if a write
+    has `dryRun`, `validateOnly` or `preview`, or a DELETE has `topic` or `partition`. A stream accepts what
+    EventSource polyfills add: `r`, `_`, `padding` and `evs_*`.
+
+    `Skein-Warning` also reports input that is valid but suspicious. A response has at most six warnings of 400 bytes.
 
     Bodies may be chunked. `deflate` may be zlib or raw, and `snappy` block or framed. JSON may have a byte order
     mark, or else a `charset` that browsers know, such as `ISO-8859-1`. Admin bodies are limited to 64 KiB, and HTTP/2 to 256
@@ -161,8 +165,8 @@ paths:
         - name: delay
           in: query
           description: >-
-            Queues deliver the records this long after they are stored: a duration such as `30s`, below the topic's
-            retention. Sets the record header `skein-delay`. Consumer groups ignore it.
+            Queues deliver the records this long after they are stored: a duration with a unit, such as `30s`, below
+            the topic's retention. Sets the record header `skein-delay`. Consumer groups ignore it.
           schema: { type: string }
         - name: deliverAt
           in: query
@@ -171,7 +175,7 @@ paths:
         - name: split
           in: query
           description: >-
-            `lines` stores one record per non-blank line of any text, `array` one per element of a JSON array,
+            `lines` stores one record per non-blank line of any text, even under an NDJSON media type, `array` one per element of a JSON array,
             `json` one per value of concatenated JSON, and `none` the exact bytes of the body as one record. Not allowed
             with the vnd.skein and vnd.polar media types.
           schema: { type: string, enum: [lines, array, json, none] }
@@ -197,7 +201,8 @@ paths:
           description: >-
             Request headers to store as record headers, separated by commas, such as a webhook's signature. Their
             names are lowercased. A body that is one record then keeps its exact bytes. `Authorization`,
-            `Proxy-Authorization` and `Cookie` get 400.
+            `Proxy-Authorization` and `Cookie` get 400. Unknown parameters are ignored with a warning, because some
+            senders of webhooks add their own.
           schema: { type: string }
         - name: Placed-With
           in: header
@@ -391,7 +396,6 @@ paths:
         Either all records are written and the poll is acknowledged, or nothing happens.
         Records follow the rules of a produce request, and those without a key go to one partition of their topic.
         A schema parameter applies to every topic, or with the prefix `TOPIC:` to one; it may then be repeated.
-        An unknown query parameter gets 400.
 
         After 200 or 202 the transaction is committed. After any 4xx status, 503 or 507, this request had no
         effect. After 500 or 504 the outcome is unknown: repeat the request at any broker, which is safe if it
@@ -1351,7 +1355,7 @@ paths:
         JSON body is bound to its connection, and is removed rejoin-grace after that closes. With
         `ackMode=explicit`, the consumer is always identified by ID. Consumer IDs are unique within a group,
         and across the groups of a principal.
-        Registration is safe to repeat. JSON fields have the aliases and warnings of query parameters.
+        Registration is safe to repeat. JSON fields follow the rules for query parameters.
 
         `onNewGroup` sets where the group starts on partitions without a committed offset: the end (latest) or
         the start (earliest). The starting offsets are resolved and stored when the group first subscribes to

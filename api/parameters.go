@@ -16,15 +16,17 @@ type parameter struct {
 
 type operation struct{ Parameters []parameter }
 
-// QueryParameters returns the names of the query parameters of each operation in OpenAPI, keyed by
-// "METHOD /path". Brokers warn about every other parameter, so the document cannot fall behind
-// unnoticed. All callers share the result and must not modify it.
-func QueryParameters() (map[string][]string, error) { return queryParameters() }
+// Parameters has the names that each operation in OpenAPI takes, keyed by "METHOD /path".
+type Parameters struct{ Query, Headers map[string][]string }
+
+// RouteParameters returns the parameters in OpenAPI. Brokers reject all others, so the document cannot
+// fall behind unnoticed. All callers share the result and must not modify it.
+func RouteParameters() (Parameters, error) { return routeParameters() }
 
 // Parsing allocates several megabytes, and `broker dev` runs several brokers in one process.
-var queryParameters = sync.OnceValues(parseQueryParameters)
+var routeParameters = sync.OnceValues(parseParameters)
 
-func parseQueryParameters() (map[string][]string, error) {
+func parseParameters() (Parameters, error) {
 	var doc struct {
 		Paths map[string]struct {
 			Parameters                    []parameter
@@ -33,24 +35,23 @@ func parseQueryParameters() (map[string][]string, error) {
 		Components struct{ Parameters map[string]parameter }
 	}
 	if err := yaml.Unmarshal(OpenAPI, &doc); err != nil {
-		return nil, fmt.Errorf("parse the OpenAPI document: %w", err)
+		return Parameters{}, fmt.Errorf("parse the OpenAPI document: %w", err)
 	}
-	routes := map[string][]string{}
+	routes := Parameters{Query: map[string][]string{}, Headers: map[string][]string{}}
 	for route, item := range doc.Paths {
 		for method, op := range map[string]*operation{"GET": item.Get, "PUT": item.Put, "POST": item.Post, "PATCH": item.Patch, "DELETE": item.Delete} {
 			if op == nil {
 				continue
 			}
-			var names []string
+			names := map[string][]string{} // by location
 			for _, p := range slices.Concat(item.Parameters, op.Parameters) {
 				if p.Ref != "" {
 					p = doc.Components.Parameters[path.Base(p.Ref)]
 				}
-				if p.In == "query" {
-					names = append(names, p.Name)
-				}
+				names[p.In] = append(names[p.In], p.Name)
 			}
-			routes[method+" "+route] = names
+			routes.Query[method+" "+route] = names["query"]
+			routes.Headers[method+" "+route] = names["header"]
 		}
 	}
 	return routes, nil

@@ -50,6 +50,7 @@ func TestWebhookKeepsItsSignatureAndBytes(t *testing.T) {
 		{pollOp, "/v1/consumer/poll?consumerId=c&ack=none&raw=true&chunks=all", []string{"Accept", asJSON}, "", 200, `"1.10\n"`},
 		{produceOp, hook + ",Authorization", nil, "1", 400, "credentials"},
 		{produceOp, hook + "&keep_header=cookie", nil, "1", 200, "OK"}, // the documented name takes precedence
+		{produceOp, hook + "&bodySHA256=00", nil, "1", 200, "OK"},      // as Twilio adds it
 		{produceOp, hook + "&keepHeaders=cookie", nil, "1", 400, "credentials"},
 		{produceOp, hook + ",webhook-*", nil, "1", 400, "header names"},
 	} {
@@ -107,18 +108,18 @@ func TestStreamFilters(t *testing.T) {
 	if id, ok := strings.CutPrefix(lines[len(lines)-1], "id: "); !ok || values(s.events("lastEventId="+id)) != "" {
 		t.Errorf("the heartbeat does not carry the position: %q", lines)
 	}
-	lines = s.events("from=earliest&header=region=eu&header=vip&customer=7", "Accept", "text/event-stream", "Cache-Control", "no-cache", "Sec-Fetch-Mode", "cors")
-	if values(lines) != "b" || lines[0] != "event: warning" || !strings.Contains(lines[1], "customer") {
-		t.Errorf("two headers and an unknown parameter: %q", lines)
+	lines = s.events("from=earliest&header=region=eu&header=vip&r=7", "Accept", "text/event-stream", "Cache-Control", "no-cache", "Sec-Fetch-Mode", "cors")
+	if values(lines) != "b" {
+		t.Errorf("two headers and a polyfill's parameter: %q", lines)
 	}
-	for _, query := range []string{"key=", "header=", "key=a&key=b", "key=a&group=g", "header=__skein.x", "header=a&Header=b", "last=1", "filter=a", "header.region=eu", "keyPrefix=a"} {
+	for _, query := range []string{"key=", "header=", "key=a&key=b", "key=a&group=g", "header=__skein.x", "header=a&Header=b", "last=1", "filter=a", "header.region=eu", "keyPrefix=a", "customer=7"} {
 		s.do(exchange{streamOp, "/v1/topic/t/stream?" + query, nil, "", 400, ""})
 	}
 	for _, e := range []exchange{
-		{readOp, "/v1/topic/t/partitions/0/records?key=ann", nil, "", 400, "not a filter"},
-		{pollOp, "/v1/consumer/poll?consumerId=c&header=vip", nil, "", 400, "not a filter"},
-		{pollOp, "/v1/consumer/poll?consumerId=c", nil, `{"key":"ann"}`, 400, "not a filter"},
-		{"PUT /v1/consumer/register", "/v1/consumer/register?consumerId=c&topic=t&partitionKey=ann", nil, "", 400, "not a filter"},
+		{readOp, "/v1/topic/t/partitions/0/records?key=ann", nil, "", 400, "unknown"},
+		{pollOp, "/v1/consumer/poll?consumerId=c&header=vip", nil, "", 400, "unknown"},
+		{pollOp, "/v1/consumer/poll?consumerId=c", nil, `{"key":"ann"}`, 400, "unknown"},
+		{"PUT /v1/consumer/register", "/v1/consumer/register?consumerId=c&topic=t&partitionKey=ann", nil, "", 400, "unknown"},
 	} {
 		s.do(e)
 	}

@@ -60,10 +60,14 @@ func (p *Producer) checkDelayHeaders(ctx context.Context, t *topology.Topic, hea
 	return nil
 }
 
-// checkEncodedHeader is checkDelayHeaders for one header of a client's batch.
+// checkEncodedHeader is checkDelayHeaders for one header of a client's batch. It also checks the header's
+// syntax, which the transport cannot see.
 func (p *Producer) checkEncodedHeader(ctx context.Context, req *request, name, value []byte) error {
 	if !isDelayHeader(string(name)) {
 		return nil
+	}
+	if err := topology.CheckDelayHeader(string(name), value); err != nil {
+		return fmt.Errorf("header %s: %w", name, err)
 	}
 	headers := []recordbatch.RecordHeader{{Key: string(name), Value: value}}
 	err := p.checkDelayHeaders(ctx, &req.topic, headers)

@@ -39,13 +39,12 @@ func Abbreviate(s string) string {
 	return short
 }
 
-// MillisWarning returns a warning if ParseDurationOrMillis reads the named value as milliseconds for lack
-// of a unit. Other job systems count seconds. It returns "" for any other value, and for 0.
-func MillisWarning(name, value string) string {
-	n, err := strconv.ParseInt(strings.TrimSpace(value), 10, 64)
-	if err != nil || n <= 0 {
-		return ""
+// RequireUnit returns an error if s is an integer other than 0. ParseDurationOrMillis would read it as
+// milliseconds, whereas most job systems count seconds.
+func RequireUnit(s string) error {
+	n, err := strconv.ParseInt(strings.TrimSpace(s), 10, 64)
+	if err != nil || n == 0 {
+		return nil
 	}
-	// The text omits the value, because clients log each distinct warning.
-	return fmt.Sprintf("%s has no unit, so it is in milliseconds; add s for seconds, or ms", name)
+	return fmt.Errorf("invalid duration %q: it has no unit; write %ds for seconds, or %dms", s, n, n)
 }

@@ -50,13 +50,8 @@ func checkHeader(h core.ScheduleHeader) error {
 	switch h.Name {
 	case topology.HeaderScheduledAt:
 		return errors.New("each tick sets this header")
-	case topology.HeaderDelay:
-		_, err := units.ParseDurationOrMillis(string(h.Value))
-		return err
-	case topology.HeaderDeliverAt:
-		if topology.DelayEnd(h.Name, h.Value, 0) == 0 {
-			return errors.New("must be an RFC 3339 time or Unix milliseconds")
-		}
+	case topology.HeaderDelay, topology.HeaderDeliverAt:
+		return topology.CheckDelayHeader(h.Name, h.Value)
 	}
 	return recordjson.CheckHeaderName(h.Name)
 }

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -32,6 +33,22 @@ const (
 	HeaderDelay     = "skein-delay"      // a duration from the append time
 	HeaderDeliverAt = "skein-deliver-at" // RFC 3339, or Unix ms
 )
+
+// CheckDelayHeader returns an error if a record header is meant to delay delivery, but is invalid or has
+// no unit. It is for new records on Skein's own routes: DelayEnd also reads those of other protocols.
+func CheckDelayHeader(name string, value []byte) error {
+	switch name {
+	case HeaderDelay:
+		if _, err := units.ParseDuration(string(value)); err != nil {
+			return cmp.Or(units.RequireUnit(string(value)), err)
+		}
+	case HeaderDeliverAt:
+		if DelayEnd(name, value, 0) == 0 {
+			return fmt.Errorf("invalid time %.100q: use RFC 3339 or Unix milliseconds", value)
+		}
+	}
+	return nil
+}
 
 // DelayEnd returns when the delay in a record header ends, rounded up, for a record that arrived at the
 // given time. Both are Unix ms. It returns 0 for any other header, and for an invalid value.

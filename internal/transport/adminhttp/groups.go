@@ -46,9 +46,6 @@ func (a *API) seekGroup(w http.ResponseWriter, r *http.Request, body topology.Se
 
 // readSeekPartition applies a partition given in the query. Ignoring it would seek all partitions.
 func readSeekPartition(q url.Values, seek *topology.SeekRequest) error {
-	if q.Has("partitions") {
-		return fmt.Errorf(`%w query parameter "partitions": use "partition", once per request`, topology.ErrInvalid)
-	}
 	for _, value := range q["partition"] {
 		n, err := strconv.ParseUint(value, 10, 31)
 		p := topology.Partition(n)
@@ -82,8 +79,8 @@ func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
 	defer release()
 	var fields httpd.Fields
 	_ = httpd.DecodeJSON(body, &fields) // UpdateGroup reports an invalid body
-	for _, name := range []string{"retryDelay", "retryDelayMax"} {
-		httpd.WarnIfMillis(w, name, fields.Text(name))
+	if err := fields.RequireUnits("retryDelay", "retryDelayMax"); err != nil {
+		return err
 	}
 	settings, err := a.Groups.UpdateGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body)
 	return httpd.Respond(w, settings, err)

@@ -82,6 +82,11 @@ func produce(r *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	for _, h := range rec.Headers {
+		if err := topology.CheckDelayHeader(h.Key, h.Value); err != nil {
+			return "", core.Invalid("header %s: %w", h.Key, err)
+		}
+	}
 	req := &core.AppendRequest{Topic: r.Get("topic"), Records: core.Records{rec}, MustExist: true, SpreadKeyless: true, WantReceipts: true}
 	if p, err := r.partition(); err != nil {
 		return "", err

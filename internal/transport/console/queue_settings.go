@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -66,6 +67,11 @@ func readQueuePatch(r *request) (map[string]any, error) {
 			continue
 		}
 		patch[f.Name] = text
+		if f.Name == "lease" || strings.HasPrefix(f.Name, "retryDelay") {
+			if err := units.RequireUnit(text); err != nil {
+				return nil, core.Invalid("%s: %w", f.Name, err)
+			}
+		}
 		if !f.isNumber {
 			continue
 		}

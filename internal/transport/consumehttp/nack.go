@@ -23,9 +23,10 @@ func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if err != nil {
 		return err
 	}
-	httpd.WarnIfMillis(w, "delay", n.Delay)
-	for _, record := range n.Records {
-		httpd.WarnIfMillis(w, "delay", record.Delay)
+	if httpd.CallerOf(r).Via == nil { // the broker that the client contacted has decided
+		if err := requireDelayUnits(&n); err != nil {
+			return err
+		}
 	}
 	n.Ack = cmp.Or(n.Ack, q.Get("ack"))
 	if n.Attempts, err = parsePositive(attemptsHeader, r.Header.Get(attemptsHeader)); err != nil {
@@ -38,6 +39,14 @@ func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) e
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusNoContent)
 	return nil
+}
+
+func requireDelayUnits(n *core.NackRequest) error {
+	err := httpd.RequireUnit("delay", n.Delay)
+	for _, record := range n.Records {
+		err = cmp.Or(err, httpd.RequireUnit("delay", record.Delay))
+	}
+	return err
 }
 
 // nackHeaders passes on the fields of n that the body cannot have.

@@ -47,9 +47,6 @@ func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	events := sse.NewWriter(out)
 	events.Filtered = q.Encoding.Filter != ""
-	if sse.IsEventSource(r) && q.Group == "" {
-		events.Warn(w.Header().Values(httpd.WarningHeader))
-	}
 	return a.cfg.Streams.Stream(r.Context(), httpd.CallerOf(r), q, events)
 }
 

@@ -2,7 +2,6 @@ package httpd
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -22,7 +21,7 @@ func (f Fields) Text(name string) (text string) {
 }
 
 // Resolve applies the rules for query parameters to f. It returns the fields in names, with aliases
-// renamed, and warns about the others. A request for a dry run or a filter fails with topology.ErrInvalid.
+// renamed, and passes the others to NotUnderstood.
 func (f Fields) Resolve(w http.ResponseWriter, names ...string) (Fields, error) {
 	known := Fields{}
 	for _, name := range names {
@@ -31,18 +30,21 @@ func (f Fields) Resolve(w http.ResponseWriter, names ...string) (Fields, error) 
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(f)) {
+		var err error
 		switch canonical := canonicalName(name, names); {
+		case slices.Contains(names, name):
 		case canonical == "":
-			if err := cmp.Or(checkDryRun(name, f.Text(name)), checkFilter(name, names)); err != nil {
-				return nil, err
-			}
-			if len(w.Header()[WarningHeader]) < maxWarnings {
-				Warn(w, fmt.Sprintf("unknown body field %.40q was ignored; %s", name, suggest(name, names)))
+			err = checkDryRun(name, f.Text(name))
+			if err == nil && len(w.Header()[WarningHeader]) < maxWarnings { // a suggestion is costly
+				err = NotUnderstood(w, fmt.Sprintf("unknown body field %.40q; %s", name, suggest(name, names)))
 			}
 		case known[canonical] == nil:
 			known[canonical] = f[name]
 		case !bytes.Equal(known[canonical], f[name]):
-			Warn(w, fmt.Sprintf("body field %.40q was ignored because %q is also set", name, canonical))
+			err = NotUnderstood(w, fmt.Sprintf("body field %.40q, because %q is also set", name, canonical))
+		}
+		if err != nil {
+			return nil, err
 		}
 	}
 	return known, nil

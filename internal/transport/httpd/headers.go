@@ -3,52 +3,99 @@ package httpd
 import (
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 )
 
-// mistakenHeaders are request headers that have no effect, with what to use instead.
-var mistakenHeaders = []struct{ name, hint string }{
-	{"Idempotency-Key", "use Idempotency-Key"}, // with a prefix
-	{"Idempotency_Key", "use Idempotency-Key"},
-	{"IdempotencyKey", "use Idempotency-Key"},
-	{"Partition-Key", "use the query parameter partitionKey"},
-	{"PartitionKey", "use the query parameter partitionKey"},
-	{"Partition", "use the query parameter partition"},
-	{"Topic-Id", "use the query parameter topicId"},
-	{"Poll-Id", "use the query parameter ack"},
-}
+// commonHeaders are accepted on every route, because client libraries set them once for many requests.
+var commonHeaders = []string{ClusterIDHeader, WorkerHeader, "Skein-Verify"}
 
-// HeaderHint returns advice if a request header looks meant for the broker but has no effect, and
-// otherwise "". It ignores case and does not allocate.
-func HeaderHint(name string) string {
-	rest, extension := cutPrefixFold(name, "X-")
-	rest, ours := cutPrefixFold(rest, "Skein-")
-	if ours && !extension && isKnownHeader(rest) {
-		return ""
+// parameterHeaders are headers that people send in place of a query parameter. Not every parameter is
+// here, because senders have their own use for a header such as From or X-Timestamp.
+var parameterHeaders = []string{"Partition-Key", "PartitionKey", "Partition", "Topic-Id", "Delay", "Deliver-At"}
+
+// IsMistakenHeader reports whether a request header looks meant for a route, but has no effect there.
+// headers and parameters are those of the route. It ignores case, and does not allocate for a header
+// that is unrelated.
+func IsMistakenHeader(name string, headers, parameters []string) bool {
+	rest, _ := cutPrefixFold(name, "X-")
+	if _, isOurs := cutPrefixFold(rest, "Skein-"); isOurs {
+		_, isRecordHeader := cutPrefixFold(name, "Skein-Header-")
+		if isRecordHeader {
+			name = "Skein-Header"
+		}
+		return !containsFold(headers, name) && !containsFold(commonHeaders, name)
 	}
-	for _, h := range mistakenHeaders {
-		if sameName(rest, h.name) && !sameName(name, "Idempotency-Key") {
-			return h.hint
+	for _, known := range headers {
+		if isWithinOneEdit(rest, known) {
+			return !sameName(name, known)
 		}
 	}
-	if ours {
-		return "expected Skein-Header, Skein-Header-NAME, Skein-Cluster-Id, Skein-Verify or Skein-Worker"
-	}
-	return ""
+	return containsFold(parameterHeaders, rest) && canonicalName(rest, parameters) != ""
 }
 
-// isKnownHeader takes the name of a request header without its prefix "Skein-".
-func isKnownHeader(name string) bool {
-	_, isRecordHeader := cutPrefixFold(name, "Header-")
-	return isRecordHeader || sameName(name, "Header") || sameName(name, "Cluster-Id") || sameName(name, "Verify") || sameName(name, "Worker")
-}
-
-func warnAboutHeaders(w http.ResponseWriter, h http.Header) {
+// headerProblems describes the mistaken headers in h, up to maxWarnings.
+func headerProblems(h http.Header, headers, parameters []string) (problems []string) {
 	for name := range h {
-		if hint := HeaderHint(name); hint != "" {
-			Warn(w, fmt.Sprintf("header %.40q was ignored; %s", name, hint))
+		if len(problems) < maxWarnings && IsMistakenHeader(name, headers, parameters) {
+			problems = append(problems, fmt.Sprintf("unknown header %.40q; %s", name, suggestHeader(name, headers, parameters)))
 		}
 	}
+	slices.Sort(problems)
+	return problems
+}
+
+// suggestHeader names the header or query parameter that was probably meant, or else all headers.
+func suggestHeader(name string, headers, parameters []string) string {
+	unprefixed, _ := cutPrefixFold(name, "X-")
+	bare, _ := cutPrefixFold(unprefixed, "Skein-")
+	if sameName(bare, "Poll-Id") {
+		bare = "ack"
+	}
+	if parameter := canonicalName(bare, parameters); parameter != "" && !sameName(bare, "Header") {
+		return fmt.Sprintf("did you mean the query parameter %q?", parameter)
+	}
+	if containsFold(headers, bare) {
+		unprefixed = bare
+	}
+	known := slices.Concat(headers, commonHeaders)
+	slices.Sort(known)
+	return suggest(unprefixed, slices.Compact(known))
+}
+
+// isWithinOneEdit reports whether a and b are equal apart from their case, and at most one character that
+// was added, dropped, replaced or swapped with the next.
+func isWithinOneEdit(a, b string) bool {
+	if len(a) > len(b) {
+		a, b = b, a
+	}
+	if len(b)-len(a) > 1 {
+		return false
+	}
+	const caseBit = 'a' - 'A'
+	for a != "" && a[0]|caseBit == b[0]|caseBit {
+		a, b = a[1:], b[1:]
+	}
+	switch {
+	case len(a) < len(b):
+		return sameName(a, b[1:])
+	case len(a) < 2:
+		return true
+	}
+	isSwapped := a[0]|caseBit == b[1]|caseBit && a[1]|caseBit == b[0]|caseBit
+	if isSwapped {
+		return sameName(a[2:], b[2:])
+	}
+	return sameName(a[1:], b[1:])
+}
+
+func containsFold(names []string, name string) bool {
+	for _, n := range names {
+		if sameName(n, name) {
+			return true
+		}
+	}
+	return false
 }
 
 func sameName(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }

@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -25,7 +26,8 @@ func (o Origins) Protect(h http.Handler) http.Handler {
 		} else if !o.share(w, r) && writes("", r) && o.rejectWrite(w, r) {
 			return
 		}
-		if writes("", r) && rejectSafeguards(w, r, nil) {
+		if err := cmp.Or(checkSafeguards(r, nil), checkDeleteBody(w, r)); err != nil {
+			RefuseError(w, err)
 			return
 		}
 		h.ServeHTTP(w, r)

@@ -21,6 +21,24 @@ func ParseWait(s string) (time.Duration, error) {
 	return d, nil
 }
 
+// RequireUnits returns a topology.ErrInvalid if one of the named fields is a duration without a unit.
+func (f Fields) RequireUnits(names ...string) error {
+	for _, name := range names {
+		if err := RequireUnit(name, f.Text(name)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// RequireUnit returns a topology.ErrInvalid if the named delay or lease has no unit.
+func RequireUnit(name, value string) error {
+	if err := units.RequireUnit(value); err != nil {
+		return invalidValue{fmt.Errorf("%s: %w", name, err)}
+	}
+	return nil
+}
+
 // ParseTime parses an absolute or relative time in a request. A time without a zone is in UTC, as
 // is the result. Errors match topology.ErrInvalid.
 func ParseTime(s string) (time.Time, error) {

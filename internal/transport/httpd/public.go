@@ -7,9 +7,16 @@ import (
 
 // Policy is what a listener for clients applies to requests before their handlers run.
 type Policy struct {
-	// Parameters lists the query parameters of each route, "METHOD /path". The queries of routes that
-	// are not listed are left alone.
+	// Parameters lists the query parameters of each route, "METHOD /path". A request with another one gets
+	// 400. Routes that are not listed are left alone.
 	Parameters map[string][]string
+	// Headers lists the request headers of each route. A request that misspells one gets 400.
+	Headers map[string][]string
+	// IsForeign, unless nil, reports whether another system defines a route. Its clients may send anything,
+	// so they get a warning instead of the 400.
+	IsForeign func(route string) bool
+	// Rejected, unless nil, is called for each such 400, inside Protect.
+	Rejected func(route string, r *http.Request, err error)
 	// Origins may use every route from a browser.
 	Origins Origins
 	// StreamOrigins may use only the event stream.
@@ -43,6 +50,7 @@ func (r *Router) Public(p Policy) *Router {
 		for method, h := range t.methods {
 			pattern := method + " " + path
 			names, checked := p.Parameters[pattern]
+			h = p.checkInput(pattern, h)
 			if p.Admit != nil {
 				h = p.Admit(pattern, h)
 			}
@@ -54,16 +62,12 @@ func (r *Router) Public(p Policy) *Router {
 			}
 			public.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
 				if checked {
-					req = resolveQuery(w, req, names)
+					req = resolveAliases(req, names)
 				}
 				if !origins.share(w, req) && writes(path, req) && p.Origins.rejectWrite(w, req) {
 					return
 				}
 				allowCookies(w.Header())
-				if writes(path, req) && rejectSafeguards(w, req, names) || rejectFilters(w, req, names) {
-					return
-				}
-				warnAboutHeaders(w, req.Header)
 				h.ServeHTTP(w, req)
 			})
 		}

@@ -31,27 +31,48 @@ func echoPublic(p httpd.Policy, request string, headers ...string) *httptest.Res
 	return w
 }
 
-func TestAliasesAndWarnings(t *testing.T) {
-	const produce = "/v1/topic/t/messages"
-	for _, c := range []struct{ request, want, warning string }{
+func TestAliasesAndUnknownParameters(t *testing.T) {
+	const (
+		produce = "/v1/topic/t/messages"
+		stream  = "/v1/topic/t/stream"
+	)
+	foreign := httpd.Policy{IsForeign: func(string) bool { return true }}
+	for _, c := range []struct{ request, want, problem string }{
 		{"POST " + produce + "?key=a%26b&PARTITION=1", produce + "?partitionKey=a%26b&partition=1", ""},
 		{"POST /v1/topics/t/records?partition_key=a", produce + "?partitionKey=a", ""},
 		{"POST " + produce + "?key=a&partitionKey=b", produce + "?key=a&partitionKey=b", `"partitionKey" is also set`},
 		{"POST " + produce + "?partionKey=a", produce + "?partionKey=a", `did you mean "partitionKey"?`},
 		{"POST " + produce + "?time=1", produce + "?time=1", `did you mean "timestamp"?`},
-		{"POST " + produce + "?%C3%A9%0A", produce + "?%C3%A9%0A", `"\u00e9\n" was ignored; expected partitionKey, partition`},
+		{"POST " + produce + "?%zz=1", produce + "?%zz=1", `"%zz"; expected partitionKey, partition`},
+		{"POST " + produce + "?r=1", produce + "?r=1", `unknown query parameter "r"`},
 		{"PUT /v1/consumers/register?groupId=g&from=earliest&topic[]=a&topic[]=b", "/v1/consumer/register?group=g&onNewGroup=earliest&topic=a&topic=b", ""},
-		{"GET /v1/topic/records?x=1", "/v1/topics/records?x=1", "no query parameters"},
+		{"GET /v1/topic/records?x=1", "/v1/topics/records?x=1", "this route takes none"},
 		{"GET /v1/topics/a%2Fb/stream?from=latest", "/v1/topic/a%2Fb/stream?from=latest", ""},
+		{"GET " + stream + "?r=1&_=2&evs_preamble=2056", stream + "?r=1&_=2&evs_preamble=2056", ""},
 	} {
-		w := echoPublic(httpd.Policy{}, c.request)
+		w := echoPublic(foreign, c.request)
 		warning := w.Header().Get(httpd.WarningHeader)
-		if w.Body.String() != c.want || !strings.Contains(warning, c.warning) || (warning == "") != (c.warning == "") {
-			t.Errorf("%s: got %s with warning %q, want %s with %q", c.request, w.Body, warning, c.want, c.warning)
+		if w.Body.String() != c.want || !strings.Contains(warning, c.problem) || (warning == "") != (c.problem == "") {
+			t.Errorf("foreign %s: got %s with warning %q, want %s with %q", c.request, w.Body, warning, c.want, c.problem)
+		}
+
+		wantStatus, wantText := http.StatusOK, c.want
+		if c.problem != "" {
+			wantStatus, wantText = http.StatusBadRequest, strings.ReplaceAll(c.problem, `"`, `\"`)
+		}
+		w = echoPublic(httpd.Policy{}, c.request)
+		if w.Code != wantStatus || !strings.Contains(w.Body.String(), wantText) || w.Header().Get(httpd.WarningHeader) != "" {
+			t.Errorf("%s: got %d %s %v, want %d with %q", c.request, w.Code, w.Body, w.Header(), wantStatus, wantText)
 		}
 	}
-	if got := echoPublic(httpd.Policy{}, "POST "+produce+"?a&a&b&c&d&e&f&g&h").Header()[httpd.WarningHeader]; len(got) != 6 {
+	if got := echoPublic(foreign, "POST "+produce+"?a&a&b&c&d&e&f&g&h").Header()[httpd.WarningHeader]; len(got) != 6 {
 		t.Errorf("%d warnings, want the limit of 6", len(got))
+	}
+	if got := echoPublic(foreign, "POST "+produce+"?%C3%A9%0A").Header().Get(httpd.WarningHeader); !strings.Contains(got, `"\u00e9\n"`) {
+		t.Errorf("warning %q is not escaped", got)
+	}
+	if w := echoPublic(foreign, "POST "+produce+"?dryRun=true"); w.Code != http.StatusBadRequest {
+		t.Errorf("a foreign route ignored a dry run: %d", w.Code)
 	}
 }
 

@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
 	"net/url"
@@ -33,7 +34,7 @@ var parameterAliases = map[string][]string{
 var parameterHints = map[string]string{
 	"timeout": "wait", "time": "timestamp", "ts": "timestamp", "timestamp": "time", "since": "time",
 	"from": "offset", "id": "consumerId", "clientid": "consumerId", "count": "maxRecords", "max": "maxRecords",
-	"delayseconds": "delay", "delayms": "delay",
+	"delayseconds": "delay", "delayms": "delay", "runat": "deliverAt",
 }
 
 var nameSeparators = strings.NewReplacer("_", "", "-", "", ".", "")
@@ -41,49 +42,91 @@ var nameSeparators = strings.NewReplacer("_", "", "-", "", ".", "")
 // foldName removes the differences between partitionKey, partition_key and PARTITION-KEY.
 func foldName(name string) string { return nameSeparators.Replace(strings.ToLower(name)) }
 
-// resolveQuery returns r with aliases replaced by the parameters in names, and warns about unknown
-// and repeated parameters. Values, and the pairs that it cannot resolve, reach the handler unchanged.
-func resolveQuery(w http.ResponseWriter, r *http.Request, names []string) *http.Request {
+// resolveAliases returns r with aliases replaced by the parameters in names. It keeps an alias that
+// contradicts its parameter, for queryProblems to find.
+func resolveAliases(r *http.Request, names []string) *http.Request {
 	if KnownQuery(r.URL.RawQuery, names) {
 		return r
 	}
 	given := r.URL.Query()
-	pairs := strings.Split(r.URL.RawQuery, "&")
-	for i, pair := range pairs {
-		escaped, value, _ := strings.Cut(pair, "=")
-		name, err := url.QueryUnescape(escaped)
-		if err != nil || pair == "" || slices.Contains(names, name) {
-			continue
-		}
+	var pairs []string
+	for pair := range strings.SplitSeq(r.URL.RawQuery, "&") {
+		name, value := cutPair(pair)
 		switch canonical := canonicalName(name, names); {
-		case canonical == "":
-			if len(w.Header()[WarningHeader]) < maxWarnings {
-				Warn(w, fmt.Sprintf("unknown query parameter %.40q was ignored; %s", name, suggest(name, names)))
-			}
+		case canonical == "", slices.Contains(names, name):
+			pairs = append(pairs, pair)
 		case !given.Has(canonical):
-			pairs[i] = canonical + "=" + value
-		case given.Get(canonical) != given.Get(name):
-			Warn(w, fmt.Sprintf("query parameter %.40q was ignored because %q is also set", name, canonical))
+			pairs = append(pairs, canonical+"="+value)
+		case !slices.Equal(given[canonical], given[name]):
+			pairs = append(pairs, pair)
 		}
 	}
 	u := *r.URL
 	u.RawQuery = strings.Join(pairs, "&")
-	resolved := u.Query()
-	for _, name := range names {
-		if !isList(r, name) && len(slices.Compact(resolved[name])) > 1 {
-			Warn(w, fmt.Sprintf("query parameter %q has several values; only the first is used", name))
+	return withURL(r, &u)
+}
+
+// cutPair splits name=value. It unescapes the name, unless that is malformed.
+func cutPair(pair string) (name, escapedValue string) {
+	name, escapedValue, _ = strings.Cut(pair, "=")
+	if unescaped, err := url.QueryUnescape(name); err == nil {
+		name = unescaped
+	}
+	return name, escapedValue
+}
+
+// queryProblems describes the parameters of r that are unknown or contradict each other, up to maxWarnings.
+func queryProblems(r *http.Request, names []string) (problems []string) {
+	if KnownQuery(r.URL.RawQuery, names) {
+		return nil
+	}
+	given := r.URL.Query()
+	for pair := range strings.SplitSeq(r.URL.RawQuery, "&") {
+		var problem string
+		switch name, _ := cutPair(pair); {
+		case pair == "", r.Pattern == streamPath && isPolyfillParameter(name):
+		case slices.Contains(names, name):
+			given[name] = slices.Compact(given[name])
+			if !isList(r, name) && len(given[name]) > 1 {
+				problem = fmt.Sprintf("a second value of query parameter %q, which takes one", name)
+			}
+			delete(given, name)
+		case canonicalName(name, names) != "":
+			problem = fmt.Sprintf("query parameter %.40q, because %q is also set", name, canonicalName(name, names))
+		default:
+			problem = fmt.Sprintf("unknown query parameter %.40q; %s", name, suggest(name, names))
+		}
+		if problem != "" && !slices.Contains(problems, problem) {
+			problems = append(problems, problem)
+		}
+		if len(problems) == maxWarnings {
+			break
 		}
 	}
-	return withURL(r, &u)
+	return problems
+}
+
+// isPolyfillParameter reports whether EventSource polyfills add the parameter to a URL, to defeat caches
+// or to ask for padding.
+func isPolyfillParameter(name string) bool {
+	return name == "r" || name == "_" || name == "padding" || strings.HasPrefix(name, "evs_")
 }
 
 // isList reports whether a parameter of r may be repeated.
 func isList(r *http.Request, name string) bool {
-	if name == "ack" {
+	switch name {
+	case "topic", "ahead", "pause", "header", KeepHeadersParam, "receipt", "id":
+		return true
+	case "ack":
 		return strings.HasPrefix(r.URL.Path, "/v1/queues/")
+	case "partition", "lastEventId": // a polyfill appends the latter to whatever the URL has
+		return r.Pattern == streamPath
+	case "schema", "keySchema", "protoMessage", "keyProtoMessage": // once for each topic
+		return !strings.HasPrefix(r.URL.Path, "/v1/topic/")
+	case "key", "value":
+		return strings.HasPrefix(r.URL.Path, "/registry/")
 	}
-	return slices.Contains([]string{"topic", "ahead", "header", "keepHeaders", "receipt", "id"}, name) || name == "partition" && r.Pattern == streamPath ||
-		(name == "key" || name == "value") && strings.HasPrefix(r.URL.Path, "/registry/")
+	return false
 }
 
 // KnownQuery reports whether every parameter of a raw query is spelled exactly as one of names and
@@ -125,13 +168,19 @@ func canonicalName(name string, names []string) string {
 // suggest names the parameter that was probably meant, or else all of them.
 func suggest(name string, names []string) string {
 	if len(names) == 0 {
-		return "this endpoint has no query parameters"
+		return "this route takes none"
 	}
 	folded := foldName(name[:min(len(name), 40)])
 	best := parameterHints[folded]
 	if !slices.Contains(names, best) {
-		distance := func(n string) int { return spelling.Distance(folded, foldName(n)) }
-		best = slices.MinFunc(names, func(a, b string) int { return distance(a) - distance(b) })
+		distance := func(n string) int {
+			if isWithinOneEdit(folded, foldName(n)) { // a swap counts once
+				return 1
+			}
+			return spelling.Distance(folded, foldName(n))
+		}
+		// Of two names that are equally near, take the longer: letters are more often dropped than added.
+		best = slices.MinFunc(names, func(a, b string) int { return cmp.Or(distance(a)-distance(b), len(b)-len(a)) })
 		if distance(best) > 2 {
 			return "expected " + strings.Join(names, ", ")
 		}

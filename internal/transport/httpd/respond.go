@@ -81,6 +81,8 @@ type response struct {
 	route  string // pattern of the route that answered; "" when there is none
 	err    error  // what made a 500, for the log
 
+	isStrict bool // see NotUnderstood
+
 	server  *Server
 	in      *http.Request
 	pools   *Pools

@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-
-	"github.com/skeinmq/skein/internal/base/units"
 )
 
 // WarningHeader reports input that was accepted but probably does not mean what the client
@@ -38,13 +36,5 @@ func Warn(w http.ResponseWriter, text string) {
 	h := w.Header()
 	if list := h[WarningHeader]; len(list) < maxWarnings && !slices.Contains(list, b.String()) {
 		h[WarningHeader] = append(list, b.String())
-	}
-}
-
-// WarnIfMillis warns if the named duration has no unit.
-func WarnIfMillis(w http.ResponseWriter, name, value string) {
-	warning := units.MillisWarning(name, value)
-	if warning != "" {
-		Warn(w, warning)
 	}
 }

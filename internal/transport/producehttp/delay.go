@@ -2,7 +2,6 @@ package producehttp
 
 import (
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -30,7 +29,9 @@ func (r *request) setDelay(name, value string) error {
 		if err != nil {
 			return fmt.Errorf("delay: %w", err)
 		}
-		r.warnOnce(units.MillisWarning(name, value))
+		if err := httpd.RequireUnit(name, value); err != nil {
+			return err
+		}
 		r.Delay = &d
 		return r.insertHeader(len(r.headers), topology.HeaderDelay, topology.Duration(d).String())
 	}
@@ -46,36 +47,12 @@ func (r *request) setDelay(name, value string) error {
 	return r.insertHeader(len(r.headers), topology.HeaderDeliverAt, strconv.FormatInt(ms, 10))
 }
 
-const warningDelay = "a record is not delayed, because its header is invalid: " +
-	"skein-delay takes a duration such as 10m, and skein-deliver-at an RFC 3339 time or Unix milliseconds"
-
-var warningDelayUnit = units.MillisWarning(topology.HeaderDelay, "1")
-
-// checkDelayHeaders warns about a delay that queues would ignore, or that may be meant in seconds.
-func (r *request) checkDelayHeaders(headers []recordbatch.RecordHeader) {
+// checkDelayHeaders rejects a delay that queues would ignore, or that may be meant in seconds.
+func checkDelayHeaders(headers []recordbatch.RecordHeader) error {
 	for _, h := range headers {
-		if isInvalidDelay(h) {
-			r.warnOnce(warningDelay)
-		} else if h.Key == topology.HeaderDelay {
-			r.warnOnce(units.MillisWarning(h.Key, string(h.Value)))
+		if err := topology.CheckDelayHeader(h.Key, h.Value); err != nil {
+			return fmt.Errorf("header %s: %w", h.Key, err)
 		}
 	}
-}
-
-// warnOnce ignores an empty text.
-func (r *request) warnOnce(text string) {
-	if text != "" && !slices.Contains(r.warnings, text) {
-		r.warn(text)
-	}
-}
-
-func isInvalidDelay(h recordbatch.RecordHeader) bool {
-	switch h.Key {
-	case topology.HeaderDelay:
-		_, err := units.ParseDurationOrMillis(string(h.Value))
-		return err != nil
-	case topology.HeaderDeliverAt:
-		return topology.DelayEnd(h.Key, h.Value, 0) == 0
-	}
-	return false
+	return nil
 }

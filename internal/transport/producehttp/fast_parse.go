@@ -45,8 +45,8 @@ const (
 // parseHead classifies the front of b. It accepts only requests that net/http would parse
 // identically: an HTTP/1.1 POST to a produce path with a valid topic name, one Host, one
 // Content-Length from 1 to limit, and no header that changes the body framing or connection
-// handling. Requests from browsers, with query aliases or with derived record headers also go to
-// net/http.
+// handling. Requests from browsers, with query aliases, mistaken names or derived record headers also
+// go to net/http.
 func (h *fastHead) parseHead(b []byte, limit int64) verdict {
 	*h = fastHead{headers: h.headers[:0]}
 	if n := min(len(b), len(fastMethod)); string(b[:n]) != fastMethod[:n] {
@@ -125,7 +125,7 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 			return false
 		}
 	}
-	if hasPrefix(name, "ce-") || hasPrefix(name, "skein-header-") || httpd.HeaderHint(view(name)) != "" {
+	if hasPrefix(name, "ce-") || hasPrefix(name, "skein-header-") {
 		return false
 	}
 	switch len(name) {
@@ -139,14 +139,20 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		if equalFold(name, "accept") {
 			return setOnce(&h.accept, value)
 		}
-		return !equalFold(name, "expect") && !equalFold(name, "origin")
+		if equalFold(name, "expect") || equalFold(name, "origin") {
+			return false
+		}
 	case len("Traceparent"):
 		if equalFold(name, "placed-with") {
 			return setOnce(&h.placedWith, value)
 		}
-		return !equalFold(name, "traceparent")
+		if equalFold(name, "traceparent") {
+			return false
+		}
 	case len("Upgrade"):
-		return !equalFold(name, "upgrade") && !equalFold(name, "trailer")
+		if equalFold(name, "upgrade") || equalFold(name, "trailer") {
+			return false
+		}
 	case len("Connection"):
 		if equalFold(name, "connection") {
 			h.close = h.close || equalFold(value, "close")
@@ -171,7 +177,9 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		if equalFold(name, "client-timeout") {
 			return setOnce(&h.timeout, value)
 		}
-		return !equalFold(name, "sec-fetch-site")
+		if equalFold(name, "sec-fetch-site") {
+			return false
+		}
 	case len("Idempotency-Key"):
 		if equalFold(name, "idempotency-key") {
 			return len(value) > 0 && setOnce(&h.key, value)
@@ -180,11 +188,15 @@ func (h *fastHead) field(line []byte, hosts *int) bool {
 		if equalFold(name, "skein-cluster-id") {
 			return len(value) > 0 && setOnce(&h.clusterID, value)
 		}
-		return !equalFold(name, "content-encoding") && !equalFold(name, "proxy-connection")
+		if equalFold(name, "content-encoding") || equalFold(name, "proxy-connection") {
+			return false
+		}
 	case len("Transfer-Encoding"):
-		return !equalFold(name, "transfer-encoding")
+		if equalFold(name, "transfer-encoding") {
+			return false
+		}
 	}
-	return true // irrelevant to produce
+	return !httpd.IsMistakenHeader(view(name), requestHeaders, queryParameters)
 }
 
 // setOnce sets a field, and returns false if it is repeated.

@@ -40,11 +40,12 @@ func compressed[W io.WriteCloser](open func(io.Writer) W, s string) string {
 func servePublic(t *testing.T, fast bool) *testServer {
 	d := deterministicHandler(t)
 	return startServer(t, d, fast, func(_ *FastConfig, c *httpd.Config) {
-		c.Handler = d.router.Public(httpd.Policy{Parameters: map[string][]string{produceRoute: queryParameters}})
+		c.Handler = d.router.Public(httpd.Policy{
+			Parameters: map[string][]string{produceRoute: queryParameters},
+			Headers:    map[string][]string{produceRoute: requestHeaders},
+		})
 	})
 }
-
-const produceRoute = "POST /v1/topic/{topic}/messages"
 
 func TestInputMeansWhatTheUserMeant(t *testing.T) {
 	const (
@@ -60,7 +61,19 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 	// message is part of the warning or, if nothing is stored, of the error response.
 	for _, c := range []struct{ name, query, fields, body, stored, message string }{
 		{"key alias", "key=k", "", "1", `"k"="1"@42;`, ""},
-		{"unknown parameter", "partitionKye=k", "", "1", one, `did you mean "partitionKey"`},
+		{"unknown parameter", "partitionKye=k", "", "1", "", `did you mean \"partitionKey\"`},
+		{"parameter of a webhook's sender", "keepHeaders=a&bodySHA256=0", "a: 1", "1", `null="1"@42 a:"1";`, "ignored: unknown query parameter"},
+		{"header of a webhook's sender", "keepHeaders=a", "a: 1\r\nX-Idempotency-Key: k", "1", `null="1"@42 a:"1";`, "ignored: unknown header"},
+		{"no kept headers", "keepHeaders=&bodySHA256=0", "", "1", "", "unknown query parameter"},
+		{"unrelated headers", "", "X-Timestamp: 1\r\nAccept-Encoding: gzip\r\nFrom: a", "1", one, ""},
+		{"delay", "delay=1m", "", "1", `null="1"@42 skein-delay:"1m";`, ""},
+		{"no delay", "delay=0", "", "1", `null="1"@42 skein-delay:"0s";`, ""},
+		{"delay without a unit", "delay=3600", "", "1", "", "write 3600s"},
+		{"delay header without a unit", "", "Skein-Header: skein-delay=3600", "1", "", "write 3600s"},
+		{"invalid delay in a record", "", records, `{"value":1}{"value":2,"headers":{"skein-delay":"PT1H"}}`, "", "400 Bad Request"},
+		{"invalid time of delivery", "", "Skein-Header: skein-deliver-at=noon", "1", "", "RFC 3339"},
+		{"delay as an HTTP header", "", "Skein-Delay: 1h", "1", "", `query parameter \"delay\"`},
+		{"other name for a delay", "runAt=2030-01-01", "", "1", "", `did you mean \"deliverAt\"`},
 		{"foreign origin", "", "Origin: https://other.test", "1", "", "403 Forbidden"},
 		{"foreign site", "", "Sec-Fetch-Site: cross-site", "1", "", "403 Forbidden"},
 		{"topic ID", "topicId=" + fixture.NewTopic("a", 1).ID.String(), "", "1", one, ""},
@@ -83,6 +96,10 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		{"trace with batches", "partition=0", "traceparent: p\r\nContent-Type: " + typeBatches, string(fixture.SealBatch(42, 0, 0, 0, "1")), `"k"="1"@42;`, ""},
 		{"binary event", "", single + "\r\nce-specversion: 1.0\r\nce-id: %C3%A9\r\nce-subject: 5%\r\nce-partitionkey: k", "1",
 			`"k"="1"@42 ce_id:"é" ce_partitionkey:"k" ce_specversion:"1.0" ce_subject:"5%" content-type:"application/json";`, ""},
+		{"binary event with lines", "", lines + "\r\nce-specversion: 1.0", "1\n2",
+			`null="1\n2"@42 ce_specversion:"1.0" content-type:"application/x-ndjson";`, ""},
+		{"binary event split on request", "split=lines", lines + "\r\nce-specversion: 1.0", "1\n2",
+			`null="1"@42 ce_specversion:"1.0";null="2"@42 ce_specversion:"1.0";`, ""},
 		{"event without data", "", "ce-specversion: 1.0", "", `null=null@42 ce_specversion:"1.0";`, ""},
 		{"structured event", "", "Content-Type: " + typeEvent + "; charset=utf-8", `{"partitionkey":"k"}`,
 			`"k"="{\"partitionkey\":\"k\"}"@42 content-type:"` + typeEvent + `";`, ""},
@@ -90,6 +107,8 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 
 		{"jsonl", "", "Content-Type: application/jsonl", "1\n2", two, ""},
 		{"split lines", "split=LINES", "", "a b\r\n\nc", `null="a b"@42;null="c"@42;`, ""},
+		{"split lines labeled as JSON", "split=lines", lines, "1\n{", `null="1"@42;null="{"@42;`, ""},
+		{"split lines with undeclared gzip", "split=lines", lines, "\x1f\x8b\b", "", "Content-Encoding: gzip"},
 		{"split array", "split=array", single, "[1,\n 2]\n", two, ""},
 		{"split an object", "split=array", single, "{}", "", "expected '['"},
 		{"split records", "split=lines", records, "{}", "", "already delimits"},
@@ -168,11 +187,13 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		{"charset without a decoder", "", lines + "; charset=iso-2022-kr", `"é"`, accent, ""},
 		{"undeclared Latin-1", "", lines, "\"\xe9\"", `null="\"\xe9\""@42;`, "not UTF-8"},
 
-		{"repeated key", "partitionKey=a&partitionKey=b", "", "1", `"a"="1"@42;`, "several values"},
-		{"repeated alias", "key=a&key=b", "", "1", `"a"="1"@42;`, "several values"},
-		{"prefixed header", "", "x-idempotency-key: k", "1", one, "use Idempotency-Key"},
-		{"key header", "", "Partition-Key: k", "1", one, "parameter partitionKey"},
-		{"unknown header", "", "Skein-Headers: a=1", "1", one, `"Skein-Headers" was ignored`},
+		{"repeated key", "partitionKey=a&partitionKey=b", "", "1", "", "a second value"},
+		{"repeated alias", "key=a&key=b", "", "1", "", "a second value"},
+		{"the same key twice", "partitionKey=a&key=a", "", "1", `"a"="1"@42;`, ""},
+		{"prefixed header", "", "x-idempotency-key: k", "1", "", `did you mean \"Idempotency-Key\"`},
+		{"header with an underscore", "", "idempotency_key: k", "1", "", `did you mean \"Idempotency-Key\"`},
+		{"key header", "", "Partition-Key: k", "1", "", `parameter \"partitionKey\"`},
+		{"unknown header", "", "Skein-Headers: a=1", "1", "", `did you mean \"Skein-Header\"`},
 		{"misspelled type", "", "Content-Type: application/vnd.skein.record+json", "1", one, "did you mean " + typeRecords},
 		{"curl -F", "", "Content-Type: multipart/form-data; boundary=b", "1", one, "MIME boundaries"},
 		{"percent-encoded event", "", "ce-partitionkey: m%C3%BCller", "1", `"müller"="1"@42 ce_partitionkey:"müller";`, ""},
@@ -235,9 +256,15 @@ func TestFastPathLeavesOtherClustersToTheServer(t *testing.T) {
 	}
 }
 
-func TestQueryParametersMatchOpenAPI(t *testing.T) {
-	routes, err := api.QueryParameters()
-	if err != nil || !slices.Equal(routes[produceRoute], queryParameters) {
-		t.Errorf("documented %v, %v; parsed %v", routes[produceRoute], err, queryParameters)
+func TestParametersMatchOpenAPI(t *testing.T) {
+	routes, err := api.RouteParameters()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if documented := routes.Query[produceRoute]; !slices.Equal(documented, queryParameters) {
+		t.Errorf("documented %v; parsed %v", documented, queryParameters)
+	}
+	if documented := routes.Headers[produceRoute]; !slices.Equal(documented, requestHeaders) {
+		t.Errorf("documented %v; parsed %v", documented, requestHeaders)
 	}
 }

@@ -20,6 +20,9 @@ var queryParameters = slices.Concat(
 	schemaParameters, []string{"topicId", keepHeadersParam},
 )
 
+// requestHeaders are the headers that the produce route documents.
+var requestHeaders = []string{headerPlacedWith, "Idempotency-Key", "Skein-Header", "Content-Encoding"}
+
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
 func (r *request) readQuery(query string) error {
 	for query != "" {

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/recordjson"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // readRecordHeaders turns HTTP headers into record headers, in this order: the W3C trace context,
@@ -48,7 +49,7 @@ func (r *request) readRecordHeaders(h http.Header) error {
 
 // keepHeadersParam lists the request headers that become record headers. The fast path discards
 // headers, so it leaves a request with this parameter to net/http.
-const keepHeadersParam = "keepHeaders"
+const keepHeadersParam = httpd.KeepHeadersParam
 
 func (r *request) addKeepHeaders(list string) error {
 	for name := range strings.SplitSeq(strings.ToLower(list), ",") {
@@ -160,6 +161,8 @@ func (r *request) insertHeader(at int, name, value string) error {
 		return core.Invalid("request: more than %d record headers", recordjson.MaxHeaders)
 	}
 	r.headers = slices.Insert(r.headers, at, recordbatch.RecordHeader{Key: name, Value: []byte(value)})
-	r.checkDelayHeaders(r.headers[at : at+1])
+	if err := checkDelayHeaders(r.headers[at : at+1]); err != nil {
+		return core.Invalid("request: %w", err)
+	}
 	return nil
 }

@@ -44,7 +44,7 @@ func (r *request) Decode(to core.RecordSink, limit int) error {
 	}
 	switch r.kind {
 	case bodyLines, bodyTextLines:
-		return decodeLines(to, r.body, like, limit, r.kind == bodyLines)
+		return decodeLines(to, r.body, like, limit, r.kind == bodyLines && r.split != splitLines)
 	case bodyFrames:
 		return ingest.DecodeMessages(to, r.body, like, limit, "body")
 	case bodyBatches:
@@ -69,7 +69,9 @@ func (r *request) decodeJSONRecords(to core.RecordSink, like recordbatch.Record,
 			warned = r.checkTimestamp(rec.Timestamp, time.Millisecond)
 		}
 		r.preferOwnTrace(&rec)
-		r.checkDelayHeaders(rec.Headers)
+		if err := checkDelayHeaders(rec.Headers); err != nil {
+			return err
+		}
 		err := r.addChecked(to, &rec, limit)
 		if r.decoded++; to.Discarding() {
 			r.decoder.Reset()

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -14,6 +15,16 @@ import (
 
 // transactionSchemas holds the choices of a transaction by topic. The empty name has the default.
 type transactionSchemas map[string]*schemaChoice
+
+// read parses the schema parameters of a query.
+func (t transactionSchemas) read(query url.Values) error {
+	for _, name := range schemaParameters {
+		if err := t.add(name, query[name]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
 
 // add parses the values of a parameter, each of which may have a "TOPIC:" prefix.
 func (t transactionSchemas) add(name string, values []string) error {

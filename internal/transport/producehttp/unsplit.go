@@ -78,7 +78,7 @@ func (r *request) checkSplit() {
 		r.warnOperator(warningArrays)
 	case isEnvelope(b) && r.kind == bodyValues, isEnvelope(b) && recordjson.Check(b) == nil:
 		r.warnOperator(warningEnvelope)
-	case r.kind == bodyTextLines && !isMultiline(b) && recordjson.HasJoinedObjects(b):
+	case r.split == splitLines && !isMultiline(b) && recordjson.HasJoinedObjects(b):
 		r.warnOperator(warningJoined)
 	}
 }

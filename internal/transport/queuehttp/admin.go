@@ -29,9 +29,6 @@ func (a *API) describe(w http.ResponseWriter, r *http.Request) error {
 
 // change serves PUT and PATCH.
 func (a *API) change(w http.ResponseWriter, r *http.Request) error {
-	if r.URL.RawQuery != "" {
-		return core.Invalid(`query: send the settings as a JSON body, such as {"topics":["jobs"],"ordering":"key"}`)
-	}
 	body, release, err := httpd.ReadBody(w, r, maxBodyBytes)
 	if err != nil {
 		return err
@@ -65,12 +62,12 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 		}
 		delete(fields, "dryRun")
 	}
+	if err := fields.RequireUnits("lease", "retryDelay", "retryDelayMax"); err != nil {
+		return err
+	}
 	change.Settings, _ = json.Marshal(fields) // they were just decoded
 	queue, created, err := a.Queues.ChangeQueue(r.Context(), httpd.CallerOf(r), change)
 	fillLists(&queue)
-	for _, name := range []string{"lease", "retryDelay", "retryDelayMax"} {
-		httpd.WarnIfMillis(w, name, fields.Text(name))
-	}
 	if strings.EqualFold(fields.Text("deadLetterTopic"), "none") {
 		httpd.Warn(w, `deadLetterTopic "none" is the name of a topic; to drop dead jobs, set it to ""`)
 	}

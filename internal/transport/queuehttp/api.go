@@ -72,7 +72,6 @@ func (a *API) handle(h func(http.ResponseWriter, *http.Request) error) http.Hand
 			w.Header().Set(httpd.ReasonHeader, "unknown-queue")
 			httpd.Refuse(w, http.StatusNotFound, err.Error())
 		default:
-			w.Header().Del(httpd.WarningHeader) // it would call a rejected parameter ignored
 			httpd.RefuseError(w, cmp.Or(httpd.Revoked(r.Context()), err))
 		}
 	}

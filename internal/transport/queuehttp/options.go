@@ -62,7 +62,9 @@ func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.V
 		case !isList(name) && len(slices.Compact(values)) > 1:
 			return nil, core.Invalid("%s: must have one value", name)
 		case name == "delay", name == "lease":
-			httpd.WarnIfMillis(w, name, values[0])
+			if err := httpd.RequireUnit(name, values[0]); err != nil {
+				return nil, err
+			}
 		case name == "wait": // a longer one is plausible only in milliseconds
 			if n, err := strconv.Atoi(values[0]); err == nil && 0 < n && n < 1000 {
 				httpd.Warn(w, fmt.Sprintf("%s=%d is in milliseconds; for seconds, write %ds", name, n, n))

@@ -51,7 +51,6 @@ func (a *API) handle(h func(http.ResponseWriter, *http.Request) error) http.Hand
 		if err == nil {
 			return
 		}
-		w.Header().Del(httpd.WarningHeader) // it would call a rejected parameter ignored
 		if errors.Is(err, topology.ErrNotFound) && !errors.Is(err, topology.ErrOutcomeUnknown) {
 			w.Header().Set(httpd.ReasonHeader, "unknown-schedule")
 		}
@@ -207,9 +206,6 @@ func (a *API) put(w http.ResponseWriter, r *http.Request) error {
 		ScheduleTiming: core.ScheduleTiming{Every: every, Cron: body.Cron, TimeZone: body.TimeZone},
 	}
 	for _, h := range record.Headers {
-		if h.Key == topology.HeaderDelay {
-			httpd.WarnIfMillis(w, h.Key, string(h.Value))
-		}
 		put.Definition.Headers = append(put.Definition.Headers, core.ScheduleHeader{Name: h.Key, Value: h.Value})
 	}
 	status, created, err := a.Schedules.PutSchedule(r.Context(), httpd.CallerOf(r), put)

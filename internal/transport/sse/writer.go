@@ -1,7 +1,6 @@
 package sse
 
 import (
-	"encoding/json"
 	"fmt"
 	"strings"
 
@@ -40,15 +39,6 @@ type Writer struct {
 
 // NewWriter returns a sink that writes to out.
 func NewWriter(out Output) *Writer { return &Writer{out: out} }
-
-// Warn sends each text as a "warning" event, because an EventSource cannot read response headers. It
-// must precede Open.
-func (w *Writer) Warn(texts []string) {
-	for _, text := range texts {
-		detail, _ := json.Marshal(text) // a string always marshals
-		w.buf = fmt.Appendf(w.buf, "event: warning\ndata: {\"detail\":%s}\n\n", detail)
-	}
-}
 
 // Open implements core.StreamSink.
 func (w *Writer) Open(appendID func([]byte) []byte, wrote func(int), resumed bool) error {

@@ -314,8 +314,7 @@ func (zeros) Read(b []byte) (int, error) { clear(b); return len(b), nil }
 // forwarded sets the header that marks requests of other brokers.
 func (a *attacker) forwarded(b *harness.Broker) {
 	for i := range 20 {
-		r := b.Must(a.t, 200, "POST", harness.AdminPort, "/v1/topic/marks/messages?partitionKey="+fmt.Sprint(i), "v", "Skein-Forwarded", "1")
-		_ = r
+		b.Must(a.t, 200, "POST", harness.ProducePort, "/v1/topic/marks/messages?partitionKey="+fmt.Sprint(i), "v", "Skein-Forwarded", "1")
 	}
-	b.Must(a.t, 200, "GET", harness.AdminPort, "/v1/topic/marks/partitions/0/records?offset=0", "", "Skein-Forwarded", "2")
+	b.Must(a.t, 400, "GET", harness.AdminPort, "/v1/topic/marks/partitions/0/records?offset=0", "", "Skein-Forwarded", "2")
 }

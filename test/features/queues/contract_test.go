@@ -179,9 +179,9 @@ func slips(q *queue) {
 	q.wantHeader(r, "Skein-Created", "subscription")
 	q.wantHeader(r, "Skein-Warning", "added it")
 	q.wantHeader(q.want(200, "PATCH /v1/queues/$Q", `{"deadLetterTopic":"none"}`), "Skein-Warning", "name of a topic")
-	q.wantHeader(q.want(200, "POST /v1/topic/$Q/messages", "1", "Skein-Header-skein-delay", "10 minutes"), "Skein-Warning", "not delayed")
+	q.want(400, "POST /v1/topic/$Q/messages", "1", "Skein-Header-skein-delay", "10 minutes")
 	const record = `{"topic":"$Q","value":1,"headers":[["skein-deliver-at","tomorrow"]]}`
 	for _, path := range []string{"POST /v1/topic/$Q/messages", "POST /v1/transactions"} {
-		q.wantHeader(q.do(path, record, "Content-Type", "application/vnd.skein.records+json"), "Skein-Warning", "not delayed")
+		q.want(400, path, record, "Content-Type", "application/vnd.skein.records+json")
 	}
 }

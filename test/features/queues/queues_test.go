@@ -263,7 +263,8 @@ func delays(q *queue) {
 			q.Errorf("received %+v", j)
 		}
 	}
-	q.want(200, "POST /v1/topic/$Q/messages", `"b1"`, "Skein-Header", "skein-delay=soon")
+	q.want(400, "POST /v1/topic/$Q/messages", `"b0"`, "Skein-Header", "skein-delay=soon")
+	q.want(200, "POST /v1/topic/$Q/messages", `"b1"`, "Skein-Header", "skein-delay=-1s")
 	q.produce("deliverAt=2020-01-01", "b2")
 	q.take("lease=1h", "b1", "b2")
 	q.awaitCounts("backlog=6 leased=6 delayed=1")
@@ -429,10 +430,11 @@ func invalidInput(q *queue) {
 		{receive + "topic=2&topic=3&topic=4&topic=5&topic=6&topic=7&topic=8&topic=9", "", "1 to 8"},
 		{receive + "topic=a/b", "", "topic"},
 		{receive, `{"topics":"other"}`, "array"},
-		{receive + "wait=1s&wait=2s", "", "one value"},
+		{receive + "wait=1s&wait=2s", "", "takes one"},
 		{receive + "lease=0", "", "lease"},
 		{receive + "lease=", "", "lease"},
-		{receive + "lease=30", "", "lease"},
+		{receive + "lease=30ms", "", "lease"},
+		{receive + "lease=30000", "", "no unit"},
 		{receive + "lease=13h", "", "lease"},
 		{receive + "wait=-1s", "", "wait"},
 		{receive + "maxRecords=0", "", "maxRecords"},
@@ -442,7 +444,7 @@ func invalidInput(q *queue) {
 		{receive + "from=latest", "", "from"},
 		{receive + "x=%zz", "", "query"},
 		{receive, `{"visibilityTimeout":30}`, "visibilityTimeout"},
-		{put + "?ordering=key", "", "JSON body"},
+		{put + "?ordering=key", "", "takes none"},
 		{put, "ordering=key", "JSON"},
 		{put, `[]`, "JSON object"},
 		{put, `{"topic":"$Q"}`, "topics"},
@@ -498,7 +500,7 @@ func invalidInput(q *queue) {
 		{"GET /v1/queues/$Q/records?limit=0", "", "limit"},
 		{"PATCH /v1/queues/$Q", "", "empty"},
 		{"PATCH /v1/queues/$Q", `{"lease":"1m","maxLeased":-1}`, "maxLeased"},
-		{"DELETE /v1/queues/$Q?topic=$Q", "", "whole resource"},
+		{"DELETE /v1/queues/$Q?topic=$Q", "", "takes none"},
 		{"POST /v1/queues/$Q-other/ack", receipts(j), "receipt"},
 		{transact + "queue=$Q-other&" + receipts(j), "", "receipt"},
 		{transact + "queue=$Q", "", "receipt"},
@@ -524,14 +526,15 @@ func invalidDelays(q *queue) {
 		{produce + "delay=", "1", "delay"},
 		{produce + "delay=soon", "1", "delay"},
 		{produce + "delay=-1s", "1", "delay"},
-		{produce + "delay=1s&delay=2s", "1", "once"},
+		{produce + "delay=1s&delay=2s", "1", "takes one"},
 		{produce + "delay=1s&deliverAt=2030-01-01", "1", "once"},
 		{produce + "deliverAt=", "1", "deliverAt"},
 		{produce + "deliverAt=1h", "1", "deliverAt"},
 		{produce + fmt.Sprint("deliverAt=", time.Now().Unix()+60), "1", "seconds"},
 		{produce + "deliverAt=9999-01-01", "1", "retentionMs"},
 		{"POST /v1/topic/$Q-new/messages?delay=9999d", "1", "retentionMs"},
-		{"POST /v1/transactions?delay=1s", `{"topic":"$Q","value":1}`, "skein-delay"},
+		{"POST /v1/transactions?delay=1s", `{"topic":"$Q","value":1}`, "unknown query parameter"},
+		{produce + "delay=30", "1", "no unit"},
 	})
 	q.want(404, "GET /v1/topics/$Q-new", "")
 	nodetest.Await(q, "a delay beyond the new retention to be rejected", func() bool { return q.do(produce+"delay=2h", "1").Status == 400 })
@@ -539,8 +542,5 @@ func invalidDelays(q *queue) {
 	q.want(200, produce+"delay=59m", "1", "Idempotency-Key", "once")
 	if r := q.want(200, produce+"delay=59m", "1", "Idempotency-Key", "once"); r.Header.Get("Skein-Duplicate") != "true" {
 		q.Errorf("the retry got %+v", r)
-	}
-	if r := q.want(200, produce+"delay=30", "1"); !strings.Contains(r.Header.Get("Skein-Warning"), "milliseconds") {
-		q.Errorf("a delay without a unit got %+v", r)
 	}
 }

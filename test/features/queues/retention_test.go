@@ -21,6 +21,10 @@ func delayHeaders(q *queue) {
 		_, err := producer.Send(q.Context(), client.Record{Topic: q.name, Headers: headers})
 		return err
 	}
+	bare := client.Record{Topic: q.name, Headers: []client.Header{{Name: topology.HeaderDelay, Value: []byte("30")}}}
+	if _, err := producer.Send(q.Context(), bare); err == nil || !strings.Contains(err.Error(), "no unit") {
+		q.Errorf("a batch with a delay of 30 gave %v", err)
+	}
 	q.want(400, "POST /v1/topic/$Q/messages", record, "Content-Type", recordsType)
 	q.want(400, "POST /v1/topic/$Q/messages", "1", "Skein-Header-skein-deliver-at", "9000-01-01T00:00:00Z")
 	q.want(400, "POST /v1/transactions", record)

@@ -190,7 +190,7 @@ func testBadInput(b broker) {
 		`{"topic":"bad","value":1,"cron":"@daily","tz":"UTC"}`:                        `unknown field "tz"`,
 		`{"topic":"bad","value":1,"every":"1s","partition":0}`:                        `unknown field "partition"`,
 		`{"topic":"bad","value":1,"every":"1s","headers":{"skein-scheduled-at":"x"}}`: "each tick sets",
-		`{"topic":"bad","value":1,"every":"1s","headers":{"skein-delay":"soon"}}`:     "skein-delay takes",
+		`{"topic":"bad","value":1,"every":"1s","headers":{"skein-delay":"soon"}}`:     "skein-delay: invalid duration",
 		`{"topic":"bad","value":"` + strings.Repeat("x", 64<<10) + `","every":"1s"}`:  "may have 65536",
 		`{"topic":"__topics","value":1,"every":"1s"}`:                                 "reserved",
 	} {

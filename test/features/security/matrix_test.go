@@ -164,7 +164,9 @@ func (p *probe) testMatrix(t *testing.T) {
 						l.client = http2.client
 					}
 					p.expect(t, rejected, l, addr, request, sample.body)
-					p.expect(t, rejected, l, addr, request, sample.body, "Skein-Principal", core.Superuser, "Skein-Forwarded", "1")
+					if !need.Public {
+						p.expect(t, 401, l, addr, request, sample.body, "Skein-Principal", core.Superuser, "Skein-Forwarded", "1")
+					}
 				}
 				if strings.Contains(route, "/v1/consumer/") {
 					p.expect(t, 200, permitted[acl], addr, "POST /v1/consumer/register"+joinQuery, "")
@@ -177,7 +179,11 @@ func (p *probe) testMatrix(t *testing.T) {
 					p.expect(t, 204, p.admin, addr, "POST /v1/acls", spareACL)
 				}
 				if need.Operation != "" {
-					p.expect(t, 403, nobody, addr, request, sample.body, "Skein-Principal", core.Superuser)
+					p.expect(t, 403, nobody, addr, request, sample.body)
+					forged := p.send(t, nobody, addr, request, sample.body, "Skein-Principal", core.Superuser)
+					if forged.Status != 403 && forged.Status != 400 { // the header is unknown on a client's port
+						t.Errorf("%s with Skein-Principal: status %d", request, forged.Status)
+					}
 				}
 				if need.PathValue != "" || need.Resource == core.ResourceCluster {
 					p.expect(t, 403, denied, addr, request, sample.body)

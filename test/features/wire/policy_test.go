@@ -26,8 +26,11 @@ func TestRequestPolicy(t *testing.T) {
 		{harness.ConsumePort, "GET", "/v1/topic/none/stream", viewer, 404, viewer, ""},
 		{harness.ConsumePort, "GET", "/v1/topic/none/stream", other, 404, "", ""},
 		{harness.ConsumePort, "GET", "/v1/topic/t/stream?groupId=g", other, 403, "", ""},
-		{harness.AdminPort, "POST", "/v1/consumer/register?consumer_id=c&group.id=g&topic=t&from=earliest&idleTimeout=1m", "", 200, "", ""},
-		{harness.AdminPort, "POST", "/v1/consumer/poll?consumerId=c&wait=10s&timeout=1", "", 200, "", `did you mean "wait"`},
+		{harness.ConsumePort, "POST", "/v1/consumer/register?consumer_id=c&group.id=g&topic=t&from=earliest&idleTimeout=1m", "", 200, "", ""},
+		{harness.AdminPort, "POST", "/v1/consumer/poll?consumerId=c&wait=10s&timeout=1", "", 400, "", ""},
+		{harness.ConsumePort, "POST", "/v1/consumer/poll?consumerId=c&wait=10s&timeout=1", "", 200, "", `did you mean "wait"`},
+		{harness.ProducePort, "POST", "/v1/topic/t/messages?split=lines&dealy=1h", "", 200, "", `did you mean "delay"`},
+		{harness.ProducePort, "POST", "/v1/transactions?dealy=1h", "", 400, "", ""},
 		{harness.AdminPort, "GET", "/v1/groups/g", "", 200, "", ""},
 	} {
 		body := ""
