@@ -368,13 +368,17 @@ func (s *session) consume() {
 	if resp, _ = s.do(exchange{poll, "/v1/consumer/poll" + me + "&wait=1s&ack=" + id, nil, "", 200, ""}); resp.Header.Get("Skein-Ack") != "committed" {
 		s.t.Errorf("Skein-Ack is %q", resp.Header.Get("Skein-Ack"))
 	}
+	id = resp.Header.Get("Skein-Poll-Id")
 	for _, e := range []exchange{
+		{poll, "/v1/consumer/poll" + me, nil, "", 400, "ack=none"},
+		{put, "/v1/consumer/register?consumerId=c2&topic=orders&ackMode=implicit", nil, "", 400, "9252"},
+		{commit, "/v1/consumer/commit" + me, nil, "", 400, "Skein-Poll-Id"},
 		{commit, "/v1/consumer/commit" + me, []string{"Content-Type", asJSON}, `{"positions":[]}`, 400, "names no positions"},
 		{nack, "/v1/consumer/nack" + me, []string{"Content-Type", asJSON}, `{"records":[{"topic":"orders","partition":0,"offset":9999}]}`, 400, "not among this consumer's unacknowledged records"},
 		{nack, "/v1/consumer/nack" + me, []string{"Content-Type", asJSON}, `{"ack":"nothing"}`, 409, "ack"},
-		{nack, "/v1/consumer/nack" + me, []string{"Content-Type", asJSON}, `{"delay":"0","reason":"not now"}`, 204, ""},
+		{nack, "/v1/consumer/nack" + me + "&ack=" + id, []string{"Content-Type", asJSON}, `{"delay":"0","reason":"not now"}`, 204, ""},
 		{nack, "/v1/consumer/nack?consumerId=nobody", nil, "", 409, "not registered"},
-		{commit, "/v1/consumer/commit" + me, nil, "", 204, ""},
+		{commit, "/v1/consumer/commit" + me + "&ack=" + id, nil, "", 204, ""},
 		{commit, "/v1/consumer/commit" + me + "&ack=nothing", nil, "", 409, "ack"},
 		{commit, "/v1/consumer/commit?consumerId=nobody", nil, "", 409, "not registered"},
 		{"POST /v1/consumer/heartbeat", "/v1/consumer/heartbeat" + me, nil, "", 204, ""},
@@ -384,11 +388,12 @@ func (s *session) consume() {
 		s.do(e)
 	}
 	for range 20 { // until nothing is left
-		resp, _ := s.http.Post(s.url+"/v1/consumer/poll"+me, "", nil)
+		resp, _ := s.http.Post(s.url+"/v1/consumer/poll"+me+"&ack="+id, "", nil)
 		if resp == nil {
 			break
 		}
 		resp.Body.Close()
+		id = resp.Header.Get("Skein-Poll-Id")
 		if resp.StatusCode == 204 {
 			break
 		}

@@ -62,12 +62,13 @@ func TestInputInConsumerBodies(t *testing.T) {
 		route, body, response string
 		committed             int
 	}{
-		{"goodbye?", `{"commit":false}`, "200 OK", 0},
-		{"goodbye?", `commit=false`, "200 OK", 0},
+		{"goodbye?ack=ID", `{"commit":false}`, "200 OK", 0},
+		{"goodbye?ack=ID", `commit=false`, "200 OK", 0},
+		{"goodbye?", "", "200 OK", 0},
 		{"goodbye?", `{"ack":"none"}`, "200 OK", 0},
 		{"goodbye?", `{"dryRun":true}`, "400 Bad", 0},
-		{"goodbye?commit=true", `{"commit":false}`, "query also sets", 2},
-		{"goodbye?", `bye`, "body was ignored", 2},
+		{"goodbye?ack=ID&commit=true", `{"commit":false}`, "query also sets", 2},
+		{"goodbye?ack=ID", `bye`, "body was ignored", 2},
 		{"poll?", `{"ack":"none","limit":1}`, "[1]", 0},
 		{"commit?", `{"ack":"ID"}`, "204 No", 2},
 		{"commit?", `{"ack":"other"}`, "409 Conflict", 0},
@@ -78,7 +79,7 @@ func TestInputInConsumerBodies(t *testing.T) {
 		name := fmt.Sprint("c", i)
 		b.Join(name, name, "t")
 		id := expect(t, b, "POST /v1/consumer/poll?consumerId="+name, "", "[1,2]").Get("Skein-Poll-Id")
-		expect(t, b, "POST /v1/consumer/"+c.route+"&consumerId="+name, strings.ReplaceAll(c.body, "ID", id), c.response)
+		expect(t, b, "POST /v1/consumer/"+strings.ReplaceAll(c.route, "ID", id)+"&consumerId="+name, strings.ReplaceAll(c.body, "ID", id), c.response)
 		if got := b.Committed(name, "t", 0); got != c.committed {
 			t.Errorf("%s %s: committed %d, want %d", c.route, c.body, got, c.committed)
 		}

@@ -6,8 +6,9 @@ info:
   description: |
     The Skein HTTP API. docs/reference/http.md has the statuses, the record formats and examples.
 
-    Port 9250 serves every route except /metrics. Port 9251 also serves the produce routes, and port 9252 the
-    consume routes. Port 9253 serves /metrics and the health checks. All ports support HTTP/1.1 and HTTP/2
+    Port 9250 serves every route except /metrics. Port 9251 also serves the produce routes. Port 9252 serves the
+    consume routes with the defaults of PolarStreams, which docs/migrate/polarstreams.md describes. Port 9253
+    serves /metrics and the health checks. All ports support HTTP/1.1 and HTTP/2
     with prior knowledge.
 
     Repeated and trailing slashes are ignored without a redirect. OPTIONS returns 200 with `Allow`, and HEAD
@@ -62,7 +63,7 @@ servers:
   - url: http://127.0.0.1:9251
     description: Produce routes.
   - url: http://127.0.0.1:9252
-    description: Consume routes.
+    description: Consume routes for PolarStreams' clients.
   - url: http://127.0.0.1:9253
     description: Metrics.
 security: [{}, { basic: [] }, { bearer: [] }]
@@ -406,7 +407,7 @@ paths:
       parameters:
         - name: consumerId
           in: query
-          description: The consumer whose poll is acknowledged. It must have registered with `ackMode=explicit`. Requires `ack`.
+          description: The consumer whose poll is acknowledged. Requires `ack`.
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: ack
           in: query
@@ -1350,20 +1351,18 @@ paths:
       tags: [consume]
       summary: Join a consumer group.
       description: |
-        A consumer that registers with query parameters sends its ID in every request, over any connection. It
-        is removed after consumer-idle-timeout (2 minutes) of inactivity. A consumer that registers with a
-        JSON body is bound to its connection, and is removed rejoin-grace after that closes. With
-        `ackMode=explicit`, the consumer is always identified by ID. Consumer IDs are unique within a group,
-        and across the groups of a principal.
+        A consumer sends its ID in every request, over any connection. It is removed after
+        consumer-idle-timeout (2 minutes) of inactivity. Consumer IDs are unique within a group, and across the
+        groups of a principal.
         Registration is safe to repeat. JSON fields follow the rules for query parameters.
 
-        `onNewGroup` sets where the group starts on partitions without a committed offset: the end (latest) or
-        the start (earliest). The starting offsets are resolved and stored when the group first subscribes to
-        a topic.
+        `onNewGroup` sets where the group starts on partitions without a committed offset: the oldest record
+        (earliest, the default) or the end (latest). The starting offsets are resolved and stored when the group first
+        subscribes to a topic.
 
-        Registering again redelivers uncommitted records, unless the next `ack` names them. It can switch a consumer
-        to explicit mode, but not back. An id that has another group or other topics gets 400, a registration beyond
-        the consumer limit 429, and one at a broker that cannot reach a majority 503.
+        Registering again redelivers uncommitted records, unless the next `ack` names them. An id that has
+        another group or other topics gets 400, a registration beyond the consumer limit 429, and one at a broker
+        that cannot reach a majority 503.
       parameters:
         - $ref: "#/components/parameters/RegisterConsumerID"
         - $ref: "#/components/parameters/RegisterGroup"
@@ -1421,7 +1420,9 @@ paths:
       summary: Poll for records.
       description: |
         Start with `ack=none`, which commits nothing and redelivers unacknowledged records. After processing a
-        response, send its `pollId` as `ack`, which commits it.
+        response, send its `pollId` as `ack`, which commits it. After a lost response, repeat the request,
+        and its records are delivered again. A poll without `ack` gets 400 while the consumer has records that
+        it has neither acknowledged nor nacked.
 
         Parameters other than `consumerId` may also be sent in a JSON or form body; the query takes precedence.
       parameters:
@@ -1430,9 +1431,9 @@ paths:
           in: query
           required: true
           description: >-
-            Selects application/vnd.skein.poll+json, which has the poll id in its body and never commits without
-            `ack`. A client that sets `Accept` and reads Skein-Poll-Id may omit it. The first media type then
-            selects the encoding, and an unlisted one gets the binary encoding.
+            Selects application/vnd.skein.poll+json, which has the poll id in its body. A client that reads
+            Skein-Poll-Id may omit it. The first media type in `Accept` then selects the encoding, and the default
+            is application/vnd.skein.records+json.
           schema: { type: string, enum: [json] }
         - $ref: "#/components/parameters/Wait"
         - $ref: "#/components/parameters/MaxBytes"
@@ -1524,9 +1525,8 @@ paths:
       tags: [consume]
       summary: Commit offsets.
       description: |
-        Responds once the offsets are durable. Without offsets, commits the response named by `ack` or, in
-        implicit mode, the last response. With offsets in the body, commits only up to them. Explicit mode
-        requires `ack` or a body.
+        Responds once the offsets are durable. Without offsets, commits the response named by `ack`. With
+        offsets in the body, commits only up to them. A request with neither gets 400.
 
         A position must lie within the delivered records. It acknowledges everything below it, including
         redelivered records, and the rest of the response stays open.
@@ -1682,9 +1682,7 @@ paths:
         - $ref: "#/components/parameters/Ack"
         - name: commit
           in: query
-          description: >-
-            Whether to commit before leaving. Commits the response named by `ack` or, in implicit mode, the
-            last response.
+          description: Whether to commit the response named by `ack` before leaving.
           schema: { type: boolean, default: true }
       responses:
         "200":
@@ -1803,11 +1801,9 @@ paths:
       description: |
         Sends one event per record until the client disconnects or the broker stops. Without a group, each
         event ID encodes the offsets of all streamed partitions. With a group, the client is a member while
-        the stream is open, even if it hangs. In implicit mode, records are committed once the TCP peer has
-        received them, so a client crash can lose records; use `ackMode=explicit` to prevent that.
-        docs/reference/http.md has the format of the events.
+        the stream is open, even if it hangs. docs/reference/http.md has the format of the events.
 
-        In explicit mode, each connection starts at the committed offsets. To acknowledge, pass an event ID as `ack`,
+        With a group, each connection starts at the committed offsets. To acknowledge, pass an event ID as `ack`,
         with the `consumerId`, to /v1/consumer/commit or /v1/consumer/nack:
 
         - Commit covers that event and all earlier ones. Retry a 503 or 504. A 409 means that the ID is from an earlier
@@ -1837,7 +1833,7 @@ paths:
           in: query
           description: >-
             Where to start: `latest` (the default), `earliest` or, without `group`, a time such as `15m`. With `group`,
-            applies only to a new group.
+            applies only to a new group, and the default is `earliest`.
           schema: { type: string }
         - name: key
           in: query
@@ -1864,22 +1860,19 @@ paths:
           schema: { type: array, items: { type: integer, minimum: 0 } }
         - name: group
           in: query
-          description: Also send `ackMode=explicit`, or records are committed before they are processed.
+          description: The group to consume in. Requires `consumerId`. Last-Event-ID is then ignored.
           schema: { type: string }
         - name: consumerId
           in: query
-          description: Member ID in a group stream. Generated if omitted in implicit mode.
+          description: Member ID in a group stream.
           schema: { type: string }
         - name: ackMode
           in: query
-          description: >-
-            With `explicit`, offsets advance only when the client commits with an event ID as `ack`, and
-            Last-Event-ID is ignored. Requires `consumerId`.
           schema: { $ref: "#/components/schemas/AckMode" }
         - name: maxUnacked
           in: query
           description: >-
-            With `ackMode=explicit`, the maximum number of unacknowledged events per source broker. Capped at
+            With `group`, the maximum number of unacknowledged events per source broker. Capped at
             10000.
           schema: { type: integer, minimum: 1, default: 1000 }
         - name: heartbeat
@@ -1900,7 +1893,7 @@ paths:
           description: The stream.
           headers:
             Skein-Ack-Mode:
-              description: Present in explicit mode.
+              description: Present with a group.
               schema: { $ref: "#/components/schemas/AckMode" }
             Skein-Topic-Id: { $ref: "#/components/headers/TopicID" }
             Cache-Control: { $ref: "#/components/headers/NoStore" }
@@ -4643,9 +4636,7 @@ components:
     ConsumerID:
       name: consumerId
       in: query
-      description: >-
-        Required if the consumer registered by query or in explicit mode. Otherwise the connection identifies
-        the consumer.
+      description: Required, except for a consumer that registered with a JSON body on port 9252.
       schema: { type: string }
     Wait:
       name: wait
@@ -4712,8 +4703,7 @@ components:
       required: true
       description: >-
         The poll id of a response that has been processed and is to be committed, or `none`. A commit also accepts an
-        event id of an explicit-mode stream, which covers that event and all earlier ones. For PolarStreams clients,
-        brokers accept a request without it; in implicit mode that commits the last response, seen or not.
+        event id of a group stream, which covers that event and all earlier ones.
       schema: { type: string, minLength: 1, maxLength: 64 }
 
     ExpectedTopicID:
@@ -4737,14 +4727,14 @@ components:
       in: query
       description: >-
         Whether a plain JSON or binary response has one record batch per partition or as many as fit. Defaults
-        to `all` in explicit mode or if the partition has more than 256 records waiting, otherwise to `one`.
+        to `all`. In implicit mode, it defaults to `one` unless the partition has more than 256 records waiting.
       schema: { type: string, enum: [one, all] }
     Local:
       name: local
       in: query
       description: >-
         Read only partitions that this broker leads. A long poll returns early if the consumer's assignment
-        changes. Assumed for clients that poll all brokers at once without `wait` or `ack`.
+        changes. Assumed in implicit mode for clients that poll all brokers at once without `wait` or `ack`.
       schema: { type: boolean, default: false }
 
     RegisterConsumerID:
@@ -4879,7 +4869,7 @@ components:
       description: Registered.
       headers:
         Skein-Ack-Mode:
-          description: Confirms the ack mode. Brokers that predate `ackMode` omit it.
+          description: Confirms the ack mode.
           schema: { $ref: "#/components/schemas/AckMode" }
       content:
         text/html:
@@ -5372,13 +5362,10 @@ components:
     StartPolicy: { type: string, enum: [latest, earliest, startFromLatest, startFromEarliest] }
     AckMode:
       description: >-
-        In explicit mode, only a request that names a poll id or offsets commits. A poll without `ack` redelivers, a
-        goodbye without `ack` commits nothing, and a commit or nack that names nothing gets 400. In implicit mode, a
-        request without `ack` acknowledges the last response, which can skip records behind a proxy. A consumer must
-        leave its group before it can return to implicit mode.
+        Needed only on port 9252. There, the default is implicit: a request without `ack` acknowledges the last
+        response, which can skip records. Port 9250 and streams are always explicit, and reject `implicit` with 400.
       type: string
       enum: [implicit, explicit]
-      default: implicit
     PartialCommit:
       type: object
       minProperties: 1
@@ -5861,7 +5848,7 @@ components:
     Nack:
       type: object
       properties:
-        ack: { type: string, description: The poll ID. Defaults to the last response. Explicit mode requires `ack` or `records`. }
+        ack: { type: string, description: The poll ID. A nack requires `ack` or `records`. }
         records:
           description: Records to nack. Defaults to all records of the response.
           type: array

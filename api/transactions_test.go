@@ -62,13 +62,12 @@ func (s *session) transactions() {
 		s.do(e)
 	}
 
-	poll := func(consumer, mode string) string {
-		s.do(exchange{"PUT /v1/consumer/register", "/v1/consumer/register?topic=tx-b&onNewGroup=earliest&group=" + consumer + "&consumerId=" + consumer + mode, nil, "", 200, ""})
+	poll := func(consumer string) string {
+		s.do(exchange{"PUT /v1/consumer/register", "/v1/consumer/register?topic=tx-b&group=" + consumer + "&consumerId=" + consumer, nil, "", 200, ""})
 		resp, _ := s.do(exchange{"POST /v1/consumer/poll", "/v1/consumer/poll?wait=10s&consumerId=" + consumer, nil, "", 200, ""})
 		return path + "?consumerId=" + consumer + "&ack=" + resp.Header.Get("Skein-Poll-Id")
 	}
-	s.do(exchange{op, poll("tx-implicit", ""), nil, two, 400, "ackMode=explicit"})
-	ack := poll("tx", "&ackMode=explicit")
+	ack := poll("tx")
 	s.do(exchange{op, ack, nil, "", 200, `{"status":"committed","writes":[]}`})
 	s.do(exchange{"POST /v1/consumer/poll", "/v1/consumer/poll?wait=0s&consumerId=tx", nil, "", 204, ""})
 	s.do(exchange{"POST /v1/consumer/goodbye", "/v1/consumer/goodbye?consumerId=tx", nil, "", 200, ""})

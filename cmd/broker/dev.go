@@ -314,8 +314,8 @@ func greet(w io.Writer, bound []conf.Settings, hosts []string, dir string) {
 	examples := fmt.Sprintf(`Try:
 
 %[1]s  %[2]s -d '{"productId":123,"units":-5}' '%[3]s/v1/topic/product-stock/messages?partitionKey=123'
-  %[2]s -X PUT '%[3]s/v1/consumer/register?consumerId=1&group=g1&topic=product-stock&from=earliest&ackMode=explicit'
-  %[2]s -i -X POST -H 'Accept: application/vnd.skein.records+json' '%[3]s/v1/consumer/poll?consumerId=1&wait=5s'
+  %[2]s -X PUT '%[3]s/v1/consumer/register?consumerId=1&group=g1&topic=product-stock'
+  %[2]s -i -X POST '%[3]s/v1/consumer/poll?consumerId=1&wait=5s'
 
 To acknowledge the record, add &ack=ID to the next poll, with the ID from Skein-Poll-Id.
 Press Ctrl-C to stop.

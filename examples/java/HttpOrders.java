@@ -11,7 +11,7 @@ import java.util.UUID;
 public final class HttpOrders {
   private static final String URL =
       System.getenv().getOrDefault("SKEIN_URL", "http://127.0.0.1:9250");
-  private static final String JOIN = "&group=java-http&topic=orders&from=earliest&ackMode=explicit";
+  private static final String JOIN = "&group=java-http&topic=orders";
   private static final HttpClient CLIENT = HttpClient.newHttpClient();
 
   private static volatile boolean running = true;
@@ -40,8 +40,7 @@ public final class HttpOrders {
     var me = "?consumerId=" + UUID.randomUUID();
     var ack = "none";
     while (running) {
-      var response = send(post("consumer/poll" + me + "&wait=2s&ack=" + ack, "")
-          .header("Accept", "application/vnd.skein.records+json"));
+      var response = send(post("consumer/poll" + me + "&wait=2s&ack=" + ack, ""));
       switch (response.statusCode()) {
         case 409 -> check(send(post("consumer/register" + me + JOIN, ""))); // new or expired
         case 204 ->

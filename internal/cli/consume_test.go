@@ -205,11 +205,12 @@ func TestConsumeGroupCommitsWhatIsPrinted(t *testing.T) {
 	b := stocked(t)
 	// Leave two records to read: one that was nacked twice, and a new one.
 	b.Join("g", "earlier", "orders")
+	poll := struct{ PollID string }{"none"}
 	for range 2 {
-		b.Do("POST /v1/consumer/poll?consumerId=earlier&chunks=all&wait=10s", "", nil)
+		b.Do("POST /v1/consumer/poll?consumerId=earlier&format=json&wait=10s&ack="+poll.PollID, "", &poll)
 		b.Do("POST /v1/consumer/nack?consumerId=earlier", `{"records":[{"topic":"orders","partition":1,"offset":0}],"delay":"1ms"}`, nil)
 	}
-	b.Do("POST /v1/consumer/goodbye?consumerId=earlier", "", nil)
+	b.Do("POST /v1/consumer/goodbye?consumerId=earlier&ack="+poll.PollID, "", nil)
 	b.Add("orders", 0, client.Record{Value: []byte("new")})
 	out := mustRun(t, b, "", "consume", "orders", "-g", "g", "--consumer-id", "c", "--json", "-n", "2")
 	if n := strings.Count(out, `"deliveries":`); n != 1 || !strings.Contains(out, `"partition":1,"offset":0,"timestamp":1772352000002,"key":"k1","headers":[["a","b"],["c",{"$base64":"/w=="}]],"deliveries":3,"value":{"n": 1}`) {

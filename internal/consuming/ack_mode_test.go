@@ -54,8 +54,9 @@ func TestExplicitModeCommitsOnlyByName(t *testing.T) {
 		r.brokers[1].mustCall(200, "register", explicitQuery, "")
 		b.produce(topic, 0, "1", "2", "3")
 		for _, b := range r.brokers {
-			b.want(b.poll("c"), "t@0=1", "t@1=2", "t@2=3")
+			b.want(b.poll("c", "ack=none"), "t@0=1", "t@1=2", "t@2=3")
 		}
+		b.mustCall(400, "poll", "", "")
 		b.mustCall(400, "commit", "", "")
 		b.mustCall(400, "nack", "", "")
 		b.mustCall(204, "heartbeat", "", "")
@@ -76,7 +77,7 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 	for name, setup := range map[string]func(*testCluster){
 		"registration without the mode": func(r *testCluster) {
 			r.brokers[1].mustCall(200, "register", explicitQuery, "")
-			r.brokers[0].mustCall(400, "register", "group=g&topic=t", "")
+			r.brokers[0].mustCall(200, "register", "group=g&topic=t", "")
 		},
 		"broker restart": func(r *testCluster) {
 			r.brokers[0].mustCall(200, "register", explicitQuery, "")
@@ -86,6 +87,19 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 			r.brokers[0].mustCall(200, "register", explicitQuery, "")
 			r.brokers[0].open()
 			r.brokers[0].register("c", "g", earliest, "t")
+		},
+		"poll with a poll id": func(r *testCluster) {
+			r.brokers[0].register("c", "g", earliest, "t")
+			r.brokers[1].mustCall(204, "poll", "ack=2.expired-1", "")
+		},
+		"poll with ahead": func(r *testCluster) {
+			r.brokers[0].register("c", "g", earliest, "t")
+			r.brokers[1].mustCall(204, "poll", "ack=none&ahead=2.expired-1", "")
+		},
+		"local poll that a broker missed": func(r *testCluster) {
+			r.brokers[0].register("c", "g", earliest, "t")
+			defer r.dropCallsTo(0)()
+			r.brokers[1].mustCall(204, "poll", "local=true", "")
 		},
 		"broker missed the change of mode": func(r *testCluster) {
 			r.brokers[0].register("c", "g", earliest, "t")
@@ -99,8 +113,9 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 			setup(r)
 			b.produce(topic, 0, "1")
 			b.want(b.poll("c"), "t@0=1")
-			b.want(b.poll("c"), "t@0=1")
+			b.mustCall(400, "poll", "", "")
 			b.mustCall(400, "commit", "", "")
+			b.want(b.poll("c", "ack=none"), "t@0=1")
 		})
 	}
 }
@@ -187,7 +202,7 @@ func TestPooledProxyConnection(t *testing.T) {
 	if r := send("192.0.2.2", "poll", ""); r.status != 409 {
 		t.Errorf("poll of another client: %d, want 409", r.status)
 	}
-	if r := send("192.0.2.1", "poll", ""); r.status != 200 || !strings.Contains(r.header.Get(httpd.WarningHeader), "ackMode=explicit") {
+	if r := send("192.0.2.1", "poll", ""); r.status != 200 || !strings.Contains(r.header.Get(httpd.WarningHeader), "send ack") {
 		t.Errorf("poll of the registered client: %d %v, want 200 with a warning", r.status, r.header)
 	}
 }
@@ -199,11 +214,11 @@ func TestPollDefaults(t *testing.T) {
 	w.produce(topic, 0, "2")
 	w.register("c", "g", earliest, "t")
 	r := w.do(t.Context(), "POST", "/v1/consumer/poll?consumerId=c", "*/*", "")
-	if r.header.Get("Content-Type") != codec.BinaryType || !strings.Contains(r.header.Get(httpd.WarningHeader), "Accept") {
-		t.Errorf("poll that accepts anything: %v, want the binary encoding and a warning", r.header)
+	if r.header.Get("Content-Type") != codec.BinaryType {
+		t.Errorf("poll that accepts anything: %v, want the binary encoding", r.header)
 	}
 	w.want(w.poll("c", "ack=none"), "t@0=1")
 	w.mustCall(200, "register", explicitQuery, "")
 	w.want(w.poll("c"), "t@0=1", "t@1=2")
-	w.want(w.poll("c", "chunks=one"), "t@0=1")
+	w.want(w.poll("c", "ack=none&chunks=one"), "t@0=1")
 }

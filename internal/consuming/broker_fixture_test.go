@@ -84,9 +84,11 @@ type testBroker struct {
 	kv     *consumingtest.KV
 	lead   *fakeLead
 	s      *Service
-	h      http.Handler
+	h      http.Handler // PolarStreams' port, unless clientPort is set
 	cfg    testConfig
 	http   consumehttp.Config
+
+	clientPort bool
 }
 
 func newTestBroker(t testing.TB, change ...func(*testConfig)) *testBroker {
@@ -115,11 +117,30 @@ func (w *testBroker) open() {
 
 // router serves s over the HTTP transport.
 func (w *testBroker) router(s *Service) http.Handler {
-	cfg, r := w.http, httpd.NewRouter()
+	if w.clientPort {
+		return routes(w.api(s))
+	}
+	return routes(w.api(s).ForPolarStreams())
+}
+
+func (w *testBroker) api(s *Service) *consumehttp.API {
+	cfg := w.http
 	cfg.Groups, cfg.Offsets, cfg.Fetcher, cfg.Streams = s.Coordinator, s.Coordinator, s.reads, s.Streamer
 	cfg.Blocked = s.Coordinator
-	consumehttp.New(cfg).Register(r)
+	return consumehttp.New(cfg)
+}
+
+func routes(api *consumehttp.API) http.Handler {
+	r := httpd.NewRouter()
+	api.Register(r)
 	return r
+}
+
+// onClientPort sends further requests to the client port.
+func (w *testBroker) onClientPort() *testBroker {
+	w.clientPort = true
+	w.h = w.router(w.s)
+	return w
 }
 
 // restart is a crash, or a clean stop if flush was called before, and a start under the next generation.

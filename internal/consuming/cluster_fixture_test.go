@@ -57,6 +57,7 @@ type clusterBroker struct {
 	self topology.Ordinal
 
 	// under testCluster.mu
+	forwarded http.Handler    // serves the requests of peers
 	unleased  bool            // it has lost its lease
 	deposed   bool            // it has a successor, although its lease may be valid
 	reelected bool            // it loses and regains its range just before each confirmation
@@ -123,7 +124,16 @@ func newTestCluster(t testing.TB, change ...func(*testConfig)) *testCluster {
 func (m *clusterBroker) open() {
 	s := m.cfg.newService(m.t, consumehttp.PeerClient{Transport: m})
 	router := m.router(s)
-	m.r.set(func() { m.s, m.h = s, router })
+	forwarded := routes(m.api(s))
+	m.r.set(func() { m.s, m.h, m.forwarded = s, router, forwarded })
+}
+
+// onClientPort sends further requests to the brokers' client ports.
+func (r *testCluster) onClientPort() *testCluster {
+	for _, m := range r.brokers {
+		m.onClientPort()
+	}
+	return r
 }
 
 func (r *testCluster) set(fn func()) {
@@ -312,7 +322,7 @@ func (m *clusterBroker) Forward(ctx context.Context, to topology.Ordinal, r *htt
 	ctx, _, closed := httpd.WithConn(ctx)
 	defer closed()
 	m.r.mu.Lock()
-	peer := m.r.brokers[to].h
+	peer := m.r.brokers[to].forwarded
 	m.r.mu.Unlock()
 	peer.ServeHTTP(rec, r.Clone(httpd.WithPeer(ctx, m.self)))
 	m.r.mu.Lock()

@@ -21,7 +21,7 @@ type committer struct {
 	events eventAcker
 }
 
-// eventAcker translates the event ids of explicit-mode streams into ordinary commits and nacks.
+// eventAcker translates the event ids of group streams into ordinary commits and nacks.
 type eventAcker interface {
 	ackEvent(ctx context.Context, ses *session, id string, part core.PartialCommit) error
 	nackEvent(ctx context.Context, ses *session, n core.NackRequest) error
@@ -39,7 +39,7 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	}
 	g := ses.group
 	g.mu.Lock()
-	if ack.Kind == core.AckLast && !ses.explicit.Load() {
+	if ack.Kind == core.AckLast && ses.acksImplicitly(ctx) {
 		if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
 			g.mu.Unlock()
 			return nil, err
@@ -47,7 +47,7 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 	}
 	ses.unflushed.dropFinished()
 	previous := ses.committed
-	rejected, err = cm.commitInMemory(ses, core.CallerFrom(ctx).Conn, ack, part)
+	rejected, err = cm.commitInMemory(ctx, ses, ack, part)
 	number := ses.committed
 	isNewResponse := number != previous
 	if isNewResponse {
@@ -80,7 +80,7 @@ func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, par
 }
 
 // commitInMemory applies a commit without flushing it. The caller holds group.mu.
-func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
+func (cm *committer) commitInMemory(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
 	a := ses.latest
 	switch {
 	case ack.Kind == core.AckID && part.IsWhole():
@@ -94,9 +94,9 @@ func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, 
 	case ack.Kind == core.AckNone:
 		ses.releaseAll()
 		return nil, nil
-	case ses.lacksAck(ack) && part.IsWhole():
+	case ses.lacksAck(ctx, ack) && part.IsWhole():
 		return nil, errBareCommit
-	case ses.lacksAck(ack):
+	case ses.lacksAck(ctx, ack):
 		open := ses.responses()
 		if len(open) == 0 {
 			return nil, errNothingUnacked
@@ -114,7 +114,7 @@ func (cm *committer) commitInMemory(ses *session, conn core.Conn, ack core.Ack, 
 		return nil, core.ErrUnknownPoll
 	case ack.Kind == core.AckLast && a != nil && a.stale && part.IsWhole():
 		return nil, core.ErrRevoked // the consumer re-registered; the records are redelivered
-	case ack.Kind == core.AckLast && a != nil && !a.received(conn):
+	case ack.Kind == core.AckLast && a != nil && !a.received(core.CallerFrom(ctx).Conn):
 		return nil, errNotReceived
 	case ses.lost && a == nil:
 		ses.lost = false

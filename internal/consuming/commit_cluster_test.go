@@ -102,8 +102,8 @@ func TestCommitAfterPollsElsewhere(t *testing.T) {
 	if got := r.brokers[0].committed("g", topic, 0); got != 2 {
 		t.Errorf("committed up to %d", got)
 	}
-	id := r.brokers[2].poll("c", "ack=none").header.Get(pollIDHeader)
-	r.brokers[0].poll("c", "ack="+id)
+	r.brokers[2].poll("c", "ack=none")
+	r.brokers[0].poll("c")
 	for _, m := range r.brokers {
 		if status := m.commit("", ""); status != 204 {
 			t.Errorf("commit at %d: %d", m.self, status)

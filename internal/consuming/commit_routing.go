@@ -33,18 +33,13 @@ func (ar *ackRouter) commit(ctx context.Context, ses *session, q core.Ack, p cor
 		if err := ar.releaseEverywhere(ctx, ses); err != nil {
 			return nil, err
 		}
-	case ses.lacksAck(q) && !p.IsWhole():
+	case ses.lacksAck(ctx, q) && !p.IsWhole():
 		return nil, ar.commitByLeader(ctx, ses, p)
 	case q.Kind == core.AckLast && p.IsWhole():
 		if all, err = ar.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
 		}
-		if all.lacksLocalResponse() {
-			ses.supersede()
-			ar.supersedeAtPeers(ctx, ses)
-			return nil, errResponseGone
-		}
-		if len(all.knowLast) == 0 {
+		if !all.knowsLast {
 			return nil, errResponseGone
 		}
 	}
@@ -147,12 +142,11 @@ func isAbsent(err error) bool {
 	return errors.Is(err, topology.ErrInvalid) || errors.Is(err, topology.ErrUnknownTopic)
 }
 
-// applyAck applies the ack of a poll across all brokers. Afterwards no earlier response can be
-// committed implicitly (commit_supersede.go). direct lists the peers that the client also polls.
+// applyAck applies the ack of a poll across all brokers. direct lists the peers that the client
+// also polls.
 func (ar *ackRouter) applyAck(ctx context.Context, ses *session, q core.Ack) (_ core.AckResult, direct []topology.Ordinal, _ error) {
 	switch {
 	case q.Kind == core.AckLast:
-		ses.clearLocalBrokers()
 		all, err := ar.settlePeers(ctx, ses, settleRequest{}) // unsettled records are redelivered
 		if errors.Is(err, errNoQuorum) {
 			ses.markStale()
@@ -163,7 +157,6 @@ func (ar *ackRouter) applyAck(ctx context.Context, ses *session, q core.Ack) (_ 
 		return "", nil, ar.releaseEverywhere(ctx, ses)
 	}
 	acked, err := ar.routeAck(ctx, ses, q)
-	ar.supersedeEverywhere(ctx, ses, acked)
 	return acked, nil, err
 }
 

@@ -4,9 +4,7 @@ import (
 	"context"
 	"time"
 
-	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // In implicit mode, a request without an ack refers to the consumer's last response. No broker sees
@@ -15,28 +13,14 @@ import (
 //
 //	every candidate is either the last response or already acknowledged.
 //
-// A poll without an ack preserves it, because it acknowledges the response before it. A poll with
-// an ack may leave earlier responses unacknowledged, so it supersedes them before it reads:
+// A poll without an ack preserves it, because it acknowledges the response before it. A poll that names
+// a response ends implicit mode. That leaves ack=none, which declines the last response:
 //
-//  1. The broker drops its own candidate.
-//  2. It advances session.epoch and has its peers drop theirs.
-//  3. A peer that misses the call sees the newer epoch in the next settleRequest or its reply, and
+//  1. The broker advances session.epoch, and every broker drops its candidate (releaseEverywhere).
+//  2. A peer that misses the call sees the newer epoch in the next settleRequest or its reply, and
 //     marks its candidate stale instead of committing it.
 //
-// Relying on the poll itself is not enough: it stops at the first broker that has records. Polls
-// with local=true are exempt, because that client keeps a separate last response for each broker.
-
-// supersede stops requests without an ack from referring to the responses delivered so far. They
-// stay open, so their poll ids remain valid until a poll releases them. The caller does not hold
-// group.mu.
-func (ses *session) supersede() {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	ses.prefetched, ses.latest, ses.relayed, ses.lost = ses.responses(), nil, nil, false
-	ses.peersSettled.Store(false)
-	ses.localBrokers = nil
-	ses.lacksLast.Store(true)
-}
+// Relying on the poll itself is not enough: it stops at the first broker that has records.
 
 // knowsLast reports whether this broker can account for the consumer's last response: it served the
 // last poll, or there was none since the consumer registered or released its records. A broker
@@ -48,18 +32,11 @@ func (ses *session) knowsLast() bool {
 	return ses.awaiting > 0 || !ses.lacksLast.Load() && !ses.lost
 }
 
-// supersedeRequest has a peer drop its candidate.
-type supersedeRequest struct {
-	consumerKey
-	Epoch int64 `json:"life"`
-}
-
 // markOvertaken records that the consumer polled another broker after this one's open response.
 func (ses *session) markOvertaken() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	ses.lost = false
-	ses.localBrokers = nil
 	ses.lacksLast.Store(true)
 	if ses.latest != nil {
 		ses.latest.overtaken = true
@@ -78,7 +55,7 @@ func (ses *session) isOvertaken() bool {
 func (ses *session) hasLastPerBroker(now time.Time) bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	return ses.latest != nil && ses.latest.local || ses.pollsInParallel(now)
+	return ses.pollsInParallel(now)
 }
 
 // advanceEpoch starts a new epoch of ses at this broker and returns it.
@@ -89,16 +66,18 @@ func (ar *ackRouter) advanceEpoch(ses *session) int64 {
 	return ses.epoch
 }
 
-// release supersedes the open responses of ses at this broker and has their records redelivered.
+// release has the records in the open responses of ses at this broker redelivered.
 func (ar *ackRouter) release(ses *session) (hadOpen bool, _ error) {
-	ses.supersede()
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	if ses.closed {
 		return false, core.ErrNotRegistered
 	}
 	hadOpen = len(ses.responses()) > 0
+	ses.relayed = nil
 	ses.lost = false
+	ses.peersSettled.Store(false)
+	ses.lacksLast.Store(true)
 	ar.dispatcher.countRestart(ses, core.Ack{Kind: core.AckNone})
 	ses.keepPrefetched(nil)
 	return hadOpen, nil
@@ -108,35 +87,9 @@ func (ar *ackRouter) release(ses *session) (hadOpen bool, _ error) {
 func (ar *ackRouter) releaseEverywhere(ctx context.Context, ses *session) error {
 	ar.advanceEpoch(ses)
 	defer ses.lacksLast.Store(false)
-	// A client that disconnects must not cancel the release. For failures, see step 3.
+	// A client that disconnects must not cancel the release. A peer that misses it releases the records at
+	// its next poll, and does not commit them (D6).
 	_, _ = ar.settlePeers(context.WithoutCancel(ctx), ses, settleRequest{Release: true})
 	_, err := ar.release(ses)
 	return err
-}
-
-// supersedeEverywhere is supersede at every broker. A consumer that keeps polling one broker costs
-// no calls after the first, unless its ack suggests that it missed a response.
-func (ar *ackRouter) supersedeEverywhere(ctx context.Context, ses *session, acked core.AckResult) {
-	if ses.explicit.Load() {
-		return
-	}
-	ses.supersede()
-	if ses.soleEntry.Swap(true) && acked != core.AckRepeated && acked != core.AckUnknown {
-		return
-	}
-	ar.supersedeAtPeers(ctx, ses)
-}
-
-func (ar *ackRouter) supersedeAtPeers(ctx context.Context, ses *session) {
-	// For failures, see step 3.
-	clusterview.Notify(ctx, ar.cluster, ar.calls.supersede, supersedeRequest{ses.key(), ar.advanceEpoch(ses)})
-}
-
-func (ar *ackRouter) handleSupersede(_ context.Context, r supersedeRequest) (call.None, error) {
-	if ses, err := ar.members.findForPeer(r.consumerKey); err == nil {
-		ses.soleEntry.Store(false)
-		ses.observeEpoch(r.Epoch)
-		ses.supersede()
-	}
-	return call.None{}, nil
 }

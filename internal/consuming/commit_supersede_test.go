@@ -28,33 +28,31 @@ func (m *clusterBroker) askFirst(leader int) {
 // brokers the three requests go to, partition 0 must stay uncommitted (D6).
 func TestImplicitCommitSkipsSupersededResponses(t *testing.T) {
 	integration.Simulation(t)
-	for _, decline := range []string{"ack=none", "ack=2.expired-1", "ack=none&ahead=2.expired-1"} {
-		for _, accept := range []string{"commit", "goodbye", "poll"} {
-			for route := range 27 {
-				t.Run(fmt.Sprintf("%s/%s/%d", decline, accept, route), func(t *testing.T) {
-					synctest.Test(t, func(t *testing.T) {
-						r := newTestCluster(t)
-						first, second, third := r.brokers[route/9], r.brokers[route/3%3], r.brokers[route%3]
-						topic := r.topics.Create("t", 3)
-						first.register("c", "g", earliest, "t")
-						first.produce(topic, 0, "0")
-						first.want(first.poll("c", "ack=none"), "t@0=0")
-						first.produce(topic, 1, "1")
-						second.askFirst(1)
-						second.want(second.poll("c", decline), "t@0=1")
-						if rep := third.do(t.Context(), "POST", "/v1/consumer/"+accept+"?consumerId=c", "", ""); rep.status >= 300 {
-							t.Errorf("%d %s", rep.status, rep.body)
-						}
-						if accept == "commit" {
-							third.poll("c") // must not fall back to the response before the committed one
-						}
-						r.expectOffset(topic, 0, 0)
-						if accept != "poll" { // a poll may defer its commit: see directPollGrace
-							r.expectOffset(topic, 1, 1)
-						}
-					})
+	for _, accept := range []string{"commit", "goodbye", "poll"} {
+		for route := range 27 {
+			t.Run(fmt.Sprintf("%s/%d", accept, route), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					r := newTestCluster(t)
+					first, second, third := r.brokers[route/9], r.brokers[route/3%3], r.brokers[route%3]
+					topic := r.topics.Create("t", 3)
+					first.register("c", "g", earliest, "t")
+					first.produce(topic, 0, "0")
+					first.want(first.poll("c", "ack=none"), "t@0=0")
+					first.produce(topic, 1, "1")
+					second.askFirst(1)
+					second.want(second.poll("c", "ack=none"), "t@0=1")
+					if rep := third.do(t.Context(), "POST", "/v1/consumer/"+accept+"?consumerId=c", "", ""); rep.status >= 300 {
+						t.Errorf("%d %s", rep.status, rep.body)
+					}
+					if accept == "commit" {
+						third.poll("c") // must not fall back to the response before the committed one
+					}
+					r.expectOffset(topic, 0, 0)
+					if accept != "poll" { // a poll may defer its commit: see directPollGrace
+						r.expectOffset(topic, 1, 1)
+					}
 				})
-			}
+			})
 		}
 	}
 }
@@ -94,7 +92,7 @@ func TestBareNackReachesTheLastResponse(t *testing.T) {
 
 // Broker 0 misses the second poll, so it takes its own response for the last one.
 func TestBareNackAfterABrokerMissedAPoll(t *testing.T) {
-	for _, ack := range []string{"ack=none", "ack=2.expired-1", ""} {
+	for _, ack := range []string{"ack=none", ""} {
 		for entry := range 3 {
 			t.Run(fmt.Sprintf("%s/%d", ack, entry), func(t *testing.T) {
 				r := newTestCluster(t)
@@ -114,19 +112,6 @@ func TestBareNackAfterABrokerMissedAPoll(t *testing.T) {
 			})
 		}
 	}
-}
-
-func TestBareNackOfALocalPollStaysLocal(t *testing.T) {
-	r := newTestCluster(t)
-	topic, a, b := r.topics.Create("t", 3), r.brokers[0], r.brokers[1]
-	a.register("c", "g", earliest, "t")
-	a.produce(topic, 0, "0")
-	b.produce(topic, 1, "1")
-	a.want(a.poll("c", "local=true"), "t@0=0")
-	b.want(b.poll("c", "local=true"), "t@0=1")
-	a.mustCall(204, "nack", "", `{"delay":"0"}`)
-	a.want(a.poll("c", "local=true"), "t@0=0")
-	b.want(b.poll("c", "local=true"))
 }
 
 func TestPartialCommitAfterABrokerMissedARelease(t *testing.T) {

@@ -57,11 +57,11 @@ func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollReque
 	q := &pollQuery{PollRequest: r}
 	q.MinTurn = cmp.Or(r.MinTurn, minTurn(&r))
 	q.Clamp(co.limitsOf(&r))
-	if c.Via == nil && ses.explicit.Load() { // only implicit-mode clients expect one batch per partition
-		q.Batching = cmp.Or(q.Batching, core.BatchesAll)
-	}
-	if ses.lacksAck(q.Ack) {
-		q.Ack.Kind = core.AckNone
+	if c.Via == nil {
+		if err := co.applyAckMode(ctx, ses, q); err != nil {
+			co.metrics.polled("error", 0)
+			return err
+		}
 	}
 	var p pollResult
 	switch {
@@ -86,6 +86,24 @@ func (co *Coordinator) Poll(ctx context.Context, c core.Caller, r core.PollReque
 	return err
 }
 
+// applyAckMode adapts a client's poll to its ack mode. In explicit mode, q has an ack afterwards.
+func (co *Coordinator) applyAckMode(ctx context.Context, ses *session, q *pollQuery) error {
+	if ses.acksImplicitly(ctx) {
+		if !needsExplicitMode(&q.PollRequest) {
+			return nil
+		}
+		if err := co.registrar.leaveImplicitMode(ctx, ses); err != nil {
+			return err
+		}
+	}
+	q.Batching = cmp.Or(q.Batching, core.BatchesAll) // only PolarStreams' clients expect one batch per partition
+	if q.Ack.Kind != core.AckLast {
+		return nil
+	}
+	q.Ack.Kind = core.AckNone
+	return co.acks.checkBarePoll(ctx, ses, q.Local)
+}
+
 // limitsOf returns the broker's limits for a poll.
 func (co *Coordinator) limitsOf(r *core.PollRequest) core.FetchLimits {
 	limits := co.reads.Limits
@@ -104,7 +122,7 @@ func (co *Coordinator) Commit(ctx context.Context, c core.Caller, r core.CommitR
 		return nil, err
 	}
 	defer leave()
-	if ses.lacksAck(r.Ack) && r.Part.IsWhole() {
+	if ses.lacksAck(ctx, r.Ack) && r.Part.IsWhole() {
 		return nil, errBareCommit
 	}
 	if co.shouldRoute(ctx, ses) {
@@ -125,7 +143,7 @@ func (co *Coordinator) Nack(ctx context.Context, c core.Caller, consumer core.Co
 		return err
 	}
 	defer leave()
-	if r.Ack == "" && len(r.Records) == 0 && ses.explicit.Load() {
+	if r.Ack == "" && len(r.Records) == 0 && !ses.acksImplicitly(ctx) {
 		return errBareNack
 	}
 	if co.shouldRoute(ctx, ses) {
@@ -153,7 +171,7 @@ func (co *Coordinator) Leave(ctx context.Context, c core.Caller, consumer core.C
 // peer did not confirm the commit, in which case the records may be redelivered.
 func (co *Coordinator) leave(ctx context.Context, ses *session, commit bool, ack core.Ack) (done core.AckResult, err error) {
 	switch {
-	case ses.lacksAck(ack):
+	case ses.lacksAck(ctx, ack):
 	case commit && co.shouldRoute(ctx, ses):
 		if failed := co.acks.commitOnLeave(ctx, ses, ack); failed != nil {
 			co.log.Debug().Err(failed).Str("group", ses.group.name).Str("consumer", ses.id).Msg("commit on leave failed; records may be redelivered")

@@ -91,23 +91,21 @@ func newDamagedCluster(t *testing.T, records int) *testCluster {
 
 func TestGroupStreamReportsDamage(t *testing.T) {
 	integration.Test(t)
-	for _, mode := range []string{"implicit", "explicit"} {
-		for entry := range 2 {
-			for records := 1; records <= 2; records++ {
-				t.Run(fmt.Sprintf("%s/broker%d/records%d", mode, entry, records), func(t *testing.T) {
-					t.Parallel()
-					b := newDamagedCluster(t, records).brokers[entry]
-					s, _ := openStream(t, b.listen(), "/v1/topic/t/stream?group=g&consumerId=c&from=earliest&ackMode="+mode, "")
-					if e := s.next(); e.name != "skipped" || !strings.Contains(e.data, core.SkipDamaged) {
-						t.Fatalf("first event %+v, want skipped", e)
-					}
-					if records == 1 {
-						topic, _ := b.topics.Lookup("t")
-						b.produce(topic, 0, "1")
-					}
-					s.want("0@1=1")
-				})
-			}
+	for entry := range 2 {
+		for records := 1; records <= 2; records++ {
+			t.Run(fmt.Sprintf("broker%d/records%d", entry, records), func(t *testing.T) {
+				t.Parallel()
+				b := newDamagedCluster(t, records).brokers[entry]
+				s, _ := openStream(t, b.listen(), "/v1/topic/t/stream?group=g&consumerId=c", "")
+				if e := s.next(); e.name != "skipped" || !strings.Contains(e.data, core.SkipDamaged) {
+					t.Fatalf("first event %+v, want skipped", e)
+				}
+				if records == 1 {
+					topic, _ := b.topics.Lookup("t")
+					b.produce(topic, 0, "1")
+				}
+				s.want("0@1=1")
+			})
 		}
 	}
 }

@@ -41,7 +41,7 @@ type response struct {
 	conn       core.Conn        // destination; nil for in-process callers
 	proxied    bool             // a peer relays it and reports the outcome with an ack
 	proxy      topology.Ordinal // that peer, or noPeer
-	local      bool             // requested with local=true
+	implicit   bool             // requested in implicit mode
 	created    time.Time
 
 	// Under group.mu.

@@ -25,7 +25,7 @@ var (
 	errPartitionHeld = fmt.Errorf("%w: an earlier transaction of the group on this partition is not complete", topology.ErrUnavailable)
 
 	// In implicit mode, the poll after a failed transaction would acknowledge its input.
-	errImplicitHold = core.Invalid("transaction: the consumer must register with ackMode=explicit")
+	errImplicitHold = core.Invalid("transaction: the poll acknowledges implicitly; poll on the client port, 9250 by default")
 )
 
 // hold returns the group's hold on p, or nil. The caller holds group.mu, and sub is bound.
@@ -51,9 +51,6 @@ func (h *Holder) Place(ctx context.Context, principal, consumerID, pollID, trans
 	ses, err := h.members.find(consumerKey{consumerID, principal}, nil)
 	if err != nil || ses.owner != principal {
 		return nil, lostPoll(core.ErrNotRegistered)
-	}
-	if !ses.explicit.Load() {
-		return nil, errImplicitHold
 	}
 	leave, ok := h.members.enter(ctx, ses)
 	if !ok {
@@ -132,6 +129,9 @@ func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds 
 	defer g.mu.Unlock()
 	var taken []*partitionDeliveries
 	responseID, end, isPartial := core.ParsePartialPollID(pollID)
+	if a := ses.responseContaining(responseID); a != nil && a.implicit {
+		return nil, nil, errImplicitHold
+	}
 	if isPartial {
 		taken, err = h.takePart(ses, responseID, end)
 	} else {

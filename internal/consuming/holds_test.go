@@ -17,10 +17,10 @@ type holdTest struct {
 }
 
 func newHoldTest(t *testing.T) *holdTest {
-	r := newTestCluster(t, func(c *testConfig) { c.IdleTimeout = time.Hour })
+	r := newTestCluster(t, func(c *testConfig) { c.IdleTimeout = time.Hour }).onClientPort()
 	h := &holdTest{r, r.brokers[0], r.topics.Create("t", 1)}
 	h.produce(h.topic, 0, "0", "1", "2")
-	h.request(200, "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t&from=earliest&ackMode=explicit", "")
+	h.request(200, "PUT", "/v1/consumer/register?consumerId=c&group=g&topic=t", "")
 	return h
 }
 
@@ -31,10 +31,10 @@ func (h *holdTest) request(status int, method, target, body string) {
 	}
 }
 
-// receive polls for the given records and returns the poll id.
+// receive polls for the given records without acknowledging any, and returns the poll id.
 func (h *holdTest) receive(query string, values ...string) string {
 	h.r.t.Helper()
-	r := h.poll("c", query)
+	r := h.poll("c", "ack=none", query)
 	h.want(r, values...)
 	return r.header.Get(pollIDHeader)
 }
@@ -102,7 +102,7 @@ func TestH1OnlyTheCurrentDeliveryIsHeld(t *testing.T) {
 func TestH1CommitCannotPassAHold(t *testing.T) {
 	h := newHoldTest(t)
 	first := h.receive("maxRecords=1", "t@0=0")
-	second := h.receive("maxRecords=1&ack=none&ahead="+first, "t@1=1")
+	second := h.receive("maxRecords=1&ahead="+first, "t@1=1")
 	hold := h.place(first)
 	h.cannotPlace(second, topology.ErrUnavailable)
 	h.request(503, "POST", "/v1/consumer/nack?consumerId=c&ack="+second, "")
@@ -114,7 +114,7 @@ func TestH1CommitCannotPassAHold(t *testing.T) {
 func TestPrefetchedPollOutlivesACommittedHold(t *testing.T) {
 	h := newHoldTest(t)
 	first := h.receive("maxRecords=1", "t@0=0")
-	second := h.receive("maxRecords=1&ack=none&ahead="+first, "t@1=1")
+	second := h.receive("maxRecords=1&ahead="+first, "t@1=1")
 	h.resolve(h.place(first), true)
 	h.resolve(h.place(second), true)
 	h.receive("", "t@2=2")
@@ -180,4 +180,18 @@ func TestH1HoldOnPartOfAResponse(t *testing.T) {
 	h.cannotPlace(below(3), topology.ErrConflict)
 	h.failOver(1)
 	h.receive("", "t@1=1", "t@2=2")
+}
+
+// The poll after a failed transaction would acknowledge its input.
+func TestImplicitPollCannotBeHeld(t *testing.T) {
+	for entry := range 2 { // the leader and a proxy
+		r := newTestCluster(t)
+		b := r.brokers[entry]
+		b.produce(r.topics.Create("t", 1), 0, "0")
+		b.register("c", "g", earliest, "t")
+		_, err := r.brokers[0].s.Holder.Place(t.Context(), "", "c", b.poll("c").id(), "key")
+		if !errors.Is(err, errImplicitHold) {
+			t.Errorf("poll through broker %d: %v", entry, err)
+		}
+	}
 }

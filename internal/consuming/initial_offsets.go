@@ -147,8 +147,8 @@ func (bd *binder) offsetAtRegistration(ctx context.Context, log topology.LogID, 
 	return max(start, min(at, registered)), nil
 }
 
-// initialOffset applies a reset policy to a log. The default policy includes a log's only record,
-// because programs often produce one record and then subscribe (docs/internals/wire.md, 0.14). The latest
+// initialOffset applies a reset policy to a log. The default policy of PolarStreams' port includes a
+// log's only record, because its clients' tests require that (docs/internals/wire.md, 0.14). The latest
 // offset is the stable one, so that the group gets all of an open transaction.
 func (bd *binder) initialOffset(ctx context.Context, log topology.LogID, p core.ResetPolicy) (topology.Offset, error) {
 	info := bd.cfg.Logs.Info(log)

@@ -32,7 +32,7 @@ type memberInfo struct {
 	IdleMS     int64            `json:"idleMs,omitempty"`   // idle timeout; 0 selects each broker's default
 	Epoch      int64            `json:"life,omitempty"`     // see session.observeEpoch
 	Renewed    bool             `json:"anew,omitempty"`     // just registered with the sender; see session.markStale
-	Explicit   bool             `json:"explicit,omitempty"` // ackMode=explicit
+	Explicit   bool             `json:"explicit,omitempty"` // session.explicit
 }
 
 func (m *memberInfo) check(maxTopics int) error {

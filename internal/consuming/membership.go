@@ -157,8 +157,6 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 				old.markReregistered()
 			}
 			return nil, nil, nil
-		case alike && !r.Explicit && old.explicit.Load():
-			return nil, nil, core.ErrRegisteredDifferently.WithHint("consumer %q uses ackMode=explicit: pass that again, or send goodbye first to change the mode", r.ID)
 		case alike:
 			old.liveness.record(now, true, 0)
 			old.markReregistered()
@@ -275,10 +273,9 @@ func (ms *membership) dropEmpty(g *group) {
 // unknownConsumer explains why no session matches a request with the given consumer id.
 func unknownConsumer(id string) error {
 	if id == "" {
-		return core.ErrNotRegistered.WithHint("the request has no consumerId, and this client has not registered this connection. "+
-			"A JSON registration without ackMode=explicit is valid only on its own connection. "+
-			"To use any connection, %s, and pass consumerId in every request", core.RegisterUsage)
+		return core.ErrNotRegistered.WithHint("the request has no consumerId; %s, and pass consumerId in every request. "+
+			"On PolarStreams' consumer port, a JSON registration is valid only on its own connection", core.RegisterUsage)
 	}
-	return core.ErrNotRegistered.WithHint("consumer %.255q left, timed out or never registered by id "+
-		"(a JSON registration without ackMode=explicit is valid only on its own connection, without consumerId); %s", id, core.RegisterUsage)
+	return core.ErrNotRegistered.WithHint("consumer %.255q left, timed out or never registered by id; %s. "+
+		"On PolarStreams' consumer port, a JSON registration is valid only on its own connection, without consumerId", id, core.RegisterUsage)
 }

@@ -78,7 +78,7 @@ func TestEveryReaderReservesMemory(t *testing.T) {
 		"long poll":    "POST /v1/consumer/poll?consumerId=c&ack=none&wait=10s",
 		"read":         "GET /v1/topic/t/partitions/0/records?offset=0",
 		"stream":       "GET /v1/topic/t/stream?from=earliest",
-		"group stream": "GET /v1/topic/t/stream?from=earliest&group=s",
+		"group stream": "GET /v1/topic/t/stream?from=earliest&group=s&consumerId=s",
 	} {
 		for broker, route := range []string{"local", "proxied"} {
 			t.Run(route+" "+name, func(t *testing.T) {

@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/http"
@@ -61,6 +62,7 @@ func checkModel(t *testing.T, least int, steps ...string) {
 		}
 		m.w.cfg.Now = func() time.Time { return m.now }
 		m.w.cfg.SnapshotAfter = 6
+		m.w.clientPort = rapid.Bool().Draw(rt, "client port")
 		m.w.open()
 		if _, err := m.w.s.Admin.PatchGroup(context.Background(), "g", []byte(`{"maxDeliveries":0}`)); err != nil {
 			rt.Fatal(err)
@@ -98,7 +100,11 @@ func (m *model) step() {
 		}
 	case "commit":
 		if live {
-			r := m.w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId="+id, "", "")
+			query := "consumerId=" + id
+			if m.w.clientPort {
+				query += "&ack=" + cmp.Or(m.members[id], "none")
+			}
+			r := m.w.post("commit", query, "")
 			if r.status != 204 && r.status != 409 {
 				m.t.Fatalf("commit: %d %s", r.status, r.body)
 			}
@@ -167,15 +173,18 @@ func (m *model) nack(id string) {
 func (m *model) poll(id string) {
 	q := "consumerId=" + id + "&maxRecords=" + strconv.Itoa(rapid.IntRange(1, 4).Draw(m.t, "records"))
 	ahead := false
-	switch rapid.SampledFrom([]string{"", "", "last", "none", "old", "ahead", "ahead"}).Draw(m.t, "ack") {
+	acks := []string{"", "", "none"}
+	if m.w.clientPort {
+		acks = []string{"last", "last", "none", "old", "ahead", "ahead"}
+	}
+	switch rapid.SampledFrom(acks).Draw(m.t, "ack") {
 	case "ahead":
+		q += "&ack=none"
 		if ahead = m.members[id] != ""; ahead {
-			q += "&ack=none&ahead=" + m.members[id]
+			q += "&ahead=" + m.members[id]
 		}
 	case "last":
-		if m.members[id] != "" {
-			q += "&ack=" + m.members[id]
-		}
+		q += "&ack=" + cmp.Or(m.members[id], "none")
 	case "none":
 		q += "&ack=none"
 	case "old":
@@ -252,8 +261,10 @@ func (m *model) drain() {
 	m.now = m.now.Add(time.Hour)
 	m.w.s.store.RecheckRetries()
 	m.tellDue()
-	for {
-		list := m.w.poll("last").batches(m.w.t)
+	for ack := "none"; ; {
+		r := m.w.poll("last", "ack="+ack)
+		ack = r.id()
+		list := r.batches(m.w.t)
 		if list == nil {
 			break
 		}

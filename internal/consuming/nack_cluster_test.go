@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -228,7 +229,7 @@ func TestItemsOfRetries(t *testing.T) {
 	}
 }
 
-// What is sent back to a group comes in its stream, also below what the client says that it has got.
+// What is sent back to a group comes in its stream, also below the committed offset.
 func TestRetriesInStreams(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
@@ -242,6 +243,7 @@ func TestRetriesInStreams(t *testing.T) {
 		r.produceAll(topic, fmt.Sprint(round))
 	}
 	s.values(9)
+	r.brokers[2].wantAck(204, "commit", s.last, "")
 	again := func(offset topology.Offset) {
 		t.Helper()
 		if err := r.brokers[2].s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "orders", Partition: 1, Offset: offset}); err != nil {
@@ -259,6 +261,10 @@ func TestRetriesInStreams(t *testing.T) {
 		got = append(got, s.values(1)...)
 	}
 	r.produceAll(topic, "3")
+	for !slices.Contains(got, `0@3="3-0"`) || !slices.Contains(got, `1@3="3-1"`) || !slices.Contains(got, `2@3="3-2"`) {
+		got = append(got, s.values(1)...)
+	}
+	r.brokers[2].wantAck(204, "commit", s.last, "")
 	r.settled("g", topic)
 	s.close()
 }

@@ -427,7 +427,8 @@ func TestPartialCommitOfRetries(t *testing.T) {
 	mustStatus(t, w.nack("c", id, "0"), 204)
 	got, id = w.pollRecords("c", id)
 	w.wantRecords(got, "4=4x2")
-	mustStatus(t, w.nack("c", "", "0"), 204)
+	mustStatus(t, w.nack("c", "", "0"), 400)
+	mustStatus(t, w.nack("c", id, "0"), 204)
 	got, _ = w.pollRecords("c", id)
 	w.wantRecords(got, "4=4x3")
 }

@@ -17,27 +17,25 @@ type peerCalls struct {
 	settle   call.Call[settleRequest, call.Raw]
 	goodbye  call.Call[leaveNotice, call.None]
 
-	digest    call.Call[string, bool]             // returns whether the member digest matches
-	member    call.Call[consumerKey, *memberInfo] // returns nil for an unknown consumer
-	localPoll call.Call[localPollRequest, call.None]
-	supersede call.Call[supersedeRequest, call.None]
-	history   call.Call[historyCall, bool]
-	probe     call.Call[probeCall, bool] // returns whether the caller must hold back its response
+	digest  call.Call[string, bool]             // returns whether the member digest matches
+	member  call.Call[consumerKey, *memberInfo] // returns nil for an unknown consumer
+	open    call.Call[consumerKey, openResponses]
+	history call.Call[historyCall, bool]
+	probe   call.Call[probeCall, bool] // returns whether the caller must hold back its response
 }
 
 func (s *Service) defineCalls(set *call.Set) peerCalls {
 	return peerCalls{
-		set:       set,
-		members:   call.New(set, "consumers/members", s.registrar.handleMembers),
-		register:  call.New(set, "consumers/register", s.registrar.handleRegister).WithTimeout(s.cluster.PeerTimeout),
-		settle:    call.New(set, "consumers/settle", s.acks.handleSettle).WithTimeout(s.cfg.AppendTimeout),
-		goodbye:   call.New(set, "consumers/goodbye", s.members.handleLeave),
-		digest:    call.New(set, "consumers/digest", s.registrar.handleDigest),
-		member:    call.New(set, "consumers/scoped-member", s.registrar.handleMember),
-		localPoll: call.New(set, "consumers/local-poll", s.acks.handleLocalPoll),
-		supersede: call.New(set, "consumers/supersede", s.acks.handleSupersede),
-		history:   call.New(set, "consumers/before", s.binder.handleHistory).WithTimeout(s.cluster.PeerTimeout),
-		probe:     call.NewFrom(set, "consumers/probe", s.handleProbe),
+		set:      set,
+		members:  call.New(set, "consumers/members", s.registrar.handleMembers),
+		register: call.New(set, "consumers/register", s.registrar.handleRegister).WithTimeout(s.cluster.PeerTimeout),
+		settle:   call.New(set, "consumers/settle", s.acks.handleSettle).WithTimeout(s.cfg.AppendTimeout),
+		goodbye:  call.New(set, "consumers/goodbye", s.members.handleLeave),
+		digest:   call.New(set, "consumers/digest", s.registrar.handleDigest),
+		member:   call.New(set, "consumers/scoped-member", s.registrar.handleMember),
+		open:     call.New(set, "consumers/open", s.acks.handleOpen),
+		history:  call.New(set, "consumers/before", s.binder.handleHistory).WithTimeout(s.cluster.PeerTimeout),
+		probe:    call.NewFrom(set, "consumers/probe", s.handleProbe),
 	}
 }
 

@@ -38,18 +38,16 @@ type settleResponse struct {
 	LacksLast bool        `json:"lacksLast,omitempty"` // see session.knowsLast
 	Explicit  *memberInfo `json:"explicit,omitempty"`  // the member, if it is in explicit mode; nothing was committed
 
-	LocalBrokers []topology.Ordinal `json:"localBrokers,omitempty"` // session.localBrokers
-	PeersSettled bool               `json:"peersSettled,omitempty"` // session.peersSettled before a poll cleared it
-	Rotation     rotation           `json:"rotation,omitempty"`     // session.rotation
-	NoneOpen     bool               `json:"noneOpen,omitempty"`     // a release has found no response
+	PeersSettled bool     `json:"peersSettled,omitempty"` // session.peersSettled before a poll cleared it
+	Rotation     rotation `json:"rotation,omitempty"`     // session.rotation
+	NoneOpen     bool     `json:"noneOpen,omitempty"`     // a release has found no response
 }
 
 // settlement combines the settleResponses of all peers.
 type settlement struct {
-	direct       []topology.Ordinal // peers that the consumer also polls directly
-	rejected     []string
-	knowLast     []topology.Ordinal // brokers at which session.knowsLast holds, including this one
-	localBrokers []topology.Ordinal // session.localBrokers of all brokers, with duplicates
+	direct    []topology.Ordinal // peers that the consumer also polls directly
+	rejected  []string
+	knowsLast bool // session.knowsLast holds at some broker, which may be this one
 }
 
 // settlePeers has all peers settle their responses to ses. Every registration reaches a majority
@@ -65,10 +63,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 	var responded []topology.Ordinal
 	var explicit *memberInfo
 	epoch := r.Epoch
-	all.localBrokers = ses.listLocalBrokers()
-	if ses.knowsLast() {
-		all.knowLast = append(all.knowLast, ar.cluster.Self)
-	}
+	all.knowsLast = ses.knowsLast()
 	results := ar.sendSettle(ctx, ses, r)
 	for i, res := range results {
 		a := settleResponse{LacksLast: len(res.Value) == 0} // empty if the peer has no session
@@ -86,10 +81,7 @@ func (ar *ackRouter) settlePeers(ctx context.Context, ses *session, r settleRequ
 		ses.observeRotation(a.Rotation)
 		explicit = cmp.Or(explicit, a.Explicit)
 		all.rejected = append(all.rejected, a.Rejected...)
-		all.localBrokers = append(all.localBrokers, a.LocalBrokers...)
-		if !a.LacksLast {
-			all.knowLast = append(all.knowLast, res.Broker)
-		}
+		all.knowsLast = all.knowsLast || !a.LacksLast
 		if a.Direct {
 			all.direct = append(all.direct, res.Broker)
 		}
@@ -144,7 +136,6 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 		ar.releaseDropped(ses, r.Dropped)
 		return nil, nil
 	}
-	ses.soleEntry.Store(false)
 	if r.Release {
 		for _, peer := range ar.cluster.Peers.Live() { // the sender releases there too
 			ses.parked.invalidate(peer)
@@ -159,6 +150,7 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 		info := ses.info(ar.cfg.Now())
 		return json.Marshal(settleResponse{Epoch: info.Epoch, Explicit: &info})
 	}
+	ctx = withImplicitAcks(ctx)
 	if r.Nack != nil {
 		if ses.isOvertaken() {
 			return []byte("false"), nil
@@ -188,7 +180,6 @@ func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Ra
 		Epoch:        ses.currentEpoch(),
 		Rejected:     rejected,
 		LacksLast:    !ses.knowsLast(),
-		LocalBrokers: ses.listLocalBrokers(),
 		PeersSettled: peersSettled,
 		Rotation:     ses.currentRotation(),
 	})

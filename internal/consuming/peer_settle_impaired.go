@@ -26,7 +26,7 @@ import (
 // sendSettle sends r to the live peers that may have a response to settle.
 func (ar *ackRouter) sendSettle(ctx context.Context, ses *session, r settleRequest) []call.Result[call.Raw] {
 	healthy, impaired := ar.cluster.LiveByHealth()
-	if r.Release && ses.explicit.Load() {
+	if r.Release && !ses.acksImplicitly(ctx) {
 		return ar.calls.settle.AtEach(ctx, healthy, r)
 	}
 	if r.Durable || r.Release {

@@ -70,6 +70,6 @@ func TestExplicitPollsReleaseWithoutAnImpairedPeer(t *testing.T) {
 	})
 	r.brokers[impaired].produce(topic, 0, "1")
 	for range 2 { // it still leads the partition, and redelivers the unacknowledged record
-		proxy.want(proxy.poll("c"), "t@0=1")
+		proxy.want(proxy.poll("c", "ack=none"), "t@0=1")
 	}
 }

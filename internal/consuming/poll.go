@@ -267,7 +267,8 @@ func (dp *dispatcher) gather(ctx context.Context, ses *session, number uint64, q
 func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint64, q *pollQuery, body *fetch.Response, mem *fetch.Reservation, p *pollResult) (core.PollOutcome, error) {
 	c := newCollector(dp, ses, number, body, q, mem)
 	c.response.conn, c.response.proxied, c.response.proxy, c.response.created = core.CallerFrom(ctx).Conn, fromPeer(ctx), peerOf(ctx), dp.cfg.Now()
-	c.response.stale, c.response.local = ses.explicit.Load(), q.Local
+	c.response.implicit = ses.acksImplicitly(ctx)
+	c.response.stale = !c.response.implicit && !c.response.proxied
 	defer func() {
 		c.release()
 		if p.response != nil {
@@ -303,13 +304,12 @@ func (dp *dispatcher) respond(respond core.Responder[core.PollResult], ses *sess
 		res.Payload = p.body.Payload()
 		defer func() { dp.markWritten(ses, p.response, complete) }()
 	}
-	complete = dp.send(respond, ses, res)
+	complete = dp.send(respond, res)
 	return nil
 }
 
 // send passes res to the transport and reports whether all of it was written.
-func (dp *dispatcher) send(respond core.Responder[core.PollResult], ses *session, res *core.PollResult) bool {
-	res.Explicit = ses.explicit.Load()
+func (dp *dispatcher) send(respond core.Responder[core.PollResult], res *core.PollResult) bool {
 	n, err := respond(res)
 	if dp.reads.Responded(n, err); err != nil {
 		dp.metrics.aborted.Inc()

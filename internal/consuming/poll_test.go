@@ -65,19 +65,19 @@ func TestPollIDs(t *testing.T) {
 		t.Errorf("ack=none committed %d, said %q", at, again.header.Get("Skein-Ack"))
 	}
 	// The first answer was given back, so it can not be committed any more.
-	r := w.poll("c", "ack="+first.header.Get("Skein-Poll-Id"))
+	r := w.poll("c", "chunks=one", "ack="+first.header.Get("Skein-Poll-Id"))
 	w.want(r, "t@0=1")
 	if got := r.header.Get("Skein-Ack"); got != "unknown" {
 		t.Errorf("ack of what was given back: %q", got)
 	}
 	id := r.header.Get("Skein-Poll-Id")
-	r = w.poll("c", "ack="+id)
+	r = w.poll("c", "chunks=one", "ack="+id)
 	w.want(r, "t@1=2")
 	if got, at := r.header.Get("Skein-Ack"), w.committed("g", topic, 0); got != "committed" || at != 1 {
 		t.Errorf("ack of the last answer: %q, committed %d", got, at)
 	}
 	// The answer was lost on its way, and the request is repeated: nothing more is committed, and 2 comes again.
-	r = w.poll("c", "ack="+id)
+	r = w.poll("c", "chunks=one", "ack="+id)
 	w.want(r, "t@1=2")
 	if got, at := r.header.Get("Skein-Ack"), w.committed("g", topic, 0); got != "repeated" || at != 1 {
 		t.Errorf("ack sent again: %q, committed %d", got, at)

@@ -30,19 +30,19 @@ func TestPrefetch(t *testing.T) {
 			t.Fatalf("got %q, want %q", got, values)
 		}
 	}
-	first := w.poll("c", "ack=none")
+	first := w.poll("c", "chunks=one", "ack=none")
 	want(first, "t@0=1")
-	second := w.poll("c", "ack=none", "ahead="+first.id())
+	second := w.poll("c", "chunks=one", "ack=none", "ahead="+first.id())
 	want(second, "t@1=2")
-	third := w.poll("c", "ack="+first.id(), "ahead="+second.id())
+	third := w.poll("c", "chunks=one", "ack="+first.id(), "ahead="+second.id())
 	want(third, "t@2=3")
 	if got := w.committed("g", topic, 1); got != 1 {
 		t.Errorf("committed up to %d, want 1: the second answer is open", got)
 	}
 	// The third one did not arrive: it comes again, and what is open before stays so.
-	again := w.poll("c", "ack=none", "ahead="+second.id())
+	again := w.poll("c", "chunks=one", "ack=none", "ahead="+second.id())
 	want(again, "t@2=3")
-	fourth := w.poll("c", "ack="+second.id(), "ahead="+again.id())
+	fourth := w.poll("c", "chunks=one", "ack="+second.id(), "ahead="+again.id())
 	want(fourth, "t@3=4")
 	if got := w.committed("g", topic, 1); got != 2 {
 		t.Errorf("committed up to %d, want 2", got)
@@ -56,7 +56,7 @@ func TestPrefetch(t *testing.T) {
 		t.Errorf("committed up to %d, want 3", got)
 	}
 	// Without ahead the rest is delivered again.
-	want(w.poll("c", "ack=none"), "t@3=4")
+	want(w.poll("c", "chunks=one", "ack=none"), "t@3=4")
 }
 
 // What ahead refuses.

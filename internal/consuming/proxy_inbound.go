@@ -14,6 +14,9 @@ func (px *pollProxy) servePeer(ctx context.Context, from topology.Ordinal, ses *
 	if q.Sequence != 0 {
 		ctx = context.WithValue(ctx, sequenceKey{}, pollSequence{from, q.Sequence})
 	}
+	if !q.AcksByID {
+		ctx = withImplicitAcks(ctx)
+	}
 	ses.parked.cancelAll() // the consumer now polls through that broker
 	switch {
 	case q.StreamStart != 0 && !ses.isNewestStream(q.StreamStart):

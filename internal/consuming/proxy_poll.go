@@ -63,9 +63,6 @@ func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, re
 func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, respond core.Responder[core.PollResult]) error {
 	responded := ses.awaits()
 	defer responded()
-	if q.Local {
-		px.acks.announceLocalPoll(ctx, ses)
-	}
 	acked := core.AckResult("")
 	if id, peer, remote, err := px.acks.locate(ctx, ses, q.Ack, true); err != nil {
 		return err
@@ -87,7 +84,7 @@ func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, 
 func (px *pollProxy) relay(ctx context.Context, ses *session, from *peerResult, respond core.Responder[core.PollResult]) {
 	defer from.release()
 	g := ses.group
-	a := &response{id: from.ID, conn: core.CallerFrom(ctx).Conn, done: make(chan struct{}), stale: ses.explicit.Load()}
+	a := &response{id: from.ID, conn: core.CallerFrom(ctx).Conn, done: make(chan struct{}), stale: !ses.acksImplicitly(ctx)}
 	g.mu.Lock()
 	ses.relayed = a
 	g.mu.Unlock()
@@ -104,7 +101,7 @@ func (px *pollProxy) relay(ctx context.Context, ses *session, from *peerResult, 
 	}()
 	from.Assignment = px.assigner.hash(ses)
 	px.metrics.polled(core.PollRecords, 0)
-	if complete = px.dispatcher.send(respond, ses, &from.PollResult); !complete {
+	if complete = px.dispatcher.send(respond, &from.PollResult); !complete {
 		px.peers.reportDropped(ses, from.ID)
 	}
 }

@@ -237,7 +237,7 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 		for i := range 3 {
 			got := make(chan pollResult, 1)
 			go func() {
-				p, err := w.s.dispatcher.poll(t.Context(), ses, &pollQuery{PollRequest: core.PollRequest{
+				p, err := w.s.dispatcher.poll(withImplicitAcks(t.Context()), ses, &pollQuery{PollRequest: core.PollRequest{
 					FetchLimits: core.FetchLimits{Wait: 30 * time.Second, MaxBytes: 1 << 20, MaxRecords: 10}, Encoding: tracked,
 				}})
 				if err != nil {

@@ -26,13 +26,13 @@ type session struct {
 	subs   []*subscription // in the order of topics, without duplicates
 
 	// Self-synchronized.
-	explicit atomic.Bool // ackMode=explicit; never reset
+	explicit atomic.Bool // in explicit mode on PolarStreams' port too; never reset
 	liveness liveness
 	parked   parkedPolls
 
 	// Guarded by group.mu.
 	registered    time.Time // first registration at any broker
-	epoch         int64     // Unix ms, strictly increasing; advanced by a registration or a superseding poll
+	epoch         int64     // Unix ms, strictly increasing; advanced by a registration or a release
 	closed        bool      // the consumer left, expired or lost its connection
 	cancelOnClose func()    // cancels the close callback of conn
 	assignment    assignmentHash
@@ -71,8 +71,6 @@ type routing struct {
 	ackedBy          topology.Ordinal // the peer that forwarded the last ack, or noPeer
 	ackedAt          time.Time
 	polledPeers      map[topology.Ordinal]struct{} // peers that may hold a response to a poll through this broker
-	localBrokers     []topology.Ordinal            // brokers that the consumer polls with local=true; see commit_local_polls.go
-	soleEntry        atomic.Bool                   // no peer has reported a request since this broker superseded their responses
 	lacksLast        atomic.Bool                   // this broker cannot account for the last response; see knowsLast
 	peersSettled     atomic.Bool                   // the last poll came here and left no response at a peer; see sendSettle
 }
@@ -152,8 +150,6 @@ func (ses *session) markStale() {
 	if ses.relayed != nil {
 		ses.relayed.stale = true
 	}
-	ses.soleEntry.Store(false)
-	ses.localBrokers = nil
 	ses.lastDirectPoll = time.Time{} // the client may switch brokers
 }
 
@@ -174,9 +170,6 @@ func (ses *session) currentEpoch() int64 {
 	defer ses.group.mu.Unlock()
 	return ses.epoch
 }
-
-// lacksAck reports whether a relies on an implicit acknowledgement that ses does not allow (D4).
-func (ses *session) lacksAck(a core.Ack) bool { return a.Kind == core.AckLast && ses.explicit.Load() }
 
 // liveness tracks the requests of a consumer, to decide when its session expires.
 type liveness struct {

@@ -12,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// A group stream with ackMode=explicit commits only what its client acknowledges:
+// A group stream commits only what its client acknowledges:
 //
 //  1. The stream polls every broker with ack=none and keeps all written responses open (delivery.go).
 //     It stops polling a broker whose share of the ackWindow is full.
@@ -122,7 +122,7 @@ func (s *Streamer) streamOfEvent(ses *session, id string) (*groupStream, int64, 
 	s.mu.RLock()
 	g := s.groupStreams[streamKey(ses.owner, ses.group.name, ses.id)]
 	s.mu.RUnlock()
-	if g != nil && g.window != nil {
+	if g != nil {
 		if event, ok := g.window.event(id); ok {
 			return g, event, nil
 		}

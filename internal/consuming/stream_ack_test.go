@@ -17,7 +17,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/sse"
 )
 
-const explicitStream = "/v1/topic/t/stream?group=g&consumerId=c&from=earliest&ackMode=explicit"
+const explicitStream = "/v1/topic/t/stream?group=g&consumerId=c"
 
 type pipedResponse struct {
 	http.ResponseWriter
@@ -203,10 +203,11 @@ func TestExplicitStreamRejectsBadParameters(t *testing.T) {
 	w := newTestBroker(t)
 	w.topics.Create("t", 1)
 	for query, want := range map[string]string{
-		"group=g&ackMode=explicit":                   "requires a consumerId",
-		"group=g&ackMode=never":                      "explicit or implicit",
-		"group=g&maxUnacked=1":                       "requires ackMode=explicit",
-		"consumerId=c&ackMode=explicit&maxUnacked=0": "maxUnacked",
+		"group=g":                       "requires a consumerId",
+		"consumerId=c&ackMode=never":    "explicit or implicit",
+		"consumerId=c&ackMode=implicit": "9252",
+		"maxUnacked=1":                  "requires a group",
+		"consumerId=c&maxUnacked=0":     "maxUnacked",
 	} {
 		if rep := w.do(t.Context(), "GET", "/v1/topic/t/stream?"+query, "", ""); rep.status != 400 || !strings.Contains(rep.detail(), want) {
 			t.Errorf("%s: %d %s", query, rep.status, rep.body)
@@ -230,7 +231,7 @@ func TestEventSourceSurvivesTransientErrors(t *testing.T) {
 		want(browser, "", "", 200, "event: unavailable\nid: "+sse.AwaitedTopicID+"\n")
 
 		w.produce(w.topics.Create("t", 1), 0, "0", "1")
-		group, _ := w.pipeStream("/v1/topic/t/stream?group=g", sse.AwaitedTopicID)
+		group, _ := w.pipeStream("/v1/topic/t/stream?group=g&consumerId=c&from=latest", sse.AwaitedTopicID)
 		group.want("0@0=0", "0@1=1")
 		free, _ := w.pipeStream("/v1/topic/t/stream", sse.AwaitedTopicID)
 		free.want("0@0=0", "0@1=1")

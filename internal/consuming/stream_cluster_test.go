@@ -1,13 +1,12 @@
 package consuming
 
 import (
-	"bufio"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
@@ -133,7 +132,7 @@ func (r *testCluster) members(group string) int {
 	return n
 }
 
-// Streams of one group share its partitions, whichever broker each goes through, and commit what their clients have.
+// Streams of one group share its partitions, whichever broker each goes through, and commit what their clients acknowledge.
 func TestStreamsOfAGroup(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
@@ -141,9 +140,9 @@ func TestStreamsOfAGroup(t *testing.T) {
 	topic := r.topics.Create("orders", 6)
 	addrs := r.listen3()
 	defer r.run()()
-	a, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=g&from=earliest", "")
+	a, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=g&consumerId=a", "")
 	a.begun()
-	b, _ := openStream(t, addrs[1], "/v1/topic/orders/stream?group=g&from=earliest&consumerId=b", "")
+	b, _ := openStream(t, addrs[1], "/v1/topic/orders/stream?group=g&consumerId=c", "")
 	b.begun()
 	if n := r.members("g"); n != 2 {
 		t.Fatalf("the group has %d members", n)
@@ -198,6 +197,8 @@ func TestStreamsOfAGroup(t *testing.T) {
 			t.Errorf("partition %d went to both", p)
 		}
 	}
+	mustStatus(t, r.brokers[2].do(t.Context(), "POST", "/v1/consumer/commit?consumerId=a&ack="+a.last, "", ""), 204)
+	r.brokers[2].wantAck(204, "commit", b.last, "")
 	r.settled("g", topic)
 
 	// The other gets all when one goes.
@@ -211,11 +212,12 @@ func TestStreamsOfAGroup(t *testing.T) {
 	}
 	r.produceAll(topic, "last")
 	b.want(`0@20="last-0"`, `1@20="last-1"`, `2@20="last-2"`, `3@20="last-3"`, `4@20="last-4"`, `5@20="last-5"`)
+	r.brokers[2].wantAck(204, "commit", b.last, "")
 	r.settled("g", topic)
 	b.close()
 }
 
-// Who connects again with the id of the last event gets nothing twice, though it was not committed yet.
+// A client that acknowledges its events gets none of them twice, whichever broker it reconnects to.
 func TestStreamOfAGroupResumes(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
@@ -223,76 +225,51 @@ func TestStreamOfAGroupResumes(t *testing.T) {
 	topic := r.topics.Create("orders", 3)
 	addrs := r.listen3()
 	defer r.run()()
-	s, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=g&from=earliest", "")
+	s, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=g&consumerId=c", "")
 	s.begun()
 	for round := range 5 {
 		r.produceAll(topic, fmt.Sprint(round))
 		s.values(3)
-		s.close() // at once: nothing says that it has arrived
-		s, _ = openStream(t, addrs[(round+1)%3], "/v1/topic/orders/stream?group=g&from=earliest", s.last)
+		r.brokers[2].wantAck(204, "commit", s.last, "")
+		s.close()
+		s, _ = openStream(t, addrs[(round+1)%3], "/v1/topic/orders/stream?group=g&consumerId=c", s.last)
 	}
 	r.produceAll(topic, "last")
 	s.want(`0@5="last-0"`, `1@5="last-1"`, `2@5="last-2"`)
-	if n := r.members("g"); n > 2 {
+	r.brokers[2].wantAck(204, "commit", s.last, "")
+	if n := r.members("g"); n != 1 {
 		t.Errorf("the group has %d members", n)
 	}
 	r.settled("g", topic)
 
 	// A newer stream of the same consumer ends the one before, through any broker.
-	x, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=h&consumerId=x", "")
+	x, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=h&consumerId=x&from=latest", "")
 	x.begun()
-	y, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=h&consumerId=x", "")
+	y, _ := openStream(t, addrs[0], "/v1/topic/orders/stream?group=h&consumerId=x&from=latest", "")
 	y.begun()
 	x.ended()
-	z, _ := openStream(t, addrs[1], "/v1/topic/orders/stream?group=h&consumerId=x", "")
+	z, _ := openStream(t, addrs[1], "/v1/topic/orders/stream?group=h&consumerId=x&from=latest", "")
 	z.begun()
 	y.ended()
 	r.produceAll(topic, "z")
 	z.want(`0@6="z-0"`, `1@6="z-1"`, `2@6="z-2"`)
 }
 
-// What has come to the machine of a client is not committed before the client had time to read it: one that dies before that has not
-// got it, and the next member does.
-func TestStreamOfAClientThatDiesBeforeItReads(t *testing.T) {
-	r := newTestCluster(t, func(cfg *testConfig) {
-		cfg.Now = func() time.Time { return time.Unix(1_700_000_000, 0) } // no time passes
-		cfg.RejoinGrace = time.Millisecond
+// Reading a stream commits nothing, so the next member gets the records of one that has died.
+func TestStreamOfAClientThatDiesBeforeItAcks(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t).onClientPort()
+		defer r.run()()
+		topic := r.topics.Create("t", 1)
+		r.brokers[0].produce(topic, 0, "0", "1")
+		first, disconnect := r.brokers[1].pipeStream("/v1/topic/t/stream?group=g&consumerId=first", "")
+		if events := first.arrived(); len(events) != 2 {
+			t.Fatalf("a new group got %d of 2 records", len(events))
+		}
+		disconnect()
+		next, _ := r.brokers[2].pipeStream("/v1/topic/t/stream?group=g&consumerId=next", "")
+		next.want("0@0=0", "0@1=1")
 	})
-	topic := r.topics.Create("orders", 1)
-	addrs := r.listen3()
-	defer r.run()()
-	client, err := net.Dial("tcp", addrs[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer client.Close()
-	fmt.Fprint(client, "GET /v1/topic/orders/stream?group=g&from=earliest HTTP/1.1\r\nHost: x\r\n\r\n")
-	in := bufio.NewReader(client)
-	for line := ""; !strings.HasPrefix(line, "id:"); {
-		if line, err = in.ReadString('\n'); err != nil {
-			t.Fatal(err)
-		}
-	}
-	r.brokers[0].produce(topic, 0, `"a"`)
-	for text := ""; !strings.HasSuffix(text, "data:"); { // the rest is there too, and is not read
-		b, err := in.ReadByte()
-		if err != nil {
-			t.Fatal(err)
-		}
-		text += string(b)
-	}
-	for range 20 {
-		if at := r.brokers[0].committed("g", topic, 0); at > 0 {
-			t.Fatalf("the group has committed up to %d, and nobody has read that", at)
-		}
-		time.Sleep(10 * time.Millisecond) // it would be committed about now
-	}
-	if err := client.(*net.TCPConn).SetLinger(0); err != nil { // as where bytes are unread
-		t.Fatal(err)
-	}
-	client.Close()
-	next, _ := openStream(t, addrs[1], "/v1/topic/orders/stream?group=g", "")
-	next.want(`0@0="a"`)
 }
 
 // A record that was refused comes in a stream of the group, with the number of its delivery, whoever has refused it.
@@ -312,7 +289,7 @@ func TestStreamShowsNackedRecords(t *testing.T) {
 		t.Fatalf("nack: %d %s", nack.status, nack.body)
 	}
 	r.brokers[0].do(t.Context(), "POST", "/v1/consumer/goodbye?consumerId=c&ack="+rep.header.Get(pollIDHeader), "", "")
-	s, _ := openStream(t, addrs[1], "/v1/topic/orders/stream?group=g", "")
+	s, _ := openStream(t, addrs[1], "/v1/topic/orders/stream?group=g&consumerId=s", "")
 	again := 0
 	for seen := map[topology.Partition]bool{}; len(seen) < 3; {
 		e := s.next()

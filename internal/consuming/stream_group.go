@@ -3,11 +3,8 @@ package consuming
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"errors"
 	"fmt"
-	"slices"
 	"sync"
 	"time"
 
@@ -17,9 +14,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// A group stream is a group member that polls every live broker and reads ahead (delivery.go). In
-// implicit mode, a later poll commits what the TCP peer has acknowledged, whether or not the client
-// has processed it. Explicit mode is described in stream_ack.go.
+// A group stream is a group member that polls every live broker and reads ahead (delivery.go). Its
+// acknowledgements are described in stream_ack.go.
 
 // Streamer implements core.Streams. It leaves the streams without a group to package read.
 type Streamer struct {
@@ -43,35 +39,22 @@ func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.Events
 // groupStream is a stream with a group.
 type groupStream struct {
 	s          *Streamer
-	conn       core.Conn // nil for in-process callers
 	st         *read.Stream
 	reg        registration
 	cancel     func()        // ends the stream when it is superseded
 	superseded chan struct{} // closed by takeOver
 	started    int64         // Unix ns; a consumer's newest stream wins
 	renewing   wait.Mutex
-	window     *ackWindow // nil in implicit mode
+	window     *ackWindow
 
-	mu       sync.Mutex
-	ses      *session                                             // under mu
-	leave    func()                                               // under mu: lets ses expire again
-	id       core.StreamPosition                                  // under mu: delivered but uncommitted ranges
-	scratch  []byte                                               // under mu
-	received map[topology.Partition]core.PartitionPosition        // under mu: ranges in the client's Last-Event-ID
-	open     map[topology.Ordinal]map[topology.Partition]struct{} // under mu: uncommitted partitions by source
-	running  map[topology.Ordinal]struct{}                        // under mu
+	mu      sync.Mutex
+	ses     *session                      // under mu
+	leave   func()                        // under mu: lets ses expire again
+	running map[topology.Ordinal]struct{} // under mu
 }
 
-const (
-	// ackWait limits a poll's wait while records are uncommitted, and so sets the commit delay.
-	ackWait = time.Second
-	// readTime is the delay between the TCP ACK and the commit, for the client to read its socket.
-	readTime = 200 * time.Millisecond
-	// ackPause is how long a loop pauses for a TCP ACK after ackWait without one.
-	ackPause = 250 * time.Millisecond
-	// goodbyeTimeout bounds the leave announcement at the end of a stream.
-	goodbyeTimeout = 5 * time.Second
-)
+// goodbyeTimeout bounds the leave announcement at the end of a stream.
+const goodbyeTimeout = 5 * time.Second
 
 // awaitReconnect waits RejoinGrace for a disconnected client to reconnect through any broker, and
 // returns true if it did not. Leaving at once could race with the next stream and cause its records
@@ -87,12 +70,6 @@ func (g *groupStream) awaitReconnect(ctx context.Context, ses *session) (gone bo
 		return false
 	}
 	return ses.isNewestStream(g.started)
-}
-
-func randomConsumerID() string {
-	var b [8]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return "stream-" + hex.EncodeToString(b[:])
 }
 
 func streamKey(owner, group, consumer string) string {
@@ -168,12 +145,10 @@ func (g *groupStream) loops(ctx context.Context) {
 			if !g.st.TopicExists() {
 				g.st.Finish(read.EndTopic)
 			}
-			if g.window != nil {
-				if !g.session().isNewestStream(g.started) { // with a full window, no poll would notice
-					g.st.Finish(read.EndSuperseded)
-				}
-				_ = g.commitAcked(ctx) // retries acks that failed; the client has had the error
+			if !g.session().isNewestStream(g.started) { // with a full window, no poll would notice
+				g.st.Finish(read.EndSuperseded)
 			}
+			_ = g.commitAcked(ctx) // retries acks that failed; the client has had the error
 		case <-ctx.Done():
 			return
 		}
@@ -191,50 +166,21 @@ type streamBatchResult struct {
 // poll is the loop that polls one broker.
 func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(context.Context, *pollQuery) (streamBatchResult, error)) {
 	s := g.s
-	var (
-		open  string    // id of the newest written, uncommitted response
-		since time.Time // when the first of those was written
-		sure  string    // newest of those confirmed by TCP, or ""
-		had   time.Time // when it was confirmed
-	)
+	var written []string // the id of the newest written response, if there is one
 	for ctx.Err() == nil {
 		q := pollQuery{PollRequest: core.PollRequest{
 			FetchLimits: core.FetchLimits{Wait: read.StreamWait, MaxBytes: read.StreamBatch},
-			Encoding:    g.st.Encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone},
-			StreamStart: g.started,
+			Encoding:    g.st.Encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone, Prefetched: written},
+			StreamStart: g.started, AcksByID: true,
 		}}
 		q.Clamp(s.reads.Limits)
-		if g.window != nil {
-			free := g.window.awaitCapacity(ctx, o)
-			if free == 0 {
-				return
-			}
-			q.MaxRecords = min(q.MaxRecords, free)
+		free := g.window.awaitCapacity(ctx, o)
+		if free == 0 {
+			return
 		}
-		acks := false
-		if g.window == nil && open != "" && g.confirmed(ctx, since) {
-			if sure == "" {
-				sure, had = open, s.cfg.Now()
-			}
-			acks = s.cfg.Now().Sub(had) >= readTime
-		}
-		if acks {
-			q.Ack = core.Ack{Kind: core.AckID, ID: sure}
-		}
-		if open != "" && !(acks && sure == open) {
-			if q.Ack.Prefetched = []string{open}; g.window == nil {
-				q.Wait = min(q.Wait, ackWait)
-			}
-		}
+		q.MaxRecords = min(q.MaxRecords, free)
 		asked := s.cfg.Now()
 		p, err := ask(ctx, &q)
-		if acks && err == nil {
-			if sure == open {
-				g.committed(o)
-				open = ""
-			}
-			sure, since = "", asked
-		}
 		switch {
 		case ctx.Err() != nil:
 			if p.done != nil {
@@ -260,10 +206,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			if !ok {
 				return
 			}
-			if open == "" {
-				since = s.cfg.Now()
-			}
-			open = p.id
+			written = []string{p.id}
 		case len(p.body) > 0: // skip events need no ack
 			if !g.st.Deliver(ctx, p.body) {
 				return
@@ -277,20 +220,10 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 
 // deliver records a response of source as uncommitted, writes it, and reports whether that succeeded.
 func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *streamBatchResult) bool {
-	if g.window == nil {
-		g.wrote(source, p.body)
-		return g.st.Deliver(ctx, p.body)
-	}
 	g.window.writing.Lock()
 	defer g.window.writing.Unlock()
 	g.window.add(source, p.id, p.body)
 	return ctx.Err() == nil && g.st.Deliver(ctx, p.body) // a dropped batch must not be followed by another
-}
-
-// confirmed reports whether the client's TCP stack has acknowledged all written bytes. After
-// ackWait it pauses for that, because a busy connection would otherwise never commit.
-func (g *groupStream) confirmed(ctx context.Context, since time.Time) bool {
-	return g.conn == nil || g.conn.Received() || g.s.cfg.Now().Sub(since) >= ackWait && awaitTCPAck(ctx, g.conn, ackPause)
 }
 
 func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchResult, error) {
@@ -341,7 +274,6 @@ func withDamage(b []byte, list []core.LostRange) []byte {
 
 func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *pollQuery) (streamBatchResult, error) {
 	s, r := g.s, q.PollRequest
-	r.AcksByID = g.window != nil // a peer that does not know the ack mode must not commit implicitly
 	a, err := s.peers.pollOnce(ctx, peer, g.session(), r)
 	if errors.Is(err, core.ErrPeerConflict) {
 		s.peers.introduce(ctx, peer, g.session())
@@ -354,72 +286,6 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *po
 		return streamBatchResult{}, fmt.Errorf("response from broker %d: %w", peer, core.ErrMalformedEvents)
 	}
 	return streamBatchResult{id: a.ID, body: withDamage(a.Parts[0], a.Damaged), reason: core.PollRecords, done: func(bool) { a.release() }}, nil
-}
-
-// wrote marks the partitions in body as uncommitted at source o, before the write.
-func (g *groupStream) wrote(o topology.Ordinal, body []byte) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.open[o] == nil {
-		g.open[o] = map[topology.Partition]struct{}{}
-	}
-	for len(body) > 0 {
-		it, rest, err := core.NextEvent(body)
-		if err != nil {
-			return
-		}
-		g.open[o][it.Partition] = struct{}{}
-		body = rest
-	}
-}
-
-// committed removes the partitions of source o from the event id once they are committed.
-func (g *groupStream) committed(o topology.Ordinal) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for p := range g.open[o] {
-		if i, ok := g.id.Find(p); ok {
-			g.id.Partitions = slices.Delete(g.id.Partitions, i, i+1)
-		}
-	}
-	clear(g.open[o])
-}
-
-// Take implements read.Tracker. If the group resumes within a range that the client reported as
-// received, the rest of that range is skipped once.
-func (g *groupStream) Take(it core.Event) bool {
-	if it.Kind == core.EventRetry {
-		return true
-	}
-	p, offset := it.Partition, it.Offset
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	show := true
-	if h, ok := g.received[p]; ok {
-		if show = offset < h.From || offset >= h.Next; show {
-			delete(g.received, p)
-		}
-	}
-	i, ok := g.id.Find(p)
-	switch {
-	case ok:
-		g.id.Partitions[i].From = min(g.id.Partitions[i].From, offset)
-		g.id.Partitions[i].Next = max(g.id.Partitions[i].Next, offset+1)
-	case len(g.id.Partitions) < core.MaxUncommittedPartitions:
-		g.id.Partitions = slices.Insert(g.id.Partitions, i, core.PartitionPosition{Partition: p, From: offset, Next: offset + 1})
-	}
-	return show
-}
-
-// Moved implements read.Tracker.
-func (g *groupStream) Moved(core.Event) {}
-
-// AppendID implements read.Tracker.
-func (g *groupStream) AppendID(b []byte) []byte {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	b, g.scratch = g.id.Append(b, g.scratch)
-	return b
 }
 
 // Stream implements core.Streams.
@@ -437,44 +303,25 @@ func (s *Streamer) streamGroup(request context.Context, c core.Caller, q *core.S
 		return err
 	}
 	defer st.ReleaseSlot()
-	g := &groupStream{
-		s: s, conn: c.Conn, st: st,
-		id: core.StreamPosition{Group: true, Topic: core.TopicPrefix(st.Topic.ID)}, received: map[topology.Partition]core.PartitionPosition{},
-		open: map[topology.Ordinal]map[topology.Partition]struct{}{}, running: map[topology.Ordinal]struct{}{},
-	}
-	if q.Resume != nil {
-		for _, p := range q.Resume.Partitions {
-			g.received[p.Partition] = p
-		}
-	}
-	consumer := q.Consumer
-	if consumer == "" {
-		if q.Resume != nil {
-			consumer = q.Resume.Consumer
-		}
-		if topology.CheckName("consumer id", consumer) != nil {
-			consumer = randomConsumerID()
-		}
-		g.id.Consumer = consumer
-	}
 	ctx, cancel := context.WithCancel(request)
 	defer cancel()
-	g.cancel = cancel
-	g.started = s.cfg.Now().UnixNano()
-	g.superseded = make(chan struct{})
-	var tracker read.Tracker = g
-	if q.Explicit {
-		g.window = newAckWindow(s.cluster.Self, min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked))
-		tracker = g.window
+	g := &groupStream{
+		s:          s,
+		st:         st,
+		cancel:     cancel,
+		superseded: make(chan struct{}),
+		started:    s.cfg.Now().UnixNano(),
+		window:     newAckWindow(s.cluster.Self, min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked)),
+		running:    map[topology.Ordinal]struct{}{},
 	}
-	g.reg.owner = core.CallerFrom(ctx).Principal
-	s.takeOver(q.Group, consumer, g)
-	defer s.unregister(q.Group, consumer, g)
-	g.reg.JoinRequest = core.JoinRequest{ID: consumer, Group: q.Group, Topics: []string{st.Topic.Name}, Policy: q.Policy, Explicit: q.Explicit}
+	g.reg.owner = c.Principal
+	g.reg.JoinRequest = core.JoinRequest{ID: q.Consumer, Group: q.Group, Topics: []string{st.Topic.Name}, Policy: q.Policy, Explicit: true}
+	s.takeOver(q.Group, q.Consumer, g)
+	defer s.unregister(q.Group, q.Consumer, g)
 	if err := g.join(ctx); err != nil {
 		return err
 	}
-	why := st.Run(ctx, tracker, q.Resume != nil, g.loops)
+	why := st.Run(ctx, g.window, false, g.loops)
 	select {
 	case <-g.superseded:
 		why = read.EndSuperseded

@@ -228,8 +228,6 @@ func TestStreamRejections(t *testing.T) {
 	w.topics.Create("wide", 12)
 	w.produce(topic, 0, "0")
 	other := (&core.StreamPosition{Topic: [4]byte{1, 2, 3, 4}}).String()
-	ofGroup := (&core.StreamPosition{Group: true, Topic: core.TopicPrefix(topic.ID)}).String()
-	free := (&core.StreamPosition{Topic: core.TopicPrefix(topic.ID)}).String()
 	for _, c := range []struct {
 		query, last string
 		status      int
@@ -248,11 +246,9 @@ func TestStreamRejections(t *testing.T) {
 		{"/v1/topic/orders/stream?heartbeat=10ms", "", 400, "between 1s and 10m"},
 		{"/v1/topic/orders/stream", "rubbish!", 400, "Last-Event-ID"},
 		{"/v1/topic/orders/stream", other, 400, "another topic"},
-		{"/v1/topic/orders/stream", ofGroup, 400, "with a group"},
-		{"/v1/topic/orders/stream?group=g", free, 400, "without a group"},
 		{"/v1/topic/orders/stream?group=g&offset=1", "", 400, "offset cannot be combined with group"},
 		{"/v1/topic/orders/stream?group=g&from=x", "", 400, "earliest or latest"},
-		{"/v1/topic/orders/stream?group=%00", "", 400, "group"},
+		{"/v1/topic/orders/stream?consumerId=c&group=%00", "", 400, "group"},
 		{"/v1/topic/orders/stream?group=g&consumerId=" + strings.Repeat("c", 300), "", 400, "consumer id"},
 	} {
 		req, err := http.NewRequest("GET", c.query, nil)
@@ -337,7 +333,7 @@ func TestStreamHeartbeatsAndDrain(t *testing.T) {
 	done := make(chan error, 1)
 	go func() { done <- s.Run(ctx) }()
 	r, _ := openStream(t, s.Addr(), "/v1/topic/orders/stream?heartbeat=1s", "")
-	g, _ := openStream(t, s.Addr(), "/v1/topic/orders/stream?heartbeat=1s&group=g", "")
+	g, _ := openStream(t, s.Addr(), "/v1/topic/orders/stream?heartbeat=1s&group=g&consumerId=c", "")
 	r.begun()
 	g.begun()
 	for range 2 {
@@ -379,7 +375,7 @@ func TestStreamOverHTTP2(t *testing.T) {
 	streamClient = &http.Client{Transport: tr}
 	defer func() { streamClient = before }()
 	a, _ := openStream(t, addr, "/v1/topic/orders/stream", "")
-	b, _ := openStream(t, addr, "/v1/topic/orders/stream?group=g&from=earliest", "")
+	b, _ := openStream(t, addr, "/v1/topic/orders/stream?group=g&consumerId=c", "")
 	a.begun()
 	b.begun()
 	w.produce(topic, 0, "0")

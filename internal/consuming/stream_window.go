@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Limits on the unacknowledged events of an explicit-mode stream, per source broker.
+// Limits on the unacknowledged events of a group stream, per source broker.
 const (
 	defaultMaxUnacked = 1000
 	highestMaxUnacked = 10_000
@@ -23,10 +23,10 @@ const (
 // eventIDMarker follows the broker ordinal in an event id. Poll ids have a hex digit in place of s.
 const eventIDMarker = ".s"
 
-// isEventID reports whether an ack names an event of an explicit-mode stream.
+// isEventID reports whether an ack names an event of a group stream.
 func isEventID(id string) bool { return strings.Contains(id, eventIDMarker) }
 
-// ackWindow numbers the events of an explicit-mode stream from 1 and remembers the records behind
+// ackWindow numbers the events of a group stream from 1 and remembers the records behind
 // those that are not committed yet. It is the read.Tracker of such a stream.
 type ackWindow struct {
 	prefix string // of event ids: "<broker>.s<random>-"

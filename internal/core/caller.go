@@ -22,6 +22,9 @@ type Caller struct {
 	Conn Conn
 	// Via is the broker that proxied the request, or nil if the client contacted this broker.
 	Via *topology.Ordinal
+	// ImplicitAcks is set on PolarStreams' consumer port, where a request without an ack may
+	// acknowledge the previous response.
+	ImplicitAcks bool
 	// Draining is closed when the listener starts to shut down, which ends long polls. It may be nil.
 	Draining <-chan struct{}
 	// Received is when a Kafka request was read from its socket. It may have waited behind others

@@ -47,5 +47,4 @@ var ErrStalePoll = fmt.Errorf("%w (superseded by a later poll)", ErrUnknownPoll)
 var ErrPeerConflict = errors.New("conflict at a peer")
 
 // RegisterUsage is the hint for a failed or missing registration.
-const RegisterUsage = `register with ?consumerId=ID&group=GROUP&topic=TOPIC&ackMode=explicit, ` +
-	`or with the body {"id":"ID","group":"GROUP","topics":["TOPIC"],"ackMode":"explicit"}`
+const RegisterUsage = `register with ?consumerId=ID&group=GROUP&topic=TOPIC`

@@ -41,7 +41,7 @@ type JoinRequest struct {
 	Topics      []string
 	Policy      ResetPolicy
 	IdleTimeout time.Duration // session timeout; 0 means the broker's, which is also the maximum
-	Explicit    bool          // only requests that name a poll id or offsets commit
+	Explicit    bool          // the consumer never acknowledges implicitly, whatever Caller.ImplicitAcks says
 	Conn        Conn          // binds the consumer to a connection; nil in explicit mode
 	Client      string        // with Conn: see Consumer.Client
 }
@@ -78,7 +78,6 @@ type PollResult struct {
 	Ack        AckResult // empty if the request acknowledged nothing
 	Damaged    []LostRange
 	Assignment uint64 // changes when the consumer's partitions do
-	Explicit   bool   // the consumer is in explicit ack mode
 	RetryNow   bool   // the response is empty, but the client need not back off
 	More       bool   // another result may follow; see PollRequest.Follow
 }
@@ -121,7 +120,7 @@ type ResetPolicy uint8
 
 // Reset policies. Brokers exchange these numbers.
 const (
-	ResetDefault  ResetPolicy = iota // like ResetLatest, but a log's only record is delivered
+	ResetDefault  ResetPolicy = iota // PolarStreams': like ResetLatest, but a log's only record is delivered
 	ResetLatest                      // the end of the log
 	ResetEarliest                    // the start of the log
 )

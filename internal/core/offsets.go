@@ -41,7 +41,7 @@ type AckKind uint8
 
 // Kinds of Ack.
 const (
-	AckLast AckKind = iota // commit the last response if the client received it
+	AckLast AckKind = iota // the request has no ack; see Caller.ImplicitAcks
 	AckNone                // commit nothing; redeliver unacknowledged records
 	AckID                  // commit the open responses up to Ack.ID
 )

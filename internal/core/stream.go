@@ -52,12 +52,12 @@ type RecordFilter interface {
 // StreamRequest opens a stream.
 type StreamRequest struct {
 	Topic     topology.Topic
-	Encoding  Encoding        // must produce events
-	Resume    *StreamPosition // where an earlier stream stopped, or nil
-	Heartbeat time.Duration   // 0 means the broker's default
+	Encoding  Encoding      // must produce events
+	Heartbeat time.Duration // 0 means the broker's default
 
 	// Without a group.
 	Partitions []topology.Partition // ascending
+	Resume     *StreamPosition      // where an earlier stream stopped, or nil
 	Start      Start                // for the partitions that Resume does not cover
 	// AllPartitions extends the stream to added partitions, which it reads from their start.
 	AllPartitions bool
@@ -68,8 +68,7 @@ type StreamRequest struct {
 
 	// With a group.
 	Group      string
-	Consumer   string // empty to have the broker generate an id
+	Consumer   string
 	Policy     ResetPolicy
-	Explicit   bool
-	MaxUnacked int // with Explicit, per source broker; 0 means the default
+	MaxUnacked int // per source broker; 0 means the default
 }

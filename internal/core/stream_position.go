@@ -13,39 +13,29 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// StreamPosition is the content of an event id, which a client sends back to resume a stream. It is
-// encoded as unpadded base64url of:
+// StreamPosition is the content of an event id, which a client sends back to resume a stream without
+// a group. It is encoded as unpadded base64url of:
 //
-//	version:1 | topic:4 | count | partition, offset …                    of a stream without a group
-//	version:2 | topic:4 | length | consumer | count | partition, from, records …   of one with a group
+//	version:1 | topic:4 | count | partition, offset …
 //
 // The version is one byte with the value shown. Other numbers are minimal uvarints. A partition is
-// stored as the gap from the previous one, and topic is a prefix of the topic id. With a group, the
-// ranges are those sent but not committed, and consumer is the broker-generated id, or empty.
+// stored as the gap from the previous one, and topic is a prefix of the topic id.
 type StreamPosition struct {
-	Group      bool
 	Topic      [4]byte
-	Consumer   string
 	Partitions []PartitionPosition // ascending by partition
 }
 
 // PartitionPosition is a partition in a StreamPosition.
 type PartitionPosition struct {
 	Partition topology.Partition
-	From      topology.Offset // first uncommitted offset, <= Next; only with a group
 	Next      topology.Offset
 }
 
 const (
-	positionWithoutGroup = 1
-	positionWithGroup    = 2
+	positionVersion = 1
 
-	maxConsumerID = 255
 	// maxStreamID limits the length of an event id to that of request headers.
 	maxStreamID = 64 << 10
-	// MaxUncommittedPartitions limits the partitions in a group stream's event id. Records of
-	// omitted partitions may be delivered twice.
-	MaxUncommittedPartitions = 256
 )
 
 // TopicPrefix returns the part of a topic id that a StreamPosition carries.
@@ -53,27 +43,13 @@ func TopicPrefix(id uuid.UUID) [4]byte { return [4]byte(id[:4]) }
 
 // Append appends the encoded id to b. It also returns scratch for reuse.
 func (id *StreamPosition) Append(b, scratch []byte) (_, _ []byte) {
-	raw := scratch[:0]
-	if id.Group {
-		raw = append(raw, positionWithGroup)
-	} else {
-		raw = append(raw, positionWithoutGroup)
-	}
+	raw := append(scratch[:0], positionVersion)
 	raw = append(raw, id.Topic[:]...)
-	if id.Group {
-		raw = binary.AppendUvarint(raw, uint64(len(id.Consumer)))
-		raw = append(raw, id.Consumer...)
-	}
 	raw = binary.AppendUvarint(raw, uint64(len(id.Partitions)))
 	before := topology.Partition(-1)
 	for _, p := range id.Partitions {
 		raw = binary.AppendUvarint(raw, uint64(p.Partition-before-1))
-		if id.Group {
-			raw = binary.AppendUvarint(raw, uint64(p.From))
-			raw = binary.AppendUvarint(raw, uint64(p.Next-p.From))
-		} else {
-			raw = binary.AppendUvarint(raw, uint64(p.Next))
-		}
+		raw = binary.AppendUvarint(raw, uint64(p.Next))
 		before = p.Partition
 	}
 	return base64.RawURLEncoding.AppendEncode(b, raw), raw
@@ -92,26 +68,18 @@ func ParseStreamPosition(text string) (StreamPosition, error) {
 		return StreamPosition{}, bad
 	}
 	raw, err := base64.RawURLEncoding.Strict().DecodeString(text)
-	if err != nil || len(raw) < 5 || raw[0] != positionWithoutGroup && raw[0] != positionWithGroup {
+	if err != nil || len(raw) < 5 || raw[0] != positionVersion {
 		return StreamPosition{}, bad
 	}
-	id := StreamPosition{Group: raw[0] == positionWithGroup, Topic: [4]byte(raw[1:5])}
+	id := StreamPosition{Topic: [4]byte(raw[1:5])}
 	d := binread.Uvarints{Rest: raw[5:]}
-	if id.Group {
-		id.Consumer = d.Text(maxConsumerID)
-	}
 	count := int(d.Next(uint64(len(d.Rest)))) // each takes a byte or more
 	id.Partitions = make([]PartitionPosition, 0, count)
 	at := int64(-1)
 	for range count {
 		at += 1 + int64(d.Next(math.MaxInt32))
 		p := PartitionPosition{Partition: topology.Partition(min(at, math.MaxInt32))}
-		if id.Group {
-			p.From = topology.Offset(d.Next(math.MaxInt64))
-			p.Next = p.From + topology.Offset(d.Next(uint64(math.MaxInt64-p.From)))
-		} else {
-			p.Next = topology.Offset(d.Next(math.MaxInt64))
-		}
+		p.Next = topology.Offset(d.Next(math.MaxInt64))
 		if d.Failed || at > math.MaxInt32 {
 			return StreamPosition{}, bad
 		}

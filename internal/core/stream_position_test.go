@@ -15,21 +15,20 @@ func TestStreamIDs(t *testing.T) {
 		id   StreamPosition
 		text string
 	}{
-		{"three partitions", StreamPosition{Topic: topic, Partitions: []PartitionPosition{{0, 0, 0}, {1, 0, 300}, {11, 0, math.MaxInt64}}}, "Ad6tvu8DAAAArAIJ__________9_"},
-		{"of a group", StreamPosition{Group: true, Topic: topic, Consumer: "c", Partitions: []PartitionPosition{{4, 12, 15}}}, "At6tvu8BYwEEDAM"},
-		{"of a group, with nothing open", StreamPosition{Group: true, Topic: topic, Partitions: []PartitionPosition{}}, "At6tvu8AAA"},
+		{"three partitions", StreamPosition{Topic: topic, Partitions: []PartitionPosition{{0, 0}, {1, 300}, {11, math.MaxInt64}}}, "Ad6tvu8DAAAArAIJ__________9_"},
+		{"no partitions", StreamPosition{Topic: topic, Partitions: []PartitionPosition{}}, "Ad6tvu8A"},
 	} {
 		if got := c.id.String(); got != c.text {
 			t.Errorf("%s: %s, want %s", c.name, got, c.text)
 		}
 		back, err := ParseStreamPosition(c.text)
-		if err != nil || back.String() != c.text || back.Consumer != c.id.Consumer || len(back.Partitions) != len(c.id.Partitions) {
+		if err != nil || back.String() != c.text || len(back.Partitions) != len(c.id.Partitions) {
 			t.Errorf("%s: %+v, %v", c.name, back, err)
 		}
 	}
 	for name, text := range map[string]string{
-		"nothing": "", "not base64": "Ad6tvu8D*", "padding": "At6tvu8AAA==", "another version": "A96tvu8AAA", "cut": "Ad6tvu8DAAAArAI",
-		"more behind": "At6tvu8AAAA", "a long number": "Ad6tvu8BAIAA", "too many": "Ad6tvu_______w8", "very long": strings.Repeat("A", maxStreamID+1),
+		"nothing": "", "not base64": "Ad6tvu8D*", "padding": "Ad6tvu8BAAA=", "another version": "A96tvu8AAA", "cut": "Ad6tvu8DAAAArAI",
+		"more behind": "Ad6tvu8AAA", "a long number": "Ad6tvu8BAIAA", "too many": "Ad6tvu_______w8", "very long": strings.Repeat("A", maxStreamID+1),
 	} {
 		if id, err := ParseStreamPosition(text); err == nil {
 			t.Errorf("%s: %+v", name, id)
@@ -39,7 +38,6 @@ func TestStreamIDs(t *testing.T) {
 
 func FuzzStreamID(f *testing.F) {
 	f.Add("Ad6tvu8DAAAArAIJ__________9_")
-	f.Add("At6tvu8BYwEEDAM")
 	f.Fuzz(func(t *testing.T, text string) {
 		id, err := ParseStreamPosition(text)
 		if err != nil {
@@ -50,7 +48,7 @@ func FuzzStreamID(f *testing.F) {
 		}
 		before := topology.Partition(-1)
 		for _, p := range id.Partitions {
-			if p.Partition <= before || p.Next < p.From || p.From < 0 {
+			if p.Partition <= before || p.Next < 0 {
 				t.Errorf("%q: %+v", text, id.Partitions)
 			}
 			before = p.Partition

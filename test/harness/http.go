@@ -204,12 +204,19 @@ type PolledRecord struct {
 
 // Poll polls once with the given extra query ("wait=1s&ack=none") and gives back the records and the id of the answer.
 // No records and no error: there was nothing to deliver.
+//
+// A poll with an ack goes to the client port. One without goes to PolarStreams' port, and so
+// acknowledges the previous poll of that kind.
 func (b *Broker) Poll(consumer, query string) (records []PolledRecord, id string, err error) {
 	path := "/v1/consumer/poll?consumerId=" + url.QueryEscape(consumer)
 	if query != "" {
 		path += "&" + query
 	}
-	r, err := b.Do("POST", ConsumePort, path, nil, "Accept", "application/vnd.skein.records+json")
+	port := ConsumePort
+	if strings.Contains(path, "&ack=") {
+		port = AdminPort
+	}
+	r, err := b.Do("POST", port, path, nil, "Accept", "application/vnd.skein.records+json")
 	switch {
 	case err != nil:
 		return nil, "", err

@@ -3,6 +3,7 @@
 package upgrade
 
 import (
+	"fmt"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -11,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 	"github.com/skeinmq/skein/test/harness"
 )
 
@@ -19,7 +21,35 @@ func testNewMixedCluster(t *testing.T, old, current release) {
 	for _, brokers := range [][]release{{current, old, current}, {old, current, current}} {
 		c := harness.StartCluster(t, harness.ClusterOptions{Prepare: func(i int, o *harness.Options) { o.Binary = brokers[i].binary }})
 		wantLevel(t, c.Broker(2), old.format)
+		checkMixedPolls(t, c)
 		c.Kill(0, 1, 2)
+	}
+}
+
+// checkMixedPolls registers one consumer at every broker without ackMode, as the last release's Go
+// library does. It then polls and commits the records of all leaders through each broker, in each encoding.
+func checkMixedPolls(t *testing.T, c *harness.Cluster) {
+	const partitions = 3
+	c.Broker(0).CreateTopic(t, "polled", partitions, "")
+	for _, b := range c.Live() {
+		for _, accept := range []string{codec.RecordsType, codec.JSONType, codec.BinaryType, codec.BatchType} {
+			b.Must(t, 200, "PUT", port, "/v1/consumer/register?consumerId=c&group=polled&topic=polled&from=earliest", "")
+			for p := range partitions {
+				b.Must(t, 200, "POST", port, fmt.Sprint("/v1/topic/polled/messages?partition=", p), "1")
+			}
+			for range partitions {
+				var r harness.Response
+				harness.Eventually(t, settle, "a record is polled", func() bool {
+					r, _ = b.Do("POST", port, "/v1/consumer/poll?consumerId=c&ack=none&maxRecords=1&wait=1s", nil, "Accept", accept)
+					return r.Status == 200
+				})
+				if got := r.Header.Get("Content-Type"); !strings.HasPrefix(got, accept) {
+					t.Errorf("%s responded with %q, want %q", b.Host, got, accept)
+				}
+				b.Must(t, 204, "POST", port, "/v1/consumer/commit?consumerId=c&ack="+r.Header.Get("Skein-Poll-Id"), "")
+			}
+			b.Must(t, 204, "POST", port, "/v1/consumer/poll?consumerId=c", "")
+		}
 	}
 }
 

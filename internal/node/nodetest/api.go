@@ -6,6 +6,7 @@ import (
 	"io"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,6 +44,21 @@ func ConnectAPI(t testing.TB, servers func() []string) *API {
 // At returns a client that sends all requests to one broker.
 func (a *API) At(server string) *API {
 	return &API{Servers: func() []string { return []string{server} }, t: a.t, http: a.http}
+}
+
+// OnPolarStreamsPort returns a client of the same brokers' consumer ports, on which consumers
+// acknowledge implicitly.
+func (a *API) OnPolarStreamsPort() *API {
+	a.t.Helper()
+	ports := Decode[struct{ ClientPort, ConsumerPort int }](a.t, a.Want(http.StatusOK, "GET /v1/brokers", ""))
+	servers := func() (urls []string) {
+		for _, url := range a.Servers() {
+			host := strings.TrimSuffix(url, strconv.Itoa(ports.ClientPort))
+			urls = append(urls, host+strconv.Itoa(ports.ConsumerPort))
+		}
+		return urls
+	}
+	return &API{Servers: servers, t: a.t, http: a.http}
 }
 
 // Next returns the URL of the broker whose turn it is, or "" if none is running.

@@ -57,7 +57,7 @@ func (b *Broker) Count(topic string) (n int) {
 func (b *Broker) Join(group, id, topic string) {
 	b.t.Helper()
 	query := fmt.Sprintf("group=%s&consumerId=%s&topic=%s", group, id, topic)
-	b.Do("PUT /v1/consumer/register?onNewGroup=startFromEarliest&"+query, "", nil)
+	b.Do("PUT /v1/consumer/register?"+query, "", nil)
 }
 
 // Group describes a consumer group.

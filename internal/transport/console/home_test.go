@@ -129,7 +129,7 @@ func TestClientsAreListedWhileConnected(t *testing.T) {
 		return strings.Contains(v.want("GET /ui/clients?q=kafka-reader", 200, ""), "/ui/topic?topic=t")
 	})
 	consumer.Transport = &http.Transport{}
-	consumer.want(`PUT /v1/consumer/register {"id":"c7","group":"g","topics":["t"],"ackMode":"explicit"}`, 200, "", "Content-Type", "application/json")
+	consumer.want(`PUT /v1/consumer/register {"id":"c7","group":"g","topics":["t"],"from":"latest"}`, 200, "", "Content-Type", "application/json")
 	v.want("GET /ui/clients?q=c7", 200, "/ui/group?group=g")
 	consumer.CloseIdleConnections()
 	consumer.want("POST /v1/consumer/poll?consumerId=c7&wait=0s", 204, "")

@@ -55,13 +55,20 @@ type Config struct {
 }
 
 // API serves the consumer routes.
-type API struct{ cfg Config }
+type API struct {
+	cfg   Config
+	polar bool // see ForPolarStreams
+}
 
 // New returns the handlers for the services in cfg.
 func New(cfg Config) *API {
 	cfg.WriteTimeout = cmp.Or(cfg.WriteTimeout, 2*time.Minute)
-	return &API{cfg}
+	return &API{cfg: cfg}
 }
+
+// ForPolarStreams returns the handlers of PolarStreams' consumer port. They have its defaults: implicit
+// acknowledgements, binary polls, and new groups that start at the end.
+func (a *API) ForPolarStreams() *API { return &API{cfg: a.cfg, polar: true} }
 
 // Register adds the consumer routes to r.
 func (a *API) Register(r *httpd.Router) {
@@ -87,6 +94,13 @@ func handle(fn func(http.ResponseWriter, *http.Request, url.Values) error) http.
 			reject(w, err)
 		}
 	}
+}
+
+// callerOf returns the origin of a request that may acknowledge records.
+func (a *API) callerOf(r *http.Request) core.Caller {
+	c := httpd.CallerOf(r)
+	c.ImplicitAcks = a.polar
+	return c
 }
 
 func consumerOf(r *http.Request, q url.Values) core.Consumer {

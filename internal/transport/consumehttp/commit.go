@@ -34,7 +34,7 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	if err != nil {
 		return err
 	}
-	rejected, err := a.cfg.Offsets.Commit(r.Context(), httpd.CallerOf(r), req)
+	rejected, err := a.cfg.Offsets.Commit(r.Context(), a.callerOf(r), req)
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ import (
 const ackModeHeader = "Skein-Ack-Mode"
 
 func (a *API) handleJoin(w http.ResponseWriter, r *http.Request, q url.Values) error {
-	reg, err := readRegistration(w, r, q)
+	reg, err := a.readRegistration(w, r, q)
 	if err != nil {
 		return err
 	}
@@ -37,9 +37,9 @@ func (a *API) handleJoin(w http.ResponseWriter, r *http.Request, q url.Values) e
 		httpd.RecordActivity(r, httpd.Activity{Principal: httpd.CallerOf(r).Principal, ClientID: reg.ID, Group: reg.Group, Topic: topic})
 	}
 	a.warnOfMissingTopics(w, r, reg.Topics)
-	mode, text := implicitMode, "OK"
-	if reg.Explicit {
-		mode = explicitMode
+	mode, text := explicitMode, "OK"
+	if a.isImplicit(&reg) {
+		mode = implicitMode
 	}
 	if known && reg.Conn == nil {
 		text = "Already registered"
@@ -130,7 +130,7 @@ func (p *jsonPolicy) UnmarshalJSON(b []byte) (err error) {
 // readRegistration parses a registration. The id, group and topics come from the query if it names
 // a consumer, and otherwise from the JSON body. Options may be in either place. Only a JSON
 // registration in implicit mode is bound to its connection.
-func readRegistration(w http.ResponseWriter, r *http.Request, q url.Values) (core.JoinRequest, error) {
+func (a *API) readRegistration(w http.ResponseWriter, r *http.Request, q url.Values) (core.JoinRequest, error) {
 	raw, release, err := httpd.ReadBody(w, r, maxBodyBytes)
 	if err != nil {
 		return core.JoinRequest{}, err
@@ -161,10 +161,10 @@ func readRegistration(w http.ResponseWriter, r *http.Request, q url.Values) (cor
 		warnIfOverridden(w, inBody, reg, "query")
 		reg = inBody
 	}
-	if err := parseOptions(&reg, q, &body); err != nil {
+	if err := a.parseOptions(&reg, q, &body); err != nil {
 		return core.JoinRequest{}, err
 	}
-	if !byQuery && !reg.Explicit {
+	if !byQuery && a.isImplicit(&reg) {
 		reg.Client = forwardedClient(r)
 		warnIfProxied(w, r)
 		if reg.Conn = httpd.CallerOf(r).Conn; reg.Conn == nil {
@@ -182,12 +182,15 @@ func warnIfOverridden(w http.ResponseWriter, used, ignored core.JoinRequest, pla
 }
 
 // parseOptions sets the optional fields of r. The query takes precedence over the body.
-func parseOptions(r *core.JoinRequest, q url.Values, body *registerBody) (err error) {
+func (a *API) parseOptions(r *core.JoinRequest, q url.Values, body *registerBody) (err error) {
 	if r.Policy, err = parsePolicy(cmp.Or(q.Get("onNewGroup"), q.Get("from"))); err != nil {
 		return err
 	}
 	r.Policy = cmp.Or(r.Policy, body.OnNewGroup.ResetPolicy, body.From.ResetPolicy)
-	if r.Explicit, err = parseAckMode(cmp.Or(q.Get("ackMode"), body.AckMode)); err != nil {
+	if !a.polar {
+		r.Policy = cmp.Or(r.Policy, core.ResetEarliest)
+	}
+	if r.Explicit, err = parseAckMode(cmp.Or(q.Get("ackMode"), body.AckMode), a.polar); err != nil {
 		return err
 	}
 	if v := cmp.Or(q.Get("idleTimeout"), body.idleTimeout); v != "" {
@@ -202,14 +205,23 @@ const (
 	explicitMode = "explicit"
 )
 
-// parseAckMode reports whether an ackMode value selects explicit mode. The default is implicit.
-func parseAckMode(v string) (explicit bool, err error) {
-	mode, err := units.ParseEnum(cmp.Or(v, implicitMode), explicitMode, implicitMode)
-	if err != nil {
-		return false, fmt.Errorf("%w ackMode %.64q: must be explicit or implicit", topology.ErrInvalid, v)
+// parseAckMode reports whether an ackMode value asks for explicit mode. An empty value does not.
+func parseAckMode(v string, allowsImplicit bool) (explicit bool, err error) {
+	if v == "" {
+		return false, nil
+	}
+	mode, err := units.ParseEnum(v, explicitMode, implicitMode)
+	switch {
+	case err != nil:
+		return false, core.Invalid("ackMode %.64q: must be explicit or implicit", v)
+	case mode == implicitMode && !allowsImplicit:
+		return false, core.Invalid("ackMode %q: only polls on PolarStreams' consumer port, 9252 by default, acknowledge implicitly; omit ackMode and send ack", v)
 	}
 	return mode == explicitMode, nil
 }
+
+// isImplicit reports whether a consumer that registers with r acknowledges implicitly on this port.
+func (a *API) isImplicit(r *core.JoinRequest) bool { return a.polar && !r.Explicit }
 
 // parsePolicy parses the name of a policy, ignoring case.
 func parsePolicy(name string) (core.ResetPolicy, error) {
@@ -252,7 +264,7 @@ func (a *API) handleLeave(w http.ResponseWriter, r *http.Request, q url.Values) 
 	if err != nil {
 		return err
 	}
-	done, err := a.cfg.Groups.Leave(r.Context(), httpd.CallerOf(r), consumerOf(r, q), commit, ack)
+	done, err := a.cfg.Groups.Leave(r.Context(), a.callerOf(r), consumerOf(r, q), commit, ack)
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) e
 		return err
 	}
 	n.Failure = topology.NewFailure(httpd.DecodedHeader(r, httpd.WorkerHeader), httpd.DecodedHeader(r, locationHeader), "")
-	if err := a.cfg.Offsets.Nack(r.Context(), httpd.CallerOf(r), consumerOf(r, q), n); err != nil {
+	if err := a.cfg.Offsets.Nack(r.Context(), a.callerOf(r), consumerOf(r, q), n); err != nil {
 		return err
 	}
 	w.Header().Set("Cache-Control", "no-store")

@@ -49,7 +49,7 @@ func FuzzParseRegistration(f *testing.F) {
 	ctx, _, closed := httpd.WithConn(f.Context())
 	f.Cleanup(closed)
 	f.Fuzz(func(t *testing.T, body []byte) {
-		r, err := readRegistration(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "PUT", "/", bytes.NewReader(body)), nil)
+		r, err := New(Config{}).ForPolarStreams().readRegistration(httptest.NewRecorder(), httptest.NewRequestWithContext(ctx, "PUT", "/", bytes.NewReader(body)), nil)
 		if err != nil {
 			return
 		}

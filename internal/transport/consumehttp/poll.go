@@ -22,7 +22,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if err != nil {
 		return err
 	}
-	caller, accept := httpd.CallerOf(r), firstType(r.Header.Get("Accept"))
+	caller, accept := a.callerOf(r), firstType(r.Header.Get("Accept"))
 	req.Consumer = consumerOf(r, q)
 	if req.MinTurn, err = parsePositive(minTurnHeader, r.Header.Get(minTurnHeader)); err != nil {
 		return err
@@ -34,10 +34,11 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if q.Has("format") && q.Get("format") != "json" {
 		return core.Invalid("format %.40q: must be json", q.Get("format"))
 	}
-	if enveloped && req.Ack.Kind == core.AckLast {
+	if enveloped && caller.ImplicitAcks && req.Ack.Kind == core.AckLast {
 		req.Ack.Kind = core.AckNone
 	}
-	if enveloped || (decode || raw) && (accept == "" || accept == "*/*") {
+	acceptsAny := accept == "" || accept == "*/*"
+	if enveloped || acceptsAny && (decode || raw) {
 		accept = codec.RecordsType
 	}
 	a.selectEncoding(accept, &req)
@@ -52,7 +53,7 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if err := a.applyDecode(q, &req.Encoding); err != nil {
 		return err
 	}
-	byID, bare := req.Consumer.ID != "", req.Ack.Kind == core.AckLast
+	bare := req.Ack.Kind == core.AckLast
 	req.Follow = req.Local && !bare && !enveloped && req.Wait > 0 && r.Header.Get("Accept") == deliveriesType
 	req.Encoding.ClientVerifies = accept == codec.BatchType && clientVerifies(r)
 	canCopyFile := req.Encoding.ClientVerifies && r.ProtoMajor == 1
@@ -70,8 +71,8 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 		if frames != nil {
 			return frames.write(p)
 		}
-		if caller.Via == nil {
-			warnAboutPoll(w, r, accept, byID, bare && !p.Explicit)
+		if bare && caller.ImplicitAcks {
+			warnIfProxied(w, r)
 		}
 		setPollHeaders(w.Header(), p)
 		if p.Outcome != core.PollRecords {
@@ -176,17 +177,20 @@ func parsePrefetched(q url.Values, a *core.Ack) error {
 	return nil
 }
 
-// selectEncoding selects the encoding of a poll response; the default is binary. PolarStreams clients,
-// which use binary or plain JSON, expect one record batch per partition. The other encodings carry
-// as many as fit, because at the tail each record may be a batch of its own.
+// selectEncoding selects the encoding of a poll response. The default is JSON records, or binary on
+// PolarStreams' port. A proxied poll always names its encoding.
+//
+// PolarStreams' clients, which use binary or plain JSON, expect one record batch per partition. The
+// other encodings carry as many as fit, because at the tail each record may be a batch of its own.
 func (a *API) selectEncoding(accept string, q *core.PollRequest) {
+	wantsBinary := accept == codec.BinaryType || a.polar
 	switch {
 	case accept == codec.JSONType:
 		q.Encoding = codec.PollJSON
-	case accept == codec.RecordsType:
-		q.Encoding, q.Batching = codec.PollRecordsJSON, core.BatchesAll
 	case accept == codec.BatchType:
 		q.Encoding, q.Batching = codec.PollBatches, core.BatchesAll
+	case accept == codec.RecordsType, !wantsBinary:
+		q.Encoding, q.Batching = codec.PollRecordsJSON, core.BatchesAll
 	case a.cfg.Compress:
 		q.Encoding = codec.PollBinaryZstd
 	default:
@@ -231,16 +235,6 @@ func writeEmptyPoll(w http.ResponseWriter, p *core.PollResult) {
 // happens: without it, existing consumers behind a proxy would receive the same records forever.
 func warnIfProxied(w http.ResponseWriter, r *http.Request) {
 	if forwardedClient(r) != "" || r.Header.Get("Via") != "" || !r.ProtoAtLeast(1, 1) {
-		httpd.Warn(w, "implicit acknowledgements can skip records behind a proxy; register with ackMode=explicit")
-	}
-}
-
-// warnAboutPoll adds a warning for each default that the client probably did not intend.
-func warnAboutPoll(w http.ResponseWriter, r *http.Request, accept string, byID, implicitAck bool) {
-	if implicitAck {
-		warnIfProxied(w, r)
-	}
-	if byID && (accept == "" || accept == "*/*") {
-		httpd.Warn(w, "polls return a binary encoding by default; for JSON, send Accept: "+codec.RecordsType)
+		httpd.Warn(w, "implicit acknowledgements can skip records behind a proxy; use the client port, 9250 by default, and send ack")
 	}
 }

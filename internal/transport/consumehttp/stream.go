@@ -43,7 +43,7 @@ func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	out := &streamOutput{responseWriter: a.newResponseWriter(w, r), timeout: a.cfg.WriteTimeout, explicit: q.Explicit}
+	out := &streamOutput{responseWriter: a.newResponseWriter(w, r), timeout: a.cfg.WriteTimeout, hasGroup: q.Group != ""}
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	events := sse.NewWriter(out)
 	events.Filtered = q.Encoding.Filter != ""
@@ -80,7 +80,7 @@ type streamOutput struct {
 	*responseWriter
 	timeout  time.Duration
 	deadline time.Time // of writes
-	explicit bool
+	hasGroup bool
 }
 
 func (o *streamOutput) Start() {
@@ -88,7 +88,7 @@ func (o *streamOutput) Start() {
 	h.Set("Content-Type", sse.MediaType)
 	h.Set("Cache-Control", "no-store")
 	h.Set("X-Accel-Buffering", "no") // disables response buffering in nginx
-	if o.explicit {
+	if o.hasGroup {
 		h.Set(ackModeHeader, explicitMode)
 	}
 	_ = o.rc.SetReadDeadline(time.Time{})
@@ -146,7 +146,7 @@ func (a *API) servePeerStream(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	if id.Group || id.Topic != core.TopicPrefix(t.ID) {
+	if id.Topic != core.TopicPrefix(t.ID) {
 		return fmt.Errorf("%w stream position: does not belong to topic %q", topology.ErrInvalid, t.Name)
 	}
 	limits, err := parseLimits(q)

@@ -47,28 +47,24 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 			return sq, fmt.Errorf("%w heartbeat %q: must be between %s and %s", topology.ErrInvalid, v, minHeartbeat, maxHeartbeat)
 		}
 	}
-	last = cmp.Or(last, q.Get("lastEventId"))
-	if sq.Explicit, err = parseAckMode(q.Get("ackMode")); err != nil {
+	if _, err := parseAckMode(q.Get("ackMode"), false); err != nil {
 		return sq, err
-	}
-	if sq.Explicit && consumerID(q) == "" {
-		return sq, fmt.Errorf("%w stream: ackMode=explicit requires a consumerId, which acks must repeat", topology.ErrInvalid)
-	}
-	if q.Get("maxUnacked") != "" {
-		if !sq.Explicit {
-			return sq, fmt.Errorf("%w stream: maxUnacked requires ackMode=explicit", topology.ErrInvalid)
-		}
-		if sq.MaxUnacked, err = parseCount(q, "maxUnacked"); err != nil {
-			return sq, err
-		}
 	}
 	if sq.Policy, err = parsePolicy(q.Get("from")); err != nil {
 		return sq, fmt.Errorf("%w from %q: must be earliest or latest, or a time such as 15m", topology.ErrInvalid, q.Get("from"))
 	}
-	switch {
-	case last == sse.AwaitedTopicID:
+	last = cmp.Or(last, q.Get("lastEventId"))
+	if last == sse.AwaitedTopicID {
 		sq.Policy = core.ResetEarliest
-	case last != "" && !sq.Explicit:
+		last = ""
+	}
+	if q.Has("group") || consumerID(q) != "" {
+		return sq, parseStreamGroup(&sq, q)
+	}
+	if q.Has("maxUnacked") {
+		return sq, core.Invalid("stream: maxUnacked requires a group")
+	}
+	if last != "" {
 		id, err := core.ParseStreamPosition(last)
 		if err != nil {
 			return sq, err
@@ -78,12 +74,6 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 		}
 		sq.Resume = &id
 	}
-	if q.Has("group") || consumerID(q) != "" {
-		return sq, parseStreamGroup(&sq, q)
-	}
-	if sq.Resume != nil && sq.Resume.Group {
-		return sq, fmt.Errorf("%w Last-Event-ID: it belongs to a stream with a group; pass the group, or omit the id", topology.ErrInvalid)
-	}
 	if sq.Partitions, err = parsePartitions(q["partition"], t); err != nil {
 		return sq, err
 	}
@@ -91,23 +81,25 @@ func parseStream(q url.Values, last string, t *topology.Topic) (sq core.StreamRe
 	return sq, parseStreamStart(&sq, q)
 }
 
-func parseStreamGroup(sq *core.StreamRequest, q url.Values) error {
+// parseStreamGroup parses the options of a stream with a group. A new group starts at the oldest record.
+func parseStreamGroup(sq *core.StreamRequest, q url.Values) (err error) {
 	for _, name := range []string{"offset", "time", "clock", "partition"} {
 		if q.Has(name) {
 			return fmt.Errorf("%w stream: %s cannot be combined with group; a group resumes at its committed offsets, and from=earliest or from=latest sets the start of a new group", topology.ErrInvalid, name)
 		}
 	}
-	if sq.Resume != nil && !sq.Resume.Group {
-		return fmt.Errorf("%w Last-Event-ID: it belongs to a stream without a group; omit the id", topology.ErrInvalid)
+	if sq.MaxUnacked, err = parseCount(q, "maxUnacked"); err != nil {
+		return err
 	}
+	sq.Policy = cmp.Or(sq.Policy, core.ResetEarliest)
 	sq.Group, sq.Consumer = cmp.Or(q.Get("group"), core.DefaultGroup), consumerID(q)
 	if err := topology.CheckName("group", sq.Group); err != nil {
 		return err
 	}
-	if sq.Consumer != "" {
-		return topology.CheckName("consumer id", sq.Consumer)
+	if sq.Consumer == "" {
+		return core.Invalid("stream: a group requires a consumerId; acknowledge events with POST /v1/consumer/commit?consumerId=ID&ack=EVENT_ID")
 	}
-	return nil
+	return topology.CheckName("consumer id", sq.Consumer)
 }
 
 // parseStreamStart parses the start of a stream without a group. The default is the end of the log.

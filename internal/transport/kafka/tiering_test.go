@@ -145,12 +145,14 @@ func TestArchivedPartitionDelaysNoOther(t *testing.T) {
 
 	consumer := newClient(t, b, kgo.ConsumeTopics("t"))
 	b.Do("PUT /v1/consumer/register?consumerId=c&group=g&topic=t&from=earliest", "", nil)
+	ack := "none"
 	poll := func() string {
-		resp, err := http.Post(b.URL+"/v1/consumer/poll?consumerId=c&wait=30s", "", nil)
+		resp, err := http.Post(b.URL+"/v1/consumer/poll?consumerId=c&wait=30s&ack="+ack, "", nil)
 		if err != nil {
 			return err.Error()
 		}
 		defer resp.Body.Close()
+		ack = resp.Header.Get("Skein-Poll-Id")
 		body, err := io.ReadAll(resp.Body)
 		return fmt.Sprint(resp.Status, string(body), err)
 	}

@@ -92,19 +92,24 @@ func TestCompactionReaders(t *testing.T) {
 			k.awaitNoLag(t, group)
 		})
 	}
-	for name, query := range map[string]string{"SSE": "", "SSE group": "&group=sse"} {
+	for name, query := range map[string]string{"SSE": "", "SSE group": "&group=sse&consumerId=sse"} {
 		t.Run(name, func(t *testing.T) {
 			r, err := (&http.Client{Timeout: 20 * time.Second}).Get(b.URL(harness.ConsumePort, "/v1/topic/table/stream?from=earliest"+query))
 			check(t, err)
 			defer r.Body.Close()
 			var got []string
+			eventID := ""
 			for lines := bufio.NewScanner(r.Body); len(got) < len(k.survivors) && lines.Scan(); {
+				if id, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
+					eventID = id
+				}
 				var record harness.Record
 				if data, ok := strings.CutPrefix(lines.Text(), "data:"); ok && json.Unmarshal([]byte(data), &record) == nil && record.Key != nil {
 					got = append(got, offsetValue(record.Offset, record.Value))
 				}
 			}
 			if k.expect(t, got); query != "" {
+				b.Must(t, 204, "POST", harness.AdminPort, "/v1/consumer/commit?consumerId=sse&ack="+eventID, "")
 				k.awaitNoLag(t, "sse")
 			}
 		})

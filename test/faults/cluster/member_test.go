@@ -102,6 +102,7 @@ func (g *crowd) wrong(format string, args ...any) {
 // slot is the place of one member: when it dies, another one or the same comes.
 func (g *crowd) slot(i int, rng *rand.Rand) {
 	id, number := "", 0
+	wasImplicit := false
 	for !g.stopped() {
 		m := &member{g: g, rng: rng, style: choose(rng, g.only...), until: time.Now().Add(100 * time.Hour)}
 		if g.life > 0 {
@@ -109,6 +110,9 @@ func (g *crowd) slot(i int, rng *rand.Rand) {
 			m.death = choose(rng, deaths...)
 		}
 		again := id != "" && m.style != styleBound && !strings.HasSuffix(id, styleBound) && rng.IntN(2) == 0
+		isImplicit := strings.HasPrefix(m.style, "implicit") || strings.HasPrefix(m.style, "manual")
+		again = again && (wasImplicit || !isImplicit) // a session never returns to implicit mode
+		wasImplicit = isImplicit
 		if !again {
 			number++
 			id = fmt.Sprintf("%s-%d.%d-%s", g.d.Group, i, number, m.style)

@@ -139,13 +139,13 @@ func (c *nginxClient) call(method, path, body string, header ...string) harness.
 	return c.finish(c.open(method, path, body, header...))
 }
 
-// pollUntilKilled is one life of a polling consumer. Registering releases open records even in
-// implicit mode, so every other life continues without it.
+// pollUntilKilled is one life of a polling consumer. Registering releases open records, so every
+// other life continues without it.
 func (c *nginxClient) pollUntilKilled() {
 	if c.kills%2 == 0 {
-		c.call("PUT", "/v1/consumer/register?consumerId=1&group=g1&topic=product-stock&onNewGroup=startFromEarliest&ackMode=explicit", "")
+		c.call("PUT", "/v1/consumer/register?consumerId=1&group=g1&topic=product-stock", "")
 	}
-	for ack := ""; !c.done(); {
+	for ack := "&ack=none"; !c.done(); {
 		resp := c.open("POST", "/v1/consumer/poll?consumerId=1&wait=1s&maxRecords=50"+ack, "", "Accept", "application/json")
 		if resp.StatusCode != http.StatusOK {
 			c.finish(resp)
@@ -172,7 +172,7 @@ func (c *nginxClient) pollUntilKilled() {
 // streamUntilKilled is one life of an SSE consumer. It dies between receiving an event and processing
 // it, and reconnects with the id of that event, as a browser would.
 func (c *nginxClient) streamUntilKilled() {
-	resp := c.open("GET", "/v1/topic/product-stock/stream?consumerId=2&group=g2&from=earliest&ackMode=explicit", "", "Last-Event-ID", c.lastEventID)
+	resp := c.open("GET", "/v1/topic/product-stock/stream?consumerId=2&group=g2", "", "Last-Event-ID", c.lastEventID)
 	defer resp.Body.Close()
 	for lines := bufio.NewScanner(resp.Body); !c.done() && lines.Scan(); {
 		switch field, value, _ := strings.Cut(lines.Text(), ": "); field {

@@ -218,7 +218,7 @@ func TestSlowReadersSlowNobody(t *testing.T) {
 		stops = append(stops,
 			readSlowly(t, b, fmt.Sprintf("POST /v1/consumer/poll?consumerId=%s&ack=none&wait=5s HTTP/1.1\r\nHost: x\r\nContent-Length: 0\r\nAccept: application/json\r\n\r\n", id)),
 			readSlowly(t, b, "GET /v1/topic/slow/stream?from=earliest HTTP/1.1\r\nHost: x\r\n\r\n"),
-			readSlowly(t, b, fmt.Sprintf("GET /v1/topic/slow/stream?group=s%d&from=earliest HTTP/1.1\r\nHost: x\r\n\r\n", i)))
+			readSlowly(t, b, fmt.Sprintf("GET /v1/topic/slow/stream?group=s%d&consumerId=s%[1]d HTTP/1.1\r\nHost: x\r\n\r\n", i)))
 	}
 	c.Broker(1).Register(t, "hoarder", "g", "slow")
 	quit := make(chan struct{})

@@ -94,11 +94,15 @@ func TestKillKeepsPositions(t *testing.T) {
 		b.Register(t, consumer, "g", "positions")
 		begun := make([]bool, partitions)
 		end := make([]int64, partitions) // of what this member was given
-		poll := func(query string) (id string) {
+		ack := "none"
+		poll := func(query string) {
 			t.Helper()
-			records, id, err := b.Poll(consumer, query)
+			records, id, err := b.Poll(consumer, query+"&ack="+ack)
 			if err != nil {
 				t.Fatal(err)
+			}
+			if id != "" {
+				ack = id
 			}
 			for _, r := range records {
 				p := r.Partition
@@ -112,18 +116,15 @@ func TestKillKeepsPositions(t *testing.T) {
 				delivered[[2]int64{int64(p), r.Offset}] = true
 				end[p] = max(end[p], r.Offset+1)
 			}
-			return id
 		}
 		for range 2 + rng.IntN(6) {
-			id := poll("wait=2s&maxRecords=700")
+			poll("wait=2s&maxRecords=700")
 			switch rng.IntN(3) {
 			case 0: // the next poll commits, some time
 			case 1: // this one commits that answer, and leaves its own open
-				if id != "" { // it had records
-					poll("maxRecords=1&ack=" + id)
-				}
+				poll("maxRecords=1")
 			case 2: // an answer here means that the commit is durable
-				b.Must(t, http.StatusNoContent, "POST", harness.ConsumePort, "/v1/consumer/commit?consumerId="+consumer, "")
+				b.Must(t, http.StatusNoContent, "POST", harness.AdminPort, "/v1/consumer/commit?consumerId="+consumer+"&ack="+ack, "")
 				for p := range end {
 					committed[p] = max(committed[p], end[p])
 				}

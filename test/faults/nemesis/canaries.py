@@ -25,7 +25,7 @@ from confluent_kafka import (
 
 from . import kafka_wire, sqs
 from .clock import now
-from .cluster import Response
+from .cluster import HTTP_PORT, POLARSTREAMS_PORT, Response
 from .history import Log
 from .transfers import RECORDS_JSON
 from .workload import KAFKA_CONFIG, Workload
@@ -134,13 +134,14 @@ class Canaries:
         path: str,
         body: dict[str, Any] | str | None = None,
         headers: dict[str, str] | None = None,
+        port: int = HTTP_PORT,
     ) -> Response:
         """Sends a request to a healthy broker. Logs it if it fails or is slow."""
         cluster = self.w.cluster
         host = self.pick_host()
         accept = RECORDS_JSON if path.startswith("/consumer/poll") else "application/json"
         began = now()
-        response = cluster.http(method, path, body, headers or {"Accept": accept}, host)
+        response = cluster.http(method, path, body, headers or {"Accept": accept}, host, port)
         seconds = now() - began
         if response.status not in (200, 204) or seconds > 2:
             outcome = f"{response.status} after {seconds:.1f} s: {str(response.body)[:400]}"
@@ -211,10 +212,12 @@ class Canaries:
         """An explicit poll counts once it is committed. An implicit one commits the one before."""
         time.sleep(self.interval_seconds / 10)
         member = f"consumerId=canary-{ack_mode}"
-        poll = self.http("POST", f"/consumer/poll?{member}&wait=1s")
+        port = HTTP_PORT if ack_mode == "explicit" else POLARSTREAMS_PORT
+        ack = "&ack=none" if ack_mode == "explicit" else ""
+        poll = self.http("POST", f"/consumer/poll?{member}{ack}&wait=1s", port=port)
         if poll.status == 409:
-            options = f"group={GROUP}-{ack_mode}&topic={TOPIC}&from=earliest&ackMode={ack_mode}"
-            self.http("PUT", f"/consumer/register?{member}&{options}")
+            options = f"group={GROUP}-{ack_mode}&topic={TOPIC}&from=earliest"
+            self.http("PUT", f"/consumer/register?{member}&{options}", port=port)
         if poll.status != 200:
             return
         if ack_mode == "explicit":

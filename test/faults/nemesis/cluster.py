@@ -22,6 +22,7 @@ from .history import History
 
 HOSTS = [f"127.0.0.{i + 1}" for i in range(6)]
 HTTP_PORT, METRICS_PORT, KAFKA_PORT = 9250, 9253, 9092
+POLARSTREAMS_PORT = 9252
 BINARY_PORT = 9254
 DATA_PORT, PEER_PORTS = "9256", "9255, 9256"
 DISK_MIB = 400
@@ -215,6 +216,7 @@ class Cluster:
         body: dict[str, Any] | str | bytes | None = None,
         headers: dict[str, str] | None = None,
         host: str | None = None,
+        port: int = HTTP_PORT,
     ) -> Response:
         """Sends one request, by default to a random broker. A dict is sent as JSON."""
         host = host or random.choice(self.hosts())
@@ -223,7 +225,7 @@ class Cluster:
             path = "/v1" + path
         if isinstance(body, dict):
             body = json.dumps(body)
-        return _request(host, HTTP_PORT, method, path, body, headers or {})
+        return _request(host, port, method, path, body, headers or {})
 
     def probe(self, i: int, path: str) -> Response:
         return _request(HOSTS[i], METRICS_PORT, "GET", path, None, {})

@@ -69,11 +69,11 @@ def http_poll(w: Workload, consumer: str) -> None:
     before = w.history.snapshot()
     poll = w.cluster.http(
         "POST",
-        f"/consumer/poll?consumerId={consumer}&wait=500ms&maxRecords=500",
+        f"/consumer/poll?consumerId={consumer}&ack=none&wait=500ms&maxRecords=500",
         headers={"Accept": "application/vnd.skein.records+json"},
     )
     if poll.status == 409:
-        options = f"group={HTTP_GROUP}&topic={EVENTS}&from=earliest&ackMode=explicit"
+        options = f"group={HTTP_GROUP}&topic={EVENTS}"
         w.cluster.http("PUT", f"/consumer/register?consumerId={consumer}&{options}&idleTimeout=10s")
     time.sleep(0.05)
     if poll.status != 200:

@@ -205,10 +205,10 @@ class Growth:
     def _http_poll(self, member: str) -> None:
         cluster = self.w.cluster
         time.sleep(0.05)
-        path = f"/consumer/poll?consumerId={member}&wait=500ms&maxRecords=100"
+        path = f"/consumer/poll?consumerId={member}&ack=none&wait=500ms&maxRecords=100"
         poll = cluster.http("POST", path, headers={"Accept": RECORDS_JSON})
         if poll.status == 409:
-            options = f"group={HTTP}&topic={TOPIC}&from=earliest&ackMode=explicit&idleTimeout=10s"
+            options = f"group={HTTP}&topic={TOPIC}&idleTimeout=10s"
             cluster.http("PUT", f"/consumer/register?consumerId={member}&{options}")
         if poll.status != 200:
             return

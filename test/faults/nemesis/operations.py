@@ -140,7 +140,8 @@ class Operations:
             contextlib.suppress(OSError, http.client.HTTPException),
             contextlib.closing(connection),
         ):
-            connection.request("GET", f"/v1/topic/{DOOMED}/stream?{member}")
+            connection.request("GET", f"/v1/topic/{DOOMED}/stream?{member}&from=latest")
+            next_ack = 0.0
             for line in connection.getresponse():
                 if not self.w.writing:
                     return
@@ -148,6 +149,10 @@ class Operations:
                     self.w.history.violate("a stream skipped records", member)
                 if line.startswith(b"data:") and line.endswith(b"\n"):
                     self.canaries.count(activity, json.loads(line[5:])["partition"])
+                if line.startswith(b"id:") and line.endswith(b"\n") and time.monotonic() > next_ack:
+                    ack = f"consumerId=canary-stream&ack={line[3:].strip().decode()}"
+                    self.canaries.http("POST", f"/consumer/commit?{ack}")
+                    next_ack = time.monotonic() + INTERVAL_SECONDS
 
     def _add_doomed_jobs(self) -> None:
         await_tick(INTERVAL_SECONDS)

@@ -136,10 +136,10 @@ def kafka_teller(w: Workload, name: str) -> None:
 def http_teller(w: Workload, name: str) -> None:
     """Polls once and books the orders. It may drop the poll, give up early, or repeat late."""
     time.sleep(0.2)
-    path = f"/consumer/poll?consumerId={name}&wait=500ms&maxRecords=200"
+    path = f"/consumer/poll?consumerId={name}&ack=none&wait=500ms&maxRecords=200"
     poll = w.cluster.http("POST", path, headers={"Accept": RECORDS_JSON})
     if poll.status == 409:
-        options = f"group={HTTP_TELLERS}&topic={ORDERS}&from=earliest&ackMode=explicit"
+        options = f"group={HTTP_TELLERS}&topic={ORDERS}"
         w.cluster.http("PUT", f"/consumer/register?consumerId={name}&{options}&idleTimeout=10s")
     if poll.status != 200:
         return

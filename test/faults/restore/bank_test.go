@@ -165,9 +165,9 @@ func (b *bank) postWithKafka(ctx context.Context, session *kgo.GroupTransactSess
 func (b *bank) postWithHTTP(ctx context.Context, broker *harness.Broker) {
 	const member = "?consumerId=teller"
 	for ctx.Err() == nil {
-		polled, pollID, err := broker.Poll("teller", "wait=100ms")
+		polled, pollID, err := broker.Poll("teller", "wait=100ms&ack=none")
 		if err != nil && wait.Sleep(ctx, 20*time.Millisecond) {
-			_, _ = broker.Do("PUT", harness.AdminPort, "/v1/consumer/register"+member+"&from=earliest&ackMode=explicit&group="+viaHTTP+"&topic="+viaHTTP, nil)
+			_, _ = broker.Do("PUT", harness.AdminPort, "/v1/consumer/register"+member+"&group="+viaHTTP+"&topic="+viaHTTP, nil)
 		}
 		var body []byte
 		for _, r := range polled {

@@ -101,9 +101,10 @@ func TestCutHasTopicsAndGroups(t *testing.T) {
 	b.Add("t", 0, client.Record{Value: []byte("1")}, client.Record{Value: []byte("2")}, client.Record{Value: []byte("3")})
 	b.Do("PATCH /v1/groups/native/config", `{"maxDeliveries":3}`, nil)
 	b.Join("native", "c1", "t")
-	b.Do("POST /v1/consumer/poll?consumerId=c1&wait=20s", "", nil)
+	var poll struct{ PollID string }
+	b.Do("POST /v1/consumer/poll?consumerId=c1&format=json&wait=20s", "", &poll)
 	b.Do("POST /v1/consumer/nack?consumerId=c1", `{"records":[{"topic":"t","partition":0,"offset":0}],"delay":"1h","reason":"why"}`, nil)
-	b.Do("POST /v1/consumer/commit?consumerId=c1", "", nil)
+	b.Do("POST /v1/consumer/commit?consumerId=c1&ack="+poll.PollID, "", nil)
 	offsets := kadm.Offsets{}
 	offsets.Add(kadm.Offset{Topic: "t", At: 2, LeaderEpoch: -1, Metadata: "note"})
 	b.must(kadm.NewClient(b.kafka()).CommitAllOffsets(t.Context(), "kafka", offsets))

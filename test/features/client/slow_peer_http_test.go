@@ -53,8 +53,8 @@ var httpSteps = []step{
 	{op: "PUT /v1/cluster/repair-rate", body: `{"bytesPerSecond":0}`, waits: reportsBrokers},
 
 	// Consumer groups
-	{op: "PUT /v1/consumer/register?consumerId=c&group=g&topic=t&from=earliest&ackMode=explicit", waits: announces},
-	{op: "POST /v1/consumer/register?consumerId=c&group=g&topic=t&from=earliest&ackMode=explicit", waits: announces},
+	{op: "PUT /v1/consumer/register?consumerId=c&group=g&topic=t", waits: announces},
+	{op: "POST /v1/consumer/register?consumerId=c&group=g&topic=t", waits: announces},
 	{op: "POST /v1/consumer/poll?consumerId=c&maxRecords=1&wait=5s"},
 	{op: "POST /v1/consumer/poll?consumerId=c&maxRecords=1&wait=5s&ack=$poll"},
 	{op: "POST /v1/consumer/heartbeat?consumerId=c"},
@@ -87,7 +87,7 @@ var httpSteps = []step{
 	{op: "DELETE /v1/groups/g/topics/t", waits: findsConsumers},
 	{op: "DELETE /v1/groups/g", waits: findsConsumers},
 
-	// Implicit acknowledgements. Only the first poll has to ask every broker.
+	// Implicit acknowledgements, on PolarStreams' port. Only the first poll has to ask every broker.
 	{op: "PUT /v1/consumer/register?consumerId=i&group=i&topic=t&from=earliest", waits: announces},
 	{op: "POST /v1/consumer/poll?consumerId=i&maxRecords=1&wait=5s", waits: findsConsumers},
 	{op: "POST /v1/consumer/poll?consumerId=i&maxRecords=1&wait=5s"},
@@ -238,6 +238,9 @@ func (r *slowPeerRun) sendHTTP(request, body string) (string, error) {
 	server := r.api
 	if request == "GET /metrics" {
 		server = server.At("http://" + r.cluster.Broker(r.healthy[0]).MetricsAddr)
+	}
+	if strings.Contains(request, "?consumerId=i") {
+		server = server.At(strings.Replace(server.Next(), ":9250", ":9252", 1))
 	}
 	admin := "Basic " + base64.StdEncoding.EncodeToString([]byte("admin:"+adminPassword))
 	response := server.Do(request, body, "Content-Type", "application/json", "Authorization", admin)

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -16,6 +17,8 @@ type consumer struct {
 	registered bool
 	lastAck    string    // the last poll id acknowledged, for a repeated request
 	last       *response // of the last poll; nil if it was empty or lost
+
+	wasSentRecords bool // since it registered; also set if a poll had no response
 }
 
 // step performs one random operation.
@@ -44,9 +47,11 @@ func (c *consumer) call(verb, query, body string) nodetest.Response {
 func (c *consumer) restart() {
 	c.release()
 	c.lastAck, c.last = "none", nil
-	query := "&topic=" + topic + "&onNewGroup=startFromEarliest&group=" + c.name
-	if c.explicit {
-		query += "&ackMode=explicit"
+	c.explicit = c.onClientPort
+	c.wasSentRecords = false
+	query := "&topic=" + topic + "&group=" + c.name
+	if !c.onClientPort {
+		query += "&onNewGroup=startFromEarliest"
 	}
 	nodetest.AwaitWithin(c.t, patience, "registration", func() bool {
 		return c.call("register", query, "").Status == http.StatusOK
@@ -72,7 +77,17 @@ func (c *consumer) chooseAck() (query string, named []record) {
 }
 
 func (c *consumer) randomPoll() {
-	query, _ := c.chooseAck()
+	query := ""
+	// Any other ack would end implicit mode, so most polls in that mode have none.
+	switch {
+	case c.explicit || c.oneIn(6):
+		query, _ = c.chooseAck()
+	case c.oneIn(4):
+		query = "&ack=none"
+		c.release()
+	default:
+		c.ackImplicitly()
+	}
 	if query == "" || c.oneIn(2) {
 		c.release()
 	}
@@ -97,6 +112,7 @@ func (c *consumer) randomPoll() {
 // poll sends a poll and checks its records. It returns nil if there are none.
 func (c *consumer) poll(query string) *response {
 	reply := c.call("poll", query, "")
+	c.observeMode(query, reply)
 	if reply.Status != http.StatusOK {
 		c.recoverFrom(reply)
 		return nil
@@ -115,6 +131,25 @@ func (c *consumer) poll(query string) *response {
 	c.logf("    %s: %v", r.id, r.records)
 	c.must(c.checkDelivery(r.records))
 	return r
+}
+
+// observeMode checks rule 4, and ends implicit mode after a successful poll that named a response.
+func (c *consumer) observeMode(query string, reply nodetest.Response) {
+	hasAck := strings.Contains(query, "&ack=")
+	namesResponse := strings.Contains(query, "&ahead=") || hasAck && !strings.Contains(query, "&ack=none")
+	switch reply.Status {
+	case http.StatusBadRequest:
+		if hasAck || !c.wasSentRecords {
+			c.t.Fatal("a poll was rejected although it owed no ack")
+		}
+	case http.StatusNoContent:
+		c.explicit = c.explicit || namesResponse
+	case http.StatusOK:
+		c.explicit = c.explicit || namesResponse
+		c.wasSentRecords = true
+	default:
+		c.wasSentRecords = true
+	}
 }
 
 // recoverFrom handles the failure of a request that releases records. An implicit-mode consumer no

@@ -3,7 +3,7 @@
 // consumer group, and each request goes to a random broker.
 //
 //	go test ./test/features/delivery -tags integration                 quick subset
-//	go test ./test/features/delivery -sequences 5000                   full run
+//	go test ./test/features/delivery -sequences 5000 -first 1000000    full run, on fresh seeds
 //	go test ./test/features/delivery -tags faults -run BrokerKills     on processes that are killed
 //	go test ./test/features/delivery -sequences 5000 -run /implicit-42$   one seed
 //

@@ -23,6 +23,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 func TestContractAcrossBrokerKills(t *testing.T) {
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_LAG_REFRESH": "0", "SKEIN_FLUSH": "interval"}})
 	api := nodetest.ConnectAPI(t, c.URLs)
+	polar := api.OnPolarStreamsPort()
 	fillTopic(api)
 	var (
 		running sync.WaitGroup
@@ -35,7 +36,7 @@ func TestContractAcrossBrokerKills(t *testing.T) {
 		running.Go(func() {
 			for !stop.Load() {
 				seed := started.Add(1) - 1
-				t.Run(sequenceName(seed), func(t *testing.T) { runSequence(t, api, seed) })
+				t.Run(sequenceName(seed), func(t *testing.T) { runSequence(t, api, polar, seed) })
 			}
 		})
 	}

@@ -6,11 +6,12 @@ import (
 )
 
 // The delivery contract is that a commit never passes a record that the consumer did not
-// acknowledge. A consumer observes it as three rules:
+// acknowledge. A consumer observes it as four rules:
 //
 //  1. A poll skips only records that were acknowledged or nacked, or that the consumer still holds.
 //  2. Every record is delivered until it is acknowledged. A nack is not an acknowledgement.
 //  3. After a successful commit that named a record, only a nack has it delivered again.
+//  4. A poll is rejected only if it has no ack, and the consumer was sent records since it registered.
 //
 // Duplicates are otherwise allowed. The methods of member define what acknowledges a record. The
 // model knows nothing about brokers, because the contract does not depend on which one is asked.
@@ -59,7 +60,7 @@ type response struct {
 // member is the model of one consumer.
 type member struct {
 	group    *group
-	explicit bool
+	explicit bool        // false on PolarStreams' port, until the consumer is known to have left implicit mode
 	held     []*response // received and neither acknowledged nor released, oldest first
 	lost     []record    // of the last response, if it reached a proxy but not the consumer
 }

@@ -14,7 +14,10 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-var sequences = flag.Uint64("sequences", 120, "number of random sequences; their seeds count from 0")
+var (
+	sequences = flag.Uint64("sequences", 120, "number of random sequences")
+	first     = flag.Uint64("first", 0, "seed of the first sequence")
+)
 
 const (
 	topic       = "orders"
@@ -26,8 +29,10 @@ const (
 func TestContract(t *testing.T) {
 	integration.Simulation(t)
 	scenarios := map[string]nodetest.Scenario{}
-	for seed := range *sequences {
-		scenarios[sequenceName(seed)] = func(t testing.TB, c *nodetest.Cluster) { runSequence(t, c.API(t), seed) }
+	for seed := *first; seed < *first+*sequences; seed++ {
+		scenarios[sequenceName(seed)] = func(t testing.TB, c *nodetest.Cluster) {
+			runSequence(t, c.API(t), c.API(t).OnPolarStreamsPort(), seed)
+		}
 	}
 	start := func(t *testing.T) *nodetest.Cluster {
 		c := nodetest.StartCluster(t, 3, "--lag-refresh=0")
@@ -53,10 +58,14 @@ func sequenceName(seed uint64) string {
 	return fmt.Sprintf("%s-%d", []string{"implicit", "explicit"}[seed%2], seed)
 }
 
-// runSequence uses explicit mode for odd seeds.
-func runSequence(t testing.TB, api *nodetest.API, seed uint64) {
-	s := &sequence{t: t, api: api, name: sequenceName(seed), rand: rand.New(rand.NewPCG(seed, 0))}
-	s.run(seed%2 == 1)
+// runSequence uses the client port for odd seeds, and PolarStreams' port for even ones.
+func runSequence(t testing.TB, client, polar *nodetest.API, seed uint64) {
+	s := &sequence{t: t, api: polar, name: sequenceName(seed), rand: rand.New(rand.NewPCG(seed, 0))}
+	if seed%2 == 1 {
+		s.api = client
+		s.onClientPort = true
+	}
+	s.run()
 }
 
 // sequence is the life of one consumer group. It sends one request at a time.
@@ -69,9 +78,11 @@ type sequence struct {
 	trace  []string
 	broker string // the URL that received the last request
 	sticky bool   // rarely changes brokers, like a client with a keep-alive connection
+
+	onClientPort bool
 }
 
-func (s *sequence) run(explicit bool) {
+func (s *sequence) run() {
 	defer func() {
 		if s.t.Failed() {
 			s.t.Logf("unacknowledged: %v\n%s", s.model.owed(), strings.Join(s.trace, "\n"))
@@ -80,7 +91,7 @@ func (s *sequence) run(explicit bool) {
 	s.sticky = s.oneIn(3)
 	consumers := make([]*consumer, 1+s.rand.IntN(2))
 	for i := range consumers {
-		consumers[i] = &consumer{sequence: s, member: member{group: &s.model, explicit: explicit}, id: fmt.Sprintf("%s-%d", s.name, i)}
+		consumers[i] = &consumer{sequence: s, member: member{group: &s.model}, id: fmt.Sprintf("%s-%d", s.name, i)}
 	}
 	for range steps {
 		consumers[s.rand.IntN(len(consumers))].step()

@@ -11,7 +11,7 @@ func TestRecordsOfOnePollAreSettledOneByOne(t *testing.T) {
 	b.Create("in", 1)
 	b.Create("dlq.g", 1)
 	b.Do("POST /v1/topic/in/writes?ordered=true", `[{"record":{"value":0}},{"record":{"value":1}},{"record":{"value":2}}]`, nil)
-	b.Do("PUT /v1/consumer/register?consumerId=c&group=g&topic=in&from=earliest&ackMode=explicit", "", nil)
+	b.Do("PUT /v1/consumer/register?consumerId=c&group=g&topic=in", "", nil)
 	var poll struct{ PollID string }
 	b.Do("POST /v1/consumer/poll?consumerId=c&format=json&wait=10s", "", &poll)
 	ack := "?consumerId=c&ack=" + poll.PollID

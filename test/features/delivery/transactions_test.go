@@ -74,7 +74,7 @@ type keyValue struct{ Key, Value json.RawMessage }
 
 // poll returns ok = false if the request failed.
 func (p *pipeline) poll(id, query string) (records []keyValue, pollID string, ok bool) {
-	r, _ := p.broker().Try("POST /v1/consumer/poll?consumerId="+id+"&"+query, "", "Accept", recordsType)
+	r, _ := p.broker().Try("POST /v1/consumer/poll?consumerId="+id+"&ack=none&"+query, "", "Accept", recordsType)
 	if r.Status != http.StatusOK {
 		return nil, "", r.Status == http.StatusNoContent
 	}
@@ -148,7 +148,7 @@ func (p *pipeline) work(id string) {
 	for !p.stopWorking.Load() {
 		records, pollID, ok := p.poll(id, "wait=100ms&maxRecords=7")
 		if !ok {
-			post("/v1/consumer/register?group=billing&topic=inputs&from=earliest&ackMode=explicit&")
+			post("/v1/consumer/register?group=billing&topic=inputs&")
 		}
 		if len(records) == 0 {
 			pause()

@@ -234,7 +234,7 @@ func (l *txnLog) readPaths() map[string]readPath {
 			return stream(t, l.Broker(broker), topic+"/stream?from=earliest", n, func() {})
 		},
 		"group stream": func(t *testing.T, broker int, topic string, _ int64, n int) []string {
-			return stream(t, l.Broker(broker), topic+"/stream?from=earliest&group="+rand.Text(), n, func() {})
+			return stream(t, l.Broker(broker), topic+"/stream?group="+rand.Text()+"&consumerId="+rand.Text(), n, func() {})
 		},
 		"console": func(t *testing.T, broker int, topic string, _ int64, _ int) []string {
 			page := l.Broker(broker).Must(t, http.StatusOK, "GET", harness.AdminPort, "/ui/topic?from=oldest&topic="+topic, "")
@@ -451,11 +451,7 @@ func (l *txnLog) checkWakeUps(stable int64, brokers []int, commit func()) {
 				return get("GET", fmt.Sprintf("/v1/topic/t/partitions/0/records?wait=30s&offset=%d", stable))
 			},
 			"poll": func() []string {
-				labels := get("POST", "/v1/consumer/poll?wait=30s&consumerId="+id)
-				if len(labels) == 1 { // one batch at a time
-					labels = append(labels, poll(t, b, id, 1)...)
-				}
-				return labels
+				return get("POST", "/v1/consumer/poll?wait=30s&consumerId="+id)
 			},
 			"stream": func() []string { return stream(t, b, "t/stream", len(want), func() { ready <- struct{}{} }) },
 			"fetch": func() []string {

@@ -29,23 +29,25 @@ type reader interface {
 type member struct {
 	*order
 	w        *world
+	polls    *world // w, on the port of the member's ack mode
 	explicit bool
 	open     []record
 	openID   string
 }
 
 func newMember(w *world, group string, explicit bool) *member {
-	m := &member{order: newOrder(w.t, group), w: w, explicit: explicit}
+	m := &member{order: newOrder(w.t, group), w: w, polls: w, explicit: explicit}
+	if !explicit {
+		polar := *w
+		polar.API = w.OnPolarStreamsPort()
+		m.polls = &polar
+	}
 	m.join()
 	return m
 }
 
 func (m *member) join() {
-	options := "from=earliest"
-	if m.explicit {
-		options += "&ackMode=explicit"
-	}
-	m.w.join(m.reader, options)
+	m.w.join(m.reader, "")
 	m.open = nil
 }
 
@@ -58,8 +60,10 @@ func (m *member) step(rng *rand.Rand) {
 	case rng.IntN(6) > 0:
 		m.ack(m.open...)
 		options += "&ack=" + m.openID
+	default:
+		options += "&ack=none"
 	}
-	records, response := m.w.poll(m.reader, options)
+	records, response := m.polls.poll(m.reader, options)
 	for _, r := range records {
 		m.deliver(r)
 	}

@@ -24,8 +24,6 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-const explicit = "from=earliest&ackMode=explicit"
-
 func TestT9Readers(t *testing.T) {
 	integration.Simulation(t)
 	start := func(t *testing.T) *nodetest.Cluster {
@@ -101,7 +99,7 @@ func soonAfter(t testing.TB, finish func(), next func() []record) {
 
 func stuckGroup(t testing.TB, c *nodetest.Cluster) {
 	w := split(t, c, "stuck-group")
-	w.join("stuck", explicit)
+	w.join("stuck", "")
 	records, first := w.poll("stuck", "wait=1s")
 	expectValues(t, records, 1)
 	records, _ = w.poll("stuck", "wait=15s&ack=none&ahead="+pollID(first))
@@ -150,7 +148,7 @@ func trailingMarker(t testing.TB, c *nodetest.Cluster) {
 	time.Sleep(time.Second) // until the last marker is written
 	w.grow(2)
 	w.write(key)
-	w.join("marker", explicit)
+	w.join("marker", "")
 	records, first := w.poll("marker", "wait=1s")
 	expectValues(t, records, 1)
 	next := "wait=1s&ack=none&ahead=" + pollID(first)
@@ -165,7 +163,7 @@ func trailingMarker(t testing.TB, c *nodetest.Cluster) {
 func nackedRecord(t testing.TB, c *nodetest.Cluster) {
 	w := split(t, c, "nacked")
 	w.insist("PATCH /v1/groups/nacked/config", `{"retryDelay":"1m","retryDelayMax":"1m"}`)
-	w.join("nacked", explicit)
+	w.join("nacked", "")
 	records, first := w.poll("nacked", "wait=1s")
 	expectValues(t, records, 1)
 	w.insist("POST /v1/consumer/nack?consumerId=nacked&ack="+pollID(first), "")
@@ -179,13 +177,13 @@ func seekOfOnePartition(t testing.TB, c *nodetest.Cluster) {
 	w := split(t, c, "crashed")
 	w.write(w.movingKey())
 	w.insist("PATCH /v1/groups/crashed/config", `{"countTimeouts":true}`)
-	w.join("crashed", explicit)
+	w.join("crashed", "")
 	records, response := w.poll("crashed", "wait=2s")
 	expectValues(t, records, 1)
 	records, _ = w.poll("crashed", "wait=2s&ack="+pollID(response))
 	expectValues(t, records, 2, 3)
 
-	w.join("crashed", explicit)
+	w.join("crashed", "")
 	w.insist("POST /v1/groups/crashed/seek", `{"topic":"crashed","partition":0,"to":"earliest","force":true}`)
 	records, response = w.poll("crashed", "wait=2s")
 	expectValues(t, records, 1)
@@ -196,7 +194,7 @@ func seekOfOnePartition(t testing.TB, c *nodetest.Cluster) {
 func groupAtTheEnd(t testing.TB, c *nodetest.Cluster) {
 	w := split(t, c, "late")
 	time.Sleep(2 * time.Second) // a new group tolerates that much clock skew
-	w.join("late", "from=latest&ackMode=explicit")
+	w.join("late", "from=latest")
 	w.write(w.movingKey())
 	records, _ := w.poll("late", "wait=0s")
 	expectValues(t, records, 3)
@@ -244,7 +242,7 @@ func goConsumer(t testing.TB, c *nodetest.Cluster) {
 
 func stream(t testing.TB, c *nodetest.Cluster) {
 	w := grownTwice(t, c, "streamed")
-	response, err := c.HTTP.Get(c.URL(0) + "/v1/topic/streamed/stream?group=streamed&consumerId=streamed&from=earliest")
+	response, err := c.HTTP.Get(c.URL(0) + "/v1/topic/streamed/stream?group=streamed&consumerId=streamed")
 	if err != nil || response.StatusCode != http.StatusOK {
 		t.Fatal(response, err)
 	}
@@ -252,15 +250,20 @@ func stream(t testing.TB, c *nodetest.Cluster) {
 	defer time.AfterFunc(time.Minute, func() { response.Body.Close() }).Stop()
 
 	o := newOrder(t, "the stream")
+	eventID := ""
 	for lines := bufio.NewScanner(response.Body); !o.hasAll(w.written); {
 		if !lines.Scan() {
 			t.Fatalf("the stream ended after %v", o.acked)
+		}
+		if id, isID := strings.CutPrefix(lines.Text(), "id: "); isID {
+			eventID = id
 		}
 		var r record
 		text, isData := strings.CutPrefix(lines.Text(), "data:")
 		if isData && json.Unmarshal([]byte(text), &r) == nil && r.Key != "" {
 			o.deliver(r)
 			o.ack(r)
+			w.insist("POST /v1/consumer/commit?consumerId=streamed&ack="+eventID, "")
 		}
 	}
 }
@@ -294,7 +297,7 @@ func purge(t testing.TB, c *nodetest.Cluster) {
 
 func settingTurnedOff(t testing.TB, c *nodetest.Cluster) {
 	w := split(t, c, "off")
-	w.join("off", explicit)
+	w.join("off", "")
 	records, first := w.poll("off", "wait=1s")
 	expectValues(t, records, 1)
 	turnOff := func() { w.insist("PATCH /v1/topics/off", `{"config":{"keepKeyOrder":false}}`) }
@@ -308,13 +311,13 @@ func TestT9CommitCountsOnceItIsDurable(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
 		w := split(t, nodetest.StartCluster(t, 1, "--commit-interval=5s"), "t")
-		w.join("group", explicit)
+		w.join("group", "")
 		time.Sleep(6 * time.Second) // past the flush that follows the registration
 		records, first := w.poll("group", "wait=1s")
 		expectValues(t, records, 1)
 		records, _ = w.poll("group", "wait=3s&ack="+pollID(first))
 		expectValues(t, records)
-		records, _ = w.poll("group", "wait=3s")
+		records, _ = w.poll("group", "wait=3s&ack=none")
 		expectValues(t, records, 2)
 	})
 }

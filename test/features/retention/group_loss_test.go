@@ -27,7 +27,11 @@ func (c *cluster) nativeGroup(name string) consumerGroup {
 		api := c.api.At(c.URL(0))
 		member := "?consumerId=" + name
 		api.Want(200, "PUT /v1/consumer/register"+member+"&onNewGroup=startFromEarliest&group="+name+"&topic="+name, "")
-		for api.Do("POST /v1/consumer/poll"+member, "").Status == 200 {
+		r := api.Do("POST /v1/consumer/poll"+member, "")
+		for r.Status == 200 {
+			ack := "&ack=" + r.Header.Get("Skein-Poll-Id")
+			api.Want(204, "POST /v1/consumer/commit"+member+ack, "")
+			r = api.Do("POST /v1/consumer/poll"+member, "")
 		}
 		api.Want(200, "POST /v1/consumer/goodbye"+member, "")
 	}}

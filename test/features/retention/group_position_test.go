@@ -69,14 +69,16 @@ func TestStoppedGroupHasAPositionInAddedPartitions(t *testing.T) {
 
 		c.ok("PUT /v1/consumer/register?consumerId=back&group=native&topic=native", "")
 		var skipped []string
+		ack := "none"
 		for range 6 {
-			r := c.ok("POST /v1/consumer/poll?consumerId=back&wait=1s", "")
+			r := c.ok("POST /v1/consumer/poll?consumerId=back&wait=1s&ack="+ack, "")
+			ack = r.Header.Get("Skein-Poll-Id")
 			skipped = append(skipped, r.Header.Values("Skein-Skipped")...)
 		}
 		if len(skipped) == 0 {
 			c.t.Error("no poll names the lost records")
 		}
-		c.ok("POST /v1/consumer/goodbye?consumerId=back", "")
+		c.ok("POST /v1/consumer/goodbye?consumerId=back&ack="+ack, "")
 		c.wantLoss("native", 6)
 	}, "--lag-stop-most=30s")
 }

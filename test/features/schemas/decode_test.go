@@ -59,7 +59,7 @@ func TestEveryBrokerDecodes(t *testing.T) {
 		return complete(polled)
 	})
 
-	for _, query := range []string{"", "&group=streams"} {
+	for _, query := range []string{"", "&group=streams&consumerId=s"} {
 		resp, err := httpClient.Get(b.URL(harness.AdminPort, "/v1/topic/orders/stream?decode=true&from=earliest"+query))
 		check(t, err)
 		output := ""

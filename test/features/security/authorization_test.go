@@ -178,7 +178,7 @@ func TestAuthorizationThroughANonLeader(t *testing.T) {
 		admin(t).expect(200, path, record+`{"topic":"tx-in","value":1}`)
 		u := user(t, "processor", "read topic tx-in", "read group tx", "write topic tx-out", "write topic tx-absent")
 		thief := user(t, "thief", "read topic tx-in", "read group tx", "write topic tx-out")
-		u.expect(200, register+"consumerId=tx&group=tx&topic=tx-in&from=earliest&ackMode=explicit", "")
+		u.expect(200, register+"consumerId=tx&group=tx&topic=tx-in", "")
 		poll := u.open("POST /v1/consumer/poll?consumerId=tx&wait=20s", "")
 		u.read(poll)
 		ack := path + "?consumerId=tx&ack=" + poll.Header.Get("Skein-Poll-Id")
@@ -194,7 +194,7 @@ func TestAuthorizationThroughANonLeader(t *testing.T) {
 
 	t.Run("consumer ids are private", func(t *testing.T) {
 		owner, other := user(t, "owner", "read topic orders", "read group g"), user(t, "other", "read topic orders", "read group g")
-		owner.expect(200, register+"consumerId=c&group=g&topic=orders", "")
+		owner.expect(200, register+"consumerId=c&group=g&topic=orders&from=latest", "")
 		for _, other.broker = range cluster.Live() {
 			other.expect(400, register+"consumerId=c&group=g&topic=orders", "")
 			other.expect(400, register, `{"id":"c","group":"g","topics":["orders"]}`)
@@ -206,8 +206,11 @@ func TestAuthorizationThroughANonLeader(t *testing.T) {
 		}
 		owner.expect(204, "POST /v1/consumer/poll?consumerId=c&wait=300ms", "") // parks a poll at the leader
 		admin(t).expect(200, produce, "1")
-		owner.expect(200, "POST /v1/consumer/poll?consumerId=c&wait=10s", "")
-		owner.expect(204, "POST /v1/consumer/nack?consumerId=c", "")
+		poll := owner.open("POST /v1/consumer/poll?consumerId=c&wait=10s", "")
+		if body := owner.read(poll); poll.StatusCode != 200 {
+			t.Fatalf("poll: %s: %s", poll.Status, body)
+		}
+		owner.expect(204, "POST /v1/consumer/nack?consumerId=c&ack="+poll.Header.Get("Skein-Poll-Id"), "")
 	})
 
 	t.Run("group administration", func(t *testing.T) {
@@ -230,8 +233,8 @@ func TestAuthorizationThroughANonLeader(t *testing.T) {
 
 	t.Run("revocation", func(t *testing.T) {
 		u := user(t, "leaver", "read topic orders", "read group *")
-		u.expect(200, register+"consumerId=l&group=polled&topic=orders", "")
-		streams := []*http.Response{u.open("GET /v1/topic/orders/stream", ""), u.open("GET /v1/topic/orders/stream?group=streamed", "")}
+		u.expect(200, register+"consumerId=l&group=polled&topic=orders&from=latest", "")
+		streams := []*http.Response{u.open("GET /v1/topic/orders/stream", ""), u.open("GET /v1/topic/orders/stream?group=streamed&consumerId=s&from=latest", "")}
 		admin(t).expect(200, produce, "1")
 		for _, s := range streams {
 			for lines := bufio.NewScanner(s.Body); !strings.HasPrefix(lines.Text(), "data:"); {
@@ -240,7 +243,11 @@ func TestAuthorizationThroughANonLeader(t *testing.T) {
 				}
 			}
 		}
-		u.expect(200, "POST /v1/consumer/poll?consumerId=l&wait=10s", "")
+		poll := u.open("POST /v1/consumer/poll?consumerId=l&wait=10s", "")
+		if body := u.read(poll); poll.StatusCode != 200 {
+			t.Fatalf("poll: %s: %s", poll.Status, body)
+		}
+		u.expect(204, "POST /v1/consumer/commit?consumerId=l&ack="+poll.Header.Get("Skein-Poll-Id"), "")
 		revoke := time.AfterFunc(200*time.Millisecond, func() { // during the next poll
 			resp, err := http.Post(root.url("/v1/acls/remove"), "application/json", strings.NewReader(aclBody("leaver", "read topic orders")))
 			if err == nil {

@@ -179,7 +179,7 @@ func (p *probe) testRevocation(t *testing.T) {
 				}
 			})
 		}
-		for _, query := range []string{"", "?group=app-streams"} {
+		for _, query := range []string{"", fmt.Sprint("?group=app-streams&consumerId=s", i)} {
 			resp, err := l.open(addr, "GET /v1/topic/app-idle/stream"+query, "")
 			if err != nil || resp.StatusCode != 200 {
 				t.Fatal(resp, err)

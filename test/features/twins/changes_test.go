@@ -251,7 +251,7 @@ const neighbor = "neighbor"
 func (w *twin) runNeighbor() {
 	w.change("POST /v1/topic/neighbor/messages?split=lines", strings.Repeat("1\n", 500))
 	const member = "?consumerId=neighbor"
-	w.change("PUT /v1/consumer/register"+member+"&group=neighbor&topic=neighbor&from=earliest&ackMode=explicit&idleTimeout=1h", "")
+	w.change("PUT /v1/consumer/register"+member+"&group=neighbor&topic=neighbor&idleTimeout=1h", "")
 	r := w.send("POST /v1/consumer/poll"+member+"&ack=none&maxRecords=20&wait=1s", "", "Accept", jsonRecords)
 	w.send("POST /v1/consumer/nack"+member+"&ack="+r.Header.Get("Skein-Poll-Id"), `{"delay":"1h"}`)
 }

@@ -106,7 +106,7 @@ type httpMember struct{ group, topic, from string }
 func (m httpMember) id() string { return "consumerId=" + m.group + "-member" }
 
 func (m httpMember) register(w *twin) {
-	const format = "PUT /v1/consumer/register?%s&group=%s&topic=%s&from=%s&ackMode=explicit&idleTimeout=1h"
+	const format = "PUT /v1/consumer/register?%s&group=%s&topic=%s&from=%s&idleTimeout=1h"
 	w.send(fmt.Sprintf(format, m.id(), m.group, m.topic, m.from), "")
 }
 

@@ -163,28 +163,26 @@ func produceTo(t testing.TB, b *harness.Broker, topic, key string, values ...str
 func TestBinaryPoll(t *testing.T) { onEach(t, testBinaryPoll) }
 
 func testBinaryPoll(t *testing.T, b *harness.Broker) {
-	for _, port := range []int{harness.AdminPort, harness.ConsumePort} {
-		topic := fmt.Sprintf("poll-%d", port)
-		b.CreateTopic(t, topic, 3, "")
-		produceTo(t, b, topic, "123", `{"a":1}`, "not json", "\xff\x00bytes")
-		register(t, b, topic, topic, earliest, topic)
+	const topic = "poll-binary"
+	b.CreateTopic(t, topic, 3, "")
+	produceTo(t, b, topic, "123", `{"a":1}`, "not json", "\xff\x00bytes")
+	register(t, b, topic, topic, earliest, topic)
 
-		var got []item
-		for range 3 {
-			items := unpack(t, http1(t, b, port, "POST", "/v1/consumer/poll?wait=5s&consumerId="+topic, ""))
-			if len(items) != 1 {
-				t.Fatalf("%d items in a poll of one partition, for requests that came one after the other (0.13)", len(items))
-			}
-			got = append(got, items[0])
+	var got []item
+	for range 3 {
+		items := unpack(t, http1(t, b, harness.ConsumePort, "POST", "/v1/consumer/poll?wait=5s&consumerId="+topic, ""))
+		if len(items) != 1 {
+			t.Fatalf("%d items in a poll of one partition, for requests that came one after the other (0.13)", len(items))
 		}
-		for i, want := range []string{`{"a":1}`, "not json", "\xff\x00bytes"} {
-			it := got[i]
-			if it.topic != topic || it.token != -9223372036854775808 || it.index != 0 || it.version < 1 || it.start != int64(i) {
-				t.Errorf("item %d is %+v", i, it)
-			}
-			if len(it.records) != 1 || it.records[0].body != want || it.records[0].micros%1000 != 0 || it.records[0].micros < 1e15 {
-				t.Errorf("records of item %d: %+v, want %q", i, it.records, want)
-			}
+		got = append(got, items[0])
+	}
+	for i, want := range []string{`{"a":1}`, "not json", "\xff\x00bytes"} {
+		it := got[i]
+		if it.topic != topic || it.token != -9223372036854775808 || it.index != 0 || it.version < 1 || it.start != int64(i) {
+			t.Errorf("item %d is %+v", i, it)
+		}
+		if len(it.records) != 1 || it.records[0].body != want || it.records[0].micros%1000 != 0 || it.records[0].micros < 1e15 {
+			t.Errorf("records of item %d: %+v, want %q", i, it.records, want)
 		}
 	}
 

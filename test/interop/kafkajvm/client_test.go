@@ -55,9 +55,9 @@ func TestClient(t *testing.T) {
 	if records := c.records("orders"); len(records) != 2 || records[1].Offset != 1 {
 		t.Errorf("got %+v, want two records in one partition", records)
 	}
-	c.curl("/v1/consumer/register?consumerId=c&group=curl&topic=orders&from=earliest&ackMode=explicit", "-XPUT")
+	c.curl("/v1/consumer/register?consumerId=c&group=curl&topic=orders", "-XPUT")
 	l.Await("curl receives Java's record", func() bool {
-		return strings.Contains(c.curl("/v1/consumer/poll?consumerId=c&wait=5s", "-XPOST"), `{"from":"java"}`)
+		return strings.Contains(c.curl("/v1/consumer/poll?consumerId=c&ack=none&wait=5s", "-XPOST"), `{"from":"java"}`)
 	})
 
 	// The group resumes at its committed offsets.

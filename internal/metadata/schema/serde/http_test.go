@@ -123,8 +123,10 @@ var readers = map[string]func(a api, topic string, n int) []record{
 		}
 		return all
 	},
-	"stream":       func(a api, topic string, n int) []record { return a.stream(topic, "", n) },
-	"group stream": func(a api, topic string, n int) []record { return a.stream(topic, "&group=stream-"+topic, n) },
+	"stream": func(a api, topic string, n int) []record { return a.stream(topic, "", n) },
+	"group stream": func(a api, topic string, n int) []record {
+		return a.stream(topic, "&group=stream-"+topic+"&consumerId=stream-"+topic, n)
+	},
 }
 
 func (a api) stream(topic, query string, n int) (all []record) {
@@ -427,7 +429,7 @@ func TestUndecodableRecordsDoNotBlock(t *testing.T) {
 	a.do(200, "PUT /v1/consumer/register?onNewGroup=startFromEarliest&consumerId=c&group=g&topic=mixed", "")
 	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1", "", "Accept: application/json"), `"values":[{"id":1}]`)
 	a.do(204, "POST /v1/consumer/nack?consumerId=c", `{"records":[{"topic":"mixed","partition":0,"offset":0}],"delay":"0s"}`)
-	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1&wait=30s", ""), `"deliveries":2`, `"value":{"id":1}`)
+	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&ack=none&maxRecords=1&wait=30s", ""), `"deliveries":2`, `"value":{"id":1}`)
 }
 
 func TestLookupsHoldNoReadMemory(t *testing.T) {
