@@ -279,16 +279,6 @@ func (cm *committer) revokedIn(ses *session, a *response) (revoked []delivery) {
 	return revoked
 }
 
-// commitIfReceived commits the last direct response in memory if the client is known to have it.
-func (cm *committer) commitIfReceived(ses *session) {
-	g := ses.group
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if a := ses.latest; a != nil && a.received(nil) {
-		_, _ = cm.commitResponses(ses, a, offsets.ByPoll)
-	}
-}
-
 // commitRetry settles the retry in d unless it was nacked again. The caller holds group.mu and has
 // called checkHeld.
 func (cm *committer) commitRetry(ses *session, d *delivery, why offsets.Reason) {

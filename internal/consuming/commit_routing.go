@@ -211,9 +211,6 @@ func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forge
 	return id, peer, true, nil
 }
 
-// errNotReceived rejects a commit without a poll id while receipt of the response is unconfirmed.
-var errNotReceived = fmt.Errorf("commit: cannot confirm that the client received the last response; pass its Skein-Poll-Id as ack: %w", topology.ErrUnavailable)
-
 // errResponseGone rejects a commit or nack of a response that no broker can account for.
 var errResponseGone = fmt.Errorf("%w: no broker holds the response; poll again to receive its uncommitted records", core.ErrUnknownPoll)
 
@@ -223,21 +220,6 @@ func ignoreConflict(err error) error {
 		return nil
 	}
 	return err
-}
-
-// hasDirectResponse reports whether this broker's latest open response went directly to the consumer
-// and is not stale. For a proxied response, only the proxying broker knows whether it arrived.
-func (ses *session) hasDirectResponse() bool {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	return ses.latest != nil && !ses.latest.proxied && !ses.latest.stale
-}
-
-// relayedIsStale reports whether the relayed response can no longer be committed implicitly.
-func (ses *session) relayedIsStale() bool {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	return ses.relayed != nil && ses.relayed.stale
 }
 
 // forgetRelayed clears the relayed response if it has the given poll id.

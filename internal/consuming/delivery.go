@@ -2,12 +2,10 @@ package consuming
 
 import (
 	"cmp"
-	"context"
 	"slices"
 	"strconv"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -58,13 +56,6 @@ const (
 	writing responseState = iota
 	written               // completely
 )
-
-// received reports whether the client is known to have a. That requires a direct response that is
-// fully written and not stale, and either a request on the same connection or confirmation of all
-// bytes on the original one (D5). The caller holds group.mu.
-func (a *response) received(conn core.Conn) bool {
-	return a.state == written && !a.proxied && !a.stale && (a.conn == conn || a.conn == nil || a.conn.Received())
-}
 
 // pollID returns the id of the session's nth poll.
 func (u *unacked) pollID(n uint64) string { return u.pollIDPrefix + "-" + strconv.FormatUint(n, 10) }
@@ -295,45 +286,6 @@ func (u *unacked) extendLastDelivery(sub *subscription, p topology.Partition, c 
 	return false
 }
 
-// writeGrace is how long a poll or commit waits for the write of the previous response to finish.
-// The client's next request can arrive before the writing goroutine has returned.
-const writeGrace = time.Second
-
-// receiveGrace is how long a request on a different connection waits for the TCP ACK of the
-// previous response. Delayed ACKs take 40 ms, and longer on slow networks.
-const receiveGrace = 300 * time.Millisecond
-
-// awaitReceipt waits briefly for confirmation that the client has the response in slot, which is
-// ses.latest or ses.relayed. It fails only if ctx ends. The caller holds group.mu, which is released
-// while waiting.
-func (ses *session) awaitReceipt(ctx context.Context, slot **response) error {
-	g := ses.group
-	if a := *slot; a != nil && a.state == writing {
-		g.mu.Unlock()
-		err := a.awaitWritten(ctx)
-		g.mu.Lock()
-		if err != nil {
-			return err
-		}
-	}
-	if a := *slot; a != nil && a.state == written && !a.proxied && !a.stale && !a.received(core.CallerFrom(ctx).Conn) {
-		g.mu.Unlock()
-		awaitTCPAck(ctx, a.conn, receiveGrace)
-		g.mu.Lock()
-	}
-	return nil
-}
-
-// awaitTCPAck reports whether the client's TCP stack confirms all bytes written to conn within d.
-func awaitTCPAck(ctx context.Context, conn core.Conn, d time.Duration) bool {
-	for end := time.Now().Add(d); !conn.Received(); {
-		if !time.Now().Before(end) || !wait.Sleep(ctx, 10*time.Millisecond) {
-			return false
-		}
-	}
-	return true
-}
-
 // recordResult records whether the given poll returned no records.
 func (ses *session) recordResult(number uint64, records bool) {
 	ses.group.mu.Lock()
@@ -342,15 +294,4 @@ func (ses *session) recordResult(number uint64, records bool) {
 	if !records {
 		ses.empty = number
 	}
-}
-
-// awaitWritten waits up to writeGrace for the transport to finish a. Only the end of ctx is an error.
-func (a *response) awaitWritten(ctx context.Context) error {
-	select {
-	case <-a.done:
-	case <-time.After(writeGrace):
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-	return nil
 }

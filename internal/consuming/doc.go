@@ -44,8 +44,8 @@
 //   - Delivery is at least once. A committed offset passes only records that were acknowledged,
 //     have a pending retry, or cannot be delivered: damaged, outside the log, or not representable
 //     in the encoding. Only the session that holds a record can commit it, also during a handover.
-//   - In implicit mode, the next request acknowledges a response that was written completely, if
-//     it uses the same connection or the client's TCP stack has confirmed the response.
+//   - Only a request that names a response or offsets commits. PolarStreams' port is the exception,
+//     which the files implicit_*.go implement. implicit_mode.go introduces them.
 //   - Polls and commits require the leader's lease (P8). Deliveries from an earlier generation
 //     cannot be committed (F14).
 //   - A partition whose offsets are not loaded is not served. It never falls back to the reset policy.

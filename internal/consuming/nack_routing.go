@@ -1,9 +1,7 @@
 package consuming
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
@@ -23,55 +21,6 @@ func (ar *ackRouter) nack(ctx context.Context, ses *session, n core.NackRequest)
 		return ar.peers.nack(ctx, peer, ses, n)
 	}
 	return ar.commits.nack(ctx, ses, n)
-}
-
-// nackLast nacks the consumer's last response, whichever broker delivered it. A broker that missed
-// a later poll takes its own response for the last one, so the first match does not end the search:
-// every candidate is nacked. Peers skip those that they know to be superseded or overtaken.
-func (ar *ackRouter) nackLast(ctx context.Context, ses *session, n core.NackRequest) error {
-	done, err := ar.nackLastLocal(ctx, ses, n)
-	found := done && !ses.isOvertaken()
-	if err != nil || found && ses.hasLastPerBroker(ar.cfg.Now()) {
-		return err
-	}
-	r := settleRequest{consumerKey: ses.key(), Epoch: ses.currentEpoch(), Nack: &n}
-	var failed error
-	for _, res := range ar.calls.settle.AtEach(ctx, ar.cluster.Peers.Live(), r) {
-		if res.Err != nil && !errors.Is(failed, topology.ErrOutcomeUnknown) {
-			failed = fmt.Errorf("nack: %w", peerFailure(res.Broker, res.Err))
-		}
-		found = found || string(res.Value) == "true"
-	}
-	switch {
-	case found:
-		return nil
-	case done:
-		return clusterview.PartlyDone(failed)
-	}
-	return cmp.Or(failed, core.ErrUnknownPoll)
-}
-
-// nackLastLocal nacks the whole last response if this broker delivered or relayed it.
-func (ar *ackRouter) nackLastLocal(ctx context.Context, ses *session, n core.NackRequest) (done bool, err error) {
-	id, peer, remote, err := ar.locate(ctx, ses, core.Ack{Kind: core.AckLast}, false)
-	switch {
-	case err != nil:
-		return false, err
-	case remote && id == "":
-		return false, core.ErrUnknownPoll // receipt is unconfirmed
-	case remote:
-		n.Ack = id
-		err := ar.peers.nack(ctx, peer, ses, n)
-		if errors.Is(err, core.ErrStalePoll) { // it polled through other brokers since
-			ses.forgetRelayed(id)
-			return false, nil
-		}
-		return err == nil, err
-	case !ses.hasDirectResponse():
-		return false, nil
-	}
-	err = ar.commits.nack(ctx, ses, n)
-	return err == nil, err
 }
 
 // nackByLeader nacks each record at its partition's leader, which holds the open delivery.

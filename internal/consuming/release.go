@@ -2,6 +2,7 @@ package consuming
 
 import (
 	"cmp"
+	"context"
 
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -50,4 +51,42 @@ func shortenRuns(runs []*delivery, from core.PartitionOffset) error {
 		d.shortened = true
 	}
 	return nil
+}
+
+// release has the records in the open responses of ses at this broker redelivered.
+func (ar *ackRouter) release(ses *session) (hadOpen bool, _ error) {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	if ses.closed {
+		return false, core.ErrNotRegistered
+	}
+	hadOpen = len(ses.responses()) > 0
+	ses.relayed = nil
+	ses.lost = false
+	ses.peersSettled.Store(false)
+	ses.lacksLast.Store(true)
+	ar.dispatcher.countRestart(ses, core.Ack{Kind: core.AckNone})
+	ses.keepPrefetched(nil)
+	return hadOpen, nil
+}
+
+// releaseEverywhere is release at every broker.
+func (ar *ackRouter) releaseEverywhere(ctx context.Context, ses *session) error {
+	ar.advanceEpoch(ses)
+	defer ses.lacksLast.Store(false)
+	// A client that disconnects must not cancel the release. A peer that misses it releases the records at
+	// its next poll, and does not commit them (D6).
+	_, _ = ar.settlePeers(context.WithoutCancel(ctx), ses, settleRequest{Release: true})
+	_, err := ar.release(ses)
+	return err
+}
+
+// releaseDropped releases the latest response of ses if it has the given poll id.
+func (ar *ackRouter) releaseDropped(ses *session, id string) {
+	g := ses.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if a := ses.latest; a != nil && a.id == id {
+		ses.abandon(a)
+	}
 }

@@ -139,38 +139,6 @@ func (ses *session) isNewestStream(began int64) bool {
 	return began == ses.streamStart
 }
 
-// markStale excludes the open responses of ses from implicit commits, because a restarted consumer
-// has not seen what its previous process received. The caller does not hold group.mu.
-func (ses *session) markStale() {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	for _, a := range ses.responses() {
-		a.stale = true
-	}
-	if ses.relayed != nil {
-		ses.relayed.stale = true
-	}
-	ses.lastDirectPoll = time.Time{} // the client may switch brokers
-}
-
-// observeEpoch marks ses stale if epoch is newer than its own. A broker that missed a registration
-// learns of it this way, before a peer's request can commit the previous process's records.
-func (ses *session) observeEpoch(epoch int64) {
-	ses.group.mu.Lock()
-	later := epoch > ses.epoch
-	ses.epoch = max(ses.epoch, epoch)
-	ses.group.mu.Unlock()
-	if later {
-		ses.markStale()
-	}
-}
-
-func (ses *session) currentEpoch() int64 {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	return ses.epoch
-}
-
 // liveness tracks the requests of a consumer, to decide when its session expires.
 type liveness struct {
 	mu       sync.Mutex    // no other lock is acquired under it

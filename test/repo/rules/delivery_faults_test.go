@@ -10,7 +10,7 @@ func init() {
 		{"D3", "internal/consuming/commit.go", "err = cm.store.Flush(ctx, logs)", "", "TestManualCommitsAreDurable"},
 		{"D4", "internal/consuming/implicit_mode.go", " && !ses.explicit.Load()", "", "TestExplicitModeCommitsOnlyByName"},
 		{"D4", "internal/consuming/implicit_mode.go", "core.CallerFrom(ctx).ImplicitAcks && ", "", "TestPollWithoutAckIsRejectedWhileAResponseIsOpen"},
-		{"D5", "internal/consuming/delivery.go", " && (a.conn == conn || a.conn == nil || a.conn.Received())", "", "TestAnAnswerThatNobodyReadIsDeliveredAgain"},
+		{"D5", "internal/consuming/implicit_receipt.go", " && (a.conn == conn || a.conn == nil || a.conn.Received())", "", "TestAnAnswerThatNobodyReadIsDeliveredAgain"},
 		{"D6", "internal/consuming/coordinator.go", "if !needsExplicitMode(&q.PollRequest) {", "if true {", "TestExplicitModeNeverDegrades"},
 		{"D7", "internal/consuming/handover.go", "if c.isSettled() {", "if true {", "TestD7HandoverWaitsForTheOpenResponse"},
 		{"D7", "internal/consuming/proxy_fanout.go", "a.releaseAtFormerLeaders(ctx, peers)", "", "TestD7UnseenResponseDoesNotDelayAHandover"},

@@ -104,3 +104,35 @@ func (px *pollProxy) awaitDirectPolls(ctx context.Context, ses *session, q *poll
 	px.commits.commitIfReceived(ses)
 	return true
 }
+
+// observeParallelPoll records a poll at another broker and reports whether the consumer polls
+// brokers in parallel. A sequential client never has a poll waiting here at that moment.
+func (ar *ackRouter) observeParallelPoll(ses *session) bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	if ses.awaiting > 0 {
+		ses.lastParallelPoll = ar.cfg.Now()
+	}
+	return ses.pollsInParallel(ar.cfg.Now())
+}
+
+// directPollWindow returns how much longer the consumer counts as polling this broker directly, or
+// a value <= 0. since is the start of its poll at another broker; a later direct poll shows that it
+// polls both in parallel.
+func (ar *ackRouter) directPollWindow(ses *session, since time.Time) time.Duration {
+	g := ses.group
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := ar.cfg.Now()
+	switch {
+	case ses.polling > 0:
+		return directPollGrace
+	case ses.pollsInParallel(now):
+		return ses.lastDirectPoll.Add(directPollGrace).Sub(now) // above 0
+	case ses.latest == nil || ses.latest.proxied:
+		return 0 // no direct response to protect
+	case ses.lastDirectPoll.After(since):
+		return max(directPollGrace, ar.reads.Limits.Wait)
+	}
+	return ses.lastDirectPoll.Add(directPollGrace).Sub(now)
+}

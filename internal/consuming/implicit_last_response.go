@@ -1,10 +1,7 @@
 package consuming
 
 import (
-	"context"
 	"time"
-
-	"github.com/skeinmq/skein/internal/core"
 )
 
 // In implicit mode, a request without an ack refers to the consumer's last response. No broker sees
@@ -66,30 +63,49 @@ func (ar *ackRouter) advanceEpoch(ses *session) int64 {
 	return ses.epoch
 }
 
-// release has the records in the open responses of ses at this broker redelivered.
-func (ar *ackRouter) release(ses *session) (hadOpen bool, _ error) {
+// markStale excludes the open responses of ses from implicit commits, because a restarted consumer
+// has not seen what its previous process received. The caller does not hold group.mu.
+func (ses *session) markStale() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	if ses.closed {
-		return false, core.ErrNotRegistered
+	for _, a := range ses.responses() {
+		a.stale = true
 	}
-	hadOpen = len(ses.responses()) > 0
-	ses.relayed = nil
-	ses.lost = false
-	ses.peersSettled.Store(false)
-	ses.lacksLast.Store(true)
-	ar.dispatcher.countRestart(ses, core.Ack{Kind: core.AckNone})
-	ses.keepPrefetched(nil)
-	return hadOpen, nil
+	if ses.relayed != nil {
+		ses.relayed.stale = true
+	}
+	ses.lastDirectPoll = time.Time{} // the client may switch brokers
 }
 
-// releaseEverywhere is release at every broker.
-func (ar *ackRouter) releaseEverywhere(ctx context.Context, ses *session) error {
-	ar.advanceEpoch(ses)
-	defer ses.lacksLast.Store(false)
-	// A client that disconnects must not cancel the release. A peer that misses it releases the records at
-	// its next poll, and does not commit them (D6).
-	_, _ = ar.settlePeers(context.WithoutCancel(ctx), ses, settleRequest{Release: true})
-	_, err := ar.release(ses)
-	return err
+// observeEpoch marks ses stale if epoch is newer than its own. A broker that missed a registration
+// learns of it this way, before a peer's request can commit the previous process's records.
+func (ses *session) observeEpoch(epoch int64) {
+	ses.group.mu.Lock()
+	later := epoch > ses.epoch
+	ses.epoch = max(ses.epoch, epoch)
+	ses.group.mu.Unlock()
+	if later {
+		ses.markStale()
+	}
+}
+
+func (ses *session) currentEpoch() int64 {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.epoch
+}
+
+// hasDirectResponse reports whether this broker's latest open response went directly to the consumer
+// and is not stale. For a proxied response, only the proxying broker knows whether it arrived.
+func (ses *session) hasDirectResponse() bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.latest != nil && !ses.latest.proxied && !ses.latest.stale
+}
+
+// relayedIsStale reports whether the relayed response can no longer be committed implicitly.
+func (ses *session) relayedIsStale() bool {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	return ses.relayed != nil && ses.relayed.stale
 }
