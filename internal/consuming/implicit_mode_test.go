@@ -73,6 +73,7 @@ func TestExplicitModeCommitsOnlyByName(t *testing.T) {
 	}
 }
 
+// D4, D6: once a session has left implicit mode, no broker commits for it implicitly.
 func TestExplicitModeNeverDegrades(t *testing.T) {
 	for name, setup := range map[string]func(*testCluster){
 		"registration without the mode": func(r *testCluster) {

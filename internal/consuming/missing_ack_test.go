@@ -28,6 +28,7 @@ func forEachRoute(t *testing.T, fn func(t *testing.T, second *clusterBroker, id 
 	}
 }
 
+// D4: the rejection neither commits nor releases the response.
 func TestPollWithoutAckIsRejectedWhileAResponseIsOpen(t *testing.T) {
 	forEachRoute(t, func(t *testing.T, b *clusterBroker, id string) {
 		for range 2 {

@@ -436,9 +436,9 @@ func testPollIDs(t *testing.T, b *harness.Broker) {
 	if got := bodies(unpack(t, c.call("poll", "&ack=none&wait=5s"))); len(got) != 1 || got[0] != "0" {
 		t.Errorf("ack=none delivers %q, want the open records again", got)
 	}
-	second := c.call("poll", "&ack="+first.Header.Get("Skein-Poll-Id")+"&wait=5s")
+	second := c.call("poll", "&chunks=one&ack="+first.Header.Get("Skein-Poll-Id")+"&wait=5s")
 	_ = unpack(t, second)
-	last := c.call("poll", "&ack="+second.Header.Get("Skein-Poll-Id")+"&wait=5s")
+	last := c.call("poll", "&chunks=one&ack="+second.Header.Get("Skein-Poll-Id")+"&wait=5s")
 	_ = unpack(t, last)
 	if first.Header.Get("Skein-Poll-Id") == "" || first.Header.Get("Skein-Poll-Id") == last.Header.Get("Skein-Poll-Id") {
 		t.Errorf("poll ids %q and %q", first.Header.Get("Skein-Poll-Id"), last.Header.Get("Skein-Poll-Id"))
