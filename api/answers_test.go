@@ -226,7 +226,7 @@ func (s *session) topics() {
 		{"PUT " + one, "/v1/topics/fresh", nil, "", 200, `"logs":[`},
 		{"PUT " + one, "/v1/topics/fresh", nil, "", 200, `"logs":[`},
 		{"PUT " + one, "/v1/topics/__skein.fresh", nil, "", 400, "reserved"},
-		{"PATCH " + one, "/v1/topics/orders", json, `{"config":{"retentionMs":null,"retentionBytes":1000000}}`, 200, `"config":{"retentionBytes":1000000}`},
+		{"PATCH " + one, "/v1/topics/orders", json, `{"config":{"retentionMs":null,"retentionBytes":1000000}}`, 200, `"config":{"retentionBytes":1000000,"partitioner":"murmur2"}`},
 		{"PATCH " + one, "/v1/topics/orders", json, `{"config":{"retentionBytes":0}}`, 400, "must be -1"},
 		{"PATCH " + one, "/v1/topics/nothing", json, `{"config":{}}`, 404, "unknown topic"},
 		{"DELETE " + one, "/v1/topics/other", nil, "", 204, ""},

@@ -2040,8 +2040,9 @@ paths:
         A dry run returns the topic as it would be. The names of Kafka (`retention.ms`) and of topics files
         (`retention`) also work in `config`.
 
-        Adding partitions to a topic with `keepKeyOrder` pauses its writes for up to 5 seconds. After a 503, the
-        topic has its old count, but it may have the new settings.
+        Adding partitions turns on `keepKeyOrder` unless that is false, and then pauses the topic's writes for up
+        to 5 seconds. After a 503, the topic has its old count, but it may have the new settings. A compacted topic
+        that has records cannot get more partitions (409).
       requestBody:
         required: true
         content:
@@ -2063,6 +2064,10 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
+        "409":
+          description: The topic cannot get more partitions. It is compacted and has records, or is at a limit.
+          content:
+            application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -3690,7 +3695,7 @@ paths:
       description: Returns the latest 100, oldest first. Without `token` or `key`, covers the whole ring.
       parameters:
         - { name: token, in: query, description: A position on the token ring., schema: { $ref: "#/components/schemas/Token" } }
-        - { name: key, in: query, description: A partition key to hash to a token., schema: { type: string, minLength: 1, maxLength: 255 } }
+        - { name: key, in: query, description: "A key to hash to a token, as the `ring` partitioner does.", schema: { type: string, minLength: 1, maxLength: 255 } }
       responses:
         "200":
           description: The generations.
@@ -5448,7 +5453,7 @@ components:
         partitioner:
           type: string
           enum: [ring, murmur2, crc32, fnv1a]
-          description: Maps keys to partitions. Fixed at creation.
+          description: Maps keys to partitions. Fixed at creation, by default as `murmur2`. A topic without it uses `ring`.
         cleanupPolicy:
           type: string
           enum: [delete, compact, "compact,delete", none]
@@ -5471,7 +5476,9 @@ components:
             the backlog, and compaction is excluded. With false, unfinished jobs expire.
         keepKeyOrder:
           type: boolean
-          description: Whether groups and queues with key order get each key's records in order after partitions are added.
+          description: >-
+            Whether groups and queues with key order get each key's records in order after partitions are added.
+            Adding partitions sets it to true, unless it is false.
         remoteStorage:
           type: boolean
           description: Whether archived records may leave the brokers' disks. Needs `archive-url`, and excludes compaction. Defaults to true if a local retention is set.

@@ -11,9 +11,9 @@ import (
 // has that many, and fails with [ErrInvalid] if it has more. It makes one attempt, and is safe to
 // repeat.
 //
-// Existing records stay where they are, so a key's new records may be consumed before its older
-// ones, unless the topic has the setting keepKeyOrder. Without it, producers of other clients switch
-// to the new count within about 30 seconds.
+// Existing records stay where they are. Each key keeps its order, unless the topic's setting
+// keepKeyOrder is false. In that case, producers of other clients switch to the new count within
+// about 30 seconds. A compacted topic can grow only while it is empty.
 func (c *Client) GrowTopic(ctx context.Context, topic string, partitions int) error {
 	if err := checkTopic(topic); err != nil {
 		return err

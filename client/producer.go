@@ -101,8 +101,8 @@ func (cfg *ProducerConfig) validate() error {
 // idempotent: brokers deduplicate batches by producer ID and sequence number. A record that the
 // application sends again is stored again. A missing topic is created, if the brokers allow it.
 //
-// When partitions are added, keys move to other partitions. They keep their order only if the topic has
-// the setting keepKeyOrder, and the producer has neither Partitioner nor Manual.
+// When partitions are added, keys move to other partitions. They keep their order, unless the topic's
+// setting keepKeyOrder is false, or the producer has Partitioner or Manual.
 type Producer struct {
 	c      *Client
 	cfg    ProducerConfig

@@ -20,7 +20,7 @@ type TopicSettings struct {
 	// one keeps its partitions, and a warning is logged.
 	Partitions int `json:"partitions,omitempty"`
 	// Config has the fields of TopicConfig in the HTTP API, such as "segmentMs": "1d" and
-	// "keepKeyOrder": true. A value is a string, a number, a bool, a time.Duration, or nil for the default.
+	// "cleanupPolicy": "compact". A value is a string, a number, a bool, a time.Duration, or nil for the default.
 	Config map[string]any `json:"config,omitempty"`
 }
 

@@ -17,8 +17,6 @@ public final class HttpOrders {
   private static volatile boolean running = true;
 
   public static void main(String[] args) throws Exception {
-    // murmur2 puts a key in the same partition as Kafka clients do.
-    send(post("topics", "{\"name\":\"orders\",\"config\":{\"partitioner\":\"murmur2\"}}"));
     // The idempotency key prevents a retry from storing the order twice.
     check(send(post("topic/orders/messages?partitionKey=customer-7", "{\"source\":\"java-http\"}")
         .header("Idempotency-Key", UUID.randomUUID().toString())));

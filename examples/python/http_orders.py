@@ -2,14 +2,9 @@
 
 import os
 
-from skeinmq import Client, NotWritten
+from skeinmq import Client
 
 with Client(os.environ.get("SKEIN_URL", "http://127.0.0.1:9250")) as client:
-    try:  # murmur2 puts a key in the same partition as Kafka clients do
-        client.create_topic("orders", partitioner="murmur2")
-    except NotWritten as error:
-        if error.status != 409:  # it exists with another partitioner
-            raise
     client.produce("orders", {"source": "python-http"}, key="customer-7")
     client.declare_queue("python-http", "orders", from_="earliest")  # other queues read it too
     client.work("python-http", "orders", lambda job: print(job.key, job.value, flush=True))

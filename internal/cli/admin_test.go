@@ -16,7 +16,7 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -126,6 +126,12 @@ func TestTopicsApplyRefuses(t *testing.T) {
 	}
 }
 
+// partitionOf returns the partition of a key in a new topic with three partitions.
+func partitionOf(key string) int {
+	t := topology.Topic{Partitions: 3, Config: topology.TopicConfig{Partitioner: new(topology.PartitionerMurmur2)}}
+	return int(t.PartitionOfKey([]byte(key)))
+}
+
 // addDeadLetter appends a dead letter, whose original record need not exist.
 func addDeadLetter(b *nodetest.Proxy, group, topic string, partition, offset int, key, value string) {
 	r := client.Record{Value: []byte(value), Headers: []client.Header{{Name: "app", Value: []byte("shop")}}}
@@ -136,7 +142,7 @@ func addDeadLetter(b *nodetest.Proxy, group, topic string, partition, offset int
 	}
 	to := 0
 	if key != "" {
-		r.Key, to = []byte(key), token.Index(3, token.Of([]byte(key)))
+		r.Key, to = []byte(key), partitionOf(key)
 	}
 	b.Create("dlq."+group, 3)
 	b.Add("dlq."+group, to, r)
@@ -404,7 +410,7 @@ func TestTopicPartitionCountIsDecimal(t *testing.T) {
 	if out := mustRun(t, b, "", "topics", "create", "t", "-p", "010"); !strings.Contains(out, " 10 partitions") {
 		t.Errorf("create: %s", out)
 	}
-	if r := run(t, b, "", "topics", "config", "t", "-p", "0019"); !strings.Contains(r.err, "19 partitions. Adding partitions moves most keys") {
+	if r := run(t, b, "", "topics", "config", "t", "-p", "0019"); !strings.Contains(r.err, "now has 19 partitions") {
 		t.Errorf("config: %+v", r)
 	}
 }
@@ -412,7 +418,7 @@ func TestTopicPartitionCountIsDecimal(t *testing.T) {
 func TestTopicsDryRunAgreesWithApply(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)
-	mustRun(t, b, "", "topics", "create", "ring", "-p", "2")
+	mustRun(t, b, "", "topics", "create", "ring", "-p", "2", "--partitioner", "ring")
 	mustRun(t, b, "", "topics", "create", "crc", "--partitioner", "crc32")
 	for entry, code := range map[string]int{
 		"ring, partitions: 1":                  0, // a minimum

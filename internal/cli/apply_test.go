@@ -107,11 +107,11 @@ func (a *applyTest) wantText(got string, parts ...string) {
 	}
 }
 
-func TestApplyWarnsOfMovedKeysAndUnknownQueues(t *testing.T) {
+func TestApplyWarnsOfUnknownQueues(t *testing.T) {
 	a := newApplyTest(t)
 	a.apply("admin", clusterFile, 0, "--wait 1m")
-	edited := strings.NewReplacer("partitions: 2", "partitions: 4", "queues: [mailer]", "queues: [mailr]").Replace(clusterFile)
-	a.wantText(a.apply("admin", edited, 0, "--dry-run"), "topic emails moves most keys", `the queue "mailr", which neither`)
+	edited := strings.ReplaceAll(clusterFile, "queues: [mailer]", "queues: [mailr]")
+	a.wantText(a.apply("admin", edited, 0, "--dry-run"), `the queue "mailr", which neither`)
 }
 
 func TestApplyReadsChartValues(t *testing.T) {

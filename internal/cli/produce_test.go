@@ -18,7 +18,6 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/cli/command"
-	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"pgregory.net/rapid"
 )
@@ -160,7 +159,7 @@ func TestProduceReceiptsInTheOrderOfTheLines(t *testing.T) {
 	next := [3]int{}
 	for i := range 300 {
 		key := fmt.Sprintf("k%d", i)
-		p := token.Index(3, token.Of([]byte(key)))
+		p := partitionOf(key)
 		fmt.Fprintf(&lines, "%s=%d\n", key, i)
 		fmt.Fprintf(&want, "t partition %d offset %d\n", p, next[p])
 		next[p]++
@@ -191,7 +190,7 @@ func TestProduceNamesTheLinesThatAreNotStored(t *testing.T) {
 	stored, from := 0, 0
 	for i := range 13 {
 		key := fmt.Sprintf("k%d", i)
-		refused := i < 12 && token.Index(3, token.Of([]byte(key))) == 1
+		refused := i < 12 && partitionOf(key) == 1
 		if i < 12 {
 			fmt.Fprintf(&lines, "%s=%d\n", key, i)
 		}

@@ -68,9 +68,9 @@ func TestSpellingsOfOtherTools(t *testing.T) {
 	b := broker.Proxy()
 	for _, step := range []struct{ line, stdin, want string }{
 		{"topics create t -p 1 -c retention.ms=3600000 --config message.timestamp.type=LogAppendTime", "", "created"},
-		{"topics config t --set retention.bytes=-1 --json", "", `"retentionMs":3600000,"retentionBytes":-1,"timestampType":"LogAppendTime"`},
+		{"topics config t --set retention.bytes=-1 --json", "", `"retentionMs":3600000,"retentionBytes":-1,"partitioner":"murmur2","timestampType":"LogAppendTime"`},
 		{"topics apply -f -", "topics: [{name: u, config: {cleanup.policy: compact, segment.ms: 60000, partitioner: default}}]", "created"},
-		{"topics config u --json", "", `"segmentMs":60000,"cleanupPolicy":"compact"`},
+		{"topics config u --json", "", `"segmentMs":60000,"partitioner":"murmur2","cleanupPolicy":"compact"`},
 		{"produce t -H a:b -H url:http://x/?a=b -H ns:c=d", "1\n2\n", `theheaderisnamed"ns:c"`},
 		{"consume t --max-messages 1 --json", "", `[["a","b"],["url","http://x/?a=b"],["ns:c","d"]]`},
 		{"produce t --records", `{"value":"{\"id\":1}"}`, `add"text":true`},

@@ -51,7 +51,7 @@ func TestDefaults(t *testing.T) {
 		ProxyProtocol: ProxyProtocol{Ports: strings.Split(proxyPorts, ",")},
 		DataDir:       "data", FlushAlways: true, FlushInterval: 200 * time.Millisecond, SegmentBytes: 128 << 20, SegmentAge: 24 * time.Hour,
 		ScrubRate: 8 << 20, ScrubInterval: 10 * time.Minute,
-		MaxPartitions: 400000, TopicAutoCreate: true, DefaultPartitions: 12, RetentionAge: 7 * 24 * time.Hour, RetentionBytes: -1, MaxRecordBytes: 1 << 20,
+		MaxPartitions: 400000, TopicAutoCreate: true, DefaultPartitioner: "murmur2", DefaultPartitions: 12, RetentionAge: 7 * 24 * time.Hour, RetentionBytes: -1, MaxRecordBytes: 1 << 20,
 		MaxRequestBytes: 16 << 20, KafkaFrameBytes: 100 << 20, KafkaBufferedBytes: 100 << 20,
 		MemoryBudget: 64 << 20, ReadMemoryBudget: 64 << 20, Linger: 500 * time.Microsecond, IdempotencyWindow: 10 * time.Minute,
 		IdempotencyKeys:     10_000,

@@ -74,12 +74,12 @@ type Settings struct {
 
 	// What a topic has that does not say otherwise.
 
-	TopicAutoCreate    bool                 // produce creates topics
-	DefaultPartitioner topology.Partitioner // empty for auto
-	DefaultPartitions  int                  // 1 or 3·2^k; 0 where ListChanges: by the number of brokers when the topic is made
-	RetentionAge       time.Duration        // records older than this go; negative: none
-	RetentionBytes     int64                // kept per partition; negative: no bound
-	MaxRecordBytes     int                  // key, value and headers of a record
+	TopicAutoCreate    bool // produce creates topics
+	DefaultPartitioner topology.Partitioner
+	DefaultPartitions  int           // 1 or 3·2^k; 0 where ListChanges: by the number of brokers when the topic is made
+	RetentionAge       time.Duration // records older than this go; negative: none
+	RetentionBytes     int64         // kept per partition; negative: no bound
+	MaxRecordBytes     int           // key, value and headers of a record
 
 	// Either limit makes topics tiered by default; 0: none.
 	LocalRetentionAge   time.Duration

@@ -21,7 +21,7 @@ func (s Settings) Shared() map[string]string {
 		"client-port": s.ClientPort, "producer-port": s.ProducerPort, "consumer-port": s.ConsumerPort,
 		"producer-binary-port": s.ProducerBinaryPort,
 
-		"topic-auto-create": s.TopicAutoCreate, "default-partitions": s.DefaultPartitions, "default-partitioner": cmp.Or(s.DefaultPartitioner, "auto"),
+		"topic-auto-create": s.TopicAutoCreate, "default-partitions": s.DefaultPartitions, "default-partitioner": s.DefaultPartitioner,
 		"max-partitions": s.MaxPartitions, "max-partitions-per-principal": s.MaxPrincipalPartitions,
 		"retention-age": s.RetentionAge, "retention-bytes": s.RetentionBytes, "group-retention": s.GroupRetention,
 		"local-retention-age": s.LocalRetentionAge, "local-retention-bytes": s.LocalRetentionBytes,

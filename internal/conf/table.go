@@ -158,13 +158,9 @@ var table = slices.Concat(
 			func(s *Settings) *bool { return &s.TopicAutoCreate }),
 		partitions("default-partitions", "0", "Partition count for topics created without one.",
 			func(s *Settings) *int { return &s.DefaultPartitions }),
-		choice("default-partitioner", "auto", []string{"auto", "ring", "murmur2", "crc32", "fnv1a"},
-			"Partitioner for topics created without one ([producing.md](../streams/producing.md#choose-a-partitioner)). `auto` is `murmur2` through the Kafka port, and otherwise `ring`.",
-			func(s *Settings, word string) {
-				if s.DefaultPartitioner = topology.Partitioner(word); word == "auto" {
-					s.DefaultPartitioner = ""
-				}
-			}),
+		choice("default-partitioner", "murmur2", topology.SettingKeywords("partitioner"),
+			"Partitioner for new topics that name none ([producing.md](../streams/producing.md#choose-a-partitioner)). Existing topics keep theirs.",
+			func(s *Settings, word string) { s.DefaultPartitioner = topology.Partitioner(word) }),
 		number("max-partitions", "400000", 1, 100_000_000, "Maximum partitions of all topics together. Existing topics above it keep working. Use the same value on all brokers.",
 			func(s *Settings) *int { return &s.MaxPartitions }),
 		automatic("0 for up to 4/5 of `max-partitions`", number("max-partitions-per-principal", "0", 1, 100_000_000,

@@ -16,8 +16,7 @@ type Metadata interface {
 	// DescribeTopic returns a topic with its partitions.
 	DescribeTopic(ctx context.Context, c Caller, name string) (TopicInfo, error)
 	// EnsureTopic is like DescribeTopic, but creates a missing topic if auto-creation is enabled.
-	// A new topic gets the partitioner p; "" selects the default.
-	EnsureTopic(ctx context.Context, c Caller, name string, p topology.Partitioner) (TopicInfo, error)
+	EnsureTopic(ctx context.Context, c Caller, name string) (TopicInfo, error)
 	// DescribeCluster merges the status of all reachable brokers.
 	DescribeCluster(ctx context.Context, c Caller) (ClusterInfo, error)
 	// Generations returns the latest generations that contained a token, oldest first. A nil token

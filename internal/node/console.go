@@ -63,9 +63,7 @@ func atAllBrokers[T any](n *node, c call.Call[call.None, T]) func(context.Contex
 
 func (n *node) topicDefaults() core.TopicInfo {
 	t := topology.Topic{Partitions: n.defaultPartitions()}
-	if p := n.cfg.DefaultPartitioner; p != "" {
-		t.Config.Partitioner = &p
-	}
+	t.Config.Partitioner = new(n.cfg.DefaultPartitioner)
 	return core.TopicInfo{Topic: t, EffectiveConfig: n.catalogue.EffectiveConfig(t)}
 }
 

@@ -15,7 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // SteadyOptions size a Steady.
@@ -83,8 +83,9 @@ func StartSteady(c *Cluster, l *Ledger, o SteadyOptions) *Steady {
 		o.Timeout = 6 * time.Second
 	}
 	s := &Steady{cluster: c, ledger: l, o: o, started: time.Now(), stop: make(chan struct{}), answers: map[string]int{}}
+	topic := s.describeTopic()
 	for k := range o.Keys {
-		s.wg.Go(func() { s.send(k) })
+		s.wg.Go(func() { s.send(k, s.key(&topic, k)) })
 	}
 	return s
 }
@@ -133,8 +134,7 @@ func (s *Steady) Count(answer string) int {
 	return s.answers[answer]
 }
 
-func (s *Steady) send(k int) {
-	key := s.key(k)
+func (s *Steady) send(k int, key string) {
 	transport := &http.Transport{DialContext: (&net.Dialer{Timeout: time.Second}).DialContext, DisableKeepAlives: s.o.Reconnect}
 	if security := s.cluster.security; security != nil {
 		transport.TLSClientConfig = security.ClientTLS(s.cluster.t, "")
@@ -350,11 +350,25 @@ func (s *Steady) AckedSince(since time.Time, ranges map[int]int64) bool {
 	return len(missing) == 0
 }
 
-// key returns the key of sender k. The keys are spread evenly over the ring, so that ranges of a
+// describeTopic returns the topic, or else the one that the first record will create.
+func (s *Steady) describeTopic() topology.Topic {
+	if b := s.target(0); b != nil {
+		var existing topology.Topic
+		r, err := b.Do("GET", AdminPort, "/v1/topics/"+s.o.Topic, nil)
+		if err == nil && r.Status == http.StatusOK && json.Unmarshal([]byte(r.Body), &existing) == nil {
+			return existing
+		}
+	}
+	config := topology.TopicConfig{Partitioner: new(topology.PartitionerMurmur2)}
+	return topology.Topic{Partitions: topology.DefaultPartitions(s.cluster.Size()), Config: config}
+}
+
+// key returns the key of sender k. The keys are spread evenly over the partitions, so that ranges of a
 // single partition get writes too.
-func (s *Steady) key(k int) string {
+func (s *Steady) key(t *topology.Topic, k int) string {
+	want := topology.Partition(k * t.Partitions / s.o.Keys)
 	for n := k; ; n += s.o.Keys {
-		if key := fmt.Sprintf("%s-%d", s.o.Name, n); token.Index(s.o.Keys, token.OfString(key)) == k {
+		if key := fmt.Sprintf("%s-%d", s.o.Name, n); t.PartitionOfKey([]byte(key)) == want {
 			return key
 		}
 	}

@@ -22,9 +22,10 @@ class Declarations(BrokerCase):
         client.declare_topic(name, 2, retentionMs="1d", retentionBytes=None)
         for _ in range(2):
             client.declare_topic(name, retentionMs=timedelta(days=7), retainUnsettled=True)
-        self.assertEqual(config(), {"retentionMs": 7 * 86_400_000, "retainUnsettled": True})
+        kept = {"partitioner": "murmur2", "retainUnsettled": True}
+        self.assertEqual(config(), {"retentionMs": 7 * 86_400_000, **kept})
         asyncio.run(self.connect_async(self.brokers.urls[0]).declare_topic(name, retentionMs=None))
-        self.assertEqual(config(), {"retainUnsettled": True})
+        self.assertEqual(config(), kept)
         client.declare_topic(name, 4)
         self.assertEqual(client.produce(name, 1, partition=3).partition, 3)
         self.assertRaisesRegex(NotWritten, "colour", client.declare_topic, name, colour="red")

@@ -48,7 +48,7 @@ export type QueueDeclaration = { [Name in keyof QueueSettings]: QueueSettings[Na
 export interface TopicSettings {
   /** For declareTopic, a minimum. */
   partitions?: number;
-  /** Settings as the HTTP API names them, such as { partitioner: "murmur2", keepKeyOrder: true }. */
+  /** Settings as the HTTP API names them, such as { retentionMs: "30d", cleanupPolicy: "compact" }. */
   config?: Record<string, unknown>;
 }
 

@@ -6,7 +6,6 @@ import (
 	"context"
 	"fmt"
 	"log"
-	"net/http"
 	"os"
 	"os/signal"
 	"strings"
@@ -27,9 +26,6 @@ func main() {
 
 func run(ctx context.Context) error {
 	urls := strings.Split(cmp.Or(os.Getenv("SKEIN_URL"), "http://127.0.0.1:9250"), ",")
-	if err := createTopic(urls[0]); err != nil {
-		return err
-	}
 	c, err := client.New(client.Config{Servers: urls})
 	if err != nil {
 		return err
@@ -57,17 +53,4 @@ func run(ctx context.Context) error {
 		_, err := fmt.Printf("%s %s\n", record.Key, record.Value)
 		return err
 	})
-}
-
-// createTopic chooses murmur2, which puts a key in the same partition as Kafka clients do.
-func createTopic(url string) error {
-	resp, err := http.Post(url+"/v1/topics", "application/json", strings.NewReader(`{"name":"orders","config":{"partitioner":"murmur2"}}`))
-	if err != nil {
-		return err
-	}
-	defer resp.Body.Close()
-	if resp.StatusCode >= 300 && resp.StatusCode != http.StatusConflict { // it exists with another partitioner
-		return fmt.Errorf("create the topic: %s", resp.Status)
-	}
-	return nil
 }

@@ -23,7 +23,6 @@ func (p *planner) planTopic(ctx context.Context, t topic) error {
 	if err != nil {
 		return err
 	}
-	planned.WarnOfMovedKeys(p.warn)
 	planned.WarnOfExtraPartitions(p.warn)
 	p.topicChanges = append(p.topicChanges, planned)
 	c := change{object: t.object, Action: planned.Action, Topic: &planned}

@@ -151,10 +151,11 @@ func (a commands) clusterGenerationsCommand() *cobra.Command {
 	)
 	c := &cobra.Command{
 		Use: "generations", Short: "Show the leadership history of a token or key",
-		Long: `Show the generations that covered a token or partition key, oldest first, with
-their parents, leader, followers, time, deciding broker and cause. Without --token
-or --key, show the generations of the whole ring.`,
-		Example: `  broker cluster generations --key customer-17
+		Long: `Show the generations that covered a token, oldest first, with their parents,
+leader, followers, time, deciding broker and cause. 'broker topics describe --json'
+has the token of each partition. Without --token or --key, show the generations of
+the whole ring.`,
+		Example: `  broker cluster generations
   broker cluster generations --token -3074457345618258603 --json`,
 		Args: cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
@@ -168,7 +169,7 @@ or --key, show the generations of the whole ring.`,
 		}),
 	}
 	c.Flags().StringVar(&token, "token", "", "show only generations that cover this token")
-	c.Flags().StringVar(&key, "key", "", "show only generations that cover this partition key")
+	c.Flags().StringVar(&key, "key", "", "show only generations that cover this key, in topics with the ring partitioner")
 	c.MarkFlagsMutuallyExclusive("token", "key")
 	v.Register(c, time.Second)
 	return c

@@ -68,7 +68,7 @@ func prepare(ctx context.Context, url string, cr apiclient.Credentials) error {
 		}
 	}
 	for _, name := range []string{orders, pageViews, customerMail} {
-		_, _, err := api.CreateTopic(ctx, apiclient.NewTopic{Name: name, Partitions: 6, Config: map[string]any{"retentionMs": "1d", "partitioner": "murmur2"}})
+		_, _, err := api.CreateTopic(ctx, apiclient.NewTopic{Name: name, Partitions: 6, Config: map[string]any{"retentionMs": "1d"}})
 		if err != nil && apiclient.StatusOf(err) != http.StatusConflict {
 			return err
 		}

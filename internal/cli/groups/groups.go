@@ -129,7 +129,8 @@ func describeWaits(partitions []topology.GroupPartition) string {
 	if text.Len() == 0 {
 		return ""
 	}
-	return "\nTo keep each key in order after partitions were added:\n" + text.String()
+	return "\nTo keep each key in order after partitions were added:\n" + text.String() +
+		"If order does not matter, 'broker topics config TOPIC --keep-key-order=false' ends the wait.\n"
 }
 
 // warnStuckLetters reports the dead letters that the brokers have failed to write.

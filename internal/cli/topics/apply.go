@@ -60,7 +60,6 @@ same files, and also sets up queues, schedules, users, ACLs and quotas.
 				return err
 			}
 			for _, change := range changes {
-				change.WarnOfMovedKeys(a.Warn)
 				change.WarnOfExtraPartitions(a.Warn)
 			}
 			if dryRun {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -26,14 +27,14 @@ turning off --retain-unsettled. The command prints the old values and how many
 records go, and on a terminal it asks first. --dry-run only prints.
 
 --partitions adds partitions, which moves most keys. It does not ask, and cannot
-be undone. Existing records stay where they are, so a key's new records may be
-consumed before its older ones. --keep-key-order prevents that, but only if it
-is set before or with --partitions. One unfinished record from before the change
-can then hold up many other keys.`,
+be undone. Existing records stay where they are. Groups and ordered queues
+finish those before they get the keys' new records, so one unfinished record can
+hold up many other keys. --keep-key-order=false ends that wait. A compacted topic
+can get more partitions only while it is empty.`,
 		Example: `  broker topics config orders
   broker topics config orders --retention 3d --retention-bytes none
   broker topics config orders --retention-bytes 10GiB --dry-run
-  broker topics config orders --keep-key-order --partitions 24
+  broker topics config orders --partitions 24
   broker topics config orders payments --max-record-bytes default`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(c *cobra.Command, names []string) error {
@@ -71,9 +72,6 @@ can then hold up many other keys.`,
 			case err != nil:
 				return a.configureUnchecked(c.Context(), client, wanted[0], changes[0], asJSON)
 			case dryRun:
-				for _, change := range changes {
-					change.WarnOfMovedKeys(a.Warn)
-				}
 				return a.printPlan(changes, asJSON)
 			}
 			if err := ConfirmLoss(c.Context(), a.Env, changes, yes); err != nil {
@@ -133,8 +131,7 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 			return command.Explain(err, "topic "+w.name)
 		}
 		if w.partitions != 0 {
-			a.Notef("Topic %s now has %d partitions. %s", w.name, topic.Partitions, effectOnKeys(changes[i], topic.Config))
-			changes[i].warnOfCompaction(a.Warn)
+			a.Notef("Topic %s now has %d partitions. %s", w.name, topic.Partitions, effectOnKeys(topic))
 		}
 		text := command.Fields(configRows(topic)...).String()
 		if len(wanted) > 1 {
@@ -150,14 +147,10 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 	return nil
 }
 
-// effectOnKeys describes a change with a partition count, which has resulted in config.
-func effectOnKeys(c Change, config topology.TopicConfig) string {
-	switch {
-	case !config.KeepsKeyOrder():
-		return "Adding partitions moves most keys; existing records stay in place. " +
-			"Without --keep-key-order, a key's new records can be consumed before its older ones."
-	case c.Partitions == 0:
-		return "--keep-key-order covers only the partitions that are added while it is on."
+// effectOnKeys describes a topic that has been given a partition count.
+func effectOnKeys(topic core.TopicInfo) string {
+	if len(topic.Boundaries()) == 0 {
+		return "No consumer waits for a key's older records in other partitions."
 	}
 	return "Groups and ordered queues get a key's new records after those from before this change, " +
 		"so one unfinished record can hold up other keys. Kafka clients do not keep that order."

@@ -37,7 +37,6 @@ type Change struct {
 	created  apiclient.NewTopic // for the action create
 	existing core.TopicInfo     // for the other actions
 	next     map[string]any     // the effective settings afterward; empty if the broker has no dry runs
-	compacts bool               // afterward
 	loss     loss
 }
 
@@ -68,25 +67,6 @@ func (w Definition) Plan(ctx context.Context, client *apiclient.Client, create b
 		return Change{}, err
 	}
 	return planUpdate(ctx, client, existing, w)
-}
-
-// WarnOfMovedKeys calls warn for each risk of the partitions that the change adds.
-func (c Change) WarnOfMovedKeys(warn func(string)) {
-	keeps := c.existing.Config.KeepsKeyOrder()
-	if value, changes := c.Config["keepKeyOrder"]; changes {
-		keeps = value == true
-	}
-	if c.Partitions != 0 && !keeps {
-		warn(fmt.Sprintf("adding partitions to topic %s moves most keys, so new records can overtake older ones of the same key; "+
-			"keepKeyOrder prevents that, but not afterwards", c.Name))
-	}
-	c.warnOfCompaction(warn)
-}
-
-func (c Change) warnOfCompaction(warn func(string)) {
-	if c.Partitions != 0 && c.compacts {
-		warn(fmt.Sprintf("topic %s is compacted: a key that moves keeps its last value in its old partition, even after a tombstone", c.Name))
-	}
 }
 
 // Apply makes the change.
@@ -133,7 +113,7 @@ func (w Definition) newTopic() apiclient.NewTopic {
 }
 
 func planUpdate(ctx context.Context, client *apiclient.Client, existing core.TopicInfo, w Definition) (Change, error) {
-	change := Change{Name: w.name, Action: "none", existing: existing, compacts: existing.EffectiveConfig.Compacts()}
+	change := Change{Name: w.name, Action: "none", existing: existing}
 	if w.partitions != 0 {
 		change.ExtraPartitions = max(0, existing.Partitions-w.partitions)
 	}
@@ -142,6 +122,10 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 		delete(w.config, "partitioner")
 	} else if p != string(existing.Partitioner()) {
 		return change, fmt.Errorf("the partitioner of topic %q is %s and cannot be changed", w.name, existing.Partitioner())
+	}
+	if w.config["keepKeyOrder"] == nil && len(existing.Boundaries()) > 0 { // only false turns it off
+		w.config = maps.Clone(w.config)
+		delete(w.config, "keepKeyOrder")
 	}
 	if w.partitions > existing.Partitions {
 		change.Partitions = w.partitions
@@ -160,17 +144,16 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 		return change, err
 	}
 	change.next = configValues(after.EffectiveConfig)
-	change.compacts = after.EffectiveConfig.Compacts()
 	change.assessLoss(after)
 	return change, nil
 }
 
-// effectiveValues is like configValues, but includes the switches that are off by default.
+// effectiveValues is like configValues, but includes the switches that have no value.
 func effectiveValues(config topology.TopicConfig) map[string]any {
 	values := configValues(config)
 	for _, s := range topicSettings {
 		if s.Kind == topology.SwitchSetting && values[s.Name] == nil {
-			values[s.Name] = false
+			values[s.Name] = s.Name == "keepKeyOrder"
 		}
 	}
 	return values

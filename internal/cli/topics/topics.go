@@ -179,8 +179,7 @@ func (a commands) topicsCreateCommand() *cobra.Command {
 		Long: `Create topics. An existing topic is an error only if its settings differ.
 
 The partition count determines each key's partition and limits how many group
-members can consume in parallel. 'broker topics config --partitions' raises it,
-which reorders keys unless the topic has --keep-key-order.`,
+members can consume in parallel. 'broker topics config --partitions' raises it.`,
 		Example: `  broker topics create orders
   broker topics create events --partitions 24 --retention 3d --retention-bytes 10GiB
   broker topics create audit --retention none`,

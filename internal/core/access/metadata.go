@@ -39,7 +39,7 @@ func (w metadata) DescribeTopic(ctx context.Context, c core.Caller, name string)
 }
 
 // EnsureTopic needs create for a missing topic, and describe for an existing one.
-func (w metadata) EnsureTopic(ctx context.Context, c core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
+func (w metadata) EnsureTopic(ctx context.Context, c core.Caller, name string) (core.TopicInfo, error) {
 	gr, _ := w.g.grantsOf(c) // without a policy, DescribeTopic fails
 	if !gr.on(core.ResourceTopic, name).has(core.OpCreate) {
 		info, err := w.DescribeTopic(ctx, c, name)
@@ -55,7 +55,7 @@ func (w metadata) EnsureTopic(ctx context.Context, c core.Caller, name string, p
 			return core.TopicInfo{}, err
 		}
 	}
-	info, err := w.next.EnsureTopic(ctx, c, name, p)
+	info, err := w.next.EnsureTopic(ctx, c, name)
 	w.g.audit.changed(c, "ensure-topic", name, nil, err)
 	if gr.hidesTopic(name) {
 		info.Logs = nil // no more than CreateTopic returns

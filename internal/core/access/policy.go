@@ -295,6 +295,6 @@ func (gr *grants) redact(t *core.TopicInfo) {
 		return
 	}
 	for _, c := range []*topology.TopicConfig{&t.Config, &t.EffectiveConfig} {
-		*c = topology.TopicConfig{Partitioner: c.Partitioner, MaxRecordBytes: c.MaxRecordBytes, CleanupPolicy: c.CleanupPolicy}
+		*c = topology.TopicConfig{Partitioner: c.Partitioner, MaxRecordBytes: c.MaxRecordBytes, CleanupPolicy: c.CleanupPolicy, KeepKeyOrder: c.KeepKeyOrder}
 	}
 }

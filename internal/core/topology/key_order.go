@@ -54,8 +54,11 @@ func (b Boundary) Start(p Partition) Offset {
 	return 0
 }
 
-// KeepsKeyOrder reports whether adding partitions keeps the order of each key.
+// KeepsKeyOrder reports whether the setting is on, so that writers and readers must observe boundaries.
 func (c TopicConfig) KeepsKeyOrder() bool { return c.KeepKeyOrder != nil && *c.KeepKeyOrder }
+
+// AllowsReordering reports whether the setting is false. A growth keeps key order in any other topic.
+func (c TopicConfig) AllowsReordering() bool { return c.KeepKeyOrder != nil && !*c.KeepKeyOrder }
 
 // KeyOrderState returns the value of t.KeyOrder, or the zero value.
 func (t *Topic) KeyOrderState() KeyOrder {

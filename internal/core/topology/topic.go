@@ -44,7 +44,8 @@ type TopicConfig struct {
 	// RetainUnsettled says whether retention waits for the topic's work queues (Q10). See WaitsFor.
 	RetainUnsettled *bool `json:"retainUnsettled,omitempty" yaml:"retainUnsettled,omitempty"`
 
-	// KeepKeyOrder keeps the order of each key when partitions are added (T7).
+	// KeepKeyOrder keeps the order of each key when partitions are added (T7). A growth turns it on
+	// unless it is false.
 	KeepKeyOrder *bool `json:"keepKeyOrder,omitempty" yaml:"keepKeyOrder,omitempty"`
 
 	// Kafka holds Kafka topic configs as a client wrote them: those without a field above (see Rules),

@@ -106,7 +106,7 @@ var topicSettings = []Setting{{
 	Label: "Keep unsettled jobs", Hint: "True also covers SQS, the size limit and a topic without a queue. False lets jobs expire.",
 }, {
 	Name: "keepKeyOrder", Flag: "keep-key-order", KafkaName: KeepKeyOrderConfig,
-	field: "KeepKeyOrder", Kind: SwitchSetting, Unset: "false",
+	field: "KeepKeyOrder", Kind: SwitchSetting, Unset: "true once partitions are added",
 	Help:  "keep each key in order when partitions are added: true, false",
-	Label: "Keep key order", Hint: "Each key stays in order when partitions are added while this is on.",
+	Label: "Keep key order", Hint: "False lets a key's new records overtake its older ones when partitions are added.",
 }}

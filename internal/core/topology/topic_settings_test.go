@@ -113,7 +113,7 @@ func TestSettingParse(t *testing.T) {
 // topicDefaults has the defaults of the settings that brokers always have one for.
 var topicDefaults = map[string]string{
 	"retentionMs": "7 days", "retentionBytes": "unlimited", "maxRecordBytes": "1 MiB", "segmentBytes": "128 MiB", "segmentMs": "1 day",
-	"partitioner": "`ring`", "cleanupPolicy": "`delete`", "deleteRetentionMs": "1 day", "minCompactionLagMs": "0",
+	"partitioner": "`murmur2`", "cleanupPolicy": "`delete`", "deleteRetentionMs": "1 day", "minCompactionLagMs": "0",
 	"timestampType": "`CreateTime`",
 }
 

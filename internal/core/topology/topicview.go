@@ -67,6 +67,10 @@ type TopicPatch struct {
 	Kafka      map[string]*string `json:"kafka,omitempty"` // a nil value removes the config
 	Partitions int                `json:"-"`               // the new partition count, or 0
 	Boundaries []Boundary         `json:"-"`               // if not empty, they replace those of a topic that is being imported
+
+	// FromKafka marks Kafka's CreatePartitions. As in Kafka, it also grows a compacted topic, and does not
+	// need every broker unless the topic has keepKeyOrder.
+	FromKafka bool `json:"-"`
 }
 
 // UnmarshalJSON reads a JSON object. Errors name the setting that is wrong or unknown and what is allowed.

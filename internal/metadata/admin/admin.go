@@ -21,12 +21,14 @@ import (
 type Topics interface {
 	// Find asks other brokers if the topic is unknown locally (T2).
 	Find(ctx context.Context, name string) (topology.Topic, error)
+	// Current asks the leader of the name.
+	Current(ctx context.Context, name string) (topology.Topic, error)
 	List() []topology.Topic // by name
 	// CatchUp fails while List may lack changes from before this broker started.
 	CatchUp(ctx context.Context) error
 	EffectiveConfig(t topology.Topic) topology.TopicConfig
-	// EnsureWith creates a missing topic if auto-creation is enabled.
-	EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error)
+	// Ensure creates a missing topic if auto-creation is enabled.
+	Ensure(ctx context.Context, name string) (topology.Topic, error)
 	Create(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, created bool, _ error)
 	Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error)
 	ValidateCreate(ctx context.Context, name string, partitions int, cfg topology.TopicConfig) (_ topology.Topic, isNew bool, _ error)

@@ -2,6 +2,7 @@ package admin
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"time"
 
@@ -35,12 +36,8 @@ func (a *Admin) DescribeTopic(ctx context.Context, _ core.Caller, name string) (
 }
 
 // EnsureTopic implements core.Metadata.
-func (a *Admin) EnsureTopic(ctx context.Context, c core.Caller, name string, p topology.Partitioner) (core.TopicInfo, error) {
-	var cfg topology.TopicConfig
-	if p != "" {
-		cfg.Partitioner = &p
-	}
-	t, err := a.cfg.Topics.EnsureWith(core.WithCaller(ctx, c), name, cfg)
+func (a *Admin) EnsureTopic(ctx context.Context, c core.Caller, name string) (core.TopicInfo, error) {
+	t, err := a.cfg.Topics.Ensure(core.WithCaller(ctx, c), name)
 	if err != nil {
 		return core.TopicInfo{}, err
 	}
@@ -58,10 +55,7 @@ func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, par
 
 // UpdateTopic implements core.TopicAdmin.
 func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := topology.CheckTopicName(name, false); err != nil {
-		return core.TopicInfo{}, err
-	}
-	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
+	if err := a.checkPatch(ctx, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.Update(ctx, name, patch)
@@ -79,10 +73,7 @@ func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name str
 
 // ValidateUpdateTopic implements core.TopicAdmin.
 func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := topology.CheckTopicName(name, false); err != nil {
-		return core.TopicInfo{}, err
-	}
-	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
+	if err := a.checkPatch(ctx, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.ValidateUpdate(ctx, name, patch)
@@ -96,6 +87,45 @@ func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name str
 		a.log.Debug().Err(err).Str("topic", name).Msg("could not count the records that a change would delete")
 	}
 	return info, nil
+}
+
+// checkPatch has the checks of an update that need more than the catalog.
+func (a *Admin) checkPatch(ctx context.Context, name string, patch topology.TopicPatch) error {
+	if err := topology.CheckTopicName(name, false); err != nil {
+		return err
+	}
+	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
+		return err
+	}
+	return a.checkGrowth(ctx, name, patch)
+}
+
+// checkGrowth rejects more partitions for a compacted topic that has records, although Kafka allows them.
+// Compaction works within a partition, so no tombstone would remove the old value of a key that has moved.
+func (a *Admin) checkGrowth(ctx context.Context, name string, patch topology.TopicPatch) error {
+	if patch.Partitions == 0 || patch.FromKafka {
+		return nil
+	}
+	t, err := a.cfg.Topics.Current(ctx, name)
+	if err != nil {
+		return err
+	}
+	if patch.Partitions <= t.Partitions || !patch.Apply(t.Config).Compacts() {
+		return nil
+	}
+
+	ends := a.cfg.Ends(ctx, t)
+	for p, log := range ends {
+		if t.MarginsOf(p).Count(log.Start, log.HighWatermark) > 0 {
+			return fmt.Errorf("%w: topic %q is compacted and has records, so it cannot get more partitions: keys would move, "+
+				"and no tombstone would remove their old values; create a larger topic, and copy the records into it", topology.ErrConflict, name)
+		}
+	}
+	if len(ends) < t.Partitions {
+		return fmt.Errorf("%w: compacted topic %q can get more partitions only while it is empty, and not all its leaders have responded; try again",
+			topology.ErrUnavailable, name)
+	}
+	return nil
 }
 
 // checkCompaction rejects settings that would begin to compact the jobs of a queue (Q16).

@@ -1,5 +1,8 @@
 // Package growth adds partitions to the topics that keep key order (T7 in docs/internals/design.md).
 //
+// A topic without the setting keepKeyOrder gets it with its first growth. Until then it has no boundary
+// to check, and so its leaders need not confirm its state after a failover.
+//
 // The broker that receives the request drives these steps:
 //
 //  1. The topic log records that the topic is growing. Brokers that see this hold back new writes.
@@ -110,9 +113,36 @@ func New(cfg Config) *Service {
 	return s
 }
 
-// Update is Catalog.Update, but completes a growth that the patch begins. If that fails, the topic keeps
-// its partitions, although it may have the patch's other changes.
+// Update is Catalog.Update, but completes a growth that the patch begins. The growth turns on keepKeyOrder,
+// unless that is false. If it fails, the topic keeps its partitions, although it may have the patch's
+// other changes.
 func (s *Service) Update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
+	if patch.Partitions == 0 {
+		return s.cfg.Catalog.Update(ctx, name, patch)
+	}
+	t, err := s.cfg.Catalog.Current(ctx, name) // the local view may lack a recent "false"
+	if err != nil {
+		return t, err
+	}
+	isUnset := patch.Apply(t.Config).KeepKeyOrder == nil
+	if !isUnset || patch.Partitions <= t.Partitions {
+		return s.update(ctx, name, patch)
+	}
+
+	patch.KeepKeyOrder = topology.Change[bool]{Set: true, Value: new(true)}
+	t, err = s.update(ctx, name, patch)
+	if !patch.FromKafka || !errors.Is(err, errNotAdded) {
+		return t, err
+	}
+
+	// Kafka adds partitions while a broker is down, and nobody has asked this topic for key order.
+	s.cfg.Logger.Warn().Err(err).Str("topic", name).Msg("cannot keep key order; adding partitions for a Kafka client without it")
+	patch.KeepKeyOrder.Value = nil
+	return s.update(ctx, name, patch)
+}
+
+// update applies the patch as it is.
+func (s *Service) update(ctx context.Context, name string, patch topology.TopicPatch) (topology.Topic, error) {
 	if err := s.checkReady(name, patch); err != nil {
 		return topology.Topic{}, err
 	}
@@ -122,7 +152,7 @@ func (s *Service) Update(ctx context.Context, name string, patch topology.TopicP
 			return t, err
 		}
 		if !t.IsGrowing() {
-			return t, errNotAdded(name, errors.New("the topic was changed concurrently"))
+			return t, notAdded(name, errors.New("the topic was changed concurrently"))
 		}
 		// The growth may be that of another request, and to another count.
 		t, err = s.drive(ctx, &t)
@@ -132,8 +162,12 @@ func (s *Service) Update(ctx context.Context, name string, patch topology.TopicP
 	}
 }
 
-func errNotAdded(topic string, cause error) error {
-	return fmt.Errorf("%w: no partitions were added to topic %q, which keeps key order: %v; try again", topology.ErrUnavailable, topic, cause)
+// errNotAdded means that a growth which keeps key order has failed, and can be repeated.
+var errNotAdded = fmt.Errorf("%w: no partitions were added", topology.ErrUnavailable)
+
+func notAdded(topic string, cause error) error {
+	return fmt.Errorf("%w to topic %q, which keeps key order: %v; try again, or set keepKeyOrder to false if keys may be reordered",
+		errNotAdded, topic, cause)
 }
 
 // checkReady rejects a growth that would only pause the writes and then fail.
@@ -144,7 +178,7 @@ func (s *Service) checkReady(name string, patch topology.TopicPatch) error {
 		return nil
 	}
 	if len(call.LedBy(s.cfg.Ring, call.NoLeader)) > 0 {
-		return errNotAdded(name, errors.New("a range has no leader"))
+		return notAdded(name, errors.New("a range has no leader"))
 	}
 	if t.Config.KeepsKeyOrder() && !t.KeyOrderState().Unannounced {
 		return nil
@@ -152,7 +186,7 @@ func (s *Service) checkReady(name string, patch topology.TopicPatch) error {
 	live := s.cfg.Live()
 	for _, broker := range s.cfg.Brokers() {
 		if broker != s.cfg.Self && !slices.Contains(live, broker) {
-			return errNotAdded(name, fmt.Errorf("broker %d is down, and the first growth after keepKeyOrder was turned on needs every broker", broker))
+			return notAdded(name, fmt.Errorf("broker %d is down, and the first growth needs every broker", broker))
 		}
 	}
 	return nil
@@ -184,7 +218,7 @@ func (s *Service) drive(ctx context.Context, t *topology.Topic) (topology.Topic,
 	case failure == nil:
 		failure = errOver
 	}
-	return after, errNotAdded(t.Name, failure)
+	return after, notAdded(t.Name, failure)
 }
 
 var errOver = fmt.Errorf("%w: the growth took longer than %s, or keepKeyOrder was turned off", topology.ErrUnavailable, topology.GrowthTimeout)

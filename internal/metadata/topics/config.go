@@ -72,8 +72,8 @@ type Data interface {
 type Defaults struct {
 	Partitions int
 	Config     topology.TopicConfig
-	// Partitioner, if set, is stored in new topics that name none. Unlike Config, it must never apply
-	// to existing topics.
+	// Partitioner is stored in new topics that name none; default murmur2. Unlike Config, it must never
+	// apply to existing topics: one that was stored without a partitioner uses the ring.
 	Partitioner topology.Partitioner
 }
 
@@ -137,6 +137,7 @@ func (c *Config) setDefaults() error {
 	if c.Brokers == nil {
 		c.Brokers = func() int { return 1 }
 	}
+	c.Defaults.Partitioner = cmp.Or(c.Defaults.Partitioner, topology.PartitionerMurmur2)
 	c.Defaults.Config = c.Defaults.Config.Over(topology.TopicConfig{
 		RetentionMS:    new((7 * 24 * time.Hour).Milliseconds()),
 		RetentionBytes: new(int64(-1)),

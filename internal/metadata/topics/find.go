@@ -86,11 +86,6 @@ func (c *Catalogue) DefaultPartitions() int { return c.cfg.Partitions() }
 // leader first, so concurrent calls create one topic. It returns topology.ErrInvalid for an invalid
 // name, ErrUnknownTopic without AutoCreate, or the errors of Create.
 func (c *Catalogue) Ensure(ctx context.Context, name string) (topology.Topic, error) {
-	return c.EnsureWith(ctx, name, topology.TopicConfig{})
-}
-
-// EnsureWith is like Ensure, with settings for a new topic. An existing topic may have others.
-func (c *Catalogue) EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return topology.Topic{}, err
 	}
@@ -103,7 +98,7 @@ func (c *Catalogue) EnsureWith(ctx context.Context, name string, cfg topology.To
 		f = &ensureCall{done: make(chan struct{})}
 		c.ensuring[name] = f
 		c.mu.Unlock()
-		f.topic, f.err = c.findOrCreate(context.WithoutCancel(ctx), name, cfg)
+		f.topic, f.err = c.findOrCreate(context.WithoutCancel(ctx), name)
 		c.mu.Lock()
 		delete(c.ensuring, name)
 		close(f.done)
@@ -126,7 +121,7 @@ type ensureCall struct {
 	err   error
 }
 
-func (c *Catalogue) findOrCreate(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
+func (c *Catalogue) findOrCreate(ctx context.Context, name string) (topology.Topic, error) {
 	if forbidden := c.checkAutoCreate(name); forbidden != nil {
 		res, err := c.router.do(ctx, request{Op: opFind, Name: name})
 		if errors.Is(err, topology.ErrUnknownTopic) {
@@ -134,7 +129,8 @@ func (c *Catalogue) findOrCreate(ctx context.Context, name string, cfg topology.
 		}
 		return res.Topic, err
 	}
-	t, _, err := c.Create(ctx, name, 0, cfg)
+	// The partitioner cannot change later, so it must not depend on which broker leads the name.
+	t, _, err := c.Create(ctx, name, 0, topology.TopicConfig{Partitioner: new(c.cfg.Defaults.Partitioner)})
 	if errors.Is(err, topology.ErrConflict) {
 		if existing, err := c.Find(ctx, name); err == nil { // created concurrently, with other settings
 			return existing, nil

@@ -46,6 +46,9 @@ func (c *Catalogue) DropBoundaries(ctx context.Context, t *topology.Topic, parti
 // updated returns live as an opUpdate leaves it. If a client adds partitions to a topic that keeps key
 // order, that only begins a growth.
 func (w *writer) updated(live *topology.Topic, r request) (topology.Topic, error) {
+	if r.Import.State == "" {
+		r.Patch = keepingBoundaries(live, r.Patch)
+	}
 	t, err := w.cfg.patched(*live, r.Patch)
 	if err != nil {
 		return t, err
@@ -72,6 +75,16 @@ func (w *writer) updated(live *topology.Topic, r request) (topology.Topic, error
 		growing.KeyOrder = &state
 	}
 	return growing, nil
+}
+
+// keepingBoundaries removes a reset of keepKeyOrder from a client's patch, if t relies on the setting.
+// The default is to keep key order, so only false may drop boundaries.
+func keepingBoundaries(t *topology.Topic, patch topology.TopicPatch) topology.TopicPatch {
+	reliesOnIt := t.IsGrowing() || len(t.Boundaries()) > 0
+	if reliesOnIt && patch.KeepKeyOrder.Value == nil {
+		patch.KeepKeyOrder.Set = false
+	}
+	return patch
 }
 
 // keyOrderAfter returns the state of t, whose config was old until now.
@@ -103,7 +116,7 @@ func checkBoundaryLimits(t *topology.Topic) error {
 		return nil
 	}
 	return fmt.Errorf("%w: topic %q still has records from before %d growths; the limit is %d growths, from %d partitions in total. "+
-		"Wait for retention, or turn keepKeyOrder off and on again once all consumers have passed those records",
+		"Wait for retention, or set keepKeyOrder to false and back to true once all consumers have passed those records",
 		topology.ErrConflict, t.Name, len(t.Boundaries()), topology.MaxBoundaries, topology.MaxBoundaryEnds)
 }
 

@@ -41,7 +41,7 @@ func TestStoredTopicWithoutOptionalFields(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, topic := range []topology.Topic{stored, grown} {
-		if topic.Partitioner() == topology.PartitionerMurmur2 || topic.Layout() != 3 || topic.Creator != "" {
+		if topic.Partitioner() != topology.PartitionerRing || topic.Layout() != 3 || topic.Creator != "" {
 			t.Errorf("its keys, its partitions or its owner have changed: %+v", topic)
 		}
 	}

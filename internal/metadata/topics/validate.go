@@ -33,7 +33,7 @@ func (c *Catalogue) ValidateUpdate(ctx context.Context, name string, patch topol
 	if err := (request{Partitions: patch.Partitions}).checkWriter(&t); err != nil {
 		return t, err
 	}
-	next, err := c.cfg.patched(t, patch)
+	next, err := c.cfg.patched(t, keepingBoundaries(&t, patch))
 	if err != nil {
 		return next, err
 	}
@@ -65,9 +65,6 @@ func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology
 			topology.ErrConflict, live.Name, units.Count(live.Partitions, "partition"), partitions)
 	}
 	has := live.Config.Over(c.Defaults.Config)
-	if cfg.KeepKeyOrder != nil {
-		has.KeepKeyOrder = new(has.KeepsKeyOrder())
-	}
 	if cfg.Over(has).Equal(has) {
 		return nil
 	}
@@ -87,8 +84,8 @@ func (c *Config) checkArchive(given topology.TopicConfig) error {
 // withPartitioner adds the default partitioner to the config of a new topic. An imported topic keeps
 // the partitioner that placed its records.
 func (c *Config) withPartitioner(cfg topology.TopicConfig, imported bool) topology.TopicConfig {
-	if p := c.Defaults.Partitioner; cfg.Partitioner == nil && p != "" && !imported {
-		cfg.Partitioner = &p
+	if cfg.Partitioner == nil && !imported {
+		cfg.Partitioner = new(c.Defaults.Partitioner)
 	}
 	return cfg
 }
@@ -105,6 +102,7 @@ func (c *Config) creator(principal string) string {
 func (c *Config) patched(t topology.Topic, patch topology.TopicPatch) (topology.Topic, error) {
 	partitioner, old := t.Partitioner(), t.Config
 	t.Config = patch.Apply(t.Config)
+	t.Config.Partitioner = cmp.Or(t.Config.Partitioner, old.Partitioner) // the default applies only at creation
 	t.KeyOrder = keyOrderAfter(old, &t)
 	switch {
 	case t.Partitioner() != partitioner:

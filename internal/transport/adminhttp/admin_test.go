@@ -512,3 +512,12 @@ func TestTopicsAreShownWhereNothingIsHeld(t *testing.T) {
 		t.Errorf("one that holds no copy shows %s, and asked others %d times", got, asked)
 	}
 }
+
+// No leader reports its ends to this broker.
+func TestCompactedTopicWithUnknownEndsCannotGrow(t *testing.T) {
+	r := newWorld().router(t)
+	call(t, r, "POST /v1/topics", `{"name":"table","partitions":1,"config":{"cleanupPolicy":"compact"}}`)
+	if rec, v := call(t, r, "PATCH /v1/topics/table", `{"partitions":2}`); rec.Code != 503 {
+		t.Errorf("status %d, want 503: %v", rec.Code, v)
+	}
+}

@@ -101,8 +101,12 @@ func (w *world) EffectiveConfig(t topology.Topic) topology.TopicConfig {
 	return t.Config.Over(defaults)
 }
 
-func (w *world) EnsureWith(ctx context.Context, name string, cfg topology.TopicConfig) (topology.Topic, error) {
-	t, _, err := w.Create(ctx, name, 0, cfg)
+func (w *world) Current(ctx context.Context, name string) (topology.Topic, error) {
+	return w.Find(ctx, name)
+}
+
+func (w *world) Ensure(ctx context.Context, name string) (topology.Topic, error) {
+	t, _, err := w.Create(ctx, name, 0, topology.TopicConfig{})
 	return t, err
 }
 

@@ -78,7 +78,7 @@ func (a *API) ensureTopic(w http.ResponseWriter, r *http.Request) error {
 	if len(body) > 0 { // settings would be ignored
 		return fmt.Errorf("%w body: expected none, got %d bytes; POST /v1/topics creates a topic with settings", topology.ErrInvalid, len(body))
 	}
-	t, err := a.Metadata.EnsureTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), "")
+	t, err := a.Metadata.EnsureTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
 	return httpd.Respond(w, t, err)
 }
 

@@ -71,17 +71,14 @@ func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes
 		}
 	}
 	if patch.Partitions != 0 {
-		after := patch.Apply(t.Config)
-		changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s\n", t.Partitions, patch.Partitions, orderAfterGrowth(after))
-		if after.Compacts() {
-			changes += "Compaction keeps a moved key's last value in its old partition, even after a tombstone.\n"
-		}
+		order := orderAfterGrowth(patch.Apply(t.Config))
+		changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s\n", t.Partitions, patch.Partitions, order)
 	}
 	return patch, changes, nil
 }
 
 func orderAfterGrowth(c topology.TopicConfig) string {
-	if c.KeepsKeyOrder() {
+	if !c.AllowsReordering() {
 		return "They keep their order, except with Kafka clients, so one unfinished record can hold up other keys. Writes pause briefly."
 	}
 	return "Without “Keep key order”, new records can overtake older ones of the same key."

@@ -10,19 +10,19 @@ import (
 var keepKeyOrderConfig = topicConfig{
 	name:     topology.KeepKeyOrderConfig,
 	values:   boolean,
-	fallback: "false",
+	fallback: "true",
 	doc:      "Whether each key keeps its order for HTTP consumers when partitions are added.",
 	field:    settingField("keepKeyOrder"),
 }
 
-// keyOrderEntries describes the setting if it is on. Only a link sees it as an override, so that other
+// keyOrderEntries describes the setting if the topic has it. Only a link sees it as an override, so that other
 // tools do not copy it to a Kafka cluster. A link also gets the boundaries.
 func keyOrderEntries(t *topology.Topic, isLink bool) []configEntry {
-	if !t.Config.KeepsKeyOrder() {
+	if t.Config.KeepKeyOrder == nil {
 		return nil
 	}
 	tc := &keepKeyOrderConfig
-	setting := configEntry{Name: tc.name, Value: new("true"), ConfigType: tc.values.kind, Source: kmsg.ConfigSourceDefaultConfig, IsDefault: true, Documentation: &tc.doc}
+	setting := configEntry{Name: tc.name, Value: tc.field.get(t.Config), ConfigType: tc.values.kind, Source: kmsg.ConfigSourceDefaultConfig, IsDefault: true, Documentation: &tc.doc}
 	if !isLink {
 		return []configEntry{setting}
 	}

@@ -18,12 +18,8 @@ type TopicDefaults struct {
 	Partitions func() int
 	Config     topology.TopicConfig // with all of Skein's own settings
 	AutoCreate bool
-	// Partitioner is for topics that Kafka clients create. Empty means the Java client's.
+	// Partitioner is for new topics. That of Config is for topics that were stored without one.
 	Partitioner topology.Partitioner
-}
-
-func (d TopicDefaults) partitioner() topology.Partitioner {
-	return cmp.Or(d.Partitioner, topology.PartitionerMurmur2)
 }
 
 // topicConfig describes one Kafka topic config. Its text is stored in topology.TopicConfig.Kafka,

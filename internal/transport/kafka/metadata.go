@@ -178,7 +178,7 @@ func (m metadataAPI) findByName(ctx context.Context, c *call, t *resolvedTopic, 
 	found, err := m.cfg.findTopic(ctx, c, t.Name)
 	if errors.Is(err, topology.ErrUnknownTopic) && create {
 		var info core.TopicInfo
-		info, err = m.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name, m.cfg.TopicDefaults.partitioner())
+		info, err = m.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name)
 		found = info.Topic
 	}
 	if t.err = err; err == nil {

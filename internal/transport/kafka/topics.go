@@ -162,7 +162,7 @@ func (a topicsAPI) parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions i
 		changes = append(changes, configChange{e.Name, e.Value})
 	}
 	patch, configErr := a.cfg.configPatch(topology.TopicConfig{}, changes)
-	config := patch.Apply(topology.TopicConfig{Partitioner: new(a.cfg.TopicDefaults.partitioner())})
+	config := patch.Apply(topology.TopicConfig{Partitioner: new(a.cfg.TopicDefaults.Partitioner)})
 	return partitions, config, cmp.Or(checkWritableName(in.Topic), err, configErr)
 }
 
@@ -194,7 +194,7 @@ func (a topicsAPI) grow(ctx context.Context, c *call, in kmsg.CreatePartitionsRe
 	if err := checkAddedAssignment(in.Assignment, int(in.Count)-t.Partitions); err != nil {
 		return err
 	}
-	err = a.cfg.updateTopic(ctx, c, t.Name, topology.TopicPatch{Partitions: int(in.Count)}, validateOnly)
+	err = a.cfg.updateTopic(ctx, c, t.Name, topology.TopicPatch{Partitions: int(in.Count), FromKafka: true}, validateOnly)
 	if errors.Is(err, topology.ErrInvalid) {
 		return withCode(kerr.InvalidPartitions, err)
 	}

@@ -98,7 +98,7 @@ class Growth:
         self._await(succeeds, lambda: self.w.cluster.http(method, path, body))
 
     def _create(self, partitions: int) -> None:
-        config = {"keepKeyOrder": True} if self.keep_key_order else {}
+        config = {"keepKeyOrder": self.keep_key_order}
         self._insist("POST", "/topics", {"name": TOPIC, "partitions": partitions, "config": config})
         settings = {"ordering": "key", "lease": "5s", "maxDeliveries": 0}
         self._insist("PUT", f"/queues/{QUEUE}", {"topics": [TOPIC], **settings})

@@ -30,7 +30,7 @@ func TestDeclareTopicAppliesOrRejectsEachSetting(t *testing.T) {
 			{settings{Partitions: 2}, settings{Partitions: 2, Config: config{}}, false},
 			{settings{Partitions: 2, Config: config{"retentionMs": time.Hour}}, settings{Partitions: 2, Config: hour}, false},
 			{settings{}, settings{Partitions: 2, Config: hour}, false},
-			{settings{Partitions: 3, Config: config{"partitioner": "ring"}}, settings{Partitions: 3, Config: hour}, false},
+			{settings{Partitions: 3, Config: config{"partitioner": "murmur2"}}, settings{Partitions: 3, Config: hour}, false},
 			{settings{Partitions: 1}, settings{Partitions: 3, Config: hour}, false},
 			{settings{Partitions: 2, Config: config{"retentionMs": nil}}, settings{Partitions: 3, Config: config{}}, false},
 			{settings{Partitions: 2, Config: hour}, settings{Partitions: 3, Config: hour}, false},
@@ -42,6 +42,7 @@ func TestDeclareTopicAppliesOrRejectsEachSetting(t *testing.T) {
 			got := settings{Config: config{}}
 			cluster.Broker(0).Do("GET /v1/topics/t", "", &got)
 			delete(got.Config, "partitioner")
+			delete(got.Config, "keepKeyOrder") // the growth sets it
 			if (err != nil) != step.rejected || !reflect.DeepEqual(got, step.want) {
 				t.Errorf("declaring %v: error %v, and the topic has %v", step.declared, err, got)
 			}

@@ -239,8 +239,8 @@ func TestRecreatedTopic(t *testing.T) {
 
 	b.Must(t, 204, "DELETE", harness.AdminPort, "/v1/topics/t", "")
 	b.CreateTopic(t, "t", 12, "")
-	if r, err := send(); err != nil || r.Partition != 11 {
-		t.Errorf("send after the partition count changed: %+v, %v; want partition 11", r, err)
+	if r, err := send(); err != nil || r.Partition != 10 {
+		t.Errorf("send after the partition count changed: %+v, %v; want partition 10", r, err)
 	}
 	producerLog.await(t, "re-created")
 }

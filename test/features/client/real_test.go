@@ -59,7 +59,7 @@ func TestTopicsComeAndGo(t *testing.T) {
 		return receipts[0], err
 	}
 	r, err := send("x")
-	if err != nil || r.Partition != 11 || r.Offset != 0 { // of the 12 that a topic has
+	if err != nil || r.Partition != 10 || r.Offset != 0 { // of the 12 that a topic has
 		t.Fatalf("the first makes the topic: %+v %v", r, err)
 	}
 	b.Must(t, 204, "DELETE", harness.AdminPort, "/v1/topics/orders", "")
@@ -67,11 +67,11 @@ func TestTopicsComeAndGo(t *testing.T) {
 	// The producer learns of it when brokers refuse a partition that is gone; until then a key may come to another one.
 	harness.Eventually(t, 20*time.Second, "the key is where it belongs now", func() bool {
 		r, err = send("x")
-		return err == nil && r.Partition == 2
+		return err == nil && r.Partition == 1
 	})
 	for i := range 20 {
 		next, err := send("x")
-		if err != nil || next.Partition != 2 || next.Offset != r.Offset+1 {
+		if err != nil || next.Partition != 1 || next.Offset != r.Offset+1 {
 			t.Fatalf("record %d: %+v after %+v, %v", i, next, r, err)
 		}
 		r = next

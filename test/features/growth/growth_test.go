@@ -24,14 +24,14 @@ var (
 
 const keepKeyOrder = `"keepKeyOrder":true`
 
-// Without faults, no writer notices a growth, even if the setting comes with it.
+// Without faults, no writer notices a growth, even the first, which turns the setting on.
 func TestT7GrowthFailsNoWrite(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
 		w := startWorld(t, 3, 3, "")
 		w.slowAll(2 * time.Millisecond)
 		l := w.startLoad()
-		for _, body := range []string{`{"partitions":12,"config":{"keepKeyOrder":true}}`, partitionsBody(17)} {
+		for _, body := range []string{partitionsBody(12), partitionsBody(17)} {
 			time.Sleep(300 * time.Millisecond)
 			w.Want(200, "PATCH /v1/topics/t", body)
 		}
@@ -163,7 +163,7 @@ func TestT7WritesResumeWhenTheDriverDies(t *testing.T) {
 		// With the setting on since creation, a growth needs only a majority. A new setting needs every broker.
 		w.growEventually(6)
 		survivor.Want(201, "POST /v1/topics", `{"name":"later","partitions":1}`)
-		r := survivor.Want(503, "PATCH /v1/topics/later", `{"partitions":2,"config":{"keepKeyOrder":true}}`)
+		r := survivor.Want(503, "PATCH /v1/topics/later", partitionsBody(2))
 		if !strings.Contains(r.Body, "broker 0 is down") {
 			t.Error(r.Body)
 		}

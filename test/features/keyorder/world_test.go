@@ -13,7 +13,7 @@ import (
 
 const recordsJSON = "application/vnd.skein.records+json"
 
-// world is a topic that keeps key order. The values of each key count from 1.
+// world is a topic with default settings. The values of each key count from 1.
 type world struct {
 	*nodetest.API
 	t       testing.TB
@@ -23,7 +23,7 @@ type world struct {
 
 func newWorld(t testing.TB, c *nodetest.Cluster, topic string, partitions int) *world {
 	w := &world{API: c.API(t), t: t, topic: topic, written: map[string]int{}}
-	w.insist("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":%d,"config":{"keepKeyOrder":true}}`, topic, partitions))
+	w.insist("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":%d}`, topic, partitions))
 	return w
 }
 

@@ -212,7 +212,7 @@ func TestMoveFromKafka(t *testing.T) {
 
 func TestFailoverBetweenSkeinClusters(t *testing.T) {
 	t.Parallel()
-	source := nodetest.Start(t)
+	source := nodetest.Start(t, "--default-partitioner=ring")
 	source.Create("t", 1)
 	source.Add("t", 0, client.Record{Value: []byte("a")}, client.Record{Value: []byte("b")})
 	source.Do("POST /v1/groups/native/seek", `{"topic":"t","to":"offset","offset":1}`, nil)

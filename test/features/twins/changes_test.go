@@ -305,7 +305,7 @@ func (h habits) kafkaCodec() kgo.CompressionCodec {
 
 func (w *twin) createTopic(t topic) {
 	const format = `{"name":%q,"partitions":%d,"config":{"partitioner":%q,"keepKeyOrder":%s}}`
-	keepsKeyOrder := map[bool]string{true: "true", false: "null"}
+	keepsKeyOrder := map[bool]string{true: "true", false: "false"}
 	commitsOffsets := w.createsTwice && !w.history[recreate] // later, both twins have the groups
 	if w.createsTwice {
 		w.change("POST /v1/topics", fmt.Sprintf(format, t.name, t.partitions+1, "fnv1a", keepsKeyOrder[!t.keepsKeyOrder]))

@@ -607,8 +607,8 @@ class Client:
         Other settings stay, and None restores a default if the broker accepts it. Another value for
         a setting that cannot change raises NotWritten.
 
-        partitions is a minimum. A smaller topic grows, which reorders keys unless it has
-        keepKeyOrder=True. A larger one keeps its partitions, and a warning is logged.
+        partitions is a minimum. A smaller topic grows. A larger one keeps its partitions, and a
+        warning is logged.
 
         If nothing differs, the caller needs only the permission to describe the topic.
         """
