@@ -38,6 +38,7 @@ type applyTest struct {
 	t      *testing.T
 	broker *nodetest.Proxy
 	dir    string
+	env    map[string]string
 	writes atomic.Int32
 }
 
@@ -46,6 +47,7 @@ func newApplyTest(t *testing.T) *applyTest {
 	a := &applyTest{t: t, dir: t.TempDir()}
 	a.save("shop.txt", "first\n")
 	a.broker = nodetest.Start(t, "--auth=optional", "--admin-password-file="+a.save("admin.txt", "admin-password")).Proxy()
+	a.env = map[string]string{"SKEIN_BROKER": a.broker.URL}
 	a.broker.Inject(func(_ http.ResponseWriter, r *http.Request) bool {
 		if isWrite(r) {
 			a.writes.Add(1)
@@ -78,7 +80,7 @@ func (a *applyTest) save(name, text string) string {
 func (a *applyTest) run(user string, code int, line string, args ...string) string {
 	a.t.Helper()
 	args = append(args, "--user", user, "--password-file", filepath.Join(a.dir, user+".txt"))
-	r := runCtx(a.t.Context(), a.t, a.broker, now, "", append(strings.Fields(line), args...)...)
+	r := runWithVariables(a.t.Context(), a.env, now, "", append(strings.Fields(line), args...)...)
 	if r.code != code {
 		a.t.Fatalf("%s: exit code %d, want %d\n%s%s", line, r.code, code, r.out, r.err)
 	}

@@ -68,11 +68,15 @@ func root(o Options) *cobra.Command {
 // runCtx runs a command line with its clock stopped at now. b may be nil.
 func runCtx(ctx context.Context, t *testing.T, b *nodetest.Proxy, now time.Time, stdin string, args ...string) result {
 	t.Helper()
-	var out, errs bytes.Buffer
 	env := map[string]string{}
 	if b != nil {
 		env["SKEIN_BROKER"] = b.URL
 	}
+	return runWithVariables(ctx, env, now, stdin, args...)
+}
+
+func runWithVariables(ctx context.Context, env map[string]string, now time.Time, stdin string, args ...string) result {
+	var out, errs bytes.Buffer
 	c := root(Options{
 		In: strings.NewReader(stdin), Out: &out, Err: &errs, Now: func() time.Time { return now },
 		Getenv: func(name string) string { return env[name] }, Terminal: func(any) bool { return false },

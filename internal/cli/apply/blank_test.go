@@ -107,7 +107,7 @@ func TestMeaningfulBlanksOnlyWarn(t *testing.T) {
 		{schedule + `cron: "@daily", timeZone: ""}]`, schedule + `cron: "@daily"}]`, `timeZone is "", which means UTC`},
 	} {
 		var stderr strings.Builder
-		got, err := readConfig(&command.Env{In: strings.NewReader(c.text), Err: &stderr}, []string{"-"})
+		got, err := readConfig(&command.Env{In: strings.NewReader(c.text), Err: &stderr, Getenv: noVariables}, []string{"-"})
 		if err != nil {
 			t.Errorf("%q: %v", c.text, err)
 			continue

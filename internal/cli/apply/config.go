@@ -22,6 +22,8 @@ type config struct {
 	acls      []*aclSet
 	quotas    []quota
 
+	access accessFile // for the users that are created
+
 	defined       map[object]yamlfile.Position
 	inChartValues bool // while a values file of the Helm chart is being parsed
 	warn          func(string)
@@ -62,7 +64,11 @@ func principalEntries(document *yamlfile.Mapping, key string) []*yaml.Node {
 
 // readConfig reads the files, and reports the first mistake of each entry.
 func readConfig(env *command.Env, files []string) (*config, error) {
-	cfg := &config{defined: map[object]yamlfile.Position{}, warn: env.Warn}
+	access, err := readAccessFile(env)
+	if err != nil {
+		return nil, err
+	}
+	cfg := &config{access: access, defined: map[object]yamlfile.Position{}, warn: env.Warn}
 	var problems []error
 	for _, file := range command.Distinct(files) {
 		documents, err := yamlfile.Read(env, file, "configuration file")

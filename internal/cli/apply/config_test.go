@@ -18,8 +18,10 @@ import (
 )
 
 func parse(text string) (*config, error) {
-	return readConfig(&command.Env{In: strings.NewReader(text), Err: io.Discard}, []string{"-"})
+	return readConfig(&command.Env{In: strings.NewReader(text), Err: io.Discard, Getenv: noVariables}, []string{"-"})
 }
+
+func noVariables(string) string { return "" }
 
 func mustParse(t *testing.T, text string) *config {
 	t.Helper()

@@ -21,6 +21,7 @@ type planner struct {
 	accounts accountState
 
 	steps        []step
+	unfinished   []user // that get their passwords after their ACLs
 	topicChanges []topics.Change
 	problems     []error
 	aborted      error // a failure that is no entry's fault
@@ -58,6 +59,9 @@ func (p *planner) plan(ctx context.Context) error {
 		p.check(q.entry, func() error { return p.planQuota(q) })
 	}
 	p.planACLs(ctx)
+	for _, u := range p.unfinished {
+		p.putUser(creation(u.object), u)
+	}
 	if caller != nil {
 		p.check(caller.entry, func() error { return p.planUser(ctx, *caller) })
 	}

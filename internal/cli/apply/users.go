@@ -108,19 +108,35 @@ func (p *planner) planUser(ctx context.Context, u user) error {
 	if u.password != strings.TrimSpace(u.password) {
 		p.warn(fmt.Sprintf("the password of %s starts or ends with white space, which counts as part of it", u.object))
 	}
-	c := creation(u.object)
-	if p.accounts.hasUser(u.Name) {
-		matches, err := p.passwordMatches(ctx, u)
-		if err != nil {
-			return err
+	if !p.accounts.hasUser(u.Name) {
+		if p.cfg.access.has(u) {
+			return p.planUserWithAccess(u)
 		}
-		c = update(u.object)
-		if !matches {
-			c = update(u.object, "password")
-		}
+		p.putUser(creation(u.object), u)
+		return nil
 	}
-	p.add(c, func(ctx context.Context) error { return p.client.PutUser(ctx, u.Name, u.password) })
+	matches, err := p.passwordMatches(ctx, u)
+	if err != nil {
+		return err
+	}
+	if matches {
+		p.add(update(u.object), nil)
+		return nil
+	}
+	isUnfinished, err := p.isUnfinished(ctx, u)
+	if err != nil {
+		return err
+	}
+	if isUnfinished {
+		return p.planUserWithAccess(u)
+	}
+	p.putUser(update(u.object, "password"), u)
 	return nil
+}
+
+// putUser appends the step that creates u or sets its password.
+func (p *planner) putUser(c change, u user) {
+	p.add(c, func(ctx context.Context) error { return p.client.PutUser(ctx, u.Name, u.password) })
 }
 
 // planChartUser only requires the user to exist, because its password is unknown.
