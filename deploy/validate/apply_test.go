@@ -66,6 +66,16 @@ func TestApplyPasswords(t *testing.T) {
 	}
 }
 
+// The Job takes the ACLs and quota of a user that it creates from the file of all entries.
+func TestApplyJobGetsAllEntries(t *testing.T) {
+	pod := applyPod(t, release{}.upgrade(t, chart, twoUsers)).Spec
+	items := pod.Volumes[0].Projected.Sources[0].ConfigMap.Items
+	variable := corev1.EnvVar{Name: "SKEIN_NEW_USER_ACCESS_FILE", Value: pod.Containers[0].VolumeMounts[0].MountPath + "/all.yaml"}
+	if !slices.Contains(items, corev1.KeyToPath{Key: "skein.yaml", Path: "all.yaml"}) || !slices.Contains(pod.Containers[0].Env, variable) {
+		t.Errorf("the Job mounts %v, and has the variables %v", items, pod.Containers[0].Env)
+	}
+}
+
 // A pending Job may meet the file of another revision.
 func TestPasswordFilesDoNotDependOnTheOrder(t *testing.T) {
 	secrets := map[string]string{} // by file name
@@ -84,7 +94,7 @@ func TestPasswordFilesDoNotDependOnTheOrder(t *testing.T) {
 // kubectl can neither change a Job's pod nor run it again.
 func TestJobNameWithoutACluster(t *testing.T) {
 	jobName := func(text string) string {
-		manifest, err := Chart(chart, "skein", "prod", values(t, text))
+		manifest, err := Chart(chart, "skein", "prod", openValues(t, text))
 		list := objects(t, must(t, manifest, err))
 		return list[slices.IndexFunc(list, func(o Object) bool { return o.Kind == "Job" })].Name
 	}
@@ -110,7 +120,7 @@ func TestApplyRejectsBlankKeys(t *testing.T) {
 		"acls: [{principal: a, deny: }]":                        "apply.acls[0].deny",
 		"quotas: [{principal: a, produceRate: }]":               "apply.quotas[0].produceRate",
 	} {
-		_, err := Chart(chart, "skein", "prod", values(t, managed+"apply: {"+text+"}"))
+		_, err := Chart(chart, "skein", "prod", openValues(t, managed+"apply: {"+text+"}"))
 		if err == nil || !strings.Contains(err.Error(), want+" has no value") {
 			t.Errorf("%s: got %v, want an error for %s", text, err, want)
 		}
@@ -152,7 +162,7 @@ func TestApplyMistakesFailBeforeTheInstall(t *testing.T) {
 		managed + "apply: {users: [{name: a}, {name: a}]}":       "listed twice",
 		managed + "apply: {users: [{name: My_App}]}":             "set its passwordSecret",
 	} {
-		_, err := Chart(chart, "skein", "prod", values(t, text))
+		_, err := ChartInCluster(chart, "skein", "prod", openValues(t, text), release{}.serve(t))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
 		}

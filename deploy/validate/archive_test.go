@@ -32,7 +32,7 @@ func TestArchiveKeysComeFromASecret(t *testing.T) {
 }
 
 func TestArchiveWithAPrivateCA(t *testing.T) {
-	for _, others := range []string{"", managed, "links: {secret: links}"} {
+	for _, others := range []string{"security: {enabled: false}", managed, "links: {secret: links}"} {
 		env, pod := archiveOf(t, release{}.upgrade(t, chart,
 			"archive: {url: 's3://b', workloadIdentity: true, hostStyle: true, caSecret: store-ca, encryption: alias/k}\n"+others))
 		if fmt.Sprint(env) != "[CA_FILE=/etc/skein/archive-ca/ca.crt ENCRYPTION=alias/k HOST_STYLE=true URL=s3://b WORKLOAD_IDENTITY=true]" ||
@@ -66,7 +66,7 @@ func TestArchiveOnAzure(t *testing.T) {
 }
 
 func TestArchiveOnASharedVolume(t *testing.T) {
-	for _, security := range []string{"", managed} {
+	for _, security := range []string{"security: {enabled: false}", managed} {
 		env, pod := archiveOf(t, release{}.upgrade(t, chart, "archive: {claim: shared}\n"+security))
 		if fmt.Sprint(env) != "[URL=file:///archive]" ||
 			!slices.Contains(pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "archive", MountPath: "/archive"}) ||
@@ -90,7 +90,7 @@ func TestIncompleteArchiveValues(t *testing.T) {
 		"settings: {archive-session-token: s}":                        "use archive.secret",
 		"settings: {archive-secret-key: s}":                           "use archive.secret",
 	} {
-		if _, err := Chart(chart, "skein", "prod", values(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", openValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
 		}
 	}

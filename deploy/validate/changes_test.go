@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	batchv1 "k8s.io/api/batch/v1"
+	corev1 "k8s.io/api/core/v1"
 )
 
 // shop returns values with a topic of the given retention, and a user with a generated password.
@@ -103,28 +104,14 @@ func TestUnchangedUpgradeForgetsNoSuccess(t *testing.T) {
 	in.expect(user("second"))
 }
 
-// docs/deploy/credentials.md has these steps for a user that was deleted, which also deletes its ACLs and quota.
-func TestDeletedUserReturnsWithItsAccess(t *testing.T) {
-	const warning = "sets the password of shop, but not its ACLs"
-	withShop := secured(`topics: [{name: a}], users: [{name: shop}],
+// ACLs and quotas that were edited by hand stay.
+func TestNewPasswordAppliesOnlyItsUser(t *testing.T) {
+	withShop := secured(`users: [{name: shop}],
 acls: [{principal: "User:shop", producer: true, topics: [a]}], quotas: [{principal: shop, produceRate: 1MiB}]`)
 	in := newInstallation(t)
-	expect := func(text string, wantWarning bool, want ...string) {
-		t.Helper()
-		in.expect(text, want...)
-		if strings.Contains(in.notes, warning) != wantWarning {
-			t.Errorf("want warning %t in:\n%s", wantWarning, in.notes)
-		}
-	}
-	expect(withShop, false, "acls/User:shop", "quotas/shop", "topics/a", "users/shop")
-	expect(withShop, false)
-
+	in.expect(withShop, "acls/User:shop", "quotas/shop", "users/shop")
 	in.setPassword("skein-user-shop", "rotated")
-	expect(withShop, true, "users/shop") // ACLs that were edited by hand stay
-
-	expect(secured("topics: [{name: a}]"), false)
-	delete(in.live, "secrets/skein-user-shop")
-	expect(withShop, false, "acls/User:shop", "quotas/shop", "users/shop")
+	in.expect(withShop, "users/shop")
 }
 
 func TestACLsOfAPrincipalAreAppliedTogether(t *testing.T) {
@@ -284,32 +271,46 @@ func TestRevisionsHoldNoPassword(t *testing.T) {
 	}
 }
 
-// With --no-hooks, Helm creates only the objects of the revision.
-func TestBrokersNeedNoHookWithoutApply(t *testing.T) {
-	const (
-		secret = "secrets/skein-admin"
-		text   = "security: {enabled: true, tlsSecret: b, peerTLSSecret: c}"
-	)
+func TestDefaultRevisionsHoldNoAdminPassword(t *testing.T) {
+	const secret = "secrets/skein-admin"
 	for _, version := range []string{"v3.19.0", "v4.2.0"} {
-		in := newInstallation(t)
-		in.helmVersion = version
-		in.upgrade(text)
-		if in.revisions[0][secret] == nil {
-			t.Errorf("with Helm %s, only a hook creates the admin password", version)
-		}
-		generated := fmt.Sprint(in.live[secret]["data"])
-		in.upgrade(text)
-		if fmt.Sprint(in.live[secret]["data"]) != generated {
-			t.Errorf("with Helm %s, an upgrade changes the admin password", version)
-		}
-		in.setPassword("skein-admin", "rotated")
-		in.upgrade(text)
-		if in.revisions[2][secret] != nil {
-			t.Errorf("with Helm %s, a revision holds the rotated password", version)
+		reinstalled := installChart060(t, false)
+		reinstalled.revisions = nil
+		for _, in := range []*installation{newInstallation(t), reinstalled} {
+			in.helmVersion = version
+			in.upgrade(secured(""))
+			generated := fmt.Sprint(in.live[secret]["data"])
+			in.upgrade(secured(""))
+			if fmt.Sprint(in.live[secret]["data"]) != generated {
+				t.Errorf("with Helm %s, an upgrade changes the admin password", version)
+			}
+			for i, revision := range in.revisions {
+				if revision[secret] != nil {
+					t.Errorf("with Helm %s, revision %d holds the admin password", version, i+1)
+				}
+			}
 		}
 	}
-	if installShop(t).revisions[0][secret] != nil {
-		t.Error("a release that has hooks anyway holds the admin password")
+}
+
+// Kubernetes rejects a change of type, and so a rollback to a revision with an Opaque copy.
+func TestReplacedPasswordGetsAnotherType(t *testing.T) {
+	for _, version := range []string{"v3.19.0", "v4.2.0"} {
+		in := installChart060(t, false)
+		in.helmVersion = version
+		in.expect(shop("1d"))
+		in.setPassword("skein-user-shop", "rotated")
+		delete(in.live, "secrets/skein-admin")
+		in.expect(shop("1d"), "users/shop")
+		in.expect(shop("1d"))
+		for _, name := range []string{"skein-admin", "skein-user-shop"} {
+			if got := typed[corev1.Secret](t, in.live["secrets/"+name]).Type; got != corev1.SecretTypeBasicAuth {
+				t.Errorf("with Helm %s, %s has the type %q", version, name, got)
+			}
+		}
+		if got := typed[corev1.Secret](t, in.live["secrets/skein-user-shop"]).Data["password"]; string(got) != "rotated" {
+			t.Errorf("with Helm %s, the password is %q", version, got)
+		}
 	}
 }
 
@@ -340,7 +341,7 @@ func TestJobRetriesOnlyUntilBrokersAcceptItsLogin(t *testing.T) {
 			t.Errorf("the Job has %d retries, want %d and a deadline", *job.BackoffLimit, want)
 		}
 	}
-	expectRetries(oneTopic, 0)
+	expectRetries(oneTopic+"security: {enabled: false}", 0)
 	expectRetries(optional, 3)
 	expectRetries(optional, 0)
 	in.setPassword("a", "rotated")

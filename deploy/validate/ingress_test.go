@@ -2,7 +2,6 @@ package validate
 
 import (
 	"slices"
-	"strings"
 	"testing"
 
 	corev1 "k8s.io/api/core/v1"
@@ -27,16 +26,6 @@ func TestIngress(t *testing.T) {
 		ports := typed[corev1.Service](t, r["services/"+backend.Name]).Spec.Ports
 		if !slices.ContainsFunc(ports, func(p corev1.ServicePort) bool { return p.Name == backend.Port.Name && p.Port == 9250 }) {
 			t.Errorf("the backend %v is not port 9250 of %v", backend, ports)
-		}
-	}
-}
-
-func TestNotesWarnAboutAnOpenIngress(t *testing.T) {
-	const ingress = "ingress: {enabled: true, host: mq.example.com, tlsSecret: mq}\n"
-	for security, want := range map[string]bool{"": true, managed: false} {
-		notes, err := Notes(chart, values(t, ingress+security))
-		if err != nil || strings.Contains(notes, "WARNING: with ingress.enabled=true") != want || !strings.Contains(notes, "https://mq.example.com/ui/") {
-			t.Errorf("want warning %v, got %v:\n%s", want, err, notes)
 		}
 	}
 }

@@ -14,7 +14,7 @@ func TestWebhooksSecretIsMounted(t *testing.T) { checkSecretFile(t, "webhooks", 
 
 // checkSecretFile checks that the value NAME.secret mounts a Secret, and points a variable at NAME.yaml in it.
 func checkSecretFile(t *testing.T, name, variable string) {
-	for _, security := range []string{"", managed} {
+	for _, security := range []string{"security: {enabled: false}", managed} {
 		pod := typed[appsv1.StatefulSet](t, release{}.upgrade(t, chart, name+": {secret: mine}\n"+security)["statefulsets/skein"]).Spec.Template.Spec
 		broker := pod.Containers[0]
 		if !slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == name && v.Secret.SecretName == "mine" }) ||

@@ -38,13 +38,7 @@ func ChartInCluster(dir, release, namespace string, values map[string]any, clust
 
 type renderFunc func(*helmchart.Chart, chartutil.Values) (map[string]string, error)
 
-// Notes renders the text that Helm prints after an installation.
-func Notes(dir string, values map[string]any) (string, error) {
-	files, err := renderFiles(dir, "skein", "default", values, engine.Render)
-	return files["skein/templates/NOTES.txt"], err
-}
-
-func renderFiles(dir, release, namespace string, values map[string]any, render renderFunc) (map[string]string, error) {
+func renderChart(dir, release, namespace string, values map[string]any, render renderFunc) ([]byte, error) {
 	chart, err := loader.Load(dir)
 	if err != nil {
 		return nil, err
@@ -53,11 +47,7 @@ func renderFiles(dir, release, namespace string, values map[string]any, render r
 	if err != nil {
 		return nil, err
 	}
-	return render(chart, with)
-}
-
-func renderChart(dir, release, namespace string, values map[string]any, render renderFunc) ([]byte, error) {
-	files, err := renderFiles(dir, release, namespace, values, render)
+	files, err := render(chart, with)
 	if err != nil {
 		return nil, err
 	}

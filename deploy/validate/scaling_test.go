@@ -18,7 +18,7 @@ func TestDrainAndRestartTimeouts(t *testing.T) {
 		"drainSeconds: 600":  {"600s", "600s", "660"},
 		"drainSeconds: 3600": {"3600s", "3600s", "3660"},
 	} {
-		manifest, err := Chart(chart, "skein", "prod", values(t, text))
+		manifest, err := Chart(chart, "skein", "prod", openValues(t, text))
 		flat := strings.Join(strings.Fields(string(must(t, manifest, err))), " ")
 		for _, part := range []string{
 			`SKEIN_DRAIN_TIMEOUT value: "` + want[0] + `"`,
@@ -93,7 +93,7 @@ func TestAutoscalerOwnsTheCount(t *testing.T) {
 		{"a Service per broker", on + "kafka: {enabled: true, external: {enabled: true, host: 'b{ordinal}.example'}}", 5, 0, "relay=true"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			manifest, err := ChartInCluster(chart, "skein", "prod", values(t, tc.values), startAPIServer(t, tc.live, 3, 0))
+			manifest, err := ChartInCluster(chart, "skein", "prod", openValues(t, tc.values), startAPIServer(t, tc.live, 3, 0))
 			if tc.wantErr != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.wantErr) {
 					t.Errorf("error = %v, want %q", err, tc.wantErr)

@@ -138,7 +138,7 @@ func TestAuthIsStatedOnce(t *testing.T) {
 }
 
 func TestGeneratedSecrets(t *testing.T) {
-	first := release{}.upgrade(t, chart, "security: {enabled: true}")
+	first := release{}.upgrade(t, chart, "{}")
 	if n := len(first.file(t, "SKEIN_ADMIN_PASSWORD_FILE")); n != 32 {
 		t.Errorf("the password has %d bytes", n)
 	}
@@ -157,7 +157,7 @@ func TestGeneratedSecrets(t *testing.T) {
 		t.Error("the client and peer ports share a CA")
 	}
 
-	scaled := first.upgrade(t, chart, "{replicas: 12, security: {enabled: true}}")
+	scaled := first.upgrade(t, chart, "replicas: 12")
 	for key := range first {
 		if key != "statefulsets/skein" && !reflect.DeepEqual(first[key], scaled[key]) {
 			t.Errorf("scaling changed %s", key)
@@ -185,9 +185,9 @@ func chartWithReusedValues(t *testing.T) string {
 
 func TestSecuringAReleaseWithReusedValues(t *testing.T) {
 	dir := chartWithReusedValues(t)
-	open := release{}.upgrade(t, dir, "{}")
+	open := release{}.upgrade(t, dir, "security: {enabled: false}")
 	required := open.upgrade(t, dir, "security: {enabled: true, mode: optional}").upgrade(t, dir, "security: {enabled: true}")
-	for text, from := range map[string]release{"security: {enabled: true, " + existing + "}": open, "{}": required} {
+	for text, from := range map[string]release{"{}": open, "security: {enabled: true, " + existing + "}": open, "security: {enabled: false}": required} {
 		if _, err := from.tryUpgrade(t, dir, text); err == nil || !strings.Contains(err.Error(), "security.mode=optional first") {
 			t.Errorf("%s skips the optional mode: %v", text, err)
 		}

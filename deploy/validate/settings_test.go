@@ -30,7 +30,7 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 		"heartbeat-interval: 600ms":                 "failure-timeout must be at least twice heartbeat-interval",
 		"max-record-bytes: 1MiB, memory-budget: 1M": "memory-budget",
 	} {
-		if _, err := Chart(chart, "skein", "prod", values(t, "settings: {"+settings+"}")); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", openValues(t, "settings: {"+settings+"}")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", settings, err, want)
 		}
 	}
@@ -54,7 +54,7 @@ func TestValidSettingsAreRendered(t *testing.T) {
 		"pprof: 'on'":                   "on",
 		"allowed-origins: 'https://a.example, http://b.example:8080'": "https://a.example, http://b.example:8080",
 	} {
-		manifest, err := Chart(chart, "skein", "prod", values(t, "settings: {"+settings+"}"))
+		manifest, err := Chart(chart, "skein", "prod", openValues(t, "settings: {"+settings+"}"))
 		name, _, _ := strings.Cut(settings, ":")
 		variable := "SKEIN_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		if err != nil || !strings.Contains(string(manifest), variable+"\n              value: \""+want+"\"\n") {
@@ -69,27 +69,24 @@ func TestRequestsStayWithinLimits(t *testing.T) {
 		"memory: 1G, cpu: 0.1":  "cpu: 0.1\n              memory: 512Mi",
 		"memory: 2Gi, cpu: '2'": "cpu: 250m\n              memory: 512Mi",
 	} {
-		manifest, err := Chart(chart, "skein", "prod", values(t, "resources: {limits: {"+limits+"}}"))
+		manifest, err := Chart(chart, "skein", "prod", openValues(t, "resources: {limits: {"+limits+"}}"))
 		if !strings.Contains(string(must(t, manifest, err)), "requests:\n              "+want) {
 			t.Errorf("with the limits %s, the requests are not %q", limits, want)
 		}
 	}
 }
 
-func TestNotesWarnAboutExposedListeners(t *testing.T) {
-	const external = "kafka: {external: {enabled: true, host: 'k{ordinal}.example'}}\nreplicas: 3\n"
-	for text, want := range map[string]bool{
-		"{}":                                   false,
-		external:                               true,
-		"service: {type: LoadBalancer}":        true,
-		"service: {type: NodePort}":            true,
-		external + "security: {enabled: true}": false,
-		external + "security: {enabled: true, mode: optional}":        true,
-		external + "security: {enabled: true}\nsettings: {auth: off}": true,
+func TestPeerPortsNeedTLSOrAStatement(t *testing.T) {
+	const login = "auth: required, admin-password-file: /etc/skein/links/admin"
+	for settings, wantValid := range map[string]bool{
+		login:                               false,
+		login + ", peer-tls-mode: optional": true,
+		login + ", peer-tls-cert-file: /a":  true,
+		"peer-tls-mode: required":           false,
 	} {
-		notes, err := Notes(chart, values(t, text))
-		if got := strings.Contains(notes, "WARNING: "); err != nil || got != want {
-			t.Errorf("%s: warning %v, want %v (%v)\n%s", text, got, want, err, notes)
+		_, err := Chart(chart, "skein", "prod", openValues(t, "settings: {"+settings+"}"))
+		if (err == nil) != wantValid {
+			t.Errorf("%s: got %v, want valid %t", settings, err, wantValid)
 		}
 	}
 }

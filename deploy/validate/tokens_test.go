@@ -61,7 +61,7 @@ func TestApplyRejectsMistakesInTokens(t *testing.T) {
 		secured("tokens: [{user: a, secret: b}]"):                       "expires",
 		secured("tokens: [{user: a, secret: '', expires: 2030-01-01}]"): "secret has no value",
 	} {
-		if _, err := Chart(chart, "skein", "prod", values(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := ChartInCluster(chart, "skein", "prod", openValues(t, text), release{}.serve(t)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}

@@ -92,7 +92,7 @@ func TestReplicasNeverShrinkByAccident(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			cluster := startAPIServer(t, tc.live, tc.recorded, tc.volumes)
-			manifest, err := ChartInCluster(chart, "skein", "prod", values(t, tc.values), cluster)
+			manifest, err := ChartInCluster(chart, "skein", "prod", openValues(t, tc.values), cluster)
 			if tc.wantErr != "" {
 				if err == nil || !strings.Contains(err.Error(), tc.wantErr) {
 					t.Errorf("error = %v, want %q", err, tc.wantErr)
@@ -106,7 +106,7 @@ func TestReplicasNeverShrinkByAccident(t *testing.T) {
 
 // Kubernetes rejects an upgrade that changes these fields from what chart 0.1.0 rendered.
 func TestImmutableFieldsAreUnchanged(t *testing.T) {
-	manifest, err := Chart(chart, "skein", "prod", nil)
+	manifest, err := Chart(chart, "skein", "prod", openValues(t, "{}"))
 	spec := statefulSetSpec(t, manifest, err)
 	for field, want := range values(t, `
 serviceName: skein-brokers
@@ -137,7 +137,7 @@ func TestValuesReachThePod(t *testing.T) {
 		{"memoryTarget: 'off'", `GOMEMLIMIT value: "off"`, true},
 		{"settings: {shutdown-quorum-timeout: 0}", `SKEIN_SHUTDOWN_QUORUM_TIMEOUT value: "0"`, true},
 	} {
-		manifest, err := Chart(chart, "skein", "prod", values(t, tc.values))
+		manifest, err := Chart(chart, "skein", "prod", openValues(t, tc.values))
 		text := strings.Join(strings.Fields(string(must(t, manifest, err))), " ")
 		if strings.Contains(text, tc.text) != tc.present {
 			t.Errorf("%s: presence of %s should be %v", tc.values, tc.text, tc.present)

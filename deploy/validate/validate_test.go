@@ -56,6 +56,17 @@ func values(t *testing.T, text string) map[string]any {
 	return v
 }
 
+// openValues is values for an open cluster, unless text has security values. The default would need a
+// cluster to look up its Secrets in.
+func openValues(t *testing.T, text string) map[string]any {
+	t.Helper()
+	v := values(t, text)
+	if v["security"] == nil {
+		v["security"] = map[string]any{"enabled": false}
+	}
+	return v
+}
+
 func must(t *testing.T, manifest []byte, err error) []byte {
 	t.Helper()
 	if err != nil {
@@ -76,11 +87,11 @@ func objects(t *testing.T, manifest []byte) []Object {
 func TestGolden(t *testing.T) {
 	for name, render := range map[string]func() ([]byte, error){
 		"kustomization":  func() ([]byte, error) { return Kustomization(kustomization) },
-		"chart":          func() ([]byte, error) { return Chart(chart, "skein", "prod", nil) },
-		"chart-with-all": func() ([]byte, error) { return Chart(chart, "orders", "prod", values(t, all)) },
-		"chart-secured":  func() ([]byte, error) { return Chart(chart, "skein", "prod", values(t, managed)) },
+		"chart":          func() ([]byte, error) { return Chart(chart, "skein", "prod", openValues(t, "{}")) },
+		"chart-with-all": func() ([]byte, error) { return Chart(chart, "orders", "prod", openValues(t, all)) },
+		"chart-secured":  func() ([]byte, error) { return Chart(chart, "skein", "prod", openValues(t, managed)) },
 		"chart-least": func() ([]byte, error) {
-			return Chart(chart, "skein", "prod", values(t, "{replicas: 1, networkPolicy: false, disruptionBudget: false}"))
+			return Chart(chart, "skein", "prod", openValues(t, "{replicas: 1, networkPolicy: false, disruptionBudget: false}"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -106,7 +117,7 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// The chart with its defaults and the kustomization are the same cluster, but for the labels that Helm is used to.
+// The chart without security and the kustomization are the same cluster, but for the labels that Helm is used to.
 func TestChartAndKustomizationAgree(t *testing.T) {
 	byName := func(manifest []byte, err error) map[string]map[string]any {
 		list := map[string]map[string]any{}
@@ -123,7 +134,7 @@ func TestChartAndKustomizationAgree(t *testing.T) {
 		}
 		return list
 	}
-	fromChart, fromKustomization := byName(Chart(chart, "skein", "prod", nil)), byName(Kustomization(kustomization))
+	fromChart, fromKustomization := byName(Chart(chart, "skein", "prod", openValues(t, "{}"))), byName(Kustomization(kustomization))
 	for name, object := range fromChart {
 		if other := fromKustomization[name]; !reflect.DeepEqual(object, other) {
 			a, _ := yaml.Marshal(object)
@@ -148,27 +159,27 @@ func removeVariable(set map[string]any, name string) {
 // A wrong value is refused with its name before anything is changed.
 func TestWrongValuesAreRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		"image: {digest: abc}":                    "digest",
-		"drainSeconds: null":                      "drainSeconds",
-		"replicas: -1":                            "replicas",
-		"replicas: three":                         "replicas",
-		"replica: 3":                              "replica",
-		"image: {tags: a}":                        "tags",
-		"settings: {RETENTION_AGE: 3d}":           "RETENTION_AGE",
-		"settings: {brokers: 'a,b'}":              "brokers",
-		"settings: {client-port: 80}":             "client-port",
-		"settings: {stream-origins: [a]}":         "stream-origins",
-		"storage: {size: large}":                  "size",
-		"memoryTarget: 400Mi":                     "memoryTarget",
-		"drainSeconds: 10m":                       "drainSeconds",
-		"service: {type: Headless}":               "type",
-		"spread: {zones: Always}":                 "zones",
-		"security: {tlsSecret: a}":                "security.enabled",
-		"security: {mode: strict}":                "mode",
-		"name: Skein":                             "name",
-		"serviceMonitor: {enabled: 'yes please'}": "enabled",
+		"image: {digest: abc}":                     "digest",
+		"drainSeconds: null":                       "drainSeconds",
+		"replicas: -1":                             "replicas",
+		"replicas: three":                          "replicas",
+		"replica: 3":                               "replica",
+		"image: {tags: a}":                         "tags",
+		"settings: {RETENTION_AGE: 3d}":            "RETENTION_AGE",
+		"settings: {brokers: 'a,b'}":               "brokers",
+		"settings: {client-port: 80}":              "client-port",
+		"settings: {stream-origins: [a]}":          "stream-origins",
+		"storage: {size: large}":                   "size",
+		"memoryTarget: 400Mi":                      "memoryTarget",
+		"drainSeconds: 10m":                        "drainSeconds",
+		"service: {type: Headless}":                "type",
+		"spread: {zones: Always}":                  "zones",
+		"security: {enabled: false, tlsSecret: a}": "security.enabled",
+		"security: {mode: strict}":                 "mode",
+		"name: Skein":                              "name",
+		"serviceMonitor: {enabled: 'yes please'}":  "enabled",
 	} {
-		if _, err := Chart(chart, "skein", "prod", values(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", openValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
@@ -182,7 +193,7 @@ func TestNamesOfReleases(t *testing.T) {
 		{"orders", "name: broker", "broker"},
 		{strings.Repeat("long-", 10), "{}", strings.TrimSuffix(strings.Repeat("long-", 9), "-")},
 	} {
-		manifest, err := Chart(chart, tc.release, "prod", values(t, tc.values))
+		manifest, err := Chart(chart, tc.release, "prod", openValues(t, tc.values))
 		i := slices.IndexFunc(objects(t, must(t, manifest, err)), func(o Object) bool { return o.Kind == "StatefulSet" && o.Name == tc.want })
 		if i < 0 {
 			t.Errorf("release %s with %s makes no StatefulSet %s", tc.release, tc.values, tc.want)

@@ -19,10 +19,10 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 		"image: {tag: 1.10}":       "--set-string image.tag",
 		"replicas: '010'":          "replicas",
 		"ingress: {enabled: true}": "needs ingress.host",
-		"ingress: {enabled: true, host: 'https://mq.example.com'}": "host",
-		"security: {enabled: true, certManager: {commonName: mq}}": "commonName needs security.certManager.enabled=true",
+		"ingress: {enabled: true, host: 'https://mq.example.com'}":    "host",
+		"security: {" + existing + ", certManager: {commonName: mq}}": "commonName needs security.certManager.enabled=true",
 	} {
-		if _, err := Chart(chart, "skein", "prod", values(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", openValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
 		}
 	}
@@ -30,7 +30,7 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 
 func TestQuotedReplicas(t *testing.T) {
 	for _, n := range []string{"0", "5"} {
-		if !reflect.DeepEqual(release{}.upgrade(t, chart, "replicas: '"+n+"'"), release{}.upgrade(t, chart, "replicas: "+n)) {
+		if !reflect.DeepEqual(release{}.upgrade(t, chart, managed+"replicas: '"+n+"'"), release{}.upgrade(t, chart, managed+"replicas: "+n)) {
 			t.Errorf("quoting replicas: %s changes the result", n)
 		}
 	}
@@ -48,7 +48,7 @@ func TestCommonNameOfTheClientCertificate(t *testing.T) {
 // Flux appends a digest to the version, and a parent chart passes its condition and global values.
 func TestChartAsOthersPackageIt(t *testing.T) {
 	version := "0.7.0+" + strings.Repeat("ab", 32)
-	given := values(t, oneTopic+"enabled: true\nglobal: {storageClass: fast}\ndashboard: {enabled: true}")
+	given := openValues(t, oneTopic+"enabled: true\nglobal: {storageClass: fast}\ndashboard: {enabled: true}")
 	manifest, err := renderChart(chart, "skein", "prod", given, func(c *helmchart.Chart, v chartutil.Values) (map[string]string, error) {
 		c.Metadata.Version = version
 		c.Metadata.AppVersion = "0.7.0+build"

@@ -75,12 +75,15 @@ webhooks:
 
 # TLS, mutual TLS between brokers, authentication and ACLs. See docs/deploy/security.md.
 security:
-  enabled: false
+  #   auto   like true, but stops where that could lock out the clients of an existing cluster
+  #   true   secure the cluster
+  #   false  admit anyone who can connect
+  enabled: auto
   # "optional" also admits plaintext and anonymous clients, to migrate a running cluster.
   mode: required
 
-  # Existing Secrets to use instead of generated ones. Argo CD and `helm template` would generate
-  # new ones each time: set adminSecret, and either the two TLS Secrets or certManager.
+  # Existing Secrets to use instead of generated ones. Argo CD and `helm template` cannot generate
+  # any: set adminSecret, and either the two TLS Secrets or certManager.
   adminSecret: ""    # key: password
   tlsSecret: ""      # keys: tls.crt, tls.key, ca.crt
   peerTLSSecret: ""  # keys: tls.crt, tls.key, ca.crt
@@ -110,13 +113,13 @@ security:
     audience: ""
 
 # What a Job sets up with `broker apply`. An upgrade applies the entries that it changes. See docs/deploy/gitops.md.
-# It deletes no topic, queue, schedule, user or token. Users, tokens, ACLs and quotas need security.enabled.
+# It deletes no topic, queue, schedule, user or token. An open cluster has no users, tokens, ACLs or quotas.
 apply:
   topics: []     # - {name: emails, partitions: 12}
   queues: []     # - {name: mailer, topics: [emails]}
   schedules: []  # - {name: digest, topic: emails, cron: "0 7 * * *", value: {task: digest}}
   # passwordSecret is an existing Secret with the key password. Without it, the chart generates the
-  # Secret <name>-user-<user>, which Argo CD and `helm template` would replace each time.
+  # Secret <name>-user-<user>, which Argo CD and `helm template` cannot do.
   users: []      # - {name: shop, passwordSecret: shop-login}
   # secret is an existing Secret with the key token, or for sqs with AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
   tokens: []     # - {user: shop, secret: shop-sqs, sqs: true, expires: "2030-01-01"}
@@ -151,7 +154,7 @@ service:
   type: ClusterIP
   annotations: {}
 
-# An Ingress for the web console and the HTTP API. Enable security first. See docs/deploy/chart.md.
+# An Ingress for the web console and the HTTP API. See docs/deploy/chart.md.
 ingress:
   enabled: false
   # Required, as in skein.example.com.

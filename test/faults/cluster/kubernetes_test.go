@@ -93,7 +93,7 @@ func TestKubernetesAcrossKills(t *testing.T) {
 func scalePods(t *testing.T, replicas int, steps []int, during func(c *harness.Cluster, before, n int)) *harness.Cluster {
 	node := kube.StartNode(t, replicas, patient)
 	plane, c := node.Plane, node.Cluster
-	plane.Helm(t, kube.Chart(), fmt.Sprint("replicas=", replicas))
+	plane.Helm(t, kube.Chart(), "security.enabled=false", fmt.Sprint("replicas=", replicas))
 	up := func() {
 		t.Helper()
 		harness.Eventually(t, time.Minute, fmt.Sprintf("%d pods run", c.Size()), func() bool {

@@ -138,7 +138,7 @@ func testDNSCache(t *testing.T, secured bool) {
 // need neither DNS nor a dial timeout to find the pods that replace all others.
 func TestStableKafkaAddress(t *testing.T) {
 	n := startNode(t)
-	n.Plane.Helm(t, Chart(), "security.enabled=true", "kafka.external.enabled=true", "kafka.external.relay=true",
+	n.Plane.Helm(t, Chart(), "kafka.external.enabled=true", "kafka.external.relay=true",
 		"kafka.external.type=ClusterIP", "kafka.external.host="+relayService)
 	n.await(t, 3)
 	c := startClients(t, n, true, relayService+":9094")

@@ -22,7 +22,7 @@ func TestGatewayRoute(t *testing.T) {
 		go mod download sigs.k8s.io/gateway-api@v1.4.1
 		cp "$(go env GOMODCACHE)"/sigs.k8s.io/gateway-api@v1.4.1/config/crd/standard/*.yaml .`)
 	p := StartPlane(t, "127.0.0.1")
-	p.Helm(t, Chart(), "security.enabled=true")
+	p.Helm(t, Chart())
 	dir := t.TempDir()
 	kubectl := fmt.Sprintf(`kubectl() { %q --namespace %s "$@"; }`+"\n", clientProgram(t, "kubectl"), namespace)
 	shell := func(script, stdin string) string {

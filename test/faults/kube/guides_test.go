@@ -84,12 +84,7 @@ func TestGuidesUpgradeAndReturn(t *testing.T) {
 
 func testUpgradeAndReturn(t *testing.T, r *release) {
 	const page = "docs/operate/upgrading.md"
-	broker := harness.ReleasedBroker(t, harness.LastRelease)
-	r.node.mu.Lock()
-	r.node.images["skein:old"] = broker
-	r.node.mu.Unlock()
-	chart := filepath.Join(harness.ReleasedSource(t, harness.LastRelease), "deploy", "helm", "skein")
-	r.upgrade(chart, "{replicas: 1, minReadySeconds: 0, security: {enabled: true}}", "--set-string", "image.tag=old", "--wait")
+	r.upgrade(r.lastRelease(), "{replicas: 1, minReadySeconds: 0, security: {enabled: true}}", "--set-string", "image.tag=old", "--wait")
 	r.node.await(t, 1)
 	r.admin("", "topics create orders --partitions 1")
 	r.admin("first-order\n", "produce orders")

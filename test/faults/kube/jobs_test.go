@@ -32,6 +32,7 @@ type jobPod struct {
 		Containers []struct {
 			Image        string
 			Args         []string
+			Env          []struct{ Name, Value string }
 			VolumeMounts []struct{ MountPath string }
 		}
 		Volumes []struct {
@@ -150,13 +151,18 @@ func (r *jobRunner) runPod(p jobPod) {
 		}
 	}
 	container := p.Spec.Containers[0]
+	mounted := strings.NewReplacer(container.VolumeMounts[0].MountPath, dir)
 	for i, arg := range container.Args {
-		container.Args[i] = strings.Replace(arg, container.VolumeMounts[0].MountPath, dir, 1)
+		container.Args[i] = mounted.Replace(arg)
+	}
+	var env []string
+	for _, variable := range container.Env {
+		env = append(env, variable.Name+"="+mounted.Replace(variable.Value))
 	}
 	r.node.mu.Lock()
 	binary := r.node.images[container.Image]
 	r.node.mu.Unlock()
-	log, err := r.execBinary(binary, "", container.Args...)
+	log, err := r.execBinary(binary, env, "", container.Args...)
 	r.t.Logf("pod %s:\n%s", p.Metadata.Name, log)
 	phase := "Succeeded"
 	if err != nil {
@@ -215,11 +221,11 @@ func writeItems[T string | []byte](dir string, items []projectedItem, data map[s
 
 // exec runs the entry point of the image under test, and returns its output.
 func (r *jobRunner) exec(stdin string, args ...string) (string, error) {
-	return r.execBinary("", stdin, args...)
+	return r.execBinary("", nil, stdin, args...)
 }
 
-// execBinary is exec for another executable, unless binary is empty.
-func (r *jobRunner) execBinary(binary, stdin string, args ...string) (_ string, err error) {
+// execBinary is exec with environment variables, and for another executable unless binary is empty.
+func (r *jobRunner) execBinary(binary string, env []string, stdin string, args ...string) (_ string, err error) {
 	if binary == "" {
 		if binary, err = harness.Binary(); err != nil {
 			return "", err
@@ -228,7 +234,7 @@ func (r *jobRunner) execBinary(binary, stdin string, args ...string) (_ string, 
 	cmd := exec.CommandContext(r.t.Context(), "ip", "netns", "exec", r.node.Cluster.Net.Namespace(Most-1),
 		"unshare", "--mount", "sh", "-ec", `mount --bind "$0" /etc/hosts; exec "$@"`, r.hosts, binary)
 	cmd.Args = append(cmd.Args, args...)
-	cmd.Env = []string{"PATH=" + os.Getenv("PATH")}
+	cmd.Env = append(env, "PATH="+os.Getenv("PATH"))
 	cmd.Stdin = strings.NewReader(stdin)
 	out, err := cmd.CombinedOutput()
 	return string(out), err

@@ -47,6 +47,15 @@ func chart060(t *testing.T) string {
 	return filepath.Join(harness.ReleasedSource(t, release060), "deploy", "helm", "skein")
 }
 
+// lastRelease returns the chart of the last release, and gives its image the tag "old".
+func (r *release) lastRelease() string {
+	broker := harness.ReleasedBroker(r.t, harness.LastRelease)
+	r.node.mu.Lock()
+	r.node.images["skein:old"] = broker
+	r.node.mu.Unlock()
+	return filepath.Join(harness.ReleasedSource(r.t, harness.LastRelease), "deploy", "helm", "skein")
+}
+
 // succeed runs a command, and returns its output.
 func (r *release) succeed(cmd *exec.Cmd) string {
 	r.t.Helper()
@@ -85,6 +94,16 @@ func (r *release) upgrade(chart, values string, flags ...string) {
 func (r *release) rollback() {
 	r.t.Helper()
 	r.succeed(r.helmCommand("rollback", "skein"))
+}
+
+// uninstall returns when the pods are gone. Their volumes stay.
+func (r *release) uninstall() {
+	r.t.Helper()
+	r.succeed(r.helmCommand("uninstall", "skein"))
+	r.node.await(r.t, 0)
+	r.node.mu.Lock()
+	r.node.admitted = false
+	r.node.mu.Unlock()
 }
 
 // password returns the password in a Secret.

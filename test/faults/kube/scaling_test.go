@@ -29,8 +29,8 @@ const (
 // wide is the smallest cluster with a range that is on none of the first three brokers, but on 6, 3 and 7.
 const wide = 8
 
-// slowCopy makes each broker need about 20 s to copy half of the history.
-var slowCopy = []string{"settings.repair-rate=32KiB", "settings.drain-rate=32KiB"}
+// slowCopy are the values of an open cluster in which each broker needs about 20 s to copy half of the history.
+var slowCopy = []string{"security.enabled=false", "settings.repair-rate=32KiB", "settings.drain-rate=32KiB"}
 
 // patient keeps a busy machine from causing failovers.
 var patient = map[string]string{"SKEIN_FAILURE_TIMEOUT": "3s", "SKEIN_LEASE": "3s"}

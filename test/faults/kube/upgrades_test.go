@@ -99,7 +99,7 @@ func TestUpgradesApplyOnlyTheirChanges(t *testing.T) {
 func TestRepeatedUpgradeKeepsTheManifest(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
 		values := securedValues(topicWithRetention("1h"), "{name: shop}")
-		r.upgrade(filepath.Join(harness.ReleasedSource(t, harness.LastRelease), "deploy", "helm", "skein"), values)
+		r.upgrade(r.lastRelease(), values)
 		r.admin("", "topics config orders --retention 30d")
 		r.upgrade(Chart(), values)
 		r.expectRetention("orders", "30d")
@@ -220,12 +220,8 @@ func TestVersionWithBuildMetadata(t *testing.T) {
 		r.expectLogin("shop", shop)
 
 		t.Log("a parent chart installs it on empty volumes, beside the Secrets that were kept")
-		r.succeed(r.helmCommand("uninstall", "skein"))
-		r.node.await(t, 0)
+		r.uninstall()
 		r.node.Cluster.Wipe(t, 0)
-		r.node.mu.Lock()
-		r.node.admitted = false
-		r.node.mu.Unlock()
 		parent := filepath.Join(dir, "parent")
 		must(t, os.MkdirAll(filepath.Join(parent, "charts"), 0o755))
 		must(t, os.Rename(chart, filepath.Join(parent, "charts", filepath.Base(chart))))
@@ -244,7 +240,7 @@ func TestTemplateIntoKubectl(t *testing.T) {
 		r.succeed(r.kubectl("create", "namespace", namespace))
 		deploy := func(chart, retention, tag string, wantRuns int) string {
 			t.Helper()
-			values := fmt.Sprintf("{replicas: 1, minReadySeconds: 0, image: {tag: %s}, apply: {topics: [%s]}}", tag, topicWithRetention(retention))
+			values := fmt.Sprintf("{replicas: 1, minReadySeconds: 0, security: {enabled: false}, image: {tag: %s}, apply: {topics: [%s]}}", tag, topicWithRetention(retention))
 			manifest := r.succeed(r.helmCommand("template", "skein", chart, "--values", tempFile(t, []byte(values))))
 			apply := r.kubectl("apply", "--filename=-", "--prune", "--prune-allowlist=batch/v1/Job", "--selector=app.kubernetes.io/instance=skein")
 			apply.Stdin = strings.NewReader(manifest)

@@ -17,6 +17,9 @@ An entry is applied if any of these holds:
   4. It is a user or token whose Secret has changed since the last success.
   5. It differs from the entry of the last success, as after a rollback, and can safely be restored.
 
+Deleting a user deletes its ACLs and quota, and only the Job can see that. It therefore also gets the file of
+all entries, from which it takes the ACLs and quota of each user that it has to create.
+
 An upgrade that changes nothing keeps the revision numbers and the files in both, so that it renders the
 same manifest.
 
@@ -74,7 +77,7 @@ skein.applyPlan returns YAML with:
 
 {{- $retry := false -}}
 {{- with $secret := (include "skein.secrets" . | fromYaml).admin -}}
-  {{- $password := include "skein.passwordState" (list $ $secret (not $.Values.security.adminSecret) $success "password") | fromYaml -}}
+  {{- $password := include "skein.passwordState" (list $ $secret (not ($.Values.security).adminSecret) $success "password") | fromYaml -}}
   {{- $_ := set $digests $secret $password.digest -}}
   {{- $set := lookup "apps/v1" "StatefulSet" $.Release.Namespace $name -}}
   {{- $wasSecured := dig "metadata" "annotations" "skein/security" "" $set -}}
@@ -92,24 +95,6 @@ skein.applyPlan returns YAML with:
   {{- $_ := set $plan "keptChanges" (include "skein.liveChanges" $live) -}}
 {{- end -}}
 {{- toYaml $plan -}}
-{{- end }}
-
-{{/*
-The users that the Job applies without their ACLs or quota, as a YAML list. Deleting a user deletes those
-too, but the chart cannot tell a deleted user from one whose ACLs were edited by hand.
-*/}}
-{{- define "skein.usersWithoutAccess" -}}
-{{- $plan := include "skein.applyPlan" . | fromYaml -}}
-{{- $users := list -}}
-{{- range $user := .Values.apply.users -}}
-  {{- $isApplied := hasKey $plan.objects (print "users/" $user.name) -}}
-  {{- range $section := list "acls" "quotas" -}}
-    {{- $object := include "skein.applyObject" (list $section (dict "principal" $user.name)) -}}
-    {{- $isLeftOut := and (hasKey $plan.entries $object) (not (hasKey $plan.objects $object)) -}}
-    {{- if and $isApplied $isLeftOut }}{{ $users = append $users $user.name }}{{ end -}}
-  {{- end -}}
-{{- end -}}
-{{- uniq $users | toYaml -}}
 {{- end }}
 
 {{/* "true" if the Job of the live ConfigMap has succeeded, given the ConfigMap and the last success. */}}
@@ -256,8 +241,7 @@ arguments are the root, the Secret's name, whether the chart generates it, the l
     {{- $changed = ge $writtenAt (int $success.time) -}}
   {{- end -}}
   {{- /* skein.generatedPassword is about to create this Secret again, which changes its uid. */ -}}
-  {{- $isKept := dig "metadata" "annotations" "helm.sh/resource-policy" "" $secret -}}
-  {{- if and $generated (not $isKept) }}{{ $digest = "" }}{{ end -}}
+  {{- if and $generated (include "skein.needsPasswordHook" (list $root $secret)) }}{{ $digest = "" }}{{ end -}}
 {{- end -}}
 {{- dict "digest" $digest "changed" $changed | toYaml -}}
 {{- end }}

@@ -1,17 +1,15 @@
 {{/*
-The security mode, "required" or "optional", or nothing if security is disabled.
+The security mode, "required" or "optional", or nothing if security is disabled. Only an explicit false
+disables it.
 
 With --reuse-values, the stored values replace values.yaml, and may have no security values. Every
 template therefore supplies the defaults itself.
 */}}
 {{- define "skein.security" -}}
-{{- if (.Values.security).enabled }}{{ .Values.security.mode | default "required" }}{{ end -}}
+{{- if ne (toString (.Values.security).enabled) "false" }}{{ (.Values.security).mode | default "required" }}{{ end -}}
 {{- end }}
 
-{{/*
-Rejects values that would leave a cluster open by mistake, and upgrades that skip the optional mode:
-during such a rollout, old and new pods could not connect to each other.
-*/}}
+{{/* Rejects security values that would have no effect. */}}
 {{- define "skein.checkSecurity" -}}
 {{- $mode := include "skein.security" . -}}
 {{- $s := .Values.security | default dict -}}
@@ -22,14 +20,6 @@ during such a rollout, old and new pods could not connect to each other.
   {{- if and (get ($s.certManager | default dict) .) (not ($s.certManager).enabled) -}}
     {{- fail (printf "security.certManager.%s needs security.certManager.enabled=true" .) -}}
   {{- end -}}
-{{- end -}}
-{{- $live := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "skein.name" .) -}}
-{{- $was := dig "metadata" "annotations" "skein/security" "" $live -}}
-{{- if and (eq $was "required") (not $mode) -}}
-  {{- fail "this upgrade would disable TLS and authentication. Set security.enabled=true. To disable them, roll out security.mode=optional first" -}}
-{{- end -}}
-{{- if and (eq $mode "required") (not $was) (dig "spec" "replicas" 0 $live) -}}
-  {{- fail "the running brokers do not use TLS yet. Roll out security.mode=optional first, then security.mode=required; see docs/deploy/security.md" -}}
 {{- end -}}
 {{- end }}
 
@@ -46,10 +36,11 @@ archive-ca: {{ quote . }}
 {{ end -}}
 {{- if include "skein.security" . -}}
 {{- $name := include "skein.name" . -}}
-admin: {{ .Values.security.adminSecret | default (print $name "-admin") | quote }}
-tls: {{ .Values.security.tlsSecret | default (print $name "-tls") | quote }}
-peer-tls: {{ .Values.security.peerTLSSecret | default (print $name "-peer-tls") | quote }}
-{{- with .Values.security.clientCASecret }}
+{{- $s := .Values.security | default dict -}}
+admin: {{ $s.adminSecret | default (print $name "-admin") | quote }}
+tls: {{ $s.tlsSecret | default (print $name "-tls") | quote }}
+peer-tls: {{ $s.peerTLSSecret | default (print $name "-peer-tls") | quote }}
+{{- with $s.clientCASecret }}
 client-ca: {{ quote . }}
 {{- end }}
 {{- end }}
@@ -67,12 +58,12 @@ peer-tls-mode: {{ $mode }}
 peer-tls-cert-file: /etc/skein/peer-tls/tls.crt
 peer-tls-key-file: /etc/skein/peer-tls/tls.key
 peer-tls-ca-file: /etc/skein/peer-tls/ca.crt
-{{- if $.Values.security.clientCASecret }}
+{{- if ($.Values.security).clientCASecret }}
 tls-client-ca-file: /etc/skein/client-ca/ca.crt
 {{- end }}
-{{- $tokens := $.Values.security.serviceAccountTokens | default dict }}
+{{- $tokens := ($.Values.security).serviceAccountTokens | default dict }}
 {{- if $tokens.enabled }}
-{{- $issuer := $tokens.issuer | default (print "https://kubernetes.default.svc." ($.Values.security.clusterDomain | default "cluster.local")) }}
+{{- $issuer := $tokens.issuer | default (print "https://kubernetes.default.svc." (($.Values.security).clusterDomain | default "cluster.local")) }}
 oidc-issuer: {{ quote $issuer }}
 oidc-audience: {{ $tokens.audience | default (printf "%s.%s" (include "skein.name" $) $.Release.Namespace) | quote }}
 {{- /* Only the API server may receive the broker's own token. */}}
@@ -98,7 +89,7 @@ port-forward.
 {{- define "skein.certificates" -}}
 {{- if include "skein.security" . -}}
 {{- $name := include "skein.name" . -}}
-{{- $s := .Values.security -}}
+{{- $s := .Values.security | default dict -}}
 {{- if not $s.tlsSecret }}
 {{- $ns := .Release.Namespace }}
 {{- $names := list $name "localhost" }}

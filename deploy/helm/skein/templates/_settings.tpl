@@ -85,10 +85,17 @@ files/settings.json is generated from the broker's own table of settings.
     {{- fail (printf "settings.%s must be at least %s%s" $high (eq $factor 2 | ternary "twice " "") $low) -}}
   {{- end -}}
 {{- end -}}
-{{- range $name, $needed := dict "auth" "admin-password-file" "oidc-issuer" "oidc-audience" "oidc-audience" "oidc-issuer" "tls-mode" "tls-cert-file" "peer-tls-mode" "peer-tls-cert-file" -}}
+{{- range $name, $needed := dict "auth" "admin-password-file" "oidc-issuer" "oidc-audience" "oidc-audience" "oidc-issuer" "tls-mode" "tls-cert-file" -}}
   {{- if and (ne (get $settings $name | default "off" | lower) "off") (not (get $settings $needed)) (not (hasKey $inEnv $needed)) -}}
-    {{- fail (printf "settings.%s needs %s; see security.enabled in docs/deploy/security.md" $name $needed) -}}
+    {{- fail (printf "settings.%s needs %s; see docs/deploy/security.md" $name $needed) -}}
   {{- end -}}
+{{- end -}}
+{{- $peerMode := get $settings "peer-tls-mode" | lower -}}
+{{- $requiresLogin := eq (lower $settings.auth) "required" -}}
+{{- $needsPeerTLS := empty $peerMode | ternary $requiresLogin (eq $peerMode "required") -}}
+{{- $mayBeInEnv := pick $inEnv "auth" "peer-tls-mode" "peer-tls-cert-file" -}}
+{{- if and $needsPeerTLS (not (get $settings "peer-tls-cert-file")) (not $mayBeInEnv) -}}
+  {{- fail "the peer ports need settings.peer-tls-cert-file, or settings.peer-tls-mode=optional if a firewall or mesh protects them; see docs/deploy/security.md" -}}
 {{- end -}}
 {{- end }}
 

@@ -54,12 +54,18 @@ spec:
         - apply
         - --file=/etc/skein/skein.yaml
         - --wait=20m
+        - --yes
         - --broker=http{{ if $secured }}s{{ end }}://{{ $name }}.{{ .Release.Namespace }}:9250
         {{- if $secured }}
         - --ca-file=/etc/skein/ca.crt
         - --user=admin
         - --password-file=/etc/skein/admin-password
         {{- end }}
+      {{- if .Values.apply.users }}
+      env:
+        - name: SKEIN_NEW_USER_ACCESS_FILE
+          value: /etc/skein/all.yaml
+      {{- end }}
       terminationMessagePolicy: FallbackToLogsOnError
       resources:
         requests:
@@ -84,7 +90,11 @@ spec:
         sources:
           - configMap:
               name: {{ $name }}-apply
-              items: [{key: {{ $changesKey }}, path: skein.yaml}]
+              items:
+                - {key: {{ $changesKey }}, path: skein.yaml}
+                {{- if .Values.apply.users }}
+                - {key: skein.yaml, path: all.yaml}
+                {{- end }}
           {{- if $secured }}
           - secret:
               name: {{ quote $secrets.tls }}

@@ -22,46 +22,71 @@ data:
 {{- end }}
 
 {{- /*
-The Secret with a generated password, given the root and its name. A hook creates it, and no revision
-contains it, because a rollback would restore that copy.
+The Secret with a generated password, given the root and its name. A rollback restores every object of a
+revision, so no revision may be able to write a password that was replaced:
 
-A stored revision may have a copy all the same. Before 4.2, Helm refuses to roll back to such a
-revision from one without the Secret. With those versions, the copy therefore stays until someone edits
-the password. From then on, that refusal protects the new password.
-
-A release without apply values must install with --no-hooks, and its brokers need the admin password.
-The revision that generates that password therefore has a copy too.
+  - A hook creates the Secret, and hooks are no part of a revision.
+  - A stored revision may have a copy all the same, always of the type Opaque. The hook uses another type,
+    and Kubernetes rejects a change of type. A password that was replaced is therefore moved to the hook.
+  - Until then, the copy is current and must stay restorable. Before 4.2, Helm refuses to roll back to a
+    revision with the Secret from one without. With those versions, new revisions repeat the copy.
 */}}
 {{- define "skein.generatedPassword" }}
   {{- $root := index . 0 }}{{ $name := index . 1 }}
   {{- $live := lookup "v1" "Secret" $root.Release.Namespace $name }}
-  {{- $annotations := dig "metadata" "annotations" dict $live }}
   {{- $data := $live.data | default (dict "password" (randAlphaNum 32 | b64enc)) }}
-  {{- $secret := dict "root" $root "name" $name "type" "Opaque" "data" $data }}
-  {{- /* A Secret that was replaced by hand lacks this annotation, and Helm would delete it as it leaves the
-  release. The hook then creates it again, with the same password. */}}
-  {{- $isKept := hasKey $annotations "helm.sh/resource-policy" }}
+  {{- $secret := dict "root" $root "name" $name "data" $data }}
+  {{- $isCopy := not (dig "metadata" "annotations" "helm.sh/hook" "" $live) }}
+  {{- $helmNeedsCopy := regexMatch `^v?(3|4\.[01])\b` $root.Capabilities.HelmVersion.Version }}
 
-  {{- if not (include "skein.seesCluster" $root) }}
-    {{- include "skein.generatedSecret" $secret }}
-  {{- else if not (or $live (include "skein.applies" $root)) }}
-    {{- include "skein.generatedSecret" (set $secret "annotations" (dict "skein/edited-at" "0")) }}
-  {{- else if not (and $live.data $isKept) }}
+  {{- if include "skein.needsPasswordHook" (list $root $live) }}
     {{- /* The release's name lets an older chart adopt the Secret. */}}
     {{- $hook := dict "helm.sh/hook" "pre-install,pre-upgrade" "meta.helm.sh/release-name" $root.Release.Name "meta.helm.sh/release-namespace" $root.Release.Namespace }}
-    {{- include "skein.generatedSecret" (set $secret "annotations" $hook) }}
-  {{- else if regexMatch `^v?(3|4\.[01])\b` $root.Capabilities.HelmVersion.Version }}
-    {{- $editedAt := include "skein.writtenAt" (list $live "password" false) }}
-    {{- $isUnchanged := eq $editedAt (get $annotations "skein/edited-at" | default $editedAt) }}
-    {{- if and $isUnchanged (not (hasKey $annotations "helm.sh/hook")) }}
-      {{- include "skein.generatedSecret" (set $secret "annotations" (dict "skein/edited-at" $editedAt)) }}
-    {{- end }}
+    {{- include "skein.generatedSecret" (merge (dict "type" "kubernetes.io/basic-auth" "annotations" $hook) $secret) }}
+  {{- else if and $isCopy $helmNeedsCopy }}
+    {{- include "skein.generatedSecret" (set $secret "type" "Opaque") }}
   {{- end }}
 {{- end }}
 
+{{- /*
+"true" if the hook must create a generated password's Secret, given the root and the live Secret. It keeps
+any password that the Secret has. A Secret that was replaced by hand lacks the resource policy, and Helm would
+delete it as it leaves the release.
+*/}}
+{{- define "skein.needsPasswordHook" -}}
+{{- $root := index . 0 }}{{ $live := index . 1 -}}
+{{- $annotations := dig "metadata" "annotations" dict $live -}}
+{{- $isKept := hasKey $annotations "helm.sh/resource-policy" -}}
+{{- $isCopy := not (hasKey $annotations "helm.sh/hook") -}}
+{{- $isEdited := include "skein.writtenAt" (list $live "password" false) | int -}}
+{{- $noRevisionHasIt := or $isEdited $root.Release.IsInstall -}}
+{{- if or (not $live.data) (not $isKept) (and $isCopy $noRevisionHasIt) }}true{{ end -}}
+{{- end }}
+
+{{- /*
+Without lookups, every rendering would replace the generated Secrets. This also keeps the default from
+locking out the clients of an open cluster that the chart cannot see.
+*/}}
+{{- define "skein.checkOwnSecrets" -}}
+{{- $s := .Values.security | default dict -}}
+{{- $missing := list -}}
+{{- if not $s.adminSecret }}{{ $missing = append $missing "security.adminSecret" }}{{ end -}}
+{{- if not ($s.certManager).enabled -}}
+  {{- if not $s.tlsSecret }}{{ $missing = append $missing "security.tlsSecret" }}{{ end -}}
+  {{- if not $s.peerTLSSecret }}{{ $missing = append $missing "security.peerTLSSecret" }}{{ end -}}
+{{- end -}}
+{{- range (.Values.apply).users -}}
+  {{- if not .passwordSecret }}{{ $missing = append $missing (print "the passwordSecret of " .name) }}{{ end -}}
+{{- end -}}
+{{- if $missing -}}
+  {{- fail (printf "the chart cannot see the cluster, as in Argo CD and `helm template`, so it cannot generate Secrets. For a secured cluster, set %s. For an open one, set security.enabled=false. For a preview, use --dry-run=server; see docs/deploy/gitops.md" (join ", " $missing)) -}}
+{{- end -}}
+{{- end }}
+
 {{- if include "skein.security" . }}
+  {{- if not (include "skein.seesCluster" .) }}{{ include "skein.checkOwnSecrets" . }}{{ end }}
   {{- $passwords := list }}
-  {{- if not .Values.security.adminSecret }}
+  {{- if not (.Values.security).adminSecret }}
     {{- $passwords = append $passwords (print (include "skein.name" .) "-admin") }}
   {{- end }}
   {{- range $user := (.Values.apply).users }}
@@ -73,7 +98,7 @@ The revision that generates that password therefore has a copy too.
     {{- include "skein.generatedPassword" (list $ $name) }}
   {{- end }}
 
-  {{- if not (.Values.security.certManager).enabled }}
+  {{- if not ((.Values.security).certManager).enabled }}
     {{- range $name, $spec := include "skein.certificates" . | fromYaml }}
       {{- $caName := print $name "-ca" }}
       {{- $ca := (lookup "v1" "Secret" $.Release.Namespace $caName).data }}
