@@ -29,7 +29,7 @@ func TestTopics(t *testing.T) {
 	golden(t, "topics-describe", mask(mustRun(t, b, "", "topics", "describe", "orders", "events")))
 	golden(t, "topics-config", mustRun(t, b, "", "topics", "config", "events", "--retention", "none", "--segment-age", "12h", "--retention-bytes", "default"))
 	golden(t, "topics-config-json", mustRun(t, b, "", "topics", "config", "events", "--json"))
-	golden(t, "topics-delete", mustRun(t, b, "", "topics", "delete", "events", "audit")+mustRun(t, b, "", "topics", "rm", "events", "--if-exists"))
+	golden(t, "topics-delete", mustRun(t, b, "", "topics", "delete", "events", "audit", "--yes")+mustRun(t, b, "", "topics", "rm", "events", "--if-exists"))
 
 	var listed struct{ Topics []struct{ Name string } }
 	if err := json.Unmarshal([]byte(mustRun(t, b, "", "topics", "ls", "--json")), &listed); err != nil || len(listed.Topics) != 1 || listed.Topics[0].Name != "orders" {
@@ -223,11 +223,11 @@ func TestGroups(t *testing.T) {
 	targets := strings.NewReplacer("SIXTH", times[5].Format(time.RFC3339Nano), "SECOND", fmt.Sprint(times[1].UnixMilli()))
 	var seeks strings.Builder
 	for _, to := range []string{"earliest", "1", "latest", "SIXTH", "@SECOND", "1h"} {
-		seeks.WriteString("$ --to " + to + "\n" + mustRunAt(t, b, times[0].Add(time.Hour), "groups", "seek", "billing", "--topic", "orders", "--to", targets.Replace(to)))
+		seeks.WriteString("$ --to " + to + "\n" + mustRunAt(t, b, times[0].Add(time.Hour), "groups", "seek", "billing", "--yes", "--topic", "orders", "--to", targets.Replace(to)))
 	}
-	seeks.WriteString("$ --json\n" + mustRun(t, b, "", "groups", "seek", "billing", "-t", "orders", "-p", "2", "--to", "latest", "--json"))
+	seeks.WriteString("$ --json\n" + mustRun(t, b, "", "groups", "seek", "billing", "-t", "orders", "-p", "2", "--to", "latest", "--json", "--yes"))
 	golden(t, "groups-seek", seeks.String())
-	golden(t, "groups-delete", mustRun(t, b, "", "groups", "delete", "billing"))
+	golden(t, "groups-delete", mustRun(t, b, "", "groups", "delete", "billing", "--yes"))
 
 	var listed struct{ Groups []struct{ Name string } }
 	if err := json.Unmarshal([]byte(mustRun(t, b, "", "groups", "list", "--json")), &listed); err != nil || len(listed.Groups) != 1 {
@@ -245,8 +245,8 @@ func TestGroupErrors(t *testing.T) {
 		want string
 	}{
 		"describe an unknown one": {[]string{"groups", "describe", "nope"}, 1, "See 'broker groups list'"},
-		"delete a live one":       {[]string{"groups", "delete", "live"}, 1, "Stop its members first"},
-		"seek a live one":         {[]string{"groups", "seek", "live", "--topic", "orders", "--to", "latest"}, 1, "live members (1) (status 409)\nStop its members first (see 'broker groups describe'), or use --force"},
+		"delete a live one":       {[]string{"groups", "delete", "live", "--yes"}, 1, "Stop its members first"},
+		"seek a live one":         {[]string{"groups", "seek", "live", "--yes", "--topic", "orders", "--to", "latest"}, 1, "live members (1) (status 409)\nStop its members first (see 'broker groups describe'), or use --force"},
 		"seek an unknown topic":   {[]string{"groups", "seek", "g", "--topic", "nope", "--to", "latest"}, 1, "See 'broker topics list'"},
 		"seek nowhere":            {[]string{"groups", "seek", "g", "--topic", "orders"}, 2, "--to is required"},
 		"seek no topic":           {[]string{"groups", "seek", "g", "--to", "latest"}, 2, "--topic is required"},
@@ -261,7 +261,7 @@ func TestGroupErrors(t *testing.T) {
 			}
 		})
 	}
-	if out := mustRun(t, b, "", "groups", "seek", "live", "--topic", "orders", "--to", "latest", "--force"); !strings.Contains(out, "orders") {
+	if out := mustRun(t, b, "", "groups", "seek", "live", "--yes", "--topic", "orders", "--to", "latest", "--force"); !strings.Contains(out, "orders") {
 		t.Errorf("seek --force printed %q", out)
 	}
 }
@@ -351,7 +351,7 @@ func TestDeleteAsks(t *testing.T) {
 		if (err == nil) != deleted || strings.Contains(topics, "orders") == deleted {
 			t.Errorf("answer %q: %v, topics:\n%s", answer, err, topics)
 		}
-		if want := "Delete orders with all records? [y/N] "; !strings.HasPrefix(errs.String(), want) {
+		if want := "Delete orders (0 records) and all committed offsets? [y/N] "; !strings.HasPrefix(errs.String(), want) {
 			t.Errorf("answer %q: asked %q, want %q", answer, errs.String(), want)
 		}
 	}

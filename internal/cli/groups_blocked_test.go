@@ -57,5 +57,5 @@ func TestDescriptionLeadsPastABlockedRecord(t *testing.T) {
 			return strings.Contains(out, "restart the member") && !strings.Contains(out, "To give up")
 		})
 	}
-	mustRun(t, b, "", append(later, "--force")...)
+	mustRun(t, b, "", append(later, "--force", "--yes")...)
 }

@@ -40,6 +40,6 @@ func TestDeleteIdleGroups(t *testing.T) {
 	}
 	wantGroups("invalid commands", true)
 
-	mustRunAt(t, b, nextWeek, "groups", "delete", "--idle", "6d")
+	mustRunAt(t, b, nextWeek, "groups", "delete", "--idle", "6d", "--yes")
 	wantGroups("the deletion", false)
 }

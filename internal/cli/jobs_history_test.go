@@ -31,7 +31,7 @@ func TestJobsShowTheirPast(t *testing.T) {
 	wantRun(t, b, 0, "acked (it has succeeded) Deliveries 1 Ended", "jobs get jobs:0:2")
 	wantRun(t, b, 0, "acked 1 - 127.0.0.1 v ended", "jobs list q --state recent -n 1")
 	wantRun(t, b, 0, "127.0.0.1 v started", "jobs list q --state running")
-	wantRun(t, b, 0, "its handler may continue", "jobs cancel q jobs:0:3 --force")
+	wantRun(t, b, 0, "its handler may continue", "jobs cancel q jobs:0:3 --force --yes")
 	wantRun(t, b, 0, "its handler may continue", "jobs get jobs:0:3")
 	wantRun(t, b, 0, "MAX RUN 20", "queues activity q")
 }

@@ -19,7 +19,7 @@ func TestJobsGetShowsWhyAJobDied(t *testing.T) {
 	wantRun(t, b, 0, " 1 "+strings.Repeat(`\x00`, 15)+"... job-1", "queues dead list q")
 	wantRun(t, b, 1, "takes a whole error or group", "queues dead retry q --error image")
 
-	mustRun(t, b, "", "queues", "dead", "discard", "q", ids[1])
+	mustRun(t, b, "", "queues", "dead", "discard", "q", "--yes", ids[1])
 	wantRun(t, b, 0, "it has no open dead letter", "jobs get q", ids[1])
 
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {

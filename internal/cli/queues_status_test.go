@@ -19,10 +19,10 @@ func TestQueuesSeek(t *testing.T) {
 	wantRun(t, b, 0, "", "queues create two -t a -t b")
 	wantRun(t, b, 0, "", "groups seek readers -t a --to earliest")
 
-	wantRun(t, b, 0, "FROM TO a 0 0 2", "queues seek one --to +2")
+	wantRun(t, b, 0, "FROM TO a 0 0 2", "queues seek one --to +2 --yes")
 	wantRun(t, b, 0, "FROM TO a 0 2 0", "groups seek one -t a --to earliest")
 	wantRun(t, b, 2, "has several: a, b", "queues seek two --to latest")
-	wantRun(t, b, 0, "FROM TO a 0 0 3", "queues seek two -t a --to latest")
+	wantRun(t, b, 0, "FROM TO a 0 0 3", "queues seek two -t a --to latest --yes")
 	for _, noQueue := range []string{"typo", "readers"} {
 		wantRun(t, b, 1, "broker queues list", "queues seek -t a --to latest", noQueue)
 		wantRun(t, b, 1, "broker queues list", "queues status", noQueue)

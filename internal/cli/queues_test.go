@@ -77,7 +77,7 @@ func TestQueues(t *testing.T) {
 	has(run(t, b, "", "schemas", "config", "typo").err, "has no versions")
 	queues("config resize --paused")
 	has(run(t, b, "", "queues", "receive", "resize", "-t", "jobs").err, "the queue is paused")
-	has(queues("delete resize"), "Queue resize deleted.")
+	has(queues("delete resize --yes"), "Queue resize deleted.")
 }
 
 func TestQueuesWork(t *testing.T) {

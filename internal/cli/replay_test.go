@@ -24,7 +24,7 @@ func TestGroupSeekSkipsToAPastTimeOnlyAsKafkasToolsDo(t *testing.T) {
 		{"--to 2020-01-01 --time record --force --dry-run", "the group is behind that time on 1 of 1 partition", 1},
 		{"--to 2020-01-01 --time record --force", "t 0 1 1", 1},
 		{"--to-datetime 2020-01-01 --dry-run", "t 0 1 2", 1},
-		{"--to-datetime 2020-01-01", "t 0 1 2", 2},
+		{"--to-datetime 2020-01-01 --yes", "t 0 1 2", 2},
 	} {
 		wantRun(t, b, 0, step.output, fmt.Sprint("groups seek g -t t ", step.flags))
 		if got := b.Committed("g", "t", 0); got != step.committed {

@@ -110,7 +110,7 @@ func TestCommandLinesThatAreNoSlips(t *testing.T) {
 		"topics create --retention-bytes 1048576 -- MB",
 		"topics create --partitions 3 2024",
 		"topics create twice --retention 1d --retention 1d",
-		"topics delete GB GB",
+		"topics delete GB GB --yes",
 		"topics create user order",
 		"topics create xml json yaml partitions",
 		"topics create -- c retention 12",
@@ -190,7 +190,7 @@ func TestDryRunCountsWhatRetentionDeletes(t *testing.T) {
 		t.Fatalf("%d records are left after dry runs", n)
 	}
 
-	mustRun(t, b, "", "topics", "config", "pay", "--retention-bytes", "200KiB")
+	mustRun(t, b, "", "topics", "config", "pay", "--retention-bytes", "200KiB", "--yes")
 	for deadline := time.Now().Add(30 * time.Second); stored() > total-doomed; time.Sleep(200 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatalf("%d records are left; the dry run said %d", stored(), total-doomed)

@@ -109,7 +109,7 @@ func TestRecordTimeAgreesWithKafka(t *testing.T) {
 		if got := listed["t"][0].Offset; err != nil || got != int64(want) {
 			t.Errorf("day %d: Kafka's offset is %d, want %d: %v", d, got, want, err)
 		}
-		sought := mustRun(t, b, "", "groups", "seek", "s", "-t", "t", "--to-datetime", day(d).Format("2006-01-02T15:04:05.000"), "--json")
+		sought := mustRun(t, b, "", "groups", "seek", "s", "--yes", "-t", "t", "--to-datetime", day(d).Format("2006-01-02T15:04:05.000"), "--json")
 		if !strings.Contains(strings.ReplaceAll(sought, " ", ""), fmt.Sprintf(`"to":%d`, want)) {
 			t.Errorf("day %d: seek --to-datetime: %s, want offset %d", d, sought, want)
 		}
@@ -120,7 +120,7 @@ func TestRecordTimeAgreesWithKafka(t *testing.T) {
 					t.Errorf("consume --from %s %s %s printed the offsets %q", when, clock, group, got)
 				}
 			}
-			mustRun(t, b, "", "groups", "seek", "s", "-t", "t", "--to", "latest")
+			mustRun(t, b, "", "groups", "seek", "s", "-t", "t", "--to", "latest", "--yes")
 			got := mustRun(t, b, "", "groups", "seek", "s", "-t", "t", "--to", when, "--json", clock)
 			if !strings.Contains(strings.ReplaceAll(got, " ", ""), fmt.Sprintf(`"to":%d`, want)) {
 				t.Errorf("seek --to %s %s: %s, want offset %d", when, clock, got, want)

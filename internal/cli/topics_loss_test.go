@@ -35,15 +35,20 @@ func TestScriptsLearnWhatAChangeDeletes(t *testing.T) {
 		for range 3 {
 			mustRun(t, b, "v\n", "produce", topic, "-k", "k")
 		}
-		mustRun(t, b, "", strings.Fields("topics config "+topic+" "+c.before)...)
+		mustRun(t, b, "", strings.Fields("topics config "+topic+" --yes "+c.before)...)
 
 		preview := mustRun(t, b, file, strings.Fields(line+" --dry-run")...)
 		if !strings.Contains(preview, c.change) || !strings.Contains(preview, strings.Replace(c.loss, "deletes", "would delete", 1)) {
 			t.Errorf("%s --dry-run with %s printed: %s", line, file, preview)
 		}
 		r := run(t, b, file, strings.Fields(line)...)
-		warned := strings.Contains(r.err, "Warning")
-		if r.code != 0 || !strings.Contains(r.out+r.err, c.change) || !strings.Contains(r.err, c.loss) || warned != (c.loss != "") {
+		if c.loss != "" {
+			if r.code != 1 || !strings.Contains(r.err, "pass --yes") {
+				t.Errorf("%s with %s, without --yes: %+v", line, file, r)
+			}
+			r = run(t, b, file, strings.Fields(line+" --yes")...)
+		}
+		if r.code != 0 || !strings.Contains(r.out+r.err, c.change) || !strings.Contains(r.out+r.err, c.loss) {
 			t.Errorf("%s with %s: %+v", line, file, r)
 		}
 	}
@@ -72,7 +77,8 @@ func TestConfigSurvivesAFailedDryRun(t *testing.T) {
 		}
 		return isDryRun
 	})
-	r := run(t, b, "", "topics", "config", "orders", "--retention", "3h")
+	wantRun(t, b, 1, "pass --yes to confirm: Apply, although the dry run", "topics config orders --retention 3h")
+	r := run(t, b, "", "topics", "config", "orders", "--retention", "3h", "--yes")
 	if r.code != 0 || !strings.Contains(r.err, "-> 3h") || !strings.Contains(r.err, "unknown how many records") {
 		t.Errorf("%+v", r)
 	}

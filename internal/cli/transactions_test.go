@@ -26,17 +26,17 @@ func TestTransactions(t *testing.T) {
 	want(0, `(?s)State +Ongoing\n.*TOPIC +PARTITION\norders +0\n$`, "describe", "billing-0")
 	want(0, `"state": "Ongoing"`, "describe", odd, "--json")
 	want(1, `unknown transactional id.*\nSee 'broker transactions list --all'`, "describe", "nothing")
-	want(1, `(?s)^Transaction billing-0 aborted.\n.*transaction nothing`, "abort", "nothing", "billing-0", "billing-0")
-	want(1, "no open transaction", "abort", "billing-0")
-	want(0, "aborted", "abort", odd)
+	want(1, `(?s)^Transaction billing-0 aborted.\n.*transaction nothing`, "abort", "--yes", "nothing", "billing-0", "billing-0")
+	want(1, "no open transaction", "abort", "--yes", "billing-0")
+	want(0, "aborted", "abort", "--yes", odd)
 	nodetest.Await(t, "the markers", func() bool { return strings.Count(mustRun(t, b, "", "txn", "ls"), "\n") == 1 })
 	want(0, `billing-0 +CompleteAbort +- `, "list", "--all")
 
 	for _, id := range []string{"/", ".", "..", "a/b", "%2F", "//"} {
 		b.Begin(id, "orders")
 		want(0, `^Id +`+regexp.QuoteMeta(id)+`\n`, "describe", id)
-		want(0, "aborted", "abort", id)
+		want(0, "aborted", "abort", "--yes", id)
 	}
 	want(1, "must not be empty", "describe", "")
-	want(1, "must not be empty", "abort", "")
+	want(1, "must not be empty", "abort", "--yes", "")
 }

@@ -158,13 +158,14 @@ func TestClusterRecover(t *testing.T) {
 		t.Fatal("it was done before anybody confirmed it")
 	}
 	lines := strings.Split(strings.TrimSpace(shown), "\n")
-	r := run(t, b, "", strings.Fields(lines[len(lines)-1])[1:]...)
+	confirmed := append(strings.Fields(lines[len(lines)-1])[1:], "--yes")
+	r := run(t, b, "", confirmed...)
 	out += "$" + strings.TrimPrefix(lines[len(lines)-1], "  broker") + "\n" + r.err + r.out
 	golden(t, "cluster-recover", out)
 	if r.code != 0 || len(c.Recovered) != 2 || c.Recovered[1].Ordinal != 2 || c.Recovered[1].Disk.String() != disks[2] {
 		t.Errorf("exit code %d, recovered %v", r.code, c.Recovered)
 	}
-	mustRun(t, b, "", strings.Fields(lines[len(lines)-1])[1:]...) // it can be repeated
+	mustRun(t, b, "", confirmed...) // it can be repeated
 	for text, args := range map[string][]string{
 		"expected ORDINAL=DISK": {"--lost", "1"},
 		"is running with disk":  {"--lost", "0=" + c.Members[0].Disk.String()},
@@ -201,7 +202,7 @@ func TestClusterRecoverFailsIfARangeStaysClosed(t *testing.T) {
 	} {
 		for _, format := range []string{"--json=false", "--json"} {
 			b, c := served(t, 4)
-			args := []string{"cluster", "recover", "--wait", "0s", format}
+			args := []string{"cluster", "recover", "--yes", "--wait", "0s", format}
 			for _, o := range lost {
 				args = append(args, "--lost", strconv.Itoa(int(o))+"="+c.Members[o].Disk.String())
 			}

@@ -30,7 +30,7 @@ replaced. No topic, queue, schedule, user or token is ever deleted.
 
 A key without a value is an error; "default" or null resets a setting. A
 partition count is a minimum. A change that deletes records says how many, and
-on a terminal the command asks first.
+the command asks first.
 
   topics:
     - name: emails
@@ -85,7 +85,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	flags.BoolVar(&a.dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&a.check, "check", false, "like --dry-run, but exit with 3 if the cluster differs from the files")
 	flags.BoolVar(&a.asJSON, "json", false, "print the changes as JSON")
-	flags.BoolVarP(&a.yes, "yes", "y", false, "do not ask before a change that deletes records")
+	command.YesFlag(c, &a.yes)
 	flags.Var(command.DurationFlag(&a.wait, 0), "wait", "how long to keep trying while the cluster is starting or unavailable")
 	return c
 }

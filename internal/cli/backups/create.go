@@ -2,7 +2,6 @@ package backups
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -49,9 +48,6 @@ it on a copy whose original is still in use.`,
 		Example: `  broker backups adopt --yes`,
 		Args:    cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			if !yes && !a.CanAsk() {
-				return errors.New("any other copy of this cluster would lose the store; pass --yes to confirm")
-			}
 			if err := a.Confirm(ctx, yes, "Any other copy of this cluster loses the store, and may lose its records there. Adopt it?"); err != nil {
 				return err
 			}
@@ -62,6 +58,6 @@ it on a copy whose original is still in use.`,
 			return err
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation; required without a terminal")
+	command.YesFlag(c, &yes)
 	return c
 }

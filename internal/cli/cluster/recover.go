@@ -102,7 +102,7 @@ brokers instead: they resume by themselves.`,
 	c.Flags().StringSliceVar(&lost, "lost", nil, "`ORDINAL=DISK` of a permanently lost replica (repeatable)")
 	c.Flags().Int64Var(&margin, "margin", 0, "offset gap that prevents offset reuse (default 1000000)")
 	c.Flags().Var(command.DurationFlag(&limit, 2*time.Minute), "wait", "how long to wait for the ranges to accept writes")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	command.YesFlag(c, &yes)
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
 }

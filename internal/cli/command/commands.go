@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"net/http"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -63,21 +64,55 @@ func Describe[T any](conn *Connection, c *cobra.Command, kind string,
 	return c
 }
 
-// DeleteEach deletes the named things after a confirmation whose question ends with loss. If there are
-// several, it deletes none unless all pass check. It continues after a failure of remove.
-func (env *Env) DeleteEach(ctx context.Context, names []string, yes bool, loss string, check, remove func(name string) error) (failed error) {
-	if names = Distinct(names); len(names) > 1 {
-		if err := CheckEach(names, check); err != nil {
+// ErrAlreadyDeleted is returned by the check of DeleteEach to pass over a name.
+var ErrAlreadyDeleted = errors.New("already deleted")
+
+// DeleteEach deletes the named things after a confirmation whose question ends with loss. check returns
+// what one of them holds, such as "3 records", or else "". If there are several, it deletes none unless all
+// pass check. It continues after a failure of remove.
+func (env *Env) DeleteEach(ctx context.Context, names []string, yes bool, loss string, check func(name string) (string, error), remove func(name string) error) (failed error) {
+	names = Distinct(names)
+	if len(names) > 1 || !yes {
+		labels, err := checkDeletions(names, check)
+		if err != nil || len(labels) == 0 {
 			return err
 		}
-	}
-	if err := env.Confirm(ctx, yes, "Delete "+strings.Join(names, ", ")+" "+loss+"?"); err != nil {
-		return err
+		if err := env.Confirm(ctx, yes, "Delete "+strings.Join(labels, ", ")+" "+loss+"?"); err != nil {
+			return err
+		}
 	}
 	for _, name := range names {
 		failed = errors.Join(failed, remove(name))
 	}
 	return failed
+}
+
+// checkDeletions returns the names that exist, each with what it holds.
+func checkDeletions(names []string, check func(name string) (string, error)) (labels []string, _ error) {
+	err := CheckEach(names, func(name string) error {
+		contents, err := check(name)
+		switch {
+		case errors.Is(err, ErrAlreadyDeleted):
+			return nil
+		case len(names) == 1 && IsTransient(err): // a deletion needs less of the cluster than a description
+			contents = "its contents could not be counted"
+		case err != nil:
+			return err
+		}
+		label := PrintableID(name)
+		if contents != "" {
+			label += " (" + contents + ")"
+		}
+		labels = append(labels, label)
+		return nil
+	})
+	return labels, err
+}
+
+// IsTransient reports whether a broker has responded that it cannot serve a request now.
+func IsTransient(err error) bool {
+	status := apiclient.StatusOf(err)
+	return status == http.StatusMisdirectedRequest || status >= http.StatusInternalServerError
 }
 
 // Group returns a command that only holds subcommands. Without arguments it prints its help, and it

@@ -189,7 +189,7 @@ func (a commands) groupsSkipCommand() *cobra.Command {
 with the next record within seconds, or when a call that hangs has ended.
 
 With --dead-letter, the record is copied to the group's dead-letter topic, from
-which 'broker groups dlq' can redeliver it.
+which 'broker groups dlq' can redeliver it. Otherwise the command asks first.
 
 The command fails, and changes nothing, if the group has already passed the
 record or has not received it yet. Without --force, it also fails if a member
@@ -197,11 +197,17 @@ reports an earlier record of the partition. 'broker groups blocked' names it.`,
 		Example: `  broker groups skip billing --topic orders --partition 3 --offset 17 --dead-letter`,
 		Args:    cobra.ExactArgs(1),
 	}
+	var yes bool
+	command.YesFlag(c, &yes)
 	skip := a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		if !force {
 			if err := checkSkipTarget(ctx, client, args[0], r); err != nil {
 				return err
 			}
+		}
+		question := fmt.Sprintf("Group %s then never processes 1 record, offset %d of %s/%d. Skip it?", args[0], r.Offset, r.Topic, r.Partition)
+		if err := a.Confirm(ctx, yes || r.DeadLetter, question); err != nil {
+			return err
 		}
 		if err := client.SkipRecord(ctx, args[0], r); err != nil {
 			return command.Explain(err, "group "+args[0])

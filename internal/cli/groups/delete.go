@@ -13,12 +13,26 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func checkGroupDeletion(ctx context.Context, client *apiclient.Client, name string) error {
+func checkGroupDeletion(ctx context.Context, client *apiclient.Client, name string) (string, error) {
 	group, _, err := client.Group(ctx, name)
 	if err == nil && len(group.Members) > 0 {
-		return fmt.Errorf("group %s has live members; stop them, or wait for their sessions to time out", name)
+		return "", fmt.Errorf("group %s has live members; stop them, or wait for their sessions to time out", name)
 	}
-	return command.Explain(err, "group "+name)
+	return describeUnfinished(group, ""), command.Explain(err, "group "+name)
+}
+
+// describeUnfinished counts the records that a group has yet to process in a topic, or in all if topic is "".
+func describeUnfinished(group topology.GroupDetail, topic string) string {
+	if group.Incomplete {
+		return "an unknown number of unfinished records"
+	}
+	var unfinished int64
+	for _, p := range group.Partitions {
+		if topic == "" || p.Topic == topic {
+			unfinished += p.Lag + int64(p.Retries)
+		}
+	}
+	return command.Count(unfinished, "unfinished record")
 }
 
 func (a commands) groupsDeleteCommand() *cobra.Command {
@@ -28,7 +42,7 @@ func (a commands) groupsDeleteCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete {GROUP... | --idle DURATION}", Aliases: []string{"rm"}, Short: "Delete groups and their committed offsets",
 		Long: `Delete groups with their committed offsets, pending retries and settings. A group
-with live members cannot be deleted. On a terminal, asks for confirmation.
+with live members cannot be deleted. It asks first.
 
 --idle selects every group that has no members and has not committed for that
 long. That includes a stopped consumer of a quiet topic, so use --dry-run first.
@@ -60,14 +74,14 @@ It never selects a work queue.`,
 		if c.Flags().Changed("topic") { // an empty name must not delete the whole group
 			return a.deleteOffsets(ctx, client, names, topic, yes)
 		}
-		check := func(name string) error { return checkGroupDeletion(ctx, client, name) }
+		check := func(name string) (string, error) { return checkGroupDeletion(ctx, client, name) }
 		remove := func(name string) error { return a.deleteGroup(ctx, client, name) }
 		return a.DeleteEach(ctx, names, yes, "and all committed offsets", check, remove)
 	})
 	c.Flags().StringVarP(&topic, "topic", "t", "", "delete only the offsets and retries in this topic, which no member may read")
 	c.Flags().Var(command.DurationFlag(&idle, 0), "idle", "delete all groups without members that have not committed for this long")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only list the groups that --idle selects")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	command.YesFlag(c, &yes)
 	return c
 }
 
@@ -84,9 +98,9 @@ func (a commands) deleteOffsets(ctx context.Context, client *apiclient.Client, g
 	if err != nil {
 		return err
 	}
-	check := func(name string) error {
-		_, _, err := client.Group(ctx, name)
-		return command.Explain(err, "group "+name)
+	check := func(name string) (string, error) {
+		group, _, err := client.Group(ctx, name)
+		return describeUnfinished(group, topic), command.Explain(err, "group "+name)
 	}
 	return a.DeleteEach(ctx, groups, yes, "from topic "+topic+", with the committed offsets there", check, func(name string) error {
 		err := client.DeleteGroupTopic(ctx, name, topic)

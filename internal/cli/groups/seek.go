@@ -43,7 +43,8 @@ func (a commands) groupsSeekCommand() *cobra.Command {
 A seek to a past time is a replay, and drops nothing. It leaves a partition alone
 if the group has not reached that time there. To skip those unread records, seek
 to latest first, or use --to-datetime. Any other seek also discards the pending
-retries.
+retries. If a seek skips records or retries, the command counts them and
+asks first.
 
 The command fails while the group has live members. With --force, they continue
 from the new offsets on their next poll. Kafka groups cannot be forced.
@@ -64,7 +65,7 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 	var partition int
 	var to, datetime string
 	var clock command.ClockFlag
-	var force, dryRun, asJSON bool
+	var force, dryRun, yes, asJSON bool
 	c.Args = cobra.ExactArgs(1)
 	c.RunE = func(c *cobra.Command, args []string) error {
 		if datetime != "" {
@@ -106,7 +107,13 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 				return err
 			}
 		}
-		changes, err := a.seek(c.Context(), client, kind, args[0], topics, request, datetime != "" && kind == kindGroup)
+		s := seeker{Env: a.Env, client: client, kind: kind, name: args[0], request: request, maySkip: datetime != "" && kind == kindGroup}
+		if request.Offset != nil && request.Offset.LooksLikeTime() {
+			if err := a.checkAmbiguousOffset(c.Context(), client, topics, int64(*request.Offset)); err != nil {
+				return err
+			}
+		}
+		changes, err := s.run(c.Context(), command.Distinct(topics), yes)
 		if err == nil || len(changes) > 0 {
 			err = errors.Join(err, a.printChanges(changes, asJSON))
 		}
@@ -124,6 +131,7 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 	f.BoolVar(&dryRun, "dry-run", false, "show the new offsets without changing anything")
 	f.BoolVar(&force, "force", false, "seek even if the group has live members")
 	f.BoolVar(&asJSON, "json", false, "print JSON")
+	command.YesFlag(c, &yes)
 	command.CompleteFlag(c, "to", command.Words("earliest", "latest"))
 	return c
 }
@@ -152,60 +160,6 @@ func (a commands) seekRequest(to string) (topology.SeekRequest, error) {
 		a.Notef("Warning: %s is in the future, so the target is the end of the log", command.FormatTime(t))
 	}
 	return topology.SeekRequest{To: topology.SeekTime, Time: t.UTC().Format(time.RFC3339Nano)}, nil
-}
-
-// seek applies request once to each topic. With an error it returns the changes already made.
-// maySkip makes a seek to a past time move partitions forward too.
-func (a commands) seek(ctx context.Context, client *apiclient.Client, kind, group string, topics []string, request topology.SeekRequest, maySkip bool) ([]topology.PositionChange, error) {
-	if request.Offset != nil && request.Offset.LooksLikeTime() {
-		if err := a.checkAmbiguousOffset(ctx, client, topics, int64(*request.Offset)); err != nil {
-			return nil, err
-		}
-	}
-	if topics = command.Distinct(topics); len(topics) > 1 && !request.DryRun {
-		err := command.CheckEach(topics, func(topic string) error {
-			preview := request
-			preview.Topic, preview.DryRun = topic, true
-			_, err := client.Seek(ctx, group, preview)
-			return command.Explain(err, kind+" "+group)
-		})
-		if err != nil {
-			return nil, err
-		}
-	}
-	changes := []topology.PositionChange{}
-	for _, topic := range topics {
-		request.Topic = topic
-		moved, err := client.Seek(ctx, group, request)
-		if err == nil && maySkip {
-			err = moveHeldBack(ctx, client, group, request, moved)
-		}
-		if err != nil {
-			return changes, command.Explain(liveMembersHint(err, "or use --force unless it is a Kafka group"), kind+" "+group)
-		}
-		for _, warning := range request.Warnings(moved) {
-			a.Warn(warning)
-		}
-		changes = append(changes, moved...)
-	}
-	return changes, nil
-}
-
-// moveHeldBack moves the partitions that a seek has left behind its time, and updates their changes.
-func moveHeldBack(ctx context.Context, client *apiclient.Client, group string, seek topology.SeekRequest, changes []topology.PositionChange) error {
-	for i, c := range changes {
-		if !seek.HeldBack(c) {
-			continue
-		}
-		moved, err := client.Seek(ctx, group, topology.SeekRequest{
-			Topic: c.Topic, Partition: &c.Partition, To: topology.SeekOffset, Offset: c.Requested, Force: seek.Force, DryRun: seek.DryRun,
-		})
-		if err != nil {
-			return fmt.Errorf("partition %d and later ones may not have moved forward: %w", c.Partition, err)
-		}
-		copy(changes[i:i+1], moved)
-	}
-	return nil
 }
 
 // checkAmbiguousOffset accepts a number that looks like a time only if every topic has that offset.

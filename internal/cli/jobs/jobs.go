@@ -118,11 +118,11 @@ func recordQuery(decode bool) url.Values {
 }
 
 func (a commands) cancelCommand() *cobra.Command {
-	var force bool
+	var force, yes bool
 	c := &cobra.Command{
 		Use: "cancel QUEUE ID...", Short: "Cancel jobs, so that they do not run",
 		Long: `Cancel jobs, so that they do not run. Other queues on the topic keep them.
-'broker jobs retry' runs a canceled job after all.
+'broker jobs retry' runs a canceled job after all. The command asks first.
 
 A leased job needs --force. Its worker then loses the lease, which Skein's
 libraries report to the handler when they next extend it. A handler that ignores
@@ -130,6 +130,15 @@ this continues to run.`,
 		Example: "  broker jobs cancel reminders reminders:0:12:1798268895947",
 	}
 	c.Flags().BoolVar(&force, "force", false, "also cancel a leased job")
+	command.YesFlag(c, &yes)
+	c.PreRunE = func(c *cobra.Command, args []string) error {
+		targets, err := parseTargets(args[0], args[1:])
+		if err != nil {
+			return command.Usage(c, err)
+		}
+		jobs := command.Count(int64(len(targets)), "job")
+		return a.Confirm(c.Context(), yes, fmt.Sprintf("Cancel %s of queue %s?", jobs, command.PrintableID(args[0])))
+	}
 	cancel := func(ctx context.Context, client *apiclient.Client, queue, id string) (topology.Job, error) {
 		return client.CancelJob(ctx, queue, id, force)
 	}

@@ -19,19 +19,14 @@ func (a commands) purgeCommand() *cobra.Command {
 continue. Jobs that wait for their delay stay, unless you add --scheduled.
 Workers need not stop. Other queues on the same topics keep their jobs.
 
-On a terminal, it counts the jobs and asks for confirmation.`,
+It counts the jobs and asks first.`,
 		Example: "  broker queues purge resize --dry-run\n  broker queues purge resize --yes",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 			queue := args[0]
-			if !options.DryRun && !yes && a.CanAsk() {
-				if err := a.confirmPurge(ctx, client, queue, options); err != nil {
-					return err
-				}
-			}
-			counts, err := client.Purge(ctx, queue, options)
+			counts, err := a.purge(ctx, client, queue, options, yes)
 			if err != nil {
-				return explain(err, queue)
+				return err
 			}
 			text := purgeText("Canceled", "Kept", counts)
 			if options.DryRun {
@@ -44,7 +39,7 @@ On a terminal, it counts the jobs and asks for confirmation.`,
 	fs.StringVar(&options.Topic, "topic", "", "purge only the jobs of this topic")
 	fs.BoolVar(&options.Scheduled, "scheduled", false, "also cancel the jobs that wait for their delay")
 	fs.BoolVar(&options.DryRun, "dry-run", false, "only count the jobs")
-	fs.BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	command.YesFlag(c, &yes)
 	fs.BoolVar(&asJSON, "json", false, "print the counts as JSON")
 	c.PreRunE = func(*cobra.Command, []string) error {
 		if fs.Changed("topic") && options.Topic == "" { // as from an unset variable, which must not select all
@@ -55,14 +50,22 @@ On a terminal, it counts the jobs and asks for confirmation.`,
 	return c
 }
 
-func (a commands) confirmPurge(ctx context.Context, client *apiclient.Client, queue string, options apiclient.PurgeOptions) error {
-	options.DryRun = true
-	counts, err := client.Purge(ctx, queue, options)
-	if err != nil {
-		return explain(err, queue)
+// purge asks before it cancels jobs, unless yes is set.
+func (a commands) purge(ctx context.Context, client *apiclient.Client, queue string, options apiclient.PurgeOptions, yes bool) (topology.Purge, error) {
+	if !options.DryRun && !yes {
+		preview := options
+		preview.DryRun = true
+		counts, err := client.Purge(ctx, queue, preview)
+		if err != nil || counts.Purged == 0 { // a purge now could only cancel jobs that nobody confirmed
+			return counts, explain(err, queue)
+		}
+		question := fmt.Sprintf("%s Purge %s?", purgeText("This cancels", "It keeps", counts), command.PrintableID(queue))
+		if err := a.Confirm(ctx, false, question); err != nil {
+			return counts, err
+		}
 	}
-	question := fmt.Sprintf("%s Purge %s?", purgeText("This cancels", "It keeps", counts), command.PrintableID(queue))
-	return a.Confirm(ctx, false, question)
+	counts, err := client.Purge(ctx, queue, options)
+	return counts, explain(err, queue)
 }
 
 func purgeText(cancels, keeps string, counts topology.Purge) string {

@@ -128,13 +128,13 @@ Skein's running workers then wait. A worker that starts later creates the queue
 again with the default settings, and runs every retained job again.
 
 To drop a backlog instead, use 'broker queues purge'.
-On a terminal, asks for confirmation.`,
+It counts the unfinished jobs and asks first.`,
 		Example: "  broker queues delete resize --yes",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			check := func(name string) error {
-				_, _, err := client.Queue(ctx, name)
-				return explain(err, name)
+			check := func(name string) (string, error) {
+				q, _, err := client.Queue(ctx, name)
+				return command.Count(q.Backlog+q.Delayed, "unfinished job"), explain(err, name)
 			}
 			return a.DeleteEach(ctx, names, yes, "and all progress, so that a new worker runs the finished jobs again", check, func(name string) error {
 				_, err := client.Call(ctx, http.MethodDelete, apiclient.QueuePath(name), nil, nil)
@@ -145,6 +145,6 @@ On a terminal, asks for confirmation.`,
 			})
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	command.YesFlag(c, &yes)
 	return c
 }

@@ -2,9 +2,11 @@ package queues
 
 import (
 	"cmp"
+	"context"
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -74,10 +76,35 @@ func (a commands) configCommand() *cobra.Command {
 		Use: "config QUEUE", Short: "Show or change a queue's settings",
 		Long: `Show or change a queue's settings. The value "default" resets one. --ordering,
 --delays and --filter are fixed once the queue has a topic. --topic replaces the
-queue's topics, and drops its progress in the others.`,
+queue's topics, and drops its progress in the others. If that drops unfinished
+jobs, the command counts them and asks first.`,
 		Example: `  broker queues config billing --lease 5m --retry-delay default
   broker queues config billing --paused`,
 	})
+}
+
+// confirmTopics asks whether to replace the topics of a queue, if that drops unfinished jobs.
+func (a commands) confirmTopics(ctx context.Context, client *apiclient.Client, name string, topics []string) error {
+	q, _, err := client.Queue(ctx, name)
+	if command.IsTransient(err) {
+		return a.Confirm(ctx, false, "The queue's jobs could not be counted. Drop the unfinished ones in any other topic?")
+	}
+	if err != nil {
+		return explain(err, name)
+	}
+	var dropped int64
+	for _, p := range q.Partitions {
+		if !slices.Contains(topics, p.Topic) {
+			dropped += p.Backlog + p.Delayed
+		}
+	}
+	if dropped == 0 {
+		return nil
+	}
+	removed := slices.DeleteFunc(q.Topics, func(topic string) bool { return slices.Contains(topics, topic) })
+	question := fmt.Sprintf("This drops %s. Remove %s from queue %s?",
+		command.Count(dropped, "unfinished job"), strings.Join(removed, ", "), command.PrintableID(name))
+	return a.Confirm(ctx, false, question)
 }
 
 // withSettings completes c as a command that sends its flags with method, and prints the queue.
@@ -90,6 +117,10 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 	topics := f.StringSliceP("topic", "t", nil, "`TOPIC` whose records the queue delivers (repeatable)")
 	filter := f.StringArray("filter", nil, "deliver only records with this header: `NAME` or NAME=VALUE (if repeated, with all of them)")
 	asJSON := f.Bool("json", false, "print JSON")
+	var yes bool
+	if method == http.MethodPatch {
+		command.YesFlag(c, &yes)
+	}
 	command.CompleteFlag(c, "from", command.Words("earliest", "latest"))
 	command.CompleteFlag(c, "ordering", command.Words("none", "key"))
 	c.Args = cobra.ExactArgs(1)
@@ -115,6 +146,11 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 		client, err := a.conn.Client(c)
 		if err != nil {
 			return err
+		}
+		if method == http.MethodPatch && len(*topics) > 0 && !yes {
+			if err := a.confirmTopics(c.Context(), client, args[0], *topics); err != nil {
+				return err
+			}
 		}
 		var raw json.RawMessage
 		if len(body) == 0 && method == http.MethodPatch {

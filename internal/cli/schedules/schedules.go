@@ -265,13 +265,13 @@ func (a commands) deleteCommand() *cobra.Command {
 		Use: "delete SCHEDULE...", Aliases: []string{"rm"}, Short: "Delete schedules",
 		Long: `Delete schedules. The records that they have written stay. An application that
 sets its schedules when it starts creates them again; a pause would last.
-On a terminal, asks for confirmation.`,
+It asks first.`,
 		Example: "  broker schedules delete nightly --yes",
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			check := func(name string) error {
+			check := func(name string) (string, error) {
 				_, _, err := client.Schedule(ctx, name)
-				return explain(err, name)
+				return "", explain(err, name)
 			}
 			return a.DeleteEach(ctx, names, yes, "and stop all future runs", check, func(name string) error {
 				err := client.DeleteSchedule(ctx, name)
@@ -282,6 +282,6 @@ On a terminal, asks for confirmation.`,
 			})
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	command.YesFlag(c, &yes)
 	return c
 }

@@ -206,7 +206,7 @@ deletion with --permanent.`,
 	}
 	c.Flags().StringVar(&version, "version", "", "delete only this version `NUMBER`")
 	c.Flags().BoolVar(&permanent, "permanent", false, "remove what was deleted before, and free its space")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	command.YesFlag(c, &yes)
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		path, what := "/subjects/"+url.PathEscape(args[0]), "subject "+args[0]
 		if c.Flags().Changed("version") {

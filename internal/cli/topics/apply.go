@@ -25,7 +25,7 @@ A partition count is a minimum. A smaller topic gains partitions, which moves ke
 between them, and a larger one gets a warning.
 
 Every topic is checked before the first is changed. A change that deletes records
-says how many, and on a terminal the command asks first. 'broker apply' reads the
+says how many, and the command asks first. 'broker apply' reads the
 same files, and also sets up queues, schedules, users, ACLs and quotas.
 
   topics:
@@ -74,7 +74,7 @@ same files, and also sets up queues, schedules, users, ACLs and quotas.
 	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML or JSON `FILE`; - is stdin (repeatable)")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the changes as JSON")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before a change that deletes records")
+	command.YesFlag(c, &yes)
 	return c
 }
 

@@ -24,7 +24,7 @@ checked before the first is changed.
 
 A lower retention limit deletes records within seconds. So can compaction, and
 turning off --retain-unsettled. The command prints the old values and how many
-records go, and on a terminal it asks first. --dry-run only prints.
+records go, and asks first. --dry-run only prints.
 
 --partitions adds partitions, which moves most keys. It does not ask, and cannot
 be undone. Existing records stay where they are. Groups and ordered queues
@@ -64,13 +64,12 @@ can get more partitions only while it is empty.`,
 				return a.configureTopics(c.Context(), client, wanted, nil, asJSON)
 			}
 			changes, err := planConfig(c.Context(), client, wanted)
-			asks := a.CanAsk() && !yes
-			needsPlan := dryRun || asks || len(wanted) > 1
+			mayProceed := !dryRun && len(wanted) == 1 && (yes || command.IsTransient(err))
 			switch {
-			case err != nil && needsPlan:
+			case err != nil && !mayProceed:
 				return err
 			case err != nil:
-				return a.configureUnchecked(c.Context(), client, wanted[0], changes[0], asJSON)
+				return a.configureUnchecked(c.Context(), client, wanted[0], changes[0], yes, asJSON)
 			case dryRun:
 				return a.printPlan(changes, asJSON)
 			}
@@ -82,7 +81,7 @@ can get more partitions only while it is empty.`,
 	}
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask before a change that deletes records")
+	command.YesFlag(c, &yes)
 	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "raise the partition count to this number")
 	settings.register(c, true)
 	return c
@@ -105,12 +104,17 @@ func planConfig(ctx context.Context, client *apiclient.Client, wanted []Definiti
 
 // configureUnchecked changes a topic although its plan has failed. A dry run needs more of the cluster
 // than the change does, and a lower limit is the way out of a full disk.
-func (a commands) configureUnchecked(ctx context.Context, client *apiclient.Client, w Definition, partial Change, asJSON bool) error {
+func (a commands) configureUnchecked(ctx context.Context, client *apiclient.Client, w Definition, partial Change, yes, asJSON bool) error {
+	mayDelete := setsAny(w.config, retentionFields) || setsAny(w.config, compactionFields)
+	unknownLoss := fmt.Sprintf("the dry run for topic %s failed, so it is unknown how many records the change deletes", w.name)
+	if err := a.Confirm(ctx, yes || !mayDelete, "Apply, although "+unknownLoss+"?"); err != nil {
+		return err
+	}
 	if err := a.configureTopics(ctx, client, []Definition{w}, []Change{partial}, asJSON); err != nil {
 		return err
 	}
-	if setsAny(w.config, retentionFields) || setsAny(w.config, compactionFields) {
-		a.Warn(fmt.Sprintf("the dry run for topic %s failed, so it is unknown how many records the change deletes", w.name))
+	if mayDelete && yes {
+		a.Warn(unknownLoss)
 	}
 	return nil
 }

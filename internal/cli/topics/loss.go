@@ -38,7 +38,7 @@ type loss struct {
 // assessLoss finds the records that c may delete. after is the result of its dry run.
 func (c *Change) assessLoss(after core.TopicInfo) {
 	c.loss.records = recordCount(c.existing)
-	c.loss.isPartial = slices.ContainsFunc(c.existing.Logs, func(l core.PartitionInfo) bool { return l.EndUnknown })
+	c.loss.isPartial = isCountPartial(c.existing)
 	if after.Name == "" { // the broker has no dry runs, so the new limits are unknown
 		c.loss.byRetention = setsAny(c.Config, retentionFields)
 		return
@@ -57,6 +57,18 @@ func (c *Change) assessLoss(after core.TopicInfo) {
 	if c.loss.byCompaction {
 		c.RecordsToCompact = c.loss.records
 	}
+}
+
+// isCountPartial reports whether recordCount omits a partition whose leader did not respond.
+func isCountPartial(topic core.TopicInfo) bool {
+	return slices.ContainsFunc(topic.Logs, func(l core.PartitionInfo) bool { return l.EndUnknown })
+}
+
+func describeCount(records int64, isPartial bool) string {
+	if isPartial {
+		return command.Thousands(records) + " or more records"
+	}
+	return command.Count(records, "record")
 }
 
 // retainsLess reports whether retention can delete a record under after that it keeps under before.
@@ -113,10 +125,7 @@ func (c Change) mayDelete() bool {
 // describeLoss returns a sentence for each way in which the change can delete records. verb is
 // "deletes" or "would delete".
 func (c Change) describeLoss(verb string) (sentences []string) {
-	records := command.Count(c.loss.records, "record")
-	if c.loss.isPartial {
-		records = command.Thousands(c.loss.records) + " or more records"
-	}
+	records := describeCount(c.loss.records, c.loss.isPartial)
 	isCounted := c.RecordsToDelete != nil
 	switch {
 	case isCounted && *c.RecordsToDelete == 0:
@@ -138,20 +147,16 @@ func (c Change) describeLoss(verb string) (sentences []string) {
 	return sentences
 }
 
-// ConfirmLoss describes the changes that may delete stored records. On a terminal it asks whether to
-// make them, unless yes is set. Otherwise it only warns.
+// ConfirmLoss asks whether to make the changes that may delete stored records, if there are any.
 func ConfirmLoss(ctx context.Context, env *command.Env, changes []Change, yes bool) error {
-	asks := env.CanAsk() && !yes
 	var question strings.Builder
 	for _, c := range changes {
-		switch {
-		case !c.mayDelete():
-		case asks:
+		if c.mayDelete() {
 			fmt.Fprintln(&question, c.Preview())
-		default:
-			loss := strings.Join(c.describeLoss("deletes"), " ")
-			env.Warn(fmt.Sprintf("changing topic %s: %s. %s", c.Name, c.details(), loss))
 		}
 	}
-	return env.Confirm(ctx, question.Len() == 0, question.String()+"Apply, and delete these records?")
+	if question.Len() == 0 {
+		return nil
+	}
+	return env.Confirm(ctx, yes, question.String()+"Apply, and delete these records?")
 }

@@ -12,16 +12,15 @@ import (
 func TestUnknownLossIsNotZero(t *testing.T) {
 	unreachable := core.TopicInfo{Logs: []core.PartitionInfo{{EndUnknown: true}}}
 	for want, config := range map[string]topology.TopicConfig{
-		"could not count how many of its 0 or more records": {RetentionMS: new(int64(1))},
-		"Compaction deletes an unknown number of records":   {CleanupPolicy: new(topology.CleanupCompact)},
+		"could not count how many of its 0 or more records":    {RetentionMS: new(int64(1))},
+		"Compaction would delete an unknown number of records": {CleanupPolicy: new(topology.CleanupCompact)},
 	} {
 		c := Change{Name: "t", Action: "change", Config: configValues(config), existing: unreachable}
 		c.assessLoss(core.TopicInfo{Topic: topology.Topic{Name: "t"}, EffectiveConfig: config})
-		var errs strings.Builder
-		env := &command.Env{Err: &errs, Terminal: func(any) bool { return false }}
+		env := &command.Env{Terminal: func(any) bool { return false }}
 		err := ConfirmLoss(t.Context(), env, []Change{c}, false)
-		if err != nil || !strings.Contains(errs.String(), want) {
-			t.Errorf("got %v and %q, want %q", err, &errs, want)
+		if err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("got %v, want %q", err, want)
 		}
 	}
 }

@@ -210,6 +210,9 @@ func (c Change) Text(dryRun bool) string {
 	if details := c.details(); details != "" {
 		line += ": " + details
 	}
+	if !dryRun && c.mayDelete() {
+		return line + ". " + strings.Join(c.describeLoss("deletes"), " ")
+	}
 	return line + "."
 }
 

@@ -263,12 +263,12 @@ func (a commands) topicsDeleteCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics, their records and committed offsets",
 		Long: `Delete topics, including their records and every group's committed offsets on
-them. This cannot be undone. On a terminal the command asks for confirmation.`,
+them. This cannot be undone. The command counts the records and asks first.`,
 		Example: `  broker topics delete orders --yes`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
-			check := func(name string) error { return checkDeletion(ctx, client, name, ifExists) }
-			return a.DeleteEach(ctx, names, yes, "with all records", check, func(name string) error {
+			check := func(name string) (string, error) { return checkDeletion(ctx, client, name, ifExists) }
+			return a.DeleteEach(ctx, names, yes, "and all committed offsets", check, func(name string) error {
 				if err := client.DeleteTopic(ctx, name); err == nil {
 					fmt.Fprintf(a.Out, "Topic %s deleted.\n", name)
 				} else if !ifExists || apiclient.StatusOf(err) != 404 {
@@ -278,18 +278,19 @@ them. This cannot be undone. On a terminal the command asks for confirmation.`,
 			})
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
+	command.YesFlag(c, &yes)
 	c.Flags().BoolVar(&ifExists, "if-exists", false, "ignore topics that do not exist")
 	return c
 }
 
-func checkDeletion(ctx context.Context, client *apiclient.Client, name string, ifExists bool) error {
+// checkDeletion returns how many records a topic has.
+func checkDeletion(ctx context.Context, client *apiclient.Client, name string, ifExists bool) (string, error) {
 	if err := topology.CheckTopicName(name, false); err != nil {
-		return err
+		return "", err
 	}
-	_, _, err := client.Topic(ctx, name)
+	topic, _, err := client.Topic(ctx, name)
 	if ifExists && apiclient.StatusOf(err) == 404 {
-		return nil
+		return "", command.ErrAlreadyDeleted
 	}
-	return command.Explain(err, "topic "+name)
+	return describeCount(recordCount(topic), isCountPartial(topic)), command.Explain(err, "topic "+name)
 }

@@ -102,12 +102,13 @@ func (a commands) transactionsAbortCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "abort ID...", Short: "Abort open transactions and fence their producers",
 		Long: `Abort open transactions, which discards their records and offsets. Their
-producers are fenced, as after a timeout. On a terminal, asks for confirmation.`,
+producers are fenced, as after a timeout. It asks first.`,
 		Example: `  broker transactions abort billing-0 --yes`,
 		Args:    cobra.MinimumNArgs(1), ValidArgsFunction: a.completeTransactions(),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, ids []string) error {
 			ids = command.Distinct(ids)
-			if err := a.Confirm(ctx, yes, "Abort "+strings.Join(ids, ", ")+" and discard the uncommitted records?"); err != nil {
+			question := fmt.Sprintf("Abort %s and discard an unknown number of uncommitted records?", command.PrintableID(strings.Join(ids, ", ")))
+			if err := a.Confirm(ctx, yes, question); err != nil {
 				return err
 			}
 			var failed error
@@ -121,6 +122,6 @@ producers are fenced, as after a timeout. On a terminal, asks for confirmation.`
 			return failed
 		}),
 	}
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "do not ask for confirmation")
+	command.YesFlag(c, &yes)
 	return c
 }

@@ -1,0 +1,75 @@
+package cli
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+// startWithUnfinishedWork returns a broker whose topic "a" has three records, which the queue "q" and
+// the group "g" have not finished. The queue also reads the empty topic "b".
+func startWithUnfinishedWork(t *testing.T) *nodetest.Proxy {
+	b := startBroker(t)
+	b.Create("a", 1)
+	b.Create("b", 1)
+	for range 3 { // in separate batches, since retention by size keeps the last
+		mustRun(t, b, "1\n", "produce", "a")
+	}
+	wantRun(t, b, 0, "", "queues create q -t a -t b")
+	wantRun(t, b, 0, "", "groups seek g -t a --to earliest")
+	wantRun(t, b, 0, "", "schedules set s --topic b --every 1d --value 1")
+	return b
+}
+
+func TestNothingIsDroppedWithoutATerminalOrYes(t *testing.T) {
+	t.Parallel()
+	b := startWithUnfinishedWork(t)
+	for line, question := range map[string]string{
+		"topics delete a": "Delete a (3 records)",
+		"topics config a --retention-bytes 10 --retain-unsettled=false": "of its 3 records",
+		"queues delete q":                            "Delete q (3 unfinished jobs)",
+		"queues config q --topic b":                  "This drops 3 unfinished jobs. Remove a",
+		"queues seek q -t a --to latest":             "drops up to 3 unfinished jobs",
+		"groups seek q -t a --to latest":             "drops up to 3 unfinished jobs",
+		"queues purge q":                             "This cancels 3 jobs",
+		"jobs cancel q a:0:0 a:0:1":                  "Cancel 2 jobs",
+		"groups seek g -t a --to 2":                  "skips up to 2 unfinished records",
+		"groups delete g":                            "Delete g (3 unfinished records)",
+		"groups delete g --topic a":                  "Delete g (3 unfinished records)",
+		"groups skip g -t a -p 0 --offset 0 --force": "never processes 1 record",
+		"schedules delete s":                         "Delete s and stop",
+		"schemas delete x --permanent":               "permanently",
+		"transactions abort x":                       "an unknown number",
+		"backups adopt":                              "loses the store",
+	} {
+		r := run(t, b, "", strings.Fields(line)...)
+		if r.code != 1 || !strings.Contains(r.err, "pass --yes") || !strings.Contains(r.err, question) {
+			t.Errorf("%s: %+v, want the question %q", line, r, question)
+		}
+	}
+	if records, committed := b.Count("a"), b.Committed("g", "a", 0); records != 3 || committed != 0 {
+		t.Errorf("%d records and committed offset %d, want 3 and 0", records, committed)
+	}
+	wantRun(t, b, 0, "", "schedules describe s")
+	wantRun(t, b, 0, "Canceled 3 jobs", "queues purge q --yes")
+}
+
+func TestCommandsThatDropNothingDoNotAsk(t *testing.T) {
+	t.Parallel()
+	b := startWithUnfinishedWork(t)
+	for _, line := range []string{
+		"topics delete missing --if-exists",
+		"topics config b --retention 1s",
+		"queues seek q -t b --to latest",
+		"queues seek q -t a --to earliest",
+		"queues seek q -t a --to 1h",
+		"queues purge q --topic b",
+		"queues config q --topic a",
+		"groups seek new -t a --to latest",
+		"groups seek new -t a --to 1",
+		"groups seek g -t a --to 1h",
+	} {
+		wantRun(t, b, 0, "", line)
+	}
+}

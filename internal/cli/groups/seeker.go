@@ -1,0 +1,135 @@
+package groups
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// seeker is one run of "groups seek" or "queues seek".
+type seeker struct {
+	*command.Env
+	client     *apiclient.Client
+	kind, name string
+	request    topology.SeekRequest
+	maySkip    bool // a seek to a past time moves partitions forward too
+}
+
+// run applies the request once to each topic. With an error it returns the changes already made.
+func (s *seeker) run(ctx context.Context, topics []string, yes bool) ([]topology.PositionChange, error) {
+	mayAsk := !yes && s.request.To != topology.SeekEarliest
+	if !s.request.DryRun && (mayAsk || len(topics) > 1) {
+		var planned []topology.PositionChange
+		err := command.CheckEach(topics, func(topic string) error {
+			moved, err := s.seek(ctx, topic, true)
+			planned = append(planned, moved...)
+			return err
+		})
+		if err == nil && mayAsk {
+			err = s.confirm(ctx, planned)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+
+	changes := []topology.PositionChange{}
+	for _, topic := range topics {
+		moved, err := s.seek(ctx, topic, s.request.DryRun)
+		if err != nil {
+			return changes, err
+		}
+		request := s.request
+		request.Topic = topic
+		for _, warning := range request.Warnings(moved) {
+			s.Warn(warning)
+		}
+		changes = append(changes, moved...)
+	}
+	return changes, nil
+}
+
+func (s *seeker) seek(ctx context.Context, topic string, dryRun bool) ([]topology.PositionChange, error) {
+	request := s.request
+	request.Topic = topic
+	request.DryRun = dryRun
+	moved, err := s.client.Seek(ctx, s.name, request)
+	if err == nil && s.maySkip {
+		err = moveHeldBack(ctx, s.client, s.name, request, moved)
+	}
+	if err != nil {
+		return nil, command.Explain(liveMembersHint(err, "or use --force unless it is a Kafka group"), s.kind+" "+s.name)
+	}
+	return moved, nil
+}
+
+// confirm asks whether to make the planned changes, if they drop jobs or skip records.
+func (s *seeker) confirm(ctx context.Context, planned []topology.PositionChange) error {
+	var jobs int64
+	for _, c := range planned {
+		jobs += c.MaxSkipped
+	}
+	var loss string
+	if jobs > 0 {
+		loss = "drops up to " + command.Count(jobs, "unfinished job")
+	} else if s.kind == kindGroup {
+		loss = s.describeSkipped(ctx, planned)
+	}
+	if loss == "" {
+		return nil
+	}
+	return s.Confirm(ctx, false, fmt.Sprintf("This %s of %s %s. Seek?", loss, s.kind, command.PrintableID(s.name)))
+}
+
+// describeSkipped returns "" if a consumer group is known to skip no record. A partition without a
+// committed offset does not count: the seek chooses where the group starts there.
+func (s *seeker) describeSkipped(ctx context.Context, planned []topology.PositionChange) string {
+	group, _, err := s.client.Group(ctx, s.name)
+	switch {
+	case apiclient.StatusOf(err) == http.StatusNotFound, group.Queue != nil:
+		return ""
+	case err != nil, group.Incomplete:
+		return "may skip an unknown number of unfinished records"
+	}
+	var skipped int64
+	for _, p := range group.Partitions {
+		i := slices.IndexFunc(planned, func(c topology.PositionChange) bool { return c.Topic == p.Topic && c.Partition == p.Partition })
+		if i < 0 || planned[i].From == nil {
+			continue
+		}
+		to := planned[i].To
+		unread := int64(max(to-max(*planned[i].From, p.Start), 0))
+		skipped += unread
+
+		isReplay := s.request.To == topology.SeekTime && unread == 0
+		if !isReplay && to > p.Start { // any other seek discards the retries, which may lie before its target
+			skipped += int64(p.Retries)
+		}
+	}
+	if skipped == 0 {
+		return ""
+	}
+	return "skips up to " + command.Count(skipped, "unfinished record")
+}
+
+// moveHeldBack moves the partitions that a seek has left behind its time, and updates their changes.
+func moveHeldBack(ctx context.Context, client *apiclient.Client, group string, seek topology.SeekRequest, changes []topology.PositionChange) error {
+	for i, c := range changes {
+		if !seek.HeldBack(c) {
+			continue
+		}
+		moved, err := client.Seek(ctx, group, topology.SeekRequest{
+			Topic: c.Topic, Partition: &c.Partition, To: topology.SeekOffset, Offset: c.Requested, Force: seek.Force, DryRun: seek.DryRun,
+		})
+		if err != nil {
+			return fmt.Errorf("partition %d and later ones may not have moved forward: %w", c.Partition, err)
+		}
+		copy(changes[i:i+1], moved)
+	}
+	return nil
+}
