@@ -21,6 +21,7 @@ func TestKafkaCodecs(t *testing.T) {
 	}
 	defer fixture.Close()
 	c := &cluster{hosts: freeHosts(t, 1), dir: t.TempDir(), nodes: make([]*node, 1)}
+	c.env = []string{"SKEIN_AUTH=off"} // the fixture has users
 	if err := os.CopyFS(filepath.Join(c.dir, "0"), fixture); err != nil {
 		t.Fatal(err)
 	}

@@ -57,6 +57,7 @@ type cluster struct {
 	hosts []string
 	dir   string
 	nodes []*node
+	env   []string // further settings of each broker
 }
 
 // node is one broker process.
@@ -87,6 +88,7 @@ func (c *cluster) start(t *testing.T, i int) {
 		"SKEIN_BROKERS=" + strings.Join(c.hosts, ","), "SKEIN_ORDINAL=" + strconv.Itoa(i),
 		"SKEIN_DATA_DIR=" + filepath.Join(c.dir, strconv.Itoa(i)),
 	}
+	n.cmd.Env = append(n.cmd.Env, c.env...)
 	n.cmd.Stdout, n.cmd.Stderr = &n.log, &n.log
 	if err := n.cmd.Start(); err != nil {
 		t.Fatal(err)
