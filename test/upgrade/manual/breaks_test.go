@@ -18,6 +18,10 @@ var breaks = []intendedBreak{
 		`await client.declareQueue("javascript-http", "orders", { from: "earliest" }); await client.work(`}},
 	{"TestPackages/examples", "set `from`", edit{"examples/python/http_exactly_once.py", "client.work(",
 		`client.declare_queue("billing", "orders", from_="earliest"); client.work(`}},
+	{"TestPackages/guides/key-order.md", "Set `ring`", edit{"docs/streams/key-order.md", "create parcels", "create parcels --partitioner ring"}},
+	{"TestPackages/guides/consuming.md", "Set `ring`", edit{"docs/streams/consuming.md", "topics create parcels", "topics create parcels --partitioner ring"}},
+	{"TestPackages/guides/producing.md", "Set `ring`", edit{"docs/streams/producing.md", "prints: 11 0", "prints: 7 0"}},
+	{"TestCommandsOfThePages/http.md", "Set `ring`", edit{"docs/reference/http.md", `1073741824}`, `1073741824,"partitioner":"murmur2"}`}},
 }
 
 type intendedBreak struct {
