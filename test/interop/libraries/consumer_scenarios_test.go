@@ -17,22 +17,21 @@ import (
 // consumerScenarios run against every consumer. The slowest are first. A scenario with a fault has a
 // cluster of its own, in which all consumers meet the fault together.
 var consumerScenarios = []struct {
-	name   string
-	run    func(*groupScene)
-	fault  func(*testing.T, *harness.Cluster)
-	shape  groupShape
-	except string // a consumer that lacks what the scenario needs
+	name  string
+	run   func(*groupScene)
+	fault func(*testing.T, *harness.Cluster)
+	shape groupShape
 }{
 	{name: "failing handler", run: failingHandler},
 	{name: "slow handler", run: slowHandler},
 	{name: "crash", run: crashedMember},
 	{name: "scaling", fault: scaleOutAndIn},
 	{name: "broker kill", fault: killBroker},
-	{name: "hung call in a rebalance", run: hungCallInRebalance, except: "go"},
+	{name: "hung call in a rebalance", run: hungCallInRebalance},
 	{name: "200 partitions", run: manyPartitions, shape: groupShape{200, 1000, 25 * time.Millisecond}},
 	{name: "quiet topic", run: backlogBesideQuietTopic, shape: groupShape{12, 20_000, 50 * time.Millisecond}},
 	{name: "uneven traffic", run: unevenTraffic, shape: groupShape{groupPartitions, 1, 50 * time.Millisecond}},
-	{name: "cost per call", run: costPerCall, shape: groupShape{partitions: groupPartitions, backlog: 1}, except: "go-concurrent"},
+	{name: "cost per call", run: costPerCall, shape: groupShape{partitions: groupPartitions, backlog: 1}},
 	{name: "joining a backlog", run: joinBacklog},
 	{name: "stop", run: stoppedMember},
 	{name: "seek", run: forcedSeek},
@@ -61,9 +60,6 @@ func TestConsumers(t *testing.T) {
 			continue
 		}
 		for language := range consumerPrograms(t) {
-			if language == scenario.except {
-				continue
-			}
 			start(scenario.name+"/"+language, func(t *testing.T) {
 				scenario.run(p.newGroupScene(t, shared, scenario.name, language, scenario.shape))
 			})
@@ -74,7 +70,7 @@ func TestConsumers(t *testing.T) {
 }
 
 // A record is retried in place for longer than a queue would take to dead-letter it. It also fails until
-// the other partitions are done, except in Go without Concurrency.
+// the other partitions are done.
 func failingHandler(s *groupScene) {
 	firstFailure := sync.OnceValue(time.Now)
 	s.intercept = func(partition, offset int) bool {
@@ -83,7 +79,7 @@ func failingHandler(s *groupScene) {
 		}
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		othersDone := s.language == "go" || slices.Min(s.next[1:]) == s.end
+		othersDone := slices.Min(s.next[1:]) == s.end
 		return time.Since(firstFailure()) > 40*time.Second && othersDone
 	}
 	s.draining = true
@@ -170,9 +166,7 @@ func wrongCertificateInGroup(s *groupScene) {
 func mixedGroup(s *groupScene) {
 	s.produce(groupBacklog)
 	var members []*groupMember
-	programs := consumerPrograms(s.T)
-	delete(programs, "go-concurrent") // each member needs a partition
-	for language := range programs {
+	for language := range consumerPrograms(s.T) {
 		s.language = language
 		members = append(members, s.join())
 	}

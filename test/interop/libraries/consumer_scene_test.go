@@ -25,17 +25,15 @@ var reactionLimit = flag.Duration("reaction-limit", 15*time.Second, "for a consu
 
 // consumerPrograms returns the command of each consumer. It reads $TOPICS as the group $GROUP, in batches
 // if $BATCHES is set. Its handler requests $HANDLER/TOPIC/PARTITION/OFFSET,OFFSET..., and fails unless the
-// status is 204. The test thus sees every call, and decides how it ends. All but "go", which sets no
-// option of Consume, run two calls at a time.
+// status is 204. The test thus sees every call, and decides how it ends. Each runs two calls at a time.
 func consumerPrograms(t *testing.T) map[string][]string {
 	self, err := os.Executable()
 	check(t, err)
 	return map[string][]string{
-		"python":        {"python3", "scenario_consumer.py"},
-		"asyncio":       {"ASYNC=1", "python3", "scenario_consumer.py"},
-		"typescript":    {"node", "scenario_consumer.js"},
-		"go":            {goConsumerEnv + "=1", self},
-		"go-concurrent": {goConsumerEnv + "=1", "CONCURRENT=1", self},
+		"python":     {"python3", "scenario_consumer.py"},
+		"asyncio":    {"ASYNC=1", "python3", "scenario_consumer.py"},
+		"typescript": {"node", "scenario_consumer.js"},
+		"go":         {goConsumerEnv + "=1", self},
 	}
 }
 

@@ -34,16 +34,14 @@ func runGoConsumer() {
 		log.Fatal(err)
 	}
 	member := client.ConsumerConfig{
-		Group: os.Getenv("GROUP"), Topics: strings.Split(os.Getenv("TOPICS"), ","), StartAt: client.Earliest, SessionTimeout: 30 * time.Second,
+		Group: os.Getenv("GROUP"), Topics: strings.Split(os.Getenv("TOPICS"), ","), SessionTimeout: 30 * time.Second,
 	}
 	var cleanStop error
-	if os.Getenv("CONCURRENT") != "" {
-		member.Concurrency = 2
-	}
 	if os.Getenv("BATCHES") != "" {
 		cleanStop = context.Canceled
 		err = pollBatches(ctx, c, member)
 	} else {
+		member.Concurrency = 2
 		err = c.Consume(ctx, member, func(_ context.Context, r *client.Record) error { return callHandler([]*client.Record{r}) })
 	}
 	if !errors.Is(err, cleanStop) {
