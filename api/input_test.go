@@ -46,9 +46,9 @@ func TestInputOfRegistration(t *testing.T) {
 	expect(t, b, register, `{"consumer_id":"c","group.id":"g","topic":"t","ack_mode":"explicit","autoOffsetReset":"earliest","idle_timeout":3600000}`,
 		"Skein-Ack-Mode: explicit", "idleTimeout 1h exceeds")
 	expect(t, b, "POST /v1/consumer/poll?consumerId=c", "", "[1,2]")
-	expect(t, b, register+"?consumerId=d&topic=t&idleTimeout=1h", `{"group":"g"}`, "200 OK", "in the body were ignored", "exceeds")
-	expect(t, b, register+"?consumerId=e&topic=t", `{"ackMode":`, "200 OK", "body was ignored")
-	expect(t, b, register+"?group=h", `{"id":"f","topics":["t"],"ackMode":"explicit"}`, "200 OK", "in the query were ignored")
+	expect(t, b, register+"?consumerId=d&topic=t&idleTimeout=1h", `{"group":"g"}`, "400 Bad", "in the body belong next to")
+	expect(t, b, register+"?consumerId=e&topic=t", `{"ackMode":`, "400 Bad", "malformed body")
+	expect(t, b, register+"?group=h", `{"id":"f","topics":["t"],"ackMode":"explicit"}`, "400 Bad", "in the query belong next to")
 	expect(t, b, register, `{"id":"j","topic":"t","grup":"g"}`, "400 Bad", `did you mean \"group\"?`)
 	b.Create("u", 1)
 	if h := expect(t, b, register+"?consumerId=i&topic=t&topic=u&idleTimeout=2m", "", "200 OK"); h.Get("Skein-Warning") != "" {
@@ -68,7 +68,7 @@ func TestInputInConsumerBodies(t *testing.T) {
 		{"goodbye?", `{"ack":"none"}`, "200 OK", 0},
 		{"goodbye?", `{"dryRun":true}`, "400 Bad", 0},
 		{"goodbye?ack=ID&commit=true", `{"commit":false}`, "query also sets", 2},
-		{"goodbye?ack=ID", `bye`, "body was ignored", 2},
+		{"goodbye?ack=ID", `bye`, "400 Bad", 0},
 		{"poll?", `{"ack":"none","limit":1}`, "[1]", 0},
 		{"commit?", `{"ack":"ID"}`, "204 No", 2},
 		{"commit?", `{"ack":"other"}`, "409 Conflict", 0},

@@ -10,8 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// readBodyOptions adds the named fields of an optional JSON or form body to q. Other bodies only
-// get a warning, because clients of PolarStreams may send any.
+// readBodyOptions adds the named fields of an optional JSON or form body to q.
 func readBodyOptions(w http.ResponseWriter, r *http.Request, q url.Values, names ...string) error {
 	if r.ContentLength == 0 {
 		return nil
@@ -23,7 +22,9 @@ func readBodyOptions(w http.ResponseWriter, r *http.Request, q url.Values, names
 		fields, err = parseFields(body)
 	}
 	if err != nil {
-		httpd.Warn(w, "the body was ignored; send a JSON object or use query parameters")
+		if err := httpd.NotUnderstood(w, "the body is not a JSON object or a form"); err != nil {
+			return err
+		}
 	}
 	if fields, err = fields.Resolve(w, names...); err != nil {
 		return err

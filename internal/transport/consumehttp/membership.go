@@ -152,14 +152,17 @@ func (a *API) readRegistration(w http.ResponseWriter, r *http.Request, q url.Val
 	case errors.Is(err, core.ErrResetPolicy):
 		return core.JoinRequest{}, err
 	case byQuery && err != nil && len(raw) > 0:
-		httpd.Warn(w, "all or part of the body was ignored: "+err.Error())
+		err = httpd.NotUnderstood(w, "malformed body: "+err.Error())
 	case byQuery:
-		warnIfOverridden(w, reg, inBody, "body")
+		err = checkNotOverridden(w, reg, inBody, "body")
 	case err != nil:
 		return core.JoinRequest{}, core.ErrJoinPayload.WithHint("%v; %s", err, core.RegisterUsage)
 	default:
-		warnIfOverridden(w, inBody, reg, "query")
+		err = checkNotOverridden(w, inBody, reg, "query")
 		reg = inBody
+	}
+	if err != nil {
+		return core.JoinRequest{}, err
 	}
 	if err := a.parseOptions(&reg, q, &body); err != nil {
 		return core.JoinRequest{}, err
@@ -174,11 +177,14 @@ func (a *API) readRegistration(w http.ResponseWriter, r *http.Request, q url.Val
 	return reg, nil
 }
 
-// warnIfOverridden warns if the ignored part of a request names another group or other topics.
-func warnIfOverridden(w http.ResponseWriter, used, ignored core.JoinRequest, place string) {
-	if ignored.Group != "" && ignored.Group != used.Group || len(ignored.Topics) > 0 && !slices.Equal(ignored.Topics, used.Topics) {
-		httpd.Warn(w, "the group and topics in the "+place+" were ignored; put them next to the consumer id")
+// checkNotOverridden fails if the unused part of a request names another group or other topics.
+func checkNotOverridden(w http.ResponseWriter, used, unused core.JoinRequest, place string) error {
+	otherGroup := unused.Group != "" && unused.Group != used.Group
+	otherTopics := len(unused.Topics) > 0 && !slices.Equal(unused.Topics, used.Topics)
+	if otherGroup || otherTopics {
+		return httpd.NotUnderstood(w, "the group and topics in the "+place+" belong next to the consumer id")
 	}
+	return nil
 }
 
 // parseOptions sets the optional fields of r. The query takes precedence over the body.
