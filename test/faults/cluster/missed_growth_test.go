@@ -16,7 +16,7 @@ func TestBrokerThatMissedAddedPartitions(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterOptions{Network: true})
 	stale := c.Broker(2)
-	stale.CreateTopic(t, "grown", 3, "")
+	stale.CreateTopic(t, "grown", 3, `{"keepKeyOrder":false}`) // so that it can grow without that broker
 	eventually := func(b *harness.Broker, status int, method, path, body string) {
 		t.Helper()
 		harness.Eventually(t, time.Minute, method+" "+path+" gets "+http.StatusText(status), func() bool {

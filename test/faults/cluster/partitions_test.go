@@ -20,7 +20,7 @@ func TestAddedPartitionsAreConsumed(t *testing.T) {
 	const partitions = 70
 	c := harness.StartCluster(t, harness.ClusterOptions{})
 	b := c.Broker(0)
-	b.CreateTopic(t, "t", 2, "")
+	b.CreateTopic(t, "t", 2, `{"keepKeyOrder":false}`) // so that it can grow while a broker is down
 	register := func(group string) {
 		b.Must(t, 200, "PUT", harness.ConsumePort, "/v1/consumer/register?topic=t&onNewGroup=startFromLatest&group="+group+"&consumerId="+group, "")
 	}

@@ -194,7 +194,7 @@ func TestRestartedBrokerListsPartitionsAddedMeanwhile(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterOptions{Size: 5, Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
 	c.WaitWhole(t, time.Minute)
-	c.Broker(0).CreateTopic(t, "t", 1, "")
+	c.Broker(0).CreateTopic(t, "t", 1, `{"keepKeyOrder":false}`) // so that it can grow while brokers are down
 	for _, i := range []int{3, 4} {
 		awaitStatus(t, c.Broker(i), "/v1/topics/t", http.StatusOK)
 		c.Stop(t, i)
