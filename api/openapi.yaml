@@ -5684,6 +5684,7 @@ components:
         topics: { type: [array, "null"], items: { type: string } }
         lag: { type: integer, format: int64, minimum: 0, description: Records not consumed yet. }
         incomplete: { type: boolean, description: "Some of the group's partitions cannot be read, so its lag is unknown and `lag` must be ignored." }
+        lagUnknown: { type: boolean, description: "The lag of some partitions is unknown (see GroupPartition), so `lag` covers only the others." }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
         queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false
@@ -5719,7 +5720,10 @@ components:
       properties:
         cluster: { type: string }
         group: { type: string }
-        status: { type: string, enum: [OK, WARN, ERR] }
+        status:
+          type: string
+          enum: [OK, WARN, ERR, UNKNOWN]
+          description: UNKNOWN replaces OK if a partition is UNKNOWN. The totals cover only the other partitions.
         cause: { type: string, description: "Why the status is not OK, and which members are affected." }
         complete: { type: number, minimum: 0, maximum: 1, description: Fraction of partitions with a full window of commits. }
         lag: { type: integer, minimum: 0, description: Number of unconsumed records. }
@@ -5743,7 +5747,10 @@ components:
       properties:
         topic: { type: string }
         partition: { type: integer, minimum: 0 }
-        status: { type: string, enum: [OK, WARN, STOP, STALL, REWIND] }
+        status:
+          type: string
+          enum: [OK, WARN, STOP, STALL, REWIND, UNKNOWN]
+          description: UNKNOWN means that a Kafka member holds the partition, which has records, and has never committed there. Ignore `lag`, `bytes` and `seconds` then.
         cause: { type: string }
         complete: { type: number, minimum: 0, maximum: 1, description: Fraction of the window that is filled with commits. }
         owner: { type: string, description: Host of the assigned member. }
@@ -5841,6 +5848,7 @@ components:
         start: { $ref: "#/components/schemas/Offset" }
         end: { $ref: "#/components/schemas/Offset" }
         lag: { type: integer, format: int64, minimum: 0 }
+        lagUnknown: { type: boolean, description: "A Kafka member holds the partition, which has records, and has never committed there. `lag` must be ignored." }
         retries: { type: integer, minimum: 0, description: Records awaiting redelivery. }
         stuckDeadLetters: { type: integer, minimum: 1, description: Dead letters that could not be written yet. They are included in retries. }
         deadLetterError: { type: string, description: Why the last attempt to write a stuck dead letter failed. }

@@ -28,6 +28,13 @@ func TestStaticMemberWithoutCommits(t *testing.T) {
 	heartbeat(core.ConsumerHeartbeat{RebalanceTimeout: time.Minute, Topics: []string{"orders"}, Regex: new(`log\d`), Owned: []core.KafkaPartitions{}})
 	want(`consumer +host-1 +log\\d *\n`, "describe", "billing")
 	want(`(?s)Members +1\n.*no committed offsets yet.*orders +0 `, "lag", "billing")
+
+	mustRun(t, b, "1\n", "produce", "orders")
+	want(`billing +1 +unknown `, "list")
+	want(`(?s)Lag +unknown\n.*orders +0 +- +1 +unknown `, "describe", "billing")
+	want(`billing +UNKNOWN +unknown +unknown `, "lag")
+	want(`(?s)Status +UNKNOWN\nLag +unknown\n.*orders +0 +UNKNOWN +unknown `, "lag", "billing")
+
 	heartbeat(core.ConsumerHeartbeat{Epoch: core.LeaveTemporarily, RebalanceTimeout: -1})
 	want(`host-1 .* stopped\n`, "describe", "billing")
 	want(`"away": true`, "describe", "billing", "--json")

@@ -28,8 +28,10 @@ func (s *State) endRound(now time.Time) {
 				switch {
 				case p.rounds <= MissedRounds:
 					isReported = true
-				case len(p.commits) > 0 && !g.queue: // a queue leaves only whole topics
+				case g.queue: // it leaves only whole topics
+				case len(p.commits) > 0 || p.uncommitted:
 					p.member = memberKey{}
+					p.uncommitted = false
 					s.dropCommit(CommitGone{Group: name, Topic: topic, Partition: int32(i)})
 					s.dropUnsampledEnds(s.endsOf(topic, i))
 				}

@@ -175,6 +175,9 @@ type Owner struct {
 	Topic     string
 	Partition int32
 	Member    string // empty: nobody
+	// LagUnknown means that Member has never committed on the partition, which has records. It makes the
+	// partition part of the group, as a commit does.
+	LagUnknown bool
 }
 
 // Backlogs tell what waits behind positions of groups.

@@ -360,6 +360,9 @@ func (p *partition) assign(member memberKey, now time.Time) {
 }
 
 func (s *State) takeOwners(o Owners, now time.Time) {
+	for _, of := range o.Owners {
+		s.noteUncommitted(o.Group, of)
+	}
 	g := s.groups[o.Group]
 	if g == nil {
 		return

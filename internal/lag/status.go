@@ -13,6 +13,7 @@ import (
 type Status int
 
 // A group is NotFound, OK, Warn or Err. A partition is OK, Warn, Stop, Stall or Rewind.
+// GroupStatus.WithUnknownLag can make either Unknown.
 const (
 	NotFound Status = iota
 	OK              // keeps up, or catches up
@@ -38,9 +39,9 @@ func (s Status) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
 // UnmarshalText reads the name.
 func (s *Status) UnmarshalText(b []byte) error {
-	for i, name := range statusNames {
-		if name == string(b) {
-			*s = Status(i)
+	for status := Status(Unknown); status <= Rewind; status++ {
+		if status.String() == string(b) {
+			*s = status
 			return nil
 		}
 	}

@@ -150,6 +150,7 @@ type Report struct {
 	Evicted  int64 // groups that were dropped because of Config.MaxPartitions
 	Ends     time.Time
 	Partial  bool // the last round could not read a part of the cluster
+	Strict   bool // statuses follow Burrow's rules
 }
 
 // Report returns the monitor's own state.
@@ -159,6 +160,6 @@ func (s *State) Report() Report {
 	defer s.mu.RUnlock()
 	return Report{
 		Health: s.health, Since: s.since, Readings: readings, Groups: len(s.groups), Windows: s.held,
-		Evicted: s.evicted, Ends: s.ended, Skipped: maps.Clone(s.skipped), Partial: s.partial != nil,
+		Evicted: s.evicted, Ends: s.ended, Skipped: maps.Clone(s.skipped), Partial: s.partial != nil, Strict: s.cfg.Limits.Strict,
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// Unknown stands for a lag that is not known.
+// Unknown stands for a lag, an offset or a Status that is not known.
 const Unknown = -1
 
 // Slot is a commit in a window. A source may also repeat the offset of a live member, so that the
@@ -41,6 +41,8 @@ type partition struct {
 	retentionUsed float64
 	committedAt   int64       // unlike a slot, never the time of a sample
 	queue         *queueState // nil in a consumer group
+
+	uncommitted bool // it was reported with Owner.LagUnknown, and expires like a commit
 
 	follows topology.Waits // see Commit.Follows
 	waited  int64          // when it was last seen waiting for them

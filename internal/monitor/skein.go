@@ -157,7 +157,7 @@ func observeGroup(g *topology.GroupDetail, out lag.Sink) {
 	var commits lag.Commits
 	for _, p := range g.Partitions {
 		ends.Partitions = append(ends.Partitions, lag.PartitionEnd{Topic: p.Topic, Partition: int32(p.Partition), Start: int64(p.Start), End: int64(p.End)})
-		owners.Owners = append(owners.Owners, lag.Owner{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner})
+		owners.Owners = append(owners.Owners, lag.Owner{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner, LagUnknown: p.LagUnknown})
 		assumed := p.Committed == nil
 		if assumed && p.Lag == 0 {
 			continue

@@ -13,6 +13,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/transport/console"
 	"github.com/skeinmq/skein/internal/transport/laghttp"
@@ -53,6 +54,31 @@ func TestOnlyACompleteListDeletesAGroup(t *testing.T) {
 		if kept != partial {
 			t.Errorf("partial list: %t, but the groups are %q", partial, state.Groups())
 		}
+	}
+}
+
+func TestLagOfAKafkaGroupWithoutCommitsIsUnknown(t *testing.T) {
+	state, err := lag.NewState(lag.Config{Cluster: "c"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	state.Observe(lag.Health{Up: true, Ready: true})
+	held := topology.GroupPartition{Topic: "t", End: 5, Owner: "m", LagUnknown: true}
+	for range 2 * lag.MissedRounds {
+		observeGroup(&topology.GroupDetail{Name: "g", Partitions: []topology.GroupPartition{held}}, state)
+		state.Observe(lag.RoundEnd{})
+	}
+
+	g, _ := state.Group("g")
+	if g.Status != lag.OK || g.CheckKnown() != nil {
+		t.Errorf("notifiers and Burrow's API get %+v, want OK", g)
+	}
+	if shown := g.WithUnknownLag(); shown.Status != lag.Unknown {
+		t.Errorf("the console gets %+v, want UNKNOWN", shown)
+	}
+	series := []string{"skein_lag_records", "skein_lag_status", "skein_lag_unknown", "burrow_kafka_consumer_partition_lag"}
+	if n := testutil.CollectAndCount(laghttp.NewCollector(state), series...); n != 0 {
+		t.Errorf("%d series of %q, want none", n, series)
 	}
 }
 

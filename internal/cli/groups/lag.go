@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
@@ -24,7 +25,9 @@ func (a commands) groupsLagCommand() *cobra.Command {
   ERR     at least one partition has one of the following statuses
   STOP    records have waited too long, and the partition has no consumer
   STALL   members are alive, but the offset does not advance or every record fails
-  REWIND  the committed offset moved backward`,
+  REWIND  the committed offset moved backward
+  UNKNOWN a Kafka member holds a partition with records, and has never committed
+          there; this raises no alert`,
 		Example: `  broker groups lag
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
@@ -79,7 +82,10 @@ func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (comma
 			return command.Snapshot{}, command.Explain(err, "group "+g.Name)
 		}
 		list = append(list, raw)
-		t.Row(g.Name, verdict.Status, strconv.FormatInt(verdict.Lag, 10), seconds(verdict.Seconds), strconv.Itoa(verdict.Members),
+		isPartial := slices.ContainsFunc(verdict.Partitions, isLagUnknown)
+		records := lowerBound(strconv.FormatInt(verdict.Lag, 10), verdict.Lag, isPartial)
+		age := lowerBound(seconds(verdict.Seconds), verdict.Lag, isPartial)
+		t.Row(g.Name, verdict.Status, records, age, strconv.Itoa(verdict.Members),
 			command.Decimal(verdict.Retries), command.Decimal(verdict.RecentDeadLetters), verdict.Cause)
 	}
 	return command.Snapshot{JSON: map[string]any{"groups": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
@@ -105,7 +111,14 @@ func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name stri
 }
 
 func (a commands) describeLag(g apiclient.GroupLag) error {
-	rows := [][2]string{{"Name", g.Group}, {"Status", g.Status}, {"Lag", command.Thousands(g.Lag)}, {"Seconds", seconds(g.Seconds)}, {"Members", strconv.Itoa(g.Members)}}
+	isPartial := slices.ContainsFunc(g.Partitions, isLagUnknown)
+	rows := [][2]string{
+		{"Name", g.Group},
+		{"Status", g.Status},
+		{"Lag", lowerBound(command.Thousands(g.Lag), g.Lag, isPartial)},
+		{"Seconds", lowerBound(seconds(g.Seconds), g.Lag, isPartial)},
+		{"Members", strconv.Itoa(g.Members)},
+	}
 	if g.Desired > 0 {
 		rows = append(rows, [2]string{"Desired members", strconv.Itoa(g.Desired)})
 	}
@@ -126,8 +139,11 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 		if len(p.Window) == 0 {
 			p.Cause = "no committed offset"
 		}
-		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, strconv.FormatInt(p.Lag, 10), lagBytes(p), seconds(p.Seconds),
-			strconv.FormatInt(p.End, 10), p.Member, p.Cause)
+		records, size, age := strconv.FormatInt(p.Lag, 10), lagBytes(p), seconds(p.Seconds)
+		if isLagUnknown(p) {
+			records, size, age = unknown, "-", "-"
+		}
+		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, records, size, age, strconv.FormatInt(p.End, 10), p.Member, p.Cause)
 	}
 	_, err := fmt.Fprint(a.Out, command.Fields(rows...), "\n", t)
 	return err

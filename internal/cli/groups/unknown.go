@@ -17,8 +17,21 @@ func summaryLag(g topology.GroupSummary) string {
 	if g.Incomplete {
 		return unknown
 	}
-	return strconv.FormatInt(g.Lag, 10)
+	return lowerBound(strconv.FormatInt(g.Lag, 10), g.Lag, g.LagUnknown)
 }
+
+// lowerBound returns text, which measures a lag, and marks it if the lag of some partitions is unknown.
+func lowerBound(text string, lag int64, isPartial bool) string {
+	switch {
+	case !isPartial:
+		return text
+	case lag == 0:
+		return unknown
+	}
+	return ">=" + text
+}
+
+func isLagUnknown(p apiclient.PartitionLag) bool { return p.Status == "UNKNOWN" }
 
 // whyUnknown returns the broker's explanation if err says that a status cannot be read now.
 func whyUnknown(err error) (cause string, isUnknown bool) {

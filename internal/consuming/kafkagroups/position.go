@@ -19,6 +19,7 @@ import (
 //
 // A group without any commit in a topic has no position there. It may not mean to commit, like a
 // console consumer, which looks the same as being stuck on the first record of every partition.
+// Without a position, the lag in a partition that has records is unknown.
 
 // startupTime is how long a member may take to start reading: Kafka's default max.poll.interval.ms.
 const startupTime = 5 * time.Minute

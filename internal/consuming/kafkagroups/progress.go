@@ -27,10 +27,16 @@ type PartitionProgress struct {
 	Topic      *topology.Topic
 	Partition  topology.Partition
 	Committed  *groupmachine.Offset // nil if there is none
-	Position   *groupmachine.Offset // Committed, or else where findPositions assumes it; nil if no record waits
+	Position   *groupmachine.Offset // Committed, or else where findPositions assumes it; nil if no record is known to wait
 	Owner      string               // member id, or ""
 	Log        committed.Report
 	LogUnknown bool // no leader serves the partition, so Log is zero
+}
+
+// IsLagUnknown reports whether a member holds the partition, which has records, without a position in it.
+func (p *PartitionProgress) IsLagUnknown() bool {
+	isHeld := p.Owner != "" && p.Position == nil
+	return isHeld && p.Log.Lag(0, p.Topic.MarginsOf(p.Partition)) > 0
 }
 
 func errUnknownBounds(topic string, p topology.Partition) error {
@@ -196,6 +202,7 @@ func (g Progress) detail() topology.GroupDetail {
 		owned[p.Owner]++
 		out := topology.GroupPartition{
 			Topic: p.Topic.Name, Partition: p.Partition, Token: p.Topic.PartitionToken(p.Partition), Start: p.Log.Start, End: p.Log.Visible, Owner: p.Owner,
+			LagUnknown: p.IsLagUnknown(),
 		}
 		if c := p.Committed; c != nil {
 			out.Committed, out.Updated = &c.Offset, new(time.UnixMilli(c.Time).UTC())
@@ -228,6 +235,7 @@ func (g Progress) summary() topology.GroupSummary {
 	s := topology.GroupSummary{Name: d.Name, Members: len(d.Members), Kafka: d.Kafka, Incomplete: d.Incomplete}
 	for _, p := range d.Partitions {
 		s.Topics, s.Lag = append(s.Topics, p.Topic), s.Lag+p.Lag
+		s.LagUnknown = s.LagUnknown || p.LagUnknown
 	}
 	for _, m := range d.Members {
 		s.Topics = append(s.Topics, m.Topics...)

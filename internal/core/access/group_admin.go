@@ -28,7 +28,8 @@ func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.G
 		if !slices.ContainsFunc(s.Topics, gr.hidesTopic) {
 			continue
 		}
-		caughtUp := s.Lag == 0
+		caughtUp := s.Lag == 0 && !s.LagUnknown
+		s.LagUnknown = false
 		s.Topics, s.Lag = without(s.Topics, gr.hidesTopic), 0
 		if caughtUp || s.Incomplete || len(s.Topics) == 0 {
 			continue // a description queries every broker
@@ -40,6 +41,7 @@ func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.G
 		s.Incomplete = failure != nil && !errors.Is(failure, topology.ErrUnknownGroup) // a group that is gone has no lag
 		for _, p := range visible.Partitions {
 			s.Lag += p.Lag
+			s.LagUnknown = s.LagUnknown || p.LagUnknown
 		}
 	}
 	return list, err

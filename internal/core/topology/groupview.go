@@ -18,6 +18,8 @@ type GroupSummary struct {
 	Lag     int64    `json:"lag"`     // records not yet consumed, over all partitions with a position
 	// Incomplete means that some of the group's partitions cannot be read, so Lag is unknown.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// LagUnknown means that a partition has GroupPartition.LagUnknown, so Lag covers only the others.
+	LagUnknown bool `json:"lagUnknown,omitempty"`
 
 	Kafka *KafkaGroupInfo `json:"kafka,omitempty"` // nil for a native group
 	Queue *QueueSettings  `json:"queue,omitempty"` // set for a work queue
@@ -62,6 +64,8 @@ type GroupPartition struct {
 	Retries   int         `json:"retries"`   // records that wait to be delivered again
 	Owner     string      `json:"owner"`     // id of the member that is given this partition; "" when there is none
 	Updated   *time.Time  `json:"updated"`   // when Committed was stored
+	// LagUnknown means that a Kafka member holds the partition, which has records, and has never committed there.
+	LagUnknown bool `json:"lagUnknown,omitempty"`
 	DeadLetterStatus
 	Queue *QueuePartition `json:"queue,omitempty"` // set for a work queue
 	// WaitsFor names the records that the group must finish before this partition continues (T9).

@@ -31,7 +31,7 @@ type Standing struct {
 	TopicID    [16]byte `json:"i"`
 	Partitions int32    `json:"n"` // of the topic
 	Partition  int32    `json:"p"`
-	Offset     int64    `json:"o"`
+	Offset     int64    `json:"o"`           // lag.Unknown if Member has never committed on the partition
 	Committed  int64    `json:"c"`           // ms since the epoch
 	Reached    int64    `json:"r,omitempty"` // End when it was committed; 0 when not known
 	CaughtUp   int64    `json:"u,omitempty"` // when a commit left nothing to read last, ms; 0 when not known
@@ -330,7 +330,11 @@ func (m *Monitor) appendGroup(seen []lag.Observation, group string, list []Stand
 			seen = append(seen, sample)
 			continue
 		}
-		owners.Owners = append(owners.Owners, lag.Owner{Topic: s.Topic, Partition: s.Partition, Member: s.Member})
+		owner := lag.Owner{Topic: s.Topic, Partition: s.Partition, Member: s.Member, LagUnknown: s.Offset == lag.Unknown}
+		owners.Owners = append(owners.Owners, owner)
+		if owner.LagUnknown {
+			continue
+		}
 		commits.Commits = append(commits.Commits, m.commitOf(&s, now))
 		b := lag.Backlog{
 			Group: group, Topic: s.Topic, Partition: s.Partition, Offset: s.Offset, Bytes: s.Bytes,

@@ -85,6 +85,7 @@ type badge struct{ Label, Tone string }
 
 func verdictOf(s lag.Status) badge {
 	return map[lag.Status]badge{
+		lag.Unknown:  {"Unknown", ""},
 		lag.NotFound: {"No data", ""},
 		lag.OK:       {"Healthy", "ok"},
 		lag.Warn:     {"Warning", "warn"},

@@ -31,6 +31,8 @@ func (p lagRow) Offset() string {
 	return "–"
 }
 
+func (p lagRow) IsLagUnknown() bool { return p.Status == lag.Unknown }
+
 // URL links to the first record that the group has not committed, or else to the newest records.
 func (p lagRow) URL() string {
 	if last, ok := p.Committed(); ok && p.Lag > 0 {
@@ -48,6 +50,7 @@ func showGroup(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
+	g = g.WithUnknownLag()
 	var history lag.History
 	if source := r.Lag[r.Cluster()]; source != nil {
 		history = source.History(r.ctx, r.Group())
@@ -86,6 +89,7 @@ func loadLag(r *request) (g lag.GroupStatus, detail topology.GroupDetail, err er
 	}
 	for _, p := range detail.Partitions {
 		status := lag.PartitionStatus{Topic: p.Topic, Partition: int32(p.Partition), Member: p.Owner, LogEnd: int64(p.End), Lag: p.Lag}
+		status.LogStart = int64(p.Start)
 		status.WaitsFor = p.WaitsFor
 		if p.Committed != nil {
 			status.Window = []lag.Slot{{Offset: int64(*p.Committed), Lag: lag.Unknown}}

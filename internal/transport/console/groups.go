@@ -105,7 +105,12 @@ func addVerdicts(ctx context.Context, source LagSource, rows []groupRow) {
 	for _, g := range source.Sampled(ctx, names) {
 		i := slices.Index(names, g.Group)
 		if i >= 0 && !g.Incomplete && !rows[i].Incomplete {
-			rows[i].Verdict = withWorstStatus(g)
+			rows[i].Verdict = withWorstStatus(g).WithUnknownLag()
+		}
+	}
+	for i, row := range rows {
+		if row.LagUnknown && row.Verdict.Status <= lag.OK { // the monitor may not hold the group
+			rows[i].Verdict.Status = lag.Unknown
 		}
 	}
 }
@@ -125,7 +130,10 @@ func listGroups(r *request) (all []topology.GroupSummary, _ error) {
 		for _, p := range g.Partitions {
 			topics = append(topics, p.Topic)
 		}
-		all = append(all, topology.GroupSummary{Name: name, Members: g.Members, Lag: g.Lag, Topics: slices.Compact(topics), Incomplete: g.Incomplete})
+		all = append(all, topology.GroupSummary{
+			Name: name, Members: g.Members, Lag: g.Lag, Topics: slices.Compact(topics),
+			Incomplete: g.Incomplete, LagUnknown: g.WithUnknownLag().HasUnknownLag(),
+		})
 	}
 	return all, err
 }

@@ -245,7 +245,7 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 			if g.Queue != nil {
 				url = link("/ui/queue", "queue", g.Name)
 			}
-			if v.Status != lag.NotFound && !v.Unmonitored {
+			if v.Status >= lag.OK && !v.Unmonitored {
 				c.Groups++
 			} else if len(g.Topics) > 0 { // otherwise it has nothing to read
 				unknown = append(unknown, g.Name)

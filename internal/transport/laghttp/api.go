@@ -109,7 +109,7 @@ func RegisterGroup(r *httpd.Router, c Cluster) {
 		if g.Incomplete {
 			httpd.Warn(w, incompleteWarning)
 		}
-		httpd.WriteJSON(w, http.StatusOK, g)
+		httpd.WriteJSON(w, http.StatusOK, g.WithUnknownLag())
 	})
 }
 

@@ -108,14 +108,19 @@ func (c Collector) collect(s Watched, out chan<- prometheus.Metric) {
 	r := s.Report()
 	if r.Health.Ready { // until then old commits would be held against the ends of today
 		groups := s.All()
+		for i := range groups {
+			if !r.Strict {
+				groups[i] = groups[i].WithUnknownLag()
+			}
+			collectGroup(&groups[i], emit)
+		}
 		if c.MaxIdlePartitions > 0 {
 			limitIdlePartitions(groups, c.MaxIdlePartitions)
 		}
-		for _, g := range groups {
-			if c.OmitPartitions {
-				g.Partitions = nil
+		if !c.OmitPartitions {
+			for i := range groups {
+				collectPartitions(&groups[i], emit)
 			}
-			collectGroup(&g, emit)
 		}
 	}
 	for _, topic := range s.Topics() {
@@ -182,29 +187,32 @@ func lastCommit(g *lag.GroupStatus) time.Time {
 // emitFunc adds a gauge of a cluster.
 type emitFunc func(d *prometheus.Desc, v float64, labels ...string)
 
-// collectGroup omits the series whose values are unknown.
+// collectGroup omits the totals whose values are unknown.
 func collectGroup(g *lag.GroupStatus, emit emitFunc) {
 	if g.Incomplete {
 		emit(groupUnknown, 1, g.Group)
 	} else {
 		collectTotals(g, emit)
 	}
-	collectPartitions(g, emit)
 }
 
 func collectTotals(g *lag.GroupStatus, emit emitFunc) {
-	emit(burrowLag, float64(g.Lag), g.Group)
-	emit(burrowStatus, float64(g.Status), g.Group)
-	emit(groupRecords, float64(g.Lag), g.Group)
-	emit(groupBytes, float64(g.Bytes), g.Group)
-	emit(groupSeconds, g.Seconds, g.Group)
+	if g.Lag > 0 || !g.HasUnknownLag() { // a lower bound still serves alerts and autoscalers
+		emit(burrowLag, float64(g.Lag), g.Group)
+		emit(groupRecords, float64(g.Lag), g.Group)
+		emit(groupBytes, float64(g.Bytes), g.Group)
+		emit(groupSeconds, g.Seconds, g.Group)
+	}
+	if g.Status != lag.Unknown {
+		emit(burrowStatus, float64(g.Status), g.Group)
+		emit(groupVerdict, float64(g.Status), g.Group)
+	}
 	if g.Retries > 0 { // 0 may mean that the source does not know
 		emit(retries, float64(g.Retries), g.Group)
 	}
 	if g.DeadLetters > 0 {
 		emit(deadLetters, float64(g.DeadLetters), g.Group)
 	}
-	emit(groupVerdict, float64(g.Status), g.Group)
 	emit(desired, float64(g.Desired), g.Group)
 	if g.RetentionUsed > 0 {
 		emit(groupRetention, g.RetentionUsed, g.Group)
@@ -224,7 +232,7 @@ func collectTotals(g *lag.GroupStatus, emit emitFunc) {
 func collectPartitions(g *lag.GroupStatus, emit emitFunc) {
 	for i := range g.Partitions {
 		p := &g.Partitions[i]
-		if p.Unknown {
+		if p.Unknown || p.Status == lag.Unknown {
 			continue
 		}
 		labels := []string{g.Group, p.Topic, strconv.Itoa(int(p.Partition))}

@@ -60,7 +60,10 @@ func TestRoutesShowNoUnknownLag(t *testing.T) {
 
 func TestUnknownLagHasNoSeries(t *testing.T) {
 	var series []*prometheus.Desc
-	collectGroup(new(halfKnownGroup()), func(d *prometheus.Desc, _ float64, _ ...string) { series = append(series, d) })
+	emit := func(d *prometheus.Desc, _ float64, _ ...string) { series = append(series, d) }
+	g := halfKnownGroup()
+	collectGroup(&g, emit)
+	collectPartitions(&g, emit)
 	if want := []*prometheus.Desc{groupUnknown, burrowPartition}; !slices.Equal(series, want) {
 		t.Errorf("got %v, want %v", series, want)
 	}

@@ -5,6 +5,7 @@ package lagview
 import (
 	"cmp"
 	"context"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
@@ -80,7 +81,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		s.Failures = lag.Failures{Retries: int64(p.Retries), DeadLetters: f.DeadLetters, Streak: f.Streak, First: f.First, Last: f.Last}
 		s.Failures.Blocked = f.IsBlocked(p.Offset, now)
 		s.Failures.RetriedInPlace = s.Failures.Blocked && f.RetriedInPlace
-		if next := s.Margins.Skip(p.Offset); next < p.End {
+		if next := s.Margins.Skip(p.Offset); p.Offset != lag.Unknown && next < p.End {
 			if p.Backlog.Since == 0 {
 				p.Backlog = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
 			}
@@ -173,6 +174,9 @@ func (l Source) queueProgress(ctx context.Context, name string, ranges call.Rang
 
 // kafkaProgress yields the positions of Kafka groups. After an error, it has omitted groups
 // that are unavailable, or partitions whose end is unknown.
+//
+// A partition whose lag is unknown has the offset lag.Unknown. A group without any position is left out,
+// so that consumers that never commit, often under random names, use no capacity of the monitor.
 func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ranges, scope kafkagroups.Scope, yield func(groupadmin.Progress)) error {
 	if l.Kafka == nil {
 		return nil
@@ -186,7 +190,14 @@ func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ran
 		patience.Stop()
 		defer patience.Reset(time.Second)
 		incomplete = cmp.Or(incomplete, g.CheckComplete())
+		hasPosition := slices.ContainsFunc(g.Partitions, func(p kafkagroups.PartitionProgress) bool { return p.Position != nil })
 		for _, p := range g.Partitions {
+			if hasPosition && p.IsLagUnknown() {
+				yield(groupadmin.Progress{
+					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,
+					Offset: lag.Unknown, Start: p.Log.Start, End: p.Log.Visible,
+				})
+			}
 			if c := p.Position; c != nil && !p.LogUnknown {
 				yield(groupadmin.Progress{
 					Group: g.Name, Topic: *p.Topic, Partition: p.Partition, Member: p.Owner, Owner: g.Owner,

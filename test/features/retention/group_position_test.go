@@ -113,11 +113,11 @@ func TestKafkaPartitionWithoutACommitHasAPosition(t *testing.T) {
 		c.writeToEach("t", 0, 3)
 		member := c.joinKafka(kgo.NewOffset().AtEnd())
 		time.Sleep(startupTime)
-		c.wantLag("g", lag.OK, 0)
+		c.wantLag("g", lag.Unknown, 0)
 
 		c.writeToEach("t", 0, 3)
 		time.Sleep(40 * time.Second)
-		c.wantLag("g", lag.OK, 0) // it may never commit, like a console consumer
+		c.wantLag("g", lag.Unknown, 0) // it may never commit, like a console consumer
 
 		commit := func(partition int32, next int64) {
 			err := member.CommitRecords(c.t.Context(), &kgo.Record{Topic: "t", Partition: partition, Offset: next - 1, LeaderEpoch: -1})
@@ -158,10 +158,10 @@ func TestRecordsThatAKafkaMemberMayHaveSkippedAreNoLag(t *testing.T) {
 			c.t.Fatal(err)
 		}
 		time.Sleep(40 * time.Second)
-		c.wantLag("g", lag.OK, 0)
+		c.wantLag("g", lag.Unknown, 0)
 		member.ForceMetadataRefresh()
 		time.Sleep(startupTime + time.Minute)
-		c.wantLag("g", lag.OK, 0)
+		c.wantLag("g", lag.Unknown, 0)
 
 		c.writeToEach("t", 1, 3)
 		time.Sleep(40 * time.Second)
@@ -170,7 +170,7 @@ func TestRecordsThatAKafkaMemberMayHaveSkippedAreNoLag(t *testing.T) {
 		member.Close()
 		c.joinKafka(kgo.NewOffset().AtEnd())
 		time.Sleep(startupTime + time.Minute)
-		c.wantLag("g", lag.OK, 0)
+		c.wantLag("g", lag.Unknown, 0)
 	}, "--lag-refresh=2s", "--lag-stop-most=30s")
 }
 
