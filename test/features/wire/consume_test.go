@@ -164,7 +164,7 @@ func TestBinaryPoll(t *testing.T) { onEach(t, testBinaryPoll) }
 
 func testBinaryPoll(t *testing.T, b *harness.Broker) {
 	const topic = "poll-binary"
-	b.CreateTopic(t, topic, 3, "")
+	b.CreateTopic(t, topic, 3, ringTopic)
 	produceTo(t, b, topic, "123", `{"a":1}`, "not json", "\xff\x00bytes")
 	register(t, b, topic, topic, earliest, topic)
 
@@ -227,7 +227,7 @@ func testBinaryPoll(t *testing.T, b *harness.Broker) {
 func TestJSONPoll(t *testing.T) { onEach(t, testJSONPoll) }
 
 func testJSONPoll(t *testing.T, b *harness.Broker) {
-	b.CreateTopic(t, "json", 3, "")
+	b.CreateTopic(t, "json", 3, ringTopic)
 	b.Must(t, 200, "POST", harness.ProducePort, "/v1/topic/json/messages?partitionKey=123", "{\"a\":1}\n[2]\n3\n", "Content-Type", "application/x-ndjson")
 	produceTo(t, b, "json", "123", "plain text", "\xff\xfe")
 	c := register(t, b, "j", "j", earliest, "json")

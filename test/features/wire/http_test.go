@@ -300,12 +300,15 @@ func testHugeHeader(t *testing.T, b *harness.Broker) {
 	}
 }
 
+// ringTopic configures a topic that places keys as PolarStreams does.
+const ringTopic = `{"partitioner":"ring"}`
+
 // TestKeysGoWhereClientsLookForThem follows section 6: the partition of a key is that of the table.
 func TestKeysGoWhereClientsLookForThem(t *testing.T) { onEach(t, testKeysGoWhereClientsLookForThem) }
 
 func testKeysGoWhereClientsLookForThem(t *testing.T, b *harness.Broker) {
 	for _, size := range []int{3, 6, 12} {
-		b.CreateTopic(t, fmt.Sprintf("ring-%d", size), size, "")
+		b.CreateTopic(t, fmt.Sprintf("ring-%d", size), size, ringTopic)
 	}
 	for _, c := range []struct {
 		key       string
