@@ -98,14 +98,20 @@ func (r release) built(t *testing.T) release {
 	return r
 }
 
+// intendedAPIChanges is apidiff's report of the changes that have an upgrade step in CHANGELOG.md.
+// Making a release empties it.
+const intendedAPIChanges = `- Earliest: value changed from 1 to 0
+- Latest: value changed from 0 to 1
+`
+
 func testClientAPI(t *testing.T, old, current release) {
 	const clientPackage = "github.com/skeinmq/skein/client"
 	const install = `GOBIN="$PWD" go install golang.org/x/exp/cmd/apidiff@v0.0.0-20261121134650-e1094eeca1b5`
 	apidiff := filepath.Join(harness.Install(t, install+" # "+runtime.Version()), "apidiff")
 	export := filepath.Join(t.TempDir(), "client.api")
 	run(t, old.src, apidiff, "-w", export, clientPackage)
-	if out := run(t, current.src, apidiff, "-incompatible", export, clientPackage); out != "" {
-		t.Errorf("incompatible changes:\n%s", out)
+	if out := run(t, current.src, apidiff, "-incompatible", export, clientPackage); out != intendedAPIChanges {
+		t.Errorf("incompatible changes:\n%s\nwant only:\n%s", out, intendedAPIChanges)
 	}
 }
 
