@@ -37,10 +37,13 @@ func checkExposure(ctx context.Context, settings conf.Settings) error {
 	return nil
 }
 
-// exposureWarnings describes what authentication leaves unprotected. These are not errors, because a
-// proxy, service mesh or firewall may provide the protection.
+// exposureWarnings describes what the authentication settings leave unprotected. These are not errors,
+// because a proxy, service mesh or firewall may provide the protection.
 func exposureWarnings(cfg conf.Settings) (warnings []string) {
 	if !cfg.Auth.Enabled() {
+		if cfg.Auth.AdminPasswordFile != "" || cfg.Auth.OIDCIssuer != "" {
+			return []string{"auth is off; admin-password-file and oidc-issuer have no effect"}
+		}
 		return nil
 	}
 	if !net.ParseIP(cfg.Bind).IsLoopback() && !cfg.TLS.Required() {

@@ -16,6 +16,8 @@ func TestExposureWarnings(t *testing.T) {
 	}{
 		"loopback":          {conf.Settings{Auth: auth, Bind: "127.0.0.2"}, ""},
 		"auth off":          {conf.Settings{Auth: conf.Auth{Mode: conf.AuthOff}, Hosts: hosts}, ""},
+		"unused password":   {conf.Settings{Auth: conf.Auth{Mode: conf.AuthOff, AdminPasswordFile: "a"}}, "no effect"},
+		"unused issuer":     {conf.Settings{Auth: conf.Auth{Mode: conf.AuthOff, OIDCIssuer: "https://a"}}, "no effect"},
 		"optional TLS":      {conf.Settings{Auth: auth, TLS: optional}, "exposes passwords"},
 		"no peer TLS":       {conf.Settings{Auth: auth, TLS: required, StatefulSet: "skein"}, "peer ports"},
 		"optional peer TLS": {conf.Settings{Auth: auth, TLS: required, PeerTLS: optional, Hosts: hosts}, "peer ports"},
