@@ -132,8 +132,20 @@ func (m *Monitor) open(token string, wrap func(net.Listener) net.Listener) error
 	})
 	var err error
 	handler := console.Mount(pages, httpd.Origins(strings.Fields(m.settings.AllowOrigin)).Protect(api.Handler()))
+	// With TLS, a browser rejects the certificate under a foreign name, and clients need the certificate's own.
+	isProtected := token != "" || m.settings.TLS != nil
+	if isLoopback(m.settings.Listen) && !isProtected {
+		handler = httpd.RequireLocalHost(handler, "the monitor listens on loopback without a token, so it serves only localhost "+
+			"and IP addresses; use one of those, or set token or token-file in its configuration")
+	}
 	m.server, err = httpd.New(httpd.Config{Name: "monitor", Addr: m.settings.Listen, Handler: handler, Wrap: wrap, Logger: m.log, Registerer: registry})
 	return err
+}
+
+// isLoopback reports whether a listen address is reachable only from this machine.
+func isLoopback(addr string) bool {
+	host, _, _ := net.SplitHostPort(addr) // the listener reports a malformed address
+	return strings.EqualFold(host, "localhost") || net.ParseIP(host).IsLoopback()
 }
 
 // all judges all groups of all clusters.

@@ -13,16 +13,16 @@ const ReasonForeignHost = "foreign-host"
 
 // RequireLocalHost rejects requests whose Host fails IsLocalHost. A web page that points its own DNS
 // name at 127.0.0.1 could otherwise use a server on loopback as its own origin. Such a GET need not
-// look like a browser's, so the rule applies to all clients.
-func RequireLocalHost(next http.Handler) http.Handler {
+// look like a browser's, so the rule applies to all clients. The response ends with explanation, which
+// says why the rule is in force and how to lift it.
+func RequireLocalHost(next http.Handler, explanation string) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if IsLocalHost(r.Host) {
 			next.ServeHTTP(w, r)
 			return
 		}
 		w.Header().Set(ReasonHeader, ReasonForeignHost)
-		Refuse(w, http.StatusForbidden, fmt.Sprintf("request for host %.200q rejected: auth is not set, so the broker serves only localhost "+
-			"and IP addresses; start it with --auth required, or with --auth off to admit anyone who can connect", r.Host))
+		Refuse(w, http.StatusForbidden, fmt.Sprintf("request for host %.200q rejected: %s", r.Host, explanation))
 	})
 }
 
