@@ -25,6 +25,7 @@ func TestACLsThatWouldMatchNothingAreRejected(t *testing.T) {
 	}
 	for _, principal := range []string{
 		"alice ", "*lice", "OIDC:*@example.com", "OIDC:ann\u200b", "Cert:*.example.com", "User:CN=*,O=example", "User:CN=app ,O=example", "User:CN= app",
+		"Cert:CN=a, O=b", "Cert:CN=a", "Cert:O = b, CN = a", "Cert:/CN=a/O=b",
 	} {
 		acls = append(acls, denyACL(principal, core.ResourceGroup, "g"))
 	}
@@ -39,6 +40,7 @@ func TestACLsThatWouldMatchNothingAreRejected(t *testing.T) {
 	wantErr(t, a.PutUser(ctx, root, "a*b", "password"), nil)
 	wantErr(t, a.AddACLs(ctx, root, []core.ACL{
 		denyACL("*", core.ResourceGroup, "*"),
+		denyACL("Cert:spiffe://example.com/ns=a", core.ResourceGroup, "g"),
 		denyACL("a*b", core.ResourceGroup, "night shift"),
 		denyACL(`User:CN=*.example.com,O=Acme\, Inc.`, core.ResourceGroup, "g"),
 	}), nil)

@@ -225,8 +225,13 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 // paddedAttribute matches a space around a value in a subject, where certs.Subject would escape it.
 var paddedAttribute = regexp.MustCompile(`= |[^\\] [,+]`)
 
-// checkLiteral rejects pasted spaces and a * that was meant as a pattern. Names are compared exactly,
-// so such an ACL would look right and match nothing. The principal must be canonical.
+// subjectStart matches the start of a distinguished name, also as OpenSSL prints it. A common name or a URI
+// may contain "=" elsewhere.
+var subjectStart = regexp.MustCompile(`(?i)^/?(subject|CN|L|ST|O|OU|C|STREET|DC|UID|emailAddress) *=`)
+
+// checkLiteral rejects pasted spaces, a * that was meant as a pattern, and a subject in place of a
+// certificate's name. Names are compared exactly, so such an ACL would look right and match nothing.
+// The principal must be canonical.
 func checkLiteral(a core.ACL) error {
 	_, principal, _ := strings.Cut(a.Principal, ":")
 	switch {
@@ -236,6 +241,10 @@ func checkLiteral(a core.ACL) error {
 		return errPattern(a.Name)
 	case isPadded(principal), isSubject(a.Principal) && paddedAttribute.MatchString(principal):
 		return invalid("principal %+q: has a stray space or invisible character", a.Principal)
+	}
+	if strings.HasPrefix(a.Principal, certPrefix) && subjectStart.MatchString(principal) {
+		return invalid("principal %q: Cert: takes only the common name, such as Cert:app; "+
+			"a whole subject is written as in RFC 2253, such as User:CN=app,O=example", a.Principal)
 	}
 	if _, isUser := RequiredUser(a.Principal); isUser {
 		return nil // a user's name may contain *, so addACLs looks it up

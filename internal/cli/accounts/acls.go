@@ -80,10 +80,8 @@ func (a commands) aclChangeCommand(verb, short string, apply func(*apiclient.Cli
 		if err != nil {
 			return command.Usage(c, err)
 		}
-		for _, name := range slices.Concat(f.Groups, f.TransactionalIDs, f.Subjects, f.Schedules) {
-			if strings.Contains(name, ",") {
-				a.Warn(fmt.Sprintf("%q is one name, because such names may contain commas; repeat the flag for several", name))
-			}
+		for _, name := range f.NamesWithCommas() {
+			a.Warn(fmt.Sprintf("%q is one name, because such names may contain commas; repeat the flag for several", name))
 		}
 		if err := apply(client, ctx, acls); err != nil {
 			return command.Explain(err, "acls")
@@ -181,4 +179,10 @@ func (f Rule) Expand(principal string) (acls []core.ACL, _ error) {
 		}
 	}
 	return acls, nil
+}
+
+// NamesWithCommas returns the names that may have been meant as lists. They are valid, except for topics.
+func (f Rule) NamesWithCommas() []string {
+	names := slices.Concat(f.Groups, f.TransactionalIDs, f.Subjects, f.Schedules)
+	return slices.DeleteFunc(names, func(name string) bool { return !strings.Contains(name, ",") })
 }

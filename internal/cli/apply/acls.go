@@ -73,6 +73,9 @@ func (cfg *config) parseACLs(m *yamlfile.Mapping) {
 	if !rule.Prefix {
 		cfg.acls[i].queues = append(cfg.acls[i].queues, queues...)
 	}
+	for _, name := range rule.NamesWithCommas() {
+		cfg.warn(fmt.Sprintf("%s: %q is one name, because such names may contain commas; list several as separate items", m.At, name))
+	}
 	acls, err := rule.Expand(principal)
 	if err != nil {
 		m.Check("", errors.New(flagsToKeys.Replace(err.Error())))

@@ -147,3 +147,14 @@ func TestWrittenNullsReset(t *testing.T) {
 	mustParse(t, "topics: [{name: a, partitions: null, config: null}]\nqueues: null")
 	mustParse(t, `schedules: [{name: s, topic: t, every: 1h, value: {a: "", b: null}, headers: {a: ""}}]`)
 }
+
+func TestCommaInAnACLNameWarns(t *testing.T) {
+	for names, want := range map[string]bool{`groups: ["g1, g2"]`: true, `queues: ["g1, g2"]`: true, "groups: [g1, g2]": false} {
+		var stderr strings.Builder
+		text := "acls: [{principal: shop, operations: [read], " + names + "}]"
+		_, err := readConfig(&command.Env{In: strings.NewReader(text), Err: &stderr, Getenv: noVariables}, []string{"-"})
+		if err != nil || strings.Contains(stderr.String(), `stdin:1: "g1, g2" is one name`) != want {
+			t.Errorf("%s: got %v and %q, want a warning: %t", names, err, stderr.String(), want)
+		}
+	}
+}
