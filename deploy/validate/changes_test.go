@@ -29,7 +29,9 @@ func installShop(t *testing.T) *installation {
 func installChart060(t *testing.T, failed bool) *installation {
 	in := newInstallation(t)
 	in.live["statefulsets/skein"] = values(t, `
-{apiVersion: apps/v1, kind: StatefulSet, metadata: {annotations: {skein/security: required}}, spec: {replicas: 3}}`)
+{apiVersion: apps/v1, kind: StatefulSet, metadata: {annotations: {skein/security: required}}, spec: {replicas: 3, template: {spec: {
+  containers: [{name: broker, env: [{name: SKEIN_AUTH, value: required},
+    {name: SKEIN_TLS_CERT_FILE, value: /etc/skein/tls/tls.crt}, {name: SKEIN_PEER_TLS_CERT_FILE, value: /etc/skein/peer-tls/tls.crt}]}]}}}}`)
 	for _, name := range []string{"skein-admin", "skein-user-shop"} {
 		in.create("Secret", name, "{metadata: {annotations: {helm.sh/resource-policy: keep}}, data: {password: b2xk}}", "helm")
 	}

@@ -8,6 +8,8 @@ import (
 	"testing"
 )
 
+const oneClaim = "{apiVersion: v1, kind: PersistentVolumeClaimList, items: [{metadata: {name: data-skein-0}}]}"
+
 // Each mode with each way to ask for the next, while the StatefulSet exists and after it is gone.
 func TestModeChangesOnlyWhenAskedAndStepByStep(t *testing.T) {
 	// With cert-manager, the chart generates no keys, which take long.
@@ -40,8 +42,7 @@ func TestModeChangesOnlyWhenAskedAndStepByStep(t *testing.T) {
 		unstated: {unstated: "required", off: "Set security.enabled=true", optional: "optional", required: "required"},
 	} {
 		r := release{}.upgrade(t, chart, installed)
-		r["persistentvolumeclaims"] = values(t, `
-{apiVersion: v1, kind: PersistentVolumeClaimList, items: [{metadata: {name: data-skein-0}}]}`)
+		r["persistentvolumeclaims"] = values(t, oneClaim)
 		without := func(keys ...string) release {
 			rest := maps.Clone(r)
 			for _, key := range keys {
@@ -80,6 +81,60 @@ func TestForgottenValuesReplaceNoSecret(t *testing.T) {
 	}
 	r.upgrade(t, chart, "security: {adminSecret: other, tlsSecret: b, peerTLSSecret: c}")
 	r.upgrade(t, chart, "security: {enabled: true, tlsSecret: b, peerTLSSecret: c}")
+}
+
+// The chart compares how the brokers run, whichever values gave that.
+func TestUpgradeKeepsTheEffectiveSecurity(t *testing.T) {
+	const (
+		own      = "security: {" + existing + "}\n"
+		stated   = "security: {enabled: true, " + existing + "}\n"
+		off      = "security: {enabled: false}\n"
+		clients  = "security: {clientCASecret: ca, serviceAccountTokens: {enabled: true}, " + existing + "}"
+		settings = "settings: {auth: required, admin-password-file: /a, peer-tls-mode: optional}"
+		env      = "env: [{name: SKEIN_AUTH, value: Required}, {name: SKEIN_ADMIN_PASSWORD_FILE, value: /a}]"
+	)
+	for _, tc := range []struct{ installed, next, wantErr string }{
+		{clients, own, "security.clientCASecret=ca; tls-client-ca-file="},
+		{clients, own, "oidc-issuer=https://"},
+		{clients, stated, ""},
+		{own, clients, ""},
+		{stated + "settings: {auth: optional}", own, "would lose auth=optional"},
+		{stated + "settings: {auth: 'off'}", own, "auth from off to required"},
+		{own, own + "env: [{name: SKEIN_AUTH, value: 'off'}]", "auth from required to off"},
+		{own + "env: [{name: SKEIN_AUTH, valueFrom: {configMapKeyRef: {name: a, key: b}}}]", own, "would lose auth="},
+		{off + settings, own, "tls-mode from off to required"},
+		{off + settings, own + settings, "tls-mode from off to required"},
+		{off + settings, off, "auth from required to off"},
+		{off + env, off, "auth from required to off"},
+		{off, off + "env: [{name: SKEIN_AUTH}]", "SKEIN_AUTH in env has no value"},
+	} {
+		live := release{}.upgrade(t, chart, tc.installed)
+		recorded := maps.Clone(live)
+		delete(recorded, "statefulsets/skein")
+		recorded["persistentvolumeclaims"] = values(t, oneClaim)
+		for _, r := range []release{live, recorded} {
+			r.upgrade(t, chart, tc.installed)
+			_, err := r.tryUpgrade(t, chart, tc.next)
+			if (err == nil) != (tc.wantErr == "") || !strings.Contains(fmt.Sprint(err), tc.wantErr) {
+				t.Errorf("from %s\nto %s\ngot %v, want %q", tc.installed, tc.next, err, tc.wantErr)
+			}
+		}
+	}
+}
+
+func TestForgottenValuesReplaceNoCertificate(t *testing.T) {
+	const (
+		plain = "security: {peerTLSSecret: c}"
+		named = "security: {peerTLSSecret: c, extraDNSNames: [mq.example.com]}"
+	)
+	issued := release{}.upgrade(t, chart, "security: {peerTLSSecret: c, certManager: {enabled: true}}")
+	issued["secrets/skein-tls"] = values(t, "{apiVersion: v1, kind: Secret, metadata: {name: skein-tls}, data: {ca.crt: Y2E=}}")
+	renamed := release{}.upgrade(t, chart, plain).upgrade(t, chart, named)
+	for want, r := range map[string]release{"security.certManager": issued, "security.extraDNSNames": renamed} {
+		if _, err := r.tryUpgrade(t, chart, plain); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("got %v, want %q", err, want)
+		}
+	}
 }
 
 // Argo CD and `helm template` cannot tell an open cluster from a new one, nor keep a generated Secret.

@@ -25,6 +25,7 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 		"zone: no":                                  "quote the value",
 		"zone: eu west":                             "invalid settings.zone",
 		"allowed-origins: shop.example":             "invalid settings.allowed-origins",
+		"auth: ''":                                  "settings.auth has no value",
 		"auth: on":                                  "is the YAML boolean true",
 		"auth: required":                            "needs admin-password-file",
 		"heartbeat-interval: 600ms":                 "failure-timeout must be at least twice heartbeat-interval",

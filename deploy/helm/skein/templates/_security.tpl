@@ -119,3 +119,9 @@ port-forward.
 {{- end }}
 {{- end }}
 {{- end }}
+
+{{/* Identifies a generated certificate, given its CA's certificate in base64 and its entry in skein.certificates. */}}
+{{- define "skein.certificateChecksum" -}}
+{{- $spec := index . 1 -}}
+{{- list (index . 0) $spec.dnsNames $spec.ipAddresses | toJson | sha256sum -}}
+{{- end }}

@@ -23,6 +23,7 @@ files/settings.json is generated from the broker's own table of settings.
   {{- end -}}
   {{- $_ := include "skein.checkedSetting" (list $name $value (get $rules $name)) | set $settings $name -}}
 {{- end -}}
+{{- include "skein.checkAuth" (list . $settings $rules) -}}
 {{- include "skein.checkSettingPairs" (list . $settings $rules) -}}
 {{- include "skein.checkRetention" (list . $settings $rules) -}}
 {{- toYaml $settings -}}
@@ -68,6 +69,16 @@ files/settings.json is generated from the broker's own table of settings.
 {{- end -}}
 {{- if not $valid }}{{ fail (printf "invalid settings.%s %q; allowed: %s" $name $text $rule.allowed) }}{{ end -}}
 {{- $text -}}
+{{- end }}
+
+{{/* Rejects a blank auth, which a broker does not take as unset. */}}
+{{- define "skein.checkAuth" -}}
+{{- $root := index . 0 }}{{ $settings := index . 1 }}{{ $rules := index . 2 -}}
+{{- $auth := $settings.auth }}{{ $source := "settings.auth" -}}
+{{- range $root.Values.env -}}
+  {{- if eq .name "SKEIN_AUTH" }}{{ $auth = or .value .valueFrom }}{{ $source = "SKEIN_AUTH in env" }}{{ end -}}
+{{- end -}}
+{{- if not $auth }}{{ fail (printf "%s has no value; remove it, or set it to %s" $source $rules.auth.allowed) }}{{ end -}}
 {{- end }}
 
 {{/* Rejects settings that contradict each other, unless env may override one of them. */}}

@@ -109,7 +109,7 @@ locking out the clients of an open cluster that the chart cannot see.
       {{- include "skein.generatedSecret" (dict "root" $ "name" $caName "data" $ca) }}
 
       {{- $caCert := get $ca "tls.crt" }}
-      {{- $checksum := list $caCert $spec.dnsNames $spec.ipAddresses | toJson | sha256sum }}
+      {{- $checksum := include "skein.certificateChecksum" (list $caCert $spec) }}
       {{- $live := lookup "v1" "Secret" $.Release.Namespace $name }}
       {{- $data := $live.data }}
       {{- if ne $checksum (dig "metadata" "annotations" "skein/certificate-checksum" "" $live) }}
