@@ -22,6 +22,7 @@ func TestJobDurationsWithoutAUnitAreRejected(t *testing.T) {
 			expect(t, b, fill(c.request), fill(c.body), want...)
 		}
 	}
+	expect(t, b, "POST /v1/transactions", `{"topic":"t","value":1,"headers":{"Skein-Delay":"1h"}}`, "400 Bad", "write skein-delay")
 	expect(t, b, "POST /v1/queues/q/nack?receipt=r&delay=3600", "", "400 Bad", "write 3600s")
 	expect(t, b, "POST /v1/consumer/nack?consumerId=c", `{"delay":"3600"}`, "400 Bad", "write 3600s")
 	expect(t, b, "POST /v1/topic/t/writes", `[{"record":{"value":1},"delay":"3600"}]`, `"status":400`, "write 3600s")

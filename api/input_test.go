@@ -71,7 +71,7 @@ func TestInputInConsumerBodies(t *testing.T) {
 		{"goodbye?ack=ID", `bye`, "400 Bad", 0},
 		{"poll?", `{"ack":"none","limit":1}`, "[1]", 0},
 		{"commit?", `{"ack":"ID"}`, "204 No", 2},
-		{"commit?", `{"ack":"other"}`, "409 Conflict", 0},
+		{"commit?", `{"ack":"0.abc-1"}`, "409 Conflict", 0},
 		{"commit?", `{"ack":"ID","positions":[]}`, "400 Bad", 0},
 		{"commit?", `{"ack":"ID","positions":null}`, "400 Bad", 0},
 		{"commit?", `{"ack":"ID","positions":[{"topic":"t","partition":0,"offset":1}]}`, "204 No", 1},
@@ -84,6 +84,32 @@ func TestInputInConsumerBodies(t *testing.T) {
 			t.Errorf("%s %s: committed %d, want %d", c.route, c.body, got, c.committed)
 		}
 	}
+}
+
+func TestAckThatCannotBeAnID(t *testing.T) {
+	b := startWithRecords(t)
+	b.Join("g", "c", "t")
+	const poll = "POST /v1/consumer/poll?consumerId=c&ack="
+	id := expect(t, b, poll+"none", "", "[1,2]").Get("Skein-Poll-Id")
+	for _, ack := range []string{"undefined", "null", "None", "$id", "1", id + "%0D", "%22" + id + "%22"} {
+		for _, route := range []string{"poll", "commit", "nack", "goodbye"} {
+			expect(t, b, "POST /v1/consumer/"+route+"?consumerId=c&ack="+ack, "", "400 Bad", "must be the Skein-Poll-Id")
+		}
+		expect(t, b, poll+"none&ahead="+ack, "", "400 Bad", "must be the Skein-Poll-Id")
+	}
+	expect(t, b, poll+"0.sABC234-1", "", "400 Bad", "or none") // the id of a stream's event
+	for _, unknown := range []string{"0.0123456789ab-1", "0.0123456789ab-1@t/0:1"} {
+		expect(t, b, poll+unknown, "", "200 OK", "Skein-Ack: unknown", "[1,2]")
+	}
+}
+
+func TestDefaultAcceptOfAxiosGetsRecords(t *testing.T) {
+	s := newSession(t)
+	s.do(exchange{produceOp, "/v1/topic/t/messages?partitionKey=ann", nil, "7", 200, "OK"})
+	s.b.Join("g", "c", "t")
+	const poll = "/v1/consumer/poll?consumerId=c&ack=none"
+	s.do(exchange{pollOp, poll, []string{"Accept", "application/json, text/plain, */*"}, "", 200, `"key":"ann"`})
+	s.do(exchange{pollOp, poll, []string{"Accept", asJSON}, "", 200, `"values":[7]`})
 }
 
 func TestInputThatLimitsAWrite(t *testing.T) {

@@ -68,8 +68,8 @@ func TestEveryMisspelledParameterIsRejected(t *testing.T) {
 	var uses []use
 	paths := document(t).Paths.Map()
 	for _, path := range slices.Sorted(maps.Keys(paths)) {
-		if strings.HasPrefix(path, "/registry") {
-			continue // Confluent's API ignores what it does not know
+		if strings.HasPrefix(path, "/registry") || strings.HasPrefix(path, "/healthz/") {
+			continue // Confluent's API and the probes ignore what they do not know
 		}
 		for method, op := range paths[path].Operations() {
 			for _, p := range slices.Concat(paths[path].Parameters, op.Parameters) {
@@ -87,6 +87,7 @@ func TestEveryMisspelledParameterIsRejected(t *testing.T) {
 		for _, wrong := range misspellings(u.name) {
 			status, detail := sendParameter(t, b, u.route, u.in, wrong)
 			_, advice, _ := strings.Cut(detail, "did you mean")
+			advice, _, _ = strings.Cut(advice, "?")
 			isTooShort := len(u.name) <= 2 // one edit away, it is as near to other names
 			if status != http.StatusBadRequest || !strings.Contains(detail, "unknown") || !isTooShort && !strings.Contains(advice, u.name) {
 				t.Errorf("%s with %s for %s: %d %s", u.route, wrong, u.name, status, detail)
@@ -131,7 +132,7 @@ func TestParametersOfReleasedConsumersStayDocumented(t *testing.T) {
 
 func TestOtherSystemsRoutesIgnoreUnknownParameters(t *testing.T) {
 	b := startWithRecords(t)
-	for _, path := range []string{"/v1/brokers", "/status", "/registry/subjects", "/v3/kafka"} {
+	for _, path := range []string{"/v1/brokers", "/status", "/registry/subjects", "/v3/kafka", "/healthz/live", "/healthz/ready"} {
 		expect(t, b, fmt.Sprintf("GET %s?x=1", path), "", "200 OK", "ignored: unknown query parameter")
 	}
 }

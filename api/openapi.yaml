@@ -30,8 +30,8 @@ info:
     single-valued one, an unknown `Skein-` header, a near miss of one of its route's headers, such as
     `X-Idempotency-Key`, or a header in place of a parameter, such as `Partition-Key`. Some requests get a
     `Skein-Warning` response header instead: those to PolarStreams' routes on ports 9251 and 9252, to /v1/brokers,
-    /status, /metrics, /registry and /v3, and a produce request with `keepHeaders`. Even they get 400 if a write
-    has `dryRun`, `validateOnly` or `preview`, or a DELETE has `topic` or `partition`. A stream accepts what
+    /status, /healthz, /metrics, /registry and /v3, and a produce request with `keepHeaders`. Even they get 400 if a
+    write has `dryRun`, `validateOnly` or `preview`, or a DELETE has `topic` or `partition`. A stream accepts what
     EventSource polyfills add: `r`, `_`, `padding` and `evs_*`.
 
     `Skein-Warning` also reports input that is valid but suspicious. A response has at most six warnings of 400 bytes.
@@ -224,7 +224,8 @@ paths:
           in: header
           description: >-
             A record header, `name=value`. Repeatable, up to 100. `Skein-Header-NAME: value` does the same for clients
-            that cannot repeat a header; NAME is lowercased.
+            that cannot repeat a header; NAME is lowercased. A name that differs from `skein-delay` or
+            `skein-deliver-at` only in case gets 400.
           schema: { type: string }
         - name: Content-Encoding
           in: header
@@ -1433,7 +1434,8 @@ paths:
           description: >-
             Selects application/vnd.skein.poll+json, which has the poll id in its body. A client that reads
             Skein-Poll-Id may omit it. The first media type in `Accept` then selects the encoding, and the default
-            is application/vnd.skein.records+json.
+            is application/vnd.skein.records+json. On port 9250, so is a list that begins with application/json and
+            also has `*/*`, as axios sends it.
           schema: { type: string, enum: [json] }
         - $ref: "#/components/parameters/Wait"
         - $ref: "#/components/parameters/MaxBytes"
@@ -4708,7 +4710,8 @@ components:
       required: true
       description: >-
         The poll id of a response that has been processed and is to be committed, or `none`. A commit also accepts an
-        event id of a group stream, which covers that event and all earlier ones.
+        event id of a group stream, which covers that event and all earlier ones. A value that cannot be such an id,
+        such as `undefined`, gets 400.
       schema: { type: string, minLength: 1, maxLength: 64 }
 
     ExpectedTopicID:

@@ -91,11 +91,11 @@ func TestExplicitModeNeverDegrades(t *testing.T) {
 		},
 		"poll with a poll id": func(r *testCluster) {
 			r.brokers[0].register("c", "g", earliest, "t")
-			r.brokers[1].mustCall(204, "poll", "ack=2.expired-1", "")
+			r.brokers[1].mustCall(204, "poll", "ack=2.abc-1", "")
 		},
 		"poll with ahead": func(r *testCluster) {
 			r.brokers[0].register("c", "g", earliest, "t")
-			r.brokers[1].mustCall(204, "poll", "ack=none&ahead=2.expired-1", "")
+			r.brokers[1].mustCall(204, "poll", "ack=none&ahead=2.abc-1", "")
 		},
 		"local poll that a broker missed": func(r *testCluster) {
 			r.brokers[0].register("c", "g", earliest, "t")

@@ -48,7 +48,7 @@ func TestPollWithoutAckIsRejectedWhileAResponseIsOpen(t *testing.T) {
 func TestLostResponseIsDeliveredAgain(t *testing.T) {
 	for name, recover := range map[string]func(*clusterBroker) reply{
 		"ack=none":    func(b *clusterBroker) reply { return b.poll("c", "ack=none") },
-		"earlier ack": func(b *clusterBroker) reply { return b.poll("c", "ack=1.earlier-1") },
+		"earlier ack": func(b *clusterBroker) reply { return b.poll("c", "ack=1.abc-1") },
 		"restart": func(b *clusterBroker) reply {
 			b.mustCall(http.StatusOK, "register", "group=g&topic=t", "")
 			return b.poll("c")

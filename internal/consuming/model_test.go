@@ -188,7 +188,7 @@ func (m *model) poll(id string) {
 	case "none":
 		q += "&ack=none"
 	case "old":
-		q += "&ack=" + id + "-1"
+		q += "&ack=0.abc-1"
 	}
 	req := httptest.NewRequest(http.MethodPost, "/v1/consumer/poll?"+q, nil)
 	req.Header.Set("Accept", "application/json")

@@ -375,7 +375,7 @@ func TestCommitByPollIDAndByOffset(t *testing.T) {
 	commit := func(query, body string) reply {
 		return w.do(context.Background(), "POST", "/v1/consumer/commit?consumerId=c"+query, "", body)
 	}
-	if got := commit("&ack=other", ""); got.status != 409 {
+	if got := commit("&ack=0.abc-1", ""); got.status != 409 {
 		t.Errorf("commit of an unknown answer: %d %s", got.status, got.body)
 	}
 	if got := commit("", `{"positions":[{"topic":"t","partition":0,"offset":2}]}`); got.status != 204 {

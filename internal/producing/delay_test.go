@@ -2,6 +2,7 @@ package producing
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -28,5 +29,12 @@ func TestDelayMustEndWithinRetention(t *testing.T) {
 		if err := p.checkDelay(t.Context(), req); !errors.Is(err, tc.want) {
 			t.Errorf("%s: got %v, want %v", name, err, tc.want)
 		}
+	}
+}
+
+func TestDelayHeaderOfAClientBatchMustBeInLowerCase(t *testing.T) {
+	err := new(Producer).checkEncodedHeader(t.Context(), &request{}, []byte("Skein-Delay"), []byte("1h"))
+	if err == nil || !strings.Contains(err.Error(), "write skein-delay") {
+		t.Errorf("got %v, want an error with the right spelling", err)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/delayheader"
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -47,11 +48,11 @@ func parseRecord(m *yamlfile.Mapping, d *core.ScheduleDefinition) {
 }
 
 func checkHeader(h core.ScheduleHeader) error {
-	switch h.Name {
-	case topology.HeaderScheduledAt:
+	if h.Name == topology.HeaderScheduledAt {
 		return errors.New("each tick sets this header")
-	case topology.HeaderDelay, topology.HeaderDeliverAt:
-		return topology.CheckDelayHeader(h.Name, h.Value)
+	}
+	if err := delayheader.Check(h.Name, h.Value); err != nil {
+		return err
 	}
 	return recordjson.CheckHeaderName(h.Name)
 }

@@ -30,7 +30,7 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	if req.Ack, err = parseAck(q); err != nil {
 		return err
 	}
-	err = checkExclusive(&req)
+	err = cmp.Or(checkAckID(r, req.Ack.ID), checkExclusive(&req))
 	if err != nil {
 		return err
 	}
@@ -38,8 +38,7 @@ func (a *API) handleCommit(w http.ResponseWriter, r *http.Request, q url.Values)
 	if err != nil {
 		return err
 	}
-	isPeer := httpd.CallerOf(r).Via != nil
-	if !isPeer && !fitsHeaders(rejected) {
+	if !isFromPeer(r) && !fitsHeaders(rejected) {
 		rejectPartitions(w, rejected)
 		return nil
 	}

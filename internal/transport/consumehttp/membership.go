@@ -266,6 +266,9 @@ func (a *API) handleLeave(w http.ResponseWriter, r *http.Request, q url.Values) 
 	if err != nil {
 		return err
 	}
+	if err := checkAckID(r, ack.ID); err != nil {
+		return err
+	}
 	commit, err := parseBool(q, "commit", true)
 	if err != nil {
 		return err

@@ -23,12 +23,15 @@ func (a *API) handleNack(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if err != nil {
 		return err
 	}
-	if httpd.CallerOf(r).Via == nil { // the broker that the client contacted has decided
+	if !isFromPeer(r) {
 		if err := requireDelayUnits(&n); err != nil {
 			return err
 		}
 	}
 	n.Ack = cmp.Or(n.Ack, q.Get("ack"))
+	if err := checkAckID(r, n.Ack); err != nil {
+		return err
+	}
 	if n.Attempts, err = parsePositive(attemptsHeader, r.Header.Get(attemptsHeader)); err != nil {
 		return err
 	}

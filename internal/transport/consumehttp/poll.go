@@ -22,7 +22,10 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if err != nil {
 		return err
 	}
-	caller, accept := a.callerOf(r), firstType(r.Header.Get("Accept"))
+	if err := checkPollAck(r, req.Ack); err != nil {
+		return err
+	}
+	caller, accept := a.callerOf(r), a.acceptedType(r)
 	req.Consumer = consumerOf(r, q)
 	if req.MinTurn, err = parsePositive(minTurnHeader, r.Header.Get(minTurnHeader)); err != nil {
 		return err
@@ -175,6 +178,17 @@ func parsePrefetched(q url.Values, a *core.Ack) error {
 		return fmt.Errorf("%w ahead: requires the ack parameter", topology.ErrInvalid)
 	}
 	return nil
+}
+
+// acceptedType returns the media type that a poll asks for. HTTP libraries such as axios put
+// application/json before */* by default, which is no request for PolarStreams' JSON without keys.
+func (a *API) acceptedType(r *http.Request) string {
+	accept := r.Header.Get("Accept")
+	first := firstType(accept)
+	if !a.polar && first == codec.JSONType && strings.Contains(accept, "*/*") {
+		return codec.RecordsType
+	}
+	return first
 }
 
 // selectEncoding selects the encoding of a poll response. The default is JSON records, or binary on

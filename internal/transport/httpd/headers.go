@@ -34,15 +34,25 @@ func IsMistakenHeader(name string, headers, parameters []string) bool {
 	return containsFold(parameterHeaders, rest) && canonicalName(rest, parameters) != ""
 }
 
-// headerProblems describes the mistaken headers in h, up to maxWarnings.
-func headerProblems(h http.Header, headers, parameters []string) (problems []string) {
-	for name := range h {
-		if len(problems) < maxWarnings && IsMistakenHeader(name, headers, parameters) {
+// headerProblems describes the mistaken headers of r, up to maxWarnings.
+func headerProblems(r *http.Request, headers, parameters []string) (problems []string) {
+	for name := range r.Header {
+		isMistaken := IsMistakenHeader(name, headers, parameters) && !isKeptHeader(r, name, parameters)
+		if isMistaken && len(problems) < maxWarnings {
 			problems = append(problems, fmt.Sprintf("unknown header %.40q; %s", name, suggestHeader(name, headers, parameters)))
 		}
 	}
 	slices.Sort(problems)
 	return problems
+}
+
+// isKeptHeader reports whether r asks a route that has KeepHeadersParam to store a header.
+func isKeptHeader(r *http.Request, name string, parameters []string) bool {
+	if !slices.Contains(parameters, KeepHeadersParam) {
+		return false
+	}
+	kept := strings.Split(strings.Join(r.URL.Query()[KeepHeadersParam], ","), ",")
+	return slices.ContainsFunc(kept, func(k string) bool { return sameName(strings.TrimSpace(k), name) })
 }
 
 // suggestHeader names the header or query parameter that was probably meant, or else all headers.

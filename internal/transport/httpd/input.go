@@ -30,7 +30,7 @@ func (p Policy) checkInput(route string, next http.Handler) http.Handler {
 
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		problems := queryProblems(r, parameters)
-		problems = append(problems, headerProblems(r.Header, headers, parameters)...)
+		problems = append(problems, headerProblems(r, headers, parameters)...)
 		isWebhook := takesWebhooks && len(problems) > 0 && r.URL.Query().Get(KeepHeadersParam) != ""
 		if rw := responseOf(w); rw != nil {
 			rw.isStrict = !isForeign && !isWebhook
@@ -44,6 +44,9 @@ func (p Policy) checkInput(route string, next http.Handler) http.Handler {
 			}
 		} else if len(problems) > 0 {
 			err = invalidInput(problems[0])
+			if takesWebhooks {
+				err = fmt.Errorf("%w (if a webhook's sender adds it, put %s=HEADER in the URL)", err, KeepHeadersParam)
+			}
 		}
 		if err = cmp.Or(err, checkDeleteBody(w, r)); err == nil {
 			next.ServeHTTP(w, r)

@@ -49,7 +49,7 @@ var routeSamples = map[string]struct {
 	"POST /v1/consumer/commit":                 {query: memberQuery + "&ack=none", status: 204},
 	"POST /v1/consumer/heartbeat":              {query: memberQuery, status: 204},
 	"POST /v1/consumer/goodbye":                {query: memberQuery},
-	"POST /v1/consumer/nack":                   {query: memberQuery + "&ack=unknown", status: 409},
+	"POST /v1/consumer/nack":                   {query: memberQuery + "&ack=0.abc-1", status: 409},
 	"POST /v1/queues/{queue}/receive":          {query: "?topic=app-idle", status: 204},
 	"POST /v1/queues/{queue}/ack":              {query: "?receipt=malformed", status: 400},
 	"POST /v1/queues/{queue}/nack":             {query: "?receipt=malformed", status: 400},
