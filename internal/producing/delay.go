@@ -9,7 +9,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/delayheader"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -64,7 +63,7 @@ func (p *Producer) checkDelayHeaders(ctx context.Context, t *topology.Topic, hea
 // checkEncodedHeader is checkDelayHeaders for one header of a client's batch. It also checks the header's
 // syntax, which the transport cannot see.
 func (p *Producer) checkEncodedHeader(ctx context.Context, req *request, name, value []byte) error {
-	if err := delayheader.Check(string(name), value); err != nil {
+	if err := topology.CheckDelayHeader(string(name), value); err != nil {
 		return fmt.Errorf("header %s: %w", name, err)
 	}
 	if !isDelayHeader(string(name)) {

@@ -11,7 +11,6 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/delayheader"
 	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -51,7 +50,7 @@ func checkHeader(h core.ScheduleHeader) error {
 	if h.Name == topology.HeaderScheduledAt {
 		return errors.New("each tick sets this header")
 	}
-	if err := delayheader.Check(h.Name, h.Value); err != nil {
+	if err := topology.CheckDelayHeader(h.Name, h.Value); err != nil {
 		return err
 	}
 	return recordjson.CheckHeaderName(h.Name)

@@ -34,9 +34,14 @@ const (
 	HeaderDeliverAt = "skein-deliver-at" // RFC 3339, or Unix ms
 )
 
-// CheckDelayHeader returns an error if a record header is meant to delay delivery, but is invalid or has
-// no unit. It is for new records on Skein's own routes: DelayEnd also reads those of other protocols.
+// CheckDelayHeader returns an error if a record header is meant to delay delivery, but queues would ignore
+// or misread it. It is for new records on Skein's own routes: DelayEnd also reads those of other protocols.
 func CheckDelayHeader(name string, value []byte) error {
+	for _, known := range [...]string{HeaderDelay, HeaderDeliverAt} {
+		if name != known && strings.EqualFold(name, known) {
+			return fmt.Errorf("record header names are case-sensitive; write %s", known)
+		}
+	}
 	switch name {
 	case HeaderDelay:
 		if _, err := units.ParseDuration(string(value)); err != nil {

@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/delayheader"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/schema"
@@ -84,7 +83,7 @@ func produce(r *request) (string, error) {
 		return "", err
 	}
 	for _, h := range rec.Headers {
-		if err := delayheader.Check(h.Key, h.Value); err != nil {
+		if err := topology.CheckDelayHeader(h.Key, h.Value); err != nil {
 			return "", core.Invalid("header %s: %w", h.Key, err)
 		}
 	}

@@ -7,7 +7,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/delayheader"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -51,7 +50,7 @@ func (r *request) setDelay(name, value string) error {
 // checkDelayHeaders rejects a delay that queues would ignore, or that may be meant in seconds.
 func checkDelayHeaders(headers []recordbatch.RecordHeader) error {
 	for _, h := range headers {
-		if err := delayheader.Check(h.Key, h.Value); err != nil {
+		if err := topology.CheckDelayHeader(h.Key, h.Value); err != nil {
 			return fmt.Errorf("header %s: %w", h.Key, err)
 		}
 	}

@@ -21,7 +21,7 @@ var layers = [][]string{
 	{"internal/base/memory", "internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/stopwatch", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/base/spelling", "internal/metadata/schema"},
 	{"internal/core/token", "internal/base/certs", "internal/base/fair", "client"},
 	{"internal/archive/objectstore", "internal/base/spool", "internal/core/topology"},
-	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/core/delayheader", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
+	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
 	{"internal/core/search", "internal/core", "internal/queues/history", "internal/queues/perkey", "internal/queues/ratelimit"},
 	{"internal/core/access", "internal/schedules/timing", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},
 	{"internal/data/span", "internal/data/vfs"},
