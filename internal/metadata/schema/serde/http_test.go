@@ -245,7 +245,7 @@ func TestProduceOptions(t *testing.T) {
 	for query, want := range map[string]string{
 		"schema=":                      "must be latest or a schema id",
 		"schema=v1":                    "must be latest or a schema id",
-		"schema=1&schema=latest":       "twice",
+		"schema=1&schema=latest":       "a second value",
 		fmt.Sprint("schema=", key):     "has no such schema",
 		"protoMessage=M":               "requires schema",
 		"schema=latest&protoMessage=M": "only to Protobuf",
