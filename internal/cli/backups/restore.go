@@ -23,12 +23,12 @@ import (
 )
 
 type restoreFlags struct {
-	from           storeFlags
-	request        restore.Request
-	at             string
-	skip           []string
-	dryRun, asJSON bool
-	patience       time.Duration
+	from                storeFlags
+	request             restore.Request
+	at                  string
+	skip                []string
+	yes, dryRun, asJSON bool
+	patience            time.Duration
 }
 
 func (a commands) restoreCommand() *cobra.Command {
@@ -74,7 +74,7 @@ keep their latest version and their settings.`,
 	flags.BoolVar(&f.request.Salvage, "salvage", false, "restore the intact records of a damaged topic, and list the lost offsets")
 	flags.BoolVar(&f.asJSON, "json", false, "print the plan and the result as JSON")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "only show the plan")
-	command.UnusedYesFlag(c)
+	flags.BoolVarP(&f.yes, "yes", "y", false, "do not ask for confirmation")
 	command.WaitFlag(c, &f.patience)
 	command.CompleteFlag(c, "skip", command.Words("accounts", "groups", "schedules", "schemas", "tiering", "existing"))
 	return c
@@ -135,6 +135,9 @@ func (a commands) restore(ctx context.Context, f *restoreFlags, run *restore.Run
 		warnings = append(warnings, "Warning: "+text)
 	}
 	if !f.dryRun {
+		if err := a.Confirm(ctx, f.yes || !a.CanAsk(), "Restore?"); err != nil {
+			return err
+		}
 		started := a.Now()
 		err = a.showProgress("Restoring", run.Progress, func() error { return run.Do(ctx) })
 		err = a.reportRestore(people, f, run, a.Now().Sub(started), err)

@@ -132,13 +132,16 @@ func (env *Env) ReadSecret(name string) (string, error) {
 	return secret, nil
 }
 
+// CanAsk reports whether a user is at a terminal to answer a question.
+func (env *Env) CanAsk() bool { return env.Terminal(env.In) && env.Terminal(env.Err) }
+
 // Confirm asks a yes-or-no question and returns an error unless the user agrees. It asks nothing if
 // yes is set. Without a terminal, it returns an error that has the question.
 func (env *Env) Confirm(ctx context.Context, yes bool, question string) error {
 	if yes {
 		return nil
 	}
-	if !env.Terminal(env.In) || !env.Terminal(env.Err) {
+	if !env.CanAsk() {
 		return fmt.Errorf("there is no terminal to ask on, so pass --yes to confirm:\n%s", question)
 	}
 	fmt.Fprintf(env.Err, "%s [y/N] ", question)
@@ -165,12 +168,6 @@ func (env *Env) Confirm(ctx context.Context, yes bool, question string) error {
 // YesFlag adds --yes, which confirms in advance, to a command that may call Confirm.
 func YesFlag(c *cobra.Command, yes *bool) {
 	c.Flags().BoolVarP(yes, "yes", "y", false, "do not ask for confirmation; required without a terminal")
-}
-
-// UnusedYesFlag lets a command that destroys nothing, and so never asks, accept --yes.
-func UnusedYesFlag(c *cobra.Command) {
-	c.Flags().BoolP("yes", "y", false, "")
-	c.Flag("yes").Hidden = true
 }
 
 // WarnUnused warns about a flag that was given but has no effect in this use of the command.

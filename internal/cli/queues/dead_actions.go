@@ -24,7 +24,8 @@ this run leaves alone. It is safe to repeat the command after an interruption.
 If retention has deleted a job's record, the letter's copy is appended to the
 topic as a new job. The other queues pass over it, but consumer groups get it.
 
-Exits with 1 if a letter cannot be retried, or if an id or --error matches none.`,
+On a terminal, it asks first. Exits with 1 if a letter cannot be retried, or if
+an id or --error matches none.`,
 		Example: `  broker queues dead retry resize images:4:17:1798268895947
   broker queues dead retry resize --error 'timeout after *' --dry-run
   broker queues dead retry resize --all`,
@@ -41,25 +42,20 @@ func (a commands) deadDiscardCommand() *cobra.Command {
 		Long: `Give up on dead jobs, selected by id, by --error or with --all. Their letters are
 no longer listed or counted, but stay in their topic, unless it has a retention.
 
-It counts the letters and asks first. Exits with 1 if an id or --error matches
-no letter.`,
+It counts the letters and asks first. Without a terminal, it needs --yes. Exits
+with 1 if an id or --error matches no letter.`,
 		Example: "  broker queues dead discard resize --error 'corrupt image'",
 	}
 	return a.withLetterAction(c, &core.DeadLetterAction{Discard: true})
 }
 
-// withLetterAction completes c as a command that plans an action and performs it. A discard asks first.
+// withLetterAction completes c as a command that plans an action, asks, and performs it.
 func (a commands) withLetterAction(c *cobra.Command, action *core.DeadLetterAction) *cobra.Command {
 	var f letterFlags
 	f.register(c)
 	c.Flags().BoolVar(&action.All, "all", false, "select all open letters")
 	dryRun := c.Flags().Bool("dry-run", false, "only print what would be done")
-	var yes bool
-	if action.Discard {
-		command.YesFlag(c, &yes)
-	} else {
-		command.UnusedYesFlag(c)
-	}
+	yes := c.Flags().BoolP("yes", "y", false, "do not ask for confirmation")
 	c.Args = cobra.MinimumNArgs(1)
 	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
 		if action.DeadLetterQuery, err = f.query(c, args); err != nil {
@@ -69,7 +65,7 @@ func (a commands) withLetterAction(c *cobra.Command, action *core.DeadLetterActi
 			return command.Usagef(c, "select letters by id, with --error, or else with --all")
 		}
 		run := letterAction{Env: a.Env, client: client, action: *action, asJSON: f.asJSON}
-		return run.run(ctx, *dryRun, yes)
+		return run.run(ctx, *dryRun, *yes)
 	})
 	return c
 }
@@ -106,7 +102,7 @@ func (r *letterAction) run(ctx context.Context, dryRun, yes bool) error {
 		return errors.Join(r.print(&plan), incomplete, skipError(&plan))
 	}
 
-	if r.action.Discard {
+	if r.action.Discard || r.CanAsk() { // a retry destroys nothing, so a script need not confirm it
 		if err := r.Confirm(ctx, yes, summarize(&plan, queue)+" Continue?"); err != nil {
 			return err
 		}
