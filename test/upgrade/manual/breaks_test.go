@@ -21,7 +21,8 @@ var breaks = []intendedBreak{
 	{"TestPackages/guides/key-order.md", "Set `ring`", edit{"docs/streams/key-order.md", "create parcels", "create parcels --partitioner ring"}},
 	{"TestPackages/guides/consuming.md", "Set `ring`", edit{"docs/streams/consuming.md", "topics create parcels", "topics create parcels --partitioner ring"}},
 	{"TestPackages/guides/producing.md", "Set `ring`", edit{"docs/streams/producing.md", "prints: 11 0", "prints: 7 0"}},
-	{"TestCommandsOfThePages/http.md", "Set `ring`", edit{"docs/reference/http.md", `1073741824}`, `1073741824,"partitioner":"murmur2"}`}},
+	{"TestCommandsOfThePages/http.md/brokers", "Set `ring`", edit{"docs/reference/http.md", `1073741824}`, `1073741824,"partitioner":"murmur2"}`}},
+	{"TestCommandsOfThePages/queues.md/brokers", "add `--yes`", edit{"docs/jobs/queues.md", `jobs cancel resize "$id"`, `jobs cancel resize "$id" --yes`}},
 }
 
 type intendedBreak struct {
