@@ -80,7 +80,7 @@ func TestCatchUpObeysTheRate(t *testing.T) {
 	c.Stop(t, 1)
 	c.WaitServing(t, time.Minute)
 	writeEvenly(t, c, partitions/2)
-	if awaitOutput(t, c, "repair --rate 2KiB", "older release: 1") {
+	if awaitOutput(t, c, "repair --rate 2KiB", "unreachable: 1") {
 		t.Error("a rate change succeeds without broker 1")
 	}
 	c.Start(t, 1)

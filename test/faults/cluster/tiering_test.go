@@ -147,7 +147,7 @@ func (c *tiered) checkReads(group string) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for _, b := range c.Live() {
-		harness.Eventually(t, time.Minute, "the archive is readable", func() bool { return c.read(b, "from=earliest").Status == http.StatusOK })
+		harness.Eventually(t, time.Minute, "the archive is readable", func() bool { return c.read(b, "").Status == http.StatusOK })
 		if start := b.Topic(t, tieredTopic).Logs[0].Start; start > c.offsets[0] {
 			t.Errorf("%s reports the start %d", b.Host, start)
 		}
