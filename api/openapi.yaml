@@ -851,7 +851,7 @@ paths:
             List only this state; by default, all unfinished jobs. `retrying` selects the unfinished jobs that have
             failed before. `running`, `delayed` and `completed` stand for `leased`, `waiting` and `acked`.
             `all` selects every job, and `recent` those whose deliveries ended last, newest first.
-          schema: { type: string, examples: [ready, leased, waiting, blocked, held, retrying, acked, canceled, dead, all, recent] }
+          schema: { type: string, examples: [ready, leased, waiting, blocked, held, retrying, acked, canceled, replaced, dead, all, recent] }
         - { name: topic, in: query, description: List only this topic., schema: { type: string } }
         - { name: after, in: query, description: "The `next` of the previous page, or the id of the last job.", schema: { type: string } }
         - { name: limit, in: query, description: Maximum number of jobs., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
@@ -5945,7 +5945,7 @@ components:
           minimum: 0
           maximum: 256
           description: >-
-            Leased jobs with the same key, per partition. 0 or absent is unlimited. It excludes `ordering: key`.
+            Leased jobs with the same key, per partition. 0 or absent is unlimited. It requires `ordering: none`.
         maxRate:
           type: string
           description: >-
@@ -5954,7 +5954,12 @@ components:
         retryDelay: { type: string, description: The wait after the first nack. It doubles with each delivery. }
         retryDelayMax: { type: string, description: The longest such wait. }
         deadLetterTopic: { type: string, description: "Created on first use. If it is empty, dead records are dropped and counted." }
-        ordering: { type: string, enum: [none, key], description: "With `key`, a record waits until the earlier ones of its key are settled." }
+        ordering:
+          type: string
+          enum: [none, key, latest]
+          description: >-
+            With `key`, a record waits until the earlier ones of its key are settled. With `latest`, a key also runs one
+            job at a time, but a later job replaces the earlier ones that are not running. `latest` needs feature level 9.
         delays: { type: boolean, description: Honor the record headers `skein-delay` and `skein-deliver-at`. }
         filter: { type: array, maxItems: 16, items: { type: string }, description: "Required headers, each `NAME` or `NAME=VALUE`. Other records are skipped." }
         push: { type: string, description: The name of a webhook in webhooks-file that receives the records. }
@@ -6004,6 +6009,7 @@ components:
         dead: { type: integer, format: int64 }
         lost: { type: integer, format: int64, description: Records that were deleted from the topic before they were settled. }
         canceled: { type: integer, format: int64, description: Jobs that were canceled or purged. }
+        replaced: { type: integer, format: int64, description: "Jobs that were skipped for a later one of their key, with `ordering: latest`." }
         resolved: { type: integer, format: int64, description: "The part of `dead` whose letters were retried or discarded through this queue's routes. A failure can leave it too low." }
         lostAt: { $ref: "#/components/schemas/Time", description: When `lost` last grew. }
         stuckDeadLetters: { type: integer, description: Dead letters that could not be written yet. }
@@ -6078,7 +6084,7 @@ components:
             `waiting` is for a delay or a retry, `blocked` behind an earlier job of its key, and `held` by a
             transaction. `settled` means finished or skipped, with an outcome that the queue does not know.
           type: string
-          enum: [ready, leased, waiting, blocked, held, acked, canceled, dead, settled]
+          enum: [ready, leased, waiting, blocked, held, acked, canceled, replaced, dead, settled]
         deliveries: { type: integer, minimum: 0 }
         since: { type: string, format: date-time, description: "When it was stored, or the end of its delay." }
         due: { type: string, format: date-time, description: When its lease or its wait ends. }

@@ -75,6 +75,7 @@ func ParseJobID(text string) (JobID, error) {
 const (
 	StateBlocked  QueueState = "blocked" // by an earlier job of its key
 	StateCanceled QueueState = "canceled"
+	StateReplaced QueueState = "replaced" // skipped for a later job of its key
 	StateAcked    QueueState = "acked"
 	StateSettled  QueueState = "settled" // finished or skipped, with an outcome that is no longer known
 
@@ -87,7 +88,7 @@ const (
 
 // IsFinished reports whether a job in this state does not run again unless it is retried.
 func (s QueueState) IsFinished() bool {
-	return s == StateAcked || s == StateDead || s == StateCanceled || s == StateSettled
+	return s == StateAcked || s == StateDead || s == StateCanceled || s == StateReplaced || s == StateSettled
 }
 
 // IsRunning reports whether a worker or its transaction has a job in this state.
@@ -97,7 +98,8 @@ func (s QueueState) IsRunning() bool { return s == StateLeased || s == StateHeld
 // and other job queues use. The empty state selects all unfinished jobs.
 func ParseJobState(text string) (QueueState, error) {
 	switch state := QueueState(strings.ToLower(strings.TrimSpace(text))); state {
-	case "", StateReady, StateLeased, StateWaiting, StateHeld, StateBlocked, StateRetrying, StateDead, StateCanceled, StateAcked, StateAll, StateRecent:
+	case "", StateReady, StateLeased, StateWaiting, StateHeld, StateBlocked, StateRetrying, StateDead, StateCanceled, StateReplaced, StateAcked,
+		StateAll, StateRecent:
 		return state, nil
 	case "delayed":
 		return StateWaiting, nil
@@ -108,7 +110,7 @@ func ParseJobState(text string) (QueueState, error) {
 	case "completed":
 		return StateAcked, nil
 	}
-	return "", fmt.Errorf("%w state %.50q: must be ready, leased, waiting, held, blocked, retrying, dead, canceled, acked, recent or all", ErrInvalid, text)
+	return "", fmt.Errorf("%w state %.50q: must be ready, leased, waiting, held, blocked, retrying, dead, canceled, replaced, acked, recent or all", ErrInvalid, text)
 }
 
 // Job is a record as one queue sees it. Of a finished job, the ledger knows only the state. The other

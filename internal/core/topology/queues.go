@@ -79,6 +79,8 @@ func DelayEnd(name string, value []byte, arrived int64) int64 {
 const (
 	OrderingNone = "none"
 	OrderingKey  = "key"
+	// OrderingLatest is key order in which a later job of a key replaces those that are not running (Q17).
+	OrderingLatest = "latest"
 )
 
 // Bounds of QueueSettings.
@@ -171,7 +173,7 @@ func (s QueueSettings) Patched(patch []byte, defaults QueueSettings) (QueueSetti
 		case "deadLetterTopic":
 			ok, allowed = set(&s.DeadLetterTopic, v, defaults.DeadLetterTopic), "a topic name"
 		case "ordering":
-			ok, allowed = set(&s.Ordering, v, defaults.Ordering), `"none" or "key"`
+			ok, allowed = set(&s.Ordering, v, defaults.Ordering), `"none", "key" or "latest"`
 		case "delays":
 			ok, allowed = set(&s.Delays, v, defaults.Delays), "true or false"
 		case "filter":
@@ -213,12 +215,12 @@ func (s *QueueSettings) Check() error {
 		return err
 	case s.MaxLeased < 1 || s.MaxLeased > MaxQueueEntries:
 		return fmt.Errorf("%w maxLeased %d: must be between 1 and %d", ErrInvalid, s.MaxLeased, MaxQueueEntries)
-	case s.Ordering != OrderingNone && s.Ordering != OrderingKey:
-		return fmt.Errorf(`%w ordering %.100q: must be "none" or "key"`, ErrInvalid, s.Ordering)
+	case s.Ordering != OrderingNone && !s.KeepsKeyOrder():
+		return fmt.Errorf(`%w ordering %.100q: must be "none", "key" or "latest"`, ErrInvalid, s.Ordering)
 	case s.MaxPerKey < 0 || s.MaxPerKey > maxPerKey:
 		return fmt.Errorf("%w maxPerKey %d: must be between 1 and %d, or 0 for no limit", ErrInvalid, s.MaxPerKey, maxPerKey)
-	case s.MaxPerKey > 0 && s.Ordering == OrderingKey:
-		return fmt.Errorf(`%w maxPerKey %d: cannot be combined with ordering "key", which runs one job per key`, ErrInvalid, s.MaxPerKey)
+	case s.MaxPerKey > 0 && s.KeepsKeyOrder():
+		return fmt.Errorf("%w maxPerKey %d: cannot be combined with ordering %q, which runs one job per key", ErrInvalid, s.MaxPerKey, s.Ordering)
 	case len(s.Filter) > maxFilters || slices.ContainsFunc(s.Filter, badFilter):
 		return fmt.Errorf("%w filter: must be at most %d headers of 1 to %d bytes", ErrInvalid, maxFilters, maxFilterBytes)
 	case slices.ContainsFunc(s.Filter, s.neverMatches):
@@ -234,6 +236,19 @@ func (s *QueueSettings) Check() error {
 		retries.DeadLetterTopic = DeadLetterCycleTopic // any valid name
 	}
 	return retries.Check()
+}
+
+// KeepsKeyOrder reports whether the jobs of a key run one at a time, and never after a later one (Q6).
+func (s *QueueSettings) KeepsKeyOrder() bool {
+	return s.Ordering == OrderingKey || s.Ordering == OrderingLatest
+}
+
+// CheckLevel returns ErrConflict if a cluster at the given feature level cannot have a queue with s.
+func (s *QueueSettings) CheckLevel(level FeatureLevel) error {
+	if s.Ordering != OrderingLatest {
+		return nil
+	}
+	return RequireLevel(level, Level9, `a queue with ordering "latest"`)
 }
 
 // neverMatches recognizes a comparison or an alternative, which would silently skip every record.
@@ -308,6 +323,8 @@ type QueueCounts struct {
 	Lost  int64 `json:"lost"` // offsets that were deleted from the topic before they were settled
 	// Canceled includes the purged jobs.
 	Canceled int64 `json:"canceled"`
+	// Replaced counts the jobs that were skipped for a later one of their key (Q17).
+	Replaced int64 `json:"replaced"`
 	// Resolved is the part of Dead whose letters were retried or discarded. It can be too low.
 	Resolved int64 `json:"resolved,omitempty"`
 	// LostAt is when Lost last grew.
@@ -329,6 +346,7 @@ func (c *QueueCounts) Add(o *QueueCounts) {
 	c.StuckDeadLetters, c.DeadLetterError = c.StuckDeadLetters+o.StuckDeadLetters, max(c.DeadLetterError, o.DeadLetterError)
 	c.Runnable += o.Runnable
 	c.Canceled += o.Canceled
+	c.Replaced += o.Replaced
 	c.Resolved += o.Resolved
 	c.Estimated = c.Estimated || o.Estimated
 	c.RetentionUsed = max(c.RetentionUsed, o.RetentionUsed)

@@ -27,7 +27,7 @@ type RunOutcome struct {
 
 var runStatesWorstFirst = []QueueState{
 	StateDead, StateRetrying, RunUnknown, StateBlocked, StateReady, StateWaiting, StateLeased, StateHeld,
-	StateCanceled, RunGone, StateAcked, StateSettled,
+	StateCanceled, RunGone, StateAcked, StateReplaced, StateSettled,
 }
 
 // State returns the job's worst state in any queue, or the empty state if no queue has it.
