@@ -11,7 +11,7 @@
 #   --targets A,B   build only these targets of .goreleaser.yaml, such as linux_amd64,linux_arm64
 #   --plain-http    connect to the registry without TLS
 #
-# "Building a release" in CONTRIBUTING.md lists the tools that it needs.
+# RELEASING.md lists the tools that it needs.
 set -euo pipefail
 umask 022 # the image's user must be able to read its files
 
@@ -69,7 +69,7 @@ check_tools() {
   for tool in git go goreleaser syft buildah helm oras npm pip; do
     command -v "$tool" >/dev/null || missing+=("$tool")
   done
-  ((${#missing[@]} == 0)) || fail "not in PATH: ${missing[*]}; see \"Building a release\" in CONTRIBUTING.md"
+  ((${#missing[@]} == 0)) || fail "not in PATH: ${missing[*]}; see RELEASING.md"
 }
 
 # Uploading an unreferenced blob finds a wrong address or a missing login before the long build.
