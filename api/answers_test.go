@@ -533,7 +533,7 @@ func (s *session) upkeep() {
 		{sum, topics + "/0/sum?from=5&to=0", nil, "", 400, "must be from 5 to"},
 		{sum, topics + "/x/sum", nil, "", 400, "non-negative integer"},
 		{sum, "/v1/brokers/0/logs/orders/0/sum", nil, "", 400, "must be a UUID"},
-		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":8`},
+		{"POST /v1/cluster/upgrade", "", nil, "", 200, `"active":9`},
 		{"PUT /v1/cluster/repair-rate", "", json, `{"bytesPerSecond":1048576}`, 200, `"confirmed":[0]`},
 		{"PUT /v1/cluster/repair-rate", "", json, `{"bytesPerSecond":5}`, 400, "must be from 1024"},
 		{"PUT /v1/cluster/repair-rate", "", json, `{}`, 400, "bytesPerSecond is required"},

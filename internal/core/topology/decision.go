@@ -63,6 +63,9 @@ type Decision struct {
 	// Importing lists the topics that are exempt. See RecordsEnd.
 	Margin    Offset      `json:"margin,omitempty"`
 	Importing []uuid.UUID `json:"importing,omitempty"`
+	// DeferredMargin is the margin of a recovery, which the topics in Importing have not skipped yet
+	// (O17). Below Level9, a recovery stores neither field.
+	DeferredMargin Offset `json:"deferredMargin,omitempty"`
 
 	// Pruned is set if generations between Closes and Next were removed from the history (O13).
 	Pruned bool `json:"pruned,omitempty"`
