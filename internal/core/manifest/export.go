@@ -38,6 +38,8 @@ type Export struct {
 	Next    int                   `json:"next"` // ExportBuckets on the last page
 	// Coverage is a digest of the Topics of all buckets. Pages fit together only if they have the same.
 	Coverage string `json:"coverage,omitempty"`
+	// Withheld counts the groups that use a selected topic, and that the caller may not describe.
+	Withheld int `json:"withheld,omitempty"`
 }
 
 // Bucket has all items of a part whose names have one hash.
@@ -69,4 +71,14 @@ type TopicOffsets struct {
 	Topic   string     `json:"topic"`
 	Offsets [][2]int64 `json:"offsets,omitempty"` // pairs of a partition and its offset
 	Retries int        `json:"retries,omitempty"` // records that await redelivery
+	// Pending lists those records. It is incomplete if it has fewer than Retries.
+	Pending []PendingRetry `json:"pending,omitempty"`
+	// Consumed means that a consumer of this cluster committed one of the offsets. An Export does not say.
+	Consumed bool `json:"consumed,omitempty"`
+}
+
+// PendingRetry is an unsettled Retry with its partition.
+type PendingRetry struct {
+	Partition topology.Partition `json:"partition"`
+	Retry
 }
