@@ -26,12 +26,20 @@ var errBadToken = &core.RejectedToken{
 	Reason:    "unknown",
 }
 
+var errFeedOnly = &core.RejectedToken{
+	Rejection: fmt.Errorf("%w: a feed token is valid only for the stream of its topic", topology.ErrUnauthenticated),
+	Reason:    "feed",
+}
+
 type authenticator struct {
 	store     *store
 	superuser superuser
 	logins    *logins
 	issuer    Issuer
 	jwts      cache[digest, verifiedJWT]
+
+	feedKeys cache[digest, []byte]
+	feeds    cache[digest, verifiedFeed] // by the hash of the token
 
 	localSessions cache[string, apiToken] // by ID
 
@@ -54,6 +62,8 @@ func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (
 		return "", nil
 	case hasPassword:
 		return a.password(ctx, cr)
+	case strings.HasPrefix(cr.Token, core.FeedTokenPrefix):
+		return "", errFeedOnly
 	case strings.HasPrefix(cr.Token, tokenPrefix+localSessionPrefix):
 		t, _ := a.localSessions.get(tokenID(cr.Token))
 		return a.tokenPrincipal(t, cr.Token)

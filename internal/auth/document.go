@@ -24,7 +24,8 @@ type document struct {
 
 	// Unreviewed means that later changes may be lost.
 	Unreviewed bool `json:"unreviewed,omitempty"`
-	// DecoySeed lets all brokers derive the same SCRAM salt for an unknown user.
+	// DecoySeed lets all brokers derive the same SCRAM salt for an unknown user, and the same key for
+	// feed tokens.
 	DecoySeed []byte `json:"decoySeed,omitempty"`
 	// Revoked has the IDs of the managed tokens that were revoked last, oldest first.
 	Revoked []string `json:"revokedTokens,omitempty"`

@@ -30,13 +30,18 @@ const (
 
 func (t apiToken) isOwn() bool { return strings.HasPrefix(t.ID, ownPrefix) }
 
+// isShortLivedToken reports whether secret is that of an own token or a console session.
+func isShortLivedToken(secret string) bool {
+	return strings.HasPrefix(secret, tokenPrefix+ownPrefix) || strings.HasPrefix(secret, tokenPrefix+sessionPrefix)
+}
+
 // CreateOwnToken implements core.SecurityAdmin. A stolen own token cannot prolong itself.
 func (m manager) CreateOwnToken(ctx context.Context, c core.Caller, description string, ttl time.Duration) (core.TokenInfo, string, error) {
 	user, isUser := strings.CutPrefix(c.Principal, userPrefix)
 	err := cmp.Or(m.admit(c), checkText("description", description, 0, maxOwnDescriptionBytes))
 	switch {
 	case err != nil:
-	case !isUser, c.Login == nil, strings.HasPrefix(c.Login.Token, tokenPrefix+ownPrefix), strings.HasPrefix(c.Login.Token, tokenPrefix+sessionPrefix):
+	case !isUser, c.Login == nil, isShortLivedToken(c.Login.Token):
 		err = fmt.Errorf("%w: creating a token needs a password, or an API token from an administrator", topology.ErrForbidden)
 	case ttl < 0 || ttl > maxOwnTokenTTL:
 		err = fmt.Errorf("%w: a ttl above %s needs alter on the cluster", topology.ErrForbidden, units.FormatDuration(maxOwnTokenTTL))

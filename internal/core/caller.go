@@ -18,6 +18,8 @@ type Caller struct {
 	// Login holds the credentials that Principal came from, so that a change to the accounts can
 	// verify them again. It is nil for in-process callers, proxied requests and produce fast paths.
 	Login *Credentials
+	// Feed is set if the client has presented a feed token. Only the route of a stream admits one.
+	Feed *FeedScope
 	// Conn is the client's connection, or nil.
 	Conn Conn
 	// Via is the broker that proxied the request, or nil if the client contacted this broker.

@@ -200,6 +200,9 @@ type SecurityAdmin interface {
 	// CreateOwnToken is CreateToken for a user who may not manage accounts. The token is short-lived,
 	// ends with the credentials that created it, and cannot create tokens.
 	CreateOwnToken(ctx context.Context, c Caller, description string, ttl time.Duration) (_ TokenInfo, secret string, _ error)
+	// CreateFeedToken returns a token for one feed, and stores nothing. It ends with the caller's
+	// credentials, and with its permission to read the topic. Package access sets scope.TopicID.
+	CreateFeedToken(ctx context.Context, c Caller, scope FeedScope, ttl time.Duration) (FeedToken, error)
 	// CreateSQSKey is CreateToken for a token that only signs SQS requests.
 	CreateSQSKey(ctx context.Context, c Caller, user, description string, ttl time.Duration) (TokenInfo, SQSKey, error)
 	// ImportToken creates a token with a given secret. If the user has that token, it sets its expiry and

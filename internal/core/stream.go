@@ -65,6 +65,8 @@ type StreamRequest struct {
 	// that share a reader read with the one, and then select their records with the other.
 	Filter     RecordFilter
 	Unfiltered Encoding
+	// MaySend, unless nil, has the last word on each encoded record, whichever broker has filtered it.
+	MaySend func(data []byte) bool
 
 	// With a group.
 	Group      string

@@ -48,7 +48,7 @@ func (leakyAccounts) CreateSQSKey(context.Context, core.Caller, string, string, 
 
 func TestAuditNamesAnSQSKeyOnlyByItsTokenID(t *testing.T) {
 	g := newTestGuard(allow("alter", "cluster", ""))
-	_, _, _ = securityAdmin{g.Guard, leakyAccounts{}}.CreateSQSKey(t.Context(), alice, "bob", "", time.Hour)
+	_, _, _ = securityAdmin{g: g.Guard, next: leakyAccounts{}}.CreateSQSKey(t.Context(), alice, "bob", "", time.Hour)
 	random := strings.Repeat("R", 26)
 	for _, accessKeyID := range []string{"SKABCDEFGHIJKLMNOP" + random, "s3cret"} {
 		g.LoginFailed(core.Credentials{Signature: &core.SignatureV4{AccessKeyID: accessKeyID}}, core.ErrBadAccessKey)
@@ -66,7 +66,7 @@ func TestAuditNamesAnSQSKeyOnlyByItsTokenID(t *testing.T) {
 
 func TestAuditOmitsSecrets(t *testing.T) {
 	g := newTestGuard(allow("alter", "cluster", ""))
-	admin := securityAdmin{g.Guard, leakyAccounts{}}
+	admin := securityAdmin{g: g.Guard, next: leakyAccounts{}}
 	_ = admin.PutUser(t.Context(), alice, "bob", "s3cret")
 	_ = admin.RevokeToken(t.Context(), alice, "s3cret")
 	_, _, _ = admin.CreateToken(t.Context(), alice, "bob", "", time.Hour)

@@ -78,7 +78,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		TopicAdmin:    topicAdmin{g, b.TopicAdmin},
 		GroupAdmin:    groupAdmin{g, b.GroupAdmin, b.Fetcher},
 		ClusterAdmin:  clusterAdmin{g, b.ClusterAdmin},
-		SecurityAdmin: securityAdmin{g, b.SecurityAdmin},
+		SecurityAdmin: securityAdmin{g, b.SecurityAdmin, b.Fetcher},
 	}
 }
 

@@ -11,8 +11,9 @@ import (
 )
 
 type securityAdmin struct {
-	g    *Guard
-	next core.SecurityAdmin
+	g      *Guard
+	next   core.SecurityAdmin
+	topics core.Fetcher
 }
 
 // authorizeList permits a caller who has alter on the cluster, or the narrower permission that Kafka
@@ -91,6 +92,19 @@ func (w securityAdmin) CreateOwnToken(ctx context.Context, c core.Caller, descri
 	info, secret, err := w.next.CreateOwnToken(ctx, c, description, ttl)
 	w.g.audit.changed(c, "create-token", strings.TrimPrefix(c.Principal, "User:"), info, err)
 	return info, secret, err
+}
+
+// CreateFeedToken is audited like a read, only if it is denied: it changes nothing, and runs for each visitor.
+func (w securityAdmin) CreateFeedToken(ctx context.Context, c core.Caller, scope core.FeedScope, ttl time.Duration) (core.FeedToken, error) {
+	if err := w.g.authorizeRead(c, scope.Topic); err != nil {
+		return core.FeedToken{}, err
+	}
+	t, err := w.topics.FindTopic(ctx, c, scope.Topic)
+	if err != nil {
+		return core.FeedToken{}, err
+	}
+	scope.TopicID = t.ID
+	return w.next.CreateFeedToken(ctx, c, scope, ttl)
 }
 
 func (w securityAdmin) CreateSQSKey(ctx context.Context, c core.Caller, user, description string, ttl time.Duration) (core.TokenInfo, core.SQSKey, error) {
