@@ -171,6 +171,8 @@ const (
 	SkipNoCopy       SkipReason = "no-copy"      // likewise, but no copy can be produced
 	SkipUnsubscribed SkipReason = "unsubscribed" // the queue does not read the job's topic
 	SkipUnverified   SkipReason = "unverified"   // see DeadLetter.Verified
+	// SkipMaybeStale means that the queue cannot tell whether the job is still the latest of its key (Q17).
+	SkipMaybeStale SkipReason = "maybe-stale"
 )
 
 // SkippedLetter is a letter that a retry has left open.
