@@ -43,7 +43,7 @@ func (e *Exporter) Export(ctx context.Context, c core.Caller, r manifest.ExportR
 		return nil, err
 	}
 	all := new(buckets)
-	page := &manifest.Export{Level: e.FeatureLevel()}
+	page := &manifest.Export{Level: topology.BaseLevel}
 	switch r.Part {
 	case manifest.ExportTopics:
 		e.addRevisions(c, r, all)
@@ -178,6 +178,7 @@ func (e *Exporter) addJobs(ctx context.Context, c core.Caller, r manifest.Export
 		if slices.ContainsFunc(q.Topics, isCovered) {
 			b := all.of(q.Name)
 			b.Queues = append(b.Queues, q)
+			page.Level = max(page.Level, levelOf(&q.Queue))
 		}
 	}
 	slices.SortFunc(schedules, func(a, b core.Schedule) int { return cmp.Compare(a.Name, b.Name) })

@@ -203,10 +203,26 @@ func TestGroupsArriveInPages(t *testing.T) {
 	}
 }
 
-func TestExportStatesTheLevel(t *testing.T) {
-	page, err := exporterOf(storedGroups{}, storedGroups{}).Export(t.Context(), core.Caller{}, manifest.ExportRequest{Part: manifest.ExportJobs})
-	if err != nil || page.Level != topology.LatestLevel {
-		t.Errorf("got %+v, %v", page, err)
+// orderedQueue is the only queue of a source.
+type orderedQueue struct {
+	Queues
+	queue topology.Queue
+}
+
+func (q orderedQueue) Definitions(context.Context) ([]manifest.Queue, error) {
+	return []manifest.Queue{{Queue: q.queue}}, nil
+}
+
+func TestExportAsksOnlyForTheLevelThatItsQueuesNeed(t *testing.T) {
+	for ordering, want := range map[string]topology.FeatureLevel{topology.OrderingKey: topology.BaseLevel, topology.OrderingLatest: topology.Level9} {
+		queue := topology.Queue{Name: "q", Topics: []string{"t"}}
+		queue.Ordering = ordering
+		e := exporterOf(storedGroups{}, storedGroups{})
+		e.Queues = orderedQueue{queue: queue}
+		page, err := e.Export(t.Context(), core.Caller{}, manifest.ExportRequest{Part: manifest.ExportJobs})
+		if err != nil || page.Level != want {
+			t.Errorf("ordering %s: got %+v, %v; want level %d", ordering, page, err, want)
+		}
 	}
 }
 

@@ -56,6 +56,16 @@ func (e *Exporter) checkJoined() error {
 	return topology.RequireLevel(e.FeatureLevel(), topology.BaseLevel, "an export for a link")
 }
 
+// levelOf returns the lowest level at which a standby can hold q. An export asks for no higher one, so
+// that two sites can be upgraded in either order.
+func levelOf(q *topology.Queue) topology.FeatureLevel {
+	level := topology.BaseLevel
+	for q.CheckLevel(level) != nil {
+		level++
+	}
+	return level
+}
+
 // LeaderOf returns the broker that can serve r. For an unknown topic, that is the leader of its name.
 func (e *Exporter) LeaderOf(c core.Caller, r manifest.LedgersRequest) (topology.Ordinal, error) {
 	t, err := e.topicOf(c, r)
@@ -105,7 +115,10 @@ func (e *Exporter) Ledgers(ctx context.Context, c core.Caller, r manifest.Ledger
 			return nil, err
 		}
 	}
-	ledgers.Level = e.FeatureLevel()
+	ledgers.Level = topology.BaseLevel
+	for _, l := range ledgers.Queues {
+		ledgers.Level = max(ledgers.Level, levelOf(&l.Queue))
+	}
 	ledgers.Queues = slices.DeleteFunc(ledgers.Queues, func(l manifest.Ledger) bool { return l.State == nil && l.Change == nil })
 	return ledgers, nil
 }
