@@ -202,6 +202,10 @@ func (w *writer) remove(ctx context.Context, name string, id uuid.UUID) (result,
 		}
 		t = *live
 		t.State, t.Updated = topology.TopicDeleted, w.cfg.now()
+		// A tombstone is always small, so that no feature level prevents a deletion.
+		t.Margins = nil
+		t.ImportEnds = nil
+		t.KeyOrder = nil
 		return &t, nil
 	})
 	if err != nil {

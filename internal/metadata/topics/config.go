@@ -91,6 +91,8 @@ type Config struct {
 	Partitions func() int
 	// Brokers returns the size of the cluster; nil means 1.
 	Brokers func() int
+	// FeatureLevel returns the active level; nil means topology.BaseLevel.
+	FeatureLevel func() topology.FeatureLevel
 	// CheckAutoCreate, if set, returns why Ensure must not create a name, as a topology.ErrUnknownTopic.
 	CheckAutoCreate func(name string) error
 	// PartitionsAdded, if set, is called once Lookup shows that a topic has grown. It must not block.
@@ -136,6 +138,9 @@ func (c *Config) setDefaults() error {
 	}
 	if c.Brokers == nil {
 		c.Brokers = func() int { return 1 }
+	}
+	if c.FeatureLevel == nil {
+		c.FeatureLevel = func() topology.FeatureLevel { return topology.BaseLevel }
 	}
 	c.Defaults.Partitioner = cmp.Or(c.Defaults.Partitioner, topology.PartitionerMurmur2)
 	c.Defaults.Config = c.Defaults.Config.Over(topology.TopicConfig{

@@ -16,6 +16,7 @@
 //  5. localdb stores each change together with the applied offset, so replay resumes after a crash.
 //  6. A topic's data is dropped only after its deletion is known, never because it is absent.
 //  7. A topic keeps its name, unless it is a mirror that is retired (T10).
+//  8. Every broker can store every record that is committed, whatever its size (size.go).
 //
 // Catalogue is the API. Its parts share only the immutable Config, and use only parts above them:
 //

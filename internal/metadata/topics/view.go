@@ -14,8 +14,9 @@ import (
 
 // Keys of the view in localdb.
 //
-//	t/v/<name>             the live topic of that name, JSON of an entry
-//	t/d/<id:16>            the record that deleted the topic of that id, JSON of an entry
+//	t/v/<name>             the live topic of that name, JSON of a storedEntry
+//	t/d/<id:16>            the record that deleted the topic of that id, JSON of a storedEntry
+//	t/p/<id:16><part:2>    a part of the JSON of a large entry
 //	t/a/<partition:2>      the applied offset of that partition of the log:8
 //	t/f/<partition:2>      the floor of that partition:8
 //	t/k                    JSON of a departureRecord
@@ -24,6 +25,7 @@ import (
 const (
 	livePrefix      = "t/v/"
 	tombstonePrefix = "t/d/"
+	partPrefix      = "t/p/"
 	appliedPrefix   = "t/a/"
 	floorPrefix     = "t/f/"
 	departuresKey   = "t/k"
@@ -60,7 +62,7 @@ var errNotLoaded = fmt.Errorf("%w: the topics are not loaded yet", topology.ErrU
 func (v *view) loadEntries() error {
 	scan := func(prefix, describeKey string, add func(*entry)) error {
 		return v.cfg.KV.Scan([]byte(prefix), func(key, value []byte) error {
-			e, err := decodeEntry(value)
+			e, err := readEntry(v.cfg.KV, value)
 			if err != nil {
 				return fmt.Errorf(describeKey+": %w", key[len(prefix):], err)
 			}
@@ -120,7 +122,21 @@ func (v *view) merge(ctx context.Context, e *entry) error {
 func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
 	imported := d.live != nil && d.live.Import.State != "" // its state decides on the margin after a power loss (O21)
 	fenced := d.live != nil && d.live.KeyOrder != nil      // a growth relies on what this broker has seen (T7)
-	err := v.cfg.KV.Update(imported || fenced, func(put func(key, value []byte), del func(key []byte)) {
+	oldParts, err := partKeysOf(v.cfg.KV, d.removed, d.live, d.tombstone)
+	if err != nil {
+		return err
+	}
+	err = v.cfg.KV.Update(imported || fenced, func(put func(key, value []byte), del func(key []byte)) {
+		putEntry := func(key []byte, e *entry) {
+			value, parts := encodeEntry(e)
+			put(key, value)
+			for i, part := range parts {
+				put(partKey(e.ID, i), part)
+			}
+		}
+		for _, key := range oldParts {
+			del(key)
+		}
 		if d.removed != nil {
 			del(liveKey(d.removed.Name))
 		}
@@ -128,10 +144,10 @@ func (v *view) commit(p *partition, d delta, applied topology.Offset) error {
 			del(liveKey(d.renamed.Name))
 		}
 		if d.live != nil {
-			put(liveKey(d.live.Name), mustMarshal(d.live))
+			putEntry(liveKey(d.live.Name), d.live)
 		}
 		if d.tombstone != nil {
-			put(tombstoneKey(d.tombstone.ID), mustMarshal(d.tombstone))
+			putEntry(tombstoneKey(d.tombstone.ID), d.tombstone)
 		}
 		if applied != p.applied {
 			put(offsetKey(appliedPrefix, p.id), binary.BigEndian.AppendUint64(nil, uint64(applied)))
@@ -205,11 +221,18 @@ func (v *view) forget(p *partition, floor topology.Offset) error {
 	if err := v.cfg.Data.Forget(ids); err != nil {
 		return err
 	}
+	parts, err := partKeysOf(v.cfg.KV, expired...)
+	if err != nil {
+		return err
+	}
 	// A stale local copy of the log must not create those topics again.
 	applied := max(p.applied, floor)
-	err := v.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
+	err = v.cfg.KV.Update(false, func(put func(key, value []byte), del func(key []byte)) {
 		for _, e := range expired {
 			del(tombstoneKey(e.ID))
+		}
+		for _, key := range parts {
+			del(key)
 		}
 		put(offsetKey(floorPrefix, p.id), binary.BigEndian.AppendUint64(nil, uint64(floor)))
 		put(offsetKey(appliedPrefix, p.id), binary.BigEndian.AppendUint64(nil, uint64(applied)))
