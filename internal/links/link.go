@@ -233,7 +233,7 @@ func (l *link) openMirror(t topology.Topic, p topology.Partition) (*mirror, erro
 		return nil, err
 	}
 	m := &mirror{topic: part.Topic, index: part.Index, generation: part.Generation, part: part, broker: noBroker, end: part.Committed()}
-	m.isRecovered = l.s.deferredMargins(&t)[p] > 0
+	m.isRecovered = l.s.deferredMargin(&t, p) > 0
 	// Earlier leaders knew more. The newest record is all that is left of it.
 	m.foreign = newest
 	m.caughtUp = caughtUpBound(&t, newest)

@@ -65,8 +65,8 @@ type Config struct {
 	Self    topology.Ordinal
 	Cluster Cluster
 	Ring    call.Ring
-	// Generations returns the committed generations, which include all forced ones (O13).
-	Generations func() []topology.Generation
+	// Recoveries returns the decisions that an operator has forced (O17).
+	Recoveries func() []topology.Decision
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
 	ReadLog      func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	FeatureLevel func() topology.FeatureLevel

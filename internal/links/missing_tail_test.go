@@ -25,7 +25,7 @@ func TestNewLeaderTakesItsTimesFromTheWholeLog(t *testing.T) {
 	log := &uncopiedLog{err: topology.ErrUnavailable}
 	l, _ := idleLink(source.Link{})
 	l.s.cfg.Importer, l.s.cfg.Led = importing.New(log), log
-	l.s.cfg.Generations = func() []topology.Generation { return nil }
+	l.s.cfg.Recoveries = func() []topology.Decision { return nil }
 	if _, err := l.openMirror(following, 0); !errors.Is(err, topology.ErrUnavailable) {
 		t.Errorf("while no broker can supply the last batch: %v, want ErrUnavailable", err)
 	}

@@ -37,7 +37,10 @@ func (s *Service) readGroupsOnce(ctx context.Context) groupReader {
 }
 
 func (s *Service) deferredGapOf(t *topology.Topic, readGroups groupReader) deferredGap {
-	gap := deferredGap{margin: slices.Max(s.deferredMargins(t)), committed: map[topology.Partition]topology.Offset{}}
+	gap := deferredGap{committed: map[topology.Partition]topology.Offset{}}
+	for p := range topology.Partition(t.Partitions) {
+		gap.margin = max(gap.margin, s.deferredMargin(t, p))
+	}
 	if gap.margin == 0 {
 		return gap
 	}
@@ -55,18 +58,25 @@ func (s *Service) deferredGapOf(t *topology.Topic, readGroups groupReader) defer
 	return gap
 }
 
-// deferredMargins returns, by partition, one margin for each of its recoveries since t was created.
-func (s *Service) deferredMargins(t *topology.Topic) []topology.Offset {
-	margins := make([]topology.Offset, t.Partitions)
-	for _, g := range s.cfg.Generations() {
-		if g.Reason != topology.ReasonRecover || g.Timestamp < t.Created.UnixMilli() {
-			continue
-		}
-		for p := range margins {
-			if g.Contains(t.PartitionToken(topology.Partition(p))) {
-				margins[p] += importing.Margin
-			}
+// deferredMargin returns the sum of the margins that recoveries have deferred for a partition.
+func (s *Service) deferredMargin(t *topology.Topic, p topology.Partition) (sum topology.Offset) {
+	for _, d := range s.cfg.Recoveries() {
+		if d.Next[0].Contains(t.PartitionToken(p)) {
+			sum += deferredBy(&d, t)
 		}
 	}
-	return margins
+	return sum
+}
+
+// deferredBy returns the margin that a recovery has deferred for t.
+func deferredBy(d *topology.Decision, t *topology.Topic) topology.Offset {
+	if slices.Contains(d.Importing, t.ID) {
+		return d.DeferredMargin
+	}
+	// Below level 9, a recovery stored nothing, and deferred the default for all mirrors that existed.
+	storedNothing := d.DeferredMargin == 0
+	if storedNothing && d.Next[0].Timestamp >= t.Created.UnixMilli() {
+		return importing.Margin
+	}
+	return 0
 }

@@ -36,7 +36,7 @@ func (n *services) makeLinks() (err error) {
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.importTarget, Importer: n.importer, Led: importLogs{n}, Copies: n.views.Consumed(),
 		Ring: n.leadership, Confirm: n.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
-	cfg.Generations = n.owner.Generations
+	cfg.Recoveries = n.owner.Recoveries
 	jobs := queues.NewStandby(n.queues)
 	n.handleCalls(jobs.Calls())
 	cfg.Offsets = linkGroups{n.consumers.Admin, n}

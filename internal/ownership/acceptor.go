@@ -306,6 +306,7 @@ func (a *acceptor) accept(from caller, p topology.Accept) {
 		change.Dels = append(change.Dels, partKeys(acceptedPrefix, g.ID(), partCount(&p.Decision), partCount(r.Accepted))...)
 		r.Accepted = &p.Decision
 		change.Puts = append(append(change.Puts, a.encoder.endParts(acceptedPrefix, g.ID(), r.Accepted.Ends)...), registerKV(r))
+		change.Puts = append(change.Puts, importParts(r.Accepted)...)
 	}
 	a.persist(change.Puts, change.Dels...)
 	for _, r := range unsealed {

@@ -156,7 +156,7 @@ func (p *proposer) decide(at *attempt, next []topology.Generation) {
 	case reasonPowerLoss: // repair copies the tails
 		p.addMargins(at, d)
 	case reasonRecover: // there is no replica to copy from
-		d.Ends = p.recovery.forcedEnds(at.gen(), d.Ends, at.promises)
+		p.recovery.forceEnds(d, at.gen(), at.promises)
 	default:
 		p.requestCopies(at)
 	}

@@ -114,6 +114,22 @@ func joinParts(parts [][]topology.LogEnd, want int, key []byte) ([]topology.LogE
 	return slices.Concat(parts...), nil
 }
 
+// loadImports appends so many parts to the imports of d.
+func loadImports(ledger Ledger, d *topology.Decision, parts int) error {
+	for i := range parts {
+		value, err := ledger.Get(importsKey(d.Tx, i))
+		if err != nil {
+			return fmt.Errorf("read the imports of decision %v: %w", d.Tx, err)
+		}
+		var ids []uuid.UUID
+		if err := json.Unmarshal(value, &ids); err != nil {
+			return fmt.Errorf("read part %d of the imports of decision %v: %w", i, d.Tx, err)
+		}
+		d.Importing = append(d.Importing, ids...)
+	}
+	return nil
+}
+
 func loadDecisions(ledger Ledger, st *State) error {
 	parts, err := loadParts(ledger, endsPrefix)
 	if err != nil {
@@ -124,6 +140,9 @@ func loadDecisions(ledger Ledger, st *State) error {
 		d := stored.Decision
 		if len(d.Closes) == 0 || len(d.Next) == 0 {
 			return fmt.Errorf("decision %x must close and create at least one generation", key)
+		}
+		if err := loadImports(ledger, &d, stored.ImportParts); err != nil {
+			return err
 		}
 		d.Ends, err = joinParts(parts[strings.TrimPrefix(string(key), decisionPrefix)], stored.Parts, key)
 		all = append(all, d)
@@ -174,6 +193,9 @@ func loadRegisters(ledger Ledger, st *State) error {
 				return err
 			}
 			r.Accepted.Ends = ends
+			if err := loadImports(ledger, r.Accepted, stored.ImportParts); err != nil {
+				return err
+			}
 		}
 		st.Registers = append(st.Registers, r)
 		return nil

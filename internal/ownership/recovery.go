@@ -201,10 +201,8 @@ func openAfter(decisions []topology.Decision) (open []*topology.Generation) {
 	return open
 }
 
-// forcedEnds raises the ends of g above every offset known to any broker, plus the margin.
-// An import gets no margin, because its source assigns the offsets and can supply them again (M3).
-// A mirror skips the default margin when it opens (M10). A larger one is stored nowhere, so it applies now.
-func (r *recovery) forcedEnds(g *topology.Generation, ends []topology.LogEnd, promises map[topology.Ordinal]topology.Promise) []topology.LogEnd {
+// forceEnds raises the ends of d, which closes g, above every offset known to any broker, plus the margin.
+func (r *recovery) forceEnds(d *topology.Decision, g *topology.Generation, promises map[topology.Ordinal]topology.Promise) {
 	highest := map[topology.LogID]topology.LogEnd{}
 	add := func(list ...topology.LogEnd) {
 		for _, e := range list {
@@ -214,27 +212,43 @@ func (r *recovery) forcedEnds(g *topology.Generation, ends []topology.LogEnd, pr
 			}
 		}
 	}
-	add(ends...)
+	add(d.Ends...)
 	add(slices.Collect(maps.Values(r.ends))...)
-	for _, d := range r.history.Decisions() {
-		add(d.Ends...)
+	for _, earlier := range r.history.Decisions() {
+		add(earlier.Ends...)
 	}
 	for _, p := range promises {
 		for _, s := range p.States {
 			add(topology.LogEnd{Log: s.Log, Layout: s.Layout, Start: s.Start, End: s.HighWatermark})
 		}
 	}
-	ends = ends[:0:0]
-	importing := r.cfg.Importing()
+	isDeferred := map[uuid.UUID]bool{}
+	for _, id := range r.deferMargin(d) {
+		isDeferred[id] = true
+	}
+	ends := d.Ends[:0:0]
 	for _, e := range highest {
-		isDeferred := slices.Contains(importing, e.Log.Topic) && r.margin <= defaultMargin
-		if !isDeferred && !e.Log.IsStarts() { // a margin there would delete records (A3)
+		if !isDeferred[e.Log.Topic] && !e.Log.IsStarts() { // a margin there would delete records (A3)
 			e.End += r.margin
 		}
 		ends = append(ends, e)
 	}
 	slices.SortFunc(ends, func(a, b topology.LogEnd) int { return topology.CompareLogs(a.Log, b.Log) })
+	d.Ends = ends
 	r.log(Warn, "forcing range recovery; records stored only on the lost disks are lost",
 		about(g.ID(), Field{"logs", len(ends)}, Field{"margin", int64(r.margin)})...)
-	return ends
+}
+
+// deferMargin returns the topics that get no margin now, and stores that in d. The source of an import
+// assigns its offsets and can supply them again (M3). A mirror skips the margin when it opens (M10).
+func (r *recovery) deferMargin(d *topology.Decision) []uuid.UUID {
+	switch {
+	case r.cfg.FeatureLevel() >= topology.Level9:
+		d.Importing = r.cfg.Importing()
+		d.DeferredMargin = r.margin
+		return d.Importing
+	case r.margin > defaultMargin: // a mirror assumes the default, so a larger one cannot wait
+		return nil
+	}
+	return r.cfg.Importing()
 }

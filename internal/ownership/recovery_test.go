@@ -56,8 +56,57 @@ func TestO17Recover(t *testing.T) {
 	}
 }
 
-// O17: nothing would remember a raised margin until a mirror opens.
-func TestO17RaisedMarginAppliesToImports(t *testing.T) {
+// withImports gives the rig a feature level, and so many imports that topic is the last.
+func (r *rig) withImports(level topology.FeatureLevel, n int) []uuid.UUID {
+	ids := make([]uuid.UUID, n)
+	for i := range ids {
+		ids[i] = uuid.New()
+	}
+	ids[n-1] = topic
+	r.imports = ids
+	r.level = level
+	return ids
+}
+
+// O17: a mirror skips the margin when it opens, which can be many restarts later.
+func TestO17DecisionStoresTheDeferredMargin(t *testing.T) {
+	for _, mirrors := range []int{1, importsPerValue, 20_000} {
+		r := member(t, 0, 3)
+		ids := r.withImports(topology.Level9, mirrors)
+		g := r.gen(0)
+		r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7}}
+		r.ask(0, topology.Recover{Lost: []topology.Replica{lostDisk(1), lostDisk(2)}, Margin: 5_000_000})
+		r.pass(time.Second)
+		r.start()
+		if e, _ := r.m.history.ClosedBy(g.ID()).Ended(logAt(0)); e.End != 7 {
+			t.Errorf("the import ends at %d", e.End)
+		}
+		recoveries := r.m.Recoveries()
+		if len(recoveries) != 3 {
+			t.Fatalf("%d recoveries, want one for each range", len(recoveries))
+		}
+		for _, d := range recoveries {
+			if d.DeferredMargin != 5_000_000 || !slices.Equal(d.Importing, ids) {
+				t.Errorf("a margin of %d is deferred for %d of %d mirrors", d.DeferredMargin, len(d.Importing), mirrors)
+			}
+		}
+	}
+}
+
+func TestO5AcceptedImportsSurviveARestart(t *testing.T) {
+	r := member(t, 1, 3)
+	g := r.gen(0)
+	d := after(g, ballot(5, 2), 2)
+	d.Importing = r.withImports(topology.Level9, 20_000)
+	r.accept(2, g, d)
+	r.start()
+	if p := r.promise(2, g, ballot(6, 2)); p.Accepted == nil || !slices.Equal(p.Accepted.Importing, d.Importing) {
+		t.Errorf("the promise, with the outcome %v, lacks the imports", p.Outcome)
+	}
+}
+
+// O17: below level 9, nothing would remember a raised margin until a mirror opens.
+func TestO17RaisedMarginAppliesToImportsAtLevel8(t *testing.T) {
 	r := member(t, 0, 3)
 	r.m.recovery.cfg.Importing = func() []uuid.UUID { return []uuid.UUID{topic} }
 	g := r.gen(0)

@@ -55,6 +55,20 @@ func (m *Machine) Generations() (list []topology.Generation) {
 	return list
 }
 
+// Recoveries returns the decisions that an operator has forced, without their log ends. They are never
+// pruned (O13).
+func (m *Machine) Recoveries() (list []topology.Decision) {
+	for _, d := range m.Decisions() {
+		if d.Next[0].Reason == topology.ReasonRecover {
+			bare := *d
+			bare.Ends = nil
+			bare.NoEnds = true
+			list = append(list, bare)
+		}
+	}
+	return list
+}
+
 // Self describes this broker to its peers.
 func (m *Machine) Self() topology.BrokerInfo { return m.members.self() }
 

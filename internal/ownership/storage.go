@@ -23,6 +23,12 @@ const (
 	endsPrefix     = "g/ends/"     // <id><number 4>: a part of that decision's log ends
 	promisePrefix  = "g/promise/"  // <id>: storedRegister, the promise and accepted decision
 	acceptedPrefix = "g/accepted/" // <id><number 4>: a part of the accepted decision's log ends
+	importsPrefix  = "g/imports/"  // <tx 16><number 4>: a part of a decision's Importing, if that is long
+)
+
+const (
+	maxValueBytes   = 120 << 10 // of the database
+	importsPerValue = 2000      // always fit into one, beside the rest of a decision
 )
 
 // RegisterState is what a replica has promised and accepted for an open generation.
@@ -35,15 +41,18 @@ type RegisterState struct {
 	Accepted *topology.Decision `json:"accepted,omitempty"`
 }
 
-// storedRegister and storedDecision omit the log ends, which are stored in so many Parts.
+// storedRegister and storedDecision omit the log ends, which are stored in so many Parts. They omit
+// the imports only if those do not fit, because the release of level 8 does not read ImportParts.
 type storedRegister struct {
 	RegisterState
-	Parts int `json:"parts"`
+	Parts       int `json:"parts"`
+	ImportParts int `json:"importParts,omitempty"`
 }
 
 type storedDecision struct {
-	Decision topology.Decision `json:"decision"`
-	Parts    int               `json:"parts"`
+	Decision    topology.Decision `json:"decision"`
+	Parts       int               `json:"parts"`
+	ImportParts int               `json:"importParts,omitempty"`
 }
 
 func idKey(prefix string, id topology.GenerationID) []byte {
@@ -69,6 +78,22 @@ func partCount(d *topology.Decision) int {
 		return 0
 	}
 	return (len(d.Ends) + pages.EndsPerPart - 1) / pages.EndsPerPart
+}
+
+func importsKey(tx uuid.UUID, part int) []byte {
+	return binary.BigEndian.AppendUint32(append([]byte(importsPrefix), tx[:]...), uint32(part))
+}
+
+// importParts encodes the imports of d, unless they are few. Only a forced decision has
+// any, and is kept for good, so the parts are never deleted.
+func importParts(d *topology.Decision) (kvs []KV) {
+	if len(d.Importing) <= importsPerValue {
+		return nil
+	}
+	for part := range slices.Chunk(d.Importing, importsPerValue) {
+		kvs = append(kvs, KV{importsKey(d.Tx, len(kvs)), encode(part)})
+	}
+	return kvs
 }
 
 // registerKeys returns all keys of a register.
@@ -128,17 +153,27 @@ func (e *encoder) endParts(prefix string, id topology.GenerationID, ends []topol
 }
 
 func (e *encoder) decisionKVs(d *topology.Decision) []KV {
-	stored := storedDecision{*d, partCount(d)}
+	imports := importParts(d)
+	stored := storedDecision{Decision: *d, Parts: partCount(d)}
 	stored.Decision.Ends = nil
-	return append(e.endParts(endsPrefix, d.Closes[0], d.Ends), KV{idKey(decisionPrefix, d.Closes[0]), encode(stored)})
+	if len(imports) > 0 && len(encode(stored)) > maxValueBytes {
+		stored.Decision.Importing = nil
+		stored.ImportParts = len(imports)
+	}
+	kvs := append(e.endParts(endsPrefix, d.Closes[0], d.Ends), imports...)
+	return append(kvs, KV{idKey(decisionPrefix, d.Closes[0]), encode(stored)})
 }
 
-// registerKV encodes a register without the log ends of its accepted decision.
+// registerKV encodes a register without the parts of its accepted decision.
 func registerKV(r *register) KV {
-	stored := storedRegister{r.RegisterState, partCount(r.Accepted)}
+	stored := storedRegister{RegisterState: r.RegisterState, Parts: partCount(r.Accepted)}
 	if r.Accepted != nil {
 		d := *r.Accepted
 		d.Ends, stored.Accepted = nil, &d
+		if len(encode(stored)) > maxValueBytes {
+			stored.ImportParts = len(importParts(&d))
+			d.Importing = nil
+		}
 	}
 	return KV{idKey(promisePrefix, r.Closing.ID()), encode(stored)}
 }

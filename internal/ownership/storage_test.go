@@ -60,7 +60,7 @@ func TestTheKeysAreOnThePage(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range []string{clusterKey, sizeKey, rejectedKey, diskPrefix, decisionPrefix, endsPrefix, promisePrefix, acceptedPrefix} {
+	for _, key := range []string{clusterKey, sizeKey, rejectedKey, diskPrefix, decisionPrefix, endsPrefix, promisePrefix, acceptedPrefix, importsPrefix} {
 		if !strings.Contains(string(page), "| `"+key+"`") {
 			t.Errorf("docs/internals/formats.md lacks the key %s", key)
 		}

@@ -20,6 +20,7 @@ type view struct {
 	routes      []Route       // by start
 	ranges      []RangeInfo
 	generations []topology.Generation
+	recoveries  []topology.Decision
 	self        topology.BrokerInfo
 	disks       diskTable
 	digest      topology.Digest
@@ -42,8 +43,10 @@ func newView(m *Machine, old *view) *view {
 	}
 	if old != nil && slices.Equal(old.digest.Open, m.history.OpenIDs()) {
 		v.generations = old.generations
+		v.recoveries = old.recoveries
 	} else {
 		v.generations = m.Generations()
+		v.recoveries = m.Recoveries()
 	}
 	return v
 }
@@ -139,6 +142,9 @@ func (r *Runner) Ranges() []RangeInfo { return r.view.Load().ranges }
 
 // Generations returns the committed generations, parents first. The caller must not modify them.
 func (r *Runner) Generations() []topology.Generation { return r.view.Load().generations }
+
+// Recoveries is Machine.Recoveries. The caller must not modify them.
+func (r *Runner) Recoveries() []topology.Decision { return r.view.Load().recoveries }
 
 // Holders is Machine.Holders.
 func (r *Runner) Holders(of token.Range) []topology.Ordinal { return holders(of, r.Generations()) }

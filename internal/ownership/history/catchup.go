@@ -7,7 +7,8 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// A response holds at most MaxDecisions decisions and, unless it holds only one, MaxEnds log ends.
+// A response holds at most MaxDecisions decisions and, unless it holds only one, MaxEnds log ends
+// and imports.
 const (
 	MaxDecisions = 64
 	MaxEnds      = 20000
@@ -103,7 +104,7 @@ func (h *History) Batch(o topology.Ordinal, list []*topology.Decision) (batch []
 	ends := 0
 	for _, d := range list {
 		sent := h.ForPeer(d, o)
-		ends += len(sent.Ends)
+		ends += len(sent.Ends) + len(sent.Importing)
 		if len(batch) > 0 && (len(batch) == MaxDecisions || ends > MaxEnds) {
 			return batch, true
 		}

@@ -73,6 +73,11 @@ func (s site) setBulkRetention(d time.Duration) {
 // recoverFrom loses all disks but one, and follows the manual's steps for the loss of a majority.
 func (s site) recoverFrom(survivor int) {
 	s.t.Helper()
+	s.recoverWithMargin(survivor, 0)
+}
+
+func (s site) recoverWithMargin(survivor int, margin topology.Offset) {
+	s.t.Helper()
 	c := s.cluster
 	api := s.At(c.URL(survivor))
 	view := nodetest.Decode[core.ClusterInfo](s.t, api.Want(200, "GET /v1/cluster", ""))
@@ -82,7 +87,7 @@ func (s site) recoverFrom(survivor int) {
 	}
 	c.Network.Heal()
 	time.Sleep(10 * time.Second) // until the survivor has noticed
-	body, _ := json.Marshal(map[string]any{"lost": lost})
+	body, _ := json.Marshal(map[string]any{"lost": lost, "margin": margin})
 	api.Want(200, "POST /v1/cluster/recover", string(body))
 	c.AwaitReady()
 	for _, r := range lost {

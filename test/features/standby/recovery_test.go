@@ -50,6 +50,37 @@ func TestRecoveredMirrorOpensAboveItsGroups(t *testing.T) {
 	})
 }
 
+// A mirror follows on, and skips the margins of the recoveries that it has seen when it opens.
+func TestMirrorDefersAnyMargin(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		primary := startPrimary(t, 1)
+		c := nodetest.StartStandby(t, primary.cluster, 3, primary.linksFlag(true))
+		standby := site{c.API(t), c, t}
+		create := func(topic string) {
+			primary.createTopic(topic, 1)
+			primary.produce(topic, "mirrored")
+			standby.awaitCopy()
+			c.AwaitSettled()
+		}
+		create("both")
+		standby.recoverWithMargin(0, 50_000_000)
+		create("second")
+		standby.recoverWithMargin(0, 700)
+		primary.produce("both", "mirrored")
+		create("neither")
+		standby.checkNoAlarm()
+		primary.kill()
+
+		standby.open("failover", "{}")
+		for topic, want := range map[string]topology.Offset{"both": 51_000_702, "second": 1_000_701, "neither": 1_000_001} {
+			if next := standby.offsetOf(topic, "new"); next != want {
+				t.Errorf("topic %s resumes at offset %d, want %d", topic, next, want)
+			}
+		}
+	})
+}
+
 // awaitRecords is awaitCopy for a link without jobs, whose only topic has one partition.
 func (s site) awaitRecords() {
 	s.t.Helper()
