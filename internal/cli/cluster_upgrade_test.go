@@ -12,7 +12,7 @@ import (
 func TestUpgradeAndItsDryRun(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t).Proxy()
-	const upgraded = "The cluster is at feature level 8.\n"
+	const upgraded = "The cluster is at feature level 9.\n"
 	if got := mustRun(t, b, "", "cluster", "upgrade", "--dry-run"); got != upgraded {
 		t.Errorf("at the latest level:\n%s", got)
 	}
