@@ -196,6 +196,11 @@ export class Cluster {
     return this.#options.fetch !== undefined || fetchIsCustomized();
   }
 
+  /** Whether each request gets its token from a function, so that a rejected one may be replaced. */
+  get renewsToken(): boolean {
+    return typeof this.#options.token === "function";
+  }
+
   /** Returns a route's URL at each broker, starting with the current one. */
   urls(path: string): string[] {
     return this.#addresses.map((_, i) => `${this.#address(i).url}/v1${path}`);
@@ -302,7 +307,7 @@ export class Cluster {
       call.onAuthorized?.(request.headers.Authorization);
     } catch (cause) {
       call.signal?.throwIfAborted();
-      const mayRecover = call.inLoop === true && typeof this.#options.token === "function";
+      const mayRecover = call.inLoop === true && this.renewsToken;
       const transient = mayRecover || cause instanceof TokenTimeout;
       const mayBeWritten = unknown && call.method !== "GET";
       if (!transient && !mayBeWritten) throw cause;

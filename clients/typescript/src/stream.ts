@@ -22,6 +22,8 @@ const HEARTBEAT_MS = 2000;
 const MIN_SILENCE_MS = 4500;
 const MAX_SILENCE_MS = 45_000;
 const RECONNECT_MS = 1000;
+/** The longest pause after a failure to connect. Many pages may be asking a failing backend for tokens. */
+const MAX_RETRY_MS = 8000;
 
 /** Yields the lines of body until it ends, breaks, or has been silent for silenceMs. */
 async function* readLines(
@@ -67,6 +69,7 @@ export async function* stream<T>(
   const header = Object.entries(headers).map(([name, value]) => `${name}=${value}`);
   let lastEventId: string | undefined;
   let silenceMs = MIN_SILENCE_MS;
+  let retryMs = RECONNECT_MS;
   while (!signal?.aborted) {
     let broker = "";
     let body: ReadableStream<Uint8Array>;
@@ -78,6 +81,7 @@ export async function* stream<T>(
         headers: { Accept: "text/event-stream, */*" }, // not EventSource's, which turns errors into events
         streaming: true,
         inLoop: true,
+        outlastsProxy: true,
         onResponse: (_, url) => (broker = url),
         signal,
         parse: (_, response) => {
@@ -88,11 +92,16 @@ export async function* stream<T>(
       });
     } catch (error) {
       if (signal?.aborted) return;
-      if (!(error instanceof SkeinError && error.transient)) throw error;
+      if (!(error instanceof SkeinError)) throw error;
+      // A token function may have returned a token that has just expired, or its backend's error message.
+      const mayGetValidToken = error.status === 401 && cluster.renewsToken;
+      if (!error.transient && !mayGetValidToken) throw error;
       cluster.warn(`retrying: ${error.message}`);
-      await sleep(RECONNECT_MS, signal);
+      await sleep(retryMs * (0.5 + Math.random() / 2), signal);
+      retryMs = Math.min(2 * retryMs, MAX_RETRY_MS);
       continue;
     }
+    retryMs = RECONNECT_MS;
     const openedAt = performance.now();
     let silent = false;
     let gotRecords = false;
@@ -107,6 +116,7 @@ export async function* stream<T>(
       const [name, data] = [event.get("event"), event.get("data")];
       lastEventId = event.get("id") ?? lastEventId;
       event = new Map();
+      if (name === "position") continue;
       if (data && !name) gotRecords = true;
       if (name) cluster.warn(`stream of ${topic}: ${name}: ${data}`);
       else if (data) yield decodeRecord<T>((decode ? parseEmbedding(data) : parseJSON(data)) as WireRecord, decode);

@@ -35,6 +35,16 @@ for (const loop of /** @type {const} */ (["work", "consume", "follow", "stream"]
   });
 }
 
+check("a rejected token ends a stream only if it is fixed", async (topic) => {
+  await client.produce(topic, 7);
+  const errorBodies = ["Bad Gateway", '{"error":"unavailable"}'];
+  let log = "";
+  const renewing = new Client(urls, { token: () => errorBodies.shift() ?? token, warn: (text) => (log += text) });
+  assert.equal(await firstValue(renewing, "stream", topic), 7);
+  assert.match(log, /401/);
+  await assert.rejects(firstValue(new Client(urls, { token: "Bad Gateway" }), "stream", topic), { status: 401 });
+});
+
 test("a single call reports the failure of its token function", async () => {
   const failure = new Error("vault is down");
   await assert.rejects(new Client(urls, { token: () => Promise.reject(failure) }).produce("t", 1), failure);

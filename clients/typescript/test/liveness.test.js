@@ -7,6 +7,7 @@ import { useVirtualTime } from "./support/clock.js";
 import { reject, serve } from "./support/servers.js";
 
 const STORED = '[{"partition":0,"offset":0}]';
+const POSITION = "event: position\ndata: {}\nid: 5\n\n";
 const RECORD = '{"topic":"t","partition":0,"offset":0,"timestamp":0,"key":null,"headers":[],"value":"7","text":true}';
 
 /**
@@ -103,11 +104,29 @@ within(5000, "a silent stream resumes at the next broker", async () => {
       resumedAt.push(new URLSearchParams(url).get("lastEventId"));
       response.writeHead(200, { "Content-Type": "text/event-stream" }).write(events);
     });
-  const records = inOrder([await broker("id: 5\n\n"), await broker(`data: ${RECORD}\n\n`)]).stream("t");
+  const warn = mock.fn();
+  const urls = [await broker(POSITION), await broker(`data: ${RECORD}\n\n`)];
+  const records = inOrder(urls, { warn }).stream("t");
   const { value: record } = await records.next();
   await records.return(undefined);
   assert.equal(record.value, 7);
   assert.deepEqual(resumedAt, [null, "5"]);
+  assert.equal(warn.mock.callCount(), 0);
+});
+
+within(3000, "a stream outlasts a proxy that has no route to a broker", async () => {
+  const statuses = [404, 403, 200];
+  let requests = 0;
+  const url = await serve((_, response) => {
+    const status = ++requests === 1 ? undefined : statuses.shift();
+    if (status) return response.writeHead(status, { "Content-Type": "text/html" }).end("<h1>Back soon</h1>");
+    response.writeHead(200, { "Content-Type": "text/event-stream" });
+    response.end(requests === 1 ? POSITION : `data: ${RECORD}\n\n`);
+  });
+  const records = new Client(url).stream("t");
+  const { value: record } = await records.next();
+  await records.return(undefined);
+  assert.equal(record.value, 7);
 });
 
 within(13_000, "a long line of large records leaves a dead connection", async () => {
