@@ -1821,8 +1821,8 @@ paths:
         starts at the first record. The broker recognizes one by `Accept: text/event-stream`, `Cache-Control:
         no-cache`, and `Sec-Fetch-Mode` or a `Mozilla/` user agent.
 
-        A stream without a group has at most stream-partitions (256) partitions. It opens with an event ID, so a
-        client can resume before its first record. On resuming, the start parameters apply only to partitions that
+        A stream without a group has at most stream-partitions (256) partitions. It opens with a `position` event,
+        so a client can resume before its first record. On resuming, the start parameters apply only to partitions that
         the ID lacks, and an ID from another topic gets 400 (`topic-changed`). A group member stays for rejoin-grace
         (3 seconds) after its stream closes, and a second stream with its `consumerId` ends the first. A client that
         reads nothing for 2 minutes is disconnected.
@@ -1879,7 +1879,7 @@ paths:
           schema: { type: integer, minimum: 1, default: 1000 }
         - name: heartbeat
           in: query
-          description: Interval between keep-alive comments on an idle stream, 1s to 10m.
+          description: Interval between keep-alive comments on an idle stream, 1s to 10m. Capped at 1m.
           schema: { type: string }
         - name: lastEventId
           in: query
@@ -1898,7 +1898,8 @@ paths:
               description: Present with a group.
               schema: { $ref: "#/components/schemas/AckMode" }
             Skein-Topic-Id: { $ref: "#/components/headers/TopicID" }
-            Cache-Control: { $ref: "#/components/headers/NoStore" }
+            Cache-Control:
+              schema: { type: string, const: "no-store, no-transform" }
           content:
             text/event-stream:
               schema: { type: string }

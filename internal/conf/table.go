@@ -242,7 +242,7 @@ var table = slices.Concat(
 			func(s *Settings) *int { return &s.MaxStreams }),
 		number("stream-partitions", "256", 1, 4096, "Maximum partitions in a stream without a group. Each event ID encodes the offsets of all of them.",
 			func(s *Settings) *int { return &s.StreamPartitions }),
-		duration("stream-heartbeat", "15s", time.Second, 10*time.Minute, "Interval between heartbeats on an idle stream. Streams can override it.", func(s *Settings) *time.Duration { return &s.StreamHeartbeat }),
+		duration("stream-heartbeat", "15s", time.Second, 10*time.Minute, "Interval between heartbeats on an idle stream, capped at 1m. Streams can override it.", func(s *Settings) *time.Duration { return &s.StreamHeartbeat }),
 		origins("stream-origins", "Comma-separated web origins that may read streams from a browser, such as `https://shop.example`. "+
 			"Other clients are not affected.",
 			func(s *Settings) *[]string { return &s.StreamOrigins }),

@@ -50,7 +50,7 @@ func (r *reader) arrived() (list []event) {
 	time.Sleep(3 * time.Second)
 	synctest.Wait()
 	for len(r.events) > 0 {
-		if e := <-r.events; e.data != "" && !e.comment {
+		if e := <-r.events; e.hasContent() {
 			list, r.last = append(list, e), e.id
 		}
 	}
@@ -213,6 +213,22 @@ func TestExplicitStreamRejectsBadParameters(t *testing.T) {
 			t.Errorf("%s: %d %s", query, rep.status, rep.body)
 		}
 	}
+}
+
+func TestLongHeartbeatIsCapped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestBroker(t, func(c *testConfig) { c.Streams.Heartbeat = 10 * time.Minute })
+		w.topics.Create("t", 1)
+		for _, query := range []string{"", "?heartbeat=5m"} {
+			r, _ := w.pipeStream("/v1/topic/t/stream"+query, "")
+			r.begun()
+			opened := time.Now()
+			e := <-r.events
+			if silence := time.Since(opened); !e.comment || silence != time.Minute {
+				t.Errorf("%q: got %+v after %s, want a heartbeat after a minute", query, e, silence)
+			}
+		}
+	})
 }
 
 func TestEventSourceSurvivesTransientErrors(t *testing.T) {

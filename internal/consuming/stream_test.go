@@ -116,7 +116,10 @@ func (r *reader) read() {
 
 func (r *reader) close() { _ = r.body.Close() }
 
-// next is the next event with data; comments and ids alone are passed over.
+// hasContent reports whether e carries more than an id or a comment.
+func (e *event) hasContent() bool { return e.data != "" && !e.comment && e.name != "position" }
+
+// next returns the next event that has content.
 func (r *reader) next() event {
 	r.t.Helper()
 	timeout := time.After(10 * time.Second)
@@ -129,7 +132,7 @@ func (r *reader) next() event {
 			if e.id != "" {
 				r.last = e.id
 			}
-			if e.data != "" && !e.comment {
+			if e.hasContent() {
 				return e
 			}
 		case <-timeout:
@@ -163,7 +166,8 @@ func (r *reader) begun() {
 	r.t.Helper()
 	select {
 	case e := <-r.events:
-		if r.last = e.id; e.id == "" || e.data != "" {
+		r.last = e.id
+		if e.id == "" || e.hasContent() {
 			r.t.Fatalf("a stream begins with %+v", e)
 		}
 	case <-time.After(10 * time.Second):

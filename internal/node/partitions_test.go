@@ -23,8 +23,8 @@ func TestResumedStreamReadsAddedPartitions(t *testing.T) {
 		}
 		defer resp.Body.Close()
 		for lines := bufio.NewScanner(resp.Body); lines.Scan(); {
-			if value, ok := strings.CutPrefix(lines.Text(), name+":"); ok {
-				return strings.TrimSpace(value)
+			if value, ok := strings.CutPrefix(lines.Text(), name+": "); ok && value != "{}" { // not the opening event's data
+				return value
 			}
 		}
 		return resp.Status

@@ -23,6 +23,10 @@ type StreamConfig struct {
 	Heartbeat  time.Duration // interval on an idle stream; default 15s
 }
 
+// maxHeartbeat keeps an idle stream within the two minutes after which proxies close it. Go's HTTP/2
+// server also resets a stream then, at its write deadline, even if no write is pending.
+const maxHeartbeat = time.Minute
+
 // Stream is an open stream. Only the goroutine in Run writes to its sink.
 type Stream struct {
 	Topic       topology.Topic
@@ -52,7 +56,7 @@ func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.Str
 	}
 	return &Stream{
 		Topic: q.Topic, Encoding: q.Encoding, ReleaseSlot: sync.OnceFunc(func() { s.streams.Release(c.Principal, 1) }),
-		s: s, out: sink, heartbeat: cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
+		s: s, out: sink, heartbeat: min(cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), maxHeartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
 	}, nil
 }
 

@@ -46,6 +46,7 @@ func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 	out := &streamOutput{responseWriter: a.newResponseWriter(w, r), timeout: a.cfg.WriteTimeout, hasGroup: q.Group != ""}
 	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
 	events := sse.NewWriter(out)
+	events.Resumable = q.Group == ""
 	events.Filtered = q.Encoding.Filter != ""
 	return a.cfg.Streams.Stream(r.Context(), httpd.CallerOf(r), q, events)
 }
@@ -86,7 +87,7 @@ type streamOutput struct {
 func (o *streamOutput) Start() {
 	h := o.w.Header()
 	h.Set("Content-Type", sse.MediaType)
-	h.Set("Cache-Control", "no-store")
+	h.Set("Cache-Control", sse.CacheControl)
 	h.Set("X-Accel-Buffering", "no") // disables response buffering in nginx
 	if o.hasGroup {
 		h.Set(ackModeHeader, explicitMode)

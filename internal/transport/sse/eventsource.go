@@ -43,6 +43,6 @@ func WriteUnavailable(w http.ResponseWriter, r *http.Request, cause error) {
 	}
 	detail, _ := json.Marshal(cause.Error()) // a string always marshals
 	w.Header().Set("Content-Type", MediaType)
-	w.Header().Set("Cache-Control", "no-store")
+	w.Header().Set("Cache-Control", CacheControl)
 	_, _ = fmt.Fprintf(w, "retry: %s\nevent: unavailable\nid: %s\ndata: {\"detail\":%s}\n\n", retryMillis, id, detail)
 }

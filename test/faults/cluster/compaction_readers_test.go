@@ -99,7 +99,10 @@ func TestCompactionReaders(t *testing.T) {
 			defer r.Body.Close()
 			var got []string
 			eventID := ""
-			for lines := bufio.NewScanner(r.Body); len(got) < len(k.survivors) && lines.Scan(); {
+			for lines := bufio.NewScanner(r.Body); lines.Scan(); {
+				if lines.Text() == "" && len(got) == len(k.survivors) {
+					break
+				}
 				if id, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
 					eventID = id
 				}

@@ -174,17 +174,23 @@ func (c *nginxClient) pollUntilKilled() {
 func (c *nginxClient) streamUntilKilled() {
 	resp := c.open("GET", "/v1/topic/product-stock/stream?consumerId=2&group=g2", "", "Last-Event-ID", c.lastEventID)
 	defer resp.Body.Close()
+	var data []byte // of the current event
 	for lines := bufio.NewScanner(resp.Body); !c.done() && lines.Scan(); {
 		switch field, value, _ := strings.Cut(lines.Text(), ": "); field {
+		case "data":
+			data = []byte(value)
 		case "id":
 			c.lastEventID = value
-		case "data":
+			if data == nil {
+				continue
+			}
 			if c.rng.IntN(100) == 0 {
 				c.kills++
 				return
 			}
 			var record struct{ Value stockChange }
-			c.check(json.Unmarshal([]byte(value), &record))
+			c.check(json.Unmarshal(data, &record))
+			data = nil
 			c.process(record.Value)
 			if c.processed%10 == 0 {
 				c.call("POST", "/v1/consumer/commit?consumerId=2&ack="+c.lastEventID, "")

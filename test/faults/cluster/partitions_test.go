@@ -57,7 +57,7 @@ func TestAddedPartitionsAreConsumed(t *testing.T) {
 	}
 	events := 0
 	for lines := bufio.NewScanner(stream.Body); events < partitions && lines.Scan(); {
-		if strings.HasPrefix(lines.Text(), "data:") {
+		if strings.Contains(lines.Text(), `"offset":`) {
 			events++
 		}
 	}

@@ -242,7 +242,10 @@ func (s *stream) read(ctx context.Context, b *nodetest.Broker, body io.Reader) e
 }
 
 func (s *stream) receive(e event, data []byte) (err error) {
-	if len(data) > 0 {
+	if e.isOpening != (e.name == "position") {
+		return fmt.Errorf("got the event %q; exactly the first must be a position", e.name)
+	}
+	if len(data) > 0 && !e.isOpening {
 		if e.data, err = s.decode(data); err != nil {
 			return err
 		}

@@ -250,20 +250,22 @@ func stream(t testing.TB, c *nodetest.Cluster) {
 	defer time.AfterFunc(time.Minute, func() { response.Body.Close() }).Stop()
 
 	o := newOrder(t, "the stream")
-	eventID := ""
+	var r record // of the current event
 	for lines := bufio.NewScanner(response.Body); !o.hasAll(w.written); {
 		if !lines.Scan() {
 			t.Fatalf("the stream ended after %v", o.acked)
 		}
-		if id, isID := strings.CutPrefix(lines.Text(), "id: "); isID {
-			eventID = id
-		}
-		var r record
-		text, isData := strings.CutPrefix(lines.Text(), "data:")
-		if isData && json.Unmarshal([]byte(text), &r) == nil && r.Key != "" {
+		field, value, _ := strings.Cut(lines.Text(), ": ")
+		switch {
+		case field == "data":
+			if err := json.Unmarshal([]byte(value), &r); err != nil {
+				t.Fatal(err)
+			}
+		case field == "id" && r.Key != "":
 			o.deliver(r)
 			o.ack(r)
-			w.insist("POST /v1/consumer/commit?consumerId=streamed&ack="+eventID, "")
+			w.insist("POST /v1/consumer/commit?consumerId=streamed&ack="+value, "")
+			r = record{}
 		}
 	}
 }

@@ -237,7 +237,7 @@ func TestAuthorizationThroughANonLeader(t *testing.T) {
 		streams := []*http.Response{u.open("GET /v1/topic/orders/stream", ""), u.open("GET /v1/topic/orders/stream?group=streamed&consumerId=s&from=latest", "")}
 		admin(t).expect(200, produce, "1")
 		for _, s := range streams {
-			for lines := bufio.NewScanner(s.Body); !strings.HasPrefix(lines.Text(), "data:"); {
+			for lines := bufio.NewScanner(s.Body); !strings.Contains(lines.Text(), `"offset":`); {
 				if !lines.Scan() {
 					t.Fatalf("stream ended without a record: %s, %v", s.Status, lines.Err())
 				}

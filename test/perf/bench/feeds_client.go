@@ -69,12 +69,15 @@ func (rd *feedReader) follow(ctx context.Context, stream io.ReadCloser) error {
 func (rd *feedReader) read(stream io.ReadCloser) error {
 	defer stream.Close()
 	var id, data []byte
+	isPosition := false
 	for lines := bufio.NewScanner(stream); lines.Scan(); {
 		line := lines.Bytes()
 		if value, ok := bytes.CutPrefix(line, []byte("id: ")); ok {
 			id = append(id[:0], value...)
 		} else if value, ok := bytes.CutPrefix(line, []byte("data: ")); ok {
 			data = append(data, value...)
+		} else if string(line) == "event: position" {
+			isPosition = true
 		}
 		if len(line) > 0 {
 			continue
@@ -82,12 +85,13 @@ func (rd *feedReader) read(stream io.ReadCloser) error {
 		if len(id) > 0 {
 			rd.lastID = append(rd.lastID[:0], id...)
 		}
-		if len(data) > 0 {
+		if len(data) > 0 && !isPosition {
 			if err := rd.deliver(data); err != nil {
 				return err
 			}
 		}
 		data = data[:0]
+		isPosition = false
 	}
 	return nil
 }

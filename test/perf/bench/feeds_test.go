@@ -18,6 +18,7 @@ func TestFeedReaderGetsExactlyItsRecords(t *testing.T) {
 		wrong                bool
 	}{
 		{name: "complete", stream: event(1) + ":\n\n" + event(3), lastID: "after-3"},
+		{name: "quiet", stream: "event: position\ndata: {}\nid: start\n\n", lastID: "start", missing: 2},
 		{name: "gap", stream: event(3), lastID: "after-3", missing: 1},
 		{name: "truncated", stream: event(1) + strings.TrimSuffix(event(3), "\n"), lastID: "after-1", missing: 1},
 		{name: "repeated", stream: event(1) + event(1), wrong: true},

@@ -137,7 +137,7 @@ func (a api) stream(topic, query string, n int) (all []record) {
 		if err != nil {
 			a.Fatalf("%s after %d records: %v", resp.Status, len(all), err)
 		}
-		if data, ok := strings.CutPrefix(line, "data: "); ok {
+		if data, ok := strings.CutPrefix(line, "data: "); ok && data != "{}\n" { // not the opening event
 			var r record
 			a.unmarshal(data, &r)
 			all = append(all, r)
