@@ -269,6 +269,9 @@ func (s logStarts) AdvanceStart(ctx context.Context, t *topology.Topic, p topolo
 	if err := t.CheckOpen(); err != nil {
 		return err
 	}
+	if err := s.n.retention.AwaitSavedKeys(ctx, t, p, start); err != nil {
+		return err
+	}
 	return s.advance(ctx, t, p, start)
 }
 

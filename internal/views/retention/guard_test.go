@@ -106,6 +106,27 @@ func (b *broker) guard() *Guard {
 	return g
 }
 
+func TestDeleteRecordsWaitsOnlyForKeys(t *testing.T) {
+	for name, c := range map[string]struct {
+		broker broker
+		want   error
+	}{
+		"saved keys":      {broker{}, nil},
+		"unfinished jobs": {broker{needs: needing("jobs")}, nil},
+		"unsaved keys":    {broker{needs: needing("keys")}, topology.ErrUnavailable},
+		"already deleted": {broker{needs: needing("keys"), start: all}, nil},
+		"a full disk":     {broker{needs: needing("keys"), full: true}, nil},
+		"a new leader":    {broker{needs: needing("keys"), deposed: true}, topology.ErrNotLeader},
+	} {
+		ended, cancel := context.WithCancel(t.Context())
+		cancel()
+		topic, _ := c.broker.ByID(testLog.Topic)
+		if err := c.broker.guard().AwaitSavedKeys(ended, &topic, 0, all); !errors.Is(err, c.want) {
+			t.Errorf("%s: got %v, want %v", name, err, c.want)
+		}
+	}
+}
+
 // limits are how far each kind of deletion may go.
 type limits struct{ retention, compaction, tombstones topology.Offset }
 
