@@ -149,6 +149,7 @@ func (b *Broker) ReadAll(t testing.TB, topic string, partitions int) (all [][]Re
 }
 
 // WaitAlike waits until all replicas of a topic have heard up to where its logs are on a majority.
+// Empty logs are alike: a follower keeps its old end if all records that it missed were deleted.
 func (c *Cluster) WaitAlike(t testing.TB, topic string) {
 	t.Helper()
 	live, holds := c.Live(), c.holders(t, topic)
@@ -176,7 +177,8 @@ func (c *Cluster) WaitAlike(t testing.TB, topic string) {
 				if want[p].Token == "" {
 					want[p] = l
 				}
-				if l.HighWatermark != want[p].HighWatermark {
+				bothAreEmpty := l.isEmpty() && want[p].isEmpty()
+				if l.HighWatermark != want[p].HighWatermark && !bothAreEmpty {
 					return fmt.Sprintf("%s/%d: %d at %s, %d at another", topic, p, l.HighWatermark, b.Host, want[p].HighWatermark)
 				}
 				if l.HighWatermark != l.End {

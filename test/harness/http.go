@@ -123,6 +123,8 @@ type LogInfo struct {
 	Repairing     bool   `json:"repairing"`
 }
 
+func (l LogInfo) isEmpty() bool { return l.Start == l.End }
+
 // Topic describes a topic.
 func (b *Broker) Topic(t testing.TB, name string) Topic {
 	t.Helper()

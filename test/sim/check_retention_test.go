@@ -99,6 +99,9 @@ func (s *Sim) beyondLimits() string {
 			if !b.up {
 				return fmt.Sprintf("b%d is down", b.ordinal)
 			}
+			if s.missedOnlyDeleted(b, log) {
+				continue
+			}
 			start := b.store.Info(log).Start
 			if bytes := l.bytesFrom(start); p.RetentionBytes > 0 && bytes > maxBytes {
 				return fmt.Sprintf("%s has %d bytes from %d at b%d, with a limit of %d", s.logName(log), bytes, start, b.ordinal, p.RetentionBytes)

@@ -52,6 +52,17 @@ func (s *Sim) logs() []topology.LogID {
 	return list
 }
 
+// missedOnlyDeleted reports whether a follower's log and its leader's are both empty, and the follower's ends
+// earlier. No batch is left to send, so it keeps that end until the next write or generation.
+func (s *Sim) missedOnlyDeleted(b *broker, log topology.LogID) bool {
+	leader := s.brokers[s.latest(s.tokenOf(log)).Leader]
+	if !leader.up {
+		return false
+	}
+	own, led := b.store.Info(log), leader.store.Info(log)
+	return own.Start == own.End && led.Start == led.End && own.End < led.End
+}
+
 // notWhole says what some replica still lacks: "" when all have everything.
 func (s *Sim) notWhole() string {
 	for _, b := range s.here() {
@@ -69,7 +80,7 @@ func (s *Sim) notWhole() string {
 				return fmt.Sprintf("b%d has not opened %s", r.Ordinal, s.genName(g.ID()))
 			}
 			for _, log := range s.logs() {
-				if !g.Contains(s.tokenOf(log)) {
+				if !g.Contains(s.tokenOf(log)) || s.missedOnlyDeleted(b, log) {
 					continue
 				}
 				end := s.brokers[g.Leader].store.Info(log).End
@@ -115,7 +126,7 @@ func (s *Sim) final() {
 		for _, r := range g.Replicas {
 			b := s.brokers[r.Ordinal]
 			for _, log := range s.logs() {
-				if !g.Contains(s.tokenOf(log)) {
+				if !g.Contains(s.tokenOf(log)) || s.missedOnlyDeleted(b, log) {
 					continue
 				}
 				info := b.store.Info(log)
