@@ -307,3 +307,27 @@ func TestOnlyMarkersExcuseTheSizeOfABacklog(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyEmptyLogsMayHaveOtherEnds(t *testing.T) {
+	const log = "GET /v1/topics/orders .logs[1]"
+	between := func(start, end string) facts {
+		return facts{log + ".start": start, log + ".end": end, log + ".highWatermark": end}
+	}
+	for i, c := range []struct {
+		after          string
+		plain, changed facts
+		mayDiffer      bool
+	}{
+		{failOver, between("6", "6"), between("3", "3"), true},
+		{failOver, between("5", "6"), between("3", "3"), false},
+		{failOver, between("6", "6"), between("2", "3"), false},
+		{failOver, between("6", "6"), between("7", "7"), false},
+		{failOver, between("6", "6"), facts{}, false},
+		{restartAll, between("6", "6"), between("3", "3"), false},
+	} {
+		twins := comparison{plain: c.plain, changed: c.changed, history: map[string]bool{c.after: true}}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("case %d may differ: got %t, want %t", i, got, c.mayDiffer)
+		}
+	}
+}

@@ -161,7 +161,7 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.differsByUnreadRecords(key, field, a, b) || c.isTimeOfAnOmittedRecord(key, a, b) {
 		return true
 	}
-	if c.isSizeWithMarkers(key, field, a, b) || c.differsByWaits(key, field, a, b) {
+	if c.isSizeWithMarkers(key, field, a, b) || c.differsByWaits(key, field, a, b) || c.isOldEndOfAnEmptyLog(key) {
 		return true
 	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
@@ -334,6 +334,25 @@ func (c comparison) differsByUnreadRecords(key, field, a, b string) bool {
 		}
 	}
 	return first != second
+}
+
+var logOffset = regexp.MustCompile(`^(GET /v1/topics/\S+ \.logs\[\d+])\.(start|end|highWatermark)$`)
+
+// isOldEndOfAnEmptyLog reports whether a fact is an offset of a log that is empty in both twins, and ends
+// earlier in the changed one. A follower that has missed only deleted records keeps its end until the next write.
+func (c comparison) isOldEndOfAnEmptyLog(key string) bool {
+	match := logOffset.FindStringSubmatch(key)
+	if match == nil || !c.history[failOver] {
+		return false
+	}
+	log := match[1]
+	for _, twin := range []facts{c.plain, c.changed} {
+		end := twin[log+".end"]
+		if end == "" || twin[log+".start"] != end || twin[log+".highWatermark"] != end {
+			return false
+		}
+	}
+	return parse(c.changed[key]).number() < parse(c.plain[key]).number()
 }
 
 var oldestRecord = regexp.MustCompile(`^(GET /v1/topics/(\S+) \.logs\[(\d+)])\.oldest$`)

@@ -132,12 +132,15 @@ func deleteRecords(g *generator) step {
 	if g.move != "" { // as in expireRecords
 		return produce(g)
 	}
-	g.repeatable = nil // the manual says that their keys may or may not be forgotten
 	t := g.topic()
+	return deleteBefore(t.name, g.IntN(t.partitions), 1+g.IntN(4))
+}
+
+func deleteBefore(topic string, partition, offset int) step {
 	var offsets kadm.Offsets
-	offsets.AddOffset(t.name, int32(g.IntN(t.partitions)), int64(1+g.IntN(4)), -1)
+	offsets.AddOffset(topic, int32(partition), int64(offset), -1)
 	return does(func(w *twin) {
-		w.countGaps(t.name)
+		w.countGaps(topic)
 		deleted, err := w.admin().DeleteRecords(w.t.Context(), offsets)
 		w.facts.note("deleted", fmt.Sprint(deleted.Sorted(), err))
 		w.commitOpenTransaction()

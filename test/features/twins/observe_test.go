@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 )
@@ -148,9 +149,39 @@ func (w *twin) observeMetrics(isWanted func(metric string) bool) {
 	}
 }
 
+// hasPendingCompaction leaves out the logs of which a broker has missed only deleted records. Their passes
+// wait for the next write, and have nothing to compact.
 func (w *twin) hasPendingCompaction() bool {
-	const pending = "skein_compaction_pending_logs"
-	return w.gauges(func(metric string) bool { return metric == pending })["metric "+pending+"[]"] > 0
+	const metric = "skein_compaction_pending_logs"
+	for _, b := range w.cluster.Running() {
+		pending := int(w.gaugesAt(b, func(name string) bool { return name == metric })["metric "+metric+"[]"])
+		if pending > 0 && pending > w.countOutdatedEmptyLogs(b) {
+			return true
+		}
+	}
+	return false
+}
+
+// countOutdatedEmptyLogs counts the compacted logs that are empty at a broker, and empty with a later end
+// at their leaders.
+func (w *twin) countOutdatedEmptyLogs(b *nodetest.Broker) (count int) {
+	logsAt := func(b *nodetest.Broker, topic string) []value {
+		return parse(w.cluster.API(w.t).At(b.URL).Want(200, "GET /v1/topics/"+topic, "").Body).get("logs").list()
+	}
+	isEmpty := func(log value) bool { return log.get("start").number() == log.get("end").number() }
+	for _, t := range w.get("/v1/topics").get("topics").list() {
+		if !strings.Contains(t.get("config").get("cleanupPolicy").text(), "compact") {
+			continue
+		}
+		name := t.get("name").text()
+		for partition, own := range logsAt(b, name) {
+			led := logsAt(w.cluster.Broker(own.get("leader").number()), name)[partition]
+			if isEmpty(own) && isEmpty(led) && own.get("end").number() < led.get("end").number() {
+				count++
+			}
+		}
+	}
+	return count
 }
 
 // gauges returns the gauges of the whole cluster. Like the alerts, it takes the largest value of
@@ -159,22 +190,8 @@ func (w *twin) hasPendingCompaction() bool {
 func (w *twin) gauges(isWanted func(metric string) bool) map[string]float64 {
 	values := map[string]float64{}
 	for _, b := range w.cluster.Running() {
-		page := w.cluster.API(w.t).At("http://"+b.MetricsAddr).Want(200, "GET /metrics", "").Body
-		isGauge := false
-		for line := range strings.Lines(page) {
-			if strings.HasPrefix(line, "#") {
-				isGauge = strings.HasSuffix(line, " gauge\n")
-				continue
-			}
-			space := strings.LastIndexByte(line, ' ')
-			metric, labels, _ := strings.Cut(line[:space], "{")
-			if !isGauge || !isWanted(metric) {
-				continue
-			}
-			number, err := strconv.ParseFloat(strings.TrimSpace(line[space:]), 64)
-			w.must(err)
-			series := fmt.Sprintf("metric %s[%s]", metric, strings.TrimSuffix(labels, "}"))
-			if summedMetrics.MatchString(metric) {
+		for series, number := range w.gaugesAt(b, isWanted) {
+			if summedSeries.MatchString(series) {
 				values[series] += number
 			} else {
 				values[series] = max(values[series], number)
@@ -184,7 +201,28 @@ func (w *twin) gauges(isWanted func(metric string) bool) map[string]float64 {
 	return values
 }
 
-var summedMetrics = regexp.MustCompile(`^skein_(schedules|group_retries|topic_held_bytes|queue_retaining_partitions|partition_transactions_open)$`)
+func (w *twin) gaugesAt(b *nodetest.Broker, isWanted func(metric string) bool) map[string]float64 {
+	values := map[string]float64{}
+	page := w.cluster.API(w.t).At("http://"+b.MetricsAddr).Want(200, "GET /metrics", "").Body
+	isGauge := false
+	for line := range strings.Lines(page) {
+		if strings.HasPrefix(line, "#") {
+			isGauge = strings.HasSuffix(line, " gauge\n")
+			continue
+		}
+		space := strings.LastIndexByte(line, ' ')
+		metric, labels, _ := strings.Cut(line[:space], "{")
+		if !isGauge || !isWanted(metric) {
+			continue
+		}
+		number, err := strconv.ParseFloat(strings.TrimSpace(line[space:]), 64)
+		w.must(err)
+		values[fmt.Sprintf("metric %s[%s]", metric, strings.TrimSuffix(labels, "}"))] = number
+	}
+	return values
+}
+
+var summedSeries = regexp.MustCompile(`^metric skein_(schedules|group_retries|topic_held_bytes|queue_retaining_partitions|partition_transactions_open)\[`)
 
 // alertGap is how long after a change the series of an alert may be absent. Prometheus resolves the
 // alert if it scrapes within that time.

@@ -273,7 +273,7 @@ var groupFeature = feature{
 		{"start another group", 1, startGroup},
 		{"seek a group", 1, seekGroup},
 		{"configure a group", 1, configureGroup},
-		{"redeliver", 1, redeliver},
+		{redeliverOne, 1, redeliver},
 		{"delete a group", 1, deleteGroup},
 		{compactOnce, 1, compact},
 	},
@@ -339,6 +339,8 @@ func configureGroup(g *generator) step {
 	config := pick(g, `"maxDeliveries":1`, `"maxDeliveries":null`, `"retryDelayMax":"3h"`, `"deadLetterTopic":"dlq.shared"`)
 	return calls("PATCH /v1/groups/%s/config {%s}", g.group().name, config)
 }
+
+const redeliverOne = "redeliver"
 
 func redeliver(g *generator) step {
 	group := g.group()

@@ -197,6 +197,11 @@ func (w *twin) handleBatch(group reader, h handler, query string, batch value) b
 		case die:
 			settle("nack", "records", d.offset, `,"reason":"invalid","dead":true`)
 		case hang:
+			// A record that was redelivered before its turn is finished. Whether a poll has committed past it
+			// depends on what else the response had, so the consumer says where it has stopped.
+			if w.history[redeliverOne] {
+				settle("commit", "positions", d.offset, "")
+			}
 			return false
 		}
 		if isRetry {

@@ -130,3 +130,57 @@ func TestStandbyHasABacklogBehindAbortedRecords(t *testing.T) {
 	s.add(standbyChange, isChange)
 	s.check(t)
 }
+
+func TestIdempotencyKeyOutlastsDeleteRecords(t *testing.T) {
+	integration.Simulation(t)
+	for _, brokers := range []int{1, 3} {
+		t.Run(fmt.Sprint(brokers, " brokers"), func(t *testing.T) {
+			s := newScript(brokers)
+			s.lagRefresh = time.Second
+			writes := []step{
+				callsWith([]string{"Idempotency-Key", "a"}, "POST /v1/topic/orders/messages?partition=0 1"),
+				calls(`POST /v1/topic/orders/writes [{"idempotencyKey":"b","record":{"key":"k","value":2}}]`),
+			}
+			for _, write := range writes {
+				s.then("", isOperation, write)
+			}
+			for partition := range s.topic().partitions {
+				s.then(deleteSome, isOperation, deleteBefore("orders", partition, -1))
+			}
+			s.then(restartAll, isChange, restartAllBrokers(s.generator))
+			for _, write := range writes {
+				s.then("", isOperation, write)
+			}
+			s.check(t)
+		})
+	}
+}
+
+func TestConsumerStopsJustAfterARedeliveredRecord(t *testing.T) {
+	integration.Simulation(t)
+	s := newScript(1)
+	s.lagRefresh = time.Second
+	group := reader{"group-0", s.topic(), true}
+	consume := does(func(w *twin) { w.consume(group, handler{fates: []fate{hang}}) }, "consume, and hang")
+	s.then("", isOperation, consume)
+	s.then("", isOperation, s.writeTo("orders/messages?partition=0", []record{{Value: 1}, {Value: 2}}))
+	s.then(otherBatchSize, isChange, does(func(w *twin) { w.batchSize = 1 }, "read one record at a time"))
+	s.then(redeliverOne, isOperation, calls(`POST /v1/groups/group-0/redeliver {"topic":"orders","partition":0,"offset":0}`))
+	s.then("", isOperation, consume)
+	s.check(t)
+}
+
+func TestFollowerMissesOnlyDeletedRecords(t *testing.T) {
+	integration.Simulation(t)
+	s := newScript(3)
+	s.lagRefresh = time.Second
+	write := s.writeTo("orders/messages?", []record{{Key: "k1", Value: 1}, {Key: "k2", Value: 2}, {Key: "k3", Value: 3}, {Key: "k4", Value: 4}})
+	s.then("", isOperation, write)
+	s.then(failOver, isChange, changesBrokers(func(w *twin, i int) { w.cluster.Kill(i) }, 0, "kill a broker"))
+	s.then("", isOperation, write)
+	s.then(compactOnce, isOperation, compact(s.generator))
+	s.then(expire, isOperation, expireRecords(s.generator))
+	s.add(quietPoint, isQuietPoint)
+	s.then(compactOnce, isOperation, compact(s.generator))
+	s.check(t)
+}

@@ -87,6 +87,7 @@ type pair struct {
 	started                   time.Time
 	lastOperation, lastChange time.Time     // when they ended
 	lastExpiry                time.Time     // when retention last ended deleting records
+	lossSampled               time.Time     // by when the monitor has seen a loss that a group has passed
 	skew                      time.Duration // the most by which an event can be later in one twin
 }
 
@@ -104,12 +105,16 @@ func (p *pair) perform(s step) *mismatch {
 	p.changed.history[s.name] = true
 	switch s.role {
 	case isChange:
-		p.idleUntil(p.lastExpiry.Add(p.lagRefresh)) // the manual says that a loss can be missed until it is sampled
+		p.idleUntil(p.lossSampled)
+		if s.name == useStandby {
+			p.awaitCompaction(s.name)
+		}
 		p.disturb(s.do)
 		return nil
 	case isQuietPoint:
 		return p.quietPoint()
 	case isOperation:
+		p.plain.history[s.name] = true
 		p.changed.growTopics()
 	}
 	p.idleUntil(p.timersEnd())
@@ -118,6 +123,8 @@ func (p *pair) perform(s step) *mismatch {
 	p.lastOperation = p.timersEnd()
 	if s.name == expire {
 		p.lastExpiry = time.Now()
+	} else { // the manual says that a loss can be missed if a group moves on and its leader changes before a sample
+		p.lossSampled = p.lastExpiry.Add(p.lagRefresh)
 	}
 	return failure
 }
@@ -166,13 +173,14 @@ func (p *pair) quietPoint() *mismatch {
 // awaitCompaction waits for the passes that idempotency keys have postponed, once a key may be gone. The
 // manual says that a replica tries again after idempotency-window, or sooner if it restarts. While the keys
 // are there, the program goes on, and so checks that no twin compacts them. A pass stops at the segment of
-// the first key, however, and the copy that a new replica makes can have other segments.
+// the first key, however, and the copy that a new replica makes can have other segments. A standby gets no
+// postponed pass at all: it compacts its own copy, under the settings that the topic has by then.
 func (p *pair) awaitCompaction(nextStep string) {
 	const longestStep = 3 * time.Minute
 	mayHaveExpired := time.Since(p.started) > idempotencyWindow-longestStep
 	blocksNextPass := p.changed.history[expire] && nextStep == compactOnce // its own records are gone
 	hasOtherSegments := p.changed.history[scale] || p.changed.history[replaceDisk]
-	mayDiffer := mayHaveExpired || p.changed.history[deleteSome] || blocksNextPass || hasOtherSegments
+	mayDiffer := mayHaveExpired || p.changed.history[deleteSome] || blocksNextPass || hasOtherSegments || nextStep == useStandby
 	if !p.changed.history[compactOnce] || !mayDiffer {
 		return
 	}
