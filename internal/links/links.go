@@ -98,6 +98,7 @@ type Service struct {
 	links   map[string]*link
 	metrics *metrics
 	groups  *standby.Groups
+	skips   finishedSkips
 
 	*call.Set
 	statusCall   call.Query[statusRequest, map[string]localStatus]

@@ -301,15 +301,16 @@ func (s *Service) answer(ctx context.Context, q question) ([]answer, error) {
 			return nil, err
 		}
 	}
+	if t.Import.State == topology.ImportFailingOver {
+		return s.skipMargins(ctx, &q), nil
+	}
 	answers := make([]answer, len(q.Partitions))
 	var all errgroup.Group
 	all.SetLimit(concurrentTopics)
 	for i, p := range q.Partitions {
 		all.Go(func() error {
 			var err error
-			if t.Import.State == topology.ImportFailingOver {
-				answers[i], err = s.skipMargin(ctx, t, p, q.Floors[p], q.Margin)
-			} else if l, missing := s.link(t.Import.Source); missing != nil {
+			if l, missing := s.link(t.Import.Source); missing != nil {
 				err = missing
 			} else {
 				answers[i].End, err = l.check(ctx, &q, p)
@@ -384,11 +385,10 @@ func (m *mirror) ready(quiet time.Duration) error {
 
 // skipMargin moves the end of a partition above all offsets that the source may have assigned, and
 // returns the mirror's last state. An import in flight either precedes the skip or fails (M1).
-func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.Partition, floor, margin topology.Offset) (a answer, _ error) {
-	part, err := s.cfg.Importer.Open(*t, p)
-	if err != nil {
-		return a, err
-	}
+// The caller flushes part.
+func (s *Service) skipMargin(ctx context.Context, part *importing.Partition, floor, margin topology.Offset) (a answer, _ error) {
+	t := &part.Topic
+	p := part.Index
 	a.End = part.Next()          // the mirror's end is more exact: it excludes the margin of an earlier attempt
 	var assigned topology.Offset // by the source, as far as is known
 	if l := s.links[t.Import.Source]; l != nil {
@@ -413,5 +413,5 @@ func (s *Service) skipMargin(ctx context.Context, t *topology.Topic, p topology.
 		a.End = min(a.End, a.Margin.From)
 	}
 	a.Newest, _ = part.LastAppend() // a failover must not wait for it; schedules may then repeat a tick
-	return a, s.cfg.Importer.Flush(ctx, part)
+	return a, nil
 }

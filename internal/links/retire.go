@@ -220,7 +220,9 @@ func (s *Service) sweep(ctx context.Context) {
 	for wait.Sleep(ctx, sweepInterval) {
 		interrupted := map[string]bool{} // by link
 		var expired []topology.Topic
-		for _, t := range s.cfg.Catalog.List() {
+		topics := s.cfg.Catalog.List()
+		s.skips.keepUnfinished(topics)
+		for _, t := range topics {
 			if t.Import.State == topology.ImportRetiring && s.leadsLink(t.Import.Source) {
 				interrupted[t.Import.Source] = true
 			}
