@@ -1839,7 +1839,9 @@ paths:
           schema: { type: string }
         - name: key
           in: query
-          description: Send only records with this key. Not allowed with `group`.
+          description: >-
+            Send only records with this key. Not allowed with `group`. A feed token replaces it with its own key, and
+            allows no `group`, `consumerId`, `partition` or `offset`.
           schema: { type: string, minLength: 1, maxLength: 4096 }
         - name: header
           in: query
@@ -2885,7 +2887,7 @@ paths:
     post:
       operationId: createToken
       tags: [security]
-      summary: Create an API token.
+      summary: Create an API token, or a token for one feed.
       description: |
         A token has its user's permissions. Each user can have 100. Only `admin` can create one for `admin`.
 
@@ -2894,6 +2896,11 @@ paths:
 
         With `sqs`, the token is a key that signs SQS requests, and is valid nowhere else. Creating one needs `alter`
         on the cluster.
+
+        With `topic` and `key`, the token is a feed token, for a web page. It can only stream the topic's records with
+        exactly that key, and gets 401 on every other route. Creating one needs `read` on the topic, which must exist.
+        It is not stored, listed or limited in number. It ends with the credential that created it, and with that
+        principal's permission. A console session or a user's own token cannot create one.
       requestBody:
         required: true
         content:
@@ -2904,10 +2911,12 @@ paths:
           description: The token and its secret, which cannot be retrieved again.
           content:
             application/json:
-              schema: { $ref: "#/components/schemas/APIToken" }
+              schema:
+                oneOf: [{ $ref: "#/components/schemas/APIToken" }, { $ref: "#/components/schemas/FeedToken" }]
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
         "409": { $ref: "#/components/responses/AccountsConflict" }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
@@ -4536,7 +4545,7 @@ components:
     bearer:
       type: http
       scheme: bearer
-      description: An API token, or a JWT from the configured OIDC issuer.
+      description: An API token, or a JWT from the configured OIDC issuer. The stream route also accepts a feed token.
     cookie:
       type: apiKey
       in: cookie
@@ -6574,8 +6583,19 @@ components:
       properties:
         user: { type: string, description: Defaults to the caller. }
         description: { type: string, description: At most 512 bytes; 64 without `alter` on the cluster. }
-        ttl: { type: string, description: "Lifetime: 30d by default and at most 3650d; without `alter` on the cluster, 15m and 1h." }
+        ttl: { type: string, description: "Lifetime: 30d by default and at most 3650d; for a feed token or without `alter` on the cluster, 15m and 1h." }
         sqs: { type: boolean, description: Create an SQS key instead of a bearer token. }
+        topic: { type: string, minLength: 1, description: "Create a feed token for this topic. Requires `key`, and allows only `ttl` besides." }
+        key: { type: string, minLength: 1, description: "The feed's key: at most 512 bytes, without control characters or U+FFFD." }
+    FeedToken:
+      type: object
+      additionalProperties: false
+      required: [topic, key, expires, secret]
+      properties:
+        topic: { type: string }
+        key: { type: string }
+        expires: { type: string, format: date-time, description: Never after the expiry of the credential that created it. }
+        secret: { type: string, description: The bearer token. }
     APITokenImport:
       description: Has either `secret`, or `accessKeyId` and `secretAccessKey`.
       type: object

@@ -10,7 +10,7 @@ import (
 // metrics are documented in docs/reference/metrics.md. They also work with a nil Registerer.
 type metrics struct {
 	records, recordBytes, responseBytes, damaged, events, eventBytes prometheus.Counter
-	streamsEnded                                                     *prometheus.CounterVec
+	streamsEnded, visitorLimits                                      *prometheus.CounterVec
 	sharedStreams                                                    prometheus.Gauge
 }
 
@@ -38,6 +38,7 @@ func newMetrics(r prometheus.Registerer, s *Service) metrics {
 		events:        with.Counter("skein_consume_stream_events_total", "Records sent in streams."),
 		eventBytes:    with.Counter("skein_consume_stream_bytes_total", "Bytes sent in streams."),
 		sharedStreams: with.Gauge("skein_consume_shared_streams", "Open streams that have caught up and share their topic's reader."),
+		visitorLimits: with.CounterVec("skein_consume_feed_limits_total", "Times that the key of a feed token has reached a limit: streams (rejected) or reads (delayed).", "limit"),
 		streamsEnded:  with.CounterVec("skein_consume_streams_ended_total", "Ended streams by reason: client, slow, draining, superseded, topic, error.", "why"),
 	}
 }

@@ -21,6 +21,7 @@ type partitionReader struct {
 	encoding core.Encoding
 	all      bool // see core.StreamRequest.AllPartitions
 	sink     eventSink
+	visitor  *visitor      // may be nil
 	checked  chan struct{} // signaled every StreamCheckInterval; may be nil
 
 	mu      sync.Mutex
@@ -124,12 +125,19 @@ func (r *partitionReader) part(o topology.Ordinal) core.StreamPosition {
 
 // readLoop reads from broker o until ctx ends.
 func (r *partitionReader) readLoop(ctx context.Context, o topology.Ordinal, changed <-chan struct{}) {
+	isAtEnd := false
 	for turn := 0; ctx.Err() == nil; turn++ {
 		var err error
-		if o == r.s.cluster.Self {
+		switch {
+		case o == r.s.cluster.Self:
 			err = r.readLocal(ctx, changed, turn)
-		} else {
-			err = r.readPeer(ctx, o, changed)
+		case r.visitor == nil:
+			_, err = r.readPeer(ctx, o, changed, nil, StreamWait)
+		case isAtEnd: // a long poll must not hold the visitor's turn, and has no backlog to scan
+			_, err = r.readPeer(ctx, o, changed, nil, StreamWait)
+			isAtEnd = false
+		default:
+			isAtEnd, err = r.readPeer(ctx, o, changed, r.visitor, 0)
 		}
 		if err != nil {
 			wait.Sleep(ctx, StreamRetryDelay)
@@ -144,7 +152,11 @@ func (r *partitionReader) readLocal(ctx context.Context, changed <-chan struct{}
 	defer stop()
 	for {
 		part := r.part(s.cluster.Self)
-		b, err := s.readLocal(ctx, t, r.encoding, part.Partitions, StreamBatch, turn)
+		var b *fetch.Response
+		err := r.visitor.inTurn(ctx, func() (err error) {
+			b, err = s.readLocal(ctx, t, r.encoding, part.Partitions, StreamBatch, turn)
+			return err
+		})
 		if b != nil {
 			r.sink.Deliver(ctx, b.Bytes)
 			b.Release()
@@ -172,8 +184,9 @@ func (r *partitionReader) caughtUp() {
 	}
 }
 
-// readPeer long-polls broker o and delivers the events. It returns early if its partitions change.
-func (r *partitionReader) readPeer(ctx context.Context, o topology.Ordinal, changed <-chan struct{}) error {
+// readPeer polls broker o in the turn of v, which may be nil, and delivers the events. It returns early
+// if its partitions change. isAtEnd means that o has responded without any events.
+func (r *partitionReader) readPeer(ctx context.Context, o topology.Ordinal, changed <-chan struct{}, v *visitor, maxWait time.Duration) (isAtEnd bool, _ error) {
 	s := r.s
 	part := r.part(o)
 	if len(part.Partitions) == 0 {
@@ -181,7 +194,7 @@ func (r *partitionReader) readPeer(ctx context.Context, o topology.Ordinal, chan
 		case <-changed:
 		case <-ctx.Done():
 		}
-		return nil
+		return false, nil
 	}
 	request, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -189,32 +202,32 @@ func (r *partitionReader) readPeer(ctx context.Context, o topology.Ordinal, chan
 	var events []byte
 	var mem *fetch.Reservation
 	defer func() { mem.Release() }()
-	go func() {
-		var err error
-		q := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: StreamWait, MaxBytes: StreamBatch}, Topic: *r.topic, Partitions: part.Partitions, Encoding: r.encoding}
+	poll := func() (err error) {
+		q := core.EventsRequest{FetchLimits: core.FetchLimits{Wait: maxWait, MaxBytes: StreamBatch}, Topic: *r.topic, Partitions: part.Partitions, Encoding: r.encoding}
 		mem, err = s.WithBudget(request, &q.FetchLimits, func(ctx context.Context, reserve func(int) error) (_ int, err error) {
 			events, err = s.cfg.Forwarder.FetchEvents(ctx, o, q, reserve)
 			return len(events), err
 		})
-		result <- err
-	}()
+		return err
+	}
+	go func() { result <- v.inTurn(request, poll) }()
 	select {
 	case err := <-result:
 		if err != nil {
-			return err
+			return false, err
 		}
 	case <-changed:
 		cancel()
 		<-result
-		return nil
+		return false, nil
 	case <-ctx.Done():
 		<-result
-		return nil
+		return false, nil
 	}
 	if len(events) > 0 {
 		r.sink.Deliver(ctx, events)
 	}
-	return nil
+	return len(events) == 0, nil
 }
 
 // Take implements Tracker.

@@ -71,7 +71,8 @@ type Service struct {
 	cfg          Config
 	cluster      *clusterview.View
 	metrics      metrics
-	streams      *fair.Pool    // open ones, with or without a group
+	streams      *fair.Pool // open ones, with or without a group
+	visitors     visitors
 	rotation     atomic.Uint32 // selects the first partition of FetchEvents
 	damageLogged seenSet
 
@@ -112,6 +113,12 @@ func New(cfg Config) (*Service, error) {
 		feeds:  map[feedKey]*feed{},
 	}
 	s.metrics = newMetrics(cfg.Registerer, s)
+	s.visitors = visitors{
+		maxStreams: min(maxVisitorStreams, max(cfg.Streams.Max/4, 1)),
+		rejected:   s.metrics.visitorLimits.WithLabelValues("streams"),
+		delayed:    s.metrics.visitorLimits.WithLabelValues("reads"),
+		open:       map[visitorKey]*visitor{},
+	}
 	cfg.Cluster.Logs.OnAdvance(func(log topology.LogID, _ topology.Offset) { s.Reader.Advanced(log) })
 	return s, nil
 }

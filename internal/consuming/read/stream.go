@@ -35,6 +35,7 @@ type Stream struct {
 
 	s         *Service
 	out       core.StreamSink
+	maySend   func([]byte) bool // may be nil
 	heartbeat time.Duration
 	batches   chan eventBatch
 	end       chan string // reason to end the stream; capacity 1
@@ -48,7 +49,7 @@ type Stream struct {
 // OpenStream validates q and admits a stream. The caller must call its ReleaseSlot.
 func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.StreamSink) (*Stream, error) {
 	if len(q.Partitions) > s.cfg.Streams.Partitions {
-		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); select some with partition=0&partition=1",
+		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); raise it or, without a feed token, select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
 	}
 	if s.streams.Reserve(c.Principal, 1) != nil {
@@ -56,7 +57,8 @@ func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.Str
 	}
 	return &Stream{
 		Topic: q.Topic, Encoding: q.Encoding, ReleaseSlot: sync.OnceFunc(func() { s.streams.Release(c.Principal, 1) }),
-		s: s, out: sink, heartbeat: min(cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), maxHeartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
+		s: s, out: sink, maySend: q.MaySend,
+		heartbeat: min(cmp.Or(q.Heartbeat, s.cfg.Streams.Heartbeat), maxHeartbeat), batches: make(chan eventBatch), end: make(chan string, 1),
 	}, nil
 }
 
@@ -199,6 +201,9 @@ func (st *Stream) write(body []byte) error {
 		switch it.Kind {
 		case core.EventRecord, core.EventRetry:
 			if !st.tracker.Take(it) {
+				continue
+			}
+			if st.maySend != nil && !st.maySend(it.Data) {
 				continue
 			}
 			records++

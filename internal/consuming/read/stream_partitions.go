@@ -20,19 +20,28 @@ func (s *Service) Stream(ctx context.Context, c core.Caller, q *core.StreamReque
 	if err := s.findStreamPartitions(ctx, q); err != nil {
 		return err
 	}
+	v, err := s.visitors.enter(c)
+	if err != nil {
+		return err
+	}
+	defer v.exit()
 	st, err := s.OpenStream(c, q, sink)
 	if err != nil {
 		return err
 	}
 	defer st.ReleaseSlot()
-	positions, err := s.startOffsets(ctx, &st.Topic, q)
+	var positions []core.PartitionPosition
+	err = v.inTurn(ctx, func() (err error) { // a start at a time searches the logs
+		positions, err = s.startOffsets(ctx, &st.Topic, q)
+		return err
+	})
 	if err != nil {
 		return err
 	}
 	ps := &partitionStream{st: st, member: s.enterFeed(st, q)}
 	defer s.exitFeed(ps.member)
 	ps.partitionReader = &partitionReader{
-		s: s, topic: &st.Topic, encoding: q.Encoding, all: q.AllPartitions, sink: st,
+		s: s, topic: &st.Topic, encoding: q.Encoding, all: q.AllPartitions, sink: st, visitor: v,
 		id: core.StreamPosition{Topic: core.TopicPrefix(st.Topic.ID), Partitions: positions}, checked: ps.member.wake,
 	}
 	st.CountEnd(st.serve(ctx, ps, false, func() string { return ps.run(ctx) }))

@@ -2,6 +2,7 @@ package adminhttp
 
 import (
 	"cmp"
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"strings"
@@ -69,6 +70,10 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 		Description string `json:"description"`
 		TTL         string `json:"ttl"`
 		SQS         bool   `json:"sqs"`
+
+		// These are raw so that null, as from an unset variable, does not ask for an unlimited token.
+		Topic json.RawMessage `json:"topic"`
+		Key   json.RawMessage `json:"key"`
 	}
 	if err := readJSON(w, r, &body); err != nil {
 		return err
@@ -78,6 +83,12 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 		if ttl, err = units.ParseDuration(body.TTL); err != nil || ttl <= 0 {
 			return fmt.Errorf("%w ttl %q: must be a positive duration, such as 12h or 30d", topology.ErrInvalid, body.TTL)
 		}
+	}
+	if body.Topic != nil || body.Key != nil {
+		if body.User != "" || body.Description != "" || body.SQS {
+			return core.Invalid("body: a feed token has only topic, key and ttl")
+		}
+		return a.createFeedToken(w, r, body.Topic, body.Key, ttl)
 	}
 	caller := httpd.CallerOf(r)
 	user := strings.TrimPrefix(cmp.Or(body.User, caller.Principal), "User:")
@@ -91,6 +102,21 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 	} else {
 		created.TokenInfo, created.Secret, err = a.Security.CreateToken(r.Context(), caller, user, body.Description, ttl)
 	}
+	if err != nil {
+		return err
+	}
+	w.Header().Set("Cache-Control", "no-store")
+	httpd.WriteJSON(w, http.StatusCreated, created)
+	return nil
+}
+
+func (a *API) createFeedToken(w http.ResponseWriter, r *http.Request, topic, key json.RawMessage, ttl time.Duration) error {
+	var scope core.FeedScope
+	err := cmp.Or(json.Unmarshal(topic, &scope.Topic), json.Unmarshal(key, &scope.Key))
+	if err != nil || scope.Topic == "" || scope.Key == "" {
+		return core.Invalid("body: a feed token needs both topic and key, as strings that are not empty")
+	}
+	created, err := a.Security.CreateFeedToken(r.Context(), httpd.CallerOf(r), scope, ttl)
 	if err != nil {
 		return err
 	}

@@ -1,10 +1,12 @@
 package codec
 
 import (
+	"bytes"
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -47,6 +49,16 @@ func FilterEvents(q search.Query) func(*core.Buffer) core.Encoder {
 	return func(b *core.Buffer) core.Encoder {
 		filter, _ := search.New(q) // each response needs its own
 		return &eventEncoder{Buffer: b, filter: filter}
+	}
+}
+
+// EventHasKey returns a function that reports whether the data of an event is a record with exactly this
+// key. A key that was decoded by its schema is never equal, because the schema's id follows it.
+func EventHasKey(key string) func(data []byte) bool {
+	want := append(recordjson.AppendBytes(nil, []byte(key)), `,"headers":`...)
+	return func(data []byte) bool {
+		_, rest, _ := bytes.Cut(data, []byte(`,"key":`)) // only the topic's name and numbers precede it
+		return bytes.HasPrefix(rest, want)
 	}
 }
 

@@ -61,6 +61,10 @@ func (a *API) readStreamRequest(w http.ResponseWriter, r *http.Request) (*core.S
 	if err != nil {
 		return nil, err
 	}
+	maySend, err := limitToFeed(r, &t, values)
+	if err != nil {
+		return nil, err
+	}
 	if err := identifyTopic(w.Header(), values, &t); err != nil {
 		return nil, err
 	}
@@ -71,6 +75,7 @@ func (a *API) readStreamRequest(w http.ResponseWriter, r *http.Request) (*core.S
 	if err := a.applyDecode(values, &q.Encoding); err != nil {
 		return nil, err
 	}
+	q.MaySend = maySend
 	q.Unfiltered = q.Encoding
 	q.Filter, err = a.applyFilter(values, &q.Encoding)
 	return &q, err

@@ -34,6 +34,7 @@ type Authorizer interface {
 // off.
 type Guard struct {
 	Authenticator core.Authenticator
+	Feeds         FeedAuthenticator
 	Authorizer    Authorizer
 	Policy        func() (*core.Policy, error)
 }
@@ -41,10 +42,11 @@ type Guard struct {
 // Admit authenticates cr, checks p on the named resource, and returns c with its principal and
 // origin.
 func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p Permission, name string) (_ core.Caller, err error) {
+	if p.Feeds && isFeedToken(cr) {
+		return g.admitFeed(c, cr, name)
+	}
 	if c.Principal, err = g.Authenticator.Authenticate(ctx, cr); err != nil {
-		if errors.Is(err, topology.ErrUnauthenticated) {
-			g.Authorizer.LoginFailed(cr, err)
-		}
+		g.auditFailure(cr, err)
 		return c, err
 	}
 	c.Origin = originOf(cr, c.Origin)
@@ -59,6 +61,12 @@ func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p
 		err = g.Authorizer.Authorize(c, core.OpDescribe, core.ResourceCluster, "") // denies and audits
 	}
 	return c, err
+}
+
+func (g *Guard) auditFailure(cr core.Credentials, err error) {
+	if errors.Is(err, topology.ErrUnauthenticated) {
+		g.Authorizer.LoginFailed(cr, err)
+	}
 }
 
 // originOf reuses the subject of the connection's previous request, because formatting one is slow.

@@ -12,6 +12,8 @@ type Permission struct {
 	// PathValue is the path wildcard that names the resource. If it is empty, only core checks
 	// the operation, because that takes the body, the consumer's registration or the topic catalog.
 	PathValue string
+	// Feeds also admits a feed token of the topic. The handler must apply core.Caller.Feed.
+	Feeds bool
 }
 
 var (
@@ -75,7 +77,7 @@ var Routes = map[string]Permission{
 	"POST /v1/transactions": {Operation: core.OpWrite, Resource: core.ResourceTopic},
 
 	"GET /v1/topic/{topic}/partitions/{partition}/records": topic(core.OpRead),
-	streamRoute: topic(core.OpRead),
+	streamRoute: {Operation: core.OpRead, Resource: core.ResourceTopic, PathValue: "topic", Feeds: true},
 
 	"PUT /v1/consumer/register":   consume,
 	"POST /v1/consumer/register":  consume,
@@ -228,7 +230,7 @@ var Routes = map[string]Permission{
 	"DELETE /v1/users/{user}": cluster(core.OpAlter),
 	"GET /v1/tokens":          cluster(core.OpAlter),
 	"POST /v1/tokens/import":  cluster(core.OpAlter),
-	"POST /v1/tokens":         Authenticated, // core requires alter on the cluster, except for an own token
+	"POST /v1/tokens":         Authenticated, // core requires alter on the cluster, except for an own or a feed token
 	"DELETE /v1/tokens/{id}":  cluster(core.OpAlter),
 	"GET /v1/acls":            cluster(core.OpAlter),
 	"POST /v1/acls":           cluster(core.OpAlter),

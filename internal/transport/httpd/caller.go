@@ -27,7 +27,7 @@ func Revoked(ctx context.Context) error {
 func CallerOf(r *http.Request) core.Caller {
 	ctx := r.Context()
 	admitted := core.CallerFrom(ctx)
-	c := core.Caller{Principal: admitted.Principal, Origin: admitted.Origin, Login: admitted.Login, Draining: Draining(ctx)}
+	c := core.Caller{Principal: admitted.Principal, Origin: admitted.Origin, Login: admitted.Login, Feed: admitted.Feed, Draining: Draining(ctx)}
 	c.Via, _ = ctx.Value(peerKey{}).(*topology.Ordinal)
 	if conn := ConnOf(ctx); conn != nil {
 		c.Conn = conn

@@ -63,7 +63,8 @@ func NewPendingConns(maxConns int, maxBytes int64, r prometheus.Registerer) *Pen
 type PendingConn struct {
 	set           *PendingConns
 	socket        io.Closer
-	authenticated atomic.Bool
+	authenticated atomic.Bool                // loggedIn, or visits > 0; set under set.mu
+	loggedIn      atomic.Bool                // for good; set under set.mu
 	serving       atomic.Int32               // requests between Begin and End
 	received      atomic.Int64               // since the last request
 	described     atomic.Pointer[Connection] // replaced under set.mu, never modified
@@ -72,6 +73,7 @@ type PendingConn struct {
 	anonymous, buffering *list.Element
 	since                time.Time // when it moved to the back of set.anonymous
 	charged              int64
+	visits               int // requests between beginVisit and endVisit
 	removed              bool
 }
 
@@ -195,11 +197,44 @@ func (c *PendingConn) forgetInput() {
 
 // Authenticated records that the connection has shown a principal.
 func (c *PendingConn) Authenticated() {
-	if c != nil && !c.authenticated.Load() {
-		c.authenticated.Store(true)
-		c.set.update(c.leaveAnonymous)
-		c.forgetInput()
+	if c == nil || c.loggedIn.Load() {
+		return
 	}
+	c.set.update(func() {
+		c.loggedIn.Store(true)
+		c.authenticated.Store(true)
+		c.leaveAnonymous()
+	})
+	c.forgetInput()
+}
+
+// beginVisit is Authenticated for a request with a feed token, and holds only until endVisit. Such tokens
+// go to the public, so a connection that one has left idle must be evicted like an anonymous one.
+func (c *PendingConn) beginVisit() {
+	if c == nil {
+		return
+	}
+	c.set.update(func() {
+		c.visits++
+		c.authenticated.Store(true)
+		c.leaveAnonymous()
+	})
+	c.forgetInput()
+}
+
+func (c *PendingConn) endVisit() {
+	if c == nil {
+		return
+	}
+	c.set.update(func() {
+		c.visits--
+		if c.visits > 0 || c.loggedIn.Load() || c.removed {
+			return
+		}
+		c.authenticated.Store(false)
+		c.since = time.Now()
+		c.anonymous = c.set.anonymous.PushBack(c)
+	})
 }
 
 // Begin starts a request. A protocol that bounds the unfinished requests of a principal by itself

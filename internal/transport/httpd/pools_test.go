@@ -11,7 +11,9 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
@@ -38,6 +40,43 @@ func TestOldestUnauthenticatedConnectionIsEvicted(t *testing.T) {
 			t.Errorf("closed: %v", []socket{client, oldest, probe, silent, newcomer})
 		}
 	})
+}
+
+// A feed token protects its connection only while its request runs.
+func TestIdleConnectionOfAVisitorCountsAsUnauthenticated(t *testing.T) {
+	registry := prometheus.NewRegistry()
+	unauthenticated := func() (n float64) {
+		families, _ := registry.Gather()
+		for _, family := range families {
+			for _, m := range family.Metric {
+				if family.GetName() == "skein_pool_used" && m.Label[0].GetValue() == "unauthenticated_connections" {
+					n = m.Gauge.GetValue()
+				}
+			}
+		}
+		return n
+	}
+	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		caller := core.Caller{Principal: "User:feed"}
+		if r.URL.Path == "/visit" {
+			caller.Feed = &core.FeedScope{}
+		}
+		if err := httpd.Admit(w, r.WithContext(core.WithCaller(r.Context(), caller)), caller.Principal, 0); err != nil || unauthenticated() != 0 {
+			t.Errorf("%s: %v, or the connection could be evicted during its request", r.URL.Path, err)
+		}
+	})
+	s := start(t, httpd.Config{Handler: handler, Pools: httpd.Pools{Pending: httpd.NewPendingConns(10, 1<<20, registry)}})
+	nc := sendRaw(t, s.Addr(), "")
+	for i, step := range []struct {
+		path string
+		want float64
+	}{{"/visit", 1}, {"/visit", 1}, {"/login", 0}, {"/visit", 0}} {
+		fmt.Fprintf(nc, "GET %s HTTP/1.1\r\nHost: broker\r\n\r\n", step.path)
+		statusOf(t, nc) // an empty response is sent after its request has finished
+		if got := unauthenticated(); got != step.want {
+			t.Errorf("step %d: %v connections are unauthenticated, want %v", i, got, step.want)
+		}
+	}
 }
 
 // sendRaw writes text to a new connection.

@@ -87,6 +87,7 @@ type response struct {
 	in      *http.Request
 	pools   *Pools
 	pending *PendingConn
+	isVisit bool       // see PendingConn.beginVisit
 	request fair.Lease // of pools.Requests
 	memory  fair.Lease // of pools.Responses
 }
