@@ -604,4 +604,23 @@ export class Client {
       parse: ({ secret }: { secret: string }) => secret,
     });
   }
+
+  /**
+   * Returns a token for a web page, which can only stream the topic's records with this key. It lasts at
+   * most an hour. Brokers store nothing for it, so create one whenever a page asks.
+   */
+  async createFeedToken(topic: string, key: string, ttlMs = 900_000): Promise<string> {
+    // JSON omits undefined, and a request without both asks for a token with all of the client's permissions.
+    if (!topic || !key) throw new TypeError("a feed token needs a topic and a key");
+    return this.#cluster.run({
+      method: "POST",
+      path: "/tokens",
+      body: JSON.stringify({ topic, key, ttl: formatMs("ttlMs", ttlMs) }),
+      parse: (created: { topic?: string; key?: string; secret: string }) => {
+        const isLimited = created.topic === topic && created.key === key;
+        if (!isLimited) throw new Error("the token is not limited to the feed");
+        return created.secret;
+      },
+    });
+  }
 }

@@ -563,6 +563,10 @@ class AsyncClient:
         """See Client.create_token."""
         return await self._run(_calls.create_token(ttl))
 
+    async def create_feed_token(self, topic: str, key: str, ttl: Duration = 900) -> str:
+        """See Client.create_feed_token."""
+        return await self._run(_calls.create_feed_token(topic, key, ttl))
+
 
 def _expire_later(
     session: Session, write: Write, outcome: "asyncio.Future[Outcome]", seconds: float

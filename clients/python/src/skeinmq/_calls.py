@@ -510,3 +510,15 @@ def change_queue(method: str, queue: str, settings: Mapping[str, object]) -> Cal
 def create_token(ttl: Duration) -> Call[str]:
     body = dump({"ttl": format_duration("ttl", ttl)})
     return Call("POST", "/tokens", lambda r: str(r.json()["secret"]), body=body)
+
+
+def create_feed_token(topic: str, key: str, ttl: Duration) -> Call[str]:
+    def parse(response: Response) -> str:
+        created = response.json()
+        # A token with all of the client's permissions must never reach a page.
+        if not key or (created.get("topic"), created.get("key")) != (topic, key):
+            raise ValueError("the token is not limited to the feed")
+        return str(created["secret"])
+
+    body = dump({"topic": topic, "key": key, "ttl": format_duration("ttl", ttl)})
+    return Call("POST", "/tokens", parse, body=body)

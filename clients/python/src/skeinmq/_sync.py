@@ -615,8 +615,15 @@ class Client:
         _declare.declare_topic(self._sessions.get(), name, partitions, config)
 
     def create_token(self, ttl: Duration = 900) -> str:
-        """Return a new token with this user's permissions, such as for a browser."""
+        """Return a new token with this user's permissions."""
         return self._run(_calls.create_token(ttl))
+
+    def create_feed_token(self, topic: str, key: str, ttl: Duration = 900) -> str:
+        """Return a token for a web page, which can only stream the topic's records with this key.
+
+        It lasts at most an hour. Brokers store nothing for it, so create one whenever a page asks.
+        """
+        return self._run(_calls.create_feed_token(topic, key, ttl))
 
 
 def _require_sync(handler: object) -> None:
