@@ -28,6 +28,8 @@ type feedLoad struct {
 
 	byHeader, byTopic    bool // what selects a feed, if not its key
 	fiveBrokers, secured bool
+	crowd                bool // the brokers' limits are raised for the readers, and opening their streams must write to no log
+	feedTokens           bool // each reader gets a token for its key, instead of sharing one
 	unwanted             int  // records per second that no reader wants
 	idle                 bool // all readers are idle on one broker, which then restarts
 	onNchan              bool
@@ -44,6 +46,8 @@ var feedLoads = []feedLoad{
 	{name: "five-999", feeds: 999, readers: 999, rate: 200, fiveBrokers: true},
 	{name: "secured-3", feeds: 3, readers: 3, rate: 200, secured: true},
 	{name: "secured-999", feeds: 999, readers: 999, rate: 200, secured: true},
+	{name: "visitors-shared", feeds: 10_000, readers: 10_000, rate: 200, secured: true, crowd: true},
+	{name: "visitors", feeds: 10_000, readers: 10_000, rate: 200, secured: true, crowd: true, feedTokens: true},
 	{name: "fanout", feeds: 1, readers: 999, rate: 20, onNchan: true},
 	{name: "topics-999", feeds: 999, readers: 999, rate: 200, byTopic: true},
 	{name: "busy-1", feeds: brokers, readers: brokers, rate: 20, unwanted: 20_000},
@@ -103,7 +107,7 @@ func (cfg config) feedRows() (rows []*feedRow) {
 			load.readers = min(load.readers, 6)
 			load.unwanted /= 10
 		}
-		applies := map[string]bool{skeinDefault: true, baseline: cfg.Baseline != "", nchan: load.onNchan}
+		applies := map[string]bool{skeinDefault: true, baseline: cfg.Baseline != "" && !load.feedTokens, nchan: load.onNchan}
 		for _, system := range cfg.Systems {
 			if applies[system] && slices.Contains(cfg.Workloads, load.name) {
 				rows = append(rows, &feedRow{load: load, system: system})

@@ -20,6 +20,7 @@ type feedReader struct {
 	round  *feedRound
 	feed   int
 	addr   string
+	token  string
 	lastID []byte
 
 	mu       sync.Mutex
@@ -35,7 +36,7 @@ func (rd *feedReader) connect(ctx context.Context) (io.ReadCloser, error) {
 	}
 	req.Header.Set("Accept", "text/event-stream")
 	if r.secured {
-		req.Header.Set("Authorization", "Bearer "+r.token.Secret)
+		req.Header.Set("Authorization", "Bearer "+rd.token)
 	}
 	if rd.lastID != nil {
 		req.Header.Set("Last-Event-ID", string(rd.lastID))

@@ -117,7 +117,11 @@ func (r *feedRound) openStreams(ctx context.Context, addrs []string) error {
 	for i := range r.readers {
 		r.streams = append(r.streams, &feedReader{round: r, feed: i % r.feeds, addr: addrs[i%len(addrs)], received: map[int]time.Time{}})
 	}
-	return inParallel(r.readers, func(i int) error {
+	return inParallel(r.readers, func(i int) (err error) {
+		r.streams[i].token, err = r.tokenOf(ctx, r.streams[i].feed, addrs[(i+1)%len(addrs)])
+		if err != nil {
+			return err
+		}
 		stream, err := r.streams[i].connect(ctx)
 		if err != nil {
 			return fmt.Errorf("%w: %w", errSaturated, err)
@@ -127,8 +131,36 @@ func (r *feedRound) openStreams(ctx context.Context, addrs []string) error {
 	})
 }
 
+// openCrowd is openStreams, but fails if any log has grown meanwhile.
+func (r *feedRound) openCrowd(ctx context.Context, addrs []string) error {
+	before, err := r.logEnds(ctx)
+	if err != nil {
+		return err
+	}
+	began := time.Now()
+	if err := r.openStreams(ctx, addrs); err != nil {
+		return err
+	}
+	took := time.Since(began)
+	after, err := r.logEnds(ctx)
+	if err != nil {
+		return err
+	}
+	for name, end := range after {
+		if end != before[name] {
+			return fmt.Errorf("opening the streams wrote %d records to the log %s", end-before[name], name)
+		}
+	}
+	log.Printf("%s: %d streams opened in %.1f s, and none of %d logs has grown", r.name, r.readers, took.Seconds(), len(after))
+	return nil
+}
+
 func (r *feedRound) measureLive(ctx context.Context) (figures, error) {
-	if err := r.openStreams(ctx, r.cluster.addrs); err != nil {
+	open := r.openStreams
+	if r.crowd {
+		open = r.openCrowd
+	}
+	if err := open(ctx, r.cluster.addrs); err != nil {
 		return nil, err
 	}
 	write := func() { r.writeNext(ctx) }

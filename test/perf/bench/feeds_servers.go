@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"encoding/json"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -66,7 +67,7 @@ func (r *feedRound) startSkein(ctx context.Context, dir, subnet string) (err err
 			return err
 		}
 	}
-	if r.idle { // streams count as connections, and other clients need some too
+	if r.idle || r.crowd { // streams count as connections, and other clients need some too
 		admin.flags = []string{fmt.Sprint("--max-streams=", r.readers), fmt.Sprint("--max-connections=", r.readers+1000)}
 	}
 	admin.access = c.as(adminUser)
@@ -94,6 +95,40 @@ func (r *feedRound) startSkein(ctx context.Context, dir, subnet string) (err err
 		return err
 	}
 	return c.callHTTP(ctx, "POST", c.addrs[0]+":9250/v1/tokens", `{"ttl":"15m"}`, &r.token)
+}
+
+// tokenOf returns the token of a feed's reader. It creates a feed token as a backend would, at addr.
+func (r *feedRound) tokenOf(ctx context.Context, feed int, addr string) (string, error) {
+	if !r.feedTokens {
+		return r.token.Secret, nil
+	}
+	var created struct{ Secret string }
+	body := fmt.Sprintf(`{"topic":%q,"key":%q}`, feedTopic, feedKey(feed))
+	err := r.cluster.callHTTP(ctx, "POST", addr+":9250/v1/tokens", body, &created)
+	return created.Secret, err
+}
+
+// logEnds returns the end of each log of the cluster, by its topic's name and its ID. The brokers'
+// internal logs are among them.
+func (r *feedRound) logEnds(ctx context.Context) (map[string]int64, error) {
+	ends := map[string]int64{}
+	for i, addr := range r.cluster.addrs {
+		var page struct {
+			Logs []struct {
+				Log  json.RawMessage
+				Name string
+				End  int64
+			}
+		}
+		if err := r.cluster.as(adminUser).callHTTP(ctx, "GET", fmt.Sprintf("%s:9250/v1/brokers/%d/logs", addr, i), "", &page); err != nil {
+			return nil, err
+		}
+		for _, l := range page.Logs {
+			name := l.Name + " " + string(l.Log)
+			ends[name] = max(ends[name], l.End)
+		}
+	}
+	return ends, nil
 }
 
 func (r *feedRound) startServer(args ...string) error {
