@@ -3,8 +3,9 @@
 //
 //  1. Open pins the partition to this broker's generation and resumes at the high watermark. There is
 //     no other record of progress (M2).
-//  2. Add, AddKafka and SkipTo buffer batches. Offsets without records become empty batches, which
-//     every reader accepts because of compaction (C1).
+//  2. Add, AddKafka, Drop and SkipTo buffer batches. Offsets without records become empty batches, which
+//     every reader accepts because of compaction (C1). They get the append time of the next record if
+//     that arrives before the flush, so that retention cannot remove them first.
 //  3. Flush writes the buffers of many partitions in one group commit per range. Each batch succeeds
 //     only at its own offset (M1), so a repeated or outdated write changes nothing.
 //
@@ -77,8 +78,10 @@ type Partition struct {
 
 	im        *Importer
 	committed topology.Offset
-	next      topology.Offset // committed, plus the offsets in buf
+	buffered  topology.Offset // committed, plus the offsets in buf
+	next      topology.Offset // buffered, plus the skipped offsets that follow
 	newest    int64           // append time of the last batch, in ms
+	droppedAt int64           // time of the latest batch that was dropped after buffered, in ms
 	buf       []byte
 	err       error
 
@@ -95,6 +98,7 @@ func (im *Importer) Open(t topology.Topic, index topology.Partition) (*Partition
 	}
 	info := im.logs.Info(t.Log(index))
 	p := &Partition{Topic: t, Index: index, Generation: generation, im: im, committed: info.HighWatermark, next: info.HighWatermark}
+	p.buffered = p.next
 	p.lastAppend, p.lastAppendErr = im.logs.LastAppend(t.Log(index))
 	switch {
 	case p.lastAppendErr != nil: // a lower time would make new batches expire before the ones that they follow
@@ -128,15 +132,35 @@ func (p *Partition) Err() error { return p.err }
 
 // SkipTo leaves the offsets from Next up to to without records. It ignores a lower offset.
 func (p *Partition) SkipTo(to topology.Offset) error {
-	if to-p.next > maxHole {
-		return fmt.Errorf("cannot skip from offset %d to %d; the limit is 2^48 offsets: %w", p.next, to, topology.ErrTooLarge)
+	if to-p.buffered > maxHole {
+		return fmt.Errorf("cannot skip from offset %d to %d; the limit is 2^48 offsets: %w", p.buffered, to, topology.ErrTooLarge)
 	}
-	for p.next < to {
-		from := p.next
-		p.next += min(to-from, recordbatch.MaxSpan)
-		p.buf = recordbatch.AppendHole(p.buf, from, p.next, p.newest)
-	}
+	p.next = max(p.next, to)
 	return nil
+}
+
+// Drop is SkipTo for the end of a batch that is empty, aborted or a marker. If no record follows before
+// the flush, its offsets get its time, as records would (M5). A batch without a time counts as new.
+func (p *Partition) Drop(h recordbatch.Header) error {
+	if h.Next() <= p.next {
+		return nil
+	}
+	written := time.Now().UnixMilli()
+	if h.MaxTimestamp > 0 {
+		written = min(written, h.MaxTimestamp)
+	}
+	p.droppedAt = max(p.droppedAt, written)
+	return p.SkipTo(h.Next())
+}
+
+// bufferHole turns the skipped offsets into empty batches with the append time p.newest.
+func (p *Partition) bufferHole() {
+	for p.buffered < p.next {
+		from := p.buffered
+		p.buffered += min(p.next-from, recordbatch.MaxSpan)
+		p.buf = recordbatch.AppendHole(p.buf, from, p.buffered, p.newest)
+	}
+	p.droppedAt = 0
 }
 
 // SkipToNow is SkipTo for offsets after the last record. They get the current append time, so that
@@ -158,7 +182,7 @@ func (p *Partition) Add(batch []byte) error {
 	case h.Transactional():
 		return fmt.Errorf("%w batch at offset %d: it belongs to a transaction", topology.ErrInvalid, h.BaseOffset)
 	case h.Records == 0:
-		return p.SkipTo(h.Next())
+		return p.Drop(h)
 	case h.BaseOffset < p.next:
 		return p.AddKafka(h, batch)
 	}
@@ -166,7 +190,10 @@ func (p *Partition) Add(batch []byte) error {
 	if err := p.SkipTo(h.BaseOffset); err != nil {
 		return err
 	}
-	p.buf, p.next = append(p.buf, batch[:h.Size()]...), h.Next()
+	p.bufferHole()
+	p.buf = append(p.buf, batch[:h.Size()]...)
+	p.next = h.Next()
+	p.buffered = p.next
 	return nil
 }
 
@@ -174,20 +201,23 @@ func (p *Partition) Add(batch []byte) error {
 // h is the result of recordbatch.Check.
 func (p *Partition) AddKafka(h recordbatch.Header, batch []byte) error {
 	if h.Records == 0 || h.Next() <= p.next {
-		return p.SkipTo(h.Next())
+		return p.Drop(h)
 	}
 	now := time.Now().UnixMilli()
 	p.newest = max(p.newest, min(h.MaxTimestamp, now))
 	if err := p.SkipTo(h.BaseOffset); err != nil {
 		return err
 	}
+	p.bufferHole()
 	d := <-p.im.decoders
 	buf, stored, err := d.Mirror(p.buf, h, batch, p.next, p.newest, now, p.observe)
 	p.im.release(d)
 	if p.buf = buf; err != nil {
 		return fmt.Errorf("batch at offset %d: %w", h.BaseOffset, err)
 	}
-	p.next, p.newest = stored.Next(), max(p.newest, min(stored.AppendTime(), now))
+	p.next = stored.Next()
+	p.buffered = p.next
+	p.newest = max(p.newest, min(stored.AppendTime(), now))
 	return nil
 }
 
@@ -238,6 +268,10 @@ func (p *Partition) AdvanceStart(ctx context.Context, start topology.Offset) err
 
 // Flush writes what the partitions have buffered, and returns the first error. Err reports each one's.
 func (im *Importer) Flush(ctx context.Context, partitions ...*Partition) (failed error) {
+	for _, p := range partitions {
+		p.newest = max(p.newest, p.droppedAt) // no record follows the last hole yet
+		p.bufferHole()
+	}
 	for {
 		var imports []core.Import
 		var owners []*Partition

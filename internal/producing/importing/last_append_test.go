@@ -31,6 +31,7 @@ func TestAppendTimesAscendAfterAMissingTail(t *testing.T) {
 			if err := errors.Join(err, p.SkipTo(5)); err != nil {
 				t.Fatal(err)
 			}
+			p.bufferHole()
 			if h, _ := recordbatch.ParseHeader(p.buf); h.AppendTime() != want.UnixMilli() {
 				t.Errorf("the next batch has the time %d, want %d", h.AppendTime(), want.UnixMilli())
 			}
