@@ -294,9 +294,26 @@ func (cm *committer) commitRetry(ses *session, d *delivery, why offsets.Reason) 
 	}
 	if r := l.Retry(ses.group.name, offset); r != nil && !r.Done {
 		l.CountSuccess(ses.group.name)
+		cm.takeOverImport(l, d)
 		cm.store.SettleRetry(l, ses.group.name, r)
 	}
 	ses.unflushed.add(l, d, why == offsets.ByCommit)
+}
+
+// takeOverImport marks an imported offset as consumed here, because a link would otherwise undo the
+// change to a retry that follows (M16). The caller holds group.mu.
+func (cm *committer) takeOverImport(l *offsets.Log, d *delivery) {
+	group := d.sub.group.name
+	entry, exists := l.Get(group)
+	if !exists || entry.IsConsumed() {
+		return
+	}
+	t, _ := cm.cfg.Topics.ByID(l.Source.Topic)
+	if t.Import.Closed() {
+		entry.Reason = offsets.ByCommit
+		entry.Timestamp = cm.cfg.Now().UnixMilli()
+		cm.store.Set(d.sub.offsets, d.partition, group, offsets.Change{Entry: entry})
+	}
 }
 
 // storeCursor stores the committed offset of c if the group has none on p, because every retry needs

@@ -270,6 +270,7 @@ func (cm *committer) scheduleRetry(ses *session, f *nackTarget, n *core.NackRequ
 		d.sub.moveTo(d.partition, d.cursor, d.cursor.next)
 	}
 	cm.storeCursor(d.sub, d.partition, d.cursor)
+	cm.takeOverImport(l, d)
 	cm.store.SetRetry(l, group, f.offset, r)
 	if r.Due <= now {
 		d.sub.feed.set(d.partition)

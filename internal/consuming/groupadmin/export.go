@@ -1,6 +1,7 @@
 package groupadmin
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/google/uuid"
@@ -17,12 +18,14 @@ func (ad *Admin) ExportOffsets(ctx context.Context, yield func(group string, top
 	return ad.cfg.Store.Export(ctx, func(group string, log topology.LogID, e offsets.Entry, retries []*offsets.Retry) {
 		o := manifest.Offset{Partition: log.Partition, Offset: e.Offset}
 		for _, r := range retries {
-			o.Retries = append(o.Retries, manifest.Retry{
-				Offset: r.Offset, Deliveries: r.Deliveries, Due: r.Due, FailedAt: r.FailedAt, Done: r.Done, Reason: r.Reason,
-			})
+			o.Retries = append(o.Retries, exportRetry(r))
 		}
 		yield(group, log.Topic, o)
 	})
+}
+
+func exportRetry(r *offsets.Retry) manifest.Retry {
+	return manifest.Retry{Offset: r.Offset, Deliveries: r.Deliveries, Due: r.Due, FailedAt: r.FailedAt, Done: r.Done, Reason: r.Reason}
 }
 
 // ExportSettings returns the changed settings of the groups whose names this broker leads.
@@ -45,15 +48,44 @@ func (ad *Admin) DeadLetterTopics() (topics []string) {
 	return topics
 }
 
-// ScanNative yields each committed offset in some ranges that this broker serves, for a link. It fails
-// instead of leaving any out.
+// ScanNative yields each committed offset with its pending retries in some ranges that this broker
+// serves, for a link. It fails instead of leaving any out.
 func (ad *Admin) ScanNative(ctx context.Context, ranges call.Ranges, yield func(manifest.GroupOffsets)) error {
-	return ad.cfg.Store.Scan(ctx, "", ranges.Contains, func(part []offsets.GroupOffset) {
+	var unread error
+	err := ad.cfg.Store.Scan(ctx, "", ranges.Contains, func(part []offsets.GroupOffset) {
 		for _, o := range part {
-			topic := manifest.TopicOffsets{Topic: o.Topic.Name, Offsets: [][2]int64{{int64(o.Partition), int64(o.Offset)}}, Retries: o.Retries}
+			pending, err := ad.pendingRetries(o)
+			unread = cmp.Or(unread, err)
+			topic := manifest.TopicOffsets{
+				Topic: o.Topic.Name, Offsets: [][2]int64{{int64(o.Partition), int64(o.Offset)}},
+				Retries: len(pending), Pending: pending, Consumed: o.IsConsumed(),
+			}
 			yield(manifest.GroupOffsets{Name: o.Group, Topics: []manifest.TopicOffsets{topic}})
 		}
 	})
+	return cmp.Or(err, unread)
+}
+
+// pendingRetries reads them after o, and so includes every unsettled record that its offset has passed.
+func (ad *Admin) pendingRetries(o offsets.GroupOffset) (pending []manifest.PendingRetry, _ error) {
+	if o.Retries == 0 {
+		return nil, nil
+	}
+	tp := ad.cfg.Store.Topic(*o.Topic)
+	_, err := ad.cfg.Store.Load(tp, o.Partition)
+	if err != nil {
+		return nil, err
+	}
+	l := tp.Lookup(o.Partition)
+	if l == nil {
+		return nil, topology.ErrNotLeader
+	}
+	for _, r := range l.AllRetries(o.Group) {
+		if !r.Done {
+			pending = append(pending, manifest.PendingRetry{Partition: o.Partition, Retry: exportRetry(r)})
+		}
+	}
+	return pending, nil
 }
 
 // Subscribed returns the groups that have members, with their topics.

@@ -26,6 +26,9 @@ type Entry struct {
 	Overrun  topology.Overrun // the latest that a commit has ended
 }
 
+// IsConsumed reports whether a consumer committed the offset, as opposed to a seek, an import or a policy.
+func (e Entry) IsConsumed() bool { return e.Reason == ByPoll || e.Reason == ByCommit }
+
 // Reason is the cause of an offset change. Its values are stored.
 type Reason uint8
 

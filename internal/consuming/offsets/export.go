@@ -24,7 +24,7 @@ func (s *Store) Export(ctx context.Context, yield func(group string, log topolog
 			if l := tp.Lookup(p); l != nil {
 				// An offset passes a nacked record only after its retry exists, so offsets are read first.
 				for group, e := range l.Entries("") {
-					yield(group, l.Source, e, l.allRetries(group))
+					yield(group, l.Source, e, l.AllRetries(group))
 				}
 			}
 		}
@@ -32,7 +32,8 @@ func (s *Store) Export(ctx context.Context, yield func(group string, log topolog
 	return nil
 }
 
-func (l *Log) allRetries(group string) (list []*Retry) {
+// AllRetries returns the retries of group by offset, including the settled ones.
+func (l *Log) AllRetries(group string) (list []*Retry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if rs := l.retries[group]; rs != nil {

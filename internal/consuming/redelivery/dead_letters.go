@@ -42,6 +42,9 @@ func (s *Scheduler) writeDeadLetters(ctx context.Context, w offsets.RetryQueue) 
 	if len(letters) == 0 {
 		return 0
 	}
+	if s.isCopy(w) {
+		return deadLetterRetryDelay
+	}
 	flushErr := s.cfg.Store.Write(ctx, w.Log, false)
 	deadline, failures := s.cfg.Now().Add(deadLetterTimeout), 0
 	for _, letter := range letters {
@@ -69,6 +72,14 @@ func (s *Scheduler) writeDeadLetters(ctx context.Context, w offsets.RetryQueue) 
 		next = deadLetterRetryDelay
 	}
 	return next
+}
+
+// isCopy reports whether an import still decides on the retries of w. The source of a link writes their
+// dead letters, and one that was written here would take the name of its dead-letter topic (M16).
+func (s *Scheduler) isCopy(w offsets.RetryQueue) bool {
+	t, _ := s.cfg.Cluster.Topics.ByID(w.Log.Source.Topic)
+	stored, _ := w.Log.Get(w.Group)
+	return t.Import.Closed() && !stored.IsConsumed()
 }
 
 // writeDeadLetter copies the record of r to its dead-letter topic and settles r.
