@@ -17,7 +17,7 @@ func (s *session) links() {
 		s.b.Add(topic, 0, client.Record{Value: []byte("x")})
 	}
 	file := filepath.Join(s.t.TempDir(), "links.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: mirror-*}]", s.b.KafkaAddr), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: mirror-*, jobs: false}]", s.b.KafkaAddr), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
 	target := nodetest.Start(s.t, "--links-file="+file)

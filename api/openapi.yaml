@@ -3184,7 +3184,7 @@ paths:
         | Part | Items | Needs |
         |---|---|---|
         | `topics` | The revision of each topic's configs | `describe-configs` on the topic |
-        | `groups` | The offsets and settings of native groups | `describe` on the group and on the topic |
+        | `groups` | The offsets, pending retries and settings of native groups | `describe` on the group and on the topic. Without `read` on the topic, retries are only counted |
         | `jobs` | Topic IDs, with all queues and schedules of those topics | `describe` on the cluster, `read` on the topic, and `describe` on each of its queues |
       requestBody:
         required: true
@@ -3215,6 +3215,7 @@ paths:
                     items: { type: object, additionalProperties: true }
                   next: { type: integer, description: "The bucket after this page, or 256 on the last one." }
                   coverage: { type: string, description: "For `jobs`. Pages fit together only if they have the same." }
+                  withheld: { type: integer, description: "For `groups`, with `describe` on the cluster. The number of groups that use the topics, and that the caller may not describe." }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -5093,7 +5094,7 @@ components:
         groups: { type: array, items: { type: string }, description: Groups that are at the source's offsets. }
         behind: { type: array, items: { type: string }, description: Groups that wait for a mirror to catch up. }
         ahead: { type: array, items: { type: string }, description: Groups that have higher offsets here than at the source. }
-        active: { type: array, items: { type: string }, description: Groups that have members in this cluster. }
+        active: { type: array, items: { type: string }, description: "Groups that are left alone, because they are in use in this cluster." }
     Margins:
       type: array
       description: By partition, the runs of offsets that restores, failovers and recoveries skipped. They do not count as records or lag.
@@ -5111,7 +5112,7 @@ components:
         contact: { type: string, format: date-time }
         skipped: { type: integer, format: int64, description: Offsets that the source deleted before this leader copied them. }
         problem: { type: string }
-        continues: { type: boolean, description: "Set with `failed` if the mirror has lost records, but still gets new ones." }
+        continues: { type: boolean, description: "Set with `failed` if the mirror has lost records or forwards no writes, but still gets new records." }
         failed: { type: boolean, description: The problem is permanent. }
         note: { type: string, description: "What does not carry over: records that this cluster has lost, or a schema that its records name." }
         newest: { type: string, format: date-time, description: "In a failover, the append time of the last mirrored record." }

@@ -33,6 +33,7 @@ type fetch struct {
 	sourceID [16]byte
 	verify   bool
 	frozen   bool // the source may have gone back in time (M6)
+	blocked  bool // see refetch.go
 	reached  bool // this leader has had a response for the partition
 	// last is set if the fetch starts at the last imported offset to compare it (M6).
 	last    *lastOffset
@@ -120,7 +121,7 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 		if m.broker != broker || m.failed || !l.leader(m).MayImport() {
 			continue
 		}
-		if m.fetching || now.Before(m.retryAt) {
+		if m.fetching || now.Before(m.retryAt) || l.mustDelayRefetch(m, now) {
 			pause = retryDelay / 4
 			continue
 		}
@@ -131,6 +132,7 @@ func (l *link) claimFetches(broker int32) (fetches []*fetch, pause time.Duration
 			m: m, claimed: now, schemas: m.schemas, part: m.part, sourceID: m.sourceID, reached: !m.contact.IsZero(), compacts: t.Config.Compacts(),
 			verify:         !m.verified || m.part == nil, // the pause after a failed write may hide a lost connection
 			frozen:         l.isFrozen(m),
+			blocked:        !m.blockedSince.IsZero(),
 			tombstonesLost: t.Config.Compacts() && m.end > 0 && now.Sub(m.caughtUp) > max(life, minTombstoneLife),
 		})
 	}
@@ -179,9 +181,13 @@ func (l *link) request(ctx context.Context, broker int32, fetches []*fetch, g gr
 	}
 	byKey, topics := map[key]*fetch{}, map[string]int{}
 	rand.Shuffle(len(fetches), func(i, j int) { fetches[i], fetches[j] = fetches[j], fetches[i] }) // the first ones may fill the response
+	blockedFirst(fetches)
 	for _, f := range fetches {
 		name, p := f.m.topic.Name, kmsg.NewFetchRequestTopicPartition()
 		p.Partition, p.FetchOffset, p.PartitionMaxBytes = int32(f.m.index), int64(f.offset()), req.MaxBytes/int32(min(4, len(fetches)))
+		if f.blocked {
+			p.PartitionMaxBytes = 1
+		}
 		if _, ok := topics[name]; !ok {
 			topics[name], req.Topics = len(req.Topics), append(req.Topics, kmsg.FetchRequestTopic{Topic: name, TopicID: f.sourceID})
 		}
@@ -244,7 +250,7 @@ func (l *link) receive(ctx context.Context, f *fetch) error {
 			return permanent{fmt.Errorf("the source has compacted offset %d while the mirror was behind for longer than delete.retention.ms, so deleted keys may survive here", f.part.Next())}
 		}
 		if dropped {
-			err = f.part.SkipTo(h.Next())
+			err = f.part.Drop(h)
 		} else if err = f.add(h, batch); h.Records > 0 {
 			f.added = append(f.added, h)
 		}
@@ -356,6 +362,7 @@ func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 			m.throttledUntil = now.Add(throttle)
 		}
 		var writeErr error
+		endBefore := m.end
 		if m.fetching, m.part, m.schemas = false, f.part, f.schemas; f.part != nil {
 			m.end, f.part.Observe = max(m.end, f.part.Committed()), nil // it refers to the response
 			writeErr = f.part.Err()
@@ -374,8 +381,10 @@ func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 			}
 		}
 		l.acknowledge(m)
+		failure := cmp.Or(writeErr, f.err)
+		l.trackRefetch(f, failure, m.end > endBefore, now)
 		if f.err != nil {
-			l.report(m, cmp.Or(writeErr, f.err))
+			l.report(m, failure)
 			l.relocate.notify()
 			continue
 		}
@@ -398,7 +407,9 @@ func (l *link) finish(fetches []*fetch, received int, throttle time.Duration) {
 			// A full or throttled response may have left out the record to compare.
 			hasCompared := f.last == nil || received == 0 && throttle == 0 || r.LogStartOffset >= int64(m.end)
 			hasPassed := f.verify && hasCompared && f.claimed.After(m.lost)
-			m.problem = writeErr
+			if writeErr != nil || m.blockedSince.IsZero() { // a blocked mirror may have got no batch
+				m.problem = writeErr
+			}
 			m.verified = m.verified || hasPassed
 		}
 		if m.end >= m.sourceStable {

@@ -58,6 +58,8 @@ type heldSequence struct {
 
 var errRetry = fmt.Errorf("%w: the link cannot forward the batch now", topology.ErrUnavailable)
 
+var errRecovered = errors.New("a mirror forwards no writes after a forced recovery; promote it")
+
 // Forward implements producing.Mirrors.
 func (s *Service) Forward(principal string, t *topology.Topic, p topology.Partition, generation topology.Version, batch []byte) func(context.Context) core.PartitionBatch {
 	f := &forward{principal: principal, accepted: time.Now(), done: make(chan struct{})}
@@ -88,7 +90,7 @@ func (l *link) accept(f *forward, key producerKey, batch []byte) error {
 	case m != nil && m.failed:
 		return fmt.Errorf("%w: the mirror has stopped: %v", topology.ErrConflict, m.problem)
 	case m != nil && m.isRecovered: // the source would assign the offsets of a missed promotion again (M10)
-		return fmt.Errorf("%w: a mirror forwards no writes after a forced recovery; promote it", topology.ErrConflict)
+		return fmt.Errorf("%w: %w", topology.ErrConflict, errRecovered)
 	case m == nil || m.generation != key.generation || m.broker == noBroker || !l.leader(m).MayForward(),
 		isHeld && f.header.BaseSequence > held.sequence,
 		l.queued > 0 && l.queued+len(batch) > forwardBytes, own > 0 && own+len(batch) > forwardBytes/2:

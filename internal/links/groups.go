@@ -2,6 +2,7 @@ package links
 
 import (
 	"context"
+	"fmt"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -16,6 +17,8 @@ type standing struct {
 	unknown    bool // some of its offsets here could not be read
 	ahead      bool // it has an offset that the source has not, which no import lowers
 	current    bool // an import would do nothing
+	overtaken  bool // it has consumed a mirror here, and an import would raise an offset
+	hasOwn     bool // it keeps settings that differ from the source's
 }
 
 // copyGroups imports the groups that differ from the source's, and lists each group by its outcome. It
@@ -31,11 +34,20 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 	standings := y.compareGroups(ctx, d.Groups, mirrors)
 
 	var changed []manifest.Group
+	var inUse []string
 	for i, g := range d.Groups {
-		if !standings[i].current {
+		s := standings[i]
+		switch {
+		case y.DefaultGroups && s.overtaken: // it may only share the name, and would skip records
+			inUse = append(inUse, g.Name)
+		case y.DefaultGroups && s.unknown: // the same may be true
+		case !s.current:
 			changed = append(changed, g)
-		} else if standings[i].usesMirror && !g.Kafka {
+		case s.usesMirror && !g.Kafka:
 			y.s.groups.Touch(g.Name)
+		}
+		if s.hasOwn {
+			result.Notes = append(result.Notes, fmt.Sprintf("group %s: changes of its settings, because it has its own here", g.Name))
 		}
 	}
 	applied := importInShares(changed, func(groups []manifest.Group) manifest.Result {
@@ -44,14 +56,24 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 	result.addProblems(applied)
 	result.Behind = applied.Behind
 	result.Short = applied.Short
-	result.Active = applied.Active
+	result.Active = slices.Concat(applied.Active, inUse)
 
 	isListed := map[string]bool{}
 	for _, p := range applied.Problems {
 		isListed[p.Name] = true
 	}
-	for _, name := range slices.Concat(applied.Behind, applied.Active) {
+	for _, name := range slices.Concat(result.Behind, result.Active) {
 		isListed[name] = true
+	}
+	result.Running = map[string]string{}
+	for name, topics := range d.Held {
+		if slices.Contains(result.Active, name) {
+			continue
+		}
+		isListed[name] = true // by its note
+		for _, topic := range topics {
+			result.Running[topic] = source.HeldBack(name, topic)
+		}
 	}
 	for i, g := range d.Groups {
 		switch s := standings[i]; {
@@ -118,11 +140,13 @@ func compareGroup(there manifest.Group, here manifest.GroupOffsets, mirrors map[
 		}
 	}
 	s.usesMirror = len(pending) > 0
+	isConsumed := false
 	for _, stored := range here.Topics {
 		t := mirrors[stored.Topic]
 		if t == nil {
 			continue
 		}
+		isConsumed = isConsumed || stored.Consumed
 		for _, pair := range stored.Offsets {
 			p := topology.Partition(pair[0])
 			offset := topology.Offset(pair[1])
@@ -136,7 +160,46 @@ func compareGroup(there manifest.Group, here manifest.GroupOffsets, mirrors map[
 		}
 	}
 	lacksSettings := there.Settings != nil && here.Settings == nil
+	if there.Settings != nil && here.Settings != nil {
+		s.hasOwn = there.Settings.Over(*here.Settings) != *here.Settings
+	}
+	for _, want := range pending {
+		if isConsumed && want > 0 {
+			s.overtaken = true
+		}
+	}
 	// The import of a group with members changes nothing, but reports them.
-	s.current = len(pending) == 0 && !lacksSettings && !here.Active
+	s.current = len(pending) == 0 && !lacksSettings && !here.Active && haveSameRetries(there, here, mirrors)
 	return s
+}
+
+// haveSameRetries compares the pending retries on mirrors.
+func haveSameRetries(there manifest.Group, here manifest.GroupOffsets, mirrors map[string]*topology.Topic) bool {
+	type retry struct {
+		topic string
+		manifest.PendingRetry
+	}
+	wanted := map[retry]bool{}
+	for _, o := range there.Offsets {
+		if mirrors[o.Topic] == nil {
+			continue
+		}
+		for _, r := range o.Retries {
+			wanted[retry{o.Topic, manifest.PendingRetry{Partition: o.Partition, Retry: r}}] = true
+		}
+	}
+	stored := 0
+	matching := 0
+	for _, t := range here.Topics {
+		if mirrors[t.Topic] == nil {
+			continue
+		}
+		stored += t.Retries
+		for _, r := range t.Pending {
+			if wanted[retry{t.Topic, r}] {
+				matching++
+			}
+		}
+	}
+	return stored == len(wanted) && matching == len(wanted)
 }

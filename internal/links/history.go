@@ -72,6 +72,7 @@ func (l *link) watch(ctx context.Context, broker int32, w *worker) {
 			l.mu.Lock()
 			m.verified = false
 			m.lost = time.Now()
+			m.blockedSince = time.Time{}
 			l.mu.Unlock()
 		}
 	}

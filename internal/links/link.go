@@ -28,7 +28,8 @@ const (
 	retryDelay     = 200 * time.Millisecond
 	openInterval   = 500 * time.Millisecond // between scans of the catalog for partitions to mirror
 	locateInterval = 5 * time.Second
-	startInterval  = 2 * time.Second // between moves of log starts
+	electionTime   = 30 * time.Second // for which a mirror asks for a missing leader every retryDelay
+	startInterval  = 2 * time.Second  // between moves of log starts
 	noBroker       = -1
 )
 
@@ -50,6 +51,8 @@ type link struct {
 	mirrors  map[topology.LogID]*mirror
 	workers  map[int32]*worker // by the ID of a source broker
 	resumeAt time.Time         // of fetches, under the rate limit
+
+	refetchAt time.Time // when blocked mirrors may fetch again (refetch.go)
 
 	cleared    time.Time            // when the last checkHistory that passed began
 	sign       string               // that the source went back in time, or ""
@@ -74,7 +77,7 @@ type mirror struct {
 	generation topology.Version
 	progress   *standby.Progress // nil unless it is a standby topic
 
-	isRecovered bool // the partition has a deferred margin
+	isRecovered bool // the partition has a deferred margin, and so rejects the writes that the link would forward
 
 	fetching bool                 // a fetch owns part
 	part     *importing.Partition // nil after a failed write, until it is opened again
@@ -84,11 +87,14 @@ type mirror struct {
 	verified bool      // the source still has the last imported record (M6)
 	compared time.Time // when verified was set, or the link last had a sign
 	lost     time.Time // when watch last failed to reach the source; earlier comparisons do not count
+	located  time.Time // when the source last named a leader, or the mirror was opened
 	retryAt  time.Time
 	problem  error
 	failed   bool  // problem is permanent
 	missing  bool  // the source of a standby topic no longer shows it, so sourceEnd says nothing
 	hole     error // names retained records that no broker has; it does not stop the mirror
+
+	blockedSince time.Time // zero unless it cannot import what it fetches (refetch.go)
 
 	end                                  topology.Offset // committed here
 	sourceStart, sourceStable, sourceEnd topology.Offset // as of contact
@@ -233,7 +239,8 @@ func (l *link) openMirror(t topology.Topic, p topology.Partition) (*mirror, erro
 		return nil, err
 	}
 	m := &mirror{topic: part.Topic, index: part.Index, generation: part.Generation, part: part, broker: noBroker, end: part.Committed()}
-	m.isRecovered = l.s.deferredMargin(&t, p) > 0
+	m.isRecovered = !l.ReadOnly && l.s.deferredMargin(&t, p) > 0
+	m.located = time.Now()
 	// Earlier leaders knew more. The newest record is all that is left of it.
 	m.foreign = newest
 	m.caughtUp = caughtUpBound(&t, newest)
@@ -266,7 +273,8 @@ func (l *link) report(m *mirror, err error) {
 		return
 	}
 	m.problem, m.verified, m.retryAt = err, false, time.Now().Add(retryDelay)
-	if _, held := errors.AsType[heldError](err); held { // each attempt fetches the records again
+	_, isHeld := errors.AsType[heldError](err)
+	if isHeld || errors.Is(err, kerr.TopicAuthorizationFailed) { // neither ends soon
 		m.retryAt = time.Now().Add(10 * retryDelay)
 	}
 	if _, m.failed = errors.AsType[permanent](err); m.failed {
@@ -330,12 +338,17 @@ func (l *link) locate(ctx context.Context, running *sync.WaitGroup) {
 				m.sourceID = t.TopicID
 			}
 		}
-		if m.broker == noBroker && !m.failed {
+		if m.broker != noBroker {
+			m.located = time.Now()
+		}
+		isElecting := time.Since(m.located) < electionTime // otherwise the topic may be gone for good
+		if m.broker == noBroker && !m.failed && isElecting {
 			l.relocate.notify()
 		}
 		if m.broker == old || m.broker == noBroker {
 			continue
 		}
+		m.blockedSince = time.Time{}
 		w, broker := l.workers[m.broker], m.broker
 		if m.verified = false; w == nil {
 			w = &worker{fetch: newSignal(), send: newSignal()}

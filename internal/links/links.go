@@ -1,11 +1,11 @@
-// Package links mirrors Kafka-compatible clusters with the same offsets (M4-M14).
+// Package links mirrors Kafka-compatible clusters with the same offsets (M4-M16).
 //
 // Every broker has the same links, and each runs them for the partitions that it leads:
 //
 //   - The leader of a link's name copies topics and configs (sync.go). It copies committed offsets
 //     (groups.go), ACLs and schemas (schemas.go) beside them (parts.go).
 //   - A partition's leader opens a mirror for its generation (link.go), fetches committed batches
-//     from the source and imports them (fetch.go).
+//     from the source and imports them (fetch.go, and refetch.go while it cannot).
 //   - Until the topic is promoted, it sends the writes of Kafka clients to the source, and
 //     acknowledges them when they have come back (forward.go).
 //   - With "jobs", both also copy queues and schedules (jobs.go, and package standby).

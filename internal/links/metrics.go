@@ -43,7 +43,7 @@ var (
 	descLag      = gauge("skein_link_lag_offsets", "Offsets that the mirrors on this broker lacked at their last contact with the source.")
 	descBehind   = gauge("skein_link_lag_seconds", "Time since the slowest mirror on this broker was last known to have caught up.")
 	descUnknown  = gauge("skein_link_unknown_lag_partitions", "Mirrors on this broker that have not reached the source, and so are missing from skein_link_lag_offsets.")
-	descFailed   = gauge("skein_link_failed_partitions", "Mirrors on this broker that have lost records, or have stopped, for example because the source diverged.")
+	descFailed   = gauge("skein_link_failed_partitions", "Mirrors on this broker that have lost records, reject forwarded writes, or have stopped, for example because the source diverged.")
 	descProblems = gauge("skein_link_sync_problems", "Problems of the latest copy of a link's metadata, on the broker that makes it.")
 	descRetired  = gauge("skein_link_retired_topics", "Topics that keep the records of those that a link's source has deleted, on the broker that copies its metadata.")
 	descFetched  = gauge("skein_link_fetch_bytes", "Memory reserved for fetches from a link's source. The links share half of memory-budget.")

@@ -101,7 +101,8 @@ func (s *Service) promote(ctx context.Context, t topology.Topic, gap deferredGap
 			return report.Outcome{Problem: cmp.Or(p.Reason, s.links[t.Import.Source].checkPartitions(ctx, &t))}
 		case action.Move == topology.ImportDone && gap.margin > 0:
 			opened := s.failOver(ctx, t, gap, importing.Margin) // an earlier failover may have skipped as much
-			return report.Outcome{Problem: opened.Problem, PausedMS: time.Since(paused).Milliseconds()}
+			opened.PausedMS = time.Since(paused).Milliseconds()
+			return opened
 		case action.Move != "":
 			began := time.Now()
 			moved, err := s.move(ctx, &t, action.Move, ends)
@@ -405,13 +406,27 @@ func (s *Service) skipMargin(ctx context.Context, part *importing.Partition, flo
 	}
 	a.Problem, a.Failed, a.Continues = "", false, false
 	part.IsMargin = true
-	if err := part.SkipTo(max(part.Next(), a.End, assigned, floor) + margin); err != nil {
+	if err := part.SkipToNow(max(part.Next(), a.End, assigned, floor) + margin); err != nil {
 		return a, err
 	}
 	a.Margin = topology.OffsetSpan{From: s.cfg.Margins.RecordsEnd(ctx, t, p, part.Committed()), To: part.Next()}
 	if a.SourceEnd == nil { // after a restart, End may include the margin of an earlier attempt
 		a.End = min(a.End, a.Margin.From)
 	}
-	a.Newest, _ = part.LastAppend() // a failover must not wait for it; schedules may then repeat a tick
+	a.Newest = s.lastRecordTime(ctx, part, a.Margin.From)
 	return a, nil
+}
+
+// lastRecordTime returns the append time of the batch that ends at recordsEnd. Later batches, such as the
+// margin of an earlier attempt, can be much newer. A failover must not fail for it, so the time is zero if
+// it is unknown, and schedules may then repeat a tick.
+func (s *Service) lastRecordTime(ctx context.Context, part *importing.Partition, recordsEnd topology.Offset) time.Time {
+	if recordsEnd < part.Committed() {
+		last, isRetained, _ := s.lastBatch(ctx, &part.Topic, part.Index, recordsEnd)
+		if isRetained {
+			return time.UnixMilli(last.Header.AppendTime()).UTC()
+		}
+	}
+	appended, _ := part.LastAppend()
+	return appended
 }

@@ -48,10 +48,16 @@ func (m *mirror) status() report.Partition {
 		// Also between fetches, as under a rate limit: the source may have grown meanwhile.
 		p.Problem = fmt.Sprintf("no response from the source for %s", silence.Truncate(time.Second))
 	}
-	if m.hole != nil {
-		p.Problem = strings.TrimPrefix(p.Problem+"; "+m.hole.Error(), "; ")
+	addLasting := func(problem error) { // one that does not stop the mirror
+		p.Problem = strings.TrimPrefix(p.Problem+"; "+problem.Error(), "; ")
 		p.Failed = true
 		p.Continues = !m.failed
+	}
+	if m.isRecovered {
+		addLasting(errRecovered)
+	}
+	if m.hole != nil {
+		addLasting(m.hole)
 		p.Note = "records that this cluster has lost; the link's status names their offsets" // a failover prints notes
 	}
 	return p

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"sync"
@@ -29,13 +30,17 @@ const (
 	maxListed            = 200 // problems or notes of one sync
 )
 
+var errUndecided = errors.New("nothing is copied yet")
+
 // syncer copies a link's metadata, on the broker that leads the link's name.
 type syncer struct {
 	*link
 	latest atomic.Pointer[report.Sync] // nil on other brokers
 	parts  parts
 
-	turn chan struct{} // held during a sync; guards firstEnds
+	turn chan struct{} // held during a sync; guards the rest
+	// copied is the last sync that reached the source. A failover must still name what that left out.
+	copied report.Sync
 	// firstEnds stands in for the ImportEnds of topics that were opened without storing them. It has the
 	// source's ends when this broker first saw the topic open.
 	firstEnds map[string][]topology.Offset
@@ -46,7 +51,8 @@ type synced struct {
 	report.Sync
 	// Short names, by topic, a group whose offset was above the end of the mirror.
 	Short map[string]string `json:"short,omitempty"`
-	// Running names, by topic, a schedule or a push queue that is active at the source.
+	// Running names, by topic, a schedule or a push queue that is active at the source, or a group whose
+	// offsets are held back (M16).
 	Running map[string]string `json:"running,omitempty"`
 }
 
@@ -83,7 +89,9 @@ func (y *syncer) run(ctx context.Context) {
 			next = time.Time{}
 		} else if time.Now().After(next) {
 			result, err := y.sync(ctx, false) // a failure is among its problems
-			if next = time.Now().Add(syncInterval); len(result.Problems) > 0 && len(y.s.topicsOf(y.Name)) == 0 {
+			next = time.Now().Add(syncInterval)
+			mayBeStarting := len(result.Problems) > 0 && !errors.Is(err, errUndecided) && len(y.s.topicsOf(y.Name)) == 0
+			if mayBeStarting {
 				next = time.Now().Add(time.Second) // the cluster or the source may be starting
 			} else if errors.Is(err, errUncompared) {
 				next = time.Now() // the sync has spent its interval waiting
@@ -140,16 +148,12 @@ func (y *syncer) sync(ctx context.Context, requested bool) (result synced, err e
 	syncCtx, cancel := context.WithTimeout(ctx, syncTimeout)
 	defer cancel()
 	old := y.latest.Load()
-	if result, err = y.copyMetadata(syncCtx, requested); err != nil {
-		if result.Problems = []string{err.Error()}; old != nil {
-			result.Time, result.Schemas, result.Notes = old.Time, old.Schemas, old.Notes
-		}
-		if old != nil && y.Jobs { // a failover must not present those topics as copied at old.Time
-			result.Problems = append(result.Problems, old.TopicProblems()...)
-		}
-		if schemas := y.copier.latest.Load(); schemas != nil { // they matter to a failover
-			result.Problems = append(result.Problems, schemas.problems...)
-		}
+	if old == nil { // another broker may have made later copies
+		y.copied = report.Sync{}
+	}
+	result, err = y.copyMetadata(syncCtx, requested)
+	if err != nil {
+		result.Sync = y.failedSync(err)
 		err = fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 	}
 	if old != nil && result.Jobs.IsZero() {
@@ -158,10 +162,28 @@ func (y *syncer) sync(ctx context.Context, requested bool) (result synced, err e
 	if ctx.Err() != nil { // the result says nothing about the source
 		return result, err
 	}
+	if err == nil {
+		y.copied = result.Sync
+	}
 	if y.latest.Store(shortened(result.Sync)); len(result.Problems) > 0 && (old == nil || len(old.Problems) == 0) {
 		y.log.Warn().Strs("problems", shorten(result.Problems)).Msg("link has problems")
 	}
 	return result, err
+}
+
+// failedSync returns the last copy with all that it left out, after a later one has failed.
+func (y *syncer) failedSync(failure error) report.Sync {
+	last := y.copied
+	last.Groups = nil // they may have moved since
+	last.Problems = append([]string{failure.Error()}, last.Problems...)
+	if schemas := y.copier.latest.Load(); schemas != nil { // their copy may have ended after the last sync
+		for _, problem := range schemas.problems {
+			if !slices.Contains(last.Problems, problem) {
+				last.Problems = append(last.Problems, problem)
+			}
+		}
+	}
+	return last
 }
 
 // shortened returns a copy of r for display.
@@ -186,6 +208,11 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 	}
 	if d.ClusterID == source.KafkaClusterID(cfg.ClusterID()) {
 		return result, errors.New("the source is this cluster itself")
+	}
+	// A link with mirrors goes on without jobs. A new one waits: records that it mirrored meanwhile would
+	// lack the append times and hidden headers that queues need (M12).
+	if d.OmitsJobs && len(y.s.topicsOf(y.Name)) == 0 {
+		return result, fmt.Errorf("%w: %s", errUndecided, source.JobsChoice)
 	}
 	deletionProblems, err := y.followDeletions(ctx, d)
 	if err != nil {
@@ -224,7 +251,9 @@ func (y *syncer) copyParts(ctx context.Context, d *source.Description, requested
 
 	result.add(jobs)
 	result.Jobs = jobs.Jobs
-	result.Running = jobs.Running
+	result.Running = map[string]string{}
+	maps.Copy(result.Running, groups.Running)
+	maps.Copy(result.Running, jobs.Running)
 	result.Notes = append(result.Notes, y.src.UncopiedQueues(groups.described, jobs.described)...)
 
 	result.add(groups)
@@ -249,6 +278,7 @@ func (y *syncer) copyACLs(ctx context.Context, d *source.Description, result *sy
 	if cfg.Authorize == nil || !y.isFollowing(ctx) {
 		return
 	}
+	result.Notes = append(result.Notes, `users, tokens and quotas; "broker link check" shows whom this cluster would lock out`)
 	accounts := manifest.Accounts{ACLs: slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)}
 	result.addProblems(manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Accounts: accounts}))
 }

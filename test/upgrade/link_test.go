@@ -50,4 +50,31 @@ func testLink(t *testing.T, from, to release, furtherTopics int) {
 	await("/v1/groups/g/config", `"maxDeliveries":17`)
 	await("/v1/schedules/s", `"standbyOf":"main"`)
 	await("/v1/links", `"groups":["g"]`)
+	if from.commit != "" {
+		checkNackedRecordSurvives(t, primary, standby)
+	}
+}
+
+// checkNackedRecordSurvives fails over while a retry is pending, which an older source only counts.
+func checkNackedRecordSurvives(t *testing.T, primary, standby *harness.Broker) {
+	primary.MustProduce(t, "jobs", "", `"nacked"`)
+	awaitRecord := func(b *harness.Broker) (pollID string) {
+		b.Register(t, "c", "g", "jobs")
+		harness.Eventually(t, time.Minute, "the record is delivered", func() bool {
+			records, id, _ := b.Poll("c", "wait=1s&ack=none")
+			pollID = id
+			return len(records) == 1 && records[0].Offset == 2
+		})
+		return pollID
+	}
+	id := awaitRecord(primary)
+	primary.Must(t, 204, "POST", port, "/v1/consumer/nack?consumerId=c&ack="+id, `{"delay":"1s"}`)
+	primary.Must(t, 204, "POST", port, "/v1/consumer/commit?consumerId=c&ack="+id, "")
+	harness.Eventually(t, time.Minute, "the standby has the record", func() bool {
+		records, _, _ := standby.ReadPartition(t, "jobs", 0, 0)
+		return len(records) == 3
+	})
+	t.Log(standby.Must(t, 200, "POST", port, "/v1/links/main/sync", "").Body)
+	standby.Must(t, 200, "POST", port, "/v1/links/main/failover", "{}")
+	awaitRecord(standby)
 }

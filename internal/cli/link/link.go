@@ -159,9 +159,13 @@ const unknownProgress = "the age of its queues' progress is unknown"
 
 func describeGroups(text *strings.Builder, s report.Sync) {
 	section(text, "Groups at the source's offsets", s.Groups)
+	describeUncopiedGroups(text, s)
+}
+
+func describeUncopiedGroups(text *strings.Builder, s report.Sync) {
 	section(text, "Groups that wait for the mirror to catch up", s.Behind)
 	section(text, "Groups with higher offsets here than at the source, which are left alone", s.Ahead)
-	section(text, "Groups with members here, which are left alone", s.Active)
+	section(text, "Groups in use here, which are left alone", s.Active)
 }
 
 func describeRetired(text *strings.Builder, topics []report.Retired) {
@@ -215,7 +219,8 @@ func (a commands) linkSyncCommand() *cobra.Command {
 given groups, or all, are at the offsets that they have at the source. Run it
 between stopping a group there and starting it here.
 
-A group that has members in this cluster is left alone, and no offset is lowered.`,
+A group that has members in this cluster is left alone, and no offset is lowered.
+Unless the link's "groups" includes it, so is one that has consumed a mirror here.`,
 		Example: `  broker link sync legacy billing`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
@@ -249,7 +254,7 @@ A group that has members in this cluster is left alone, and no offset is lowered
 				if slices.Contains(s.Ahead, g) {
 					return fmt.Errorf("group %q has higher offsets here than at the source, and a link lowers none; to take the source's, delete the group here and sync again", g)
 				} else if !slices.Contains(s.Groups, g) {
-					return fmt.Errorf("group %q was not copied: it must match the link's groups, have offsets on a mirror topic, and have no members here; a group of Skein's HTTP API also needs the link's http-servers", g)
+					return fmt.Errorf("group %q was not copied: it must match the link's groups, have offsets on a mirror topic, and not be in use here; a group of Skein's HTTP API also needs the link's http-servers; see \"broker link status\"", g)
 				}
 			}
 			if len(groups) == 0 && len(s.Problems) > 0 {

@@ -30,6 +30,7 @@ func (a commands) announce(ctx context.Context, client *apiclient.Client, name s
 		}
 	}
 	var text strings.Builder
+	describeUncopiedGroups(&text, links[0].Sync)
 	section(&text, "Problems", links[0].Sync.Problems)
 	section(&text, "Not carried over", links[0].Sync.Notes)
 	for _, describe := range more {
@@ -87,10 +88,10 @@ forwarded ones have come back, for at most 4 seconds at a time. Clients retry.`,
 			}
 			_, _ = a.announce(ctx, client, args[0], nil) // the promotion retries, and reports what fails
 			err := a.openTopics(ctx, client, linkPath(args[0], "promote"), request, limit, func(o report.Outcome) string {
-				if o.PausedMS == 0 {
+				if o.PausedMS == 0 && len(o.Partitions) == 0 {
 					return fmt.Sprintf("%s is promoted.\n", o.Topic)
 				}
-				return fmt.Sprintf("%s is promoted. Writes paused for %d ms.\n", o.Topic, o.PausedMS)
+				return fmt.Sprintf("%s is promoted. Writes paused for %d ms.\n%s", o.Topic, o.PausedMS, describeMargins(o))
 			})
 			if err == nil && len(request.Topics) == 0 {
 				if err := checkAllMirrored(ctx, client, args[0]); err != nil {
@@ -104,6 +105,15 @@ forwarded ones have come back, for at most 4 seconds at a time. Clients retry.`,
 	c.Flags().Var(command.DurationFlag(&quiet, report.DefaultQuiet), "quiet-period", "how long the source must have had no writes of its own")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "only show whether each topic is ready, and fail if one is not")
 	return c
+}
+
+// describeMargins states the offsets that the promotion of a recovered mirror has skipped.
+func describeMargins(o report.Outcome) string {
+	var text strings.Builder
+	for _, p := range o.Partitions {
+		fmt.Fprintf(&text, "  %s/%d: skips from offset %d to %d, because of a forced recovery\n", o.Topic, p.Partition, p.Margin.From, p.Margin.To)
+	}
+	return text.String()
 }
 
 func (a commands) previewPromotion(ctx context.Context, client *apiclient.Client, name string, request report.Promote) error {
@@ -210,6 +220,11 @@ func (a commands) previewFailover(ctx context.Context, client *apiclient.Client,
 // describeStandby states what a failover loses besides records.
 func describeStandby(text *strings.Builder, l report.Link) {
 	describeRetired(text, l.Retired)
+	if l.Sync.Time.IsZero() {
+		text.WriteString("The age of the copied groups is unknown, and so is what the link has left out.\n")
+	} else {
+		fmt.Fprintf(text, "Copied groups resume as of %s.\n", l.Sync.Time.UTC().Format(time.RFC3339))
+	}
 	copied := slices.MinFunc([]time.Time{l.Sync.Time, l.Sync.Jobs}, time.Time.Compare)
 	switch {
 	case !slices.ContainsFunc(l.Topics, func(t report.Topic) bool { return t.Standby }):

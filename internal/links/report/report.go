@@ -51,7 +51,7 @@ type Sync struct {
 	// Jobs is when the definitions of all queues and schedules were last copied.
 	Jobs time.Time `json:"jobs,omitzero"`
 	// Groups are at the source's offsets. Those in Behind are at the end of a mirror that lags. Those in
-	// Ahead have higher offsets in this cluster, those in Active have members here, and both are left alone.
+	// Ahead have higher offsets in this cluster, those in Active are in use here, and both are left alone.
 	Groups []string `json:"groups,omitempty"`
 	Behind []string `json:"behind,omitempty"`
 	Ahead  []string `json:"ahead,omitempty"`
@@ -128,7 +128,7 @@ type Partition struct {
 	Problem string `json:"problem,omitempty"`
 	Failed  bool   `json:"failed,omitempty"` // the problem is permanent
 	Note    string `json:"note,omitempty"`   // what does not carry over: lost records, or a schema
-	// Continues is set with Failed if the mirror has lost records, but still gets new ones.
+	// Continues is set with Failed if the mirror has lost records or forwards no writes, but still gets new records.
 	Continues bool `json:"continues,omitempty"`
 	// Margin is set by a failover: the offsets from the last record to the new end.
 	Margin topology.OffsetSpan `json:"margin,omitzero"`
@@ -184,6 +184,6 @@ type Outcome struct {
 	Problem  string `json:"problem,omitempty"`
 	Failed   bool   `json:"failed,omitempty"`
 	PausedMS int64  `json:"pausedMs,omitempty"` // how long a promotion held writes back
-	// Partitions are the mirrors as a failover stopped them.
+	// Partitions are the mirrors as a failover stopped them. A promotion sets them if it skips a margin.
 	Partitions []Partition `json:"partitions,omitempty"`
 }

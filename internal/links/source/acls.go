@@ -18,7 +18,9 @@ type binding = kmsg.CreateACLsRequestCreation
 // DescribeACLs returns the Accounts that belong to a result of DescribeTopics.
 func (s *Source) DescribeACLs(ctx context.Context, topics *Description) *Description {
 	d := topics.part()
-	if s.ACLs && len(d.found) > 0 {
+	if !s.ACLs {
+		d.note(`ACLs, because the link has "acls: false"`)
+	} else if len(d.found) > 0 {
 		s.describeACLs(ctx, d)
 	}
 	return d

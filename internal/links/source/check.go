@@ -117,9 +117,6 @@ func (s *Source) Check(ctx context.Context) (*Check, error) {
 	if quotas, _ := s.Admin.DescribeClientQuotas(ctx, false, nil); len(quotas) > 0 { // if the link may read them
 		d.note("the quotas of %d users or clients are not copied", len(quotas))
 	}
-	if len(s.Groups) == 0 {
-		d.note("the link selects no groups, so no committed offsets are copied")
-	}
 	c.Problems, c.Notes = append([]string{}, d.Problems...), append([]string{}, d.Notes...)
 	return c, nil
 }

@@ -77,6 +77,10 @@ type Description struct {
 	ProducerScopes map[string]string
 	Problems       []string // items that could not be read, and are missing from the document
 	Notes          []string // what does not carry over
+	// Held has, by group, the topics whose retries the source has not listed. Its offsets there are 0 (M16).
+	Held map[string][]string
+	// OmitsJobs means that the source is Skein, and the link does not state "jobs". Problems says so.
+	OmitsJobs bool
 
 	skein    bool // the source is a Skein cluster
 	metadata map[string]kmsg.MetadataResponseTopic
@@ -147,6 +151,20 @@ func (d *Description) note(format string, args ...any) {
 	d.Notes = append(d.Notes, fmt.Sprintf(format, args...))
 }
 
+// noteUnselected names the topics or groups that the link's setting of that name leaves out.
+func (d *Description) noteUnselected(setting string, names []string) {
+	const maxNamed = 20
+	if len(names) == 0 {
+		return
+	}
+	slices.Sort(names)
+	list := strings.Join(names[:min(len(names), maxNamed)], ", ")
+	if len(names) > maxNamed {
+		list += fmt.Sprintf(" and %d more", len(names)-maxNamed)
+	}
+	d.note("%s that the link does not select: %s", setting, list)
+}
+
 // errNoCredentials marks a login that failed before it reached the source.
 var errNoCredentials = errors.New("no credentials")
 
@@ -176,9 +194,14 @@ func (s *Source) DescribeTopics(ctx context.Context) (*Description, error) {
 		return nil, fmt.Errorf("cannot reach %s: %w", strings.Join(s.Servers, ", "), err)
 	}
 	d := &Description{ClusterID: *cmp.Or(meta.ClusterID, new("")), ProducerScopes: map[string]string{}, metadata: map[string]kmsg.MetadataResponseTopic{}}
-	found, names := map[string]manifest.Topic{}, []string(nil)
+	found := map[string]manifest.Topic{}
+	var names, unselected []string
 	for _, t := range meta.Topics {
-		if t.Topic == nil || t.IsInternal || !s.Topics.Match(*t.Topic) {
+		if t.Topic == nil || t.IsInternal {
+			continue
+		}
+		if !s.Topics.Match(*t.Topic) {
+			unselected = append(unselected, *t.Topic)
 			continue
 		}
 		names, d.metadata[*t.Topic] = append(names, *t.Topic), t
@@ -191,6 +214,7 @@ func (s *Source) DescribeTopics(ctx context.Context) (*Description, error) {
 	for _, item := range s.Topics.unmatched(names) {
 		d.problem("topics: %q matches no topic that the link may describe", item)
 	}
+	d.noteUnselected("topics", unselected)
 	if len(found) == 0 {
 		return d, nil
 	}
@@ -199,6 +223,11 @@ func (s *Source) DescribeTopics(ctx context.Context) (*Description, error) {
 	}
 	d.found = found
 	s.describeTopics(ctx, d, found)
+	isSkein := d.skein || d.IsSupportedSkein()
+	if isSkein && s.omitsJobs {
+		d.OmitsJobs = true
+		d.problem("%s", JobsChoice)
+	}
 	if d.isOutdatedSkein() {
 		d.problem("the source is a Skein cluster below feature level %d, whose queues, schedules and native groups cannot be copied; "+
 			`upgrade its brokers, then run "broker cluster upgrade" there`, topology.BaseLevel)

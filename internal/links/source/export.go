@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/manifest"
 )
 
-// maxSelectionBytes bounds a list of names in a request. Two of them and the digests fit into the 64 KiB
+// maxSelectionBytes bounds a list of names in a request. It and the digests fit into the 64 KiB
 // that a source accepts.
 const maxSelectionBytes = 24 << 10
 
@@ -48,7 +48,7 @@ func (c *exportCopy) refresh(r manifest.ExportRequest, fetch func(manifest.Expor
 		r.From = page.Next
 	}
 	all := c.buckets
-	return &manifest.Export{Level: previous.Level, Buckets: all[:]}, nil
+	return &manifest.Export{Level: previous.Level, Buckets: all[:], Withheld: previous.Withheld}, nil
 }
 
 func (c *exportCopy) digests(from int) map[int]string {
@@ -78,7 +78,6 @@ func (c *exportCopy) store(from int, page *manifest.Export) error {
 // export returns a part of the source's metadata. It may have more than r selects.
 func (s *Source) export(ctx context.Context, c *exportCopy, r manifest.ExportRequest) (*manifest.Export, error) {
 	r.Topics = selection(r.Topics)
-	r.Groups = selection(r.Groups)
 	return c.refresh(r, func(r manifest.ExportRequest) (*manifest.Export, error) {
 		page := new(manifest.Export)
 		return page, s.call(ctx, http.MethodPost, "/v1/standby/export", r, page)

@@ -38,6 +38,10 @@ type Link struct {
 	Schemas     bool // it follows a schema registry
 	Jobs        bool // it copies queues and schedules
 
+	// DefaultGroups means that the file includes no group, so that Groups has all that it does not exclude.
+	DefaultGroups bool
+	omitsJobs     bool // the file does not state "jobs"
+
 	options  []kgo.Opt
 	http     *httpAPI // nil unless the source is Skein and the link has http-servers
 	registry *httpAPI // nil if the registry is that of http-servers, or there is none
@@ -49,7 +53,7 @@ type entry struct {
 	Servers        list              `yaml:"servers"`
 	HTTPServers    list              `yaml:"http-servers"`
 	Topics         list              `yaml:"topics"`
-	Groups         list              `yaml:"groups"`
+	Groups         *list             `yaml:"groups"`
 	PropertiesFile string            `yaml:"properties-file"`
 	TLS            yaml.Node         `yaml:"tls"`
 	SASL           *lag.SASLSettings `yaml:"sasl"`
@@ -57,7 +61,7 @@ type entry struct {
 	RateLimit      string            `yaml:"rate-limit"`
 	ACLs           *bool             `yaml:"acls"`
 	ReadOnly       bool              `yaml:"read-only"`
-	Jobs           bool              `yaml:"jobs"`
+	Jobs           *bool             `yaml:"jobs"`
 	SchemaRegistry yaml.Node         `yaml:"schema-registry"`
 }
 
@@ -148,17 +152,20 @@ var linkName = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
 func IsLinkName(name string) bool { return linkName.MatchString(name) }
 
 func (e *entry) validate(dir string) (l Link, err error) {
-	l = Link{Name: e.Name, ACLs: e.ACLs == nil || *e.ACLs, ReadOnly: e.ReadOnly, Jobs: e.Jobs}
+	l = Link{Name: e.Name, ACLs: e.ACLs == nil || *e.ACLs, ReadOnly: e.ReadOnly}
+	l.omitsJobs = e.Jobs == nil
+	l.Jobs = e.Jobs != nil && *e.Jobs
 	if !linkName.MatchString(e.Name) {
 		return l, fmt.Errorf("name: %.70q must be 1 to 63 letters, digits, dots, dashes or underscores", e.Name)
 	}
-	if l.Topics, err = parsePatterns(e.Topics); err != nil || !slices.ContainsFunc(l.Topics, func(p pattern) bool { return !p.exclude }) {
+	if l.Topics, err = parsePatterns(e.Topics); err != nil || !l.Topics.includesAny() {
 		return l, fmt.Errorf("topics: %w", cmp.Or(err, errors.New(`required, and not only exclusions; ["*"] selects all`)))
 	}
-	if l.Groups, err = parsePatterns(e.Groups); err != nil {
+	err = l.setGroups(e.Groups)
+	if err != nil {
 		return l, fmt.Errorf("groups: %w", err)
 	}
-	if e.Jobs && len(e.HTTPServers) == 0 {
+	if l.Jobs && len(e.HTTPServers) == 0 {
 		return l, errors.New("jobs: needs http-servers, the URLs of the source's HTTP API")
 	}
 	if e.Partitioner != "" {
@@ -179,6 +186,19 @@ func (e *entry) validate(dir string) (l Link, err error) {
 		err = fmt.Errorf("schema-registry: %w", err)
 	}
 	return l, err
+}
+
+// setGroups selects no group for an empty list, and all for a missing one. Exclusions alone apply to all.
+func (l *Link) setGroups(items *list) (err error) {
+	if items != nil {
+		l.Groups, err = parsePatterns(*items)
+		if err != nil || len(l.Groups) == 0 || l.Groups.includesAny() {
+			return err
+		}
+	}
+	l.DefaultGroups = true
+	l.Groups = append(l.Groups, everything)
+	return nil
 }
 
 // connect sets the servers and credentials of l. The entry overrides its properties file.

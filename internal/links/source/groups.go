@@ -34,25 +34,34 @@ func (s *Source) DescribeGroups(ctx context.Context, topics *Description) *Descr
 
 func (s *Source) describeGroups(ctx context.Context, d *Description) {
 	listed, err := s.Admin.ListGroups(ctx)
-	var names []string
+	var names, unselected []string
 	for _, g := range listed.Sorted() {
-		if isShare(g) {
+		switch {
+		case isShare(g):
 			d.queues = append(d.queues, g.Group)
-		} else if s.Groups.Match(g.Group) {
+		case s.Groups.Match(g.Group):
 			names = append(names, g.Group)
+		default:
+			unselected = append(unselected, g.Group)
 		}
 	}
 	if len(s.Groups) == 0 {
+		d.note("the link selects no groups, so no committed offsets are copied")
 		return
-	} else if err != nil {
-		d.problem(`list groups: %v; a link without "groups" goes without committed offsets`, err)
+	}
+	if err != nil {
+		d.problem(`list groups: %v; a link with "groups: []" goes without committed offsets`, err)
 	}
 	var native []string
 	if s.http != nil {
-		native = s.describeNativeGroups(ctx, d, listed)
+		var others []string
+		native, others = s.describeNativeGroups(ctx, d, listed)
+		unselected = append(unselected, others...)
 	} else if d.skein {
-		d.note("the groups of HTTP and Go consumers are not copied: the source is Skein, which lists them only in its HTTP API; set http-servers in the link")
+		d.note("the groups of HTTP and Go consumers are not copied, so they would skip or repeat records: " +
+			"the source is Skein, which lists them only in its HTTP API; set http-servers in the link")
 	}
+	d.noteUnselected("groups", unselected)
 	for _, item := range s.Groups.unmatched(append(native, listed.Groups()...)) {
 		d.note("groups: %q matches no group that the link may describe", item)
 	}
@@ -70,7 +79,9 @@ func (s *Source) describeGroups(ctx context.Context, d *Description) {
 				g.Offsets = append(g.Offsets, manifest.Offset{Topic: o.Topic, Partition: topology.Partition(o.Partition), Offset: topology.Offset(o.At), Metadata: manifest.Metadata(o.Metadata)})
 			}
 		}
-		if failed != nil {
+		if errors.Is(failed, kerr.GroupAuthorizationFailed) {
+			d.problem(`group %s: read its offsets: not authorized; grant the link's principal Describe on it, or exclude it in "groups"`, name)
+		} else if failed != nil {
 			d.problem("group %s: read its offsets: %v", name, failed)
 		} else if len(g.Offsets) > 0 {
 			d.Groups = append(d.Groups, g)

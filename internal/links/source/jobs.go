@@ -18,6 +18,12 @@ import (
 
 const jobsRemedy = `set "jobs: true" and http-servers in the link`
 
+// JobsChoice is the problem of a link that does not state "jobs". Neither value is safe for every link.
+const JobsChoice = `the source is a Skein cluster, so the link must state "jobs". ` +
+	`With "jobs: true" and http-servers, it copies queues and schedules, which run here only after a failover or a promotion; ` +
+	`it also replaces the queues that are defined here on its mirrors, and follows the deletion of topics. ` +
+	`With "jobs: false", it does none of that, so queues start anew here, and repeat or skip jobs`
+
 // DescribeJobs returns the Jobs that belong to a result of DescribeTopics, or says why not.
 func (s *Source) DescribeJobs(ctx context.Context, topics *Description) *Description {
 	d := topics.part()

@@ -17,6 +17,8 @@ type pattern struct {
 	exclude bool
 }
 
+var everything = pattern{text: "*", re: regexp.MustCompile("")}
+
 var wildcards = strings.NewReplacer(`\*`, ".*", `\?`, ".")
 
 func parsePatterns(items []string) (all Patterns, _ error) {
@@ -50,6 +52,11 @@ func (ps Patterns) Match(name string) (selected bool) {
 		}
 	}
 	return selected
+}
+
+// includesAny reports whether some item is no exclusion.
+func (ps Patterns) includesAny() bool {
+	return slices.ContainsFunc(ps, func(p pattern) bool { return !p.exclude })
 }
 
 // unmatched returns the items that select none of the names.

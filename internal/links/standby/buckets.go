@@ -48,7 +48,7 @@ func (e *Exporter) Export(ctx context.Context, c core.Caller, r manifest.ExportR
 	case manifest.ExportTopics:
 		e.addRevisions(c, r, all)
 	case manifest.ExportGroups:
-		err = e.addGroups(ctx, c, r, all)
+		err = e.addGroups(ctx, c, r, all, page)
 	case manifest.ExportJobs:
 		err = e.addJobs(ctx, c, r, all, page)
 	default:
@@ -115,8 +115,10 @@ func (e *Exporter) addRevisions(c core.Caller, r manifest.ExportRequest, all *bu
 	}
 }
 
-// addGroups needs the permissions that describe each group: it omits other groups, and other topics.
-func (e *Exporter) addGroups(ctx context.Context, c core.Caller, r manifest.ExportRequest, all *buckets) error {
+// addGroups needs the permissions that describe each group: it omits other groups, and other topics. It
+// lists retries only to a caller that may read their records, because their reasons may quote those. It sets
+// the Withheld of page for a caller that may describe the cluster.
+func (e *Exporter) addGroups(ctx context.Context, c core.Caller, r manifest.ExportRequest, all *buckets, page *manifest.Export) error {
 	groups, err := e.Groups.Native(ctx)
 	if err != nil {
 		return err
@@ -126,12 +128,26 @@ func (e *Exporter) addGroups(ctx context.Context, c core.Caller, r manifest.Expo
 		visible[t.Name] = true
 	}
 	isSelected := selector(r.Groups)
+	mayCount := e.Permits(c, core.OpDescribe, core.ResourceCluster, "")
 	for _, g := range groups {
-		if !isSelected(g.Name) || !e.Permits(c, core.OpDescribe, core.ResourceGroup, g.Name) {
+		if !isSelected(g.Name) {
+			continue
+		}
+		g.Topics = slices.DeleteFunc(g.Topics, func(t manifest.TopicOffsets) bool { return !visible[t.Topic] })
+		if !e.Permits(c, core.OpDescribe, core.ResourceGroup, g.Name) {
+			if mayCount && len(g.Topics) > 0 {
+				page.Withheld++
+			}
 			continue
 		}
 		g.Active = false
-		g.Topics = slices.DeleteFunc(g.Topics, func(t manifest.TopicOffsets) bool { return !visible[t.Topic] })
+		for i := range g.Topics {
+			t := &g.Topics[i]
+			t.Consumed = false
+			if t.Retries > 0 && !e.Permits(c, core.OpRead, core.ResourceTopic, t.Topic) {
+				t.Pending = nil
+			}
+		}
 		b := all.of(g.Name)
 		b.Groups = append(b.Groups, g)
 	}

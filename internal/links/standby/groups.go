@@ -3,6 +3,7 @@ package standby
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
@@ -16,7 +17,9 @@ import (
 const (
 	// groupPageBytes ends a page of groups. With the largest group after it, it still fits a peer call.
 	groupPageBytes = 4 << 20
-	electionWait   = 2 * time.Second
+	// maxRetryBytes bounds the listed retries of one group. A group with more only has their number (M16).
+	maxRetryBytes = 4 << 20
+	electionWait  = 2 * time.Second
 )
 
 // LocalGroups is this broker's share of the consumer groups.
@@ -161,9 +164,20 @@ func (g *Groups) readPage(ctx context.Context, r groupsRequest, ranges call.Rang
 // encodedBytes estimates the size of a group in JSON.
 func encodedBytes(group manifest.GroupOffsets) int {
 	const objectBytes, offsetBytes = 40, 24
-	size := objectBytes + len(group.Name)
+	size := objectBytes + len(group.Name) + retryBytes(group)
 	for _, t := range group.Topics {
 		size += objectBytes + len(t.Topic) + offsetBytes*len(t.Offsets)
+	}
+	return size
+}
+
+// retryBytes returns the size of a group's listed retries in JSON.
+func retryBytes(group manifest.GroupOffsets) (size int) {
+	for _, t := range group.Topics {
+		if len(t.Pending) > 0 {
+			encoded, _ := json.Marshal(t.Pending) // numbers and strings always encode
+			size += len(encoded)
+		}
 	}
 	return size
 }
@@ -186,6 +200,11 @@ func (s groupSet) sorted() (list []manifest.GroupOffsets) {
 	for _, name := range slices.Sorted(maps.Keys(s)) {
 		group := *s[name]
 		group.Topics = joinTopics(group.Topics)
+		if retryBytes(group) > maxRetryBytes {
+			for i := range group.Topics {
+				group.Topics[i].Pending = nil
+			}
+		}
 		list = append(list, group)
 	}
 	return list
@@ -200,9 +219,14 @@ func joinTopics(pieces []manifest.TopicOffsets) (joined []manifest.TopicOffsets)
 		t := &joined[len(joined)-1]
 		t.Offsets = append(t.Offsets, piece.Offsets...)
 		t.Retries += piece.Retries
+		t.Pending = append(t.Pending, piece.Pending...)
+		t.Consumed = t.Consumed || piece.Consumed
 	}
 	for _, t := range joined {
 		slices.SortFunc(t.Offsets, func(a, b [2]int64) int { return cmp.Compare(a[0], b[0]) })
+		slices.SortFunc(t.Pending, func(a, b manifest.PendingRetry) int {
+			return cmp.Or(cmp.Compare(a.Partition, b.Partition), cmp.Compare(a.Offset, b.Offset))
+		})
 	}
 	return joined
 }

@@ -47,7 +47,7 @@ func TestHomeShowsMirrorsThatLoseTheirSource(t *testing.T) {
 	source := nodetest.Start(t)
 	source.Create("orders", 1)
 	file := filepath.Join(t.TempDir(), "links.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: orders}]", source.KafkaAddr), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: orders, jobs: false}]", source.KafkaAddr), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	target := nodetest.Start(t, "--links-file="+file)

@@ -66,6 +66,7 @@ func failOverFullStandby(t *testing.T, volumes []int) {
 	harness.Eventually(t, time.Minute, "the link reports the full disks", func() bool {
 		return strings.Contains(b.Must(t, http.StatusOK, "GET", harness.AdminPort, "/v1/links", "").Body, "disk is full")
 	})
+	checkQuiet(t, standby)
 	primary.Kill(0, 1, 2)
 
 	if output, ok := command(t, b, "link", "failover", "main", "--yes"); !ok {
@@ -87,4 +88,23 @@ func failOverFullStandby(t *testing.T, volumes []int) {
 		}
 		return len(finished) == jobs
 	})
+}
+
+// checkQuiet watches a full standby for a while. A slow machine can only lower the rate.
+func checkQuiet(t *testing.T, standby *harness.Cluster) {
+	const window = 30 * time.Second
+	fetched := func() (total float64) {
+		for _, b := range standby.Live() {
+			total += b.Metric(t, "skein_link_fetched_bytes_total")
+		}
+		return total
+	}
+	began := time.Now()
+	before := fetched()
+	harness.Eventually(t, 2*window, "the end of the measurement", func() bool { return time.Since(began) > window })
+	rate := (fetched() - before) / time.Since(began).Seconds() / 1e6
+	t.Logf("the full standby downloads %.2f MB/s", rate)
+	if rate >= 2 {
+		t.Error("want less than 2 MB/s")
+	}
 }

@@ -30,7 +30,7 @@ func TestLinkFailoverLosesOnlyTheReportedLag(t *testing.T) {
 	t.Parallel()
 	primary := start(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": fmt.Sprint(harness.KafkaPort)}})
 	server, file := primary.Broker(0).Addr(harness.KafkaPort), filepath.Join(t.TempDir(), "links.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: primary, servers: %q, topics: %s, read-only: true, rate-limit: 256KiB}]", server, topic), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: primary, servers: %q, topics: %s, jobs: false, read-only: true, rate-limit: 256KiB}]", server, topic), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	standby := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_LINKS_FILE": file}})

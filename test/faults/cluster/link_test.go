@@ -27,7 +27,7 @@ func TestLinkCutoverThroughAKill(t *testing.T) {
 	source := harness.Start(t, harness.Options{Env: map[string]string{"SKEIN_KAFKA_PORT": port}})
 	source.CreateTopic(t, "orders", partitions, "")
 	file := filepath.Join(t.TempDir(), "links.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: orders}]", source.Addr(harness.KafkaPort)), 0o600); err != nil {
+	if err := os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: orders, jobs: false}]", source.Addr(harness.KafkaPort)), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	c := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": port, "SKEIN_LINKS_FILE": file}})

@@ -50,9 +50,13 @@ type target struct {
 	file string
 }
 
+// linksFile writes a link that copies no jobs, unless settings says so.
 func linksFile(t *testing.T, server, settings string) string {
+	if !strings.Contains(settings, "jobs:") {
+		settings = "jobs: false, " + settings
+	}
 	file := filepath.Join(t.TempDir(), "links.yaml")
-	must(t, os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: 't*', groups: '*', %s}]", server, settings), 0o600))
+	must(t, os.WriteFile(file, fmt.Appendf(nil, "links: [{name: old, servers: %q, topics: 't*', %s}]", server, settings), 0o600))
 	return file
 }
 

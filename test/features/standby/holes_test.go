@@ -32,7 +32,8 @@ func copyingStandby(t *testing.T, test func(primary, standby site, leader int)) 
 			_, _ = random.Read(value) // it never fails
 			primary.produce(bulkTopic, hex.EncodeToString(value))
 		}
-		c := nodetest.StartStandby(t, primary.cluster, 3, primary.linksFlag(true))
+		flag := editLinks(t, primary.linksFlag(true), "jobs: true", "jobs: true, read-only: true") // or a recovery alone is a problem
+		c := nodetest.StartStandby(t, primary.cluster, 3, flag)
 		standby := site{c.API(t), c, t}
 		standby.awaitCopy()
 		c.AwaitSettled()

@@ -119,6 +119,15 @@ func TestRecoveredMirrorForwardsNoWrite(t *testing.T) {
 		if err := write(); err == nil {
 			t.Error("a recovered mirror has forwarded a write")
 		}
+		p := standby.link().Topics[0].Partitions[0]
+		failed := 0.0
+		for _, b := range c.Running() {
+			failed += b.Metric(`skein_link_failed_partitions{link="main"}`)
+		}
+		if !p.Failed || !p.Continues || !strings.Contains(p.Problem, "forwards no writes") || failed != 1 {
+			t.Errorf("the status has %+v, and the metric %v", p, failed)
+		}
+		standby.expect(200, "POST /v1/links/main/promote", `{"quiet":"0s"}`, `"margin":{"from":1,"to":2000001}`)
 	})
 }
 

@@ -28,7 +28,7 @@ const roundTrip = 70 * time.Millisecond
 // startDistantStandby starts one broker that follows everything, a round trip away. The test's own
 // requests to s take that long too.
 func (s site) startDistantStandby() site {
-	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: '*', groups: '*', schema-registry: false, jobs: true}]"
+	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: '*', schema-registry: false, jobs: true}]"
 	file := filepath.Join(s.t.TempDir(), "links.yaml")
 	err := os.WriteFile(file, fmt.Appendf(nil, link, s.cluster.Host(0), s.cluster.URL(0)), 0o600)
 	if err != nil {

@@ -30,7 +30,7 @@ func startPrimary(t *testing.T, size int) site {
 func (s site) linksFlag(jobs bool) string { return s.linksFlagFor("['*', '!local']", jobs) }
 
 func (s site) linksFlagFor(topics string, jobs bool) string {
-	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: %s, groups: [app], schema-registry: false, jobs: %t}]"
+	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: %s, schema-registry: false, jobs: %t}]"
 	file := filepath.Join(s.t.TempDir(), "links.yaml")
 	err := os.WriteFile(file, fmt.Appendf(nil, link, s.cluster.Host(0), s.cluster.URL(0), topics, jobs), 0o600)
 	if err != nil {

@@ -28,7 +28,7 @@ type mirror struct {
 }
 
 func startMirror(t *testing.T, source string) *mirror {
-	file := tempFile(t, fmt.Sprintf("links: [{name: old, servers: %q, topics: '*', groups: '*'}]", source))
+	file := tempFile(t, fmt.Sprintf("links: [{name: old, servers: %q, topics: '*'}]", source))
 	m := &mirror{t: t, options: harness.Options{
 		Host: harness.FreeHost(t), Dir: t.TempDir(), Env: map[string]string{"SKEIN_LINKS_FILE": file, "SKEIN_KAFKA_PORT": strconv.Itoa(harness.KafkaPort)},
 	}}

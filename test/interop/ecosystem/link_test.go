@@ -142,7 +142,7 @@ func TestLink(t *testing.T) {
 	properties := tempFile(t, fmt.Sprint("bootstrap.servers=127.0.0.1:", k.port+2), "security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-512",
 		`sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required \`, `  username="monitor" password="hush";`,
 		"ssl.truststore.location="+truststore, "ssl.truststore.password=changeit")
-	file, port := tempFile(t, "links:", "- name: old", "  topics: ['*']", "  groups: ['*']", "  properties-file: "+properties), strconv.Itoa(harness.KafkaPort)
+	file, port := tempFile(t, "links:", "- name: old", "  topics: ['*']", "  properties-file: "+properties), strconv.Itoa(harness.KafkaPort)
 	brokers := harness.StartCluster(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_KAFKA_PORT": port, "SKEIN_LINKS_FILE": file}})
 	c := &cluster{brokers, t, strings.Join(brokers.Hosts, ":"+port+",") + ":" + port}
 	link := func(args ...string) {

@@ -39,7 +39,6 @@ links:
     servers: %q
     http-servers: %q
     topics: ["*"]
-    groups: ["*"]
     jobs: true
     read-only: true
     tls: {ca-file: %q}

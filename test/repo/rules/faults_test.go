@@ -284,6 +284,7 @@ var faults = []fault{
 	{"M14", "internal/links/source/deletions.go", ` && rejected.Reason == "unknown-topic"`, "", "TestM14OnlyProofCountsAsADeletion"},
 	{"M14", "internal/links/source/deletions.go", "resp.Topics[0].TopicID != id", "false", "TestM14OnlyProofCountsAsADeletion"},
 	{"M15", "internal/links/standby/groups.go", "err := gathered.Err()", "var err error", "TestM15ExportIsCompleteOrFails"},
+	{"M16", "internal/links/source/native_groups.go", "len(t.Pending) < t.Retries", "false", "TestM16NoOffsetPassesAnUnlistedRetry"},
 	{"G1", "internal/metadata/registry/subjects/machine.go", "case p.Base == m.head(), ", "case true, ", "TestFailovers"},
 	{"G1", "internal/metadata/registry/subjects/machine.go", "slices.ContainsFunc(p.Reads, c.touches)", "slices.ContainsFunc(p.Reads[:0], c.touches)", "TestFailovers"},
 	{"G1", "internal/metadata/registry/subjects/machine.go", "!repeated {", "!repeated || true {", "TestFailovers"},
