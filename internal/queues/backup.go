@@ -88,22 +88,24 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 	r := changeRequest{QueueChange: core.QueueChange{Name: g.Name, Mode: core.QueueEnsure, Force: true, ConfigOnly: g.Queue.ConfigOnly}, Restore: g.Queue}
 	r.AddTopics = g.Queue.Topics
 	r.AllowMissing = len(r.AddTopics) > 0
+	r.DefinesStarts = len(g.Offsets) > 0 // each of many requests would otherwise write to every ledger
 	restored := map[string]map[topology.Partition]*ledger.State{}
 	var pages []manifest.Offset
 	for _, o := range g.Offsets {
 		if o.LedgerPage == nil || o.LedgerPage.At == 0 {
 			r.Starts = append(r.Starts, core.PartitionOffset{Topic: o.Topic, Partition: o.Partition, Offset: o.Offset})
 		}
+		if restored[o.Topic] == nil {
+			restored[o.Topic] = map[topology.Partition]*ledger.State{}
+		}
 		if o.LedgerPage != nil {
 			pages = append(pages, o)
+			restored[o.Topic][o.Partition] = nil
 			continue
 		}
 		state, err := ledger.ParseState(o.Ledger)
 		if err != nil {
 			return err
-		}
-		if restored[o.Topic] == nil {
-			restored[o.Topic] = map[topology.Partition]*ledger.State{}
 		}
 		restored[o.Topic][o.Partition] = state
 	}
@@ -115,13 +117,25 @@ func (s *Service) Import(ctx context.Context, g manifest.Group) error {
 	}
 	d := result.Definition
 	if !selectsAlike(&d.QueueSettings, &g.Queue.QueueSettings) {
-		return nil // the entries would mean something else, so it starts at the lowest one
+		// The entries would mean something else, so it starts at the lowest one.
+		pages = nil
+		for _, o := range g.Offsets {
+			restored[o.Topic][o.Partition] = nil
+		}
+	}
+	if err := s.defineRestored(ctx, d, restored); err != nil {
+		return err
 	}
 	for _, o := range pages {
 		if err := s.importPage(ctx, d, o); err != nil {
 			return err
 		}
 	}
+	return nil
+}
+
+// defineRestored copies d and the states to their partitions, which are listed by topic.
+func (s *Service) defineRestored(ctx context.Context, d *catalog.Definition, restored map[string]map[topology.Partition]*ledger.State) error {
 	return call.Retry(ctx, call.Read, leaderWait, func(bool) error {
 		for _, sub := range d.Subscriptions {
 			if restored[sub.Topic] == nil {

@@ -144,6 +144,9 @@ func (co *Coordinator) handleChange(ctx context.Context, r changeRequest) (resul
 			}
 		}
 	}
+	if r.DefinesStarts {
+		return result, nil
+	}
 	// A leader that lacks a new queue or topic pulls it, so only other changes must have reached them all.
 	onlyAdds := len(r.Settings)+len(r.RemoveTopics)+len(r.Starts)+len(r.KafkaConfigs) == 0 && r.Topics == nil && !r.Delete
 	if d := result.Definition; r.Pull || !r.Resync && (d.Synced || d == old && onlyAdds) {

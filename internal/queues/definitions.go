@@ -33,6 +33,9 @@ type changeRequest struct {
 	Forward []topology.Partition `json:"forward,omitempty"`
 	// Restore, if set, has the settings for a queue that does not exist yet.
 	Restore *topology.Queue `json:"restore,omitempty"`
+	// DefinesStarts means that the caller copies the definition to the partitions of Starts. The
+	// others get it in the background.
+	DefinesStarts bool `json:"definesStarts,omitempty"`
 	// IfOwns, if set, limits Delete to a queue that owns the topic with this ID.
 	IfOwns uuid.UUID `json:"ifOwns,omitzero"`
 	// Move, if set, changes the queue's move tasks.

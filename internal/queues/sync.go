@@ -39,6 +39,8 @@ func newDefineRequest(d *catalog.Definition, sub *catalog.Subscription, dropped 
 	return r
 }
 
+// syncTopic copies d to the ledgers of a topic. If restored is not nil, it does so only for those
+// partitions, which also get their state unless it is nil.
 func (pr *peers) syncTopic(ctx context.Context, d *catalog.Definition, sub *catalog.Subscription, dropped bool, restored map[topology.Partition]*ledger.State) (failure error) {
 	if sub.IsEarly() {
 		return nil
@@ -51,6 +53,10 @@ func (pr *peers) syncTopic(ctx context.Context, d *catalog.Definition, sub *cata
 	}
 	byLeader := map[topology.Ordinal]defineRequest{}
 	for p := range topology.Partition(max(t.Partitions, sub.Partitions)) {
+		_, isRestored := restored[p]
+		if restored != nil && !isRestored {
+			continue
+		}
 		leader, err := pr.cfg.Cluster.Leader(t.PartitionToken(p))
 		if failure = cmp.Or(failure, err); err != nil {
 			continue

@@ -16,11 +16,15 @@ import (
 // stateBytes is the size of the groups' state at which a request takes no more, and that of a page.
 const stateBytes = 1 << 20
 
-// stateSize estimates the encoded size of offsets.
+// requestOffsets bounds the offsets of a request. Except for a Kafka group, the broker writes each to a
+// log of its own, within the request's timeout.
+const requestOffsets = 256
+
+// stateSize estimates the encoded size of offsets. It counts each as at least its share of a request.
 func stateSize(offsets ...manifest.Offset) (n int) {
 	const fixed = 100
 	for _, o := range offsets {
-		n += fixed + len(o.Ledger) + len(o.Metadata)
+		n += stateBytes/requestOffsets + len(o.Ledger) + len(o.Metadata)
 		for _, retry := range o.Retries {
 			n += fixed + len(retry.Reason)
 		}
