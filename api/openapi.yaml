@@ -944,7 +944,8 @@ paths:
         An unfinished job gets the new due time. A finished job starts again, with no deliveries. A dead job's
         letter is closed, unless the dead-letter topic is unavailable. A leased job
         gets 409 with Skein-Reason `job-running`. After status 504, get the job before you repeat the request,
-        or it may run twice.
+        or it may run twice. With `ordering: latest`, a finished job runs only if its key has no later job that
+        is not canceled, and otherwise ends as `replaced`. It gets 409 if partitions were added since it was stored.
       parameters:
         - { name: delay, in: query, description: "How long the job waits, such as `10m`.", schema: { type: string } }
         - { name: deliverAt, in: query, description: "When the job is due: RFC 3339, or Unix milliseconds.", schema: { type: string } }
@@ -6097,7 +6098,7 @@ components:
           type: string
           enum: [ready, leased, waiting, blocked, held, acked, canceled, replaced, dead, settled]
         deliveries: { type: integer, minimum: 0 }
-        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay." }
+        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay. A job that replaces a due one keeps that one's time." }
         due: { type: string, format: date-time, description: When its lease or its wait ends. }
         reason: { type: string, description: Of its last failure. }
         successors: { type: integer, description: Later jobs of its key that wait for it. }
@@ -6285,7 +6286,7 @@ components:
         matched: { type: integer, format: int64, description: The sum of the other counts. }
         retried: { type: integer, format: int64 }
         produced: { type: integer, format: int64, description: Jobs that were appended again as copies. }
-        finished: { type: integer, format: int64, description: "Jobs that were acknowledged or canceled since they died, and do not run again. A dry run counts them as retried." }
+        finished: { type: integer, format: int64, description: "Jobs that were acknowledged, canceled or replaced since they died, and do not run again. A dry run counts them as retried." }
         discarded: { type: integer, format: int64 }
         skipped: { type: integer, format: int64, description: "Letters that cannot be retried, and stay open." }
         skippedLetters:
@@ -6300,9 +6301,10 @@ components:
                 description: >-
                   `gone`: the job's record was deleted, and `produce` would copy it. `no-copy`: likewise, but the letter has no
                   copy or the topic does not accept it. `unsubscribed`: the queue no longer reads the topic. `unverified`: no
-                  broker wrote the letter.
+                  broker wrote the letter. `maybe-stale`: the queue has `ordering: latest`, and cannot tell whether the key has a
+                  later job, because the record was deleted or partitions were added.
                 type: string
-                enum: [gone, no-copy, unsubscribed, unverified]
+                enum: [gone, no-copy, unsubscribed, unverified, maybe-stale]
         start: { type: string, description: "In the first response of a dry run. As `after`, it limits the action to the letters that existed then." }
         next: { type: string, description: "If present, the action is incomplete. Send it as `after`." }
       additionalProperties: false

@@ -56,6 +56,31 @@ func TestRestoreKeepsCountsOrderAndDueTimes(t *testing.T) {
 	}
 }
 
+func TestRestoredQueueKeepsReplacedJobs(t *testing.T) {
+	t.Parallel()
+	store := storetest.NewMemory()
+	old := fixture{nodetest.StartWithStore(t, store, "--archive-url", "file://"+t.TempDir(), "--backup-interval", "1h"), t}
+	old.Create("jobs", 1)
+	old.change(core.QueueChange{Settings: []byte(`{"ordering":"latest"}`)})
+	old.add(0, "a1", "a2", "b1")
+	old.must(old.settle(core.Settlement{}, old.receive("a2", "b1")[1]))
+	old.add(0, "a3")
+	old.receive()
+	old.Do("POST /v1/backups", "", nil)
+
+	f := restoreFrom(t, store)
+	f.receive("a3") // the restore has ended the lease of a2
+	for state, want := range map[topology.QueueState]int{topology.StateReplaced: 2, topology.StateAcked: 1} {
+		page, err := f.Core.Jobs.ListJobs(t.Context(), core.Caller{}, core.JobListRequest{Queue: "q", State: state, Limit: 10})
+		if err != nil || len(page.Jobs) != want {
+			t.Errorf("the %s jobs are %+v, %v; want %d", state, page.Jobs, err, want)
+		}
+	}
+	if s := f.status(); s.Replaced != 2 || s.Acked != 1 || s.Backlog != 1 {
+		t.Errorf("status %+v", s)
+	}
+}
+
 // restoreFrom starts a broker, and restores the newest cut into it.
 func restoreFrom(t *testing.T, store objectstore.Store, flags ...string) fixture {
 	f := fixture{nodetest.Start(t, flags...), t}

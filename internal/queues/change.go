@@ -125,6 +125,9 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
 		return err
 	}
+	if err := d.CheckLevel(co.cfg.FeatureLevel()); err != nil {
+		return err
+	}
 	var given struct{ From json.RawMessage }
 	if json.Unmarshal(r.Settings, &given) == nil && given.From != nil {
 		d.FromIsGiven = string(given.From) != "null"

@@ -41,6 +41,8 @@ type cursor struct {
 	bytes     int64
 	used      bool // since the last expiry
 	closed    bool // it has left partition.cursors
+
+	behindSince time.Time // see holdsBack
 }
 
 // cachedRead covers consecutive offsets.

@@ -41,17 +41,30 @@ func (h *jobHandler) handleJob(ctx context.Context, r jobRequest) (result jobRes
 		}
 	}
 
+	if !r.Cancel { // a job that is canceled in time replaces nothing
+		reader.findSuccessors(ctx)
+	}
 	var outcome error
+	describeJob := func(q *ledger.Queue) {
+		result.Job = foundJob{Entry: q.Job(stored.seen).QueueEntry, Timestamp: stored.record.Timestamp}
+	}
 	err = reader.submit(ctx, func(q *ledger.Queue) {
 		if r.Cancel {
 			outcome = q.Cancel(stored.seen, r.Force)
 		} else if r.Retry != nil {
-			outcome = q.Retry(stored.seen, *r.Retry)
+			outcome = checkRevival(reader.topic, r.Partition, q, stored.seen)
+			if outcome == nil {
+				outcome = q.Retry(stored.seen, *r.Retry)
+			}
 		}
-		result.Job = foundJob{Entry: q.Job(stored.seen).QueueEntry, Timestamp: stored.record.Timestamp}
+		describeJob(q)
 	})
 	if err != nil {
 		return jobResult{}, err
+	}
+	if r.Retry != nil && reader.definition.RunsLatest() { // to show whether the job is still the latest
+		reader.findSuccessors(ctx)
+		_ = reader.with(ctx, describeJob) // the retry is stored in any case
 	}
 	h.leader.history.Complete(&reader.definition.Queue, reader.pt.log, &result.Job.Entry)
 	isTooLarge := r.Listed && stored.record.Bytes() > maxListedRecordBytes

@@ -156,6 +156,7 @@ func (h *jobHandler) handleList(ctx context.Context, r listRequest) (listResult,
 	}
 	defer reader.close()
 
+	reader.findSuccessors(ctx)
 	result := listResult{Next: max(r.From, reader.start())}
 	end := reader.end(ctx)
 	for began := time.Now(); !result.Done && !result.isFull(&r) && time.Since(began) < walkSlice; {

@@ -38,7 +38,7 @@ func (qp *queuePartition) withCaller(ctx context.Context) context.Context {
 }
 
 // A jobReader reads the jobs of one queue in a partition that this broker leads, for one request. It does
-// not move the queue's scan, or delay its receivers.
+// not move the queue's scan, or delay its receivers, except in findSuccessors.
 type jobReader struct {
 	pt         *partition
 	topic      *topology.Topic
@@ -109,6 +109,7 @@ func (r *jobReader) submit(ctx context.Context, fn func(*ledger.Queue)) error {
 		if r.isCurrent(q) {
 			outdated = nil
 			fn(q)
+			q.StoreReplacements()
 		}
 	})
 	if err := stored.wait(ctx); err != nil {
@@ -125,6 +126,14 @@ func (r *jobReader) isCurrent(q *ledger.Queue) bool {
 		return false
 	}
 	return q.UsesLanes() == r.definition.UsesLanes() && selectsAlike(&q.QueueSettings, &r.definition.QueueSettings)
+}
+
+// findSuccessors lets a queue that runs only the latest jobs scan for a moment, so that an outdated job shows
+// as replaced (Q17). After a failure it merely does so later.
+func (r *jobReader) findSuccessors(ctx context.Context) {
+	if r.definition.RunsLatest() {
+		_, _, _ = r.cursor.leader.scan(ctx, r.pt, r.topic, r.definition.Name, 1)
+	}
 }
 
 // start returns the first offset that is still stored.

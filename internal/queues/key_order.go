@@ -2,6 +2,8 @@ package queues
 
 import (
 	"context"
+	"fmt"
+	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/core"
@@ -50,7 +52,7 @@ func (ld *Leader) hasFinished(ctx context.Context, queue keyorder.Reader, t *top
 // keyOrderLimit returns the first offset of a partition that a queue must not examine yet. It covers
 // the records that were written before the call.
 func (ld *Leader) keyOrderLimit(ctx context.Context, pt *partition, d *ledger.Definition, from topology.Offset) (topology.Offset, error) {
-	if d.Ordering != topology.OrderingKey {
+	if !d.KeepsKeyOrder() {
 		return keyorder.NoLimit, nil
 	}
 	return ld.keyOrder.Limit(ctx, keyorder.Reader{Name: d.Name, Revision: d.Revision}, pt.log, from)
@@ -71,7 +73,7 @@ func (ld *Leader) knownLimit(ctx context.Context, pt *partition, t *topology.Top
 
 // describeKeyOrder completes the status of a partition that may wait for others, or hold them up.
 func (ld *Leader) describeKeyOrder(ctx context.Context, pt *partition, t *topology.Topic, d *ledger.Definition, status *topology.QueuePartition) error {
-	if d.Ordering != topology.OrderingKey || len(t.Boundaries()) == 0 {
+	if !d.KeepsKeyOrder() || len(t.Boundaries()) == 0 {
 		return nil
 	}
 	limit := keyorder.NoLimit
@@ -79,6 +81,22 @@ func (ld *Leader) describeKeyOrder(ctx context.Context, pt *partition, t *topolo
 		limit = ld.knownLimit(ctx, pt, t, d, status.End)
 	}
 	return pt.with(ctx, d.Name, func(q *ledger.Queue) { q.DescribeKeyOrder(status, limit) })
+}
+
+// errMaybeStale rejects a retry that could run a job after, or beside, a later one of its key (Q17).
+var errMaybeStale = fmt.Errorf("%w: the job is older than some of its topic's partitions, so its key may have a later job there; enqueue it again",
+	topology.ErrConflict)
+
+// checkRevival returns errMaybeStale for a finished job whose key may have moved to another partition.
+func checkRevival(t *topology.Topic, p topology.Partition, q *ledger.Queue, r ledger.Seen) error {
+	if !q.RunsLatest() || r.Key == 0 {
+		return nil
+	}
+	isAhead := func(b topology.Boundary) bool { return r.Offset < b.Start(p) }
+	if slices.ContainsFunc(t.Boundaries(), isAhead) && q.Job(r).State.IsFinished() {
+		return errMaybeStale
+	}
+	return nil
 }
 
 // describeWaits sets WaitsFor in all partitions of a queue with key order.

@@ -1,4 +1,4 @@
-// Package queues serves work queues: groups whose workers lease single records (Q1-Q16). HTTP workers,
+// Package queues serves work queues: groups whose workers lease single records (Q1-Q17). HTTP workers,
 // Kafka share groups and push all use this one engine.
 //
 // A queue has two kinds of state, both on statelog:
@@ -59,6 +59,8 @@ type Config struct {
 
 	// CheckJoined returns topology.ErrUnavailable until this broker has joined its cluster.
 	CheckJoined func() error
+	// FeatureLevel returns the cluster's active level.
+	FeatureLevel func() topology.FeatureLevel
 	// HasLogs reports whether this broker stores any log with the given topic ID.
 	HasLogs func(uuid.UUID) bool
 	// TopicDeleted is false for a topic that this broker has not heard of yet.

@@ -136,6 +136,15 @@ func (h *jobHandler) handleRetry(ctx context.Context, req retryRequest) ([]deadl
 	defer reader.close()
 	seen := map[topology.Offset]ledger.Seen{}
 	outcomes, err := verifyRecords(ctx, reader, req.Jobs, seen)
+	if err == nil && reader.definition.RunsLatest() {
+		err = reader.with(ctx, func(q *ledger.Queue) {
+			for i, job := range req.Jobs {
+				if checkRevival(reader.topic, req.Partition, q, seen[job.Offset]) != nil {
+					outcomes[i] = deadletter.Gone // which leaves its letter open
+				}
+			}
+		})
+	}
 	if err != nil || req.DryRun {
 		return outcomes, err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"hash/fnv"
+	"math"
 	"slices"
 	"sort"
 	"strings"
@@ -25,6 +26,8 @@ const (
 	scanSlice = 100 * time.Millisecond
 	// fillRounds is how many pages it scans to fill a response that has a record.
 	fillRounds = 4
+	// maxHoldBack is how long ready jobs wait for the scan to find their successors (Q17).
+	maxHoldBack = 10 * time.Second
 	// appendSlack is how far, in ms, a batch's append time can lie before the arrival of its records.
 	appendSlack = 100
 )
@@ -39,6 +42,7 @@ func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Que
 		return plan, false, c.topic.CheckQueues()
 	}
 	var page, again *ledger.Page
+	firstEnd := topology.Offset(math.MaxInt64) // of the records that existed when the request came
 	for round, size, began := 0, 0, time.Now(); ; round++ {
 		err := c.pt.with(ctx, c.queue, func(q *ledger.Queue) {
 			if again != nil {
@@ -56,7 +60,11 @@ func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Que
 			c.clear()
 			c.owner = plan.Creator
 		}
-		if found := len(plan.Ready) > 0; found && (round >= fillRounds || plan.Short == 0 && (round > 0 || plan.Rescan < 0)) {
+		if plan.RunsLatest() && plan.Rescan >= 0 {
+			c.leader.continueLater(c.pt) // a retried job waits for that pass
+		}
+		found := !c.holdsBack(&plan, firstEnd) && len(plan.Ready) > 0
+		if found && (round >= fillRounds || plan.Short == 0 && (round > 0 || plan.Rescan < 0)) {
 			return plan, false, nil
 		} else if !found && round > 0 && time.Since(began) > scanSlice {
 			c.leader.continueLater(c.pt)
@@ -70,17 +78,20 @@ func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Que
 		if plan.Short > 0 && plan.Room > 0 {
 			var end topology.Offset
 			end, waits, err = c.scanEnd(ctx, &plan)
+			firstEnd = min(firstEnd, end)
 			if end > plan.Next {
 				size = min(plan.Room, max(plan.Short, 8*size)) // filters, delays and keys pass over records
 				page, err = c.page(ctx, plan.Definition, plan.Next, end, size)
-				if plan.MaxPerKey > 0 && end-plan.Next > ledger.MaxPage {
+				scansAhead := plan.MaxPerKey > 0 || plan.ReadsAhead
+				if scansAhead && end-plan.Next > ledger.MaxPage {
 					c.leader.continueLater(c.pt) // see scanAhead
 				}
 			}
 		}
+		isHeld := c.holdsBack(&plan, firstEnd)
 		switch err = cmp.Or(err, rescanErr); {
 		case page != nil || again != nil:
-		case len(plan.Ready) > 0:
+		case len(plan.Ready) > 0 && !isHeld:
 			return plan, false, nil
 		default: // free memory and the end of an open transaction mark nothing
 			hasRecords := !waits && c.leader.cfg.Records.HighWatermark(c.pt.log) > plan.Next
@@ -89,6 +100,19 @@ func (c *cursor) prepare(ctx context.Context, want int, planner func(*ledger.Que
 			return plan, err == nil && !blocked, err
 		}
 	}
+}
+
+// holdsBack reports whether the ready jobs of a plan must wait until the scan has reached end (Q17). The wait
+// is bounded, because producers may be faster than the scan.
+func (c *cursor) holdsBack(plan *ledger.Plan, end topology.Offset) bool {
+	if !plan.ReadsAhead || plan.Next >= end {
+		c.behindSince = time.Time{}
+		return false
+	}
+	if c.behindSince.IsZero() {
+		c.behindSince = time.Now()
+	}
+	return time.Since(c.behindSince) < maxHoldBack
 }
 
 // scanEnd returns how far a queue may examine records now. waits means that the next one must follow
@@ -119,11 +143,14 @@ func (c *cursor) end(ctx context.Context, next topology.Offset) topology.Offset 
 func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topology.Offset, size int) (*ledger.Page, error) {
 	p := &ledger.Page{Reset: d.Reset, From: from, To: from}
 	p.Records = make([]ledger.Seen, 0, max(0, min(int64(size), int64(end-from))))
+	if d.RunsLatest() {
+		p.Arrived = make([]int64, 0, cap(p.Records))
+	}
 	var filter *search.Matcher
 	if len(d.Filter) > 0 {
 		filter, _ = search.New(search.Query{Headers: d.Filter}) // the settings are valid
 	}
-	plain := filter == nil && !d.Delays && d.Ordering != topology.OrderingKey && !d.UsesLanes()
+	plain := filter == nil && !d.Delays && !d.KeepsKeyOrder() && !d.UsesLanes()
 	now := time.Now().UnixMilli()
 	for c.readBytes = readSize(size); size > 0 && p.To < end; {
 		sp, err := c.spanAt(ctx, p.To)
@@ -156,6 +183,9 @@ func (c *cursor) page(ctx context.Context, d *ledger.Definition, from, end topol
 			matches := filter == nil || filter.Match(r)
 			if matches && !isMarker(r) && deadletter.IsFor(r, d.Name) {
 				p.Records = append(p.Records, describe(d, r, sp.Header.AppendTime(), now))
+				if p.Arrived != nil {
+					p.Arrived = append(p.Arrived, arrival(r, sp.Header.AppendTime()))
+				}
 			}
 		}
 		size -= max(1, len(records))
@@ -193,7 +223,7 @@ func readSize(n int) int { return min(max(n<<10, 32<<10), fetch.ReadBytes) }
 // Times are Unix ms.
 func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) ledger.Seen {
 	seen := ledger.Seen{Offset: r.Offset, Since: min(appended, now)}
-	if d.Ordering == topology.OrderingKey && r.Key != nil {
+	if d.KeepsKeyOrder() && r.Key != nil {
 		h := fnv.New64a()
 		_, _ = h.Write(r.Key) // never fails
 		seen.Key = max(h.Sum64(), 1)
@@ -202,12 +232,17 @@ func describe(d *ledger.Definition, r *recordbatch.Record, appended, now int64) 
 		seen.Tenant, seen.Key = perkey.Place(r)
 	}
 	if d.Delays {
-		arrived := max(appended, min(r.Timestamp, appended+appendSlack))
+		arrived := arrival(r, appended)
 		for _, h := range r.Headers {
 			seen.Since = max(seen.Since, topology.DelayEnd(h.Key, h.Value, arrived))
 		}
 	}
 	return seen
+}
+
+// arrival returns when a record reached its leader, given its batch's append time.
+func arrival(r *recordbatch.Record, appended int64) int64 {
+	return max(appended, min(r.Timestamp, appended+appendSlack))
 }
 
 // rateSource identifies a queue's partition to Leader.rates.

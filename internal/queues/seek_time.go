@@ -57,7 +57,7 @@ func (s *Service) seekToTime(ctx context.Context, status *topology.QueueStatus, 
 			isInUse = isInUse || partitions[req.Partition].Leased > 0 || len(status.Members) > 0
 		}
 	}
-	isOrdered := status.Ordering == topology.OrderingKey
+	isOrdered := status.KeepsKeyOrder()
 	switch {
 	case r.DryRun || len(affected) == 0:
 	case isOrdered && isInUse && !r.Force:
@@ -150,7 +150,7 @@ func (ld *Leader) handleRepeat(ctx context.Context, r repeatRequest) (repeatResu
 
 // addStep reads and applies one page, or completes the step.
 func (r *repeatResult) addStep(ctx context.Context, reader *jobReader, countOnly bool) error {
-	rewinds := !countOnly && reader.definition.Ordering == topology.OrderingKey
+	rewinds := !countOnly && reader.definition.KeepsKeyOrder()
 	var next ledger.Stretch
 	var rejected error
 	err := reader.with(ctx, func(q *ledger.Queue) {

@@ -193,7 +193,11 @@ func (ld *Leader) handleSettle(ctx context.Context, r settleRequest) (lost []int
 				case q == nil:
 				case r.Redeliver:
 					gone = nil
-					err = q.Redeliver(describe(q.Definition, &record, 0, 0))
+					seen := describe(q.Definition, &record, 0, 0)
+					err = checkRevival(t, g.Partition, q, seen)
+					if err == nil {
+						err = q.Redeliver(seen)
+					}
 				case r.AnyDelivery && t.Name == r.Queue:
 					letters.watch(q, func() { gone = q.Settle(q.Latest(g.Refs), r.Settlement) })
 				case r.Hold == "":

@@ -174,7 +174,7 @@ func (pr *peers) describe(ctx context.Context, name string) (status topology.Que
 		return status, err
 	}
 	found, err := pr.inspectQueue(ctx, d, inspectRequest{})
-	if err == nil && d.Ordering == topology.OrderingKey {
+	if err == nil && d.KeepsKeyOrder() {
 		pr.describeWaits(found.Partitions)
 	}
 	status.Queue, status.Partitions, status.Members = d.Queue, found.Partitions, found.Members

@@ -36,6 +36,8 @@ type resolveRequest struct {
 	DryRun  bool     `json:"dryRun,omitempty"`
 
 	OnlyThisQueue bool `json:"onlyThisQueue,omitempty"`
+	// RunsLatest means that the copy of a job could replace a later one of its key (Q17).
+	RunsLatest bool `json:"runsLatest,omitempty"`
 	// WasRetried means that the caller has retried the jobs, so only their markers are missing.
 	WasRetried bool `json:"wasRetried,omitempty"`
 }
@@ -195,6 +197,8 @@ func (b *batch) retryTopic(ctx context.Context, name string, letters []*letter) 
 	var copies []*letter
 	for _, l := range gone {
 		switch {
+		case b.req.RunsLatest:
+			l.skip(core.SkipMaybeStale)
 		case !l.hasCopy:
 			l.skip(core.SkipNoCopy)
 		case !b.req.Produce:

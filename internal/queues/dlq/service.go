@@ -290,6 +290,7 @@ func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.
 			}
 		}
 		req := resolveRequest{Discard: a.Discard, Produce: !a.WithoutCopies, OnlyThisQueue: a.OnlyThisQueue || !a.Produce, DryRun: a.DryRun}
+		req.RunsLatest = w.queue.Ordering == topology.OrderingLatest
 		req.Sources = slices.DeleteFunc(slices.Clone(w.queue.Topics), func(topic string) bool {
 			return a.Sources != nil && !slices.Contains(a.Sources, topic)
 		})

@@ -53,6 +53,8 @@ func (e *Event) explains(job *topology.QueueEntry) bool {
 		return e.Kind == Dead
 	case topology.StateCanceled:
 		return e.Kind == Canceled
+	case topology.StateReplaced:
+		return e.Kind == Failed
 	case topology.StateReady, topology.StateWaiting:
 		return e.Kind == Failed && job.Deliveries == int(e.Deliveries)
 	}

@@ -10,6 +10,7 @@
 package history
 
 import (
+	"cmp"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -123,6 +124,14 @@ func (s *Store) Record(definition *topology.Queue, partition topology.LogID, eve
 	for i := range events {
 		l.add(partition.Partition, &events[i])
 	}
+}
+
+// CountReplaced adds to a queue's metric. A replacement is no delivery, so it has no Event.
+func (s *Store) CountReplaced(now time.Time, definition *topology.Queue, jobs int64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t := cmp.Or(s.keep(now, definition).totals, &s.unlabeled)
+	t.replaced += jobs
 }
 
 // logBytes returns each log's share of the memory.

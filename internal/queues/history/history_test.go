@@ -57,7 +57,7 @@ func scrape(t *testing.T, r *prometheus.Registry) (series, counted int) {
 
 // docs/reference/metrics.md states these numbers.
 func TestSeriesAreBounded(t *testing.T) {
-	for queues, want := range map[int]int{1: 38, 1000: 19_019, 1500: 19_019} {
+	for queues, want := range map[int]int{1: 40, 1000: 20_020, 1500: 20_020} {
 		registry := prometheus.NewRegistry()
 		s := New(epoch, 1<<20, registry)
 		for n := range queues {
@@ -72,7 +72,7 @@ func TestSeriesAreBounded(t *testing.T) {
 		s.Expire(later)
 		s.Keep(later, newQueue(0))
 		series, _ = scrape(t, registry)
-		if series != 38 || s.logs.Used() != 0 {
+		if series != 40 || s.logs.Used() != 0 {
 			t.Errorf("one idle queue is left of %d, with %d series and %d logs", queues, series, s.logs.Used())
 		}
 	}

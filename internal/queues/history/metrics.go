@@ -9,11 +9,12 @@ const maxLabeledQueues = 1000
 var bucketsMs = [...]int64{100, 1000, 10_000, 60_000, 600_000}
 
 var (
-	ackedDesc  = queueDesc("skein_queue_acked_total", "Jobs that workers have acknowledged.")
-	failedDesc = queueDesc("skein_queue_failed_total", "Deliveries of jobs that ended with a nack or an expired lease. Postponing is no failure.")
-	deadDesc   = queueDesc("skein_queue_dead_total", "Jobs that their queue has given up on.")
-	waitDesc   = queueDesc("skein_queue_wait_seconds", "Time from when a job or its retry was due to its delivery.")
-	runDesc    = queueDesc("skein_queue_run_seconds", "Time from a job's delivery to its acknowledgement or failure.")
+	ackedDesc    = queueDesc("skein_queue_acked_total", "Jobs that workers have acknowledged.")
+	failedDesc   = queueDesc("skein_queue_failed_total", "Deliveries of jobs that ended with a nack or an expired lease. Postponing is no failure.")
+	deadDesc     = queueDesc("skein_queue_dead_total", "Jobs that their queue has given up on.")
+	replacedDesc = queueDesc("skein_queue_replaced_total", "Jobs that were skipped for a later one of their key.")
+	waitDesc     = queueDesc("skein_queue_wait_seconds", "Time from when a job or its retry was due to its delivery.")
+	runDesc      = queueDesc("skein_queue_run_seconds", "Time from a job's delivery to its acknowledgement or failure.")
 )
 
 func queueDesc(name, help string) *prometheus.Desc {
@@ -24,6 +25,7 @@ func queueDesc(name, help string) *prometheus.Desc {
 // own types would cost each job several atomic operations.
 type totals struct {
 	Counts
+	replaced  int64
 	wait, run histogram
 }
 
@@ -72,6 +74,7 @@ func (c collector) Collect(out chan<- prometheus.Metric) {
 		out <- prometheus.MustNewConstMetric(ackedDesc, prometheus.CounterValue, float64(t.Acked), queue)
 		out <- prometheus.MustNewConstMetric(failedDesc, prometheus.CounterValue, float64(t.Failed), queue)
 		out <- prometheus.MustNewConstMetric(deadDesc, prometheus.CounterValue, float64(t.Dead), queue)
+		out <- prometheus.MustNewConstMetric(replacedDesc, prometheus.CounterValue, float64(t.replaced), queue)
 		out <- t.wait.metric(waitDesc, queue)
 		out <- t.run.metric(runDesc, queue)
 	}

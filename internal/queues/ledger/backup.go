@@ -97,7 +97,7 @@ func (s *State) mayHave(r run, keys map[uint64]bool) bool {
 	case r.Batch != 0 && r.Key != 0:
 		return false
 	case r.Key == 0:
-		return r.Behind == 0
+		return r.Behind == 0 && !r.Unchecked
 	case r.Behind < 0 || r.More > 0 || keys[r.Key]:
 		return false
 	}

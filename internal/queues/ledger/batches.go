@@ -169,10 +169,7 @@ func (q *Queue) leasable(offset topology.Offset, started []*entry) *entry {
 		return nil
 	}
 	if previous.Key != 0 {
-		previous.Batch = previous.Key
-		q.entries.batches.add(previous)
-		q.departures.After++
-		q.passKey(previous)
+		q.stayAhead(previous)
 	}
 	return q.entries.active[offset]
 }
@@ -184,13 +181,15 @@ func (q *Queue) orderBatch(key uint64) {
 	}
 	if len(q.entries.batches.byKey[key]) == 0 { // the usual case needs no list
 		if head := q.chains.heads[key]; head != nil {
-			q.setBlocked(head, false)
+			q.setBlocked(head, head.awaitsCheck())
 		}
 		return
 	}
 	for i, e := range q.batchOf(key) {
-		q.setBlocked(e, i > 0 && e.State == ready)
+		isBehind := i > 0 && e.State == ready
+		q.setBlocked(e, isBehind || e.awaitsCheck())
 	}
+	q.contest(key)
 }
 
 func (q *Queue) setBlocked(e *entry, blocked bool) {

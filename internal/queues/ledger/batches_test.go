@@ -26,7 +26,8 @@ func (w *world) checkBatches(q *Queue) {
 	w.check(recount.entries == q.entries.batches.entries, "the batches differ from a recount")
 	for _, e := range q.entries.active {
 		batch := recount.byKey[e.orderKey()]
-		mayStart := len(batch) == 0 || batch[0] == e
+		isFirst := len(batch) == 0 || batch[0] == e
+		mayStart := isFirst && !e.Unchecked
 		w.check(slices.Equal(batch, q.entries.batches.byKey[e.orderKey()]), "a batch differs from a recount")
 		w.check(e.blocked == (e.State == ready && !mayStart), "the wrong entries are blocked")
 	}

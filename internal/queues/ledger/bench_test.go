@@ -20,6 +20,7 @@ func BenchmarkDrain(b *testing.B) {
 		{"retried", "", func(w *world, _ int) { w.produce(0, 0) }, 1},
 		{"delayed", "", func(w *world, i int) { w.produce(0, time.Duration(1+i*7919%3000)*time.Second) }, 0},
 		{"ordered", `{"ordering":"key"}`, func(w *world, i int) { w.produce(uint64(1+i%100), 0) }, 0},
+		{"latest", latestOnly, func(w *world, i int) { w.produce(uint64(1+i), 0) }, 0},
 		{"tenants=1", `{"maxPerKey":4}`, func(w *world, _ int) { w.produceFor("one", 1, 0) }, 0},
 		{"tenants=20", `{"maxPerKey":4}`, func(w *world, i int) { w.produceFor(fmt.Sprint(i%20), 1, 0) }, 0},
 		{"tenants=200", `{"maxPerKey":4}`, func(w *world, i int) { w.produceFor(fmt.Sprint(i%200), 1, 0) }, 0},
@@ -63,6 +64,17 @@ func (w *world) work(batch, failures int) int {
 	}
 	w.advance(time.Millisecond)
 	return len(succeeded)
+}
+
+// BenchmarkReplace works off a backlog of 1,000 keys, of which only the latest jobs run. An operation is a job.
+func BenchmarkReplace(b *testing.B) {
+	w := newWorld(b, latestOnly)
+	for i := range b.N {
+		w.produce(uint64(1+i%1000), 0)
+	}
+	b.ReportAllocs()
+	b.ResetTimer()
+	w.settleAll(core.Settlement{Verdict: core.VerdictAck})
 }
 
 // BenchmarkDelayedJobs reports the memory that a delayed job keeps.

@@ -9,7 +9,7 @@ import (
 const (
 	// minEntries is how many entries of each kind a queue may have even when the memory is full.
 	minEntries = 16
-	// maxShare is how many entries returning jobs may take, and so may looking ahead for tenants.
+	// maxShare is how many entries returning jobs may take, and so may looking ahead for tenants or successors.
 	maxShare = topology.MaxQueueEntries * 2 / 5
 )
 
@@ -148,7 +148,7 @@ func (c *capacity) surveyRoom() int {
 // shortage returns how many more fresh jobs should be ready before a response of want jobs is chosen.
 // Every other turn is theirs, even if returning jobs could fill the response.
 func (c *capacity) shortage(want int) int {
-	if c.looksForTenants() {
+	if c.looksForTenants() || c.looksForSuccessors() {
 		return MaxPage
 	}
 	t := &c.jobs.entries.turns
@@ -165,9 +165,14 @@ func (c *capacity) looksForTenants() bool {
 	if t.startableFresh < MaxPage {
 		return true
 	}
-	if t.rounds[fresh].length >= MaxPage || t.ready >= maxShare {
-		return false
-	}
+	return t.rounds[fresh].length < MaxPage && c.mayLookAhead()
+}
+
+// looksForSuccessors reports whether the queue reads ahead for the jobs that replace its ready ones (Q17).
+func (c *capacity) looksForSuccessors() bool { return c.jobs.RunsLatest() && c.mayLookAhead() }
+
+// mayLookAhead reports whether the queue has spare capacity for entries that no receiver needs yet.
+func (c *capacity) mayLookAhead() bool {
 	pool := c.m.cfg.Memory
-	return c.jobs.entries.bytes < pool.Limit()/8 && pool.Used() < pool.Limit()*3/4
+	return c.jobs.entries.turns.ready < maxShare && c.jobs.entries.bytes < pool.Limit()/8 && pool.Used() < pool.Limit()*3/4
 }

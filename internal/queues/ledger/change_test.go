@@ -75,16 +75,16 @@ func (w *world) content() State {
 func TestM13ChangesEqualWholeCopies(t *testing.T) {
 	integration.Simulation(t)
 	changes := 0
-	for seed := range uint64(*seeds/5 + 1) {
+	for seed := range uint64(*seeds/4 + 1) {
 		config := referenceConfig{
-			mode:   []string{"plain", "ordered", "capped"}[seed%3],
-			memory: []string{"ample", "low"}[seed/3%2],
-			sqs:    seed/6%2 == 1,
+			mode:   []string{"plain", "ordered", "capped", "latest"}[seed%4],
+			memory: []string{"ample", "low"}[seed/4%2],
+			sqs:    seed/8%2 == 1,
 		}
 		t.Run(fmt.Sprintf("%s,%s,seed=%d", config.mode, config.memory, seed), func(t *testing.T) {
 			source := newReference(t, config, seed)
 			standby := newFollower(t)
-			if seed%2 == 1 { // it parks other entries than the source
+			if (seed+seed/4)%2 == 1 { // it parks other entries than the source
 				standby.pool.Charge("other", standby.pool.Limit()/2)
 			}
 			for round := range 40 {

@@ -29,8 +29,9 @@ const (
 // needs a column in block.go.
 type fields struct {
 	State      state  `json:"state,omitempty"`
-	Nacked     bool   `json:"nacked,omitempty"`  // the worker has given up Lease, or an operator has retried the job
-	Expired    bool   `json:"expired,omitempty"` // a lease has expired since a worker last reported a result
+	Nacked     bool   `json:"nacked,omitempty"`    // the worker has given up Lease, or an operator has retried the job
+	Expired    bool   `json:"expired,omitempty"`   // a lease has expired since a worker last reported a result
+	Unstarted  bool   `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
 	Deliveries int32  `json:"deliveries,omitempty"`
 	Session    int32  `json:"session,omitempty"` // 1 + the broker whose Kafka session has Lease
 	Behind     int32  `json:"behind,omitempty"`  // >= the later records of Key below next
@@ -42,13 +43,14 @@ type fields struct {
 	Reason     string `json:"reason,omitempty"`
 	Hold       string `json:"hold,omitempty"`
 
-	Unstarted bool `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
 	// Worker is the name of the holder of Lease, until that gives it up.
 	Worker string `json:"worker,omitempty"`
 
 	// No parked entry has these.
 	Batch   uint64 `json:"batch,omitempty"`   // the Key that it has passed on before finishing (batches.go)
 	Lingers bool   `json:"lingers,omitempty"` // see core.LeaseHolder
+	// Unchecked means that the job was revived, and that its key may have a later one below next (latest.go).
+	Unchecked bool `json:"unchecked,omitempty"`
 
 	// Parking drops Failure, so it has no column.
 	Started int64             `json:"started,omitempty"` // when Lease began; kept as long as Worker
@@ -58,6 +60,8 @@ type fields struct {
 func (f *fields) isDelayed(now int64) bool { return f.State == waiting && f.Due > now }
 
 func (f *fields) isRunning() bool { return f.State == leased || f.State == held }
+
+func (f *fields) awaitsCheck() bool { return f.Unchecked && f.State == ready }
 
 // kind is returning once a job has been delivered, or an operator has retried it.
 func (f *fields) kind() kind {
@@ -89,10 +93,11 @@ type entry struct {
 	fields
 	queue  *Queue
 	offset topology.Offset
-	timer  int32 // its index in Machine.timers, while it is leased or waiting
+	rank   topology.Offset // orders fresh jobs: its offset, or the rank of a job that it has replaced
+	timer  int32           // its index in Machine.timers, while it is leased or waiting
 	dirty  bool
 
-	blocked bool // it is ready, but waits for those ahead of it in its batch
+	blocked bool // it is ready, but waits for those ahead of it in its batch, or is Unchecked
 
 	// While it is ready or running:
 	returned bool // it was returning when it became ready

@@ -50,6 +50,13 @@ func (q *Queue) reportDeath(e *entry, reason string, failure *topology.Failure) 
 	q.m.events.add(q, event)
 }
 
+func (q *Queue) reportReplaced() {
+	if q.newlyReplaced > 0 && q.m.cfg.OnReplaced != nil {
+		q.m.cfg.OnReplaced(&q.Queue, q.newlyReplaced)
+	}
+	q.newlyReplaced = 0
+}
+
 // reportFailure returns what to store of the failure. given is from the worker, or nil.
 func (q *Queue) reportFailure(e *entry, given *topology.Failure) *topology.Failure {
 	if e.isRunning() { // otherwise this delivery has failed already

@@ -38,6 +38,7 @@ func (q *Queue) keyFloor() topology.Offset {
 // DurableKeyFloor returns a key floor that no failover can lower. It does not wait for settlements that
 // are still being stored, so only a later call includes them.
 func (q *Queue) DurableKeyFloor() topology.Offset {
+	q.StoreReplacements()
 	floor := q.keyFloor()
 	journal.Hold(q.m.log, func(stored topology.Offset, _ error) { q.durableKeyFloor = stored })(floor, nil)
 	return min(floor, q.durableKeyFloor)

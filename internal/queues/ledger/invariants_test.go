@@ -48,7 +48,7 @@ func (w *world) checkKeyChains(q *Queue) {
 		_, isParked := q.entries.parked.keys[e.Key]
 		w.check(!isParked && recount.heads[e.Key] == nil, "a key has two heads")
 		w.check(e.Behind >= later[e.Key], "a head counts too few successors")
-		w.check(q.chains.seeking[e] == (e.State == seeking || e.blocksLane()), "the wrong heads are seeking")
+		w.check(q.chains.seeking[e] == (e.State == seeking || e.blocksLane() || e.Unchecked), "the wrong heads are seeking")
 		recount.add(e)
 	}
 	w.check(maps.Equal(recount.heads, q.chains.heads) && recount.bytes == q.chains.bytes, "the chains differ from a recount")

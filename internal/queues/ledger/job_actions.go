@@ -52,7 +52,8 @@ func (q *Queue) Cancel(r Seen, force bool) error {
 }
 
 // Retry makes a job due after a delay (Q12). A finished one starts again without deliveries, and outside
-// key order unless the scan has yet to reach it. One that waits in a lane leaves it.
+// key order unless the scan has yet to reach it, or only the latest job of its key may run (Q17). One that
+// waits in a lane leaves it.
 func (q *Queue) Retry(r Seen, delay time.Duration) error {
 	defer q.commit()
 	q.trackOutcomes()
@@ -66,6 +67,7 @@ func (q *Queue) Retry(r Seen, delay time.Duration) error {
 		return q.revive(r, job.place, q.dueAfter(delay))
 	case job.place.hasEntry():
 		q.move(q.find(r.Offset), delay)
+		q.replaceOutdated()
 		return nil
 	}
 	return q.reschedule(r, job.place, q.dueAfter(delay))
@@ -82,13 +84,13 @@ func (q *Queue) Redeliver(r Seen) error {
 }
 
 // RetryDead is Redeliver for jobs that have dead letters, in one step. It returns an error for each, which
-// is ErrFinished for a job that is known to have been acknowledged or canceled since it died.
+// is ErrFinished for a job that is known to have been acknowledged, canceled or replaced since it died.
 func (q *Queue) RetryDead(records []Seen) []error {
 	errs := make([]error, len(records))
 	for i, r := range records {
 		job := q.Job(r)
 		switch job.State {
-		case topology.StateAcked, topology.StateCanceled:
+		case topology.StateAcked, topology.StateCanceled, topology.StateReplaced:
 			errs[i] = ErrFinished
 		case topology.StateDead, topology.StateSettled:
 			errs[i] = q.revive(r, job.place, q.m.now)

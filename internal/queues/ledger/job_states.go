@@ -53,6 +53,9 @@ func (t *jobTable) jobOf(it item) Job {
 	}
 	job := Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
 	job.Failure = it.Failure
+	if it.State == ready && t.isBehindEarlierJob(&it) {
+		job.State = topology.StateBlocked
+	}
 	return job
 }
 
@@ -93,12 +96,22 @@ func (t *jobTable) withoutEntry(r Seen, at place) topology.QueueEntry {
 		}
 	case kind == markDead:
 		shown.State = topology.StateDead
-	case t.outcomes.wasAcked(r.Offset):
+	case kind == markAcked:
 		shown.State = topology.StateAcked
-	default:
+	case kind != unmarked || !t.outcomes.knowsUnmarked(r.Offset):
 		shown.State = topology.StateSettled
+	default:
+		shown.State = t.unmarkedState()
 	}
 	return shown
+}
+
+// unmarkedState returns the outcome that needs no mark.
+func (d *Definition) unmarkedState() topology.QueueState {
+	if d.RunsLatest() {
+		return topology.StateReplaced
+	}
+	return topology.StateAcked
 }
 
 // Walk is the next step of a pass over the jobs in one state. If it has neither part, the pass is complete.
@@ -118,7 +131,7 @@ func (t *jobTable) PlanWalk(state topology.QueueState, from, end topology.Offset
 		read.From = t.firstUnreached(from)
 	case topology.StateAll:
 		read.From = from
-	case topology.StateAcked:
+	case t.unmarkedState():
 		if t.outcomes.tracked {
 			read.From = max(from, t.outcomes.from)
 			read.To = min(end, t.next)
@@ -165,7 +178,9 @@ func (t *jobTable) knownJobs(state topology.QueueState, from, end topology.Offse
 		}
 	}
 
-	kind := map[topology.QueueState]markKind{topology.StateDead: markDead, topology.StateCanceled: markCanceled}[state]
+	kind := map[topology.QueueState]markKind{
+		topology.StateDead: markDead, topology.StateCanceled: markCanceled, topology.StateAcked: t.ackMark(),
+	}[state]
 	if kind != unmarked {
 		marks := t.outcomes.marks
 		for _, m := range marks[marks.search(from):] {
@@ -187,7 +202,7 @@ func (b *block) mayHold(state topology.QueueState, now int64) bool {
 	switch state {
 	case "", topology.StateWaiting:
 		return true
-	case topology.StateReady:
+	case topology.StateReady, topology.StateBlocked:
 		return b.firstDue() <= now
 	case topology.StateRetrying:
 		return b.retrying > 0

@@ -21,7 +21,7 @@ const (
 func (d *Definition) UsesLanes() bool { return d.MaxPerKey > 0 || d.drainsLanes }
 
 func (t *jobTable) hasLanes() bool {
-	return t.Ordering != topology.OrderingKey && len(t.chains.heads)+len(t.entries.parked.keys) > 0
+	return !t.KeepsKeyOrder() && len(t.chains.heads)+len(t.entries.parked.keys) > 0
 }
 
 // needsNoLane reports whether a tenant's record, whose lane is empty, can have an entry of its own without

@@ -116,12 +116,15 @@ func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 			q.apply(e, s)
 		case isSettled && q.outcomes.isCanceled(r.Offset):
 			lost = append(lost, i)
+		case isSettled && s.Verdict == core.VerdictAck && q.wasReplaced(r.Offset):
+			lost = append(lost, i)
 		case isSettled && (s.Verdict != core.VerdictAck || !q.outcomes.hasDied(r.Offset)):
 		case s.Verdict != core.VerdictAck && other != nil && other.State == dead && other.Lease == r.Lease: // a repeat
 		default:
 			lost = append(lost, i)
 		}
 	}
+	q.replaceOutdated()
 	q.commit()
 	return lost
 }

@@ -14,7 +14,7 @@
 //
 // transitions.go has every change of a job's state, and turns.go chooses the next job.
 // Most waiting entries are packed (parking.go). Jobs without an entry are counted by a survey (survey.go).
-// Marks record the jobs that ended without an ack (outcomes.go).
+// Marks record the jobs that ended without an ack (outcomes.go). latest.go replaces jobs with later ones.
 package ledger
 
 import (
@@ -37,7 +37,7 @@ const (
 	deletionMemory = time.Hour
 )
 
-// Config configures a Machine. Only OnEvents is optional.
+// Config configures a Machine. Only OnEvents and OnReplaced are optional.
 type Config struct {
 	Self        topology.Ordinal
 	Memory      *fair.Pool // shared by the machines of a broker, and charged to each queue's creator
@@ -50,6 +50,8 @@ type Config struct {
 	// OnEvents gets the starts and ends of deliveries, before they are stored. The same rules apply, and it
 	// must not keep the slice.
 	OnEvents func(*topology.Queue, []history.Event)
+	// OnReplaced gets the number of jobs that an operation has replaced, under the same rules.
+	OnReplaced func(_ *topology.Queue, jobs int64)
 }
 
 // Definition is a queue's definition, as it applies to one partition. It is immutable.
@@ -108,6 +110,9 @@ type Queue struct {
 
 	keySearch       keySearch
 	durableKeyFloor topology.Offset // see DurableKeyFloor
+
+	contested     map[uint64]bool // see contest
+	newlyReplaced int64           // for OnReplaced
 
 	woken    bool // OnReady is due
 	parksAll bool // of the entries that have begun to wait, however few are waiting
@@ -284,6 +289,7 @@ func (q *Queue) commit() {
 // publish ends an operation.
 func (q *Queue) publish() {
 	q.m.events.flush()
+	q.reportReplaced()
 	q.startLetters()
 	q.letters.notifyWritten()
 	q.deferReturns()

@@ -50,8 +50,11 @@ func (t *jobTable) locate(r Seen, parked *parkedReader) (place, item) {
 	return placeFinished, item{}
 }
 
-// isSuccessor reports whether a record waits for an earlier one of its key.
+// isSuccessor reports whether a record waits, without an entry, for an earlier one of its key.
 func (t *jobTable) isSuccessor(r Seen) bool {
+	if t.RunsLatest() {
+		return false
+	}
 	if e := t.chains.heads[r.Key]; e != nil {
 		return e.offset < r.Offset
 	}
@@ -64,11 +67,15 @@ func (t *jobTable) isPassedOver(offset topology.Offset) bool {
 	return t.outcomes.isCanceled(offset) || t.outcomes.isDetached(offset) || t.skips(offset)
 }
 
-// firstHead returns the lowest offset of any head, or else next.
+// firstHead returns the lowest offset of any head, or else next. Where only the latest job runs, that
+// includes the jobs ahead of a head, which must not run again after their successors.
 func (t *jobTable) firstHead() topology.Offset {
 	first := t.next
-	for _, e := range t.chains.heads {
-		first = min(first, e.offset)
+	for _, e := range t.entries.active {
+		isAhead := e.Batch != 0 && t.RunsLatest()
+		if e.Key != 0 || isAhead {
+			first = min(first, e.offset)
+		}
 	}
 	for _, head := range t.entries.parked.keys {
 		first = min(first, head.offset)

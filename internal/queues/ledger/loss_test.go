@@ -16,8 +16,18 @@ import (
 // When all copies of some ledger records are lost, a job may be repeated, but none is skipped.
 func TestQ1NoLossSkipsAJob(t *testing.T) {
 	integration.Simulation(t)
+	checkLosses(t, `{"ordering":"key","maxDeliveries":0}`)
+}
+
+// After such a loss, the last run of each key is still that of its last job (Q17).
+func TestQ17NoLossSkipsTheLatestJob(t *testing.T) {
+	integration.Simulation(t)
+	checkLosses(t, `{"ordering":"latest","maxDeliveries":0}`)
+}
+
+func checkLosses(t *testing.T, settings string) {
 	for seed := range 20 * uint64(*seeds) {
-		w, r := newWorld(t, `{"ordering":"key","maxDeliveries":0}`), rand.New(rand.NewPCG(seed, 0))
+		w, r := newWorld(t, settings), rand.New(rand.NewPCG(seed, 0))
 		w.batches = seed%4 >= 2
 		var delay time.Duration
 		if seed%2 == 1 { // the records are parked
@@ -27,6 +37,15 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 		var open []delivery
 		var acked []bool // by offset
 		canceled := map[topology.Offset]bool{}
+		mayBeCanceled := map[topology.Offset]bool{} // also after an ack that was lost
+		lastRun := map[uint64]topology.Offset{}
+		receive := func(want, size int) []delivery {
+			list := w.lease(w.prepare(want, size), false)
+			for _, d := range list {
+				lastRun[w.records[d.Offset].Key] = d.Offset
+			}
+			return list
+		}
 		ack := func(d delivery) {
 			w.settle(d, core.VerdictAck)
 			acked[d.Offset] = true
@@ -34,7 +53,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 		failover := func() {
 			w.failover()
 			if w.q() == nil { // the log began within the first definition's step, and the coordinator replaces it
-				w.define(1, 1, `{"ordering":"key","maxDeliveries":0}`)
+				w.define(1, 1, settings)
 			}
 		}
 		for step := range int64(120) {
@@ -43,7 +62,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 				w.produce(r.Uint64N(2+seed%3), delay)
 				acked = append(acked, false)
 			case n < 60:
-				open = append(open, w.lease(w.prepare(1+r.IntN(4), 1+r.IntN(4)), false)...)
+				open = append(open, receive(1+r.IntN(4), 1+r.IntN(4))...)
 			case n < 90 && len(open) > 0:
 				i := r.IntN(len(open))
 				ack(open[i])
@@ -51,7 +70,7 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 			case n < 90:
 				w.advance(time.Minute)
 			case n < 91:
-				w.define(2+step, 2+step, `{"ordering":"key","maxDeliveries":0}`) // seeks to the start
+				w.define(2+step, 2+step, settings) // seeks to the start
 			case n < 95:
 				failover()
 			default: // the first definition stays, since the coordinator would replace it
@@ -62,8 +81,9 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 			}
 			if len(acked) > 0 && r.IntN(20) == 0 {
 				offset := topology.Offset(r.IntN(len(acked)))
-				if w.cancel(offset) == nil && !acked[offset] {
-					canceled[offset] = true
+				if w.cancel(offset) == nil {
+					mayBeCanceled[offset] = true
+					canceled[offset] = canceled[offset] || !acked[offset]
 				}
 			}
 			w.advance(time.Millisecond)
@@ -71,13 +91,23 @@ func TestQ1NoLossSkipsAJob(t *testing.T) {
 		failover()
 		for range w.records {
 			w.advance(time.Minute)
-			for _, d := range w.lease(w.prepare(10, MaxPage), false) {
+			for _, d := range receive(10, MaxPage) {
 				ack(d)
 			}
 		}
+		last := map[uint64]topology.Offset{}
+		for _, r := range w.records {
+			last[r.Key] = r.Offset
+		}
 		for _, job := range w.q().Jobs(w.records) {
+			key := w.records[job.Offset].Key
+			isOptional := w.q().RunsLatest() && key != 0
+			if isOptional && job.Offset == last[key] && !mayBeCanceled[job.Offset] {
+				w.check(lastRun[key] == job.Offset, fmt.Sprintf("seed %d ran offset %d after %d", seed, lastRun[key], job.Offset))
+			}
 			if !acked[job.Offset] {
-				w.check(canceled[job.Offset], fmt.Sprintf("seed %d skipped offset %d", seed, job.Offset))
+				mayBeReplaced := isOptional && job.Offset < last[key]
+				w.check(canceled[job.Offset] || mayBeReplaced, fmt.Sprintf("seed %d skipped offset %d", seed, job.Offset))
 				w.check(job.State != topology.StateAcked, fmt.Sprintf("seed %d shows offset %d as acked", seed, job.Offset))
 			}
 		}

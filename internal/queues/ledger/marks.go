@@ -17,8 +17,9 @@ const (
 	markLost        // settled without an outcome
 	markRescheduled // the job has no entry yet, and is due at mark.due whatever its headers say
 	markDetached    // the job has left its lane; such marks form a set of their own (lanes.go)
+	markAcked       // in a queue whose unmarked jobs were replaced (latest.go)
 
-	acked = unmarked // the outcome that needs no mark
+	acked = unmarked // the outcome that needs no mark in any other queue
 )
 
 // markBytes is the memory of a mark, with the spare capacity of its slice.
@@ -47,7 +48,7 @@ func (s storedMark) mark() mark {
 func (s storedMark) isValid() bool {
 	const maxOffset = 1 << 61
 	validOffsets := s[0] >= 0 && s[0] < maxOffset && s[1] >= 0 && s[1] < maxOffset
-	return validOffsets && s[2] > int64(unmarked) && s[2] <= int64(markDetached)
+	return validOffsets && s[2] > int64(unmarked) && s[2] <= int64(markAcked)
 }
 
 // continues reports whether m and the mark before it can be one.

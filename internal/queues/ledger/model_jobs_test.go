@@ -66,14 +66,24 @@ func (m *model) checkJobs() {
 		f := &m.fates[job.Offset]
 		isWrong := (job.State == topology.StateAcked && !f.mayBeAcked) ||
 			(f.acked && job.State != topology.StateAcked && job.State != topology.StateDead) ||
+			(f.replaced && job.State != topology.StateReplaced) ||
 			(f.canceled && job.State != topology.StateCanceled) ||
 			job.State == topology.StateSettled
 		if isWrong {
 			m.check(false, fmt.Sprintf("job %d is %s, but its fate is %+v", job.Offset, job.State, f))
 		}
 	}
+	m.q().StoreReplacements()
+	m.onConfirm(func() {
+		for _, job := range jobs {
+			m.fates[job.Offset].replaced = job.State == topology.StateReplaced
+		}
+	})
 
 	states := []topology.QueueState{"", "ready", "leased", "waiting", "held", "blocked", "retrying", "dead", "canceled", "acked"}
+	if m.q().RunsLatest() {
+		states = append(states, topology.StateReplaced)
+	}
 	state := states[m.r.IntN(len(states))]
 	matching := func(jobs []Job) (offsets []topology.Offset) {
 		for _, job := range jobs {

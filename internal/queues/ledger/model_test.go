@@ -23,6 +23,7 @@ type fate struct {
 	mayBeAcked  bool
 	acked       bool // and that was confirmed
 	canceled    bool // confirmed, and not retried since
+	replaced    bool // a response has shown that
 	retries     int
 	leasedUntil time.Time
 	lease       uint64
@@ -64,7 +65,16 @@ func (m *model) receiveSome() {
 		isDue := at.UnixMilli() >= r.Since || f.retries > 0
 		m.check(isDue && d.count <= m.q().MaxDeliveries, fmt.Sprint("delivered early or too often: ", d))
 		overtaken := func(earlier Seen) bool { return earlier.Key == r.Key && !m.fates[earlier.Offset].ended }
-		m.check(r.Key == 0 || !slices.ContainsFunc(m.records[:d.Offset], overtaken), fmt.Sprint("overtook its key: ", d))
+		if m.q().RunsLatest() {
+			m.check(!f.replaced, fmt.Sprint("delivered after it was shown as replaced: ", d))
+			isLeased := func(other Seen) bool {
+				f := &m.fates[other.Offset]
+				return other.Key == r.Key && !f.ended && at.Before(f.leasedUntil)
+			}
+			m.check(r.Key == 0 || !slices.ContainsFunc(m.records, isLeased), fmt.Sprint("its key has a lease: ", d))
+		} else {
+			m.check(r.Key == 0 || !slices.ContainsFunc(m.records[:d.Offset], overtaken), fmt.Sprint("overtook its key: ", d))
+		}
 		m.check(r.Key == 0 || d.Offset >= m.keyFloor || f.retries > 0, fmt.Sprint("delivered below the key floor: ", d))
 		m.check(r.Key == 0 || d.Offset >= m.newest[r.Key], fmt.Sprint("delivered after a later record of its key: ", d))
 	}
@@ -161,69 +171,89 @@ func (m *model) finishLetters(failure error) {
 // checkAccounts checks that every record is in exactly one count.
 func (m *model) checkAccounts() {
 	s := m.status()
-	excess := s.Acked + s.Dead + s.Canceled - m.revived + s.Backlog + s.Delayed - int64(len(m.records))
+	excess := s.Acked + s.Dead + s.Canceled + s.Replaced - m.revived + s.Backlog + s.Delayed - int64(len(m.records))
 	mayExceed := s.Estimated && s.Canceled > 0 // an unread record counts as due, even if it is canceled
 	if s.Lost != 0 || excess < 0 || (excess > 0 && !mayExceed) {
 		m.t.Fatalf("%d records have the counts %+v", len(m.records), s)
 	}
 }
 
+// checkEnded requires a reason why each job is settled.
+func (m *model) checkEnded() {
+	hasLater := map[uint64]bool{}
+	for _, r := range slices.Backward(m.records) {
+		mayBeReplaced := m.q().RunsLatest() && hasLater[r.Key]
+		m.check(m.fates[r.Offset].ended || mayBeReplaced, fmt.Sprint("settled without an ack, a cancel, a letter or a successor: ", r.Offset))
+		hasLater[r.Key] = r.Key != 0
+	}
+}
+
 func TestModel(t *testing.T) {
 	integration.Simulation(t)
 	for seed := range uint64(*seeds) {
-		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			m := &model{
-				world: newWorld(t, `{"ordering":"key","maxDeliveries":4,"maxLeased":30}`), r: rand.New(rand.NewPCG(seed, 0)),
-				holds: map[string]delivery{}, newest: map[uint64]topology.Offset{},
-			}
-			if seed%3 == 0 { // one successor is remembered, and every waiting entry is parked
-				m.pool.Charge("other", m.pool.Limit()/2)
-			}
-			for range 1200 {
-				switch n := m.r.IntN(106); {
-				case n >= 104:
-					m.retryOne()
-				case n >= 100:
-					m.cancelOne()
-					m.checkJobs()
-				case n < 20:
-					m.produce(m.r.Uint64N(1+seed%7), time.Duration(m.r.IntN(8)/7*m.r.IntN(90))*time.Second)
-					m.fates = append(m.fates, fate{})
-				case n < 40:
-					m.receiveSome()
-				case n < 70:
-					m.settleOne()
-				case n < 85:
-					m.write()
-				case n < 91:
-					m.advance(time.Duration(m.r.IntN(20_000)) * time.Millisecond)
-				case n < 94:
-					m.resolveHolds()
-				case n < 97:
-					m.finishLetters([]error{nil, nil, errors.New("unavailable")}[m.r.IntN(3)])
-				default:
-					m.crash()
-				}
-				m.survey(m.r.IntN(3), 1+m.r.IntN(20))
-				m.searchKeys(1, 3)
-				m.keyFloor = max(m.keyFloor, m.q().DurableKeyFloor())
-				m.checkAccounts()
-				m.checkInvariants()
-			}
-			for round := 0; m.status().Start < topology.Offset(len(m.records)); round++ {
-				m.check(round < 5000, "the queue does not drain")
-				m.receiveSome()
-				m.resolveHolds()
-				m.settleOne()
-				m.finishLetters(nil)
-				m.advance(5 * time.Second)
-			}
-			m.check(!slices.ContainsFunc(m.fates, func(f fate) bool { return !f.ended }), "a record was settled without an ack, a cancel or a letter")
-			m.checkJobs()
-			s := m.status()
-			m.check(s.Acked+s.Dead+s.Canceled-m.revived == int64(len(m.records)) && s.Backlog+s.Delayed+s.Leased == 0, fmt.Sprintf("the counts are %+v", s))
-			m.check(m.m.Bytes() == 0 && m.pool.Held("") == 0 && len(m.m.timers)+len(m.q().chains.heads) == 0, "memory was not released")
-			m.check(m.parked.ByCreator.Used()+m.surveys.ByCreator.Used() == 0, "a budget was not released")
-		})
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runModel(t, topology.OrderingKey, seed) })
 	}
+}
+
+// Q17 holds when a crash keeps any part of the records that were being written.
+func TestLatestJobModelWithCrashes(t *testing.T) {
+	integration.Simulation(t)
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runModel(t, topology.OrderingLatest, uint64(seed)) })
+	}
+}
+
+func runModel(t *testing.T, ordering string, seed uint64) {
+	m := &model{
+		world: newWorld(t, fmt.Sprintf(`{"ordering":%q,"maxDeliveries":4,"maxLeased":30}`, ordering)), r: rand.New(rand.NewPCG(seed, 0)),
+		holds: map[string]delivery{}, newest: map[uint64]topology.Offset{},
+	}
+	if seed%3 == 0 { // one successor is remembered, and every waiting entry is parked
+		m.pool.Charge("other", m.pool.Limit()/2)
+	}
+	for range 1200 {
+		switch n := m.r.IntN(106); {
+		case n >= 104:
+			m.retryOne()
+		case n >= 100:
+			m.cancelOne()
+			m.checkJobs()
+		case n < 20:
+			m.produce(m.r.Uint64N(1+seed%7), time.Duration(m.r.IntN(8)/7*m.r.IntN(90))*time.Second)
+			m.fates = append(m.fates, fate{})
+		case n < 40:
+			m.receiveSome()
+		case n < 70:
+			m.settleOne()
+		case n < 85:
+			m.write()
+		case n < 91:
+			m.advance(time.Duration(m.r.IntN(20_000)) * time.Millisecond)
+		case n < 94:
+			m.resolveHolds()
+		case n < 97:
+			m.finishLetters([]error{nil, nil, errors.New("unavailable")}[m.r.IntN(3)])
+		default:
+			m.crash()
+		}
+		m.survey(m.r.IntN(3), 1+m.r.IntN(20))
+		m.searchKeys(1, 3)
+		m.keyFloor = max(m.keyFloor, m.q().DurableKeyFloor())
+		m.checkAccounts()
+		m.checkInvariants()
+	}
+	for round := 0; m.status().Start < topology.Offset(len(m.records)); round++ {
+		m.check(round < 5000, "the queue does not drain")
+		m.receiveSome()
+		m.resolveHolds()
+		m.settleOne()
+		m.finishLetters(nil)
+		m.advance(5 * time.Second)
+	}
+	m.checkEnded()
+	m.checkJobs()
+	s := m.status()
+	m.check(s.Acked+s.Dead+s.Canceled+s.Replaced-m.revived == int64(len(m.records)) && s.Backlog+s.Delayed+s.Leased == 0, fmt.Sprintf("the counts are %+v", s))
+	m.check(m.m.Bytes() == 0 && m.pool.Held("") == 0 && len(m.m.timers)+len(m.q().chains.heads) == 0, "memory was not released")
+	m.check(m.parked.ByCreator.Used()+m.surveys.ByCreator.Used() == 0, "a budget was not released")
 }

@@ -64,6 +64,9 @@ func (o *outcomes) end(offset topology.Offset, outcome markKind, now int64) {
 		o.totals.Acked++
 		o.ackedAt = now
 		return
+	case markAcked:
+		o.totals.Acked++
+		o.ackedAt = now
 	case markDead:
 		o.totals.Dead++
 		excess := max(0, len(o.recentlyDead)+1-maxRecentlyDead)
@@ -119,9 +122,15 @@ func (o *outcomes) hasDied(offset topology.Offset) bool {
 	return o.marks.at(offset).kind == markDead || slices.Contains(o.recentlyDead, offset)
 }
 
-// wasAcked reports whether a settled job is known to have been acknowledged.
-func (o *outcomes) wasAcked(offset topology.Offset) bool {
-	return o.tracked && offset >= o.from && o.marks.at(offset).kind == acked
+// knowsUnmarked reports whether a settled job without a mark is known to have had the usual outcome.
+func (o *outcomes) knowsUnmarked(offset topology.Offset) bool { return o.tracked && offset >= o.from }
+
+// ackMark returns the outcome of an acknowledged job.
+func (d *Definition) ackMark() markKind {
+	if d.RunsLatest() {
+		return markAcked
+	}
+	return acked
 }
 
 // raise forgets that the unmarked jobs below an offset were acknowledged.

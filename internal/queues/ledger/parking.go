@@ -72,6 +72,10 @@ func (q *Queue) unpark(it item) *entry {
 // activate links an entry that was parked or loaded. It knows none of its successors.
 func (q *Queue) activate(e *entry) {
 	e.known = e.offset + 1
+	e.rank = e.offset
+	if e.Unchecked {
+		q.seek(e)
+	}
 	q.chains.add(e)
 	q.entries.batches.add(e)
 	q.link(e)

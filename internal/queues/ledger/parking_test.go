@@ -179,7 +179,7 @@ func TestBlockFormat(t *testing.T) {
 	for field, value := range reflect.ValueOf(full).Fields() {
 		neverWaits := field.Name == "Hold" || field.Name == "Unstarted" || field.Name == "Worker" || field.Name == "Started"
 		isDropped := field.Name == "Failure" // it would take many times the memory of the rest
-		neverParks := field.Name == "Batch" || field.Name == "Lingers"
+		neverParks := field.Name == "Batch" || field.Name == "Lingers" || field.Name == "Unchecked"
 		if value.IsZero() && !neverWaits && !neverParks && !isDropped {
 			t.Errorf("the field %s needs a column, and a value here", field.Name)
 		}

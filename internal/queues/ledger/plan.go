@@ -21,6 +21,8 @@ type Plan struct {
 	// for fresh jobs to get their turns.
 	Next        topology.Offset
 	Room, Short int
+	// ReadsAhead means that the records from Next on may replace those of Ready, so they come first (Q17).
+	ReadsAhead bool
 	// Rescan, unless it is negative, is where Reexamine must look for the next records of some keys.
 	Rescan topology.Offset
 
@@ -35,15 +37,24 @@ func (p *Plan) IgnoreSuspects() {
 
 // Plan plans a response of up to want records.
 func (q *Queue) Plan(want int) Plan {
+	isAsked := want > 0
 	want = min(want, q.MaxLeased-q.entries.running)
 	delivers := want > 0 && !q.Paused
 	if delivers {
 		q.unparkDue(want)
 	}
+	if isAsked && len(q.contested) > 0 {
+		q.replaceOutdated()
+		q.publish()
+	}
 	p := Plan{Definition: q.Definition, Next: q.next, Rescan: q.chains.rescanFrom(), Overdue: q.entries.parked.nextDue() <= q.m.now}
 	p.Room, p.Limit = q.capacity.room()
 	if q.entries.running >= q.MaxLeased {
 		p.Limit = LimitLeased
+	}
+	p.ReadsAhead = isAsked && p.Room > 0 && q.capacity.looksForSuccessors()
+	if p.ReadsAhead {
+		p.Short = MaxPage // even if the queue delivers nothing now, so that no replaced job counts as backlog
 	}
 	if !delivers {
 		return p

@@ -38,6 +38,7 @@ type totals struct {
 
 	Canceled int64 `json:"canceled,omitempty"`
 	Resolved int64 `json:"resolved,omitempty"`
+	Replaced int64 `json:"replaced,omitempty"`
 }
 
 // run is the entries with equal fields at the offsets from Offset to Offset+More.

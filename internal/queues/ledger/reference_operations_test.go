@@ -13,10 +13,11 @@ import (
 
 // step applies one random operation to the ledger and to the rows.
 func (m *reference) step() {
-	if int(m.start) == len(m.rows) {
+	for len(m.committed(m.records[m.start:])) == 0 {
 		m.enqueue()
 	}
-	r := m.records[int(m.start)+m.r.IntN(len(m.rows)-int(m.start))]
+	stored := m.committed(m.records[m.start:])
+	r := stored[m.r.IntN(len(stored))]
 	operations := []struct {
 		weight int
 		run    func()
@@ -45,6 +46,7 @@ func (m *reference) step() {
 		lots = append(lots, slices.Repeat([]func(){o.run}, o.weight)...)
 	}
 	lots[m.r.IntN(len(lots))]()
+	m.noteReplaced()
 	m.write()
 }
 
@@ -65,6 +67,8 @@ func (m *reference) enqueue() {
 	switch {
 	case m.mode == "plain" || key == 0:
 		m.produceMany(count, 0, delay)
+	case m.mode == "latest":
+		m.produceMany(1+count/5, uint64(key), delay)
 	case m.mode == "ordered":
 		m.produceMany(count, uint64(key), delay)
 	case key == 1: // the large tenant
@@ -72,8 +76,12 @@ func (m *reference) enqueue() {
 	default:
 		m.produceFor(fmt.Sprint(key), count, delay)
 	}
-	for _, r := range m.records[len(m.rows):] {
+	first := len(m.rows)
+	for _, r := range m.records[first:] {
 		m.rows = append(m.rows, row{due: r.Since})
+	}
+	if m.mode == "latest" && m.r.IntN(8) == 0 {
+		m.abortFrom(first)
 	}
 }
 
@@ -190,6 +198,10 @@ func (m *reference) isAccepted(err error) bool {
 
 func (m *reference) comeBack(offset topology.Offset, delay time.Duration) {
 	job := &m.rows[offset]
+	if m.mode == "latest" { // where no job leaves its key's order
+		*job = row{due: m.after(delay), returning: true}
+		return
+	}
 	hasRun := job.outcome == topology.StateAcked || job.outcome == topology.StateDead
 	*job = row{due: m.after(delay), returning: true, unordered: job.unordered || job.outcome != "", placeless: job.placeless || hasRun}
 }
@@ -247,8 +259,9 @@ func (m *reference) seek(to topology.Offset) {
 // seekToTime repeats the finished jobs from an offset on, except the canceled ones. The other rows stay.
 func (m *reference) seekToTime(from topology.Offset) {
 	m.prepare(0, MaxPage) // finds the successors of finished jobs
+	m.noteReplaced()
 	var repeated []topology.Offset
-	for _, job := range m.q().Jobs(m.records[from:]) {
+	for _, job := range m.q().Jobs(m.committed(m.records[from:])) {
 		outcome := m.rows[job.Offset].outcome
 		isForgotten := job.State == topology.StateSettled
 		if isForgotten && job.Offset < m.q().Start {
@@ -259,7 +272,7 @@ func (m *reference) seekToTime(from topology.Offset) {
 		}
 	}
 	r, err := m.countRepeats(from, 1+m.r.IntN(50))
-	if m.mode == "ordered" && len(repeated) > 0 && m.q().skips(repeated[0]) {
+	if m.keepsKeyOrder() && len(repeated) > 0 && m.q().skips(repeated[0]) {
 		m.check(errors.Is(err, topology.ErrConflict), "a seek has repeated jobs that their keys pass over")
 		return
 	}
@@ -271,14 +284,14 @@ func (m *reference) seekToTime(from topology.Offset) {
 
 	isAccepted := m.isAccepted(m.repeat(&r))
 	for _, offset := range repeated {
-		if m.mode != "ordered" && offset < r.At {
+		if !m.keepsKeyOrder() && offset < r.At {
 			m.comeBack(offset, 0)
 			m.rows[offset].due = max(m.rows[offset].due, m.records[offset].Since)
-		} else if m.mode == "ordered" && isAccepted {
+		} else if m.keepsKeyOrder() && isAccepted {
 			m.rows[offset] = row{due: m.records[offset].Since}
 		}
 	}
-	if m.mode == "ordered" && isAccepted {
+	if m.keepsKeyOrder() && isAccepted {
 		m.rejoinKeyOrder(r.From)
 	}
 }
@@ -303,6 +316,8 @@ func (m *reference) rejoinKeyOrder(from topology.Offset) {
 func (m *reference) retain(start topology.Offset) {
 	m.start = start
 	m.expire(start)
+	m.noteReplaced()
+	m.replaced = m.q().outcomes.totals.Replaced // which includes some of the deleted jobs
 	for done := false; !done; {
 		done = m.q().Trim(Log{Start: start})
 	}

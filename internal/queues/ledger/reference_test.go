@@ -43,7 +43,7 @@ type lineID struct {
 }
 
 type referenceConfig struct {
-	mode   string // plain, ordered or capped
+	mode   string // plain, ordered, capped or latest
 	memory string // ample; low, which parks every waiting job and remembers one successor; or full
 	paced  bool   // the driver takes only a part of each plan, as with maxRate
 	sqs    bool   // most receives take batches, and earlier receipts work
@@ -58,6 +58,7 @@ type reference struct {
 	limit    int // maxPerKey
 	start    topology.Offset
 	acked    int64
+	replaced int64
 	mayLose  int64
 	lineWait map[lineID]int // deliveries since the last turn
 }
@@ -90,10 +91,7 @@ func TestReferenceModel(t *testing.T) {
 }
 
 func newReference(t *testing.T, config referenceConfig, seed uint64) *reference {
-	ordering := "none"
-	if config.mode == "ordered" {
-		ordering = "key"
-	}
+	ordering := map[string]string{"plain": "none", "capped": "none", "ordered": "key", "latest": "latest"}[config.mode]
 	settings := fmt.Sprintf(`{"ordering":%q,"maxDeliveries":0,"lease":%q}`, ordering, referenceLease)
 	m := &reference{world: newWorld(t, settings), referenceConfig: config, r: rand.New(rand.NewPCG(seed, 0))}
 	m.changeLimit(2)
@@ -106,6 +104,8 @@ func newReference(t *testing.T, config referenceConfig, seed uint64) *reference 
 	return m
 }
 
+func (c referenceConfig) keepsKeyOrder() bool { return c.mode == "ordered" || c.mode == "latest" }
+
 // runnable returns the jobs that a worker could get now.
 func (m *reference) runnable() (offsets []topology.Offset) {
 	running := map[uint64]int{}
@@ -114,13 +114,13 @@ func (m *reference) runnable() (offsets []topology.Offset) {
 	}
 	now := m.now.UnixMilli()
 	var isTaken [referenceKeys + 1]bool
-	for i, job := range m.rows {
+	for i, job := range m.rows[:m.end()] {
 		if job.outcome != "" {
 			continue
 		}
 		r := m.records[i]
 		isBlocked := false
-		if m.mode == "ordered" && r.Key != 0 {
+		if m.keepsKeyOrder() && r.Key != 0 {
 			isBlocked = isTaken[r.Key]
 			isTaken[r.Key] = true
 		} else if tenant := m.lineOf(r.Offset).tenant; tenant != 0 {
@@ -147,9 +147,10 @@ func (m *reference) receive(want int) []delivery {
 	if want == 0 {
 		return nil
 	}
-	runnable := m.runnable()
 	m.batches = m.sqs && m.r.IntN(4) > 0
 	plan := m.prepare(want, MaxPage)
+	m.noteReplaced()
+	runnable := m.runnable()
 	m.checkFollowers(runnable, plan)
 	if m.paced && len(plan.Ready) > 1 {
 		plan.Ready = plan.Ready[:1+m.r.IntN(len(plan.Ready))]
@@ -177,6 +178,9 @@ func (m *reference) checkDelivery(d delivery) {
 	job, key := m.rows[d.Offset], m.records[d.Offset].Key
 	if job.outcome != "" || job.running || job.due > m.now.UnixMilli() {
 		m.t.Fatalf("delivered a job that must not run: %d is %+v", d.Offset, job)
+	}
+	if m.mode == "latest" && key != 0 {
+		m.checkLatest(d)
 	}
 	if m.mode == "ordered" && key != 0 && !job.unordered {
 		m.checkExclusive(d)
@@ -239,7 +243,7 @@ func (m *reference) checkWaits(runnable []topology.Offset, list []delivery, next
 }
 
 func (m *reference) checkStates() {
-	for _, job := range m.q().Jobs(m.records[m.start:]) {
+	for _, job := range m.q().Jobs(m.committed(m.records[m.start:])) {
 		want := m.rows[job.Offset]
 		matches := job.State.IsRunning() == want.running && !job.State.IsFinished()
 		if want.outcome != "" {
@@ -253,11 +257,13 @@ func (m *reference) checkStates() {
 
 // checkKeyFloor expects the first job that has a place in a key's order (T9).
 func (m *reference) checkKeyFloor() {
-	if m.mode != "ordered" {
+	if !m.keepsKeyOrder() {
 		return
 	}
 	m.prepare(0, MaxPage) // finds the successors of finished jobs
+	m.noteReplaced()
 	m.searchKeys(len(m.rows), 7)
+	m.q().StoreReplacements()
 	m.write()
 	floor := max(m.q().DurableKeyFloor(), m.start)
 	for i, job := range m.rows {
@@ -283,8 +289,9 @@ func (m *reference) checkCounts() {
 	}
 	m.survey(1000, MaxPage)
 	s := m.q().Status(m.start, topology.Offset(len(m.rows)), nil)
-	splitsRight := s.Backlog == backlog || m.mode == "ordered" // where a delayed job delays its key
+	splitsRight := s.Backlog == backlog || m.keepsKeyOrder() // where a delayed job delays its key
 	sumsRight := s.Backlog+s.Delayed == backlog+delayed && s.Acked == m.acked && s.Leased == int64(len(m.open))
+	m.check(s.Replaced == m.replaced, fmt.Sprintf("%d jobs were replaced, but the count is %d", m.replaced, s.Replaced))
 	if s.Estimated || !splitsRight || !sumsRight || s.Lost > m.mayLose {
 		m.t.Fatalf("the counts are wrong: want %d due, %d delayed and %d acked; got %+v", backlog, delayed, m.acked, s.QueueCounts)
 	}

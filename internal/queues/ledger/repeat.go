@@ -54,7 +54,7 @@ func (q *Queue) repeats(job *Job) bool {
 
 // CountRepeats adds a page to r. It fails if Rewind could not repeat a job.
 func (q *Queue) CountRepeats(r *Repetition, p *Page) error {
-	isOrdered := q.Ordering == topology.OrderingKey
+	isOrdered := q.KeepsKeyOrder()
 	for i, job := range q.Jobs(p.Records) {
 		if q.repeats(&job) {
 			if isOrdered && q.skips(job.Offset) { // its key would pass over it
@@ -122,7 +122,7 @@ func (q *Queue) Rewind(r *Repetition) (*Queue, error) {
 	o := &q.outcomes
 	o.from = min(o.from, r.From)
 	for _, m := range slices.Clone(o.marks[o.marks.search(r.From):]) {
-		if m.kind == markDead || m.kind == markLost {
+		if m.kind == markDead || m.kind == markLost || m.kind == markAcked {
 			o.marks.put(mark{from: max(m.from, r.From), to: m.to})
 		}
 	}

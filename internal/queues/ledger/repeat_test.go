@@ -22,7 +22,7 @@ func (w *world) countRepeats(from topology.Offset, size int) (Repetition, error)
 
 // repeat is the second step.
 func (w *world) repeat(r *Repetition) error {
-	if w.q().Ordering == topology.OrderingKey {
+	if w.q().KeepsKeyOrder() {
 		for s := w.q().PlanRewind(r); !s.IsEmpty(); s = w.q().PlanRewind(r) {
 			w.must(w.q().CountRepeats(r, w.read(s)))
 		}

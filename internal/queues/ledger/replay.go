@@ -142,7 +142,7 @@ func (rp *replay) replacesKey(key uint64, offset topology.Offset) bool {
 func (rp *replay) repack() {
 	rp.entries.parked.take(slices.Sorted(maps.Keys(rp.replaced))...)
 	rp.replaced = nil
-	candidates := slices.DeleteFunc(rp.entries.sorted(), func(e *entry) bool { return e.State != waiting || e.Batch != 0 })
+	candidates := slices.DeleteFunc(rp.entries.sorted(), func(e *entry) bool { return e.State != waiting || e.Batch != 0 || e.Unchecked })
 	var items []item
 	for _, e := range candidates[min(len(candidates), maxUnparked):] {
 		delete(rp.entries.active, e.offset)

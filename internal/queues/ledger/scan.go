@@ -11,7 +11,9 @@ type Page struct {
 	Reset    int64 // of the Plan's Definition
 	From, To topology.Offset
 	Records  []Seen
-	Lost     int64 // offsets that were deleted, compacted or damaged
+	// Arrived has the Unix ms at which each record was written, if Definition.RunsLatest.
+	Arrived []int64
+	Lost    int64 // offsets that were deleted, compacted or damaged
 }
 
 // Seen describes a record.
@@ -37,7 +39,12 @@ func (q *Queue) Examine(p *Page) {
 	if q.MaxPerKey > 0 {
 		parked = q.entries.parked.count()
 	}
-	for _, r := range p.Records {
+	runsLatest := q.RunsLatest()
+	for i, r := range p.Records {
+		if runsLatest {
+			q.examineLatest(r, p.Arrived[i])
+			continue
+		}
 		first := q.head(r.Key)
 		if first == nil {
 			if !q.outcomes.isCanceled(r.Offset) {
@@ -64,7 +71,7 @@ func (q *Queue) Examine(p *Page) {
 	}
 	q.next = p.To
 	q.outcomes.countLost(q.outcomes.lostIn(p), q.m.now)
-	if q.entries.turns.startable == 0 { // otherwise the record of the lease includes these changes
+	if q.entries.turns.startable == 0 || q.hasLongUnstoredScan() { // otherwise the record of the lease includes these changes
 		q.flush()
 	}
 	q.publish()
@@ -73,6 +80,10 @@ func (q *Queue) Examine(p *Page) {
 // Reexamine finds the next records of keys in p, which starts at Plan.Rescan.
 func (q *Queue) Reexamine(p *Page) {
 	if p.Reset != q.Reset {
+		return
+	}
+	if q.RunsLatest() {
+		q.checkRetried(p)
 		return
 	}
 	incomplete := q.chains.search(p, q.next, q.capacity.hasSpareMemory(), q.isPassedOver)

@@ -26,6 +26,7 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	s := topology.QueuePartition{LogStart: start, Start: max(q.floor(), start), End: max(end, q.next)}
 	s.Acked, s.Dead, s.Lost = q.outcomes.totals.Acked, q.outcomes.totals.Dead, q.outcomes.totals.Lost
 	s.Canceled = q.outcomes.totals.Canceled
+	s.Replaced = q.outcomes.totals.Replaced
 	s.Resolved = q.outcomes.totals.Resolved
 	s.Leased = int64(q.entries.running)
 	if s.DeadLetterError = q.letters.err; q.letters.err != "" {
@@ -144,7 +145,7 @@ func (s *survey) tally(jobs *jobTable, now int64) tally {
 			taken = true
 			delayed = parked.due > now
 		}
-		isOrdered := key != 0 && jobs.Ordering == topology.OrderingKey
+		isOrdered := key != 0 && jobs.KeepsKeyOrder()
 		delayed = delayed && isOrdered
 		var due int64
 		for _, r := range runs {

@@ -25,12 +25,17 @@ import (
 //	leased, held    release, abort                      ready, waiting  release
 //	leased, held    ack, commit                         finished        finish
 //	ready, waiting  its record is deleted               finished        finish
+//	ready           a later job of its key is due       finished        takeOver
+//	ready, waiting  a later job of its key outdates it  finished        replace, giveWay
 //	not held        its last delivery fails, retention  dead            kill
 //	not held        cancel, purge                       finished        cancel
 //	not held        forward seek                        finished        settle
 //	dead            its letter is written               finished        settle
 //	dead            an operator drops its letter        finished        dropLetter
 //	finished        retry, redelivery, seek to a time   ready, waiting  revive
+//	finished        the same, if only the latest runs   unchecked       reviveLatest
+//	unchecked       its key has no later job            ready, waiting  confirmLatest
+//	unchecked       its key has one                     finished        replace
 //
 // A verdict also applies after its lease has expired, until the next delivery (Q2). A job passes its key
 // on when it finishes, but its lane as soon as it starts. In a batch, it passes its key when the next job starts.
@@ -90,7 +95,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	switch v := s.Verdict; {
 	case v == core.VerdictAck:
 		q.report(e, history.Acked)
-		q.finish(e, acked)
+		q.finish(e, q.ackMark())
 	case v == core.VerdictDead:
 		q.failForGood(e, s.Reason, s.Failure)
 	case f.Nacked: // a repeat
@@ -165,7 +170,7 @@ func (q *Queue) release(e *entry, delay time.Duration, reason string) {
 func (q *Queue) inherit(e *entry) {
 	f := e.fields
 	hasMoved := f.Session != 0 && f.Session != q.m.session()
-	mayOverlap := q.Ordering != topology.OrderingKey && f.Tenant == 0
+	mayOverlap := !q.KeepsKeyOrder() && f.Tenant == 0
 	if hasMoved && mayOverlap {
 		q.release(e, 0, "") // a Kafka client drops its acknowledgements when a partition moves
 		return
@@ -236,9 +241,73 @@ func (q *Queue) revive(r Seen, at place, due int64) error {
 	}
 	q.outcomes.reopen(r.Offset)
 	r.Since = due
-	q.admit(r, returning)
+	if q.RunsLatest() && r.Key != 0 {
+		q.reviveLatest(r)
+	} else {
+		q.admit(r, returning)
+	}
 	q.storedFloor = min(q.storedFloor, r.Offset)
 	return nil
+}
+
+// reviveLatest gives a finished job its key back, unless a later job has that (Q17).
+func (q *Queue) reviveLatest(r Seen) {
+	if q.hasLaterEntry(r) {
+		q.replace(q.newEntry(r.Offset))
+		return
+	}
+	q.vacate(q.head(r.Key), q.m.now)
+	e := q.admit(r, returning)
+	e.Unchecked = true
+	e.known = e.offset + 1
+	q.giveKey(e, r.Key)
+	q.seek(e)
+	q.replaceOutdated()
+}
+
+// confirmLatest lets a revived job start.
+func (q *Queue) confirmLatest(e *entry) {
+	delete(q.chains.seeking, e)
+	f := e.fields
+	f.Unchecked = false
+	q.set(e, f)
+}
+
+// takeOver replaces a fresh, ready job with the due job r, which keeps its entry and its place in line (Q17).
+// It keeps its Since too, unless it arrived during that job's delay.
+func (q *Queue) takeOver(e *entry, r Seen, arrived int64) {
+	q.countReplaced()
+	if e.Since > arrived {
+		e.Since = r.Since
+	}
+	if e.offset < q.storedNext {
+		q.touch(&entry{offset: e.offset}) // its removal
+	}
+	delete(q.entries.active, e.offset)
+	e.offset = r.Offset
+	q.entries.active[e.offset] = e
+	q.touch(e)
+}
+
+// giveWay replaces e with the job that it blocks. If e was never delivered, that takes its place and its Since.
+func (q *Queue) giveWay(e, next *entry) {
+	if e.kind() == fresh {
+		next.rank = e.rank
+		next.Since = min(next.Since, e.Since)
+		q.touch(next)
+	}
+	q.replace(e)
+}
+
+// replace ends a job that is not running, because its key has a later one.
+func (q *Queue) replace(e *entry) {
+	q.countReplaced()
+	q.settle(e)
+}
+
+func (q *Queue) countReplaced() {
+	q.outcomes.totals.Replaced++
+	q.newlyReplaced++
 }
 
 // readyAfter gives e the fields f, and makes it ready after a delay.
@@ -351,6 +420,14 @@ func (q *Queue) leaveLane(e *entry) {
 	q.passKey(e)
 }
 
+// stayAhead passes on the key of an unfinished job, which still blocks the later ones (batches.go).
+func (q *Queue) stayAhead(e *entry) {
+	e.Batch = e.Key
+	q.entries.batches.add(e)
+	q.departures.After++
+	q.passKey(e)
+}
+
 // passKey takes the key from e, and gives it to the next record of that key. It requires e.canPassKey.
 func (q *Queue) passKey(e *entry) {
 	key, behind, successors := e.Key, e.Behind, e.successors
@@ -408,7 +485,7 @@ func (q *Queue) seek(head *entry) {
 
 // newEntry returns an entry in the state settled, which the caller must set.
 func (q *Queue) newEntry(offset topology.Offset) *entry {
-	e := &entry{queue: q, offset: offset}
+	e := &entry{queue: q, offset: offset, rank: offset}
 	q.entries.active[offset] = e
 	return e
 }

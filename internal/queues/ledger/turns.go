@@ -36,7 +36,9 @@ func alternate(last kind, candidates [kinds]int) kind {
 }
 
 // lineOrder sorts the line of each kind.
-var lineOrder = [kinds]func(a, b *entry) int{fresh: byOffset, returning: byDue}
+var lineOrder = [kinds]func(a, b *entry) int{fresh: byRank, returning: byDue}
+
+func byRank(a, b *entry) int { return cmp.Compare(a.rank, b.rank) }
 
 func byDue(a, b *entry) int {
 	if a.Due != b.Due {

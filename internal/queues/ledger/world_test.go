@@ -23,7 +23,10 @@ type world struct {
 	self     topology.Ordinal
 	m        *Machine
 	woken    bool
-	records  []Seen // by offset
+	records  []Seen  // by offset
+	arrived  []int64 // Unix ms, by offset
+	aborted  map[topology.Offset]bool
+	hidden   int // of the last records, which the scan must not read yet
 	log      [][]byte
 	appended map[string]int64 // Unix ms, by record
 	letters  []journal.Effect
@@ -37,7 +40,7 @@ func emptyWorld(t testing.TB, memory int64) *world {
 	return &world{
 		t: t, now: time.UnixMilli(1_800_000_000_000),
 		pool: fair.NewPool("test", memory), parked: NewBudget("parked", memory), surveys: NewBudget("surveys", memory),
-		outcomes: NewBudget("outcomes", memory), appended: map[string]int64{},
+		outcomes: NewBudget("outcomes", memory), appended: map[string]int64{}, aborted: map[topology.Offset]bool{},
 	}
 }
 
@@ -108,11 +111,31 @@ func (w *world) advance(d time.Duration) {
 
 func (w *world) produce(key uint64, delay time.Duration) {
 	w.records = append(w.records, Seen{Offset: topology.Offset(len(w.records)), Since: w.now.Add(delay).UnixMilli(), Key: key})
+	w.arrived = append(w.arrived, w.now.UnixMilli())
 }
 
+// end returns where the readable records end.
+func (w *world) end() int { return len(w.records) - w.hidden }
+
 func (w *world) page(p Plan, from, to topology.Offset) *Page {
-	to = min(to, topology.Offset(len(w.records)))
-	return &Page{Reset: p.Reset, From: from, To: to, Records: w.records[from:to]}
+	to = min(to, topology.Offset(w.end()))
+	page := &Page{Reset: p.Reset, From: from, To: to, Records: w.records[from:to]}
+	if !p.RunsLatest() {
+		return page
+	}
+	page.Records = w.committed(page.Records)
+	for _, r := range page.Records {
+		page.Arrived = append(page.Arrived, w.arrived[r.Offset])
+	}
+	return page
+}
+
+// committed returns some records without the aborted ones.
+func (w *world) committed(records []Seen) []Seen {
+	if len(w.aborted) == 0 {
+		return records
+	}
+	return slices.DeleteFunc(slices.Clone(records), func(r Seen) bool { return w.aborted[r.Offset] })
 }
 
 // prepare scans in pages of up to size records, until want are ready or nothing is left.
@@ -121,7 +144,7 @@ func (w *world) prepare(want, size int) Plan {
 		switch p := w.plan(want); {
 		case p.Rescan >= 0:
 			w.q().Reexamine(w.page(p, p.Rescan, min(p.Next, p.Rescan+topology.Offset(size))))
-		case p.Short > 0 && p.Room > 0 && int(p.Next) < len(w.records):
+		case p.Short > 0 && p.Room > 0 && int(p.Next) < w.end():
 			w.q().Examine(w.page(p, p.Next, p.Next+topology.Offset(min(p.Room, size))))
 		default:
 			return p

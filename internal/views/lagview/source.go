@@ -162,7 +162,7 @@ func (l Source) queueProgress(ctx context.Context, name string, ranges call.Rang
 		if t, ok := l.Topics.Lookup(p.Topic); ok && !t.Import.IsStandby() { // a standby has no workers to judge
 			yield(&t, native.Standing{
 				Group: q.Name, Topic: t.Name, TopicID: t.ID, Partitions: int32(t.Partitions), Partition: int32(p.Partition), Owner: q.Creator,
-				Ordered: q.Ordering == topology.OrderingKey && len(t.Boundaries()) > 0,
+				Ordered: q.KeepsKeyOrder() && len(t.Boundaries()) > 0,
 				Margins: t.MarginsOf(p.Partition),
 				Queue: &lag.QueueSample{
 					QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != "", AckedAt: a.AckedAt, BusyAt: a.BusyAt,

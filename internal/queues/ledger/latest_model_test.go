@@ -1,0 +1,130 @@
+package ledger
+
+import (
+	"flag"
+	"fmt"
+	"slices"
+	"testing"
+
+	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// This file adds the mode "latest" to the reference model. When a job is replaced depends on the scan, so
+// the model does not predict that. It requires a reason for each replacement that it sees, and that no
+// outdated job starts.
+
+var firstSeed = flag.Int("first-seed", 0, "where the seeds of the models of Q17 start")
+
+// stateAborted is the outcome of a row whose transaction aborted. No page has its record.
+const stateAborted topology.QueueState = "aborted"
+
+// A key has at most one lease, its last job runs, and no job runs after a later one (Q17).
+func TestLatestJobModel(t *testing.T) {
+	integration.Simulation(t)
+	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+		config := referenceConfig{
+			mode:   "latest",
+			memory: []string{"ample", "low", "full"}[seed%3],
+			paced:  seed/3%2 == 1,
+			sqs:    seed/6%2 == 1,
+		}
+		t.Run(fmt.Sprintf("%s,seed=%d", config.memory, seed), func(t *testing.T) {
+			m := newReference(t, config, uint64(seed))
+			for range 150 {
+				if m.r.IntN(30) == 0 {
+					m.waitAtBoundary()
+				}
+				m.step()
+				m.checkStates()
+				m.checkKeyFloor()
+				m.checkInvariants()
+			}
+			m.drain()
+		})
+	}
+}
+
+// abortFrom aborts the transaction that has written the rows from an offset on.
+func (m *reference) abortFrom(first int) {
+	for i := first; i < len(m.rows); i++ {
+		m.rows[i].outcome = stateAborted
+		m.aborted[topology.Offset(i)] = true
+	}
+}
+
+// waitAtBoundary works for a while without reading the newest records, as after partitions were added, or
+// while a transaction is open. Those records must replace nothing.
+func (m *reference) waitAtBoundary() {
+	visible := len(m.rows)
+	m.enqueue()
+	m.hidden = len(m.rows) - visible
+	for range m.r.IntN(6) {
+		m.receive(1 + m.r.IntN(5))
+		m.reportOne()
+		m.noteReplaced()
+	}
+	m.hidden = 0
+}
+
+// laterJobs returns the rows that may replace a job: the readable, later ones of its key that are not canceled.
+func (m *reference) laterJobs(offset topology.Offset) (later []topology.Offset) {
+	key := m.records[offset].Key
+	for _, r := range m.records[offset+1 : max(int(offset)+1, m.end())] {
+		outcome := m.rows[r.Offset].outcome
+		counts := outcome != topology.StateCanceled && outcome != stateAborted
+		if key != 0 && r.Key == key && counts {
+			later = append(later, r.Offset)
+		}
+	}
+	return later
+}
+
+// noteReplaced ends the rows of the jobs that the queue has replaced, and checks that it was allowed to.
+func (m *reference) noteReplaced() {
+	if m.mode != "latest" {
+		return
+	}
+	now := m.now.UnixMilli()
+	for _, job := range m.q().Jobs(m.records[m.start:]) {
+		own := &m.rows[job.Offset]
+		isReplaced := job.State == topology.StateReplaced || job.State == topology.StateSettled
+		if own.outcome != "" || !isReplaced {
+			continue
+		}
+		later := m.laterJobs(job.Offset)
+		if own.running || len(later) == 0 {
+			m.t.Fatalf("job %d is replaced, although it is running or the last of its key: %+v", job.Offset, *own)
+		}
+		mayReplace := func(offset topology.Offset) bool {
+			return m.arrived[offset] < own.due || m.rows[offset].due <= now
+		}
+		if !own.returning && !slices.ContainsFunc(later, mayReplace) {
+			m.t.Fatalf("job %d was due, and is replaced by delayed ones: %v", job.Offset, later)
+		}
+		own.outcome = topology.StateReplaced
+		m.replaced++
+	}
+}
+
+// checkLatest fails unless a job may start.
+func (m *reference) checkLatest(d delivery) {
+	key := m.records[d.Offset].Key
+	for _, other := range m.open {
+		if m.records[other.Offset].Key == key {
+			m.t.Fatalf("a key has two leases: job %d runs beside %d", d.Offset, other.Offset)
+		}
+	}
+	for _, offset := range m.laterJobs(d.Offset) {
+		later := m.rows[offset]
+		if later.outcome == topology.StateAcked || later.outcome == topology.StateDead {
+			m.t.Fatalf("job %d runs after the later job %d", d.Offset, offset)
+		}
+		// Without memory the queue does not read ahead, which costs extra runs.
+		isKnown := later.outcome == "" && m.memory != "full"
+		outdates := later.due <= m.now.UnixMilli() || m.rows[d.Offset].returning
+		if isKnown && outdates {
+			m.t.Fatalf("job %d runs, although job %d should have replaced it", d.Offset, offset)
+		}
+	}
+}
