@@ -6783,7 +6783,7 @@ components:
           description: The peers that this broker considers impaired, by ordinal.
         drainRate: { type: integer, format: int64, description: Bytes per second that this broker fetches while another is decommissioning. }
         drainTimeoutMs: { type: integer, format: int64, description: How long this broker keeps running to drain after its removal. }
-        settings: { type: object, additionalProperties: { type: string }, description: "The settings that must be the same on all brokers, by name." }
+        settings: { type: object, additionalProperties: { type: string }, description: "The settings that must be the same on all brokers, by name. Those of retention have the cluster's value in effect, which a broker's shorter or missing value does not change." }
         kafka: { type: array, items: { type: string }, description: "The advertised addresses of the internal and the external Kafka listener; empty if it is off." }
       additionalProperties: false
     RepairStatus:

@@ -351,23 +351,15 @@ func TestJobRetriesOnlyUntilBrokersAcceptItsLogin(t *testing.T) {
 	expectRetries(optional, 0)
 }
 
-func TestBlankSettingsShortenNoRetention(t *testing.T) {
-	for _, tc := range []struct{ before, after, wantErr string }{
-		{"settings: {retention-age: 30d}", "settings: {retention-age: ''}", "settings.retention-age has no value"},
-		{"settings: {retention-age: -1}", "settings: {retention-age: ''}", "from -1 to 7d"},
-		{"settings: {backup-retention: 7d}", "settings: {backup-retention: ''}", "settings.backup-retention has no value"},
-		{"settings: {retention-age: 30d}", "{}", ""},
-		{"settings: {backup-retention: 7d}", "{}", ""},
-		{"env: [{name: SKEIN_RETENTION_AGE, value: 30d}]", "{}", ""},
-		{"settings: {retention-age: 30d}", "{settings: {retention-age: 30d}, env: [{name: SKEIN_RETENTION_AGE, value: null}]}", "has no value"},
-		{"settings: {retention-age: 30d}", "env: [{name: SKEIN_RETENTION_AGE, value: 30d}]", ""},
-		{"settings: {retention-age: 30d}", "settings: {retention-age: 7d}", ""},
-		{"settings: {retention-age: 7d}", "settings: {retention-age: ''}", ""},
-		{"{}", "settings: {retention-age: ''}", ""},
-	} {
-		_, err := release{}.upgrade(t, chart, tc.before).tryUpgrade(t, chart, tc.after)
-		if (err != nil) != (tc.wantErr != "") || !strings.Contains(fmt.Sprint(err), tc.wantErr) {
-			t.Errorf("from %s to %s: got %v, want %q", tc.before, tc.after, err, tc.wantErr)
+// Brokers keep the retention in effect unless a variable has a value, so the chart must supply none.
+func TestOmittedRetentionStaysUnset(t *testing.T) {
+	const before = "settings: {retention-age: 30d, backup-retention: 7d}"
+	for _, after := range []string{"{}", "settings: {retention-age: '', backup-retention: ''}", "archive: {url: 's3://b/p', secret: keys}"} {
+		_, pod := archiveOf(t, release{}.upgrade(t, chart, before).upgrade(t, chart, after))
+		for _, v := range pod.Containers[0].Env {
+			if strings.Contains(v.Name, "RETENTION") && v.Value != "" {
+				t.Errorf("with %s, the chart sets %s=%s", after, v.Name, v.Value)
+			}
 		}
 	}
 }

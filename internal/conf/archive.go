@@ -3,6 +3,7 @@ package conf
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -48,7 +49,7 @@ var archiveSettings = section("Object storage", everyone,
 	automatic("0 for no backups", duration("backup-interval", "30s", 100*time.Millisecond, 6*time.Hour,
 		"Time between two cuts of the continuous backup to `archive-url`. Losing the cluster loses the records since the last cut.",
 		func(s *Settings) *time.Duration { return &s.BackupInterval })),
-	duration("backup-retention", "24h", time.Second, 365*day, "How far back a restore can go. At least four times `backup-interval`.",
+	duration("backup-retention", "24h", time.Second, 365*day, "How far back a restore can go. At least four times `backup-interval`."+keptIfUnset,
 		func(s *Settings) *time.Duration { return &s.BackupRetention }),
 )
 
@@ -64,7 +65,9 @@ func (s *Settings) checkArchive(map[string]value, system) error {
 	if a.URL == "" && (s.LocalRetentionAge > 0 || s.LocalRetentionBytes > 0) {
 		return errors.New("local-retention-age and local-retention-bytes need archive-url")
 	}
-	if s.RetentionAge > 0 && s.LocalRetentionAge > s.RetentionAge {
+	// The default says nothing about a cluster whose retention-age is not given.
+	hasAgeLimit := s.RetentionAge > 0 && slices.Contains(s.ExplicitRetention, RetentionAge)
+	if hasAgeLimit && s.LocalRetentionAge > s.RetentionAge {
 		return fmt.Errorf("%w settings: local-retention-age must not exceed retention-age, which is %s", topology.ErrInvalid, s.RetentionAge)
 	}
 	if s.RetentionBytes > 0 && s.LocalRetentionBytes > s.RetentionBytes {

@@ -42,6 +42,8 @@ value stops startup with an error that names the setting, the value, its source 
 
     invalid setting flush = "sometimes" (SKEIN_FLUSH); allowed: always or interval
 
+The default of a setting that deletes data applies only to a new cluster. Later, an unset one [keeps its value](../operate/cluster.md#change-the-default-retention).
+
 An unknown flag or ` + "`SKEIN_`" + ` variable also stops ` + "`broker serve`" + `, and the error names the nearest setting. The broker ignores the
 [variables of the CLI](cli.md), and those that Kubernetes injects, such as a ` + "`tcp://`" + ` URL in ` + "`SKEIN_PRODUCER_PORT`" + ` for a service named
 ` + "`skein-producer`" + `.

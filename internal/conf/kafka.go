@@ -49,7 +49,7 @@ var kafkaSettings = []Setting{
 	duration("transaction-max-timeout", "15m", time.Second, 24*day, "The longest transaction.timeout.ms that a Kafka producer may ask for. "+
 		"Flink asks for 1h by default. An open transaction holds back the committed reads of its partitions.",
 		func(s *Settings) *time.Duration { return &s.TransactionMaxTimeout }),
-	duration("transactional-id-retention", "7d", time.Second, 3650*day, "How long a transactional id without an open transaction is kept.",
+	duration("transactional-id-retention", "7d", time.Second, 3650*day, "How long a transactional id without an open transaction is kept."+keptIfUnset,
 		func(s *Settings) *time.Duration { return &s.TransactionalIDRetention }),
 	size("transaction-memory", "60MiB", 1<<20, 1<<40, "Memory for transactional ids, about 800 bytes each, in 12 equal shards. "+
 		"At the limit, a new id replaces those of its principal that have been idle for an hour, or for a minute after at most one transaction.",

@@ -123,7 +123,7 @@ func refuse(name string, v value, why string) error {
 func (s *Settings) resolve(given map[string]value, sys system) error {
 	for _, step := range []func(map[string]value, system) error{
 		s.resolveHosts, s.resolveOrdinal, s.resolveBind, s.resolveSizes, s.checkPorts, s.checkKafkaRelay, s.checkTLS, s.checkAuth,
-		s.findSecuritySetting, s.checkPod, s.checkArchive, s.checkSchemaRegistry,
+		s.findSecuritySetting, s.findExplicitRetention, s.checkPod, s.checkArchive, s.checkSchemaRegistry,
 	} {
 		if err := step(given, sys); err != nil {
 			return err

@@ -81,6 +81,10 @@ type Settings struct {
 	RetentionBytes     int64         // kept per partition; negative: no bound
 	MaxRecordBytes     int           // key, value and headers of a record
 
+	// ExplicitRetention lists the retention settings that were given. Only those can shorten the
+	// cluster's retention; see RetentionSetting.
+	ExplicitRetention []RetentionSetting
+
 	// Either limit makes topics tiered by default; 0: none.
 	LocalRetentionAge   time.Duration
 	LocalRetentionBytes int64

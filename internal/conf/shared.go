@@ -27,9 +27,9 @@ func (s Settings) Shared() map[string]string {
 		"local-retention-age": s.LocalRetentionAge, "local-retention-bytes": s.LocalRetentionBytes,
 		"max-record-bytes": s.MaxRecordBytes, "max-request-bytes": s.MaxRequestBytes,
 		"idempotency-window": s.IdempotencyWindow, "consumer-idle-timeout": s.ConsumerIdleTimeout,
-		"transaction-max-timeout": s.TransactionMaxTimeout,
-		"archive-url":             strconv.Quote(s.Archive.URL),
-		"backup-interval":         s.BackupInterval, "backup-retention": s.BackupRetention,
+		"transaction-max-timeout": s.TransactionMaxTimeout, "transactional-id-retention": s.TransactionalIDRetention,
+		"archive-url":     strconv.Quote(s.Archive.URL),
+		"backup-interval": s.BackupInterval, "backup-retention": s.BackupRetention,
 		"schema-registry-url": strconv.Quote(s.SchemaRegistry.URL),
 		"lease":               s.Lease,
 	} {

@@ -37,8 +37,9 @@ type Config struct {
 	Background offsets.Appender
 	// DeadLetters receives records that exceed their delivery limit. If nil, they stay pending.
 	DeadLetters deadletter.Writer
-	// GroupRetention is how long a group without members is kept; 0 means forever.
-	GroupRetention time.Duration
+	// GroupRetention returns how long a group without members is kept; 0 means forever, and so does nil.
+	// No group expires unless the period is confirmed (T11).
+	GroupRetention func() (_ time.Duration, confirmed bool)
 	// CheckGroupName rejects a name that belongs to a group of another protocol. Optional.
 	CheckGroupName func(ctx context.Context, group string) error
 	// Backlog serves the coordinators of Kafka groups on other brokers. It may be nil if there are none.
@@ -67,6 +68,9 @@ type Config struct {
 func (c *Config) applyDefaults() error {
 	if c.Cluster == nil || c.Reads == nil || slices.Contains([]any{c.Ring, c.Topics, c.Logs, c.Appender, c.KV, c.Generations, c.Forwarder}, nil) {
 		return errors.New("consuming: Cluster, Ring, Reads, Topics, Logs, Appender, KV, Generations and Forwarder are required")
+	}
+	if c.GroupRetention == nil {
+		c.GroupRetention = func() (time.Duration, bool) { return 0, true }
 	}
 	c.IdleTimeout = cmp.Or(c.IdleTimeout, 2*time.Minute)
 	c.CommitInterval = cmp.Or(c.CommitInterval, 200*time.Millisecond)

@@ -3,6 +3,7 @@ package consuming
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,7 +11,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-func expireAfterAMinute(c *testConfig) { c.GroupRetention, c.IdleTimeout = time.Minute, time.Hour }
+func aMinute() (time.Duration, bool) { return time.Minute, true }
+
+func expireAfterAMinute(c *testConfig) { c.GroupRetention, c.IdleTimeout = aMinute, time.Hour }
 
 // visit joins and leaves a group on topic t.
 func (w *testBroker) visit(group string) {
@@ -104,17 +107,34 @@ func TestIdleTimeSurvivesRestartAndExcludesDowntime(t *testing.T) {
 		w.wantGroupsAfter(9*time.Second, "active", "idle")
 		w.wantGroupsAfter(20*time.Second, "active")
 		stop()
-		w.cfg.GroupRetention = 0
+		w.cfg.GroupRetention = nil
 		w.restart()
 		defer w.run()()
 		w.wantGroupsAfter(5*time.Minute, "active")
 	})
 }
 
+func TestExpiryFollowsTheRetentionInEffect(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var period atomic.Int64
+		var confirmed atomic.Bool
+		w := newTestBroker(t, withGraveyard(&graveyard{}), func(c *testConfig) {
+			c.GroupRetention = func() (time.Duration, bool) { return time.Duration(period.Load()), confirmed.Load() }
+		})
+		defer w.run()()
+		w.nackValues(`{"maxDeliveries":1}`, "1")
+		w.wantGroupsAfter(5*time.Minute, "g")
+		period.Store(int64(time.Minute))
+		w.wantGroupsAfter(5*time.Minute, "g")
+		confirmed.Store(true)
+		w.wantGroupsAfter(20 * time.Second)
+	})
+}
+
 func TestUnwrittenDeadLetterDelaysExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		yard := &graveyard{fail: topology.ErrUnavailable}
-		w := newTestBroker(t, withGraveyard(yard), func(c *testConfig) { c.GroupRetention = time.Minute })
+		w := newTestBroker(t, withGraveyard(yard), func(c *testConfig) { c.GroupRetention = aMinute })
 		defer w.run()()
 		w.nackValues(`{"maxDeliveries":1}`, "1")
 		w.wantGroupsAfter(5*time.Minute, "g")

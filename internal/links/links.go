@@ -47,7 +47,7 @@ type Catalog interface {
 	FinishMirror(ctx context.Context, t *topology.Topic, margins []topology.Margins, ends []topology.Offset) (topology.Topic, error)
 	AmendImport(ctx context.Context, t *topology.Topic, amended topology.TopicImport) (topology.Topic, error)
 	Current(ctx context.Context, name string) (topology.Topic, error)
-	EffectiveConfig(t topology.Topic) topology.TopicConfig
+	EnforcedConfig(t topology.Topic) topology.TopicConfig
 	Retire(ctx context.Context, t *topology.Topic) (topology.Topic, error)
 	DeleteByID(ctx context.Context, name string, id uuid.UUID) error
 }

@@ -251,7 +251,7 @@ func (s *Service) isExpired(t *topology.Topic) bool {
 	if !t.Import.IsRetired() {
 		return false
 	}
-	until, expires := t.Import.KeptUntil(s.cfg.Catalog.EffectiveConfig(*t))
+	until, expires := t.Import.KeptUntil(s.cfg.Catalog.EnforcedConfig(*t))
 	return expires && time.Now().After(until)
 }
 
@@ -268,6 +268,6 @@ func (s *Service) deleteExpired(ctx context.Context, t *topology.Topic) error {
 
 func (s *Service) describeRetired(t *topology.Topic) report.Retired {
 	r := report.Retired{Name: t.Name, FormerName: t.Import.FormerName, Time: time.UnixMilli(t.Import.RetiredAtMS).UTC()}
-	r.KeptUntil, _ = t.Import.KeptUntil(s.cfg.Catalog.EffectiveConfig(*t))
+	r.KeptUntil, _ = t.Import.KeptUntil(s.cfg.Catalog.EnforcedConfig(*t))
 	return r
 }

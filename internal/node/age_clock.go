@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"time"
 
 	"github.com/skeinmq/skein/internal/base/ageclock"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -30,11 +29,6 @@ func (n *cluster) makeAgeClock() error {
 		},
 	})
 	return err
-}
-
-// expiryTime returns the clock for state that is deleted when it has been unused for a period.
-func (n *cluster) expiryTime(period time.Duration) func() time.Time {
-	return func() time.Time { return n.ages.Earliest(period) }
 }
 
 func (n *cluster) clockPeers() (peers []int) {

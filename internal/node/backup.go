@@ -27,7 +27,8 @@ func (n *services) makeBackups() error {
 		Config: n.statelogConfig("backup"), Store: n.claim, Claim: n.claim, Ring: n.archiveCluster, Topics: n.catalogue,
 		Led: archiveview.CutLogs{Logs: n.archiveLogs, Archiver: n.archiver}, Groups: backupGroups{n}, Uptime: n.now,
 		Draining: []backup.Coordinator{n.transactions, n.outbox}, Describe: n.describeForBackup, FeatureLevel: n.featureLevel,
-		Interval: n.cfg.BackupInterval, Retention: n.cfg.BackupRetention, Registerer: n.registry,
+		Interval: n.cfg.BackupInterval, Retention: n.backupRetention, TopicDefaults: n.clusterRetention.TopicDefaults,
+		Registerer: n.registry,
 	})
 	n.archiveCluster.Backups = n.backups
 	n.handleCalls(n.backups.Calls())
@@ -88,7 +89,8 @@ func (v backupView) Cuts() console.Cuts {
 	c := console.Cuts{Store: v.n.claim.Err()}
 	if v.n.backups != nil {
 		s := v.n.backups.Status()
-		c.Interval, c.Retention = v.n.cfg.BackupInterval, v.n.cfg.BackupRetention
+		c.Interval = v.n.cfg.BackupInterval
+		c.Retention, _ = v.n.backupRetention()
 		c.Newest, c.Consistent, c.Age, c.Damaged, c.Damage, c.Error = s.Newest, s.Consistent, s.Age, s.Damaged, s.Damage, s.Error
 	}
 	return c

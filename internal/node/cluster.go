@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/health"
 	"github.com/skeinmq/skein/internal/interbroker"
 	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/metadata/clusterretention"
 	"github.com/skeinmq/skein/internal/metadata/margins"
 	"github.com/skeinmq/skein/internal/node/lifecycle"
 	"github.com/skeinmq/skein/internal/ownership"
@@ -40,6 +41,8 @@ type cluster struct {
 	health     *health.Runner
 	clockWatch *health.Clock
 	quorum     quorumWatch
+
+	clusterRetention *clusterretention.Service
 
 	views      *logview.Sources
 	leadership *reads.Leadership

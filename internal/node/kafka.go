@@ -47,10 +47,11 @@ func (n *node) openKafka() (err error) {
 		k.servers[i] = kafka.NewServer(kafka.Config{
 			Core: n.core, Cluster: kafkaCluster{n, i}, Self: self, Relay: relay, Gate: &n.listeners.kafkaGate,
 			TopicDefaults: kafka.TopicDefaults{
-				Partitions: n.defaultPartitions, Config: n.catalogue.EffectiveConfig(topology.Topic{}), AutoCreate: n.cfg.TopicAutoCreate,
+				Partitions: n.defaultPartitions, AutoCreate: n.cfg.TopicAutoCreate,
+				Config:      func() topology.TopicConfig { return n.catalogue.EffectiveConfig(topology.Topic{}) },
 				Partitioner: n.cfg.DefaultPartitioner,
 			},
-			Settings:  kafkaSettings(&n.cfg, k.sockets[i].Addr()),
+			Settings:  n.kafkaSettings(k.sockets[i].Addr()),
 			DataDir:   n.cfg.DataDir,
 			FetchZstd: n.cfg.KafkaFetchZstd, FetchVerifyAlways: n.cfg.KafkaFetchVerify == "always",
 			Guard: n.guard, SCRAM: n.accounts, TLS: n.tls.client,
@@ -141,11 +142,12 @@ func warnAboutKafkaAddresses(log zerolog.Logger, advertised, peerHas [2]string, 
 }
 
 // kafkaSettings returns the settings that the Kafka listener at addr reports as broker configs.
-func kafkaSettings(cfg *conf.Settings, addr net.Addr) kafka.Settings {
+func (n *cluster) kafkaSettings(addr net.Addr) kafka.Settings {
+	cfg := &n.cfg
 	s := kafka.Settings{
-		ListenAddr: addr.String(), DataDir: cfg.DataDir, GroupRetention: cfg.GroupRetention,
+		ListenAddr: addr.String(), DataDir: cfg.DataDir, GroupRetention: n.clusterRetention.Period(conf.GroupRetention),
 		MinSessionTimeout: groupmachine.MinSessionTimeout, MaxSessionTimeout: groupmachine.MaxSessionTimeout, MaxOffsetMetadataBytes: groupmachine.MaxMetadataBytes,
-		MaxTransactionTimeout: cfg.TransactionMaxTimeout, TransactionalIDRetention: cfg.TransactionalIDRetention,
+		MaxTransactionTimeout: cfg.TransactionMaxTimeout, TransactionalIDRetention: n.clusterRetention.Period(conf.TransactionalIDRetention),
 	}
 	if !cfg.FlushAlways {
 		s.FlushInterval = cfg.FlushInterval

@@ -65,7 +65,8 @@ func (n *services) makeLinks() (err error) {
 func (n *node) standbyExporter() *standby.Exporter {
 	return &standby.Exporter{
 		Cluster: n.links.Jobs(), Groups: n.links.Groups(), ListTopics: n.catalogue.List, Leader: n.Leader,
-		FeatureLevel: n.featureLevel, Defaults: fmt.Sprint(n.cfg.Shared()), CheckExisted: n.catalogue.CheckExisted,
+		FeatureLevel: n.featureLevel, CheckExisted: n.catalogue.CheckExisted,
+		Defaults:  func() string { return fmt.Sprint(n.settingsInEffect().Shared()) },
 		Authorize: n.permissions.Authorize, Permits: n.permissions.Permits, CheckPolicy: n.checkPolicy,
 	}
 }

@@ -98,13 +98,11 @@ func (n *logs) makeCatalogue() (err error) {
 	n.catalogue, err = topics.New(topics.Config{
 		Log: n.views.Catalog(), Appender: n.coalescer, KV: n.db, Data: n.later.topicData(), Peers: &n.cluster, Leadership: &n.cluster,
 		Defaults: topics.Defaults{
-			Partitions: n.cfg.DefaultPartitions, Partitioner: n.cfg.DefaultPartitioner,
+			Partitions: n.cfg.DefaultPartitions, Partitioner: n.cfg.DefaultPartitioner, Retention: n.clusterRetention.TopicDefaults,
 			Config: n.withTieringDefaults(topology.TopicConfig{
-				RetentionMS:    milliseconds(n.cfg.RetentionAge),
-				RetentionBytes: &n.cfg.RetentionBytes,
 				MaxRecordBytes: &n.cfg.MaxRecordBytes,
 				SegmentBytes:   &n.cfg.SegmentBytes,
-				SegmentMS:      milliseconds(n.cfg.SegmentAge),
+				SegmentMS:      new(n.cfg.SegmentAge.Milliseconds()),
 			}),
 		},
 		Partitions:      n.defaultPartitions,
@@ -117,6 +115,7 @@ func (n *logs) makeCatalogue() (err error) {
 		MaxPartitions:   n.cfg.MaxPartitions,
 		Authenticated:   n.cfg.Auth.Enabled(), MaxPrincipalPartitions: n.cfg.MaxPrincipalPartitions,
 		MaxRecordBytes: n.cfg.MaxRequestBytes,
+		Age:            n.ages.Age,
 		Logger:         n.log, Registerer: n.registry,
 	})
 	n.views.Topics = n.catalogue
@@ -126,20 +125,12 @@ func (n *logs) makeCatalogue() (err error) {
 // withTieringDefaults adds the broker's local limits to the default settings of topics.
 func (n *logs) withTieringDefaults(c topology.TopicConfig) topology.TopicConfig {
 	if n.cfg.LocalRetentionAge > 0 {
-		c.RemoteStorage, c.LocalRetentionMS = new(true), milliseconds(n.cfg.LocalRetentionAge)
+		c.RemoteStorage, c.LocalRetentionMS = new(true), new(n.cfg.LocalRetentionAge.Milliseconds())
 	}
 	if n.cfg.LocalRetentionBytes > 0 {
 		c.RemoteStorage, c.LocalRetentionBytes = new(true), &n.cfg.LocalRetentionBytes
 	}
 	return c
-}
-
-// milliseconds converts d to a topic setting. Negative means unlimited.
-func milliseconds(d time.Duration) *int64 {
-	if d < 0 {
-		return new(int64(-1))
-	}
-	return new(d.Milliseconds())
 }
 
 func (n *logs) topicsReady() error {

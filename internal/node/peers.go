@@ -103,6 +103,7 @@ func (w peerWatcher) OnHostUp(b topology.BrokerInfo) {
 	warnAboutKafkaAddresses(w.n.log, w.n.kafkaAddrs, b.Kafka, b.Ordinal, w.n.cfg.KafkaExternal.Relay)
 	w.n.owner.PeerSeen(b)
 	w.n.health.PeerUp(b)
+	w.n.clusterRetention.PeerUp()
 	w.n.catalogue.PeerUp()
 	w.n.consumers.PeerUp()
 	w.n.reads.Reader.WakeAll()

@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/auth"
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/consuming"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups"
@@ -151,7 +152,7 @@ func (n *services) makeConsumers() (err error) {
 		Generations: &n.cluster, Forwarder: peers,
 		IdleTimeout: n.cfg.ConsumerIdleTimeout, RejoinGrace: n.cfg.RejoinGrace, CommitInterval: n.cfg.CommitInterval,
 		MaxRetries: n.cfg.MaxRetries, MaxOffsets: n.cfg.MaxGroupOffsets, DeadLetters: deadLetterWriter{n: n},
-		GroupRetention: n.cfg.GroupRetention, CheckGroupName: n.groups.CheckNativeName, Backlog: n.views.Led().EstimateBacklog,
+		GroupRetention: n.clusterRetention.Period(conf.GroupRetention), CheckGroupName: n.groups.CheckNativeName, Backlog: n.views.Led().EstimateBacklog,
 		Logger: log, Registerer: n.registry,
 	})
 	return err
@@ -169,8 +170,8 @@ func (n *services) makeKafkaGroups() error {
 			return n.transactions.IsUnfinished(ctx, txn)
 		},
 		CheckName:  n.groups.CheckKafkaName,
-		ExpiryTime: n.expiryTime(n.cfg.GroupRetention),
-		Retention:  n.cfg.GroupRetention, MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
+		ExpiryTime: n.ages.Earliest,
+		Retention:  n.clusterRetention.Period(conf.GroupRetention), MemoryBytes: n.cfg.KafkaGroupMemory, Registerer: n.registry,
 	})
 	n.handleCalls(n.kafkaGroups.Calls())
 	return nil
@@ -226,8 +227,8 @@ func (n *services) makeTransactions() error {
 	n.transactions = transactions.New(transactions.Config{
 		Config: n.statelogConfig("transactions"),
 		Topics: n.catalogue, Groups: n.kafkaGroups, Markers: n.txnLogs, Confirm: n.Confirm,
-		ExpiryTime: n.expiryTime(n.cfg.TransactionalIDRetention),
-		MaxTimeout: n.cfg.TransactionMaxTimeout, Retention: n.cfg.TransactionalIDRetention,
+		ExpiryTime: n.ages.Earliest,
+		MaxTimeout: n.cfg.TransactionMaxTimeout, Retention: n.clusterRetention.Period(conf.TransactionalIDRetention),
 		MemoryBytes: n.cfg.TransactionMemory, Registerer: n.registry,
 	})
 	n.handleCalls(n.transactions.Calls())

@@ -110,7 +110,8 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 				return ports
 			},
 			Dir: n.cfg.DataDir, Flush: flushPolicy(&n.cfg).String(),
-			Settings: n.cfg.Shared(), Kafka: func() topology.KafkaAddresses { return n.kafkaAddrs },
+			Settings:  func() map[string]string { return n.settingsInEffect().Shared() },
+			Kafka:     func() topology.KafkaAddresses { return n.kafkaAddrs },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
 		CheckCompactable: func(ctx context.Context, topic string) error { return n.queues.CheckCompactable(ctx, topic) },

@@ -42,9 +42,9 @@ type Config struct {
 	Confirm func(ctx context.Context, start token.Token, since time.Time) error
 
 	MaxTimeout  time.Duration
-	Retention   time.Duration    // of an id without an unfinished transaction
-	ExpiryTime  func() time.Time // see txnmachine.Config
-	MemoryBytes int64            // limit on all shards together
+	Retention   func() (_ time.Duration, confirmed bool) // see txnmachine.Config
+	ExpiryTime  func(period time.Duration) time.Time     // likewise
+	MemoryBytes int64                                    // limit on all shards together
 	Registerer  prometheus.Registerer
 }
 

@@ -53,7 +53,7 @@ var someLogs = []topology.LogID{{Partition: 3}}
 func beginTransaction(t *testing.T, l *leader) (*Coordinator, core.TxnProducer) {
 	co := New(Config{
 		Config:  statelog.Config{Cluster: l, Logs: l, Appender: l},
-		Markers: l, Confirm: l.confirm, MaxTimeout: time.Hour, Retention: 24 * time.Hour, MemoryBytes: 1 << 20,
+		Markers: l, Confirm: l.confirm, MaxTimeout: time.Hour, Retention: func() (time.Duration, bool) { return 24 * time.Hour, true }, MemoryBytes: 1 << 20,
 	})
 	go func() { _ = co.Run(t.Context()) }()
 	synctest.Wait()

@@ -56,8 +56,13 @@ type Config struct {
 	Now    func() time.Time // the wall clock; default time.Now
 	Uptime func() time.Time // a clock that never steps, and advances during suspend
 
-	Interval, Retention time.Duration
-	Registerer          prometheus.Registerer
+	// Retention returns how long cuts are kept. None expires unless the period is confirmed (T11).
+	Retention func() (_ time.Duration, confirmed bool)
+	// TopicDefaults returns the retention of the topics that have none, which a cut records likewise.
+	TopicDefaults func() (_ topology.TopicConfig, confirmed bool)
+
+	Interval   time.Duration
+	Registerer prometheus.Registerer
 }
 
 // Ring is this broker's view of the ranges.
@@ -167,6 +172,12 @@ func (s *Service) Run(ctx context.Context) error {
 const maxCutTime = 10 * time.Minute
 
 // cutTimeout also keeps the packs of an unfinished cut from expiring (A14).
-func (c *Config) cutTimeout() time.Duration { return min(maxCutTime, c.Retention/2) }
+func (c *Config) cutTimeout() time.Duration { return min(maxCutTime, c.retention()/2) }
+
+// retention is for planning. Only a confirmed period may delete anything.
+func (c *Config) retention() time.Duration {
+	retention, _ := c.Retention()
+	return retention
+}
 
 func (c *Config) cluster() string { return c.Ring.ClusterID().String() }

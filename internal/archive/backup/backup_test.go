@@ -390,6 +390,25 @@ func TestA14ExpiryKeepsWhatCutsNeed(t *testing.T) {
 	})
 }
 
+func TestT11UnconfirmedRetentionKeepsCuts(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t, 1, time.Second, 4*time.Second)
+		w.unconfirmed.Store(true)
+		w.next()
+		first := w.cuts()[0]
+		time.Sleep(12 * time.Second)
+		if w.cuts()[0] != first {
+			t.Error("the first cut has expired")
+		}
+		w.unconfirmed.Store(false)
+		time.Sleep(8 * time.Second)
+		if w.cuts()[0] == first {
+			t.Error("the first cut remains")
+		}
+	})
+}
+
 func TestRingMustBeCovered(t *testing.T) {
 	var generations []topology.Generation
 	for _, r := range token.Ranges(3) {

@@ -147,7 +147,7 @@ func (d *driver) take(ctx context.Context) (_ *taken, err error) {
 	t.Cut = &cut.Cut{Cluster: d.cfg.cluster(), Time: d.nextTime(parent)}
 	repairs := d.auditor.takeRepairs()
 	d.repack = d.repack || repairs.packs
-	if parent == nil || d.repack || t.Time.Sub(parent.Time) > d.cfg.Retention/2 { // it could expire before t is written (A14)
+	if parent == nil || d.repack || t.Time.Sub(parent.Time) > d.cfg.retention()/2 { // it could expire before t is written (A14)
 		parent = new(cut.Cut)
 	}
 	t.Parent = parent.Time
@@ -245,6 +245,9 @@ func (d *driver) capture(ctx context.Context, c, parent *cut.Cut, missing []miss
 		return d.pack(ctx, broker, c.Time, parent, inventories[broker].Logs, missing)
 	})
 	assemble(c, parts)
+	if defaults, confirmed := d.cfg.TopicDefaults(); confirmed {
+		c.Retention = &cut.Retention{MS: *defaults.RetentionMS, Bytes: *defaults.RetentionBytes}
+	}
 	c.Level = d.cfg.FeatureLevel() // last, because it may have risen during the cut
 	return err
 }

@@ -24,7 +24,7 @@ type collector struct {
 }
 
 func (c *collector) run(ctx context.Context) {
-	for wait.Sleep(ctx, max(c.cfg.Interval, min(c.cfg.Retention/collections, time.Hour))) {
+	for wait.Sleep(ctx, max(c.cfg.Interval, min(c.cfg.retention()/collections, time.Hour))) {
 		if !c.leads() {
 			continue
 		}
@@ -51,6 +51,10 @@ func (c *collector) collect(ctx context.Context) error {
 	})
 	if err != nil {
 		return err
+	}
+	retention, confirmed := c.cfg.Retention()
+	if !confirmed {
+		return nil
 	}
 	now, before := time.Now(), c.seen
 	c.seen = map[string]time.Time{}
@@ -81,7 +85,7 @@ func (c *collector) collect(ctx context.Context) error {
 		if i < len(cuts)-1 {
 			age += min(cuts[i+1].Time.Sub(info.Time), 2*c.cfg.Interval)
 		}
-		if age = max(age, listedFor(info.Key)); age >= c.cfg.Retention && expired.IsZero() {
+		if age = max(age, listedFor(info.Key)); age >= retention && expired.IsZero() {
 			expired = info.Time
 		}
 	}
@@ -94,7 +98,7 @@ func (c *collector) collect(ctx context.Context) error {
 		}
 	}
 	packs = slices.DeleteFunc(packs, func(p cut.Pack) bool {
-		return listedFor(p.Key) < c.cfg.Retention && p.Time.After(expired) || kept[p.Time.UnixMilli()]
+		return listedFor(p.Key) < retention && p.Time.After(expired) || kept[p.Time.UnixMilli()]
 	})
 	for _, key := range garbage {
 		if err := store.Delete(ctx, key); err != nil {

@@ -42,6 +42,7 @@ type world struct {
 	store               *storetest.Memory
 	brokers             []*broker
 	interval, retention time.Duration
+	unconfirmed         atomic.Bool  // the retention
 	warnings            atomic.Int32 // of failed cuts
 
 	mu          sync.Mutex
@@ -92,8 +93,10 @@ func (w *world) start() {
 				Logger: zerolog.New(io.Discard).Hook(w),
 			},
 			Store: b, Claim: ownStore{}, Now: b.now, Uptime: time.Now, Ring: b, Topics: catalog{b}, Led: b, Groups: b, Draining: []Coordinator{b},
-			Describe: func(context.Context, *manifest.Document) error { return nil }, Interval: w.interval, Retention: w.retention,
-			FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel },
+			Describe: func(context.Context, *manifest.Document) error { return nil }, Interval: w.interval,
+			Retention:     func() (time.Duration, bool) { return w.retention, !w.unconfirmed.Load() },
+			TopicDefaults: func() (topology.TopicConfig, bool) { return topology.TopicConfig{}, false },
+			FeatureLevel:  func() topology.FeatureLevel { return topology.LatestLevel },
 		}
 		b.handlers, b.loops = call.Handlers{}, nil
 		if w.archives != nil {

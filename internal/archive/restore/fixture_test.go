@@ -27,18 +27,22 @@ func must(t *testing.T, err error) {
 
 // source is a made-up cluster that writes cuts.
 type source struct {
-	t       *testing.T
-	store   *storetest.Memory
-	cluster string
-	now     time.Time // advances a minute with each cut
-	doc     manifest.Document
-	logs    []cut.Log
-	retired []string
-	records map[string][]string // by "topic/partition": the offset and key of each readable record
+	t         *testing.T
+	store     *storetest.Memory
+	cluster   string
+	now       time.Time // advances a minute with each cut
+	doc       manifest.Document
+	logs      []cut.Log
+	retired   []string
+	retention *cut.Retention      // by default that of a broker
+	records   map[string][]string // by "topic/partition": the offset and key of each readable record
 }
 
 func newSource(t *testing.T) *source {
-	return &source{t: t, store: storetest.NewMemory(), cluster: "old", now: time.Now().Add(-time.Hour).Truncate(time.Second), records: map[string][]string{}}
+	return &source{
+		t: t, store: storetest.NewMemory(), cluster: "old", now: time.Now().Add(-time.Hour).Truncate(time.Second), records: map[string][]string{},
+		retention: &cut.Retention{MS: (7 * 24 * time.Hour).Milliseconds(), Bytes: -1},
+	}
 }
 
 // addTopic adds partitions of up to maxBatches batches. They have holes, start in the middle of a batch,
@@ -80,7 +84,7 @@ func (s *source) addTopic(r *rand.Rand, name string, partitions, maxBatches int)
 
 func (s *source) cut() cut.Info {
 	s.now = s.now.Add(time.Minute)
-	info, err := cut.Write(s.t.Context(), s.store, &cut.Cut{Cluster: s.cluster, Time: s.now, Document: s.doc, Logs: s.logs, Retired: s.retired})
+	info, err := cut.Write(s.t.Context(), s.store, &cut.Cut{Cluster: s.cluster, Time: s.now, Document: s.doc, Logs: s.logs, Retired: s.retired, Retention: s.retention})
 	must(s.t, err)
 	return info
 }

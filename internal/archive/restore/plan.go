@@ -7,7 +7,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -17,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -49,6 +49,7 @@ type Target struct {
 	Topics  []topology.Topic
 	NoStore bool                  // it cannot have tiered topics
 	Level   topology.FeatureLevel // 0 if unknown
+	Limits  conf.Limits           // the retention in effect; nil if unknown
 	// Schemas includes soft-deleted versions. SchemasErr matters only to a restore of schemas.
 	Schemas    []core.SchemaVersion
 	SchemasErr error
@@ -66,6 +67,7 @@ func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
 	}
 	if cluster, _, err := client.Cluster(ctx); err == nil {
 		target.Level = cluster.FeatureLevels.Active
+		target.Limits = limitsOf(ctx, client, cluster.Brokers)
 	}
 	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
 	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
@@ -101,6 +103,8 @@ type Topic struct {
 	Original string // its name in the cut
 	Action   Action
 	Logs     []cut.Log // by partition
+
+	maxAge, maxBytes conf.Limit // that will apply in the target, if Config.Deletes
 }
 
 // Offsets returns how many offsets the cut retains, which is at least its number of records.
@@ -175,6 +179,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	if err := p.addTopics(req, c, existing); err != nil {
 		return nil, err
 	}
+	p.keepRetention(c.Retention, target.Limits)
 	for _, t := range p.Topics {
 		if target.NoStore && t.Action == Create && t.Config.Tiered() {
 			return nil, fmt.Errorf("topic %s is tiered, and this cluster has no archive-url\n%s", t.Name, skipTieringHint)
@@ -271,17 +276,6 @@ func (p *Plan) addTopics(req Request, c *cut.Cut, existing map[string]topology.T
 			"To restore one as an ordinary topic, use --topic NAME before the cut expires.", SkipRetired))
 	}
 	return nil
-}
-
-func withoutRetention(c topology.TopicConfig) topology.TopicConfig {
-	c.RetentionMS, c.RetentionBytes = new(int64(-1)), new(int64(-1))
-	texts := maps.Clone(c.KafkaConfigs())
-	delete(texts, "retention.ms")
-	delete(texts, "retention.bytes")
-	if c.Kafka = nil; len(texts) > 0 {
-		c.Kafka = &texts
-	}
-	return c
 }
 
 func withoutTiering(c topology.TopicConfig) topology.TopicConfig {

@@ -116,7 +116,7 @@ func transient(err error) bool {
 	if _, ok := errors.AsType[storeError](err); ok {
 		return !errors.Is(err, cut.ErrExpired)
 	}
-	return errors.Is(err, errDiverged) || apiclient.OutcomeOf(err) != apiclient.Rejected
+	return errors.Is(err, errDiverged) || errors.Is(err, errSizeUnknown) || apiclient.OutcomeOf(err) != apiclient.Rejected
 }
 
 // retry repeats attempt after transient errors, until none has made progress for r.Patience.
@@ -280,21 +280,14 @@ func (r *Run) openTopics(ctx context.Context) error {
 		for _, l := range t.Logs {
 			done.Ends = append(done.Ends, r.Plan.end(l))
 		}
-		r.warnOfRetention(ctx, t.Name)
 		err := r.retry(ctx, func() (bool, error) {
+			if err := r.fitRetention(ctx, t); err != nil {
+				return false, err
+			}
 			_, err := r.Client.Call(ctx, http.MethodPost, topicPath(t.Name)+"/finish", done, nil)
 			t.open = err == nil
 			return false, err
 		})
 		return r.failures.isolate(ctx, err, t)
 	})
-}
-
-// warnOfRetention reports records that will expire as soon as their topic opens. They keep their append
-// times, and the target's default retention may be shorter than the source's.
-func (r *Run) warnOfRetention(ctx context.Context, topic string) {
-	info, err := r.Client.ValidateTopicUpdate(ctx, topic, 0, map[string]any{})
-	if err == nil && info.RecordsToDelete != nil && *info.RecordsToDelete > 0 {
-		r.Warn(fmt.Sprintf("topic %s has records beyond its retention limits, which the cluster now deletes; to keep them, restore it with --keep-records", topic))
-	}
 }

@@ -274,9 +274,9 @@ func TestA15BrokerProtectsExistingTopics(t *testing.T) {
 	}
 }
 
-func TestRecordsBeyondRetention(t *testing.T) {
+func TestIgnoredAccountsAreReported(t *testing.T) {
 	t.Parallel()
-	s, b := newSource(t), nodetest.Start(t, "--retention-age=10m")
+	s, b := newSource(t), nodetest.Start(t)
 	client := connect(t, b.URL, apiclient.Credentials{})
 	s.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
 	s.doc.Accounts.Quotas = []core.Quota{{Principal: "User:app"}}
@@ -285,12 +285,8 @@ func TestRecordsBeyondRetention(t *testing.T) {
 	run := plan(t, s.store, client, restore.Request{})
 	run.Warn = func(text string) { warnings += text }
 	must(t, run.Do(t.Context()))
-	if !strings.Contains(warnings, "--keep-records") || !strings.Contains(warnings, "authentication is off") {
+	if !strings.Contains(warnings, "authentication is off") {
 		t.Errorf("warnings %q", warnings)
-	}
-	must(t, plan(t, s.store, client, restore.Request{Topics: []string{"a"}, As: "kept", KeepRecords: true}).Do(t.Context()))
-	if info, _, err := client.Topic(t.Context(), "kept"); err != nil || *info.EffectiveConfig.RetentionMS != -1 {
-		t.Errorf("%+v, %v", info, err)
 	}
 }
 

@@ -41,6 +41,8 @@ cluster needs no access to it. It never overwrites a topic. After an
 interruption, repeat it to resume. If the backup of a topic is damaged, it
 restores the other topics and exits with 1.
 
+Topics keep at least the retention that they had, and it counts from the restore.
+
 With --topic, it restores only those topics with their groups' offsets and the
 schemas that they need, from the newest cut that has them. Existing subjects
 keep their latest version and their settings.`,

@@ -71,21 +71,50 @@ func (s *State) Expirer(members Members) *Expirer {
 
 // Run runs the idle clock and deletes idle groups until ctx ends.
 func (ex *Expirer) Run(ctx context.Context) {
-	if err := ex.idle.load(); err != nil {
-		ex.cfg.Logger.Error().Err(err).Msg("failed to load group activity; groups will not expire")
-		return
+	for ctx.Err() == nil {
+		enabled := ex.retention() > 0
+		if err := ex.idle.load(enabled); err != nil {
+			ex.cfg.Logger.Error().Err(err).Msg("failed to load group activity; groups will not expire")
+			return
+		}
+		if enabled {
+			ex.expireWhileEnabled(ctx)
+		} else {
+			ex.awaitEnabled(ctx)
+		}
 	}
-	if ex.cfg.Retention <= 0 {
-		return
+}
+
+// maxTick is the longest interval of the idle clock.
+const maxTick = 10 * time.Second
+
+// retention returns the period, which can change while the broker runs.
+func (ex *Expirer) retention() time.Duration {
+	retention, _ := ex.cfg.Retention()
+	return retention
+}
+
+func (ex *Expirer) awaitEnabled(ctx context.Context) {
+	for ex.retention() <= 0 {
+		if !wait.Sleep(ctx, maxTick) {
+			return
+		}
 	}
-	interval := min(max(ex.cfg.Retention/50, 50*time.Millisecond), 10*time.Second)
+}
+
+func (ex *Expirer) expireWhileEnabled(ctx context.Context) {
 	for tick := 1; ctx.Err() == nil; tick++ {
+		retention := ex.retention()
+		if retention <= 0 {
+			return
+		}
+		interval := min(max(retention/50, 50*time.Millisecond), maxTick)
 		var elapsed time.Duration
 		if wait.Sleep(ctx, interval) && ex.cfg.Cluster.IsFullyUp() {
 			elapsed = interval
 		}
 		ex.members.TouchGroups()
-		err := ex.idle.advance(elapsed) // also saves the last activity at shutdown
+		err := ex.idle.advance(elapsed, retention) // also saves the last activity at shutdown
 		if err == nil && elapsed > 0 && tick%ticksPerExpiry == 0 {
 			err = ex.propose(ctx)
 		}
@@ -134,7 +163,7 @@ func (ex *Expirer) storedByGroup(ctx context.Context) (map[string][]offsets.Grou
 // expirable filters groups in place, keeping those that are idle here and have neither a recent
 // commit nor an unwritten dead letter.
 func (ex *Expirer) expirable(groups []string, stored map[string][]offsets.GroupOffset) []string {
-	cutoff := ex.cfg.Now().Add(-ex.cfg.Retention).UnixMilli()
+	cutoff := ex.cfg.Now().Add(-ex.retention()).UnixMilli()
 	needed := func(p offsets.GroupOffset) bool {
 		tp := ex.cfg.Store.Topic(*p.Topic)
 		if _, err := ex.cfg.Store.Load(tp, p.Partition); err != nil || p.Timestamp > cutoff {

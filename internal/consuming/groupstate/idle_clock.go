@@ -22,7 +22,7 @@ type IdleClock struct {
 
 // Touch restarts the retention period of a group.
 func (ic *IdleClock) Touch(name string) {
-	if ic.cfg.Retention <= 0 {
+	if retention, _ := ic.cfg.Retention(); retention <= 0 {
 		return
 	}
 	ic.mu.Lock()
@@ -32,8 +32,8 @@ func (ic *IdleClock) Touch(name string) {
 
 // load restores the idle clock and the readings. With expiry disabled it deletes them, since
 // they would be out of date by the time it is enabled again.
-func (ic *IdleClock) load() error {
-	if ic.cfg.Retention <= 0 {
+func (ic *IdleClock) load(enabled bool) error {
+	if !enabled {
 		return ic.cfg.Store.DeletePrefix([]byte(activityPrefix))
 	}
 	readings := map[string]time.Duration{}
@@ -55,12 +55,12 @@ func (ic *IdleClock) load() error {
 }
 
 // advance updates the readings and then the clock, in the database before memory.
-func (ic *IdleClock) advance(elapsed time.Duration) error {
+func (ic *IdleClock) advance(elapsed, retention time.Duration) error {
 	ic.mu.Lock()
 	clock := ic.clock + elapsed
 	changes := map[string]time.Duration{} // 0 deletes the reading
 	for name, reading := range ic.readings {
-		if clock-reading > ic.cfg.Retention {
+		if clock-reading > retention {
 			changes[name] = 0
 		}
 	}
@@ -68,7 +68,7 @@ func (ic *IdleClock) advance(elapsed time.Duration) error {
 		if ic.readings[name] > clock {
 			delete(ic.touched, name)
 		} else { // a reading ahead of the clock saves an active group a write on every tick
-			changes[name] = clock + ic.cfg.Retention/20
+			changes[name] = clock + retention/20
 		}
 	}
 	ic.mu.Unlock()
@@ -100,10 +100,10 @@ func (ic *IdleClock) advance(elapsed time.Duration) error {
 
 // hasExpired reports whether the last activity of a group is older than the retention period.
 func (ic *IdleClock) hasExpired(name string) bool {
-	retention := ic.cfg.Retention
+	retention, confirmed := ic.cfg.Retention()
 	ic.mu.Lock()
 	defer ic.mu.Unlock()
 	_, touched := ic.touched[name]
-	return retention > 0 && !touched &&
+	return confirmed && retention > 0 && !touched &&
 		ic.clock-ic.readings[name] > retention && ic.clock-ic.started > min(retention, ic.cfg.IdleTimeout)
 }

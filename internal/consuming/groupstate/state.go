@@ -22,7 +22,9 @@ type Config struct {
 	Store   *offsets.Store
 	KV      offsets.KV // keys begin with a/ or o/
 
-	Retention     time.Duration // how long a group without members is kept; 0 means forever
+	// Retention returns how long a group without members is kept; 0 means forever. No group expires
+	// unless the period is confirmed (T11).
+	Retention     func() (_ time.Duration, confirmed bool)
 	IdleTimeout   time.Duration // of a consumer's session
 	AppendTimeout time.Duration // for a peer to delete expired groups
 	MaxOffsets    int           // committed offsets of all groups on this broker

@@ -22,8 +22,11 @@ import (
 // Config holds the dependencies of a Coordinator. The fields from Retention on are optional.
 type Config struct {
 	statelog.Config
-	// ExpiryTime returns the current time for the purposes of Retention; default time.Now.
-	ExpiryTime func() time.Time
+	// Retention returns how long unused groups are kept; 0 keeps them, and so does nil. No group expires
+	// unless the period is confirmed (T11).
+	Retention func() (_ time.Duration, confirmed bool)
+	// ExpiryTime returns the current time for the purposes of that period; default time.Now.
+	ExpiryTime func(period time.Duration) time.Time
 
 	Ring   call.Ring
 	Topics Topics
@@ -36,8 +39,7 @@ type Config struct {
 	LogStart func(topology.LogID) topology.Offset
 	// TopicDeleted is false for a topic that this broker has not heard of yet.
 	TopicDeleted func(uuid.UUID) bool
-	Retention    time.Duration // of unused groups; 0 keeps them
-	MemoryBytes  int64         // limit on the groups and offsets of all shards together; default 120 MiB
+	MemoryBytes  int64 // limit on the groups and offsets of all shards together; default 120 MiB
 	Registerer   prometheus.Registerer
 	// TxnKnown reports whether the transaction coordinator has yet to deliver a transaction's markers.
 	TxnKnown func(context.Context, core.KafkaTxn) (bool, error)

@@ -41,7 +41,10 @@ type Coordinator struct {
 // New returns a Coordinator, which serves while Run is running.
 func New(cfg Config) *Coordinator {
 	if cfg.ExpiryTime == nil {
-		cfg.ExpiryTime = time.Now
+		cfg.ExpiryTime = func(time.Duration) time.Time { return time.Now() }
+	}
+	if cfg.Retention == nil {
+		cfg.Retention = func() (time.Duration, bool) { return 0, true }
 	}
 	co := &Coordinator{cfg: &cfg}
 	co.logs = statelog.New(cfg.Config, statelog.Spec[*groupmachine.Machine]{
@@ -75,7 +78,7 @@ func (co *Coordinator) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	wg.Go(func() { co.logs.Run(ctx) })
-	for wait.Sleep(ctx, min(sweepInterval, cmp.Or(co.cfg.Retention/4, sweepInterval))) {
+	for wait.Sleep(ctx, co.untilSweep()) {
 		for _, s := range co.logs.Shards() {
 			_ = s.With(ctx, co.sweep) // fails for a shard that this broker cannot serve
 			if co.cfg.TxnKnown != nil {
@@ -86,11 +89,17 @@ func (co *Coordinator) Run(ctx context.Context) error {
 	return nil
 }
 
+func (co *Coordinator) untilSweep() time.Duration {
+	retention, _ := co.cfg.Retention()
+	return min(sweepInterval, cmp.Or(retention/4, sweepInterval))
+}
+
 // sweep removes expired state.
 func (co *Coordinator) sweep(m *groupmachine.Machine) {
 	var expireBefore time.Time
-	if retention := co.cfg.Retention; retention > 0 && time.Since(m.Started()) > min(retention, expiryGrace) {
-		expireBefore = co.cfg.ExpiryTime().Add(-retention)
+	retention, confirmed := co.cfg.Retention()
+	if confirmed && retention > 0 && time.Since(m.Started()) > min(retention, expiryGrace) {
+		expireBefore = co.cfg.ExpiryTime(retention).Add(-retention)
 	}
 	m.Sweep(time.Now(), expireBefore)
 }

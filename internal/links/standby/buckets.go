@@ -104,7 +104,7 @@ func (e *Exporter) permittedTopics(c core.Caller, r manifest.ExportRequest, op c
 }
 
 func (e *Exporter) addRevisions(c core.Caller, r manifest.ExportRequest, all *buckets) {
-	defaults := digestOf([]byte(e.Defaults))
+	defaults := digestOf([]byte(e.Defaults()))
 	for _, t := range e.permittedTopics(c, r, core.OpDescribeConfigs) {
 		b := all.of(t.Name)
 		if b.Revisions == nil {

@@ -73,6 +73,7 @@ func exporterOf(here, peer storedGroups, denied ...string) *Exporter {
 		Groups:       NewGroups(call.NewSet(0, cluster), cluster, here),
 		FeatureLevel: func() topology.FeatureLevel { return topology.LatestLevel },
 		CheckPolicy:  func() error { return nil },
+		Defaults:     func() string { return "" },
 		ListTopics: func() []topology.Topic {
 			return []topology.Topic{{Name: "t", ID: uuid.UUID{1}}, {Name: "u", ID: uuid.UUID{2}}}
 		},

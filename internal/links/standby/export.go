@@ -44,7 +44,7 @@ type Exporter struct {
 	CheckExisted func(ctx context.Context, name string, id uuid.UUID) error
 	Groups       *Groups
 	// Defaults changes with the configs that topics inherit.
-	Defaults string
+	Defaults func() string
 }
 
 func (e *Exporter) admit(c core.Caller) error {

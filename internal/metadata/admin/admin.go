@@ -78,7 +78,7 @@ type Broker struct {
 
 	FormerDisks []uuid.UUID // ids that Disk had before power losses (O21)
 
-	Settings map[string]string              // those that all brokers must share
+	Settings func() map[string]string       // those that all brokers must share
 	Kafka    func() topology.KafkaAddresses // advertised
 
 	DrainRate    int64 // bytes per second

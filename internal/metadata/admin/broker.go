@@ -17,7 +17,7 @@ func (a *Admin) DescribeBroker(context.Context, core.Caller) (topology.Survey, e
 	if s.Repair.Overridden {
 		s.DrainRate = s.Repair.RateLimit
 	}
-	s.Settings, s.Kafka = a.cfg.Broker.Settings, a.cfg.Broker.Kafka()
+	s.Settings, s.Kafka = a.cfg.Broker.Settings(), a.cfg.Broker.Kafka()
 	if s.Ranges == nil {
 		s.Ranges = []topology.RangeStatus{}
 	}

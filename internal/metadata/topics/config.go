@@ -72,6 +72,9 @@ type Data interface {
 type Defaults struct {
 	Partitions int
 	Config     topology.TopicConfig
+	// Retention returns the cluster's RetentionMS and RetentionBytes, which replace those of Config, and
+	// whether records may be deleted by them (T11). Without it, those of Config always apply.
+	Retention func() (_ topology.TopicConfig, confirmed bool)
 	// Partitioner is stored in new topics that name none; default murmur2. Unlike Config, it must never
 	// apply to existing topics: one that was stored without a partitioner uses the ring.
 	Partitioner topology.Partitioner
@@ -117,7 +120,8 @@ type Config struct {
 	TellTimeout    time.Duration // for a broadcast, or a lookup by ID at one peer; default 300ms
 	DigestInterval time.Duration // between digest comparisons; default 5s
 
-	Now        func() time.Time // default time.Now
+	Now        func() time.Time              // default time.Now
+	Age        func(time.Time) time.Duration // as retention measures it; default time.Since
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 }
@@ -167,6 +171,12 @@ func (c *Config) setDefaults() error {
 	c.DigestInterval = cmp.Or(max(c.DigestInterval, 0), 5*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
+	}
+	if c.Age == nil {
+		c.Age = time.Since
+	}
+	if c.Defaults.Retention == nil {
+		c.Defaults.Retention = func() (topology.TopicConfig, bool) { return topology.TopicConfig{}, true }
 	}
 	return topology.CheckTopicConfig(c.Defaults.Config, c.MaxRecordBytes)
 }

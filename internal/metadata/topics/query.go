@@ -86,7 +86,7 @@ func (c *Catalogue) Layout(id uuid.UUID) topology.Layout {
 // EffectiveConfig returns the settings of t with the defaults applied. Only those of
 // tiering may be nil.
 func (c *Catalogue) EffectiveConfig(t topology.Topic) topology.TopicConfig {
-	return t.Config.Over(c.cfg.Defaults.Config)
+	return c.cfg.effective(t.Config)
 }
 
 // EffectiveMaxRecordBytes returns the size limit of a record of t.
@@ -157,13 +157,14 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	if t.ID != id {
 		return internalPolicy, true
 	}
-	e := c.EffectiveConfig(t)
+	e := c.EnforcedConfig(t)
 	p := data.Policy{SegmentBytes: *e.SegmentBytes, SegmentAge: milliseconds(*e.SegmentMS)}
 	// An import moves the start itself. No queue is left to hold the unfinished jobs of a retired topic.
 	expiresRetired := t.Import.IsRetired() && !e.RetainsUnsettled()
 	expires := !t.Import.Closed() || expiresRetired
 	if e.Deletes() && expires {
-		p.RetentionAge, p.RetentionBytes = milliseconds(*e.RetentionMS), *e.RetentionBytes
+		p.RetentionAge = c.cfg.ageLimit(&t, milliseconds(*e.RetentionMS))
+		p.RetentionBytes = *e.RetentionBytes
 	}
 	// Eviction frees space soonest at the end of a segment.
 	age, bytes, _ := c.LocalRetention(&t)

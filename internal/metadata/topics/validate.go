@@ -64,7 +64,7 @@ func (c *Config) checkExisting(live topology.Topic, partitions int, cfg topology
 		return fmt.Errorf("%w: topic %q exists with %s, not %d",
 			topology.ErrConflict, live.Name, units.Count(live.Partitions, "partition"), partitions)
 	}
-	has := live.Config.Over(c.Defaults.Config)
+	has := c.effective(live.Config)
 	if cfg.Over(has).Equal(has) {
 		return nil
 	}
@@ -130,7 +130,7 @@ func (c *Config) checkLocalLimits(old, cfg topology.TopicConfig) error {
 }
 
 func (c *Config) localLimitConflict(cfg topology.TopicConfig) error {
-	e := cfg.Over(c.Defaults.Config)
+	e := c.effective(cfg)
 	if !e.Tiered() {
 		return nil
 	}

@@ -34,12 +34,14 @@ const (
 type Config struct {
 	NewProducerID func() int64 // positive; never repeats, even across machines
 	MaxTimeout    time.Duration
-	Retention     time.Duration // of an id without an unfinished transaction
-	SnapshotBytes int           // a smaller log is never replaced by a snapshot
-	MaxBytes      int           // limit on the estimated memory; see fair.Allows
+	SnapshotBytes int // a smaller log is never replaced by a snapshot
+	MaxBytes      int // limit on the estimated memory; see fair.Allows
 	Observer      Observer
-	// ExpiryTime replaces the time of a Tick for the purposes of Retention.
-	ExpiryTime func() time.Time
+	// Retention returns how long an id without an unfinished transaction is kept. No id expires unless
+	// the period is confirmed (T11).
+	Retention func() (_ time.Duration, confirmed bool)
+	// ExpiryTime replaces the time of a Tick for the purposes of that period.
+	ExpiryTime func(period time.Duration) time.Time
 }
 
 // Observer receives the events that metrics and logs report.
@@ -106,7 +108,8 @@ func (m *Machine) Start(now time.Time) {
 			m.sendMarkers(e) // again
 		}
 	}
-	m.nextSweep = now.Add(min(sweepInterval, m.cfg.Retention/4))
+	retention, _ := m.cfg.Retention()
+	m.nextSweep = now.Add(min(sweepInterval, retention/4))
 	if len(m.entries) > 0 {
 		m.wakeAt(m.nextSweep)
 	}
@@ -163,12 +166,13 @@ func (m *Machine) Tick(now time.Time) {
 		}
 	}
 	if !now.Before(m.nextSweep) {
-		m.nextSweep = now.Add(min(sweepInterval, m.cfg.Retention/4))
+		retention, confirmed := m.cfg.Retention()
+		m.nextSweep = now.Add(min(sweepInterval, retention/4))
 		expiryTime := now
 		if m.cfg.ExpiryTime != nil {
-			expiryTime = m.cfg.ExpiryTime()
+			expiryTime = m.cfg.ExpiryTime(retention)
 		}
-		m.expire(func(e *entry) bool { return e.idleFor(expiryTime, m.cfg.Retention) })
+		m.expire(func(e *entry) bool { return confirmed && e.idleFor(expiryTime, retention) })
 	}
 	if len(m.entries) > 0 {
 		m.wakeAt(m.nextSweep)

@@ -29,6 +29,8 @@ type fixture struct {
 	lastID   int64
 	open     int
 	outcomes []Outcome
+
+	unconfirmed bool // the retention
 }
 
 func (f *fixture) Decided(_ string, o Outcome) { f.outcomes = append(f.outcomes, o) }
@@ -49,7 +51,7 @@ func (f *fixture) failOver() {
 	f.effects = nil
 	f.Machine = New(Config{
 		NewProducerID: func() int64 { f.lastID++; return f.lastID }, Observer: f,
-		MaxTimeout: time.Hour, Retention: 24 * time.Hour, SnapshotBytes: 1 << 10, MaxBytes: 64 << 10,
+		MaxTimeout: time.Hour, Retention: func() (time.Duration, bool) { return 24 * time.Hour, !f.unconfirmed }, SnapshotBytes: 1 << 10, MaxBytes: 64 << 10,
 	})
 	for _, record := range f.stored {
 		if err := f.Apply(record); err != nil {
@@ -278,6 +280,21 @@ func TestIdleIDExpires(t *testing.T) {
 	}
 	f.failOver()
 	f.join(p, logA, true, core.ErrTxnProducerID)
+}
+
+func TestT11UnconfirmedRetentionKeepsIDs(t *testing.T) {
+	f := newFixture(t)
+	f.init(core.NoProducer, nil)
+	f.unconfirmed = true
+	f.advance(25 * time.Hour)
+	if f.Bytes() == 0 {
+		t.Error("the id has expired")
+	}
+	f.unconfirmed = false
+	f.advance(time.Hour)
+	if f.Bytes() != 0 {
+		t.Error("the id remains")
+	}
 }
 
 func TestMemoryIsSharedFairly(t *testing.T) {

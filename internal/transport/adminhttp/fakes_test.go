@@ -295,6 +295,7 @@ func (w *world) config(t *testing.T) admin.Config {
 		Broker: admin.Broker{
 			Version: "v0.1.0", Disk: uuid.MustParse("33333333-3333-4333-8333-333333333333"), Run: uuid.MustParse("44444444-4444-4444-8444-444444444444"),
 			Started: topicA.Created, Dir: "/data", Flush: "always",
+			Settings: func() map[string]string { return nil },
 			Ports: func() map[string]int {
 				return map[string]int{"client": 9250, "producer": 9251, "consumer": 9252, "metrics": 9253, "producerBinary": 9254}
 			},

@@ -12,12 +12,14 @@ import (
 
 // Settings are broker settings that the listener reports under Kafka's names.
 type Settings struct {
-	ListenAddr     string
-	DataDir        string
-	FlushInterval  time.Duration // 0 if every write is flushed before it is acknowledged
-	GroupRetention time.Duration // 0 is unlimited
+	ListenAddr    string
+	DataDir       string
+	FlushInterval time.Duration // 0 if every write is flushed before it is acknowledged
 
-	MaxTransactionTimeout, TransactionalIDRetention time.Duration
+	// These return the cluster's current values, where 0 is unlimited.
+	GroupRetention, TransactionalIDRetention func() (_ time.Duration, confirmed bool)
+
+	MaxTransactionTimeout time.Duration
 
 	MinSessionTimeout, MaxSessionTimeout time.Duration
 	MaxOffsetMetadataBytes               int
@@ -73,13 +75,13 @@ func (cfg *Config) brokerEntries() []configEntry {
 	add("num.partitions", integer, defaults.Partitions(), "The default partition count.")
 	add("default.replication.factor", integer, cfg.replicationFactor(), "The replication factor of all topics.")
 	add("log.cleaner.enable", flag, true, "Whether topics can be compacted.")
-	add("log.retention.hours", integer, inUnits(*defaults.Config.RetentionMS, time.Hour), "log.retention.ms, rounded up to hours.")
-	add("log.retention.minutes", integer, inUnits(*defaults.Config.RetentionMS, time.Minute), "log.retention.ms, rounded up to minutes.")
-	add("log.roll.hours", integer, inUnits(*defaults.Config.SegmentMS, time.Hour), "log.roll.ms, rounded up to hours.")
+	add("log.retention.hours", integer, inUnits(*defaults.Config().RetentionMS, time.Hour), "log.retention.ms, rounded up to hours.")
+	add("log.retention.minutes", integer, inUnits(*defaults.Config().RetentionMS, time.Minute), "log.retention.ms, rounded up to minutes.")
+	add("log.roll.hours", integer, inUnits(*defaults.Config().SegmentMS, time.Hour), "log.roll.ms, rounded up to hours.")
 
 	offsetMinutes := int64(math.MaxInt32)
-	if s.GroupRetention > 0 {
-		offsetMinutes = inUnits(s.GroupRetention.Milliseconds(), time.Minute)
+	if retention, _ := s.GroupRetention(); retention > 0 {
+		offsetMinutes = inUnits(retention.Milliseconds(), time.Minute)
 	}
 	add("offsets.retention.minutes", integer, offsetMinutes, "How long an unused group is kept. 2147483647 is unlimited.")
 	add("offsets.topic.num.partitions", integer, topology.GroupsTopic.Partitions, "The partition count of the log of groups.")
@@ -88,8 +90,9 @@ func (cfg *Config) brokerEntries() []configEntry {
 	add("group.min.session.timeout.ms", integer, s.MinSessionTimeout.Milliseconds(), "The shortest session timeout of a group member.")
 	add("group.max.session.timeout.ms", integer, s.MaxSessionTimeout.Milliseconds(), "The longest session timeout of a group member.")
 
+	idRetention, _ := s.TransactionalIDRetention()
 	add("transaction.max.timeout.ms", integer, s.MaxTransactionTimeout.Milliseconds(), "The longest timeout of a transaction.")
-	add("transactional.id.expiration.ms", integer, min(s.TransactionalIDRetention.Milliseconds(), math.MaxInt32), "How long an unused transactional id is kept.")
+	add("transactional.id.expiration.ms", integer, min(idRetention.Milliseconds(), math.MaxInt32), "How long an unused transactional id is kept.")
 	add("transaction.state.log.num.partitions", integer, topology.TransactionStateTopic.Partitions, "The partition count of the log of transactions.")
 	add("transaction.state.log.replication.factor", kmsg.ConfigTypeShort, cfg.replicationFactor(), "The replication factor of the log of transactions.")
 	add("transaction.state.log.min.isr", integer, topology.Majority(int(cfg.replicationFactor())), "The replicas that must store a decision.")

@@ -16,7 +16,7 @@ import (
 // TopicDefaults are the broker's settings for new topics.
 type TopicDefaults struct {
 	Partitions func() int
-	Config     topology.TopicConfig // with all of Skein's own settings
+	Config     func() topology.TopicConfig // with all of Skein's own settings
 	AutoCreate bool
 	// Partitioner is for new topics. That of Config is for topics that were stored without one.
 	Partitioner topology.Partitioner
@@ -164,7 +164,7 @@ func (tc *topicConfig) override(c topology.TopicConfig) *string {
 }
 
 func (cfg *Config) defaultOf(tc *topicConfig) *string {
-	defaults := cfg.TopicDefaults.Config
+	defaults := cfg.TopicDefaults.Config()
 	switch {
 	case tc.name == topology.ConfigMinInSyncReplicas:
 		return new(strconv.Itoa(topology.Majority(cfg.replicationFactor())))

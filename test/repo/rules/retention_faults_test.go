@@ -21,4 +21,19 @@ func init() {
 		{"A3", guard, "!g.MayRetain(log, limit)", "!g.MayRetain(log, limit) && false", "TestA3StoreLeavesALogicalStartToTheArchiver"},
 		{"C2", guard, "h.Idempotent() || ", "", "TestC2IdempotentBatchesArePinned"},
 	}...)
+
+	const round = "internal/metadata/clusterretention/round.go"
+	const catalog = "internal/metadata/topics/retention.go"
+	const restore = "internal/archive/restore/retention.go"
+	faults = append(faults, []fault{
+		{"T11", round, "allExplicit := r.heardAll()", "allExplicit := true", "TestT11OnlyAllBrokersShorten"},
+		{"T11", round, "allExplicit = false", "", "TestT11MissingSettingChangesNothing"},
+		{"T11", round, "isNewCluster = false", "", "TestT11MissingSettingChangesNothing"},
+		{"T11", round, "witnesses >= topology.Majority(len(r.replicas))", "witnesses >= 1", "TestT11PartialViewConfirmsNothing"},
+		{"T11", catalog, "retention = noRetention", "_ = noRetention", "TestT11UnconfirmedDefaultsDeleteNothing"},
+		{"T11", "internal/archive/backup/expiry.go", "if !confirmed {", "if !confirmed && false {", "TestT11UnconfirmedRetentionKeepsCuts"},
+		{"A22", catalog, "if isRestored &&", "if false && isRestored &&", "TestA22RestoredRecordsAgeFromTheRestore"},
+		{"A22", restore, "case target[name] >= source[name]:", "case true:", "TestA22TopicsKeepTheLongerRetention"},
+		{"A22", restore, "if largest <= t.maxBytes {", "if true {", "TestA22ExceededLimitsAreRaised"},
+	}...)
 }

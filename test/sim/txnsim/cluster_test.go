@@ -38,7 +38,7 @@ func newCluster(w *world) *cluster {
 	c.coordinator = shard[*txnmachine.Machine]{world: w, perform: c.writeMarkers, newMachine: func() *txnmachine.Machine {
 		return txnmachine.New(txnmachine.Config{
 			NewProducerID: func() int64 { c.lastProducerID++; c.note("new producer id"); return c.lastProducerID },
-			MaxTimeout:    txnTimeout, Retention: time.Hour, SnapshotBytes: 2 << 10, MaxBytes: 1 << 20, Observer: c,
+			MaxTimeout:    txnTimeout, Retention: func() (time.Duration, bool) { return time.Hour, true }, SnapshotBytes: 2 << 10, MaxBytes: 1 << 20, Observer: c,
 		})
 	}}
 	c.groups = shard[*groupmachine.Machine]{world: w, newMachine: func() *groupmachine.Machine {

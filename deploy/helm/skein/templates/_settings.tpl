@@ -25,7 +25,6 @@ files/settings.json is generated from the broker's own table of settings.
 {{- end -}}
 {{- include "skein.checkAuth" (list . $settings $rules) -}}
 {{- include "skein.checkSettingPairs" (list . $settings $rules) -}}
-{{- include "skein.checkRetention" (list . $settings $rules) -}}
 {{- toYaml $settings -}}
 {{- end }}
 
@@ -107,33 +106,6 @@ files/settings.json is generated from the broker's own table of settings.
 {{- $mayBeInEnv := pick $inEnv "auth" "peer-tls-mode" "peer-tls-cert-file" -}}
 {{- if and $needsPeerTLS (not (get $settings "peer-tls-cert-file")) (not $mayBeInEnv) -}}
   {{- fail "the peer ports need settings.peer-tls-cert-file, or settings.peer-tls-mode=optional if a firewall or mesh protects them; see docs/deploy/security.md" -}}
-{{- end -}}
-{{- end }}
-
-{{/* Rejects an upgrade that shortens a retention by leaving it blank. Removing the key is allowed. */}}
-{{- define "skein.checkRetention" -}}
-{{- $root := index . 0 }}{{ $settings := index . 1 }}{{ $rules := index . 2 -}}
-{{- $live := lookup "apps/v1" "StatefulSet" $root.Release.Namespace (include "skein.name" $root) -}}
-{{- $container := dig "spec" "template" "spec" "containers" list $live | first | default dict -}}
-{{- range $name := list "retention-age" "backup-retention" -}}
-  {{- $variable := print "SKEIN_" (upper $name | replace "-" "_") -}}
-  {{- $old := "" -}}
-  {{- range $container.env -}}
-    {{- if eq .name $variable }}{{ $old = .value | default "" }}{{ end -}}
-  {{- end -}}
-  {{- $isBlank := and (hasKey $settings $name) (not (get $settings $name)) -}}
-  {{- range $root.Values.env -}}
-    {{- if eq .name $variable }}{{ $isBlank = not (or .value .valueFrom) }}{{ end -}}
-  {{- end -}}
-  {{- if and $old $isBlank -}}
-    {{- $default := (get $rules $name).default -}}
-    {{- /* An unlimited retention has no amount. */ -}}
-    {{- $oldAmount := include "skein.amount" (list "duration" $old) | float64 -}}
-    {{- $defaultAmount := include "skein.amount" (list "duration" $default) | float64 -}}
-    {{- if or (not $oldAmount) (gt $oldAmount $defaultAmount) -}}
-      {{- fail (printf "settings.%s has no value, so this upgrade would shorten it from %s to %s and delete older data. Set it to one of the two" $name $old $default) -}}
-    {{- end -}}
-  {{- end -}}
 {{- end -}}
 {{- end }}
 

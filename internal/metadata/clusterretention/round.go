@@ -1,0 +1,146 @@
+package clusterretention
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// stored is the content of a broker's file.
+type stored struct {
+	// Limits may lack settings until they are confirmed.
+	Limits conf.Limits `json:"limits"`
+	// Confirmed means that some round has confirmed the limits. Otherwise they are only lower bounds.
+	Confirmed bool `json:"confirmed"`
+}
+
+func (s stored) equal(other stored) bool {
+	return s.Confirmed == other.Confirmed && maps.Equal(s.Limits, other.Limits)
+}
+
+// A report is a broker's part in a round.
+type report struct {
+	Settings conf.Limits             `json:"settings"` // with the defaults of those that are not explicit
+	Explicit []conf.RetentionSetting `json:"explicit"`
+	Stored   stored                  `json:"stored"`
+
+	// previousRelease marks a broker below feature level 9. Stored has the values that it applies, but
+	// it knows nothing of its peers' values, so it confirms nothing.
+	previousRelease bool
+}
+
+func (r report) explicit(name conf.RetentionSetting) (conf.Limit, bool) {
+	return r.Settings[name], slices.Contains(r.Explicit, name)
+}
+
+// A round holds what one broker has heard, including its own report.
+type round struct {
+	members  []topology.Ordinal // sorted
+	replicas []topology.Ordinal // the members that replicate a range
+	reports  map[topology.Ordinal]report
+}
+
+func (r round) heardAll() bool { return len(r.reports) == len(r.members) }
+
+// confirms is step 4.
+func (r round) confirms() bool {
+	witnesses := 0
+	for _, broker := range r.replicas {
+		if r.reports[broker].Stored.Confirmed {
+			witnesses++
+		}
+	}
+	return r.heardAll() || witnesses >= topology.Majority(len(r.replicas))
+}
+
+// limits is steps 2 and 3. It omits the settings of which nothing is known yet.
+func (r round) limits() conf.Limits {
+	limits := conf.Limits{}
+	for _, name := range conf.RetentionSettings {
+		if limit := r.limit(name); limit > 0 {
+			limits[name] = limit
+		}
+	}
+	return limits
+}
+
+func (r round) limit(name conf.RetentionSetting) conf.Limit {
+	var longestExplicit, longestStored, longestDefault conf.Limit
+	allExplicit := r.heardAll()
+	isNewCluster := r.heardAll()
+	for _, report := range r.reports {
+		if value, ok := report.explicit(name); ok {
+			longestExplicit = max(longestExplicit, value)
+		} else {
+			longestDefault = max(longestDefault, value)
+			allExplicit = false
+		}
+		value, ok := report.Stored.Limits[name]
+		longestStored = max(longestStored, value)
+		wasInEffect := report.Stored.Confirmed || report.previousRelease
+		if ok && wasInEffect {
+			isNewCluster = false
+		}
+	}
+	switch {
+	case allExplicit:
+		return longestExplicit
+	case isNewCluster:
+		return max(longestExplicit, longestStored, longestDefault)
+	}
+	return max(longestExplicit, longestStored)
+}
+
+// disagreements returns a trouble for each explicit setting of a broker that is shorter than the value
+// in effect.
+func (r round) disagreements(broker topology.Ordinal) (list []topology.Trouble) {
+	for _, name := range conf.RetentionSettings {
+		own, isExplicit := r.reports[broker].explicit(name)
+		inEffect := r.limit(name)
+		if !isExplicit || own >= inEffect {
+			continue
+		}
+		list = append(list, topology.Trouble{
+			What: fmt.Sprintf("its %s is %s, but %s stays in effect, because %s", name, name.Format(own), name.Format(inEffect), r.obstacle(name, own)),
+			Do:   "Set the same value on all brokers, or finish the rolling restart that changes it. A shorter value applies once all of them run with it.",
+		})
+	}
+	return list
+}
+
+// obstacle names the first member that keeps a setting from falling to want.
+func (r round) obstacle(name conf.RetentionSetting, want conf.Limit) string {
+	for _, broker := range r.members {
+		report, responded := r.reports[broker]
+		value, isExplicit := report.explicit(name)
+		switch {
+		case !responded:
+			return fmt.Sprintf("broker %d does not respond", broker)
+		case report.previousRelease:
+			return fmt.Sprintf("broker %d runs an older release", broker)
+		case !isExplicit:
+			return fmt.Sprintf("broker %d does not set it", broker)
+		case value > want:
+			return fmt.Sprintf("broker %d sets %s", broker, name.Format(value))
+		}
+	}
+	return ""
+}
+
+// pause returns the trouble of a broker whose rounds confirm nothing.
+func (r round) pause() topology.Trouble {
+	var silent []string
+	for _, broker := range r.members {
+		if _, responded := r.reports[broker]; !responded {
+			silent = append(silent, fmt.Sprintf("broker %d", broker))
+		}
+	}
+	return topology.Trouble{
+		What: "it deletes nothing by the brokers' retention settings, because it cannot confirm them without " + strings.Join(silent, ", "),
+		Do:   "Start the missing brokers. To free space meanwhile, set a retention on a topic.",
+	}
+}

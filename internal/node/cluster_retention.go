@@ -1,0 +1,50 @@
+package node
+
+import (
+	"context"
+	"path/filepath"
+	"time"
+
+	"github.com/skeinmq/skein/internal/conf"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/metadata/clusterretention"
+	"github.com/skeinmq/skein/internal/transport/adminhttp"
+)
+
+func (n *cluster) makeClusterRetention() (err error) {
+	n.clusterRetention, err = clusterretention.New(clusterretention.Config{
+		Self: n.members.Self(), Settings: n.cfg.Limits(), Explicit: n.cfg.ExplicitRetention,
+		Path: filepath.Join(n.cfg.DataDir, "retention.json"), Cluster: retentionPeers{n}, Calls: n.calls,
+		Logger: n.component("retention"),
+	})
+	return err
+}
+
+// settingsInEffect returns this broker's settings with the cluster's retention (T11), for display.
+func (n *cluster) settingsInEffect() conf.Settings {
+	limits, _ := n.clusterRetention.Limits()
+	return n.cfg.WithLimits(limits)
+}
+
+// backupRetention covers four cuts, even if the value in effect was set for a shorter interval.
+func (n *cluster) backupRetention() (_ time.Duration, confirmed bool) {
+	limits, confirmed := n.clusterRetention.Limits()
+	return max(limits[conf.BackupRetention].Duration(), 4*n.cfg.BackupInterval), confirmed
+}
+
+// retentionPeers implements clusterretention.Cluster.
+type retentionPeers struct{ *cluster }
+
+func (p retentionPeers) Size() int { return p.members.Size() }
+
+func (p retentionPeers) SupportedLevel(peer topology.Ordinal) topology.FeatureLevel {
+	info, _ := p.gossip.Peer(peer)
+	return info.Levels.Supported
+}
+
+func (p retentionPeers) SharedSettings(ctx context.Context, peer topology.Ordinal) (map[string]string, error) {
+	ctx = core.WithCaller(ctx, core.Caller{Principal: core.Superuser})
+	survey, err := adminhttp.Forwarder(p.Forward).Survey(ctx, peer)
+	return survey.Settings, err
+}
