@@ -19,6 +19,8 @@ const (
 	feedTimeout     = 30 * time.Second // for a response, the last deliveries, or all streams to resume
 	// baselineTimeout is for the last deliveries of a baseline, which may be minutes behind.
 	baselineTimeout = 2 * time.Second
+	// handshakeTime is allowed for each reader of a crowd, before the measurement begins.
+	handshakeTime = 20 * time.Millisecond
 )
 
 var errSaturated = errors.New("saturated")
@@ -36,6 +38,7 @@ type feedRound struct {
 	cluster    *cluster
 	token      struct{ Secret string }
 	client     *http.Client
+	backend    *http.Client // creates feed tokens, on connections that no stream takes over
 	writeAddrs []string
 	tasks      *tasks
 	values     *pool
@@ -57,7 +60,11 @@ type feedWrite struct {
 
 // measureFeeds runs a round. With errSaturated it may also return figures.
 func measureFeeds(ctx context.Context, cfg config, row *feedRow, turn int) (figures, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, 2*time.Minute+2*cfg.Window, fmt.Errorf("%w: the round timed out", errSaturated))
+	timeout := 2*time.Minute + 2*cfg.Window
+	if row.load.crowd {
+		timeout += time.Duration(row.load.readers) * handshakeTime
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, timeout, fmt.Errorf("%w: the round timed out", errSaturated))
 	defer cancel()
 	dir, err := os.MkdirTemp(cfg.Work, "round-")
 	if err != nil {
@@ -88,6 +95,8 @@ func measureFeeds(ctx context.Context, cfg config, row *feedRow, turn int) (figu
 	}
 	defer transport.CloseIdleConnections()
 	r.client = &http.Client{Transport: transport}
+	r.backend = &http.Client{Transport: transport.Clone()}
+	defer r.backend.CloseIdleConnections()
 	r.writeAddrs = r.cluster.addrs
 	if err := r.prime(ctx); err != nil {
 		return nil, err

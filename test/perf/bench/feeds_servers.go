@@ -4,8 +4,10 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"net/http"
 	"os"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"golang.org/x/sync/errgroup"
@@ -102,9 +104,18 @@ func (r *feedRound) tokenOf(ctx context.Context, feed int, addr string) (string,
 	if !r.feedTokens {
 		return r.token.Secret, nil
 	}
-	var created struct{ Secret string }
 	body := fmt.Sprintf(`{"topic":%q,"key":%q}`, feedTopic, feedKey(feed))
-	err := r.cluster.callHTTP(ctx, "POST", addr+":9250/v1/tokens", body, &created)
+	req, err := http.NewRequestWithContext(ctx, "POST", r.url(addr, "/v1/tokens"), strings.NewReader(body))
+	if err != nil {
+		return "", err
+	}
+	req.SetBasicAuth(loadUser, password)
+	response, err := readBody(r.backend.Do(req))
+	if err != nil {
+		return "", err
+	}
+	var created struct{ Secret string }
+	err = json.Unmarshal(response, &created)
 	return created.Secret, err
 }
 
