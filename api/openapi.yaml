@@ -2912,8 +2912,7 @@ paths:
           description: The token and its secret, which cannot be retrieved again.
           content:
             application/json:
-              schema:
-                oneOf: [{ $ref: "#/components/schemas/APIToken" }, { $ref: "#/components/schemas/FeedToken" }]
+              schema: { $ref: "#/components/schemas/APIToken" }
         "400": { $ref: "#/components/responses/BadRequest" }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
@@ -6590,15 +6589,6 @@ components:
         sqs: { type: boolean, description: Create an SQS key instead of a bearer token. }
         topic: { type: string, minLength: 1, description: "Create a feed token for this topic. Requires `key`, and allows only `ttl` besides." }
         key: { type: string, minLength: 1, description: "The feed's key: at most 512 bytes, without control characters or U+FFFD." }
-    FeedToken:
-      type: object
-      additionalProperties: false
-      required: [topic, key, expires, secret]
-      properties:
-        topic: { type: string }
-        key: { type: string }
-        expires: { type: string, format: date-time, description: Never after the expiry of the credential that created it. }
-        secret: { type: string, description: The bearer token. }
     APITokenImport:
       description: Has either `secret`, or `accessKeyId` and `secretAccessKey`.
       type: object
@@ -6613,12 +6603,15 @@ components:
         secretAccessKey: { type: string, description: The second part of an SQS key. }
         dryRun: { type: boolean, description: Only check the request. }
     APIToken:
+      description: A feed token has only `topic`, `key`, `expires` and `secret`. Any other token has `id` and `user`.
       type: object
       additionalProperties: false
-      required: [id, user, expires]
+      required: [expires]
       properties:
         id: { type: string }
         user: { type: string }
+        topic: { type: string }
+        key: { type: string }
         description: { type: string }
         expires: { type: string, format: date-time }
         created: { type: string, format: date-time, description: "Absent for a console session, a user's own token, and one that was stored without this time." }
