@@ -156,7 +156,8 @@ func (a commands) retryCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "retry QUEUE ID...", Aliases: []string{"run"}, Short: "Run jobs now, or at another time",
 		Long: `Run jobs now, or at another time. A waiting job keeps its count of deliveries.
-A finished job, whether dead, canceled or acknowledged, starts again.
+A finished job, whether dead, canceled or acknowledged, starts again. With the
+ordering latest, it is replaced instead if a later job of its key exists.
 
 A dead job's letter is closed. 'broker queues dead retry' retries many at once.`,
 		Example: `  broker jobs retry resize images:4:17 images:4:18
@@ -176,6 +177,9 @@ A dead job's letter is closed. 'broker queues dead retry' retries many at once.`
 	return a.forEachJob(c, retry, func(job *topology.Job) string {
 		if job.State == topology.StateWaiting {
 			return fmt.Sprintf("Job %s is waiting until %s.\n", job.ID, command.FormatTime(job.Due))
+		}
+		if job.State == topology.StateReplaced {
+			return fmt.Sprintf("Job %s will not run: a later job of its key has replaced it.\n", job.ID)
 		}
 		return fmt.Sprintf("Job %s is %s.\n", job.ID, job.State)
 	})

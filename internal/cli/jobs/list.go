@@ -33,6 +33,7 @@ lists the unfinished ones.
   acked     it has succeeded
   dead      the queue has given up on it
   canceled  it will not run
+  replaced  skipped for a later job of its key
   blocked   behind an earlier job of its key
   held      a transaction is acknowledging it
 
@@ -64,7 +65,8 @@ lists the unfinished ones.
 	fs.BoolVar(&f.json, "json", false, "print a JSON array, with whole records and errors")
 	fs.BoolVarP(&f.quiet, "quiet", "q", false, "print only the ids")
 	c.MarkFlagsMutuallyExclusive("json", "quiet")
-	command.CompleteFlag(c, "state", command.Words("ready", "leased", "waiting", "blocked", "held", "retrying", "acked", "canceled", "dead", "all", "recent"))
+	command.CompleteFlag(c, "state", command.Words("ready", "leased", "waiting", "blocked", "held", "retrying",
+		"acked", "canceled", "replaced", "dead", "all", "recent"))
 	return c
 }
 

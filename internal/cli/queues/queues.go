@@ -59,6 +59,9 @@ func counts(c topology.QueueCounts, note string, cells ...string) []string {
 	if c.Canceled > 0 {
 		note += fmt.Sprintf("; %d canceled", c.Canceled)
 	}
+	if c.Replaced > 0 {
+		note += fmt.Sprintf("; %d replaced", c.Replaced)
+	}
 	if c.Lost > 0 {
 		note += fmt.Sprintf("; %d lost to retention", c.Lost)
 	}

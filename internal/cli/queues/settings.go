@@ -31,7 +31,7 @@ var settings = []struct {
 	{"retry-delay", "retryDelay", "`DURATION` before the first redelivery; doubles after each nack", duration},
 	{"retry-delay-max", "retryDelayMax", "maximum `DURATION` between deliveries", duration},
 	{"dead-letter-topic", "deadLetterTopic", "`TOPIC` that receives dead letters; none drops them", name},
-	{"ordering", "ordering", "`ORDER` of deliveries: none, or key for one record of a key at a time", text},
+	{"ordering", "ordering", "`ORDER` of deliveries: none, key for one job of a key at a time, or latest for only its latest job", text},
 	{"delays", "delays", "honor the delays of records; `VALUE` is true or false", boolean},
 	{"push", "push", "`NAME` of the webhook that receives the records, or none", name},
 	{"paused", "paused", "deliver nothing; `VALUE` is true or false", boolean},
@@ -67,7 +67,8 @@ with the default settings needs no creation: its first worker creates it.
 
 Once another queue has finished jobs of a topic, --from is required: earliest
 runs all retained jobs, and latest only new ones. A topic must not be compacted.`,
-		Example: "  broker queues create billing --topic orders --ordering key --max-deliveries 10",
+		Example: `  broker queues create billing --topic orders --ordering key --max-deliveries 10
+  broker queues create reindex --topic changes --ordering latest`,
 	})
 }
 
@@ -122,7 +123,7 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 		command.YesFlag(c, &yes)
 	}
 	command.CompleteFlag(c, "from", command.Words("earliest", "latest"))
-	command.CompleteFlag(c, "ordering", command.Words("none", "key"))
+	command.CompleteFlag(c, "ordering", command.Words("none", "key", "latest"))
 	c.Args = cobra.ExactArgs(1)
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		body := map[string]any{}

@@ -56,6 +56,7 @@ var jobStatuses = map[topology.QueueState]jobStatus{
 	topology.StateBlocked:  {badge{"Blocked", ""}, "It waits for an earlier job of its key."},
 	topology.StateAcked:    {badge{"Acked", "ok"}, "A worker has acknowledged it."},
 	topology.StateCanceled: {badge{"Canceled", ""}, "It was canceled or purged, and will not run."},
+	topology.StateReplaced: {badge{"Replaced", ""}, "It was skipped for a later job of its key."},
 	topology.StateDead:     {badge{"Dead", "bad"}, "The queue has given up on it."},
 	topology.StateSettled:  {badge{"Settled", ""}, "It was finished or skipped. The queue does not know which."},
 }

@@ -154,7 +154,10 @@ func (c *jobChange) apply(ctx context.Context) error {
 			problems = append(problems, fmt.Sprintf("Job %s was not tried, because the time was up.", id))
 			continue
 		}
-		switch err := c.applyTo(ctx, id); {
+		job, err := c.applyTo(ctx, id)
+		switch {
+		case err == nil && job.State == topology.StateReplaced:
+			problems = append(problems, fmt.Sprintf("Job %s will not run: a later job of its key has replaced it.", id))
 		case err == nil:
 			changed++
 		case errors.Is(err, core.ErrJobRunning) || errors.Is(err, core.ErrJobFinished):
@@ -177,12 +180,10 @@ func (c *jobChange) apply(ctx context.Context) error {
 	return cmp.Or(unknown, failure)
 }
 
-func (c *jobChange) applyTo(ctx context.Context, id topology.JobID) (err error) {
+func (c *jobChange) applyTo(ctx context.Context, id topology.JobID) (topology.Job, error) {
 	r := c.r
 	if c.cancels {
-		_, err = r.Broker.Jobs.CancelJob(ctx, r.Caller, c.queue, id, r.in.PostForm.Has("force"))
-	} else {
-		_, err = r.Broker.Jobs.RetryJob(ctx, r.Caller, c.queue, id, 0)
+		return r.Broker.Jobs.CancelJob(ctx, r.Caller, c.queue, id, r.in.PostForm.Has("force"))
 	}
-	return err
+	return r.Broker.Jobs.RetryJob(ctx, r.Caller, c.queue, id, 0)
 }

@@ -49,6 +49,7 @@ func stateChoices(r *request, selected string, status *topology.QueueStatus) []s
 		{Value: "blocked", Label: "Blocked"},
 		{Value: "dead", Label: "Dead"},
 		{Value: "canceled", Label: "Canceled"},
+		{Value: "replaced", Label: "Replaced", isRare: r.Queue.Ordering != topology.OrderingLatest},
 		{Value: "acked", Label: "Acked"},
 		{Value: "recent", Label: "Recent"},
 		{Value: "all", Label: "All"},

@@ -230,3 +230,31 @@ func TestAReadyJobNamesWhatHoldsItBack(t *testing.T) {
 	b.Do("PATCH /v1/queues/q", `{"paused":true}`, nil)
 	v.want(job, 200, "The queue is paused.")
 }
+
+func TestReplacedJobs(t *testing.T) {
+	b := nodetest.Start(t)
+	b.Create("t", 1)
+	b.Do("PUT /v1/queues/q", `{"topics":["t"],"ordering":"latest"}`, nil)
+	b.Do("PUT /v1/queues/plain", `{"topics":["t"]}`, nil)
+	for i := range 3 {
+		b.Add("t", 0, client.Record{Key: []byte("k"), Value: fmt.Append(nil, "job-", i)})
+	}
+	work(t, b, 1, "ack?")
+	v := visit(t, b)
+
+	v.await("/ui/queue?queue=q", "0 canceled, 2 replaced.")
+	v.want("GET /ui/queue/jobs?queue=q&q=t:0:0", 200, "It was skipped for a later job of its key.")
+	if got, _ := v.collect("/ui/queue/jobs?queue=q&state=replaced", `</span> job-(\d+)<`); !slices.Equal(got, numbers(0, 2)) {
+		t.Errorf("the replaced jobs are %v", got)
+	}
+	rerun := v.review("/ui/queue/jobs?queue=q&state=replaced", "do=rerun&selected=t:0:1", "runs 1 job again")
+	v.want(rerun, 200, "will not run: a later job of its key has replaced it")
+	v.want("GET /ui/queue/settings?queue=q", 200, "only the latest job of a key runs")
+	for queue, isLatest := range map[string]bool{"q": true, "plain": false} {
+		hasFilter := strings.Contains(v.want("GET /ui/queue/jobs?queue="+queue, 200, ""), "state=replaced")
+		hasCap := strings.Contains(v.want("GET /ui/queue/settings?queue="+queue, 200, ""), "maxPerKey")
+		if hasFilter != isLatest || hasCap == isLatest {
+			t.Errorf("queue %s offers the filter: %t, and maxPerKey: %t", queue, hasFilter, hasCap)
+		}
+	}
+}

@@ -21,6 +21,7 @@ var skipReasons = map[core.SkipReason]string{
 	core.SkipNoCopy:       "the job's record no longer exists, and no copy can be produced",
 	core.SkipUnsubscribed: "the queue no longer reads the job's topic",
 	core.SkipUnverified:   "no broker of this cluster wrote the letter",
+	core.SkipMaybeStale:   "the job may not be the latest of its key; to run it anyway, enqueue it again",
 }
 
 func readLetterAction(r *request) (a core.DeadLetterAction, err error) {

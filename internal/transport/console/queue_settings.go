@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"encoding/json"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -28,7 +29,7 @@ func queueFields(s *topology.QueueSettings) []queueField {
 		}
 		return strconv.Itoa(n)
 	}
-	return []queueField{
+	fields := []queueField{
 		{Name: "maxDeliveries", Label: "Maximum deliveries", Value: optional(s.MaxDeliveries), Empty: "Unlimited", isNumber: true,
 			Hint: "A job that fails this often is dead."},
 		{Name: "retryDelay", Label: "First retry delay", Value: s.RetryDelay.String(), Hint: "It doubles with each delivery."},
@@ -43,6 +44,10 @@ func queueFields(s *topology.QueueSettings) []queueField {
 		{Name: "deadLetterTopic", Label: "Dead-letter topic", Value: s.DeadLetterTopic, Empty: "None: dead jobs are dropped",
 			Hint: "Keeps dead jobs until you retry or discard them."},
 	}
+	if s.KeepsKeyOrder() { // a key has one leased job, so a cap would be rejected
+		return slices.DeleteFunc(fields, func(f queueField) bool { return f.Name == "maxPerKey" })
+	}
+	return fields
 }
 
 func showQueueSettings(r *request) (any, error) {

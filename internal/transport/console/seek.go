@@ -76,7 +76,7 @@ func showSeek(r *request) (any, error) {
 	if err != nil {
 		return v, err
 	}
-	v.EndsLeases = v.Queue && (req.To != topology.SeekTime || g.Queue.Ordering == topology.OrderingKey)
+	v.EndsLeases = v.Queue && (req.To != topology.SeekTime || g.Queue.KeepsKeyOrder())
 	req.DryRun, req.Force = true, true
 	changes, err := r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, g.Name, req)
 	t, _ := r.Broker.Metadata.DescribeTopic(r.ctx, r.Caller, req.Topic) // without it, margins count as records
