@@ -89,7 +89,7 @@ func (c *Client) post(ctx context.Context, records []Record, schemas Schemas, ke
 // A JobState is where a job stands in one queue.
 type JobState string
 
-// The last four states are those of finished jobs.
+// The last five states are those of finished jobs.
 const (
 	StateReady    JobState = "ready"
 	StateLeased   JobState = "leased"  // a worker is running it
@@ -98,6 +98,7 @@ const (
 	StateHeld     JobState = "held"    // by a transaction
 	StateAcked    JobState = "acked"
 	StateCanceled JobState = "canceled"
+	StateReplaced JobState = "replaced" // skipped for a later job of its key
 	StateDead     JobState = "dead"
 	StateSettled  JobState = "settled" // with an outcome that the queue does not know
 )

@@ -22,7 +22,7 @@ type QueueSettings struct {
 	RetryDelay      *time.Duration `json:"-"`                       // doubles with each delivery
 	RetryDelayMax   time.Duration  `json:"-"`
 	DeadLetterTopic *string        `json:"deadLetterTopic,omitempty"` // "" drops dead jobs
-	Ordering        string         `json:"ordering,omitempty"`        // none or key
+	Ordering        string         `json:"ordering,omitempty"`        // none, key, or latest to run only a key's latest job
 	Delays          *bool          `json:"delays,omitempty"`
 	Filter          []string       `json:"filter,omitempty"` // required headers, as NAME or NAME=VALUE
 	Paused          *bool          `json:"paused,omitempty"`

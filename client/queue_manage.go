@@ -23,7 +23,8 @@ type QueueStatus struct {
 	Estimated     bool    // some records have not been read yet, and count as due
 
 	// These are totals since the queue was created. Lost jobs were deleted before they were finished.
-	Acked, Canceled, Dead, Lost int64
+	// Replaced ones were skipped for a later job of their key.
+	Acked, Canceled, Replaced, Dead, Lost int64
 }
 
 // DescribeQueue counts the jobs of a queue.

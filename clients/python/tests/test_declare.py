@@ -70,6 +70,15 @@ class Declarations(BrokerCase):
         with self.assertRaisesRegex(NotWritten, "fixed"):
             self.client.declare_queue(self.topic, self.topic, ordering="none", max_rate=None)
 
+    def test_latest_replaces_earlier_jobs(self) -> None:
+        self.client.declare_queue(self.topic, self.topic, ordering="latest")
+        first = self.client.produce(self.topic, 1, key="a")
+        self.client.produce(self.topic, 2, key="a")
+        jobs = self.client.receive(self.topic, self.topic, wait=20)
+        self.assertEqual([job.value for job in jobs], [2])
+        self.assertEqual(self.client.get_job(self.topic, first.id).state, "replaced")
+        self.assertEqual(self.client.describe_queue(self.topic).replaced, 1)
+
     def test_none_keeps_the_partitioner(self) -> None:
         name = self.topic + ".new"
         self.client.declare_topic(name, partitioner="crc32", retentionMs="1h")

@@ -32,7 +32,8 @@ export interface QueueSettings {
   retryDelayMaxMs?: number;
   /** "" drops dead jobs. */
   deadLetterTopic?: string;
-  ordering?: "none" | "key";
+  /** "key" runs the jobs of each key in order, and "latest" runs only its latest job. */
+  ordering?: "none" | "key" | "latest";
   delays?: boolean;
   /** Required headers, such as "type=image". */
   filter?: string[];

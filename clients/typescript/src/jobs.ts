@@ -5,7 +5,8 @@ import { flag, listCall, optionalDate, type Part } from "./manage.js";
 import { checkOptions, formatMs, segment } from "./options.js";
 import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
 
-export type JobState = "ready" | "leased" | "waiting" | "blocked" | "held" | "acked" | "canceled" | "dead" | "settled";
+export type JobState =
+  "ready" | "leased" | "waiting" | "blocked" | "held" | "acked" | "canceled" | "replaced" | "dead" | "settled";
 
 /** Where a job last failed, as far as its worker has reported that. */
 export interface JobFailure {
@@ -78,6 +79,8 @@ export interface QueueStatus {
   estimated: boolean;
   acked: number;
   canceled: number;
+  /** Skipped for a later job of their key. */
+  replaced: number;
   dead: number;
   /** Deleted before they were finished. */
   lost: number;
@@ -168,8 +171,8 @@ export function queueStatusCall(queue: string): Call<QueueStatus> {
     path: `/queues/${segment(queue)}`,
     parse: (status: QueueStatus) => {
       const { topics, backlog, leased, delayed, retrying, oldestSeconds, acked, dead, lost } = status;
-      const { paused = false, estimated = false, canceled = 0 } = status;
-      const totals = { acked, canceled, dead, lost };
+      const { paused = false, estimated = false, canceled = 0, replaced = 0 } = status;
+      const totals = { acked, canceled, replaced, dead, lost };
       return { topics, paused, backlog, leased, delayed, retrying, oldestSeconds, estimated, ...totals };
     },
   };

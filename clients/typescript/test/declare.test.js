@@ -70,6 +70,16 @@ check("null neither resumes nor throws", async (topic) => {
   await assert.rejects(client.declareQueue(topic, topic, { ordering: "none", maxRate: null }), /fixed/);
 });
 
+check("the ordering latest replaces earlier jobs", async (topic) => {
+  await client.declareQueue(topic, topic, { ordering: "latest" });
+  const first = await client.produce(topic, 1, { key: "a" });
+  await client.produce(topic, 2, { key: "a" });
+  const [job] = await client.receive(topic, topic, { waitMs: 20_000 });
+  assert.equal(job?.value, 2);
+  assert.equal((await client.getJob(topic, first.id)).state, "replaced");
+  assert.equal((await client.describeQueue(topic)).replaced, 1);
+});
+
 check("a declaration that lowers a limit logs the old value", async (topic) => {
   const { watched, warnings } = watchedClient();
   for (const retentionMs of ["1s", -1, null]) await watched.declareTopic(topic, { config: { retentionMs } });

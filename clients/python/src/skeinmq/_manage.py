@@ -155,6 +155,7 @@ def describe_queue(queue: str) -> Call[QueueStatus]:
             estimated=item.get("estimated", False),
             acked=item["acked"],
             canceled=item.get("canceled", 0),
+            replaced=item.get("replaced", 0),
             dead=item["dead"],
             lost=item["lost"],
         )

@@ -7,7 +7,16 @@ from typing import Literal
 from ._records import Data, HasValue, Record
 
 JobState = Literal[
-    "ready", "leased", "waiting", "blocked", "held", "acked", "canceled", "dead", "settled"
+    "ready",
+    "leased",
+    "waiting",
+    "blocked",
+    "held",
+    "acked",
+    "canceled",
+    "replaced",
+    "dead",
+    "settled",
 ]
 
 
@@ -93,6 +102,8 @@ class QueueStatus:
     """Some records have not been read yet, and count as due."""
     acked: int
     canceled: int
+    replaced: int
+    """Skipped for a later job of their key."""
     dead: int
     lost: int
     """Deleted before they were finished."""

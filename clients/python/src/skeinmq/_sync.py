@@ -342,6 +342,8 @@ class Client:
         from_. A missing topic is created with the defaults. An existing queue gains the topics, and
         keeps its others. Changing ordering, delays or filter fails with 409.
 
+        ordering="key" runs the jobs of each key in order, and "latest" runs only its latest job.
+
         None restores a default, but leaves paused, ordering, delays and filter as they are. If the
         broker rejects a default, the setting keeps its value, and a warning is logged.
 
