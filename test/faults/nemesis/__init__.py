@@ -24,9 +24,10 @@ time, and also check that the cluster makes progress while it lasts.
               the clients
     history   what the clients were told, and the checks on it
     ledger    the same for transfers between accounts, which must happen exactly once
-    registers, schemas, receipts, jobs, schedules, sqs, margins
+    registers, schemas, receipts, jobs, latest, schedules, sqs, margins
               clients with their own checks: committed offsets and users, schema ids, HTTP
-              transactions with a key, queue workers, ticks, SQS messages, and skipped offsets
+              transactions with a key, queue workers, replaced jobs, ticks, SQS messages,
+              and skipped offsets
 
 No configuration may lose anything. A reboot changes the boot id but keeps every written byte, so
 with flush=interval its only permitted trace is a margin, and only if a majority may have rebooted.

@@ -23,6 +23,7 @@ from .growth import Growth
 from .history import EVENTS, TABLE, TRIMMED, History, Log, Record
 from .impairments import DEFAULT_IMPAIRMENTS
 from .jobs import Jobs
+from .latest import Latest
 from .libraries import READERS, Library
 from .lookups import Lookups
 from .moves import SLOWEST_COPY, Moves
@@ -222,6 +223,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
     admin, offsets, users = Admin(w), Offsets(w), Users(w)
     schemas, receipts, jobs = Schemas(w), Receipts(w), Jobs(w)
     cancels = Cancels(w)
+    latest = Latest(w)
     schedules = Schedules(w)
     sqs = SQS(w)
     while_writing: list[Callable[[], None]] = [
@@ -239,6 +241,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         receipts.transact,
         cancels.operate,
         jobs.produce,
+        latest.produce,
         schedules.put_again,
         sqs.produce_standard,
         sqs.produce_fifo,
@@ -253,7 +256,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         *(partial(transfers.http_teller, w, name) for name in ("t3", "t4")),
         partial(transfers.auditor, w),
         *[jobs.http_worker] * int(os.environ.get("NEMESIS_WORKERS", "3")),
-        *[jobs.kafka_worker, jobs.book, cancels.work] * 2,
+        *[jobs.kafka_worker, jobs.book, cancels.work, latest.work] * 2,
         *(partial(sqs.work, queue) for queue in (STANDARD, FIFO, FIFO)),
         sqs.collect_dead_letters,
         *(partial(check_offsets, host) for host in HOSTS[: max(w.cluster.config.sizes)]),
@@ -270,6 +273,7 @@ def _start_clients(w: Workload) -> tuple[list[threading.Thread], list[Callable[[
         receipts.check,
         cancels.check,
         jobs.check,
+        latest.check,
         schedules.check,
         sqs.check,
         lambda: margins.check(w),

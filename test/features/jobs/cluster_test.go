@@ -18,7 +18,12 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-func TestMain(m *testing.M) { harness.Main(m) }
+func TestMain(m *testing.M) {
+	if urls := os.Getenv(workerEnv); urls != "" {
+		workUntilKilled(strings.Fields(urls))
+	}
+	harness.Main(m)
+}
 
 const (
 	port     = 9250

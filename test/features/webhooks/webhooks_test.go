@@ -51,9 +51,9 @@ func settings(t testing.TB, dir, url, more string) map[string]string {
 }
 
 type status struct {
-	Acked, Dead int
-	Paused      bool
-	PushError   string
+	Acked, Replaced, Dead int
+	Paused                bool
+	PushError             string
 }
 
 func await(t *testing.T, b *harness.Broker, what string, ok func(status) bool) {
@@ -137,6 +137,35 @@ func TestPushKeepsToTheQueuesLimits(t *testing.T) {
 		}
 		return s.Acked == jobs
 	})
+}
+
+// The jobs that arrive during a request cause one more request.
+func TestPushSendsTheLatestJobOfAKey(t *testing.T) {
+	t.Parallel()
+	bodies := make(chan string, 4)
+	respond := make(chan struct{})
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body) // a short body fails the comparison
+		bodies <- string(body)
+		select {
+		case <-respond:
+		case <-r.Context().Done():
+		}
+	}))
+	t.Cleanup(receiver.Close)
+	b := harness.Start(t, harness.Options{Env: settings(t, t.TempDir(), receiver.URL, "")})
+	b.CreateTopic(t, "jobs", 3, "")
+	b.Must(t, 201, "PUT", port, "/v1/queues/q", `{"topics":["jobs"],"push":"hook","ordering":"latest"}`)
+	b.MustProduce(t, "jobs", "k", "1")
+	harness.Eventually(t, 2*time.Minute, "the first request", func() bool { return len(bodies) > 0 })
+	for _, value := range []string{"2", "3", "4"} {
+		b.MustProduce(t, "jobs", "k", value)
+	}
+	close(respond)
+	await(t, b, "all jobs have ended", func(s status) bool { return s.Acked+s.Replaced == 4 })
+	if first, second := <-bodies, <-bodies; first != "1" || second != "4" {
+		t.Errorf("the receiver got %s and %s, want 1 and 4", first, second)
+	}
 }
 
 func TestOnlyTheListedURLIsRequested(t *testing.T) {
