@@ -138,6 +138,7 @@ func benchmarkOtherQueues(b *testing.B) {
 				used[i] = append(used[i], took)
 			}
 		}
+		b.Logf("with the ordering %s, the rounds took %v, and %v in the baseline", ordering, used[0], used[1])
 		median := func(list []time.Duration) float64 {
 			slices.Sort(list)
 			return float64(list[rounds/2].Microseconds()) / jobs
