@@ -421,12 +421,13 @@ func (s *Service) skipMargin(ctx context.Context, part *importing.Partition, flo
 // margin of an earlier attempt, can be much newer. A failover must not fail for it, so the time is zero if
 // it is unknown, and schedules may then repeat a tick.
 func (s *Service) lastRecordTime(ctx context.Context, part *importing.Partition, recordsEnd topology.Offset) time.Time {
-	if recordsEnd < part.Committed() {
-		last, isRetained, _ := s.lastBatch(ctx, &part.Topic, part.Index, recordsEnd)
-		if isRetained {
-			return time.UnixMilli(last.Header.AppendTime()).UTC()
-		}
+	if recordsEnd == part.Committed() {
+		appended, _ := part.LastAppend()
+		return appended
 	}
-	appended, _ := part.LastAppend()
-	return appended
+	last, isRetained, _ := s.lastBatch(ctx, &part.Topic, part.Index, recordsEnd)
+	if !isRetained {
+		return time.Time{}
+	}
+	return time.UnixMilli(last.Header.AppendTime()).UTC()
 }
