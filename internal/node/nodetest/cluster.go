@@ -167,6 +167,9 @@ func (c *Cluster) Start(i int, flags ...string) {
 	c.brokers = append(c.brokers, b)
 }
 
+// SetFlags replaces the cluster's flags, for the brokers that start from now on.
+func (c *Cluster) SetFlags(flags ...string) { c.flags = flags }
+
 // Stop shuts a broker down as SIGTERM does, and waits for it.
 func (c *Cluster) Stop(i int) {
 	if b := c.Broker(i); b != nil {

@@ -54,6 +54,7 @@ var changes = []action{
 	{failOver, 1, killBroker},
 	{replaceDisk, 1, replaceBrokersDisk},
 	{scale, 1, scaleCluster},
+	{shortenSettings, 1, shortenRetention},
 	{setSameValues, 1, func(*generator) step { return does((*twin).setSameValues, setSameValues) }},
 	{busyNeighbor, 1, func(*generator) step { return does((*twin).runNeighbor, busyNeighbor) }},
 	{otherEntrance, 1, func(g *generator) step {
@@ -75,7 +76,7 @@ var changes = []action{
 // changesBrokers returns a step that starts from a healthy cluster, and ends when all ranges have leaders.
 func changesBrokers(do func(w *twin, broker int), broker int, text string) step {
 	return does(func(w *twin) {
-		w.startStoppedBrokers()
+		w.heal()
 		w.cluster.AwaitSettled()
 		do(w, broker%w.cluster.Size())
 		w.reconnect()
@@ -93,7 +94,9 @@ func (w *twin) reconnect() {
 	}
 }
 
-func (w *twin) startStoppedBrokers() {
+// heal ends the changes that last: it starts the stopped brokers, and lets all agree on their settings.
+func (w *twin) heal() {
+	w.endDisagreement()
 	for i := range w.cluster.Size() {
 		if !w.cluster.Broker(i).Running() {
 			w.cluster.Start(i)
@@ -113,15 +116,17 @@ func restartBroker(g *generator) step {
 }
 
 func restartAllBrokers(*generator) step {
-	return changesBrokers(func(w *twin, _ int) {
-		for i := range w.cluster.Size() {
-			w.cluster.Kill(i)
-		}
-		for i := range w.cluster.Size() {
-			w.cluster.Start(i)
-		}
-		w.cluster.AwaitSettled()
-	}, 0, "kill and start all brokers")
+	return changesBrokers(func(w *twin, _ int) { w.restartAll() }, 0, "kill and start all brokers")
+}
+
+func (w *twin) restartAll() {
+	for i := range w.cluster.Size() {
+		w.cluster.Kill(i)
+	}
+	for i := range w.cluster.Size() {
+		w.cluster.Start(i)
+	}
+	w.cluster.AwaitSettled()
 }
 
 // killBroker leaves the broker down until the next change or quiet point, unless it is the only one.
@@ -179,22 +184,41 @@ func (w *twin) noteGroupsBehind() {
 
 // Moves to another cluster
 
-var (
-	restoreChange = moveChange(restoreBackup, (*twin).restore)
-	standbyChange = moveChange(useStandby, (*twin).failOverToStandby)
-)
+// target describes the cluster to which a program moves.
+type target struct {
+	brokers   int
+	retention targetRetention
+}
 
-func moveChange(name string, move func(w *twin, brokers int)) action {
-	return action{name, 1, func(g *generator) step {
-		size := pick(g, 1, 1, 3)
-		g.brokersNow = size
-		return changesBrokers(func(w *twin, _ int) { move(w, size) }, 0, fmt.Sprintf("%s with %d brokers", name, size))
+func (g *generator) target() target {
+	t := target{pick(g, 1, 1, 3), sameAge}
+	if g.keepsLong {
+		t.retention = pick(g, sameAge, missingAge, shorterAge)
+	}
+	g.brokersNow = t.brokers
+	return t
+}
+
+func (t target) String() string { return fmt.Sprintf("%d brokers and %s", t.brokers, t.retention) }
+
+func restoreInto(t target) action {
+	return action{restoreBackup, 1, func(*generator) step {
+		return changesBrokers(func(w *twin, _ int) { w.restore(t) }, 0, fmt.Sprint(restoreBackup, " with ", t))
 	}}
 }
 
-func (w *twin) restore(brokers int) {
+// failOverTo returns the move to a standby, whose link has the given keys beside those that it must have.
+func failOverTo(t target, optionalKeys string) action {
+	return action{useStandby, 1, func(*generator) step {
+		text := fmt.Sprintf("%s with %v, and a link with the optional keys {%s}", useStandby, t, optionalKeys)
+		return changesBrokers(func(w *twin, _ int) { w.failOverToStandby(t, optionalKeys) }, 0, text)
+	}}
+}
+
+func (w *twin) restore(t target) {
 	w.change("POST /v1/backups", "", w.asOperator()...)
-	w.moveTo(nodetest.StartCluster(w.t, brokers, w.flags(w.t)...))
+	w.moveTo(nodetest.StartCluster(w.t, t.brokers, w.targetFlags(t.retention)...))
+	w.history[shorterTarget] = t.retention != sameAge
 	config := apiclient.Config{Brokers: w.cluster.URL(0), Transport: w.cluster.HTTP.Transport}
 	if w.hasAuth {
 		config.Credentials = apiclient.Credentials{User: "admin", Password: password}
@@ -202,24 +226,26 @@ func (w *twin) restore(brokers int) {
 	client, err := apiclient.New(config)
 	w.must(err)
 	defer client.Close()
-	target, err := restore.Inspect(w.t.Context(), client)
+	inspected, err := restore.Inspect(w.t.Context(), client)
 	w.must(err)
-	plan, err := restore.NewPlan(w.t.Context(), w.store, restore.Request{}, target)
+	plan, err := restore.NewPlan(w.t.Context(), w.store, restore.Request{}, inspected)
 	w.must(err)
 	run := restore.Run{Plan: plan, Store: w.store, Client: client, Patience: time.Minute, Warn: func(text string) { w.t.Log(text) }}
 	w.must(run.Do(w.t.Context()))
+	awaitRetention()
 }
 
 // margin is the number of offsets that a failover to the standby skips.
 const margin = 1
 
-func (w *twin) failOverToStandby(brokers int) {
-	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: ['*'], groups: ['*'], schema-registry: false, jobs: true}]"
-	links := "--links-file=" + writeFile(w.t, fmt.Sprintf(link, w.cluster.Host(0), w.cluster.URL(0)))
-	standby := nodetest.StartStandby(w.t, w.cluster, brokers, append(w.flags(w.t), links)...)
+func (w *twin) failOverToStandby(t target, optionalKeys string) {
+	const link = "links: [{name: main, servers: '%s:9092', http-servers: %q, topics: ['*'], jobs: true, %s}]"
+	links := "--links-file=" + writeFile(w.t, fmt.Sprintf(link, w.cluster.Host(0), w.cluster.URL(0), optionalKeys))
+	standby := nodetest.StartStandby(w.t, w.cluster, t.brokers, append(w.targetFlags(t.retention), links)...)
 	time.Sleep(15 * time.Second) // the link copies records at once, and offsets and jobs every five seconds
 	w.moveTo(standby)
 	w.change("POST /v1/links/main/failover", fmt.Sprintf(`{"margin":%d}`, margin))
+	awaitRetention()
 }
 
 func (w *twin) moveTo(next *nodetest.Cluster) {

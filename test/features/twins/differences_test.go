@@ -69,7 +69,7 @@ var allowed = []struct {
 		"*.import.*", "*.importEnds", "*.created", "*.updated", "*.modified", "SQS attributes *Timestamp", "metric skein_topic_tombstones",
 	)},
 	{"is not copied, as the manual says", moves, anyOf("GET /v1/transactions*", "GET /v1/topics* *.creator", "*.protocolType", "Kafka group*")},
-	{"counts a group's retries, which a link does not copy", []string{useStandby}, anyOf("GET /v1/groups/group-* *.retries", "metric skein_*_retries")},
+	{"keeps the retention in effect, which is compared", []string{shorterTarget}, anyOf("* /v1/topics* *.config.retentionMs")},
 	{"is written out by the link", []string{useStandby}, anyOf("GET /v1/topics* *.config.*", "*.logs.oldest", "*.logs.newest")},
 	{"depends on the batches that the link writes", []string{useStandby}, sizes},
 	{"includes the margin of one offset that a failover leaves", []string{useStandby}, anyOf(

@@ -10,6 +10,7 @@
 //	kafka_test.go        the same, over the Kafka protocol
 //	readers_test.go      the consumers and workers that those operations run
 //	changes_test.go      what only the second cluster gets
+//	settings_test.go     those of its changes that omit or shorten a setting
 //	observe_test.go      what is read at a quiet point
 //	differences_test.go  what may differ, and why
 //	allowances_test.go   what those rules must not excuse

@@ -105,6 +105,18 @@ func produceInTransaction(g *generator) step {
 	}, "end the open transaction with commit=%t, or begin one and produce to %s %v", commits, t.name, records)
 }
 
+// abortFirstTransaction comes before all other writes, so that two partitions begin with aborted records.
+var abortFirstTransaction = action{draw: func(g *generator) step {
+	t := *g.topics[0]
+	g.serial += 2
+	records := []record{{Key: kafkaKeyPrefix, Value: g.serial - 1}, {Key: kafkaKeyPrefix, Value: g.serial}}
+	return does(func(w *twin) {
+		w.beginTransaction(t, records)
+		time.Sleep(parkedPollsEnd)
+		w.endTransaction(false)
+	}, "produce to %s %v in a transaction, and abort it", t.name, records)
+}}
+
 func (w *twin) beginTransaction(t topic, records []record) {
 	w.transaction = w.newKafkaClient(kgo.TransactionalID("transaction"), kgo.TransactionTimeout(15*time.Minute))
 	w.must(w.transaction.BeginTransaction())
@@ -259,29 +271,31 @@ func (w *twin) commitEnds(topic string) {
 func consumeWithKafka(g *generator) step {
 	name := g.topics[0].name
 	h := g.handler(hang)
-	return does(func(w *twin) {
-		m, isMember := w.members[kafkaGroup].(*kafkaMember)
-		if !isMember {
-			m = newKafkaMember(name)
-			w.members[kafkaGroup] = m
+	return does(func(w *twin) { w.consumeWithKafka(name, h) }, "consume %s with Kafka and %v", name, h)
+}
+
+func (w *twin) consumeWithKafka(name string, h handler) {
+	m, isMember := w.members[kafkaGroup].(*kafkaMember)
+	if !isMember {
+		m = newKafkaMember(name)
+		w.members[kafkaGroup] = m
+	}
+	m.commitPositions(w)
+	m.join(w) // the topic may have grown
+	offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
+	w.must(err)
+	topic := w.describeWithKafka(name)
+	for _, p := range topic.Partitions.Sorted() {
+		committed, _ := offsets.Lookup(name, p.Partition)
+		records := w.fetch(topic, p.Partition, committed.At)
+		hangs := slices.IndexFunc(records, func(r *kgo.Record) bool { return h.fateOf(string(r.Value)) == hang })
+		if hangs >= 0 {
+			records = records[:hangs]
 		}
-		m.commitPositions(w)
-		m.join(w) // the topic may have grown
-		offsets, err := w.admin().FetchOffsets(w.t.Context(), kafkaGroup)
-		w.must(err)
-		topic := w.describeWithKafka(name)
-		for _, p := range topic.Partitions.Sorted() {
-			committed, _ := offsets.Lookup(name, p.Partition)
-			records := w.fetch(topic, p.Partition, committed.At)
-			hangs := slices.IndexFunc(records, func(r *kgo.Record) bool { return h.fateOf(string(r.Value)) == hang })
-			if hangs >= 0 {
-				records = records[:hangs]
-			}
-			if len(records) > 0 {
-				m.commit(w, topic, p.Partition, records[len(records)-1].Offset+1)
-			}
+		if len(records) > 0 {
+			m.commit(w, topic, p.Partition, records[len(records)-1].Offset+1)
 		}
-	}, "consume %s with Kafka and %v", name, h)
+	}
 }
 
 func stopKafkaGroup(*generator) step {

@@ -43,6 +43,28 @@ var stopClients = action{draw: func(g *generator) step {
 	}, "stop all consumers, commit the open transaction, and produce %v", last)
 }}
 
+// resumeReaders follows a failover. Each reader must get exactly what it would have got without one.
+var resumeReaders = action{draw: func(g *generator) step {
+	groups := slices.Clone(g.groups[:min(2, len(g.groups))]) // later entries repeat those
+	queues := slices.Clone(g.queues)
+	h := handler{fates: []fate{succeed}}
+	return does(func(w *twin) {
+		for _, group := range groups {
+			w.consume(group, h)
+		}
+		for _, q := range queues {
+			w.work(q, h)
+		}
+		if w.history[createSQS] {
+			w.receiveMessages(standardQueue, h)
+			w.receiveMessages(fifoQueue, h)
+		}
+		if w.hasKafkaOffsets() {
+			w.consumeWithKafka("orders", h)
+		}
+	}, "resume all consumers and workers")
+}}
+
 // Topics
 
 // The names of the operations that other steps depend on.
@@ -301,9 +323,6 @@ func startGroup(g *generator) step {
 func consume(g *generator) step {
 	group := g.group()
 	h := pick(g, g.handler(retrySoon, retryLater, die), g.handler(hang))
-	if g.move == useStandby { // a link does not copy a group's retries
-		h = pick(g, g.handler(die), g.handler(hang))
-	}
 	return does(func(w *twin) { w.consume(group, h) }, "consume as %s with %v", group.name, h)
 }
 
@@ -465,7 +484,7 @@ func dropOrRepeatJobs(g *generator) step {
 // SQS
 
 var sqsFeature = feature{
-	declarations: []action{{"create SQS queues", 1, createSQSQueues}},
+	declarations: []action{{createSQS, 1, createSQSQueues}},
 	operations: []action{
 		{"send messages", 2, sendMessages},
 		{"receive messages", 2, receiveMessages},
@@ -477,6 +496,8 @@ const (
 	standardQueue = "standard"
 	fifoQueue     = "ordered.fifo"
 )
+
+const createSQS = "create SQS queues"
 
 func createSQSQueues(*generator) step {
 	return does(func(w *twin) {

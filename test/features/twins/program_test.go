@@ -106,6 +106,7 @@ func generate(seed uint64) program {
 	g.brokers = pick(g, 1, 3, 3)
 	g.brokersNow = g.brokers
 	g.lagRefresh = pick(g, time.Second, time.Second, time.Second, 5*time.Second)
+	g.keepsLong = g.oneIn(2)
 
 	g.move = pick(g, "", "", "", "", restoreBackup, useStandby)
 
@@ -124,7 +125,17 @@ func generate(seed uint64) program {
 			g.add(declaration, isDeclaration)
 		}
 	}
+	rarity := 8
+	if g.move != "" { // a copy has no aborted records, so its log then begins with a hole
+		rarity = 2
+	}
+	if g.oneIn(rarity) {
+		g.add(abortFirstTransaction, isOperation)
+	}
 	disturbances := g.someOf(changes)
+	if g.keepsLong {
+		disturbances = append(disturbances, omission, omission)
+	}
 	for round := range 2 {
 		for range 15 + g.IntN(20) {
 			g.add(pick(g, operations...), isOperation)
@@ -134,20 +145,35 @@ func generate(seed uint64) program {
 		}
 		g.add(quietPoint, isQuietPoint)
 		if round == 0 && g.move == restoreBackup {
-			g.add(stopClients, isOperation)
-			g.add(restoreChange, isChange)
-			g.restores++
-			g.repeatable = nil
+			g.addRestore()
 		}
 	}
 	if g.move == useStandby { // last, because it leaves a gap in the offsets
-		g.add(stopClients, isOperation)
-		g.add(standbyChange, isChange)
-	} else {
-		g.add(pick(g, disturbances...), isChange)
+		g.addFailover(g.target(), pick(g, "", "", "groups: ['*'], schema-registry: false"))
+		return g.program
 	}
+	g.add(pick(g, disturbances...), isChange)
 	g.add(quietPoint, isQuietPoint)
 	return g.program
+}
+
+func (g *generator) addRestore() {
+	target := g.target()
+	g.add(stopClients, isOperation)
+	g.add(restoreInto(target), isChange)
+	g.restores++
+	g.repeatable = nil
+	if target.retention != sameAge {
+		g.add(quietPoint, isQuietPoint)
+		g.add(repeatSettings, isChange)
+	}
+}
+
+func (g *generator) addFailover(t target, optionalKeys string) {
+	g.add(stopClients, isOperation)
+	g.add(failOverTo(t, optionalKeys), isChange)
+	g.add(quietPoint, isQuietPoint)
+	g.add(resumeReaders, isOperation)
 }
 
 var quietPoint = action{draw: func(*generator) step { return step{text: "quiet point"} }}

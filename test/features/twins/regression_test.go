@@ -31,6 +31,10 @@ func (s script) then(name string, r role, next step) {
 
 func (s script) check(t *testing.T) {
 	s.add(quietPoint, isQuietPoint)
+	s.run(t)
+}
+
+func (s script) run(t *testing.T) {
 	if failure := run(t, s.program); failure != nil {
 		t.Errorf("%v\n%v", s.program, failure)
 	}
@@ -94,7 +98,7 @@ func TestQueueTakesNoMarginForAJob(t *testing.T) {
 	s.then("", isOperation, s.writeTo("orders/messages?", []record{{Key: "k1", Value: 1}, {Key: "k2", Value: 2}}))
 	s.then("", isOperation, calls(`PATCH /v1/topics/orders {"partitions":4}`)) // later offsets wait for those jobs
 	s.add(stopClients, isOperation)
-	s.add(standbyChange, isChange)
+	s.add(failOverTo(target{1, sameAge}, ""), isChange)
 	s.check(t)
 }
 
@@ -127,7 +131,7 @@ func TestStandbyHasABacklogBehindAbortedRecords(t *testing.T) {
 		w.endTransaction(false)
 	}, "abort a transaction"))
 	s.add(stopClients, isOperation)
-	s.add(standbyChange, isChange)
+	s.add(failOverTo(target{1, sameAge}, ""), isChange)
 	s.check(t)
 }
 
@@ -183,4 +187,53 @@ func TestFollowerMissesOnlyDeletedRecords(t *testing.T) {
 	s.add(quietPoint, isQuietPoint)
 	s.then(compactOnce, isOperation, compact(s.generator))
 	s.check(t)
+}
+
+func TestOnlyAnAgreedValueShortensRetention(t *testing.T) {
+	integration.Simulation(t)
+	for name, addChanges := range map[string]func(script){
+		"omitted at restarts": func(s script) {
+			s.then(omitSettings, isChange, omitRetention(s.generator))
+			s.then(restartAll, isChange, restartAllBrokers(s.generator))
+			s.then(scale, isChange, scaleTo(4))
+		},
+		"shorter on one broker": func(s script) { s.then(shortenSettings, isChange, shortenRetention(s.generator)) },
+		"omitted at a restore's target": func(s script) {
+			s.add(stopClients, isOperation)
+			s.add(restoreInto(target{1, missingAge}), isChange)
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newScript(3)
+			s.lagRefresh = time.Second
+			s.keepsLong = true
+			s.then("", isOperation, s.writeTo("orders/messages?", []record{{Key: "k1", Value: 1}, {Key: "k2", Value: 2}, {Key: "k3", Value: 3}, {Key: "k4", Value: 4}}))
+			addChanges(s)
+			s.check(t)
+		})
+	}
+}
+
+func TestShortestLinkKeepsOffsetsAndNackedRecords(t *testing.T) {
+	integration.Simulation(t)
+	s := newScript(1)
+	s.lagRefresh = time.Second
+	group := reader{"group-0", s.topic(), true}
+	s.groups = []reader{group}
+	write := s.writeTo("orders/messages?partition=2", []record{{Value: 1}, {Value: 2}, {Value: 3}})
+	s.then("", isOperation, write)
+	s.then("", isOperation, does(func(w *twin) { w.consume(group, handler{fates: []fate{retrySoon}}) }, "consume, and nack"))
+	s.then("", isOperation, write)
+	s.addFailover(target{1, sameAge}, "")
+	s.run(t)
+}
+
+func TestMirrorKeepsItsStartBeforeAnAbortedTransaction(t *testing.T) {
+	integration.Simulation(t)
+	s := newScript(1)
+	s.lagRefresh = time.Second
+	s.add(abortFirstTransaction, isOperation)
+	s.then("", isOperation, does(func(w *twin) { w.consumeWithKafka("orders", handler{fates: []fate{hang}}) }, "join with Kafka"))
+	s.addFailover(target{1, sameAge}, "groups: ['*']")
+	s.run(t)
 }

@@ -32,6 +32,7 @@ const password = "correct horse battery"
 type settings struct {
 	lagRefresh time.Duration
 	hasAuth    bool
+	keepsLong  bool // they start with longRetention
 }
 
 func (s settings) flags(t *testing.T) []string {
@@ -45,6 +46,9 @@ func (s settings) flags(t *testing.T) []string {
 	}
 	if s.hasAuth { // anonymous requests may still do everything but manage accounts
 		flags = append(flags, "--auth=optional", "--admin-password-file="+writeFile(t, password))
+	}
+	if s.keepsLong {
+		flags = append(flags, longRetention...)
 	}
 	return flags
 }
@@ -77,6 +81,8 @@ type twin struct {
 	cluster *nodetest.Cluster
 	store   objectstore.Store // of its backups, or nil
 	history map[string]bool   // the names of its steps so far
+
+	dissenter *nodetest.Broker // the one that has shortRetention, or nil
 
 	facts          facts     // of the current step
 	finished       time.Time // when the last step ended

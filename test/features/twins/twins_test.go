@@ -114,9 +114,9 @@ func (p *pair) perform(s step) *mismatch {
 	case isQuietPoint:
 		return p.quietPoint()
 	case isOperation:
-		p.plain.history[s.name] = true
 		p.changed.growTopics()
 	}
+	p.plain.history[s.name] = true
 	p.idleUntil(p.timersEnd())
 	p.awaitCompaction(s.name)
 	failure := p.compare(s.do)
@@ -156,7 +156,7 @@ func (p *pair) disturb(change func(*twin)) {
 func (p *pair) quietPoint() *mismatch {
 	p.changed.growTopics()
 	p.awaitCompaction("")
-	p.disturb((*twin).startStoppedBrokers)
+	p.disturb((*twin).heal)
 	if p.lastChange.After(p.atRest()) {
 		p.idleUntil(p.lastChange.Add(alertGap))
 		if failure := p.compare((*twin).observeAlerts); failure != nil {
