@@ -415,7 +415,7 @@ func (g *generator) putQueue(q reader) step {
 	settings["from"] = pick(g, "earliest", "earliest", "latest")
 	settings["maxDeliveries"] = pick(g, 2, 5)
 	if q.isOrdered {
-		settings["ordering"] = "key"
+		settings["ordering"] = g.ordering
 	}
 	if g.oneIn(5) {
 		settings["filter"] = []string{"type=a"}

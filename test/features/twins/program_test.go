@@ -78,6 +78,8 @@ type generator struct {
 	queues []reader
 	serial int // of the last record
 
+	ordering string // of the queues that keep the order of a key
+
 	move       string // restoreBackup, useStandby or empty
 	brokersNow int    // the size of the changed twin
 	restores   int    // a backup has no idempotency keys or deduplication ids
@@ -107,6 +109,7 @@ func generate(seed uint64) program {
 	g.brokersNow = g.brokers
 	g.lagRefresh = pick(g, time.Second, time.Second, time.Second, 5*time.Second)
 	g.keepsLong = g.oneIn(2)
+	g.ordering = pick(g, "key", "latest")
 
 	g.move = pick(g, "", "", "", "", restoreBackup, useStandby)
 
