@@ -24,7 +24,7 @@ var (
 )
 
 // fixedSeeds have every change between them, and most operations.
-var fixedSeeds = []uint64{12, 13, 24, 29, 82, 117}
+var fixedSeeds = []uint64{80, 98, 141, 152, 172, 193}
 
 func TestTwinsAgree(t *testing.T) {
 	integration.Simulation(t)
