@@ -3,6 +3,7 @@ package queues
 import (
 	"context"
 	"maps"
+	"math"
 	"slices"
 	"sort"
 	"sync/atomic"
@@ -130,6 +131,9 @@ func (ld *Leader) deadHistory(pt *partition, t *topology.Topic) time.Duration {
 	policy, _ := ld.cfg.Topics.Policy(t.ID)
 	if ld.cfg.IsFull(pt.token) || ld.cfg.IsShort(pt.token) || ld.exceedsBytes(pt.log, 0, policy.RetentionBytes) {
 		return 0
+	}
+	if policy.RetentionAge <= 0 { // no record expires by age, as for a while after a restore
+		return math.MaxInt64
 	}
 	return policy.RetentionAge
 }

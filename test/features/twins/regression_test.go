@@ -237,3 +237,15 @@ func TestMirrorKeepsItsStartBeforeAnAbortedTransaction(t *testing.T) {
 	s.addFailover(target{1, sameAge}, "groups: ['*']")
 	s.run(t)
 }
+
+func TestRestoreKeepsTheBytesOfDeadJobs(t *testing.T) {
+	integration.Simulation(t)
+	s := newScript(1)
+	s.lagRefresh = time.Second
+	queue := reader{"queue-0", s.topic(), false}
+	s.then("", isOperation, calls(`PUT /v1/queues/queue-0 {"topics":["orders"],"from":"earliest"}`))
+	s.then("", isOperation, s.writeTo("orders/messages?partition=2", []record{{Value: 1}}))
+	s.then("", isOperation, does(func(w *twin) { w.work(queue, handler{fates: []fate{die}}) }, "work, and fail"))
+	s.addRestore()
+	s.check(t)
+}
