@@ -59,6 +59,9 @@ func replacedBacklog(q *queue) {
 	if status.Replaced != 2*perKey-2 || status.Backlog != 2 || status.Lost != 0 {
 		q.Errorf("the counts are %+v", status.QueueCounts)
 	}
+	if got := q.c.Broker(0).Metric(q.expand(`skein_queue_replaced_total{queue="$Q"}`)); got != float64(status.Replaced) {
+		q.Errorf("the metric counts %v replaced jobs, want %d", got, status.Replaced)
+	}
 }
 
 func canceledSuccessor(q *queue) {

@@ -359,7 +359,7 @@ var faults = []fault{
 	{"Q17", "internal/queues/ledger/latest.go", "return e.isIdle() && !isSpared", "return e.State != dead && !isSpared", "TestLatestJobModel"},
 	{"Q17", "internal/queues/ledger/latest.go", "isSpared := e.kind() == fresh &&", "isSpared := false &&", "TestLatestJobModel"},
 	{"Q17", "internal/queues/ledger/latest.go", "isLater := e != nil &&", "isLater := false &&", "TestLatestJobModel"},
-	{"Q17", "internal/queues/ledger/transitions.go", "if e.offset < q.storedNext {", "if false {", "TestLatestJobModel"},
+	{"Q17", "internal/queues/ledger/transitions.go", "if e.offset < q.storedNext {", "if false {", "TestLatestJobModelWithCrashes"},
 	{"Q17", "internal/queues/ledger/batches.go", "q.setBlocked(e, isBehind ||", "q.setBlocked(e, isBehind && !q.RunsLatest() ||", "TestLatestJobModel"},
 	{"Q17", "internal/queues/ledger/capacity.go", "return c.jobs.RunsLatest() &&", "return false &&", "TestLatestJobModel"},
 	{"Q17", "internal/queues/ledger/transitions.go", "next.rank = e.rank", "next.rank = next.offset", "TestQ17BusyKeyTakesItsTurnsAndNoMore"},
