@@ -22,7 +22,11 @@ const stateAborted topology.QueueState = "aborted"
 // A key has at most one lease, its last job runs, and no job runs after a later one (Q17).
 func TestLatestJobModel(t *testing.T) {
 	integration.Simulation(t)
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	list := []int{103279} // after a seek, the order of overdue jobs depended on which were parked
+	for i := range *seeds {
+		list = append(list, *firstSeed+i)
+	}
+	for _, seed := range list {
 		config := referenceConfig{
 			mode:   "latest",
 			memory: []string{"ample", "low", "full"}[seed%3],

@@ -160,7 +160,7 @@ func (q *Queue) markDueTimes(from topology.Offset) {
 	for _, it := range returned {
 		due := q.m.now
 		if it.State == waiting {
-			due = it.Due
+			due = max(due, it.Due) // a parked job stays waiting after it has fallen due
 		}
 		q.outcomes.marks.put(mark{from: it.offset, to: it.offset + 1, kind: markRescheduled, due: due})
 	}
