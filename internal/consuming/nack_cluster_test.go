@@ -233,7 +233,8 @@ func TestItemsOfRetries(t *testing.T) {
 func TestRetriesInStreams(t *testing.T) {
 	integration.Test(t)
 	t.Parallel()
-	r := newTestCluster(t)
+	// Without a grace, the first stream's leave races with the second stream.
+	r := newTestCluster(t, func(c *testConfig) { c.RejoinGrace = 3 * time.Second })
 	topic := r.topics.Create("orders", 3)
 	addrs := r.listen3()
 	defer r.run()()
