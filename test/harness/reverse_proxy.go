@@ -119,9 +119,9 @@ func StartHAProxy(t testing.TB, config string, sockets ...*os.File) *Process {
 // startProxy runs a program with the path of its configuration as the last argument.
 func startProxy(t testing.TB, config string, sockets []*os.File, program string, args ...string) *Process {
 	t.Helper()
-	binary, err := exec.LookPath(filepath.Join("/usr/sbin", program)) // only root has that in its PATH
+	binary, err := exec.LookPath(program)
 	if err != nil {
-		binary = program
+		binary = filepath.Join("/usr/sbin", program) // only root has that in its PATH
 		Need(t, binary)
 	}
 	dir := t.TempDir()

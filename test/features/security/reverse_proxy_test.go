@@ -38,7 +38,15 @@ func TestReverseProxies(t *testing.T) {
 	maps.Copy(env, issuer.settings)
 	c := harness.StartCluster(t, harness.ClusterOptions{Security: p.security, Env: env})
 	p.brokers = c.Live()
-	p.anonymous = newLogin(t, p.security.ClientTLS(t, ""), false)
+	for _, version := range []int{1, 2} {
+		t.Run(fmt.Sprint("HTTP", version), func(t *testing.T) { p.testHTTPProxies(t, c, issuer, version) })
+	}
+	t.Run("Kafka by server name", func(t *testing.T) { p.testKafkaByServerName(t, c) })
+}
+
+// testHTTPProxies uses each proxy with one major version of HTTP.
+func (p *probe) testHTTPProxies(t *testing.T, c *harness.Cluster, issuer *provider, version int) {
+	p.anonymous = newLogin(t, p.security.ClientTLS(t, ""), version == 2)
 	p.anonymous.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	p.admin = p.anonymous.with(p.basic("admin", p.security.AdminPassword))
 
@@ -46,18 +54,19 @@ func TestReverseProxies(t *testing.T) {
 		// Each test has a proxy of its own, because nginx remembers failures.
 		run := func(name string, test func(proxied, *testing.T)) {
 			t.Run(program+"/"+name, func(t *testing.T) {
-				through := proxied{p, strings.TrimPrefix(c.StartReverseProxy(t, program), "https://"), program + "-" + name}
+				through := proxied{p, strings.TrimPrefix(c.StartReverseProxy(t, program), "https://"), fmt.Sprint(program, version, "-", name)}
 				p.brokers[0].CreateTopic(t, through.topic, 1, "")
 				test(through, t)
 			})
 		}
-		run("long-requests", proxied.testLongRequests)
+		if version == 1 { // with HTTP/2, Go's client keeps repeating a request that is too long for HAProxy
+			run("long-requests", proxied.testLongRequests)
+		}
 		run("large-bodies", proxied.testLargeBodies)
 		run("sign-in", func(p proxied, t *testing.T) { p.testLongestSignIn(t, issuer) })
-		run("stream", proxied.testStream)
+		run("stream", func(p proxied, t *testing.T) { p.testStream(t, version) })
 		run("sqs", proxied.testSignedRequests)
 	}
-	t.Run("Kafka by server name", func(t *testing.T) { p.testKafkaByServerName(t, c) })
 }
 
 func (p proxied) produceRequest() string { return "POST /v1/topic/" + p.topic + "/messages" }
@@ -136,12 +145,15 @@ func (p proxied) testLongestSignIn(t *testing.T, issuer *provider) {
 }
 
 // testStream receives a record that is too small to fill a buffer.
-func (p proxied) testStream(t *testing.T) {
+func (p proxied) testStream(t *testing.T, version int) {
 	resp, err := p.admin.open(p.addr, "GET /v1/topic/"+p.topic+"/stream?from=earliest", "")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer resp.Body.Close()
+	if resp.ProtoMajor != version {
+		t.Errorf("the proxy responds with %s, want HTTP/%d", resp.Proto, version)
+	}
 	p.expect(t, http.StatusOK, p.admin, p.addr, p.produceRequest(), `"live"`)
 	lines := bufio.NewScanner(resp.Body)
 	for lines.Scan() {
