@@ -18,7 +18,6 @@ var (
 	programBlock = regexp.MustCompile("```(python|js)\n")
 	brokerURL    = regexp.MustCompile(`https?://127\.0\.0\.1:9250`)
 	endlessCall  = regexp.MustCompile(`client\.(work|consume)\(`)
-	tokenSecret  = regexp.MustCompile(`"secret":"([^"]+)"`)
 )
 
 // testGuides runs the marked blocks of the guides to jobs and streams. Each page gets its own
@@ -27,6 +26,7 @@ var (
 //	<!-- prelude -->        the lines with which each later block starts
 //	<!-- prints: A | B -->  a program that must print A and then B
 //	<!-- save: FILE -->     a whole Python program, which runs until the end of the page
+//	<!-- browser -->        a part of a web application, which test/interop/pages runs
 //
 // Other blocks may have the marks run, poll and output of tutorialStep, or:
 //
@@ -48,7 +48,6 @@ type guideReader struct {
 	workDir string // has the broker's executable, and the files that the guide creates
 	address string
 	login   []string // environment variables
-	printed string   // by the last commands
 }
 
 func (p *project) newGuideReader(t *testing.T, b *harness.Broker) *guideReader {
@@ -89,14 +88,16 @@ func (p *project) followGuide(t *testing.T, path string) {
 		case "output":
 			saved.awaitOutput(text)
 		case "run":
-			r.printed = p.run(t, r.shell(text)...)
-			if !strings.Contains(r.printed, argument) {
-				t.Fatalf("%sdid not print %q:\n%s", text, argument, r.printed)
+			printed := p.run(t, r.shell(text)...)
+			if !strings.Contains(printed, argument) {
+				t.Fatalf("%sdid not print %q:\n%s", text, argument, printed)
 			}
 		case "poll":
 			harness.Eventually(t, timeout, text+"prints "+argument, func() bool {
 				return strings.Contains(p.run(t, r.shell(text)...), argument)
 			})
+		case "browser":
+			marked += len(programBlock.FindAllString(step[0], -1))
 		case "secure":
 			r.startSecuredBroker(t)
 		case "tested":
@@ -127,13 +128,9 @@ func (r *guideReader) shell(commands string) []string {
 	return slices.Concat(r.login, []string{path, "SKEIN_BROKER=" + r.address, "sh", "-ec", `cd "$0"; ` + commands, r.workDir, "shell"})
 }
 
-// runScript runs a web page's script in Node until it has printed want. The page's backend serves
-// the token that the last commands printed.
+// runScript runs a web page's script in Node until it has printed want.
 func (r *guideReader) runScript(t *testing.T, source string, want []string) {
-	if secret := tokenSecret.FindStringSubmatch(r.printed); secret != nil {
-		source = strings.ReplaceAll(source, "/feed-token", "data:,"+secret[1])
-	}
-	node := []string{"node", "--experimental-eventsource", "--input-type=module", "-e", source, "page"}
+	node := []string{"node", "--input-type=module", "-e", source, "page"}
 	script := r.start(t, slices.Concat(r.login, node)...)
 	defer script.Kill()
 	script.Await("it prints "+strings.Join(want, " and "), func() bool { return containsInOrder(script.Output(), want) })

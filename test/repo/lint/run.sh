@@ -6,7 +6,7 @@ cd "$(dirname "$0")/../../.."
 # The checks run on a copy, so that imports resolve without packages in the source tree.
 work="$(mktemp -d)"
 trap 'rm -rf "$work"' EXIT
-git ls-files -z --cached --others --exclude-standard clients examples test/perf/bench test/interop/ecosystem test/interop/kafkaclients test/interop/libraries test/faults/nemesis test/features/schemas test/interop/sqsclients test/features/webhooks |
+git ls-files -z --cached --others --exclude-standard clients examples test/perf/bench test/interop/ecosystem test/interop/kafkaclients test/interop/libraries test/interop/pages test/faults/nemesis test/features/schemas test/interop/sqsclients test/features/webhooks |
   xargs -0 cp --parents -t "$work"
 cp test/repo/lint/* "$work"
 
@@ -18,7 +18,7 @@ cp test/repo/lint/* "$work"
   PYTHONPATH=.python python3 -m mypy --config-file clients/python/pyproject.toml clients/python/{src,tests}
   PYTHONPATH=.python python3 -m mypy --exclude generated examples test
 
-  for dir in . examples/javascript test/interop/ecosystem/testdata test/interop/sqsclients/testdata/consumer; do
+  for dir in . examples/javascript test/interop/ecosystem/testdata test/interop/pages/testdata test/interop/sqsclients/testdata/consumer; do
     npm install --prefix "$dir" --loglevel=error --ignore-scripts --no-audit --no-fund
   done
   npm run --prefix clients/typescript build
