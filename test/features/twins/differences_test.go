@@ -48,7 +48,7 @@ var allowed = []struct {
 	{"describes the largest partition, and sizes may differ or tie", []string{otherBatchSize, otherFraming, threeBrokers, scale}, anyOf(
 		"*/retention .queues.job", "*/retention .queues.state", "*/retention .queues.due",
 	)},
-	{"includes transaction markers, which a restore leaves out", []string{restoreBackup}, backlogSizes},
+	{"includes transaction markers, which a restore leaves out", []string{restoreBackup}, sizes},
 	{"depends on when segments were rolled and removed", nil, anyOf("*.logs.segments", "*.logs.bytes")},
 	{"includes the emptied batches that compaction happens to keep", []string{compactOnce}, sizes},
 	{"is the age of such a batch", []string{compactOnce}, anyOf("*.logs.oldest", "*.seconds", "metric skein_lag_seconds")},

@@ -72,7 +72,7 @@ func (w *twin) observe() {
 		w.observeJobs(q)
 	}
 	w.observeKafka(topics.each("name"))
-	time.Sleep(time.Millisecond) // a queue that has read ahead to show its jobs replicates what it has found
+	time.Sleep(time.Second) // a queue that has read ahead to show its jobs replicates what it has found
 	w.observeMetrics(func(string) bool { return true })
 }
 

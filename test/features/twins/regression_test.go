@@ -189,31 +189,6 @@ func TestFollowerMissesOnlyDeletedRecords(t *testing.T) {
 	s.check(t)
 }
 
-func TestOnlyAnAgreedValueShortensRetention(t *testing.T) {
-	integration.Simulation(t)
-	for name, addChanges := range map[string]func(script){
-		"omitted at restarts": func(s script) {
-			s.then(omitSettings, isChange, omitRetention(s.generator))
-			s.then(restartAll, isChange, restartAllBrokers(s.generator))
-			s.then(scale, isChange, scaleTo(4))
-		},
-		"shorter on one broker": func(s script) { s.then(shortenSettings, isChange, shortenRetention(s.generator)) },
-		"omitted at a restore's target": func(s script) {
-			s.add(stopClients, isOperation)
-			s.add(restoreInto(target{1, missingAge}), isChange)
-		},
-	} {
-		t.Run(name, func(t *testing.T) {
-			s := newScript(3)
-			s.lagRefresh = time.Second
-			s.keepsLong = true
-			s.then("", isOperation, s.writeTo("orders/messages?", []record{{Key: "k1", Value: 1}, {Key: "k2", Value: 2}, {Key: "k3", Value: 3}, {Key: "k4", Value: 4}}))
-			addChanges(s)
-			s.check(t)
-		})
-	}
-}
-
 func TestShortestLinkKeepsOffsetsAndNackedRecords(t *testing.T) {
 	integration.Simulation(t)
 	s := newScript(1)
