@@ -30,6 +30,10 @@ func TestFixtures(t *testing.T) {
 				return
 			}
 			dir := extractFixture(t, path)
+			if version >= 9 {
+				checkStoredRetention(t, dir) // first, because the other starts store the setting again
+				checkSurvivor(t)
+			}
 			if version >= 2 {
 				withAuth(t, dir, checkAccounts)
 			}
@@ -76,6 +80,12 @@ func TestFixtures(t *testing.T) {
 			} else {
 				fixtureGrowth.write(t, b) // a feature that the directory's level lacked
 				fixtureGrowth.check(t, b)
+			}
+			if version >= 9 {
+				checkFormat9(t, b)
+			} else {
+				b.CreateTopic(t, string(fixtureLatest), 1, "")
+				fixtureLatest.declare(t, b, 409)
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)
@@ -149,6 +159,10 @@ func writeFixture(t *testing.T, path string, version int) {
 	if version >= 8 {
 		writeFormat8(t, b.Dir)
 	}
+	if version >= 9 {
+		withBroker(t, b.Dir, writeFormat9)
+		writeSurvivor(t)
+	}
 	if version >= 4 {
 		withKafka(t, b.Dir, writeCodecs)
 		withKafka(t, b.Dir, writeTransactions)
@@ -157,12 +171,16 @@ func writeFixture(t *testing.T, path string, version int) {
 		withArchive(t, b.Dir, writeTiered)
 		withArchive(t, b.Dir, writeLocalWindow)
 	}
+	zipFixture(t, path, b.Dir)
+}
+
+func zipFixture(t *testing.T, path, dir string) {
 	f, err := os.Create(path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w := zip.NewWriter(f)
-	if err := errors.Join(w.AddFS(os.DirFS(b.Dir)), w.Close(), f.Close()); err != nil {
+	if err := errors.Join(w.AddFS(os.DirFS(dir)), w.Close(), f.Close()); err != nil {
 		t.Fatal(err)
 	}
 }

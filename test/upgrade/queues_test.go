@@ -79,7 +79,7 @@ func writeJobOperations(t *testing.T, b *harness.Broker) {
 		b.MustJSON(t, &jobs, "POST", port, queue+"/receive?topic=prints&wait=20s", "")
 		b.Must(t, 204, "POST", port, queue+settle+"receipt="+jobs[0].Receipt, "")
 	}
-	for _, action := range []string{"prints:0:2/cancel", "prints:0:3/retry?deliverAt=2200-01-01T00:00:00Z"} {
+	for _, action := range []string{"prints:0:2/cancel", "prints:0:3/retry?delay=87600h"} {
 		b.Must(t, 200, "POST", port, "/v1/topic/prints/messages?partitionKey=a", `"page"`)
 		b.Must(t, 200, "POST", port, queue+"/jobs/"+action, "")
 	}

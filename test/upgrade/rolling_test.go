@@ -69,10 +69,12 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 	c.wantLevel(old.format)
 	c.roll(current, 0)
 
+	checkLevel9IsGated(t, c.Broker(0))
 	for range 2 { // it can be repeated
 		run(t, "", current.binary, append([]string{"cluster", "upgrade"}, c.flags...)...)
 	}
 	c.wantLevel(int(topology.LatestLevel))
+	c.workloads = append(c.workloads, startLevel9Load(t, c.Cluster))
 	if old.format < current.format {
 		checkLockedOut(t, c, old)
 		c.startAs(current, 2)
