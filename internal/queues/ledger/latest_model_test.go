@@ -22,7 +22,7 @@ const stateAborted topology.QueueState = "aborted"
 // A key has at most one lease, its last job runs, and no job runs after a later one (Q17).
 func TestLatestJobModel(t *testing.T) {
 	integration.Simulation(t)
-	list := []int{103279} // after a seek, the order of overdue jobs depended on which were parked
+	list := []int{103279, 209772} // a seek meets overdue retries that are parked, and that have no entry
 	for i := range *seeds {
 		list = append(list, *firstSeed+i)
 	}

@@ -282,6 +282,7 @@ func (m *reference) seekToTime(from topology.Offset) {
 		return
 	}
 
+	before := m.q().Jobs(m.records)
 	isAccepted := m.isAccepted(m.repeat(&r))
 	for _, offset := range repeated {
 		if !m.keepsKeyOrder() && offset < r.At {
@@ -292,19 +293,20 @@ func (m *reference) seekToTime(from topology.Offset) {
 		}
 	}
 	if m.keepsKeyOrder() && isAccepted {
-		m.rejoinKeyOrder(r.From)
+		m.rejoinKeyOrder(r.From, before)
 	}
 }
 
 // rejoinKeyOrder puts the unfinished jobs from an offset on behind their predecessors, which ends their leases.
-func (m *reference) rejoinKeyOrder(from topology.Offset) {
+// before has the jobs' earlier places. One that had no entry keeps the due time of its retry.
+func (m *reference) rejoinKeyOrder(from topology.Offset, before []Job) {
 	for offset := from; int(offset) < len(m.rows); offset++ {
 		job := &m.rows[offset]
 		if job.running {
 			m.stop(offset, "")
 			job.due = m.after(0)
 		}
-		if job.returning {
+		if job.returning && before[offset].place.hasEntry() {
 			job.due = max(job.due, m.after(0))
 		}
 		job.unordered = false
