@@ -331,3 +331,13 @@ func TestOnlyEmptyLogsMayHaveOtherEnds(t *testing.T) {
 		}
 	}
 }
+
+func TestARestoreMayOnlyReduceTheBytesOfJobs(t *testing.T) {
+	const key = "GET /v1/topics/orders/retention .deadBytes"
+	for changed, want := range map[string]bool{"1518": true, "1600": false, "0": false, "": false} {
+		twins := comparison{plain: facts{key: "1552"}, changed: facts{key: changed}, history: map[string]bool{restoreBackup: true}}
+		if got := twins.mismatch() == nil; got != want {
+			t.Errorf("1552 and %q may differ: got %t, want %t", changed, got, want)
+		}
+	}
+}

@@ -48,7 +48,7 @@ var allowed = []struct {
 	{"describes the largest partition, and sizes may differ or tie", []string{otherBatchSize, otherFraming, threeBrokers, scale}, anyOf(
 		"*/retention .queues.job", "*/retention .queues.state", "*/retention .queues.due",
 	)},
-	{"includes transaction markers, which a restore leaves out", []string{restoreBackup}, sizes},
+	{"includes transaction markers, which a restore leaves out", []string{restoreBackup}, backlogSizes},
 	{"depends on when segments were rolled and removed", nil, anyOf("*.logs.segments", "*.logs.bytes")},
 	{"includes the emptied batches that compaction happens to keep", []string{compactOnce}, sizes},
 	{"is the age of such a batch", []string{compactOnce}, anyOf("*.logs.oldest", "*.seconds", "metric skein_lag_seconds")},
@@ -158,7 +158,7 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isLagOfAnAddedPartition(key, field) || c.isLossFoundAgain(key, field, a, b) || c.differsByPassedGap(key, field, a, b) {
 		return true
 	}
-	if c.differsByUnreadRecords(key, field, a, b) || c.isTimeOfAnOmittedRecord(key, a, b) {
+	if c.differsByUnreadRecords(key, field, a, b) || c.isTimeOfAnOmittedRecord(key, a, b) || c.isSizeWithoutMarkers(field, a, b) {
 		return true
 	}
 	if c.isSizeWithMarkers(key, field, a, b) || c.differsByWaits(key, field, a, b) || c.isOldEndOfAnEmptyLog(key) {
@@ -246,6 +246,14 @@ func (c comparison) isSizeWithMarkers(key, field, a, b string) bool {
 		}
 	}
 	return differsByAtMost(float64(stored), a, b)
+}
+
+// isSizeWithoutMarkers reports whether a restore has reduced a size, but not to nothing. It leaves out
+// markers and aborted records.
+func (c comparison) isSizeWithoutMarkers(field, plain, changed string) bool {
+	before, _ := strconv.ParseFloat(plain, 64)
+	after, _ := strconv.ParseFloat(changed, 64)
+	return c.history[restoreBackup] && sizes.MatchString(field) && 0 < after && after < before
 }
 
 // splitPartition splits an item such as "[orders 1]".
