@@ -23,6 +23,7 @@ func (a *API) handleStream(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case err == nil:
 	case sse.IsEventSource(r) && sse.IsTransient(err):
+		httpd.MarkError(w)
 		sse.WriteUnavailable(w, r, err)
 	default:
 		reject(w, err)

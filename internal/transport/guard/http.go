@@ -52,6 +52,7 @@ func deny(w http.ResponseWriter, r *http.Request, err error) {
 	}
 	eventSource := sse.IsEventSource(r)
 	if eventSource && sse.IsTransient(err) {
+		httpd.MarkError(w)
 		sse.WriteUnavailable(w, r, err)
 		return
 	}

@@ -6,6 +6,7 @@ import (
 	"io"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -15,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transport/httpd"
+	"golang.org/x/net/http2"
 )
 
 type socket struct{ closed bool }
@@ -158,4 +160,86 @@ func TestRequestsAndResponsesHaveAShare(t *testing.T) {
 	if held := pools.Responses.Held("b"); held != size {
 		t.Errorf("an unread response holds %d bytes, want %d", held, size)
 	}
+}
+
+func TestUnreadErrorHoldsNoPoolAndIsCutOff(t *testing.T) {
+	long := strings.Repeat("<", 50_000) // more than net/http buffers, also when it is shortened
+	for name, respond := range map[string]func(http.ResponseWriter){
+		"problem": func(w http.ResponseWriter) { httpd.Refuse(w, http.StatusBadRequest, long) },
+		"text":    func(w http.ResponseWriter) { httpd.WriteText(w, http.StatusNotFound, "", long) },
+		"marked": func(w http.ResponseWriter) {
+			httpd.MarkError(w)
+			_, _ = io.WriteString(w, long)
+		},
+	} {
+		// request returns a connection whose client grants no flow control window.
+		request := func(t *testing.T, cfg httpd.Config) *framer {
+			cfg.DrainTimeout = time.Millisecond
+			cfg.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+				if err := httpd.Admit(w, r, "a", fair.Unknown); err != nil {
+					t.Error(err)
+				}
+				respond(w)
+			})
+			f := dialFrames(t, start(t, cfg).Addr())
+			if err := f.WriteSettings(http2.Setting{ID: http2.SettingInitialWindowSize}); err != nil {
+				t.Fatal(err)
+			}
+			f.get(t, 1, "/")
+			return f
+		}
+		t.Run(name, func(t *testing.T) {
+			pools := httpd.Pools{Requests: fair.NewPool("requests", 8), Responses: fair.NewPool("responses", 1<<20)}
+			f := request(t, httpd.Config{Pools: pools, ErrorTimeout: time.Hour})
+			f.until(t, func(fr http2.Frame) bool { return fr.Header().Type == http2.FrameHeaders })
+			if requests, bytes := pools.Requests.Used(), pools.Responses.Used(); requests != 0 || bytes != 0 {
+				t.Errorf("an unread error holds %d requests and %d bytes", requests, bytes)
+			}
+			f = request(t, httpd.Config{ErrorTimeout: time.Millisecond})
+			f.until(t, func(fr http2.Frame) bool { return fr.Header().Type == http2.FrameRSTStream })
+		})
+	}
+}
+
+func TestLongDetailKeepsItsEnds(t *testing.T) {
+	w := httptest.NewRecorder()
+	httpd.Refuse(w, http.StatusBadRequest, "invalid from "+strings.Repeat("x", 50_000)+": must be a time")
+	body := w.Body.String()
+	if len(body) > 5000 || !strings.Contains(body, "invalid from") || !strings.Contains(body, "must be a time") {
+		t.Errorf("got %d bytes: %.100s", len(body), body)
+	}
+}
+
+func TestAVisitorLeavesRequestsForOthers(t *testing.T) {
+	const limit = 100
+	pools := httpd.Pools{Requests: fair.NewPool("requests", limit)}
+	admitted := make(chan error, limit)
+	s := start(t, httpd.Config{Pools: pools, DrainTimeout: time.Millisecond, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		var caller core.Caller
+		if key := r.URL.Query().Get("key"); key != "" {
+			caller.Feed = &core.FeedScope{Key: key}
+		}
+		err := httpd.Admit(w, r.WithContext(core.WithCaller(r.Context(), caller)), "User:feed", 0)
+		admitted <- err
+		if err == nil {
+			<-r.Context().Done()
+		}
+	})})
+	f := dialFrames(t, s.Addr())
+	stream := uint32(1)
+	admit := func(path string) error {
+		stream += 2
+		f.get(t, stream, path)
+		return <-admitted
+	}
+	for range limit {
+		_ = admit("/?key=ann")
+	}
+	if visitor, backend := admit("/?key=bob"), admit("/"); visitor != nil || backend != nil {
+		t.Errorf("another visitor got %v, and the backend got %v", visitor, backend)
+	}
+	if err := f.WriteRSTStream(3, http2.ErrCodeCancel); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, func() bool { return admit("/?key=ann") == nil }) // in place of the canceled request
 }

@@ -58,7 +58,7 @@ type problem struct {
 // Refuse answers with a problem: application/problem+json with type about:blank, the title of the status, and a detail
 // that says what was wrong and what is allowed. It sets Content-Length. Nothing may have been written to w before.
 func Refuse(w http.ResponseWriter, status int, detail string) {
-	body, err := json.Marshal(problem{"about:blank", http.StatusText(status), status, detail})
+	body, err := json.Marshal(problem{"about:blank", http.StatusText(status), status, shortenDetail(detail)})
 	if err != nil {
 		panic("httpd: cannot marshal a problem: " + err.Error())
 	}
@@ -73,7 +73,7 @@ func RefuseWith(w http.ResponseWriter, status int, detail string, members map[st
 	all["type"] = "about:blank"
 	all["title"] = http.StatusText(status)
 	all["status"] = status
-	all["detail"] = detail
+	all["detail"] = shortenDetail(detail)
 	body, err := json.Marshal(all)
 	if err != nil {
 		NoteError(w, err)

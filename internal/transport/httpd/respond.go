@@ -83,11 +83,14 @@ type response struct {
 
 	isStrict bool // see NotUnderstood
 
+	isError   bool
+	errorBody bytes.Buffer // see sendError
+
 	server  *Server
 	in      *http.Request
 	pools   *Pools
 	pending *PendingConn
-	isVisit bool       // see PendingConn.beginVisit
+	visit   *visit     // nil without a feed token
 	request fair.Lease // of pools.Requests
 	memory  fair.Lease // of pools.Responses
 }
@@ -97,31 +100,40 @@ func (w *response) Unwrap() http.ResponseWriter { return w.ResponseWriter }
 func (w *response) WriteHeader(status int) {
 	if w.status == 0 && status >= 200 {
 		w.status = status
+		w.isError = w.isError || status >= http.StatusBadRequest
 	}
 	w.ResponseWriter.WriteHeader(status)
 }
 
 func (w *response) Write(b []byte) (int, error) {
-	w.ok()
-	return w.ResponseWriter.Write(b)
+	return w.body().Write(b)
 }
 
 func (w *response) WriteString(s string) (int, error) {
-	w.ok()
-	return io.WriteString(w.ResponseWriter, s)
+	return io.WriteString(w.body(), s)
 }
 
 // ReadFrom keeps the way of file contents to the socket without a copy.
 func (w *response) ReadFrom(r io.Reader) (int64, error) {
-	w.ok()
-	if rf, ok := w.ResponseWriter.(io.ReaderFrom); ok {
+	body := w.body()
+	if rf, ok := body.(io.ReaderFrom); ok {
 		return rf.ReadFrom(r)
 	}
-	return io.Copy(struct{ io.Writer }{w.ResponseWriter}, r)
+	return io.Copy(struct{ io.Writer }{body}, r)
+}
+
+// body returns where the response's body goes.
+func (w *response) body() io.Writer {
+	w.ok()
+	if w.isError {
+		return &w.errorBody
+	}
+	return w.ResponseWriter
 }
 
 func (w *response) Flush() {
 	w.ok()
+	w.sendError()
 	if f, ok := w.ResponseWriter.(http.Flusher); ok {
 		f.Flush()
 	}
