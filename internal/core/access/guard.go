@@ -40,6 +40,7 @@ type Guard struct {
 	indexing sync.Mutex // lets one request rebuild the index
 
 	produced, fetched byteMeter
+	feeds             byteMeter // by the key of a feed token; see feedQuotaDivisor
 	conns             connCounter
 }
 
@@ -49,6 +50,7 @@ func New(cfg Config) *Guard {
 		cfg: cfg, audit: newAuditLog(cfg.Audit),
 		produced: byteMeter{name: "produce quota", buckets: map[string]*rate.Limiter{}},
 		fetched:  byteMeter{name: "fetch quota", buckets: map[string]*rate.Limiter{}},
+		feeds:    byteMeter{buckets: map[string]*rate.Limiter{}},
 		conns:    connCounter{pool: cfg.Connections, open: map[string]map[core.Conn]fair.Lease{}},
 	}
 }

@@ -115,6 +115,34 @@ func TestFetchQuotaPacesStreams(t *testing.T) {
 	})
 }
 
+func TestAVisitorLeavesFetchQuotaForOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTestGuard()
+		g.setQuota(core.Quota{FetchBytesPerSecond: 1000})
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		send := func(key string) error {
+			visitor := core.Caller{Principal: alice.Principal, Feed: &core.FeedScope{Key: key}}
+			sink := pacedSink{nopSink{}, ctx, g.Guard, visitor}
+			return sink.Record(make([]byte, 100))
+		}
+		for range 32 {
+			go func() {
+				for send("ann") == nil {
+				}
+			}()
+		}
+		for range 10 {
+			time.Sleep(time.Second)
+			synctest.Wait()
+			start := time.Now()
+			if err := send("bob"); err != nil || time.Since(start) != 0 {
+				t.Fatalf("another visitor's record: got %v after %v", err, time.Since(start))
+			}
+		}
+	})
+}
+
 type fakeConn struct {
 	core.Conn
 	close func()

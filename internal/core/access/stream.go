@@ -44,15 +44,45 @@ type pacedSink struct {
 	caller core.Caller
 }
 
+// feedQuotaDivisor limits the streams of one key of feed tokens to a part of their principal's fetch
+// quota. A visitor that keeps reading old records would otherwise leave none for the others.
+const feedQuotaDivisor = 4
+
 func (s *pacedSink) Record(data []byte) error {
+	if s.caller.Feed != nil {
+		if err := s.await(s.admitFeed, len(data)); err != nil {
+			return err
+		}
+	}
+	if err := s.await(s.admitPrincipal, len(data)); err != nil {
+		return err
+	}
+	return s.next.Record(data)
+}
+
+func (s *pacedSink) admitPrincipal(perSecond int64, n int) time.Duration {
+	return s.g.fetched.admit(s.caller, perSecond, n)
+}
+
+func (s *pacedSink) admitFeed(perSecond int64, n int) time.Duration {
+	if perSecond <= 0 {
+		return 0
+	}
+	feed := s.caller.Feed
+	visitor := core.Caller{Principal: s.caller.Principal + "\x00" + feed.Topic + "\x00" + feed.Key}
+	return s.g.feeds.admit(visitor, max(perSecond/feedQuotaDivisor, 1), n)
+}
+
+// await waits until admit has charged n bytes under the caller's current fetch quota.
+func (s *pacedSink) await(admit func(perSecond int64, n int) time.Duration, n int) error {
 	for {
 		gr, err := s.g.grantsOf(s.caller)
 		if err != nil {
 			return err
 		}
-		delay := s.g.fetched.admit(s.caller, gr.quota.FetchBytesPerSecond, len(data))
+		delay := admit(gr.quota.FetchBytesPerSecond, n)
 		if delay == 0 {
-			return s.next.Record(data)
+			return nil
 		}
 		if err := s.pause(delay); err != nil {
 			return err
