@@ -570,7 +570,10 @@ export class Client {
     }
   }
 
-  /** Yields the records of all partitions as they arrive. After a disconnect it resumes exactly. */
+  /**
+   * Yields the records of all partitions as they arrive. After a disconnect it resumes exactly.
+   * If the topic is deleted and created again, it warns and continues with the new topic's first record.
+   */
   stream<T = unknown>(topic: string, options: StreamOptions = {}): AsyncGenerator<SkeinRecord<T>> {
     return stream<T>(this.#cluster, topic, options);
   }

@@ -62,11 +62,12 @@ export async function* stream<T>(
   options: StreamOptions,
 ): AsyncGenerator<SkeinRecord<T>> {
   checkOptions(options, "from", "key", "headers", "signal", "decode");
-  const { from, key, headers = {}, signal, decode } = options;
+  const { key, headers = {}, signal, decode } = options;
   if (("key" in options && typeof key !== "string") || Object.values(headers).some((v) => typeof v !== "string")) {
     throw new TypeError("a filter must be a string; an unset one would select every record");
   }
   const header = Object.entries(headers).map(([name, value]) => `${name}=${value}`);
+  let { from } = options;
   let lastEventId: string | undefined;
   let silenceMs = MIN_SILENCE_MS;
   let retryMs = RECONNECT_MS;
@@ -93,9 +94,17 @@ export async function* stream<T>(
     } catch (error) {
       if (signal?.aborted) return;
       if (!(error instanceof SkeinError)) throw error;
+      const isResuming = lastEventId !== undefined;
+      if (isResuming && error.reason === "topic-changed") {
+        cluster.warn(`stream of ${topic}: the topic was replaced; continuing with its first record`);
+        lastEventId = undefined;
+        from = "earliest"; // any later start could miss what was written before this reconnect
+        continue;
+      }
+      const mayBeCreatedAgain = isResuming && error.reason === "unknown-topic";
       // A token function may have returned a token that has just expired, or its backend's error message.
       const mayGetValidToken = error.status === 401 && cluster.renewsToken;
-      if (!error.transient && !mayGetValidToken) throw error;
+      if (!error.transient && !mayGetValidToken && !mayBeCreatedAgain) throw error;
       cluster.warn(`retrying: ${error.message}`);
       await sleep(retryMs * (0.5 + Math.random() / 2), signal);
       retryMs = Math.min(2 * retryMs, MAX_RETRY_MS);

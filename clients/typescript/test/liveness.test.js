@@ -129,6 +129,34 @@ within(3000, "a stream outlasts a proxy that has no route to a broker", async ()
   assert.equal(record.value, 7);
 });
 
+within(5000, "a stream continues with the first record of a topic that was created again", async () => {
+  /** @type {(string | null)[][]} */
+  const starts = [];
+  const url = await serve((request, response) => {
+    const query = new URLSearchParams(request.url);
+    starts.push([query.get("from"), query.get("lastEventId")]);
+    if (query.has("lastEventId")) {
+      const [status, reason] = starts.length === 2 ? [404, "unknown-topic"] : [400, "topic-changed"];
+      response.writeHead(status, { "Content-Type": "application/problem+json", "Skein-Reason": reason });
+      return response.end('{"detail":"no"}');
+    }
+    response.writeHead(200, { "Content-Type": "text/event-stream" });
+    response.end(starts.length === 1 ? POSITION : `data: ${RECORD}\n\n`);
+  });
+  const warn = mock.fn();
+  const records = new Client(url, { warn }).stream("t", { from: "15m" });
+  const { value: record } = await records.next();
+  await records.return(undefined);
+  assert.equal(record.value, 7);
+  assert.deepEqual(starts, [
+    ["15m", null],
+    ["15m", "5"],
+    ["15m", "5"],
+    ["earliest", null],
+  ]);
+  assert.equal(warn.mock.calls.filter((call) => /replaced/.test(call.arguments[0])).length, 1);
+});
+
 within(13_000, "a long line of large records leaves a dead connection", async () => {
   let requests = 0;
   const url = await serve((_, response, body) => {

@@ -335,5 +335,7 @@ func (s *Service) readLocal(ctx context.Context, t *topology.Topic, e core.Encod
 	if len(ready) == 0 {
 		return nil, nil
 	}
-	return s.Reader.ReadEvents(ctx, t, e, ready, maxBytes, func(p topology.Partition) bool { return s.cluster.Leads(*t, p) })
+	// The logs of a deleted topic look empty, which must not be reported as skipped records.
+	leads := func(p topology.Partition) bool { return s.cluster.Leads(*t, p) && s.topicExists(t) }
+	return s.Reader.ReadEvents(ctx, t, e, ready, maxBytes, leads)
 }
