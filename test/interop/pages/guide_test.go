@@ -3,6 +3,7 @@
 package pages
 
 import (
+	"encoding/json"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -14,10 +15,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-const (
-	tabsPerSite  = 8 // more than the six connections of HTTP/1.1
-	feedPassword = "the backend's password"
-)
+const tabsPerSite = 8 // more than the six connections of HTTP/1.1
 
 // scene is one cluster, and a site for each way to reach it. Each site has its own user, so the
 // records of the others are those that its pages must not show.
@@ -79,7 +77,10 @@ func newScene(t *testing.T, security *harness.Security) *scene {
 	s.cluster = harness.StartCluster(t, harness.ClusterOptions{Security: security, Env: env})
 	b := s.cluster.Broker(0)
 	b.CreateTopic(t, "activity", 12, "")
-	b.Must(t, http.StatusNoContent, "PUT", harness.AdminPort, "/v1/users/feed", fmt.Sprintf(`{"password":%q}`, feedPassword))
+	b.Must(t, http.StatusNoContent, "PUT", harness.AdminPort, "/v1/users/feed", `{"password":"nobody logs in with this"}`)
+	var token struct{ Secret string }
+	created := b.Must(t, http.StatusCreated, "POST", harness.AdminPort, "/v1/tokens", `{"user":"feed"}`)
+	check(t, json.Unmarshal([]byte(created.Body), &token))
 	b.Must(t, http.StatusNoContent, "POST", harness.AdminPort, "/v1/acls",
 		`{"acls":[{"principal":"feed","resource":"topic","name":"activity","operation":"read"}]}`)
 
@@ -88,7 +89,7 @@ func newScene(t *testing.T, security *harness.Security) *scene {
 		if slices.Contains(harness.ReverseProxies, site.user) {
 			brokerURL = s.cluster.StartReverseProxy(t, site.user)
 		}
-		site.install(t, project, brokerURL, site.user == "relay")
+		site.install(t, project, brokerURL, token.Secret, site.user == "relay")
 		site.startBackend(t)
 	}
 	return s

@@ -124,7 +124,7 @@ func (s *site) tabURLs(browser string) (urls []string) {
 
 // install saves the guide's files in a directory of project. It changes the addresses, the user and
 // the tokens' lifetime. It also adds the middleware that many applications compress responses with.
-func (s *site) install(t *testing.T, project, brokerURL string, relayed bool) {
+func (s *site) install(t *testing.T, project, brokerURL, apiToken string, relayed bool) {
 	const guide = "streams/browsers.md"
 	backend := harness.ManualSection(t, guide, "Write the backend")[0]
 	page := harness.ManualSection(t, guide, "Write the page")[0]
@@ -145,7 +145,7 @@ func (s *site) install(t *testing.T, project, brokerURL string, relayed bool) {
 	s.dir = filepath.Join(project, s.user)
 	writeFile(t, filepath.Join(s.dir, "server.mjs"), backend)
 	writeFile(t, filepath.Join(s.dir, "public", "index.html"), page+reporter)
-	writeFile(t, filepath.Join(s.dir, "feed-password"), feedPassword+"\n")
+	writeFile(t, filepath.Join(s.dir, "feed.token"), apiToken+"\n")
 }
 
 func (s *site) startBackend(t *testing.T) {
