@@ -73,7 +73,12 @@ func (c *Client) writeQueue(ctx context.Context, queue string, topics []string, 
 
 	change := settings
 	change.AddTopics = topics
-	return c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
+	err = c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
+	if isStatus(err, http.StatusNotFound) {
+		// The conflict had another cause, such as the cluster's feature level. This reports it.
+		return c.sendCreatingTopics(ctx, jsonCall(http.MethodPut, queuePath(queue), creation), topics)
+	}
+	return err
 }
 
 // queueChange is the body of a request that creates or changes a queue.

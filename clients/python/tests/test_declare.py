@@ -70,6 +70,11 @@ class Declarations(BrokerCase):
         with self.assertRaisesRegex(NotWritten, "fixed"):
             self.client.declare_queue(self.topic, self.topic, ordering="none", max_rate=None)
 
+    def test_a_rejected_creation_is_reported(self) -> None:
+        client = self.faulty("pass,409,pass,409")
+        with self.assertRaisesRegex(NotWritten, "PUT.*409 scripted"):
+            client.declare_queue(self.topic, self.topic, ordering="latest")
+
     def test_latest_replaces_earlier_jobs(self) -> None:
         self.client.declare_queue(self.topic, self.topic, ordering="latest")
         first = self.client.produce(self.topic, 1, key="a")

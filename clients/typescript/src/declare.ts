@@ -191,8 +191,12 @@ export async function declareQueue(
   const topics = topicList(topic);
 
   async function sendCreatingTopics(method: string, body: object, ...expected: number[]): Promise<number> {
-    const status = await send(cluster, method, path, body, 404, ...expected);
-    if (status !== 404) return status;
+    try {
+      return await send(cluster, method, path, body, ...expected);
+    } catch (error) {
+      const lacksTopic = hasStatus(error, 404) && error.reason !== "unknown-queue";
+      if (!lacksTopic) throw error;
+    }
     for (const name of topics) await send(cluster, "POST", "/topics", { name }, 409);
     return send(cluster, method, path, body, ...expected);
   }
@@ -207,7 +211,15 @@ export async function declareQueue(
   }
 
   await writeIfDifferent(cluster, path, compare, async () => {
-    const status = await sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, 409);
-    if (needsPatch(status, changes)) await apply(cluster, `queue ${queue}`, change, changes);
+    const definition = { ...withoutNulls(changes), topics };
+    const status = await sendCreatingTopics("PUT", definition, 409);
+    if (!needsPatch(status, changes)) return;
+    try {
+      await apply(cluster, `queue ${queue}`, change, changes);
+    } catch (error) {
+      if (!hasStatus(error, 404)) throw error;
+      // The conflict had another cause, such as the cluster's feature level. This reports it.
+      await send(cluster, "PUT", path, definition);
+    }
   });
 }

@@ -70,6 +70,11 @@ check("null neither resumes nor throws", async (topic) => {
   await assert.rejects(client.declareQueue(topic, topic, { ordering: "none", maxRate: null }), /fixed/);
 });
 
+check("a rejected creation of a queue is reported", async (topic) => {
+  const declared = faulty("pass,409,pass,409").declareQueue(topic, topic, { ordering: "latest" });
+  await assert.rejects(declared, { status: 409, message: /PUT.*scripted/ });
+});
+
 check("the ordering latest replaces earlier jobs", async (topic) => {
   await client.declareQueue(topic, topic, { ordering: "latest" });
   const first = await client.produce(topic, 1, { key: "a" });

@@ -78,9 +78,16 @@ def declare_queue(session: Session, queue: str, topic: Topics, settings: Setting
     def write() -> None:
         definition = given({**settings, "topics": topics})
         creation = _calls.change_queue("PUT", queue, definition)
-        if _needs_change(_send_with_topics(session, creation, topics, 409), changes):
-            change_queue = partial(_change_queue, session, queue, topics)
+        if not _needs_change(_send_with_topics(session, creation, topics, 409), changes):
+            return
+        change_queue = partial(_change_queue, session, queue, topics)
+        try:
             _apply(session, f"queue {queue}", change_queue, changes)
+        except SkeinError as error:
+            if error.status != 404:
+                raise
+            # The conflict had another cause, such as the cluster's feature level. This reports it.
+            send_change(session, creation)
 
     write_if_different(session, change.path, compare, write)
 
@@ -121,9 +128,11 @@ def _rejection_of(change: Callable[[Settings], None], settings: Settings) -> Ske
 
 def _send_with_topics(session: Session, call: Call[Any], topics: list[str], *expected: int) -> int:
     """Like _status_of, but create the topics if the call fails for lack of one."""
-    status = _status_of(session, call, 404, *expected)
-    if status != 404:
-        return status
+    try:
+        return _status_of(session, call, *expected)
+    except SkeinError as error:
+        if error.status != 404 or error.reason == "unknown-queue":
+            raise
     denial = None
     for name in topics:
         try:
