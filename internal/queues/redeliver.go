@@ -164,6 +164,9 @@ func (h *jobHandler) handleRetry(ctx context.Context, req retryRequest) ([]deadl
 	if err := reader.submit(ctx, func(q *ledger.Queue) { results = q.RetryDead(records) }); err != nil {
 		return nil, err
 	}
+	if reader.definition.RunsLatest() {
+		reportReplaced(ctx, reader, records, results)
+	}
 	var cause error
 	for j, err := range results {
 		switch i := indexes[j]; {
@@ -182,6 +185,19 @@ func (h *jobHandler) handleRetry(ctx context.Context, req retryRequest) ([]deadl
 		return nil, cause
 	}
 	return outcomes, nil
+}
+
+// reportReplaced changes the result of each retried job that a successor has replaced to ErrFinished (Q17).
+// In a long log the check goes on in the background, so a job that counts as retried can still be replaced.
+func reportReplaced(ctx context.Context, reader *jobReader, records []ledger.Seen, results []error) {
+	reader.findSuccessors(ctx)
+	_ = reader.with(ctx, func(q *ledger.Queue) { // the retries are stored in any case
+		for i, record := range records {
+			if results[i] == nil && q.Job(record).State == topology.StateReplaced {
+				results[i] = ledger.ErrFinished
+			}
+		}
+	})
 }
 
 // verifyRecords reports each job as Retried if its record exists, and otherwise as Gone. The ledger would

@@ -77,7 +77,7 @@ func staleLetters(q *queue) {
 	q.kill("broken", "a1", "b1")
 	q.produce("", "a2")
 	q.settle("ack", q.takeOne("a2", 1))
-	q.resolve("retry?all=true", "retried=2")
+	q.resolve("retry?all=true", "retried=1 finished=1")
 	q.takeOne("b1", 1)
 	q.wantNone()
 	q.wantOpen("")
