@@ -1,7 +1,6 @@
 package topics
 
 import (
-	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -25,11 +24,12 @@ func (c *Catalogue) EnforcedConfig(t topology.Topic) topology.TopicConfig {
 	return t.Config.Over(retention).Over(c.cfg.Defaults.Config)
 }
 
-// ageLimit returns the age above which the records of t expire, or 0 for none. Restored records keep
-// their append times, but their age counts from the restore, which created the topic (A22).
+// ageLimit returns the age above which the records of t expire, or 0 for none. Imported records keep
+// their append times, but their age counts from the creation of t at the earliest (A22). A mirror is younger
+// than its source, so it also keeps what a restored source keeps.
 func (c *Config) ageLimit(t *topology.Topic, retention time.Duration) time.Duration {
-	isRestored := strings.HasPrefix(t.Import.Source, "cuts/") // the key of a cut; no link has such a name
-	if isRestored && c.Age(t.Created) <= retention {
+	isImported := t.Import.Source != ""
+	if isImported && c.Age(t.Created) <= retention {
 		return 0
 	}
 	return retention

@@ -40,12 +40,20 @@ func TestT11UnconfirmedDefaultsDeleteNothing(t *testing.T) {
 	}
 }
 
-func TestA22RestoredRecordsAgeFromTheRestore(t *testing.T) {
+func TestA22ImportedRecordsAgeFromTheImport(t *testing.T) {
+	t.Run("restore", func(t *testing.T) {
+		checkAgeFromImport(t, topology.TopicImport{State: topology.ImportRestoring, Source: "cuts/old/20270105T000000.000Z-0"})
+	})
+	t.Run("link", func(t *testing.T) {
+		checkAgeFromImport(t, topology.TopicImport{State: topology.ImportFollowing, Source: "primary"})
+	})
+}
+
+func checkAgeFromImport(t *testing.T, state topology.TopicImport) {
 	var age atomic.Int64
 	c := open(t, newDisk(), func(cfg *topics.Config) {
 		cfg.Age = func(time.Time) time.Duration { return time.Duration(age.Load()) }
 	})
-	state := topology.TopicImport{State: topology.ImportRestoring, Source: "cuts/old/20270105T000000.000Z-0"}
 	restored, err := c.CreateImport(bg(t), "t", 1, topology.TopicConfig{RetentionMS: new(time.Hour.Milliseconds())}, state)
 	if err == nil {
 		_, err = c.FinishImport(bg(t), &restored, nil)
@@ -56,7 +64,7 @@ func TestA22RestoredRecordsAgeFromTheRestore(t *testing.T) {
 	for sinceRestore, want := range map[time.Duration]time.Duration{0: 0, 59 * time.Minute: 0, 61 * time.Minute: time.Hour} {
 		age.Store(int64(sinceRestore))
 		if p, _ := c.Policy(restored.ID); p.RetentionAge != want {
-			t.Errorf("%s after the restore, the age limit is %s, want %s", sinceRestore, p.RetentionAge, want)
+			t.Errorf("%s after the import, the age limit is %s, want %s", sinceRestore, p.RetentionAge, want)
 		}
 	}
 }

@@ -32,7 +32,7 @@ func init() {
 		{"T11", round, "witnesses >= topology.Majority(len(r.replicas))", "witnesses >= 1", "TestT11PartialViewConfirmsNothing"},
 		{"T11", catalog, "retention = noRetention", "_ = noRetention", "TestT11UnconfirmedDefaultsDeleteNothing"},
 		{"T11", "internal/archive/backup/expiry.go", "if !confirmed {", "if !confirmed && false {", "TestT11UnconfirmedRetentionKeepsCuts"},
-		{"A22", catalog, "if isRestored &&", "if false && isRestored &&", "TestA22RestoredRecordsAgeFromTheRestore"},
+		{"A22", catalog, "if isImported &&", "if false && isImported &&", "TestA22ImportedRecordsAgeFromTheImport"},
 		{"A22", restore, "case target[name] >= source[name]:", "case true:", "TestA22TopicsKeepTheLongerRetention"},
 		{"A22", restore, "if largest <= t.maxBytes {", "if true {", "TestA22ExceededLimitsAreRaised"},
 	}...)
