@@ -189,6 +189,13 @@ func (s *Service) finish(r round, began time.Time) {
 
 	s.store(next.stored)
 	s.view.Store(next)
+	if next.stored.Confirmed && !last.stored.Confirmed { // as after an upgrade from a release that stored none
+		event := s.cfg.Logger.Info()
+		for _, name := range conf.RetentionSettings {
+			event = event.Str(string(name), name.Format(next.limits[name]))
+		}
+		event.Msg("no retention was stored; these values take effect")
+	}
 	for _, name := range conf.RetentionSettings {
 		was, known := last.stored.Limits[name]
 		if known && was != next.limits[name] {

@@ -341,6 +341,19 @@ func TestValueAppliesWhileItCannotBeStored(t *testing.T) {
 	})
 }
 
+func TestFirstValuesAreLoggedOnce(t *testing.T) {
+	var log strings.Builder
+	s := &Service{cfg: Config{Path: filepath.Join(t.TempDir(), "retention.json"), Logger: zerolog.New(&log)}}
+	s.cfg.Settings = conf.Limits{conf.RetentionAge: conf.NewLimit((30 * day).Milliseconds())}
+	s.view.Store(&view{})
+	for range 2 {
+		s.finish(round{members: []topology.Ordinal{0}, reports: map[topology.Ordinal]report{0: s.report()}}, time.Now())
+	}
+	if strings.Count(log.String(), `"retention-age":"30d"`) != 1 {
+		t.Errorf("the log has %q", log.String())
+	}
+}
+
 func TestDamagedFileIsAnError(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "retention.json")
 	for _, text := range []string{"", `{"limits":{"retention-age":`, `{"limits":{"retention-age":"1h"}}`} {
