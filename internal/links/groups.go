@@ -17,7 +17,7 @@ type standing struct {
 	unknown    bool // some of its offsets here could not be read
 	ahead      bool // it has an offset that the source has not, which no import lowers
 	current    bool // an import would do nothing
-	overtaken  bool // it has consumed a mirror here, and an import would raise an offset
+	overtaken  bool // it has an offset on a mirror that no link wrote, and an import would raise one
 	hasOwn     bool // it keeps settings that differ from the source's
 }
 
@@ -35,12 +35,22 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 
 	var changed []manifest.Group
 	var inUse []string
+	result.Running = map[string]string{}
+	holdPromotion := func(g manifest.Group, why string) {
+		for _, o := range g.Offsets {
+			result.Running[o.Topic] = why
+		}
+	}
 	for i, g := range d.Groups {
 		s := standings[i]
 		switch {
 		case y.DefaultGroups && s.overtaken: // it may only share the name, and would skip records
 			inUse = append(inUse, g.Name)
+			note := ownOffsetsNote(g.Name)
+			result.Notes = append(result.Notes, note)
+			holdPromotion(g, note)
 		case y.DefaultGroups && s.unknown: // the same may be true
+			holdPromotion(g, fmt.Sprintf("group %s: not copied until all brokers of this cluster are upgraded and can read its offsets", g.Name))
 		case !s.current:
 			changed = append(changed, g)
 		case s.usesMirror && !g.Kafka:
@@ -65,7 +75,6 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 	for _, name := range slices.Concat(result.Behind, result.Active) {
 		isListed[name] = true
 	}
-	result.Running = map[string]string{}
 	for name, topics := range d.Held {
 		if slices.Contains(result.Active, name) {
 			continue
@@ -88,6 +97,12 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 	}
 }
 
+// ownOffsetsNote explains why a link with the default groups does not copy a group, and what to do.
+func ownOffsetsNote(group string) string {
+	return fmt.Sprintf("group %s: its offsets stay behind the source's, because it was used or moved here and may only share the name; "+
+		`to copy it, delete it here or list it in the link's "groups"; to keep it apart, add "!%[1]s" there`, group)
+}
+
 // sameMirrors is a target that imports no offsets for a mirror that has been retired (M14). Offsets name
 // their topic, so a long import would otherwise move a group forward in the name's next topic.
 type sameMirrors struct {
@@ -108,6 +123,8 @@ func (s sameMirrors) ImportGroup(ctx context.Context, g manifest.Group) error {
 // compareGroups reads this cluster's groups with one call to each leader for each kind.
 func (y *syncer) compareGroups(ctx context.Context, groups []manifest.Group, mirrors map[string]*topology.Topic) []standing {
 	standings := make([]standing, len(groups))
+	// Release 0.9.0 neither marks the offsets that it imports nor reports the others.
+	lacksOrigins := y.DefaultGroups && y.s.cfg.HasOlderPeer()
 	for _, isKafka := range []bool{false, true} {
 		if !slices.ContainsFunc(groups, func(g manifest.Group) bool { return g.Kafka == isKafka }) {
 			continue
@@ -124,7 +141,7 @@ func (y *syncer) compareGroups(ctx context.Context, groups []manifest.Group, mir
 		for i, g := range groups {
 			if g.Kafka == isKafka {
 				standings[i] = compareGroup(g, here[g.Name], mirrors)
-				standings[i].unknown = err != nil
+				standings[i].unknown = err != nil || lacksOrigins
 			}
 		}
 	}
@@ -140,13 +157,13 @@ func compareGroup(there manifest.Group, here manifest.GroupOffsets, mirrors map[
 		}
 	}
 	s.usesMirror = len(pending) > 0
-	isConsumed := false
+	hasOwnOffset := false
 	for _, stored := range here.Topics {
 		t := mirrors[stored.Topic]
 		if t == nil {
 			continue
 		}
-		isConsumed = isConsumed || stored.Consumed
+		hasOwnOffset = hasOwnOffset || stored.Consumed
 		for _, pair := range stored.Offsets {
 			p := topology.Partition(pair[0])
 			offset := topology.Offset(pair[1])
@@ -164,7 +181,7 @@ func compareGroup(there manifest.Group, here manifest.GroupOffsets, mirrors map[
 		s.hasOwn = there.Settings.Over(*here.Settings) != *here.Settings
 	}
 	for _, want := range pending {
-		if isConsumed && want > 0 {
+		if hasOwnOffset && want > 0 {
 			s.overtaken = true
 		}
 	}

@@ -52,7 +52,7 @@ type synced struct {
 	// Short names, by topic, a group whose offset was above the end of the mirror.
 	Short map[string]string `json:"short,omitempty"`
 	// Running names, by topic, a schedule or a push queue that is active at the source, or a group whose
-	// offsets are held back (M16).
+	// offsets are held back (M16) or left alone by default.
 	Running map[string]string `json:"running,omitempty"`
 }
 

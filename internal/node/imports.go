@@ -177,7 +177,7 @@ func (t *importTarget) importKafkaGroup(ctx context.Context, g manifest.Group) (
 	if len(offsets) == 0 {
 		return false, nil
 	}
-	err = groups.CommitOffsets(ctx, core.Caller{}, core.KafkaSession{Group: g.Name, Generation: -1}, offsets)
+	err = groups.ImportOffsets(ctx, g.Name, offsets)
 	if errors.Is(err, core.ErrUnknownMember) {
 		return true, nil
 	}

@@ -220,7 +220,8 @@ given groups, or all, are at the offsets that they have at the source. Run it
 between stopping a group there and starting it here.
 
 A group that has members in this cluster is left alone, and no offset is lowered.
-Unless the link's "groups" includes it, so is one that has consumed a mirror here.`,
+Unless the link's "groups" includes it, so is one that has consumed a mirror here,
+or was moved here with a seek.`,
 		Example: `  broker link sync legacy billing`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {

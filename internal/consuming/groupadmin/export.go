@@ -58,7 +58,7 @@ func (ad *Admin) ScanNative(ctx context.Context, ranges call.Ranges, yield func(
 			unread = cmp.Or(unread, err)
 			topic := manifest.TopicOffsets{
 				Topic: o.Topic.Name, Offsets: [][2]int64{{int64(o.Partition), int64(o.Offset)}},
-				Retries: len(pending), Pending: pending, Consumed: o.IsConsumed(),
+				Retries: len(pending), Pending: pending, Consumed: !o.IsImported(),
 			}
 			yield(manifest.GroupOffsets{Name: o.Group, Topics: []manifest.TopicOffsets{topic}})
 		}

@@ -84,7 +84,7 @@ func (ad *Admin) importPartition(group string, tp *offsets.Topic, o manifest.Off
 		return err
 	}
 	if isRaised {
-		entry := offsets.Entry{Offset: o.Offset, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.BySeek}
+		entry := offsets.Entry{Offset: o.Offset, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.BySeek, Member: offsets.ImportMember}
 		ad.cfg.Store.Set(tp, o.Partition, group, offsets.Change{Entry: entry, Replay: true}) // drops the retries from o.Offset on
 	}
 	return ad.importRetries(l, group, o.Retries, end)

@@ -293,7 +293,7 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.
 			return err
 		}
 	}
-	isFromBroker := s.MemberID == "" && s.ClientHost == "" // an import or a seek
+	isFromBroker := s.MemberID == "" && s.ClientHost == "" // a seek
 	return co.commit(ctx, c, s.Group, offsets, func(m *groupmachine.Machine, valid []groupmachine.Offset, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
 		if isFromBroker {
 			for i := range valid {
@@ -301,6 +301,19 @@ func (co *Coordinator) CommitOffsets(ctx context.Context, c core.Caller, s core.
 			}
 		}
 		m.Commit(time.Now(), c.Principal, s, valid, reply)
+	})
+}
+
+// ImportOffsets is CommitOffsets for a link or a restore. The offsets are marked as imported until
+// the next commit.
+func (co *Coordinator) ImportOffsets(ctx context.Context, group string, offsets []core.KafkaOffset) error {
+	var broker core.Caller
+	return co.commit(ctx, broker, group, offsets, func(m *groupmachine.Machine, valid []groupmachine.Offset, reply groupmachine.Reply[map[groupmachine.Partition]bool]) {
+		for i := range valid {
+			valid[i].Imported = true
+			valid[i].Start = 0 // only a consumer's commit records an overrun
+		}
+		m.Commit(time.Now(), broker.Principal, core.KafkaSession{Group: group, Generation: -1}, valid, reply)
 	})
 }
 

@@ -40,8 +40,7 @@ func (co *Coordinator) ScanOffsets(ctx context.Context, ranges call.Ranges, yiel
 		g := manifest.GroupOffsets{Name: v.Name, Active: len(v.Members) > 0}
 		for _, o := range v.Offsets {
 			if o.Offset >= 0 {
-				isConsumed := o.LeaderEpoch >= 0 // imports and tools commit none
-				g.Topics = append(g.Topics, manifest.TopicOffsets{Topic: o.Topic, Offsets: [][2]int64{{int64(o.Index), int64(o.Offset)}}, Consumed: isConsumed})
+				g.Topics = append(g.Topics, manifest.TopicOffsets{Topic: o.Topic, Offsets: [][2]int64{{int64(o.Index), int64(o.Offset)}}, Consumed: !o.Imported})
 			}
 		}
 		yield(g)

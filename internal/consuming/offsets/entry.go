@@ -29,6 +29,12 @@ type Entry struct {
 // IsConsumed reports whether a consumer committed the offset, as opposed to a seek, an import or a policy.
 func (e Entry) IsConsumed() bool { return e.Reason == ByPoll || e.Reason == ByCommit }
 
+// ImportMember is the Member of a seek that a link or a restore made. Other seeks have none.
+const ImportMember = "import"
+
+// IsImported reports whether a link or a restore wrote the offset. Release 0.9.0 did not record that.
+func (e Entry) IsImported() bool { return e.Reason == BySeek && e.Member == ImportMember }
+
 // Reason is the cause of an offset change. Its values are stored.
 type Reason uint8
 

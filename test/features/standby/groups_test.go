@@ -164,6 +164,57 @@ func TestGroupInUseHereSkipsNoRecord(t *testing.T) {
 	})
 }
 
+// Neither a seek nor a commit without a leader epoch looks like a consumer's, but no link wrote them.
+func TestDefaultLinkMovesOnlyItsOwnOffsets(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		commitKafka := func(s site, group string, at int64) {
+			var offsets kadm.Offsets
+			offsets.AddOffset("events", 0, at, -1)
+			err := kadm.NewClient(s.cluster.Kafka()).CommitAllOffsets(t.Context(), group, offsets)
+			if err != nil {
+				t.Fatal(err)
+			}
+		}
+		seek := func(s site, group string, to int64) {
+			s.Want(200, "POST /v1/groups/"+group+"/seek", fmt.Sprintf(`{"topic":"events","to":"offset","offset":%d}`, to))
+		}
+		primary := startPrimary(t, 1)
+		primary.createTopic("events", 1)
+		for range 3 {
+			primary.produce("events", "a")
+		}
+		movePrimary := func(to int64) {
+			seek(primary, "native-copy", to)
+			seek(primary, "native-own", to)
+			commitKafka(primary, "kafka-copy", to)
+			commitKafka(primary, "kafka-own", to)
+		}
+		movePrimary(2)
+		standby := primary.startStandby(true)
+		standby.awaitCopy()
+		seek(standby, "native-own", 1)
+		commitKafka(standby, "kafka-own", 1)
+		standby.restart()
+		movePrimary(3)
+		standby.awaitCopy()
+
+		sync := standby.link().Sync
+		slices.Sort(sync.Active)
+		slices.Sort(sync.Groups)
+		if got := fmt.Sprint(sync.Groups, sync.Active); got != "[kafka-copy native-copy] [kafka-own native-own]" {
+			t.Fatalf("the copied groups and those in use are %s", got)
+		}
+		const cure = "to copy it, delete it here"
+		standby.expect(200, "GET /v1/links", "", cure)
+		standby.expect(200, "POST /v1/links/main/promote", `{"quiet":"0s"}`, cure)
+
+		standby.Want(204, "DELETE /v1/groups/native-own", "")
+		standby.Want(204, "DELETE /v1/groups/kafka-own", "")
+		standby.open("promote", `{"quiet":"0s"}`)
+	})
+}
+
 func TestLinkToSkeinMustStateJobs(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {

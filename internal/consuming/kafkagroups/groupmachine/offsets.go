@@ -28,8 +28,9 @@ type Offset struct {
 	Offset      topology.Offset `json:"offset"`
 	LeaderEpoch int32           `json:"leaderEpoch"`
 	Metadata    []byte          `json:"metadata,omitempty"`
-	Time        int64           `json:"time"`          // of the commit, Unix ms
-	End         topology.Offset `json:"end,omitempty"` // high watermark at that time; 0 if unknown
+	Time        int64           `json:"time"`               // of the commit, Unix ms
+	End         topology.Offset `json:"end,omitempty"`      // high watermark at that time; 0 if unknown
+	Imported    bool            `json:"imported,omitempty"` // a link or a restore wrote it
 
 	// For lag monitoring. These are not stored, so a change of coordinator loses them.
 	Start   topology.Offset  `json:"-"` // log start at that time; 0 if unknown
@@ -148,7 +149,7 @@ const rewriteInterval = 10 * time.Minute
 
 // repeats reports whether o needs no write. Idle consumers commit the same offsets every few seconds.
 func (o Offset) repeats(old Offset) bool {
-	return o.TopicID == old.TopicID && o.Offset == old.Offset && o.LeaderEpoch == old.LeaderEpoch &&
+	return o.TopicID == old.TopicID && o.Offset == old.Offset && o.LeaderEpoch == old.LeaderEpoch && o.Imported == old.Imported &&
 		slices.Equal(o.Metadata, old.Metadata) && o.Time/rewriteInterval.Milliseconds() == old.Time/rewriteInterval.Milliseconds()
 }
 
