@@ -73,6 +73,7 @@ func testRelease(t *testing.T, r, last, current release) {
 		{"FiveBrokers", isFirst, func(t *testing.T) { testFiveBrokers(t, r, current) }},
 		{"RollingFromALowerLevel", isFirst, func(t *testing.T) { testRollingFromALowerLevel(t, r, last.built(t), current) }},
 		{"StoredConfigsAreAnnounced", r.format == 3, func(t *testing.T) { testStoredConfigsAreAnnounced(t, r, current) }},
+		{"StuckCatalogHeals", r.name == "0.9.0", func(t *testing.T) { testStuckCatalogHeals(t, r, current) }},
 
 		// Only the last release runs beside this one.
 		{"RollingUpgrade", isLast, func(t *testing.T) { testRollingUpgrade(t, r, current) }},
