@@ -5,6 +5,6 @@
 // reads, and a [Trend] for each topic on which the group is behind. State.judge turns them into a
 // status: stuck.go has the rule for STOP and STALL, trend.go that for WARN, and strict.go Burrow's.
 //
-// The subpackages hold the sources and the notifiers. docs/internals/lag-evaluation.md states the
+// The subpackages hold the sources and the notifiers. docs/reference/lag.md states the
 // rules, and maps Burrow's names to these.
 package lag

@@ -16,7 +16,7 @@ type Limits struct {
 	MinimumComplete float64       // share of the window, 0 to 1, below which a partition is OK unless it has stopped
 	StopAfterLeast  time.Duration // STOP comes no sooner; default 30s
 	StopAfterMost   time.Duration // STOP and STALL come no later; default 10m
-	Strict          bool          // judge exactly as Burrow does, with its quirks (docs/internals/lag-evaluation.md)
+	Strict          bool          // judge exactly as Burrow does, with its quirks (docs/reference/lag.md)
 }
 
 // WithDefaults fills the fields that are zero.
