@@ -73,7 +73,7 @@ type TopicOffsets struct {
 	Retries int        `json:"retries,omitempty"` // records that await redelivery
 	// Pending lists those records. It is incomplete if it has fewer than Retries.
 	Pending []PendingRetry `json:"pending,omitempty"`
-	// Consumed means that a consumer of this cluster committed one of the offsets. An Export does not say.
+	// Consumed means that one of the offsets was set here, and not by a link or a restore. An Export does not say.
 	Consumed bool `json:"consumed,omitempty"`
 }
 
