@@ -8,7 +8,7 @@ import (
 )
 
 func TestImportChangesStateByCompareAndSwap(t *testing.T) {
-	c := open(t, newDisk())
+	c := open(t, newDisk(), withOldTopics)
 	move := func(from topology.Topic, state topology.ImportState, want error) topology.Topic {
 		t.Helper()
 		moved, err := c.MoveImport(bg(t), &from, state)

@@ -40,6 +40,11 @@ func TestT11UnconfirmedDefaultsDeleteNothing(t *testing.T) {
 	}
 }
 
+// withOldTopics makes every topic an hour old, so that the short retention of an import applies (A22).
+func withOldTopics(cfg *topics.Config) {
+	cfg.Age = func(time.Time) time.Duration { return time.Hour }
+}
+
 func TestA22ImportedRecordsAgeFromTheImport(t *testing.T) {
 	t.Run("restore", func(t *testing.T) {
 		checkAgeFromImport(t, topology.TopicImport{State: topology.ImportRestoring, Source: "cuts/old/20270105T000000.000Z-0"})

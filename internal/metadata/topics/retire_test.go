@@ -29,7 +29,7 @@ func retire(t *testing.T, c *topics.Catalogue, mirror topology.Topic) topology.T
 }
 
 func TestRetire(t *testing.T) {
-	c := open(t, newDisk())
+	c := open(t, newDisk(), withOldTopics)
 	for _, test := range []struct {
 		name, former string
 		retains      bool
