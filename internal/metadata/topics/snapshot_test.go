@@ -181,7 +181,11 @@ func TestT6NeededTombstonesStay(t *testing.T) {
 				c.wantAll("t", c.create("t").ID)
 				c.delete("t")
 				c.recreate("t", 5)
-				time.Sleep(2 * expiry)
+				time.Sleep(expiry)
+				// The brokers may release the tombstones in different sweeps. A lone one that
+				// the first snapshot has kept is too little for another.
+				c.recreate("t", 5)
+				time.Sleep(expiry)
 				for _, b := range c.brokers {
 					if b.cat.IsDeleted(id) != tc.permanent || b.cat.Known(next.ID) != topics.Unknown || len(b.cat.List()) > 0 {
 						t.Errorf("broker %d knows the topic as %d and its successor as %d, and lists %v", b.self, b.cat.Known(id), b.cat.Known(next.ID), b.cat.List())
