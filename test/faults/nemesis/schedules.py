@@ -58,8 +58,11 @@ class Schedules:
     def check(self) -> None:
         recovered = time.time()
         ticks: dict[str, list[Tick]] = {}
+        read_at = recovered
 
         def behind() -> list[str]:
+            nonlocal read_at
+            read_at = time.time()
             ticks.clear()
             ticks.update(self._read())
             last = {n: max((t.at for t in ticks.get(n, [])), default=0) for n in PERIODS}
@@ -70,7 +73,7 @@ class Schedules:
             self.w.history.violate("no recovery", f"schedules are behind: {behind()}")
             return
         for name in PERIODS:
-            self._check_ticks(name, sorted(ticks.get(name, [])))
+            self._check_ticks(name, sorted(ticks.get(name, [])), read_at)
         stored = {(name, t.at, t.job_id) for name, own in ticks.items() for t in own}
         if lost := self.reported - stored:
             self.w.history.violate("a reported run is not stored", str(sorted(lost)[:3]))
@@ -86,7 +89,7 @@ class Schedules:
         if not eventually(created, 60):
             sys.exit(f"schedule {name} could not be created")
 
-    def _check_ticks(self, name: str, ticks: list[Tick]) -> None:
+    def _check_ticks(self, name: str, ticks: list[Tick], read_at: float) -> None:
         history, period, first = self.w.history, PERIODS[name], self.first[name]
         history.counts["ticks"] += len(ticks)
         if twice := [at for at, n in Counter(t.at for t in ticks).items() if n > 1]:
@@ -95,6 +98,9 @@ class Schedules:
             history.violate("a tick is early or out of phase", f"{name}: {wrong[:3]}")
         start = Tick(first - period, 0, "")
         for before, tick in itertools.pairwise([start, *(t for t in ticks if t.at >= first)]):
+            # The predecessor of such a tick may be in a partition that had already been read.
+            if tick.written > read_at:
+                break
             missed = before.at + period
             if tick.at <= missed:
                 continue

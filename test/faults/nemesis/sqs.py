@@ -24,7 +24,7 @@ QUEUES = [*DEAD_LETTERS, *DEAD_LETTERS.values()]
 VISIBILITY_SECONDS, MAX_RECEIVES, GROUPS = 2, 3, 6
 REPEAT_SECONDS = 120  # leaves a delayed repeat within the five minutes of deduplication
 
-# A message with one of these must be rejected. Only the topic knows that the delay is too long.
+# A message with one of these must be rejected. The delay exceeds the queue's retention.
 DEFECTS: dict[str, dict[str, Any]] = {
     STANDARD: {"DelaySeconds": 30 * 24 * 3600},
     FIFO: {"MessageAttributes": {"count": {"DataType": "Number", "StringValue": "many"}}},
