@@ -45,12 +45,7 @@ func (v *SQS) FindSQSQueue(ctx context.Context, _ core.Caller, name string) (cor
 	if err := v.learnOwnedTopic(ctx, q); err != nil {
 		return core.SQSQueue{}, err
 	}
-	found, err := v.withTopic(ctx, q)
-	if found.Topic == nil {
-		return found, err
-	}
-	found.RetentionMS = core.RetentionOf(v.topics.EffectiveConfig(*found.Topic))
-	return found, nil
+	return v.withTopic(ctx, q)
 }
 
 // learnOwnedTopic updates this broker's catalog, which may still have an earlier topic of the name. The
@@ -96,7 +91,7 @@ func (v *SQS) withTopic(ctx context.Context, q *topology.Queue) (core.SQSQueue, 
 	if err != nil {
 		return core.SQSQueue{}, err
 	}
-	return core.SQSQueue{Queue: q, Topic: &t}, nil
+	return core.SQSQueue{Queue: q, Topic: &t, RetentionMS: core.RetentionOf(v.topics.EffectiveConfig(t))}, nil
 }
 
 // CountSQSQueue implements core.SQSQueues.
