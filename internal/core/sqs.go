@@ -15,7 +15,7 @@ type SQSQueues interface {
 
 	// FindSQSQueue returns the current definition.
 	FindSQSQueue(ctx context.Context, c Caller, name string) (SQSQueue, error)
-	// CachedSQSQueue is like FindSQSQueue, but the result has no tags and no retention. It may miss the last
+	// CachedSQSQueue is like FindSQSQueue, but the result has no tags. It may miss the last
 	// second's changes at other brokers, and more of them while the queue's coordinator is unavailable.
 	CachedSQSQueue(ctx context.Context, c Caller, name string) (SQSQueue, error)
 	// CountSQSQueue counts the jobs in the queue's own topic.

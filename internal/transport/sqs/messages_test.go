@@ -136,6 +136,11 @@ func testBatchEntriesFailSingly(t *testing.T, b *broker) {
 		request{"Id": "b", "MessageBody": "\x00"},
 		request{"Id": "c", "MessageBody": "outlasts the retention", "DelaySeconds": 900},
 		request{"Id": "d", "MessageBody": "d"})
+	// The queue must reject that delay itself, because the topic does not during an outage.
+	_, err := b.client.Call(t.Context(), "SendMessage", request{"QueueUrl": url, "MessageBody": "late", "DelaySeconds": 900})
+	if err == nil || !strings.Contains(err.Error(), "the retention of queue jobs") {
+		t.Errorf("a delay beyond the retention: %v", err)
+	}
 	messages := b.receive(url, nil)
 	if len(messages) != 2 {
 		t.Fatalf("received %+v", messages)
