@@ -1824,8 +1824,8 @@ paths:
 
         A stream without a group has at most stream-partitions (256) partitions. It opens with a `position` event,
         so a client can resume before its first record. On resuming, the start parameters apply only to partitions that
-        the ID lacks, and an ID from another topic gets 400 (`topic-changed`). A group member stays for rejoin-grace
-        (3 seconds) after its stream closes, and a second stream with its `consumerId` ends the first. A client that
+        the ID lacks, and an ID from another topic gets 400 (`topic-changed`). A group member stays for
+        3 seconds after its stream closes, and a second stream with its `consumerId` ends the first. A client that
         reads nothing for 2 minutes is disconnected.
       security: [{}, { basic: [] }, { bearer: [] }, { cookie: [] }]
       parameters:
@@ -3113,7 +3113,7 @@ paths:
       tags: [cluster]
       summary: Change how fast brokers copy the records that they lack.
       description: |
-        Replaces `repair-rate` and `drain-rate` on every running broker, at once and until that broker restarts. Safe to repeat.
+        Replaces `repair-rate`, and the rate of a scale-down, on every running broker, at once and until that broker restarts. Safe to repeat.
       requestBody:
         required: true
         content:
@@ -4841,7 +4841,7 @@ components:
         Result of acknowledging the previous response. `committed`: this request committed it. `partial`: some
         partitions have since been reassigned, or over 32 responses are open and a later one commits it.
         `repeated`: it was already committed. `unknown`: it is not this
-        consumer's unacknowledged response. A poll's commit is written within commit-interval; only a commit
+        consumer's unacknowledged response. A poll's commit is written within 200 ms; only a commit
         request confirms that it is durable.
       schema: { type: string, enum: [committed, partial, repeated, unknown] }
     TopicID:

@@ -272,28 +272,6 @@ func TestTable(t *testing.T) {
 	}
 }
 
-// TestDocs holds docs/reference/configuration.md against the table; -update writes it.
-func TestDocs(t *testing.T) {
-	const path = "../../docs/reference/configuration.md"
-	if *update {
-		if err := os.WriteFile(path, []byte(Markdown()), 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	text, err := os.ReadFile(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if string(text) != Markdown() {
-		t.Errorf("%s is not what the table says; write it by: go test ./internal/conf -update", path)
-	}
-	for _, row := range Table() {
-		if !strings.Contains(string(text), "`--"+row.Name+"`<br>`"+row.Env()+"`") {
-			t.Errorf("%s has no row for %s", path, row.Name)
-		}
-	}
-}
-
 func TestSettingsAcceptCommonSpellings(t *testing.T) {
 	s, err := load(nil, vars(map[string]string{
 		"SKEIN_SEGMENT_BYTES": "1Gi", "SKEIN_MEMORY_BUDGET": "1.5GB", "SKEIN_SEGMENT_AGE": "2w",

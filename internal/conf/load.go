@@ -28,6 +28,7 @@ func RegisterFlags(flags *pflag.FlagSet, except ...string) {
 		}
 		usage := strings.ReplaceAll(pageLinks.ReplaceAllString(row.Help, "docs/$1")+" Allowed: "+row.Allowed+". ["+row.Env()+"]", "`", "")
 		flag := flags.VarPF(&flagValue{text: row.Default, kind: row.Kind}, row.Name, "", usage)
+		flag.Hidden = slices.Contains(hidden, row.Name)
 		if row.Kind == Switch {
 			flag.NoOptDefVal = "true"
 		}

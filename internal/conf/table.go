@@ -56,6 +56,12 @@ func (s Setting) Env() string {
 	return "SKEIN_" + strings.ToUpper(strings.ReplaceAll(s.Name, "-", "_"))
 }
 
+// hidden are the settings that exist for tests. They work, but --help and the manual omit them.
+var hidden = []string{
+	"heartbeat-interval", "lease", "return-delay", "replication-window", "drain-rate", "scrub-interval",
+	"linger", "rejoin-grace", "commit-interval", "poll-compression", "lag-stop-least", "stream-heartbeat",
+}
+
 // Table is all settings, in the order of the documentation.
 func Table() []Setting { return append([]Setting(nil), table...) }
 
@@ -105,7 +111,7 @@ var table = slices.Concat(
 	section(cluster, everyone,
 		duration("heartbeat-interval", "100ms", 10*time.Millisecond, time.Minute, "Interval between heartbeats from leaders to followers, and between peer health checks.", func(s *Settings) *time.Duration { return &s.HeartbeatInterval }),
 		duration("failure-timeout", "1s", 50*time.Millisecond, 10*time.Minute, "How long a broker may be unresponsive before it is considered down and its first follower takes over "+
-			"its range. Must be at least twice `heartbeat-interval`. A killed process is detected immediately.",
+			"its range. Must be at least 200ms, which is two heartbeats. A killed process is detected immediately.",
 			func(s *Settings) *time.Duration { return &s.FailureTimeout }),
 		duration("lease", "1s", 50*time.Millisecond, 10*time.Minute, "A leader that has not heard from a quorum of replicas for this long stops serving consumer groups until the quorum responds. This is a maximum: while replicas respond promptly, the lease lasts three times `heartbeat-interval`.", func(s *Settings) *time.Duration { return &s.Lease }),
 		duration("return-delay", "3s", 0, time.Hour, "How long a returning broker waits before it resumes leadership of its ranges.",

@@ -4,6 +4,7 @@ package upgrade
 
 import (
 	"fmt"
+	"os/exec"
 	"regexp"
 	"slices"
 	"strings"
@@ -30,7 +31,7 @@ func testNames(t *testing.T, old, current release) {
 			return slices.DeleteFunc(paths, func(p string) bool { return !name.MatchString(p) })
 		},
 		"setting": func(r release) []string {
-			return regexp.MustCompile("`SKEIN_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/configuration.md"), -1)
+			return regexp.MustCompile(`(?m)^  "[a-z0-9-]+"`).FindAllString(readFile(t, r.src, "deploy/helm/skein/files/settings.json"), -1)
 		},
 		"metric": func(r release) []string {
 			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/metrics.md"), -1)
@@ -42,11 +43,20 @@ func testNames(t *testing.T, old, current release) {
 			t.Errorf("found only %d released names of kind %q", len(released), kind)
 		}
 		for _, name := range released {
-			if !slices.Contains(have, name) && !slices.Contains(removedNames, name) {
+			if slices.Contains(have, name) || slices.Contains(removedNames, name) {
+				continue
+			}
+			if !hasHiddenFlag(current.binary, name) {
 				t.Errorf("released %s is gone: %s", kind, name)
 			}
 		}
 	}
+}
+
+// hasHiddenFlag reports whether name is a command with a flag that binary accepts. Shell completion
+// omits hidden flags.
+func hasHiddenFlag(binary, name string) bool {
+	return strings.Contains(name, " --") && exec.Command(binary, strings.Fields(name+"=0 --help")...).Run() == nil
 }
 
 // removedNames are the last release's names whose removal has an upgrade step in the changelog.

@@ -39,8 +39,9 @@ A cluster that has lost records is not fully replicated, but --wait does not wai
 for them. Once everything is copied, it gives a failing broker up to 10 seconds
 to recover.
 
---rate replaces repair-rate and drain-rate on every running broker, at once and
-until that broker restarts. The exit code is 1 if a broker does not confirm it.`,
+--rate replaces repair-rate, and the 1GiB a second of a scale-down. It applies to
+every running broker, at once and until that broker restarts. The exit code is 1
+if a broker does not confirm it.`,
 		Example: `  broker cluster repair
   broker cluster repair --rate 200MiB --wait
   broker cluster repair --rate default`,
