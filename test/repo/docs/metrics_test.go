@@ -104,7 +104,7 @@ func TestMetricsPage(t *testing.T) {
 	if !ok || !ok2 {
 		t.Fatalf("%s lacks the marks around its table", path)
 	}
-	want := metricsTable(found)
+	want := metricsTables(found, before+usesOfMetrics(t, path))
 	if *update {
 		if err := os.WriteFile(path, []byte(before+begin+want+end+after), 0o644); err != nil {
 			t.Fatal(err)
@@ -197,15 +197,32 @@ func parseMetrics(text string) map[string]metric {
 	return found
 }
 
-// metricsTable is the table of the page, by the first word of the names.
-func metricsTable(found map[string]metric) string {
-	var b strings.Builder
-	b.WriteString("\n| metric | kind | labels | what |\n|---|---|---|---|\n")
+// usesOfMetrics returns the text of the chart, and of the manual without the page of metrics.
+func usesOfMetrics(t *testing.T, metricsPage string) string {
+	internals := filesUnder(t, "docs/internals", ".md")
+	var text strings.Builder
+	for _, path := range slices.Concat(filesUnder(t, "docs", ".md"), filesUnder(t, "deploy/helm", ".yaml"), filesUnder(t, "deploy/helm", ".json")) {
+		if path != metricsPage && !slices.Contains(internals, path) {
+			text.WriteString(readFile(t, path))
+		}
+	}
+	return text.String()
+}
+
+// metricsTables lists the metrics that uses names, and then the others.
+func metricsTables(found map[string]metric, uses string) string {
+	const head = "| Metric | Type | Labels | Description |\n|---|---|---|---|\n"
+	var used, diagnostic strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(found)) {
+		table := &diagnostic
+		if regexp.MustCompile(name + `(_bucket|_sum|_count)?\b`).MatchString(uses) {
+			table = &used
+		}
 		m := found[name]
 		labels := strings.Join(slices.Sorted(maps.Keys(m.labels)), ", ")
-		fmt.Fprintf(&b, "| `%s` | %s | %s | %s |\n", name, m.kind, labels, strings.ReplaceAll(m.help, "|", "\\|"))
+		fmt.Fprintf(table, "| `%s` | %s | %s | %s |\n", name, m.kind, labels, strings.ReplaceAll(m.help, "|", "\\|"))
 	}
-	b.WriteString("\n")
-	return b.String()
+	return "\n## Metrics for alerts and dashboards\n\nThe chart's alerts, its dashboard or the guides use these.\n\n" + head + used.String() +
+		"\n## Metrics for diagnosis\n\nThese help to find the cause of a problem. They follow the implementation, so build no alert on them.\n\n" +
+		head + diagnostic.String() + "\n"
 }
