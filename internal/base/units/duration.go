@@ -71,6 +71,18 @@ func FormatDuration(d time.Duration) string {
 	return strings.Replace(TrimDuration(d), "µ", "u", 1)
 }
 
+// FormatDays formats d for people, with days and without trailing zero units: "1d12h".
+func FormatDays(d time.Duration) string {
+	if d.Abs() < day {
+		return TrimDuration(d)
+	}
+	days := strconv.Itoa(int(d/day)) + "d"
+	if d%day == 0 {
+		return days
+	}
+	return days + TrimDuration((d % day).Abs())
+}
+
 // TrimDuration formats d in Go's syntax without trailing zero units: "1h" instead of "1h0m0s".
 func TrimDuration(d time.Duration) string {
 	s := d.String()

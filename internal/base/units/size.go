@@ -11,10 +11,10 @@ import (
 // decimal matches an unsigned number without an exponent. The digit limits bound the work of parsing.
 const decimal = `(\d{1,30}(?:\.\d{0,30})?|\.\d{1,30})`
 
-var sizePattern = regexp.MustCompile(`^` + decimal + `\s*([a-z]*)$`)
+var sizePattern = regexp.MustCompile(`^` + decimal + `[\s\p{Zs}]*([a-z]*)$`)
 
 var sizeUnits = map[string]int64{
-	"": 1, "b": 1,
+	"": 1, "b": 1, "byte": 1, "bytes": 1,
 	"k": 1 << 10, "ki": 1 << 10, "kib": 1 << 10, "kb": 1e3,
 	"m": 1 << 20, "mi": 1 << 20, "mib": 1 << 20, "mb": 1e6,
 	"g": 1 << 30, "gi": 1 << 30, "gib": 1 << 30, "gb": 1e9,

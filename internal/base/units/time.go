@@ -1,7 +1,9 @@
 package units
 
 import (
+	"cmp"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"time"
@@ -9,14 +11,35 @@ import (
 
 const timeForms = "RFC 3339 (2026-03-01T08:00:00Z), a date (2026-03-01) or milliseconds since the epoch"
 
-// ParseTime parses an absolute time: RFC 3339 (the seconds and the zone are optional, and a space
-// may replace the T), a date, or milliseconds since the epoch with an optional @ prefix. A time
-// without a zone is in loc.
+// printedUTC captures the date and the optional clock of a time that names its zone, as the console and
+// Go print it. The console may append the time's age.
+var printedUTC = regexp.MustCompile(`(?i)^(\d{4}-\d\d-\d\d)(?:[ T]([\d:.]+))? ?(?:\+0000 )?(?:UTC|GMT)(?: \([^()]*\))?$`)
+
+// NormalizeTime rewrites "2026-03-01 08:00 UTC" in RFC 3339, and "5m 3s ago" as "5m3s". The parsers
+// call it themselves. Call it before storing a time as text, so that every release can read that.
+func NormalizeTime(s string) string {
+	s = strings.Join(strings.Fields(s), " ")
+	if m := printedUTC.FindStringSubmatch(s); m != nil {
+		return m[1] + "T" + cmp.Or(m[2], "00:00") + "Z"
+	}
+	age := Abbreviate(strings.TrimSuffix(s, " ago"))
+	if _, err := ParseDuration(age); err == nil {
+		return age
+	}
+	return s
+}
+
+// ParseTime parses an absolute time: RFC 3339 (the seconds and the zone are optional, a space may
+// replace the T, and UTC the Z), a date, or milliseconds since the epoch with an optional @ prefix.
+// A time without a zone is in loc.
 func ParseTime(s string, loc *time.Location) (time.Time, error) {
-	text := strings.ToUpper(strings.TrimSpace(s))
-	if ms, err := strconv.ParseInt(strings.TrimPrefix(text, "@"), 10, 64); err == nil {
+	if ms, err := strconv.ParseInt(strings.TrimPrefix(strings.TrimSpace(s), "@"), 10, 64); err == nil {
 		return time.UnixMilli(ms).In(loc), nil
 	}
+	if t, err := time.ParseInLocation(time.RFC3339, s, loc); err == nil { // the usual form in records
+		return t, nil
+	}
+	text := strings.ToUpper(NormalizeTime(s))
 	if n := len(time.DateOnly); len(text) == n {
 		text += "T00:00"
 	} else if len(text) > n && text[n] == ' ' {
@@ -32,12 +55,13 @@ func ParseTime(s string, loc *time.Location) (time.Time, error) {
 	return time.Time{}, fmt.Errorf("invalid time %.100q: use %s", s, timeForms)
 }
 
-// ParseTimeOrAgo is like ParseTime, but also accepts a duration before now, written as 15m or -15m.
+// ParseTimeOrAgo is like ParseTime, but also accepts a duration before now, written as 15m, -15m
+// or "15 minutes ago".
 func ParseTimeOrAgo(s string, loc *time.Location, now time.Time) (time.Time, error) {
 	if t, err := ParseTime(s, loc); err == nil {
 		return t, nil
 	}
-	if d, err := ParseDuration(s); err == nil && !strings.Contains(s, "+") {
+	if d, err := ParseDuration(NormalizeTime(s)); err == nil && !strings.Contains(s, "+") {
 		return now.Add(-d.Abs()), nil
 	}
 	return time.Time{}, fmt.Errorf("invalid time %.100q: use a duration before now (15m), %s", s, timeForms)

@@ -29,7 +29,7 @@ func TestParseSize(t *testing.T) {
 	check(t, ParseSize, map[string]int64{
 		"0": 0, "4096": 4096, "010": 10, "7b": 7, "64KiB": 64 << 10, "64k": 64 << 10, "1.5M": 3 << 19, "64mib": 64 << 20,
 		"1Gi": 1 << 30, "1G": 1 << 30, "1GB": 1e9, "1.5GiB": 3 << 29, " 1 GiB ": 1 << 30, "2t": 2 << 40,
-		"4.1MB": 4_100_000, ".5k": 512, "1.k": 1024, "9223372036854775807": math.MaxInt64,
+		"10 B": 10, "10 bytes": 10, "1.5\u00a0GiB": 3 << 29, "4.1MB": 4_100_000, ".5k": 512, "1.k": 1024, "9223372036854775807": math.MaxInt64,
 	}, "", "k", "-1", "+1", "1.2.3", "10XB", "1e3", "0x10", "1,5G", "9223372036854775808", "8388608TiB")
 }
 
@@ -57,7 +57,7 @@ func TestFormatRoundTrips(t *testing.T) {
 		check(t, ParseSize, map[string]int64{FormatSize(n): n})
 		for _, unit := range []time.Duration{1, time.Minute, day} {
 			d := time.Duration(rng.Uint64()).Truncate(unit)
-			check(t, ParseDuration, map[string]time.Duration{FormatDuration(d): d})
+			check(t, ParseDuration, map[string]time.Duration{FormatDuration(d): d, FormatDays(d): d})
 		}
 	}
 	for _, text := range []string{"0", "500us", "25s", "10m", "1h", "1h30m", "36h", "7d"} {
@@ -73,13 +73,16 @@ func TestParseTime(t *testing.T) {
 	for _, text := range []string{
 		"2026-03-01T10:00:00+02:00", "2026-03-01t08:00:00z", "2026-03-01 09:00", "2026-03-01T09:00:00", "2026-03-01T08:00Z",
 		"2026-03-01 08:00:00+00", "2026-03-01 03:00:00 -0500", "1772352000000", "@1772352000000", "15m", "-15m",
+		"2026-03-01 08:00 UTC", "2026-03-01\u00a008:00:00 utc\n", "2026-03-01 08:00:00 +0000 UTC", "2026-03-01T08:00GMT",
+		"2026-03-01 08:00:00 UTC (5m 3s ago)", "15m 0s ago", "15 minutes ago",
 	} {
 		valid[text] = "2026-03-01T08:00:00Z"
 	}
 	check(t, func(s string) (string, error) {
 		at, err := ParseTimeOrAgo(s, time.FixedZone("", 3600), now)
 		return at.UTC().Format(time.RFC3339Nano), err
-	}, valid, "", "@x", "tomorrow", "2026-13-01", "01/02/2026", "1e9", "+15m")
+	}, valid, "", "@x", "tomorrow", "2026-13-01", "01/02/2026", "1e9", "+15m",
+		"in 15m", "15 ago", "2026-03-01 08:00 CET", "2026-03-01 08:00 UTC+2", "2026-03-01 08:00+02:00 UTC", "2026-03-01 8 UTC")
 	if _, err := ParseTime("15m", time.UTC); err == nil {
 		t.Error("ParseTime accepted a relative time")
 	}
@@ -137,4 +140,12 @@ func FuzzParse(f *testing.F) {
 			check(t, ParseDuration, map[string]time.Duration{FormatDuration(d): d})
 		}
 	})
+}
+
+func TestThousands(t *testing.T) {
+	for n, want := range map[int]string{0: "0", 999: "999", 1000: "1,000", -123: "-123", -123456: "-123,456", 1234567: "1,234,567"} {
+		if got := Thousands(n); got != want {
+			t.Errorf("Thousands(%d) = %s, want %s", n, got, want)
+		}
+	}
 }

@@ -9,29 +9,13 @@ import (
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/base/units"
-	"golang.org/x/text/language"
-	"golang.org/x/text/message"
 )
 
 // FormatBytes formats a size in binary units, rounded to at most four digits.
 func FormatBytes(n int64) string { return units.RoundSize(n) }
 
 // FormatDuration formats d with days, and without trailing zero units.
-func FormatDuration(d time.Duration) string {
-	sign := ""
-	if d < 0 {
-		sign, d = "-", -d
-	}
-	day := 24 * time.Hour
-	out := ""
-	if d >= day {
-		out = strconv.Itoa(int(d/day)) + "d"
-		if d %= day; d == 0 {
-			return sign + out
-		}
-	}
-	return sign + out + units.TrimDuration(d)
-}
+func FormatDuration(d time.Duration) string { return units.FormatDays(d) }
 
 // ParseTime parses the value of a time flag, and warns if it is an implausible number.
 func (env *Env) ParseTime(flag, value string) (time.Time, error) {
@@ -77,15 +61,10 @@ func PrintableID(id string) string {
 }
 
 // Thousands formats n with commas as thousands separators.
-func Thousands(n int64) string { return message.NewPrinter(language.English).Sprintf("%d", n) }
+func Thousands(n int64) string { return units.Thousands(n) }
 
 // Count is like units.Count, with thousands separators.
-func Count(n int64, noun string) string {
-	if n != 1 {
-		noun += "s"
-	}
-	return Thousands(n) + " " + noun
-}
+func Count(n int64, noun string) string { return units.CountThousands(n, noun) }
 
 // Progress formats a counter that is sampled once a second.
 type Progress struct{ last int64 }

@@ -46,7 +46,7 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 			return nil, fmt.Errorf("seek on %s, which keeps key order: %w", t.Name, err)
 		}
 	}
-	c := seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal}
+	c := seekCall{Group: group, Partitions: partitions, Request: r, Shifted: r.Previewed, Principal: core.CallerFrom(ctx).Principal}
 	if r.IsReplay(ad.cfg.Now()) {
 		return ad.replay(ctx, t, c)
 	}
@@ -122,7 +122,8 @@ type seekCall struct {
 	Group      string               `json:"group"`
 	Partitions []topology.Partition `json:"partitions"`
 	Request    topology.SeekRequest `json:"request"`
-	// Shifted holds the targets of a relative seek or a replay, resolved beforehand so that a retry is idempotent.
+	// Shifted holds the targets that were resolved beforehand: by a preview, or so that the retry of a
+	// relative seek or a replay is idempotent.
 	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
 	// Replay keeps the pending retries below the targets.
 	Replay bool `json:"replay,omitempty"`
@@ -363,6 +364,9 @@ func (ad *Admin) stableInfo(ctx context.Context, t *topology.Topic, p topology.P
 // seekTarget returns the offset that c asks for on a partition, which may lie outside it. from is the
 // group's committed offset.
 func (ad *Admin) seekTarget(ctx context.Context, t *topology.Topic, p topology.Partition, info data.LogInfo, from topology.Offset, c *seekCall) (topology.Offset, error) {
+	if target, ok := c.Shifted[p]; ok {
+		return target, nil
+	}
 	switch r := &c.Request; r.To {
 	case topology.SeekLatest:
 		return info.HighWatermark, nil
@@ -372,9 +376,6 @@ func (ad *Admin) seekTarget(ctx context.Context, t *topology.Topic, p topology.P
 		}
 		return *r.Offset, nil
 	case topology.SeekShift:
-		if target, ok := c.Shifted[p]; ok {
-			return target, nil
-		}
 		return t.MarginsOf(p).Shift(max(from, info.Start), *r.Shift), nil
 	case topology.SeekTime:
 		when, err := units.ParseTime(r.Time, time.UTC)
@@ -425,5 +426,5 @@ func (ad *Admin) PlanSeek(ctx context.Context, group string, r topology.SeekRequ
 	if err != nil {
 		return nil, err
 	}
-	return ad.preview(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, From: from})
+	return ad.preview(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, Shifted: r.Previewed, From: from})
 }

@@ -150,6 +150,7 @@ func (s QueueSettings) Patched(patch []byte, defaults QueueSettings) (QueueSetti
 		switch v := fields[name]; name {
 		case "from":
 			ok, allowed = set(&s.From, v, defaults.From), "a string"
+			s.From = units.NormalizeTime(s.From)
 		case "lease":
 			ok, allowed = set(&s.Lease, v, defaults.Lease), duration
 		case "maxDeliveries":

@@ -36,6 +36,10 @@ type SeekRequest struct {
 	Force     bool       `json:"force,omitempty"`     // seek even if the group has live members
 	// DryRun only reports the changes.
 	DryRun bool `json:"dryRun,omitempty"`
+
+	// Previewed has the offsets that a dry run found for the target. The seek uses them instead of
+	// resolving the target again, so that it skips no record that has arrived since.
+	Previewed map[Partition]Offset `json:"-"`
 }
 
 // PositionChange is the effect of a seek on one partition.

@@ -6,27 +6,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
-// formatCount groups the digits of a non-negative integer of any type.
-func formatCount(n any) string {
-	s := fmt.Sprintf("%d", n)
-	for i := len(s) - 3; i > 0; i -= 3 {
-		s = s[:i] + "," + s[i:]
-	}
-	return s
-}
-
-// countOf returns a count of any integer type with its noun, such as "1 job" or "2,000 jobs".
-func countOf(n any, noun string) string {
-	count := formatCount(n)
-	if count != "1" {
-		noun += "s"
-	}
-	return count + " " + noun
-}
+func formatCount(n any) string          { return units.Thousands(n) }
+func countOf(n any, noun string) string { return units.CountThousands(n, noun) }
 
 // formatRelative returns a time such as "5m 3s ago" or "in 2d 4h", in its two largest units.
 func formatRelative(t time.Time) string {
