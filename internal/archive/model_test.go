@@ -2,7 +2,6 @@ package archive
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -11,14 +10,10 @@ import (
 
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"go.uber.org/goleak"
-)
-
-var (
-	seed  = flag.Uint64("seed", 0, "run TestModel with this seed only")
-	seeds = flag.Uint64("seeds", 24, "number of seeds for TestModel")
 )
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -35,11 +30,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // The seed determines the events and the faults, but not the order of concurrent goroutines.
 func TestModel(t *testing.T) {
 	integration.Test(t)
-	first, last := uint64(1), *seeds
-	if *seed != 0 {
-		first, last = *seed, *seed
-	}
-	for s := first; s <= last; s++ {
+	for _, s := range seeds.Range(1, 24) {
 		t.Run(fmt.Sprintf("seed=%d", s), func(t *testing.T) { inWorld(t, func(w *world) { runModel(w, s) }) })
 	}
 }

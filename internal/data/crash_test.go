@@ -16,6 +16,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -23,11 +24,7 @@ import (
 	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
-var (
-	oneSeed = flag.Uint64("seed", 0, "run the crash tests with this seed only")
-	seeds   = flag.Int("seeds", 0, "number of seeds of each crash test")
-	trace   = flag.Bool("steps", false, "print what a crash test does")
-)
+var trace = flag.Bool("steps", false, "print what a crash test does")
 
 // sim drives a store and its model by chance.
 type sim struct {
@@ -474,15 +471,7 @@ func (s *sim) step() {
 }
 
 func runSeeds(t *testing.T, def int, fn func(t *testing.T, seed uint64)) {
-	if *oneSeed != 0 {
-		fn(t, *oneSeed)
-		return
-	}
-	def /= slower
-	if *seeds > 0 {
-		def = *seeds
-	}
-	for seed := uint64(1); seed <= uint64(def); seed++ {
+	for _, seed := range seeds.Range(1, def/slower) {
 		fn(t, seed)
 	}
 }

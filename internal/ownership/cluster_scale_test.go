@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -85,12 +86,12 @@ func TestScale(t *testing.T) {
 // The same with faults, and with N changing again during scaling.
 func TestScaleChaos(t *testing.T) {
 	integration.Simulation(t)
-	if *seedFlag >= 0 {
-		scaleChaos(t, uint64(*seedFlag))
-		return
+	runs := 6
+	if testing.Short() {
+		runs = 1
 	}
-	for seed := range max(1, seeds()/5) {
-		scaleChaos(t, uint64(seed))
+	for _, seed := range seeds.Range(0, runs) {
+		scaleChaos(t, seed)
 	}
 }
 

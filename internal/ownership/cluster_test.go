@@ -1,18 +1,13 @@
 package ownership
 
 import (
-	"flag"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/token"
-)
-
-var (
-	seedFlag  = flag.Int("seed", -1, "replay one seed of TestChaos")
-	seedsFlag = flag.Int("seeds", 30, "how many seeds TestChaos takes")
 )
 
 // O11: after genesis at any size, every range has its natural leader.
@@ -56,21 +51,13 @@ func TestFailoverAndReturn(t *testing.T) {
 // leader.
 func TestChaos(t *testing.T) {
 	integration.Simulation(t)
-	if *seedFlag >= 0 {
-		chaos(t, uint64(*seedFlag), 2+*seedFlag%5)
-		return
+	runs := 30
+	if testing.Short() { // each run is one goroutine, so the race detector sees little in it
+		runs = 6
 	}
-	for seed := range seeds() {
-		chaos(t, uint64(seed), 2+seed%5)
+	for _, seed := range seeds.Range(0, runs) {
+		chaos(t, seed, int(2+seed%5))
 	}
-}
-
-// seeds is how many runs TestChaos makes. Each is one goroutine, so the race detector, which runs short tests, sees little in them.
-func seeds() int {
-	if testing.Short() {
-		return max(1, *seedsFlag/5)
-	}
-	return *seedsFlag
 }
 
 func chaos(t *testing.T, seed uint64, n int) *world {

@@ -3,7 +3,6 @@ package producing
 import (
 	"context"
 	"errors"
-	"flag"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -14,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
@@ -366,13 +366,11 @@ func TestP16BusyLogGetsItsProducerSnapshot(t *testing.T) {
 	})
 }
 
-var overlapSeeds = flag.Uint64("overlap-seeds", 40, "how many seeds TestP16OverlapUnderFaults runs")
-
 // TestClusterUnderFaults with group commits that overlap, and that a leader change truncates.
 func TestP16OverlapUnderFaults(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	for seed := range *overlapSeeds {
+	for _, seed := range seeds.Range(0, 40) {
 		if t.Failed() {
 			return
 		}

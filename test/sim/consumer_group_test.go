@@ -1,7 +1,6 @@
 package sim
 
 import (
-	"cmp"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -9,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/consumergroup"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -18,11 +18,11 @@ import (
 // delayed and repeated requests and failovers (K6 to K9). Its log is a model, which makes it fast.
 func TestConsumerGroupSeeds(t *testing.T) {
 	t.Parallel()
-	first, n := cmp.Or(*firstSeed, 1), cmp.Or(*manySeeds, 30)
-	if *oneSeed > 0 || raceEnabled {
-		first, n = cmp.Or(*oneSeed, 1), 1
+	n := 30
+	if raceEnabled {
+		n = 1
 	}
-	for seed := first; seed < first+uint64(n); seed++ {
+	for _, seed := range seeds.Range(1, n) {
 		if _, err := runOnModelLog(seed, false); err != nil {
 			trace, _ := runOnModelLog(seed, true)
 			t.Fatalf("%s\nseed %d: %v", trace, seed, err)

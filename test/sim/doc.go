@@ -5,7 +5,7 @@
 // a map decides anything, so a seed that fails can be run again, and is, with its trace.
 //
 //	go test ./test/sim                      the stories, the mutations, and fixed seeds
-//	go test ./test/sim -seeds 20000         so many new seeds (-first N: from there on; -run TestSeeds alone is enough)
+//	go test ./test/sim -run TestSeeds -seed 1000000 -seeds 20000       so many seeds from there on
 //	go test ./test/sim -run TestSeeds -seed 4711 -lines 2000
 //	go test ./test/sim -run TestF10SeedsWithFlushInterval -seeds 1000
 //	go test ./test/sim -run TestEffectHashes -hashes /tmp/before    to compare the effects of package ownership across a change

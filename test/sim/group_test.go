@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -19,11 +20,11 @@ import (
 func TestKafkaGroupSeeds(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	first, n := cmp.Or(*firstSeed, 1), cmp.Or(*manySeeds, 20)
-	if *oneSeed > 0 || raceEnabled {
-		first, n = cmp.Or(*oneSeed, 1), 1
+	n := 20
+	if raceEnabled {
+		n = 1
 	}
-	for seed := first; seed < first+uint64(n); seed++ {
+	for _, seed := range seeds.Range(1, n) {
 		if err := attemptSeed(seed, groupScenario("")); err != nil {
 			t.Fatal(err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -42,7 +43,7 @@ func TestO21ScaleBlackoutSeeds(t *testing.T) {
 	t.Parallel()
 	cfg := blackouts()
 	cfg.Most = 6
-	if !*allSeeds && *manySeeds == 0 && *oneSeed == 0 {
+	if !*allSeeds && !seeds.Chosen() {
 		t.Skip("needs -all-seeds")
 	}
 	runSeeds(t, 11, cfg)

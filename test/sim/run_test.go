@@ -7,14 +7,12 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 )
 
 var (
-	oneSeed    = flag.Uint64("seed", 0, "replay this seed only")
 	allSeeds   = flag.Bool("all-seeds", false, "run all fixed seeds instead of the first three of the long tests, and the mutations")
-	manySeeds  = flag.Int("seeds", 0, "run so many fresh seeds")
-	firstSeed  = flag.Uint64("first", 0, "first of -seeds; 0: by the clock")
 	traceLines = flag.Int("lines", 400, "lines of the trace of a failure")
 )
 
@@ -75,28 +73,22 @@ func TestF10ScaleSeedsWithFlushInterval(t *testing.T) {
 
 // runSeeds runs the first of the fixed seeds 1 to n, or those that the flags select.
 func runSeeds(t *testing.T, n int, cfg Config) {
-	first := uint64(1)
 	if raceEnabled || !*allSeeds && n > 10 {
 		n = 3
 	}
-	switch {
-	case *oneSeed > 0:
-		first, n = *oneSeed, 1
-	case *manySeeds > 0:
-		first, n = *firstSeed, *manySeeds
-		if first == 0 {
-			first = uint64(time.Now().UnixNano()) / 1000
-		}
-	}
+	list := seeds.Range(1, n)
 	failed := 0
 	began := time.Now()
-	for seed := first; seed < first+uint64(n) && failed < 3; seed++ {
+	for _, seed := range list {
 		if err := attemptSeed(seed, cfg); err != nil {
 			t.Error(err)
 			failed++
 		}
+		if failed == 3 {
+			break
+		}
 	}
-	t.Logf("%d seeds from %d in %v", n, first, time.Since(began))
+	t.Logf("%d seeds from %d in %v", len(list), list[0], time.Since(began))
 }
 
 // TestRunsRepeat: the same seed gives the same run, event by event. Without it no failure could be looked at.

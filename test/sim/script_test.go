@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/wire"
@@ -18,9 +19,9 @@ func script(t *testing.T, seeds int, cfg Config, story func(s *Sim)) {
 	}
 }
 
-func tryScript(seeds int, cfg Config, story func(s *Sim)) error {
-	if *oneSeed > 0 || raceEnabled {
-		seeds = 1
+func tryScript(runs int, cfg Config, story func(s *Sim)) error {
+	if raceEnabled {
+		runs = 1
 	}
 	if cfg.Brokers == 0 {
 		cfg.Brokers = 3
@@ -32,11 +33,7 @@ func tryScript(seeds int, cfg Config, story func(s *Sim)) error {
 		cfg.Loss, cfg.Dup, cfg.Late, cfg.Slow = 0.000001, 0, 0, 20*time.Millisecond
 	}
 	cfg.Script = story
-	for i := range seeds {
-		seed := uint64(i + 1)
-		if *oneSeed > 0 {
-			seed = *oneSeed
-		}
+	for _, seed := range seeds.Range(1, runs) {
 		if err := attemptSeed(seed, cfg); err != nil {
 			return err
 		}

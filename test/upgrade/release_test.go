@@ -37,6 +37,8 @@ var releases = []release{
 
 // TestReleased builds the releases from Git history and compares each with the broker under test.
 // The checks mostly wait, so one release is checked while the next one is built.
+//
+//ci:gate last
 func TestReleased(t *testing.T) {
 	t.Parallel()
 	binary, err := harness.Binary()

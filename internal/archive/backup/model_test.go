@@ -1,9 +1,7 @@
 package backup
 
 import (
-	"cmp"
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -15,15 +13,11 @@ import (
 
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
-)
-
-var (
-	seedFlag  = flag.Uint64("seed", 0, "run the model with this seed only")
-	seedsFlag = flag.Int("seeds", 0, "run the model with this many new seeds")
 )
 
 // TestA11A12A13A14Model takes cuts during transactions, failovers, archiving, compaction and store
@@ -35,15 +29,13 @@ func TestA11A12A13A14Model(t *testing.T) {
 }
 
 // forSeeds runs a model with its fixed seeds, or with those that the flags ask for.
-func forSeeds(t *testing.T, seeds []uint64, run func(*testing.T, uint64)) {
-	if *seedFlag != 0 {
-		seeds = []uint64{*seedFlag}
-	} else if n := *seedsFlag; n > 0 || os.Getenv("SKEIN_SOAK") != "" {
-		for range cmp.Or(n, 50) {
-			seeds = append(seeds, rand.Uint64())
-		}
+func forSeeds(t *testing.T, list []uint64, run func(*testing.T, uint64)) {
+	if seeds.Chosen() {
+		list = seeds.Range(1, 1)
+	} else if os.Getenv("SKEIN_SOAK") != "" {
+		list = append(list, seeds.Range(rand.Uint64()/2, 50)...)
 	}
-	for _, seed := range seeds {
+	for _, seed := range list {
 		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { synctest.Test(t, func(t *testing.T) { run(t, seed) }) }) {
 			t.Logf("replay with -seed %d", seed)
 			return

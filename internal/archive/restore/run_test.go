@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"errors"
-	"flag"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -24,14 +23,13 @@ import (
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/archive/restore"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/producing/importing"
 )
-
-var seeds = flag.Int("seeds", 3, "how many seeds of random faults to try")
 
 // faults fails, repeats and interrupts the requests of a restore. The seed decides the data and the
 // sequence of faults, but not which request meets which.
@@ -102,7 +100,7 @@ func (f *faults) request(upstream http.Handler) nodetest.Fault {
 
 func TestA16A17RestoreThroughFaultsAndInterruptions(t *testing.T) {
 	t.Parallel()
-	for seed := range uint64(*seeds) {
+	for _, seed := range seeds.Range(0, 3) {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			t.Parallel()
 			s, r := newSource(t), rand.New(rand.NewPCG(seed, 0))

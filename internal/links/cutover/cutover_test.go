@@ -1,16 +1,14 @@
 package cutover
 
 import (
-	"flag"
 	"math/rand/v2"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
-
-var seeds = flag.Uint64("seeds", 400, "number of random runs")
 
 // world is one mirror partition, its source, all leaders that it ever had, and competing promotions.
 // Deposed leaders keep running with outdated views. Each step that needs a message is a task, and
@@ -136,7 +134,8 @@ func run(seed uint64) (promoted bool, broken string) {
 
 func TestM8M9PromotionWithPausedLeadersAndStaleViews(t *testing.T) {
 	promoted := uint64(0)
-	for seed := range *seeds {
+	list := seeds.Range(0, 400)
+	for _, seed := range list {
 		done, broken := run(seed)
 		if broken != "" {
 			t.Fatalf("seed %d: %s", seed, broken)
@@ -145,8 +144,8 @@ func TestM8M9PromotionWithPausedLeadersAndStaleViews(t *testing.T) {
 			promoted++
 		}
 	}
-	if promoted < *seeds/4 {
-		t.Errorf("only %d of %d runs were promoted", promoted, *seeds)
+	if promoted < uint64(len(list)/4) {
+		t.Errorf("only %d of %d runs were promoted", promoted, len(list))
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -75,7 +76,7 @@ func (w *world) content() State {
 func TestM13ChangesEqualWholeCopies(t *testing.T) {
 	integration.Simulation(t)
 	changes := 0
-	for seed := range uint64(*seeds/4 + 1) {
+	for _, seed := range seeds.Range(0, 16) {
 		config := referenceConfig{
 			mode:   []string{"plain", "ordered", "capped", "latest"}[seed%4],
 			memory: []string{"ample", "low"}[seed/4%2],

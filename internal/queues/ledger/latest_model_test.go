@@ -1,12 +1,12 @@
 package ledger
 
 import (
-	"flag"
 	"fmt"
 	"slices"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -14,19 +14,15 @@ import (
 // the model does not predict that. It requires a reason for each replacement that it sees, and that no
 // outdated job starts.
 
-var firstSeed = flag.Int("first-seed", 0, "where the seeds of the models of Q17 start")
-
 // stateAborted is the outcome of a row whose transaction aborted. No page has its record.
 const stateAborted topology.QueueState = "aborted"
 
 // A key has at most one lease, its last job runs, and no job runs after a later one (Q17).
 func TestLatestJobModel(t *testing.T) {
 	integration.Simulation(t)
-	list := []int{103279, 209772} // a seek meets overdue retries that are parked, and that have no entry
-	for i := range *seeds {
-		list = append(list, *firstSeed+i)
-	}
-	for _, seed := range list {
+	hard := []uint64{103279, 209772} // a seek meets overdue retries that are parked, and that have no entry
+	for _, n := range append(hard, seeds.Range(0, 60)...) {
+		seed := int(n)
 		config := referenceConfig{
 			mode:   "latest",
 			memory: []string{"ample", "low", "full"}[seed%3],

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -26,7 +27,7 @@ func TestQ17NoLossSkipsTheLatestJob(t *testing.T) {
 }
 
 func checkLosses(t *testing.T, settings string) {
-	for seed := range 20 * uint64(*seeds) {
+	for _, seed := range seeds.Range(0, 1200) {
 		w, r := newWorld(t, settings), rand.New(rand.NewPCG(seed, 0))
 		w.batches = seed%4 >= 2
 		var delay time.Duration

@@ -2,7 +2,6 @@ package ledger
 
 import (
 	"errors"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -10,12 +9,11 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
 )
-
-var seeds = flag.Int("seeds", 60, "how many seeds the model test runs")
 
 // fate is what workers can know of one record. A request whose response was lost may have had its effect.
 type fate struct {
@@ -190,7 +188,7 @@ func (m *model) checkEnded() {
 
 func TestModel(t *testing.T) {
 	integration.Simulation(t)
-	for seed := range uint64(*seeds) {
+	for _, seed := range seeds.Range(0, 60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runModel(t, topology.OrderingKey, seed) })
 	}
 }
@@ -198,7 +196,7 @@ func TestModel(t *testing.T) {
 // Q17 holds when a crash keeps any part of the records that were being written.
 func TestLatestJobModelWithCrashes(t *testing.T) {
 	integration.Simulation(t)
-	for seed := *firstSeed; seed < *firstSeed+*seeds; seed++ {
+	for _, seed := range seeds.Range(0, 60) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) { runModel(t, topology.OrderingLatest, uint64(seed)) })
 	}
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -67,7 +68,8 @@ type reference struct {
 func TestReferenceModel(t *testing.T) {
 	integration.Simulation(t)
 	list := []int{1878} // with full memory, jobs that had just failed overtook the parked ones
-	for seed := range *seeds {
+	for _, n := range seeds.Range(0, 60) {
+		seed := int(n)
 		list = append(list, seed)
 	}
 	for _, seed := range list {

@@ -1,7 +1,6 @@
 package timetable
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -10,10 +9,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 )
-
-var seeds = flag.Int("seeds", 25, "how many seeds the model test runs")
 
 // steady schedules are only ever set to the same definition, so all their ticks are known.
 var steady = map[string]time.Duration{"steady-1": time.Second, "steady-3": 3 * time.Second, "steady-20": 20 * time.Second}
@@ -28,7 +26,7 @@ type model struct {
 
 // TestS1Model runs random changes, faults, failovers and steps of the clock.
 func TestS1Model(t *testing.T) {
-	for seed := range uint64(*seeds) {
+	for _, seed := range seeds.Range(0, 25) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			m := &model{world: newWorld(t), rng: rand.New(rand.NewPCG(seed, 0))}
 			start := m.now.UnixMilli()

@@ -1,19 +1,17 @@
 package txnlog
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"slices"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
-
-var seeds = flag.Int("seeds", 150, "number of seeds of TestModel")
 
 // model drives a world with delayed and repeated batches and markers, failed writes, failovers,
 // retention and compaction, and compares every result with the coordinator's decisions.
@@ -31,7 +29,7 @@ const modelProducers = 3
 
 func TestModel(t *testing.T) {
 	integration.Test(t)
-	for seed := range *seeds {
+	for _, seed := range seeds.Range(0, 150) {
 		if !t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) { runModel(t, uint64(seed)) }) {
 			return
 		}

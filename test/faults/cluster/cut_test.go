@@ -30,6 +30,8 @@ func TestOneWayCuts(t *testing.T) {
 
 // TestLeaderCutOff cuts a leader off from both followers while clients write to it. It acknowledges nothing more, and
 // says so in time; what it had written alone is gone afterwards, where it is in the way of what was decided (P4).
+//
+//ci:gate
 func TestLeaderCutOff(t *testing.T) {
 	t.Parallel()
 	c := start(t, harness.ClusterOptions{Network: true})

@@ -110,6 +110,8 @@ func waitUntilLeads(t *testing.T, c *harness.Cluster, i, ranges int) {
 }
 
 // O19: another program fills one disk again and again under load, also across a restart.
+//
+//ci:gate
 func TestFullDisk(t *testing.T) {
 	t.Parallel()
 	c := startOnVolumes(t, 192, 192, 192)
@@ -139,6 +141,8 @@ func TestFullDisk(t *testing.T) {
 }
 
 // O19: records outgrow the smallest volume.
+//
+//ci:soak
 func TestFullDiskOfASmallerVolume(t *testing.T) {
 	t.Parallel()
 	c := startOnVolumes(t, 256, 64, 256)

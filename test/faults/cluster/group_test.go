@@ -107,6 +107,8 @@ func (g *group) await(t *testing.T, c *harness.Cluster, stored map[[2]int64]bool
 
 // TestGroupAcrossKills: three members of a group poll through any broker while brokers are killed and paused under load. Every
 // record that is stored is delivered (docs/internals/groups.md: at least once), and most of them once.
+//
+//ci:gate
 func TestGroupAcrossKills(t *testing.T) {
 	t.Parallel()
 	rng := random(t)

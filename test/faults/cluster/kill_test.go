@@ -13,6 +13,8 @@ import (
 
 // TestKills kills a random broker with SIGKILL again and again under load, and starts it again after a moment. Nothing
 // acknowledged is lost, doubled or moved (P7), and each range takes writes again within the time of a failover (O8).
+//
+//ci:gate
 func TestKills(t *testing.T) {
 	rng := random(t)
 	c := start(t, harness.ClusterOptions{})
@@ -68,6 +70,8 @@ func TestKillAll(t *testing.T) {
 
 // TestPauses stops each broker in turn as a machine that hangs does: its connections stay open and nothing comes. The
 // others take over, and what it believed when it wakes up harms nobody (O15, P8).
+//
+//ci:gate
 func TestPauses(t *testing.T) {
 	t.Parallel()
 	c := start(t, harness.ClusterOptions{})
@@ -118,6 +122,8 @@ func TestRollingRestart(t *testing.T) {
 
 // TestSlowFollower pauses a follower of all other leaders for long under a heavy load. No acknowledgement waits for it,
 // the leaders keep no more than a window for it (P3), and it catches up by itself.
+//
+//ci:soak
 func TestSlowFollower(t *testing.T) {
 	c := start(t, harness.ClusterOptions{})
 	ledger := harness.NewLedger(t)

@@ -13,6 +13,8 @@ import (
 )
 
 // Brokers 0 and 3 are neighbours on the ring, so two ranges lose their quorum with them.
+//
+//ci:gate
 func TestPartialGroupListHasAWarning(t *testing.T) {
 	t.Parallel()
 	const queues, warning = 20, "some groups or queues may be missing"

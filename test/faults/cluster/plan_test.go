@@ -24,6 +24,8 @@ type move struct {
 }
 
 // TestPlanComesTrue compares what `broker cluster plan scale` tells with what moves when the cluster is then scaled so.
+//
+//ci:soak
 func TestPlanComesTrue(t *testing.T) {
 	t.Parallel()
 	c := harness.StartCluster(t, harness.ClusterOptions{Size: 3, Most: 6, Env: patient})

@@ -18,6 +18,8 @@ import (
 // TestRudeMembers: a member that never commits, members that poll once and die, and a flood of registrations harm their own
 // group only, and of that no more than the partitions that they own. Another group gets each record within a bounded time
 // meanwhile, without a repeated delivery.
+//
+//ci:soak
 func TestRudeMembers(t *testing.T) {
 	rng := random(t)
 	const idle = 3 * time.Second

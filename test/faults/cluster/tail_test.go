@@ -203,6 +203,8 @@ func readSlowly(t *testing.T, b *harness.Broker, request string) (stop func()) {
 
 // Members and streams that read at a byte a second, and a member that never commits, through any broker, slow nobody else
 // and cost the brokers no memory to speak of; what they were sent is for the member that is left.
+//
+//ci:soak
 func TestSlowReadersSlowNobody(t *testing.T) {
 	c := start(t, harness.ClusterOptions{})
 	fillTopic(t, c, "slow", 30_000)
@@ -273,6 +275,8 @@ func drain(t *testing.T, b *harness.Broker, id string, n int64) {
 
 // Groups that drain what is long stored, part of it from other replicas because the leader does not hold it, disturb neither
 // those at the end nor producers, and take no more memory than their answers.
+//
+//ci:soak
 func TestDrainsBesideTheTail(t *testing.T) {
 	c := start(t, harness.ClusterOptions{Env: map[string]string{"SKEIN_REPAIR_RATE": "4KiB", "SKEIN_RETURN_DELAY": "500ms"}})
 	c.Stop(t, 2)

@@ -20,6 +20,8 @@ import (
 
 // Deleted topics and groups leave no directories, metric series or database keys behind (T6), and
 // brokers recover the remaining topics from the truncated topic log.
+//
+//ci:soak
 func TestDeletedTopicsLeaveNothing(t *testing.T) {
 	t.Parallel()
 	const timeout, admin = 2 * time.Minute, harness.AdminPort

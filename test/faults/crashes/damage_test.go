@@ -89,6 +89,8 @@ type victim struct {
 // TestFlippedBytes flips one bit in each of the 61 header bytes of a first, a middle and a last batch, and in random
 // places, each in a topic of its own. The broker starts, serves everything else, names exactly the offsets of the
 // damaged batch, and delivers nothing wrong, to reads, to groups and after further appends (docs/internals/storage.md).
+//
+//ci:gate
 func TestFlippedBytes(t *testing.T) { flippedBytes(t, true) }
 
 // TestFlippedBytesAfterKill is the same after SIGKILL. What is still in the commit journal may be mended from it, so a

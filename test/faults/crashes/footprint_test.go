@@ -16,6 +16,8 @@ const mib = 1 << 20
 
 // TestManyTopics: 5,000 topics of 24 partitions, records in two of them and committed positions, open in under 10 s,
 // with under 256 MiB of resident memory and under 1,000 open files.
+//
+//ci:soak
 func TestManyTopics(t *testing.T) {
 	const (
 		topics     = 5000
@@ -175,6 +177,8 @@ func measureIdle(t testing.TB) (c idleCost) {
 }
 
 // TestIdle bounds the memory that an idle `broker dev` has allocated.
+//
+//ci:soak
 func TestIdle(t *testing.T) {
 	if c := measureIdle(t); c.anonymous >= 40 {
 		t.Errorf("%.1f MiB of anonymous memory; want less than 40", c.anonymous)

@@ -17,6 +17,8 @@ var killsFlag = flag.Int("kills", 8, "how often TestKillUnderLoad kills")
 // TestKillUnderLoad kills the broker with SIGKILL at random moments of full keyed load, again and again, with
 // flush=always. After each restart every acknowledged record is there once, those without an answer at most once, and
 // the records of a key are in order (P5, P7). Some restarts are killed too, before the broker is ready.
+//
+//ci:gate
 func TestKillUnderLoad(t *testing.T) {
 	t.Parallel()
 	rng, seed := random(t)

@@ -24,6 +24,8 @@ var powerCuts = flag.Int("power-cuts", 2, "how often TestPowerLoss cuts the powe
 // TestPowerLoss cuts the power of all brokers under load, on real file systems. With flush=always
 // nothing acknowledged is lost. With flush=interval records are lost, but only unflushed ones; the
 // cluster returns by itself and reuses no offset, id or epoch (P5, O21).
+//
+//ci:gate
 func TestPowerLoss(t *testing.T) {
 	for _, flush := range []string{"always", "interval"} {
 		for _, fs := range []string{"ext4", "xfs"} {

@@ -15,6 +15,8 @@ import (
 // TestShutdownUnderLoad sends SIGTERM under full load, over and over. The broker exits 0 in time; nothing that it
 // acknowledged is lost; what it took was answered, so a request without an answer was never carried out; a poll that
 // waits gets its answer.
+//
+//ci:gate
 func TestShutdownUnderLoad(t *testing.T) {
 	rng, seed := random(t)
 	const partitions = 12

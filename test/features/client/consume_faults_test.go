@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -11,16 +10,15 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 )
-
-var consumeSeeds = flag.Int("consume-seeds", 1, "runs of TestConsumeThroughRandomEvents")
 
 // Members with slow and failing calls come and go under live traffic. No record may be skipped. With even
 // seeds no broker fails, and then none may be repeated either.
 func TestConsumeThroughRandomEvents(t *testing.T) {
 	integration.Simulation(t)
 	const partitions = 8
-	for seed := range uint64(*consumeSeeds) {
+	for _, seed := range seeds.Range(0, 1) {
 		seed++
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			withScene(t, 3, func(s *scene) {

@@ -3,9 +3,9 @@
 // consumer group, and each request goes to a random broker.
 //
 //	go test ./test/features/delivery -tags integration                 quick subset
-//	go test ./test/features/delivery -sequences 5000 -first 1000000    full run, on fresh seeds
+//	go test ./test/features/delivery -seeds 5000 -seed 1000000    full run, on fresh seeds
 //	go test ./test/features/delivery -tags faults -run BrokerKills     on processes that are killed
-//	go test ./test/features/delivery -sequences 5000 -run /implicit-42$   one seed
+//	go test ./test/features/delivery -seed 42 -run /implicit-42$   one seed
 //
 // A seed fixes the client's choices but not the brokers' timing, so a failure prints its requests.
 package delivery

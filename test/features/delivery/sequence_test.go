@@ -1,7 +1,6 @@
 package delivery
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
@@ -11,12 +10,8 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-)
-
-var (
-	sequences = flag.Uint64("sequences", 120, "number of random sequences")
-	first     = flag.Uint64("first", 0, "seed of the first sequence")
 )
 
 const (
@@ -29,7 +24,7 @@ const (
 func TestContract(t *testing.T) {
 	integration.Simulation(t)
 	scenarios := map[string]nodetest.Scenario{}
-	for seed := *first; seed < *first+*sequences; seed++ {
+	for _, seed := range seeds.Range(0, 120) {
 		scenarios[sequenceName(seed)] = func(t testing.TB, c *nodetest.Cluster) {
 			runSequence(t, c.API(t), c.API(t).OnPolarStreamsPort(), seed)
 		}

@@ -1,7 +1,6 @@
 package health
 
 import (
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
@@ -9,23 +8,18 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/node/nodetest"
-)
-
-var (
-	seeds     = flag.Int("seeds", 0, "run the tests that vary their load with so many seeds, and on five brokers too")
-	firstSeed = flag.Uint64("first", 1, "the first seed")
 )
 
 // forEachSeed runs a test on three brokers, and with -seeds also on five. Each seed begins at another
 // moment of the brokers' periodic work.
 func forEachSeed(t *testing.T, start func(*testing.T, int) cluster, test func(cluster, *rand.Rand)) {
 	sizes := []int{3}
-	if *seeds > 0 {
+	if seeds.Chosen() {
 		sizes = append(sizes, 5)
 	}
-	for n := range uint64(max(1, *seeds)) {
-		seed := *firstSeed + n
+	for _, seed := range seeds.Range(1, 1) {
 		for _, size := range sizes {
 			t.Run(fmt.Sprintf("seed=%d,brokers=%d", seed, size), func(t *testing.T) {
 				nodetest.Bubble(t, func(t *testing.T) {

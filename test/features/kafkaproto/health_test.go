@@ -59,6 +59,8 @@ func wantVerifyToReport(t *testing.T, b *harness.Broker, problems ...string) {
 }
 
 // P13: the roll goes on as soon as any one broker reports a full ISR.
+//
+//ci:soak
 func TestReplacingAllDisksGatedOnTheISR(t *testing.T) {
 	t.Parallel()
 	const partitions, records = 3, 12

@@ -5,7 +5,6 @@ package schemas
 import (
 	"bytes"
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os/exec"
@@ -15,12 +14,11 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/metadata/schema"
 	"github.com/skeinmq/skein/test/harness"
 	"github.com/twmb/avro"
 )
-
-var avroSeeds = flag.Uint64("avro-seeds", 4000, "random pairs of Avro schemas to compare with Java's library")
 
 // intendedDifferences lists where Skein may differ from Apache Avro's Java library. The pattern matches
 // the message of the side that rejects, a line break, and the schemas. Each entry must occur.
@@ -188,7 +186,7 @@ func generateAvroCases() avroCases {
 			c.addAllPairs(avroRecord(""), avroRecord(`{"name":"f","type":`+typ+`,"default":`+value+`}`))
 		}
 	}
-	for seed := range *avroSeeds {
+	for _, seed := range seeds.Range(0, 4000) {
 		generate := func(mutations uint64) string {
 			g := avroGenerator{shared: rand.New(rand.NewPCG(seed, 0)), own: rand.New(rand.NewPCG(seed, mutations))}
 			return g.record(`"name":"r.R"`, 2)

@@ -31,6 +31,7 @@ import (
 
 const streamOfApp = "GET /v1/topic/app/stream"
 
+//ci:gate
 func TestFeedTokens(t *testing.T) {
 	p := &probe{security: harness.NewSecurity(t)}
 	p.brokers = harness.StartCluster(t, harness.ClusterOptions{Security: p.security, Env: map[string]string{

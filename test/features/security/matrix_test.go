@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
+//ci:gate
 func TestEveryRouteDeclaresAPermission(t *testing.T) {
 	for _, route := range nodetest.Start(t, "--pprof").Routes {
 		if _, ok := guard.Routes[route]; !ok {

@@ -43,6 +43,8 @@ func (l login) with(authorization string) login { return login{l.client, authori
 
 // TestClientAccess shares one cluster between its subtests. The topic "app" has one partition, so
 // one broker leads it and the other two forward.
+//
+//ci:gate
 func TestClientAccess(t *testing.T) {
 	p := &probe{security: harness.NewSecurity(t)}
 	p.brokers = harness.StartCluster(t, harness.ClusterOptions{Security: p.security, Env: map[string]string{

@@ -56,6 +56,7 @@ func wantText(t *testing.T, got, want string) {
 	}
 }
 
+//ci:gate
 func TestTLSListeners(t *testing.T) {
 	sec := harness.NewSecurity(t)
 	b := harness.Start(t, harness.Options{Security: sec, Env: withoutAuth()})

@@ -2,7 +2,6 @@ package standby
 
 import (
 	"context"
-	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
@@ -18,15 +17,11 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
-)
-
-var (
-	seeds     = flag.Int("seeds", 1, "the number of seeds of TestFailoverGivesThePrimarysState")
-	firstSeed = flag.Uint64("first", 1, "the first seed")
 )
 
 // The primary is the model: after random housekeeping and a failover, both sites must show the same
@@ -36,8 +31,7 @@ var (
 func TestFailoverGivesThePrimarysState(t *testing.T) {
 	integration.Simulation(t)
 	sizes := [][2]int{{3, 3}, {1, 1}, {1, 3}, {1, 1}, {3, 1}, {1, 1}} // of the primary and the standby
-	for n := range uint64(*seeds) {
-		seed := *firstSeed + n
+	for _, seed := range seeds.Range(1, 1) {
 		size := sizes[seed%uint64(len(sizes))]
 		t.Run(fmt.Sprintf("seed=%d,brokers=%d+%d", seed, size[0], size[1]), func(t *testing.T) {
 			nodetest.Bubble(t, func(t *testing.T) { startWorld(t, seed, size[0], size[1]).run() })

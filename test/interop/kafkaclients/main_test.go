@@ -47,6 +47,7 @@ func newSuite(t *testing.T, start func(testing.TB, harness.ClusterOptions) *harn
 	return s
 }
 
+//ci:gate defaults|examples
 func TestClients(t *testing.T) {
 	s := newSuite(t, harness.StartKafka)
 	parallel(t, "franz-go", s.testFranzGo)

@@ -29,6 +29,7 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
+//ci:gate READMEs|pytest
 func TestPackages(t *testing.T) {
 	p := newProject(t, harness.Root())
 	t.Run("READMEs", p.testReadmes)

@@ -14,6 +14,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
+//ci:gate
 func TestBoto3(t *testing.T) {
 	python := installPython(t, "requirements.txt")
 	isolate(t, func(t *testing.T) {

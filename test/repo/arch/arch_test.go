@@ -45,7 +45,7 @@ var layers = [][]string{
 }
 
 // twins stand in for the real thing in tests, so only tests import them.
-var twins = []string{"internal/consuming/consumingtest", "internal/data/memfs", "internal/archive/objectstore/storetest", "internal/base/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/metadata/upkeep/upkeeptest", "internal/transport/codec/codectest", "internal/transport/sqs/sqstest", "internal/base/integration", "internal/base/testgc", "internal/base/testport", "internal/base/memnet"}
+var twins = []string{"internal/consuming/consumingtest", "internal/data/memfs", "internal/archive/objectstore/storetest", "internal/base/certs/certstest", "internal/producing/fixture", "internal/producing/producingtest", "internal/node/nodetest", "internal/metadata/upkeep/upkeeptest", "internal/transport/codec/codectest", "internal/transport/sqs/sqstest", "internal/base/integration", "internal/base/seeds", "internal/base/testgc", "internal/base/testport", "internal/base/memnet"}
 
 // pkg is what `go list -json` tells of a package.
 type pkg struct {

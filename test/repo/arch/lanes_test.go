@@ -164,6 +164,24 @@ func TestEachTestBelongsToALane(t *testing.T) {
 	}
 }
 
+var modeMark = regexp.MustCompile(`(?m)^//ci:(\w+).*\n(?:func (Test\w+))?`)
+
+// A mark that no step looks for would mislead its reader.
+func TestMarkedTestsRunInTheirMode(t *testing.T) {
+	steps, modes := readSuites(t)
+	for _, file := range readTestFiles(t) {
+		for _, mark := range modeMark.FindAllStringSubmatch(file.source, -1) {
+			mode, test := mark[1], mark[2]
+			runsIt := func(s step) bool {
+				return slices.Contains(modes[mode], s.lane) && s.compiles(file) && len(s.selects([]string{test})) > 0
+			}
+			if test == "" || !slices.ContainsFunc(steps, runsIt) {
+				t.Errorf("%s: no step of that mode runs the test after %q", file.path, mark[0])
+			}
+		}
+	}
+}
+
 // The gate runs only the first seeds of a long simulation.
 func TestFullRunsAllFixedSeeds(t *testing.T) {
 	steps, _ := readSuites(t)

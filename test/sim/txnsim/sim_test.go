@@ -1,43 +1,35 @@
 package txnsim
 
 import (
-	"flag"
 	"fmt"
 	"math"
 	"math/rand/v2"
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transactions/txnmachine"
 )
 
-var (
-	oneSeed   = flag.Uint64("seed", 0, "replay this seed only")
-	manySeeds = flag.Int("seeds", 0, "run so many fresh seeds")
-)
-
 func TestTransactionSeeds(t *testing.T) {
-	first, n := uint64(1), 40
+	list := seeds.Range(1, 40)
 	var trace func(string, ...any)
-	switch {
-	case *oneSeed != 0:
-		first, n, trace = *oneSeed, 1, t.Logf
-	case *manySeeds > 0:
-		first, n = uint64(time.Now().UnixNano()), *manySeeds
+	if len(list) == 1 {
+		trace = t.Logf
 	}
 	counts := map[string]int{}
-	for seed := first; seed < first+uint64(n); seed++ {
+	for _, seed := range list {
 		w := &world{Rand: rand.New(rand.NewPCG(seed, 0)), now: time.UnixMilli(1e12), trace: trace, counts: counts}
 		if err := simulate(w); err != nil {
 			t.Fatalf("-seed %d: %v", seed, err)
 		}
 	}
-	t.Logf("%d seeds from %d: %v", n, first, counts)
+	t.Logf("%d seeds from %d: %v", len(list), list[0], counts)
 	for _, name := range []string{"committed", "aborted", "timed_out", "fenced", "new producer id", "stale marker", "inherited transaction", "failover during a write"} {
-		if n >= 40 && counts[name] == 0 {
+		if len(list) >= 40 && counts[name] == 0 {
 			t.Errorf("no run had the event %q", name)
 		}
 	}

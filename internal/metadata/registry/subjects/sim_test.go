@@ -2,7 +2,6 @@ package subjects
 
 import (
 	"encoding/json"
-	"flag"
 	"fmt"
 	"math/rand/v2"
 	"reflect"
@@ -11,14 +10,10 @@ import (
 	"testing"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/replication/statelog/journal"
-)
-
-var (
-	seed  = flag.Uint64("seed", 0, "replay one simulation")
-	seeds = flag.Int("seeds", 0, "run this many simulations with new seeds")
 )
 
 // sim runs brokers against a leader that fails over. Proposals are delayed and repeated, appends are
@@ -70,13 +65,7 @@ func dump(s *State) string {
 func TestFailovers(t *testing.T) {
 	integration.Simulation(t)
 	t.Parallel()
-	list := []uint64{1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12}
-	if *seed != 0 {
-		list = []uint64{*seed}
-	}
-	for range *seeds {
-		list = append(list, rand.Uint64())
-	}
+	list := seeds.Range(1, 12)
 	changes, snapshots, resets, rebased := 0, 0, 0, 0
 	for _, seed := range list {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
@@ -93,7 +82,7 @@ func TestFailovers(t *testing.T) {
 			rebased += s.rebased
 		})
 	}
-	if t.Logf("%d changes, %d snapshots, %d resets, %d rebased", changes, snapshots, resets, rebased); *seed == 0 && (snapshots == 0 || resets == 0 || rebased == 0) {
+	if t.Logf("%d changes, %d snapshots, %d resets, %d rebased", changes, snapshots, resets, rebased); len(list) >= 12 && (snapshots == 0 || resets == 0 || rebased == 0) {
 		t.Error("the simulations do not reach snapshots and rebases")
 	}
 }
