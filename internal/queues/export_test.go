@@ -134,3 +134,16 @@ func (ld *Leader) LookUpWith(ctx context.Context, queue, topic string, offset to
 	reader.cursor.leader = ld
 	return err
 }
+
+// WhileLocked calls fn while it holds the ledger of a topic's first partition.
+func (ld *Leader) WhileLocked(ctx context.Context, topic string, fn func()) error {
+	t, err := ld.cfg.Topics.Find(ctx, topic)
+	if err != nil {
+		return err
+	}
+	pt, err := ld.open(&t, 0)
+	if err != nil {
+		return err
+	}
+	return pt.shard.With(ctx, func(*ledger.Machine) { fn() })
+}

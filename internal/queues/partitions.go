@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/queues/catalog"
 	"github.com/skeinmq/skein/internal/queues/history"
 	"github.com/skeinmq/skein/internal/queues/ledger"
 	"github.com/skeinmq/skein/internal/replication/statelog"
@@ -184,6 +185,43 @@ func (ld *Leader) eachIn(ranges call.Ranges, fn func(*partition, *topology.Topic
 		t, exists := ld.cfg.Topics.ByID(pt.log.Topic)
 		if exists && ranges.Contains(pt.token) {
 			fn(pt, &t)
+		}
+	}
+}
+
+// findTimeout is how long eachOfQueue waits for a coordinator.
+const findTimeout = 100 * time.Millisecond
+
+// eachOfQueue is eachIn for the ledgers of one queue's topics, so that its cost does not depend on the
+// other queues. While the queue's coordinator is unavailable, any ledger may have the queue.
+func (ld *Leader) eachOfQueue(ctx context.Context, queue string, ranges call.Ranges, fn func(*partition, *topology.Topic)) {
+	ctx, cancel := context.WithTimeout(ctx, findTimeout)
+	defer cancel()
+	var d *catalog.Definition
+	coordinator, err := ld.coordinatorOf(queue).Leader()
+	if err == nil {
+		d, err = ld.find.At(ctx, coordinator, queue)
+	}
+	switch {
+	case err != nil:
+		ld.eachIn(ranges, fn)
+	case d != nil:
+		for _, t := range ld.existingTopics(d) {
+			ld.eachOfTopic(&t, ranges, fn)
+		}
+	}
+}
+
+// eachOfTopic is eachIn for the ledgers of one topic.
+func (ld *Leader) eachOfTopic(t *topology.Topic, ranges call.Ranges, fn func(*partition, *topology.Topic)) {
+	ledgers := topology.LedgersTopic(t.ID)
+	for p := range topology.Partition(t.Partitions) {
+		if !ranges.Contains(t.PartitionToken(p)) || !ld.hasLedger(t, ledgers, p) {
+			continue
+		}
+		pt, err := ld.open(t, p)
+		if err == nil { // otherwise this broker has lost the range, which the query notices
+			fn(pt, t)
 		}
 	}
 }

@@ -77,7 +77,7 @@ func (ld *Leader) Progress(ctx context.Context, name string, ranges call.Ranges,
 // It first reads ahead, for a bounded time, so that delayed and filtered records do not count as backlog.
 func (ld *Leader) progress(ctx context.Context, name string, ranges call.Ranges, visit func(*ledger.Queue, topology.QueuePartition) func()) (failure error) {
 	deadline := time.Now().Add(statusReadTime)
-	ld.eachIn(ranges, func(pt *partition, t *topology.Topic) {
+	report := func(pt *partition, t *topology.Topic) {
 		p := pt.log.Partition
 		definitions, err := pt.definitions(ctx)
 		failure = cmp.Or(failure, err)
@@ -111,6 +111,11 @@ func (ld *Leader) progress(ctx context.Context, name string, ranges call.Ranges,
 			failure = cmp.Or(failure, pt.with(ctx, d.Name, func(q *ledger.Queue) { after = visit(q, status) }))
 			after()
 		}
-	})
+	}
+	if name == "" {
+		ld.eachIn(ranges, report)
+	} else {
+		ld.eachOfQueue(ctx, name, ranges, report)
+	}
 	return failure
 }

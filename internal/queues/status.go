@@ -91,12 +91,20 @@ func oldest(entries []topology.QueueEntry, limit int) []topology.QueueEntry {
 	return entries[:min(limit, len(entries))]
 }
 
-// partitionCount counts the partitions of those topics of d that exist.
-func (pr *peers) partitionCount(d *catalog.Definition) (n int) {
+// existingTopics returns those topics of d that exist.
+func (pr *peers) existingTopics(d *catalog.Definition) (topics []topology.Topic) {
 	for _, sub := range d.Subscriptions {
 		if t, ok := pr.cfg.Topics.Lookup(sub.Topic); ok {
-			n += t.Partitions
+			topics = append(topics, t)
 		}
+	}
+	return topics
+}
+
+// partitionCount counts the partitions of those topics of d that exist.
+func (pr *peers) partitionCount(d *catalog.Definition) (n int) {
+	for _, t := range pr.existingTopics(d) {
+		n += t.Partitions
 	}
 	return n
 }
@@ -109,13 +117,7 @@ func (pr *peers) resync(ctx context.Context, queue string) {
 
 // rangesOf wants the ranges of a queue's partitions, and that of its coordinator, which has the members.
 func (pr *peers) rangesOf(d *catalog.Definition) call.Want {
-	var topics []topology.Topic
-	for _, sub := range d.Subscriptions {
-		if t, ok := pr.cfg.Topics.Lookup(sub.Topic); ok {
-			topics = append(topics, t)
-		}
-	}
-	holdsPartition := call.PartitionsOf(topics...)
+	holdsPartition := call.PartitionsOf(pr.existingTopics(d)...)
 	shard := topology.QueuesTopic.PartitionOf(token.OfString(d.Name))
 	coordinator := topology.QueuesTopic.PartitionToken(shard)
 	return func(r token.Range) bool { return r.Contains(coordinator) || holdsPartition(r) }

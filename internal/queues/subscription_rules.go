@@ -73,8 +73,12 @@ func (pr *peers) mostFinished(ctx context.Context, t *topology.Topic, except str
 // countFinished returns how many jobs each queue has finished in a topic's partitions in some ranges.
 func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges call.Ranges) (finished map[string]int64, failure error) {
 	finished = map[string]int64{}
-	ld.eachIn(ranges, func(pt *partition, t *topology.Topic) {
-		if t.ID != topic || failure != nil {
+	t, exists := ld.cfg.Topics.ByID(topic)
+	if !exists {
+		return finished, nil
+	}
+	ld.eachOfTopic(&t, ranges, func(pt *partition, _ *topology.Topic) {
+		if failure != nil {
 			return
 		}
 		failure = pt.shard.With(ctx, func(m *ledger.Machine) {

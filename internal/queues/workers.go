@@ -161,7 +161,7 @@ func (s *Service) handleWorkers(ctx context.Context, queue string, ranges call.R
 // countLeases returns the number of running jobs of each worker, and how many partitions that covers.
 func (ld *Leader) countLeases(ctx context.Context, queue string, ranges call.Ranges) (leased map[string]int64, partitions int) {
 	leased = map[string]int64{}
-	ld.eachIn(ranges, func(pt *partition, _ *topology.Topic) {
+	ld.eachOfQueue(ctx, queue, ranges, func(pt *partition, _ *topology.Topic) {
 		err := pt.with(ctx, queue, func(q *ledger.Queue) { q.CountLeases(leased) })
 		if err == nil {
 			partitions++

@@ -98,6 +98,9 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 	}
 	nativeErr := l.Native.Progress(ctx, group, ranges, report)
 	kafkaErr := l.kafkaProgress(ctx, group, ranges, kafkagroups.WithBacklogs, report)
+	if group != "" && isGroup {
+		return cmp.Or(nativeErr, kafkaErr)
+	}
 	queueErr := l.queueProgress(ctx, group, ranges, func(t *topology.Topic, s native.Standing) {
 		if q := s.Queue; q.Backlog > 0 {
 			// Jobs finish in any order, so the newest records stand in for the backlog. Measuring from
@@ -107,11 +110,8 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		}
 		yield(s)
 	})
-	switch {
-	case group == "": // unavailable Kafka groups and queues are left to the next sample
+	if group == "" { // unavailable Kafka groups and queues are left to the next sample
 		return nativeErr
-	case isGroup:
-		return cmp.Or(nativeErr, kafkaErr)
 	}
 	return cmp.Or(nativeErr, kafkaErr, queueErr)
 }
