@@ -18,9 +18,6 @@ import (
 // The pages for users, ACLs, tokens and quotas. Each has one form that adds an entry, and a button in
 // each row that posts the entry as "delete".
 
-// secret is a credential that is shown once.
-type secret struct{ Subject, Value string }
-
 func showUsers(r *request) (any, error) {
 	all, err := r.Broker.SecurityAdmin.ListUsers(r.ctx, r.Caller)
 	if err != nil {
@@ -55,7 +52,7 @@ func changeUser(r *request) (string, error) {
 	if err := accounts.PutUser(r.ctx, r.Caller, name, password); err != nil {
 		return "", err
 	}
-	r.Secret, r.Form = &secret{"The password of " + name, password}, nil
+	r.Secret = &secret{"The password of " + name, password, r.Caller.Principal}
 	return "", nil
 }
 
@@ -151,7 +148,7 @@ func changeTokens(r *request) (string, error) {
 	user := strings.TrimPrefix(strings.TrimSpace(r.Get("user")), "User:")
 	_, value, err := r.Broker.SecurityAdmin.CreateToken(r.ctx, r.Caller, user, r.Get("description"), ttl)
 	if err == nil {
-		r.Secret, r.Form = &secret{"The new token of " + user, value}, nil
+		r.Secret = &secret{"The new token of " + user, value, r.Caller.Principal}
 	}
 	return "", err
 }

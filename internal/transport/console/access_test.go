@@ -13,7 +13,7 @@ func TestAccountsAreManaged(t *testing.T) {
 	b.Create("etl.in", 1)
 	admin.want("POST /ui/sign-in user=admin&password=secret", 200, ">Access<")
 	create := func(request string) string {
-		m := regexp.MustCompile(`id="secret">(.+?)<`).FindStringSubmatch(admin.want(request, 200, "shown only once"))
+		m := regexp.MustCompile(`id="secret">(.+?)<`).FindStringSubmatch(admin.want(request, 200, "shown only here"))
 		if m == nil {
 			t.FailNow()
 		}

@@ -6,11 +6,11 @@
 package console
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"net/http"
+	"net/url"
 	"strings"
 	"time"
 
@@ -29,8 +29,10 @@ import (
 const (
 	requestTimeout = 20 * time.Second
 	// renderTime is the part of requestTimeout that a bulk action leaves for the page with its outcome.
-	renderTime   = 4 * time.Second
-	maxFormBytes = 256 << 10
+	renderTime = 4 * time.Second
+	// maxFormBytes holds a record of 1 MiB, which URL encoding can triple.
+	maxFormBytes   = 4 << 20
+	maxSignInBytes = 64 << 10
 
 	contentSecurityPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; " +
 		"connect-src 'self'; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
@@ -76,8 +78,7 @@ type page struct {
 	path, template, title string
 	// show returns the template's data. With an error, data that is not nil is still rendered.
 	show func(*request) (any, error)
-	// submit handles a POST and returns the next URL. After an error, or without a URL, the
-	// page is shown again.
+	// submit handles a POST and returns the next URL, by default the page's own.
 	submit func(*request) (string, error)
 }
 
@@ -174,7 +175,11 @@ func Mount(cfg Config, api http.Handler) http.Handler {
 
 func (c *Config) handler(p page) http.HandlerFunc {
 	return func(w http.ResponseWriter, in *http.Request) {
-		ctx, cancel := context.WithTimeout(in.Context(), requestTimeout)
+		ctx := in.Context()
+		if in.Method == http.MethodPost {
+			ctx = context.WithoutCancel(ctx)
+		}
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		r := &request{Config: c, ctx: ctx, w: w, in: in, Caller: httpd.CallerOf(in)}
 		data, err := p.run(r)
@@ -185,32 +190,36 @@ func (c *Config) handler(p page) http.HandlerFunc {
 	}
 }
 
-func (p page) run(r *request) (any, error) {
-	if err := r.readForm(); err != nil {
+func (p page) run(r *request) (_ any, err error) {
+	r.Form, err = url.ParseQuery(r.in.URL.RawQuery)
+	if err != nil {
+		return nil, core.Invalid("query: %v", err)
+	}
+	if err := r.checkOrigin(); err != nil {
 		return nil, err
 	}
-	if r.Guard != nil && p.template != signInTemplate {
+	isSignIn := p.template == signInTemplate
+	if r.Guard != nil && !isSignIn {
 		if err := authenticate(r); err != nil {
 			return nil, err
 		}
 	}
-	if p.template != signInTemplate {
+	limit := int64(maxSignInBytes)
+	if !isSignIn {
+		limit = maxFormBytes
 		if err := httpd.Admit(r.w, r.in, r.Caller.Principal, fair.Unknown); err != nil {
 			return nil, err
 		}
 	}
-	if r.in.Method != http.MethodPost {
+	if !r.isPost() {
 		return p.show(r)
 	}
-	next, err := p.submit(r)
-	if err == nil && next != "" {
-		return redirect(next), nil
+	release, err := r.readForm(limit, isSignIn)
+	if err != nil {
+		return nil, err
 	}
-	if question, ok := errors.AsType[*confirmation](err); ok {
-		return question, nil
-	}
-	data, unavailable := p.show(r)
-	return data, cmp.Or(err, unavailable)
+	defer release()
+	return p.post(r)
 }
 
 func showNotFound(*request) (any, error) { return nil, fmt.Errorf("page %w", topology.ErrNotFound) }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"html"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/cookiejar"
 	"net/url"
@@ -48,10 +49,35 @@ func (v *visitor) want(request string, status int, text string, headers ...strin
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	page := html.UnescapeString(string(body))
+	// A form with an empty "confirmed" stands for a user who confirms its review.
+	button := confirmButton.FindStringSubmatch(page)
+	if button != nil && unreviewed.MatchString(parts[2]) {
+		fields := hiddenFields(string(body))
+		fields.Set("confirmed", button[1])
+		typed, _ := url.ParseQuery(parts[2])
+		maps.Copy(typed, fields)
+		return v.want("POST "+parts[1]+" "+typed.Encode(), status, text, headers...)
+	}
 	if err != nil || resp.StatusCode != status || !strings.Contains(page, text) {
 		v.t.Errorf("%.200s: got %s (%v), want %d with %q in:\n%.1500s", request, resp.Status, err, status, text, page[strings.Index(page, "<h1")+1:])
 	}
 	return page
+}
+
+var (
+	confirmButton = regexp.MustCompile(`name="confirmed" value="(.*?)"`)
+	hiddenField   = regexp.MustCompile(`(?s)type="hidden" name="(.*?)" value="(.*?)">`)
+	unreviewed    = regexp.MustCompile(`(^|&)confirmed=($|&)`)
+)
+
+// hiddenFields returns those of the forms below the page's header.
+func hiddenFields(page string) url.Values {
+	_, page, _ = strings.Cut(page, "<main")
+	fields := url.Values{}
+	for _, m := range hiddenField.FindAllStringSubmatch(page, -1) {
+		fields.Add(m[1], html.UnescapeString(m[2]))
+	}
+	return fields
 }
 
 // collect follows the "next" links from path, and returns the matches of pattern's group.
@@ -168,7 +194,7 @@ func TestFormsAndErrors(t *testing.T) {
 	v.want("GET /ui/topic/value?topic=t&partition=0&offset=0", 200, "\x00\xffa")
 	v.want("POST /ui/topic/produce?topic=t value="+strings.Repeat("[", 10000)+strings.Repeat("]", 10000), 200, "truncated")
 	v.want("POST /ui/topic/produce?topic=t headers=__skein.x:1", 400, "invalid header")
-	v.want("POST /ui/topic/produce?topic=t value="+strings.Repeat("x", 256<<10), 400, "exceeds 256")
+	v.want("POST /ui/topic/produce?topic=t value="+strings.Repeat("x", 4<<20), 400, "exceeds 4MiB")
 	for _, query := range []string{"partition=1", "partition=-1", "from=x", "from=offset", "from=time&time=x", "end=x", "until=x", "limit=0", "found=-1", "from=time&time=1h&until=2h"} {
 		v.want("GET /ui/topic?topic=t&"+query, 400, "invalid")
 	}

@@ -7,6 +7,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -48,7 +50,10 @@ func (scriptedQueue) ListDeadLetters(context.Context, core.Caller, core.DeadLett
 	return core.DeadLetterPage{}, topology.ErrUnavailable
 }
 
-func (scriptedQueue) ResolveDeadLetters(_ context.Context, _ core.Caller, a core.DeadLetterAction) (core.DeadLetterResult, error) {
+func (q scriptedQueue) ResolveDeadLetters(_ context.Context, _ core.Caller, a core.DeadLetterAction) (core.DeadLetterResult, error) {
+	if q.isLate {
+		time.Sleep(requestTimeout / 2)
+	}
 	if a.After == "first" {
 		return core.DeadLetterResult{Matched: 7, Retried: 7, Next: "second"}, nil
 	}
@@ -63,11 +68,6 @@ func (q scriptedQueue) check(t *testing.T, path, form string, status int, texts 
 	if form != "" {
 		req = httptest.NewRequest(http.MethodPost, path+"?queue=q", strings.NewReader(form))
 		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	}
-	if q.isLate {
-		ctx, cancel := context.WithTimeout(t.Context(), renderTime+resolveMargin)
-		defer cancel()
-		req = req.WithContext(ctx)
 	}
 	w := httptest.NewRecorder()
 	Mount(cfg, nil).ServeHTTP(w, req)
@@ -89,6 +89,8 @@ func TestBulkActionsKeepTheirOutcomesApart(t *testing.T) {
 }
 
 func TestLetterActionContinuesWhenTimeIsShort(t *testing.T) {
-	scriptedQueue{isLate: true}.check(t, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusOK,
-		"Retried 7 jobs.", "More dead letters remain.", `name="reviewed" value="second"`)
+	synctest.Test(t, func(t *testing.T) {
+		scriptedQueue{isLate: true}.check(t, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusOK,
+			"Retried 7 jobs.", "More dead letters remain.", `name="reviewed" value="second"`)
+	})
 }

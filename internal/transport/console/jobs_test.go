@@ -3,7 +3,6 @@ package console_test
 import (
 	"fmt"
 	"net/url"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -45,9 +44,9 @@ func work(t *testing.T, b *nodetest.Broker, n int, verb string) {
 func (v *visitor) review(path, form, question string) string {
 	v.t.Helper()
 	page := v.want("POST "+path+" "+form, 200, question)
-	fields := url.Values{"confirmed": {""}}
-	for _, m := range regexp.MustCompile(`type="hidden" name="(.*?)" value="(.*?)"`).FindAllStringSubmatch(page, -1) {
-		fields.Add(m[1], m[2])
+	fields := hiddenFields(page)
+	if button := confirmButton.FindStringSubmatch(page); button != nil {
+		fields.Set("confirmed", button[1])
 	}
 	return "POST " + path + " " + fields.Encode()
 }

@@ -55,7 +55,7 @@ func TestRedeliverAllContinuesWhenTimeIsShort(t *testing.T) {
 	for _, offset := range want {
 		g.fail(offset)
 	}
-	form := url.Values{"group": {"g"}, "confirmed": {""}}
+	form := url.Values{"group": {"g"}, "confirmed": {digest(nil)}}
 	r := &request{
 		Config: &Config{Broker: &core.Broker{Fetcher: g, Appender: g, GroupAdmin: g, DeadLetters: g}},
 		Form:   form, in: &http.Request{URL: &url.URL{}, PostForm: form},

@@ -1,6 +1,8 @@
 package console
 
 import (
+	"cmp"
+	"crypto/rand"
 	"embed"
 	"errors"
 	"html/template"
@@ -21,7 +23,7 @@ var templates = sync.OnceValue(func() *template.Template {
 		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
 		"setting": formatSetting, "verdict": verdictOf, "arc": formatRange, "color": colorOf,
 		"format": formatName, "words": formatWords, "relative": formatRelative, "countOf": countOf,
-		"cause": causeOf,
+		"cause": causeOf, "digest": digest,
 		"float": func(n int64) float64 { return float64(n) },
 		"deref": func(n *int64) int64 { return *n },
 		"list":  func(items ...any) []any { return items },
@@ -48,7 +50,7 @@ func (to redirect) location() string {
 	return target
 }
 
-// notices are selected by the "done" parameter, so that a link cannot supply its own text.
+// notices are selected by the "done" parameter of the URL that a form's handler returns.
 var notices = map[string]string{
 	"created":          "Topic created.",
 	"saved":            "Settings saved.",
@@ -76,7 +78,6 @@ type view struct {
 	Page    string // the template's name
 	Section string // the path segment after /ui/
 	Title   string
-	Notice  string
 	Err     error
 	Data    any
 }
@@ -90,10 +91,7 @@ func isDenied(err error) bool {
 
 func (p page) respond(r *request, data any, err error) {
 	section, _, _ := strings.Cut(strings.TrimPrefix(p.path, "/ui/"), "/")
-	v := view{r, p.template, section, p.title, notices[r.Get("done")], err, data}
-	if r.in.Method == http.MethodPost { // the form's URL has the notice of an earlier change
-		v.Notice = ""
-	}
+	v := view{r, p.template, section, p.title, err, data}
 	body := p.template
 	switch data := data.(type) {
 	case redirect:
@@ -108,6 +106,9 @@ func (p page) respond(r *request, data any, err error) {
 	case nil:
 		body = "unavailable"
 	}
+	if !r.isPost() {
+		r.loadOutcome()
+	}
 	var out strings.Builder
 	for _, name := range []string{"header", body, "footer"} {
 		if err := templates().ExecuteTemplate(&out, name, v); err != nil {
@@ -115,7 +116,7 @@ func (p page) respond(r *request, data any, err error) {
 			return
 		}
 	}
-	httpd.WriteText(r.w, statusOf(err), "text/html; charset=utf-8", out.String())
+	httpd.WriteText(r.w, statusOf(err), "text/html; charset=utf-8", withFormID(out.String(), cmp.Or(r.formID, rand.Text())))
 }
 
 func statusOf(err error) int {

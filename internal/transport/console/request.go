@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // request is one page request. Templates use its exported fields and methods.
@@ -23,31 +24,34 @@ type request struct {
 	*Config
 	Caller core.Caller
 	Form   url.Values // the query and the body
-	// Secret is a password or token that this request has created. It never enters a URL.
-	Secret *secret
 	// Queue is the definition of the queue whose page this is, once that is known.
 	Queue *topology.Queue
-	// Outcome says what a bulk action has done, and Warnings what it has not.
-	Outcome, Warnings []string
+	outcome
 
-	ctx context.Context
-	w   http.ResponseWriter
-	in  *http.Request
+	formID string // of the form that is being handled
+	ctx    context.Context
+	w      http.ResponseWriter
+	in     *http.Request
 }
 
-func (r *request) readForm() error {
-	if err := r.checkOrigin(); err != nil {
-		return err
+// readForm adds the body of a POST to r.Form. Its memory stays charged until release.
+func (r *request) readForm(limit int64, isUnverified bool) (release func(), _ error) {
+	body, release, err := httpd.HoldBody(r.w, r.in, limit, isUnverified)
+	if errors.Is(err, topology.ErrTooLarge) {
+		return nil, fmt.Errorf("the form exceeds %s: %w", units.FormatSize(limit), topology.ErrTooLarge)
 	}
-	r.in.Body = http.MaxBytesReader(r.w, r.in.Body, maxFormBytes)
-	err := r.in.ParseForm()
-	r.Form = r.in.Form
-	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return fmt.Errorf("the form exceeds %s: %w", units.FormatSize(maxFormBytes), topology.ErrTooLarge)
-	} else if err != nil {
-		return core.Invalid("form: %v", err)
+	if err != nil {
+		return nil, err
 	}
-	return nil
+	r.in.PostForm, err = url.ParseQuery(string(body))
+	if err != nil {
+		release()
+		return nil, core.Invalid("form: %v", err)
+	}
+	for name, values := range r.in.PostForm {
+		r.Form[name] = slices.Clone(values)
+	}
+	return release, nil
 }
 
 // checkOrigin rejects changes from other sites. As in the API, a list of origins also stops a page
@@ -143,7 +147,7 @@ func (r *request) CanCreateTopics() bool {
 // With returns the page's URL with some parameters replaced.
 func (r *request) With(pairs ...any) string {
 	q := r.in.URL.Query()
-	q.Del("done")
+	q.Del(outcomeParameter)
 	return withQuery(r.in.URL.Path, q, pairs)
 }
 
@@ -158,37 +162,8 @@ func withQuery(path string, q url.Values, pairs []any) string {
 	return (&url.URL{Path: path, RawQuery: q.Encode()}).String()
 }
 
-// confirmation interrupts a change with a page that submits the same form again.
-type confirmation struct {
-	Action, Effect string
-	Option         *option
-}
-
-// option is a checkbox that widens a confirmed change.
-type option struct {
-	Name, Label string
-	Required    bool // without it, nothing would change
-}
-
-func (c *confirmation) Error() string { return c.Action + " needs confirmation" }
-
-func (r *request) confirm(action, effect string) error {
-	if r.isConfirmed() {
-		return nil
-	}
-	return &confirmation{Action: action, Effect: effect}
-}
-
-func (r *request) isConfirmed() bool { return r.in.PostForm.Has("confirmed") }
-
 // actionContext ends early enough to show the page after a bulk action that has run out of time.
 func (r *request) actionContext() (context.Context, context.CancelFunc) {
 	deadline, _ := r.ctx.Deadline()
 	return context.WithDeadline(r.ctx, deadline.Add(-renderTime))
 }
-
-func (r *request) report(format string, args ...any) {
-	r.Outcome = append(r.Outcome, fmt.Sprintf(format, args...))
-}
-
-func (r *request) warn(sentences ...string) { r.Warnings = append(r.Warnings, sentences...) }

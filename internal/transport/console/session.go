@@ -62,16 +62,7 @@ func sessionOf(r *request) string {
 }
 
 // setSession sets the cookie, or deletes it if secret is empty.
-func setSession(r *request, secret string) {
-	c := &http.Cookie{
-		Name: sessionCookie, Value: secret, Path: "/ui", HttpOnly: true, SameSite: http.SameSiteLaxMode,
-		Secure: usesTLS(r.in),
-	}
-	if secret == "" {
-		c.MaxAge = -1
-	}
-	http.SetCookie(r.w, c)
-}
+func setSession(r *request, secret string) { r.setCookie(sessionCookie, secret, 0) }
 
 // usesTLS reports whether the browser uses HTTPS, possibly to a proxy that terminates it.
 func usesTLS(r *http.Request) bool {

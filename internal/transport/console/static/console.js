@@ -62,8 +62,8 @@ document.addEventListener("DOMContentLoaded", () => {
   document.getElementById("theme")?.addEventListener("click", toggleTheme);
   applyMode();
   highlightOpenRecords();
-  // The outcome of a bulk action is the response to its form. Reloading must not repeat the action.
-  if (document.querySelector("#outcome, #warnings, #error")) history.replaceState(null, "");
+  // A review or an error is the response to a POST. This makes Back and reload request the page instead.
+  if (document.querySelector("#error, form[method=post]")) history.replaceState(null, "");
 });
 
 root.dataset.theme = localStorage.getItem("theme") ?? "";
