@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
+	"github.com/skeinmq/skein/internal/data/segment"
 )
 
 // place is where a batch lies on disk.
@@ -414,6 +415,41 @@ func TestLostCheckpoints(t *testing.T) {
 		checkDamage(t, r.store, logID(1), want)
 		if v := r.store.Info(logID(1)).Version; v != version {
 			t.Errorf("%s: version %d, want %d", how, v, version)
+		}
+	}
+}
+
+func TestStartsOutlastTheDatabase(t *testing.T) {
+	for _, isUpgraded := range []bool{false, true} {
+		r := newRig(t, nil)
+		starts := []topology.Offset{10, 4, 25} // empty, shortened, and beyond the end
+		for p, start := range starts {
+			for range 10 {
+				r.put(logID(p), "v", 1)
+			}
+			for _, to := range []topology.Offset{2, start} {
+				if err := r.store.SetStart(logID(p), to); err != nil {
+					t.Fatal(err)
+				}
+			}
+		}
+		r.close()
+		if isUpgraded {
+			for p, start := range starts {
+				name := fmt.Sprintf("%s/%020d.start", segment.NewDir(r.fs, r.cfg.Dir).LogPath(logID(p)), start)
+				if err := r.fs.Remove(name); err != nil {
+					t.Fatal(err)
+				}
+			}
+			r.open()
+			r.close()
+		}
+		r.kv.Wipe()
+		r.open()
+		for p, start := range starts {
+			if info := r.store.Info(logID(p)); info.Start != start || info.End != max(start, 10) || info.HighWatermark < start {
+				t.Errorf("upgraded %t: log %d is %+v, want the start %d", isUpgraded, p, info, start)
+			}
 		}
 	}
 }

@@ -92,6 +92,7 @@ func (rec *recovery) run() (err error) {
 			return err
 		}
 	}
+	rec.markStarts()
 	if err := rec.writes.journal.FormatUnreadable(); err != nil {
 		return err
 	}
@@ -145,6 +146,25 @@ func (rec *recovery) logAtStart(id topology.LogID) *log {
 		}
 	}
 	return l
+}
+
+// markStarts writes the start markers that a crash has lost, or that an older release did not write.
+func (rec *recovery) markStarts() {
+	for _, l := range rec.logs.all() {
+		if l.start > 0 && !rec.dir.HasStartMarker(l.id, l.start) {
+			l.markStart(l.start)
+		}
+	}
+}
+
+// salvageLog rebuilds a log from its files. Only its marker has the offsets of a log without segments.
+func (rec *recovery) salvageLog(id topology.LogID) error {
+	start, err := rec.dir.MarkedStart(id)
+	if err != nil {
+		return err
+	}
+	rec.starts[id] = max(rec.starts[id], start)
+	return rec.scanPastCheckpoint(rec.logAtStart(id))
 }
 
 func (rec *recovery) finishDrops() error {
@@ -270,6 +290,8 @@ func (rec *recovery) visitLog(id topology.LogID, keep, first bool) error {
 		err := l.load()
 		l.truncating = false
 		return err
+	case first && rec.salvage:
+		return rec.salvageLog(id)
 	case first && keep:
 		return rec.scanPastCheckpoint(rec.logAtStart(id))
 	case first:

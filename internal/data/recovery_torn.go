@@ -90,9 +90,9 @@ func (rec *recovery) intactBatches(e journal.Entry, end topology.Offset) ([]byte
 // scanPastCheckpoint recovers a log without a journal. It keeps the intact batches that follow the
 // checkpoint. The first torn one ends the log, and trimFiles truncates the rest.
 //
-// With salvage, damage that valid batches follow does not end the log. The log starts at 0, not at its
-// first segment: the leader corrects a start that is too low, but one that is too high would make
-// other replicas delete records (P9).
+// With salvage, damage that valid batches follow does not end the log. The log starts at its marker, not
+// at its first segment: the leader corrects a start that is too low, but one that is too high would
+// make other replicas delete records (P9).
 //
 // The offsets between two intact files become a gap. With continuePastTorn, so do those after a torn
 // file. Either the machine did not restart, so the torn write was a fill and the later appends were

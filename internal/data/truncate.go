@@ -73,6 +73,9 @@ func (t *truncator) setStarts(logs []*log, starts []topology.Offset) error {
 	}
 	var errs []error
 	for i, l := range logs {
+		if starts[i] > l.start && !l.dropped {
+			l.markStart(starts[i])
+		}
 		below, err := t.moveStart(l, starts[i])
 		errs = append(errs, err)
 		for _, seg := range below {
@@ -81,6 +84,14 @@ func (t *truncator) setStarts(logs []*log, starts []topology.Offset) error {
 		}
 	}
 	return errors.Join(errs...)
+}
+
+// markStart repeats a durable start in the log's directory, where it outlasts the database. A failure
+// must not stop retention, and the next move or Open makes up for it.
+func (l *log) markStart(start topology.Offset) {
+	if err := l.dir.MarkStart(l.id, l.start, start); err != nil {
+		withLog(l.logger.Warn().Err(err), l.id).Msg("failed to write start marker")
+	}
 }
 
 // moveStart raises the start in memory, between two commits, and returns the segments to remove.

@@ -119,7 +119,9 @@ func (p Dir) TimeIndexPath(id topology.LogID) string {
 }
 
 // List returns the base offsets of a log's segment files, ascending.
-func (p Dir) List(id topology.LogID) ([]topology.Offset, error) {
+func (p Dir) List(id topology.LogID) ([]topology.Offset, error) { return p.list(id, segmentExt) }
+
+func (p Dir) list(id topology.LogID, ext string) ([]topology.Offset, error) {
 	entries, err := p.FS.ReadDir(p.LogPath(id))
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -129,7 +131,7 @@ func (p Dir) List(id topology.LogID) ([]topology.Offset, error) {
 	}
 	var bases []topology.Offset
 	for _, e := range entries {
-		digits, ok := strings.CutSuffix(e.Name, segmentExt)
+		digits, ok := strings.CutSuffix(e.Name, ext)
 		if !ok || len(digits) != 20 || e.Dir {
 			continue
 		}
