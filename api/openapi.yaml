@@ -3480,6 +3480,7 @@ paths:
               properties:
                 source: { type: string, maxLength: 200, description: The key of the cut. It only labels the topics. }
                 document: { type: object, description: "A part of the cut's document, of at most 64 MiB." }
+                backupRetentionMs: { type: integer, format: int64, minimum: 0, maximum: 31536000000, description: "Raises the cluster's `backup-retention`, unless all brokers set one." }
       responses:
         "200":
           description: The document was applied.

@@ -133,7 +133,7 @@ func (a *Archiver) refresh() {
 	for _, settings := range led {
 		l := a.ledLogs()[settings.ID]
 		if l == nil || l.generation != settings.Generation {
-			l = &ledLog{id: settings.ID, generation: settings.Generation, retainedAt: time.Now()}
+			l = &ledLog{id: settings.ID, generation: settings.Generation, since: time.Now(), retainedAt: time.Now()}
 		}
 		l.mu.Lock()
 		if a.epoch != before {

@@ -22,17 +22,17 @@ func (a *Archiver) clean(ctx context.Context, l *ledLog) error {
 	listing, needs := l.listing, State{Start: start, Base: l.base}
 	l.cleanAt = time.Now().Add(a.cfg.CleanInterval)
 	l.mu.Unlock()
-	if len(listing.deletable(needs)) == 0 {
+	garbage := listing.deletable(needs)
+	if len(garbage) == 0 {
 		return nil
 	}
-	cut, err := a.sweeper.oldestCut(ctx)
+	cut, err := a.sweeper.oldestCut(ctx, l.since)
 	if err != nil {
 		return err
 	}
-	if !cut.None {
-		needs.Start, needs.Base = min(needs.Start, cut.Logs[l.id].Start), min(needs.Base, cut.Logs[l.id].Base)
-	}
-	garbage := listing.deletable(needs)
+	garbage = slices.DeleteFunc(garbage, func(o Object) bool {
+		return cut.Logs[l.id].needs(o) && !cut.isAfterLast(l.id, o)
+	})
 	if len(garbage) == 0 {
 		return nil
 	}
@@ -66,11 +66,13 @@ type sweeper struct {
 	cutAt   time.Time
 }
 
-// oldestCut caches the cut. An older one than necessary only keeps more.
-func (s *sweeper) oldestCut(ctx context.Context) (Cut, error) {
+// oldestCut caches the cut. An older one than necessary only keeps more. That is not true of Cut.Last,
+// which must have been read since the given time, after which no cut can have had the caller's objects.
+func (s *sweeper) oldestCut(ctx context.Context, since time.Time) (Cut, error) {
 	s.loading <- struct{}{}
 	defer func() { <-s.loading }()
-	if time.Since(s.cutAt) >= s.cfg.CleanInterval {
+	mayMissCuts := s.cut.Last != nil && s.cutAt.Before(since)
+	if mayMissCuts || time.Since(s.cutAt) >= s.cfg.CleanInterval {
 		cut, err := s.cfg.Cluster.OldestCut(ctx)
 		if err != nil {
 			return cut, fmt.Errorf("find the oldest backup: %w", err)
@@ -145,8 +147,8 @@ func (s *sweeper) sweep(ctx context.Context, marker string, topic uuid.UUID, del
 	if time.Since(deleted) < s.cfg.CleanInterval {
 		return nil
 	}
-	cut, err := s.oldestCut(ctx)
-	if err != nil || !cut.None && (!cut.Time.After(deleted) || cut.has(topic)) {
+	cut, err := s.oldestCut(ctx, deleted)
+	if err != nil || cut.needsTopic(topic, deleted) {
 		return err
 	}
 	objects, err := s.cfg.Store.List(ctx, topicPrefix(topic))
@@ -157,13 +159,4 @@ func (s *sweeper) sweep(ctx context.Context, marker string, topic uuid.UUID, del
 		return err
 	}
 	return s.cfg.Store.Delete(ctx, marker)
-}
-
-func (c Cut) has(topic uuid.UUID) bool {
-	for log := range c.Logs {
-		if log.Topic == topic {
-			return true
-		}
-	}
-	return false
 }

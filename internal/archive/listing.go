@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -29,8 +30,36 @@ type State struct {
 // Cut is what the oldest retained backup needs of the archive (A7). Later ones need no lower offsets.
 type Cut struct {
 	Time time.Time
-	Logs map[topology.LogID]State // End is ignored
-	None bool                     // backups are off
+	Logs map[topology.LogID]State // End is that of the log
+	// Last is nil unless this broker takes no cuts, which stops those of the cluster. It is then the
+	// newest cut, or empty without one. No backup needs what was written after it.
+	Last *Cut
+}
+
+// isAfterLast reports whether an object is too new for any backup.
+func (c Cut) isAfterLast(log topology.LogID, o Object) bool {
+	if c.Last == nil {
+		return false
+	}
+	last := c.Last.Logs[log]
+	return o.First >= last.End || o.Base > last.Base
+}
+
+// needsTopic reports whether a backup may have a topic that was deleted at the given time.
+func (c Cut) needsTopic(topic uuid.UUID, deleted time.Time) bool {
+	if c.Last != nil && deleted.After(c.Last.Time) {
+		return c.Last.has(topic)
+	}
+	return !deleted.Before(c.Time) || c.has(topic)
+}
+
+func (c Cut) has(topic uuid.UUID) bool {
+	for log := range c.Logs {
+		if log.Topic == topic {
+			return true
+		}
+	}
+	return false
 }
 
 // List returns the objects of a log. It ignores keys that no broker wrote.

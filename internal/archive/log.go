@@ -15,6 +15,7 @@ import (
 type ledLog struct {
 	id         topology.LogID
 	generation topology.Version
+	since      time.Time // when this broker began to lead it
 	retainedAt time.Time // when moving the starts last did not fail; only the first loop uses it
 
 	mu       sync.Mutex // guards the rest; never held during I/O
@@ -149,10 +150,21 @@ func (l Listing) newBytes(i int) int64 {
 	return max(n, 0)
 }
 
-// deletable returns the objects that are unnecessary for a log in the given state (A7, A10).
+// needs reports whether a log in this state, or a later one, can need an object (A7, A10).
+func (s State) needs(o Object) bool {
+	switch {
+	case o.Next <= s.Start:
+		return false
+	case o.Base == 0:
+		return o.Next > s.Base
+	}
+	return o.Base >= s.Base
+}
+
+// deletable returns the objects that are unnecessary for a log in the given state.
 func (l Listing) deletable(s State) (garbage []Object) {
 	for _, o := range l {
-		if o.Next <= s.Start || o.Base == 0 && o.Next <= s.Base || o.Base > 0 && o.Base < s.Base {
+		if !s.needs(o) {
 			garbage = append(garbage, o)
 		}
 	}

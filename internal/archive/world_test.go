@@ -442,7 +442,7 @@ func (v leaderLogs) OldestCut(context.Context) (Cut, error) {
 	defer unlock()
 	switch {
 	case l.cuts == nil:
-		return Cut{None: true}, nil
+		return Cut{Last: &Cut{}}, nil
 	case len(l.cuts) == 0:
 		return Cut{}, errors.New("no cut yet")
 	}

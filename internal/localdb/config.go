@@ -46,6 +46,10 @@ type Identity struct {
 
 	Level topology.FeatureLevel `json:"level,omitempty"` // stored active feature level; absent until one is raised
 
+	// Since is the first Start after the last one by release 0.9.0 or older, which drop this field. It is
+	// 1 if they have never opened the database.
+	Since uint64 `json:"since,omitempty"`
+
 	Former []uuid.UUID `json:"former,omitempty"` // the ids that RenewDisk has replaced (O21)
 }
 

@@ -1,6 +1,7 @@
 package localdb
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -79,6 +80,7 @@ func (db *DB) begin(ordinal topology.Ordinal) error {
 		return err
 	}
 	id.Start++
+	id.Since = cmp.Or(id.Since, id.Start)
 	return db.setIdentity(id)
 }
 

@@ -93,7 +93,7 @@ func TestIdentity(t *testing.T) {
 		if start == 1 {
 			disk = id.Disk
 		}
-		if id.Start != start || id.Disk != disk || id.Schema != schema || disk == uuid.Nil {
+		if id.Start != start || id.Since != 1 || id.Disk != disk || id.Schema != schema || disk == uuid.Nil {
 			t.Errorf("start %d: identity %+v", start, id)
 		}
 		mustClose(t, db)
@@ -106,6 +106,23 @@ func TestIdentity(t *testing.T) {
 	again := openDB(t, crashed(t, db))
 	if id := again.Identity(); id.Disk != renewed || id.Start != 5 {
 		t.Errorf("after a crash: %+v, renewed to %s", id, renewed)
+	}
+}
+
+func TestSinceFollowsAStartOfAnOlderRelease(t *testing.T) {
+	dir := t.TempDir()
+	db := openDB(t, dir)
+	id := db.Identity()
+	id.Since = 0 // as that release stores it
+	if err := db.setIdentity(id); err != nil {
+		t.Fatal(err)
+	}
+	for range 2 {
+		mustClose(t, db)
+		db = openDB(t, dir)
+		if id := db.Identity(); id.Since != 2 {
+			t.Errorf("identity %+v", id)
+		}
 	}
 }
 

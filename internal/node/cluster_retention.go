@@ -17,6 +17,7 @@ func (n *cluster) makeClusterRetention() (err error) {
 		Self: n.members.Self(), Settings: n.cfg.Limits(), Explicit: n.cfg.ExplicitRetention,
 		Path: filepath.Join(n.cfg.DataDir, "retention.json"), Cluster: retentionPeers{n}, Calls: n.calls,
 		Logger: n.component("retention"),
+		Since:  n.db.Identity().Since, Rebuilt: n.store.Report().CheckpointsLost, HasBackups: n.objects != nil && n.cfg.BackupInterval > 0,
 	})
 	return err
 }
@@ -31,6 +32,10 @@ func (n *cluster) settingsInEffect() conf.Settings {
 func (n *cluster) backupRetention() (_ time.Duration, confirmed bool) {
 	limits, confirmed := n.clusterRetention.Limits()
 	return max(limits[conf.BackupRetention].Duration(), 4*n.cfg.BackupInterval), confirmed
+}
+
+func (n *cluster) keepBackups(ms int64) error {
+	return n.clusterRetention.Raise(conf.BackupRetention, conf.Limit(ms))
 }
 
 // retentionPeers implements clusterretention.Cluster.

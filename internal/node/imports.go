@@ -198,7 +198,7 @@ func (t *importTarget) ImportSchemas(ctx context.Context, set core.SchemaSet) er
 func (n *node) restoreReceiver() *receiver.Service {
 	s := &receiver.Service{
 		Catalog: n.importTarget, Importer: n.importer, Leader: n.Leader,
-		MaxBytes: n.cfg.MemoryBudget,
+		MaxBytes: n.cfg.MemoryBudget, KeepBackups: n.keepBackups,
 	}
 	if n.guard != nil {
 		s.Guard = n.acls

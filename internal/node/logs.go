@@ -187,6 +187,7 @@ func (n *logs) makeArchiver() (err error) {
 		Store: n.objects, Self: n.members.Self(), Cluster: n.archiveCluster, Calls: n.calls, DB: n.db,
 		Place: claim.PlaceOf(databaseDir(n.cfg.DataDir)), Logger: n.storeLogger(), Registerer: n.registry,
 	})
+	n.archiveCluster.Store = n.claim
 	var store objectstore.Store
 	if n.objects != nil {
 		store = n.claim

@@ -30,8 +30,10 @@ func TestFixtures(t *testing.T) {
 				return
 			}
 			dir := extractFixture(t, path)
+			if version >= 8 {
+				checkRetentionIsKept(t, extractFixture(t, path), version >= 9)
+			}
 			if version >= 9 {
-				checkStoredRetention(t, dir) // first, because the other starts store the setting again
 				checkSurvivor(t)
 			}
 			if version >= 2 {

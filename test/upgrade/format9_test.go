@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/test/harness"
@@ -31,17 +32,21 @@ func checkFormat9(t *testing.T, b *harness.Broker) {
 	}
 }
 
-// checkStoredRetention starts a broker without the unlimited retention-age that wrote the directory.
-func checkStoredRetention(t *testing.T, dir string) {
+// checkRetentionIsKept starts a broker without the unlimited retention-age that wrote the directory.
+// Unless that has stored the value, the broker must ask for it.
+func checkRetentionIsKept(t *testing.T, dir string, isStored bool) {
 	env := maps.Clone(datasetEnv)
 	delete(env, "SKEIN_RETENTION_AGE")
 	b := harness.Start(t, harness.Options{Dir: dir, Env: env})
-	var info core.TopicInfo
-	b.MustJSON(t, &info, "GET", port, "/v1/topics/large-entry", "")
-	if ms := *info.EffectiveConfig.RetentionMS; ms != -1 {
-		t.Errorf("a topic without a retention of its own keeps its records for %d ms", ms)
+	var survey topology.Survey
+	b.MustJSON(t, &survey, "GET", port, "/v1/brokers/0", "")
+	limits, err := conf.ParseLimits(survey.Settings)
+	mustAll(t, err)
+	asks := strings.Contains(fmt.Sprint(survey.Troubles), "--retention-age")
+	if limits[conf.RetentionAge] != conf.Unlimited || asks == isStored {
+		t.Errorf("the broker has the limits %v, and the troubles %+v", limits, survey.Troubles)
 	}
-	_, err := b.Stop(time.Minute)
+	_, err = b.Stop(time.Minute)
 	mustAll(t, err)
 }
 

@@ -25,7 +25,7 @@ type level4Load struct {
 
 // level4Env returns the settings that level4Load needs.
 func level4Env(t *testing.T) map[string]string {
-	return map[string]string{"SKEIN_ARCHIVE_URL": "file://" + filepath.ToSlash(t.TempDir()), "SKEIN_BACKUP_INTERVAL": "2s"}
+	return map[string]string{"SKEIN_ARCHIVE_URL": "file://" + filepath.ToSlash(t.TempDir()), "SKEIN_BACKUP_INTERVAL": "2s", "SKEIN_BACKUP_RETENTION": "24h"}
 }
 
 func startLevel4Load(t *testing.T, c *harness.Cluster, env map[string]string) *level4Load {

@@ -404,7 +404,7 @@ func (e *equipped) Compaction(topology.LogID) topology.Compaction { return topol
 
 func (e *equipped) TimestampBound(topology.LogID, recordbatch.Header) (int64, bool) { return 0, false }
 
-func (e *equipped) OldestCut(ctx context.Context) (archive.Cut, error) { return e.service.Oldest(ctx) }
+func (e *equipped) OldestCut(ctx context.Context) (archive.Cut, error) { return e.service.oldest(ctx) }
 
 func (e *equipped) Recheck(log topology.LogID, at topology.Offset) { e.archiver.Recheck(log, at) }
 

@@ -157,7 +157,7 @@ func TestA14PinKeepsACutWhileItIsRenewed(t *testing.T) {
 		defer release()
 		w.do(func() { l.start, l.local, l.archived = 1, 1, 1 })
 		time.Sleep(2 * cut.PinLifetime)
-		oldest, err := w.brokers[0].service.Oldest(t.Context())
+		oldest, err := w.brokers[0].service.oldest(t.Context())
 		if w.expect(w.load(info), l, "a"); err != nil || !oldest.Time.Equal(pinned.Time) || len(w.cuts()) > 8 {
 			t.Fatalf("the oldest of %d cuts is %+v, %v", len(w.cuts()), oldest, err)
 		}

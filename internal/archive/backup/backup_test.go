@@ -344,7 +344,7 @@ func TestDeletedTopicLeavesOnlyLaterCuts(t *testing.T) {
 		if c := w.next(); len(c.Document.Topics)+len(c.Logs) > 0 {
 			t.Errorf("the cut has %+v", c)
 		}
-		oldest, err := w.brokers[0].service.Oldest(t.Context())
+		oldest, err := w.brokers[0].service.oldest(t.Context())
 		if w.expect(before, l, "a"); err != nil || !oldest.Time.Equal(w.cuts()[0].Time) {
 			t.Errorf("Oldest = %+v, %v", oldest, err)
 		}

@@ -246,7 +246,7 @@ func (d *driver) capture(ctx context.Context, c, parent *cut.Cut, missing []miss
 	})
 	assemble(c, parts)
 	if defaults, confirmed := d.cfg.TopicDefaults(); confirmed {
-		c.Retention = &cut.Retention{MS: *defaults.RetentionMS, Bytes: *defaults.RetentionBytes}
+		c.Retention = &cut.Retention{MS: *defaults.RetentionMS, Bytes: *defaults.RetentionBytes, BackupMS: d.cfg.retention().Milliseconds()}
 	}
 	c.Level = d.cfg.FeatureLevel() // last, because it may have risen during the cut
 	return err

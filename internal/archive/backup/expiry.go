@@ -10,7 +10,6 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // collections is how often expired cuts are deleted within the retention.
@@ -128,24 +127,4 @@ func (c *collector) collect(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// Oldest returns what the retained cuts need of the archive (A7). Without a cut, that is everything.
-func (s *Service) Oldest(ctx context.Context) (oldest archive.Cut, _ error) {
-	err := archive.Owned(ctx, s.cfg.Claim, func() error {
-		cuts, err := cut.ListOf(ctx, s.cfg.Store, s.cfg.cluster())
-		if err != nil || len(cuts) == 0 {
-			return err
-		}
-		c, err := cut.Load(ctx, s.cfg.Store, cuts[0].Key)
-		if err != nil {
-			return err
-		}
-		oldest = archive.Cut{Time: c.Time, Logs: map[topology.LogID]archive.State{}}
-		for _, l := range c.Logs {
-			oldest.Logs[l.LogID] = archive.State{Start: l.Start, End: l.Archived, Base: l.Base}
-		}
-		return nil
-	})
-	return oldest, err
 }

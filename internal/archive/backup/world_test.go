@@ -479,3 +479,7 @@ func (b *broker) Drain(ctx context.Context) error {
 		}
 	}
 }
+
+func (s *Service) oldest(ctx context.Context) (archive.Cut, error) {
+	return Retained(ctx, s.cfg.Store, s.cfg.Claim, s.cfg.cluster(), true)
+}

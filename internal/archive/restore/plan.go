@@ -133,6 +133,8 @@ type Plan struct {
 	Margin  topology.Offset
 	Notes   []string
 
+	backupRetentionMS int64 // to which the target's is raised, or 0
+
 	scan    *Scan
 	release func() // nil without a pin
 }
@@ -180,6 +182,7 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		return nil, err
 	}
 	p.keepRetention(c.Retention, target.Limits)
+	p.keepBackupRetention(c.Retention, target)
 	for _, t := range p.Topics {
 		if target.NoStore && t.Action == Create && t.Config.Tiered() {
 			return nil, fmt.Errorf("topic %s is tiered, and this cluster has no archive-url\n%s", t.Name, skipTieringHint)

@@ -84,6 +84,21 @@ func (p *Plan) keepRetention(recorded *cut.Retention, target conf.Limits) {
 	}
 }
 
+// keepBackupRetention lets a cluster that replaces the source keep its backups for as long.
+func (p *Plan) keepBackupRetention(recorded *cut.Retention, target Target) {
+	const name = conf.BackupRetention
+	if p.Partial || recorded == nil || conf.Limit(recorded.BackupMS) <= target.Limits[name] {
+		return
+	}
+	period := name.Format(conf.Limit(recorded.BackupMS))
+	if target.Level < topology.Level9 { // the previous release rejects the field
+		p.Notes = append(p.Notes, fmt.Sprintf("The source had a %s of %s. To keep backups for as long, set that here.", name, period))
+		return
+	}
+	p.backupRetentionMS = recorded.BackupMS
+	p.Notes = append(p.Notes, fmt.Sprintf("This cluster's %s becomes %s, as in the source, unless all of its brokers set one.", name, period))
+}
+
 var errSizeUnknown = errors.New("the leader has not reported the size of the partition")
 
 // fitRetention is step 3.

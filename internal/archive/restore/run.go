@@ -173,7 +173,8 @@ func (r *Run) apply(ctx context.Context, doc manifest.Document) (applied receive
 }
 
 func (r *Run) applyOnce(ctx context.Context, doc manifest.Document) (applied receiver.Applied, _ error) {
-	_, err := r.Client.Call(ctx, http.MethodPost, "/v1/restore/metadata", receiver.Metadata{Source: r.Plan.Cut.Key, Document: doc}, &applied)
+	metadata := receiver.Metadata{Source: r.Plan.Cut.Key, Document: doc, BackupRetentionMS: r.Plan.backupRetentionMS}
+	_, err := r.Client.Call(ctx, http.MethodPost, "/v1/restore/metadata", metadata, &applied)
 	return applied, err
 }
 

@@ -8,7 +8,8 @@
 //  2. If every member has responded and sets a value explicitly, the longest of those takes effect.
 //     Nothing else shortens a value.
 //  3. Otherwise the longest explicit or stored value takes effect. A default counts only in a cluster
-//     that has never had a value.
+//     that has never had a value. A value that only an older release knew stays unknown until step 2,
+//     and counts as the longest possible.
 //  4. The round confirms the values if every member has responded, or a majority of the replicas with
 //     values that an earlier round has confirmed.
 //

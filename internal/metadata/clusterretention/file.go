@@ -10,10 +10,14 @@ import (
 )
 
 // The values have a file of their own, so that they outlast a rebuild of the local database.
+type file struct {
+	stored
+	Since uint64 `json:"since"` // Config.Since when it was written
+}
 
 // load returns the zero value if the file does not exist.
-func load(path string) (stored, error) {
-	var s stored
+func load(path string) (file, error) {
+	var s file
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return s, nil
@@ -28,7 +32,7 @@ func load(path string) (stored, error) {
 }
 
 // save replaces the file atomically and durably.
-func save(path string, s stored) error {
+func save(path string, s file) error {
 	text, err := json.Marshal(s)
 	if err != nil {
 		return err

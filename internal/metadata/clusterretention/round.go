@@ -10,16 +10,18 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// stored is the content of a broker's file.
+// stored is what a broker keeps in its file.
 type stored struct {
 	// Limits may lack settings until they are confirmed.
 	Limits conf.Limits `json:"limits"`
 	// Confirmed means that some round has confirmed the limits. Otherwise they are only lower bounds.
 	Confirmed bool `json:"confirmed"`
+	// Unknown lists the settings whose values an older release has applied, but not stored.
+	Unknown []conf.RetentionSetting `json:"unknown,omitempty"`
 }
 
 func (s stored) equal(other stored) bool {
-	return s.Confirmed == other.Confirmed && maps.Equal(s.Limits, other.Limits)
+	return s.Confirmed == other.Confirmed && maps.Equal(s.Limits, other.Limits) && slices.Equal(s.Unknown, other.Unknown)
 }
 
 // A report is a broker's part in a round.
@@ -68,10 +70,29 @@ func (r round) limits() conf.Limits {
 	return limits
 }
 
+// unknown returns the settings that have no value because an older release has applied one.
+func (r round) unknown() (names []conf.RetentionSetting) {
+	for _, name := range conf.RetentionSettings {
+		if r.limit(name) == 0 && r.listsUnknown(name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+func (r round) listsUnknown(name conf.RetentionSetting) bool {
+	for _, report := range r.reports {
+		if slices.Contains(report.Stored.Unknown, name) {
+			return true
+		}
+	}
+	return false
+}
+
 func (r round) limit(name conf.RetentionSetting) conf.Limit {
 	var longestExplicit, longestStored, longestDefault conf.Limit
 	allExplicit := r.heardAll()
-	isNewCluster := r.heardAll()
+	hasValue := false
 	for _, report := range r.reports {
 		if value, ok := report.explicit(name); ok {
 			longestExplicit = max(longestExplicit, value)
@@ -83,13 +104,17 @@ func (r round) limit(name conf.RetentionSetting) conf.Limit {
 		longestStored = max(longestStored, value)
 		wasInEffect := report.Stored.Confirmed || report.previousRelease
 		if ok && wasInEffect {
-			isNewCluster = false
+			hasValue = true
 		}
 	}
 	switch {
 	case allExplicit:
 		return longestExplicit
-	case isNewCluster:
+	case hasValue:
+		return max(longestExplicit, longestStored)
+	case r.listsUnknown(name):
+		return 0
+	case r.heardAll(): // a new cluster
 		return max(longestExplicit, longestStored, longestDefault)
 	}
 	return max(longestExplicit, longestStored)
@@ -129,6 +154,14 @@ func (r round) obstacle(name conf.RetentionSetting, want conf.Limit) string {
 		}
 	}
 	return ""
+}
+
+// unknownTrouble asks for the value of a setting that is unknown.
+func unknownTrouble(name conf.RetentionSetting) topology.Trouble {
+	return topology.Trouble{
+		What: fmt.Sprintf("its %s is %s, because the previous release did not store its value, and not all brokers set one", name, name.Format(longest[name])),
+		Do:   fmt.Sprintf("Restart every broker once with --%s. Its default is in 'broker serve --help'.", name),
+	}
 }
 
 // pause returns the trouble of a broker whose rounds confirm nothing.

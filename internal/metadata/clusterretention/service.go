@@ -4,6 +4,7 @@ import (
 	"context"
 	"maps"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -23,6 +24,12 @@ const (
 	// reportPauseAfter keeps a start of the cluster from showing a trouble.
 	reportPauseAfter = time.Minute
 )
+
+// longest holds the highest valid values of the settings that may be unknown.
+var longest = conf.Limits{
+	conf.RetentionAge:    conf.Unlimited,
+	conf.BackupRetention: conf.NewLimit((365 * 24 * time.Hour).Milliseconds()),
+}
 
 // Cluster is this broker's view of the others.
 type Cluster interface {
@@ -44,17 +51,23 @@ type Config struct {
 	Cluster  Cluster
 	Calls    *call.Set
 	Logger   zerolog.Logger
+
+	// Since is that of localdb.Identity. It changes whenever an older release has used the data directory.
+	Since uint64
+	// Rebuilt means that the database is new but the logs are not, so Since says nothing about them.
+	Rebuilt    bool
+	HasBackups bool
 }
 
-// Service holds the values in effect. It is safe for concurrent use, and only Run blocks.
+// Service holds the values in effect. It is safe for concurrent use, and only Run and Raise block.
 type Service struct {
-	cfg    Config
-	ask    call.Call[call.None, report]
-	peerUp chan struct{}
-	view   atomic.Pointer[view]
+	cfg  Config
+	ask  call.Call[call.None, report]
+	wake chan struct{} // starts a round
+	view atomic.Pointer[view]
 
-	// Only rounds use the remaining fields.
-	saved       stored
+	mu          sync.Mutex // guards the rest, and changes of view
+	saved       file
 	saveFailed  bool
 	pausedSince time.Time // the start of the broker, or of the last round that has confirmed
 }
@@ -75,11 +88,42 @@ func New(cfg Config) (*Service, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Service{cfg: cfg, peerUp: make(chan struct{}, 1), saved: saved, pausedSince: time.Now()}
+	s := &Service{cfg: cfg, wake: make(chan struct{}, 1), saved: saved, pausedSince: time.Now()}
 	s.ask = call.New(cfg.Calls, "retention/report", func(context.Context, call.None) (report, error) { return s.report(), nil })
-	s.view.Store(&view{stored: saved})
+	s.view.Store(&view{stored: cfg.inherit(saved)})
 	s.finish(s.newRound(), time.Now())
 	return s, nil
+}
+
+// inherit returns the values with which a broker starts. If an older release has run since they were
+// saved, it may have kept more. The default of a setting could then delete records or backups.
+func (cfg Config) inherit(saved file) stored {
+	isUpgraded := cfg.Since > 1 && cfg.Since != saved.Since
+	mayBeUpgraded := cfg.Rebuilt && saved.Since == 0
+	if !isUpgraded && !mayBeUpgraded {
+		return saved.stored
+	}
+	unknown := []conf.RetentionSetting{conf.RetentionAge}
+	if cfg.HasBackups {
+		unknown = append(unknown, conf.BackupRetention)
+	}
+	return stored{Unknown: unknown}
+}
+
+// Raise durably lengthens a value, which the peers adopt in their next rounds. It holds like any stored
+// value, until all members set one explicitly.
+func (s *Service) Raise(name conf.RetentionSetting, to conf.Limit) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	next := *s.view.Load()
+	if next.limits[name] >= to {
+		return nil
+	}
+	next.stored.Limits = maps.Clone(next.stored.Limits)
+	next.stored.Limits[name] = to
+	s.view.Store(&next)
+	wait.Signal(s.wake)
+	return s.store(next.stored)
 }
 
 // Limits returns the values in effect, as far as this broker knows them. Nothing may be deleted by
@@ -107,7 +151,7 @@ func (s *Service) Period(name conf.RetentionSetting) func() (_ time.Duration, co
 func (s *Service) Troubles() []topology.Trouble { return s.view.Load().troubles }
 
 // PeerUp starts a round, because the peer may have other settings than before.
-func (s *Service) PeerUp() { wait.Signal(s.peerUp) }
+func (s *Service) PeerUp() { wait.Signal(s.wake) }
 
 // Run repeats rounds until ctx ends.
 func (s *Service) Run(ctx context.Context) error {
@@ -130,7 +174,7 @@ func (s *Service) Run(ctx context.Context) error {
 		}
 		select {
 		case <-time.After(interval):
-		case <-s.peerUp:
+		case <-s.wake:
 		case <-ctx.Done():
 			return nil
 		}
@@ -170,14 +214,23 @@ func (s *Service) fetch(ctx context.Context, peer topology.Ordinal) (report, err
 
 // finish stores and publishes the result of a round.
 func (s *Service) finish(r round, began time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.reports[s.cfg.Self] = s.report() // Raise may have changed it
 	last := s.view.Load()
 	next := &view{
-		stored:         stored{Limits: r.limits(), Confirmed: last.stored.Confirmed || r.confirms()},
+		stored:         stored{Limits: r.limits(), Confirmed: last.stored.Confirmed || r.confirms(), Unknown: r.unknown()},
 		limits:         maps.Clone(s.cfg.Settings),
 		confirmedUntil: last.confirmedUntil,
 		troubles:       r.disagreements(s.cfg.Self),
 	}
 	maps.Copy(next.limits, next.stored.Limits)
+	for _, name := range next.stored.Unknown {
+		next.limits[name] = longest[name]
+		if next.stored.Confirmed { // until then, a peer may know it
+			next.troubles = append(next.troubles, unknownTrouble(name))
+		}
+	}
 	next.topics.RetentionMS = new(next.limits[conf.RetentionAge].TopicValue())
 	next.topics.RetentionBytes = new(next.limits[conf.RetentionBytes].TopicValue())
 	if r.confirms() {
@@ -187,7 +240,12 @@ func (s *Service) finish(r round, began time.Time) {
 		next.troubles = append(next.troubles, r.pause())
 	}
 
-	s.store(next.stored)
+	// The values apply even if they cannot be stored, because a shorter retention is the way out of a full disk.
+	err := s.store(next.stored)
+	if err != nil && !s.saveFailed {
+		s.cfg.Logger.Warn().Err(err).Msg("failed to store the retention in effect; retrying")
+	}
+	s.saveFailed = err != nil
 	s.view.Store(next)
 	if next.stored.Confirmed && !last.stored.Confirmed { // as after an upgrade from a release that stored none
 		event := s.cfg.Logger.Info()
@@ -205,17 +263,15 @@ func (s *Service) finish(r round, began time.Time) {
 	}
 }
 
-// store saves changed values, or leaves that to the next round. They apply even if it fails, because a
-// shorter retention is the way out of a full disk.
-func (s *Service) store(values stored) {
-	if values.equal(s.saved) {
-		return
+// store saves changed values.
+func (s *Service) store(values stored) error {
+	if values.equal(s.saved.stored) && s.saved.Since == s.cfg.Since {
+		return nil
 	}
-	err := save(s.cfg.Path, values)
-	if err == nil {
-		s.saved = values
-	} else if !s.saveFailed {
-		s.cfg.Logger.Warn().Err(err).Msg("failed to store the retention in effect; retrying")
+	next := file{stored: values, Since: s.cfg.Since}
+	if err := save(s.cfg.Path, next); err != nil {
+		return err
 	}
-	s.saveFailed = err != nil
+	s.saved = next
+	return nil
 }

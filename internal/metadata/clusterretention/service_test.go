@@ -34,6 +34,7 @@ type world struct {
 	size     int
 	replicas int
 	running  map[topology.Ordinal]*process
+	upgrades map[topology.Ordinal]uint64 // how often the previous release has used the disk
 }
 
 type process struct {
@@ -47,6 +48,7 @@ type process struct {
 func run(t *testing.T, ages []string, test func(*world)) {
 	synctest.Test(t, func(t *testing.T) {
 		w := &world{t: t, dir: t.TempDir(), size: len(ages), replicas: len(ages), running: map[topology.Ordinal]*process{}}
+		w.upgrades = map[topology.Ordinal]uint64{}
 		defer w.stopAll()
 		for broker, age := range ages {
 			w.start(topology.Ordinal(broker), age)
@@ -73,6 +75,7 @@ func (w *world) start(broker topology.Ordinal, age string) {
 	p.Service, err = New(Config{
 		Self: broker, Settings: p.settings.Limits(), Explicit: p.settings.ExplicitRetention,
 		Path: w.path(broker), Cluster: viewOf{w, broker}, Calls: p.calls, Logger: zerolog.Nop(),
+		Since: 1 + w.upgrades[broker],
 	})
 	if err != nil {
 		w.t.Fatal(err)
@@ -89,6 +92,7 @@ func (w *world) start(broker topology.Ordinal, age string) {
 
 func (w *world) startPreviousRelease(broker topology.Ordinal, age string) {
 	w.stop(broker)
+	w.upgrades[broker]++
 	w.admit(broker, &process{settings: w.settings(age), stop: func() {}})
 }
 
@@ -128,6 +132,7 @@ func (w *world) stopAll() {
 
 func (w *world) wipe(broker topology.Ordinal) {
 	w.stop(broker)
+	delete(w.upgrades, broker)
 	if err := os.RemoveAll(w.path(broker)); err != nil {
 		w.t.Fatal(err)
 	}
@@ -317,10 +322,66 @@ func TestUpgradeAndRollback(t *testing.T) {
 			}
 			for broker := range topology.Ordinal(3) {
 				w.start(broker, unset)
-				w.want(age)
+				w.want("1m")
+				w.wantTrouble(broker, "")
 			}
 		})
 	}
+}
+
+// No broker of the previous release is left to show its value, which may be longer than the stored one.
+func TestT11UpgradeWithoutAValueKeepsEverything(t *testing.T) {
+	for _, size := range []int{1, 3} {
+		for _, isRollback := range []bool{false, true} {
+			run(t, slices.Repeat([]string{"1h"}, size), func(w *world) {
+				all := w.Replicas()
+				for _, broker := range all {
+					if !isRollback {
+						w.wipe(broker)
+					}
+					w.startPreviousRelease(broker, "365d")
+				}
+				w.stopAll()
+				for _, broker := range all {
+					w.start(broker, unset)
+				}
+				w.want("unlimited")
+
+				for _, broker := range all {
+					if size > 1 {
+						w.wipe(broker)
+					}
+					w.start(broker, unset)
+					w.want("unlimited")
+				}
+				for _, broker := range all {
+					w.want("unlimited")
+					w.wantTrouble(0, "its retention-age is unlimited, because the previous release")
+					w.start(broker, "30d")
+				}
+				w.want("30d")
+				w.start(0, unset)
+				w.want("30d")
+				w.wantTrouble(0, "")
+			})
+		}
+	}
+}
+
+func TestUnknownBackupRetentionIsTheLongest(t *testing.T) {
+	run(t, nil, func(w *world) {
+		for name, cfg := range map[string]Config{"upgraded": {Since: 5}, "rebuilt": {Since: 1, Rebuilt: true}} {
+			cfg.Settings, cfg.HasBackups = w.settings(unset).Limits(), true
+			cfg.Path, cfg.Cluster, cfg.Calls = filepath.Join(w.dir, name), viewOf{w, 0}, call.NewSet(0, w)
+			s, err := New(cfg)
+			if err != nil {
+				w.t.Fatal(err)
+			}
+			if period, _ := s.Period(conf.BackupRetention)(); period != 365*day || len(s.Troubles()) != 2 {
+				w.t.Errorf("%s: backups are kept for %s, with the troubles %+v", name, period, s.Troubles())
+			}
+		}
+	})
 }
 
 func TestValueAppliesWhileItCannotBeStored(t *testing.T) {

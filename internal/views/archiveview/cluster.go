@@ -7,6 +7,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
+	"github.com/skeinmq/skein/internal/archive/claim"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -15,8 +16,10 @@ import (
 type Cluster struct {
 	logs *Logs
 	cfg  *Config
-	// Backups is nil if no cuts are taken. Set it before the Archiver runs.
-	Backups *backup.Service
+
+	// Set these before the Archiver runs.
+	Store   *claim.Store
+	Backups *backup.Service // nil if this broker takes no cuts
 }
 
 // Cluster returns the view of the cluster that goes with l.
@@ -69,10 +72,7 @@ func (c *Cluster) Sweeps() bool {
 }
 
 func (c *Cluster) OldestCut(ctx context.Context) (archive.Cut, error) {
-	if c.Backups == nil {
-		return archive.Cut{None: true}, nil
-	}
-	return c.Backups.Oldest(ctx)
+	return backup.Retained(ctx, c.Store, c.Store, c.ClusterID().String(), c.Backups != nil)
 }
 
 func (c *Cluster) NewestCut() time.Time {

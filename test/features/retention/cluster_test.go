@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/archive/objectstore/storetest"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -28,6 +29,12 @@ func run(t *testing.T, size int, test func(*cluster), flags ...string) {
 		c := nodetest.StartCluster(t, size, append([]string{"--reserve-bytes=16MiB"}, flags...)...)
 		test(&cluster{c, c.API(t), t})
 	})
+}
+
+// runWithStore starts a cluster with an object store, within a bubble.
+func runWithStore(t *testing.T, size int, store *storetest.Memory, flags ...string) *cluster {
+	c := nodetest.StartClusterWithStore(t, size, store, append([]string{"--reserve-bytes=16MiB"}, flags...)...)
+	return &cluster{c, c.API(t), t}
 }
 
 func onOneAndThree(t *testing.T, test func(*cluster), flags ...string) {

@@ -116,8 +116,7 @@ func TestLongestRetentionHoldsWhileBrokersDisagree(t *testing.T) {
 	short := []string{"--retention-age=2s", "--retention-bytes=1", "--group-retention=2s", "--backup-retention=4s"}
 	nodetest.Bubble(t, func(t *testing.T) {
 		store := storetest.NewMemory()
-		brokers := nodetest.StartClusterWithStore(t, 3, store, "--reserve-bytes=16MiB", "--backup-interval=1s")
-		c := &cluster{brokers, brokers.API(t), t}
+		c := runWithStore(t, 3, store, "--backup-interval=1s")
 		c.createSpread("events")
 		c.ok("POST /v1/groups/idle/seek", `{"topic":"events","to":"earliest"}`)
 		began := time.Now()
@@ -179,15 +178,14 @@ func TestRestoreDeletesNothing(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		nodetest.Bubble(t, func(t *testing.T) {
 			store := storetest.NewMemory()
-			brokers := nodetest.StartClusterWithStore(t, 1, store, "--reserve-bytes=16MiB", "--retention-age=1m")
-			source := &cluster{brokers, brokers.API(t), t}
+			source := runWithStore(t, 1, store, "--retention-age=1m")
 			source.createSpread("events")
 			source.ok("POST /v1/backups", "")
 			source.Kill(0)
 			source.Stop(0)
 			time.Sleep(time.Hour)
 
-			brokers = nodetest.StartCluster(t, size, "--reserve-bytes=16MiB", "--retention-age=2s")
+			brokers := nodetest.StartCluster(t, size, "--reserve-bytes=16MiB", "--retention-age=2s")
 			target := &cluster{brokers, brokers.API(t), t}
 			target.restoreFrom(store)
 			time.Sleep(passes)
@@ -195,6 +193,23 @@ func TestRestoreDeletesNothing(t *testing.T) {
 			target.await("retention", func() bool { return target.deleted("events") >= 6 })
 		})
 	}
+}
+
+func TestRestoreKeepsBackupRetention(t *testing.T) {
+	integration.Simulation(t)
+	onOneAndThree(t, func(target *cluster) {
+		store := storetest.NewMemory()
+		source := runWithStore(target.t, 1, store, "--backup-retention=14d")
+		source.createSpread("events")
+		source.ok("POST /v1/backups", "")
+		want := source.Broker(0).Settings.Limits()
+
+		target.restoreFrom(store)
+		time.Sleep(passes)
+		target.wantInEffect(want)
+		target.restart(func() {})
+		target.wantInEffect(want)
+	})
 }
 
 func (c *cluster) restoreFrom(store *storetest.Memory) {

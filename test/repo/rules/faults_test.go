@@ -427,7 +427,7 @@ var faults = []fault{
 	{"A5", "internal/archive/read.go", "objects := l.cover[l.search(from):]\n\tl.mu.Unlock()\n\tif len(objects) == 0 || objects[0].First > from {", "objects := l.cover[l.search(from):]\n\tl.mu.Unlock()\n\tif len(objects) == 0 {", "TestA5DamageIsNeverSkipped"},
 	{"A5", "internal/archive/object.go", "h.BaseOffset != at ||", "", "TestA5DamageIsNeverSkipped"},
 	{"A6", "internal/archive/starts.go", "want = max(want, a.expiredObjects(l, s.Retention, start))", "want = a.expiredObjects(l, s.Retention, start)", "TestA6RetentionDoesNotWaitForTheStore"},
-	{"A7", "internal/archive/delete.go", "min(needs.Start, cut.Logs[l.id].Start)", "needs.Start", "TestA7ObjectsStayForTheOldestBackup"},
+	{"A7", "internal/archive/delete.go", "cut.Logs[l.id].needs(o) &&", "false &&", "TestA7ObjectsStayForTheOldestBackup"},
 	{"A7", "internal/archive/delete.go", "needs.Start); err != nil {", "needs.Start); false {", "TestA7DeposedLeaderDeletesNothing"},
 	{"A7", "internal/archive/delete.go", "marked[t.ID] = err == nil", "marked[t.ID] = true", "TestA7DeletedTopicOutlivesItsTombstone"},
 	{"A8", "internal/archive/transfer.go", "if last.Next > info.HighWatermark {", "if false {", "TestA8OtherHistoryStopsEviction"},

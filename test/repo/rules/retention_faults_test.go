@@ -28,7 +28,8 @@ func init() {
 	faults = append(faults, []fault{
 		{"T11", round, "allExplicit := r.heardAll()", "allExplicit := true", "TestT11OnlyAllBrokersShorten"},
 		{"T11", round, "allExplicit = false", "", "TestT11MissingSettingChangesNothing"},
-		{"T11", round, "isNewCluster = false", "", "TestT11MissingSettingChangesNothing"},
+		{"T11", round, "hasValue = true", "", "TestT11MissingSettingChangesNothing"},
+		{"T11", round, "case r.listsUnknown(name):", "case false:", "TestT11UpgradeWithoutAValueKeepsEverything"},
 		{"T11", round, "witnesses >= topology.Majority(len(r.replicas))", "witnesses >= 1", "TestT11PartialViewConfirmsNothing"},
 		{"T11", catalog, "retention = noRetention", "_ = noRetention", "TestT11UnconfirmedDefaultsDeleteNothing"},
 		{"T11", "internal/archive/backup/expiry.go", "if !confirmed {", "if !confirmed && false {", "TestT11UnconfirmedRetentionKeepsCuts"},

@@ -40,14 +40,16 @@ type Cut struct {
 	// Retired has the sorted IDs of the topics that a standby only keeps after their deletion (M14). Their
 	// names prove nothing, because a user can create such a name.
 	Retired []string `json:"retired,omitempty"`
-	// Retention applied to the topics without their own. It is nil if it is unknown, as in older cuts.
+	// Retention was in effect. It is nil if it is unknown, as in older cuts.
 	Retention *Retention `json:"retention,omitempty"`
 }
 
-// Retention is a cluster's retention-age and retention-bytes, where -1 is unlimited.
+// Retention is a cluster's retention-age and retention-bytes, where -1 is unlimited, and its
+// backup-retention.
 type Retention struct {
-	MS    int64 `json:"ms"`
-	Bytes int64 `json:"bytes"`
+	MS       int64 `json:"ms"`
+	Bytes    int64 `json:"bytes"`
+	BackupMS int64 `json:"backupMs,omitempty"`
 }
 
 // Log is one partition in a cut, with Start <= Archived <= End. Archived objects hold the offsets

@@ -22,8 +22,9 @@ import (
 
 const (
 	// sourcePrefix starts the key of every cut, and no name of a link.
-	sourcePrefix   = "cuts/"
-	maxSourceBytes = 200
+	sourcePrefix         = "cuts/"
+	maxSourceBytes       = 200
+	maxBackupRetentionMS = 365 * 24 * 3600 * 1000
 )
 
 // Catalog is the cluster's metadata.
@@ -42,6 +43,8 @@ type Service struct {
 	Leader   func(token.Token) (topology.Ordinal, error)
 	// MaxBytes limits the batches of one request.
 	MaxBytes int64
+	// KeepBackups raises the cluster's backup-retention to a number of milliseconds.
+	KeepBackups func(ms int64) error
 	// Guard is nil if authentication is off.
 	Guard Guard
 }
@@ -71,6 +74,8 @@ func (s *Service) audit(c core.Caller, action, name string, detail any, err erro
 type Metadata struct {
 	Source   string            `json:"source"` // the key of the cut; only a label here
 	Document manifest.Document `json:"document"`
+	// BackupRetentionMS raises the cluster's backup-retention, unless it is 0 (A22).
+	BackupRetentionMS int64 `json:"backupRetentionMs,omitempty"`
 }
 
 // Applied is the result of ApplyMetadata.
@@ -91,6 +96,9 @@ func (s *Service) ApplyMetadata(ctx context.Context, c core.Caller, m Metadata) 
 	if !strings.HasPrefix(m.Source, sourcePrefix) || len(m.Source) > maxSourceBytes {
 		return a, core.Invalid("source %.40q: must be the key of a cut", m.Source)
 	}
+	if m.BackupRetentionMS < 0 || m.BackupRetentionMS > maxBackupRetentionMS {
+		return a, core.Invalid("backupRetentionMs %d: must be between 0 and 365 days", m.BackupRetentionMS)
+	}
 	doc := &m.Document
 	for _, t := range doc.Topics {
 		if err := topology.CheckTopicName(t.Name, false); err != nil {
@@ -109,6 +117,9 @@ func (s *Service) ApplyMetadata(ctx context.Context, c core.Caller, m Metadata) 
 			"schedules": len(doc.Schedules),
 		}, err)
 	}()
+	if err := s.KeepBackups(m.BackupRetentionMS); err != nil {
+		return a, err
+	}
 	result := manifest.Apply(ctx, s.Catalog, m.Source, topology.ImportRestoring, doc)
 	if len(result.Problems) > 0 {
 		return a, result.Problems[0]
