@@ -109,10 +109,14 @@ func (w *twin) heal() {
 func (g *generator) broker() int { return g.IntN(g.brokersNow) }
 
 func restartBroker(g *generator) step {
-	return changesBrokers(func(w *twin, i int) {
-		w.cluster.Start(i)
-		w.cluster.AwaitSettled()
-	}, g.broker(), restartOne)
+	return changesBrokers(func(w *twin, i int) { w.restart(i) }, g.broker(), restartOne)
+}
+
+// restart notes itself in the history, because other changes restart a broker too.
+func (w *twin) restart(broker int, flags ...string) {
+	w.history[restartOne] = true
+	w.cluster.Start(broker, flags...)
+	w.cluster.AwaitSettled()
 }
 
 func restartAllBrokers(*generator) step {

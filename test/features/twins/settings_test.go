@@ -31,8 +31,7 @@ var omission = action{omitSettings, 1, omitRetention}
 func omitRetention(g *generator) step {
 	return changesBrokers(func(w *twin, i int) {
 		w.cluster.SetFlags(w.flagsWithout(longRetention...)...)
-		w.cluster.Start(i)
-		w.cluster.AwaitSettled()
+		w.restart(i)
 	}, g.broker(), omitSettings+" from now on, and restart a broker")
 }
 
@@ -42,8 +41,7 @@ func shortenRetention(g *generator) step {
 		if w.cluster.Size() == 1 {
 			return
 		}
-		w.cluster.Start(i, shortRetention...)
-		w.cluster.AwaitSettled()
+		w.restart(i, shortRetention...)
 		w.dissenter = w.cluster.Broker(i)
 		awaitRetention()
 	}, g.broker(), shortenSettings)
@@ -54,8 +52,7 @@ func (w *twin) endDisagreement() {
 	if w.dissenter == nil {
 		return
 	}
-	w.cluster.Start(w.dissenter.Ordinal())
-	w.cluster.AwaitSettled()
+	w.restart(w.dissenter.Ordinal())
 	w.reconnect()
 	w.dissenter = nil
 }
