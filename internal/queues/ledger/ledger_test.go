@@ -98,6 +98,19 @@ func TestQ2SessionLeasesEndWhenThePartitionMoves(t *testing.T) {
 	w.check(w.receive(0)[0].count == 1, "the released delivery was counted")
 }
 
+func TestQ2CrashCountsNoPush(t *testing.T) {
+	for _, ordering := range []string{"none", "key"} {
+		for _, successor := range []topology.Ordinal{0, 1} {
+			w := withRecords(t, `{"push":"hook","maxDeliveries":1,"ordering":"`+ordering+`"}`, 1)
+			w.lease(w.prepare(1, 1), true)
+			w.self = successor
+			w.failover()
+			w.advance(time.Hour)
+			w.check(w.receive(0)[0].count == 1, "the delivery was counted")
+		}
+	}
+}
+
 func TestQ3OffsetsWithoutRecordsAreSettled(t *testing.T) {
 	w := withRecords(t, `{"ordering":"key"}`, 1, 1)
 	p := w.prepare(10, 10)

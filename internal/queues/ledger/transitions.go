@@ -175,6 +175,9 @@ func (q *Queue) inherit(e *entry) {
 		q.release(e, 0, "") // a Kafka client drops its acknowledgements when a partition moves
 		return
 	}
+	if f.Session != 0 && q.Push != "" {
+		f.Unstarted = true // the previous leader may not have sent it
+	}
 	f.Due = max(f.Due, q.m.now+failoverGrace.Milliseconds())
 	q.set(e, f)
 }

@@ -5,7 +5,6 @@ import (
 	"cmp"
 	"crypto/tls"
 	"crypto/x509"
-	"encoding/base64"
 	"errors"
 	"fmt"
 	"io"
@@ -30,7 +29,7 @@ import (
 
 const (
 	maxTimeout     = 10 * time.Minute
-	minSecretBytes = 16
+	maxConcurrency = 256
 )
 
 // Webhooks holds the entries of the webhooks file by name.
@@ -41,9 +40,11 @@ type Webhook struct {
 	name           string
 	url            *url.URL
 	secretFile     string
+	tokenFile      string // empty for none
 	queues, topics *regexp.Regexp
 	timeout        time.Duration
 	slots          chan struct{} // holds a value for each request in progress
+	unsettled      chan struct{} // likewise, but until the result is stored
 	transport      *http.Transport
 	hold           hold
 }
@@ -73,6 +74,7 @@ type entry struct {
 	Name        string `yaml:"name"`
 	URL         string `yaml:"url"`
 	SecretFile  string `yaml:"secret-file"`
+	TokenFile   string `yaml:"token-file"`
 	CAFile      string `yaml:"ca-file"`
 	Proxy       string `yaml:"proxy"`
 	Queues      names  `yaml:"queues"`
@@ -194,8 +196,14 @@ func (e *entry) validate(dir string) (w *Webhook, err error) {
 	if e.SecretFile == "" || strings.HasPrefix(e.SecretFile, "whsec_") {
 		return nil, errors.New("secret-file: must be the path of a file with the secret")
 	}
-	if _, err := w.secrets(); err != nil {
-		return nil, fmt.Errorf("secret-file: %w", err)
+	if e.TokenFile != "" {
+		if w.url.User != nil {
+			return nil, errors.New("token-file: the url has credentials too; remove one of the two")
+		}
+		w.tokenFile = resolve(e.TokenFile)
+	}
+	if c := w.readCredentials(); c.err != nil {
+		return nil, fmt.Errorf("%s: %w", c.unreadable, c.err)
 	}
 	if w.queues, err = e.Queues.compile(); err != nil {
 		return nil, fmt.Errorf("queues: %w", err)
@@ -207,10 +215,11 @@ func (e *entry) validate(dir string) (w *Webhook, err error) {
 		return nil, fmt.Errorf("timeout: %.40q must be a duration such as 15s, of at most %s", e.Timeout, topology.Duration(maxTimeout))
 	}
 	concurrency, err := strconv.Atoi(cmp.Or(e.Concurrency, "16"))
-	if err != nil || concurrency < 1 || concurrency > poolLimit {
-		return nil, fmt.Errorf("concurrency: %.40q must be a number from 1 to %d", e.Concurrency, poolLimit)
+	if err != nil || concurrency < 1 || concurrency > maxConcurrency {
+		return nil, fmt.Errorf("concurrency: %.40q must be a number from 1 to %d", e.Concurrency, maxConcurrency)
 	}
 	w.slots = make(chan struct{}, concurrency)
+	w.unsettled = make(chan struct{}, concurrency+maxAhead)
 	w.transport = &http.Transport{ // it ignores the environment, which must not divert records
 		TLSClientConfig: &tls.Config{}, TLSHandshakeTimeout: w.timeout, DialContext: (&net.Dialer{Timeout: w.timeout}).DialContext,
 		MaxIdleConnsPerHost: concurrency, IdleConnTimeout: time.Minute, MaxResponseHeaderBytes: maxResponseBytes, DisableCompression: true,
@@ -244,27 +253,4 @@ func parseProxy(text string) (_ *url.URL, ok bool) {
 	endsAtHost := strings.Trim(u.Path, "/") == "" && u.RawQuery == "" && u.Fragment == ""
 	knownScheme := slices.Contains([]string{"http", "https", "socks5", "socks5h"}, u.Scheme)
 	return u, endsAtHost && knownScheme
-}
-
-// secrets reads the signing keys. They are not cached, so a rotation needs no restart.
-func (w *Webhook) secrets() (keys [][]byte, _ error) {
-	text, err := readText(w.secretFile)
-	if err != nil {
-		return nil, err
-	}
-	for i, line := range strings.Split(string(text), "\n") {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		encoded, prefixed := strings.CutPrefix(line, "whsec_")
-		key, err := base64.RawStdEncoding.DecodeString(strings.TrimRight(encoded, "="))
-		if !prefixed || err != nil || len(key) < minSecretBytes {
-			return nil, fmt.Errorf("line %d of %s must be whsec_ and the base64 of at least %d random bytes", i+1, w.secretFile, minSecretBytes)
-		}
-		keys = append(keys, key)
-	}
-	if len(keys) == 0 {
-		return nil, fmt.Errorf("%s holds no secret", w.secretFile)
-	}
-	return keys, nil
 }

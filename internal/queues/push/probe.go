@@ -40,12 +40,7 @@ func (s *sender) probe(ctx context.Context, p *prober) {
 		return
 	}
 	p.fromFront = !p.fromFront
-	if cost := poolCost(m); s.acquire(ctx, cost) {
-		defer s.release(cost)
-		s.deliver(ctx, m)
-	} else {
-		s.giveBack(ctx, []*message{m})
-	}
+	s.send(ctx, []*message{m})
 }
 
 // leaseProbe returns the record that has gone longest without failing, or nil once ctx ends. Before due,
@@ -65,10 +60,10 @@ func (s *sender) leaseProbe(ctx context.Context, p *prober, due time.Time) *mess
 		_, p.allFailed = failures[messages[0].id]
 		s.mu.Unlock()
 		if early := time.Until(due); p.allFailed && early > 0 {
-			s.settle(ctx, core.Settlement{Verdict: core.VerdictRelease, Delay: &early}, messages...)
+			s.giveBack(ctx, messages, early)
 			continue
 		}
-		s.giveBack(ctx, messages[1:])
+		s.giveBack(ctx, messages[1:], 0)
 		return messages[0]
 	}
 	return nil

@@ -3,10 +3,7 @@ package push
 import (
 	"bytes"
 	"context"
-	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/tls"
-	"encoding/base64"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -95,30 +92,6 @@ func percentEncode(value []byte) string {
 	return string(out)
 }
 
-// size returns the bytes that m holds.
-func (m *message) size() int {
-	n := len(m.body)
-	for name, values := range m.header {
-		n += len(name) + len(values[0])
-	}
-	return n
-}
-
-// sign sets the headers of the Standard Webhooks scheme.
-func sign(h http.Header, id string, at time.Time, body []byte, keys [][]byte) {
-	timestamp := strconv.FormatInt(at.Unix(), 10)
-	var signatures []string
-	for _, key := range keys {
-		mac := hmac.New(sha256.New, key)
-		fmt.Fprintf(mac, "%s.%s.", id, timestamp)
-		mac.Write(body)
-		signatures = append(signatures, "v1,"+base64.StdEncoding.EncodeToString(mac.Sum(nil)))
-	}
-	h.Set("Webhook-Id", id)
-	h.Set("Webhook-Timestamp", timestamp)
-	h.Set("Webhook-Signature", strings.Join(signatures, " "))
-}
-
 // result is the outcome of a request.
 type result struct {
 	class      class
@@ -129,10 +102,9 @@ type result struct {
 }
 
 // post sends m. It uses the transport directly, which follows no redirects.
-func (w *Webhook) post(ctx context.Context, m *message) result {
-	keys, err := w.secrets()
-	if err != nil {
-		return result{class: unavailable, reason: "the broker cannot read the webhook's secret-file", err: err}
+func (w *Webhook) post(ctx context.Context, m *message, c *credentials) result {
+	if c.err != nil {
+		return result{class: unavailable, reason: "the broker cannot read the webhook's " + c.unreadable, err: c.err}
 	}
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
@@ -140,11 +112,10 @@ func (w *Webhook) post(ctx context.Context, m *message) result {
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected.Store(true) }})
 	req, _ := http.NewRequestWithContext(ctx, http.MethodPost, "", bytes.NewReader(m.body)) // only a URL can be invalid
 	req.URL, req.Header = w.url, m.header
-	if user := w.url.User; user != nil {
-		password, _ := user.Password()
-		req.SetBasicAuth(user.Username(), password)
+	if c.authorization != "" {
+		req.Header.Set("Authorization", c.authorization)
 	}
-	sign(req.Header, "msg_"+m.id.String(), time.Now(), m.body, keys)
+	sign(req.Header, "msg_"+m.id.String(), time.Now(), m.body, c.keys)
 	res, err := w.transport.RoundTrip(req)
 	switch {
 	case err != nil && connected.Load():
@@ -156,10 +127,12 @@ func (w *Webhook) post(ctx context.Context, m *message) result {
 	}
 	defer res.Body.Close()
 	_, _ = io.CopyN(io.Discard, res.Body, maxResponseBytes) // the status alone decides
-	return result{
-		class: classOf(res.StatusCode), status: res.StatusCode, retryAfter: parseRetryAfter(res.Header.Get("Retry-After")),
-		reason: describeStatus(res.StatusCode),
+	r := result{class: classOf(res.StatusCode), status: res.StatusCode}
+	if r.class != accepted {
+		r.reason = describeStatus(res.StatusCode)
+		r.retryAfter = parseRetryAfter(res.Header.Get("Retry-After"))
 	}
+	return r
 }
 
 func describeStatus(status int) string {

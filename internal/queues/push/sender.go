@@ -20,36 +20,65 @@ import (
 
 const (
 	leaseWait     = time.Second // after it, a sender looks at its partitions again
-	leaseBytes    = 4 << 20
+	leaseBytes    = 2 << 20
 	settleTimeout = 5 * time.Second
+
+	// maxAhead limits the records that a sender leases beyond the free slots, and the results of a
+	// webhook that wait to be stored.
+	maxAhead = 256
+	// maxAheadTime limits how long records wait behind the first of their lease. No pause, cancel or
+	// change of the queue reaches them meanwhile.
+	maxAheadTime = 250 * time.Millisecond
 )
 
-// sender pushes one queue to one webhook.
+// sender pushes one queue to one webhook. A lease and a settlement each wait for a commit, which takes
+// longer than a fast receiver does. Both therefore cover many records:
+//
+//  1. The sender leases a record for each free slot, and as many more as it has recently sent in a
+//     paceWindow. For a slow receiver that is none, so its backlog stays ready.
+//  2. Each record takes a slot and a place in Webhook.unsettled, and is posted. If the receiver slows
+//     down or fails meanwhile, the rest of the lease is given back.
+//  3. The response frees the slot. Its result joins the next commit, which frees the place.
+//
+// A crash repeats only the requests whose results were not stored, so cap(Webhook.unsettled) bounds them.
+// The ledger enforces key order and the queue's limits, since a record is leased until step 3 ends.
+// Webhooks share nothing, so none waits for another.
 type sender struct {
-	service *Service
-	webhook *Webhook
-	queue   topology.Queue // only its identity is current
-	caller  core.Caller
-	holder  core.LeaseHolder
-	log     zerolog.Logger
-	stop    context.CancelFunc
-	led     atomic.Pointer[[]queues.Led]
-	seen    time.Time // when it last had partitions; guarded by Service.mu
-	warned  wait.Streak
+	service  *Service
+	webhook  *Webhook
+	queue    topology.Queue // only its identity is current
+	caller   core.Caller
+	holder   core.LeaseHolder
+	log      zerolog.Logger
+	stop     context.CancelFunc
+	led      atomic.Pointer[[]queues.Led]
+	seen     time.Time // when it last had partitions; guarded by Service.mu
+	warned   wait.Streak
+	requests sync.WaitGroup
+	results  chan core.PartitionSettlement // each holds a place in Webhook.unsettled, so a send never blocks
 
 	mu      sync.Mutex // guards the rest
 	breaker breaker
+	pace    pace
 	status  topology.PushStatus
 	retryAt time.Time // when the Retry-After of the last response ends
 }
 
 func (s *sender) run(ctx context.Context) {
-	var requests sync.WaitGroup
-	defer requests.Wait()
+	var storing sync.WaitGroup
+	storing.Go(func() { s.storeResults(ctx) })
+	s.push(ctx)
+	s.requests.Wait()
+	close(s.results)
+	storing.Wait()
+}
+
+// push leases and sends records until ctx ends.
+func (s *sender) push(ctx context.Context) {
 	var probes prober
 	for ctx.Err() == nil {
 		if s.failing() {
-			requests.Wait()
+			s.requests.Wait()
 			s.probe(ctx, &probes)
 			continue
 		}
@@ -60,27 +89,13 @@ func (s *sender) run(ctx context.Context) {
 		probes = prober{backoff: wait.Backoff{Min: time.Second, Max: maxBackoff}}
 		// Records stay ready until a request can start. Capacity is not held while waiting for
 		// records, because idle queues would then starve the others on their webhook.
-		if !s.acquire(ctx, 1) {
-			continue
+		if !s.webhook.acquire(ctx) {
+			return
 		}
-		s.release(1)
-		if s.failing() {
-			continue
+		s.webhook.release()
+		if !s.failing() {
+			s.send(ctx, s.lease(ctx, s.leaseSize()))
 		}
-		messages := s.lease(ctx, max(1, cap(s.webhook.slots)-len(s.webhook.slots)))
-		admitting, cancel := context.WithTimeout(ctx, s.admissionTimeout())
-		for i, m := range messages {
-			cost := poolCost(m)
-			if !s.acquire(admitting, cost) {
-				s.giveBack(ctx, messages[i:])
-				break
-			}
-			requests.Go(func() {
-				defer s.release(cost)
-				s.deliver(ctx, m)
-			})
-		}
-		cancel()
 	}
 }
 
@@ -90,30 +105,80 @@ func (s *sender) failing() bool {
 	return s.breaker.tripped()
 }
 
-func poolCost(m *message) int64 { return min(1+int64(m.size())/poolUnit, poolLimit) }
+// leaseSize returns how many records to lease next.
+func (s *sender) leaseSize() int {
+	free := max(1, cap(s.webhook.slots)-len(s.webhook.slots))
+	// A leased record has passed maxRate, and a later job of its key no longer replaces it.
+	startsAtLease := func(led queues.Led) bool {
+		return !led.Queue.MaxRate.IsZero() || led.Queue.Ordering == topology.OrderingLatest
+	}
+	if slices.ContainsFunc(*s.led.Load(), startsAtLease) {
+		return free
+	}
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return free + min(s.pace.perWindow(time.Now()), maxAhead)
+}
+
+// send starts a request for each record of a lease, or gives it back.
+func (s *sender) send(ctx context.Context, messages []*message) {
+	if len(messages) == 0 {
+		return
+	}
+	admitting, cancel := context.WithTimeout(ctx, s.admissionTimeout())
+	defer cancel()
+	if !s.webhook.acquire(admitting) {
+		s.giveBack(ctx, messages, 0)
+		return
+	}
+	c := s.webhook.readCredentials()
+	s.start(ctx, messages[0], &c)
+
+	following, cancel := context.WithTimeout(admitting, maxAheadTime)
+	defer cancel()
+	for rest := messages[1:]; len(rest) > 0; rest = rest[1:] {
+		if s.failing() || !s.webhook.acquire(following) {
+			s.giveBack(ctx, rest, 0)
+			return
+		}
+		s.start(ctx, rest[0], &c)
+	}
+}
+
+// start posts a record in the background. The caller has acquired the webhook's capacity for it.
+func (s *sender) start(ctx context.Context, m *message, c *credentials) {
+	s.requests.Go(func() {
+		s.results <- settlementOf(m, s.deliver(ctx, m, c))
+		<-s.webhook.slots
+	})
+}
 
 // admissionTimeout is how long a leased record may wait for capacity: as long as a request holds it.
 func (s *sender) admissionTimeout() time.Duration { return s.webhook.timeout + settleTimeout }
 
-// acquire takes one of the webhook's slots, and cost units of the pool.
-func (s *sender) acquire(ctx context.Context, cost int64) bool {
-	ctx, cancel := context.WithTimeout(ctx, s.admissionTimeout())
-	defer cancel()
+// acquire takes a slot, and a place in unsettled. It returns false if ctx ends first.
+func (w *Webhook) acquire(ctx context.Context) bool {
+	if ctx.Err() != nil {
+		return false
+	}
 	select {
-	case s.webhook.slots <- struct{}{}:
+	case w.slots <- struct{}{}:
 	case <-ctx.Done():
 		return false
 	}
-	if s.service.pool.Wait(ctx, s.caller.Principal, cost, s.admissionTimeout()) != nil {
-		<-s.webhook.slots
+	select {
+	case w.unsettled <- struct{}{}:
+		return true
+	case <-ctx.Done():
+		<-w.slots
 		return false
 	}
-	return true
 }
 
-func (s *sender) release(cost int64) {
-	s.service.pool.Release(s.caller.Principal, cost)
-	<-s.webhook.slots
+// release undoes acquire if no request follows.
+func (w *Webhook) release() {
+	<-w.unsettled
+	<-w.slots
 }
 
 // lease returns up to limit records, or none after a short wait.
@@ -177,21 +242,21 @@ func (s *sender) appendMessages(messages []*message, source *queues.Led, p *core
 	return messages, nil
 }
 
-// deliver posts a record and settles its lease.
-func (s *sender) deliver(ctx context.Context, m *message) {
+// deliver posts a record, and returns how to settle its lease.
+func (s *sender) deliver(ctx context.Context, m *message, c *credentials) core.Settlement {
 	// Either can have changed while the sender waited for the record.
 	revoked := s.service.Authorize(&m.source.Queue, m.source.PushOwner, m.source.Topic.Name) != nil
 	if revoked || s.webhook.hold.remaining() > 0 {
-		s.settle(ctx, core.Settlement{Verdict: core.VerdictRelease, Delay: new(refresh)}, m)
-		return
+		return core.Settlement{Verdict: core.VerdictRelease, Delay: new(refresh)}
 	}
 	s.mu.Lock()
 	attempt := s.breaker.begin(m.id, m.deliveries == m.source.Queue.MaxDeliveries)
 	s.mu.Unlock()
-	r := s.webhook.post(ctx, m)
+	began := time.Now()
+	r := s.webhook.post(ctx, m, c)
+	ended := time.Now()
 	if r.err != nil && ctx.Err() != nil {
-		s.giveBack(ctx, []*message{m})
-		return
+		return core.Settlement{Verdict: core.VerdictRelease}
 	}
 	if r.status == http.StatusTooManyRequests {
 		s.webhook.hold.extend(r.retryAfter)
@@ -201,9 +266,10 @@ func (s *sender) deliver(ctx context.Context, m *message) {
 	wasTripped := s.breaker.tripped()
 	settlement := s.breaker.end(attempt, r)
 	tripped := s.breaker.tripped()
-	s.retryAt = time.Now().Add(r.retryAfter)
+	s.pace.add(began, ended)
+	s.retryAt = ended.Add(r.retryAfter)
 	if r.class != accepted {
-		s.status = topology.PushStatus{PushError: r.reason, PushErrorAt: time.Now().UTC()}
+		s.status = topology.PushStatus{PushError: r.reason, PushErrorAt: ended.UTC()}
 	}
 	s.mu.Unlock()
 	switch {
@@ -216,7 +282,7 @@ func (s *sender) deliver(ctx context.Context, m *message) {
 	case r.err != nil:
 		s.log.WithLevel(s.warned.Fail()).Err(r.err).Msg("webhook request failed")
 	}
-	s.settle(ctx, settlement, m)
+	return settlement
 }
 
 // pause pauses the queue. If that fails, the next 410 tries again.
@@ -225,30 +291,4 @@ func (s *sender) pause(ctx context.Context) {
 	defer cancel()
 	_, _, err := s.service.ChangeQueue(ctx, s.caller, core.QueueChange{Name: s.queue.Name, Settings: []byte(`{"paused":true}`)})
 	s.log.Warn().Err(err).Msg("webhook responded with 410; pausing the queue")
-}
-
-// giveBack releases records that were not sent, and counts no delivery.
-func (s *sender) giveBack(ctx context.Context, messages []*message) {
-	s.settle(ctx, core.Settlement{Verdict: core.VerdictRelease}, messages...)
-}
-
-// settle also runs while the sender stops. If it fails, the records are delivered again.
-func (s *sender) settle(ctx context.Context, settlement core.Settlement, messages ...*message) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), settleTimeout)
-	defer cancel()
-	slices.SortFunc(messages, func(a, b *message) int { return cmp.Compare(a.offset, b.offset) })
-	var partitions []core.PartitionSettlement
-	for _, m := range messages {
-		i := slices.IndexFunc(partitions, func(p core.PartitionSettlement) bool { return p.TopicID == m.topicID && p.Partition == m.partition })
-		if i < 0 {
-			i, partitions = len(partitions), append(partitions, core.PartitionSettlement{TopicID: m.topicID, Partition: m.partition})
-		}
-		partitions[i].Runs = append(partitions[i].Runs, core.SettledRun{From: m.offset, To: m.offset + 1, Settlement: settlement})
-	}
-	s.service.Queues.SettleOffsets(ctx, s.caller, s.queue.Name, s.holder, partitions)
-	for _, p := range partitions {
-		if p.Err != nil {
-			s.log.WithLevel(s.warned.Fail()).Err(p.Err).Msg("cannot settle a pushed record")
-		}
-	}
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 
-	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
@@ -23,9 +22,7 @@ import (
 )
 
 const (
-	poolLimit = 256       // of push_requests
-	poolUnit  = 256 << 10 // a request counts once more for each of these bytes
-	refresh   = 250 * time.Millisecond
+	refresh = 250 * time.Millisecond
 	// linger is how long a sender outlives its partitions. A ledger can be missing from Led for a
 	// moment, which must neither cancel requests nor reset the breaker.
 	linger = time.Minute
@@ -51,7 +48,6 @@ type Config struct {
 // Service pushes the records of the partitions that this broker leads.
 type Service struct {
 	Config
-	pool     *fair.Pool
 	requests *prometheus.CounterVec
 
 	mu      sync.Mutex
@@ -60,8 +56,7 @@ type Service struct {
 
 // New returns a Service.
 func New(cfg Config) *Service {
-	s := &Service{Config: cfg, pool: fair.NewPool("push_requests", poolLimit), senders: map[uuid.UUID]*sender{}}
-	s.pool.Register(cfg.Registerer)
+	s := &Service{Config: cfg, senders: map[uuid.UUID]*sender{}}
 	s.requests = metric.With(cfg.Registerer).CounterVec("skein_push_requests_total",
 		"Requests to a webhook, by result: accepted, rejected, failed, no_response, unavailable or gone.", "webhook", "result")
 	for name := range cfg.Webhooks {
@@ -152,6 +147,7 @@ func (s *Service) reconcile(ctx context.Context, running *sync.WaitGroup) {
 			log:     s.Logger.With().Str("queue", q.Name).Str("webhook", q.Push).Logger(),
 		}
 		added.holder.Worker = topology.WorkerName("webhook " + q.Push)
+		added.results = make(chan core.PartitionSettlement, cap(added.webhook.unsettled))
 		added.led.Store(&led)
 		s.senders[id] = added
 		running.Go(func() { added.run(ctx) })

@@ -1,7 +1,9 @@
 package push
 
 import (
+	"cmp"
 	"context"
+	"fmt"
 	"io"
 	"net"
 	"net/http"
@@ -38,7 +40,12 @@ type rig struct {
 	requests        []time.Time
 	active, busiest int
 	denial          error
-	retryAfter      string // of a 429
+	retryAfter      string                   // of a 429
+	responseTime    map[string]time.Duration // by path; the default is 10 ms
+	authorization   string                   // of the last request
+	commitTime      time.Duration
+	commits         int
+	stalled         chan struct{} // if set, settlements wait until it is closed
 }
 
 const (
@@ -53,7 +60,7 @@ type modelQueue struct {
 }
 
 type job struct {
-	state      string // "", "leased", "acked" or "dead"
+	state      string // "", "leased", "acked", "dead" or "canceled"
 	due        time.Time
 	deliveries int
 }
@@ -64,13 +71,14 @@ func newRig(t *testing.T, settings string, respond func(offset int) int) *rig {
 		t.Fatal(err)
 	}
 	r, network := &rig{t: t, queues: map[string]*modelQueue{}, respond: respond, retryAfter: "40"}, &memnet.Network{}
+	r.responseTime = map[string]time.Duration{}
 	listener, err := network.Listen("127.0.0.1:80")
 	if err != nil {
 		t.Fatal(err)
 	}
 	server := &http.Server{Handler: r}
 	go func() { _ = server.Serve(listener) }()
-	hooks["hook"].transport.DialContext = func(ctx context.Context, _, addr string) (net.Conn, error) {
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		if r.respond(-1) == refuse {
@@ -79,14 +87,19 @@ func newRig(t *testing.T, settings string, respond func(offset int) int) *rig {
 		}
 		return network.Dial(ctx, "127.0.0.1", addr)
 	}
+	for _, w := range hooks {
+		w.transport.DialContext = dial
+	}
 	r.Service = New(Config{Webhooks: hooks, Queues: r, ChangeQueue: r.ChangeQueue, Authorize: r.authorize})
 	var running sync.WaitGroup
 	running.Go(func() { _ = r.Run(t.Context()) })
 	t.Cleanup(func() {
 		running.Wait()
 		_ = server.Close()
-		if used := r.pool.Used(); used != 0 {
-			t.Errorf("%d units of the pool were not released", used)
+		for name, w := range hooks {
+			if len(w.slots)+len(w.unsettled) > 0 {
+				t.Errorf("%s still has %d requests, and %d results to store", name, len(w.slots), len(w.unsettled))
+			}
 		}
 	})
 	return r
@@ -99,9 +112,11 @@ func (r *rig) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	status := r.respond(offset)
 	r.requests, r.active = append(r.requests, time.Now()), r.active+1
 	r.busiest = max(r.busiest, r.active)
+	r.authorization = req.Header.Get("Authorization")
+	responseTime := cmp.Or(r.responseTime[req.URL.Path], 10*time.Millisecond)
 	r.mu.Unlock()
 	defer r.locked(func() { r.active-- })
-	wait.Sleep(req.Context(), 10*time.Millisecond)
+	wait.Sleep(req.Context(), responseTime)
 	switch status {
 	case hang:
 		<-req.Context().Done()
@@ -136,6 +151,32 @@ func (r *rig) add(name string, maxDeliveries, n int) {
 		q := r.queues[name]
 		q.Push, q.MaxDeliveries, q.jobs = "hook", maxDeliveries, append(q.jobs, make([]job, n)...)
 	})
+}
+
+// count returns how many jobs of a queue are in a state.
+func (r *rig) count(name, state string) (n int) {
+	r.locked(func() {
+		for _, j := range r.queues[name].jobs {
+			if j.state == state {
+				n++
+			}
+		}
+	})
+	return n
+}
+
+// respondAfter sets the response time of the webhook "hook".
+func (r *rig) respondAfter(d time.Duration) {
+	r.locked(func() { r.responseTime[r.Webhooks["hook"].url.Path] = d })
+}
+
+// commit waits as a change to a ledger does.
+func (r *rig) commit() {
+	r.mu.Lock()
+	r.commits++
+	d := r.commitTime
+	r.mu.Unlock()
+	time.Sleep(d)
 }
 
 // after lets time pass, and checks the counts of a queue.
@@ -189,13 +230,27 @@ func (r *rig) Lease(ctx context.Context, _ core.Caller, req *core.LeaseRequest) 
 			p.Batches, p.Runs = append(p.Batches, batch), append(p.Runs, core.LeasedRun{From: at, To: at + 1, Deliveries: j.deliveries})
 		}
 	})
+	if len(p.Runs) > 0 {
+		r.commit()
+	}
 	return func() {}, ctx.Err()
 }
 
 func (r *rig) SettleOffsets(_ context.Context, _ core.Caller, name string, _ core.LeaseHolder, partitions []core.PartitionSettlement) {
+	var stalled chan struct{}
+	r.locked(func() { stalled = r.stalled })
+	if stalled != nil {
+		<-stalled
+	}
+	defer r.commit()
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, p := range partitions {
+	for i, p := range partitions {
+		isLost := func(run core.SettledRun) bool { return r.queues[name].jobs[run.From].state != "leased" }
+		if slices.ContainsFunc(p.Runs, isLost) {
+			partitions[i].Err = core.ErrLeaseLost
+			continue
+		}
 		for _, run := range p.Runs {
 			j := &r.queues[name].jobs[run.From]
 			if j.state, j.due = "", time.Now(); run.Delay != nil {
@@ -320,17 +375,18 @@ func TestQueuesShareTheConcurrencyOfTheirWebhook(t *testing.T) {
 	})
 }
 
-func TestFullPoolCountsNoDelivery(t *testing.T) {
+func TestWaitingForASlotCountsNoDelivery(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, "", always(200))
-		r.pool.Charge("", poolLimit)
-		r.add("q", 1, 20)
-		r.add("q-other", 1, 20)
-		r.locked(func() { r.queues["q-other"].Creator = "other" })
-		r.after(3*time.Minute, "q", 0, 0)
-		r.after(0, "q-other", 20, 0)
-		r.pool.Release("", poolLimit)
-		r.after(time.Second, "q", 20, 0)
+		r := newRig(t, "    concurrency: 1", always(200))
+		r.locked(func() { r.commitTime = time.Millisecond }) // so that all queues lease for the same slot
+		r.respondAfter(12 * time.Second)
+		for i := range 5 {
+			r.add(fmt.Sprint("q", i), 1, 3)
+		}
+		time.Sleep(200 * time.Second)
+		for i := range 5 {
+			r.after(0, fmt.Sprint("q", i), 3, 0)
+		}
 	})
 }
 
@@ -512,7 +568,7 @@ func TestProxy(t *testing.T) {
 		t.Fatal(err)
 	}
 	hooks["hook"].url.Host = proxy.Listener.Addr().String() // a direct request gets 407
-	if r := hooks["hook"].post(t.Context(), &message{header: http.Header{}}); r.class != accepted {
+	if r := hooks["hook"].post(t.Context(), &message{header: http.Header{}}, &credentials{}); r.class != accepted {
 		t.Errorf("got %+v", r)
 	}
 }
@@ -531,7 +587,7 @@ func TestProxyFailuresNameTheProxy(t *testing.T) {
 	hook.url.Host = proxy.Listener.Addr().String()
 	expect := func(reason string) {
 		t.Helper()
-		r := hook.post(t.Context(), &message{header: http.Header{}})
+		r := hook.post(t.Context(), &message{header: http.Header{}}, &credentials{})
 		if r.class != unavailable || r.reason != reason {
 			t.Errorf("got %+v, want %q", r, reason)
 		}
