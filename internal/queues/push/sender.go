@@ -44,18 +44,19 @@ const (
 // The ledger enforces key order and the queue's limits, since a record is leased until step 3 ends.
 // Webhooks share nothing, so none waits for another.
 type sender struct {
-	service  *Service
-	webhook  *Webhook
-	queue    topology.Queue // only its identity is current
-	caller   core.Caller
-	holder   core.LeaseHolder
-	log      zerolog.Logger
-	stop     context.CancelFunc
-	led      atomic.Pointer[[]queues.Led]
-	seen     time.Time // when it last had partitions; guarded by Service.mu
-	warned   wait.Streak
-	requests sync.WaitGroup
-	results  chan core.PartitionSettlement // each holds a place in Webhook.unsettled, so a send never blocks
+	service   *Service
+	webhook   *Webhook
+	queue     topology.Queue // only its identity is current
+	caller    core.Caller
+	holder    core.LeaseHolder
+	log       zerolog.Logger
+	stop      context.CancelFunc
+	led       atomic.Pointer[[]queues.Led]
+	seen      time.Time // when it last had partitions; guarded by Service.mu
+	warned    wait.Streak
+	hasUnsent atomic.Bool // records of the current lease wait for slots
+	requests  sync.WaitGroup
+	results   chan core.PartitionSettlement // each holds a place in Webhook.unsettled, so a send never blocks
 
 	mu      sync.Mutex // guards the rest
 	breaker breaker
@@ -134,6 +135,8 @@ func (s *sender) send(ctx context.Context, messages []*message) {
 	c := s.webhook.readCredentials()
 	s.start(ctx, messages[0], &c)
 
+	s.hasUnsent.Store(true)
+	defer s.hasUnsent.Store(false)
 	following, cancel := context.WithTimeout(admitting, maxAheadTime)
 	defer cancel()
 	for rest := messages[1:]; len(rest) > 0; rest = rest[1:] {

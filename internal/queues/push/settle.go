@@ -7,6 +7,12 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
+// Limits of the wait for results to share a commit. The webhook's other places let requests go on during it.
+const (
+	gatherTime    = 10 * time.Millisecond
+	gatherResults = maxAhead / 2
+)
+
 // settlementOf returns the settlement of one record. Records of a partition get one each, because a lost
 // lease, as of a canceled job, fails all runs that are settled with it.
 func settlementOf(m *message, s core.Settlement) core.PartitionSettlement {
@@ -17,15 +23,34 @@ func settlementOf(m *message, s core.Settlement) core.PartitionSettlement {
 // storeResults stores s.results until that is closed. Those that arrive during a commit share the next one.
 func (s *sender) storeResults(ctx context.Context) {
 	for first := range s.results {
-		batch := []core.PartitionSettlement{first}
-		for range len(s.results) {
-			batch = append(batch, <-s.results)
-		}
+		batch := s.gather(first)
 		s.settle(ctx, batch)
 		for range batch {
 			<-s.webhook.unsettled
 		}
 	}
+}
+
+// gather returns a result and those that follow it. It waits for them only while the sender has further
+// records to send, so the last result of a lease, which may free a key, is stored at once.
+func (s *sender) gather(first core.PartitionSettlement) []core.PartitionSettlement {
+	batch := []core.PartitionSettlement{first}
+	timeout := time.After(gatherTime)
+	for s.hasUnsent.Load() && len(batch) < gatherResults {
+		select {
+		case result, ok := <-s.results:
+			if !ok {
+				return batch
+			}
+			batch = append(batch, result)
+		case <-timeout:
+			return batch
+		}
+	}
+	for range len(s.results) {
+		batch = append(batch, <-s.results)
+	}
+	return batch
 }
 
 // giveBack releases records that were not sent, and counts no delivery. They are ready after the delay.
