@@ -30,5 +30,6 @@
 //
 // The feed never waits for a stream. It copies the matching events instead of lending out its batch,
 // because a stalled client would otherwise hold memory that the reader needs. It matches records by
-// their JSON, so a leader needs to know nothing of the streams.
+// their JSON, so a leader needs to know nothing of the streams. The feed's writers send the queues of
+// joined streams (feed_writers.go).
 package read

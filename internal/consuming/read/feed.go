@@ -65,6 +65,9 @@ type feed struct {
 	reader    *partitionReader // nil unless it is running; its position moves only under mu
 	audiences audienceIndex
 
+	ready            []*member // that no writer has visited since their last delivery; under mu
+	isWriterStarting bool      // under mu
+
 	pause       func()       // ends the current call of read; under mu
 	excessBytes int          // since the last check of watchLag; see maxExcess; under mu
 	isLagging   bool         // under mu
@@ -192,15 +195,13 @@ func (f *feed) watchLag(ctx context.Context, r *partitionReader) {
 func (f *feed) Deliver(_ context.Context, body []byte) bool {
 	f.readBytes.Add(int64(len(body)))
 	f.mu.Lock()
+	defer f.mu.Unlock()
 	f.excessBytes += len(body)
-	recipients := f.dispatch(body)
+	f.dispatch(body)
+	f.ensureWriter()
 	isWasteful := f.excessBytes > maxExcess && f.audiences.weight < crowdWeight
 	if isWasteful && !f.isLagging { // a feed that lags has no subscribers while it tries to keep up
 		f.pause()
-	}
-	f.mu.Unlock()
-	for _, m := range recipients { // only now, because each will need the lock
-		wait.Signal(m.wake)
 	}
 	return true
 }
@@ -214,9 +215,9 @@ func (f *feed) Finish(why string) {
 	}
 }
 
-// dispatch moves the reader past a batch, queues its records for the members that want them, and
-// returns those members. The caller holds mu.
-func (f *feed) dispatch(body []byte) (recipients []*member) {
+// dispatch moves the reader past a batch, and queues its records for the members that want them. The
+// caller holds mu.
+func (f *feed) dispatch(body []byte) {
 	from := f.reader.position()
 	if !f.s.queued.Allows(f.key.name, int64(len(body))) {
 		for m := range f.audiences.members {
@@ -253,9 +254,8 @@ func (f *feed) dispatch(body []byte) (recipients []*member) {
 		}
 	}
 	for _, a := range matched {
-		recipients = f.enqueue(a, recipients)
+		f.enqueue(a)
 	}
-	return recipients
 }
 
 // dropAll drops every subscribed member. The caller holds mu.

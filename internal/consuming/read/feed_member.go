@@ -19,12 +19,15 @@ type member struct {
 	weight int64
 	wake   chan struct{} // signaled when the stream should look at its queue, or try to join
 
+	writeOrWake func() // see partitionStream; set before the member subscribes
+
 	since position // the feed's position when the member last subscribed; only its stream uses it
 
 	// Under feed.mu.
 	audience  *audience   // nil unless the member is subscribed
 	queue     []*delivery // each holds a reference
 	queued    int64       // the sum of their sizes
+	isReady   bool        // it is in feed.ready
 	droppedAt position    // the member has been given all its records below this
 }
 
@@ -112,9 +115,9 @@ func (f *feed) add(d *delivery, event []byte) {
 	d.events = append(d.events, event...)
 }
 
-// enqueue queues the pending delivery of a for its members, and appends them to recipients. It drops
-// those that cannot take it. The caller holds mu.
-func (f *feed) enqueue(a *audience, recipients []*member) []*member {
+// enqueue queues the pending delivery of a for its members. It drops those that cannot take it. The
+// caller holds mu.
+func (f *feed) enqueue(a *audience) {
 	d := a.pending
 	a.pending = nil
 	d.references.Store(1)
@@ -129,9 +132,8 @@ func (f *feed) enqueue(a *audience, recipients []*member) []*member {
 		m.queue = append(m.queue, d)
 		m.queued += d.size
 		f.excessBytes -= len(d.events)
-		recipients = append(recipients, m)
+		f.markReady(m)
 	}
-	return recipients
 }
 
 // release gives up a reference to d.

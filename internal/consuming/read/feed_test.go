@@ -3,6 +3,7 @@ package read
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -29,6 +30,7 @@ type client struct {
 	mu      sync.Mutex
 	text    strings.Builder
 	resumed chan struct{} // nil unless it is stalled
+	err     error         // of every write
 }
 
 func (*client) Header() http.Header { return http.Header{} }
@@ -45,6 +47,9 @@ func (c *client) Write(p []byte) (int, error) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
+	if c.err != nil {
+		return 0, c.err
+	}
 	return c.text.Write(p)
 }
 
@@ -61,11 +66,20 @@ func (c *client) offsets() string {
 	return strings.Join(list, " ")
 }
 
-// openKeys opens n streams of "activity", for the keys 0 to n-1, and waits until they share a reader.
-func (w *testBroker) openKeys(n int) (clients []*client) {
+// openKeys opens streams for the keys 0 to n-1.
+func (w *testBroker) openKeys(n int) []*client {
+	keys := make([]int, n)
+	for i := range keys {
+		keys[i] = i
+	}
+	return w.open(keys)
+}
+
+// open opens a stream of "activity" for each key, and waits until they share a reader.
+func (w *testBroker) open(keys []int) (clients []*client) {
 	var running sync.WaitGroup
 	w.t.Cleanup(running.Wait)
-	for key := range n {
+	for _, key := range keys {
 		c := &client{ctx: w.t.Context()}
 		request := httptest.NewRequestWithContext(c.ctx, "GET", fmt.Sprint("/v1/topic/activity/stream?key=", key), nil)
 		running.Go(func() { w.h.ServeHTTP(c, request) })
@@ -106,6 +120,47 @@ func TestRecordCrossesTheNetworkOnce(t *testing.T) {
 			if got := c.offsets(); got != want {
 				t.Errorf("the stream of key %d got the offsets %q, want %q", key, got, want)
 			}
+		}
+	})
+}
+
+func TestStalledClientsDelayNoOtherReaderOfTheirKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestBroker(t)
+		log := new(w.topics.Create("activity", 1)).Log(0)
+		clients := w.open(slices.Repeat([]int{0}, 100))
+		fast, stalled := clients[:20], clients[20:]
+		resumed := make(chan struct{})
+		for _, c := range stalled {
+			c.resumed = resumed
+		}
+		expect := func(clients []*client, want string) {
+			t.Helper()
+			synctest.Wait() // no time passes
+			for _, c := range clients {
+				if got := c.offsets(); got != want {
+					t.Fatalf("a stream got the offsets %q, want %q", got, want)
+				}
+			}
+		}
+		for _, want := range []string{"0", "0 1", "0 1 2"} {
+			w.logs.Add(log, recordbatch.Record{Key: []byte("0")})
+			expect(fast, want)
+		}
+		close(resumed)
+		expect(clients, "0 1 2")
+	})
+}
+
+func TestFailedWriteEndsAJoinedStream(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestBroker(t)
+		log := new(w.topics.Create("activity", 1)).Log(0)
+		broken := w.openKeys(sharingWeight + 1)[0]
+		broken.err = io.ErrClosedPipe
+		w.produceKey(log, 0, 10)
+		if open, queued := w.s.streams.Used(), w.s.queued.Used(); open != sharingWeight || queued != 0 {
+			t.Errorf("%d streams are open, and their queues hold %d bytes", open, queued)
 		}
 	})
 }

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -27,7 +28,7 @@ type StreamConfig struct {
 // server also resets a stream then, at its write deadline, even if no write is pending.
 const maxHeartbeat = time.Minute
 
-// Stream is an open stream. Only the goroutine in Run writes to its sink.
+// Stream is an open stream.
 type Stream struct {
 	Topic       topology.Topic
 	Encoding    core.Encoding
@@ -39,6 +40,9 @@ type Stream struct {
 	heartbeat time.Duration
 	batches   chan eventBatch
 	end       chan string // reason to end the stream; capacity 1
+
+	// writing guards out. The goroutine in serve holds it from its start, except while it waits in step.
+	writing wait.Mutex
 
 	// Set by serve.
 	tracker  Tracker
@@ -135,6 +139,7 @@ func start(ctx context.Context, fn func(context.Context)) (stop func()) {
 
 // serve writes the response header and calls body, which returns why the stream ended.
 func (st *Stream) serve(ctx context.Context, tracker Tracker, resumed bool, body func() string) (why string) {
+	st.writing.Lock() // for good, since out is invalid once the stream has ended
 	if st.out.Open(tracker.AppendID, func(n int) { st.s.metrics.eventBytes.Add(float64(n)) }, resumed) != nil {
 		return EndClient
 	}
@@ -153,31 +158,43 @@ func (st *Stream) serve(ctx context.Context, tracker Tracker, resumed bool, body
 // step waits until it has written one batch or heartbeat, or wake is signaled. It returns why the
 // stream has ended, or "" if it continues.
 func (st *Stream) step(ctx context.Context, wake <-chan struct{}) (why string) {
-	var err error
+	var batch eventBatch
+	var isHeartbeat bool
+	var farewell string
+	st.writing.Unlock()
 	select {
 	case <-wake:
-	case b := <-st.batches:
-		err = st.write(b.body)
+	case batch = <-st.batches:
+	case <-st.beat.C:
+		isHeartbeat = true
+	case why = <-st.end:
+		farewell = why
+	case <-st.draining:
+		why = EndDraining
+		farewell = "broker is shutting down; reconnect"
+	case <-ctx.Done():
+		why = EndClient
+	}
+	st.writing.Lock()
+
+	var err error
+	switch {
+	case batch.done != nil:
+		err = st.write(batch.body)
 		if err == nil {
 			err = st.out.Flush()
 		}
-		b.done <- err == nil
-	case <-st.beat.C:
+		batch.done <- err == nil
+	case isHeartbeat:
 		err = st.out.Comment("")
 		st.beat.Reset(st.heartbeat)
-	case why := <-st.end:
-		_ = st.out.Comment(why)
-		return why
-	case <-st.draining:
-		_ = st.out.Comment("broker is shutting down; reconnect")
-		return EndDraining
-	case <-ctx.Done():
-		return EndClient
+	case farewell != "":
+		_ = st.out.Comment(farewell)
 	}
 	if err != nil {
 		return writeFailureReason(ctx, err)
 	}
-	return ""
+	return why
 }
 
 // writeFailureReason distinguishes a slow client from a disconnected one.

@@ -39,6 +39,7 @@ func (s *Service) Stream(ctx context.Context, c core.Caller, q *core.StreamReque
 		return err
 	}
 	ps := &partitionStream{st: st, member: s.enterFeed(st, q)}
+	ps.member.writeOrWake = ps.writeOrWake
 	defer s.exitFeed(ps.member)
 	ps.partitionReader = &partitionReader{
 		s: s, topic: &st.Topic, encoding: q.Encoding, all: q.AllPartitions, sink: st, visitor: v,
@@ -48,13 +49,14 @@ func (s *Service) Stream(ctx context.Context, c core.Caller, q *core.StreamReque
 	return nil
 }
 
-// partitionStream is a stream without a group. Only the goroutine that writes to its client uses it.
+// partitionStream is a stream without a group. Only the holder of Stream.writing uses it.
 type partitionStream struct {
 	*partitionReader // holds the stream's position; its loops run only in readAlone
 
 	st     *Stream
 	member *member
-	isIdle bool // it has joined its feed, and written all that it took from its queue
+	isIdle bool  // it has joined its feed, and written all that it took from its queue
+	err    error // of a feed's writer; it ends the stream
 }
 
 // run alternates between the stream's own reader and its feed, and returns why the stream ended.
@@ -116,8 +118,29 @@ func (ps *partitionStream) follow(ctx context.Context) (why string) {
 		ps.isIdle = true
 		why = ps.st.step(ctx, ps.member.wake)
 		ps.isIdle = false
+		if ps.err != nil {
+			return writeFailureReason(ctx, ps.err)
+		}
 	}
 	return why
+}
+
+// writeOrWake lets a feed's writer send the queue of an idle stream. Any other stream is woken instead.
+func (ps *partitionStream) writeOrWake() {
+	if !ps.st.writing.TryLock() {
+		wait.Signal(ps.member.wake)
+		return
+	}
+	defer ps.st.writing.Unlock()
+	if ps.isIdle {
+		ps.isIdle = false
+		queue, _ := ps.member.takeQueue() // a drop has emptied it, and woken the stream
+		ps.err = ps.writeQueue(queue)
+		ps.isIdle = ps.err == nil
+	}
+	if !ps.isIdle {
+		wait.Signal(ps.member.wake)
+	}
 }
 
 // writeQueue writes and flushes the deliveries. It releases all of them, also after an error.
