@@ -35,13 +35,13 @@ func feedTables(rows []*feedRow) string {
 		if r.load.idle {
 			idle += r.format(streamKiB, idleCPU, addedIdleCPU, stopSeconds, resumeSeconds)
 		} else {
-			live += r.format(deliveryMedian, deliveryP99, cpuPerMillion, cpuPerEvent)
+			live += r.format(deliveryMedian, deliveryP99, ackP99, cpuPerMillion, cpuPerEvent)
 		}
 	}
 	var tables []string
 	if live != "" {
-		tables = append(tables, "| Load | System | p50, ms | p99, ms | CPU µs per record | Per event | Notes |\n"+
-			"|---|---|--:|--:|--:|--:|---|\n"+live)
+		tables = append(tables, "| Load | System | p50, ms | p99, ms | Writes' p99, ms | CPU µs per record | Per event | Notes |\n"+
+			"|---|---|--:|--:|--:|--:|--:|---|\n"+live)
 	}
 	if idle != "" {
 		tables = append(tables, "| Load | System | KiB per stream | CPU, % of a core | Added by streams | Stopped after, s | All resumed after, s | Notes |\n"+
@@ -50,25 +50,26 @@ func feedTables(rows []*feedRow) string {
 	return strings.Join(tables, "\n")
 }
 
-// format returns a line of a table. A cell is empty if no round has its figure.
+// format returns a line of a table.
 func (r *feedRow) format(columns ...metric) string {
-	cells := []string{r.load.name, r.system}
-	for _, m := range columns {
-		cell := ""
-		if rounds := r.roundsWith(m); len(rounds) > 0 {
-			cell = formatNumber(median(rounds, m))
-		}
-		cells = append(cells, cell)
-	}
+	cells := append([]string{r.load.name, r.system}, medianCells(r.rounds, columns)...)
 	cells = append(cells, strings.Join(r.notes(), "; "))
 	return "| " + strings.Join(cells, " | ") + " |\n"
 }
 
-func (r *feedRow) roundsWith(m metric) []figures {
-	return slices.DeleteFunc(slices.Clone(r.rounds), func(f figures) bool {
-		_, ok := f[m]
-		return !ok
-	})
+// medianCells formats the median of each column. A cell is empty if no round has its figure.
+func medianCells(rounds []figures, columns []metric) []string {
+	cells := make([]string, len(columns))
+	for i, m := range columns {
+		measured := slices.DeleteFunc(slices.Clone(rounds), func(f figures) bool {
+			_, ok := f[m]
+			return !ok
+		})
+		if len(measured) > 0 {
+			cells[i] = formatNumber(median(measured, m))
+		}
+	}
+	return cells
 }
 
 // notes sums failures over the rounds, because a median would hide them.

@@ -55,6 +55,7 @@ type feedRound struct {
 
 type feedWrite struct {
 	sent  time.Time
+	took  atomic.Int64 // until the response, as a time.Duration
 	acked atomic.Bool
 }
 
@@ -209,6 +210,9 @@ func (r *feedRound) measureLive(ctx context.Context) (figures, error) {
 	if millis, _ := r.deliveries(first); len(millis) > 0 {
 		f[deliveryMedian], f[deliveryP99] = quantile(millis, 0.5), quantile(millis, 0.99)
 	}
+	if millis := r.acknowledgements(first); len(millis) > 0 {
+		f[ackP99] = quantile(millis, 0.99)
+	}
 	return f, deliveryErr
 }
 
@@ -314,6 +318,7 @@ func (r *feedRound) writeNext(ctx context.Context) {
 	r.writes = append(r.writes, w)
 	r.send(ctx, &r.failed, func() error {
 		err := r.post(ctx, path, n%r.feeds, value)
+		w.took.Store(int64(time.Since(w.sent)))
 		w.acked.Store(err == nil)
 		return err
 	})
@@ -352,6 +357,16 @@ func (r *feedRound) awaitDeliveries(ctx context.Context) error {
 		return err
 	}
 	return fmt.Errorf("%w: %d events and %d responses were missing after %v", errSaturated, missing, pending, timeout)
+}
+
+// acknowledgements returns the latency of each acknowledged write from first on.
+func (r *feedRound) acknowledgements(first int) (millis []float64) {
+	for _, w := range r.writes[first:] {
+		if w.acked.Load() {
+			millis = append(millis, 1000*time.Duration(w.took.Load()).Seconds())
+		}
+	}
+	return millis
 }
 
 // deliveries returns the latency of each event of the writes from first on, and the number of

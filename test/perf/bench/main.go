@@ -3,8 +3,8 @@
 //	go -C test/perf/bench run .
 //
 // It installs the brokers, runs the workloads in a sandbox and prints a report.
-// docs/internals/benchmarks.md describes the method. With the argument sqs or feeds, it
-// measures the SQS protocol or live feeds instead.
+// docs/internals/benchmarks.md describes the method. With the argument sqs, feeds or push, it
+// measures the SQS protocol, live feeds or webhooks instead.
 package main
 
 import (
@@ -41,6 +41,7 @@ type config struct {
 	Counts             bool   // count the work per record instead of timing it
 	SQS                bool   // run the sqs command
 	Feeds              bool   // run the feeds command
+	Push               bool   // run the push command
 	Slowdown           int    // multiplies the cloud's delays, and divides its rates
 	Out, Work          string // directories for results and for temporary data
 
@@ -61,6 +62,10 @@ func main() {
 		run = runSQSCommand
 	} else if len(os.Args) > 1 && os.Args[1] == feedsCommand {
 		run = runFeedsCommand
+	} else if len(os.Args) > 1 && os.Args[1] == pushCommand {
+		run = runPushCommand
+	} else if len(os.Args) > 2 && os.Args[1] == pushFloorCommand {
+		run = func() error { return runPushFloor(os.Args[2]) }
 	}
 	if err := run(); err != nil {
 		log.Fatal(err)

@@ -59,5 +59,8 @@ func runSandbox() error {
 	if cfg.Feeds {
 		return compareOnLoopback(context.Background(), cfg, compareFeeds)
 	}
+	if cfg.Push {
+		return compareOnLoopback(context.Background(), cfg, comparePushes)
+	}
 	return compare(context.Background(), cfg)
 }
