@@ -48,6 +48,8 @@ type Stream struct {
 	tracker  Tracker
 	draining <-chan struct{}
 	beat     *time.Timer
+
+	lastRecord time.Time // when one was last written; cheaper than to move beat each time
 }
 
 // OpenStream validates q and admits a stream. The caller must call its ReleaseSlot.
@@ -186,8 +188,7 @@ func (st *Stream) step(ctx context.Context, wake <-chan struct{}) (why string) {
 		}
 		batch.done <- err == nil
 	case isHeartbeat:
-		err = st.out.Comment("")
-		st.beat.Reset(st.heartbeat)
+		err = st.beatIfQuiet()
 	case farewell != "":
 		_ = st.out.Comment(farewell)
 	}
@@ -195,6 +196,16 @@ func (st *Stream) step(ctx context.Context, wake <-chan struct{}) (why string) {
 		return writeFailureReason(ctx, err)
 	}
 	return why
+}
+
+// beatIfQuiet sends a heartbeat, unless a record was written within its interval.
+func (st *Stream) beatIfQuiet() error {
+	if quiet := time.Since(st.lastRecord); quiet < st.heartbeat {
+		st.beat.Reset(st.heartbeat - quiet)
+		return nil
+	}
+	defer st.beat.Reset(st.heartbeat)
+	return st.out.Comment("")
 }
 
 // writeFailureReason distinguishes a slow client from a disconnected one.
@@ -238,7 +249,7 @@ func (st *Stream) write(body []byte) error {
 	}
 	if records > 0 { // a filter may pass nothing for a long time
 		st.s.metrics.events.Add(float64(records))
-		st.beat.Reset(st.heartbeat)
+		st.lastRecord = time.Now()
 	}
 	return nil
 }

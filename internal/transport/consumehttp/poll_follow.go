@@ -34,7 +34,7 @@ func (a *API) beginDeliveries(w http.ResponseWriter, r *http.Request) *deliveryW
 	return d
 }
 
-func (d *deliveryWriter) close() { _ = d.out.rc.SetWriteDeadline(time.Time{}) }
+func (d *deliveryWriter) close() { d.out.close() }
 
 // write sends p and returns the size of its records.
 func (d *deliveryWriter) write(p *core.PollResult) (int, error) {

@@ -25,7 +25,7 @@ func (a *API) WriteRecords(w http.ResponseWriter, r *http.Request, body core.Pay
 	h.Set("Content-Length", strconv.Itoa(length))
 	out := a.newResponseWriter(w, r)
 	_ = out.rc.SetWriteDeadline(time.Now().Add(a.cfg.WriteTimeout)) // fails only without a connection
-	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
+	defer out.close()
 	w.WriteHeader(http.StatusOK)
 	if len(body.Files) > 0 {
 		writeFile := out.sendFile
@@ -75,11 +75,14 @@ type responseWriter struct {
 	w         http.ResponseWriter
 	rc        *http.ResponseController
 
+	// The timer is not moved for each write, which would be a large part of a small event's cost.
 	mu      sync.Mutex
 	stall   *time.Timer
-	writing bool // rc may be used only while the handler runs
+	isArmed bool      // stall will fire
+	began   time.Time // of the write in progress, or zero; rc may be used only while the handler runs
 }
 
+// newResponseWriter returns a writer, which the caller must close.
 func (a *API) newResponseWriter(w http.ResponseWriter, r *http.Request) *responseWriter {
 	contended := func() bool { return a.cfg.Fetcher.MemoryContended(httpd.CallerOf(r)) }
 	return &responseWriter{contended: contended, w: w, rc: http.NewResponseController(w)}
@@ -105,32 +108,46 @@ func (w *responseWriter) flush() error {
 	return nil
 }
 
+// close stops the timer, and clears the connection's write deadline.
+func (w *responseWriter) close() {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.stall != nil {
+		w.stall.Stop()
+	}
+	_ = w.rc.SetWriteDeadline(time.Time{}) // fails only without a connection
+}
+
 func (w *responseWriter) watch() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.writing = true
-	if w.stall == nil {
-		w.stall = time.AfterFunc(StallTimeout, w.stalled)
-	} else {
+	w.began = time.Now()
+	switch {
+	case w.stall == nil:
+		w.stall = time.AfterFunc(StallTimeout, w.checkStall)
+	case !w.isArmed:
 		w.stall.Reset(StallTimeout)
 	}
+	w.isArmed = true
 }
 
 func (w *responseWriter) unwatch() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.writing {
-		w.writing = false
-		w.stall.Stop()
-	}
+	w.began = time.Time{}
 }
 
-func (w *responseWriter) stalled() {
+func (w *responseWriter) checkStall() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
+	left := StallTimeout - time.Since(w.began)
 	switch {
-	case !w.writing:
+	case w.began.IsZero():
+		w.isArmed = false
+	case left > 0:
+		w.stall.Reset(left)
 	case w.contended():
+		w.isArmed = false
 		_ = w.rc.SetWriteDeadline(time.Unix(1, 0)) // fails the blocked write
 	default:
 		w.stall.Reset(StallTimeout / 8)

@@ -45,7 +45,7 @@ func (a *API) serveStream(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	out := &streamOutput{responseWriter: a.newResponseWriter(w, r), timeout: a.cfg.WriteTimeout, hasGroup: q.Group != ""}
-	defer func() { _ = out.rc.SetWriteDeadline(time.Time{}) }()
+	defer out.close()
 	events := sse.NewWriter(out)
 	events.Resumable = q.Group == ""
 	events.Filtered = q.Encoding.Filter != ""
