@@ -70,7 +70,7 @@ links:
 # Let queues push to webhooks. See docs/jobs/webhooks.md.
 webhooks:
   # An existing Secret with webhooks.yaml and the files that it names. Restart the brokers after a change,
-  # except to a signing secret.
+  # except to a signing secret or a token.
   secret: ""
 
 # TLS, mutual TLS between brokers, authentication and ACLs. See docs/deploy/security.md.
