@@ -119,6 +119,7 @@ type RecordsRequest struct {
 type RecordsResponse struct {
 	Start         topology.Offset `json:"start"`
 	HighWatermark topology.Offset `json:"highWatermark"`
+	Withheld      int64           `json:"withheld"` // by an open transaction
 	Next          int64           `json:"next"`
 	Records       []Record        `json:"records"`
 }

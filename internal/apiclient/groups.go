@@ -73,6 +73,7 @@ type GroupLag struct {
 	Desired              int   `json:"desiredConsumers"`
 	Partitions           []PartitionLag
 	Queue                *topology.QueueCounts // nil for a consumer group
+	OmitsTopics          bool                  // that the caller may not describe
 }
 
 // PartitionLag is the lag monitor's evaluation of one partition.

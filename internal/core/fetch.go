@@ -60,6 +60,8 @@ type FetchResult struct {
 	Proxied bool
 	// HighWatermark is the end of the readable offsets, which an open transaction holds back.
 	LogStart, HighWatermark topology.Offset
+	// Withheld counts the offsets from HighWatermark on that wait for that transaction to end.
+	Withheld int64
 }
 
 // Start is where a fetch or a stream without a group begins.

@@ -16,6 +16,9 @@ type Schemas interface {
 	// ListSchemas returns the latest version of each subject, sorted by subject.
 	ListSchemas(ctx context.Context, c Caller) ([]SchemaVersion, error)
 	DescribeSubject(ctx context.Context, c Caller, subject string) (SubjectInfo, error)
+	// FindSubject returns a subject that has the schema with an id, and that the caller may read. If
+	// several contexts use the id, the one that has the subject hint is meant.
+	FindSubject(ctx context.Context, c Caller, id int32, hint string) (string, error)
 }
 
 // LatestVersion stands for the highest version of a subject.

@@ -221,7 +221,7 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 		return Stall, fmt.Sprintf("no record was acknowledged for %s; the first unsettled one is offset %d of partition %d",
 			unacked, t.oldest.Start, t.oldest.Partition)
 	case mostlyFails && !isSingleFailure:
-		return Warn, fmt.Sprintf("more records fail than succeed: %d against %d", t.failures, t.recent)
+		return Warn, fmt.Sprintf("more records fail than succeed; %d retrying, %d dead in all", t.Retrying, t.Dead)
 	case stuck && t.Leased > 0:
 		return Warn, fmt.Sprintf("workers hold %s and have acknowledged none for %s, while %d wait",
 			units.Count(t.Leased, "record"), unacked, t.Backlog-t.Leased)

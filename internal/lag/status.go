@@ -13,7 +13,7 @@ import (
 type Status int
 
 // A group is NotFound, OK, Warn or Err. A partition is OK, Warn, Stop, Stall or Rewind.
-// GroupStatus.WithUnknownLag can make either Unknown.
+// GroupStatus.WithUnknownLag can make either Unknown, and so can OmitsTopics a group.
 const (
 	NotFound Status = iota
 	OK              // keeps up, or catches up
@@ -74,6 +74,8 @@ type GroupStatus struct {
 	// Incomplete means that a partition is Unknown, or that the group may read further topics whose
 	// offsets cannot be read. See CheckKnown.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// OmitsTopics means that the status and the totals leave out topics that the caller may not describe.
+	OmitsTopics bool `json:"omitsTopics,omitempty"`
 	// Queue is set for a work queue, whose Lag is its backlog.
 	Queue *topology.QueueCounts `json:"queue,omitempty"`
 }
@@ -173,6 +175,10 @@ func Summarize(g *GroupStatus, strict bool) {
 		g.Seconds = max(g.Seconds, p.Seconds)
 	}
 	g.Status = min(worst.Status, Err)
+	hasFurtherLag := g.Queue == nil && g.Lag > worst.Lag
+	if g.Cause != "" && hasFurtherLag { // the lag in the cause would pass for the group's
+		g.Cause = fmt.Sprintf("total lag is %d; partition %d of %s: %s", g.Lag, worst.Partition, worst.Topic, g.Cause)
+	}
 	if g.Unmonitored {
 		g.Cause = strings.TrimPrefix(g.Cause+"; not monitored (lag-max-partitions), so the status rests on one sample", "; ")
 	}

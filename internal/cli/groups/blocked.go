@@ -93,7 +93,7 @@ func (a commands) printBlocked(v blockedView, separator string) error {
 	case v.err != nil:
 		a.Notef("Warning: blocked records are unknown: %s", command.FirstLine(v.err))
 	case v.list.Incomplete:
-		a.Notef("Warning: blocked records may be missing, because a broker is unreachable or short of space.")
+		a.Notef("Warning: blocked records may be missing, because a broker is unreachable or short of space, or you may not read their topic.")
 	}
 	return err
 }

@@ -23,7 +23,8 @@ func checkGroupDeletion(ctx context.Context, client *apiclient.Client, name stri
 
 // describeUnfinished counts the records that a group has yet to process in a topic, or in all if topic is "".
 func describeUnfinished(group topology.GroupDetail, topic string) string {
-	if group.Incomplete {
+	isPartial := group.OmitsTopics && topic == ""
+	if group.Incomplete || isPartial {
 		return "an unknown number of unfinished records"
 	}
 	var unfinished int64

@@ -69,7 +69,7 @@ func (a commands) deleteIfIdle(ctx context.Context, client *apiclient.Client, na
 }
 
 // lastCommitBefore returns the time of a consumer group's last commit, and whether the group is known
-// to have been idle since cutoff. A group without commits is not.
+// to have been idle since cutoff. A group without commits is not, nor is one with hidden topics.
 func lastCommitBefore(ctx context.Context, client *apiclient.Client, name string, cutoff time.Time) (last time.Time, isIdle bool, _ error) {
 	group, _, err := client.Group(ctx, name)
 	if apiclient.StatusOf(err) == 404 {
@@ -81,7 +81,7 @@ func lastCommitBefore(ctx context.Context, client *apiclient.Client, name string
 	if group.Incomplete {
 		return time.Time{}, false, fmt.Errorf("the description of group %s is incomplete; see 'broker cluster status'", name)
 	}
-	if len(group.Members) > 0 || group.Queue != nil {
+	if len(group.Members) > 0 || group.Queue != nil || group.OmitsTopics {
 		return time.Time{}, false, nil
 	}
 	for _, p := range group.Partitions {

@@ -65,13 +65,13 @@ func (a commands) groupsDescribeCommand() *cobra.Command {
 func (a commands) describeGroup(group topology.GroupDetail) error {
 	out := bufio.NewWriter(a.Out)
 	var lag, retries int64
-	isPartial := false
+	isPartial := group.OmitsTopics || group.Incomplete
 	for _, p := range group.Partitions {
 		lag += p.Lag
 		isPartial = isPartial || p.LagUnknown
 		retries += int64(p.Retries)
 	}
-	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", lowerBound(command.Thousands(lag), lag, isPartial)}}
+	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", command.LowerBound(command.Thousands(lag), lag, isPartial)}}
 	if retries > 0 { // they are not lag, but the group has not finished them
 		rows = append(rows, [2]string{"Pending retries", command.Thousands(retries)})
 	}
@@ -92,7 +92,7 @@ func (a commands) describeGroup(group topology.GroupDetail) error {
 		t := command.NewTable("TOPIC", ">PARTITION", ">COMMITTED", ">END", ">LAG", ">RETRIES", "MEMBER")
 		for _, p := range group.Partitions {
 			t.Row(p.Topic, strconv.Itoa(int(p.Partition)), command.Optional(p.Committed), strconv.FormatInt(int64(p.End), 10),
-				lowerBound(strconv.FormatInt(p.Lag, 10), p.Lag, p.LagUnknown), strconv.Itoa(p.Retries), p.Owner)
+				command.LowerBound(strconv.FormatInt(p.Lag, 10), p.Lag, p.LagUnknown), strconv.Itoa(p.Retries), p.Owner)
 		}
 		fmt.Fprint(out, "\n", t, describeWaits(group.Partitions))
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"slices"
 	"strconv"
 	"time"
 
@@ -27,7 +26,7 @@ func (a commands) groupsLagCommand() *cobra.Command {
   STALL   members are alive, but the offset does not advance or every record fails
   REWIND  the committed offset moved backward
   UNKNOWN a Kafka member holds a partition with records, and has never committed
-          there; this raises no alert`,
+          there, or you may not describe a topic; this raises no alert`,
 		Example: `  broker groups lag
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
@@ -82,11 +81,11 @@ func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (comma
 			return command.Snapshot{}, command.Explain(err, "group "+g.Name)
 		}
 		list = append(list, raw)
-		isPartial := slices.ContainsFunc(verdict.Partitions, isLagUnknown)
-		records := lowerBound(strconv.FormatInt(verdict.Lag, 10), verdict.Lag, isPartial)
-		age := lowerBound(seconds(verdict.Seconds), verdict.Lag, isPartial)
-		t.Row(g.Name, verdict.Status, records, age, strconv.Itoa(verdict.Members),
-			command.Decimal(verdict.Retries), command.Decimal(verdict.RecentDeadLetters), verdict.Cause)
+		records := bounded(verdict, command.Decimal(verdict.Lag), verdict.Lag)
+		age := bounded(verdict, seconds(verdict.Seconds), verdict.Lag)
+		retries := command.LowerBound(command.Decimal(verdict.Retries), verdict.Retries, verdict.OmitsTopics)
+		letters := command.LowerBound(command.Decimal(verdict.RecentDeadLetters), verdict.RecentDeadLetters, verdict.OmitsTopics)
+		t.Row(g.Name, verdict.Status, records, age, strconv.Itoa(verdict.Members), retries, letters, verdict.Cause)
 	}
 	return command.Snapshot{JSON: map[string]any{"groups": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
 }
@@ -111,12 +110,11 @@ func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name stri
 }
 
 func (a commands) describeLag(g apiclient.GroupLag) error {
-	isPartial := slices.ContainsFunc(g.Partitions, isLagUnknown)
 	rows := [][2]string{
 		{"Name", g.Group},
 		{"Status", g.Status},
-		{"Lag", lowerBound(command.Thousands(g.Lag), g.Lag, isPartial)},
-		{"Seconds", lowerBound(seconds(g.Seconds), g.Lag, isPartial)},
+		{"Lag", bounded(g, command.Thousands(g.Lag), g.Lag)},
+		{"Seconds", bounded(g, seconds(g.Seconds), g.Lag)},
 		{"Members", strconv.Itoa(g.Members)},
 	}
 	if g.Desired > 0 {

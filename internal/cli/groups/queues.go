@@ -1,6 +1,7 @@
 package groups
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -54,7 +55,7 @@ func topicsToSeek(c *cobra.Command, client *apiclient.Client, name string, given
 	case len(given) > 0:
 		return given, nil
 	case len(q.Topics) == 0:
-		return nil, fmt.Errorf("queue %s has no topics", name)
+		return nil, fmt.Errorf("queue %s has no topics that you may see", name)
 	case len(q.Topics) > 1:
 		return nil, command.Usagef(c, "--topic is required, because queue %s has several: %s", name, strings.Join(q.Topics, ", "))
 	}
@@ -71,6 +72,8 @@ func (a commands) queuesStatusCommand() *cobra.Command {
   ERR    at least one partition has one of the following statuses
   STOP   jobs are ready, but no worker asks for them or the queue is paused
   STALL  no job succeeds, or none can be delivered
+
+The status is UNKNOWN instead of OK if you may not describe one of its topics.
 
 BYTES is an estimate, because jobs finish in any order.`,
 		Example: `  broker queues status
@@ -96,14 +99,15 @@ func (a commands) statusOfQueues(ctx context.Context, client *apiclient.Client) 
 		}
 		switch {
 		case apiclient.StatusOf(err) == http.StatusNotFound:
-			verdict = apiclient.GroupLag{Status: "-", Lag: q.Backlog, Seconds: q.OldestSeconds}
+			verdict = apiclient.GroupLag{Status: "-", Lag: q.Backlog, Seconds: q.OldestSeconds, OmitsTopics: q.Incomplete}
 			verdict.Cause = whyNoVerdict(ctx, client, q.Topics)
 		case err != nil:
 			return command.Snapshot{}, command.Explain(err, "queue "+q.Name)
 		default:
 			list = append(list, raw)
 		}
-		t.Row(command.PrintableID(q.Name), verdict.Status, command.Decimal(verdict.Lag), jobAge(verdict.Seconds), verdict.Cause)
+		backlog := bounded(verdict, command.Decimal(verdict.Lag), verdict.Lag)
+		t.Row(command.PrintableID(q.Name), verdict.Status, backlog, bounded(verdict, jobAge(verdict.Seconds), verdict.Lag), verdict.Cause)
 	}
 	return command.Snapshot{JSON: map[string]any{"queues": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
 }
@@ -121,7 +125,7 @@ func (a commands) statusOfQueue(ctx context.Context, client *apiclient.Client, n
 	if err != nil {
 		return command.Snapshot{}, command.Explain(err, "queue "+name)
 	}
-	return command.Snapshot{}, fmt.Errorf("queue %s has no status: %s", name, whyNoVerdict(ctx, client, q.Topics))
+	return command.Snapshot{}, fmt.Errorf("queue %s has no status: %s", name, cmp.Or(verdict.Cause, whyNoVerdict(ctx, client, q.Topics)))
 }
 
 // whyNoVerdict explains why the lag monitor does not know a queue with these topics.
@@ -136,14 +140,15 @@ func whyNoVerdict(ctx context.Context, client *apiclient.Client, topics []string
 }
 
 func (a commands) describeQueueStatus(verdict apiclient.GroupLag) error {
+	count := func(n int64) string { return bounded(verdict, command.Thousands(n), n) }
 	rows := [][2]string{
 		{"Name", command.PrintableID(verdict.Group)},
 		{"Status", verdict.Status},
-		{"Backlog", command.Thousands(verdict.Lag)},
-		{"Leased", command.Thousands(verdict.Queue.Leased)},
-		{"Waiting", command.Thousands(verdict.Queue.Delayed)},
-		{"Retrying", command.Thousands(verdict.Queue.Retrying)},
-		{"Oldest", jobAge(verdict.Seconds)},
+		{"Backlog", count(verdict.Lag)},
+		{"Leased", count(verdict.Queue.Leased)},
+		{"Waiting", count(verdict.Queue.Delayed)},
+		{"Retrying", count(verdict.Queue.Retrying)},
+		{"Oldest", bounded(verdict, jobAge(verdict.Seconds), verdict.Lag)},
 	}
 	if verdict.Cause != "" {
 		rows = append(rows, [2]string{"Cause", verdict.Cause})

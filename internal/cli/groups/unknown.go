@@ -4,9 +4,11 @@ import (
 	"encoding/json"
 	"errors"
 	"net/http"
+	"slices"
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -17,21 +19,15 @@ func summaryLag(g topology.GroupSummary) string {
 	if g.Incomplete {
 		return unknown
 	}
-	return lowerBound(strconv.FormatInt(g.Lag, 10), g.Lag, g.LagUnknown)
-}
-
-// lowerBound returns text, which measures a lag, and marks it if the lag of some partitions is unknown.
-func lowerBound(text string, lag int64, isPartial bool) string {
-	switch {
-	case !isPartial:
-		return text
-	case lag == 0:
-		return unknown
-	}
-	return ">=" + text
+	return command.LowerBound(strconv.FormatInt(g.Lag, 10), g.Lag, g.LagUnknown)
 }
 
 func isLagUnknown(p apiclient.PartitionLag) bool { return p.Status == "UNKNOWN" }
+
+// bounded returns text, which is one of the totals of g, as a lower bound if they omit some partitions.
+func bounded(g apiclient.GroupLag, text string, total int64) string {
+	return command.LowerBound(text, total, g.OmitsTopics || slices.ContainsFunc(g.Partitions, isLagUnknown))
+}
 
 // whyUnknown returns the broker's explanation if err says that a status cannot be read now.
 func whyUnknown(err error) (cause string, isUnknown bool) {

@@ -43,9 +43,12 @@ func countsTable(headings ...string) *command.Table {
 	return command.NewTable(append(headings, ">BACKLOG", ">LEASED", ">WAITING", ">ACKED", ">DEAD", ">OLDEST", "NOTE")...)
 }
 
-func counts(c topology.QueueCounts, note string, cells ...string) []string {
+func counts(c topology.QueueCounts, isPartial bool, note string, cells ...string) []string {
 	for _, n := range []int64{c.Backlog, c.Leased, c.Delayed, c.Acked, c.Dead} {
-		cells = append(cells, command.Decimal(n))
+		cells = append(cells, command.LowerBound(command.Decimal(n), n, isPartial))
+	}
+	if isPartial {
+		note += "; omits partitions without a leader, or that you may not describe"
 	}
 	if c.Runnable < c.Backlog {
 		note += fmt.Sprintf("; %d runnable", c.Runnable)
@@ -71,7 +74,8 @@ func counts(c topology.QueueCounts, note string, cells ...string) []string {
 	if c.PushError != "" {
 		note += "; last push failure: " + c.PushError
 	}
-	return append(cells, command.FormatDuration(time.Duration(c.OldestSeconds)*time.Second), strings.TrimPrefix(note, "; "))
+	oldest := command.FormatDuration(time.Duration(c.OldestSeconds) * time.Second)
+	return append(cells, command.LowerBound(oldest, c.Backlog, isPartial), strings.TrimPrefix(note, "; "))
 }
 
 func (a commands) listCommand() *cobra.Command {
@@ -82,10 +86,7 @@ func (a commands) listCommand() *cobra.Command {
 			if q.Paused {
 				note = "paused"
 			}
-			if q.Incomplete {
-				note += "; omits partitions without a leader"
-			}
-			t.Row(counts(q.QueueCounts, note, command.PrintableID(q.Name), strings.Join(q.Topics, ","))...)
+			t.Row(counts(q.QueueCounts, q.Incomplete, note, command.PrintableID(q.Name), strings.Join(q.Topics, ","))...)
 		}
 		return t
 	})
@@ -114,9 +115,9 @@ func (a commands) describeCommand() *cobra.Command {
 			if p.BacklogFull {
 				note += fmt.Sprintf("; full from offset %d on, so producers are rejected", p.Start)
 			}
-			t.Row(counts(p.QueueCounts, note, p.Topic, command.Decimal(p.Partition))...)
+			t.Row(counts(p.QueueCounts, false, note, p.Topic, command.Decimal(p.Partition))...)
 		}
-		t.Row(counts(q.QueueCounts, "", "Total", "")...)
+		t.Row(counts(q.QueueCounts, q.Incomplete, "", "Total", "")...)
 		_, err := fmt.Fprint(a.Out, settingsTable(q.Queue), "\n", t)
 		return err
 	})
@@ -137,6 +138,9 @@ It counts the unfinished jobs and asks first.`,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			check := func(name string) (string, error) {
 				q, _, err := client.Queue(ctx, name)
+				if q.Incomplete {
+					return "an unknown number of unfinished jobs", nil
+				}
 				return command.Count(q.Backlog+q.Delayed, "unfinished job"), explain(err, name)
 			}
 			return a.DeleteEach(ctx, names, yes, "and all progress, so that a new worker runs the finished jobs again", check, func(name string) error {

@@ -77,7 +77,7 @@ func (rd *Reader) ReadPage(ctx context.Context, q *core.FetchRequest, from topol
 	if err = cmp.Or(queueErr, err); err != nil {
 		return nil, nil, err
 	}
-	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.start, HighWatermark: p.end}
+	res := &core.FetchResult{Payload: p.Payload(), Next: p.next, LogStart: p.start, HighWatermark: p.end, Withheld: p.withheld}
 	for _, d := range p.damaged {
 		res.Damaged = append(res.Damaged, core.LostRange{Topic: q.Topic.Name, Partition: q.Partition, From: d.From, To: d.To})
 	}
@@ -91,6 +91,7 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 	bytes, records := mem.ResponseBytes(q.MaxBytes), q.MaxRecords
 	bounds := rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log))
 	p.start, p.end = bounds.Start, bounds.Stable
+	p.withheld = int64(bounds.HighWatermark - bounds.Stable)
 	for records > 0 && bytes > 0 && p.next < p.end {
 		before := p.next
 		if err := rd.extendPage(ctx, p, log, work, &bytes, &records); err != nil {
@@ -143,6 +144,7 @@ type page struct {
 	partition topology.Partition
 	start     topology.Offset // of the log
 	end       topology.Offset // the stable offset
+	withheld  int64           // offsets from end on
 	next      topology.Offset // next offset to read
 	damaged   []data.OffsetRange
 	count     int // records

@@ -27,9 +27,11 @@ func (w blockedRecords) ListBlocked(ctx context.Context, c core.Caller, group st
 		return topology.BlockedList{}, err
 	}
 	list, err := w.next.ListBlocked(ctx, c, group)
-	list.Records = without(list.Records, func(r topology.BlockedRecord) bool {
+	readable := without(list.Records, func(r topology.BlockedRecord) bool {
 		return !gr.on(core.ResourceTopic, r.Topic).has(core.OpRead)
 	})
+	list.Incomplete = list.Incomplete || len(readable) < len(list.Records)
+	list.Records = readable
 	return list, err
 }
 

@@ -28,8 +28,8 @@ func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.G
 		if !slices.ContainsFunc(s.Topics, gr.hidesTopic) {
 			continue
 		}
-		caughtUp := s.Lag == 0 && !s.LagUnknown
-		s.LagUnknown = false
+		caughtUp := s.Lag == 0
+		s.LagUnknown = true
 		s.Topics, s.Lag = without(s.Topics, gr.hidesTopic), 0
 		if caughtUp || s.Incomplete || len(s.Topics) == 0 {
 			continue // a description queries every broker
@@ -41,7 +41,6 @@ func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.G
 		s.Incomplete = failure != nil && !errors.Is(failure, topology.ErrUnknownGroup) // a group that is gone has no lag
 		for _, p := range visible.Partitions {
 			s.Lag += p.Lag
-			s.LagUnknown = s.LagUnknown || p.LagUnknown
 		}
 	}
 	return list, err
@@ -53,13 +52,16 @@ func (w groupAdmin) DescribeGroup(ctx context.Context, c core.Caller, group stri
 		return topology.GroupDetail{}, err
 	}
 	d, err := w.next.DescribeGroup(ctx, c, group)
-	d.Partitions = without(d.Partitions, func(p topology.GroupPartition) bool { return gr.hidesTopic(p.Topic) })
+	isHidden := func(p topology.GroupPartition) bool { return gr.hidesTopic(p.Topic) }
+	d.OmitsTopics = slices.ContainsFunc(d.Partitions, isHidden)
+	d.Partitions = without(d.Partitions, isHidden)
 	owned := map[string]int{}
 	for _, p := range d.Partitions {
 		owned[p.Owner]++
 	}
 	d.Members = slices.Clone(d.Members)
 	for i, m := range d.Members {
+		d.OmitsTopics = d.OmitsTopics || slices.ContainsFunc(m.Topics, gr.hidesTopic)
 		d.Members[i].Topics, d.Members[i].Partitions = without(m.Topics, gr.hidesTopic), owned[m.ID]
 	}
 	return d, err

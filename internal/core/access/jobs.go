@@ -139,6 +139,9 @@ func (w jobs) Activity(ctx context.Context, c core.Caller, queue string, topics 
 	if err != nil {
 		return topology.QueueActivity{}, err
 	}
-	visible := slices.DeleteFunc(slices.Clone(topics), gr.hidesTopic)
+	visible, err := w.g.visibleTopics(c, gr, queue, topics)
+	if err != nil {
+		return topology.QueueActivity{}, err
+	}
 	return w.next.Activity(ctx, c, queue, visible)
 }

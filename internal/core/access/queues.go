@@ -135,6 +135,7 @@ func (w queues) DescribeQueue(ctx context.Context, c core.Caller, name string) (
 	s, err := w.next.DescribeQueue(ctx, c, name)
 	if slices.ContainsFunc(s.Topics, gr.hidesTopic) {
 		s.Topics, s.QueueCounts = without(s.Topics, gr.hidesTopic), topology.QueueCounts{}
+		s.Incomplete = true
 		s.Partitions = without(s.Partitions, func(p topology.QueuePartition) bool { return gr.hidesTopic(p.Topic) })
 		for i := range s.Partitions {
 			s.Add(&s.Partitions[i].QueueCounts)
@@ -156,9 +157,10 @@ func (w queues) ListQueues(ctx context.Context, c core.Caller) ([]topology.Queue
 			continue
 		}
 		s.Topics, s.QueueCounts = without(s.Topics, gr.hidesTopic), topology.QueueCounts{}
+		s.Incomplete = true
 		if len(s.Topics) > 0 {
-			visible, err := w.DescribeQueue(ctx, c, s.Name)
-			s.QueueCounts, s.Incomplete = visible.QueueCounts, err != nil
+			visible, _ := w.DescribeQueue(ctx, c, s.Name) // after an error, the counts omit these topics too
+			s.QueueCounts = visible.QueueCounts
 		}
 	}
 	return list, err
@@ -170,6 +172,13 @@ func (w queues) QueueEntries(ctx context.Context, c core.Caller, name string, st
 	if err != nil {
 		return nil, err
 	}
+	q, err := w.next.FindQueue(ctx, c, name)
+	if err != nil {
+		return nil, err
+	}
+	if _, err := w.g.visibleTopics(c, gr, name, q.Topics); err != nil {
+		return nil, err
+	}
 	list, err := w.next.QueueEntries(ctx, c, name, state, limit)
 	for i := range list {
 		if !gr.on(core.ResourceTopic, list[i].Topic).has(core.OpRead) {
@@ -178,4 +187,14 @@ func (w queues) QueueEntries(ctx context.Context, c core.Caller, name string, st
 		}
 	}
 	return without(list, func(e topology.QueueEntry) bool { return gr.hidesTopic(e.Topic) }), err
+}
+
+// visibleTopics returns the topics of a queue that the caller may describe. It fails if all are hidden,
+// because an empty result would claim that the queue is idle.
+func (g *Guard) visibleTopics(c core.Caller, gr grants, queue string, topics []string) ([]string, error) {
+	visible := without(topics, gr.hidesTopic)
+	if len(visible) == 0 && len(topics) > 0 {
+		return nil, g.deny(c, core.OpDescribe, "a topic of group", queue)
+	}
+	return visible, nil
 }

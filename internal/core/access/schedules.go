@@ -205,6 +205,7 @@ func (s schedules) ScheduleOutcomes(ctx context.Context, c core.Caller, list []c
 	all, err := s.next.ScheduleOutcomes(ctx, c, list)
 	isHidden := func(queue string) bool { return !gr.on(core.ResourceGroup, queue).has(core.OpDescribe) }
 	for i := range all {
+		all[i].Incomplete = all[i].Incomplete || slices.ContainsFunc(all[i].Queues, isHidden)
 		all[i].Queues = slices.DeleteFunc(all[i].Queues, isHidden)
 		for _, run := range all[i].Runs {
 			maps.DeleteFunc(run.States, func(queue string, _ topology.QueueState) bool { return isHidden(queue) })

@@ -83,14 +83,33 @@ func New(q Query) (*Matcher, error) {
 	return m, nil
 }
 
-var afterName = regexp.MustCompile(`": ?`)
+var (
+	afterName = regexp.MustCompile(`": ?`)
+	jsonToken = regexp.MustCompile(`"(?:[^"\\]|\\.)*"?|[,:]|\s+`) // a string, a separator or whitespace
+)
 
-// spellingsOf returns text with and without a space after a field name, as JSON encoders differ.
+// spellingsOf returns text with and without spaces after JSON's separators, as encoders differ.
 // Text that is copied from indented JSON must find its record.
 func spellingsOf(text string) []string {
 	all := []string{text, afterName.ReplaceAllString(text, `":`), afterName.ReplaceAllString(text, `": `)}
+	if afterName.MatchString(text) {
+		all = append(all, respace(text, ""), respace(text, " "))
+	}
 	slices.Sort(all)
 	return slices.Compact(all)
+}
+
+// respace removes the whitespace between the tokens of a piece of JSON, and adds space after each separator.
+func respace(text, space string) string {
+	return jsonToken.ReplaceAllStringFunc(text, func(token string) string {
+		switch token[0] {
+		case '"':
+			return token
+		case ',', ':':
+			return token + space
+		}
+		return ""
+	})
 }
 
 // parseHex returns nil unless text is pairs of hexadecimal digits and any spaces.

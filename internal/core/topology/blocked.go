@@ -41,7 +41,8 @@ func (g *GroupDetail) HasPassed(r *BlockedRecord) bool {
 // BlockedList holds what the members of a group have reported.
 type BlockedList struct {
 	Records []BlockedRecord `json:"blocked"` // ordered by topic and partition
-	// Incomplete means that a broker was unreachable, keeps no reports, or had no space for one.
+	// Incomplete means that a broker was unreachable, keeps no reports, or had no space for one,
+	// or that the caller may not read the topic of one.
 	Incomplete bool `json:"incomplete,omitempty"`
 }
 

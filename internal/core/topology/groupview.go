@@ -18,7 +18,8 @@ type GroupSummary struct {
 	Lag     int64    `json:"lag"`     // records not yet consumed, over all partitions with a position
 	// Incomplete means that some of the group's partitions cannot be read, so Lag is unknown.
 	Incomplete bool `json:"incomplete,omitempty"`
-	// LagUnknown means that a partition has GroupPartition.LagUnknown, so Lag covers only the others.
+	// LagUnknown means that a partition has GroupPartition.LagUnknown, or that the caller may not
+	// describe its topic. Lag covers only the others.
 	LagUnknown bool `json:"lagUnknown,omitempty"`
 
 	Kafka *KafkaGroupInfo `json:"kafka,omitempty"` // nil for a native group
@@ -35,6 +36,8 @@ type GroupDetail struct {
 	Queue      *QueueSettings   `json:"queue,omitempty"` // set for a work queue
 	// Incomplete means that the group may have offsets in further topics, which cannot be read.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// OmitsTopics means that the group also reads topics that the caller may not describe.
+	OmitsTopics bool `json:"omitsTopics,omitempty"`
 }
 
 // GroupMember is a live member of a group.

@@ -403,7 +403,8 @@ type QueueStatus struct {
 	Queue
 	QueueCounts
 	Partitions []QueuePartition `json:"partitions,omitempty"` // by topic and partition
-	// Incomplete means that the counts omit partitions without a leader. Only a list sets it.
+	// Incomplete means that the counts omit the topics that the caller may not describe or, in a list,
+	// partitions without a leader.
 	Incomplete bool `json:"incomplete,omitempty"`
 	// Members are those of the Kafka share group. Only the group routes show them.
 	Members []GroupMember `json:"-"`

@@ -89,6 +89,22 @@ func (e *external) DescribeSubject(ctx context.Context, c core.Caller, subject s
 	return info, err
 }
 
+func (e *external) FindSubject(ctx context.Context, c core.Caller, id int32, _ string) (string, error) {
+	permitted, err := e.access.Filter(c, core.OpRead, core.ResourceSubject)
+	if err != nil {
+		return "", err
+	}
+	names, err := e.SubjectsOf(ctx, id)
+	if err != nil {
+		return "", err
+	}
+	i := slices.IndexFunc(names, permitted)
+	if i < 0 {
+		return "", core.SchemaNotFound.Errorf("Schema %d not found in a subject that you may read", id)
+	}
+	return names[i], nil
+}
+
 // fetchAll omits versions that were deleted since their keys were listed.
 func fetchAll[K any](ctx context.Context, keys []K, fetch func(context.Context, K) (core.SchemaVersion, error)) ([]core.SchemaVersion, error) {
 	versions := make([]core.SchemaVersion, len(keys))

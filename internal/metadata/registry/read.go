@@ -80,6 +80,16 @@ func (s *Service) DescribeSubject(ctx context.Context, c core.Caller, subject st
 	return core.SubjectInfo{Compatibility: settings.Compatibility, Versions: versions}, err
 }
 
+// FindSubject implements core.Schemas. It prefers a subject in which the schema is not deleted.
+func (s *Service) FindSubject(ctx context.Context, c core.Caller, id int32, hint string) (string, error) {
+	versions, err := s.ByID(ctx, c, id, subjects.AnyContext+hint)
+	if err != nil {
+		return "", err
+	}
+	live := slices.IndexFunc(versions, func(v core.SchemaVersion) bool { return !v.Deleted })
+	return versions[max(live, 0)].Subject, nil
+}
+
 // Versions returns the versions of a subject in ascending order.
 func (s *Service) Versions(ctx context.Context, c core.Caller, subject string, withDeleted bool) ([]core.SchemaVersion, error) {
 	state, err := s.read(ctx, c, &subject)

@@ -45,6 +45,9 @@ func FetchHeader(r *core.FetchRequest, p *core.FetchResult) []byte {
 		h = append(h, `":`...)
 		h = strconv.AppendInt(h, f.value, 10)
 	}
+	if p.Withheld > 0 {
+		h = fmt.Appendf(h, `,"withheld":%d`, p.Withheld)
+	}
 	h = append(h, `,"damaged":[`...)
 	for i, d := range p.Damaged {
 		if i > 0 {

@@ -291,7 +291,7 @@ func describeGroup(c Cluster, r *http.Request) (envelope, error) {
 	if !found {
 		return nil, topology.ErrUnknownGroup
 	}
-	return envelope{"topics": g.V3Detail(c.Intervals())}.incompleteIf(g.Incomplete), nil
+	return envelope{"topics": g.V3Detail(c.Intervals())}.incompleteIf(g.Incomplete || g.OmitsTopics), nil
 }
 
 func (a *API) judge(w http.ResponseWriter, r *http.Request, all bool) {
@@ -309,7 +309,7 @@ func (a *API) judge(w http.ResponseWriter, r *http.Request, all bool) {
 		status = http.StatusNotFound
 	}
 	g.Cluster, g.Group = name, group
-	a.answer(w, r, status, false, "consumer status returned", envelope{"status": g.V3(all)}.incompleteIf(g.Incomplete))
+	a.answer(w, r, status, false, "consumer status returned", envelope{"status": g.V3(all)}.incompleteIf(g.Incomplete || g.OmitsTopics))
 }
 
 func (a *API) forget(w http.ResponseWriter, r *http.Request) {

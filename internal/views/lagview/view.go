@@ -182,10 +182,9 @@ func (v ListedView) Group(ctx context.Context, group string) (lag.GroupStatus, b
 		})
 	}
 	lag.Summarize(&g, false)
-	g = v.withoutHiddenTopics(ctx, g)
 	g.Cause = "no committed offsets yet"
 	g.Incomplete = detail.Incomplete
-	return g, true
+	return v.withoutHiddenTopics(ctx, g), true
 }
 
 // Sampled returns the status of groups as of the latest sample.
@@ -196,17 +195,20 @@ func (v View) Sampled(ctx context.Context, groups []string) (list []lag.GroupSta
 	return list
 }
 
+// withoutHiddenTopics never reports OK for a part of a group, because the trouble may be in the rest.
 func (v View) withoutHiddenTopics(ctx context.Context, g lag.GroupStatus) lag.GroupStatus {
 	hidden := func(p lag.PartitionStatus) bool { return v.hides(ctx, core.ResourceTopic, p.Topic) }
-	if slices.ContainsFunc(g.Partitions, hidden) {
-		g = lag.GroupStatus{Cluster: g.Cluster, Group: g.Group, Unmonitored: g.Unmonitored, Incomplete: g.Incomplete, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden)}
-		members := map[string]bool{}
-		for _, p := range g.Partitions {
-			members[p.Member] = true
-		}
-		delete(members, "")
-		g.Members = len(members)
-		lag.Summarize(&g, false)
+	if !slices.ContainsFunc(g.Partitions, hidden) {
+		return g
+	}
+	g = lag.GroupStatus{
+		Cluster: g.Cluster, Group: g.Group, Members: g.Members, Unmonitored: g.Unmonitored, Incomplete: g.Incomplete,
+		OmitsTopics: true, Partitions: slices.DeleteFunc(slices.Clone(g.Partitions), hidden),
+	}
+	lag.Summarize(&g, false)
+	if g.Status == lag.OK {
+		g.Status = lag.Unknown
+		g.Cause = "it reads a topic that you may not describe"
 	}
 	return g
 }
