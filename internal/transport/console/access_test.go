@@ -24,7 +24,7 @@ func TestAccountsAreManaged(t *testing.T) {
 
 	// The underscore keeps a search for this name from matching the random ID of another token.
 	password := create("POST /ui/access/users user=ann_1")
-	ann.want("POST /ui/sign-in?next=/ui/topics user=ann_1&password="+password, 200, "No topics yet")
+	ann.want("POST /ui/sign-in?next=/ui/topics user=ann_1&password="+password, 200, "No topics that you may see")
 	if strings.Contains(admin.want("POST /ui/access/users user=ann_1&password=hunter2", 409, "already exists"), "hunter2") {
 		t.Error("a rejected password is sent back")
 	}

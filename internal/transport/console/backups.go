@@ -87,6 +87,8 @@ func loadBackups(r *request, info core.ClusterInfo) *backupsView {
 		v.Health = badge{"No cut known", "bad"}
 	case v.Age > max(lateIntervals*v.Interval, lateAfter):
 		v.Health = badge{"Overdue", "bad"}
+	case v.Error != "" || v.Store != nil:
+		v.Health = badge{"Failing", "warn"}
 	default:
 		v.Health = badge{"Current", "ok"}
 	}

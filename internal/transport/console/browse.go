@@ -3,8 +3,11 @@ package console
 import (
 	"cmp"
 	"context"
+	"fmt"
 	"maps"
 	"math"
+	"net/url"
+	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -13,6 +16,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -20,8 +24,6 @@ import (
 const (
 	// maxBrowsePartitions bounds the reads of one page and the length of its cursor.
 	maxBrowsePartitions = 256
-	// tailSize is how many records one update of a live tail can add.
-	tailSize = 200
 	// defaultScanLimit is how many records a search reads before it asks whether to continue.
 	defaultScanLimit = 1_000_000
 
@@ -33,11 +35,14 @@ const (
 
 type recordsView struct {
 	Rows      []record
-	Unread    int64  // offsets that remain; a live tail skips them
+	Unread    int64  // offsets that remain
+	Withheld  int64  // offsets that wait for open transactions
+	Missing   bool   // the record that a link names is not stored
 	Next      string // URL that continues the scan or the tail, or empty
 	Damaged   bool
 	Undecoded bool      // the schema registry was unavailable
 	Search    *progress // nil without a filter
+	Tail      *tail     // nil unless the page is a live tail
 
 	Unavailable *unavailable // nil if every partition was read
 }
@@ -86,9 +91,42 @@ func showRecords(r *request) (any, error) {
 		return recordsView{}, core.Invalid("search: %v", err)
 	}
 	if q.Contains != "" || q.Key != "" || q.Field != "" || q.Headers != nil || !q.Since.IsZero() || !q.Until.IsZero() {
-		s.match = m.Match
+		s.match = orTrimmed(q, m)
+	}
+	if r.Get("from") == "live" {
+		return follow(s, q)
 	}
 	return browse(s, cmp.Or(r.Get("from"), "newest"), q)
+}
+
+// orTrimmed extends m, the matcher of q, to the texts of q without the spaces that pasting tends to add.
+func orTrimmed(q search.Query, m *search.Matcher) func(*recordbatch.Record) bool {
+	trim := func(text string) string { return cmp.Or(strings.TrimSpace(text), text) }
+	trimmed := q
+	trimmed.Contains = trim(q.Contains)
+	trimmed.Key = trim(q.Key)
+	if q.Headers != nil {
+		trimmed.Headers = []string{trim(q.Headers[0])}
+	}
+	if reflect.DeepEqual(trimmed, q) {
+		return m.Match
+	}
+	other, _ := search.New(trimmed) // it is valid if q is
+	return func(rec *recordbatch.Record) bool { return m.Match(rec) || other.Match(rec) }
+}
+
+// IsRecordLink reports whether the URL names one record. The search form always sends the field "q".
+func (r *request) IsRecordLink() bool {
+	isSearch := slices.ContainsFunc([]string{"q", "key", "header", "field", "until", "start"}, r.Form.Has)
+	return r.Get("from") == "offset" && r.Get("partition") != "" && !isSearch
+}
+
+// Position returns where the page's next search starts. That of a record's link covers the whole topic.
+func (r *request) Position() url.Values {
+	if r.IsRecordLink() {
+		return nil
+	}
+	return r.Form
 }
 
 func readQuery(r *request) (q search.Query, err error) {
@@ -118,44 +156,30 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 	if err := cmp.Or(badScanned, badFound, badLimit); err != nil {
 		return v, err
 	}
+	if s.isRecreated() {
+		return v, fmt.Errorf("%w: the topic was deleted and created again; press Find to start over", topology.ErrGone)
+	}
 	spans, err := selectSpans(s, from, q.Since)
 	if err != nil {
 		return v, err
 	}
-	selected := slices.Clone(spans)
-	s.newestFirst, s.maxRows, s.maxRecords = from == "newest" || from == "live", pageSize-int(found%pageSize), limit-scanned%limit
-	if from == "live" && r.Get("start") != "" {
-		s.maxRows = tailSize
+	s.newestFirst = from == "newest"
+	s.maxRows = pageSize - int(found%pageSize)
+	s.maxRecords = limit - scanned%limit
+	v, err = s.step(spans)
+	if err != nil {
+		return v, err
 	}
-	if err := s.run(spans); err != nil && (s.scanned == 0 || from == "live") {
-		return v, err // otherwise the next step reports it, if it lasts
-	}
-	v.Unavailable = describeFailed(s.failed)
-	if len(s.failed) == len(spans) && s.scanned == 0 && v.Unavailable != nil {
-		return recordsView{}, v.Unavailable.Err
-	}
-	v.Rows, v.Damaged, v.Undecoded = s.rows, s.damaged, s.decoder.unavailable
-	for _, sp := range spans {
-		if s.failed[sp.partition] == nil {
-			v.Unread += int64(max(0, sp.to-sp.from))
-		}
+	if r.IsRecordLink() {
+		isShown := len(v.Rows) > 0 && fmt.Sprint(v.Rows[0].Offset) == r.Get("offset")
+		v.Missing = !isShown
 	}
 	// A relative time must not move between steps.
-	next := []any{"time", formatInstant(q.Since), "until", formatInstant(q.Until)}
-	switch from {
-	case "live":
-		tail := formatCursor(selected, func(sp span) topology.Offset {
-			if s.failed[sp.partition] != nil {
-				return sp.from
-			}
-			return max(sp.from, sp.to)
-		})
-		v.Next = r.With(append(next, "start", tail)...)
-		return v, nil
-	case "newest":
-		next = append(next, "end", formatCursor(spans, func(sp span) topology.Offset { return sp.to }))
-	default:
-		next = append(next, "start", formatCursor(spans, func(sp span) topology.Offset { return sp.from }))
+	next := []any{"id", s.topic.ID, "time", formatInstant(q.Since), "until", formatInstant(q.Until)}
+	if s.newestFirst {
+		next = append(next, "end", formatCursor(spans, endOf))
+	} else {
+		next = append(next, "start", formatCursor(spans, startOf))
 	}
 	if s.match != nil {
 		v.Search = &progress{Scanned: scanned + s.scanned, Found: found + int64(len(s.rows)), AtLimit: s.scanned == s.maxRecords}
@@ -169,6 +193,38 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 		v.Search.Step = v.Next
 	}
 	return v, nil
+}
+
+// isRecreated reports whether the cursors in the URL belong to an earlier topic of the same name.
+func (s *scan) isRecreated() bool {
+	id := s.r.Get("id")
+	return id != "" && id != s.topic.ID.String()
+}
+
+// step runs the scan, and describes what it has read and what it has not.
+func (s *scan) step(spans []span) (recordsView, error) {
+	err := s.run(spans)
+	if err != nil && s.scanned == 0 { // otherwise the next step reports it, if it lasts
+		return recordsView{}, err
+	}
+	unread := describeFailed(s.failed)
+	if len(s.failed) == len(spans) && s.scanned == 0 && unread != nil {
+		return recordsView{}, unread.Err
+	}
+	return recordsView{
+		Rows: s.rows, Unread: s.countUnread(spans), Withheld: s.withheld,
+		Damaged: s.damaged, Undecoded: s.decoder.unavailable, Unavailable: unread,
+	}, nil
+}
+
+// countUnread leaves out the partitions that have failed, whose ends may be unknown.
+func (s *scan) countUnread(spans []span) (offsets int64) {
+	for _, sp := range spans {
+		if s.failed[sp.partition] == nil {
+			offsets += int64(max(0, sp.to-sp.from))
+		}
+	}
+	return offsets
 }
 
 func formatInstant(t time.Time) string {
@@ -204,6 +260,7 @@ func selectSpans(s *scan, from string, since time.Time) (spans []span, err error
 	// The probes run together and have their own deadline, so that a hung broker leaves time for the rest.
 	spans = make([]span, count)
 	failures := make([]error, count)
+	withheld := make([]int64, count)
 	var probes errgroup.Group
 	probes.SetLimit(concurrentProbes)
 	for i := range count {
@@ -220,7 +277,7 @@ func selectSpans(s *scan, from string, since time.Time) (spans []span, err error
 			ctx, cancel := context.WithTimeout(rd.r.ctx, probeTimeout)
 			defer cancel()
 			failures[i] = confirmOutage(func() (err error) {
-				spans[i], err = rd.fork(ctx).clip(sp, probe)
+				spans[i], withheld[i], err = rd.fork(ctx).clip(sp, probe)
 				return err
 			})
 			return nil
@@ -228,6 +285,7 @@ func selectSpans(s *scan, from string, since time.Time) (spans []span, err error
 	}
 	_ = probes.Wait()
 	for i, sp := range spans {
+		s.withheld += withheld[i]
 		if err := s.skip(sp.partition, failures[i]); err != nil {
 			return nil, err
 		}
@@ -236,10 +294,10 @@ func selectSpans(s *scan, from string, since time.Time) (spans []span, err error
 }
 
 // clip narrows sp to the stored offsets from probe on. After an error it returns sp unchanged.
-func (rd *reader) clip(sp span, probe core.Start) (span, error) {
+func (rd *reader) clip(sp span, probe core.Start) (_ span, withheld int64, _ error) {
 	res, err := rd.fetch(sp.partition, probe, core.FetchLimits{MaxRecords: 1})
 	if err != nil {
-		return sp, err
+		return sp, 0, err
 	}
 	if probe.Kind == core.FromTime {
 		if sp.from = res.next; len(res.records) > 0 {
@@ -247,8 +305,11 @@ func (rd *reader) clip(sp span, probe core.Start) (span, error) {
 		}
 	}
 	sp.from, sp.to = max(sp.from, res.start), min(sp.to, res.end)
-	return sp, nil
+	return sp, res.withheld, nil
 }
+
+func startOf(sp span) topology.Offset { return sp.from }
+func endOf(sp span) topology.Offset   { return sp.to }
 
 func formatCursor(spans []span, offsetOf func(span) topology.Offset) string {
 	offsets := make([]string, len(spans))

@@ -22,6 +22,12 @@ type groupView struct {
 	WorkQueue *queueView // nil for a consumer group
 }
 
+// IsPartial reports whether the totals are only lower bounds.
+func (v groupView) IsPartial() bool { return v.OmitsTopics || v.HasUnknownLag() }
+
+// IsBlank reports whether nothing is known about the lag.
+func (v groupView) IsBlank() bool { return v.IsPartial() && v.Lag == 0 }
+
 type lagRow struct{ lag.PartitionStatus }
 
 func (p lagRow) Offset() string {
@@ -51,6 +57,10 @@ func showGroup(r *request) (any, error) {
 		return nil, err
 	}
 	g = g.WithUnknownLag()
+	mayMissTrouble := g.Incomplete || g.OmitsTopics
+	if mayMissTrouble && g.Status <= lag.OK {
+		g.Status = lag.Unknown
+	}
 	var history lag.History
 	if source := r.Lag[r.Cluster()]; source != nil {
 		history = source.History(r.ctx, r.Group())
@@ -84,6 +94,7 @@ func loadLag(r *request) (g lag.GroupStatus, detail topology.GroupDetail, err er
 	g, _ = lagOf(r, name) // the description stands in for an unknown lag
 	g.Members = len(detail.Members)
 	g.Incomplete = g.Incomplete || detail.Incomplete
+	g.OmitsTopics = g.OmitsTopics || detail.OmitsTopics
 	if g.Status != lag.NotFound {
 		return g, detail, nil
 	}

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 )
@@ -53,7 +54,9 @@ func lagOf(r *request, group string) (g lag.GroupStatus, _ error) {
 // withWorstStatus replaces lag.Err with the more specific status of the worst partition.
 func withWorstStatus(g lag.GroupStatus) lag.GroupStatus {
 	for _, p := range g.Partitions {
-		g.Status = max(g.Status, p.Status)
+		if p.Status > lag.OK {
+			g.Status = max(g.Status, p.Status)
+		}
 	}
 	return g
 }
@@ -69,13 +72,18 @@ type groupsView struct {
 }
 
 func showGroups(r *request) (any, error) {
+	topic := r.Get("topic") // a topic's readers include its queues
+	if topic != "" && r.Broker != nil {
+		if _, err := describeTopic(r, topic); err != nil {
+			return nil, err
+		}
+	}
 	all, err := listGroups(r)
 	if err != nil && len(all) == 0 {
 		return nil, err
 	}
 	var v groupsView
 	var rows []groupRow
-	topic := r.Get("topic") // a topic's readers include its queues
 	for _, g := range all {
 		readsTopic := topic == "" || slices.Contains(g.Topics, topic)
 		isFound := r.matches(g.Name) || r.matches(g.Topics...)
@@ -139,7 +147,21 @@ func listGroups(r *request) (all []topology.GroupSummary, _ error) {
 }
 
 func describeGroup(r *request) (topology.GroupDetail, error) {
-	return r.Broker.GroupAdmin.DescribeGroup(r.ctx, r.Caller, r.Group())
+	g, err := r.Broker.GroupAdmin.DescribeGroup(r.ctx, r.Caller, r.Group())
+	if g.OmitsTopics && !slices.Contains(r.Warnings, omitsTopics) {
+		r.warn(omitsTopics)
+	}
+	return g, err
+}
+
+const omitsTopics = "This page omits the topics that you may not describe."
+
+// Scope completes a statement that there are no things of some kind, for a user whose lists are filtered.
+func (r *request) Scope() string {
+	if r.Guard == nil || r.Caller.Principal == core.Superuser {
+		return ""
+	}
+	return " that you may see"
 }
 
 func showMembers(r *request) (any, error) {

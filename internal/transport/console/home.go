@@ -41,8 +41,8 @@ type checkup struct {
 	findings  []finding
 	Unchecked []string
 
-	Cluster *clusterView // nil if it could not be read
-	Groups  int          // that have a verdict, including queues
+	Cluster *clusterView   // nil if it could not be read
+	Checked map[string]int // the numbers of groups and queues that have a verdict, by kind
 	List    list[finding]
 }
 
@@ -62,7 +62,7 @@ func showHome(r *request) (any, error) {
 	if r.Broker == nil {
 		return redirect("/ui/groups"), nil
 	}
-	c := &checkup{r: r}
+	c := &checkup{r: r, Checked: map[string]int{}}
 	// This also sends a visitor who must sign in to that page.
 	topics, err := r.Broker.Metadata.ListTopics(r.ctx, r.Caller)
 	if errors.Is(err, topology.ErrUnavailable) {
@@ -230,7 +230,7 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 		c.skip("The progress of groups and queues: lag-refresh is 0.")
 		return
 	}
-	var unknown []string
+	var unknown, hidden []string
 	for i, part := range slices.Collect(slices.Chunk(groups, verdictsPerCall)) {
 		rows := make([]groupRow, len(part))
 		for j, g := range part {
@@ -245,9 +245,12 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 			if g.Queue != nil {
 				url = link("/ui/queue", "queue", g.Name)
 			}
-			if v.Status >= lag.OK && !v.Unmonitored {
-				c.Groups++
-			} else if len(g.Topics) > 0 { // otherwise it has nothing to read
+			switch {
+			case v.OmitsTopics:
+				hidden = append(hidden, g.Name)
+			case v.Status >= lag.OK && !v.Unmonitored:
+				c.Checked[kindOf(g.GroupSummary)]++
+			case len(g.Topics) > 0 || g.LagUnknown: // otherwise it has nothing to read
 				unknown = append(unknown, g.Name)
 			}
 			if v.Status > lag.OK {
@@ -259,6 +262,7 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 		}
 	}
 	c.skipGroups("The progress", unknown, "no verdict is available")
+	c.skipGroups("The progress", hidden, "you may not describe all of their topics")
 }
 
 func kindOf(g topology.GroupSummary) string {

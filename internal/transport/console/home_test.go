@@ -38,6 +38,9 @@ func TestHomeNamesTheErrorOfBackups(t *testing.T) {
 	v.awaitHome("Nothing needs attention")
 	store.SetFaults(func(storetest.Op, string) storetest.Fault { return storetest.Fail })
 	v.awaitHome(storetest.ErrInjected.Error())
+	if page := v.want("GET /ui/cluster/backups", 200, ""); strings.Contains(page, "Current") {
+		t.Error("a backup whose latest cut has failed is shown as current")
+	}
 	store.SetFaults(nil)
 	v.awaitHome("Nothing needs attention")
 }

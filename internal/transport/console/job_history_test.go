@@ -38,7 +38,7 @@ func TestStaffCanLookButNotChange(t *testing.T) {
 	b.Do("PUT /v1/users/ann", `{"password":"pw"}`, nil)
 	b.Do("POST /v1/acls", `{"acls":[{"principal":"ann","resource":"group","name":"q","operation":"describe"}]}`, nil)
 	v.want("POST /ui/sign-in?next=/ui/queues user=ann&password=pw", 200, "queue=q")
-	v.want("GET /ui/queue?queue=q", 200, "0 failures in all") // the topic is hidden
+	v.want("GET /ui/queue?queue=q", 200, "omits the topics that you may not describe")
 
 	b.Do("POST /v1/acls", `{"acls":[{"principal":"ann","resource":"topic","name":"t","operation":"read"}]}`, nil)
 	v.want("GET /ui/queue?queue=q", 200, "2 failures in all")

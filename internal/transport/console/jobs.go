@@ -7,6 +7,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
+	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
@@ -34,7 +35,7 @@ func stateChoices(r *request, selected string, status *topology.QueueStatus) []s
 	if status != nil {
 		leased = &status.Leased
 		retrying = &status.Retrying
-		if !status.Estimated {
+		if !status.Estimated && !status.KeepsKeyOrder() { // Delayed then includes blocked jobs
 			waiting = &status.Delayed
 		}
 	}
@@ -68,10 +69,9 @@ type jobsView struct {
 	jobList
 	State      string
 	States     []stateChoice
-	Unreadable []string // topics of the queue whose jobs the caller may not see
-	Unsearched int      // jobs whose payloads were too large to search
-	OnlyOldest bool     // the rows come from oldestJobs
-	Incomplete bool     // a broker has not reported its recent jobs
+	Unsearched int  // jobs whose payloads were too large to search
+	OnlyOldest bool // the rows come from oldestJobs
+	Incomplete bool // a broker has not reported its recent jobs
 }
 
 // IsFinished reports whether the list holds finished jobs.
@@ -81,6 +81,7 @@ func (v jobsView) IsFinished() bool { return topology.QueueState(v.State).IsFini
 type jobFilter struct {
 	scheduled                          bool
 	worker, errorGroup, location, text string
+	payload                            *search.Matcher // of text, or nil
 }
 
 // matches takes a nil record for a job whose payload is unknown.
@@ -99,7 +100,7 @@ func (f jobFilter) matches(r *request, job *topology.Job, rec *decodedRecord) bo
 	case job.Failure != nil && r.matches(job.Failure.Location, job.Failure.Trace):
 		return true
 	}
-	return rec != nil && r.matches(string(rec.Key), string(rec.Value))
+	return rec != nil && f.payload.Match(&rec.Record)
 }
 
 func showJobs(r *request) (any, error) {
@@ -114,6 +115,12 @@ func showJobs(r *request) (any, error) {
 	}
 
 	filter := jobFilter{worker: r.Get("worker"), errorGroup: r.Get("error"), location: r.Get("location"), text: strings.TrimSpace(r.Get("q"))}
+	if filter.text != "" {
+		filter.payload, err = search.New(search.Query{Contains: filter.text})
+		if err != nil {
+			return nil, core.Invalid("search: %v", err)
+		}
+	}
 	req := core.JobListRequest{Queue: r.Queue.Name, After: r.Get("after"), Encoding: &codec.RecordJSON}
 	v := jobsView{State: r.Get("state")}
 	if v.State == stateScheduled {
@@ -137,16 +144,23 @@ func showJobs(r *request) (any, error) {
 	}
 
 	v.Selectable = r.Can(core.OpRead, core.ResourceGroup)
-	v.States = stateChoices(r, v.State, nil)
-	if status, err := r.Broker.Queues.DescribeQueue(r.ctx, r.Caller, r.Queue.Name); err == nil {
-		v.States = stateChoices(r, v.State, &status)
-	}
-	for _, topic := range r.Queue.Topics {
-		if !r.permits(core.OpRead, core.ResourceTopic, topic) {
-			v.Unreadable = append(v.Unreadable, topic)
-		}
-	}
+	v.States = stateChoices(r, v.State, statusOfListedJobs(r))
 	return v, nil
+}
+
+// statusOfListedJobs returns the queue's counts, or nil if they are unknown. It also returns nil, and
+// warns, if lists omit some of the queue's jobs.
+func statusOfListedJobs(r *request) *topology.QueueStatus {
+	status, err := r.Broker.Queues.DescribeQueue(r.ctx, r.Caller, r.Queue.Name)
+	isUnreadable := func(topic string) bool { return !r.permits(core.OpRead, core.ResourceTopic, topic) }
+	if status.Incomplete || slices.ContainsFunc(r.Queue.Topics, isUnreadable) {
+		r.warn("This page omits the jobs of the topics that you may not read.")
+		return nil
+	}
+	if err != nil {
+		return nil
+	}
+	return &status
 }
 
 // showOldestJobs shows what is left of the list after a denial.

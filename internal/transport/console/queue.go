@@ -65,9 +65,14 @@ func loadQueue(r *request, g lag.GroupStatus, detail topology.GroupDetail) (*que
 		}
 	}
 	v.addWorkersAndLetters(r)
-	v.Activity = loadActivity(r)
+	if !detail.OmitsTopics {
+		v.Activity = loadActivity(r)
+	}
 	var err error
 	v.Oldest, err = oldestJobs(r, "", overviewJobs)
+	if isDenied(err) { // the page says that it omits topics
+		return v, nil
+	}
 	return v, err
 }
 

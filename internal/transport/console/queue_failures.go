@@ -24,6 +24,7 @@ func showFailures(r *request) (any, error) {
 	var v failuresView
 	jobs, err := v.retrying(r)
 	v.RetryingErr = err
+	statusOfListedJobs(r) // for its warning
 	v.Dead, v.DeadErr = countLetters(r, true)
 	v.DeadRows = paginate(r, v.Dead.Errors)
 	v.Examined = len(jobs)

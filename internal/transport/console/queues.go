@@ -36,7 +36,7 @@ func showQueues(r *request) (any, error) {
 	if source := r.Lag[r.Cluster()]; source != nil {
 		groups := make([]groupRow, len(l.Rows))
 		for i, row := range l.Rows {
-			groups[i].Name = row.Name
+			groups[i].GroupSummary = topology.GroupSummary{Name: row.Name, LagUnknown: row.Incomplete}
 		}
 		addVerdicts(r.ctx, source, groups)
 		for i, g := range groups {

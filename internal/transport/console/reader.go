@@ -40,6 +40,7 @@ type reader struct {
 type fetched struct {
 	records          []recordbatch.Record
 	start, end, next topology.Offset
+	withheld         int64 // offsets from end on, by an open transaction
 }
 
 func newReader(r *request, topic string) (*reader, error) {
@@ -71,7 +72,7 @@ func (rd *reader) fetch(p topology.Partition, start core.Start, limits core.Fetc
 			res, err = parseFetched(slices.Concat(result.Parts...))
 			return result.Len(), err
 		}
-		res = fetched{rd.records, result.LogStart, result.HighWatermark, result.Next}
+		res = fetched{rd.records, result.LogStart, result.HighWatermark, result.Next, result.Withheld}
 		return len(rd.arena), nil
 	}
 	for {
@@ -126,7 +127,7 @@ func parseFetched(body []byte) (fetched, error) {
 	if err := json.Unmarshal(body, &in); err != nil {
 		return fetched{}, err
 	}
-	res := fetched{start: in.Start, end: in.HighWatermark, next: topology.Offset(in.Next)}
+	res := fetched{start: in.Start, end: in.HighWatermark, next: topology.Offset(in.Next), withheld: in.Withheld}
 	for i := range in.Records {
 		rec, err := parseRecord(&in.Records[i])
 		if err != nil {

@@ -45,8 +45,9 @@ type scan struct {
 	maxRows     int
 	maxRecords  int64
 
-	rows    []record
-	scanned int64 // records consumed
+	rows     []record
+	scanned  int64 // records consumed
+	withheld int64 // offsets that the spans lack because of open transactions
 
 	// failed holds the partitions that an outage keeps from being read. The scan leaves their spans
 	// as they are, so that a later step tries them again.

@@ -32,16 +32,16 @@ type subjectView struct {
 // showSchema follows a record's link, whose subject is only a guess, to another subject if necessary.
 func showSchema(r *request) (any, error) {
 	v, err := showSubject(r)
-	if r.Get("id") == "" || !errors.Is(err, topology.ErrNotFound) {
+	isElsewhere := errors.Is(err, topology.ErrNotFound) || isDenied(err)
+	id, badID := r.number("id", 32)
+	if !isElsewhere || badID != nil {
 		return v, err
 	}
-	all, err := r.Registry.ListSchemas(r.ctx, r.Caller)
-	for _, latest := range all {
-		if fmt.Sprint(latest.ID) == r.Get("id") {
-			return redirect(link("/ui/schema", "schema", latest.Subject, "version", latest.Version)), nil
-		}
+	subject, lookupErr := r.Registry.FindSubject(r.ctx, r.Caller, int32(id), r.Get("schema"))
+	if lookupErr != nil || subject == r.Get("schema") {
+		return nil, cmp.Or(lookupErr, err)
 	}
-	return nil, cmp.Or(err, fmt.Errorf("schema %.20s %w in this subject, or as the latest version of another that you may read", r.Get("id"), topology.ErrNotFound))
+	return redirect(link("/ui/schema", "schema", subject, "id", id)), nil
 }
 
 // showSubject shows the version that the parameter "version" or "id" selects, by default the latest.
@@ -55,7 +55,7 @@ func showSubject(r *request) (any, error) {
 	selects := func(name string, n int32) bool { return r.Get(name) == "" || r.Get(name) == fmt.Sprint(n) }
 	i := slices.IndexFunc(versions, func(v core.SchemaVersion) bool { return selects("version", v.Version) && selects("id", v.ID) })
 	if i < 0 {
-		return nil, fmt.Errorf("version %.20q %w", r.Get("version"), topology.ErrNotFound)
+		return nil, fmt.Errorf("this version of the subject was %w", topology.ErrNotFound)
 	}
 	return subjectView{info.Compatibility, versions[i], newContent([]byte(versions[i].Text), schema.MaxBytes), paginate(r, versions)}, nil
 }

@@ -70,9 +70,10 @@ func TestRecordsAreDecodedBeforeTheyAreSearched(t *testing.T) {
 	if len(links) != 1 {
 		t.Fatalf("got the links %q, want one", links)
 	}
+	register(b, "t-value", `{"type":"record","name":"Order","fields":[]}`)
 	v.want("GET "+links[0], 200, "Schemas</a> t-value")
 	v.want("GET /ui/schema?schema=t-value&id=9", 404, "not found")
-	v.want("GET /ui/schema?schema=t-value&version=2", 404, "not found")
+	v.want("GET /ui/schema?schema=t-value&version=3", 404, "not found")
 }
 
 func TestSchemasFollowACLs(t *testing.T) {
@@ -88,6 +89,29 @@ func TestSchemasFollowACLs(t *testing.T) {
 		t.Error("the list reveals a private subject")
 	}
 	v.want("GET /ui/schema?schema=private-value", 403, "User:ann needs")
-	v.want("GET /ui/schema?schema=shared-value&id=1", 404, "not found")
+	v.want("GET /ui/schema?schema=shared-value&id=1", 403, "needs read on a subject that has schema 1")
 	v.want("POST /ui/topic/produce?topic=private as=schema&value={}", 403, "User:ann needs")
+}
+
+func TestRecordsAreDecodedWithAnOutsideRegistry(t *testing.T) {
+	t.Parallel()
+	registry := nodetest.Start(t)
+	register(registry, "orders-value", orderSchema)
+	register(registry, "orders-value", `{"type":"record","name":"Order","fields":[]}`)
+	b := nodetest.Start(t, "--schema-registry-url="+registry.URL+"/registry")
+	b.Create("t", 1)
+	b.Add("t", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x01\x54")})
+
+	v := visit(t, b)
+	v.want("GET /ui/topic?topic=t&field="+url.QueryEscape("total = 42"), 200, "Found 1 in 1 record")
+	v.want("GET /ui/schemas", 200, "orders-value")
+	links, _ := v.collect("/ui/topic?topic=t", `href="(/ui/schema\?.*?)"`)
+	if len(links) != 1 {
+		t.Fatalf("got the links %q, want one", links)
+	}
+	v.want("GET "+links[0], 200, `"total"`)
+
+	registry.Stop()
+	b.Add("t", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x02")})
+	v.want("GET /ui/topic?topic=t&q=total", 200, "searched without decoding")
 }

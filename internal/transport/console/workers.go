@@ -16,6 +16,9 @@ func showWorkers(r *request) (any, error) {
 		return nil, err
 	}
 	running, err := oldestJobs(r, topology.StateLeased, maxScannedJobs)
+	if isDenied(err) { // the workers are listed without links to their jobs
+		err = nil
+	}
 	rows := make([]workerRow, len(workers))
 	byName := map[string]*workerRow{}
 	for i, w := range workers {

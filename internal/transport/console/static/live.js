@@ -1,7 +1,7 @@
 // Live updates, the live tail and searches. The server renders and escapes all content.
 "use strict";
 
-const MAX_TAIL_ROWS = 300;
+const MAX_TAIL_ROWS = 1000;
 const REQUEST_TIMEOUT_MS = 25_000;
 let paused = false;
 
@@ -54,7 +54,8 @@ async function refresh(live) {
     patch(live, fresh);
     return;
   }
-  patchFrom(fresh.ownerDocument, "unread-partitions");
+  patchFrom(fresh.ownerDocument, "omissions");
+  live.dataset.seconds = fresh.dataset.seconds; // 0 while the tail catches up
   live.dataset.next = fresh.dataset.next;
   live.prepend(...fresh.children);
   [...live.children].slice(MAX_TAIL_ROWS).forEach((row) => row.remove());
@@ -94,7 +95,7 @@ async function runSearch(warning) {
       document.querySelector(".records")?.append(...page.querySelectorAll(".records > *"));
       // An attribute that differs would make patch replace the button under the pointer.
       if (fresh.dataset.step) document.getElementById("progress")?.setAttribute("data-step", fresh.dataset.step);
-      for (const id of ["progress", "no-rows", "continue", "unread-partitions"]) patchFrom(page, id);
+      for (const id of ["progress", "no-rows", "continue", "omissions"]) patchFrom(page, id);
     }
   } catch (error) {
     document.getElementById("progress")?.removeAttribute("data-step");
