@@ -43,8 +43,7 @@ func (m heldMetrics) run(ctx context.Context) {
 		for _, t := range m.leader.cfg.Topics.List() {
 			mayWait := !t.Config.ExpiresUnsettled() && m.leader.cfg.HasLogs(topology.LedgersTopic(t.ID))
 			if mayWait || t.Config.RetainsUnsettled() {
-				m.measure(ctx, &t)
-				current[t.Name] = true
+				current[t.Name] = m.measure(ctx, &t)
 			}
 		}
 		for topic := range previous {
@@ -64,11 +63,13 @@ func (m heldMetrics) run(ctx context.Context) {
 	}
 }
 
-func (m heldMetrics) measure(ctx context.Context, t *topology.Topic) {
+// measure publishes nothing unless retention waits for jobs. A ledger outlasts its queues.
+func (m heldMetrics) measure(ctx context.Context, t *topology.Topic) (published bool) {
 	ctx, cancel := context.WithTimeout(ctx, leaderWait)
 	defer cancel()
 	cfg := &m.leader.cfg
 	var onDisk, largest int64
+	waits := t.Config.RetainsUnsettled()
 	for p := range topology.Partition(t.Partitions) {
 		held, err := m.leader.partitionRetention(ctx, t, p)
 		if err != nil {
@@ -76,6 +77,10 @@ func (m heldMetrics) measure(ctx context.Context, t *topology.Topic) {
 		}
 		onDisk += min(held.Bytes, cfg.Logs.Info(t.Log(p)).Bytes)
 		largest = max(largest, held.Bytes)
+		waits = waits || held.RetainUnsettled
+	}
+	if !waits {
+		return false
 	}
 	var ratio float64
 	policy, _ := cfg.Topics.Policy(t.ID)
@@ -84,4 +89,5 @@ func (m heldMetrics) measure(ctx context.Context, t *topology.Topic) {
 	}
 	m.bytes.WithLabelValues(t.Name).Set(float64(onDisk))
 	m.ratio.WithLabelValues(t.Name).Set(ratio)
+	return true
 }

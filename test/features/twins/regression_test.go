@@ -224,3 +224,15 @@ func TestRestoreKeepsTheBytesOfDeadJobs(t *testing.T) {
 	s.addRestore()
 	s.check(t)
 }
+
+func TestDeletedQueueLeavesNoSeries(t *testing.T) {
+	integration.Simulation(t)
+	s := newScript(1)
+	s.lagRefresh = time.Second
+	s.then("", isOperation, s.writeTo("orders/messages?", []record{{Key: "k", Value: 1}}))
+	s.then(createTwice, isChange, does(func(w *twin) {
+		w.change("PUT /v1/queues/queue-0", `{"topics":["orders"],"from":"latest"}`)
+		w.change("DELETE /v1/queues/queue-0", "")
+	}, "create and delete a queue"))
+	s.check(t)
+}
