@@ -42,11 +42,19 @@ type Policy struct {
 	SegmentAge     time.Duration // and when its first batch is older than this
 	FreesSpace     bool          // its records delete topics, so they may use the last of the reserve
 
+	// Grace is set instead of RetentionAge while an imported topic is younger than its age limit.
+	Grace Grace
+
 	Compact          bool          // keep only the last record of each key
 	DeleteRetention  time.Duration // how long a tombstone outlives the records that it deletes
 	MinCompactionLag time.Duration // younger records are not compacted
 	MaxCompactionLag time.Duration // an older record makes a pass due
 	MinDirtyRatio    float64       // the uncompacted share of a log that makes a pass due; 0 means half, or any in a small log
+}
+
+// Grace describes an age limit that does not apply yet. All older records expire when it ends.
+type Grace struct {
+	Limit, Elapsed time.Duration
 }
 
 // RetentionUsed returns the share of the nearer retention limit that a record has used, given its age
@@ -55,6 +63,9 @@ func (p Policy) RetentionUsed(age time.Duration, bytes int64) float64 {
 	used := 0.0
 	if p.RetentionAge > 0 {
 		used = max(used, age.Seconds()/p.RetentionAge.Seconds())
+	}
+	if p.Grace.Limit > 0 {
+		used = max(used, min(age, p.Grace.Elapsed).Seconds()/p.Grace.Limit.Seconds())
 	}
 	if p.RetentionBytes > 0 {
 		used = max(used, float64(bytes)/float64(p.RetentionBytes))

@@ -154,6 +154,7 @@ func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, d *ledger.
 		status.Retaining = pt.retention.waitsAt(t, pt.log.Partition, status.Start)
 		status.BacklogFull = status.Retaining && ld.cfg.IsShort(pt.token)
 		policy.RetentionAge = 0
+		policy.Grace.Limit = 0
 	}
 	if (*ld.held.Load())[pt.log].queue == d.Name {
 		status.BacklogFull = ld.cfg.IsShort(pt.token)
@@ -162,7 +163,7 @@ func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, d *ledger.
 		status.BacklogFull = status.BacklogFull || ld.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)
 		return
 	}
-	hasLimit := policy.RetentionAge > 0 || policy.RetentionBytes > 0
+	hasLimit := policy.RetentionAge > 0 || policy.Grace.Limit > 0 || policy.RetentionBytes > 0
 	if !hasLimit || status.Backlog+status.Delayed == 0 {
 		return
 	}

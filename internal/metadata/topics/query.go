@@ -163,7 +163,7 @@ func (c *Catalogue) Policy(id uuid.UUID) (data.Policy, bool) {
 	expiresRetired := t.Import.IsRetired() && !e.RetainsUnsettled()
 	expires := !t.Import.Closed() || expiresRetired
 	if e.Deletes() && expires {
-		p.RetentionAge = c.cfg.ageLimit(&t, milliseconds(*e.RetentionMS))
+		p.RetentionAge, p.Grace = c.cfg.ageLimit(&t, milliseconds(*e.RetentionMS))
 		p.RetentionBytes = *e.RetentionBytes
 	}
 	// Eviction frees space soonest at the end of a segment.

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data"
 )
 
 var noRetention = topology.TopicConfig{RetentionMS: new(int64(-1)), RetentionBytes: new(int64(-1))}
@@ -27,10 +28,10 @@ func (c *Catalogue) EnforcedConfig(t topology.Topic) topology.TopicConfig {
 // ageLimit returns the age above which the records of t expire, or 0 for none. Imported records keep
 // their append times, but their age counts from the creation of t at the earliest (A22). A mirror is younger
 // than its source, so it also keeps what a restored source keeps.
-func (c *Config) ageLimit(t *topology.Topic, retention time.Duration) time.Duration {
+func (c *Config) ageLimit(t *topology.Topic, retention time.Duration) (time.Duration, data.Grace) {
 	isImported := t.Import.Source != ""
 	if isImported && c.Age(t.Created) <= retention {
-		return 0
+		return 0, data.Grace{Limit: retention, Elapsed: c.Age(t.Created)}
 	}
-	return retention
+	return retention, data.Grace{}
 }

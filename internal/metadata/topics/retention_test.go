@@ -72,4 +72,13 @@ func checkAgeFromImport(t *testing.T, state topology.TopicImport) {
 			t.Errorf("%s after the import, the age limit is %s, want %s", sinceRestore, p.RetentionAge, want)
 		}
 	}
+
+	// Readers are warned before the old records expire all at once.
+	age.Store(int64(54 * time.Minute))
+	p, _ := c.Policy(restored.ID)
+	for recordAge, want := range map[time.Duration]float64{30 * time.Minute: 0.5, 24 * time.Hour: 0.9} {
+		if used := p.RetentionUsed(recordAge, 1); used != want {
+			t.Errorf("a record of %s has used %g of its retention, want %g", recordAge, used, want)
+		}
+	}
 }

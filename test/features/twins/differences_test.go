@@ -164,6 +164,9 @@ func (c comparison) mayDiffer(key, field, a, b string) bool {
 	if c.isSizeWithMarkers(key, field, a, b) || c.differsByWaits(key, field, a, b) || c.isOldEndOfAnEmptyLog(key) {
 		return true
 	}
+	if c.isShareSinceAMove(field, a, b) {
+		return true
+	}
 	if seriesOfFullWindows.MatchString(field) && (a == "" || b == "") {
 		return true
 	}
@@ -254,6 +257,14 @@ func (c comparison) isSizeWithoutMarkers(field, plain, changed string) bool {
 	before, _ := strconv.ParseFloat(plain, 64)
 	after, _ := strconv.ParseFloat(changed, 64)
 	return c.history[restoreBackup] && sizes.MatchString(field) && 0 < after && after < before
+}
+
+// isShareSinceAMove reports whether a move has lowered the share of its retention that a record has used.
+// The manual says that the age of a copy counts from its creation.
+func (c comparison) isShareSinceAMove(field, plain, changed string) bool {
+	before, _ := strconv.ParseFloat(plain, 64)
+	after, _ := strconv.ParseFloat(changed, 64)
+	return c.hasHad(moves) && sharesOfRetention.MatchString(field) && after < before
 }
 
 // splitPartition splits an item such as "[orders 1]".
