@@ -29,7 +29,7 @@ func (ad *Admin) ImportOffsets(ctx context.Context, group string, t topology.Top
 			return fmt.Errorf("import offsets on %s/%d: %w", t.Name, o.Partition, err)
 		}
 	}
-	if err := ad.cfg.State.Ledger.AddTopic("", group, tp, t.Partitions); err != nil {
+	if err := ad.cfg.State.Ledger.ImportTopic(group, tp, t.Partitions); err != nil {
 		return err
 	}
 	var logs []*offsets.Log
@@ -100,7 +100,7 @@ func (ad *Admin) importRetries(l *offsets.Log, group string, list []manifest.Ret
 			continue
 		}
 		if old == nil {
-			err := ledger.AddRetries(ledger.OwnerOf(group), group, groupstate.RetryBytes+int64(len(r.Reason)))
+			err := ledger.ImportRetries(group, groupstate.RetryBytes+int64(len(r.Reason)))
 			if err != nil {
 				return err
 			}

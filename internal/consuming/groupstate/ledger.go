@@ -62,10 +62,26 @@ const (
 	idleRecount = 30 * time.Second
 )
 
+// reserver takes n units of a pool for a principal, or fails.
+type reserver func(pool *fair.Pool, principal string, n int64) error
+
+// reserveShare is the reserver of a client's request.
+var reserveShare reserver = (*fair.Pool).Reserve
+
+// reserveAny is the reserver of links and restores. Those bring the groups of all principals of their
+// source, so they may fill the whole pool.
+func reserveAny(pool *fair.Pool, principal string, n int64) error {
+	if pool.Used()+n > fair.Bound(pool.Limit()) {
+		return pool.Reserve(principal, n) // which counts the rejection
+	}
+	pool.Charge(principal, n)
+	return nil
+}
+
 // addOffsets reserves n units of Config.MaxOffsets for a group. With n = 0 it never fails, and only
 // assigns a group that has no owner.
-func (gl *Ledger) addOffsets(principal, group string, n int64) error {
-	if err := gl.add(principal, group, n, 0); err != nil {
+func (gl *Ledger) addOffsets(reserve reserver, principal, group string, n int64) error {
+	if err := gl.add(reserve, principal, group, n, 0); err != nil {
 		return fmt.Errorf("no capacity for more offsets of group %q; delete unused groups, or raise max-group-offsets: %w", group, err)
 	}
 	return nil
@@ -73,22 +89,40 @@ func (gl *Ledger) addOffsets(principal, group string, n int64) error {
 
 // AddTopic reserves a group's offsets on some partitions of a topic, unless it has any there.
 func (gl *Ledger) AddTopic(principal, group string, tp *offsets.Topic, partitions int) error {
+	return gl.addTopic(reserveShare, principal, group, tp, partitions)
+}
+
+// ImportTopic is AddTopic for a link or a restore.
+func (gl *Ledger) ImportTopic(group string, tp *offsets.Topic, partitions int) error {
+	return gl.addTopic(reserveAny, "", group, tp, partitions)
+}
+
+func (gl *Ledger) addTopic(reserve reserver, principal, group string, tp *offsets.Topic, partitions int) error {
 	if partitions == 0 || slices.ContainsFunc(tp.Loaded(), func(l *offsets.Log) bool { return l.Has(group) }) {
-		return gl.addOffsets(principal, group, 0)
+		return gl.addOffsets(reserve, principal, group, 0)
 	}
-	return gl.addOffsets(principal, group, int64(partitions+topicWeight))
+	return gl.addOffsets(reserve, principal, group, int64(partitions+topicWeight))
 }
 
 // AddRetries reserves memory for retries of a group.
 func (gl *Ledger) AddRetries(principal, group string, bytes int64) error {
-	if bytes > 0 && gl.add(principal, group, 0, bytes) != nil {
+	return gl.addRetries(reserveShare, principal, group, bytes)
+}
+
+// ImportRetries is AddRetries for a link or a restore.
+func (gl *Ledger) ImportRetries(group string, bytes int64) error {
+	return gl.addRetries(reserveAny, "", group, bytes)
+}
+
+func (gl *Ledger) addRetries(reserve reserver, principal, group string, bytes int64) error {
+	if bytes > 0 && gl.add(reserve, principal, group, 0, bytes) != nil {
 		return fmt.Errorf("%w in all groups of this principal; commit, or wait for redeliveries", ErrRetryLimit)
 	}
 	return nil
 }
 
 // add reserves either offsets or retries.
-func (gl *Ledger) add(principal, group string, offsets, retries int64) error {
+func (gl *Ledger) add(reserve reserver, principal, group string, offsets, retries int64) error {
 	gl.mu.Lock()
 	defer gl.mu.Unlock()
 	a := gl.groups[group]
@@ -109,7 +143,7 @@ func (gl *Ledger) add(principal, group string, offsets, retries int64) error {
 	if growth > 0 && principal != a.owner {
 		growth += size // the next recount credits the previous owner
 	}
-	if err := pool.Reserve(principal, growth); err != nil {
+	if err := reserve(pool, principal, growth); err != nil {
 		gl.fullLog.Warn().Err(err).Str("group", group).Str("principal", principal).Msg("consumer group state is at its limit; rejecting new state")
 		return err
 	}

@@ -181,7 +181,7 @@ func (ss *Settings) patchLocal(ctx context.Context, req settingsCall) (topology.
 		return c, err
 	}
 	if isNew && c != (topology.GroupSettingsChange{}) {
-		if err := ss.ledger.addOffsets(req.Principal, group, settingsWeight); err != nil {
+		if err := ss.ledger.addOffsets(reserveShare, req.Principal, group, settingsWeight); err != nil {
 			return c, err
 		}
 	}

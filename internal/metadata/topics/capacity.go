@@ -41,6 +41,9 @@ type charge struct {
 	creator string
 	usage
 	overdraft int64 // topics and partitions by which it may exceed each limit
+	// imported means that a link or a restore adds it. Those bring the topics of all principals of their
+	// source, so only the limits of the whole cluster apply.
+	imported bool
 }
 
 // chargeOf returns what a change from before to after adds. Either may be nil.
@@ -49,7 +52,7 @@ func chargeOf(before, after *topology.Topic) (ch charge) {
 		ch = charge{creator: before.Creator, usage: usage{-1, -int64(before.Partitions)}}
 	}
 	if after != nil {
-		ch = charge{creator: after.Creator, usage: ch.plus(usage{1, int64(after.Partitions)}, 1)}
+		ch = charge{creator: after.Creator, usage: ch.plus(usage{1, int64(after.Partitions)}, 1), imported: after.Import.Closed()}
 	}
 	return ch
 }
@@ -150,7 +153,11 @@ func (c *capacity) exceeded(ch charge, pendingTimes int64) (rejections prometheu
 	if !shared {
 		own.topics = total.topics
 	}
-	if !fair.Allows(maxTopics, total.topics, own.topics, ch.topics) {
+	hasCapacity := fair.Allows(maxTopics, total.topics, own.topics, ch.topics)
+	if shared && ch.imported {
+		hasCapacity = hasCapacity || total.topics+ch.topics <= fair.Bound(maxTopics)
+	}
+	if !hasCapacity {
 		return c.topicRejections, fmt.Errorf("%d topics exist, and the limit is %d", total.topics, maxTopics)
 	}
 	share, perPrincipal := c.partitionShare(), int64(c.cfg.MaxPrincipalPartitions)
@@ -159,7 +166,7 @@ func (c *capacity) exceeded(ch charge, pendingTimes int64) (rejections prometheu
 	case total.partitions+ch.partitions > maxPartitions:
 		limit = fmt.Sprintf("the cluster has %d and may add %d; max-partitions is %d",
 			total.partitions, max(0, maxPartitions-total.partitions), maxPartitions)
-	case !shared:
+	case !shared, ch.imported:
 	case perPrincipal > 0 && own.partitions+ch.partitions > perPrincipal:
 		limit = fmt.Sprintf("the topic's creator has %d and may add %d; max-partitions-per-principal is %d",
 			own.partitions, max(0, perPrincipal-own.partitions), perPrincipal)

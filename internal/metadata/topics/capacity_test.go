@@ -110,3 +110,29 @@ func TestCreatorAndKafkaLimitsAreStored(t *testing.T) {
 		t.Errorf("stored %+v", got)
 	}
 }
+
+func TestImportHasTheCapacityOfAllPrincipals(t *testing.T) {
+	for name, c := range map[string]struct {
+		topics, partitions, perPrincipal int
+		limit                            string
+	}{
+		"topics":     {topics: 20, limit: "25 topics exist"},
+		"partitions": {partitions: 50, limit: "max-partitions is 50"},
+		"setting":    {partitions: 50, perPrincipal: 10, limit: "max-partitions is 50"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			catalog := open(t, newDisk(), func(cfg *topics.Config) {
+				cfg.Authenticated, cfg.MaxTopics, cfg.MaxPartitions, cfg.MaxPrincipalPartitions = true, c.topics, c.partitions, c.perPrincipal
+			})
+			restore := func(i int) error {
+				state := topology.TopicImport{State: topology.ImportRestoring, Source: "cuts/a"}
+				_, err := catalog.CreateImport(t.Context(), fmt.Sprint("t", i), 2, topology.TopicConfig{}, state)
+				return err
+			}
+			for i := range 25 {
+				wantLimit(t, restore(i), "")
+			}
+			wantLimit(t, restore(25), c.limit)
+		})
+	}
+}

@@ -42,7 +42,7 @@ func (m *Machine) Replace(r Replacement) error {
 		m.commit(&record{Deleted: r.Name})
 		return nil
 	}
-	err := m.admit(e, r.Want.Creator.Principal, &r.Want.ScheduleDefinition)
+	err := m.admitImport(e, &r.Want.ScheduleDefinition)
 	if err != nil {
 		return err
 	}

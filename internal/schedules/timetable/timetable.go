@@ -309,6 +309,21 @@ func (m *Machine) admit(old *entry, creator string, d *core.ScheduleDefinition) 
 	return fmt.Errorf("%w: this principal has used its share of the memory for schedules; delete some, or make their records smaller", topology.ErrBusy)
 }
 
+// admitImport is admit for a link or a restore. A principal's share depends on who came first, which a
+// copy does not preserve, so only the size of the whole pool applies.
+func (m *Machine) admitImport(old *entry, d *core.ScheduleDefinition) error {
+	growth := sizeOf(d)
+	if old != nil {
+		growth -= sizeOf(&old.ScheduleDefinition)
+	}
+	pool := m.cfg.Memory
+	if growth <= 0 || pool.Used()+growth <= fair.Bound(pool.Limit()) {
+		return nil
+	}
+	pool.CountRejection()
+	return fmt.Errorf("%w: this broker's memory for schedules is full; delete some, or add brokers", topology.ErrBusy)
+}
+
 // setPaused skips the ticks that have passed when it resumes.
 func (s *stored) setPaused(now time.Time, t timing.Timing, paused bool) {
 	s.Paused = paused
@@ -350,7 +365,7 @@ func (m *Machine) Import(now time.Time, s core.Schedule) error {
 	if m.entries[s.Name] != nil {
 		return nil
 	}
-	if err := m.admit(nil, s.Creator.Principal, &s.ScheduleDefinition); err != nil {
+	if err := m.admitImport(nil, &s.ScheduleDefinition); err != nil {
 		return err
 	}
 	s.Writing = core.ScheduleRun{} // its batch stays in the cluster that took the backup

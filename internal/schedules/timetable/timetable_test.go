@@ -206,3 +206,41 @@ func TestStoredRecords(t *testing.T) {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 }
+
+func TestCopyHoldsAFullPoolInAnyOrder(t *testing.T) {
+	source := newWorld(t)
+	var schedules []core.Schedule
+	for _, principal := range []string{"User:a", "User:b"} {
+		for {
+			r := every(fmt.Sprint(len(schedules)), time.Minute)
+			r.Creator.Principal = principal
+			_, _, err := source.m.Put(source.now, r)
+			if errors.Is(err, topology.ErrBusy) {
+				break
+			}
+			source.must(err)
+			schedules = append(schedules, source.m.entries[r.Name].Schedule)
+		}
+	}
+	slices.Reverse(schedules)
+	for name, add := range map[string]func(*world, core.Schedule) error{
+		"restore": func(w *world, s core.Schedule) error { return w.m.Import(w.now, s) },
+		"link": func(w *world, s core.Schedule) error {
+			return w.m.Replace(Replacement{Name: s.Name, Old: Digest(nil), Want: &s})
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t)
+			for _, s := range schedules {
+				w.must(add(w, s))
+			}
+			for _, s := range schedules {
+				s.Name += "-again"
+				if errors.Is(add(w, s), topology.ErrBusy) {
+					return
+				}
+			}
+			t.Error("the copy has no limit")
+		})
+	}
+}

@@ -131,6 +131,16 @@ func (m *Machine) admits(g *group, principal string, growth int, onlyMetadata bo
 	return ok
 }
 
+// admitsImport is admits for a link or a restore. Those bring the groups of all principals of their
+// source, so they may fill the shard as far as those could together.
+func (m *Machine) admitsImport(growth int) bool {
+	ok := int64(m.bytes-m.inherited+growth) <= fair.Bound(m.metadataLimit())
+	if !ok {
+		m.cfg.Rejected(GroupPool, "")
+	}
+	return ok
+}
+
 // admitsMembers reports whether principal may enlarge the members of g, which may be new, and be
 // charged for all of them.
 func (m *Machine) admitsMembers(g *group, principal string, growth int) bool {

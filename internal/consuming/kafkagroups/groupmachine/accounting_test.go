@@ -159,3 +159,27 @@ func TestStoredStateAboveTheLimitLoads(t *testing.T) {
 	d.fill("a", 100, 0)
 	d.expect(d.m.bytes <= size+d.maxBytes/4, true)
 }
+
+func TestImportHoldsTheGroupsOfAllPrincipals(t *testing.T) {
+	const partitions = 100
+	source := newDriverOf(t, 1<<20)
+	for _, principal := range []string{"a", "b", "c"} {
+		source.fill(principal, partitions, 0)
+	}
+	target := newDriverOf(t, 1<<20)
+	imports := func(group string) bool {
+		offsets := make([]Offset, partitions)
+		for i := range offsets {
+			offsets[i] = Offset{Partition: Partition{"orders", topology.Partition(i)}, Imported: true}
+		}
+		r := target.commitAll(core.KafkaSession{Group: group, Generation: -1}, offsets...)
+		target.expect(r.err, nil)
+		return len(r.value) == 0
+	}
+	for group := range source.m.groups {
+		target.expect(imports(group), true)
+	}
+	for i := 0; imports(fmt.Sprint("more-", i)); i++ {
+		target.expect(target.m.Bytes() < 3<<19, true)
+	}
+}

@@ -105,7 +105,16 @@ func (m *Machine) commit(now time.Time, principal, name string, offsets []Offset
 		for i := range list {
 			growth += list[i].size() - g.offsets[list[i].Partition].size()
 		}
-		if len(list) > 0 && m.admits(g, principal, accepted+growth, onlyMetadata) {
+		var fits bool
+		switch {
+		case len(list) == 0:
+			return
+		case list[0].Imported:
+			fits = m.admitsImport(accepted + growth)
+		default:
+			fits = m.admits(g, principal, accepted+growth, onlyMetadata)
+		}
+		if fits {
 			changed, accepted = append(changed, list...), accepted+growth
 			return
 		}
