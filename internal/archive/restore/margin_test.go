@@ -31,7 +31,13 @@ func TestA18MarginIsNeitherLagNorRecords(t *testing.T) {
 	}
 	s.cut()
 	api := connect(t, b.URL, apiclient.Credentials{})
-	must(t, plan(t, s.store, api, restore.Request{}).Do(t.Context()))
+	run := plan(t, s.store, api, restore.Request{})
+	must(t, run.Do(t.Context()))
+	progress := run.Progress()
+	counts := [3]int64{run.Plan.Topics[0].Offsets(), progress.Offsets, progress.TotalOffsets}
+	if want := records + 1; counts != [3]int64{want, want, want} {
+		t.Errorf("planned, copied and total offsets are %v, want %d: the records and the marker", counts, want)
+	}
 	if at := b.Committed("kafka", "a", 0); at != int(l.End+importing.Margin) {
 		t.Errorf("Kafka's tools show a lag of %d", int(l.End+importing.Margin)-at)
 	}

@@ -75,8 +75,7 @@ func (p *partition) copy(ctx context.Context) error {
 	}
 	p.span.To = max(end, p.run.Plan.end(p.log))
 	// The margin includes the transaction markers and aborted records after the last record.
-	source := topology.Topic{Margins: p.topic.Margins}
-	p.topic.margins[p.log.Partition] = source.MarginsOf(p.log.Partition).Add(recordsEnd, p.run.Plan.end(p.log))
+	p.topic.margins[p.log.Partition] = p.topic.marginsOf(p.log.Partition).Add(recordsEnd, p.run.Plan.end(p.log))
 	return p.send(ctx)
 }
 
@@ -149,8 +148,7 @@ func (p *partition) post(ctx context.Context) (topology.Offset, error) {
 func (p *partition) advance(end topology.Offset) {
 	p.span.From, p.span.To = end, end
 	if end > p.reached {
-		retained := func(o topology.Offset) int64 { return int64(min(max(o, p.log.Start), p.log.End)) }
-		p.run.offsets.Add(retained(end) - retained(p.reached))
+		p.run.offsets.Add(p.topic.offsetsIn(p.log, p.reached, end))
 		p.reached = end
 	}
 }

@@ -107,12 +107,23 @@ type Topic struct {
 	maxAge, maxBytes conf.Limit // that will apply in the target, if Config.Deletes
 }
 
-// Offsets returns how many offsets the cut retains, which is at least its number of records.
+// Offsets returns how many offsets the cut retains outside margins, which is at least its number of records.
 func (t *Topic) Offsets() (n int64) {
 	for _, l := range t.Logs {
-		n += int64(l.End - l.Start)
+		n += t.offsetsIn(l, l.Start, l.End)
 	}
 	return n
+}
+
+// offsetsIn is Offsets for the part [from, to) of one log.
+func (t *Topic) offsetsIn(l cut.Log, from, to topology.Offset) int64 {
+	return t.marginsOf(l.Partition).Count(max(from, l.Start), min(to, l.End))
+}
+
+// marginsOf returns the margins that a partition has in the cut.
+func (t *Topic) marginsOf(p topology.Partition) topology.Margins {
+	source := topology.Topic{Margins: t.Margins}
+	return source.MarginsOf(p)
 }
 
 func (t *Topic) pending() bool { return t.Action == Create || t.Action == Resume }

@@ -40,9 +40,11 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 		}
 	}
 	var logs []cut.Log
-	for _, t := range p.Topics {
-		if t.pending() {
+	topics := map[uuid.UUID]*Topic{}
+	for i := range p.Topics {
+		if t := &p.Topics[i]; t.pending() {
 			logs = append(logs, t.Logs...)
+			topics[uuid.MustParse(t.ID)] = t // addTopics has checked it
 			p.scan.total.Add(t.Offsets())
 		}
 	}
@@ -62,7 +64,7 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 		}
 		reached := l.Start
 		advance := func(to topology.Offset) {
-			p.scan.offsets.Add(int64(to - reached))
+			p.scan.offsets.Add(topics[l.Topic].offsetsIn(l, reached, to))
 			reached = to
 		}
 		err := cut.Salvage(ctx, store, l, l.Start, func(header recordbatch.Header, batch []byte) error {
