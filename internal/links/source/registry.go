@@ -64,7 +64,7 @@ func readRegistry[T any](ctx context.Context, s *Source, read func(*remote.Clien
 	if err != nil {
 		return result, err
 	}
-	client, err := remote.NewTLS(remote.Config{URL: url, User: login.User, Password: cmp.Or(login.Token, login.Password)}, api.tls.Clone())
+	client, err := remote.NewWith(remote.Config{URL: url, User: login.User, Password: cmp.Or(login.Token, login.Password)}, api.tls.Clone(), api.dial)
 	if err != nil {
 		return result, err
 	}

@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
 	"net/url"
 	"slices"
@@ -36,10 +37,10 @@ type Client struct {
 }
 
 // New validates cfg. It opens no connection.
-func New(cfg Config) (*Client, error) { return NewTLS(cfg, nil) }
+func New(cfg Config) (*Client, error) { return NewWith(cfg, nil, nil) }
 
-// NewTLS is New with a TLS configuration, or nil for the default one.
-func NewTLS(cfg Config, config *tls.Config) (*Client, error) {
+// NewWith is New with a TLS configuration and a dialer. Either is nil for the default.
+func NewWith(cfg Config, config *tls.Config, dial func(ctx context.Context, network, addr string) (net.Conn, error)) (*Client, error) {
 	u, err := url.Parse(cfg.URL)
 	if err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Host == "" || strings.ContainsAny(cfg.URL, "@?#") {
 		return nil, errors.New("must be an http or https URL without credentials or a query")
@@ -48,7 +49,7 @@ func NewTLS(cfg Config, config *tls.Config) (*Client, error) {
 	return &Client{cfg, &http.Client{
 		Transport: &http.Transport{
 			Proxy: http.ProxyFromEnvironment, MaxConnsPerHost: maxConnections, MaxIdleConnsPerHost: maxConnections, IdleConnTimeout: time.Minute,
-			TLSClientConfig: config,
+			TLSClientConfig: config, DialContext: dial,
 		},
 		Timeout: requestTimeout,
 		// A registry must not direct requests, and their credentials, to another address.
