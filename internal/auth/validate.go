@@ -163,8 +163,11 @@ func normalizeACLs(acls []core.ACL, mode validation) (normalized []core.ACL, _ e
 	}
 	for i, a := range acls {
 		a, err := normalizeACL(a, mode)
+		if err != nil && len(acls) > 1 {
+			err = fmt.Errorf("acls[%d]: %w", i, err)
+		}
 		if err != nil {
-			return nil, fmt.Errorf("acls[%d]: %w", i, err)
+			return nil, err
 		}
 		normalized = append(normalized, a)
 	}

@@ -20,8 +20,9 @@ type Jobs interface {
 	// ErrJobFinished it returns the job too.
 	CancelJob(ctx context.Context, c Caller, queue string, id topology.JobID, force bool) (topology.Job, error)
 	// RetryJob makes a job due after a delay, whether it is waiting or finished. Repeating it after an
-	// unknown outcome can run the job twice. With ErrJobRunning it returns the job too.
-	RetryJob(ctx context.Context, c Caller, queue string, id topology.JobID, delay time.Duration) (topology.Job, error)
+	// unknown outcome can run the job twice, unless o.Seen is set. With ErrJobRunning and ErrJobMovedOn it
+	// returns the job too.
+	RetryJob(ctx context.Context, c Caller, queue string, id topology.JobID, o RetryOptions) (topology.Job, error)
 	// Purge cancels the jobs that exist when it starts. After an error it may have canceled some.
 	Purge(ctx context.Context, c Caller, r PurgeRequest) (topology.Purge, error)
 	// Workers returns those that have jobs or have recently asked for some, by name.
@@ -40,7 +41,35 @@ var (
 	ErrUnknownJob  = fmt.Errorf("%w: no such job", topology.ErrNotFound)
 	ErrJobRunning  = fmt.Errorf("%w: the job is running", topology.ErrConflict)
 	ErrJobFinished = fmt.Errorf("%w: the job has finished", topology.ErrConflict)
+	ErrJobMovedOn  = fmt.Errorf("%w: the job has changed since it was read", topology.ErrConflict)
 )
+
+// RetryOptions are those of RetryJob.
+type RetryOptions struct {
+	Delay time.Duration
+	// Seen, if set, makes the retry fail with ErrJobMovedOn if the job has advanced beyond it.
+	Seen *JobProgress
+}
+
+// JobProgress is how far a job had come when it was read.
+type JobProgress struct {
+	Finished   bool  `json:"finished,omitempty"`
+	Deliveries int   `json:"deliveries,omitempty"`
+	EndedAt    int64 `json:"endedAt,omitempty"` // Unix ms; 0 unless the leader remembers its last delivery
+}
+
+// ProgressOf returns the progress of a job.
+func ProgressOf(job *topology.QueueEntry) JobProgress {
+	return JobProgress{Finished: job.State.IsFinished(), Deliveries: job.Deliveries, EndedAt: max(0, job.EndedAt.UnixMilli())}
+}
+
+// IsBeyond reports whether a job is known to have run, finished or been retried since it was at seen.
+func (p JobProgress) IsBeyond(seen JobProgress) bool {
+	if p.Finished && seen.Finished {
+		return p.EndedAt > seen.EndedAt
+	}
+	return p.Finished != seen.Finished || p.Deliveries > seen.Deliveries
+}
 
 // JobRequest asks for one job.
 type JobRequest struct {
@@ -66,4 +95,6 @@ type PurgeRequest struct {
 	Topics    []string `json:"topics,omitempty"`    // nil means all of the queue's
 	Scheduled bool     `json:"scheduled,omitempty"` // also the jobs whose delay has not ended
 	DryRun    bool     `json:"dryRun,omitempty"`
+	// Ends, if set, is that of a dry run. The purge then spares the jobs that have arrived since.
+	Ends string `json:"-"`
 }

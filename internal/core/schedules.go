@@ -20,7 +20,8 @@ type Schedules interface {
 	// ListSchedules fails unless it can reach every coordinator.
 	ListSchedules(ctx context.Context, c Caller, q ScheduleQuery) (SchedulePage, error)
 	// RunSchedule writes the schedule's record once more, even during a pause. jobID is empty if the request
-	// is stored, but the record is not written yet. Repeating it can write a second record.
+	// is stored, but the record is not written yet. Repeating it can write a second record, unless
+	// target.SeenRun is set.
 	RunSchedule(ctx context.Context, c Caller, target ScheduleTarget) (jobID string, _ error)
 	// ScheduleOutcomes looks up the recent jobs of up to MaxScheduleOutcomes schedules that were returned
 	// to the caller. An unavailable queue makes a result incomplete, and is no error.
@@ -143,6 +144,10 @@ type ScheduleTarget struct {
 	// Checked, if set, is what the caller's permission was checked against. The request fails with
 	// topology.ErrConflict if the schedule exists with another topic or creator.
 	Checked *ScheduleAccess `json:"checked,omitempty"`
+	// SeenRun, if set, is the Last.Tick that the caller of RunSchedule has read. A manual run after that
+	// one satisfies the request. If the schedule no longer remembers that far back, the request fails with
+	// topology.ErrConflict.
+	SeenRun *int64 `json:"seenRun,omitempty"`
 }
 
 // ScheduleAccess is the part of a schedule that decides who may change it.

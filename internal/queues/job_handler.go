@@ -49,9 +49,12 @@ func (h *jobHandler) handleJob(ctx context.Context, r jobRequest) (result jobRes
 		result.Job = foundJob{Entry: q.Job(stored.seen).QueueEntry, Timestamp: stored.record.Timestamp}
 	}
 	err = reader.submit(ctx, func(q *ledger.Queue) {
-		if r.Cancel {
+		switch {
+		case r.Cancel:
 			outcome = q.Cancel(stored.seen, r.Force)
-		} else if r.Retry != nil {
+		case r.Seen != nil && h.progressOf(reader, q.Job(stored.seen).QueueEntry).IsBeyond(*r.Seen):
+			outcome = core.ErrJobMovedOn
+		case r.Retry != nil:
 			outcome = checkRevival(reader.topic, r.Partition, q, stored.seen)
 			if outcome == nil {
 				outcome = q.Retry(stored.seen, *r.Retry)
@@ -78,11 +81,18 @@ func (h *jobHandler) handleJob(ctx context.Context, r jobRequest) (result jobRes
 		result.Rejected = rejectedPinned
 	case errors.Is(outcome, ledger.ErrFinished):
 		result.Rejected = rejectedFinished
+	case errors.Is(outcome, core.ErrJobMovedOn):
+		result.Rejected = rejectedMovedOn
 	case outcome != nil:
 		h.leader.continueLater(reader.pt) // the scan frees what the request lacks
 		return jobResult{}, outcome
 	}
 	return result, nil
+}
+
+func (h *jobHandler) progressOf(reader *jobReader, job topology.QueueEntry) core.JobProgress {
+	h.leader.history.Complete(&reader.definition.Queue, reader.pt.log, &job)
+	return core.ProgressOf(&job)
 }
 
 func unknownJob(format string, args ...any) jobResult {

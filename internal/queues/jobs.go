@@ -77,6 +77,8 @@ type jobRequest struct {
 	Cancel bool           `json:"cancel,omitempty"`
 	Force  bool           `json:"force,omitempty"`
 	Retry  *time.Duration `json:"retry,omitempty"` // the delay
+	// Seen is a condition of Retry. A leader of an earlier release ignores it.
+	Seen *core.JobProgress `json:"seen,omitempty"`
 }
 
 // rejection says why a leader has not carried out a jobRequest.
@@ -87,6 +89,7 @@ const (
 	rejectedRunning  rejection = "running"
 	rejectedPinned   rejection = "pinned"
 	rejectedFinished rejection = "finished"
+	rejectedMovedOn  rejection = "movedOn"
 )
 
 type jobResult struct {
@@ -113,7 +116,7 @@ func (j *Jobs) CancelJob(ctx context.Context, c core.Caller, queue string, id to
 }
 
 // RetryJob implements core.Jobs.
-func (j *Jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, delay time.Duration) (topology.Job, error) {
+func (j *Jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, o core.RetryOptions) (topology.Job, error) {
 	ctx = core.WithCaller(ctx, c)
 	before, err := j.run(ctx, call.Read, queue, id, jobRequest{}, nil)
 	if errors.Is(err, topology.ErrGone) {
@@ -126,7 +129,7 @@ func (j *Jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id top
 	if mayBeDead := before.State == topology.StateDead || before.State == topology.StateSettled; mayBeDead {
 		closeLetters = j.findLetters(ctx, c, queue, before.ID)
 	}
-	job, err := j.run(ctx, call.AtMostOnce, queue, id, jobRequest{Retry: &delay}, nil)
+	job, err := j.run(ctx, call.AtMostOnce, queue, id, jobRequest{Retry: &o.Delay, Seen: o.Seen}, nil)
 	if err == nil {
 		closeLetters()
 	}
@@ -186,6 +189,8 @@ func (j *Jobs) run(ctx context.Context, kind call.Kind, queue string, id topolog
 		return job, core.ErrJobRunning
 	case result.Rejected == rejectedPinned:
 		return job, fmt.Errorf("%w: %v, so not even force can cancel it now", core.ErrJobRunning, ledger.ErrPinned)
+	case result.Rejected == rejectedMovedOn:
+		return job, core.ErrJobMovedOn
 	case result.Rejected == rejectedFinished:
 		return job, fmt.Errorf("%w: its state is %s", core.ErrJobFinished, job.State)
 	}

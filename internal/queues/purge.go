@@ -2,11 +2,13 @@ package queues
 
 import (
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"sync"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -59,9 +61,16 @@ func (j *Jobs) Purge(ctx context.Context, c core.Caller, r core.PurgeRequest) (t
 		return total, err
 	}
 
+	if r.Ends != "" {
+		if err := limitEnds(partitions, r.Ends); err != nil {
+			return total, err
+		}
+	}
+
 	kind := call.Idempotent
 	if r.DryRun {
 		kind = call.Read
+		total.Ends = formatEnds(partitions)
 	}
 	var mu sync.Mutex
 	err = forEach(ctx, partitions, func(ctx context.Context, p *purgedPartition) error {
@@ -81,6 +90,34 @@ func (j *Jobs) Purge(ctx context.Context, c core.Caller, r core.PurgeRequest) (t
 		err = fmt.Errorf("%w: the purge stopped after at least %d jobs, and can be repeated: %v", topology.ErrOutcomeUnknown, total.Purged, err)
 	}
 	return total, err
+}
+
+// purgeEnds has the ends of the partitions of each topic. A topic that is created again has another id.
+type purgeEnds map[uuid.UUID][]topology.Offset
+
+func formatEnds(partitions []*purgedPartition) string {
+	ends := purgeEnds{}
+	for _, p := range partitions {
+		ends[p.topic.ID] = append(ends[p.topic.ID], *p.End)
+	}
+	text, _ := json.Marshal(ends) // ids and numbers always encode
+	return string(text)
+}
+
+// limitEnds lowers the ends to the result of formatEnds. A partition that this lacks is not purged.
+func limitEnds(partitions []*purgedPartition, text string) error {
+	var ends purgeEnds
+	if err := json.Unmarshal([]byte(text), &ends); err != nil {
+		return core.Invalid("ends: %v", err)
+	}
+	for _, p := range partitions {
+		var limit topology.Offset
+		if known := ends[p.topic.ID]; int(p.Partition) < len(known) {
+			limit = known[p.Partition]
+		}
+		*p.End = min(*p.End, limit)
+	}
+	return nil
 }
 
 func (j *Jobs) planPurge(ctx context.Context, r *core.PurgeRequest) (partitions []*purgedPartition, _ error) {

@@ -3,7 +3,6 @@ package access
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -95,12 +94,12 @@ func (w jobs) CancelJob(ctx context.Context, c core.Caller, queue string, id top
 	return job, err
 }
 
-func (w jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, delay time.Duration) (topology.Job, error) {
+func (w jobs) RetryJob(ctx context.Context, c core.Caller, queue string, id topology.JobID, o core.RetryOptions) (topology.Job, error) {
 	if err := w.g.authorizeConsume(c, queue, id.Topic); err != nil {
 		return topology.Job{}, err
 	}
-	job, err := w.next.RetryJob(ctx, c, queue, id, delay)
-	w.g.audit.changed(c, "retry-job", queue, map[string]any{"id": id.String(), "delay": delay.String()}, err)
+	job, err := w.next.RetryJob(ctx, c, queue, id, o)
+	w.g.audit.changed(c, "retry-job", queue, map[string]any{"id": id.String(), "delay": o.Delay.String()}, err)
 	return job, err
 }
 

@@ -184,6 +184,7 @@ func (s schedules) RunSchedule(ctx context.Context, c core.Caller, target core.S
 		if existing != nil && !s.g.Permits(c, core.OpWrite, core.ResourceTopic, existing.Topic) {
 			return s.deny(c, core.OpWrite, existing)
 		}
+		checked.SeenRun = target.SeenRun
 		jobID, err = s.next.RunSchedule(ctx, c, checked)
 		return err
 	})

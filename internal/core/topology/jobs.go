@@ -138,6 +138,8 @@ type Purge struct {
 	Purged    int64 `json:"purged"`    // canceled, or in a dry run to be canceled
 	Scheduled int64 `json:"scheduled"` // kept, because their delay has not ended
 	Running   int64 `json:"running"`   // kept, because a worker has them
+	// Ends says where the partitions ended at a dry run.
+	Ends string `json:"-"`
 }
 
 // Add adds the counts of o.

@@ -2,8 +2,8 @@ package console
 
 import (
 	"cmp"
-	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -26,34 +26,77 @@ func showUsers(r *request) (any, error) {
 	return searched(r, all, func(u core.UserInfo) []string { return []string{u.Name} }), nil
 }
 
+func findUser(r *request, name string) (core.UserInfo, error) {
+	all, err := r.Broker.SecurityAdmin.ListUsers(r.ctx, r.Caller)
+	i := slices.IndexFunc(all, func(u core.UserInfo) bool { return u.Name == name })
+	if i < 0 {
+		return core.UserInfo{}, cmp.Or(err, fmt.Errorf("user %.255q %w", name, topology.ErrNotFound))
+	}
+	return all[i], nil
+}
+
+// EditedUser returns the identity of the user whose password the page changes.
+func (r *request) EditedUser() time.Time {
+	u, _ := findUser(r, r.Get("edit")) // sending the form reports the error
+	return u.Updated
+}
+
+func deleteUser(r *request, name string) (string, error) {
+	u, err := findUser(r, name)
+	if err == nil {
+		err = r.confirm("Delete user", "The user "+name+" will be deleted with its tokens, ACLs and quota. This cannot be undone.", u.Updated)
+	}
+	if err == nil {
+		err = r.Broker.SecurityAdmin.DeleteUser(r.ctx, r.Caller, name)
+	}
+	return r.finishDeletion(err, "/ui/access/users", "User deleted.")
+}
+
 func changeUser(r *request) (string, error) {
-	accounts := r.Broker.SecurityAdmin
-	if name := r.Get("delete"); name != "" {
-		if err := r.confirm("Delete user", "The user "+name+" will be deleted with its tokens, ACLs and quota. This cannot be undone."); err != nil {
-			return "", err
-		}
-		return "/ui/access/users?done=deleted", accounts.DeleteUser(r.ctx, r.Caller, name)
-	}
-	// PutUser both creates and changes, but a typo must not reset a password or add an account.
-	all, err := accounts.ListUsers(r.ctx, r.Caller)
-	name, editing := cmp.Or(r.Get("edit"), r.Get("user")), r.Get("edit") != ""
-	switch exists := slices.ContainsFunc(all, func(u core.UserInfo) bool { return u.Name == name }); {
-	case err != nil:
+	if err := r.authorize(core.OpAlter, core.ResourceCluster, ""); err != nil {
 		return "", err
-	case exists && !editing:
-		return "", fmt.Errorf("%w: user %q already exists", topology.ErrConflict, name)
-	case !exists && editing:
-		return "", fmt.Errorf("user %.255q %w", name, topology.ErrNotFound)
 	}
+	if name := r.Get("delete"); name != "" {
+		return deleteUser(r, name)
+	}
+	name := cmp.Or(r.Get("edit"), r.typed("user"))
 	if password := r.in.PostForm.Get("password"); password != "" {
-		return "/ui/access/users?done=changed", accounts.PutUser(r.ctx, r.Caller, name, password)
+		return r.finish(putUser(r, name, password), "/ui/access/users", "Password saved.")
 	}
-	password := rand.Text()
-	if err := accounts.PutUser(r.ctx, r.Caller, name, password); err != nil {
+	if r.Caller.Principal == "User:"+name {
+		return "", core.Invalid("password: enter your own, because the change signs you out before a generated one is shown")
+	}
+	password := r.derive("password")[:26]
+	if err := putUser(r, name, password); err != nil {
 		return "", err
 	}
 	r.Secret = &secret{"The password of " + name, password, r.Caller.Principal}
-	return "", nil
+	return "/ui/access/users", nil
+}
+
+// putUser keeps creating and changing apart, so that a typo cannot reset a password or add an account.
+func putUser(r *request, name, password string) error {
+	u, err := findUser(r, name)
+	isNew := r.Get("edit") == ""
+	switch {
+	case isNew && errors.Is(err, topology.ErrNotFound):
+		err = nil
+	case isNew && err == nil:
+		err = fmt.Errorf("%w: user %q already exists", topology.ErrConflict, name)
+	case err == nil:
+		err = r.checkShown(u.Updated)
+	}
+	if err == nil {
+		return r.Broker.SecurityAdmin.PutUser(r.ctx, r.Caller, name, password)
+	}
+	// The recent change that causes the conflict may be this form's own.
+	if time.Since(u.Updated) < outcomeLifetime {
+		login := core.Credentials{User: name, Password: password, RemoteAddr: r.in.RemoteAddr}
+		if _, wrong := r.Guard.Authenticator.Authenticate(r.ctx, login); wrong == nil {
+			return nil
+		}
+	}
+	return err
 }
 
 type aclRow struct{ core.ACL }
@@ -103,20 +146,20 @@ func changeACLs(r *request) (string, error) {
 		if err := r.confirm("Remove ACL", effect); err != nil {
 			return "", err
 		}
-		return r.With("done", "deleted"), r.Broker.SecurityAdmin.RemoveACLs(r.ctx, r.Caller, []core.ACL{a})
+		return r.finishDeletion(r.Broker.SecurityAdmin.RemoveACLs(r.ctx, r.Caller, []core.ACL{a}), "", "ACL removed.")
 	}
 	effect, err := units.ParseEnum(r.Get("effect"), "allow", "deny")
 	if err != nil {
 		return "", core.Invalid("effect: %v", err)
 	}
 	a := core.ACL{
-		Principal: strings.TrimSpace(r.Get("principal")), Deny: effect == "deny", Operation: core.Operation(r.Get("operation")),
-		Resource: core.ResourceType(r.Get("resource")), Name: r.Get("name"), Host: strings.TrimSpace(r.Get("host")),
+		Principal: r.typed("principal"), Deny: effect == "deny", Operation: core.Operation(r.Get("operation")),
+		Resource: core.ResourceType(r.Get("resource")), Name: r.typed("name"), Host: r.typed("host"),
 	}
 	if a.Name != "*" {
 		a.Name, a.Prefix = strings.CutSuffix(a.Name, "*")
 	}
-	return r.With("done", "changed"), r.Broker.SecurityAdmin.AddACLs(r.ctx, r.Caller, []core.ACL{a})
+	return r.finish(r.Broker.SecurityAdmin.AddACLs(r.ctx, r.Caller, []core.ACL{a}), "", "ACL added.")
 }
 
 func showTokens(r *request) (any, error) {
@@ -136,21 +179,26 @@ func changeTokens(r *request) (string, error) {
 		if err := r.confirm("Revoke token", "Clients that use the token "+id+" will lose access."); err != nil {
 			return "", err
 		}
-		return r.With("done", "deleted"), r.Broker.SecurityAdmin.RevokeToken(r.ctx, r.Caller, id)
+		return r.finishDeletion(r.Broker.SecurityAdmin.RevokeToken(r.ctx, r.Caller, id), "", "Token revoked.")
 	}
-	var ttl time.Duration
-	if text := strings.TrimSpace(r.Get("ttl")); text != "" {
-		var err error
-		if ttl, err = units.ParseDuration(text); err != nil || ttl <= 0 {
-			return "", core.Invalid("lifetime %.40q: must be a positive duration, such as 12h or 30d", text)
-		}
+	ttl, err := units.ParseDuration(r.typed("ttl"))
+	if err != nil || ttl <= 0 {
+		return "", core.Invalid("lifetime %.40q: must be a positive duration, such as 12h or 30d", r.Get("ttl"))
 	}
-	user := strings.TrimPrefix(strings.TrimSpace(r.Get("user")), "User:")
-	_, value, err := r.Broker.SecurityAdmin.CreateToken(r.ctx, r.Caller, user, r.Get("description"), ttl)
-	if err == nil {
-		r.Secret = &secret{"The new token of " + user, value, r.Caller.Principal}
+	// The form determines the token, so a repetition finds it, or imports the same one.
+	random := r.derive("token")
+	id := strings.ToLower(random[:16])
+	token := core.TokenImport{User: strings.TrimPrefix(r.typed("user"), "User:"), Description: r.Get("description"), Expires: time.Now().Add(ttl)}
+	token.Secret = "skein_" + id + "_" + random[16:42]
+	all, err := r.Broker.SecurityAdmin.ListTokens(r.ctx, r.Caller)
+	if err == nil && !slices.ContainsFunc(all, func(t core.TokenInfo) bool { return t.ID == id }) {
+		_, err = r.Broker.SecurityAdmin.ImportToken(r.ctx, r.Caller, token)
 	}
-	return "", err
+	if err != nil {
+		return "", err
+	}
+	r.Secret = &secret{"The new token of " + token.User, token.Secret, r.Caller.Principal}
+	return "", nil
 }
 
 // quotaRow has the limits as the form takes them. An empty one is not set.
@@ -159,47 +207,88 @@ type quotaRow struct {
 	Inherit                                bool
 }
 
+func newQuotaRow(q core.Quota) quotaRow {
+	row := quotaRow{Principal: q.Principal, Inherit: q.Inherit}
+	if q.ProduceBytesPerSecond != 0 {
+		row.Produce = units.FormatSize(q.ProduceBytesPerSecond) + "/s"
+	}
+	if q.FetchBytesPerSecond != 0 {
+		row.Fetch = units.FormatSize(q.FetchBytesPerSecond) + "/s"
+	}
+	if q.Connections != 0 {
+		row.Connections = strconv.Itoa(q.Connections)
+	}
+	return row
+}
+
+// Unset says what a limit is that the quota does not set.
+func (q quotaRow) Unset() string {
+	if q.Inherit {
+		return "Default"
+	}
+	return "Unlimited"
+}
+
+func (q quotaRow) String() string {
+	unset := strings.ToLower(q.Unset())
+	return fmt.Sprintf("produce %s, fetch %s, connections %s", cmp.Or(q.Produce, unset), cmp.Or(q.Fetch, unset), cmp.Or(q.Connections, unset))
+}
+
 func showQuotas(r *request) (any, error) {
 	all, err := r.Broker.SecurityAdmin.ListQuotas(r.ctx, r.Caller)
 	if err != nil {
 		return nil, err
 	}
-	unlessZero := func(n int64, text string) string {
-		if n == 0 {
-			return ""
-		}
-		return text
-	}
-	rate := func(n int64) string { return unlessZero(n, units.FormatSize(n)) }
 	rows := make([]quotaRow, len(all))
 	for i, q := range all {
-		connections := unlessZero(int64(q.Connections), strconv.Itoa(q.Connections))
-		rows[i] = quotaRow{q.Principal, rate(q.ProduceBytesPerSecond), rate(q.FetchBytesPerSecond), connections, q.Inherit}
+		rows[i] = newQuotaRow(q)
 	}
 	return searched(r, rows, func(q quotaRow) []string { return []string{q.Principal} }), nil
 }
 
+// changeQuota asks before it replaces or deletes limits, which another user may have just set.
 func changeQuota(r *request) (string, error) {
-	if principal := r.Get("delete"); principal != "" {
-		if err := r.confirm("Delete quota", "The quota of "+principal+" will be deleted."); err != nil {
+	q := core.Quota{Principal: r.Get("delete")}
+	action, effect, notice := "Delete quota", "It will be deleted.", "Quota deleted."
+	if q.Principal == "" {
+		var err error
+		if q, err = readQuota(r); err != nil {
 			return "", err
 		}
-		return "/ui/access/quotas?done=deleted", r.Broker.SecurityAdmin.PutQuota(r.ctx, r.Caller, core.Quota{Principal: principal})
+		action, effect, notice = "Replace quota", fmt.Sprintf("It will be: %s.", newQuotaRow(q)), "Quota saved."
 	}
+	all, err := r.Broker.SecurityAdmin.ListQuotas(r.ctx, r.Caller)
+	if err != nil {
+		return "", err
+	}
+	for _, old := range all {
+		if old.Principal != q.Principal && old.Principal != "User:"+q.Principal {
+			continue
+		}
+		q.Principal = old.Principal
+		if q == old {
+			break
+		}
+		if err := r.confirm(action, fmt.Sprintf("The quota of %s is: %s.\n%s", old.Principal, newQuotaRow(old), effect), old); err != nil {
+			return "", err
+		}
+	}
+	return r.finish(r.Broker.SecurityAdmin.PutQuota(r.ctx, r.Caller, q), "/ui/access/quotas", notice)
+}
+
+func readQuota(r *request) (core.Quota, error) {
 	produce, badProduce := r.rate("produce")
 	fetch, badFetch := r.rate("fetch")
 	connections, badConnections := r.numberOr("connections", 0)
-	if err := cmp.Or(badProduce, badFetch, badConnections); err != nil {
-		return "", err
-	}
 	q := core.Quota{
-		Principal: strings.TrimSpace(r.Get("principal")), Inherit: r.Get("inherit") == "true",
+		Principal: r.typed("principal"), Inherit: r.Get("inherit") == "true",
 		ProduceBytesPerSecond: produce, FetchBytesPerSecond: fetch, Connections: int(connections),
 	}
-	if q.IsEmpty() {
-		return "", core.Invalid("quota: set at least one limit")
+	err := cmp.Or(badProduce, badFetch, badConnections)
+	if err == nil && q.IsEmpty() {
+		err = core.Invalid("quota: set at least one limit")
 	}
-	return "/ui/access/quotas?done=changed", r.Broker.SecurityAdmin.PutQuota(r.ctx, r.Caller, q)
+	return q, err
 }
 
 // rate parses bytes per second. Zero means unlimited.

@@ -29,7 +29,7 @@ func TestAccountsAreManaged(t *testing.T) {
 		t.Error("a rejected password is sent back")
 	}
 	admin.want("POST /ui/access/users?edit=bob password=x", 404, "not found")
-	admin.want("POST /ui/access/users?edit=ann_1 password=other", 200, "Saved")
+	admin.want("POST /ui/access/users?edit=ann_1 password=other", 200, "Password saved")
 	ann.want("GET /ui/topics", 200, "Password")
 
 	admin.want("POST /ui/access/tokens user=ann_1&ttl=soon", 400, "positive duration")
@@ -40,7 +40,7 @@ func TestAccountsAreManaged(t *testing.T) {
 	admin.want("POST /ui/access/acls principal=ann_1&effect=allow&operation=read&resource=topic&name=etl.*", 200, "every topic that starts with etl.")
 	ann.want("POST /ui/sign-in?next=/ui/topics token="+token, 200, "etl.in")
 	for _, change := range []string{
-		"users user=eve", "users delete=ann_1&confirmed=", "tokens user=eve", "quotas principal=ann_1&fetch=1MiB",
+		"users user=eve", "users delete=ann_1&confirmed=", "tokens user=eve&ttl=1h", "quotas principal=ann_1&fetch=1MiB",
 		"acls principal=ann_1&effect=allow&operation=all&resource=cluster",
 	} {
 		ann.want("POST /ui/access/"+change, 403, "User:ann_1 needs")
@@ -49,17 +49,15 @@ func TestAccountsAreManaged(t *testing.T) {
 	admin.want("POST /ui/access/quotas principal=ann_1", 400, "at least one limit")
 	admin.want("POST /ui/access/quotas principal=ann_1&produce=fast", 400, "produce rate")
 	admin.want("POST /ui/access/quotas principal=ann_1&produce=10MiB/s&connections=3", 200, "10MiB/s")
-	for _, list := range []string{"acls", "quotas", "tokens", "users"} {
+	for _, c := range [][2]string{{"acls", "ACL removed"}, {"quotas", "Quota deleted"}, {"tokens", "Token revoked"}, {"users", "User deleted"}} {
+		list, notice := c[0], c[1]
 		path := "/ui/access/" + list + "?q=ann_1"
 		entries, _ := admin.collect(path, `name="delete" value="(.*?)">`)
 		if len(entries) == 0 {
 			t.Fatalf("%s lists nothing", path)
 		}
 		for _, entry := range entries {
-			if strings.Contains(admin.want("POST "+path+"&done=deleted delete="+url.QueryEscape(entry), 200, `name="confirmed"`), "Deleted.") {
-				t.Error("a confirmation shows the notice of an earlier change")
-			}
-			admin.want("POST "+path+" confirmed=&delete="+url.QueryEscape(entry), 200, "Deleted")
+			admin.want("POST "+path+" confirmed=&delete="+url.QueryEscape(entry), 200, notice)
 		}
 		admin.want("GET "+path, 200, "No matching")
 	}

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"errors"
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -61,15 +62,25 @@ func skipRecord(r *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	action, done := "Skip record", "skipped"
-	effect := "It will not be delivered to the group again."
-	if skip.DeadLetter {
-		action, done = "Dead-letter record", "dead-lettered"
-		effect = "It becomes a dead letter, which you can redeliver later."
-	}
-	question := fmt.Sprintf("%s will continue after offset %d of %s / %d. %s", r.Group(), skip.Offset, skip.Topic, skip.Partition, effect)
-	if err := r.confirm(action, question); err != nil {
+	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, skip.Topic)
+	if err != nil {
 		return "", err
 	}
-	return link("/ui/group", "group", r.Group(), "done", done), r.Broker.Blocked.SkipRecord(r.ctx, r.Caller, r.Group(), skip)
+	action, effect := "Skip record", "It will not be delivered to the group again."
+	if skip.DeadLetter {
+		action, effect = "Dead-letter record", "It becomes a dead letter, which you can redeliver later."
+	}
+	question := fmt.Sprintf("%s will continue after offset %d of %s / %d. %s", r.Group(), skip.Offset, skip.Topic, skip.Partition, effect)
+	if err := r.confirm(action, question, t.ID); err != nil {
+		return "", err
+	}
+	err = r.Broker.Blocked.SkipRecord(r.ctx, r.Caller, r.Group(), skip)
+	if errors.Is(err, topology.ErrConflict) {
+		g, _ := describeGroup(r) // without it, the conflict stands
+		if g.HasPassed(&topology.BlockedRecord{Topic: skip.Topic, Partition: skip.Partition, Offset: skip.Offset, Records: 1}) {
+			err = nil
+		}
+	}
+	const notice = "The group has passed the record. Its member continues within seconds, or when its running call has ended."
+	return r.finish(err, link("/ui/group", "group", r.Group()), notice)
 }

@@ -28,11 +28,11 @@ func TestBlockedRecordIsShownToReadersAndSkipped(t *testing.T) {
 		v.want("GET /ui/group?group=billing", 200, text)
 	}
 	v.want(skip, 200, "will continue after offset 0")
-	v.want(skip+"&confirmed=", 200, "Record skipped")
+	v.want(skip+"&confirmed=", 200, "has passed the record")
 	if page := v.want("GET /ui/group?group=billing", 200, "restart the member"); strings.Contains(page, "/ui/group/skip") {
 		t.Error("a skipped record can be skipped again")
 	}
-	v.want(skip+"&confirmed=", 409, "already passed")
+	v.want(skip+"&confirmed=", 200, "has passed the record")
 	if got := b.Committed("billing", "orders", 0); got != 1 {
 		t.Errorf("the committed offset is %d, want 1", got)
 	}

@@ -20,6 +20,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/http"
 	"net/url"
 	"regexp"
 	"slices"
@@ -123,6 +124,20 @@ func (r *request) hasConfirmed(identity any) bool {
 
 // isConfirmed reports whether the form comes from any review.
 func (r *request) isConfirmed() bool { return r.in.PostForm.Has(confirmedField) }
+
+// findsDeleted reports whether err says that the object of a confirmed deletion is gone, as it is when
+// the form arrives again.
+func (r *request) findsDeleted(err error) bool {
+	return r.isConfirmed() && statusOf(err) == http.StatusNotFound
+}
+
+// finishDeletion is finish for a deletion, which succeeds if a repetition has overtaken it.
+func (r *request) finishDeletion(err error, next, notice string) (string, error) {
+	if r.findsDeleted(err) {
+		err = nil
+	}
+	return r.finish(err, next, notice)
+}
 
 // Carried returns the hidden fields of a review. Its URL has the others.
 func (r *request) Carried(question *confirmation) url.Values {

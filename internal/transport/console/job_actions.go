@@ -3,8 +3,10 @@ package console
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -23,7 +25,7 @@ type jobAction struct {
 // jobActions has two kinds of retry, so that "Run now" does not repeat a job that has finished meanwhile.
 var jobActions = map[string]jobAction{
 	"run": {
-		name: "Run now", effect: "This ends the wait of %s.", done: "Made %s due now.",
+		name: "Run now", effect: "This ends the wait of %s.", done: "The wait of %s has ended.",
 		accepts: func(s topology.QueueState) bool { return s == topology.StateWaiting },
 	},
 	"rerun": {
@@ -63,12 +65,12 @@ type jobChange struct {
 	r     *request
 	queue string
 
-	accepted []topology.JobID
-	running  int      // of accepted
+	// reviewed has the jobs that the action accepts, by id. A job that advances after the review is not
+	// retried, so a second request cannot run it twice.
+	reviewed map[string]core.JobProgress
 	skipped  []string // a sentence for each of the other jobs
 }
 
-// changeJobs reads the states of the jobs before it asks, and again before it acts.
 func changeJobs(r *request) (string, error) {
 	action, known := jobActions[r.Get("do")]
 	if !known {
@@ -81,75 +83,88 @@ func changeJobs(r *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	ctx, cancel := r.actionContext()
-	defer cancel()
-	c := &jobChange{jobAction: action, r: r, queue: r.Get("queue")}
-	if err := c.plan(ctx, ids); err != nil {
+	if err := findQueue(r); err != nil {
 		return "", err
 	}
-	switch {
-	case len(c.accepted) == 0:
-		r.report("Nothing was changed.")
-		r.warn(c.skipped...)
-		return "", nil
-	case !r.isConfirmed():
-		return "", c.ask()
+	ctx, cancel := r.actionContext()
+	defer cancel()
+	c := &jobChange{jobAction: action, r: r, queue: r.Queue.Name, reviewed: map[string]core.JobProgress{}}
+	if !r.hasConfirmed(r.Queue.ID) {
+		return "", c.plan(ctx, ids)
 	}
-	return "", c.apply(ctx)
+	if err := json.Unmarshal([]byte(r.Get("reviewed")), &c.reviewed); err != nil {
+		return "", core.Invalid("reviewed jobs: %v", err)
+	}
+	return "", c.apply(ctx, ids)
 }
 
+// plan returns a review, or reports that the action accepts none of the jobs.
 func (c *jobChange) plan(ctx context.Context, ids []topology.JobID) error {
+	var idle, running []string
 	for _, id := range ids {
 		job, err := findJob(ctx, c.r, c.queue, id)
 		switch {
-		case errors.Is(err, topology.ErrGone) || errors.Is(err, core.ErrUnknownJob):
+		case isMissingJob(err):
 			c.skip(id, err.Error())
 		case err != nil:
 			return fmt.Errorf("nothing was changed, because job %s could not be read: %w", id, err)
 		case !c.accepts(job.State):
-			c.skip(id, "its state is "+strings.ToLower(jobRow{QueueEntry: job.QueueEntry}.Status().Label))
+			c.skip(id, stateOf(&job))
+		case job.State.IsRunning():
+			running = append(running, job.ID)
+			c.reviewed[job.ID] = core.ProgressOf(&job.QueueEntry)
 		default:
-			c.accepted = append(c.accepted, id)
-			if job.State.IsRunning() {
-				c.running++
-			}
+			idle = append(idle, job.ID)
+			c.reviewed[job.ID] = core.ProgressOf(&job.QueueEntry)
 		}
 	}
-	return nil
+	if len(c.reviewed) == 0 {
+		c.r.report("Nothing was changed.")
+		c.r.warn(c.skipped...)
+		return nil
+	}
+	return c.ask(idle, running)
+}
+
+func isMissingJob(err error) bool {
+	return errors.Is(err, topology.ErrGone) || errors.Is(err, core.ErrUnknownJob)
+}
+
+func stateOf(job *topology.Job) string {
+	return "its state is " + strings.ToLower(jobRow{QueueEntry: job.QueueEntry}.Status().Label)
 }
 
 func (c *jobChange) skip(id topology.JobID, reason string) {
 	c.skipped = append(c.skipped, fmt.Sprintf("Job %s is left as it is: %s.", id, reason))
 }
 
-func (c *jobChange) ask() *confirmation {
-	c.r.Form.Del("selected") // a skipped job stays so, whatever its state becomes
-	for _, id := range c.accepted {
-		c.r.Form.Add("selected", id.String())
-	}
-	question := &confirmation{Action: c.name}
-	if c.cancels && len(c.accepted) == 1 {
+func (c *jobChange) ask(idle, running []string) error {
+	reviewed, _ := json.Marshal(c.reviewed) // numbers always encode
+	c.r.Form.Set("reviewed", string(reviewed))
+	c.r.Form["selected"] = slices.Sorted(maps.Keys(c.reviewed)) // a skipped job stays so, whatever its state becomes
+	question := &confirmation{Action: c.name, Identity: c.r.Queue.ID}
+	if c.cancels && len(c.reviewed) == 1 {
 		question.Action = "Cancel job"
 	}
 	var lines []string
-	idle := len(c.accepted) - c.running
-	if idle > 0 {
-		lines = append(lines, fmt.Sprintf(c.effect, countOf(idle, "job")))
+	if len(idle) > 0 {
+		lines = append(lines, fmt.Sprintf(c.effect, countOf(len(idle), "job")), strings.Join(idle, "\n"))
 	}
-	if c.running > 0 {
-		lines = append(lines, "A leased job is canceled only by force. Its worker loses the lease, but what it has done is not undone. "+mayContinue)
-		question.Option = &option{Name: "force", Label: "Force: cancel " + countOf(c.running, "leased job"), Required: idle == 0}
+	if len(running) > 0 {
+		const byForce = "A leased job is canceled only by force. Its worker loses the lease, but what it has done is not undone. "
+		lines = append(lines, byForce+mayContinue, strings.Join(running, "\n"))
+		question.Option = &option{Name: "force", Label: "Force: cancel " + countOf(len(running), "leased job"), Required: len(idle) == 0}
 	}
 	question.Effect = strings.Join(append(lines, c.skipped...), "\n\n")
-	return question
+	return c.r.review(question)
 }
 
 // apply tries every job, since each may have another leader, and reports what became of it.
-func (c *jobChange) apply(ctx context.Context) error {
+func (c *jobChange) apply(ctx context.Context, ids []topology.JobID) error {
 	var changed int
 	var failure, unknown error
 	var problems []string
-	for _, id := range c.accepted {
+	for _, id := range ids {
 		if ctx.Err() != nil {
 			problems = append(problems, fmt.Sprintf("Job %s was not tried, because the time was up.", id))
 			continue
@@ -158,9 +173,11 @@ func (c *jobChange) apply(ctx context.Context) error {
 		switch {
 		case err == nil && job.State == topology.StateReplaced:
 			problems = append(problems, fmt.Sprintf("Job %s will not run: a later job of its key has replaced it.", id))
-		case err == nil:
+		case errors.Is(err, core.ErrJobMovedOn) && job.State == topology.StateCanceled:
+			c.skip(id, stateOf(&job))
+		case err == nil || errors.Is(err, core.ErrJobMovedOn):
 			changed++
-		case errors.Is(err, core.ErrJobRunning) || errors.Is(err, core.ErrJobFinished):
+		case errors.Is(err, core.ErrJobRunning) || errors.Is(err, core.ErrJobFinished) || isMissingJob(err):
 			c.skip(id, strings.TrimPrefix(err.Error(), topology.ErrConflict.Error()+": "))
 		case call.Unknown(err):
 			unknown = fmt.Errorf("%w: check the state of these jobs before you repeat this", topology.ErrOutcomeUnknown)
@@ -173,7 +190,7 @@ func (c *jobChange) apply(ctx context.Context) error {
 	if changed > 0 {
 		c.r.report(c.done, countOf(changed, "job"))
 	}
-	if changed > 0 && c.running > 0 && c.r.in.PostForm.Has("force") {
+	if changed > 0 && c.r.in.PostForm.Has("force") {
 		c.r.warn(mayContinue)
 	}
 	c.r.warn(append(problems, c.skipped...)...)
@@ -185,5 +202,5 @@ func (c *jobChange) applyTo(ctx context.Context, id topology.JobID) (topology.Jo
 	if c.cancels {
 		return r.Broker.Jobs.CancelJob(ctx, r.Caller, c.queue, id, r.in.PostForm.Has("force"))
 	}
-	return r.Broker.Jobs.RetryJob(ctx, r.Caller, c.queue, id, 0)
+	return r.Broker.Jobs.RetryJob(ctx, r.Caller, c.queue, id, core.RetryOptions{Seen: new(c.reviewed[id.String()])})
 }

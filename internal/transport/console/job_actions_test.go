@@ -81,7 +81,7 @@ func (q scriptedQueue) check(t *testing.T, path, form string, status int, texts 
 
 func TestBulkActionsKeepTheirOutcomesApart(t *testing.T) {
 	q := scriptedQueue{cancelErrors: []error{nil, topology.ErrOutcomeUnknown, topology.ErrBusy, core.ErrJobRunning}}
-	const form = "do=cancel&confirmed=&selected=t:0:0&selected=t:0:1&selected=t:0:2&selected=t:0:3"
+	form := "do=cancel&reviewed={}&confirmed=" + digest(topology.Queue{}.ID) + "&selected=t:0:0&selected=t:0:1&selected=t:0:2&selected=t:0:3"
 	q.check(t, "/ui/queue/jobs", form, http.StatusGatewayTimeout,
 		"Canceled 1 job.", "t:0:1 may or may not have been changed", "t:0:2 was not changed", "t:0:3 is left as it is")
 	q.check(t, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusGatewayTimeout,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -22,6 +23,7 @@ type LatestSchemas interface {
 // produceView has the topic's latest schemas. One that is absent is nil.
 type produceView struct {
 	Key, Value *schema.Schema
+	TopicID    uuid.UUID
 	Warning    error
 }
 
@@ -29,7 +31,8 @@ type produceView struct {
 func (v produceView) HasProtobuf() bool { return v.Value != nil && v.Value.Format() == schema.Protobuf }
 
 func showProduce(r *request) (any, error) {
-	if _, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic")); err != nil {
+	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))
+	if err != nil {
 		return nil, err
 	}
 	if err := r.authorize(core.OpWrite, core.ResourceTopic, r.Get("topic")); err != nil {
@@ -37,7 +40,7 @@ func showProduce(r *request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, schemaWait)
 	defer cancel()
-	var v produceView
+	v := produceView{TopicID: t.ID}
 	latest := func(part string) *schema.Schema {
 		_, s, err := r.Schemas.Latest(ctx, r.Get("topic")+"-"+part)
 		if err != nil && !errors.Is(err, topology.ErrNotFound) {
@@ -70,13 +73,20 @@ func encode(r *request, part, message string, document []byte) ([]byte, error) {
 }
 
 func produce(r *request) (string, error) {
+	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))
+	if err != nil {
+		return "", err
+	}
+	if err := r.checkShown(t.ID); err != nil {
+		return "", err
+	}
 	rec, err := readRecord(r)
 	if err == nil && r.Get("keyAs") == "schema" && rec.Key != nil {
 		rec.Key, err = encode(r, "key", "", rec.Key)
 		rec.DropHeader(schema.KeyHeader) // it would override the id before the data
 	}
 	if err == nil && r.Get("as") == "schema" {
-		rec.Value, err = encode(r, "value", strings.TrimSpace(r.Get("message")), rec.Value)
+		rec.Value, err = encode(r, "value", r.typed("message"), rec.Value)
 		rec.DropHeader(schema.ValueHeader)
 	}
 	if err != nil {
@@ -87,7 +97,9 @@ func produce(r *request) (string, error) {
 			return "", core.Invalid("header %s: %w", h.Key, err)
 		}
 	}
-	req := &core.AppendRequest{Topic: r.Get("topic"), Records: core.Records{rec}, MustExist: true, SpreadKeyless: true, WantReceipts: true}
+	req := &core.AppendRequest{
+		Topic: t.Name, TopicID: t.ID, Records: core.Records{rec}, IdempotencyKey: r.idempotencyKey(), SpreadKeyless: true, WantReceipts: true,
+	}
 	if p, err := r.partition(); err != nil {
 		return "", err
 	} else if p != nil {
@@ -99,7 +111,7 @@ func produce(r *request) (string, error) {
 	}
 	defer res.Receipts.Release()
 	at := res.Receipts.At(0)
-	return recordURL(req.Topic, at.Partition, at.Offset) + "&done=produced", nil
+	return r.finish(nil, recordURL(t.Name, at.Partition, at.Offset), "Record produced.")
 }
 
 func readRecord(r *request) (recordbatch.Record, error) {

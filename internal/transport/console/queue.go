@@ -1,7 +1,6 @@
 package console
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 
@@ -95,55 +94,4 @@ func (v *queueView) addWorkersAndLetters(r *request) {
 // LacksWorkers reports whether jobs are due, and it is known that nobody asks for them.
 func (v *queueView) LacksWorkers() bool {
 	return v.Workers != nil && *v.Workers == 0 && v.Backlog > 0 && v.Settings.Push == ""
-}
-
-// changeQueue serves the buttons in the heading of a queue's pages.
-func changeQueue(r *request) (string, error) {
-	switch r.Get("do") {
-	case "pause":
-		return r.With("done", "paused"), patchQueue(r, `{"paused":true}`)
-	case "resume":
-		return r.With("done", "resumed"), patchQueue(r, `{"paused":false}`)
-	case "purge":
-		return "", purge(r)
-	}
-	return "", errUnknownButton
-}
-
-var errUnknownButton = core.Invalid("do: the form names no action of this page")
-
-func patchQueue(r *request, settings string) error {
-	_, _, err := r.Broker.Queues.ChangeQueue(r.ctx, r.Caller, core.QueueChange{Name: r.Get("queue"), Settings: []byte(settings)})
-	return err
-}
-
-func purge(r *request) error {
-	ctx, cancel := r.actionContext()
-	defer cancel()
-	req := core.PurgeRequest{Queue: r.Get("queue"), DryRun: !r.isConfirmed()}
-	if req.DryRun {
-		counts, err := r.Broker.Jobs.Purge(ctx, r.Caller, req)
-		if err != nil && ctx.Err() != nil {
-			return fmt.Errorf("%w: the backlog could not be counted in time, and nothing was changed; use broker queues purge", topology.ErrUnavailable)
-		}
-		return cmp.Or(err, askToPurge(r, counts))
-	}
-	req.Scheduled = r.in.PostForm.Has("scheduled")
-	counts, err := r.Broker.Jobs.Purge(ctx, r.Caller, req)
-	if err != nil {
-		return err // it has the count of a purge that stopped
-	}
-	r.report("Canceled %s. Kept %s waiting and %s leased.", countOf(counts.Purged, "job"), formatCount(counts.Scheduled), formatCount(counts.Running))
-	return nil
-}
-
-func askToPurge(r *request, counts topology.Purge) error {
-	question := &confirmation{Action: "Purge queue"}
-	question.Effect = fmt.Sprintf("This cancels %s of %s: those that are due or wait for a retry. It keeps %s waiting and %s leased.\n\n"+
-		"Jobs that become due before you confirm are canceled too. Other queues on the same topics keep theirs.",
-		countOf(counts.Purged, "job"), r.Get("queue"), formatCount(counts.Scheduled), formatCount(counts.Running))
-	if counts.Scheduled > 0 {
-		question.Option = &option{Name: "scheduled", Label: "Also cancel " + countOf(counts.Scheduled, "waiting job")}
-	}
-	return question
 }

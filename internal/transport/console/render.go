@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -134,7 +135,7 @@ func statusOf(err error) int {
 		return http.StatusNotFound
 	case is(topology.ErrInvalid, topology.ErrTooLarge):
 		return http.StatusBadRequest
-	case is(topology.ErrConflict):
+	case is(topology.ErrConflict, core.ErrKeyReused):
 		return http.StatusConflict
 	case is(topology.ErrBusy):
 		return http.StatusTooManyRequests

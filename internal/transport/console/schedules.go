@@ -1,6 +1,7 @@
 package console
 
 import (
+	"fmt"
 	"slices"
 	"time"
 
@@ -158,26 +159,52 @@ func showSchedules(r *request) (any, error) {
 	return v, nil
 }
 
+// Identity stands in for the id that a schedule lacks.
+func (s scheduleRow) Identity() any { return scheduleIdentity(&s.Schedule) }
+
+func scheduleIdentity(s *core.Schedule) any { return []any{s.ScheduleDefinition, s.Creator.Principal} }
+
 func changeSchedule(r *request) (string, error) {
+	const deleted = "Schedule deleted."
+	schedules := r.Broker.Schedules
 	target := core.ScheduleTarget{Name: r.Get("schedule")}
-	switch do := r.Get("do"); do {
-	case "pause", "resume":
-		_, err := r.Broker.Schedules.PauseSchedule(r.ctx, r.Caller, target, do == "pause")
-		return r.With("done", "schedule-"+do+"d"), err
+	s, err := schedules.DescribeSchedule(r.ctx, r.Caller, target.Name)
+	if r.Get("do") == "delete" && r.findsDeleted(err) {
+		return r.finish(nil, "", deleted)
+	}
+	if err != nil {
+		return "", err
+	}
+	identity := scheduleIdentity(&s.Schedule)
+	if err := r.checkShown(identity); err != nil {
+		return "", err
+	}
+	switch r.Get("do") {
+	case "pause":
+		_, err := schedules.PauseSchedule(r.ctx, r.Caller, target, true)
+		return r.finish(err, "", "Schedule paused.")
+	case "resume":
+		_, err := schedules.PauseSchedule(r.ctx, r.Caller, target, false)
+		return r.finish(err, "", "Schedule resumed. The runs of the pause are skipped.")
 	case "run":
-		err := r.confirm("Run now", "The schedule "+target.Name+" will write one job now, even if it is paused or its last job is unfinished.")
-		if err != nil {
-			return "", err
+		if !r.hasConfirmed(identity) {
+			r.Form.Set("seen", fmt.Sprint(s.Last.Tick))
+			effect := "The schedule " + s.Name + " will write one job to " + s.Topic + " now, even if it is paused or its last job is unfinished."
+			return "", r.review(&confirmation{Action: "Run now", Effect: effect, Identity: identity})
 		}
-		_, err = r.Broker.Schedules.RunSchedule(r.ctx, r.Caller, target)
-		return r.With("done", "schedule-run"), err
+		seen, err := r.number("seen", 64)
+		if err == nil {
+			target.SeenRun = &seen
+			_, err = schedules.RunSchedule(r.ctx, r.Caller, target)
+		}
+		return r.finish(err, "", "Run requested. Its job appears under Recent jobs.")
 	case "delete":
-		effect := "The schedule " + target.Name + " will write no further jobs. Those that it has written stay.\n\n" +
+		effect := "The schedule " + s.Name + " will write no further jobs. Those that it has written stay.\n\n" +
 			"An application that sets it at its start creates it again. A pause outlasts that."
-		if err := r.confirm("Delete schedule", effect); err != nil {
+		if err := r.confirm("Delete schedule", effect, identity); err != nil {
 			return "", err
 		}
-		return r.With("done", "deleted"), r.Broker.Schedules.DeleteSchedule(r.ctx, r.Caller, target)
+		return r.finishDeletion(schedules.DeleteSchedule(r.ctx, r.Caller, target), "", deleted)
 	}
 	return "", errUnknownButton
 }

@@ -67,6 +67,7 @@ func formatName(format any) string {
 // Registrar adds schemas to the built-in registry, and checks permissions itself.
 type Registrar interface {
 	Check(ctx context.Context, c core.Caller, v core.SchemaVersion, version int32) (reasons []string, _ error)
+	Lookup(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize, withDeleted bool) (core.SchemaVersion, error)
 	Register(ctx context.Context, c core.Caller, v core.SchemaVersion, normalize bool) (core.SchemaVersion, error)
 }
 
@@ -98,12 +99,16 @@ func registerSchema(r *request) (string, error) {
 	if r.Registrar == nil {
 		return "", nil // showNewSchema says why
 	}
-	v := core.SchemaVersion{Subject: r.Get("schema"), Schema: core.Schema{Type: r.Get("type"), Text: strings.ReplaceAll(r.Get("text"), "\r\n", "\n")}}
+	v := core.SchemaVersion{Subject: r.typed("schema"), Schema: core.Schema{Type: r.Get("type"), Text: strings.ReplaceAll(r.Get("text"), "\r\n", "\n")}}
 	if err := r.authorize(core.OpWrite, core.ResourceSubject, v.Subject); err != nil {
 		return "", err
 	}
 	if err := json.Unmarshal([]byte(cmp.Or(r.Get("references"), "[]")), &v.References); err != nil {
 		return "", core.Invalid("references: must be a JSON array of objects with name, subject and version")
+	}
+	if existing, err := r.Registrar.Lookup(r.ctx, r.Caller, v, false, false); err == nil && !r.isConfirmed() {
+		r.warn(fmt.Sprintf("Nothing was registered, because version %d already has this schema.", existing.Version))
+		return versionURL(existing), nil
 	}
 	reasons, err := r.Registrar.Check(r.ctx, r.Caller, v, 0)
 	if err != nil {
@@ -116,5 +121,9 @@ func registerSchema(r *request) (string, error) {
 		return "", err
 	}
 	v, err = r.Registrar.Register(r.ctx, r.Caller, v, false)
-	return link("/ui/schema", "schema", v.Subject, "version", v.Version, "done", "registered"), err
+	return r.finish(err, versionURL(v), fmt.Sprintf("The schema is registered as version %d.", v.Version))
+}
+
+func versionURL(v core.SchemaVersion) string {
+	return link("/ui/schema", "schema", v.Subject, "version", v.Version)
 }

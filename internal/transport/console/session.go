@@ -83,7 +83,7 @@ func signIn(r *request) (string, error) {
 	case cr.Token == "" && form.Get("user") == "":
 		return "", core.Invalid("sign-in: enter a user name and password, or a token")
 	case cr.Token == "":
-		cr.User, cr.Password = form.Get("user"), form.Get("password")
+		cr.User, cr.Password = r.typed("user"), form.Get("password")
 	}
 	secret, err := cr.Token, admit(r, cr)
 	if err == nil && secret == "" {

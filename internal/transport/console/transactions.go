@@ -41,15 +41,35 @@ func showTransactions(r *request) (any, error) {
 	return l, g.Wait()
 }
 
+// CanAbort reports whether to offer to abort the transaction of an id.
+func (r *request) CanAbort(id string) bool {
+	return r.permits(core.OpWrite, core.ResourceTransactionalID, id)
+}
+
 func abortTransaction(r *request) (string, error) {
+	const aborted = "Transaction aborted."
 	id := r.Get("id")
-	effect := "The transaction that " + id + " has open when you confirm will be aborted, and its producer fenced."
-	if err := r.confirm("Abort transaction", effect); err != nil {
+	if err := r.authorize(core.OpWrite, core.ResourceTransactionalID, id); err != nil {
 		return "", err
 	}
-	_, err := r.Broker.Transactions.Abort(r.ctx, r.Caller, id)
-	if errors.Is(err, core.ErrNoOpenTransaction) || errors.Is(err, core.ErrUnknownTransaction) {
-		err = fmt.Errorf("%w: %w", topology.ErrConflict, err)
+	t, err := r.Broker.Transactions.Describe(r.ctx, r.Caller, id)
+	if err == nil && t.State == core.TxnOngoing {
+		effect := fmt.Sprintf("The transaction that %s began at %s UTC will be aborted, and its producer fenced.", id, formatTime(t.Started.UnixMilli()))
+		if err := r.confirm("Abort transaction", effect, t.Started.UnixMilli()); err != nil {
+			return "", err
+		}
+		_, err = r.Broker.Transactions.Abort(r.ctx, r.Caller, id)
+		if !errors.Is(err, core.ErrNoOpenTransaction) {
+			return r.finish(err, "", aborted)
+		}
+		t, err = r.Broker.Transactions.Describe(r.ctx, r.Caller, id)
 	}
-	return r.With("done", "aborted"), err
+	if err != nil && !errors.Is(err, core.ErrUnknownTransaction) {
+		return "", err
+	}
+	isAborted := t.State == core.TxnPrepareAbort || t.State == core.TxnCompleteAbort
+	if isAborted && r.hasConfirmed([]any{t.Started.UnixMilli()}) {
+		return r.finish(nil, "", aborted)
+	}
+	return "", fmt.Errorf("%w: %w", topology.ErrConflict, core.ErrNoOpenTransaction)
 }

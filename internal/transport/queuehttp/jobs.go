@@ -51,7 +51,7 @@ func (a *API) retryJob(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	job, err := a.Jobs.RetryJob(r.Context(), httpd.CallerOf(r), r.PathValue("queue"), id, delay)
+	job, err := a.Jobs.RetryJob(r.Context(), httpd.CallerOf(r), r.PathValue("queue"), id, core.RetryOptions{Delay: delay})
 	return respondWithJob(w, job, err)
 }
 

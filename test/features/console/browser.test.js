@@ -332,6 +332,7 @@ test("manage users, ACLs, tokens and quotas", async () => {
   await page.selectOption("[name=resource]", "group");
   await submit("Add ACL", { principal: "shop", name: `${MARKUP}*` });
   await page.selectOption("[name=resource]", "cluster");
+  assert.equal(await page.inputValue("[name=operation]"), "", "a cluster cannot be read");
   await page.selectOption("[name=operation]", "describe");
   await submit("Add ACL", { principal: `Cert:${MARKUP}` });
   await see(`every group that starts with ${MARKUP}`);
@@ -345,6 +346,9 @@ test("manage users, ACLs, tokens and quotas", async () => {
   await submit("Create token", { user: "shop", description: MARKUP });
   const token = await page.innerText("#secret");
   assert.ok((await whoami(`Bearer ${token}`)).ok());
+  await page.reload();
+  assert.equal(await page.innerText("#secret"), token);
+  assert.ok(!page.url().includes(token));
   await inspect("tokens");
   await inRow(MARKUP, "Revoke");
   await submit("Revoke token");
@@ -354,6 +358,8 @@ test("manage users, ACLs, tokens and quotas", async () => {
   await submit("Save quota", { principal: `Cert:${MARKUP}`, produce: "10MiB" });
   await inRow(MARKUP, "Edit");
   await submit("Save quota", { connections: "5" });
+  await see("connections unlimited");
+  await submit("Replace quota");
   await inspect("quotas");
   assert.deepEqual((await (await api("GET", "/v1/quotas")).json()).quotas, [{ principal: `Cert:${MARKUP}`, produceBytesPerSecond: 10 << 20, connections: 5 }]);
 
@@ -365,6 +371,31 @@ test("manage users, ACLs, tokens and quotas", async () => {
   await inspect("links");
   await follow("Backups");
   await inspect("backups");
+});
+
+test("a form takes effect once, through a double click, Back and a reload", async () => {
+  await api("POST", "/v1/topics", { name: "once", partitions: 1 });
+  await page.goto("/ui/topic/produce?topic=once");
+  await page.fill("[name=value]", "one");
+  await page.getByRole("button", { name: "Produce record" }).dblclick({ delay: 30 });
+  await see("Record produced.");
+  await page.reload();
+  assert.equal(await page.locator("#outcome").count(), 0);
+  assert.equal((await (await api("GET", "/v1/topics/once")).json()).logs[0].end, 1);
+
+  await follow("Settings");
+  await submit("Review changes", { retentionMs: "3h" });
+  await submit("Go back");
+  assert.equal(await page.inputValue("[name=retentionMs]"), "3h");
+  await submit("Review changes");
+  await submit("Apply changes");
+  await page.goBack(); // to the review, which was the response to a POST
+  await page.getByRole("button", { name: "Review changes" }).waitFor();
+
+  await submit("Delete topic");
+  await page.keyboard.press("Enter"); // on Go back
+  await page.waitForURL("**/ui/topic/settings?topic=once*");
+  await api("DELETE", "/v1/topics/once");
 });
 
 test("a read-only user can change nothing", async () => {
@@ -499,7 +530,7 @@ test("run and cancel jobs", async () => {
   await see("ends the wait of 3 jobs");
   assert.deepEqual(await statesOf(1), ["waiting"]);
   await submit("Run now");
-  await see("Made 3 jobs due now.");
+  await see("The wait of 3 jobs has ended.");
   await inspect("jobs-run");
   assert.deepEqual(await statesOf(1, 2, 3), ["ready", "ready", "ready"]);
 
@@ -576,7 +607,7 @@ test("pause, limit and purge a queue", async () => {
   await see("This cancels 8 jobs");
   await inspect("confirm-purge");
   await submit("Purge queue");
-  await see("Canceled 8 jobs. Kept 1 waiting and 0 leased.");
+  await see("Backlog purged. Kept 1 waiting and 0 leased.");
   await api("POST", `${QUEUE_API}/jobs/${ids[10]}/retry`);
   await page.reload(); // must not send the form again
   assert.deepEqual(await statesOf(10, 11, 13), ["ready", "canceled", "waiting"]);

@@ -1,6 +1,7 @@
 // Forms, the theme switch and keyboard shortcuts. The server renders and escapes all content.
 "use strict";
 
+const DOUBLE_CLICK_MS = 500;
 const root = document.documentElement;
 
 function toggleTheme() {
@@ -16,7 +17,9 @@ function applyMode() {
   for (const label of document.querySelectorAll("[data-for]")) {
     const unused = !label.getAttribute("data-for")?.split(" ").includes(mode.value);
     label.toggleAttribute("hidden", unused);
-    label.querySelector("input, textarea")?.toggleAttribute("disabled", unused);
+    (label.querySelector("input, textarea") ?? label).toggleAttribute("disabled", unused);
+    // Falling back to another option could grant what nobody chose.
+    if (unused && label.matches("option:checked")) Object.assign(label.closest("select") ?? {}, { value: "" });
   }
 }
 
@@ -45,6 +48,19 @@ function selectPage({ target }) {
   }
 }
 
+let submittedAt = -Infinity;
+
+/**
+ * Drops the second click of a double click. The broker would apply it once too, but the browser would
+ * abandon the first response.
+ * @param {SubmitEvent} event
+ */
+function submitOnce(event) {
+  if (event.timeStamp - submittedAt < DOUBLE_CLICK_MS) event.preventDefault();
+  else submittedAt = event.timeStamp;
+}
+
+document.addEventListener("submit", submitOnce);
 document.addEventListener("change", selectPage);
 document.addEventListener("toggle", highlightOpenRecords, true);
 document.addEventListener("change", applyMode);
