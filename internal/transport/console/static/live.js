@@ -26,13 +26,18 @@ function patch(node, fresh) {
  * @param {AbortSignal[]} signals
  */
 async function load(url, id, ...signals) {
-  const response = await fetch(url, { signal: AbortSignal.any([AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...signals]) });
+  const response = await fetch(url, { signal: AbortSignal.any([AbortSignal.timeout(REQUEST_TIMEOUT_MS), ...signals]) }).catch(() => {
+    throw new Error("The broker does not respond.");
+  });
   if (response.redirected) location.reload(); // the session has ended
   const page = new DOMParser().parseFromString(await response.text(), "text/html");
   const element = page.getElementById(id);
   if (!element) throw new Error(page.getElementById("error")?.textContent ?? `status ${response.status}`);
   return element;
 }
+
+/** @param {unknown} error */
+const messageOf = (error) => (error instanceof Error ? error.message : error);
 
 /**
  * Updates an element from a loaded page, if both pages have it.
@@ -51,6 +56,9 @@ function patchFrom(page, id) {
 async function refresh(live) {
   const fresh = await load(live.dataset.next ?? location.href, "live");
   if (!live.dataset.next) {
+    const headingOf = (/** @type {Document} */ page) => page.getElementById("heading")?.textContent;
+    if (headingOf(document) !== headingOf(fresh.ownerDocument)) document.getElementById("outcome")?.remove(); // it is out of date
+    patchFrom(fresh.ownerDocument, "heading");
     patch(live, fresh);
     return;
   }
@@ -73,7 +81,7 @@ async function keepLive(warning) {
       await refresh(live);
       warning.hidden = true;
     } catch (error) {
-      warning.textContent = `This page is out of date and keeps retrying. ${error}`;
+      warning.textContent = `This page is out of date and keeps retrying. ${messageOf(error)}`;
       warning.hidden = false;
     }
     elapsed = performance.now() - started;
@@ -101,7 +109,7 @@ async function runSearch(warning) {
     document.getElementById("progress")?.removeAttribute("data-step");
     document.getElementById("stop")?.remove();
     document.querySelector("#progress strong")?.replaceChildren("Search stopped.");
-    warning.textContent = `The search failed. ${error}`;
+    warning.textContent = `The search failed. ${messageOf(error)}`;
     warning.hidden = stop.signal.aborted;
   }
 }
