@@ -2516,7 +2516,8 @@ paths:
       description: |
         A group's seek to a past time is a replay, and drops nothing. A partition that is behind that time stays
         where it is, which adds `requested` and a warning. To skip its unread records, seek to `latest` first, or seek
-        it to the `requested` offset. Any other seek also discards the pending retries of its partitions.
+        it to the `requested` offset. Any other seek also discards the pending retries of its partitions. Every seek
+        keeps the requested redeliveries that have not failed yet, unless it repeats their records.
 
         A group without offsets on the topic must seek all partitions, and starts at the target. A target outside the
         log is clamped, which adds `requested` and a warning. If a partition has no leader for produce-timeout, the
@@ -2641,6 +2642,162 @@ paths:
           description: The record is no longer stored, or an open transaction holds it back.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/groups/{group}/dead-letters:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/DeadLetterLetter"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    get:
+      operationId: listGroupDeadLetters
+      tags: [groups]
+      summary: List a group's open dead letters, with their payloads.
+      description: |
+        Works as for a queue, and also takes the name of one. Needs `read` on the dead-letter topic.
+
+        Letters outlive their group. An unknown group gets 404 with `Skein-Reason: unknown-group` only if that topic does
+        not exist either.
+      parameters:
+        - $ref: "#/components/parameters/DeadLetterClosed"
+        - { name: limit, in: query, description: Maximum number of letters., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
+        - { name: raw, in: query, description: "Return values as text or base64, never as embedded JSON.", schema: { type: boolean } }
+      responses:
+        "200":
+          description: A page, which may be empty although it has `next`.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterList" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/groups/{group}/dead-letters/errors:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/DeadLetterLetter"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    get:
+      operationId: countGroupDeadLetters
+      tags: [groups]
+      summary: Count a group's open dead letters by error.
+      description: Needs `read` on the dead-letter topic.
+      parameters:
+        - $ref: "#/components/parameters/DeadLetterClosed"
+        - { name: byLocation, in: query, description: Divide each error group by location., schema: { type: boolean } }
+      responses:
+        "200":
+          description: The counts. With `next`, add those of the following responses.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterCounts" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
+  /v1/groups/{group}/dead-letters/retry:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/DeadLetterLetter"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    post:
+      operationId: retryGroupDeadLetters
+      tags: [groups]
+      summary: Redeliver the records of a group's dead letters, and close the letters.
+      description: |
+        Selection and cursors work as for a queue. Of concurrent requests, only one redelivers a letter. A dry run does not
+        check that the records still exist. If a record is gone, `produce` appends the letter's copy to the record's topic,
+        where every group and queue receives it.
+
+        Given the name of a queue, this works like the queue's own route. But a letter that `letter` names runs again even
+        if it is unverified or its job has finished, and is copied only with `produce`.
+
+        Needs `read` and `write` on the dead-letter topic. A letter is skipped as `forbidden` without `read` on its record's
+        topic. A copy also needs `write` there.
+      parameters:
+        - { name: all, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: produce, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: onlyThisQueue, in: query, description: As in the body., schema: { type: boolean } }
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/DeadLetterRetry" } }
+      responses:
+        "200":
+          description: What this request did, or would do.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterResult" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
+        "413": { $ref: "#/components/responses/TooLarge" }
+        "415": { $ref: "#/components/responses/UnsupportedEncoding" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "429": { $ref: "#/components/responses/Busy" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+        "504": { $ref: "#/components/responses/Unknown" }
+        "507": { $ref: "#/components/responses/DiskFull" }
+
+  /v1/groups/{group}/dead-letters/discard:
+    parameters:
+      - $ref: "#/components/parameters/Group"
+      - $ref: "#/components/parameters/DeadLetterLetter"
+      - $ref: "#/components/parameters/DeadLetterID"
+      - $ref: "#/components/parameters/DeadLetterError"
+      - $ref: "#/components/parameters/FailureLocation"
+      - $ref: "#/components/parameters/DeadLetterAfter"
+      - $ref: "#/components/parameters/DeadLetterTopic"
+    post:
+      operationId: discardGroupDeadLetters
+      tags: [groups]
+      summary: Close a group's dead letters without redelivering their records.
+      description: Works as for a queue. Needs `read` and `write` on the dead-letter topic.
+      parameters:
+        - { name: all, in: query, description: As in the body., schema: { type: boolean } }
+        - { name: dryRun, in: query, description: As in the body., schema: { type: boolean } }
+      requestBody:
+        required: false
+        content:
+          application/json: { schema: { $ref: "#/components/schemas/DeadLetterDiscard" } }
+      responses:
+        "200":
+          description: What this request did, or would do.
+          content:
+            application/json: { schema: { $ref: "#/components/schemas/DeadLetterResult" } }
+        "400": { $ref: "#/components/responses/BadRequest" }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "404": { $ref: "#/components/responses/NotFound" }
+        "409": { $ref: "#/components/responses/QueueConflict" }
         "413": { $ref: "#/components/responses/TooLarge" }
         "415": { $ref: "#/components/responses/UnsupportedEncoding" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -4604,6 +4761,18 @@ components:
       in: query
       description: Select the letters of these jobs, up to 1,000. An id without an open letter matches nothing.
       schema: { type: array, items: { type: string } }
+    DeadLetterLetter:
+      name: letter
+      in: query
+      description: Select these letters, up to 1,000, each as `PARTITION:OFFSET` in the dead-letter topic.
+      schema: { type: array, items: { type: string } }
+    DeadLetterClosed:
+      name: closed
+      in: query
+      description: >-
+        Include the retried and discarded letters. If `after` is the cursor of an action, include only those that were
+        closed since it began.
+      schema: { type: boolean }
     DeadLetterError:
       name: error
       in: query
@@ -6193,7 +6362,7 @@ components:
       properties:
         records: { type: array, items: { $ref: "#/components/schemas/QueueEntry" } }
     DeadLetter:
-      description: A job that its queue gave up on. The fields from `topic` to `text` are those of the job's record.
+      description: A job that its queue or group gave up on. The fields from `topic` to `text` are those of the job's record.
       type: object
       required: [id, error, errorGroup, diedAt, deliveries, verified, letter, topic, partition, offset, timestamp, key, headers, value]
       properties:
@@ -6202,7 +6371,8 @@ components:
         errorGroup: { type: string, description: "The error without its traceback, and with `*` for ids and numbers." }
         diedAt: { type: string, format: date-time }
         deliveries: { type: integer, minimum: 0 }
-        verified: { type: boolean, description: A broker wrote the letter. One that a client or a link wrote is never retried. }
+        verified: { type: boolean, description: A broker wrote the letter. A queue's routes retry none that a client or a link wrote. }
+        closed: { type: string, enum: [retried, discarded], description: Absent for an open letter. }
         letter: { $ref: "#/components/schemas/DeadLetterLocation" }
         topic: { type: string }
         partition: { type: integer, minimum: 0 }
@@ -6235,7 +6405,9 @@ components:
       required: [deadLetterTopic, total, errors]
       properties:
         deadLetterTopic: { type: string, description: Empty if the queue drops its dead jobs. }
-        total: { type: integer, format: int64 }
+        total: { type: integer, format: int64, description: The open letters. }
+        retried: { type: integer, format: int64, description: "With `closed`, the letters that were retried. Absent if 0." }
+        discarded: { type: integer, format: int64, description: "With `closed`, the letters that were discarded. Absent if 0." }
         errors:
           description: The 1,000 largest groups, in descending order. If there are more, their counts are lower bounds.
           type: array
@@ -6254,6 +6426,7 @@ components:
       type: object
       properties:
         ids: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: Job ids. }
+        letters: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: "Only for a group: as `letter` in the query." }
         error: { type: string, description: "An error group, or any error in it." }
         location: { type: string, description: As in the query. }
         all: { type: boolean, description: Select every open letter. Excludes any other selection. }
@@ -6270,6 +6443,7 @@ components:
       type: object
       properties:
         ids: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: Job ids. }
+        letters: { type: array, minItems: 1, maxItems: 1000, items: { type: string }, description: "Only for a group: as `letter` in the query." }
         error: { type: string, description: "An error group, or any error in it." }
         location: { type: string, description: As in the query. }
         all: { type: boolean, description: Select every open letter. Excludes any other selection. }
@@ -6302,9 +6476,20 @@ components:
                   `gone`: the job's record was deleted, and `produce` would copy it. `no-copy`: likewise, but the letter has no
                   copy or the topic does not accept it. `unsubscribed`: the queue no longer reads the topic. `unverified`: no
                   broker wrote the letter. `maybe-stale`: the queue has `ordering: latest`, and cannot tell whether the key has a
-                  later job, because the record was deleted or partitions were added.
+                  later job, because the record was deleted or partitions were added. `forbidden`: the caller may not read the
+                  record's topic.
                 type: string
-                enum: [gone, no-copy, unsubscribed, unverified, maybe-stale]
+                enum: [gone, no-copy, unsubscribed, unverified, maybe-stale, forbidden]
+        closedLetters:
+          description: Only for a group, the letters that were not skipped. Absent if there are none.
+          type: array
+          items:
+            type: object
+            required: [id, letter, outcome]
+            properties:
+              id: { type: string }
+              letter: { $ref: "#/components/schemas/DeadLetterLocation" }
+              outcome: { type: string, enum: [retried, produced, finished, discarded] }
         start: { type: string, description: "In the first response of a dry run. As `after`, it limits the action to the letters that existed then." }
         next: { type: string, description: "If present, the action is incomplete. Send it as `after`." }
       additionalProperties: false

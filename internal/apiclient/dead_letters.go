@@ -2,6 +2,7 @@ package apiclient
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -12,7 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// DeadLetter is an open dead letter of a queue. Record is that of its job.
+// DeadLetter is a dead letter of a queue or a group. Record is that of its job.
 type DeadLetter struct {
 	ID         string              `json:"id"`
 	Error      string              `json:"error"`
@@ -21,6 +22,7 @@ type DeadLetter struct {
 	DiedAt     time.Time           `json:"diedAt"`
 	Deliveries int                 `json:"deliveries"`
 	Verified   bool                `json:"verified"`
+	Closed     core.LetterOutcome  `json:"closed,omitempty"`
 	Letter     core.LetterLocation `json:"letter"`
 	Topic      string              `json:"topic"`
 	Partition  int                 `json:"partition"`
@@ -35,6 +37,13 @@ type DeadLetterPage struct {
 	Next    string       `json:"next,omitempty"`
 }
 
+func lettersPath(q core.DeadLetterQuery) string {
+	if q.IsGroup {
+		return groupPath(q.Queue) + "/dead-letters"
+	}
+	return QueuePath(q.Queue) + "/dead-letters"
+}
+
 func letterOptions(q core.DeadLetterQuery) url.Values {
 	options := url.Values{}
 	for name, value := range map[string]string{"deadLetterTopic": q.Topic, "error": q.Error, "location": q.Location, "after": q.After} {
@@ -45,24 +54,78 @@ func letterOptions(q core.DeadLetterQuery) url.Values {
 	if q.ByLocation {
 		options.Set("byLocation", "true")
 	}
+	if q.WithClosed {
+		options.Set("closed", "true")
+	}
+	for _, at := range q.Letters {
+		options.Add("letter", at.String())
+	}
 	for _, id := range q.IDs {
 		options.Add("id", id.String())
 	}
 	return options
 }
 
-// DeadLetters returns a page of up to limit open letters.
+// idsPerRequest keeps the URL of a list short.
+const idsPerRequest = 100
+
+// DeadLetters returns up to limit letters, or all if it is 0, in as many requests as that takes. Next is
+// set if there may be more.
 func (c *Client) DeadLetters(ctx context.Context, q core.DeadLetterQuery, limit int) (DeadLetterPage, error) {
-	options := letterOptions(q)
-	options.Set("limit", strconv.Itoa(limit))
-	return get[DeadLetterPage](ctx, c, QueuePath(q.Queue)+"/dead-letters?"+options.Encode())
+	list := DeadLetterPage{Letters: []DeadLetter{}}
+	ids := q.IDs
+	for {
+		q.IDs = ids[:min(len(ids), idsPerRequest)]
+		size := core.MaxDeadLetterPage
+		if limit > 0 {
+			size = min(size, limit-len(list.Letters))
+		}
+		options := letterOptions(q)
+		options.Set("limit", strconv.Itoa(size))
+		page, err := get[DeadLetterPage](ctx, c, lettersPath(q)+"?"+options.Encode())
+		if err != nil {
+			return list, err
+		}
+		list.Topic = page.Topic
+		list.Letters = append(list.Letters, page.Letters...)
+		list.Next = page.Next
+		q.After = page.Next
+		if q.After == "" {
+			ids = ids[len(q.IDs):]
+		}
+		isComplete := q.After == "" && len(ids) == 0
+		isFull := limit > 0 && len(list.Letters) >= limit
+		if isComplete || isFull {
+			return list, nil
+		}
+	}
+}
+
+// RereadLetter replaces the key and the value of l with those in its topic. A list cannot decode them, and
+// omits large ones.
+func (c *Client) RereadLetter(ctx context.Context, topic string, l *DeadLetter, decode bool) error {
+	offset := int64(l.Letter.Offset)
+	page, err := c.Records(ctx, RecordsRequest{
+		Topic: topic, Partition: int(l.Letter.Partition), From: &offset, MaxRecords: 1, Wait: time.Second, Decode: decode,
+	})
+	if err != nil {
+		return err
+	}
+	if len(page.Records) == 0 || page.Records[0].Offset != offset {
+		return fmt.Errorf("dead letter %s cannot be read now; try again", l.Letter)
+	}
+	stored := page.Records[0]
+	l.Key = stored.Key
+	l.Value = stored.Value
+	l.Text = stored.Text
+	return nil
 }
 
 // CountDeadLetters counts all selected letters by error group, in as many requests as that takes.
 func (c *Client) CountDeadLetters(ctx context.Context, q core.DeadLetterQuery) (core.DeadLetterCounts, error) {
 	sum := core.DeadLetterCounts{Errors: []core.ErrorGroup{}}
 	for {
-		part, err := get[core.DeadLetterCounts](ctx, c, QueuePath(q.Queue)+"/dead-letters/errors?"+letterOptions(q).Encode())
+		part, err := get[core.DeadLetterCounts](ctx, c, lettersPath(q)+"/errors?"+letterOptions(q).Encode())
 		if err != nil {
 			return sum, err
 		}
@@ -124,9 +187,9 @@ func (c *Client) resolveSome(ctx context.Context, a core.DeadLetterAction) (resu
 			options.Set(name, "true")
 		}
 	}
-	path := QueuePath(a.Queue) + "/dead-letters/retry"
+	path := lettersPath(a.DeadLetterQuery) + "/retry"
 	if a.Discard {
-		path = QueuePath(a.Queue) + "/dead-letters/discard"
+		path = lettersPath(a.DeadLetterQuery) + "/discard"
 	}
 	header := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
 	_, err := c.do(ctx, request{method: http.MethodPost, path: path, header: header, body: []byte(options.Encode()), out: &result})

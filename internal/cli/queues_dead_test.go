@@ -66,27 +66,45 @@ func TestQueuesDead(t *testing.T) {
 	wantRun(t, b, 0, "have been redelivered or discarded", "groups dlq q")
 }
 
-func TestGroupsDLQRetriesAQueueInTheBrokerIfItCan(t *testing.T) {
+func TestGroupsDLQRetriesAQueue(t *testing.T) {
 	t.Parallel()
-	for _, isDenied := range []bool{false, true} {
-		b := startBroker(t)
-		deadJobs(t, b, "first", "second")
-		if isDenied {
-			b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
-				isBulk := strings.Contains(r.URL.Path, "/dead-letters")
-				if isBulk {
-					nodetest.Reject(w, http.StatusForbidden, "denied")
-				}
-				return isBulk
-			})
-		}
-		wantRun(t, b, 0, "second job-1", "groups dlq q --values")
-		wantRun(t, b, 0, "jobs/0@1 sent back", "groups dlq q --redeliver --all")
-		oneByOne := slices.ContainsFunc(b.Requests(), func(r string) bool { return strings.Contains(r, "/redeliver") })
-		if oneByOne != isDenied {
-			t.Errorf("denied: %v; requests: %q", isDenied, b.Requests())
-		}
-		wantRun(t, b, 0, "no open dead letters", "queues dead list q --broker", b.Broker.URL)
-		wantRun(t, b, 0, `"backlog": 2`, "queues describe q --json")
+	b := startBroker(t)
+	deadJobs(t, b, "first", "second")
+	wantRun(t, b, 0, "second job-1", "groups dlq q --values")
+	wantRun(t, b, 0, "jobs/0@1 sent back", "groups dlq q --redeliver --all")
+	wantRun(t, b, 0, "no open dead letters", "queues dead list q")
+	wantRun(t, b, 0, `"backlog": 2`, "queues describe q --json")
+	readsTopic := func(request string) bool { return strings.Contains(request, "dlq.q") }
+	if slices.ContainsFunc(b.Requests(), readsTopic) {
+		t.Errorf("the commands used the dead-letter topic themselves: %q", b.Requests())
 	}
+}
+
+func TestGroupsDLQDiscards(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	addDeadLetter(b, "deleted", "orders", 0, 7, "", "one")
+	addDeadLetter(b, "deleted", "orders", 0, 8, "", "two")
+	wantRun(t, b, 1, "discards 2 dead letters of group deleted", "groups dlq deleted --discard --all")
+	wantRun(t, b, 1, "nothing was changed", "groups dlq deleted --discard --yes --offset 0:0 --offset 0:9")
+	wantRun(t, b, 0, "0:0 orders/0@7 discarded", "groups dlq deleted --discard --yes --offset 0:0")
+	wantRun(t, b, 0, "0:0 orders/0@7 was discarded", "groups dlq deleted --redeliver --offset 0:0")
+	wantRun(t, b, 0, `"sentBack": true, "discarded": true }, { "partition": 0, "offset": 1`, "groups dlq deleted --json")
+	wantRun(t, b, 1, "0:1 orders/0@8 gone", "groups dlq deleted --redeliver --all")
+	wantRun(t, b, 2, "--produce requires --redeliver", "groups dlq deleted --discard --all --produce")
+}
+
+// A broker of an older release does not have the route.
+func TestGroupsDLQClaimsNoAbsence(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	r := run(t, b, "", "groups", "dlq", "typo")
+	if r.code != 0 || strings.Contains(r.err, "no dead letters") {
+		t.Errorf("for an unknown group: %+v", r)
+	}
+	b.Inject(func(w http.ResponseWriter, _ *http.Request) bool {
+		nodetest.Reject(w, http.StatusNotFound, "no such path")
+		return true
+	})
+	wantRun(t, b, 1, "no such path", "groups dlq typo --json")
 }

@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -16,12 +15,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const (
-	// idsPerRequest keeps the URL of a list short.
-	idsPerRequest = 100
-	// cellRunes is the width of an error or a value in a table.
-	cellRunes = 60
-)
+// cellRunes is the width of an error or a value in a table.
+const cellRunes = 60
 
 func (a commands) deadCommand() *cobra.Command {
 	return command.Group("dead", "List, retry and discard dead letters",
@@ -75,34 +70,6 @@ func noLetters(q core.DeadLetterQuery, topic string) string {
 	return fmt.Sprintf("queue %s has no open dead letters in topic %s", q.Queue, topic)
 }
 
-// listLetters returns up to limit letters, or all if it is 0. Next is set if there may be more.
-func listLetters(ctx context.Context, client *apiclient.Client, q core.DeadLetterQuery, limit int) (apiclient.DeadLetterPage, error) {
-	list := apiclient.DeadLetterPage{Letters: []apiclient.DeadLetter{}}
-	ids := q.IDs
-	for {
-		q.IDs = ids[:min(len(ids), idsPerRequest)]
-		size := core.MaxDeadLetterPage
-		if limit > 0 {
-			size = min(size, limit-len(list.Letters))
-		}
-		page, err := client.DeadLetters(ctx, q, size)
-		if err != nil {
-			return list, explain(err, q.Queue)
-		}
-		list.Topic = page.Topic
-		list.Letters = append(list.Letters, page.Letters...)
-		list.Next = page.Next
-		if q.After = page.Next; q.After == "" {
-			ids = ids[len(q.IDs):]
-		}
-		isComplete := q.After == "" && len(ids) == 0
-		isFull := limit > 0 && len(list.Letters) >= limit
-		if isComplete || isFull {
-			return list, nil
-		}
-	}
-}
-
 func (a commands) deadListCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "list QUEUE [ID...]", Aliases: []string{"ls"}, Short: "List dead letters with their errors and values",
@@ -127,12 +94,15 @@ prints them in full, with keys and headers.`,
 		if len(q.IDs) > 0 {
 			*limit = 0
 		}
-		list, err := listLetters(ctx, client, q, *limit)
-		if err == nil && *decode {
-			err = decodeLetters(ctx, client, list)
-		}
+		list, err := client.DeadLetters(ctx, q, *limit)
 		if err != nil {
-			return err
+			return explain(err, q.Queue)
+		}
+		for i := 0; *decode && i < len(list.Letters); i++ {
+			err := client.RereadLetter(ctx, list.Topic, &list.Letters[i], true)
+			if err != nil {
+				return command.Explain(err, "topic "+list.Topic)
+			}
 		}
 		if list.Next != "" {
 			defer a.Notef("There may be more letters. List them all with --num 0, or count them with 'broker queues dead errors %s'.", q.Queue)
@@ -154,26 +124,6 @@ prints them in full, with keys and headers.`,
 		return t.Write(a.Out)
 	})
 	return c
-}
-
-// decodeLetters reads each letter again from its topic, because the route that lists them cannot decode.
-func decodeLetters(ctx context.Context, client *apiclient.Client, list apiclient.DeadLetterPage) error {
-	for i := range list.Letters {
-		l := &list.Letters[i]
-		offset := int64(l.Letter.Offset)
-		page, err := client.Records(ctx, apiclient.RecordsRequest{
-			Topic: list.Topic, Partition: int(l.Letter.Partition), From: &offset, MaxRecords: 1, Wait: time.Second, Decode: true,
-		})
-		if err != nil {
-			return command.Explain(err, "topic "+list.Topic)
-		}
-		if len(page.Records) == 0 || page.Records[0].Offset != offset {
-			return fmt.Errorf("the dead letter of job %s cannot be read now; try again", l.ID)
-		}
-		decoded := page.Records[0]
-		l.Key, l.Value, l.Text = decoded.Key, decoded.Value, decoded.Text
-	}
-	return nil
 }
 
 func letterValue(l *apiclient.DeadLetter) string {

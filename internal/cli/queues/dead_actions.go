@@ -142,9 +142,9 @@ func (r *letterAction) unmatchedIDs(ctx context.Context) (unmatched []string, _ 
 	if len(r.action.IDs) == 0 {
 		return nil, nil
 	}
-	list, err := listLetters(ctx, r.client, r.action.DeadLetterQuery, 0)
+	list, err := r.client.DeadLetters(ctx, r.action.DeadLetterQuery, 0)
 	if err != nil {
-		return nil, err
+		return nil, explain(err, r.action.Queue)
 	}
 	found := map[string]bool{}
 	for _, l := range list.Letters {
@@ -197,14 +197,6 @@ func summarize(r *apiclient.DeadLetterResult, queue string) string {
 	return text
 }
 
-var skipAdvice = map[core.SkipReason]string{
-	core.SkipGone:         "the job's record no longer exists, and appending a copy needs write on all topics of the queue",
-	core.SkipNoCopy:       "the job's record no longer exists, and no copy can be produced",
-	core.SkipUnsubscribed: "the queue no longer reads the job's topic",
-	core.SkipUnverified:   "no broker of this cluster wrote the letter",
-	core.SkipMaybeStale:   "the job may not be the latest of its key; to run it anyway, enqueue it again",
-}
-
 // skipError explains the skipped letters, with one line for each reason.
 func skipError(r *apiclient.DeadLetterResult) (all error) {
 	const examples = 3
@@ -222,11 +214,7 @@ func skipError(r *apiclient.DeadLetterResult) (all error) {
 		if len(list) > examples {
 			shown += ", ...; --json lists all"
 		}
-		advice, known := skipAdvice[reason]
-		if !known {
-			advice = string(reason)
-		}
-		all = errors.Join(all, fmt.Errorf("cannot retry %s (%s): %s", command.Count(int64(len(list)), "letter"), shown, advice))
+		all = errors.Join(all, fmt.Errorf("cannot retry %s (%s): %s", command.Count(int64(len(list)), "letter"), shown, reason.Explain()))
 	}
 	return all
 }

@@ -132,7 +132,9 @@ func TestReplayKeepsTheRetriesThatItDoesNotRepeat(t *testing.T) {
 		s.seek("g", toTime(s.past))
 		s.wantCommitted("g", 2, 2, 2, 2, 2, 2)
 		wantRetries(1)
-		s.seek("g", `"to":"latest"`)
+		s.seek("g", `"to":"latest"`) // keeps them too, because they were requested
+		wantRetries(1)
+		s.seek("g", `"to":"earliest"`)
 		wantRetries(0)
 	})
 }

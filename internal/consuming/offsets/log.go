@@ -307,8 +307,9 @@ func (l *Log) DurableOffset(group string) topology.Offset {
 }
 
 // dropPassed drops the settled retries and the suspects that a new committed offset has passed. A seek
-// or the group's deletion drops all of them, the hold and the failure counts, except for the retries that
-// a replay would not repeat. The caller holds mu.
+// or the group's deletion drops all of them, the hold and the failure counts. Of the retries that a seek
+// does not repeat, a replay keeps all. Any seek keeps the requested redeliveries among them, because their
+// dead letters are closed. The caller holds mu.
 func (l *Log) dropPassed(group string, c *Change) {
 	rs := l.retries[group]
 	all := c.Deleted || c.Reason == BySeek
@@ -325,7 +326,8 @@ func (l *Log) dropPassed(group string, c *Change) {
 	for _, o := range rs.sorted() {
 		isPassed := o < c.Offset
 		isSettled := isPassed && rs.byOffset[o].Done
-		isKept := isPassed && c.Replay
+		outlastsSeek := c.Replay || rs.byOffset[o].isRequested()
+		isKept := isPassed && outlastsSeek && !c.Deleted
 		if isSettled || (all && !isKept) {
 			l.setRetry(group, o, nil)
 		}

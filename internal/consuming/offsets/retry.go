@@ -34,6 +34,10 @@ type Retry struct {
 // request reset the count, because clients recognize an out-of-order record by a count above 1.
 func (r *Retry) NextDelivery() int { return max(2, r.Deliveries+1) }
 
+// isRequested reports whether r is a redelivery on request that has not failed or been settled yet. Every
+// other retry has a failed delivery or a reason.
+func (r *Retry) isRequested() bool { return r.Deliveries == 0 && r.Reason == "" && !r.Done }
+
 // retryFormat is the first byte of an encoded retry. It differs from entryFormat so that brokers
 // without retry support log and skip the record.
 const retryFormat = 2

@@ -68,7 +68,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Offsets:       members,
 		Blocked:       blockedRecords{g, b.Blocked, members},
 		Queues:        queues{g, b.Queues, b.Fetcher},
-		DeadLetters:   deadLetters{g, b.DeadLetters, b.Queues},
+		DeadLetters:   deadLetters{g, b.DeadLetters, b.Queues, b.GroupAdmin},
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
 		ShareGroups:   shareGroups{g, b.ShareGroups},
 		Jobs:          jobs{g, b.Jobs, b.Queues},

@@ -14,6 +14,7 @@ type deadLetters struct {
 	g      *Guard
 	next   core.DeadLetters
 	queues core.Queues
+	groups core.GroupAdmin
 }
 
 // authorize requires op on the queue, and read on the topic of its letters. It sets q.Topic, which stays
@@ -23,7 +24,7 @@ func (w deadLetters) authorize(ctx context.Context, c core.Caller, op core.Opera
 		return nil, err
 	}
 	if q.IsGroup {
-		return nil, w.g.authorizeRead(c, q.Topic)
+		return nil, w.authorizeGroupTopic(ctx, c, q)
 	}
 	queue, err := w.queues.FindQueue(ctx, c, q.Queue)
 	if err != nil {
@@ -34,6 +35,18 @@ func (w deadLetters) authorize(ctx context.Context, c core.Caller, op core.Opera
 		return nil, nil
 	}
 	return queue.Topics, w.g.authorizeRead(c, q.Topic)
+}
+
+// authorizeGroupTopic is the part of authorize for a query with IsGroup.
+func (w deadLetters) authorizeGroupTopic(ctx context.Context, c core.Caller, q *core.DeadLetterQuery) error {
+	if q.Topic == "" {
+		settings, err := w.groups.GroupSettings(ctx, c, q.Queue)
+		if err != nil || settings.DeadLetterTopic == "" {
+			return err
+		}
+		q.Topic = settings.DeadLetterTopic
+	}
+	return w.g.authorizeRead(c, q.Topic)
 }
 
 func (w deadLetters) ListDeadLetters(ctx context.Context, c core.Caller, q core.DeadLetterQuery, limit int) (page core.DeadLetterPage, _ error) {
@@ -82,7 +95,7 @@ func (w deadLetters) ResolveDeadLetters(ctx context.Context, c core.Caller, a co
 	res, err := w.next.ResolveDeadLetters(ctx, c, a)
 	if !a.DryRun {
 		w.g.audit.changed(c, action, a.Queue, map[string]any{
-			"deadLetterTopic": a.Topic, "ids": len(a.IDs), "error": truncate(a.Error), "location": truncate(a.Location), "all": a.All,
+			"deadLetterTopic": a.Topic, "ids": len(a.IDs) + len(a.Letters), "error": truncate(a.Error), "location": truncate(a.Location), "all": a.All,
 			"matched": res.Matched, "produced": res.Produced, "skipped": res.Skipped,
 		}, err)
 	}
@@ -90,8 +103,17 @@ func (w deadLetters) ResolveDeadLetters(ctx context.Context, c core.Caller, a co
 }
 
 // authorizeRetry checks the topics of the selected jobs, or else all of the queue's. It sets a.Sources and
-// a.WithoutCopies.
+// a.WithoutCopies, or for a group a.Permits.
 func (w deadLetters) authorizeRetry(c core.Caller, a *core.DeadLetterAction, sources []string) error {
+	if a.IsGroup {
+		a.Permits = func(op core.Operation, topic string) bool {
+			if op == core.OpWrite { // most retries need no copy, so this is no denial to audit
+				return w.g.Permits(c, op, core.ResourceTopic, topic)
+			}
+			return w.g.Authorize(c, op, core.ResourceTopic, topic) == nil
+		}
+		return nil
+	}
 	a.Sources = append([]string{}, sources...)
 	if len(a.IDs) > 0 {
 		a.Sources = a.Sources[:0]

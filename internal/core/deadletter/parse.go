@@ -56,6 +56,13 @@ func Parse(r *recordbatch.Record) (o Origin, ok bool) {
 	return o, true
 }
 
+// TopicID returns the ID of the source topic that a letter names, even if no broker wrote the letter.
+func TopicID(letter *recordbatch.Record) string {
+	const idLength = 36
+	id := lastHeader(letter, HeaderTopicID)
+	return string(id[:min(len(id), idLength)])
+}
+
 // Content returns the key, value and headers that a letter has copied. They alias letter.
 func Content(letter *recordbatch.Record) recordbatch.Record {
 	content := recordbatch.Record{Key: letter.Key, Value: letter.Value}
@@ -83,6 +90,9 @@ func ParseMarker(r *recordbatch.Record) (letter topology.Offset, ok bool) {
 	offset, ok := number(r, HeaderSentBack, 63)
 	return topology.Offset(offset), ok
 }
+
+// Discards reports whether a marker closes its letter without a retry.
+func Discards(marker *recordbatch.Record) bool { return len(lastHeader(marker, HeaderDiscarded)) > 0 }
 
 func lastHeader(r *recordbatch.Record, key string) []byte {
 	for i := len(r.Headers) - 1; i >= 0; i-- {

@@ -28,8 +28,9 @@ type cache struct {
 }
 
 type slotKey struct {
-	log   topology.LogID
-	queue string
+	log        topology.LogID
+	queue      string
+	withClosed bool
 }
 
 // slot is a cached index.
@@ -84,7 +85,7 @@ func (c *cache) pin(key slotKey, principal string, at topology.Offset) *slot {
 	c.makeSpace(grantBytes)
 	c.memory.Charge(principal, grantBytes)
 	s := &slot{key: key, owner: principal, lock: make(chan struct{}, 1), from: at, limit: noEnd, granted: grantBytes, users: 1}
-	s.index = index{queue: key.queue, from: at, fits: func(bytes int64) bool { return c.grow(s, bytes) }}
+	s.index = index{queue: key.queue, withClosed: key.withClosed, from: at, fits: func(bytes int64) bool { return c.grow(s, bytes) }}
 	s.index.reset()
 	c.slots[key] = append(c.slots[key], s)
 	return s

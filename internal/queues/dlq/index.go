@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -11,7 +12,7 @@ import (
 
 // Estimated memory, including the spare capacity of slices and maps.
 const (
-	entryBytes = 56
+	entryBytes = 64
 	classBytes = 256 // besides its strings
 )
 
@@ -22,10 +23,11 @@ const (
 // goes on applying markers. So any number of letters can be served in bounded memory.
 type index struct {
 	queue             string
+	withClosed        bool // it also holds the closed letters, so only requests for those use it
 	from, limit, next topology.Offset
 
 	entries []entry // by offset
-	closed  int     // entries that await their removal
+	removed int     // entries whose memory is not freed yet
 	classes map[class]*class
 	bytes   int64
 	// fits reports whether the index may grow to a size.
@@ -34,12 +36,27 @@ type index struct {
 
 // entry is a letter.
 type entry struct {
-	*class                       // nil once the letter is closed
+	*class                       // nil once the entry is removed
 	offset       topology.Offset // of the letter
 	diedAt       int64           // Unix ms
 	jobOffset    topology.Offset
 	jobTimestamp int64
 	jobPartition topology.Partition
+	isDiscarded  bool
+	marker       topology.Offset // 0 while the letter is open, since a marker follows its letter
+}
+
+func (e *entry) isClosed() bool { return e.marker > 0 }
+
+// closedAs returns the value of core.DeadLetter.Closed.
+func (e *entry) closedAs() core.LetterOutcome {
+	switch {
+	case e.isDiscarded:
+		return core.LetterDiscarded
+	case e.isClosed():
+		return core.LetterRetried
+	}
+	return ""
 }
 
 // class is what many letters have in common.
@@ -62,7 +79,7 @@ func (e *entry) job() topology.JobID {
 
 // reset empties x.
 func (x *index) reset() {
-	*x = index{queue: x.queue, from: x.from, limit: noEnd, next: x.from, classes: map[class]*class{}, fits: x.fits}
+	*x = index{queue: x.queue, withClosed: x.withClosed, from: x.from, limit: noEnd, next: x.from, classes: map[class]*class{}, fits: x.fits}
 }
 
 // apply takes the next record of the partition.
@@ -72,7 +89,7 @@ func (x *index) apply(r *recordbatch.Record) {
 		return
 	}
 	if letter, isMarker := deadletter.ParseMarker(r); isMarker {
-		x.close(letter)
+		x.close(letter, r)
 		return
 	}
 	if r.Offset >= x.limit {
@@ -85,7 +102,7 @@ func (x *index) apply(r *recordbatch.Record) {
 
 func (x *index) add(r *recordbatch.Record, o *deadletter.Origin) {
 	c := class{
-		topic: o.Job.Topic, topicID: o.TopicID, errorGroup: deadletter.ErrorGroup(o.Reason), location: o.Failure.Where(),
+		topic: o.Job.Topic, topicID: deadletter.TopicID(r), errorGroup: deadletter.ErrorGroup(o.Reason), location: o.Failure.Where(),
 		genuine: o.Genuine, hasTimestamp: o.Job.HasTimestamp, hasCopy: o.Omitted == 0,
 	}
 	shared := x.classes[c]
@@ -113,10 +130,19 @@ func (x *index) search(offset topology.Offset) (i int, found bool) {
 	return slices.BinarySearchFunc(x.entries, offset, func(e entry, at topology.Offset) int { return cmp.Compare(e.offset, at) })
 }
 
-func (x *index) close(letter topology.Offset) {
-	if i, found := x.search(letter); found {
-		x.closeAt(i)
+func (x *index) close(letter topology.Offset, marker *recordbatch.Record) {
+	i, found := x.search(letter)
+	if !found {
+		return
+	}
+	if !x.withClosed {
+		x.remove(i)
 		x.shrink()
+		return
+	}
+	if e := &x.entries[i]; !e.isClosed() {
+		e.marker = marker.Offset
+		e.isDiscarded = deadletter.Discards(marker)
 	}
 }
 
@@ -125,27 +151,27 @@ func (x *index) trim(logStart topology.Offset) {
 	x.next = max(x.next, logStart)
 	deleted, _ := x.search(logStart)
 	for i := range deleted {
-		x.closeAt(i)
+		x.remove(i)
 	}
 	x.shrink()
 }
 
-func (x *index) closeAt(i int) {
+func (x *index) remove(i int) {
 	if e := &x.entries[i]; e.class != nil {
 		e.class = nil
-		x.closed++
+		x.removed++
 	}
 }
 
-// shrink frees the closed entries and their classes, once they are the majority.
+// shrink frees the removed entries and their classes, once they are the majority.
 func (x *index) shrink() {
-	if 2*x.closed <= len(x.entries) {
+	if 2*x.removed <= len(x.entries) {
 		return
 	}
 	old := x.entries
-	x.entries = make([]entry, 0, len(old)-x.closed)
+	x.entries = make([]entry, 0, len(old)-x.removed)
 	x.classes = map[class]*class{}
-	x.closed = 0
+	x.removed = 0
 	x.bytes = 0
 	for _, e := range old {
 		if e.class == nil {

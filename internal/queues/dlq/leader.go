@@ -2,7 +2,6 @@ package dlq
 
 import (
 	"context"
-	"fmt"
 	"time"
 
 	"github.com/google/uuid"
@@ -21,8 +20,9 @@ const (
 
 // leader serves the calls for the dead-letter partitions that this broker leads.
 type leader struct {
-	cfg   Config
-	cache *cache
+	cfg       Config
+	cache     *cache
+	resolving locks
 }
 
 // selection names open letters of a queue among the offsets [From, To) of one partition.
@@ -39,15 +39,29 @@ type selection struct {
 	IsSQSQueue bool               `json:"sqsQueue,omitempty"`
 	Location   string             `json:"location,omitempty"`
 	ByLocation bool               `json:"byLocation,omitempty"`
+
+	Letters []core.LetterLocation `json:"letters,omitempty"`
+	// WithClosed adds the closed letters: all, or if To is the end of an action those with a marker beyond it.
+	WithClosed bool `json:"withClosed,omitempty"`
 }
 
-// matcher returns the test of IDs, ErrorGroup and Location.
+// matcher returns the test of IDs, Letters, WithClosed, ErrorGroup and Location.
 func (s *selection) matcher() func(*entry) bool {
 	ids := make(map[topology.JobID]bool, len(s.IDs))
 	for _, id := range s.IDs {
 		ids[id] = true
 	}
+	letters := make(map[core.LetterLocation]bool, len(s.Letters))
+	for _, at := range s.Letters {
+		letters[at] = true
+	}
 	return func(e *entry) bool {
+		if e.isClosed() && s.To != noEnd && e.marker < s.To {
+			return false
+		}
+		if len(letters) > 0 && !letters[core.LetterLocation{Partition: s.Partition, Offset: e.offset}] {
+			return false
+		}
 		if s.ErrorGroup != "" && e.errorGroup != s.ErrorGroup {
 			return false
 		}
@@ -70,7 +84,7 @@ func (l *leader) visit(ctx context.Context, log *letterLog, sel *selection, take
 	if log.end <= max(log.start, sel.From) {
 		return progress{Done: true}, nil
 	}
-	key := slotKey{log.topic.Log(sel.Partition), sel.Queue}
+	key := slotKey{log.topic.Log(sel.Partition), sel.Queue, sel.WithClosed}
 	err := l.cache.with(ctx, key, sel.Principal, sel.From, func(x *index) error {
 		if x.next > log.end { // another request has read further, or a recovery has cut the log
 			if err := log.refresh(ctx); err != nil {
@@ -119,7 +133,16 @@ func (l *leader) handleCount(ctx context.Context, sel selection) (res countResul
 	type span struct{ count, first, last int64 }
 	type key struct{ group, location string }
 	groups := map[key]span{}
+	var counts core.DeadLetterCounts
 	res.progress, err = l.visit(ctx, log, &sel, func(e *entry) bool {
+		switch e.closedAs() {
+		case core.LetterRetried:
+			counts.Retried++
+			return true
+		case core.LetterDiscarded:
+			counts.Discarded++
+			return true
+		}
 		k := key{group: e.errorGroup}
 		if sel.ByLocation {
 			k.location = e.location
@@ -131,7 +154,6 @@ func (l *leader) handleCount(ctx context.Context, sel selection) (res countResul
 		groups[k] = span{g.count + 1, min(g.first, e.diedAt), max(g.last, e.diedAt)}
 		return true
 	})
-	var counts core.DeadLetterCounts
 	for k, g := range groups {
 		counts.Total += g.count
 		counts.Errors = append(counts.Errors, core.ErrorGroup{
@@ -165,18 +187,22 @@ func (l *leader) handleList(ctx context.Context, r listRequest) (res listResult,
 		return res, err
 	}
 	var offsets []topology.Offset
+	closed := map[topology.Offset]core.LetterOutcome{}
 	res.progress, err = l.visit(ctx, log, &r.selection, func(e *entry) bool {
 		if len(offsets) >= r.MaxLetters {
 			return false
 		}
 		offsets = append(offsets, e.offset)
+		closed[e.offset] = e.closedAs()
 		return true
 	})
 	if err != nil {
 		return res, err
 	}
 	covered, err := log.readEach(ctx, offsets, r.MaxBytes, func(record *recordbatch.Record) {
-		res.Letters = append(res.Letters, describe(r.Partition, record))
+		letter := describe(r.Partition, record)
+		letter.Closed = closed[record.Offset]
+		res.Letters = append(res.Letters, letter)
 	})
 	if covered < len(offsets) {
 		res.progress = progress{Next: offsets[covered]}
@@ -190,12 +216,7 @@ func describe(p topology.Partition, letter *recordbatch.Record) core.DeadLetter 
 	d := core.DeadLetter{
 		Job: origin.Job, Letter: core.LetterLocation{Partition: p, Offset: letter.Offset}, DiedAt: timeOf(letter.Timestamp),
 		Deliveries: origin.Deliveries, Error: origin.Reason, ErrorGroup: deadletter.ErrorGroup(origin.Reason),
-		Verified: origin.Genuine, OmittedBytes: origin.Omitted, Failure: origin.Failure,
-	}
-	for _, h := range letter.Headers { // Parse omits the ID of an unverified letter
-		if h.Key == deadletter.HeaderTopicID {
-			d.TopicID = fmt.Sprintf("%.36s", h.Value)
-		}
+		Verified: origin.Genuine, OmittedBytes: origin.Omitted, Failure: origin.Failure, TopicID: deadletter.TopicID(letter),
 	}
 	content := deadletter.Content(letter)
 	if costOf(&content) > pageBytes {

@@ -40,23 +40,27 @@ type resolveRequest struct {
 	RunsLatest bool `json:"runsLatest,omitempty"`
 	// WasRetried means that the caller has retried the jobs, so only their markers are missing.
 	WasRetried bool `json:"wasRetried,omitempty"`
+	// Group is set if the action names a group.
+	Group *groupRequest `json:"group,omitempty"`
 }
 
 type resolveResult struct {
 	progress
 	Result core.DeadLetterResult `json:"result"`
+	// Undecided are topics that the request has no grant for. If there are any, nothing was done.
+	Undecided []string `json:"undecided,omitempty"`
 }
 
 // fate is what an action has done with a letter.
-type fate int
+type fate string
 
 const (
-	deferred fate = iota // nothing yet, or that is unknown
-	skipped
-	retried
-	produced
-	finished
-	discarded
+	deferred  fate = "" // nothing yet, or that is unknown
+	skipped   fate = "skipped"
+	retried        = fate(core.LetterRetried)
+	produced       = fate(core.LetterProduced)
+	finished       = fate(core.LetterFinished)
+	discarded      = fate(core.LetterDiscarded)
 )
 
 func (f fate) closesLetter() bool { return f != deferred && f != skipped }
@@ -83,6 +87,13 @@ type batch struct {
 
 // handleResolve fails only if it makes no progress, or cannot tell what it has done.
 func (l *leader) handleResolve(ctx context.Context, r resolveRequest) (res resolveResult, _ error) {
+	if !r.DryRun {
+		unlock, isLocked := l.resolving.lock(ctx, lockKey{r.TopicID, r.Partition, r.Queue})
+		if !isLocked {
+			return resolveResult{progress: progress{Next: r.From}}, ctx.Err()
+		}
+		defer unlock()
+	}
 	log, err := openLog(ctx, &l.cfg, &r.selection)
 	if err != nil {
 		return res, err
@@ -102,7 +113,13 @@ func (l *leader) handleResolve(ctx context.Context, r resolveRequest) (res resol
 	if err := log.topic.CheckOpen(); err != nil { // it would reject the markers
 		return res, err
 	}
+	undecided := b.undecidedTopics()
+	if len(undecided) > 0 {
+		return resolveResult{progress: progress{Next: r.From}, Undecided: undecided}, nil
+	}
 
+	// A retry that was abandoned before its marker would be repeated by the next action.
+	ctx = context.WithoutCancel(ctx)
 	var delay error // why some letters are deferred
 	switch {
 	case r.Discard:
@@ -144,9 +161,11 @@ func (b *batch) retry(ctx context.Context) (delay error) {
 	byTopic := map[string][]*letter{}
 	for _, l := range b.letters {
 		switch {
-		case !l.genuine:
+		case !b.req.grantOf(l.topic).Read:
+			l.skip(core.SkipForbidden)
+		case !l.genuine && !b.req.redelivers():
 			l.skip(core.SkipUnverified)
-		case !slices.Contains(b.req.Sources, l.topic):
+		case b.req.isForQueue() && !slices.Contains(b.req.Sources, l.topic):
 			l.skip(core.SkipUnsubscribed)
 		default:
 			if byTopic[l.topic] == nil {
@@ -175,14 +194,18 @@ func (b *batch) retryTopic(ctx context.Context, name string, letters []*letter) 
 	var stored, gone []*letter
 	var jobs []topology.JobID
 	for _, l := range letters {
-		if t.HasOffsetsOf(l.topicID) {
+		if l.topicID == "" || t.HasOffsetsOf(l.topicID) {
 			stored = append(stored, l)
 			jobs = append(jobs, l.job())
 		} else {
 			gone = append(gone, l)
 		}
 	}
-	outcomes, delay := b.cfg.Retrier.Retry(ctx, b.req.Queue, &t, jobs, b.req.DryRun)
+	retry := b.cfg.Retrier.Retry
+	if b.req.redelivers() {
+		retry = b.redeliver
+	}
+	outcomes, delay := retry(ctx, b.req.Queue, &t, jobs, b.req.DryRun)
 	for i, l := range stored {
 		switch outcomes[i] {
 		case deadletter.Retried:
@@ -201,7 +224,7 @@ func (b *batch) retryTopic(ctx context.Context, name string, letters []*letter) 
 			l.skip(core.SkipMaybeStale)
 		case !l.hasCopy:
 			l.skip(core.SkipNoCopy)
-		case !b.req.Produce:
+		case !b.req.grantOf(name).Copy:
 			l.skip(core.SkipGone)
 		case b.req.DryRun:
 			l.fate = produced
@@ -288,8 +311,7 @@ func (b *batch) mark(ctx context.Context) error {
 	if len(markers) == 0 {
 		return nil
 	}
-	// The jobs already run, so the markers are written even if the client has left.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), call.Timeout)
+	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
 	err := b.removeMessages(ctx)
 	if err != nil {
@@ -308,7 +330,7 @@ func (b *batch) mark(ctx context.Context) error {
 
 // countResolved reports the closed letters to the ledgers of their jobs.
 func (b *batch) countResolved(ctx context.Context) {
-	if b.req.DryRun {
+	if b.req.DryRun || !b.req.isForQueue() {
 		return
 	}
 	type source struct{ name, id string }
@@ -323,7 +345,7 @@ func (b *batch) countResolved(ctx context.Context) {
 		}
 		closed[key][l.jobPartition]++
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), countTimeout)
+	ctx, cancel := context.WithTimeout(ctx, countTimeout)
 	defer cancel()
 	for from, letters := range closed {
 		t, err := b.cfg.Topics.Find(ctx, from.name)
@@ -348,6 +370,10 @@ func (b *batch) report(res *resolveResult) {
 			continue
 		}
 		sum.Matched++
+		location := core.LetterLocation{Partition: b.log.partition, Offset: l.offset}
+		if b.req.Group != nil && l.fate.closesLetter() {
+			sum.ClosedLetters = append(sum.ClosedLetters, core.ClosedLetter{ID: l.job().String(), Letter: location, Outcome: core.LetterOutcome(l.fate)})
+		}
 		switch l.fate {
 		case retried:
 			sum.Retried++
@@ -359,7 +385,6 @@ func (b *batch) report(res *resolveResult) {
 			sum.Discarded++
 		case skipped:
 			sum.Skipped++
-			location := core.LetterLocation{Partition: b.log.partition, Offset: l.offset}
 			sum.SkippedLetters = append(sum.SkippedLetters, core.SkippedLetter{ID: l.job().String(), Letter: location, Reason: l.reason})
 		}
 	}

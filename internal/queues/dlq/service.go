@@ -1,5 +1,4 @@
-// Package dlq lists, counts, retries and discards the dead letters of queues. It also lists and counts
-// those of consumer groups, which have the same format.
+// Package dlq lists, counts, retries and discards the dead letters of queues and consumer groups.
 //
 // All state is in the dead-letter topic. A letter is open until a marker with its offset follows it in
 // the same partition (see deadletter.Marker). An SQS dead-letter queue also closes letters (sqs.go).
@@ -11,12 +10,16 @@
 //  3. The leader serves a part of the request from the index (leader.go).
 //  4. A retry first stores the jobs in their ledgers, and then writes the markers (resolve.go). An
 //     interruption between the two leaves the letters open, so it can repeat a job but loses none.
+//     A consumer group gets a redelivery of each record instead (group.go).
+//  5. The leader resolves one batch of a queue's letters in a partition at a time (lock.go), and
+//     completes it even if its caller has left. So concurrent actions never retry a letter twice.
 package dlq
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"time"
 
@@ -38,24 +41,28 @@ const (
 	requestTime = 2 * time.Second
 	// maxRequests is how many requests a broker serves at once. Others wait for up to requestTime.
 	maxRequests = 16
-	// maxSkipped is how many skipped letters end a request, whose response lists them all.
-	maxSkipped = 1000
+	// maxListed is how many letters in the lists of its result end a request.
+	maxListed = 1000
 	// concurrentEnds is how many partitions an action asks for their ends at once.
 	concurrentEnds = 16
 )
 
 // Config holds the dependencies of a Service. Only Registerer is optional.
 type Config struct {
-	Self       topology.Ordinal
-	Cluster    Cluster
-	Topics     Topics
-	Queues     Queues
-	Retrier    Retrier
-	SQSQueues  SQSQueues
-	Reads      *read.Service
-	Appender   Appender
-	IndexBytes int64 // for the cache of open letters
-	Registerer prometheus.Registerer
+	Self         topology.Ordinal
+	Cluster      Cluster
+	Topics       Topics
+	Queues       Queues
+	Retrier      Retrier
+	SQSQueues    SQSQueues
+	Groups       Groups
+	NativeGroups Redeliverer
+	Reads        *read.Service
+	Appender     Appender
+	IndexBytes   int64 // for the cache of open letters
+	Registerer   prometheus.Registerer
+	// IsOutdated reports whether a broker is known to run a release below topology.Level9.
+	IsOutdated func(topology.Ordinal) bool
 }
 
 // Appender is implemented by *producing.Producer.
@@ -80,6 +87,8 @@ type Topics interface {
 
 // Queues is implemented by *queues.Service.
 type Queues interface {
+	Redeliverer
+	Exists(ctx context.Context, name string) (bool, error)
 	FindQueue(ctx context.Context, c core.Caller, name string) (topology.Queue, error)
 }
 
@@ -100,6 +109,8 @@ type Service struct {
 	list    call.Call[listRequest, listResult]
 	count   call.Call[selection, countResult]
 	resolve call.Call[resolveRequest, resolveResult]
+	// resolveGroup has its own name, because an older leader would ignore a part of its selection.
+	resolveGroup call.Call[resolveRequest, resolveResult]
 }
 
 // New returns a Service. It starts nothing.
@@ -117,6 +128,7 @@ func New(cfg Config) *Service {
 	s.list = call.New(s.Set, "dead-letters/list", l.handleList)
 	s.count = call.New(s.Set, "dead-letters/count", l.handleCount)
 	s.resolve = call.New(s.Set, "dead-letters/resolve", l.handleResolve).WithTimeout(resolveTimeout)
+	s.resolveGroup = call.New(s.Set, "dead-letters/resolve-group", l.handleResolve).WithTimeout(resolveTimeout)
 	return s
 }
 
@@ -130,12 +142,14 @@ func (s *Service) Run(ctx context.Context) error {
 
 // A walk is one request's way through the partitions of a dead-letter topic.
 type walk struct {
-	cluster   Cluster
-	queue     topology.Queue
+	cfg       *Config
+	queue     topology.Queue // zero for a consumer group
 	topic     topology.Topic // only Name is set if the topic does not exist
 	selection selection
 	cursor    cursor
 	deadline  time.Time
+	// needsLevel9 means that an older leader would serve the request wrongly.
+	needsLevel9 bool
 }
 
 // run checks a query, and calls visit with its walk while it holds a slot.
@@ -143,15 +157,14 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 	if len(q.IDs) > core.MaxDeadLetterPage {
 		return core.Invalid("ids: there are %d, and the limit is %d", len(q.IDs), core.MaxDeadLetterPage)
 	}
-	w := &walk{cluster: s.cfg.Cluster, deadline: time.Now().Add(requestTime)}
-	var err error
-	if !q.IsGroup {
-		w.queue, err = s.cfg.Queues.FindQueue(ctx, c, q.Queue)
-		if err != nil {
-			return err
-		}
+	if len(q.Letters) > core.MaxDeadLetterPage {
+		return core.Invalid("letters: there are %d, and the limit is %d", len(q.Letters), core.MaxDeadLetterPage)
 	}
-	if w.topic, err = s.findTopic(ctx, cmp.Or(q.Topic, w.queue.DeadLetterTopic)); err != nil {
+	w := &walk{cfg: &s.cfg, deadline: time.Now().Add(requestTime)}
+	w.needsLevel9 = q.WithClosed || len(q.Letters) > 0
+	var err error
+	w.queue, w.topic, err = s.find(ctx, c, &q)
+	if err != nil {
 		return err
 	}
 	if w.cursor, err = parseCursor(q.After, w.topic.ID); err != nil {
@@ -165,6 +178,8 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 	w.selection = selection{Queue: q.Queue, Principal: c.Principal, Topic: w.topic.Name, TopicID: w.topic.ID, IDs: q.IDs}
 	w.selection.Location = q.Location
 	w.selection.ByLocation = q.ByLocation
+	w.selection.Letters = q.Letters
+	w.selection.WithClosed = q.WithClosed
 	w.selection.IsSQSQueue, err = s.isSQSQueue(ctx, &w.topic)
 	if err != nil {
 		return err
@@ -177,6 +192,27 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 	}
 	defer s.requests.Release(c.Principal, 1)
 	return visit(w)
+}
+
+// find returns the queue of a query, which is zero for a consumer group, and the topic of its letters.
+func (s *Service) find(ctx context.Context, c core.Caller, q *core.DeadLetterQuery) (queue topology.Queue, t topology.Topic, err error) {
+	isQueue := true
+	if q.IsGroup {
+		isQueue, err = s.cfg.Queues.Exists(ctx, q.Queue)
+	}
+	if err != nil {
+		return queue, t, err
+	}
+	if !isQueue {
+		t, err = s.findGroupTopic(ctx, c, q)
+		return queue, t, err
+	}
+	queue, err = s.cfg.Queues.FindQueue(ctx, c, q.Queue)
+	if err != nil {
+		return queue, t, err
+	}
+	t, err = s.findTopic(ctx, cmp.Or(q.Topic, queue.DeadLetterTopic))
+	return queue, t, err
 }
 
 // findTopic returns a topic without partitions if there is none. The first letter creates it.
@@ -220,15 +256,21 @@ func (w *walk) each(do step) (next string, _ error) {
 }
 
 func (w *walk) leaderOf(p topology.Partition) call.Led {
-	return ledRange{w.cluster, w.topic.PartitionToken(p)}
+	return ledRange{w, w.topic.PartitionToken(p)}
 }
 
 type ledRange struct {
-	cluster Cluster
-	start   token.Token
+	*walk
+	start token.Token
 }
 
-func (r ledRange) Leader() (topology.Ordinal, error) { return r.cluster.Leader(r.start) }
+func (r ledRange) Leader() (topology.Ordinal, error) {
+	leader, err := r.cfg.Cluster.Leader(r.start)
+	if err == nil && r.needsLevel9 && r.cfg.IsOutdated(leader) {
+		err = fmt.Errorf("%w: broker %d leads a partition of %s, and runs an older release; upgrade it first", topology.ErrConflict, leader, r.topic.Name)
+	}
+	return leader, err
+}
 
 // ListDeadLetters implements core.DeadLetters.
 func (s *Service) ListDeadLetters(ctx context.Context, c core.Caller, q core.DeadLetterQuery, limit int) (page core.DeadLetterPage, _ error) {
@@ -276,7 +318,9 @@ func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.
 	if a.DryRun {
 		kind = call.Read
 	}
+	a.WithClosed = false
 	err := s.run(ctx, c, a.DeadLetterQuery, func(w *walk) error {
+		w.needsLevel9 = a.IsGroup
 		result = core.DeadLetterResult{Topic: w.topic.Name, DryRun: a.DryRun}
 		if a.After != "" && w.cursor.ends == nil {
 			return core.Invalid("after: this cursor continues a list, not an action")
@@ -294,11 +338,15 @@ func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.
 		req.Sources = slices.DeleteFunc(slices.Clone(w.queue.Topics), func(topic string) bool {
 			return a.Sources != nil && !slices.Contains(a.Sources, topic)
 		})
+		resolve := s.resolve.AtLeader
+		if a.IsGroup {
+			resolve = s.groupResolver(w, &a)
+		}
 		next, err := w.each(func(at call.Led, sel selection) (progress, bool, error) {
 			req.selection = sel
-			res, err := s.resolve.AtLeader(ctx, kind, at, req)
+			res, err := resolve(ctx, kind, at, req)
 			result.Add(res.Result)
-			return res.progress, result.Skipped >= maxSkipped, err
+			return res.progress, len(result.SkippedLetters)+len(result.ClosedLetters) >= maxListed, err
 		})
 		result.Next = next
 		if result.Matched > 0 && !call.Unknown(err) {

@@ -62,7 +62,7 @@ func (l *leader) visitOpen(ctx context.Context, log *letterLog, x *index, sel se
 			return progress{}, err
 		}
 		for i, e := range letters {
-			if finished[i] {
+			if finished[i] && !e.isClosed() {
 				continue
 			}
 			isTaken := take(e)

@@ -140,6 +140,11 @@ var Routes = map[string]Permission{
 
 	"DELETE /v1/groups/{group}/topics/{topic}": group(core.OpDelete),
 
+	"GET /v1/groups/{group}/dead-letters":          group(core.OpDescribe),
+	"GET /v1/groups/{group}/dead-letters/errors":   group(core.OpDescribe),
+	"POST /v1/groups/{group}/dead-letters/retry":   group(core.OpRead),
+	"POST /v1/groups/{group}/dead-letters/discard": group(core.OpRead),
+
 	"GET /v1/transactions":             Authenticated,
 	"GET /v1/transactions/{id}":        transaction(core.OpDescribe),
 	"POST /v1/transactions/{id}/abort": transaction(core.OpWrite),

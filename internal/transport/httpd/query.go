@@ -115,7 +115,7 @@ func isPolyfillParameter(name string) bool {
 // isList reports whether a parameter of r may be repeated.
 func isList(r *http.Request, name string) bool {
 	switch name {
-	case "topic", "ahead", "pause", "header", KeepHeadersParam, "receipt", "id":
+	case "topic", "ahead", "pause", "header", KeepHeadersParam, "receipt", "id", "letter":
 		return true
 	case "ack":
 		return strings.HasPrefix(r.URL.Path, "/v1/queues/")

@@ -1,5 +1,5 @@
 // Package queuehttp serves work queues over HTTP: receiving and settling records, and the queues'
-// settings and counts.
+// settings and counts. It also serves the dead letters of groups, which work like those of queues.
 package queuehttp
 
 import (
@@ -22,7 +22,7 @@ type Reads interface {
 	WriteRecords(w http.ResponseWriter, r *http.Request, p core.Payload) (int, error)
 }
 
-// API serves the routes under /v1/queues. All fields are required.
+// API serves the routes under /v1/queues, and those of groups' dead letters. All fields are required.
 type API struct {
 	Queues       core.Queues
 	Jobs         core.Jobs
@@ -58,6 +58,11 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("GET /v1/queues/{queue}/dead-letters/errors", a.handle(a.countDeadLetters))
 	r.HandleFunc("POST /v1/queues/{queue}/dead-letters/retry", a.handle(a.retryDeadLetters))
 	r.HandleFunc("POST /v1/queues/{queue}/dead-letters/discard", a.handle(a.discardDeadLetters))
+
+	r.HandleFunc("GET /v1/groups/{group}/dead-letters", a.handle(a.listDeadLetters))
+	r.HandleFunc("GET /v1/groups/{group}/dead-letters/errors", a.handle(a.countDeadLetters))
+	r.HandleFunc("POST /v1/groups/{group}/dead-letters/retry", a.handle(a.retryDeadLetters))
+	r.HandleFunc("POST /v1/groups/{group}/dead-letters/discard", a.handle(a.discardDeadLetters))
 }
 
 // handle writes the error of h as a problem. The feature level tells a worker which options every
@@ -69,7 +74,11 @@ func (a *API) handle(h func(http.ResponseWriter, *http.Request) error) http.Hand
 		switch err := h(w, r); {
 		case err == nil:
 		case errors.Is(err, topology.ErrUnknownGroup) && !errors.Is(err, topology.ErrOutcomeUnknown):
-			w.Header().Set(httpd.ReasonHeader, "unknown-queue")
+			reason := "unknown-queue"
+			if namesGroup(r) {
+				reason = "unknown-group"
+			}
+			w.Header().Set(httpd.ReasonHeader, reason)
 			httpd.Refuse(w, http.StatusNotFound, err.Error())
 		default:
 			httpd.RefuseError(w, cmp.Or(httpd.Revoked(r.Context()), err))

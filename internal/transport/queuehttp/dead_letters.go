@@ -14,19 +14,45 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
+func namesGroup(r *http.Request) bool { return r.PathValue("group") != "" }
+
 // readLetterQuery parses the options that all routes of dead letters have, and admits the named others.
 func readLetterQuery(w http.ResponseWriter, r *http.Request, others ...string) (q core.DeadLetterQuery, _ url.Values, _ error) {
-	options, err := readOptions(w, r, append([]string{idOption, "error", "location", "after", "deadLetterTopic"}, others...)...)
+	names := append([]string{idOption, "error", "location", "after", "deadLetterTopic"}, others...)
+	if namesGroup(r) {
+		names = append(names, letterOption)
+	}
+	if namesGroup(r) && r.Method != http.MethodPost {
+		names = append(names, "closed")
+	}
+	options, err := readOptions(w, r, names...)
 	if err != nil {
 		return q, nil, err
 	}
 	q = core.DeadLetterQuery{Queue: r.PathValue("queue"), Topic: options.Get("deadLetterTopic"), Error: options.Get("error"), After: options.Get("after")}
+	if namesGroup(r) {
+		q.Queue = r.PathValue("group")
+		q.IsGroup = true
+	}
+	q.WithClosed, err = parseBool(options, "closed", false)
+	if err != nil {
+		return q, nil, err
+	}
 	q.Location = topology.NormalLocation(options.Get("location"))
 	if options.Has("location") && q.Location == "" {
 		return q, nil, core.Invalid("location: must not be empty; %s selects the letters without one", topology.UnknownLocation)
 	}
-	if ids, given := options[idOption]; given && len(ids) == 0 { // with an error, it would select more than was meant
-		return q, nil, core.Invalid("ids: must not be empty")
+	for _, name := range []string{idOption, letterOption} {
+		if values, given := options[name]; given && len(values) == 0 { // with an error, it would select more than was meant
+			return q, nil, core.Invalid("%ss: must not be empty", name)
+		}
+	}
+	for _, text := range options[letterOption] {
+		at, err := core.ParseLetterLocation(text)
+		if err != nil {
+			return q, nil, err
+		}
+		q.Letters = append(q.Letters, at)
 	}
 	for _, text := range options[idOption] {
 		id, err := topology.ParseJobIDIn(q.Queue, text)
@@ -77,6 +103,7 @@ type letterJSON struct {
 	DiedAt       time.Time            `json:"diedAt"`
 	Deliveries   int                  `json:"deliveries"`
 	Verified     bool                 `json:"verified"`
+	Closed       core.LetterOutcome   `json:"closed,omitempty"`
 	Letter       core.LetterLocation  `json:"letter"`
 	Topic        string               `json:"topic"`
 	Partition    topology.Partition   `json:"partition"`
@@ -94,7 +121,7 @@ func encodeLetter(l *core.DeadLetter, raw bool) letterJSON {
 		ID: l.Job.String(), Error: l.Error, ErrorGroup: l.ErrorGroup, DiedAt: l.DiedAt, Deliveries: l.Deliveries, Verified: l.Verified,
 		Letter: l.Letter, Topic: l.Job.Topic, Partition: l.Job.Partition, Offset: l.Job.Offset, Timestamp: l.Job.Timestamp,
 		Key: recordjson.AppendBytes(nil, l.Record.Key), Headers: [][2]json.RawMessage{}, OmittedBytes: l.OmittedBytes,
-		Failure: l.Failure,
+		Failure: l.Failure, Closed: l.Closed,
 	}
 	for _, h := range l.Record.Headers {
 		out.Headers = append(out.Headers, [2]json.RawMessage{recordjson.AppendBytes(nil, []byte(h.Key)), recordjson.AppendBytes(nil, h.Value)})

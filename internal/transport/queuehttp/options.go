@@ -26,10 +26,11 @@ const (
 	ackOption     = "ack"
 	topicOption   = "topic"
 	idOption      = "id"
+	letterOption  = "letter"
 )
 
 func isList(option string) bool {
-	return option == receiptOption || option == ackOption || option == topicOption || option == idOption
+	return option == receiptOption || option == ackOption || option == topicOption || option == idOption || option == letterOption
 }
 
 func mayBeEmpty(option string) bool {
@@ -130,7 +131,7 @@ func addFields(options url.Values, body []byte) error {
 	for _, name := range slices.Sorted(maps.Keys(fields)) { // the order of the topics matters
 		switch value := fields[name]; {
 		case string(value) == "null": // generated clients send it for a field that is not set
-		case name == "receipts", name == "acks", name == "topics", name == "ids":
+		case name == "receipts", name == "acks", name == "topics", name == "ids", name == "letters":
 			var values []string
 			if json.Unmarshal(value, &values) != nil {
 				return core.Invalid("%s: must be an array of strings", name)

@@ -90,6 +90,10 @@ var routeSamples = map[string]struct {
 	"GET /v1/queues/{queue}/dead-letters/errors":   {query: "?id=malformed", status: 400},
 	"POST /v1/queues/{queue}/dead-letters/retry":   {query: "?id=malformed", status: 400},
 	"POST /v1/queues/{queue}/dead-letters/discard": {query: "?id=malformed", status: 400},
+	"GET /v1/groups/{group}/dead-letters":          {query: "?id=malformed", status: 400},
+	"GET /v1/groups/{group}/dead-letters/errors":   {query: "?id=malformed", status: 400},
+	"POST /v1/groups/{group}/dead-letters/retry":   {query: "?id=malformed", status: 400},
+	"POST /v1/groups/{group}/dead-letters/discard": {query: "?id=malformed", status: 400},
 
 	"PUT /v1/schedules/{name}":      {body: sampleSchedule},
 	"PATCH /v1/schedules/{name}":    {body: `{"paused":true}`},

@@ -111,6 +111,8 @@ func queueProbes(w world) []probe {
 		jsonProbe(route+"/workers", path+"/workers", present(), names("workers", "name")),
 		jsonProbe(route+"/dead-letters", path+"/dead-letters", present(w.deadJob), names("letters", "id")),
 		fieldProbe(route+"/dead-letters/errors", path+"/dead-letters/errors", facts{"total": "1"}),
+		jsonProbe("/v1/groups/{group}/dead-letters", "/v1/groups/work/dead-letters", present(w.deadJob), names("letters", "id")),
+		fieldProbe("/v1/groups/{group}/dead-letters/errors", "/v1/groups/work/dead-letters/errors", facts{"total": "1"}),
 	}
 }
 
