@@ -2,131 +2,119 @@ package console
 
 import (
 	"errors"
-	"fmt"
-	"maps"
 	"slices"
-	"strconv"
-	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
-	"github.com/skeinmq/skein/internal/core/recordbatch"
-	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// deadLetter describes a letter. As in "broker groups dlq", a redelivery is marked by a later record
-// in the same partition, whose sent-back header has the letter's offset.
-type deadLetter struct {
-	Origin                    topology.RedeliverRequest
-	Group, Reason, Deliveries string
-	topicID                   string // empty if the letter has no such header
-	Redelivered               bool
-	partition                 topology.Partition // of the letter itself, as is offset
-	offset                    topology.Offset
+// deadLetter describes a record that is a dead letter.
+type deadLetter struct{ deadletter.Origin }
+
+func (l *deadLetter) OriginURL() string { return recordURL(l.Job.Topic, l.Job.Partition, l.Job.Offset) }
+
+// letterQuery selects the letters of the page's queue or group.
+func letterQuery(r *request) core.DeadLetterQuery {
+	return core.DeadLetterQuery{Queue: r.Group(), IsGroup: r.Queue == nil, Topic: r.Get("deadLetterTopic")}
 }
 
-func (l *deadLetter) OriginURL() string {
-	return recordURL(l.Origin.Topic, l.Origin.Partition, l.Origin.Offset)
-}
-
-func dlqHeader(rec *recordbatch.Record, name string) string {
-	for _, h := range slices.Backward(rec.Headers) {
-		if h.Key == name {
-			return string(h.Value)
-		}
-	}
-	return ""
-}
-
-// parseMark returns the offset of the letter that rec marks as redelivered.
-func parseMark(rec *recordbatch.Record) (_ topology.Offset, ok bool) {
-	offset, err := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderSentBack), 10, 64)
-	return topology.Offset(offset), err == nil
-}
-
-func parseDeadLetter(in topology.Partition, rec *recordbatch.Record) *deadLetter {
-	p, badPartition := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderPartition), 10, 32)
-	offset, badOffset := strconv.ParseInt(dlqHeader(rec, deadletter.HeaderOffset), 10, 64)
-	if badPartition != nil || badOffset != nil {
-		return nil
-	}
-	return &deadLetter{
-		Origin: topology.RedeliverRequest{Topic: dlqHeader(rec, deadletter.HeaderTopic), Partition: topology.Partition(p), Offset: topology.Offset(offset)},
-		Group:  dlqHeader(rec, deadletter.HeaderGroup), Reason: shorten(dlqHeader(rec, deadletter.HeaderReason)), Deliveries: dlqHeader(rec, deadletter.HeaderDeliveries),
-		topicID: dlqHeader(rec, deadletter.HeaderTopicID), partition: in, offset: rec.Offset,
-	}
-}
-
-// scanDeadLetters matches only the group's letters, because groups may share the topic.
-func scanDeadLetters(r *request) (*scan, error) {
-	settings, err := r.Broker.GroupAdmin.GroupSettings(r.ctx, r.Caller, r.Group())
-	if err != nil {
-		return nil, err
-	}
-	if settings.DeadLetterTopic == "" { // a queue that drops its dead records
-		return nil, fmt.Errorf("%w: the queue has no dead-letter topic", topology.ErrUnknownTopic)
-	}
-	s, err := newScan(r, settings.DeadLetterTopic)
-	s.match = func(rec *recordbatch.Record) bool {
-		return dlqHeader(rec, deadletter.HeaderGroup) == r.Group() && parseDeadLetter(0, rec) != nil
-	}
-	return s, err
-}
-
-func showDeadLetters(r *request) (any, error) {
-	g, err := describeGroup(r)
-	if err == nil && g.Kafka != nil {
-		return recordsView{}, nil
-	}
-	s, err := scanDeadLetters(r)
-	if errors.Is(err, topology.ErrUnknownTopic) { // the first letter creates it
-		return recordsView{}, nil
-	} else if err != nil {
-		return nil, err
-	}
-	v, err := browse(s, "newest", search.Query{})
-	if err != nil {
-		return v, err
-	}
-	for i, row := range v.Rows { // the row itself shows what these headers say
-		v.Rows[i].Headers = slices.DeleteFunc(row.Headers, func(h header) bool { return strings.HasPrefix(h.Name, deadletter.HeaderPrefix) })
-	}
-	return v, findRedelivered(s.reader, v.Rows)
-}
-
-// findRedelivered looks for the marks that follow letters, within one step of a scan.
-func findRedelivered(rd *reader, letters []record) error {
-	partitions := map[topology.Partition]map[topology.Offset]*deadLetter{}
-	for _, l := range letters {
-		if partitions[l.Partition] == nil {
-			partitions[l.Partition] = map[topology.Offset]*deadLetter{}
-		}
-		partitions[l.Partition][l.Offset] = l.Letter
-	}
-	for p, byOffset := range partitions {
-		res, err := rd.fetch(p, core.Start{Kind: core.FromEnd}, core.FetchLimits{MaxRecords: 1})
+// listLetters returns a page of open dead letters. It can be short, or empty, and have a cursor.
+func listLetters(r *request, q core.DeadLetterQuery) (all core.DeadLetterPage, _ error) {
+	for began := time.Now(); ; q.After = all.Next {
+		page, err := r.Broker.DeadLetters.ListDeadLetters(r.ctx, r.Caller, q, pageSize-len(all.Letters))
 		if err != nil {
-			return err
+			return all, err
 		}
-		sp := span{p, slices.Min(slices.Collect(maps.Keys(byOffset))), res.end}
-		for budget := stepBytes / len(partitions); sp.unread() && budget > 0; sp.from = res.next {
-			if res, err = rd.read(sp, sp.to-sp.from, min(budget, fetchBytes)); err != nil {
-				return err
-			}
-			for _, rec := range res.records {
-				budget -= costOf(&rec)
-				offset, isMark := parseMark(&rec)
-				if l := byOffset[offset]; isMark && l != nil && dlqHeader(&rec, deadletter.HeaderGroup) == l.Group {
-					l.Redelivered = true
-				}
-			}
+		all.Topic = page.Topic
+		all.Letters = append(all.Letters, page.Letters...)
+		all.Next = page.Next
+		if all.Next == "" || len(all.Letters) >= pageSize || time.Since(began) > listTime {
+			return all, nil
 		}
 	}
-	return nil
 }
 
-var errStillCounting = errors.New("they are still being counted")
+// countLetters returns lower bounds if the result has a cursor.
+func countLetters(r *request, q core.DeadLetterQuery) (all core.DeadLetterCounts, _ error) {
+	for began := time.Now(); ; q.After = all.Next {
+		counts, err := r.Broker.DeadLetters.CountDeadLetters(r.ctx, r.Caller, q)
+		if err != nil {
+			return all, err
+		}
+		all.Add(counts)
+		if all.Next == "" || time.Since(began) > listTime {
+			return all, nil
+		}
+	}
+}
+
+// CanResolveLetters reports whether to offer retrying and discarding the dead letters of the page's queue.
+func (r *request) CanResolveLetters() bool { return r.canResolveIn(r.Queue.DeadLetterTopic) }
+
+func (r *request) canResolveIn(topic string) bool {
+	return r.Can(core.OpRead, core.ResourceGroup) && r.permits(core.OpWrite, core.ResourceTopic, topic)
+}
+
+type lettersView struct {
+	jobList
+	Counts  core.DeadLetterCounts
+	Error   string // the selected error group
+	IsKafka bool
+}
+
+// Groups returns the choices of the filter, which include the selected one.
+func (v lettersView) Groups() []core.ErrorGroup {
+	isSelected := func(g core.ErrorGroup) bool { return g.Error == v.Error }
+	if v.Error == "" || slices.ContainsFunc(v.Counts.Errors, isSelected) {
+		return v.Counts.Errors
+	}
+	return append(slices.Clone(v.Counts.Errors), core.ErrorGroup{Error: v.Error})
+}
+
+func showLetters(r *request) (any, error) {
+	var v lettersView
+	if r.Queue == nil {
+		g, _ := describeGroup(r) // letters outlive their group, and their list reports an unknown one
+		if g.Kafka != nil {
+			return lettersView{IsKafka: true}, nil
+		}
+	}
+	if text := r.Get("error"); text != "" {
+		v.Error = deadletter.ErrorGroup(text)
+	}
+	q := letterQuery(r)
+	q.Error = v.Error
+	q.Location = r.Get("location")
+	q.After = r.Get("after")
+	page, err := listLetters(r, q)
+	if err != nil {
+		return nil, err
+	}
+	reader := newJobReader(r)
+	for _, l := range page.Letters {
+		row := reader.letterRow(page.Topic, &l)
+		if q.IsGroup || q.Topic != "" { // no job's page would show this letter
+			row.letterURL = recordURL(page.Topic, l.Letter.Partition, l.Letter.Offset)
+		}
+		v.Rows = append(v.Rows, row)
+	}
+	if page.Next != "" {
+		v.Next = r.With("after", page.Next)
+	}
+	v.Selectable = r.canResolveIn(page.Topic)
+	v.Counts, err = countLetters(r, letterQuery(r))
+	if err != nil {
+		return nil, err
+	}
+	return v, nil
+}
+
+var (
+	errStillCounting  = errors.New("they are still being counted")
+	errTooManyLetters = errors.New("there are too many dead-letter topics")
+)
 
 // countLetters reports the open letters of a group or queue on the overview. It fails if it cannot tell
 // whether there are any.

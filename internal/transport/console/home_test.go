@@ -4,10 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -80,22 +78,22 @@ func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
 		body, _ := json.Marshal(map[string]any{"receipts": []string{jobs[0].Receipt}, "dead": true})
 		b.Do("POST /v1/queues/q/nack", string(body), nil)
 	}
-	const all = "POST /ui/group/dead-letters?group=q all="
+	const letters = "/ui/group/dead-letters?group=q"
 	fail()
 	fail()
 	v.awaitHome("2 not redelivered")
-	cursor := regexp.MustCompile(`name="reviewed" value="(.*?)"`).FindStringSubmatch(v.want(all, 200, "receive again: 2."))[1]
-	confirmed := all + "&confirmed=&reviewed=" + url.QueryEscape(cursor)
-	v.want(confirmed, 200, "All reviewed dead letters")
+	confirmed := v.review(letters, "do=retry-all", "redelivers 2 dead letters")
+	v.want(confirmed, 200, "Scheduled 2 records")
 	if strings.Contains(v.want("GET /ui/", 200, ""), "not redelivered") {
 		t.Error("redelivered letters still need attention")
 	}
 	fail()
 	v.awaitHome("1 not redelivered")
-	v.want(confirmed, 200, "No dead letters are left")
+	v.want(confirmed, 200, "Scheduled 2 records")
+	v.want("GET "+letters, 200, "All errors (1)")
 
 	b.Do("DELETE /v1/topics/t", "", nil)
-	v.want(all+"&confirmed=", 404, "redelivered only 0 of 1")
+	v.want("POST "+letters+" do=retry-all", 200, "1 dead letter cannot be retried")
 }
 
 func TestTopicsSortByUsage(t *testing.T) {

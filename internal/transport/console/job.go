@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -24,9 +25,13 @@ type jobRow struct {
 	DiedAt    time.Time // set if the row comes from a dead letter
 	// Note says why Record is missing, unless the page shows no records.
 	Note string
+	// letterURL is set for a dead letter that no job's page shows.
+	letterURL string
 }
 
-func (j jobRow) URL() string { return link("/ui/queue/job", "queue", j.Queue, "id", j.ID) }
+func (j jobRow) URL() string {
+	return cmp.Or(j.letterURL, link("/ui/queue/job", "queue", j.Queue, "id", j.ID))
+}
 
 // Headline returns the line of the job's error that names its cause.
 func (j jobRow) Headline() string {
@@ -143,7 +148,7 @@ func (jr *jobReader) row(job *topology.Job, rec *decodedRecord) jobRow {
 
 // letterRow returns a dead job with the copy of its record. topic holds the letter.
 func (jr *jobReader) letterRow(topic string, l *core.DeadLetter) jobRow {
-	row := jobRow{Queue: jr.r.Queue.Name, ID: l.Job.String(), DiedAt: l.DiedAt}
+	row := jobRow{Queue: jr.r.Group(), ID: l.Job.String(), DiedAt: l.DiedAt}
 	row.QueueEntry = topology.QueueEntry{
 		Topic: l.Job.Topic, Partition: l.Job.Partition, Offset: l.Job.Offset,
 		State: topology.StateDead, Deliveries: l.Deliveries, Reason: l.Error, Failure: l.Failure,

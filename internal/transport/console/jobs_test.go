@@ -136,7 +136,7 @@ func TestLetterActionsTakeOnlyReviewedLetters(t *testing.T) {
 	v.want("GET /ui/queue/job?queue=q&id=t:0:52", 200, "the dead letter's copy")
 	b.Create("t", 1)
 	b.Do("PATCH /v1/queues/q", `{"topics":["t"]}`, nil)
-	v.want(v.review(letters, "do=retry-all", "gets a copy of 1 job"), 200, "Produced 1 job again")
+	v.want(v.review(letters, "do=retry-all", "gets a copy of 1 job"), 200, "Retried 1 job.")
 	v.want("GET /ui/queue/jobs?queue=q", 200, "job-52")
 }
 

@@ -25,7 +25,7 @@ func showFailures(r *request) (any, error) {
 	jobs, err := v.retrying(r)
 	v.RetryingErr = err
 	statusOfListedJobs(r) // for its warning
-	v.Dead, v.DeadErr = countLetters(r, true)
+	v.Dead, v.DeadErr = countLetters(r, core.DeadLetterQuery{Queue: r.Queue.Name, ByLocation: true})
 	v.DeadRows = paginate(r, v.Dead.Errors)
 	v.Examined = len(jobs)
 	counts := map[core.ErrorGroup]int64{}

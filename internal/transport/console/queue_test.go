@@ -56,12 +56,7 @@ func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	nodetest.Await(t, "the dead letter", func() bool {
 		return strings.Contains(v.want("GET /ui/queue/dead-letters?queue=q", 200, ""), "bad-image")
 	})
-	for p := 0; ; p++ {
-		if len(b.Stored("dlq.q", p)) > 0 {
-			v.want(fmt.Sprintf("POST /ui/group/dead-letters?group=q partition=%d&offset=0&confirmed=", p), 200, "scheduled for redelivery")
-			break
-		}
-	}
+	v.want("POST /ui/group/dead-letters?group=q do=retry-all&confirmed=", 200, "Scheduled 1 record for redelivery")
 	settle(1, "ack?")
 
 	v.want("GET /ui/queue/seek?queue=q&topic=t&to=time&time=2020-01-01T00:00:00Z", 200, "Unfinished and canceled jobs stay")

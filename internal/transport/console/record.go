@@ -8,6 +8,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -48,14 +49,15 @@ func newRecord(topic string, p topology.Partition, rec *decodedRecord) record {
 	r := record{
 		Topic: topic, Partition: p, Offset: rec.Offset, Timestamp: rec.Timestamp,
 		Key: newContent(rec.Key, maxFieldBytes), Value: newContent(rec.Value, maxValueBytes),
-		MoreHeaders: max(0, len(rec.Headers)-maxHeaders), Letter: parseDeadLetter(p, &rec.Record),
+		MoreHeaders: max(0, len(rec.Headers)-maxHeaders),
 	}
-	if l := r.Letter; l != nil {
-		topic = l.Origin.Topic
-		l.Origin.Topic, l.Deliveries = shorten(l.Origin.Topic), shorten(l.Deliveries)
+	if origin, isLetter := deadletter.Parse(&rec.Record); isLetter {
+		topic = origin.Job.Topic
+		origin.Reason = shorten(origin.Reason)
+		r.Letter = &deadLetter{origin}
 	}
-	r.Key.describe(rec.key, shorten(topic)+"-key")
-	r.Value.describe(rec.value, shorten(topic)+"-value")
+	r.Key.describe(rec.key, topic+"-key")
+	r.Value.describe(rec.value, topic+"-value")
 	for _, h := range rec.Headers[:len(rec.Headers)-r.MoreHeaders] {
 		r.Headers = append(r.Headers, header{shorten(h.Key), newContent(h.Value, maxFieldBytes)})
 	}

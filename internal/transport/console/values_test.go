@@ -27,11 +27,11 @@ func TestLongHeadersAreShortened(t *testing.T) {
 	var rec decodedRecord
 	long := head + "é is split by the limit"
 	rec.Headers = []recordbatch.RecordHeader{{Key: long}}
-	for name, value := range map[string]string{"partition": "0", "offset": "0", "reason": long, "topic": long, "deliveries": long} {
+	for name, value := range map[string]string{"partition": "0", "offset": "0", "reason": long, "topic": "orders"} {
 		rec.Headers = append(rec.Headers, recordbatch.RecordHeader{Key: deadletter.HeaderPrefix + name, Value: []byte(value)})
 	}
 	r := newRecord("t", 0, &rec)
-	for i, got := range []string{r.Headers[0].Name, r.Letter.Reason, r.Letter.Origin.Topic, r.Letter.Deliveries} {
+	for i, got := range []string{r.Headers[0].Name, r.Letter.Reason} {
 		if got != head+"…" {
 			t.Errorf("field %d ends in %q, want an ellipsis after 1 KiB", i, strings.TrimPrefix(got, head))
 		}
