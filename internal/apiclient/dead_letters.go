@@ -70,8 +70,8 @@ func letterOptions(q core.DeadLetterQuery) url.Values {
 const idsPerRequest = 100
 
 // DeadLetters returns up to limit letters, or all if it is 0, in as many requests as that takes. Next is
-// set if there may be more.
-func (c *Client) DeadLetters(ctx context.Context, q core.DeadLetterQuery, limit int) (DeadLetterPage, error) {
+// set if there may be more. With raw, JSON values are text too, which keeps their exact bytes.
+func (c *Client) DeadLetters(ctx context.Context, q core.DeadLetterQuery, limit int, raw bool) (DeadLetterPage, error) {
 	list := DeadLetterPage{Letters: []DeadLetter{}}
 	ids := q.IDs
 	for {
@@ -82,6 +82,7 @@ func (c *Client) DeadLetters(ctx context.Context, q core.DeadLetterQuery, limit 
 		}
 		options := letterOptions(q)
 		options.Set("limit", strconv.Itoa(size))
+		options.Set("raw", strconv.FormatBool(raw))
 		page, err := get[DeadLetterPage](ctx, c, lettersPath(q)+"?"+options.Encode())
 		if err != nil {
 			return list, err

@@ -182,7 +182,7 @@ func originOf(jobID string) letterOrigin {
 func (d *dlq) print(ctx context.Context) error {
 	query := d.action.DeadLetterQuery
 	query.WithClosed = d.asJSON
-	list, err := d.client.DeadLetters(ctx, query, 0)
+	list, err := d.client.DeadLetters(ctx, query, 0, !d.asJSON)
 	err = d.checkTopic(list.Topic, err)
 	if err != nil {
 		return err

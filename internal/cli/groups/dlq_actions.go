@@ -90,7 +90,7 @@ func (d *dlq) namedLetters(ctx context.Context) ([]apiclient.DeadLetter, error) 
 	query := d.action.DeadLetterQuery
 	query.After = ""
 	query.WithClosed = true
-	list, err := d.client.DeadLetters(ctx, query, 0)
+	list, err := d.client.DeadLetters(ctx, query, 0, false)
 	if err != nil {
 		return nil, command.Explain(err, "group "+query.Queue)
 	}

@@ -94,7 +94,7 @@ prints them in full, with keys and headers.`,
 		if len(q.IDs) > 0 {
 			*limit = 0
 		}
-		list, err := client.DeadLetters(ctx, q, *limit)
+		list, err := client.DeadLetters(ctx, q, *limit, false)
 		if err != nil {
 			return explain(err, q.Queue)
 		}

@@ -142,7 +142,7 @@ func (r *letterAction) unmatchedIDs(ctx context.Context) (unmatched []string, _ 
 	if len(r.action.IDs) == 0 {
 		return nil, nil
 	}
-	list, err := r.client.DeadLetters(ctx, r.action.DeadLetterQuery, 0)
+	list, err := r.client.DeadLetters(ctx, r.action.DeadLetterQuery, 0, false)
 	if err != nil {
 		return nil, explain(err, r.action.Queue)
 	}

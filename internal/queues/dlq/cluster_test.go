@@ -60,14 +60,14 @@ func (s *scene) consume(nack bool) map[int]int {
 	defer api.Want(http.StatusOK, "POST /v1/consumer/goodbye?consumerId=c", "")
 	arrived := map[int]int{}
 	for ack, emptyPolls := "none", 0; emptyPolls < 2; {
-		r := api.Do(poll+ack, "")
+		r := api.Do(poll+ack, "", "Accept", "application/vnd.skein.records+json")
 		if r.Status == http.StatusNoContent {
 			emptyPolls++
 			continue
 		}
-		for _, batch := range nodetest.Decode[[]struct{ Values []int }](s.t, r) {
-			for _, value := range batch.Values {
-				arrived[value]++
+		for _, batch := range nodetest.Decode[[]struct{ Records []struct{ Value int } }](s.t, r) {
+			for _, record := range batch.Records {
+				arrived[record.Value]++
 			}
 		}
 		ack = r.Header.Get("Skein-Poll-Id")

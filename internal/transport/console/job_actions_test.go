@@ -79,18 +79,21 @@ func (q scriptedQueue) check(t *testing.T, path, form string, status int, texts 
 	}
 }
 
+// confirmedRetry comes from the review of a scriptedQueue's letters.
+var confirmedRetry = "do=retry-all&reviewed=first&confirmed=" + digest(topology.Queue{}.ID)
+
 func TestBulkActionsKeepTheirOutcomesApart(t *testing.T) {
 	q := scriptedQueue{cancelErrors: []error{nil, topology.ErrOutcomeUnknown, topology.ErrBusy, core.ErrJobRunning}}
 	form := "do=cancel&reviewed={}&confirmed=" + digest(topology.Queue{}.ID) + "&selected=t:0:0&selected=t:0:1&selected=t:0:2&selected=t:0:3"
 	q.check(t, "/ui/queue/jobs", form, http.StatusGatewayTimeout,
 		"Canceled 1 job.", "t:0:1 may or may not have been changed", "t:0:2 was not changed", "t:0:3 is left as it is")
-	q.check(t, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusGatewayTimeout,
+	q.check(t, "/ui/queue/dead-letters", confirmedRetry, http.StatusGatewayTimeout,
 		"Retried 7 jobs.", "further letters may or may not have been changed")
 }
 
 func TestLetterActionContinuesWhenTimeIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		scriptedQueue{isLate: true}.check(t, "/ui/queue/dead-letters", "do=retry-all&confirmed=&reviewed=first", http.StatusOK,
+		scriptedQueue{isLate: true}.check(t, "/ui/queue/dead-letters", confirmedRetry, http.StatusOK,
 			"Retried 7 jobs.", "More dead letters remain.", `name="reviewed" value="second"`)
 	})
 }

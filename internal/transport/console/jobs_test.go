@@ -128,7 +128,8 @@ func TestLetterActionsTakeOnlyReviewedLetters(t *testing.T) {
 	work(t, b, 1, "nack?dead=true&reason=later")
 	v.await(letters, "later (1)")
 	v.want(all, 200, "Discarded 51 dead letters")
-	v.want(all, 200, "Nothing was changed")
+	v.want(all, 200, "Discarded 51 dead letters")
+	v.want("GET "+letters, 200, "All errors (1)")
 	v.want("POST "+letters+"&error=corrupt do=retry-all", 200, "Nothing was changed")
 
 	b.Do("DELETE /v1/topics/t", "", nil)

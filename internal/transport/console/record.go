@@ -53,7 +53,6 @@ func newRecord(topic string, p topology.Partition, rec *decodedRecord) record {
 	}
 	if origin, isLetter := deadletter.Parse(&rec.Record); isLetter {
 		topic = origin.Job.Topic
-		origin.Reason = shorten(origin.Reason)
 		r.Letter = &deadLetter{origin}
 	}
 	r.Key.describe(rec.key, topic+"-key")

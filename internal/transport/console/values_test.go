@@ -31,10 +31,11 @@ func TestLongHeadersAreShortened(t *testing.T) {
 		rec.Headers = append(rec.Headers, recordbatch.RecordHeader{Key: deadletter.HeaderPrefix + name, Value: []byte(value)})
 	}
 	r := newRecord("t", 0, &rec)
-	for i, got := range []string{r.Headers[0].Name, r.Letter.Reason} {
-		if got != head+"…" {
-			t.Errorf("field %d ends in %q, want an ellipsis after 1 KiB", i, strings.TrimPrefix(got, head))
-		}
+	if got := r.Headers[0].Name; got != head+"…" {
+		t.Errorf("the name ends in %q, want an ellipsis after 1 KiB", strings.TrimPrefix(got, head))
+	}
+	if got := r.Letter.Reason; got != head+"?" {
+		t.Errorf("the reason ends in %q, want only 1 KiB", strings.TrimPrefix(got, head))
 	}
 }
 

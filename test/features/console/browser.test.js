@@ -145,12 +145,12 @@ test("redeliver a dead letter", async () => {
   await follow("Members");
   await see("orders / 4");
   await inspect("members");
-  for (let i = 0; i < 50 && !(await page.isVisible("summary")); i++) await follow("Dead letters");
-  await page.click("summary");
+  for (let i = 0; i < 50 && !(await page.isVisible("[name=selected]")); i++) await follow("Dead letters");
   await inspect("dead-letters");
-  await submit("Redeliver");
-  await submit("Redeliver record");
-  await see("Redelivered");
+  await page.check("[name=selected]");
+  await submit("Redeliver selected");
+  await submit("Redeliver dead letters");
+  await see("No open dead letters");
   const again = (await poll()).headers()["skein-poll-id"];
   await api("POST", "/v1/consumer/nack?consumerId=c1", { ack: again, reason: MARKUP });
   await api("POST", `/v1/consumer/commit?consumerId=c1&ack=${again}`);
@@ -159,10 +159,10 @@ test("redeliver a dead letter", async () => {
   await inspect("home-dead-letters");
   await page.locator(".findings li").filter({ hasText: "Dead letters" }).getByRole("link").click();
   await submit("Redeliver all");
-  await see("receive again: 1.");
+  await see("redelivers 1 dead letter.");
   await inspect("redeliver-all");
-  await submit("Redeliver all");
-  await see("All reviewed dead letters");
+  await submit("Redeliver dead letters");
+  await see("Scheduled 1 record for redelivery.");
   assert.match(await (await poll()).text(), /"orderId":1/);
   const blocked = [{ topic: "orders", partition: 4, offset: 0, error: MARKUP.repeat(20), location: MARKUP }];
   await api("POST", "/v1/consumer/heartbeat?consumerId=c1", { blocked });
@@ -403,8 +403,6 @@ test("a read-only user can change nothing", async () => {
   const grants = Object.entries({ topic: "read", group: "describe", cluster: "describe" });
   await api("POST", "/v1/acls", { acls: grants.map(([resource, operation]) => ({ principal: "viewer", resource, name: "*", operation })) });
   const { secret: token } = await (await api("POST", "/v1/tokens", { user: "viewer" })).json();
-  await page.goto(`/ui/group/dead-letters?group=${encodeURIComponent(GROUP)}`);
-  const letter = new URLSearchParams((await page.getByText("Permalink").first().getAttribute("href"))?.split("?")[1]);
   await submit("Sign out");
   await submit("Use token", { token });
   await follow("Topics");
@@ -416,8 +414,8 @@ test("a read-only user can change nothing", async () => {
   await see("Retention time");
   assert.equal(await page.locator("main :is(button, input):enabled").count(), 0);
 
-  const form = { ...Object.fromEntries(letter), topic: "orders", group: GROUP, retentionMs: "1s", to: "latest", delete: "shop", confirmed: "" };
-  const paths = ["topics/new", "topic/produce", "topic/settings", "topic/delete", "group/seek", "group/delete", "group/dead-letters"];
+  const form = { topic: "orders", group: GROUP, retentionMs: "1s", to: "latest", delete: "shop", confirmed: "" };
+  const paths = ["topics/new", "topic/produce", "topic/settings", "topic/delete", "group/seek", "group/delete", "group/dead-letters?do=retry-all"];
   for (const path of [...paths, "access/users", "access/tokens", "access/quotas"]) {
     const response = await context.request.post(`/ui/${path}`, { form });
     assert.equal(response.status(), 403, path);
