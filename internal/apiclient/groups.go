@@ -55,12 +55,6 @@ func (c *Client) PatchGroup(ctx context.Context, group string, settings map[stri
 	return raw, err
 }
 
-// Redeliver delivers a record to a group again. Status 410 means that it is no longer stored.
-func (c *Client) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
-	_, err := c.Call(ctx, http.MethodPost, groupPath(group)+"/redeliver", r, nil)
-	return err
-}
-
 // GroupLag is the lag monitor's evaluation of a group.
 type GroupLag struct {
 	Group, Status, Cause string

@@ -128,22 +128,12 @@ func findLetter(ctx context.Context, client *apiclient.Client, queue string, job
 		return nil, err
 	}
 	query := core.DeadLetterQuery{Queue: queue, IDs: []topology.JobID{id}}
-	var newest *apiclient.DeadLetter
-	for {
-		page, err := client.DeadLetters(ctx, query, core.MaxDeadLetterPage)
-		if err != nil {
-			return nil, err
-		}
-		for _, letter := range page.Letters {
-			if newest == nil || letter.DiedAt.After(newest.DiedAt) {
-				newest = &letter
-			}
-		}
-		if page.Next == "" {
-			return newest, nil
-		}
-		query.After = page.Next
+	list, err := client.DeadLetters(ctx, query, 0, false)
+	if err != nil || len(list.Letters) == 0 {
+		return nil, err
 	}
+	newest := slices.MaxFunc(list.Letters, func(a, b apiclient.DeadLetter) int { return a.DiedAt.Compare(b.DiedAt) })
+	return &newest, nil
 }
 
 // obstacle names the setting that keeps a ready job from the workers, if there is one.
