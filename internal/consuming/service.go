@@ -75,7 +75,7 @@ func New(cfg Config) (*Service, error) {
 	e.metrics = newMetrics(cfg.Registerer, s)
 	e.store = offsets.New(offsets.Config{
 		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, Background: cfg.Background, KV: cfg.KV, Leadership: cfg.Cluster.Leadership,
-		Generations: cfg.Generations, ReadLog: e.reader.ReadLog, IsSoleReplica: cfg.Cluster.IsSoleReplica,
+		Generations: cfg.Generations, Ring: cfg.Ring, Self: cfg.Cluster.Self, ReadLog: e.reader.ReadLog, IsSoleReplica: cfg.Cluster.IsSoleReplica,
 		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
 		OnWrite: e.metrics.offsetWrite, OnSnapshot: e.metrics.snapshots.Inc, Logger: cfg.Logger,
 	})

@@ -182,6 +182,7 @@ func (bd *binder) predates(t topology.Topic, since time.Time) bool {
 // PartitionsAdded reports that some topic has grown. It does not block.
 func (s *Service) PartitionsAdded() {
 	s.binder.grown.Store(true)
+	s.store.PartitionsAdded()
 	s.Admin.PartitionsAdded()
 	wait.Signal(s.feeds.rebind)
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/committed"
@@ -42,7 +44,40 @@ const progressReloads = 3
 // Progress yields the progress of the group named only, or of all groups if it is empty, in some
 // ranges that this broker serves. After an error, it has omitted the partitions that it cannot load.
 // Topics without committed offsets cost nothing, except for the full scans after a leadership change.
-func (ad *Admin) Progress(ctx context.Context, only string, ranges call.Ranges, yield func(Progress)) (failure error) {
+func (ad *Admin) Progress(ctx context.Context, only string, ranges call.Ranges, yield func(Progress)) error {
+	topics, failure := ad.loadTopicsOf(ctx, only, ranges)
+	var remote remoteGroups
+	if !ad.cfg.Cluster.IsSoleReplica() {
+		remote = ad.findRemoteGroups(ctx)
+	}
+	for id, groups := range remote {
+		_, hasGroup := groups[only]
+		if !hasGroup && only != "" {
+			continue
+		}
+		if t, exists := ad.cfg.Cluster.Topics.ByID(id); exists {
+			topics[id] = ad.cfg.Store.Topic(t)
+		}
+	}
+	for id, tp := range topics {
+		if ctx.Err() != nil {
+			return ctx.Err()
+		}
+		failure = cmp.Or(failure, ad.progressOn(ctx, tp, remote[id], only, ranges, yield))
+	}
+	return failure
+}
+
+// loadTopicsOf returns the topics on which this broker may hold offsets of the group named only, or of
+// any group if it is empty. After an error, some may be missing.
+func (ad *Admin) loadTopicsOf(ctx context.Context, only string, ranges call.Ranges) (topics map[uuid.UUID]*offsets.Topic, failure error) {
+	topics = map[uuid.UUID]*offsets.Topic{}
+	if indexed, isIndexed := ad.cfg.Store.TopicsOf(ctx, only); isIndexed {
+		for id, t := range indexed {
+			topics[id] = ad.cfg.Store.Topic(t)
+		}
+		return topics, nil
+	}
 	if left := ad.reloads.Load(); left > 0 {
 		failure = ad.cfg.Store.LoadWithin(ctx, ranges.Contains)
 		loadedAll := failure == nil && slices.Equal(ranges, call.LedBy(ad.cfg.Ring, ad.cfg.Cluster.Self))
@@ -50,17 +85,10 @@ func (ad *Admin) Progress(ctx context.Context, only string, ranges call.Ranges, 
 			ad.reloads.CompareAndSwap(left, left-1)
 		}
 	}
-	var remote remoteGroups
-	if !ad.cfg.Cluster.IsSoleReplica() {
-		remote = ad.findRemoteGroups(ctx)
-	}
 	for _, tp := range ad.cfg.Store.LoadedTopics() {
-		if ctx.Err() != nil {
-			return ctx.Err()
-		}
-		failure = cmp.Or(failure, ad.progressOn(ctx, tp, remote[tp.ID], only, ranges, yield))
+		topics[tp.ID] = tp
 	}
-	return failure
+	return topics, failure
 }
 
 // initializationTime is how long the leaders may take to store the first offsets of a new group.

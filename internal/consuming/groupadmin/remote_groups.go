@@ -65,9 +65,7 @@ func (ad *Admin) findRemoteGroups(ctx context.Context) remoteGroups {
 		t, exists := ad.cfg.Cluster.Topics.ByID(id)
 		if len(groups) == 0 || !exists || !led.HoldPartOf(&t) {
 			delete(found, id)
-			continue
 		}
-		ad.cfg.Store.Topic(t) // Progress visits the topics that are in memory
 	}
 	if !maps.EqualFunc(found, before, maps.Equal) { // a group may be half created or half deleted
 		ad.remoteDue.CompareAndSwap(due, now+remoteGroupsRetry.Milliseconds())

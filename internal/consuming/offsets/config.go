@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 // Config configures a Store. All fields but Background and Logger are required.
@@ -21,6 +22,8 @@ type Config struct {
 	KV          KV
 	Leadership  Leadership
 	Generations Generations
+	Ring        call.Ring
+	Self        topology.Ordinal
 	// Background serves FlushDirty, and may wait briefly to share a group commit. The default is Appender.
 	Background Appender
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.

@@ -7,6 +7,6 @@
 // partition must be loaded in the current generation before use (load.go); a failed load means that
 // its offsets are unknown, never that there are none.
 //
-// Lock order: Topic.loading, Store.saveMu, Store.mu, Log.mu. The last two are never held during
-// I/O.
+// Lock order: Topic.loading, Store.saveMu, Store.mu, Log.mu, groupIndex.mu. The last three are never
+// held during I/O.
 package offsets

@@ -38,14 +38,18 @@ func (s *Store) Scan(ctx context.Context, name string, within func(token.Token) 
 	needsNoLoad := func(t topology.Topic, p topology.Partition) bool {
 		return !within(t.PartitionToken(p)) || s.isFullyCached(t, p)
 	}
-	if err := s.loadUnless(ctx, needsNoLoad); err != nil {
+	topics, isIndexed := s.TopicsOf(ctx, name)
+	if !isIndexed {
+		topics = s.topicsInUse()
+	}
+	if err := s.loadUnless(ctx, topics, needsNoLoad); err != nil {
 		return err
 	}
 	if err := s.SaveCache(); err != nil {
 		return err
 	}
 	var list []GroupOffset
-	for _, t := range s.topicsInUse() {
+	for _, t := range topics {
 		for _, p := range s.partitionsInUse(t) {
 			if !within(t.PartitionToken(p)) || !s.leads(t.Layout(), p) {
 				continue

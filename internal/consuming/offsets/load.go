@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/google/uuid"
+
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -27,7 +29,8 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 	if tp.IsLoaded(p, v) {
 		return v, nil
 	}
-	if old := tp.Lookup(p); old != nil {
+	old := tp.Lookup(p)
+	if old != nil {
 		s.drop(old, ErrStale) // from an earlier generation; unflushed commits are redelivered
 	}
 	l, err := s.loadLog(tp, p)
@@ -42,6 +45,9 @@ func (s *Store) Load(tp *Topic, p topology.Partition) (topology.Version, error) 
 	}
 	tp.loadedIn[p] = v
 	tp.mu.Unlock()
+	if old != nil {
+		old.unlistAll() // only now, so that its groups can be found throughout
+	}
 	return v, nil
 }
 
@@ -81,6 +87,9 @@ func (s *Store) loadLog(tp *Topic, p topology.Partition) (*Log, error) {
 	}
 	if err := s.replay(l, info.HighWatermark); err != nil {
 		return nil, err
+	}
+	for group := range l.entries {
+		l.list(group)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -179,13 +188,13 @@ func everywhere(token.Token) bool { return true }
 
 // LoadWithin is LoadAll for the partitions within some ranges.
 func (s *Store) LoadWithin(ctx context.Context, within func(token.Token) bool) error {
-	return s.loadUnless(ctx, func(t topology.Topic, p topology.Partition) bool { return !within(t.PartitionToken(p)) })
+	return s.loadUnless(ctx, s.topicsInUse(), func(t topology.Topic, p topology.Partition) bool { return !within(t.PartitionToken(p)) })
 }
 
-// loadUnless is LoadAll without the partitions for which skip holds.
-func (s *Store) loadUnless(ctx context.Context, skip func(topology.Topic, topology.Partition) bool) (failed error) {
+// loadUnless is LoadAll for some topics, without the partitions for which skip holds.
+func (s *Store) loadUnless(ctx context.Context, topics map[uuid.UUID]topology.Topic, skip func(topology.Topic, topology.Partition) bool) (failed error) {
 	sole := s.cfg.IsSoleReplica()
-	for _, t := range s.topicsInUse() {
+	for _, t := range topics {
 		if ctx.Err() != nil {
 			return ctx.Err()
 		}

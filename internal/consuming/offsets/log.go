@@ -21,6 +21,7 @@ type Log struct {
 	layout  topology.Layout
 	start   token.Token // of the partition
 	version topology.Version
+	index   *groupIndex
 
 	mu      sync.Mutex
 	retired error               // set once the topic is deleted or leadership is lost
@@ -34,6 +35,7 @@ type Log struct {
 	unsaved map[string]struct{} // keys whose cached value is out of date
 	saved   topology.Offset     // cached value of applied, or -1
 	retries map[string]*retries // by group, including unwritten changes; may be nil
+	listed  map[string]bool     // the groups for which index names this log
 
 	failures      map[string]*Failures    // by group; not stored
 	suspects      map[string]suspectRange // by group; not stored
@@ -90,6 +92,7 @@ func newLog(tp *Topic, p topology.Partition, under topology.Version) *Log {
 	return &Log{
 		id: of.Positions(), Source: of, layout: tp.layout, start: tp.layout.Token(p), version: under, saved: -1,
 		entries: map[string]Entry{}, aux: map[string]Change{}, suspects: map[string]suspectRange{}, failures: map[string]*Failures{},
+		index: tp.index, listed: map[string]bool{},
 	}
 }
 
@@ -184,6 +187,9 @@ func (l *Log) setLocked(key string, c Change) {
 			c.CaughtUp = before.CaughtUp
 		}
 	}
+	if isGroupKey(key) && !c.Deleted {
+		l.list(key)
+	}
 	l.pending[key] = c
 	l.seq++
 	l.dropPassed(key, &c)
@@ -246,6 +252,7 @@ func (l *Log) apply(key string, c Change) {
 	switch {
 	case isGroupKey(key) && c.Deleted:
 		delete(l.entries, key)
+		l.unlistIfDeleted(key)
 	case isGroupKey(key):
 		l.entries[key] = c.Entry
 	case c.Deleted:

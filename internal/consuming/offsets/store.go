@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
@@ -35,6 +36,10 @@ type Store struct {
 	holding map[GroupLog]struct{} // under mu: may have a hold
 
 	saveMu sync.Mutex // held while the cache is saved or deleted
+
+	index        groupIndex
+	lastFullLoad atomic.Pointer[fullLoad] // nil before the first
+	growths      atomic.Uint64            // counts the calls of PartitionsAdded
 }
 
 // Topic holds the offsets logs of one topic. It has no partition count, which can grow: ask the catalog.
@@ -42,6 +47,7 @@ type Topic struct {
 	ID     uuid.UUID
 	name   string // for messages
 	layout topology.Layout
+	index  *groupIndex // the Store's
 
 	loading sync.Mutex // held while a partition is loaded
 	mu      sync.RWMutex
@@ -71,6 +77,7 @@ func New(cfg Config) *Store {
 		retrying:  map[*Log]struct{}{},
 		holding:   map[GroupLog]struct{}{},
 		retryKick: make(chan struct{}, 1),
+		index:     groupIndex{logs: map[string]map[*Log]struct{}{}},
 	}
 }
 
@@ -81,7 +88,7 @@ func (s *Store) Topic(t topology.Topic) *Topic {
 	tp := s.byTopic[t.ID]
 	if tp == nil {
 		tp = &Topic{
-			ID: t.ID, name: t.Name, layout: t.Layout(),
+			ID: t.ID, name: t.Name, layout: t.Layout(), index: &s.index,
 			loadedIn: map[topology.Partition]topology.Version{}, logs: map[topology.Partition]*Log{},
 		}
 		// Do not re-add a topic after ForgetTopic. A deletion after this check removes the entry.
@@ -175,6 +182,7 @@ func (s *Store) ForgetTopic(topic uuid.UUID) error {
 	if tp != nil {
 		for _, l := range tp.Loaded() {
 			s.drop(l, topology.ErrUnknownTopic)
+			l.unlistAll()
 		}
 	}
 	s.saveMu.Lock()
