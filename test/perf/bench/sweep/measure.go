@@ -1,0 +1,141 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+)
+
+const (
+	// A row runs minRuns times, and then until its time is used up. One that has taken slowRow stops at once.
+	minRuns = 5
+	slowRow = 3 * time.Second
+	// A row that exceeds its limit runs at least recheckRuns times, so that noise does not reach the top.
+	recheckRuns = 15
+
+	// settleTime lets the broker's threads go to sleep. The kernel then adds their last time to the clock.
+	settleTime = time.Millisecond
+)
+
+type bench struct {
+	clusters [2]*cluster // small and large
+	idle     [2]idleTrace
+	rowTime  time.Duration
+}
+
+func newBench(clusters [2]*cluster, rowTime time.Duration) (*bench, error) {
+	idle, err := traceIdle(clusters)
+	return &bench{clusters, idle, rowTime}, err
+}
+
+// A sample is one run of a row.
+type sample struct {
+	usage
+	elapsed time.Duration
+	peak    int64 // RSS in bytes
+}
+
+// A result has a row's cost in the small and the large cluster, or the reason why it has none.
+type result struct {
+	row
+	costs   [2]sample
+	failure error
+}
+
+func (r result) growth() float64 { return float64(r.costs[1].cpu) / float64(r.costs[0].cpu) }
+
+func (r result) exceedsLimit() bool { return r.growth() > r.Scope.limit() }
+
+// measure alternates between the clusters, so that a change in the machine's speed affects both.
+func (b *bench) measure(ctx context.Context, r row) result {
+	if r.skip != "" {
+		return result{row: r, failure: errors.New(r.skip)}
+	}
+	var samples [2][]sample
+	start := time.Now()
+	for runs := 1; ; runs++ {
+		for i, c := range b.clusters {
+			s, err := c.runOnce(ctx, r)
+			if err != nil {
+				return result{row: r, failure: fmt.Errorf("failed: %w", err)}
+			}
+			samples[i] = append(samples[i], s)
+		}
+		elapsed := time.Since(start)
+		isSlow := elapsed > max(slowRow, b.rowTime)
+		hasEnoughRuns := runs >= minRuns && elapsed > b.rowTime
+		if !isSlow && !hasEnoughRuns {
+			continue
+		}
+		measured := b.summarize(r, samples)
+		needsRecheck := measured.failure != nil || measured.exceedsLimit()
+		if isSlow || !needsRecheck || runs >= recheckRuns {
+			return measured
+		}
+	}
+}
+
+// summarize takes the medians of the samples and their highest peak, and subtracts the idle CPU time.
+func (b *bench) summarize(r row, samples [2][]sample) result {
+	measured := result{row: r}
+	for i := range samples {
+		cost := &measured.costs[i]
+		var cpu, elapsed []time.Duration
+		var written []int64
+		for _, s := range samples[i] {
+			cpu = append(cpu, s.cpu)
+			elapsed = append(elapsed, s.elapsed)
+			written = append(written, s.written)
+			cost.peak = max(cost.peak, s.peak)
+		}
+		cost.cpu = median(cpu) - b.idle[i].during(median(elapsed))
+		cost.written = median(written)
+		if cost.cpu <= 0 {
+			measured.failure = errors.New("it costs no more than the idle broker")
+		}
+	}
+	return measured
+}
+
+// runOnce creates what a row needs, measures its step, and removes what it has left.
+func (c *cluster) runOnce(ctx context.Context, r row) (sample, error) {
+	c.runs++
+	s := c.newScript(c.runs)
+	for _, name := range c.plan.temporaryObjects(r) {
+		object := c.plan.Temporary[name]
+		defer func() {
+			for _, step := range object.Remove {
+				_ = s.run(ctx, step) // the row may have removed the object
+			}
+		}()
+		if err := s.run(ctx, object.Create...); err != nil {
+			return sample{}, err
+		}
+	}
+	if err := s.run(ctx, r.Before...); err != nil {
+		return sample{}, err
+	}
+	if len(s.responses) > 0 {
+		time.Sleep(settleTime)
+	}
+	measured, err := c.observe(func() error { return s.run(ctx, r.Run) })
+	if err != nil {
+		return sample{}, err
+	}
+	return measured, s.run(ctx, r.After...)
+}
+
+// observe returns what the broker uses while fn runs.
+func (c *cluster) observe(fn func() error) (sample, error) {
+	resetErr := c.resetPeakMemory()
+	start := time.Now()
+	before, beforeErr := c.usage()
+	err := fn()
+	time.Sleep(settleTime)
+	after, afterErr := c.usage()
+	elapsed := time.Since(start)
+	peak, peakErr := c.peakMemory()
+	used := usage{after.cpu - before.cpu, after.written - before.written}
+	return sample{used, elapsed, peak}, errors.Join(err, resetErr, beforeErr, afterErr, peakErr)
+}
