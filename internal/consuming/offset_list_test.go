@@ -188,3 +188,48 @@ func TestDeletedGroupLeavesTheIndex(t *testing.T) {
 		}
 	})
 }
+
+// listCounter counts the listings of all topics.
+type listCounter struct {
+	*consumingtest.Topics
+	lists *int
+}
+
+func (c listCounter) List() []topology.Topic {
+	*c.lists++
+	return c.Topics.List()
+}
+
+func TestDeletingAGroupListsNoTopics(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		lists := 0
+		w := newTestBroker(t, func(c *testConfig) { c.Topics = listCounter{c.Topics.(*consumingtest.Topics), &lists} })
+		w.addGroup("g")
+		w.restart()
+		lists = 0
+		if err := w.s.Admin.DeleteGroup(t.Context(), "g"); err != nil || lists != 0 {
+			t.Errorf("listed the topics %d times: %v", lists, err)
+		}
+	})
+}
+
+func TestGroupsOfATopicVisitNoOtherOffsets(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var forbidden uuid.UUID
+		w := newTestBroker(t, func(c *testConfig) {
+			c.Logs = inspectedLogs{c.Logs, func(topic uuid.UUID) {
+				if topic == forbidden {
+					t.Error("inspected the offsets of another topic")
+				}
+			}}
+		})
+		topic := w.addGroup("g")
+		other := w.addGroup("other")
+		w.restart()
+		forbidden = topology.PositionsTopic(other.ID)
+		names, err := w.s.Admin.GroupsOf(t.Context(), topic)
+		if err != nil || len(names) != 1 || names[0] != "g" {
+			t.Errorf("got %q, %v", names, err)
+		}
+	})
+}

@@ -203,11 +203,12 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 	}
 }
 
-// addCoordinated adds the queues that this broker coordinates.
-func (co *Coordinator) addCoordinated(ctx context.Context, ranges call.Ranges, found *inspection) error {
+// addCoordinated adds the queues that this broker coordinates. Unless topic is empty, they must read it.
+func (co *Coordinator) addCoordinated(ctx context.Context, topic string, ranges call.Ranges, found *inspection) error {
 	definitions, _, err := co.definitionsIn(ctx, ranges)
 	for _, d := range definitions {
-		if d.Deleted || d.ConfigOnly {
+		isWanted := topic == "" || slices.Contains(d.Topics, topic)
+		if d.Deleted || d.ConfigOnly || !isWanted {
 			continue
 		}
 		listed := listedQueue{d.Queue, co.partitionCount(d), co.cfg.Members(d.Name)}

@@ -18,9 +18,9 @@ type SQSTopics interface {
 	DeleteByID(ctx context.Context, name string, id uuid.UUID) error
 }
 
-// SQSGroups lists the consumer groups. It fails unless it knows all of them.
+// SQSGroups names the consumer groups that read a topic. It fails unless it knows all of them.
 type SQSGroups interface {
-	ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error)
+	GroupsOf(ctx context.Context, topic string) ([]string, error)
 }
 
 // SQS implements core.SQSQueues.
@@ -155,7 +155,7 @@ func (v *SQS) DeleteSQSQueue(ctx context.Context, c core.Caller, name string) er
 // deleteTopic deletes the topic of a queue, unless another queue or a group reads it. It fails if the queue's
 // deletion would.
 func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error {
-	all, err := v.peers.list(ctx, inspectRequest{DefinitionsOnly: true})
+	all, err := v.peers.QueuesOf(ctx, name)
 	if err != nil {
 		return err
 	}
@@ -164,7 +164,7 @@ func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error 
 		if q.Name == name && len(q.Members) > 0 {
 			return fmt.Errorf("%w: it has Kafka members; stop them first", core.ErrQueueInUse)
 		}
-		if q.Name != name && slices.Contains(q.Topics, name) {
+		if q.Name != name {
 			return nil
 		}
 	}
@@ -181,10 +181,9 @@ func (v *SQS) deleteTopic(ctx context.Context, name string, id uuid.UUID) error 
 
 // hasGroup reports whether a consumer group keeps a topic.
 func (v *SQS) hasGroup(ctx context.Context, topic string) (bool, error) {
-	groups, err := v.groups.ListGroups(ctx, core.Caller{})
+	groups, err := v.groups.GroupsOf(ctx, topic)
 	if err != nil {
 		return false, fmt.Errorf("%w: cannot tell whether a group reads topic %s: %v", topology.ErrUnavailable, topic, err)
 	}
-	reads := func(g topology.GroupSummary) bool { return slices.Contains(g.Topics, topic) }
-	return slices.ContainsFunc(groups, reads), nil
+	return len(groups) > 0, nil
 }

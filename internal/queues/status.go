@@ -23,6 +23,8 @@ type inspectRequest struct {
 	Limit int                 `json:"limit,omitempty"` // of entries
 	// DefinitionsOnly omits the counts from a list.
 	DefinitionsOnly bool `json:"definitionsOnly,omitempty"`
+	// Reading, if set, lets a list of definitions omit the queues that do not read that topic.
+	Reading string `json:"reading,omitempty"`
 	// FinishedIn, if set, asks only for the finished jobs of that topic.
 	FinishedIn uuid.UUID `json:"finishedIn,omitzero"`
 }
@@ -60,7 +62,7 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest, ranges ca
 		return found, err
 	}
 	if r.DefinitionsOnly {
-		err = s.Coordinator.addCoordinated(ctx, ranges, &found)
+		err = s.Coordinator.addCoordinated(ctx, r.Reading, ranges, &found)
 		return found, err
 	}
 	found.Totals = map[string]totals{}
@@ -80,7 +82,7 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest, ranges ca
 		found.Members = s.Coordinator.members(r.Queue)
 		return found, nil
 	}
-	err = s.Coordinator.addCoordinated(ctx, ranges, &found)
+	err = s.Coordinator.addCoordinated(ctx, r.Reading, ranges, &found)
 	return found, err
 }
 
@@ -208,6 +210,12 @@ func (s *Service) QueueEntries(ctx context.Context, _ core.Caller, name string, 
 // ListQueues implements core.Queues.
 func (s *Service) ListQueues(ctx context.Context, _ core.Caller) ([]topology.QueueStatus, error) {
 	return s.list(ctx, inspectRequest{})
+}
+
+// QueuesOf returns the queues that read a topic, without their counts. With an error, some may be missing.
+func (pr *peers) QueuesOf(ctx context.Context, topic string) ([]topology.QueueStatus, error) {
+	list, err := pr.list(ctx, inspectRequest{DefinitionsOnly: true, Reading: topic})
+	return slices.DeleteFunc(list, func(q topology.QueueStatus) bool { return !slices.Contains(q.Topics, topic) }), err
 }
 
 // list merges the leaders' parts of the list of queues. It waits only for the coordinators. A queue is

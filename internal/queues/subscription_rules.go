@@ -93,9 +93,9 @@ func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges cal
 // CheckCompactable returns topology.ErrInvalid if a queue reads a topic, or will once that exists. It
 // ignores share groups, which Kafka allows on a compacted topic.
 func (s *Service) CheckCompactable(ctx context.Context, topic string) error {
-	all, err := s.list(ctx, inspectRequest{DefinitionsOnly: true})
+	all, err := s.QueuesOf(ctx, topic)
 	for i := range all {
-		if q := &all[i]; !q.Kafka && slices.Contains(q.Topics, topic) {
+		if q := &all[i]; !q.Kafka {
 			return fmt.Errorf("%w cleanupPolicy: queue %q reads topic %s, and compaction would delete a job when a later one has its key; "+
 				"remove the topic from the queue first", topology.ErrInvalid, q.Name, topic)
 		}

@@ -82,8 +82,8 @@ type Admin struct {
 	remote    atomic.Pointer[remoteGroups] // never nil
 	remoteDue atomic.Int64                 // when remote is outdated, Unix ms
 
-	listOffsets call.Query[string, []offsetInfo]    // of a group, or of all for ""
-	totals      call.Query[*struct{}, []topicTotal] // the request is null
+	listOffsets call.Query[string, []offsetInfo]         // of a group, or of all for ""
+	totals      call.Query[*totalsRequest, []topicTotal] // of all topics for null
 	ends        call.Query[[]uuid.UUID, []topicBounds]
 	seek        call.Call[seekCall, []topology.PositionChange]
 	previewSeek call.Call[seekCall, []topology.PositionChange] // a dry run

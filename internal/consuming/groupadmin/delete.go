@@ -53,9 +53,19 @@ func (ad *Admin) ConfirmAbsent(ctx context.Context, group, topic string) error {
 	return nil
 }
 
+// checkLeadersUp fails unless every partition has a live leader. It visits them only if some range has none.
+func (ad *Admin) checkLeadersUp() error {
+	live := append(slices.Clone(ad.cfg.Cluster.Peers.Live()), ad.cfg.Cluster.Self)
+	isDown := func(l call.Leader) bool { return !slices.Contains(live, l.Broker) }
+	if !slices.ContainsFunc(ad.cfg.Ring.Leaders(), isDown) {
+		return nil
+	}
+	return ad.cfg.Cluster.CheckLeadersUp()
+}
+
 // deleteOnce is one attempt of DeleteGroup. found reports whether any broker had the group.
 func (ad *Admin) deleteOnce(ctx context.Context, name string) (found bool, err error) {
-	if err := ad.cfg.Cluster.CheckLeadersUp(); err != nil {
+	if err := ad.checkLeadersUp(); err != nil {
 		return false, fmt.Errorf("delete group %q: %w", name, err)
 	}
 	err = ad.deleteLocal(ctx, name)

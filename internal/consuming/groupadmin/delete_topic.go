@@ -41,7 +41,7 @@ func (ad *Admin) DeleteGroupTopic(ctx context.Context, group, topic string) erro
 }
 
 func (ad *Admin) deleteTopicOnce(ctx context.Context, r groupTopic) (found bool, _ error) {
-	err := ad.cfg.Cluster.CheckLeadersUp()
+	err := ad.checkLeadersUp()
 	if err != nil {
 		return false, err
 	}

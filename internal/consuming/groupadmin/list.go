@@ -24,6 +24,11 @@ type topicTotal struct {
 	Consumed int64     `json:"consumed"` // stored records below the offsets
 }
 
+// totalsRequest asks only for the totals of one topic. The response may have others too.
+type totalsRequest struct {
+	Topic uuid.UUID `json:"topic"`
+}
+
 func consumed(log committed.Bounds, at offsets.GroupOffset) int64 {
 	margins := at.Topic.MarginsOf(at.Partition)
 	return log.Lag(0, margins) - log.Lag(at.Offset, margins)
@@ -80,6 +85,25 @@ func (ad *Admin) Groups(ctx context.Context) ([]topology.GroupSummary, error) {
 	return list, fmt.Errorf("%w (%v)", core.ErrPartialList, unread)
 }
 
+// GroupsOf returns the names of the groups that subscribe to t or have offsets in it, possibly with
+// repeats. With an error, some may be missing.
+func (ad *Admin) GroupsOf(ctx context.Context, t topology.Topic) (names []string, _ error) {
+	gathered := ad.totals.Confirmed().Gather(ctx, call.PartitionsOf(t), &totalsRequest{t.ID}, electionWait)
+	for _, part := range gathered.Parts {
+		for _, total := range part.Value {
+			if total.Topic == t.ID {
+				names = append(names, total.Group)
+			}
+		}
+	}
+	for _, live := range ad.cfg.Members.Summaries() {
+		if slices.Contains(live.Topics, t.Name) {
+			names = append(names, live.Name)
+		}
+	}
+	return names, gathered.Err()
+}
+
 // summaries collects the data for Admin.Groups, by group.
 type summaries map[string]*summary
 
@@ -117,14 +141,19 @@ func (ad *Admin) markIncomplete(list []topology.GroupSummary, missing call.Range
 	}
 }
 
-func (ad *Admin) handleTotals(ctx context.Context, _ *struct{}, ranges call.Ranges) (totals []topicTotal, _ error) {
+func (ad *Admin) handleTotals(ctx context.Context, r *totalsRequest, ranges call.Ranges) (totals []topicTotal, err error) {
 	sums := map[topicTotal]int64{}
-	err := ad.cfg.Store.Scan(ctx, "", ranges.Contains, func(part []offsets.GroupOffset) {
+	add := func(part []offsets.GroupOffset) {
 		info := ad.ledBounds(ctx, part[0].Topic, part[0].Partition, false).bounds()
 		for _, p := range part {
 			sums[topicTotal{Group: p.Group, Topic: p.Topic.ID}] += consumed(info, p)
 		}
-	})
+	}
+	if r == nil {
+		err = ad.cfg.Store.Scan(ctx, "", ranges.Contains, add)
+	} else if t, isKnown := ad.cfg.Cluster.Topics.ByID(r.Topic); isKnown {
+		err = ad.cfg.Store.ScanTopics(ctx, map[uuid.UUID]topology.Topic{t.ID: t}, "", ranges.Contains, add)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/kafkagroups/groupmachine"
@@ -24,7 +25,7 @@ type peerCalls struct {
 	*call.Set
 
 	exists   call.Call[string, bool]
-	list     call.Query[struct{}, []topology.GroupSummary]
+	list     call.Query[listRequest, []topology.GroupSummary]
 	describe call.Call[string, topology.GroupDetail]
 	move     call.Call[moveRequest, struct{}]
 	delete   call.Call[string, struct{}]
@@ -64,11 +65,24 @@ func (a Admin) Exists(ctx context.Context, group string) (bool, error) {
 // Groups lists the groups, and waits up to patience for a missing coordinator. With an error, it
 // returns the groups that it could read.
 func (a Admin) Groups(ctx context.Context, patience time.Duration) (list []topology.GroupSummary, _ error) {
-	gathered := a.co.calls.list.Gather(ctx, call.PartitionsOf(topology.GroupsTopic), struct{}{}, patience)
+	gathered := a.co.calls.list.Gather(ctx, call.PartitionsOf(topology.GroupsTopic), listRequest{}, patience)
 	for _, part := range gathered.Parts {
 		list = append(list, part.Value...)
 	}
 	return list, gathered.Err()
+}
+
+// GroupsOf is Groups for the names of the groups that read a topic.
+func (a Admin) GroupsOf(ctx context.Context, topic string, patience time.Duration) (names []string, _ error) {
+	gathered := a.co.calls.list.Gather(ctx, call.PartitionsOf(topology.GroupsTopic), listRequest{Topic: topic}, patience)
+	for _, part := range gathered.Parts {
+		for _, g := range part.Value {
+			if slices.Contains(g.Topics, topic) {
+				names = append(names, g.Name)
+			}
+		}
+	}
+	return names, gathered.Err()
 }
 
 // Group describes a group, or returns topology.ErrUnknownGroup.
@@ -120,9 +134,40 @@ func (co *Coordinator) exists(ctx context.Context, group string) (exists bool, e
 	return exists, err
 }
 
-func (co *Coordinator) summaries(ctx context.Context, _ struct{}, ranges call.Ranges) (list []topology.GroupSummary, _ error) {
+type listRequest struct {
+	// Topic, if set, asks only for the names and topics of the groups that may read it.
+	Topic string `json:"topic,omitempty"`
+}
+
+func (co *Coordinator) summaries(ctx context.Context, r listRequest, ranges call.Ranges) (list []topology.GroupSummary, _ error) {
+	if r.Topic != "" {
+		return co.likelyReaders(ctx, r.Topic, ranges)
+	}
 	err := co.Progress(ctx, "", ranges, OnlyBounds, func(g Progress) { list = append(list, g.summary()) })
 	return list, err
+}
+
+func (co *Coordinator) likelyReaders(ctx context.Context, topic string, ranges call.Ranges) (list []topology.GroupSummary, _ error) {
+	lookup := func(name string) *topology.Topic {
+		t, _ := co.cfg.Topics.Lookup(name)
+		return &t
+	}
+	for _, s := range co.logs.Shards() {
+		if !ranges.Contains(s.Token()) {
+			continue
+		}
+		views, err := query(ctx, s, func(m *groupmachine.Machine, reply groupmachine.Reply[[]groupmachine.View]) {
+			m.ViewsOf(topic, reply)
+		})
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range views {
+			withoutBounds := Progress{v, partitionsOf(v, lookup, false)}
+			list = append(list, topology.GroupSummary{Name: v.Name, Topics: withoutBounds.summary().Topics})
+		}
+	}
+	return list, nil
 }
 
 // detail marks a description as Incomplete if it lacks the bounds of a partition. Its committed offsets

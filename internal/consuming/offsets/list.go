@@ -35,12 +35,17 @@ func (s *Store) List(ctx context.Context, name string) (list []GroupOffset, _ er
 // Scan is a List of the partitions within some ranges, one at a time and unsorted. yield must
 // not keep its argument, which is never empty.
 func (s *Store) Scan(ctx context.Context, name string, within func(token.Token) bool, yield func([]GroupOffset)) error {
-	needsNoLoad := func(t topology.Topic, p topology.Partition) bool {
-		return !within(t.PartitionToken(p)) || s.isFullyCached(t, p)
-	}
 	topics, isIndexed := s.TopicsOf(ctx, name)
 	if !isIndexed {
 		topics = s.topicsInUse()
+	}
+	return s.ScanTopics(ctx, topics, name, within, yield)
+}
+
+// ScanTopics is Scan for some topics.
+func (s *Store) ScanTopics(ctx context.Context, topics map[uuid.UUID]topology.Topic, name string, within func(token.Token) bool, yield func([]GroupOffset)) error {
+	needsNoLoad := func(t topology.Topic, p topology.Partition) bool {
+		return !within(t.PartitionToken(p)) || s.isFullyCached(t, p)
 	}
 	if err := s.loadUnless(ctx, topics, needsNoLoad); err != nil {
 		return err

@@ -56,6 +56,38 @@ func (d *Directory) Groups(ctx context.Context) ([]topology.GroupSummary, error)
 	return merge(native, kafka), cmp.Or(partial, partialList(err))
 }
 
+// GroupsOf returns the sorted names of the groups of all kinds that read a topic. Unlike ListGroups, it
+// measures no lag. With an error, some may be missing.
+func (d *Directory) GroupsOf(ctx context.Context, topic string) (names []string, _ error) {
+	if err := d.CheckConnected(); err != nil {
+		return nil, err
+	}
+	behind := d.AwaitTopics(ctx)
+	t, _ := d.LookUpTopic(topic)
+	t.Name = topic // consumers can subscribe to a topic that does not exist
+	names, partial := d.Native.GroupsOf(ctx, t)
+	if d.ServesKafka {
+		patience := electionWait
+		if partial != nil {
+			patience = 0 // the native groups have used it up
+		}
+		kafka, err := d.Kafka.GroupsOf(ctx, topic, patience)
+		names = append(names, kafka...)
+		partial = cmp.Or(partial, err)
+	}
+	if d.hasQueues() {
+		ctx, cancel := context.WithTimeout(ctx, queueListTimeout)
+		defer cancel()
+		queues, err := d.Queues.QueuesOf(ctx, topic)
+		for i := range queues {
+			names = append(names, queues[i].Name)
+		}
+		partial = cmp.Or(partial, err)
+	}
+	slices.Sort(names)
+	return slices.Compact(names), partialList(cmp.Or(partial, behind))
+}
+
 func (d *Directory) listQueues(ctx context.Context, c core.Caller) (list []topology.GroupSummary, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, queueListTimeout)
 	defer cancel()

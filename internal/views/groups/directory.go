@@ -35,6 +35,7 @@ type Directory struct {
 // Native is implemented by *groupadmin.Admin.
 type Native interface {
 	Groups(ctx context.Context) ([]topology.GroupSummary, error)
+	GroupsOf(ctx context.Context, t topology.Topic) ([]string, error)
 	Group(ctx context.Context, name string) (topology.GroupDetail, error)
 	HasGroup(ctx context.Context, name string) bool
 	ConfirmAbsent(ctx context.Context, group, topic string) error
@@ -49,6 +50,7 @@ type Native interface {
 // Kafka is implemented by kafkagroups.Admin.
 type Kafka interface {
 	Groups(ctx context.Context, patience time.Duration) ([]topology.GroupSummary, error)
+	GroupsOf(ctx context.Context, topic string, patience time.Duration) ([]string, error)
 	Group(ctx context.Context, name string) (topology.GroupDetail, error)
 	Exists(ctx context.Context, name string) (bool, error)
 	Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error)
@@ -58,6 +60,7 @@ type Kafka interface {
 // Queues is implemented by *queues.Service.
 type Queues interface {
 	core.Queues
+	QueuesOf(ctx context.Context, topic string) ([]topology.QueueStatus, error)
 	Exists(ctx context.Context, name string) (bool, error)
 	Seek(ctx context.Context, queue string, r topology.SeekRequest) ([]topology.PositionChange, error)
 	Redeliver(ctx context.Context, queue string, r topology.RedeliverRequest) error

@@ -94,3 +94,42 @@ func TestNativeNameIsPermittedWithoutCoordinators(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+// unlistedNative fails the test if all its groups are listed.
+type unlistedNative struct {
+	Native
+	t *testing.T
+}
+
+func (n unlistedNative) Groups(context.Context) ([]topology.GroupSummary, error) {
+	n.t.Error("listed all groups")
+	return nil, nil
+}
+
+func (unlistedNative) GroupsOf(context.Context, topology.Topic) ([]string, error) {
+	return []string{"native"}, nil
+}
+
+func (leaderlessKafka) GroupsOf(context.Context, string, time.Duration) ([]string, error) {
+	return nil, topology.ErrUnavailable
+}
+
+func (leaderlessQueues) QueuesOf(context.Context, string) ([]topology.QueueStatus, error) {
+	return nil, topology.ErrUnavailable
+}
+
+func TestReadersOfATopicArePartialWithoutACoordinator(t *testing.T) {
+	for missing, d := range map[string]Directory{
+		"Kafka":  {Kafka: leaderlessKafka{}, ServesKafka: true},
+		"queues": {Queues: leaderlessQueues{}},
+	} {
+		d.Native = unlistedNative{t: t}
+		d.CheckConnected = func() error { return nil }
+		d.AwaitTopics = func(context.Context) error { return nil }
+		d.LookUpTopic = func(string) (topology.Topic, bool) { return topology.Topic{}, true }
+		names, err := d.GroupsOf(t.Context(), "t")
+		if len(names) != 1 || !errors.Is(err, core.ErrPartialList) {
+			t.Errorf("without %s: %q, %v", missing, names, err)
+		}
+	}
+}

@@ -34,12 +34,18 @@ type View struct {
 	Cluster string // its name in the routes
 	Monitor *native.Monitor
 	Catalog Catalog
-	Admin   core.GroupAdmin                                                                     // without access checks
+	Admin   Groups                                                                              // without access checks
 	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report // from the leaders
 	Guard   *guard.Guard                                                                        // nil if authentication is off
 
 	// AwaitTopics returns an error while Catalog may lack topics, as after a start.
 	AwaitTopics func(context.Context) error
+}
+
+// Groups is implemented by *groups.Directory.
+type Groups interface {
+	GroupsOf(ctx context.Context, topic string) ([]string, error)
+	DescribeGroup(ctx context.Context, c core.Caller, name string) (topology.GroupDetail, error)
 }
 
 // Catalog lists the topics.
@@ -100,13 +106,7 @@ func (v View) Groups(ctx context.Context) ([]string, error) {
 
 // GroupsOf returns the names of the groups that consume a topic. With an error, some may be missing.
 func (v View) GroupsOf(ctx context.Context, topic string) ([]string, error) {
-	var names []string
-	groups, err := v.Admin.ListGroups(ctx, core.Caller{})
-	for _, g := range groups {
-		if slices.Contains(g.Topics, topic) {
-			names = append(names, g.Name)
-		}
-	}
+	names, err := v.Admin.GroupsOf(ctx, topic)
 	return v.visible(ctx, core.ResourceGroup, names), err
 }
 

@@ -195,6 +195,26 @@ func (m *Machine) ViewsAfter(name string, reply Reply[[]View]) {
 	hold(m, reply)(views, nil)
 }
 
+// ViewsOf returns the groups that may read a topic: those with offsets in it, and those with members.
+func (m *Machine) ViewsOf(topic string, reply Reply[[]View]) {
+	var views []View
+	for _, g := range m.groups {
+		if !g.isEmpty() || g.hasOffsetIn(topic) {
+			views = append(views, g.view())
+		}
+	}
+	hold(m, reply)(views, nil)
+}
+
+func (g *group) hasOffsetIn(topic string) bool {
+	for p := range g.offsets {
+		if p.Topic == topic {
+			return true
+		}
+	}
+	return false
+}
+
 // Delete removes a group without members, and its committed and pending offsets.
 func (m *Machine) Delete(name string, reply Reply[struct{}]) {
 	var err error

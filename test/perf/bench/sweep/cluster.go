@@ -89,6 +89,7 @@ func startCluster(binary, dir string, p *plan) (*cluster, error) {
 		return nil, fmt.Errorf("start %s: %w: %s", binary, err, logged)
 	}
 	c.url = addresses.URL
+	c.names["url"] = addresses.URL
 	c.names["sqs_url"] = addresses.URL + "/000000000000"
 	c.names["metrics_url"] = addresses.MetricsURL
 	c.names["store"] = "file://" + store

@@ -113,7 +113,6 @@ func (p *plan) commandRow(name, help string) row {
 	if match := requiredArguments.FindStringSubmatch(help); match != nil {
 		for argument := range strings.FieldsSeq(match[1]) {
 			r.Run += " " + p.argument(strings.ToLower(strings.TrimSuffix(argument, "...")), changes)
-			r.Scope = oneObject
 		}
 	}
 	if changes {

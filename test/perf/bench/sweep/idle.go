@@ -33,8 +33,8 @@ func (t idleTrace) share() float64 {
 	return float64(last.cpu-first.cpu) / float64(last.at-first.at)
 }
 
-// during returns the median CPU time in a period of the given length. Idle work comes in bursts, which
-// most short periods miss. Subtracting the mean from a row's median would therefore favor the large broker.
+// during returns the lower quartile of the CPU time in periods of the given length. Idle work comes in bursts, which
+// most short periods miss. Subtracting the mean from a row would therefore favor the large broker.
 func (t idleTrace) during(length time.Duration) time.Duration {
 	var used []time.Duration
 	for _, from := range t {
@@ -46,9 +46,10 @@ func (t idleTrace) during(length time.Duration) time.Duration {
 	if len(used) == 0 {
 		return time.Duration(t.share() * float64(length))
 	}
-	return median(used)
+	return lowerQuartile(used)
 }
 
-func median[T cmp.Ordered](values []T) T {
-	return slices.Sorted(slices.Values(values))[(len(values)-1)/2]
+// lowerQuartile suits measurements to which noise only adds.
+func lowerQuartile[T cmp.Ordered](values []T) T {
+	return slices.Sorted(slices.Values(values))[(len(values)-1)/4]
 }

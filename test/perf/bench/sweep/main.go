@@ -39,7 +39,7 @@ func run() error {
 	binary := flag.String("skein", "", "broker `binary` to measure (default: build this checkout)")
 	only := flag.String("only", "", "measure only the rows whose names match this `regexp`")
 	size := flag.Int("size", 25, "`number` of objects of each kind in the small cluster")
-	budget := flag.Duration("row-time", 200*time.Millisecond, "how long to repeat a row, beyond its first few runs")
+	budget := flag.Duration("row-time", 150*time.Millisecond, "how long to repeat a row, beyond its first few runs")
 	flag.Parse()
 	filter, err := regexp.Compile(*only)
 	if err != nil {

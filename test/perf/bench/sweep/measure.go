@@ -8,9 +8,9 @@ import (
 )
 
 const (
-	// A row runs minRuns times, and then until its time is used up. One that has taken slowRow stops at once.
-	minRuns = 5
-	slowRow = 3 * time.Second
+	// A row runs minRuns times, and then until its time is used up. It stops once the large broker has used costlyRow.
+	minRuns   = 3
+	costlyRow = time.Second
 	// A row that exceeds its limit runs at least recheckRuns times, so that noise does not reach the top.
 	recheckRuns = 15
 
@@ -53,6 +53,7 @@ func (b *bench) measure(ctx context.Context, r row) result {
 		return result{row: r, failure: errors.New(r.skip)}
 	}
 	var samples [2][]sample
+	var used time.Duration
 	start := time.Now()
 	for runs := 1; ; runs++ {
 		for i, c := range b.clusters {
@@ -62,21 +63,21 @@ func (b *bench) measure(ctx context.Context, r row) result {
 			}
 			samples[i] = append(samples[i], s)
 		}
-		elapsed := time.Since(start)
-		isSlow := elapsed > max(slowRow, b.rowTime)
-		hasEnoughRuns := runs >= minRuns && elapsed > b.rowTime
-		if !isSlow && !hasEnoughRuns {
+		used += samples[1][runs-1].cpu
+		isCostly := used > max(costlyRow, b.rowTime)
+		hasEnoughRuns := runs >= minRuns && time.Since(start) > b.rowTime
+		if !isCostly && !hasEnoughRuns {
 			continue
 		}
 		measured := b.summarize(r, samples)
 		needsRecheck := measured.failure != nil || measured.exceedsLimit()
-		if isSlow || !needsRecheck || runs >= recheckRuns {
+		if isCostly || !needsRecheck || runs >= recheckRuns {
 			return measured
 		}
 	}
 }
 
-// summarize takes the medians of the samples and their highest peak, and subtracts the idle CPU time.
+// summarize takes the lower quartiles of the samples and their highest peak, and subtracts the idle CPU time.
 func (b *bench) summarize(r row, samples [2][]sample) result {
 	measured := result{row: r}
 	for i := range samples {
@@ -89,8 +90,8 @@ func (b *bench) summarize(r row, samples [2][]sample) result {
 			written = append(written, s.written)
 			cost.peak = max(cost.peak, s.peak)
 		}
-		cost.cpu = median(cpu) - b.idle[i].during(median(elapsed))
-		cost.written = median(written)
+		cost.cpu = lowerQuartile(cpu) - b.idle[i].during(lowerQuartile(elapsed))
+		cost.written = lowerQuartile(written)
 		if cost.cpu <= 0 {
 			measured.failure = errors.New("it costs no more than the idle broker")
 		}

@@ -37,7 +37,7 @@ type recipe struct {
 	Scope  scope
 }
 
-// scope says whether a row is about one object, or about all of a kind.
+// scope says whether a row is a request about one object. Lists and commands may touch all objects.
 type scope string
 
 const (

@@ -63,7 +63,7 @@ population:
       - sqs SendMessage {"QueueUrl":"$sqs_url/sqs-$n","MessageBody":"job"}
   - steps:
       - POST /v1/topics {"name":"stream-$n","partitions":3}
-      - POST /v1/topic/stream-$n/messages?split=json $ten
+      - POST /v1/topic/stream-$n/messages?split=json&partition=0 $ten
       - PUT /v1/consumer/register?consumerId=member-$n&group=group-$n&topic=stream-$n&from=earliest
       - POST /v1/consumer/poll?consumerId=member-$n&format=json&wait=10s
       - POST /v1/consumer/goodbye?consumerId=member-$n&ack=$pollId
@@ -244,7 +244,6 @@ recipes:
   PATCH /v1/groups/{group}/config:
     run: PATCH /v1/groups/$spare_group/config {"maxDeliveries":7}
   POST /v1/groups/{group}/redeliver:
-    before: ["GET /v1/topic/stream-0/partitions/0/records"]
     run: POST /v1/groups/$spare_group/redeliver {"topic":"stream-0","partition":0,"offset":0}
   POST /v1/groups/{group}/skip:
     before: &rewind ['POST /v1/groups/$spare_group/seek {"topic":"stream-0","to":"earliest"}']
@@ -296,7 +295,7 @@ recipes:
     before: [GET /v1/topics/tasks]
     run: GET /v1/standby/topics/tasks/partitions/0?topicId=$id
   GET /metrics:
-    run: GET $metrics_url/metrics
+    run: GET $metrics_url
   GET /status: {scope: one}
   GET /healthz/live: {scope: one}
   GET /healthz/ready: {scope: one}
@@ -356,31 +355,26 @@ recipes:
     run: broker acls remove $user --topic inbox --operation read
   broker apply:
     run: broker apply -f skein.yaml --check
+  broker backups list:
+    run: broker backups list --from $store
+  broker backups verify:
+    run: broker backups verify --from $store --topic $topic
   broker topics apply:
     run: broker topics apply -f topics.yaml
-  broker cluster plan restart: {scope: all}
   broker cluster plan scale:
     run: broker cluster plan scale 3
-    scope: all
   broker consume:
     run: broker consume $topic --from earliest -n 10
   broker produce:
     run: broker produce inbox < record
   broker transact:
     run: broker transact < {"topic":"inbox","value":1}
-    scope: one
   broker health:
-    run: broker health --broker $metrics_url
-    scope: one
-  broker whoami: {scope: one}
+    run: broker health --broker $url
   broker groups delete:
     run: broker groups delete $spare_group --yes
-    scope: one
-  broker groups dlq:
-    run: broker groups dlq $group
   broker groups lag, of one:
     run: broker groups lag $group
-    scope: one
   broker groups seek:
     run: broker groups seek $spare_group --topic stream-0 --to earliest --yes
   broker groups skip:
@@ -389,11 +383,9 @@ recipes:
   broker jobs get:
     before: *findJob
     run: broker jobs get $queue $id
-    scope: one
   broker jobs get, without its queue:
     before: *findJob
     run: broker jobs get $id
-    scope: one
   broker jobs cancel:
     before: *findSpareJob
   broker jobs retry:
@@ -415,7 +407,6 @@ recipes:
     run: broker queues seek $spare_queue --to latest --yes
   broker queues status, of one:
     run: broker queues status $queue
-    scope: one
   broker queues dead discard:
     run: broker queues dead discard $queue --all --dry-run
   broker queues dead retry:
@@ -423,8 +414,7 @@ recipes:
   broker quotas set:
     run: broker quotas set $user --connections $n
   broker quotas delete:
-    before: ['PUT /v1/quotas {"principal":"other","connections":1}']
-    run: broker quotas delete other
+    before: ['PUT /v1/quotas {"principal":"$user","connections":1}']
   broker schedules set:
     run: broker schedules set $spare_schedule --topic inbox --value 1 --every 24h
   broker schedules pause:
@@ -436,10 +426,8 @@ recipes:
     run: broker schedules run $spare_schedule
   broker schemas config:
     run: broker schemas config $subject
-    scope: one
   broker schemas get:
     run: broker schemas get $subject
-    scope: one
   broker schemas register:
     run: broker schemas register $spare_subject schema.avsc
   broker tokens create:
@@ -476,7 +464,7 @@ recipes:
     run: GET /ui/queues/find?id=$id
     scope: one
   page /ui/schema:
-    run: GET /ui/schema?subject=$subject
+    run: GET /ui/schema?schema=$subject
     scope: one
 
   # Kafka. Resource types are 2 for a topic and 3 for a group.
@@ -585,6 +573,10 @@ recipes:
     scope: all
   kafka AlterClientQuotas:
     run: kafka AlterClientQuotas {"Entries":[{"Entity":[{"Type":"user","Name":"$user"}],"Ops":[{"Key":"producer_byte_rate","Value":${n}000000}]}]}
+  kafka WriteTxnMarkers:
+    before:
+      - kafka InitProducerID {"TransactionalID":"transaction","TransactionTimeoutMillis":60000}
+    run: kafka WriteTxnMarkers {"Markers":[{"ProducerID":$ProducerID,"ProducerEpoch":$ProducerEpoch,"Topics":[{"Topic":"inbox","Partitions":[0]}]}]}
 
   # SQS
   sqs CreateQueue:
@@ -611,12 +603,20 @@ recipes:
     run: sqs ListMessageMoveTasks {"SourceArn":"arn:aws:sqs:us-east-1:000000000000:$sqs_queue"}
   sqs StartMessageMoveTask:
     before:
-      - >-
+      - &addSource >-
         sqs CreateQueue {"QueueName":"$new_sqs_queue","Attributes":{"RedrivePolicy":
         "{\"maxReceiveCount\":1,\"deadLetterTargetArn\":\"arn:aws:sqs:us-east-1:000000000000:$spare_sqs_queue\"}"}}
-    run: >-
+    run: &move >-
       sqs StartMessageMoveTask {"SourceArn":"arn:aws:sqs:us-east-1:000000000000:$spare_sqs_queue",
-      "DestinationArn":"arn:aws:sqs:us-east-1:000000000000:$new_sqs_queue"}
+      "DestinationArn":"arn:aws:sqs:us-east-1:000000000000:$new_sqs_queue","MaxNumberOfMessagesPerSecond":1}
+  sqs CancelMessageMoveTask:
+    before:
+      - *addSource
+      - &send sqs SendMessage {"QueueUrl":"$sqs_url/$spare_sqs_queue","MessageBody":"job"}
+      - *send
+      - *send
+      - *move
+    run: sqs CancelMessageMoveTask {"TaskHandle":"$TaskHandle"}
 
 # The rows that are left out, by reason.
 notMeasured:
@@ -648,7 +648,8 @@ notMeasured:
     - broker bench consume
     - broker bench end-to-end
     - broker bench produce
-  it changes only a local file:
+  it uses only local files:
+    - broker tokens generate
     - broker contexts delete
     - broker contexts list
     - broker contexts set
@@ -666,7 +667,12 @@ notMeasured:
     - broker link sync
     - broker restore
     - broker schemas import
+  Skein does not support it:
+    - POST /registry/exporters
+    - sqs AddPermission
+    - sqs RemovePermission
   it needs several brokers:
+    - kafka AlterPartitionAssignments
     - POST /v1/cluster/recover
     - broker cluster recover
     - broker cluster plan zone-loss
