@@ -92,7 +92,6 @@ func startCluster(binary, dir string, p *plan) (*cluster, error) {
 	c.names["url"] = addresses.URL
 	c.names["sqs_url"] = addresses.URL + "/000000000000"
 	c.names["metrics_url"] = addresses.MetricsURL
-	c.names["store"] = "file://" + store
 	return c, nil
 }
 

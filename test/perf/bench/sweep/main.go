@@ -39,7 +39,7 @@ func run() error {
 	binary := flag.String("skein", "", "broker `binary` to measure (default: build this checkout)")
 	only := flag.String("only", "", "measure only the rows whose names match this `regexp`")
 	size := flag.Int("size", 25, "`number` of objects of each kind in the small cluster")
-	budget := flag.Duration("row-time", 150*time.Millisecond, "how long to repeat a row, beyond its first few runs")
+	budget := flag.Duration("row-time", 100*time.Millisecond, "how long to repeat a row, beyond its first few runs")
 	flag.Parse()
 	filter, err := regexp.Compile(*only)
 	if err != nil {
@@ -92,10 +92,7 @@ func run() error {
 	if err != nil {
 		return err
 	}
-	var results []result
-	for _, r := range rows {
-		results = append(results, b.measure(ctx, r))
-	}
+	results := b.measureAll(ctx, rows)
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

@@ -8,15 +8,17 @@ import (
 )
 
 const (
-	// A row runs minRuns times, and then until its time is used up. It stops once the large broker has used costlyRow.
-	minRuns   = 3
-	costlyRow = time.Second
-	// A row that exceeds its limit runs at least recheckRuns times, so that noise does not reach the top.
-	recheckRuns = 15
+	// A row runs some times, and then until its time is used up.
+	firstRuns   = 3
+	recheckRuns = 11
+	// costlyRow is the CPU time of the large broker after which a row stops, however often it has run.
+	costlyRow = 2 * time.Second
 
 	// settleTime lets the broker's threads go to sleep. The kernel then adds their last time to the clock.
 	settleTime = time.Millisecond
 )
+
+var errBelowIdle = errors.New("it costs no more than the idle broker")
 
 type bench struct {
 	clusters [2]*cluster // small and large
@@ -47,8 +49,23 @@ func (r result) growth() float64 { return float64(r.costs[1].cpu) / float64(r.co
 
 func (r result) exceedsLimit() bool { return r.growth() > r.Scope.limit() }
 
+// measureAll measures the rows, and then again those that exceed their limit. The second result counts,
+// so that a disturbance such as one garbage collection does not put a row at the top.
+func (b *bench) measureAll(ctx context.Context, rows []row) (results []result) {
+	for _, r := range rows {
+		results = append(results, b.measure(ctx, r, firstRuns))
+	}
+	for i, r := range results {
+		isSuspect := r.failure == nil && r.exceedsLimit() && r.costs[1].cpu < costlyRow
+		if isSuspect || errors.Is(r.failure, errBelowIdle) {
+			results[i] = b.measure(ctx, r.row, recheckRuns)
+		}
+	}
+	return results
+}
+
 // measure alternates between the clusters, so that a change in the machine's speed affects both.
-func (b *bench) measure(ctx context.Context, r row) result {
+func (b *bench) measure(ctx context.Context, r row, minRuns int) result {
 	if r.skip != "" {
 		return result{row: r, failure: errors.New(r.skip)}
 	}
@@ -66,13 +83,8 @@ func (b *bench) measure(ctx context.Context, r row) result {
 		used += samples[1][runs-1].cpu
 		isCostly := used > max(costlyRow, b.rowTime)
 		hasEnoughRuns := runs >= minRuns && time.Since(start) > b.rowTime
-		if !isCostly && !hasEnoughRuns {
-			continue
-		}
-		measured := b.summarize(r, samples)
-		needsRecheck := measured.failure != nil || measured.exceedsLimit()
-		if isCostly || !needsRecheck || runs >= recheckRuns {
-			return measured
+		if isCostly || hasEnoughRuns {
+			return b.summarize(r, samples)
 		}
 	}
 }
@@ -93,7 +105,7 @@ func (b *bench) summarize(r row, samples [2][]sample) result {
 		cost.cpu = lowerQuartile(cpu) - b.idle[i].during(lowerQuartile(elapsed))
 		cost.written = lowerQuartile(written)
 		if cost.cpu <= 0 {
-			measured.failure = errors.New("it costs no more than the idle broker")
+			measured.failure = errBelowIdle
 		}
 	}
 	return measured

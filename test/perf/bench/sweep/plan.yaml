@@ -355,10 +355,6 @@ recipes:
     run: broker acls remove $user --topic inbox --operation read
   broker apply:
     run: broker apply -f skein.yaml --check
-  broker backups list:
-    run: broker backups list --from $store
-  broker backups verify:
-    run: broker backups verify --from $store --topic $topic
   broker topics apply:
     run: broker topics apply -f topics.yaml
   broker cluster plan scale:
@@ -573,10 +569,6 @@ recipes:
     scope: all
   kafka AlterClientQuotas:
     run: kafka AlterClientQuotas {"Entries":[{"Entity":[{"Type":"user","Name":"$user"}],"Ops":[{"Key":"producer_byte_rate","Value":${n}000000}]}]}
-  kafka WriteTxnMarkers:
-    before:
-      - kafka InitProducerID {"TransactionalID":"transaction","TransactionTimeoutMillis":60000}
-    run: kafka WriteTxnMarkers {"Markers":[{"ProducerID":$ProducerID,"ProducerEpoch":$ProducerEpoch,"Topics":[{"Topic":"inbox","Partitions":[0]}]}]}
 
   # SQS
   sqs CreateQueue:
@@ -648,6 +640,9 @@ notMeasured:
     - broker bench consume
     - broker bench end-to-end
     - broker bench produce
+  it reads only the object store:
+    - broker backups list
+    - broker backups verify
   it uses only local files:
     - broker tokens generate
     - broker contexts delete
@@ -671,6 +666,8 @@ notMeasured:
     - POST /registry/exporters
     - sqs AddPermission
     - sqs RemovePermission
+  it needs a transaction that its coordinator has lost:
+    - kafka WriteTxnMarkers
   it needs several brokers:
     - kafka AlterPartitionAssignments
     - POST /v1/cluster/recover
