@@ -666,7 +666,7 @@ notMeasured:
     - POST /registry/exporters
     - sqs AddPermission
     - sqs RemovePermission
-  it needs a transaction that its coordinator has lost:
+  it needs a transaction that has written records:
     - kafka WriteTxnMarkers
   it needs several brokers:
     - kafka AlterPartitionAssignments
