@@ -93,7 +93,9 @@ func TestRecordsCannotForgeOrBreakHeaders(t *testing.T) {
 		r.Headers = append(r.Headers, recordbatch.RecordHeader{Key: name, Value: []byte(value)})
 	}
 	var got strings.Builder
-	if err := newMessage(uuid.UUID{}, "t", &core.PartitionLease{}, &r, 2).header.Write(&got); err != nil {
+	m := newMessage(uuid.UUID{}, "t", &core.PartitionLease{}, &r, 2)
+	m.inferContentType()
+	if err := m.header.Write(&got); err != nil {
 		t.Fatal(err)
 	}
 	const want = "Ce-Subject: %22%C3%A9%22\r\nContent-Type: application/octet-stream\r\nSkein-Deliveries: 2\r\nSkein-Job-Id: t:0:0:0\r\n" +

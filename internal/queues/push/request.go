@@ -25,6 +25,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/recordjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/queues"
 )
@@ -66,16 +67,21 @@ func newMessage(queue uuid.UUID, topic string, p *core.PartitionLease, r *record
 			}
 		}
 	}
-	switch {
-	case h.Get("Content-Type") != "", r.Value == nil:
-	case json.Valid(r.Value):
-		h.Set("Content-Type", "application/json")
-	default:
-		h.Set("Content-Type", "application/octet-stream")
-	}
 	id := uuid.NewSHA1(queue, fmt.Appendf(nil, "%s/%d/%d", p.TopicID, p.Partition, r.Offset))
 	return &message{
 		id: id, topicID: p.TopicID, partition: p.Partition, offset: r.Offset, header: h, body: bytes.Clone(r.Value), deliveries: deliveries,
+	}
+}
+
+// inferContentType completes the header. It reads the whole body, so it is left until m is sent: a probe
+// gives back all records of its lease but one.
+func (m *message) inferContentType() {
+	switch {
+	case m.header.Get("Content-Type") != "", m.body == nil:
+	case recordjson.IsPortable(m.body), json.Valid(m.body): // the first is faster, but stricter
+		m.header.Set("Content-Type", "application/json")
+	default:
+		m.header.Set("Content-Type", "application/octet-stream")
 	}
 }
 
@@ -106,6 +112,7 @@ func (w *Webhook) post(ctx context.Context, m *message, c *credentials) result {
 	if c.err != nil {
 		return result{class: unavailable, reason: "the broker cannot read the webhook's " + c.unreadable, err: c.err}
 	}
+	m.inferContentType()
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
 	var connected atomic.Bool
