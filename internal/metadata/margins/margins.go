@@ -23,6 +23,8 @@ const (
 	retryInterval    = time.Second
 	concurrentTopics = 32
 	maxReads         = 256 // of RecordsEnd; a default margin takes about 60
+	// partitionsPerWrite bounds the reads that a timeout wastes. Each write stores the topic's whole entry.
+	partitionsPerWrite = 2048
 )
 
 // Catalog is the topic catalog.
@@ -97,18 +99,44 @@ func (r Recorder) drain(ctx context.Context, q *Queue) {
 }
 
 // record adds the runs that t lacks. emptyFrom returns the offset from which a run is known to have
-// no records.
+// no records. A call that ends with its context keeps most of its progress.
 func (r Recorder) record(ctx context.Context, t topology.Topic, runs []topology.Margins, emptyFrom func([2]topology.Offset) topology.Offset) error {
-	added := make([]topology.Margins, min(len(runs), t.Partitions))
-	for p := range topology.Partition(len(added)) {
-		for _, run := range runs[p] {
-			if t.MarginsOf(p).Count(min(emptyFrom(run), run[1]-1), run[1]) > 0 {
-				added[p] = append(added[p], [2]topology.Offset{r.RecordsEnd(ctx, &t, p, emptyFrom(run)), run[1]})
+	runs = runs[:min(len(runs), t.Partitions)]
+	for first := 0; first < len(runs); first += partitionsPerWrite {
+		added := make([]topology.Margins, min(len(runs), first+partitionsPerWrite))
+		for p := topology.Partition(first); int(p) < len(added); p++ {
+			for _, run := range runs[p] {
+				from := emptyFrom(run)
+				if t.MarginsOf(p).Count(min(from, run[1]-1), run[1]) == 0 {
+					continue
+				}
+				if r.isEmpty(ctx, &t, p, run[0], from) { // which saves the search for its beginning
+					from = run[0]
+				}
+				added[p] = append(added[p], [2]topology.Offset{r.RecordsEnd(ctx, &t, p, from), run[1]})
 			}
 		}
+		if err := ctx.Err(); err != nil { // reads have failed, so the runs may be too short
+			return err
+		}
+		if !t.AddMargins(added) {
+			continue
+		}
+		if err := r.Catalog.AddMargins(ctx, &t, added); err != nil {
+			return err
+		}
 	}
-	if !t.AddMargins(added) {
-		return nil
+	return nil
+}
+
+// isEmpty reports whether a log is known to have reached to, and to have no records in [from, to).
+func (r Recorder) isEmpty(ctx context.Context, t *topology.Topic, p topology.Partition, from, to topology.Offset) bool {
+	for i := 0; i < maxReads && from < to; i++ {
+		res, _, err := r.ReadLog(ctx, t.Log(p), t.Layout(), from, 1, nil)
+		if err != nil || len(res.Batches) == 0 || !coversWithoutRecords(res.Batches[0].Header, from, from+1) {
+			return false
+		}
+		from = res.Batches[0].Header.Next()
 	}
-	return r.Catalog.AddMargins(ctx, &t, added)
+	return from >= to
 }

@@ -3,6 +3,7 @@ package margins
 import (
 	"context"
 	"fmt"
+	"slices"
 	"testing"
 
 	"github.com/google/uuid"
@@ -77,5 +78,39 @@ func TestQueuedRunsAreRecordedOnce(t *testing.T) {
 	r.drain(t.Context(), &q)
 	if got := fmt.Sprint(c.topic.MarginsOf(0)); got != "[[10 500]]" || c.writes != 2 || len(q.runs) > 0 {
 		t.Errorf("margins %s after %d writes, with %v left; want [[10 500]] after two", got, c.writes, q.runs)
+	}
+}
+
+// A link copies margins within the timeout of a sync, and each read may go to another broker.
+func TestWidestTopicIsCopiedInSeveralAttempts(t *testing.T) {
+	const partitions, readsPerAttempt, attempts = 12288, 10_000, 6
+	r, c := newRecorder()
+	c.topic.Partitions = partitions
+	source := slices.Repeat([]topology.Margins{{{10, 100}}}, partitions)
+	var err error
+	for range attempts {
+		ctx, cancel := context.WithCancel(t.Context())
+		reads := 0
+		r.ReadLog = func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
+			reads++
+			if reads > readsPerAttempt {
+				cancel()
+				return data.ReadResult{}, nil, ctx.Err()
+			}
+			return readLog(ctx, log, layout, from, maxBytes, buf)
+		}
+		err = r.Copy(ctx, c.topic, source)
+		cancel()
+		if err == nil {
+			break
+		}
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	for p := range topology.Partition(partitions) {
+		if got := c.topic.MarginsOf(p); !slices.Equal(got, source[p]) {
+			t.Fatalf("partition %d has the margins %v, want %v", p, got, source[p])
+		}
 	}
 }
