@@ -197,4 +197,18 @@ func TestNoPageClaimsWhatItDoesNotKnow(t *testing.T) {
 		v.want("GET /v1/queues/q/activity", 403, "needs describe on a topic")
 		v.want("GET /v1/queues/q/records", 403, "needs describe on a topic")
 	})
+	t.Run("missing objects", func(t *testing.T) {
+		for _, path := range console.PagePaths() {
+			url := objectPage(path, "-missing")
+			if url == "" {
+				continue
+			}
+			if _, page := admin.get(url); len(claims(page)) > 0 {
+				t.Errorf("%s claims %v", url, claims(page))
+			}
+		}
+	})
+	t.Run("overview", func(t *testing.T) {
+		visit(t, b).want("GET /ui/", 200, "its jobs are failing")
+	})
 }

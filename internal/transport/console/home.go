@@ -20,6 +20,7 @@ const (
 	maxCheckedGroups = 5000
 	verdictsPerCall  = 200
 	maxCheckedTopics = 100 // of dead letters
+	maxCheckedRuns   = 200 // schedules whose jobs are looked up
 )
 
 const (
@@ -187,9 +188,12 @@ func (c *checkup) checkLinks() {
 }
 
 func (c *checkup) checkSchedules() {
+	var active []core.ScheduleStatus
 	after, err := eachSchedule(c.r, core.ScheduleQuery{Limit: core.MaxSchedulePage}, func(s core.ScheduleStatus) bool {
 		if s.Error != "" {
 			c.report(badge{"Failing", "bad"}, "Schedule", s.Name, s.Error, link("/ui/queues/schedules", "q", s.Name))
+		} else if !s.Paused && s.StandbyOf == "" {
+			active = append(active, s)
 		}
 		return true
 	})
@@ -197,6 +201,27 @@ func (c *checkup) checkSchedules() {
 		c.skip("Schedules: %v.", err)
 	} else if after != "" {
 		c.skip("The schedules whose names follow %s: there are too many for this page.", after)
+	}
+	if len(active) > 0 {
+		c.checkRuns(active)
+	}
+}
+
+// checkRuns reports the schedules that write their records, but get no work done.
+func (c *checkup) checkRuns(schedules []core.ScheduleStatus) {
+	outcomes, _ := c.r.Broker.Schedules.ScheduleOutcomes(c.r.ctx, c.r.Caller, schedules[:min(len(schedules), maxCheckedRuns)])
+	unknown := len(schedules) - len(outcomes) // all of them after an error
+	for i, outcome := range outcomes {
+		s := schedules[i]
+		problem := outcome.Problem(time.UnixMilli(s.Skipped))
+		if problem == topology.ProblemUnknown {
+			unknown++
+		} else if problem != "" {
+			c.report(problemBadges[problem], "Schedule", s.Name, string(problem), link("/ui/queues/schedules", "q", s.Name))
+		}
+	}
+	if unknown > 0 {
+		c.skip("The jobs of %s: see the page of schedules.", countOf(unknown, "schedule"))
 	}
 }
 
