@@ -74,6 +74,7 @@ type progress struct {
 	Scanned, Found, Total int64
 	Step                  string // URL of the next step, or empty if the search has ended or paused
 	AtLimit               bool
+	HasGaps               bool // some records were damaged, or could not be decoded
 }
 
 func showRecords(r *request) (any, error) {
@@ -185,6 +186,10 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 		v.Search = &progress{Scanned: scanned + s.scanned, Found: found + int64(len(s.rows)), AtLimit: s.scanned == s.maxRecords}
 		v.Search.Total = v.Search.Scanned + v.Unread
 		next = append(next, "scanned", v.Search.Scanned, "found", v.Search.Found)
+		v.Search.HasGaps = v.Damaged || v.Undecoded || r.Form.Has("gaps")
+		if v.Search.HasGaps {
+			next = append(next, "gaps", true)
+		}
 	}
 	if v.Unread > 0 {
 		v.Next = r.With(next...)

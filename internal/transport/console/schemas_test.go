@@ -113,5 +113,7 @@ func TestRecordsAreDecodedWithAnOutsideRegistry(t *testing.T) {
 
 	registry.Stop()
 	b.Add("t", 0, client.Record{Value: []byte("\x00\x00\x00\x00\x02")})
-	v.want("GET /ui/topic?topic=t&q=total", 200, "searched without decoding")
+	if page := v.want("GET /ui/topic?topic=t&q=total", 200, "searched without decoding"); strings.Contains(page, "Search complete") {
+		t.Error("a search that could not decode a record is complete")
+	}
 }
