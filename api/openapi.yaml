@@ -819,6 +819,7 @@ paths:
       operationId: listQueueRecords
       tags: [queues]
       summary: List the oldest unsettled records that a queue has examined.
+      description: Topics that the caller may not describe are left out. If that is all of them, the response is 403.
       parameters:
         - { name: state, in: query, description: List only this state., schema: { $ref: "#/components/schemas/QueueState" } }
         - { name: limit, in: query, description: Maximum number of records., schema: { type: integer, minimum: 1, maximum: 1000, default: 100 } }
@@ -1024,7 +1025,7 @@ paths:
       operationId: getQueueActivity
       tags: [queues]
       summary: Get a queue's throughput, waits and run times for the last hour.
-      description: Brokers keep these in memory. Topics that the caller may not describe are left out.
+      description: Brokers keep these in memory. Topics that the caller may not describe are left out. If that is all of them, the response is 403.
       responses:
         "200":
           description: The last 60 minutes.
@@ -5522,6 +5523,7 @@ components:
         partition: { type: integer, minimum: 0 }
         start: { $ref: "#/components/schemas/Offset" }
         highWatermark: { $ref: "#/components/schemas/Offset" }
+        withheld: { type: integer, format: int64, minimum: 1, description: Offsets from `highWatermark` on that cannot be read until an open transaction ends. }
         next: { $ref: "#/components/schemas/Offset" }
         damaged:
           type: array
@@ -5868,7 +5870,7 @@ components:
         topics: { type: [array, "null"], items: { type: string } }
         lag: { type: integer, format: int64, minimum: 0, description: Records not consumed yet. }
         incomplete: { type: boolean, description: "Some of the group's partitions cannot be read, so its lag is unknown and `lag` must be ignored." }
-        lagUnknown: { type: boolean, description: "The lag of some partitions is unknown (see GroupPartition), so `lag` covers only the others." }
+        lagUnknown: { type: boolean, description: "The lag of some partitions is unknown (see GroupPartition), or the caller may not describe their topic, so `lag` covers only the others." }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
         queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false
@@ -5885,6 +5887,7 @@ components:
           type: array
           items: { $ref: "#/components/schemas/GroupPartition" }
         incomplete: { type: boolean, description: "Some ranges cannot be read, so the group may have offsets in further topics." }
+        omitsTopics: { type: boolean, description: "The group also reads topics that the caller may not describe, which are left out." }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
         queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false
@@ -5907,7 +5910,7 @@ components:
         status:
           type: string
           enum: [OK, WARN, ERR, UNKNOWN]
-          description: UNKNOWN replaces OK if a partition is UNKNOWN. The totals cover only the other partitions.
+          description: UNKNOWN replaces OK if a partition is UNKNOWN, or with `omitsTopics`. The totals cover only the other partitions.
         cause: { type: string, description: "Why the status is not OK, and which members are affected." }
         complete: { type: number, minimum: 0, maximum: 1, description: Fraction of partitions with a full window of commits. }
         lag: { type: integer, minimum: 0, description: Number of unconsumed records. }
@@ -5921,6 +5924,7 @@ components:
         lost: { type: integer, minimum: 1, description: The sum of `lost` over the partitions that have `lostAt`. }
         lostAt: { $ref: "#/components/schemas/Time", description: The latest `lostAt` of the partitions. }
         incomplete: { type: boolean, description: "Some ranges cannot be read, so the group may have offsets in further topics." }
+        omitsTopics: { type: boolean, description: "The group also reads topics that the caller may not describe, which are left out." }
         unmonitored: { type: boolean, description: "The monitor is full (`lag-max-partitions`), so the status rests on one sample." }
         queue: { $ref: "#/components/schemas/QueueCounts", description: "Present for a work queue, whose lag is its backlog." }
         partitions: { type: array, items: { $ref: "#/components/schemas/PartitionLag" } }
@@ -5972,7 +5976,7 @@ components:
       type: object
       required: [error, message, request]
       properties:
-        incomplete: { type: boolean, description: "Some ranges cannot be read, so groups or topics may be missing." }
+        incomplete: { type: boolean, description: "Some ranges cannot be read, or the caller may not describe a topic of the group, so groups or topics may be missing." }
         error: { type: boolean }
         message: { type: string }
         request:
@@ -5987,7 +5991,7 @@ components:
       properties:
         cluster: { type: string }
         group: { type: string }
-        status: { type: string, enum: [NOTFOUND, OK, WARN, ERR] }
+        status: { type: string, enum: [NOTFOUND, OK, WARN, ERR, UNKNOWN], description: "UNKNOWN replaces OK if the caller may not describe a topic of the group." }
         complete: { type: number }
         partitions: { type: array, items: { type: object } }
         partition_count: { type: integer }
@@ -6223,7 +6227,7 @@ components:
         - type: object
           properties:
             partitions: { type: array, items: { $ref: "#/components/schemas/QueuePartition" } }
-            incomplete: { type: boolean, description: "In a list, the counts omit partitions without a leader." }
+            incomplete: { type: boolean, description: "The counts omit the topics that the caller may not describe or, in a list, partitions without a leader." }
     QueueList:
       type: object
       required: [queues]
@@ -6546,7 +6550,7 @@ components:
       properties:
         queues: { type: array, items: { type: string }, description: The queues that read the topic. }
         unread: { type: boolean, description: No queue reads the topic. }
-        incomplete: { type: boolean, description: Some queues or states could not be looked up in time. }
+        incomplete: { type: boolean, description: "Some queues or states could not be looked up in time, or the caller may not describe a queue." }
         runs:
           description: Up to five, the latest first.
           type: array
@@ -6618,7 +6622,7 @@ components:
           items: { $ref: "#/components/schemas/BlockedRecord" }
         incomplete:
           type: boolean
-          description: "Reports may be missing, because a broker is unreachable or short of space."
+          description: "Reports may be missing, because a broker is unreachable or short of space, or the caller may not read their topic."
     BlockedRecord:
       type: object
       required: [topic, partition, offset, records, attempts, since, member, host]
