@@ -173,8 +173,13 @@ func TestSchedulesArePagedAndFailuresNeedAttention(t *testing.T) {
 			t.Errorf("%s lists %v on %d pages, want %d on 2", path, names, pages, want)
 		}
 	}
-	v.awaitHome("Schedule</span> orphan")
-	v.want("GET /ui/queues/schedules?q=orphan", 200, "Failing")
+	v.await("/ui/queues/schedules?q=orphan", "Failing")
+	if page := v.want("GET /ui/", 200, "Schedule</span> orphan"); strings.Contains(page, "no queue reads its topic") {
+		t.Error("the overview does not name the schedule's own error")
+	}
+	b.Create("unread", 1)
+	b.Do("PUT /v1/schedules/unread", `{"topic":"unread","value":1,"every":"1h"}`, nil)
+	v.want("GET /ui/", 200, "no queue reads its topic")
 }
 
 func TestQueuePagesNeedPermissions(t *testing.T) {
