@@ -164,8 +164,7 @@ func (s *site) failOver(next string) *site {
 	standby.await("the link", standby.linkProblem)
 	standby.checkLoad("at the standby")
 	s.destroy()
-	standby.Broker(0).Do("POST /v1/links/main/failover", fmt.Sprintf(`{"margin":%d}`, margin), nil)
-	standby.await("all topics to open", standby.closedTopic)
+	standby.await("all topics to open", standby.requestFailover)
 	return standby
 }
 
@@ -187,14 +186,15 @@ func (s *site) linkProblem() error {
 	return nil
 }
 
-func (s *site) closedTopic() error {
-	var list struct{ Topics []topology.Topic }
-	if err := s.get("/v1/topics", &list); err != nil {
-		return err
-	}
-	i := slices.IndexFunc(list.Topics, func(t topology.Topic) bool { return t.Import.Closed() })
-	if i >= 0 {
-		return fmt.Errorf("topic %s is closed: %+v", list.Topics[i].Name, list.Topics[i].Import)
+// requestFailover reports a topic that is still closed. A request opens topics for only a few seconds,
+// so the command repeats it too.
+func (s *site) requestFailover() error {
+	var outcomes []report.Outcome
+	s.Broker(0).Do("POST /v1/links/main/failover", fmt.Sprintf(`{"margin":%d}`, margin), &outcomes)
+	for _, o := range outcomes {
+		if o.Problem != "" {
+			return fmt.Errorf("topic %s: %s", o.Topic, o.Problem)
+		}
 	}
 	return nil
 }
