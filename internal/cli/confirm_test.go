@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"net/url"
 	"strings"
 	"testing"
 
@@ -26,7 +27,8 @@ func TestNothingIsDroppedWithoutATerminalOrYes(t *testing.T) {
 	t.Parallel()
 	b := startWithUnfinishedWork(t)
 	for line, question := range map[string]string{
-		"topics delete a": "Delete a (3 records)",
+		"topics delete a": `Delete a (3 records; 3 unfinished records of group "g"; 3 unfinished jobs of queue "q")`,
+		"topics delete b": `the target of schedule "s"`,
 		"topics config a --retention-bytes 10 --retain-unsettled=false": "of its 3 records",
 		"queues delete q":                            "Delete q (3 unfinished jobs)",
 		"queues config q --topic b":                  "This drops 3 unfinished jobs. Remove a",
@@ -72,4 +74,23 @@ func TestCommandsThatDropNothingDoNotAsk(t *testing.T) {
 	} {
 		wantRun(t, b, 0, "", line)
 	}
+}
+
+func TestNewDeadLetterTopicNamesTheOpenLetters(t *testing.T) {
+	t.Parallel()
+	b := startWithUnfinishedWork(t)
+	var leased []struct{ Receipt string }
+	b.Do("POST /v1/queues/q/receive?topic=a&wait=10s", "", &leased)
+	b.Do("POST /v1/queues/q/nack?dead=true&reason=bad-image&receipt="+url.QueryEscape(leased[0].Receipt), "", nil)
+	nodetest.Await(t, "the dead letter", func() bool {
+		return strings.Contains(mustRun(t, b, "", "queues", "dead", "list", "q"), "bad-image")
+	})
+	wantRun(t, b, 1, "the queue reads that topic", "queues config q --dead-letter-topic a")
+	for _, line := range []string{"apply -f - --dry-run", "queues config q --dead-letter-topic other"} {
+		r := run(t, b, "queues: [{name: q, deadLetterTopic: other}]", strings.Fields(line)...)
+		if r.code != 0 || !strings.Contains(r.err, "leaves 1 open dead letter in dlq.q") {
+			t.Errorf("%s: %+v", line, r)
+		}
+	}
+	wantRun(t, b, 0, "bad-image", "queues dead list q --dead-letter-topic dlq.q")
 }

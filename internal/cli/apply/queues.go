@@ -15,6 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/cli/queues"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -40,8 +41,7 @@ func (cfg *config) parseQueue(m *yamlfile.Mapping) {
 	if m.Get("filter") != nil {
 		q.settings["filter"] = parseFilter(m)
 	}
-	parsers := queues.SettingParsers()
-	for _, key := range slices.Sorted(maps.Keys(parsers)) {
+	for _, key := range slices.Sorted(slices.Values(queues.SettingFields())) {
 		if slices.Contains(noneIfEmpty, key) && m.AcceptEmptyText(key, "none") {
 			q.settings[key] = ""
 			continue
@@ -54,7 +54,7 @@ func (cfg *config) parseQueue(m *yamlfile.Mapping) {
 		case key == "maxDeliveries", key == "maxLeased", key == "maxPerKey": // a generator may write 30.0
 			q.settings[key] = yamlfile.Parsed(m, key, yamlfile.ParseCount)
 		default:
-			q.settings[key] = yamlfile.Parsed(m, key, parsers[key])
+			q.settings[key] = yamlfile.Parsed(m, key, func(text string) (any, error) { return topology.ParseQueueSetting(key, text) })
 		}
 	}
 	cfg.queues = append(cfg.queues, q)
@@ -110,6 +110,16 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 			p.warnOfReleasedRecords(ctx, q, wanted, name)
 		}
 		details = append(details, "+ topic "+name)
+	}
+
+	if !isNew {
+		warning, err := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: p.client}, current.Queue, wanted.DeadLetterTopic)
+		if err != nil {
+			return err
+		}
+		if warning != "" {
+			p.warn(fmt.Sprintf("%s: %s", q.object, warning))
+		}
 	}
 
 	c := update(q.object, details...)

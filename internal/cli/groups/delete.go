@@ -10,6 +10,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -18,22 +19,7 @@ func checkGroupDeletion(ctx context.Context, client *apiclient.Client, name stri
 	if err == nil && len(group.Members) > 0 {
 		return "", fmt.Errorf("group %s has live members; stop them, or wait for their sessions to time out", name)
 	}
-	return describeUnfinished(group, ""), command.Explain(err, "group "+name)
-}
-
-// describeUnfinished counts the records that a group has yet to process in a topic, or in all if topic is "".
-func describeUnfinished(group topology.GroupDetail, topic string) string {
-	isPartial := group.OmitsTopics && topic == ""
-	if group.Incomplete || isPartial {
-		return "an unknown number of unfinished records"
-	}
-	var unfinished int64
-	for _, p := range group.Partitions {
-		if topic == "" || p.Topic == topic {
-			unfinished += p.Lag + int64(p.Retries)
-		}
-	}
-	return command.Count(unfinished, "unfinished record")
+	return preview.Unfinished(group, ""), command.Explain(err, "group "+name)
 }
 
 func (a commands) groupsDeleteCommand() *cobra.Command {
@@ -101,7 +87,7 @@ func (a commands) deleteOffsets(ctx context.Context, client *apiclient.Client, g
 	}
 	check := func(name string) (string, error) {
 		group, _, err := client.Group(ctx, name)
-		return describeUnfinished(group, topic), command.Explain(err, "group "+name)
+		return preview.Unfinished(group, topic), command.Explain(err, "group "+name)
 	}
 	return a.DeleteEach(ctx, groups, yes, "from topic "+topic+", with the committed offsets there", check, func(name string) error {
 		err := client.DeleteGroupTopic(ctx, name, topic)

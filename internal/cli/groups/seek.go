@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
@@ -150,14 +151,12 @@ func (a commands) seekRequest(to string) (topology.SeekRequest, error) {
 		}
 		return topology.SeekRequest{To: topology.SeekOffset, Offset: new(topology.Offset(n))}, nil
 	}
-	t, err := units.ParseTimeOrAgo(to, time.Local, a.Now())
+	t, warning, err := preview.SeekTime(to, time.Local, a.Now())
 	if err != nil {
 		return topology.SeekRequest{}, fmt.Errorf("invalid --to %q: must be earliest, latest, an offset, +N, -N or a time (2026-03-01T08:00:00Z, @1772352000000, 15m)", to)
 	}
-	if warning := units.TimeWarning(to); warning != "" {
+	if warning != "" {
 		a.Warn(warning)
-	} else if t.After(a.Now()) {
-		a.Notef("Warning: %s is in the future, so the target is the end of the log", command.FormatTime(t))
 	}
 	return topology.SeekRequest{To: topology.SeekTime, Time: t.UTC().Format(time.RFC3339Nano)}, nil
 }

@@ -3,11 +3,10 @@ package groups
 import (
 	"context"
 	"fmt"
-	"net/http"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -24,10 +23,10 @@ type seeker struct {
 func (s *seeker) run(ctx context.Context, topics []string, yes bool) ([]topology.PositionChange, error) {
 	mayAsk := !yes && s.request.To != topology.SeekEarliest
 	if !s.request.DryRun && (mayAsk || len(topics) > 1) {
-		var planned []topology.PositionChange
+		planned := map[string][]topology.PositionChange{}
 		err := command.CheckEach(topics, func(topic string) error {
 			moved, err := s.seek(ctx, topic, true)
-			planned = append(planned, moved...)
+			planned[topic] = moved
 			return err
 		})
 		if err == nil && mayAsk {
@@ -69,52 +68,27 @@ func (s *seeker) seek(ctx context.Context, topic string, dryRun bool) ([]topolog
 }
 
 // confirm asks whether to make the planned changes, if they drop jobs or skip records.
-func (s *seeker) confirm(ctx context.Context, planned []topology.PositionChange) error {
-	var jobs int64
-	for _, c := range planned {
-		jobs += c.MaxSkipped
+func (s *seeker) confirm(ctx context.Context, planned map[string][]topology.PositionChange) error {
+	var skipped int64
+	var isQueue, isUnknown bool
+	for topic, changes := range planned {
+		request := s.request
+		request.Topic = topic
+		seek := preview.SeekOf(ctx, command.PreviewSource{Client: s.client}, s.name, request, changes)
+		skipped += seek.Total.Skipped
+		isQueue = seek.IsQueue
+		isUnknown = isUnknown || seek.RetriesUnknown
 	}
-	var loss string
-	if jobs > 0 {
-		loss = "drops up to " + command.Count(jobs, "unfinished job")
-	} else if s.kind == kindGroup {
-		loss = s.describeSkipped(ctx, planned)
-	}
-	if loss == "" {
+	loss := "skips up to " + command.Count(skipped, "unfinished record")
+	switch {
+	case isUnknown:
+		loss = "may skip an unknown number of unfinished records"
+	case skipped == 0:
 		return nil
+	case isQueue:
+		loss = "drops up to " + command.Count(skipped, "unfinished job")
 	}
 	return s.Confirm(ctx, false, fmt.Sprintf("This %s of %s %s. Seek?", loss, s.kind, command.PrintableID(s.name)))
-}
-
-// describeSkipped returns "" if a consumer group is known to skip no record. A partition without a
-// committed offset does not count: the seek chooses where the group starts there.
-func (s *seeker) describeSkipped(ctx context.Context, planned []topology.PositionChange) string {
-	group, _, err := s.client.Group(ctx, s.name)
-	switch {
-	case apiclient.StatusOf(err) == http.StatusNotFound, group.Queue != nil:
-		return ""
-	case err != nil, group.Incomplete:
-		return "may skip an unknown number of unfinished records"
-	}
-	var skipped int64
-	for _, p := range group.Partitions {
-		i := slices.IndexFunc(planned, func(c topology.PositionChange) bool { return c.Topic == p.Topic && c.Partition == p.Partition })
-		if i < 0 || planned[i].From == nil {
-			continue
-		}
-		to := planned[i].To
-		unread := int64(max(to-max(*planned[i].From, p.Start), 0))
-		skipped += unread
-
-		isReplay := s.request.To == topology.SeekTime && unread == 0
-		if !isReplay && to > p.Start { // any other seek discards the retries, which may lie before its target
-			skipped += int64(p.Retries)
-		}
-	}
-	if skipped == 0 {
-		return ""
-	}
-	return "skips up to " + command.Count(skipped, "unfinished record")
 }
 
 // moveHeldBack moves the partitions that a seek has left behind its time, and updates their changes.

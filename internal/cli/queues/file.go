@@ -1,11 +1,10 @@
 package queues
 
-// SettingParsers returns the parser of each setting that has a single value, by its field in the API.
-// A configuration file thus accepts the same values as the flags.
-func SettingParsers() map[string]func(string) (any, error) {
-	parsers := map[string]func(string) (any, error){}
+// SettingFields returns the settings that have a single value, by their fields in the API. A
+// configuration file thus has the same settings as the flags.
+func SettingFields() (fields []string) {
 	for _, s := range settings {
-		parsers[s.field] = s.parse
+		fields = append(fields, s.field)
 	}
-	return parsers
+	return fields
 }

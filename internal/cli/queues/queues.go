@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
@@ -137,11 +138,11 @@ It counts the unfinished jobs and asks first.`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
 			check := func(name string) (string, error) {
-				q, _, err := client.Queue(ctx, name)
-				if q.Incomplete {
-					return "an unknown number of unfinished jobs", nil
+				if _, _, err := client.Queue(ctx, name); err != nil { // the name may be a group's
+					return "", explain(err, name)
 				}
-				return command.Count(q.Backlog+q.Delayed, "unfinished job"), explain(err, name)
+				queue, _, err := client.Group(ctx, name)
+				return preview.Unfinished(queue, ""), explain(err, name)
 			}
 			return a.DeleteEach(ctx, names, yes, "and all progress, so that a new worker runs the finished jobs again", check, func(name string) error {
 				_, err := client.Call(ctx, http.MethodDelete, apiclient.QueuePath(name), nil, nil)

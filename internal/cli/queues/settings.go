@@ -11,52 +11,27 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
 
 // settings are the flags that set one field each. The broker checks the ranges.
-var settings = []struct {
-	flag, field, usage string
-	parse              func(string) (any, error)
-}{
-	{"from", "from", "`START` in a topic that is added: earliest, latest, a time or a duration ago", text},
-	{"lease", "lease", "`DURATION` of a lease, unless the worker chooses one", duration},
-	{"max-deliveries", "maxDeliveries", "dead-letter a record after `N` deliveries; 0 is unlimited", integer},
-	{"max-leased", "maxLeased", "at most `N` open leases per partition", integer},
-	{"max-per-key", "maxPerKey", "at most `N` running jobs with the same key; 0 is unlimited", integer},
-	{"max-rate", "maxRate", "deliver at most `RATE` jobs, such as 10/s or 100/1m; none is unlimited", text},
-	{"retry-delay", "retryDelay", "`DURATION` before the first redelivery; doubles after each nack", duration},
-	{"retry-delay-max", "retryDelayMax", "maximum `DURATION` between deliveries", duration},
-	{"dead-letter-topic", "deadLetterTopic", "`TOPIC` that receives dead letters; none drops them", name},
-	{"ordering", "ordering", "`ORDER` of deliveries: none, key for one job of a key at a time, or latest for only its latest job", text},
-	{"delays", "delays", "honor the delays of records; `VALUE` is true or false", boolean},
-	{"push", "push", "`NAME` of the webhook that receives the records, or none", name},
-	{"paused", "paused", "deliver nothing; `VALUE` is true or false", boolean},
-}
-
-func text(s string) (any, error)    { return s, nil }
-func boolean(s string) (any, error) { return units.ParseBool(s) }
-
-func name(s string) (any, error) {
-	if s == "none" {
-		return "", nil
-	}
-	return s, nil
-}
-
-func duration(s string) (any, error) {
-	d, err := units.ParseDuration(units.Abbreviate(s))
-	return topology.Duration(d), err
-}
-
-func integer(s string) (any, error) {
-	if n, err := strconv.Atoi(s); err == nil {
-		return n, nil
-	}
-	return nil, fmt.Errorf("%q is not an integer", s)
+var settings = []struct{ flag, field, usage string }{
+	{"from", "from", "`START` in a topic that is added: earliest, latest, a time or a duration ago"},
+	{"lease", "lease", "`DURATION` of a lease, unless the worker chooses one"},
+	{"max-deliveries", "maxDeliveries", "dead-letter a record after `N` deliveries; 0 is unlimited"},
+	{"max-leased", "maxLeased", "at most `N` open leases per partition"},
+	{"max-per-key", "maxPerKey", "at most `N` running jobs with the same key; 0 is unlimited"},
+	{"max-rate", "maxRate", "deliver at most `RATE` jobs, such as 10/s or 100/1m; none is unlimited"},
+	{"retry-delay", "retryDelay", "`DURATION` before the first redelivery; doubles after each nack"},
+	{"retry-delay-max", "retryDelayMax", "maximum `DURATION` between deliveries"},
+	{"dead-letter-topic", "deadLetterTopic", "`TOPIC` that receives dead letters; none drops them"},
+	{"ordering", "ordering", "`ORDER` of deliveries: none, key for one job of a key at a time, or latest for only its latest job"},
+	{"delays", "delays", "honor the delays of records; `VALUE` is true or false"},
+	{"push", "push", "`NAME` of the webhook that receives the records, or none"},
+	{"paused", "paused", "deliver nothing; `VALUE` is true or false"},
 }
 
 func (a commands) createCommand() *cobra.Command {
@@ -108,6 +83,27 @@ func (a commands) confirmTopics(ctx context.Context, client *apiclient.Client, n
 	return a.Confirm(ctx, false, question)
 }
 
+// checkDeadLetterTopic warns of the letters that a change leaves behind. It does not ask, because they are kept.
+func (a commands) checkDeadLetterTopic(ctx context.Context, client *apiclient.Client, name string, topics []string, body map[string]any) error {
+	value, isGiven := body["deadLetterTopic"]
+	if !isGiven {
+		return nil
+	}
+	q, _, _ := client.Queue(ctx, name) // it may be new; the change reports any other error
+	if len(topics) > 0 {
+		q.Topics = topics
+	}
+	topic, isNamed := value.(string)
+	if !isNamed {
+		topic = topology.DefaultQueueSettings(name, q.Kafka).DeadLetterTopic
+	}
+	warning, err := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: client}, q.Queue, topic)
+	if warning != "" {
+		a.Warn(warning)
+	}
+	return err
+}
+
 // withSettings completes c as a command that sends its flags with method, and prints the queue.
 func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 	f := c.Flags()
@@ -128,13 +124,11 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 	c.RunE = func(c *cobra.Command, args []string) (err error) {
 		body := map[string]any{}
 		for _, s := range settings {
-			if value := f.Lookup(s.flag).Value.String(); value == "default" {
-				body[s.field] = nil
-			} else if value != "" {
+			if value := f.Lookup(s.flag).Value.String(); value != "" {
 				if strings.TrimSpace(value) == "" { // the broker would read a blank rate as no limit
 					return command.Usagef(c, "--%s must not be empty", s.flag)
 				}
-				if body[s.field], err = s.parse(value); err != nil {
+				if body[s.field], err = topology.ParseQueueSetting(s.field, value); err != nil {
 					return command.Usagef(c, "--%s: %w", s.flag, err)
 				}
 			}
@@ -152,6 +146,9 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 			if err := a.confirmTopics(c.Context(), client, args[0], *topics); err != nil {
 				return err
 			}
+		}
+		if err := a.checkDeadLetterTopic(c.Context(), client, args[0], *topics, body); err != nil {
+			return err
 		}
 		var raw json.RawMessage
 		if len(body) == 0 && method == http.MethodPatch {

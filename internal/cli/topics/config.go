@@ -9,6 +9,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -105,7 +106,7 @@ func planConfig(ctx context.Context, client *apiclient.Client, wanted []Definiti
 // configureUnchecked changes a topic although its plan has failed. A dry run needs more of the cluster
 // than the change does, and a lower limit is the way out of a full disk.
 func (a commands) configureUnchecked(ctx context.Context, client *apiclient.Client, w Definition, partial Change, yes, asJSON bool) error {
-	mayDelete := setsAny(w.config, retentionFields) || setsAny(w.config, compactionFields)
+	mayDelete := preview.AffectsRecords(w.config)
 	unknownLoss := fmt.Sprintf("the dry run for topic %s failed, so it is unknown how many records the change deletes", w.name)
 	if err := a.Confirm(ctx, yes || !mayDelete, "Apply, although "+unknownLoss+"?"); err != nil {
 		return err

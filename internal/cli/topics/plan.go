@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -28,16 +29,11 @@ type Change struct {
 	// ExtraPartitions is how many more partitions the topic has than its definition.
 	ExtraPartitions int `json:"extraPartitions,omitempty"`
 
-	// RecordsToDelete counts the records outside the new retention limits, and is 0 if those are no
-	// stricter. It is nil if the limits stay as they are, or if the broker could not count.
-	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
-	// RecordsToCompact counts the records that the change exposes to compaction.
-	RecordsToCompact int64 `json:"recordsToCompact,omitempty"`
+	preview.RecordLoss
 
 	created  apiclient.NewTopic // for the action create
 	existing core.TopicInfo     // for the other actions
 	next     map[string]any     // the effective settings afterward; empty if the broker has no dry runs
-	loss     loss
 }
 
 // planTopics returns the change for each wanted topic, after the broker has validated all of them.
@@ -144,7 +140,7 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 		return change, err
 	}
 	change.next = configValues(after.EffectiveConfig)
-	change.assessLoss(after)
+	change.RecordLoss = preview.TopicChange(existing, after, change.Config)
 	return change, nil
 }
 
@@ -167,11 +163,18 @@ func (c Change) WarnOfExtraPartitions(warn func(string)) {
 	}
 }
 
-func recordCount(topic core.TopicInfo) (n int64) {
-	for _, l := range topic.Logs {
-		n += topic.RecordsIn(l)
+// ConfirmLoss asks whether to make the changes that may delete stored records, if there are any.
+func ConfirmLoss(ctx context.Context, env *command.Env, changes []Change, yes bool) error {
+	var question strings.Builder
+	for _, c := range changes {
+		if c.MayDelete() {
+			fmt.Fprintln(&question, c.Preview())
+		}
 	}
-	return n
+	if question.Len() == 0 {
+		return nil
+	}
+	return env.Confirm(ctx, yes, question.String()+"Apply, and delete these records?")
 }
 
 // printPlan prints the result of a dry run.
@@ -185,7 +188,7 @@ func (a commands) printPlan(changes []Change, asJSON bool) error {
 
 // Preview describes a planned change, and the records that it would delete.
 func (c Change) Preview() string {
-	lines := append([]string{c.Text(true)}, c.describeLoss("would delete")...)
+	lines := append([]string{c.Text(true)}, c.Sentences("would delete")...)
 	if c.ExtraPartitions > 0 {
 		declared := c.existing.Partitions - c.ExtraPartitions
 		lines = append(lines, fmt.Sprintf("It has %d partitions instead of %d.", c.existing.Partitions, declared))
@@ -210,8 +213,8 @@ func (c Change) Text(dryRun bool) string {
 	if details := c.details(); details != "" {
 		line += ": " + details
 	}
-	if !dryRun && c.mayDelete() {
-		return line + ". " + strings.Join(c.describeLoss("deletes"), " ")
+	if !dryRun && c.MayDelete() {
+		return line + ". " + strings.Join(c.Sentences("deletes"), " ")
 	}
 	return line + "."
 }
@@ -225,9 +228,9 @@ func (c Change) details() string {
 	own := configValues(c.existing.Config)
 	for _, field := range slices.Sorted(maps.Keys(c.Config)) {
 		s, _ := findSetting(field) // every field of a change comes from topicSettings
-		text := formatOver(s.Kind, c.Config[field], c.next[field])
+		text := preview.SettingValue(s, c.Config[field], c.next[field], noLimit)
 		if c.Action != "create" {
-			text = formatOver(s.Kind, own[field], c.Previous[field]) + " -> " + text
+			text = preview.SettingValue(s, own[field], c.Previous[field], noLimit) + " -> " + text
 		}
 		parts = append(parts, s.Flag+" "+text)
 	}

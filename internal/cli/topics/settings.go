@@ -4,18 +4,18 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
+
+// noLimit is how the commands print a limit that is turned off.
+const noLimit = "none"
 
 // switchFlags need no value.
 var switchFlags = []string{"retain-unsettled", "keep-key-order"}
@@ -46,59 +46,14 @@ func findSetting(name string) (topology.Setting, error) {
 	return s, fmt.Errorf("unknown setting; expected one of %s%s", strings.Join(known, ", "), hint)
 }
 
-var monthsPattern = regexp.MustCompile(`\d[\s\p{Zs}]*(M|(?i:mos?|mons?|months?))$`)
-
-// parseSetting is Setting.Parse for a value that was given under a name. Only a name that says so takes
-// milliseconds without a unit. It rejects what it can without asking a broker.
+// parseSetting parses a value that was given under a name. Only a name that says so takes milliseconds
+// without a unit.
 func parseSetting(s topology.Setting, name, text string) (any, error) {
-	if s.Kind == topology.DurationSetting {
-		if n, err := strconv.ParseInt(text, 10, 64); err == nil && n > 0 && !s.NeedsUnit(name) {
-			return n, nil
-		}
-		if monthsPattern.MatchString(strings.TrimSpace(text)) {
-			return nil, fmt.Errorf("invalid duration %.100q: a month has no fixed length; write days, such as 30d", text)
-		}
+	takesMillis := s.Kind == topology.DurationSetting && !s.NeedsUnit(name)
+	if n, err := strconv.ParseInt(text, 10, 64); err == nil && n > 0 && takesMillis {
+		return n, nil
 	}
-	value, err := s.Parse(text, false)
-	n, isNumber := value.(int64)
-	switch {
-	case err != nil || !isNumber:
-		return value, err
-	case units.IsUnlimited(text):
-		if !s.Unlimited {
-			return nil, fmt.Errorf("invalid value %q: this setting cannot be unlimited", text)
-		}
-	case n < 0, n == 0 && s.Min > 0:
-		return nil, fmt.Errorf("invalid value %q: must be greater than 0", text)
-	}
-	return n, nil
-}
-
-// formatValue formats a value so that parseSetting accepts it.
-func formatValue(kind topology.SettingKind, value any) string {
-	n, isNumber := value.(int64)
-	switch {
-	case !isNumber:
-		return fmt.Sprint(value)
-	case n < 0:
-		return "none"
-	case kind == topology.DurationSetting:
-		return command.FormatDuration(time.Duration(n) * time.Millisecond)
-	case n < 1<<10:
-		return strconv.FormatInt(n, 10) + "B"
-	}
-	return units.FormatSize(n)
-}
-
-// formatOver formats a topic's own value or, if that is nil, the default. Either may be nil.
-func formatOver(kind topology.SettingKind, own, defaultValue any) string {
-	switch {
-	case own != nil:
-		return formatValue(kind, own)
-	case defaultValue != nil:
-		return formatValue(kind, defaultValue) + " (default)"
-	}
-	return "default"
+	return s.ParseTyped(text)
 }
 
 // settingFlags are the flags of all topic settings on one command.
@@ -207,7 +162,7 @@ func configRows(topic core.TopicInfo) [][2]string {
 	for _, s := range topicSettings {
 		text := "default"
 		if value, ok := all[s.Name]; ok {
-			text = formatValue(s.Kind, value)
+			text = s.Format(value, noLimit)
 			if _, set := own[s.Name]; !set {
 				text += "  (default)"
 			}

@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
@@ -81,7 +82,7 @@ func retentionOf(t core.TopicInfo) string {
 		parts = append(parts, command.FormatDuration(time.Duration(*config.RetentionMS)*time.Millisecond))
 	}
 	if config.RetentionBytes != nil && *config.RetentionBytes >= 0 {
-		parts = append(parts, formatValue(topology.SizeSetting, *config.RetentionBytes))
+		parts = append(parts, topology.Setting{Kind: topology.SizeSetting}.Format(*config.RetentionBytes, noLimit))
 	}
 	switch {
 	case len(parts) > 0:
@@ -109,14 +110,15 @@ func unlessUnknown(isUnknown bool, value string) string {
 
 // topicTotals formats the number of records in a topic, and their size.
 func topicTotals(topic core.TopicInfo) (records, size string) {
-	var bytes int64
+	var count, bytes int64
 	var endUnknown, sizeUnknown bool
 	for _, l := range topic.Logs {
+		count += topic.RecordsIn(l)
 		bytes += l.Bytes
 		endUnknown = endUnknown || l.EndUnknown
 		sizeUnknown = sizeUnknown || l.SizeUnknown
 	}
-	return unlessUnknown(endUnknown, command.Thousands(recordCount(topic))), unlessUnknown(sizeUnknown, command.FormatBytes(bytes))
+	return unlessUnknown(endUnknown, command.Thousands(count)), unlessUnknown(sizeUnknown, command.FormatBytes(bytes))
 }
 
 func (a commands) describeTopic(topic core.TopicInfo) error {
@@ -263,7 +265,8 @@ func (a commands) topicsDeleteCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use: "delete TOPIC...", Aliases: []string{"rm"}, Short: "Delete topics, their records and committed offsets",
 		Long: `Delete topics, including their records and every group's committed offsets on
-them. This cannot be undone. The command counts the records and asks first.`,
+them. This cannot be undone. The command counts the records, names the queues,
+groups and schedules that use each topic, and asks first.`,
 		Example: `  broker topics delete orders --yes`,
 		Args:    cobra.MinimumNArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
@@ -283,14 +286,14 @@ them. This cannot be undone. The command counts the records and asks first.`,
 	return c
 }
 
-// checkDeletion returns how many records a topic has.
+// checkDeletion returns what goes with a topic.
 func checkDeletion(ctx context.Context, client *apiclient.Client, name string, ifExists bool) (string, error) {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return "", err
 	}
-	topic, _, err := client.Topic(ctx, name)
+	items, err := preview.TopicDeletion(ctx, command.PreviewSource{Client: client}, name)
 	if ifExists && apiclient.StatusOf(err) == 404 {
 		return "", command.ErrAlreadyDeleted
 	}
-	return describeCount(recordCount(topic), isCountPartial(topic)), command.Explain(err, "topic "+name)
+	return strings.Join(items, "; "), command.Explain(err, "topic "+name)
 }

@@ -44,8 +44,10 @@ type Move struct {
 // Risk is a part of the ring that loses its majority by the change, or nearly.
 type Risk struct {
 	Where string `json:"where"`
-	What  string `json:"what"`
-	Stops bool   `json:"stops"` // writes stop: do not do it now
+	// Range is set if Where names one.
+	Range *token.Range `json:"-"`
+	What  string       `json:"what"`
+	Stops bool         `json:"stops"` // writes stop: do not do it now
 }
 
 // Copy is what one broker has to fetch.
@@ -177,7 +179,7 @@ func (v *View) catchUpRisks(down []topology.Ordinal) (list []Risk) {
 		}
 		for _, p := range r.Replicas {
 			if !slices.Contains(down, p.Ordinal) && (p.Missing > 0 || p.Connected && !p.InStep) {
-				list = append(list, Risk{Where: rangeName(r.Generation.Range), What: fmt.Sprintf("broker %d is still catching up", p.Ordinal)})
+				list = append(list, Risk{Where: rangeName(r.Generation.Range), Range: new(r.Generation.Range), What: fmt.Sprintf("broker %d is still catching up", p.Ordinal)})
 			}
 		}
 	}
@@ -271,7 +273,7 @@ func (v *View) serves(r topology.Replica) bool {
 // without tells what is left of a generation when some brokers are away; false when that is no risk.
 func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, bool) {
 	if err := v.checkRelays(g, away); err != nil {
-		return Risk{Where: rangeName(g.Range), What: err.Error(), Stops: true}, true
+		return Risk{Where: rangeName(g.Range), Range: new(g.Range), What: err.Error(), Stops: true}, true
 	}
 	left, need := 0, topology.Majority(len(g.Replicas))
 	var missing []topology.Ordinal
@@ -310,7 +312,7 @@ func (v *View) without(g *topology.Generation, away []topology.Ordinal) (Risk, b
 		causes = append(causes, brokers(missing)+" already down")
 	}
 	what = strings.Join(append(causes, what), "; ")
-	return Risk{Where: rangeName(g.Range), What: what, Stops: left < need}, left < need || len(causes) > 0
+	return Risk{Where: rangeName(g.Range), Range: new(g.Range), What: what, Stops: left < need}, left < need || len(causes) > 0
 }
 
 // scaleRisks are those of a generation when the cluster has n brokers: it can only be closed by a majority, and its records must be on
@@ -322,7 +324,7 @@ func (v *View) scaleRisks(all holders, g *topology.Generation, n int) (list []Ri
 	leaving := removedAt(g, n)
 	if stay := len(g.Replicas) - len(leaving); len(leaving) > 0 && stay < topology.Majority(len(g.Replicas)) {
 		if _, bytes := all.within(g.Range); bytes != 0 {
-			list = append(list, Risk{Where: rangeName(g.Range), What: fmt.Sprintf(
+			list = append(list, Risk{Where: rangeName(g.Range), Range: new(g.Range), What: fmt.Sprintf(
 				"its quorum depends on %s; keep the processes and their disks until draining completes", brokers(leaving))})
 		}
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/lag"
 )
 
+func formatSize(n int64) string         { return units.RoundSize(n) }
 func formatCount(n any) string          { return units.Thousands(n) }
 func countOf(n any, noun string) string { return units.CountThousands(n, noun) }
 
@@ -35,14 +36,6 @@ func formatRelative(t time.Time) string {
 		return "in " + text
 	}
 	return text + " ago"
-}
-
-func formatSize(n int64) string {
-	if n < 1024 {
-		return fmt.Sprintf("%d B", n)
-	}
-	power := int(math.Log2(float64(n))) / 10
-	return fmt.Sprintf("%.1f %ciB", math.Ldexp(float64(n), -10*power), "KMGTPE"[power-1])
 }
 
 func formatAge(seconds float64) string {

@@ -180,11 +180,3 @@ func showMembers(r *request) (any, error) {
 		Queue    bool
 	}{paginate(r, g.Members), assigned, g.Kafka, g.Queue != nil}, nil
 }
-
-func deleteGroup(r *request) (string, error) {
-	name := r.Group()
-	if err := r.confirm("Delete group", "The committed offsets, retries and settings of "+name+" will be deleted. This cannot be undone."); err != nil {
-		return "", err
-	}
-	return "/ui/groups?done=deleted", r.Broker.GroupAdmin.DeleteGroup(r.ctx, r.Caller, name)
-}

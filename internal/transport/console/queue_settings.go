@@ -8,15 +8,16 @@ import (
 	"strconv"
 	"strings"
 
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // queueField is a queue setting in a form.
 type queueField struct {
 	Name, Label, Hint string
-	Value             string
+	Value             string // the queue's
+	State             editable
 	// Empty says what an empty value means. Otherwise the field is required.
 	Empty    string
 	isNumber bool
@@ -38,7 +39,7 @@ func queueFields(s *topology.QueueSettings) []queueField {
 			Hint: "Deliveries of the whole queue, such as 10/s or 100/1m."},
 		{Name: "maxPerKey", Label: "Leased jobs per key", Value: optional(s.MaxPerKey), Empty: "No limit", isNumber: true,
 			Hint: "Keeps one tenant from taking every worker."},
-		{Name: "maxLeased", Label: "Leased jobs per partition", Value: strconv.Itoa(s.MaxLeased), isNumber: true,
+		{Name: "maxLeased", Label: "Leased jobs per partition", Value: strconv.Itoa(s.MaxLeased),
 			Hint: "Further jobs wait until one finishes."},
 		{Name: "lease", Label: "Lease", Value: s.Lease.String(), Hint: "How long the jobs of a crashed worker wait for another."},
 		{Name: "deadLetterTopic", Label: "Dead-letter topic", Value: s.DeadLetterTopic, Empty: "None: dead jobs are dropped",
@@ -53,40 +54,29 @@ func queueFields(s *topology.QueueSettings) []queueField {
 func showQueueSettings(r *request) (any, error) {
 	fields := queueFields(&r.Queue.QueueSettings)
 	for i, f := range fields {
-		if r.in.PostForm.Has(f.Name) {
-			fields[i].Value = r.Get(f.Name)
-		}
+		fields[i].State = r.editable(f.Name, f.Value)
 	}
 	return fields, nil
 }
 
-// readQueuePatch returns the fields of the form that differ from r.Queue.
-func readQueuePatch(r *request) (map[string]any, error) {
+// readQueuePatch returns the fields of the form that the user has edited.
+func readQueuePatch(r *request) (json.RawMessage, error) {
 	patch := map[string]any{}
 	for _, f := range queueFields(&r.Queue.QueueSettings) {
-		text := strings.TrimSpace(r.Get(f.Name))
-		if f.Name == "deadLetterTopic" && text == "none" && f.Value != "none" { // as in the CLI
-			text = ""
-		}
-		if !r.Form.Has(f.Name) || text == f.Value {
+		text, isEdited := r.edit(f.Name, f.Value)
+		if !isEdited {
 			continue
 		}
-		patch[f.Name] = text
-		if f.Name == "lease" || strings.HasPrefix(f.Name, "retryDelay") {
-			if err := units.RequireUnit(text); err != nil {
-				return nil, core.Invalid("%s: %w", f.Name, err)
-			}
+		if f.isNumber {
+			text = cmp.Or(text, "0")
 		}
-		if !f.isNumber {
-			continue
-		}
-		n, err := strconv.Atoi(cmp.Or(text, "0"))
+		value, err := topology.ParseQueueSetting(f.Name, text)
 		if err != nil {
-			return nil, core.Invalid("%s %.40q: must be a whole number", f.Name, text)
+			return nil, core.Invalid("%s: %v", strings.ToLower(f.Label), err)
 		}
-		patch[f.Name] = n
+		patch[f.Name] = value
 	}
-	return patch, nil
+	return json.Marshal(patch)
 }
 
 func updateQueue(r *request) (string, error) {
@@ -94,38 +84,33 @@ func updateQueue(r *request) (string, error) {
 		return "", err
 	}
 	patch, err := readQueuePatch(r)
-	if err != nil || len(patch) == 0 {
-		return r.With(), err
-	}
-	settings, _ := json.Marshal(patch) // strings and numbers always encode
-	change := core.QueueChange{Name: r.Queue.Name, Settings: settings, ValidateOnly: !r.isConfirmed()}
-	changed, _, err := r.Broker.Queues.ChangeQueue(r.ctx, r.Caller, change)
-	if err != nil || !change.ValidateOnly {
-		return r.With("done", "saved"), err
-	}
-
-	var lines []string
-	before := queueFields(&r.Queue.QueueSettings)
-	for i, f := range queueFields(&changed.QueueSettings) {
-		if old := before[i].Value; f.Value != old {
-			lines = append(lines, fmt.Sprintf("%s: %s → %s", f.Label, cmp.Or(old, f.Empty), cmp.Or(f.Value, f.Empty)))
-		}
-		if _, isPatched := patch[f.Name]; !isPatched {
-			r.Form.Del(f.Name) // it would undo a change that was made during the review
-		}
-	}
-	if len(lines) == 0 { // another spelling of the same value
-		return r.With(), nil
-	}
-	return "", &confirmation{Action: "Apply changes", Effect: strings.Join(lines, "\n")}
-}
-
-func deleteQueue(r *request) (string, error) {
-	name := r.Get("queue")
-	effect := "The settings and all progress of " + name + " will be deleted. A worker that starts later creates the queue again, " +
-		"and runs every retained job again, including the finished ones.\n\nTo drop a backlog, purge the queue instead."
-	if err := r.confirm("Delete queue", effect); err != nil {
+	if err != nil {
 		return "", err
 	}
-	return "/ui/queues?done=deleted", r.Broker.Queues.DeleteQueue(r.ctx, r.Caller, name)
+	change := core.QueueChange{Name: r.Queue.Name, Settings: patch, ValidateOnly: true}
+	after, _, err := r.Broker.Queues.ChangeQueue(r.ctx, r.Caller, change)
+	if err != nil {
+		return "", err
+	}
+	var changes []string
+	before := queueFields(&r.Queue.QueueSettings)
+	for i, f := range queueFields(&after.QueueSettings) {
+		if old := before[i].Value; f.Value != old {
+			changes = append(changes, fmt.Sprintf("%s: %s → %s", f.Label, cmp.Or(old, f.Empty), cmp.Or(f.Value, f.Empty)))
+		}
+	}
+	if len(changes) == 0 {
+		return r.finishUnchanged()
+	}
+	warning, err := preview.DeadLetterTopicChange(r.ctx, previewSource{r}, *r.Queue, after.DeadLetterTopic)
+	if err != nil {
+		return "", err
+	}
+	effect := strings.Join(changes, "\n") + "\n\n" + warning
+	if err := r.confirm("Apply changes", strings.TrimSpace(effect), r.Queue.ID, changes, warning == ""); err != nil {
+		return "", err
+	}
+	change.ValidateOnly = false
+	_, _, err = r.Broker.Queues.ChangeQueue(r.ctx, r.Caller, change)
+	return r.finish(err, "", settingsSaved)
 }

@@ -60,13 +60,12 @@ func TestQueueIsOperatedAsAGroup(t *testing.T) {
 	settle(1, "ack?")
 
 	v.want("GET /ui/queue/seek?queue=q&topic=t&to=time&time=2020-01-01T00:00:00Z", 200, "Unfinished and canceled jobs stay")
-	v.want("GET /ui/queue/seek?queue=q&topic=t&to=latest", 200, "Skips 9")
-	v.want("POST /ui/queue/seek?queue=q&topic=t&to=latest", 200, "Offsets moved")
+	v.want(v.previewSeek("/ui/queue/seek?queue=q&topic=t&to=latest", "Skips up to 9"), 200, "Offsets moved")
 	awaitLag(lag.OK, 0, "")
 
 	b.Do("PATCH /v1/groups/q/config", `{"maxDeliveries":77}`, nil)
 	v.want("GET /ui/group?group=q", 200, "77; backoff from 1h")
 	v.want("PATCH /v1/groups/q/config {\"paused\":true}", 400, "paused")
-	v.want("POST /ui/group/delete?group=q confirmed=", 200, "Deleted")
+	v.want("POST /ui/group/delete?group=q confirmed=", 200, "Queue q is deleted")
 	v.want("GET /v1/queues/q", 404, "")
 }

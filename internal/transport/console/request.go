@@ -107,6 +107,9 @@ func (r *request) time(name string) (time.Time, error) {
 	if err != nil {
 		return t, core.Invalid("%s: %v", name, err)
 	}
+	if warning := units.TimeWarning(r.Get(name)); warning != "" {
+		r.warn(warning)
+	}
 	return t, nil
 }
 

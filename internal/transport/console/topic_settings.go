@@ -3,18 +3,20 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // settingField is a topic setting in a form. An empty value selects the default.
 type settingField struct {
 	topology.Setting
-	Value, Default string
+	State   editable
+	Default string
 }
 
 func (f settingField) Choices() []string {
@@ -29,52 +31,69 @@ var formSettings = topology.TopicSettings(
 	"retentionMs", "retentionBytes", "retainUnsettled", "keepKeyOrder", "cleanupPolicy", "partitioner", "maxRecordBytes", "timestampType",
 )
 
-// formatSetting returns a setting as Setting.Parse reads it, or "" if it is unset.
+const noLimit = "unlimited"
+
+// formatSetting returns a setting as Setting.ParseTyped reads it, or "" if it is unset.
 func formatSetting(c topology.TopicConfig, name string) string {
 	s, _ := topology.FindTopicSetting(name)
-	value := s.Value(c)
-	switch n, isNumber := value.(int64); {
-	case value == nil:
-		return ""
-	case !isNumber:
-		return fmt.Sprint(value)
-	case n < 0:
-		return "unlimited"
-	case s.Kind == topology.DurationSetting:
-		return units.FormatDuration(time.Duration(n) * time.Millisecond)
-	default:
-		return units.FormatSize(n)
+	if value := s.Value(c); value != nil {
+		return s.Format(value, noLimit)
 	}
+	return ""
 }
 
-// readPatch returns the differences between the form and t, and describes each in a line.
-func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, changes string, _ error) {
-	for _, f := range formSettings {
-		old, text := formatSetting(t.Config, f.Name), strings.TrimSpace(r.Get(f.Name))
-		if !r.Form.Has(f.Name) || text == old {
+// readPatch returns the edits that would change t. config has their values by name, without the partitions.
+func readPatch(r *request, t topology.Topic) (patch topology.TopicPatch, config map[string]any, _ error) {
+	config = map[string]any{}
+	for _, s := range formSettings {
+		text, isEdited := r.edit(s.Name, formatSetting(t.Config, s.Name))
+		if !isEdited {
 			continue
 		}
-		value, err := f.Parse(cmp.Or(text, "default"), false)
+		value, err := s.ParseTyped(cmp.Or(text, "default"))
 		if err != nil {
-			return patch, "", core.Invalid("%s: %v", strings.ToLower(f.Label), err)
+			return patch, nil, core.Invalid("%s: %v", strings.ToLower(s.Label), err)
 		}
-		f.Set(&patch, value)
-		changes += fmt.Sprintf("%s: %s → %s\n", f.Label, cmp.Or(old, "default"), cmp.Or(text, "default"))
+		if value != s.Value(t.Config) {
+			s.Set(&patch, value)
+			config[s.Name] = value
+		}
 	}
-	if r.Get("partitions") != "" {
+	if text, _ := r.edit("partitions", formatPartitions(t)); text != "" {
 		n, err := r.number("partitions", 32)
 		if err := cmp.Or(err, topology.CheckPartitions(int(n))); err != nil {
-			return patch, "", err
+			return patch, nil, err
 		}
 		if int(n) != t.Partitions {
 			patch.Partitions = int(n)
 		}
 	}
-	if patch.Partitions != 0 {
-		order := orderAfterGrowth(patch.Apply(t.Config))
-		changes += fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s\n", t.Partitions, patch.Partitions, order)
+	return patch, config, nil
+}
+
+// formatPartitions returns "" for a new topic.
+func formatPartitions(t topology.Topic) string {
+	if t.Partitions == 0 {
+		return ""
 	}
-	return patch, changes, nil
+	return strconv.Itoa(t.Partitions)
+}
+
+// describePatch has a line for each change. after is the result of the patch's dry run.
+func describePatch(patch topology.TopicPatch, before, after core.TopicInfo) (lines []string) {
+	for _, s := range formSettings {
+		format := func(t core.TopicInfo) string {
+			return preview.SettingValue(s, s.Value(t.Config), s.Value(t.EffectiveConfig), noLimit)
+		}
+		if s.IsChangedBy(patch) {
+			lines = append(lines, fmt.Sprintf("%s: %s → %s", s.Label, format(before), format(after)))
+		}
+	}
+	if patch.Partitions != 0 {
+		order := orderAfterGrowth(patch.Apply(before.Config))
+		lines = append(lines, fmt.Sprintf("Partitions: %d → %d. Keys will map to different partitions. %s", before.Partitions, patch.Partitions, order))
+	}
+	return lines
 }
 
 func orderAfterGrowth(c topology.TopicConfig) string {
@@ -86,19 +105,18 @@ func orderAfterGrowth(c topology.TopicConfig) string {
 
 type settingsView struct {
 	Partitions        int // 0 for a new topic
+	PartitionsState   editable
 	DefaultPartitions int
 	Fields            []settingField
 }
 
 func settingsForm(r *request, t core.TopicInfo) settingsView {
-	v := settingsView{Partitions: t.Partitions}
+	v := settingsView{Partitions: t.Partitions, PartitionsState: r.editable("partitions", formatPartitions(t.Topic))}
 	for _, s := range formSettings {
-		f := settingField{Setting: s, Value: formatSetting(t.Config, s.Name)}
-		if f.Value == "" { // otherwise the broker's default is unknown
+		current := formatSetting(t.Config, s.Name)
+		f := settingField{Setting: s, State: r.editable(s.Name, current)}
+		if current == "" { // otherwise the broker's default is unknown
 			f.Default = cmp.Or(formatSetting(t.EffectiveConfig, s.Name), s.Unset)
-		}
-		if r.in.PostForm.Has(f.Name) {
-			f.Value = r.Get(f.Name)
 		}
 		v.Fields = append(v.Fields, f)
 	}
@@ -117,48 +135,57 @@ func createTopic(r *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	name := r.Get("topic")
-	_, created, err := r.Broker.TopicAdmin.CreateTopic(r.ctx, r.Caller, name, patch.Partitions, patch.Apply(topology.TopicConfig{}))
-	if err == nil && !created {
+	name := r.typed("topic")
+	t, created, err := r.Broker.TopicAdmin.CreateTopic(r.ctx, r.Caller, name, patch.Partitions, patch.Apply(topology.TopicConfig{}))
+	mayBeRepetition := time.Since(t.Created) < outcomeLifetime // the service has checked that the settings are the same
+	if err == nil && !created && !mayBeRepetition {
 		err = fmt.Errorf("%w: topic %q already exists", topology.ErrConflict, name)
 	}
-	return link("/ui/topic", "topic", name, "done", "created"), err
+	return r.finish(err, link("/ui/topic", "topic", name), "Topic created.")
 }
 
 func showSettings(r *request) (any, error) {
-	t, err := describeTopic(r, r.Get("topic"))
+	t, err := describeSettings(r)
 	if err != nil {
 		return nil, err
 	}
-	if err := authorizeSettings(r); err != nil {
-		return nil, err
-	}
-	return settingsForm(r, t.TopicInfo), nil
+	return settingsForm(r, t), nil
 }
 
-// authorizeSettings guards the pages that show a topic's settings or compare a form with them.
-func authorizeSettings(r *request) error {
-	return r.authorize(core.OpDescribeConfigs, core.ResourceTopic, r.Get("topic"))
+func describeSettings(r *request) (core.TopicInfo, error) {
+	t, err := r.Broker.Metadata.DescribeTopic(r.ctx, r.Caller, r.Get("topic"))
+	if err != nil {
+		return t, err
+	}
+	return t, r.authorize(core.OpDescribeConfigs, core.ResourceTopic, t.Name)
 }
 
 func updateTopic(r *request) (string, error) {
-	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))
-	if err == nil {
-		err = authorizeSettings(r)
-	}
+	t, err := describeSettings(r)
 	if err != nil {
 		return "", err
 	}
-	patch, changes, err := readPatch(r, t)
-	if err != nil || changes == "" {
-		return r.With(), err
-	}
-	if _, err := r.Broker.TopicAdmin.ValidateUpdateTopic(r.ctx, r.Caller, t.Name, patch); err != nil {
+	patch, config, err := readPatch(r, t.Topic)
+	if err != nil {
 		return "", err
 	}
-	if err := r.confirm("Apply changes", changes+"\nRecords that retention or compaction removes cannot be restored."); err != nil {
+	if len(config) == 0 && patch.Partitions == 0 {
+		return r.finishUnchanged()
+	}
+	after, err := r.Broker.TopicAdmin.ValidateUpdateTopic(r.ctx, r.Caller, t.Name, patch)
+	if err != nil {
+		return "", err
+	}
+	changes := describePatch(patch, t, after)
+	loss := preview.TopicChange(t, after, config)
+	action := "Apply changes"
+	if loss.MayDelete() {
+		action = "Apply and delete records"
+	}
+	effect := strings.Join(changes, "\n") + "\n\n" + strings.Join(loss.Sentences("would delete"), " ")
+	if err := r.confirm(action, strings.TrimSpace(effect), t.ID, changes, action); err != nil {
 		return "", err
 	}
 	_, err = r.Broker.TopicAdmin.UpdateTopic(r.ctx, r.Caller, t.Name, patch)
-	return r.With("done", "saved"), err
+	return r.finish(err, "", settingsSaved)
 }

@@ -131,11 +131,3 @@ func showPartitions(r *request) (any, error) {
 	}
 	return page, nil
 }
-
-func deleteTopic(r *request) (string, error) {
-	name := r.Get("topic")
-	if err := r.confirm("Delete topic", "All records and committed offsets of "+name+" will be deleted. This cannot be undone."); err != nil {
-		return "", err
-	}
-	return "/ui/topics?done=deleted", r.Broker.TopicAdmin.DeleteTopic(r.ctx, r.Caller, name)
-}

@@ -222,7 +222,7 @@ test("seek after a preview", async () => {
   for (let broker = 0; broker < 3; broker++) assert.match(await (await api("GET", "/ui/groups")).text(), /Stopped/);
   await follow("Seek");
   await submit("Preview");
-  await see("Replays 1");
+  await see("Replays up to 1");
   await inspect("seek");
   assert.equal(await lag(), 2);
   await submit("Move offsets");

@@ -97,7 +97,7 @@ func TestMarginsOfFailoverAndFailback(t *testing.T) {
 	page, err := http.Get(back.URL + "/ui/group/seek?group=behind&topic=t&to=latest")
 	must(t, err)
 	defer page.Body.Close()
-	if html, _ := io.ReadAll(page.Body); !strings.Contains(string(html), "Skips 7<") {
+	if html, _ := io.ReadAll(page.Body); !strings.Contains(string(html), "Skips up to 7<") {
 		t.Errorf("the console's preview of a seek:\n%s", html)
 	}
 

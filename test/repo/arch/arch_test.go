@@ -23,7 +23,7 @@ var layers = [][]string{
 	{"internal/archive/objectstore", "internal/base/spool", "internal/core/topology"},
 	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},
 	{"internal/core/search", "internal/core", "internal/queues/history", "internal/queues/perkey", "internal/queues/ratelimit"},
-	{"internal/core/access", "internal/schedules/timing", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},
+	{"internal/core/access", "internal/core/preview", "internal/schedules/timing", "internal/core/manifest", "internal/metadata/registry/subjects", "internal/links/report", "internal/links/cutover"},
 	{"internal/data/span", "internal/data/vfs"},
 	{"internal/base/ageclock", "internal/data/diskspace", "internal/data/index", "internal/data/journal", "internal/data/timeindex"},
 	{"internal/data/checkpoint", "internal/data/segment"},

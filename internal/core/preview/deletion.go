@@ -1,0 +1,88 @@
+package preview
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// maxNamed bounds the readers, and the schedules, that a preview names. Each reader costs a query of all brokers.
+const maxNamed = 10
+
+// TopicDeletion lists what goes with a topic: its records, its readers' unfinished work, and its
+// schedules. It fails if the topic cannot be described.
+func TopicDeletion(ctx context.Context, src Source, name string) ([]string, error) {
+	topic, err := src.Topic(ctx, name)
+	if err != nil {
+		return nil, err
+	}
+	return slices.Concat([]string{countRecords(topic).String()}, readersOf(ctx, src, name), schedulesOf(ctx, src, name)), nil
+}
+
+func readersOf(ctx context.Context, src Source, topic string) (items []string) {
+	groups, err := src.Groups(ctx)
+	if err != nil {
+		items = append(items, "any queues and groups that could not be listed")
+	}
+	groups = slices.DeleteFunc(groups, func(g topology.GroupSummary) bool { return !slices.Contains(g.Topics, topic) })
+	for i, g := range groups {
+		if i == maxNamed {
+			return append(items, units.CountThousands(len(groups)-i, "more reader"))
+		}
+		detail, err := src.Group(ctx, g.Name)
+		if err != nil {
+			detail = topology.GroupDetail{Queue: g.Queue, Incomplete: true}
+		}
+		kind := "group"
+		if g.Queue != nil {
+			kind = "queue"
+		}
+		items = append(items, fmt.Sprintf("%s of %s %q", Unfinished(detail, topic), kind, g.Name))
+	}
+	return items
+}
+
+func schedulesOf(ctx context.Context, src Source, topic string) (items []string) {
+	names, err := src.Schedules(ctx, topic)
+	if err != nil {
+		return []string{"the target of any schedules, which could not be listed"}
+	}
+	for i, name := range names {
+		if i == maxNamed {
+			return append(items, "more schedules")
+		}
+		items = append(items, fmt.Sprintf("the target of schedule %q, whose ticks then fail", name))
+	}
+	return items
+}
+
+// Unfinished counts what a group or queue has yet to process in a topic, or in all if topic is "".
+func Unfinished(group topology.GroupDetail, topic string) string {
+	noun := "unfinished record"
+	if group.Queue != nil {
+		noun = "unfinished job"
+	}
+	isUnknown := group.Incomplete
+	if topic == "" && group.OmitsTopics {
+		isUnknown = true
+	}
+	var unfinished int64
+	for _, p := range group.Partitions {
+		switch {
+		case topic != "" && p.Topic != topic:
+		case p.LagUnknown:
+			isUnknown = true
+		case p.Queue != nil:
+			unfinished += p.Queue.Backlog + p.Queue.Delayed
+		default:
+			unfinished += p.Lag + int64(p.Retries)
+		}
+	}
+	if isUnknown {
+		return "an unknown number of " + noun + "s"
+	}
+	return units.CountThousands(unfinished, noun)
+}

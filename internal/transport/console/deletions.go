@@ -1,0 +1,89 @@
+package console
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/skeinmq/skein/internal/core/preview"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// A deletion needs less of the cluster than a description. Its review therefore waits only for
+// checkTimeout, and then says what it could not count.
+
+func deleteTopic(r *request) (string, error) {
+	name := r.Get("topic")
+	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, name)
+	if err == nil && !r.hasConfirmed(t.ID) {
+		ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
+		defer cancel()
+		items, err := preview.TopicDeletion(ctx, previewSource{r}, name)
+		if err != nil {
+			items = []string{"its records, which could not be counted"}
+		}
+		effect := fmt.Sprintf("This deletes %s with all committed offsets, and cannot be undone. It removes:\n• %s", name, strings.Join(items, "\n• "))
+		if r.Scope() != "" {
+			effect += "\n\nGroups and queues that you may not describe are not listed."
+		}
+		return "", r.review(&confirmation{Action: "Delete topic", Effect: effect, Identity: t.ID})
+	}
+	if err == nil {
+		err = r.Broker.TopicAdmin.DeleteTopic(r.ctx, r.Caller, name)
+	}
+	return r.finishDeletion(err, "/ui/topics", "Topic "+name+" is deleted.")
+}
+
+func deleteQueue(r *request) (string, error) {
+	name := r.Group()
+	q, err := r.Broker.Queues.FindQueue(r.ctx, r.Caller, name)
+	if err == nil && !r.hasConfirmed(q.ID) {
+		g, _ := describeForDeletion(r)
+		g.Queue = &q.QueueSettings
+		effect := fmt.Sprintf("This deletes the settings and all progress of %s, which has %s. A worker that starts later creates the queue "+
+			"again, and runs every retained job again, including the finished ones.\n\nTo drop a backlog, purge the queue instead.", name, preview.Unfinished(g, ""))
+		return "", r.review(&confirmation{Action: "Delete queue", Effect: effect, Identity: q.ID})
+	}
+	if err == nil {
+		err = r.Broker.Queues.DeleteQueue(r.ctx, r.Caller, name)
+	}
+	return r.finishDeletion(err, "/ui/queues", "Queue "+name+" is deleted.")
+}
+
+func deleteGroup(r *request) (string, error) {
+	name := r.Group()
+	g, err := describeForDeletion(r)
+	if g.Queue != nil {
+		return deleteQueue(r)
+	}
+	if !errors.Is(err, topology.ErrUnknownGroup) {
+		effect := fmt.Sprintf("This deletes the committed offsets, retries and settings of %s, which has %s. It cannot be undone.", name, preview.Unfinished(g, ""))
+		if err := r.confirm("Delete group", effect, groupIdentity(g)); err != nil {
+			return "", err
+		}
+		err = r.Broker.GroupAdmin.DeleteGroup(r.ctx, r.Caller, name)
+	}
+	return r.finishDeletion(err, "/ui/groups", "Group "+name+" is deleted.")
+}
+
+// describeForDeletion returns an incomplete description with an error.
+func describeForDeletion(r *request) (topology.GroupDetail, error) {
+	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
+	defer cancel()
+	g, err := r.Broker.GroupAdmin.DescribeGroup(ctx, r.Caller, r.Group())
+	g.Incomplete = g.Incomplete || err != nil
+	return g, err
+}
+
+// groupIdentity stands in for the id that a consumer group lacks. It holds the group's commits with their
+// times, unless live members keep changing them.
+func groupIdentity(g topology.GroupDetail) (commits []any) {
+	if len(g.Members) > 0 {
+		return nil
+	}
+	for _, p := range g.Partitions {
+		commits = append(commits, p.Topic, p.Partition, p.Committed, p.Updated)
+	}
+	return commits
+}
