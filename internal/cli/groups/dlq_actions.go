@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
@@ -94,10 +95,18 @@ func (d *dlq) namedLetters(ctx context.Context) ([]apiclient.DeadLetter, error) 
 	if err != nil {
 		return nil, command.Explain(err, "group "+query.Queue)
 	}
+	err = d.checkTopic(list.Topic, nil)
+	if err != nil {
+		return nil, err
+	}
+	var unknown []string
 	for _, at := range query.Letters {
 		if !slices.ContainsFunc(list.Letters, func(l apiclient.DeadLetter) bool { return l.Letter == at }) {
-			return nil, fmt.Errorf("group %s has no dead letter in topic %s at %s", query.Queue, cmp.Or(list.Topic, "(none)"), at)
+			unknown = append(unknown, at.String())
 		}
+	}
+	if len(unknown) > 0 {
+		return nil, fmt.Errorf("group %s has no dead letter in topic %s at %s", query.Queue, list.Topic, strings.Join(unknown, ", "))
 	}
 	return list.Letters, nil
 }
