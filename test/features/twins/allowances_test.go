@@ -3,6 +3,9 @@ package twins
 import (
 	"fmt"
 	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // These tests give the rules of differences_test.go some differences that they must not excuse.
@@ -338,6 +341,23 @@ func TestARestoreMayOnlyReduceTheBytesOfJobs(t *testing.T) {
 		twins := comparison{plain: facts{key: "1552"}, changed: facts{key: changed}, history: map[string]bool{restoreBackup: true}}
 		if got := twins.mismatch() == nil; got != want {
 			t.Errorf("1552 and %q may differ: got %t, want %t", changed, got, want)
+		}
+	}
+}
+
+func TestOnlyAManualRunMayBeLater(t *testing.T) {
+	due := func(seconds string) facts {
+		f := facts{}
+		f.noteJSON("GET /v1/topic/orders/partitions/0/records .records[5].headers[0]", []any{topology.HeaderScheduledAt, "2026-01-01T00:00:" + seconds + "Z"})
+		return f
+	}
+	for _, c := range []struct {
+		plain, changed string
+		mayDiffer      bool
+	}{{"07.536", "08.736", true}, {"07.536", "58.736", false}, {"06", "08", false}} {
+		twins := comparison{plain: due(c.plain), changed: due(c.changed), tolerance: 10 * time.Second}
+		if got := twins.mismatch() == nil; got != c.mayDiffer {
+			t.Errorf("%s and %s may differ: got %t, want %t", c.plain, c.changed, got, c.mayDiffer)
 		}
 	}
 }

@@ -763,6 +763,10 @@ func (c comparison) areCloseInTime(field, a, b string) bool {
 	}
 	first, isTime := seconds(field, a)
 	second, isAlsoTime := seconds(field, b)
+	areTicks := strings.HasSuffix(field, ".headers"+scheduledAt) && first == math.Trunc(first) && second == math.Trunc(second)
+	if areTicks { // only a manual run has the time of its request
+		return false
+	}
 	tolerance := c.tolerance
 	isTimeOfExpiry := c.history[expire] && timesOfDeadLetters.MatchString(field)
 	if isTimeOfExpiry || timesOfLoss.MatchString(field) { // the tolerance covers one pass

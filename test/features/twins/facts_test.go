@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -36,6 +37,9 @@ func (f facts) noteResponse(source string, r nodetest.Response) value {
 	return body
 }
 
+// scheduledAt ends the key of the header that says when a schedule's record was due.
+const scheduledAt = ".scheduledAt"
+
 // noteJSON notes every leaf of a decoded JSON value.
 func (f facts) noteJSON(path string, v any) {
 	switch v := v.(type) {
@@ -45,6 +49,10 @@ func (f facts) noteJSON(path string, v any) {
 			f.noteJSON(path+"."+name, field)
 		}
 	case []any:
+		if len(v) == 2 && v[0] == topology.HeaderScheduledAt { // a time must not become a part of the key
+			f.note(path+scheduledAt, v[1])
+			return
+		}
 		for i, item := range v {
 			f.noteJSON(fmt.Sprintf("%s[%s]", path, identify(i, item)), item)
 		}
