@@ -124,7 +124,11 @@ func (w *twin) beginTransaction(t topic, records []record) {
 }
 
 func (w *twin) endTransaction(commits bool) {
-	w.facts.note("end of the transaction", w.transaction.EndTransaction(w.t.Context(), kgo.TransactionEndTry(commits)))
+	err := w.transaction.EndTransaction(w.t.Context(), kgo.TransactionEndTry(commits))
+	w.facts.note("end of the transaction", err)
+	if errors.Is(err, kerr.TransactionAbortable) { // the client does not commit once a topic was created again
+		w.facts.note("abort of the transaction", w.transaction.EndTransaction(w.t.Context(), kgo.TryAbort))
+	}
 	w.transaction.Close()
 	w.transaction = nil
 	// The coordinator records a second later that the markers are stored. A restart before that repeats
