@@ -60,9 +60,6 @@ func (r *request) redirectWithOutcome(next string) redirect {
 	if err != nil {
 		return redirect(next)
 	}
-	if notice := notices[target.Query().Get(outcomeParameter)]; notice != "" {
-		r.report("%s", notice)
-	}
 	if len(r.Outcome) == 0 && len(r.Warnings) == 0 && r.Secret == nil {
 		return redirect(next)
 	}

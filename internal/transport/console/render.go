@@ -51,25 +51,6 @@ func (to redirect) location() string {
 	return target
 }
 
-// notices are selected by the "done" parameter of the URL that a form's handler returns.
-var notices = map[string]string{
-	"created":          "Topic created.",
-	"saved":            "Settings saved.",
-	"deleted":          "Deleted.",
-	"produced":         "Record produced.",
-	"moved":            "Offsets moved.",
-	"skipped":          "Record skipped. Its member continues within seconds, or when its running call has ended.",
-	"dead-lettered":    "Record dead-lettered. Its member continues within seconds, or when its running call has ended.",
-	"aborted":          "Transaction aborted.",
-	"changed":          "Saved.",
-	"paused":           "Queue paused. Leased jobs finish, and no others start.",
-	"resumed":          "Queue resumed.",
-	"schedule-run":     "Run requested. Its job appears under Recent jobs.",
-	"schedule-paused":  "Schedule paused.",
-	"schedule-resumed": "Schedule resumed. The runs of the pause are skipped.",
-	"registered":       "Schema registered.",
-}
-
 // view is the root value of every template.
 type view struct {
 	*request
