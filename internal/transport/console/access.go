@@ -18,6 +18,16 @@ import (
 // The pages for users, ACLs, tokens and quotas. Each has one form that adds an entry, and a button in
 // each row that posts the entry as "delete".
 
+// asAdmin checks the permission for a change before its review.
+func asAdmin(submit func(*request) (string, error)) func(*request) (string, error) {
+	return func(r *request) (string, error) {
+		if err := r.authorize(core.OpAlter, core.ResourceCluster, ""); err != nil {
+			return "", err
+		}
+		return submit(r)
+	}
+}
+
 func showUsers(r *request) (any, error) {
 	all, err := r.Broker.SecurityAdmin.ListUsers(r.ctx, r.Caller)
 	if err != nil {
@@ -53,9 +63,6 @@ func deleteUser(r *request, name string) (string, error) {
 }
 
 func changeUser(r *request) (string, error) {
-	if err := r.authorize(core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return "", err
-	}
 	if name := r.Get("delete"); name != "" {
 		return deleteUser(r, name)
 	}

@@ -128,10 +128,10 @@ func (c *Config) pages() []page {
 		{"/ui/schemas/new", "new-schema", "Register a schema", showNewSchema, registerSchema},
 		{"/ui/schema", "schema", "Schema", showSchema, nil},
 		{"/ui/transactions", "transactions", "Open transactions", showTransactions, abortTransaction},
-		{"/ui/access/users", "users", "Users", showUsers, changeUser},
-		{"/ui/access/acls", "acls", "ACLs", showACLs, changeACLs},
-		{"/ui/access/tokens", "tokens", "API tokens", showTokens, changeTokens},
-		{"/ui/access/quotas", "quotas", "Quotas", showQuotas, changeQuota},
+		{"/ui/access/users", "users", "Users", showUsers, asAdmin(changeUser)},
+		{"/ui/access/acls", "acls", "ACLs", showACLs, asAdmin(changeACLs)},
+		{"/ui/access/tokens", "tokens", "API tokens", showTokens, asAdmin(changeTokens)},
+		{"/ui/access/quotas", "quotas", "Quotas", showQuotas, asAdmin(changeQuota)},
 	}...)
 	if c.Guard != nil {
 		pages = append(pages,

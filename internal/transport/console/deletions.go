@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -15,6 +16,9 @@ import (
 
 func deleteTopic(r *request) (string, error) {
 	name := r.Get("topic")
+	if err := r.authorize(core.OpDelete, core.ResourceTopic, name); err != nil {
+		return "", err
+	}
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, name)
 	if err == nil && !r.hasConfirmed(t.ID) {
 		ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
@@ -37,6 +41,9 @@ func deleteTopic(r *request) (string, error) {
 
 func deleteQueue(r *request) (string, error) {
 	name := r.Group()
+	if err := r.authorize(core.OpDelete, core.ResourceGroup, name); err != nil {
+		return "", err
+	}
 	q, err := r.Broker.Queues.FindQueue(r.ctx, r.Caller, name)
 	if err == nil && !r.hasConfirmed(q.ID) {
 		g, _ := describeForDeletion(r)
@@ -53,6 +60,9 @@ func deleteQueue(r *request) (string, error) {
 
 func deleteGroup(r *request) (string, error) {
 	name := r.Group()
+	if err := r.authorize(core.OpDelete, core.ResourceGroup, name); err != nil {
+		return "", err
+	}
 	g, err := describeForDeletion(r)
 	if g.Queue != nil {
 		return deleteQueue(r)

@@ -118,3 +118,20 @@ func TestPastedTextIsReadAsMeant(t *testing.T) {
 
 	v.want("POST /ui/topic/produce?topic=t key=k&value="+strings.Repeat("%22", 1_000_000), 200, "Record produced")
 }
+
+func TestNoReviewWithoutPermission(t *testing.T) {
+	t.Parallel()
+	b, v := startSecured(t)
+	b.Create("t", 1)
+	b.Join("g", "m", "t")
+	b.Do("PUT /v1/users/ann", `{"password":"pw"}`, nil)
+	b.Do("POST /v1/acls", `{"acls":[{"principal":"ann","resource":"topic","name":"*","operation":"read"},
+		{"principal":"ann","resource":"group","name":"*","operation":"describe"},{"principal":"ann","resource":"cluster","operation":"describe"}]}`, nil)
+	v.want("POST /ui/sign-in user=ann&password=pw", 200, "User:ann")
+	for _, path := range []string{
+		"topics/new", "topic/produce", "topic/settings", "topic/delete", "group/seek", "group/delete", "group/dead-letters?do=retry-all",
+		"transactions", "access/users", "access/acls", "access/tokens", "access/quotas",
+	} {
+		v.want("POST /ui/"+path+" topic=t&group=g&retentionMs=1s&to=latest&delete=ann&id=tx", 403, "User:ann needs")
+	}
+}

@@ -166,7 +166,7 @@ func (f *fixture) edit() {
 
 func (f *fixture) produce() {
 	for _, topic := range []string{"jobs", "events"} {
-		if f.has("topics/"+topic) {
+		if f.has("topics/" + topic) {
 			f.do("POST /v1/topic/"+topic+"/messages", `"later"`)
 		}
 	}

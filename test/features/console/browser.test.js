@@ -409,7 +409,7 @@ test("a read-only user can change nothing", async () => {
   await inspect("topics");
   assert.equal(await page.getByRole("link", { name: "Access" }).count(), 0);
   await follow("Schemas");
-  await see("No schemas yet");
+  await see("No schemas that you may see");
   await page.goto("/ui/topic/settings?topic=orders");
   await see("Retention time");
   assert.equal(await page.locator("main :is(button, input):enabled").count(), 0);
