@@ -95,19 +95,14 @@ func New(cfg Config) (*Service, error) {
 	return s, nil
 }
 
-// inherit returns the values with which a broker starts. If an older release has run since they were
-// saved, it may have kept more. The default of a setting could then delete records or backups.
+// inherit returns the values with which a broker starts. If an older release may have run since they
+// were saved, it may have kept more. The default of a setting could then delete records or backups.
 func (cfg Config) inherit(saved file) stored {
 	isUpgraded := cfg.Since > 1 && cfg.Since != saved.Since
-	mayBeUpgraded := cfg.Rebuilt && saved.Since == 0
-	if !isUpgraded && !mayBeUpgraded {
-		return saved.stored
+	if isUpgraded || cfg.Rebuilt {
+		return stored{Unknown: []conf.RetentionSetting{conf.RetentionAge, conf.BackupRetention}}
 	}
-	unknown := []conf.RetentionSetting{conf.RetentionAge}
-	if cfg.HasBackups {
-		unknown = append(unknown, conf.BackupRetention)
-	}
-	return stored{Unknown: unknown}
+	return saved.stored
 }
 
 // Raise durably lengthens a value, which the peers adopt in their next rounds. It holds like any stored
@@ -227,7 +222,8 @@ func (s *Service) finish(r round, began time.Time) {
 	maps.Copy(next.limits, next.stored.Limits)
 	for _, name := range next.stored.Unknown {
 		next.limits[name] = longest[name]
-		if next.stored.Confirmed { // until then, a peer may know it
+		matters := name != conf.BackupRetention || s.cfg.HasBackups
+		if matters && next.stored.Confirmed { // until then, a peer may know it
 			next.troubles = append(next.troubles, unknownTrouble(name))
 		}
 	}
@@ -253,6 +249,9 @@ func (s *Service) finish(r round, began time.Time) {
 			event = event.Str(string(name), name.Format(next.limits[name]))
 		}
 		event.Msg("no retention was stored; these values take effect")
+		for _, trouble := range next.troubles {
+			s.cfg.Logger.Warn().Str("problem", trouble.What).Str("remedy", trouble.Do).Msg("a retention setting needs attention")
+		}
 	}
 	for _, name := range conf.RetentionSettings {
 		was, known := last.stored.Limits[name]

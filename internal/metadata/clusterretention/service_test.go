@@ -356,7 +356,7 @@ func TestT11UpgradeWithoutAValueKeepsEverything(t *testing.T) {
 				}
 				for _, broker := range all {
 					w.want("unlimited")
-					w.wantTrouble(0, "its retention-age is unlimited, because the previous release")
+					w.wantTrouble(0, "its retention-age is unlimited, because an upgrade")
 					w.start(broker, "30d")
 				}
 				w.want("30d")
@@ -379,6 +379,33 @@ func TestUnknownBackupRetentionIsTheLongest(t *testing.T) {
 			}
 			if period, _ := s.Period(conf.BackupRetention)(); period != 365*day || len(s.Troubles()) != 2 {
 				w.t.Errorf("%s: backups are kept for %s, with the troubles %+v", name, period, s.Troubles())
+			}
+		}
+	})
+}
+
+// A new database hides a rollback, and a start without backups says nothing about older cuts.
+func TestValuesStayUnknownUntilTheyAreSet(t *testing.T) {
+	run(t, nil, func(w *world) {
+		start := func(cfg Config) *Service {
+			cfg.Settings = w.settings(unset).Limits()
+			cfg.Path = filepath.Join(w.dir, "alone")
+			cfg.Cluster = viewOf{w, 0}
+			cfg.Calls = call.NewSet(0, w)
+			s, err := New(cfg)
+			if err != nil {
+				w.t.Fatal(err)
+			}
+			return s
+		}
+		start(Config{Since: 1})
+		if troubles := start(Config{Since: 1, Rebuilt: true}).Troubles(); len(troubles) != 1 {
+			w.t.Errorf("without backups, the troubles are %+v", troubles)
+		}
+		limits, _ := start(Config{Since: 1, HasBackups: true}).Limits()
+		for name, want := range longest {
+			if limits[name] != want {
+				w.t.Errorf("%s is %s", name, name.Format(limits[name]))
 			}
 		}
 	})
