@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
+	"maps"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -208,6 +210,10 @@ func (w *world) Groups(context.Context) ([]topology.GroupSummary, error) {
 		list = append(list, topology.GroupSummary{Name: name, Members: len(g.Members), Topics: []string{"orders"}, Lag: 6})
 	}
 	return list, nil
+}
+
+func (w *world) GroupsOf(context.Context, topology.Topic) ([]string, error) {
+	return slices.Collect(maps.Keys(w.groups)), nil
 }
 
 func (w *world) Group(_ context.Context, name string) (topology.GroupDetail, error) {

@@ -105,6 +105,8 @@ var unobservedRoutes = anyOf(
 	"/v1/cluster", "/v1/brokers*", "/v1/generations", "/v1/links", "/status", "/debug/pprof*",
 	// These show what a queue happens to have in memory.
 	"/v1/queues/{queue}/records", "/v1/queues/{queue}/activity",
+	// These read the same index as those of queues. The records of the dead-letter topics are compared.
+	"/v1/groups/{group}/dead-letters*",
 	// These are constant.
 	"/v1/openapi.yaml", "/v1/topic/{topic}/messages",
 	// These show the same data as an observed route.
