@@ -133,7 +133,7 @@ func (d *dlq) results(ctx context.Context, done *apiclient.DeadLetterResult) ([]
 		switch {
 		case isGone && !d.action.Produce:
 			set(l.Letter, l.ID, resultGone)
-			gone = errors.New("some original records no longer exist; use --produce to append copies to their topics")
+			gone = errors.New("some original records no longer exist, or the group does not; use --produce to append copies to their topics")
 			continue
 		case l.Reason == core.SkipGone:
 			cause = "the record no longer exists, and you may not write a copy to its topic"

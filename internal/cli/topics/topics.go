@@ -291,7 +291,7 @@ func checkDeletion(ctx context.Context, client *apiclient.Client, name string, i
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return "", err
 	}
-	items, err := preview.TopicDeletion(ctx, command.PreviewSource{Client: client}, name)
+	items, _, err := preview.TopicDeletion(ctx, command.PreviewSource{Client: client}, name)
 	if ifExists && apiclient.StatusOf(err) == 404 {
 		return "", command.ErrAlreadyDeleted
 	}

@@ -13,13 +13,14 @@ import (
 const maxNamed = 10
 
 // TopicDeletion lists what goes with a topic: its records, its readers' unfinished work, and its
-// schedules. It fails if the topic cannot be described.
-func TopicDeletion(ctx context.Context, src Source, name string) ([]string, error) {
+// schedules. It also returns the number of records. It fails if the topic cannot be described.
+func TopicDeletion(ctx context.Context, src Source, name string) (items []string, records int64, _ error) {
 	topic, err := src.Topic(ctx, name)
 	if err != nil {
-		return nil, err
+		return nil, 0, err
 	}
-	return slices.Concat([]string{countRecords(topic).String()}, readersOf(ctx, src, name), schedulesOf(ctx, src, name)), nil
+	count := countRecords(topic)
+	return slices.Concat([]string{count.String()}, readersOf(ctx, src, name), schedulesOf(ctx, src, name)), count.n, nil
 }
 
 func readersOf(ctx context.Context, src Source, topic string) (items []string) {
@@ -59,17 +60,25 @@ func schedulesOf(ctx context.Context, src Source, topic string) (items []string)
 	return items
 }
 
-// Unfinished counts what a group or queue has yet to process in a topic, or in all if topic is "".
+// Unfinished describes what a group or queue has yet to process in a topic, or in all if topic is "".
 func Unfinished(group topology.GroupDetail, topic string) string {
 	noun := "unfinished record"
 	if group.Queue != nil {
 		noun = "unfinished job"
 	}
-	isUnknown := group.Incomplete
+	unfinished, isUnknown := CountUnfinished(group, topic)
+	if isUnknown {
+		return "an unknown number of " + noun + "s"
+	}
+	return units.CountThousands(unfinished, noun)
+}
+
+// CountUnfinished is the number of Unfinished. It is a lower bound if isUnknown is set.
+func CountUnfinished(group topology.GroupDetail, topic string) (unfinished int64, isUnknown bool) {
+	isUnknown = group.Incomplete
 	if topic == "" && group.OmitsTopics {
 		isUnknown = true
 	}
-	var unfinished int64
 	for _, p := range group.Partitions {
 		switch {
 		case topic != "" && p.Topic != topic:
@@ -81,8 +90,5 @@ func Unfinished(group topology.GroupDetail, topic string) string {
 			unfinished += p.Lag + int64(p.Retries)
 		}
 	}
-	if isUnknown {
-		return "an unknown number of " + noun + "s"
-	}
-	return units.CountThousands(unfinished, noun)
+	return unfinished, isUnknown
 }

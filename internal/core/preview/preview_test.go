@@ -34,7 +34,7 @@ func (outage) OpenLetters(context.Context, string) (core.DeadLetterCounts, error
 }
 
 func TestPreviewsSayWhatTheyCouldNotRead(t *testing.T) {
-	items, err := TopicDeletion(t.Context(), outage{}, "t")
+	items, _, err := TopicDeletion(t.Context(), outage{}, "t")
 	want := []string{
 		"0 or more records",
 		"any queues and groups that could not be listed",

@@ -151,6 +151,17 @@ func (l RecordLoss) MayDelete() bool {
 	return *l.RecordsToDelete > 0
 }
 
+// AtMost returns the largest count in Sentences.
+func (l RecordLoss) AtMost() int64 {
+	switch {
+	case !l.byRetention:
+		return l.RecordsToCompact
+	case l.RecordsToDelete == nil:
+		return l.records.n
+	}
+	return max(*l.RecordsToDelete, l.RecordsToCompact)
+}
+
 // Sentences returns a sentence for each way in which the change can delete records. verb is
 // "deletes" or "would delete".
 func (l RecordLoss) Sentences(verb string) (sentences []string) {

@@ -194,7 +194,7 @@ func (a letterAction) describeSkipped(result *core.DeadLetterResult, isComplete 
 	for _, reason := range slices.Sorted(maps.Keys(counts)) {
 		cause := reason.Explain()
 		if a.IsGroup && reason == core.SkipGone {
-			cause = "the record no longer exists; 'broker groups dlq' with --produce appends a copy for all groups"
+			cause = "the record or the group no longer exists; 'broker groups dlq' with --produce appends a copy for all groups"
 		}
 		lines = append(lines, fmt.Sprintf("%s cannot be retried: %s.", countOf(counts[reason], "dead letter"), cause))
 	}

@@ -20,23 +20,31 @@ func deleteTopic(r *request) (string, error) {
 		return "", err
 	}
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, name)
-	if err == nil && !r.hasConfirmed(t.ID) {
-		ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
-		defer cancel()
-		items, err := preview.TopicDeletion(ctx, previewSource{r}, name)
-		if err != nil {
-			items = []string{"its records, which could not be counted"}
-		}
-		effect := fmt.Sprintf("This deletes %s with all committed offsets, and cannot be undone. It removes:\n• %s", name, strings.Join(items, "\n• "))
-		if r.Scope() != "" {
-			effect += "\n\nGroups and queues that you may not describe are not listed."
-		}
-		return "", r.review(&confirmation{Action: "Delete topic", Effect: effect, Identity: t.ID})
+	if err == nil {
+		err = reviewTopicDeletion(r, t)
 	}
 	if err == nil {
 		err = r.Broker.TopicAdmin.DeleteTopic(r.ctx, r.Caller, name)
 	}
 	return r.finishDeletion(err, "/ui/topics", "Topic "+name+" is deleted.")
+}
+
+func reviewTopicDeletion(r *request, t topology.Topic) error {
+	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
+	defer cancel()
+	items, records, err := preview.TopicDeletion(ctx, previewSource{r}, t.Name)
+	if errors.Is(err, topology.ErrUnknownTopic) {
+		return err
+	}
+	if err != nil {
+		items = []string{"its records, which could not be counted"}
+	}
+	effect := fmt.Sprintf("This deletes %s with all committed offsets, and cannot be undone. It removes:\n• %s", t.Name, strings.Join(items, "\n• "))
+	if r.Scope() != "" {
+		effect += "\n\nGroups and queues that you may not describe are not listed."
+	}
+	identity := []any{t.ID, len(items)} // a new reader or schedule adds an item
+	return r.review(&confirmation{Action: "Delete topic", Effect: effect, Identity: identity, Loss: records})
 }
 
 func deleteQueue(r *request) (string, error) {
@@ -45,12 +53,13 @@ func deleteQueue(r *request) (string, error) {
 		return "", err
 	}
 	q, err := r.Broker.Queues.FindQueue(r.ctx, r.Caller, name)
-	if err == nil && !r.hasConfirmed(q.ID) {
+	if err == nil {
 		g, _ := describeForDeletion(r)
 		g.Queue = &q.QueueSettings
 		effect := fmt.Sprintf("This deletes the settings and all progress of %s, which has %s. A worker that starts later creates the queue "+
 			"again, and runs every retained job again, including the finished ones.\n\nTo drop a backlog, purge the queue instead.", name, preview.Unfinished(g, ""))
-		return "", r.review(&confirmation{Action: "Delete queue", Effect: effect, Identity: q.ID})
+		loss, _ := preview.CountUnfinished(g, "")
+		err = r.review(&confirmation{Action: "Delete queue", Effect: effect, Identity: q.ID, Loss: loss})
 	}
 	if err == nil {
 		err = r.Broker.Queues.DeleteQueue(r.ctx, r.Caller, name)
@@ -69,7 +78,8 @@ func deleteGroup(r *request) (string, error) {
 	}
 	if !errors.Is(err, topology.ErrUnknownGroup) {
 		effect := fmt.Sprintf("This deletes the committed offsets, retries and settings of %s, which has %s. It cannot be undone.", name, preview.Unfinished(g, ""))
-		if err := r.confirm("Delete group", effect, groupIdentity(g)); err != nil {
+		loss, _ := preview.CountUnfinished(g, "")
+		if err := r.review(&confirmation{Action: "Delete group", Effect: effect, Identity: groupIdentity(g), Loss: loss}); err != nil {
 			return "", err
 		}
 		err = r.Broker.GroupAdmin.DeleteGroup(r.ctx, r.Caller, name)

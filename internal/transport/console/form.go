@@ -6,7 +6,8 @@ package console
 //     the service call, and any generated secret. A service without keys gets the state that the
 //     user saw as a condition, or a request that sets an absolute value.
 //  2. A review carries a digest of its object's identity, and so does a form that needs no review.
-//     If the object has another identity by then, the user is asked again.
+//     If the object has another identity by then, the user is asked again. So is a user whose change
+//     would now lose over twice what its review said. An exact count would never hold under traffic.
 //  3. A change runs to its end even if the browser leaves, as it does on a second click.
 //  4. A successful change ends in a redirect, which carries an outcome. That describes the resulting
 //     state, so it is also true of a repetition.
@@ -24,6 +25,7 @@ import (
 	"net/url"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"unicode"
 
@@ -36,6 +38,7 @@ const (
 	idField        = "form-id"
 	shownField     = "form-shown" // the identity of the object on the form's page
 	confirmedField = "confirmed"  // the identity of the reviewed object
+	lossField      = "form-loss"  // the Loss of the review
 	fromField      = "form-from"  // the page that has led to a review
 	backField      = "form-back"  // the button that leaves a review
 )
@@ -91,6 +94,8 @@ type confirmation struct {
 	Option         *option
 	// Identity is what must stay the same until the user confirms, such as an id and the old values.
 	Identity any
+	// Loss counts the records or jobs that the change destroys.
+	Loss int64
 }
 
 // option is a checkbox that widens a confirmed change.
@@ -106,9 +111,10 @@ func (r *request) confirm(action, effect string, identity ...any) error {
 	return r.review(&confirmation{Action: action, Effect: effect, Identity: identity})
 }
 
-// review is confirm for a question with an option.
+// review is confirm for a question with an option or a loss.
 func (r *request) review(question *confirmation) error {
-	if r.hasConfirmed(question.Identity) {
+	reviewedLoss, _ := strconv.ParseInt(r.in.PostForm.Get(lossField), 10, 64) // 0 if it is absent
+	if r.hasConfirmed(question.Identity) && question.Loss <= 2*reviewedLoss {
 		return nil
 	}
 	if r.in.PostForm.Get(confirmedField) != "" {
@@ -147,6 +153,9 @@ func (r *request) Carried(question *confirmation) url.Values {
 		isOption := question.Option != nil && name == question.Option.Name
 		return isOption || name == idField || name == confirmedField || slices.Equal(values, query[name])
 	})
+	if question.Loss > 0 {
+		fields.Set(lossField, strconv.FormatInt(question.Loss, 10))
+	}
 	if referrer, err := url.Parse(r.in.Referer()); err == nil && referrer.Path != "" && !r.in.PostForm.Has(fromField) {
 		fields.Set(fromField, referrer.RequestURI())
 	}

@@ -59,6 +59,53 @@ func TestTopicSettingsKeepTheChangesOfOthers(t *testing.T) {
 	v.want(confirm, 200, "500d → 400d")
 }
 
+func TestAGrownLossIsReviewedAgain(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	v := visit(t, b)
+	b.Create("t", 1)
+	b.Do("PUT /v1/queues/q", `{"topics":["t"],"from":"earliest"}`, nil)
+	b.Do("POST /v1/groups/g/seek", `{"topic":"t","to":"earliest"}`, nil)
+	b.Create("u", 1)
+	add := func(n int) {
+		addRecords(b, "t", 0, n)
+		addRecords(b, "u", 0, n)
+	}
+	add(3)
+	forms := []struct{ path, fields, done string }{
+		{"/ui/topic/settings?topic=u", "retentionBytes=10", "Settings saved"},
+		{"/ui/group/delete?group=g", "", "is deleted"},
+		{"/ui/queue/delete?queue=q", "", "is deleted"},
+		{"/ui/topic/delete?topic=u", "", "is deleted"},
+	}
+	var stale, fresh []string
+	for _, form := range forms {
+		stale = append(stale, v.review(form.path, form.fields, "3 "))
+	}
+	add(4)
+	for i, form := range forms {
+		v.want(stale[i], 200, "This has changed since your review")
+		fresh = append(fresh, v.review(form.path, form.fields, "7 "))
+	}
+	add(2)
+	for i, form := range forms {
+		v.want(fresh[i], 200, form.done)
+	}
+}
+
+func TestAnotherUsersTopicIsNotCreatedAgain(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t)
+	v := visit(t, b)
+	b.Do("POST /v1/topics", `{"name":"short","config":{"retentionMs":"1h"}}`, nil)
+	b.Do("POST /v1/topics", `{"name":"wide","partitions":37}`, nil)
+	v.want("POST /ui/topics/new topic=short", 409, "already exists")
+	v.want("POST /ui/topics/new topic=wide", 409, "already exists")
+	for range 2 {
+		v.want("POST /ui/topics/new topic=mine", 200, "Topic created")
+	}
+}
+
 func TestTopicReviewSaysWhatIsLost(t *testing.T) {
 	t.Parallel()
 	b := nodetest.Start(t)

@@ -60,13 +60,13 @@ func readOffsets(text string) (from, targets map[topology.Partition]topology.Off
 	return from, targets, nil
 }
 
-// hasEffect is false if the group or queue is where the seek would put it.
+// hasEffect is false if the group or queue is where the seek would put it. A group's total would not
+// show that, because it counts the redeliveries that outlast a seek.
 func (p seekPlan) hasEffect() bool {
-	moves := func(c preview.PartitionSeek) bool { return c.From == nil || *c.From != c.To }
-	if p.Total != (preview.Effect{}) {
-		return true
+	if p.IsQueue {
+		return p.Total != (preview.Effect{})
 	}
-	return !p.IsQueue && slices.ContainsFunc(p.Partitions, moves)
+	return slices.ContainsFunc(p.Partitions, func(c preview.PartitionSeek) bool { return c.From == nil || *c.From != c.To })
 }
 
 // skipsNothing reports whether req only repeats records. Its time then fixes its targets.

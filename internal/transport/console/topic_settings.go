@@ -3,6 +3,7 @@ package console
 import (
 	"cmp"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -136,8 +137,17 @@ func createTopic(r *request) (string, error) {
 		return "", err
 	}
 	name := r.typed("topic")
-	t, created, err := r.Broker.TopicAdmin.CreateTopic(r.ctx, r.Caller, name, patch.Partitions, patch.Apply(topology.TopicConfig{}))
-	mayBeRepetition := time.Since(t.Created) < outcomeLifetime // the service has checked that the settings are the same
+	config := patch.Apply(topology.TopicConfig{})
+	t, created, err := r.Broker.TopicAdmin.CreateTopic(r.ctx, r.Caller, name, patch.Partitions, config)
+
+	// The service has compared only the fields that were filled in.
+	defaults := r.TopicDefaults()
+	hasOwnValue := func(s topology.Setting) bool {
+		value := s.Value(t.Config)
+		return s.Value(config) == nil && value != nil && value != s.Value(defaults.EffectiveConfig)
+	}
+	isSame := t.Partitions == cmp.Or(patch.Partitions, defaults.Partitions) && !slices.ContainsFunc(formSettings, hasOwnValue)
+	mayBeRepetition := isSame && time.Since(t.Created) < outcomeLifetime
 	if err == nil && !created && !mayBeRepetition {
 		err = fmt.Errorf("%w: topic %q already exists", topology.ErrConflict, name)
 	}
@@ -183,7 +193,8 @@ func updateTopic(r *request) (string, error) {
 		action = "Apply and delete records"
 	}
 	effect := strings.Join(changes, "\n") + "\n\n" + strings.Join(loss.Sentences("would delete"), " ")
-	if err := r.confirm(action, strings.TrimSpace(effect), t.ID, changes, action); err != nil {
+	question := &confirmation{Action: action, Effect: strings.TrimSpace(effect), Identity: []any{t.ID, changes, action}, Loss: loss.AtMost()}
+	if err := r.review(question); err != nil {
 		return "", err
 	}
 	_, err = r.Broker.TopicAdmin.UpdateTopic(r.ctx, r.Caller, t.Name, patch)
