@@ -7,7 +7,7 @@
 #   docker run --read-only -v skein-data:/data -p 127.0.0.1:9250-9254:9250-9254 -e SKEIN_AUTH=off skein
 
 # deploy/release.sh replaces this stage with a directory that must have the same files.
-FROM golang:1.26 AS build
+FROM golang:1.27 AS build
 WORKDIR /src
 COPY go.mod go.sum ./
 RUN go mod download

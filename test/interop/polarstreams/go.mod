@@ -1,6 +1,6 @@
 module github.com/skeinmq/skein/test/interop/polarstreams
 
-go 1.26.0
+go 1.27.0
 
 require github.com/polarstreams/go-client v0.4.1-0.20230414080111-cf090188a409
 
