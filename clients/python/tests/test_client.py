@@ -10,7 +10,7 @@ from collections.abc import Callable
 from contextvars import ContextVar
 from copy import copy
 from dataclasses import dataclass
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from decimal import Decimal
 from itertools import islice
 from unittest.mock import patch
@@ -122,7 +122,7 @@ class Checks(BrokerCase):
         self.assertRaises(TypeError, self.client.work, "q", self.topic, asyncio.sleep)
 
     def test_delays(self) -> None:
-        tomorrow = datetime.now(timezone.utc) + timedelta(days=1)
+        tomorrow = datetime.now(UTC) + timedelta(days=1)
         self.client.produce(self.topic, "never", deliver_at=tomorrow)
         self.client.produce(self.topic, "never", delay=3600)
         self.client.transact([Message("never", topic=self.topic, delay=timedelta(hours=1))])

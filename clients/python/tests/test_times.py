@@ -1,7 +1,7 @@
 """Tests of timestamps, and of groups that start at a time."""
 
 import time
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta, timezone
 from functools import partial
 
 from brokers import eventually
@@ -31,8 +31,8 @@ class Times(GroupCase):
             self.client.records(self.topic, self.topic, from_=naive)
 
     def between_writes(self) -> datetime:
-        at = datetime.now(timezone.utc) + timedelta(milliseconds=2)
-        eventually(lambda: datetime.now(timezone.utc) > at)
+        at = datetime.now(UTC) + timedelta(milliseconds=2)
+        eventually(lambda: datetime.now(UTC) > at)
         return at
 
     def first_values(self, count: int, start: datetime) -> list[object]:

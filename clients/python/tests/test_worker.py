@@ -6,7 +6,6 @@ import os
 import signal
 import sys
 import threading
-import unittest
 from typing import Any
 from unittest.mock import patch
 
@@ -28,7 +27,6 @@ class Workers(BrokerCase):
         self.client.produce(queue, 1)
         self.assertTrue(self.client.receive(queue, queue, wait=30, lease=1))
 
-    @unittest.skipIf(sys.version_info < (3, 11), "needs TaskGroup")
     def test_results_from_a_task_group(self) -> None:
         failures = [
             [Postpone(3600, "rate limit"), Postpone(3600, "rate limit")],

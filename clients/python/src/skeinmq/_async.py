@@ -18,7 +18,7 @@ from types import ModuleType
 from typing import Literal
 
 from . import _calls, _declare, _manage
-from ._calls import Ack, Call, IdempotencyKey, Jobs, T, Topics
+from ._calls import Ack, Call, IdempotencyKey, Jobs, Topics
 from ._cluster import Attempts, Cluster, Token, log
 from ._errors import SkeinError
 from ._fork import ProcessPools
@@ -92,7 +92,7 @@ class AsyncClient:
         self._sessions = ProcessPools(partial(Session, self._cluster))
         self._dumps = json_dumps(encoder)
 
-    async def __aenter__(self) -> "AsyncClient":
+    async def __aenter__(self) -> AsyncClient:
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -104,7 +104,7 @@ class AsyncClient:
         if session is not None:
             session.close()
 
-    async def _run(self, call: Call[T]) -> T:
+    async def _run[T](self, call: Call[T]) -> T:
         session = self._sessions.get()
         attempts = Attempts(self._cluster, call)
         trio = _running_trio()
@@ -151,7 +151,7 @@ class AsyncClient:
             _expire_later(session, write, outcome, write.deadline - time.monotonic())
         return outcome
 
-    async def _items(self, first: Call[Part[T]]) -> AsyncIterator[T]:
+    async def _items[T](self, first: Call[Part[T]]) -> AsyncIterator[T]:
         call: Call[Part[T]] | None = first
         while call is not None:
             part = await self._run(call)
@@ -288,7 +288,7 @@ class AsyncClient:
         session_timeout: Duration = 10,
         stop: Stop | None = None,
         decode: bool = False,
-    ) -> AsyncGenerator[GroupRecord, None]:
+    ) -> AsyncGenerator[GroupRecord]:
         """See Client.records. With contextlib.aclosing, a break waits for the last commit."""
         member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         return iterate_async(Consumer(member, RetryPolicy()), stop)
@@ -569,7 +569,7 @@ class AsyncClient:
 
 
 def _expire_later(
-    session: Session, write: Write, outcome: "asyncio.Future[Outcome]", seconds: float
+    session: Session, write: Write, outcome: asyncio.Future[Outcome], seconds: float
 ) -> None:
     def expire() -> None:
         left = session.sharer.expire(write)
@@ -580,7 +580,7 @@ def _expire_later(
     outcome.add_done_callback(lambda _: timer.cancel())
 
 
-async def _repeat(
+async def _repeat[T](
     attempts: Attempts[T],
     send: Callable[[Request], Awaitable[Outcome]],
     library: ModuleType = asyncio,
@@ -600,7 +600,7 @@ def _running_trio() -> ModuleType | None:
     return None
 
 
-async def _run_in_trio(
+async def _run_in_trio[T](
     trio: ModuleType, session: Session, call: Call[T], attempts: Attempts[T]
 ) -> T:
     async def in_thread(request: Request) -> Outcome:

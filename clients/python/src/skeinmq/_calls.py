@@ -9,7 +9,7 @@ from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime, timedelta
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 from urllib.parse import quote
 
 from ._group.buffer import GroupRecord
@@ -34,7 +34,6 @@ from ._records import (
     to_seconds,
 )
 
-T = TypeVar("T")
 Jobs = Job | Iterable[Job]
 Ack = Jobs | GroupRecord | Iterable[GroupRecord]
 OrderKey = bytes | int
@@ -70,7 +69,7 @@ class Element:
 
 
 @dataclass
-class Call(Generic[T]):
+class Call[T]:
     """A request that is safe to repeat, unless once is set."""
 
     method: str
@@ -128,7 +127,7 @@ def dump(body: object) -> bytes:
     return _dumps(body).encode()
 
 
-def given(fields: Mapping[str, T | None]) -> dict[str, T]:
+def given[T](fields: Mapping[str, T | None]) -> dict[str, T]:
     return {name: value for name, value in fields.items() if value is not None}
 
 

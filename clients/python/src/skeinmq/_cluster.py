@@ -7,10 +7,9 @@ import socket
 import ssl
 import time
 from collections.abc import Callable, Sequence
-from typing import Generic
 from urllib.parse import quote, urlencode
 
-from ._calls import Call, T
+from ._calls import Call
 from ._errors import ERRORS_BY_REASON, NotWritten, OutcomeUnknown, SkeinError
 from ._http import TLS, Address, NoResponse, Outcome, Request, Response, basic_auth, tls_context
 from ._liveness import PROBE_TIMEOUT, Abandoned, Patience
@@ -106,7 +105,7 @@ class Cluster:
             log.warning("%s", text)
 
 
-class Attempts(Generic[T]):
+class Attempts[T]:
     """The attempts of one call. Once one has an unknown outcome, only a success resolves it."""
 
     result: T
@@ -245,5 +244,5 @@ def _problem_detail(response: Response) -> str | None:
     try:
         problem = response.json()
         return "; ".join(filter(None, [problem["detail"], problem.get("hint")]))
-    except (ValueError, LookupError, TypeError):
+    except ValueError, LookupError, TypeError:
         return None

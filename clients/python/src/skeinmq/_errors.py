@@ -100,11 +100,9 @@ def _restore(kind: type[RetryLater], args: tuple[object, ...]) -> RetryLater:
 
 def _members(failure: BaseException) -> list[BaseException]:
     """Return the exceptions in a group, or else the exception itself."""
-    # By name, because Python 3.10 has only a backport.
-    if all(kind.__name__ != "BaseExceptionGroup" for kind in type(failure).__mro__):
+    if not isinstance(failure, BaseExceptionGroup):
         return [failure]
-    nested: list[BaseException] = getattr(failure, "exceptions", [])
-    return [member for error in nested for member in _members(error)]
+    return [member for error in failure.exceptions for member in _members(error)]
 
 
 def _errors_in(failure: BaseException) -> list[BaseException]:

@@ -5,9 +5,7 @@ import sys
 import traceback
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Generic, NoReturn, TypeVar
-
-Pool = TypeVar("Pool")
+from typing import NoReturn
 
 _fork_depth = 0
 
@@ -30,7 +28,7 @@ def current_process() -> tuple[int, int]:
     return os.getpid(), _fork_depth
 
 
-class ProcessPools(Generic[Pool]):
+class ProcessPools[Pool]:
     """Gives each process a connection pool of its own.
 
     Processes that shared a socket would read each other's responses. A child does not even close

@@ -104,7 +104,7 @@ def _close_django_connections() -> None:
 def _is_kept(connection: Any) -> bool:  # noqa: ANN401
     """Report whether the program still has the driver's connection, or a cursor of it."""
     known_references = 2  # Django's, and the argument of getrefcount
-    if connection.vendor == "sqlite" and sys.version_info >= (3, 11):
+    if connection.vendor == "sqlite":
         known_references += 2  # from its own cache of statements
     return sys.getrefcount(connection.connection) > known_references
 

@@ -7,13 +7,11 @@ from contextlib import (
     AsyncExitStack,
     ExitStack,
 )
-from typing import TypeVar
 
 from ._group.buffer import GroupRecord
 from ._records import Job
 from ._runners import Handler, is_pending, needs_loop
 
-Input = TypeVar("Input")
 Context = AbstractContextManager[object] | AbstractAsyncContextManager[object]
 
 Hook = Callable[[Job], Context]
@@ -26,7 +24,7 @@ BatchHook = Callable[[list[GroupRecord]], Context]
 _SUPPRESSED = "a hook suppressed the handler's exception; it must raise that or another"
 
 
-def with_hooks(
+def with_hooks[Input](
     handler: Handler[Input], hooks: Sequence[Callable[[Input], Context]], *, has_loop: bool
 ) -> Handler[Input]:
     """Return a handler that runs where the given one would. The first hook is the outermost."""

@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
 from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPResponse, HTTPSConnection
-from typing import TYPE_CHECKING, Any, TypeAlias, cast
+from typing import Any, cast
 from urllib.parse import SplitResult, quote, unquote, urlsplit
 from urllib.request import getproxies, proxy_bypass
 
@@ -30,11 +30,9 @@ from ._liveness import (
     WatchedSocket,
     is_readable,
 )
+lazy from ._proxy import ProxyConnection  # httpx is slow to import, and few programs need it
 
-if TYPE_CHECKING:
-    from ._proxy import ProxyConnection
-
-Connection: TypeAlias = "HTTPConnection | ProxyConnection"
+type Connection = HTTPConnection | ProxyConnection
 
 DEFAULT_URL = "http://127.0.0.1:9250"
 TLS = str | os.PathLike[str] | ssl.SSLContext
@@ -102,12 +100,6 @@ def _find_proxy(url: SplitResult) -> SplitResult | None:
     return proxy
 
 
-def _proxy_connection(proxy: str, tls: ssl.SSLContext | None) -> "ProxyConnection":
-    from ._proxy import ProxyConnection  # httpx is slow to import, and few programs need it
-
-    return ProxyConnection(proxy, tls)
-
-
 class _FinalResponse(HTTPResponse):
     """Skips every interim response (RFC 9110, 15.2). The base class skips only status 100."""
 
@@ -145,7 +137,7 @@ class Address:
         self.proxy = (proxy.hostname or "", _port(proxy))
         if proxy.scheme != "http":
             self._httpx_proxy = proxy.geturl()
-            _proxy_connection(self._httpx_proxy, None).close()  # raises if socksio is missing
+            ProxyConnection(self._httpx_proxy, None).close()  # raises if socksio is missing
             return
         if proxy.username:
             credentials = basic_auth(unquote(proxy.username), unquote(proxy.password or ""))
@@ -156,7 +148,7 @@ class Address:
 
     def connect(self, tls: ssl.SSLContext | None, timeout: float) -> Connection:
         if self._httpx_proxy:
-            return _proxy_connection(self._httpx_proxy, tls)
+            return ProxyConnection(self._httpx_proxy, tls)
         connection: HTTPConnection
         if self.secure:
             connection = HTTPSConnection(*self._broker, timeout=timeout, context=tls)
@@ -177,7 +169,7 @@ class Address:
         return connection
 
     def _open_tunnel(self, sock: socket.socket) -> None:
-        """Before Python 3.12, http.client asks in HTTP/1.0 without Host, which proxies reject."""
+        """http.client's tunnel accepts only status 200, and omits the brackets of an IPv6 Host."""
         host, port = self._broker
         host = f"[{host}]" if ":" in host else host.encode("idna").decode()
         headers = {"Host": f"{host}:{port}", **self.proxy_headers}
@@ -218,7 +210,7 @@ class Request:
     patience: Patience
     deadline: float = 0
     """Set if its call has gained time by waiting in a line that advanced."""
-    on_late: "Callable[[Callable[[], Outcome]], None] | None" = None
+    on_late: Callable[[Callable[[], Outcome]], None] | None = None
     """If set, an abandoned exchange stays open, because its response must not be lost. This gets a
     function that reads on until the timeout, and must see to it that the function is called."""
     canceled: bool = False
@@ -336,7 +328,7 @@ class Connections:
                 self._health[address] = Health(partial(address.probe, self._tls))
             return self._health[address]
 
-    def _take_idle(self, address: Address) -> "Connection | None":
+    def _take_idle(self, address: Address) -> Connection | None:
         while True:
             with self._lock:
                 idle = self._idle[address]
@@ -369,7 +361,7 @@ def _announce_timeout(request: Request, reused: bool) -> None:
     request.headers = request.headers | {"Client-Timeout": str(int(timeout * 1000))}
 
 
-def _send_through(connection: "ProxyConnection", request: Request, reused: bool) -> Outcome:
+def _send_through(connection: ProxyConnection, request: Request, reused: bool) -> Outcome:
     may_abandon = reused and not request.on_late  # httpx cannot read on after a timeout
     timeout = min(request.timeout, request.patience.on_reused) if may_abandon else request.timeout
 
@@ -410,7 +402,7 @@ def _write(connection: HTTPConnection, watched: WatchedSocket, request: Request)
     connection.endheaders()
     try:
         watched.sendall(request.body)
-    except (ConnectionError, ssl.SSLEOFError):
+    except ConnectionError, ssl.SSLEOFError:
         return False
     return True
 

@@ -63,7 +63,7 @@ class LateReceives:
             return
         try:
             jobs = call.parse(outcome).jobs
-        except (ValueError, LookupError, TypeError):  # not a broker's response
+        except ValueError, LookupError, TypeError:  # not a broker's response
             return
         if not jobs:
             return

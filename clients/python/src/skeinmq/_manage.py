@@ -1,14 +1,13 @@
 """The routes that inspect and change jobs, queues, dead letters and schedules."""
 
 import json
-import re
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, fields, replace
 from datetime import datetime, timedelta
-from typing import Any, Generic
+from typing import Any
 
-from ._calls import Call, Query, T, dump, format_time, given, parse_duration, segment
+from ._calls import Call, Query, dump, format_time, given, parse_duration, segment
 from ._errors import OutcomeUnknown, SkeinError
 from ._records import (
     Dumps,
@@ -44,23 +43,23 @@ _DEAD_LETTER_SECONDS = 30
 
 
 @dataclass
-class Part(Generic[T]):
+class Part[T]:
     """A page of a list. It can be empty although more follow."""
 
     items: list[T]
     next: str | None
 
 
-def following(call: Call[Part[T]], part: Part[T]) -> Call[Part[T]] | None:
+def following[T](call: Call[Part[T]], part: Part[T]) -> Call[Part[T]] | None:
     """Return the call for the page after part, if there is one."""
     return replace(call, query={**call.query, "after": part.next}) if part.next else None
 
 
-def _call(method: str, path: str, decode: Callable[[Item], T], query: Query) -> Call[T]:
+def _call[T](method: str, path: str, decode: Callable[[Item], T], query: Query) -> Call[T]:
     return Call(method, path, lambda response: decode(response.json()), query)
 
 
-def _list(path: str, member: str, decode: Callable[[Item], T], query: Query) -> Call[Part[T]]:
+def _list[T](path: str, member: str, decode: Callable[[Item], T], query: Query) -> Call[Part[T]]:
     def decode_page(page: Item) -> Part[T]:
         return Part([decode(item) for item in page[member]], page.get("next"))
 
@@ -71,14 +70,8 @@ def _flag(value: bool) -> str | None:
     return "true" if value else None
 
 
-def _time(text: str) -> datetime:
-    # Python 3.10 accepts neither Z nor nine digits.
-    text = re.sub(r"\.(\d+)", lambda digits: "." + digits[1][:6].ljust(6, "0"), text)
-    return datetime.fromisoformat(text.replace("Z", "+00:00"))
-
-
 def _optional_time(item: Item, name: str) -> datetime | None:
-    return _time(item[name]) if item.get(name) else None
+    return datetime.fromisoformat(item[name]) if item.get(name) else None
 
 
 # Jobs
@@ -166,7 +159,7 @@ def describe_queue(queue: str) -> Call[QueueStatus]:
 def get_queue_activity(queue: str) -> Call[QueueActivity]:
     def decode_minute(item: Item) -> ActivityMinute:
         return ActivityMinute(
-            at=_time(item["at"]),
+            at=datetime.fromisoformat(item["at"]),
             started=item["started"],
             acked=item["acked"],
             failed=item["failed"],
@@ -179,7 +172,9 @@ def get_queue_activity(queue: str) -> Call[QueueActivity]:
 
     def decode(item: Item) -> QueueActivity:
         minutes = [decode_minute(minute) for minute in item["minutes"]]
-        return QueueActivity(minutes=minutes, complete_since=_time(item["completeSince"]))
+        return QueueActivity(
+            minutes=minutes, complete_since=datetime.fromisoformat(item["completeSince"])
+        )
 
     path = f"/queues/{segment(queue)}/activity"
     return Call("GET", path, lambda response: decode(response.json()))
@@ -225,7 +220,7 @@ def list_dead_letters(
             deliveries=item["deliveries"],
             error=item["error"],
             error_group=item["errorGroup"],
-            died_at=_time(item["diedAt"]),
+            died_at=datetime.fromisoformat(item["diedAt"]),
             omitted_bytes=item.get("omittedBytes", 0),
             failure=_failure(item),
         )
@@ -243,8 +238,8 @@ def group_dead_letters(queue: str, by_location: bool) -> Call[Part[ErrorGroup]]:
         return ErrorGroup(
             error=item["error"],
             count=item["count"],
-            first_at=_time(item["firstAt"]),
-            last_at=_time(item["lastAt"]),
+            first_at=datetime.fromisoformat(item["firstAt"]),
+            last_at=datetime.fromisoformat(item["lastAt"]),
             location=item.get("location"),
         )
 

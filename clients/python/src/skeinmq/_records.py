@@ -4,15 +4,14 @@ import base64
 import json
 import math
 import re
-import sys
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import KW_ONLY, dataclass, field, fields, is_dataclass
-from datetime import date, datetime, time, timedelta, timezone
+from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal, InvalidOperation
 from enum import Enum
 from functools import cached_property, partial
-from typing import Any, NoReturn, TypeVar, cast
+from typing import Any, NoReturn, cast
 from uuid import UUID
 
 Duration = float | timedelta
@@ -23,9 +22,8 @@ Timestamp = datetime | int
 """A number is in milliseconds since the epoch, like Record.timestamp."""
 Encoder = Callable[[Any], object]
 Dumps = Callable[[object], str]
-R = TypeVar("R", bound="Record")
 
-_EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
+_EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _EMBEDDING_NAME = re.compile(r'(?P<name>"(?:key|value)"\s*:)\s*')
 """It cannot match within a string, where quotes are escaped."""
 _COMPACT_START = re.compile(r'[\[{]+"\w+":\S')
@@ -66,7 +64,7 @@ class Schemas:
         }
         return {name: value for name, value in parameters.items() if value is not None}
 
-    def of(self, topic: str | None) -> "Schemas":
+    def of(self, topic: str | None) -> Schemas:
         """Return those that apply to a topic of a transaction, where "TOPIC:ID" names one."""
 
         def select(schema: str | int | None) -> str | int | None:
@@ -160,22 +158,6 @@ class Record(HasValue):
         return dict(self.header_list)
 
 
-class _UnlockedProperty(cached_property[Any]):
-    def __get__(self, instance: object, owner: type | None = None) -> Any:  # noqa: ANN401
-        if instance is None:
-            return self
-        value = instance.__dict__[self.func.__name__] = self.func(instance)
-        return value
-
-
-if sys.version_info < (3, 12):
-    # These versions compute a cached property under one lock for all records. It would stay locked
-    # in a child that is forked while another thread parses a value.
-    for _member in (*vars(Position).values(), *vars(HasValue).values(), *vars(Record).values()):
-        if isinstance(_member, cached_property):
-            _member.__class__ = _UnlockedProperty
-
-
 @dataclass(eq=False)
 class Job(Record):
     """A record that is leased from a queue."""
@@ -199,7 +181,7 @@ class Job(Record):
         deliveries: int = 1,
         topic: str = "test",
         queue: str = "test",
-    ) -> "Job":
+    ) -> Job:
         """Return the job that a handler would get for a produced value, without a broker."""
         raw = stored_value(value)
         return cls(topic, 0, 0, 0, key, header_pairs(headers), raw, queue, "test", deliveries)
@@ -388,7 +370,9 @@ def encoding_query(decode: bool) -> dict[str, str]:
     return {"decode" if decode else "raw": "true"}
 
 
-def build_record(build: Callable[[dict[str, Any]], R], item: dict[str, Any], decode: bool) -> R:
+def build_record[R: Record](
+    build: Callable[[dict[str, Any]], R], item: dict[str, Any], decode: bool
+) -> R:
     """Return the record of an item. build takes it as in a response to raw=true."""
     if not decode:
         return build(item)

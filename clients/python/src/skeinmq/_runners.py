@@ -10,12 +10,12 @@ from typing import TypeGuard
 
 from ._fork import ending_children
 from ._garbage import Collector
-from ._service import Runner, Service, Unit
+from ._service import Runner, Service
 from ._signals import Stop, handling_signals
 from ._source import RECEIVE_WAIT
 from ._threads import RETIRE, Inbox, Threads
 
-Handler = Callable[[Unit], object]
+type Handler[Unit] = Callable[[Unit], object]
 
 CANCEL_SECONDS = RECEIVE_WAIT + 1
 """How long a service waits for its requests once canceled, and for handlers that have timed out."""
@@ -41,7 +41,7 @@ def needs_loop(handler: Callable[..., object]) -> bool:
     return any(map(inspect.iscoroutinefunction, candidates))
 
 
-class ThreadRunner(Runner[Unit]):
+class ThreadRunner[Unit](Runner[Unit]):
     def __init__(self, service: Service[Unit], handler: Handler[Unit], reuse_threads: bool) -> None:
         self._service = service
         self._handler = handler
@@ -86,7 +86,7 @@ class ThreadRunner(Runner[Unit]):
         raise TypeError("the handler returned a coroutine, which did not run")
 
 
-class TaskRunner(ThreadRunner[Unit]):
+class TaskRunner[Unit](ThreadRunner[Unit]):
     """Runs a plain def in threads, and any other handler in the event loop."""
 
     def __init__(self, service: Service[Unit], handler: Handler[Unit], reuse_threads: bool) -> None:
@@ -158,7 +158,7 @@ class TaskRunner(ThreadRunner[Unit]):
                 return
         self._warn("the handler blocks the event loop; use def or async def")
 
-    def _task_ended(self, unit: Unit, task: "asyncio.Task[None]") -> None:
+    def _task_ended(self, unit: Unit, task: asyncio.Task[None]) -> None:
         del self._tasks[unit]
         try:
             failure = task.exception()

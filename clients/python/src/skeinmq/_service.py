@@ -12,15 +12,11 @@ import time
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 from functools import partial
-from typing import Generic, TypeVar
 
 from ._cluster import log
 from ._records import Duration, to_seconds
 from ._session import Session
 from ._signals import Signals, Stop
-
-Unit = TypeVar("Unit")
-"""The work that takes one slot: a job, or a partition's turn."""
 
 TICK = 0.1
 """Seconds between checks of stop, which cannot be waited for, and of the timeouts."""
@@ -32,16 +28,16 @@ _REPORT_SECONDS = 5
 """How long after the stop timeout a service still waits for its requests."""
 
 
-class Runner(ABC, Generic[Unit]):
+class Runner[Unit](ABC):
     """Runs handlers, and reports the end of each to Service.finished."""
 
     @abstractmethod
     def start(self, units: list[Unit]) -> None: ...
 
-    def cancel(self, unit: Unit) -> None:
+    def cancel(self, unit: Unit) -> None:  # noqa: B027
         """Interrupt a handler if that is safe. For a thread it is not."""
 
-    def close(self) -> None:
+    def close(self) -> None:  # noqa: B027
         """Called when the service has ended."""
 
     def is_closed(self) -> bool:
@@ -49,8 +45,8 @@ class Runner(ABC, Generic[Unit]):
         return False
 
 
-class Service(ABC, Generic[Unit]):
-    """One call of work or consume."""
+class Service[Unit](ABC):
+    """One call of work or consume. A unit takes one slot: it is a job, or a partition's turn."""
 
     _noun: str
     """What it handles, for log messages."""
@@ -110,7 +106,7 @@ class Service(ABC, Generic[Unit]):
         """Stop because a handler is ending the process."""
         self.interrupt()
 
-    def started(self, count: int = 1) -> None:
+    def started(self, count: int = 1) -> None:  # noqa: B027
         """Called when handlers have begun to run."""
 
     @abstractmethod

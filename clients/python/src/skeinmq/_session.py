@@ -7,7 +7,7 @@ from collections.abc import Callable
 from concurrent.futures import Future
 from functools import partial
 
-from ._calls import Call, T
+from ._calls import Call
 from ._cluster import Attempts, Cluster
 from ._http import Connections, Outcome, Request
 from ._sharing import Sharer, Write
@@ -31,7 +31,7 @@ class Session:
         self.connections.close()
         self.threads.close()
 
-    def run(self, call: Call[T], authorization: Callable[[], str | None] | None = None) -> T:
+    def run[T](self, call: Call[T], authorization: Callable[[], str | None] | None = None) -> T:
         """Make a call with its retries, in this thread."""
         if self._closed:
             raise RuntimeError("the client has been closed")
@@ -50,13 +50,13 @@ class Session:
                 del self._producing[thread]
             self.sharer.end(write)
 
-    def run_for_service(self, call: Call[T], single_attempt: float | None) -> T:
+    def run_for_service[T](self, call: Call[T], single_attempt: float | None) -> T:
         """Like run, for a worker or consumer, which must outlast faults of any length."""
         call.single_attempt = single_attempt
         call.outlasts_proxy = True
         return self.run(call, self._authorize_in_time if self.cluster.has_token_function else None)
 
-    def run_to_clean_up(self, call: Call[T]) -> T:
+    def run_to_clean_up[T](self, call: Call[T]) -> T:
         """Like run_for_service with retries, but also after close."""
         call.outlasts_proxy = True
         authorization = self._authorize_in_time if self.cluster.has_token_function else None
@@ -83,7 +83,7 @@ class Session:
         return result.result(self.cluster.timeout)
 
 
-def _repeat(attempts: Attempts[T], send: Callable[[Request], Outcome]) -> T:
+def _repeat[T](attempts: Attempts[T], send: Callable[[Request], Outcome]) -> T:
     while True:
         pause = attempts.finish(send(attempts.request()))
         if pause is None:

@@ -48,14 +48,14 @@ idempotency keys by default, and must still know that call's key when it is retr
 class _Line:
     """The calls of one key, oldest first."""
 
-    writes: OrderedDict["Write", None] = field(default_factory=OrderedDict)
+    writes: OrderedDict[Write, None] = field(default_factory=OrderedDict)
     deadline: float = 0
     """None of them times out before this."""
     is_failing: bool = False
     """The first call has failed, and retries without the others, which can thus be canceled."""
 
     @property
-    def first(self) -> "Write":
+    def first(self) -> Write:
         return next(iter(self.writes))
 
 
@@ -69,15 +69,15 @@ class _Lane:
     sent: int = 0
     unshared_until: float = 0
     max_line_bytes: int = _MAX_LINE_BYTES
-    waiting: deque["Write"] = field(default_factory=deque)
+    waiting: deque[Write] = field(default_factory=deque)
     """Unresolved calls come first, so that they never wait behind calls that wait for them."""
-    unresolved: dict["Write", int] = field(default_factory=dict)
+    unresolved: dict[Write, int] = field(default_factory=dict)
     """The value of sent at each call's first attempt, in ascending order."""
     lines: dict[OrderKey, _Line] = field(default_factory=dict)
-    behind: set["Write"] = field(default_factory=set)
+    behind: set[Write] = field(default_factory=set)
     """Calls that would be in waiting, but follow another in a line."""
 
-    def admit(self, write: "Write") -> None:
+    def admit(self, write: Write) -> None:
         if write.ended:
             return
         is_first = all(line.first is write for line in write.lines.values())
@@ -90,7 +90,7 @@ class _Lane:
         else:
             self.waiting.append(write)
 
-    def leave_lines(self, write: "Write") -> None:
+    def leave_lines(self, write: Write) -> None:
         """The calls behind it inherit the time that it has gained in its other lines."""
         self.behind.discard(write)
         deadline = write.renew()
@@ -109,7 +109,7 @@ class _Lane:
             if successor in self.behind:
                 self.admit(successor)
 
-    def mark_sent(self, write: "Write", now: float) -> None:
+    def mark_sent(self, write: Write, now: float) -> None:
         write.in_flight = True
         self.behind.discard(write)
         if write not in self.unresolved:
@@ -117,12 +117,12 @@ class _Lane:
             self.sent += 1
             write.last_deadline = now + MAX_TIMEOUT
 
-    def may_share(self, write: "Write", now: float) -> bool:
+    def may_share(self, write: Write, now: float) -> bool:
         if write.element is None or now < self.unshared_until:
             return False
         return write.is_small or any(len(line.writes) > 1 for line in write.lines.values())
 
-    def may_start(self, write: "Write", now: float) -> bool:
+    def may_start(self, write: Write, now: float) -> bool:
         if not write.is_small or not self.may_share(write, now):
             return self.requests < _MAX_LONE_REQUESTS
         # Threads arrive one by one. Without this, the first few would each use up a request.
@@ -133,14 +133,14 @@ class _Lane:
     def suspend_sharing(self) -> None:
         self.unshared_until = time.monotonic() + _UNSHARED_SECONDS
 
-    def share_less(self, rejected: "_Load") -> None:
+    def share_less(self, rejected: _Load) -> None:
         """Give up the likeliest cause of a rejection. Proxies limit the size of a body."""
         if rejected.size > _MAX_BYTES:
             self.max_line_bytes = max(rejected.size // 4, _MAX_BYTES)
         else:
             self.suspend_sharing()
 
-    def may_send(self, write: "Write") -> bool:
+    def may_send(self, write: Write) -> bool:
         oldest = next(iter(self.unresolved.values()), self.sent)
         return self.sent - oldest < _MAX_OVERTAKING or write in self.unresolved
 
@@ -181,7 +181,7 @@ class Write:
             self.extend(line.deadline)
         return self.deadline
 
-    def predecessors(self) -> Iterator["Write"]:
+    def predecessors(self) -> Iterator[Write]:
         """Yield the first call of each of its lines, and so on for the lines of those calls."""
         seen = {self}
         pending = deque([self])

@@ -3,7 +3,7 @@
 from contextlib import suppress
 
 from . import _calls
-from ._calls import Call, Delivery, T, Topics
+from ._calls import Call, Delivery, Topics
 from ._cluster import ATTEMPT_TIMEOUT, log
 from ._errors import SkeinError
 from ._late import LateReceives
@@ -39,7 +39,7 @@ class Source:
         self._removed = False
         self._failing = False
 
-    def send(self, call: Call[T], single_attempt: float | None = None) -> T:
+    def send[T](self, call: Call[T], single_attempt: float | None = None) -> T:
         return self._session.run_for_service(call, single_attempt)
 
     def receive(self, limit: int, acks: list[Job]) -> Delivery | None:

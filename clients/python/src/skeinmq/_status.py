@@ -174,7 +174,7 @@ class DeadLetterResult:
     skipped: int = 0
     """Cannot be retried, usually because their records are gone. They stay dead."""
 
-    def __add__(self, other: "DeadLetterResult") -> "DeadLetterResult":
+    def __add__(self, other: DeadLetterResult) -> DeadLetterResult:
         names = [member.name for member in fields(self)]
         return DeadLetterResult(**{n: getattr(self, n) + getattr(other, n) for n in names})
 

@@ -8,7 +8,7 @@ from functools import partial
 from typing import Literal
 
 from . import _calls, _declare, _manage
-from ._calls import Ack, Call, IdempotencyKey, Jobs, T, Topics
+from ._calls import Ack, Call, IdempotencyKey, Jobs, Topics
 from ._cluster import Cluster, Token, log
 from ._errors import SkeinError
 from ._fork import ProcessPools
@@ -81,7 +81,7 @@ class Client:
         self._sessions = ProcessPools(partial(Session, self._cluster))
         self._dumps = json_dumps(encoder)
 
-    def __enter__(self) -> "Client":
+    def __enter__(self) -> Client:
         return self
 
     def __exit__(self, *_: object) -> None:
@@ -93,10 +93,10 @@ class Client:
         if session is not None:
             session.close()
 
-    def _run(self, call: Call[T]) -> T:
+    def _run[T](self, call: Call[T]) -> T:
         return self._sessions.get().run(call)
 
-    def _items(self, first: Call[Part[T]]) -> Iterator[T]:
+    def _items[T](self, first: Call[Part[T]]) -> Iterator[T]:
         call: Call[Part[T]] | None = first
         while call is not None:
             part = self._run(call)
@@ -277,7 +277,7 @@ class Client:
         session_timeout: Duration = 10,
         stop: Stop | None = None,
         decode: bool = False,
-    ) -> Generator[GroupRecord, None, None]:
+    ) -> Generator[GroupRecord]:
         """Like consume, but yield the records. Asking for the next one commits the last.
 
         The loop ends when stop is set; signals are left alone. After a break or an exception, the

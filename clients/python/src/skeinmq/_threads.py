@@ -7,9 +7,7 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import AbstractContextManager, nullcontext, suppress
 from functools import partial
-from typing import TypeVar
 
-T = TypeVar("T")
 Task = Callable[[], object]
 Scope = Callable[[], AbstractContextManager[None]]
 
@@ -89,7 +87,7 @@ class Inbox:
             with suppress(RuntimeError):  # the loop is closed, so nobody is waiting
                 self.loop.call_soon_threadsafe(self._drain)
 
-    def resolve(self, future: "asyncio.Future[T]", result: T) -> None:
+    def resolve[T](self, future: asyncio.Future[T], result: T) -> None:
         self.post(partial(_resolve, future, result))
 
     def _drain(self) -> None:
@@ -98,6 +96,6 @@ class Inbox:
             self._tasks.popleft()()
 
 
-def _resolve(future: "asyncio.Future[T]", result: T) -> None:
+def _resolve[T](future: asyncio.Future[T], result: T) -> None:
     if not future.cancelled():
         future.set_result(result)

@@ -45,7 +45,7 @@ class GroupRecord(Record):
         timestamp: int = 0,
         group: str = "test",
         attempts: int = 1,
-    ) -> "GroupRecord":
+    ) -> GroupRecord:
         """Return the record that a handler would get for a produced value, without a broker."""
         pairs = header_pairs(headers)
         raw = stored_value(value)
@@ -203,7 +203,7 @@ def _broker_of(source: str) -> str:
 class Buffer:
     """A member's state between two full resets. Its users hold lock."""
 
-    def __init__(self, lock: "threading.RLock") -> None:
+    def __init__(self, lock: threading.RLock) -> None:
         self.lock = lock
         self.partitions: OrderedDict[TopicPartition, Partition] = OrderedDict()
         """In the order of their next turns."""

@@ -86,7 +86,7 @@ class _IteratorRunner(Runner[Turn]):
         return self._loop is not None and self._loop.is_closed()
 
 
-def iterate(consumer: Consumer, stop: Stop | None) -> Generator[GroupRecord, None, None]:
+def iterate(consumer: Consumer, stop: Stop | None) -> Generator[GroupRecord]:
     events: queue.SimpleQueue[Event] = queue.SimpleQueue()
     ended = threading.Event()
 
@@ -112,7 +112,7 @@ def iterate(consumer: Consumer, stop: Stop | None) -> Generator[GroupRecord, Non
             ended.wait(consumer.session.cluster.timeout)
 
 
-async def iterate_async(consumer: Consumer, stop: Stop | None) -> AsyncGenerator[GroupRecord, None]:
+async def iterate_async(consumer: Consumer, stop: Stop | None) -> AsyncGenerator[GroupRecord]:
     inbox = Inbox()
     events: asyncio.Queue[Event] = asyncio.Queue()
     ended: asyncio.Future[None] = inbox.loop.create_future()

@@ -10,7 +10,7 @@ from functools import partial
 from typing import Any, Literal
 from urllib.parse import quote
 
-from .._calls import Call, Query, T, Topics, dump, segment, short_reason
+from .._calls import Call, Query, Topics, dump, segment, short_reason
 from .._cluster import ATTEMPT_TIMEOUT, log
 from .._errors import SkeinError
 from .._http import Response
@@ -189,7 +189,7 @@ class Member:
         encoded = b"" if body is None else dump(body)
         return self._send(Call("POST", f"/consumer/{route}", lambda r: r, query, encoded))
 
-    def _send(self, call: Call[T]) -> T:
+    def _send[T](self, call: Call[T]) -> T:
         call.query["consumerId"] = self._id
         return self.session.run_for_service(call, ATTEMPT_TIMEOUT + call.wait)
 

@@ -23,7 +23,7 @@ class Turn:
     logged_at: float = 0
     """When a call of this turn was last logged as long."""
     thread: int = 0
-    task: "asyncio.Task[object] | None" = None
+    task: asyncio.Task[object] | None = None
     abandoned: bool = False
 
     def location(self) -> str | None:

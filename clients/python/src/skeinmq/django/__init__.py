@@ -1,4 +1,4 @@
-"""A backend for django.tasks, and the command skein_worker. They need Django 6.0 or later."""
+"""A backend for django.tasks, and the command skein_worker. They need Django 6.1 or later."""
 
 from ._backend import SkeinBackend
 
