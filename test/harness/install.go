@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -17,8 +18,9 @@ const installTimeout = 15 * time.Minute
 var installing sync.Map // of *sync.Mutex by script
 
 // Install runs a shell script in a cached directory that holds copies of the input files, and returns
-// the directory. The script runs again only if it or an input changes. The directory is renamed when
-// the script succeeds, so the result must not depend on its path. $REPOSITORY is the checkout.
+// the directory. The script runs again only if it, an input or the Python that it uses changes. The
+// directory is renamed when the script succeeds, so the result must not depend on its path. $REPOSITORY
+// is the checkout.
 func Install(t testing.TB, script string, inputs ...string) string {
 	t.Helper()
 	check := func(err error) {
@@ -39,6 +41,11 @@ func Install(t testing.TB, script string, inputs ...string) string {
 	defer os.RemoveAll(staging)
 
 	key := []byte(script)
+	if strings.Contains(script, "python3") { // compiled packages work with one version only
+		version, err := exec.Command("python3", "--version").Output()
+		check(err)
+		key = append(key, version...)
+	}
 	for _, input := range inputs {
 		key = append(key, CopyInto(t, staging, input)...)
 	}

@@ -77,7 +77,7 @@ def _request(
         data = response.read()
         decoded = json.loads(data) if data[:1] in (b"{", b"[") else data
         return Response(host, response.status, decoded, dict(response.headers))
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return Response(host, 0, None, {})
     finally:
         connection.close()

@@ -33,7 +33,7 @@ class Log(NamedTuple):
         return f"{self.topic}/{self.partition}"
 
     @staticmethod
-    def of(message: Message) -> "Log":
+    def of(message: Message) -> Log:
         return Log(message.topic() or "", message.partition() or 0)
 
 
@@ -42,7 +42,7 @@ class Record(NamedTuple):
     identity: str  # "writer:sequence:checksum", or "" for a tombstone
 
     @staticmethod
-    def of(key: str, value: bytes | None) -> "Record":
+    def of(key: str, value: bytes | None) -> Record:
         """Writers begin each value with "writer:sequence|"."""
         if value is None:
             return Record(key, "")
@@ -50,12 +50,12 @@ class Record(NamedTuple):
         return Record(key, f"{label}:{zlib.crc32(value)}")
 
     @staticmethod
-    def from_json(record: dict[str, Any]) -> "Record":
+    def from_json(record: dict[str, Any]) -> Record:
         value = record["value"]
         return Record.of(record.get("key") or "", None if value is None else str(value).encode())
 
     @staticmethod
-    def from_kafka(message: Message) -> "Record":
+    def from_kafka(message: Message) -> Record:
         return Record.of((message.key() or b"").decode(), message.value())
 
 

@@ -32,7 +32,7 @@ class Entry(NamedTuple):
     def encode(self) -> str:
         return json.dumps(self._asdict())
 
-    def bookings(self, teller: str, doomed: bool) -> list[tuple[str, str, "Entry"]]:
+    def bookings(self, teller: str, doomed: bool) -> list[tuple[str, str, Entry]]:
         """Returns the topic, the key and the value of the order's debit and credit."""
         entry = self._replace(teller=teller, doomed=doomed)
         return [(DEBITS, str(self.source), entry), (CREDITS, str(self.target), entry)]

@@ -4,7 +4,7 @@ import random
 import time
 from collections import Counter
 from collections.abc import Callable
-from datetime import datetime, timezone
+from datetime import UTC, datetime
 from functools import partial
 from typing import Any, NamedTuple
 
@@ -30,7 +30,7 @@ class Write(NamedTuple):
     unix_ms: int  # a time between the two
 
     def time(self) -> str:
-        moment = datetime.fromtimestamp(self.unix_ms / 1000, timezone.utc)
+        moment = datetime.fromtimestamp(self.unix_ms / 1000, UTC)
         return moment.strftime("%Y-%m-%dT%H:%M:%S.%fZ")
 
 

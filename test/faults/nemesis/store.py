@@ -129,5 +129,5 @@ def _status(port: int, method: str, path: str) -> int:
         try:
             connection.request(method, path, b"x" if method == "PUT" else None)
             return connection.getresponse().status
-        except (OSError, http.client.HTTPException):
+        except OSError, http.client.HTTPException:
             return 0

@@ -53,7 +53,7 @@ def _metrics(host: str) -> dict[str, float]:
     try:
         connection.request("GET", "/metrics")
         lines = connection.getresponse().read().decode().splitlines()
-    except (OSError, http.client.HTTPException):
+    except OSError, http.client.HTTPException:
         return {}
     finally:
         connection.close()

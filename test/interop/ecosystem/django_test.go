@@ -17,7 +17,7 @@ import (
 )
 
 const installDjango = `
-	micromamba create -q -y -p ./env -c conda-forge --no-pyc python=3.13 pip
+	micromamba create -q -y -p ./env -c conda-forge --no-pyc python=3.15 pip
 	env/bin/python -m pip install --no-compile "$REPOSITORY/clients/python[django]" django==6.1.4 'psycopg[binary]==3.3.11'`
 
 // djangoSettings is all that is added to the output of startproject, apart from its tasks.

@@ -95,7 +95,7 @@ func (s *suite) testFranzGo(t *testing.T) {
 func (s *suite) testKafkaPython(t *testing.T) {
 	// If subscribe is called while a Metadata request is in flight, the client does not ask for the new
 	// topic until metadata_max_age_ms has passed. The fixture's consumers therefore refresh every second.
-	source := harness.Install(t, `python3 -m pip download --no-deps --no-binary kafka-python kafka-python==3.0.12
+	source := harness.Install(t, `python3 -m pip download --no-deps --no-binary kafka-python kafka-python==3.0.13
 		tar xf *.tar.gz --strip-components=1
 		sed -i "s/'heartbeat_interval_ms': 500,/& 'metadata_max_age_ms': 1000,/" test/integration/conftest.py
 		grep -q "'metadata_max_age_ms': 1000" test/integration/conftest.py

@@ -25,14 +25,17 @@ func (p *project) testGenerated(t *testing.T) {
 	url := "SKEIN_URL=" + b.URL(harness.AdminPort, "")
 
 	t.Run("openapi-python-client", func(t *testing.T) {
-		out := p.run(t, "PATH="+filepath.Join(p.python, "bin")+":"+os.Getenv("PATH"),
+		// It is apart from the other packages, because it does not allow the latest httpx.
+		generator := harness.Install(t, "python3 -m pip install --target . openapi-python-client==0.29.1 ruff==0.17.9")
+		pythonPath := "PYTHONPATH=" + generator
+		out := p.run(t, pythonPath, "PATH="+filepath.Join(generator, "bin")+":"+os.Getenv("PATH"),
 			"openapi-python-client", "generate", "--path", document, "--meta", "none", "--output-path", "generated/attrs_api")
 		// It only warns about what it leaves out. Bodies that are not JSON are expected among that.
 		if strings.Count(out, "WARNING") != strings.Count(out, "Unsupported content") {
 			t.Errorf("the generator left out a schema or an operation:\n%s", out)
 		}
 		p.run(t, "python3", "-m", "compileall", "-q", "generated/attrs_api")
-		p.run(t, url, "python3", "generated/attrs_user.py")
+		p.run(t, pythonPath, url, "python3", "generated/attrs_user.py")
 	})
 	t.Run("python", func(t *testing.T) {
 		generate(t, "python", "pydantic_api")

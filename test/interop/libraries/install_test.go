@@ -59,7 +59,11 @@ func newProject(t *testing.T, root string) *project {
 	check(t, os.WriteFile(filepath.Join(p.dir, "package.json"), []byte(`{"type":"module","scripts":{"start":"node scenario.js"}}`), 0o644))
 	sources := t.TempDir()
 	check(t, os.CopyFS(sources, os.DirFS(filepath.Join(root, "clients"))))
-	p.run(t, "python3", "-m", "build", "--no-isolation", "--outdir", ".", filepath.Join(sources, "python"))
+	build := []string{"python3", "-m", "build", "--outdir", ".", filepath.Join(sources, "python")}
+	if root == harness.Root() { // a release may need another version of its build backend
+		build = append(build, "--no-isolation")
+	}
+	p.run(t, build...)
 	p.run(t, "sh", "-ec", `
 		python3 -m pip install --no-deps --target site skeinmq-*.whl
 		npm pack "$0"

@@ -75,7 +75,7 @@ func (o operator) run(c *harness.Cluster, line string) string {
 // The clients are neither restarted nor configured again. Only their address moves, as with a DNS record.
 func TestSecuredPairFailsOver(t *testing.T) {
 	python := append(installPython(t, "requirements.txt"),
-		harness.Install(t, "python3 -m pip install --no-compile --target . httpx==0.28.1"),
+		harness.Install(t, "python3 -m pip install --no-compile --target . httpx==0.29.0"),
 		filepath.Join(harness.Root(), "clients", "python", "src"))
 	isolate(t, func(t *testing.T) {
 		o := operator{t, t.TempDir(), harness.NewSecurity(t)}

@@ -67,7 +67,7 @@ func checkPrerequisites(ctx context.Context, cfg config) (problems error) {
 		tools[cfg.Java], tools["mvn"] = "Java 17 or later", "Maven"
 	}
 	if cfg.Cloud {
-		tools["python3"] = "Python 3.10 or later"
+		tools["python3"] = "Python 3.15 or later"
 	}
 	for tool, source := range tools {
 		if _, err := exec.LookPath(tool); tool != "" && err != nil {

@@ -5,7 +5,7 @@ import inspect
 import os
 import time
 from collections.abc import AsyncIterator, Callable
-from datetime import datetime, timedelta, timezone
+from datetime import UTC, datetime, timedelta
 from typing import Any, cast
 
 import skeinmq
@@ -70,7 +70,7 @@ def jobs() -> None:
     print("same id in the worker:", flag(job.id == ids[0]))
     status = client.get_job(Q, job.id)
     assert status.record and status.record.id == status.id == job.id
-    assert status.due and status.due > datetime.now(timezone.utc)
+    assert status.due and status.due > datetime.now(UTC)
     value = status.record.value
     print(f"get: {status.state}, delivery {status.deliveries}, {status.worker}, {value}")
     print("workers:", ", ".join(f"{w.name} has {w.leased}" for w in client.list_workers(Q)))
@@ -81,7 +81,7 @@ def jobs() -> None:
     print("get a missing job:", failure(lambda: client.get_job(Q, f"{Q}:0:99")))
     print("cancel:", client.cancel_job(Q, ids[1]).state)
     print("retry in an hour:", client.retry_job(Q, ids[1], delay=timedelta(hours=1)).state)
-    past = datetime.now(timezone.utc) - timedelta(minutes=1)
+    past = datetime.now(UTC) - timedelta(minutes=1)
     print("retry at a past time:", client.retry_job(Q, ids[3], deliver_at=past).state)
     print("retry with a lost response:", failure(lambda: client.retry_job(Q, ids[2])))
     listed = client.list_jobs(Q, records=True)

@@ -10,7 +10,7 @@ async def run(style: str) -> None:
     stop = asyncio.Event()
     done: list[tuple[int, int]] = []
 
-    def handle(job: Job) -> "asyncio.Future[None]":
+    def handle(job: Job) -> asyncio.Future[None]:
         if job.value == 4:
             stop.set()
         result = (job.value, job.deliveries)

@@ -1,4 +1,4 @@
-"""AsyncClient works where no thread can start, as in an atexit function on Python 3.12.1."""
+"""AsyncClient works where no thread can start, as while the interpreter shuts down."""
 
 import asyncio
 from unittest.mock import patch
