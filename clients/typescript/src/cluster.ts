@@ -33,7 +33,7 @@ export interface ClientOptions extends Credentials {
   warn?: (message: string, cause?: unknown) => void;
   /** Gets a consumer's assignments, and the recoveries that follow its warnings. By default they are not logged. */
   info?: (message: string) => void;
-  /** The name of this client's workers and group members. In Node 20.16 or later, the default is HOSTNAME:PID. */
+  /** The name of this client's workers and group members. In Node, the default is HOSTNAME:PID. */
   workerName?: string;
 }
 

@@ -77,20 +77,18 @@ export const SLOW_BYTES_PER_MS = 32;
 const TICK_MS = 100;
 /** A longer tick means that the event loop was blocked, so that no response could be read. */
 const MAX_TICK_MS = 400;
-/** Where undici keeps the dispatcher of the global fetch. */
-const DISPATCHERS = [Symbol.for("undici.globalDispatcher.1"), Symbol.for("undici.globalDispatcher.2")];
+/** Where undici keeps the dispatcher of the global fetch. Node's fetch ignores the one that ends in 1. */
+const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
 
 const fetchAtImport = globalThis.fetch;
 
 /** Reports whether node:http would bypass a mock or a proxy that the program has installed for fetch. */
 export function fetchIsCustomized(): boolean {
   if (globalThis.fetch !== fetchAtImport) return true;
-  return DISPATCHERS.some((name) => {
-    const dispatcher = Reflect.get(globalThis, name) as { dispatch: unknown } | undefined;
-    if (dispatcher === undefined) return false;
-    const hasInterceptors = dispatcher.dispatch !== dispatcher.constructor.prototype.dispatch;
-    return hasInterceptors || dispatcher.constructor.name !== "Agent";
-  });
+  const dispatcher = Reflect.get(globalThis, DISPATCHER) as { dispatch: unknown } | undefined;
+  if (dispatcher === undefined) return false;
+  const hasInterceptors = dispatcher.dispatch !== dispatcher.constructor.prototype.dispatch;
+  return hasInterceptors || dispatcher.constructor.name !== "Agent";
 }
 
 /** Returns the timeout of an attempt that begins now. */

@@ -1,5 +1,10 @@
-// JSON with exact integers. Node 20 cannot show a reviver the source of a number, so large integers
-// pass through JSON.parse and JSON.stringify as strings with a prefix that no data can guess.
+// JSON with exact integers.
+
+/** TypeScript's ES2025 library lacks JSON's access to source text. */
+const exactJSON = JSON as unknown as {
+  parse(text: string, reviver: (key: string, value: unknown, context: { source: string }) => unknown): unknown;
+  rawJSON(text: string): object;
+};
 
 /** Returns a unique string. Pages that are not served securely lack crypto.randomUUID. */
 export function randomId(): string {
@@ -9,6 +14,8 @@ export function randomId(): string {
 
 /** The digits of the shortest integer that a number may not hold exactly. */
 const LONG_NUMBER = 16;
+/** Finds every integer from 9e15 on, but no fraction, and no string that is only digits. */
+const LARGE_INTEGER = /(?<![\d."])(?:\d{17}|9\d{15})/;
 
 function isDigit(code: number): boolean {
   return code >= 0x30 && code <= 0x39;
@@ -27,20 +34,10 @@ function hasLongNumber(text: string): boolean {
 
 /** Like JSON.parse, but an integer that a number cannot hold exactly becomes a bigint. */
 export function parseJSON(text: string): unknown {
-  const parsed: unknown = JSON.parse(text); // also validates, which the scan below relies on
-  if (!hasLongNumber(text)) return parsed;
-  const prefix = randomId();
-  let inString = false;
-  let found = false;
-  const marked = text.replace(/\\.|"|-?\d[\d.eE+-]*/g, (token) => {
-    if (token === '"') inString = !inString;
-    if (inString || !/^-?\d{16,}$/.test(token) || Number.isSafeInteger(Number(token))) return token;
-    found = true;
-    return `"${prefix}${token}"`;
-  });
-  if (!found) return parsed;
-  return JSON.parse(marked, (_, value: unknown) =>
-    typeof value === "string" && value.startsWith(prefix) ? BigInt(value.slice(prefix.length)) : value,
+  // A reviver is several times slower.
+  if (!hasLongNumber(text) || !LARGE_INTEGER.test(text)) return JSON.parse(text);
+  return exactJSON.parse(text, (_, value, { source }) =>
+    typeof value === "number" && !Number.isSafeInteger(value) && /^-?\d+$/.test(source) ? BigInt(source) : value,
   );
 }
 
@@ -65,14 +62,13 @@ export function printable<T extends object>(object: T): T {
 
 /** Like JSON.stringify, but writes a bigint as a number, and rejects NaN and the infinities. */
 export function stringifyJSON(root: unknown): string {
-  let prefix: string | undefined;
   const text = JSON.stringify(root, (_, value: unknown) => {
     if (typeof value === "object" && value !== null) return originals.get(value) ?? value;
     if (typeof value === "number" && !Number.isFinite(value)) throw new TypeError(`${value} is not JSON`);
-    return typeof value === "bigint" ? `${(prefix ??= randomId())}${value}` : value;
+    return typeof value === "bigint" ? exactJSON.rawJSON(String(value)) : value;
   }) as string | undefined;
   if (text === undefined) throw new TypeError(`a value of type ${typeof root} is not JSON`);
-  return prefix === undefined ? text : text.replace(new RegExp(`"${prefix}(-?\\d+)"`, "g"), "$1");
+  return text;
 }
 
 /**

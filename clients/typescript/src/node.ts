@@ -57,7 +57,7 @@ interface Process {
   off?(signal: string, listener: () => void): void;
   listenerCount(signal: string): number;
   getActiveResourcesInfo?(): string[];
-  getBuiltinModule?<Name extends keyof Modules>(name: Name): Modules[Name];
+  getBuiltinModule<Name extends keyof Modules>(name: Name): Modules[Name];
 }
 
 export const host = globalThis as {
@@ -68,10 +68,9 @@ export const host = globalThis as {
 
 const loaded: Partial<Modules> = {};
 
-/** Returns undefined before Node 20.16, and in runtimes that only imitate Node. */
+/** Returns undefined in browsers, and in runtimes that only imitate Node. */
 export function builtin<Name extends keyof Modules>(name: Name): Modules[Name] | undefined {
   if (loaded[name]) return loaded[name];
-  const runtime = host.navigator?.userAgent ?? "Node.js";
-  if (runtime.startsWith("Node.js")) loaded[name] = host.process?.getBuiltinModule?.(name);
+  if (host.navigator?.userAgent?.startsWith("Node.js")) loaded[name] = host.process?.getBuiltinModule(name);
   return loaded[name];
 }

@@ -95,9 +95,9 @@ function asResponse(item: WireOutcome): HttpResponse {
 
 /** Returns a function that runs action once, in the present context of AsyncLocalStorage. */
 function bindContext(action: () => Promise<void>): () => void {
-  let trigger = (): void => {};
-  void new Promise<void>((resolve) => (trigger = resolve)).then(action);
-  return trigger;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  void promise.then(action);
+  return resolve;
 }
 
 function followsAnother(write: Write): boolean {

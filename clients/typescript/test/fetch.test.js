@@ -9,12 +9,12 @@ import { promisify } from "node:util";
 
 const SET_AGENT = `
   new Headers();
-  const key = Symbol.for("undici.globalDispatcher.1");
+  const key = Symbol.for("undici.globalDispatcher.2");
   globalThis[key] = new (class ProxyAgent extends globalThis[key].constructor {})();`;
 // undici's compose returns such a proxy of the agent.
 const INTERCEPT = `
   new Headers();
-  const key = Symbol.for("undici.globalDispatcher.1");
+  const key = Symbol.for("undici.globalDispatcher.2");
   const agent = globalThis[key];
   const dispatch = (options, handler) => agent.dispatch(options, handler);
   globalThis[key] = new Proxy(agent, { get: (target, name) => (name === "dispatch" ? dispatch : target[name]) });`;

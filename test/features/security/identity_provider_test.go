@@ -35,7 +35,7 @@ type provider struct {
 
 func startProvider(t *testing.T, security *harness.Security) *provider {
 	harness.Need(t, "node", "npm")
-	installed := harness.Install(t, "npm install --prefix . --ignore-scripts --no-audit oidc-provider@9.16.1", "testdata/provider.mjs")
+	installed := harness.Install(t, "npm install --prefix . --ignore-scripts --no-audit oidc-provider@9.17.0", "testdata/provider.mjs")
 	host := harness.FreeHost(t)
 	p := &provider{
 		addr:     fmt.Sprint(host, ":", harness.AdminPort),

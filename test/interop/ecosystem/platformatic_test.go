@@ -13,14 +13,12 @@ import (
 // @platformatic/kafka retries a failed fetch on the same broker and then destroys its stream. It
 // survives a leader's move to a restarted broker only if the former leader still serves fetches.
 func TestPlatformatic(t *testing.T) {
-	// The library needs a newer Node than Debian's.
-	bin := harness.Install(t, "micromamba create -q -y -p ./node -c conda-forge nodejs=24.16.0") + "/node/bin"
-	dir := harness.Install(t, `PATH="`+bin+`:$PATH" npm install --ignore-scripts --no-audit`,
-		"testdata/package.json", "testdata/platformatic.mjs")
+	harness.Need(t, "node", "npm")
+	dir := harness.Install(t, "npm install --ignore-scripts --no-audit", "testdata/package.json", "testdata/platformatic.mjs")
 	c := startCluster(t)
 	c.createTopics("in", "out")
 	p := c.newPipe(produceTo(t, c.bootstrap, "in", kgo.SnappyCompression()), "out")
 	p.tool = harness.StartProcess(t, "@platformatic/kafka", timeout,
-		exec.CommandContext(t.Context(), bin+"/node", dir+"/platformatic.mjs", c.bootstrap, "in", "out"))
+		exec.CommandContext(t.Context(), "node", dir+"/platformatic.mjs", c.bootstrap, "in", "out"))
 	c.throughKill("in", p)
 }

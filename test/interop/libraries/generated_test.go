@@ -43,7 +43,7 @@ func (p *project) testGenerated(t *testing.T) {
 	})
 	t.Run("typescript-fetch", func(t *testing.T) {
 		generate(t, "typescript-fetch", "fetch_api")
-		p.run(t, filepath.Join(p.npm, "node_modules", ".bin", "tsc"), "--strict", "--target", "es2022", "--module", "commonjs", "generated/fetch_user.ts")
+		p.run(t, filepath.Join(p.npm, "node_modules", ".bin", "tsc"), "--strict", "--target", "es2025", "--module", "commonjs", "generated/fetch_user.ts")
 		check(t, os.WriteFile(filepath.Join(p.dir, "generated", "package.json"), []byte("{}"), 0o644)) // makes it CommonJS
 		p.run(t, "node", "-e", `require("./generated/fetch_user.js").main(process.argv[1])`, b.URL(harness.AdminPort, ""))
 	})

@@ -39,7 +39,7 @@ func (p *project) testHosts(t *testing.T) {
 		{"multiprocessing", processPools, []string{"python3", "hosts.py"}},
 		{"npm-start", npmStart, []string{"SIGNAL_EXIT=1", "npm", "--script-shell=bash", "start"}},
 		{"jest", succeeds, []string{tool("jest"), "--no-watchman", "--cacheDirectory=" + t.TempDir(), "--rootDir=commonjs"}},
-		{"tsc-commonjs", succeeds, []string{tool("tsc"), "--strict", "--noEmit", "--skipLibCheck", "--target", "es2022", "--module", "commonjs", "commonjs/user.ts"}},
+		{"tsc-commonjs", succeeds, []string{tool("tsc"), "--strict", "--noEmit", "--skipLibCheck", "--target", "es2025", "--module", "commonjs", "commonjs/user.ts"}},
 		{"tsc-node16", succeeds, []string{tool("tsc"), "--strict", "--noEmit", "--skipLibCheck", "--module", "node16", "commonjs/user.ts"}},
 		{"tracing-python", tracing("python", "recipe.py"), []string{"python3", "tracing.py"}},
 		{"tracing-typescript", tracing("js", "recipe.js"), []string{"node", "tracing.js"}},

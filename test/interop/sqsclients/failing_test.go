@@ -14,12 +14,12 @@ import (
 
 // The failures take longer than the visibility timeout, so one of them is always ready.
 func TestSQSConsumerPassesFailingMessages(t *testing.T) {
-	bin, dir := installConsumer(t)
+	dir := installConsumer(t)
 	isolate(t, func(t *testing.T) {
 		for _, batchSize := range []string{"1", "10"} {
 			t.Run(batchSize, func(t *testing.T) {
 				runBesideFailures(t, 12, 100, func(e endpoint, url string) *exec.Cmd {
-					return e.command(t, bin+"/node", dir+"/failing.mjs", url, batchSize)
+					return e.command(t, "node", dir+"/failing.mjs", url, batchSize)
 				})
 			})
 		}

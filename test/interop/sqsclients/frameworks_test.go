@@ -14,20 +14,18 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// installConsumer returns the directories of node and of the programs that use sqs-consumer.
-func installConsumer(t *testing.T) (bin, dir string) {
-	// The library needs a newer Node than Debian's.
-	bin = harness.Install(t, "micromamba create -q -y -p ./node -c conda-forge nodejs=24.16.0") + "/node/bin"
-	dir = harness.Install(t, `PATH="`+bin+`:$PATH" npm install --ignore-scripts --no-audit`,
+// installConsumer returns the directory of the programs that use sqs-consumer.
+func installConsumer(t *testing.T) string {
+	harness.Need(t, "node", "npm")
+	return harness.Install(t, "npm install --ignore-scripts --no-audit",
 		"testdata/consumer/package.json", "testdata/consumer/worker.mjs", "testdata/consumer/failing.mjs")
-	return bin, dir
 }
 
 func TestSQSConsumer(t *testing.T) {
-	bin, dir := installConsumer(t)
+	dir := installConsumer(t)
 	isolate(t, func(t *testing.T) {
 		c := startCluster(t)
-		runJobs(t, c, "sqs-consumer", c.newKey(t, "admin").command(t, bin+"/node", dir+"/worker.mjs"))
+		runJobs(t, c, "sqs-consumer", c.newKey(t, "admin").command(t, "node", dir+"/worker.mjs"))
 	})
 }
 

@@ -27,8 +27,7 @@ type Azurite struct {
 // StartAzurite runs $SKEIN_AZURITE, or azurite-blob from the PATH, on loopback and without telemetry until
 // the test ends. Tests can share it with different prefixes. This installs it as DIR/bin/azurite-blob:
 //
-//	micromamba create -p DIR -c conda-forge nodejs=22
-//	PATH="DIR/bin:$PATH" npm install --global --prefix DIR --ignore-scripts azurite@3.37.0
+//	npm install --global --prefix DIR --ignore-scripts azurite@3.38.0
 func StartAzurite(t testing.TB) *Azurite {
 	t.Helper()
 	program, err := exec.LookPath(cmp.Or(os.Getenv("SKEIN_AZURITE"), "azurite-blob"))

@@ -3,7 +3,7 @@ import { text } from "node:stream/consumers";
 import kafkajs from "kafkajs";
 
 const [command, broker, topic, ...args] = process.argv.slice(2);
-console.info = console.error; // keeps the client's log out of the records
+Object.assign(console, { info: console.error }); // keeps the client's log out of the records
 const kafka = new kafkajs.Kafka({ brokers: [broker] });
 
 async function readMessages() {
