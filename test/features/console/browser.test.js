@@ -412,7 +412,7 @@ test("a read-only user can change nothing", async () => {
   await see("No schemas that you may see");
   await page.goto("/ui/topic/settings?topic=orders");
   await see("Retention time");
-  assert.equal(await page.locator("main :is(button, input):enabled").count(), 0);
+  assert.equal(await page.locator("main :is(button, input, select):enabled:not([type=hidden])").count(), 0);
 
   const form = { topic: "orders", group: GROUP, retentionMs: "1s", to: "latest", delete: "shop", confirmed: "" };
   const paths = ["topics/new", "topic/produce", "topic/settings", "topic/delete", "group/seek", "group/delete", "group/dead-letters?do=retry-all"];

@@ -39,9 +39,8 @@ func TestBrowser(t *testing.T) {
 	node := exec.CommandContext(t.Context(), "node", "--test-reporter=spec", "browser.test.js")
 	node.Env = append(os.Environ(), "CHROMIUM="+chromium, "ADMIN_PASSWORD="+security.AdminPassword,
 		"CONSOLE_URL="+startBalancer(t, cluster, security), "MONITOR_URL="+startMonitor(t, cluster, security))
-	out, err := node.CombinedOutput()
-	t.Logf("\n%s", out)
-	if err != nil {
+	node.Stdout, node.Stderr = t.Output(), t.Output()
+	if err := node.Run(); err != nil {
 		t.Fatal(err)
 	}
 }
