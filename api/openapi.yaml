@@ -1437,7 +1437,7 @@ paths:
             Selects application/vnd.skein.poll+json, which has the poll id in its body. A client that reads
             Skein-Poll-Id may omit it. The first media type in `Accept` then selects the encoding, and the default
             is application/vnd.skein.records+json. On port 9250, so is a list that begins with application/json and
-            also has `*/*`, as axios sends it.
+            also has the wildcard for all types, as axios sends it.
           schema: { type: string, enum: [json] }
         - $ref: "#/components/parameters/Wait"
         - $ref: "#/components/parameters/MaxBytes"
