@@ -2,6 +2,7 @@ package validate
 
 import (
 	"fmt"
+	"reflect"
 	"slices"
 	"strings"
 	"testing"
@@ -36,7 +37,7 @@ func TestArchiveWithAPrivateCA(t *testing.T) {
 		env, pod := archiveOf(t, release{}.upgrade(t, chart,
 			"archive: {url: 's3://b', workloadIdentity: true, hostStyle: true, caSecret: store-ca, encryption: alias/k}\n"+others))
 		if fmt.Sprint(env) != "[CA_FILE=/etc/skein/archive-ca/ca.crt ENCRYPTION=alias/k HOST_STYLE=true URL=s3://b WORKLOAD_IDENTITY=true]" ||
-			!slices.Contains(pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "archive-ca", MountPath: "/etc/skein/archive-ca", ReadOnly: true}) ||
+			!hasMount(pod.Containers[0], corev1.VolumeMount{Name: "archive-ca", MountPath: "/etc/skein/archive-ca", ReadOnly: true}) ||
 			!slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { // the Secret's private key stays out
 				return v.Name == "archive-ca" && v.Secret.SecretName == "store-ca" && len(v.Secret.Items) == 1
 			}) {
@@ -69,7 +70,7 @@ func TestArchiveOnASharedVolume(t *testing.T) {
 	for _, security := range []string{"security: {enabled: false}", managed} {
 		env, pod := archiveOf(t, release{}.upgrade(t, chart, "archive: {claim: shared}\n"+security))
 		if fmt.Sprint(env) != "[URL=file:///archive]" ||
-			!slices.Contains(pod.Containers[0].VolumeMounts, corev1.VolumeMount{Name: "archive", MountPath: "/archive"}) ||
+			!hasMount(pod.Containers[0], corev1.VolumeMount{Name: "archive", MountPath: "/archive"}) ||
 			!slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool {
 				return v.Name == "archive" && v.PersistentVolumeClaim.ClaimName == "shared"
 			}) {
@@ -94,4 +95,8 @@ func TestIncompleteArchiveValues(t *testing.T) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
 		}
 	}
+}
+
+func hasMount(container corev1.Container, want corev1.VolumeMount) bool {
+	return slices.ContainsFunc(container.VolumeMounts, func(m corev1.VolumeMount) bool { return reflect.DeepEqual(m, want) })
 }

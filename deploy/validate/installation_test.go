@@ -11,9 +11,10 @@ import (
 	"testing"
 	"time"
 
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	chartutil "helm.sh/helm/v4/pkg/chart/common/util"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	corev1 "k8s.io/api/core/v1"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 )
@@ -42,8 +43,8 @@ func (in *installation) render(text string) (release, error) {
 		return nil, err
 	}
 	revision := len(in.revisions) + 1
-	options := chartutil.ReleaseOptions{Name: "skein", Namespace: "prod", Revision: revision, IsInstall: revision == 1, IsUpgrade: revision > 1}
-	capabilities := chartutil.DefaultCapabilities.Copy()
+	options := common.ReleaseOptions{Name: "skein", Namespace: "prod", Revision: revision, IsInstall: revision == 1, IsUpgrade: revision > 1}
+	capabilities := common.DefaultCapabilities.Copy()
 	capabilities.HelmVersion.Version = in.helmVersion
 	capabilities.APIVersions = slices.Concat(capabilities.APIVersions, in.apis)
 	with, err := chartutil.ToRenderValues(loaded, values(in.t, text), options, capabilities)

@@ -18,7 +18,7 @@ func checkSecretFile(t *testing.T, name, variable string) {
 		pod := typed[appsv1.StatefulSet](t, release{}.upgrade(t, chart, name+": {secret: mine}\n"+security)["statefulsets/skein"]).Spec.Template.Spec
 		broker := pod.Containers[0]
 		if !slices.ContainsFunc(pod.Volumes, func(v corev1.Volume) bool { return v.Name == name && v.Secret.SecretName == "mine" }) ||
-			!slices.Contains(broker.VolumeMounts, corev1.VolumeMount{Name: name, MountPath: "/etc/skein/" + name, ReadOnly: true}) ||
+			!hasMount(broker, corev1.VolumeMount{Name: name, MountPath: "/etc/skein/" + name, ReadOnly: true}) ||
 			!slices.Contains(broker.Env, corev1.EnvVar{Name: variable, Value: "/etc/skein/" + name + "/" + name + ".yaml"}) {
 			t.Errorf("volumes %v, mounts %v, environment %v", pod.Volumes, broker.VolumeMounts, broker.Env)
 		}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	helmchart "helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	helmchart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/engine"
 	appsv1 "k8s.io/api/apps/v1"
 	corev1 "k8s.io/api/core/v1"
 )
@@ -15,8 +15,8 @@ import (
 // podOn renders the pod for a cluster that contains r, and has the given version and APIs.
 func (r release) podOn(t *testing.T, text, version string, apis ...string) corev1.PodTemplateSpec {
 	t.Helper()
-	render := func(c *helmchart.Chart, v chartutil.Values) (map[string]string, error) {
-		v["Capabilities"] = &chartutil.Capabilities{KubeVersion: chartutil.KubeVersion{Version: version}, APIVersions: apis}
+	render := func(c *helmchart.Chart, v common.Values) (map[string]string, error) {
+		v["Capabilities"] = &common.Capabilities{KubeVersion: common.KubeVersion{Version: version}, APIVersions: apis}
 		return engine.RenderWithClientProvider(c, v, r.serve(t))
 	}
 	manifest, err := renderChart(chart, "skein", "prod", values(t, text), render)

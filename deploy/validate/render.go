@@ -10,10 +10,11 @@ import (
 	"path"
 	"slices"
 
-	helmchart "helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chart/loader"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	chartutil "helm.sh/helm/v4/pkg/chart/common/util"
+	helmchart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/chart/v2/loader"
+	"helm.sh/helm/v4/pkg/engine"
 	"k8s.io/apimachinery/pkg/runtime"
 	"k8s.io/apimachinery/pkg/runtime/serializer"
 	"k8s.io/apimachinery/pkg/util/yaml"
@@ -26,24 +27,26 @@ import (
 // Chart renders the chart in dir as `helm template release dir --namespace namespace` does, with values over its own. Errors are those
 // of the schema of the values and of the templates.
 func Chart(dir, release, namespace string, values map[string]any) ([]byte, error) {
-	return renderChart(dir, release, namespace, values, engine.Render)
+	return renderChart(dir, release, namespace, values, func(c *helmchart.Chart, v common.Values) (map[string]string, error) {
+		return engine.Render(c, v)
+	})
 }
 
 // ChartInCluster renders the chart as `helm install` and `helm upgrade` do: lookups query cluster.
 func ChartInCluster(dir, release, namespace string, values map[string]any, cluster engine.ClientProvider) ([]byte, error) {
-	return renderChart(dir, release, namespace, values, func(c *helmchart.Chart, v chartutil.Values) (map[string]string, error) {
+	return renderChart(dir, release, namespace, values, func(c *helmchart.Chart, v common.Values) (map[string]string, error) {
 		return engine.RenderWithClientProvider(c, v, cluster)
 	})
 }
 
-type renderFunc func(*helmchart.Chart, chartutil.Values) (map[string]string, error)
+type renderFunc func(*helmchart.Chart, common.Values) (map[string]string, error)
 
 func renderChart(dir, release, namespace string, values map[string]any, render renderFunc) ([]byte, error) {
 	chart, err := loader.Load(dir)
 	if err != nil {
 		return nil, err
 	}
-	with, err := chartutil.ToRenderValues(chart, values, chartutil.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true}, nil)
+	with, err := chartutil.ToRenderValues(chart, values, common.ReleaseOptions{Name: release, Namespace: namespace, IsInstall: true}, nil)
 	if err != nil {
 		return nil, err
 	}

@@ -5,9 +5,9 @@ import (
 	"strings"
 	"testing"
 
-	helmchart "helm.sh/helm/v3/pkg/chart"
-	"helm.sh/helm/v3/pkg/chartutil"
-	"helm.sh/helm/v3/pkg/engine"
+	"helm.sh/helm/v4/pkg/chart/common"
+	helmchart "helm.sh/helm/v4/pkg/chart/v2"
+	"helm.sh/helm/v4/pkg/engine"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
 	"k8s.io/apimachinery/pkg/util/validation"
 )
@@ -49,7 +49,7 @@ func TestCommonNameOfTheClientCertificate(t *testing.T) {
 func TestChartAsOthersPackageIt(t *testing.T) {
 	version := "0.7.0+" + strings.Repeat("ab", 32)
 	given := openValues(t, oneTopic+"enabled: true\nglobal: {storageClass: fast}\ndashboard: {enabled: true}")
-	manifest, err := renderChart(chart, "skein", "prod", given, func(c *helmchart.Chart, v chartutil.Values) (map[string]string, error) {
+	manifest, err := renderChart(chart, "skein", "prod", given, func(c *helmchart.Chart, v common.Values) (map[string]string, error) {
 		c.Metadata.Version = version
 		c.Metadata.AppVersion = "0.7.0+build"
 		return engine.Render(c, v)
