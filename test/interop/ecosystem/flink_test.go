@@ -36,7 +36,7 @@ func TestFlinkSQL(t *testing.T) {
 // installFlink returns the class path of the distribution, the connector and testdata/FlinkSql.java.
 // Flink's Maven artifacts would not do, because they depend on zstd-jni.
 func installFlink(t *testing.T) string {
-	lib := harness.Install(t, "python3 -m pip install --no-compile --no-deps --target . apache-flink-libraries==2.2.1") + "/pyflink/lib/*"
+	lib := harness.Install(t, "python3 -m pip install --no-compile --no-deps --target . apache-flink-libraries==2.3.1") + "/pyflink/lib/*"
 	runner := harness.Install(t, fmt.Sprintf("javac -Xlint:all -Werror -proc:none -cp '%s' FlinkSql.java", lib), "testdata/FlinkSql.java")
 	return lib + ":" + jars(t, "flink-connector") + ":" + runner
 }

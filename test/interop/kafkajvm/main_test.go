@@ -35,7 +35,7 @@ func TestMain(m *testing.M) { harness.Main(m) }
 
 // compile resolves the libraries, and compiles the test programs and examples into target.
 var compile = sync.OnceValue(func() error {
-	mvn := exec.Command("mvn", "-q", "-B", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath")
+	mvn := exec.Command("mvn", "-q", "-B", "validate", "dependency:build-classpath", "-Dmdep.outputFile=target/classpath")
 	mvn.Env = append(os.Environ(), "MAVEN_OPTS="+os.Getenv("MAVEN_OPTS")+" "+strings.Join(jvmFlags, " "))
 	if out, err := mvn.CombinedOutput(); err != nil {
 		return fmt.Errorf("mvn: %w\n%s", err, out)

@@ -30,5 +30,10 @@
       <artifactId>connect-json</artifactId>
       <version>${kafka.version}</version>
     </dependency>
+    <dependency> <!-- Kafka's own version is too old for the examples' Jackson 3 -->
+      <groupId>com.fasterxml.jackson.core</groupId>
+      <artifactId>jackson-annotations</artifactId>
+      <version>2.23</version>
+    </dependency>
   </dependencies>
 </project>

@@ -44,7 +44,7 @@ func TestMain(m *testing.M) {
 	}
 	for _, program := range []string{"java", "mvn"} {
 		if _, err := exec.LookPath(program); err != nil {
-			fmt.Printf("SKIPPED: no tests against a real Kafka, as there is no %s (Debian: default-jre-headless, maven)\n", program)
+			fmt.Printf("SKIPPED: no tests against a real Kafka, as there is no %s (install Java 25 and Maven 3.10)\n", program)
 			return
 		}
 	}

@@ -64,7 +64,7 @@ func checkPrerequisites(ctx context.Context, cfg config) (problems error) {
 		cfg.Baseline: "a -baseline path that is absolute or relative to test/perf/bench",
 	}
 	if slices.ContainsFunc(cfg.clusterNames(), isKafkaCluster) {
-		tools[cfg.Java], tools["mvn"] = "Java 17 or later", "Maven"
+		tools[cfg.Java], tools["mvn"] = "Java 25 or later", "Maven 3.10 or later"
 	}
 	if cfg.Cloud {
 		tools["python3"] = "Python 3.15 or later"

@@ -12,7 +12,7 @@
         <dependency>
           <groupId>org.apache.flink</groupId>
           <artifactId>flink-sql-connector-kafka</artifactId>
-          <version>5.0.0-2.2</version>
+          <version>5.1.0-2.3</version>
         </dependency>
       </dependencies>
     </profile>
@@ -22,7 +22,7 @@
         <dependency>
           <groupId>com.github.luben</groupId>
           <artifactId>zstd-jni</artifactId>
-          <version>1.5.7-17</version>
+          <version>1.6.0-3</version>
         </dependency>
       </dependencies>
     </profile>
@@ -32,12 +32,12 @@
         <dependency>
           <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
-          <version>1.7.36</version>
+          <version>2.0.20</version>
         </dependency>
         <dependency>
           <groupId>org.springframework.kafka</groupId>
           <artifactId>spring-kafka</artifactId>
-          <version>4.1.0</version>
+          <version>4.2.1</version>
         </dependency>
       </dependencies>
     </profile>
@@ -47,7 +47,7 @@
         <dependency>
           <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
-          <version>1.7.36</version>
+          <version>2.0.20</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
@@ -57,7 +57,7 @@
         <dependency>
           <groupId>io.debezium</groupId>
           <artifactId>debezium-connector-postgres</artifactId>
-          <version>3.7.1.Final</version>
+          <version>3.8.0.Final</version>
         </dependency>
       </dependencies>
     </profile>
@@ -67,27 +67,27 @@
         <dependency>
           <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
-          <version>1.7.36</version>
+          <version>2.0.20</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-mirror</artifactId>
-          <version>3.9.1</version>
+          <version>4.4.0</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
           <artifactId>connect-runtime</artifactId>
-          <version>3.9.1</version>
+          <version>4.4.0</version>
         </dependency>
       </dependencies>
     </profile>
     <profile>
-      <id>kafka-3.6</id>
+      <id>kafka-3.6</id> <!-- stays old, for TestLinkFromOldProtocolVersion -->
       <dependencies>
         <dependency>
           <groupId>org.slf4j</groupId>
           <artifactId>slf4j-simple</artifactId>
-          <version>1.7.36</version>
+          <version>2.0.20</version>
         </dependency>
         <dependency>
           <groupId>org.apache.kafka</groupId>
@@ -107,4 +107,12 @@
       </dependencies>
     </profile>
   </profiles>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.11.0</version>
+      </plugin>
+    </plugins>
+  </build>
 </project>

@@ -50,7 +50,7 @@ public final class Client {
       consumer.subscribe(List.of(topic));
       while (count > 0) {
         for (var record : consumer.poll(Duration.ofSeconds(1))) {
-          System.out.println("record " + record.key() + "=" + record.value());
+          IO.println("record " + record.key() + "=" + record.value());
           count--;
         }
       }

@@ -1,4 +1,5 @@
-import java.io.IOException;
+// Counts the values of the topic "words" into "counts". Usage: WordCount PROPERTIES.
+
 import org.apache.kafka.common.serialization.Serdes;
 import org.apache.kafka.common.utils.Utils;
 import org.apache.kafka.streams.KafkaStreams;
@@ -8,19 +9,16 @@ import org.apache.kafka.streams.kstream.Grouped;
 import org.apache.kafka.streams.kstream.Materialized;
 import org.apache.kafka.streams.kstream.Produced;
 
-/** Counts the values of the topic "words" into "counts". Usage: WordCount PROPERTIES. */
-public final class WordCount {
-  public static void main(String[] args) throws IOException {
-    var text = Serdes.String();
-    var builder = new StreamsBuilder();
-    builder.stream("words", Consumed.with(text, text))
-        .groupBy((key, word) -> word, Grouped.with("words", text, text))
-        .count(Materialized.as("store"))
-        .toStream()
-        .mapValues(count -> count.toString())
-        .to("counts", Produced.with(text, text));
-    var streams = new KafkaStreams(builder.build(), Utils.loadProps(args[0]));
-    Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
-    streams.start();
-  }
+void main(String[] args) throws IOException {
+  var text = Serdes.String();
+  var builder = new StreamsBuilder();
+  builder.stream("words", Consumed.with(text, text))
+      .groupBy((_, word) -> word, Grouped.with("words", text, text))
+      .count(Materialized.as("store"))
+      .toStream()
+      .mapValues(count -> count.toString())
+      .to("counts", Produced.with(text, text));
+  var streams = new KafkaStreams(builder.build(), Utils.loadProps(args[0]));
+  Runtime.getRuntime().addShutdownHook(new Thread(streams::close));
+  streams.start();
 }

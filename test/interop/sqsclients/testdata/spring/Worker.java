@@ -34,7 +34,7 @@ public class Worker {
       @Header("origin") String origin,
       @Header(MessageSystemAttributes.SQS_APPROXIMATE_RECEIVE_COUNT) int deliveries)
       throws InterruptedException {
-    System.out.println("started " + job);
+    IO.println("started " + job);
     boolean failsOnce = job.startsWith("flaky") && deliveries == 1;
     if (failsOnce || job.startsWith("poison")) {
       throw new IllegalStateException(job);
@@ -42,17 +42,17 @@ public class Worker {
     if (job.startsWith("slow")) {
       Thread.sleep(2500);
     }
-    System.out.println("done " + job + " " + origin);
+    IO.println("done " + job + " " + origin);
   }
 
   @SqsListener(value = "jobs.fifo", messageVisibilitySeconds = "5")
   void runInOrder(String job, @Header("origin") String origin) {
-    System.out.println("done " + job + " " + origin);
+    IO.println("done " + job + " " + origin);
   }
 
   @SqsListener("jobs-dead")
   void report(String job, @Header("origin") String origin) {
-    System.out.println("dead " + job + " " + origin);
+    IO.println("dead " + job + " " + origin);
   }
 
   public static void main(String[] args) throws InterruptedException {
@@ -76,7 +76,7 @@ public class Worker {
       });
       return true;
     } catch (MessagingOperationFailedException e) {
-      System.out.println("resending " + job + " " + e.getCause());
+      IO.println("resending " + job + " " + e.getCause());
       return false;
     }
   }
