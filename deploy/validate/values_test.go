@@ -8,8 +8,8 @@ import (
 	"helm.sh/helm/v4/pkg/chart/common"
 	helmchart "helm.sh/helm/v4/pkg/chart/v2"
 	"helm.sh/helm/v4/pkg/engine"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 	"k8s.io/apimachinery/pkg/apis/meta/v1/unstructured"
-	"k8s.io/apimachinery/pkg/util/validation"
 )
 
 func TestErrorsNameTheRemedy(t *testing.T) {
@@ -56,7 +56,7 @@ func TestChartAsOthersPackageIt(t *testing.T) {
 	})
 	for _, o := range objects(t, must(t, manifest, err)) {
 		for name, value := range (&unstructured.Unstructured{Object: o.Fields}).GetLabels() {
-			if problems := validation.IsValidLabelValue(value); len(problems) > 0 {
+			if problems := content.IsLabelValue(value); len(problems) > 0 {
 				t.Errorf("%s %s has the label %s=%s: %s", o.Kind, o.Name, name, value, problems)
 			}
 		}
