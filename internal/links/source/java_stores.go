@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"crypto"
+	"crypto/sha1"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -69,13 +70,23 @@ func readStore(path, password string) (jks *keystore.KeyStore, p12 []byte, _ err
 		return nil, content, nil
 	}
 	store := keystore.New(keystore.WithOrderedAliases(), keystore.WithCaseExactAliases())
-	// Load checks the digest last. Without a password Java skips that check.
-	if err = store.Load(bytes.NewReader(content), []byte(password)); err != nil && err.Error() == "got invalid digest" {
-		if err = nil; password != "" {
-			err = errors.New("the password is incorrect, or the file is damaged")
-		}
+	if password == "" {
+		content = withDigestOfNoPassword(content)
+	}
+	err = store.Load(bytes.NewReader(content), []byte(password))
+	if err != nil && err.Error() == "got invalid digest" {
+		err = errors.New("the password is incorrect, or the file is damaged")
 	}
 	return &store, nil, err
+}
+
+// withDigestOfNoPassword replaces the digest at the end of a JKS file. Java does not check it without a
+// password, but the library always does.
+func withDigestOfNoPassword(content []byte) []byte {
+	const salt = "Mighty Aphrodite" // fixed by the format
+	body := content[:max(0, len(content)-sha1.Size)]
+	digest := sha1.Sum(append([]byte(salt), body...))
+	return append(body, digest[:]...)
 }
 
 func shellQuote(word string) string { return "'" + strings.ReplaceAll(word, "'", `'\''`) + "'" }
