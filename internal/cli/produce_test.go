@@ -499,9 +499,9 @@ func TestProduceUsage(t *testing.T) {
 		"a key that is no text": {[]string{"produce", "t", "--key", "a\x01"}, "control character"},
 		"an empty key":          {[]string{"produce", "t", "-k", ""}, "--key must not be empty"},
 		"an empty name":         {[]string{"produce", "t", "--idempotency-key="}, "--idempotency-key must not be empty"},
-		"no number":             {[]string{"produce", "t", "-n", "many"}, "invalid --num \"many\": not a valid number"},
-		"a number too large":    {[]string{"produce", "t", "-n", "99999999999999999999"}, "invalid --num 99999999999999999999: out of range"},
-		"a switch and a word":   {[]string{"produce", "t", "--json=yes"}, "invalid --json \"yes\": must be true or false"},
+		"no number":             {[]string{"produce", "t", "-n", "many"}, "--num: must be an integer"},
+		"a number too large":    {[]string{"produce", "t", "-n", "99999999999999999999"}, "--num: must be an integer"},
+		"a switch and a word":   {[]string{"produce", "t", "--json=yes"}, "--json: must be true or false"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := run(t, nil, "", c.args...)

@@ -258,7 +258,7 @@ func TestPlanOfOneTopicLeavesTheRestAlone(t *testing.T) {
 	s.cut()
 	p, err := restore.NewPlan(t.Context(), s.store, restore.Request{Topics: []string{"a"}, As: "b"}, restore.Target{})
 	must(t, err)
-	if got := fmt.Sprint(p.Groups); got != "[{both false [{b 0 1  [] [] <nil>}] <nil> {0 0} <nil>}]" || !p.Shared.Accounts.IsZero() {
+	if got := fmt.Sprint(p.Groups); got != "[{both false [{b 0 1  [] null <nil>}] <nil> {0 0} <nil>}]" || !p.Shared.Accounts.IsZero() {
 		t.Errorf("groups %s, accounts %+v", got, p.Shared.Accounts)
 	}
 	if notes := strings.Join(p.Notes, " "); !strings.Contains(notes, "--skip groups") {

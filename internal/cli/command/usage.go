@@ -72,16 +72,11 @@ func flagError(err error) error {
 	if !ok {
 		return err
 	}
-	var number *strconv.NumError
-	switch cause := errors.Unwrap(wrong); {
-	case !errors.As(cause, &number):
-		return fmt.Errorf("--%s: %w", wrong.GetFlag().Name, cause)
-	case number.Func == "ParseBool":
-		return fmt.Errorf("invalid --%s %q: must be true or false", wrong.GetFlag().Name, wrong.GetValue())
-	case errors.Is(cause, strconv.ErrRange):
-		return fmt.Errorf("invalid --%s %s: out of range", wrong.GetFlag().Name, wrong.GetValue())
+	cause := errors.Unwrap(wrong)
+	if number, ok := errors.AsType[*strconv.NumError](cause); ok { // of an item in a list
+		cause = fmt.Errorf("%q is not a valid number", number.Num)
 	}
-	return fmt.Errorf("invalid --%s %q: not a valid number", wrong.GetFlag().Name, wrong.GetValue())
+	return fmt.Errorf("--%s: %w", wrong.GetFlag().Name, cause)
 }
 
 // argsError describes missing or extra arguments, using the usage line of c.
