@@ -94,8 +94,8 @@ func (w *responseWriter) loadRest(r core.FileRange, sent int) error {
 	return w.write(batches[sent:])
 }
 
-// filePiece carries part of a file through net/http, whose ReadFrom counts the bytes and passes the
-// connection to WriteTo. For any destination other than a socket it is empty.
+// filePiece carries part of a file through net/http, whose ReadFrom counts the bytes. The connection of
+// package httpd passes its socket to WriteTo. For any destination other than a socket it is empty.
 type filePiece struct {
 	file core.SegmentFile
 	pos  int64
@@ -103,6 +103,8 @@ type filePiece struct {
 }
 
 func (filePiece) Read([]byte) (int, error) { return 0, io.EOF }
+
+func (p filePiece) Size() int64 { return int64(p.size) }
 
 func (p filePiece) WriteTo(w io.Writer) (int64, error) {
 	conn, ok := w.(syscall.Conn)

@@ -6,12 +6,14 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // alphabetFile sends capital letters up to a position, and loads small ones.
@@ -65,6 +67,21 @@ type uncontended struct{ core.Fetcher }
 
 func (uncontended) MemoryContended(core.Caller) bool { return false }
 
+// serveOnSocket runs handler in the broker's own server, whose connections can send files.
+func serveOnSocket(t *testing.T, handler http.HandlerFunc) (url string) {
+	server, err := httpd.New(httpd.Config{Addr: "127.0.0.1:0", Handler: handler})
+	if err == nil {
+		err = server.Listen()
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	var running sync.WaitGroup
+	running.Go(func() { _ = server.Run(t.Context()) })
+	t.Cleanup(running.Wait)
+	return "http://" + server.Addr()
+}
+
 func TestPayloadWithFileRanges(t *testing.T) {
 	api := &API{cfg: Config{Fetcher: uncontended{}, WriteTimeout: time.Minute}}
 	for want, file := range map[string]alphabetFile{
@@ -84,11 +101,10 @@ func TestPayloadWithFileRanges(t *testing.T) {
 		b.Truncate(mark)
 		add(",", 4)
 
-		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		url := serveOnSocket(t, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = api.WriteRecords(w, r, core.Payload{Parts: [][]byte{append(b.Bytes, '>')}, Files: b.Files})
-		}))
-		defer server.Close()
-		resp, err := server.Client().Get(server.URL)
+		})
+		resp, err := http.Get(url)
 		if err != nil {
 			t.Fatal(err)
 		}

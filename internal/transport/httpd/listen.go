@@ -70,8 +70,25 @@ type countedConn struct {
 // RemoteAddr implements net.Conn.
 func (c *countedConn) RemoteAddr() net.Addr { return c.remote }
 
-// ReadFrom preserves the socket's way of sending files without a copy.
-func (c *countedConn) ReadFrom(r io.Reader) (int64, error) { return io.Copy(c.Conn, r) }
+// sizedSource writes at most Size bytes.
+type sizedSource interface {
+	io.WriterTo
+	Size() int64
+}
+
+// ReadFrom passes the socket to a source that can send a file without a copy. net/http hides such a
+// source in a reader that is limited to the rest of the response.
+func (c *countedConn) ReadFrom(r io.Reader) (int64, error) {
+	if limited, ok := r.(*io.LimitedReader); ok {
+		source, isSized := limited.R.(sizedSource)
+		if isSized && source.Size() <= limited.N {
+			n, err := source.WriteTo(c.Conn)
+			limited.N -= n
+			return n, err
+		}
+	}
+	return io.Copy(c.Conn, r)
+}
 
 // CloseWrite preserves half-close.
 func (c *countedConn) CloseWrite() error { return CloseWrite(c.Conn) }
