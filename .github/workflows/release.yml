@@ -36,6 +36,9 @@ jobs:
           go-version: "1.27"
           check-latest: true
           cache: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           environment-name: release
