@@ -22,7 +22,7 @@ func shape(t types.Type) string {
 // leaves are the types whose encoding does not follow from their structure.
 var leaves = map[string]string{
 	internal + "interbroker/call.None": "empty", internal + "interbroker/call.Raw": "raw",
-	"encoding/json.RawMessage": "json", "github.com/google/uuid.UUID": "uuid", "time.Time": "time",
+	"encoding/json/jsontext.Value": "json", "github.com/google/uuid.UUID": "uuid", "time.Time": "time",
 }
 
 // describe follows the rules of encoding/json. outer holds the enclosing types, to end a recursion.
