@@ -10,12 +10,16 @@ import (
 	"github.com/skeinmq/skein/internal/base/integration"
 )
 
-// receiveWith starts a member that takes 20 ms a record, and reads "t" and "quiet".
+// slowCall just outlasts a turn of 20 ms. If both ended at the same instant, the scheduler would decide
+// whether a turn has one call or two.
+const slowCall = 21 * time.Millisecond
+
+// receiveWith starts a member that takes about 20 ms a record, and reads "t" and "quiet".
 var receiveWith = map[string]func(*scene, client.ConsumerConfig){
-	"Consume": func(s *scene, cfg client.ConsumerConfig) { s.join(cfg, taking(20*time.Millisecond)) },
+	"Consume": func(s *scene, cfg client.ConsumerConfig) { s.join(cfg, taking(slowCall)) },
 	"Concurrency": func(s *scene, cfg client.ConsumerConfig) {
 		cfg.Concurrency = 2
-		s.join(cfg, taking(20*time.Millisecond))
+		s.join(cfg, taking(slowCall))
 	},
 	"Poll": func(s *scene, cfg client.ConsumerConfig) {
 		cfg.Group = "g"
