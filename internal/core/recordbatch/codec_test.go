@@ -89,6 +89,7 @@ func TestImportRewritesWhatKafkaClientsCannotRead(t *testing.T) {
 		}
 		wantRecords(t, in.Transcoded, c.codec, raw)
 	}
+	//lint:ignore SA1019 the test needs a block that only S2 can decode
 	if _, err := new(Decoder).Import(nil, framed(codecSnappy, s2.EncodeBest(nil, raw)), Limits{}, AnyCodec); !errors.Is(err, ErrCorrupt) {
 		t.Errorf("S2 as snappy: %v", err)
 	}
