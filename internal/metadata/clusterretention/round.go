@@ -159,7 +159,7 @@ func (r round) obstacle(name conf.RetentionSetting, want conf.Limit) string {
 // unknownTrouble asks for the value of a setting that is unknown.
 func unknownTrouble(name conf.RetentionSetting) topology.Trouble {
 	return topology.Trouble{
-		What: fmt.Sprintf("its %s is %s, because an upgrade or a new db/ has left its value unknown, and not all brokers set one", name, name.Format(longest[name])),
+		What: fmt.Sprintf("its %s is %s, because the previous release did not store its value, and not all brokers set one", name, name.Format(longest[name])),
 		Do:   fmt.Sprintf("Restart every broker once with --%s. Its default is in 'broker serve --help'.", name),
 	}
 }

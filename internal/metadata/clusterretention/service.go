@@ -99,7 +99,8 @@ func New(cfg Config) (*Service, error) {
 // were saved, it may have kept more. The default of a setting could then delete records or backups.
 func (cfg Config) inherit(saved file) stored {
 	isUpgraded := cfg.Since > 1 && cfg.Since != saved.Since
-	if isUpgraded || cfg.Rebuilt {
+	mayBeUpgraded := cfg.Rebuilt && saved.Since == 0
+	if isUpgraded || mayBeUpgraded {
 		return stored{Unknown: []conf.RetentionSetting{conf.RetentionAge, conf.BackupRetention}}
 	}
 	return saved.stored

@@ -356,7 +356,7 @@ func TestT11UpgradeWithoutAValueKeepsEverything(t *testing.T) {
 				}
 				for _, broker := range all {
 					w.want("unlimited")
-					w.wantTrouble(0, "its retention-age is unlimited, because an upgrade")
+					w.wantTrouble(0, "its retention-age is unlimited, because the previous release")
 					w.start(broker, "30d")
 				}
 				w.want("30d")
@@ -384,7 +384,7 @@ func TestUnknownBackupRetentionIsTheLongest(t *testing.T) {
 	})
 }
 
-// A new database hides a rollback, and a start without backups says nothing about older cuts.
+// A start without backups says nothing about older cuts.
 func TestValuesStayUnknownUntilTheyAreSet(t *testing.T) {
 	run(t, nil, func(w *world) {
 		start := func(cfg Config) *Service {
@@ -398,11 +398,10 @@ func TestValuesStayUnknownUntilTheyAreSet(t *testing.T) {
 			}
 			return s
 		}
-		start(Config{Since: 1})
-		if troubles := start(Config{Since: 1, Rebuilt: true}).Troubles(); len(troubles) != 1 {
+		if troubles := start(Config{Since: 5}).Troubles(); len(troubles) != 1 {
 			w.t.Errorf("without backups, the troubles are %+v", troubles)
 		}
-		limits, _ := start(Config{Since: 1, HasBackups: true}).Limits()
+		limits, _ := start(Config{Since: 5, HasBackups: true}).Limits()
 		for name, want := range longest {
 			if limits[name] != want {
 				w.t.Errorf("%s is %s", name, name.Format(limits[name]))
