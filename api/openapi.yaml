@@ -6667,6 +6667,13 @@ components:
         force: { type: boolean, description: Seek even if the group has live members. }
         shift: { type: integer, description: 'With "to":"shift", the number of records to move each committed offset by. Negative values rewind. Not idempotent.' }
         dryRun: { type: boolean, description: Report the changes without making them. Allowed while members are live. }
+        previewed:
+          type: object
+          additionalProperties: { $ref: "#/components/schemas/Offset" }
+          description: >-
+            The `to` of each partition in a dry run, by partition number. The seek moves no partition forward beyond
+            that offset, so it skips no record that has arrived since. A partition without an entry does not move
+            forward. An empty object sets no limit.
       additionalProperties: false
     Clock:
       type: string

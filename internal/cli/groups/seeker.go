@@ -3,6 +3,7 @@ package groups
 import (
 	"context"
 	"fmt"
+	"net/http"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
@@ -17,6 +18,8 @@ type seeker struct {
 	kind, name string
 	request    topology.SeekRequest
 	maySkip    bool // a seek to a past time moves partitions forward too
+	// previewed has the changes of each topic that confirm has counted. The seek skips no more.
+	previewed map[string][]topology.PositionChange
 }
 
 // run applies the request once to each topic. With an error it returns the changes already made.
@@ -57,7 +60,19 @@ func (s *seeker) seek(ctx context.Context, topic string, dryRun bool) ([]topolog
 	request := s.request
 	request.Topic = topic
 	request.DryRun = dryRun
+	request.Previewed = map[topology.Partition]topology.Offset{}
+	for _, c := range s.previewed[topic] {
+		request.Previewed[c.Partition] = c.To
+	}
 	moved, err := s.client.Seek(ctx, s.name, request)
+	// The dry run was valid, so the broker is too old for the field, or there are too many partitions.
+	status := apiclient.StatusOf(err)
+	isRejected := status == http.StatusBadRequest || status == http.StatusRequestEntityTooLarge
+	if isRejected && len(request.Previewed) > 0 {
+		s.Warn("the broker rejected the previewed offsets, so the seek may also skip records that have arrived since")
+		request.Previewed = nil
+		moved, err = s.client.Seek(ctx, s.name, request)
+	}
 	if err == nil && s.maySkip {
 		err = moveHeldBack(ctx, s.client, s.name, request, moved)
 	}
@@ -78,6 +93,10 @@ func (s *seeker) confirm(ctx context.Context, planned map[string][]topology.Posi
 		skipped += seek.Total.Skipped
 		isQueue = seek.IsQueue
 		isUnknown = isUnknown || seek.RetriesUnknown
+	}
+	isReplay := s.request.To == topology.SeekTime && skipped == 0
+	if !isReplay {
+		s.previewed = planned
 	}
 	loss := "skips up to " + command.Count(skipped, "unfinished record")
 	switch {

@@ -46,7 +46,7 @@ func (ad *Admin) Seek(ctx context.Context, group string, r topology.SeekRequest)
 			return nil, fmt.Errorf("seek on %s, which keeps key order: %w", t.Name, err)
 		}
 	}
-	c := seekCall{Group: group, Partitions: partitions, Request: r, Shifted: r.Previewed, Principal: core.CallerFrom(ctx).Principal}
+	c := seekCall{Group: group, Partitions: partitions, Request: r, Principal: core.CallerFrom(ctx).Principal}
 	if r.IsReplay(ad.cfg.Now()) {
 		return ad.replay(ctx, t, c)
 	}
@@ -122,8 +122,8 @@ type seekCall struct {
 	Group      string               `json:"group"`
 	Partitions []topology.Partition `json:"partitions"`
 	Request    topology.SeekRequest `json:"request"`
-	// Shifted holds the targets that were resolved beforehand: by a preview, or so that the retry of a
-	// relative seek or a replay is idempotent.
+	// Shifted holds the targets that were resolved beforehand, so that the retry of a relative seek or a
+	// replay is idempotent.
 	Shifted map[topology.Partition]topology.Offset `json:"shifted,omitempty"`
 	// Replay keeps the pending retries below the targets.
 	Replay bool `json:"replay,omitempty"`
@@ -325,6 +325,9 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 		if seek.From != nil {
 			from.Offset, stored = seek.From[p]
 		}
+		if len(r.Previewed) > 0 { // running consumers may have passed the previewed target
+			info.HighWatermark = min(info.HighWatermark, max(r.Previewed[p], from.Offset, info.Start))
+		}
 		to, err := ad.seekTarget(ctx, &t, p, info, from.Offset, &seek)
 		if err != nil {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, err)
@@ -426,5 +429,5 @@ func (ad *Admin) PlanSeek(ctx context.Context, group string, r topology.SeekRequ
 	if err != nil {
 		return nil, err
 	}
-	return ad.preview(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, Shifted: r.Previewed, From: from})
+	return ad.preview(ctx, t, seekCall{Group: group, Partitions: partitions, Request: r, From: from})
 }

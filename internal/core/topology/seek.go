@@ -37,9 +37,9 @@ type SeekRequest struct {
 	// DryRun only reports the changes.
 	DryRun bool `json:"dryRun,omitempty"`
 
-	// Previewed has the offsets that a dry run found for the target. The seek uses them instead of
-	// resolving the target again, so that it skips no record that has arrived since.
-	Previewed map[Partition]Offset `json:"-"`
+	// Previewed has the targets that a dry run found. Unless it is empty, the seek moves no partition
+	// forward beyond its entry, or 0 without one. It therefore skips no record that has arrived since.
+	Previewed map[Partition]Offset `json:"previewed,omitempty"`
 }
 
 // PositionChange is the effect of a seek on one partition.

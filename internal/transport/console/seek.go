@@ -183,13 +183,8 @@ func seek(r *request) (string, error) {
 	}
 	hasMovedBack := false
 	for _, p := range g.Partitions {
-		target, isPreviewed := targets[p.Partition]
-		if p.Topic != req.Topic || !isPreviewed || p.Committed == nil {
-			continue
-		}
-		hasMovedBack = hasMovedBack || *p.Committed < from[p.Partition]
-		if req.To == topology.SeekLatest { // running consumers may have passed the previewed end
-			targets[p.Partition] = max(target, *p.Committed)
+		if p.Topic == req.Topic && p.Committed != nil && *p.Committed < from[p.Partition] {
+			hasMovedBack = true
 		}
 	}
 	if !skipsNothing(g, req) {
