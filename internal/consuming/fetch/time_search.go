@@ -93,7 +93,7 @@ func (s *timeSearch) highest(ctx context.Context, from topology.Offset) (core.Fo
 func (s *timeSearch) search(ctx context.Context, at topology.Offset, timestamp int64) (_ core.FoundOffset, err error) {
 	found := core.NoOffset
 	done := false
-	visit := func(b *data.Batch, records []recordbatch.Record) {
+	visit := func(b *data.Batch, records []recordbatch.Record) bool {
 		for i := range records {
 			r := &records[i]
 			if done || r.Offset < at || r.Offset >= s.local.To {
@@ -106,6 +106,7 @@ func (s *timeSearch) search(ctx context.Context, at topology.Offset, timestamp i
 				timestamp = r.Timestamp + 1
 			}
 		}
+		return !done
 	}
 	for !done && at < s.local.To {
 		at, err = s.seek(ctx, at, timestamp)
@@ -130,9 +131,9 @@ func (s *timeSearch) seek(ctx context.Context, from topology.Offset, timestamp i
 	return s.rd.cfg.Times.SeekTimestamp(ctx, s.log, rest, timestamp)
 }
 
-// read visits the batches of one catch-up read and returns the offset after them. If it lacks memory,
-// it starts again with the first batch.
-func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(*data.Batch, []recordbatch.Record)) (topology.Offset, error) {
+// read visits the batches of one catch-up read until visit returns false, and returns the offset after
+// all of them. If it lacks memory, it starts again with the first batch.
+func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(*data.Batch, []recordbatch.Record) bool) (topology.Offset, error) {
 	err := s.rd.WaitFor(ctx, s.log, from, LocalWriteWait) // the quorum may be ahead of the local write
 	if err != nil {
 		return from, err
@@ -152,7 +153,10 @@ func (s *timeSearch) read(ctx context.Context, from topology.Offset, visit func(
 			if mem.Starved() {
 				break
 			}
-			visit(&r.Batches[i], records)
+			wantsMore := visit(&r.Batches[i], records)
+			if !wantsMore {
+				break
+			}
 		}
 		return !mem.Starved()
 	})
