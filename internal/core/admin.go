@@ -59,8 +59,8 @@ type ClusterAdmin interface {
 	// DescribeBroker returns this broker's status and its view of the ring.
 	DescribeBroker(ctx context.Context, c Caller) (topology.Survey, error)
 	// ListLogs returns up to limit local logs in topology.CompareLogs order. A nil after starts at
-	// the first.
-	ListLogs(ctx context.Context, c Caller, after *topology.LogID, limit int) (topology.Holdings, error)
+	// the first. If any topics are named, it returns only the logs of their records.
+	ListLogs(ctx context.Context, c Caller, after *topology.LogID, limit int, topics ...string) (topology.Holdings, error)
 	// ChecksumLog reads about maxBytes of the local offsets [from, to) and sums their batch headers.
 	ChecksumLog(ctx context.Context, c Caller, log topology.LogID, from, to topology.Offset, maxBytes int) (topology.Sum, error)
 	// Recover declares disks permanently lost and closes the ranges that lost their quorum (O17).

@@ -24,11 +24,11 @@ func (w clusterAdmin) DescribeBroker(ctx context.Context, c core.Caller) (topolo
 	return w.next.DescribeBroker(ctx, c)
 }
 
-func (w clusterAdmin) ListLogs(ctx context.Context, c core.Caller, after *topology.LogID, limit int) (topology.Holdings, error) {
+func (w clusterAdmin) ListLogs(ctx context.Context, c core.Caller, after *topology.LogID, limit int, topics ...string) (topology.Holdings, error) {
 	if err := w.g.Authorize(c, core.OpDescribe, core.ResourceCluster, ""); err != nil {
 		return topology.Holdings{}, err
 	}
-	return w.next.ListLogs(ctx, c, after, limit)
+	return w.next.ListLogs(ctx, c, after, limit, topics...)
 }
 
 func (w clusterAdmin) ChecksumLog(ctx context.Context, c core.Caller, log topology.LogID, from, to topology.Offset, maxBytes int) (topology.Sum, error) {

@@ -56,6 +56,9 @@ func TestEveryOperationIsDeniedByDefault(t *testing.T) {
 					}
 					args = append(args, arg)
 				}
+				if m.Type.IsVariadic() {
+					args = args[:len(args)-1]
+				}
 				out := service.MethodByName(m.Name).Call(args)
 				if err, _ := out[len(out)-1].Interface().(error); !errors.Is(err, tc.want) {
 					t.Errorf("%s.%s as %+v: got %v, want %v", field.Name, m.Name, tc.caller, err, tc.want)

@@ -23,6 +23,7 @@ type Topics interface {
 	Find(ctx context.Context, name string) (topology.Topic, error)
 	// Current asks the leader of the name.
 	Current(ctx context.Context, name string) (topology.Topic, error)
+	Lookup(name string) (topology.Topic, bool)
 	List() []topology.Topic // by name
 	// CatchUp fails while List may lack changes from before this broker started.
 	CatchUp(ctx context.Context) error

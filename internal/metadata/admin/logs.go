@@ -18,20 +18,20 @@ import (
 
 // ListLogs implements core.ClusterAdmin. It includes logs that this broker should have but lacks,
 // and omits those of deleted or not yet known topics.
-func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID, limit int) (topology.Holdings, error) {
+func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID, limit int, names ...string) (topology.Holdings, error) {
 	type known struct {
 		*topology.Topic
 		kind string // in topology.CompanionKinds
 	}
+	listed, stored, decided := a.findLogs(names)
 	topics := map[uuid.UUID]known{}
-	for _, t := range append(a.cfg.Topics.List(), topology.TopicsTopic, topology.AccountsTopic, topology.GroupsTopic, topology.TransactionStateTopic, topology.OutboxTopic, topology.SchemasTopic, topology.QueuesTopic, topology.SchedulesTopic) {
+	for _, t := range listed {
 		for i, id := range topology.WithCompanions(t.ID) {
 			topics[id] = known{&t, topology.CompanionKinds[i]}
 		}
 	}
 	page := topology.Holdings{Logs: []topology.Holding{}}
-	decided := a.cfg.Decided()
-	ids := slices.AppendSeq(slices.Clone(a.cfg.Logs.Logs()), maps.Keys(decided))
+	ids := slices.AppendSeq(slices.Clone(stored), maps.Keys(decided))
 	slices.SortFunc(ids, topology.CompareLogs)
 	for _, id := range slices.Compact(ids) {
 		t, ok := topics[id.Topic]
@@ -62,6 +62,33 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		page.Logs = append(page.Logs, h)
 	}
 	return page, nil
+}
+
+// findLogs returns the named topics, and those logs of their records that are stored or decided. Without
+// names, it returns all topics and logs, including the internal ones.
+func (a *Admin) findLogs(names []string) (topics []topology.Topic, stored []topology.LogID, decided map[topology.LogID]topology.OffsetSpan) {
+	if len(names) == 0 {
+		topics = append(a.cfg.Topics.List(), topology.TopicsTopic, topology.AccountsTopic, topology.GroupsTopic, topology.TransactionStateTopic, topology.OutboxTopic, topology.SchemasTopic, topology.QueuesTopic, topology.SchedulesTopic)
+		return topics, a.cfg.Logs.Logs(), a.cfg.Decided()
+	}
+	decided = map[topology.LogID]topology.OffsetSpan{}
+	for _, name := range names {
+		t, exists := a.cfg.Topics.Lookup(name)
+		if !exists {
+			continue
+		}
+		topics = append(topics, t)
+		for p := range topology.Partition(t.Partitions) {
+			log := t.Log(p)
+			if a.cfg.Logs.Info(log).End > 0 {
+				stored = append(stored, log)
+			}
+			if e, _ := a.cfg.DecidedEnd(log, t.Layout()); e.End > 0 {
+				decided[log] = topology.OffsetSpan{From: e.Start, To: e.End}
+			}
+		}
+	}
+	return topics, stored, decided
 }
 
 // recentRecords counts the records within topology.RateWindow in this broker's copy of a log. It

@@ -3,6 +3,7 @@ package kafka
 import (
 	"cmp"
 	"context"
+	"maps"
 	"math"
 	"slices"
 
@@ -66,16 +67,16 @@ func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectL
 // A partition has no log until its first write.
 func (a replicasAPI) describeLogDirs(ctx context.Context, c *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
-	broker, brokerErr := a.cfg.Core.ClusterAdmin.DescribeBroker(ctx, c.caller)
-	held, logsErr := a.cfg.Core.ClusterAdmin.ListLogs(ctx, c.caller, nil, math.MaxInt)
-	if err := cmp.Or(brokerErr, logsErr); err != nil {
-		resp.ErrorCode = errorMap{{topology.ErrForbidden, kerr.ClusterAuthorizationFailed}}.code(err)
-		return resp
-	}
 	wanted := map[string][]int32{}
 	for _, t := range req.Topics {
 		slices.Sort(t.Partitions)
 		wanted[t.Topic] = t.Partitions
+	}
+	broker, brokerErr := a.cfg.Core.ClusterAdmin.DescribeBroker(ctx, c.caller)
+	held, logsErr := a.cfg.Core.ClusterAdmin.ListLogs(ctx, c.caller, nil, math.MaxInt, slices.Collect(maps.Keys(wanted))...)
+	if err := cmp.Or(brokerErr, logsErr); err != nil {
+		resp.ErrorCode = errorMap{{topology.ErrForbidden, kerr.ClusterAuthorizationFailed}}.code(err)
+		return resp
 	}
 	dir := kmsg.DescribeLogDirsResponseDir{Dir: a.cfg.DataDir, TotalBytes: broker.Usage.DiskBytes, UsableBytes: broker.Usage.FreeBytes}
 	for _, l := range held.Logs { // sorted by topic

@@ -82,6 +82,10 @@ func TestTopicLifecycle(t *testing.T) {
 	if log, _ := dirs.LookupPartition("t", 10); err != nil || log.Size == 0 || log.Size != dirs.Size() {
 		t.Errorf("log dirs: %+v, %v", dirs, err)
 	}
+	named, err := admin.DescribeBrokerLogDirs(ctx, 0, kadm.TopicsSet{"t": {9: {}, 10: {}}, "absent": {0: {}}})
+	if err != nil || named.Size() != dirs.Size() {
+		t.Errorf("log dirs of some partitions: %+v, %v", named, err)
+	}
 
 	for _, want := range []error{nil, kerr.UnknownTopicID} {
 		got := request[*kmsg.DeleteTopicsResponse](t, cl, &kmsg.DeleteTopicsRequest{Topics: []kmsg.DeleteTopicsRequestTopic{{TopicID: topic.ID}}})
