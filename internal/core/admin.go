@@ -36,7 +36,8 @@ func IsGroupNotFound(err error) bool {
 // GroupAdmin inspects and changes consumer groups. Errors include topology.ErrUnknownGroup, and
 // topology.ErrConflict for a change that requires a group without members.
 type GroupAdmin interface {
-	ListGroups(ctx context.Context, c Caller) ([]topology.GroupSummary, error)
+	// ListGroups returns the groups and queues that read a topic, or all of them if topic is empty.
+	ListGroups(ctx context.Context, c Caller, topic string) ([]topology.GroupSummary, error)
 	DescribeGroup(ctx context.Context, c Caller, group string) (topology.GroupDetail, error)
 	// SeekGroup sets committed offsets.
 	SeekGroup(ctx context.Context, c Caller, group string, r topology.SeekRequest) ([]topology.PositionChange, error)

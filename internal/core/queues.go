@@ -33,8 +33,9 @@ type Queues interface {
 	FindQueue(ctx context.Context, c Caller, name string) (topology.Queue, error)
 	// DescribeQueue fails with topology.ErrUnavailable if a partition has no leader.
 	DescribeQueue(ctx context.Context, c Caller, name string) (topology.QueueStatus, error)
-	// ListQueues returns all queues by name, without their partitions.
-	ListQueues(ctx context.Context, c Caller) ([]topology.QueueStatus, error)
+	// ListQueues returns all queues by name, without their partitions. If topic is set, it returns only
+	// the queues that read it. It then reads no ledger, so their counts are unknown.
+	ListQueues(ctx context.Context, c Caller, topic string) ([]topology.QueueStatus, error)
 	// QueueEntries returns up to limit of the oldest entries, in any state if state is empty.
 	QueueEntries(ctx context.Context, c Caller, name string, state topology.QueueState, limit int) ([]topology.QueueEntry, error)
 }

@@ -20,8 +20,9 @@ type SQSQueues interface {
 	CachedSQSQueue(ctx context.Context, c Caller, name string) (SQSQueue, error)
 	// CountSQSQueue counts the jobs in the queue's own topic.
 	CountSQSQueue(ctx context.Context, c Caller, name string) (topology.QueueCounts, error)
-	// ListSQSQueues returns the definitions by name, without Queue.SQS. It reads no ledger.
-	ListSQSQueues(ctx context.Context, c Caller) ([]topology.Queue, error)
+	// ListSQSQueues returns the definitions by name, without Queue.SQS. It reads no ledger. If
+	// deadLetterTopic is set, it may omit the queues that have another.
+	ListSQSQueues(ctx context.Context, c Caller, deadLetterTopic string) ([]topology.Queue, error)
 	// DeleteSQSQueue is like Queues.DeleteQueue, but first deletes an owned topic that no other queue or group reads.
 	// It needs the permissions to delete both.
 	DeleteSQSQueue(ctx context.Context, c Caller, name string) error

@@ -64,7 +64,7 @@ func (co *Coordinator) coordinated(ctx context.Context) (all []*catalog.Definiti
 		if !shard.IsLeader() {
 			continue
 		}
-		part, err := storedDefinitions(ctx, shard)
+		part, err := storedDefinitions(ctx, shard, catalog.All)
 		if err == nil {
 			all = append(all, part...)
 		} else if !errors.Is(err, topology.ErrNotLeader) {
@@ -74,13 +74,13 @@ func (co *Coordinator) coordinated(ctx context.Context) (all []*catalog.Definiti
 	return all, failure
 }
 
-// definitionsIn returns the definitions in some ranges, and the shards of the catalog that are there.
-func (co *Coordinator) definitionsIn(ctx context.Context, ranges call.Ranges) (all []*catalog.Definition, shards []int, _ error) {
+// definitionsIn returns the selected definitions in some ranges, and the shards of the catalog that are there.
+func (co *Coordinator) definitionsIn(ctx context.Context, ranges call.Ranges, selects func(*catalog.Definition) bool) (all []*catalog.Definition, shards []int, _ error) {
 	for i, shard := range co.catalogs.Shards() {
 		if !ranges.Contains(shard.Token()) {
 			continue
 		}
-		part, err := storedDefinitions(ctx, shard)
+		part, err := storedDefinitions(ctx, shard, selects)
 		if err != nil {
 			return nil, nil, err
 		}
@@ -90,9 +90,9 @@ func (co *Coordinator) definitionsIn(ctx context.Context, ranges call.Ranges) (a
 	return all, shards, nil
 }
 
-func storedDefinitions(ctx context.Context, shard *statelog.Shard[*catalog.Machine]) ([]*catalog.Definition, error) {
+func storedDefinitions(ctx context.Context, shard *statelog.Shard[*catalog.Machine], selects func(*catalog.Definition) bool) ([]*catalog.Definition, error) {
 	return statelog.Request(ctx, shard, time.Time{}, func(m *catalog.Machine, reply journal.Reply[[]*catalog.Definition]) {
-		journal.Hold(m.Journal(), reply)(m.All(), nil)
+		journal.Hold(m.Journal(), reply)(m.List(selects), nil)
 	})
 }
 
@@ -203,14 +203,10 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 	}
 }
 
-// addCoordinated adds the queues that this broker coordinates. Unless topic is empty, they must read it.
-func (co *Coordinator) addCoordinated(ctx context.Context, topic string, ranges call.Ranges, found *inspection) error {
-	definitions, _, err := co.definitionsIn(ctx, ranges)
+// addCoordinated adds the queues that this broker coordinates, and that r selects.
+func (co *Coordinator) addCoordinated(ctx context.Context, r inspectRequest, ranges call.Ranges, found *inspection) error {
+	definitions, _, err := co.definitionsIn(ctx, ranges, r.selects)
 	for _, d := range definitions {
-		isWanted := topic == "" || slices.Contains(d.Topics, topic)
-		if d.Deleted || d.ConfigOnly || !isWanted {
-			continue
-		}
 		listed := listedQueue{d.Queue, co.partitionCount(d), co.cfg.Members(d.Name)}
 		listed.SQS = nil
 		found.Queues = append(found.Queues, listed)
@@ -219,7 +215,7 @@ func (co *Coordinator) addCoordinated(ctx context.Context, topic string, ranges 
 }
 
 func (co *Coordinator) handleReaders(ctx context.Context, topics []string, ranges call.Ranges) (readers, error) {
-	definitions, shards, err := co.definitionsIn(ctx, ranges)
+	definitions, shards, err := co.definitionsIn(ctx, ranges, catalog.All)
 	if err != nil {
 		return readers{}, err
 	}

@@ -3,6 +3,7 @@ package queues_test
 import (
 	"errors"
 	"fmt"
+	"net/http"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -21,6 +22,7 @@ func TestRequestAboutOneQueueVisitsNoOtherLedger(t *testing.T) {
 	f.Create("new-jobs", 1)
 	f.Do("PUT /v1/queues/q", `{"topics":["jobs"]}`, nil)
 	f.Do("PUT /v1/queues/other", `{"topics":["other-jobs"]}`, nil)
+	f.add(0, "job")
 	leader := f.Core.QueueLeases.(*queues.Leader)
 	ctx := t.Context()
 
@@ -33,12 +35,23 @@ func TestRequestAboutOneQueueVisitsNoOtherLedger(t *testing.T) {
 		}
 		return err
 	}
+	findJob := func() error {
+		resp, err := http.Get(f.URL + "/ui/queues/find?id=jobs:0:0")
+		if err != nil {
+			return err
+		}
+		defer resp.Body.Close()
+		if resp.StatusCode != http.StatusOK {
+			return fmt.Errorf("find a job: %s", resp.Status)
+		}
+		return nil
+	}
 	done := make(chan error, 1)
 	requests := func() {
 		_, describeErr := f.Core.Queues.DescribeQueue(ctx, core.Caller{}, "q")
 		_, workersErr := f.Core.Jobs.Workers(ctx, core.Caller{}, "q")
 		_, _, createErr := f.Core.Queues.ChangeQueue(ctx, core.Caller{}, core.QueueChange{Name: "new", Mode: core.QueueEnsure, AddTopics: []string{"new-jobs"}})
-		done <- errors.Join(describeErr, workersErr, createErr, progress("q", 3), progress("no-queue", 0))
+		done <- errors.Join(describeErr, workersErr, createErr, progress("q", 3), progress("no-queue", 0), findJob())
 	}
 	f.must(leader.WhileLocked(ctx, "other-jobs", func() {
 		go requests()

@@ -125,7 +125,7 @@ func TestRetryAndDeadLetter(t *testing.T) {
 	}
 	f.must(f.settle(core.Settlement{Verdict: core.VerdictNack}, again...)) // repeats
 	f.must(f.settle(core.Settlement{}, jobs[0]))
-	list, err := f.Core.Queues.ListQueues(t.Context(), core.Caller{})
+	list, err := f.Core.Queues.ListQueues(t.Context(), core.Caller{}, "")
 	if err != nil || len(list) != 1 || list[0].Acked != 1 || list[0].Incomplete {
 		t.Fatalf("list %+v, %v", list, err)
 	}

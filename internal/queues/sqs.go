@@ -109,8 +109,8 @@ func (v *SQS) CountSQSQueue(ctx context.Context, _ core.Caller, name string) (co
 }
 
 // ListSQSQueues implements core.SQSQueues.
-func (v *SQS) ListSQSQueues(ctx context.Context, _ core.Caller) (list []topology.Queue, _ error) {
-	all, err := v.peers.list(ctx, inspectRequest{DefinitionsOnly: true})
+func (v *SQS) ListSQSQueues(ctx context.Context, _ core.Caller, deadLetterTopic string) (list []topology.Queue, _ error) {
+	all, err := v.peers.list(ctx, inspectRequest{DefinitionsOnly: true, DeadLetterTopic: deadLetterTopic})
 	if err != nil {
 		return nil, err
 	}

@@ -45,3 +45,15 @@ func TestSlowSQSDeletionSparesANewQueue(t *testing.T) {
 		t.Errorf("the new queue has the messages %+v", got)
 	}
 }
+
+func TestCoordinatorsSelectTheSourcesOfADeadLetterQueue(t *testing.T) {
+	f := start(t, 1)
+	for _, name := range []string{"a", "b"} {
+		f.Create(name, 1)
+		f.Do("PUT /v1/queues/"+name, `{"topics":["`+name+`"],"deadLetterTopic":"dead-`+name+`"}`, nil)
+	}
+	list, err := f.Core.SQSQueues.ListSQSQueues(t.Context(), core.Caller{}, "dead-b")
+	if err != nil || len(list) != 1 || list[0].Name != "b" {
+		t.Errorf("got %+v, %v; want only b", list, err)
+	}
+}

@@ -66,7 +66,7 @@ func (sb *Standby) handleExport(ctx context.Context, shard int) (list []manifest
 	if shard < 0 || shard >= len(shards) {
 		return nil, core.Invalid("shard %d: must be below %d", shard, len(shards))
 	}
-	definitions, err := storedDefinitions(ctx, shards[shard])
+	definitions, err := storedDefinitions(ctx, shards[shard], catalog.All)
 	for _, d := range definitions {
 		if d.Deleted {
 			continue

@@ -25,8 +25,17 @@ type inspectRequest struct {
 	DefinitionsOnly bool `json:"definitionsOnly,omitempty"`
 	// Reading, if set, lets a list of definitions omit the queues that do not read that topic.
 	Reading string `json:"reading,omitempty"`
+	// DeadLetterTopic, if set, lets it omit the queues with another dead-letter topic.
+	DeadLetterTopic string `json:"deadLetterTopic,omitempty"`
 	// FinishedIn, if set, asks only for the finished jobs of that topic.
 	FinishedIn uuid.UUID `json:"finishedIn,omitzero"`
+}
+
+// selects reports whether d belongs in the list that r asks for.
+func (r inspectRequest) selects(d *catalog.Definition) bool {
+	readsTopic := r.Reading == "" || slices.Contains(d.Topics, r.Reading)
+	isSource := r.DeadLetterTopic == "" || d.DeadLetterTopic == r.DeadLetterTopic
+	return readsTopic && isSource && !d.Deleted && !d.ConfigOnly
 }
 
 type inspection struct {
@@ -62,7 +71,7 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest, ranges ca
 		return found, err
 	}
 	if r.DefinitionsOnly {
-		err = s.Coordinator.addCoordinated(ctx, r.Reading, ranges, &found)
+		err = s.Coordinator.addCoordinated(ctx, r, ranges, &found)
 		return found, err
 	}
 	found.Totals = map[string]totals{}
@@ -82,7 +91,7 @@ func (s *Service) handleInspect(ctx context.Context, r inspectRequest, ranges ca
 		found.Members = s.Coordinator.members(r.Queue)
 		return found, nil
 	}
-	err = s.Coordinator.addCoordinated(ctx, r.Reading, ranges, &found)
+	err = s.Coordinator.addCoordinated(ctx, r, ranges, &found)
 	return found, err
 }
 
@@ -208,7 +217,10 @@ func (s *Service) QueueEntries(ctx context.Context, _ core.Caller, name string, 
 }
 
 // ListQueues implements core.Queues.
-func (s *Service) ListQueues(ctx context.Context, _ core.Caller) ([]topology.QueueStatus, error) {
+func (s *Service) ListQueues(ctx context.Context, _ core.Caller, topic string) ([]topology.QueueStatus, error) {
+	if topic != "" {
+		return s.QueuesOf(ctx, topic)
+	}
 	return s.list(ctx, inspectRequest{})
 }
 

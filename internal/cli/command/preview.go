@@ -17,7 +17,7 @@ func (s PreviewSource) Topic(ctx context.Context, name string) (core.TopicInfo, 
 	return topic, err
 }
 
-func (s PreviewSource) Groups(ctx context.Context) ([]topology.GroupSummary, error) {
+func (s PreviewSource) Groups(ctx context.Context, _ string) ([]topology.GroupSummary, error) {
 	groups, _, err := s.Client.Groups(ctx)
 	return groups, err
 }

@@ -143,7 +143,7 @@ func (co *Coordinator) summaries(ctx context.Context, r listRequest, ranges call
 	if r.Topic != "" {
 		return co.likelyReaders(ctx, r.Topic, ranges)
 	}
-	err := co.Progress(ctx, "", ranges, OnlyBounds, func(g Progress) { list = append(list, g.summary()) })
+	err := co.Progress(ctx, "", ranges, OnlyBounds, func(g Progress) { list = append(list, g.detail().Summary()) })
 	return list, err
 }
 
@@ -164,7 +164,7 @@ func (co *Coordinator) likelyReaders(ctx context.Context, topic string, ranges c
 		}
 		for _, v := range views {
 			withoutBounds := Progress{v, partitionsOf(v, lookup, false)}
-			list = append(list, topology.GroupSummary{Name: v.Name, Topics: withoutBounds.summary().Topics})
+			list = append(list, topology.GroupSummary{Name: v.Name, Topics: withoutBounds.detail().Summary().Topics})
 		}
 	}
 	return list, nil

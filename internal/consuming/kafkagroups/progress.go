@@ -230,20 +230,6 @@ func (g Progress) detail() topology.GroupDetail {
 	return d
 }
 
-func (g Progress) summary() topology.GroupSummary {
-	d := g.detail()
-	s := topology.GroupSummary{Name: d.Name, Members: len(d.Members), Kafka: d.Kafka, Incomplete: d.Incomplete}
-	for _, p := range d.Partitions {
-		s.Topics, s.Lag = append(s.Topics, p.Topic), s.Lag+p.Lag
-		s.LagUnknown = s.LagUnknown || p.LagUnknown
-	}
-	for _, m := range d.Members {
-		s.Topics = append(s.Topics, m.Topics...)
-	}
-	s.Topics = sortedSet(s.Topics)
-	return s
-}
-
 // sortedSet returns the distinct names in order. The result is never nil.
 func sortedSet(names []string) []string {
 	slices.Sort(names)

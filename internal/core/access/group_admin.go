@@ -16,12 +16,15 @@ type groupAdmin struct {
 	topics core.Fetcher
 }
 
-func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error) {
+func (w groupAdmin) ListGroups(ctx context.Context, c core.Caller, topic string) ([]topology.GroupSummary, error) {
 	gr, err := w.g.requireList(c, core.ResourceGroup)
 	if err != nil {
 		return nil, err
 	}
-	list, err := w.next.ListGroups(ctx, c)
+	if topic != "" && gr.hidesTopic(topic) {
+		return nil, nil
+	}
+	list, err := w.next.ListGroups(ctx, c, topic)
 	list = without(list, func(s topology.GroupSummary) bool { return !gr.on(core.ResourceGroup, s.Name).has(core.OpDescribe) })
 	for i := range list {
 		s := &list[i]

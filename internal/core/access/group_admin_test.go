@@ -14,7 +14,7 @@ type listedGroups struct {
 	list []topology.GroupSummary
 }
 
-func (g listedGroups) ListGroups(context.Context, core.Caller) ([]topology.GroupSummary, error) {
+func (g listedGroups) ListGroups(context.Context, core.Caller, string) ([]topology.GroupSummary, error) {
 	return g.list, nil
 }
 
@@ -28,9 +28,12 @@ func TestListGroupsDescribesNoGroupWithoutVisibleLag(t *testing.T) {
 			{Name: "caught-up", Topics: []string{"private", "shared"}},
 		}},
 	}
-	got, err := w.ListGroups(t.Context(), alice)
+	got, err := w.ListGroups(t.Context(), alice, "")
 	if err != nil || len(got) != 2 || got[0].Lag != 0 || len(got[0].Topics) != 0 || len(got[1].Topics) != 1 {
 		t.Errorf("got %+v, %v; want both groups, without the private topic and its lag", got, err)
+	}
+	if got, err := w.ListGroups(t.Context(), alice, "private"); err != nil || len(got) != 0 {
+		t.Errorf("the private topic has the readers %+v, %v", got, err)
 	}
 }
 

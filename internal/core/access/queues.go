@@ -144,12 +144,15 @@ func (w queues) DescribeQueue(ctx context.Context, c core.Caller, name string) (
 	return s, err
 }
 
-func (w queues) ListQueues(ctx context.Context, c core.Caller) ([]topology.QueueStatus, error) {
+func (w queues) ListQueues(ctx context.Context, c core.Caller, topic string) ([]topology.QueueStatus, error) {
 	gr, err := w.g.requireList(c, core.ResourceGroup)
 	if err != nil {
 		return nil, err
 	}
-	list, err := w.next.ListQueues(ctx, c)
+	if topic != "" && gr.hidesTopic(topic) {
+		return nil, nil
+	}
+	list, err := w.next.ListQueues(ctx, c, topic)
 	list = without(list, func(s topology.QueueStatus) bool { return !gr.on(core.ResourceGroup, s.Name).has(core.OpDescribe) })
 	for i := range list {
 		s := &list[i]
@@ -158,7 +161,7 @@ func (w queues) ListQueues(ctx context.Context, c core.Caller) ([]topology.Queue
 		}
 		s.Topics, s.QueueCounts = without(s.Topics, gr.hidesTopic), topology.QueueCounts{}
 		s.Incomplete = true
-		if len(s.Topics) > 0 {
+		if len(s.Topics) > 0 && topic == "" {
 			visible, _ := w.DescribeQueue(ctx, c, s.Name) // after an error, the counts omit these topics too
 			s.QueueCounts = visible.QueueCounts
 		}

@@ -39,7 +39,7 @@ func (oneQueue) DescribeQueue(context.Context, core.Caller, string) (topology.Qu
 	}}, nil
 }
 
-func (oneQueue) ListQueues(context.Context, core.Caller) ([]topology.QueueStatus, error) {
+func (oneQueue) ListQueues(context.Context, core.Caller, string) ([]topology.QueueStatus, error) {
 	return []topology.QueueStatus{{Queue: topology.Queue{Name: "other"}}, {Queue: twoTopics, QueueCounts: topology.QueueCounts{Backlog: 3}}}, nil
 }
 
@@ -113,8 +113,13 @@ func TestQueuesHideTopics(t *testing.T) {
 	if s, err := w.DescribeQueue(t.Context(), alice, "q"); err != nil || len(s.Topics) != 1 || len(s.Partitions) != 1 || s.Backlog != 1 {
 		t.Errorf("DescribeQueue: %+v, %v", s, err)
 	}
-	if list, err := w.ListQueues(t.Context(), alice); err != nil || len(list) != 1 || len(list[0].Topics) != 1 || list[0].Backlog != 1 {
+	if list, err := w.ListQueues(t.Context(), alice, ""); err != nil || len(list) != 1 || len(list[0].Topics) != 1 || list[0].Backlog != 1 {
 		t.Errorf("ListQueues: %+v, %v", list, err)
+	}
+	for topic, want := range map[string]int{"t": 1, "private": 0} {
+		if list, err := w.ListQueues(t.Context(), alice, topic); err != nil || len(list) != want {
+			t.Errorf("ListQueues of %s: %+v, %v", topic, list, err)
+		}
 	}
 	if list, err := w.QueueEntries(t.Context(), alice, "q", "", 10); err != nil || len(list) != 1 {
 		t.Errorf("QueueEntries: %+v, %v", list, err)

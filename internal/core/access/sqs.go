@@ -36,12 +36,12 @@ func (w sqsQueues) CountSQSQueue(ctx context.Context, c core.Caller, name string
 	return w.next.CountSQSQueue(ctx, c, name)
 }
 
-func (w sqsQueues) ListSQSQueues(ctx context.Context, c core.Caller) ([]topology.Queue, error) {
+func (w sqsQueues) ListSQSQueues(ctx context.Context, c core.Caller, deadLetterTopic string) ([]topology.Queue, error) {
 	gr, err := w.g.requireList(c, core.ResourceTopic)
 	if err != nil {
 		return nil, err
 	}
-	list, err := w.next.ListSQSQueues(ctx, c)
+	list, err := w.next.ListSQSQueues(ctx, c, deadLetterTopic)
 	return without(list, func(q topology.Queue) bool { return gr.hidesTopic(q.Name) }), err
 }
 

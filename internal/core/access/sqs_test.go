@@ -11,7 +11,7 @@ import (
 
 type twoSQSQueues struct{ core.SQSQueues }
 
-func (twoSQSQueues) ListSQSQueues(context.Context, core.Caller) ([]topology.Queue, error) {
+func (twoSQSQueues) ListSQSQueues(context.Context, core.Caller, string) ([]topology.Queue, error) {
 	return []topology.Queue{{Name: "a"}, {Name: "b"}}, nil
 }
 
@@ -24,7 +24,7 @@ func TestSQSListHasOnlyDescribableTopics(t *testing.T) {
 		"a producer": {newTestGuard(allow("write", "topic", "b")), []string{"b"}},
 		"only group": {newTestGuard(allow("read", "group", "a")), nil},
 	} {
-		queues, err := tc.g.Wrap(core.Broker{SQSQueues: twoSQSQueues{}}, nil).SQSQueues.ListSQSQueues(t.Context(), alice)
+		queues, err := tc.g.Wrap(core.Broker{SQSQueues: twoSQSQueues{}}, nil).SQSQueues.ListSQSQueues(t.Context(), alice, "")
 		var got []string
 		for _, q := range queues {
 			got = append(got, q.Name)

@@ -24,7 +24,7 @@ func TopicDeletion(ctx context.Context, src Source, name string) (items []string
 }
 
 func readersOf(ctx context.Context, src Source, topic string) (items []string) {
-	groups, err := src.Groups(ctx)
+	groups, err := src.Groups(ctx, topic)
 	if err != nil {
 		items = append(items, "any queues and groups that could not be listed")
 	}

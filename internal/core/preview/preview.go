@@ -14,8 +14,9 @@ import (
 // Source reads the cluster with the permissions of the user who makes the change.
 type Source interface {
 	Topic(ctx context.Context, name string) (core.TopicInfo, error)
-	// Groups and Group cover queues too. With an error, Groups may return a part of the list.
-	Groups(ctx context.Context) ([]topology.GroupSummary, error)
+	// Groups and Group cover queues too. Groups returns a topic's readers, and possibly others. With an
+	// error, it may return a part of the list.
+	Groups(ctx context.Context, topic string) ([]topology.GroupSummary, error)
 	Group(ctx context.Context, name string) (topology.GroupDetail, error)
 	// Schedules returns the first page of the names of a topic's schedules.
 	Schedules(ctx context.Context, topic string) ([]string, error)

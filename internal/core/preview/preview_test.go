@@ -17,7 +17,7 @@ func (outage) Topic(context.Context, string) (core.TopicInfo, error) {
 	return core.TopicInfo{Logs: []core.PartitionInfo{{EndUnknown: true}}}, nil
 }
 
-func (outage) Groups(context.Context) ([]topology.GroupSummary, error) {
+func (outage) Groups(context.Context, string) ([]topology.GroupSummary, error) {
 	return []topology.GroupSummary{{Name: "g", Topics: []string{"t"}}}, topology.ErrUnavailable
 }
 

@@ -2,6 +2,7 @@ package topology
 
 import (
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/token"
@@ -38,6 +39,22 @@ type GroupDetail struct {
 	Incomplete bool `json:"incomplete,omitempty"`
 	// OmitsTopics means that the group also reads topics that the caller may not describe.
 	OmitsTopics bool `json:"omitsTopics,omitempty"`
+}
+
+// Summary returns the group's entry in a list.
+func (d GroupDetail) Summary() GroupSummary {
+	s := GroupSummary{Name: d.Name, Members: len(d.Members), Topics: []string{}, Incomplete: d.Incomplete, Kafka: d.Kafka, Queue: d.Queue}
+	for _, p := range d.Partitions {
+		s.Topics = append(s.Topics, p.Topic)
+		s.Lag += p.Lag
+		s.LagUnknown = s.LagUnknown || p.LagUnknown
+	}
+	for _, m := range d.Members {
+		s.Topics = append(s.Topics, m.Topics...)
+	}
+	slices.Sort(s.Topics)
+	s.Topics = slices.Clip(slices.Compact(s.Topics))
+	return s
 }
 
 // GroupMember is a live member of a group.

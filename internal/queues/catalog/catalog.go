@@ -6,6 +6,7 @@
 package catalog
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -119,7 +120,7 @@ type Machine struct {
 func New(memory *fair.Pool, minLogBytes int) *Machine {
 	m := &Machine{memory: memory, queues: map[string]*Definition{}, buckets: map[string]*ratelimit.Bucket{}}
 	m.log = journal.New(minLogBytes, func() {
-		for _, d := range m.All() {
+		for _, d := range m.List(All) {
 			m.log.Add(d)
 		}
 		m.log.Add(&Definition{Revision: m.revision, Deleted: true, Synced: true})
@@ -133,11 +134,17 @@ func (m *Machine) Get(now time.Time, name string) (*Definition, int64) {
 	return m.queues[name], max(m.revision+1, now.UnixMilli())
 }
 
-// All returns the definitions by name, including Deleted ones.
-func (m *Machine) All() (list []*Definition) {
-	for _, name := range slices.Sorted(maps.Keys(m.queues)) {
-		list = append(list, m.queues[name])
+// All selects every definition, including Deleted ones.
+func All(*Definition) bool { return true }
+
+// List returns the selected definitions by name.
+func (m *Machine) List(selects func(*Definition) bool) (list []*Definition) {
+	for _, d := range m.queues {
+		if selects(d) {
+			list = append(list, d)
+		}
 	}
+	slices.SortFunc(list, func(a, b *Definition) int { return cmp.Compare(a.Name, b.Name) })
 	return list
 }
 

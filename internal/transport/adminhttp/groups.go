@@ -13,7 +13,7 @@ import (
 )
 
 func (a *API) listGroups(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.Groups.ListGroups(r.Context(), httpd.CallerOf(r))
+	list, err := a.Groups.ListGroups(r.Context(), httpd.CallerOf(r), "")
 	if errors.Is(err, core.ErrPartialList) {
 		httpd.Warn(w, err.Error())
 		err = nil

@@ -78,7 +78,7 @@ func showGroups(r *request) (any, error) {
 			return nil, err
 		}
 	}
-	all, err := listGroups(r)
+	all, err := listGroups(r, topic)
 	if err != nil && len(all) == 0 {
 		return nil, err
 	}
@@ -123,9 +123,9 @@ func addVerdicts(ctx context.Context, source LagSource, rows []groupRow) {
 	}
 }
 
-func listGroups(r *request) (all []topology.GroupSummary, _ error) {
+func listGroups(r *request, topic string) (all []topology.GroupSummary, _ error) {
 	if r.Broker != nil {
-		return r.Broker.GroupAdmin.ListGroups(r.ctx, r.Caller)
+		return r.Broker.GroupAdmin.ListGroups(r.ctx, r.Caller, topic)
 	}
 	source := r.Lag[r.Cluster()]
 	if source == nil {

@@ -229,7 +229,7 @@ func (c *checkup) checkRuns(schedules []core.ScheduleStatus) {
 // read, so the lag monitor is asked too.
 func (c *checkup) listGroups() []topology.GroupSummary {
 	r := c.r
-	groups, err := r.Broker.GroupAdmin.ListGroups(r.ctx, r.Caller)
+	groups, err := r.Broker.GroupAdmin.ListGroups(r.ctx, r.Caller, "")
 	if err != nil {
 		c.skip("Groups and their dead letters: %v.", err)
 	}

@@ -90,7 +90,7 @@ func (s planSource) Holdings(ctx context.Context, o topology.Ordinal) ([]topolog
 }
 
 func (s planSource) GroupDetails(ctx context.Context) ([]topology.GroupDetail, error) {
-	groups, groupsErr := s.Broker.GroupAdmin.ListGroups(ctx, s.Caller)
+	groups, groupsErr := s.Broker.GroupAdmin.ListGroups(ctx, s.Caller, "")
 	topics, topicsErr := s.Broker.Metadata.ListTopics(ctx, s.Caller)
 	return apiclient.EstimateAssignments(groups, topics), cmp.Or(groupsErr, topicsErr)
 }

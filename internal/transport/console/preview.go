@@ -14,8 +14,8 @@ func (s previewSource) Topic(ctx context.Context, name string) (core.TopicInfo, 
 	return s.r.Broker.Metadata.DescribeTopic(ctx, s.r.Caller, name)
 }
 
-func (s previewSource) Groups(ctx context.Context) ([]topology.GroupSummary, error) {
-	return s.r.Broker.GroupAdmin.ListGroups(ctx, s.r.Caller)
+func (s previewSource) Groups(ctx context.Context, topic string) ([]topology.GroupSummary, error) {
+	return s.r.Broker.GroupAdmin.ListGroups(ctx, s.r.Caller, topic)
 }
 
 func (s previewSource) Group(ctx context.Context, name string) (topology.GroupDetail, error) {

@@ -16,7 +16,7 @@ type queueRow struct {
 }
 
 func showQueues(r *request) (any, error) {
-	all, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller)
+	all, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller, "")
 	if err != nil && len(all) == 0 {
 		return nil, err
 	}
@@ -62,7 +62,7 @@ func showFoundJob(r *request) (any, error) {
 	if err != nil && !isMessageID {
 		return none, err
 	}
-	queues, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller)
+	queues, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller, id.Topic) // a message id names no topic
 	if err != nil {
 		return none, err
 	}

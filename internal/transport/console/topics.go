@@ -77,7 +77,7 @@ func showTopics(r *request) (any, error) {
 	}
 	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
 	defer cancel()
-	groups, groupsErr := r.Broker.GroupAdmin.ListGroups(ctx, r.Caller)
+	groups, groupsErr := r.Broker.GroupAdmin.ListGroups(ctx, r.Caller, "")
 	readers := map[string][]string{}
 	for _, g := range groups {
 		for _, topic := range g.Topics {

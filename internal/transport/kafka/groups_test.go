@@ -220,7 +220,7 @@ func TestGroupInNativeAdministration(t *testing.T) {
 	g.expect("commit", g.commit(0, 3, ""), nil)
 
 	admin := b.Core.GroupAdmin
-	if list, err := admin.ListGroups(ctx, superuser); len(list) != 1 || list[0].Lag != 2 || list[0].Members != 1 {
+	if list, err := admin.ListGroups(ctx, superuser, ""); len(list) != 1 || list[0].Lag != 2 || list[0].Members != 1 {
 		t.Errorf("list = %+v, %v", list, err)
 	}
 	var d topology.GroupDetail

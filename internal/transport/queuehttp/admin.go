@@ -14,7 +14,7 @@ import (
 )
 
 func (a *API) list(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.Queues.ListQueues(r.Context(), httpd.CallerOf(r))
+	list, err := a.Queues.ListQueues(r.Context(), httpd.CallerOf(r), "")
 	for i := range list {
 		fillLists(&list[i].Queue)
 	}

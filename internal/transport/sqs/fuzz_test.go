@@ -42,7 +42,7 @@ func (*memoryBroker) CountSQSQueue(context.Context, core.Caller, string) (none t
 	return none, nil
 }
 
-func (*memoryBroker) ListSQSQueues(context.Context, core.Caller) ([]topology.Queue, error) {
+func (*memoryBroker) ListSQSQueues(context.Context, core.Caller, string) ([]topology.Queue, error) {
 	return []topology.Queue{{Name: "a"}, {Name: "b"}}, nil
 }
 

@@ -58,7 +58,7 @@ func startMoveTask(c *call, r *startMoveRequest) (response startMoveResponse, er
 	if err != nil {
 		return response, err
 	}
-	queues, err := c.Broker.SQSQueues.ListSQSQueues(c.ctx, c.caller)
+	queues, err := c.Broker.SQSQueues.ListSQSQueues(c.ctx, c.caller, source.Name)
 	if err != nil {
 		return response, err
 	}

@@ -48,7 +48,8 @@ type paging struct {
 }
 
 // listPage returns the URLs of the selected queues, and the token of the next page if there is one.
-func (c *call) listPage(p paging, isSelected func(*topology.Queue) bool) (urls []string, nextToken string, _ error) {
+// If deadLetterTopic is set, isSelected must require it.
+func (c *call) listPage(p paging, deadLetterTopic string, isSelected func(*topology.Queue) bool) (urls []string, nextToken string, _ error) {
 	const maxPageSize = 1000
 	limit, err := optionalInt("MaxResults", p.MaxResults, 1, maxPageSize, -1)
 	if err != nil {
@@ -58,7 +59,7 @@ func (c *call) listPage(p paging, isSelected func(*topology.Queue) bool) (urls [
 	if err != nil {
 		return nil, "", invalidValue("Invalid NextToken value.")
 	}
-	queues, err := c.Broker.SQSQueues.ListSQSQueues(c.ctx, c.caller)
+	queues, err := c.Broker.SQSQueues.ListSQSQueues(c.ctx, c.caller, deadLetterTopic)
 	if err != nil {
 		return nil, "", err
 	}
@@ -91,7 +92,7 @@ type listQueuesResponse struct {
 
 func listQueues(c *call, r *listQueuesRequest) (listQueuesResponse, error) {
 	hasPrefix := func(q *topology.Queue) bool { return strings.HasPrefix(q.Name, r.QueueNamePrefix) }
-	urls, nextToken, err := c.listPage(r.paging, hasPrefix)
+	urls, nextToken, err := c.listPage(r.paging, "", hasPrefix)
 	return listQueuesResponse{urls, nextToken}, err
 }
 
@@ -111,6 +112,6 @@ func listDeadLetterSources(c *call, r *listSourcesRequest) (listSourcesResponse,
 		return listSourcesResponse{}, err
 	}
 	isSource := func(q *topology.Queue) bool { return hasRedrivePolicy(q) && q.DeadLetterTopic == target.Name }
-	urls, nextToken, err := c.listPage(r.paging, isSource)
+	urls, nextToken, err := c.listPage(r.paging, target.Name, isSource)
 	return listSourcesResponse{urls, nextToken}, err
 }

@@ -18,11 +18,21 @@ const (
 	electionWait = 2 * time.Second
 	// queueListTimeout limits how long unavailable queues delay the list of the other groups.
 	queueListTimeout = 3 * time.Second
+	// maxDescribed and describeTimeout limit describeReaders, since each description queries every broker.
+	maxDescribed    = 10
+	describeTimeout = 200 * time.Millisecond
 )
 
 // ListGroups implements core.GroupAdmin. Every entry is Incomplete while this broker has yet to learn
 // the topics, because the offsets in an unknown topic look like those in a deleted one.
-func (d *Directory) ListGroups(ctx context.Context, c core.Caller) ([]topology.GroupSummary, error) {
+func (d *Directory) ListGroups(ctx context.Context, c core.Caller, topic string) ([]topology.GroupSummary, error) {
+	if topic != "" {
+		if list, isComplete := d.describeReaders(ctx, c, topic); isComplete {
+			return list, nil
+		}
+		list, err := d.ListGroups(ctx, c, "")
+		return slices.DeleteFunc(list, func(g topology.GroupSummary) bool { return !slices.Contains(g.Topics, topic) }), err
+	}
 	if err := d.CheckConnected(); err != nil {
 		return nil, err
 	}
@@ -39,6 +49,25 @@ func (d *Directory) ListGroups(ctx context.Context, c core.Caller) ([]topology.G
 		}
 	}
 	return list, cmp.Or(partial, partialList(behind))
+}
+
+// describeReaders lists a topic's readers without visiting the other groups. It gives up if there are
+// many, or if any is unavailable. The list of all groups is then cheaper, and marks the missing parts.
+func (d *Directory) describeReaders(ctx context.Context, c core.Caller, topic string) (list []topology.GroupSummary, isComplete bool) {
+	ctx, cancel := context.WithTimeout(ctx, describeTimeout)
+	defer cancel()
+	names, err := d.GroupsOf(ctx, topic)
+	if err != nil || len(names) > maxDescribed {
+		return nil, false
+	}
+	for _, name := range names {
+		detail, err := d.describeOnce(ctx, c, name)
+		if err != nil || detail.Incomplete {
+			return nil, false
+		}
+		list = append(list, detail.Summary())
+	}
+	return list, true
 }
 
 // Groups lists the native and Kafka groups by name, even while this broker is cut off. With
@@ -78,7 +107,7 @@ func (d *Directory) GroupsOf(ctx context.Context, topic string) (names []string,
 	if d.hasQueues() {
 		ctx, cancel := context.WithTimeout(ctx, queueListTimeout)
 		defer cancel()
-		queues, err := d.Queues.QueuesOf(ctx, topic)
+		queues, err := d.Queues.ListQueues(ctx, core.Caller{}, topic)
 		for i := range queues {
 			names = append(names, queues[i].Name)
 		}
@@ -91,7 +120,7 @@ func (d *Directory) GroupsOf(ctx context.Context, topic string) (names []string,
 func (d *Directory) listQueues(ctx context.Context, c core.Caller) (list []topology.GroupSummary, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, queueListTimeout)
 	defer cancel()
-	queues, err := d.Queues.ListQueues(ctx, c)
+	queues, err := d.Queues.ListQueues(ctx, c, "")
 	for _, q := range queues {
 		list = append(list, topology.GroupSummary{
 			Name: q.Name, Members: len(q.Members), Topics: append([]string{}, q.Topics...),

@@ -60,7 +60,6 @@ type Kafka interface {
 // Queues is implemented by *queues.Service.
 type Queues interface {
 	core.Queues
-	QueuesOf(ctx context.Context, topic string) ([]topology.QueueStatus, error)
 	Exists(ctx context.Context, name string) (bool, error)
 	Seek(ctx context.Context, queue string, r topology.SeekRequest) ([]topology.PositionChange, error)
 	Redeliver(ctx context.Context, queue string, r topology.RedeliverRequest) error

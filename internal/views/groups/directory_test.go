@@ -55,7 +55,7 @@ func (leaderlessQueues) Exists(context.Context, string) (bool, error) {
 	return false, topology.ErrUnavailable
 }
 
-func (leaderlessQueues) ListQueues(context.Context, core.Caller) ([]topology.QueueStatus, error) {
+func (leaderlessQueues) ListQueues(context.Context, core.Caller, string) ([]topology.QueueStatus, error) {
 	return nil, topology.ErrUnavailable
 }
 
@@ -69,7 +69,7 @@ func TestNativeGroupsNeedNoOtherCoordinator(t *testing.T) {
 		d.AwaitTopics = func(context.Context) error { return nil }
 		synctest.Test(t, func(t *testing.T) {
 			ctx, caller := t.Context(), core.Caller{}
-			list, err := d.ListGroups(ctx, caller)
+			list, err := d.ListGroups(ctx, caller, "")
 			if len(list) != 1 || !errors.Is(err, core.ErrPartialList) {
 				t.Errorf("without %s: list: %v, %v", missing, list, err)
 			}
@@ -114,10 +114,6 @@ func (leaderlessKafka) GroupsOf(context.Context, string, time.Duration) ([]strin
 	return nil, topology.ErrUnavailable
 }
 
-func (leaderlessQueues) QueuesOf(context.Context, string) ([]topology.QueueStatus, error) {
-	return nil, topology.ErrUnavailable
-}
-
 func TestReadersOfATopicArePartialWithoutACoordinator(t *testing.T) {
 	for missing, d := range map[string]Directory{
 		"Kafka":  {Kafka: leaderlessKafka{}, ServesKafka: true},
@@ -132,4 +128,27 @@ func TestReadersOfATopicArePartialWithoutACoordinator(t *testing.T) {
 			t.Errorf("without %s: %q, %v", missing, names, err)
 		}
 	}
+}
+
+func TestFewReadersAreDescribedInsteadOfListed(t *testing.T) {
+	d := Directory{Native: unlistedNative{oneNativeGroup{}, t}}
+	d.CheckConnected = func() error { return nil }
+	d.AwaitTopics = func(context.Context) error { return nil }
+	d.LookUpTopic = func(string) (topology.Topic, bool) { return topology.Topic{}, true }
+	if list, err := d.ListGroups(t.Context(), core.Caller{}, "t"); err != nil || len(list) != 1 {
+		t.Errorf("got %+v, %v", list, err)
+	}
+
+	d.Native = twoNativeGroups{d.Native}
+	d.Queues = leaderlessQueues{}
+	list, err := d.ListGroups(t.Context(), core.Caller{}, "t")
+	if len(list) != 1 || list[0].Name != "native" || !errors.Is(err, core.ErrPartialList) {
+		t.Errorf("without queues: %+v, %v", list, err)
+	}
+}
+
+type twoNativeGroups struct{ Native }
+
+func (twoNativeGroups) Groups(context.Context) ([]topology.GroupSummary, error) {
+	return []topology.GroupSummary{{Name: "native", Topics: []string{"t"}}, {Name: "other", Topics: []string{"u"}}}, nil
 }

@@ -2,6 +2,7 @@ package groups_test
 
 import (
 	"errors"
+	"reflect"
 	"slices"
 	"testing"
 
@@ -35,5 +36,12 @@ func TestReadersOfATopicIncludeEveryKind(t *testing.T) {
 		if !slices.Equal(got.Consumers, want) {
 			t.Errorf("%s has the readers %q, want %q; all groups: %+v", topic, got.Consumers, want, listed.Groups)
 		}
+	}
+
+	all, allErr := b.Core.GroupAdmin.ListGroups(t.Context(), core.Caller{}, "")
+	want := slices.DeleteFunc(all, func(g topology.GroupSummary) bool { return !slices.Contains(g.Topics, "a") })
+	got, err := b.Core.GroupAdmin.ListGroups(t.Context(), core.Caller{}, "a")
+	if err := errors.Join(allErr, err); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("the readers of a are %+v, want %+v as in the list of all: %v", got, want, err)
 	}
 }
