@@ -87,8 +87,9 @@ func newTree(t *testing.T, fixed []intendedBreak) string {
 	for _, file := range []string{"go.mod", "go.sum"} {
 		harness.CopyInto(t, tree, filepath.Join(harness.Root(), file))
 	}
-	const testdata = "test/interop/libraries/testdata" // it pins what the Python package needs
-	harness.CopyInto(t, filepath.Join(tree, testdata), filepath.Join(harness.Root(), testdata, "requirements.txt"))
+	for _, dir := range []string{"examples/python", "test/interop/libraries/testdata"} { // the old pins are for an older Python
+		harness.CopyInto(t, filepath.Join(tree, dir), filepath.Join(harness.Root(), dir, "requirements.txt"))
+	}
 	for _, dir := range []string{"clients/python", "clients/typescript"} {
 		harness.CopyInto(t, filepath.Join(tree, dir), filepath.Join(released, dir, "README.md"))
 	}
