@@ -362,7 +362,7 @@ func TestModel(t *testing.T) {
 					m := newModel(&cluster{Cluster: shared.Cluster, t: t}, seed)
 					m.run(seed%2 == 1, false)
 					for _, q := range m.queues {
-						m.call("DELETE /v1/queues/"+q.name+"?force=true", "", nil)
+						m.call("DELETE /v1/queues/"+q.name, "", nil)
 					}
 				})
 			})
