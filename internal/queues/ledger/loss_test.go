@@ -146,3 +146,26 @@ func TestQ1LostEndOfAChainSkipsNoJob(t *testing.T) {
 		t.Errorf("delivered %v, want 0 again and then 2", delivered)
 	}
 }
+
+// The records after a lost seek start where the scan goes back to, so they look like its continuation.
+func TestQ17LostSeekRevivesNoReplacedJob(t *testing.T) {
+	const key, settings = 1, `{"ordering":"latest"}`
+	w := newWorld(t, settings)
+	w.produce(key, 0)
+	w.receive(0)
+	w.produce(key, 0)
+	w.receive() // job 0 stays ahead of job 1
+	w.write()
+
+	beforeSeek := len(w.log)
+	w.define(2, 2, settings)
+	w.write()
+	w.log = w.log[:beforeSeek]
+
+	w.produce(0, 0)
+	w.must(w.cancel(2)) // a record that does not move the scan
+	w.settle(w.receive(1)[0], core.VerdictAck)
+	w.failover()
+	w.advance(time.Hour)
+	w.receive()
+}

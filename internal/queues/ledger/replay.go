@@ -65,14 +65,11 @@ func (m *Machine) Apply(encoded []byte) error {
 	case q == nil: // the log starts just before a snapshot
 		return nil
 	case r.Departures.Before > q.departures.After: // records were lost in which chains ended, or jobs left lanes or formed batches
-		r.Next = min(q.firstHead(), r.From)
-		q.replay.rewound = true
-		q.replay.load(&r.State)
+		q.replay.loadAfterLoss(&r, q.firstHead())
 	case r.From == q.next:
 		q.replay.load(&r.State)
 	default: // records were lost (P4), so nothing from next on is known to be settled
-		r.Next, q.replay.rewound = min(q.next, r.From), true
-		q.replay.load(&r.State)
+		q.replay.loadAfterLoss(&r, q.next)
 	}
 	q.outcomes.ackedAt = ackedAt
 	q.departures = departures{Before: r.Departures.After, After: r.Departures.After}
@@ -126,6 +123,19 @@ func (rp *replay) load(s *State) {
 	if len(rp.replaced) >= repackInterval {
 		rp.repack()
 	}
+}
+
+// loadAfterLoss applies a change that follows lost records. The scan goes back to next, or further.
+func (rp *replay) loadAfterLoss(r *record, next topology.Offset) {
+	if r.From < rp.next { // a reset was lost, and no later record removes the entries that it dropped
+		rp.repack()
+		rp.entries.parked.truncate(r.From)
+		maps.DeleteFunc(rp.entries.active, func(offset topology.Offset, _ *entry) bool { return offset >= r.From })
+		maps.DeleteFunc(rp.chains.heads, func(_ uint64, e *entry) bool { return e.offset >= r.From })
+	}
+	r.Next = min(next, r.From)
+	rp.rewound = true
+	rp.load(&r.State)
 }
 
 // replacesKey reports whether an entry that is being loaded takes its key from another one.
