@@ -2,7 +2,6 @@ package validate
 
 import (
 	"maps"
-	"strings"
 	"testing"
 
 	"helm.sh/helm/v4/pkg/chart/common"
@@ -71,20 +70,19 @@ func TestSidecarOutlivesTheBroker(t *testing.T) {
 	}
 }
 
-func TestNotesWarnAboutKarpenter(t *testing.T) {
+// Karpenter deletes a pod regardless of its disruption budget if its grace period exceeds the node's.
+func TestGracePeriodIsShortWithKarpenter(t *testing.T) {
 	for _, tc := range []struct {
 		api, values string
-		want        bool
+		want        int64
 	}{
-		{"karpenter.sh/v1", "{}", true},
-		{"karpenter.sh/v1", "drainSeconds: 600", false},
-		{"other.example/v1", "{}", false},
+		{"karpenter.sh/v1", "{}", 660},
+		{"karpenter.sh/v1", "drainSeconds: 3600", 3660},
+		{"other.example/v1", "{}", 604860},
 	} {
-		in := newInstallation(t)
-		in.apis = []string{tc.api}
-		in.upgrade(tc.values)
-		if strings.Contains(in.notes, "Set drainSeconds") != tc.want {
-			t.Errorf("with %s and %s, want warning %t in:\n%s", tc.api, tc.values, tc.want, in.notes)
+		pod := release{}.podOn(t, tc.values, "v1.34.0", tc.api)
+		if got := *pod.Spec.TerminationGracePeriodSeconds; got != tc.want {
+			t.Errorf("with %s and %s: a grace period of %d s, want %d", tc.api, tc.values, got, tc.want)
 		}
 	}
 }

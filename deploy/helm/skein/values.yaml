@@ -144,7 +144,7 @@ memoryTarget: ""
 # replicas to catch up when restarting.
 #   auto  up to a week for the copy, and ten minutes in a restart
 #   N     N seconds for either. `broker cluster plan scale` estimates the copy time.
-# With Karpenter, set N well below the node pool's terminationGracePeriod.
+# With Karpenter, auto is 600, and N must stay well below the node pool's terminationGracePeriod.
 drainSeconds: auto
 
 # Pause in a rolling update after each broker becomes ready.

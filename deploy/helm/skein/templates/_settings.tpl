@@ -39,9 +39,13 @@ files/settings.json is generated from the broker's own table of settings.
 {{- toYaml $names -}}
 {{- end }}
 
-{{/* How long a removed broker may drain. "auto" is the most that drain-timeout allows. */}}
+{{/*
+How long a removed broker may drain. "auto" is the most that drain-timeout allows, except with Karpenter.
+That ignores the disruption budget of a pod whose grace period exceeds its node's.
+*/}}
 {{- define "skein.drainSeconds" -}}
-{{ eq (toString .Values.drainSeconds) "auto" | ternary 604800 (int .Values.drainSeconds) }}
+{{- $auto := .Capabilities.APIVersions.Has "karpenter.sh/v1" | ternary 600 604800 -}}
+{{ eq (toString .Values.drainSeconds) "auto" | ternary $auto (int .Values.drainSeconds) }}
 {{- end }}
 
 {{/* The text of a setting, given its name, value and rule. Like the broker, it takes "" as unset. */}}
