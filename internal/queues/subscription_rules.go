@@ -37,13 +37,17 @@ func (co *Coordinator) checkSubscription(ctx context.Context, d *catalog.Definit
 	if r.choosesStart(d, t.Name) {
 		return nil
 	}
-	other, jobs, err := co.mostFinished(ctx, t, d.Name)
+	other, jobs, err := co.mostFinished(ctx, t, d)
 	if jobs == 0 {
 		return err
 	}
-	return fmt.Errorf(`%w from: queue %q must set it, because queue %q has finished or skipped %s of topic %s; `+
+	cause := fmt.Sprintf("queue %q has finished or skipped", other)
+	if other == deletedQueues {
+		cause = "a queue that no longer reads it has finished or skipped up to"
+	}
+	return fmt.Errorf(`%w from: queue %q must set it, because %s %s of topic %s; `+
 		`declare the queue with that topic and from: "earliest" runs all retained jobs, including those, and "latest" runs only the jobs that are added from now on`,
-		topology.ErrInvalid, d.Name, other, units.Count(jobs, "job"), t.Name)
+		topology.ErrInvalid, d.Name, cause, units.Count(jobs, "job"), t.Name)
 }
 
 // choosesStart reports whether the request or its protocol has decided where d starts in a new topic.
@@ -57,9 +61,12 @@ func (r *changeRequest) choosesStart(d *catalog.Definition, topic string) bool {
 	return hasStart || d.FromIsGiven
 }
 
-// mostFinished returns the queue that has finished the most jobs of t, leaving out one. After an error, it
-// has counted only some partitions.
-func (pr *peers) mostFinished(ctx context.Context, t *topology.Topic, except string) (queue string, jobs int64, _ error) {
+// deletedQueues stands for the name of all queues that no longer read a topic.
+const deletedQueues = ""
+
+// mostFinished returns the queue that has finished the most jobs of t, before d gets that topic. After an
+// error, it has counted only some partitions.
+func (pr *peers) mostFinished(ctx context.Context, t *topology.Topic, d *catalog.Definition) (queue string, jobs int64, _ error) {
 	gathered := pr.inspect.Gather(ctx, call.PartitionsOf(*t), inspectRequest{DefinitionsOnly: true, FinishedIn: t.ID}, leaderWait)
 	finished := map[string]int64{}
 	for _, part := range gathered.Parts {
@@ -67,9 +74,12 @@ func (pr *peers) mostFinished(ctx context.Context, t *topology.Topic, except str
 			finished[name] += n
 		}
 	}
-	delete(finished, except)
+	isBeingDropped := slices.ContainsFunc(d.Dropped, func(sub catalog.Subscription) bool { return sub.ID == t.ID })
+	if !isBeingDropped {
+		delete(finished, d.Name) // a concurrent request has just added the topic
+	}
 	for _, name := range slices.Sorted(maps.Keys(finished)) {
-		if finished[name] > jobs {
+		if finished[name] >= jobs {
 			queue = name
 			jobs = finished[name]
 		}
@@ -92,10 +102,12 @@ func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges cal
 			return
 		}
 		logStart := ld.cfg.Records.Info(pt.log).Start
+		margins := t.MarginsOf(pt.log.Partition)
 		failure = pt.shard.With(ctx, func(m *ledger.Machine) {
+			finished[deletedQueues] += margins.Count(logStart, m.DeletedEnd())
 			for _, q := range m.Queues(time.Now()) {
 				// A queue's totals lack the jobs before its start, and a seek back resets them.
-				beforeStart := t.MarginsOf(pt.log.Partition).Count(logStart, q.Start)
+				beforeStart := margins.Count(logStart, q.Start)
 				finished[q.Name] += max(q.Finished(), beforeStart)
 			}
 		})

@@ -98,6 +98,32 @@ func TestQ16FromDoesNotCountForLaterTopics(t *testing.T) {
 	})
 }
 
+func TestQ16FinishedJobsOutlastTheirQueue(t *testing.T) {
+	for name, leave := range map[string]func(fixture){
+		"deleted":       func(f fixture) { f.Do("DELETE /v1/queues/q", "", nil) },
+		"topic removed": func(f fixture) { f.Do("PATCH /v1/queues/q", `{"topics":[]}`, nil) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T) {
+				f := fixture{nodetest.StartCluster(t, 3).Broker(0), t}
+				f.Create("jobs", 2)
+				f.add(0, "a")
+				f.add(1, "b")
+				f.receiveAll("a", "b")
+				leave(f)
+				f.must(f.settle(core.Settlement{}, f.receiveAll("a", "b")...)) // it had finished nothing
+
+				leave(f)
+				for _, queue := range []string{"q", "renamed"} {
+					f.wantInvalid(f.tryWork(queue, "jobs"), "no longer reads it has finished or skipped up to 2 jobs", `"earliest"`)
+				}
+				f.must(f.tryChange(core.QueueChange{Name: "q", AddTopics: []string{"jobs"}, Settings: []byte(`{"from":"earliest"}`)}))
+				f.receiveAll("a", "b")
+			})
+		})
+	}
+}
+
 func TestQ16RecordsOutsideAFilterAreNoJobs(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T) {
 		f := fixture{nodetest.StartCluster(t, 1).Broker(0), t}

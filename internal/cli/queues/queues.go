@@ -130,7 +130,8 @@ func (a commands) deleteCommand() *cobra.Command {
 		Use: "delete QUEUE...", Aliases: []string{"rm"}, Short: "Delete queues with their leases and progress",
 		Long: `Delete queues with their leases and progress. The topics keep their records.
 Skein's running workers then wait. A worker that starts later creates the queue
-again with the default settings, and runs every retained job again.
+again with the default settings. If finished jobs are still retained, that is
+rejected until you create the queue with --from.
 
 To drop a backlog instead, use 'broker queues purge'.
 It counts the unfinished jobs and asks first.`,
@@ -144,7 +145,7 @@ It counts the unfinished jobs and asks first.`,
 				queue, _, err := client.Group(ctx, name)
 				return preview.Unfinished(queue, ""), explain(err, name)
 			}
-			return a.DeleteEach(ctx, names, yes, "and all progress, so that a new worker runs the finished jobs again", check, func(name string) error {
+			return a.DeleteEach(ctx, names, yes, "with its settings and all progress", check, func(name string) error {
 				_, err := client.Call(ctx, http.MethodDelete, apiclient.QueuePath(name), nil, nil)
 				if err == nil {
 					fmt.Fprintf(a.Out, "Queue %s deleted.\n", name)

@@ -177,9 +177,23 @@ func (m *Machine) Define(now time.Time, d *Definition) {
 			q.writeDefinition()
 		}
 		q.commit()
+	case q != nil && d.Deleted && q.mayHaveFinishedJobs():
+		m.replace(d, &State{Next: max(d.Start, q.next)}, parkedSet{}) // see DeletedEnd
 	default:
 		m.replace(d, &State{Next: d.Start}, parkedSet{})
 	}
+}
+
+func (q *Queue) mayHaveFinishedJobs() bool { return q.Deleted || q.Finished() > 0 }
+
+// DeletedEnd returns the offset below which a deleted queue may have finished or skipped jobs (Q16).
+func (m *Machine) DeletedEnd() (end topology.Offset) {
+	for _, q := range m.queues {
+		if q.Deleted {
+			end = max(end, q.next)
+		}
+	}
+	return end
 }
 
 // adopt changes the settings of a queue whose entries are linked.

@@ -56,8 +56,8 @@ func deleteQueue(r *request) (string, error) {
 	if err == nil {
 		g, _ := describeForDeletion(r)
 		g.Queue = &q.QueueSettings
-		effect := fmt.Sprintf("This deletes the settings and all progress of %s, which has %s. A worker that starts later creates the queue "+
-			"again, and runs every retained job again, including the finished ones.\n\nTo drop a backlog, purge the queue instead.", name, preview.Unfinished(g, ""))
+		effect := fmt.Sprintf("This deletes the settings and all progress of %s, which has %s. The next queue of its topics "+
+			"either runs every retained job, including the finished ones, or skips them all.\n\nTo drop a backlog, purge the queue instead.", name, preview.Unfinished(g, ""))
 		loss, _ := preview.CountUnfinished(g, "")
 		err = r.review(&confirmation{Action: "Delete queue", Effect: effect, Identity: q.ID, Loss: loss})
 	}
