@@ -38,12 +38,8 @@ type cached struct {
 	queue   *topology.Queue
 	creator string    // that the entry is charged to
 	checked time.Time // when the last refresh ended
-	refresh *refresh  // in progress, or nil
-}
-
-type refresh struct {
-	done         chan struct{}
-	patienceEnds time.Time
+	// refresh is nil unless one is in progress. It is closed when that ends, or after refreshPatience.
+	refresh <-chan struct{}
 }
 
 // NewCache returns an empty Cache. start runs a task in the background, or returns false at shutdown.
@@ -55,7 +51,10 @@ func NewCache(slots *fair.Pool, start func(func(context.Context)) bool) *Cache {
 func (c *Cache) Get(ctx context.Context, name string, load Loader) (*topology.Queue, error) {
 	queue, pending := c.lookUp(name, load)
 	if pending != nil {
-		pending.wait(ctx)
+		select {
+		case <-pending:
+		case <-ctx.Done():
+		}
 		queue, _ = c.lookUp(name, load)
 	}
 	if queue != nil {
@@ -65,7 +64,7 @@ func (c *Cache) Get(ctx context.Context, name string, load Loader) (*topology.Qu
 }
 
 // lookUp returns the cached definition or nil. If that is old, it also returns its refresh.
-func (c *Cache) lookUp(name string, load Loader) (*topology.Queue, *refresh) {
+func (c *Cache) lookUp(name string, load Loader) (*topology.Queue, <-chan struct{}) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	e := c.entries[name]
@@ -73,22 +72,14 @@ func (c *Cache) lookUp(name string, load Loader) (*topology.Queue, *refresh) {
 		return nil, nil
 	}
 	if e.refresh == nil && time.Since(e.checked) >= refreshInterval {
-		started := c.start(func(ctx context.Context) { c.reload(ctx, e, load) })
-		if started {
-			e.refresh = &refresh{make(chan struct{}), time.Now().Add(refreshPatience)}
-		}
+		patience, end := context.WithTimeout(context.Background(), refreshPatience)
+		e.refresh = patience.Done()
+		c.start(func(ctx context.Context) { // at shutdown, the patience merely runs out
+			defer end()
+			c.reload(ctx, e, load)
+		})
 	}
 	return e.queue, e.refresh
-}
-
-func (r *refresh) wait(ctx context.Context) {
-	timer := time.NewTimer(time.Until(r.patienceEnds))
-	defer timer.Stop()
-	select {
-	case <-r.done:
-	case <-timer.C:
-	case <-ctx.Done():
-	}
 }
 
 // reload keeps the old definition if the coordinator does not respond.
@@ -102,7 +93,6 @@ func (c *Cache) reload(ctx context.Context, e *cached, load Loader) {
 		c.remove(e)
 	}
 	e.checked = time.Now()
-	close(e.refresh.done)
 	e.refresh = nil
 }
 

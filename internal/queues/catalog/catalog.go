@@ -81,14 +81,6 @@ func (s *Subscription) StartOf(p topology.Partition) Start {
 	return Start{Reset: s.Reset}
 }
 
-// Partitions returns the number of partitions of all topics.
-func (d *Definition) Partitions() (n int) {
-	for _, s := range d.Subscriptions {
-		n += s.Partitions
-	}
-	return n
-}
-
 func (d *Definition) size() int64 {
 	if d == nil {
 		return 0
@@ -97,13 +89,11 @@ func (d *Definition) size() int64 {
 	for _, s := range slices.Concat(d.Filter, slices.Collect(maps.Values(d.KafkaConfigs))) {
 		text += len(s)
 	}
-	early := 0
+	ledgers := 0
 	for _, s := range d.Subscriptions {
-		if s.Partitions == 0 {
-			early++
-		}
+		ledgers += max(s.Partitions, 1) // a topic that does not exist yet will have one
 	}
-	return int64(definitionBytes + d.SQS.Size() + moveTaskBytes*len(d.Moves) + text + (partitionBytes+text)*(d.Partitions()+early))
+	return int64(definitionBytes + d.SQS.Size() + moveTaskBytes*len(d.Moves) + text + (partitionBytes+text)*ledgers)
 }
 
 // Machine implements statelog.Machine. It is not safe for concurrent use.
