@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -130,17 +131,17 @@ func (t *reasonTable) number(reason string) uint64 {
 // decodeBlock is the inverse of encodeBlock. It accepts untrusted input, and returns at least one item.
 func decodeBlock(encoded []byte) ([]item, error) {
 	rest, ok := bytes.CutPrefix(encoded, []byte{blockVersion})
-	r := blockReader{rest: rest, failed: !ok}
-	earliest := int64(r.number())
+	r := binread.Uvarints{Rest: rest, Failed: !ok}
+	earliest := int64(r.Next(math.MaxUint64))
 	reasons := []string{""}
-	for n := r.number(); n > 0 && !r.failed; n-- {
-		reasons = append(reasons, r.text())
+	for n := r.Next(math.MaxUint64); n > 0 && !r.Failed; n-- {
+		reasons = append(reasons, r.Text(math.MaxUint64))
 	}
-	items := make([]item, 0, min(len(r.rest), maxBlockEntries))
+	items := make([]item, 0, min(len(r.Rest), maxBlockEntries))
 	var row [columnCount]uint64
 	var next topology.Offset
-	for len(r.rest) > 0 && !r.failed {
-		r.row(&row)
+	for len(r.Rest) > 0 && !r.Failed {
+		readRow(&r, &row)
 		overflows := row[columnGap] >= uint64(math.MaxInt64-next)
 		if overflows || row[columnReason] >= uint64(len(reasons)) || len(items) == maxBlockEntries {
 			return nil, errBlock
@@ -163,49 +164,18 @@ func decodeBlock(encoded []byte) ([]item, error) {
 		}})
 		next = offset + 1
 	}
-	if r.failed || len(items) == 0 {
+	if r.Failed || len(items) == 0 || slices.Contains(reasons[1:], "") {
 		return nil, errBlock
 	}
 	return items, nil
 }
 
-// blockReader reads the parts of a block. Its results mean nothing once it has failed.
-type blockReader struct {
-	rest   []byte
-	failed bool
-}
-
-func (r *blockReader) number() uint64 {
-	value, n := binary.Uvarint(r.rest)
-	if n <= 0 {
-		r.failed = true
-		return 0
-	}
-	r.rest = r.rest[n:]
-	return value
-}
-
-func (r *blockReader) text() string {
-	n := r.number()
-	if n == 0 || n > uint64(len(r.rest)) {
-		r.failed = true
-		return ""
-	}
-	text := string(r.rest[:n])
-	r.rest = r.rest[n:]
-	return text
-}
-
-// row updates the columns that differ from the previous row.
-func (r *blockReader) row(row *[columnCount]uint64) {
-	mask := r.number()
-	if mask >= 1<<columnCount {
-		r.failed = true
-		return
-	}
+// readRow updates the columns that differ from the previous row.
+func readRow(r *binread.Uvarints, row *[columnCount]uint64) {
+	mask := r.Next(1<<columnCount - 1)
 	for c := 0; mask>>c != 0; c++ {
 		if mask&(1<<c) != 0 {
-			row[c] = r.number()
+			row[c] = r.Next(math.MaxUint64)
 		}
 	}
 }

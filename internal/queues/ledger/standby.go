@@ -13,11 +13,4 @@ func (s *State) End() topology.Offset {
 }
 
 // HasRunningJobs reports whether a worker or a transaction holds a job.
-func (q *Queue) HasRunningJobs() bool {
-	for _, e := range q.entries.active {
-		if e.isRunning() {
-			return true
-		}
-	}
-	return false
-}
+func (q *Queue) HasRunningJobs() bool { return q.entries.running > 0 }
