@@ -7,6 +7,7 @@ import (
 	"math"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -40,25 +41,17 @@ func parseCursor(text string, topicID uuid.UUID) (cursor, error) {
 	if err != nil || len(b) < len(topicID) {
 		return c, malformed
 	}
-	var numbers []topology.Offset
-	for rest := b[len(topicID):]; len(rest) > 0; {
-		n, size := binary.Uvarint(rest)
-		if size <= 0 || n > math.MaxInt64 {
-			return c, malformed
-		}
-		numbers = append(numbers, topology.Offset(n))
-		rest = rest[size:]
+	numbers := binread.Uvarints{Rest: b[len(topicID):]}
+	c.partition = topology.Partition(numbers.Next(math.MaxInt32))
+	c.offset = topology.Offset(numbers.Next(math.MaxInt64))
+	for len(numbers.Rest) > 0 && !numbers.Failed {
+		c.ends = append(c.ends, topology.Offset(numbers.Next(math.MaxInt64)))
 	}
-	if len(numbers) < 2 || numbers[0] > math.MaxInt32 {
+	if numbers.Failed {
 		return c, malformed
 	}
 	if topicID == uuid.Nil || uuid.UUID(b[:len(topicID)]) != topicID {
 		return c, fmt.Errorf("%w: the cursor belongs to another dead-letter topic, or to one that was deleted; start again without it", topology.ErrConflict)
-	}
-	c.partition = topology.Partition(numbers[0])
-	c.offset = numbers[1]
-	if len(numbers) > 2 {
-		c.ends = numbers[2:]
 	}
 	return c, nil
 }

@@ -2,6 +2,7 @@ package dlq
 
 import (
 	"context"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -22,7 +23,7 @@ const (
 type leader struct {
 	cfg       Config
 	cache     *cache
-	resolving locks
+	resolving sync.Map // lockKey to a chan struct{}, which is closed on release
 }
 
 // selection names open letters of a queue among the offsets [From, To) of one partition.

@@ -2,7 +2,6 @@ package dlq
 
 import (
 	"context"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -20,18 +19,13 @@ type lockKey struct {
 	queue     string
 }
 
-// locks holds a lock for each key. The zero value is ready to use.
-type locks struct {
-	held sync.Map // lockKey to a chan struct{}, which is closed on release
-}
-
 // lock gives up after lockTime, or when ctx ends.
-func (l *locks) lock(ctx context.Context, key lockKey) (unlock func(), isLocked bool) {
+func (l *leader) lock(ctx context.Context, key lockKey) (unlock func(), isLocked bool) {
 	ctx, cancel := context.WithTimeout(ctx, lockTime)
 	defer cancel()
 	released := make(chan struct{})
 	for {
-		other, isHeld := l.held.LoadOrStore(key, released)
+		other, isHeld := l.resolving.LoadOrStore(key, released)
 		if !isHeld {
 			break
 		}
@@ -42,7 +36,7 @@ func (l *locks) lock(ctx context.Context, key lockKey) (unlock func(), isLocked 
 		}
 	}
 	return func() {
-		l.held.Delete(key)
+		l.resolving.Delete(key)
 		close(released)
 	}, true
 }

@@ -88,7 +88,7 @@ type batch struct {
 // handleResolve fails only if it makes no progress, or cannot tell what it has done.
 func (l *leader) handleResolve(ctx context.Context, r resolveRequest) (res resolveResult, _ error) {
 	if !r.DryRun {
-		unlock, isLocked := l.resolving.lock(ctx, lockKey{r.TopicID, r.Partition, r.Queue})
+		unlock, isLocked := l.lock(ctx, lockKey{r.TopicID, r.Partition, r.Queue})
 		if !isLocked {
 			return resolveResult{progress: progress{Next: r.From}}, ctx.Err()
 		}
@@ -237,13 +237,11 @@ func (b *batch) retryTopic(ctx context.Context, name string, letters []*letter) 
 
 // produce appends the content of some of the letters to topic t, and leaves the others deferred.
 func (b *batch) produce(ctx context.Context, t *topology.Topic, letters []*letter) error {
-	byOffset := map[topology.Offset]*letter{}
+	slices.SortFunc(letters, func(a, b *letter) int { return cmp.Compare(a.offset, b.offset) })
 	var offsets []topology.Offset
 	for _, l := range letters {
-		byOffset[l.offset] = l
 		offsets = append(offsets, l.offset)
 	}
-	slices.Sort(offsets)
 	contents := map[topology.Offset]recordbatch.Record{}
 	covered, err := b.log.readEach(ctx, offsets, pageBytes, func(r *recordbatch.Record) {
 		contents[r.Offset] = clone(deadletter.Content(r))
@@ -254,9 +252,8 @@ func (b *batch) produce(ctx context.Context, t *topology.Topic, letters []*lette
 	var appends errgroup.Group
 	appends.SetLimit(concurrentCopies)
 	deadline := time.Now().Add(lookupTime)
-	for _, offset := range offsets[:covered] {
-		l := byOffset[offset]
-		if content, exists := contents[offset]; exists {
+	for _, l := range letters[:covered] {
+		if content, exists := contents[l.offset]; exists {
 			appends.Go(func() error { return b.produceOne(ctx, t, l, content) })
 		} else {
 			l.skip(core.SkipNoCopy)

@@ -196,16 +196,15 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 
 // find returns the queue of a query, which is zero for a consumer group, and the topic of its letters.
 func (s *Service) find(ctx context.Context, c core.Caller, q *core.DeadLetterQuery) (queue topology.Queue, t topology.Topic, err error) {
-	isQueue := true
 	if q.IsGroup {
-		isQueue, err = s.cfg.Queues.Exists(ctx, q.Queue)
-	}
-	if err != nil {
-		return queue, t, err
-	}
-	if !isQueue {
-		t, err = s.findGroupTopic(ctx, c, q)
-		return queue, t, err
+		isQueue, err := s.cfg.Queues.Exists(ctx, q.Queue)
+		if err != nil {
+			return queue, t, err
+		}
+		if !isQueue {
+			t, err = s.findGroupTopic(ctx, c, q)
+			return queue, t, err
+		}
 	}
 	queue, err = s.cfg.Queues.FindQueue(ctx, c, q.Queue)
 	if err != nil {
