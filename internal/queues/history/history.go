@@ -11,6 +11,7 @@ package history
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"time"
 	"unicode/utf8"
@@ -18,6 +19,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -104,11 +106,7 @@ func (s *Store) Record(definition *topology.Queue, partition topology.LogID, eve
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	q := s.keep(now, definition)
-	if q.totals != nil {
-		q.totals.add(events)
-	} else {
-		s.unlabeled.add(events)
-	}
+	cmp.Or(q.totals, &s.unlabeled).add(events)
 
 	l := q.logs[partition.Topic]
 	if l == nil {
@@ -194,9 +192,7 @@ func (s *Store) Report(query Query) Report {
 	for i, topic := range query.Topics {
 		// One topic at a time, because deliveries wait for the lock.
 		s.withQueue(query.Queue, query.QueueID, func(q *queue) {
-			if q.missedAt.After(report.CompleteSince) {
-				report.CompleteSince = q.missedAt
-			}
+			report.CompleteSince = wait.Later(report.CompleteSince, q.missedAt)
 			if l := q.logs[topic]; l != nil {
 				sum.Add(l.hour[:])
 				report.Endings = l.appendEndings(report.Endings, i, query.Endings)
@@ -204,11 +200,7 @@ func (s *Store) Report(query Query) Report {
 		})
 		report.Endings = Newest(report.Endings, query.Endings)
 	}
-	for _, m := range sum {
-		if m.Number != 0 {
-			report.Minutes = append(report.Minutes, m)
-		}
-	}
+	report.Minutes = slices.DeleteFunc(sum[:], func(m Minute) bool { return m.Number == 0 })
 	return report
 }
 

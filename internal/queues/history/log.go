@@ -59,8 +59,7 @@ func (l *log) resize(limit int64) {
 // appendEndings appends the last n endings, newest first.
 func (l *log) appendEndings(list []Ending, topic, n int) []Ending {
 	first := max(0, len(l.endings)-n)
-	for i := len(l.endings) - 1; i >= first; i-- {
-		e := l.endings[i]
+	for _, e := range slices.Backward(l.endings[first:]) {
 		e.Topic = int32(topic)
 		list = append(list, e)
 	}

@@ -23,6 +23,7 @@ import (
 	"github.com/google/uuid"
 	"golang.org/x/net/http/httpguts"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/recordjson"
@@ -194,9 +195,7 @@ type hold struct {
 func (h *hold) extend(d time.Duration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if until := time.Now().Add(d); until.After(h.until) {
-		h.until = until
-	}
+	h.until = wait.Later(h.until, time.Now().Add(d))
 }
 
 func (h *hold) remaining() time.Duration {
