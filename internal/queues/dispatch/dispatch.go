@@ -130,12 +130,10 @@ type Waiter struct {
 // is closed, and when the receiver ends.
 func (d *Dispatcher) Wait(ctx context.Context, w Waiter, sources []Source, deadline time.Time, changed <-chan struct{}) (Wakeup, bool) {
 	place := d.lines.join(w, sources)
-	timer := time.NewTimer(time.Until(deadline))
-	defer timer.Stop()
 	select {
 	case woken := <-place.woken:
 		return woken, true
-	case <-timer.C:
+	case <-time.After(time.Until(deadline)):
 	case <-changed:
 	case <-w.Draining:
 	case <-ctx.Done():

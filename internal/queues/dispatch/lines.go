@@ -200,24 +200,19 @@ func (ls *lineSet) handleOffer(_ context.Context, leader topology.Ordinal, r off
 	return offerResult{}, nil
 }
 
-// sourceState is what a broker knows of a source without asking it.
-type sourceState struct {
-	slow    bool        // a call is overdue
-	watched probeResult // the zero value without a watch
-}
-
-func (ls *lineSet) stateOf(source Source) (state sourceState) {
+// stateOf returns what this broker knows of a source without asking it. watched is zero without a watch,
+// and isSlow means that a call is overdue.
+func (ls *lineSet) stateOf(source Source) (watched probeResult, isSlow bool) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	l := ls.bySource[source]
 	if l == nil {
-		return state
+		return watched, false
 	}
-	state.slow = l.overdue > 0
 	if l.isWatched() {
-		state.watched = l.watch.probeResult
+		watched = l.watch.probeResult
 	}
-	return state
+	return watched, l.overdue > 0
 }
 
 // track runs a call to a source, which counts as slow from Patience on until the call ends.

@@ -8,6 +8,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -143,9 +144,7 @@ func (bs *backlogSet) recordTurn(key Key, leader topology.Ordinal, at time.Time)
 	bs.mu.Lock()
 	defer bs.mu.Unlock()
 	b := bs.use(key)
-	if at.After(b.turnAt[leader]) {
-		b.turnAt[leader] = at
-	}
+	b.turnAt[leader] = wait.Later(b.turnAt[leader], at)
 }
 
 // recordOwnTurn records that this broker has leased jobs to a receiver of any broker. The turn postpones

@@ -316,8 +316,8 @@ func (s *search) candidates(t *Topic, skipWatched, skipHeard bool) (indexes []in
 	nearest := max(0, slices.Index(t.Leaders, s.d.cfg.Self))
 	for i, leader := range t.Leaders {
 		source := Source{t.Key, leader}
-		state := s.d.lines.stateOf(source)
-		isIdle := skipWatched && state.watched.Led >= t.Led[i] && !slices.Contains(s.AckedAt, source)
+		watched, isSlow := s.d.lines.stateOf(source)
+		isIdle := skipWatched && watched.Led >= t.Led[i] && !slices.Contains(s.AckedAt, source)
 		mustCreate := s.Create && i == nearest // the queue may just have been deleted, which any leader knows
 		switch {
 		case slices.Contains(s.pending, source):
@@ -326,8 +326,8 @@ func (s *search) candidates(t *Topic, skipWatched, skipHeard bool) (indexes []in
 		case !s.isLive(leader):
 			s.fail(t.Topic, errLeaderless)
 		case isIdle && !mustCreate:
-			s.paused = s.paused || state.watched.Paused
-		case state.slow && !s.hasOneSource():
+			s.paused = s.paused || watched.Paused
+		case isSlow && !s.hasOneSource():
 			s.fail(t.Topic, errSlow)
 		default:
 			indexes = append(indexes, i)
@@ -470,13 +470,11 @@ func (s *search) isPending(source Source) bool { return slices.Contains(s.pendin
 
 // awaitReply records the next reply, or returns false at giveUp, when it takes topic to be slow.
 func (s *search) awaitReply(topic string, giveUp time.Time) bool {
-	timer := time.NewTimer(time.Until(giveUp))
-	defer timer.Stop()
 	select {
 	case reply := <-s.replies:
 		s.record(reply)
 		return true
-	case <-timer.C:
+	case <-time.After(time.Until(giveUp)):
 		s.fail(topic, errSlow)
 		return false
 	}
@@ -533,14 +531,12 @@ func (s *search) wait(ctx context.Context, until time.Time, changed <-chan struc
 		draining = s.Draining
 	}
 	place := s.d.lines.join(s.Waiter, sources)
-	timer := time.NewTimer(time.Until(until))
-	defer timer.Stop()
 	select {
 	case woken := <-place.woken:
 		return &woken
 	case reply := <-s.replies:
 		s.record(reply)
-	case <-timer.C:
+	case <-time.After(time.Until(until)):
 	case <-changed:
 	case <-draining:
 	case <-ctx.Done():

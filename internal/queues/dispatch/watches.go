@@ -138,15 +138,13 @@ func (ws *watchSet) serve(ctx context.Context, list *watchList) {
 		if count.Blocked || err != nil {
 			delay = min(delay, recheckInterval)
 		}
-		timer := time.NewTimer(delay)
 		select {
 		case <-count.Changed:
 		case <-list.poked:
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(delay):
 		case <-ctx.Done():
 		}
-		timer.Stop()
 	}
 }
 
