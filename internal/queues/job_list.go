@@ -148,14 +148,7 @@ func (l *listing) addTopic(ctx context.Context, from topology.JobID) error {
 // isOverdue lets every request make one call, so that a slow cluster's pages still advance.
 func (l *listing) isOverdue() bool { return l.advanced && time.Now().After(l.deadline) }
 
-func (h *jobHandler) handleList(ctx context.Context, r listRequest) (listResult, error) {
-	ctx = r.withCaller(ctx)
-	reader, err := h.leader.openReader(ctx, &r.queuePartition)
-	if err != nil {
-		return listResult{}, err
-	}
-	defer reader.close()
-
+func handleList(ctx context.Context, reader *jobReader, r listRequest) (listResult, error) {
 	reader.findSuccessors(ctx)
 	result := listResult{Next: max(r.From, reader.start())}
 	end := reader.end(ctx)
@@ -232,7 +225,7 @@ func (l *listResult) addJobs(ctx context.Context, reader *jobReader, r *listRequ
 			continue
 		}
 		found := foundJob{Entry: job.QueueEntry, Timestamp: stored.record.Timestamp}
-		reader.cursor.leader.history.Complete(&reader.definition.Queue, reader.pt.log, &found.Entry)
+		reader.complete(&found.Entry)
 		l.failureBytes += found.Entry.Failure.Bytes()
 		if size := stored.record.Bytes(); r.RecordBytes > 0 && size <= maxListedRecordBytes {
 			found.Record = copyRecord(stored.record)

@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -33,9 +34,8 @@ func newQueuePartition(ctx context.Context, queue string, t *topology.Topic, p t
 	return queuePartition{Queue: queue, topicRef: topicRef{t.Name, t.ID}, Partition: p, Principal: core.CallerFrom(ctx).Principal}
 }
 
-func (qp *queuePartition) withCaller(ctx context.Context) context.Context {
-	return core.WithCaller(ctx, core.Caller{Principal: qp.Principal})
-}
+// target gives withReader the queuePartition that a request embeds.
+func (qp queuePartition) target() queuePartition { return qp }
 
 // A jobReader reads the jobs of one queue in a partition that this broker leads, for one request. It does
 // not move the queue's scan, or delay its receivers, except in findSuccessors.
@@ -45,6 +45,23 @@ type jobReader struct {
 	queue      *ledger.Queue // only to compare; a reset or a reload of the ledger replaces it
 	definition *ledger.Definition
 	cursor     *cursor
+}
+
+// withReader returns the handler of a call that works on one queue in one partition. It runs handle for the
+// request's principal, with an open reader.
+func withReader[Req interface{ target() queuePartition }, Resp any](
+	ld *Leader, handle func(context.Context, *jobReader, Req) (Resp, error),
+) func(context.Context, Req) (Resp, error) {
+	return func(ctx context.Context, r Req) (none Resp, _ error) {
+		qp := r.target()
+		ctx = core.WithCaller(ctx, core.Caller{Principal: qp.Principal})
+		reader, err := ld.openReader(ctx, &qp)
+		if err != nil {
+			return none, err
+		}
+		defer reader.close()
+		return handle(ctx, reader, r)
+	}
 }
 
 // openReader returns a reader, which the caller must close.
@@ -96,10 +113,7 @@ func (r *jobReader) with(ctx context.Context, fn func(*ledger.Queue)) error {
 			fn(q)
 		}
 	})
-	if err != nil {
-		return err
-	}
-	return outdated
+	return cmp.Or(err, outdated)
 }
 
 // submit is like with, but returns once what fn has seen and done is on a quorum (Q1).
@@ -112,10 +126,7 @@ func (r *jobReader) submit(ctx context.Context, fn func(*ledger.Queue)) error {
 			q.StoreReplacements()
 		}
 	})
-	if err := stored.wait(ctx); err != nil {
-		return err
-	}
-	return outdated
+	return cmp.Or(stored.wait(ctx), outdated)
 }
 
 // isCurrent reports whether q is the state that the reader has worked on, and still sees records as the
@@ -134,6 +145,11 @@ func (r *jobReader) findSuccessors(ctx context.Context) {
 	if r.definition.RunsLatest() {
 		_, _, _ = r.cursor.leader.scan(ctx, r.pt, r.topic, r.definition.Name, 1)
 	}
+}
+
+// complete adds to a job what this broker remembers of its last delivery.
+func (r *jobReader) complete(job *topology.QueueEntry) {
+	r.cursor.leader.history.Complete(&r.definition.Queue, r.pt.log, job)
 }
 
 // start returns the first offset that is still stored.

@@ -55,12 +55,11 @@ type Letters interface {
 // NewJobs returns the Jobs of a Service.
 func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
-	handler := &jobHandler{leader: s.Leader, checkDelay: cfg.CheckDelay}
 	j := &Jobs{peers: s.peers, cfg: cfg, Set: set}
 	j.reports.byTopic = map[uuid.UUID]recentReport{}
-	j.job = call.New(set, "queues/job", handler.handleJob)
-	j.list = call.New(set, "queues/jobs", handler.handleList)
-	j.purge = call.New(set, "queues/purge", handler.handlePurge)
+	j.job = call.New(set, "queues/job", withReader(s.Leader, j.handleJob))
+	j.list = call.New(set, "queues/jobs", withReader(s.Leader, handleList))
+	j.purge = call.New(set, "queues/purge", withReader(s.Leader, s.Leader.handlePurge))
 	j.workers = call.NewQuery(set, "queues/workers", s.cfg.Ring, call.InternalLogs, s.handleWorkers)
 	j.retention = call.New(set, "queues/retention", s.Leader.handleRetention)
 	j.history = call.New(set, "queues/history", s.Leader.handleHistory)

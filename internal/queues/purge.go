@@ -157,13 +157,7 @@ func forEach[P any](ctx context.Context, partitions []P, fn func(context.Context
 	return group.Wait()
 }
 
-func (h *jobHandler) handlePurge(ctx context.Context, r purgeRequest) (purgeResult, error) {
-	ctx = r.withCaller(ctx)
-	reader, err := h.leader.openReader(ctx, &r.queuePartition)
-	if err != nil {
-		return purgeResult{}, err
-	}
-	defer reader.close()
+func (ld *Leader) handlePurge(ctx context.Context, reader *jobReader, r purgeRequest) (purgeResult, error) {
 	if r.End == nil {
 		return purgeResult{End: reader.purgeEnd(ctx)}, nil
 	}
@@ -179,7 +173,7 @@ func (h *jobHandler) handlePurge(ctx context.Context, r purgeRequest) (purgeResu
 			break
 		}
 	}
-	h.leader.continueLater(reader.pt) // keys pass through their canceled jobs
+	ld.continueLater(reader.pt) // keys pass through their canceled jobs
 	return result, reader.submit(ctx, func(q *ledger.Queue) {
 		if !r.DryRun {
 			q.DropBlockedLetters(result.End)

@@ -168,7 +168,7 @@ func New(cfg Config) *Service {
 		restore: call.New(set, "queues/restore", ld.handleRestore).WithTimeout(restoreTimeout),
 		tokens:  call.NewFrom(set, "queues/tokens", co.handleTokens),
 
-		repeat:    call.New(set, "queues/repeat", ld.handleRepeat),
+		repeat:    call.New(set, "queues/repeat", withReader(ld, ld.handleRepeat)),
 		holdOrder: call.NewQuery(set, "queues/hold-order", cfg.Ring, call.Lease, ld.keyOrder.ApplyHold),
 	}
 	return s

@@ -59,10 +59,9 @@ type Retrier struct {
 
 // NewRetrier returns a Retrier for the queues of s.
 func NewRetrier(s *Service) *Retrier {
-	handler := &jobHandler{leader: s.Leader}
 	r := &Retrier{Set: call.NewSet(s.cfg.Self, s.cfg.Cluster), peers: s.peers}
-	r.retry = call.New(r.Set, "queues/retry-dead", handler.handleRetry)
-	r.resolved = call.New(r.Set, "queues/resolved", handler.handleResolved)
+	r.retry = call.New(r.Set, "queues/retry-dead", withReader(s.Leader, handleRetry))
+	r.resolved = call.New(r.Set, "queues/resolved", withReader(s.Leader, handleResolved))
 	return r
 }
 
@@ -127,13 +126,7 @@ func (r *Retrier) retryPartition(ctx context.Context, t *topology.Topic, req ret
 
 // handleRetry returns an error if it would defer the first job and retry no other, so that a caller
 // who repeats it either advances or learns why not.
-func (h *jobHandler) handleRetry(ctx context.Context, req retryRequest) ([]deadletter.Outcome, error) {
-	ctx = req.withCaller(ctx)
-	reader, err := h.leader.openReader(ctx, &req.queuePartition)
-	if err != nil {
-		return nil, err
-	}
-	defer reader.close()
+func handleRetry(ctx context.Context, reader *jobReader, req retryRequest) ([]deadletter.Outcome, error) {
 	seen := map[topology.Offset]ledger.Seen{}
 	outcomes, err := verifyRecords(ctx, reader, req.Jobs, seen)
 	if err == nil && reader.definition.RunsLatest() {
@@ -251,11 +244,6 @@ func (r *Retrier) CountResolved(ctx context.Context, queue string, t *topology.T
 	_ = calls.Wait() // after a failure, the warning lasts until a job succeeds
 }
 
-func (h *jobHandler) handleResolved(ctx context.Context, req resolvedRequest) (call.None, error) {
-	reader, err := h.leader.openReader(ctx, &req.queuePartition)
-	if err != nil {
-		return call.None{}, err
-	}
-	defer reader.close()
+func handleResolved(ctx context.Context, reader *jobReader, req resolvedRequest) (call.None, error) {
 	return call.None{}, reader.with(ctx, func(q *ledger.Queue) { q.CountResolved(req.Letters) })
 }

@@ -123,14 +123,7 @@ func (s *Service) runRepeat(ctx context.Context, t *topology.Topic, req *repeatR
 	}
 }
 
-func (ld *Leader) handleRepeat(ctx context.Context, r repeatRequest) (repeatResult, error) {
-	ctx = r.withCaller(ctx)
-	reader, err := ld.openReader(ctx, &r.queuePartition)
-	if err != nil {
-		return repeatResult{}, err
-	}
-	defer reader.close()
-
+func (ld *Leader) handleRepeat(ctx context.Context, reader *jobReader, r repeatRequest) (_ repeatResult, err error) {
 	result := repeatResult{Repetition: r.Repetition}
 	result.Behind = maps.Clone(r.Behind) // a local caller repeats its request after an error
 	for began := time.Now(); err == nil && !result.Done && time.Since(began) < walkSlice; {
