@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -50,11 +51,7 @@ type clusterHistory struct {
 // readHistory asks every broker, because any of them may have led a partition within the last hour.
 func (j *Jobs) readHistory(ctx context.Context, queue string, named []string, endings int) (*clusterHistory, error) {
 	cfg := &j.peers.cfg
-	names, err := j.topicsOf(ctx, queue, named)
-	if err != nil {
-		return nil, err
-	}
-	d, err := j.peers.definition(ctx, queue)
+	d, names, err := j.topicsOf(ctx, queue, named)
 	if err != nil {
 		return nil, err
 	}
@@ -81,9 +78,7 @@ func (j *Jobs) readHistory(ctx context.Context, queue string, named []string, en
 		}
 		sum.hour.Add(result.Value.Minutes)
 		sum.endings = append(sum.endings, result.Value.Endings...)
-		if result.Value.CompleteSince.After(sum.completeSince) {
-			sum.completeSince = result.Value.CompleteSince
-		}
+		sum.completeSince = wait.Later(sum.completeSince, result.Value.CompleteSince)
 	}
 	sum.endings = history.Newest(sum.endings, endings)
 	return sum, nil

@@ -83,7 +83,7 @@ func (l *listing) addByPosition(ctx context.Context) error {
 			from.Offset++
 		}
 	}
-	topics, err := l.jobs.topicsOf(ctx, l.Queue, l.Topics)
+	_, topics, err := l.jobs.topicsOf(ctx, l.Queue, l.Topics)
 	if err != nil {
 		return err
 	}

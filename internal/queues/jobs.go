@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/queues/catalog"
 	"github.com/skeinmq/skein/internal/queues/history"
 	"github.com/skeinmq/skein/internal/queues/ledger"
 )
@@ -198,7 +199,7 @@ func (j *Jobs) run(ctx context.Context, kind call.Kind, queue string, id topolog
 
 // topicOf returns the topic of a job, if the queue reads it and it has the job's partition.
 func (j *Jobs) topicOf(ctx context.Context, queue string, id topology.JobID) (t topology.Topic, _ error) {
-	topics, err := j.topicsOf(ctx, queue, nil)
+	_, topics, err := j.topicsOf(ctx, queue, nil)
 	if err != nil {
 		return t, err
 	}
@@ -215,22 +216,22 @@ func (j *Jobs) topicOf(ctx context.Context, queue string, id topology.JobID) (t 
 	return t, err
 }
 
-// topicsOf returns the named topics of a queue in order, or all of them for nil.
-func (j *Jobs) topicsOf(ctx context.Context, queue string, named []string) ([]string, error) {
+// topicsOf returns the definition of a queue, and its named topics in order, or all of them for nil.
+func (j *Jobs) topicsOf(ctx context.Context, queue string, named []string) (*catalog.Definition, []string, error) {
 	d, err := j.peers.definition(ctx, queue)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
 	if d.ConfigOnly {
-		return nil, unknownQueue(queue)
+		return nil, nil, unknownQueue(queue)
 	}
 	if named == nil {
-		return d.Topics, nil
+		return d, d.Topics, nil
 	}
 	for _, topic := range named {
 		if !slices.Contains(d.Topics, topic) {
-			return nil, core.Invalid("topic: queue %q does not read topic %.255q", queue, topic)
+			return nil, nil, core.Invalid("topic: queue %q does not read topic %.255q", queue, topic)
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(named))), nil
+	return d, slices.Compact(slices.Sorted(slices.Values(named))), nil
 }

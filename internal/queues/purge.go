@@ -121,7 +121,7 @@ func limitEnds(partitions []*purgedPartition, text string) error {
 }
 
 func (j *Jobs) planPurge(ctx context.Context, r *core.PurgeRequest) (partitions []*purgedPartition, _ error) {
-	topics, err := j.topicsOf(ctx, r.Queue, r.Topics)
+	_, topics, err := j.topicsOf(ctx, r.Queue, r.Topics)
 	if err != nil {
 		return nil, err
 	}

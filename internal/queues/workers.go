@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -96,10 +97,7 @@ type workersResult struct {
 
 // Workers implements core.Jobs. It fails with topology.ErrUnavailable if a partition has no leader.
 func (j *Jobs) Workers(ctx context.Context, _ core.Caller, queue string) ([]topology.Worker, error) {
-	if _, err := j.topicsOf(ctx, queue, nil); err != nil {
-		return nil, err
-	}
-	d, err := j.peers.definition(ctx, queue)
+	d, _, err := j.topicsOf(ctx, queue, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -139,9 +137,7 @@ func (j *Jobs) Workers(ctx context.Context, _ core.Caller, queue string) ([]topo
 
 func mergeWorker(sum, w topology.Worker) topology.Worker {
 	w.Leased += sum.Leased
-	if sum.LastReceive.After(w.LastReceive) {
-		w.LastReceive = sum.LastReceive
-	}
+	w.LastReceive = wait.Later(w.LastReceive, sum.LastReceive)
 	return w
 }
 
