@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
@@ -23,7 +24,9 @@ import (
 type Coordinator struct {
 	*peers
 	catalogs *statelog.Driver[*catalog.Machine]
-	movers   movers
+
+	moveSlots    *fair.Pool
+	runningMoves sync.Map // by core.MoveTask.ID
 }
 
 func newCoordinator(pr *peers, memory *fair.Pool) *Coordinator {
@@ -31,7 +34,7 @@ func newCoordinator(pr *peers, memory *fair.Pool) *Coordinator {
 		Name: feature, Topic: topology.QueuesTopic,
 		New: func(topology.Partition) *catalog.Machine { return catalog.New(memory, minLogBytes) },
 	})
-	return &Coordinator{peers: pr, catalogs: catalogs, movers: movers{slots: pr.cfg.newPool("sqs_move_tasks", maxRunningMoves)}}
+	return &Coordinator{peers: pr, catalogs: catalogs, moveSlots: pr.cfg.newPool("sqs_move_tasks", maxRunningMoves)}
 }
 
 // members returns the Kafka members of a queue, if this broker coordinates it.

@@ -15,20 +15,17 @@ import (
 
 // A Holder is a queue's part in an HTTP transaction (Q9). It turns leases into holds, which neither
 // expire nor take a verdict until the transaction commits or releases them (H1, H3).
-type Holder struct {
-	peers  *peers
-	leader *Leader
-}
+type Holder struct{ leader *Leader }
 
 // Holder returns the Holder of s.
-func (s *Service) Holder() Holder { return Holder{s.peers, s.Leader} }
+func (s *Service) Holder() Holder { return Holder{s.Leader} }
 
 func holdID(transaction, digest string) string { return transaction + " " + digest }
 
 // Check rejects receipts that no transaction can acknowledge.
 func (h Holder) Check(queue string, receipts []string) error {
 	_, err := parseReceipts(queue, receipts, core.MaxHeldReceipts)
-	return cmp.Or(h.peers.check(queue), err)
+	return cmp.Or(h.leader.check(queue), err)
 }
 
 // Place holds the records of the receipts, and returns once the holds are on a quorum. It succeeds at
@@ -38,11 +35,11 @@ func (h Holder) Place(ctx context.Context, queue string, texts []string, transac
 	if err != nil {
 		return nil, err
 	}
-	lost, err := h.peers.settleAll(ctx, call.AtMostOnce, settleRequest{Queue: queue, Hold: holdID(transaction, digest)}, receipts)
+	lost, err := h.leader.settleAll(ctx, call.AtMostOnce, settleRequest{Queue: queue, Hold: holdID(transaction, digest)}, receipts)
 	if err != nil {
 		return nil, err
 	}
-	groups, deleted, err := h.peers.groupReceipts(ctx, queue, receipts)
+	groups, deleted, err := h.leader.groupReceipts(ctx, queue, receipts)
 	if len(lost)+len(deleted) > 0 {
 		return nil, fmt.Errorf("%w: a record was settled, delivered again or taken by another transaction", core.ErrLeaseLost)
 	}
@@ -70,7 +67,7 @@ func (h Holder) List() (list []core.Hold) {
 		if !pt.mayHold.Load() {
 			continue
 		}
-		t, exists := h.peers.cfg.Topics.ByID(pt.log.Topic)
+		t, exists := h.leader.cfg.Topics.ByID(pt.log.Topic)
 		_ = pt.shard.With(ctx, func(m *ledger.Machine) { // the next call tries again
 			before := len(list)
 			for _, q := range m.Queues(time.Now()) {

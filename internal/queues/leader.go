@@ -25,7 +25,7 @@ type Leader struct {
 	*peers
 	partitions partitionSet
 	feeds      feedSet
-	dispatcher *dispatch.Dispatcher // shared with the Service, so that all receivers wait in one line
+	dispatcher *dispatch.Dispatcher // the Service uses it too, so that all receivers wait in one line
 	rotations  rotations
 	rates      *ratelimit.Gate
 	keyOrder   *keyorder.Gate
@@ -61,6 +61,7 @@ func newLeader(pr *peers, memory *fair.Pool) *Leader {
 		exports:    exportCache{memory: cfg.newPool("queue_export_bytes", cfg.MemoryBytes), last: map[exportKey]*ledgerExport{}},
 		history:    history.New(time.Now(), cfg.MemoryBytes/4, cfg.Registerer),
 	}
+	ld.shortageLetters.bytes = map[uuid.UUID]int{}
 	ld.held.Store(new(heldLogs))
 	ld.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
 		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")

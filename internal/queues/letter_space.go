@@ -33,9 +33,6 @@ func (ld *Leader) countLetter(t *topology.Topic, p topology.Partition, q *topolo
 	counts := &ld.shortageLetters
 	counts.mu.Lock()
 	defer counts.mu.Unlock()
-	if counts.bytes == nil {
-		counts.bytes = map[uuid.UUID]int{}
-	}
 	counts.bytes[q.ID] += bytes
 }
 
@@ -66,6 +63,6 @@ func (ld *Leader) holdLetterSources(ctx context.Context, held heldLogs) {
 	if !isShort {
 		counts.mu.Lock()
 		defer counts.mu.Unlock()
-		counts.bytes = nil
+		clear(counts.bytes)
 	}
 }

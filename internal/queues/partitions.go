@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -245,10 +246,7 @@ func (pt *partition) with(ctx context.Context, queue string, fn func(*ledger.Que
 			fn(q)
 		}
 	})
-	if err != nil {
-		return err
-	}
-	return failure
+	return cmp.Or(err, failure)
 }
 
 // pending is the outcome of a change to a ledger.

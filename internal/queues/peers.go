@@ -81,15 +81,20 @@ func atLeader[Req, Resp any](ctx context.Context, pr *peers, c call.Call[Req, Re
 		patience = 0 // the leader rejects the request until an operator opens the topic
 	}
 	var result Resp
-	err := call.Retry(ctx, kind, patience, func(bool) error {
-		leader, err := pr.cfg.Cluster.Leader(t.PartitionToken(p))
-		if err != nil {
-			return err
-		}
-		result, err = c.At(ctx, leader, r)
+	err := call.Retry(ctx, kind, patience, func(bool) (err error) {
+		result, err = onceAtLeader(ctx, pr, c, t, p, r)
 		return err
 	})
 	return result, err
+}
+
+// onceAtLeader makes one attempt at the leader of a partition.
+func onceAtLeader[Req, Resp any](ctx context.Context, pr *peers, c call.Call[Req, Resp], t *topology.Topic, p topology.Partition, r Req) (none Resp, _ error) {
+	leader, err := pr.cfg.Cluster.Leader(t.PartitionToken(p))
+	if err != nil {
+		return none, err
+	}
+	return c.At(ctx, leader, r)
 }
 
 // tasks owns the goroutines that requests start.

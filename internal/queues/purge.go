@@ -1,6 +1,7 @@
 package queues
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -231,11 +232,8 @@ func (p *purgeResult) addStep(ctx context.Context, reader *jobReader, options le
 	var counts topology.Purge
 	var rejected error
 	err = reader.with(ctx, func(q *ledger.Queue) { counts, rejected = q.Purge(page, options) })
-	if err != nil {
-		return err
-	}
-	if rejected != nil {
-		return rejected
+	if err != nil || rejected != nil {
+		return cmp.Or(err, rejected)
 	}
 	p.Add(counts)
 	p.Next = page.To

@@ -123,7 +123,6 @@ type Service struct {
 	Coordinator *Coordinator
 	Leader      *Leader
 
-	dispatcher  *dispatch.Dispatcher
 	cached      *catalog.Cache
 	seen        seenWorkers
 	held        heldMetrics
@@ -149,11 +148,10 @@ func New(cfg Config) *Service {
 	pr.onChange = s.cached.Forget
 
 	set := call.NewSet(cfg.Self, cfg.Cluster)
-	s.dispatcher = dispatch.New(dispatch.Config{
+	ld.dispatcher = dispatch.New(dispatch.Config{
 		Self: cfg.Self, Cluster: cfg.Cluster, Calls: set, Count: ld.countReady,
 		Start: s.tasks.start, Registerer: cfg.Registerer,
 	})
-	ld.dispatcher = s.dispatcher
 	ld.keyOrder = ld.newKeyOrder(set)
 	pr.calls = calls{
 		Set:     set,
@@ -196,7 +194,7 @@ func (s *Service) Run(ctx context.Context) error {
 		s.Leader.tick(ctx)
 		s.seen.expire()
 		s.cached.Expire()
-		s.dispatcher.Expire()
+		s.Leader.dispatcher.Expire()
 	}
 	s.tasks.end()
 	s.Leader.rates.Close()

@@ -106,7 +106,7 @@ func (rc *receiver) search(ctx context.Context) (dispatch.Result, error) {
 		}
 		create = !subscribed
 	}
-	return rc.s.dispatcher.Search(ctx, dispatch.Request{
+	return rc.s.Leader.dispatcher.Search(ctx, dispatch.Request{
 		Waiter: dispatch.Waiter{Principal: rc.caller.Principal, Jobs: rc.MaxRecords, Draining: rc.caller.Draining},
 		Wait:   rc.Wait, Create: create, AckedAt: rc.ackSources(), Resolve: rc.resolve, Lease: rc.ask,
 	})

@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -55,11 +56,7 @@ func (a *pendingAcks) resolve(outcome ackOutcome) {
 
 // await reports whether the acks have an outcome within the timeout.
 func (a *pendingAcks) await(timeout time.Duration) bool {
-	select {
-	case <-a.done:
-	case <-time.After(timeout):
-	}
-	return isClosed(a.done)
+	return wait.For(a.done, timeout) || isClosed(a.done) // both may be ready
 }
 
 // ackSources returns the sources of the acknowledged jobs, as far as this broker knows them.

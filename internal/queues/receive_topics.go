@@ -102,15 +102,13 @@ func (rc *receiver) subscribeAll(ctx context.Context) (bool, error) {
 		})
 		done <- err
 	})
-	timer := time.NewTimer(dispatch.Patience)
-	defer timer.Stop()
 	select {
 	case err := <-done:
 		if call.Retryable(err) {
 			return false, nil
 		}
 		return err == nil, err
-	case <-timer.C:
+	case <-time.After(dispatch.Patience):
 		return false, nil
 	}
 }

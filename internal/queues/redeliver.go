@@ -234,10 +234,7 @@ func (r *Retrier) CountResolved(ctx context.Context, queue string, t *topology.T
 			continue
 		}
 		calls.Go(func() error {
-			leader, err := r.peers.cfg.Cluster.Leader(t.PartitionToken(p))
-			if err == nil {
-				_, err = r.resolved.At(ctx, leader, resolvedRequest{newQueuePartition(ctx, queue, t, p), n})
-			}
+			_, err := onceAtLeader(ctx, r.peers, r.resolved, t, p, resolvedRequest{newQueuePartition(ctx, queue, t, p), n})
 			return err
 		})
 	}

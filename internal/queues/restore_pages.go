@@ -54,11 +54,7 @@ func (s *Service) importPage(ctx context.Context, d *catalog.Definition, o manif
 	if err != nil {
 		return err
 	}
-	leader, err := s.cfg.Cluster.Leader(t.PartitionToken(o.Partition))
-	if err != nil {
-		return err
-	}
-	_, err = s.restore.At(ctx, leader, r)
+	_, err = onceAtLeader(ctx, s.peers, s.restore, t, o.Partition, r)
 	return err
 }
 

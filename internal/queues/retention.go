@@ -242,7 +242,7 @@ func (ld *Leader) confirmReaders(ctx context.Context) {
 		var outdated []string
 		_ = c.pt.shard.With(ctx, func(m *ledger.Machine) { outdated = m.Confirm(revisions[c.topic.Name], c.end) })
 		for _, queue := range outdated {
-			_, _ = ld.submitChange(ctx, changeRequest{QueueChange: core.QueueChange{Name: queue, ConfigOnly: true}, Resync: true})
+			ld.resync(ctx, queue)
 		}
 	}
 }

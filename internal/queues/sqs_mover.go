@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
-	"sync"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
@@ -49,22 +47,16 @@ type unmovableError struct{ cause error }
 
 func (e unmovableError) Error() string { return e.cause.Error() }
 
-// movers tracks the tasks that a coordinator is running.
-type movers struct {
-	slots   *fair.Pool
-	running sync.Map // by core.MoveTask.ID
-}
-
 // resumeMove runs the active task of a queue, unless it is running already or must wait for a slot.
 func (co *Coordinator) resumeMove(d *catalog.Definition) {
 	if len(d.Moves) == 0 || !d.Moves[0].Status.IsActive() {
 		return
 	}
 	task := d.Moves[0]
-	if _, isRunning := co.movers.running.Load(task.ID); isRunning {
+	if _, isRunning := co.runningMoves.Load(task.ID); isRunning {
 		return
 	}
-	slot := co.movers.slots.Lease(task.Owner.Principal)
+	slot := co.moveSlots.Lease(task.Owner.Principal)
 	if task.Status == core.MoveRunning { // a cancellation needs none
 		err := slot.Grow(1)
 		if err != nil {
@@ -74,9 +66,9 @@ func (co *Coordinator) resumeMove(d *catalog.Definition) {
 	addr, _ := netip.ParseAddr(task.Owner.Addr) // invalid if it is unknown
 	caller := core.Caller{Principal: task.Owner.Principal, Origin: core.Origin{Addr: addr, Subject: task.Owner.Subject}}
 	m := &mover{co: co, broker: co.cfg.Broker(), caller: caller, source: d.Name, task: task}
-	co.movers.running.Store(task.ID, true)
+	co.runningMoves.Store(task.ID, true)
 	co.tasks.start(func(ctx context.Context) {
-		defer co.movers.running.Delete(task.ID)
+		defer co.runningMoves.Delete(task.ID)
 		defer slot.Release()
 		m.run(ctx)
 	})

@@ -78,11 +78,9 @@ func (v *SQS) StartMove(ctx context.Context, c core.Caller, source string, optio
 	if c.Origin.Addr.IsValid() {
 		task.Owner.Addr = c.Origin.Addr.String()
 	}
-	for _, p := range status.Partitions {
-		if p.Topic == source {
-			task.Ends[p.Partition] = p.End
-			task.ToMove += p.Backlog + p.Delayed
-		}
+	for _, p := range partitionsOf(&status, source) {
+		task.Ends[p.Partition] = p.End
+		task.ToMove += p.Backlog + p.Delayed
 	}
 	return v.peers.changeMove(ctx, source, moveChange{Start: true, Task: task})
 }

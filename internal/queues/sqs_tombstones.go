@@ -19,11 +19,8 @@ import (
 func (co *Coordinator) leaveTombstone(ctx context.Context, d *catalog.Definition) error {
 	d.Moves = nil
 	madeBySQS := d.SQS.CreatedQueue()
-	if !madeBySQS || !readsOwnTopic(&d.Queue) {
-		return nil
-	}
 	id := ownTopicID(d)
-	if id == uuid.Nil || co.cfg.TopicDeleted(id) {
+	if !madeBySQS || id == uuid.Nil || co.cfg.TopicDeleted(id) {
 		return nil
 	}
 	ends, err := co.cfg.PlanSeek(ctx, d.Name, topology.SeekRequest{Topic: d.Name, To: topology.SeekLatest}, nil)
