@@ -5,6 +5,7 @@ import (
 	"errors"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/queues/ledger"
@@ -146,4 +147,23 @@ func (ld *Leader) WhileLocked(ctx context.Context, topic string, fn func()) erro
 		return err
 	}
 	return pt.shard.With(ctx, func(*ledger.Machine) { fn() })
+}
+
+// RetryDeadAfter opens partition 0, calls change, and then retries its first job as a dead letter does.
+func (ld *Leader) RetryDeadAfter(ctx context.Context, queue, topic string, change func()) ([]deadletter.Outcome, error) {
+	t, err := ld.cfg.Topics.Find(ctx, topic)
+	if err != nil {
+		return nil, err
+	}
+	reader, err := ld.openReader(ctx, new(newQueuePartition(ctx, queue, &t, 0)))
+	if err != nil {
+		return nil, err
+	}
+	defer reader.close()
+	first, err := reader.job(ctx, 0)
+	if err != nil {
+		return nil, err
+	}
+	change()
+	return handleRetry(ctx, reader, retryRequest{Jobs: []deadJob{{Timestamp: first.record.Timestamp}}})
 }

@@ -3,10 +3,12 @@ package queues_test
 import (
 	"errors"
 	"net/http"
+	"slices"
 	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/queues"
 )
@@ -65,5 +67,19 @@ func TestLookupReportsAbsenceOnlyAtACurrentLeader(t *testing.T) {
 		if !errors.Is(err, test.want) {
 			t.Errorf("%s: the lookup returned %v, want %v", name, err, test.want)
 		}
+	}
+}
+
+// The outcomes of a local call reach the caller even with an error, and it closes the letters of the retried jobs.
+func TestFailedRetryOfDeadJobsReportsNoneAsRetried(t *testing.T) {
+	f := start(t, 1)
+	f.change(core.QueueChange{Settings: []byte(`{"ordering":"latest"}`)})
+	f.add(0, "a")
+	f.must(f.settle(core.Settlement{Verdict: core.VerdictDead}, f.receive("a")...))
+	reload := func() { f.must(f.Core.Queues.(*queues.Service).LoseChanges(t.Context(), "q")) }
+
+	outcomes, err := f.Core.QueueLeases.(*queues.Leader).RetryDeadAfter(t.Context(), "q", "jobs", reload)
+	if !errors.Is(err, topology.ErrUnavailable) || slices.Contains(outcomes, deadletter.Retried) {
+		t.Errorf("a retry that has stored nothing returned %v, %v", outcomes, err)
 	}
 }

@@ -138,8 +138,11 @@ func handleRetry(ctx context.Context, reader *jobReader, req retryRequest) ([]de
 			}
 		})
 	}
-	if err != nil || req.DryRun {
-		return outcomes, err
+	if err != nil {
+		return nil, err
+	}
+	if req.DryRun {
+		return outcomes, nil
 	}
 
 	var records []ledger.Seen
