@@ -39,16 +39,16 @@ func (NoArchive) TieredEnd(topology.LogID) (topology.Offset, error) { return -1,
 var ErrPending = archive.ErrPending
 
 // readEvicted reads an offset that is outside the local copy of a tiered log.
-func (l logReader) readEvicted(ctx context.Context, log topology.LogID, from topology.Offset, local topology.OutOfRange, maxBytes int, turn *Slot) (data.ReadResult, error) {
-	if start := l.logs.Info(log).Start; from < start || from >= local.Start {
+func (rd *Reader) readEvicted(ctx context.Context, log topology.LogID, from topology.Offset, local topology.OutOfRange, maxBytes int, turn *Slot) (data.ReadResult, error) {
+	if start := rd.cfg.Logs.Info(log).Start; from < start || from >= local.Start {
 		return data.ReadResult{Next: from}, &topology.OutOfRange{Start: start, End: local.End}
 	}
 	if turn.noWait {
-		return l.archive.Read(ctx, log, from, local.Start, maxBytes, false)
+		return rd.cfg.Archive.Read(ctx, log, from, local.Start, maxBytes, false)
 	}
 	held := turn.held
 	turn.Release()
-	r, err := l.archive.Read(ctx, log, from, local.Start, maxBytes, true)
+	r, err := rd.cfg.Archive.Read(ctx, log, from, local.Start, maxBytes, true)
 	if err == nil {
 		err = turn.Acquire(ctx, held)
 	}

@@ -156,7 +156,7 @@ func (b *Batches) readOnce(ctx context.Context, r *BatchRead) (more bool, _ erro
 		return false, nil
 	}
 	k, from := b.buffers.take(min(capacity, 1<<maxBlockBits)), r.Next
-	res, buf, err := b.rd.logs.read(ctx, r.Topic.Log(r.Partition), r.Topic.Layout(), from, limit, k.bytes, &slot)
+	res, buf, err := b.rd.read(ctx, r.Topic.Log(r.Partition), r.Topic.Layout(), from, limit, k.bytes, &slot)
 	b.buffers.update(k, buf)
 	if res.Batches = fit(res.Batches, r.To, recordbatch.MaxSize); err == nil && r.Committed {
 		err = b.rd.filter(ctx, r.Topic.Log(r.Partition), &res, true, &slot)

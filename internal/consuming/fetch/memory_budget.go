@@ -85,7 +85,9 @@ type memoryWaiter struct {
 }
 
 // NewBudget returns a budget of limit bytes.
-func NewBudget(limit int64) *Budget { return &Budget{Limit: limit} }
+func NewBudget(limit int64) *Budget {
+	return &Budget{Limit: limit, held: map[string]int64{}, queues: map[queueID]*list.List{}}
+}
 
 // Register exports the metrics of m as those of a pool. It must precede the first use.
 func (m *Budget) Register(r prometheus.Registerer, name string) {
@@ -194,9 +196,6 @@ func (m *Budget) wait(ctx context.Context, res *Reservation, requeued bool) erro
 	m.mu.Lock()
 	queue := m.queues[res.queueID()]
 	if queue == nil {
-		if m.queues == nil {
-			m.queues = map[queueID]*list.List{}
-		}
 		queue = list.New()
 		m.queues[res.queueID()] = queue
 	}
@@ -297,9 +296,6 @@ func (r *Reservation) fits(size int64) bool {
 // set changes the size of r. The caller holds budget.mu.
 func (r *Reservation) set(size int64) {
 	m := r.budget
-	if m.held == nil {
-		m.held = map[string]int64{}
-	}
 	m.used.Add(size - r.held)
 	if m.held[r.principal] += size - r.held; m.held[r.principal] == 0 {
 		delete(m.held, r.principal)

@@ -18,7 +18,7 @@ import (
 
 func TestMemoryBudgetQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		m := &Budget{Limit: 1000}
+		m := NewBudget(1000)
 		request := func(ctx context.Context, size int, large bool) <-chan error {
 			done := make(chan error, 1)
 			go func() { done <- m.Run(ctx, func(r *Reservation) bool { return r.Grow(size, large) }) }()
@@ -74,7 +74,7 @@ func TestReservationCoversDecodingAndEncoding(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		mem := &Reservation{budget: &Budget{Limit: 64 << 20}}
+		mem := &Reservation{budget: NewBudget(64 << 20)}
 		work := &Scratch{out: &Response{mem: mem}}
 		decoded, err := work.Decode(&data.Batch{Header: header, Bytes: batch})
 		forDecoding := mem.held

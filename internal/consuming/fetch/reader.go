@@ -55,7 +55,7 @@ type Reader struct {
 	CatchUp Semaphore
 
 	cfg           Config
-	logs          logReader
+	cache         remoteCache
 	reading       chan struct{} // semaphore for ReadEvents
 	sharedReading chan struct{} // the same for shared readers, so that they do not wait for streams that are behind
 	watches       watchSet
@@ -86,16 +86,16 @@ func NewReader(cfg Config) *Reader {
 		Memory:  NewBudget(cfg.Memory),
 		CatchUp: newSemaphore(),
 		cfg:     cfg,
-		logs:    logReader{logs: cfg.Logs, remote: cfg.Remote, archive: cfg.Archive, cache: &remoteCache{}},
 		reading: make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
 
 		sharedReading: make(chan struct{}, streamReads*runtime.GOMAXPROCS(0)),
+		watches:       watchSet{open: map[*Watch]struct{}{}, byLog: map[topology.LogID][]watcher{}},
 	}
 }
 
 // ReadLog reads an internal log, outside the memory budget and the catch-up limit.
 func (rd *Reader) ReadLog(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error) {
-	r, buf, err := rd.logs.read(ctx, log, layout, from, maxBytes, buf, &Slot{})
+	r, buf, err := rd.read(ctx, log, layout, from, maxBytes, buf, &Slot{})
 	return r.ReadResult, buf, err
 }
 
@@ -111,7 +111,7 @@ func (rd *Reader) ForgetTopic(topic uuid.UUID) {
 
 // KeepRemote caches batches from another replica that did not fit into a response.
 func (rd *Reader) KeepRemote(log topology.LogID, from topology.Offset, batches []data.Batch) {
-	rd.logs.cache.keep(log, from, batches)
+	rd.cache.keep(log, from, batches)
 }
 
 // Remote reads whole committed batches in [from, to) from other replicas, starting with the one
@@ -147,7 +147,7 @@ func (rd *Reader) readStored(ctx context.Context, w *Scratch, t *topology.Topic,
 		return Result{}, ErrNoMemory
 	}
 	turn.noWait = w.NoWait
-	r, buf, err := rd.logs.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
+	r, buf, err := rd.read(ctx, t.Log(p), t.Layout(), from, maxBytes, w.read, turn)
 	w.read, w.readBytes = buf, max(before, len(buf), cap(buf)-maxPooledRead)
 	return r, err
 }
@@ -202,53 +202,46 @@ type Result struct {
 	Archived bool // markers and aborted batches have become empty batches (A1)
 }
 
-// logReader reads logs, fetching missing (P2), damaged or unreadable ranges from other replicas.
-type logReader struct {
-	logs    Logs
-	remote  Remote
-	cache   *remoteCache
-	archive Archive
-}
-
-// read is like Logs.Read, but skips a locally missing range only if there are no other replicas, or
-// they confirm that it is lost (P4). Until then it returns ErrGap.
-func (l logReader) read(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
-	r, buf, err := l.logs.Read(log, from, maxBytes, buf)
+// read is like Logs.Read, but fetches missing (P2), damaged or unreadable ranges from other replicas. It
+// skips such a range only if there are no other replicas, or they confirm that it is lost (P4). Until
+// then it returns ErrGap.
+func (rd *Reader) read(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
+	r, buf, err := rd.cfg.Logs.Read(log, from, maxBytes, buf)
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
-		if _, tiered := l.archive.LocalStart(log); tiered {
-			r, err = l.readEvicted(ctx, log, from, *out, maxBytes, turn)
+		if _, tiered := rd.cfg.Archive.LocalStart(log); tiered {
+			r, err = rd.readEvicted(ctx, log, from, *out, maxBytes, turn)
 			return Result{ReadResult: r, Archived: true}, buf, err
 		}
 		return Result{ReadResult: r}, buf, err
 	}
-	if data.IsDiskError(err) && !l.remote.HasOnlyCopy(log) {
-		unread := data.OffsetRange{From: from, To: l.logs.Info(log).HighWatermark}
-		return l.readRemote(ctx, log, layout, unread, maxBytes, buf, turn)
+	if data.IsDiskError(err) && !rd.cfg.Remote.HasOnlyCopy(log) {
+		unread := data.OffsetRange{From: from, To: rd.cfg.Logs.Info(log).HighWatermark}
+		return rd.readRemote(ctx, log, layout, unread, maxBytes, buf, turn)
 	}
 	if err != nil {
 		return Result{ReadResult: r}, buf, err
 	}
 	hole, ok := firstHole(&r)
 	switch {
-	case !ok, l.remote.HasOnlyCopy(log):
+	case !ok, rd.cfg.Remote.HasOnlyCopy(log):
 		return Result{ReadResult: r}, buf, nil
 	case hole.From > from:
 		return Result{ReadResult: upTo(r, hole.From)}, buf, nil
 	}
-	return l.readRemote(ctx, log, layout, data.OffsetRange{From: from, To: hole.To}, maxBytes, buf, turn)
+	return rd.readRemote(ctx, log, layout, data.OffsetRange{From: from, To: hole.To}, maxBytes, buf, turn)
 }
 
 // readRemote reads the beginning of a hole in the local copy from another replica.
 //
 // It releases the slot while it waits, requests at least ReadBytes, and caches the excess over maxBytes.
-func (l logReader) readRemote(ctx context.Context, log topology.LogID, layout topology.Layout, hole data.OffsetRange, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
+func (rd *Reader) readRemote(ctx context.Context, log topology.LogID, layout topology.Layout, hole data.OffsetRange, maxBytes int, buf []byte, turn *Slot) (Result, []byte, error) {
 	from := hole.From
-	if r := l.cache.read(log, from, hole.To, maxBytes); len(r.Batches) > 0 {
+	if r := rd.cache.read(log, from, hole.To, maxBytes); len(r.Batches) > 0 {
 		return Result{ReadResult: r, Remote: true}, buf, nil
 	}
 	held := turn.held
 	turn.Release()
-	r, buf, err := l.remote.ReadRemote(ctx, log, layout, from, hole.To, max(maxBytes, ReadBytes), buf)
+	r, buf, err := rd.cfg.Remote.ReadRemote(ctx, log, layout, from, hole.To, max(maxBytes, ReadBytes), buf)
 	if err == nil {
 		err = turn.Acquire(ctx, held)
 	}
@@ -262,7 +255,7 @@ func (l logReader) readRemote(ctx context.Context, log topology.LogID, layout to
 	}
 	r.Missing = nil
 	if some := fit(r.Batches, hole.To, maxBytes); len(some) > 0 && len(some) < len(r.Batches) {
-		l.cache.keep(log, from, r.Batches) // all of them: a poll may take only part of a batch
+		rd.cache.keep(log, from, r.Batches) // all of them: a poll may take only part of a batch
 		r.Batches, r.Next = some, some[len(some)-1].Header.Next()
 	}
 	return Result{ReadResult: r, Remote: true}, buf, nil

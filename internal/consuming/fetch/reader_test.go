@@ -69,7 +69,7 @@ func (d *fakeRemote) ReadRemote(_ context.Context, _ topology.LogID, _ topology.
 func TestRemoteRangesAreFetchedOnce(t *testing.T) {
 	const end = 4000
 	logs, far := &holedLogs{end: end}, &fakeRemote{}
-	l := logReader{logs: logs, remote: far, cache: &remoteCache{}}
+	l := NewReader(Config{Logs: logs, Remote: far})
 	var buf []byte
 	reads := 0
 	for at := topology.Offset(0); at < end; reads++ {
@@ -138,7 +138,7 @@ func TestRemoteReadReleasesItsSlot(t *testing.T) {
 			t.Error("the turn is held while another broker is asked")
 		}
 	}}
-	l := logReader{logs: &holedLogs{end: 100}, remote: far, cache: &remoteCache{}}
+	l := NewReader(Config{Logs: &holedLogs{end: 100}, Remote: far})
 	for _, err := range []error{nil, errors.New("gone")} {
 		far.err = err
 		if err := turn.Acquire(t.Context(), true); err != nil {

@@ -1,6 +1,7 @@
 package fetch
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -63,12 +64,9 @@ func (p *remoteCache) keep(log topology.LogID, from topology.Offset, batches []d
 
 // find returns the index of the entry that contains at, or -1. The caller holds mu.
 func (p *remoteCache) find(log topology.LogID, at topology.Offset) int {
-	for i, k := range p.list {
-		if k.log == log && k.batches[0].Header.BaseOffset <= at && at < k.batches[len(k.batches)-1].Header.Next() {
-			return i
-		}
-	}
-	return -1
+	return slices.IndexFunc(p.list, func(k *cachedRange) bool {
+		return k.log == log && k.batches[0].Header.BaseOffset <= at && at < k.batches[len(k.batches)-1].Header.Next()
+	})
 }
 
 // read returns cached batches in [from, to), limited as by fit. A miss returns none.

@@ -42,9 +42,6 @@ func (rd *Reader) NewWatch() *Watch {
 	w := &Watch{Wake: make(chan struct{}, 1), set: &rd.watches}
 	w.set.mu.Lock()
 	defer w.set.mu.Unlock()
-	if w.set.open == nil {
-		w.set.open, w.set.byLog = map[*Watch]struct{}{}, map[topology.LogID][]watcher{}
-	}
 	w.set.open[w] = struct{}{}
 	return w
 }
