@@ -185,7 +185,6 @@ func (as *assigner) hash(ses *session) uint64 {
 	subs := slices.Clone(ses.subs)
 	slices.SortFunc(subs, func(a, b *subscription) int { return strings.Compare(a.name, b.name) })
 	sum := fnv.New64a()
-	var word [8]byte
 	for _, sub := range subs {
 		if !sub.bound {
 			continue
@@ -199,10 +198,7 @@ func (as *assigner) hash(ses *session) uint64 {
 		}
 		_, _ = sum.Write([]byte(sub.name)) // never fails, here and below
 		_, _ = sum.Write(sub.topic.ID[:])  // lets clients notice a re-created topic
-		for _, w := range mask {
-			binary.BigEndian.PutUint64(word[:], w)
-			_, _ = sum.Write(word[:])
-		}
+		_ = binary.Write(sum, binary.BigEndian, mask)
 	}
 	ses.assignment = assignmentHash{changes, sum.Sum64()}
 	return ses.assignment.value

@@ -31,10 +31,7 @@ func (co *Coordinator) SkipRecord(ctx context.Context, _ core.Caller, group stri
 
 // IsMember implements blocked.Members.
 func (ms *membership) IsMember(name, id string) bool {
-	g := ms.group(name)
-	if g == nil {
-		return false
-	}
+	g := ms.groupOrEmpty(name)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.members[id] != nil
@@ -44,12 +41,7 @@ func (ms *membership) IsMember(name, id string) bool {
 func (ms *membership) Revoke(name string, t *topology.Topic, p topology.Partition, change func(delivered topology.Offset) (topology.Offset, error)) error {
 	g, unlock := ms.lockGroup(name)
 	defer unlock()
-	var sub *subscription
-	if g != nil {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		sub = g.subs[t.Name]
-	}
+	sub := g.subs[t.Name]
 	if sub == nil || !sub.bound || sub.topic.ID != t.ID {
 		_, err := change(0)
 		return err

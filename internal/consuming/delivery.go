@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -43,29 +44,23 @@ type response struct {
 	created    time.Time
 
 	// Under group.mu.
-	state responseState
-	done  chan struct{} // closed when writing ends
-	stale bool          // only an ack can commit it: it belongs to an earlier session.epoch, or to explicit mode
+	written bool          // completely
+	done    chan struct{} // closed when writing ends
+	stale   bool          // only an ack can commit it: it belongs to an earlier session.epoch, or to explicit mode
 
 	overtaken bool // the consumer has since polled another broker
 }
-
-type responseState uint8
-
-const (
-	writing responseState = iota
-	written               // completely
-)
 
 // pollID returns the id of the session's nth poll.
 func (u *unacked) pollID(n uint64) string { return u.pollIDPrefix + "-" + strconv.FormatUint(n, 10) }
 
 // numberOf is the inverse of pollID. It returns 0 if id does not belong to this session.
 func (u *unacked) numberOf(id string) uint64 {
-	if len(id) <= len(u.pollIDPrefix)+1 || id[:len(u.pollIDPrefix)] != u.pollIDPrefix || id[len(u.pollIDPrefix)] != '-' {
+	number, isOwn := strings.CutPrefix(id, u.pollIDPrefix+"-")
+	if !isOwn {
 		return 0
 	}
-	n, err := strconv.ParseUint(id[len(u.pollIDPrefix)+1:], 10, 64)
+	n, err := strconv.ParseUint(number, 10, 64)
 	if err != nil || u.pollID(n) != id {
 		return 0
 	}
@@ -120,7 +115,7 @@ func (d *delivery) isCurrent() bool {
 func (ses *session) abandon(a *response) {
 	ses.latest = nil
 	ses.releaseResponse(a)
-	ses.wakeSiblings()
+	ses.member.wake(ses)
 }
 
 // unacked tracks the responses of a session that are neither committed nor released.
@@ -149,7 +144,7 @@ func (u *unacked) responses() []*response {
 	if u.latest == nil {
 		return u.prefetched
 	}
-	return append(u.prefetched[:len(u.prefetched):len(u.prefetched)], u.latest)
+	return append(slices.Clip(u.prefetched), u.latest)
 }
 
 // closeOldest removes the n oldest open responses. The caller holds group.mu.
@@ -273,10 +268,9 @@ func byPartition(responses []*response) map[topicPartition]*partitionDeliveries 
 // extendLastDelivery extends the newest open delivery of p over a range without records, so that
 // committing it skips the range. It reports whether there was one. The caller holds group.mu.
 func (u *unacked) extendLastDelivery(sub *subscription, p topology.Partition, c *cursor, to topology.Offset) bool {
-	list := u.responses()
-	for i := len(list) - 1; i >= 0; i-- {
-		for j := range list[i].deliveries {
-			if d := &list[i].deliveries[j]; d.retry == nil && d.sub == sub && d.partition == p && d.cursor == c && d.epoch == c.epoch {
+	for _, a := range slices.Backward(u.responses()) {
+		for i := range a.deliveries {
+			if d := &a.deliveries[i]; d.retry == nil && d.sub == sub && d.partition == p && d.cursor == c && d.epoch == c.epoch {
 				d.to = to
 				sub.moveTo(p, c, to)
 				return true

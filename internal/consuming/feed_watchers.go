@@ -22,9 +22,6 @@ func (w *watchers) add(f *feed, p topology.Partition) {
 		return
 	}
 	f.watching[p] = true
-	if w.byLog == nil {
-		w.byLog = map[topology.LogID][]*feed{}
-	}
 	log := topology.LogID{Topic: f.topic, Partition: p}
 	w.byLog[log] = append(w.byLog[log], f)
 }

@@ -68,7 +68,7 @@ func (fi *feedIndex) markNonEmpty(f *feed, t topology.Topic) {
 }
 
 // retriesDue wakes the group's consumers of the partition.
-func (fi *feedIndex) retriesDue(w offsets.RetryQueue) { fi.wakeGroup(w.Log.Source, w.Group) }
+func (fi *feedIndex) retriesDue(w offsets.GroupLog) { fi.wakeGroup(w.Log.Source, w.Group) }
 
 // wakeGroup makes the group's consumers of a partition read it again.
 func (fi *feedIndex) wakeGroup(log topology.LogID, group string) {

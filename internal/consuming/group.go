@@ -76,7 +76,7 @@ func (g *group) end(ses *session) {
 	ses.releaseAll()
 	m := ses.member
 	m.sessions = slices.DeleteFunc(m.sessions, func(o *session) bool { return o == ses })
-	ses.wakeSiblings()
+	m.wake(nil)
 	ses.signal()
 }
 
@@ -115,17 +115,15 @@ func (g *group) changed() {
 // wakeAll wakes all waiting polls. The caller holds mu.
 func (g *group) wakeAll() {
 	for _, m := range g.members {
-		for _, ses := range m.sessions {
-			ses.signal()
-		}
+		m.wake(nil)
 	}
 }
 
-// wakeSiblings wakes the member's other sessions after ses released records. The caller holds mu.
-func (ses *session) wakeSiblings() {
-	for _, o := range ses.member.sessions {
-		if o != ses {
-			o.signal()
+// wake wakes the member's sessions other than except, which may be nil. The caller holds group.mu.
+func (m *member) wake(except *session) {
+	for _, ses := range m.sessions {
+		if ses != except {
+			ses.signal()
 		}
 	}
 }

@@ -183,12 +183,7 @@ func (h *Holder) Resolve(ctx context.Context, t *topology.Topic, hold core.Hold,
 func (h *Holder) resolveInMemory(l *offsets.Log, id core.Hold, commit bool) {
 	g, unlock := h.members.lockGroup(id.Group)
 	defer unlock()
-	var sub *subscription
-	if g != nil {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		sub = g.subs[id.Topic]
-	}
+	sub := g.subs[id.Topic]
 	hold := h.store.ResolveHold(l, id.Group, id.Transaction, id.PollID, commit, h.cfg.Now().UnixMilli())
 	if hold != nil && commit {
 		l.CountSuccess(id.Group)

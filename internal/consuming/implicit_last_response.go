@@ -55,12 +55,11 @@ func (ses *session) hasLastPerBroker(now time.Time) bool {
 	return ses.pollsInParallel(now)
 }
 
-// advanceEpoch starts a new epoch of ses at this broker and returns it.
-func (ar *ackRouter) advanceEpoch(ses *session) int64 {
+// advanceEpoch starts a new epoch of ses at this broker.
+func (ar *ackRouter) advanceEpoch(ses *session) {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	ses.epoch = max(ses.epoch+1, ar.cfg.Now().UnixMilli())
-	return ses.epoch
 }
 
 // markStale excludes the open responses of ses from implicit commits, because a restarted consumer

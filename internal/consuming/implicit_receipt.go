@@ -21,7 +21,7 @@ var errNotReceived = fmt.Errorf("commit: cannot confirm that the client received
 // fully written and not stale, and either a request on the same connection or confirmation of all
 // bytes on the original one (D5). The caller holds group.mu.
 func (a *response) received(conn core.Conn) bool {
-	return a.state == written && !a.proxied && !a.stale && (a.conn == conn || a.conn == nil || a.conn.Received())
+	return a.written && !a.proxied && !a.stale && (a.conn == conn || a.conn == nil || a.conn.Received())
 }
 
 // writeGrace is how long a poll or commit waits for the write of the previous response to finish.
@@ -37,7 +37,7 @@ const receiveGrace = 300 * time.Millisecond
 // while waiting.
 func (ses *session) awaitReceipt(ctx context.Context, slot **response) error {
 	g := ses.group
-	if a := *slot; a != nil && a.state == writing {
+	if a := *slot; a != nil && !a.written {
 		g.mu.Unlock()
 		err := a.awaitWritten(ctx)
 		g.mu.Lock()
@@ -45,7 +45,7 @@ func (ses *session) awaitReceipt(ctx context.Context, slot **response) error {
 			return err
 		}
 	}
-	if a := *slot; a != nil && a.state == written && !a.proxied && !a.stale && !a.received(core.CallerFrom(ctx).Conn) {
+	if a := *slot; a != nil && a.written && !a.proxied && !a.stale && !a.received(core.CallerFrom(ctx).Conn) {
 		g.mu.Unlock()
 		awaitTCPAck(ctx, a.conn, receiveGrace)
 		g.mu.Lock()

@@ -224,10 +224,7 @@ func (bd *binder) consumedEarlierLocal(t topology.Topic, c *historyCall) (bool, 
 		grewBetween := t.InitialPartitions != 0 && pos.Timestamp <= t.Updated.UnixMilli() && t.Updated.UnixMilli() <= c.Since
 		return ok && (grewBetween || pos.Reason != offsets.ByRegister || pos.Timestamp < c.Since-clockSkew.Milliseconds())
 	}
-	g := bd.members.group(c.Group)
-	if g == nil {
-		return look(), nil
-	}
+	g := bd.members.groupOrEmpty(c.Group)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	sub := g.subs[t.Name]

@@ -6,7 +6,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/keyorder"
-	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -38,7 +37,7 @@ func (e *env) hasFinished(ctx context.Context, group keyorder.Reader, t *topolog
 		return false
 	}
 	info := e.cfg.Logs.Info(t.Log(p))
-	next := t.MarginsOf(p).Skip(max(durableOffset(tp.Lookup(p), group.Name), info.Start))
+	next := t.MarginsOf(p).Skip(max(tp.Lookup(p).DurableOffset(group.Name), info.Start))
 	if next >= records.End {
 		return true
 	}
@@ -46,14 +45,6 @@ func (e *env) hasFinished(ctx context.Context, group keyorder.Reader, t *topolog
 	// A consumer that commits record by record stops short of trailing markers and removed records.
 	hasEmptyOffsets := t.MaySkipOffsets() || e.reader.EstimateBounds(ctx, t.Log(p), info).Transactional
 	return hasEmptyOffsets && e.isEmpty(ctx, t, p, data.OffsetRange{From: next, To: records.End})
-}
-
-// durableOffset returns a group's offset in l, which may be nil. A group without one is at the start.
-func durableOffset(l *offsets.Log, group string) topology.Offset {
-	if l == nil {
-		return 0
-	}
-	return l.DurableOffset(group)
 }
 
 // isEmpty reports whether a consumer would get no record from some offsets. It returns false if it

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"maps"
 	"math"
 	"math/rand/v2"
 	"slices"
@@ -94,11 +95,8 @@ func (rg *registrar) run(ctx context.Context) {
 	defer tick.Stop()
 	for {
 		live := rg.cfg.Cluster.Peers.Live()
-		for peer := range asked {
-			if !slices.Contains(live, peer) {
-				delete(asked, peer) // fetch again when it returns
-			}
-		}
+		// A peer that is down is asked again when it returns.
+		maps.DeleteFunc(asked, func(peer topology.Ordinal, _ bool) bool { return !slices.Contains(live, peer) })
 		for _, peer := range live {
 			if !asked[peer] {
 				asked[peer] = rg.fetchMembers(ctx, peer) == nil
@@ -212,7 +210,7 @@ func (rg *registrar) handleMembers(ctx context.Context, list []memberInfo) (call
 }
 
 func (rg *registrar) handleMember(_ context.Context, key consumerKey) (*memberInfo, error) {
-	ses, err := rg.members.findForPeer(key)
+	ses, err := rg.members.find(key, nil)
 	if err != nil {
 		return nil, nil
 	}

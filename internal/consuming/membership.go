@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -70,10 +71,21 @@ func (ms *membership) group(name string) *group {
 	return ms.groups[name]
 }
 
-// lockGroup is like group, but no consumer joins or leaves until unlock is called.
+// groupOrEmpty is like group, but returns an empty group instead of nil.
+func (ms *membership) groupOrEmpty(name string) *group {
+	return cmp.Or(ms.group(name), &group{})
+}
+
+// lockGroup is like groupOrEmpty, and also locks the group. No consumer joins or leaves until unlock
+// is called.
 func (ms *membership) lockGroup(name string) (g *group, unlock func()) {
 	ms.mu.RLock()
-	return ms.groups[name], ms.mu.RUnlock
+	g = cmp.Or(ms.groups[name], &group{})
+	g.mu.Lock()
+	return g, func() {
+		g.mu.Unlock()
+		ms.mu.RUnlock()
+	}
 }
 
 func (ms *membership) liveGroups() []*group {
@@ -183,7 +195,8 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 		liveness:  liveness{timeout: r.IdleTimeout},
 		routing:   routing{polledPeers: map[topology.Ordinal]struct{}{}},
 		unacked:   unacked{pollIDPrefix: ms.newPollIDPrefix()},
-		pollState: pollState{gate: make(chan struct{}, 1), wake: make(chan struct{}, 1)},
+		pollState: pollState{gate: make(chan struct{}, 1), wake: make(chan struct{}, 1), sequences: map[topology.Ordinal]int64{}},
+		parked:    parkedPolls{byPeer: map[topology.Ordinal]*parkedPoll{}, reports: map[topology.Ordinal]*time.Timer{}},
 	}
 	ses.explicit.Store(r.Explicit)
 	g.mu.Lock()

@@ -66,10 +66,7 @@ func (ms *membership) Summaries() (list []topology.GroupSummary) {
 
 // LiveMembers implements groupadmin.Members.
 func (ms *membership) LiveMembers(name string) int {
-	g := ms.group(name)
-	if g == nil {
-		return 0
-	}
+	g := ms.groupOrEmpty(name)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.live()
@@ -77,10 +74,7 @@ func (ms *membership) LiveMembers(name string) int {
 
 // Owner implements groupadmin.Members.
 func (ms *membership) Owner(name, topic string, p topology.Partition) (member string, subscribed bool) {
-	g := ms.group(name)
-	if g == nil {
-		return "", false
-	}
+	g := ms.groupOrEmpty(name)
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	sub := g.subs[topic]
@@ -95,12 +89,6 @@ func (ms *membership) Owner(name, topic string, p topology.Partition) (member st
 func (ms *membership) Seek(name string, t *topology.Topic, changes []topology.PositionChange, force bool, store func()) (live int) {
 	g, unlock := ms.lockGroup(name)
 	defer unlock()
-	if g == nil {
-		store()
-		return 0
-	}
-	g.mu.Lock()
-	defer g.mu.Unlock()
 	if live = g.live(); live > 0 && !force {
 		return live
 	}
@@ -121,12 +109,8 @@ func (ms *membership) WhileUnsubscribed(name, topic string, fn func()) bool {
 	}
 	g, unlock := ms.lockGroup(name)
 	defer unlock()
-	if g != nil {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		if g.subs[topic] != nil {
-			return false
-		}
+	if g.subs[topic] != nil {
+		return false
 	}
 	fn()
 	return true
@@ -134,12 +118,13 @@ func (ms *membership) WhileUnsubscribed(name, topic string, fn func()) bool {
 
 // WhileEmpty implements groupstate.Members.
 func (ms *membership) WhileEmpty(name string, fn func()) bool {
-	g, unlock := ms.lockGroup(name)
-	defer unlock()
-	if g == nil {
+	ms.mu.RLock()
+	defer ms.mu.RUnlock()
+	isEmpty := ms.groups[name] == nil
+	if isEmpty {
 		fn()
 	}
-	return g == nil
+	return isEmpty
 }
 
 // DeleteOffsets implements groupstate.Members. It first ends the grace period of disconnected members.

@@ -62,12 +62,10 @@ func snapshotSession(ses *session) *expiredSession {
 	l := &expiredSession{
 		registration: registration{owner: ses.owner, JoinRequest: core.JoinRequest{ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Conn: ses.conn, Client: ses.client}},
 		hadUnacked:   len(ses.responses()) > 0 || ses.lost,
+		fresh:        map[string]bool{},
 	}
 	for _, sub := range ses.subs {
 		if !sub.bound && sub.fresh {
-			if l.fresh == nil {
-				l.fresh = map[string]bool{}
-			}
 			l.fresh[sub.name] = true
 		}
 	}

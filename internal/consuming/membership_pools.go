@@ -1,6 +1,7 @@
 package consuming
 
 import (
+	"cmp"
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -54,13 +55,11 @@ func (ms *membership) reserve(r *registration, replaces bool) error {
 	if replaces {
 		ms.pools.sessions.Charge(r.owner, 1)
 	} else if ms.pools.sessions.Reserve(r.owner, 1) != nil {
-		return consumerLimitError(ms.cfg.MaxConsumers)
+		return fmt.Errorf("too many consumers are registered: the limit is %d; reuse consumer ids, or send goodbye for unused ones%.0w",
+			ms.cfg.MaxConsumers, topology.ErrBusy)
 	}
 	begun := map[string]bool{}
-	g := ms.groups[r.Group]
-	if g == nil {
-		g = &group{}
-	}
+	g := cmp.Or(ms.groups[r.Group], &group{})
 	g.mu.Lock()
 	for _, name := range r.Topics {
 		if g.subs[name] == nil {
@@ -90,14 +89,3 @@ func (ms *membership) unsubscribe(ses *session) {
 		ms.feeds.detach(sub)
 	}
 }
-
-// consumerLimitError reports that Config.MaxConsumers, which is its value, has been reached.
-type consumerLimitError int
-
-// Error implements error.
-func (e consumerLimitError) Error() string {
-	return fmt.Sprintf("too many consumers are registered: the limit is %d; reuse consumer ids, or send goodbye for unused ones", int(e))
-}
-
-// Unwrap marks the error as retryable.
-func (consumerLimitError) Unwrap() error { return topology.ErrBusy }

@@ -47,7 +47,7 @@ func (ms *membership) applyLeaves(reply []byte) {
 // applyLeave records a leave and ends the session, unless it registered later.
 func (ms *membership) applyLeave(g leaveNotice) {
 	ms.addTombstone(g)
-	if ses, err := ms.findForPeer(g.consumerKey); err == nil && ses.registeredMS() <= g.At {
+	if ses, err := ms.find(g.consumerKey, nil); err == nil && ses.registeredMS() <= g.At {
 		if g.Failed {
 			ms.probes.sessionFailed(ses)
 		}

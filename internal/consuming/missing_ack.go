@@ -55,7 +55,7 @@ func (ar *ackRouter) checkBarePoll(ctx context.Context, ses *session, local bool
 }
 
 func (ar *ackRouter) handleOpen(_ context.Context, key consumerKey) (openResponses, error) {
-	ses, err := ar.members.findForPeer(key)
+	ses, err := ar.members.find(key, nil)
 	if err != nil {
 		return openResponses{}, nil
 	}

@@ -160,14 +160,7 @@ func (cm *committer) nackTargets(ses *session, responses []*response, n core.Nac
 		if err := cm.checkHeld(d, ses); err != nil {
 			return nil, err
 		}
-		one := nackTarget{d: d, offset: r.Offset, delay: n.Delay, reason: n.Reason}
-		if r.Delay != "" {
-			one.delay = r.Delay
-		}
-		if r.Reason != "" {
-			one.reason = r.Reason
-		}
-		list = append(list, one)
+		list = append(list, nackTarget{d: d, offset: r.Offset, delay: cmp.Or(r.Delay, n.Delay), reason: cmp.Or(r.Reason, n.Reason)})
 	}
 	return list, nil
 }

@@ -43,5 +43,5 @@ func (s *Service) defineCalls(set *call.Set) peerCalls {
 func (s *Service) Calls() call.Handlers { return s.calls.set.Calls() }
 
 func (s *Service) handleProbe(_ context.Context, from topology.Ordinal, c probeCall) (bool, error) {
-	return s.probes.objects(s.members.group(c.Group), from, c), nil
+	return s.probes.objects(s.members.groupOrEmpty(c.Group), from, c), nil
 }

@@ -102,7 +102,7 @@ func peerFailure(peer topology.Ordinal, err error) error {
 }
 
 func (ar *ackRouter) handleSettle(ctx context.Context, r settleRequest) (call.Raw, error) {
-	ses, err := ar.members.findForPeer(r.consumerKey)
+	ses, err := ar.members.find(r.consumerKey, nil)
 	if err != nil {
 		return nil, nil
 	}

@@ -250,12 +250,10 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 // gather fills p.body from the partitions that ses owns and opens the response. Without records it
 // leaves no body, so a waiting poll holds no buffer.
 func (dp *dispatcher) gather(ctx context.Context, ses *session, number uint64, q *pollQuery, p *pollResult) (core.PollOutcome, error) {
-	for _, sub := range ses.unboundSubs() {
-		if err := dp.binder.bindIfNew(ctx, sub); err != nil {
-			return core.PollEmpty, err
-		}
+	err := dp.binder.bindMissing(ctx, ses)
+	if err != nil {
+		return core.PollEmpty, err
 	}
-	var err error
 	queueErr := dp.reader.Memory.Run(ctx, func(mem *fetch.Reservation) bool {
 		p.outcome, err = dp.gatherInto(ctx, ses, number, q, fetch.NewResponse(q.Encoding), mem, p)
 		return err != nil || !mem.Starved() || p.outcome == core.PollRecords || p.outcome == core.PollSuperseded
@@ -270,7 +268,7 @@ func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint6
 	c.response.implicit = ses.acksImplicitly(ctx)
 	c.response.stale = !c.response.implicit && !c.response.proxied
 	defer func() {
-		c.release()
+		c.work.Release()
 		if p.response != nil {
 			p.body = body
 		} else {
@@ -323,7 +321,7 @@ func (dp *dispatcher) markWritten(ses *session, a *response, complete bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if complete {
-		a.state = written
+		a.written = true
 	} else if ses.latest == a {
 		ses.abandon(a)
 	}

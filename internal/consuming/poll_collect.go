@@ -91,8 +91,6 @@ func newCollector(dp *dispatcher, ses *session, number uint64, body *fetch.Respo
 	return c
 }
 
-func (c *collector) release() { c.work.Release() }
-
 func (c *collector) collect(ctx context.Context) {
 	settings, _ := c.dp.settings.Get(c.ses.group.name)
 	if c.isolating = settings.CountTimeouts; c.isolating {
@@ -165,22 +163,15 @@ func (c *collector) claim() (claim, bool) {
 // fail records a read error. Transient errors do not fail the poll if another broker may be able to
 // serve the partition; the client polls again.
 func (c *collector) fail(err error) {
-	if errors.Is(err, fetch.ErrPending) {
-		return
-	}
-	if errors.Is(err, fetch.ErrNoMemory) {
+	switch {
+	case errors.Is(err, fetch.ErrPending):
+	case errors.Is(err, fetch.ErrNoMemory):
 		c.full = true
-		return
-	}
-	if errors.Is(err, keyorder.ErrUnknown) {
+	case errors.Is(err, keyorder.ErrUnknown), isTransient(err) && !c.dp.cluster.IsSoleReplica():
 		c.notLed = err
-		return
+	default:
+		c.failed = err
 	}
-	if isTransient(err) && !c.dp.cluster.IsSoleReplica() {
-		c.notLed = err
-		return
-	}
-	c.failed = err
 }
 
 // isTransient reports whether a read error is one that a leader change or a repair causes.
@@ -446,11 +437,10 @@ func (c *collector) appendRecords(cl *claim, batches []data.Batch, t *readProgre
 			t.next = h.Next()
 			continue
 		}
-		skip := 0
-		for skip < len(records) && records[skip].Offset < t.next {
-			skip++
+		for len(records) > 0 && records[0].Offset < t.next {
+			records = records[1:]
 		}
-		for records = records[skip:]; len(records) > 0; {
+		for len(records) > 0 {
 			if contains(cl.excluded, records[0].Offset) {
 				t.version, t.next = h.Version, records[0].Offset+1
 				records = records[1:]
@@ -720,7 +710,7 @@ func (c *collector) claimRetries(cl *claim) {
 	cl.due, cl.excluded = l.Due(group, c.dp.cfg.Now().UnixMilli())
 	cl.due = slices.DeleteFunc(cl.due, func(r *offsets.Retry) bool {
 		_, out := cl.cursor.retries[r.Offset]
-		if dead, undecided := c.dp.settings.IsDead(offsets.RetryQueue{Log: l, Group: group}, r); out || dead || undecided {
+		if dead, undecided := c.dp.settings.IsDead(offsets.GroupLog{Log: l, Group: group}, r); out || dead || undecided {
 			return true
 		}
 		if c.withholds(r) {

@@ -32,9 +32,6 @@ func (st *parkedPolls) replaceReport(peer topology.Ordinal, next *time.Timer) {
 	if previous := st.reports[peer]; previous != nil {
 		previous.Stop()
 	}
-	if st.reports == nil {
-		st.reports = map[topology.Ordinal]*time.Timer{}
-	}
 	st.reports[peer] = next
 }
 
@@ -165,9 +162,6 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 	}
 	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.owner, Origin: from}))
 	p = &parkedPoll{key: key, began: time.Now(), cancel: cancel, done: make(chan struct{}), waited: true}
-	if st.byPeer == nil {
-		st.byPeer = map[topology.Ordinal]*parkedPoll{}
-	}
 	st.byPeer[peer] = p
 	ask := *q
 	ask.Wait = fw.reads.Limits.Wait

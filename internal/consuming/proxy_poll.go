@@ -29,33 +29,26 @@ func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, re
 	if err != nil {
 		return err
 	}
-	for _, sub := range ses.unboundSubs() {
-		if err := px.binder.bindIfNew(ctx, sub); err != nil {
-			return err
-		}
+	if err := px.binder.bindMissing(ctx, ses); err != nil {
+		return err
 	}
 	a := fanout{px: px, ses: ses, q: *q}
 	a.q.Ack, a.q.AcksByID = core.Ack{Kind: core.AckNone, Prefetched: q.Ack.Prefetched}, q.Ack.Kind != core.AckLast
 	b, peers, unreached := a.run(ctx)
 	responded()
 	b.polled.ack, b.polled.damaged = acked, a.damaged
+	foundNothing := b.polled.outcome == core.PollEmpty || b.polled.outcome == core.PollUnassigned
 	switch {
 	case b.records && !b.local:
 		b.remote.Ack, b.remote.Damaged = acked, a.damaged
 		px.relay(ctx, ses, &b.remote, respond)
 		return nil
-	case b.local && (b.err != nil || b.records):
-		return px.dispatcher.respond(respond, ses, &b.polled, b.err)
-	default:
-		if unreached {
-			if b.polled.outcome == core.PollEmpty || b.polled.outcome == core.PollUnassigned {
-				b.polled.outcome = core.PollNotLeader
-			}
-		} else if b.polled.outcome == core.PollUnassigned && len(peers) > 0 {
-			b.polled.outcome = core.PollEmpty
-		}
-		return px.dispatcher.respond(respond, ses, &b.polled, b.err)
+	case unreached && foundNothing:
+		b.polled.outcome = core.PollNotLeader
+	case b.polled.outcome == core.PollUnassigned && len(peers) > 0:
+		b.polled.outcome = core.PollEmpty
 	}
+	return px.dispatcher.respond(respond, ses, &b.polled, b.err)
 }
 
 // pollLocal serves only local partitions, for a client that polls each broker directly. Its ack may
@@ -93,7 +86,7 @@ func (px *pollProxy) relay(ctx context.Context, ses *session, from *peerResult, 
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if complete {
-			a.state = written
+			a.written = true
 		} else if ses.relayed == a {
 			ses.relayed = nil // the next poll releases it
 		}

@@ -89,7 +89,7 @@ func New(cfg Config) (*Service, error) {
 
 	// Each component uses only earlier ones, except that event ids lead back to their stream.
 	s.assigner = &assigner{env: e, assign: assign.Partitions}
-	s.feeds = &feedIndex{env: e, rebind: make(chan struct{}, 1)}
+	s.feeds = &feedIndex{env: e, watchers: watchers{byLog: map[topology.LogID][]*feed{}}, rebind: make(chan struct{}, 1)}
 	e.keyOrder = s.newKeyOrder(calls)
 	s.commits = &committer{env: e}
 	s.probes = &prober{env: e, assigner: s.assigner, commits: s.commits}
@@ -120,7 +120,7 @@ func New(cfg Config) (*Service, error) {
 	}
 	s.Admin = groupadmin.New(groupadmin.Config{
 		Cluster: cfg.Cluster, Ring: cfg.Ring, Calls: calls, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
-		Reader: e.reader, KeyOrder: e.keyOrder, Backlog: cfg.Backlog, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
+		KeyOrder: e.keyOrder, Backlog: cfg.Backlog, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
 	})
 	s.expiry = state.Expirer(s.members)
 	s.Streamer = &Streamer{

@@ -81,19 +81,6 @@ type scanPosition struct {
 	partition int
 }
 
-// unboundSubs returns the subscriptions of ses that are still waiting for their topic.
-func (ses *session) unboundSubs() []*subscription {
-	ses.group.mu.Lock()
-	defer ses.group.mu.Unlock()
-	var list []*subscription
-	for _, sub := range ses.subs {
-		if !sub.bound {
-			list = append(list, sub)
-		}
-	}
-	return list
-}
-
 // signal wakes the session's waiting poll. Signals coalesce.
 func (ps *pollState) signal() {
 	wait.Signal(ps.wake)
@@ -116,9 +103,6 @@ func (ps *pollState) acceptSequence(ctx context.Context) bool {
 	}
 	if t.number <= ps.sequences[t.from] {
 		return false
-	}
-	if ps.sequences == nil {
-		ps.sequences = map[topology.Ordinal]int64{}
 	}
 	ps.sequences[t.from] = t.number
 	return true

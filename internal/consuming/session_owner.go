@@ -20,16 +20,6 @@ func (ses *session) key() consumerKey    { return consumerKey{ses.id, ses.owner}
 func (r *registration) key() consumerKey { return consumerKey{r.ID, r.owner} }
 func (m *memberInfo) key() consumerKey   { return consumerKey{m.ID, m.Owner} }
 
-// findForPeer returns the session that a peer's message refers to.
-func (ms *membership) findForPeer(key consumerKey) (*session, error) {
-	ms.mu.RLock()
-	defer ms.mu.RUnlock()
-	if ses := ms.byID[key]; ses != nil {
-		return ses, nil
-	}
-	return nil, core.ErrNotRegistered
-}
-
 // Subscription returns the group and topics of the caller's consumer, without resetting its idle
 // timer. The topics must not be modified.
 func (co *Coordinator) Subscription(ctx context.Context, c core.Caller, consumer core.Consumer) (group string, topics []string, err error) {

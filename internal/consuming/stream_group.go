@@ -293,10 +293,6 @@ func (s *Streamer) Stream(request context.Context, c core.Caller, q *core.Stream
 	if q.Group == "" {
 		return s.reads.Stream(request, c, q, sink)
 	}
-	return s.streamGroup(request, c, q, sink)
-}
-
-func (s *Streamer) streamGroup(request context.Context, c core.Caller, q *core.StreamRequest, sink core.StreamSink) error {
 	request = core.WithCaller(request, c)
 	st, err := s.reads.OpenStream(c, q, sink)
 	if err != nil {
@@ -316,8 +312,7 @@ func (s *Streamer) streamGroup(request context.Context, c core.Caller, q *core.S
 	}
 	g.reg.owner = c.Principal
 	g.reg.JoinRequest = core.JoinRequest{ID: q.Consumer, Group: q.Group, Topics: []string{st.Topic.Name}, Policy: q.Policy, Explicit: true}
-	s.takeOver(q.Group, q.Consumer, g)
-	defer s.unregister(q.Group, q.Consumer, g)
+	defer s.takeOver(g)()
 	if err := g.join(ctx); err != nil {
 		return err
 	}
@@ -346,9 +341,10 @@ func (s *Streamer) streamGroup(request context.Context, c core.Caller, q *core.S
 	return nil
 }
 
-// takeOver makes g its consumer's stream at this broker and ends the previous one.
-func (s *Streamer) takeOver(group, consumer string, g *groupStream) {
-	key := streamKey(g.reg.owner, group, consumer)
+// takeOver makes g its consumer's stream at this broker until unregister is called, and ends the
+// previous one.
+func (s *Streamer) takeOver(g *groupStream) (unregister func()) {
+	key := streamKey(g.reg.owner, g.reg.Group, g.reg.ID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old := s.groupStreams[key]; old != nil {
@@ -356,13 +352,11 @@ func (s *Streamer) takeOver(group, consumer string, g *groupStream) {
 		old.cancel()
 	}
 	s.groupStreams[key] = g
-}
-
-func (s *Streamer) unregister(group, consumer string, g *groupStream) {
-	key := streamKey(g.reg.owner, group, consumer)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.groupStreams[key] == g {
-		delete(s.groupStreams, key)
+	return func() {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		if s.groupStreams[key] == g {
+			delete(s.groupStreams, key)
+		}
 	}
 }

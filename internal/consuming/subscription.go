@@ -167,11 +167,7 @@ func (sub *subscription) wakeOwner(p topology.Partition, by *session) {
 		return
 	}
 	if m := sub.group.members[sub.owners.of(p)]; m != nil {
-		for _, ses := range m.sessions {
-			if ses != by {
-				ses.signal()
-			}
-		}
+		m.wake(by)
 	}
 }
 

@@ -224,7 +224,7 @@ func (pb *prober) sessionFailed(ses *session) {
 func (pb *prober) dueSuspect(l *offsets.Log, group string, now int64) *offsets.Retry {
 	due, _ := l.Due(group, now)
 	for _, r := range due {
-		if dead, _ := pb.settings.IsDead(offsets.RetryQueue{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
+		if dead, _ := pb.settings.IsDead(offsets.GroupLog{Log: l, Group: group}, r); !dead && r.Reason == timeoutReason {
 			return r
 		}
 	}
@@ -263,14 +263,11 @@ func (pb *prober) waitsForPeers(ctx context.Context, ses *session, claim bool) b
 	return slices.ContainsFunc(clusterview.Broadcast(ctx, pb.cluster, pb.calls.probe, c), func(r call.Result[bool]) bool { return r.Value })
 }
 
-// objects reports whether a peer must hold back its response to a member of g, which may be nil.
+// objects reports whether a peer must hold back its response to a member of g.
 func (pb *prober) objects(g *group, from topology.Ordinal, c probeCall) bool {
-	var m *member
-	if g != nil {
-		g.mu.Lock()
-		defer g.mu.Unlock()
-		m = g.members[c.Member]
-	}
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	m := g.members[c.Member]
 	// A forwarded poll can outlive the client's request. A probe sent to it would never be read, and
 	// could be blamed for a later failure.
 	proxied := c.Claim && c.Proxy == pb.cfg.Cluster.Self

@@ -111,9 +111,6 @@ const bindWidth = 32
 
 // bindAll binds subs concurrently and returns the first error.
 func (bd *binder) bindAll(ctx context.Context, subs []*subscription) error {
-	if len(subs) == 1 {
-		return bd.bind(ctx, subs[0])
-	}
 	binds, failed := errgroup.WithContext(context.Background())
 	binds.SetLimit(bindWidth)
 	for _, sub := range subs {
@@ -124,12 +121,25 @@ func (bd *binder) bindAll(ctx context.Context, subs []*subscription) error {
 	return binds.Wait()
 }
 
-// bindIfNew binds sub if its topic now exists.
-func (bd *binder) bindIfNew(ctx context.Context, sub *subscription) error {
-	if _, ok := bd.cfg.Topics.Lookup(sub.name); !ok {
-		return nil
+// bindMissing binds those subscriptions of ses that were waiting for a topic which now exists.
+func (bd *binder) bindMissing(ctx context.Context, ses *session) error {
+	var unbound []*subscription
+	ses.group.mu.Lock()
+	for _, sub := range ses.subs {
+		if !sub.bound {
+			unbound = append(unbound, sub)
+		}
 	}
-	return bd.bind(ctx, sub)
+	ses.group.mu.Unlock()
+	for _, sub := range unbound {
+		if _, exists := bd.cfg.Topics.Lookup(sub.name); !exists {
+			continue
+		}
+		if err := bd.bind(ctx, sub); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // bindNew binds all unbound subscriptions whose topic now exists, and extends those whose topic

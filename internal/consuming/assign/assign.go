@@ -22,10 +22,7 @@ const Unassigned int32 = -1
 //
 // Scores depend on the topic name, so the remainders of different topics go to different members.
 func Partitions(topic string, partitions int, members []string) []int32 {
-	owners := make([]int32, partitions)
-	for p := range owners {
-		owners[p] = Unassigned
-	}
+	owners := slices.Repeat([]int32{Unassigned}, partitions)
 	if len(members) == 0 {
 		return owners
 	}

@@ -11,7 +11,6 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
-	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
@@ -29,7 +28,6 @@ type Config struct {
 	Ring       Ring
 	Calls      *call.Set
 	Reads      *read.Service
-	Reader     *fetch.Reader
 	Store      *offsets.Store
 	State      *groupstate.State
 	Members    Members

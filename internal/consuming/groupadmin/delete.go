@@ -19,19 +19,26 @@ func (ad *Admin) DeleteGroup(ctx context.Context, name string) error {
 	if ad.cfg.Members.LiveMembers(name) > 0 {
 		return fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
+	attempt := func() (bool, error) { return ad.deleteOnce(ctx, name) }
+	return ad.retryDelete(ctx, name, "", fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name), attempt)
+}
+
+// retryDelete repeats an attempt to delete a group's state in a topic, or in all if topic is empty. It
+// returns errAbsent if there was certainly none.
+func (ad *Admin) retryDelete(ctx context.Context, group, topic string, errAbsent error, attempt func() (found bool, _ error)) error {
 	found := false // by any attempt
 	err := call.Retry(ctx, call.Idempotent, ad.cfg.Cluster.RetryTimeout, func(inDoubt bool) error {
-		once, err := ad.deleteOnce(ctx, name)
+		deleted, err := attempt()
 		mayHaveDeleted := inDoubt && err == nil
-		found = found || once || mayHaveDeleted
+		found = found || deleted || mayHaveDeleted
 		if err == nil && !found {
-			return ad.ConfirmAbsent(ctx, name, "")
+			return ad.ConfirmAbsent(ctx, group, topic)
 		}
 		return err
 	})
 	switch {
 	case err == nil && !found:
-		return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
+		return errAbsent
 	case err != nil && found:
 		return clusterview.PartlyDone(err)
 	}
@@ -105,8 +112,6 @@ func (ad *Admin) deleteLocal(ctx context.Context, name string) error {
 		return err
 	case len(stored) == 0 && !found:
 		return fmt.Errorf("%w: %q", topology.ErrUnknownGroup, name)
-	case len(logs) == 0:
-		return nil
 	}
 	return ad.cfg.Store.Flush(ctx, logs)
 }

@@ -8,7 +8,6 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
 type groupTopic struct {
@@ -21,23 +20,9 @@ type groupTopic struct {
 // Errors: topology.ErrConflict while a member subscribes to the topic, topology.ErrUnknownGroup if the
 // group has no offsets there, and those of the Appender.
 func (ad *Admin) DeleteGroupTopic(ctx context.Context, group, topic string) error {
-	found := false // by any attempt
-	err := call.Retry(ctx, call.Idempotent, ad.cfg.Cluster.RetryTimeout, func(inDoubt bool) error {
-		deleted, err := ad.deleteTopicOnce(ctx, groupTopic{group, topic})
-		mayHaveDeleted := inDoubt && err == nil
-		found = found || deleted || mayHaveDeleted
-		if err == nil && !found {
-			return ad.ConfirmAbsent(ctx, group, topic)
-		}
-		return err
-	})
-	switch {
-	case err == nil && !found:
-		return fmt.Errorf("%w: %q has no offsets in topic %q", topology.ErrUnknownGroup, group, topic)
-	case err != nil && found:
-		return clusterview.PartlyDone(err)
-	}
-	return err
+	errAbsent := fmt.Errorf("%w: %q has no offsets in topic %q", topology.ErrUnknownGroup, group, topic)
+	attempt := func() (bool, error) { return ad.deleteTopicOnce(ctx, groupTopic{group, topic}) }
+	return ad.retryDelete(ctx, group, topic, errAbsent, attempt)
 }
 
 func (ad *Admin) deleteTopicOnce(ctx context.Context, r groupTopic) (found bool, _ error) {
@@ -80,8 +65,5 @@ func (ad *Admin) handleDeleteTopic(ctx context.Context, r groupTopic) (found boo
 	if !deleted {
 		return false, fmt.Errorf("%w: group %q has members that subscribe to topic %q", topology.ErrConflict, r.Group, r.Topic)
 	}
-	if len(logs) == 0 {
-		return false, nil
-	}
-	return true, store.Flush(ctx, logs)
+	return len(logs) > 0, store.Flush(ctx, logs)
 }

@@ -47,8 +47,7 @@ func (ad *Admin) ImportOffsets(ctx context.Context, group string, t topology.Top
 func (ad *Admin) importInMemory(group string, tp *offsets.Topic, list []manifest.Offset) (logs []*offsets.Log, _ error) {
 	ad.cfg.State.Idle.Touch(group)
 	for _, o := range list {
-		l := tp.Partition(o.Partition)
-		logs = append(logs, l) // an earlier attempt may not be durable yet
+		logs = append(logs, tp.Partition(o.Partition)) // an earlier attempt may not be durable yet
 		err := ad.importPartition(group, tp, o)
 		if err != nil {
 			return nil, err

@@ -75,7 +75,7 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
 	}
 	if t.Config.Compacts() {
-		_, err := ad.cfg.Reader.CopyRecord(ctx, &t, r.Partition, r.Offset)
+		_, err := ad.cfg.Reads.Reader.CopyRecord(ctx, &t, r.Partition, r.Offset)
 		if err != nil {
 			return fmt.Errorf("redeliver %s/%d at %d: %w", t.Name, r.Partition, r.Offset, err)
 		}

@@ -292,20 +292,16 @@ func (ad *Admin) seekLocal(ctx context.Context, t topology.Topic, seek seekCall)
 		bounds[p] = info
 	}
 	tp := ad.cfg.Store.Topic(t)
-	list, err := ad.cfg.Store.LoadTopic(tp)
+	led, err := ad.cfg.Store.LoadTopic(tp)
 	if err != nil {
 		return nil, err
 	}
-	led := make(map[topology.Partition]bool, len(list))
-	for _, p := range list {
-		led[p] = true
-	}
 	for _, p := range partitions { // offsets that are not loaded yet must not count as absent
-		if !led[p] {
+		if _, isLed := slices.BinarySearch(led, p); !isLed {
 			return nil, fmt.Errorf("seek on %s/%d: %w", t.Name, p, topology.ErrNotLeader)
 		}
 	}
-	hasOffsets := len(seek.From) > 0 || slices.ContainsFunc(list, func(p topology.Partition) bool {
+	hasOffsets := len(seek.From) > 0 || slices.ContainsFunc(led, func(p topology.Partition) bool {
 		_, ok := ad.cfg.Store.Get(tp, p, group)
 		return ok
 	})

@@ -169,7 +169,7 @@ func (ex *Expirer) expirable(groups []string, stored map[string][]offsets.GroupO
 		if _, err := ex.cfg.Store.Load(tp, p.Partition); err != nil || p.Timestamp > cutoff {
 			return true
 		}
-		letters, undecided := ex.settings.PendingLetters(offsets.RetryQueue{Log: tp.Partition(p.Partition), Group: p.Group})
+		letters, undecided := ex.settings.PendingLetters(offsets.GroupLog{Log: tp.Partition(p.Partition), Group: p.Group})
 		return len(letters) > 0 || undecided
 	}
 	return slices.DeleteFunc(groups, func(name string) bool {

@@ -274,12 +274,4 @@ func (gl *Ledger) Save() error {
 }
 
 // ErrRetryLimit matches topology.ErrBusy without its message about memory.
-var ErrRetryLimit error = retryLimitError{}
-
-type retryLimitError struct{}
-
-// Error implements error.
-func (retryLimitError) Error() string { return "too many pending retries" }
-
-// Is makes it a topology.ErrBusy, HTTP 429.
-func (retryLimitError) Is(target error) bool { return target == topology.ErrBusy }
+var ErrRetryLimit = fmt.Errorf("too many pending retries%.0w", topology.ErrBusy)

@@ -82,9 +82,6 @@ func (t *settingsSnapshot) before(o *settingsSnapshot) bool {
 func (k *settingsCache) merge(list []settingsSnapshot) (changed bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.partitions == nil {
-		k.partitions = map[topology.Partition]settingsSnapshot{}
-	}
 	for _, t := range list {
 		old, ok := k.partitions[t.Partition]
 		if ok && t.before(&old) {
@@ -120,7 +117,7 @@ func (ss *Settings) Get(group string) (_ topology.GroupSettings, known bool) {
 
 // IsDead reports whether r must be dead-lettered instead of redelivered. undecided means that this
 // depends on group settings that the broker has not received yet.
-func (ss *Settings) IsDead(w offsets.RetryQueue, r *offsets.Retry) (dead, undecided bool) {
+func (ss *Settings) IsDead(w offsets.GroupLog, r *offsets.Retry) (dead, undecided bool) {
 	set, known := ss.Get(w.Group)
 	dead = set.MaxDeliveries > 0 && (r.Deliveries >= set.MaxDeliveries || w.Log.IsExpiring(r))
 	return dead && known, dead && !known
@@ -128,7 +125,7 @@ func (ss *Settings) IsDead(w offsets.RetryQueue, r *offsets.Retry) (dead, undeci
 
 // PendingLetters returns the unwritten dead letters of w, least recently attempted first. undecided
 // is as for IsDead.
-func (ss *Settings) PendingLetters(w offsets.RetryQueue) (letters []offsets.PendingLetter, undecided bool) {
+func (ss *Settings) PendingLetters(w offsets.GroupLog) (letters []offsets.PendingLetter, undecided bool) {
 	return w.DeadLetters(ss.cfg.Now().UnixMilli(), ss.IsDead)
 }
 
@@ -151,16 +148,12 @@ func (ss *Settings) Patch(ctx context.Context, group string, patch []byte) (topo
 	return c, nil
 }
 
-func (ss *Settings) handleSettings(ctx context.Context, req settingsCall) (topology.GroupSettingsChange, error) {
-	if err := topology.CheckName("group", req.Group); err != nil {
-		return topology.GroupSettingsChange{}, err
-	}
-	return ss.patchLocal(ctx, req)
-}
-
 // patchLocal is Patch on the leader of the settings partition.
 func (ss *Settings) patchLocal(ctx context.Context, req settingsCall) (topology.GroupSettingsChange, error) {
 	group, patch := req.Group, req.Patch
+	if err := topology.CheckName("group", group); err != nil {
+		return topology.GroupSettingsChange{}, err
+	}
 	p := settingsPartition(group)
 	tp := ss.cfg.Store.Topic(topology.TopicsTopic)
 	if _, err := ss.cfg.Store.Load(tp, p); err != nil {
@@ -280,10 +273,8 @@ func (ss *Settings) handleSnapshots(_ context.Context, from topology.Ordinal, li
 
 // Run broadcasts settings and fetches missing ones until ctx ends.
 func (ss *Settings) Run(ctx context.Context) {
-	tick := time.NewTicker(SettingsRetryDelay)
-	defer tick.Stop()
 	var broadcastAt time.Time
-	for {
+	for ctx.Err() == nil {
 		if now := ss.cfg.Now(); now.Sub(broadcastAt) >= settingsInterval {
 			broadcastAt = now
 			if list := ss.snapshots(settingsPartitions()); len(list) > 0 {
@@ -292,11 +283,7 @@ func (ss *Settings) Run(ctx context.Context) {
 			}
 		}
 		ss.FetchMissing(ctx)
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
+		wait.Sleep(ctx, SettingsRetryDelay)
 	}
 }
 

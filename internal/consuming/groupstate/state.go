@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -54,8 +55,8 @@ func New(cfg Config) *State {
 	}
 	ledger.Offsets.Register(cfg.Registerer)
 	ledger.Retries.Register(cfg.Registerer)
-	ss := &Settings{cfg: &cfg, ledger: ledger}
-	ss.patch = call.New(cfg.Calls, "consumers/settings", ss.handleSettings)
+	ss := &Settings{cfg: &cfg, ledger: ledger, known: settingsCache{partitions: map[topology.Partition]settingsSnapshot{}}}
+	ss.patch = call.New(cfg.Calls, "consumers/settings", ss.patchLocal)
 	ss.distribute = call.NewFrom(cfg.Calls, "consumers/known-settings", ss.handleSnapshots)
 	return &State{Settings: ss, Ledger: ledger, Idle: &IdleClock{cfg: &cfg, touched: map[string]struct{}{}}}
 }

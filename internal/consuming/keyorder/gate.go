@@ -26,6 +26,7 @@ package keyorder
 import (
 	"context"
 	"fmt"
+	"maps"
 	"math"
 	"sync"
 	"time"
@@ -268,11 +269,7 @@ func (g *Gate) reader(topic uuid.UUID, name string) *readerState {
 func (g *Gate) sweep(now time.Time) {
 	g.swept = now
 	for id, t := range g.topics {
-		for name, state := range t.readers {
-			if now.Sub(state.used) > readerLifetime {
-				delete(t.readers, name)
-			}
-		}
+		maps.DeleteFunc(t.readers, func(_ string, state *readerState) bool { return now.Sub(state.used) > readerLifetime })
 		if len(t.readers) == 0 {
 			delete(g.topics, id)
 		}

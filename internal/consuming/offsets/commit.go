@@ -7,8 +7,8 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
-	"sync/atomic"
+
+	"golang.org/x/sync/errgroup"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -53,25 +53,12 @@ func (s *Store) flush(ctx context.Context, to Appender, logs []*Log) error {
 	if len(logs) == 1 {
 		return s.Write(ctx, logs[0], false)
 	}
-	var (
-		wg     sync.WaitGroup
-		next   atomic.Int64
-		failed atomic.Pointer[error]
-	)
-	for range min(len(logs), flushWidth) {
-		wg.Go(func() {
-			for i := int(next.Add(1)) - 1; i < len(logs); i = int(next.Add(1)) - 1 {
-				if err := s.write(ctx, to, logs[i], false); err != nil {
-					failed.CompareAndSwap(nil, &err)
-				}
-			}
-		})
+	var writes errgroup.Group
+	writes.SetLimit(flushWidth)
+	for _, l := range logs {
+		writes.Go(func() error { return s.write(ctx, to, l, false) })
 	}
-	wg.Wait()
-	if err := failed.Load(); err != nil {
-		return *err
-	}
-	return nil
+	return writes.Wait()
 }
 
 // FlushDirty writes all pending changes. Failed ones stay queued.
@@ -80,14 +67,7 @@ func (s *Store) FlushDirty(ctx context.Context) error {
 	logs := slices.Collect(maps.Keys(s.dirty))
 	clear(s.dirty)
 	s.mu.Unlock()
-	if len(logs) == 0 {
-		return nil
-	}
-	to := s.cfg.Background
-	if to == nil {
-		to = s.cfg.Appender
-	}
-	err := s.flush(ctx, to, logs)
+	err := s.flush(ctx, cmp.Or(s.cfg.Background, s.cfg.Appender), logs)
 	if err == nil {
 		return nil
 	}
@@ -103,12 +83,10 @@ func (s *Store) FlushDirty(ctx context.Context) error {
 
 // FlushOrRetry calls FlushDirty. After a failure it logs the error and signals Dirty again.
 func (s *Store) FlushOrRetry(ctx context.Context) {
-	err := s.FlushDirty(ctx)
-	if err == nil {
-		return
+	if err := s.FlushDirty(ctx); err != nil {
+		s.log.Warn().Err(err).Msg("failed to flush committed offsets; will retry")
+		wait.Signal(s.kick)
 	}
-	s.log.Warn().Err(err).Msg("failed to flush committed offsets; will retry")
-	wait.Signal(s.kick)
 }
 
 // attempt is one write of changes to the log.
@@ -324,12 +302,9 @@ func (a *attempt) keys() []string {
 
 // restore makes the changes of a failed attempt pending again. The caller holds mu.
 func (l *Log) restore(a *attempt) {
-	if l.pending == nil {
-		l.pending = map[string]Change{}
-	}
 	for g, c := range a.changes {
 		if _, newer := l.pending[g]; !newer {
-			l.pending[g] = c
+			l.queue(g, c)
 		}
 	}
 }

@@ -26,13 +26,10 @@ type PendingLetter struct {
 
 // DeadLetters returns the due retries that isDead selects, least recently attempted first. isDead
 // runs under the lock of the log.
-func (w RetryQueue) DeadLetters(now int64, isDead func(RetryQueue, *Retry) (dead, undecided bool)) (letters []PendingLetter, undecided bool) {
+func (w GroupLog) DeadLetters(now int64, isDead func(GroupLog, *Retry) (dead, undecided bool)) (letters []PendingLetter, undecided bool) {
 	w.Log.mu.Lock()
 	defer w.Log.mu.Unlock()
-	rs := w.Log.retries[w.Group]
-	if rs == nil {
-		return nil, false
-	}
+	rs := w.Log.retriesOf(w.Group)
 	for offset, r := range rs.byOffset {
 		if r.Done || r.Due > now && !w.Log.IsExpiring(r) {
 			continue
@@ -52,7 +49,7 @@ func (w RetryQueue) DeadLetters(now int64, isDead func(RetryQueue, *Retry) (dead
 }
 
 // MarkStuck records a failed attempt to dead-letter r.
-func (w RetryQueue) MarkStuck(r *Retry, now time.Time, err error) {
+func (w GroupLog) MarkStuck(r *Retry, now time.Time, err error) {
 	w.Log.mu.Lock()
 	defer w.Log.mu.Unlock()
 	if rs := w.Log.retries[w.Group]; rs != nil && rs.byOffset[r.Offset] == r {
@@ -64,15 +61,14 @@ func (w RetryQueue) MarkStuck(r *Retry, now time.Time, err error) {
 func (l *Log) stuckLetters(group string) (status topology.DeadLetterStatus) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if rs := l.retries[group]; rs != nil {
-		var latest time.Time
-		for _, letter := range rs.stuck {
-			if letter.LastAttempt.After(latest) {
-				latest, status.DeadLetterError = letter.LastAttempt, letter.Err.Error()
-			}
+	stuck := l.retriesOf(group).stuck
+	var latest time.Time
+	for _, letter := range stuck {
+		if letter.LastAttempt.After(latest) {
+			latest, status.DeadLetterError = letter.LastAttempt, letter.Err.Error()
 		}
-		status.StuckDeadLetters = len(rs.stuck)
 	}
+	status.StuckDeadLetters = len(stuck)
 	return status
 }
 
@@ -105,7 +101,7 @@ func (s *Store) ExpireBelow(l *Log, start topology.Offset, now time.Time, hasLim
 	}
 	l.mu.Unlock()
 	for _, group := range groups {
-		s.Reschedule(RetryQueue{Log: l, Group: group}, now.UnixMilli())
+		s.Reschedule(GroupLog{Log: l, Group: group}, now.UnixMilli())
 	}
 	return allowed
 }

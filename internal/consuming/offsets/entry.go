@@ -84,11 +84,10 @@ func DecodeEntry(b []byte) (Entry, error) {
 		Timestamp: int64(d.Next(math.MaxInt64)),
 		Epoch:     d.Next(math.MaxUint64),
 	}
-	n := d.Next(MaxMemberName)
-	if d.Failed || n != uint64(len(d.Rest)) || !utf8.Valid(d.Rest) {
+	p.Member = d.Text(MaxMemberName)
+	if d.Failed || len(d.Rest) > 0 || !utf8.ValidString(p.Member) {
 		return Entry{}, fmt.Errorf("%w: invalid or truncated field", errCorruptEntry)
 	}
-	p.Member = string(d.Rest)
 	return p, nil
 }
 

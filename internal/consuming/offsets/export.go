@@ -36,10 +36,9 @@ func (s *Store) Export(ctx context.Context, yield func(group string, log topolog
 func (l *Log) AllRetries(group string) (list []*Retry) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if rs := l.retries[group]; rs != nil {
-		for _, offset := range rs.sorted() {
-			list = append(list, rs.byOffset[offset])
-		}
+	rs := l.retriesOf(group)
+	for _, offset := range rs.sorted() {
+		list = append(list, rs.byOffset[offset])
 	}
 	return list
 }

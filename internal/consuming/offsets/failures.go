@@ -88,10 +88,7 @@ func (l *Log) CountFailure(group string, offset topology.Offset, at int64) {
 	if l.failuresOf(group) == nil {
 		l.failures[group] = &Failures{}
 	}
-	var old *Retry
-	if rs := l.retries[group]; rs != nil {
-		old = rs.byOffset[offset]
-	}
+	old := l.retriesOf(group).byOffset[offset]
 	f := l.failures[group]
 	f.add(at, old == nil || old.FailedAt < f.First)
 }

@@ -75,12 +75,6 @@ func (l *Log) Hold(group string) *Hold {
 	return c.hold
 }
 
-// GroupLog is one group's part of an offsets log.
-type GroupLog struct {
-	Log   *Log
-	Group string
-}
-
 // SetHold gives group a hold. It is visible at once and durable after the next flush.
 func (s *Store) SetHold(l *Log, group string, h *Hold) {
 	l.set(group+holdSuffix, Change{hold: h})
@@ -112,8 +106,8 @@ func (s *Store) ResolveHold(l *Log, group, transaction, pollID string, commit bo
 		l.setLocked(group, Change{Entry: committed})
 	}
 	for _, offset := range h.Retries {
-		if rs := l.retries[group]; rs != nil && rs.byOffset[offset] != nil {
-			l.setRetry(group, offset, rs.byOffset[offset].settled(committed.Offset))
+		if r := l.retriesOf(group).byOffset[offset]; r != nil {
+			l.setRetry(group, offset, r.settled(committed.Offset))
 		}
 	}
 	return h
@@ -122,7 +116,7 @@ func (s *Store) ResolveHold(l *Log, group, transaction, pollID string, commit bo
 // dropHold deletes the hold of group, if there is one. The caller holds mu.
 func (l *Log) dropHold(group string) {
 	if _, ok := l.lookupAux(group + holdSuffix); ok {
-		l.pending[group+holdSuffix] = Change{Deleted: true}
+		l.queue(group+holdSuffix, Change{Deleted: true})
 	}
 }
 

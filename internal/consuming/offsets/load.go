@@ -163,8 +163,8 @@ func (s *Store) applyRecords(l *Log, records []recordbatch.Record, upto topology
 	}
 }
 
-// LoadTopic loads and returns the partitions of a topic that this broker leads. It skips those that
-// fail to load, unless this broker is the sole replica; a later poll initializes them.
+// LoadTopic loads the partitions of a topic that this broker leads, and returns them in ascending order.
+// It skips those that fail to load, unless this broker is the sole replica; a later poll initializes them.
 func (s *Store) LoadTopic(tp *Topic) ([]topology.Partition, error) {
 	var led []topology.Partition
 	current, _ := s.cfg.Topics.ByID(tp.ID)

@@ -111,16 +111,37 @@ func (l *Log) Has(group string) bool {
 
 // getLocked is Get for a caller that holds mu.
 func (l *Log) getLocked(group string) (Entry, bool) {
-	if c, ok := l.pending[group]; ok {
+	if c, ok := l.unapplied(group); ok {
 		return c.Entry, !c.Deleted
-	}
-	if l.current != nil {
-		if c, ok := l.current.changes[group]; ok {
-			return c.Entry, !c.Deleted
-		}
 	}
 	p, ok := l.entries[group]
 	return p, ok
+}
+
+// unapplied returns the latest change of key that is not committed yet. The caller holds mu, or l is
+// not yet shared.
+func (l *Log) unapplied(key string) (Change, bool) {
+	c, ok := l.pending[key]
+	if !ok {
+		c, ok = l.inFlight()[key]
+	}
+	return c, ok
+}
+
+// inFlight returns the changes that are being written, or nil. The caller holds mu.
+func (l *Log) inFlight() map[string]Change {
+	if l.current == nil {
+		return nil
+	}
+	return l.current.changes
+}
+
+// queue makes c pending. The caller holds mu.
+func (l *Log) queue(key string, c Change) {
+	if l.pending == nil {
+		l.pending = map[string]Change{}
+	}
+	l.pending[key] = c
 }
 
 // Entries returns the offset of group, or of all groups if it is empty.
@@ -139,7 +160,7 @@ func (l *Log) groups() map[string]Entry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	all := maps.Clone(l.entries)
-	overlay := func(changes map[string]Change) {
+	for _, changes := range []map[string]Change{l.inFlight(), l.pending} {
 		for g, c := range changes {
 			switch {
 			case !isGroupKey(g):
@@ -150,10 +171,6 @@ func (l *Log) groups() map[string]Entry {
 			}
 		}
 	}
-	if l.current != nil {
-		overlay(l.current.changes)
-	}
-	overlay(l.pending)
 	return all
 }
 
@@ -178,9 +195,6 @@ func (l *Log) setLocked(key string, c Change) {
 	if l.retired != nil {
 		return
 	}
-	if l.pending == nil {
-		l.pending = map[string]Change{}
-	}
 	if c.End > 0 {
 		if c.CaughtUp = c.Timestamp; c.Offset < c.End {
 			before, _ := l.getLocked(key)
@@ -190,7 +204,7 @@ func (l *Log) setLocked(key string, c Change) {
 	if isGroupKey(key) && !c.Deleted {
 		l.list(key)
 	}
-	l.pending[key] = c
+	l.queue(key, c)
 	l.seq++
 	l.dropPassed(key, &c)
 }
@@ -260,22 +274,14 @@ func (l *Log) apply(key string, c Change) {
 	default:
 		l.aux[key] = c
 	}
-	if group, offset, ok := parseRetryKey(key); ok && !l.isNewer(key) {
+	_, hasNewer := l.unapplied(key)
+	if group, offset, ok := parseRetryKey(key); ok && !hasNewer {
 		l.indexRetry(group, offset, c.retry)
 	}
 	if l.unsaved == nil {
 		l.unsaved = map[string]struct{}{}
 	}
 	l.unsaved[key] = struct{}{}
-}
-
-// isNewer reports whether key has an unapplied change. The caller holds mu, or l is not yet shared.
-func (l *Log) isNewer(key string) bool {
-	_, waits := l.pending[key]
-	if l.current != nil && !waits {
-		_, waits = l.current.changes[key]
-	}
-	return waits
 }
 
 // LookupAux returns the retry or settings under key, including changes that are not yet durable.
@@ -286,13 +292,8 @@ func (l *Log) LookupAux(key string) (Change, bool) {
 }
 
 func (l *Log) lookupAux(key string) (Change, bool) {
-	if c, ok := l.pending[key]; ok {
+	if c, ok := l.unapplied(key); ok {
 		return c, !c.Deleted
-	}
-	if l.current != nil {
-		if c, ok := l.current.changes[key]; ok {
-			return c, !c.Deleted
-		}
 	}
 	c, ok := l.aux[key]
 	return c, ok
@@ -305,8 +306,11 @@ func (l *Log) Durable() map[string]Entry {
 	return maps.Clone(l.entries)
 }
 
-// DurableOffset returns an offset of group that no failover can lower, or 0 if it has none.
+// DurableOffset returns an offset of group that no failover can lower, or 0 if it has none. l may be nil.
 func (l *Log) DurableOffset(group string) topology.Offset {
+	if l == nil {
+		return 0
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	latest, _ := l.getLocked(group) // lower after a seek back

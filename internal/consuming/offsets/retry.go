@@ -1,9 +1,11 @@
 package offsets
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
 	"math"
 	"slices"
 	"strings"
@@ -80,11 +82,10 @@ func decodeRetry(b []byte) (Retry, error) {
 		Due:        int64(d.Next(math.MaxInt64)),
 		FailedAt:   int64(d.Next(math.MaxInt64)),
 	}
-	n := d.Next(core.MaxNackReason)
-	if d.Failed || n != uint64(len(d.Rest)) || !utf8.Valid(d.Rest) {
+	r.Reason = d.Text(core.MaxNackReason)
+	if d.Failed || len(d.Rest) > 0 || !utf8.ValidString(r.Reason) {
 		return Retry{}, fmt.Errorf("%w: invalid or truncated field", errRetry)
 	}
-	r.Reason = string(d.Rest)
 	return r, nil
 }
 
@@ -158,10 +159,7 @@ func (rs *retries) waiting() int { return len(rs.byOffset) - rs.done }
 // sorted returns the offsets that normal reads skip, in ascending order.
 func (rs *retries) sorted() []topology.Offset {
 	if rs.offsets == nil && len(rs.byOffset) > 0 {
-		rs.offsets = make([]topology.Offset, 0, len(rs.byOffset))
-		for o := range rs.byOffset {
-			rs.offsets = append(rs.offsets, o)
-		}
+		rs.offsets = slices.AppendSeq(make([]topology.Offset, 0, len(rs.byOffset)), maps.Keys(rs.byOffset))
 		slices.Sort(rs.offsets)
 	}
 	return rs.offsets
@@ -177,34 +175,31 @@ func (rs *retries) markNotified(now int64) {
 	}
 }
 
+// noRetries stands for the retries of a group that has none. It is never modified.
+var noRetries retries
+
+// retriesOf returns the retries of group for reading. The caller holds mu.
+func (l *Log) retriesOf(group string) *retries { return cmp.Or(l.retries[group], &noRetries) }
+
 // Retry returns the retry of group at offset, or nil.
 func (l *Log) Retry(group string, offset topology.Offset) *Retry {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if rs := l.retries[group]; rs != nil {
-		return rs.byOffset[offset]
-	}
-	return nil
+	return l.retriesOf(group).byOffset[offset]
 }
 
 // PendingRetries counts the unsettled retries of group, including unwritten dead letters.
 func (l *Log) PendingRetries(group string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if rs := l.retries[group]; rs != nil {
-		return rs.waiting()
-	}
-	return 0
+	return l.retriesOf(group).waiting()
 }
 
 // Due returns the due retries of group in offset order, and all offsets that normal reads skip.
 func (l *Log) Due(group string, now int64) (due []*Retry, excluded []topology.Offset) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	rs := l.retries[group]
-	if rs == nil {
-		return nil, nil
-	}
+	rs := l.retriesOf(group)
 	excluded = rs.sorted()
 	if rs.waiting() == 0 {
 		return nil, excluded
@@ -219,10 +214,7 @@ func (l *Log) Due(group string, now int64) (due []*Retry, excluded []topology.Of
 
 // setRetry replaces the retry at offset, or deletes it if r is nil. The caller holds mu.
 func (l *Log) setRetry(group string, offset topology.Offset, r *Retry) {
-	if l.pending == nil {
-		l.pending = map[string]Change{}
-	}
-	l.pending[retryKey(group, offset)] = Change{retry: r, Deleted: r == nil}
+	l.queue(retryKey(group, offset), Change{retry: r, Deleted: r == nil})
 	l.seq++
 	l.indexRetry(group, offset, r)
 }
@@ -266,10 +258,7 @@ func (l *Log) ProbeSize(group string) int {
 func (l *Log) RetryEntries(group string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if rs := l.retries[group]; rs != nil {
-		return len(rs.byOffset)
-	}
-	return 0
+	return len(l.retriesOf(group).byOffset)
 }
 
 // SetRetry replaces the retry of group at offset, or deletes it if r is nil. The change is visible

@@ -7,14 +7,14 @@ import (
 	"github.com/skeinmq/skein/internal/base/wait"
 )
 
-// RetryQueue identifies the retries of one group on one partition.
-type RetryQueue struct {
+// GroupLog is one group's part of an offsets log: its retries and its hold on one partition.
+type GroupLog struct {
 	Log   *Log
 	Group string
 }
 
 // TakeDue returns the queues with newly due retries, and the next due time. Times are Unix ms.
-func (s *Store) TakeDue(now int64) (due []RetryQueue, next int64) {
+func (s *Store) TakeDue(now int64) (due []GroupLog, next int64) {
 	s.mu.Lock()
 	logs := slices.Collect(maps.Keys(s.retrying))
 	s.mu.Unlock()
@@ -24,7 +24,7 @@ func (s *Store) TakeDue(now int64) (due []RetryQueue, next int64) {
 		for group, rs := range l.retries {
 			if rs.next <= now {
 				rs.markNotified(now)
-				due = append(due, RetryQueue{Log: l, Group: group})
+				due = append(due, GroupLog{Log: l, Group: group})
 			}
 			next = min(next, rs.next)
 		}
@@ -69,7 +69,7 @@ func (s *Store) RecheckRetries() {
 }
 
 // Reschedule makes TakeDue return w no later than at, in Unix ms.
-func (s *Store) Reschedule(w RetryQueue, at int64) {
+func (s *Store) Reschedule(w GroupLog, at int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w.Log.mu.Lock()

@@ -54,17 +54,12 @@ func (l *Log) SettingsKeys() []string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	keys := map[string]struct{}{}
-	add := func(changes map[string]Change) {
+	for _, changes := range []map[string]Change{l.aux, l.inFlight(), l.pending} {
 		for k, c := range changes {
 			if c.Settings != nil {
 				keys[k] = struct{}{}
 			}
 		}
-	}
-	add(l.aux)
-	add(l.pending)
-	if l.current != nil {
-		add(l.current.changes)
 	}
 	return slices.Sorted(maps.Keys(keys))
 }

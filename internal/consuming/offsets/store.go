@@ -142,8 +142,7 @@ func (tp *Topic) Partition(p topology.Partition) *Log {
 func (tp *Topic) Loaded() []*Log {
 	tp.mu.RLock()
 	defer tp.mu.RUnlock()
-	list := slices.Collect(maps.Values(tp.logs))
-	return list
+	return slices.Collect(maps.Values(tp.logs))
 }
 
 // invalidate makes the next Load read the partition of l again.

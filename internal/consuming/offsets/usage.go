@@ -59,15 +59,12 @@ func (l *Log) addUsage(all map[string]Usage, groups map[string]bool) {
 	for group := range l.entries {
 		groups[group] = true
 	}
-	addChanges := func(changes map[string]Change) {
+	for _, changes := range []map[string]Change{l.inFlight(), l.pending} {
 		for key, c := range changes {
 			if !c.Deleted && isGroupKey(key) {
 				groups[key] = true
 			}
 		}
-	}
-	if addChanges(l.pending); l.current != nil {
-		addChanges(l.current.changes)
 	}
 	for group, rs := range l.retries {
 		u := all[group]

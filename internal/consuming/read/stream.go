@@ -116,15 +116,13 @@ const (
 // return promptly when its context ends. If resumed is set, the client's last event id stays valid
 // until the first event.
 func (st *Stream) Run(ctx context.Context, tracker Tracker, resumed bool, loops func(ctx context.Context)) (why string) {
-	return st.serve(ctx, tracker, resumed, func() string {
+	return st.serve(ctx, tracker, resumed, func() (why string) {
 		stop := start(ctx, loops)
 		defer stop()
-		for {
-			why := st.step(ctx, nil)
-			if why != "" {
-				return why
-			}
+		for why == "" {
+			why = st.step(ctx, nil)
 		}
+		return why
 	})
 }
 

@@ -34,7 +34,7 @@ const (
 
 // writeDeadLetters makes one bounded pass over the dead letters of w. It returns the delay until
 // the next pass, or 0 if none is needed. Passes over the same w must not overlap.
-func (s *Scheduler) writeDeadLetters(ctx context.Context, w offsets.RetryQueue) (next time.Duration) {
+func (s *Scheduler) writeDeadLetters(ctx context.Context, w offsets.GroupLog) (next time.Duration) {
 	letters, undecided := s.cfg.Settings.PendingLetters(w)
 	if undecided {
 		return groupstate.SettingsRetryDelay
@@ -76,14 +76,14 @@ func (s *Scheduler) writeDeadLetters(ctx context.Context, w offsets.RetryQueue) 
 
 // isCopy reports whether an import still decides on the retries of w. The source of a link writes their
 // dead letters, and one that was written here would take the name of its dead-letter topic (M16).
-func (s *Scheduler) isCopy(w offsets.RetryQueue) bool {
+func (s *Scheduler) isCopy(w offsets.GroupLog) bool {
 	t, _ := s.cfg.Cluster.Topics.ByID(w.Log.Source.Topic)
 	stored, _ := w.Log.Get(w.Group)
 	return t.Import.Closed() && !stored.IsConsumed()
 }
 
 // writeDeadLetter copies the record of r to its dead-letter topic and settles r.
-func (s *Scheduler) writeDeadLetter(ctx context.Context, w offsets.RetryQueue, r *offsets.Retry) error {
+func (s *Scheduler) writeDeadLetter(ctx context.Context, w offsets.GroupLog, r *offsets.Retry) error {
 	t, ok := s.cfg.Cluster.Topics.ByID(w.Log.Source.Topic)
 	if !ok || w.Log.Retry(w.Group, r.Offset) != r {
 		return nil // the topic was deleted, or the entry changed since the pass began

@@ -27,8 +27,8 @@ type Config struct {
 	Store       *offsets.Store
 	Reader      *fetch.Reader
 	Settings    *groupstate.Settings
-	DeadLetters deadletter.Writer        // if nil, dead letters stay pending
-	OnDue       func(offsets.RetryQueue) // wakes the consumers of a queue that has due retries
+	DeadLetters deadletter.Writer      // if nil, dead letters stay pending
+	OnDue       func(offsets.GroupLog) // wakes the consumers of a queue that has due retries
 
 	Now        func() time.Time
 	Logger     zerolog.Logger
@@ -73,7 +73,7 @@ const loadRetriesDelay = 5 * time.Second
 func (s *Scheduler) Run(ctx context.Context) {
 	var (
 		running sync.WaitGroup
-		passes  sync.Map // the RetryQueue with a dead-letter pass in progress
+		passes  sync.Map // the GroupLog with a dead-letter pass in progress
 		slots   = make(chan struct{}, deadLetterWidth)
 	)
 	defer running.Wait()

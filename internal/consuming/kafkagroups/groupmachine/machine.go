@@ -7,6 +7,7 @@
 package groupmachine
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -279,9 +280,5 @@ func (m *Machine) schedule(g *group, at time.Time) {
 }
 
 func sorted(groups map[string]*group) []*group {
-	list := make([]*group, 0, len(groups))
-	for _, name := range slices.Sorted(maps.Keys(groups)) {
-		list = append(list, groups[name])
-	}
-	return list
+	return slices.SortedFunc(maps.Values(groups), func(a, b *group) int { return cmp.Compare(a.name, b.name) })
 }
