@@ -60,8 +60,7 @@ type digester struct {
 }
 
 func (d *digester) bytes(b []byte) {
-	binary.BigEndian.PutUint64(d.buf[:], uint64(len(b)))
-	_, _ = d.h.Write(d.buf[:8])
+	d.number(int64(len(b)))
 	_, _ = d.h.Write(b)
 }
 

@@ -3,6 +3,7 @@ package dedup
 import (
 	"encoding/binary"
 
+	"github.com/skeinmq/skein/internal/base/binread"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -18,12 +19,10 @@ import (
 // 1 names no owner, even if its key is scoped to a principal. Version 3 marks the only record of a
 // shared key, and its time is that of the leader's claim.
 const (
-	markHeader      = recordbatch.HiddenPrefix + "idem"
-	markVersion     = 1
-	markWithOwner   = 2
-	markShared      = 3
-	markFixedBytes  = 1 + 16 + 16 + 8
-	markSharedBytes = 1 + 16 + 8 + 4
+	markHeader    = recordbatch.HiddenPrefix + "idem"
+	markVersion   = 1
+	markWithOwner = 2
+	markShared    = 3
 )
 
 // Mark labels the records of a request with an idempotency key. Writes may share one, but not
@@ -88,34 +87,26 @@ type storedMark struct {
 
 // parseMark reads the value of the hidden header.
 func parseMark(b []byte) (p storedMark, ok bool) {
-	if len(b) == markSharedBytes && b[0] == markShared {
-		return storedMark{
-			key:    Digest(b[1:17]),
-			time:   int64(binary.BigEndian.Uint64(b[17:])),
-			owner:  binary.BigEndian.Uint32(b[25:]),
-			total:  1,
-			shared: true,
-		}, true
+	r := binread.BigEndian{Rest: b}
+	version := r.Uint8()
+	p.shared = version == markShared
+	copy(p.key[:], r.Bytes(len(p.key)))
+	if !p.shared {
+		copy(p.request[:], r.Bytes(len(p.request)))
 	}
-	if len(b) < markFixedBytes || b[0] != markVersion && (b[0] != markWithOwner || len(b) < markFixedBytes+4) {
+	p.time = int64(r.Uint64())
+	if version != markVersion {
+		p.owner = r.Uint32()
+	}
+	if r.Failed || version < markVersion || version > markShared {
 		return p, false
 	}
-	copy(p.key[:], b[1:])
-	copy(p.request[:], b[17:])
-	p.time = int64(binary.BigEndian.Uint64(b[33:]))
-	version := b[0]
-	b = b[markFixedBytes:]
-	if version == markWithOwner {
-		p.owner, b = binary.BigEndian.Uint32(b), b[4:]
+	if p.shared {
+		p.total = 1
+		return p, len(r.Rest) == 0
 	}
-	index, n := binary.Uvarint(b)
-	if n <= 0 {
-		return p, false
-	}
-	total, k := binary.Uvarint(b[n:])
-	if k <= 0 || n+k != len(b) || index >= total || total > recordbatch.MaxSize {
-		return p, false
-	}
-	p.index, p.total = int(index), int(total)
-	return p, true
+	counts := binread.Uvarints{Rest: r.Rest}
+	p.index = int(counts.Next(recordbatch.MaxSize))
+	p.total = int(counts.Next(recordbatch.MaxSize))
+	return p, !counts.Failed && len(counts.Rest) == 0 && p.index < p.total
 }

@@ -12,12 +12,8 @@ import (
 // Clients lists the unexpired client producers of a log that this broker leads in gen. It waits for
 // one attempt to load their state, and returns ErrBehind if that fails.
 func (p *Sequences) Clients(ctx context.Context, log topology.LogID, gen topology.Version) (list []core.ActiveProducer, _ error) {
-	if done := p.Load(log, gen); done != nil {
-		select {
-		case <-done:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
+	if err := p.awaitLoad(ctx, log, gen); err != nil {
+		return nil, err
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -257,9 +257,9 @@ func TestSnapshotFormat(t *testing.T) {
 	s := producerSnapshot{snapshotHeader{snapshotFormat, 2, 3}, []loggedBatch{{4, 5, 6, 7, 8, 9, 10, 11, true}}}
 	const want = "01" + "0000000000000002" + "0000000000000003" +
 		"0000000000000004" + "0005" + "00000006" + "00000007" + "00000008" + "0000000000000009" + "0000000a" + "000000000000000b" + "01"
-	b, err := s.encode()
-	if err != nil || fmt.Sprintf("%x", b) != want {
-		t.Fatalf("got %x, %v", b, err)
+	b := s.encode()
+	if fmt.Sprintf("%x", b) != want {
+		t.Fatalf("got %x", b)
 	}
 	if _, err := decodeSnapshot(b[:len(b)-1]); err == nil {
 		t.Error("decoded a truncated snapshot")

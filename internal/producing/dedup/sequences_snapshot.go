@@ -49,12 +49,10 @@ type loggedBatch struct {
 	Committed  bool // known to be on a quorum
 }
 
-func (s *producerSnapshot) encode() ([]byte, error) {
-	b, err := binary.Append(nil, binary.BigEndian, s.snapshotHeader)
-	if err != nil {
-		return nil, err
-	}
-	return binary.Append(b, binary.BigEndian, s.batches)
+func (s *producerSnapshot) encode() []byte {
+	b, _ := binary.Append(nil, binary.BigEndian, s.snapshotHeader) // all fields have a fixed size
+	b, _ = binary.Append(b, binary.BigEndian, s.batches)
+	return b
 }
 
 func decodeSnapshot(b []byte) (s producerSnapshot, err error) {
@@ -93,9 +91,7 @@ func (p *Sequences) Committed(log topology.LogID, gen topology.Version, end topo
 		var b []byte
 		keys, err := p.snapshotKeys(ctx, log, gen, end)
 		if err == nil {
-			b, err = s.encode()
-		}
-		if err == nil {
+			b = s.encode()
 			err = p.logs.SaveSnapshot(ctx, log, b, keys)
 		}
 		if err != nil {

@@ -37,7 +37,7 @@ func (d *Keys) FirstUnsaved(ctx context.Context, log topology.LogID, gen topolog
 
 // FirstUnsaved is like Keys.FirstUnsaved, for the batches whose producer ID stands for an idempotency key.
 func (p *Sequences) FirstUnsaved(ctx context.Context, log topology.LogID, gen topology.Version, from, end topology.Offset) (topology.Offset, error) {
-	p.awaitLoad(ctx, log, gen)
+	_ = p.awaitLoad(ctx, log, gen) // loadedFor has the result
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.table(log)
@@ -55,18 +55,15 @@ func (p *Sequences) FirstUnsaved(ctx context.Context, log topology.LogID, gen to
 	return end, nil
 }
 
-// awaitLoad waits for one attempt to load the producers of a log, unless they are loaded for gen.
-func (p *Sequences) awaitLoad(ctx context.Context, log topology.LogID, gen topology.Version) {
-	p.mu.Lock()
-	t := p.table(log)
-	loaded := p.ensureLoaded(log, t, gen)
-	loading := t.loading
-	p.mu.Unlock()
-	if loaded || loading == nil {
-		return
+// awaitLoad waits for one attempt to load the producers of a log, unless they are loaded for gen. It
+// fails only if ctx ends first.
+func (p *Sequences) awaitLoad(ctx context.Context, log topology.LogID, gen topology.Version) error {
+	if done := p.Load(log, gen); done != nil {
+		select {
+		case <-done:
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 	}
-	select {
-	case <-loading:
-	case <-ctx.Done():
-	}
+	return nil
 }
