@@ -93,7 +93,7 @@ func NewProducer(cfg ProducerConfig) (*Producer, error) {
 			Registerer:  cfg.Registerer,
 		}),
 		checker: newKeyChecker(co.log, cfg.Registerer),
-		fence:   fence{topics: cfg.Topics, tasks: &co.tasks, byID: map[uuid.UUID]*fencedTopic{}},
+		fence:   fence{topics: cfg.Topics, tasks: co.tasks, byID: map[uuid.UUID]*fencedTopic{}},
 	}
 	co.producer.Store(p)
 	return p, nil
@@ -104,19 +104,13 @@ const sweepEvery = 30 * time.Second
 
 // Run evicts idempotency keys until ctx ends. Later requests fail with topology.ErrShuttingDown.
 func (p *Producer) Run(ctx context.Context) error {
-	tick := time.NewTicker(sweepEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			p.keys.Sweep()
-			p.sharedKeys.Sweep()
-			p.fence.sweep()
-		case <-ctx.Done():
-			p.closing.Store(true)
-			return nil
-		}
+	for wait.Sleep(ctx, sweepEvery) {
+		p.keys.Sweep()
+		p.sharedKeys.Sweep()
+		p.fence.sweep()
 	}
+	p.closing.Store(true)
+	return nil
 }
 
 // Append implements core.Appender.
@@ -284,7 +278,6 @@ func (p *Producer) claimAll(ctx context.Context, req *request) error {
 			g.stored = true
 			continue
 		}
-		g.pending = pending
 		g.w.mark, g.w.claim = &req.mark, pending
 	}
 	return nil

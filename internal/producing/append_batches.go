@@ -63,9 +63,7 @@ func (p *Producer) AppendBatches(ctx context.Context, caller core.Caller, req *c
 	}
 	c := &batchesCall{p: p, caller: caller, req: req, deadline: time.Now().Add(queueTimeout), queued: make([]*batch, 0, len(req.Batches))}
 	if err := c.validate(ctx); err != nil {
-		for _, rb := range c.queued {
-			rb.sealed.Release()
-		}
+		releaseSealed(c.queued)
 		return nil, err
 	}
 	if c.mirrored {

@@ -22,6 +22,20 @@ func freeBuilder(b *recordbatch.Builder) {
 	}
 }
 
+// copyOf returns a buffer with a copy of b.
+func copyOf(b []byte) *memory.Buffer {
+	buf := memory.NewBuffer()
+	buf.Bytes = append(buf.Bytes[:0], b...)
+	return buf
+}
+
+// releaseSealed drops one reference to the encoding of each batch.
+func releaseSealed(batches []*batch) {
+	for _, rb := range batches {
+		rb.sealed.Release()
+	}
+}
+
 // lentBuffers tracks the buffers that the Replicator holds, by the address of their first byte.
 type lentBuffers struct {
 	mu  sync.Mutex
@@ -33,9 +47,6 @@ func (l *lentBuffers) lend(b *memory.Buffer) {
 	b.Retain()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.out == nil {
-		l.out = map[*byte]*memory.Buffer{}
-	}
 	l.out[&b.Bytes[0]] = b
 }
 

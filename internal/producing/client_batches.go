@@ -273,19 +273,18 @@ func scopeProducer(req *request, body []byte) {
 func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, left []*clientBatch, route topology.Route, first bool) error {
 	batches := make([]*batch, 0, len(left))
 	size := int64(0)
-	for i, b := range left {
+	for _, b := range left {
 		sequenced := b.head.ProducerID != noProducer
 		var sealed *memory.Buffer
 		if first || !route.Here {
 			sealed = body.View(body.Bytes[b.from:b.to])
 		} else { // an earlier attempt may still read the bytes, and the log writes the offset into them
-			sealed = memory.NewBuffer()
-			sealed.Bytes = append(sealed.Bytes[:0], body.Bytes[b.from:b.to]...)
+			sealed = copyOf(body.Bytes[b.from:b.to])
 		}
 		batches = append(batches, &batch{
 			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
 			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
-			index: i, sentFor: b.sentFor, principal: req.principal,
+			sentFor: b.sentFor, principal: req.principal,
 			placedWith: req.in.PlacedWith,
 		})
 		size += int64(b.to - b.from)
@@ -321,22 +320,16 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 // results.
 func (p *Producer) commitBatches(ctx context.Context, req *request, batches []*batch, size int64) ([]batchResult, error) {
 	co := p.cfg.Coalescer
-	in := &inbound{here: make(chan struct{}), results: make([]batchResult, len(batches)), left: len(batches)}
-	for _, rb := range batches {
-		rb.from = in
-	}
 	// The request's reservation moves to the group commit. A retry reserves again.
 	if req.in.Reserved < size {
 		if err := co.budget.Reserve(size - req.in.Reserved); err != nil {
-			for _, rb := range batches {
-				rb.sealed.Release()
-			}
+			releaseSealed(batches)
 			return nil, err
 		}
 		req.in.Reserved = size
 	}
 	req.in.Reserved -= size
-	co.putSealed(batches)
+	in := co.submit(batches)
 	if err := p.waitDone(ctx, req.draining, in.here); err != nil {
 		return nil, err
 	}
@@ -346,11 +339,7 @@ func (p *Producer) commitBatches(ctx context.Context, req *request, batches []*b
 // forwardBatches sends batches to the leader in one frame and waits for the results.
 func (c *Coalescer) forwardBatches(req *request, batches []*batch, route topology.Route) ([]batchResult, error) {
 	to := route.Generation.Leader
-	release := func() {
-		for _, rb := range batches {
-			rb.sealed.Release()
-		}
-	}
+	release := func() { releaseSealed(batches) }
 	results, _, err := c.roundTrip(to, route.Generation.Version, batches, attemptDeadline(req.deadline), release)
 	if err == nil {
 		return results, nil
@@ -359,11 +348,7 @@ func (c *Coalescer) forwardBatches(req *request, batches []*batch, route topolog
 	if errors.Is(err, ErrNotSent) {
 		code = codeNotHere
 	}
-	results = make([]batchResult, len(batches))
-	for i := range results {
-		results[i].code = code
-	}
-	return results, nil
+	return slices.Repeat([]batchResult{{code: code}}, len(batches)), nil
 }
 
 // batchesLeft returns the error of the first batch that is not stored, if any, and whether to
@@ -402,8 +387,7 @@ func (r *request) batchError(b *clientBatch, leader topology.Ordinal) error {
 	case b.code == codeGap:
 		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrSequenceGap, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
 	}
-	errs := resultErrors{to: leader}
-	return errs.of(b.code)
+	return b.code.err(leader)
 }
 
 // batchesFailed returns the outcome of a request whose last attempt failed with err.

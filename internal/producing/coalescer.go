@@ -100,7 +100,7 @@ type Coalescer struct {
 	sealJobs chan *sealJob // group commits whose last batches are being sealed
 
 	producer atomic.Pointer[Producer] // owns the idempotency keys; nil before NewProducer
-	tasks    tasks
+	tasks    *tasks
 }
 
 // NewCoalescer checks cfg and fills its defaults. It starts nothing.
@@ -115,6 +115,10 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 		seals:    make(chan *batch, 4*cfg.SealerThreads),
 		sealJobs: make(chan *sealJob, cfg.SealerThreads),
 		rings:    make(chan []token.Range, 1),
+		lent:     lentBuffers{out: map[*byte]*memory.Buffer{}},
+		payoffs:  payoffs{topics: topicCache[recordbatch.Payoff]{}},
+		keyless:  stickyPartitions{topics: topicCache[[2]stickyPartition]{}},
+		tasks:    newTasks(),
 	}
 	c.fast.origin = time.Now()
 	c.budget.Limit = cfg.MemoryBudget + cfg.MemoryReserve

@@ -96,10 +96,7 @@ func isSettled(rb *batch) bool { return rb.settled }
 
 // attemptDeadline extends deadline to at least minAttemptTime from now.
 func attemptDeadline(deadline time.Time) time.Time {
-	if least := time.Now().Add(minAttemptTime); least.After(deadline) {
-		return least
-	}
-	return deadline
+	return wait.Later(deadline, time.Now().Add(minAttemptTime))
 }
 
 // groupByLeader puts the batches that can be attempted now into pl.groups, and rejects those that
@@ -157,14 +154,10 @@ func (pl *pipeline) addToGroup(g leaderBatches, rb *batch) {
 			return
 		}
 	}
-	if n := len(pl.groups); n < cap(pl.groups) {
-		pl.groups = pl.groups[:n+1]
-		g.batches = pl.groups[n].batches[:0]
-	} else {
-		pl.groups = append(pl.groups, leaderBatches{})
-	}
-	g.batches = append(g.batches, rb)
-	pl.groups[len(pl.groups)-1] = g
+	n := len(pl.groups)
+	pl.groups = slices.Grow(pl.groups, 1)[:n+1]
+	g.batches = append(pl.groups[n].batches[:0], rb) // reuses the list of an earlier attempt
+	pl.groups[n] = g
 }
 
 // settle sets the final result of rb.
@@ -207,21 +200,13 @@ func (pl *pipeline) reject(rb *batch, err error) {
 
 // giveUp rejects the batches that are unsettled at the deadline.
 func (pl *pipeline) giveUp(todo []*batch) {
-	var last, whole error
-	inDoubt := false
-	for i, rb := range todo {
+	for _, rb := range todo {
 		err := rb.err
 		if err == nil {
 			err = errBetweenGenerations(rb.dest)
 		}
-		if rb.err != nil && rb.err == last && rb.inDoubt == inDoubt && i > 0 {
-			err = whole // share one error value
-		} else {
-			last, inDoubt = rb.err, rb.inDoubt
-			if rb.inDoubt {
-				err = fmt.Errorf("%w: the write was not confirmed within %s: %w", topology.ErrOutcomeUnknown, pl.c.cfg.ProduceTimeout, err)
-			}
-			whole = err
+		if rb.inDoubt {
+			err = fmt.Errorf("%w: the write was not confirmed within %s: %w", topology.ErrOutcomeUnknown, pl.c.cfg.ProduceTimeout, err)
 		}
 		pl.reject(rb, err)
 	}

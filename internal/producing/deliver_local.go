@@ -257,10 +257,8 @@ func (pl *pipeline) exclusive(b *memory.Buffer) *memory.Buffer {
 	if !b.Shared() {
 		return b
 	}
-	c := memory.NewBuffer()
-	c.Bytes = append(c.Bytes[:0], b.Bytes...)
-	b.Release()
-	return c
+	defer b.Release()
+	return copyOf(b.Bytes)
 }
 
 // producer returns the producer ID, epoch and sequence of a sequenced batch.

@@ -75,14 +75,13 @@ func (pl *pipeline) settleForwarded(g *leaderBatches, n int, at *forwardAttempt,
 		pl.pace.observe(at.took)
 		pl.pace.leaderOverlaps = at.leaderOverlaps
 	}
-	errs := resultErrors{to: g.to}
 	for i := range at.results {
 		res := &at.results[i]
 		if overlapped && res.code == codeGap { // the retry shows whether another frame has closed the gap
-			g.batches[i].err = errs.of(res.code)
+			g.batches[i].err = res.code.err(g.to)
 			continue
 		}
-		pl.applyResult(g.batches, i, res, errs.of(res.code))
+		pl.applyResult(g.batches, i, res, res.code.err(g.to))
 	}
 }
 

@@ -3,11 +3,10 @@ package producing
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/skeinmq/skein/internal/base/memory"
 )
 
 // inbound collects the results for the batches of one forwarded frame or local client request.
@@ -28,12 +27,8 @@ func (in *inbound) settle(rb *batch) {
 	if rb.err == nil && rb.duplicate {
 		code = codeDuplicate
 	}
-	in.set(rb.index, batchResult{code, rb.base, rb.version})
-}
-
-func (in *inbound) set(i int, r batchResult) {
 	in.mu.Lock()
-	in.results[i] = r
+	in.results[rb.index] = batchResult{code, rb.base, rb.version}
 	in.left--
 	done := in.left == 0
 	in.mu.Unlock()
@@ -58,52 +53,39 @@ func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
 	if isIdempotentFrame(frame) {
 		return c.receiveIdempotent(frame, reply)
 	}
-	received, version, err := decodeForward(frame)
+	batches, encodings, err := decodeForward(frame)
 	if err != nil {
 		return fmt.Errorf("forwarded batches: %w", err)
 	}
-	c.metrics.received.Add(float64(len(received)))
-	in := &inbound{reply: reply, results: make([]batchResult, len(received)), left: len(received)}
-	if len(received) == 0 {
+	c.metrics.received.Add(float64(len(batches)))
+	if len(batches) == 0 {
 		reply(encodeResults(nil))
 		return nil
 	}
-	batches := make([]*batch, 0, len(received))
 	held := int64(0)
-	for i := range received {
-		r := &received[i]
-		size := int64(len(r.batch))
-		err := c.checkLocal(r.dest)
+	for i, rb := range batches {
+		size := int64(len(encodings[i]))
+		err := c.checkLocal(rb.dest)
 		if err == nil {
 			err = c.budget.Reserve(size)
 		}
 		if err != nil { // reject the whole frame, to keep each log in order
 			c.budget.Release(held)
-			for _, rb := range batches {
-				rb.sealed.Release()
-			}
-			for j := range received {
-				in.set(j, batchResult{code: codeOf(err)})
-			}
+			reply(encodeResults(slices.Repeat([]batchResult{{code: codeOf(err)}}, len(batches))))
 			return nil
 		}
 		held += size
-		rb := &batch{dest: r.dest, sealed: memory.NewBuffer(), records: int(r.head.Records), sequenced: r.head.ProducerID > 0, inDoubt: r.again, follows: r.follows, from: in, index: i, sentFor: version}
-		rb.sealed.Bytes = append(rb.sealed.Bytes[:0], r.batch...)
-		rb.bytes = int64(r.bytes)
-		rb.placedWith = r.placedWith
-		batches = append(batches, rb)
+	}
+	in := &inbound{reply: reply, results: make([]batchResult, len(batches)), left: len(batches)}
+	for i, rb := range batches {
+		rb.sealed = copyOf(encodings[i])
+		rb.from, rb.index = in, i
 	}
 	c.resolveTopics(batches, func(err error) {
 		if err == nil {
 			c.putSealed(batches)
-			return
-		}
-		c.budget.Release(held)
-		for _, rb := range batches {
-			rb.settled, rb.err = true, err
-			rb.sealed.Release()
-			in.settle(rb)
+		} else {
+			c.rejectUnqueued(batches, err)
 		}
 	})
 	return nil
@@ -115,6 +97,17 @@ func (c *Coalescer) checkLocal(at *destination) error {
 		return errNotHere
 	}
 	return nil
+}
+
+// submit is putSealed for at least one batch that this broker waits for. The results are in the same
+// order, and complete once inbound.here closes.
+func (c *Coalescer) submit(batches []*batch) *inbound {
+	in := &inbound{here: make(chan struct{}), results: make([]batchResult, len(batches)), left: len(batches)}
+	for i, rb := range batches {
+		rb.from, rb.index = in, i
+	}
+	c.putSealed(batches)
+	return in
 }
 
 // putSealed adds sealed batches to the filling group commits, which take over their reservation.
@@ -140,7 +133,7 @@ func (pl *pipeline) putSealed(batches []*batch) bool {
 		if errors.Is(err, errRetired) {
 			return false
 		}
-		pl.rejectUnqueued(batches, err)
+		pl.c.rejectUnqueued(batches, err)
 		return true
 	}
 	gc.begin()
@@ -168,8 +161,8 @@ func sealedBytes(batches []*batch) int64 {
 
 // rejectUnqueued settles inbound batches that are in no group commit, and releases their
 // reservation.
-func (pl *pipeline) rejectUnqueued(batches []*batch, err error) {
-	pl.c.budget.Release(sealedBytes(batches))
+func (c *Coalescer) rejectUnqueued(batches []*batch, err error) {
+	c.budget.Release(sealedBytes(batches))
 	for _, rb := range batches {
 		rb.settled, rb.err = true, err
 		rb.sealed.Release()
@@ -202,5 +195,5 @@ func (pl *pipeline) rejectQueuedInbound() {
 		}
 	}
 	pl.mu.Unlock()
-	pl.rejectUnqueued(back, errNotHere)
+	pl.c.rejectUnqueued(back, errNotHere)
 }

@@ -462,24 +462,25 @@ func FuzzForwardFrame(f *testing.F) {
 	f.Add(joined(encodeForward(nil, 0)))
 	f.Add([]byte{1, 0, 0, 0, 1, 255, 255, 255, 255, 0})
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		received, version, err := decodeForward(frame)
+		received, encodings, err := decodeForward(frame)
 		if err != nil {
 			if !errors.Is(err, errFrame) {
 				t.Errorf("%v", err)
 			}
 			return
 		}
-		var batches []*batch
-		for _, r := range received {
-			batches = append(batches, &batch{dest: r.dest, sealed: &memory.Buffer{Bytes: r.batch}, inDoubt: r.again, bytes: int64(r.bytes)})
+		var version topology.Version
+		for i, rb := range received {
+			rb.sealed = &memory.Buffer{Bytes: encodings[i]}
+			version = rb.sentFor
 		}
-		twice, again, err := decodeForward(joined(encodeForward(batches, version)))
-		if err != nil || len(twice) != len(received) || again != version {
+		twice, again, err := decodeForward(joined(encodeForward(received, version)))
+		if err != nil || len(twice) != len(received) {
 			t.Fatalf("encoded again: %d chunks, %v", len(twice), err)
 		}
-		for i := range twice {
-			a, b := &received[i], &twice[i]
-			if a.dest.log != b.dest.log || a.dest.start != b.dest.start || a.again != b.again || a.bytes != b.bytes || !bytes.Equal(a.batch, b.batch) {
+		for i, b := range twice {
+			a := received[i]
+			if a.dest.log != b.dest.log || a.dest.start != b.dest.start || a.inDoubt != b.inDoubt || a.bytes != b.bytes || a.sentFor != b.sentFor || !bytes.Equal(encodings[i], again[i]) {
 				t.Fatalf("chunk %d: %+v, encoded again %+v", i, a, b)
 			}
 		}

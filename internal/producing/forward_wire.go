@@ -94,18 +94,6 @@ next:
 	return pieces
 }
 
-// receivedBatch is one batch of a frame.
-type receivedBatch struct {
-	dest    *destination
-	again   bool
-	follows bool
-	bytes   uint32 // of its records
-	batch   []byte // aliases the frame
-	head    recordbatch.Header
-
-	placedWith int
-}
-
 // readTopic reads a topic's ID, partition count and name.
 func readTopic(r *binread.BigEndian) (destination, error) {
 	id := r.Bytes(16)
@@ -134,63 +122,64 @@ func (t *destination) at(p int) (*destination, error) {
 	return &c, nil
 }
 
-// decodeForward parses a frame of batches and its generation. It validates batch headers and leaves
-// checksums to the store. Errors wrap errFrame.
-func decodeForward(frame []byte) ([]receivedBatch, topology.Version, error) {
+// decodeForward parses a frame into batches and their encodings, which alias the frame. It validates
+// batch headers and leaves checksums to the store. Errors wrap errFrame.
+func decodeForward(frame []byte) (batches []*batch, encodings [][]byte, _ error) {
 	r := &binread.BigEndian{Rest: frame}
 	if kind := r.Uint8(); kind != frameBatches {
-		return nil, 0, fmt.Errorf("%w: kind %d", errFrame, kind)
+		return nil, nil, fmt.Errorf("%w: kind %d", errFrame, kind)
 	}
 	version := topology.Version(r.Uint32())
 	topics := make([]destination, r.Count(topicHead))
 	for i := range topics {
 		t, err := readTopic(r)
 		if err != nil {
-			return nil, 0, err
+			return nil, nil, err
 		}
 		topics[i] = t
 	}
-	batches := make([]receivedBatch, r.Count(batchHead+recordbatch.HeaderSize))
+	batches = make([]*batch, r.Count(batchHead+recordbatch.HeaderSize))
 	sizes := make([]uint32, len(batches))
 	var last *destination
 	for i := range batches {
 		topic, partition, flags, size := r.Uint32(), int(r.Uint16()), r.Uint8(), r.Uint32()
 		sizes[i] = r.Uint32()
 		if r.Failed || uint64(topic) >= uint64(len(topics)) {
-			return nil, 0, fmt.Errorf("%w: batch %d has no topic", errFrame, i)
+			return nil, nil, fmt.Errorf("%w: batch %d has no topic", errFrame, i)
 		}
 		t := &topics[topic]
 		if last == nil || last.log != (topology.LogID{Topic: t.log.Topic, Partition: topology.Partition(partition)}) {
 			at, err := t.at(partition)
 			if err != nil {
-				return nil, 0, err
+				return nil, nil, err
 			}
 			last = at
 		}
-		batches[i] = receivedBatch{dest: last, again: flags&flagAgain != 0, follows: flags&flagFollows != 0, bytes: size}
+		batches[i] = &batch{dest: last, inDoubt: flags&flagAgain != 0, follows: flags&flagFollows != 0, bytes: int64(size), sentFor: version}
 		if flags&flagPlaced != 0 {
 			batches[i].placedWith = int(r.Uint16())
 		}
 	}
-	for i := range batches {
-		c := &batches[i]
-		c.batch = r.Bytes(int(sizes[i]))
+	encodings = make([][]byte, len(batches))
+	for i, rb := range batches {
+		encodings[i] = r.Bytes(int(sizes[i]))
 		if r.Failed {
-			return nil, 0, fmt.Errorf("%w: truncated batch %d", errFrame, i)
+			return nil, nil, fmt.Errorf("%w: truncated batch %d", errFrame, i)
 		}
-		h, err := recordbatch.ParseHeader(c.batch)
-		if err != nil || h.Size() != len(c.batch) || h.ProducerID != noProducer && (h.ProducerID <= 0 || h.ProducerEpoch < 0 || h.BaseSequence < 0) {
-			return nil, 0, fmt.Errorf("%w: invalid batch %d", errFrame, i)
+		h, err := recordbatch.ParseHeader(encodings[i])
+		if err != nil || h.Size() != len(encodings[i]) || h.ProducerID != noProducer && (h.ProducerID <= 0 || h.ProducerEpoch < 0 || h.BaseSequence < 0) {
+			return nil, nil, fmt.Errorf("%w: invalid batch %d", errFrame, i)
 		}
-		c.head = h
-		if c.placedWith == 0 && h.ProducerID != noProducer && dedup.IsBrokerID(h.ProducerID) {
-			c.placedWith = placedInitially
+		rb.records = int(h.Records)
+		rb.sequenced = h.ProducerID != noProducer
+		if rb.placedWith == 0 && rb.sequenced && dedup.IsBrokerID(h.ProducerID) {
+			rb.placedWith = placedInitially
 		}
 	}
 	if len(r.Rest) > 0 || r.Failed {
-		return nil, 0, fmt.Errorf("%w: trailing data after the last batch", errFrame)
+		return nil, nil, fmt.Errorf("%w: trailing data after the last batch", errFrame)
 	}
-	return batches, version, nil
+	return batches, encodings, nil
 }
 
 // encodeResults encodes the response to a frame of batches.

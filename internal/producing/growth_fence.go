@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -282,19 +281,16 @@ func (p *Producer) assignedEnds(ctx context.Context, t *topology.Topic, partitio
 	if err := co.budget.Wait(ctx, int64(len(empty)*len(partitions)), workspaceWait); err != nil {
 		return nil, err
 	}
-	results := &inbound{here: make(chan struct{}), results: make([]batchResult, len(partitions)), left: len(partitions)}
 	probes := make([]*batch, len(partitions))
 	for i, partition := range partitions {
 		dest := destinationIn(t, partition)
 		dest.internal = true // exempt from the limits on clients' writes
 		dest.expected = new(topology.Offset(math.MaxInt64))
 		route, _ := co.cfg.Router.Route(dest.start) // without one, the probe is rejected
-		probes[i] = &batch{dest: &dest, sealed: memory.NewBuffer(), records: 1, pipelined: true, from: results, index: i, sentFor: route.Generation.Version}
-		probes[i].sealed.Bytes = append(probes[i].sealed.Bytes[:0], empty...)
+		probes[i] = &batch{dest: &dest, sealed: copyOf(empty), records: 1, pipelined: true, sentFor: route.Generation.Version}
 	}
-	co.putSealed(probes)
 	select {
-	case <-results.here:
+	case <-co.submit(probes).here:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: earlier writes have not finished", topology.ErrUnavailable)
 	}

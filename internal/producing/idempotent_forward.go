@@ -142,8 +142,7 @@ func (c *Coalescer) forwardIdempotent(to topology.Ordinal, frame []byte, deadlin
 		}
 		return res, code, fmt.Errorf("%w: the range leader, broker %d, is not responding: %w", topology.ErrUnavailable, to, err)
 	}
-	errs := resultErrors{to: to}
-	return res, code, errs.of(code)
+	return res, code, code.err(to)
 }
 
 // writeLocal writes iw unless it is a duplicate. It returns errNotHere and the errors of claimKey

@@ -36,8 +36,7 @@ func (p *Producer) Import(ctx context.Context, imports []core.Import) {
 		dest := destinationIn(in.Topic, in.Partition)
 		dest.imported, in.Err = true, nil
 		dest.finishing = in.IsMargin
-		body := memory.NewBuffer()
-		body.Bytes = append(body.Bytes[:0], in.Batches...)
+		body := copyOf(in.Batches)
 		for rest := body.Bytes; len(rest) > 0; {
 			h, err := recordbatch.ParseHeader(rest)
 			if err != nil || h.Size() > len(rest) {
@@ -74,12 +73,10 @@ func (c *Coalescer) SkipTo(ctx context.Context, generation topology.Version, log
 	dest := destination{log: log, start: start, internal: true, imported: true}
 	for from < to {
 		next := from + min(to-from, recordbatch.MaxSpan)
-		results := &inbound{here: make(chan struct{}), results: make([]batchResult, 1), left: 1}
-		rb := &batch{dest: &dest, sealed: memory.NewBuffer(), records: int(next - from), from: results, sentFor: generation}
+		rb := &batch{dest: &dest, sealed: memory.NewBuffer(), records: int(next - from), sentFor: generation}
 		rb.sealed.Bytes = recordbatch.AppendHole(rb.sealed.Bytes[:0], from, next, c.now())
-		c.putSealed([]*batch{rb})
 		select {
-		case <-results.here:
+		case <-c.submit([]*batch{rb}).here:
 		case <-ctx.Done():
 			return fmt.Errorf("%w: append to internal log %s: %w", topology.ErrOutcomeUnknown, log, ctx.Err())
 		}

@@ -69,14 +69,9 @@ type commitStats struct {
 	records, bytes, batches, stored, failed int64
 }
 
-func (m *coalescerMetrics) observeSealed(gc *groupCommit) {
+func (m *coalescerMetrics) observeSealed(gc *groupCommit, batches []*batch) {
 	m.sealing.Observe(time.Since(gc.began).Seconds())
-	for _, b := range gc.order {
-		for rb := b.first; rb != nil; rb = rb.next {
-			m.batchBytes.Observe(float64(len(rb.sealed.Bytes)))
-		}
-	}
-	for _, rb := range gc.inbound {
+	for _, rb := range batches {
 		m.batchBytes.Observe(float64(len(rb.sealed.Bytes)))
 	}
 }

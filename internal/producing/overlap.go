@@ -60,8 +60,7 @@ type flight struct {
 func (w *overlapWindow) run(ctx context.Context, gc *groupCommit, timer *time.Timer) {
 	w.paused = false
 	for ; gc != nil; gc = w.next(ctx, timer) {
-		w.pl.seal(gc)
-		todo := gc.batches(nil)
+		todo := w.pl.seal(gc, nil)
 		if !w.start(gc, todo) {
 			w.drain()
 			w.pl.deliver(gc, todo)

@@ -17,17 +17,9 @@ import (
 // else to any.
 func (r *request) route() {
 	first := r.records[0].Key
-	one := r.in.SameKey || r.in.HasPartition
-	if !one {
-		one = true
-		for i := range r.records[1:] {
-			if string(r.records[i+1].Key) != string(first) {
-				one = false
-				break
-			}
-		}
-	}
-	if !one {
+	isUniform := r.in.SameKey || r.in.HasPartition
+	hasOtherKey := func(rec recordbatch.Record) bool { return string(rec.Key) != string(first) }
+	if !isUniform && slices.ContainsFunc(r.records[1:], hasOtherKey) {
 		r.routeEach()
 		return
 	}
@@ -39,14 +31,8 @@ func (r *request) route() {
 
 // addGroup appends an empty group.
 func (r *request) addGroup() *partitionGroup {
-	if len(r.groups) < cap(r.groups) {
-		r.groups = r.groups[:len(r.groups)+1]
-	} else {
-		r.groups = append(r.groups, partitionGroup{})
-	}
-	g := &r.groups[len(r.groups)-1]
-	*g = partitionGroup{}
-	return g
+	r.groups = append(r.groups, partitionGroup{})
+	return &r.groups[len(r.groups)-1]
 }
 
 // setDestination routes g by the requested partition, the key or the idempotency key.
@@ -122,8 +108,7 @@ func (r *request) routeEach() {
 		r.slots[i].group = p // replaced by the group index below
 		counts[p]++
 	}
-	places := slices.Collect(maps.Keys(counts))
-	slices.Sort(places)
+	places := slices.Sorted(maps.Keys(counts))
 
 	r.sorted = slices.Grow(r.sorted[:0], len(r.records))[:len(r.records)]
 	index, at := make(map[int32]int32, len(places)), 0

@@ -28,9 +28,6 @@ type stickyPartitions struct {
 
 // of returns the state of a topic. k.mu must be held.
 func (k *stickyPartitions) of(topic uuid.UUID, spread bool) *stickyPartition {
-	if k.topics == nil {
-		k.topics = topicCache[[2]stickyPartition]{}
-	}
 	s, made := k.topics.of(topic)
 	if made {
 		s[0].last, s[1].last = -1, -1

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -59,6 +60,7 @@ const (
 func newPipeline(c *Coalescer) *pipeline {
 	pl := &pipeline{c: c, acks: map[*core.AppendStream]*ackList{}, done: make(chan struct{}), wake: make(chan struct{}, 1), filling: newGroupCommit(), sequencer: newSequencer()}
 	pl.pace = commitPace{fast: &c.fast, linger: c.cfg.Linger}
+	pl.reported = map[error]time.Time{}
 	pl.window.pl = pl
 	return pl
 }
@@ -252,15 +254,14 @@ func (pl *pipeline) take() *groupCommit {
 
 func (pl *pipeline) takeLocked() *groupCommit {
 	pl.waits = waitNothing
-	if len(pl.full) > 0 {
-		gc := pl.full[0]
-		pl.full = append(pl.full[:0], pl.full[1:]...)
-		pl.taken = gc.done
-		return gc
-	}
 	gc := pl.filling
-	pl.filling = newGroupCommit()
-	clear(pl.acks)
+	if len(pl.full) > 0 {
+		gc = pl.full[0]
+		pl.full = slices.Delete(pl.full, 0, 1)
+	} else {
+		pl.filling = newGroupCommit()
+		clear(pl.acks)
+	}
 	pl.taken = gc.done
 	return gc
 }
@@ -336,8 +337,7 @@ func (pl *pipeline) linger(timer *time.Timer) bool {
 
 // commit writes gc while nothing else is in flight.
 func (pl *pipeline) commit(gc *groupCommit) {
-	pl.seal(gc)
-	todo := gc.batches(pl.todo[:0])
+	todo := pl.seal(gc, pl.todo[:0])
 	pl.deliver(gc, todo)
 	clear(todo)
 	pl.todo = nil
@@ -347,13 +347,15 @@ func (pl *pipeline) commit(gc *groupCommit) {
 	pl.finish(gc)
 }
 
-// seal encodes the batches of a closed group commit.
-func (pl *pipeline) seal(gc *groupCommit) {
+// seal encodes the batches of a closed group commit, and appends them to dst.
+func (pl *pipeline) seal(gc *groupCommit, dst []*batch) []*batch {
 	gc.writers.Wait()
 	gc.began = time.Now()
 	pl.c.sealOpen(gc)
 	gc.sealing.Wait()
-	pl.c.metrics.observeSealed(gc)
+	batches := gc.batches(dst)
+	pl.c.metrics.observeSealed(gc, batches)
+	return batches
 }
 
 // finish releases the memory of gc, whose batches are settled, and notifies its waiters.
@@ -411,9 +413,6 @@ func (pl *pipeline) logFailures(gc *groupCommit) {
 	kind, now := failureKind(failed.first.err), time.Now()
 	if last, said := pl.reported[kind]; said && now.Sub(last) < failureLogInterval {
 		return
-	}
-	if pl.reported == nil {
-		pl.reported = map[error]time.Time{}
 	}
 	pl.reported[kind] = now
 	pl.c.log.Warn().Err(failed.first.err).Str("topic", cmp.Or(failed.name, failed.log.Topic.String())).

@@ -45,8 +45,7 @@ type partitionGroup struct {
 	w       write
 	token   token.Token // of the first key
 	keyless bool        // keyless records, for any partition
-	pending *dedup.Claim
-	stored  bool // already stored; earlier has the location
+	stored  bool        // already stored; earlier has the location
 	earlier dedup.Entry
 	queued  bool
 
@@ -56,9 +55,9 @@ type partitionGroup struct {
 }
 
 func (g *partitionGroup) abandon() {
-	if g.pending != nil && !g.queued {
-		g.pending.Abandon()
-		g.pending = nil
+	if g.w.claim != nil && !g.queued {
+		g.w.claim.Abandon()
+		g.w.claim = nil
 	}
 }
 

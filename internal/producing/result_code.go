@@ -81,40 +81,30 @@ func codeOf(err error) resultCode {
 	return codeFailed
 }
 
-// resultErrors maps wire codes to errors. Batches with the same code share one error value.
-type resultErrors struct {
-	to   topology.Ordinal
-	made [resultCodes]error
+// causes has the error that the sender reports for each failure code that has one.
+var causes = map[resultCode]error{
+	codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: dedup.ErrPending,
+	codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
+	codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
+	codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown, codeFewReplicas: topology.ErrNotEnoughReplicas,
+	codePaused: errPaused,
 }
 
-func (a *resultErrors) of(code resultCode) error {
-	if code <= codeDuplicate {
-		return nil
-	}
-	if code >= resultCodes { // from a newer release
-		code = codeUnknown
-	}
-	if a.made[code] != nil {
-		return a.made[code]
-	}
-	reason := map[resultCode]error{
-		codeNotHere: topology.ErrUnavailable, codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: dedup.ErrPending,
-		codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
-		codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
-		codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown, codeFewReplicas: topology.ErrNotEnoughReplicas,
-		codeBacklogFull: topology.ErrBacklogFull, codePaused: errPaused,
-	}[code]
+// err returns the error for a code that leader has sent, or nil if the batch is stored.
+func (c resultCode) err(leader topology.Ordinal) error {
 	switch {
-	case reason == nil:
-		a.made[code] = fmt.Errorf("the range leader, broker %d, could not write the records", a.to)
-	case code == codeNotHere:
-		a.made[code] = fmt.Errorf("%w: broker %d does not lead the range now", reason, a.to)
-	case code == codeBacklogFull:
-		a.made[code] = fmt.Errorf("%w: reported by the range leader, broker %d; see 'broker cluster status'", reason, a.to)
-	default:
-		a.made[code] = fmt.Errorf("%w: reported by the range leader, broker %d", reason, a.to)
+	case c <= codeDuplicate:
+		return nil
+	case c >= resultCodes: // from a newer release
+		return codeUnknown.err(leader)
+	case c == codeNotHere:
+		return fmt.Errorf("%w: broker %d does not lead the range now", topology.ErrUnavailable, leader)
+	case c == codeBacklogFull:
+		return fmt.Errorf("%w: reported by the range leader, broker %d; see 'broker cluster status'", topology.ErrBacklogFull, leader)
+	case causes[c] == nil:
+		return fmt.Errorf("the range leader, broker %d, could not write the records", leader)
 	}
-	return a.made[code]
+	return fmt.Errorf("%w: reported by the range leader, broker %d", causes[c], leader)
 }
 
 // batchResult is the outcome of one forwarded batch.

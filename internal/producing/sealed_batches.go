@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -206,13 +205,10 @@ func (s Sealer) Append(ctx context.Context, generation topology.Version, t *topo
 	if err := co.budget.Wait(ctx, int64(len(encoded)), workspaceWait); err != nil {
 		return 0, err
 	}
-	results := &inbound{here: make(chan struct{}), results: make([]batchResult, 1), left: 1}
 	rb := &batch{
-		dest: &dest, sealed: memory.NewBuffer(), records: int(h.Records), bytes: int64(recordbatch.DecodedSize(h, encoded)),
-		pipelined: true, decided: true, from: results, sentFor: generation,
+		dest: &dest, sealed: copyOf(encoded), records: int(h.Records), bytes: int64(recordbatch.DecodedSize(h, encoded)),
+		pipelined: true, decided: true, sentFor: generation,
 	}
-	rb.sealed.Bytes = append(rb.sealed.Bytes[:0], encoded...)
-	co.putSealed([]*batch{rb})
-	<-results.here
+	<-co.submit([]*batch{rb}).here
 	return rb.base, rb.err
 }

@@ -5,14 +5,19 @@ import (
 	"sync"
 )
 
-// tasks is a bounded set of background goroutines. The zero value is ready to use.
+// tasks is a bounded set of background goroutines. It is safe for concurrent use.
 type tasks struct {
-	mu      sync.Mutex
-	ctx     context.Context    // under mu: canceled by end; nil before the first task
-	cancel  context.CancelFunc // under mu
-	ended   bool               // under mu
-	running int                // under mu
-	all     sync.WaitGroup
+	ctx    context.Context // canceled by end
+	cancel context.CancelFunc
+	slots  chan struct{} // one element for each running task
+
+	mu  sync.Mutex // orders all.Go before all.Wait
+	all sync.WaitGroup
+}
+
+func newTasks() *tasks {
+	ctx, cancel := context.WithCancel(context.Background())
+	return &tasks{ctx: ctx, cancel: cancel, slots: make(chan struct{}, maxTasks)}
 }
 
 // maxTasks limits concurrent tasks. Their frames are charged to the memory budget.
@@ -22,21 +27,13 @@ const maxTasks = 1 << 10
 func (t *tasks) start(f func(ctx context.Context)) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.ended || t.running >= maxTasks {
+	if t.ctx.Err() != nil || len(t.slots) == cap(t.slots) {
 		return false
 	}
-	if t.ctx == nil {
-		t.ctx, t.cancel = context.WithCancel(context.Background())
-	}
-	ctx := t.ctx
-	t.running++
+	t.slots <- struct{}{}
 	t.all.Go(func() {
-		defer func() {
-			t.mu.Lock()
-			defer t.mu.Unlock()
-			t.running--
-		}()
-		f(ctx)
+		defer func() { <-t.slots }()
+		f(t.ctx)
 	})
 	return true
 }
@@ -44,10 +41,7 @@ func (t *tasks) start(f func(ctx context.Context)) bool {
 // end cancels all tasks and waits for them.
 func (t *tasks) end() {
 	t.mu.Lock()
-	t.ended = true
-	if t.cancel != nil {
-		t.cancel()
-	}
+	t.cancel()
 	t.mu.Unlock()
 	t.all.Wait()
 }

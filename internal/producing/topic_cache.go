@@ -40,9 +40,6 @@ type payoffs struct {
 func (p *payoffs) of(topic uuid.UUID) *recordbatch.Payoff {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.topics == nil {
-		p.topics = topicCache[recordbatch.Payoff]{}
-	}
 	s, _ := p.topics.of(topic)
 	return s
 }

@@ -111,19 +111,9 @@ func checkRecreated(ctx context.Context, topics Topics, t *topology.Topic, err e
 
 // errNoLeader wraps err with the text that published clients match on.
 func errNoLeader(err error, token int64) error {
-	return &noLeaderError{token: token, err: err}
+	//lint:ignore ST1005 clients match on the capital letter
+	return fmt.Errorf("Leader for token %d could not be found%.0w", token, err)
 }
-
-type noLeaderError struct {
-	token int64
-	err   error
-}
-
-func (e *noLeaderError) Error() string {
-	return fmt.Sprintf("Leader for token %d could not be found", e.token)
-}
-
-func (e *noLeaderError) Unwrap() error { return e.err }
 
 // requireTopic fetches the topic from other brokers if it is unknown here.
 func (c *Coalescer) requireTopic(ctx context.Context, at *destination) error {

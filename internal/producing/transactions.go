@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -87,10 +86,9 @@ func (c *Coalescer) AppendMarkers(ctx context.Context, m core.TxnMarker, writes 
 		batches := make([]*batch, len(writes))
 		for i, w := range writes {
 			batches[i] = &batch{
-				dest: &destination{log: w.Log, start: w.Token}, sealed: memory.NewBuffer(), records: 1,
+				dest: &destination{log: w.Log, start: w.Token}, sealed: copyOf(marker), records: 1,
 				txn: new(*w), pipelined: true, quorumOnly: true, from: results, index: i, sentFor: w.Generation,
 			}
-			batches[i].sealed.Bytes = append(batches[i].sealed.Bytes[:0], marker...)
 		}
 		slices.SortFunc(batches, func(a, b *batch) int { return cmp.Compare(a.dest.start, b.dest.start) })
 		c.putSealed(batches)

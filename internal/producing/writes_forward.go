@@ -39,19 +39,18 @@ func (c *Coalescer) forwardJoint(to topology.Ordinal, writes []*jointWrite, dead
 		failAll(writes, fmt.Errorf("%w: the range leader, broker %d, is not responding: %w", outcome, to, err))
 		return
 	}
-	errs := resultErrors{to: to}
 	if len(response) != len(writes)*idempotentResultBytes {
 		_, code, _ := decodeIdempotentResult(response) // codeUnknown if it is malformed
 		if code <= codeDuplicate {
 			code = codeUnknown
 		}
-		failAll(writes, errs.of(code))
+		failAll(writes, code.err(to))
 		return
 	}
 	for i, w := range writes {
 		result, code, _ := decodeIdempotentResult(response[i*idempotentResultBytes:][:idempotentResultBytes])
 		w.result = result
-		w.err = errs.of(code)
+		w.err = code.err(to)
 	}
 }
 
