@@ -52,10 +52,8 @@ func (s *Service) perform(ctx context.Context, effect any) error {
 		effect.Holds, effect.Err = s.placeHolds(ctx, *effect)
 		return nil
 	case *redo.Write:
-		leader, err := s.cfg.Cluster.Leader(effect.Token)
-		if err == nil {
-			effect.Result, err = s.write.At(ctx, leader, *effect)
-		}
+		var err error
+		effect.Result, err = s.Writer().Write(ctx, *effect)
 		if err == nil && effect.Result.Blind {
 			s.metrics.blind.Inc()
 			s.cfg.Logger.Warn().Str("topic", effect.Topic).Int32("partition", int32(effect.Partition)).

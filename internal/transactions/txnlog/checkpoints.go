@@ -53,13 +53,9 @@ func (s *Service) checkpoint(ctx context.Context, l *ledLog) error {
 
 // store appends c to the index in the generation of l, and returns the new end of the index.
 func (s *Service) store(ctx context.Context, l *ledLog, c txnstate.Checkpoint) (topology.Offset, error) {
-	value, err := c.Encode()
-	if err != nil {
-		return 0, err
-	}
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
-	at, err := s.cfg.Appender.AppendIn(ctx, l.gen, l.indexID, l.token, []recordbatch.Record{{Value: value}})
+	at, err := s.cfg.Appender.AppendIn(ctx, l.gen, l.indexID, l.token, []recordbatch.Record{{Value: c.Encode()}})
 	return at + 1, err
 }
 

@@ -67,11 +67,7 @@ func (s *Service) abortAbandoned(ctx context.Context, l *ledLog, before int64) {
 			continue
 		}
 		w := &Write{Log: l.id, Token: l.token, Generation: l.gen, log: l}
-		w.Admit = func() error {
-			l.mu.Lock()
-			defer l.mu.Unlock()
-			return l.gate.AdmitAbandoned(m)
-		}
+		w.Admit = l.locked(func() error { return l.gate.AdmitAbandoned(m) })
 		if s.appendMarkers(ctx, m, []*Write{w}); w.Err == nil {
 			s.abandoned.Inc()
 			s.cfg.Logger.Warn().Stringer("log", l.id).Int64("producerId", m.ProducerID).Msg("aborted a transaction that its coordinator does not know")

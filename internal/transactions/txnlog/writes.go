@@ -73,11 +73,7 @@ func (s *Service) Join(ctx context.Context, principal string, p core.TxnProducer
 	ctx, cancel := context.WithTimeout(ctx, callTimeout)
 	defer cancel()
 	admit := func(w *Write, number core.TxnNumber) {
-		w.Admit = func() error {
-			w.log.mu.Lock()
-			defer w.log.mu.Unlock()
-			return w.log.gate.AdmitBatch(p.ProducerID, number)
-		}
+		w.Admit = w.log.locked(func() error { return w.log.gate.AdmitBatch(p.ProducerID, number) })
 	}
 	var unknown []*Write
 	var logs []topology.LogID
@@ -161,7 +157,7 @@ func (s *Service) localMarkers(ctx context.Context, req markersRequest) (failed 
 		w.log.mu.Lock()
 		inherited := w.log.gate.IsInherited(m.ProducerID)
 		w.log.mu.Unlock()
-		w.Admit = w.log.admitMarker(m, inherited)
+		w.Admit = w.log.locked(func() error { return w.log.gate.AdmitMarker(m, inherited) })
 		if inherited {
 			slots <- struct{}{}
 			confirmations.Go(func() {
@@ -192,11 +188,12 @@ func (s *Service) confirm(ctx context.Context, m core.TxnMarker, log topology.Lo
 	return err
 }
 
-func (l *ledLog) admitMarker(m core.TxnMarker, confirmed bool) func() error {
+// locked returns a function that runs admit under l.mu.
+func (l *ledLog) locked(admit func() error) func() error {
 	return func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		return l.gate.AdmitMarker(m, confirmed)
+		return admit()
 	}
 }
 

@@ -28,14 +28,12 @@ type checkpointHeader struct {
 }
 
 // Encode returns the stored form of c.
-func (c *Checkpoint) Encode() (b []byte, err error) {
+func (c *Checkpoint) Encode() (b []byte) {
 	header := checkpointHeader{checkpointFormat, c.From, c.End, c.Visible, uint32(len(c.Open)), uint32(len(c.Aborted))}
 	for _, part := range []any{header, c.Open, c.Aborted} {
-		if b, err = binary.Append(b, binary.BigEndian, part); err != nil {
-			return nil, err
-		}
+		b, _ = binary.Append(b, binary.BigEndian, part) // all fields have a fixed size
 	}
-	return b, nil
+	return b
 }
 
 // DecodeCheckpoint is the inverse of Encode.

@@ -15,9 +15,9 @@ const goldenCheckpoint = "01" + "0000000000000001" + "0000000000000009" + "00000
 
 func TestCheckpointFormat(t *testing.T) {
 	c := Checkpoint{From: 1, End: 9, Visible: 2, Open: []Open{{7, 3, 4, 6, 1000, 2}}, Aborted: []core.AbortedTxn{{ProducerID: 8, First: 2, Last: 3}}}
-	b, err := c.Encode()
-	if got := hex.EncodeToString(b); err != nil || got != goldenCheckpoint {
-		t.Fatalf("encoded as %s, %v", got, err)
+	b := c.Encode()
+	if got := hex.EncodeToString(b); got != goldenCheckpoint {
+		t.Fatalf("encoded as %s", got)
 	}
 	if got, err := DecodeCheckpoint(b); err != nil || !reflect.DeepEqual(got, c) {
 		t.Errorf("decoded as %+v, %v", got, err)
@@ -35,8 +35,8 @@ func FuzzDecodeCheckpoint(f *testing.F) {
 	f.Add(append(golden[:25:25], 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := DecodeCheckpoint(b); err == nil {
-			if again, err := c.Encode(); err != nil || !bytes.Equal(again, b) {
-				t.Errorf("encoded as %x, %v", again, err)
+			if again := c.Encode(); !bytes.Equal(again, b) {
+				t.Errorf("encoded as %x", again)
 			}
 		}
 	})
