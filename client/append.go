@@ -64,7 +64,7 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 			return offset + int64(len(records)), nil
 		}
 		// While the end is below the offset, a delayed attempt could still succeed.
-		if e, ok := errors.AsType[*Error](err); ok && e.Reason == "offset-mismatch" && e.end != nil && (*e.end > offset || failure.outcome == ErrNotWritten) {
+		if e := rejectionIn(err); e.Reason == "offset-mismatch" && e.end != nil && (*e.end > offset || failure.outcome == ErrNotWritten) {
 			return 0, &OffsetConflict{Expected: offset, End: *e.end}
 		}
 		if failure.err = err; errors.Is(err, ErrOutcomeUnknown) {

@@ -22,7 +22,7 @@ func (b *backoff) next(err error) time.Duration {
 	d := min(first<<min(b.failures, 20), limit)
 	b.failures++
 	d = d/2 + rand.N(d/2+1)
-	if requested := retryAfter(err); isStatus(err, http.StatusTooManyRequests) && reasonOf(err) != "busy" {
+	if requested := rejectionIn(err).RetryAfter; isStatus(err, http.StatusTooManyRequests) && reasonOf(err) != "busy" {
 		d += requested
 	} else if requested > 0 {
 		// A full buffer or a failover usually clears sooner than the whole seconds in the header.

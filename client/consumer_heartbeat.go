@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"net/url"
 	"slices"
@@ -143,8 +142,8 @@ func (c *Client) isRevoked(ctx context.Context, to target, consumerID, pollID st
 // that any may be affected.
 func (c *Client) revokedPartitions(ctx context.Context, to target, consumerID, pollID string) ([]string, error) {
 	res, err := c.send(ctx, to, commitCall(consumerID, pollID, map[string]bool{"check": true}))
-	if rejected, ok := errors.AsType[*Error](err); ok && len(rejected.refused) > 0 {
-		return rejected.refused, nil
+	if refused := rejectionIn(err).refused; len(refused) > 0 {
+		return refused, nil
 	}
 	if err != nil {
 		return nil, err

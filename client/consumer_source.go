@@ -531,11 +531,6 @@ func (k *Consumer) logSkipped(ranges string) {
 	}
 }
 
-func isStatus(err error, status int) bool {
-	var e *Error
-	return errors.As(err, &e) && e.Status == status
-}
-
 func (s *source) setDrained() {
 	s.k.mu.Lock()
 	defer s.k.mu.Unlock()

@@ -142,11 +142,22 @@ func (e *Error) Is(target error) bool {
 	return false
 }
 
+// rejectionIn returns the error response that err wraps, or a zero Error.
+func rejectionIn(err error) Error {
+	if e, ok := errors.AsType[*Error](err); ok {
+		return *e
+	}
+	return Error{}
+}
+
+func isStatus(err error, status int) bool { return rejectionIn(err).Status == status }
+
+func reasonOf(err error) string { return rejectionIn(err).Reason }
+
 // isWithdrawn reports whether err comes from a broker that serves no clients until its disk
 // responds. The request had no effect, so it is treated like a failure to connect.
 func isWithdrawn(err error) bool {
-	e, ok := errors.AsType[*Error](err)
-	return ok && e.Status == http.StatusServiceUnavailable && e.Reason == "withdrawn"
+	return isStatus(err, http.StatusServiceUnavailable) && reasonOf(err) == "withdrawn"
 }
 
 // transportError is a request that ended without a usable response.

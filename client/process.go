@@ -180,7 +180,7 @@ func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 		return true, transformError{err}
 	}
 	_, err = p.c.transact(ctx, url.Values{"consumerId": {p.cfg.ID}, "ack": {res.header.Get("Skein-Poll-Id")}}, outputs)
-	if e, ok := errors.AsType[*Error](err); ok && e.Reason == "poll-lost" {
+	if reasonOf(err) == "poll-lost" {
 		return true, nil
 	}
 	return true, err

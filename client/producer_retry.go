@@ -150,13 +150,6 @@ func (q *partitionQueue) sendWithRetry(pt *part) error {
 	}
 }
 
-func reasonOf(err error) string {
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.Reason
-	}
-	return ""
-}
-
 // errRepartitioned means that the topic was re-created, so unwritten records belong to other
 // partitions.
 var errRepartitioned = fmt.Errorf("client: %w: the topic was re-created with a different partition count or partitioner", ErrInvalid)

@@ -178,10 +178,7 @@ func decodeQueueResponse(res *response, v any) error {
 
 // isFromProxy reports whether err is a response that no broker would send.
 func isFromProxy(err error) bool {
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.fromProxy
-	}
-	return errors.Is(err, errMalformedQueueResponse)
+	return rejectionIn(err).fromProxy || errors.Is(err, errMalformedQueueResponse)
 }
 
 func (c *Client) decodeJobs(r ReceiveRequest, res *response) ([]*Job, error) {

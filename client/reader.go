@@ -316,11 +316,10 @@ const beyondAnyEnd = 1 << 62
 // the leader rejects an offset as being beyond the end.
 func (r *reader) fetchEnd(ctx context.Context) (int64, error) {
 	_, err := r.send(ctx, url.Values{"offset": {strconv.FormatInt(beyondAnyEnd, 10)}}, 0)
-	var e *Error
-	switch {
+	switch e := rejectionIn(err); {
 	case err == nil:
 		return 0, errors.New("client: the broker accepted a read beyond the end of the partition")
-	case errors.As(err, &e) && e.Status == http.StatusRequestedRangeNotSatisfiable && e.end != nil:
+	case e.Status == http.StatusRequestedRangeNotSatisfiable && e.end != nil:
 		return *e.end, nil
 	}
 	return 0, err

@@ -3,7 +3,6 @@ package client
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"maps"
 	"net/http"
 	"net/url"
@@ -91,14 +90,14 @@ func (c *Client) writeTopic(ctx context.Context, topic string, s TopicSettings, 
 	return err
 }
 
-// hasMorePartitions is in a broker's response to a count below the topic's.
+// hasMorePartitions is in a broker's response to a count below the topic's, which has no Skein-Reason.
 const hasMorePartitions = "partitions cannot be removed"
 
 // changeTopic lets the broker compare the partition counts, because the topic may grow at any time.
 func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings, onLarger func()) error {
 	path := topicPath(topic)
 	_, err := c.sendChange(ctx, jsonCall(http.MethodPatch, path, s))
-	if !hasDetail(err, hasMorePartitions) {
+	if !strings.Contains(rejectionIn(err).Detail, hasMorePartitions) {
 		return err
 	}
 	onLarger()
@@ -107,10 +106,4 @@ func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings,
 	}
 	_, err = c.sendChange(ctx, jsonCall(http.MethodPatch, path, TopicSettings{Config: s.Config}))
 	return err
-}
-
-// hasDetail recognizes a rejection for which brokers give no Skein-Reason.
-func hasDetail(err error, text string) bool {
-	rejection, ok := errors.AsType[*Error](err)
-	return ok && strings.Contains(rejection.Detail, text)
 }

@@ -111,10 +111,7 @@ func responseHeader(res *response, err error) http.Header {
 	if err == nil {
 		return res.header
 	}
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.header
-	}
-	return nil
+	return rejectionIn(err).header
 }
 
 func newTransport(cfg Config) *http.Transport {
@@ -404,12 +401,4 @@ func parseError(resp *http.Response, body []byte) *Error {
 	}
 	e.Detail = string(bytes.ToValidUTF8(bytes.TrimSpace(body[:min(len(body), 512)]), nil))
 	return e
-}
-
-// retryAfter returns the Retry-After delay of err, or 0.
-func retryAfter(err error) time.Duration {
-	if e, ok := errors.AsType[*Error](err); ok {
-		return e.RetryAfter
-	}
-	return 0
 }
