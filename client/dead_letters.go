@@ -6,7 +6,9 @@ import (
 	"fmt"
 	"iter"
 	"net/http"
+	"net/url"
 	"slices"
+	"strconv"
 	"time"
 )
 
@@ -34,33 +36,21 @@ type DeadLetterFilter struct {
 
 // ListDeadLetters yields the dead jobs of a queue. It ends after an error.
 func (c *Client) ListDeadLetters(ctx context.Context, queue string, f DeadLetterFilter) iter.Seq2[DeadJob, error] {
-	return paginate(func(after string) ([]DeadJob, string, error) {
-		if err := cmp.Or(checkQueue(queue), checkIDs(f.IDs)); err != nil {
-			return nil, "", err
-		}
-		query := queryOf(map[string]string{"error": f.Error, "location": f.Location, "raw": "true", "after": after})
-		query["id"] = f.IDs
-		var page struct {
-			Letters []struct {
-				recordJSON
-				ID, Error, ErrorGroup string
-				DiedAt                time.Time
-				OmittedBytes          int
-				Failure               JobFailure
-			}
-			Next string
-		}
-		request := &call{method: http.MethodGet, path: queuePath(queue) + "/dead-letters", query: query, wait: deadLetterWait}
-		err := c.manage(ctx, request, &page)
-		jobs := make([]DeadJob, len(page.Letters))
-		for i, l := range page.Letters {
-			jobs[i] = DeadJob{
-				Record: l.record(), ID: l.ID, Error: l.Error, ErrorGroup: l.ErrorGroup, DiedAt: l.DiedAt, OmittedBytes: l.OmittedBytes,
-				Failure: l.Failure,
-			}
-		}
-		return jobs, page.Next, err
-	})
+	query := queryOf(map[string]string{"error": f.Error, "location": f.Location, "raw": "true"})
+	query["id"] = f.IDs
+	request := call{method: http.MethodGet, path: queuePath(queue) + "/dead-letters", query: query, wait: deadLetterWait}
+	return c.list(ctx, request, cmp.Or(checkQueue(queue), checkIDs(f.IDs)), (*letterJSON).job)
+}
+
+// letterJSON takes the record's fields from recordJSON, where they are nested less deeply than in DeadJob.
+type letterJSON struct {
+	recordJSON
+	DeadJob
+}
+
+func (l *letterJSON) job() DeadJob {
+	l.Record = l.record()
+	return l.DeadJob
 }
 
 // checkIDs rejects an empty list, which would otherwise select more than no job.
@@ -92,22 +82,9 @@ func (c *Client) GroupDeadLettersByLocation(ctx context.Context, queue string) (
 }
 
 func (c *Client) groupDeadLetters(ctx context.Context, queue string, byLocation bool) ([]ErrorGroup, error) {
-	if err := checkQueue(queue); err != nil {
-		return nil, err
-	}
-	parts := paginate(func(after string) ([]ErrorGroup, string, error) {
-		var page struct {
-			Errors []ErrorGroup
-			Next   string
-		}
-		query := queryOf(map[string]string{"after": after})
-		if byLocation {
-			query.Set("byLocation", "true")
-		}
-		request := &call{method: http.MethodGet, path: queuePath(queue) + "/dead-letters/errors", query: query, wait: deadLetterWait}
-		err := c.manage(ctx, request, &page)
-		return page.Errors, page.Next, err
-	})
+	query := url.Values{"byLocation": {strconv.FormatBool(byLocation)}}
+	request := call{method: http.MethodGet, path: queuePath(queue) + "/dead-letters/errors", query: query, wait: deadLetterWait}
+	parts := c.list(ctx, request, checkQueue(queue), func(part *ErrorGroup) ErrorGroup { return *part })
 
 	var groups []ErrorGroup
 	indexes := map[[2]string]int{}

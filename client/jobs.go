@@ -188,15 +188,12 @@ func (c *Client) RetryJob(ctx context.Context, queue, id string, o RetryOptions)
 
 // sendForJob sends a request whose path is relative to the job's.
 func (c *Client) sendForJob(ctx context.Context, queue, id string, request *call) (JobStatus, error) {
-	if err := checkQueue(queue); err != nil {
-		return JobStatus{}, err
-	}
 	if id == "" {
 		return JobStatus{}, &notSentError{invalid("job id: must not be empty")}
 	}
-	request.path = queuePath(queue) + "/jobs/" + url.PathEscape(id) + request.path
-	var job jobJSON
-	if err := c.manage(ctx, request, &job); err != nil {
+	request.path = "/jobs/" + url.PathEscape(id) + request.path
+	job, err := c.manageQueue[jobJSON](ctx, queue, request)
+	if err != nil {
 		return JobStatus{}, err
 	}
 	return job.status(), nil
@@ -212,24 +209,9 @@ type JobFilter struct {
 // ListJobs yields jobs by topic, partition and offset. It fetches them a page at a time, so it is not a
 // snapshot. It ends after an error.
 func (c *Client) ListJobs(ctx context.Context, queue string, f JobFilter) iter.Seq2[JobStatus, error] {
-	return paginate(func(after string) ([]JobStatus, string, error) {
-		if err := checkQueue(queue); err != nil {
-			return nil, "", err
-		}
-		query := queryOf(map[string]string{
-			"state": string(f.State), "topic": f.Topic, "records": strconv.FormatBool(f.Records), "raw": "true", "after": after,
-		})
-		var page struct {
-			Jobs []jobJSON
-			Next string
-		}
-		err := c.manage(ctx, &call{method: http.MethodGet, path: queuePath(queue) + "/jobs", query: query}, &page)
-		jobs := make([]JobStatus, len(page.Jobs))
-		for i := range page.Jobs {
-			jobs[i] = page.Jobs[i].status()
-		}
-		return jobs, page.Next, err
-	})
+	query := queryOf(map[string]string{"state": string(f.State), "topic": f.Topic, "records": strconv.FormatBool(f.Records), "raw": "true"})
+	request := call{method: http.MethodGet, path: queuePath(queue) + "/jobs", query: query}
+	return c.list(ctx, request, checkQueue(queue), (*jobJSON).status)
 }
 
 // newIdempotencyKey returns a key for the retries of one call. Brokers tell it from a chosen key by its prefix.

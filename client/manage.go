@@ -5,8 +5,10 @@ import (
 	"encoding/json"
 	"errors"
 	"iter"
+	"maps"
 	"net/http"
 	"net/url"
+	"slices"
 )
 
 // manage sends a request about jobs, queues or schedules, and decodes the response into result unless
@@ -50,27 +52,48 @@ func queryOf(parameters map[string]string) url.Values {
 	return query
 }
 
-// paginate yields the items of all pages, and ends after an error. A page can be empty although
-// more follow.
-func paginate[T any](fetch func(after string) (items []T, next string, _ error)) iter.Seq2[T, error] {
+// manageQueue is manage for a request whose path is relative to the queue's.
+func (c *Client) manageQueue[T any](ctx context.Context, queue string, request *call) (result T, _ error) {
+	if err := checkQueue(queue); err != nil {
+		return result, err
+	}
+	request.path = queuePath(queue) + request.path
+	err := c.manage(ctx, request, &result)
+	return result, err
+}
+
+// A listPage is a page of any list, and has only that list's member. It can be empty although more follow.
+type listPage[Item any] struct {
+	Jobs, Letters, Errors, Schedules []Item
+	Next                             string
+}
+
+// list yields the converted items of all pages, and ends after an error. If argErr is not nil, it yields
+// only that.
+func (c *Client) list[Item, T any](ctx context.Context, first call, argErr error, convert func(*Item) T) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
-		after := ""
+		var none T
+		if argErr != nil {
+			yield(none, argErr)
+			return
+		}
+		request := first
+		request.query = maps.Clone(first.query)
 		for {
-			items, next, err := fetch(after)
-			if err != nil {
-				var none T
+			var page listPage[Item]
+			if err := c.manage(ctx, &request, &page); err != nil {
 				yield(none, err)
 				return
 			}
-			for _, item := range items {
-				if !yield(item, nil) {
+			for _, item := range slices.Concat(page.Jobs, page.Letters, page.Errors, page.Schedules) {
+				if !yield(convert(&item), nil) {
 					return
 				}
 			}
-			if next == "" {
+			if page.Next == "" {
 				return
 			}
-			after = next
+			request.query.Set("after", page.Next)
 		}
 	}
 }

@@ -26,9 +26,5 @@ type ActivityMinute struct {
 
 // GetQueueActivity returns a queue's throughput and timings for the last hour.
 func (c *Client) GetQueueActivity(ctx context.Context, queue string) (activity QueueActivity, _ error) {
-	if err := checkQueue(queue); err != nil {
-		return activity, err
-	}
-	err := c.manage(ctx, &call{method: http.MethodGet, path: queuePath(queue) + "/activity"}, &activity)
-	return activity, err
+	return c.manageQueue[QueueActivity](ctx, queue, &call{method: http.MethodGet, path: "/activity"})
 }

@@ -29,11 +29,7 @@ type QueueStatus struct {
 
 // DescribeQueue counts the jobs of a queue.
 func (c *Client) DescribeQueue(ctx context.Context, queue string) (status QueueStatus, _ error) {
-	if err := checkQueue(queue); err != nil {
-		return status, err
-	}
-	err := c.manage(ctx, &call{method: http.MethodGet, path: queuePath(queue)}, &status)
-	return status, err
+	return c.manageQueue[QueueStatus](ctx, queue, &call{method: http.MethodGet})
 }
 
 // PauseQueue stops a queue's deliveries. Running jobs continue, and producers are not affected.
@@ -47,10 +43,8 @@ func (c *Client) ResumeQueue(ctx context.Context, queue string) error {
 }
 
 func (c *Client) setPaused(ctx context.Context, queue string, paused bool) error {
-	if err := checkQueue(queue); err != nil {
-		return err
-	}
-	return c.manage(ctx, jsonCall(http.MethodPatch, queuePath(queue), QueueSettings{Paused: &paused}), &struct{}{})
+	_, err := c.manageQueue[struct{}](ctx, queue, jsonCall(http.MethodPatch, "", QueueSettings{Paused: &paused}))
+	return err
 }
 
 // PurgeOptions are the options of [Client.PurgeQueue].
@@ -73,15 +67,11 @@ type PurgeResult struct {
 // After [ErrOutcomeUnknown], some jobs may be canceled. The request is not repeated then, because it
 // would also cancel the jobs that have arrived since.
 func (c *Client) PurgeQueue(ctx context.Context, queue string, o PurgeOptions) (result PurgeResult, _ error) {
-	if err := checkQueue(queue); err != nil {
-		return result, err
-	}
 	query := queryOf(map[string]string{
 		"topic": o.Topic, "scheduled": strconv.FormatBool(o.Scheduled), "dryRun": strconv.FormatBool(o.DryRun),
 	})
-	request := &call{method: http.MethodPost, path: queuePath(queue) + "/purge", query: query, wait: purgeWait, once: !o.DryRun}
-	err := c.manage(ctx, request, &result)
-	return result, err
+	request := &call{method: http.MethodPost, path: "/purge", query: query, wait: purgeWait, once: !o.DryRun}
+	return c.manageQueue[PurgeResult](ctx, queue, request)
 }
 
 // A WorkerStatus describes a worker of a queue.
@@ -93,10 +83,6 @@ type WorkerStatus struct {
 
 // ListWorkers returns the workers that have jobs, or have asked for some in the last 30 seconds.
 func (c *Client) ListWorkers(ctx context.Context, queue string) ([]WorkerStatus, error) {
-	if err := checkQueue(queue); err != nil {
-		return nil, err
-	}
-	var list struct{ Workers []WorkerStatus }
-	err := c.manage(ctx, &call{method: http.MethodGet, path: queuePath(queue) + "/workers"}, &list)
+	list, err := c.manageQueue[struct{ Workers []WorkerStatus }](ctx, queue, &call{method: http.MethodGet, path: "/workers"})
 	return list.Workers, err
 }

@@ -139,19 +139,8 @@ type ScheduleFilter struct {
 
 // ListSchedules yields schedules by name. It ends after an error.
 func (c *Client) ListSchedules(ctx context.Context, f ScheduleFilter) iter.Seq2[ScheduleStatus, error] {
-	return paginate(func(after string) ([]ScheduleStatus, string, error) {
-		var page struct {
-			Schedules []scheduleJSON
-			Next      string
-		}
-		query := queryOf(map[string]string{"topic": f.Topic, "limit": "100", "after": after})
-		err := c.manage(ctx, &call{method: http.MethodGet, path: "/v1/schedules", query: query}, &page)
-		schedules := make([]ScheduleStatus, len(page.Schedules))
-		for i := range page.Schedules {
-			schedules[i] = page.Schedules[i].status()
-		}
-		return schedules, page.Next, err
-	})
+	query := queryOf(map[string]string{"topic": f.Topic, "limit": "100"})
+	return c.list(ctx, call{method: http.MethodGet, path: "/v1/schedules", query: query}, nil, (*scheduleJSON).status)
 }
 
 // RunSchedule writes a schedule's record now, even during a pause, and returns its job's id. The id is
