@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http"
 	"net/url"
 	"strconv"
 )
@@ -42,14 +41,8 @@ func (c *Client) AppendAt(ctx context.Context, topic string, partition int32, of
 	if err != nil {
 		return 0, &notSentError{err}
 	}
-	request := &call{
-		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(topic) + "/messages", body: body, timeout: attemptTimeout, produce: true,
-		retried: true,
-		query:   url.Values{"partition": {strconv.Itoa(int(partition))}, "expectedOffset": {strconv.FormatInt(offset, 10)}},
-		header: http.Header{
-			"Content-Type": {"application/vnd.skein.records+json"}, "Accept": {"application/json"}, "Idempotency-Key": {newIdempotencyKey()},
-		},
-	}
+	query := url.Values{"partition": {strconv.Itoa(int(partition))}, "expectedOffset": {strconv.FormatInt(offset, 10)}}
+	request := produceCall(topic, query, body, newIdempotencyKey())
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.RequestTimeout)
 	defer cancel()
 	failure := &sendError{topic: topic, partition: partition, outcome: ErrNotWritten}

@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -95,8 +94,7 @@ func (k *Consumer) targetsOf(records []*Record) (list []commitTarget, err error)
 			limit[p] = max(limit[p], r.Offset+1)
 			continue
 		}
-		err = errors.Join(err, fmt.Errorf("client: commit of %s/%d@%d: the consumer no longer holds the record, so it will be redelivered: %w",
-			r.Topic, r.Partition, r.Offset, ErrNotWritten))
+		err = errors.Join(err, fmt.Errorf("client: commit of %s: the consumer no longer holds the record, so it will be redelivered: %w", r.id(), ErrNotWritten))
 	}
 	for p, offset := range limit {
 		list = append(list, commitTarget{p, p.response, offset, nil})
@@ -441,11 +439,7 @@ func (k *Consumer) sendCommit(ctx context.Context, o *origin, list []commitTarge
 	case ack == "":
 		return errRevoked
 	}
-	b, _ := json.Marshal(body) // strings and numbers only
-	res, err := k.sendFor(ctx, o, until, &call{
-		method: http.MethodPost, path: "/v1/consumer/commit", query: url.Values{"consumerId": {k.cfg.ID}, "ack": {ack}},
-		header: http.Header{"Content-Type": {"application/json"}}, body: b,
-	})
+	res, err := k.sendFor(ctx, o, until, commitCall(k.cfg.ID, ack, body))
 	if err != nil && !errors.Is(err, ErrNotWritten) {
 		k.mu.Lock()
 		for _, p := range sent {

@@ -348,10 +348,12 @@ func (k *Consumer) stopSources(match func(target) bool) {
 	}
 }
 
+func (k *Consumer) groupPath() string { return "/v1/groups/" + url.PathEscape(k.cfg.Group) }
+
 // lookUpAssignment fetches the member's assignment, and calls OnLost and OnAssigned with the
 // changes.
 func (k *Consumer) lookUpAssignment(ctx context.Context, at target) error {
-	res, err := k.c.send(ctx, at, &call{method: http.MethodGet, path: "/v1/groups/" + url.PathEscape(k.cfg.Group), retried: true})
+	res, err := k.c.send(ctx, at, &call{method: http.MethodGet, path: k.groupPath(), retried: true})
 	if err != nil {
 		return err
 	}

@@ -45,8 +45,7 @@ func (k *Consumer) nack(ctx context.Context, r *Record, fields nackBody, header 
 	resp, _ := k.responseWith(r)
 	k.mu.Unlock()
 	if resp == nil {
-		return fmt.Errorf("client: nack of %s/%d@%d: the record was already committed or will be redelivered: %w",
-			r.Topic, r.Partition, r.Offset, ErrNotWritten)
+		return fmt.Errorf("client: nack of %s: the record was already committed or will be redelivered: %w", r.id(), ErrNotWritten)
 	}
 	fields.Ack = resp.id
 	fields.Records = []wireOffset{{r.Topic, r.Partition, r.Offset}}
@@ -56,7 +55,7 @@ func (k *Consumer) nack(ctx context.Context, r *Record, fields nackBody, header 
 		header: header, body: body,
 	})
 	if err != nil {
-		return k.explainClosed("nack", fmt.Errorf("client: nack of %s/%d@%d: %w", r.Topic, r.Partition, r.Offset, err))
+		return k.explainClosed("nack", fmt.Errorf("client: nack of %s: %w", r.id(), err))
 	}
 	return nil
 }

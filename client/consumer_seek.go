@@ -2,10 +2,8 @@ package client
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -67,11 +65,7 @@ func (k *Consumer) Seek(ctx context.Context, topic string, to SeekTarget, partit
 
 // seek moves one partition, or all if partition is -1.
 func (k *Consumer) seek(ctx context.Context, topic string, partition int32, body map[string]any) error {
-	b, _ := json.Marshal(body) // strings and numbers only
-	_, err := k.c.send(ctx, anySeed, &call{
-		method: http.MethodPost, path: "/v1/groups/" + url.PathEscape(k.cfg.Group) + "/seek",
-		header: http.Header{"Content-Type": {"application/json"}}, body: b,
-	})
+	_, err := k.c.send(ctx, anySeed, jsonCall(http.MethodPost, k.groupPath()+"/seek", body))
 	if err != nil {
 		return fmt.Errorf("client: seek %s: %w", topic, err)
 	}
@@ -84,8 +78,6 @@ func (k *Consumer) seek(ctx context.Context, topic string, partition int32, body
 			p.durability = durability{}
 		}
 	}
-	for _, s := range k.sources {
-		s.signal()
-	}
+	k.signalSources()
 	return nil
 }

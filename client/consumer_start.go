@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"time"
 )
 
@@ -33,7 +32,7 @@ func (k *Consumer) applyStartTime(ctx context.Context) error {
 func (k *Consumer) seekIfNew(ctx context.Context, topic string, force bool) error {
 	seek := func(dryRun bool) (*response, error) {
 		body := map[string]any{"topic": topic, "to": "time", "time": k.cfg.StartTime.UTC().Format(time.RFC3339Nano), "dryRun": dryRun, "force": force}
-		return k.c.send(ctx, anySeed, jsonCall(http.MethodPost, "/v1/groups/"+url.PathEscape(k.cfg.Group)+"/seek", body))
+		return k.c.send(ctx, anySeed, jsonCall(http.MethodPost, k.groupPath()+"/seek", body))
 	}
 	res, err := seek(true)
 	if err != nil {

@@ -12,32 +12,25 @@ import (
 	"time"
 )
 
-// A declaration reads its topic or queue first, and writes only if that differs. A program therefore needs
-// no permission to change what an operator has already set up.
-type declaration struct {
-	path string
-	// compare takes the response to a GET of path.
-	compare func(current []byte) difference
-	write   func() error
-}
-
 // A difference is what a declaration would have to change.
 type difference struct {
 	found  bool
 	resets []string // only brokers know whether these settings have their defaults
 }
 
-func (c *Client) declare(ctx context.Context, d declaration) error {
+// declare reads a topic or queue first, and writes only if that differs. A program therefore needs no
+// permission to change what an operator has already set up. compare takes the response to a GET of path.
+func (c *Client) declare(ctx context.Context, path string, compare func(current []byte) difference, write func() error) error {
 	// The first read gets one attempt, because a queue cannot be read while a partition has no leader.
-	read := &call{method: http.MethodGet, path: d.path, timeout: attemptTimeout}
+	read := &call{method: http.MethodGet, path: path, timeout: attemptTimeout}
 	res, err := c.send(ctx, anySeed, read)
 	if err == nil {
-		diff := d.compare(res.body)
+		diff := compare(res.body)
 		if !diff.found && len(diff.resets) == 0 {
 			return nil
 		}
 	}
-	writeErr := d.write()
+	writeErr := write()
 	if !errors.Is(writeErr, ErrForbidden) {
 		return writeErr
 	}
@@ -46,7 +39,7 @@ func (c *Client) declare(ctx context.Context, d declaration) error {
 	if err != nil {
 		return writeErr
 	}
-	diff := d.compare(res.body)
+	diff := compare(res.body)
 	if diff.found {
 		return writeErr
 	}

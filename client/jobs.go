@@ -67,15 +67,7 @@ func (c *Client) post(ctx context.Context, records []Record, schemas Schemas, ke
 	if id := c.pinnedTopic(topic); id != "" {
 		query.Set("topicId", id)
 	}
-	res, err := c.sendRepeatable(ctx, &call{
-		method:  http.MethodPost,
-		path:    "/v1/topic/" + topic + "/messages",
-		query:   query,
-		header:  http.Header{"Content-Type": {recordsMedia}, "Accept": {"application/json"}, "Idempotency-Key": {key}},
-		body:    body,
-		timeout: attemptTimeout,
-		produce: true,
-	})
+	res, err := c.sendRepeatable(ctx, produceCall(topic, query, body, key))
 	if err != nil {
 		return nil, err
 	}
@@ -84,6 +76,15 @@ func (c *Client) post(ctx context.Context, records []Record, schemas Schemas, ke
 		return nil, &sendError{topic: topic, partition: -1, outcome: ErrOutcomeUnknown, err: errMalformedQueueResponse}
 	}
 	return positions, nil
+}
+
+// produceCall returns a request that stores JSON records once, however often it is repeated.
+func produceCall(topic string, query url.Values, body []byte, idempotencyKey string) *call {
+	header := http.Header{"Content-Type": {recordsMedia}, "Accept": {"application/json"}, "Idempotency-Key": {idempotencyKey}}
+	return &call{
+		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(topic) + "/messages", query: query, header: header, body: body,
+		timeout: attemptTimeout, produce: true, retried: true,
+	}
 }
 
 // A JobState is where a job stands in one queue.

@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"net"
 	"net/http"
-	"net/url"
 	"slices"
 	"strconv"
 	"sync"
@@ -366,7 +365,7 @@ func (c *Client) lookUpTopic(name string) *lookup {
 }
 
 func (c *Client) fetchTopic(ctx context.Context, to target, name string) (*topicInfo, error) {
-	res, err := c.send(ctx, to, &call{method: http.MethodGet, path: "/v1/topics/" + url.PathEscape(name), timeout: lookupTimeout})
+	res, err := c.send(ctx, to, &call{method: http.MethodGet, path: topicPath(name), timeout: lookupTimeout})
 	if err != nil {
 		return nil, err
 	}

@@ -2,9 +2,7 @@ package client
 
 import (
 	"context"
-	"fmt"
 	"net/http"
-	"net/url"
 )
 
 // GrowTopic raises a topic's partition count to partitions. It does nothing if the topic already
@@ -18,10 +16,7 @@ func (c *Client) GrowTopic(ctx context.Context, topic string, partitions int) er
 	if err := checkTopic(topic); err != nil {
 		return err
 	}
-	_, err := c.send(ctx, anySeed, &call{
-		method: http.MethodPatch, path: "/v1/topics/" + url.PathEscape(topic),
-		header: http.Header{"Content-Type": {"application/json"}}, body: fmt.Appendf(nil, `{"partitions":%d}`, partitions),
-	})
+	_, err := c.send(ctx, anySeed, jsonCall(http.MethodPatch, topicPath(topic), map[string]int{"partitions": partitions}))
 	if err != nil {
 		return err
 	}

@@ -179,7 +179,7 @@ func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 	if err != nil {
 		return true, transformError{err}
 	}
-	_, err = p.c.transact(ctx, url.Values{"consumerId": {p.cfg.ID}, "ack": {res.header.Get("Skein-Poll-Id")}}, outputs)
+	_, err = p.c.transact(ctx, url.Values{"consumerId": {p.cfg.ID}, "ack": {res.header.Get("Skein-Poll-Id")}}, Schemas{}, outputs)
 	if reasonOf(err) == "poll-lost" {
 		return true, nil
 	}

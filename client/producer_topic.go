@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 	"time"
@@ -187,7 +186,7 @@ func (c *Client) ensureTopic(ctx context.Context, name string) (*topicInfo, erro
 	if !errors.Is(err, ErrUnknownTopic) || c.pinnedTopic(name) != "" {
 		return info, err
 	}
-	if _, err := c.send(ctx, anySeed, &call{method: http.MethodPut, path: "/v1/topics/" + url.PathEscape(name)}); err != nil {
+	if _, err := c.send(ctx, anySeed, &call{method: http.MethodPut, path: topicPath(name)}); err != nil {
 		return nil, err
 	}
 	info, err = c.topic(ctx, name)

@@ -218,7 +218,7 @@ func (j *Job) Transact(ctx context.Context, outputs ...Record) (TransactionResul
 		return TransactionResult{JobIDs: make([]string, len(outputs))}, j.settle(ctx, r)
 	}
 	j.verdict.Store(&settlement{result: r})
-	result, err := j.c.transact(ctx, url.Values{"queue": {j.queue}, "receipt": {j.Receipt}}, outputs)
+	result, err := j.c.transact(ctx, url.Values{"queue": {j.queue}, "receipt": {j.Receipt}}, Schemas{}, outputs)
 	j.verdict.Store(&settlement{result: r, err: err})
 	return result, err
 }

@@ -43,11 +43,9 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 		settings.RetryDelay = s.RetryDelay.String()
 	}
 
-	return c.declare(ctx, declaration{
-		path:    queuePath(queue),
-		compare: func(current []byte) difference { return compareQueue(topics, settings, current) },
-		write:   func() error { return c.writeQueue(ctx, queue, topics, settings) },
-	})
+	compare := func(current []byte) difference { return compareQueue(topics, settings, current) }
+	write := func() error { return c.writeQueue(ctx, queue, topics, settings) }
+	return c.declare(ctx, queuePath(queue), compare, write)
 }
 
 func compareQueue(topics []string, settings queueChange, description []byte) difference {

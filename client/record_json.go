@@ -94,12 +94,17 @@ func (r *decodedJSON) record() (Record, error) {
 		record.Decoded = &decoded
 	}
 
-	// A stored document that looks like such a wrapper is itself sent as text or base64.
-	isWrapped := r.Text || string(r.Value) == "null" || bytes.HasPrefix(r.Value, []byte(`{"$base64":`))
+	isWrapped := r.Text || isWrapper(r.Value)
 	var keyErr, valueErr error
 	record.Key, keyErr = unwrapJSON(r.Key, r.KeySchemaID == 0)
 	record.Value, valueErr = unwrapJSON(r.Value, r.SchemaID == 0 && isWrapped)
 	return record, errors.Join(keyErr, valueErr)
+}
+
+// isWrapper reports whether a value stands for null or for bytes. A stored document that looks like such a
+// wrapper is itself sent as text or base64.
+func isWrapper(value json.RawMessage) bool {
+	return string(value) == "null" || bytes.HasPrefix(value, []byte(`{"$base64":`))
 }
 
 // unwrapJSON returns the bytes that text stands for if it is wrapped as jsonBytes, and otherwise text.

@@ -1,15 +1,12 @@
 package client
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
 	"iter"
 	"net/http"
 	"net/url"
-	"strconv"
-	"strings"
 	"time"
 )
 
@@ -50,40 +47,17 @@ type scheduleJSON struct {
 	Value   json.RawMessage
 	Text    bool // Value is a string that holds the bytes
 	Headers jsonHeaders
-	Every   jsonDuration
+	Every   string
 }
 
 func (s *scheduleJSON) status() ScheduleStatus {
 	status := s.ScheduleStatus
 	status.Key = s.Key
-	status.Value = s.value()
+	status.Value, _ = unwrapJSON(s.Value, s.Text || isWrapper(s.Value)) // brokers write valid wrappers
 	status.Headers = s.Headers.headers()
-	status.Every = time.Duration(s.Every)
+	ms, _ := parseMillis(s.Every) // 0 for a cron schedule
+	status.Every = time.Duration(ms * float64(time.Millisecond))
 	return status
-}
-
-// value returns the bytes that Value stands for. Brokers embed JSON, unless it looks like their wrapper.
-func (s *scheduleJSON) value() []byte {
-	isWrapped := s.Text || string(s.Value) == "null" || bytes.HasPrefix(s.Value, []byte(`{"$base64":`))
-	var unwrapped jsonBytes
-	if isWrapped && unwrapped.UnmarshalJSON(s.Value) == nil {
-		return unwrapped
-	}
-	return s.Value
-}
-
-// jsonDuration is a duration in Go's notation, or a number of days such as "2d".
-type jsonDuration time.Duration
-
-func (d *jsonDuration) UnmarshalText(text []byte) error {
-	if number, inDays := strings.CutSuffix(string(text), "d"); inDays {
-		days, err := strconv.Atoi(number)
-		*d = jsonDuration(time.Duration(days) * 24 * time.Hour)
-		return err
-	}
-	parsed, err := time.ParseDuration(string(text))
-	*d = jsonDuration(parsed)
-	return err
 }
 
 // PutSchedule creates or replaces a schedule. Repeating it changes nothing, so every replica of an

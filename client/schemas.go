@@ -63,5 +63,5 @@ func (c *Client) TransactJSON(ctx context.Context, schemas Schemas, records ...R
 	if len(records) == 0 {
 		return TransactionResult{}, &notSentError{invalid("TransactJSON: no records")}
 	}
-	return c.transactWithSchemas(ctx, nil, schemas, records)
+	return c.transact(ctx, nil, schemas, records)
 }

@@ -45,11 +45,9 @@ func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings
 	warnOfPartitions := sync.OnceFunc(func() {
 		c.importantLog().Warn("the topic has more partitions than declared", "topic", topic, "declared", s.Partitions)
 	})
-	return c.declare(ctx, declaration{
-		path:    topicPath(topic),
-		compare: func(current []byte) difference { return compareTopic(s, current, warnOfPartitions) },
-		write:   func() error { return c.writeTopic(ctx, topic, s, warnOfPartitions) },
-	})
+	compare := func(current []byte) difference { return compareTopic(s, current, warnOfPartitions) }
+	write := func() error { return c.writeTopic(ctx, topic, s, warnOfPartitions) }
+	return c.declare(ctx, topicPath(topic), compare, write)
 }
 
 func topicPath(topic string) string { return "/v1/topics/" + url.PathEscape(topic) }

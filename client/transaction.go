@@ -40,14 +40,10 @@ func (c *Client) Transact(ctx context.Context, records ...Record) (TransactionRe
 	if len(records) == 0 {
 		return TransactionResult{}, &notSentError{invalid("Transact: no records")}
 	}
-	return c.transact(ctx, nil, records)
+	return c.transact(ctx, nil, Schemas{}, records)
 }
 
-func (c *Client) transact(ctx context.Context, ack url.Values, records []Record) (TransactionResult, error) {
-	return c.transactWithSchemas(ctx, ack, Schemas{}, records)
-}
-
-func (c *Client) transactWithSchemas(ctx context.Context, ack url.Values, schemas Schemas, records []Record) (result TransactionResult, _ error) {
+func (c *Client) transact(ctx context.Context, ack url.Values, schemas Schemas, records []Record) (result TransactionResult, _ error) {
 	for i := range records {
 		if err := checkTopic(records[i].Topic); err != nil {
 			return result, &notSentError{err}
@@ -61,7 +57,7 @@ func (c *Client) transactWithSchemas(ctx context.Context, ack url.Values, schema
 	maps.Copy(query, ack)
 	request := &call{
 		method: http.MethodPost, path: "/v1/transactions", query: query, body: body, produce: true,
-		header: http.Header{"Content-Type": {"application/vnd.skein.records+json"}},
+		header: http.Header{"Content-Type": {recordsMedia}},
 	}
 	if ack == nil {
 		request.header.Set("Idempotency-Key", rand.Text())
