@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/crc32"
+	"math/bits"
 	"strings"
 	"sync"
 	"time"
@@ -50,27 +51,6 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
 // errCorrupt means that bytes are not a valid record batch.
 var errCorrupt = errors.New("client: corrupt batch")
-
-// decodeBatches calls fn for each record in b, in order, and stops at fn's first error. It omits
-// the broker's hidden headers and does not set Topic, Partition or Deliveries. fn may keep the
-// records, which alias the decompressed batch, or b if the batch is not compressed. A batch expands
-// to at most 64 MiB, whatever its header claims. An invalid or truncated batch is reported as
-// errCorrupt.
-func decodeBatches(b []byte, fn func(*Record) error) error {
-	for len(b) > 0 {
-		records, size, err := decodeBatch(b)
-		if err != nil {
-			return err
-		}
-		for i := range records {
-			if err := fn(&records[i]); err != nil {
-				return err
-			}
-		}
-		b = b[size:]
-	}
-	return nil
-}
 
 // batchInfo holds the header fields that readers need.
 type batchInfo struct {
@@ -125,7 +105,10 @@ func parseHeader(b []byte) (batchInfo, error) {
 	return h, nil
 }
 
-// decodeBatch returns the records and the size of the batch at the front of b.
+// decodeBatch returns the records and the size of the batch at the front of b. It omits the broker's
+// hidden headers and does not set Topic, Partition or Deliveries. The records alias the decompressed
+// batch, or b if the batch is not compressed. A batch expands to at most 64 MiB, whatever its header
+// claims. An invalid or truncated batch is reported as errCorrupt.
 func decodeBatch(b []byte) ([]Record, int, error) {
 	h, err := parseBatch(b)
 	if err != nil {
@@ -281,11 +264,8 @@ func appendRecord(p []byte, r *Record, timestampDelta, delta int64) []byte {
 }
 
 func varintLen(v int64) int {
-	n := 1
-	for u := uint64(v<<1) ^ uint64(v>>63); u >= 0x80; u >>= 7 {
-		n++
-	}
-	return n
+	zigzag := uint64(v<<1) ^ uint64(v>>63)
+	return (bits.Len64(zigzag|1) + 6) / 7
 }
 
 func varbytesLen(b []byte) int {
@@ -305,7 +285,7 @@ func appendVarbytes(p, b []byte) []byte {
 // batchMeta holds the header fields that summarize a batch's records.
 type batchMeta struct {
 	count    int
-	baseTime int64
+	baseTime int64 // Unix milliseconds
 	maxTime  int64
 }
 

@@ -37,12 +37,16 @@ func someRecords() []Record {
 	}
 }
 
-func decodeAll(b []byte) (records []Record, err error) {
-	err = decodeBatches(b, func(r *Record) error {
-		records = append(records, *r)
-		return nil
-	})
-	return records, err
+func decodeAll(b []byte) (all []Record, _ error) {
+	for len(b) > 0 {
+		records, size, err := decodeBatch(b)
+		if err != nil {
+			return all, err
+		}
+		all = append(all, records...)
+		b = b[size:]
+	}
+	return all, nil
 }
 
 // sameRecord compares what a record has but where it lies. Null and empty differ.

@@ -383,6 +383,13 @@ func (f *groupFake) read(w http.ResponseWriter, r *http.Request, path []string) 
 		http.Error(w, "unknown topic", http.StatusNotFound)
 		return
 	}
+	id := fmt.Sprint(path[1], f.made)
+	w.Header().Set(headerTopicID, id)
+	if q.Has("topicId") && q.Get("topicId") != id {
+		w.Header().Set("Skein-Reason", reasonTopicChanged)
+		http.Error(w, "the topic was re-created", http.StatusConflict)
+		return
+	}
 	end := int64(len(p.records))
 	from := p.start
 	switch {

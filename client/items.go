@@ -131,16 +131,22 @@ func (it *item) excludes(offset int64) bool {
 
 // filter returns the records of one of the item's batches that are delivered. It reuses the slice.
 func (it *item) filter(records []Record) []Record {
-	for len(records) > 0 && records[0].Offset < it.first {
-		records = records[1:]
-	}
-	for len(records) > 0 && records[len(records)-1].Offset >= it.next {
-		records = records[:len(records)-1]
-	}
+	records = trim(records, it.first, it.next)
 	if len(it.excluded) == 0 {
 		return records
 	}
 	return slices.DeleteFunc(records, func(r Record) bool { return it.excludes(r.Offset) })
+}
+
+// trim returns the records of a batch whose offsets are in [first, next).
+func trim(records []Record, first, next int64) []Record {
+	for len(records) > 0 && records[0].Offset < first {
+		records = records[1:]
+	}
+	for len(records) > 0 && records[len(records)-1].Offset >= next {
+		records = records[:len(records)-1]
+	}
+	return records
 }
 
 // isItems reports whether a response with this content type holds items.

@@ -188,23 +188,23 @@ func (p *processor) step(ctx context.Context) (registered bool, _ error) {
 
 // decodeItems returns the records of a poll response.
 func decodeItems(body []byte) (records []*Record, _ error) {
-	for len(body) > 0 {
-		it, rest, err := parseItem(body)
-		if err != nil {
-			return nil, err
-		}
+	items, err := parseItems(body)
+	if err != nil {
+		return nil, err
+	}
+	for _, it := range items {
 		topic := string(it.topic)
-		err = decodeBatches(it.batches, func(r *Record) error {
-			if it.first <= r.Offset && r.Offset < it.next && !it.excludes(r.Offset) {
-				r.Topic, r.Partition, r.Deliveries = topic, it.partition, it.deliveries
-				records = append(records, new(*r))
+		for b := it.batches; len(b) > 0; {
+			batch, size, err := decodeBatch(b)
+			if err != nil {
+				return nil, fmt.Errorf("%s/%d: %w", topic, it.partition, err)
 			}
-			return nil
-		})
-		if err != nil {
-			return nil, fmt.Errorf("%s/%d: %w", topic, it.partition, err)
+			for _, r := range it.filter(batch) {
+				r.Topic, r.Partition, r.Deliveries = topic, it.partition, it.deliveries
+				records = append(records, &r)
+			}
+			b = b[size:]
 		}
-		body = rest
 	}
 	return records, nil
 }

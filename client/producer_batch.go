@@ -13,14 +13,12 @@ const (
 
 // batch holds encoded records of one partition, in send order.
 type batch struct {
+	batchMeta
 	bytes     []byte // space for the header, then the records
 	done      []func(Receipt, error)
-	count     int
 	cost      int           // buffer space that its records hold
 	created   time.Time     // when its first record was added
 	clockSkew time.Duration // added to the local clock for default timestamps
-	baseTime  int64         // Unix milliseconds
-	maxTime   int64
 }
 
 var batches = sync.Pool{New: func() any { return new(batch) }}
@@ -64,26 +62,25 @@ func (b *batch) size() int { return len(b.bytes) - batchHeaderSize }
 
 // encode appends the wire encoding of b to dst. The caller then sets the fields of writeProducer.
 func (b *batch) encode(dst []byte, stats *compressionStats) []byte {
-	m := batchMeta{count: b.count, baseTime: b.baseTime, maxTime: b.maxTime}
 	start, raw := len(dst), b.bytes[batchHeaderSize:]
 	if len(raw) >= minCompressBytes && stats.try() {
 		dst = compress(append(dst, b.bytes[:batchHeaderSize]...), raw)
 		effective := len(dst)-start-batchHeaderSize <= len(raw)-len(raw)/10
 		stats.observe(effective)
 		if effective {
-			writeHeader(dst[start:], m, codecZstd)
+			writeHeader(dst[start:], b.batchMeta, codecZstd)
 			return dst
 		}
 		dst = dst[:start]
 	}
 	dst = append(dst, b.bytes...)
-	writeHeader(dst[start:], m, codecNone)
+	writeHeader(dst[start:], b.batchMeta, codecNone)
 	return dst
 }
 
 // records decodes the records of b, which alias it.
 func (b *batch) records() []Record {
-	writeHeader(b.bytes, batchMeta{count: b.count, baseTime: b.baseTime, maxTime: b.maxTime}, codecNone)
+	writeHeader(b.bytes, b.batchMeta, codecNone)
 	writeProducer(b.bytes, -1, -1, -1)
 	records, _, err := decodeBatch(b.bytes)
 	if err != nil {

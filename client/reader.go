@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"iter"
+	"math"
 	"net/http"
 	"net/url"
 	"strconv"
@@ -99,23 +100,23 @@ func (c *Client) Read(ctx context.Context, topic string, partition int32, from R
 			return
 		}
 		ctx, cancel := context.WithCancel(ctx)
-		r := reader{c: c, topic: topic, partition: partition, from: from, next: -1, end: -1}
-		ahead := r.begin(ctx)
+		r := reader{c: c, topic: topic, partition: partition, from: from, next: -1, end: math.MaxInt64}
+		ahead := r.async(ctx, r.firstPage) // the page that is being fetched, or nil
 		defer func() {
 			cancel()
-			<-ahead
+			if ahead != nil {
+				<-ahead
+			}
 		}()
-		for {
+		for ahead != nil {
 			p := <-ahead
+			ahead = nil
 			if p.err != nil {
-				ahead = noMorePages
 				yield(nil, p.err)
 				return
 			}
-			if r.atEnd() {
-				ahead = noMorePages
-			} else {
-				ahead = r.fetch(ctx)
+			if !r.atEnd() {
+				ahead = r.async(ctx, r.page)
 			}
 			for _, records := range p.batches {
 				for i := range records {
@@ -123,9 +124,6 @@ func (c *Client) Read(ctx context.Context, topic string, partition int32, from R
 						return
 					}
 				}
-			}
-			if ahead == noMorePages {
-				return
 			}
 		}
 	}
@@ -138,13 +136,6 @@ func checkRead(topic string, partition int32, from ReadFrom) error {
 	return checkTopic(topic)
 }
 
-// noMorePages is a closed channel that stands for the prefetch after the last page.
-var noMorePages = func() chan page {
-	ch := make(chan page)
-	close(ch)
-	return ch
-}()
-
 // reader is the state of one Read. One request at a time uses it.
 type reader struct {
 	c              *Client
@@ -152,10 +143,9 @@ type reader struct {
 	partition      int32
 	from           ReadFrom
 	id             string // of the topic that next belongs to; "" until a broker reports it
-	cachedID       string // from metadata, which may be stale; for brokers that report no id
 	next           int64  // the next offset to read; -1 until it is known
 	confirmed      bool   // a broker reported next
-	end            int64  // the offset to stop at, or -1 to follow
+	end            int64  // the offset to stop at, or math.MaxInt64 to follow
 	decodeFailures int    // consecutive failures to decode the batch at next
 }
 
@@ -165,67 +155,57 @@ type page struct {
 	err     error
 }
 
-func (r *reader) atEnd() bool { return r.end >= 0 && r.next >= r.end }
+func (r *reader) atEnd() bool { return r.next >= r.end }
 
-// begin starts to fetch the first page, after looking up the partition's end if that is needed.
-func (r *reader) begin(ctx context.Context) chan page {
-	return r.async(func() page {
-		end := int64(-1)
-		if r.from.toEnd || r.from.kind == readLast {
-			err := r.retry(ctx, func() (err error) {
-				end, err = r.fetchEnd(ctx)
-				return err
-			})
-			if err != nil {
-				return page{err: err}
-			}
+// firstPage is page, after looking up the partition's end if that is needed.
+func (r *reader) firstPage(ctx context.Context) page {
+	if r.from.kind == readOffset {
+		r.next = r.from.n
+	}
+	if r.from.toEnd || r.from.kind == readLast {
+		end, err := r.retry(ctx, r.fetchEnd)
+		if err != nil {
+			return page{err: err}
 		}
 		if r.from.toEnd {
 			r.end = end
 		}
-		switch r.from.kind {
-		case readOffset:
-			r.next = r.from.n
-		case readLast:
+		if r.from.kind == readLast {
 			r.next = max(0, end-r.from.n)
 		}
-		return r.page(ctx)
-	})
-}
-
-func (r *reader) fetch(ctx context.Context) chan page {
-	return r.async(func() page { return r.page(ctx) })
+	}
+	return r.page(ctx)
 }
 
 // async runs f in the background and returns a channel for its result.
-func (r *reader) async(f func() page) chan page {
+func (r *reader) async(ctx context.Context, f func(context.Context) page) chan page {
 	ch := make(chan page, 1)
-	if !r.c.tasks.start(func(context.Context) { ch <- f() }) {
+	if !r.c.tasks.start(func(context.Context) { ch <- f(ctx) }) {
 		ch <- page{err: fmt.Errorf("client: read: %w", ErrClosed)}
 	}
 	return ch
 }
 
 // retry calls f until it succeeds, fails permanently or ctx ends.
-func (r *reader) retry(ctx context.Context, f func() error) error {
+func (r *reader) retry[T any](ctx context.Context, f func(context.Context) (T, error)) (T, error) {
 	var b backoff
 	down := outage{log: r.c.importantLog()}
 	for {
-		err := f()
+		result, err := f(ctx)
 		if err == nil {
-			return nil
+			return result, nil
 		}
 		if ctx.Err() != nil {
-			return ctx.Err()
+			return result, ctx.Err()
 		}
 		if !errors.Is(err, ErrUnavailable) && !errors.Is(err, errCorrupt) || errors.Is(err, ErrClosed) {
-			return fmt.Errorf("read %s/%d: %w", r.topic, r.partition, err)
+			return result, fmt.Errorf("read %s/%d: %w", r.topic, r.partition, err)
 		}
 		r.c.log.Debug("read failed; will retry", "topic", r.topic, "partition", r.partition, "error", err)
 		down.failed(fmt.Errorf("read %s/%d: %w", r.topic, r.partition, err))
 		r.c.refresh()
 		if b.wait(ctx, err) != nil {
-			return ctx.Err()
+			return result, ctx.Err()
 		}
 	}
 }
@@ -233,13 +213,9 @@ func (r *reader) retry(ctx context.Context, f func() error) error {
 // page fetches the next records with a long poll. The page is empty if none arrived in time, or if
 // all were lost.
 func (r *reader) page(ctx context.Context) (p page) {
-	if r.atEnd() {
-		return page{}
+	if !r.atEnd() {
+		p.batches, p.err = r.retry(ctx, r.read)
 	}
-	p.err = r.retry(ctx, func() (err error) {
-		p.batches, err = r.read(ctx)
-		return err
-	})
 	return p
 }
 
@@ -280,7 +256,6 @@ func (r *reader) send(ctx context.Context, q url.Values, wait time.Duration) (*r
 	if t, err := r.c.topic(ctx, r.topic); errors.Is(err, ErrTopicChanged) || isDenied(err) {
 		return nil, err
 	} else if err == nil && int(r.partition) < t.partitions {
-		r.cachedID = cmp.Or(r.cachedID, t.id)
 		to = r.c.route(ctx, t.leaders[r.partition])
 	}
 	if wait > 0 {
@@ -335,7 +310,7 @@ func nextOffset(res *response) (int64, error) {
 
 // handleOutOfRange handles an offset that the partition does not have. Below the log start, the
 // read continues at the start. Beyond the end, the caller's offset was invalid, or a new leader
-// temporarily lacks records that were already read, or the topic was re-created.
+// temporarily lacks records that were already read.
 func (r *reader) handleOutOfRange(ctx context.Context, rejected error) error {
 	end, err := r.fetchEnd(ctx)
 	switch {
@@ -348,9 +323,6 @@ func (r *reader) handleOutOfRange(ctx context.Context, rejected error) error {
 		r.next, r.from.kind = -1, readStart
 		return errRemoved
 	case r.confirmed:
-		if t, err := r.c.topic(ctx, r.topic); err == nil && r.id == "" && t.id != r.cachedID {
-			return topicChanged(r.topic)
-		}
 		return fmt.Errorf("client: the partition ends at %d, but was already read up to %d: %w", end, r.next, ErrUnavailable)
 	}
 	return fmt.Errorf("%w: the partition ends at %d: %w", rejected, end, ErrInvalid)
@@ -373,7 +345,7 @@ func (r *reader) parseDecoded(body []byte, next int64) ([][]Record, error) {
 		if err != nil {
 			return nil, fmt.Errorf("client: malformed response to a read: %w", err)
 		}
-		if r.end >= 0 && record.Offset >= r.end {
+		if record.Offset >= r.end {
 			break
 		}
 		record.Topic = r.topic
@@ -407,22 +379,13 @@ func (r *reader) decode(b []byte, next int64) (all [][]Record, err error) {
 			r.c.log.Error("skipping unreadable records", "topic", r.topic, "partition", r.partition, "from", from, "error", err)
 		}
 		b = b[size:]
-		for len(records) > 0 && records[0].Offset < from {
-			records = records[1:]
-		}
-		if len(records) > 0 {
-			from = records[len(records)-1].Offset + 1
-		}
-		if r.end >= 0 {
-			for len(records) > 0 && records[len(records)-1].Offset >= r.end {
-				records = records[:len(records)-1]
-			}
-		}
+		records = trim(records, from, r.end)
 		for i := range records {
 			records[i].Topic, records[i].Partition, records[i].Deliveries = r.topic, r.partition, 1
 		}
 		if len(records) > 0 {
 			all = append(all, records)
+			from = records[len(records)-1].Offset + 1
 		}
 	}
 	r.decodeFailures, r.next, r.confirmed = 0, next, true
