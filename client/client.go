@@ -137,15 +137,11 @@ func New(cfg Config) (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	if cfg.ClientID == "" {
-		cfg.ClientID = generateClientID()
-	}
+	cfg.ClientID = cmp.Or(cfg.ClientID, generateClientID())
 	if err := checkName("ClientID", cfg.ClientID, 200); err != nil {
 		return nil, err
 	}
-	if cfg.WorkerName == "" {
-		cfg.WorkerName = fmt.Sprintf("%s:%d", hostname(), os.Getpid())
-	}
+	cfg.WorkerName = cmp.Or(cfg.WorkerName, fmt.Sprintf("%s:%d", hostname(), os.Getpid()))
 	if err := checkName("WorkerName", cfg.WorkerName, 128); err != nil {
 		return nil, err
 	}
@@ -168,10 +164,10 @@ func New(cfg Config) (*Client, error) {
 	}
 	c.transport, c.produceTransport = newTransport(cfg), newTransport(cfg)
 	c.receiveHeader = http.Header{"Content-Type": {"application/json"}, "Skein-Worker": {url.PathEscape(cfg.WorkerName)}}
-	c.tasks.init()
-	c.meta.init()
+	c.tasks.ctx, c.tasks.cancel = context.WithCancel(context.Background())
+	c.meta.topics = map[string]*topicEntry{}
 	c.identity = identity{cluster: cfg.ClusterID, topics: map[string]string{}}
-	c.endpoints.init(seeds, mathrand.IntN(len(seeds)))
+	c.endpoints = endpoints{seeds: seeds, byKey: map[endpointKey]*endpoint{}, first: mathrand.IntN(len(seeds))}
 	return c, nil
 }
 
@@ -321,8 +317,6 @@ type tasks struct {
 	closed bool           // no new task may start; guarded by mu
 	wg     sync.WaitGroup // Add is called with mu held
 }
-
-func (t *tasks) init() { t.ctx, t.cancel = context.WithCancel(context.Background()) }
 
 // start runs f in a goroutine, or reports false if the client is closed. f must return soon after
 // its context ends.

@@ -188,7 +188,7 @@ func (k *Consumer) putBack(c *cursor, refetch bool) {
 	c.returned = nil
 	p := b.partition
 	b.returned--
-	if b.retry {
+	if b.span.retry {
 		b.span.state = retryFetched
 		delete(p.owedRetries, b.span.next)
 	} else {
@@ -200,7 +200,7 @@ func (k *Consumer) putBack(c *cursor, refetch bool) {
 		p.returned = end
 		p.owed = min(p.owed, end)
 	}
-	leftOutOfRelease := b.pollSeq < p.minPollSeq
+	leftOutOfRelease := b.response.pollSeq < p.minPollSeq
 	if leftOutOfRelease || refetch {
 		k.giveBack(p)
 	}

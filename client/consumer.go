@@ -138,9 +138,7 @@ func (cfg *ConsumerConfig) check(c *Client) error {
 			return err
 		}
 	}
-	if cfg.ID == "" {
-		cfg.ID = c.cfg.ClientID + "-" + randomSuffix()
-	}
+	cfg.ID = cmp.Or(cfg.ID, c.cfg.ClientID+"-"+randomSuffix())
 	if err := checkName("ID", cfg.ID, 255); err != nil {
 		return err
 	}
@@ -262,18 +260,17 @@ func (c *Client) newConsumer(cfg ConsumerConfig) (*Consumer, error) {
 		sought:    map[string]bool{},
 		turnQueue: turnQueue{running: map[*partitionState]*cursor{}},
 	}
-	started := make(chan context.CancelFunc, 1)
-	if !c.tasks.start(func(ctx context.Context) {
+	ctx, stop := context.WithCancel(c.tasks.ctx)
+	k.stop = stop
+	started := c.tasks.start(func(context.Context) {
 		defer close(k.stopped)
-		ctx, cancel := context.WithCancel(ctx)
-		defer cancel()
-		started <- cancel
+		defer stop()
 		k.run(ctx)
 		k.fail(fmt.Errorf("client: consumer: %w", ErrClosed)) // the client was closed
-	}) {
+	})
+	if !started {
 		return nil, fmt.Errorf("client: consumer: %w", ErrClosed)
 	}
-	k.stop = <-started
 	c.mu.Lock()
 	c.consumers[k] = struct{}{}
 	c.mu.Unlock()

@@ -1,7 +1,6 @@
 package client
 
 import (
-	"context"
 	"encoding/json"
 	"fmt"
 )
@@ -45,13 +44,4 @@ func parseDecodedItems(body []byte) ([]item, error) {
 func (it *item) isContinuedBy(next *item) bool {
 	samePartition := it.partition == next.partition && string(it.topic) == string(next.topic)
 	return samePartition && it.deliveries == 1 && next.deliveries == 1 && it.next <= next.first
-}
-
-// feedDecoded is feedItem for an item of parseDecodedItems.
-func (k *Consumer) feedDecoded(ctx context.Context, it *item, pending *pendingResponse, sp *span, pollSeq uint64) error {
-	_, err := k.feedBatch(ctx, &fetchedBatch{
-		records: it.decoded, item: it, partition: sp.partition, first: it.first, next: it.next, response: pending,
-		pollSeq: pollSeq, span: sp, retry: sp.retry,
-	})
-	return err
 }

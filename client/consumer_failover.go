@@ -86,7 +86,7 @@ func (k *Consumer) sendFor(ctx context.Context, o *origin, until time.Time, c *c
 // partitions. It returns false if ctx ends first.
 func (k *Consumer) awaitDeposed(ctx context.Context, ordinal int32) bool {
 	for ordinal >= 0 && ctx.Err() == nil {
-		if k.c.startRefresh().wait(ctx) == nil && k.ledByOthers(ctx, ordinal) {
+		if k.c.refresh().wait(ctx) == nil && k.ledByOthers(ctx, ordinal) {
 			return true
 		}
 		_ = pause(ctx, deposedCheck)

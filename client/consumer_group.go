@@ -415,11 +415,9 @@ func compareTP(a, b TopicPartition) int {
 }
 
 // without returns the elements of a that are not in b. Both are sorted.
-func without(a, b []TopicPartition) (list []TopicPartition) {
-	for _, tp := range a {
-		if _, ok := slices.BinarySearchFunc(b, tp, compareTP); !ok {
-			list = append(list, tp)
-		}
-	}
-	return list
+func without(a, b []TopicPartition) []TopicPartition {
+	return slices.DeleteFunc(slices.Clone(a), func(tp TopicPartition) bool {
+		_, found := slices.BinarySearchFunc(b, tp, compareTP)
+		return found
+	})
 }

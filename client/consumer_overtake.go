@@ -145,7 +145,7 @@ func (s *source) freeMemory() {
 	}
 	for _, p := range s.bufferedPartitions() {
 		inUse := k.isInUse(func(b *fetchedBatch) bool { return b.partition == p })
-		hasRetry := slices.ContainsFunc(p.queue, func(b *fetchedBatch) bool { return b.retry }) // it cannot be released
+		hasRetry := slices.ContainsFunc(p.queue, func(b *fetchedBatch) bool { return b.span.retry }) // it cannot be released
 		if p.hadTurn && !inUse && !hasRetry {
 			k.giveBack(p)
 		}

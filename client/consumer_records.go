@@ -113,7 +113,7 @@ func (k *Consumer) endReceive(now time.Time) {
 func (k *Consumer) markProcessed(c *cursor) {
 	for i, b := range c.returned {
 		switch {
-		case b.retry:
+		case b.span.retry:
 			b.span.state = max(b.span.state, retryProcessed)
 		case b.isHeld():
 			b.partition.processed = b.next
@@ -122,7 +122,7 @@ func (k *Consumer) markProcessed(c *cursor) {
 		c.returned[i] = nil
 	}
 	c.returned = c.returned[:0]
-	if b := c.cur; b != nil && b.returned > 0 && !b.retry && b.isHeld() {
+	if b := c.cur; b != nil && b.returned > 0 && !b.span.retry && b.isHeld() {
 		b.partition.processed = b.partition.returned
 	}
 }
@@ -172,7 +172,7 @@ func (c *cursor) take() *Record {
 		c.cur = nil
 		end = b.next
 	}
-	if b.retry {
+	if b.span.retry {
 		b.span.state = retryReturned
 		if p.owedRetries == nil {
 			p.owedRetries = map[int64]*span{}
@@ -193,7 +193,7 @@ func (k *Consumer) begin(c *cursor, b *fetchedBatch) {
 	k.served = b.response
 	p := b.partition
 	p.hadTurn = true
-	if b.retry || b.returned > 0 {
+	if b.span.retry || b.returned > 0 {
 		return
 	}
 	p.response = b.response
@@ -212,7 +212,7 @@ func (k *Consumer) begin(c *cursor, b *fetchedBatch) {
 
 // isWanted reports whether the records of b should still be returned. The caller holds Consumer.mu.
 func (b *fetchedBatch) isWanted() bool {
-	return b.isHeld() && !b.response.discarded && b.pollSeq >= b.partition.minPollSeq
+	return b.isHeld() && !b.response.discarded && b.response.pollSeq >= b.partition.minPollSeq
 }
 
 // isHeld reports whether the returned records of b can still be committed. After a rebalance, the next
@@ -250,7 +250,7 @@ func (k *Consumer) skip(b *fetchedBatch) {
 // partition too, because committing them would skip b. The caller holds mu.
 func (k *Consumer) drop(b *fetchedBatch) {
 	pending := b.response.origin.pending
-	if i := slices.Index(pending, b.response); i >= 0 && !b.retry {
+	if i := slices.Index(pending, b.response); i >= 0 && !b.span.retry {
 		abandonSpans(pending[i+1:], b.partition)
 	}
 	b.response.incomplete = true

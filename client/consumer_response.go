@@ -13,7 +13,6 @@ import (
 type queuedResponse struct {
 	items    []item
 	response *pendingResponse
-	pollSeq  uint64
 }
 
 // decodeLoop decodes responses in order and feeds their batches to the consumer until ctx ends. It
@@ -35,7 +34,7 @@ func (s *source) decodeLoop(ctx context.Context) {
 		}
 		var err error
 		for i := range res.items {
-			if err = s.feedItem(ctx, &res.items[i], res.response, &res.response.spans[i], res.pollSeq); err != nil {
+			if err = s.feedItem(ctx, &res.items[i], res.response, &res.response.spans[i]); err != nil {
 				break
 			}
 		}
@@ -111,7 +110,7 @@ func (s *source) track(res *response, pollSeq uint64) ([]item, *pendingResponse,
 		o.nonce, o.acked = nonce, ""
 	}
 	pending := &pendingResponse{
-		id: id, received: time.Now(), origin: o, unprocessed: 1,
+		id: id, pollSeq: pollSeq, received: time.Now(), origin: o, unprocessed: 1,
 		bytes: len(res.body), spans: make([]span, 0, len(items)),
 	}
 	for i := range items {
@@ -136,9 +135,11 @@ func (s *source) track(res *response, pollSeq uint64) ([]item, *pendingResponse,
 }
 
 // feedItem decodes an item and feeds its batches to the consumer.
-func (s *source) feedItem(ctx context.Context, it *item, pending *pendingResponse, sp *span, pollSeq uint64) error {
+func (s *source) feedItem(ctx context.Context, it *item, pending *pendingResponse, sp *span) error {
 	if it.decoded != nil {
-		return s.k.feedDecoded(ctx, it, pending, sp, pollSeq)
+		batch := &fetchedBatch{records: it.decoded, item: it, partition: sp.partition, first: it.first, next: it.next, response: pending, span: sp}
+		_, err := s.k.feedBatch(ctx, batch)
+		return err
 	}
 	at := it.first
 	for b := it.batches; len(b) > 0; {
@@ -159,10 +160,7 @@ func (s *source) feedItem(ctx context.Context, it *item, pending *pendingRespons
 		if len(records) == 0 {
 			continue // the next batch, or the response's acknowledgement, covers these offsets
 		}
-		batch := &fetchedBatch{
-			records: records, item: it, stored: stored, partition: sp.partition, first: at, next: next, response: pending,
-			pollSeq: pollSeq, span: sp, retry: sp.retry,
-		}
+		batch := &fetchedBatch{records: records, item: it, stored: stored, partition: sp.partition, first: at, next: next, response: pending, span: sp}
 		at = next
 		if fed, err := s.k.feedBatch(ctx, batch); !fed {
 			return err

@@ -70,6 +70,7 @@ type origin struct {
 // pendingResponse is a poll response that has not been acknowledged. Consumer.mu guards its fields.
 type pendingResponse struct {
 	id          string
+	pollSeq     uint64 // of the poll that fetched it
 	received    time.Time
 	origin      *origin
 	spans       []span
@@ -119,10 +120,8 @@ type fetchedBatch struct {
 	partition   *partitionState
 	first, next int64 // next is the offset to commit once all records are processed
 	response    *pendingResponse
-	pollSeq     uint64 // of the poll that fetched it
 	span        *span
-	retry       bool // copy of span.retry
-	returned    int  // number of records returned so far
+	returned    int // number of records returned so far
 }
 
 // largeResponseBytes is the response size that suggests a backlog.
@@ -513,7 +512,7 @@ func (s *source) receive(ctx context.Context, to target, r *pollRequest, res *re
 	}
 	s.follow.delivered(now, len(res.body))
 	select {
-	case s.responses <- queuedResponse{items, pending, r.pollSeq}: // blocks only behind discarded responses
+	case s.responses <- queuedResponse{items, pending}: // blocks only behind discarded responses
 		return nil
 	case <-ctx.Done():
 		k.doneDecoding()

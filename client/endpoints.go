@@ -46,10 +46,6 @@ const (
 	probeWait       = 250 * time.Millisecond // how long a request waits for an address's first probe
 )
 
-func (es *endpoints) init(seeds []string, first int) {
-	es.seeds, es.byKey, es.first = seeds, map[endpointKey]*endpoint{}, first
-}
-
 func (es *endpoints) get(e endpointKey) *endpoint {
 	if es.byKey[e] == nil {
 		if len(es.byKey) > 4096 { // bound the entries of brokers that are gone

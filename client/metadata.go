@@ -115,8 +115,6 @@ func (f *lookup) wait(ctx context.Context) error {
 	}
 }
 
-func (m *metadata) init() { m.topics = map[string]*topicEntry{} }
-
 // entry returns the entry of a topic, and adds it if it is missing. The caller holds mu.
 func (m *metadata) entry(topic string) *topicEntry {
 	e := m.topics[topic]
@@ -151,7 +149,7 @@ func (c *Client) brokers(ctx context.Context) (*brokerSet, error) {
 	if set != nil && !stale {
 		return set, nil
 	}
-	f := c.startRefresh()
+	f := c.refresh()
 	if set != nil {
 		return set, nil
 	}
@@ -161,44 +159,43 @@ func (c *Client) brokers(ctx context.Context) (*brokerSet, error) {
 	return m.known(), nil
 }
 
-// refresh schedules a refresh of the brokers and the topics in use, after a sign that they are
-// stale.
-func (c *Client) refresh() { c.startRefresh() }
-
-// startRefresh returns the running or scheduled refresh, or schedules one. Refreshes start at least
-// minRefreshInterval apart.
-func (c *Client) startRefresh() *lookup {
+// refresh returns the running or scheduled refresh of the brokers and the topics in use, or schedules
+// one. Refreshes start at least minRefreshInterval apart.
+func (c *Client) refresh() *lookup {
 	m := &c.meta
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.refreshing != nil {
 		return m.refreshing
 	}
-	f := &lookup{done: make(chan struct{})}
 	pauseFor := minRefreshInterval - time.Since(m.refreshed)
 	m.refreshed = time.Now().Add(max(pauseFor, 0))
-	started := c.tasks.start(func(ctx context.Context) {
+	return c.startLookup(&m.refreshing, func(ctx context.Context) error {
 		if pauseFor > 0 && pause(ctx, pauseFor) != nil {
-			m.finishRefresh(f, ErrClosed)
-			return
+			return ErrClosed
 		}
-		m.finishRefresh(f, c.refreshMetadata(ctx))
+		return c.refreshMetadata(ctx)
+	})
+}
+
+// startLookup runs fetch in the background, and keeps its lookup in running until it has ended. The caller
+// holds metadata.mu, which guards running.
+func (c *Client) startLookup(running **lookup, fetch func(context.Context) error) *lookup {
+	f := &lookup{done: make(chan struct{})}
+	started := c.tasks.start(func(ctx context.Context) {
+		f.err = fetch(ctx)
+		c.meta.mu.Lock()
+		*running = nil
+		c.meta.mu.Unlock()
+		close(f.done)
 	})
 	if !started {
 		f.err = ErrClosed
 		close(f.done)
 		return f
 	}
-	m.refreshing = f
+	*running = f
 	return f
-}
-
-func (m *metadata) finishRefresh(f *lookup, err error) {
-	m.mu.Lock()
-	m.refreshing = nil
-	m.mu.Unlock()
-	f.err = err
-	close(f.done)
 }
 
 // refreshMetadata fetches the brokers and the topics in use, and evicts unused topics.
@@ -336,10 +333,10 @@ func (c *Client) lookUpTopic(name string) *lookup {
 	if e.lookup != nil {
 		return e.lookup
 	}
-	f := &lookup{done: make(chan struct{})}
-	started := c.tasks.start(func(ctx context.Context) {
+	return c.startLookup(&e.lookup, func(ctx context.Context) error {
 		info, err := c.fetchTopic(ctx, anySeed, name)
 		m.mu.Lock()
+		defer m.mu.Unlock()
 		switch {
 		case err == nil && e.info != nil && info.grewTo(e.info): // the broker is behind
 		case err == nil:
@@ -350,18 +347,8 @@ func (c *Client) lookUpTopic(name string) *lookup {
 		case errors.Is(err, ErrUnknownTopic):
 			e.info = nil
 		}
-		e.lookup = nil
-		m.mu.Unlock()
-		f.err = err
-		close(f.done)
+		return err
 	})
-	if !started {
-		f.err = ErrClosed
-		close(f.done)
-		return f
-	}
-	e.lookup = f
-	return f
 }
 
 func (c *Client) fetchTopic(ctx context.Context, to target, name string) (*topicInfo, error) {

@@ -182,20 +182,16 @@ func (p *Producer) enqueue(ctx context.Context, r *Record, done func(Receipt, er
 	}
 	cost := r.size() + recordCost
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	if !p.closed && !p.buffer.tryAcquire(cost) {
 		if err := p.awaitBuffer(ctx, cost); err != nil { // unlocks p.mu meanwhile
-			p.mu.Unlock()
 			return err
 		}
 	}
-	err := error(nil)
 	if p.closed || p.ctx.Err() != nil { // closing the client fails pending sends, which frees buffer space
-		err = fmt.Errorf("client: send: %w", ErrClosed)
-	} else {
-		err = p.accept(r, done, cost)
+		return fmt.Errorf("client: send: %w", ErrClosed)
 	}
-	p.mu.Unlock()
-	return err
+	return p.accept(r, done, cost)
 }
 
 // accept adds a record to its partition's batch, or parks it until the topic's metadata is known.
@@ -239,7 +235,6 @@ func (p *Producer) Send(ctx context.Context, records ...Record) (receipts []Rece
 	s.complete(-1, Receipt{}, nil)
 	select {
 	case <-s.done:
-		return s.result(nil)
 	case <-ctx.Done():
 	}
 	select {

@@ -2,6 +2,7 @@ package client
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -102,9 +103,8 @@ func (b *batch) split() []*batch {
 // compressionStats tracks whether a topic's records compress well. After several batches that did
 // not, compression is tried only occasionally until one does. A nil value never compresses.
 type compressionStats struct {
-	mu     sync.Mutex
-	misses int // consecutive batches that did not compress well
-	skip   int // batches to send uncompressed before the next try
+	misses atomic.Int64 // consecutive batches that did not compress well
+	skip   atomic.Int64 // batches to send uncompressed before the next try, if positive
 }
 
 const (
@@ -112,27 +112,15 @@ const (
 	compressionBackoff   = 64
 )
 
-func (p *compressionStats) try() bool {
-	if p == nil {
-		return false
-	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.skip > 0 {
-		p.skip--
-		return false
-	}
-	return true
-}
+func (p *compressionStats) try() bool { return p != nil && p.skip.Add(-1) < 0 }
 
 func (p *compressionStats) observe(effective bool) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
 	if effective {
-		p.misses = 0
+		p.misses.Store(0)
 		return
 	}
-	if p.misses++; p.misses >= maxCompressionMisses {
-		p.skip = compressionBackoff
+	misses := p.misses.Add(1)
+	if misses >= maxCompressionMisses {
+		p.skip.Store(compressionBackoff)
 	}
 }

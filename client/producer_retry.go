@@ -171,20 +171,16 @@ func (q *partitionQueue) topicDiffers() bool {
 // watch cancels an attempt once the metadata names another leader, because the old one may never
 // respond. It keeps checking until ctx ends.
 func (q *partitionQueue) watch(ctx context.Context, ordinal int32, cancel context.CancelCauseFunc) *time.Timer {
-	set := make(chan struct{})
-	var t *time.Timer
-	t = time.AfterFunc(leaderCheckDelay, func() {
-		<-set
-		if now, _ := q.p.c.leader(q.topic.name, q.partition); now >= 0 && now != ordinal {
-			cancel(errLeaderMoved)
-		}
-		if ctx.Err() == nil {
+	return time.AfterFunc(leaderCheckDelay, func() {
+		for ctx.Err() == nil {
+			if now, _ := q.p.c.leader(q.topic.name, q.partition); now >= 0 && now != ordinal {
+				cancel(errLeaderMoved)
+				return
+			}
 			q.p.c.refresh()
-			t.Reset(leaderCheckDelay / 2)
+			_ = pause(ctx, leaderCheckDelay/2)
 		}
 	})
-	close(set)
-	return t
 }
 
 var errLeaderMoved = errors.New("the partition leader changed")

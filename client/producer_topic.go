@@ -122,7 +122,6 @@ func (t *producerTopic) resolve() {
 			t.signalUnparked()
 			return
 		}
-		var failed []parkedRecord
 		final := isDenied(err) || errors.Is(err, ErrInvalid) || errors.Is(err, ErrUnknownTopic) || errors.Is(err, ErrClusterMismatch) || p.ctx.Err() != nil
 		p.mu.Lock()
 		t.lastErr = err
@@ -133,9 +132,7 @@ func (t *producerTopic) resolve() {
 				n = len(t.parked)
 			}
 		}
-		if n > 0 {
-			failed = t.takeParked(n)
-		}
+		failed := t.takeParked(n)
 		left := len(t.parked)
 		p.mu.Unlock()
 		if p.ctx.Err() != nil {

@@ -130,7 +130,7 @@ func newTransport(cfg Config) *http.Transport {
 	}
 	return &http.Transport{
 		Proxy:                  cfg.Proxy,
-		DialContext:            dial,
+		DialContext:            dial, // this also turns off HTTP/2
 		TLSClientConfig:        cfg.TLS.Clone(),
 		TLSHandshakeTimeout:    cfg.DialTimeout,
 		DisableCompression:     true, // batches are already compressed
@@ -140,7 +140,6 @@ func newTransport(cfg Config) *http.Transport {
 		MaxResponseHeaderBytes: 64 << 10,
 		WriteBufferSize:        64 << 10,
 		ReadBufferSize:         64 << 10,
-		Protocols:              http1(),
 	}
 }
 
@@ -157,12 +156,6 @@ func (c bodyConn) ReadFrom(r io.Reader) (int64, error) {
 		}
 	}
 	return io.Copy(c.Conn, r)
-}
-
-func http1() *http.Protocols {
-	var p http.Protocols
-	p.SetHTTP1(true)
-	return &p
 }
 
 // send performs one request. For anySeed it moves on to the next address if one is unreachable,
@@ -391,9 +384,7 @@ func parseError(resp *http.Response, body []byte) *Error {
 			Refused       []string
 		}
 		if json.Unmarshal(body, &problem) == nil {
-			if problem.Title != "" {
-				e.Title = problem.Title
-			}
+			e.Title = cmp.Or(problem.Title, e.Title)
 			e.Detail, e.end = problem.Detail, problem.HighWatermark
 			e.refused = problem.Refused
 			return e
