@@ -127,6 +127,11 @@ def dump(body: object) -> bytes:
     return _dumps(body).encode()
 
 
+def camel_case(name: str) -> str:
+    first, *rest = name.split("_")
+    return first + "".join(word.title() for word in rest)
+
+
 def given[T](fields: Mapping[str, T | None]) -> dict[str, T]:
     return {name: value for name, value in fields.items() if value is not None}
 
@@ -501,8 +506,7 @@ def change_queue(method: str, queue: str, settings: Mapping[str, object]) -> Cal
     for name, value in settings.items():
         if value is not None and name in ("lease", "retry_delay", "retry_delay_max"):
             value = format_duration(name, to_seconds(name, value))
-        first, *rest = name.split("_")
-        body[first + "".join(word.title() for word in rest)] = _encode_setting(name, value)
+        body[camel_case(name)] = _encode_setting(name, value)
     return Call(method, f"/queues/{segment(queue)}", lambda _: None, body=dump(body))
 
 

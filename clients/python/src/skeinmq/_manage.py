@@ -3,11 +3,13 @@
 import json
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, fields, replace
+from dataclasses import Field, dataclass, fields, replace
 from datetime import datetime, timedelta
-from typing import Any
+from functools import partial
+from types import NoneType
+from typing import Any, get_args
 
-from ._calls import Call, Query, dump, format_time, given, parse_duration, segment
+from ._calls import Call, Query, camel_case, dump, format_time, given, parse_duration, segment
 from ._errors import OutcomeUnknown, SkeinError
 from ._records import (
     Dumps,
@@ -70,8 +72,20 @@ def _flag(value: bool) -> str | None:
     return "true" if value else None
 
 
-def _optional_time(item: Item, name: str) -> datetime | None:
-    return datetime.fromisoformat(item[name]) if item.get(name) else None
+def _decode[T](kind: type[T], item: Item, **known: object) -> T:
+    """Return a dataclass with the known fields. The others come from the item."""
+    others = [field for field in fields(kind) if field.name not in known]  # type: ignore[arg-type]
+    return kind(**known, **{field.name: _decode_field(field, item) for field in others})
+
+
+def _decode_field(field: Field[object], item: Item) -> object:
+    """Brokers may omit a field that is False or None. Any other is required."""
+    name = camel_case(field.name)
+    if field.type is bool:
+        return item.get(name, False)
+    types = get_args(field.type) or (field.type,)
+    value = item.get(name) if NoneType in types else item[name]
+    return datetime.fromisoformat(value) if value and datetime in types else value
 
 
 # Jobs
@@ -85,21 +99,9 @@ def _failure(item: Item) -> JobFailure | None:
 
 
 def _job(item: Item) -> JobStatus:
-    record = item.get("record")
-    return JobStatus(
-        id=item["id"],
-        state=item["state"],
-        deliveries=item["deliveries"],
-        since=_optional_time(item, "since"),
-        due=_optional_time(item, "due"),
-        reason=item.get("reason"),
-        worker=item.get("worker"),
-        record=Record(**decode_fields(item | record)) if record else None,
-        started_at=_optional_time(item, "startedAt"),
-        ended_at=_optional_time(item, "endedAt"),
-        failure=_failure(item),
-        incomplete=item.get("incomplete", False),
-    )
+    stored = item.get("record")
+    record = Record(**decode_fields(item | stored)) if stored else None
+    return _decode(JobStatus, item, record=record, failure=_failure(item))
 
 
 def _job_path(queue: str, job_id: str) -> str:
@@ -137,66 +139,29 @@ def retry_job(
 
 def describe_queue(queue: str) -> Call[QueueStatus]:
     def decode(item: Item) -> QueueStatus:
-        return QueueStatus(
-            topics=item["topics"],
-            paused=item.get("paused", False),
-            backlog=item["backlog"],
-            leased=item["leased"],
-            delayed=item["delayed"],
-            retrying=item["retrying"],
-            oldest_seconds=item["oldestSeconds"],
-            estimated=item.get("estimated", False),
-            acked=item["acked"],
-            canceled=item.get("canceled", 0),
-            replaced=item.get("replaced", 0),
-            dead=item["dead"],
-            lost=item["lost"],
-        )
+        return _decode(QueueStatus, {"replaced": 0} | item)  # 0.9.0 has no such count
 
     return _call("GET", f"/queues/{segment(queue)}", decode, {})
 
 
 def get_queue_activity(queue: str) -> Call[QueueActivity]:
-    def decode_minute(item: Item) -> ActivityMinute:
-        return ActivityMinute(
-            at=datetime.fromisoformat(item["at"]),
-            started=item["started"],
-            acked=item["acked"],
-            failed=item["failed"],
-            dead=item["dead"],
-            mean_wait_seconds=item["meanWaitSeconds"],
-            max_wait_seconds=item["maxWaitSeconds"],
-            mean_run_seconds=item["meanRunSeconds"],
-            max_run_seconds=item["maxRunSeconds"],
-        )
-
     def decode(item: Item) -> QueueActivity:
-        minutes = [decode_minute(minute) for minute in item["minutes"]]
-        return QueueActivity(
-            minutes=minutes, complete_since=datetime.fromisoformat(item["completeSince"])
-        )
+        minutes = [_decode(ActivityMinute, minute) for minute in item["minutes"]]
+        return _decode(QueueActivity, item, minutes=minutes)
 
-    path = f"/queues/{segment(queue)}/activity"
-    return Call("GET", path, lambda response: decode(response.json()))
+    return _call("GET", f"/queues/{segment(queue)}/activity", decode, {})
 
 
 def purge_queue(queue: str, topic: str | None, scheduled: bool, dry_run: bool) -> Call[PurgeResult]:
-    def decode(item: Item) -> PurgeResult:
-        return PurgeResult(**{member.name: item[member.name] for member in fields(PurgeResult)})
-
     query: Query = {"topic": topic, "scheduled": _flag(scheduled), "dryRun": _flag(dry_run)}
-    call = _call("POST", f"/queues/{segment(queue)}/purge", decode, query)
+    call = _call("POST", f"/queues/{segment(queue)}/purge", partial(_decode, PurgeResult), query)
     call.work_time = _PURGE_SECONDS
     call.once = not dry_run
     return call
 
 
 def list_workers(queue: str) -> Call[Part[WorkerStatus]]:
-    def decode(item: Item) -> WorkerStatus:
-        last_receive = _optional_time(item, "lastReceive")
-        return WorkerStatus(name=item["name"], leased=item["leased"], last_receive=last_receive)
-
-    return _list(f"/queues/{segment(queue)}/workers", "workers", decode, {})
+    return _list(f"/queues/{segment(queue)}/workers", "workers", partial(_decode, WorkerStatus), {})
 
 
 # Dead letters
@@ -215,15 +180,8 @@ def list_dead_letters(
     queue: str, ids: Iterable[str] | None, error: str | None, location: str | None
 ) -> Call[Part[DeadJob]]:
     def decode(item: Item) -> DeadJob:
-        job = DeadJob(
-            **decode_fields(item),
-            deliveries=item["deliveries"],
-            error=item["error"],
-            error_group=item["errorGroup"],
-            died_at=datetime.fromisoformat(item["diedAt"]),
-            omitted_bytes=item.get("omittedBytes", 0),
-            failure=_failure(item),
-        )
+        item.setdefault("omittedBytes", 0)
+        job = _decode(DeadJob, item, **decode_fields(item), failure=_failure(item))
         job.id = item["id"]  # it lacks the timestamp if the letter does
         return job
 
@@ -234,15 +192,7 @@ def list_dead_letters(
 
 
 def group_dead_letters(queue: str, by_location: bool) -> Call[Part[ErrorGroup]]:
-    def decode(item: Item) -> ErrorGroup:
-        return ErrorGroup(
-            error=item["error"],
-            count=item["count"],
-            first_at=datetime.fromisoformat(item["firstAt"]),
-            last_at=datetime.fromisoformat(item["lastAt"]),
-            location=item.get("location"),
-        )
-
+    decode = partial(_decode, ErrorGroup)
     query: Query = {"byLocation": _flag(by_location)}
     call = _list(f"/queues/{segment(queue)}/dead-letters/errors", "errors", decode, query)
     call.work_time = _DEAD_LETTER_SECONDS
@@ -279,8 +229,7 @@ class Resolution:
         produce: bool = False,
     ) -> None:
         def decode(item: Item) -> Part[DeadLetterResult]:
-            counts = {member.name: item[member.name] for member in fields(DeadLetterResult)}
-            return Part([DeadLetterResult(**counts)], item.get("next"))
+            return Part([_decode(DeadLetterResult, item)], item.get("next"))
 
         options = {
             "ids": _id_list(ids),
@@ -324,23 +273,13 @@ def _schedule_value(item: Item) -> bytes | None:
 
 def _schedule(item: Item) -> ScheduleStatus:
     every = item.get("every")
-    return ScheduleStatus(
-        name=item["name"],
-        topic=item["topic"],
+    return _decode(
+        ScheduleStatus,
+        item,
         raw=_schedule_value(item),
         key=decode_data(item.get("key")),
         headers=dict(decode_headers(item.get("headers", ()))),
-        redacted=item.get("redacted", False),
         every=timedelta(seconds=parse_duration(every)) if every else None,
-        cron=item.get("cron"),
-        time_zone=item.get("timeZone"),
-        paused=item["paused"],
-        next_run=_optional_time(item, "nextRun"),
-        last_run=_optional_time(item, "lastRun"),
-        last_job_id=item.get("lastJobId"),
-        skip_if_unfinished=item.get("skipIfUnfinished", False),
-        last_skipped=_optional_time(item, "lastSkipped"),
-        error=item.get("error"),
     )
 
 
