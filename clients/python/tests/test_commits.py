@@ -17,8 +17,8 @@ UNAVAILABLE = SkeinError("unavailable", 503, transient=True)
 class Commits(unittest.TestCase):
     def setUp(self) -> None:
         self.member = Mock(session_timeout=3600)
-        self.host = Mock(concurrency=2, is_stopping=threading.Event().is_set)
-        self.scheduler = Scheduler(self.host, self.member, RetryPolicy(), 1, 3600)
+        self.service = Mock(concurrency=2, is_stopping=threading.Event().is_set)
+        self.scheduler = Scheduler(self.service, self.member, RetryPolicy(), 1, 3600)
         self.scheduler.renew_session(time.monotonic())
         self.buffer = self.scheduler.buffer
         self.committer = Committer(self.member)
@@ -65,6 +65,6 @@ class Commits(unittest.TestCase):
 
         self.member.commit_responses.side_effect = receive_more
         self.committer.commit(self.buffer)
-        self.host.start.assert_not_called()
+        self.service.runner.start.assert_not_called()
         self.scheduler.schedule()
-        self.host.start.assert_called_once()
+        self.service.runner.start.assert_called_once()

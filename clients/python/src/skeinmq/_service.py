@@ -50,7 +50,7 @@ class Service[Unit](ABC):
 
     _noun: str
     """What it handles, for log messages."""
-    _runner: Runner[Unit]
+    runner: Runner[Unit]
 
     def __init__(
         self, session: Session, name: str, concurrency: int, stop_timeout: Duration | None
@@ -68,10 +68,10 @@ class Service[Unit](ABC):
         self._done = threading.Event()
 
     def run(self, runner: Runner[Unit], stop: Stop | None) -> None:
-        self._runner = runner
+        self.runner = runner
         self._stop = stop
         try:
-            self._spawn(self._serve)
+            self.spawn(self._serve)
             self._supervise()
         finally:  # also after the KeyboardInterrupt of a second signal
             self._interrupted = True
@@ -133,17 +133,17 @@ class Service[Unit](ABC):
     def _abandon_all(self) -> None:
         """Stop waiting for the running handlers."""
 
-    def _is_stopping(self) -> bool:
+    def is_stopping(self) -> bool:
         requested = self._stop is not None and self._stop.is_set()
         return requested or self._interrupted or self._failure is not None
 
-    def _fail(self, error: BaseException) -> None:
+    def fail(self, error: BaseException) -> None:
         """Make run raise an error. It is logged, because nobody may await a background task."""
         if self._failure is None:
             log.error("%s: stopping after an error: %r", self.name, error)
             self._failure = error
 
-    def _log_crowding(self) -> None:
+    def log_crowding(self) -> None:
         log.error(
             "%s: %d handlers are still running after their timeout, so further ones keep their "
             "slots; restart the worker",
@@ -151,27 +151,27 @@ class Service[Unit](ABC):
             MAX_ABANDONED,
         )
 
-    def _spawn(self, function: Callable[..., object], *args: object) -> None:
+    def spawn(self, function: Callable[..., object], *args: object) -> None:
         def guarded() -> None:
             try:
                 function(*args)
             except BaseException as error:
                 if not self._done.is_set():
-                    self._fail(error)
+                    self.fail(error)
 
         self.session.threads.start(partial(self._context.copy().run, guarded))
 
     def _serve(self) -> None:
         try:
             self._begin()
-            while not self._is_stopping():
+            while not self.is_stopping():
                 self._receive()
         except BaseException as error:
-            self._fail(error)
+            self.fail(error)
         try:
             self._end()
         except BaseException as error:
-            self._fail(error)
+            self.fail(error)
         self._done.set()
 
     def _supervise(self) -> None:
@@ -181,9 +181,9 @@ class Service[Unit](ABC):
             now = time.monotonic()
             self._tick(now, now - last)
             last = now
-            if self._runner.is_closed():
+            if self.runner.is_closed():
                 self.interrupt()
-            if stop_at is None and self._is_stopping():
+            if stop_at is None and self.is_stopping():
                 stop_at = now + self._stop_timeout
                 if isinstance(self._stop, Signals) and self._stop.is_set():
                     text = "%s: finishing the running %s; signal again to exit at once"

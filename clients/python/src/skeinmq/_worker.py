@@ -103,7 +103,7 @@ class Worker(Service[Job]):
         if job._settled:
             self._release([job], [])
         else:
-            self._spawn(self._report, job, partial(self._nack, job, failure))
+            self.spawn(self._report, job, partial(self._nack, job, failure))
         return failure is None and job._settled is True
 
     def _wake_receiver(self) -> None:
@@ -131,10 +131,10 @@ class Worker(Service[Job]):
         for job in jobs:
             log.error("queue %s: job %s: %s", self._queue, job.id, reason)
             job.lease_lost = True
-            self._runner.cancel(job)
-            self._spawn(self._report, job, partial(_calls.nack, job, None, reason))
+            self.runner.cancel(job)
+            self.spawn(self._report, job, partial(_calls.nack, job, None, reason))
         if jobs and crowded:
-            self._log_crowding()
+            self.log_crowding()
 
     def _check_stall(self, seconds: float) -> None:
         source = self._source
@@ -154,7 +154,7 @@ class Worker(Service[Job]):
     # Receiving
 
     def _begin(self) -> None:
-        self._spawn(self._keep_leases)
+        self.spawn(self._keep_leases)
 
     def _end(self) -> None:
         self._drain()
@@ -171,7 +171,7 @@ class Worker(Service[Job]):
                 if not woken:
                     self._stop_carrying()
                 return
-            if self._is_stopping():
+            if self.is_stopping():
                 return
             del self._acks[: len(acks)]
             if not acks:
@@ -199,11 +199,11 @@ class Worker(Service[Job]):
             self._running.update(dict.fromkeys(jobs, now + self._job_timeout))
             self._starting += len(jobs)
             self._extend_at = min(self._extend_at, now + self._source.lease / 4)
-        self._runner.start(jobs)
+        self.runner.start(jobs)
 
     def _hand_back(self, jobs: list[Job]) -> bool:
         """Return unstarted jobs if the worker is stopping, and report whether it has."""
-        if not self._is_stopping():
+        if not self.is_stopping():
             return False
         try:
             self._source.send(_calls.nack(jobs, 0, "", count=False))
@@ -256,7 +256,7 @@ class Worker(Service[Job]):
 
     def _flush_acks(self) -> None:
         if self._acks and not self._carrying and not self._acking:
-            self._spawn(self._send_acks, self._acks)
+            self.spawn(self._send_acks, self._acks)
             self._acks = []
             self._acking = True
 
@@ -276,7 +276,7 @@ class Worker(Service[Job]):
             self._release(jobs, lost)
             return
         for job in jobs:
-            self._spawn(self._report, job, partial(_calls.ack, job))
+            self.spawn(self._report, job, partial(_calls.ack, job))
 
     def _nack(self, job: Job, failure: BaseException | None) -> Call[list[Job]]:
         if failure is None:  # an ack would drop the job or its outputs
@@ -297,7 +297,7 @@ class Worker(Service[Job]):
             try:
                 self._source.send(result())
             except Exception as error:
-                if isinstance(error, SkeinError) and error.transient and not self._is_stopping():
+                if isinstance(error, SkeinError) and error.transient and not self.is_stopping():
                     time.sleep(RETRY_PAUSE)
                     continue
                 log.warning("queue %s: job %s may run again: %s", self._queue, job.id, error)

@@ -8,8 +8,6 @@ from .._errors import SkeinError
 from .buffer import Buffer, Partition, TopicPartition, source_of
 from .member import Member
 
-_REVOKED = (400, 409)
-"""The statuses for records that the member no longer holds."""
 _MAX_RELEASE_FAILURES = 3
 
 
@@ -133,17 +131,12 @@ class Committer:
         try:
             self._member.commit(poll_id, positions, {})
         except SkeinError as error:
-            return error.transient and error.status not in _REVOKED
+            return error.transient
         return False
 
     def _close_responses(self, buffer: Buffer, poll_id: str, ends: dict[Partition, int]) -> None:
         """Unlike a position, this also passes the transaction markers after the last record."""
-        try:
-            accepted = self._member.commit_responses(poll_id)
-        except SkeinError as error:
-            if error.status not in _REVOKED:
-                raise
-            accepted = False
+        accepted = self._member.commit_responses(poll_id)
         with buffer.lock:
             buffer.closed[source_of(poll_id)] = poll_id
             if not accepted:
@@ -163,13 +156,7 @@ class Committer:
             positions = {partition.key: partition.position for partition in transactions}
         if not positions:
             return
-        revoked = False
-        try:
-            self._member.commit(poll_id, positions, {})
-        except SkeinError as error:
-            if error.status not in _REVOKED:
-                raise
-            revoked = True
+        revoked = not self._member.commit(poll_id, positions, {})
         if revoked and len(positions) > 1:  # a commit is atomic, so one partition fails them all
             for partition in transactions:
                 self._commit_positions(buffer, source, [partition])
@@ -189,11 +176,8 @@ class Committer:
         for batch, offset in finished:
             if source_of(batch.poll_id) != source:
                 continue
-            try:
-                self._member.commit(batch.poll_id, {}, {batch.key: offset})
-            except SkeinError as error:
-                if error.status not in _REVOKED:
-                    raise
+            held = self._member.commit(batch.poll_id, {}, {batch.key: offset})
+            if not held:
                 buffer.stale = True
             with buffer.lock:
                 buffer.finished_out_of_order.remove((batch, offset))

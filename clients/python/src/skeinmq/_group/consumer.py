@@ -30,7 +30,7 @@ from .committer import Committer
 from .member import RECORD_OVERHEAD, Member
 from .reports import Outage, log_assignment
 from .retries import RetryPolicy
-from .scheduler import Host, Scheduler
+from .scheduler import Scheduler
 from .turn import Turn
 
 _POLL_RECORDS = 1000
@@ -60,18 +60,8 @@ class Consumer(Service[Turn]):
         check_count("concurrency", concurrency)
         check_count("max_records", max_records)
         super().__init__(member.session, f"group {member.group}", concurrency, stop_timeout)
-        host = Host(
-            self.name,
-            concurrency,
-            is_stopping=self._is_stopping,
-            start=lambda turns: self._runner.start(turns),
-            cancel=lambda turn: self._runner.cancel(turn),
-            spawn=self._spawn,
-            fail=self._fail,
-            log_crowding=self._log_crowding,
-        )
         limit = time_limit("handler_timeout", handler_timeout)
-        self.scheduler = Scheduler(host, member, policy, max_records, limit)
+        self.scheduler = Scheduler(self, member, policy, max_records, limit)
         self._member = member
         self._max_records = max_records
         self._committer = Committer(member)
@@ -98,8 +88,8 @@ class Consumer(Service[Turn]):
 
     def _begin(self) -> None:
         self.scheduler.tick(time.monotonic())  # the first call may already block the process
-        self._spawn(self._keep_session)
-        self._spawn(self._keep_committing)
+        self.spawn(self._keep_session)
+        self.spawn(self._keep_committing)
 
     def _receive(self) -> None:
         try:
@@ -188,7 +178,7 @@ class Consumer(Service[Turn]):
             self._assignment = assignment
             self._buffer.stale = True
         if log.isEnabledFor(logging.INFO):
-            self._spawn(self._log_assignment, assignment)
+            self.spawn(self._log_assignment, assignment)
 
     def _log_assignment(self, assignment: str) -> None:
         try:
@@ -196,7 +186,7 @@ class Consumer(Service[Turn]):
         except SkeinError as error:
             log.info("%s: the assignment has changed, but is unknown: %s", self.name, error)
             return
-        if assignment == self._assignment and not self._is_stopping():
+        if assignment == self._assignment and not self.is_stopping():
             log_assignment(self.name, partitions)
 
     # Commits
@@ -221,7 +211,7 @@ class Consumer(Service[Turn]):
         with self._lock:  # before the commit, which may miss a call that ends meanwhile
             running = [turn.partition for turn in self.scheduler.running.values()]
         self._commit_for(_RESET_COMMIT_SECONDS)
-        if self._is_stopping():  # _end goes on trying to commit
+        if self.is_stopping():  # _end goes on trying to commit
             return
         is_draining = self._committer.drain(self._buffer, running)
         if not is_draining:

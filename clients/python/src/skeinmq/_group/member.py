@@ -36,6 +36,8 @@ from .start import Changes, TimedStart
 Start = Literal["earliest", "latest"] | datetime
 Offsets = Mapping[TopicPartition, int]
 
+_REVOKED = (400, 409)
+"""The statuses for records that the member no longer holds."""
 _MIN_SESSION_TIMEOUT = 10
 _MIN_TURN = 500
 """The fewest records of a partition in a shared response. Short runs make short batches."""
@@ -163,11 +165,21 @@ class Member:
 
     def commit_responses(self, poll_id: str) -> bool:
         """Commit a source's responses up to poll_id, and report whether all were accepted."""
-        return "skein-refused" not in self._post("commit", {"ack": poll_id}).headers
+        response = self._try_commit(poll_id, None)
+        return response is not None and "skein-refused" not in response.headers
 
-    def commit(self, poll_id: str, positions: Offsets, out_of_order: Offsets) -> None:
+    def commit(self, poll_id: str, positions: Offsets, out_of_order: Offsets) -> bool:
+        """Commit all or nothing, and report whether the member still held the records."""
         body = {"positions": _encode(positions), "records": _encode(out_of_order)}
-        self._post("commit", {"ack": poll_id}, body)
+        return self._try_commit(poll_id, body) is not None
+
+    def _try_commit(self, poll_id: str, body: object) -> Response | None:
+        try:
+            return self._post("commit", {"ack": poll_id}, body)
+        except SkeinError as error:
+            if error.status not in _REVOKED:
+                raise
+        return None
 
     def release(self, poll_id: str, partitions: Iterable[TopicPartition]) -> None:
         """Give up the partitions' uncommitted records."""

@@ -10,14 +10,14 @@ append batches to it, unless they abandon the turn.
 import math
 import threading
 import time
-from collections.abc import Callable, Iterator
-from dataclasses import dataclass, replace
+from collections.abc import Iterator
+from dataclasses import replace
 from itertools import islice
 
 from .._cluster import log
 from .._errors import DeadLetter, Postpone, RetryLater, SkeinError, Skip, describe, unwrap
 from .._fork import current_process
-from .._service import MAX_ABANDONED
+from .._service import MAX_ABANDONED, Service
 from .._trace import trace_fields
 from .buffer import Batch, Buffer, GroupRecord, Partition, TopicPartition
 from .member import Member
@@ -30,32 +30,18 @@ _MIN_BLOCKING_FAILURES = 2
 """One expired session does not exhaust a record, because the process may have been suspended."""
 
 
-@dataclass(frozen=True)
-class Host:
-    """What a scheduler needs of its consumer."""
-
-    name: str
-    concurrency: int
-    is_stopping: Callable[[], bool]
-    start: Callable[[list[Turn]], None]
-    cancel: Callable[[Turn], None]
-    spawn: Callable[..., None]
-    fail: Callable[[BaseException], None]
-    log_crowding: Callable[[], None]
-
-
 class Scheduler:
     def __init__(
         self,
-        host: Host,
+        service: Service[Turn],
         member: Member,
         policy: RetryPolicy,
         max_records: int,
         handler_timeout: float,
     ) -> None:
-        self._host = host
-        self._name = host.name
-        self._is_stopping = host.is_stopping
+        self._service = service
+        self._name = service.name
+        self._is_stopping = service.is_stopping
         self._member = member
         self._policy = policy
         self._max_records = max_records
@@ -133,7 +119,7 @@ class Scheduler:
                 self._end_turn(turn)
                 return False
         failure = unwrap(failure)
-        self._host.spawn(self._handle_failure, turn, batch, began, failure, None)
+        self._service.spawn(self._handle_failure, turn, batch, began, failure, None)
         return False
 
     def _may_start(self, now: float) -> bool:
@@ -196,7 +182,7 @@ class Scheduler:
             if not self._may_start(now):
                 return
             busy = len(self.running) + max(self._abandoned - MAX_ABANDONED, 0)
-            free = self._host.concurrency - busy
+            free = self._service.concurrency - busy
             turns: list[Turn] = []
             for partition in self.buffer.partitions.values():
                 if len(turns) >= free:
@@ -209,9 +195,9 @@ class Scheduler:
                 self.buffer.partitions.move_to_end(turn.partition.key)
             try:
                 if turns:
-                    self._host.start(turns)
+                    self._service.runner.start(turns)
             except RuntimeError as error:  # no thread is available
-                self._host.fail(error)
+                self._service.fail(error)
 
     def _is_ready(self, partition: Partition, now: float) -> bool:
         if not partition.batches or partition.draining or partition.key in self.running:
@@ -260,11 +246,11 @@ class Scheduler:
                 self.buffer.finish_transacted(turn.partition)
             successor = Turn(turn.partition, batch, turn.record)
             self.running[batch.key] = successor
-        self._host.cancel(turn)
+        self._service.runner.cancel(turn)
         if crowded:
-            self._host.log_crowding()
+            self._service.log_crowding()
         failure = TimeoutError(f"the call timed out after {self._handler_timeout:g}s")
-        self._host.spawn(self._handle_failure, successor, batch, turn.since, failure, location)
+        self._service.spawn(self._handle_failure, successor, batch, turn.since, failure, location)
 
     def abandon_all(self) -> None:
         with self.lock:
@@ -278,7 +264,7 @@ class Scheduler:
             log.warning(
                 "%s: stopped before a record of %s finished", self._name, turn.partition.key
             )
-            self._host.cancel(turn)
+            self._service.runner.cancel(turn)
 
     def blocked(self) -> Blocked:
         with self.lock:
@@ -398,7 +384,7 @@ class Scheduler:
         if action == "retry" or batch.lost:
             return False
         if action == "stop":
-            self._host.fail(failure)
+            self._service.fail(failure)
             return False
         if batch.handling > 1:
             end = batch.records[batch.handling - 1].offset + 1
