@@ -3,14 +3,7 @@
 import asyncio
 import sys
 import time
-from collections.abc import (
-    AsyncGenerator,
-    AsyncIterator,
-    Awaitable,
-    Callable,
-    Iterable,
-    Sequence,
-)
+from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import nullcontext, suppress
 from datetime import datetime
 from functools import partial
@@ -19,22 +12,20 @@ from typing import Literal
 
 from . import _calls, _declare, _manage
 from ._calls import Ack, Call, IdempotencyKey, Jobs, Topics
-from ._cluster import Attempts, Cluster, Token, log
+from ._cluster import Attempts, log
 from ._errors import SkeinError
-from ._fork import ProcessPools
 from ._group.buffer import GroupRecord
 from ._group.consumer import Consumer
 from ._group.handlers import Handling, iterate_async
 from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
 from ._hooks import BatchHook, Hook, RecordHook, with_hooks
-from ._http import DEFAULT_URL, TLS, Outcome, Request
+from ._http import Outcome, Request
 from ._late import LateReceives
 from ._manage import Part, Resolution
 from ._records import (
     Data,
     Duration,
-    Encoder,
     Headers,
     Job,
     Message,
@@ -43,10 +34,9 @@ from ._records import (
     Record,
     Schemas,
     Timestamp,
-    json_dumps,
 )
 from ._runners import TaskRunner
-from ._session import Session
+from ._session import BaseClient, Session
 from ._sharing import Write
 from ._signals import Stop
 from ._status import (
@@ -68,7 +58,7 @@ _MAX_REQUESTS = 64
 """Bounds the threads for requests, apart from produces and long polls."""
 
 
-class AsyncClient:
+class AsyncClient(BaseClient):
     """Client for asyncio, with the same arguments. Use it in one event loop per process.
 
     Its requests run in background threads, which it reuses.
@@ -76,21 +66,6 @@ class AsyncClient:
 
     _inbox: Inbox | None = None
     _requests: asyncio.Semaphore
-
-    def __init__(
-        self,
-        url: str | Sequence[str] = DEFAULT_URL,
-        *,
-        token: Token | None = None,
-        auth: tuple[str, str] | None = None,
-        tls: TLS | None = None,
-        timeout: Duration = 30,
-        encoder: Encoder | None = None,
-        worker_name: str | None = None,
-    ) -> None:
-        self._cluster = Cluster(url, token, auth, tls, timeout, worker_name)
-        self._sessions = ProcessPools(partial(Session, self._cluster))
-        self._dumps = json_dumps(encoder)
 
     async def __aenter__(self) -> AsyncClient:
         return self
@@ -100,27 +75,26 @@ class AsyncClient:
 
     async def aclose(self) -> None:
         """Close the connections of this process."""
-        session = self._sessions.release()
-        if session is not None:
-            session.close()
+        self._close()
 
     async def _run[T](self, call: Call[T]) -> T:
         session = self._sessions.get()
         attempts = Attempts(self._cluster, call)
         trio = _running_trio()
-        if trio is not None:
-            return await _run_in_trio(trio, session, call, attempts)
-        if call.shared_path is None:
-            self._bind_to_loop()
-            async with nullcontext() if call.wait > 0 else self._requests:
-                return await _repeat(attempts, partial(self._send, session))
-        write = session.sharer.begin(
-            call.shared_path, call.element, call.order_keys, attempts.deadline
-        )
-        try:
-            return await _repeat(attempts, partial(self._share, session, write))
-        finally:
-            session.sharer.end(write)
+        if call.shared_path is not None:
+            share = partial(_share_in_trio, trio) if trio else self._share
+            write = session.sharer.begin(
+                call.shared_path, call.element, call.order_keys, attempts.deadline
+            )
+            try:
+                return await _repeat(attempts, partial(share, session, write))
+            finally:
+                session.sharer.end(write)
+        if trio:
+            return await _repeat(attempts, partial(_send_in_trio, trio, session, call.wait))
+        self._bind_to_loop()
+        async with nullcontext() if call.wait > 0 else self._requests:
+            return await _repeat(attempts, partial(self._send, session))
 
     def _bind_to_loop(self) -> Inbox:
         if self._inbox is None or self._inbox.loop is not asyncio.get_running_loop():
@@ -536,8 +510,7 @@ class AsyncClient:
                 if not error.transient:
                     raise
                 log.warning("retrying: %s", error)
-                library = _running_trio() or asyncio
-                await library.sleep(1)
+                await _sleep(1)
                 continue
             if page.damaged:
                 log.warning("%s/%d: skipped damaged offsets %s", topic, partition, page.damaged)
@@ -580,16 +553,17 @@ def _expire_later(
     outcome.add_done_callback(lambda _: timer.cancel())
 
 
-async def _repeat[T](
-    attempts: Attempts[T],
-    send: Callable[[Request], Awaitable[Outcome]],
-    library: ModuleType = asyncio,
-) -> T:
+async def _repeat[T](attempts: Attempts[T], send: Callable[[Request], Awaitable[Outcome]]) -> T:
     while True:
         pause = attempts.finish(await send(attempts.request()))
         if pause is None:
             return attempts.result
-        await library.sleep(pause)
+        await _sleep(pause)
+
+
+async def _sleep(seconds: float) -> None:
+    library = _running_trio() or asyncio
+    await library.sleep(seconds)
 
 
 def _running_trio() -> ModuleType | None:
@@ -600,38 +574,31 @@ def _running_trio() -> ModuleType | None:
     return None
 
 
-async def _run_in_trio[T](
-    trio: ModuleType, session: Session, call: Call[T], attempts: Attempts[T]
-) -> T:
-    async def in_thread(request: Request) -> Outcome:
-        send = session.connections.send
-        limiter = trio.CapacityLimiter(1) if call.wait > 0 else None  # long polls delay no others
-        try:
-            outcome: Outcome = await trio.to_thread.run_sync(
-                send, request, abandon_on_cancel=True, limiter=limiter
-            )
-        except trio.Cancelled:
-            session.connections.cancel(request)
-            raise
-        return outcome
-
-    async def share(request: Request) -> Outcome:
-        sender, receiver = trio.open_memory_channel(1)
-        token = trio.lowlevel.current_trio_token()
-
-        def deliver(outcome: Outcome) -> None:
-            with suppress(trio.RunFinishedError):
-                token.run_sync_soon(sender.send_nowait, outcome)
-
-        session.sharer.enqueue(write, request, deliver)
-        session.sharer.dispatch(write.lane)
-        outcome: Outcome = await receiver.receive()
-        return outcome
-
-    if call.shared_path is None:
-        return await _repeat(attempts, in_thread, trio)
-    write = session.sharer.begin(call.shared_path, call.element, call.order_keys, attempts.deadline)
+async def _send_in_trio(
+    trio: ModuleType, session: Session, wait: float, request: Request
+) -> Outcome:
+    limiter = trio.CapacityLimiter(1) if wait > 0 else None  # long polls delay no others
     try:
-        return await _repeat(attempts, share, trio)
-    finally:
-        session.sharer.end(write)
+        outcome: Outcome = await trio.to_thread.run_sync(
+            session.connections.send, request, abandon_on_cancel=True, limiter=limiter
+        )
+    except trio.Cancelled:
+        session.connections.cancel(request)
+        raise
+    return outcome
+
+
+async def _share_in_trio(
+    trio: ModuleType, session: Session, write: Write, request: Request
+) -> Outcome:
+    sender, receiver = trio.open_memory_channel(1)
+    token = trio.lowlevel.current_trio_token()
+
+    def deliver(outcome: Outcome) -> None:
+        with suppress(trio.RunFinishedError):
+            token.run_sync_soon(sender.send_nowait, outcome)
+
+    session.sharer.enqueue(write, request, deliver)
+    session.sharer.dispatch(write.lane)
+    outcome: Outcome = await receiver.receive()
+    return outcome

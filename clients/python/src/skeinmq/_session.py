@@ -1,19 +1,45 @@
-"""The part of a client that belongs to one process."""
+"""The state of a client, and the part of it that belongs to one process."""
 
 import contextvars
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from concurrent.futures import Future
 from functools import partial
 
 from ._calls import Call
-from ._cluster import Attempts, Cluster
-from ._http import Connections, Outcome, Request
+from ._cluster import Attempts, Cluster, Token
+from ._fork import ProcessPools
+from ._http import DEFAULT_URL, TLS, Connections, Outcome, Request
+from ._records import Duration, Encoder, json_dumps
 from ._sharing import Sharer, Write
 from ._threads import Threads
 
 _MAX_TOKEN_CALLS = 64
+
+
+class BaseClient:
+    """The state of Client and AsyncClient."""
+
+    def __init__(
+        self,
+        url: str | Sequence[str] = DEFAULT_URL,
+        *,
+        token: Token | None = None,
+        auth: tuple[str, str] | None = None,
+        tls: TLS | None = None,
+        timeout: Duration = 30,
+        encoder: Encoder | None = None,
+        worker_name: str | None = None,
+    ) -> None:
+        self._cluster = Cluster(url, token, auth, tls, timeout, worker_name)
+        self._sessions = ProcessPools(partial(Session, self._cluster))
+        self._dumps = json_dumps(encoder)
+
+    def _close(self) -> None:
+        session = self._sessions.release()
+        if session is not None:
+            session.close()
 
 
 class Session:

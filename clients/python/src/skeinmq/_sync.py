@@ -4,27 +4,23 @@ import inspect
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
 from datetime import datetime
-from functools import partial
 from typing import Literal
 
 from . import _calls, _declare, _manage
 from ._calls import Ack, Call, IdempotencyKey, Jobs, Topics
-from ._cluster import Cluster, Token, log
+from ._cluster import log
 from ._errors import SkeinError
-from ._fork import ProcessPools
 from ._group.buffer import GroupRecord
 from ._group.consumer import Consumer
 from ._group.handlers import Handling, iterate
 from ._group.member import Member, Start
 from ._group.retries import OnExhausted, RetryPolicy
 from ._hooks import BatchHook, Hook, RecordHook, with_hooks
-from ._http import DEFAULT_URL, TLS
 from ._late import LateReceives
 from ._manage import Part, Resolution
 from ._records import (
     Data,
     Duration,
-    Encoder,
     Headers,
     Job,
     Message,
@@ -33,10 +29,9 @@ from ._records import (
     Record,
     Schemas,
     Timestamp,
-    json_dumps,
 )
 from ._runners import ThreadRunner
-from ._session import Session
+from ._session import BaseClient
 from ._signals import Stop
 from ._status import (
     DeadJob,
@@ -53,7 +48,7 @@ from ._status import (
 from ._worker import Worker
 
 
-class Client:
+class Client(BaseClient):
     """A client for one cluster. Threads and forked processes can share it.
 
     Args:
@@ -66,21 +61,6 @@ class Client:
         worker_name: The name under which queues show its workers. The default is HOSTNAME:PID.
     """
 
-    def __init__(
-        self,
-        url: str | Sequence[str] = DEFAULT_URL,
-        *,
-        token: Token | None = None,
-        auth: tuple[str, str] | None = None,
-        tls: TLS | None = None,
-        timeout: Duration = 30,
-        encoder: Encoder | None = None,
-        worker_name: str | None = None,
-    ) -> None:
-        self._cluster = Cluster(url, token, auth, tls, timeout, worker_name)
-        self._sessions = ProcessPools(partial(Session, self._cluster))
-        self._dumps = json_dumps(encoder)
-
     def __enter__(self) -> Client:
         return self
 
@@ -89,9 +69,7 @@ class Client:
 
     def close(self) -> None:
         """Close the connections of this process."""
-        session = self._sessions.release()
-        if session is not None:
-            session.close()
+        self._close()
 
     def _run[T](self, call: Call[T]) -> T:
         return self._sessions.get().run(call)
