@@ -202,6 +202,63 @@ TASKS = {"default": {
 	}
 }
 
+func TestDjangoImportsOnlyFromInstalledApps(t *testing.T) {
+	b := harness.Start(t, harness.Options{})
+	p := &djangoProject{t: t, dir: t.TempDir(), python: harness.Install(t, installDjango) + "/env/bin/python"}
+	p.db = new(postgres) // the project has no database
+	const greet = `
+from django.tasks import task
+
+@task
+def greet():
+    print("ran", __name__, flush=True)
+`
+	must(t, os.Mkdir(filepath.Join(p.dir, "shop"), 0o755))
+	for name, source := range map[string]string{
+		"project.py": fmt.Sprintf(`
+SECRET_KEY = "unused"
+INSTALLED_APPS = ["skeinmq.django", "shop"]
+TASKS = {"default": {
+    "BACKEND": "skeinmq.django.SkeinBackend",
+    "OPTIONS": {"URL": %q, "QUEUE_SETTINGS": {"default": {"max_deliveries": 1}}},
+}}
+`, b.URL(harness.AdminPort, "")),
+		"shop/apps.py": `
+from django.apps import AppConfig
+
+class ShopConfig(AppConfig):
+    name = "shop"
+
+    def ready(self):
+        import loaded
+`,
+		"shop/tasks.py": greet,
+		"loaded.py":     "lazy from shopping import greet as deferred\n" + greet,
+		"shopping.py":   `print("imported shopping", flush=True)` + greet,
+	} {
+		must(t, os.WriteFile(filepath.Join(p.dir, name), []byte(source), 0o644))
+	}
+
+	worker := p.start("-m", "django", "skein_worker", "--settings=project")
+	worker.Await("the queue runs", func() bool { return strings.Contains(worker.Output(), "Running the tasks") })
+	p.run("-m", "django", "shell", "--settings=project", "-c", `
+from django.tasks import default_task_backend
+for path in ["shop.tasks.greet", "loaded.greet", "loaded.deferred", "shopping.greet"]:
+    default_task_backend.client.produce("django.default.normal", {"task": path})
+`)
+	worker.Await("every job has ended", func() bool {
+		var queue struct{ Acked, Dead int }
+		b.MustJSON(t, &queue, "GET", harness.AdminPort, "/v1/queues/django.default", "")
+		return queue.Acked+queue.Dead == 4
+	})
+	for _, want := range []string{"ran shop.tasks", "ran loaded", "loaded.deferred is not a task", "add its package to INSTALLED_APPS"} {
+		worker.Await(want, func() bool { return strings.Contains(worker.Output(), want) })
+	}
+	if strings.Contains(worker.Output(), "imported shopping") {
+		t.Errorf("a job made the worker import a module outside the installed apps:\n%s", worker.Output())
+	}
+}
+
 func TestDjangoFinishesEveryJobThroughOutages(t *testing.T) {
 	p := newDjangoProject(t)
 	worker := p.start("manage.py", "skein_worker")

@@ -2,10 +2,12 @@
 
 from __future__ import annotations
 
+import sys
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Any
 
+from django.apps import apps
 from django.core.checks import CheckMessage
 from django.core.exceptions import ImproperlyConfigured
 from django.tasks import DEFAULT_TASK_QUEUE_NAME, Task, TaskResult, TaskResultStatus
@@ -47,7 +49,7 @@ class SkeinBackend(BaseTaskBackend):
     ) -> TaskResult[Any, Any]:
         """Return when a quorum has the job, or raise NotWritten or OutcomeUnknown."""
         self.validate_task(task)
-        find_task(task.module_path)  # fail here if a worker would
+        find_task(task.module_path)  # fail here if every worker would
         result = new_result(task, args, kwargs)
         value = {
             "task": task.module_path,
@@ -66,10 +68,19 @@ class SkeinBackend(BaseTaskBackend):
 
 
 def find_task(path: str) -> Task[Any, Any]:
-    """Import a task. A job cannot call any other function."""
+    """Return a task. A job can call no other function, and import only from installed apps."""
     if "__main__" in path.split("."):
         raise InvalidTask(f"a worker cannot import {path}; move it to a module")
-    task = import_string(path)
+    module, _, name = path.rpartition(".")
+    if apps.get_containing_app_config(module):
+        task = import_string(path)
+    elif module in sys.modules:
+        task = vars(sys.modules[module]).get(name)  # getattr could run a lazy import
+    else:
+        raise InvalidTask(
+            f"a worker does not import {path}, which is outside the installed apps; add its "
+            "package to INSTALLED_APPS, or import its module in the ready() of an AppConfig"
+        )
     if not isinstance(task, Task):
         raise InvalidTask(f"{path} is not a task; make @task its outermost decorator")
     return task
