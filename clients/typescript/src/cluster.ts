@@ -16,7 +16,7 @@ import {
 } from "./http.js";
 import { parseEmbedding, parseJSON } from "./json.js";
 import { builtin, host } from "./node.js";
-import { checkOptions, trimKey } from "./options.js";
+import { checkFlag, checkOptions, trimKey } from "./options.js";
 import { type Element, Lane, renew, type Write } from "./sharing.js";
 
 export interface ClientOptions extends Credentials {
@@ -179,8 +179,7 @@ export class Cluster {
     if (hasCredentials && secure.length > 0 && secure.length < urls.length) {
       throw new TypeError("with TLS and credentials, every URL must start with https://");
     }
-    if (typeof (options.shareRequests ?? true) !== "boolean")
-      throw new TypeError("shareRequests must be true or false");
+    checkFlag("shareRequests", options.shareRequests ?? true);
     if (typeof this.#timeoutMs !== "number" || !(this.#timeoutMs > 0 && this.#timeoutMs <= MAX_TIMEOUT_MS)) {
       throw new RangeError(`timeoutMs must be above 0 and at most ${MAX_TIMEOUT_MS}`);
     }

@@ -3,7 +3,7 @@
 
 import type { Cluster } from "./cluster.js";
 import { compareSettings, type Difference, DIFFERENT, writeIfDifferent } from "./difference.js";
-import { SkeinError } from "./errors.js";
+import { hasStatus, SkeinError } from "./errors.js";
 import { sendChange } from "./limits.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 
@@ -69,10 +69,6 @@ async function send(
   }
 }
 
-function hasStatus(error: unknown, ...statuses: number[]): error is SkeinError & { status: number } {
-  return error instanceof SkeinError && statuses.some((status) => status === error.status);
-}
-
 function hasDetail(error: unknown, text: string): boolean {
   return error instanceof SkeinError && error.message.includes(text);
 }
@@ -81,12 +77,29 @@ function withoutNulls(settings: object): object {
   return Object.fromEntries(Object.entries(settings).filter(([, value]) => value !== null));
 }
 
-/** Status 200 says that the object exists with the settings that were sent, which excludes the null ones. */
-function needsPatch(status: number, settings: object): boolean {
-  return status === 200 ? Object.values(settings).includes(null) : status === 409;
-}
+type Change = (settings: object) => Promise<unknown>;
+/** Resolves to the status of a success or of an expected rejection. */
+type Create = (...expected: number[]) => Promise<number>;
 
-type Change = (settings: object) => Promise<void>;
+async function createOrChange(
+  cluster: Cluster,
+  subject: string,
+  create: Create,
+  change: Change,
+  settings: object,
+): Promise<void> {
+  const status = await create(409);
+  // Status 200 says that the object exists with the settings that were sent, which excludes the null ones.
+  const needsChange = status === 200 ? Object.values(settings).includes(null) : status === 409;
+  if (!needsChange) return;
+  try {
+    await apply(cluster, subject, change, settings);
+  } catch (error) {
+    if (!hasStatus(error, 404)) throw error;
+    // The conflict had another cause, such as the limit on topics or the cluster's feature level. This reports it.
+    await create();
+  }
+}
 
 /** Changes an object. A reset that the broker rejects is left out, with a warning. */
 async function apply(cluster: Cluster, subject: string, change: Change, settings: object): Promise<void> {
@@ -143,17 +156,9 @@ export async function declareTopic(cluster: Cluster, name: string, settings: Top
     }
   }
 
-  await writeIfDifferent(cluster, path, compare, async () => {
-    const status = await send(cluster, "POST", "/topics", definition, 409);
-    if (!needsPatch(status, config)) return;
-    try {
-      await apply(cluster, `topic ${name}`, change, config);
-    } catch (error) {
-      if (!hasStatus(error, 404)) throw error;
-      // The conflict had another cause, such as the limit on topics. This reports it.
-      await send(cluster, "POST", "/topics", definition);
-    }
-  });
+  const create: Create = (...expected) => send(cluster, "POST", "/topics", definition, ...expected);
+  const write = (): Promise<void> => createOrChange(cluster, `topic ${name}`, create, change, config);
+  await writeIfDifferent(cluster, path, compare, write);
 }
 
 export async function declareQueue(
@@ -201,25 +206,13 @@ export async function declareQueue(
     return send(cluster, method, path, body, ...expected);
   }
 
-  async function change(body: object): Promise<void> {
-    await sendCreatingTopics("PATCH", { ...body, addTopics: topics });
-  }
-
   function compare(current: { topics: string[] }): Difference {
     const hasTopics = topics.every((name) => current.topics.includes(name));
     return hasTopics ? compareSettings(changes, { ...UNSET_LIMITS, ...current }) : DIFFERENT;
   }
 
-  await writeIfDifferent(cluster, path, compare, async () => {
-    const definition = { ...withoutNulls(changes), topics };
-    const status = await sendCreatingTopics("PUT", definition, 409);
-    if (!needsPatch(status, changes)) return;
-    try {
-      await apply(cluster, `queue ${queue}`, change, changes);
-    } catch (error) {
-      if (!hasStatus(error, 404)) throw error;
-      // The conflict had another cause, such as the cluster's feature level. This reports it.
-      await send(cluster, "PUT", path, definition);
-    }
-  });
+  const create: Create = (...expected) => sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, ...expected);
+  const change: Change = (body) => sendCreatingTopics("PATCH", { ...body, addTopics: topics });
+  const write = (): Promise<void> => createOrChange(cluster, `queue ${queue}`, create, change, changes);
+  await writeIfDifferent(cluster, path, compare, write);
 }

@@ -2,7 +2,7 @@
 // an operator has already set up.
 
 import type { Cluster } from "./cluster.js";
-import { SkeinError } from "./errors.js";
+import { hasStatus, SkeinError } from "./errors.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
 import { stringifyJSON } from "./json.js";
 import { parseMs } from "./options.js";
@@ -41,7 +41,7 @@ export async function writeIfDifferent(
   try {
     await write();
   } catch (error) {
-    if (!(error instanceof SkeinError) || error.status !== 403) throw error;
+    if (!hasStatus(error, 403)) throw error;
     const { found, resets } = await read();
     if (found) throw error;
     if (resets.length > 0) cluster.warnOnce(`the declaration cannot restore ${resets.join(", ")}: ${error.message}`);

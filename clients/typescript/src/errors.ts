@@ -30,6 +30,10 @@ export class SkeinError extends Error {
   }
 }
 
+export function hasStatus(error: unknown, ...statuses: number[]): error is SkeinError & { status: number } {
+  return error instanceof SkeinError && statuses.some((status) => status === error.status);
+}
+
 /** No attempt of the write had an effect. */
 export class NotWritten extends SkeinError {
   override name = "NotWritten";

@@ -1,6 +1,7 @@
 // What the requests about jobs, queues, dead letters and schedules have in common.
 
 import type { Call, Cluster } from "./cluster.js";
+import { checkFlag } from "./options.js";
 
 /** A page of a list. It can be empty although more follow. */
 export interface Part<T> {
@@ -38,8 +39,7 @@ export async function* paginate<T>(cluster: Cluster, first: Call<Part<T>>): Asyn
 
 /** Returns a boolean option as a parameter. A string such as "false" must not count as true. */
 export function flag(name: string, value: boolean | undefined): "true" | undefined {
-  if (value !== undefined && typeof value !== "boolean") throw new TypeError(`${name} must be true or false`);
-  return value ? "true" : undefined;
+  return checkFlag(name, value) ? "true" : undefined;
 }
 
 export function optionalDate(text: string | undefined): Date | undefined {

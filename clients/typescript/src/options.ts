@@ -28,7 +28,7 @@ export function checkFlag(name: string, flag = false): boolean {
 
 /** Unlike instanceof, this also recognizes a Date of another realm. */
 export function isDate(value: unknown): value is Date {
-  return tagOf(value) === "[object Date]";
+  return Object.prototype.toString.call(value) === "[object Date]";
 }
 
 /** Returns a time in milliseconds since the epoch. */
@@ -42,17 +42,19 @@ export function checkTime(name: string, time: Date | number): number {
 
 export function checkHandler(handler: unknown): void {
   if (typeof handler !== "function") throw new TypeError("the handler must be a function");
-  if (tagOf(handler).endsWith("GeneratorFunction]")) throw new TypeError("the handler must not be a generator");
+  if (tagOf(handler)?.endsWith("GeneratorFunction")) throw new TypeError("the handler must not be a generator");
 }
 
 /** Detects a generator behind a wrapper, which checkHandler cannot see. */
 export function checkHandlerResult(result: unknown): void {
-  if (result === undefined) return;
-  if (tagOf(result).endsWith("Generator]")) throw new TypeError("the handler returned a generator, which did not run");
+  const tag = tagOf(result);
+  const isGenerator = tag === "Generator" || tag === "AsyncGenerator";
+  if (isGenerator) throw new TypeError("the handler returned a generator, which did not run");
 }
 
-function tagOf(value: unknown): string {
-  return Object.prototype.toString.call(value);
+/** Unlike instanceof, this also recognizes an object of another realm, such as outside Jest's sandbox. */
+export function tagOf(value: unknown): string | undefined {
+  return (value as { [Symbol.toStringTag]?: string } | null | undefined)?.[Symbol.toStringTag];
 }
 
 export function checkCount(name: string, count: number, max: number): number {

@@ -1,7 +1,7 @@
 // Records, and their encoding in the broker's JSON record format.
 
 import { canonicalJSON, printable, stringifyJSON } from "./json.js";
-import { checkFlag, checkOptions, checkTime, formatMs } from "./options.js";
+import { checkFlag, checkOptions, checkTime, formatMs, tagOf } from "./options.js";
 import { type HasValue, setValue, TEXT } from "./value.js";
 
 /** A key or a header's value. In a stored record it is a string if it is UTF-8. */
@@ -127,11 +127,6 @@ interface WireMessage extends Pick<WireRecord, "key" | "headers"> {
 const OPAQUE_TYPES = new Set<unknown>(["Blob", "File", "Map", "Set", "Promise", "ReadableStream"]);
 
 let encoder: TextEncoder | undefined;
-
-/** Unlike instanceof, this also recognizes an object of another realm, such as outside Jest's sandbox. */
-function tagOf(value: unknown): string | undefined {
-  return (value as { [Symbol.toStringTag]?: string } | null | undefined)?.[Symbol.toStringTag];
-}
 
 export function toBytes(value: unknown): Uint8Array | undefined {
   if (ArrayBuffer.isView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);

@@ -1,7 +1,7 @@
 // The requests of a group's member. Each makes one attempt, because their callers are loops.
 
 import { type Call, type Cluster, targetOf } from "../cluster.js";
-import { SkeinError } from "../errors.js";
+import { hasStatus, SkeinError } from "../errors.js";
 import { ATTEMPT_TIMEOUT_MS, type HttpResponse } from "../http.js";
 import { parseEmbedding, parseJSON, randomId, stringifyJSON } from "../json.js";
 import { host } from "../node.js";
@@ -44,20 +44,11 @@ export interface Cause {
 
 export type PartialCommit = { positions: Position[]; records: Position[] } | { release: Position[] };
 
-export function hasStatus(error: unknown, ...statuses: number[]): boolean {
-  return error instanceof SkeinError && statuses.includes(error.status ?? 0);
-}
-
 /** The id starts with the host, so that an operator can find the member's process. */
 function newMemberId(worker: string | undefined): string {
   if (!worker) return randomId();
   const name = decodeURIComponent(worker).replace(/[^\w.:-]/g, "_");
   return `${name.slice(0, MAX_HOST_IN_ID)}-${randomId().replaceAll("-", "").slice(-16)}`;
-}
-
-/** Unlike encodeURIComponent alone, it accepts a string that was cut within a character. */
-function percentEncode(text: string): string {
-  return encodeURIComponent(text.replace(/\p{Surrogate}/gu, "\uFFFD"));
 }
 
 /** Formats an element of Skein-Skipped, which is TOPIC/PARTITION:FROM-TO without TO. */
@@ -219,7 +210,7 @@ export class Member {
 
   deadLetter(ack: string, record: Position, { reason, attempts, location }: Cause): Promise<void> {
     const headers: Record<string, string> = { "Nack-Attempts": String(attempts) };
-    if (location) headers["Nack-Location"] = percentEncode(location);
+    if (location) headers["Nack-Location"] = encodeURIComponent(location.toWellFormed()); // it may be truncated
     const body = stringifyJSON({ ack, records: [record], reason: truncateReason(reason), dead: true });
     return this.#post("nack", { body, headers, namesWorker: true, parse: () => {} });
   }

@@ -1,7 +1,7 @@
 // The requests of a member that concern its whole group.
 
 import { type Call, sleep } from "../cluster.js";
-import { SkeinError } from "../errors.js";
+import { hasStatus } from "../errors.js";
 import { segment } from "../options.js";
 
 const MAX_LOGGED_PARTITIONS = 20;
@@ -41,11 +41,10 @@ export class TimedStart {
         await this.#seek({ force });
         return;
       } catch (error) {
-        if (!(error instanceof SkeinError)) throw error;
         // The records of a topic that does not exist yet are all new.
-        if (error.status === 404) return;
+        if (hasStatus(error, 404)) return;
         // The group has members: another that starts now, or those that read other topics.
-        if (error.status !== 409 || force) throw error;
+        if (!hasStatus(error, 409) || force) throw error;
       }
     }
   }

@@ -18,12 +18,13 @@
 // A release never overlaps a poll, whose response could otherwise have records that the release has voided.
 
 import { sleep } from "../cluster.js";
+import { hasStatus } from "../errors.js";
 import { LONG_POLL_MS } from "../http.js";
 import type { Lifetime } from "../lifetime.js";
 import { RETRY_PAUSE_MS } from "../source.js";
 import { type Leader, type Partition, type PollPlan, RecordBuffer } from "./buffer.js";
 import { commit, release } from "./commit.js";
-import { hasStatus, type Member } from "./member.js";
+import type { Member } from "./member.js";
 import { Slots } from "./slots.js";
 import type { Context } from "./turn.js";
 import { TICK_MS } from "./watchdog.js";

@@ -1,13 +1,13 @@
 // Calls the handler for the records of one partition, in order.
 
-import { LeaseLost } from "../errors.js";
+import { hasStatus, LeaseLost } from "../errors.js";
 import { checkHandlerResult } from "../options.js";
 import { isUndecodable } from "../records.js";
 import { abandoned } from "../signals.js";
 import { type Chunk, offsetAt, type Partition } from "./buffer.js";
 import { HandlerCall, nameOf } from "./call.js";
 import { positionOf } from "./commit.js";
-import { type Cause, hasStatus, type Member } from "./member.js";
+import type { Cause, Member } from "./member.js";
 import { ConsumedRecord, type GroupRecord } from "./record.js";
 import { type Retries, type Retry, timeoutError } from "./retries.js";
 import type { Settings } from "./settings.js";
