@@ -1,6 +1,7 @@
 // The throughput and the timings of a queue.
 
 import type { Call } from "./cluster.js";
+import type { Wire } from "./manage.js";
 import { segment } from "./options.js";
 
 /** The deliveries that started or ended in one minute. */
@@ -26,16 +27,11 @@ export interface QueueActivity {
   completeSince: Date;
 }
 
-interface WireActivity {
-  minutes: (Omit<ActivityMinute, "at"> & { at: string })[];
-  completeSince: string;
-}
-
 export function activityCall(queue: string): Call<QueueActivity> {
   return {
     method: "GET",
     path: `/queues/${segment(queue)}/activity`,
-    parse: ({ minutes, completeSince }: WireActivity) => ({
+    parse: ({ minutes, completeSince }: { minutes: Wire<ActivityMinute>[]; completeSince: string }) => ({
       minutes: minutes.map((minute) => ({ ...minute, at: new Date(minute.at) })),
       completeSince: new Date(completeSince),
     }),

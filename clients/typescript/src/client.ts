@@ -21,7 +21,7 @@ import { LateReceives } from "./late.js";
 import { Lifetime } from "./lifetime.js";
 import { paginate } from "./manage.js";
 import { checkHandler, checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
-import { listJobs, nackCall, receiveCall, settleCall, type Settlements } from "./queue.js";
+import { listJobs, nackCall, receiveCall, type ReceiveOptions, settleCall, type Settlements } from "./queue.js";
 import { decodePosition, decodeRecord, encodeKeyedMessage, encodeMessage, encodingQuery, toBytes } from "./records.js";
 import type { DecodeOptions, Job, KeyedMessage, LeasedJob, Message, Page, Produced, SkeinRecord } from "./records.js";
 import type { WirePosition, WireRecord } from "./records.js";
@@ -72,12 +72,6 @@ export interface GroupTransactOptions extends SchemaOptions {
  * cluster writes the message later, and can be during a rolling upgrade.
  */
 export type JobIds = (string | undefined)[];
-
-export interface ReceiveOptions extends DecodeOptions {
-  maxRecords?: number;
-  waitMs?: number;
-  leaseMs?: number;
-}
 
 export interface NackOptions {
   /** Replaces the queue's backoff. */

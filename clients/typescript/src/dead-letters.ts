@@ -3,7 +3,7 @@
 import type { Call, Cluster } from "./cluster.js";
 import { OutcomeUnknown, SkeinError } from "./errors.js";
 import type { JobFailure } from "./jobs.js";
-import { flag, listCall, paginate, type Part } from "./manage.js";
+import { flag, listCall, paginate, type Part, type Wire } from "./manage.js";
 import { checkOptions, segment } from "./options.js";
 import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
 
@@ -71,15 +71,7 @@ export interface DeadLetterResult {
   skipped: number;
 }
 
-interface WireLetter extends WireRecord, Pick<DeadJob, "id" | "deliveries" | "error" | "errorGroup" | "failure"> {
-  diedAt: string;
-  omittedBytes?: number;
-}
-
-interface WireGroup extends Pick<ErrorGroup, "error" | "location" | "count"> {
-  firstAt: string;
-  lastAt: string;
-}
+type WireLetter = WireRecord & Wire<Omit<DeadJob, keyof SkeinRecord>>;
 
 /** How much longer than others these requests may take. They read the dead-letter topic. */
 const WORK_MS = 30_000;
@@ -108,7 +100,7 @@ export function listDeadLettersCall<T>(queue: string, filter: DeadLetterFilter):
   return { ...listCall(pathOf(queue), "letters", decodeLetter<T>, query), workMs: WORK_MS };
 }
 
-function decodeGroup({ error, location, count, firstAt, lastAt }: WireGroup): ErrorGroup {
+function decodeGroup({ error, location, count, firstAt, lastAt }: Wire<ErrorGroup>): ErrorGroup {
   const group = { error, count, firstAt: new Date(firstAt), lastAt: new Date(lastAt) };
   return location ? { ...group, location } : group;
 }

@@ -7,7 +7,6 @@ export type {
   NackOptions,
   ProduceOptions,
   ReadOptions,
-  ReceiveOptions,
   SchemaOptions,
   TransactOptions,
 } from "./client.js";
@@ -53,6 +52,7 @@ export type {
   WorkerStatus,
 } from "./jobs.js";
 export type { Topics } from "./options.js";
+export type { ReceiveOptions } from "./queue.js";
 export type {
   Data,
   DecodeOptions,

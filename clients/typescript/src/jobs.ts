@@ -1,7 +1,7 @@
 // The requests that inspect and change jobs and queues.
 
 import type { Call } from "./cluster.js";
-import { flag, listCall, optionalDate, type Part } from "./manage.js";
+import { flag, listCall, optionalDate, type Part, type Wire } from "./manage.js";
 import { checkOptions, formatMs, segment } from "./options.js";
 import { decodeRecord, type SkeinRecord, type WireRecord } from "./records.js";
 
@@ -111,13 +111,9 @@ export interface WorkerStatus {
   lastReceive?: Date;
 }
 
-interface WireJob extends Omit<JobStatus, "since" | "due" | "startedAt" | "endedAt" | "record"> {
+interface WireJob extends Wire<Omit<JobStatus, "record">> {
   topic: string;
   partition: number;
-  since?: string;
-  due?: string;
-  startedAt?: string;
-  endedAt?: string;
   record?: WireRecord;
 }
 
@@ -195,14 +191,10 @@ export function purgeCall(queue: string, options: PurgeOptions): Call<PurgeResul
   };
 }
 
+function decodeWorker({ name, leased, lastReceive }: Wire<WorkerStatus>): WorkerStatus {
+  return { name, leased, lastReceive: optionalDate(lastReceive) };
+}
+
 export function listWorkersCall(queue: string): Call<Part<WorkerStatus>> {
-  return listCall(
-    `/queues/${segment(queue)}/workers`,
-    "workers",
-    ({ name, leased, lastReceive }: { name: string; leased: number; lastReceive?: string }) => ({
-      name,
-      leased,
-      lastReceive: optionalDate(lastReceive),
-    }),
-  );
+  return listCall(`/queues/${segment(queue)}/workers`, "workers", decodeWorker);
 }

@@ -3,6 +3,10 @@
 import type { Call, Cluster } from "./cluster.js";
 import { checkFlag } from "./options.js";
 
+/** T as a response has it, with its times as text. */
+export type Wire<T> = { [Name in keyof T]: TimeAsText<T[Name]> };
+type TimeAsText<V> = V extends Date ? string : V;
+
 /** A page of a list. It can be empty although more follow. */
 export interface Part<T> {
   items: T[];

@@ -29,10 +29,13 @@ export function listJobs<J extends Job>(jobs: J | readonly J[]): [J[], string] {
   return [listed, queue];
 }
 
-interface Receive extends DecodeOptions {
+export interface ReceiveOptions extends DecodeOptions {
   maxRecords?: number;
   waitMs?: number;
   leaseMs?: number;
+}
+
+interface Receive extends ReceiveOptions {
   /** Keeps the receive from creating the queue. */
   mustExist?: boolean;
   acks?: Job[];

@@ -2,7 +2,7 @@
 
 import type { Call, Cluster } from "./cluster.js";
 import { OutcomeUnknown } from "./errors.js";
-import { listCall, optionalDate, type Part } from "./manage.js";
+import { listCall, optionalDate, type Part, type Wire } from "./manage.js";
 import { checkOptions, formatMs, parseMs, segment } from "./options.js";
 import { type Data, decodeData, decodeHeaders, encodeMessage, fromDecoded, type Message, toRaw } from "./records.js";
 import type { WireData } from "./records.js";
@@ -44,8 +44,7 @@ export interface ScheduleStatus<T = unknown> extends HasValue<T> {
   lastSkipped?: Date;
 }
 
-interface WireSchedule
-  extends Pick<ScheduleStatus, "name" | "topic" | "cron" | "timeZone" | "paused" | "lastJobId" | "error"> {
+interface WireSchedule extends Wire<Omit<ScheduleStatus, "value" | "text" | "raw" | "key" | "headers" | "redacted">> {
   /** JSON text, like key. */
   value?: string;
   text?: boolean;
@@ -53,10 +52,6 @@ interface WireSchedule
   headers?: [WireData, WireData][];
   redacted?: boolean;
   every?: string;
-  nextRun?: string;
-  lastRun?: string;
-  skipIfUnfinished?: boolean;
-  lastSkipped?: string;
 }
 
 function decodeSchedule<T>(item: WireSchedule): ScheduleStatus<T> {

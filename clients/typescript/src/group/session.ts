@@ -87,6 +87,7 @@ export class Session<T> {
     if (this.#failure) throw this.#failure.error;
   }
 
+  /** Reports whether any partition may start a record. */
   isActive(now: number): boolean {
     return !this.#resetting && !this.#lifetime.stopping && now < this.#member.confirmedUntil;
   }
@@ -102,10 +103,12 @@ export class Session<T> {
     this.#wake();
   }
 
+  /** Has a partition's unfinished records delivered again, while the other partitions continue. */
   giveBack(partition: Partition): void {
     this.#buffer.leaving.add(partition);
   }
 
+  /** freed means that the buffer has shrunk. */
   onTurnEnded(partition: Partition, freed: boolean): void {
     if (this.#resetting) this.requestReset();
     else if (freed || this.#buffer.leaving.has(partition)) this.#wake();

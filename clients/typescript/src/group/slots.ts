@@ -4,16 +4,8 @@ import { sleep } from "../cluster.js";
 import { host } from "../node.js";
 import type { Partition, RecordBuffer } from "./buffer.js";
 import type { HandlerCall } from "./call.js";
-import { type Context, Turn, type TurnOwner } from "./turn.js";
-
-/** What the slots need of their session. */
-interface Owner extends TurnOwner {
-  /** Reports whether any partition may start a record. */
-  isActive(now: number): boolean;
-  /** freed means that the buffer has shrunk. */
-  onTurnEnded(partition: Partition, freed: boolean): void;
-  fail(error: unknown): void;
-}
+import type { Session } from "./session.js";
+import { type Context, Turn } from "./turn.js";
 
 function yieldToEventLoop(): Promise<void> {
   return host.setImmediate ? new Promise(host.setImmediate) : sleep(0);
@@ -21,12 +13,12 @@ function yieldToEventLoop(): Promise<void> {
 
 export class Slots<T> {
   readonly #context: Context<T>;
-  readonly #session: Owner;
+  readonly #session: Session<T>;
   readonly #buffer: RecordBuffer;
   /** By the partition's name. A call can outlast its partition in the buffer, and delays that partition's next call. */
   readonly #turns = new Map<string, Turn<T>>();
 
-  constructor(context: Context<T>, session: Owner, buffer: RecordBuffer) {
+  constructor(context: Context<T>, session: Session<T>, buffer: RecordBuffer) {
     this.#context = context;
     this.#session = session;
     this.#buffer = buffer;

@@ -10,6 +10,7 @@ import { positionOf } from "./commit.js";
 import type { Cause, Member } from "./member.js";
 import { ConsumedRecord, type GroupRecord } from "./record.js";
 import { type Retries, type Retry, timeoutError } from "./retries.js";
+import type { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -34,14 +35,6 @@ export interface Context<T> {
   handler: BatchHandler<T>;
 }
 
-/** What a turn needs of its session. */
-export interface TurnOwner {
-  mayStart(partition: Partition, now: number): boolean;
-  requestReset(): void;
-  /** Has a partition's unfinished records delivered again, while the other partitions continue. */
-  giveBack(partition: Partition): void;
-}
-
 /** A wrapper, because a handler can throw undefined. */
 type Failure = { error: unknown };
 
@@ -49,13 +42,13 @@ type Failure = { error: unknown };
 export class Turn<T> {
   readonly partition: Partition;
   readonly #context: Context<T>;
-  readonly #session: TurnOwner;
+  readonly #session: Session<T>;
   readonly #abort = new AbortController();
   #call: HandlerCall | undefined;
   /** Settles the result of run, also while a call that was given up continues. */
   #end: (conclusion?: Promise<void>) => void = () => {};
 
-  constructor(context: Context<T>, session: TurnOwner, partition: Partition) {
+  constructor(context: Context<T>, session: Session<T>, partition: Partition) {
     this.#context = context;
     this.#session = session;
     this.partition = partition;
