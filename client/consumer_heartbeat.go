@@ -75,7 +75,9 @@ const maxChecks = 8
 func (s *source) checkResponses(ctx context.Context) {
 	k := s.k
 	k.mu.Lock()
-	open := s.unprocessedResponses(heartbeatInterval / 2)
+	open := slices.DeleteFunc(s.unprocessedResponses(), func(pending *pendingResponse) bool {
+		return pending.discarded || time.Since(pending.received) < heartbeatInterval/2
+	})
 	slices.SortStableFunc(open, func(a, b *pendingResponse) int { return a.checkedAt.Compare(b.checkedAt) })
 	k.mu.Unlock()
 
@@ -120,11 +122,12 @@ func (k *Consumer) dropRevoked(pending *pendingResponse, names []string) bool {
 	return true
 }
 
-// unprocessedResponses returns those that have at least the given age. The caller holds Consumer.mu.
-func (s *source) unprocessedResponses(minAge time.Duration) (list []*pendingResponse) {
+// unprocessedResponses returns the pending responses that have unprocessed records. The caller holds
+// Consumer.mu.
+func (s *source) unprocessedResponses() (list []*pendingResponse) {
 	for _, o := range s.origins {
 		for _, pending := range o.pending {
-			if pending.unprocessed > 0 && !pending.discarded && time.Since(pending.received) >= minAge {
+			if pending.unprocessed > 0 {
 				list = append(list, pending)
 			}
 		}

@@ -125,12 +125,8 @@ func (s *source) memoryLimit() int { return bufferedResponses * s.k.cfg.MaxBytes
 // Consumer.mu.
 func (s *source) isFull() bool {
 	bytes := 0
-	for _, o := range s.origins {
-		for _, pending := range o.pending {
-			if pending.unprocessed > 0 {
-				bytes += pending.bytes
-			}
-		}
+	for _, pending := range s.unprocessedResponses() {
+		bytes += pending.bytes
 	}
 	return bytes >= s.memoryLimit()
 }

@@ -122,13 +122,9 @@ func (s *source) release(ctx context.Context, o *origin) {
 // discard drops the unreturned records of s. It resets when the application has processed those that
 // were returned. The caller holds Consumer.mu.
 func (s *source) discard() {
-	for _, o := range s.origins {
-		for _, pending := range o.pending {
-			if pending.unprocessed > 0 {
-				pending.discarded = true
-				pending.incomplete = true
-			}
-		}
+	for _, pending := range s.unprocessedResponses() {
+		pending.discarded = true
+		pending.incomplete = true
 	}
 	s.signal()
 }

@@ -61,6 +61,7 @@ type parkedRecord struct {
 	done   func(Receipt, error)
 	cost   int
 	since  time.Time
+	err    error // why it cannot be sent
 }
 
 // topic returns the state of a topic, creating it on first use. p.mu must be held.
@@ -84,8 +85,7 @@ func (t *producerTopic) park(r *Record, done func(Receipt, error), cost int) {
 	for i := range kept.Headers {
 		kept.Headers[i].Value = bytes.Clone(r.Headers[i].Value)
 	}
-	now := time.Now()
-	t.parked = append(t.parked, parkedRecord{kept, done, cost, now})
+	t.parked = append(t.parked, parkedRecord{record: kept, done: done, cost: cost, since: time.Now()})
 	if len(t.parked) == 1 {
 		t.p.wg.Go(t.resolve)
 	}
@@ -103,20 +103,18 @@ func (t *producerTopic) resolve() {
 			t.lastErr = nil
 			t.update(info)
 			parked := t.takeParked(len(t.parked))
-			failed := map[int]error{}
 			skew := p.c.meta.skew()
 			for i := range parked {
-				if parked[i].record.Timestamp.IsZero() {
-					parked[i].record.Timestamp = parked[i].since.Add(skew)
+				r := &parked[i]
+				if r.record.Timestamp.IsZero() {
+					r.record.Timestamp = r.since.Add(skew)
 				}
-				if err := t.enqueue(&parked[i].record, parked[i].done, parked[i].cost); err != nil {
-					failed[i] = err
-				}
+				r.err = t.enqueue(&r.record, r.done, r.cost)
 			}
 			p.mu.Unlock()
-			for i := range parked {
-				if err := failed[i]; err != nil {
-					parked[i].fail(p, &notSentError{err})
+			for _, r := range parked {
+				if r.err != nil {
+					r.fail(p, &notSentError{r.err})
 				}
 			}
 			t.signalUnparked()
@@ -248,7 +246,7 @@ func (t *producerTopic) adopt(info *topicInfo) {
 // repartition reassigns all queued records after the topic's partitioning has changed. The records of
 // a key are all in one queue, so they keep their order. p.mu must be held.
 func (t *producerTopic) repartition() {
-	var waiting [][]*batch
+	var waiting []*batch
 	for _, q := range t.queues {
 		if q == nil {
 			continue
@@ -256,13 +254,13 @@ func (t *producerTopic) repartition() {
 		if q.open != nil {
 			q.closed = append(q.closed, q.open)
 		}
-		waiting = append(waiting, q.closed)
+		waiting = append(waiting, q.closed...)
 		for _, b := range q.closed {
 			q.completed += int64(b.count) // the new queues count them again
 		}
 		q.open, q.closed, q.waiting = nil, nil, 0
 	}
-	t.reassign(slices.Concat(waiting...))
+	t.reassign(waiting)
 }
 
 // reassign enqueues the records of the batches by the current metadata, and frees the batches. p.mu
@@ -270,12 +268,12 @@ func (t *producerTopic) repartition() {
 func (t *producerTopic) reassign(list []*batch) {
 	t.p.repartitions++
 	t.p.broadcast()
-	var failed []func()
+	var failed []parkedRecord
 	for _, b := range list {
 		for i, r := range b.records() {
 			cost, done := r.size()+recordCost, b.done[i]
 			if err := t.enqueue(&r, done, cost); err != nil {
-				failed = append(failed, func() { (&parkedRecord{done: done, cost: cost}).fail(t.p, &notSentError{err}) })
+				failed = append(failed, parkedRecord{done: done, cost: cost, err: err})
 			}
 		}
 		b.free()
@@ -283,8 +281,8 @@ func (t *producerTopic) reassign(list []*batch) {
 	if len(failed) > 0 {
 		t.p.wg.Go(func() {
 			defer t.p.c.callbacks.enter(t)()
-			for _, f := range failed {
-				f()
+			for _, r := range failed {
+				r.fail(t.p, &notSentError{r.err})
 			}
 		})
 	}
