@@ -57,6 +57,33 @@ func TestNothingIsDroppedWithoutATerminalOrYes(t *testing.T) {
 	wantRun(t, b, 0, "Canceled 3 jobs", "queues purge q --yes")
 }
 
+func TestUsersDeleteAsksFirst(t *testing.T) {
+	a := newApplyTest(t)
+	for _, name := range []string{"shop", "other"} {
+		a.run("admin", 0, "users create "+name)
+		a.run("admin", 0, "tokens create "+name)
+		a.run("admin", 0, "acls add "+name+" --producer --topic orders")
+	}
+	a.run("admin", 0, "quotas set shop --connections 5")
+	wantShop := func(listed bool) {
+		t.Helper()
+		for _, kind := range []string{"users", "tokens", "acls", "quotas"} {
+			if list := a.run("admin", 0, kind+" list"); strings.Contains(list, "shop") != listed {
+				t.Errorf("%s list, want shop listed: %v\n%s", kind, listed, list)
+			}
+		}
+	}
+
+	question := a.run("admin", 1, "users delete shop")
+	a.wantText(question, "pass --yes")
+	a.wantText(question, "Delete shop (1 token, 2 ACLs) and any quota?")
+	wantShop(true)
+
+	a.wantText(a.run("admin", 0, "users delete shop --yes"), "Deleted user shop.")
+	wantShop(false)
+	a.wantText(a.run("admin", 1, "users delete shop --yes"), "not found")
+}
+
 func TestCommandsThatDropNothingDoNotAsk(t *testing.T) {
 	t.Parallel()
 	b := startWithUnfinishedWork(t)

@@ -7,10 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) whoamiCommand() *cobra.Command {
@@ -83,16 +85,38 @@ func (a commands) passwordCommand(verb, short string, wantExisting bool) *cobra.
 }
 
 func (a commands) usersDeleteCommand() *cobra.Command {
-	return &cobra.Command{
+	var yes bool
+	c := &cobra.Command{
 		Use: "delete USER", Aliases: []string{"rm"}, Short: "Delete a user with its tokens, ACLs and quota",
-		Example: `  broker users delete alice`,
+		Long:    "Delete a user with its tokens, ACLs and quota. The command counts them and asks first.",
+		Example: `  broker users delete alice --yes`,
 		Args:    cobra.ExactArgs(1),
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
-			if err := client.DeleteUser(ctx, args[0]); err != nil {
-				return command.Explain(err, "user "+args[0])
+		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+			check := func(name string) (string, error) {
+				access, err := countAccess(ctx, client, name)
+				return access, command.Explain(err, "user "+name)
 			}
-			a.Notef("Deleted user %s.", args[0])
-			return nil
+			return a.DeleteEach(ctx, names, yes, "and any quota", check, func(name string) error {
+				err := client.DeleteUser(ctx, name)
+				if err == nil {
+					a.Notef("Deleted user %s.", name)
+				}
+				return command.Explain(err, "user "+name)
+			})
 		}),
 	}
+	command.YesFlag(c, &yes)
+	return c
+}
+
+// countAccess describes the tokens and ACLs that are deleted with a user.
+func countAccess(ctx context.Context, client *apiclient.Client, name string) (string, error) {
+	tokens, _, err := client.Tokens(ctx)
+	if err != nil {
+		return "", err
+	}
+	acls, _, err := client.ACLs(ctx)
+	tokens = slices.DeleteFunc(tokens, func(t core.TokenInfo) bool { return t.User != name })
+	acls = slices.DeleteFunc(acls, func(acl core.ACL) bool { return acl.Principal != "User:"+name })
+	return units.Count(len(tokens), "token") + ", " + units.Count(len(acls), "ACL"), err
 }

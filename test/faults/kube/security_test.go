@@ -216,7 +216,7 @@ apply:
 			t.Fatalf("a new password changed\n%s\nto\n%s", revoked, got)
 		}
 
-		r.admin("", "users delete shop")
+		r.admin("", "users delete shop --yes")
 		r.upgrade(Chart(), values)
 		r.expectLogin("shop", "", "second")
 		rotate("third")

@@ -36,7 +36,7 @@ func TestUpgradesApplyOnlyTheirChanges(t *testing.T) {
 		leaked := r.password("skein-user-shop")
 		deleted := r.password("skein-user-worker")
 		r.admin("by-hand", "users passwd shop --new-password-file -")
-		r.admin("", "users delete worker")
+		r.admin("", "users delete worker --yes")
 		r.admin("", "topics config orders --retention 30d")
 		r.admin("first-order\n", "produce orders")
 		expectManualChanges := func() {

@@ -164,7 +164,7 @@ func TestToolsWithLeastPrivilege(t *testing.T) {
 			fails broker users create shop
 			echo 'a new password' | broker users passwd shop --new-password-file -
 			SKEIN_PASSWORD='a new password' broker whoami --user shop
-			broker users delete shop
+			broker users delete shop --yes
 			broker users list | fails grep shop`,
 			"User:shop 1MiB/s unlimited 70", "nothing was removed", "status 401", "already exists")
 	})

@@ -447,7 +447,7 @@ recipes:
   broker users create:
     run: broker users create $new_user
   broker users delete:
-    run: broker users delete $spare_user
+    run: broker users delete $spare_user --yes
 
   # Console pages
   page /ui/topic/value:
