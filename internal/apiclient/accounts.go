@@ -50,28 +50,19 @@ type NewToken struct {
 	Secret string `json:"secret,omitempty"`
 }
 
-// CreateToken creates an API token for user. A ttl of 0 selects the broker's default.
-func (c *Client) CreateToken(ctx context.Context, user, description string, ttl time.Duration) (NewToken, error) {
-	return c.createToken(ctx, map[string]any{"user": user, "description": description}, ttl)
-}
-
-// CreateSQSKey is CreateToken for a token that signs SQS requests.
-func (c *Client) CreateSQSKey(ctx context.Context, user, description string, ttl time.Duration) (NewToken, error) {
-	return c.createToken(ctx, map[string]any{"user": user, "description": description, "sqs": true}, ttl)
-}
-
-func (c *Client) createToken(ctx context.Context, body map[string]any, ttl time.Duration) (token NewToken, err error) {
+// CreateToken creates an API token for user, or with sqs a key that signs SQS requests. A ttl of 0
+// selects the broker's default.
+func (c *Client) CreateToken(ctx context.Context, user, description string, ttl time.Duration, sqs bool) (NewToken, error) {
+	body := map[string]any{"user": user, "description": description, "sqs": sqs}
 	if ttl != 0 {
 		body["ttl"] = ttl.String()
 	}
-	_, err = c.Call(ctx, http.MethodPost, "/v1/tokens", body, &token)
-	return token, err
+	return call[NewToken](ctx, c, http.MethodPost, "/v1/tokens", body)
 }
 
 // ImportToken creates a token with a given secret, or sets the expiry and description of that token.
-func (c *Client) ImportToken(ctx context.Context, r core.TokenImport) (token core.TokenInfo, err error) {
-	_, err = c.Call(ctx, http.MethodPost, "/v1/tokens/import", r, &token)
-	return token, err
+func (c *Client) ImportToken(ctx context.Context, r core.TokenImport) (core.TokenInfo, error) {
+	return call[core.TokenInfo](ctx, c, http.MethodPost, "/v1/tokens/import", r)
 }
 
 // RevokeToken revokes an API token.

@@ -116,6 +116,25 @@ func (c *Client) exec(ctx context.Context, method, path string, v any) error {
 	return err
 }
 
+// call is like Call, and returns the decoded response.
+func call[T any](ctx context.Context, c *Client, method, path string, v any) (out T, _ error) {
+	_, err := c.Call(ctx, method, path, v, &out)
+	return out, err
+}
+
+// params holds the parameters of a query, in which an empty value means that one is absent.
+type params map[string]string
+
+func (p params) values() url.Values {
+	query := url.Values{}
+	for name, value := range p {
+		if value != "" {
+			query.Set(name, value)
+		}
+	}
+	return query
+}
+
 // get sends a GET request and decodes the response.
 func get[T any](ctx context.Context, c *Client, path string) (T, error) {
 	v, _, err := getRaw[T](ctx, c, path)
@@ -287,4 +306,13 @@ func readBody(resp *http.Response) ([]byte, error) {
 		err = errResponseTooLarge
 	}
 	return body, err
+}
+
+// PostBinary sends an idempotent request with an opaque body, and decodes the JSON response into out.
+func (c *Client) PostBinary(ctx context.Context, path string, query url.Values, body []byte, out any) error {
+	_, err := c.do(ctx, request{
+		method: http.MethodPost, path: path, query: query, header: http.Header{"Content-Type": {"application/octet-stream"}},
+		body: body, accept: "application/json", out: out, idempotent: true,
+	})
+	return err
 }

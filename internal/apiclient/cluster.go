@@ -65,18 +65,8 @@ func (c *Client) skipWithdrawn(ctx context.Context, brokers []topology.BrokerSta
 
 // Generations returns the generations that covered a token or key, or all if both are empty.
 func (c *Client) Generations(ctx context.Context, token, key string) ([]topology.Generation, json.RawMessage, error) {
-	q := url.Values{}
-	if token != "" {
-		q.Set("token", token)
-	}
-	if key != "" {
-		q.Set("key", key)
-	}
-	path := "/v1/generations"
-	if len(q) > 0 {
-		path += "?" + q.Encode()
-	}
-	return getRaw[[]topology.Generation](ctx, c, path)
+	query := params{"token": token, "key": key}.values()
+	return getRaw[[]topology.Generation](ctx, c, "/v1/generations?"+query.Encode())
 }
 
 // History returns the generations that covered a token, oldest first.
@@ -113,19 +103,16 @@ func (c *Client) Sum(ctx context.Context, broker topology.Ordinal, log topology.
 
 // Recover declares disks permanently lost. Each affected log skips margin offsets; 0 means the
 // broker's default.
-func (c *Client) Recover(ctx context.Context, lost []topology.Replica, margin int64) (r topology.Recovered, _ error) {
-	_, err := c.Call(ctx, http.MethodPost, "/v1/cluster/recover", map[string]any{"lost": lost, "margin": margin}, &r)
-	return r, err
+func (c *Client) Recover(ctx context.Context, lost []topology.Replica, margin int64) (topology.Recovered, error) {
+	return call[topology.Recovered](ctx, c, http.MethodPost, "/v1/cluster/recover", map[string]any{"lost": lost, "margin": margin})
 }
 
 // Upgrade raises the cluster to the latest feature level.
-func (c *Client) Upgrade(ctx context.Context) (levels topology.FeatureLevels, _ error) {
-	_, err := c.Call(ctx, http.MethodPost, "/v1/cluster/upgrade", struct{}{}, &levels)
-	return levels, err
+func (c *Client) Upgrade(ctx context.Context) (topology.FeatureLevels, error) {
+	return call[topology.FeatureLevels](ctx, c, http.MethodPost, "/v1/cluster/upgrade", struct{}{})
 }
 
 // SetRepairRate overrides the repair rate of the running brokers. 0 restores their settings.
-func (c *Client) SetRepairRate(ctx context.Context, bytesPerSecond int64) (change topology.RepairRateChange, _ error) {
-	_, err := c.Call(ctx, http.MethodPut, "/v1/cluster/repair-rate", map[string]int64{"bytesPerSecond": bytesPerSecond}, &change)
-	return change, err
+func (c *Client) SetRepairRate(ctx context.Context, bytesPerSecond int64) (topology.RepairRateChange, error) {
+	return call[topology.RepairRateChange](ctx, c, http.MethodPut, "/v1/cluster/repair-rate", map[string]int64{"bytesPerSecond": bytesPerSecond})
 }

@@ -45,12 +45,7 @@ func lettersPath(q core.DeadLetterQuery) string {
 }
 
 func letterOptions(q core.DeadLetterQuery) url.Values {
-	options := url.Values{}
-	for name, value := range map[string]string{"deadLetterTopic": q.Topic, "error": q.Error, "location": q.Location, "after": q.After} {
-		if value != "" {
-			options.Set(name, value)
-		}
-	}
+	options := params{"deadLetterTopic": q.Topic, "error": q.Error, "location": q.Location, "after": q.After}.values()
 	if q.ByLocation {
 		options.Set("byLocation", "true")
 	}

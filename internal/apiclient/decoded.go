@@ -13,14 +13,8 @@ type SchemaChoice struct {
 	ProtoMessage, KeyProtoMessage string
 }
 
-func (s SchemaChoice) addTo(q url.Values) {
-	for name, value := range map[string]string{
-		"schema": s.Schema, "keySchema": s.KeySchema, "protoMessage": s.ProtoMessage, "keyProtoMessage": s.KeyProtoMessage,
-	} {
-		if value != "" {
-			q.Set(name, value)
-		}
-	}
+func (s SchemaChoice) params() params {
+	return params{"schema": s.Schema, "keySchema": s.KeySchema, "protoMessage": s.ProtoMessage, "keyProtoMessage": s.KeyProtoMessage}
 }
 
 // DecodedRecord is a record that the broker has decoded. Key and Value are decoded JSON only if

@@ -24,23 +24,18 @@ func (c *Client) Group(ctx context.Context, group string) (topology.GroupDetail,
 
 // Seek sets committed offsets. Status 409 means that the group has members and Force is not set.
 func (c *Client) Seek(ctx context.Context, group string, r topology.SeekRequest) ([]topology.PositionChange, error) {
-	var out struct {
-		Positions []topology.PositionChange `json:"positions"`
-	}
-	_, err := c.Call(ctx, http.MethodPost, groupPath(group)+"/seek", r, &out)
+	out, err := call[struct{ Positions []topology.PositionChange }](ctx, c, http.MethodPost, groupPath(group)+"/seek", r)
 	return out.Positions, err
 }
 
 // DeleteGroup deletes a group and its committed offsets. Status 409 means that it has members.
 func (c *Client) DeleteGroup(ctx context.Context, group string) error {
-	_, err := c.Call(ctx, http.MethodDelete, groupPath(group), nil, nil)
-	return err
+	return c.exec(ctx, http.MethodDelete, groupPath(group), nil)
 }
 
 // DeleteGroupTopic deletes a group's offsets in one topic.
 func (c *Client) DeleteGroupTopic(ctx context.Context, group, topic string) error {
-	_, err := c.Call(ctx, http.MethodDelete, groupPath(group)+"/topics/"+url.PathEscape(topic), nil, nil)
-	return err
+	return c.exec(ctx, http.MethodDelete, groupPath(group)+"/topics/"+url.PathEscape(topic), nil)
 }
 
 // GroupSettings returns a group's retry and dead-letter settings.
@@ -50,9 +45,7 @@ func (c *Client) GroupSettings(ctx context.Context, group string) (topology.Grou
 
 // PatchGroup changes a group's settings. A nil value restores the default.
 func (c *Client) PatchGroup(ctx context.Context, group string, settings map[string]any) (json.RawMessage, error) {
-	var raw json.RawMessage
-	_, err := c.Call(ctx, http.MethodPatch, groupPath(group)+"/config", settings, &raw)
-	return raw, err
+	return call[json.RawMessage](ctx, c, http.MethodPatch, groupPath(group)+"/config", settings)
 }
 
 // GroupLag is the lag monitor's evaluation of a group.
@@ -85,4 +78,14 @@ type PartitionLag struct {
 // evaluated the group.
 func (c *Client) GroupLag(ctx context.Context, group string) (GroupLag, json.RawMessage, error) {
 	return getRaw[GroupLag](ctx, c, groupPath(group)+"/lag")
+}
+
+// Blocked lists the records that hold up a group.
+func (c *Client) Blocked(ctx context.Context, group string) (topology.BlockedList, json.RawMessage, error) {
+	return getRaw[topology.BlockedList](ctx, c, groupPath(group)+"/blocked")
+}
+
+// SkipRecord makes a group give up a record. Status 409 means that the group is not waiting for it.
+func (c *Client) SkipRecord(ctx context.Context, group string, r topology.SkipRequest) error {
+	return c.exec(ctx, http.MethodPost, groupPath(group)+"/skip", r)
 }

@@ -59,10 +59,7 @@ type PurgeOptions struct {
 
 // Purge cancels the jobs of a queue that are not running.
 func (c *Client) Purge(ctx context.Context, queue string, o PurgeOptions) (counts topology.Purge, err error) {
-	query := url.Values{"scheduled": {strconv.FormatBool(o.Scheduled)}, "dryRun": {strconv.FormatBool(o.DryRun)}}
-	if o.Topic != "" {
-		query.Set("topic", o.Topic)
-	}
+	query := params{"topic": o.Topic, "scheduled": strconv.FormatBool(o.Scheduled), "dryRun": strconv.FormatBool(o.DryRun)}.values()
 	r := request{method: http.MethodPost, path: QueuePath(queue) + "/purge", query: query, out: &counts, wait: purgeWait, idempotent: o.DryRun}
 	_, err = c.do(ctx, r)
 	return counts, err

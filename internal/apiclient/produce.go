@@ -60,28 +60,22 @@ type ProduceResult struct {
 
 // Produce stores records. Use OutcomeOf to classify its error.
 func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, error) {
-	q := url.Values{}
-	r.Schemas.addTo(q)
-	if r.Key != "" {
-		q.Set("partitionKey", r.Key)
-	}
-	if r.TopicID != "" {
-		q.Set("topicId", r.TopicID)
-	}
+	q := r.Schemas.params()
+	q["partitionKey"] = r.Key
+	q["topicId"] = r.TopicID
 	if r.Partition != nil {
-		q.Set("partition", strconv.Itoa(*r.Partition))
+		q["partition"] = strconv.Itoa(*r.Partition)
 	}
 	if r.ExpectedOffset != nil {
-		q.Set("expectedOffset", strconv.FormatInt(*r.ExpectedOffset, 10))
+		q["expectedOffset"] = strconv.FormatInt(*r.ExpectedOffset, 10)
 	}
 	if r.Timestamp != nil {
-		q.Set("timestamp", strconv.FormatInt(*r.Timestamp*1000, 10))
+		q["timestamp"] = strconv.FormatInt(*r.Timestamp*1000, 10)
 	}
 	if r.Delay > 0 {
-		q.Set("delay", r.Delay.String())
+		q["delay"] = r.Delay.String()
 	}
-	h := http.Header{}
-	h.Set("Content-Type", r.ContentType)
+	h := http.Header{"Content-Type": {r.ContentType}}
 	for _, header := range r.Headers {
 		h.Add("Skein-Header", header.Key+"="+header.Value)
 	}
@@ -97,7 +91,7 @@ func (c *Client) Produce(ctx context.Context, r ProduceRequest) (ProduceResult, 
 	}
 	req := request{
 		method: http.MethodPost, path: "/v1/topic/" + url.PathEscape(r.Topic) + "/messages",
-		query: q, header: h, body: body, idempotent: r.IdempotencyKey != "",
+		query: q.values(), header: h, body: body, idempotent: r.IdempotencyKey != "",
 	}
 	var receipts []Receipt
 	if r.Receipts {

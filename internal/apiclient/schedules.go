@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"strconv"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -36,11 +37,9 @@ func (c *Client) PutSchedule(ctx context.Context, name string, s NewSchedule, sc
 	if err := encoder.Encode(s); err != nil {
 		return topology.Schedule{}, false, fmt.Errorf("encode the schedule: %w", err)
 	}
-	query := url.Values{}
-	schemas.addTo(query)
 	var out topology.Schedule
 	resp, err := c.do(ctx, request{
-		method: http.MethodPut, path: SchedulePath(name), query: query, accept: "application/json",
+		method: http.MethodPut, path: SchedulePath(name), query: schemas.params().values(), accept: "application/json",
 		header: http.Header{"Content-Type": {"application/json"}}, body: body.Bytes(), out: &out, idempotent: true,
 	})
 	if err != nil {
@@ -50,29 +49,14 @@ func (c *Client) PutSchedule(ctx context.Context, name string, s NewSchedule, sc
 }
 
 // Schedule describes a schedule, with the outcomes of its recent jobs.
-func (c *Client) Schedule(ctx context.Context, name string) (s topology.Schedule, _ json.RawMessage, _ error) {
-	query := url.Values{"outcomes": {"true"}}
-	resp, err := c.do(ctx, request{method: http.MethodGet, path: SchedulePath(name), query: query, accept: "application/json", out: &s, idempotent: true})
-	if err != nil {
-		return s, nil, err
-	}
-	return s, bytes.TrimSpace(resp.body), nil
+func (c *Client) Schedule(ctx context.Context, name string) (topology.Schedule, json.RawMessage, error) {
+	return getRaw[topology.Schedule](ctx, c, SchedulePath(name)+"?outcomes=true")
 }
 
 // SchedulePage returns the first schedules whose names follow after. topic may be empty for all topics.
-func (c *Client) SchedulePage(ctx context.Context, topic, after string, withOutcomes bool) (page topology.ScheduleList, _ error) {
-	query := url.Values{}
-	if withOutcomes {
-		query.Set("outcomes", "true")
-	}
-	if topic != "" {
-		query.Set("topic", topic)
-	}
-	if after != "" {
-		query.Set("after", after)
-	}
-	_, err := c.do(ctx, request{method: http.MethodGet, path: "/v1/schedules", query: query, accept: "application/json", out: &page, idempotent: true})
-	return page, err
+func (c *Client) SchedulePage(ctx context.Context, topic, after string, withOutcomes bool) (topology.ScheduleList, error) {
+	query := params{"topic": topic, "after": after, "outcomes": strconv.FormatBool(withOutcomes)}.values()
+	return get[topology.ScheduleList](ctx, c, "/v1/schedules?"+query.Encode())
 }
 
 // Schedules lists the schedules of a topic, or all if topic is empty.
@@ -92,15 +76,13 @@ func (c *Client) Schedules(ctx context.Context, topic string, withOutcomes bool)
 }
 
 // PauseSchedule pauses or resumes a schedule.
-func (c *Client) PauseSchedule(ctx context.Context, name string, paused bool) (s topology.Schedule, _ error) {
-	_, err := c.Call(ctx, http.MethodPatch, SchedulePath(name), map[string]bool{"paused": paused}, &s)
-	return s, err
+func (c *Client) PauseSchedule(ctx context.Context, name string, paused bool) (topology.Schedule, error) {
+	return call[topology.Schedule](ctx, c, http.MethodPatch, SchedulePath(name), map[string]bool{"paused": paused})
 }
 
 // RunSchedule writes a schedule's record now.
-func (c *Client) RunSchedule(ctx context.Context, name string) (result topology.ScheduleRunResult, _ error) {
-	_, err := c.Call(ctx, http.MethodPost, SchedulePath(name)+"/run", nil, &result)
-	return result, err
+func (c *Client) RunSchedule(ctx context.Context, name string) (topology.ScheduleRunResult, error) {
+	return call[topology.ScheduleRunResult](ctx, c, http.MethodPost, SchedulePath(name)+"/run", nil)
 }
 
 // DeleteSchedule deletes a schedule.

@@ -50,9 +50,8 @@ type topicPatch struct {
 	DryRun     bool           `json:"dryRun,omitempty"`
 }
 
-func (c *Client) patchTopic(ctx context.Context, name string, patch topicPatch) (topic core.TopicInfo, err error) {
-	_, err = c.Call(ctx, http.MethodPatch, "/v1/topics/"+url.PathEscape(name), patch, &topic)
-	return topic, err
+func (c *Client) patchTopic(ctx context.Context, name string, patch topicPatch) (core.TopicInfo, error) {
+	return call[core.TopicInfo](ctx, c, http.MethodPatch, "/v1/topics/"+url.PathEscape(name), patch)
 }
 
 // ValidateNewTopic returns the error that creating t would return, unless the topic exists.

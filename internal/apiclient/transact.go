@@ -26,7 +26,7 @@ type TransactResult struct {
 func (c *Client) Transact(ctx context.Context, r TransactRequest) (result TransactResult, _ error) {
 	req := request{
 		method: http.MethodPost, path: "/v1/transactions", body: r.Body, out: &result,
-		header: http.Header{"Content-Type": {"application/vnd.skein.records+json"}}, idempotent: r.IdempotencyKey != "" || r.PollID != "",
+		header: http.Header{"Content-Type": {TypeRecords}}, idempotent: r.IdempotencyKey != "" || r.PollID != "",
 	}
 	if r.PollID != "" {
 		req.query = url.Values{"consumerId": {r.ConsumerID}, "ack": {r.PollID}}

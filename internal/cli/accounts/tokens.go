@@ -58,11 +58,7 @@ func (a commands) tokensCreateCommand() *cobra.Command {
 		if ttl <= 0 && c.Flags().Changed("ttl") {
 			return command.Usagef(c, "--ttl must be greater than 0")
 		}
-		create := client.CreateToken
-		if sqs {
-			create = client.CreateSQSKey
-		}
-		token, err := create(ctx, args[0], description, ttl)
+		token, err := client.CreateToken(ctx, args[0], description, ttl, sqs)
 		if err != nil {
 			return command.Explain(err, "user "+args[0])
 		}
