@@ -3,7 +3,6 @@
 package cluster
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/json"
@@ -14,12 +13,13 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/spf13/cobra"
 )
 
 type commands struct {
@@ -61,18 +61,18 @@ its peers (disk-slow, cpu or network). Its ranges move to healthy replicas.`,
   broker cluster status --json | jq .storage.free`,
 		Args: cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			fetch := settledCluster
+			patience := settleTime
 			if v.Watch {
-				fetch = currentCluster
+				patience = 0
 			}
 			var unhealthy error
 			err := a.Show(ctx, v, func() (command.Snapshot, error) {
-				cluster, raw, err := fetch(ctx, client)
+				cluster, raw, err := settledCluster(ctx, client, patience)
 				if err != nil {
 					return command.Snapshot{}, command.Explain(err, "cluster")
 				}
 				unhealthy = checkHealth(cluster)
-				return command.Snapshot{JSON: raw, State: stableState(cluster), Print: func() error { return a.describeCluster(cluster) }}, nil
+				return command.Snapshot{JSON: raw, State: stableState(cluster), Text: a.describeCluster(cluster)}, nil
 			})
 			if err == nil && !v.Watch {
 				return unhealthy
@@ -130,13 +130,11 @@ goodbye, catch-up or new disk).`,
 				if err != nil {
 					return command.Snapshot{}, command.Explain(err, "cluster")
 				}
-				var whole struct {
-					Ranges json.RawMessage `json:"ranges"`
-				}
+				var whole struct{ Ranges json.RawMessage }
 				if err := json.Unmarshal(raw, &whole); err != nil {
 					return command.Snapshot{}, err
 				}
-				return command.Snapshot{JSON: whole.Ranges, State: stableState(cluster).Ranges, Print: func() error { return a.describeRing(cluster.Ranges) }}, nil
+				return command.Snapshot{JSON: whole.Ranges, State: stableState(cluster).Ranges, Text: a.describeRing(cluster.Ranges)}, nil
 			})
 		}),
 	}
@@ -164,7 +162,7 @@ the whole ring.`,
 				if err != nil {
 					return command.Snapshot{}, command.Explain(err, "generations")
 				}
-				return command.Snapshot{JSON: raw, State: list, Print: func() error { return a.describeGenerations(list) }}, nil
+				return command.Snapshot{JSON: raw, State: list, Text: describeGenerations(list)}, nil
 			})
 		}),
 	}
@@ -175,16 +173,16 @@ the whole ring.`,
 	return c
 }
 
-func (a commands) describeRing(ranges []topology.RangeStatus) error {
+func (a commands) describeRing(ranges []topology.RangeStatus) string {
 	t := command.NewTable(">FROM TOKEN", ">TO", ">LEADER", "FOLLOWERS", ">VERSION", "STATE", ">SINCE", "WHY")
 	for _, r := range ranges {
 		g := r.Generation
 		t.Row(command.Decimal(g.Start), command.Decimal(g.End), command.Decimal(g.Leader), ordinals(g.Followers), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason)
 	}
-	return t.Write(a.Out)
+	return t.String()
 }
 
-func (a commands) describeGenerations(list []topology.Generation) error {
+func describeGenerations(list []topology.Generation) string {
 	t := command.NewTable("DECIDED", ">FROM TOKEN", ">VERSION", ">LEADER", "FOLLOWERS", ">BY", "WHY", "PARENTS", "TX")
 	for _, g := range list {
 		parents := make([]string, len(g.Parents))
@@ -194,7 +192,7 @@ func (a commands) describeGenerations(list []topology.Generation) error {
 		t.Row(command.FormatTime(time.UnixMilli(g.Timestamp)), command.Decimal(g.Start), command.Decimal(g.Version), command.Decimal(g.Leader), ordinals(g.Followers),
 			command.Decimal(g.TxLeader), g.Reason, strings.Join(parents, " "), g.Tx.String())
 	}
-	return t.Write(a.Out)
+	return t.String()
 }
 
 func ordinals(list []topology.Ordinal) string {
@@ -237,14 +235,11 @@ func replicasText(r topology.RangeStatus) string {
 		}
 		texts = append(texts, text)
 	}
-	if len(texts) == 0 {
-		return "-"
-	}
-	return strings.Join(texts, ", ")
+	return cmp.Or(strings.Join(texts, ", "), "-")
 }
 
-func (a commands) describeCluster(cluster core.ClusterInfo) error {
-	out := bufio.NewWriter(a.Out)
+func (a commands) describeCluster(cluster core.ClusterInfo) string {
+	out := new(strings.Builder)
 	s := cluster.Storage
 	disk := fmt.Sprintf("%s free, including %s reserved", command.FormatBytes(s.Free), command.FormatBytes(s.Reserve))
 	if s.Full {
@@ -315,12 +310,11 @@ func (a commands) describeCluster(cluster core.ClusterInfo) error {
 		}
 		fmt.Fprint(out, t)
 		describePowerLoss(out, cluster.Ranges)
+		if a.Terminal(a.Out) {
+			out.WriteString(rangeLegend)
+		}
 	}
-	if err := out.Flush(); err != nil || len(cluster.Ranges) == 0 || !a.Terminal(a.Out) {
-		return err
-	}
-	_, err := fmt.Fprint(a.Out, rangeLegend)
-	return err
+	return out.String()
 }
 
 // rangeLegend follows the ranges of cluster status on a terminal. Scripts get only the table.

@@ -31,17 +31,13 @@ const (
 	settleInterval = 200 * time.Millisecond
 )
 
-func currentCluster(ctx context.Context, client *apiclient.Client) (core.ClusterInfo, json.RawMessage, error) {
-	return client.Cluster(ctx)
-}
-
-// settledCluster is currentCluster after any change of leaders that ends within settleTime.
-func settledCluster(ctx context.Context, client *apiclient.Client) (core.ClusterInfo, json.RawMessage, error) {
-	deadline := time.Now().Add(settleTime)
+// settledCluster returns the state of the cluster after any change of leaders that ends within patience.
+func settledCluster(ctx context.Context, client *apiclient.Client, patience time.Duration) (core.ClusterInfo, json.RawMessage, error) {
+	deadline := time.Now().Add(patience)
 	for {
 		cluster, raw, err := client.Cluster(ctx)
 		settling := err == nil && checkBrokers(cluster) == nil && checkRanges(cluster) != nil
-		if !settling || time.Now().After(deadline) {
+		if !settling || !time.Now().Before(deadline) {
 			return cluster, raw, err
 		}
 		if !wait.Sleep(ctx, settleInterval) {

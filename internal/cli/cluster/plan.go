@@ -1,18 +1,18 @@
 package cluster
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) clusterPlanCommand() *cobra.Command {
@@ -100,11 +100,7 @@ func planCommand[T any](a commands, p planned[T]) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if asJSON {
-				err = a.PrintJSON(plan)
-			} else {
-				err = a.describePlan(&plan)
-			}
+			err = a.PrintResult(asJSON, plan, describePlan(&plan))
 			stopsWrites := slices.ContainsFunc(plan.Risks, func(r upkeep.Risk) bool { return r.Stops })
 			if err == nil && stopsWrites {
 				return errors.New("this change would stop writes")
@@ -116,8 +112,8 @@ func planCommand[T any](a commands, p planned[T]) *cobra.Command {
 	return c
 }
 
-func (a commands) describePlan(p *upkeep.Plan) error {
-	out := bufio.NewWriter(a.Out)
+func describePlan(p *upkeep.Plan) string {
+	out := new(strings.Builder)
 	fmt.Fprintf(out, "Plan: %s\n\n", p.Change)
 	fmt.Fprintln(out, movesText(p.Moves))
 	for _, r := range p.Risks {
@@ -157,7 +153,7 @@ func (a commands) describePlan(p *upkeep.Plan) error {
 		fmt.Fprintf(out, "Topic %s gets %s a second, but has only %s, so some brokers lead none of it. 'broker topics config --partitions' adds more.\n",
 			t.Topic, units.Count(t.RecordsPerSecond, "record"), units.Count(t.Partitions, "partition"))
 	}
-	return out.Flush()
+	return out.String()
 }
 
 func movesText(moves []upkeep.Move) string {

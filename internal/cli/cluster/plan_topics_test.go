@@ -8,7 +8,6 @@ import (
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/integration"
-	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
 	"github.com/skeinmq/skein/internal/node/nodetest"
@@ -52,11 +51,7 @@ func TestPlanNamesBusyTopicsWithFewPartitions(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			var out strings.Builder
-			if err := (commands{Env: &command.Env{Out: &out}}).describePlan(&plan); err != nil {
-				t.Fatal(err)
-			}
-			for line := range strings.Lines(out.String()) {
+			for line := range strings.Lines(describePlan(&plan)) {
 				if strings.HasPrefix(line, "Topic ") {
 					lines = append(lines, line)
 				}

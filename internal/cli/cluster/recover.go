@@ -1,22 +1,21 @@
 package cluster
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) clusterRecoverCommand() *cobra.Command {
@@ -64,12 +63,10 @@ brokers instead: they resume by themselves.`,
 				return err
 			}
 			if len(replicas) == 0 {
-				if asJSON {
-					return a.PrintJSON(map[string]any{"away": append([]topology.Replica{}, away...), "losses": append([]upkeep.Loss{}, losses...)})
-				}
-				return a.proposeRecovery(away, losses)
+				proposal := map[string]any{"away": append([]topology.Replica{}, away...), "losses": append([]upkeep.Loss{}, losses...)}
+				return a.PrintResult(asJSON, proposal, a.proposeRecovery(away, losses))
 			}
-			if err := describeLosses(a.Err, losses); err != nil {
+			if _, err := fmt.Fprint(a.Err, describeLosses(losses)); err != nil {
 				return err
 			}
 			if err := a.Confirm(ctx, yes, "Declare these disks permanently lost?"); err != nil {
@@ -146,33 +143,26 @@ func parseLost(texts []string) ([]topology.Replica, error) {
 	return list, nil
 }
 
-// proposeRecovery prints the expected data loss and the command that confirms it.
-func (a commands) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) error {
+// proposeRecovery describes the expected data loss and the command that confirms it.
+func (a commands) proposeRecovery(away []topology.Replica, losses []upkeep.Loss) string {
 	if len(losses) == 0 {
-		text := "Every range has a majority of its replicas: there is nothing to recover."
+		text := "Every range has a majority of its replicas: there is nothing to recover.\n"
 		if len(away) > 0 {
-			text += "\nStart the missing brokers with their data. One whose disk is gone is repaired from the other replicas."
+			text += "Start the missing brokers with their data. One whose disk is gone is repaired from the other replicas.\n"
 		}
-		_, err := fmt.Fprintln(a.Out, text)
-		return err
+		return text
 	}
-	out := bufio.NewWriter(a.Out)
-	if err := describeLosses(out, losses); err != nil {
-		return err
-	}
-	fmt.Fprint(out, "\nNothing was changed. If any of these disks can be restored, start its broker instead. If they are permanently lost, run:\n\n  broker cluster recover")
-	fmt.Fprint(out, a.conn.GivenFlags())
+	confirm := "broker cluster recover" + a.conn.GivenFlags()
 	for _, r := range away {
-		fmt.Fprintf(out, " --lost %d=%s", r.Ordinal, r.Disk)
+		confirm += fmt.Sprintf(" --lost %d=%s", r.Ordinal, r.Disk)
 	}
-	fmt.Fprintln(out)
-	return out.Flush()
+	const advice = "Nothing was changed. If any of these disks can be restored, start its broker instead. If they are permanently lost, run:"
+	return fmt.Sprintf("%s\n%s\n\n  %s\n", describeLosses(losses), advice, confirm)
 }
 
-func describeLosses(out io.Writer, losses []upkeep.Loss) error {
+func describeLosses(losses []upkeep.Loss) string {
 	if len(losses) == 0 {
-		_, err := fmt.Fprintln(out, "No range loses its quorum; the disks are only barred from rejoining.")
-		return err
+		return "No range loses its quorum; the disks are only barred from rejoining.\n"
 	}
 	t := command.NewTable("RANGE", "LEFT", ">LOGS", ">KNOWN TO BE LOST", "THEN")
 	for _, l := range losses {
@@ -185,11 +175,7 @@ func describeLosses(out io.Writer, losses []upkeep.Loss) error {
 		}
 		t.Row(l.Range, ordinalsOf(l.Left), strconv.Itoa(l.Logs), strconv.FormatInt(l.Missing, 10)+" records", then)
 	}
-	if err := t.Write(out); err != nil {
-		return err
-	}
-	_, err := fmt.Fprintln(out, "Recently acknowledged records that no surviving replica knows about are also lost.")
-	return err
+	return t.String() + "Recently acknowledged records that no surviving replica knows about are also lost.\n"
 }
 
 func ordinalsOf(list []topology.Ordinal) string { return cmp.Or(ordinals(list), "-") }

@@ -54,7 +54,7 @@ func TestStatusPassesRightAfterTheWait(t *testing.T) {
 			if _, err := a.awaitReplicated(t.Context(), client, overview); err != nil {
 				t.Fatal(err)
 			}
-			cluster, _, err := settledCluster(t.Context(), client)
+			cluster, _, err := settledCluster(t.Context(), client, settleTime)
 			if err != nil {
 				t.Fatal(err)
 			}

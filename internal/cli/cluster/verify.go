@@ -1,15 +1,16 @@
 package cluster
 
 import (
-	"bufio"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
+
+	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
-	"github.com/spf13/cobra"
 )
 
 // errFindings fails "cluster verify" if it found a problem.
@@ -55,11 +56,7 @@ problem is printed with a remedy, and the exit code is 1 if there are any.`,
 			if err != nil {
 				return command.Explain(err, "cluster")
 			}
-			if asJSON {
-				err = a.PrintJSON(report)
-			} else {
-				err = a.describeReport(&report, quick)
-			}
+			err = a.PrintResult(asJSON, report, describeReport(&report, quick))
 			if err == nil && len(report.Findings) > 0 {
 				return errFindings
 			}
@@ -73,8 +70,8 @@ problem is printed with a remedy, and the exit code is 1 if there are any.`,
 	return c
 }
 
-func (a commands) describeReport(r *upkeep.Report, quick bool) error {
-	out := bufio.NewWriter(a.Out)
+func describeReport(r *upkeep.Report, quick bool) string {
+	out := new(strings.Builder)
 	for _, f := range r.Findings {
 		fmt.Fprintf(out, "%s: %s\n    %s\n", f.Where, f.What, f.Do)
 	}
@@ -89,13 +86,9 @@ func (a commands) describeReport(r *upkeep.Report, quick bool) error {
 		fmt.Fprintf(out, ", %s of %s on all replicas (%s read)",
 			units.Count(r.Records, "record"), units.Count(r.Logs, "log"), command.FormatBytes(r.Bytes))
 	}
-	switch n := len(r.Findings); n {
-	case 0:
-		fmt.Fprint(out, ". No problems found.\n")
-	case 1:
-		fmt.Fprint(out, ". 1 problem found.\n")
-	default:
-		fmt.Fprintf(out, ". %d problems found.\n", n)
+	problems := "No problems"
+	if len(r.Findings) > 0 {
+		problems = units.Count(len(r.Findings), "problem")
 	}
-	return out.Flush()
+	return out.String() + ". " + problems + " found.\n"
 }

@@ -81,7 +81,15 @@ func (env *Env) PrintResult(asJSON bool, v any, text string) error {
 	if asJSON {
 		return env.PrintJSON(v)
 	}
+	return env.PrintText(text, "")
+}
+
+// PrintText prints text to Out, and then a warning about it to Err, unless that is empty.
+func (env *Env) PrintText(text, warning string) error {
 	_, err := io.WriteString(env.Out, text)
+	if warning != "" {
+		env.Notef("Warning: %s", warning)
+	}
 	return err
 }
 
@@ -194,4 +202,21 @@ func Every(interval time.Duration, f func(elapsed time.Duration)) (stop func()) 
 		}
 	})
 	return func() { cancel(); running.Wait() }
+}
+
+// ReadFile reads an input file of up to MaxInput bytes; "-" is stdin. kind describes the file in errors.
+func (env *Env) ReadFile(name, kind string) ([]byte, error) {
+	f, err := env.Open(name)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", kind, err)
+	}
+	defer f.Close()
+	text, err := io.ReadAll(io.LimitReader(f, MaxInput+1))
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", kind, err)
+	}
+	if len(text) > MaxInput {
+		return nil, fmt.Errorf("%s: %s is larger than %s", InputName(name), kind, units.FormatSize(MaxInput))
+	}
+	return text, nil
 }

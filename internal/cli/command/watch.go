@@ -1,11 +1,9 @@
 package command
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
-	"io"
 	"reflect"
 	"time"
 
@@ -30,9 +28,10 @@ const minInterval = 100 * time.Millisecond
 
 // A Snapshot is one observation of the state that a command shows.
 type Snapshot struct {
-	JSON  any          // printed with --json
-	State any          // compared with the previous State to detect a change
-	Print func() error // prints the text form to Env.Out
+	JSON    any    // printed with --json
+	State   any    // compared with the previous State to detect a change
+	Text    string // printed without --json
+	Warning string // printed to Err after Text; may be empty
 }
 
 // Show prints the result of fetch: once, or with --watch until ctx ends. Only a failure of the
@@ -49,7 +48,7 @@ func (env *Env) Show(ctx context.Context, v WatchFlags, fetch func() (Snapshot, 
 		if v.json {
 			return env.PrintJSON(s.JSON)
 		}
-		return s.Print()
+		return env.PrintText(s.Text, s.Warning)
 	}
 	tick := time.Tick(v.interval)
 	var last any
@@ -87,17 +86,9 @@ func (env *Env) refresh(v WatchFlags, s Snapshot, same bool) error {
 	case v.json || same && !env.Terminal(env.Out):
 		return nil
 	}
-	out, head := env.Out, env.Now().Format(time.TimeOnly)+"\n"
-	if env.Terminal(out) {
+	head := env.Now().Format(time.TimeOnly) + "\n"
+	if env.Terminal(env.Out) {
 		head = "\x1b[H\x1b[2J" // move the cursor home and clear the screen
 	}
-	page := bytes.NewBufferString(head)
-	env.Out = page // a single write avoids flicker
-	err := s.Print()
-	env.Out = out
-	if err != nil {
-		return err
-	}
-	_, err = io.Copy(out, page)
-	return err
+	return env.PrintText(head+s.Text, s.Warning) // a single write avoids flicker
 }

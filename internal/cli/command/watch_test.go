@@ -3,7 +3,6 @@ package command
 import (
 	"context"
 	"errors"
-	"io"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -39,10 +38,7 @@ func TestWatch(t *testing.T) {
 					if err, failed := step.(error); failed {
 						return Snapshot{}, err
 					}
-					return Snapshot{JSON: step, State: step, Print: func() error {
-						_, err := io.WriteString(env.Out, map[any]string{1: "1\n", 2: "2\n"}[step])
-						return err
-					}}, nil
+					return Snapshot{JSON: step, State: step, Text: map[any]string{1: "1\n", 2: "2\n"}[step]}, nil
 				})
 				if err != nil || out.String() != c.out || errs.String() != c.err {
 					t.Errorf("%v, printed %q, want %q; stderr %q, want %q", err, out.String(), c.out, errs.String(), c.err)

@@ -37,7 +37,7 @@ its call has run for 10 seconds. Topics that you may not read are left out.`,
 			fmt.Fprintf(a.Out, "No member of %s reports a blocked record in a topic that you may read.\n", v.group)
 			a.Notef("Kafka clients and workers of queues report none.")
 		}
-		return a.printBlocked(v, "")
+		return a.PrintText(a.blockedText(v, ""), v.warning())
 	})
 }
 
@@ -73,9 +73,9 @@ func (v blockedView) state() (lines []string) {
 // maxBlockedShown keeps a failure of every partition from burying the rest of a description.
 const maxBlockedShown = 5
 
-// printBlocked prints a paragraph for each record. If they follow other output, separator is a
-// newline, and only the first few are printed.
-func (a commands) printBlocked(v blockedView, separator string) error {
+// blockedText has a paragraph for each record. If they follow other output, separator is a newline,
+// and only the first few are included.
+func (a commands) blockedText(v blockedView, separator string) string {
 	records := v.list.Records
 	if separator != "" {
 		records = records[:min(len(records), maxBlockedShown)]
@@ -88,14 +88,18 @@ func (a commands) printBlocked(v blockedView, separator string) error {
 	if more := len(v.list.Records) - len(records); more > 0 {
 		fmt.Fprintf(&out, "\nFor %d more, see 'broker groups blocked %s'.\n", more, shellWord(v.group))
 	}
-	_, err := fmt.Fprint(a.Out, out.String())
+	return out.String()
+}
+
+// warning says why the list may be incomplete, or is "".
+func (v blockedView) warning() string {
 	switch {
 	case v.err != nil:
-		a.Notef("Warning: blocked records are unknown: %s", command.FirstLine(v.err))
+		return "blocked records are unknown: " + command.FirstLine(v.err)
 	case v.list.Incomplete:
-		a.Notef("Warning: blocked records may be missing, because a broker is unreachable or short of space, or you may not read their topic.")
+		return "blocked records may be missing, because a broker is unreachable or short of space, or you may not read their topic."
 	}
-	return err
+	return ""
 }
 
 func (a commands) blockedFields(v *blockedView, r *topology.BlockedRecord) *command.Table {
@@ -157,7 +161,7 @@ func (a commands) printDescription(g describedGroup) error {
 	if err := a.describeGroup(g.detail); err != nil {
 		return err
 	}
-	return a.printBlocked(g.blocked, "\n")
+	return a.PrintText(a.blockedText(g.blocked, "\n"), g.blocked.warning())
 }
 
 // checkSkipTarget fails if the partition is blocked before the record of r. A member has fetched many

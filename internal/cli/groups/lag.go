@@ -31,7 +31,7 @@ func (a commands) groupsLagCommand() *cobra.Command {
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
 	}
-	return a.statusCommand(c, a.lagOfAll, a.lagOf)
+	return a.statusCommand(c, lagOfAll, a.lagOf)
 }
 
 type (
@@ -55,7 +55,7 @@ func (a commands) statusCommand(c *cobra.Command, all statusOfAll, one statusOfO
 	return c
 }
 
-func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (command.Snapshot, error) {
+func lagOfAll(ctx context.Context, client *apiclient.Client) (command.Snapshot, error) {
 	groups, _, err := client.Groups(ctx)
 	if err != nil {
 		return command.Snapshot{}, command.Explain(err, "groups")
@@ -87,7 +87,7 @@ func (a commands) lagOfAll(ctx context.Context, client *apiclient.Client) (comma
 		letters := command.LowerBound(command.Decimal(verdict.RecentDeadLetters), verdict.RecentDeadLetters, verdict.OmitsTopics)
 		t.Row(g.Name, verdict.Status, records, age, strconv.Itoa(verdict.Members), retries, letters, verdict.Cause)
 	}
-	return command.Snapshot{JSON: map[string]any{"groups": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
+	return command.Snapshot{JSON: map[string]any{"groups": list}, State: t, Text: t.String()}, nil
 }
 
 func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name string) (command.Snapshot, error) {
@@ -100,16 +100,11 @@ func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name stri
 		blocked = fetchBlocked(ctx, client, name, g.Members)
 	}
 	g.Queue = nil // its counts are not printed, so --watch must not react to them
-	show := func() error {
-		if err := a.describeLag(g); err != nil {
-			return err
-		}
-		return a.printBlocked(blocked, "\n")
-	}
-	return command.Snapshot{JSON: raw, State: []any{g, blocked.state()}, Print: show}, nil
+	text := describeLag(g) + a.blockedText(blocked, "\n")
+	return command.Snapshot{JSON: raw, State: []any{g, blocked.state()}, Text: text, Warning: blocked.warning()}, nil
 }
 
-func (a commands) describeLag(g apiclient.GroupLag) error {
+func describeLag(g apiclient.GroupLag) string {
 	rows := [][2]string{
 		{"Name", g.Group},
 		{"Status", g.Status},
@@ -143,8 +138,7 @@ func (a commands) describeLag(g apiclient.GroupLag) error {
 		}
 		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, records, size, age, strconv.FormatInt(p.End, 10), p.Member, p.Cause)
 	}
-	_, err := fmt.Fprint(a.Out, command.Fields(rows...), "\n", t)
-	return err
+	return fmt.Sprint(command.Fields(rows...), "\n", t)
 }
 
 func seconds(s float64) string { return strconv.FormatFloat(s, 'f', 1, 64) }

@@ -80,10 +80,10 @@ BYTES is an estimate, because jobs finish in any order.`,
   broker queues status resize --watch
   broker queues status resize --json | jq .status`,
 	}
-	return a.statusCommand(c, a.statusOfQueues, a.statusOfQueue)
+	return a.statusCommand(c, statusOfQueues, statusOfQueue)
 }
 
-func (a commands) statusOfQueues(ctx context.Context, client *apiclient.Client) (command.Snapshot, error) {
+func statusOfQueues(ctx context.Context, client *apiclient.Client) (command.Snapshot, error) {
 	queues, _, err := client.Queues(ctx)
 	if err != nil {
 		return command.Snapshot{}, command.Explain(err, "queues")
@@ -109,16 +109,16 @@ func (a commands) statusOfQueues(ctx context.Context, client *apiclient.Client) 
 		backlog := bounded(verdict, command.Decimal(verdict.Lag), verdict.Lag)
 		t.Row(command.PrintableID(q.Name), verdict.Status, backlog, bounded(verdict, jobAge(verdict.Seconds), verdict.Lag), verdict.Cause)
 	}
-	return command.Snapshot{JSON: map[string]any{"queues": list}, State: t, Print: func() error { return t.Write(a.Out) }}, nil
+	return command.Snapshot{JSON: map[string]any{"queues": list}, State: t, Text: t.String()}, nil
 }
 
-func (a commands) statusOfQueue(ctx context.Context, client *apiclient.Client, name string) (command.Snapshot, error) {
+func statusOfQueue(ctx context.Context, client *apiclient.Client, name string) (command.Snapshot, error) {
 	verdict, raw, err := client.GroupLag(ctx, name)
 	if err != nil && apiclient.StatusOf(err) != http.StatusNotFound {
 		return command.Snapshot{}, command.Explain(err, "queue "+name)
 	}
 	if verdict.Queue != nil {
-		return command.Snapshot{JSON: raw, State: verdict, Print: func() error { return a.describeQueueStatus(verdict) }}, nil
+		return command.Snapshot{JSON: raw, State: verdict, Text: describeQueueStatus(verdict)}, nil
 	}
 
 	q, _, err := client.Queue(ctx, name)
@@ -139,7 +139,7 @@ func whyNoVerdict(ctx context.Context, client *apiclient.Client, topics []string
 	return "the lag monitor is off, or has not sampled it"
 }
 
-func (a commands) describeQueueStatus(verdict apiclient.GroupLag) error {
+func describeQueueStatus(verdict apiclient.GroupLag) string {
 	count := func(n int64) string { return bounded(verdict, command.Thousands(n), n) }
 	rows := [][2]string{
 		{"Name", command.PrintableID(verdict.Group)},
@@ -161,8 +161,7 @@ func (a commands) describeQueueStatus(verdict apiclient.GroupLag) error {
 		}
 		t.Row(p.Topic, command.Decimal(p.Partition), p.Status, command.Decimal(p.Lag), lagBytes(p), jobAge(p.Seconds), p.Cause)
 	}
-	_, err := fmt.Fprint(a.Out, command.Fields(rows...), "\n", t)
-	return err
+	return fmt.Sprint(command.Fields(rows...), "\n", t)
 }
 
 func jobAge(seconds float64) string {

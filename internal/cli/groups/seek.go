@@ -178,12 +178,9 @@ func (a commands) checkAmbiguousOffset(ctx context.Context, client *apiclient.Cl
 }
 
 func (a commands) printChanges(changes []topology.PositionChange, asJSON bool) error {
-	if asJSON {
-		return a.PrintJSON(changes)
-	}
 	t := command.NewTable("TOPIC", ">PARTITION", ">FROM", ">TO")
 	for _, p := range changes {
 		t.Row(p.Topic, strconv.Itoa(int(p.Partition)), command.Optional(p.From), strconv.FormatInt(int64(p.To), 10))
 	}
-	return t.Write(a.Out)
+	return a.PrintResult(asJSON, changes, t.String())
 }

@@ -5,12 +5,10 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"regexp"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
-	"github.com/skeinmq/skein/internal/cli/command"
 )
 
 // clientOfPartialCluster returns a client of a cluster that cannot read all offsets of its only group.
@@ -37,14 +35,9 @@ func clientOfPartialCluster(t *testing.T) *apiclient.Client {
 }
 
 func TestLagOfAllShowsAnUnknownGroup(t *testing.T) {
-	var out strings.Builder
-	a := commands{Env: &command.Env{Out: &out}}
-	snapshot, err := a.lagOfAll(t.Context(), clientOfPartialCluster(t))
-	if err == nil {
-		err = snapshot.Print()
-	}
-	if err != nil || !regexp.MustCompile(`\ng +unknown +unknown .*no leader`).MatchString(out.String()) {
-		t.Errorf("got %v and:\n%s", err, &out)
+	snapshot, err := lagOfAll(t.Context(), clientOfPartialCluster(t))
+	if err != nil || !regexp.MustCompile(`\ng +unknown +unknown .*no leader`).MatchString(snapshot.Text) {
+		t.Errorf("got %v and:\n%s", err, snapshot.Text)
 	}
 }
 
