@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
 	"github.com/skeinmq/skein/internal/archive/restore"
@@ -49,21 +50,17 @@ keep their latest version and their settings.`,
 		Example: `  broker restore --from s3://acme-backups/prod
   broker restore --from s3://acme-backups/prod --at 2h --topic orders --as orders-old`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if err := a.parseRestore(&f); err != nil {
-				return command.Usagef(c, "%w", err)
-			}
-			store, err := a.openStore(c, &f.from)
-			if err != nil {
-				return err
-			}
-			client, err := a.conn.Client(c)
-			if err != nil {
-				return err
-			}
-			return a.restore(c.Context(), &f, &restore.Run{Store: store, Client: client, Patience: f.patience})
-		},
 	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+		if err := a.parseRestore(&f); err != nil {
+			return command.Usagef(c, "%w", err)
+		}
+		store, err := a.openStore(c, &f.from)
+		if err != nil {
+			return err
+		}
+		return a.restore(ctx, &f, &restore.Run{Store: store, Client: client, Patience: f.patience})
+	})
 	flags := c.Flags()
 	f.from.register(flags)
 	flags.StringVar(&f.at, "at", "", "restore the newest consistent cut up to this `TIME`, or this long ago")

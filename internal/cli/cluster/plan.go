@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -82,32 +84,27 @@ func planCommand[T any](a commands, p planned[T]) *cobra.Command {
 	var asJSON bool
 	c := &cobra.Command{
 		Use: p.use, Short: p.short, Long: p.long, Example: p.example, Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			arg, err := p.parse(args[0])
-			if err != nil {
-				return command.Usagef(c, "invalid argument %q: %v", args[0], err)
-			}
-			client, err := a.conn.Client(c)
-			if err != nil {
-				return err
-			}
-			ctx := c.Context()
-			view, err := upkeep.Look(ctx, client)
-			if err != nil {
-				return command.Explain(err, "cluster")
-			}
-			plan, err := p.plan(view, arg)
-			if err != nil {
-				return err
-			}
-			err = a.PrintResult(asJSON, plan, describePlan(&plan))
-			stopsWrites := slices.ContainsFunc(plan.Risks, func(r upkeep.Risk) bool { return r.Stops })
-			if err == nil && stopsWrites {
-				return errors.New("this change would stop writes")
-			}
-			return err
-		},
 	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		arg, err := p.parse(args[0])
+		if err != nil {
+			return command.Usagef(c, "invalid argument %q: %v", args[0], err)
+		}
+		view, err := upkeep.Look(ctx, client)
+		if err != nil {
+			return command.Explain(err, "cluster")
+		}
+		plan, err := p.plan(view, arg)
+		if err != nil {
+			return err
+		}
+		err = a.PrintResult(asJSON, plan, describePlan(&plan))
+		stopsWrites := slices.ContainsFunc(plan.Risks, func(r upkeep.Risk) bool { return r.Stops })
+		if err == nil && stopsWrites {
+			return errors.New("this change would stop writes")
+		}
+		return err
+	})
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	return c
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/spf13/cobra"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/cli/command"
@@ -41,61 +42,56 @@ brokers instead: they resume by themselves.`,
 		Example: `  broker cluster recover
   broker cluster recover --lost 1=5f0c6e5e-0f0b-4f39-9d0e-6f9d2f6a1c11 --lost 2=0b7f3a52-77a1-4b8e-8f37-52a3c6de90aa`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			replicas, err := parseLost(lost)
-			if err != nil {
-				return command.Usage(c, err)
-			}
-			if margin < 0 {
-				return command.Usagef(c, "invalid --margin %d: must not be negative", margin)
-			}
-			client, err := a.conn.Client(c)
-			if err != nil {
-				return err
-			}
-			ctx := c.Context()
-			view, err := upkeep.LookAtReplicas(ctx, client)
-			if err != nil {
-				return command.Explain(err, "cluster")
-			}
-			away, losses, err := upkeep.Losses(view, replicas)
-			if err != nil {
-				return err
-			}
-			if len(replicas) == 0 {
-				proposal := map[string]any{"away": append([]topology.Replica{}, away...), "losses": append([]upkeep.Loss{}, losses...)}
-				return a.PrintResult(asJSON, proposal, a.proposeRecovery(away, losses))
-			}
-			if _, err := fmt.Fprint(a.Err, describeLosses(losses)); err != nil {
-				return err
-			}
-			if err := a.Confirm(ctx, yes, "Declare these disks permanently lost?"); err != nil {
-				return err
-			}
-			done, err := client.Recover(ctx, replicas, margin)
-			if err != nil {
-				return command.Explain(err, "cluster")
-			}
-			if asJSON {
-				if err := a.PrintJSON(done); err != nil {
-					return err
-				}
-			}
-			if len(done.Gone) > 0 {
-				return fmt.Errorf("%s with no surviving replica will stay unavailable, and %d will recover; "+
-					"keep every data directory, because it may hold the only copy", units.Count(len(done.Gone), "range"), len(done.Ranges))
-			}
-			if err := awaitRecovery(ctx, client, losses, limit); err != nil {
-				return err
-			}
-			if asJSON {
-				return nil
-			}
-			_, err = fmt.Fprintf(a.Out, "Recovered %s on the surviving replicas.\n"+
-				"Start the affected brokers with new data directories and keep the old ones, then run 'broker cluster verify'.\n", units.Count(len(losses), "range"))
-			return err
-		},
 	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+		replicas, err := parseLost(lost)
+		if err != nil {
+			return command.Usage(c, err)
+		}
+		if margin < 0 {
+			return command.Usagef(c, "invalid --margin %d: must not be negative", margin)
+		}
+		view, err := upkeep.LookAtReplicas(ctx, client)
+		if err != nil {
+			return command.Explain(err, "cluster")
+		}
+		away, losses, err := upkeep.Losses(view, replicas)
+		if err != nil {
+			return err
+		}
+		if len(replicas) == 0 {
+			proposal := map[string]any{"away": append([]topology.Replica{}, away...), "losses": append([]upkeep.Loss{}, losses...)}
+			return a.PrintResult(asJSON, proposal, a.proposeRecovery(away, losses))
+		}
+		if _, err := fmt.Fprint(a.Err, describeLosses(losses)); err != nil {
+			return err
+		}
+		if err := a.Confirm(ctx, yes, "Declare these disks permanently lost?"); err != nil {
+			return err
+		}
+		done, err := client.Recover(ctx, replicas, margin)
+		if err != nil {
+			return command.Explain(err, "cluster")
+		}
+		if asJSON {
+			if err := a.PrintJSON(done); err != nil {
+				return err
+			}
+		}
+		if len(done.Gone) > 0 {
+			return fmt.Errorf("%s with no surviving replica will stay unavailable, and %d will recover; "+
+				"keep every data directory, because it may hold the only copy", units.Count(len(done.Gone), "range"), len(done.Ranges))
+		}
+		if err := awaitRecovery(ctx, client, losses, limit); err != nil {
+			return err
+		}
+		if asJSON {
+			return nil
+		}
+		_, err = fmt.Fprintf(a.Out, "Recovered %s on the surviving replicas.\n"+
+			"Start the affected brokers with new data directories and keep the old ones, then run 'broker cluster verify'.\n", units.Count(len(losses), "range"))
+		return err
+	})
 	c.Flags().StringSliceVar(&lost, "lost", nil, "`ORDINAL=DISK` of a permanently lost replica (repeatable)")
 	c.Flags().Int64Var(&margin, "margin", 0, "offset gap that prevents offset reuse (default 1000000)")
 	c.Flags().Var(command.DurationFlag(&limit, 2*time.Minute), "wait", "how long to wait for the ranges to accept writes")

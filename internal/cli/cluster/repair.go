@@ -28,7 +28,6 @@ const recoveryTime = 10 * time.Second
 func (a commands) clusterRepairCommand() *cobra.Command {
 	var (
 		rateText      string
-		rate          int64
 		await, asJSON bool
 	)
 	c := &cobra.Command{
@@ -46,35 +45,29 @@ if a broker does not confirm it.`,
   broker cluster repair --rate 200MiB --wait
   broker cluster repair --rate default`,
 		Args: cobra.NoArgs,
-		PreRunE: func(c *cobra.Command, _ []string) (err error) {
-			if !c.Flags().Changed("rate") {
-				return nil
-			}
-			rate, err = parseRate(rateText)
+	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+		if rateText != "" {
+			rate, err := parseRate(rateText)
 			if err != nil {
 				return command.Usagef(c, "invalid --rate %q: %v", rateText, err)
 			}
-			return nil
-		},
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			if rateText != "" {
-				if err := setRate(ctx, client, rate); err != nil {
-					return err
-				}
+			if err := setRate(ctx, client, rate); err != nil {
+				return err
 			}
-			cluster, err := replicationOverview(ctx, client)
+		}
+		cluster, err := replicationOverview(ctx, client)
+		if err != nil {
+			return command.Explain(err, "cluster")
+		}
+		if await {
+			cluster, err = a.awaitReplicated(ctx, client, cluster)
 			if err != nil {
-				return command.Explain(err, "cluster")
+				return err
 			}
-			if await {
-				cluster, err = a.awaitReplicated(ctx, client, cluster)
-				if err != nil {
-					return err
-				}
-			}
-			return a.describeRepair(cluster, asJSON)
-		}),
-	}
+		}
+		return a.describeRepair(cluster, asJSON)
+	})
 	c.Flags().StringVar(&rateText, "rate", "", `bytes per second that each broker may copy, "unlimited", or "default" for its settings`)
 	c.Flags().BoolVar(&await, "wait", false, "show progress until the cluster is fully replicated")
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
@@ -33,36 +35,31 @@ problem is printed with a remedy, and the exit code is 1 if there are any.`,
   broker cluster verify --quick
   broker cluster verify --rate 200MiB --json`,
 		Args: cobra.NoArgs,
-		RunE: func(c *cobra.Command, _ []string) error {
-			if rate < 1<<10 {
-				return command.Usagef(c, "invalid --rate %s: must be at least 1KiB", command.FormatBytes(rate))
-			}
-			client, err := a.conn.Client(c)
-			if err != nil {
-				return err
-			}
-			ctx := c.Context()
-			opt := upkeep.Options{Rate: rate, Patience: wait}
-			if quick {
-				opt.Rate = 0
-			}
-			if a.Terminal(a.Err) {
-				opt.Progress = func(done, all int) {
-					a.Status(fmt.Sprintf("%s comparing log %d of %d", progressBar(int64(done), int64(all)), done+1, all))
-				}
-			}
-			report, err := upkeep.Verify(ctx, client, opt)
-			a.Status("")
-			if err != nil {
-				return command.Explain(err, "cluster")
-			}
-			err = a.PrintResult(asJSON, report, describeReport(&report, quick))
-			if err == nil && len(report.Findings) > 0 {
-				return errFindings
-			}
-			return err
-		},
 	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+		if rate < 1<<10 {
+			return command.Usagef(c, "invalid --rate %s: must be at least 1KiB", command.FormatBytes(rate))
+		}
+		opt := upkeep.Options{Rate: rate, Patience: wait}
+		if quick {
+			opt.Rate = 0
+		}
+		if a.Terminal(a.Err) {
+			opt.Progress = func(done, all int) {
+				a.Status(fmt.Sprintf("%s comparing log %d of %d", progressBar(int64(done), int64(all)), done+1, all))
+			}
+		}
+		report, err := upkeep.Verify(ctx, client, opt)
+		a.Status("")
+		if err != nil {
+			return command.Explain(err, "cluster")
+		}
+		err = a.PrintResult(asJSON, report, describeReport(&report, quick))
+		if err == nil && len(report.Findings) > 0 {
+			return errFindings
+		}
+		return err
+	})
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	c.Flags().BoolVar(&quick, "quick", false, "do not read records; rely on the brokers to report those that they lack")
 	c.Flags().Var(command.BytesFlag(&rate, 64<<20), "rate", "total read rate of all brokers, in bytes per second")

@@ -186,7 +186,7 @@ func (a commands) groupsSkipCommand() *cobra.Command {
 	var r topology.SkipRequest
 	var partition int
 	var offset int64
-	var force bool
+	var force, yes bool
 	c := &cobra.Command{
 		Use: "skip GROUP --topic TOPIC --partition N --offset N", Short: "Skip or dead-letter the record that holds up a group",
 		Long: `Make a group give up one record, while its members keep running. They continue
@@ -201,9 +201,21 @@ reports an earlier record of the partition. 'broker groups blocked' names it.`,
 		Example: `  broker groups skip billing --topic orders --partition 3 --offset 17 --dead-letter`,
 		Args:    cobra.ExactArgs(1),
 	}
-	var yes bool
 	command.YesFlag(c, &yes)
-	skip := a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		for _, name := range []string{"topic", "partition", "offset"} {
+			if !c.Flags().Changed(name) {
+				return command.Usagef(c, "--%s is required", name)
+			}
+		}
+		if partition < 0 || partition > math.MaxInt32 {
+			return command.Usagef(c, "invalid --partition %d: out of range", partition)
+		}
+		if offset < 0 {
+			return command.Usagef(c, "invalid --offset %d: must be 0 or greater", offset)
+		}
+		r.Partition = topology.Partition(partition)
+		r.Offset = topology.Offset(offset)
 		if !force {
 			if err := checkSkipTarget(ctx, client, args[0], r); err != nil {
 				return err
@@ -222,22 +234,6 @@ reports an earlier record of the partition. 'broker groups blocked' names it.`,
 		}
 		return nil
 	})
-	c.RunE = func(c *cobra.Command, args []string) error {
-		for _, name := range []string{"topic", "partition", "offset"} {
-			if !c.Flags().Changed(name) {
-				return command.Usagef(c, "--%s is required", name)
-			}
-		}
-		if partition < 0 || partition > math.MaxInt32 {
-			return command.Usagef(c, "invalid --partition %d: out of range", partition)
-		}
-		if offset < 0 {
-			return command.Usagef(c, "invalid --offset %d: must be 0 or greater", offset)
-		}
-		r.Partition = topology.Partition(partition)
-		r.Offset = topology.Offset(offset)
-		return skip(c, args)
-	}
 	f := c.Flags()
 	f.StringVarP(&r.Topic, "topic", "t", "", "`TOPIC` of the record")
 	f.IntVarP(&partition, "partition", "p", 0, "partition `N` of the record")

@@ -1,15 +1,18 @@
 package groups
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"strconv"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) groupsConfigCommand() *cobra.Command {
@@ -32,68 +35,64 @@ one that causes the failure is isolated, and only that one is dead-lettered.`,
   broker groups config billing --count-timeouts
   broker groups config billing --dead-letter-topic default`,
 		Args: cobra.ExactArgs(1),
-		RunE: func(c *cobra.Command, args []string) error {
-			patch := map[string]any{}
-			if v := maxDeliveries; v == "default" {
-				patch["maxDeliveries"] = nil
-			} else if v != "" {
-				n, err := strconv.Atoi(v)
-				if err != nil || n < 0 {
-					return command.Usagef(c, "invalid --max-deliveries %q: must be a positive integer, 0 (unlimited) or default", v)
-				}
-				patch["maxDeliveries"] = n
-			}
-			for name, v := range map[string]string{"retryDelay": retryDelay, "retryDelayMax": retryDelayMax} {
-				if v == "default" {
-					patch[name] = nil
-				} else if v != "" {
-					d, err := units.ParseDuration(v)
-					if err == nil && d < 0 {
-						err = fmt.Errorf("invalid duration %q: must not be negative", v)
-					}
-					if err != nil {
-						return command.Usage(c, fmt.Errorf("%s: %w", map[string]string{"retryDelay": "--retry-delay", "retryDelayMax": "--retry-delay-max"}[name], err))
-					}
-					patch[name] = topology.Duration(d)
-				}
-			}
-			if topic == "default" {
-				patch["deadLetterTopic"] = nil
-			} else if topic != "" {
-				patch["deadLetterTopic"] = topic
-			}
-			if countTimeouts == "default" {
-				patch["countTimeouts"] = nil
-			} else if countTimeouts != "" {
-				on, err := units.ParseBool(countTimeouts)
-				if err != nil {
-					return command.Usage(c, fmt.Errorf("--count-timeouts: %w", err))
-				}
-				patch["countTimeouts"] = on
-			}
-			client, err := a.conn.Client(c)
-			if err != nil {
-				return err
-			}
-			ctx := c.Context()
-			var raw json.RawMessage
-			if len(patch) > 0 {
-				raw, err = client.PatchGroup(ctx, args[0], patch)
-			} else {
-				_, raw, err = client.GroupSettings(ctx, args[0])
-			}
-			if err != nil {
-				return command.Explain(err, "group "+args[0])
-			}
-			if limit, _ := patch["maxDeliveries"].(int); limit > 0 {
-				a.Notef("Note: this limit counts nacks. A library's consume retries in place instead; limit that with its max attempts option.")
-			}
-			if asJSON {
-				return a.PrintJSON(raw)
-			}
-			return a.printSettings(raw)
-		},
 	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
+		patch := map[string]any{}
+		if v := maxDeliveries; v == "default" {
+			patch["maxDeliveries"] = nil
+		} else if v != "" {
+			n, err := strconv.Atoi(v)
+			if err != nil || n < 0 {
+				return command.Usagef(c, "invalid --max-deliveries %q: must be a positive integer, 0 (unlimited) or default", v)
+			}
+			patch["maxDeliveries"] = n
+		}
+		for name, v := range map[string]string{"retryDelay": retryDelay, "retryDelayMax": retryDelayMax} {
+			if v == "default" {
+				patch[name] = nil
+			} else if v != "" {
+				d, err := units.ParseDuration(v)
+				if err == nil && d < 0 {
+					err = fmt.Errorf("invalid duration %q: must not be negative", v)
+				}
+				if err != nil {
+					return command.Usage(c, fmt.Errorf("%s: %w", map[string]string{"retryDelay": "--retry-delay", "retryDelayMax": "--retry-delay-max"}[name], err))
+				}
+				patch[name] = topology.Duration(d)
+			}
+		}
+		if topic == "default" {
+			patch["deadLetterTopic"] = nil
+		} else if topic != "" {
+			patch["deadLetterTopic"] = topic
+		}
+		if countTimeouts == "default" {
+			patch["countTimeouts"] = nil
+		} else if countTimeouts != "" {
+			on, err := units.ParseBool(countTimeouts)
+			if err != nil {
+				return command.Usage(c, fmt.Errorf("--count-timeouts: %w", err))
+			}
+			patch["countTimeouts"] = on
+		}
+		var raw json.RawMessage
+		var err error
+		if len(patch) > 0 {
+			raw, err = client.PatchGroup(ctx, args[0], patch)
+		} else {
+			_, raw, err = client.GroupSettings(ctx, args[0])
+		}
+		if err != nil {
+			return command.Explain(err, "group "+args[0])
+		}
+		if limit, _ := patch["maxDeliveries"].(int); limit > 0 {
+			a.Notef("Note: this limit counts nacks. A library's consume retries in place instead; limit that with its max attempts option.")
+		}
+		if asJSON {
+			return a.PrintJSON(raw)
+		}
+		return a.printSettings(raw)
+	})
 	f := c.Flags()
 	f.StringVar(&maxDeliveries, "max-deliveries", "", "dead-letter a record after `N` failed deliveries; 0 is unlimited")
 	f.StringVar(&retryDelay, "retry-delay", "", "`DURATION` before the first redelivery; doubles after each nack")

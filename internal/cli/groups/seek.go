@@ -68,7 +68,7 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 	var clock command.ClockFlag
 	var force, dryRun, yes, asJSON bool
 	c.Args = cobra.ExactArgs(1)
-	c.RunE = func(c *cobra.Command, args []string) error {
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 		if datetime != "" {
 			t, err := units.ParseTime(datetime, time.UTC)
 			if err != nil {
@@ -98,10 +98,6 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 			request.Partition = new(topology.Partition(partition))
 		}
 		request.Force, request.DryRun = force, dryRun
-		client, err := a.conn.Client(c)
-		if err != nil {
-			return err
-		}
 		if kind == kindQueue {
 			topics, err = topicsToSeek(c, client, args[0], topics)
 			if err != nil {
@@ -110,11 +106,11 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 		}
 		s := seeker{Env: a.Env, client: client, kind: kind, name: args[0], request: request, maySkip: datetime != "" && kind == kindGroup}
 		if request.Offset != nil && request.Offset.LooksLikeTime() {
-			if err := a.checkAmbiguousOffset(c.Context(), client, topics, int64(*request.Offset)); err != nil {
+			if err := a.checkAmbiguousOffset(ctx, client, topics, int64(*request.Offset)); err != nil {
 				return err
 			}
 		}
-		changes, err := s.run(c.Context(), command.Distinct(topics), yes)
+		changes, err := s.run(ctx, command.Distinct(topics), yes)
 		if err == nil || len(changes) > 0 {
 			err = errors.Join(err, a.printChanges(changes, asJSON))
 		}
@@ -122,7 +118,7 @@ func (a commands) seekCommand(c *cobra.Command, kind string) *cobra.Command {
 			a.Notef("Dry run: no offsets were changed.")
 		}
 		return err
-	}
+	})
 	f := c.Flags()
 	f.StringArrayVarP(&topics, "topic", "t", nil, "topic to seek on; may be repeated")
 	f.IntVarP(&partition, "partition", "p", 0, "seek only this partition (default: all)")

@@ -122,7 +122,7 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 	command.CompleteFlag(c, "from", command.Words("earliest", "latest"))
 	command.CompleteFlag(c, "ordering", command.Words("none", "key", "latest"))
 	c.Args = cobra.ExactArgs(1)
-	c.RunE = func(c *cobra.Command, args []string) (err error) {
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) (err error) {
 		body := map[string]any{}
 		for _, s := range settings {
 			if value := f.Lookup(s.flag).Value.String(); value != "" {
@@ -139,23 +139,19 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 				body[field] = list
 			}
 		}
-		client, err := a.conn.Client(c)
-		if err != nil {
-			return err
-		}
 		if method == http.MethodPatch && len(*topics) > 0 && !yes {
-			if err := a.confirmTopics(c.Context(), client, args[0], *topics); err != nil {
+			if err := a.confirmTopics(ctx, client, args[0], *topics); err != nil {
 				return err
 			}
 		}
-		if err := a.checkDeadLetterTopic(c.Context(), client, args[0], *topics, body); err != nil {
+		if err := a.checkDeadLetterTopic(ctx, client, args[0], *topics, body); err != nil {
 			return err
 		}
 		var raw json.RawMessage
 		if len(body) == 0 && method == http.MethodPatch {
-			_, raw, err = client.Queue(c.Context(), args[0])
+			_, raw, err = client.Queue(ctx, args[0])
 		} else {
-			_, err = client.Call(c.Context(), method, apiclient.QueuePath(args[0]), body, &raw)
+			_, err = client.Call(ctx, method, apiclient.QueuePath(args[0]), body, &raw)
 		}
 		var q topology.Queue
 		if err = cmp.Or(explain(err, args[0]), json.Unmarshal(raw, &q)); err != nil {
@@ -165,7 +161,7 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 		}
 		_, err = fmt.Fprint(a.Out, settingsTable(q))
 		return err
-	}
+	})
 	return c
 }
 

@@ -38,48 +38,44 @@ can get more partitions only while it is empty.`,
   broker topics config orders --partitions 24
   broker topics config orders payments --max-record-bytes default`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(c *cobra.Command, names []string) error {
-			patch, err := settings.patch(c)
-			if err == nil && c.Flags().Changed("partitions") {
-				err = topology.CheckPartitions(partitions)
-			}
-			if err != nil {
+	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+		patch, err := settings.patch(c)
+		if err == nil && c.Flags().Changed("partitions") {
+			err = topology.CheckPartitions(partitions)
+		}
+		if err != nil {
+			return command.Usage(c, err)
+		}
+		changing := len(patch) > 0 || partitions != 0
+		if dryRun && !changing {
+			return command.Usagef(c, "--dry-run needs a setting to change")
+		}
+		var wanted []Definition
+		for _, name := range command.Distinct(names) {
+			if err := topology.CheckTopicName(name, !changing); err != nil {
 				return command.Usage(c, err)
 			}
-			changing := len(patch) > 0 || partitions != 0
-			if dryRun && !changing {
-				return command.Usagef(c, "--dry-run needs a setting to change")
-			}
-			var wanted []Definition
-			for _, name := range command.Distinct(names) {
-				if err := topology.CheckTopicName(name, !changing); err != nil {
-					return command.Usage(c, err)
-				}
-				wanted = append(wanted, Definition{name: name, partitions: partitions, config: patch})
-			}
-			client, err := a.conn.Client(c)
-			if err != nil {
-				return err
-			}
-			if !changing {
-				return a.configureTopics(c.Context(), client, wanted, nil, asJSON)
-			}
-			changes, err := planConfig(c.Context(), client, wanted)
-			mayProceed := !dryRun && len(wanted) == 1 && (yes || command.IsTransient(err))
-			switch {
-			case err != nil && !mayProceed:
-				return err
-			case err != nil:
-				return a.configureUnchecked(c.Context(), client, wanted[0], changes[0], yes, asJSON)
-			case dryRun:
-				return a.printPlan(changes, asJSON)
-			}
-			if err := ConfirmLoss(c.Context(), a.Env, changes, yes); err != nil {
-				return err
-			}
-			return a.configureTopics(c.Context(), client, wanted, changes, asJSON)
-		},
-	}
+			wanted = append(wanted, Definition{name: name, partitions: partitions, config: patch})
+		}
+		if !changing {
+			return a.configureTopics(ctx, client, wanted, nil, asJSON)
+		}
+		changes, err := planConfig(ctx, client, wanted)
+		mayProceed := !dryRun && len(wanted) == 1 && (yes || command.IsTransient(err))
+		switch {
+		case err != nil && !mayProceed:
+			return err
+		case err != nil:
+			return a.configureUnchecked(ctx, client, wanted[0], changes[0], yes, asJSON)
+		case dryRun:
+			return a.printPlan(changes, asJSON)
+		}
+		if err := ConfirmLoss(ctx, a.Env, changes, yes); err != nil {
+			return err
+		}
+		return a.configureTopics(ctx, client, wanted, changes, asJSON)
+	})
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topic's overrides and effective settings as JSON")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
 	command.YesFlag(c, &yes)

@@ -186,49 +186,44 @@ members can consume in parallel. 'broker topics config --partitions' raises it.`
   broker topics create events --partitions 24 --retention 3d --retention-bytes 10GiB
   broker topics create audit --retention none`,
 		Args: cobra.MinimumNArgs(1),
-		RunE: func(c *cobra.Command, names []string) error {
-			config, err := settings.patch(c)
-			if err != nil {
+	}
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
+		config, err := settings.patch(c)
+		if err != nil {
+			return command.Usage(c, err)
+		}
+		var topics []apiclient.NewTopic
+		for _, name := range command.Distinct(names) {
+			if err := topology.CheckTopicName(name, false); err != nil {
 				return command.Usage(c, err)
 			}
-			var topics []apiclient.NewTopic
-			for _, name := range command.Distinct(names) {
-				if err := topology.CheckTopicName(name, false); err != nil {
-					return command.Usage(c, err)
-				}
-				topics = append(topics, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
-			}
-			if err := topology.CheckPartitions(partitions); err != nil && partitions != 0 {
-				return command.Usage(c, err)
-			}
-			client, err := a.conn.Client(c)
-			if err != nil {
+			topics = append(topics, apiclient.NewTopic{Name: name, Partitions: partitions, Config: withoutNull(config)})
+		}
+		if err := topology.CheckPartitions(partitions); err != nil && partitions != 0 {
+			return command.Usage(c, err)
+		}
+		if len(topics) > 1 {
+			if err := checkCreations(ctx, client, topics); err != nil {
 				return err
 			}
-			ctx := c.Context()
-			if len(topics) > 1 {
-				if err := checkCreations(ctx, client, topics); err != nil {
-					return err
-				}
+		}
+		for _, t := range topics {
+			topic, created, err := client.CreateTopic(ctx, t)
+			if err != nil {
+				return command.Explain(conflictHint(err, t.Name), "topic "+t.Name)
 			}
-			for _, t := range topics {
-				topic, created, err := client.CreateTopic(ctx, t)
-				if err != nil {
-					return command.Explain(conflictHint(err, t.Name), "topic "+t.Name)
-				}
-				state := "exists"
-				if created {
-					state = "created"
-				}
-				text := fmt.Sprintf("Topic %s %s: %s, retention %s.\n",
-					topic.Name, state, units.Count(topic.Partitions, "partition"), retentionOf(topic))
-				if err := a.PrintResult(asJSON, topic, text); err != nil {
-					return err
-				}
+			state := "exists"
+			if created {
+				state = "created"
 			}
-			return nil
-		},
-	}
+			text := fmt.Sprintf("Topic %s %s: %s, retention %s.\n",
+				topic.Name, state, units.Count(topic.Partitions, "partition"), retentionOf(topic))
+			if err := a.PrintResult(asJSON, topic, text); err != nil {
+				return err
+			}
+		}
+		return nil
+	})
 	c.Flags().IntVarP(&partitions, "partitions", "p", 0, "partition count, 1 to 12288 (0 or omitted: the broker's setting)")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the topics as JSON")
 	settings.register(c, false)
