@@ -136,7 +136,28 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 	if len(added) > 0 {
 		body["topics"] = existingTopics
 	}
-	return p.validateQueue(ctx, method, q.Name, body)
+	body["dryRun"] = true // the broker checks permissions, webhooks and the name
+	_, err = p.client.Call(ctx, method, apiclient.QueuePath(q.Name), body, nil)
+	return err
+}
+
+func (p *planner) writeQueue(ctx context.Context, method string, q queue, addedTopics []string) error {
+	body := maps.Clone(q.settings)
+	if len(addedTopics) > 0 {
+		// A worker may have created the queue, or added a topic, since the plan was made.
+		_, _, err := p.client.Queue(ctx, q.Name)
+		switch {
+		case isNotFound(err):
+			body["topics"] = addedTopics
+		case err != nil:
+			return err
+		default:
+			method = http.MethodPatch
+			body["addTopics"] = addedTopics
+		}
+	}
+	_, err := p.client.Call(ctx, method, apiclient.QueuePath(q.Name), body, nil)
+	return err
 }
 
 // warnOfReleasedRecords applies to a topic that keeps all its records because it has retainUnsettled
@@ -199,35 +220,6 @@ func settingTexts(settings topology.QueueSettings) map[string]string {
 		texts[key] = strings.Trim(string(value), `"`)
 	}
 	return texts
-}
-
-// validateQueue has the broker check permissions, webhooks and the name.
-func (p *planner) validateQueue(ctx context.Context, method, name string, body map[string]any) error {
-	body["dryRun"] = true
-	_, err := p.client.Call(ctx, method, apiclient.QueuePath(name), body, nil)
-	return err
-}
-
-func (p *planner) writeQueue(ctx context.Context, method string, q queue, addedTopics []string) error {
-	if len(addedTopics) == 0 {
-		_, err := p.client.Call(ctx, method, apiclient.QueuePath(q.Name), q.settings, nil)
-		return err
-	}
-	write := func(method, topicsField string, topics []string) error {
-		body := maps.Clone(q.settings)
-		body[topicsField] = topics
-		_, err := p.client.Call(ctx, method, apiclient.QueuePath(q.Name), body, nil)
-		return err
-	}
-	// A worker may have created the queue, or added a topic, since the plan was made.
-	_, _, err := p.client.Queue(ctx, q.Name)
-	if isNotFound(err) {
-		return write(method, "topics", addedTopics)
-	}
-	if err != nil {
-		return err
-	}
-	return write(http.MethodPatch, "addTopics", addedTopics)
 }
 
 // without returns the distinct items that are not among the excluded ones, in their order.

@@ -60,6 +60,14 @@ func PrintableID(id string) string {
 	return id
 }
 
+// EscapeControls keeps the text of a record or a worker from breaking a table or controlling the terminal.
+func EscapeControls(text string) string {
+	quoted := strconv.Quote(text)
+	return unquoter.Replace(quoted[1 : len(quoted)-1])
+}
+
+var unquoter = strings.NewReplacer(`\"`, `"`, `\\`, `\`)
+
 // Thousands formats n with commas as thousands separators.
 func Thousands(n int64) string { return units.Thousands(n) }
 
@@ -76,11 +84,22 @@ func (p *Progress) Text(what string, now int64) string {
 }
 
 // Distinct returns names without repetitions, in their order.
-func Distinct(names []string) (once []string) {
+func Distinct[T comparable](names []T) (once []T) {
 	for _, name := range names {
 		if !slices.Contains(once, name) {
 			once = append(once, name)
 		}
 	}
 	return once
+}
+
+// LowerBound returns text, which shows a total. It marks a total that omits some of its parts.
+func LowerBound(text string, total int64, isPartial bool) string {
+	switch {
+	case !isPartial:
+		return text
+	case total == 0:
+		return "unknown"
+	}
+	return ">=" + text
 }

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-	"unicode"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -57,8 +56,8 @@ func (a commands) table(jobs []topology.Job, state topology.QueueState) *command
 		}
 		firstLine, _, _ := strings.Cut(job.Reason, "\n")
 		cells := []string{
-			job.ID, string(job.State), deliveries, due, cmp.Or(printable(job.Worker), "-"), value,
-			shorten(printable(firstLine), cellWidth), a.lastRun(job),
+			job.ID, string(job.State), deliveries, due, cmp.Or(command.EscapeControls(job.Worker), "-"), value,
+			shorten(command.EscapeControls(firstLine), cellWidth), a.lastRun(job),
 		}
 		t.Row(cells[:len(columns)]...)
 	}
@@ -114,9 +113,9 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 	}
 
 	add("Job", job.ID)
-	add("Queue", printable(queue))
+	add("Queue", command.EscapeControls(queue))
 	add("State", fmt.Sprintf("%s (%s)", job.State, meanings[job.State]))
-	add("Note", printable(cause.note))
+	add("Note", command.EscapeControls(cause.note))
 	if job.HasDeliveries() {
 		add("Deliveries", strconv.Itoa(job.Deliveries))
 	}
@@ -132,7 +131,7 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 	if job.HasRunTime() {
 		add("Took", job.RunTime().String())
 	}
-	add("Worker", printable(job.Worker))
+	add("Worker", command.EscapeControls(job.Worker))
 	if job.State == topology.StateLeased {
 		addTime("Lease ends", job.Due)
 	}
@@ -142,10 +141,10 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 	if record, _ := apiclient.JobRecord(job); record != nil {
 		addTime("Produced", time.UnixMilli(record.Timestamp))
 		if string(record.Key) != "null" {
-			add("Key", printable(string(record.Key)))
+			add("Key", command.EscapeControls(string(record.Key)))
 		}
 		for _, h := range record.Headers {
-			add("Header", printable(h.Key+": "+string(h.Value)))
+			add("Header", command.EscapeControls(h.Key+": "+string(h.Value)))
 		}
 		value := valueText(record)
 		if utf8.RuneCountInString(value) > valueWidth {
@@ -155,8 +154,8 @@ func (a commands) describe(queue string, job *topology.Job, cause diagnosis) str
 	}
 
 	failure := cmp.Or(job.Failure, new(topology.Failure))
-	add("Failed on", printable(failure.Worker))
-	add("Failed at", printable(failure.Location))
+	add("Failed on", command.EscapeControls(failure.Worker))
+	add("Failed at", command.EscapeControls(failure.Location))
 	return command.Fields(fields...).String() + section("Last error", job.Reason) + section("Trace", failure.Trace)
 }
 
@@ -168,7 +167,7 @@ func section(title, text string) string {
 	lines := []string{title + ":"}
 	for line := range strings.Lines(text) {
 		line = strings.ReplaceAll(strings.TrimRight(line, "\r\n"), "\t", "    ")
-		lines = append(lines, "  "+printable(line))
+		lines = append(lines, "  "+command.EscapeControls(line))
 	}
 	return strings.Join(lines, "\n") + "\n"
 }
@@ -179,20 +178,7 @@ func valueText(record *apiclient.Record) string {
 	if err != nil || value == nil || !utf8.Valid(value) {
 		value = record.Value
 	}
-	return printable(string(value))
-}
-
-// printable escapes the characters that a terminal would interpret.
-func printable(text string) string {
-	var b strings.Builder
-	for _, r := range text {
-		if unicode.IsPrint(r) {
-			b.WriteRune(r)
-		} else {
-			b.WriteString(strings.Trim(strconv.QuoteRune(r), "'"))
-		}
-	}
-	return b.String()
+	return command.EscapeControls(string(value))
 }
 
 func shorten(text string, width int) string {

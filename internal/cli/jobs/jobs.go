@@ -60,19 +60,15 @@ type target struct{ queue, id string }
 
 // parseTargets fails unless all ids are well formed.
 func parseTargets(queue string, ids []string) ([]target, error) {
-	var canonical []string
+	var targets []target
 	for _, text := range ids {
 		id, err := topology.ParseJobIDIn(queue, text)
 		if err != nil {
 			return nil, err
 		}
-		canonical = append(canonical, id.String())
+		targets = append(targets, target{queue, id.String()})
 	}
-	var targets []target
-	for _, id := range command.Distinct(canonical) {
-		targets = append(targets, target{queue, id})
-	}
-	return targets, nil
+	return command.Distinct(targets), nil
 }
 
 // visit runs an action for each target and prints its result. It continues after a failed action.

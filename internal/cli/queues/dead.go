@@ -5,14 +5,14 @@ import (
 	"fmt"
 	"slices"
 	"strconv"
-	"strings"
 	"unicode/utf8"
+
+	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/spf13/cobra"
 )
 
 // cellRunes is the width of an error or a value in a table.
@@ -143,19 +143,13 @@ func letterCell(text string) string {
 	width := 0
 	for i := 0; i < len(text); {
 		_, size := utf8.DecodeRuneInString(text[i:])
-		width += utf8.RuneCountInString(escapeControls(text[i : i+size]))
+		width += utf8.RuneCountInString(command.EscapeControls(text[i : i+size]))
 		if width > cellRunes {
-			return escapeControls(text[:i]) + "..."
+			return command.EscapeControls(text[:i]) + "..."
 		}
 		i += size
 	}
-	return escapeControls(text)
-}
-
-// escapeControls keeps a worker's text from breaking a table or controlling the terminal.
-func escapeControls(text string) string {
-	quoted := strconv.Quote(text)
-	return strings.NewReplacer(`\"`, `"`, `\\`, `\`).Replace(quoted[1 : len(quoted)-1])
+	return command.EscapeControls(text)
 }
 
 func (a commands) deadErrorsCommand() *cobra.Command {
@@ -202,7 +196,7 @@ func (a commands) errorTable(counts core.DeadLetterCounts) *command.Table {
 	addRow := func(cells ...string) { t.Row(cells[:len(columns)]...) }
 	others := counts.Total
 	for _, g := range counts.Errors {
-		addRow(command.Decimal(g.Count), a.Ago(g.FirstAt), a.Ago(g.LastAt), escapeControls(g.Error), escapeControls(g.Location))
+		addRow(command.Decimal(g.Count), a.Ago(g.FirstAt), a.Ago(g.LastAt), command.EscapeControls(g.Error), command.EscapeControls(g.Location))
 		others -= g.Count
 	}
 	if others > 0 {

@@ -4,14 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
+
+	"github.com/spf13/cobra"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/spf13/cobra"
 )
 
 func (a commands) deadRetryCommand() *cobra.Command {
@@ -203,12 +203,10 @@ func skipError(r *apiclient.DeadLetterResult) (all error) {
 	var reasons []core.SkipReason
 	ids := map[core.SkipReason][]string{}
 	for _, l := range r.SkippedLetters {
-		if !slices.Contains(reasons, l.Reason) {
-			reasons = append(reasons, l.Reason)
-		}
+		reasons = append(reasons, l.Reason)
 		ids[l.Reason] = append(ids[l.Reason], l.ID)
 	}
-	for _, reason := range reasons {
+	for _, reason := range command.Distinct(reasons) {
 		list := ids[reason]
 		shown := strings.Join(list[:min(len(list), examples)], ", ")
 		if len(list) > examples {

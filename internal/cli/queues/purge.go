@@ -41,12 +41,6 @@ It counts the jobs and asks first.`,
 	fs.BoolVar(&options.DryRun, "dry-run", false, "only count the jobs")
 	command.YesFlag(c, &yes)
 	fs.BoolVar(&asJSON, "json", false, "print the counts as JSON")
-	c.PreRunE = func(*cobra.Command, []string) error {
-		if fs.Changed("topic") && options.Topic == "" { // as from an unset variable, which must not select all
-			return command.Usagef(c, "invalid --topic: must not be empty")
-		}
-		return nil
-	}
 	return c
 }
 

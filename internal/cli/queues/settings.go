@@ -10,11 +10,12 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/preview"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/spf13/cobra"
 )
 
 // settings are the flags that set one field each. The broker checks the ranges.
@@ -181,4 +182,13 @@ func settingsTable(q topology.Queue) *command.Table {
 		t.Row(fmt.Sprint(row[0]), cmp.Or(fmt.Sprint(row[1]), "none"))
 	}
 	return t
+}
+
+// SettingFields returns the settings that have a single value, by their fields in the API. A
+// configuration file thus has the same settings as the flags.
+func SettingFields() (fields []string) {
+	for _, s := range settings {
+		fields = append(fields, s.field)
+	}
+	return fields
 }

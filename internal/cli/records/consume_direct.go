@@ -12,6 +12,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/errgroup"
+
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/base/wait"
@@ -172,18 +174,12 @@ func (h *mergeHeap) Pop() any {
 
 // advanceAll fetches the first record of each partition, several at a time.
 func advanceAll(readers []*partitionReader) error {
-	slots := make(chan struct{}, 16)
-	failed := make([]error, len(readers))
-	var group sync.WaitGroup
-	for i, p := range readers {
-		group.Go(func() {
-			slots <- struct{}{}
-			failed[i] = p.advance()
-			<-slots
-		})
+	var reads errgroup.Group
+	reads.SetLimit(16)
+	for _, p := range readers {
+		reads.Go(p.advance)
 	}
-	group.Wait()
-	return cmp.Or(failed...)
+	return reads.Wait()
 }
 
 // merge prints the existing records, always taking the oldest head of all partitions.

@@ -106,11 +106,6 @@ A missing topic is created, unless auto-creation is disabled.`,
 		RunE: func(c *cobra.Command, args []string) error {
 			f.batchSet, f.partitionSet = c.Flags().Changed("batch"), c.Flags().Changed("partition")
 			f.conditional = c.Flags().Changed("expected-offset")
-			for _, name := range []string{"schema", "key-schema"} {
-				if flag := c.Flags().Lookup(name); flag.Changed && flag.Value.String() == "" {
-					return command.Usagef(c, "--%s must be latest or a schema id", name)
-				}
-			}
 			return a.produce(c, f, args[0], args[1:])
 		},
 	}
@@ -279,9 +274,6 @@ func (a commands) newProducer(f produceFlags, topic string) (*producer, error) {
 
 func (p *producer) summary() string {
 	text := fmt.Sprintf("%s stored in %s", command.Count(p.stored.Load(), "record"), p.topic)
-	if p.stored.Load() == 1 {
-		text = fmt.Sprintf("1 record stored in %s", p.topic)
-	}
 	if p.duplicates > 0 {
 		text += fmt.Sprintf(", %s of them previously under the same idempotency key", command.Thousands(p.duplicates))
 	}
