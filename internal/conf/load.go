@@ -231,12 +231,9 @@ func (s *Settings) resolveOrdinal(given map[string]value, sys system) error {
 // trailingNumber is N of a host name that ends in -N, or whose first label does.
 func trailingNumber(host string) (int, bool) {
 	label, _, _ := strings.Cut(host, ".")
-	at := strings.LastIndexByte(label, '-')
-	if at < 0 {
-		return 0, false
-	}
-	n, err := strconv.ParseUint(label[at+1:], 10, 31)
-	return int(n), err == nil
+	_, number, found := strings.CutLast(label, "-")
+	n, err := strconv.ParseUint(number, 10, 31)
+	return int(n), found && err == nil
 }
 
 func (s *Settings) resolveBind(map[string]value, system) error {
@@ -244,10 +241,9 @@ func (s *Settings) resolveBind(map[string]value, system) error {
 	if s.Bind != "" || len(s.Brokers) == 0 {
 		return nil
 	}
-	if own := s.Brokers[s.Ordinal]; own != "" {
-		if _, err := netip.ParseAddr(own); err == nil {
-			s.Bind = own
-		}
+	own := s.Brokers[s.Ordinal]
+	if _, err := netip.ParseAddr(own); err == nil {
+		s.Bind = own
 	}
 	return nil
 }

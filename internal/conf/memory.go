@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"cmp"
 	"math"
 	"os"
 	"path"
@@ -11,19 +12,22 @@ import (
 
 // MemoryLimit is the memory that this process may use, in bytes, or 0 when nothing limits it: the lowest of GOMEMLIMIT and
 // the limits of the control groups it is in.
-func MemoryLimit() int64 {
-	limit := int64(math.MaxInt64)
-	if own := debug.SetMemoryLimit(-1); own > 0 {
-		limit = min(limit, own)
+func MemoryLimit() int64 { return lowerLimit(runtimeLimit(), ownCgroupLimit()) }
+
+// lowerLimit returns the lower of two limits, where 0 means none.
+func lowerLimit(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+
+// runtimeLimit returns the garbage collector's memory limit, or 0 if it has none.
+func runtimeLimit() int64 {
+	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
+		return limit
 	}
+	return 0
+}
+
+func ownCgroupLimit() int64 {
 	groups, _ := os.ReadFile("/proc/self/cgroup")
-	if group := cgroupLimit(string(groups), os.ReadFile); group > 0 {
-		limit = min(limit, group)
-	}
-	if limit == math.MaxInt64 {
-		return 0
-	}
-	return limit
+	return cgroupLimit(string(groups), os.ReadFile)
 }
 
 // heapPercent is the part of the memory of a control group that is the process's own. The kernel takes from the rest for it: buffers of
@@ -33,14 +37,10 @@ const heapPercent = 80
 // LimitMemory has the garbage collector keep this process within the memory of its control group, unless GOMEMLIMIT says something, and
 // tells the limit that it keeps to; 0: none. Calls may repeat. Processors need nothing of the kind: the runtime reads that limit itself.
 func LimitMemory() int64 {
-	groups, _ := os.ReadFile("/proc/self/cgroup")
-	if limit := heapLimit(os.Getenv("GOMEMLIMIT"), cgroupLimit(string(groups), os.ReadFile)); limit > 0 {
+	if limit := heapLimit(os.Getenv("GOMEMLIMIT"), ownCgroupLimit()); limit > 0 {
 		debug.SetMemoryLimit(limit)
 	}
-	if limit := debug.SetMemoryLimit(-1); limit != math.MaxInt64 {
-		return limit
-	}
-	return 0
+	return runtimeLimit()
 }
 
 // heapLimit is what follows from the limit of the group; 0: nothing, as there is none or the variable wins.
@@ -64,9 +64,7 @@ func cgroupLimit(groups string, read func(string) ([]byte, error)) int64 {
 		if err != nil || n <= 0 || n >= 1<<60 { // version 1 writes a huge number for none, version 2 "max"
 			return
 		}
-		if lowest == 0 || n < lowest {
-			lowest = n
-		}
+		lowest = lowerLimit(lowest, n)
 	}
 	for line := range strings.Lines(groups) {
 		fields := strings.SplitN(strings.TrimSpace(line), ":", 3)

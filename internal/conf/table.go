@@ -287,3 +287,17 @@ var table = slices.Concat(
 			func(s *Settings) *time.Duration { return &s.ShutdownTimeout }),
 	),
 )
+
+// rule is what the Helm chart needs to validate a setting before a broker sees it. A value is valid
+// if it is one of Words, or if it has the setting's kind and meets Min, Max and Pattern.
+type rule struct {
+	Words   []string `json:"words,omitempty"` // in lower case, without hyphens and underscores
+	Min     float64  `json:"min,omitempty"`   // in bytes or nanoseconds, if the kind has a unit
+	Max     float64  `json:"max,omitempty"`
+	Pattern string   `json:"pattern,omitempty"`
+}
+
+const zoneAllowed = "up to 63 letters, digits, hyphens, underscores and dots"
+
+// zonePattern admits every Kubernetes label value.
+var zonePattern = regexp.MustCompile(`^[\w.-]{0,63}$`)
