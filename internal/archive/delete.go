@@ -131,7 +131,7 @@ func (s *sweeper) mark(ctx context.Context) (err error) {
 		if marked[t.ID] = s.marked[t.ID]; !marked[t.ID] && err == nil {
 			// A clock that was behind must not date the deletion before a cut that has the topic (A21).
 			at := max(t.Updated.UnixMilli(), s.cfg.Cluster.NewestCut().UnixMilli())
-			err = s.cfg.Store.Put(ctx, fmt.Sprintf("%s%s_%d", s.prefix(), t.ID, at))
+			err = s.cfg.Store.Put(ctx, fmt.Sprintf("%s%s_%d", s.prefix(), t.ID, at), nil)
 			marked[t.ID] = err == nil
 		}
 	}

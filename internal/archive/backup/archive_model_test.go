@@ -329,12 +329,12 @@ func (w watched) change(ctx context.Context, key string, apply func(store *store
 	return err
 }
 
-func (w watched) Put(ctx context.Context, key string, parts ...[]byte) error {
+func (w watched) Put(ctx context.Context, key string, data []byte) error {
 	return w.change(ctx, key, func(store *storetest.Memory) error {
 		if store != w.m.store {
 			w.m.harm(key)
 		}
-		err := store.Put(ctx, key, parts...)
+		err := store.Put(ctx, key, data)
 		if err == nil && strings.HasPrefix(key, "cuts/") {
 			var c *cut.Cut
 			if c, err = cut.Load(context.Background(), store, key); err == nil {

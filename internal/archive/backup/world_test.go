@@ -224,7 +224,7 @@ func (w *world) archive(l *modelLog) {
 	}
 	index := binary.BigEndian.AppendUint64(binary.BigEndian.AppendUint64(nil, uint64(o.First)), uint64(len(body)))
 	footer := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, crc32c.Checksum(index)), 1)
-	if err := w.store.Put(context.Background(), o.Key(l.id), body, index, footer, []byte("SKA1")); err != nil {
+	if err := w.store.Put(context.Background(), o.Key(l.id), slices.Concat(body, index, footer, []byte("SKA1"))); err != nil {
 		w.t.Fatal(err)
 	}
 	l.archived = o.Next
@@ -305,8 +305,8 @@ func (b *broker) Call(ctx context.Context, to topology.Ordinal, name string, bod
 	return around(ctx, peer, func() ([]byte, error) { return peer.handlers[name](ctx, b.self, body) })
 }
 
-func (b *broker) Put(ctx context.Context, key string, parts ...[]byte) error {
-	_, err := around(ctx, b, func() (any, error) { return nil, b.store().Put(ctx, key, parts...) })
+func (b *broker) Put(ctx context.Context, key string, data []byte) error {
+	_, err := around(ctx, b, func() (any, error) { return nil, b.store().Put(ctx, key, data) })
 	return err
 }
 

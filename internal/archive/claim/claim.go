@@ -181,11 +181,11 @@ func (s *Store) permit(ctx context.Context) error {
 }
 
 // Put implements objectstore.Store.
-func (s *Store) Put(ctx context.Context, key string, parts ...[]byte) error {
+func (s *Store) Put(ctx context.Context, key string, data []byte) error {
 	if err := s.permit(ctx); err != nil {
 		return err
 	}
-	return s.Store.Put(ctx, key, parts...)
+	return s.Store.Put(ctx, key, data)
 }
 
 // Delete implements objectstore.Store.

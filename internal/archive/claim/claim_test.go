@@ -99,7 +99,7 @@ func (c *cluster) want(errs ...error) {
 	synctest.Wait()
 	for i, b := range c.brokers {
 		want, ctx := errs[min(i, len(errs)-1)], context.Background()
-		put, del := b.claim.Put(ctx, "key"), b.claim.Delete(ctx, "key")
+		put, del := b.claim.Put(ctx, "key", nil), b.claim.Delete(ctx, "key")
 		if !(errors.Is(put, want) && errors.Is(del, want)) && (want != errAny || put == nil || del == nil) {
 			c.t.Fatalf("broker %d: put: %v; delete: %v; want %v", i, put, del, want)
 		}
@@ -141,11 +141,11 @@ func (b *broker) Get(ctx context.Context, key string, offset, length int64) ([]b
 	return b.mounted.Load().Get(ctx, key, offset, length)
 }
 
-func (b *broker) Put(ctx context.Context, key string, parts ...[]byte) error {
-	if b.dropPut != nil && b.dropPut(b.self, func() { _ = b.mounted.Load().Put(context.Background(), key, parts...) }) {
+func (b *broker) Put(ctx context.Context, key string, data []byte) error {
+	if b.dropPut != nil && b.dropPut(b.self, func() { _ = b.mounted.Load().Put(context.Background(), key, data) }) {
 		return context.DeadlineExceeded
 	}
-	return b.mounted.Load().Put(ctx, key, parts...)
+	return b.mounted.Load().Put(ctx, key, data)
 }
 
 func (b *broker) Delete(ctx context.Context, key string) error {
@@ -276,7 +276,7 @@ func TestA19StoreOfOneBrokerJustifiesNoEviction(t *testing.T) {
 func TestStoreWithEvictedRecordsAndNoMarkers(t *testing.T) {
 	inBubble(t, 3, func(c *cluster, store *storetest.Memory) {
 		c.evicted = "topics/t/"
-		_ = store.Put(context.Background(), "topics/t/0/object")
+		_ = store.Put(context.Background(), "topics/t/0/object", nil)
 		c.start(storetest.NewMemory()).want(ErrOtherStore)
 		c.start(store, storetest.NewMemory()).want(errAny)
 		if c.start(store).want(nil); !c.brokers[0].evicts() {

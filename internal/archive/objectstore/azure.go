@@ -3,6 +3,7 @@ package objectstore
 import (
 	"cmp"
 	"context"
+	"crypto/md5"
 	"errors"
 	"fmt"
 	"net/http"
@@ -99,13 +100,13 @@ func newContainerClient(at *url.URL, account string, cfg Config, options *contai
 }
 
 // Put sends one request, whose MD5 the server verifies and returns.
-func (c *blobContainer) Put(ctx context.Context, key string, parts ...[]byte) error {
+func (c *blobContainer) Put(ctx context.Context, key string, data []byte) error {
 	return remoteRequest(ctx, "put", key, c.explain, func(ctx context.Context) error {
-		body, sum := newUploadBody(parts), md5Of(parts)
+		body, sum := newUploadBody(data), md5.Sum(data)
 		defer body.release()
 		stored, err := c.client.NewBlockBlobClient(c.prefix+key).Upload(ctx, streaming.NopCloser(body),
-			&blockblob.UploadOptions{TransactionalValidation: blob.TransferValidationTypeMD5(sum)})
-		if err == nil && string(stored.ContentMD5) != string(sum) {
+			&blockblob.UploadOptions{TransactionalValidation: blob.TransferValidationTypeMD5(sum[:])})
+		if err == nil && string(stored.ContentMD5) != string(sum[:]) {
 			err = errors.New("the store does not confirm the checksum; check archive-endpoint and any proxy")
 		}
 		return err

@@ -44,7 +44,7 @@ func TestAzurite(t *testing.T) {
 		} {
 			_, getErr := open(t, cfg).Get(t.Context(), "a", 0, 1)
 			_, listErr := open(t, cfg).List(t.Context(), "")
-			for _, err := range []error{getErr, listErr, open(t, cfg).Put(t.Context(), "a")} {
+			for _, err := range []error{getErr, listErr, open(t, cfg).Put(t.Context(), "a", nil)} {
 				if text := fmt.Sprint(err); !strings.Contains(text, want) || strings.Contains(text, "sig=") || errors.Is(err, objectstore.ErrNotFound) {
 					t.Errorf("error %v, want %q", err, want)
 				}

@@ -55,7 +55,7 @@ func TestDirectoryContract(t *testing.T) {
 // testContract checks what the Store interface promises, each case on a new store.
 func testContract(t *testing.T, newStore func(*testing.T) objectstore.Store) {
 	for name, test := range map[string]func(*testing.T, objectstore.Store){
-		"Ranges": testRanges, "Parts": testParts, "Listing": testListing, "Delete": testDelete,
+		"Ranges": testRanges, "Sizes": testSizes, "Listing": testListing, "Delete": testDelete,
 		"InvalidKeys": testInvalidKeys, "Canceled": testCanceled, "Concurrent": testConcurrent,
 		"Check": func(t *testing.T, store objectstore.Store) {
 			must(t, objectstore.Check(t.Context(), store, "0"))
@@ -92,13 +92,13 @@ func testRanges(t *testing.T, store objectstore.Store) {
 	}
 }
 
-func testParts(t *testing.T, store objectstore.Store) {
+func testSizes(t *testing.T, store objectstore.Store) {
 	large := make([]byte, 5<<20)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(large)
-	for _, parts := range [][][]byte{nil, {nil, []byte("a"), nil, []byte("bc"), nil}, {large[:70_001], large[70_001:]}} {
-		want := bytes.Join(parts, nil)
-		must(t, store.Put(t.Context(), "object", parts...))
-		clear(large[:len(want)]) // the store has not retained it
+	for _, data := range [][]byte{nil, []byte("abc"), large} {
+		want := bytes.Clone(data)
+		must(t, store.Put(t.Context(), "object", data))
+		clear(data) // the store has not retained it
 		if got, err := store.Get(t.Context(), "object", 0, objectstore.ToEnd); err != nil || !bytes.Equal(got, want) {
 			t.Errorf("%d bytes, %v, want %d", len(got), err, len(want))
 		}
@@ -150,7 +150,7 @@ func testDelete(t *testing.T, store objectstore.Store) {
 func testInvalidKeys(t *testing.T, store objectstore.Store) {
 	for _, key := range []string{"", ".", "../a", "a/../../b", "/a", "a/", "a//b", ".incomplete/a", `a\b`} {
 		_, err := store.Get(t.Context(), key, 0, 1)
-		if err == nil || errors.Is(err, objectstore.ErrNotFound) || store.Put(t.Context(), key) == nil || store.Delete(t.Context(), key) == nil {
+		if err == nil || errors.Is(err, objectstore.ErrNotFound) || store.Put(t.Context(), key, nil) == nil || store.Delete(t.Context(), key) == nil {
 			t.Errorf("accepted the key %q", key)
 		}
 	}
@@ -175,9 +175,9 @@ func testConcurrent(t *testing.T, store objectstore.Store) {
 	var g errgroup.Group
 	for writer := range 4 {
 		g.Go(func() error {
-			own, half := fmt.Sprintf("d/e/%d", writer), bytes.Repeat([]byte{byte(writer)}, 5000)
+			own, data := fmt.Sprintf("d/e/%d", writer), bytes.Repeat([]byte{byte(writer)}, 10_000)
 			for range 10 {
-				if err := errors.Join(store.Put(ctx, "shared", half, half), store.Put(ctx, own), store.Delete(ctx, own)); err != nil {
+				if err := errors.Join(store.Put(ctx, "shared", data), store.Put(ctx, own, nil), store.Delete(ctx, own)); err != nil {
 					return err
 				}
 				if got, err := store.Get(ctx, "shared", 0, objectstore.ToEnd); err != nil || len(got) == 0 || bytes.Count(got, got[:1]) != 10_000 {

@@ -96,15 +96,14 @@ func (d *directory) checkRoot() error {
 	return err
 }
 
-func (d *directory) Put(ctx context.Context, key string, parts ...[]byte) error {
-	parts = slices.Clone(parts)
+func (d *directory) Put(ctx context.Context, key string, data []byte) error {
 	_, err := request(ctx, d, "put", key, func(ctx context.Context) (any, error) {
 		if err := errors.Join(CheckKey(key), d.checkRoot()); err != nil {
 			return nil, err
 		}
-		temp, err := d.writeIncomplete(parts)
+		temp, err := d.writeIncomplete(data)
 		if err == nil {
-			// The caller of an abandoned request may have reused the parts while they were written.
+			// The caller of an abandoned request may have reused data while it was written.
 			err = ctx.Err()
 		}
 		if err == nil {
@@ -119,7 +118,7 @@ func (d *directory) Put(ctx context.Context, key string, parts ...[]byte) error 
 }
 
 // writeIncomplete writes and syncs a new file. It returns the file's path even after an error.
-func (d *directory) writeIncomplete(parts [][]byte) (string, error) {
+func (d *directory) writeIncomplete(data []byte) (string, error) {
 	name := d.path(path.Join(incompleteDir, rand.Text()))
 	if err := os.Mkdir(filepath.Dir(name), 0o770); err != nil && !errors.Is(err, fs.ErrExist) {
 		return name, err
@@ -129,10 +128,8 @@ func (d *directory) writeIncomplete(parts [][]byte) (string, error) {
 	if err != nil {
 		return name, err
 	}
-	for _, part := range parts {
-		if _, err := f.Write(part); err != nil {
-			return name, errors.Join(err, f.Close())
-		}
+	if _, err := f.Write(data); err != nil {
+		return name, errors.Join(err, f.Close())
 	}
 	return name, errors.Join(f.Sync(), f.Close())
 }
@@ -235,7 +232,7 @@ func (d *directory) List(ctx context.Context, prefix string) ([]Object, error) {
 		if err := errors.Join(d.checkRoot(), err); err != nil {
 			return nil, err
 		}
-		slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
+		sortByKey(objects)
 		return objects, nil
 	})
 }

@@ -54,12 +54,9 @@ func (s *instrumented) observe(op string, started time.Time, bytes int, err erro
 	return err
 }
 
-func (s *instrumented) Put(ctx context.Context, key string, parts ...[]byte) error {
-	started, size := time.Now(), 0
-	for _, part := range parts {
-		size += len(part)
-	}
-	return s.observe("put", started, size, s.store.Put(ctx, key, parts...))
+func (s *instrumented) Put(ctx context.Context, key string, data []byte) error {
+	started := time.Now()
+	return s.observe("put", started, len(data), s.store.Put(ctx, key, data))
 }
 
 func (s *instrumented) Get(ctx context.Context, key string, offset, length int64) ([]byte, error) {

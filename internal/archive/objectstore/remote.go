@@ -3,7 +3,6 @@ package objectstore
 import (
 	"cmp"
 	"context"
-	"crypto/md5"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -88,19 +87,4 @@ func readRange(body io.Reader, size int64, contentRange string, offset, length i
 
 func sortByKey(objects []Object) {
 	slices.SortFunc(objects, func(a, b Object) int { return strings.Compare(a.Key, b.Key) })
-}
-
-func sizeOf(parts [][]byte) (size int64) {
-	for _, part := range parts {
-		size += int64(len(part))
-	}
-	return size
-}
-
-func md5Of(parts [][]byte) []byte {
-	sum := md5.New()
-	for _, part := range parts {
-		sum.Write(part)
-	}
-	return sum.Sum(nil)
 }

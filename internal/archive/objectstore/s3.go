@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/http"
 	"net/url"
@@ -76,10 +77,7 @@ func (b *bucket) Get(ctx context.Context, key string, offset, length int64) (dat
 		data, err = b.download(ctx, key, offset, length)
 		return err
 	})
-	if err != nil {
-		return nil, err
-	}
-	return data, nil
+	return data, err
 }
 
 func (b *bucket) download(ctx context.Context, key string, offset, length int64) ([]byte, error) {
@@ -101,25 +99,23 @@ func (b *bucket) download(ctx context.Context, key string, offset, length int64)
 }
 
 func (b *bucket) List(ctx context.Context, prefix string) ([]Object, error) {
-	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
-	defer cancel()
-	var objects []Object
-	for info := range b.client.ListObjectsIter(ctx, b.name, minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true}) {
-		if info.Err != nil {
-			return nil, b.explain("list", prefix, info.Err)
-		}
-		if key := strings.TrimPrefix(info.Key, b.prefix); CheckKey(key) == nil { // skips the markers of directories
-			objects = append(objects, Object{Key: key, Size: info.Size, Modified: info.LastModified})
-		}
+	objects, err := b.list(ctx, prefix, "", math.MaxInt)
+	if err != nil {
+		return nil, err
 	}
-	if err := ctx.Err(); err != nil { // the iterator stops silently, and the listing is incomplete
-		return nil, b.explain("list", prefix, err)
-	}
-	sortByKey(objects)
 	return objects, nil
 }
 
-func (b *bucket) ListPage(ctx context.Context, prefix, after string) (page []Object, more bool, err error) {
+func (b *bucket) ListPage(ctx context.Context, prefix, after string) ([]Object, bool, error) {
+	page, err := b.list(ctx, prefix, after, pageKeys)
+	if len(page) == 0 {
+		return nil, false, err
+	}
+	return page, len(page) == pageKeys || err != nil, nil // the next page meets a lasting error again
+}
+
+// list returns up to limit objects after a key. With an error, it returns those that it has read.
+func (b *bucket) list(ctx context.Context, prefix, after string, limit int) (objects []Object, err error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	options := minio.ListObjectsOptions{Prefix: b.prefix + prefix, Recursive: true}
@@ -127,21 +123,20 @@ func (b *bucket) ListPage(ctx context.Context, prefix, after string) (page []Obj
 		options.StartAfter = b.prefix + after
 	}
 	for info := range b.client.ListObjectsIter(ctx, b.name, options) {
-		if err = info.Err; err != nil {
-			break
+		err = info.Err
+		key := strings.TrimPrefix(info.Key, b.prefix)
+		if err == nil && CheckKey(key) == nil && key > after { // skips the markers of directories
+			objects = append(objects, Object{Key: key, Size: info.Size, Modified: info.LastModified})
 		}
-		if key := strings.TrimPrefix(info.Key, b.prefix); CheckKey(key) == nil && key > after {
-			page = append(page, Object{Key: key, Size: info.Size, Modified: info.LastModified})
-		}
-		if more = len(page) == pageKeys; more {
+		if err != nil || len(objects) == limit {
 			break
 		}
 	}
-	if err = cmp.Or(err, ctx.Err()); err != nil && len(page) == 0 { // a canceled iterator stops silently
-		return nil, false, b.explain("list", prefix, err)
+	sortByKey(objects)
+	if err := cmp.Or(err, ctx.Err()); err != nil { // a canceled iterator stops silently
+		return objects, b.explain("list", prefix, err)
 	}
-	sortByKey(page)
-	return page, more || err != nil, nil // the next page meets a lasting error again
+	return objects, nil
 }
 
 func (b *bucket) Delete(ctx context.Context, key string) error {

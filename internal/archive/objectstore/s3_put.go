@@ -3,6 +3,7 @@ package objectstore
 import (
 	"bytes"
 	"context"
+	"crypto/md5"
 	"crypto/rand"
 	"encoding/base64"
 	"encoding/binary"
@@ -27,53 +28,46 @@ const (
 	byReading verification = "reading back"
 )
 
-func (b *bucket) Put(ctx context.Context, key string, parts ...[]byte) error {
+func (b *bucket) Put(ctx context.Context, key string, data []byte) error {
 	return remoteRequest(ctx, "put", key, b.explain, func(ctx context.Context) error {
 		v, err := b.chooseVerification(ctx)
 		if err != nil {
 			return err
 		}
-		stored, err := b.upload(ctx, key, parts, v, parts)
+		stored, err := b.upload(ctx, key, data, v, data)
 		// A response without an ETag may not come from the server that the probe has tested.
 		if err != nil || v != byReading && stored.ETag != "" {
 			return err
 		}
-		return b.readBack(ctx, key, parts)
+		return b.readBack(ctx, key, data)
 	})
 }
 
-// upload sends parts with the checksum of summed, in one request.
-func (b *bucket) upload(ctx context.Context, key string, parts [][]byte, v verification, summed [][]byte) (minio.UploadInfo, error) {
+// upload sends data with the checksum of summed, in one request.
+func (b *bucket) upload(ctx context.Context, key string, data []byte, v verification, summed []byte) (minio.UploadInfo, error) {
 	options := minio.PutObjectOptions{DisableContentSha256: true, ServerSideEncryption: b.encryption}
 	var contentMD5 string
 	switch v {
 	case byCRC:
-		var crc uint32
-		for _, part := range summed {
-			crc = crc32c.Update(crc, part)
-		}
+		crc := crc32c.Checksum(summed)
 		options.UserMetadata = map[string]string{"X-Amz-Checksum-Crc32c": base64.StdEncoding.EncodeToString(binary.BigEndian.AppendUint32(nil, crc))}
 	case byMD5:
-		contentMD5 = base64.StdEncoding.EncodeToString(md5Of(summed))
+		sum := md5.Sum(summed)
+		contentMD5 = base64.StdEncoding.EncodeToString(sum[:])
 	}
-	size := sizeOf(parts)
-	body := newUploadBody(parts)
+	body := newUploadBody(data)
 	defer body.release()
-	return b.client.PutObject(ctx, b.name, b.prefix+key, body, size, contentMD5, "", options)
+	return b.client.PutObject(ctx, b.name, b.prefix+key, body, int64(len(data)), contentMD5, "", options)
 }
 
 // readBack compares an object with what was uploaded. It deletes an object that differs, because
 // whoever lists it would take it for a successful upload.
-func (b *bucket) readBack(ctx context.Context, key string, parts [][]byte) error {
-	rest, err := b.download(ctx, key, 0, ToEnd)
+func (b *bucket) readBack(ctx context.Context, key string, data []byte) error {
+	stored, err := b.download(ctx, key, 0, ToEnd)
 	if err != nil {
 		return fmt.Errorf("the upload is unverified: %v", b.explain("get", key, err)) // hides ErrNotFound
 	}
-	same := true
-	for i := 0; same && i < len(parts); i++ {
-		rest, same = bytes.CutPrefix(rest, parts[i])
-	}
-	if !same || len(rest) > 0 {
+	if !bytes.Equal(stored, data) {
 		return errors.Join(errors.New("the store has other bytes than were uploaded"), b.Delete(ctx, key))
 	}
 	return nil
@@ -110,7 +104,7 @@ func (b *bucket) probe(ctx context.Context) (verification, error) {
 	const content = "right"
 	upload := func(v verification, summed string) error {
 		key := checksPrefix + "checksum-" + rand.Text() // see keyInterval
-		_, err := b.upload(ctx, key, [][]byte{[]byte(content)}, v, [][]byte{[]byte(summed)})
+		_, err := b.upload(ctx, key, []byte(content), v, []byte(summed))
 		if err == nil {
 			written = append(written, key)
 		}

@@ -147,7 +147,7 @@ func (s *fakeS3) put(w http.ResponseWriter, r *http.Request, key string) {
 
 func TestUploadHasOnlyASignedCRC(t *testing.T) {
 	server := new(fakeS3)
-	must(t, open(t, server.start(t)).Put(t.Context(), "k", []byte("1234"), []byte("56789")))
+	must(t, open(t, server.start(t)).Put(t.Context(), "k", []byte("123456789")))
 	h := server.request("put").Header
 	got := []string{h.Get(crcHeader), h.Get("X-Amz-Content-Sha256"), h.Get(md5Header), h.Get(sseHeader)}
 	if fmt.Sprint(got) != "[4waSgw== UNSIGNED-PAYLOAD  ]" || !strings.Contains(h.Get("Authorization"), "x-amz-checksum-crc32c") || server.request("get") != nil {
@@ -173,7 +173,7 @@ func TestDamagedUploadFailsOnEveryStore(t *testing.T) {
 				}
 			}
 			server.set(func() { server.damage = true })
-			if err := store.Put(t.Context(), "k", []byte("12"), []byte("34")); err == nil || keys(t, store, "") != nil {
+			if err := store.Put(t.Context(), "k", []byte("1234")); err == nil || keys(t, store, "") != nil {
 				t.Errorf("%+v: error %v, keys %q", c, err, keys(t, store, ""))
 			}
 		}

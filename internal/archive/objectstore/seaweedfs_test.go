@@ -60,7 +60,7 @@ func testSeveralPages(t *testing.T, store objectstore.Store) {
 	var g errgroup.Group
 	g.SetLimit(8)
 	for i := range 1100 {
-		g.Go(func() error { return store.Put(t.Context(), fmt.Sprintf("%d/%d", i%3, i)) })
+		g.Go(func() error { return store.Put(t.Context(), fmt.Sprintf("%d/%d", i%3, i), nil) })
 	}
 	must(t, g.Wait())
 	if n := len(keys(t, store, "")); n != 1100 {

@@ -41,8 +41,8 @@ type Object struct {
 // A key is a slash-separated path, relative to the prefix in the store's URL. It does not start with
 // a dot, has no empty, "." or ".." element, and is not a directory of another key.
 type Store interface {
-	// Put stores the concatenation of parts, atomically and durably. It does not retain them.
-	Put(ctx context.Context, key string, parts ...[]byte) error
+	// Put stores data atomically and durably. It does not retain data.
+	Put(ctx context.Context, key string, data []byte) error
 	// Get reads length bytes at offset, or the rest with ToEnd. It never returns fewer bytes.
 	Get(ctx context.Context, key string, offset, length int64) ([]byte, error)
 	// List returns all objects whose key starts with prefix, sorted by key.

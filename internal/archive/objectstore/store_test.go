@@ -51,7 +51,7 @@ func TestMissingDirectoryIsNotAMissingObject(t *testing.T) {
 	store, ctx := openDirectory(t, dir), t.Context()
 	_, getErr := store.Get(ctx, "a", 0, 1)
 	_, listErr := store.List(ctx, "a/")
-	for _, err := range []error{getErr, listErr, store.Put(ctx, "a"), store.Delete(ctx, "a")} {
+	for _, err := range []error{getErr, listErr, store.Put(ctx, "a", nil), store.Delete(ctx, "a")} {
 		if err == nil || errors.Is(err, objectstore.ErrNotFound) || !strings.Contains(err.Error(), dir+" does not exist") {
 			t.Errorf("error %v", err)
 		}
@@ -65,7 +65,7 @@ func TestDirectoryRemovesWhatCrashesAndDeletionsLeave(t *testing.T) {
 	must(t, errors.Join(os.WriteFile(abandoned, nil, 0o600), os.WriteFile(active, nil, 0o600)))
 	must(t, os.Chtimes(abandoned, time.Time{}, time.Now().Add(-time.Hour)))
 	store := openDirectory(t, dir)
-	must(t, store.Put(t.Context(), "a/b/c"))
+	must(t, store.Put(t.Context(), "a/b/c", nil))
 	must(t, store.Delete(t.Context(), "a/b/c"))
 	left, err := filepath.Glob(filepath.Join(dir, "*", "*"))
 	if err != nil || len(left) != 1 || left[0] != active || keys(t, store, "") != nil {

@@ -123,10 +123,9 @@ func (m *Memory) request(ctx context.Context, op Op, key string, apply func() er
 }
 
 // Put implements objectstore.Store.
-func (m *Memory) Put(ctx context.Context, key string, parts ...[]byte) error {
-	data := bytes.Join(parts, nil)
+func (m *Memory) Put(ctx context.Context, key string, data []byte) error {
 	return m.request(ctx, OpPut, key, func() error {
-		m.objects[key] = object{data, time.Now()}
+		m.objects[key] = object{bytes.Clone(data), time.Now()}
 		return nil
 	})
 }
