@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"golang.org/x/sync/errgroup"
+	"golang.org/x/time/rate"
 )
 
 const (
@@ -53,7 +54,7 @@ type Archiver struct {
 	cache    *cache
 	sweeper  *sweeper
 	encoders *encoders
-	small    smallUploads
+	small    *rate.Limiter // rations the uploads below smallBytes
 	starts   [64]startLock
 	wake     chan struct{} // has the second loop run early
 	epoch    int64         // of the claim; only refresh uses it
@@ -71,6 +72,7 @@ func New(cfg Config) *Archiver {
 		cfg.Age = time.Since
 	}
 	a := &Archiver{cfg: cfg, encoders: newEncoders(cfg.MemoryLimit), wake: make(chan struct{}, 1)}
+	a.small = rate.NewLimiter(rate.Every(smallInterval), smallBurst)
 	a.warnings = &zerolog.BurstSampler{Burst: 1, Period: warnInterval}
 	a.metrics = newMetrics(cfg.Registerer, a.Totals, a.encoders)
 	a.cache, a.sweeper = newCache(&a.cfg), &sweeper{cfg: &a.cfg, loading: make(chan struct{}, 1)}

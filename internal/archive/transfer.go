@@ -28,20 +28,6 @@ const (
 // errDiverged means that the archive holds other records than the log does at the same offsets (A8).
 var errDiverged = errors.New("the archive has a different history than the log; archiving and eviction of this partition have stopped")
 
-// smallUploads is a token bucket that starts full. Only runTransfers uses it.
-type smallUploads struct{ fullAt time.Time }
-
-func (s *smallUploads) take(now time.Time) bool {
-	if s.fullAt.Before(now) {
-		s.fullAt = now
-	}
-	if s.fullAt.Sub(now) >= smallBurst*smallInterval {
-		return false
-	}
-	s.fullAt = s.fullAt.Add(smallInterval)
-	return true
-}
-
 // measure updates the estimate of a log's unarchived part. It reads the log only if that part has a
 // new beginning, or if the local copy has shrunk.
 func (a *Archiver) measure(l *ledLog, info data.LogInfo) {
@@ -76,7 +62,7 @@ type transfer struct {
 	log       *ledLog
 	operation string // the label of its errors
 	run       func(context.Context, *ledLog) error
-	rationed  bool      // by smallUploads
+	rationed  bool      // by Archiver.small
 	since     time.Time // the oldest goes first
 }
 
@@ -137,7 +123,7 @@ func (a *Archiver) runTransfers(ctx context.Context) {
 		}
 		slices.SortFunc(due, func(a, b transfer) int { return a.since.Compare(b.since) })
 		for _, t := range due {
-			if t.rationed && !a.small.take(now) {
+			if t.rationed && !a.small.AllowN(now, 1) {
 				continue
 			}
 			select {
