@@ -329,26 +329,21 @@ func (l *leader) startPacking(_ context.Context, r packRequest) (struct{}, error
 	return struct{}{}, err
 }
 
-func (l *leader) result(ctx context.Context, at time.Time) ([]byte, error) {
-	s, err := l.session(at)
+// page returns a part of the result, which the ledgers of queues can make too large for one call.
+func (l *leader) page(ctx context.Context, r pageRequest) (resultPage, error) {
+	s, err := l.session(r.Time)
 	if err != nil {
-		return nil, err
+		return resultPage{}, err
 	}
 	select {
 	case <-s.done:
-		return s.result, s.err
+		rest := s.result[min(r.At, uint(len(s.result))):]
+		return resultPage{Total: len(s.result), Bytes: rest[:min(len(rest), pageBytes)]}, s.err
 	case <-time.After(resultWait):
-		return nil, nil
+		return resultPage{}, nil
 	case <-ctx.Done():
-		return nil, ctx.Err()
+		return resultPage{}, ctx.Err()
 	}
-}
-
-// page returns a part of the result, which the ledgers of queues can make too large for one call.
-func (l *leader) page(ctx context.Context, r pageRequest) (resultPage, error) {
-	whole, err := l.result(ctx, r.Time)
-	rest := whole[min(r.At, uint(len(whole))):]
-	return resultPage{Total: len(whole), Bytes: rest[:min(len(rest), pageBytes)]}, err
 }
 
 // finish is step 5. It returns a part.
