@@ -157,6 +157,16 @@ func (p *Plan) Release() {
 	}
 }
 
+// pending returns the topics that a run creates or resumes.
+func (p *Plan) pending() (topics []*Topic) {
+	for i := range p.Topics {
+		if t := &p.Topics[i]; t.pending() {
+			topics = append(topics, t)
+		}
+	}
+	return topics
+}
+
 // end returns the high watermark of a restored log.
 func (p *Plan) end(l cut.Log) topology.Offset { return l.End + p.Margin }
 
@@ -303,10 +313,8 @@ func withoutTiering(c topology.TopicConfig) topology.TopicConfig {
 
 func (p *Plan) addGroups(groups []manifest.Group) {
 	topics := map[string]*Topic{}
-	for i := range p.Topics {
-		if t := &p.Topics[i]; t.pending() {
-			topics[t.Original] = t
-		}
+	for _, t := range p.pending() {
+		topics[t.Original] = t
 	}
 	for _, source := range groups {
 		g := manifest.Group{Name: source.Name, Kafka: source.Kafka, Queue: source.Queue}

@@ -72,8 +72,8 @@ func (p *Plan) keepRetention(recorded *cut.Retention, target conf.Limits) {
 		kept[name] = true
 		return new(source[name].TopicValue()), source[name]
 	}
-	for i := range p.Topics {
-		if t := &p.Topics[i]; t.pending() && t.Config.Deletes() {
+	for _, t := range p.pending() {
+		if t.Config.Deletes() {
 			t.Config.RetentionMS, t.maxAge = keep(conf.RetentionAge, t.Config.RetentionMS)
 			t.Config.RetentionBytes, t.maxBytes = keep(conf.RetentionBytes, t.Config.RetentionBytes)
 		}
@@ -92,11 +92,10 @@ func (p *Plan) liftAgeLimits(level topology.FeatureLevel) {
 		return
 	}
 	var lifted []string
-	for i := range p.Topics {
-		t := &p.Topics[i]
+	for _, t := range p.pending() {
 		// A topic that follows an unlimited retention-age would follow the previous release's default.
 		hasNoLimit := t.Config.RetentionMS != nil && t.maxAge == conf.Unlimited
-		if !t.pending() || !t.Config.Deletes() || hasNoLimit {
+		if !t.Config.Deletes() || hasNoLimit {
 			continue
 		}
 		lifted = append(lifted, fmt.Sprintf("%s (%s)", t.Name, conf.RetentionAge.Format(t.maxAge)))

@@ -65,10 +65,8 @@ type Progress struct {
 // Progress may be called while Do runs.
 func (r *Run) Progress() Progress {
 	p := Progress{Offsets: r.offsets.Load(), Bytes: r.bytes.Load()}
-	for i := range r.Plan.Topics {
-		if t := &r.Plan.Topics[i]; t.pending() {
-			p.TotalOffsets += t.Offsets()
-		}
+	for _, t := range r.Plan.pending() {
+		p.TotalOffsets += t.Offsets()
 	}
 	return p
 }
@@ -202,11 +200,9 @@ func (r *Run) applyShared(ctx context.Context) (err error) {
 
 func (r *Run) createTopics(ctx context.Context) error {
 	r.byName = map[string]*restoring{}
-	for i := range r.Plan.Topics {
-		if t := &r.Plan.Topics[i]; t.pending() {
-			r.byName[t.Name] = &restoring{Topic: t, margins: make([]topology.Margins, len(t.Logs))}
-			r.topics = append(r.topics, r.byName[t.Name])
-		}
+	for _, t := range r.Plan.pending() {
+		r.byName[t.Name] = &restoring{Topic: t, margins: make([]topology.Margins, len(t.Logs))}
+		r.topics = append(r.topics, r.byName[t.Name])
 	}
 	requests := slices.Collect(slices.Chunk(r.topics, requestItems))
 	itself := func(t *restoring) []*restoring { return []*restoring{t} }

@@ -13,8 +13,8 @@ import (
 // topic gets none, because the original's may still be running.
 func (p *Plan) addSchedules(schedules []core.Schedule) {
 	topics := map[string]*Topic{}
-	for i := range p.Topics {
-		if t := &p.Topics[i]; t.pending() && t.Name == t.Original {
+	for _, t := range p.pending() {
+		if t.Name == t.Original {
 			topics[t.Name] = t
 		}
 	}

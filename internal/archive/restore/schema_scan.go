@@ -41,12 +41,10 @@ func (p *Plan) usedSchemas(ctx context.Context, store objectstore.Store, candida
 	}
 	var logs []cut.Log
 	topics := map[uuid.UUID]*Topic{}
-	for i := range p.Topics {
-		if t := &p.Topics[i]; t.pending() {
-			logs = append(logs, t.Logs...)
-			topics[uuid.MustParse(t.ID)] = t // addTopics has checked it
-			p.scan.total.Add(t.Offsets())
-		}
+	for _, t := range p.pending() {
+		logs = append(logs, t.Logs...)
+		topics[uuid.MustParse(t.ID)] = t // addTopics has checked it
+		p.scan.total.Add(t.Offsets())
 	}
 	var mu sync.Mutex
 	used := map[subjects.ScopedID]bool{}

@@ -119,10 +119,8 @@ func (p *Plan) addTopicSchemas(ctx context.Context, store objectstore.Store, set
 	source := newRegistry(set.Versions)
 	m := merge{source: source, before: newRegistry(target.Schemas), after: newTarget(target.Schemas, source)}
 	renamed := map[string]string{}
-	for _, t := range p.Topics {
-		if t.pending() {
-			renamed[t.Original+"-key"], renamed[t.Original+"-value"] = t.Name+"-key", t.Name+"-value"
-		}
+	for _, t := range p.pending() {
+		renamed[t.Original+"-key"], renamed[t.Original+"-value"] = t.Name+"-key", t.Name+"-value"
 	}
 	for _, subject := range slices.Sorted(maps.Keys(renamed)) {
 		if alias := set.Settings[subject].Alias; alias != "" {
