@@ -15,7 +15,6 @@ import (
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/skeinmq/skein/internal/links/standby"
-	"golang.org/x/sync/errgroup"
 )
 
 // This file runs package standby for a link with "jobs".
@@ -175,21 +174,15 @@ func (m *mirror) hasSmallLedgers() bool {
 
 // copyLedgers copies those of up to limit mirrors at once, and returns the problems.
 func copyLedgers(ctx context.Context, mirrors []*mirror, limit int) []string {
-	problems := make([]string, len(mirrors))
-	var copies errgroup.Group
-	copies.SetLimit(limit)
-	for i, m := range mirrors {
-		copies.Go(func() error {
-			ctx, cancel := context.WithTimeout(ctx, syncTimeout)
-			defer cancel()
-			_, err := m.progress.Copy(ctx)
-			if err != nil {
-				problems[i] = fmt.Sprintf("%s/%d: %v", m.topic.Name, m.index, err)
-			}
-			return nil
-		})
-	}
-	_ = copies.Wait() // none returns an error
+	problems := mapConcurrently(mirrors, limit, func(m *mirror) string {
+		ctx, cancel := context.WithTimeout(ctx, syncTimeout)
+		defer cancel()
+		_, err := m.progress.Copy(ctx)
+		if err != nil {
+			return fmt.Sprintf("%s/%d: %v", m.topic.Name, m.index, err)
+		}
+		return ""
+	})
 	return slices.DeleteFunc(problems, func(problem string) bool { return problem == "" })
 }
 

@@ -38,8 +38,8 @@ type link struct {
 	source.Link
 	s      *Service
 	log    zerolog.Logger
-	src    *source.Source // set before ready closes
-	ready  chan struct{}
+	src    *source.Source // may be used once ready is set
+	ready  atomic.Bool
 	syncer syncer
 	copier schemaCopier
 
@@ -118,12 +118,12 @@ func (m *mirror) throttled() bool { return time.Since(m.throttledUntil) < 4*fetc
 
 func newLink(s *Service, cfg source.Link) *link {
 	l := &link{
-		Link: cfg, s: s, log: s.cfg.Logger.With().Str("link", cfg.Name).Logger(), ready: make(chan struct{}), rescan: newSignal(), relocate: newSignal(),
+		Link: cfg, s: s, log: s.cfg.Logger.With().Str("link", cfg.Name).Logger(), rescan: newSignal(), relocate: newSignal(),
 		memory:  newFetchMemory(s.cfg.FetchMemory / int64(len(s.cfg.Links))),
 		mirrors: map[topology.LogID]*mirror{}, workers: map[int32]*worker{}, queuedFrom: map[string]int{},
 	}
 	l.syncer.link, l.syncer.turn, l.held = l, make(chan struct{}, 1), map[producerKey]heldSequence{}
-	l.copier.link, l.copier.requests = l, make(chan chan struct{})
+	l.copier.link, l.copier.passes = l, make(background)
 	l.recopy = progressLanes{newSignal(), newSignal()}
 	l.syncer.parts = newParts(&l.syncer)
 	s.metrics.init(cfg.Name)
@@ -132,10 +132,9 @@ func newLink(s *Service, cfg source.Link) *link {
 
 func (l *link) run(ctx context.Context, src *source.Source) {
 	l.src = src
-	close(l.ready)
+	l.ready.Store(true)
 	var running sync.WaitGroup
 	running.Go(func() { l.syncer.run(ctx) })
-	running.Go(func() { l.copier.run(ctx) })
 	running.Go(func() { l.followProgress(ctx) })
 	running.Go(func() {
 		for l.relocate.await(ctx, locateInterval) {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"maps"
 	"slices"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -36,13 +35,8 @@ type part struct {
 	describe func(*source.Source, context.Context, *source.Description) *source.Description
 	apply    func(context.Context, *source.Description, *synced)
 
-	requests chan partRequest
-	latest   atomic.Pointer[partResult]
-}
-
-type partRequest struct {
-	topics *source.Description
-	done   chan struct{} // closed after the pass
+	passes background
+	latest atomic.Pointer[partResult]
 }
 
 // partResult is the immutable outcome of a pass. Its Time is when that began.
@@ -55,33 +49,14 @@ type partResult struct {
 type parts struct{ jobs, groups, acls *part }
 
 func newParts(y *syncer) parts {
-	ps := parts{
-		jobs:   &part{name: "queues and schedules", describe: (*source.Source).DescribeJobs, apply: y.copyJobs},
-		groups: &part{name: "groups", describe: (*source.Source).DescribeGroups, apply: y.copyGroups},
-		acls:   &part{name: "ACLs", describe: (*source.Source).DescribeACLs, apply: y.copyACLs},
-	}
-	for _, p := range ps.all() {
-		p.requests = make(chan partRequest)
-	}
-	return ps
-}
-
-func (ps parts) all() []*part { return []*part{ps.jobs, ps.groups, ps.acls} }
-
-// run makes the requested passes until ctx ends.
-func (p *part) run(ctx context.Context, src *source.Source) {
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case r := <-p.requests:
-			p.latest.Store(p.pass(ctx, src, r.topics))
-			close(r.done)
-		}
+	return parts{
+		jobs:   &part{name: "queues and schedules", describe: (*source.Source).DescribeJobs, apply: y.copyJobs, passes: make(background)},
+		groups: &part{name: "groups", describe: (*source.Source).DescribeGroups, apply: y.copyGroups, passes: make(background)},
+		acls:   &part{name: "ACLs", describe: (*source.Source).DescribeACLs, apply: y.copyACLs, passes: make(background)},
 	}
 }
 
-func (p *part) pass(ctx context.Context, src *source.Source, topics *source.Description) *partResult {
+func (p *part) pass(ctx context.Context, src *source.Source, topics *source.Description) {
 	result := new(partResult)
 	result.Time = time.Now().UTC()
 	reading, cancel := context.WithTimeout(ctx, syncTimeout)
@@ -93,29 +68,21 @@ func (p *part) pass(ctx context.Context, src *source.Source, topics *source.Desc
 	writing, cancel := context.WithTimeout(ctx, syncTimeout) // what was read in time is still imported
 	defer cancel()
 	p.apply(writing, result.described, &result.synced)
-	return result
+	p.latest.Store(result)
 }
 
 // refresh starts a pass unless the last one is still running, and returns the latest result. If requested
 // is set, that is the result of a new pass, or a problem.
-func (p *part) refresh(ctx context.Context, topics *source.Description, requested bool) *partResult {
+func (p *part) refresh(ctx context.Context, src *source.Source, topics *source.Description, requested bool) *partResult {
 	if !requested {
 		var cancel context.CancelFunc
 		ctx, cancel = context.WithTimeout(ctx, partWait)
 		defer cancel()
 	}
-	r := partRequest{topics, make(chan struct{})}
-	select {
-	case p.requests <- r:
-	case <-ctx.Done():
-	}
-	select {
-	case <-r.done:
-		return p.latest.Load()
-	case <-ctx.Done():
-	}
+	finished := p.passes.do(ctx, func(ctx context.Context) { p.pass(ctx, src, topics) })
 	latest := p.latest.Load()
-	if latest != nil && !requested {
+	isUsable := finished || !requested
+	if latest != nil && isUsable {
 		return latest
 	}
 	unfinished := &partResult{described: new(source.Description)}
@@ -147,15 +114,8 @@ func (r *synced) addProblems(applied manifest.Result) {
 func importInShares[T any](items []T, apply func([]T) manifest.Result) manifest.Result {
 	size := max(minImportShare, len(items)/concurrentImports+1)
 	shares := slices.Collect(slices.Chunk(items, size))
-	results := make([]manifest.Result, len(shares))
-	var running sync.WaitGroup
-	for i, share := range shares {
-		running.Go(func() { results[i] = apply(share) })
-	}
-	running.Wait()
-
 	all := manifest.Result{Short: map[string]string{}}
-	for _, r := range results {
+	for _, r := range mapConcurrently(shares, concurrentImports, apply) {
 		all.Problems = append(all.Problems, r.Problems...)
 		all.Behind = append(all.Behind, r.Behind...)
 		all.Active = append(all.Active, r.Active...)

@@ -13,17 +13,17 @@ func TestM15SlowPartHoldsUpOnlyARequestedSync(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var imports []error
 		p := &part{
-			name: "groups", requests: make(chan partRequest),
+			name: "groups", passes: make(background),
 			describe: func(_ *source.Source, ctx context.Context, _ *source.Description) *source.Description {
 				<-ctx.Done()
 				return new(source.Description)
 			},
 			apply: func(ctx context.Context, _ *source.Description, _ *synced) { imports = append(imports, ctx.Err()) },
 		}
-		go p.run(t.Context(), nil)
+		go p.passes.run(t.Context())
 
 		began := time.Now()
-		result := p.refresh(t.Context(), nil, false)
+		result := p.refresh(t.Context(), nil, nil, false)
 		if time.Since(began) > partWait || len(result.Problems) != 1 {
 			t.Errorf("during the first pass: problems %q after %s", result.Problems, time.Since(began))
 		}
@@ -35,14 +35,14 @@ func TestM15SlowPartHoldsUpOnlyARequestedSync(t *testing.T) {
 
 		var all synced
 		all.Time = time.Now()
-		all.add(p.refresh(t.Context(), nil, false))
+		all.add(p.refresh(t.Context(), nil, nil, false))
 		if !all.Time.Equal(began) || len(all.Problems) > 0 {
 			t.Errorf("during the second pass, a sync reports %+v; want the time of the first", all.Sync)
 		}
 
 		ctx, cancel := context.WithTimeout(t.Context(), requestedSyncTimeout)
 		defer cancel()
-		all.add(p.refresh(ctx, nil, true))
+		all.add(p.refresh(ctx, nil, nil, true))
 		if all.obstacle("t") == "" {
 			t.Error("a promotion relies on an earlier pass")
 		}

@@ -16,7 +16,6 @@ import (
 	"github.com/skeinmq/skein/internal/links/cutover"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -71,18 +70,13 @@ func (s *Service) Promote(ctx context.Context, c core.Caller, name string, r rep
 // isOrphan reports whether t is a standby topic that the source has deleted, and that stays because the
 // link excludes it. Only a failover can open it.
 func (l *link) isOrphan(ctx context.Context, t *topology.Topic) bool {
-	if !t.Import.Closed() || !l.followsDeletionOf(t.Import) || l.Topics.Match(t.Name) {
+	if !t.Import.Closed() || !l.followsDeletionOf(t.Import) || l.Topics.Match(t.Name) || !l.ready.Load() {
 		return false
 	}
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
 	defer cancel()
-	select {
-	case <-l.ready:
-		isDeleted, _ := l.src.HasDeleted(ctx, t) // without proof, it counts as a mirror
-		return isDeleted
-	default:
-		return false
-	}
+	isDeleted, _ := l.src.HasDeleted(ctx, t) // without proof, it counts as a mirror
+	return isDeleted
 }
 
 func (s *Service) promote(ctx context.Context, t topology.Topic, gap deferredGap, quiet time.Duration, dryRun bool) (o report.Outcome) {
@@ -151,9 +145,7 @@ func (s *Service) move(ctx context.Context, t *topology.Topic, state topology.Im
 
 // checkPartitions returns why the source may have more partitions than t, or "".
 func (l *link) checkPartitions(ctx context.Context, t *topology.Topic) string {
-	select {
-	case <-l.ready:
-	default:
+	if !l.ready.Load() {
 		return "the broker is starting"
 	}
 	n, err := l.src.Partitions(ctx, t.Name)
@@ -244,28 +236,23 @@ func (s *Service) eachTopic(ctx context.Context, c core.Caller, name string, nam
 		}
 	}
 	topics = slices.DeleteFunc(topics, func(t topology.Topic) bool { return len(names) > 0 && !slices.Contains(names, t.Name) })
-	outcomes, began := make([]report.Outcome, len(topics)), time.Now()
-	var all errgroup.Group
-	all.SetLimit(concurrentTopics)
-	for i, t := range topics {
-		all.Go(func() error {
-			switch {
-			case !t.Import.Closed():
-			case ctx.Err() != nil || time.Since(began) > startWithin:
-				outcomes[i].Problem = "not attempted yet"
-			default:
-				// A client that disconnects must not leave the topic draining.
-				ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*cutover.Timeout)
-				defer cancel()
-				if outcomes[i] = open(ctx, t); outcomes[i].Problem == "" && !dryRun {
-					s.cfg.Logger.Info().Str("link", name).Str("topic", t.Name).Str("principal", c.Principal).Msg("mirror topic is open to clients")
-				}
+	began := time.Now()
+	return mapConcurrently(topics, concurrentTopics, func(t topology.Topic) (o report.Outcome) {
+		switch {
+		case !t.Import.Closed():
+		case ctx.Err() != nil || time.Since(began) > startWithin:
+			o.Problem = "not attempted yet"
+		default:
+			// A client that disconnects must not leave the topic draining.
+			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 3*cutover.Timeout)
+			defer cancel()
+			if o = open(ctx, t); o.Problem == "" && !dryRun {
+				s.cfg.Logger.Info().Str("link", name).Str("topic", t.Name).Str("principal", c.Principal).Msg("mirror topic is open to clients")
 			}
-			outcomes[i].Topic = t.Name
-			return nil
-		})
-	}
-	return outcomes, all.Wait()
+		}
+		o.Topic = t.Name
+		return o
+	}), nil
 }
 
 // ask returns an answer for each partition of q, from its leader.
@@ -305,25 +292,18 @@ func (s *Service) answer(ctx context.Context, q question) ([]answer, error) {
 	if t.Import.State == topology.ImportFailingOver {
 		return s.skipMargins(ctx, &q), nil
 	}
-	answers := make([]answer, len(q.Partitions))
-	var all errgroup.Group
-	all.SetLimit(concurrentTopics)
-	for i, p := range q.Partitions {
-		all.Go(func() error {
-			var err error
-			if l, missing := s.link(t.Import.Source); missing != nil {
-				err = missing
-			} else {
-				answers[i].End, err = l.check(ctx, &q, p)
-			}
-			if answers[i].Partition = p; err != nil {
-				_, answers[i].Failed = errors.AsType[permanent](err)
-				answers[i].Problem = err.Error()
-			}
-			return nil
-		})
-	}
-	return answers, all.Wait()
+	return mapConcurrently(q.Partitions, concurrentTopics, func(p topology.Partition) answer {
+		a := answer{Partition: p}
+		l, err := s.link(t.Import.Source)
+		if err == nil {
+			a.End, err = l.check(ctx, &q, p)
+		}
+		if err != nil {
+			_, a.Failed = errors.AsType[permanent](err)
+			a.Problem = err.Error()
+		}
+		return a
+	}), nil
 }
 
 // check returns why a partition is not ready or has not drained (M10), or else the end of a drained one.

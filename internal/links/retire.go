@@ -14,7 +14,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/links/report"
-	"golang.org/x/sync/errgroup"
 )
 
 const (
@@ -88,18 +87,6 @@ func (r *retirement) run(ctx context.Context, names []string) {
 			r.fail(err, name)
 		}
 	})
-}
-
-func concurrently[T any](items []T, fn func(T)) {
-	var all errgroup.Group
-	all.SetLimit(concurrentTopics)
-	for _, item := range items {
-		all.Go(func() error {
-			fn(item)
-			return nil
-		})
-	}
-	_ = all.Wait() // none returns an error
 }
 
 // fail ends the attempt for some topics, unless err is nil.

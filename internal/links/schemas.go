@@ -46,8 +46,8 @@ type Registry interface {
 // schemaCopier copies the entire registry. That can take longer than a sync may.
 type schemaCopier struct {
 	*link
-	requests chan chan struct{} // each is closed after its pass
-	latest   atomic.Pointer[schemaPass]
+	passes background
+	latest atomic.Pointer[schemaPass]
 }
 
 type schemaPass struct {
@@ -55,34 +55,28 @@ type schemaPass struct {
 	problems, notes []string
 }
 
-func (c *schemaCopier) run(ctx context.Context) {
-	for copied := (time.Time{}); ; {
-		select {
-		case <-ctx.Done():
-			return
-		case done := <-c.requests:
-			began := time.Now()
-			set, notes, err := c.src.ExportSchemas(ctx)
-			var pass schemaPass
-			if err == nil {
-				pass.problems, pass.notes, err = c.follow(ctx, set)
-			}
-			switch {
-			case errors.Is(err, source.ErrNoRegistry):
-				notes = append(notes, "schemas: "+err.Error())
-			case err != nil:
-				pass.problems = append(pass.problems, err.Error())
-			default:
-				copied, pass.due = began.UTC(), time.Now().Add(min(schemaRest*time.Since(began), maxSchemaRest))
-			}
-			for i, problem := range pass.problems {
-				pass.problems[i] = "schemas: " + problem
-			}
-			pass.copied, pass.notes = copied, append(notes, pass.notes...)
-			c.latest.Store(&pass)
-			close(done)
-		}
+func (c *schemaCopier) pass(ctx context.Context) {
+	began := time.Now()
+	previous := cmp.Or(c.latest.Load(), new(schemaPass))
+	pass := &schemaPass{copied: previous.copied}
+	set, notes, err := c.src.ExportSchemas(ctx)
+	if err == nil {
+		pass.problems, pass.notes, err = c.follow(ctx, set)
 	}
+	switch {
+	case errors.Is(err, source.ErrNoRegistry):
+		notes = append(notes, "schemas: "+err.Error())
+	case err != nil:
+		pass.problems = append(pass.problems, err.Error())
+	default:
+		pass.copied = began.UTC()
+		pass.due = time.Now().Add(min(schemaRest*time.Since(began), maxSchemaRest))
+	}
+	for i, problem := range pass.problems {
+		pass.problems[i] = "schemas: " + problem
+	}
+	pass.notes = append(notes, pass.notes...)
+	c.latest.Store(pass)
 }
 
 func (l *link) follow(ctx context.Context, set core.SchemaSet) (rejected, kept []string, err error) {
@@ -99,15 +93,7 @@ func (c *schemaCopier) refresh(ctx context.Context, force bool) *schemaPass {
 	if last := c.latest.Load(); force || last == nil || time.Now().After(last.due) {
 		ctx, cancel := context.WithTimeout(ctx, schemaWait)
 		defer cancel()
-		done := make(chan struct{})
-		select {
-		case c.requests <- done:
-		case <-ctx.Done():
-		}
-		select {
-		case <-done:
-		case <-ctx.Done():
-		}
+		c.passes.do(ctx, c.pass)
 	}
 	if last := c.latest.Load(); last != nil {
 		return last

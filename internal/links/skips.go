@@ -10,7 +10,6 @@ import (
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/importing"
-	"golang.org/x/sync/errgroup"
 )
 
 // skipsPerCommit is how many partitions of a failover share a group commit.
@@ -84,16 +83,7 @@ type partitionSkip struct {
 }
 
 func (s *Service) skipTogether(ctx context.Context, q *question, partitions []topology.Partition) []answer {
-	skips := make([]partitionSkip, len(partitions))
-	var all errgroup.Group
-	all.SetLimit(concurrentTopics)
-	for i, p := range partitions {
-		all.Go(func() error {
-			skips[i] = s.beginSkip(ctx, q, p)
-			return nil
-		})
-	}
-	_ = all.Wait() // each has its own error
+	skips := mapConcurrently(partitions, concurrentTopics, func(p topology.Partition) partitionSkip { return s.beginSkip(ctx, q, p) })
 
 	var unflushed []*importing.Partition
 	for _, skip := range skips {
@@ -101,7 +91,7 @@ func (s *Service) skipTogether(ctx context.Context, q *question, partitions []to
 			unflushed = append(unflushed, skip.unflushed)
 		}
 	}
-	_ = s.cfg.Importer.Flush(ctx, unflushed...) // likewise
+	_ = s.cfg.Importer.Flush(ctx, unflushed...) // each has its own error
 
 	answers := make([]answer, len(partitions))
 	for i, skip := range skips {

@@ -72,19 +72,14 @@ func (r *synced) obstacle(topic string) string {
 	return r.Running[topic]
 }
 
-func (y *syncer) leads() bool {
-	_, err := y.s.cfg.Cluster.Lead(token.OfString(y.Name))
-	return err == nil
-}
-
 func (y *syncer) run(ctx context.Context) {
 	var running sync.WaitGroup
 	defer running.Wait()
-	for _, p := range y.parts.all() {
-		running.Go(func() { p.run(ctx, y.src) })
+	for _, passes := range []background{y.parts.jobs.passes, y.parts.groups.passes, y.parts.acls.passes, y.copier.passes} {
+		running.Go(func() { passes.run(ctx) })
 	}
 	for next := (time.Time{}); wait.Sleep(ctx, openInterval/5); {
-		if !y.leads() {
+		if !y.s.leadsLink(y.Name) {
 			y.latest.Store(nil)
 			next = time.Time{}
 		} else if time.Now().After(next) {
@@ -128,12 +123,10 @@ func (s *Service) syncHere(ctx context.Context, name string) (synced, error) {
 	if err != nil {
 		return synced{}, err
 	}
-	select {
-	case <-l.ready:
-		return l.syncer.sync(ctx, true)
-	default:
+	if !l.ready.Load() {
 		return synced{}, fmt.Errorf("%w: the broker is starting", topology.ErrUnavailable)
 	}
+	return l.syncer.sync(ctx, true)
 }
 
 // sync fails if it could not read the source at all. It returns every problem, because a promotion
@@ -242,9 +235,9 @@ func (y *syncer) copyParts(ctx context.Context, d *source.Description, requested
 	var jobs, groups, acls *partResult
 	var schemas *schemaPass
 	var running sync.WaitGroup
-	running.Go(func() { jobs = y.parts.jobs.refresh(ctx, d, requested) })
-	running.Go(func() { groups = y.parts.groups.refresh(ctx, d, requested) })
-	running.Go(func() { acls = y.parts.acls.refresh(ctx, d, requested) })
+	running.Go(func() { jobs = y.parts.jobs.refresh(ctx, y.src, d, requested) })
+	running.Go(func() { groups = y.parts.groups.refresh(ctx, y.src, d, requested) })
+	running.Go(func() { acls = y.parts.acls.refresh(ctx, y.src, d, requested) })
 	running.Go(func() { schemas = y.copier.refresh(ctx, requested) })
 	ofTopics := slices.Concat(y.copyMargins(ctx, d.Topics), y.stragglers(ctx, d.Topics))
 	running.Wait()
@@ -395,7 +388,7 @@ func (y *syncer) resumeAbandoned(ctx context.Context, topics []topology.Topic, s
 		key := draining{t.Name, t.Import.Epoch}
 		if now[key] = seen[key]; now[key].IsZero() {
 			now[key] = time.Now()
-		} else if time.Since(now[key]) > abandonAfter && y.leads() {
+		} else if time.Since(now[key]) > abandonAfter && y.s.leadsLink(y.Name) {
 			_, _ = y.s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportFollowing) // the next scan tries again
 		}
 	}

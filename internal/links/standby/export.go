@@ -109,14 +109,12 @@ func (e *Exporter) Ledgers(ctx context.Context, c core.Caller, r manifest.Ledger
 	if err != nil {
 		return nil, err
 	}
+	ledgers.Level = topology.BaseLevel
 	for _, l := range ledgers.Queues {
 		err := e.Authorize(c, core.OpDescribe, core.ResourceGroup, l.Queue.Name)
 		if err != nil {
 			return nil, err
 		}
-	}
-	ledgers.Level = topology.BaseLevel
-	for _, l := range ledgers.Queues {
 		ledgers.Level = max(ledgers.Level, levelOf(&l.Queue))
 	}
 	ledgers.Queues = slices.DeleteFunc(ledgers.Queues, func(l manifest.Ledger) bool { return l.State == nil && l.Change == nil })
