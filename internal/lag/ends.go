@@ -196,5 +196,5 @@ func (s *State) dropTopic(name string, now time.Time) {
 	for _, g := range s.groups {
 		s.leaveTopic(g, name, now)
 	}
-	s.changes++
+	s.unsaved.Store(true)
 }

@@ -2,7 +2,6 @@ package lag
 
 import (
 	"cmp"
-	"slices"
 	"time"
 )
 
@@ -39,14 +38,6 @@ func (s *State) recordHistory(g *group, now time.Time) {
 		history[name] = append(points, current)
 	}
 	g.history = history
-}
-
-func (h History) clone() History {
-	out := make(History, len(h))
-	for topic, points := range h {
-		out[topic] = slices.Clone(points)
-	}
-	return out
 }
 
 // Streaks extend a window into the past. Each field is the time, in Unix ms, since which its condition

@@ -57,7 +57,7 @@ func (s *State) takeRetention(p *partition, e *ends, b *Backlog, now time.Time) 
 		p.loss.EmptyTo = b.Retention.EmptyTo
 	}
 	if p.loss != before {
-		s.changes++
+		s.unsaved.Store(true)
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io/fs"
 	"maps"
 	"os"
 	"path/filepath"
@@ -48,13 +49,6 @@ type PartitionWindow struct {
 	Loss     Loss    `json:"l,omitzero"`
 }
 
-// Changes grows whenever a snapshot would hold something else than before.
-func (s *State) Changes() int64 {
-	s.mu.RLock()
-	defer s.mu.RUnlock()
-	return s.changes
-}
-
 // Snapshot is what [State.Restore] takes: windows, and how far the source has read.
 func (s *State) Snapshot() ([]byte, error) {
 	readings := s.Readings()
@@ -81,8 +75,8 @@ func (s *State) Snapshot() ([]byte, error) {
 }
 
 func (g *group) windows(name string) GroupWindows {
-	out := GroupWindows{Group: name, Seen: g.seen, Topics: map[string][]PartitionWindow{}, History: g.history.clone()}
-	out.Trends = cloneTrends(g.trends)
+	out := GroupWindows{Group: name, Seen: g.seen, Topics: map[string][]PartitionWindow{}, History: cloneByTopic(g.history)}
+	out.Trends = cloneByTopic(g.trends)
 	if g.queue {
 		return out // its windows would be taken for commits
 	}
@@ -92,6 +86,15 @@ func (g *group) windows(name string) GroupWindows {
 			list[i] = PartitionWindow{CaughtUp: p.caughtUp, Commits: slices.Clone(p.commits), Streaks: p.streaks, Rhythm: p.rhythm, Loss: p.loss}
 		}
 		out.Topics[t] = list
+	}
+	return out
+}
+
+// cloneByTopic returns a deep copy of a group's history or trends.
+func cloneByTopic[S ~[]E, E any](byTopic map[string]S) map[string]S {
+	out := maps.Clone(byTopic)
+	for topic, series := range out {
+		out[topic] = slices.Clone(series)
 	}
 	return out
 }
@@ -147,7 +150,7 @@ func (s *State) Adopt(w GroupWindows) {
 	g := s.groupOf(w.Group)
 	g.seen = max(g.seen, w.Seen)
 	if len(g.history) == 0 {
-		g.history = w.History.clone()
+		g.history = cloneByTopic(w.History)
 	}
 	s.adoptTrends(g, w.Trends)
 	for name, list := range w.Topics {
@@ -175,8 +178,35 @@ func (s *State) Adopt(w GroupWindows) {
 			}
 		}
 	}
-	s.changes++
+	s.unsaved.Store(true)
 	s.evict(w.Group)
+}
+
+// Load restores the snapshot in a file. A missing file is no error.
+func (s *State) Load(path string) error {
+	b, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return s.Restore(b)
+}
+
+// Save writes a snapshot to a file, unless nothing has changed since the last one. Calls must not overlap.
+func (s *State) Save(path string) error {
+	if !s.unsaved.Swap(false) {
+		return nil
+	}
+	b, err := s.Snapshot()
+	if err == nil {
+		err = WriteFile(path, b)
+	}
+	if err != nil {
+		s.unsaved.Store(true)
+	}
+	return err
 }
 
 // WriteFile puts a snapshot in the place of the one before, whole or not at all.

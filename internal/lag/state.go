@@ -9,6 +9,7 @@ import (
 	"regexp"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 )
 
@@ -49,8 +50,8 @@ type State struct {
 	readings map[int32]Reading
 	skipped  map[string]int64
 	tidied   time.Time
-	sampled  time.Time // when the trends were last extended
-	changes  int64     // counts the changes that a snapshot must hold
+	sampled  time.Time   // when the trends were last extended
+	unsaved  atomic.Bool // the last snapshot that Save wrote lacks a change
 
 	partial *PartialRound // the last round, if it was partial
 }
@@ -129,7 +130,7 @@ func (s *State) Observe(seen ...Observation) {
 			s.takeHealth(o, now)
 		case Reading:
 			s.readings[o.Partition] = o
-			s.changes++
+			s.unsaved.Store(true)
 		case Skipped:
 			s.skipped[o.Reason] += int64(o.Count)
 		case Gap:
@@ -245,7 +246,7 @@ func (s *State) leaveTopic(g *group, name string, now time.Time) {
 	if len(g.topics) == 0 {
 		g.emptied = now.UnixMilli()
 	}
-	s.changes++
+	s.unsaved.Store(true)
 }
 
 // allowed reports whether a group passes Config.Allow and Config.Deny.
@@ -307,7 +308,7 @@ func (s *State) dropCommit(o CommitGone) {
 	p.streaks = Streaks{}
 	p.caughtUp = 0
 	p.assumed = false
-	s.changes++
+	s.unsaved.Store(true)
 	if slices.ContainsFunc(parts, func(p *partition) bool { return len(p.commits) > 0 || p.listed }) {
 		return
 	}
@@ -412,5 +413,5 @@ func (s *State) dropGroup(name string) {
 		s.leaveTopic(g, t, s.cfg.Now())
 	}
 	delete(s.groups, name)
-	s.changes++
+	s.unsaved.Store(true)
 }

@@ -2,7 +2,6 @@ package lag
 
 import (
 	"fmt"
-	"maps"
 	"math"
 	"slices"
 	"time"
@@ -250,14 +249,6 @@ func (s *State) judgeTrends(g *group, list []PartitionStatus) {
 			out.blame(Warn, fmt.Sprintf("lag on topic %s has been growing for %s; lag is %d", topic, lasted, out.Lag))
 		}
 	}
-}
-
-func cloneTrends(trends map[string]Trend) map[string]Trend {
-	out := maps.Clone(trends)
-	for topic, trend := range out {
-		out[topic] = slices.Clone(trend)
-	}
-	return out
 }
 
 // adoptTrends takes the trends of another monitor or an earlier run, where they are newer than g's.

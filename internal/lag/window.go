@@ -131,7 +131,7 @@ func (s *State) takeCommit(c *Commit, now time.Time) {
 	if !strict && s.isCaughtUp(p, e) { // by our own clock, because the cluster's may be behind
 		p.caughtUp = max(p.caughtUp, at, e.list[len(e.list)-1].at)
 	}
-	s.changes++
+	s.unsaved.Store(true)
 	s.evict(c.Group)
 }
 

@@ -5,10 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -36,7 +34,6 @@ type Monitor struct {
 	router   *notify.Router // nil without notifiers
 	alone    *notify.Alone  // what notifiers have told; nil with a lease, which keeps it
 	server   *httpd.Server
-	saved    map[string]int64
 }
 
 // New makes all that a settings file asks for. It connects to nothing. log makes the logger once its level and format are known. Errors: [Mistakes].
@@ -46,7 +43,7 @@ func New(text []byte, makers Makers, log func(LogSettings) zerolog.Logger) (*Mon
 	s.Log.Level = b.choice("log.level", s.Log.Level, "info", "debug", "info", "warn", "error")
 	s.Log.Format = b.choice("log.format", s.Log.Format, "json", "json", "console")
 	b.log, b.makers = log(s.Log), makers
-	m := &Monitor{settings: s, log: b.log, clusters: map[string]*watched{}, saved: map[string]int64{}}
+	m := &Monitor{settings: s, log: b.log, clusters: map[string]*watched{}}
 	if len(s.Clusters) == 0 {
 		b.wrong(b.lines["clusters"], "", "no clusters configured")
 	}
@@ -239,13 +236,7 @@ const (
 
 // date asks how old the records are that wait for groups.
 func (m *Monitor) date(ctx context.Context, d lag.Dater, state *lag.State) {
-	tick := time.Tick(dateInterval)
-	for {
-		select {
-		case <-tick:
-		case <-ctx.Done():
-			return
-		}
+	for wait.Sleep(ctx, dateInterval) {
 		for waiting := range slices.Chunk(undated(state), datePlaces) {
 			places := make([]lag.Place, len(waiting))
 			for i, w := range waiting {
@@ -288,11 +279,7 @@ func (m *Monitor) restore() {
 		return
 	}
 	for name, c := range m.clusters {
-		b, err := os.ReadFile(m.file(name))
-		if err == nil {
-			err = c.state.Restore(b)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := c.state.Load(m.file(name)); err != nil {
 			m.log.Warn().Err(err).Str("cluster", name).Msg("cannot restore lag snapshot; starting with empty windows")
 		}
 	}
@@ -304,19 +291,9 @@ func (m *Monitor) save() {
 		return
 	}
 	for name, c := range m.clusters {
-		changes := c.state.Changes()
-		if m.saved[name] == changes {
-			continue
-		}
-		b, err := c.state.Snapshot()
-		if err == nil {
-			err = lag.WriteFile(m.file(name), b)
-		}
-		if err != nil {
+		if err := c.state.Save(m.file(name)); err != nil {
 			m.log.Error().Err(err).Str("cluster", name).Msg("cannot save lag snapshot")
-			continue
 		}
-		m.saved[name] = changes
 	}
 }
 

@@ -3,12 +3,9 @@ package native
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"hash/fnv"
-	"io/fs"
 	"maps"
-	"os"
 	"slices"
 	"sync"
 	"time"
@@ -104,11 +101,9 @@ type Monitor struct {
 
 	taking sync.Mutex // held while standings go into state, and until a question that brought them is answered
 
-	mu      sync.Mutex
-	heard   map[string]*heard // by group
-	windows int               // of the monitored groups
-	saved   int64
-
+	mu       sync.Mutex
+	heard    map[string]*heard // by group
+	windows  int               // of the monitored groups
 	coverage coverage
 }
 
@@ -149,18 +144,13 @@ func New(cfg Config) (*Monitor, error) {
 	})
 	state.Observe(lag.Health{Up: true, Ready: true})
 	if cfg.File != "" {
-		b, err := os.ReadFile(cfg.File)
-		if err == nil {
-			err = state.Restore(b)
-		}
-		if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := state.Load(cfg.File); err != nil {
 			cfg.Logger.Warn().Err(err).Msg("cannot restore lag snapshot; starting with empty windows")
 		}
 	}
 	for _, g := range state.Groups() {
 		m.heard[g] = &heard{at: m.now(), topics: map[string]heardTopic{}, monitored: true}
 	}
-	m.saved = state.Changes()
 	return m, nil
 }
 
@@ -184,19 +174,12 @@ func (m *Monitor) Run(ctx context.Context) error {
 
 // save writes the windows if they have changed. A disk that is full costs only them.
 func (m *Monitor) save() {
-	changes := m.state.Changes()
-	if m.cfg.File == "" || changes == m.saved {
+	if m.cfg.File == "" {
 		return
 	}
-	b, err := m.state.Snapshot()
-	if err == nil {
-		err = lag.WriteFile(m.cfg.File, b)
-	}
-	if err != nil {
+	if err := m.state.Save(m.cfg.File); err != nil {
 		m.cfg.Logger.Warn().Err(err).Msg("cannot save lag snapshot")
-		return
 	}
-	m.saved = changes
 }
 
 // holders are the brokers that hold a group, the one that judges it first.
