@@ -24,15 +24,9 @@ const (
 	ampleBytes = 5 << 30
 )
 
-// Disk is this broker's.
-type Disk interface {
-	DiskUsage() data.DiskUsage
-	LastDiskUsage() data.DiskUsage // does not wait for the disk
-}
-
 // Config holds the dependencies of a Monitor.
 type Config struct {
-	Disk  Disk
+	Disk  *data.Store
 	Calls *call.Set
 	Live  func() []topology.Ordinal // the other brokers that respond
 	Route func(token.Token) (ownership.Route, bool)
@@ -66,7 +60,7 @@ func isShort(u data.DiskUsage) bool {
 
 // IsShort reports whether a replica of a range that this broker leads is short of space. It does not block.
 func (m *Monitor) IsShort(start token.Token) bool {
-	if isShort(m.cfg.Disk.LastDiskUsage()) {
+	if isShort(m.cfg.Disk.LastDiskUsage()) { // unlike DiskUsage, it does not wait for the disk
 		return true
 	}
 	route, _ := m.cfg.Route(start)

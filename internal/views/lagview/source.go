@@ -18,6 +18,8 @@ import (
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
+	"github.com/skeinmq/skein/internal/metadata/topics"
+	"github.com/skeinmq/skein/internal/queues"
 	"github.com/skeinmq/skein/internal/queues/ledger"
 )
 
@@ -26,15 +28,10 @@ type Source struct {
 	Self   topology.Ordinal
 	Ring   call.Ring
 	Logs   Logs
-	Native NativeGroups
+	Native *groupadmin.Admin
 	Kafka  *kafkagroups.Coordinator // nil without a Kafka listener
-	Queues Queues
-	Topics Catalog
-}
-
-// Queues is implemented by *queues.Leader.
-type Queues interface {
-	Progress(ctx context.Context, name string, ranges call.Ranges, yield func(*topology.Queue, topology.QueuePartition, ledger.Activity)) error
+	Queues *queues.Leader
+	Topics *topics.Catalogue
 }
 
 // Logs is implemented by logview.Led.
@@ -44,11 +41,6 @@ type Logs interface {
 
 // measureTimeout is how long one sample asks other brokers about records that this one lacks.
 const measureTimeout = 2 * time.Second
-
-// NativeGroups is implemented by *groupadmin.Admin.
-type NativeGroups interface {
-	Progress(ctx context.Context, group string, ranges call.Ranges, yield func(groupadmin.Progress)) error
-}
 
 // Sample is Standings for all groups, in all ranges that this broker serves.
 func (l Source) Sample(ctx context.Context, yield func(native.Standing)) error {

@@ -8,16 +8,14 @@ import (
 	"slices"
 	"time"
 
-	"github.com/google/uuid"
-
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/lag"
 	"github.com/skeinmq/skein/internal/lag/native"
+	"github.com/skeinmq/skein/internal/metadata/topics"
 	"github.com/skeinmq/skein/internal/transport/guard"
 )
 
@@ -33,7 +31,7 @@ const moveWait = 4 * time.Second
 type View struct {
 	Cluster string // its name in the routes
 	Monitor *native.Monitor
-	Catalog Catalog
+	Catalog *topics.Catalogue
 	Admin   Groups                                                                              // without access checks
 	Ends    func(ctx context.Context, t topology.Topic) map[topology.Partition]committed.Report // from the leaders
 	Guard   *guard.Guard                                                                        // nil if authentication is off
@@ -46,13 +44,6 @@ type View struct {
 type Groups interface {
 	GroupsOf(ctx context.Context, topic string) ([]string, error)
 	DescribeGroup(ctx context.Context, c core.Caller, name string) (topology.GroupDetail, error)
-}
-
-// Catalog lists the topics.
-type Catalog interface {
-	List() []topology.Topic
-	Lookup(name string) (topology.Topic, bool)
-	Policy(id uuid.UUID) (data.Policy, bool)
 }
 
 // visible returns the names that the caller may describe.

@@ -35,7 +35,7 @@ type Sources struct {
 	Ownership   Ownership
 	Replication Replication
 	Peers       Peers
-	Archiver    Archiver
+	Archiver    *archive.Archiver
 	Times       *TimeIndexes
 	Retention   *Retention
 	HasArchive  bool                                                // archive-url is set
@@ -72,16 +72,6 @@ type Replication interface {
 type Peers interface {
 	IsHostUp(o topology.Ordinal) bool
 	StreamFile(ctx context.Context, peers []topology.Ordinal, id *topology.TopicDataID, from, to topology.Offset, maxBytes int, buf []byte) (interbroker.StreamResult, []byte, error)
-}
-
-// Archiver is implemented by *archive.Archiver.
-type Archiver interface {
-	State(log topology.LogID) (archive.State, bool)
-	Read(ctx context.Context, log topology.LogID, from, to topology.Offset, maxBytes int, wait bool) (data.ReadResult, error)
-	OffsetForTime(ctx context.Context, log topology.LogID, from, to topology.Offset, ms int64) (topology.Offset, error)
-	TimeSpans(ctx context.Context, log topology.LogID, from, to topology.Offset) ([]archive.TimeSpan, error)
-	ArchivedEnds(ctx context.Context, topic uuid.UUID) (map[topology.Partition]topology.Offset, error)
-	CountExpired(log topology.LogID, p data.Policy, local int64) (int64, error)
 }
 
 // Led extends the store with the offsets that a new leader may still be missing (P2).

@@ -11,7 +11,7 @@ import (
 // follower must lag in two consecutive samples, because under load it is always slightly behind.
 type HealthLog struct {
 	log    zerolog.Logger
-	known  map[followerKey]*followerState
+	behind map[followerKey]int // the consecutive samples in which a follower has lagged
 	leases map[topology.GenerationID]lease
 }
 
@@ -22,19 +22,14 @@ type followerKey struct {
 	peer  topology.Ordinal
 }
 
-type followerState struct {
-	behind int  // consecutive samples
-	warned bool // the warning was logged
-}
-
 // NewHealthLog returns a HealthLog for one goroutine.
 func NewHealthLog(log zerolog.Logger) *HealthLog {
-	return &HealthLog{log: log, known: map[followerKey]*followerState{}, leases: map[topology.GenerationID]lease{}}
+	return &HealthLog{log: log}
 }
 
 // Observe compares ranges with the previous sample.
 func (s *HealthLog) Observe(ranges []replication.RangeStatus) {
-	seen, led := map[followerKey]*followerState{}, map[topology.GenerationID]lease{}
+	behind, led := map[followerKey]int{}, map[topology.GenerationID]lease{}
 	for i := range ranges {
 		r := &ranges[i]
 		if r.Role != "leader" {
@@ -43,12 +38,7 @@ func (s *HealthLog) Observe(ranges []replication.RangeStatus) {
 		id := r.Generation.ID()
 		for _, f := range r.Followers {
 			k := followerKey{id.Start, f.Ordinal}
-			was := s.known[k]
-			if was == nil {
-				was = &followerState{}
-			}
-			seen[k] = was
-			s.follower(r, &f, was)
+			behind[k] = s.follower(r, &f, s.behind[k])
 		}
 		was := s.leases[id] // a new generation starts without a lease
 		switch {
@@ -62,26 +52,26 @@ func (s *HealthLog) Observe(ranges []replication.RangeStatus) {
 		was.holds = r.Lease
 		led[id] = was
 	}
-	s.known, s.leases = seen, led
+	s.behind, s.leases = behind, led
 }
 
-func (s *HealthLog) follower(r *replication.RangeStatus, f *replication.FollowerStatus, was *followerState) {
+// follower takes the number of consecutive samples in which f has lagged, and returns the new one.
+func (s *HealthLog) follower(r *replication.RangeStatus, f *replication.FollowerStatus, behind int) int {
+	const warnAt = 2
 	id := r.Generation.ID()
 	line := func(l *zerolog.Event) *zerolog.Event {
 		return l.Int64("token", int64(id.Start)).Uint32("version", uint32(id.Version)).Int("peer", int(f.Ordinal))
 	}
 	switch {
 	case f.InSync && f.Connected:
-		if was.warned {
+		if behind >= warnAt {
 			line(s.log.Info()).Msg("follower is in sync again")
 		}
-		*was = followerState{}
+		return 0
 	case r.Sealed:
-	default:
-		was.behind++
-		if was.behind == 2 {
-			was.warned = true
-			line(s.log.Warn()).Bool("connected", f.Connected).Int64("lagRecords", f.Lag).Int64("lagBytes", f.LagBytes).Msg("follower is out of sync")
-		}
+		return behind
+	case behind+1 == warnAt:
+		line(s.log.Warn()).Bool("connected", f.Connected).Int64("lagRecords", f.Lag).Int64("lagBytes", f.LagBytes).Msg("follower is out of sync")
 	}
+	return behind + 1
 }
