@@ -125,10 +125,15 @@ func (d *document) putUser(name string, u user) {
 	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) || t.User == name && t.isOwn() })
 }
 
-// deleteUser also revokes the user's tokens.
+// deleteUser also revokes the user's tokens. Those that expire last are remembered longest.
 func (d *document) deleteUser(name string) {
 	delete(d.Users, name)
-	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.User == name })
+	byExpiry := func(a, b apiToken) int { return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.ID, b.ID)) }
+	for _, t := range slices.SortedFunc(maps.Values(d.Tokens), byExpiry) {
+		if t.User == name {
+			d.revokeToken(t)
+		}
+	}
 }
 
 func (d *document) indexQuota(principal string) int {

@@ -74,7 +74,12 @@ func TestFeedTokensEndWithTheirParent(t *testing.T) {
 		}, "token"},
 		"the user is created again with the same secrets": {func(w world) error {
 			time.Sleep(time.Second)
-			return errors.Join(w.a.DeleteUser(ctx, root, "alice"), w.a.PutUser(ctx, root, "alice", aliceLogin.Password), setAlicesToken(w, time.Hour))
+			forgetRevocations := func(d *document) error { // as after maxRevokedTokens later ones
+				d.Revoked = nil
+				return nil
+			}
+			return errors.Join(w.a.DeleteUser(ctx, root, "alice"), w.a.store.change(ctx, forgetRevocations),
+				w.a.PutUser(ctx, root, "alice", aliceLogin.Password), setAlicesToken(w, time.Hour))
 		}, "password token"},
 		"the superuser's password changes": {func(w world) error {
 			err := os.WriteFile(w.a.cfg.AdminPasswordFile, []byte("another one"), 0o600)

@@ -232,10 +232,7 @@ func (m manager) RevokeToken(ctx context.Context, c core.Caller, id string) erro
 		if !ok {
 			return fmt.Errorf("token ID %w", topology.ErrNotFound)
 		}
-		d.revokeToken(id)
-		if t.IsManaged() {
-			d.rememberRevoked(id)
-		}
+		d.revokeToken(t)
 		return nil
 	})
 }

@@ -97,7 +97,10 @@ func (d *document) limitOwnTokens(parent apiToken) {
 	}
 }
 
-// revokeToken also revokes the own tokens that the token created.
-func (d *document) revokeToken(id string) {
-	maps.DeleteFunc(d.Tokens, func(other string, _ apiToken) bool { return other == id || strings.HasPrefix(other, ownPrefix+id+"-") })
+// revokeToken also revokes the own tokens that t created. A managed token cannot be imported again.
+func (d *document) revokeToken(t apiToken) {
+	maps.DeleteFunc(d.Tokens, func(id string, _ apiToken) bool { return id == t.ID || strings.HasPrefix(id, ownPrefix+t.ID+"-") })
+	if t.IsManaged() {
+		d.rememberRevoked(t.ID)
+	}
 }

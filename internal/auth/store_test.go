@@ -141,7 +141,7 @@ func TestSizeLimit(t *testing.T) {
 	wantErr(t, newCluster(t).brokers[1].AddACLs(t.Context(), root, acls), topology.ErrConflict)
 }
 
-func TestDeleteUserLeavesNothing(t *testing.T) {
+func TestDeleteUserLeavesOnlyRevocations(t *testing.T) {
 	a, ctx := newCluster(t).withAlice(t), t.Context()
 	_, secret, err := a.CreateToken(ctx, root, "alice", "", 0)
 	wantErr(t, err, nil)
@@ -152,8 +152,8 @@ func TestDeleteUserLeavesNothing(t *testing.T) {
 	}
 	wantErr(t, a.DeleteUser(ctx, root, "alice"), nil)
 	left := a.store.copy.Load()
-	onlySeed, _ := json.Marshal(document{DecoySeed: left.DecoySeed})
-	if string(left.encoded) != string(onlySeed) {
+	want, _ := json.Marshal(document{DecoySeed: left.DecoySeed, Revoked: []string{tokenID(secret)}})
+	if string(left.encoded) != string(want) {
 		t.Errorf("still stored: %s", left.encoded)
 	}
 }

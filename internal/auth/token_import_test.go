@@ -1,8 +1,11 @@
 package auth
 
 import (
+	"context"
+	"crypto"
 	"encoding/base64"
 	"encoding/hex"
+	"errors"
 	"strconv"
 	"strings"
 	"testing"
@@ -149,6 +152,60 @@ func TestARevokedTokenCannotBeImportedAgain(t *testing.T) {
 			wantRejected(t, a, loginWith(s), topology.ErrUnauthenticated)
 		}
 	})
+}
+
+func TestDeletingAUserRevokesItsTokens(t *testing.T) {
+	for name, deleteAlice := range map[string]func(context.Context, *Accounts) error{
+		"directly": func(ctx context.Context, a *Accounts) error { return a.DeleteUser(ctx, root, "alice") },
+		"with its last SCRAM credential": func(ctx context.Context, a *Accounts) error {
+			return errors.Join(a.DeleteSCRAM(ctx, root, "alice", crypto.SHA256), a.DeleteSCRAM(ctx, root, "alice", crypto.SHA512))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				ctx := t.Context()
+				a := newClusterStoringUses(t).brokers[1]
+				secrets := []core.TokenSecret{GenerateToken(false), GenerateToken(true)}
+				for _, s := range secrets {
+					_, err := a.ImportToken(ctx, root, importFor("alice", s))
+					wantErr(t, err, nil)
+				}
+				ofAdmin := importFor("admin", GenerateToken(false))
+				_, err := a.ImportToken(ctx, root, ofAdmin)
+				wantErr(t, err, nil)
+				backup, err := a.Export()
+				wantErr(t, err, nil)
+
+				wantErr(t, deleteAlice(ctx, a), nil)
+				wantErr(t, a.Import(ctx, backup), nil) // creates the user again
+				for _, s := range secrets {
+					_, err := a.ImportToken(ctx, root, importFor("alice", s))
+					wantErr(t, err, topology.ErrConflict)
+					wantRejected(t, a, loginWith(s), topology.ErrUnauthenticated)
+				}
+				for _, r := range []core.TokenImport{ofAdmin, importFor("alice", GenerateToken(false))} {
+					_, err = a.ImportToken(ctx, root, r)
+					wantErr(t, err, nil)
+				}
+			})
+		})
+	}
+}
+
+func TestDeletingAUserRemembersTheTokensThatExpireLast(t *testing.T) {
+	d := document{Tokens: map[string]apiToken{}}
+	add := func(id string, expires int) {
+		d.Tokens[id] = apiToken{TokenInfo: core.TokenInfo{ID: id, User: "alice", Expires: time.Unix(int64(expires), 0)}}
+	}
+	for i := range maxRevokedTokens + 1 {
+		add(strconv.Itoa(i), i)
+	}
+	add(sessionPrefix+"a", 2*maxRevokedTokens)
+	add(ownPrefix+"a", 2*maxRevokedTokens)
+	d.deleteUser("alice")
+	if len(d.Tokens) != 0 || len(d.Revoked) != maxRevokedTokens || d.Revoked[0] != "1" {
+		t.Errorf("%d tokens remain, and %d are remembered", len(d.Tokens), len(d.Revoked))
+	}
 }
 
 func TestOnlyTheLatestRevocationsAreRemembered(t *testing.T) {

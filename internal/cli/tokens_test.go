@@ -85,6 +85,22 @@ func TestApplyRevivesNoRevokedToken(t *testing.T) {
 	a.wantWrites(0)
 }
 
+// The Helm chart's Job applies such a file when a deleted user and its token are declared again.
+func TestApplyRevivesNoTokenOfADeletedUser(t *testing.T) {
+	a := newApplyTest(t)
+	a.generateToken("shop.token")
+	file := "users: [{name: shop, passwordFile: shop.txt}]\ntokens: [{user: shop, secretFile: shop.token, expires: " + dateIn(1) + "}]"
+	a.apply("admin", file, 0, "")
+	a.run("admin", 0, "users delete shop")
+	a.wantWrites(3)
+	a.wantText(a.apply("admin", file, 1, ""), "skein.yaml:2", "was revoked", "broker tokens generate")
+	a.wantWrites(0)
+
+	a.generateToken("shop.token")
+	a.apply("admin", file, 0, "")
+	a.wantWrites(2)
+}
+
 func TestTokensImportReadsSpellingsOfAKey(t *testing.T) {
 	a := newApplyTest(t)
 	key := a.generateToken("key", "--sqs")
