@@ -82,12 +82,7 @@ func (w groupAdmin) SeekGroup(ctx context.Context, c core.Caller, group string, 
 }
 
 func (w groupAdmin) DeleteGroup(ctx context.Context, c core.Caller, group string) error {
-	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, group); err != nil {
-		return err
-	}
-	err := w.next.DeleteGroup(ctx, c, group)
-	w.g.audit.changed(c, "delete-group", group, nil, err)
-	return err
+	return w.g.delete(c, "delete-group", core.ResourceGroup, group, func() error { return w.next.DeleteGroup(ctx, c, group) })
 }
 
 // DeleteGroupTopic needs the permissions of Kafka's OffsetDelete.

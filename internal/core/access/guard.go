@@ -96,6 +96,26 @@ func (g *Guard) Permits(c core.Caller, op core.Operation, resource core.Resource
 	return err == nil && gr.on(resource, name).has(op)
 }
 
+// administer runs a change that needs alter on the cluster, and audits it.
+func (g *Guard) administer(c core.Caller, action, name string, detail any, change func() error) error {
+	if err := g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
+		return err
+	}
+	err := change()
+	g.audit.changed(c, action, name, detail, err)
+	return err
+}
+
+// delete runs a deletion that needs delete on its resource, and audits it.
+func (g *Guard) delete(c core.Caller, action string, resource core.ResourceType, name string, deletion func() error) error {
+	if err := g.Authorize(c, core.OpDelete, resource, name); err != nil {
+		return err
+	}
+	err := deletion()
+	g.audit.changed(c, action, name, nil, err)
+	return err
+}
+
 // require is like Authorize, and also returns the caller's grants.
 func (g *Guard) require(c core.Caller, op core.Operation, resource core.ResourceType, name string) (grants, error) {
 	gr, err := g.grantsOf(c)
@@ -134,14 +154,18 @@ func (g *Guard) authorizeConsume(c core.Caller, group string, topics ...string) 
 // deny audits a denial and returns its error.
 func (g *Guard) deny(c core.Caller, op core.Operation, resource core.ResourceType, name string) error {
 	g.audit.denied(c, op, resource, name)
-	kind := topology.ErrForbidden
-	if c.Principal == "" {
-		kind = topology.ErrUnauthenticated
-	}
 	if resource == core.ResourceCluster {
-		return fmt.Errorf("%w: %s needs %s on the cluster", kind, principalOf(c), op)
+		return fmt.Errorf("%w: %s needs %s on the cluster", denialOf(c), principalOf(c), op)
 	}
-	return fmt.Errorf("%w: %s needs %s on %s %q", kind, principalOf(c), op, resource, truncate(name))
+	return fmt.Errorf("%w: %s needs %s on %s %q", denialOf(c), principalOf(c), op, resource, truncate(name))
+}
+
+// denialOf asks an anonymous caller for credentials.
+func denialOf(c core.Caller) error {
+	if c.Principal == "" {
+		return topology.ErrUnauthenticated
+	}
+	return topology.ErrForbidden
 }
 
 var errNoPolicy = fmt.Errorf("%w: this broker has not loaded the current ACLs", topology.ErrUnavailable)

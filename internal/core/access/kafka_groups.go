@@ -136,12 +136,7 @@ func (w kafkaGroups) Describe(ctx context.Context, c core.Caller, group string) 
 }
 
 func (w kafkaGroups) Delete(ctx context.Context, c core.Caller, group string) error {
-	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, group); err != nil {
-		return err
-	}
-	err := w.next.Delete(ctx, c, group)
-	w.g.audit.changed(c, "delete-group", group, nil, err)
-	return err
+	return w.g.delete(c, "delete-group", core.ResourceGroup, group, func() error { return w.next.Delete(ctx, c, group) })
 }
 
 func (w kafkaGroups) GroupConfig(ctx context.Context, c core.Caller, group string) (core.KafkaGroupConfig, error) {

@@ -109,12 +109,7 @@ func (w queues) authorizeTopics(ctx context.Context, c core.Caller, r *core.Queu
 }
 
 func (w queues) DeleteQueue(ctx context.Context, c core.Caller, name string) error {
-	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, name); err != nil {
-		return err
-	}
-	err := w.next.DeleteQueue(ctx, c, name)
-	w.g.audit.changed(c, "delete-queue", name, nil, err)
-	return err
+	return w.g.delete(c, "delete-queue", core.ResourceGroup, name, func() error { return w.next.DeleteQueue(ctx, c, name) })
 }
 
 func (w queues) FindQueue(ctx context.Context, c core.Caller, name string) (topology.Queue, error) {

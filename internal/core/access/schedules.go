@@ -67,11 +67,7 @@ func (s schedules) isOrphan(schedule *core.Schedule) bool {
 // deny audits a denial. Its error does not name the topic, which the caller may not know of.
 func (s schedules) deny(c core.Caller, op core.Operation, schedule *core.Schedule) error {
 	s.g.audit.denied(c, op, core.ResourceTopic, schedule.Topic)
-	kind := topology.ErrForbidden
-	if c.Principal == "" {
-		kind = topology.ErrUnauthenticated
-	}
-	return fmt.Errorf("%w: %s needs %s on the topic of the existing schedule %q", kind, principalOf(c), op, schedule.Name)
+	return fmt.Errorf("%w: %s needs %s on the topic of the existing schedule %q", denialOf(c), principalOf(c), op, schedule.Name)
 }
 
 // grantsOf rejects a caller without any ACL for topics, before a coordinator is asked whether a schedule exists.

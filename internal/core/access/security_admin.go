@@ -33,39 +33,21 @@ func (w securityAdmin) ListUsers(ctx context.Context, c core.Caller) ([]core.Use
 }
 
 func (w securityAdmin) PutUser(ctx context.Context, c core.Caller, name, password string) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.PutUser(ctx, c, name, password)
-	w.g.audit.changed(c, "put-user", name, nil, err)
-	return err
+	return w.g.administer(c, "put-user", name, nil, func() error { return w.next.PutUser(ctx, c, name, password) })
 }
 
 func (w securityAdmin) DeleteUser(ctx context.Context, c core.Caller, name string) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.DeleteUser(ctx, c, name)
-	w.g.audit.changed(c, "delete-user", name, nil, err)
-	return err
+	return w.g.administer(c, "delete-user", name, nil, func() error { return w.next.DeleteUser(ctx, c, name) })
 }
 
 func (w securityAdmin) PutSCRAM(ctx context.Context, c core.Caller, name string, credential core.SCRAMCredential) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.PutSCRAM(ctx, c, name, credential)
-	w.g.audit.changed(c, "put-scram", name, credential.Hash.String(), err)
-	return err
+	return w.g.administer(c, "put-scram", name, credential.Hash.String(), func() error {
+		return w.next.PutSCRAM(ctx, c, name, credential)
+	})
 }
 
 func (w securityAdmin) DeleteSCRAM(ctx context.Context, c core.Caller, name string, hash crypto.Hash) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.DeleteSCRAM(ctx, c, name, hash)
-	w.g.audit.changed(c, "delete-scram", name, hash.String(), err)
-	return err
+	return w.g.administer(c, "delete-scram", name, hash.String(), func() error { return w.next.DeleteSCRAM(ctx, c, name, hash) })
 }
 
 func (w securityAdmin) ListTokens(ctx context.Context, c core.Caller) ([]core.TokenInfo, error) {
@@ -148,30 +130,15 @@ func (w securityAdmin) ListACLs(ctx context.Context, c core.Caller) ([]core.ACL,
 }
 
 func (w securityAdmin) AddACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.AddACLs(ctx, c, acls)
-	w.g.audit.changed(c, "add-acls", "", acls, err)
-	return err
+	return w.g.administer(c, "add-acls", "", acls, func() error { return w.next.AddACLs(ctx, c, acls) })
 }
 
 func (w securityAdmin) AddKafkaACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.AddKafkaACLs(ctx, c, acls)
-	w.g.audit.changed(c, "add-acls", "", acls, err)
-	return err
+	return w.g.administer(c, "add-acls", "", acls, func() error { return w.next.AddKafkaACLs(ctx, c, acls) })
 }
 
 func (w securityAdmin) RemoveACLs(ctx context.Context, c core.Caller, acls []core.ACL) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.RemoveACLs(ctx, c, acls)
-	w.g.audit.changed(c, "remove-acls", "", acls, err)
-	return err
+	return w.g.administer(c, "remove-acls", "", acls, func() error { return w.next.RemoveACLs(ctx, c, acls) })
 }
 
 func (w securityAdmin) ListQuotas(ctx context.Context, c core.Caller) ([]core.Quota, error) {
@@ -182,12 +149,7 @@ func (w securityAdmin) ListQuotas(ctx context.Context, c core.Caller) ([]core.Qu
 }
 
 func (w securityAdmin) PutQuota(ctx context.Context, c core.Caller, q core.Quota) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.PutQuota(ctx, c, q)
-	w.g.audit.changed(c, "put-quota", q.Principal, q, err)
-	return err
+	return w.g.administer(c, "put-quota", q.Principal, q, func() error { return w.next.PutQuota(ctx, c, q) })
 }
 
 func (w securityAdmin) ChangeQuota(ctx context.Context, c core.Caller, change core.QuotaChange) error {
@@ -202,10 +164,5 @@ func (w securityAdmin) ChangeQuota(ctx context.Context, c core.Caller, change co
 }
 
 func (w securityAdmin) ApproveAccounts(ctx context.Context, c core.Caller) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.ApproveAccounts(ctx, c)
-	w.g.audit.changed(c, "approve-accounts", "", nil, err)
-	return err
+	return w.g.administer(c, "approve-accounts", "", nil, func() error { return w.next.ApproveAccounts(ctx, c) })
 }

@@ -45,12 +45,7 @@ func (w shareGroups) Describe(ctx context.Context, c core.Caller, group string) 
 }
 
 func (w shareGroups) Delete(ctx context.Context, c core.Caller, group string) error {
-	if err := w.g.Authorize(c, core.OpDelete, core.ResourceGroup, group); err != nil {
-		return err
-	}
-	err := w.next.Delete(ctx, c, group)
-	w.g.audit.changed(c, "delete-queue", group, nil, err)
-	return err
+	return w.g.delete(c, "delete-queue", core.ResourceGroup, group, func() error { return w.next.Delete(ctx, c, group) })
 }
 
 func (w shareGroups) AlterOffsets(ctx context.Context, c core.Caller, group string, offsets []core.KafkaOffset) error {

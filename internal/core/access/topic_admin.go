@@ -65,12 +65,7 @@ func (w topicAdmin) UpdateTopic(ctx context.Context, c core.Caller, name string,
 }
 
 func (w topicAdmin) DeleteTopic(ctx context.Context, c core.Caller, name string) error {
-	if err := w.g.Authorize(c, core.OpDelete, core.ResourceTopic, name); err != nil {
-		return err
-	}
-	err := w.next.DeleteTopic(ctx, c, name)
-	w.g.audit.changed(c, "delete-topic", name, nil, err)
-	return err
+	return w.g.delete(c, "delete-topic", core.ResourceTopic, name, func() error { return w.next.DeleteTopic(ctx, c, name) })
 }
 
 func (w topicAdmin) ValidateCreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {

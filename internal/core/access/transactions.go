@@ -115,12 +115,9 @@ func (w transactions) Abort(ctx context.Context, c core.Caller, id string) (core
 }
 
 func (w transactions) AbortAt(ctx context.Context, c core.Caller, p core.ProducerEpoch, topic string, partition topology.Partition) error {
-	if err := w.g.Authorize(c, core.OpAlter, core.ResourceCluster, ""); err != nil {
-		return err
-	}
-	err := w.next.AbortAt(ctx, c, p, topic, partition)
-	w.g.audit.changed(c, "abort-transaction", fmt.Sprintf("producer %d", p.ID), nil, err)
-	return err
+	return w.g.administer(c, "abort-transaction", fmt.Sprintf("producer %d", p.ID), nil, func() error {
+		return w.next.AbortAt(ctx, c, p, topic, partition)
+	})
 }
 
 // visibleParts removes the topics and groups that the caller may not describe.
