@@ -24,13 +24,7 @@ func (n *services) logStoredRules(ctx context.Context) {
 		}
 	}
 	for _, t := range n.catalogue.List() {
-		var configs []string
-		for _, rule := range t.Config.StoredRules() {
-			if rule.Valid {
-				configs = append(configs, rule.Name+"="+rule.Value)
-			}
-		}
-		if len(configs) > 0 {
+		if configs := t.Config.StoredRules(); len(configs) > 0 {
 			n.log.Warn().Str("topic", t.Name).Strs("configs", configs).Msg("stored topic configs start to apply")
 		}
 	}

@@ -116,9 +116,8 @@ func (l *Letter) Write(ctx context.Context, w Writer, target string) (topic stri
 // path returns the topics that dead-lettering has moved the record through, ending in its source. It
 // ignores a path that a client supplied, which could otherwise divert the letter.
 func (l *Letter) path() []string {
-	_, genuine := l.Record.Hidden(headerGenuine)
 	for h := range l.Record.VisibleHeaders() {
-		if h.Key != HeaderPath || !genuine {
+		if h.Key != HeaderPath || !IsGenuine(l.Record) {
 			continue
 		}
 		path := strings.SplitN(string(h.Value), ",", maxPath+1)

@@ -2,7 +2,6 @@ package manifest
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -151,18 +150,16 @@ func applyTopic(ctx context.Context, to Target, state topology.TopicImport, want
 	if want.Partitions <= t.Partitions && want.Config.Equal(t.Config) && boundaries == nil {
 		return &t, nil
 	}
-	patch, err := replacing(t.Config, want.Config)
+	patch := replacing(t.Config, want.Config)
 	patch.Boundaries = boundaries
 	if want.Partitions > t.Partitions {
 		patch.Partitions = want.Partitions
 	}
-	if err == nil {
-		var updated topology.Topic
-		if updated, err = to.UpdateImport(ctx, &t, patch); err == nil {
-			t = updated
-		}
+	updated, err := to.UpdateImport(ctx, &t, patch)
+	if err != nil {
+		return &t, err
 	}
-	return &t, err
+	return &updated, nil
 }
 
 // extendedBoundaries returns the boundaries of t followed by the later ones of its source, or nil if
@@ -194,29 +191,21 @@ func LowerBoundaries(ctx context.Context, to Target, t *topology.Topic, ends []t
 	return err
 }
 
-// replacing returns the patch that turns old into want. It uses the JSON encoding, which both types
-// share, so that it covers every setting.
-func replacing(old, want topology.TopicConfig) (patch topology.TopicPatch, _ error) {
-	fields, texts := map[string]any{}, map[string]*string{}
-	for i, c := range []topology.TopicConfig{old, want} {
-		var set map[string]json.RawMessage
-		encoded, _ := json.Marshal(c) // numbers and strings always round-trip
-		_ = json.Unmarshal(encoded, &set)
-		for name, value := range set {
-			if fields[name] = value; i == 0 {
-				fields[name] = nil
-			}
-		}
-		for name, text := range c.KafkaConfigs() {
-			if texts[name] = &text; i == 0 {
-				texts[name] = nil
-			}
+// replacing returns the patch that turns old into want.
+func replacing(old, want topology.TopicConfig) topology.TopicPatch {
+	patch := topology.TopicPatch{Kafka: map[string]*string{}}
+	for _, s := range topology.TopicSettings() {
+		if s.Value(old) != nil || s.Value(want) != nil {
+			s.Set(&patch, s.Value(want))
 		}
 	}
-	fields["kafka"] = texts
-	encoded, _ := json.Marshal(fields)
-	err := json.Unmarshal(encoded, &patch)
-	return patch, err
+	for name := range old.KafkaConfigs() {
+		patch.Kafka[name] = nil
+	}
+	for name, text := range want.KafkaConfigs() {
+		patch.Kafka[name] = &text
+	}
+	return patch
 }
 
 // clamp lowers offsets to the ends of their partitions, and returns the topics of those that were above.

@@ -79,10 +79,6 @@ type RecordLoss struct {
 // TopicChange finds the records that setting config may delete. after is the result of its dry run.
 func TopicChange(before, after core.TopicInfo, config map[string]any) RecordLoss {
 	l := RecordLoss{records: countRecords(before), isMirror: before.Import.State == topology.ImportFollowing}
-	if after.Name == "" { // the broker has no dry runs, so the new limits are unknown
-		l.byRetention = setsAny(config, retentionFields)
-		return l
-	}
 	l.byRetention = retainsLess(before.EffectiveConfig, after.EffectiveConfig)
 	switch {
 	case l.byRetention:

@@ -129,3 +129,12 @@ func (g *Generation) Replica(o Ordinal) (Replica, bool) {
 	}
 	return Replica{}, false
 }
+
+// Ordinals returns the brokers that replicate g, leader first, in a new slice.
+func (g *Generation) Ordinals() []Ordinal {
+	list := make([]Ordinal, len(g.Replicas))
+	for i, r := range g.Replicas {
+		list[i] = r.Ordinal
+	}
+	return list
+}

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"cmp"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -92,21 +93,11 @@ type GroupSettingsChange struct {
 
 // Over is the settings of a group that has set c.
 func (c *GroupSettingsChange) Over(g GroupSettings) GroupSettings {
-	if c.MaxDeliveries != nil {
-		g.MaxDeliveries = *c.MaxDeliveries
-	}
-	if c.RetryDelay != nil {
-		g.RetryDelay = *c.RetryDelay
-	}
-	if c.RetryDelayMax != nil {
-		g.RetryDelayMax = *c.RetryDelayMax
-	}
-	if c.DeadLetterTopic != nil {
-		g.DeadLetterTopic = *c.DeadLetterTopic
-	}
-	if c.CountTimeouts != nil {
-		g.CountTimeouts = *c.CountTimeouts
-	}
+	g.MaxDeliveries = *cmp.Or(c.MaxDeliveries, &g.MaxDeliveries)
+	g.RetryDelay = *cmp.Or(c.RetryDelay, &g.RetryDelay)
+	g.RetryDelayMax = *cmp.Or(c.RetryDelayMax, &g.RetryDelayMax)
+	g.DeadLetterTopic = *cmp.Or(c.DeadLetterTopic, &g.DeadLetterTopic)
+	g.CountTimeouts = *cmp.Or(c.CountTimeouts, &g.CountTimeouts)
 	return g
 }
 
@@ -142,16 +133,8 @@ func (c *GroupSettingsChange) Patch(body []byte) error {
 }
 
 func patch[T any](field **T, value json.RawMessage) error {
-	if string(value) == "null" {
-		*field = nil
-		return nil
-	}
-	v := new(T)
-	if err := json.Unmarshal(value, v); err != nil {
-		return err
-	}
-	*field = v
-	return nil
+	*field = nil // copies of the change share the old value
+	return json.Unmarshal(value, field)
 }
 
 // Duration is a time span that JSON shows as "1s" or "5m".

@@ -70,12 +70,7 @@ func (t *Topic) KeyOrderState() KeyOrder {
 
 // Boundaries returns the topic's boundaries, oldest first. The slice is immutable. It is empty if
 // the topic does not keep key order, never grew, or no longer has records from before a growth.
-func (t *Topic) Boundaries() []Boundary {
-	if t.KeyOrder == nil {
-		return nil
-	}
-	return t.KeyOrder.Boundaries
-}
+func (t *Topic) Boundaries() []Boundary { return t.KeyOrderState().Boundaries }
 
 // IsGrowing reports whether a growth is collecting the ends of the partitions.
 func (t *Topic) IsGrowing() bool { return t.KeyOrder != nil && t.KeyOrder.GrowingTo > 0 }

@@ -1,6 +1,7 @@
 package topology
 
 import (
+	"maps"
 	"math"
 	"slices"
 	"strconv"
@@ -120,29 +121,23 @@ func (r TopicRules) MinDirtyRatio() (float64, bool) {
 	return ratio, err == nil && ratio >= 0 && ratio <= 1
 }
 
-// StoredRule is a stored Kafka config that TopicRules reads.
-type StoredRule struct {
-	Name, Value string
-	Valid       bool // an invalid value stays without effect
-}
-
-// StoredRules lists the configs of c that TopicRules reads.
-func (c TopicConfig) StoredRules() (list []StoredRule) {
+// StoredRules lists the configs of c that TopicRules applies, as NAME=VALUE and sorted by name.
+func (c TopicConfig) StoredRules() (list []string) {
 	r := c.Rules()
 	_, hasRatio := r.MinDirtyRatio()
-	for _, rule := range []StoredRule{
-		{Name: ConfigCompressionType, Valid: r.CompressionType() != "" || r.values[ConfigCompressionType] == "producer"},
-		{Name: ConfigMaxCompactionLagMS, Valid: r.integer(ConfigMaxCompactionLagMS, 1, 0) > 0},
-		{Name: ConfigMaxDecompressedBytes, Valid: r.MaxDecompressedRecordBytes() > 0},
-		{Name: ConfigTimestampAfterMS, Valid: r.integer(ConfigTimestampAfterMS, 0, -1) >= 0},
-		{Name: ConfigTimestampBeforeMS, Valid: r.integer(ConfigTimestampBeforeMS, 0, -1) >= 0},
-		{Name: ConfigTimestampDiffMS, Valid: r.integer(ConfigTimestampDiffMS, 0, -1) >= 0},
-		{Name: ConfigMinDirtyRatio, Valid: hasRatio},
-		{Name: ConfigMinInSyncReplicas, Valid: r.MinInSyncReplicas() > 0},
-	} {
-		if value, ok := r.values[rule.Name]; ok {
-			rule.Value = value
-			list = append(list, rule)
+	isValid := map[string]bool{
+		ConfigCompressionType:      r.CompressionType() != "" || r.values[ConfigCompressionType] == "producer",
+		ConfigMaxCompactionLagMS:   r.integer(ConfigMaxCompactionLagMS, 1, 0) > 0,
+		ConfigMaxDecompressedBytes: r.MaxDecompressedRecordBytes() > 0,
+		ConfigTimestampAfterMS:     r.integer(ConfigTimestampAfterMS, 0, -1) >= 0,
+		ConfigTimestampBeforeMS:    r.integer(ConfigTimestampBeforeMS, 0, -1) >= 0,
+		ConfigTimestampDiffMS:      r.integer(ConfigTimestampDiffMS, 0, -1) >= 0,
+		ConfigMinDirtyRatio:        hasRatio,
+		ConfigMinInSyncReplicas:    r.MinInSyncReplicas() > 0,
+	}
+	for _, name := range slices.Sorted(maps.Keys(r.values)) {
+		if isValid[name] {
+			list = append(list, name+"="+r.values[name])
 		}
 	}
 	return list

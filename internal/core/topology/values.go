@@ -1,6 +1,8 @@
 package topology
 
 import (
+	"slices"
+
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/token"
 )
@@ -8,6 +10,16 @@ import (
 // Ordinal is the number of a broker, 0..N-1, from the name of its pod or its place in the static list. It is an
 // identity, not a place on the ring.
 type Ordinal int
+
+// Brokers returns the ordinals of a cluster of the given size together with others, sorted and each once.
+func Brokers(size int, others ...[]Ordinal) []Ordinal {
+	list := slices.Concat(others...)
+	for o := range Ordinal(size) {
+		list = append(list, o)
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
+}
 
 // Version numbers the generations of a token and is the leader epoch of what is written in them (O16). The first is 1.
 type Version uint32
