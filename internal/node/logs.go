@@ -98,7 +98,7 @@ func (n *logs) makeCatalogue() (err error) {
 	n.catalogue, err = topics.New(topics.Config{
 		Log: n.views.Catalog(), Appender: n.coalescer, KV: n.db, Data: n.later.topicData(), Peers: &n.cluster, Leadership: &n.cluster,
 		Defaults: topics.Defaults{
-			Partitions: n.cfg.DefaultPartitions, Partitioner: n.cfg.DefaultPartitioner, Retention: n.clusterRetention.TopicDefaults,
+			Partitioner: n.cfg.DefaultPartitioner, Retention: n.clusterRetention.TopicDefaults,
 			Config: n.withTieringDefaults(topology.TopicConfig{
 				MaxRecordBytes: &n.cfg.MaxRecordBytes,
 				SegmentBytes:   &n.cfg.SegmentBytes,
@@ -230,11 +230,7 @@ func (c compactedLogs) Placement(log topology.LogID) (compaction.Placement, bool
 	r, ok := c.owner.Route(at)
 	leads := r.Here && !r.Sealed && c.retention.MayExpire(log)
 	p := compaction.Placement{Version: r.Generation.Version, Leads: leads, Replica: c.Copies(at)}
-	for _, replica := range r.Generation.Replicas {
-		if replica.Ordinal != c.members.Self() {
-			p.Replicas = append(p.Replicas, replica.Ordinal)
-		}
-	}
+	p.Replicas = slices.DeleteFunc(r.Generation.Ordinals(), func(o topology.Ordinal) bool { return o == c.members.Self() })
 	p.Holders = slices.DeleteFunc(c.views.Remote().Holders(at), func(o topology.Ordinal) bool { return !c.gossip.IsHostUp(o) })
 	return p, ok
 }

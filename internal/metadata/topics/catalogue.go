@@ -94,10 +94,8 @@ func (c *Catalogue) Load(ctx context.Context) error {
 
 // Run synchronizes with peers, drops deleted data and takes snapshots until ctx ends.
 func (c *Catalogue) Run(ctx context.Context) error {
-	sweep := time.NewTicker(c.cfg.SweepInterval)
-	defer sweep.Stop()
-	digests := time.NewTicker(c.cfg.DigestInterval)
-	defer digests.Stop()
+	sweep := time.Tick(c.cfg.SweepInterval)
+	digests := time.Tick(c.cfg.DigestInterval)
 	var resolving sync.WaitGroup
 	resolving.Go(func() { c.resolver.run(ctx) })
 	defer resolving.Wait()
@@ -105,14 +103,14 @@ func (c *Catalogue) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-sweep.C:
+		case <-sweep:
 			c.dropper.sweep()
 			c.snapshotter.snapshotAll(ctx)
 		case <-c.dropper.wake:
 			c.dropper.dropPending()
 		case <-c.syncer.leadershipChanged:
 			c.syncer.prepareLed(ctx)
-		case <-digests.C:
+		case <-digests:
 			c.departures.watch()
 			if c.view.isBehind() { // retention waits for a replay that has failed
 				c.syncer.replayLed(ctx)

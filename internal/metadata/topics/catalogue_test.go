@@ -24,7 +24,6 @@ func TestNewChecksItsConfig(t *testing.T) {
 	for name, change := range map[string]func(*topics.Config){
 		"no log":               func(c *topics.Config) { c.Log = nil },
 		"no peers":             func(c *topics.Config) { c.Peers = nil },
-		"too many partitions":  func(c *topics.Config) { c.Defaults.Partitions = 12289 },
 		"impossible retention": func(c *topics.Config) { c.Defaults.Config.RetentionMS = new(int64(0)) },
 	} {
 		cfg := d.config()
@@ -155,15 +154,16 @@ func TestEnsureIsSingleFlight(t *testing.T) {
 	}
 }
 
-func TestUpdate(t *testing.T) {
+func TestUpdate(t *testing.T) { synctest.Test(t, testUpdate) }
+
+func testUpdate(t *testing.T) {
 	d := newDisk()
-	clock := time.Date(2026, 1, 2, 3, 4, 5, 6789, time.UTC)
-	c := open(t, d, func(c *topics.Config) { c.Now = func() time.Time { return clock } })
+	c := open(t, d)
 	before, _, err := c.Create(bg(t), "a", 3, topology.TopicConfig{RetentionMS: new(int64(5000))})
 	if err != nil {
 		t.Fatal(err)
 	}
-	clock = clock.Add(time.Hour)
+	time.Sleep(time.Hour + 6789)
 	got, err := c.Update(bg(t), "a", topology.TopicPatch{
 		RetentionMS:    topology.Change[int64]{Set: true},
 		MaxRecordBytes: topology.Change[int]{Set: true, Value: new(77)},
@@ -171,7 +171,7 @@ func TestUpdate(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got.ID != before.ID || got.Config.RetentionMS != nil || *got.Config.MaxRecordBytes != 77 || !got.Updated.Equal(clock.Truncate(time.Millisecond)) {
+	if got.ID != before.ID || got.Config.RetentionMS != nil || *got.Config.MaxRecordBytes != 77 || !got.Updated.Equal(time.Now().Truncate(time.Millisecond)) {
 		t.Errorf("%+v", got)
 	}
 	if n := c.EffectiveMaxRecordBytes(got); n != 77 {

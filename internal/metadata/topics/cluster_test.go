@@ -75,7 +75,9 @@ func newCluster(t testing.TB, change ...func(*topics.Config)) *cluster {
 }
 
 func (b *broker) open(change ...func(*topics.Config)) {
-	cfg := topics.Config{Log: b, Appender: b, KV: b.d, Data: b.d, Peers: b, Leadership: b, AutoCreate: true, HoldTimeout: 2 * time.Second}
+	cfg := b.d.config()
+	cfg.Log, cfg.Appender, cfg.Peers, cfg.Leadership = b, b, b, b
+	cfg.HoldTimeout = 2 * time.Second
 	for _, fn := range change {
 		fn(&cfg)
 	}

@@ -70,18 +70,17 @@ type Data interface {
 
 // Defaults apply to the settings that a topic omits.
 type Defaults struct {
-	Partitions int
-	Config     topology.TopicConfig
-	// Retention returns the cluster's RetentionMS and RetentionBytes, which replace those of Config, and
-	// whether records may be deleted by them (T11). Without it, those of Config always apply.
+	Config topology.TopicConfig // needs MaxRecordBytes, SegmentBytes and SegmentMS
+	// Retention returns the cluster's RetentionMS and RetentionBytes, and whether records may be
+	// deleted by them (T11).
 	Retention func() (_ topology.TopicConfig, confirmed bool)
 	// Partitioner is stored in new topics that name none; default murmur2. Unlike Config, it must never
 	// apply to existing topics: one that was stored without a partitioner uses the ring.
 	Partitioner topology.Partitioner
 }
 
-// Config configures a Catalogue. Log, Appender, KV, Data, Peers and Leadership are
-// required; any other zero field selects its default.
+// Config configures a Catalogue. A field is required unless it has a default, or its comment allows
+// the zero value.
 type Config struct {
 	Log        Log
 	Appender   Appender
@@ -89,12 +88,12 @@ type Config struct {
 	Data       Data
 	Peers      Peers
 	Leadership Leadership
-	Defaults   Defaults // default 12 partitions, 7 days, no size limit, 1 MiB, 128 MiB, 24 h
-	// Partitions, if set, replaces Defaults.Partitions with a count that may follow the cluster size.
+	Defaults   Defaults
+	// Partitions returns the partition count of a new topic that names none.
 	Partitions func() int
-	// Brokers returns the size of the cluster; nil means 1.
+	// Brokers returns the size of the cluster.
 	Brokers func() int
-	// FeatureLevel returns the active level; nil means topology.BaseLevel.
+	// FeatureLevel returns the active level.
 	FeatureLevel func() topology.FeatureLevel
 	// CheckAutoCreate, if set, returns why Ensure must not create a name, as a topology.ErrUnknownTopic.
 	CheckAutoCreate func(name string) error
@@ -112,7 +111,7 @@ type Config struct {
 	AutoCreate     bool          // Ensure creates topics
 	MaxTopics      int           // live topics; default 20000
 	MaxPartitions  int           // of all live topics; default 400000
-	MaxRecordBytes int           // upper limit of the setting maxRecordBytes; default 16 MiB
+	MaxRecordBytes int           // upper limit of the setting maxRecordBytes
 	SnapshotAfter  int           // minimum records in a partition of the log before a snapshot; default 128
 	AppendTimeout  time.Duration // for one change; default 15s
 	SweepInterval  time.Duration // between snapshots and checks for late writes; default 30s
@@ -120,8 +119,7 @@ type Config struct {
 	TellTimeout    time.Duration // for a broadcast, or a lookup by ID at one peer; default 300ms
 	DigestInterval time.Duration // between digest comparisons; default 5s
 
-	Now        func() time.Time              // default time.Now
-	Age        func(time.Time) time.Duration // as retention measures it; default time.Since
+	Age        func(time.Time) time.Duration // as retention measures it
 	Logger     zerolog.Logger
 	Registerer prometheus.Registerer // nil: no metrics
 }
@@ -133,27 +131,8 @@ func (c *Config) setDefaults() error {
 	if c.Peers == nil || c.Leadership == nil {
 		return errors.New("topics: Peers and Leadership are required")
 	}
-	c.Defaults.Partitions = cmp.Or(max(c.Defaults.Partitions, 0), topology.DefaultPartitions(1))
-	if err := topology.CheckPartitions(c.Defaults.Partitions); err != nil {
-		return err
-	}
-	if c.Partitions == nil {
-		c.Partitions = func() int { return c.Defaults.Partitions }
-	}
-	if c.Brokers == nil {
-		c.Brokers = func() int { return 1 }
-	}
-	if c.FeatureLevel == nil {
-		c.FeatureLevel = func() topology.FeatureLevel { return topology.BaseLevel }
-	}
 	c.Defaults.Partitioner = cmp.Or(c.Defaults.Partitioner, topology.PartitionerMurmur2)
 	c.Defaults.Config = c.Defaults.Config.Over(topology.TopicConfig{
-		RetentionMS:    new((7 * 24 * time.Hour).Milliseconds()),
-		RetentionBytes: new(int64(-1)),
-		MaxRecordBytes: new(1 << 20),
-		SegmentBytes:   new(int64(128 << 20)),
-		SegmentMS:      new((24 * time.Hour).Milliseconds()),
-
 		Partitioner:        new(topology.PartitionerRing),
 		CleanupPolicy:      new(topology.CleanupDelete),
 		DeleteRetentionMS:  new((24 * time.Hour).Milliseconds()),
@@ -162,24 +141,14 @@ func (c *Config) setDefaults() error {
 	})
 	c.MaxTopics = cmp.Or(max(c.MaxTopics, 0), 20000)
 	c.MaxPartitions = cmp.Or(max(c.MaxPartitions, 0), 400000)
-	c.MaxRecordBytes = cmp.Or(max(c.MaxRecordBytes, 0), 16<<20)
 	c.SnapshotAfter = cmp.Or(max(c.SnapshotAfter, 0), 128)
 	c.AppendTimeout = cmp.Or(max(c.AppendTimeout, 0), 15*time.Second)
 	c.SweepInterval = cmp.Or(max(c.SweepInterval, 0), 30*time.Second)
 	c.HoldTimeout = cmp.Or(max(c.HoldTimeout, 0), 4*time.Second)
 	c.TellTimeout = cmp.Or(max(c.TellTimeout, 0), 300*time.Millisecond)
 	c.DigestInterval = cmp.Or(max(c.DigestInterval, 0), 5*time.Second)
-	if c.Now == nil {
-		c.Now = time.Now
-	}
-	if c.Age == nil {
-		c.Age = time.Since
-	}
-	if c.Defaults.Retention == nil {
-		c.Defaults.Retention = func() (topology.TopicConfig, bool) { return topology.TopicConfig{}, true }
-	}
 	return topology.CheckTopicConfig(c.Defaults.Config, c.MaxRecordBytes)
 }
 
 // now returns the time for a topic's Created and Updated fields.
-func (c *Config) now() time.Time { return c.Now().UTC().Truncate(time.Millisecond) }
+func (c *Config) now() time.Time { return time.Now().UTC().Truncate(time.Millisecond) }

@@ -63,10 +63,8 @@ func (d *departures) observe() (keepBefore time.Time, _ error) {
 	if d.stored {
 		return d.record.KeepBefore, nil
 	}
-	value, err := json.Marshal(d.record)
-	if err == nil {
-		err = d.cfg.KV.Update(true, func(put func(key, value []byte), _ func(key []byte)) { put([]byte(departuresKey), value) })
-	}
+	value := mustMarshal(d.record)
+	err := d.cfg.KV.Update(true, func(put func(key, value []byte), _ func(key []byte)) { put([]byte(departuresKey), value) })
 	d.stored = err == nil
 	return d.record.KeepBefore, err
 }

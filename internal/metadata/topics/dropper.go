@@ -36,7 +36,7 @@ func (d *dropper) schedule(t topology.Topic) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.dropping[t.ID] == nil {
-		d.dropping[t.ID] = &dropState{topic: t, since: d.cfg.Now()}
+		d.dropping[t.ID] = &dropState{topic: t, since: time.Now()}
 	}
 }
 
@@ -97,7 +97,7 @@ func (d *dropper) sweep() {
 		return
 	}
 	stored := d.storedIDs()
-	now := d.cfg.Now()
+	now := time.Now()
 	d.mu.Lock()
 	for id, state := range d.dropping {
 		hasData := slices.ContainsFunc(topology.WithCompanions(id), func(id uuid.UUID) bool { return stored[id] })

@@ -213,7 +213,7 @@ func (r *resolver) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case id := <-r.queue:
-			now := r.cfg.Now()
+			now := time.Now()
 			if now.Sub(r.asked[id]) < askInterval {
 				continue
 			}

@@ -34,8 +34,7 @@ func (c *Catalogue) MoveImport(ctx context.Context, t *topology.Topic, state top
 
 // FinishImport is MoveImport to topology.ImportDone, and records the margins of each partition.
 func (c *Catalogue) FinishImport(ctx context.Context, t *topology.Topic, margins []topology.Margins) (topology.Topic, error) {
-	res, err := c.router.do(ctx, request{Op: opImport, Name: t.Name, ID: t.ID, Import: t.Import, State: topology.ImportDone, Margins: margins})
-	return res.Topic, err
+	return c.FinishMirror(ctx, t, margins, nil)
 }
 
 // FinishMirror is FinishImport for a link, and also records the end of each mirror partition.

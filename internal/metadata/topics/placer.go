@@ -32,10 +32,8 @@ type placer struct {
 
 func newPlacer(cfg *Config) *placer {
 	leader := func(start token.Token) topology.Ordinal {
-		if cfg.Leadership != nil {
-			if o, err := cfg.Leadership.Leader(start); err == nil {
-				return o
-			}
+		if o, err := cfg.Leadership.Leader(start); err == nil {
+			return o
 		}
 		return -1 // all ranges without a leader count as one broker
 	}
