@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"hash/crc32"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -85,12 +86,7 @@ func (w *ProduceWarnings) Report(topic, principal, text string, isRejected bool)
 	if !exists {
 		return
 	}
-	var peers []topology.Ordinal
-	for o := range topology.Ordinal(w.cfg.Members.Cluster().Size()) {
-		if o != self {
-			peers = append(peers, o)
-		}
-	}
+	peers := slices.DeleteFunc(topology.Brokers(w.cfg.Members.Cluster().Size()), func(o topology.Ordinal) bool { return o == self })
 	w.shareCall.WithTimeout(warningShareTimeout).AtEach(context.Background(), peers, report)
 }
 

@@ -24,10 +24,7 @@ func (a *Admin) SetRepairRate(ctx context.Context, _ core.Caller, bytesPerSecond
 		return change, fmt.Errorf("%w bytesPerSecond: %d; must be from %d to %d, or 0 to restore the settings",
 			topology.ErrInvalid, bytesPerSecond, topology.MinRepairRate, int64(topology.MaxRepairRate))
 	}
-	var brokers []topology.Ordinal
-	for o := range topology.Ordinal(a.cfg.Members.Cluster().Size()) {
-		brokers = append(brokers, o)
-	}
+	brokers := topology.Brokers(a.cfg.Members.Cluster().Size())
 	for _, result := range a.repairRateCall.AtEach(ctx, brokers, bytesPerSecond) {
 		if result.Err == nil {
 			change.Confirmed = append(change.Confirmed, result.Broker)

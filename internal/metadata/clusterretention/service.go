@@ -185,12 +185,8 @@ func (s *Service) report() report {
 // it is gone.
 func (s *Service) newRound() round {
 	replicas := s.cfg.Cluster.Replicas()
-	members := slices.Concat(replicas, s.cfg.Cluster.Live(), []topology.Ordinal{s.cfg.Self})
-	for broker := range topology.Ordinal(s.cfg.Cluster.Size()) {
-		members = append(members, broker)
-	}
-	slices.Sort(members)
-	return round{members: slices.Compact(members), replicas: replicas, reports: map[topology.Ordinal]report{s.cfg.Self: s.report()}}
+	members := topology.Brokers(s.cfg.Cluster.Size(), replicas, s.cfg.Cluster.Live(), []topology.Ordinal{s.cfg.Self})
+	return round{members: members, replicas: replicas, reports: map[topology.Ordinal]report{s.cfg.Self: s.report()}}
 }
 
 // fetch returns a peer's report. The previous release has none, but shows the settings that it applies.

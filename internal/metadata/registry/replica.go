@@ -25,7 +25,6 @@ const (
 
 // replica is this broker's copy of the registry, and its connection to the leader.
 type replica struct {
-	cfg    statelog.Config
 	driver *statelog.Driver[*subjects.Machine]
 	shard  *statelog.Shard[*subjects.Machine]
 	calls  *call.Set
@@ -47,7 +46,7 @@ type view struct {
 }
 
 func newReplica(cfg statelog.Config) *replica {
-	r := &replica{cfg: cfg, calls: call.NewSet(cfg.Self, cfg.Cluster), syncing: make(chan struct{}, 1)}
+	r := &replica{calls: call.NewSet(cfg.Self, cfg.Cluster), syncing: make(chan struct{}, 1)}
 	r.driver = statelog.New(cfg, statelog.Spec[*subjects.Machine]{
 		Name: feature, Topic: topology.SchemasTopic,
 		New: func(topology.Partition) *subjects.Machine { return subjects.NewMachine(minLogBytes) },

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -191,7 +192,7 @@ func (c *comparison) reportFaults(ctx context.Context, brokers []topology.Ordina
 			}
 		}
 		if f.Records > 0 {
-			f.What = fmt.Sprintf("missing %s of %s: %s", count(f.Records, "record", "records"), count(int64(len(f.Logs)), "log", "logs"), few(f.Logs))
+			f.What = fmt.Sprintf("missing %s of %s: %s", units.Count(f.Records, "record"), units.Count(len(f.Logs), "log"), few(f.Logs))
 			c.report.Findings = append(c.report.Findings, f)
 		}
 	}

@@ -51,7 +51,7 @@ func checkComplete(v *View) (list []Finding) {
 		var what string
 		switch {
 		case missing[o] > 0:
-			what = "missing " + count(missing[o], "record", "records")
+			what = "missing " + units.Count(missing[o], "record")
 		case unknown[o] && responds:
 			what = "has not reported its missing records"
 		default:
@@ -75,7 +75,7 @@ func Unreplicated(cluster topology.Overview) string {
 	for _, b := range cluster.Brokers {
 		if b.Repair != nil && b.Repair.LostOffsets > 0 {
 			return fmt.Sprintf("broker %d lacks %s that no broker has; all other records are replicated",
-				b.Ordinal, count(b.Repair.LostOffsets, "offset", "offsets"))
+				b.Ordinal, units.Count(b.Repair.LostOffsets, "offset"))
 		}
 	}
 	return ""
@@ -105,7 +105,7 @@ func Unrepaired(cluster topology.Overview) string {
 	target := placement.New(v.zones())
 	for _, piece := range target.Pieces(startsOf(open)) {
 		g, _ := covering(open, piece.Start)
-		if want := target.At(piece.Start).Replicas; !sameMembers(members(&g), want) {
+		if want := target.At(piece.Start).Replicas; !sameMembers(g.Ordinals(), want) {
 			return fmt.Sprintf("%s has yet to move to %s", rangeName(piece), brokers(want))
 		}
 	}

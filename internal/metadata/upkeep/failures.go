@@ -2,7 +2,6 @@ package upkeep
 
 import (
 	"fmt"
-	"iter"
 	"maps"
 	"slices"
 
@@ -40,43 +39,31 @@ func (v *View) checkReplicates(broker topology.Ordinal) error {
 	if err := v.checkWork(broker, topology.WorkWrites, topology.WorkPeers); err != nil {
 		return err
 	}
-	for leader, fault := range v.faultsOf(broker) {
-		// Every follower lags briefly after a restart.
-		if fault.Lasting || fault.Cause == topology.FaultFailing {
-			return fmt.Errorf("broker %d: %s", broker, fault.Trouble(leader).What)
-		}
-	}
-	return nil
+	// Every follower lags briefly after a restart.
+	return v.checkFaults(broker, func(f *topology.ReplicaFault) bool { return f.Lasting || f.Cause == topology.FaultFailing })
 }
 
 // checkKeepsUp fails if any leader has recently found a broker lagging or failing, however briefly.
 func (v *View) checkKeepsUp(broker topology.Ordinal) error {
-	for leader, fault := range v.faultsOf(broker) {
-		return fmt.Errorf("broker %d: %s", broker, fault.Trouble(leader).What)
-	}
-	return nil
+	return v.checkFaults(broker, func(*topology.ReplicaFault) bool { return true })
 }
 
-// faultsOf yields the faults that leaders report of a follower (P22), each with its leader.
-func (v *View) faultsOf(broker topology.Ordinal) iter.Seq2[topology.Ordinal, *topology.ReplicaFault] {
+// checkFaults describes the first fault that counts, of those that leaders report of a follower (P22).
+func (v *View) checkFaults(broker topology.Ordinal, counts func(*topology.ReplicaFault) bool) error {
 	reports := [][]topology.RangeStatus{v.Ranges}
 	for _, o := range slices.Sorted(maps.Keys(v.Surveys)) {
 		reports = append(reports, v.Surveys[o].Ranges)
 	}
-	return func(yield func(topology.Ordinal, *topology.ReplicaFault) bool) {
-		for _, ranges := range reports {
-			for i := range ranges {
-				for _, replica := range ranges[i].Replicas {
-					if replica.Ordinal != broker || replica.Fault == nil {
-						continue
-					}
-					if !yield(ranges[i].Generation.Leader, replica.Fault) {
-						return
-					}
+	for _, ranges := range reports {
+		for i := range ranges {
+			for _, replica := range ranges[i].Replicas {
+				if replica.Ordinal == broker && replica.Fault != nil && counts(replica.Fault) {
+					return fmt.Errorf("broker %d: %s", broker, replica.Fault.Trouble(ranges[i].Generation.Leader).What)
 				}
 			}
 		}
 	}
+	return nil
 }
 
 // checkConnected fails if a follower of g runs, but its leader reports no connection to it.

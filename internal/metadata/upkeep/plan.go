@@ -97,7 +97,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 		if !ok {
 			leader = to[0]
 		}
-		if g.Leader != leader || !sameMembers(members(&g), to) {
+		if g.Leader != leader || !sameMembers(g.Ordinals(), to) {
 			p.Moves = append(p.Moves, Move{Range: piece, From: g.Leader, To: leader, Replicas: to, Logs: len(logs), Bytes: bytes})
 		}
 		for _, o := range to {
@@ -148,7 +148,7 @@ func (v *View) planOutage(change string, down []topology.Ordinal) (Plan, error) 
 		}
 		if slices.Contains(down, g.Leader) {
 			logs, bytes := all.within(g.Range)
-			m := Move{Range: g.Range, From: g.Leader, To: g.Leader, Replicas: members(g), Logs: len(logs), Bytes: bytes}
+			m := Move{Range: g.Range, From: g.Leader, To: g.Leader, Replicas: g.Ordinals(), Logs: len(logs), Bytes: bytes}
 			var remaining []topology.Ordinal
 			for _, r := range g.Replicas {
 				if !slices.Contains(down, r.Ordinal) && v.serves(r) {
@@ -214,17 +214,9 @@ func startsOf(generations []topology.Generation) (starts []token.Token) {
 	return starts
 }
 
-func members(g *topology.Generation) []topology.Ordinal {
-	list := make([]topology.Ordinal, len(g.Replicas))
-	for i, r := range g.Replicas {
-		list[i] = r.Ordinal
-	}
-	return list
-}
-
 // removedAt returns the replicas of g that a cluster of the given size does not include.
 func removedAt(g *topology.Generation, size int) []topology.Ordinal {
-	return slices.DeleteFunc(members(g), func(o topology.Ordinal) bool { return int(o) < size })
+	return slices.DeleteFunc(g.Ordinals(), func(o topology.Ordinal) bool { return int(o) < size })
 }
 
 func sameMembers(a, b []topology.Ordinal) bool {

@@ -10,7 +10,7 @@ import (
 // checkRelays fails if only two replicas of g remain when some brokers are away, and those two
 // reject each other, or then have neither a link nor a relay (O23).
 func (v *View) checkRelays(g *topology.Generation, away []topology.Ordinal) error {
-	remaining := slices.DeleteFunc(members(g), func(o topology.Ordinal) bool { return slices.Contains(away, o) })
+	remaining := slices.DeleteFunc(g.Ordinals(), func(o topology.Ordinal) bool { return slices.Contains(away, o) })
 	if len(remaining) != 2 {
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -186,7 +187,7 @@ func (r *Rollout) checkInSync(g *topology.Generation, replica topology.Replica) 
 	case !status.Ready:
 		return fmt.Errorf("broker %d is not ready", broker)
 	case own.Missing > 0:
-		return fmt.Errorf("broker %d has %s of %s left to fetch", broker, count(own.Missing, "record", "records"), rangeName(g.Range))
+		return fmt.Errorf("broker %d has %s of %s left to fetch", broker, units.Count(own.Missing, "record"), rangeName(g.Range))
 	case own.Missing < 0 || !r.view.serves(replica) || !atLeader.Connected || !atLeader.InStep:
 		return fmt.Errorf("broker %d is not in sync on %s", broker, rangeName(g.Range))
 	}

@@ -91,10 +91,8 @@ func look(ctx context.Context, s ViewSource) (View, error) {
 	if err != nil {
 		return v, err
 	}
-	var (
-		all sync.WaitGroup
-		mu  sync.Mutex
-	)
+	var all sync.WaitGroup
+	var mu sync.Mutex
 	for o := range topology.Ordinal(v.Size) {
 		all.Go(func() {
 			if survey, err := s.Survey(ctx, o); err == nil {
@@ -193,11 +191,4 @@ func few(names []string) string {
 		return strings.Join(names, ", ")
 	}
 	return fmt.Sprintf("%s and %d more", strings.Join(names[:most], ", "), len(names)-most)
-}
-
-func count(n int64, one, many string) string {
-	if n == 1 {
-		return "1 " + one
-	}
-	return strconv.FormatInt(n, 10) + " " + many
 }

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -61,7 +62,7 @@ func (v *View) checkZones(open []topology.Generation) (list []Finding) {
 	allowed := zones.ReplicasPerZone()
 	for i := range open {
 		g := &open[i]
-		if zone, n := zones.Fullest(members(g)); n > allowed {
+		if zone, n := zones.Fullest(g.Ordinals()); n > allowed {
 			list = append(list, Finding{
 				Kind: kindZone, Where: rangeName(g.Range), Do: remedy,
 				What: fmt.Sprintf("%d of %d replicas are in zone %s", n, len(g.Replicas), zone),
@@ -74,7 +75,7 @@ func (v *View) checkZones(open []topology.Generation) (list []Finding) {
 // tooFewZones returns a warning if there are zones, but too few to survive the loss of one.
 func tooFewZones(zones placement.Zones) (warning string, ok bool) {
 	n := len(zones.Names())
-	return fmt.Sprintf("the brokers span %s; surviving a zone loss takes three", count(int64(n), "zone", "zones")),
+	return fmt.Sprintf("the brokers span %s; surviving a zone loss takes three", units.Count(n, "zone")),
 		n > 0 && n < placement.ReplicationFactor
 }
 
