@@ -68,13 +68,9 @@ func (n *services) AccountsQuorum(ctx context.Context) (kafka.Quorum, error) {
 	defer cancel()
 	route, _ := n.Route(topology.AccountsTopic.PartitionToken(0))
 	g := route.Generation
-	var replicas []topology.Ordinal
-	for _, r := range g.Replicas {
-		replicas = append(replicas, r.Ordinal)
-	}
 	q := kafka.Quorum{Generation: g, Ends: map[topology.Ordinal]topology.Offset{}}
 	err := fmt.Errorf("%w: the range of the accounts log has no confirmed leader", topology.ErrUnavailable)
-	for _, r := range n.accountsEnd.AtEach(ctx, replicas, nil) {
+	for _, r := range n.accountsEnd.AtEach(ctx, g.Ordinals(), nil) {
 		if r.Err != nil {
 			continue
 		}

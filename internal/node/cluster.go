@@ -129,9 +129,7 @@ func (n *cluster) Leader(start token.Token) (topology.Ordinal, error) {
 func (n *cluster) Replicas() []topology.Ordinal {
 	var list []topology.Ordinal
 	for _, r := range n.owner.Routes() {
-		for _, p := range r.Generation.Replicas {
-			list = append(list, p.Ordinal)
-		}
+		list = append(list, r.Generation.Ordinals()...)
 	}
 	slices.Sort(list)
 	return slices.Compact(list)

@@ -2,7 +2,6 @@ package node
 
 import (
 	"context"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/growth"
@@ -28,12 +27,7 @@ func (n *services) makeGrowth() error {
 
 // possibleLeaders returns the members, and the brokers that are leaving but still replicate a range.
 func (n *services) possibleLeaders() []topology.Ordinal {
-	brokers := n.Replicas()
-	for member := range topology.Ordinal(n.members.Cluster().Size()) {
-		brokers = append(brokers, member)
-	}
-	slices.Sort(brokers)
-	return slices.Compact(brokers)
+	return topology.Brokers(n.members.Cluster().Size(), n.Replicas())
 }
 
 // growingCatalog is the catalog for clients' requests, which must complete the growths that they begin.

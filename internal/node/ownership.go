@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker"
@@ -97,8 +98,6 @@ const (
 // range led here has gained its lease and all of its internal logs (P2, P8). It also keeps one
 // write pipeline for each range.
 func (n *services) watchRoutes(ctx context.Context) error {
-	timer := time.NewTimer(0)
-	defer timer.Stop()
 	var last []serving
 	var pieces []token.Range
 	health, sampled := reads.NewHealthLog(n.component("replication")), time.Time{}
@@ -121,14 +120,13 @@ func (n *services) watchRoutes(ctx context.Context) error {
 			health.Observe(ranges)
 			n.quorum.observe(ranges)
 		}
+		interval := watchSettled
 		if slices.ContainsFunc(last, serving.unsettled) {
-			timer.Reset(watchUnsettled)
-		} else {
-			timer.Reset(watchSettled)
+			interval = watchUnsettled
 		}
 		select {
 		case <-changed:
-		case <-timer.C:
+		case <-time.After(interval):
 		case <-ctx.Done():
 			return nil
 		}
@@ -169,16 +167,12 @@ func (n *services) awaitLead(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, firstLeadTimeout)
 	defer cancel()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
 	for {
 		if _, err := n.Serve(token.Min); err == nil && n.replica.HasInternalLogs(token.Min) && n.accounts.Ready() == nil {
 			n.catalogue.ReplayLed(ctx)
 			return
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !wait.Sleep(ctx, 2*time.Millisecond) {
 			return
 		}
 	}

@@ -77,9 +77,7 @@ func (n *cluster) runGossip(ctx context.Context) error {
 func neighbors(routes []ownership.Route, self topology.Ordinal) (list []topology.Ordinal) {
 	for _, route := range routes {
 		if _, ok := route.Generation.Replica(self); ok {
-			for _, r := range route.Generation.Replicas {
-				list = append(list, r.Ordinal)
-			}
+			list = append(list, route.Generation.Ordinals()...)
 		}
 	}
 	return list

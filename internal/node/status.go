@@ -27,14 +27,9 @@ func (n *cluster) peerStatuses(ctx context.Context) (list []topology.BrokerStatu
 // this broker for a range followed here.
 func (n *cluster) ranges() []topology.RangeStatus {
 	now := time.Now()
-	led, followed := map[topology.GenerationID]replication.RangeStatus{}, map[topology.GenerationID]replication.RangeStatus{}
+	replicated := map[topology.GenerationID]replication.RangeStatus{}
 	for _, s := range n.replica.Status() {
-		switch s.Role {
-		case "leader":
-			led[s.Generation.ID()] = s
-		case "follower":
-			followed[s.Generation.ID()] = s
-		}
+		replicated[s.Generation.ID()] = s
 	}
 	var list []topology.RangeStatus
 	for _, r := range n.owner.Ranges() {
@@ -46,9 +41,10 @@ func (n *cluster) ranges() []topology.RangeStatus {
 		case r.Sealed:
 			out.State = topology.RangeBetween
 		}
-		if s, ok := led[g.ID()]; ok {
+		switch s := replicated[g.ID()]; s.Role {
+		case "leader":
 			out.Replicas = replicaStatus(&g, &s, now)
-		} else if s, ok := followed[g.ID()]; ok {
+		case "follower":
 			self, _ := g.Replica(n.members.Self())
 			out.Replicas = []topology.ReplicaStatus{{Ordinal: self.Ordinal, Disk: self.Disk, Role: "follower", Missing: s.Missing}}
 		}

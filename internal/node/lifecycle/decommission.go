@@ -13,6 +13,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/upkeep"
@@ -132,8 +133,7 @@ func (d *Decommissioner) extendDeadline() {
 // AwaitShutdownDelay waits for the shutdown delay or the end of ctx. A broker that learns of its
 // removal during the delay drains first.
 func (d *Decommissioner) AwaitShutdownDelay(ctx context.Context, left bool) {
-	wait := time.NewTimer(d.Settings.ShutdownDelay)
-	defer wait.Stop()
+	delayOver := time.After(d.Settings.ShutdownDelay)
 	for {
 		var listChanged, ringChanged <-chan struct{}
 		if d.Members.Dynamic != nil && !left {
@@ -141,7 +141,7 @@ func (d *Decommissioner) AwaitShutdownDelay(ctx context.Context, left bool) {
 			left = d.Members.IsRemoved() && d.drain()
 		}
 		select {
-		case <-wait.C:
+		case <-delayOver:
 			return
 		case <-listChanged:
 		case <-ringChanged:
@@ -162,8 +162,6 @@ const (
 func (d *Decommissioner) drain() bool {
 	began := time.Now()
 	d.Logger.Info().Dur("timeout", d.Settings.DrainTimeout).Msg("decommissioning started")
-	tick := time.NewTicker(drainCheckInterval)
-	defer tick.Stop()
 	for logged := began; ; {
 		if !d.Members.IsRemoved() {
 			d.Logger.Info().Msg("decommissioning canceled; the broker is listed again")
@@ -187,9 +185,7 @@ func (d *Decommissioner) drain() bool {
 			logged = now
 			d.Logger.Info().Str("waits", why).Msg("decommissioning in progress")
 		}
-		select {
-		case <-tick.C:
-		case <-d.Abort:
+		if wait.For(d.Abort, drainCheckInterval) {
 			return true
 		}
 	}

@@ -92,12 +92,8 @@ func (l *Levels) StoreBase() error {
 // being decommissioned.
 func (l *Levels) Upgrade(ctx context.Context) error {
 	const latest = topology.LatestLevel
-	peers := append(l.Replicas(), l.Live()...)
-	for o := range topology.Ordinal(l.Members.Size()) {
-		peers = append(peers, o)
-	}
-	slices.Sort(peers)
-	peers = slices.DeleteFunc(slices.Compact(peers), func(o topology.Ordinal) bool { return o == l.Members.Self() })
+	brokers := topology.Brokers(l.Members.Size(), l.Replicas(), l.Live())
+	peers := slices.DeleteFunc(brokers, func(o topology.Ordinal) bool { return o == l.Members.Self() })
 
 	for _, o := range peers {
 		switch peer, up := l.Peers.Peer(o); {

@@ -32,18 +32,16 @@ type FormerReplicas struct {
 // Run deletes and trims the logs periodically until ctx ends. It deletes sooner on a disk that is
 // more than half full.
 func (c *FormerReplicas) Run(ctx context.Context) error {
-	tick := time.NewTicker(min(max(trimDelays*c.ReturnDelay, time.Second), 5*time.Minute))
-	defer tick.Stop()
-	urgent := time.NewTicker(max(c.ReturnDelay, time.Second))
-	defer urgent.Stop()
+	tick := time.Tick(min(max(trimDelays*c.ReturnDelay, time.Second), 5*time.Minute))
+	urgent := time.Tick(max(c.ReturnDelay, time.Second))
 	for {
 		select {
-		case <-tick.C:
+		case <-tick:
 			if c.MayDrop() {
 				c.Surplus.Drop(ctx, c.Topics())
 			}
 			c.trim(ctx)
-		case <-urgent.C:
+		case <-urgent:
 			disk := c.Store.LastDiskUsage()
 			halfFull := disk.Free-disk.Kept < disk.Total/2
 			if halfFull && c.MayDrop() {
