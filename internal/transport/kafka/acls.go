@@ -33,30 +33,23 @@ type (
 	aclFilter  = kmsg.DeleteACLsRequestFilter
 )
 
-// aclAPI manages the ACLs that apply to all protocols.
-type aclAPI struct{ cfg *Config }
-
-func (a aclAPI) apis() []api {
-	return []api{timed(0, 3, a.create), timed(0, 3, a.describe), timed(0, 3, a.delete)}
-}
-
-func (a aclAPI) create(ctx context.Context, c *call, req *kmsg.CreateACLsRequest) kmsg.Response {
+func createACLs(ctx context.Context, c *call, req *kmsg.CreateACLsRequest) kmsg.Response {
 	resp := &kmsg.CreateACLsResponse{Results: make([]kmsg.CreateACLsResponseResult, len(req.Creations))}
 	for i, binding := range req.Creations {
 		acl, err := aclOf(binding)
 		acl.ExcludeConfigs = true
-		if a.cfg.Guard == nil {
+		if c.cfg.Guard == nil {
 			err = errAuthOff
 		} else if err == nil {
-			err = a.cfg.Core.SecurityAdmin.AddKafkaACLs(ctx, c.caller, []core.ACL{acl})
+			err = c.cfg.Core.SecurityAdmin.AddKafkaACLs(ctx, c.caller, []core.ACL{acl})
 		}
 		resp.Results[i].ErrorCode, resp.Results[i].ErrorMessage = aclErrors.describe(err)
 	}
 	return resp
 }
 
-func (a aclAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeACLsRequest) kmsg.Response {
-	acls, err := a.find(ctx, c, aclFilter{
+func describeACLs(ctx context.Context, c *call, req *kmsg.DescribeACLsRequest) kmsg.Response {
+	acls, err := findACLs(ctx, c, aclFilter{
 		ResourceType: req.ResourceType, ResourceName: req.ResourceName, ResourcePatternType: req.ResourcePatternType,
 		Principal: req.Principal, Host: req.Host, Operation: req.Operation, PermissionType: req.PermissionType,
 	})
@@ -79,17 +72,17 @@ func (a aclAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeACLsReq
 	return resp
 }
 
-func (a aclAPI) delete(ctx context.Context, c *call, req *kmsg.DeleteACLsRequest) kmsg.Response {
+func deleteACLs(ctx context.Context, c *call, req *kmsg.DeleteACLsRequest) kmsg.Response {
 	resp := &kmsg.DeleteACLsResponse{Results: make([]kmsg.DeleteACLsResponseResult, len(req.Filters))}
-	denied := a.cfg.authorizeAccountChange(c, core.OpAlter) // also if nothing matches
+	denied := c.authorizeAccountChange(core.OpAlter) // also if nothing matches
 	for i, filter := range req.Filters {
 		var acls []core.ACL
 		err := denied
 		if err == nil {
-			acls, err = a.find(ctx, c, filter)
+			acls, err = findACLs(ctx, c, filter)
 		}
 		if len(acls) > 0 {
-			err = a.cfg.Core.SecurityAdmin.RemoveACLs(ctx, c.caller, acls)
+			err = c.cfg.Core.SecurityAdmin.RemoveACLs(ctx, c.caller, acls)
 		}
 		result := &resp.Results[i]
 		if result.ErrorCode, result.ErrorMessage = aclErrors.describe(err); err != nil {
@@ -106,11 +99,11 @@ func (a aclAPI) delete(ctx context.Context, c *call, req *kmsg.DeleteACLsRequest
 	return resp
 }
 
-func (a aclAPI) find(ctx context.Context, c *call, f aclFilter) ([]core.ACL, error) {
-	if a.cfg.Guard == nil {
+func findACLs(ctx context.Context, c *call, f aclFilter) ([]core.ACL, error) {
+	if c.cfg.Guard == nil {
 		return nil, errAuthOff
 	}
-	acls, err := a.cfg.Core.SecurityAdmin.ListACLs(ctx, c.caller)
+	acls, err := c.cfg.Core.SecurityAdmin.ListACLs(ctx, c.caller)
 	return slices.DeleteFunc(slices.Clone(acls), func(acl core.ACL) bool {
 		isUnknownToKafka := acl.Resource == core.ResourceSubject || acl.Resource == core.ResourceSchedule
 		return isUnknownToKafka || !filterMatches(f, bindingOf(acl))

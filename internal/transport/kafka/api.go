@@ -3,7 +3,6 @@ package kafka
 import (
 	"context"
 	"net"
-	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/fair"
@@ -14,27 +13,47 @@ import (
 
 // supportedAPIs lists every request that the server handles, except ApiVersions.
 func supportedAPIs(cfg *Config) []api {
-	return slices.Concat(
-		groupAPI{cfg}.apis(),
-		groupAdminAPI{cfg}.apis(),
-		groupOffsetAPI{cfg}.apis(),
-		consumerGroupAPI{cfg}.apis(),
-		shareGroupAPI{cfg}.apis(),
-		shareAPI{cfg, cfg.shares}.apis(),
-		produceAPI{cfg}.apis(),
-		transactionAPI{cfg}.apis(),
-		transactionAdminAPI{cfg}.apis(),
-		metadataAPI{cfg}.apis(),
-		logAPI{cfg}.apis(),
-		saslAPI{cfg}.apis(),
-		aclAPI{cfg}.apis(),
-		scramAPI{cfg}.apis(),
-		quotaAPI{cfg}.apis(),
-		quorumAPI{cfg}.apis(),
-		topicsAPI{cfg}.apis(),
-		configsAPI{cfg}.apis(),
-		replicasAPI{cfg}.apis(),
-	)
+	fetches := fetchAPI{cfg, newFetchSessions(cfg.Pools.FetchSessions), new(fetchPositions)}
+	shares := shareAPI{cfg, cfg.shares}
+	return []api{
+		// Partitions. Produce versions 0 to 2 are rejected, but librdkafka stops compressing unless they
+		// are advertised.
+		pipeline(0, 12, produce), handle(0, 5, initProducerID), timed(0, 0, describeProducers),
+		handle(4, 18, fetches.fetch), handle(1, 11, listOffsets), handle(2, 4, offsetForLeaderEpoch),
+		handle(0, 2, deleteRecords),
+
+		// Classic groups, and those of the consumer protocol (KIP-848).
+		timed(0, 6, findCoordinator), handle(0, 9, joinGroup), handle(0, 5, syncGroup),
+		handle(0, 4, heartbeat), handle(0, 5, leaveGroup),
+		handle(0, 1, consumerGroupHeartbeat), timed(0, 1, describeConsumerGroups),
+		timed(0, 5, listGroups), timed(0, 6, describeGroups), timed(0, 2, deleteGroups),
+		timed(2, 9, commitOffsets), timed(1, 9, fetchOffsets), timed(0, 0, deleteOffsets),
+
+		// Share groups (KIP-932).
+		handle(1, 1, shareGroupHeartbeat), timed(1, 1, describeShareGroups),
+		handle(1, 2, shares.fetch), handle(1, 2, shares.acknowledge),
+		timed(0, 1, describeShareOffsets), timed(0, 0, alterShareOffsets), timed(0, 0, deleteShareOffsets),
+
+		// Transactions. Version 5 of EndTxn and TxnOffsetCommit belongs to the protocol of KIP-890.
+		timed(0, 5, addPartitionsToTxn), timed(0, 4, addOffsetsToTxn), timed(0, 5, commitTxnOffsets), timed(0, 5, endTxn),
+		timed(0, 2, listTransactions), timed(0, 0, describeTransactions), timed(0, 1, writeTxnMarkers),
+
+		// Brokers and replicas.
+		handle(0, 13, serveMetadata), handle(0, 2, describeCluster), handle(0, 0, describeTopicPartitions),
+		timed(0, 2, describeQuorum), handle(0, 4, describeLogDirs), handle(0, 2, electLeaders),
+		handle(0, 0, listPartitionReassignments), timed(0, 1, alterPartitionReassignments),
+
+		// Topics and configs.
+		handle(0, 7, createTopics), handle(0, 6, deleteTopics), handle(0, 3, createPartitions),
+		handle(0, 4, describeConfigs), handle(0, 2, alterConfigs), handle(0, 1, incrementalAlterConfigs),
+		timed(0, 1, listConfigResources),
+
+		// Logins, and the users (KIP-554), ACLs and quotas (KIP-546) that all protocols share.
+		handle(0, 1, saslHandshake), handle(0, 2, saslAuthenticate),
+		timed(0, 0, describeSCRAM), timed(0, 0, alterSCRAM),
+		timed(0, 3, createACLs), timed(0, 3, describeACLs), timed(0, 3, deleteACLs),
+		timed(0, 1, describeQuotas), timed(0, 1, alterQuotas),
+	}
 }
 
 // api serves one request type in the versions [min, max].
@@ -102,6 +121,7 @@ type session struct {
 // call is one request in progress.
 type call struct {
 	*session
+	cfg      *Config
 	clientID string
 	received time.Time // when the header was read from the socket
 	// body is the encoded request. The byte slices of the decoded request alias it, but its strings

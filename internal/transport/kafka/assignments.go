@@ -66,29 +66,29 @@ var errAutomaticPlacement = withCode(kerr.InvalidReplicaAssignment, errors.New("
 
 // alterPartitionReassignments accepts only the current replicas. Success for others would make a tool
 // wait for a move that never happens.
-func (a topicsAPI) alterPartitionReassignments(ctx context.Context, c *call, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
+func alterPartitionReassignments(ctx context.Context, c *call, req *kmsg.AlterPartitionAssignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrAlterPartitionAssignmentsResponse()
 	resp.AllowReplicationFactorChange = req.AllowReplicationFactorChange
-	if !a.cfg.permits(c, core.OpAlter, core.ResourceCluster, "") {
+	if !c.permits(core.OpAlter, core.ResourceCluster, "") {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp
 	}
 	var lookup core.PartitionLookup
 	outcome := func(t *topology.Topic, p kmsg.AlterPartitionAssignmentsRequestTopicPartition) error {
-		if err := a.cfg.resolvePartition(ctx, c, &lookup, t, p.Partition); err != nil {
+		if err := c.resolvePartition(ctx, &lookup, t, p.Partition); err != nil {
 			return err
 		}
 		if p.Replicas == nil { // a cancellation
 			return kerr.NoReassignmentInProgress
 		}
-		route, ok := a.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p.Partition)))
+		route, ok := c.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p.Partition)))
 		if !ok || !slices.Equal(p.Replicas, describeRange(route.Generation, nil, nil).Replicas) {
 			return errAutomaticPlacement
 		}
 		return nil
 	}
 	for _, in := range req.Topics {
-		t, err := a.cfg.findExistingTopic(ctx, c, in.Topic)
+		t, err := c.findExistingTopic(ctx, in.Topic)
 		out := kmsg.AlterPartitionAssignmentsResponseTopic{Topic: in.Topic}
 		for _, p := range in.Partitions {
 			code, message := topicAdminErrors.describe(cmp.Or(err, outcome(&t, p)))

@@ -28,21 +28,11 @@ type configResource struct {
 	name string
 }
 
-// configsAPI describes topic, group and broker configs, and changes those of topics and groups.
-type configsAPI struct{ cfg *Config }
-
-func (a configsAPI) apis() []api {
-	return []api{
-		handle(0, 4, a.describeConfigs), handle(0, 2, a.alterConfigs), handle(0, 1, a.incrementalAlterConfigs),
-		timed(0, 1, a.listConfigResources),
-	}
-}
-
-func (a configsAPI) describeConfigs(ctx context.Context, c *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
+func describeConfigs(ctx context.Context, c *call, req *kmsg.DescribeConfigsRequest) kmsg.Response {
 	type resource = kmsg.DescribeConfigsRequestResource
 	key := func(r resource) configResource { return configResource{r.ResourceType, r.ResourceName} }
 	results := eachResource(ctx, req.Resources, key, func(ctx context.Context, in resource, _ error) kmsg.DescribeConfigsResponseResource {
-		entries, err := a.entries(ctx, c, key(in))
+		entries, err := configEntries(ctx, c, key(in))
 		out := kmsg.DescribeConfigsResponseResource{ResourceType: in.ResourceType, ResourceName: in.ResourceName}
 		out.ErrorCode, out.ErrorMessage = topicAdminErrors.describe(err)
 		for _, e := range entries {
@@ -61,14 +51,14 @@ func (a configsAPI) describeConfigs(ctx context.Context, c *call, req *kmsg.Desc
 	return &kmsg.DescribeConfigsResponse{Resources: results}
 }
 
-func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]configEntry, error) {
+func configEntries(ctx context.Context, c *call, r configResource) ([]configEntry, error) {
 	switch {
 	case r.kind == kmsg.ConfigResourceTypeTopic:
-		t, err := a.findTopic(ctx, c, core.OpDescribeConfigs, r.name)
+		t, err := findTopicFor(ctx, c, core.OpDescribeConfigs, r.name)
 		if err != nil {
 			return nil, err
 		}
-		entries := a.cfg.topicConfigEntries(t.Config)
+		entries := c.cfg.topicConfigEntries(t.Config)
 		entries = append(entries, keyOrderEntries(&t, c.software == topology.LinkSoftware)...)
 		if c.software == topology.LinkSoftware {
 			scopes := strings.Trim(c.caller.Principal+"\n"+t.Import.ProducerScopes, "\n")
@@ -84,19 +74,19 @@ func (a configsAPI) entries(ctx context.Context, c *call, r configResource) ([]c
 	case !slices.Contains(configResourceTypes, r.kind):
 		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("unknown resource type %d", r.kind))
 	case r.kind == kmsg.ConfigResourceTypeGroupConfig:
-		return a.groupEntries(ctx, c, r.name)
-	case !a.cfg.permits(c, core.OpDescribeConfigs, core.ResourceCluster, ""):
+		return groupEntries(ctx, c, r.name)
+	case !c.permits(core.OpDescribeConfigs, core.ResourceCluster, ""):
 		return nil, kerr.ClusterAuthorizationFailed
 	case r.kind == kmsg.ConfigResourceTypeClientMetrics:
 		return nil, nil // there are no subscriptions
 	case r.kind == kmsg.ConfigResourceTypeBroker && r.name == "":
-		return a.cfg.topicDefaultEntries(true), nil
-	case r.name != strconv.Itoa(int(a.cfg.Self)):
-		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("this is broker %d, not %.40q", a.cfg.Self, r.name))
+		return c.cfg.topicDefaultEntries(true), nil
+	case r.name != strconv.Itoa(int(c.cfg.Self)):
+		return nil, withCode(kerr.InvalidRequest, fmt.Errorf("this is broker %d, not %.40q", c.cfg.Self, r.name))
 	case r.kind == kmsg.ConfigResourceTypeBrokerLogger:
 		return nil, nil // there are no named loggers
 	}
-	return a.cfg.brokerEntries(), nil
+	return c.cfg.brokerEntries(), nil
 }
 
 // retainUnsettledEntry reports a stored value as an override, which is how a link tells false from unset.
@@ -115,7 +105,7 @@ var configResourceTypes = []kmsg.ConfigResourceType{
 }
 
 // listConfigResources lists topics and brokers. Version 0 asks only for client metrics subscriptions.
-func (a configsAPI) listConfigResources(ctx context.Context, c *call, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
+func listConfigResources(ctx context.Context, c *call, req *kmsg.ListConfigResourcesRequest) kmsg.Response {
 	resp := &kmsg.ListConfigResourcesResponse{}
 	fail := func(err error) kmsg.Response {
 		return &kmsg.ListConfigResourcesResponse{ErrorCode: topicAdminErrors.code(err)}
@@ -126,7 +116,7 @@ func (a configsAPI) listConfigResources(ctx context.Context, c *call, req *kmsg.
 	add := func(kind kmsg.ConfigResourceType, name string) {
 		resp.ConfigResources = append(resp.ConfigResources, kmsg.ListConfigResourcesResponseConfigResource{Name: name, Type: int8(kind)})
 	}
-	if !a.cfg.permits(c, core.OpDescribeConfigs, core.ResourceCluster, "") {
+	if !c.permits(core.OpDescribeConfigs, core.ResourceCluster, "") {
 		return fail(kerr.ClusterAuthorizationFailed)
 	}
 	for _, kind := range req.ResourceTypes {
@@ -136,13 +126,13 @@ func (a configsAPI) listConfigResources(ctx context.Context, c *call, req *kmsg.
 	}
 	for _, kind := range []kmsg.ConfigResourceType{kmsg.ConfigResourceTypeBroker, kmsg.ConfigResourceTypeBrokerLogger} {
 		if wants(kind) {
-			for _, b := range a.cfg.Cluster.Brokers() {
+			for _, b := range c.cfg.Cluster.Brokers() {
 				add(kind, strconv.Itoa(int(b.Ordinal)))
 			}
 		}
 	}
 	if wants(kmsg.ConfigResourceTypeTopic) {
-		topics, err := a.cfg.Core.Metadata.ListTopics(ctx, c.caller)
+		topics, err := c.cfg.Core.Metadata.ListTopics(ctx, c.caller)
 		if err != nil {
 			return fail(err)
 		}
@@ -153,16 +143,16 @@ func (a configsAPI) listConfigResources(ctx context.Context, c *call, req *kmsg.
 	return resp
 }
 
-// findTopic looks up a topic for a caller who has op on it. As in Kafka, the config operations neither
+// findTopicFor looks up a topic for a caller who has op on it. As in Kafka, the config operations neither
 // need nor imply describe, which an ordinary lookup checks.
-func (a configsAPI) findTopic(ctx context.Context, c *call, op core.Operation, name string) (topology.Topic, error) {
-	if a.cfg.Guard == nil || topology.CheckTopicName(name, false) != nil { // no ACL applies to such a name
-		return a.cfg.findTopic(ctx, c, name)
+func findTopicFor(ctx context.Context, c *call, op core.Operation, name string) (topology.Topic, error) {
+	if c.cfg.Guard == nil || topology.CheckTopicName(name, false) != nil { // no ACL applies to such a name
+		return c.findTopic(ctx, name)
 	}
-	if err := a.cfg.Guard.Authorizer.Authorize(c.caller, op, core.ResourceTopic, name); err != nil {
+	if err := c.cfg.Guard.Authorizer.Authorize(c.caller, op, core.ResourceTopic, name); err != nil {
 		return topology.Topic{}, err
 	}
-	return a.cfg.Core.Fetcher.FindTopic(ctx, core.Caller{Principal: core.Superuser}, name)
+	return c.cfg.Core.Fetcher.FindTopic(ctx, core.Caller{Principal: core.Superuser}, name)
 }
 
 // topicConfigEntries describes all configs of a topic, and then those that only it has.
@@ -208,12 +198,12 @@ func (tc *topicConfig) defaultSource() kmsg.ConfigSource {
 	return kmsg.ConfigSourceDefaultConfig
 }
 
-func (a configsAPI) alterConfigs(ctx context.Context, c *call, req *kmsg.AlterConfigsRequest) kmsg.Response {
+func alterConfigs(ctx context.Context, c *call, req *kmsg.AlterConfigsRequest) kmsg.Response {
 	type resource = kmsg.AlterConfigsRequestResource
 	key := func(r resource) configResource { return configResource{r.ResourceType, r.ResourceName} }
 	results := eachResource(ctx, req.Resources, key, func(ctx context.Context, in resource, err error) kmsg.AlterConfigsResponseResource {
 		if err = cmp.Or(err, checkAlterable(in.ResourceType)); err == nil {
-			err = a.replaceAll(ctx, c, in, req.ValidateOnly)
+			err = replaceConfigs(ctx, c, in, req.ValidateOnly)
 		}
 		code, message := topicAdminErrors.describe(err)
 		return kmsg.AlterConfigsResponseResource{ResourceType: in.ResourceType, ResourceName: in.ResourceName, ErrorCode: code, ErrorMessage: message}
@@ -221,9 +211,9 @@ func (a configsAPI) alterConfigs(ctx context.Context, c *call, req *kmsg.AlterCo
 	return &kmsg.AlterConfigsResponse{Resources: results}
 }
 
-// replaceAll replaces all of a topic's overrides.
-func (a configsAPI) replaceAll(ctx context.Context, c *call, in kmsg.AlterConfigsRequestResource, validateOnly bool) error {
-	t, err := a.findTopic(ctx, c, core.OpAlterConfigs, in.ResourceName)
+// replaceConfigs replaces all of a topic's overrides.
+func replaceConfigs(ctx context.Context, c *call, in kmsg.AlterConfigsRequestResource, validateOnly bool) error {
+	t, err := findTopicFor(ctx, c, core.OpAlterConfigs, in.ResourceName)
 	if err != nil {
 		return err
 	}
@@ -231,12 +221,12 @@ func (a configsAPI) replaceAll(ctx context.Context, c *call, in kmsg.AlterConfig
 	for _, e := range in.Configs {
 		changes = append(changes, configChange{e.Name, e.Value})
 	}
-	patch, err := a.cfg.configPatch(t.Config, changes)
+	patch, err := c.cfg.configPatch(t.Config, changes)
 	if err != nil {
 		return err
 	}
 	resetOthers(&patch, t.Config, changes)
-	return a.cfg.updateTopic(ctx, c, t.Name, patch, validateOnly)
+	return c.updateTopic(ctx, t.Name, patch, validateOnly)
 }
 
 func checkAlterable(kind kmsg.ConfigResourceType) error {
@@ -246,14 +236,14 @@ func checkAlterable(kind kmsg.ConfigResourceType) error {
 	return withCode(kerr.InvalidRequest, errors.New("only topic configs, and group configs incrementally, can be changed; brokers are configured with flags or environment variables"))
 }
 
-func (a configsAPI) incrementalAlterConfigs(ctx context.Context, c *call, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
+func incrementalAlterConfigs(ctx context.Context, c *call, req *kmsg.IncrementalAlterConfigsRequest) kmsg.Response {
 	type resource = kmsg.IncrementalAlterConfigsRequestResource
 	key := func(r resource) configResource { return configResource{r.ResourceType, r.ResourceName} }
 	results := eachResource(ctx, req.Resources, key, func(ctx context.Context, in resource, err error) kmsg.IncrementalAlterConfigsResponseResource {
 		if err == nil && in.ResourceType == kmsg.ConfigResourceTypeGroupConfig {
-			err = a.alterGroup(ctx, c, in, req.ValidateOnly)
+			err = alterGroup(ctx, c, in, req.ValidateOnly)
 		} else if err = cmp.Or(err, checkAlterable(in.ResourceType)); err == nil {
-			err = a.alterIncrementally(ctx, c, in, req.ValidateOnly)
+			err = alterIncrementally(ctx, c, in, req.ValidateOnly)
 		}
 		code, message := topicAdminErrors.describe(err)
 		return kmsg.IncrementalAlterConfigsResponseResource{ResourceType: in.ResourceType, ResourceName: in.ResourceName, ErrorCode: code, ErrorMessage: message}
@@ -261,28 +251,28 @@ func (a configsAPI) incrementalAlterConfigs(ctx context.Context, c *call, req *k
 	return &kmsg.IncrementalAlterConfigsResponse{Resources: results}
 }
 
-func (a configsAPI) alterIncrementally(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
-	t, err := a.findTopic(ctx, c, core.OpAlterConfigs, in.ResourceName)
+func alterIncrementally(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+	t, err := findTopicFor(ctx, c, core.OpAlterConfigs, in.ResourceName)
 	if err != nil {
 		return err
 	}
 	var changes []configChange
 	for _, e := range in.Configs {
-		value, err := a.valueAfter(e, t.Config)
+		value, err := valueAfter(c.cfg, e, t.Config)
 		if err != nil {
 			return err
 		}
 		changes = append(changes, configChange{e.Name, value})
 	}
-	patch, err := a.cfg.configPatch(t.Config, changes)
+	patch, err := c.cfg.configPatch(t.Config, changes)
 	if err != nil {
 		return err
 	}
-	return a.cfg.updateTopic(ctx, c, t.Name, patch, validateOnly)
+	return c.updateTopic(ctx, t.Name, patch, validateOnly)
 }
 
 // valueAfter returns the value that results from an operation, or nil for the default.
-func (a configsAPI) valueAfter(e kmsg.IncrementalAlterConfigsRequestResourceConfig, current topology.TopicConfig) (*string, error) {
+func valueAfter(cfg *Config, e kmsg.IncrementalAlterConfigsRequestResourceConfig, current topology.TopicConfig) (*string, error) {
 	tc, _ := topicConfigNamed(e.Name)
 	switch {
 	case e.Op == kmsg.IncrementalAlterConfigOpDelete:
@@ -296,7 +286,7 @@ func (a configsAPI) valueAfter(e kmsg.IncrementalAlterConfigsRequestResourceConf
 	case tc.values.kind != kmsg.ConfigTypeList || len(*e.Value) > maxConfigBytes:
 		return nil, core.Invalid("config %s: append and subtract need a list of at most %d bytes", e.Name, maxConfigBytes)
 	}
-	items := splitList(*cmp.Or(tc.override(current), a.cfg.defaultOf(tc)))
+	items := splitList(*cmp.Or(tc.override(current), cfg.defaultOf(tc)))
 	for _, operand := range splitList(strings.TrimSpace(*e.Value)) {
 		if e.Op == kmsg.IncrementalAlterConfigOpSubtract {
 			items = slices.DeleteFunc(items, func(item string) bool { return item == operand })

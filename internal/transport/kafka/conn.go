@@ -161,7 +161,7 @@ func (c *conn) readRequests(ctx context.Context) error {
 	}
 	mayHang := false // see losesCoordinator
 	for c.reading.Err() == nil {
-		x := &exchange{call: call{session: &c.session}}
+		x := &exchange{call: call{session: &c.session, cfg: &c.s.cfg}}
 		if err := c.readRequest(ctx, x); err != nil {
 			c.release(x)
 			return err

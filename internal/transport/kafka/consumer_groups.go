@@ -23,14 +23,7 @@ var consumerHeartbeatErrors = append(errorMap{
 	{core.ErrInconsistentProtocol, kerr.GroupIDNotFound},     // as for any group of another type
 }, groupErrors...)
 
-// consumerGroupAPI serves the consumer group protocol (KIP-848).
-type consumerGroupAPI struct{ cfg *Config }
-
-func (g consumerGroupAPI) apis() []api {
-	return []api{timed(0, 1, g.describe), handle(0, 1, g.heartbeat)}
-}
-
-func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
+func consumerGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ConsumerGroupHeartbeatRequest) kmsg.Response {
 	r := core.ConsumerHeartbeat{
 		Group: req.Group, KafkaIdentity: groupIdentity(req.MemberID, req.InstanceID), Epoch: req.MemberEpoch,
 		ClientID: c.clientID, ClientHost: c.clientHost(), Rack: emptyIfNull(req.RackID), Assignor: emptyIfNull(req.ServerAssignor),
@@ -46,7 +39,7 @@ func (g consumerGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.Cons
 	var result core.ConsumerAssignment
 	err := checkHeartbeat(req)
 	if err == nil {
-		result, err = g.cfg.Core.KafkaGroups.ConsumerHeartbeat(ctx, c.caller, r)
+		result, err = c.cfg.Core.KafkaGroups.ConsumerHeartbeat(ctx, c.caller, r)
 	}
 	resp := &kmsg.ConsumerGroupHeartbeatResponse{}
 	if resp.ErrorCode, resp.ErrorMessage = consumerHeartbeatErrors.describe(err); err != nil {
@@ -73,17 +66,17 @@ func checkHeartbeat(req *kmsg.ConsumerGroupHeartbeatRequest) error {
 	return nil
 }
 
-func (g consumerGroupAPI) describe(ctx context.Context, c *call, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
+func describeConsumerGroups(ctx context.Context, c *call, req *kmsg.ConsumerGroupDescribeRequest) kmsg.Response {
 	resp := kmsg.NewPtrConsumerGroupDescribeResponse()
 	size := 0
 	for _, name := range req.Groups {
 		out, err := kmsg.NewConsumerGroupDescribeResponseGroup(), error(errResponseFull)
 		if size < maxGroupsBytes {
-			err = g.describeGroup(ctx, c, name, &out)
+			err = describeConsumerGroup(ctx, c, name, &out)
 		}
 		out.Group = name
 		if out.ErrorCode, out.ErrorMessage = groupErrors.describe(err); req.IncludeAuthorizedOperations && err == nil {
-			out.AuthorizedOperations = g.cfg.authorizedOperations(c, core.ResourceGroup, name)
+			out.AuthorizedOperations = c.authorizedOperations(core.ResourceGroup, name)
 		}
 		size += encodedSize(reflect.ValueOf(out))
 		resp.Groups = append(resp.Groups, out)
@@ -97,9 +90,9 @@ const (
 	consumerMember = 1
 )
 
-// describeGroup leaves out unchanged if it fails.
-func (g consumerGroupAPI) describeGroup(ctx context.Context, c *call, name string, out *kmsg.ConsumerGroupDescribeResponseGroup) error {
-	group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
+// describeConsumerGroup leaves out unchanged if it fails.
+func describeConsumerGroup(ctx context.Context, c *call, name string, out *kmsg.ConsumerGroupDescribeResponseGroup) error {
+	group, err := c.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
 	if err != nil {
 		return err
 	} else if name == "" {
@@ -107,7 +100,7 @@ func (g consumerGroupAPI) describeGroup(ctx context.Context, c *call, name strin
 	} else if group.Type != core.ConsumerGroup { // admin clients then send DescribeGroups
 		return fmt.Errorf("%w: no group of the consumer protocol has this id", topology.ErrUnknownGroup)
 	}
-	hidden := func(topic string) bool { return !g.cfg.permits(c, core.OpDescribe, core.ResourceTopic, topic) }
+	hidden := func(topic string) bool { return !c.permits(core.OpDescribe, core.ResourceTopic, topic) }
 	var members []kmsg.ConsumerGroupDescribeResponseGroupMember
 	for _, m := range group.Members {
 		d := m.Consumer

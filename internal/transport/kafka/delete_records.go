@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (a logAPI) deleteRecords(ctx context.Context, c *call, req *kmsg.DeleteRecordsRequest) kmsg.Response {
+func deleteRecords(ctx context.Context, c *call, req *kmsg.DeleteRecordsRequest) kmsg.Response {
 	timeout := time.Duration(req.TimeoutMillis) * time.Millisecond
 	ctx, cancel := context.WithTimeout(ctx, min(max(timeout, time.Second), time.Minute))
 	defer cancel()
@@ -17,7 +17,7 @@ func (a logAPI) deleteRecords(ctx context.Context, c *call, req *kmsg.DeleteReco
 	for _, t := range req.Topics {
 		topic := kmsg.DeleteRecordsResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
-			start, err := a.cfg.Core.Logs.DeleteRecords(ctx, c.caller, partitionRef(t.Topic, p.Partition, core.NoEpoch), topology.Offset(p.Offset))
+			start, err := c.cfg.Core.Logs.DeleteRecords(ctx, c.caller, partitionRef(t.Topic, p.Partition, core.NoEpoch), topology.Offset(p.Offset))
 			topic.Partitions = append(topic.Partitions, kmsg.DeleteRecordsResponseTopicPartition{
 				Partition: p.Partition, ErrorCode: logErrorCode(err), LowWatermark: int64(start),
 			})

@@ -15,7 +15,7 @@ import (
 const maxPagePartitions = 2000
 
 // describeTopicPartitions returns one page of Metadata, ordered by topic name (KIP-966).
-func (m metadataAPI) describeTopicPartitions(ctx context.Context, c *call, req *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
+func describeTopicPartitions(ctx context.Context, c *call, req *kmsg.DescribeTopicPartitionsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeTopicPartitionsResponse()
 	from := cmp.Or(req.Cursor, &kmsg.DescribeTopicPartitionsRequestCursor{})
 	lookup := &kmsg.MetadataRequest{Version: 12}
@@ -34,7 +34,7 @@ func (m metadataAPI) describeTopicPartitions(ctx context.Context, c *call, req *
 		}
 		return resp
 	}
-	all, ok := m.metadata(ctx, c, lookup).(*metadataResponse)
+	all, ok := serveMetadata(ctx, c, lookup).(*metadataResponse)
 	if !ok {
 		return nil
 	}
@@ -53,7 +53,7 @@ func (m metadataAPI) describeTopicPartitions(ctx context.Context, c *call, req *
 			IsInternal: t.isInternal(), AuthorizedOperations: t.operations,
 		}
 		if topic.ErrorCode != kerr.TopicAuthorizationFailed.Code {
-			topic.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceTopic, t.Name)
+			topic.AuthorizedOperations = c.authorizedOperations(core.ResourceTopic, t.Name)
 		}
 		var i int32
 		if t.Name == from.Topic {

@@ -9,12 +9,12 @@ import (
 )
 
 // describeProducers lists each partition once, so that max-producers bounds the response (KIP-664).
-func (a produceAPI) describeProducers(ctx context.Context, c *call, req *kmsg.DescribeProducersRequest) kmsg.Response {
+func describeProducers(ctx context.Context, c *call, req *kmsg.DescribeProducersRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeProducersResponse()
 	seen := map[core.PartitionRef]bool{}
 	for _, t := range req.Topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
-		_, topicErr := a.cfg.findTopic(ctx, c, t.Topic)
+		_, topicErr := c.findTopic(ctx, t.Topic)
 		for _, index := range t.Partitions {
 			ref := partitionRef(t.Topic, index, core.NoEpoch)
 			if seen[ref] {
@@ -24,7 +24,7 @@ func (a produceAPI) describeProducers(ctx context.Context, c *call, req *kmsg.De
 			var producers []core.ActiveProducer
 			err := topicErr
 			if err == nil && !topology.IsInternalTopic(t.Topic) { // no client writes to __consumer_offsets
-				producers, err = a.cfg.Core.Appender.ActiveProducers(ctx, c.caller, t.Topic, ref.Partition)
+				producers, err = c.cfg.Core.Appender.ActiveProducers(ctx, c.caller, t.Topic, ref.Partition)
 			}
 			p := kmsg.DescribeProducersResponseTopicPartition{Partition: index, ErrorCode: logErrorCode(err)}
 			for _, pr := range producers {

@@ -9,7 +9,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (a logAPI) offsetForLeaderEpoch(ctx context.Context, c *call, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
+func offsetForLeaderEpoch(ctx context.Context, c *call, req *kmsg.OffsetForLeaderEpochRequest) kmsg.Response {
 	deadline := time.Now().Add(leaderWait)
 	resp := kmsg.NewPtrOffsetForLeaderEpochResponse()
 	for _, t := range req.Topics {
@@ -17,7 +17,7 @@ func (a logAPI) offsetForLeaderEpoch(ctx context.Context, c *call, req *kmsg.Off
 		for _, p := range t.Partitions {
 			epoch := p.LeaderEpoch
 			end, err := awaitLeader(ctx, deadline, func() (topology.Offset, error) {
-				return a.cfg.Core.Logs.EpochEnd(ctx, c.caller, partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch), epoch)
+				return c.cfg.Core.Logs.EpochEnd(ctx, c.caller, partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch), epoch)
 			})
 			if end < 0 {
 				epoch = core.NoEpoch

@@ -14,18 +14,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// logAPI serves the requests that map to core.Logs.
-type logAPI struct{ cfg *Config }
-
-func (a logAPI) apis() []api {
-	return []api{
-		handle(4, 18, fetchAPI{a, newFetchSessions(a.cfg.Pools.FetchSessions), new(fetchPositions)}.fetch),
-		handle(1, 11, a.listOffsets),
-		handle(2, 4, a.offsetForLeaderEpoch),
-		handle(0, 2, a.deleteRecords),
-	}
-}
-
 var logErrors = errorMap{
 	{core.ErrFencedEpoch, kerr.FencedLeaderEpoch},
 	{core.ErrUnknownEpoch, kerr.UnknownLeaderEpoch},
@@ -48,7 +36,7 @@ const readCommitted = 1
 
 // fetchAPI serves Fetch.
 type fetchAPI struct {
-	logAPI
+	cfg       *Config
 	sessions  *fetchSessions
 	positions *fetchPositions
 }
@@ -129,7 +117,7 @@ func (a fetchAPI) read(ctx context.Context, c *call, req *kmsg.FetchRequest, lis
 		SendFile: !c.encrypted, ReadCommitted: req.IsolationLevel == readCommitted,
 	}
 	r.Partitions, r.Session = list.partitions, &list.session
-	r.AsStored = req.Rack == topology.StandbyRack && a.cfg.permits(c, core.OpDescribe, core.ResourceCluster, "")
+	r.AsStored = req.Rack == topology.StandbyRack && c.mayDescribeCluster()
 	a.resolveIDs(&r, req.Version, nil)
 	// Requests are relayed to leaders, whichever replica the client has chosen.
 	if !a.cfg.isRouted(c) {

@@ -13,16 +13,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// groupAdminAPI lists, describes and deletes groups.
-type groupAdminAPI struct{ cfg *Config }
-
-func (g groupAdminAPI) apis() []api {
-	return []api{timed(0, 5, g.list), timed(0, 6, g.describe), timed(0, 2, g.delete)}
-}
-
-func (g groupAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
-	groups, err := g.cfg.Core.KafkaGroups.ListGroups(ctx, c.caller)
-	shares, sharesErr := g.cfg.Core.ShareGroups.ListGroups(ctx, c.caller)
+func listGroups(ctx context.Context, c *call, req *kmsg.ListGroupsRequest) kmsg.Response {
+	groups, err := c.cfg.Core.KafkaGroups.ListGroups(ctx, c.caller)
+	shares, sharesErr := c.cfg.Core.ShareGroups.ListGroups(ctx, c.caller)
 	groups = append(groups, shares...)
 	err = cmp.Or(err, sharesErr)
 	// As in Kafka, an error comes with the groups that could be read.
@@ -47,7 +40,7 @@ func nameFilter(names []string) func(string) bool {
 	return func(name string) bool { return len(set) == 0 || set[strings.ToLower(name)] }
 }
 
-func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
+func describeGroups(ctx context.Context, c *call, req *kmsg.DescribeGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeGroupsResponse()
 	size := 0
 	for _, name := range req.Groups {
@@ -57,7 +50,7 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 			resp.Groups = append(resp.Groups, out)
 			continue
 		}
-		group, err := g.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
+		group, err := c.cfg.Core.KafkaGroups.Describe(ctx, c.caller, name)
 		if group.Type == core.ConsumerGroup { // as in Kafka, only ConsumerGroupDescribe finds it
 			group = core.KafkaGroup{State: core.GroupDead}
 		}
@@ -67,7 +60,7 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 		out.Group, out.ErrorCode, out.State, out.ProtocolType = name, groupErrors.code(err), string(group.State), group.ProtocolType
 		for _, m := range group.Members {
 			member := kmsg.DescribeGroupsResponseGroupMember{MemberID: m.MemberID, InstanceID: nullIfEmpty(m.InstanceID), ClientID: m.ClientID, ClientHost: m.ClientHost}
-			member.ProtocolMetadata, member.MemberAssignment = g.cfg.withoutHiddenTopics(c, group.ProtocolType, m)
+			member.ProtocolMetadata, member.MemberAssignment = c.withoutHiddenTopics(group.ProtocolType, m)
 			if group.State == core.GroupStable {
 				out.Protocol = group.Protocol
 			} else { // Kafka still reports the previous assignment
@@ -76,7 +69,7 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 			out.Members = append(out.Members, member)
 		}
 		if req.IncludeAuthorizedOperations && err == nil {
-			out.AuthorizedOperations = g.cfg.authorizedOperations(c, core.ResourceGroup, name)
+			out.AuthorizedOperations = c.authorizedOperations(core.ResourceGroup, name)
 		}
 		size += encodedSize(reflect.ValueOf(out))
 		resp.Groups = append(resp.Groups, out)
@@ -84,13 +77,13 @@ func (g groupAdminAPI) describe(ctx context.Context, c *call, req *kmsg.Describe
 	return resp
 }
 
-func (g groupAdminAPI) delete(ctx context.Context, c *call, req *kmsg.DeleteGroupsRequest) kmsg.Response {
+func deleteGroups(ctx context.Context, c *call, req *kmsg.DeleteGroupsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDeleteGroupsResponse()
 	for _, name := range slices.DeleteFunc(req.Groups, seenBefore[string]()) {
-		err := g.cfg.Core.KafkaGroups.Delete(ctx, c.caller, name)
+		err := c.cfg.Core.KafkaGroups.Delete(ctx, c.caller, name)
 		code := groupErrors.code(err)
 		if errors.Is(err, topology.ErrUnknownGroup) {
-			code = shareGroupErrors.code(g.cfg.Core.ShareGroups.Delete(ctx, c.caller, name))
+			code = shareGroupErrors.code(c.cfg.Core.ShareGroups.Delete(ctx, c.caller, name))
 		}
 		resp.Groups = append(resp.Groups, kmsg.DeleteGroupsResponseGroup{Group: name, ErrorCode: code})
 	}

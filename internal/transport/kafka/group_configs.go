@@ -20,8 +20,8 @@ const (
 	heartbeatIntervalConfig = "consumer.heartbeat.interval.ms"
 )
 
-func (a configsAPI) groupEntries(ctx context.Context, c *call, group string) ([]configEntry, error) {
-	config, err := a.cfg.Core.KafkaGroups.GroupConfig(ctx, c.caller, group)
+func groupEntries(ctx context.Context, c *call, group string) ([]configEntry, error) {
+	config, err := c.cfg.Core.KafkaGroups.GroupConfig(ctx, c.caller, group)
 	if err != nil {
 		return nil, groupConfigError(err)
 	}
@@ -29,7 +29,7 @@ func (a configsAPI) groupEntries(ctx context.Context, c *call, group string) ([]
 		ms := fallback.Milliseconds()
 		return groupEntry(name, kmsg.ConfigTypeInt, doc, fmt.Sprint(cmp.Or(int64(own), ms)), fmt.Sprint(ms), own != 0)
 	}
-	shares, err := a.shareEntries(ctx, c, group)
+	shares, err := shareEntries(ctx, c, group)
 	if err != nil {
 		return nil, err
 	}
@@ -55,7 +55,7 @@ func groupEntry(name string, kind kmsg.ConfigType, doc, value, fallback string, 
 }
 
 // alterGroup changes the configs of both types of group that can have a name, unless one is invalid.
-func (a configsAPI) alterGroup(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+func alterGroup(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
 	all := in.Configs
 	var shares []kmsg.IncrementalAlterConfigsRequestResourceConfig
 	in.Configs = nil
@@ -69,19 +69,19 @@ func (a configsAPI) alterGroup(ctx context.Context, c *call, in kmsg.Incremental
 	if shares != nil {
 		var err error
 		if in.Configs != nil {
-			err = a.alterConsumerGroup(ctx, c, in, true)
+			err = alterConsumerGroup(ctx, c, in, true)
 		}
 		if err == nil {
-			err = a.alterShareGroup(ctx, c, in.ResourceName, shares, validateOnly)
+			err = alterShareGroup(ctx, c, in.ResourceName, shares, validateOnly)
 		}
 		if err != nil || in.Configs == nil {
 			return err
 		}
 	}
-	return a.alterConsumerGroup(ctx, c, in, validateOnly)
+	return alterConsumerGroup(ctx, c, in, validateOnly)
 }
 
-func (a configsAPI) alterConsumerGroup(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
+func alterConsumerGroup(ctx context.Context, c *call, in kmsg.IncrementalAlterConfigsRequestResource, validateOnly bool) error {
 	patch := core.KafkaGroupConfigPatch{ValidateOnly: validateOnly}
 	fields := map[string]**int32{sessionTimeoutConfig: &patch.SessionMS, heartbeatIntervalConfig: &patch.HeartbeatMS}
 	for _, e := range in.Configs {
@@ -101,7 +101,7 @@ func (a configsAPI) alterConsumerGroup(ctx context.Context, c *call, in kmsg.Inc
 			*field = new(int32(ms))
 		}
 	}
-	err := a.cfg.Core.KafkaGroups.AlterGroupConfig(ctx, c.caller, in.ResourceName, patch)
+	err := c.cfg.Core.KafkaGroups.AlterGroupConfig(ctx, c.caller, in.ResourceName, patch)
 	if errors.Is(err, topology.ErrInvalid) && topology.CheckKafkaGroupID(in.ResourceName) == nil {
 		return withCode(kerr.InvalidConfig, err)
 	}

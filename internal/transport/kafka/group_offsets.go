@@ -25,14 +25,7 @@ var groupOffsetErrors = errorMap{
 // Kafka does. Each can have 4 KiB of metadata.
 const maxRepeatedOffsets = 256
 
-// groupOffsetAPI serves committed offsets.
-type groupOffsetAPI struct{ cfg *Config }
-
-func (g groupOffsetAPI) apis() []api {
-	return []api{timed(2, 9, g.commit), timed(1, 9, g.fetch), timed(0, 0, g.delete)}
-}
-
-func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {
+func commitOffsets(ctx context.Context, c *call, req *kmsg.OffsetCommitRequest) kmsg.Response {
 	var offsets []core.KafkaOffset
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -45,7 +38,7 @@ func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCom
 	from := groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID)
 	from.ClientID, from.ClientHost = c.clientID, c.clientHost()
 	from.Legacy = req.Version < 9
-	err := g.cfg.Core.KafkaGroups.CommitOffsets(ctx, c.caller, from, offsets)
+	err := c.cfg.Core.KafkaGroups.CommitOffsets(ctx, c.caller, from, offsets)
 	if req.Version < 9 && errors.Is(err, topology.ErrUnknownGroup) {
 		err = core.ErrIllegalGeneration
 	}
@@ -61,7 +54,7 @@ func (g groupOffsetAPI) commit(ctx context.Context, c *call, req *kmsg.OffsetCom
 	return resp
 }
 
-func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) kmsg.Response {
+func fetchOffsets(ctx context.Context, c *call, req *kmsg.OffsetFetchRequest) kmsg.Response {
 	resp := kmsg.NewPtrOffsetFetchResponse()
 	if req.Version >= 8 {
 		repeated, size := seenBefore[string](), 0
@@ -71,7 +64,7 @@ func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetc
 			}
 			out := kmsg.OffsetFetchResponseGroup{Group: group.Group, ErrorCode: groupErrors.code(errResponseFull)}
 			if size < maxGroupsBytes {
-				out = g.fetchGroup(ctx, c, req, group)
+				out = fetchGroupOffsets(ctx, c, req, group)
 				size += 4 * encodedSize(reflect.ValueOf(out)) // offsets are larger in memory
 			}
 			resp.Groups = append(resp.Groups, out)
@@ -86,7 +79,7 @@ func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetc
 	for _, t := range req.Topics {
 		group.Topics = append(group.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: t.Topic, Partitions: t.Partitions})
 	}
-	fetched := g.fetchGroup(ctx, c, req, group)
+	fetched := fetchGroupOffsets(ctx, c, req, group)
 	resp.ErrorCode = fetched.ErrorCode
 	for _, t := range fetched.Topics {
 		out := kmsg.OffsetFetchResponseTopic{Topic: t.Topic}
@@ -98,7 +91,7 @@ func (g groupOffsetAPI) fetch(ctx context.Context, c *call, req *kmsg.OffsetFetc
 	return resp
 }
 
-func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, all *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
+func fetchGroupOffsets(ctx context.Context, c *call, all *kmsg.OffsetFetchRequest, req kmsg.OffsetFetchRequestGroup) kmsg.OffsetFetchResponseGroup {
 	var wanted []core.KafkaOffset
 	if req.Topics != nil {
 		wanted = []core.KafkaOffset{}
@@ -116,7 +109,7 @@ func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, all *kmsg.Offse
 		}
 	}
 	query := core.KafkaOffsetQuery{Group: req.Group, RequireStable: all.RequireStable, MemberID: emptyIfNull(req.MemberID), Epoch: req.MemberEpoch}
-	offsets, err := g.cfg.Core.KafkaGroups.FetchOffsets(ctx, c.caller, query, wanted)
+	offsets, err := c.cfg.Core.KafkaGroups.FetchOffsets(ctx, c.caller, query, wanted)
 	if err != nil && all.Version < 2 { // the response has error codes only for partitions
 		offsets = wanted
 	}
@@ -137,14 +130,14 @@ func (g groupOffsetAPI) fetchGroup(ctx context.Context, c *call, all *kmsg.Offse
 	return resp
 }
 
-func (g groupOffsetAPI) delete(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) kmsg.Response {
+func deleteOffsets(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) kmsg.Response {
 	var offsets []core.KafkaOffset
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			offsets = append(offsets, core.KafkaOffset{Topic: t.Topic, Partition: topology.Partition(p.Partition)})
 		}
 	}
-	if err := g.cfg.Core.KafkaGroups.DeleteOffsets(ctx, c.caller, req.Group, offsets); err != nil {
+	if err := c.cfg.Core.KafkaGroups.DeleteOffsets(ctx, c.caller, req.Group, offsets); err != nil {
 		return &kmsg.OffsetDeleteResponse{ErrorCode: groupErrors.code(err)}
 	}
 	resp := kmsg.NewPtrOffsetDeleteResponse()

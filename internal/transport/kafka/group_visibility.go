@@ -10,13 +10,13 @@ import (
 // withoutHiddenTopics returns a consumer's subscription and assignment without the topics that the
 // caller may not describe. If it removes any, it also drops the user data, in which assignors repeat
 // topic names. Other protocol types are opaque.
-func (cfg *Config) withoutHiddenTopics(c *call, protocolType string, m core.KafkaMember) (metadata, assignment []byte) {
-	if cfg.Guard == nil || protocolType != "consumer" {
+func (c *call) withoutHiddenTopics(protocolType string, m core.KafkaMember) (metadata, assignment []byte) {
+	if c.cfg.Guard == nil || protocolType != "consumer" {
 		return m.Metadata, m.Assignment
 	}
 	removed := false
 	hidden := func(topic string) bool {
-		hide := !cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceTopic, topic)
+		hide := !c.cfg.Guard.Authorizer.Permits(c.caller, core.OpDescribe, core.ResourceTopic, topic)
 		removed = removed || hide
 		return hide
 	}

@@ -49,21 +49,11 @@ const (
 	transactionKey = 1
 )
 
-// groupAPI serves group membership.
-type groupAPI struct{ cfg *Config }
-
-func (g groupAPI) apis() []api {
-	return []api{
-		timed(0, 6, g.findCoordinator), handle(0, 9, g.join), handle(0, 5, g.sync),
-		handle(0, 4, g.heartbeat), handle(0, 5, g.leave),
-	}
-}
-
-func (g groupAPI) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) kmsg.Response {
-	brokers := g.cfg.Cluster.Brokers()
+func findCoordinator(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest) kmsg.Response {
+	brokers := c.cfg.Cluster.Brokers()
 	find := func(key string) kmsg.FindCoordinatorResponseCoordinator {
 		out := kmsg.FindCoordinatorResponseCoordinator{Key: key, NodeID: -1, Port: -1}
-		leader, err := g.coordinatorOf(ctx, c, req, key)
+		leader, err := coordinatorOf(ctx, c, req, key)
 		if i := slices.IndexFunc(brokers, func(b Broker) bool { return b.Ordinal == leader }); err == nil && i >= 0 {
 			out.NodeID, out.Host, out.Port = int32(leader), brokers[i].Host, brokers[i].Port
 		} else if err == nil {
@@ -84,17 +74,17 @@ func (g groupAPI) findCoordinator(ctx context.Context, c *call, req *kmsg.FindCo
 }
 
 // coordinatorOf returns the broker that coordinates a group or a transactional id.
-func (g groupAPI) coordinatorOf(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest, key string) (topology.Ordinal, error) {
+func coordinatorOf(ctx context.Context, c *call, req *kmsg.FindCoordinatorRequest, key string) (topology.Ordinal, error) {
 	switch req.CoordinatorType {
 	case groupKey:
-		return g.cfg.Core.KafkaGroups.FindCoordinator(ctx, c.caller, key)
+		return c.cfg.Core.KafkaGroups.FindCoordinator(ctx, c.caller, key)
 	case transactionKey:
-		return g.cfg.Core.Transactions.FindCoordinator(ctx, c.caller, key)
+		return c.cfg.Core.Transactions.FindCoordinator(ctx, c.caller, key)
 	}
 	return 0, withCode(kerr.InvalidRequest, errors.New("only groups and transactions have a coordinator"))
 }
 
-func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) kmsg.Response {
+func joinGroup(ctx context.Context, c *call, req *kmsg.JoinGroupRequest) kmsg.Response {
 	if c.overShare {
 		resp := kmsg.NewPtrJoinGroupResponse()
 		resp.ErrorCode, resp.MemberID, c.pause = groupErrors.code(errOverShare), req.MemberID, overSharePause
@@ -110,7 +100,7 @@ func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest)
 	for _, p := range req.Protocols {
 		r.Protocols = append(r.Protocols, core.KafkaProtocol{Name: p.Name, Metadata: p.Metadata})
 	}
-	joined, err := g.cfg.Core.KafkaGroups.Join(ctx, c.caller, r)
+	joined, err := c.cfg.Core.KafkaGroups.Join(ctx, c.caller, r)
 	resp := kmsg.NewPtrJoinGroupResponse()
 	resp.ErrorCode, resp.MemberID = groupErrors.code(err), cmp.Or(joined.MemberID, req.MemberID)
 	if err != nil {
@@ -124,7 +114,7 @@ func (g groupAPI) join(ctx context.Context, c *call, req *kmsg.JoinGroupRequest)
 	return resp
 }
 
-func (g groupAPI) sync(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) kmsg.Response {
+func syncGroup(ctx context.Context, c *call, req *kmsg.SyncGroupRequest) kmsg.Response {
 	if c.overShare {
 		c.pause = overSharePause
 		return &kmsg.SyncGroupResponse{ErrorCode: groupErrors.code(errOverShare)}
@@ -136,19 +126,19 @@ func (g groupAPI) sync(ctx context.Context, c *call, req *kmsg.SyncGroupRequest)
 	for _, a := range req.GroupAssignment {
 		r.Assignments[a.MemberID] = a.MemberAssignment
 	}
-	synced, err := g.cfg.Core.KafkaGroups.Sync(ctx, c.caller, r)
+	synced, err := c.cfg.Core.KafkaGroups.Sync(ctx, c.caller, r)
 	return &kmsg.SyncGroupResponse{
 		ErrorCode: groupErrors.code(err), MemberAssignment: synced.Assignment,
 		ProtocolType: nullIfEmpty(synced.ProtocolType), Protocol: nullIfEmpty(synced.Protocol),
 	}
 }
 
-func (g groupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) kmsg.Response {
-	err := g.cfg.Core.KafkaGroups.Heartbeat(ctx, c.caller, groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID))
+func heartbeat(ctx context.Context, c *call, req *kmsg.HeartbeatRequest) kmsg.Response {
+	err := c.cfg.Core.KafkaGroups.Heartbeat(ctx, c.caller, groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID))
 	return &kmsg.HeartbeatResponse{ErrorCode: groupErrors.code(err)}
 }
 
-func (g groupAPI) leave(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) kmsg.Response {
+func leaveGroup(ctx context.Context, c *call, req *kmsg.LeaveGroupRequest) kmsg.Response {
 	if req.Version < 3 {
 		req.Members = []kmsg.LeaveGroupRequestMember{{MemberID: req.MemberID}}
 	}
@@ -156,7 +146,7 @@ func (g groupAPI) leave(ctx context.Context, c *call, req *kmsg.LeaveGroupReques
 	for _, m := range req.Members {
 		members = append(members, groupIdentity(m.MemberID, m.InstanceID))
 	}
-	results, err := g.cfg.Core.KafkaGroups.Leave(ctx, c.caller, req.Group, members)
+	results, err := c.cfg.Core.KafkaGroups.Leave(ctx, c.caller, req.Group, members)
 	if err == nil && req.Version < 3 {
 		err = results[0]
 	}

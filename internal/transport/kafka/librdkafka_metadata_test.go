@@ -41,8 +41,8 @@ func TestDownBrokerIsListedOnlyForLibrdkafka(t *testing.T) {
 		{"librdkafka", "2.8.0", named, []int32{1, 2}},
 		{"apache-kafka-java", "4.4.0", named, []int32{1, 2}},
 	} {
-		c := &call{session: &session{software: tc.software, softwareVersion: tc.version}}
-		resp := metadataAPI{&Config{Cluster: degradedCluster{}}}.metadata(t.Context(), c, &kmsg.MetadataRequest{Version: 13, Topics: tc.topics}).(*metadataResponse)
+		c := &call{session: &session{software: tc.software, softwareVersion: tc.version}, cfg: &Config{Cluster: degradedCluster{}}}
+		resp := serveMetadata(t.Context(), c, &kmsg.MetadataRequest{Version: 13, Topics: tc.topics}).(*metadataResponse)
 		var got []int32
 		for _, b := range resp.Brokers {
 			got = append(got, b.NodeID)

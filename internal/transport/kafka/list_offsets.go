@@ -19,7 +19,7 @@ var specialTimestamps = map[int64]int16{
 }
 
 // listOffsets responds once for each partition, and rejects one that the request names twice.
-func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
+func listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsRequest) kmsg.Response {
 	ctx, cancel := context.WithTimeout(ctx, listOffsetsTimeout)
 	defer cancel()
 	received := time.Now()
@@ -46,7 +46,7 @@ func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsR
 			if n == 1 {
 				ref := partitionRef(t.Topic, p.Partition, p.CurrentLeaderEpoch)
 				ref.Received, ref.ReadCommitted = received, req.IsolationLevel == readCommitted
-				found, err = a.findOffset(ctx, c, ref, p.Timestamp, req.Version)
+				found, err = findOffset(ctx, c, ref, p.Timestamp, req.Version)
 			}
 			topic.Partitions = append(topic.Partitions, kmsg.ListOffsetsResponseTopicPartition{
 				Partition: p.Partition, ErrorCode: logErrorCode(err),
@@ -58,11 +58,11 @@ func (a logAPI) listOffsets(ctx context.Context, c *call, req *kmsg.ListOffsetsR
 	return resp
 }
 
-func (a logAPI) findOffset(ctx context.Context, c *call, ref core.PartitionRef, timestamp int64, version int16) (core.FoundOffset, error) {
+func findOffset(ctx context.Context, c *call, ref core.PartitionRef, timestamp int64, version int16) (core.FoundOffset, error) {
 	if since, known := specialTimestamps[timestamp]; timestamp < 0 && (!known || version < since) {
 		return core.NoOffset, kerr.UnsupportedVersion
 	}
 	return awaitLeader(ctx, ref.Received.Add(leaderWait), func() (core.FoundOffset, error) {
-		return a.cfg.Core.Logs.FindOffset(ctx, c.caller, ref, timestamp)
+		return c.cfg.Core.Logs.FindOffset(ctx, c.caller, ref, timestamp)
 	})
 }

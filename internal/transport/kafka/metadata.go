@@ -28,15 +28,8 @@ var metadataErrors = errorMap{
 	{topology.ErrConflict, kerr.PolicyViolation},
 }
 
-// metadataAPI describes brokers and partition leaders.
-type metadataAPI struct{ cfg *Config }
-
-func (m metadataAPI) apis() []api {
-	return []api{handle(0, 13, m.metadata), handle(0, 2, m.describeCluster), handle(0, 0, m.describeTopicPartitions)}
-}
-
-func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg.Response {
-	topics, err := m.resolve(ctx, c, req)
+func serveMetadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg.Response {
+	topics, err := resolveTopics(ctx, c, req)
 	if err != nil {
 		c.login.disconnect(err) // the response has no error code, and an empty list would mislead
 		return nil
@@ -46,38 +39,38 @@ func (m metadataAPI) metadata(ctx context.Context, c *call, req *kmsg.MetadataRe
 	}
 	var inSync map[topology.GenerationID][]topology.Ordinal
 	if len(topics) > 0 {
-		inSync = m.cfg.Cluster.InSync()
+		inSync = c.cfg.Cluster.InSync()
 	}
-	brokers, cutOff := m.listBrokers(c)
+	brokers, cutOff := listBrokers(c)
 	if brokers == nil {
 		return nil
 	}
 	resp := kmsg.NewPtrMetadataResponse()
-	resp.ClusterID, resp.ControllerID = new(m.clusterID()), controller(brokers)
+	resp.ClusterID, resp.ControllerID = new(clusterID(c.cfg)), controller(brokers)
 	live := make(map[topology.Ordinal]bool, len(brokers))
 	for _, b := range brokers {
 		live[b.Ordinal] = true
 	}
 	if len(req.Topics) > 0 && c.losesCoordinator() {
-		brokers = m.appendDown(brokers)
+		brokers = appendDown(c.cfg, brokers)
 	}
 	for _, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})
 	}
 	if cutOff { // the last known leaders show clients the way to the other brokers
-		live[m.cfg.Self], inSync = false, nil
+		live[c.cfg.Self], inSync = false, nil
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.AuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceCluster, "")
+		resp.AuthorizedOperations = c.authorizedOperations(core.ResourceCluster, "")
 	}
 	for _, t := range topics {
 		if t.operations = math.MinInt32; req.IncludeTopicAuthorizedOperations && t.err == nil {
-			t.operations = m.cfg.authorizedOperations(c, core.ResourceTopic, t.Name)
+			t.operations = c.authorizedOperations(core.ResourceTopic, t.Name)
 		}
 	}
 	ranges := map[topology.GenerationID]*kmsg.MetadataResponseTopicPartition{}
 	partition := func(t *topology.Topic, p topology.Partition) *kmsg.MetadataResponseTopicPartition {
-		route, _ := m.cfg.Cluster.Route(t.PartitionToken(p))
+		route, _ := c.cfg.Cluster.Route(t.PartitionToken(p))
 		id := route.Generation.ID()
 		if ranges[id] == nil {
 			ranges[id] = new(describeRange(route.Generation, live, inSync[id]))
@@ -115,17 +108,17 @@ func (t resolvedTopic) errorCode() int16 {
 	return code
 }
 
-// resolve returns each requested topic once.
-func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataRequest) (topics []*resolvedTopic, _ error) {
+// resolveTopics returns each requested topic once.
+func resolveTopics(ctx context.Context, c *call, req *kmsg.MetadataRequest) (topics []*resolvedTopic, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, metadataTimeout)
 	defer cancel()
 	// Clients fail records for a partition that is not listed, such as one added during this broker's
 	// downtime (T1). With a majority it has asked its peers, and a leaderless range must not hide the rest.
-	if cutOff := m.cfg.Cluster.CutOff(); m.cfg.Cluster.CatchUp(ctx) != nil && cutOff {
+	if cutOff := c.cfg.Cluster.CutOff(); c.cfg.Cluster.CatchUp(ctx) != nil && cutOff {
 		return nil, errCutOff
 	}
 	if wantsAllTopics(req) {
-		all, err := m.cfg.listTopics(ctx, c)
+		all, err := c.listTopics(ctx)
 		for _, t := range all {
 			topics = append(topics, &resolvedTopic{Topic: t.Topic})
 		}
@@ -133,8 +126,8 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 	}
 
 	index := sync.OnceValues(func() (map[uuid.UUID]*topology.Topic, error) {
-		all, err := m.cfg.knownTopics(ctx, c)
-		if t, visible := m.cfg.offsetsTopic(c); visible {
+		all, err := c.knownTopics(ctx)
+		if t, visible := c.offsetsTopic(); visible {
 			all = append(all, core.TopicInfo{Topic: t})
 		}
 		byID := make(map[uuid.UUID]*topology.Topic, len(all))
@@ -159,7 +152,7 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 		topics = append(topics, t)
 		lookups.Go(func() error {
 			if t.ID == uuid.Nil {
-				m.findByName(ctx, c, t, req.AllowAutoTopicCreation || req.Version < 4)
+				findByName(ctx, c, t, req.AllowAutoTopicCreation || req.Version < 4)
 				return nil
 			}
 			byID, err := index()
@@ -174,11 +167,11 @@ func (m metadataAPI) resolve(ctx context.Context, c *call, req *kmsg.MetadataReq
 	return topics, lookups.Wait()
 }
 
-func (m metadataAPI) findByName(ctx context.Context, c *call, t *resolvedTopic, create bool) {
-	found, err := m.cfg.findTopic(ctx, c, t.Name)
+func findByName(ctx context.Context, c *call, t *resolvedTopic, create bool) {
+	found, err := c.findTopic(ctx, t.Name)
 	if errors.Is(err, topology.ErrUnknownTopic) && create {
 		var info core.TopicInfo
-		info, err = m.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name)
+		info, err = c.cfg.Core.Metadata.EnsureTopic(ctx, c.caller, t.Name)
 		found = info.Topic
 	}
 	if t.err = err; err == nil {
@@ -213,8 +206,8 @@ var errCutOff = errors.New("this broker cannot reach a majority of the cluster")
 //
 // A broker that is cut off never lists only itself, because clients would forget the others. It also
 // closes a connection that keeps asking, because clients prefer an open connection to a new one.
-func (m metadataAPI) listBrokers(c *call) (brokers []Broker, cutOff bool) {
-	brokers, cutOff = m.cfg.Cluster.Brokers(), m.cfg.Cluster.CutOff()
+func listBrokers(c *call) (brokers []Broker, cutOff bool) {
+	brokers, cutOff = c.cfg.Cluster.Brokers(), c.cfg.Cluster.CutOff()
 	switch {
 	case !cutOff:
 		c.cutOffSince = time.Time{}
@@ -230,8 +223,8 @@ func (m metadataAPI) listBrokers(c *call) (brokers []Broker, cutOff bool) {
 }
 
 // appendDown appends the members that are down and not yet listed.
-func (m metadataAPI) appendDown(brokers []Broker) []Broker {
-	for _, b := range m.cfg.Cluster.DownBrokers() {
+func appendDown(cfg *Config, brokers []Broker) []Broker {
+	for _, b := range cfg.Cluster.DownBrokers() {
 		if !slices.Contains(brokers, b) {
 			brokers = append(brokers, b)
 		}
@@ -239,33 +232,33 @@ func (m metadataAPI) appendDown(brokers []Broker) []Broker {
 	return brokers
 }
 
-func (m metadataAPI) describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) kmsg.Response {
+func describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeClusterResponse()
 	if req.EndpointType != resp.EndpointType {
 		resp.ErrorCode, resp.ErrorMessage = kerr.MismatchedEndpointType.Code, new("Skein has no controllers")
 		return resp
 	}
-	brokers, _ := m.listBrokers(c)
+	brokers, _ := listBrokers(c)
 	if brokers == nil {
 		return nil
 	}
-	resp.ClusterID, resp.ControllerID = m.clusterID(), controller(brokers)
+	resp.ClusterID, resp.ControllerID = clusterID(c.cfg), controller(brokers)
 	live := len(brokers)
 	if req.IncludeFencedBrokers {
-		brokers = m.appendDown(brokers)
+		brokers = appendDown(c.cfg, brokers)
 	}
 	for i, b := range brokers {
 		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack(), IsFenced: i >= live})
 	}
 	if req.IncludeClusterAuthorizedOperations {
-		resp.ClusterAuthorizedOperations = m.cfg.authorizedOperations(c, core.ResourceCluster, "")
+		resp.ClusterAuthorizedOperations = c.authorizedOperations(core.ResourceCluster, "")
 	}
 	return resp
 }
 
 // clusterID uses Kafka's notation for a UUID.
-func (m metadataAPI) clusterID() string {
-	id := m.cfg.Cluster.ID()
+func clusterID(cfg *Config) string {
+	id := cfg.Cluster.ID()
 	return base64.RawURLEncoding.EncodeToString(id[:])
 }
 

@@ -25,14 +25,14 @@ var operationsOf = map[core.ResourceType]map[kmsg.ACLOperation]core.Operation{
 }
 
 // permits reports whether the caller has op on a resource. Without authentication, it always does.
-func (cfg *Config) permits(c *call, op core.Operation, resource core.ResourceType, name string) bool {
-	return cfg.Guard == nil || cfg.Guard.Authorizer.Permits(c.caller, op, resource, name)
+func (c *call) permits(op core.Operation, resource core.ResourceType, name string) bool {
+	return c.cfg.Guard == nil || c.cfg.Guard.Authorizer.Permits(c.caller, op, resource, name)
 }
 
 // authorizedOperations returns the caller's permissions on a resource as a bit set (KIP-430).
-func (cfg *Config) authorizedOperations(c *call, resource core.ResourceType, name string) (bits int32) {
+func (c *call) authorizedOperations(resource core.ResourceType, name string) (bits int32) {
 	for op, needs := range operationsOf[resource] {
-		if cfg.permits(c, needs, resource, name) {
+		if c.permits(needs, resource, name) {
 			bits |= 1 << op
 		}
 	}

@@ -16,18 +16,6 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// produceAPI serves Produce and InitProducerId.
-type produceAPI struct{ cfg *Config }
-
-func (a produceAPI) apis() []api {
-	return []api{
-		// Versions 0 to 2 are rejected, but librdkafka stops compressing unless they are advertised.
-		pipeline(0, 12, a.produce),
-		handle(0, 5, a.initProducerID),
-		timed(0, 0, a.describeProducers),
-	}
-}
-
 var (
 	errMessageSets = errors.New("message formats before Kafka 0.11 are not supported; use Produce version 3 or later")
 	errAcks        = errors.New("acks must be 0, 1 or all")
@@ -58,22 +46,22 @@ var produceErrors = errorMap{
 
 // produce queues the batches in socket order. Every write goes to a quorum, whatever acks says.
 // Only acks=all is subject to min.insync.replicas.
-func (a produceAPI) produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) finisher {
+func produce(ctx context.Context, c *call, req *kmsg.ProduceRequest) finisher {
 	r := &core.BatchesRequest{Batches: producedBatches(req), Buffer: c.body, Reserved: c.reserved, Continued: c.continued, QuorumOnly: req.Acks != -1}
 	if req.TransactionID != nil {
 		r.TransactionalID, r.AddToTransaction = *req.TransactionID, req.Version >= 12
 	}
-	pending, err := a.cfg.Core.Appender.AppendBatches(ctx, c.caller, r)
+	pending, err := c.cfg.Core.Appender.AppendBatches(ctx, c.caller, r)
 	c.reserved = r.Reserved
 	if err != nil {
-		a.cfg.Metrics.produced[ingest.OutcomeOf(err)].Inc()
+		c.cfg.Metrics.produced[ingest.OutcomeOf(err)].Inc()
 		c.login.disconnect(err) // the next request must not overtake this one
 		return func() (kmsg.Response, error) { return nil, err }
 	}
 	return func() (kmsg.Response, error) {
 		pending.Wait(ctx)
 		outcome, err := produceOutcome(r.Batches)
-		a.cfg.Metrics.produced[outcome].Inc()
+		c.cfg.Metrics.produced[outcome].Inc()
 		switch {
 		case req.Acks != 0:
 			return produceResponse(req, r), nil
@@ -209,11 +197,11 @@ func mergeRepeats[T any, K comparable](list []T, key func(*T) K, merge func(firs
 
 // initProducerID draws a random ID, which needs no coordination: among a million IDs, the chance of
 // any collision is 2e-7.
-func (a produceAPI) initProducerID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
+func initProducerID(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	if req.TransactionalID != nil {
-		return transactionAPI(a).initProducer(ctx, c, req)
+		return initTxnProducer(ctx, c, req)
 	}
-	if g := a.cfg.Guard; g != nil && !g.Authorizer.Permits(c.caller, core.OpIdempotentWrite, core.ResourceCluster, "") {
+	if g := c.cfg.Guard; g != nil && !g.Authorizer.Permits(c.caller, core.OpIdempotentWrite, core.ResourceCluster, "") {
 		// Without current ACLs it issues an ID, which grants nothing, because a denial is fatal.
 		if writes, err := g.PermitsSomeTopic(c.caller, core.OpWrite); err == nil && !writes {
 			return &kmsg.InitProducerIDResponse{ErrorCode: kerr.ClusterAuthorizationFailed.Code, ProducerID: -1, ProducerEpoch: -1}

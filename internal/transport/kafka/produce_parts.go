@@ -131,7 +131,7 @@ func (r *partReader) readBatch(ctx context.Context, topic string, partition int3
 		return
 	}
 	if r.part == nil {
-		r.part = &exchange{call: call{session: r.x.session, clientID: r.x.clientID, continued: r.parts > 0}, header: r.x.header}
+		r.part = &exchange{call: call{session: r.x.session, cfg: r.x.cfg, clientID: r.x.clientID, continued: r.parts > 0}, header: r.x.header}
 		r.batches = r.head
 		if r.err = r.c.allocateBody(r.part, max(n, min(r.left, r.c.s.cfg.partBytes()))); r.err != nil {
 			return

@@ -20,15 +20,11 @@ type Quorum struct {
 	Ends          map[topology.Ordinal]topology.Offset // of the replicas that responded
 }
 
-// quorumAPI serves kafka-metadata-quorum. Skein has no controller, and each range has a quorum of its
+// describeQuorum serves kafka-metadata-quorum. Skein has no controller, and each range has a quorum of its
 // own. It reports the one that all clients can depend on, which stores the users and ACLs.
-type quorumAPI struct{ cfg *Config }
-
-func (a quorumAPI) apis() []api { return []api{timed(0, 2, a.describeQuorum)} }
-
-func (a quorumAPI) describeQuorum(ctx context.Context, c *call, req *kmsg.DescribeQuorumRequest) kmsg.Response {
+func describeQuorum(ctx context.Context, c *call, req *kmsg.DescribeQuorumRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeQuorumResponse()
-	if !a.cfg.mayDescribeCluster(c) {
+	if !c.mayDescribeCluster() {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 		return resp
 	}
@@ -37,8 +33,8 @@ func (a quorumAPI) describeQuorum(ctx context.Context, c *call, req *kmsg.Descri
 		for _, p := range t.Partitions {
 			result := kmsg.DescribeQuorumResponseTopicPartition{Partition: p.Partition, ErrorCode: kerr.UnknownTopicOrPartition.Code}
 			if len(req.Topics) == 1 && len(t.Partitions) == 1 && t.Topic == metadataTopic && p.Partition == 0 {
-				result = a.describeVoters(ctx)
-				resp.Nodes = a.nodes(result.CurrentVoters)
+				result = describeVoters(ctx, c.cfg)
+				resp.Nodes = voterNodes(c.cfg, result.CurrentVoters)
 			}
 			out.Partitions = append(out.Partitions, result)
 		}
@@ -48,9 +44,9 @@ func (a quorumAPI) describeQuorum(ctx context.Context, c *call, req *kmsg.Descri
 }
 
 // describeVoters uses -1 for what is unknown. That includes fetch times, because leaders push records.
-func (a quorumAPI) describeVoters(ctx context.Context) (p kmsg.DescribeQuorumResponseTopicPartition) {
+func describeVoters(ctx context.Context, cfg *Config) (p kmsg.DescribeQuorumResponseTopicPartition) {
 	asked := time.Now().UnixMilli()
-	q, err := a.cfg.Cluster.AccountsQuorum(ctx)
+	q, err := cfg.Cluster.AccountsQuorum(ctx)
 	if err != nil {
 		p.LeaderID, p.LeaderEpoch, p.HighWatermark = -1, -1, -1
 		p.ErrorCode, p.ErrorMessage = commonErrors.describe(err)
@@ -58,7 +54,7 @@ func (a quorumAPI) describeVoters(ctx context.Context) (p kmsg.DescribeQuorumRes
 	}
 	g := q.Generation
 	p.LeaderID, p.LeaderEpoch, p.HighWatermark = int32(g.Leader), int32(g.Version), int64(q.HighWatermark)
-	inSync := a.cfg.Cluster.InSync()[g.ID()]
+	inSync := cfg.Cluster.InSync()[g.ID()]
 	for _, r := range g.Replicas {
 		voter := kmsg.DescribeQuorumResponseTopicPartitionReplicaState{ReplicaID: int32(r.Ordinal), LogEndOffset: -1, LastFetchTimestamp: -1, LastCaughtUpTimestamp: -1}
 		if end, known := q.Ends[r.Ordinal]; known {
@@ -72,12 +68,12 @@ func (a quorumAPI) describeVoters(ctx context.Context) (p kmsg.DescribeQuorumRes
 	return p
 }
 
-func (a quorumAPI) nodes(voters []kmsg.DescribeQuorumResponseTopicPartitionReplicaState) (nodes []kmsg.DescribeQuorumResponseNode) {
-	for _, b := range a.cfg.Cluster.Brokers() {
+func voterNodes(cfg *Config, voters []kmsg.DescribeQuorumResponseTopicPartitionReplicaState) (nodes []kmsg.DescribeQuorumResponseNode) {
+	for _, b := range cfg.Cluster.Brokers() {
 		if slices.ContainsFunc(voters, func(v kmsg.DescribeQuorumResponseTopicPartitionReplicaState) bool {
 			return v.ReplicaID == int32(b.Ordinal)
 		}) {
-			listener := kmsg.DescribeQuorumResponseNodeListener{Name: a.cfg.securityProtocol(), Host: b.Host, Port: uint16(b.Port)}
+			listener := kmsg.DescribeQuorumResponseNodeListener{Name: cfg.securityProtocol(), Host: b.Host, Port: uint16(b.Port)}
 			nodes = append(nodes, kmsg.DescribeQuorumResponseNode{NodeID: int32(b.Ordinal), Listeners: []kmsg.DescribeQuorumResponseNodeListener{listener}})
 		}
 	}

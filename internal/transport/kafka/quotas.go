@@ -19,11 +19,6 @@ const (
 	producerRate, consumerRate           = "producer_byte_rate", "consumer_byte_rate"
 )
 
-// quotaAPI manages the quotas that apply to all protocols (KIP-546).
-type quotaAPI struct{ cfg *Config }
-
-func (a quotaAPI) apis() []api { return []api{timed(0, 1, a.describe), timed(0, 1, a.alter)} }
-
 // quotaUser returns the entity name of a principal, which is nil for the default.
 func quotaUser(principal string) *string {
 	if principal == core.AnyPrincipal {
@@ -43,11 +38,11 @@ func quotaPrincipal(user *string) string {
 	return "User:" + *user
 }
 
-func (a quotaAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
+func describeQuotas(ctx context.Context, c *call, req *kmsg.DescribeClientQuotasRequest) kmsg.Response {
 	var quotas []core.Quota
 	var err error
-	if a.cfg.Guard != nil {
-		quotas, err = a.cfg.Core.SecurityAdmin.ListQuotas(ctx, c.caller)
+	if c.cfg.Guard != nil {
+		quotas, err = c.cfg.Core.SecurityAdmin.ListQuotas(ctx, c.caller)
 	}
 	resp := kmsg.NewPtrDescribeClientQuotasResponse()
 	if resp.ErrorCode, resp.ErrorMessage = aclErrors.describe(cmp.Or(err, checkQuotaFilter(req.Components))); resp.ErrorCode != 0 {
@@ -99,14 +94,14 @@ func quotaFilterMatches(req *kmsg.DescribeClientQuotasRequest, principal string)
 	return f.EntityType == entityUser && (f.MatchType == kmsg.QuotasMatchTypeAny || quotaPrincipal(f.Match) == principal)
 }
 
-func (a quotaAPI) alter(ctx context.Context, c *call, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
+func alterQuotas(ctx context.Context, c *call, req *kmsg.AlterClientQuotasRequest) kmsg.Response {
 	var principals tally
 	for _, e := range req.Entries {
 		if isUserEntity(e) {
 			principals.add(quotaPrincipal(e.Entity[0].Name))
 		}
 	}
-	denied := a.cfg.authorizeAccountChange(c, core.OpAlterConfigs)
+	denied := c.authorizeAccountChange(core.OpAlterConfigs)
 	resp := kmsg.NewPtrAlterClientQuotasResponse()
 	for _, e := range req.Entries {
 		change, err := quotaChangeOf(e)
@@ -115,7 +110,7 @@ func (a quotaAPI) alter(ctx context.Context, c *call, req *kmsg.AlterClientQuota
 		}
 		if err = cmp.Or(denied, err, ctx.Err()); err == nil {
 			change.ValidateOnly = req.ValidateOnly
-			err = a.cfg.Core.SecurityAdmin.ChangeQuota(ctx, c.caller, change)
+			err = c.cfg.Core.SecurityAdmin.ChangeQuota(ctx, c.caller, change)
 		}
 		var result kmsg.AlterClientQuotasResponseEntry
 		result.ErrorCode, result.ErrorMessage = aclErrors.describe(err)

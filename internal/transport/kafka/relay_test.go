@@ -251,7 +251,7 @@ func (notLeader) FetchBatches(_ context.Context, _ core.Caller, r core.BatchFetc
 
 func TestN5MisroutedFetchEndsItsSession(t *testing.T) {
 	for _, relayed := range []bool{false, true} {
-		a := fetchAPI{logAPI{&Config{Core: core.Broker{Logs: notLeader{}}}}, newFetchSessions(fair.NewPool("test", 1<<20)), new(fetchPositions)}
+		a := fetchAPI{&Config{Core: core.Broker{Logs: notLeader{}}}, newFetchSessions(fair.NewPool("test", 1<<20)), new(fetchPositions)}
 		c := &call{session: &session{relayed: relayed}}
 		topics := []kmsg.FetchRequestTopic{{Topic: "t", Partitions: make([]kmsg.FetchRequestTopicPartition, 1)}}
 		full := a.fetch(t.Context(), c, &kmsg.FetchRequest{Version: 12, Topics: topics}).(*fetchResponse)

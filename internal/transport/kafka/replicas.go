@@ -13,22 +13,15 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// replicasAPI reports where partitions are stored.
-type replicasAPI struct{ cfg *Config }
-
-func (a replicasAPI) apis() []api {
-	return []api{handle(0, 0, a.listPartitionReassignments), handle(0, 4, a.describeLogDirs), handle(0, 2, a.electLeaders)}
-}
-
-func (cfg *Config) mayDescribeCluster(c *call) bool {
-	return cfg.permits(c, core.OpDescribe, core.ResourceCluster, "")
+func (c *call) mayDescribeCluster() bool {
+	return c.permits(core.OpDescribe, core.ResourceCluster, "")
 }
 
 // listPartitionReassignments returns an empty list. A generation replaces the replicas in one
 // step, so no partition is ever between two assignments.
-func (a replicasAPI) listPartitionReassignments(_ context.Context, c *call, _ *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
+func listPartitionReassignments(_ context.Context, c *call, _ *kmsg.ListPartitionReassignmentsRequest) kmsg.Response {
 	resp := kmsg.NewPtrListPartitionReassignmentsResponse()
-	if !a.cfg.mayDescribeCluster(c) {
+	if !c.mayDescribeCluster() {
 		resp.ErrorCode = kerr.ClusterAuthorizationFailed.Code
 	}
 	return resp
@@ -37,13 +30,13 @@ func (a replicasAPI) listPartitionReassignments(_ context.Context, c *call, _ *k
 // electLeaders only reports whether partitions have a leader. Elections are automatic, and the leader
 // is always the first replica, which Kafka calls preferred. A request for all partitions gets the
 // list of elections that it started, which is empty.
-func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeadersRequest) kmsg.Response {
-	brokers, cutOff := a.cfg.Cluster.Brokers(), a.cfg.Cluster.CutOff()
+func electLeaders(ctx context.Context, c *call, req *kmsg.ElectLeadersRequest) kmsg.Response {
+	brokers, cutOff := c.cfg.Cluster.Brokers(), c.cfg.Cluster.CutOff()
 	outcome := func(ctx context.Context, lookup *core.PartitionLookup, t *topology.Topic, p int32) error {
-		if err := a.cfg.resolvePartition(ctx, c, lookup, t, p); err != nil {
+		if err := c.resolvePartition(ctx, lookup, t, p); err != nil {
 			return err
 		}
-		route, ok := a.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
+		route, ok := c.cfg.Cluster.Route(t.PartitionToken(topology.Partition(p)))
 		if !ok || cutOff || !slices.ContainsFunc(brokers, func(b Broker) bool { return b.Ordinal == route.Generation.Leader }) {
 			return kerr.EligibleLeadersNotAvailable
 		}
@@ -51,7 +44,7 @@ func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectL
 	}
 	name := func(t kmsg.ElectLeadersRequestTopic) string { return t.Topic }
 	results := eachResource(ctx, req.Topics, name, func(ctx context.Context, in kmsg.ElectLeadersRequestTopic, err error) kmsg.ElectLeadersResponseTopic {
-		t, findErr := a.cfg.findTopic(ctx, c, in.Topic)
+		t, findErr := c.findTopic(ctx, in.Topic)
 		var lookup core.PartitionLookup
 		out := kmsg.ElectLeadersResponseTopic{Topic: in.Topic}
 		for _, p := range in.Partitions {
@@ -65,20 +58,20 @@ func (a replicasAPI) electLeaders(ctx context.Context, c *call, req *kmsg.ElectL
 
 // describeLogDirs lists this broker's logs, with the records that it still has to fetch as their lag.
 // A partition has no log until its first write.
-func (a replicasAPI) describeLogDirs(ctx context.Context, c *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
+func describeLogDirs(ctx context.Context, c *call, req *kmsg.DescribeLogDirsRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeLogDirsResponse()
 	wanted := map[string][]int32{}
 	for _, t := range req.Topics {
 		slices.Sort(t.Partitions)
 		wanted[t.Topic] = t.Partitions
 	}
-	broker, brokerErr := a.cfg.Core.ClusterAdmin.DescribeBroker(ctx, c.caller)
-	held, logsErr := a.cfg.Core.ClusterAdmin.ListLogs(ctx, c.caller, nil, math.MaxInt, slices.Collect(maps.Keys(wanted))...)
+	broker, brokerErr := c.cfg.Core.ClusterAdmin.DescribeBroker(ctx, c.caller)
+	held, logsErr := c.cfg.Core.ClusterAdmin.ListLogs(ctx, c.caller, nil, math.MaxInt, slices.Collect(maps.Keys(wanted))...)
 	if err := cmp.Or(brokerErr, logsErr); err != nil {
 		resp.ErrorCode = errorMap{{topology.ErrForbidden, kerr.ClusterAuthorizationFailed}}.code(err)
 		return resp
 	}
-	dir := kmsg.DescribeLogDirsResponseDir{Dir: a.cfg.DataDir, TotalBytes: broker.Usage.DiskBytes, UsableBytes: broker.Usage.FreeBytes}
+	dir := kmsg.DescribeLogDirsResponseDir{Dir: c.cfg.DataDir, TotalBytes: broker.Usage.DiskBytes, UsableBytes: broker.Usage.FreeBytes}
 	for _, l := range held.Logs { // sorted by topic
 		p := int32(l.Log.Partition)
 		if _, listed := slices.BinarySearch(wanted[l.Name], p); req.Topics != nil && !listed || l.Positions || checkWritableName(l.Name) != nil {

@@ -88,14 +88,7 @@ func (s *session) admit(ctx context.Context, cr core.Credentials) error {
 	return nil
 }
 
-// saslAPI authenticates clients with the users and tokens of the HTTP API.
-type saslAPI struct{ cfg *Config }
-
-func (a saslAPI) apis() []api {
-	return []api{handle(0, 1, a.handshake), handle(0, 2, a.authenticate)}
-}
-
-func (a saslAPI) handshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRequest) kmsg.Response {
+func saslHandshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRequest) kmsg.Response {
 	resp, l := kmsg.NewPtrSASLHandshakeResponse(), &c.login
 	resp.ErrorCode = kerr.IllegalSaslState.Code
 	switch {
@@ -114,9 +107,9 @@ func (a saslAPI) handshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRe
 	case "PLAIN":
 		l.mechanism = plain
 	case "SCRAM-SHA-256":
-		l.mechanism = (&scramExchange{keys: a.cfg.SCRAM, hash: crypto.SHA256}).step
+		l.mechanism = (&scramExchange{keys: c.cfg.SCRAM, hash: crypto.SHA256}).step
 	case "SCRAM-SHA-512":
-		l.mechanism = (&scramExchange{keys: a.cfg.SCRAM, hash: crypto.SHA512}).step
+		l.mechanism = (&scramExchange{keys: c.cfg.SCRAM, hash: crypto.SHA512}).step
 	case "OAUTHBEARER":
 		l.mechanism = oauthBearer
 	default:
@@ -126,7 +119,7 @@ func (a saslAPI) handshake(_ context.Context, c *call, req *kmsg.SASLHandshakeRe
 	return resp
 }
 
-func (a saslAPI) authenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) kmsg.Response {
+func saslAuthenticate(ctx context.Context, c *call, req *kmsg.SASLAuthenticateRequest) kmsg.Response {
 	resp, l := kmsg.NewPtrSASLAuthenticateResponse(), &c.login
 	if l.mechanism == nil {
 		resp.ErrorCode, resp.ErrorMessage = kerr.IllegalSaslState.Code, new("no SASL exchange is in progress")

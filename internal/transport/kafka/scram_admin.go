@@ -26,16 +26,11 @@ var scramErrors = slices.Concat(aclErrors, errorMap{
 
 var errDuplicateUser = withCode(kerr.DuplicateResource, errors.New("the request names this user twice"))
 
-// scramAPI manages the passwords of the users that all protocols share (KIP-554).
-type scramAPI struct{ cfg *Config }
-
-func (a scramAPI) apis() []api { return []api{timed(0, 0, a.describe), timed(0, 0, a.alter)} }
-
-func (a scramAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
+func describeSCRAM(ctx context.Context, c *call, req *kmsg.DescribeUserSCRAMCredentialsRequest) kmsg.Response {
 	var users []core.UserInfo
 	var listErr error
-	if a.cfg.Guard != nil {
-		users, listErr = a.cfg.Core.SecurityAdmin.ListUsers(ctx, c.caller)
+	if c.cfg.Guard != nil {
+		users, listErr = c.cfg.Core.SecurityAdmin.ListUsers(ctx, c.caller)
 	}
 	resp := kmsg.NewPtrDescribeUserSCRAMCredentialsResponse()
 	resp.ErrorCode, resp.ErrorMessage = scramErrors.describe(listErr)
@@ -73,8 +68,8 @@ func (a scramAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeUserS
 	return resp
 }
 
-// alter permits one change per user, as Kafka does.
-func (a scramAPI) alter(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
+// alterSCRAM permits one change per user, as Kafka does.
+func alterSCRAM(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCredentialsRequest) kmsg.Response {
 	var names tally
 	mechanisms, upserts := map[string]int8{}, map[string]*kmsg.AlterUserSCRAMCredentialsRequestUpsertion{}
 	for _, d := range req.Deletions {
@@ -85,9 +80,9 @@ func (a scramAPI) alter(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCr
 		names.add(u.Name)
 		mechanisms[u.Name], upserts[u.Name] = u.Mechanism, &u
 	}
-	denied := a.cfg.authorizeAccountChange(c, core.OpAlter)
+	denied := c.authorizeAccountChange(core.OpAlter)
 	apply := func(name string) error {
-		accounts, hash, u := a.cfg.Core.SecurityAdmin, scramHashes[mechanisms[name]], upserts[name]
+		accounts, hash, u := c.cfg.Core.SecurityAdmin, scramHashes[mechanisms[name]], upserts[name]
 		switch {
 		case denied != nil || ctx.Err() != nil:
 			return cmp.Or(denied, ctx.Err())
@@ -110,11 +105,11 @@ func (a scramAPI) alter(ctx context.Context, c *call, req *kmsg.AlterUserSCRAMCr
 
 // authorizeAccountChange lets a denial take precedence over the errors in a request, as in Kafka.
 // Core checks the permission again.
-func (cfg *Config) authorizeAccountChange(c *call, op core.Operation) error {
-	if cfg.Guard == nil {
+func (c *call) authorizeAccountChange(op core.Operation) error {
+	if c.cfg.Guard == nil {
 		return errAuthOff
 	}
-	return cfg.Guard.Authorizer.Authorize(c.caller, op, core.ResourceCluster, "")
+	return c.cfg.Guard.Authorizer.Authorize(c.caller, op, core.ResourceCluster, "")
 }
 
 // tally counts names, and keeps the order in which they first appear.

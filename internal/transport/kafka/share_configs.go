@@ -111,22 +111,22 @@ func (sc *shareConfig) value(q *topology.Queue) (_ string, own bool) {
 }
 
 // findQueue returns the queue with a name, or the defaults of a new share group, to a caller who has op
-// on it. Like findTopic, it does not need describe.
-func (a configsAPI) findQueue(ctx context.Context, c *call, op core.Operation, name string) (_ topology.Queue, exists bool, _ error) {
-	if g := a.cfg.Guard; g != nil {
+// on it. Like findTopicFor, it does not need describe.
+func findQueue(ctx context.Context, c *call, op core.Operation, name string) (_ topology.Queue, exists bool, _ error) {
+	if g := c.cfg.Guard; g != nil {
 		if err := g.Authorizer.Authorize(c.caller, op, core.ResourceGroup, name); err != nil {
 			return topology.Queue{}, false, groupConfigError(err)
 		}
 	}
-	q, err := a.cfg.Core.Queues.FindQueue(ctx, core.Caller{Principal: core.Superuser}, name)
+	q, err := c.cfg.Core.Queues.FindQueue(ctx, core.Caller{Principal: core.Superuser}, name)
 	if errors.Is(err, topology.ErrUnknownGroup) {
 		return topology.Queue{QueueSettings: topology.DefaultQueueSettings(name, true)}, false, nil
 	}
 	return q, true, err
 }
 
-func (a configsAPI) shareEntries(ctx context.Context, c *call, group string) (entries []configEntry, _ error) {
-	q, _, err := a.findQueue(ctx, c, core.OpDescribeConfigs, group)
+func shareEntries(ctx context.Context, c *call, group string) (entries []configEntry, _ error) {
+	q, _, err := findQueue(ctx, c, core.OpDescribeConfigs, group)
 	if err != nil {
 		return nil, err
 	}
@@ -138,8 +138,8 @@ func (a configsAPI) shareEntries(ctx context.Context, c *call, group string) (en
 }
 
 // alterShareGroup changes configs that all have a shareConfig.
-func (a configsAPI) alterShareGroup(ctx context.Context, c *call, group string, configs []kmsg.IncrementalAlterConfigsRequestResourceConfig, validateOnly bool) error {
-	q, exists, err := a.findQueue(ctx, c, core.OpAlterConfigs, group)
+func alterShareGroup(ctx context.Context, c *call, group string, configs []kmsg.IncrementalAlterConfigsRequestResourceConfig, validateOnly bool) error {
+	q, exists, err := findQueue(ctx, c, core.OpAlterConfigs, group)
 	if err != nil {
 		return err
 	}
@@ -174,6 +174,6 @@ func (a configsAPI) alterShareGroup(ctx context.Context, c *call, group string, 
 		return cmp.Or(invalid, err)
 	}
 	change.ValidateOnly = validateOnly || !exists && len(after) == 0 // deleting configs creates nothing
-	_, _, err = a.cfg.Core.Queues.ChangeQueue(ctx, c.caller, change)
+	_, _, err = c.cfg.Core.Queues.ChangeQueue(ctx, c.caller, change)
 	return groupConfigError(err)
 }

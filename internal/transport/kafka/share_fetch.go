@@ -38,10 +38,6 @@ type shareAPI struct {
 	sessions *shareSessions
 }
 
-func (a shareAPI) apis() []api {
-	return []api{handle(1, 2, a.fetch), handle(1, 2, a.acknowledge)}
-}
-
 // fetch applies a request's acknowledgements, and then waits for records. It returns with the first
 // ones whatever MinBytes says, because their leases are already running.
 func (a shareAPI) fetch(ctx context.Context, c *call, req *kmsg.ShareFetchRequest) kmsg.Response {

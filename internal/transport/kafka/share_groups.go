@@ -28,23 +28,13 @@ var shareGroupErrors = append(errorMap{
 	{context.Canceled, kerr.CoordinatorNotAvailable},
 }, groupErrors...)
 
-// shareGroupAPI serves the members of share groups (KIP-932).
-type shareGroupAPI struct{ cfg *Config }
-
-func (g shareGroupAPI) apis() []api {
-	return []api{
-		handle(1, 1, g.heartbeat), timed(1, 1, g.describe),
-		timed(0, 1, g.describeOffsets), timed(0, 0, g.alterOffsets), timed(0, 0, g.deleteOffsets),
-	}
-}
-
-func (g shareGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
+func shareGroupHeartbeat(ctx context.Context, c *call, req *kmsg.ShareGroupHeartbeatRequest) kmsg.Response {
 	var result core.ConsumerAssignment
 	var err error
 	if req.RackID != nil && *req.RackID == "" {
 		err = core.Invalid("heartbeat: the rack must not be empty")
 	} else {
-		result, err = g.cfg.Core.ShareGroups.Heartbeat(ctx, c.caller, core.ShareHeartbeat{
+		result, err = c.cfg.Core.ShareGroups.Heartbeat(ctx, c.caller, core.ShareHeartbeat{
 			Group: req.GroupID, MemberID: req.MemberID, Epoch: req.MemberEpoch, ClientID: c.clientID, ClientHost: c.clientHost(),
 			Rack: emptyIfNull(req.RackID), Topics: req.SubscribedTopicNames,
 		})
@@ -64,7 +54,7 @@ func (g shareGroupAPI) heartbeat(ctx context.Context, c *call, req *kmsg.ShareGr
 	return resp
 }
 
-func (g shareGroupAPI) describe(ctx context.Context, c *call, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
+func describeShareGroups(ctx context.Context, c *call, req *kmsg.ShareGroupDescribeRequest) kmsg.Response {
 	resp, size := kmsg.NewPtrShareGroupDescribeResponse(), 0
 	for _, name := range req.GroupIDs {
 		out := kmsg.NewShareGroupDescribeResponseGroup()
@@ -72,11 +62,11 @@ func (g shareGroupAPI) describe(ctx context.Context, c *call, req *kmsg.ShareGro
 		if size >= maxGroupsBytes {
 			err = errResponseFull
 		} else {
-			err = g.describeGroup(ctx, c, name, &out)
+			err = describeShareGroup(ctx, c, name, &out)
 		}
 		out.GroupID = name
 		if out.ErrorCode, out.ErrorMessage = shareGroupErrors.describe(err); req.IncludeAuthorizedOperations && err == nil {
-			out.AuthorizedOperations = g.cfg.authorizedOperations(c, core.ResourceGroup, name)
+			out.AuthorizedOperations = c.authorizedOperations(core.ResourceGroup, name)
 		}
 		size += encodedSize(reflect.ValueOf(out))
 		resp.Groups = append(resp.Groups, out)
@@ -84,13 +74,13 @@ func (g shareGroupAPI) describe(ctx context.Context, c *call, req *kmsg.ShareGro
 	return resp
 }
 
-// describeGroup leaves out unchanged if it fails.
-func (g shareGroupAPI) describeGroup(ctx context.Context, c *call, name string, out *kmsg.ShareGroupDescribeResponseGroup) error {
-	group, err := g.cfg.Core.ShareGroups.Describe(ctx, c.caller, name)
+// describeShareGroup leaves out unchanged if it fails.
+func describeShareGroup(ctx context.Context, c *call, name string, out *kmsg.ShareGroupDescribeResponseGroup) error {
+	group, err := c.cfg.Core.ShareGroups.Describe(ctx, c.caller, name)
 	if err != nil {
 		return err
 	}
-	hidden := func(topic string) bool { return !g.cfg.permits(c, core.OpDescribe, core.ResourceTopic, topic) }
+	hidden := func(topic string) bool { return !c.permits(core.OpDescribe, core.ResourceTopic, topic) }
 	var members []kmsg.ShareGroupDescribeResponseGroupMember
 	for _, m := range group.Members {
 		member := kmsg.ShareGroupDescribeResponseGroupMember{

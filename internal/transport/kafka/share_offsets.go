@@ -12,7 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-func (g shareGroupAPI) describeOffsets(ctx context.Context, c *call, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
+func describeShareOffsets(ctx context.Context, c *call, req *kmsg.DescribeShareGroupOffsetsRequest) kmsg.Response {
 	resp, size := kmsg.NewPtrDescribeShareGroupOffsetsResponse(), 0
 	for _, in := range req.Groups {
 		out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: in.GroupID}
@@ -20,7 +20,7 @@ func (g shareGroupAPI) describeOffsets(ctx context.Context, c *call, req *kmsg.D
 		if size >= maxGroupsBytes {
 			err = errResponseFull
 		} else {
-			out.Topics, err = g.groupOffsets(ctx, c, in)
+			out.Topics, err = shareGroupOffsets(ctx, c, in)
 		}
 		out.ErrorCode, out.ErrorMessage = shareGroupErrors.describe(err)
 		size += encodedSize(reflect.ValueOf(out))
@@ -29,9 +29,9 @@ func (g shareGroupAPI) describeOffsets(ctx context.Context, c *call, req *kmsg.D
 	return resp
 }
 
-// groupOffsets reports the offset -1 for a group, topic or partition that does not exist, as Kafka does.
-func (g shareGroupAPI) groupOffsets(ctx context.Context, c *call, in kmsg.DescribeShareGroupOffsetsRequestGroup) (topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, _ error) {
-	status, err := g.cfg.Core.Queues.DescribeQueue(ctx, c.caller, in.GroupID)
+// shareGroupOffsets reports the offset -1 for a group, topic or partition that does not exist, as Kafka does.
+func shareGroupOffsets(ctx context.Context, c *call, in kmsg.DescribeShareGroupOffsetsRequestGroup) (topics []kmsg.DescribeShareGroupOffsetsResponseGroupTopic, _ error) {
+	status, err := c.cfg.Core.Queues.DescribeQueue(ctx, c.caller, in.GroupID)
 	if errors.Is(err, topology.ErrInvalid) {
 		return nil, withCode(kerr.InvalidGroupID, err)
 	} else if err != nil && !errors.Is(err, topology.ErrUnknownGroup) {
@@ -49,7 +49,7 @@ func (g shareGroupAPI) groupOffsets(ctx context.Context, c *call, in kmsg.Descri
 		last.Partitions = append(last.Partitions, int32(p.Partition))
 	}
 	for _, t := range wanted {
-		topic, err := g.cfg.findExistingTopic(ctx, c, t.Topic)
+		topic, err := c.findExistingTopic(ctx, t.Topic)
 		out := kmsg.DescribeShareGroupOffsetsResponseGroupTopic{Topic: t.Topic, TopicID: topic.ID}
 		for _, index := range t.Partitions {
 			result := kmsg.DescribeShareGroupOffsetsResponseGroupTopicPartition{Partition: index, StartOffset: -1, Lag: -1}
@@ -65,20 +65,20 @@ func (g shareGroupAPI) groupOffsets(ctx context.Context, c *call, in kmsg.Descri
 	return topics, nil
 }
 
-func (g shareGroupAPI) alterOffsets(ctx context.Context, c *call, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
+func alterShareOffsets(ctx context.Context, c *call, req *kmsg.AlterShareGroupOffsetsRequest) kmsg.Response {
 	var offsets []core.KafkaOffset
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
 			offsets = append(offsets, core.KafkaOffset{Topic: t.Topic, Partition: topology.Partition(p.Partition), Offset: topology.Offset(p.StartOffset)})
 		}
 	}
-	err := g.cfg.Core.ShareGroups.AlterOffsets(ctx, c.caller, req.GroupID, offsets)
+	err := c.cfg.Core.ShareGroups.AlterOffsets(ctx, c.caller, req.GroupID, offsets)
 	resp := kmsg.NewPtrAlterShareGroupOffsetsResponse()
 	if resp.ErrorCode, resp.ErrorMessage = shareGroupErrors.describe(err); err != nil {
 		return resp
 	}
 	for _, t := range req.Topics {
-		out := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic, TopicID: g.topicID(ctx, c, t.Topic)}
+		out := kmsg.AlterShareGroupOffsetsResponseTopic{Topic: t.Topic, TopicID: findTopicID(ctx, c, t.Topic)}
 		for _, p := range t.Partitions {
 			result := kmsg.AlterShareGroupOffsetsResponseTopicPartition{Partition: p.Partition}
 			result.ErrorCode, result.ErrorMessage = commonErrors.describe(offsets[0].Err)
@@ -89,12 +89,12 @@ func (g shareGroupAPI) alterOffsets(ctx context.Context, c *call, req *kmsg.Alte
 	return resp
 }
 
-func (g shareGroupAPI) deleteOffsets(ctx context.Context, c *call, req *kmsg.DeleteShareGroupOffsetsRequest) kmsg.Response {
+func deleteShareOffsets(ctx context.Context, c *call, req *kmsg.DeleteShareGroupOffsetsRequest) kmsg.Response {
 	var topics []core.KafkaOffset
 	for _, t := range req.Topics {
 		topics = append(topics, core.KafkaOffset{Topic: t.Topic})
 	}
-	err := g.cfg.Core.ShareGroups.DeleteOffsets(ctx, c.caller, req.GroupID, topics)
+	err := c.cfg.Core.ShareGroups.DeleteOffsets(ctx, c.caller, req.GroupID, topics)
 	resp := kmsg.NewPtrDeleteShareGroupOffsetsResponse()
 	if resp.ErrorCode, resp.ErrorMessage = shareGroupErrors.describe(err); err != nil {
 		return resp
@@ -102,15 +102,15 @@ func (g shareGroupAPI) deleteOffsets(ctx context.Context, c *call, req *kmsg.Del
 	for _, t := range topics {
 		out := kmsg.DeleteShareGroupOffsetsResponseTopic{Topic: t.Topic}
 		if out.ErrorCode, out.ErrorMessage = commonErrors.describe(t.Err); t.Err == nil {
-			out.TopicID = g.topicID(ctx, c, t.Topic)
+			out.TopicID = findTopicID(ctx, c, t.Topic)
 		}
 		resp.Topics = append(resp.Topics, out)
 	}
 	return resp
 }
 
-// topicID returns uuid.Nil for a topic that the caller cannot find.
-func (g shareGroupAPI) topicID(ctx context.Context, c *call, name string) uuid.UUID {
-	t, _ := g.cfg.findExistingTopic(ctx, c, name)
+// findTopicID returns uuid.Nil for a topic that the caller cannot find.
+func findTopicID(ctx context.Context, c *call, name string) uuid.UUID {
+	t, _ := c.findExistingTopic(ctx, name)
 	return t.ID
 }

@@ -36,9 +36,9 @@ func TestGroupsShareOneDeadline(t *testing.T) {
 		var cfg Config
 		cfg.Core.KafkaGroups = stalledGroups{}
 		req, start := &kmsg.DeleteGroupsRequest{Groups: []string{"a", "b", "c", "d"}}, time.Now()
-		for _, a := range (groupAdminAPI{&cfg}).apis() {
+		for _, a := range supportedAPIs(&cfg) {
 			if a.key == req.Key() {
-				_, _ = a.start(t.Context(), &call{session: &session{}}, req)()
+				_, _ = a.start(t.Context(), &call{session: &session{}, cfg: &cfg}, req)()
 			}
 		}
 		if took := time.Since(start); took != requestTimeout {

@@ -84,30 +84,20 @@ func eachResource[In, Out any, K comparable](ctx context.Context, items []In, ke
 	return results
 }
 
-// topicsAPI creates, grows and deletes topics.
-type topicsAPI struct{ cfg *Config }
-
-func (a topicsAPI) apis() []api {
-	return []api{
-		handle(0, 7, a.createTopics), handle(0, 6, a.deleteTopics), handle(0, 3, a.createPartitions),
-		timed(0, 1, a.alterPartitionReassignments),
-	}
-}
-
-func (a topicsAPI) createTopics(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest) kmsg.Response {
+func createTopics(ctx context.Context, c *call, req *kmsg.CreateTopicsRequest) kmsg.Response {
 	name := func(t kmsg.CreateTopicsRequestTopic) string { return t.Topic }
 	results := eachResource(ctx, req.Topics, name, func(ctx context.Context, in kmsg.CreateTopicsRequestTopic, err error) kmsg.CreateTopicsResponseTopic {
 		out := kmsg.NewCreateTopicsResponseTopic()
 		out.Topic = in.Topic
 		var t core.TopicInfo
 		if err == nil {
-			t, err = a.create(ctx, c, in, req.ValidateOnly)
+			t, err = createTopic(ctx, c, in, req.ValidateOnly)
 		}
 		if out.ErrorCode, out.ErrorMessage = topicAdminErrors.describe(err); err != nil {
 			return out
 		}
-		out.TopicID, out.NumPartitions, out.ReplicationFactor = t.ID, int32(t.Partitions), int16(a.cfg.replicationFactor())
-		for _, e := range a.cfg.topicConfigEntries(t.Config) {
+		out.TopicID, out.NumPartitions, out.ReplicationFactor = t.ID, int32(t.Partitions), int16(c.cfg.replicationFactor())
+		for _, e := range c.cfg.topicConfigEntries(t.Config) {
 			out.Configs = append(out.Configs, kmsg.CreateTopicsResponseTopicConfig{Name: e.Name, Value: e.Value, ReadOnly: e.ReadOnly, Source: int8(e.Source)})
 		}
 		return out
@@ -115,9 +105,9 @@ func (a topicsAPI) createTopics(ctx context.Context, c *call, req *kmsg.CreateTo
 	return &kmsg.CreateTopicsResponse{Topics: results}
 }
 
-func (a topicsAPI) create(ctx context.Context, c *call, in kmsg.CreateTopicsRequestTopic, validateOnly bool) (core.TopicInfo, error) {
-	partitions, config, err := a.parseNewTopic(in)
-	admin := a.cfg.Core.TopicAdmin
+func createTopic(ctx context.Context, c *call, in kmsg.CreateTopicsRequestTopic, validateOnly bool) (core.TopicInfo, error) {
+	partitions, config, err := parseNewTopic(c.cfg, in)
+	admin := c.cfg.Core.TopicAdmin
 	var t core.TopicInfo
 	isNew := true
 	if err == nil {
@@ -131,7 +121,7 @@ func (a topicsAPI) create(ctx context.Context, c *call, in kmsg.CreateTopicsRequ
 	if err == nil && isNew && !validateOnly {
 		t, isNew, err = admin.CreateTopic(ctx, c.caller, in.Topic, partitions, config)
 		if errors.Is(err, topology.ErrConflict) { // a concurrent creation, or the topic limit
-			if _, missing := a.cfg.findTopic(ctx, c, in.Topic); missing == nil {
+			if _, missing := c.findTopic(ctx, in.Topic); missing == nil {
 				err = nil
 			}
 		}
@@ -144,7 +134,7 @@ func (a topicsAPI) create(ctx context.Context, c *call, in kmsg.CreateTopicsRequ
 }
 
 // parseNewTopic returns 0 partitions for the default.
-func (a topicsAPI) parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions int, _ topology.TopicConfig, err error) {
+func parseNewTopic(cfg *Config, in kmsg.CreateTopicsRequestTopic) (partitions int, _ topology.TopicConfig, err error) {
 	switch factor := in.ReplicationFactor; {
 	case len(in.ReplicaAssignment) > 0:
 		partitions, err = len(in.ReplicaAssignment), checkNewAssignment(in)
@@ -161,8 +151,8 @@ func (a topicsAPI) parseNewTopic(in kmsg.CreateTopicsRequestTopic) (partitions i
 		}
 		changes = append(changes, configChange{e.Name, e.Value})
 	}
-	patch, configErr := a.cfg.configPatch(topology.TopicConfig{}, changes)
-	config := patch.Apply(topology.TopicConfig{Partitioner: new(a.cfg.TopicDefaults.Partitioner)})
+	patch, configErr := cfg.configPatch(topology.TopicConfig{}, changes)
+	config := patch.Apply(topology.TopicConfig{Partitioner: new(cfg.TopicDefaults.Partitioner)})
 	return partitions, config, cmp.Or(checkWritableName(in.Topic), err, configErr)
 }
 
@@ -170,11 +160,11 @@ func checkWritableName(name string) error {
 	return withCode(kerr.InvalidTopicException, topology.CheckTopicName(name, false))
 }
 
-func (a topicsAPI) createPartitions(ctx context.Context, c *call, req *kmsg.CreatePartitionsRequest) kmsg.Response {
+func createPartitions(ctx context.Context, c *call, req *kmsg.CreatePartitionsRequest) kmsg.Response {
 	name := func(t kmsg.CreatePartitionsRequestTopic) string { return t.Topic }
 	results := eachResource(ctx, req.Topics, name, func(ctx context.Context, in kmsg.CreatePartitionsRequestTopic, err error) kmsg.CreatePartitionsResponseTopic {
 		if err == nil {
-			err = a.grow(ctx, c, in, req.ValidateOnly)
+			err = growTopic(ctx, c, in, req.ValidateOnly)
 		}
 		code, message := topicAdminErrors.describe(err)
 		return kmsg.CreatePartitionsResponseTopic{Topic: in.Topic, ErrorCode: code, ErrorMessage: message}
@@ -182,8 +172,8 @@ func (a topicsAPI) createPartitions(ctx context.Context, c *call, req *kmsg.Crea
 	return &kmsg.CreatePartitionsResponse{Topics: results}
 }
 
-func (a topicsAPI) grow(ctx context.Context, c *call, in kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
-	t, err := a.cfg.findExistingTopic(ctx, c, in.Topic)
+func growTopic(ctx context.Context, c *call, in kmsg.CreatePartitionsRequestTopic, validateOnly bool) error {
+	t, err := c.findExistingTopic(ctx, in.Topic)
 	switch {
 	case err != nil:
 		return err
@@ -194,14 +184,14 @@ func (a topicsAPI) grow(ctx context.Context, c *call, in kmsg.CreatePartitionsRe
 	if err := checkAddedAssignment(in.Assignment, int(in.Count)-t.Partitions); err != nil {
 		return err
 	}
-	err = a.cfg.updateTopic(ctx, c, t.Name, topology.TopicPatch{Partitions: int(in.Count)}, validateOnly)
+	err = c.updateTopic(ctx, t.Name, topology.TopicPatch{Partitions: int(in.Count)}, validateOnly)
 	if errors.Is(err, topology.ErrInvalid) {
 		return withCode(kerr.InvalidPartitions, err)
 	}
 	return err
 }
 
-func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest) kmsg.Response {
+func deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTopicsRequest) kmsg.Response {
 	type target struct {
 		name string
 		id   uuid.UUID
@@ -214,7 +204,7 @@ func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTo
 		targets = append(targets, target{*cmp.Or(t.Topic, new("")), t.TopicID})
 	}
 	names := sync.OnceValues(func() (map[uuid.UUID]string, error) {
-		all, err := a.cfg.Core.Metadata.ListTopics(ctx, c.caller)
+		all, err := c.cfg.Core.Metadata.ListTopics(ctx, c.caller)
 		byID := make(map[uuid.UUID]string, len(all))
 		for _, t := range all {
 			byID[t.ID] = t.Name
@@ -228,7 +218,7 @@ func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTo
 			err = kerr.UnknownTopicOrPartition
 		case t.id == uuid.Nil:
 			if err = checkWritableName(t.name); err == nil && req.Version >= 6 {
-				found, _ := a.cfg.findTopic(ctx, c, t.name) // the deletion reports any error
+				found, _ := c.findTopic(ctx, t.name) // the deletion reports any error
 				t.id = found.ID
 			}
 		case t.name != "":
@@ -240,7 +230,7 @@ func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTo
 			}
 		}
 		if err == nil {
-			err = a.cfg.Core.TopicAdmin.DeleteTopic(ctx, c.caller, t.name)
+			err = c.cfg.Core.TopicAdmin.DeleteTopic(ctx, c.caller, t.name)
 		}
 		code, message := topicAdminErrors.describe(err)
 		out := kmsg.DeleteTopicsResponseTopic{Topic: &t.name, TopicID: t.id, ErrorCode: code, ErrorMessage: message}
@@ -252,14 +242,14 @@ func (a topicsAPI) deleteTopics(ctx context.Context, c *call, req *kmsg.DeleteTo
 	return &kmsg.DeleteTopicsResponse{Topics: results}
 }
 
-func (cfg *Config) updateTopic(ctx context.Context, c *call, name string, patch topology.TopicPatch, validateOnly bool) error {
+func (c *call) updateTopic(ctx context.Context, name string, patch topology.TopicPatch, validateOnly bool) error {
 	if err := checkWritableName(name); err != nil {
 		return err
 	}
 	patch.FromKafka = true
-	update := cfg.Core.TopicAdmin.UpdateTopic
+	update := c.cfg.Core.TopicAdmin.UpdateTopic
 	if validateOnly {
-		update = cfg.Core.TopicAdmin.ValidateUpdateTopic
+		update = c.cfg.Core.TopicAdmin.ValidateUpdateTopic
 	}
 	_, err := update(ctx, c.caller, name, patch)
 	return err

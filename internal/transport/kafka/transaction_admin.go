@@ -37,15 +37,8 @@ var (
 // idMatchTimeout bounds the matching of a pattern against all transactional ids of a broker.
 const idMatchTimeout = 2 * time.Second
 
-// transactionAdminAPI lists, describes and aborts transactions.
-type transactionAdminAPI struct{ cfg *Config }
-
-func (a transactionAdminAPI) apis() []api {
-	return []api{timed(0, 2, a.list), timed(0, 0, a.describe), timed(0, 1, a.writeMarkers)}
-}
-
-func (a transactionAdminAPI) list(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) kmsg.Response {
-	all, err := a.cfg.Core.Transactions.List(ctx, c.caller, core.TxnFilter{Local: true})
+func listTransactions(ctx context.Context, c *call, req *kmsg.ListTransactionsRequest) kmsg.Response {
+	all, err := c.cfg.Core.Transactions.List(ctx, c.caller, core.TxnFilter{Local: true})
 	if text := emptyIfNull(req.TransactionalIDPattern); text != "" && err == nil {
 		re, invalid := pattern.Compile(text)
 		if invalid != nil {
@@ -86,12 +79,12 @@ func startMillis(t core.Transaction) int64 {
 	return t.Started.UnixMilli()
 }
 
-func (a transactionAdminAPI) describe(ctx context.Context, c *call, req *kmsg.DescribeTransactionsRequest) kmsg.Response {
+func describeTransactions(ctx context.Context, c *call, req *kmsg.DescribeTransactionsRequest) kmsg.Response {
 	resp, size := kmsg.NewPtrDescribeTransactionsResponse(), 0
 	for _, id := range req.TransactionalIDs {
 		out := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: transactionErrors.code(errResponseFull)}
 		if size < maxGroupsBytes {
-			out = a.describeOne(ctx, c, id)
+			out = describeTransaction(ctx, c, id)
 			size += encodedSize(reflect.ValueOf(out))
 		}
 		resp.TransactionStates = append(resp.TransactionStates, out)
@@ -99,8 +92,8 @@ func (a transactionAdminAPI) describe(ctx context.Context, c *call, req *kmsg.De
 	return resp
 }
 
-func (a transactionAdminAPI) describeOne(ctx context.Context, c *call, id string) kmsg.DescribeTransactionsResponseTransactionState {
-	t, err := a.cfg.Core.Transactions.Describe(ctx, c.caller, id)
+func describeTransaction(ctx context.Context, c *call, id string) kmsg.DescribeTransactionsResponseTransactionState {
+	t, err := c.cfg.Core.Transactions.Describe(ctx, c.caller, id)
 	out := kmsg.DescribeTransactionsResponseTransactionState{TransactionalID: id, ErrorCode: transactionErrors.code(err)}
 	if err != nil {
 		return out
@@ -108,7 +101,7 @@ func (a transactionAdminAPI) describeOne(ctx context.Context, c *call, id string
 	out.State, out.TimeoutMillis, out.StartTimestamp = string(t.State), int32(t.TimeoutMS), startMillis(t)
 	out.ProducerID, out.ProducerEpoch = t.ProducerID, t.Epoch
 	// Kafka shows a group as its partition of the offsets topic.
-	if offsets, visible := a.cfg.offsetsTopic(c); visible {
+	if offsets, visible := c.offsetsTopic(); visible {
 		for _, group := range t.Groups {
 			t.Partitions = append(t.Partitions, core.TxnPartition{Topic: offsets.Name, Partition: offsets.PartitionOf(token.OfString(group))})
 		}
@@ -123,8 +116,8 @@ func (a transactionAdminAPI) describeOne(ctx context.Context, c *call, id string
 	return out
 }
 
-// writeMarkers serves `kafka-transactions.sh abort`. Only a coordinator may commit.
-func (a transactionAdminAPI) writeMarkers(ctx context.Context, c *call, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
+// writeTxnMarkers serves `kafka-transactions.sh abort`. Only a coordinator may commit.
+func writeTxnMarkers(ctx context.Context, c *call, req *kmsg.WriteTxnMarkersRequest) kmsg.Response {
 	resp := kmsg.NewPtrWriteTxnMarkersResponse()
 	for _, m := range req.Markers {
 		out, aborted := kmsg.WriteTxnMarkersResponseMarker{ProducerID: m.ProducerID}, false
@@ -135,7 +128,7 @@ func (a transactionAdminAPI) writeMarkers(ctx context.Context, c *call, req *kms
 				if m.Committed {
 					err = kerr.InvalidRequest
 				} else if !aborted { // otherwise the coordinator is aborting all its partitions
-					err = a.cfg.Core.Transactions.AbortAt(ctx, c.caller, core.ProducerEpoch{ID: m.ProducerID, Epoch: m.ProducerEpoch}, t.Topic, topology.Partition(p))
+					err = c.cfg.Core.Transactions.AbortAt(ctx, c.caller, core.ProducerEpoch{ID: m.ProducerID, Epoch: m.ProducerEpoch}, t.Topic, topology.Partition(p))
 					aborted = err == nil
 				}
 				topic.Partitions = append(topic.Partitions, kmsg.WriteTxnMarkersResponseMarkerTopicPartition{Partition: p, ErrorCode: markerErrors.code(err)})

@@ -35,14 +35,6 @@ func transactionCode(err error, knowsFenced bool) int16 {
 	return transactionErrors.code(err)
 }
 
-// transactionAPI serves transactional producers. Version 5 of EndTxn and TxnOffsetCommit belongs to
-// the protocol of KIP-890.
-type transactionAPI struct{ cfg *Config }
-
-func (a transactionAPI) apis() []api {
-	return []api{timed(0, 5, a.addPartitions), timed(0, 4, a.addOffsets), timed(0, 5, a.commitOffsets), timed(0, 5, a.end)}
-}
-
 func txnProducer(id string, producerID int64, epoch int16) core.TxnProducer {
 	return core.TxnProducer{TransactionalID: id, ProducerID: producerID, Epoch: epoch}
 }
@@ -52,15 +44,15 @@ func (c *call) clientHost() string {
 	return "/" + host
 }
 
-// initProducer serves InitProducerId with a transactional id.
-func (a transactionAPI) initProducer(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
+// initTxnProducer serves InitProducerId with a transactional id.
+func initTxnProducer(ctx context.Context, c *call, req *kmsg.InitProducerIDRequest) kmsg.Response {
 	var next core.ProducerEpoch
 	var err error
 	switch {
 	case *req.TransactionalID == "", (req.ProducerID == -1) != (req.ProducerEpoch == -1):
 		err = kerr.InvalidRequest
 	default:
-		next, err = a.cfg.Core.Transactions.InitProducer(ctx, c.caller, core.TxnInit{
+		next, err = c.cfg.Core.Transactions.InitProducer(ctx, c.caller, core.TxnInit{
 			TxnProducer: txnProducer(*req.TransactionalID, req.ProducerID, req.ProducerEpoch),
 			Timeout:     time.Duration(req.TransactionTimeoutMillis) * time.Millisecond, ClientHost: c.clientHost(),
 		})
@@ -71,11 +63,11 @@ func (a transactionAPI) initProducer(ctx context.Context, c *call, req *kmsg.Ini
 	return &kmsg.InitProducerIDResponse{ErrorCode: transactionCode(err, req.Version >= 4), ProducerID: next.ID, ProducerEpoch: next.Epoch}
 }
 
-func (a transactionAPI) addPartitions(ctx context.Context, c *call, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
+func addPartitionsToTxn(ctx context.Context, c *call, req *kmsg.AddPartitionsToTxnRequest) kmsg.Response {
 	resp := kmsg.NewPtrAddPartitionsToTxnResponse()
 	if req.Version >= 4 {
 		for _, txn := range req.Transactions {
-			resp.Transactions = append(resp.Transactions, a.addPartitionsTo(ctx, c, req.Version, txn))
+			resp.Transactions = append(resp.Transactions, addPartitionsTo(ctx, c, req.Version, txn))
 		}
 		return resp
 	}
@@ -84,7 +76,7 @@ func (a transactionAPI) addPartitions(ctx context.Context, c *call, req *kmsg.Ad
 	for _, t := range req.Topics {
 		txn.Topics = append(txn.Topics, kmsg.AddPartitionsToTxnRequestTransactionTopic(t))
 	}
-	for _, t := range a.addPartitionsTo(ctx, c, req.Version, txn).Topics {
+	for _, t := range addPartitionsTo(ctx, c, req.Version, txn).Topics {
 		out := kmsg.AddPartitionsToTxnResponseTopic{Topic: t.Topic}
 		for _, p := range t.Partitions {
 			out.Partitions = append(out.Partitions, kmsg.AddPartitionsToTxnResponseTopicPartition(p))
@@ -94,7 +86,7 @@ func (a transactionAPI) addPartitions(ctx context.Context, c *call, req *kmsg.Ad
 	return resp
 }
 
-func (a transactionAPI) addPartitionsTo(ctx context.Context, c *call, version int16, req kmsg.AddPartitionsToTxnRequestTransaction) kmsg.AddPartitionsToTxnResponseTransaction {
+func addPartitionsTo(ctx context.Context, c *call, version int16, req kmsg.AddPartitionsToTxnRequestTransaction) kmsg.AddPartitionsToTxnResponseTransaction {
 	var partitions []core.TxnPartition
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -102,14 +94,14 @@ func (a transactionAPI) addPartitionsTo(ctx context.Context, c *call, version in
 		}
 	}
 	from := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
-	err := a.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions, req.VerifyOnly)
+	err := c.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions, req.VerifyOnly)
 	resp := kmsg.AddPartitionsToTxnResponseTransaction{TransactionalID: req.TransactionalID}
 	for _, t := range req.Topics {
 		out := kmsg.AddPartitionsToTxnResponseTransactionTopic{Topic: t.Topic}
 		for i, p := range partitions[:len(t.Partitions)] {
 			code := cmp.Or(commonErrors.code(p.Err), transactionCode(err, version >= 2))
 			if req.VerifyOnly && errors.Is(err, core.ErrTxnState) { // each partition has its own result
-				own := a.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions[i:i+1], true)
+				own := c.cfg.Core.Transactions.AddPartitions(ctx, c.caller, from, partitions[i:i+1], true)
 				if code = transactionCode(own, true); errors.Is(own, core.ErrTxnState) {
 					code = kerr.TransactionAbortable.Code
 				}
@@ -121,12 +113,12 @@ func (a transactionAPI) addPartitionsTo(ctx context.Context, c *call, version in
 	return resp
 }
 
-func (a transactionAPI) addOffsets(ctx context.Context, c *call, req *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
-	err := a.cfg.Core.Transactions.AddGroup(ctx, c.caller, txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Group)
+func addOffsetsToTxn(ctx context.Context, c *call, req *kmsg.AddOffsetsToTxnRequest) kmsg.Response {
+	err := c.cfg.Core.Transactions.AddGroup(ctx, c.caller, txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), req.Group)
 	return &kmsg.AddOffsetsToTxnResponse{ErrorCode: transactionCode(err, req.Version >= 2)}
 }
 
-func (a transactionAPI) commitOffsets(ctx context.Context, c *call, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
+func commitTxnOffsets(ctx context.Context, c *call, req *kmsg.TxnOffsetCommitRequest) kmsg.Response {
 	var offsets []core.KafkaOffset
 	for _, t := range req.Topics {
 		for _, p := range t.Partitions {
@@ -139,7 +131,7 @@ func (a transactionAPI) commitOffsets(ctx context.Context, c *call, req *kmsg.Tx
 	s := groupSession(req.Group, req.Generation, req.MemberID, req.InstanceID)
 	s.ClientID, s.ClientHost = c.clientID, c.clientHost()
 	from := txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch)
-	err := a.cfg.Core.Transactions.CommitOffsets(ctx, c.caller, from, req.Version >= 5, s, offsets)
+	err := c.cfg.Core.Transactions.CommitOffsets(ctx, c.caller, from, req.Version >= 5, s, offsets)
 	switch notOpen := errors.Is(err, core.ErrTxnState) || errors.Is(err, core.ErrTxnEnded); {
 	case notOpen && req.Version >= 4:
 		err = kerr.TransactionAbortable
@@ -160,8 +152,8 @@ func (a transactionAPI) commitOffsets(ctx context.Context, c *call, req *kmsg.Tx
 	return resp
 }
 
-func (a transactionAPI) end(ctx context.Context, c *call, req *kmsg.EndTxnRequest) kmsg.Response {
-	next, err := a.cfg.Core.Transactions.End(ctx, c.caller, core.TxnEnd{
+func endTxn(ctx context.Context, c *call, req *kmsg.EndTxnRequest) kmsg.Response {
+	next, err := c.cfg.Core.Transactions.End(ctx, c.caller, core.TxnEnd{
 		TxnProducer: txnProducer(req.TransactionalID, req.ProducerID, req.ProducerEpoch), Commit: req.Commit, NewEpoch: req.Version >= 5,
 	})
 	if err != nil {
