@@ -100,12 +100,7 @@ func isWithinOneEdit(a, b string) bool {
 }
 
 func containsFold(names []string, name string) bool {
-	for _, n := range names {
-		if sameName(n, name) {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(names, func(n string) bool { return sameName(n, name) })
 }
 
 func sameName(a, b string) bool { return len(a) == len(b) && strings.EqualFold(a, b) }

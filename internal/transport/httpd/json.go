@@ -7,11 +7,22 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"net/http"
 	"reflect"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
+
+// ReadJSON reads a body of up to limit bytes into v. The errors are those of ReadBody and DecodeJSON.
+func ReadJSON(w http.ResponseWriter, r *http.Request, limit int64, v any) error {
+	body, release, err := ReadBody(w, r, limit)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return DecodeJSON(body, v)
+}
 
 // DecodeJSON reads body, one JSON value, into v. A member that v does not have is refused, so that one that is misspelt is
 // not taken for one that was left out. Errors are topology.ErrInvalid with what is wrong and what is allowed, in terms of

@@ -2,7 +2,6 @@ package httpd
 
 import (
 	"io"
-	"log"
 	"net"
 	"strings"
 	"sync"
@@ -29,8 +28,8 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !l.s.enter() {
-			l.s.metrics.refused()
+		if !l.s.limit.Take() {
+			l.s.metrics.turned.Inc()
 			l.overflow.serve(l.s.secure(c))
 			continue
 		}
@@ -40,15 +39,6 @@ func (l *limitListener) Accept() (net.Conn, error) {
 		}
 		return l.s.secure(counted), nil
 	}
-}
-
-// enter counts one more connection, unless there are as many as there may be.
-func (s *Server) enter() bool {
-	if s.open.Add(1) <= int64(s.cfg.MaxConnections) && s.cfg.ConnLimit.Take() {
-		return true
-	}
-	s.open.Add(-1)
-	return false
 }
 
 // countedConn lowers the count of open connections when it is closed, and knows whether the client got what was written.
@@ -102,18 +92,13 @@ func (c *countedConn) Close() error {
 	err := c.Conn.Close()
 	c.once.Do(func() {
 		c.pending.Remove()
-		c.s.open.Add(-1)
-		c.s.cfg.ConnLimit.Leave()
+		c.s.limit.Leave()
 	})
 	return err
 }
 
-// newErrorLog turns the lines of net/http into log events: what concerns the listener is a warning, what one client
+// errorLog turns the lines of net/http into log events: what concerns the listener is a warning, what one client
 // does wrong is for debugging only.
-func newErrorLog(l zerolog.Logger) *log.Logger {
-	return log.New(errorLog{l}, "", 0)
-}
-
 type errorLog struct{ log zerolog.Logger }
 
 func (e errorLog) Write(p []byte) (int, error) {

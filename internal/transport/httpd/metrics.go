@@ -11,7 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/metric"
 )
 
-// metrics of one listener. A nil *metrics counts nothing.
+// metrics of one listener.
 type metrics struct {
 	requests *prometheus.CounterVec
 	seconds  *prometheus.HistogramVec
@@ -30,9 +30,6 @@ type series struct {
 }
 
 func newMetrics(reg prometheus.Registerer, listener string, open, running func() float64) *metrics {
-	if reg == nil {
-		return nil
-	}
 	with := metric.With(prometheus.WrapRegistererWith(prometheus.Labels{"door": listener}, reg))
 	m := &metrics{
 		requests: with.CounterVec("skein_http_requests_total", "HTTP requests by listener (door), route, method and status. Status 0 means the response was aborted.", "route", "method", "code"),
@@ -44,17 +41,8 @@ func newMetrics(reg prometheus.Registerer, listener string, open, running func()
 	return m
 }
 
-func (m *metrics) refused() {
-	if m != nil {
-		m.turned.Inc()
-	}
-}
-
 // observe counts one request. cut says that its connection was cut instead of an answer.
 func (m *metrics) observe(w *response, method string, cut bool, took time.Duration) {
-	if m == nil {
-		return
-	}
 	key := requestKey{w.route, knownMethod(method), w.status}
 	switch {
 	case cut:

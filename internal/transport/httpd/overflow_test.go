@@ -25,7 +25,7 @@ func TestLivenessAtTheConnectionLimit(t *testing.T) {
 		check(err)
 		s, err := New(Config{Addr: addr, Handler: http.NotFoundHandler(), MaxConnections: 1})
 		check(err)
-		if !s.enter() {
+		if !s.limit.Take() {
 			t.Fatal("the first connection is over the limit")
 		}
 		limited := &limitListener{Listener: ln, s: s}

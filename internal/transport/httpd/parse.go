@@ -2,6 +2,7 @@ package httpd
 
 import (
 	"fmt"
+	"net/url"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/units"
@@ -19,6 +20,20 @@ func ParseWait(s string) (time.Duration, error) {
 		return 0, fmt.Errorf("%w duration %.100q: must not be negative", topology.ErrInvalid, s)
 	}
 	return d, nil
+}
+
+// ParseBool parses a boolean parameter, or returns fallback if it is absent or empty. Errors match
+// topology.ErrInvalid.
+func ParseBool(q url.Values, name string, fallback bool) (bool, error) {
+	text := q.Get(name)
+	if text == "" {
+		return fallback, nil
+	}
+	value, err := units.ParseBool(text)
+	if err != nil {
+		return false, fmt.Errorf("%w %s %.40q: must be true or false", topology.ErrInvalid, name, text)
+	}
+	return value, nil
 }
 
 // RequireUnits returns a topology.ErrInvalid if one of the named fields is a duration without a unit.

@@ -51,14 +51,10 @@ func (r *Router) Public(p Policy) *Router {
 			pattern := method + " " + path
 			names, checked := p.Parameters[pattern]
 			h = p.checkInput(pattern, h)
-			if p.Admit != nil {
-				h = p.Admit(pattern, h)
-			}
-			if p.Protect != nil {
-				h = p.Protect(pattern, h)
-			}
-			if p.Gate != nil {
-				h = p.Gate(pattern, h)
+			for _, wrap := range []func(string, http.Handler) http.Handler{p.Admit, p.Protect, p.Gate} { // from the inside out
+				if wrap != nil {
+					h = wrap(pattern, h)
+				}
 			}
 			public.HandleFunc(pattern, func(w http.ResponseWriter, req *http.Request) {
 				if checked {

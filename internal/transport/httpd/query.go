@@ -133,9 +133,7 @@ func isList(r *http.Request, name string) bool {
 // occurs once. It does not allocate.
 func KnownQuery(query string, names []string) bool {
 	var seen uint64 // bit i is names[i]
-	for query != "" {
-		var pair string
-		pair, query, _ = strings.Cut(query, "&")
+	for pair := range strings.SplitSeq(query, "&") {
 		if pair == "" {
 			continue
 		}

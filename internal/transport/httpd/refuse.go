@@ -58,10 +58,7 @@ type problem struct {
 // Refuse answers with a problem: application/problem+json with type about:blank, the title of the status, and a detail
 // that says what was wrong and what is allowed. It sets Content-Length. Nothing may have been written to w before.
 func Refuse(w http.ResponseWriter, status int, detail string) {
-	body, err := json.Marshal(problem{"about:blank", http.StatusText(status), status, shortenDetail(detail)})
-	if err != nil {
-		panic("httpd: cannot marshal a problem: " + err.Error())
-	}
+	body, _ := json.Marshal(problem{"about:blank", http.StatusText(status), status, shortenDetail(detail)}) // it always encodes
 	writeProblem(w, status, body)
 }
 

@@ -124,7 +124,7 @@ func (w *response) ReadFrom(r io.Reader) (int64, error) {
 
 // body returns where the response's body goes.
 func (w *response) body() io.Writer {
-	w.ok()
+	w.status = cmp.Or(w.status, http.StatusOK)
 	if w.isError {
 		return &w.errorBody
 	}
@@ -132,15 +132,11 @@ func (w *response) body() io.Writer {
 }
 
 func (w *response) Flush() {
-	w.ok()
+	w.status = cmp.Or(w.status, http.StatusOK)
 	w.sendError()
 	if f, ok := w.ResponseWriter.(http.Flusher); ok {
 		f.Flush()
 	}
-}
-
-func (w *response) ok() {
-	w.status = cmp.Or(w.status, http.StatusOK)
 }
 
 // responseOf finds the response below w, nil when w is of no Server (in tests of handlers).

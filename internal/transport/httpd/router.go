@@ -2,8 +2,10 @@ package httpd
 
 import (
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"slices"
 	"strings"
 )
@@ -48,7 +50,6 @@ func (r *Router) Handle(pattern string, h http.Handler) {
 		panic(fmt.Sprintf("httpd: %q is registered twice", pattern))
 	}
 	t.methods[method] = h
-	t.allow = t.allowed()
 }
 
 // HandleFunc is Handle for a function.
@@ -104,55 +105,22 @@ func withURL(r *http.Request, u *url.URL) *http.Request {
 // cleanPath drops empty segments, among them a last one, from an escaped path, and escapes the dots of the segments "."
 // and ".." so that nothing takes them for steps. A clean path is returned as it is.
 func cleanPath(p string) string {
-	if isClean(p) {
+	if path.IsAbs(p) && path.Clean(p) == p {
 		return p
 	}
-	var b strings.Builder
-	b.Grow(len(p) + 8)
-	for seg := range strings.SplitSeq(p, "/") {
-		switch seg {
-		case "":
-			continue
-		case ".":
-			seg = "%2e"
-		case "..":
-			seg = "%2e%2e"
-		}
-		b.WriteByte('/')
-		b.WriteString(seg)
-	}
-	if b.Len() == 0 {
-		return "/"
-	}
-	return b.String()
-}
-
-func isClean(p string) bool {
-	if p == "/" {
-		return true
-	}
-	if p == "" || p[0] != '/' || p[len(p)-1] == '/' {
-		return false
-	}
-	for i := 0; i < len(p); i++ {
-		if p[i] != '/' {
-			continue
-		}
-		rest := p[i+1:]
-		switch {
-		case strings.HasPrefix(rest, "/"), rest == ".", rest == "..",
-			strings.HasPrefix(rest, "./"), strings.HasPrefix(rest, "../"):
-			return false
+	segments := strings.FieldsFunc(p, func(c rune) bool { return c == '/' })
+	for i, segment := range segments {
+		if segment == "." || segment == ".." {
+			segments[i] = strings.Repeat("%2e", len(segment))
 		}
 	}
-	return true
+	return "/" + strings.Join(segments, "/")
 }
 
 // route is one path with its methods.
 type route struct {
 	path    string
 	methods map[string]http.Handler
-	allow   string // value of Allow
 }
 
 func (t *route) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -163,27 +131,23 @@ func (t *route) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 	case h != nil:
 		h.ServeHTTP(w, req)
 	case req.Method == http.MethodOptions:
-		w.Header().Set("Allow", t.allow)
+		w.Header().Set("Allow", t.allowed())
 		w.Header().Set("Content-Length", "0")
 		w.WriteHeader(http.StatusOK)
 	default:
-		w.Header().Set("Allow", t.allow)
-		Refuse(w, http.StatusMethodNotAllowed, fmt.Sprintf("method %s is not allowed on %s; allowed methods: %s", req.Method, t.path, t.allow))
+		w.Header().Set("Allow", t.allowed())
+		Refuse(w, http.StatusMethodNotAllowed, fmt.Sprintf("method %s is not allowed on %s; allowed methods: %s", req.Method, t.path, t.allowed()))
 	}
 }
 
+// allowed returns the value of the header Allow.
 func (t *route) allowed() string {
-	all := []string{http.MethodOptions}
-	for m := range t.methods {
-		if m != http.MethodOptions {
-			all = append(all, m)
-		}
-		if m == http.MethodGet && t.methods[http.MethodHead] == nil {
-			all = append(all, http.MethodHead)
-		}
+	all := slices.AppendSeq([]string{http.MethodOptions}, maps.Keys(t.methods))
+	if t.methods[http.MethodGet] != nil {
+		all = append(all, http.MethodHead)
 	}
 	slices.Sort(all)
-	return strings.Join(all, ", ")
+	return strings.Join(slices.Compact(all), ", ")
 }
 
 // handler returns the handler for a method, or nil.
