@@ -47,7 +47,7 @@ const (
 var topicConfigs = func() []topicConfig {
 	const anyInt = math.MaxInt32
 	return []topicConfig{
-		{"cleanup.policy", "log.cleanup.policy", listOf("^(compact|delete)$", "compact or delete"), "delete", settingField("cleanupPolicy"),
+		{"cleanup.policy", "log.cleanup.policy", policyList, "delete", settingField("cleanupPolicy"),
 			"Whether old records are deleted, compacted, or both. An empty list keeps all records."},
 		{"message.timestamp.type", "log.message.timestamp.type", oneOf(topology.SettingKeywords("timestampType")...), "CreateTime", settingField("timestampType"),
 			"Whether records have the producer's timestamp or the broker's."},
@@ -243,6 +243,7 @@ var (
 	anyText     = valueType{kind: kmsg.ConfigTypeString, allows: func(string) bool { return true }}
 	boolean     = matching(kmsg.ConfigTypeBoolean, "^(?i:true|false)$", "true or false")
 	gzipLevel   = matching(kmsg.ConfigTypeInt, `^(-1|\+?0*[1-9])$`, "-1, or 1 to 9")
+	policyList  = matching(kmsg.ConfigTypeList, `^((compact|delete)(\s*,\s*(compact|delete))*)?$`, "a list of compact or delete")
 	replicaList = matching(kmsg.ConfigTypeList, `^(\*|(\d+:\d+)?(\s*,\s*(\d+:\d+)?)*)$`, "* or a list of PARTITION:BROKER")
 	ratio       = valueType{kmsg.ConfigTypeDouble, func(text string) bool {
 		f, err := strconv.ParseFloat(text, 64)
@@ -256,13 +257,6 @@ func matching(kind kmsg.ConfigType, pattern, allowed string) valueType {
 
 func oneOf(choices ...string) valueType {
 	return valueType{kmsg.ConfigTypeString, func(text string) bool { return slices.Contains(choices, text) }, "one of " + strings.Join(choices, ", ")}
-}
-
-func listOf(pattern, allowed string) valueType {
-	item := regexp.MustCompile(pattern)
-	return valueType{kmsg.ConfigTypeList, func(text string) bool {
-		return !slices.ContainsFunc(splitList(text), func(s string) bool { return !item.MatchString(s) })
-	}, "a list of " + allowed}
 }
 
 func splitList(text string) (items []string) {

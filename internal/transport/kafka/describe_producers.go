@@ -11,16 +11,15 @@ import (
 // describeProducers lists each partition once, so that max-producers bounds the response (KIP-664).
 func describeProducers(ctx context.Context, c *call, req *kmsg.DescribeProducersRequest) kmsg.Response {
 	resp := kmsg.NewPtrDescribeProducersResponse()
-	seen := map[core.PartitionRef]bool{}
+	repeated := seenBefore[core.PartitionRef]()
 	for _, t := range req.Topics {
 		topic := kmsg.DescribeProducersResponseTopic{Topic: t.Topic}
 		_, topicErr := c.findTopic(ctx, t.Topic)
 		for _, index := range t.Partitions {
 			ref := partitionRef(t.Topic, index, core.NoEpoch)
-			if seen[ref] {
+			if repeated(ref) {
 				continue
 			}
-			seen[ref] = true
 			var producers []core.ActiveProducer
 			err := topicErr
 			if err == nil && !topology.IsInternalTopic(t.Topic) { // no client writes to __consumer_offsets

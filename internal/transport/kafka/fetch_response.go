@@ -53,8 +53,8 @@ func (r *fetchResponse) encode(b []byte) *recordWriter {
 		r.fields = kbin.AppendInt16(r.fields, 0) // error code
 		r.fields = kbin.AppendInt32(r.fields, r.SessionID)
 	}
-	topics := splitByTopic(r.partitions)
-	r.appendLength(len(topics))
+	topics := splitByTopic(r.partitions, func(a, b *core.PartitionFetch) bool { return a.Topic == b.Topic && a.TopicID == b.TopicID })
+	r.fields = appendLength(r.fields, len(topics), r.IsFlexible())
 	for _, partitions := range topics {
 		switch first := &partitions[0]; {
 		case fetchesByID(r.Version):
@@ -64,22 +64,22 @@ func (r *fetchResponse) encode(b []byte) *recordWriter {
 		default:
 			r.fields = kbin.AppendString(r.fields, first.Topic)
 		}
-		r.appendLength(len(partitions))
+		r.fields = appendLength(r.fields, len(partitions), r.IsFlexible())
 		for i := range partitions {
 			r.appendPartition(&partitions[i])
 		}
-		r.appendTags()
+		r.fields = appendTags(r.fields, r.IsFlexible())
 	}
-	r.appendTags()
+	r.fields = appendTags(r.fields, r.IsFlexible())
 	return &r.recordWriter
 }
 
 // splitByTopic returns the runs of consecutive partitions of one topic. As in Kafka, a topic can have
-// several, because the order of a session mixes topics.
-func splitByTopic(partitions []core.PartitionFetch) (runs [][]core.PartitionFetch) {
+// several, because the order of a request or a session may mix topics.
+func splitByTopic[T any](partitions []T, isSameTopic func(a, b *T) bool) (runs [][]T) {
 	for len(partitions) > 0 {
 		n := 1
-		for n < len(partitions) && partitions[n].Topic == partitions[0].Topic && partitions[n].TopicID == partitions[0].TopicID {
+		for n < len(partitions) && isSameTopic(&partitions[0], &partitions[n]) {
 			n++
 		}
 		runs, partitions = append(runs, partitions[:n]), partitions[n:]
@@ -138,7 +138,7 @@ func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
 	if r.Version >= 5 {
 		r.fields = kbin.AppendInt64(r.fields, int64(p.LogStart))
 	}
-	r.appendLength(0) // aborted transactions: their batches were removed
+	r.fields = appendLength(r.fields, 0, r.IsFlexible()) // aborted transactions: their batches were removed
 	if r.Version >= 11 {
 		preferred := int32(-1)
 		if p.ReadFrom != nil {
@@ -146,13 +146,13 @@ func (r *fetchResponse) appendPartition(p *core.PartitionFetch) {
 		}
 		r.fields = kbin.AppendInt32(r.fields, preferred)
 	}
-	r.appendLength(p.Size())
+	r.fields = appendLength(r.fields, p.Size(), r.IsFlexible())
 	for i := range p.Files {
 		r.inserts = append(r.inserts, insert{at: len(r.fields), file: &p.Files[i]})
 		r.omitted += p.Files[i].Len
 	}
 	r.appendBatches(p.Batches)
-	r.appendTags()
+	r.fields = appendTags(r.fields, r.IsFlexible())
 }
 
 func (r *recordWriter) appendBatches(runs [][]byte) {
@@ -163,20 +163,5 @@ func (r *recordWriter) appendBatches(runs [][]byte) {
 			r.inserts = append(r.inserts, insert{at: len(r.fields), run: run})
 			r.omitted += len(run)
 		}
-	}
-}
-
-// appendLength appends the length of an array or a byte slice.
-func (r *fetchResponse) appendLength(n int) {
-	if r.IsFlexible() {
-		r.fields = kbin.AppendCompactArrayLen(r.fields, n)
-	} else {
-		r.fields = kbin.AppendArrayLen(r.fields, n)
-	}
-}
-
-func (r *fetchResponse) appendTags() {
-	if r.IsFlexible() {
-		r.fields = append(r.fields, 0)
 	}
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"iter"
 	"reflect"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -114,8 +113,8 @@ func fetchGroupOffsets(ctx context.Context, c *call, all *kmsg.OffsetFetchReques
 		offsets = wanted
 	}
 	resp := kmsg.OffsetFetchResponseGroup{Group: req.Group, ErrorCode: groupErrors.code(err)}
-	for topic, run := range offsetsByTopic(offsets) {
-		out := kmsg.OffsetFetchResponseGroupTopic{Topic: topic}
+	for _, run := range splitByTopic(offsets, isSameTopic) {
+		out := kmsg.OffsetFetchResponseGroupTopic{Topic: run[0].Topic}
 		for _, o := range run {
 			if errors.Is(o.Err, core.ErrUnstableOffset) && c.librdkafkaSince(1, 6) && req.Topics != nil { // a consumer names its topics
 				o.Offset = librdkafkaStoredOffset
@@ -141,8 +140,8 @@ func deleteOffsets(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) 
 		return &kmsg.OffsetDeleteResponse{ErrorCode: groupErrors.code(err)}
 	}
 	resp := kmsg.NewPtrOffsetDeleteResponse()
-	for topic, run := range offsetsByTopic(offsets) {
-		out := kmsg.OffsetDeleteResponseTopic{Topic: topic}
+	for _, run := range splitByTopic(offsets, isSameTopic) {
+		out := kmsg.OffsetDeleteResponseTopic{Topic: run[0].Topic}
 		for _, o := range run {
 			out.Partitions = append(out.Partitions, kmsg.OffsetDeleteResponseTopicPartition{Partition: int32(o.Partition), ErrorCode: groupOffsetErrors.code(o.Err)})
 		}
@@ -151,18 +150,4 @@ func deleteOffsets(ctx context.Context, c *call, req *kmsg.OffsetDeleteRequest) 
 	return resp
 }
 
-// offsetsByTopic yields each run of consecutive offsets that share a topic.
-func offsetsByTopic(offsets []core.KafkaOffset) iter.Seq2[string, []core.KafkaOffset] {
-	return func(yield func(string, []core.KafkaOffset) bool) {
-		start := 0
-		for i, o := range offsets {
-			if i+1 < len(offsets) && offsets[i+1].Topic == o.Topic {
-				continue
-			}
-			if !yield(o.Topic, offsets[start:i+1]) {
-				return
-			}
-			start = i + 1
-		}
-	}
-}
+func isSameTopic(a, b *core.KafkaOffset) bool { return a.Topic == b.Topic }

@@ -21,15 +21,14 @@ type extent struct {
 
 // measure returns the extent of an encoded request in constant memory. It stops beyond maxEntries.
 func measure(req kmsg.Request, body []byte) (extent, error) {
-	m := measurer{r: kbin.Reader{Src: body}, flexible: req.IsFlexible()}
+	m := measurer{r: prefixReader{kbin.Reader{Src: body}, req.IsFlexible()}}
 	m.walk(layoutOf(req))
 	return m.extent, m.r.Complete()
 }
 
 type measurer struct {
 	extent
-	r        kbin.Reader
-	flexible bool
+	r prefixReader
 }
 
 // walk skips one value and returns its length if it is a string.
@@ -38,12 +37,12 @@ func (m *measurer) walk(l *layout) (text int) {
 	case fixedValue:
 		m.r.Span(l.width)
 	case stringValue:
-		text = len(m.r.Span(m.length(2)))
+		text = len(m.r.Span(m.r.length(2)))
 		m.text += text
 	case bytesValue:
-		m.opaque += len(m.r.Span(m.length(4)))
+		m.opaque += len(m.r.Span(m.r.length(4)))
 	case listValue:
-		n := m.length(4)
+		n := m.r.length(4)
 		for m.entries += n; n > 0 && m.r.Ok() && m.entries <= maxEntries; n-- {
 			m.walk(l.parts[0])
 		}
@@ -58,7 +57,7 @@ func (m *measurer) walk(l *layout) (text int) {
 				return 0
 			}
 		}
-		if m.flexible {
+		if m.r.flexible {
 			for n := m.r.Uvarint(); n > 0 && m.r.Ok() && m.entries <= maxEntries; n-- {
 				m.r.Uvarint()
 				value := m.r.Span(int(m.r.Uvarint()))
@@ -72,17 +71,6 @@ func (m *measurer) walk(l *layout) (text int) {
 		m.entries += (m.entries - before) * (names / freeFieldBytes)
 	}
 	return text
-}
-
-// length reads the length of a string, byte slice or list. Null counts as empty.
-func (m *measurer) length(width int) int {
-	switch {
-	case m.flexible:
-		return max(0, int(m.r.Uvarint())-1)
-	case width == 2:
-		return max(0, int(m.r.Int16()))
-	}
-	return max(0, int(m.r.Int32()))
 }
 
 // layout is the encoding of a value in one version of a request.

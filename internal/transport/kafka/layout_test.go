@@ -56,7 +56,7 @@ func TestLayoutsMatchEverySupportedRequest(t *testing.T) {
 			if err := decoded.ReadFrom(body); err != nil {
 				t.Fatal(err)
 			}
-			m := measurer{r: kbin.Reader{Src: body}, flexible: req.IsFlexible()}
+			m := measurer{r: prefixReader{kbin.Reader{Src: body}, req.IsFlexible()}}
 			m.walk(layoutOf(req))
 			want := decodedEntries(reflect.ValueOf(decoded).Elem())
 			if !m.r.Ok() || len(m.r.Src) > 0 || m.entries < want || m.entries > want && !req.IsFlexible() {

@@ -55,7 +55,7 @@ func serveMetadata(ctx context.Context, c *call, req *kmsg.MetadataRequest) kmsg
 		brokers = appendDown(c.cfg, brokers)
 	}
 	for _, b := range brokers {
-		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack()})
+		resp.Brokers = append(resp.Brokers, kmsg.MetadataResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: nullIfEmpty(b.Zone)})
 	}
 	if cutOff { // the last known leaders show clients the way to the other brokers
 		live[c.cfg.Self], inSync = false, nil
@@ -138,17 +138,16 @@ func resolveTopics(ctx context.Context, c *call, req *kmsg.MetadataRequest) (top
 	})
 	var lookups taskGroup
 	lookups.SetLimit(metadataConcurrency)
-	seen := map[any]bool{}
+	repeated := seenBefore[any]()
 	for _, want := range req.Topics {
 		t := &resolvedTopic{Topic: topology.Topic{ID: want.TopicID}}
 		var key any = t.ID
 		if t.ID == uuid.Nil && want.Topic != nil {
 			t.Name, key = *want.Topic, *want.Topic
 		}
-		if seen[key] {
+		if repeated(key) {
 			continue
 		}
-		seen[key] = true
 		topics = append(topics, t)
 		lookups.Go(func() error {
 			if t.ID == uuid.Nil {
@@ -248,7 +247,7 @@ func describeCluster(_ context.Context, c *call, req *kmsg.DescribeClusterReques
 		brokers = appendDown(c.cfg, brokers)
 	}
 	for i, b := range brokers {
-		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: b.rack(), IsFenced: i >= live})
+		resp.Brokers = append(resp.Brokers, kmsg.DescribeClusterResponseBroker{NodeID: int32(b.Ordinal), Host: b.Host, Port: b.Port, Rack: nullIfEmpty(b.Zone), IsFenced: i >= live})
 	}
 	if req.IncludeClusterAuthorizedOperations {
 		resp.ClusterAuthorizedOperations = c.authorizedOperations(core.ResourceCluster, "")
@@ -264,10 +263,3 @@ func clusterID(cfg *Config) string {
 
 // controller picks the target of admin requests. Any broker can serve them.
 func controller(brokers []Broker) int32 { return int32(brokers[0].Ordinal) }
-
-func (b Broker) rack() *string {
-	if b.Zone == "" {
-		return nil
-	}
-	return &b.Zone
-}

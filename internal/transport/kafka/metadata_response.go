@@ -33,8 +33,8 @@ func metadataSize(topics []*resolvedTopic) (n int) {
 func (r *metadataResponse) AppendTo(b []byte) []byte {
 	// Replace the empty topic list and the fields after it.
 	b = r.MetadataResponse.AppendTo(b)
-	b = b[:len(b)-len(r.appendEnd(r.appendLength(nil, 0)))]
-	b = r.appendLength(b, len(r.topics))
+	b = b[:len(b)-len(r.appendEnd(appendLength(nil, 0, r.IsFlexible())))]
+	b = appendLength(b, len(r.topics), r.IsFlexible())
 	for _, t := range r.topics {
 		b = r.appendTopic(b, t)
 	}
@@ -48,7 +48,7 @@ func (r *metadataResponse) appendEnd(b []byte) []byte {
 	if r.Version >= 13 {
 		b = kbin.AppendInt16(b, r.ErrorCode)
 	}
-	return r.appendTags(b)
+	return appendTags(b, r.IsFlexible())
 }
 
 func (r *metadataResponse) appendTopic(b []byte, t *resolvedTopic) []byte {
@@ -67,7 +67,7 @@ func (r *metadataResponse) appendTopic(b []byte, t *resolvedTopic) []byte {
 	if r.Version >= 1 {
 		b = kbin.AppendBool(b, t.isInternal())
 	}
-	b = r.appendLength(b, t.Partitions)
+	b = appendLength(b, t.Partitions, r.IsFlexible())
 	for i := range topology.Partition(t.Partitions) {
 		p := r.partition(&t.Topic, i)
 		b = kbin.AppendInt16(b, p.ErrorCode)
@@ -80,32 +80,33 @@ func (r *metadataResponse) appendTopic(b []byte, t *resolvedTopic) []byte {
 		if r.Version >= 5 {
 			b = r.appendBrokers(b, p.OfflineReplicas)
 		}
-		b = r.appendTags(b)
+		b = appendTags(b, r.IsFlexible())
 	}
 	if r.Version >= 8 {
 		b = kbin.AppendInt32(b, t.operations)
 	}
-	return r.appendTags(b)
+	return appendTags(b, r.IsFlexible())
 }
 
 func (r *metadataResponse) appendBrokers(b []byte, brokers []int32) []byte {
-	b = r.appendLength(b, len(brokers))
+	b = appendLength(b, len(brokers), r.IsFlexible())
 	for _, broker := range brokers {
 		b = kbin.AppendInt32(b, broker)
 	}
 	return b
 }
 
-func (r *metadataResponse) appendLength(b []byte, n int) []byte {
-	if r.IsFlexible() {
+// appendLength appends the length of an array or a byte slice.
+func appendLength(b []byte, n int, isFlexible bool) []byte {
+	if isFlexible {
 		return kbin.AppendCompactArrayLen(b, n)
 	}
 	return kbin.AppendArrayLen(b, n)
 }
 
-func (r *metadataResponse) appendTags(b []byte) []byte {
-	if r.IsFlexible() {
-		return append(b, 0)
+func appendTags(b []byte, isFlexible bool) []byte {
+	if isFlexible {
+		return append(b, noTags)
 	}
 	return b
 }

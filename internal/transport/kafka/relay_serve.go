@@ -58,10 +58,10 @@ func (s *Server) serveRelayed(nc net.Conn, client relayedClient) error {
 		return errors.New("its Kafka listener is not running")
 	}
 	defer run.conns.Done()
-	if !s.admit() {
+	if !s.limit.Take() {
 		return errTooManyConnections
 	}
-	defer s.leave()
+	defer s.limit.Leave()
 	ctx, identity, closed := httpd.WithConn(run.requests)
 	defer closed()
 	c := &conn{s: s, nc: nc, reset: new(earlyReset), session: client.session(identity)}

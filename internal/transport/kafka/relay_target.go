@@ -133,26 +133,27 @@ func readTarget(h header, prefix []byte) (t target, complete bool) {
 	return t, r.Ok()
 }
 
-// prefixReader reads the start of a request, whose lists may be longer than its input.
+// prefixReader reads a request or its start, in which a list may be longer than the input.
 type prefixReader struct {
 	kbin.Reader
 	flexible bool
 }
 
-func (r *prefixReader) count() int {
-	if r.flexible {
-		return int(r.Uvarint()) - 1
+// length reads the length of a string, byte slice or list. Null counts as empty.
+func (r *prefixReader) length(width int) int {
+	switch {
+	case r.flexible:
+		return max(0, int(r.Uvarint())-1)
+	case width == 2:
+		return max(0, int(r.Int16()))
 	}
-	return int(r.Int32())
+	return max(0, int(r.Int32()))
 }
 
+func (r *prefixReader) count() int { return r.length(4) }
+
 // string reads null as empty.
-func (r *prefixReader) string() string {
-	if r.flexible {
-		return string(r.Span(max(0, r.count())))
-	}
-	return string(r.Span(max(0, int(r.Int16()))))
-}
+func (r *prefixReader) string() string { return string(r.Span(r.length(2))) }
 
 func (r *prefixReader) skipTags() {
 	if !r.flexible {
@@ -166,7 +167,7 @@ func (r *prefixReader) skipTags() {
 
 // firstPartition reads a list of topics, each of which starts with its name or ID and its partitions.
 func (r *prefixReader) firstPartition(byID bool) (t target) {
-	if r.count() <= 0 {
+	if r.count() == 0 {
 		return t
 	}
 	if byID {
@@ -182,7 +183,7 @@ func (r *prefixReader) firstPartition(byID bool) (t target) {
 
 // firstName reads a name, or a list whose entries start with one.
 func (r *prefixReader) firstName(kind targetKind, list bool) (t target) {
-	if list && r.count() <= 0 {
+	if list && r.count() == 0 {
 		return t
 	}
 	if t.name = r.string(); t.name != "" {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"net"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
@@ -88,9 +87,9 @@ type Config struct {
 type Server struct {
 	cfg      Config
 	apis     apiTable
-	warnings zerolog.Logger // rate limited, because rejected clients reconnect
-	open     atomic.Int64
-	splices  chan struct{} // semaphore; see maxSplices
+	warnings zerolog.Logger   // rate limited, because rejected clients reconnect
+	limit    *httpd.ConnLimit // of this listener
+	splices  chan struct{}    // semaphore; see maxSplices
 
 	mu      sync.Mutex
 	serving *serving // nil unless the listener accepts connections
@@ -105,6 +104,7 @@ type serving struct {
 // NewServer starts nothing.
 func NewServer(cfg Config) *Server {
 	s := &Server{cfg: cfg, warnings: cfg.Logger.Sample(&zerolog.BurstSampler{Burst: 10, Period: time.Minute})}
+	s.limit = cfg.ConnLimit.Part(cfg.MaxConnections)
 	s.cfg.shares = &shareSessions{cfg: &s.cfg, byKey: map[shareKey]*shareSession{}}
 	s.apis, s.splices = newAPITable(&s.cfg), make(chan struct{}, maxSplices)
 	if cfg.Relay != nil {
@@ -125,7 +125,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 	run := &serving{requests: requests, draining: ctx}
 	s.setServing(run)
 	ingest.Accept(ln, ctx.Done(), log, func(nc net.Conn) {
-		if !s.admit() {
+		if !s.limit.Take() {
 			s.reject(nc, errTooManyConnections)
 			_ = nc.Close()
 			return
@@ -134,7 +134,7 @@ func (s *Server) Serve(ctx context.Context, ln net.Listener) {
 		run.conns.Go(func() {
 			s.serveConn(requests, ctx, nc)
 			s.cfg.Metrics.connections.Dec()
-			s.leave()
+			s.limit.Leave()
 		})
 	})
 	s.setServing(nil)
@@ -156,20 +156,6 @@ func (s *Server) join() *serving {
 		s.serving.conns.Add(1)
 	}
 	return s.serving
-}
-
-// admit counts a connection until leave, unless a limit is reached.
-func (s *Server) admit() bool {
-	if s.open.Add(1) > int64(s.cfg.MaxConnections) || !s.cfg.ConnLimit.Take() {
-		s.open.Add(-1)
-		return false
-	}
-	return true
-}
-
-func (s *Server) leave() {
-	s.open.Add(-1)
-	s.cfg.ConnLimit.Leave()
 }
 
 // reject records why the server closes a connection. The protocol cannot tell the client.

@@ -58,10 +58,8 @@ func describeShareGroups(ctx context.Context, c *call, req *kmsg.ShareGroupDescr
 	resp, size := kmsg.NewPtrShareGroupDescribeResponse(), 0
 	for _, name := range req.GroupIDs {
 		out := kmsg.NewShareGroupDescribeResponseGroup()
-		var err error
-		if size >= maxGroupsBytes {
-			err = errResponseFull
-		} else {
+		err := errResponseFull
+		if size < maxGroupsBytes {
 			err = describeShareGroup(ctx, c, name, &out)
 		}
 		out.GroupID = name

@@ -16,10 +16,8 @@ func describeShareOffsets(ctx context.Context, c *call, req *kmsg.DescribeShareG
 	resp, size := kmsg.NewPtrDescribeShareGroupOffsetsResponse(), 0
 	for _, in := range req.Groups {
 		out := kmsg.DescribeShareGroupOffsetsResponseGroup{GroupID: in.GroupID}
-		var err error
-		if size >= maxGroupsBytes {
-			err = errResponseFull
-		} else {
+		err := errResponseFull
+		if size < maxGroupsBytes {
 			out.Topics, err = shareGroupOffsets(ctx, c, in)
 		}
 		out.ErrorCode, out.ErrorMessage = shareGroupErrors.describe(err)

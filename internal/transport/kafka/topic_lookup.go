@@ -35,19 +35,14 @@ func (c *call) findExistingTopic(ctx context.Context, name string) (topology.Top
 	return c.findTopic(ctx, name)
 }
 
-// partitionFinder is a core.PartitionFinder with the permissions of one caller.
-type partitionFinder struct {
-	fetcher core.Fetcher
-	caller  core.Caller
-}
-
-func (f partitionFinder) FindPartition(ctx context.Context, t topology.Topic, p topology.Partition) (topology.Topic, error) {
-	return f.fetcher.FindPartition(ctx, f.caller, t, p)
+// FindPartition implements core.PartitionFinder with the caller's permissions.
+func (c *call) FindPartition(ctx context.Context, t topology.Topic, p topology.Partition) (topology.Topic, error) {
+	return c.cfg.Core.Fetcher.FindPartition(ctx, c.caller, t, p)
 }
 
 // resolvePartition is lookup.Resolve for a topic that findTopic has returned to c.
 func (c *call) resolvePartition(ctx context.Context, lookup *core.PartitionLookup, t *topology.Topic, p int32) error {
-	err := lookup.Resolve(ctx, partitionFinder{c.cfg.Core.Fetcher, c.caller}, t, topology.Partition(p))
+	err := lookup.Resolve(ctx, c, t, topology.Partition(p))
 	if errors.Is(err, topology.ErrUnknownTopic) {
 		return kerr.UnknownTopicOrPartition
 	}
