@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 	"github.com/skeinmq/skein/internal/transport/producehttp"
@@ -34,7 +35,12 @@ func (degraded) Commit(context.Context, core.Caller, *core.OutboxRequest) (core.
 // serveDegraded serves the handlers of a degraded cluster and returns their URL.
 func serveDegraded(t *testing.T) string {
 	router := httpd.NewRouter()
-	(&adminhttp.API{Cluster: degraded{}}).Register(router)
+	(&adminhttp.API{
+		Cluster: degraded{},
+		// No test calls these.
+		Metadata: struct{ core.Metadata }{}, Topics: struct{ core.TopicAdmin }{}, Groups: struct{ core.GroupAdmin }{},
+		Security: struct{ core.SecurityAdmin }{}, Links: struct{ report.Admin }{},
+	}).Register(router)
 	producehttp.NewHandler(producehttp.Config{Budget: &memory.Budget{Limit: 1 << 20}}).RegisterTransactions(router, degraded{})
 	router.Handle("GET /status", adminhttp.Status(adminhttp.StatusClient, 9250, func() bool { return false }))
 	server := httptest.NewServer(router)

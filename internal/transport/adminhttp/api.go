@@ -14,7 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-// API serves the administration routes. Its fields must not change after Register.
+// API serves the administration routes. Its fields must be set before Register, and not change.
 type API struct {
 	Metadata core.Metadata
 	Topics   core.TopicAdmin
@@ -34,27 +34,27 @@ type API struct {
 
 	Members  discovery.Discoverer
 	Forward  Forwarder
-	OpenAPI  []byte              // the YAML document; not served if nil
-	Gatherer prometheus.Gatherer // /metrics is empty if nil
-	Pprof    bool                // serve profiles on the metrics port
+	OpenAPI  []byte // the YAML document; not served if nil
+	Gatherer prometheus.Gatherer
+	Pprof    bool // serve profiles on the metrics port
 	Logger   zerolog.Logger
 }
 
 // Register adds the routes of the client port.
 func (a *API) Register(r *httpd.Router) {
-	r.HandleFunc("GET /v1/topics", handle(a.listTopics))
+	r.HandleFunc("GET /v1/topics", handleList("topics", a.Metadata.ListTopics))
 	r.HandleFunc("POST /v1/topics", handleJSON(a.createTopic))
-	r.HandleFunc("GET /v1/topics/{topic}", handle(a.describeTopic))
+	r.HandleFunc("GET /v1/topics/{topic}", handleNamed("topic", a.Metadata.DescribeTopic))
 	r.HandleFunc("PUT /v1/topics/{topic}", handle(a.ensureTopic))
 	r.HandleFunc("PATCH /v1/topics/{topic}", handle(a.patchTopic))
-	r.HandleFunc("DELETE /v1/topics/{topic}", handle(a.deleteTopic))
+	r.HandleFunc("DELETE /v1/topics/{topic}", handleDelete("topic", a.Topics.DeleteTopic))
 
 	r.HandleFunc("GET /v1/groups", handle(a.listGroups))
 	r.HandleFunc("GET /v1/groups/{group}", handle(a.describeGroup))
 	r.HandleFunc("POST /v1/groups/{group}/seek", handleJSON(a.seekGroup))
-	r.HandleFunc("DELETE /v1/groups/{group}", handle(a.deleteGroup))
+	r.HandleFunc("DELETE /v1/groups/{group}", handleDelete("group", a.Groups.DeleteGroup))
 	r.HandleFunc("DELETE /v1/groups/{group}/topics/{topic}", handle(a.deleteGroupTopic))
-	r.HandleFunc("GET /v1/groups/{group}/config", handle(a.groupSettings))
+	r.HandleFunc("GET /v1/groups/{group}/config", handleNamed("group", a.Groups.GroupSettings))
 	r.HandleFunc("PATCH /v1/groups/{group}/config", handle(a.patchGroup))
 	r.HandleFunc("POST /v1/groups/{group}/redeliver", handle(a.redeliver))
 	r.HandleFunc("GET /v1/groups/{group}/blocked", handle(a.listBlocked))
@@ -66,20 +66,40 @@ func (a *API) Register(r *httpd.Router) {
 
 	r.HandleFunc("GET /v1/cluster", handle(a.cluster))
 	r.HandleFunc("GET /v1/generations", handle(a.generations))
-	r.HandleFunc("GET /v1/brokers/{ordinal}", a.at(a.survey))
-	r.HandleFunc("GET /v1/brokers/{ordinal}/logs", a.at(a.holdings))
-	r.HandleFunc("GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum", a.at(a.sum))
+	r.HandleFunc("GET /v1/brokers/{ordinal}", a.at(handleCall(a.Cluster.DescribeBroker)))
+	r.HandleFunc("GET /v1/brokers/{ordinal}/logs", a.at(handle(a.holdings)))
+	r.HandleFunc("GET /v1/brokers/{ordinal}/logs/{topic}/{partition}/sum", a.at(handle(a.sum)))
 	r.HandleFunc("POST /v1/cluster/recover", handle(a.recover))
-	r.HandleFunc("POST /v1/cluster/upgrade", handle(a.upgrade))
+	r.HandleFunc("POST /v1/cluster/upgrade", handleCall(a.Cluster.Upgrade))
 	r.HandleFunc("PUT /v1/cluster/repair-rate", handle(a.setRepairRate))
+
+	r.HandleFunc("GET /v1/whoami", handle(whoami))
+	r.HandleFunc("GET /v1/users", handleList("users", a.Security.ListUsers))
+	r.HandleFunc("PUT /v1/users/{user}", handle(a.putUser))
+	r.HandleFunc("DELETE /v1/users/{user}", handleDelete("user", a.Security.DeleteUser))
+	r.HandleFunc("GET /v1/tokens", handleList("tokens", a.Security.ListTokens))
+	r.HandleFunc("POST /v1/tokens", handle(a.createToken))
+	r.HandleFunc("POST /v1/tokens/import", handle(a.importToken))
+	r.HandleFunc("DELETE /v1/tokens/{id}", handleDelete("id", a.Security.RevokeToken))
+	r.HandleFunc("GET /v1/acls", handleList("acls", a.Security.ListACLs))
+	r.HandleFunc("POST /v1/acls", handleJSON(a.addACLs))
+	r.HandleFunc("POST /v1/acls/remove", handleJSON(a.removeACLs))
+	r.HandleFunc("GET /v1/quotas", handleList("quotas", a.Security.ListQuotas))
+	r.HandleFunc("PUT /v1/quotas", handleJSON(a.putQuota))
+	r.HandleFunc("POST /v1/accounts/approve", handle(a.approveAccounts))
+
+	r.HandleFunc("POST /v1/standby/export", handleJSON(a.export))
+	r.HandleFunc("GET /v1/standby/topics/{topic}/partitions/{partition}", handle(a.exportLedgers))
+
+	r.HandleFunc("POST /v1/restore/metadata", handle(a.restoreMetadata))
+	r.HandleFunc("POST /v1/restore/topics/{topic}/partitions/{partition}", handle(a.restoreRecords))
+	r.HandleFunc("POST /v1/restore/topics/{topic}/finish", handle(a.finishRestore))
+
 	if a.OpenAPI != nil {
 		r.HandleFunc("GET /v1/openapi.yaml", a.openAPI)
 	}
-	a.registerSecurity(r)
 	a.registerLinks(r)
-	a.registerStandby(r)
 	a.registerBackups(r)
-	a.registerRestore(r)
 	a.registerHealth(r)
 }
 
@@ -114,22 +134,43 @@ func handle(h func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
 func handleJSON[T any](h func(http.ResponseWriter, *http.Request, T) error) http.HandlerFunc {
 	return handle(func(w http.ResponseWriter, r *http.Request) error {
 		var body T
-		if err := readJSON(w, r, &body); err != nil {
+		if err := httpd.ReadJSON(w, r, maxBody, &body); err != nil {
 			return err
 		}
 		return h(w, r, body)
 	})
 }
 
+// handleCall responds with the result of an operation that takes no input.
+func handleCall[T any](op func(context.Context, core.Caller) (T, error)) http.HandlerFunc {
+	return handle(func(w http.ResponseWriter, r *http.Request) error {
+		result, err := op(r.Context(), httpd.CallerOf(r))
+		return httpd.Respond(w, result, err)
+	})
+}
+
+// handleList responds with an object that has the result of list in the named member.
+func handleList[T any](member string, list func(context.Context, core.Caller) ([]T, error)) http.HandlerFunc {
+	return handle(func(w http.ResponseWriter, r *http.Request) error {
+		all, err := list(r.Context(), httpd.CallerOf(r))
+		return httpd.Respond(w, map[string]any{member: httpd.OrEmpty(all)}, err)
+	})
+}
+
+// handleNamed responds with the result of an operation on the resource that a path wildcard names.
+func handleNamed[T any](wildcard string, op func(context.Context, core.Caller, string) (T, error)) http.HandlerFunc {
+	return handle(func(w http.ResponseWriter, r *http.Request) error {
+		result, err := op(r.Context(), httpd.CallerOf(r), r.PathValue(wildcard))
+		return httpd.Respond(w, result, err)
+	})
+}
+
+// handleDelete is handleNamed for an operation without a result.
+func handleDelete(wildcard string, op func(context.Context, core.Caller, string) error) http.HandlerFunc {
+	return handle(func(w http.ResponseWriter, r *http.Request) error {
+		return httpd.NoContent(w, op(r.Context(), httpd.CallerOf(r), r.PathValue(wildcard)))
+	})
+}
+
 // maxBody is enough for any request of this API.
 const maxBody = 64 << 10
-
-// readJSON reads the body of r, one JSON object, into v. Errors are those of httpd.DecodeJSON and httpd.ReadBody.
-func readJSON(w http.ResponseWriter, r *http.Request, v any) error {
-	body, release, err := httpd.ReadBody(w, r, maxBody)
-	if err != nil {
-		return err
-	}
-	defer release()
-	return httpd.DecodeJSON(body, v)
-}

@@ -15,7 +15,7 @@ func (a *API) listBlocked(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) skipRecord(w http.ResponseWriter, r *http.Request) error {
 	body := topology.SkipRequest{Partition: -1, Offset: -1} // both are required
-	if err := readJSON(w, r, &body); err != nil {
+	if err := httpd.ReadJSON(w, r, maxBody, &body); err != nil {
 		return err
 	}
 	return httpd.NoContent(w, a.Blocked.SkipRecord(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body))

@@ -1,6 +1,7 @@
 package adminhttp
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -15,7 +16,7 @@ import (
 )
 
 // at proxies a request to the broker that its path names, so that tools need to reach only one.
-func (a *API) at(here func(http.ResponseWriter, *http.Request) error) http.HandlerFunc {
+func (a *API) at(here http.HandlerFunc) http.HandlerFunc {
 	return handle(func(w http.ResponseWriter, r *http.Request) error {
 		text, size := r.PathValue("ordinal"), a.Members.Cluster().Size()
 		n, err := strconv.Atoi(text)
@@ -23,7 +24,8 @@ func (a *API) at(here func(http.ResponseWriter, *http.Request) error) http.Handl
 		case err != nil || n < 0 || n >= size:
 			return fmt.Errorf("%w broker: %.20q; must be from 0 to %d", topology.ErrInvalid, text, size-1)
 		case topology.Ordinal(n) == a.Members.Self():
-			return here(w, r)
+			here(w, r)
+			return nil
 		}
 		return a.proxy(w, r, topology.Ordinal(n))
 	})
@@ -43,11 +45,6 @@ func (a *API) proxy(w http.ResponseWriter, r *http.Request, to topology.Ordinal)
 	w.WriteHeader(resp.StatusCode)
 	_, _ = io.Copy(w, resp.Body) // the client detects truncation from Content-Length
 	return nil
-}
-
-func (a *API) survey(w http.ResponseWriter, r *http.Request) error {
-	info, err := a.Cluster.DescribeBroker(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, info, err)
 }
 
 // maxHoldings bounds a page of GET /v1/brokers/{ordinal}/logs.
@@ -114,16 +111,10 @@ func (a *API) sum(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	q := r.URL.Query()
-	from, err := number(q, "from", 0, 0, math.MaxInt64)
-	if err != nil {
-		return err
-	}
-	to, err := number(q, "to", math.MaxInt64, from, math.MaxInt64)
-	if err != nil {
-		return err
-	}
-	bytes, err := number(q, "maxBytes", 4<<20, 1, maxSumBytes)
-	if err != nil {
+	from, fromErr := number(q, "from", 0, 0, math.MaxInt64)
+	to, toErr := number(q, "to", math.MaxInt64, from, math.MaxInt64)
+	bytes, bytesErr := number(q, "maxBytes", 4<<20, 1, maxSumBytes)
+	if err := cmp.Or(fromErr, toErr, bytesErr); err != nil {
 		return err
 	}
 	sum, err := a.Cluster.ChecksumLog(r.Context(), httpd.CallerOf(r), log, topology.Offset(from), topology.Offset(to), int(bytes))

@@ -33,16 +33,11 @@ func (a *API) cluster(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, response, err)
 }
 
-func (a *API) upgrade(w http.ResponseWriter, r *http.Request) error {
-	levels, err := a.Cluster.Upgrade(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, levels, err)
-}
-
 func (a *API) setRepairRate(w http.ResponseWriter, r *http.Request) error {
 	var body struct {
 		BytesPerSecond *int64 `json:"bytesPerSecond"`
 	}
-	if err := readJSON(w, r, &body); err != nil {
+	if err := httpd.ReadJSON(w, r, maxBody, &body); err != nil {
 		return err
 	}
 	if body.BytesPerSecond == nil {
@@ -57,7 +52,7 @@ func (a *API) recover(w http.ResponseWriter, r *http.Request) error {
 		Lost   []topology.Replica `json:"lost"`
 		Margin topology.Offset    `json:"margin"`
 	}
-	if err := readJSON(w, r, &body); err != nil {
+	if err := httpd.ReadJSON(w, r, maxBody, &body); err != nil {
 		return err
 	}
 	if len(body.Lost) == 0 {

@@ -15,7 +15,7 @@ import (
 
 	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
@@ -23,6 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/committed"
 	"github.com/skeinmq/skein/internal/discovery"
+	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/metadata/admin"
 	"github.com/skeinmq/skein/internal/transport/adminhttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -355,7 +356,7 @@ type config struct {
 
 func (w *world) api(t *testing.T, change ...func(*config)) *adminhttp.API {
 	t.Helper()
-	cfg := config{Config: w.config(t), OpenAPI: []byte("openapi: 3.1.0\n")}
+	cfg := config{Config: w.config(t), OpenAPI: []byte("openapi: 3.1.0\n"), Gatherer: prometheus.NewRegistry()}
 	for _, fn := range change {
 		fn(&cfg)
 	}
@@ -367,6 +368,7 @@ func (w *world) api(t *testing.T, change ...func(*config)) *adminhttp.API {
 	return &adminhttp.API{
 		Metadata: a, Topics: a, Groups: w.directory(), Cluster: a, Members: cfg.Members,
 		Forward: cfg.Forward, OpenAPI: cfg.OpenAPI, Gatherer: cfg.Gatherer, Pprof: cfg.Pprof,
+		Security: struct{ core.SecurityAdmin }{}, Links: struct{ report.Admin }{}, // no test calls them
 	}
 }
 

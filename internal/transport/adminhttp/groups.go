@@ -57,18 +57,9 @@ func readSeekPartition(q url.Values, seek *topology.SeekRequest) error {
 	return nil
 }
 
-func (a *API) deleteGroup(w http.ResponseWriter, r *http.Request) error {
-	return httpd.NoContent(w, a.Groups.DeleteGroup(r.Context(), httpd.CallerOf(r), r.PathValue("group")))
-}
-
 func (a *API) deleteGroupTopic(w http.ResponseWriter, r *http.Request) error {
 	err := a.Groups.DeleteGroupTopic(r.Context(), httpd.CallerOf(r), r.PathValue("group"), r.PathValue("topic"))
 	return httpd.NoContent(w, err)
-}
-
-func (a *API) groupSettings(w http.ResponseWriter, r *http.Request) error {
-	settings, err := a.Groups.GroupSettings(r.Context(), httpd.CallerOf(r), r.PathValue("group"))
-	return httpd.Respond(w, settings, err)
 }
 
 func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
@@ -88,7 +79,7 @@ func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) redeliver(w http.ResponseWriter, r *http.Request) error {
 	body := topology.RedeliverRequest{Partition: -1, Offset: -1} // both are required
-	if err := readJSON(w, r, &body); err != nil {
+	if err := httpd.ReadJSON(w, r, maxBody, &body); err != nil {
 		return err
 	}
 	return httpd.NoContent(w, a.Groups.Redeliver(r.Context(), httpd.CallerOf(r), r.PathValue("group"), body))

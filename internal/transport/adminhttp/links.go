@@ -8,14 +8,8 @@ import (
 )
 
 func (a *API) registerLinks(r *httpd.Router) {
-	r.HandleFunc("GET /v1/links", handle(func(w http.ResponseWriter, r *http.Request) error {
-		links, err := a.Links.Links(r.Context(), httpd.CallerOf(r))
-		return httpd.Respond(w, links, err)
-	}))
-	r.HandleFunc("POST /v1/links/{link}/sync", handle(func(w http.ResponseWriter, r *http.Request) error {
-		result, err := a.Links.Sync(r.Context(), httpd.CallerOf(r), r.PathValue("link"))
-		return httpd.Respond(w, result, err)
-	}))
+	r.HandleFunc("GET /v1/links", handleCall(a.Links.Links))
+	r.HandleFunc("POST /v1/links/{link}/sync", handleNamed("link", a.Links.Sync))
 	r.HandleFunc("POST /v1/links/{link}/promote", handleJSON(func(w http.ResponseWriter, r *http.Request, req report.Promote) error {
 		outcomes, err := a.Links.Promote(r.Context(), httpd.CallerOf(r), r.PathValue("link"), req)
 		return httpd.Respond(w, outcomes, err)

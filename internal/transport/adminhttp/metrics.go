@@ -8,7 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -17,11 +16,7 @@ import (
 // metricsHandler serves the metrics. A collector that fails is logged and omitted. The log is sampled,
 // because a scraper that disconnects causes an error for each remaining metric.
 func (a *API) metricsHandler() http.Handler {
-	g := a.Gatherer
-	if g == nil {
-		g = prometheus.NewRegistry()
-	}
-	return promhttp.HandlerFor(g, promhttp.HandlerOpts{
+	return promhttp.HandlerFor(a.Gatherer, promhttp.HandlerOpts{
 		ErrorLog:            promLog{a.Logger.Sample(&zerolog.BurstSampler{Burst: 1, Period: time.Second})},
 		ErrorHandling:       promhttp.ContinueOnError,
 		MaxRequestsInFlight: 4,

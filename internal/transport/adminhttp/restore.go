@@ -16,22 +16,11 @@ import (
 // maxRestoreJSON has room for all schemas of a full registry.
 const maxRestoreJSON = 64 << 20
 
-func (a *API) registerRestore(r *httpd.Router) {
-	r.HandleFunc("POST /v1/restore/metadata", handle(a.restoreMetadata))
-	r.HandleFunc("POST /v1/restore/topics/{topic}/partitions/{partition}", handle(a.restoreRecords))
-	r.HandleFunc("POST /v1/restore/topics/{topic}/finish", handle(a.finishRestore))
-}
-
 func (a *API) readRestoreJSON(w http.ResponseWriter, r *http.Request, v any) error {
 	if err := a.Restore.Authorize(httpd.CallerOf(r)); err != nil {
 		return err
 	}
-	body, release, err := httpd.ReadBody(w, r, maxRestoreJSON)
-	if err != nil {
-		return err
-	}
-	defer release()
-	return httpd.DecodeJSON(body, v)
+	return httpd.ReadJSON(w, r, maxRestoreJSON, v)
 }
 
 func (a *API) restoreMetadata(w http.ResponseWriter, r *http.Request) error {

@@ -14,30 +14,8 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-func (a *API) registerSecurity(r *httpd.Router) {
-	r.HandleFunc("GET /v1/whoami", handle(whoami))
-	r.HandleFunc("GET /v1/users", handle(a.listUsers))
-	r.HandleFunc("PUT /v1/users/{user}", handle(a.putUser))
-	r.HandleFunc("DELETE /v1/users/{user}", handle(a.deleteUser))
-	r.HandleFunc("GET /v1/tokens", handle(a.listTokens))
-	r.HandleFunc("POST /v1/tokens", handle(a.createToken))
-	r.HandleFunc("POST /v1/tokens/import", handle(a.importToken))
-	r.HandleFunc("DELETE /v1/tokens/{id}", handle(a.revokeToken))
-	r.HandleFunc("GET /v1/acls", handle(a.listACLs))
-	r.HandleFunc("POST /v1/acls", handleJSON(a.addACLs))
-	r.HandleFunc("POST /v1/acls/remove", handleJSON(a.removeACLs))
-	r.HandleFunc("GET /v1/quotas", handle(a.listQuotas))
-	r.HandleFunc("PUT /v1/quotas", handleJSON(a.putQuota))
-	r.HandleFunc("POST /v1/accounts/approve", handle(a.approveAccounts))
-}
-
 func whoami(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, map[string]string{"principal": cmp.Or(httpd.CallerOf(r).Principal, core.Anonymous)}, nil)
-}
-
-func (a *API) listUsers(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.Security.ListUsers(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, map[string]any{"users": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) putUser(w http.ResponseWriter, r *http.Request) error {
@@ -55,15 +33,6 @@ func (a *API) putUser(w http.ResponseWriter, r *http.Request) error {
 	return httpd.NoContent(w, a.Security.PutUser(r.Context(), httpd.CallerOf(r), r.PathValue("user"), body.Password))
 }
 
-func (a *API) deleteUser(w http.ResponseWriter, r *http.Request) error {
-	return httpd.NoContent(w, a.Security.DeleteUser(r.Context(), httpd.CallerOf(r), r.PathValue("user")))
-}
-
-func (a *API) listTokens(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.Security.ListTokens(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, map[string]any{"tokens": httpd.OrEmpty(list)}, err)
-}
-
 func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 	var body struct {
 		User        string `json:"user"`
@@ -75,7 +44,7 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 		Topic json.RawMessage `json:"topic"`
 		Key   json.RawMessage `json:"key"`
 	}
-	if err := readJSON(w, r, &body); err != nil {
+	if err := httpd.ReadJSON(w, r, maxBody, &body); err != nil {
 		return err
 	}
 	var ttl time.Duration
@@ -102,12 +71,7 @@ func (a *API) createToken(w http.ResponseWriter, r *http.Request) (err error) {
 	} else {
 		created.TokenInfo, created.Secret, err = a.Security.CreateToken(r.Context(), caller, user, body.Description, ttl)
 	}
-	if err != nil {
-		return err
-	}
-	w.Header().Set("Cache-Control", "no-store")
-	httpd.WriteJSON(w, http.StatusCreated, created)
-	return nil
+	return respondWithSecret(w, created, err)
 }
 
 func (a *API) createFeedToken(w http.ResponseWriter, r *http.Request, topic, key json.RawMessage, ttl time.Duration) error {
@@ -117,6 +81,10 @@ func (a *API) createFeedToken(w http.ResponseWriter, r *http.Request, topic, key
 		return core.Invalid("body: a feed token needs both topic and key, as strings that are not empty")
 	}
 	created, err := a.Security.CreateFeedToken(r.Context(), httpd.CallerOf(r), scope, ttl)
+	return respondWithSecret(w, created, err)
+}
+
+func respondWithSecret(w http.ResponseWriter, created any, err error) error {
 	if err != nil {
 		return err
 	}
@@ -141,17 +109,8 @@ func (a *API) importToken(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, info, err)
 }
 
-func (a *API) revokeToken(w http.ResponseWriter, r *http.Request) error {
-	return httpd.NoContent(w, a.Security.RevokeToken(r.Context(), httpd.CallerOf(r), r.PathValue("id")))
-}
-
 type aclList struct {
 	ACLs []core.ACL `json:"acls"`
-}
-
-func (a *API) listACLs(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.Security.ListACLs(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, aclList{httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) addACLs(w http.ResponseWriter, r *http.Request, body aclList) error {
@@ -160,11 +119,6 @@ func (a *API) addACLs(w http.ResponseWriter, r *http.Request, body aclList) erro
 
 func (a *API) removeACLs(w http.ResponseWriter, r *http.Request, body aclList) error {
 	return httpd.NoContent(w, a.Security.RemoveACLs(r.Context(), httpd.CallerOf(r), body.ACLs))
-}
-
-func (a *API) listQuotas(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.Security.ListQuotas(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, map[string]any{"quotas": httpd.OrEmpty(list)}, err)
 }
 
 func (a *API) putQuota(w http.ResponseWriter, r *http.Request, q core.Quota) error {

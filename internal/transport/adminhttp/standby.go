@@ -19,11 +19,6 @@ type Standbys interface {
 	Ledgers(ctx context.Context, c core.Caller, r manifest.LedgersRequest) (*manifest.Ledgers, error)
 }
 
-func (a *API) registerStandby(r *httpd.Router) {
-	r.HandleFunc("POST /v1/standby/export", handleJSON(a.export))
-	r.HandleFunc("GET /v1/standby/topics/{topic}/partitions/{partition}", handle(a.exportLedgers))
-}
-
 func (a *API) export(w http.ResponseWriter, r *http.Request, req manifest.ExportRequest) error {
 	page, err := a.Standbys.Export(r.Context(), httpd.CallerOf(r), req)
 	return httpd.Respond(w, page, err)

@@ -5,6 +5,8 @@ import (
 	"net/http/httptest"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 func TestTopicSettings(t *testing.T) {
@@ -22,7 +24,7 @@ func TestTopicSettings(t *testing.T) {
 		`{"retentionMs":1,"retention_ms":2}`:               `invalid body: config.retentionMs is set twice`,
 	} {
 		var settings topicSettings
-		if err := readJSON(nil, httptest.NewRequest("POST", "/", strings.NewReader("\ufeff"+config)), &settings); err != nil {
+		if err := httpd.ReadJSON(nil, httptest.NewRequest("POST", "/", strings.NewReader("\ufeff"+config)), maxBody, &settings); err != nil {
 			t.Fatal(err)
 		}
 		patch, err := settings.patch()

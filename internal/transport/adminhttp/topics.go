@@ -11,11 +11,6 @@ import (
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
-func (a *API) listTopics(w http.ResponseWriter, r *http.Request) error {
-	list, err := a.Metadata.ListTopics(r.Context(), httpd.CallerOf(r))
-	return httpd.Respond(w, map[string]any{"topics": list}, err)
-}
-
 // newTopic is the body of a creation.
 type newTopic struct {
 	Name       string           `json:"name"`
@@ -63,11 +58,6 @@ func (a *API) createTopic(w http.ResponseWriter, r *http.Request, body newTopic)
 	return nil
 }
 
-func (a *API) describeTopic(w http.ResponseWriter, r *http.Request) error {
-	info, err := a.Metadata.DescribeTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic"))
-	return httpd.Respond(w, info, err)
-}
-
 // ensureTopic serves producers that need the partition count before their first write.
 func (a *API) ensureTopic(w http.ResponseWriter, r *http.Request) error {
 	body, release, err := httpd.ReadBody(w, r, maxBody)
@@ -88,7 +78,7 @@ func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 		Config     topicSettings    `json:"config"`
 		DryRun     bool             `json:"dryRun"`
 	}
-	err := readJSON(w, r, &body)
+	err := httpd.ReadJSON(w, r, maxBody, &body)
 	if err == nil && body.Config == nil && body.Partitions == nil {
 		err = fmt.Errorf(`%w body: missing field "config" or "partitions"`, topology.ErrInvalid)
 	}
@@ -108,8 +98,4 @@ func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	}
 	t, err := update(r.Context(), httpd.CallerOf(r), r.PathValue("topic"), patch)
 	return httpd.Respond(w, t, err)
-}
-
-func (a *API) deleteTopic(w http.ResponseWriter, r *http.Request) error {
-	return httpd.NoContent(w, a.Topics.DeleteTopic(r.Context(), httpd.CallerOf(r), r.PathValue("topic")))
 }
