@@ -71,11 +71,11 @@ func (a *attributeChange) add(name, value string) error {
 	case attrRedriveAllow:
 		return a.addRedriveAllowPolicy(value)
 	case attrPolicy:
-		return a.addDisabled(name, value, "", useACLs)
+		return a.addDisabled(name, value, useACLs)
 	case attrKMSKey:
-		return a.addDisabled(name, value, "", useEncryptedVolumes)
+		return a.addDisabled(name, value, useEncryptedVolumes)
 	case attrLegacy:
-		return a.addLegacyDelivery(strings.ToLower(value))
+		return a.storeOption(name, strings.ToLower(value), "false", "true")
 	case attrManagedSSE:
 		return a.addManagedSSE(value)
 	}
@@ -83,14 +83,6 @@ func (a *attributeChange) add(name, value string) error {
 }
 
 const useEncryptedVolumes = "encrypt the brokers' volumes instead"
-
-func (a *attributeChange) addLegacyDelivery(value string) error {
-	a.store(attrLegacy, value)
-	if value == "true" || value == "false" {
-		return nil
-	}
-	return invalidAttribute(attrLegacy, value, "Must be false or true")
-}
 
 // addManagedSSE accepts true only on the operator's word, because the broker encrypts nothing itself.
 func (a *attributeChange) addManagedSSE(value string) error {
@@ -140,24 +132,29 @@ func (a *attributeChange) storeInt(name, value string, low, high int64) error {
 	return nil
 }
 
-// storeFIFOOption lets a standard queue have only the default, which promises nothing.
-func (a *attributeChange) storeFIFOOption(name, value, defaultValue, otherValue string) error {
+// storeOption stores an attribute that has one of two values.
+func (a *attributeChange) storeOption(name, value, defaultValue, otherValue string) error {
 	if value != defaultValue && value != otherValue {
 		return invalidAttribute(name, value, "Must be "+defaultValue+" or "+otherValue)
-	}
-	if value == otherValue && !a.isFIFO {
-		return errAttributeName.withMessage("Unknown Attribute %s. Only FIFO queues have it.", name)
 	}
 	a.store(name, value)
 	return nil
 }
 
-// addDisabled accepts an attribute that promises protection only with the value that turns it off.
-func (a *attributeChange) addDisabled(name, value, off, advice string) error {
-	if !strings.EqualFold(value, off) {
-		return errAttributeValue.withMessage("Skein does not support the attribute %s, so it must be %q; %s.", name, off, advice)
+// storeFIFOOption lets a standard queue have only the default, which promises nothing.
+func (a *attributeChange) storeFIFOOption(name, value, defaultValue, otherValue string) error {
+	if value == otherValue && !a.isFIFO {
+		return errAttributeName.withMessage("Unknown Attribute %s. Only FIFO queues have it.", name)
 	}
-	a.values[name] = off
+	return a.storeOption(name, value, defaultValue, otherValue)
+}
+
+// addDisabled accepts an attribute that promises protection only with the value that turns it off.
+func (a *attributeChange) addDisabled(name, value, advice string) error {
+	if value != "" {
+		return errAttributeValue.withMessage(`Skein does not support the attribute %s, so it must be ""; %s.`, name, advice)
+	}
+	a.values[name] = ""
 	return nil
 }
 

@@ -28,15 +28,20 @@ func newBatchResponse[Success any]() batchResponse[Success] {
 	return batchResponse[Success]{Successful: []Success{}, Failed: []batchFailure{}}
 }
 
-func (r *batchResponse[Success]) addFailure(entry batchEntry, err error) {
+// add adds the result of an entry, or else its error.
+func (r *batchResponse[Success]) add(entry batchEntry, result Success, err error) {
+	if err == nil {
+		r.Successful = append(r.Successful, result)
+		return
+	}
 	e := toAPIError(err)
 	r.Failed = append(r.Failed, batchFailure{entry, e.isSenderFault(), e.code, e.message})
 }
 
-// checkBatch checks the number of entries and their ids. entryType is their name in the service model.
-func checkBatch[Entry interface{ id() string }](entries []Entry, entryType string) error {
+// checkBatch checks the number of entries and their ids.
+func checkBatch[Entry interface{ id() string }](operation string, entries []Entry) error {
 	if len(entries) == 0 {
-		return errEmptyBatch.withMessage("There should be at least one %s in the request.", entryType)
+		return errEmptyBatch.withMessage("There should be at least one %s in the request.", elementName(operation, "Entries"))
 	}
 	if len(entries) > maxBatchEntries {
 		return errTooManyEntries.withMessage("Maximum number of entries per request are %d. You have sent %d.", maxBatchEntries, len(entries))

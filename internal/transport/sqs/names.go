@@ -1,6 +1,7 @@
 package sqs
 
 import (
+	"context"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -85,24 +86,21 @@ func isNameRune(r rune) bool {
 
 // findQueue returns the current definition of an existing queue.
 func (c *call) findQueue(ref queueRef) (queue, error) {
-	name, err := c.queueName(ref)
-	if err != nil {
-		return queue{}, err
-	}
-	return existing(c.Broker.SQSQueues.FindSQSQueue(c.ctx, c.caller, name))
+	return c.lookUp(ref, c.Broker.SQSQueues.FindSQSQueue)
 }
 
 // cachedQueue is findQueue for the operations on messages.
 func (c *call) cachedQueue(ref queueRef) (queue, error) {
+	return c.lookUp(ref, c.Broker.SQSQueues.CachedSQSQueue)
+}
+
+// lookUp treats a queue without its topic as deleted.
+func (c *call) lookUp(ref queueRef, find func(context.Context, core.Caller, string) (core.SQSQueue, error)) (queue, error) {
 	name, err := c.queueName(ref)
 	if err != nil {
 		return queue{}, err
 	}
-	return existing(c.Broker.SQSQueues.CachedSQSQueue(c.ctx, c.caller, name))
-}
-
-// existing treats a queue without its topic as deleted.
-func existing(q core.SQSQueue, err error) (queue, error) {
+	q, err := find(c.ctx, c.caller, name)
 	if err == nil && q.Topic == nil {
 		err = noSuchQueue()
 	}

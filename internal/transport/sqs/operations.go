@@ -21,9 +21,9 @@ var operations = map[string]operation{
 	"SendMessageBatch":             {serve: handle(sendMessageBatch)},
 	"ReceiveMessage":               {serve: receiveMessage},
 	"DeleteMessage":                {serve: handle(deleteMessage)},
-	"DeleteMessageBatch":           {serve: handle(deleteMessageBatch)},
+	"DeleteMessageBatch":           {serve: handle(settleBatch[deleteEntry])},
 	"ChangeMessageVisibility":      {serve: handle(changeVisibility)},
-	"ChangeMessageVisibilityBatch": {serve: handle(changeVisibilityBatch)},
+	"ChangeMessageVisibilityBatch": {serve: handle(settleBatch[visibilityEntry])},
 
 	"CreateQueue":                {serve: handle(createQueue)},
 	"DeleteQueue":                {serve: handle(deleteQueue)},

@@ -2,6 +2,7 @@ package sqs
 
 import (
 	"encoding/json"
+	jsonv2 "encoding/json/v2"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -57,10 +58,5 @@ func (a *attributeChange) addRedriveAllowPolicy(value string) error {
 // decodePolicy parses the JSON of an attribute into v, and reports whether it is valid and has no other members.
 func decodePolicy(value string, v any) bool {
 	text := []byte(value)
-	if checkJSON(text) != nil || !json.Valid(text) {
-		return false
-	}
-	decoder := json.NewDecoder(strings.NewReader(value))
-	decoder.DisallowUnknownFields()
-	return decoder.Decode(v) == nil
+	return countValues(text) <= maxJSONValues && jsonv2.Unmarshal(text, v, strictText, jsonv2.RejectUnknownMembers(true)) == nil
 }

@@ -41,7 +41,7 @@ type sendBatchResult struct {
 
 func sendMessageBatch(c *call, r *sendBatchRequest) (batchResponse[sendBatchResult], error) {
 	response := newBatchResponse[sendBatchResult]()
-	if err := checkBatch(r.Entries, "SendMessageBatchRequestEntry"); err != nil {
+	if err := checkBatch(c.operation, r.Entries); err != nil {
 		return response, err
 	}
 	q, err := c.cachedQueue(r.queueRef)
@@ -62,11 +62,7 @@ func sendMessageBatch(c *call, r *sendBatchRequest) (batchResponse[sendBatchResu
 	}
 	for i := range messages {
 		id := r.Entries[i].batchEntry
-		if err := messages[i].err; err != nil {
-			response.addFailure(id, err)
-		} else {
-			response.Successful = append(response.Successful, sendBatchResult{id, messages[i].result})
-		}
+		response.add(id, sendBatchResult{id, messages[i].result}, messages[i].err)
 	}
 	return response, nil
 }

@@ -124,40 +124,36 @@ func (s *Server) serveGated(w http.ResponseWriter, r *http.Request) {
 }
 
 func (s *Server) serve(w http.ResponseWriter, r *http.Request) {
-	service := otherService(r)
-	if service != "" {
-		writeError(w, r, unsupportedService(service))
-		return
+	if err := s.runOperation(w, r); err != nil {
+		writeFailure(w, r, err)
+	}
+}
+
+func (s *Server) runOperation(w http.ResponseWriter, r *http.Request) error {
+	if service := otherService(r); service != "" {
+		return unsupportedService(service)
 	}
 	if isBrowserGet(r) {
-		writeError(w, r, errAccessDenied.withMessage("A browser must use POST, because any web page can cause a GET."))
-		return
+		return errAccessDenied.withMessage("A browser must use POST, because any web page can cause a GET.")
 	}
 	session, err := s.signIn(w, r)
 	if err != nil {
-		writeFailure(w, r, err)
-		return
+		return err
 	}
 	defer session.close()
 
 	op, isKnown := operations[session.operation]
 	if !isKnown {
-		writeFailure(w, r, errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", session.operation))
-		return
+		return errUnknownOperation.withMessage("The action %.100q is not valid for this endpoint.", session.operation)
 	}
 	// A broker that has not joined its cluster asks for a retry.
 	if err := topology.RequireLevel(s.cfg.FeatureLevel(), topology.BaseLevel, "SQS"); err != nil {
-		writeFailure(w, r, err)
-		return
+		return err
 	}
 	if len(r.Host) > maxHostBytes {
-		writeError(w, r, invalidValue("The Host header has %d bytes; the limit is %d.", len(r.Host), maxHostBytes))
-		return
+		return invalidValue("The Host header has %d bytes; the limit is %d.", len(r.Host), maxHostBytes)
 	}
-	err = op.serve(&call{Config: &s.cfg, session: session, lateDeletes: s.lateDeletes, ctx: session.request.Context(), w: w})
-	if err != nil {
-		writeFailure(w, r, err)
-	}
+	return op.serve(&call{Config: &s.cfg, session: session, lateDeletes: s.lateDeletes, ctx: session.request.Context(), w: w})
 }
 
 // operationName returns "" for the query protocol, whose operation may be in the body.

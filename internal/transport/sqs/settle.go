@@ -30,7 +30,8 @@ type action struct {
 	lease   time.Duration // for core.VerdictExtend
 }
 
-func (d delivery) deletion() settlement {
+// settlement deletes the message.
+func (d delivery) settlement() settlement {
 	s := settlement{receipt: d.ReceiptHandle, action: action{verdict: core.VerdictAck}}
 	if d.ReceiptHandle == "" {
 		s.err = missingParameter("ReceiptHandle")
@@ -60,59 +61,17 @@ type deleteRequest struct {
 	delivery
 }
 
-func deleteMessage(c *call, r *deleteRequest) (empty, error) {
-	return empty{}, c.settleOne(r.queueRef, r.deletion())
-}
-
 type visibilityRequest struct {
 	queueRef
 	visibilityChange
 }
 
-func changeVisibility(c *call, r *visibilityRequest) (empty, error) {
+func deleteMessage(c *call, r *deleteRequest) (empty, error) {
 	return empty{}, c.settleOne(r.queueRef, r.settlement())
 }
 
-type deleteBatchRequest struct {
-	queueRef
-	Entries []struct {
-		batchEntry
-		delivery
-	}
-}
-
-func deleteMessageBatch(c *call, r *deleteBatchRequest) (batchResponse[batchEntry], error) {
-	if err := checkBatch(r.Entries, "DeleteMessageBatchRequestEntry"); err != nil {
-		return batchResponse[batchEntry]{}, err
-	}
-	ids := make([]batchEntry, len(r.Entries))
-	settlements := make([]settlement, len(r.Entries))
-	for i, entry := range r.Entries {
-		ids[i] = entry.batchEntry
-		settlements[i] = entry.deletion()
-	}
-	return c.settleBatch(r.queueRef, ids, settlements)
-}
-
-type visibilityBatchRequest struct {
-	queueRef
-	Entries []struct {
-		batchEntry
-		visibilityChange
-	}
-}
-
-func changeVisibilityBatch(c *call, r *visibilityBatchRequest) (batchResponse[batchEntry], error) {
-	if err := checkBatch(r.Entries, "ChangeMessageVisibilityBatchRequestEntry"); err != nil {
-		return batchResponse[batchEntry]{}, err
-	}
-	ids := make([]batchEntry, len(r.Entries))
-	settlements := make([]settlement, len(r.Entries))
-	for i, entry := range r.Entries {
-		ids[i] = entry.batchEntry
-		settlements[i] = entry.settlement()
-	}
-	return c.settleBatch(r.queueRef, ids, settlements)
+func changeVisibility(c *call, r *visibilityRequest) (empty, error) {
+	return empty{}, c.settleOne(r.queueRef, r.settlement())
 }
 
 func (c *call) settleOne(ref queueRef, s settlement) error {
@@ -123,17 +82,42 @@ func (c *call) settleOne(ref queueRef, s settlement) error {
 	return settlements[0].err
 }
 
-func (c *call) settleBatch(ref queueRef, ids []batchEntry, settlements []settlement) (batchResponse[batchEntry], error) {
+type deleteEntry struct {
+	batchEntry
+	delivery
+}
+
+type visibilityEntry struct {
+	batchEntry
+	visibilityChange
+}
+
+// settlingEntry is a deleteEntry or a visibilityEntry.
+type settlingEntry interface {
+	id() string
+	settlement() settlement
+}
+
+type settleBatchRequest[Entry settlingEntry] struct {
+	queueRef
+	Entries []Entry
+}
+
+func settleBatch[Entry settlingEntry](c *call, r *settleBatchRequest[Entry]) (batchResponse[batchEntry], error) {
 	response := newBatchResponse[batchEntry]()
-	if err := c.settleAll(ref, settlements); err != nil {
+	if err := checkBatch(c.operation, r.Entries); err != nil {
+		return response, err
+	}
+	settlements := make([]settlement, len(r.Entries))
+	for i, entry := range r.Entries {
+		settlements[i] = entry.settlement()
+	}
+	if err := c.settleAll(r.queueRef, settlements); err != nil {
 		return response, err
 	}
 	for i, s := range settlements {
-		if s.err != nil {
-			response.addFailure(ids[i], s.err)
-		} else {
-			response.Successful = append(response.Successful, ids[i])
-		}
+		entry := batchEntry{r.Entries[i].id()}
+		response.add(entry, entry, s.err)
 	}
 	return response, nil
 }
