@@ -29,11 +29,7 @@ func asAdmin(submit func(*request) (string, error)) func(*request) (string, erro
 }
 
 func showUsers(r *request) (any, error) {
-	all, err := r.Broker.SecurityAdmin.ListUsers(r.ctx, r.Caller)
-	if err != nil {
-		return nil, err
-	}
-	return searched(r, all, func(u core.UserInfo) []string { return []string{u.Name} }), nil
+	return showList(r, r.Broker.SecurityAdmin.ListUsers, func(u core.UserInfo) []string { return []string{u.Name} })
 }
 
 func findUser(r *request, name string) (core.UserInfo, error) {
@@ -106,16 +102,14 @@ func putUser(r *request, name, password string) error {
 	return err
 }
 
-type aclRow struct{ core.ACL }
-
-// JSON identifies the ACL in a form.
-func (a aclRow) JSON() (string, error) {
-	b, err := json.Marshal(a.ACL)
+// encodeACL identifies an ACL in a form.
+func encodeACL(a core.ACL) (string, error) {
+	b, err := json.Marshal(a)
 	return string(b), err
 }
 
-// Target describes the resources that the ACL applies to.
-func (a aclRow) Target() string {
+// targetOf describes the resources that an ACL applies to.
+func targetOf(a core.ACL) string {
 	switch {
 	case a.Resource == core.ResourceCluster:
 		return "the cluster"
@@ -128,15 +122,7 @@ func (a aclRow) Target() string {
 }
 
 func showACLs(r *request) (any, error) {
-	all, err := r.Broker.SecurityAdmin.ListACLs(r.ctx, r.Caller)
-	if err != nil {
-		return nil, err
-	}
-	rows := make([]aclRow, len(all))
-	for i, a := range all {
-		rows[i] = aclRow{a}
-	}
-	return searched(r, rows, func(a aclRow) []string { return []string{a.Principal, a.Target()} }), nil
+	return showList(r, r.Broker.SecurityAdmin.ListACLs, func(a core.ACL) []string { return []string{a.Principal, targetOf(a)} })
 }
 
 func changeACLs(r *request) (string, error) {
@@ -149,7 +135,7 @@ func changeACLs(r *request) (string, error) {
 		if a.Deny {
 			verb = "denies"
 		}
-		effect := fmt.Sprintf("The ACL that %s %s the operation %q on %s will be removed.", verb, a.Principal, a.Operation, aclRow{a}.Target())
+		effect := fmt.Sprintf("The ACL that %s %s the operation %q on %s will be removed.", verb, a.Principal, a.Operation, targetOf(a))
 		if err := r.confirm("Remove ACL", effect); err != nil {
 			return "", err
 		}
@@ -170,15 +156,7 @@ func changeACLs(r *request) (string, error) {
 }
 
 func showTokens(r *request) (any, error) {
-	all, err := r.Broker.SecurityAdmin.ListTokens(r.ctx, r.Caller)
-	if err != nil {
-		return nil, err
-	}
-	rows := make([]tokenRow, len(all))
-	for i, t := range all {
-		rows[i] = tokenRow{t, t.ExpiresSoon(time.Now())}
-	}
-	return searched(r, rows, func(t tokenRow) []string { return []string{t.ID, t.User, t.Description} }), nil
+	return showList(r, r.Broker.SecurityAdmin.ListTokens, func(t core.TokenInfo) []string { return []string{t.ID, t.User, t.Description} })
 }
 
 func changeTokens(r *request) (string, error) {

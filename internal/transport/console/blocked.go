@@ -1,6 +1,7 @@
 package console
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 
@@ -40,12 +41,9 @@ func loadBlocked(r *request, g topology.GroupDetail) (v blockedView) {
 }
 
 func readSkip(r *request) (skip topology.SkipRequest, _ error) {
-	partition, err := r.number("partition", 32)
-	if err != nil {
-		return skip, err
-	}
-	offset, err := r.number("offset", 64)
-	if err != nil {
+	partition, badPartition := r.number("partition", 32)
+	offset, badOffset := r.number("offset", 64)
+	if err := cmp.Or(badPartition, badOffset); err != nil {
 		return skip, err
 	}
 	action := r.Get("do")

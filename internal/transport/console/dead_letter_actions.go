@@ -109,17 +109,15 @@ func (a letterAction) addOtherRequests(result *core.DeadLetterResult) {
 	retried := max(closed.Retried-result.Retried-result.Produced-result.Finished, 0)
 	discarded := max(closed.Discarded-result.Discarded, 0)
 	result.Matched += retried + discarded
-	switch {
-	case a.Discard:
+	opposite, verb := discarded, "discarded"
+	if a.Discard {
 		result.Discarded += discarded
-		if retried > 0 {
-			a.r.warn("Another request has retried " + countOf(retried, "dead letter") + " since your review.")
-		}
-	default:
+		opposite, verb = retried, "retried"
+	} else {
 		result.Retried += retried
-		if discarded > 0 {
-			a.r.warn("Another request has discarded " + countOf(discarded, "dead letter") + " since your review.")
-		}
+	}
+	if opposite > 0 {
+		a.r.warn("Another request has " + verb + " " + countOf(opposite, "dead letter") + " since your review.")
 	}
 }
 

@@ -187,7 +187,7 @@ func showJob(r *request) (any, error) {
 	}
 	reader := newJobReader(r)
 	job, err := findJob(r.ctx, r, r.Queue.Name, id)
-	if errors.Is(err, topology.ErrGone) || errors.Is(err, core.ErrUnknownJob) {
+	if isMissingJob(err) {
 		if letter, _ := findLetter(reader, id); letter != nil {
 			return jobView{jobRow: *letter, IsGone: true}, nil
 		}

@@ -1,9 +1,12 @@
 package console
 
 import (
+	"context"
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/skeinmq/skein/internal/core"
 )
 
 const pageSize = 50
@@ -33,6 +36,15 @@ func paginate[T any](r *request, rows []T) list[T] {
 // searched returns a page of the entries with a name that matches the search text.
 func searched[T any](r *request, all []T, names func(T) []string) list[T] {
 	return paginate(r, slices.DeleteFunc(slices.Clone(all), func(entry T) bool { return !r.matches(names(entry)...) }))
+}
+
+// showList shows the searched entries of a list that needs no further data.
+func showList[T any](r *request, all func(context.Context, core.Caller) ([]T, error), names func(T) []string) (any, error) {
+	entries, err := all(r.ctx, r.Caller)
+	if err != nil {
+		return nil, err
+	}
+	return searched(r, entries, names), nil
 }
 
 // matches reports whether any name contains the search text, ignoring case.

@@ -21,15 +21,14 @@ type failuresView struct {
 }
 
 func showFailures(r *request) (any, error) {
-	var v failuresView
-	jobs, err := v.retrying(r)
-	v.RetryingErr = err
+	req := core.JobListRequest{Queue: r.Queue.Name, State: topology.StateRetrying, Limit: maxScannedJobs}
+	page, err := r.Broker.Jobs.ListJobs(r.ctx, r.Caller, req)
+	v := failuresView{Examined: len(page.Jobs), HasMore: page.Next != "", RetryingErr: err}
 	statusOfListedJobs(r) // for its warning
 	v.Dead, v.DeadErr = countLetters(r, core.DeadLetterQuery{Queue: r.Queue.Name, ByLocation: true})
 	v.DeadRows = paginate(r, v.Dead.Errors)
-	v.Examined = len(jobs)
 	counts := map[core.ErrorGroup]int64{}
-	for _, job := range jobs {
+	for _, job := range page.Jobs {
 		counts[core.ErrorGroup{Error: deadletter.ErrorGroup(job.Reason), Location: job.Failure.Where()}]++
 	}
 	for group, n := range counts {
@@ -38,14 +37,4 @@ func showFailures(r *request) (any, error) {
 	}
 	slices.SortFunc(v.Retrying, core.ErrorGroup.Compare)
 	return v, nil
-}
-
-func (v *failuresView) retrying(r *request) (failed []topology.QueueEntry, _ error) {
-	req := core.JobListRequest{Queue: r.Queue.Name, State: topology.StateRetrying, Limit: maxScannedJobs}
-	page, err := r.Broker.Jobs.ListJobs(r.ctx, r.Caller, req)
-	for _, job := range page.Jobs {
-		failed = append(failed, job.QueueEntry)
-	}
-	v.HasMore = page.Next != ""
-	return failed, err
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -24,10 +25,11 @@ var templates = sync.OnceValue(func() *template.Template {
 		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
 		"setting": formatSetting, "verdict": verdictOf, "arc": formatRange, "color": colorOf,
 		"format": formatName, "words": formatWords, "relative": formatRelative, "countOf": countOf,
-		"cause": causeOf, "digest": digest,
-		"float": func(n int64) float64 { return float64(n) },
-		"deref": func(n *int64) int64 { return *n },
-		"list":  func(items ...any) []any { return items },
+		"cause": causeOf, "digest": digest, "target": targetOf, "encodeACL": encodeACL, "now": time.Now,
+		"float":  func(n int64) float64 { return float64(n) },
+		"millis": func(n int64) time.Duration { return time.Duration(n) * time.Millisecond },
+		"deref":  func(n *int64) int64 { return *n },
+		"list":   func(items ...any) []any { return items },
 	}).ParseFS(files, "templates/*.html"))
 })
 

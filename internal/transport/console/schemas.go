@@ -15,11 +15,7 @@ import (
 )
 
 func showSchemas(r *request) (any, error) {
-	all, err := r.Registry.ListSchemas(r.ctx, r.Caller)
-	if err != nil {
-		return nil, err
-	}
-	return searched(r, all, func(v core.SchemaVersion) []string { return []string{v.Subject} }), nil
+	return showList(r, r.Registry.ListSchemas, func(v core.SchemaVersion) []string { return []string{v.Subject} })
 }
 
 type subjectView struct {

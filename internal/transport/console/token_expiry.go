@@ -7,12 +7,6 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
-// tokenRow is a token in the list of tokens.
-type tokenRow struct {
-	core.TokenInfo
-	IsExpiring bool
-}
-
 // checkTokens reports the tokens and SQS keys that are in use and expire soon.
 func (c *checkup) checkTokens() {
 	tokens, err := c.r.Broker.SecurityAdmin.ListTokens(c.r.ctx, c.r.Caller)

@@ -16,11 +16,6 @@ type topicRow struct {
 	Records, Largest int64 // in all partitions, and in the largest
 }
 
-type partitionRow struct {
-	core.PartitionInfo
-	Records int64
-}
-
 // Skew is the ratio of the largest partition to the mean.
 func (t topicRow) Skew() string {
 	if t.Records == 0 || t.EndUnknown() {
@@ -116,16 +111,12 @@ func showPartitions(r *request) (any, error) {
 		return nil, err
 	}
 	showProduceWarning(r, t.ProduceWarning)
-	rows := make([]partitionRow, len(t.Logs))
-	for i, p := range t.Logs {
-		rows[i] = partitionRow{p, t.RecordsIn(p)}
-	}
 	page := struct {
 		Topic        topicRow
-		List         list[partitionRow]
+		List         list[core.PartitionInfo]
 		Retention    core.TopicRetention
 		RetentionErr error
-	}{Topic: t, List: paginate(r, rows)}
+	}{Topic: t, List: paginate(r, t.Logs)}
 	if !t.Config.ExpiresUnsettled() {
 		page.Retention, page.RetentionErr = r.Broker.Jobs.Retention(r.ctx, r.Caller, t.Name)
 	}

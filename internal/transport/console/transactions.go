@@ -4,17 +4,11 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"golang.org/x/sync/errgroup"
 )
-
-type transactionRow struct {
-	core.Transaction
-	AgeSeconds, TimeoutSeconds float64
-}
 
 // showTransactions lists the unfinished Kafka transactions, oldest first.
 func showTransactions(r *request) (any, error) {
@@ -23,11 +17,7 @@ func showTransactions(r *request) (any, error) {
 		return nil, err
 	}
 	slices.SortStableFunc(all, func(a, b core.Transaction) int { return a.Started.Compare(b.Started) })
-	rows := make([]transactionRow, len(all))
-	for i, t := range all {
-		rows[i] = transactionRow{t, time.Since(t.Started).Seconds(), float64(t.TimeoutMS) / 1000}
-	}
-	l := paginate(r, rows)
+	l := paginate(r, all)
 	var g errgroup.Group
 	g.SetLimit(4) // a description may wait for a peer
 	for i, row := range l.Rows {
