@@ -34,17 +34,10 @@ func FetchHeader(r *core.FetchRequest, p *core.FetchResult) []byte {
 	h := make([]byte, 0, 256)
 	h = append(h, `{"topic":`...)
 	h = recordjson.AppendString(h, []byte(r.Topic.Name))
-	for _, f := range []struct {
-		name  string
-		value int64
-	}{
-		{"partition", int64(r.Partition)}, {"start", int64(p.LogStart)}, {"highWatermark", int64(p.HighWatermark)}, {"next", int64(p.Next)},
-	} {
-		h = append(h, `,"`...)
-		h = append(h, f.name...)
-		h = append(h, `":`...)
-		h = strconv.AppendInt(h, f.value, 10)
-	}
+	h = strconv.AppendInt(append(h, `,"partition":`...), int64(r.Partition), 10)
+	h = strconv.AppendInt(append(h, `,"start":`...), int64(p.LogStart), 10)
+	h = strconv.AppendInt(append(h, `,"highWatermark":`...), int64(p.HighWatermark), 10)
+	h = strconv.AppendInt(append(h, `,"next":`...), int64(p.Next), 10)
 	if p.Withheld > 0 {
 		h = fmt.Appendf(h, `,"withheld":%d`, p.Withheld)
 	}

@@ -10,7 +10,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -148,19 +147,6 @@ func parsePositive(name, v string) (int, error) {
 		return 0, fmt.Errorf("%w %s %q: must be a positive integer", topology.ErrInvalid, name, v)
 	}
 	return int(min(n, math.MaxInt)), nil
-}
-
-// parseBool parses a boolean parameter, or returns fallback if it is absent.
-func parseBool(q url.Values, name string, fallback bool) (bool, error) {
-	v := q.Get(name)
-	if v == "" {
-		return fallback, nil
-	}
-	b, err := units.ParseBool(v)
-	if err != nil {
-		return false, fmt.Errorf("%w %s %q: must be true or false", topology.ErrInvalid, name, v)
-	}
-	return b, nil
 }
 
 // firstType is the first media type of an Accept header, without parameters.

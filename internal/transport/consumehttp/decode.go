@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
+	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
 // Parameters that change how a JSON response represents records.
@@ -18,8 +19,8 @@ const (
 
 // applyDecode applies decodeParam and rawParam to e.
 func (a *API) applyDecode(q url.Values, e *core.Encoding) error {
-	decode, err := parseBool(q, decodeParam, false)
-	raw, rawErr := parseBool(q, rawParam, false)
+	decode, err := httpd.ParseBool(q, decodeParam, false)
+	raw, rawErr := httpd.ParseBool(q, rawParam, false)
 	switch err = cmp.Or(err, rawErr); {
 	case err != nil, !decode && !raw:
 		return err

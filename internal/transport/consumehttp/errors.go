@@ -22,6 +22,7 @@ func reject(w http.ResponseWriter, err error) {
 	if errors.Is(err, errTopicChanged) {
 		w.Header().Set(httpd.ReasonHeader, reasonTopicChanged)
 	}
+	relayed, isRelayed := errors.AsType[*statusError](err)
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown), errors.Is(err, topology.ErrUnauthenticated), errors.Is(err, topology.ErrForbidden):
 		httpd.RefuseError(w, err)
@@ -30,9 +31,8 @@ func reject(w http.ResponseWriter, err error) {
 		httpd.Refuse(w, http.StatusConflict, err.Error())
 	case errors.Is(err, core.ErrNotRegistered), errors.Is(err, core.ErrRevoked), errors.Is(err, core.ErrUnknownPoll):
 		rejectWithHint(w, http.StatusConflict, err)
-	case errors.As(err, new(*statusError)):
-		e, _ := errors.AsType[*statusError](err)
-		httpd.Refuse(w, e.status, e.detail)
+	case isRelayed:
+		httpd.Refuse(w, relayed.status, relayed.detail)
 	case errors.As(err, new(core.GroupError)):
 		rejectWithHint(w, http.StatusBadRequest, err)
 	default:
@@ -42,8 +42,7 @@ func reject(w http.ResponseWriter, err error) {
 
 // rejectWithHint writes err as a problem, with a hint field if err has one.
 func rejectWithHint(w http.ResponseWriter, status int, err error) {
-	var hinted core.HintedError
-	if errors.As(err, &hinted) {
+	if hinted, ok := errors.AsType[core.HintedError](err); ok {
 		httpd.RefuseWith(w, status, err.Error(), map[string]any{"hint": hinted.Hint})
 		return
 	}

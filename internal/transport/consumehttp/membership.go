@@ -120,8 +120,12 @@ func (p *jsonPolicy) UnmarshalJSON(b []byte) (err error) {
 	if err := json.Unmarshal(b, &number); err != nil {
 		return err
 	}
-	var ok bool
-	if p.ResetPolicy, ok = policyOf(number); !ok {
+	switch number {
+	case topology.StartFromLatest:
+		p.ResetPolicy = core.ResetLatest
+	case topology.StartFromEarliest:
+		p.ResetPolicy = core.ResetEarliest
+	default:
 		return invalidPolicy(string(b))
 	}
 	return nil
@@ -247,17 +251,6 @@ func invalidPolicy(value string) error {
 	return core.ErrResetPolicy.WithHint("onNewGroup (or from) is %.64q: must be earliest or latest; to start at an offset or a time, seek the group", value)
 }
 
-// policyOf converts the numeric policy of a JSON registration.
-func policyOf(p topology.OffsetResetPolicy) (core.ResetPolicy, bool) {
-	switch p {
-	case topology.StartFromLatest:
-		return core.ResetLatest, true
-	case topology.StartFromEarliest:
-		return core.ResetEarliest, true
-	}
-	return 0, false
-}
-
 func (a *API) handleLeave(w http.ResponseWriter, r *http.Request, q url.Values) error {
 	if err := readBodyOptions(w, r, q, "ack", "commit"); err != nil {
 		return err
@@ -269,7 +262,7 @@ func (a *API) handleLeave(w http.ResponseWriter, r *http.Request, q url.Values) 
 	if err := checkAckID(r, ack.ID); err != nil {
 		return err
 	}
-	commit, err := parseBool(q, "commit", true)
+	commit, err := httpd.ParseBool(q, "commit", true)
 	if err != nil {
 		return err
 	}

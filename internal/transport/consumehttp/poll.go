@@ -30,8 +30,8 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if req.MinTurn, err = parsePositive(minTurnHeader, r.Header.Get(minTurnHeader)); err != nil {
 		return err
 	}
-	decode, _ := parseBool(q, decodeParam, false)
-	raw, _ := parseBool(q, rawParam, false)
+	decode, _ := httpd.ParseBool(q, decodeParam, false)
+	raw, _ := httpd.ParseBool(q, rawParam, false)
 	// Generated clients choose their own Accept header, and drop the headers of a response.
 	enveloped := q.Has("format") || accept == codec.PollEnvelopeType
 	if q.Has("format") && q.Get("format") != "json" {
@@ -121,7 +121,7 @@ func parsePoll(q url.Values) (p core.PollRequest, err error) {
 	if err != nil {
 		return p, err
 	}
-	p.Local, err = parseBool(q, "local", false)
+	p.Local, err = httpd.ParseBool(q, "local", false)
 	return p, err
 }
 

@@ -39,7 +39,7 @@ func OutcomeOf(err error) Outcome {
 		return Unknown
 	case errors.Is(err, topology.ErrNotLeader):
 		return NotLeader
-	case isThrottled(err):
+	case errors.As(err, new(*core.Throttled)):
 		return Throttled
 	case errors.Is(err, topology.ErrBusy):
 		return Busy
@@ -54,11 +54,6 @@ func OutcomeOf(err error) Outcome {
 	default:
 		return Failed
 	}
-}
-
-func isThrottled(err error) bool {
-	_, ok := errors.AsType[*core.Throttled](err)
-	return ok
 }
 
 // isClientFault reports whether an identical retry would fail the same way.

@@ -191,12 +191,8 @@ type emitFunc func(d *prometheus.Desc, v float64, labels ...string)
 func collectGroup(g *lag.GroupStatus, emit emitFunc) {
 	if g.Incomplete {
 		emit(groupUnknown, 1, g.Group)
-	} else {
-		collectTotals(g, emit)
+		return
 	}
-}
-
-func collectTotals(g *lag.GroupStatus, emit emitFunc) {
 	if g.Lag > 0 || !g.HasUnknownLag() { // a lower bound still serves alerts and autoscalers
 		emit(burrowLag, float64(g.Lag), g.Group)
 		emit(groupRecords, float64(g.Lag), g.Group)

@@ -2,6 +2,8 @@ package producehttp
 
 import (
 	"bytes"
+	"strconv"
+	"strings"
 	"unsafe"
 
 	"github.com/skeinmq/skein/internal/core/recordjson"
@@ -209,34 +211,18 @@ func setOnce(dst *[]byte, value []byte) bool {
 }
 
 func (h *fastHead) contentLength(value []byte) bool {
-	if h.length >= 0 || len(value) == 0 || len(value) > 15 {
+	n, err := strconv.ParseUint(view(value), 10, 63)
+	if h.length >= 0 || err != nil || len(value) > 15 {
 		return false
 	}
-	n := int64(0)
-	for _, c := range value {
-		if c < '0' || c > '9' {
-			return false
-		}
-		n = n*10 + int64(c-'0')
-	}
-	h.length = n
+	h.length = int64(n)
 	return true
 }
 
-// equalFold reports whether b equals the lower-case word, ignoring ASCII case.
+// equalFold reports whether b equals the ASCII word, ignoring case. Text with another letter that folds
+// to ASCII has too many bytes.
 func equalFold(b []byte, word string) bool {
-	if len(b) != len(word) {
-		return false
-	}
-	for i, c := range b {
-		if c >= 'A' && c <= 'Z' {
-			c += 'a' - 'A'
-		}
-		if c != word[i] {
-			return false
-		}
-	}
-	return true
+	return len(b) == len(word) && strings.EqualFold(view(b), word)
 }
 
 // hasPrefix reports whether b begins with the lower-case prefix, in any case.

@@ -62,15 +62,10 @@ func NewFastPath(cfg FastConfig) (*FastPath, error) {
 	if cfg.Handler == nil {
 		return nil, errors.New("producehttp: Handler is required")
 	}
-	def := func(d *time.Duration, v time.Duration) {
-		if *d <= 0 {
-			*d = v
-		}
-	}
-	def(&cfg.ReadHeaderTimeout, 10*time.Second)
-	def(&cfg.ReadTimeout, 2*time.Minute)
-	def(&cfg.IdleTimeout, 2*time.Minute)
-	def(&cfg.DrainTimeout, 25*time.Second)
+	httpd.SetDefault(&cfg.ReadHeaderTimeout, 10*time.Second)
+	httpd.SetDefault(&cfg.ReadTimeout, 2*time.Minute)
+	httpd.SetDefault(&cfg.IdleTimeout, 2*time.Minute)
+	httpd.SetDefault(&cfg.DrainTimeout, 25*time.Second)
 	f := &FastPath{
 		cfg:   cfg,
 		log:   cfg.Logger.With().Str("component", "producing").Str("door", "http").Logger(),

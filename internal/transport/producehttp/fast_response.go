@@ -107,14 +107,10 @@ func (c *fastConn) appendErrorHead(out []byte, req *request, err error) []byte {
 	if w.status == http.StatusInternalServerError {
 		c.l.f.log.Error().Err(err).Str("topic", c.name).Msg("request failed")
 	}
-	out = append(out, "HTTP/1.1 "...)
-	out = strconv.AppendInt(out, int64(w.status), 10)
-	out = append(out, ' ')
-	out = append(out, http.StatusText(w.status)...)
-	out = append(out, "\r\n"...)
-	var fields bytes.Buffer
-	_ = w.header.Write(&fields)
-	return append(out, fields.Bytes()...)
+	head := bytes.NewBuffer(out)
+	fmt.Fprintf(head, "HTTP/1.1 %d %s\r\n", w.status, http.StatusText(w.status))
+	_ = w.header.Write(head)
+	return head.Bytes()
 }
 
 // memoryWriter is a ResponseWriter that buffers the response.

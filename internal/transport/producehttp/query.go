@@ -25,9 +25,7 @@ var requestHeaders = []string{headerPlacedWith, "Idempotency-Key", "Skein-Header
 
 // readQuery parses a raw query. The first non-empty value of a parameter wins.
 func (r *request) readQuery(query string) error {
-	for query != "" {
-		var pair string
-		pair, query, _ = strings.Cut(query, "&")
+	for pair := range strings.SplitSeq(query, "&") {
 		name, value, _ := strings.Cut(pair, "=")
 		name, err := url.QueryUnescape(name)
 		if err != nil {

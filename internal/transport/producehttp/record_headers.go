@@ -35,7 +35,7 @@ func (r *request) readRecordHeaders(h http.Header) error {
 	if r.kind == bodyBatches {
 		return nil // stored as they are, and a tracing proxy must not make them fail
 	}
-	if parent := first(h["Traceparent"]); parent != "" && !hasHeader(r.headers, "traceparent") && len(r.headers)+2 <= recordjson.MaxHeaders {
+	if parent := h.Get("Traceparent"); parent != "" && !hasHeader(r.headers, "traceparent") && len(r.headers)+2 <= recordjson.MaxHeaders {
 		if err := errors.Join(r.deriveHeader("traceparent", parent), r.deriveHeader("tracestate", strings.Join(h["Tracestate"], ","))); err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (r *request) readCloudEvent(h http.Header) error {
 	const prefix = "Ce-"
 	names := namesWithPrefix(h, prefix)
 	for _, name := range names {
-		value := first(h[name])
+		value := h.Get(name)
 		if decoded, err := url.PathUnescape(value); err == nil && utf8.ValidString(decoded) {
 			value = decoded // not every SDK percent-encodes, so other values are kept as sent
 		}

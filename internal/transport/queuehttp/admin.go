@@ -44,23 +44,12 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 			return err
 		}
 	}
-	if topics := fields["topics"]; topics != nil && json.Unmarshal(topics, &change.Topics) != nil {
-		return core.Invalid(`topics %.100s: must be an array of names such as ["jobs"]`, topics)
-	}
-	delete(fields, "topics")
-	if added := fields["addTopics"]; added != nil {
-		err := json.Unmarshal(added, &change.AddTopics)
-		if err != nil {
-			return core.Invalid(`addTopics %.100s: must be an array of names such as ["jobs"]`, added)
-		}
-		delete(fields, "addTopics")
-	}
-	if dryRun := fields["dryRun"]; dryRun != nil {
-		err := json.Unmarshal(dryRun, &change.ValidateOnly)
-		if err != nil {
-			return core.Invalid("dryRun %.100s: must be true or false", dryRun)
-		}
-		delete(fields, "dryRun")
+	const names = `an array of names such as ["jobs"]`
+	topicsErr := takeField(fields, "topics", &change.Topics, names)
+	addedErr := takeField(fields, "addTopics", &change.AddTopics, names)
+	dryRunErr := takeField(fields, "dryRun", &change.ValidateOnly, "true or false")
+	if err := cmp.Or(topicsErr, addedErr, dryRunErr); err != nil {
+		return err
 	}
 	if err := fields.RequireUnits("lease", "retryDelay", "retryDelayMax"); err != nil {
 		return err
@@ -76,6 +65,15 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 		return nil
 	}
 	return httpd.Respond(w, queue, err)
+}
+
+// takeField moves a field, if it is present, into v. expected describes its type.
+func takeField(fields httpd.Fields, name string, v any, expected string) error {
+	if value := fields[name]; value != nil && json.Unmarshal(value, v) != nil {
+		return core.Invalid("%s %.100s: must be %s", name, value, expected)
+	}
+	delete(fields, name)
+	return nil
 }
 
 func (a *API) delete(w http.ResponseWriter, r *http.Request) error {

@@ -34,10 +34,7 @@ func readLetterQuery(w http.ResponseWriter, r *http.Request, others ...string) (
 		q.Queue = r.PathValue("group")
 		q.IsGroup = true
 	}
-	q.WithClosed, err = parseBool(options, "closed", false)
-	if err != nil {
-		return q, nil, err
-	}
+	q.WithClosed = flagOf(options, "closed", false)
 	q.Location = topology.NormalLocation(options.Get("location"))
 	if options.Has("location") && q.Location == "" {
 		return q, nil, core.Invalid("location: must not be empty; %s selects the letters without one", topology.UnknownLocation)
@@ -73,10 +70,7 @@ func (a *API) listDeadLetters(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return core.Invalid("limit %.40q: must be between 1 and %d", options.Get("limit"), core.MaxDeadLetterPage)
 	}
-	raw, err := parseBool(options, "raw", false)
-	if err != nil {
-		return err
-	}
+	raw := flagOf(options, "raw", false)
 	page, err := a.DeadLetters.ListDeadLetters(r.Context(), httpd.CallerOf(r), q, limit)
 	if err != nil {
 		return err
@@ -139,10 +133,7 @@ func (a *API) countDeadLetters(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	q.ByLocation, err = parseBool(options, "byLocation", false)
-	if err != nil {
-		return err
-	}
+	q.ByLocation = flagOf(options, "byLocation", false)
 	counts, err := a.DeadLetters.CountDeadLetters(r.Context(), httpd.CallerOf(r), q)
 	counts.Errors = httpd.OrEmpty(counts.Errors)
 	return httpd.Respond(w, counts, err)
@@ -162,18 +153,10 @@ func (a *API) resolveDeadLetters(w http.ResponseWriter, r *http.Request, action 
 		return err
 	}
 	action.DeadLetterQuery = q
-	if action.All, err = parseBool(options, "all", false); err != nil {
-		return err
-	}
-	if action.DryRun, err = parseBool(options, "dryRun", false); err != nil {
-		return err
-	}
-	if action.Produce, err = parseBool(options, "produce", false); err != nil {
-		return err
-	}
-	if action.OnlyThisQueue, err = parseBool(options, "onlyThisQueue", false); err != nil {
-		return err
-	}
+	action.All = flagOf(options, "all", false)
+	action.DryRun = flagOf(options, "dryRun", false)
+	action.Produce = flagOf(options, "produce", false)
+	action.OnlyThisQueue = flagOf(options, "onlyThisQueue", false)
 	result, err := a.DeadLetters.ResolveDeadLetters(r.Context(), httpd.CallerOf(r), action)
 	result.SkippedLetters = httpd.OrEmpty(result.SkippedLetters)
 	return httpd.Respond(w, result, err)

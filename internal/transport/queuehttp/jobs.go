@@ -34,10 +34,7 @@ func (a *API) cancelJob(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	force, err := parseBool(options, "force", false)
-	if err != nil {
-		return err
-	}
+	force := flagOf(options, "force", false)
 	job, err := a.Jobs.CancelJob(r.Context(), httpd.CallerOf(r), r.PathValue("queue"), id, force)
 	return respondWithJob(w, job, err)
 }
@@ -66,10 +63,8 @@ func readJobRequest(w http.ResponseWriter, r *http.Request, names ...string) (to
 
 // parseRetryDelay takes the same values as a produce request.
 func parseRetryDelay(options url.Values) (time.Duration, error) {
-	delay, err := parseDuration(options, "delay")
+	delay := durationOf(options, "delay")
 	switch {
-	case err != nil:
-		return 0, err
 	case delay != nil && options.Has("deliverAt"):
 		return 0, core.Invalid("deliverAt: send either delay or deliverAt")
 	case delay != nil:
@@ -122,15 +117,11 @@ func (a *API) listJobs(w http.ResponseWriter, r *http.Request) error {
 			return core.Invalid("limit %.40q: must be between 1 and %d", options.Get("limit"), core.MaxListedJobs)
 		}
 	}
-	withRecords, err := parseBool(options, "records", false)
-	if err != nil {
-		return err
-	}
 	encoding := codec.RecordJSON
 	if _, err := a.Reads.ParseRead(options, &encoding); err != nil {
 		return err
 	}
-	if withRecords {
+	if flagOf(options, "records", false) {
 		req.Encoding = &encoding
 	}
 	page, err := a.Jobs.ListJobs(r.Context(), httpd.CallerOf(r), req)
@@ -146,14 +137,8 @@ func (a *API) purge(w http.ResponseWriter, r *http.Request) error {
 		return core.Invalid("topics: must not be empty; omit it to purge all topics")
 	}
 	req := core.PurgeRequest{Queue: r.PathValue("queue"), Topics: options["topic"]}
-	req.Scheduled, err = parseBool(options, "scheduled", false)
-	if err != nil {
-		return err
-	}
-	req.DryRun, err = parseBool(options, "dryRun", false)
-	if err != nil {
-		return err
-	}
+	req.Scheduled = flagOf(options, "scheduled", false)
+	req.DryRun = flagOf(options, "dryRun", false)
 	counts, err := a.Jobs.Purge(r.Context(), httpd.CallerOf(r), req)
 	return httpd.Respond(w, counts, err)
 }

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -33,12 +32,21 @@ func isList(option string) bool {
 	return option == receiptOption || option == ackOption || option == topicOption || option == idOption || option == letterOption
 }
 
+func isFlag(option string) bool {
+	switch option {
+	case "all", "byLocation", "closed", "count", "create", "dead", "dryRun", "force", "onlyThisQueue", "produce", "raw", "records", "scheduled", "started":
+		return true
+	}
+	return false
+}
+
 func mayBeEmpty(option string) bool {
 	return option == "reason" || option == "location" || option == "trace"
 }
 
 // readOptions returns the options in the query and the body of a worker's request. It rejects any that
 // is unknown, empty or ambiguous: an ack that ignored "delay" or "dead" would discard a failed record.
+// It also rejects a malformed flag or duration, so flagOf and durationOf cannot fail.
 func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.Values, error) {
 	options, err := url.ParseQuery(r.URL.RawQuery)
 	if err != nil {
@@ -62,9 +70,16 @@ func readOptions(w http.ResponseWriter, r *http.Request, names ...string) (url.V
 			return nil, core.Invalid("%s: must not be empty", name)
 		case !isList(name) && len(slices.Compact(values)) > 1:
 			return nil, core.Invalid("%s: must have one value", name)
+		case isFlag(name):
+			if _, err := httpd.ParseBool(options, name, false); err != nil {
+				return nil, err
+			}
 		case name == "delay", name == "lease":
 			if err := httpd.RequireUnit(name, values[0]); err != nil {
 				return nil, err
+			}
+			if _, err := httpd.ParseWait(values[0]); err != nil {
+				return nil, fmt.Errorf("%s: %w", name, err)
 			}
 		case name == "wait": // a longer one is plausible only in milliseconds
 			if n, err := strconv.Atoi(values[0]); err == nil && 0 < n && n < 1000 {
@@ -145,26 +160,17 @@ func addFields(options url.Values, body []byte) error {
 	return nil
 }
 
-// parseDuration returns nil for an option that is absent.
-func parseDuration(options url.Values, name string) (*time.Duration, error) {
+// durationOf returns nil for an option that is absent.
+func durationOf(options url.Values, name string) *time.Duration {
 	if !options.Has(name) {
-		return nil, nil
+		return nil
 	}
-	d, err := httpd.ParseWait(options.Get(name))
-	if err != nil {
-		return nil, fmt.Errorf("%s: %w", name, err)
-	}
-	return &d, nil
+	d, _ := httpd.ParseWait(options.Get(name))
+	return &d
 }
 
-// parseBool returns fallback for an option that is absent.
-func parseBool(options url.Values, name string, fallback bool) (bool, error) {
-	if !options.Has(name) {
-		return fallback, nil
-	}
-	value, err := units.ParseBool(options.Get(name))
-	if err != nil {
-		return false, core.Invalid("%s %.40q: must be true or false", name, options.Get(name))
-	}
-	return value, nil
+// flagOf returns an option for which isFlag holds, or fallback if it is absent.
+func flagOf(options url.Values, name string, fallback bool) bool {
+	value, _ := httpd.ParseBool(options, name, fallback)
+	return value
 }

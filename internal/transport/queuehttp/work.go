@@ -27,18 +27,12 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 	if req.FetchLimits, err = a.Reads.ParseRead(options, &req.Encoding); err != nil {
 		return err
 	}
-	if lease, err := parseDuration(options, "lease"); err != nil {
-		return err
-	} else if lease != nil {
+	if lease := durationOf(options, "lease"); lease != nil {
 		if req.Lease = *lease; req.Lease == 0 { // it would select the default
 			return topology.CheckLease(0)
 		}
 	}
-	create, err := parseBool(options, "create", true)
-	if err != nil {
-		return err
-	}
-	req.MustExist = !create
+	req.MustExist = !flagOf(options, "create", true)
 	req.Worker = httpd.WorkerName(r)
 	req.Acks = options[ackOption]
 	req.AsyncAcks = prefersAsync(r.Header)
@@ -131,17 +125,10 @@ func (a *API) nack(w http.ResponseWriter, r *http.Request) error {
 	}
 	s := core.Settlement{Verdict: core.VerdictNack, Reason: options.Get("reason")}
 	s.Failure = topology.NewFailure("", options.Get("location"), options.Get("trace"))
-	if s.Delay, err = parseDuration(options, "delay"); err != nil {
-		return err
-	}
-	dead, err := parseBool(options, "dead", false)
-	if err != nil {
-		return err
-	}
-	count, err := parseBool(options, "count", true)
+	s.Delay = durationOf(options, "delay")
+	dead := flagOf(options, "dead", false)
+	count := flagOf(options, "count", true)
 	switch {
-	case err != nil:
-		return err
 	case dead && !count:
 		return core.Invalid("count: must not be false with dead, which ends the deliveries")
 	case dead && s.Delay != nil:
@@ -159,16 +146,8 @@ func (a *API) extend(w http.ResponseWriter, r *http.Request) error {
 	if err != nil {
 		return err
 	}
-	lease, err := parseDuration(options, "lease")
-	if err != nil {
-		return err
-	}
-	started, err := parseBool(options, "started", true)
-	if err != nil {
-		return err
-	}
-	s := core.Settlement{Verdict: core.VerdictExtend, Delay: lease}
-	if !started {
+	s := core.Settlement{Verdict: core.VerdictExtend, Delay: durationOf(options, "lease")}
+	if !flagOf(options, "started", true) {
 		s.Verdict = core.VerdictReserve
 	}
 	return a.settle(w, r, options, s)

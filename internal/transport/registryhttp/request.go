@@ -8,7 +8,6 @@ import (
 	"strconv"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -47,10 +46,8 @@ func parseRequest(w http.ResponseWriter, hr *http.Request) (_ *request, err erro
 		"deleted": &r.deleted, "deletedOnly": &r.deletedOnly, "latestOnly": &r.latestOnly, "normalize": &r.normalize,
 		"permanent": &r.permanent, "force": &r.force, "defaultToGlobal": &r.defaultToGlobal, "aliases": &r.aliases,
 	} {
-		if text := q.Get(name); text != "" {
-			if *flag, err = units.ParseBool(text); err != nil {
-				return nil, core.Invalid("%s %.40q: must be true or false", name, text)
-			}
+		if *flag, err = httpd.ParseBool(q, name, false); err != nil {
+			return nil, err
 		}
 	}
 	for name, number := range map[string]*int{"offset": &r.offset, "limit": &r.limit} {

@@ -64,7 +64,7 @@ func (a *API) list(w http.ResponseWriter, r *http.Request) error {
 	if err != nil || limit < 1 || limit > core.MaxSchedulePage {
 		return core.Invalid("limit %.40q: must be between 1 and %d", query.Get("limit"), core.MaxSchedulePage)
 	}
-	withOutcomes, err := wantsOutcomes(r)
+	withOutcomes, err := httpd.ParseBool(r.URL.Query(), "outcomes", false)
 	if err != nil {
 		return err
 	}
@@ -88,7 +88,7 @@ func (a *API) list(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) describe(w http.ResponseWriter, r *http.Request) error {
-	withOutcomes, err := wantsOutcomes(r)
+	withOutcomes, err := httpd.ParseBool(r.URL.Query(), "outcomes", false)
 	if err != nil {
 		return err
 	}
@@ -98,14 +98,6 @@ func (a *API) describe(w http.ResponseWriter, r *http.Request) error {
 	}
 	shown, err := a.presentAll(r, []core.ScheduleStatus{status}, withOutcomes)
 	return httpd.Respond(w, shown[0], err)
-}
-
-func wantsOutcomes(r *http.Request) (bool, error) {
-	wanted, err := units.ParseBool(cmp.Or(r.URL.Query().Get("outcomes"), "false"))
-	if err != nil {
-		return false, core.Invalid("outcomes: %w", err)
-	}
-	return wanted, nil
 }
 
 func (a *API) presentAll(r *http.Request, list []core.ScheduleStatus, withOutcomes bool) ([]topology.Schedule, error) {
