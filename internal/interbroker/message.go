@@ -36,12 +36,6 @@ type GenerationCommitMessage struct {
 	Decision *topology.Decision `json:"decision,omitempty"`
 }
 
-// HeldRange are the records [From, To) of a log.
-type HeldRange struct {
-	From topology.Offset `json:"from"`
-	To   topology.Offset `json:"to"`
-}
-
 var errMessage = errors.New("malformed message")
 
 // proposeMessage puts p on the wire.

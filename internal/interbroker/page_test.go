@@ -50,7 +50,7 @@ func TestThePage(t *testing.T) {
 	for _, v := range []any{hello{}, GenerationProposeMessage{}, GenerationCommitMessage{}, topology.Promise{}, topology.Accepted{}, topology.Copy{},
 		topology.Copied{}, topology.Committed{}, topology.FetchDecisions{}, topology.Decisions{}, topology.StepDown{}, topology.SplitStart{}, topology.Digest{}, upMessage{},
 		originMessage{},
-		topology.LogState{}, topology.Piece{}, streamRequest{}, streamHead{}, HeldRange{}} {
+		topology.LogState{}, topology.Piece{}, streamRequest{}, streamHead{}} {
 		want("field of "+reflect.TypeOf(v).String(), fields(reflect.TypeOf(v))...)
 	}
 	for _, number := range []string{fmt.Sprintf("at most %d MiB", maxHello>>20), fmt.Sprintf("at most %d KiB", maxDataHello>>10),

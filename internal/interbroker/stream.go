@@ -53,16 +53,16 @@ type streamRequest struct {
 
 // streamHead tells what comes with it.
 type streamHead struct {
-	Sizes         []int           `json:"sizes,omitempty"` // of the batches
-	Next          topology.Offset `json:"next"`
-	Missing       []HeldRange     `json:"missing,omitempty"`
-	Damaged       []HeldRange     `json:"damaged,omitempty"`
-	Start         topology.Offset `json:"start"`
-	End           topology.Offset `json:"end"`
-	HighWatermark topology.Offset `json:"highWatermark"`
-	OutOfRange    bool            `json:"outOfRange,omitempty"`
-	Code          string          `json:"code,omitempty"`
-	Error         string          `json:"error,omitempty"`
+	Sizes         []int              `json:"sizes,omitempty"` // of the batches
+	Next          topology.Offset    `json:"next"`
+	Missing       []data.OffsetRange `json:"missing,omitempty"`
+	Damaged       []data.OffsetRange `json:"damaged,omitempty"`
+	Start         topology.Offset    `json:"start"`
+	End           topology.Offset    `json:"end"`
+	HighWatermark topology.Offset    `json:"highWatermark"`
+	OutOfRange    bool               `json:"outOfRange,omitempty"`
+	Code          string             `json:"code,omitempty"`
+	Error         string             `json:"error,omitempty"`
 
 	Compaction topology.Compaction `json:"compaction,omitzero"`
 }
@@ -210,7 +210,7 @@ func (s *streams) read(q streamRequest, buf []byte) (streamHead, [][]byte, error
 		batches[i] = c.Bytes
 		head.Sizes = append(head.Sizes, len(c.Bytes))
 	}
-	head.Next, head.Missing, head.Damaged = res.Next, toHeld(res.Missing), toHeld(res.Damaged)
+	head.Next, head.Missing, head.Damaged = res.Next, res.Missing, res.Damaged
 	return head, batches, nil
 }
 
@@ -385,7 +385,7 @@ func (g *gossiper) StreamFile(ctx context.Context, peers []topology.Ordinal, top
 // result returns the response of a peer. Its batches alias rest, which holds the bytes of the body.
 func (a *streamAnswer) result(peer topology.Ordinal, rest []byte) StreamResult {
 	h := a.head
-	res := StreamResult{Peer: peer, Next: h.Next, Missing: fromHeld(h.Missing), Damaged: fromHeld(h.Damaged), Start: h.Start, End: h.End, HighWatermark: h.HighWatermark, Compaction: h.Compaction}
+	res := StreamResult{Peer: peer, Next: h.Next, Missing: h.Missing, Damaged: h.Damaged, Start: h.Start, End: h.End, HighWatermark: h.HighWatermark, Compaction: h.Compaction}
 	for _, n := range h.Sizes {
 		res.Batches = append(res.Batches, rest[:n:n])
 		rest = rest[n:]
@@ -396,20 +396,4 @@ func (a *streamAnswer) result(peer topology.Ordinal, rest []byte) StreamResult {
 // lacks tells whether the peer does not have the record at an offset.
 func (r *StreamResult) lacks(at topology.Offset) bool {
 	return slices.ContainsFunc(slices.Concat(r.Missing, r.Damaged), func(gap data.OffsetRange) bool { return gap.From <= at && at < gap.To })
-}
-
-func toHeld(list []data.OffsetRange) []HeldRange {
-	var held []HeldRange
-	for _, r := range list {
-		held = append(held, HeldRange{r.From, r.To})
-	}
-	return held
-}
-
-func fromHeld(list []HeldRange) []data.OffsetRange {
-	var ranges []data.OffsetRange
-	for _, r := range list {
-		ranges = append(ranges, data.OffsetRange{From: r.From, To: r.To})
-	}
-	return ranges
 }

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 )
 
 const (
@@ -35,8 +34,7 @@ func (r *Runner) LocalSizes(ctx context.Context, queries []SizeQuery) ([]Size, e
 			return nil, ctx.Err()
 		}
 		sizes[i].Complete = true
-		for _, span := range q.Ranges {
-			part := data.OffsetRange{From: span.From, To: span.To}
+		for _, part := range q.Ranges {
 			bytes, err := r.cfg.Store.SizeOf(q.Log, part)
 			sizes[i].Bytes += bytes
 			if err != nil || !r.Complete(q.Log, part) {
@@ -118,10 +116,7 @@ func (r *repairer) measure(ctx context.Context, logs []repairLog) {
 func (r *repairer) measureTogether(ctx context.Context, logs []repairLog, failed map[topology.Ordinal]bool) {
 	queries := make([]SizeQuery, len(logs))
 	for i, l := range logs {
-		queries[i].Log = l.log
-		for _, gap := range r.gapsOf(&l) {
-			queries[i].Ranges = append(queries[i].Ranges, topology.OffsetSpan{From: gap.From, To: gap.To})
-		}
+		queries[i] = SizeQuery{Log: l.log, Ranges: r.gapsOf(&l)}
 	}
 	largest := make([]int64, len(logs))
 	for _, source := range logs[0].sources {

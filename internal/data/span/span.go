@@ -88,7 +88,7 @@ func (s *Table) Insert(v topology.Version, from, next, held topology.Offset) boo
 const MaxOffset = 1 << 62
 
 // Range is the offsets [From, To).
-type Range struct{ From, To topology.Offset }
+type Range = topology.OffsetSpan
 
 // Gaps lists the ranges that a log never stored (P2): ascending, disjoint and not adjacent.
 type Gaps struct{ List []Range }
@@ -114,7 +114,7 @@ func (g Gaps) After(offset topology.Offset) (Range, bool) {
 // Add adds [from, to) to the gaps.
 func (g *Gaps) Add(from, to topology.Offset) {
 	if to > from {
-		g.List = Merge(append(slices.Clone(g.List), Range{from, to}))
+		g.List = Merge(append(slices.Clone(g.List), Range{From: from, To: to}))
 	}
 }
 
@@ -125,10 +125,10 @@ func (g *Gaps) Remove(from, to topology.Offset) {
 	}
 	var list []Range
 	for _, r := range g.List {
-		if left := (Range{r.From, min(r.To, from)}); left.To > left.From {
+		if left := (Range{From: r.From, To: min(r.To, from)}); left.To > left.From {
 			list = append(list, left)
 		}
-		if right := (Range{max(r.From, to), r.To}); right.To > right.From {
+		if right := (Range{From: max(r.From, to), To: r.To}); right.To > right.From {
 			list = append(list, right)
 		}
 	}
