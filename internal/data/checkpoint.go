@@ -97,7 +97,7 @@ func (c *checkpointer) save(list []*logFlush, lsn uint64, all bool, carried *jou
 		return nil
 	}
 	c.savedAt = now
-	for batch := range slices.Chunk(slices.SortedFunc(maps.Keys(c.unsaved), compareLogs), checkpoint.MaxLogsPerUpdate) {
+	for batch := range slices.Chunk(slices.SortedFunc(maps.Keys(c.unsaved), topology.CompareLogs), checkpoint.MaxLogsPerUpdate) {
 		if err := c.db.PutLogs(sync, batch, c.unsaved); err != nil {
 			return fmt.Errorf("write checkpoints: %w", err)
 		}

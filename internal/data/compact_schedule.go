@@ -31,7 +31,7 @@ func (s *Store) CompactedLogs() (ids []topology.LogID) {
 			ids = append(ids, idsOf(s.logs.ofTopic(topic))...)
 		}
 	}
-	slices.SortFunc(ids, compareLogs)
+	slices.SortFunc(ids, topology.CompareLogs)
 	return ids
 }
 

@@ -17,19 +17,18 @@ func (s *Store) Damaged(id topology.LogID) []OffsetRange {
 	return nil
 }
 
-func (l *log) damagedRanges() (list []OffsetRange) {
+func (l *log) damagedRanges() []OffsetRange {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	return span.Merge(l.damageFromStart())
+}
+
+// damageFromStart returns the damaged offsets at or above the log start. The caller holds mu.
+func (l *log) damageFromStart() (list []OffsetRange) {
 	for _, d := range l.damaged {
-		from := max(d.From, l.start)
-		if d.To <= from {
-			continue
+		if from := max(d.From, l.start); d.To > from {
+			list = append(list, OffsetRange{From: from, To: d.To})
 		}
-		if n := len(list); n > 0 && list[n-1].To >= from {
-			list[n-1].To = max(list[n-1].To, d.To)
-			continue
-		}
-		list = append(list, OffsetRange{From: from, To: d.To})
 	}
 	return list
 }
@@ -86,12 +85,7 @@ func (l *log) missing(to topology.Offset) []OffsetRange {
 	l.checkTail()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	list := slices.Clone(l.gaps.List)
-	for _, d := range l.damaged {
-		if from := max(d.From, l.start); d.To > from {
-			list = append(list, OffsetRange{From: from, To: d.To})
-		}
-	}
+	list := append(slices.Clone(l.gaps.List), l.damageFromStart()...)
 	if to > l.end {
 		list = append(list, OffsetRange{From: l.end, To: to})
 	}

@@ -1,8 +1,6 @@
 package data
 
 import (
-	"bytes"
-	"cmp"
 	"maps"
 	"slices"
 	"sync"
@@ -96,17 +94,13 @@ func (t *logTable) all() []*log {
 	return slices.SortedFunc(maps.Values(t.byID), (*log).compare)
 }
 
-func (l *log) compare(other *log) int { return compareLogs(l.id, other.id) }
+func (l *log) compare(other *log) int { return topology.CompareLogs(l.id, other.id) }
 
 // topics returns a snapshot by topic, so that callers need not hold logsMu while they wait for a log.
 func (t *logTable) topics() map[uuid.UUID][]*log {
 	t.logsMu.RLock()
 	defer t.logsMu.RUnlock()
 	return maps.Clone(t.byTopic)
-}
-
-func compareLogs(a, b topology.LogID) int {
-	return cmp.Or(bytes.Compare(a.Topic[:], b.Topic[:]), cmp.Compare(a.Partition, b.Partition))
 }
 
 func idsOf(logs []*log) (ids []topology.LogID) {

@@ -230,7 +230,7 @@ func (rec *recovery) recoverLogs(marker checkpoint.Run) error {
 	if err := rec.visitLogs(keep, false); err != nil {
 		return err
 	}
-	for _, id := range slices.SortedFunc(maps.Keys(rec.starts), compareLogs) {
+	for _, id := range slices.SortedFunc(maps.Keys(rec.starts), topology.CompareLogs) {
 		rec.logAtStart(id) // it keeps its start even if nothing was flushed (P9)
 	}
 	rec.writes.journal.LSN = max(marker.LSN, marker.Skip, highest)

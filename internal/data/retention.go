@@ -38,7 +38,7 @@ func (s *Store) Retain() []topology.LogID {
 	if err := s.retention.reclaim(limited); err != nil {
 		s.logger.Warn().Err(err).Msg("retention could not free the space of a partly expired segment")
 	}
-	slices.SortFunc(moved, compareLogs)
+	slices.SortFunc(moved, topology.CompareLogs)
 	return slices.Compact(moved)
 }
 
@@ -101,18 +101,17 @@ func (r *retention) judge(logs []*log, startOf func(expiry) (topology.Offset, er
 	return moves
 }
 
-// startMove is a start below which all records of a log have expired.
+// startMove is a new start for a log.
 type startMove struct {
 	log   *log
 	start topology.Offset
 }
 
 // advanceStarts raises the starts as far as Config.BeforeRetain allows, and returns the logs that moved.
-func (r *retention) advanceStarts(moves []startMove) []topology.LogID {
+func (r *retention) advanceStarts(moves []startMove) (moved []topology.LogID) {
 	r.advancing.Lock()
 	defer r.advancing.Unlock()
-	var logs []*log
-	var starts []topology.Offset
+	var allowed []startMove
 	for _, move := range moves {
 		l, start := move.log, move.start
 		l.mu.Lock()
@@ -122,26 +121,24 @@ func (r *retention) advanceStarts(moves []startMove) []topology.LogID {
 			start = min(start, r.cfg.BeforeRetain(l.id, start))
 		}
 		if start > current {
-			logs = append(logs, l)
-			starts = append(starts, start)
+			allowed = append(allowed, startMove{l, start})
 		}
 	}
-	if len(logs) == 0 {
+	if len(allowed) == 0 {
 		return nil
 	}
 	r.checkpoints.flushMu.Lock()
-	for i := len(logs) - 1; i >= 0; i-- {
-		if logs[i].truncating || logs[i].dropped {
-			logs, starts = slices.Delete(logs, i, i+1), slices.Delete(starts, i, i+1)
-		}
-	}
-	err := r.truncator.setStarts(logs, starts)
+	allowed = slices.DeleteFunc(allowed, func(m startMove) bool { return m.log.truncating || m.log.dropped })
+	err := r.truncator.setStarts(allowed)
 	r.checkpoints.flushMu.Unlock()
 	if err != nil {
 		r.logger.Warn().Err(err).Msg("retention failed to remove some segments")
 	}
 	r.reserve.Refresh()
-	return idsOf(logs)
+	for _, m := range allowed {
+		moved = append(moved, m.log.id)
+	}
+	return moved
 }
 
 func ageOf(now time.Time, ms int64) time.Duration { return now.Sub(time.UnixMilli(ms)) }

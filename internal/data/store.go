@@ -320,13 +320,10 @@ func (s *Store) closeFiles() error {
 
 // Datalog is the read side of a Store, for sending its logs to other brokers.
 type Datalog interface {
-	Logs() []topology.LogID
 	// Info describes a log; zero for one that was never written.
 	Info(id topology.LogID) LogInfo
 	ReadTo(id topology.LogID, from, to topology.Offset, maxBytes int, buf []byte) (ReadResult, []byte, error)
-	Gaps(id topology.LogID, to topology.Offset) []OffsetRange
 	Compaction(id topology.LogID) topology.Compaction
-	Spans(id topology.LogID) []Span
 }
 
 // Spans lists the spans of a log, ascending.

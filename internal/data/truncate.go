@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -40,7 +41,7 @@ func (s *Store) SetStart(id topology.LogID, start topology.Offset) error {
 	}
 	s.checkpoints.flushMu.Lock()
 	defer s.checkpoints.flushMu.Unlock()
-	return s.truncator.setStarts([]*log{l}, []topology.Offset{start})
+	return s.truncator.setStarts([]startMove{{l, start}})
 }
 
 // StartMoves counts the changes of log start offsets. While it is unchanged, so are they.
@@ -48,39 +49,40 @@ func (s *Store) StartMoves() uint64 { return s.truncator.startMoves.Load() }
 
 // setStarts raises the starts of several logs. They are durable before any file is removed, so a file
 // that a crash brings back is removed again. The caller holds flushMu.
-func (t *truncator) setStarts(logs []*log, starts []topology.Offset) error {
-	for i, l := range logs {
+func (t *truncator) setStarts(moves []startMove) error {
+	for _, m := range moves {
+		l := m.log
 		l.mu.Lock()
 		first, end := l.start, l.end
 		l.mu.Unlock()
 		if l.truncating {
-			return fmt.Errorf("set the start of %s to %d: %w: truncation in progress", l.id, starts[i], topology.ErrUnavailable)
+			return fmt.Errorf("set the start of %s to %d: %w: truncation in progress", l.id, m.start, topology.ErrUnavailable)
 		}
-		if starts[i] > maxOffset {
-			return fmt.Errorf("set the start of %s to %d: %w", l.id, starts[i], &OutOfRange{Start: first, End: end})
+		if m.start > maxOffset {
+			return fmt.Errorf("set the start of %s to %d: %w", l.id, m.start, &OutOfRange{Start: first, End: end})
 		}
 	}
-	for from := 0; from < len(logs); from += checkpoint.MaxLogsPerUpdate {
+	for batch := range slices.Chunk(moves, checkpoint.MaxLogsPerUpdate) {
 		moved := map[topology.LogID]topology.Offset{}
-		for i := from; i < min(from+checkpoint.MaxLogsPerUpdate, len(logs)); i++ {
-			if l := logs[i]; starts[i] > l.start && !l.dropped {
-				moved[l.id] = starts[i]
+		for _, m := range batch {
+			if m.start > m.log.start && !m.log.dropped {
+				moved[m.log.id] = m.start
 			}
 		}
 		if err := t.db.PutStarts(moved); err != nil {
-			return fmt.Errorf("set the start of %d logs: %w", len(logs), err)
+			return fmt.Errorf("set the start of %d logs: %w", len(moves), err)
 		}
 	}
 	var errs []error
-	for i, l := range logs {
-		if starts[i] > l.start && !l.dropped {
-			l.markStart(starts[i])
+	for _, m := range moves {
+		if m.start > m.log.start && !m.log.dropped {
+			m.log.markStart(m.start)
 		}
-		below, err := t.moveStart(l, starts[i])
+		below, err := t.moveStart(m.log, m.start)
 		errs = append(errs, err)
 		for _, seg := range below {
 			t.files.Drop(seg)
-			errs = append(errs, t.dir.Remove(l.id, seg.Base))
+			errs = append(errs, t.dir.Remove(m.log.id, seg.Base))
 		}
 	}
 	return errors.Join(errs...)

@@ -27,9 +27,7 @@ type memLog struct {
 	err  error         // under mu
 }
 
-func (m *memLog) Logs() []topology.LogID           { return []topology.LogID{m.log} }
-func (m *memLog) Spans(topology.LogID) []data.Span { return nil }
-func (m *memLog) end() topology.Offset             { return topology.Offset(10 * m.batches) }
+func (m *memLog) end() topology.Offset { return topology.Offset(10 * m.batches) }
 func (m *memLog) Info(id topology.LogID) (i data.LogInfo) {
 	if id == m.log {
 		i.End, i.HighWatermark = m.end(), m.end()-10

@@ -3,7 +3,6 @@ package localdb
 import (
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io"
 	"io/fs"
 	"os"
@@ -11,6 +10,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/dgraph-io/badger/v4/pb"
+	"github.com/skeinmq/skein/internal/base/crc32c"
 	"google.golang.org/protobuf/proto"
 )
 
@@ -85,7 +85,7 @@ func writeManifest(path, oldPath string, tables map[uint64]badger.TableManifest)
 		return err
 	}
 	content = binary.BigEndian.AppendUint32(content, uint32(len(changes)))
-	content = binary.BigEndian.AppendUint32(content, crc32.Checksum(changes, crc32.MakeTable(crc32.Castagnoli)))
+	content = binary.BigEndian.AppendUint32(content, crc32c.Checksum(changes))
 	content = append(content, changes...)
 
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o640)

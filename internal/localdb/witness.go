@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/crc32c"
 )
 
 // witness is the file that records the last durable transaction; see integrity.go. It holds one
@@ -25,8 +26,6 @@ type syncPoint struct {
 	Seq      uint64
 }
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // read returns false if the file is missing or corrupt. A power loss can cause either, and neither
 // is evidence against the database.
 func (w *witness) read() (p syncPoint, ok bool, err error) {
@@ -35,7 +34,7 @@ func (w *witness) read() (p syncPoint, ok bool, err error) {
 		return p, false, err
 	}
 	n := binary.Size(p)
-	if len(b) < n+crc32.Size || binary.BigEndian.Uint32(b[n:]) != crc32.Checksum(b[:n], castagnoli) {
+	if len(b) < n+crc32.Size || binary.BigEndian.Uint32(b[n:]) != crc32c.Checksum(b[:n]) {
 		return p, false, nil
 	}
 	_, err = binary.Decode(b, binary.BigEndian, &p)
@@ -56,7 +55,7 @@ func (w *witness) write(p syncPoint) error {
 			return err
 		}
 	}
-	_, err = w.file.WriteAt(binary.BigEndian.AppendUint32(b, crc32.Checksum(b, castagnoli)), 0)
+	_, err = w.file.WriteAt(binary.BigEndian.AppendUint32(b, crc32c.Checksum(b)), 0)
 	return err
 }
 

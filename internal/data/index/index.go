@@ -4,15 +4,16 @@
 package index
 
 import (
+	"bytes"
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"io/fs"
 	"math"
 	"os"
 	"sort"
 	"sync"
 
+	"github.com/skeinmq/skein/internal/base/crc32c"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/vfs"
 )
@@ -145,15 +146,13 @@ const (
 	entrySize  = 28
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // appendEntry appends offset:8 | position:8 | time:8 | crc32c:4, all big-endian.
 func appendEntry(b []byte, e Entry) []byte {
 	at := len(b)
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Offset))
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Pos))
 	b = binary.BigEndian.AppendUint64(b, uint64(e.Time))
-	return binary.BigEndian.AppendUint32(b, crc32.Checksum(b[at:], castagnoli))
+	return binary.BigEndian.AppendUint32(b, crc32c.Checksum(b[at:]))
 }
 
 // decodeEntry decodes the first entrySize bytes of b, and reports whether their checksum matches.
@@ -162,7 +161,7 @@ func decodeEntry(b []byte) (Entry, bool) {
 		Offset: topology.Offset(binary.BigEndian.Uint64(b)),
 		Pos:    int64(binary.BigEndian.Uint64(b[8:])),
 		Time:   int64(binary.BigEndian.Uint64(b[16:])),
-	}, crc32.Checksum(b[:24], castagnoli) == binary.BigEndian.Uint32(b[24:])
+	}, crc32c.Checksum(b[:24]) == binary.BigEndian.Uint32(b[24:])
 }
 
 func appendHeader(b []byte, base topology.Offset) []byte {
@@ -174,8 +173,7 @@ func appendHeader(b []byte, base topology.Offset) []byte {
 // decode returns the valid prefix of an index file, as entries and in bytes, for a segment that begins
 // at base, has size bytes and ends at offset until.
 func decode(b []byte, base topology.Offset, size int64, until topology.Offset) ([]Entry, int) {
-	if len(b) < headerSize || binary.BigEndian.Uint32(b) != magic || binary.BigEndian.Uint32(b[4:]) != version ||
-		topology.Offset(binary.BigEndian.Uint64(b[8:])) != base {
+	if !bytes.HasPrefix(b, appendHeader(nil, base)) {
 		return nil, 0
 	}
 	used := headerSize

@@ -1,7 +1,7 @@
 package memfs
 
 import (
-	"io"
+	"bytes"
 	"slices"
 	"syscall"
 	"unsafe"
@@ -37,14 +37,7 @@ func (f *file) ReadAt(b []byte, off int64) (int, error) {
 	if _, err := f.enter(OpRead, len(b), off); err != nil {
 		return 0, err
 	}
-	if off >= int64(len(f.n.data)) {
-		return 0, io.EOF
-	}
-	n := copy(b, f.n.data[off:])
-	if n < len(b) {
-		return n, io.EOF
-	}
-	return n, nil
+	return bytes.NewReader(f.n.data).ReadAt(b, off)
 }
 
 // WriteV implements vfs.File.

@@ -65,8 +65,7 @@ func (kv *KV) Scan(prefix []byte, fn func(key, value []byte) error) error {
 func (kv *KV) Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error {
 	var list []change
 	fn(func(key, value []byte) {
-		v := string(value)
-		list = append(list, change{string(key), &v})
+		list = append(list, change{string(key), new(string(value))})
 	}, func(key []byte) {
 		list = append(list, change{string(key), nil})
 	})

@@ -7,12 +7,12 @@ import (
 	"container/heap"
 	"encoding/binary"
 	"errors"
-	"hash/crc32"
 	"math"
 	"path/filepath"
 	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
+	"github.com/skeinmq/skein/internal/base/crc32c"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/diskspace"
 	"github.com/skeinmq/skein/internal/data/segment"
@@ -109,8 +109,6 @@ const (
 	spilledEntrySize   = 28        // key:16 | offset:8 | CRC-32C:4; a flipped bit could delete a live record
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 var errSpill = errors.New("checksum mismatch in a compaction sort file")
 
 // Sorter is an external merge sort. Call Add for each entry, then Sort, then Peek and Next.
@@ -146,7 +144,7 @@ func (s *Sorter) Add(e Entry) error {
 		s.buf = binary.BigEndian.AppendUint64(s.buf[:0], e.Key[0])
 		s.buf = binary.BigEndian.AppendUint64(s.buf, e.Key[1])
 		s.buf = binary.BigEndian.AppendUint64(s.buf, uint64(e.Offset))
-		s.buf = binary.BigEndian.AppendUint32(s.buf, crc32.Checksum(s.buf, castagnoli))
+		s.buf = binary.BigEndian.AppendUint32(s.buf, crc32c.Checksum(s.buf))
 		if _, err := s.File.Write(s.buf); err != nil {
 			return err
 		}
@@ -194,7 +192,7 @@ func (s *Sorter) refill(r *sortedRun) error {
 	}
 	r.entries, r.next, r.pos = r.entries[:0], 0, r.pos+int64(n)
 	for b := range slices.Chunk(s.buf, spilledEntrySize) {
-		if crc32.Checksum(b[:24], castagnoli) != binary.BigEndian.Uint32(b[24:]) {
+		if crc32c.Checksum(b[:24]) != binary.BigEndian.Uint32(b[24:]) {
 			return errSpill
 		}
 		key := [2]uint64{binary.BigEndian.Uint64(b), binary.BigEndian.Uint64(b[8:])}

@@ -2,9 +2,9 @@ package timeindex
 
 import (
 	"encoding/binary"
-	"hash/crc32"
 	"math"
 
+	"github.com/skeinmq/skein/internal/base/crc32c"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -96,14 +96,12 @@ const (
 	encodedSize = fieldsSize + 4
 )
 
-var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
 // Encode returns entries as they are stored, and sent to peers.
 func Encode(entries []Entry) []byte {
 	b := make([]byte, 0, len(entries)*encodedSize)
 	for _, e := range entries {
 		b, _ = binary.Append(b, binary.BigEndian, e) // all fields have a fixed size
-		b = binary.BigEndian.AppendUint32(b, crc32.Checksum(b[len(b)-fieldsSize:], castagnoli))
+		b = binary.BigEndian.AppendUint32(b, crc32c.Checksum(b[len(b)-fieldsSize:]))
 	}
 	return b
 }
@@ -114,7 +112,7 @@ func Decode(b []byte) []Entry {
 	for ; len(b) >= encodedSize; b = b[encodedSize:] {
 		var e Entry
 		_, err := binary.Decode(b, binary.BigEndian, &e)
-		intact := err == nil && crc32.Checksum(b[:fieldsSize], castagnoli) == binary.BigEndian.Uint32(b[fieldsSize:])
+		intact := err == nil && crc32c.Checksum(b[:fieldsSize]) == binary.BigEndian.Uint32(b[fieldsSize:])
 		follows := len(entries) == 0 || entries[len(entries)-1].To == e.From
 		if !intact || !follows || e.From >= e.To {
 			break
