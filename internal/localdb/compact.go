@@ -51,6 +51,6 @@ func (db *DB) compact() {
 		db.log.Warn().Err(err).Msg("compaction of the local database failed")
 		return
 	}
-	db.metrics.compacted(time.Since(began))
+	db.metrics.compactions.Observe(time.Since(began).Seconds())
 	db.log.Debug().Int64("bytes", upper+lower).Dur("took", time.Since(began)).Msg("local database compacted")
 }

@@ -53,18 +53,8 @@ type Identity struct {
 	Former []uuid.UUID `json:"former,omitempty"` // the ids that RenewDisk has replaced (O21)
 }
 
-// Client is what callers that take the database as a whole need of it. DB implements it; packages inside declare the few
-// methods they use.
-type Client interface {
-	Get(key []byte) ([]byte, error)
-	Scan(prefix []byte, fn func(key, value []byte) error) error
-	Update(sync bool, fn func(put func(key, value []byte), del func(key []byte))) error
-	Identity() Identity
-	RenewDisk() (uuid.UUID, error)
-	Close() error
-}
-
-var _ Client = (*DB)(nil)
+// Client is what the gossiper needs of a DB. Other packages declare the methods that they use.
+type Client interface{ Identity() Identity }
 
 // Refusals of Open. The text of the error that wraps them tells what to do.
 var (

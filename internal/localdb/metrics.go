@@ -68,9 +68,6 @@ func (m *metrics) updated(sync bool, took time.Duration, err error) {
 	}
 }
 
-func (m *metrics) synced(took time.Duration)    { m.syncs.Observe(took.Seconds()) }
-func (m *metrics) compacted(took time.Duration) { m.compactions.Observe(took.Seconds()) }
-
 // tables is the size and number of the tables, 0 once closed.
 func (db *DB) tables() (bytes int64, count int) {
 	if db.enter() != nil {

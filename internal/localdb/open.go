@@ -17,6 +17,7 @@ import (
 	"github.com/dgraph-io/badger/v4"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
 // DB is the open database. All methods are safe for concurrent use.
@@ -130,7 +131,7 @@ func (db *DB) openBadger() (err error) {
 	} {
 		switch {
 		case !strings.Contains(err.Error(), errno.Error()):
-		case isFull(errno):
+		case vfs.IsNoSpace(errno):
 			return fmt.Errorf("%w: %s: %w", topology.ErrDiskFull, db.kv, err)
 		default:
 			return fmt.Errorf("open %s: %w", db.kv, err)
@@ -156,7 +157,7 @@ func (db *DB) prepare() ([]string, error) {
 	if err := os.MkdirAll(db.kv, 0o750); err != nil {
 		return nil, err
 	}
-	space, err := diskSpace(db.kv)
+	space, err := vfs.OS{}.Space(db.kv)
 	if err != nil {
 		return nil, err
 	}

@@ -8,9 +8,6 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// diskSpace describes the file system of dir.
-func diskSpace(dir string) (vfs.Space, error) { return vfs.OS{}.Space(dir) }
-
 // overwriteInPlace keeps the preallocated space of new files in dir valid for more than one write.
 func overwriteInPlace(dir string) error { return vfs.DisableCopyOnWrite(dir) }
 
@@ -34,6 +31,3 @@ func allocate(f *os.File, size int64, keepSize bool) (bool, error) {
 		}
 	}
 }
-
-// isFull says whether err tells of a full disk or quota.
-func isFull(err error) bool { return errors.Is(err, unix.ENOSPC) || errors.Is(err, unix.EDQUOT) }

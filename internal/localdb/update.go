@@ -7,6 +7,7 @@ import (
 
 	"github.com/dgraph-io/badger/v4"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/data/vfs"
 )
 
 // Get returns the value of key, or nil when there is none; an empty value is not nil. The result is the caller's.
@@ -169,7 +170,7 @@ func (db *DB) syncTo(seq uint64) error {
 	log := db.wal.file
 	db.mu.Unlock()
 	began := time.Now()
-	defer func() { db.metrics.synced(time.Since(began)) }()
+	defer func() { db.metrics.syncs.Observe(time.Since(began).Seconds()) }()
 	if err := db.syncWAL(log); err != nil {
 		return db.fail(err)
 	}
@@ -182,7 +183,7 @@ func (db *DB) syncTo(seq uint64) error {
 		return fmt.Errorf("%w: %w", topology.ErrUnavailable, err)
 	}
 	// A full copy-on-write file system can reject the overwrite. A stale witness is safe.
-	if err := db.witness.write(point); err != nil && !isFull(err) {
+	if err := db.witness.write(point); err != nil && !vfs.IsNoSpace(err) {
 		return db.fail(err)
 	}
 	db.synced = point.Seq

@@ -234,7 +234,7 @@ func (db *DB) requestSpace(n int64) error {
 
 // freeBytes returns how much this process can write to the file system of dir.
 func freeBytes(dir string) (int64, error) {
-	space, err := diskSpace(dir)
+	space, err := vfs.OS{}.Space(dir)
 	return space.Usable(), err
 }
 
@@ -272,7 +272,7 @@ func (db *DB) checkFree(n int64) error {
 
 // diskFull wraps err, and topology.ErrDiskFull if it tells of a full disk.
 func diskFull(err error, what string) error {
-	if isFull(err) {
+	if vfs.IsNoSpace(err) {
 		return fmt.Errorf("%w: %s: %w", topology.ErrDiskFull, what, err)
 	}
 	return fmt.Errorf("%s: %w", what, err)
