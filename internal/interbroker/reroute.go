@@ -5,7 +5,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"sync"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -33,17 +32,14 @@ type Reply func(pieces [][]byte, release func())
 // reply later. request is valid only during the call.
 type ReroutingListener func(from topology.Ordinal, request []byte, reply Reply)
 
-// rerouter matches replies to requests on the forwarding connections.
+// rerouter is the DataHandler of forwarding connections.
 type rerouter struct {
+	*pendingRequests[[]byte]
 	listener ReroutingListener
-
-	mu      sync.Mutex
-	last    uint64
-	waiting map[Conn]map[uint64]chan<- []byte // under mu: of connections that this broker dialed
 }
 
 func (g *gossiper) RegisterReroutedMessageListener(maxQueuedBytes int64, l ReroutingListener) {
-	g.rerouter = &rerouter{listener: l, waiting: map[Conn]map[uint64]chan<- []byte{}}
+	g.rerouter = &rerouter{newPendingRequests[[]byte](), l}
 	g.HandleData(Forwarding, maxQueuedBytes, g.rerouter)
 }
 
@@ -82,45 +78,6 @@ func (g *gossiper) SendToLeader(ctx context.Context, to topology.Ordinal, pieces
 	}
 }
 
-// await registers a request and returns its id, or false if c is closed.
-func (r *rerouter) await(c Conn, replies chan<- []byte) (uint64, bool) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	m, ok := r.waiting[c]
-	if !ok {
-		return 0, false
-	}
-	r.last++
-	m[r.last] = replies
-	return r.last, true
-}
-
-func (r *rerouter) forget(c Conn, id uint64) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	delete(r.waiting[c], id)
-}
-
-// Connected implements DataHandler.
-func (r *rerouter) Connected(c Conn) {
-	if !c.Dialed() {
-		return
-	}
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	r.waiting[c] = map[uint64]chan<- []byte{}
-}
-
-// Disconnected implements DataHandler. It fails the pending requests.
-func (r *rerouter) Disconnected(c Conn) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	for _, replies := range r.waiting[c] {
-		close(replies)
-	}
-	delete(r.waiting, c)
-}
-
 // Frame implements DataHandler. A malformed frame closes the connection.
 func (r *rerouter) Frame(c Conn, kind byte, payload []byte) {
 	if len(payload) < requestIDBytes || kind != kindRequest && kind != kindReply {
@@ -129,7 +86,7 @@ func (r *rerouter) Frame(c Conn, kind byte, payload []byte) {
 	}
 	id := binary.BigEndian.Uint64(payload)
 	if kind == kindReply {
-		r.deliver(c, id, payload[requestIDBytes:])
+		r.deliver(c, id, append([]byte(nil), payload[requestIDBytes:]...))
 		return
 	}
 	head := binary.BigEndian.AppendUint64(nil, id)
@@ -140,14 +97,4 @@ func (r *rerouter) Frame(c Conn, kind byte, payload []byte) {
 		}
 		c.Flush()
 	})
-}
-
-// deliver passes a reply to its sender, if that is still waiting.
-func (r *rerouter) deliver(c Conn, id uint64, reply []byte) {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	if replies, ok := r.waiting[c][id]; ok {
-		delete(r.waiting[c], id)
-		replies <- append([]byte(nil), reply...)
-	}
 }

@@ -71,11 +71,10 @@ type streamHead struct {
 type streams struct {
 	peers   *peerSet
 	datalog data.Datalog // nil if this broker serves no logs
+	asked   *pendingRequests[*streamAnswer]
 
-	mu    sync.Mutex
-	last  uint64                                   // under mu: id of the last ask
-	asked map[Conn]map[uint64]chan<- *streamAnswer // under mu: of dialed connections
-	busy  map[Conn]int                             // under mu: answers in the making, of accepted ones
+	mu   sync.Mutex
+	busy map[Conn]int // under mu: answers in the making, by accepted connection
 }
 
 // streamAnswer is what came back; body is in a buffer of its own.
@@ -85,28 +84,17 @@ type streamAnswer struct {
 }
 
 func newStreams(peers *peerSet, datalog data.Datalog) *streams {
-	return &streams{peers: peers, datalog: datalog, asked: map[Conn]map[uint64]chan<- *streamAnswer{}, busy: map[Conn]int{}}
+	return &streams{peers: peers, datalog: datalog, asked: newPendingRequests[*streamAnswer](), busy: map[Conn]int{}}
 }
 
 // Connected implements DataHandler.
-func (s *streams) Connected(c Conn) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if c.Dialed() {
-		s.asked[c] = map[uint64]chan<- *streamAnswer{}
-	} else {
-		s.busy[c] = 0
-	}
-}
+func (s *streams) Connected(c Conn) { s.asked.Connected(c) }
 
 // Disconnected implements DataHandler: who waits for an answer is told that there will be none.
 func (s *streams) Disconnected(c Conn) {
+	s.asked.Disconnected(c)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, ch := range s.asked[c] {
-		close(ch)
-	}
-	delete(s.asked, c)
 	delete(s.busy, c)
 }
 
@@ -118,15 +106,9 @@ func (s *streams) Frame(c Conn, kind byte, payload []byte) {
 			s.cut(c, err)
 			return
 		}
-		s.mu.Lock()
-		defer s.mu.Unlock()
-		ch := s.asked[c][id]
-		if ch == nil { // given up
+		if !s.asked.deliver(c, id, a) {
 			a.body.Free()
-			return
 		}
-		delete(s.asked[c], id)
-		ch <- a // it holds one
 		return
 	}
 	id, q, err := decodeAsk(kind, payload)
@@ -181,7 +163,6 @@ func (s *streams) serve(c Conn, id uint64, q streamRequest) {
 			head.OutOfRange = true
 			head.Start, head.End = out.Start, out.End
 		}
-		batches = nil
 	}
 	s.answer(c, id, head, batches, release)
 }
@@ -297,14 +278,7 @@ func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest)
 		return nil, err
 	}
 	ch := make(chan *streamAnswer, 1)
-	s.mu.Lock()
-	s.last++
-	id := s.last
-	waiting, open := s.asked[c]
-	if open {
-		waiting[id] = ch
-	}
-	s.mu.Unlock()
+	id, open := s.asked.await(c, ch)
 	if !open {
 		return nil, notSent(to, what, ErrConnClosed)
 	}
@@ -330,9 +304,7 @@ func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest)
 
 // giveUp forgets an ask. Its answer may have come meanwhile.
 func (s *streams) giveUp(c Conn, id uint64, ch <-chan *streamAnswer) {
-	s.mu.Lock()
-	delete(s.asked[c], id)
-	s.mu.Unlock()
+	s.asked.forget(c, id)
 	select {
 	case a := <-ch:
 		if a != nil {
