@@ -208,7 +208,8 @@ func TestConnectionsOfAPeerAreBounded(t *testing.T) {
 	eventually(t, "the refused one to be cut", func() bool { return !c.usable() })
 	h := strangerHello()
 	nc, _ := net.Pipe()
-	slow := &inbound{nc: &accepted{Conn: nc}, peer: &h.Broker} // cut, but its goroutine has not noticed
+	slow := &inbound{nc: &accepted{Conn: nc}} // cut, but its goroutine has not noticed
+	slow.peer.Store(&h.Broker)
 	a.accepted.mu.Lock()
 	a.accepted.gossip[slow] = struct{}{}
 	a.accepted.mu.Unlock()

@@ -117,11 +117,10 @@ func (acc *acceptor) track(c *accepted) bool {
 	acc.conns[c] = struct{}{}
 	c.place = acc.strangers.PushBack(c)
 	if acc.strangers.Len() > maxStrangers {
-		if oldest, ok := acc.strangers.Remove(acc.strangers.Front()).(*accepted); ok {
-			oldest.place = nil
-			_ = oldest.Close()
-			acc.metrics.refusal(&refusal{reason: reasonCrowd})
-		}
+		oldest := acc.strangers.Front().Value.(*accepted)
+		acc.forgetStranger(oldest)
+		_ = oldest.Close()
+		acc.metrics.refusal(&refusal{reason: reasonCrowd})
 	}
 	return true
 }
@@ -179,9 +178,7 @@ const maxInbound = 8
 
 // welcome marks a connection as a peer's, and closes all but that peer's newest maxInbound.
 func (acc *acceptor) welcome(in *inbound, info topology.BrokerInfo) {
-	in.mu.Lock()
-	in.peer = &info
-	in.mu.Unlock()
+	in.peer.Store(&info)
 	acc.mu.Lock()
 	defer acc.mu.Unlock()
 	acc.forgetStranger(in.nc)

@@ -66,10 +66,13 @@ func (srv *server) serveUp(ctx context.Context, from topology.BrokerInfo, body [
 // SendGoodbye implements Gossiper.
 func (g *gossiper) SendGoodbye(ctx context.Context) {
 	var all sync.WaitGroup
-	for _, o := range g.peers.peersUp() {
+	for _, l := range g.peers.allLinks() {
+		if l.session() == nil {
+			continue
+		}
 		all.Go(func() {
-			if _, err := send[struct{}](ctx, g, o, "goodbye", pathGoodbye, originMessage{g.me}, maxCall); err != nil {
-				g.log.Debug().Err(err).Int("peer", int(o)).Msg("goodbye")
+			if _, err := send[struct{}](ctx, g, l.to, "goodbye", pathGoodbye, originMessage{g.me}, maxCall); err != nil {
+				g.log.Debug().Err(err).Int("peer", int(l.to)).Msg("goodbye")
 			}
 		})
 	}

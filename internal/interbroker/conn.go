@@ -52,9 +52,8 @@ func newDataConn(nc net.Conn, in *frameReader, info topology.BrokerInfo, p Purpo
 	return c
 }
 
-func (c *dataConn) Peer() topology.Ordinal    { return c.info.Ordinal }
-func (c *dataConn) Info() topology.BrokerInfo { return c.info }
-func (c *dataConn) Dialed() bool              { return c.dialed }
+func (c *dataConn) Peer() topology.Ordinal { return c.info.Ordinal }
+func (c *dataConn) Dialed() bool           { return c.dialed }
 
 // KeepPayload implements Conn.
 func (c *dataConn) KeepPayload() (release func()) {
@@ -64,13 +63,6 @@ func (c *dataConn) KeepPayload() (release func()) {
 	}
 	c.in.held = nil
 	return buf.Free
-}
-
-// Queued is how many bytes wait to be sent.
-func (c *dataConn) Queued() int64 {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.queued
 }
 
 // Close cuts the connection.

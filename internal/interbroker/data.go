@@ -32,8 +32,7 @@ func (p Purpose) valid() bool { return p >= Replication && p <= Streaming }
 // Conn is a data connection to one run of a peer. Methods may be called from any goroutine.
 type Conn interface {
 	Peer() topology.Ordinal
-	Info() topology.BrokerInfo // as the peer said at the hello of this connection
-	Dialed() bool              // by this broker; else accepted
+	Dialed() bool // by this broker; else accepted
 
 	// Send queues one frame and never blocks. All that is queued goes out in one write. kind is 1 to 255. bufs and what they
 	// hold must stay unchanged until release is called, which happens exactly once, from any goroutine, also when Send fails;
@@ -50,9 +49,6 @@ type Conn interface {
 	// KeepPayload keeps the payload of the current Frame call valid until release is called. It
 	// returns nil for a small payload, which the handler must copy. Call it only from Frame.
 	KeepPayload() (release func())
-
-	// Queued is how many bytes wait to be sent.
-	Queued() int64
 
 	// Close cuts the connection. What was queued may be lost. It waits for nothing.
 	Close()

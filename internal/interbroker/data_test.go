@@ -84,7 +84,7 @@ func (r *dataRecorder) open(run uuid.UUID) (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for c, open := range r.conns {
-		if open && c.Info().Run == run {
+		if open && c.(*dataConn).info.Run == run {
 			n++
 		}
 	}
@@ -98,6 +98,14 @@ func (r *dataRecorder) check(t *testing.T) {
 	for _, f := range r.faults {
 		t.Error(f)
 	}
+}
+
+// queuedBytes returns how many bytes wait to be sent on c.
+func queuedBytes(c Conn) int64 {
+	conn := c.(*dataConn)
+	conn.mu.Lock()
+	defer conn.mu.Unlock()
+	return conn.queued
 }
 
 // releases counts the calls of the release functions of frames.
@@ -170,8 +178,8 @@ func TestFramesComeWholeAndInOrder(t *testing.T) {
 	b := w.start(1, setup{before: func(g *gossiper) { g.HandleData(Replication, 1<<30, h) }})
 	w.together(a, b)
 	c := dialed(t, a, 1, Replication)
-	if c.Peer() != 1 || !c.Dialed() || c.Info().Run != b.run {
-		t.Errorf("connection to %d, dialed %v, of %+v", c.Peer(), c.Dialed(), c.Info())
+	if c.Peer() != 1 || !c.Dialed() || c.(*dataConn).info.Run != b.run {
+		t.Errorf("connection to %d, dialed %v, of %+v", c.Peer(), c.Dialed(), c.(*dataConn).info)
 	}
 	var rel releases
 	var all sync.WaitGroup
@@ -217,7 +225,7 @@ func TestFramesComeWholeAndInOrder(t *testing.T) {
 	if bad.Load() > 0 {
 		t.Errorf("%d frames came damaged", bad.Load())
 	}
-	eventually(t, "an empty queue", func() bool { return c.Queued() == 0 && sum(t, a.reg, "skein_peer_queued_bytes") == 0 })
+	eventually(t, "an empty queue", func() bool { return queuedBytes(c) == 0 && sum(t, a.reg, "skein_peer_queued_bytes") == 0 })
 	if n := sum(t, a.reg, "skein_peer_writes_total", "replication"); n >= senders*each {
 		t.Errorf("%v writes for %d frames: they are not gathered", n, senders*each)
 	}
@@ -277,7 +285,7 @@ func TestAPeerThatDoesNotRead(t *testing.T) {
 				if full%2 == 0 {
 					c.Flush() // it does not wait either
 				}
-				if q := c.Queued(); q > bound {
+				if q := queuedBytes(c); q > bound {
 					t.Fatalf("%d bytes wait, the bound is %d", q, bound)
 				}
 				return full > 50
@@ -328,11 +336,11 @@ func TestFlushLeavesTheRestToTheWriter(t *testing.T) {
 		}
 		c.Flush()
 	}
-	if c.Queued() == 0 {
+	if queuedBytes(c) == 0 {
 		t.Fatal("the connection takes all at once: the test shows nothing")
 	}
 	free()
-	eventually(t, "all frames", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.frames == frames && c.Queued() == 0 })
+	eventually(t, "all frames", func() bool { h.mu.Lock(); defer h.mu.Unlock(); return h.frames == frames && queuedBytes(c) == 0 })
 	rel.check(t)
 	nodes[0].stop()
 	nodes[1].stop()

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
@@ -30,14 +31,8 @@ type acceptedKey struct {
 	purpose Purpose
 }
 
-func purposeOf(name string) Purpose {
-	for p := Replication; p <= Streaming; p++ {
-		if p.String() == name {
-			return p
-		}
-	}
-	return 0
-}
+// purposeOf returns 0 for an unknown name.
+func purposeOf(name string) Purpose { return Purpose(max(0, slices.Index(purposeNames[:], name))) }
 
 // keepData keeps slot connected to one incarnation of a peer until ctx ends. It calls attempted after
 // each attempt to dial.

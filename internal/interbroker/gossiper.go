@@ -74,7 +74,6 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 		log:  opt.Logger.With().Str("component", "interbroker").Logger(),
 		self: defaultSelf(discoverer, localDb), calls: map[string]CallHandler{},
 	}
-	e.work.idle.L = &e.work.mu
 	hello := &handshaker{env: e, transport: newTransport(config), refusals: map[refusalKey]time.Time{}}
 	accepted := &acceptor{
 		env: e, hello: hello, conns: map[net.Conn]struct{}{}, gossip: map[*inbound]struct{}{}, data: map[acceptedKey]*dataConn{},

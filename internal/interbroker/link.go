@@ -196,13 +196,8 @@ func (l *link) pause(d time.Duration) bool {
 	case <-l.peers.ctx.Done():
 		return false
 	}
-	t.Reset(min(d, backoffMin/5)) // keeps two brokers with failing connections from waking each other in a tight loop
-	select {
-	case <-t.C:
-		return true
-	case <-l.peers.ctx.Done():
-		return false
-	}
+	// The delay keeps two brokers with failing connections from waking each other in a tight loop.
+	return wait.Sleep(l.peers.ctx, min(d, backoffMin/5))
 }
 
 // find dials the peer's listed host, and then the source of its last hello. After a broker moves, its name

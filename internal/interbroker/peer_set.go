@@ -109,20 +109,6 @@ func (ps *peerSet) peer(o topology.Ordinal) (topology.BrokerInfo, bool) {
 	return topology.BrokerInfo{Ordinal: o}, false
 }
 
-// peersUp returns the ordinals of the peers that are up, sorted.
-func (ps *peerSet) peersUp() []topology.Ordinal {
-	ps.mu.Lock()
-	defer ps.mu.Unlock()
-	var up []topology.Ordinal
-	for o, l := range ps.links {
-		if _, is := l.state(); is {
-			up = append(up, o)
-		}
-	}
-	slices.Sort(up)
-	return up
-}
-
 // disconnect closes all connections with a peer.
 func (ps *peerSet) disconnect(peer topology.Ordinal) {
 	isPeer := func(b topology.BrokerInfo) bool { return b.Ordinal == peer }

@@ -12,7 +12,6 @@ import (
 	"runtime/debug"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -50,8 +49,7 @@ type inbound struct {
 	busy  atomic.Bool // a hello has begun; only one is allowed
 	hello *time.Timer // closes the connection if no hello arrives
 
-	mu   sync.Mutex
-	peer *topology.BrokerInfo // under mu: nil before the hello
+	peer atomic.Pointer[topology.BrokerInfo] // nil before the hello
 }
 
 type inboundKey struct{}
@@ -61,12 +59,10 @@ func inboundOf(r *http.Request) *inbound { return r.Context().Value(inboundKey{}
 
 // from returns the peer, or false before the hello.
 func (in *inbound) from() (topology.BrokerInfo, bool) {
-	in.mu.Lock()
-	defer in.mu.Unlock()
-	if in.peer == nil {
-		return topology.BrokerInfo{}, false
+	if peer := in.peer.Load(); peer != nil {
+		return *peer, true
 	}
-	return *in.peer, true
+	return topology.BrokerInfo{}, false
 }
 
 // serveGossip serves one connection until it is closed.

@@ -1,6 +1,7 @@
 package interbroker
 
 import (
+	"cmp"
 	"net"
 	"time"
 
@@ -17,8 +18,5 @@ func setUserTimeout(c *net.TCPConn, d time.Duration) error {
 	err = raw.Control(func(fd uintptr) {
 		inner = unix.SetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(d.Milliseconds()))
 	})
-	if err != nil {
-		return err
-	}
-	return inner
+	return cmp.Or(err, inner)
 }

@@ -4,10 +4,9 @@ import "sync"
 
 // tracker counts goroutines, and starts none once it is closed.
 type tracker struct {
-	mu     sync.Mutex
-	idle   sync.Cond // on mu
-	count  int       // under mu
-	closed bool      // under mu
+	mu      sync.Mutex
+	closed  bool           // under mu
+	running sync.WaitGroup // added to only under mu, before close
 }
 
 // start runs fn in a goroutine, unless the tracker is closed.
@@ -28,25 +27,16 @@ func (t *tracker) enter() bool {
 	if t.closed {
 		return false
 	}
-	t.count++
+	t.running.Add(1)
 	return true
 }
 
-func (t *tracker) leave() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	t.count--
-	if t.count == 0 {
-		t.idle.Broadcast()
-	}
-}
+func (t *tracker) leave() { t.running.Done() }
 
 // close waits for all goroutines.
 func (t *tracker) close() {
 	t.mu.Lock()
-	defer t.mu.Unlock()
 	t.closed = true
-	for t.count > 0 {
-		t.idle.Wait()
-	}
+	t.mu.Unlock()
+	t.running.Wait()
 }
