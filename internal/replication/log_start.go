@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -72,16 +73,9 @@ func (r *Runner) moveStarts(ctx context.Context) {
 
 // watchStarts reports to the Core where retention has moved the starts of the logs led here (P9).
 func (r *Runner) watchStarts(ctx context.Context) {
-	ticker := time.NewTicker(time.Second)
-	defer ticker.Stop()
 	var seen uint64
 	var views *[]view
-	for {
-		select {
-		case <-ticker.C:
-		case <-ctx.Done():
-			return
-		}
+	for wait.Sleep(ctx, time.Second) {
 		// After a generation change, the store may be ahead of the decided starts.
 		moves, current := r.cfg.Store.StartMoves(), r.led.Load()
 		if moves == seen && (moves == 0 || current == views) {

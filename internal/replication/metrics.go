@@ -121,11 +121,7 @@ func (c *rangeCollector) Collect(ch chan<- prometheus.Metric) {
 	gauge(descMissingBytes, knownOrNaN(repair.MissingBytes))
 	gauge(descRemaining, knownOrNaN(repair.SecondsLeft))
 	gauge(descRateLimit, float64(repair.RateLimit))
-	noSpace := 0.0
-	if repair.Waits == topology.RepairWaitsForSpace {
-		noSpace = 1
-	}
-	gauge(descNoSpace, noSpace)
+	gauge(descNoSpace, metric.Of(repair.Waits == topology.RepairWaitsForSpace))
 }
 
 func knownOrNaN(n int64) float64 {

@@ -53,15 +53,13 @@ type repairer struct {
 }
 
 func newRepairer(local *localLogs, core repairCore) *repairer {
-	var work [repairClasses]chan struct{}
-	for class := range work {
-		work[class] = make(chan struct{}, 1)
-	}
 	r := &repairer{
 		cfg: local.cfg, log: local.log, metrics: local.metrics, local: local, core: core,
 		wake:   make(chan struct{}, 1),
-		work:   work,
 		losses: NewLosses(),
+	}
+	for class := range r.work {
+		r.work[class] = make(chan struct{}, 1)
 	}
 	r.pacer.rate = r.rate
 	return r

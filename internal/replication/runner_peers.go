@@ -187,14 +187,12 @@ func (r *Runner) readForCatchUp(e *Read) {
 	if err == nil && len(res.Batches) == 0 {
 		err = fmt.Errorf("no readable records in [%d, %d) of %s", e.From, e.To, e.Log)
 	}
-	var gone *data.OutOfRange
-	if err != nil && !errors.As(err, &gone) && r.cfg.Topics.Known(e.Log.Topic) != TopicDeleted {
+	start := topology.Offset(0)
+	if gone, ok := errors.AsType[*data.OutOfRange](err); ok {
+		start = gone.Start
+	} else if err != nil && r.cfg.Topics.Known(e.Log.Topic) != TopicDeleted {
 		r.log.Warn().Err(err).Stringer("topic", e.Log.Topic).Int32("partition", int32(e.Log.Partition)).
 			Msg("failed to read record batches for a lagging follower")
-	}
-	start := topology.Offset(0)
-	if errors.As(err, &gone) {
-		start = gone.Start
 	}
 	r.metrics.catchUp.Add(float64(bytes))
 	r.step(&BatchesRead{ID: e.ID, Start: start, Batches: b.batches, Ref: &b.ref, Err: err})

@@ -80,7 +80,7 @@ type logState struct {
 // retryPause is the wait after a failed pass.
 const retryPause = 30 * time.Second
 
-// New returns a Cleaner. The caller must route the peer call named Call to Handle.
+// New returns a Cleaner. The caller must register its Calls with the peer transport.
 func New(cfg Config) *Cleaner {
 	with := metric.With(cfg.Registerer)
 	c := &Cleaner{
@@ -88,7 +88,7 @@ func New(cfg Config) *Cleaner {
 		pending:  with.Gauge("skein_compaction_pending_logs", "Logs whose compaction pass is waiting for repair, an idempotency window or a retry."),
 		failures: with.Counter("skein_compaction_failures_total", "Failed attempts to compact a log."),
 	}
-	c.exchangeCall = call.New(c.Set, "compaction/exchange", c.handleExchange)
+	c.exchangeCall = call.New(c.Set, "compaction/exchange", c.handleExchange).WithTimeout(callTimeout)
 	return c
 }
 

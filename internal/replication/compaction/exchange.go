@@ -49,8 +49,6 @@ func (c *Cleaner) handleExchange(_ context.Context, peer status) (status, error)
 }
 
 func (c *Cleaner) exchange(ctx context.Context, log topology.LogID, to topology.Ordinal) (status, error) {
-	ctx, cancel := context.WithTimeout(ctx, callTimeout)
-	defer cancel()
 	peer, err := c.exchangeCall.At(ctx, to, c.status(log))
 	if err != nil {
 		return peer, fmt.Errorf("%w: %w", errPeer, err)

@@ -172,12 +172,9 @@ func (r *reader) log() topology.LogID {
 }
 
 func (r *reader) reason() Reason {
-	t := r.Bytes(1)
-	if t == nil {
-		return ReasonNone
-	}
-	r.Failed = r.Failed || Reason(t[0]) >= reasons
-	return Reason(t[0])
+	reason := Reason(r.Uint8())
+	r.Failed = r.Failed || reason >= reasons
+	return reason
 }
 
 // term reads an optional lease term, which only marks can follow.
