@@ -3,6 +3,7 @@ package ownership
 import (
 	"time"
 
+	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -73,9 +74,9 @@ type Changed struct{}
 type Level int
 
 const (
-	Debug Level = iota
-	Info
-	Warn
+	Debug = Level(zerolog.DebugLevel)
+	Info  = Level(zerolog.InfoLevel)
+	Warn  = Level(zerolog.WarnLevel)
 )
 
 // Field is a value of a LogEntry.

@@ -2,7 +2,6 @@ package ownership
 
 import (
 	"cmp"
-	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/base/metric"
@@ -31,8 +30,6 @@ func (m *metrics) decided(d *topology.Decision) {
 		m.decisions.WithLabelValues(cmp.Or(reasons[g.Reason].name, "lost")).Inc()
 	}
 }
-
-func (m *metrics) persisted(took time.Duration) { m.persists.Observe(took.Seconds()) }
 
 func (m *metrics) countRanges(v *view) {
 	counts := map[string]int{"led": 0, "elsewhere": 0, "sealed": 0, "waiting": 0}

@@ -295,13 +295,7 @@ func (r *Runner) send(ctx context.Context, c Call) (any, error) {
 }
 
 func (r *Runner) writeLog(n LogEntry) {
-	ev := r.log.Debug()
-	switch n.Level {
-	case Info:
-		ev = r.log.Info()
-	case Warn:
-		ev = r.log.Warn()
-	}
+	ev := r.log.WithLevel(zerolog.Level(n.Level))
 	for _, f := range n.Fields {
 		if err, ok := f.Value.(error); ok {
 			ev = ev.Err(err)
@@ -360,12 +354,12 @@ func (r *Runner) abandon(id uint64) {
 	})
 }
 
-// PeerSeen, PeerDown and PeerLeaving deliver the failure detector's events.
+// PeerSeen and PeerDown deliver the failure detector's events.
 func (r *Runner) PeerSeen(info topology.BrokerInfo) { r.put(PeerSeen{info}) }
 func (r *Runner) PeerDown(o topology.Ordinal)       { r.put(PeerDown{o}) }
-func (r *Runner) PeerLeaving(o topology.Ordinal)    { r.put(PeerLeaving{Ordinal: o}) }
 
-// Goodbye is PeerLeaving for one incarnation, so that a late goodbye does not affect the next.
+// Goodbye reports that a peer is shutting down. It names the incarnation, so that a late goodbye does
+// not affect the next.
 func (r *Runner) Goodbye(info topology.BrokerInfo) { r.put(PeerLeaving{info.Ordinal, info.Run}) }
 
 // Rejected reports that a peer rejected this broker (see RejectionError).

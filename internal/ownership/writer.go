@@ -58,7 +58,7 @@ func (w *writer) write(p Persist) writeResult {
 		}
 	})
 	took := w.running.Stop()
-	w.metrics.persisted(took)
+	w.metrics.persists.Observe(took.Seconds())
 	if err != nil {
 		return writeResult{err: fmt.Errorf("persist promises and decisions: %w", err)}
 	}
