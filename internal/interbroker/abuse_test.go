@@ -27,7 +27,7 @@ func dialGossip(t *testing.T, a *node) *clientConn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &watchedConn{Conn: nc, gone: make(chan struct{})}
+	c := newWatchedConn(nc)
 	t.Cleanup(func() { _ = c.Close() })
 	cc, err := a.peers.hello.transport.NewClientConn(c)
 	if err != nil {

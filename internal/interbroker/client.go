@@ -14,7 +14,6 @@ import (
 	"net/url"
 	"slices"
 	"strconv"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,13 +27,16 @@ import (
 // watchedConn signals when a connection has failed, and counts the bytes that cross zones.
 type watchedConn struct {
 	net.Conn
-	once sync.Once
-	gone chan struct{}
+	alive context.Context // ends at the first error, or at Close
+	lost  context.CancelFunc
 
 	crossZone atomic.Pointer[prometheus.Counter] // set after the hello
 }
 
-func (c *watchedConn) lost() { c.once.Do(func() { close(c.gone) }) }
+func newWatchedConn(nc net.Conn) *watchedConn {
+	alive, lost := context.WithCancel(context.Background())
+	return &watchedConn{Conn: nc, alive: alive, lost: lost}
+}
 
 func (c *watchedConn) Read(b []byte) (int, error) {
 	return c.observe(c.Conn.Read(b))
@@ -66,26 +68,17 @@ type clientConn struct {
 	slots *callSlots
 }
 
-func (c *clientConn) dead() <-chan struct{} { return c.nc.gone }
+func (c *clientConn) dead() <-chan struct{} { return c.nc.alive.Done() }
 
-func (c *clientConn) usable() bool {
-	select {
-	case <-c.nc.gone:
-		return false
-	default:
-		return c.cc.CanTakeNewRequest()
-	}
-}
+func (c *clientConn) usable() bool { return c.nc.alive.Err() == nil && c.cc.CanTakeNewRequest() }
 
 // isFull reports whether a connection that was not usable only had all of its streams taken.
 func (c *clientConn) isFull() bool {
-	select {
-	case <-c.nc.gone:
+	if c.nc.alive.Err() != nil {
 		return false
-	default:
-		state := c.cc.State()
-		return !state.Closed && !state.Closing
 	}
+	state := c.cc.State()
+	return !state.Closed && !state.Closing
 }
 
 func (c *clientConn) close() {
@@ -111,7 +104,7 @@ func (hs *handshaker) dialHello(ctx context.Context, r route) (*clientConn, hell
 	if err != nil {
 		return nil, hello{}, 0, err
 	}
-	w := &watchedConn{Conn: nc, gone: make(chan struct{})}
+	w := newWatchedConn(nc)
 	stop := context.AfterFunc(ctx, func() { _ = w.Close() })
 	cc, err := hs.transport.NewClientConn(w)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 	"net"
 	"net/http"
 	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -137,12 +138,8 @@ func (g *gossiper) HandleCall(name string, h CallHandler) {
 }
 
 func callName(name string) bool {
-	for _, c := range []byte(name) {
-		if !(c >= 'a' && c <= 'z' || c >= 'A' && c <= 'Z' || c >= '0' && c <= '9' || c == '-' || c == '_' || c == '/') {
-			return false
-		}
-	}
-	return name != "" && len(name) <= 200
+	const allowed = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_/"
+	return name != "" && len(name) <= 200 && strings.TrimLeft(name, allowed) == ""
 }
 
 // HandleData implements Replicator.

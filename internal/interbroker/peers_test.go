@@ -347,7 +347,7 @@ func TestNothingIsAnsweredBeforeTheHello(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := &watchedConn{Conn: nc, gone: make(chan struct{})}
+	c := newWatchedConn(nc)
 	defer func() { _ = c.Close() }()
 	cc, err := a.peers.hello.transport.NewClientConn(c)
 	if err != nil {

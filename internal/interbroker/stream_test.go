@@ -35,21 +35,6 @@ func (m *memLog) Info(id topology.LogID) (i data.LogInfo) {
 	return i
 }
 
-func (m *memLog) Gaps(id topology.LogID, to topology.Offset) (gaps []data.OffsetRange) {
-	if id != m.log {
-		return []data.OffsetRange{{From: 0, To: to}}
-	}
-	for i := range m.batches {
-		if m.missing[i] {
-			gaps = append(gaps, data.OffsetRange{From: topology.Offset(10 * i), To: topology.Offset(10*i + 10)})
-		}
-	}
-	if to > m.end() {
-		gaps = append(gaps, data.OffsetRange{From: m.end(), To: to})
-	}
-	return gaps
-}
-
 func (m *memLog) Compaction(topology.LogID) topology.Compaction { return topology.Compaction{} }
 
 func (m *memLog) batch(i int) []byte { return bytes.Repeat([]byte{byte(i)}, m.size) }
