@@ -125,15 +125,20 @@ func (d *document) putUser(name string, u user) {
 	maps.DeleteFunc(d.Tokens, func(_ string, t apiToken) bool { return t.isSessionOf(name) || t.User == name && t.isOwn() })
 }
 
-// deleteUser also revokes the user's tokens. Those that expire last are remembered longest.
+// deleteUser also revokes the user's tokens. They displace no earlier revocation, whose token may have
+// leaked. If not all can be remembered, those that expire last are.
 func (d *document) deleteUser(name string) {
 	delete(d.Users, name)
+	earlier := d.Revoked
+	d.Revoked = nil
 	byExpiry := func(a, b apiToken) int { return cmp.Or(a.Expires.Compare(b.Expires), cmp.Compare(a.ID, b.ID)) }
 	for _, t := range slices.SortedFunc(maps.Values(d.Tokens), byExpiry) {
 		if t.User == name {
 			d.revokeToken(t)
 		}
 	}
+	excess := max(len(d.Revoked)+len(earlier)-maxRevokedTokens, 0)
+	d.Revoked = slices.Concat(d.Revoked, earlier)[excess:]
 }
 
 func (d *document) indexQuota(principal string) int {

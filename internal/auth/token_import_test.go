@@ -193,7 +193,7 @@ func TestDeletingAUserRevokesItsTokens(t *testing.T) {
 }
 
 func TestDeletingAUserRemembersTheTokensThatExpireLast(t *testing.T) {
-	d := document{Tokens: map[string]apiToken{}}
+	d := document{Tokens: map[string]apiToken{}, Revoked: []string{"leaked"}}
 	add := func(id string, expires int) {
 		d.Tokens[id] = apiToken{TokenInfo: core.TokenInfo{ID: id, User: "alice", Expires: time.Unix(int64(expires), 0)}}
 	}
@@ -203,8 +203,11 @@ func TestDeletingAUserRemembersTheTokensThatExpireLast(t *testing.T) {
 	add(sessionPrefix+"a", 2*maxRevokedTokens)
 	add(ownPrefix+"a", 2*maxRevokedTokens)
 	d.deleteUser("alice")
-	if len(d.Tokens) != 0 || len(d.Revoked) != maxRevokedTokens || d.Revoked[0] != "1" {
+	if len(d.Tokens) != 0 || len(d.Revoked) != maxRevokedTokens || d.Revoked[0] != "2" {
 		t.Errorf("%d tokens remain, and %d are remembered", len(d.Tokens), len(d.Revoked))
+	}
+	if !d.wasRevoked("leaked") {
+		t.Error("an earlier revocation is forgotten")
 	}
 }
 
