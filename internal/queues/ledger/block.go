@@ -164,7 +164,8 @@ func decodeBlock(encoded []byte) ([]item, error) {
 		}})
 		next = offset + 1
 	}
-	if r.Failed || len(items) == 0 || slices.Contains(reasons[1:], "") {
+	hasEmptyReason := slices.Contains(reasons[1:], "") // only the number 0 stands for none
+	if r.Failed || len(items) == 0 || hasEmptyReason {
 		return nil, errBlock
 	}
 	return items, nil

@@ -187,13 +187,22 @@ func (m *Machine) Define(now time.Time, d *Definition) {
 func (q *Queue) mayHaveFinishedJobs() bool { return q.Deleted || q.Finished() > 0 }
 
 // DeletedEnd returns the offset below which a deleted queue may have finished or skipped jobs (Q16).
-func (m *Machine) DeletedEnd() (end topology.Offset) {
-	for _, q := range m.queues {
-		if q.Deleted {
-			end = max(end, q.next)
+func (m *Machine) DeletedEnd() topology.Offset {
+	if q := m.furthestDeleted(); q != nil {
+		return q.next
+	}
+	return 0
+}
+
+// furthestDeleted returns the deleted queue that had read furthest, or nil.
+func (m *Machine) furthestDeleted() (furthest *Queue) {
+	for _, q := range m.sorted() {
+		isFurther := furthest == nil || q.next > furthest.next
+		if q.Deleted && isFurther {
+			furthest = q
 		}
 	}
-	return end
+	return furthest
 }
 
 // adopt changes the settings of a queue whose entries are linked.

@@ -241,6 +241,22 @@ func TestQ8OlderDefinitionsAreIgnored(t *testing.T) {
 	}
 }
 
+func TestQ16SnapshotKeepsTheDeletedQueueThatReadFurthest(t *testing.T) {
+	w := withRecords(t, "", 0, 0)
+	w.settle(w.receive(0, 1)[1], core.VerdictAck)
+	for _, name := range []string{"a", "q", "z"} {
+		w.m.Define(w.now, &Definition{Queue: topology.Queue{Name: name}, Revision: 6, Deleted: true})
+	}
+	w.advance(2 * deletionMemory)
+	w.m.Queues(w.now)
+	w.m.snapshot()
+	w.check(len(w.m.queues) == 1, "other deleted queues are remembered")
+	w.failover()
+	if end := w.m.DeletedEnd(); end != 2 {
+		t.Errorf("deleted queues have read up to %d, want 2", end)
+	}
+}
+
 func TestQ9HoldsOutlastLeasesAndVoidTheirReceipts(t *testing.T) {
 	w := withRecords(t, "", 0, 0)
 	list := w.receive(0, 1)
