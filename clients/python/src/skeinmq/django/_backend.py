@@ -72,7 +72,7 @@ def find_task(path: str) -> Task[Any, Any]:
     if "__main__" in path.split("."):
         raise InvalidTask(f"a worker cannot import {path}; move it to a module")
     module, _, name = path.rpartition(".")
-    if apps.get_containing_app_config(module):
+    if apps.apps_ready and apps.get_containing_app_config(module):  # a producer needs no setup()
         task = import_string(path)
     elif module in sys.modules:
         task = vars(sys.modules[module]).get(name)  # getattr could run a lazy import
