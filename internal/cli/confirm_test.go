@@ -82,6 +82,7 @@ func TestUsersDeleteAsksFirst(t *testing.T) {
 	a.wantText(a.run("admin", 0, "users delete shop --yes"), "Deleted user shop.")
 	wantShop(false)
 	a.wantText(a.run("admin", 1, "users delete shop --yes"), "not found")
+	a.wantText(a.run("admin", 1, "users delete shop"), "not found")
 }
 
 func TestCommandsThatDropNothingDoNotAsk(t *testing.T) {

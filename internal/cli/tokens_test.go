@@ -91,7 +91,7 @@ func TestApplyRevivesNoTokenOfADeletedUser(t *testing.T) {
 	a.generateToken("shop.token")
 	file := "users: [{name: shop, passwordFile: shop.txt}]\ntokens: [{user: shop, secretFile: shop.token, expires: " + dateIn(1) + "}]"
 	a.apply("admin", file, 0, "")
-	a.run("admin", 0, "users delete shop")
+	a.run("admin", 0, "users delete shop --yes")
 	a.wantWrites(3)
 	a.wantText(a.apply("admin", file, 1, ""), "skein.yaml:2", "was revoked", "broker tokens generate")
 	a.wantWrites(0)

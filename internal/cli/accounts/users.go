@@ -111,6 +111,13 @@ func (a commands) usersDeleteCommand() *cobra.Command {
 
 // countAccess describes the tokens and ACLs that are deleted with a user.
 func countAccess(ctx context.Context, client *apiclient.Client, name string) (string, error) {
+	users, _, err := client.Users(ctx)
+	if err != nil {
+		return "", err
+	}
+	if !slices.ContainsFunc(users, func(u core.UserInfo) bool { return u.Name == name }) {
+		return "", fmt.Errorf("user %s not found", name)
+	}
 	tokens, _, err := client.Tokens(ctx)
 	if err != nil {
 		return "", err

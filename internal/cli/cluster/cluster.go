@@ -65,6 +65,7 @@ its peers (disk-slow, cpu or network). Its ranges move to healthy replicas.`,
 			if v.Watch {
 				patience = 0
 			}
+			withLegend := a.Terminal(a.Out) && !v.Watch
 			var unhealthy error
 			err := a.Show(ctx, v, func() (command.Snapshot, error) {
 				cluster, raw, err := settledCluster(ctx, client, patience)
@@ -72,7 +73,7 @@ its peers (disk-slow, cpu or network). Its ranges move to healthy replicas.`,
 					return command.Snapshot{}, command.Explain(err, "cluster")
 				}
 				unhealthy = checkHealth(cluster)
-				return command.Snapshot{JSON: raw, State: stableState(cluster), Text: a.describeCluster(cluster)}, nil
+				return command.Snapshot{JSON: raw, State: stableState(cluster), Text: a.describeCluster(cluster, withLegend)}, nil
 			})
 			if err == nil && !v.Watch {
 				return unhealthy
@@ -238,7 +239,7 @@ func replicasText(r topology.RangeStatus) string {
 	return cmp.Or(strings.Join(texts, ", "), "-")
 }
 
-func (a commands) describeCluster(cluster core.ClusterInfo) string {
+func (a commands) describeCluster(cluster core.ClusterInfo, withLegend bool) string {
 	out := new(strings.Builder)
 	s := cluster.Storage
 	disk := fmt.Sprintf("%s free, including %s reserved", command.FormatBytes(s.Free), command.FormatBytes(s.Reserve))
@@ -310,7 +311,7 @@ func (a commands) describeCluster(cluster core.ClusterInfo) string {
 		}
 		fmt.Fprint(out, t)
 		describePowerLoss(out, cluster.Ranges)
-		if a.Terminal(a.Out) {
+		if withLegend {
 			out.WriteString(rangeLegend)
 		}
 	}

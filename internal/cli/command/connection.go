@@ -58,7 +58,7 @@ func (conn *Connection) Client(c *cobra.Command) (*apiclient.Client, error) {
 	return client, nil
 }
 
-// Run returns the RunE of a command that has nothing to validate before it needs a client.
+// Run returns the RunE of a command that needs a client. Creating that reads credentials, but sends no request.
 func (conn *Connection) Run(run func(ctx context.Context, client *apiclient.Client, args []string) error) func(*cobra.Command, []string) error {
 	return func(c *cobra.Command, args []string) error {
 		client, err := conn.Client(c)
