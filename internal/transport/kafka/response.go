@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"context"
 	"encoding/binary"
 	"fmt"
 	"net"
@@ -9,7 +8,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/memory"
-	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -90,12 +88,19 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 
 // closeIfStalled closes nc once stallTimeout has passed and memory is contended.
 func closeIfStalled(nc net.Conn, contended func() bool) (cancel func()) {
-	began := time.Now()
-	return wait.Repeat(context.Background(), time.Second, func() bool {
-		isStalled := time.Since(began) >= stallTimeout && contended()
-		if isStalled {
-			_ = nc.Close()
+	canceled := make(chan struct{})
+	timer := time.AfterFunc(stallTimeout, func() {
+		for tick := time.Tick(time.Second); !contended(); {
+			select {
+			case <-tick:
+			case <-canceled:
+				return
+			}
 		}
-		return !isStalled
+		_ = nc.Close()
 	})
+	return func() {
+		timer.Stop()
+		close(canceled)
+	}
 }
