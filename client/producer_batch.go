@@ -112,7 +112,13 @@ const (
 	compressionBackoff   = 64
 )
 
-func (p *compressionStats) try() bool { return p != nil && p.skip.Add(-1) < 0 }
+func (p *compressionStats) try() bool {
+	if p == nil {
+		return false
+	}
+	left := p.skip.Add(-1)
+	return left < 0
+}
 
 func (p *compressionStats) observe(effective bool) {
 	if effective {

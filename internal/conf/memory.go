@@ -1,7 +1,6 @@
 package conf
 
 import (
-	"cmp"
 	"math"
 	"os"
 	"path"
@@ -15,7 +14,12 @@ import (
 func MemoryLimit() int64 { return lowerLimit(runtimeLimit(), ownCgroupLimit()) }
 
 // lowerLimit returns the lower of two limits, where 0 means none.
-func lowerLimit(a, b int64) int64 { return min(cmp.Or(a, b), cmp.Or(b, a)) }
+func lowerLimit(a, b int64) int64 {
+	if a == 0 || b == 0 {
+		return max(a, b)
+	}
+	return min(a, b)
+}
 
 // runtimeLimit returns the garbage collector's memory limit, or 0 if it has none.
 func runtimeLimit() int64 {

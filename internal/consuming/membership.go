@@ -1,7 +1,6 @@
 package consuming
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -73,14 +72,21 @@ func (ms *membership) group(name string) *group {
 
 // groupOrEmpty is like group, but returns an empty group instead of nil.
 func (ms *membership) groupOrEmpty(name string) *group {
-	return cmp.Or(ms.group(name), &group{})
+	return orEmpty(ms.group(name))
+}
+
+func orEmpty(g *group) *group {
+	if g == nil {
+		return &group{}
+	}
+	return g
 }
 
 // lockGroup is like groupOrEmpty, and also locks the group. No consumer joins or leaves until unlock
 // is called.
 func (ms *membership) lockGroup(name string) (g *group, unlock func()) {
 	ms.mu.RLock()
-	g = cmp.Or(ms.groups[name], &group{})
+	g = orEmpty(ms.groups[name])
 	g.mu.Lock()
 	return g, func() {
 		g.mu.Unlock()

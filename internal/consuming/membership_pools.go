@@ -1,7 +1,6 @@
 package consuming
 
 import (
-	"cmp"
 	"fmt"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -59,7 +58,7 @@ func (ms *membership) reserve(r *registration, replaces bool) error {
 			ms.cfg.MaxConsumers, topology.ErrBusy)
 	}
 	begun := map[string]bool{}
-	g := cmp.Or(ms.groups[r.Group], &group{})
+	g := orEmpty(ms.groups[r.Group])
 	g.mu.Lock()
 	for _, name := range r.Topics {
 		if g.subs[name] == nil {

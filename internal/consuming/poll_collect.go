@@ -163,11 +163,12 @@ func (c *collector) claim() (claim, bool) {
 // fail records a read error. Transient errors do not fail the poll if another broker may be able to
 // serve the partition; the client polls again.
 func (c *collector) fail(err error) {
+	othersMayServe := isTransient(err) && !c.dp.cluster.IsSoleReplica()
 	switch {
 	case errors.Is(err, fetch.ErrPending):
 	case errors.Is(err, fetch.ErrNoMemory):
 		c.full = true
-	case errors.Is(err, keyorder.ErrUnknown), isTransient(err) && !c.dp.cluster.IsSoleReplica():
+	case errors.Is(err, keyorder.ErrUnknown), othersMayServe:
 		c.notLed = err
 	default:
 		c.failed = err

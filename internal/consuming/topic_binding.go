@@ -111,6 +111,9 @@ const bindWidth = 32
 
 // bindAll binds subs concurrently and returns the first error.
 func (bd *binder) bindAll(ctx context.Context, subs []*subscription) error {
+	if len(subs) == 1 {
+		return bd.bind(ctx, subs[0])
+	}
 	binds, failed := errgroup.WithContext(context.Background())
 	binds.SetLimit(bindWidth)
 	for _, sub := range subs {

@@ -289,8 +289,9 @@ func (p *Producer) assignedEnds(ctx context.Context, t *topology.Topic, partitio
 		route, _ := co.cfg.Router.Route(dest.start) // without one, the probe is rejected
 		probes[i] = &batch{dest: &dest, sealed: copyOf(empty), records: 1, pipelined: true, sentFor: route.Generation.Version}
 	}
+	results := co.submit(probes)
 	select {
-	case <-co.submit(probes).here:
+	case <-results.here:
 	case <-ctx.Done():
 		return nil, fmt.Errorf("%w: earlier writes have not finished", topology.ErrUnavailable)
 	}

@@ -75,8 +75,9 @@ func (c *Coalescer) SkipTo(ctx context.Context, generation topology.Version, log
 		next := from + min(to-from, recordbatch.MaxSpan)
 		rb := &batch{dest: &dest, sealed: memory.NewBuffer(), records: int(next - from), sentFor: generation}
 		rb.sealed.Bytes = recordbatch.AppendHole(rb.sealed.Bytes[:0], from, next, c.now())
+		results := c.submit([]*batch{rb})
 		select {
-		case <-c.submit([]*batch{rb}).here:
+		case <-results.here:
 		case <-ctx.Done():
 			return fmt.Errorf("%w: append to internal log %s: %w", topology.ErrOutcomeUnknown, log, ctx.Err())
 		}

@@ -126,7 +126,8 @@ func (r *jobReader) submit(ctx context.Context, fn func(*ledger.Queue)) error {
 			q.StoreReplacements()
 		}
 	})
-	return cmp.Or(stored.wait(ctx), outdated)
+	err := stored.wait(ctx)
+	return cmp.Or(err, outdated)
 }
 
 // isCurrent reports whether q is the state that the reader has worked on, and still sees records as the

@@ -21,8 +21,8 @@ func (w Writer) Floor(ctx context.Context, b core.SealedBatch) (topology.Offset,
 	return batches[0].Floor, err
 }
 
-// Write makes one attempt at the partition's leader. write.Outbox must be unique to the coordinator,
-// and no partition of topology.OutboxTopic.
+// Write makes one attempt at the partition's leader. write.Outbox must be unique to the coordinator, so
+// only the Service itself may use a partition of topology.OutboxTopic.
 func (w Writer) Write(ctx context.Context, write redo.Write) (redo.WriteResult, error) {
 	leader, err := w.s.cfg.Cluster.Leader(write.Token)
 	if err != nil {

@@ -23,11 +23,12 @@ func (r *ConnLimit) Take() bool {
 	if r == nil {
 		return true
 	}
-	if r.open.Add(1) > r.most || !r.whole.Take() {
+	open := r.open.Add(1)
+	isTaken := open <= r.most && r.whole.Take()
+	if !isTaken {
 		r.open.Add(-1)
-		return false
 	}
-	return true
+	return isTaken
 }
 
 // Leave gives back what Take has counted.

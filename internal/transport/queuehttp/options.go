@@ -171,6 +171,9 @@ func durationOf(options url.Values, name string) *time.Duration {
 
 // flagOf returns an option for which isFlag holds, or fallback if it is absent.
 func flagOf(options url.Values, name string, fallback bool) bool {
+	if !isFlag(name) {
+		panic("queuehttp: readOptions does not validate the flag " + name)
+	}
 	value, _ := httpd.ParseBool(options, name, fallback)
 	return value
 }

@@ -58,5 +58,8 @@ func (a *attributeChange) addRedriveAllowPolicy(value string) error {
 // decodePolicy parses the JSON of an attribute into v, and reports whether it is valid and has no other members.
 func decodePolicy(value string, v any) bool {
 	text := []byte(value)
-	return countValues(text) <= maxJSONValues && jsonv2.Unmarshal(text, v, strictText, jsonv2.RejectUnknownMembers(true)) == nil
+	if countValues(text) > maxJSONValues {
+		return false
+	}
+	return jsonv2.Unmarshal(text, v, strictText, jsonv2.RejectUnknownMembers(true)) == nil
 }
