@@ -47,7 +47,7 @@ func (a commands) tokensImportCommand() *cobra.Command {
 		Long: `Make this cluster accept a token or SQS key that "broker tokens generate" or
 "broker tokens create" has printed, so that a client can use one credential at
 two sites. If the user has that token already, the command sets its expiry.
-A token that this cluster has revoked is rejected.`,
+A token that this cluster has revoked, also by deleting its user, is rejected.`,
 		Example: `  broker tokens import worker --secret-file sqs.env --expires 2030-01-01 --context standby`,
 		Args:    cobra.ExactArgs(1),
 	}

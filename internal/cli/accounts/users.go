@@ -88,7 +88,7 @@ func (a commands) usersDeleteCommand() *cobra.Command {
 	var yes bool
 	c := &cobra.Command{
 		Use: "delete USER", Aliases: []string{"rm"}, Short: "Delete a user with its tokens, ACLs and quota",
-		Long:    "Delete a user with its tokens, ACLs and quota. The command counts them and asks first.",
+		Long:    "Delete a user with its ACLs and quota, and revoke its tokens.\nThe command counts them and asks first.",
 		Example: `  broker users delete alice --yes`,
 		Args:    cobra.ExactArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, names []string) error {
