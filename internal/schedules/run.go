@@ -2,10 +2,12 @@ package schedules
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/schedules/timetable"
 )
@@ -16,14 +18,19 @@ const (
 	runInterval = 50 * time.Millisecond
 )
 
+type runResult struct {
+	Tick    int64 `json:"tick,omitempty"`
+	Missing bool  `json:"missing,omitempty"`
+}
+
 // RunSchedule implements core.Schedules.
 func (s *Service) RunSchedule(ctx context.Context, c core.Caller, target core.ScheduleTarget) (jobID string, _ error) {
 	err := s.checkRunnable(ctx, c, target.Name)
 	if err != nil {
 		return "", err
 	}
-	found, err := s.run.AtLeader(ctx, call.AtMostOnce, s.driver.ShardOf(target.Name), target)
-	_, err = found.result(target.Name, err)
+	result, err := s.run.AtLeader(ctx, call.AtMostOnce, s.driver.ShardOf(target.Name), target)
+	_, err = lookup{Missing: result.Missing}.result(target.Name, err)
 	if err != nil {
 		return "", err
 	}
@@ -36,7 +43,7 @@ func (s *Service) RunSchedule(ctx context.Context, c core.Caller, target core.Sc
 			break
 		}
 		for _, run := range status.Runs() {
-			if run.Manual && run.Tick == found.Tick {
+			if run.Manual && run.Tick == result.Tick {
 				return run.JobID().String(), nil
 			}
 		}
@@ -61,11 +68,12 @@ func (s *Service) checkRunnable(ctx context.Context, c core.Caller, name string)
 	return t.CheckOpen()
 }
 
-func (s *Service) handleRun(ctx context.Context, target core.ScheduleTarget) (lookup, error) {
-	return request(ctx, s.driver.ShardOf(target.Name), func(m *timetable.Machine) (lookup, error) {
+func (s *Service) handleRun(ctx context.Context, target core.ScheduleTarget) (runResult, error) {
+	return request(ctx, s.driver.ShardOf(target.Name), func(m *timetable.Machine) (runResult, error) {
 		tick, err := m.Run(time.Now(), target)
-		found, err := newLookup(core.ScheduleStatus{}, err)
-		found.Tick = tick
-		return found, err
+		if errors.Is(err, topology.ErrNotFound) {
+			return runResult{Missing: true}, nil
+		}
+		return runResult{Tick: tick}, err
 	})
 }

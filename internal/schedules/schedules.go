@@ -80,7 +80,7 @@ type Service struct {
 	put      call.Call[core.SchedulePut, putResult]
 	pause    call.Call[pauseRequest, lookup]
 	delete   call.Call[core.ScheduleTarget, lookup]
-	run      call.Call[core.ScheduleTarget, lookup]
+	run      call.Call[core.ScheduleTarget, runResult]
 	describe call.Call[string, lookup]
 	list     call.Call[listRequest, core.SchedulePage]
 	restore  call.Call[[]core.Schedule, call.None]
@@ -95,7 +95,6 @@ type putResult struct {
 // lookup is the response to a call for an existing schedule. Peer calls do not carry topology.ErrNotFound.
 type lookup struct {
 	Status  core.ScheduleStatus `json:"status,omitzero"`
-	Tick    int64               `json:"tick,omitempty"` // of a manual run
 	Missing bool                `json:"missing,omitempty"`
 }
 
