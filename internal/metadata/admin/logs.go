@@ -151,9 +151,7 @@ func (a *Admin) sumOf(ctx context.Context, log topology.LogID, from, to topology
 			s.Bytes += int64(len(c.Bytes))
 			bytes -= len(c.Bytes)
 		}
-		for _, lack := range slices.Concat(res.Missing, res.Damaged) {
-			s.Lacks = append(s.Lacks, topology.OffsetSpan{From: lack.From, To: lack.To})
-		}
+		s.Lacks = append(s.Lacks, slices.Concat(res.Missing, res.Damaged)...)
 		s.To = res.Next
 	}
 	return s, buf, nil

@@ -244,8 +244,6 @@ func (a *Admin) partitionInfo(t topology.Topic, p topology.Partition, info data.
 	if g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p)); ok {
 		v.Leader, v.Generation = &g.Leader, &g.Version
 	}
-	for _, d := range a.cfg.Logs.Damaged(t.Log(p)) {
-		v.Damaged = append(v.Damaged, topology.OffsetSpan{From: d.From, To: d.To})
-	}
+	v.Damaged = a.cfg.Logs.Damaged(t.Log(p))
 	return v
 }
