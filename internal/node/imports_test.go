@@ -97,11 +97,12 @@ func TestM2M3RestoreKeepsOffsetsAndMetadata(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	must(n.accounts.PutUser(ctx, admin, "ann", "a long password"))
-	_, secret, err := n.accounts.CreateToken(ctx, admin, "ann", "", time.Hour)
-	must(err, n.accounts.AddACLs(ctx, admin, []core.ACL{{Principal: "ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpRead}}))
-	accounts, err := n.accounts.Export()
-	must(err, n.accounts.DeleteUser(ctx, admin, "ann"))
+	source := runNode(t).accounts
+	must(source.PutUser(ctx, admin, "ann", "a long password"))
+	_, secret, err := source.CreateToken(ctx, admin, "ann", "", time.Hour)
+	must(err, source.AddACLs(ctx, admin, []core.ACL{{Principal: "ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpRead}}))
+	accounts, err := source.Export()
+	must(err)
 	_, _, err = n.catalogue.Create(ctx, "taken", 1, topology.TopicConfig{})
 	must(err)
 
