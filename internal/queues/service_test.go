@@ -213,6 +213,7 @@ func TestQueueFollowsItsTopic(t *testing.T) {
 	if _, err := f.Core.Queues.FindQueue(t.Context(), core.Caller{}, "q"); !errors.Is(err, topology.ErrUnknownGroup) {
 		t.Fatalf("after the deletion: %v", err)
 	}
+	f.Do("PUT /v1/queues/q", `{"topics":["jobs"],"from":"earliest"}`, nil)
 	f.receive("new")
 }
 

@@ -98,11 +98,13 @@ func removal(q *queue) {
 	q.produce("", "a1")
 	q.wantHeader(q.want(404, receivePath+"create=false", ""), "Skein-Reason", "unknown-queue")
 	q.wantHeader(q.want(404, "POST /v1/queues/$Q/receive?topic=missing", ""), "Skein-Reason", "unknown-topic")
+	q.want(201, "PUT /v1/queues/$Q", `{"topics":[]}`)
 	for _, remove := range []func(){
 		func() { q.want(200, "PATCH /v1/queues/$Q", `{"topics":[]}`) },
 		func() { q.want(204, "DELETE /v1/queues/$Q", "") },
 	} {
-		// A new receive starts over. One that waited would leave calls that whileReceiving takes for its own.
+		q.want(200, "PATCH /v1/queues/$Q", `{"topics":["$Q"],"from":"earliest"}`)
+		// The queue starts over. A receive that waited would leave calls that whileReceiving takes for its own.
 		var jobs []job
 		nodetest.Await(q, "the job", func() bool {
 			jobs = q.receive("lease=1h")
@@ -116,6 +118,7 @@ func removal(q *queue) {
 		}
 		q.wantHeader(r, "Skein-Reason", "unknown-queue")
 		q.want(404, receivePath+"create=false", "")
+		q.want(400, receivePath+"create=true", "") // it would run the finished job again
 	}
 	q.want(404, "GET /v1/queues/$Q", "")
 }

@@ -332,6 +332,8 @@ func definitions(q *queue) {
 
 	q.want(204, "DELETE /v1/queues/$Q", "")
 	q.want(404, "GET /v1/queues/$Q", "")
+	q.want(400, receivePath+"lease=1h", "") // the deleted queue has finished a job
+	q.want(201, "PUT /v1/queues/$Q", `{"topics":["$Q"],"from":"earliest"}`)
 	q.take("lease=1h", "old1", "new1")
 	q.wantLost(old)
 	if s := q.status(); s.ID == changed.ID || s.Lease.String() != "30s" {
