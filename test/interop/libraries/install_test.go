@@ -64,8 +64,9 @@ func newProject(t *testing.T, root string) *project {
 		build = append(build, "--no-isolation")
 	}
 	p.run(t, build...)
+	// After "-m pip" with a space, pyenv rewrites its shims, which fails when several tests do so at once.
 	p.run(t, "sh", "-ec", `
-		python3 -m pip install --no-deps --target site skeinmq-*.whl
+		python3 -mpip install --no-deps --target site skeinmq-*.whl
 		npm pack "$0"
 		npm install --no-audit --no-fund ./skeinmq-*.tgz
 		for name in playwright-core signal-exit typescript @opentelemetry; do
