@@ -145,9 +145,13 @@ func TestRateAndLatestJobAreDecidedJustBeforeTheRequest(t *testing.T) {
 				r.queues["q"].Push = "hook"
 			})
 			time.Sleep(refresh + 105*time.Millisecond)
-			if leased := r.count("q", "leased"); leased != defaultConcurrency {
-				t.Errorf("%s: %d records are leased", settings, leased)
-			}
+			// A record that was sent can still be leased, because its result may wait for gatherTime.
+			taken := r.count("q", "leased") + r.count("q", "acked")
+			r.locked(func() {
+				if unsent := taken - len(r.requests); unsent != 0 || r.active != defaultConcurrency {
+					t.Errorf("%s: %d leased records are unsent, and %d requests are active", settings, unsent, r.active)
+				}
+			})
 		})
 	}
 }
