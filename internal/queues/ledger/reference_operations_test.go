@@ -286,14 +286,16 @@ func (m *reference) seekToTime(from topology.Offset) {
 	isAccepted := m.isAccepted(m.repeat(&r))
 	for _, offset := range repeated {
 		due := m.records[offset].Since
-		if state := before[offset].State; state == topology.StateAcked || state == topology.StateDead { // its delay is over
-			due = min(due, m.after(0))
+		hasRun := before[offset].State == topology.StateAcked || before[offset].State == topology.StateDead
+		ranEarly := hasRun && due > m.after(0) // after an operator's retry, which holds for the repetition too
+		if ranEarly {
+			due = m.after(0)
 		}
 		if !m.keepsKeyOrder() && offset < r.At {
 			m.comeBack(offset, 0)
 			m.rows[offset].due = max(m.rows[offset].due, due)
 		} else if m.keepsKeyOrder() && isAccepted {
-			m.rows[offset] = row{due: due}
+			m.rows[offset] = row{due: due, returning: ranEarly}
 		}
 	}
 	if m.keepsKeyOrder() && isAccepted {

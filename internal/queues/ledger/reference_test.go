@@ -32,9 +32,9 @@ type row struct {
 	due       int64               // Unix ms; while it is running, the end of its lease
 	running   bool
 	returning bool
-	unordered bool // it was revived, and may have left key order
-	placeless bool // it was revived after it had run, and so has left key order
-	waited    int  // deliveries of other jobs while it was runnable
+	unordered bool    // it was revived, and may have left key order
+	placeless bool    // it was revived after it had run, and so has left key order
+	waited    float64 // turns, while it was runnable; the length of a turn changes with maxPerKey
 }
 
 // lineID names the jobs that share their turns.
@@ -67,7 +67,11 @@ type reference struct {
 // Every job has the state that the model expects, and a runnable one gets its turn (Q3).
 func TestReferenceModel(t *testing.T) {
 	integration.Simulation(t)
-	list := []int{1878} // with full memory, jobs that had just failed overtook the parked ones
+	list := []int{
+		293,  // a job has waited long when maxPerKey is removed
+		301,  // a seek repeats a job that ran before the end of its delay
+		1878, // with full memory, jobs that had just failed overtook the parked ones
+	}
 	for _, n := range seeds.Range(0, 60) {
 		seed := int(n)
 		list = append(list, seed)
@@ -223,9 +227,9 @@ func (m *reference) checkWaits(runnable []topology.Offset, list []delivery, next
 			continue
 		}
 		job, line := &m.rows[offset], m.lineOf(offset)
-		job.waited += len(list)
-		if job.waited > turn*len(m.rows) {
-			m.t.Fatalf("a job starves: %d has waited for %d deliveries", offset, job.waited)
+		job.waited += float64(len(list)) / float64(turn)
+		if job.waited > float64(len(m.rows)) {
+			m.t.Fatalf("a job starves: %d has waited for %.1f turns", offset, job.waited)
 		}
 		if job.returning && offset >= next { // an operator's retry takes effect when the scan reaches the job
 			continue
