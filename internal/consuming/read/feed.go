@@ -56,11 +56,11 @@ type feed struct {
 	s        *Service
 	key      feedKey
 	starting chan struct{} // semaphore; see maxStarting
+	turn     chan struct{} // held by run, so that a new reader waits for the one that is stopping
 
 	weight atomic.Int64 // of all members; changes under Service.feedsMu
 	stop   func()       // ends the reader; nil if none was started; under Service.feedsMu
 
-	turn      sync.Mutex // held by run, so that a new reader waits for the one that is stopping
 	mu        sync.Mutex
 	reader    *partitionReader // nil unless it is running; its position moves only under mu
 	audiences audienceIndex
@@ -90,7 +90,7 @@ func (s *Service) enterFeed(st *Stream, q *core.StreamRequest) *member {
 	defer s.feedsMu.Unlock()
 	f := s.feeds[key]
 	if f == nil {
-		f = &feed{s: s, key: key, starting: make(chan struct{}, maxStarting)}
+		f = &feed{s: s, key: key, starting: make(chan struct{}, maxStarting), turn: make(chan struct{}, 1)}
 		f.audiences = audienceIndex{members: map[*member]struct{}{}, byName: map[string]*audience{}, byTerm: map[string][]*audience{}}
 		s.feeds[key] = f
 	}
@@ -134,8 +134,13 @@ func (s *Service) exitFeed(m *member) {
 
 // run reads from the ends of r's partitions until ctx ends. While it pauses, the members read by themselves.
 func (f *feed) run(ctx context.Context, r *partitionReader) {
-	f.turn.Lock()
-	defer f.turn.Unlock()
+	select {
+	case f.turn <- struct{}{}:
+	case <-ctx.Done(): // its successor may have taken the turn first
+		return
+	}
+	defer func() { <-f.turn }()
+
 	for pause := time.Duration(0); wait.Sleep(ctx, pause); {
 		pause = StreamCheckInterval
 		ends, err := r.ends(ctx)

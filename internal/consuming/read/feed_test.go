@@ -165,6 +165,24 @@ func TestFailedWriteEndsAJoinedStream(t *testing.T) {
 	})
 }
 
+// A reader can be stopped and replaced before its goroutine has run. The stream that stops it waits for it.
+func TestOvertakenReaderStopsWhileItsSuccessorRuns(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newTestBroker(t)
+		log := new(w.topics.Create("activity", 1)).Log(0)
+		clients := w.openKeys(sharingWeight)
+
+		stop := start(t.Context(), func(ctx context.Context) { w.onlyFeed().run(ctx, nil) })
+		synctest.Wait()
+		stop()
+
+		w.produceKey(log, 0, 10)
+		if got := clients[0].offsets(); got != "0" {
+			t.Errorf("the stream got the offsets %q, want 0", got)
+		}
+	})
+}
+
 func TestFullPoolOfQueuesLosesNoRecord(t *testing.T) {
 	const poolBytes = 100 << 10
 	synctest.Test(t, func(t *testing.T) {
