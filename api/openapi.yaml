@@ -2641,7 +2641,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "410":
-          description: The record is no longer stored, or an open transaction holds it back.
+          description: The offset has no committed record, its record is deleted or damaged, or an open transaction holds it back.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }

@@ -1,12 +1,14 @@
 package consuming
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
 
@@ -117,6 +119,18 @@ func TestEmptyProxiedPollReportsDamage(t *testing.T) {
 		b.askFirst(2 * first)
 		if got := b.poll("c").header.Values(damagedHeader); len(got) != 1 || got[0] != "t/0:0-1" {
 			t.Errorf("rotation %d: damaged %q, want t/0:0-1", first, got)
+		}
+	}
+}
+
+func TestDamagedRecordCannotBeRedelivered(t *testing.T) {
+	b := newDamagedCluster(t, 2).brokers[1]
+	b.register("c", "g", earliest, "t")
+	b.poll("c")
+	for offset, want := range []error{topology.ErrGone, nil} {
+		request := topology.RedeliverRequest{Topic: "t", Offset: topology.Offset(offset)}
+		if err := b.s.Admin.Redeliver(t.Context(), "g", request); !errors.Is(err, want) {
+			t.Errorf("offset %d: got %v, want %v", offset, err, want)
 		}
 	}
 }

@@ -16,8 +16,7 @@ import (
 // returns once that is on a quorum. It resets the delivery count and due time of a pending retry.
 //
 // Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrGone
-// if the record is no longer stored or not yet readable, topology.ErrBusy, and those of Leadership
-// and Appender.
+// if the offset has no readable record, topology.ErrBusy, and those of Leadership and Appender.
 func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
 	if err := topology.CheckName("group", group); err != nil {
 		return err
@@ -74,11 +73,9 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
 		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
 	}
-	if t.Config.Compacts() {
-		_, err := ad.cfg.Reads.Reader.CopyRecord(ctx, &t, r.Partition, r.Offset)
-		if err != nil {
-			return fmt.Errorf("redeliver %s/%d at %d: %w", t.Name, r.Partition, r.Offset, err)
-		}
+	// A poll drops the retry of a marker, and of a record that is aborted, compacted or damaged.
+	if _, err := ad.cfg.Reads.Reader.CopyRecord(ctx, &t, r.Partition, r.Offset); err != nil {
+		return fmt.Errorf("redeliver %s/%d at %d: %w", t.Name, r.Partition, r.Offset, err)
 	}
 	l := tp.Partition(r.Partition)
 	_, subscribed := ad.cfg.Members.Owner(group, t.Name, r.Partition)

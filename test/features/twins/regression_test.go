@@ -55,6 +55,19 @@ func TestSeekAfterAPollHasPassedAbortedRecords(t *testing.T) {
 	s.check(t)
 }
 
+func TestRedeliveryOfAnAbortedRecord(t *testing.T) {
+	integration.Simulation(t)
+	s := newScript(3)
+	s.lagRefresh = time.Second
+	group := reader{"group-0", s.topic(), true}
+	s.add(abortFirstTransaction, isOperation)
+	s.then("", isOperation, does(func(w *twin) { w.consume(group, handler{fates: []fate{succeed}}) }, "consume"))
+	for partition := range s.topic().partitions {
+		s.then(redeliverOne, isOperation, calls(`POST /v1/groups/group-0/redeliver {"topic":"orders","partition":%d,"offset":0}`, partition))
+	}
+	s.check(t)
+}
+
 func TestRestartEndsTheWaitOfACompactionPass(t *testing.T) {
 	integration.Simulation(t)
 	s := newScript(1)
