@@ -1,6 +1,7 @@
 package twins
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"regexp"
@@ -464,6 +465,9 @@ var backlogAges = anyOf("*/lag *.seconds", "*/lag *.method", "metric skein_lag_s
 // says how it was found. A copy lacks those records and their time, as the manual says.
 func (c comparison) isAgeOfAGap(key, field string) bool {
 	group := groupNames.FindString(key)
+	if name := queueNames.FindString(key); c.plain["GET /v1/queues/"+name+" .name"] == "" {
+		group = cmp.Or(group, name) // a seek of a deleted queue creates a group
+	}
 	if group == "" || !backlogAges.MatchString(field) || !c.hasHad(moves) {
 		return false
 	}

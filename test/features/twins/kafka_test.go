@@ -123,8 +123,14 @@ func (w *twin) beginTransaction(t topic, records []record) {
 	w.produce(w.transaction, t, records)
 }
 
+// abortedTransaction is in a twin's history once a log may have aborted records.
+const abortedTransaction = "abort a transaction"
+
 func (w *twin) endTransaction(commits bool) {
 	err := w.transaction.EndTransaction(w.t.Context(), kgo.TransactionEndTry(commits))
+	if !commits || err != nil {
+		w.history[abortedTransaction] = true
+	}
 	w.facts.note("end of the transaction", err)
 	if errors.Is(err, kerr.TransactionAbortable) { // the client does not commit once a topic was created again
 		w.facts.note("abort of the transaction", w.transaction.EndTransaction(w.t.Context(), kgo.TryAbort))

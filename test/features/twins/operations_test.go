@@ -311,7 +311,8 @@ func startGroup(g *generator) step {
 	isFirstStart := len(g.groups) <= 2
 	return does(func(w *twin) {
 		m := w.join(group, from)
-		if isFirstStart { // a later poll would pass the expired records of whichever partition it reads first
+		// A poll would pass the expired or aborted records of whichever partition it reads first.
+		if isFirstStart && !w.history[abortedTransaction] {
 			w.send("POST /v1/consumer/poll?ack=none&maxRecords=1&wait=100ms&"+m.id(), "")
 		}
 		if stops {
@@ -477,8 +478,18 @@ func closeDeadLetters(g *generator) step {
 
 func dropOrRepeatJobs(g *generator) step {
 	q := g.queue()
-	purge := calls("POST /v1/queues/%s/purge?scheduled=%t", q.name, g.oneIn(2))
+	purge := purgeQueue(q.name, g.oneIn(2))
 	return pick(g, purge, purge, g.seek(q), g.seek(q), calls("DELETE /v1/queues/%s", q.name))
+}
+
+// purgeQueue first lists the jobs, so that the queue has read them all. The manual says that a purged job
+// replaces an earlier one only if the queue has read it.
+func purgeQueue(name string, scheduled bool) step {
+	request := fmt.Sprintf("POST /v1/queues/%s/purge?scheduled=%t", name, scheduled)
+	return does(func(w *twin) {
+		w.get("/v1/queues/" + name + "/jobs?limit=1000")
+		w.call(request, "")
+	}, "%s", request)
 }
 
 // SQS
