@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
@@ -133,4 +134,28 @@ func TestDamagedRecordCannotBeRedelivered(t *testing.T) {
 			t.Errorf("offset %d: got %v, want %v", offset, err, want)
 		}
 	}
+}
+
+func TestRedeliveryWaitsForARecordThatIsUnavailable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newTestCluster(t)
+		topic, b := r.topics.Create("t", 1), r.brokers[0]
+		stop := r.run()
+		defer stop()
+		b.register("c", "g", earliest, "t")
+		b.produce(topic, 0, "0")
+		_, id := b.pollRecords("c", "none")
+		b.pollRecords("c", id)
+
+		r.set(func() { b.broken[topic.Log(0)], b.silent = data.OffsetRange{To: 1}, true })
+		if err := b.s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t"}); err != nil {
+			t.Fatal(err)
+		}
+		got, _ := b.pollRecords("c", "none", "wait=1s")
+		b.wantRecords(got)
+
+		r.set(func() { b.silent = false })
+		got, _ = b.pollRecords("c", "none", "wait=20s")
+		b.wantRecords(got, "0=0x2")
+	})
 }
