@@ -1,15 +1,12 @@
 package consuming
 
 import (
-	"errors"
 	"fmt"
 	"strings"
 	"testing"
-	"testing/synctest"
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
 
@@ -122,40 +119,4 @@ func TestEmptyProxiedPollReportsDamage(t *testing.T) {
 			t.Errorf("rotation %d: damaged %q, want t/0:0-1", first, got)
 		}
 	}
-}
-
-func TestDamagedRecordCannotBeRedelivered(t *testing.T) {
-	b := newDamagedCluster(t, 2).brokers[1]
-	b.register("c", "g", earliest, "t")
-	b.poll("c")
-	for offset, want := range []error{topology.ErrGone, nil} {
-		request := topology.RedeliverRequest{Topic: "t", Offset: topology.Offset(offset)}
-		if err := b.s.Admin.Redeliver(t.Context(), "g", request); !errors.Is(err, want) {
-			t.Errorf("offset %d: got %v, want %v", offset, err, want)
-		}
-	}
-}
-
-func TestRedeliveryWaitsForARecordThatIsUnavailable(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		r := newTestCluster(t)
-		topic, b := r.topics.Create("t", 1), r.brokers[0]
-		stop := r.run()
-		defer stop()
-		b.register("c", "g", earliest, "t")
-		b.produce(topic, 0, "0")
-		_, id := b.pollRecords("c", "none")
-		b.pollRecords("c", id)
-
-		r.set(func() { b.broken[topic.Log(0)], b.silent = data.OffsetRange{To: 1}, true })
-		if err := b.s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t"}); err != nil {
-			t.Fatal(err)
-		}
-		got, _ := b.pollRecords("c", "none", "wait=1s")
-		b.wantRecords(got)
-
-		r.set(func() { b.silent = false })
-		got, _ = b.pollRecords("c", "none", "wait=20s")
-		b.wantRecords(got, "0=0x2")
-	})
 }

@@ -49,20 +49,6 @@ func (rd *Reader) storedAt(ctx context.Context, t *topology.Topic, p topology.Pa
 	return data.Batch{}, ErrNoRecord
 }
 
-// LacksBatch reports whether it is known that no readable batch covers an offset. It decodes nothing, and
-// does not wait for the archive.
-func (rd *Reader) LacksBatch(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset) bool {
-	var err error
-	_ = rd.Memory.Run(ctx, func(mem *Reservation) bool { // without memory, nothing is known
-		work := new(Response).Begin(mem)
-		defer work.Release()
-		work.NoWait = true
-		_, err = rd.storedAt(ctx, t, p, at, work)
-		return err == nil || !mem.Starved()
-	})
-	return errors.Is(err, ErrNoRecord)
-}
-
 // RecordAt returns one record and its generation version. The record is valid until work is reused.
 func (rd *Reader) RecordAt(ctx context.Context, t *topology.Topic, p topology.Partition, at topology.Offset, work *Scratch) (*recordbatch.Record, topology.Version, error) {
 	batch, err := rd.storedAt(ctx, t, p, at, work)

@@ -16,7 +16,8 @@ import (
 // returns once that is on a quorum. It resets the delivery count and due time of a pending retry.
 //
 // Errors: topology.ErrInvalid, topology.ErrUnknownTopic, topology.ErrUnknownGroup, topology.ErrGone
-// if the offset has no readable record, topology.ErrBusy, and those of Leadership and Appender.
+// if the record is no longer stored or not yet readable, topology.ErrBusy, and those of Leadership
+// and Appender.
 func (ad *Admin) Redeliver(ctx context.Context, group string, r topology.RedeliverRequest) error {
 	if err := topology.CheckName("group", group); err != nil {
 		return err
@@ -73,6 +74,12 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
 		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
 	}
+	if t.Config.Compacts() {
+		_, err := ad.cfg.Reads.Reader.CopyRecord(ctx, &t, r.Partition, r.Offset)
+		if err != nil {
+			return fmt.Errorf("redeliver %s/%d at %d: %w", t.Name, r.Partition, r.Offset, err)
+		}
+	}
 	l := tp.Partition(r.Partition)
 	_, subscribed := ad.cfg.Members.Owner(group, t.Name, r.Partition)
 	if !subscribed && !l.Has(group) {
@@ -83,9 +90,6 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 		if !consumed {
 			return fmt.Errorf("redeliver: group %q has not consumed topic %q: %w", group, t.Name, topology.ErrUnknownGroup)
 		}
-	}
-	if err := ad.checkRecord(ctx, &t, r); err != nil {
-		return fmt.Errorf("redeliver %s/%d at %d: %w", t.Name, r.Partition, r.Offset, err)
 	}
 	if !l.Has(group) {
 		ad.cfg.Store.Set(tp, r.Partition, group, offsets.Change{Entry: offsets.Entry{Offset: info.Start, Timestamp: ad.cfg.Now().UnixMilli(), Reason: offsets.ByRegister}})
@@ -103,20 +107,6 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 	ad.cfg.Store.SetRetry(l, group, r.Offset, &offsets.Retry{Offset: r.Offset, Due: now, FailedAt: now})
 	if err := ad.cfg.Store.Flush(ctx, []*offsets.Log{l}); err != nil {
 		return fmt.Errorf("redeliver: %w", err)
-	}
-	return nil
-}
-
-// checkRecord rejects an offset whose retry a poll would drop. Only a compacted topic needs the record
-// itself. In any other, a record that cannot be read now is accepted, and its retry waits for it.
-func (ad *Admin) checkRecord(ctx context.Context, t *topology.Topic, r topology.RedeliverRequest) error {
-	reader := ad.cfg.Reads.Reader
-	if t.Config.Compacts() {
-		_, err := reader.CopyRecord(ctx, t, r.Partition, r.Offset)
-		return err
-	}
-	if reader.LacksBatch(ctx, t, r.Partition, r.Offset) {
-		return fmt.Errorf("%w: it is damaged, aborted or a transaction marker, or was not imported", fetch.ErrNoRecord)
 	}
 	return nil
 }

@@ -63,7 +63,7 @@ func TestRedeliveryOfAnAbortedRecord(t *testing.T) {
 	s.add(abortFirstTransaction, isOperation)
 	s.then("", isOperation, does(func(w *twin) { w.consume(group, handler{fates: []fate{succeed}}) }, "consume"))
 	for partition := range s.topic().partitions {
-		s.then(redeliverOne, isOperation, calls(`POST /v1/groups/group-0/redeliver {"topic":"orders","partition":%d,"offset":0}`, partition))
+		s.then(redeliverOne, isOperation, redeliverFirst(group, partition))
 	}
 	s.check(t)
 }
