@@ -159,6 +159,9 @@ func TestP8F20LeaseCountsFromTheSending(t *testing.T) {
 	if lease.Valid(c.now.Add(200 * time.Millisecond)) {
 		t.Error("the lease counts from the answer")
 	}
+	if end := sent.Add(time.Second); !lease.Renewable(end.Add(-time.Millisecond)) || lease.Renewable(end) {
+		t.Error("the lease is not renewable until a second after the heartbeat was sent")
+	}
 	// Without a majority it ends, and ownership is notified once per lease.
 	c.brokers[1].peers, c.brokers[2].peers = nil, nil
 	c.tick(2 * time.Second)
