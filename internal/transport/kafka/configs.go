@@ -48,7 +48,7 @@ func describeConfigs(ctx context.Context, c *call, req *kmsg.DescribeConfigsRequ
 		}
 		return out
 	})
-	return &kmsg.DescribeConfigsResponse{Resources: results}
+	return &configsResponse{kmsg.DescribeConfigsResponse{Resources: results}}
 }
 
 func configEntries(ctx context.Context, c *call, r configResource) ([]configEntry, error) {
@@ -65,7 +65,7 @@ func configEntries(ctx context.Context, c *call, r configResource) ([]configEntr
 			entries = append(entries, configEntry{Name: topology.ProducerScopesConfig, Value: &scopes, ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
 			entries = append(entries, retainUnsettledEntry(t.Config))
 			entries = append(entries, configEntry{Name: topology.FormerIDsConfig, Value: new(t.Import.Lineage()), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
-			if t.Margins != nil { // links use a flexible version, whose strings may exceed 32 KiB
+			if t.Margins != nil {
 				margins, _ := json.Marshal(t.Margins) // numbers always encode
 				entries = append(entries, configEntry{Name: topology.MarginsConfig, Value: new(string(margins)), ReadOnly: true, Source: kmsg.ConfigSourceDefaultConfig})
 			}

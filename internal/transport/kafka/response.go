@@ -53,6 +53,9 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 	} else {
 		b = resp.AppendTo(b)
 	}
+	if b == nil {
+		return fmt.Errorf("respond to a %s request: a string is longer than 32767 bytes", kmsg.NameForKey(h.key))
+	}
 	buf.Bytes = b
 
 	size := len(b) - 4
