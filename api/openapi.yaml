@@ -2628,8 +2628,8 @@ paths:
         Resets the record's delivery count. The group's committed offset is unchanged.
 
         Repeating the request has no effect while the record is pending. It gets 404 if the group has not consumed
-        the topic, and 429 beyond max-retries. If the offset turns out to have no readable record, the redelivery is
-        dropped, and counted in skein_retries_dropped_total.
+        the topic, and 429 beyond max-retries. If an accepted offset turns out to have no readable record, the
+        redelivery is dropped, and counted in skein_retries_dropped_total.
       requestBody:
         required: true
         content:

@@ -37,7 +37,7 @@ func TestConfigsEncodingMatchesKmsg(t *testing.T) {
 	}
 }
 
-func TestLinkCanReadAConfigOfAnyLength(t *testing.T) {
+func TestLongConfigValueIsEncodedWhole(t *testing.T) {
 	value := strings.Repeat("m", 1<<20)
 	resources := []kmsg.DescribeConfigsResponseResource{{Configs: []configEntry{{Name: "margins", Value: &value}}}}
 	sent := configsResponse{kmsg.DescribeConfigsResponse{Version: 4, Resources: resources}}

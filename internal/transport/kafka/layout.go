@@ -2,6 +2,8 @@ package kafka
 
 import (
 	"bytes"
+	"errors"
+	"math"
 	"reflect"
 	"sync"
 
@@ -19,16 +21,23 @@ type extent struct {
 	opaque  int // bytes of byte slices, which alias the body
 }
 
+// errLongString rejects a string that no response could repeat. Kafka rejects it too, but kmsg does not.
+var errLongString = errors.New("a string is longer than 32767 bytes")
+
 // measure returns the extent of an encoded request in constant memory. It stops beyond maxEntries.
 func measure(req kmsg.Request, body []byte) (extent, error) {
 	m := measurer{r: prefixReader{kbin.Reader{Src: body}, req.IsFlexible()}}
 	m.walk(layoutOf(req))
+	if m.longestText > math.MaxInt16 {
+		return m.extent, errLongString
+	}
 	return m.extent, m.r.Complete()
 }
 
 type measurer struct {
 	extent
-	r prefixReader
+	r           prefixReader
+	longestText int
 }
 
 // walk skips one value and returns its length if it is a string.
@@ -39,6 +48,7 @@ func (m *measurer) walk(l *layout) (text int) {
 	case stringValue:
 		text = len(m.r.Span(m.r.length(2)))
 		m.text += text
+		m.longestText = max(m.longestText, text)
 	case bytesValue:
 		m.opaque += len(m.r.Span(m.r.length(4)))
 	case listValue:

@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"errors"
 	"reflect"
 	"testing"
 
@@ -88,4 +89,14 @@ func FuzzMeasure(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestRequestWithAnOverlongStringIsRejected(t *testing.T) {
+	for length, want := range map[int]error{32_767: nil, 32_768: errLongString} {
+		body := kbin.AppendCompactBytes(nil, make([]byte, length)) // encoded like a string
+		body = append(body, 0, noTags)                             // after the coordinator's key comes its type
+		if _, err := measure(&kmsg.FindCoordinatorRequest{Version: 3}, body); !errors.Is(err, want) {
+			t.Errorf("%d bytes: got %v, want %v", length, err, want)
+		}
+	}
 }

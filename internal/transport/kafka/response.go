@@ -54,7 +54,7 @@ func (c *conn) writeResponse(x *exchange, resp kmsg.Response) error {
 		b = resp.AppendTo(b)
 	}
 	if b == nil {
-		return fmt.Errorf("respond to a %s request: a string is longer than 32767 bytes", kmsg.NameForKey(h.key))
+		return fmt.Errorf("respond to a %s request: %w", kmsg.NameForKey(h.key), errLongString)
 	}
 	buf.Bytes = b
 
