@@ -2,9 +2,14 @@ package kafka
 
 import (
 	"bytes"
-	"strings"
+	"context"
+	"encoding/json"
+	"reflect"
+	"slices"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
@@ -37,16 +42,38 @@ func TestConfigsEncodingMatchesKmsg(t *testing.T) {
 	}
 }
 
-func TestLongConfigValueIsEncodedWhole(t *testing.T) {
-	value := strings.Repeat("m", 1<<20)
-	resources := []kmsg.DescribeConfigsResponseResource{{Configs: []configEntry{{Name: "margins", Value: &value}}}}
-	sent := configsResponse{kmsg.DescribeConfigsResponse{Version: 4, Resources: resources}}
+// oneTopic is a catalog that returns its topic for any name.
+type oneTopic struct {
+	core.Fetcher
+	topic topology.Topic
+}
 
-	got := kmsg.DescribeConfigsResponse{Version: 4}
-	if err := got.ReadFrom(sent.AppendTo(nil)); err != nil {
+func (f oneTopic) FindTopic(context.Context, core.Caller, string) (topology.Topic, error) {
+	return f.topic, nil
+}
+
+func TestLinkGetsTheMarginsOfAWideTopic(t *testing.T) {
+	const partitions = 12_288
+	margins := slices.Repeat([]topology.Margins{{{1, 2_000_000_001}}}, partitions)
+	topic := topology.Topic{Name: "wide", Partitions: partitions, Margins: &margins}
+	cfg := &Config{Core: core.Broker{Fetcher: oneTopic{topic: topic}}, Cluster: degradedCluster{}}
+	cfg.TopicDefaults.Config = func() topology.TopicConfig { return topology.TopicConfig{MaxRecordBytes: new(1 << 20)} }
+	c := &call{session: &session{software: topology.LinkSoftware}, cfg: cfg}
+	resource := kmsg.DescribeConfigsRequestResource{
+		ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic.Name, ConfigNames: []string{topology.MarginsConfig},
+	}
+	sent := describeConfigs(t.Context(), c, &kmsg.DescribeConfigsRequest{Resources: []kmsg.DescribeConfigsRequestResource{resource}})
+	sent.SetVersion(4)
+
+	received := kmsg.DescribeConfigsResponse{Version: 4}
+	if err := received.ReadFrom(sent.AppendTo(nil)); err != nil {
 		t.Fatal(err)
 	}
-	if read := *got.Resources[0].Configs[0].Value; read != value {
-		t.Errorf("read %d bytes, want %d", len(read), len(value))
+	var got []topology.Margins
+	if err := json.Unmarshal([]byte(*received.Resources[0].Configs[0].Value), &got); err != nil {
+		t.Fatal(err)
+	}
+	if !reflect.DeepEqual(got, margins) {
+		t.Errorf("got other margins, of %d partitions", len(got))
 	}
 }
