@@ -118,8 +118,12 @@ func (f *frame) length(width int) (n int) {
 	default:
 		n = int(f.int32())
 	}
-	if f.err == nil && (n > f.left || width == 2 && n > math.MaxInt16) {
+	switch {
+	case f.err != nil:
+	case n > f.left:
 		f.err = kbin.ErrNotEnoughData
+	case width == 2 && n > math.MaxInt16:
+		f.err = errLongString
 	}
 	if f.err != nil {
 		return 0
