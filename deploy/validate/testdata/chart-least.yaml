@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -40,7 +40,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -60,7 +60,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   type: ClusterIP
   selector:
@@ -93,7 +93,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -136,7 +136,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
   annotations:
     skein/chart-replicas: "1"
 spec:

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -40,7 +40,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -61,7 +61,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selfSigned: {}
 ---
@@ -74,7 +74,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   secretName: skein-peer-tls-ca
   commonName: skein-peer-tls-ca
@@ -94,7 +94,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   ca:
     secretName: skein-peer-tls-ca
@@ -108,7 +108,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   secretName: skein-peer-tls
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
@@ -131,7 +131,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   secretName: skein-tls
   privateKey: {algorithm: ECDSA, rotationPolicy: Always}
@@ -165,7 +165,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   podSelector:
     matchLabels:
@@ -209,7 +209,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   type: ClusterIP
   selector:
@@ -242,7 +242,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -285,7 +285,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
   annotations:
     skein/chart-replicas: "3"
     skein/security: required
@@ -505,7 +505,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selector:
     matchLabels:

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -40,7 +40,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -58,7 +58,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 rules:
   - apiGroups: [""]
     resources: [nodes]
@@ -73,7 +73,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -94,7 +94,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
     release: prometheus
 spec:
   selector:
@@ -114,7 +114,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
     grafana_dashboard: "1"
 data:
   skein.json: |-
@@ -684,7 +684,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   podSelector:
     matchLabels:
@@ -719,7 +719,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
   annotations:
     example.com/internal: "true"
 spec:
@@ -754,7 +754,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -797,7 +797,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
   annotations:
     skein/chart-replicas: ""
 spec:
@@ -984,7 +984,7 @@ metadata:
     app.kubernetes.io/instance: orders
     app.kubernetes.io/version: "1.2.3"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selector:
     matchLabels:

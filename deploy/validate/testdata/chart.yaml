@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 automountServiceAccountToken: false
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -21,7 +21,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 rules:
   - apiGroups: [apps]
     resources: [statefulsets]
@@ -40,7 +40,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -61,7 +61,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   podSelector:
     matchLabels:
@@ -96,7 +96,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   type: ClusterIP
   selector:
@@ -129,7 +129,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selector:
     app.kubernetes.io/name: skein
@@ -172,7 +172,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
   annotations:
     skein/chart-replicas: "3"
 spec:
@@ -329,7 +329,7 @@ metadata:
     app.kubernetes.io/instance: skein
     app.kubernetes.io/version: "dev"
     app.kubernetes.io/managed-by: Helm
-    helm.sh/chart: skein-0.10.0
+    helm.sh/chart: skein-0.11.0
 spec:
   selector:
     matchLabels:
