@@ -172,7 +172,6 @@ func (cfg *ConsumerConfig) registerCall() *call {
 		"group":       {cfg.Group},
 		"topic":       cfg.Topics,
 		"from":        {from},
-		"ackMode":     {"explicit"},
 		"idleTimeout": {strconv.FormatInt(cfg.SessionTimeout.Milliseconds(), 10)},
 	}
 	return &call{method: http.MethodPut, path: "/v1/consumer/register", query: query, retried: true}

@@ -18,7 +18,7 @@ type TransactionResult struct {
 	Pending bool
 	Writes  []TransactionWrite // one for each partition
 	// JobIDs has the [Job.ID] of each record, in the order of the call. An id is "" if its record is
-	// pending or its topic was deleted, and can be during a rolling upgrade of the brokers.
+	// pending or its topic was deleted.
 	JobIDs []string
 }
 

@@ -28,7 +28,7 @@ func (c *Client) Register(ctx context.Context, m Consumer) error {
 	}
 	_, err := c.do(ctx, request{
 		method: http.MethodPut, path: "/v1/consumer/register", idempotent: true,
-		query: url.Values{"consumerId": {m.ID}, "group": {m.Group}, "topic": m.Topics, "from": {from}, "ackMode": {"explicit"}},
+		query: url.Values{"consumerId": {m.ID}, "group": {m.Group}, "topic": m.Topics, "from": {from}},
 	})
 	return err
 }

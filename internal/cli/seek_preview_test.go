@@ -67,11 +67,11 @@ func TestSeekWarnsIfTheBrokerRejectsItsPreview(t *testing.T) {
 	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
 		body, _ := io.ReadAll(r.Body)
 		r.Body = io.NopCloser(bytes.NewReader(body))
-		isUnknown := bytes.Contains(body, []byte(`"previewed"`)) // to 0.9.0
-		if isUnknown {
-			w.WriteHeader(http.StatusBadRequest)
+		isTooLarge := bytes.Contains(body, []byte(`"previewed"`)) // as with thousands of partitions
+		if isTooLarge {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
 		}
-		return isUnknown
+		return isTooLarge
 	})
 	out := confirmAfter(t, b, "groups seek g -t a --to latest", func() {})
 	if got := b.Committed("g", "a", 0); got != 3 || !strings.Contains(out, "may also skip") {

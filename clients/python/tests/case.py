@@ -113,7 +113,7 @@ class GroupCase(BrokerCase):
 
     def reassign(self, partition: int) -> str:
         """Register a member that is assigned the partition, and return its id."""
-        query = f"group={self.topic}&topic={self.topic}&ackMode=explicit&idleTimeout=2m"
+        query = f"group={self.topic}&topic={self.topic}&idleTimeout=2m"
         for n in range(100):  # the assignment depends on the ids
             member = f"{self.topic}.{n}"
             self.brokers.admin("POST", f"/consumer/register?consumerId={member}&{query}")

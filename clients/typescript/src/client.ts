@@ -69,7 +69,7 @@ export interface GroupTransactOptions extends SchemaOptions {
 
 /**
  * The job id of each message of a transaction. An id is undefined if its partition is unavailable, in which case the
- * cluster writes the message later, and can be during a rolling upgrade.
+ * cluster writes the message later.
  */
 export type JobIds = (string | undefined)[];
 

@@ -166,8 +166,8 @@ export function queueStatusCall(queue: string): Call<QueueStatus> {
     method: "GET",
     path: `/queues/${segment(queue)}`,
     parse: (status: QueueStatus) => {
-      const { topics, backlog, leased, delayed, retrying, oldestSeconds, acked, dead, lost } = status;
-      const { paused = false, estimated = false, canceled = 0, replaced = 0 } = status;
+      const { topics, backlog, leased, delayed, retrying, oldestSeconds } = status;
+      const { paused = false, estimated = false, acked, canceled, replaced, dead, lost } = status;
       const totals = { acked, canceled, replaced, dead, lost };
       return { topics, paused, backlog, leased, delayed, retrying, oldestSeconds, estimated, ...totals };
     },

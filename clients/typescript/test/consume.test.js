@@ -167,7 +167,7 @@ test("a busy member hands over partitions without repeating a record", async () 
 
 /** Registers a member that is assigned the partition, and returns its id. */
 async function reassign(/** @type {string} */ topic, /** @type {number} */ partition) {
-  const query = `group=${topic}&topic=${topic}&ackMode=explicit&idleTimeout=2m`;
+  const query = `group=${topic}&topic=${topic}&idleTimeout=2m`;
   // The assignment depends on the ids.
   for (const n of range(100)) {
     const member = `${topic}.${n}`;

@@ -65,10 +65,8 @@ func (s *seeker) seek(ctx context.Context, topic string, dryRun bool) ([]topolog
 		request.Previewed[c.Partition] = c.To
 	}
 	moved, err := s.client.Seek(ctx, s.name, request)
-	// The dry run was valid, so the broker is too old for the field, or there are too many partitions.
-	status := apiclient.StatusOf(err)
-	isRejected := status == http.StatusBadRequest || status == http.StatusRequestEntityTooLarge
-	if isRejected && len(request.Previewed) > 0 {
+	hasTooManyPartitions := apiclient.StatusOf(err) == http.StatusRequestEntityTooLarge
+	if hasTooManyPartitions && len(request.Previewed) > 0 {
 		s.Warn("the broker rejected the previewed offsets, so the seek may also skip records that have arrived since")
 		request.Previewed = nil
 		moved, err = s.client.Seek(ctx, s.name, request)

@@ -138,10 +138,7 @@ def retry_job(
 
 
 def describe_queue(queue: str) -> Call[QueueStatus]:
-    def decode(item: Item) -> QueueStatus:
-        return _decode(QueueStatus, {"replaced": 0} | item)  # 0.9.0 has no such count
-
-    return _call("GET", f"/queues/{segment(queue)}", decode, {})
+    return _call("GET", f"/queues/{segment(queue)}", lambda item: _decode(QueueStatus, item), {})
 
 
 def get_queue_activity(queue: str) -> Call[QueueActivity]:

@@ -162,7 +162,7 @@ class Client(BaseClient):
         """Write the messages and acknowledge the jobs exactly once, or do neither.
 
         Returns the job id of each message. An id is None if its partition is unavailable, in which
-        case the cluster writes the message later, and can be during a rolling upgrade.
+        case the cluster writes the message later.
 
         In a consumer, ack is the current record or batch, whose offset is then committed with the
         messages.

@@ -132,7 +132,7 @@ export class Member {
     // After a start at a time, "earliest" applies only to partitions that are added later.
     const from = typeof start === "string" ? start : "earliest";
     const idleTimeout = formatMs("sessionTimeoutMs", sessionTimeoutMs);
-    const query = { group, topic: topics, from, ackMode: "explicit", idleTimeout };
+    const query = { group, topic: topics, from, idleTimeout };
     await this.#post("register", { query, parse: () => {} });
     this.registered = true;
     // A thread cannot call a custom fetch.

@@ -97,7 +97,6 @@ class Member:
             "group": self.group,
             "topic": self._topics,
             "from": self._start,
-            "ackMode": "explicit",
             "idleTimeout": format_duration("session_timeout", self.session_timeout),
         }
         self._post("register", query)
