@@ -110,7 +110,7 @@ func TestEveryMisspelledParameterIsRejected(t *testing.T) {
 	}
 }
 
-// Removing one of these from OpenAPI would break the libraries and the CLI of release 0.9.0.
+// Removing one of these from OpenAPI would break the libraries and the CLI of the last release.
 func TestParametersOfReleasedConsumersStayDocumented(t *testing.T) {
 	routes, err := api.RouteParameters()
 	if err != nil {

@@ -5392,7 +5392,7 @@ components:
         jobIds:
           description: >-
             The job id of each record, in request order. It is null if the record is pending or was dropped. The list is
-            absent if there are no records, and can be during a rolling upgrade.
+            absent if there are no records.
           type: array
           items: { type: [string, "null"] }
         writes:
@@ -6146,7 +6146,7 @@ components:
           enum: [none, key, latest]
           description: >-
             With `key`, a record waits until the earlier ones of its key are settled. With `latest`, a key also runs one
-            job at a time, but a later job replaces the earlier ones that are not running. `latest` needs feature level 9.
+            job at a time, but a later job replaces the earlier ones that are not running.
         delays: { type: boolean, description: Honor the record headers `skein-delay` and `skein-deliver-at`. }
         filter: { type: array, maxItems: 16, items: { type: string }, description: "Required headers, each `NAME` or `NAME=VALUE`. Other records are skipped." }
         push: { type: string, description: The name of a webhook in webhooks-file that receives the records. }

@@ -114,7 +114,7 @@ func TestGroupsDLQRestoresNoCompactedValue(t *testing.T) {
 	}
 }
 
-// A broker of an older release does not have the route.
+// A proxy may respond with 404 too.
 func TestGroupsDLQClaimsNoAbsence(t *testing.T) {
 	t.Parallel()
 	b := startBroker(t)

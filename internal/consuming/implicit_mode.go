@@ -19,8 +19,7 @@ import (
 //  3. A broker that missed the change learns of it from the majority that it consults before an
 //     implicit commit (settlePeers), or from the periodic member digest.
 //
-// Requests on the client port are explicit without changing the session. If they did change it, a
-// broker of release 0.9.0 would reject the consumer's next registration without ackMode.
+// Requests on the client port are explicit without changing the session.
 
 // acksImplicitly reports whether the request in ctx is in implicit mode.
 func (ses *session) acksImplicitly(ctx context.Context) bool {

@@ -144,7 +144,6 @@ func TestClientPortRegistration(t *testing.T) {
 	}
 	w.want(w.poll("c"), "t@0=0", "t@1=1")
 
-	// A broker of release 0.9.0 would otherwise reject the same registration.
 	if members := w.s.registrar.memberInfos(nil); members[0].Explicit {
 		t.Error("peers are told that the consumer asked for explicit mode")
 	}

@@ -21,7 +21,7 @@ type SQSQueues interface {
 	// CountSQSQueue counts the jobs in the queue's own topic.
 	CountSQSQueue(ctx context.Context, c Caller, name string) (topology.QueueCounts, error)
 	// ListSQSQueues returns the definitions by name, without Queue.SQS. It reads no ledger. If
-	// deadLetterTopic is set, it may omit the queues that have another.
+	// deadLetterTopic is set, it omits the queues that have another.
 	ListSQSQueues(ctx context.Context, c Caller, deadLetterTopic string) ([]topology.Queue, error)
 	// DeleteSQSQueue is like Queues.DeleteQueue, but first deletes an owned topic that no other queue or group reads.
 	// It needs the permissions to delete both.

@@ -46,11 +46,6 @@ func (e *RemoteError) ofRequest() bool {
 	return false
 }
 
-// Is matches topology.ErrUnknownCall, which has a status but no code.
-func (e *RemoteError) Is(target error) bool {
-	return target == topology.ErrUnknownCall && e.Status == http.StatusNotImplemented
-}
-
 // Unwrap is the sentinel.
 func (e *RemoteError) Unwrap() error {
 	for _, s := range sentinels {

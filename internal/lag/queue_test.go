@@ -152,7 +152,7 @@ func TestFirstSampleOfAnOldQueue(t *testing.T) {
 		"after a short outage": {func(a, _ *QueueSample) {
 			a.Backlog, a.Runnable, a.OldestSeconds, a.AckedAt = 9, 9, 3600, a.At.Add(-2*time.Minute).UnixMilli()
 		}, OK},
-		"of an older leader": {func(a, _ *QueueSample) {
+		"without the times of its work": {func(a, _ *QueueSample) {
 			a.Backlog, a.Runnable, a.OldestSeconds, a.AckedAt, a.BusyAt = 9, 9, 3600, 0, 0
 		}, OK},
 		"with old deaths in a partition without successes": {func(_, b *QueueSample) { b.Dead = 2 }, OK},

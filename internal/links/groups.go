@@ -50,7 +50,7 @@ func (y *syncer) copyGroups(ctx context.Context, d *source.Description, result *
 			result.Notes = append(result.Notes, note)
 			holdPromotion(g, note)
 		case y.DefaultGroups && s.unknown: // the same may be true
-			holdPromotion(g, fmt.Sprintf("group %s: not copied until all brokers of this cluster are upgraded and can read its offsets", g.Name))
+			holdPromotion(g, fmt.Sprintf("group %s: not copied until this cluster can read its offsets", g.Name))
 		case !s.current:
 			if s.hasOwn {
 				g.Settings = nil
@@ -126,8 +126,6 @@ func (s sameMirrors) ImportGroup(ctx context.Context, g manifest.Group) error {
 // compareGroups reads this cluster's groups with one call to each leader for each kind.
 func (y *syncer) compareGroups(ctx context.Context, groups []manifest.Group, mirrors map[string]*topology.Topic) []standing {
 	standings := make([]standing, len(groups))
-	// Release 0.9.0 neither marks the offsets that it imports nor reports the others.
-	lacksOrigins := y.DefaultGroups && y.s.cfg.HasOlderPeer()
 	for _, isKafka := range []bool{false, true} {
 		if !slices.ContainsFunc(groups, func(g manifest.Group) bool { return g.Kafka == isKafka }) {
 			continue
@@ -144,7 +142,7 @@ func (y *syncer) compareGroups(ctx context.Context, groups []manifest.Group, mir
 		for i, g := range groups {
 			if g.Kafka == isKafka {
 				standings[i] = y.compareGroup(g, here[g.Name], mirrors)
-				standings[i].unknown = err != nil || lacksOrigins
+				standings[i].unknown = err != nil
 			}
 		}
 	}

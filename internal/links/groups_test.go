@@ -48,18 +48,3 @@ func TestPartlyReadGroupIsUnknown(t *testing.T) {
 		}
 	}
 }
-
-func TestDefaultGroupsWaitForOlderBrokers(t *testing.T) {
-	mirrors := map[string]*topology.Topic{"t": &following}
-	atSource := []manifest.Group{{Name: "g", Kafka: true, Offsets: []manifest.Offset{{Topic: "t", Offset: 6}}}}
-	for _, isDefault := range []bool{false, true} {
-		s := New(Config{
-			Links: []source.Link{{Name: "old", DefaultGroups: isDefault}}, Ring: oneRange{}, Offsets: partlyRead{},
-			HasOlderPeer: func() bool { return true },
-		})
-		got := s.links["old"].syncer.compareGroups(t.Context(), atSource, mirrors)[0]
-		if got.unknown != isDefault {
-			t.Errorf("with the default groups %t: %+v", isDefault, got)
-		}
-	}
-}

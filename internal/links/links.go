@@ -70,8 +70,6 @@ type Config struct {
 	// ReadLog reads a log, taking the ranges that are missing locally from other replicas.
 	ReadLog      func(ctx context.Context, log topology.LogID, layout topology.Layout, from topology.Offset, maxBytes int, buf []byte) (data.ReadResult, []byte, error)
 	FeatureLevel func() topology.FeatureLevel
-	// HasOlderPeer reports whether a live peer's release lacks feature level 9.
-	HasOlderPeer func() bool
 	Logger       zerolog.Logger
 
 	Links     []source.Link

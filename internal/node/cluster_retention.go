@@ -1,15 +1,11 @@
 package node
 
 import (
-	"context"
 	"path/filepath"
 	"time"
 
 	"github.com/skeinmq/skein/internal/conf"
-	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/clusterretention"
-	"github.com/skeinmq/skein/internal/transport/adminhttp"
 )
 
 func (n *cluster) makeClusterRetention() (err error) {
@@ -42,14 +38,3 @@ func (n *cluster) keepBackups(ms int64) error {
 type retentionPeers struct{ *cluster }
 
 func (p retentionPeers) Size() int { return p.members.Size() }
-
-func (p retentionPeers) SupportedLevel(peer topology.Ordinal) topology.FeatureLevel {
-	info, _ := p.gossip.Peer(peer)
-	return info.Levels.Supported
-}
-
-func (p retentionPeers) SharedSettings(ctx context.Context, peer topology.Ordinal) (map[string]string, error) {
-	ctx = core.WithCaller(ctx, core.Caller{Principal: core.Superuser})
-	survey, err := adminhttp.Forwarder(p.Forward).Survey(ctx, peer)
-	return survey.Settings, err
-}

@@ -22,10 +22,6 @@ func (n *services) makeDeadLetters(retrier *queues.Retrier) {
 		Topics: n.catalogue, Queues: n.queues, Retrier: retrier, Reads: n.reads, Appender: n.producer,
 		SQSQueues: n.queues.Leader, IndexBytes: n.cfg.QueueMemory / 2, Registerer: n.registry,
 		Groups: &n.groups, NativeGroups: n.consumers.Admin,
-		IsOutdated: func(broker topology.Ordinal) bool {
-			info, _ := n.gossip.Peer(broker)
-			return info.Levels.Supported != topology.LevelUnknown && info.Levels.Supported < topology.Level9
-		},
 	})
 	n.handleCalls(retrier.Calls())
 	n.handleCalls(n.deadLetters.Calls())

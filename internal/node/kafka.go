@@ -88,12 +88,7 @@ type kafkaCluster struct {
 
 func (c kafkaCluster) ID() uuid.UUID { return c.owner.ClusterID() }
 
-func (c kafkaCluster) Level() topology.FeatureLevel {
-	if c.ID() == uuid.Nil {
-		return topology.LevelUnknown
-	}
-	return c.featureLevel()
-}
+func (c kafkaCluster) Level() topology.FeatureLevel { return c.featureLevel() }
 
 func (c kafkaCluster) CutOff() bool { return len(c.Live())+1 < topology.Majority(c.members.Size()) }
 

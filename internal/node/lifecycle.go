@@ -36,10 +36,11 @@ func (n *cluster) defaultPartitions() int {
 	return topology.DefaultPartitions(n.members.Cluster().Size())
 }
 
-// featureLevel returns the active feature level, or LevelUnknown while a broker that has not joined its
-// cluster may still learn a higher one. It does not block.
+// featureLevel returns the active feature level, or LevelUnknown until this broker has joined its cluster.
+// A stored level is no sign of that, because two brokers with empty disks store the base level when they
+// meet. It does not block.
 func (n *cluster) featureLevel() topology.FeatureLevel {
-	if n.db.Identity().Level < topology.LatestLevel && n.owner.ClusterID() == uuid.Nil {
+	if n.owner.ClusterID() == uuid.Nil {
 		return topology.LevelUnknown
 	}
 	return n.levels.Stored().Active

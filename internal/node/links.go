@@ -3,13 +3,11 @@ package node
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/links/source"
@@ -39,12 +37,6 @@ func (n *services) makeLinks() (err error) {
 		Ring: n.leadership, Confirm: n.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
 	cfg.Recoveries = n.owner.Recoveries
-	cfg.HasOlderPeer = func() bool {
-		return slices.ContainsFunc(n.Live(), func(peer topology.Ordinal) bool {
-			info, _ := n.gossip.Peer(peer)
-			return info.Levels.Supported < topology.Level9
-		})
-	}
 	jobs := queues.NewStandby(n.queues)
 	n.handleCalls(jobs.Calls())
 	cfg.Offsets = linkGroups{n.consumers.Admin, n}

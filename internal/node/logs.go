@@ -108,7 +108,6 @@ func (n *logs) makeCatalogue() (err error) {
 		Partitions:      n.defaultPartitions,
 		PartitionsAdded: n.later.partitionsAdded,
 		Brokers:         func() int { return n.members.Cluster().Size() },
-		FeatureLevel:    n.featureLevel,
 		Archive:         n.objects != nil,
 		AutoCreate:      n.cfg.TopicAutoCreate,
 		CheckAutoCreate: n.later.checkAutoCreate,

@@ -184,7 +184,7 @@ func (n *services) makeQueues() error {
 	}
 	logs := n.statelogConfig("queues")
 	n.queues = queues.New(queues.Config{
-		Config: logs, Ring: n.leadership, CheckJoined: n.checkJoined, FeatureLevel: n.featureLevel,
+		Config: logs, Ring: n.leadership, CheckJoined: n.checkJoined,
 		Topics: n.catalogue, Records: n.views.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n: n, forQueues: true}, MemoryBytes: n.cfg.QueueMemory,
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },

@@ -24,9 +24,6 @@ type Config struct {
 	Margin    topology.Offset    // offsets that a log skips after one; default topology.PowerLossMargin
 	Importing func() []uuid.UUID // returns the topics that skip none, without blocking (M3)
 
-	// FeatureLevel returns the active level, without blocking. The default is topology.BaseLevel.
-	FeatureLevel func() topology.FeatureLevel
-
 	Version   string // of the program, for BrokerInfo
 	ReadyFrom int64
 
@@ -60,9 +57,6 @@ func (c Config) withDefaults() Config {
 	c.Margin = cmp.Or(c.Margin, topology.PowerLossMargin)
 	if c.Importing == nil {
 		c.Importing = func() []uuid.UUID { return nil }
-	}
-	if c.FeatureLevel == nil {
-		c.FeatureLevel = func() topology.FeatureLevel { return topology.BaseLevel }
 	}
 	if c.CaughtUp == nil {
 		c.CaughtUp = func(topology.GenerationID) bool { return true }

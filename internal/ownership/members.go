@@ -62,8 +62,7 @@ func (m *members) self() topology.BrokerInfo {
 	return topology.BrokerInfo{
 		Ordinal: m.cfg.Self, Host: m.cfg.Host, Cluster: m.history.Cluster(), Disk: m.cfg.Disk, Run: m.cfg.Run, Start: m.cfg.Start,
 		Size: size.N, Epoch: size.Epoch, New: m.size.isNew(), Version: m.cfg.Version, ReadyFrom: m.cfg.ReadyFrom,
-		Zone:     m.cfg.Zone,
-		Balanced: true, // release 0.9.0 takes no range back from a leader that omits it
+		Zone: m.cfg.Zone,
 	}
 }
 

@@ -80,10 +80,6 @@ func (p *proposer) addMargins(at *attempt, d *topology.Decision) {
 			d.Ends[i].End += p.cfg.Margin
 		}
 	}
-	if len(d.Importing) > importsPerValue && p.cfg.FeatureLevel() < topology.Level9 {
-		d.Importing = nil // not every broker could store the list, so the margins become gaps
-		return
-	}
 	d.Margin = p.cfg.Margin
 }
 

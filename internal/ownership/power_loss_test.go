@@ -83,24 +83,23 @@ func TestO21MarginFollowsTheKnownOffsets(t *testing.T) {
 	}
 }
 
-// O21: a broker of level 8 stores the imports in one value, so a longer list is left out.
+// O21: the list of imports is longer than one stored value.
 func TestO21ManyImportsGetNoMargin(t *testing.T) {
-	for level, wantImports := range map[topology.FeatureLevel]int{topology.BaseLevel: 0, topology.Level9: 20_000} {
-		r := member(t, 0, 1)
-		g := r.gen(0)
-		other := topology.LogID{Topic: uuid.New()}
-		r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7}, {Log: other, Layout: 12, End: 7}}
-		slices.SortFunc(r.states[g.ID()], func(a, b topology.LogState) int { return topology.CompareLogs(a.Log, b.Log) })
-		r.withImports(level, 20_000)
-		r.losePower()
-		r.pass(time.Second)
-		r.start()
+	const imports = 20_000
+	r := member(t, 0, 1)
+	g := r.gen(0)
+	other := topology.LogID{Topic: uuid.New()}
+	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7}, {Log: other, Layout: 12, End: 7}}
+	slices.SortFunc(r.states[g.ID()], func(a, b topology.LogState) int { return topology.CompareLogs(a.Log, b.Log) })
+	r.withImports(imports)
+	r.losePower()
+	r.pass(time.Second)
+	r.start()
 
-		d := r.m.history.ClosedBy(g.ID())
-		imported, _ := d.Ended(logAt(0))
-		skipping, _ := d.Ended(other)
-		if d.RecordsEnd(imported) != 7 || imported.End != 7 || skipping.End != 7+topology.PowerLossMargin || len(d.Importing) != wantImports {
-			t.Errorf("level %d: the logs end at %d and %d, with %d imports", level, imported.End, skipping.End, len(d.Importing))
-		}
+	d := r.m.history.ClosedBy(g.ID())
+	imported, _ := d.Ended(logAt(0))
+	skipping, _ := d.Ended(other)
+	if d.RecordsEnd(imported) != 7 || imported.End != 7 || skipping.End != 7+topology.PowerLossMargin || len(d.Importing) != imports {
+		t.Errorf("the logs end at %d and %d, with %d imports", imported.End, skipping.End, len(d.Importing))
 	}
 }

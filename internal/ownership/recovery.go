@@ -222,8 +222,12 @@ func (r *recovery) forceEnds(d *topology.Decision, g *topology.Generation, promi
 			add(topology.LogEnd{Log: s.Log, Layout: s.Layout, Start: s.Start, End: s.HighWatermark})
 		}
 	}
+	// An import gets no margin now, because its source assigns its offsets and can supply them again (M3).
+	// A mirror skips the margin when it opens (M10).
+	d.Importing = r.cfg.Importing()
+	d.DeferredMargin = r.margin
 	isDeferred := map[uuid.UUID]bool{}
-	for _, id := range r.deferMargin(d) {
+	for _, id := range d.Importing {
 		isDeferred[id] = true
 	}
 	ends := d.Ends[:0:0]
@@ -237,18 +241,4 @@ func (r *recovery) forceEnds(d *topology.Decision, g *topology.Generation, promi
 	d.Ends = ends
 	r.log(Warn, "forcing range recovery; records stored only on the lost disks are lost",
 		about(g.ID(), Field{"logs", len(ends)}, Field{"margin", int64(r.margin)})...)
-}
-
-// deferMargin returns the topics that get no margin now, and stores that in d. The source of an import
-// assigns its offsets and can supply them again (M3). A mirror skips the margin when it opens (M10).
-func (r *recovery) deferMargin(d *topology.Decision) []uuid.UUID {
-	switch {
-	case r.cfg.FeatureLevel() >= topology.Level9:
-		d.Importing = r.cfg.Importing()
-		d.DeferredMargin = r.margin
-		return d.Importing
-	case r.margin > defaultMargin: // a mirror assumes the default, so a larger one cannot wait
-		return nil
-	}
-	return r.cfg.Importing()
 }

@@ -56,15 +56,14 @@ func TestO17Recover(t *testing.T) {
 	}
 }
 
-// withImports gives the rig a feature level, and so many imports that topic is the last.
-func (r *rig) withImports(level topology.FeatureLevel, n int) []uuid.UUID {
+// withImports gives the rig so many imports that topic is the last.
+func (r *rig) withImports(n int) []uuid.UUID {
 	ids := make([]uuid.UUID, n)
 	for i := range ids {
 		ids[i] = uuid.New()
 	}
 	ids[n-1] = topic
 	r.imports = ids
-	r.level = level
 	return ids
 }
 
@@ -72,7 +71,7 @@ func (r *rig) withImports(level topology.FeatureLevel, n int) []uuid.UUID {
 func TestO17DecisionStoresTheDeferredMargin(t *testing.T) {
 	for _, mirrors := range []int{1, importsPerValue, 20_000} {
 		r := member(t, 0, 3)
-		ids := r.withImports(topology.Level9, mirrors)
+		ids := r.withImports(mirrors)
 		g := r.gen(0)
 		r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7}}
 		r.ask(0, topology.Recover{Lost: []topology.Replica{lostDisk(1), lostDisk(2)}, Margin: 5_000_000})
@@ -97,24 +96,11 @@ func TestO5AcceptedImportsSurviveARestart(t *testing.T) {
 	r := member(t, 1, 3)
 	g := r.gen(0)
 	d := after(g, ballot(5, 2), 2)
-	d.Importing = r.withImports(topology.Level9, 20_000)
+	d.Importing = r.withImports(20_000)
 	r.accept(2, g, d)
 	r.start()
 	if p := r.promise(2, g, ballot(6, 2)); p.Accepted == nil || !slices.Equal(p.Accepted.Importing, d.Importing) {
 		t.Errorf("the promise, with the outcome %v, lacks the imports", p.Outcome)
-	}
-}
-
-// O17: below level 9, nothing would remember a raised margin until a mirror opens.
-func TestO17RaisedMarginAppliesToImportsAtLevel8(t *testing.T) {
-	r := member(t, 0, 3)
-	r.m.recovery.cfg.Importing = func() []uuid.UUID { return []uuid.UUID{topic} }
-	g := r.gen(0)
-	r.states[g.ID()] = []topology.LogState{{Log: logAt(0), Layout: 12, End: 7}}
-	r.ask(0, topology.Recover{Lost: []topology.Replica{lostDisk(1), lostDisk(2)}, Margin: 5_000_000})
-	r.pass(time.Second)
-	if e, _ := r.m.history.ClosedBy(g.ID()).Ended(logAt(0)); e.End != 5_000_007 {
-		t.Errorf("the import ends at %d", e.End)
 	}
 }
 

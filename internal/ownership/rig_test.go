@@ -21,7 +21,6 @@ import (
 // rig is one machine with stable storage, driven by hand. Broker o has disk diskOf(o) and run runOf(o).
 type rig struct {
 	imports []uuid.UUID
-	level   topology.FeatureLevel
 
 	t      *testing.T
 	self   topology.Ordinal
@@ -119,9 +118,8 @@ func (r *rig) start() {
 	}
 	r.m = NewMachine(Config{
 		Self: r.self, Disk: r.disk, Former: r.former, Run: r.run, Start: 1, Size: r.size, Epoch: r.epoch, Above: r.above,
-		Rand:         rand.New(rand.NewPCG(1, 2)),
-		Importing:    func() []uuid.UUID { return r.imports },
-		FeatureLevel: func() topology.FeatureLevel { return r.level },
+		Rand:      rand.New(rand.NewPCG(1, 2)),
+		Importing: func() []uuid.UUID { return r.imports },
 	}, st)
 	r.calls, r.out, r.seals = nil, nil, nil
 	r.step(Tick{})

@@ -42,7 +42,7 @@ type RegisterState struct {
 }
 
 // storedRegister and storedDecision omit the log ends, which are stored in so many Parts. They omit
-// the imports only if those do not fit, because the release of level 8 does not read ImportParts.
+// the imports only if those do not fit.
 type storedRegister struct {
 	RegisterState
 	Parts       int `json:"parts"`

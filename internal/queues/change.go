@@ -125,9 +125,6 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
 		return err
 	}
-	if err := d.CheckLevel(co.cfg.FeatureLevel()); err != nil {
-		return err
-	}
 	var given struct{ From json.RawMessage }
 	_ = json.Unmarshal(r.Settings, &given) // Patched has validated them
 	if given.From != nil {

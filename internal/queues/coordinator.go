@@ -77,20 +77,19 @@ func (co *Coordinator) coordinated(ctx context.Context) (all []*catalog.Definiti
 	return all, failure
 }
 
-// definitionsIn returns the selected definitions in some ranges, and the shards of the catalog that are there.
-func (co *Coordinator) definitionsIn(ctx context.Context, ranges call.Ranges, selects func(*catalog.Definition) bool) (all []*catalog.Definition, shards []int, _ error) {
-	for i, shard := range co.catalogs.Shards() {
+// definitionsIn returns the selected definitions in some ranges.
+func (co *Coordinator) definitionsIn(ctx context.Context, ranges call.Ranges, selects func(*catalog.Definition) bool) (all []*catalog.Definition, _ error) {
+	for _, shard := range co.catalogs.Shards() {
 		if !ranges.Contains(shard.Token()) {
 			continue
 		}
 		part, err := storedDefinitions(ctx, shard, selects)
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 		all = append(all, part...)
-		shards = append(shards, i)
 	}
-	return all, shards, nil
+	return all, nil
 }
 
 func storedDefinitions(ctx context.Context, shard *statelog.Shard[*catalog.Machine], selects func(*catalog.Definition) bool) ([]*catalog.Definition, error) {
@@ -208,7 +207,7 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 
 // addCoordinated adds the queues that this broker coordinates, and that r selects.
 func (co *Coordinator) addCoordinated(ctx context.Context, r inspectRequest, ranges call.Ranges, found *inspection) error {
-	definitions, _, err := co.definitionsIn(ctx, ranges, r.selects)
+	definitions, err := co.definitionsIn(ctx, ranges, r.selects)
 	for _, d := range definitions {
 		listed := listedQueue{d.Queue, co.partitionCount(d), co.cfg.Members(d.Name)}
 		listed.SQS = nil
@@ -218,11 +217,11 @@ func (co *Coordinator) addCoordinated(ctx context.Context, r inspectRequest, ran
 }
 
 func (co *Coordinator) handleReaders(ctx context.Context, topics []string, ranges call.Ranges) (readers, error) {
-	definitions, shards, err := co.definitionsIn(ctx, ranges, catalog.All)
+	definitions, err := co.definitionsIn(ctx, ranges, catalog.All)
 	if err != nil {
 		return readers{}, err
 	}
-	found := readers{Shards: shards, Revisions: map[string]map[string]int64{}}
+	found := readers{Revisions: map[string]map[string]int64{}}
 	for _, topic := range topics {
 		found.Revisions[topic] = map[string]int64{}
 	}

@@ -77,7 +77,7 @@ type jobRequest struct {
 	Cancel bool           `json:"cancel,omitempty"`
 	Force  bool           `json:"force,omitempty"`
 	Retry  *time.Duration `json:"retry,omitempty"` // the delay
-	// Seen is a condition of Retry. A leader of an earlier release ignores it.
+	// Seen is a condition of Retry.
 	Seen *core.JobProgress `json:"seen,omitempty"`
 }
 

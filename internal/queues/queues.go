@@ -59,8 +59,6 @@ type Config struct {
 
 	// CheckJoined returns topology.ErrUnavailable until this broker has joined its cluster.
 	CheckJoined func() error
-	// FeatureLevel returns the cluster's active level.
-	FeatureLevel func() topology.FeatureLevel
 	// HasLogs reports whether this broker stores any log with the given topic ID.
 	HasLogs func(uuid.UUID) bool
 	// TopicDeleted is false for a topic that this broker has not heard of yet.

@@ -210,7 +210,6 @@ func (ld *Leader) expireQueue(ctx context.Context, pt *partition, t *topology.To
 
 // readers is a coordinator's part of the queues of some topics.
 type readers struct {
-	Shards    []int                       `json:"shards"`    // of the catalog that it covers; release 0.9.0 requires them
 	Revisions map[string]map[string]int64 `json:"revisions"` // by topic and queue
 }
 

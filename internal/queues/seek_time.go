@@ -3,7 +3,6 @@ package queues
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"time"
@@ -42,9 +41,6 @@ func (s *Service) seekToTime(ctx context.Context, status *topology.QueueStatus, 
 		requests = append(requests, &repeatRequest{queuePartition: at, Repetition: ledger.NewRepetition(target.To), CountOnly: true})
 	}
 	err = forEach(ctx, requests, func(ctx context.Context, req *repeatRequest) error { return s.runRepeat(ctx, &t, req) })
-	if errors.Is(err, topology.ErrUnknownCall) {
-		return nil, fmt.Errorf("%w: a queue's seek to a time must wait until all brokers are upgraded", topology.ErrConflict)
-	}
 	if err != nil {
 		return nil, err
 	}

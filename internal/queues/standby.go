@@ -132,9 +132,6 @@ func (sb *Standby) planReplacement(ctx context.Context, old *catalog.Definition,
 		d.Deleted = true
 		return d, nil
 	}
-	if err := r.Want.CheckLevel(sb.co.cfg.FeatureLevel()); err != nil {
-		return nil, err
-	}
 	if old.Deleted || old.ConfigOnly {
 		err := sb.co.cfg.CheckName(ctx, r.Name)
 		if err != nil {

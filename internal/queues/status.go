@@ -23,9 +23,9 @@ type inspectRequest struct {
 	Limit int                 `json:"limit,omitempty"` // of entries
 	// DefinitionsOnly omits the counts from a list.
 	DefinitionsOnly bool `json:"definitionsOnly,omitempty"`
-	// Reading, if set, lets a list of definitions omit the queues that do not read that topic.
+	// Reading, if set, makes a list of definitions omit the queues that do not read that topic.
 	Reading string `json:"reading,omitempty"`
-	// DeadLetterTopic, if set, lets it omit the queues with another dead-letter topic.
+	// DeadLetterTopic, if set, makes it omit the queues with another dead-letter topic.
 	DeadLetterTopic string `json:"deadLetterTopic,omitempty"`
 	// FinishedIn, if set, asks only for the finished jobs of that topic.
 	FinishedIn uuid.UUID `json:"finishedIn,omitzero"`
@@ -226,8 +226,7 @@ func (s *Service) ListQueues(ctx context.Context, _ core.Caller, topic string) (
 
 // QueuesOf returns the queues that read a topic, without their counts. With an error, some may be missing.
 func (pr *peers) QueuesOf(ctx context.Context, topic string) ([]topology.QueueStatus, error) {
-	list, err := pr.list(ctx, inspectRequest{DefinitionsOnly: true, Reading: topic})
-	return slices.DeleteFunc(list, func(q topology.QueueStatus) bool { return !slices.Contains(q.Topics, topic) }), err
+	return pr.list(ctx, inspectRequest{DefinitionsOnly: true, Reading: topic})
 }
 
 // list merges the leaders' parts of the list of queues. It waits only for the coordinators. A queue is

@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// LastRelease is the commit of the newest release, 0.9.0.
-const LastRelease = "f5787ada"
+// LastRelease is the commit of the newest release, 0.10.0.
+const LastRelease = "f80a6cf8"
 
 // compiling serializes builds of releases, which would otherwise each compile the same dependencies.
 var compiling sync.Mutex

@@ -82,19 +82,12 @@ func testStoredConfigsAreAnnounced(t *testing.T, old, current release) {
 }
 
 // The release commits an entry that it cannot store, after which a partition of its topic log is stuck.
-// The upgrade heals that, and a rollback still works.
+// The upgrade heals that.
 func testStuckCatalogHeals(t *testing.T, old, current release) {
 	b := harness.Start(t, harness.Options{Binary: old.binary, Env: datasetEnv})
 	restartAs := func(r release) {
 		b.Kill()
 		b = harness.Start(t, harness.Options{Binary: r.binary, Dir: b.Dir, Env: datasetEnv})
-	}
-	wantWorking := func(topics ...string) {
-		t.Helper()
-		for _, topic := range topics {
-			b.MustProduce(t, topic, "k", "1")
-			b.Must(t, 200, "PATCH", port, "/v1/topics/"+topic, fmt.Sprintf(`{"config":{"segmentMs":%d}}`, 3_600_000+b.PID()))
-		}
 	}
 	restoreLargeEntry(t, b, "stuck", 504)
 	restartAs(old)
@@ -104,12 +97,7 @@ func testStuckCatalogHeals(t *testing.T, old, current release) {
 
 	restartAs(current)
 	wantBody(t, b, "/v1/topics/stuck", `"margins":[[[1000000,1000001],`)
-	restoreLargeEntry(t, b, "abridged", 204)
 	b.MustProduce(t, "stuck", "k", "1")
-
-	restartAs(old)
-	wantWorking("stuck", "abridged")
-	restartAs(current)
-	wantWorking("stuck", "abridged")
+	b.Must(t, 200, "PATCH", port, "/v1/topics/stuck", `{"config":{"segmentMs":3600000}}`)
 	b.Must(t, 204, "DELETE", port, "/v1/topics/stuck", "")
 }

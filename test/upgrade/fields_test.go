@@ -21,10 +21,10 @@ var carried fate
 func leftOut(reason string) fate { return fate{reason, reason} }
 
 var (
-	ofTheCluster    = leftOut("describes the object in its own cluster")
-	ofTheImport     = leftOut("each copy adds its own")
-	afterTheRelease = leftOut("the last release lacks it; test/features/backups and standby check that it is carried")
-	tiering         = fate{link: "describes the source's storage; link check lists it"}
+	ofTheCluster     = leftOut("describes the object in its own cluster")
+	ofTheImport      = leftOut("each copy adds its own")
+	checkedElsewhere = leftOut("test/features/backups and standby check that it is carried")
+	tiering          = fate{link: "describes the source's storage; link check lists it"}
 )
 
 // fields has every stored field of a topic, a queue and a schedule, by its JSON name.
@@ -43,7 +43,7 @@ var fields = map[string]fate{
 	"topic.layout":            ofTheCluster,
 	"topic.import":            ofTheImport,
 	"topic.importEnds":        ofTheImport,
-	"topic.keyOrder":          afterTheRelease,
+	"topic.keyOrder":          checkedElsewhere,
 	"topic.margins":           ofTheImport,
 
 	"topic.config.retentionMs":         carried,
@@ -57,7 +57,7 @@ var fields = map[string]fate{
 	"topic.config.minCompactionLagMs":  carried,
 	"topic.config.timestampType":       carried,
 	"topic.config.retainUnsettled":     carried,
-	"topic.config.keepKeyOrder":        afterTheRelease,
+	"topic.config.keepKeyOrder":        checkedElsewhere,
 	"topic.config.kafka":               carried,
 	"topic.config.remoteStorage":       tiering,
 	"topic.config.localRetentionMs":    tiering,

@@ -86,8 +86,8 @@ func TestFixtures(t *testing.T) {
 			if version >= 9 {
 				checkFormat9(t, b)
 			} else {
-				b.CreateTopic(t, string(fixtureLatest), 1, "")
-				fixtureLatest.declare(t, b, 409)
+				fixtureLatest.write(t, b)
+				fixtureLatest.check(t, b)
 			}
 			if version >= 2 {
 				wantBody(t, b, "/v1/groups/strict/config", `"countTimeouts":true`)

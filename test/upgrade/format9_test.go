@@ -85,10 +85,6 @@ const fixtureLatest latestQueue = "newest"
 
 func (q latestQueue) path() string { return "/v1/queues/" + string(q) }
 
-func (q latestQueue) declare(t *testing.T, b *harness.Broker, status int) string {
-	return b.Must(t, status, "PUT", port, q.path(), fmt.Sprintf(`{"topics":[%q],"ordering":"latest"}`, q)).Body
-}
-
 func (q latestQueue) enqueue(t *testing.T, b *harness.Broker, query string, values ...string) {
 	for _, value := range values {
 		b.Must(t, 200, "POST", port, fmt.Sprintf("/v1/topic/%s/messages?partitionKey=%s%s", q, value[:1], query), `"`+value+`"`)
@@ -98,7 +94,7 @@ func (q latestQueue) enqueue(t *testing.T, b *harness.Broker, query string, valu
 // write leaves three replaced jobs, a ready one, and one that waits until the year 2200.
 func (q latestQueue) write(t *testing.T, b *harness.Broker) {
 	b.CreateTopic(t, string(q), 1, `{"retentionMs":-1}`)
-	q.declare(t, b, 201)
+	b.Must(t, 201, "PUT", port, q.path(), fmt.Sprintf(`{"topics":[%q],"ordering":"latest"}`, q))
 	q.enqueue(t, b, "", "a1", "a2", "a3")
 	q.enqueue(t, b, "&deliverAt=2200-01-01T00:00:00Z", "b1", "b2")
 	wantBody(t, b, q.path(), `"replaced":3`)

@@ -4,7 +4,6 @@ package upgrade
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/test/harness"
@@ -15,15 +14,6 @@ type level9Load struct {
 	c     *harness.Cluster
 	steps int
 	last  latestQueue // its jobs have not run yet
-}
-
-// checkLevel9IsGated needs a cluster whose brokers are all upgraded, and whose level is not raised yet.
-func checkLevel9IsGated(t *testing.T, b *harness.Broker) {
-	const early latestQueue = "too-early"
-	b.CreateTopic(t, string(early), 1, "")
-	if response := early.declare(t, b, 409); !strings.Contains(response, "feature level 9") {
-		t.Errorf("the rejection does not name the level: %s", response)
-	}
 }
 
 func startLevel9Load(t *testing.T, c *harness.Cluster) *level9Load {

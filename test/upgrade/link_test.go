@@ -16,7 +16,7 @@ import (
 // testLink copies a group, a schedule and a queue's changing progress between two releases. The names of
 // the further topics take 252 bytes each in a request.
 func testLink(t *testing.T, from, to release, furtherTopics int) {
-	primary := harness.Start(t, harness.Options{Binary: from.binary, Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
+	primary := harness.Start(t, harness.Options{Binary: from.binary, Dir: from.dir, Env: map[string]string{"SKEIN_KAFKA_PORT": "9092"}})
 	for i := range furtherTopics {
 		primary.CreateTopic(t, fmt.Sprintf("a%0248d", i), 1, "")
 	}
@@ -28,7 +28,7 @@ func testLink(t *testing.T, from, to release, furtherTopics int) {
 	file := filepath.Join(t.TempDir(), "links.yaml")
 	const link = "links: [{name: main, servers: %q, http-servers: %q, topics: '*', groups: '*', jobs: true}]"
 	mustAll(t, os.WriteFile(file, fmt.Appendf(nil, link, primary.Addr(harness.KafkaPort), primary.URL(port, "")), 0o600))
-	standby := harness.Start(t, harness.Options{Binary: to.binary, Env: map[string]string{"SKEIN_LINKS_FILE": file}})
+	standby := harness.Start(t, harness.Options{Binary: to.binary, Dir: to.dir, Env: map[string]string{"SKEIN_LINKS_FILE": file}})
 	await := func(path, text string) {
 		t.Helper()
 		harness.Eventually(t, time.Minute, path+" has "+text, func() bool {
@@ -50,12 +50,10 @@ func testLink(t *testing.T, from, to release, furtherTopics int) {
 	await("/v1/groups/g/config", `"maxDeliveries":17`)
 	await("/v1/schedules/s", `"standbyOf":"main"`)
 	await("/v1/links", `"groups":["g"]`)
-	if from.commit != "" {
-		checkNackedRecordSurvives(t, primary, standby)
-	}
+	checkNackedRecordSurvives(t, primary, standby)
 }
 
-// checkNackedRecordSurvives fails over while a retry is pending, which an older source only counts.
+// checkNackedRecordSurvives fails over while a retry is pending.
 func checkNackedRecordSurvives(t *testing.T, primary, standby *harness.Broker) {
 	primary.MustProduce(t, "jobs", "", `"nacked"`)
 	awaitRecord := func(b *harness.Broker) (pollID string) {

@@ -60,7 +60,7 @@ func hasHiddenFlag(binary, name string) bool {
 }
 
 // removedNames are the last release's names whose removal has an upgrade step in the changelog.
-var removedNames = []string{" paths /v1/standby/definitions post"}
+var removedNames []string
 
 // kafkaVersions lists each version of each request that a broker advertises.
 func kafkaVersions(t *testing.T, binary string) (names []string) {

@@ -20,6 +20,7 @@ type release struct {
 	format       int // the highest feature level that it supports
 
 	src, binary string
+	dir         string // with which testLink starts its broker; empty for a new one
 }
 
 // releases has a row for every release, oldest first.
@@ -33,6 +34,7 @@ var releases = []release{
 	{name: "0.7.0", commit: "62eba850", format: 8},
 	{name: "0.8.0", commit: "5be36902", format: 8},
 	{name: "0.9.0", commit: "f5787ada", format: 8},
+	{name: "0.10.0", commit: "f80a6cf8", format: 9},
 }
 
 // TestReleased builds the releases from Git history and compares each with the broker under test.
@@ -63,6 +65,7 @@ func TestReleased(t *testing.T) {
 func testRelease(t *testing.T, r, last, current release) {
 	isFirst := r.commit == releases[0].commit
 	isLast := r.commit == last.commit
+	isLastOfLevel8 := r.name == "0.9.0"
 	for _, check := range []struct {
 		name    string
 		applies bool
@@ -73,9 +76,8 @@ func testRelease(t *testing.T, r, last, current release) {
 		{"Backup", r.format >= 4, func(t *testing.T) { testBackup(t, r, current) }},
 		{"MistakenRollingUpgrade", !isLast, func(t *testing.T) { testMistakenRollingUpgrade(t, r, current) }},
 		{"FiveBrokers", isFirst, func(t *testing.T) { testFiveBrokers(t, r, current) }},
-		{"RollingFromALowerLevel", isFirst, func(t *testing.T) { testRollingFromALowerLevel(t, r, last.built(t), current) }},
 		{"StoredConfigsAreAnnounced", r.format == 3, func(t *testing.T) { testStoredConfigsAreAnnounced(t, r, current) }},
-		{"StuckCatalogHeals", r.name == "0.9.0", func(t *testing.T) { testStuckCatalogHeals(t, r, current) }},
+		{"StuckCatalogHeals", isLastOfLevel8, func(t *testing.T) { testStuckCatalogHeals(t, r, current) }},
 
 		// Only the last release runs beside this one.
 		{"RollingUpgrade", isLast, func(t *testing.T) { testRollingUpgrade(t, r, current) }},
@@ -84,6 +86,10 @@ func testRelease(t *testing.T, r, last, current release) {
 		{"NewMixedCluster", isLast, func(t *testing.T) { testNewMixedCluster(t, r, current) }},
 		{"Names", isLast, func(t *testing.T) { testNames(t, r, current) }},
 		{"ClientAPI", isLast, func(t *testing.T) { testClientAPI(t, r, current) }},
+
+		// The last release keeps the level of a cluster that it has upgraded.
+		{"RollingFromLevel8", isLastOfLevel8, func(t *testing.T) { testRollingFromLevel8(t, r, last.built(t), current) }},
+		{"LinksAtLevel8", isLastOfLevel8, func(t *testing.T) { testLinksAtLevel8(t, r, last.built(t), current) }},
 	} {
 		if check.applies {
 			t.Run(check.name, func(t *testing.T) {
@@ -103,9 +109,7 @@ func (r release) built(t *testing.T) release {
 
 // intendedAPIChanges is apidiff's report of the changes that have an upgrade step in CHANGELOG.md.
 // Making a release empties it.
-const intendedAPIChanges = `- Earliest: value changed from 1 to 0
-- Latest: value changed from 0 to 1
-`
+const intendedAPIChanges = ""
 
 func testClientAPI(t *testing.T, old, current release) {
 	const clientPackage = "github.com/skeinmq/skein/client"

@@ -26,8 +26,8 @@ func testNewMixedCluster(t *testing.T, old, current release) {
 	}
 }
 
-// checkMixedPolls registers one consumer at every broker without ackMode, as the last release's Go
-// library does. It then polls and commits the records of all leaders through each broker, in each encoding.
+// checkMixedPolls registers one consumer at every broker. It then polls and commits the records of all
+// leaders through each broker, in each encoding.
 func checkMixedPolls(t *testing.T, c *harness.Cluster) {
 	const partitions = 3
 	c.Broker(0).CreateTopic(t, "polled", partitions, "")
@@ -69,12 +69,10 @@ func testRollingUpgrade(t *testing.T, old, current release) {
 	c.wantLevel(old.format)
 	c.roll(current, 0)
 
-	checkLevel9IsGated(t, c.Broker(0))
 	for range 2 { // it can be repeated
 		run(t, "", current.binary, append([]string{"cluster", "upgrade"}, c.flags...)...)
 	}
 	c.wantLevel(int(topology.LatestLevel))
-	c.workloads = append(c.workloads, startLevel9Load(t, c.Cluster))
 	if old.format < current.format {
 		checkLockedOut(t, c, old)
 		c.startAs(current, 2)
@@ -102,20 +100,6 @@ func checkLockedOut(t *testing.T, c *busyCluster, old release) {
 		c.Kill(2)
 		c.Wipe(t, 2)
 	}
-}
-
-// A cluster that the last release still runs at the first level takes the base level from the first
-// upgraded broker, without a stop.
-func testRollingFromALowerLevel(t *testing.T, first, last, current release) {
-	c := startBusyCluster(t, first, 3, duringFullStop)
-	c.stopAll()
-	c.startAllAs(last)
-	c.wantLevel(first.format)
-
-	c.roll(current, 2)
-	c.wantLevel(int(topology.BaseLevel))
-	c.roll(current, 1, 0)
-	c.finish(current)
 }
 
 // One broker of an older release's cluster is upgraded by mistake, and rolled back. The cluster is

@@ -74,6 +74,9 @@ func startBusyCluster(t *testing.T, origin release, size int, deadline time.Dura
 	if origin.format >= 8 {
 		c.workloads = append(c.workloads, startLevel8Load(t, c.Cluster))
 	}
+	if origin.format >= 9 {
+		c.workloads = append(c.workloads, startLevel9Load(t, c.Cluster))
+	}
 	c.Broker(0).CreateTopic(t, steadyTopic, steadyPartitions, "")
 	c.ledger = harness.NewLedger(t)
 	c.steady = harness.StartSteady(c.Cluster, c.ledger, harness.SteadyOptions{Topic: steadyTopic, Name: "r", Retry: true, Deadline: deadline})

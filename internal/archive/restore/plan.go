@@ -203,7 +203,6 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 		return nil, err
 	}
 	p.keepRetention(c.Retention, target.Limits)
-	p.liftAgeLimits(target.Level)
 	p.keepBackupRetention(c.Retention, target)
 	for _, t := range p.Topics {
 		if target.NoStore && t.Action == Create && t.Config.Tiered() {

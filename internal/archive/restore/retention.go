@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -18,8 +17,7 @@ import (
 // A restore deletes none of its records (A22):
 //
 //  1. The plan gives a topic the limits that it followed in the source, where the target's are shorter.
-//  2. The target counts the age of restored records from the creation of their topic. Below level 9, its
-//     brokers may not, so the plan removes the limits on age.
+//  2. The target counts the age of restored records from the creation of their topic.
 //  3. Just before a topic opens, the run raises any limit that its records would exceed nonetheless.
 
 func withoutRetention(c topology.TopicConfig) topology.TopicConfig {
@@ -86,30 +84,6 @@ func (p *Plan) keepRetention(recorded *cut.Retention, target conf.Limits) {
 	}
 }
 
-// liftAgeLimits replaces step 2 where a broker may run the previous release, now or after a rollback.
-func (p *Plan) liftAgeLimits(level topology.FeatureLevel) {
-	if level == topology.LevelUnknown || level >= topology.Level9 {
-		return
-	}
-	var lifted []string
-	for _, t := range p.pending() {
-		// A topic that follows an unlimited retention-age would follow the previous release's default.
-		hasNoLimit := t.Config.RetentionMS != nil && t.maxAge == conf.Unlimited
-		if !t.Config.Deletes() || hasNoLimit {
-			continue
-		}
-		lifted = append(lifted, fmt.Sprintf("%s (%s)", t.Name, conf.RetentionAge.Format(t.maxAge)))
-		maxBytes := t.Config.RetentionBytes
-		t.Config = withoutRetention(t.Config)
-		t.Config.RetentionBytes = maxBytes
-		t.maxAge = conf.Unlimited
-	}
-	if len(lifted) > 0 {
-		p.Notes = append(p.Notes, "These topics lose their limit on age, because the previous release would delete their older records at once: "+
-			strings.Join(lifted, ", ")+". Set it again with 'broker topics config', after 'broker cluster upgrade'.")
-	}
-}
-
 // keepBackupRetention lets a cluster that replaces the source keep its backups for as long.
 func (p *Plan) keepBackupRetention(recorded *cut.Retention, target Target) {
 	const name = conf.BackupRetention
@@ -117,10 +91,6 @@ func (p *Plan) keepBackupRetention(recorded *cut.Retention, target Target) {
 		return
 	}
 	period := name.Format(conf.Limit(recorded.BackupMS))
-	if target.Level < topology.Level9 { // the previous release rejects the field
-		p.Notes = append(p.Notes, fmt.Sprintf("The source had a %s of %s. To keep backups for as long, set that here.", name, period))
-		return
-	}
 	p.backupRetentionMS = recorded.BackupMS
 	p.Notes = append(p.Notes, fmt.Sprintf("This cluster's %s becomes %s, as in the source, unless all of its brokers set one.", name, period))
 }

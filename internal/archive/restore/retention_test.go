@@ -10,7 +10,6 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/restore"
-	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
@@ -53,41 +52,6 @@ func TestA22TopicsKeepTheLongerRetention(t *testing.T) {
 		if !strings.Contains(notes, tc.note) || (notes == "") != (tc.note == "") {
 			t.Errorf("%s: the notes are %q, want %q", name, notes, tc.note)
 		}
-	}
-}
-
-func TestA22TargetBelowLevel9GetsNoLimitOnAge(t *testing.T) {
-	t.Parallel()
-	s := newSource(t)
-	s.addTopic(rand.New(rand.NewPCG(1, 1)), "short", 1, 1)
-	s.doc.Topics[0].Config.RetentionMS = new(int64(30_000))
-	s.doc.Topics[0].Config.RetentionBytes = new(int64(1 << 30))
-	s.cut()
-	for level, want := range map[topology.FeatureLevel]int64{topology.BaseLevel: -1, topology.Level9: 30_000} {
-		p, err := restore.NewPlan(t.Context(), s.store, restore.Request{Cluster: s.cluster}, restore.Target{Cluster: "target", Level: level})
-		must(t, err)
-		if got := *p.Topics[0].Config.RetentionMS; got != want {
-			t.Errorf("at level %d, the retention is %d ms, want %d", level, got, want)
-		}
-		if got := *p.Topics[0].Config.RetentionBytes; got != 1<<30 {
-			t.Errorf("at level %d, the size limit is %d", level, got)
-		}
-		if notes := strings.Join(p.Notes, "\n"); strings.Contains(notes, "short (30s)") != (want < 0) {
-			t.Errorf("at level %d, the notes are %q", level, notes)
-		}
-	}
-}
-
-func TestA22UnlimitedAgeIsStoredBelowLevel9(t *testing.T) {
-	t.Parallel()
-	s := newSource(t)
-	s.addTopic(rand.New(rand.NewPCG(1, 1)), "inherits", 1, 1)
-	s.cut()
-	target := restore.Target{Cluster: "target", Level: topology.BaseLevel, Limits: conf.Limits{conf.RetentionAge: conf.Unlimited}}
-	p, err := restore.NewPlan(t.Context(), s.store, restore.Request{Cluster: s.cluster}, target)
-	must(t, err)
-	if own := p.Topics[0].Config.RetentionMS; own == nil || *own != -1 {
-		t.Errorf("the topic is planned with %+v", p.Topics[0].Config)
 	}
 }
 

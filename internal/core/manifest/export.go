@@ -6,6 +6,10 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// ExportLevel is the lowest feature level of a cluster at either end of a link that copies metadata. It is
+// below topology.BaseLevel, because a cluster of the previous release may still run at it.
+const ExportLevel topology.FeatureLevel = 8
+
 // ExportPart is a kind of metadata that a link reads from a Skein source (M15). A link requests each part
 // on its own, so that one which is slow or denied delays no other.
 type ExportPart string

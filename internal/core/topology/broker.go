@@ -18,9 +18,8 @@ type BrokerInfo struct {
 
 	Levels FeatureLevels `json:"levels,omitzero"`
 
-	Zone     string         `json:"zone,omitempty"`     // R7
-	Balanced bool           `json:"balanced,omitempty"` // always true; release 0.9.0 reads it (R5)
-	Kafka    KafkaAddresses `json:"kafka,omitzero"`
+	Zone  string         `json:"zone,omitempty"` // R7
+	Kafka KafkaAddresses `json:"kafka,omitzero"`
 	// KafkaInterim replaces the host of Kafka[0] for a while after ReadyFrom; see kube.InterimPeriod.
 	KafkaInterim string `json:"kafkaInterim,omitempty"`
 }

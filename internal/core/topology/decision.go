@@ -64,7 +64,7 @@ type Decision struct {
 	Margin    Offset      `json:"margin,omitempty"`
 	Importing []uuid.UUID `json:"importing,omitempty"`
 	// DeferredMargin is the margin of a recovery, which the topics in Importing have not skipped yet
-	// (O17). Below Level9, a recovery stores neither field.
+	// (O17). A recovery from below feature level 9 has neither field.
 	DeferredMargin Offset `json:"deferredMargin,omitempty"`
 
 	// Pruned is set if generations between Closes and Next were removed from the history (O13).

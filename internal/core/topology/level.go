@@ -10,11 +10,9 @@ const (
 	// LevelUnknown is reported by a broker with an empty disk that has not joined a cluster yet.
 	LevelUnknown FeatureLevel = 0
 	// BaseLevel is the lowest level at which this release runs. Data of lower levels is read as it is.
-	BaseLevel FeatureLevel = 8
-	// Level9 adds a recovery's stored margin, and queues that run only the latest job of a key.
-	Level9 FeatureLevel = 9
+	BaseLevel FeatureLevel = 9
 	// LatestLevel is the highest level that this release supports.
-	LatestLevel = Level9
+	LatestLevel = BaseLevel
 )
 
 // FeatureLevels is the upgrade state of one broker: BaseLevel <= Active <= Required <= Supported.

@@ -20,8 +20,6 @@ var (
 	ErrUnavailable = errors.New("unavailable")
 	// ErrShuttingDown means that this broker is about to stop: retry elsewhere. HTTP 503.
 	ErrShuttingDown = errors.New("shutting down")
-	// ErrUnknownCall means that a peer lacks a call between brokers that this release has.
-	ErrUnknownCall = errors.New("unknown call")
 	// ErrDiskFull means that the disk is below its reserve. HTTP 507.
 	ErrDiskFull = errors.New("disk is full")
 	// ErrTooLarge means that a record or request is above its limit. HTTP 413.

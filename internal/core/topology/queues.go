@@ -244,14 +244,6 @@ func (s *QueueSettings) KeepsKeyOrder() bool {
 	return s.Ordering == OrderingKey || s.Ordering == OrderingLatest
 }
 
-// CheckLevel returns ErrConflict if a cluster at the given feature level cannot have a queue with s.
-func (s *QueueSettings) CheckLevel(level FeatureLevel) error {
-	if s.Ordering != OrderingLatest {
-		return nil
-	}
-	return RequireLevel(level, Level9, `a queue with ordering "latest"`)
-}
-
 // neverMatches recognizes a comparison or an alternative, which would silently skip every record.
 func (s *QueueSettings) neverMatches(header string) bool {
 	name, _, hasValue := strings.Cut(header, "=")

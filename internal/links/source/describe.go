@@ -127,7 +127,7 @@ func (d *Description) featureLevel() topology.FeatureLevel {
 }
 
 // IsSupportedSkein reports whether the source is a Skein cluster that can export its metadata (M15).
-func (d *Description) IsSupportedSkein() bool { return d.featureLevel() >= topology.BaseLevel }
+func (d *Description) IsSupportedSkein() bool { return d.featureLevel() >= manifest.ExportLevel }
 
 // isOutdatedSkein reports whether the source is known to be a Skein cluster that has no export.
 // DescribeTopics reports that as one problem, and the other parts do not repeat it.
@@ -230,7 +230,7 @@ func (s *Source) DescribeTopics(ctx context.Context) (*Description, error) {
 	}
 	if d.isOutdatedSkein() {
 		d.problem("the source is a Skein cluster below feature level %d, whose queues, schedules and native groups cannot be copied; "+
-			`upgrade its brokers, then run "broker cluster upgrade" there`, topology.BaseLevel)
+			`upgrade its brokers, then run "broker cluster upgrade" there`, manifest.ExportLevel)
 	}
 	return d, nil
 }

@@ -49,3 +49,14 @@ func TestOutdatedSkeinSourceIsOneProblem(t *testing.T) {
 		t.Errorf("problems %q, topics %+v, jobs %+v; want one problem, and only the topic", d.Problems, d.Topics, d.Jobs)
 	}
 }
+
+// A standby is upgraded before its primary, which may run release 0.10.0 at level 8.
+func TestSourceHasAnExportFromLevel8(t *testing.T) {
+	for level, want := range map[int16]bool{7: false, 8: true, 9: true} {
+		feature := kmsg.ApiVersionsResponseFinalizedFeature{Name: topology.KafkaLevelFeature, MaxVersionLevel: level}
+		d := Description{apis: &kmsg.ApiVersionsResponse{FinalizedFeatures: []kmsg.ApiVersionsResponseFinalizedFeature{feature}}}
+		if got := d.IsSupportedSkein(); got != want {
+			t.Errorf("at level %d: got %t, want %t", level, got, want)
+		}
+	}
+}

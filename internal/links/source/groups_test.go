@@ -30,7 +30,7 @@ func TestGroupSelection(t *testing.T) {
 	}
 }
 
-// A source only counts the retries if they are too many, or if one of its brokers runs release 0.9.0.
+// A source only counts the retries if they are too many.
 func TestM16NoOffsetPassesAnUnlistedRetry(t *testing.T) {
 	retry := manifest.Retry{Offset: 3, Deliveries: 1}
 	pending := []manifest.PendingRetry{{Partition: 1, Retry: retry}}

@@ -89,7 +89,7 @@ func (d *Description) hold(group string, t manifest.TopicOffsets) manifest.Topic
 // HeldBack explains an entry of Description.Held.
 func HeldBack(group, topic string) string {
 	return fmt.Sprintf("group %s: its offsets in topic %s stay behind, so it would repeat records, because the source does not list "+
-		"its pending retries; they are too many, or the source needs an upgrade", group, topic)
+		"its pending retries, which are too many", group, topic)
 }
 
 // offsetsOf includes the partitions without an offset, which are at 0 once the group has any in the topic.

@@ -43,7 +43,7 @@ func (e *Exporter) Export(ctx context.Context, c core.Caller, r manifest.ExportR
 		return nil, err
 	}
 	all := new(buckets)
-	page := &manifest.Export{Level: topology.BaseLevel}
+	page := &manifest.Export{Level: manifest.ExportLevel}
 	switch r.Part {
 	case manifest.ExportTopics:
 		e.addRevisions(c, r, all)

@@ -214,8 +214,9 @@ func (q orderedQueue) Definitions(context.Context) ([]manifest.Queue, error) {
 	return []manifest.Queue{{Queue: q.queue}}, nil
 }
 
+// A standby of release 0.10.0 may still be at level 8.
 func TestExportAsksOnlyForTheLevelThatItsQueuesNeed(t *testing.T) {
-	for ordering, want := range map[string]topology.FeatureLevel{topology.OrderingKey: topology.BaseLevel, topology.OrderingLatest: topology.Level9} {
+	for ordering, want := range map[string]topology.FeatureLevel{topology.OrderingKey: 8, topology.OrderingLatest: 9} {
 		queue := topology.Queue{Name: "q", Topics: []string{"t"}}
 		queue.Ordering = ordering
 		e := exporterOf(storedGroups{}, storedGroups{})

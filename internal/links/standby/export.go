@@ -59,11 +59,10 @@ func (e *Exporter) checkJoined() error {
 // levelOf returns the lowest level at which a standby can hold q. An export asks for no higher one, so
 // that two sites can be upgraded in either order.
 func levelOf(q *topology.Queue) topology.FeatureLevel {
-	level := topology.BaseLevel
-	for q.CheckLevel(level) != nil {
-		level++
+	if q.Ordering == topology.OrderingLatest {
+		return 9
 	}
-	return level
+	return manifest.ExportLevel
 }
 
 // LeaderOf returns the broker that can serve r. For an unknown topic, that is the leader of its name.
@@ -109,7 +108,7 @@ func (e *Exporter) Ledgers(ctx context.Context, c core.Caller, r manifest.Ledger
 	if err != nil {
 		return nil, err
 	}
-	ledgers.Level = topology.BaseLevel
+	ledgers.Level = manifest.ExportLevel
 	for _, l := range ledgers.Queues {
 		err := e.Authorize(c, core.OpDescribe, core.ResourceGroup, l.Queue.Name)
 		if err != nil {

@@ -29,10 +29,6 @@ type report struct {
 	Settings conf.Limits             `json:"settings"` // with the defaults of those that are not explicit
 	Explicit []conf.RetentionSetting `json:"explicit"`
 	Stored   stored                  `json:"stored"`
-
-	// previousRelease marks a broker below feature level 9. Stored has the values that it applies, but
-	// it knows nothing of its peers' values, so it confirms nothing.
-	previousRelease bool
 }
 
 func (r report) explicit(name conf.RetentionSetting) (conf.Limit, bool) {
@@ -102,8 +98,7 @@ func (r round) limit(name conf.RetentionSetting) conf.Limit {
 		}
 		value, ok := report.Stored.Limits[name]
 		longestStored = max(longestStored, value)
-		wasInEffect := report.Stored.Confirmed || report.previousRelease
-		if ok && wasInEffect {
+		if ok && report.Stored.Confirmed {
 			hasValue = true
 		}
 	}
@@ -145,8 +140,6 @@ func (r round) obstacle(name conf.RetentionSetting, want conf.Limit) string {
 		switch {
 		case !responded:
 			return fmt.Sprintf("broker %d does not respond", broker)
-		case report.previousRelease:
-			return fmt.Sprintf("broker %d runs an older release", broker)
 		case !isExplicit:
 			return fmt.Sprintf("broker %d does not set it", broker)
 		case value > want:
@@ -159,7 +152,7 @@ func (r round) obstacle(name conf.RetentionSetting, want conf.Limit) string {
 // unknownTrouble asks for the value of a setting that is unknown.
 func unknownTrouble(name conf.RetentionSetting) topology.Trouble {
 	return topology.Trouble{
-		What: fmt.Sprintf("its %s is %s, because the previous release did not store its value, and not all brokers set one", name, name.Format(longest[name])),
+		What: fmt.Sprintf("its %s is %s, because an older release did not store its value, and not all brokers set one", name, name.Format(longest[name])),
 		Do:   fmt.Sprintf("Restart every broker once with --%s. Its default is in 'broker serve --help'.", name),
 	}
 }

@@ -36,10 +36,6 @@ type Cluster interface {
 	Size() int
 	Live() []topology.Ordinal     // the peers that are up
 	Replicas() []topology.Ordinal // the brokers that replicate a range
-	// SupportedLevel returns the highest feature level of a peer's release.
-	SupportedLevel(peer topology.Ordinal) topology.FeatureLevel
-	// SharedSettings returns a peer's conf.Settings.Shared.
-	SharedSettings(ctx context.Context, peer topology.Ordinal) (map[string]string, error)
 }
 
 // Config holds the dependencies of a Service. All are required.
@@ -154,7 +150,8 @@ func (s *Service) Run(ctx context.Context) error {
 	for {
 		began := time.Now()
 		r := s.newRound()
-		for _, result := range call.Each(s.cfg.Cluster.Live(), func(peer topology.Ordinal) (report, error) { return s.fetch(ctx, peer) }) {
+		ask := func(peer topology.Ordinal) (report, error) { return s.ask.At(ctx, peer, call.None{}) }
+		for _, result := range call.Each(s.cfg.Cluster.Live(), ask) {
 			if result.Err == nil && slices.Contains(r.members, result.Broker) {
 				r.reports[result.Broker] = result.Value
 			}
@@ -187,21 +184,6 @@ func (s *Service) newRound() round {
 	replicas := s.cfg.Cluster.Replicas()
 	members := topology.Brokers(s.cfg.Cluster.Size(), replicas, s.cfg.Cluster.Live(), []topology.Ordinal{s.cfg.Self})
 	return round{members: members, replicas: replicas, reports: map[topology.Ordinal]report{s.cfg.Self: s.report()}}
-}
-
-// fetch returns a peer's report. The previous release has none, but shows the settings that it applies.
-func (s *Service) fetch(ctx context.Context, peer topology.Ordinal) (report, error) {
-	if s.cfg.Cluster.SupportedLevel(peer) >= topology.Level9 {
-		return s.ask.At(ctx, peer, call.None{})
-	}
-	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
-	defer cancel()
-	shared, err := s.cfg.Cluster.SharedSettings(ctx, peer)
-	if err != nil {
-		return report{}, err
-	}
-	limits, err := conf.ParseLimits(shared)
-	return report{Stored: stored{Limits: limits}, previousRelease: true}, err
 }
 
 // finish stores and publishes the result of a round.

@@ -34,11 +34,11 @@ type world struct {
 	size     int
 	replicas int
 	running  map[topology.Ordinal]*process
-	upgrades map[topology.Ordinal]uint64 // how often the previous release has used the disk
+	upgrades map[topology.Ordinal]uint64 // how often a release that stores no values has used the disk
 }
 
 type process struct {
-	*Service // nil for the previous release
+	*Service
 	settings conf.Settings
 	calls    *call.Set
 	stop     func()
@@ -87,22 +87,11 @@ func (w *world) start(broker topology.Ordinal, age string) {
 		cancel()
 		running.Wait()
 	}
-	w.admit(broker, p)
-}
 
-func (w *world) startPreviousRelease(broker topology.Ordinal, age string) {
-	w.stop(broker)
-	w.upgrades[broker]++
-	w.admit(broker, &process{settings: w.settings(age), stop: func() {}})
-}
-
-func (w *world) admit(broker topology.Ordinal, p *process) {
 	w.mu.Lock()
 	w.running[broker] = p
 	for _, peer := range w.running {
-		if peer.Service != nil {
-			peer.PeerUp()
-		}
+		peer.PeerUp()
 	}
 	w.mu.Unlock()
 	time.Sleep(2 * roundInterval)
@@ -153,27 +142,10 @@ func (w *world) Replicas() (list []topology.Ordinal) {
 
 func (w *world) Call(ctx context.Context, to topology.Ordinal, name string, body []byte) ([]byte, error) {
 	p := w.process(to)
-	if p == nil || p.Service == nil {
-		return nil, topology.ErrUnavailable
-	}
-	return p.calls.Calls()[name](ctx, 0, body)
-}
-
-func (w *world) SupportedLevel(peer topology.Ordinal) topology.FeatureLevel {
-	if p := w.process(peer); p != nil && p.Service == nil {
-		return topology.BaseLevel
-	}
-	return topology.LatestLevel
-}
-
-func (w *world) SharedSettings(_ context.Context, peer topology.Ordinal) (map[string]string, error) {
-	p := w.process(peer)
 	if p == nil {
 		return nil, topology.ErrUnavailable
 	}
-	shared := p.settings.Shared()
-	delete(shared, string(conf.TransactionalIDRetention)) // the previous release does not show it
-	return shared, nil
+	return p.calls.Calls()[name](ctx, 0, body)
 }
 
 type viewOf struct {
@@ -195,7 +167,7 @@ func (w *world) want(age string) {
 	w.t.Helper()
 	for broker := range topology.Ordinal(w.Size()) {
 		p := w.process(broker)
-		if p == nil || p.Service == nil {
+		if p == nil {
 			continue
 		}
 		got := "paused"
@@ -304,32 +276,7 @@ func TestT11PartialViewConfirmsNothing(t *testing.T) {
 	})
 }
 
-func TestUpgradeAndRollback(t *testing.T) {
-	for _, age := range []string{"1h", "365d"} {
-		run(t, nil, func(w *world) {
-			w.size, w.replicas = 3, 3
-			w.startPreviousRelease(1, "1h")
-			w.start(0, unset)
-			w.want("paused")
-			w.startPreviousRelease(2, age)
-			w.want(age)
-			w.start(2, unset)
-			w.start(1, unset)
-			w.want(age)
-
-			for broker := range topology.Ordinal(3) {
-				w.startPreviousRelease(broker, "1m")
-			}
-			for broker := range topology.Ordinal(3) {
-				w.start(broker, unset)
-				w.want("1m")
-				w.wantTrouble(broker, "")
-			}
-		})
-	}
-}
-
-// No broker of the previous release is left to show its value, which may be longer than the stored one.
+// An older release has stored no value, and may have applied a longer one than was stored before a rollback.
 func TestT11UpgradeWithoutAValueKeepsEverything(t *testing.T) {
 	for _, size := range []int{1, 3} {
 		for _, isRollback := range []bool{false, true} {
@@ -339,9 +286,9 @@ func TestT11UpgradeWithoutAValueKeepsEverything(t *testing.T) {
 					if !isRollback {
 						w.wipe(broker)
 					}
-					w.startPreviousRelease(broker, "365d")
+					w.stop(broker)
+					w.upgrades[broker]++
 				}
-				w.stopAll()
 				for _, broker := range all {
 					w.start(broker, unset)
 				}
@@ -356,7 +303,7 @@ func TestT11UpgradeWithoutAValueKeepsEverything(t *testing.T) {
 				}
 				for _, broker := range all {
 					w.want("unlimited")
-					w.wantTrouble(0, "its retention-age is unlimited, because the previous release")
+					w.wantTrouble(0, "its retention-age is unlimited, because an older release")
 					w.start(broker, "30d")
 				}
 				w.want("30d")

@@ -93,8 +93,6 @@ type Config struct {
 	Partitions func() int
 	// Brokers returns the size of the cluster.
 	Brokers func() int
-	// FeatureLevel returns the active level.
-	FeatureLevel func() topology.FeatureLevel
 	// CheckAutoCreate, if set, returns why Ensure must not create a name, as a topology.ErrUnknownTopic.
 	CheckAutoCreate func(name string) error
 	// PartitionsAdded, if set, is called once Lookup shows that a topic has grown. It must not block.

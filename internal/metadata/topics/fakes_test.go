@@ -283,10 +283,9 @@ func (d *disk) config() topics.Config {
 		Log: d, Appender: d, KV: d, Data: d, Peers: soleBroker{}, Leadership: soleBroker{}, AutoCreate: true,
 		HoldTimeout: time.Nanosecond, // tests see the result of the first attempt
 
-		Partitions:   func() int { return topology.DefaultPartitions(1) },
-		Brokers:      func() int { return 1 },
-		FeatureLevel: func() topology.FeatureLevel { return topology.BaseLevel },
-		Age:          time.Since,
+		Partitions: func() int { return topology.DefaultPartitions(1) },
+		Brokers:    func() int { return 1 },
+		Age:        time.Since,
 		Defaults: topics.Defaults{
 			Config: topology.TopicConfig{
 				MaxRecordBytes: new(1 << 20), SegmentBytes: new(int64(128 << 20)), SegmentMS: new((24 * time.Hour).Milliseconds()),

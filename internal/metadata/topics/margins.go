@@ -2,7 +2,6 @@ package topics
 
 import (
 	"context"
-	"reflect"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -17,9 +16,6 @@ func (w *writer) addMargins(ctx context.Context, r request) (result, error) {
 	return w.changeByID(ctx, r, func(live *topology.Topic) (*topology.Topic, error) {
 		t := *live
 		if !t.AddMargins(r.Margins) {
-			return nil, nil
-		}
-		if reflect.DeepEqual(w.cfg.storable(&t).Margins, live.Margins) { // there is no space for them
 			return nil, nil
 		}
 		return &t, nil

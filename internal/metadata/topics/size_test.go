@@ -2,7 +2,6 @@ package topics_test
 
 import (
 	"encoding/json"
-	"errors"
 	"math"
 	"reflect"
 	"slices"
@@ -19,10 +18,6 @@ const (
 	widest = token.MaxSize
 	huge   = math.MaxInt64 / 2 // has as many digits as any offset
 )
-
-func atLevel(level topology.FeatureLevel) func(*topics.Config) {
-	return func(c *topics.Config) { c.FeatureLevel = func() topology.FeatureLevel { return level } }
-}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -61,7 +56,7 @@ func addBoundary(t *testing.T, c *topics.Catalogue, mirror topology.Topic) (topo
 	return c.UpdateImport(bg(t), &mirror, topology.TopicPatch{Boundaries: []topology.Boundary{boundary}})
 }
 
-// wantStorable checks what a broker of level 8 needs: each value fits, and is a topic by itself.
+// wantStorable checks that each value fits, and is a topic by itself.
 func wantStorable(t *testing.T, d *disk) {
 	t.Helper()
 	for key, value := range d.kv {
@@ -89,7 +84,7 @@ func countParts(d *disk) (n int) {
 
 func TestLargestEntrySurvivesARestart(t *testing.T) {
 	d := newDisk()
-	c := open(t, d, atLevel(topology.Level9))
+	c := open(t, d)
 	mirror, err := addBoundary(t, c, createMirror(t, c, widest))
 	must(t, err)
 	opened := failOver(t, c, mirror)
@@ -98,7 +93,7 @@ func TestLargestEntrySurvivesARestart(t *testing.T) {
 	}
 	wantStorable(t, d)
 
-	c = open(t, d, atLevel(topology.Level9))
+	c = open(t, d)
 	if loaded, _ := c.Lookup("t"); !reflect.DeepEqual(loaded, opened) {
 		t.Error("a restart has changed the entry")
 	}
@@ -108,46 +103,16 @@ func TestLargestEntrySurvivesARestart(t *testing.T) {
 	}
 }
 
-func TestLevel8CommitsOnlySmallEntries(t *testing.T) {
-	for partitions, wantMargins := range map[int]int{500: 4, 1000: 2, 2000: 1, widest: 0} {
-		d := newDisk()
-		c := open(t, d, atLevel(topology.BaseLevel))
-		opened := failOver(t, c, createMirror(t, c, partitions))
-		if got := opened.MarginsOf(0); !slices.Equal(got, fourMargins(1, huge)[0][4-wantMargins:]) {
-			t.Errorf("%d partitions keep the margins %v, want the newest %d", partitions, got, wantMargins)
-		}
-		wantStorable(t, d)
-		if n := countParts(d); n != 0 {
-			t.Errorf("%d partitions: the record takes %d parts", partitions, n)
-		}
-
-		appends := d.appends
-		must(t, c.AddMargins(bg(t), &opened, fourMargins(partitions, huge)))
-		if d.appends != appends {
-			t.Errorf("%d partitions: margins that do not fit have caused a write", partitions)
-		}
-	}
-}
-
-func TestLevel8RejectsBoundariesThatDoNotFit(t *testing.T) {
+// Release 0.9.0 could commit a record that it then failed to store.
+func TestLargeRecordIsAppliedFromTheLog(t *testing.T) {
 	d := newDisk()
-	c := open(t, d, atLevel(topology.BaseLevel))
-	_, err := addBoundary(t, c, createMirror(t, c, widest))
-	if !errors.Is(err, topology.ErrConflict) || !strings.Contains(err.Error(), "feature level 9") || d.appends != 1 {
-		t.Errorf("%v, after %d appends", err, d.appends)
-	}
-}
-
-// The release of level 8 could commit a record that it then failed to store.
-func TestStoredLargeRecordIsAppliedAtLevel8(t *testing.T) {
-	d := newDisk()
-	c := open(t, d, atLevel(topology.Level9))
+	c := open(t, d)
 	mirror, err := addBoundary(t, c, createMirror(t, c, widest))
 	must(t, err)
 	opened := failOver(t, c, mirror)
 	clear(d.kv)
 
-	c = open(t, d, atLevel(topology.BaseLevel))
+	c = open(t, d)
 	if loaded, _ := c.Lookup("t"); !reflect.DeepEqual(loaded, opened) {
 		t.Error("the record was not applied whole")
 	}
@@ -155,10 +120,10 @@ func TestStoredLargeRecordIsAppliedAtLevel8(t *testing.T) {
 	must(t, c.Delete(bg(t), "t"))
 }
 
-// After a rollback, that release rewrites the abridged copy and leaves the parts.
+// After a rollback, that release has rewritten the abridged copy and left the parts.
 func TestPartsOfARewrittenEntryAreIgnored(t *testing.T) {
 	d := newDisk()
-	c := open(t, d, atLevel(topology.Level9))
+	c := open(t, d)
 	failOver(t, c, createMirror(t, c, widest))
 	var rewritten topology.Topic
 	must(t, json.Unmarshal(d.kv["t/v/t"], &rewritten))

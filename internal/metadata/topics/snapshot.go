@@ -103,9 +103,6 @@ func (s *snapshotter) writeSnapshot(ctx context.Context, p *partition, expired m
 	}
 	var tombstones, retired, live []topology.Topic
 	for _, e := range s.index.entriesOf(p.id) {
-		if err := s.cfg.checkStorable(&e.Topic); err != nil { // the release of level 8 has committed it
-			return err
-		}
 		switch {
 		case e.State == topology.TopicActive && e.Import.IsRetired():
 			retired = append(retired, e.Topic)

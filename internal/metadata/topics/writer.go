@@ -128,10 +128,6 @@ func (w *writer) decideBatch(batch []*pendingChange) (records []topology.Topic) 
 		if next, ch.err = ch.decide(before); ch.err != nil || next == nil {
 			continue
 		}
-		next, ch.err = w.fit(next)
-		if ch.err != nil {
-			continue
-		}
 		if added := chargeOf(before, next); added.partitions > 0 {
 			added.overdraft = ch.overdraft
 			if err := w.capacity.reserve(added); err != nil {
@@ -153,19 +149,6 @@ func (w *writer) decideBatch(batch []*pendingChange) (records []topology.Topic) 
 		changed[ch.name] = next
 	}
 	return records
-}
-
-// fit returns t in a form that every broker can store.
-func (w *writer) fit(t *topology.Topic) (*topology.Topic, error) {
-	fitted := w.cfg.storable(t)
-	if fitted == t {
-		return t, nil
-	}
-	if err := w.cfg.checkStorable(fitted); err != nil {
-		return nil, err
-	}
-	w.cfg.Logger.Warn().Str("topic", t.Name).Msg("topic metadata is too large for the feature level; lag may count skipped offsets")
-	return fitted, nil
 }
 
 // write appends a record for each topic and applies them to the view. The caller holds p.

@@ -19,7 +19,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
@@ -61,8 +60,6 @@ type Config struct {
 	Appender     Appender
 	IndexBytes   int64 // for the cache of open letters
 	Registerer   prometheus.Registerer
-	// IsOutdated reports whether a broker is known to run a release below topology.Level9.
-	IsOutdated func(topology.Ordinal) bool
 }
 
 // Appender is implemented by *producing.Producer.
@@ -109,7 +106,7 @@ type Service struct {
 	list    call.Call[listRequest, listResult]
 	count   call.Call[selection, countResult]
 	resolve call.Call[resolveRequest, resolveResult]
-	// resolveGroup has its own name, because an older leader would ignore a part of its selection.
+	// resolveGroup is the name under which peers send resolve for a consumer group.
 	resolveGroup call.Call[resolveRequest, resolveResult]
 }
 
@@ -148,8 +145,6 @@ type walk struct {
 	selection selection
 	cursor    cursor
 	deadline  time.Time
-	// needsLevel9 means that an older leader would serve the request wrongly.
-	needsLevel9 bool
 }
 
 // run checks a query, and calls visit with its walk while it holds a slot.
@@ -161,7 +156,6 @@ func (s *Service) run(ctx context.Context, c core.Caller, q core.DeadLetterQuery
 		return core.Invalid("letters: there are %d, and the limit is %d", len(q.Letters), core.MaxDeadLetterPage)
 	}
 	w := &walk{cfg: &s.cfg, deadline: time.Now().Add(requestTime)}
-	w.needsLevel9 = q.WithClosed || len(q.Letters) > 0
 	var err error
 	w.queue, w.topic, err = s.find(ctx, c, &q)
 	if err != nil {
@@ -255,21 +249,15 @@ func (w *walk) each(do step) (next string, _ error) {
 }
 
 func (w *walk) leaderOf(p topology.Partition) call.Led {
-	return ledRange{w, w.topic.PartitionToken(p)}
+	return ledRange{w.cfg.Cluster, w.topic.PartitionToken(p)}
 }
 
 type ledRange struct {
-	*walk
-	start token.Token
+	cluster Cluster
+	start   token.Token
 }
 
-func (r ledRange) Leader() (topology.Ordinal, error) {
-	leader, err := r.cfg.Cluster.Leader(r.start)
-	if err == nil && r.needsLevel9 && r.cfg.IsOutdated(leader) {
-		err = fmt.Errorf("%w: broker %d leads a partition of %s, and runs an older release; upgrade it first", topology.ErrConflict, leader, r.topic.Name)
-	}
-	return leader, err
-}
+func (r ledRange) Leader() (topology.Ordinal, error) { return r.cluster.Leader(r.start) }
 
 // ListDeadLetters implements core.DeadLetters.
 func (s *Service) ListDeadLetters(ctx context.Context, c core.Caller, q core.DeadLetterQuery, limit int) (page core.DeadLetterPage, _ error) {
@@ -319,7 +307,6 @@ func (s *Service) ResolveDeadLetters(ctx context.Context, c core.Caller, a core.
 	}
 	a.WithClosed = false
 	err := s.run(ctx, c, a.DeadLetterQuery, func(w *walk) error {
-		w.needsLevel9 = a.IsGroup
 		result = core.DeadLetterResult{Topic: w.topic.Name, DryRun: a.DryRun}
 		if a.After != "" && w.cursor.ends == nil {
 			return core.Invalid("after: this cursor continues a list, not an action")

@@ -62,7 +62,7 @@ func startMoveTask(c *call, r *startMoveRequest) (response startMoveResponse, er
 	if err != nil {
 		return response, err
 	}
-	feedsSource := func(q topology.Queue) bool { return hasRedrivePolicy(&q) && q.DeadLetterTopic == source.Name }
+	feedsSource := func(q topology.Queue) bool { return hasRedrivePolicy(&q) }
 	if !slices.ContainsFunc(queues, feedsSource) {
 		return response, invalidValue("Source queue must be configured as a Dead Letter Queue.")
 	}

@@ -48,7 +48,7 @@ type paging struct {
 }
 
 // listPage returns the URLs of the selected queues, and the token of the next page if there is one.
-// If deadLetterTopic is set, isSelected must require it.
+// If deadLetterTopic is set, it selects only queues with that dead-letter topic.
 func (c *call) listPage(p paging, deadLetterTopic string, isSelected func(*topology.Queue) bool) (urls []string, nextToken string, _ error) {
 	const maxPageSize = 1000
 	limit, err := optionalInt("MaxResults", p.MaxResults, 1, maxPageSize, -1)
@@ -111,7 +111,6 @@ func listDeadLetterSources(c *call, r *listSourcesRequest) (listSourcesResponse,
 	if err != nil {
 		return listSourcesResponse{}, err
 	}
-	isSource := func(q *topology.Queue) bool { return hasRedrivePolicy(q) && q.DeadLetterTopic == target.Name }
-	urls, nextToken, err := c.listPage(r.paging, target.Name, isSource)
+	urls, nextToken, err := c.listPage(r.paging, target.Name, hasRedrivePolicy)
 	return listSourcesResponse{urls, nextToken}, err
 }

@@ -16,6 +16,10 @@ import (
 // what that one stored.
 const release060 = "63e0fc0c"
 
+// release090 is the last release whose chart is open by default, and keeps generated passwords in its
+// revisions. Today's chart reads what that one stored too.
+const release090 = "f5787ada"
+
 // release is the release skein with one broker, as an operator with one version of Helm manages it.
 type release struct {
 	t       *testing.T
@@ -47,14 +51,17 @@ func chart060(t *testing.T) string {
 	return filepath.Join(harness.ReleasedSource(t, release060), "deploy", "helm", "skein")
 }
 
-// lastRelease returns the chart of the last release, and gives its image the tag "old".
-func (r *release) lastRelease() string {
-	broker := harness.ReleasedBroker(r.t, harness.LastRelease)
+// released returns the chart of a release, and gives its image the tag "old".
+func (r *release) released(commit string) string {
+	broker := harness.ReleasedBroker(r.t, commit)
 	r.node.mu.Lock()
 	r.node.images["skein:old"] = broker
 	r.node.mu.Unlock()
-	return filepath.Join(harness.ReleasedSource(r.t, harness.LastRelease), "deploy", "helm", "skein")
+	return filepath.Join(harness.ReleasedSource(r.t, commit), "deploy", "helm", "skein")
 }
+
+// lastRelease is released for the last release.
+func (r *release) lastRelease() string { return r.released(harness.LastRelease) }
 
 // succeed runs a command, and returns its output.
 func (r *release) succeed(cmd *exec.Cmd) string {

@@ -102,7 +102,7 @@ func TestDefaultIsSecured(t *testing.T) {
 func TestUpgradeLocksOutNoClient(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
 		const remedy = "security.enabled=false"
-		old := r.lastRelease()
+		old := r.released(release090)
 		installOld := func() { r.upgrade(old, oneBroker, "--set", "image.tag=old") }
 		installOld()
 		if out, err := r.anonymous("hello\n", "produce greetings"); err != nil {
@@ -125,8 +125,6 @@ func TestUpgradeLocksOutNoClient(t *testing.T) {
 		t.Log("--reuse-values keeps it open, and so does the remedy")
 		r.upgrade(Chart(), "image: {tag: dev}", "--reuse-values")
 		r.expectOpen()
-		r.rollback()
-		r.expectOpen()
 		r.upgrade(Chart(), oneBroker, "--set", remedy)
 		r.expectOpen()
 		r.uninstall()
@@ -142,7 +140,8 @@ func TestUpgradeLocksOutNoClient(t *testing.T) {
 	})
 }
 
-// The first revision of the last release's chart holds a copy of the admin password.
+// The first revision of an older chart holds a copy of the admin password. It runs today's broker, so
+// that the data directory allows a rollback.
 func TestUpgradeOpensNothing(t *testing.T) {
 	for name, rotate := range map[string]func(*release){
 		"edited":  func(r *release) { r.editSecret("skein-admin", "edited") },
@@ -156,7 +155,7 @@ func TestUpgradeOpensNothing(t *testing.T) {
 
 func testUpgradeOpensNothing(t *testing.T, r *release, rotate func(*release)) {
 	const secured = oneBroker + "security: {enabled: true}"
-	r.upgrade(r.lastRelease(), secured, "--set", "image.tag=old")
+	r.upgrade(r.released(release090), secured, "--set", "image.tag=dev")
 	r.admin("hello\n", "produce greetings")
 	first := r.password("skein-admin")
 	r.fail(r.upgradeCommand(Chart(), oneBroker+"security: {enabled: false}"), "Set security.enabled=true")

@@ -11,19 +11,7 @@ import (
 
 // breaks has a line for each change that the last release's manual needs today. Making a release
 // empties the list.
-var breaks = []intendedBreak{
-	{"TestPackages/guides/browsers.md", "Read plain text from `text`", edit{"docs/streams/browsers.md", "record.value)", "record.text)"}},
-	{"TestPackages/guides/key-order.md", "Read plain text from `text`", edit{"docs/streams/key-order.md", "record.value)", "record.text)"}},
-	{"TestPackages/examples", "Set `from`", edit{"examples/javascript/http-orders.js", "await client.work(",
-		`await client.declareQueue("javascript-http", "orders", { from: "earliest" }); await client.work(`}},
-	{"TestPackages/examples", "Set `from`", edit{"examples/python/http_exactly_once.py", "client.work(",
-		`client.declare_queue("billing", "orders", from_="earliest"); client.work(`}},
-	{"TestPackages/guides/key-order.md", "Set `ring`", edit{"docs/streams/key-order.md", "create parcels", "create parcels --partitioner ring"}},
-	{"TestPackages/guides/consuming.md", "Set `ring`", edit{"docs/streams/consuming.md", "topics create parcels", "topics create parcels --partitioner ring"}},
-	{"TestPackages/guides/producing.md", "Set `ring`", edit{"docs/streams/producing.md", "prints: 11 0", "prints: 7 0"}},
-	{"TestCommandsOfThePages/http.md/brokers", "Set `ring`", edit{"docs/reference/http.md", `1073741824}`, `1073741824,"partitioner":"murmur2"}`}},
-	{"TestCommandsOfThePages/queues.md/brokers", "Add `--yes`", edit{"docs/jobs/queues.md", `jobs cancel resize "$id"`, `jobs cancel resize "$id" --yes`}},
-}
+var breaks []intendedBreak
 
 type intendedBreak struct {
 	test string // the released test that fails, as its line "--- FAIL" names it

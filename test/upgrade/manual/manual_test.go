@@ -26,11 +26,13 @@ const (
 var pageTests = []struct{ suite, name string }{
 	{docsSuite, "TestCommandsOfThePages"},
 	{docsSuite, "TestConsumerExamples"},
+	{docsSuite, "TestConsumerExampleStopsWhenDenied"},
 	{docsSuite, "TestFragmentsCompile"},
 	{librariesSuite, "TestPackages/READMEs"},
 	{librariesSuite, "TestPackages/pages"},
 	{librariesSuite, "TestPackages/tutorials"},
 	{librariesSuite, "TestPackages/guides"},
+	{librariesSuite, "TestPackages/projection"},
 	{librariesSuite, "TestPackages/examples"},
 	{librariesSuite, "TestPackages/fixtures"},
 	{librariesSuite, "TestPackages/hosts/tracing-python"},
@@ -86,9 +88,6 @@ func newTree(t *testing.T, fixed []intendedBreak) string {
 	}
 	for _, file := range []string{"go.mod", "go.sum"} {
 		harness.CopyInto(t, tree, filepath.Join(harness.Root(), file))
-	}
-	for _, dir := range []string{"examples/python", "test/interop/libraries/testdata"} { // the old pins are for an older Python
-		harness.CopyInto(t, filepath.Join(tree, dir), filepath.Join(harness.Root(), dir, "requirements.txt"))
 	}
 	for _, dir := range []string{"clients/python", "clients/typescript"} {
 		harness.CopyInto(t, filepath.Join(tree, dir), filepath.Join(released, dir, "README.md"))

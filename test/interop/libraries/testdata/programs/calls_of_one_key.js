@@ -1,5 +1,4 @@
 // 400 concurrent produce calls share a key, and each response takes 100 ms.
-// Differs in f5787ada: on Node 26 it fell back to fetch, and so sent them one at a time.
 
 import { setTimeout as sleep } from "node:timers/promises";
 import { Client } from "skeinmq";
