@@ -25,7 +25,7 @@ func TestTools(t *testing.T) {
 	checkGroupTool(c, l)
 	checkOffsetTools(c, l)
 
-	l.run(c.tool("FeatureCommand")+"describe", 0, `^Feature: skein.feature.level\s+SupportedMinVersion: 8\s.*FinalizedVersionLevel: \d`)
+	l.run(c.tool("FeatureCommand")+"describe", 0, `^Feature: skein.feature.level\s+SupportedMinVersion: 9\s.*FinalizedVersionLevel: \d`)
 	l.run(c.tool("MetadataQuorumCommand")+"describe --status", 0, `^LeaderId: +\d`, `^MaxFollowerLag: +0`, `^CurrentVoters: +\[(\{"id": \d.*?\}(, *)?){3}\]`)
 	l.run(c.tool("MetadataQuorumCommand")+"describe --replication", 0, `Leader\s*\n.*Follower\s*\n.*Follower`)
 }
