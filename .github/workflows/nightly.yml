@@ -14,8 +14,8 @@ jobs:
       fail-fast: false
       matrix:
         lane: [full-static, full-models, full-clients, full-clusters, full-race,
-          soak-simulator-1, soak-simulator-2, soak-simulator-3, soak-simulator-4,
-          soak-seeds, soak-faults, soak-outages, soak-loads, soak-clients, soak-race, soak-clusters, soak-nemesis,
+          soak-simulator, soak-seeds, soak-faults, soak-outages, soak-loads,
+          soak-clients, soak-race, soak-clusters, soak-nemesis,
           ecosystem, audit]
     uses: ./.github/workflows/lane.yml
     with:

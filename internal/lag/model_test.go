@@ -13,7 +13,7 @@ import (
 )
 
 var (
-	modelCases = flag.Int("cases", 100, "number of cases in TestTrafficModel")
+	modelCases = flag.Int("seeds", 100, "number of cases in TestTrafficModel")
 	modelFirst = flag.Uint64("seed", 0, "seed of its first case")
 
 	modelRandomBatch = flag.Duration("random-batch", 30*time.Second, "the most work in a batch for a random member")
@@ -108,7 +108,7 @@ func runCase(t traffic, random *rand.Rand, duration time.Duration) (outcomes [2]
 	return outcomes
 }
 
-// TestTrafficModel measures the figures of docs/internals/lag-evaluation.md, with -cases 2000 -v.
+// TestTrafficModel measures the figures of docs/internals/lag-evaluation.md, with -seeds 2000 -v.
 func TestTrafficModel(t *testing.T) {
 	integration.Simulation(t)
 	var slow, healthy int

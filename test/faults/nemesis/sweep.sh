@@ -1,12 +1,12 @@
 #!/usr/bin/env bash
 # Runs fresh seeds of the combined-fault suite in each configuration, one at a time.
-# The options are those of run.sh.
+# It starts no further round of the configurations after LIMIT seconds. The options are those of run.sh.
 set -euo pipefail
 if [ $# -lt 3 ]; then
-  echo "usage: $0 BROKER SEEDS SECONDS [CONFIG...] [OPTION...]" >&2
+  echo "usage: $0 BROKER LIMIT SECONDS [CONFIG...] [OPTION...]" >&2
   exit 2
 fi
-broker="$1" seeds="$2" seconds="$3"
+broker="$1" limit="$2" seconds="$3"
 shift 3
 configs=()
 while [ $# -gt 0 ] && [[ "$1" != -* ]]; do
@@ -16,7 +16,7 @@ done
 [ ${#configs[@]} -gt 0 ] || configs=(single two three five interval tiered)
 
 failed=0
-for ((i = 0; i < seeds; i++)); do
+while true; do
   for config in "${configs[@]}"; do
     run=("$(dirname "$0")/run.sh" "$broker" "$RANDOM" "$seconds" --config "$config" "$@")
     if output="$(bash "${run[@]}" 2>&1)"; then
@@ -26,5 +26,6 @@ for ((i = 0; i < seeds; i++)); do
       failed=1
     fi
   done
+  [ "$SECONDS" -lt "$limit" ] || break
 done
 exit "$failed"

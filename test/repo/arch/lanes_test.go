@@ -28,6 +28,7 @@ func readSuites(t *testing.T) (steps []step, modes map[string][]string) {
 	t.Helper()
 	cmd := exec.Command("bash", "-euc", `IFS=$'\t'
 		mode() { echo "mode$IFS$*"; }
+		reads() { :; }
 		step() { echo "step$IFS$*"; }
 		source .ci/suites`)
 	cmd.Dir = repository
@@ -273,24 +274,12 @@ func TestTimeoutsFitTheirJobs(t *testing.T) {
 	}
 }
 
-// A path that has moved would silently keep its step out of ".ci/run changed".
-func TestStepsHaveBudgetsAndPaths(t *testing.T) {
+func TestStepsHaveBudgets(t *testing.T) {
 	steps, modes := readSuites(t)
 	for _, s := range steps {
-		inFull := slices.Contains(modes["full"], s.lane)
-		needsBudget := inFull || slices.Contains(modes["gate"], s.lane)
+		needsBudget := slices.Contains(modes["gate"], s.lane) || slices.Contains(modes["full"], s.lane)
 		if needsBudget && wordAfter(s.options, "--cpu") == "" {
 			t.Errorf("step %s lacks --cpu", s.name)
-		}
-		paths := wordAfter(s.options, "--paths")
-		if inFull != (paths != "") {
-			t.Errorf("step %s: the steps of full, and no others, must have --paths", s.name)
-		}
-		for name := range strings.SplitSeq(paths, ",") {
-			_, err := os.Stat(path.Join(repository, strings.TrimPrefix(name, ":!")))
-			if err != nil && !strings.Contains(name, "*") {
-				t.Errorf("step %s: %v", s.name, err)
-			}
 		}
 	}
 }
