@@ -4,11 +4,11 @@
 // to crash. Everything happens in one goroutine, in the order of one queue of events: no clock, no schedule and no order of
 // a map decides anything, so a seed that fails can be run again, and is, with its trace.
 //
-//	go test ./test/sim                      the stories, the mutations, and fixed seeds
-//	go test ./test/sim -run TestSeeds -seed 1000000 -seeds 20000       so many seeds from there on
-//	go test ./test/sim -run TestSeeds -seed 4711 -lines 2000
-//	go test ./test/sim -run TestF10SeedsWithFlushInterval -seeds 1000
-//	go test ./test/sim -run TestEffectHashes -hashes /tmp/before    to compare the effects of package ownership across a change
+// "go test -tags integration ./test/sim" runs the stories, the mutations and fixed seeds. It also takes:
+//
+//	-run TestSeeds -seed 1000000 -seeds 20000    that many seeds, from that one on
+//	-run TestSeeds -seed 4711 -lines 2000        one seed, with the end of its trace
+//	-run TestEffectHashes -hashes /tmp/before    compares the effects of package ownership across a change
 //
 // # What can happen
 //

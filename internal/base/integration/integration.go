@@ -2,6 +2,9 @@
 // tag "integration", when -run selects it, or when its package is given a flag such as -seeds.
 //
 // The mark must be the first statement of a top-level test, which is where .ci/run looks for it.
+//
+// A skipped test is still compiled and linked. So a test file that imports a whole broker has the
+// build tag itself, however quick its tests are.
 package integration
 
 import (

@@ -1,3 +1,5 @@
+//go:build integration || console
+
 package console_test
 
 import (

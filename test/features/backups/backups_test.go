@@ -1,3 +1,5 @@
+//go:build integration || cluster
+
 package backups
 
 import (

@@ -1,3 +1,5 @@
+//go:build integration || faults
+
 package delivery
 
 import (

@@ -1,3 +1,5 @@
+//go:build integration
+
 // Package exposure tests that a broker is open only if its operator says so.
 package exposure
 

@@ -1,3 +1,5 @@
+//go:build integration
+
 // Package health checks whole brokers in virtual time under faults that leave them running (O22, O23).
 package health
 

@@ -1,3 +1,5 @@
+//go:build integration || kafka
+
 package links
 
 import (

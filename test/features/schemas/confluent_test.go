@@ -1,3 +1,5 @@
+//go:build integration || cluster || ecosystem || kafka
+
 package schemas
 
 import (

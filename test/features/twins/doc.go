@@ -19,6 +19,6 @@
 //
 // These commands run 100 seeds from 5000 on, and replay some steps of one seed:
 //
-//	go test ./test/features/twins -seed 5000 -seeds 100 -shrink=false
-//	go test ./test/features/twins -seed 5017 -steps 0,1,4,9 -v
+//	go test -tags integration ./test/features/twins -seed 5000 -seeds 100 -shrink=false
+//	go test -tags integration ./test/features/twins -seed 5017 -steps 0,1,4,9 -v
 package twins

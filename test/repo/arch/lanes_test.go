@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 const repository = "../../.."
@@ -62,13 +64,23 @@ func wordAfter(words []string, word string) string {
 
 // compiles reports whether the step tests the file's package, with build tags that include the file.
 func (s step) compiles(f testFile) bool {
-	if !slices.Contains(s.command, "gotest") || path.Clean(s.after("-C")) != f.module {
+	tags := s.after("-tags")
+	switch {
+	case path.Clean(s.after("-C")) != f.module:
+		return false
+	case s.command[0] == "integration_tests" || s.command[0] == "simulations":
+		tags = "integration" // TestGateRunsWhatGoTestLeavesOut checks what they select
+	case !slices.Contains(s.command, "gotest"):
 		return false
 	}
 	namesPackage := slices.ContainsFunc(s.command, func(word string) bool {
-		return word == "./..." || path.Join(f.module, word) == path.Dir(f.path)
+		named := path.Join(f.module, word)
+		if parent, isPattern := strings.CutSuffix(named, "..."); isPattern {
+			return strings.HasPrefix(f.path, parent)
+		}
+		return named == path.Dir(f.path)
 	})
-	return namesPackage && f.buildsWith(s.after("-tags"))
+	return namesPackage && f.buildsWith(tags)
 }
 
 // selects returns the tests that the step's -run and -skip leave.
@@ -140,6 +152,7 @@ func moduleOf(root fs.FS, file string) string {
 }
 
 func TestEachTestBelongsToALane(t *testing.T) {
+	integration.Test(t)
 	steps, _ := readSuites(t)
 	testsOfStep := map[string]int{}
 	for _, file := range readTestFiles(t) {
@@ -208,8 +221,8 @@ func TestSlowTestsAreMarkedWhereCILooks(t *testing.T) {
 		if !strings.Contains(file.source, module+"/internal/base/integration") {
 			continue
 		}
-		if !file.buildsWith("") {
-			t.Errorf("%s has a build tag, so it must not mark tests", file.path)
+		if !file.buildsWith("integration") {
+			t.Errorf("%s has the build tag of another suite, so it must not mark tests", file.path)
 		}
 		for _, match := range mark.FindAllStringSubmatch(file.source, -1) {
 			if !startOfTest.MatchString(match[1]) {

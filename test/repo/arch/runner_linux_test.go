@@ -6,6 +6,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/skeinmq/skein/internal/base/integration"
 )
 
 // A ciFixture runs .ci/runner with steps of its own, in a small clone.
@@ -62,6 +64,7 @@ func (f ciFixture) run(names string, env ...string) (string, int) {
 
 // A runner that overlooks a failure would let every other test fail unnoticed.
 func TestRunnerOfCI(t *testing.T) {
+	integration.Test(t)
 	const steps = `
 		fails_early() { false; true; }
 		is_soak() { [ "$SKEIN_SOAK" = 1 ]; }
@@ -109,6 +112,7 @@ func TestRunnerOfCI(t *testing.T) {
 }
 
 func TestRunOfCIResumes(t *testing.T) {
+	integration.Test(t)
 	t.Parallel()
 	f := newCIFixture(t, `
 		record() { echo -n "$1 " >>"$out/ran"; eval "${2:-}"; }

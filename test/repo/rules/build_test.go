@@ -53,7 +53,7 @@ func build(t *testing.T, pkg, tested string) string {
 	if err := os.WriteFile(list, text, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	cmd := exec.Command("go", "test", "-c", "-vet=off", "-ldflags=-s", "-overlay", list, "-o", binary, "./"+tested)
+	cmd := exec.Command("go", "test", "-c", "-tags=integration", "-vet=off", "-ldflags=-s", "-overlay", list, "-o", binary, "./"+tested)
 	cmd.Dir = harness.Root()
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build the tests of %s with its faults: %v\n%s", pkg, err, out)

@@ -1,4 +1,6 @@
-package objectstore_test
+//go:build integration || cluster
+
+package backups
 
 import (
 	"io"
@@ -16,10 +18,14 @@ import (
 func awaitMetric(t *testing.T, b *nodetest.Broker, sample string) {
 	nodetest.Await(t, sample, func() bool {
 		resp, err := http.Get("http://" + b.MetricsAddr + "/metrics")
-		must(t, err)
+		if err != nil {
+			t.Fatal(err)
+		}
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)
-		must(t, err)
+		if err != nil {
+			t.Fatal(err)
+		}
 		return strings.Contains(string(text), "\n"+sample)
 	})
 }
