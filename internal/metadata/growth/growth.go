@@ -125,19 +125,9 @@ func (s *Service) Update(ctx context.Context, name string, patch topology.TopicP
 		return t, err
 	}
 	isUnset := patch.Apply(t.Config).KeepKeyOrder == nil
-	if !isUnset || patch.Partitions <= t.Partitions {
-		return s.update(ctx, name, patch)
+	if isUnset && patch.Partitions > t.Partitions {
+		patch.KeepKeyOrder = topology.Change[bool]{Set: true, Value: new(true)}
 	}
-
-	patch.KeepKeyOrder = topology.Change[bool]{Set: true, Value: new(true)}
-	t, err = s.update(ctx, name, patch)
-	if !patch.FromKafka || !errors.Is(err, errNotAdded) {
-		return t, err
-	}
-
-	// Kafka adds partitions while a broker is down, and nobody has asked this topic for key order.
-	s.cfg.Logger.Warn().Err(err).Str("topic", name).Msg("cannot keep key order; adding partitions for a Kafka client without it")
-	patch.KeepKeyOrder.Value = nil
 	return s.update(ctx, name, patch)
 }
 
@@ -162,12 +152,10 @@ func (s *Service) update(ctx context.Context, name string, patch topology.TopicP
 	}
 }
 
-// errNotAdded means that a growth which keeps key order has failed, and can be repeated.
-var errNotAdded = fmt.Errorf("%w: no partitions were added", topology.ErrUnavailable)
-
+// notAdded returns the error of a growth that has failed, and can be repeated.
 func notAdded(topic string, cause error) error {
-	return fmt.Errorf("%w to topic %q, which keeps key order: %v; try again, or set keepKeyOrder to false if keys may be reordered",
-		errNotAdded, topic, cause)
+	return fmt.Errorf("%w: no partitions were added to topic %q, which keeps key order: %v; try again, or set keepKeyOrder to false if keys may be reordered",
+		topology.ErrUnavailable, topic, cause)
 }
 
 // checkReady rejects a growth that would only pause the writes and then fail.

@@ -71,11 +71,12 @@ func TestT7GrowthWhileABrokerIsDown(t *testing.T) {
 		if !strings.Contains(r.Body, "broker 2") || !strings.Contains(r.Body, "set keepKeyOrder to false") {
 			t.Errorf("the error lacks the cause or the remedy: %s", r.Body)
 		}
-		w.must(w.growAsKafka("t", 4))
-		w.expect("after CreatePartitions", 4, 0)
-		if w.growAsKafka("asked", 4) == nil {
-			t.Error("CreatePartitions has given up the key order that a user asked for")
+		for _, topic := range []string{"t", "asked"} {
+			if w.growAsKafka(topic, 4) == nil {
+				t.Errorf("CreatePartitions has given up the key order of topic %s", topic)
+			}
 		}
+		w.expect("after CreatePartitions", 3, 0)
 
 		w.Start(2)
 		w.AwaitReady()
