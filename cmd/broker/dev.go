@@ -150,6 +150,9 @@ func dev(cmd *cobra.Command, o devOptions) error {
 	if err != nil {
 		return err
 	}
+	if !choosesPartitions(cmd.Flags()) {
+		cfg.DefaultPartitions = topology.DefaultPartitions(len(hosts)) // conf.Load has counted one broker
+	}
 	if o.secure {
 		if err := secureDev(&cfg, hosts, filepath.Join(o.dir, "secrets")); err != nil {
 			return err
@@ -164,6 +167,15 @@ func dev(cmd *cobra.Command, o devOptions) error {
 		return fmt.Errorf("%w\nIs another one running? Give a second cluster its own addresses: 'broker dev --bind 127.0.0.11'", err)
 	}
 	return err
+}
+
+// choosesPartitions reports whether default-partitions was given a count. 0 leaves it to the cluster's size.
+func choosesPartitions(flags *pflag.FlagSet) bool {
+	count := os.Getenv("SKEIN_DEFAULT_PARTITIONS")
+	if flag := flags.Lookup("default-partitions"); flag.Changed {
+		count = flag.Value.String()
+	}
+	return count != "" && count != "0"
 }
 
 // checkKafkaPort reports whether the port is taken, as it is on a machine that also runs Kafka.
@@ -248,7 +260,6 @@ func runDev(ctx context.Context, out io.Writer, cfg conf.Settings, hosts []strin
 		own := cfg
 		own.Ordinal, own.Bind, own.Hosts, own.DataDir = topology.Ordinal(i), host, hosts, devDir(o.dir, i, len(hosts))
 		own.Brokers = nil // here --brokers is a count
-		own.DefaultPartitions = max(own.DefaultPartitions, topology.DefaultPartitions(len(hosts)))
 		done := sync.OnceFunc(busy.Done)
 		g.Go(func() error {
 			defer done() // also if the broker fails to start

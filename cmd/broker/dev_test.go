@@ -105,7 +105,7 @@ func TestDevOnFreePorts(t *testing.T) {
 		printed := make(greeted)
 		ended := make(chan struct{})
 		cmd := devCommand()
-		cmd.SetArgs([]string{"--free-ports", "--log-level=error", "--produce-timeout=1m", "--reserve-bytes=16MiB"})
+		cmd.SetArgs([]string{"--free-ports", "--log-level=error", "--produce-timeout=1m", "--reserve-bytes=16MiB", "--default-partitions=1"})
 		cmd.SetOut(printed)
 		cmd.SilenceUsage = true
 		go func() {
@@ -127,9 +127,11 @@ func TestDevOnFreePorts(t *testing.T) {
 		if err != nil || addresses.Kafka == "" {
 			t.Fatalf("got %q: %v", line, err)
 		}
-		receipt := produce(t, addresses.URL+"/v1/topic/t/messages?partitionKey=k")
-		if !strings.Contains(receipt, `"offset":0,`) {
-			t.Errorf("got %s from a new broker", receipt)
+		for offset, key := range []string{"a", "b", "c"} {
+			receipt := produce(t, addresses.URL+"/v1/topic/t/messages?partitionKey="+key)
+			if !strings.Contains(receipt, fmt.Sprintf(`"offset":%d,`, offset)) {
+				t.Errorf("got %s as record %d of a new broker's only partition", receipt, offset)
+			}
 		}
 	}
 }
