@@ -44,7 +44,7 @@ func (p *Producer) kafkaLimits(t *topology.Topic) recordbatch.Limits {
 		RecordSource:     "the highest of 16 MiB, max-request-bytes and max.message.bytes",
 		CompressedRecord: rules.MaxDecompressedRecordBytes(),
 		MinTimestamp:     max(lowest, -recordjson.MaxTimestamp), Timestamp: min(highest, recordjson.MaxTimestamp),
-		Keyed: t.Config.Compacts(),
+		Keyed: t.Config.Compacts(), CheckHeader: checkKafkaHeader,
 	}
 	if limits.Unpacked < maxWriteBytes {
 		limits.UnpackedSource = "memory-budget"

@@ -80,6 +80,25 @@ func (p *Producer) checkEncodedHeader(ctx context.Context, req *request, name, v
 	return p.checkDelayHeaders(ctx, &req.topic, headers)
 }
 
+// checkKafkaHeader rejects a delay header that queues would ignore. Unlike HTTP, Kafka's protocol takes a
+// delay without a unit as milliseconds, and the time 0 as no delay.
+func checkKafkaHeader(name, value []byte) error {
+	switch string(name) {
+	case topology.HeaderDelay:
+		if _, err := units.ParseDurationOrMillis(string(value)); err == nil {
+			return nil
+		}
+	case topology.HeaderDeliverAt:
+		if string(value) == "0" {
+			return nil
+		}
+	}
+	if err := topology.CheckDelayHeader(string(name), value); err != nil {
+		return fmt.Errorf("%w: header %s: %v", recordbatch.ErrNotAllowed, name, err)
+	}
+	return nil
+}
+
 func isDelayHeader(name string) bool {
 	return name == topology.HeaderDelay || name == topology.HeaderDeliverAt
 }

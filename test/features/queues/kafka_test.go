@@ -3,11 +3,13 @@
 package queues
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/twmb/franz-go/pkg/kadm"
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
@@ -43,6 +45,22 @@ func kafkaDelay(q *queue) {
 	must(q, q.kafka().ProduceSync(q.Context(), delayed("a1", "1h", -2*time.Hour), delayed("a2", "1ms", 30*time.Minute)).FirstErr())
 	q.takeOne("a2", 1)
 	q.awaitCounts("backlog=1 leased=1 delayed=1")
+
+	for _, h := range []kgo.RecordHeader{
+		{Key: "skein-delay", Value: []byte("PT1H")},
+		{Key: "skein-delay"},
+		{Key: "Skein-Delay", Value: []byte("1h")},
+		{Key: "skein-deliver-at", Value: []byte("2030-01-01T10:00+01:00[Europe/Paris]")},
+	} {
+		err := q.kafka().ProduceSync(q.Context(), &kgo.Record{Value: []byte("b"), Headers: []kgo.RecordHeader{h}}).FirstErr()
+		if !errors.Is(err, kerr.InvalidRecord) {
+			q.Errorf("%s=%s: got %v, want INVALID_RECORD", h.Key, h.Value, err)
+		}
+	}
+	undelayed := &kgo.Record{Value: []byte("a4"), Headers: []kgo.RecordHeader{{Key: "skein-deliver-at", Value: []byte("0")}}}
+	must(q, q.kafka().ProduceSync(q.Context(), delayed("a3", "3600000", 0), undelayed).FirstErr())
+	q.takeOne("a4", 1)
+	q.awaitCounts("backlog=2 leased=2 delayed=2")
 }
 
 // Deleted records are settled without a letter, and free their keys.
