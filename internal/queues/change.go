@@ -128,7 +128,9 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	var given struct{ From json.RawMessage }
 	_ = json.Unmarshal(r.Settings, &given) // Patched has validated them
 	if given.From != nil {
-		d.FromIsGiven = string(given.From) != "null"
+		// A declaration repeats its from, which was chosen for the queue's earlier topics.
+		isRepeated := len(d.Topics) > 0 && d.From == before.From && d.From != topology.SeekEarliest
+		d.FromIsGiven = string(given.From) != "null" && !isRepeated
 	}
 	if err := editSQS(d, &before, r.SQS); err != nil {
 		return err
@@ -257,8 +259,8 @@ func (co *Coordinator) subscribe(ctx context.Context, sub *catalog.Subscription,
 	sub.Starts = map[topology.Partition]catalog.Start{}
 	for _, c := range changes {
 		if c.To > 0 && !r.choosesStart(d, name) {
-			return fmt.Errorf(`%w from: queue %q must set it again, because the stored %q would skip records of topic %s; `+
-				`declare the queue with that topic and from: "earliest" runs all its retained jobs, and "latest" skips them`, topology.ErrInvalid, d.Name, d.From, name)
+			return fmt.Errorf("%w from: queue %q must change it, because %q would skip records of topic %s; %s",
+				topology.ErrInvalid, d.Name, d.From, name, startChoices(d))
 		}
 		sub.Starts[c.Partition] = catalog.Start{Offset: c.To, Reset: revision}
 	}

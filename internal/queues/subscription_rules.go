@@ -45,9 +45,18 @@ func (co *Coordinator) checkSubscription(ctx context.Context, d *catalog.Definit
 	if other == deletedQueues {
 		cause = "a queue that no longer reads it has finished or skipped up to"
 	}
-	return fmt.Errorf(`%w from: queue %q must set it, because %s %s of topic %s; `+
-		`declare the queue with that topic and from: "earliest" runs all retained jobs, including those, and "latest" runs only the jobs that are added from now on`,
-		topology.ErrInvalid, d.Name, cause, units.Count(jobs, "job"), t.Name)
+	return fmt.Errorf("%w from: queue %q must set it, because %s %s of topic %s; %s",
+		topology.ErrInvalid, d.Name, cause, units.Count(jobs, "job"), t.Name, startChoices(d))
+}
+
+// startChoices names the values of from that would count for a new topic of d.
+func startChoices(d *catalog.Definition) string {
+	skipping := `"latest"`
+	if len(d.Topics) > 0 && d.From == topology.SeekLatest {
+		skipping = "the current time"
+	}
+	return `declare the queue with that topic and from: "earliest" runs all its retained jobs, and ` +
+		skipping + " runs only the jobs that are added from now on"
 }
 
 // choosesStart reports whether the request or its protocol has decided where d starts in a new topic.

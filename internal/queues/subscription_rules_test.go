@@ -88,9 +88,14 @@ func TestQ16FromDoesNotCountForLaterTopics(t *testing.T) {
 
 		f.Do("PUT /v1/queues/recent", `{"topics":["first"],"from":"latest"}`, nil)
 		f.Do("PATCH /v1/queues/recent", `{"lease":"1m","from":"latest"}`, nil) // as a declaration repeats it
-		f.wantInvalid(f.tryWork("recent", "first", "jobs"), "must set it again", "topic jobs")
+		f.wantInvalid(f.tryWork("recent", "first", "jobs"), "must change it", "topic jobs")
 		f.must(f.tryWork("recent", "first", "empty", "missing"))
-		f.must(f.tryChange(core.QueueChange{Name: "recent", AddTopics: []string{"jobs"}, Settings: []byte(`{"from":"latest"}`)}))
+		declare := func(from string) error {
+			topics := []string{"first", "jobs"}
+			return f.tryChange(core.QueueChange{Name: "recent", Topics: &topics, Settings: []byte(`{"from":"` + from + `"}`)})
+		}
+		f.wantInvalid(declare("latest"), "must change it", "topic jobs", "the current time")
+		f.must(declare(time.Now().Add(time.Millisecond).Format(time.RFC3339Nano)))
 
 		// "recent" has replaced "q", and has finished no job yet.
 		f.must(f.settle(core.Settlement{}, leased...))
