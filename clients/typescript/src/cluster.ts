@@ -22,7 +22,7 @@ import { type Element, Lane, renew, type Write } from "./sharing.js";
 export interface ClientOptions extends Credentials {
   /** How long a request is retried, up to 5 minutes. The default is 30 seconds. */
   timeoutMs?: number;
-  /** Makes all requests instead of node:http, for example to present a client certificate. */
+  /** Makes all requests instead of node:http. The client then cannot replace a dead connection. */
   fetch?: (url: string, init: RequestInit) => Promise<Response>;
   /**
    * Whether concurrent produce calls share requests. The default is true, unless the client or the program has

@@ -82,13 +82,22 @@ const DISPATCHER = Symbol.for("undici.globalDispatcher.2");
 
 const fetchAtImport = globalThis.fetch;
 
+/** Returns the variables from which node:http takes its proxy, if Node was told to obey them. */
+export function proxyEnvironment(): object | undefined {
+  const proxyEnv = builtin("https")?.globalAgent.options?.proxyEnv ?? builtin("http")?.globalAgent.options?.proxyEnv;
+  return proxyEnv as object | undefined;
+}
+
 /** Reports whether node:http would bypass a mock or a proxy that the program has installed for fetch. */
 export function fetchIsCustomized(): boolean {
   if (globalThis.fetch !== fetchAtImport) return true;
   const dispatcher = Reflect.get(globalThis, DISPATCHER) as { dispatch: unknown } | undefined;
   if (dispatcher === undefined) return false;
   const hasInterceptors = dispatcher.dispatch !== dispatcher.constructor.prototype.dispatch;
-  return hasInterceptors || dispatcher.constructor.name !== "Agent";
+  if (hasInterceptors) return true;
+  const { name } = dispatcher.constructor;
+  if (name === "EnvHttpProxyAgent") return proxyEnvironment() === undefined;
+  return name !== "Agent";
 }
 
 /** Returns the timeout of an attempt that begins now. */
@@ -195,7 +204,8 @@ export function send(
   observer: Observer,
 ): Promise<Outcome> {
   const http = httpModule(url);
-  const needsFetch = ownFetch || request.streaming || fetchIsCustomized();
+  // fetch may use HTTP/2, where an aborted request leaves its dead connection in use.
+  const needsFetch = ownFetch || fetchIsCustomized();
   if (needsFetch || !http) return sendWithFetch(url, request, ownFetch, observer);
   return sendWithModule(http, url, request, observer).catch(noResponse);
 }
@@ -213,7 +223,8 @@ function requestOptions(url: string, request: Exchange): object {
     endpoints.set(origin, endpoint);
   }
   const { protocol, hostname, port } = endpoint;
-  const headers = { "User-Agent": USER_AGENT, "Accept-Encoding": "gzip", ...request.headers };
+  const encoding = request.streaming ? "identity" : "gzip";
+  const headers = { "User-Agent": USER_AGENT, "Accept-Encoding": encoding, ...request.headers };
   return { protocol, hostname, port, path: url.slice(pathStart), method: request.method, headers };
 }
 
@@ -229,8 +240,14 @@ function sendWithModule(http: Http, url: string, request: Exchange, observer: Ob
     watchdog.reusedConnection = outgoing.reusedSocket;
     outgoing.on("error", fail);
     outgoing.on("response", (incoming: IncomingMessage) => {
-      const chunks: Bytes[] = [];
+      const { statusCode: status, headers } = incoming;
       watchdog.progress();
+      if (request.streaming && status < 300) {
+        watchdog.stop();
+        resolve({ status, headers, text: "", stream: builtin("stream")?.Readable.toWeb(incoming) });
+        return;
+      }
+      const chunks: Bytes[] = [];
       incoming.on("error", fail);
       incoming.on("data", (chunk: Bytes) => {
         watchdog.progress();
@@ -238,7 +255,7 @@ function sendWithModule(http: Http, url: string, request: Exchange, observer: Ob
       });
       incoming.on("end", () => {
         watchdog.stop();
-        resolve(toResponse(incoming.statusCode, incoming.headers, chunks));
+        resolve(toResponse(status, headers, chunks));
       });
     });
     // With a string, Node would encode the headers as UTF-8 too, and change an idempotency key.

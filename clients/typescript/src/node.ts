@@ -44,6 +44,7 @@ interface Modules {
   http: Http;
   https: Http;
   os: { hostname(): string };
+  stream: { Readable: { toWeb(incoming: IncomingMessage): ReadableStream<Uint8Array> } };
   worker_threads: { Worker: new (source: string, options: object) => Thread };
   zlib: { gunzipSync(bytes: Bytes): Bytes };
 }

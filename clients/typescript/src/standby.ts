@@ -2,7 +2,7 @@
 // or consumer keeps telling it what to send from which time on. The thread acts only if no newer order
 // has arrived by then.
 
-import { USER_AGENT } from "./http.js";
+import { proxyEnvironment, USER_AGENT } from "./http.js";
 import { builtin, host, type Thread } from "./node.js";
 
 /** Its times are those of Date.now, which threads share. */
@@ -38,11 +38,13 @@ const { parentPort } = process.getBuiltinModule("worker_threads");
 const orders = new Map();
 const never = new Int32Array(new SharedArrayBuffer(4));
 let tls = {};
+let proxyEnv;
 let failures = 0;
 let requests = 0;
 
 parentPort.on("message", (message) => {
   if (message.tls) return void (tls = message.tls);
+  if (message.proxyEnv) return void (proxyEnv = message.proxyEnv);
   const { id, order } = JSON.parse(message);
   if (order) orders.set(id, order);
   else orders.delete(id);
@@ -54,7 +56,8 @@ function post(url, { authorization, body, intervalMs }) {
   if (authorization) headers.Authorization = authorization;
   const signal = AbortSignal.timeout(Math.ceil(Math.min(Math.max(intervalMs, 1000), 10000)));
   return new Promise((resolve, reject) => {
-    const request = http.request(url, { ...tls, method: "POST", headers, signal, agent: false });
+    const agent = new http.Agent({ proxyEnv });
+    const request = http.request(url, { ...tls, method: "POST", headers, signal, agent });
     request.on("response", (response) => resolve(response.resume().statusCode));
     request.on("error", reject);
     request.end(JSON.stringify(body));
@@ -112,6 +115,7 @@ function startThread(): void {
     });
     started.on("message", ({ id, failure }: { id: number; failure: string }) => users.get(id)?.(failure));
     started.unref();
+    started.postMessage({ proxyEnv: { ...proxyEnvironment() } });
     threadTLS = {};
     thread = started;
   } catch {

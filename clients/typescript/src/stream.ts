@@ -2,6 +2,7 @@
 
 import { type Cluster, sleep } from "./cluster.js";
 import { SkeinError } from "./errors.js";
+import { closeIdleConnections } from "./http.js";
 import { parseEmbedding, parseJSON } from "./json.js";
 import { checkOptions, segment } from "./options.js";
 import { type DecodeOptions, decodeRecord, encodingQuery, type SkeinRecord, type WireRecord } from "./records.js";
@@ -88,6 +89,7 @@ export async function* stream<T>(
         parse: (_, response) => {
           if (response.stream && response.headers["content-type"]?.startsWith("text/event-stream"))
             return response.stream;
+          response.stream?.cancel().catch(() => {});
           throw new Error("it is not an event stream");
         },
       });
@@ -133,7 +135,11 @@ export async function* stream<T>(
     const wasHealthy = gotRecords || performance.now() - openedAt > silenceMs + MAX_SILENCE_MS;
     if (wasHealthy) silenceMs = MIN_SILENCE_MS;
     else if (silent) silenceMs = Math.min(2 * silenceMs, MAX_SILENCE_MS);
-    if (silent) cluster.moveOn(broker);
-    else await sleep(RECONNECT_MS, signal);
+    if (silent) {
+      closeIdleConnections(broker); // they are probably as dead as this one
+      cluster.moveOn(broker);
+    } else {
+      await sleep(RECONNECT_MS, signal);
+    }
   }
 }

@@ -11,6 +11,10 @@ const SET_AGENT = `
   new Headers();
   const key = Symbol.for("undici.globalDispatcher.2");
   globalThis[key] = new (class ProxyAgent extends globalThis[key].constructor {})();`;
+const SET_ENV_AGENT = SET_AGENT.replace("ProxyAgent", "EnvHttpProxyAgent");
+const USE_ENV_PROXY = `
+  const { setGlobalProxyFromEnv } = await import("node:http");
+  setGlobalProxyFromEnv({ HTTP_PROXY: "http://127.0.0.1:1", NO_PROXY: "127.0.0.1" });`;
 // undici's compose returns such a proxy of the agent.
 const INTERCEPT = `
   new Headers();
@@ -26,6 +30,8 @@ const cases = [
   { name: "the default dispatcher", later: "new Headers();", want: ["http", "http"] },
   { name: "a dispatcher set before the import", before: SET_AGENT, want: ["fetch", "fetch"] },
   { name: "a dispatcher set later", later: SET_AGENT, want: ["http", "fetch"] },
+  { name: "Node's proxy from the environment", later: USE_ENV_PROXY, want: ["http", "http"] },
+  { name: "such a proxy only for fetch", later: SET_ENV_AGENT, want: ["http", "fetch"] },
   { name: "an interceptor set later", later: INTERCEPT, want: ["http", "fetch"] },
   { name: "a fetch that is passed", options: "{ fetch }", want: ["fetch", "fetch"] },
   { name: "a fetch replaced later", later: WRAP_FETCH, want: ["http", "fetch"] },
