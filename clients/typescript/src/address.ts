@@ -5,6 +5,9 @@
 // 2. If the client knows another broker, it probes this one on a new connection. Any response shows that
 //    the broker is alive. Without one, its requests fail and are retried elsewhere.
 //
+// A name lookup is no silence of the broker. A frozen broker and a slow handshake look the same, though, so a
+// probe that ends in a handshake counts only while another broker has not just failed.
+//
 // A receive that is given up in either way is still read to its end (late.ts).
 
 import {
@@ -18,6 +21,7 @@ import {
   send,
   Silence,
   SLOW_BYTES_PER_MS,
+  type Step,
 } from "./http.js";
 
 /** A broker holds a write for four seconds before it responds that there is no leader. */
@@ -26,7 +30,7 @@ const REPEAT_AFTER_WAIT_MS = 2500;
 const PROBE_AFTER_MS = 2000;
 const PROBE_AFTER_WAIT_MS = 500;
 const PROBE_TIMEOUT_MS = 2000;
-/** How long a slow response makes the client more patient. */
+/** How long a slow response, or a failure of the other brokers, makes the client more patient. */
 const SLOW_PERIOD_MS = 30_000;
 /** A longer body may still be on its way during a silence, and may delay a probe. */
 const SMALL_BODY = 64 << 10;
@@ -61,16 +65,19 @@ function sendAndReadOn(
 export class Address {
   readonly url: string;
   readonly #fetch: Fetch | undefined;
-  readonly #hasAlternative: boolean;
+  /** The client's addresses, including this one. */
+  readonly #all: readonly Address[];
   #heardAt = 0;
   #foundDeadAt = 0;
+  /** When its latest request ended without a response, if it did. */
+  #failedAt = -Infinity;
   #nextProbeAt = 0;
   #slow = { ms: 0, until: 0 };
 
-  constructor(url: string, fetch: Fetch | undefined, hasAlternative: boolean) {
+  constructor(url: string, fetch: Fetch | undefined, all: readonly Address[]) {
     this.url = url;
     this.#fetch = fetch;
-    this.#hasAlternative = hasAlternative;
+    this.#all = all;
   }
 
   /** Never rejects. It sets the request's broker and repeated fields. */
@@ -108,7 +115,7 @@ export class Address {
       if (request.patient || silentMs < 0) return undefined;
       if (this.#foundDeadAt > Math.max(began, this.#heardAt)) return new Silence("the broker does not respond");
       if (reused && silentMs >= repeatAfterMs) return new StaleConnection();
-      if (this.#hasAlternative && silentMs >= probeAfterMs) void this.#probe();
+      if (this.#all.length > 1 && silentMs >= probeAfterMs) void this.#probe();
       return undefined;
     };
 
@@ -116,14 +123,19 @@ export class Address {
     const outcome = await (onLate
       ? sendAndReadOn((onSilence) => this.#send({ ...request }, onSilence), checkSilence, onLate)
       : this.#send(request, checkSilence));
+    this.#failedAt = "cause" in outcome ? performance.now() : -Infinity;
     // Whatever broke this connection, such as a gateway that lost its state, probably broke the others.
     if (isSilence(outcome)) closeIdleConnections(this.url);
     return outcome;
   }
 
   async #send(request: HttpRequest, onSilence: OnSilence): Promise<Outcome> {
-    const began = performance.now();
-    const observer: Observer = { onProgress: () => (this.#heardAt = performance.now()), onSilence };
+    let began = performance.now();
+    const observer: Observer = {
+      onStep: () => (began = performance.now()),
+      onProgress: () => (this.#heardAt = performance.now()),
+      onSilence,
+    };
     const outcome = await send(`${this.url}/v1${request.target}`, request, this.#fetch, observer);
     const now = performance.now();
     const ms = now - began - (request.waitMs ?? 0);
@@ -136,11 +148,23 @@ export class Address {
     if (began < this.#nextProbeAt) return;
     this.#nextProbeAt = Infinity;
     closeIdleConnections(this.url);
-    const request = { method: "GET", headers: {}, timeoutMs: ATTEMPT_TIMEOUT_MS };
-    const observer: Observer = { onSilence: (ms) => (ms >= PROBE_TIMEOUT_MS ? new Silence() : undefined) };
+    const request = { method: "GET", headers: {}, timeoutMs: ATTEMPT_TIMEOUT_MS, deadline: Infinity };
+    let lastStep: Step = "unknown";
+    const observer: Observer = {
+      onStep: (step) => (lastStep = step),
+      onSilence: (ms) => (ms >= PROBE_TIMEOUT_MS ? new Silence() : undefined),
+    };
     const outcome = await send(`${this.url}/healthz/live`, request, this.#fetch, observer);
     // A refused connection proves nothing: a broker that shuts down still responds to its open requests.
-    if (isSilence(outcome) && this.#heardAt < began) this.#foundDeadAt = performance.now();
+    const isDead = isSilence(outcome) && this.#heardAt < began && this.#silenceMeansDead(lastStep);
+    if (isDead) this.#foundDeadAt = performance.now();
     this.#nextProbeAt = began + PROBE_AFTER_MS;
+  }
+
+  #silenceMeansDead(step: Step): boolean {
+    if (step === "name lookup") return false;
+    if (step === "connection" || step === "response") return true;
+    const recently = performance.now() - SLOW_PERIOD_MS;
+    return this.#all.some((other) => other !== this && other.#failedAt < recently);
   }
 }

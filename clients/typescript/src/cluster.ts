@@ -159,7 +159,7 @@ export class Cluster {
   readonly workerHeader: string | undefined;
   /** Whether a broker has recognized a route, which shows that the URL is right. */
   reached = false;
-  readonly #addresses: Address[];
+  readonly #addresses: Address[] = [];
   readonly #options: ClientOptions;
   readonly #timeoutMs: number;
   readonly #warned = new Set<string>();
@@ -169,7 +169,7 @@ export class Cluster {
   constructor(url: string | readonly string[], options: ClientOptions) {
     checkOptions(options, "token", "auth", "timeoutMs", "fetch", "shareRequests", "warn", "info", "workerName");
     const urls = (typeof url === "string" ? url.split(",") : url).map(parseURL);
-    this.#addresses = urls.map((one) => new Address(one, options.fetch, urls.length > 1));
+    for (const one of urls) this.#addresses.push(new Address(one, options.fetch, this.#addresses));
     this.#options = options;
     this.#timeoutMs = options.timeoutMs ?? 30_000;
     if (urls.length === 0) throw new TypeError("at least one URL is required");

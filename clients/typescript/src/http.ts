@@ -1,6 +1,6 @@
 // Single HTTP exchanges. In Node they use node:http, which takes far less CPU time than fetch.
 
-import { builtin, type Bytes, type Http, type IncomingMessage } from "./node.js";
+import { builtin, type Bytes, type Http, type IncomingMessage, type Socket } from "./node.js";
 
 export type Fetch = (url: string, init: RequestInit) => Promise<Response>;
 
@@ -10,6 +10,8 @@ interface Exchange {
   body?: string;
   /** The time without progress after which the exchange fails. */
   timeoutMs: number;
+  /** When its call gives up. */
+  deadline: number;
   streaming?: boolean;
   signal?: AbortSignal;
 }
@@ -19,8 +21,6 @@ export interface HttpRequest extends Exchange {
   broker: string;
   /** The path after /v1, and the query. */
   target: string;
-  /** When its call gives up. */
-  deadline: number;
   /** How long the broker may hold it. */
   waitMs?: number;
   /** Only its timeout ends it, because it must not be repeated or is expected to take long. */
@@ -33,10 +33,17 @@ export interface HttpRequest extends Exchange {
   onLate?: (outcome: Promise<Outcome>) => void;
 }
 
+/** What an exchange waits for. It is unknown with fetch, and while a proxy opens a tunnel. */
+export type Step = "name lookup" | "connection" | "TLS handshake" | "response" | "unknown";
+
 /** Follows an exchange, and can end it before its timeout. */
 export interface Observer {
+  onStep?(step: Step): void;
   onProgress?(): void;
-  /** Returns the error with which to give up, if any. ms leaves out the time in which the event loop was blocked. */
+  /**
+   * Returns the error with which to give up, if any. ms starts again with each step. It leaves out a name
+   * lookup, and the time in which the event loop was blocked.
+   */
   onSilence(ms: number, reusedConnection: boolean): Silence | undefined;
 }
 
@@ -63,6 +70,8 @@ export type Outcome = HttpResponse | NoResponse;
 
 /** How long a broker that seems alive may take to respond. */
 export const ATTEMPT_TIMEOUT_MS = 10_000;
+/** A resolver waits five seconds for each name server that is down. */
+const LOOKUP_TIMEOUT_MS = 15_000;
 /** A longer wait would delay the detection of a dead connection. */
 export const LONG_POLL_MS = 2000;
 export const USER_AGENT = "skeinmq-node";
@@ -130,17 +139,34 @@ class Watchdog {
   #progressAt = performance.now();
   #checkedAt = this.#progressAt;
   #silentMs = 0;
+  #step: Step = "unknown";
+  /** The steps before the response do not prolong the call beyond this time. */
+  #responseDueAt: number;
 
   constructor(request: Exchange, observer: Observer, expire: (error: Error) => void) {
     this.#request = request;
     this.#observer = observer;
     this.#expire = expire;
+    this.#responseDueAt = Math.max(request.deadline, this.#progressAt + request.timeoutMs);
     request.signal?.addEventListener("abort", this.#onAbort);
+  }
+
+  get mayHaveSent(): boolean {
+    return this.#step === "response" || this.#step === "unknown";
+  }
+
+  /** Gives each step its own time, so that a slow one does not make the broker seem dead in the next. */
+  enter(step: Step): void {
+    this.#step = step;
+    this.#progressAt = performance.now();
+    this.#silentMs = 0;
+    this.#observer.onStep?.(step);
   }
 
   progress(): void {
     this.#progressAt = performance.now();
     this.#silentMs = 0;
+    this.#responseDueAt = Infinity;
     this.#observer.onProgress?.();
   }
 
@@ -150,14 +176,17 @@ class Watchdog {
   }
 
   #check(): void {
-    const { timeoutMs } = this.#request;
+    const isLookingUp = this.#step === "name lookup";
+    const stepMs = isLookingUp ? LOOKUP_TIMEOUT_MS : this.#request.timeoutMs;
+    const timeoutMs = Math.min(stepMs, this.#responseDueAt - this.#progressAt);
+    const awaited = this.#step === "unknown" ? "response" : this.#step;
     const now = performance.now();
     // After a blocked event loop, timers fire before waiting input is read. So the previous check decides.
     const overdue = this.#checkedAt - this.#progressAt >= timeoutMs;
-    this.#silentMs += Math.min(now - this.#checkedAt, MAX_TICK_MS);
+    if (!isLookingUp) this.#silentMs += Math.min(now - this.#checkedAt, MAX_TICK_MS);
     this.#checkedAt = now;
     const error = overdue
-      ? new Silence(`no response within ${Math.round(timeoutMs)} ms`)
+      ? new Silence(`no ${awaited} within ${Math.round(Math.max(timeoutMs, 0))} ms`)
       : this.#observer.onSilence(this.#silentMs, this.reusedConnection);
     if (!error) return;
     this.stop();
@@ -165,10 +194,20 @@ class Watchdog {
   }
 }
 
-function noResponse(cause: unknown): NoResponse {
+/** Reports the steps in which a socket connects. */
+function followSocket(socket: Socket, watchdog: Watchdog): void {
+  if (!socket.connecting) return watchdog.enter("response");
+  // A socket gets its port when it begins to connect to an address.
+  watchdog.enter(socket.localPort ? "connection" : "name lookup");
+  socket.once("lookup", () => watchdog.enter("connection"));
+  socket.once("connect", () => watchdog.enter(socket.encrypted ? "TLS handshake" : "response"));
+  socket.once("secureConnect", () => watchdog.enter("response"));
+}
+
+function noResponse(cause: unknown, mayHaveSent = true): NoResponse {
   const error = cause as { code?: unknown; cause?: { code?: unknown } } | undefined;
   const code = String(error?.cause?.code ?? error?.code ?? "");
-  return { cause, code, sent: !BAD_CERTIFICATE.test(code) && !NOT_CONNECTED.test(code) };
+  return { cause, code, sent: mayHaveSent && !BAD_CERTIFICATE.test(code) && !NOT_CONNECTED.test(code) };
 }
 
 function httpModule(url: string): Http | undefined {
@@ -229,16 +268,17 @@ function requestOptions(url: string, request: Exchange): object {
 }
 
 function sendWithModule(http: Http, url: string, request: Exchange, observer: Observer): Promise<Outcome> {
-  return new Promise((resolve, reject) => {
+  return new Promise((resolve) => {
     const outgoing = http.request(requestOptions(url, request));
     const fail = (error: unknown): void => {
       watchdog.stop();
-      reject(error);
+      resolve(noResponse(error, watchdog.mayHaveSent));
       outgoing.destroy();
     };
     const watchdog = new Watchdog(request, observer, fail);
     watchdog.reusedConnection = outgoing.reusedSocket;
     outgoing.on("error", fail);
+    outgoing.on("socket", (socket: Socket) => followSocket(socket, watchdog));
     outgoing.on("response", (incoming: IncomingMessage) => {
       const { statusCode: status, headers } = incoming;
       watchdog.progress();

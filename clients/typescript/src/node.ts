@@ -10,6 +10,13 @@ export interface IncomingMessage extends Emitter {
   headers: Record<string, string | undefined>;
 }
 
+export interface Socket {
+  connecting: boolean;
+  encrypted?: boolean;
+  localPort?: number;
+  once(event: string, listener: () => void): void;
+}
+
 /** A Buffer. */
 export interface Bytes {
   readonly length: number;
