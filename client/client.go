@@ -18,6 +18,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 	"unicode/utf8"
 )
@@ -25,6 +26,8 @@ import (
 // DefaultPort is the port of a server in [Config.Servers] that has neither a port nor the scheme
 // https.
 const DefaultPort = 9250
+
+const defaultDialTimeout = 3 * time.Second
 
 // Via selects how requests are routed to brokers.
 type Via int
@@ -68,8 +71,8 @@ type Config struct {
 	// token. While the file is unreadable or empty, the previous token is used.
 	TokenFile string
 
-	// DialTimeout limits the time to connect, and separately the TLS handshake. The default is 3
-	// seconds.
+	// DialTimeout limits the time to connect after the name lookup, and separately a request's wait for
+	// the TLS handshake. A slower handshake continues, and serves a retry. The default is 3 seconds.
 	DialTimeout time.Duration
 
 	// RequestTimeout limits each request, excluding the wait of a long poll. It also limits a whole
@@ -85,8 +88,8 @@ type Config struct {
 	// http.ProxyFromEnvironment to honor the environment variables.
 	Proxy func(*http.Request) (*url.URL, error)
 
-	// DialContext opens connections, as in http.Transport. Its context ends after DialTimeout. The
-	// default is TCP with keep-alive probes.
+	// DialContext opens connections, as in http.Transport. Its context ends after DialTimeout, which
+	// must then also cover its name lookup. The default is a Dialer.
 	DialContext func(ctx context.Context, network, addr string) (net.Conn, error)
 
 	// Logger receives retries, broker warnings and reports of lost records that were skipped. If it
@@ -121,6 +124,7 @@ type Client struct {
 	stalls           stallPolicy
 	tasks            tasks
 	callbacks        callbackRegistry
+	lastFailure      atomic.Pointer[transportError]
 
 	receiveHeader http.Header // names the worker; not modified
 
@@ -154,7 +158,7 @@ func New(cfg Config) (*Client, error) {
 	if cfg.DialTimeout < 0 || cfg.RequestTimeout < 0 || cfg.MaxAnswerBytes < 0 {
 		return nil, invalid("DialTimeout, RequestTimeout, MaxAnswerBytes: must not be negative; 0 selects the default")
 	}
-	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, 3*time.Second)
+	cfg.DialTimeout = cmp.Or(cfg.DialTimeout, defaultDialTimeout)
 	cfg.RequestTimeout = cmp.Or(cfg.RequestTimeout, 30*time.Second)
 	cfg.MaxAnswerBytes = cmp.Or(cfg.MaxAnswerBytes, 64<<20)
 	log := cmp.Or(cfg.Logger, slog.New(slog.DiscardHandler))

@@ -191,9 +191,7 @@ func (c *Client) startProbe(key endpointKey, e *endpoint) chan struct{} {
 // probe verifies the broker at an address. It closes an open endpoint only if a different broker
 // responds: requests detect outages themselves, and broker lists differ briefly during a resize.
 func (c *Client) probe(ctx context.Context, key endpointKey, e *endpoint) {
-	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
-	defer cancel()
-	res, err := c.exchangeVerified(ctx, key.addr, &call{method: http.MethodGet, path: brokersPath})
+	res, err := c.exchangeVerified(ctx, key.addr, &call{method: http.MethodGet, path: brokersPath, timeout: probeTimeout})
 	var d discovery
 	if err == nil {
 		err = json.Unmarshal(res.body, &d)

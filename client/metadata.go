@@ -153,10 +153,15 @@ func (c *Client) brokers(ctx context.Context) (*brokerSet, error) {
 	if set != nil {
 		return set, nil
 	}
-	if err := f.wait(ctx); err != nil {
-		return nil, err
+	err := f.wait(ctx)
+	if err == nil {
+		return m.known(), nil
 	}
-	return m.known(), nil
+	last := c.lastFailure.Load()
+	if last != nil && err == ctx.Err() { // the refresh is still trying other servers
+		return nil, fmt.Errorf("%w; last failure: %v", err, last)
+	}
+	return nil, err
 }
 
 // refresh returns the running or scheduled refresh of the brokers and the topics in use, or schedules
@@ -273,15 +278,19 @@ func (m *metadata) skew() time.Duration {
 
 func (c *Client) fetchBrokers(ctx context.Context) (*brokerSet, error) {
 	var first error
-	timeouts := slices.Repeat([]time.Duration{lookupTimeout}, len(c.candidates()))
-	if len(timeouts) > 1 && c.meta.known() != nil {
+	patient := call{method: http.MethodGet, path: brokersPath, timeout: lookupTimeout}
+	attempts := slices.Repeat([]call{patient}, len(c.candidates()))
+	if len(attempts) > 1 && c.meta.known() != nil {
 		// The broker whose silence caused this refresh may be the first candidate. A new TLS
 		// connection takes up to four round trips.
-		timeouts = slices.Insert(timeouts, 0, min(lookupTimeout, quickLookupTimeout+4*time.Duration(c.meta.latency.Load())))
+		quick := patient
+		quick.timeout = min(lookupTimeout, quickLookupTimeout+4*time.Duration(c.meta.latency.Load()))
+		quick.optional = true
+		attempts = slices.Insert(attempts, 0, quick)
 	}
-	for _, timeout := range timeouts {
+	for _, attempt := range attempts {
 		began := time.Now()
-		res, err := c.send(ctx, anySeed, &call{method: http.MethodGet, path: brokersPath, timeout: timeout})
+		res, err := c.send(ctx, anySeed, &attempt)
 		if err == nil {
 			c.meta.latency.Store(int64(time.Since(began)))
 			c.meta.observeClock(res.header.Get("Date"), time.Now())

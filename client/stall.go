@@ -55,8 +55,8 @@ func (p *stallPolicy) mayAbandon(ctx context.Context, r *call) bool {
 }
 
 // watchForStall takes steps 1 and 2 once progress has not been called for r's stall limit.
-func (c *Client) watchForStall(ctx context.Context, addr string, r *call) (_ context.Context, progress func(), _ context.CancelFunc) {
-	silent, progress, cancel := withSilenceLimit(ctx, r.stallLimit())
+func (c *Client) watchForStall(ctx context.Context, watch *stepWatch, addr string, r *call) (_ context.Context, progress func(), _ context.CancelFunc) {
+	silent, progress, cancel := watch.limit(ctx, r.stallLimit(), errSilent)
 	if r.onStall == nil {
 		return silent, progress, cancel
 	}

@@ -35,9 +35,10 @@ type call struct {
 	header  http.Header // not modified
 	body    []byte
 	wait    time.Duration // how long the broker may hold it, added to RequestTimeout
-	timeout time.Duration // replaces RequestTimeout if it is shorter and not 0
+	timeout time.Duration // for each step (steps.go), if it is shorter than RequestTimeout and not 0
 
 	retried          bool // the caller repeats it after a timeout; see stallPolicy
+	optional         bool // timeout limits all steps together, because the caller can do without it
 	once             bool // sendRepeatable stops at an attempt whose outcome is unknown
 	outlastsProxy    bool // sendRepeatable retries any error response that is not a broker's
 	outlastsSlowLink bool // the time limit starts again whenever a part of the response arrives
@@ -75,19 +76,6 @@ func (r *call) timeoutHeader(ctx context.Context, cfg *Config, mayAbandon bool) 
 	return strconv.FormatInt(limit.Milliseconds(), 10)
 }
 
-var errSilent = errors.New("no data arrived within the time limit")
-
-// withSilenceLimit returns a context that ends once progress has not been called for limit.
-func withSilenceLimit(parent context.Context, limit time.Duration) (_ context.Context, progress func(), _ context.CancelFunc) {
-	ctx, cancel := context.WithCancelCause(parent)
-	timer := time.AfterFunc(limit, func() { cancel(errSilent) })
-	progress = func() { timer.Reset(limit) }
-	return ctx, progress, func() {
-		timer.Stop()
-		cancel(nil)
-	}
-}
-
 // watchedBody is a response body that calls progress before it waits for more data.
 type watchedBody struct {
 	io.ReadCloser
@@ -115,13 +103,15 @@ func responseHeader(res *response, err error) http.Header {
 }
 
 func newTransport(cfg Config) *http.Transport {
-	connect := cfg.DialContext
-	if connect == nil {
-		connect = (&net.Dialer{KeepAlive: 15 * time.Second}).DialContext
+	connect := Dialer{Timeout: cfg.DialTimeout}.DialContext
+	if cfg.DialContext != nil {
+		connect = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			ctx, cancel := context.WithTimeout(ctx, cfg.DialTimeout)
+			defer cancel()
+			return cfg.DialContext(ctx, network, addr)
+		}
 	}
 	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
-		ctx, cancel := context.WithTimeout(ctx, cfg.DialTimeout)
-		defer cancel()
 		conn, err := connect(ctx, network, addr)
 		if err != nil {
 			return nil, err
@@ -132,7 +122,7 @@ func newTransport(cfg Config) *http.Transport {
 		Proxy:                  cfg.Proxy,
 		DialContext:            dial, // this also turns off HTTP/2
 		TLSClientConfig:        cfg.TLS.Clone(),
-		TLSHandshakeTimeout:    cfg.DialTimeout,
+		TLSHandshakeTimeout:    max(cfg.DialTimeout, backgroundHandshakeTimeout),
 		DisableCompression:     true, // batches are already compressed
 		MaxIdleConns:           512,
 		MaxIdleConnsPerHost:    64,
@@ -218,23 +208,32 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	if c.tasks.stopped() {
 		return nil, fmt.Errorf("client: %s: %w", op, ErrClosed)
 	}
-	connected := false // the request may have gone out
-	began := time.Now()
+	watch := &stepWatch{current: stepConnect}
 	var cancel context.CancelFunc
 	var progress, notStalled func()
 	mayAbandon := c.stalls.mayAbandon(ctx, r)
 	if mayAbandon {
-		ctx, notStalled, cancel = c.watchForStall(ctx, addr, r)
+		ctx, notStalled, cancel = c.watchForStall(ctx, watch, addr, r)
 		defer cancel()
 	}
-	if r.outlastsSlowLink {
-		ctx, progress, cancel = withSilenceLimit(ctx, r.timeLimit(&c.cfg))
-	} else {
-		ctx, cancel = context.WithTimeout(ctx, r.timeLimit(&c.cfg))
+	if isTLS(addr) {
+		ctx, cancel = watch.limitHandshake(ctx, c.cfg.DialTimeout)
+		defer cancel()
+	}
+	limit, total := r.timeLimit(&c.cfg), c.cfg.RequestTimeout+r.wait
+	switch {
+	case r.outlastsSlowLink:
+		ctx, progress, cancel = watch.limit(ctx, limit, errSilent)
+	case r.optional, limit == total:
+		ctx, cancel = context.WithTimeout(ctx, limit)
+	default:
+		ctx, cancel = context.WithTimeout(ctx, total)
+		defer cancel()
+		ctx, _, cancel = watch.limit(ctx, limit, errStepTimedOut)
 	}
 	defer cancel()
 	defer context.AfterFunc(c.tasks.ctx, cancel)()
-	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { connected = true }})
+	ctx = httptrace.WithClientTrace(ctx, watch.trace())
 
 	scheme, host, defaultPort := "http", addr, ":80"
 	if rest, found := strings.CutPrefix(addr, httpsPrefix); found {
@@ -271,11 +270,13 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		transport = c.produceTransport
 	}
 	resp, err := transport.RoundTrip(req)
+	reached, connectedAt := watch.state()
 	if err != nil {
-		return nil, c.exchangeError(ctx, op, addr, connected && !isDialError(err), err)
+		sent := !connectedAt.IsZero() && !isDialError(err)
+		return nil, c.exchangeError(ctx, op, addr, reached, sent, err)
 	}
 	defer resp.Body.Close()
-	if r.retried && time.Since(began) > r.stallLimit() {
+	if r.retried && time.Since(connectedAt) > r.stallLimit() {
 		c.stalls.bePatient(patienceAfterSlowResponse)
 	}
 	if notStalled != nil {
@@ -299,7 +300,7 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	case errors.Is(err, ErrTooLarge):
 		return nil, err
 	case err != nil:
-		return nil, c.exchangeError(ctx, op, addr, true, err)
+		return nil, c.exchangeError(ctx, op, addr, reached, true, err)
 	case resp.StatusCode >= 400:
 		return nil, parseError(resp, body)
 	case resp.StatusCode < 200 || resp.StatusCode >= 300:
@@ -307,7 +308,7 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 		if to := resp.Header.Get("Location"); to != "" {
 			elsewhere = fmt.Sprintf(" to %q: redirects are not followed; put the target address in Servers", to)
 		}
-		return nil, c.exchangeError(ctx, op, addr, false, fmt.Errorf("unexpected status %s%s", resp.Status, elsewhere))
+		return nil, c.exchangeError(ctx, op, addr, reached, false, fmt.Errorf("unexpected status %s%s", resp.Status, elsewhere))
 	}
 	return &response{status: resp.StatusCode, header: resp.Header, body: body}, nil
 }
@@ -320,25 +321,29 @@ func isDialError(err error) bool {
 }
 
 // exchangeError returns the error for an exchange that ended without a response.
-func (c *Client) exchangeError(ctx context.Context, op, addr string, sent bool, err error) error {
+func (c *Client) exchangeError(ctx context.Context, op, addr string, reached step, sent bool, err error) error {
+	ended := ctx.Err()
+	cause := context.Cause(ctx)
 	switch {
 	case c.tasks.stopped():
 		err = ErrClosed
-	case errors.Is(ctx.Err(), context.DeadlineExceeded), errors.Is(context.Cause(ctx), errSilent):
-		err = fmt.Errorf("response timed out: %w", context.DeadlineExceeded)
+	case errors.Is(ended, context.DeadlineExceeded), errors.Is(cause, errSilent), errors.Is(cause, errStepTimedOut):
+		err = fmt.Errorf("%s timed out: %w", reached, context.DeadlineExceeded)
 		if sent {
 			c.closeIdleConnections() // they may be as dead as this one
 		}
-		if errors.Is(context.Cause(ctx), errSilent) {
+		if errors.Is(cause, errSilent) {
 			c.stalls.bePatient(patienceAfterStall)
 		}
-	case ctx.Err() != nil:
-		err = ctx.Err()
-		if cause := context.Cause(ctx); cause != err {
+	case ended != nil:
+		err = ended
+		if cause != err {
 			err = fmt.Errorf("%w: %w", err, cause)
 		}
 	}
-	return &transportError{op: op, addr: addr, sent: sent, err: err}
+	failure := &transportError{op: op, addr: addr, sent: sent, err: err}
+	c.lastFailure.Store(failure)
+	return failure
 }
 
 // maxPreallocBytes bounds the memory that is allocated for a body on the strength of its

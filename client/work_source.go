@@ -109,7 +109,7 @@ func (s *jobSource) tolerates(err error) bool {
 func (s *jobSource) announce(ctx context.Context) {
 	var backlog any = "unknown"
 	var status struct{ Backlog int64 }
-	res, err := s.c.send(ctx, anySeed, &call{method: http.MethodGet, path: queuePath(s.cfg.Queue), timeout: announceTimeout})
+	res, err := s.c.send(ctx, anySeed, &call{method: http.MethodGet, path: queuePath(s.cfg.Queue), timeout: announceTimeout, optional: true})
 	if err == nil && decodeQueueResponse(res, &status) == nil {
 		backlog = status.Backlog
 	}

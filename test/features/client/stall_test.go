@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"net"
+	"net/http/httptrace"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -131,6 +133,30 @@ func TestClientWaitsForASlowBroker(t *testing.T) {
 		cluster.Network.Heal()
 		if stored := cluster.Broker(0).Count("t"); stored != 2 || took > 7*time.Second {
 			t.Errorf("%d records are stored, and the second took %v; want 2, and one round trip", stored, took)
+		}
+	})
+}
+
+func TestClientWaitsForSlowLookups(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, 1)
+		cluster.Broker(0).Create("t", 1)
+		dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+			trace := httptrace.ContextClientTrace(ctx)
+			trace.DNSStart(httptrace.DNSStartInfo{})
+			wait.Sleep(ctx, 5*time.Second)
+			trace.DNSDone(httptrace.DNSDoneInfo{})
+			return cluster.Dial(ctx, network, addr)
+		}
+		c, err := client.New(client.Config{Servers: []string{cluster.URL(0)}, DialContext: dial, DialTimeout: 8 * time.Second})
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { c.Close() })
+		roundTrip := everyLoop(t, c)
+		roundTrip()
+		if took := roundTrip(); took > reactionLimit {
+			t.Errorf("once connected, a record took %v", took)
 		}
 	})
 }
