@@ -9,12 +9,14 @@ import (
 	"fmt"
 	"io"
 	"maps"
-	"net"
 	"net/http"
+	"net/http/httptrace"
 	"net/url"
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"github.com/skeinmq/skein/client"
 )
 
 const clusterIDHeader = "Skein-Cluster-Id"
@@ -57,9 +59,9 @@ func New(cfg Config) (_ *Client, err error) {
 	if cfg.Transport == nil {
 		cfg.Transport = &http.Transport{
 			Proxy:               http.ProxyFromEnvironment,
-			DialContext:         (&net.Dialer{Timeout: 5 * time.Second, KeepAlive: 15 * time.Second}).DialContext,
+			DialContext:         client.Dialer{Timeout: dialTimeout}.DialContext,
 			TLSClientConfig:     cfg.Credentials.TLS,
-			TLSHandshakeTimeout: 5 * time.Second,
+			TLSHandshakeTimeout: max(cfg.Timeout, dialTimeout) + time.Second, // an attempt gives up first
 			MaxIdleConnsPerHost: 256,
 			IdleConnTimeout:     90 * time.Second,
 			DisableCompression:  true,
@@ -186,7 +188,7 @@ func (c *Client) do(ctx context.Context, r request) (_ *response, failure error)
 	first, n := c.current.Load(), int64(len(c.cfg.URLs))
 	for i := range n {
 		at := (first + i) % n
-		resp, err := c.send(ctx, c.cfg.URLs[at], r)
+		resp, err := c.send(ctx, c.cfg.URLs[at], r, i == n-1)
 		switch {
 		case err == nil || ctx.Err() != nil:
 			return resp, err
@@ -224,15 +226,25 @@ func (c *Client) canFailOver(r request, err error) bool {
 	return ok && (!conn.Sent || r.idempotent)
 }
 
-func (c *Client) send(parent context.Context, base *url.URL, r request) (*response, error) {
+func (c *Client) send(parent context.Context, base *url.URL, r request, isLastBroker bool) (*response, error) {
 	ctx, cancel := context.WithTimeout(parent, c.cfg.Timeout+r.wait)
 	defer cancel()
-	req, err := c.build(ctx, base, r)
+	abandon := cancel
+	if isLastBroker {
+		abandon = nil
+	}
+	var watch stepWatch
+	req, err := c.build(httptrace.WithClientTrace(ctx, watch.trace(abandon)), base, r)
 	if err != nil {
 		return nil, err
 	}
 	resp, err := c.http.Do(req)
 	if err != nil {
+		pending, waited := watch.unconnected()
+		timedOut := ctx.Err() != nil && parent.Err() == nil
+		if timedOut && pending != "" {
+			return nil, &ConnError{Broker: base.Host, Err: fmt.Errorf("no %s within %s", pending, waited.Round(time.Millisecond))}
+		}
 		return nil, connError(parent, base, err, c.cfg.Timeout+r.wait)
 	}
 	defer resp.Body.Close()

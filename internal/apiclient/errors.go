@@ -138,10 +138,10 @@ func connError(parent context.Context, base *url.URL, err error, timeout time.Du
 	if ue, ok := errors.AsType[*url.Error](err); ok {
 		err = ue.Err
 	}
-	if errors.Is(err, context.DeadlineExceeded) {
-		err = fmt.Errorf("no response within %s", timeout)
-	} else if op != nil && op.Op == "dial" {
+	if op != nil && op.Op == "dial" {
 		err = op.Err
+	} else if errors.Is(err, context.DeadlineExceeded) {
+		err = fmt.Errorf("no response within %s", timeout)
 	}
 	return &ConnError{Broker: base.Host, Sent: sent, Err: err}
 }

@@ -12,11 +12,22 @@ import (
 
 // dial connects to HOST:PORT, with TLS if the load is configured for it.
 func (p *Producer) dial(ctx context.Context, addr string) (net.Conn, error) {
-	dialer := &net.Dialer{Timeout: dialTimeout}
-	if cfg := p.cfg.Credentials.TLS; cfg != nil {
-		return (&tls.Dialer{NetDialer: dialer, Config: cfg}).DialContext(ctx, "tcp", addr)
+	conn, err := client.Dialer{Timeout: dialTimeout}.DialContext(ctx, "tcp", addr)
+	if err != nil || p.cfg.Credentials.TLS == nil {
+		return conn, err
 	}
-	return dialer.DialContext(ctx, "tcp", addr)
+	cfg := p.cfg.Credentials.TLS.Clone()
+	if cfg.ServerName == "" {
+		cfg.ServerName, _, _ = net.SplitHostPort(addr) // the dial has checked addr
+	}
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
+	defer cancel()
+	secure := tls.Client(conn, cfg)
+	if err := secure.HandshakeContext(ctx); err != nil {
+		conn.Close()
+		return nil, err
+	}
+	return secure, nil
 }
 
 func newClient(servers []string, cr apiclient.Credentials) (*client.Client, error) {
