@@ -25,6 +25,7 @@ from ._liveness import (
     CHECK_INTERVAL,
     PROBE_TIMEOUT,
     Abandoned,
+    Handshakes,
     Health,
     Patience,
     WatchedSocket,
@@ -146,7 +147,10 @@ class Address:
             self.prefix = self.url
             self.common_headers |= self.proxy_headers
 
-    def connect(self, tls: ssl.SSLContext | None, timeout: float) -> Connection:
+    def connect(
+        self, tls: ssl.SSLContext | None, timeout: float, handshake_timeout: float
+    ) -> Connection:
+        """Neither timeout covers the name lookup, which the system's resolver limits."""
         if self._httpx_proxy:
             return ProxyConnection(self._httpx_proxy, tls)
         connection: HTTPConnection
@@ -156,12 +160,15 @@ class Address:
             host, port = self.proxy or self._broker
             connection = HTTPConnection(host, port, timeout=timeout)
         try:
-            if self.secure and self.proxy and tls:
+            if self.secure and self.proxy:
                 connection.sock = socket.create_connection(self.proxy, timeout)
+                connection.sock.settimeout(handshake_timeout)  # the proxy looks up the broker
                 self._open_tunnel(connection.sock)
-                connection.sock = tls.wrap_socket(connection.sock, server_hostname=connection.host)
             else:
-                connection.connect()
+                HTTPConnection.connect(connection)
+            if self.secure and tls:
+                connection.sock.settimeout(handshake_timeout)
+                connection.sock = tls.wrap_socket(connection.sock, server_hostname=connection.host)
             connection.sock.settimeout(CHECK_INTERVAL)
         except BaseException:
             connection.close()
@@ -184,7 +191,7 @@ class Address:
     def probe(self, tls: ssl.SSLContext | None) -> bool:
         """Return False if a request on a new connection meets only silence."""
         try:
-            with closing(self.connect(tls, PROBE_TIMEOUT)) as connection:
+            with closing(self.connect(tls, PROBE_TIMEOUT, PROBE_TIMEOUT)) as connection:
                 if isinstance(connection, HTTPConnection):
                     path = self.prefix.removesuffix("/v1") + "/healthz/live"
                     connection.sock.settimeout(PROBE_TIMEOUT)
@@ -244,8 +251,9 @@ Outcome = Response | NoResponse
 class Connections:
     """The connections of one process. A limit would make lease extensions wait behind handlers."""
 
-    def __init__(self, tls: ssl.SSLContext | None) -> None:
+    def __init__(self, tls: ssl.SSLContext | None, address_count: int) -> None:
         self._tls = tls
+        self._handshakes = Handshakes(address_count)
         self._lock = threading.Lock()
         self._idle: dict[Address, deque[tuple[Connection, float]]] = defaultdict(deque)
         self._health: dict[Address, Health] = {}
@@ -260,18 +268,26 @@ class Connections:
 
     def _exchange(self, request: Request) -> Outcome:
         address = request.address
+        connect_timeout = min(request.timeout, _CONNECT_TIMEOUT)
+        handshake_timeout = request.timeout if self._handshakes.need_patience() else connect_timeout
+        began = time.monotonic()
         try:
             idle = self._take_idle(address)
-            connection = idle or address.connect(self._tls, min(request.timeout, _CONNECT_TIMEOUT))
+            connection = idle or address.connect(self._tls, connect_timeout, handshake_timeout)
         except _FAILURES as error:
+            self._handshakes.record(address, in_time=False)
             return NoResponse(error, sent=False)
         if len(request.body) > _MAY_WAIT_FOR_MEMORY_BYTES:
             _announce_timeout(request, reused=idle is not None)
         if not isinstance(connection, HTTPConnection):
-            outcome = _send_through(connection, request, reused=idle is not None)
+            outcome = _send_through(connection, request, handshake_timeout, reused=idle is not None)
+            if idle is None:
+                self._handshakes.record(address, connection.connect_seconds < connect_timeout)
             reusable = isinstance(outcome, Response) and connection.sock.fileno() >= 0
             self._release(request, connection, reusable)
             return outcome
+        if idle is None:
+            self._handshakes.record(address, time.monotonic() - began < connect_timeout)
         reusable = False
         is_late = False
         try:
@@ -325,8 +341,11 @@ class Connections:
     def _health_of(self, address: Address) -> Health:
         with self._lock:
             if address not in self._health:
-                self._health[address] = Health(partial(address.probe, self._tls))
+                self._health[address] = Health(partial(self._probe, address))
             return self._health[address]
+
+    def _probe(self, address: Address) -> bool:
+        return self._handshakes.need_patience() or address.probe(self._tls)
 
     def _take_idle(self, address: Address) -> Connection | None:
         while True:
@@ -361,7 +380,9 @@ def _announce_timeout(request: Request, reused: bool) -> None:
     request.headers = request.headers | {"Client-Timeout": str(int(timeout * 1000))}
 
 
-def _send_through(connection: ProxyConnection, request: Request, reused: bool) -> Outcome:
+def _send_through(
+    connection: ProxyConnection, request: Request, connect_timeout: float, reused: bool
+) -> Outcome:
     may_abandon = reused and not request.on_late  # httpx cannot read on after a timeout
     timeout = min(request.timeout, request.patience.on_reused) if may_abandon else request.timeout
 
@@ -377,7 +398,7 @@ def _send_through(connection: ProxyConnection, request: Request, reused: bool) -
             request.headers | request.address.common_headers,
             request.body,
             timeout,
-            min(request.timeout, _CONNECT_TIMEOUT),
+            connect_timeout,
             before_send,
         )
     except Exception as error:  # httpx does not wrap the errors of socksio

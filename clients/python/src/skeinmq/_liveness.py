@@ -41,6 +41,24 @@ class Patience:
     before_probe: float = math.inf
 
 
+class Handshakes:
+    """Tells a frozen broker from a slow TLS handshake, by whether another address does better."""
+
+    def __init__(self, address_count: int) -> None:
+        self._address_count = address_count
+        self._slow: set[object] = set()
+
+    def record(self, address: object, in_time: bool) -> None:
+        """Record whether a new connection was ready within the usual limit."""
+        if in_time:
+            self._slow.discard(address)
+        else:
+            self._slow.add(address)
+
+    def need_patience(self) -> bool:
+        return len(self._slow) == self._address_count
+
+
 class Health:
     """What a process knows about the responsiveness of one address."""
 

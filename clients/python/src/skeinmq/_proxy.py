@@ -1,7 +1,9 @@
 """Connections through https:// and SOCKS proxies, which http.client does not support."""
 
+import math
 import socket
 import ssl
+import time
 from collections.abc import Callable
 from typing import Any
 
@@ -12,6 +14,8 @@ class ProxyConnection:
     """A transport for one request at a time, so that the socket of each request is known."""
 
     sock: socket.socket
+    connect_seconds = math.inf
+    """How long the latest exchange took to get its connection."""
 
     def __init__(self, proxy: str, tls: ssl.SSLContext | None) -> None:
         # Without tls, no broker has an https:// URL, so no CAs need to be loaded.
@@ -32,12 +36,14 @@ class ProxyConnection:
         before_send: Callable[[], None],
     ) -> httpx.Response:
         """Return a complete response. Nothing goes to the broker until before_send has returned."""
+        began = time.monotonic()
 
         def trace(event: str, info: dict[str, Any]) -> None:
             if event.endswith(("connect_tcp.complete", "start_tls.complete")):
                 self.sock = info["return_value"].get_extra_info("socket")
             sending = event.endswith("send_request_headers.started")
             if sending and info["request"].method != b"CONNECT":
+                self.connect_seconds = time.monotonic() - began
                 before_send()
 
         timeouts = httpx.Timeout(timeout, connect=connect_timeout)

@@ -45,7 +45,7 @@ class BaseClient:
 class Session:
     def __init__(self, cluster: Cluster) -> None:
         self.cluster = cluster
-        self.connections = Connections(cluster.tls)
+        self.connections = Connections(cluster.tls, cluster.size)
         self.threads = Threads()
         self.sharer = Sharer(cluster, self.connections, self.threads)
         self._token_calls = threading.Semaphore(_MAX_TOKEN_CALLS)
