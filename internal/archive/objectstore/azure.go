@@ -33,6 +33,16 @@ var (
 	azureContainer = regexp.MustCompile(`^[a-z0-9][a-z0-9-]{1,61}[a-z0-9]$`)
 )
 
+// AzureVersion is the policy that pins the version of Azure's API. The SDK asks for the newest one, which
+// Azure enables account by account, over months.
+type AzureVersion struct{}
+
+// Do implements policy.Policy.
+func (AzureVersion) Do(req *policy.Request) (*http.Response, error) {
+	req.Raw().Header["x-ms-version"] = []string{"2026-04-06"} // the SDK's key is not canonical, so Set would add another
+	return req.Next()
+}
+
 func openContainer(u *url.URL, cfg Config) (_ Store, err error) {
 	name, prefix, _ := strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	if !azureAccount.MatchString(u.Host) || !azureContainer.MatchString(name) {
@@ -56,7 +66,7 @@ func openContainer(u *url.URL, cfg Config) (_ Store, err error) {
 	// Callers retry with their own backoff, so a failure is reported after about a second.
 	c.client, err = newContainerClient(endpoint.JoinPath(name), u.Host, cfg, &container.ClientOptions{ClientOptions: azcore.ClientOptions{
 		Transport:       &http.Client{Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }},
-		PerCallPolicies: []policy.Policy{startFrom{}},
+		PerCallPolicies: []policy.Policy{AzureVersion{}},
 		Retry:           policy.RetryOptions{MaxRetries: 2, RetryDelay: 200 * time.Millisecond, MaxRetryDelay: time.Second},
 	}})
 	return c, err
@@ -145,12 +155,13 @@ func (c *blobContainer) ListPage(ctx context.Context, prefix, after string) ([]O
 func (c *blobContainer) list(ctx context.Context, prefix, after string, all bool) (objects []Object, more bool, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if after > prefix {
-		ctx = context.WithValue(ctx, startFrom{}, c.prefix+after)
-	}
-	pager := c.client.NewListBlobsFlatPager(&container.ListBlobsFlatOptions{
+	options := &container.ListBlobsFlatOptions{
 		Prefix: new(c.prefix + prefix), MaxResults: new(int32(pageKeys)), Include: container.ListBlobsInclude{Metadata: true},
-	})
+	}
+	if after > prefix {
+		options.StartFrom = new(c.prefix + after)
+	}
+	pager := c.client.NewListBlobsFlatPager(options)
 	for pager.More() && (all || len(objects) == 0) {
 		page, err := pager.NextPage(ctx)
 		if err == nil && page.Segment == nil {
@@ -174,17 +185,6 @@ func (c *blobContainer) list(ctx context.Context, prefix, after string, all bool
 	}
 	sortByKey(objects)
 	return objects, pager.More(), nil
-}
-
-// startFrom is a context key, and the policy that sends its value as the first name of a listing. The
-// SDK has an option for that, but does not send it.
-type startFrom struct{}
-
-func (startFrom) Do(req *policy.Request) (*http.Response, error) {
-	if name, ok := req.Raw().Context().Value(startFrom{}).(string); ok {
-		req.Raw().URL.RawQuery += "&startFrom=" + strings.ReplaceAll(url.QueryEscape(name), "+", "%20")
-	}
-	return req.Next()
 }
 
 func (c *blobContainer) Delete(ctx context.Context, key string) error {

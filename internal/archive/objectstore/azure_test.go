@@ -93,6 +93,9 @@ func blobEntry(name, metadata string) string {
 
 func TestAzureListing(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if version := fmt.Sprint(r.Header.Values("X-Ms-Version")); version != "[2026-04-06]" {
+			t.Errorf("API version %s; an account may lack a newer one", version)
+		}
 		w.Header().Set("Content-Type", "application/xml")
 		switch q := r.URL.Query(); {
 		case q.Get("startFrom") != "p/b c":

@@ -37,8 +37,7 @@ func StartAzurite(t testing.TB) *Azurite {
 	port, home := testport.Reserve(t, 1), t.TempDir()
 	a := &Azurite{endpoint: fmt.Sprintf("http://127.0.0.1:%d/account", port), key: base64.StdEncoding.EncodeToString([]byte("test-account-key"))}
 	cmd := exec.CommandContext(t.Context(), program,
-		"--blobHost", "127.0.0.1", "--blobPort", fmt.Sprint(port), "--inMemoryPersistence", "--disableTelemetry", "--silent",
-		"--skipApiVersionCheck") // Azure's SDK names newer versions than the emulator knows
+		"--blobHost", "127.0.0.1", "--blobPort", fmt.Sprint(port), "--inMemoryPersistence", "--disableTelemetry", "--silent")
 	cmd.Dir, cmd.Stderr = home, t.Output()
 	cmd.Env = []string{"HOME=" + home, "PATH=" + filepath.Dir(program) + ":" + os.Getenv("PATH"), "AZURITE_ACCOUNTS=account:" + a.key}
 	dieWithParent(cmd)
@@ -49,7 +48,9 @@ func StartAzurite(t testing.TB) *Azurite {
 
 	credential, err := container.NewSharedKeyCredential("account", a.key)
 	if err == nil {
-		a.Container, err = container.NewClientWithSharedKeyCredential(a.endpoint+"/skein", credential, nil)
+		var options container.ClientOptions
+		options.PerCallPolicies = append(options.PerCallPolicies, objectstore.AzureVersion{})
+		a.Container, err = container.NewClientWithSharedKeyCredential(a.endpoint+"/skein", credential, &options)
 	}
 	if err != nil {
 		t.Fatal(err)
