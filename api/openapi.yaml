@@ -3622,6 +3622,28 @@ paths:
         "503": { $ref: "#/components/responses/Unavailable" }
         "504": { $ref: "#/components/responses/Unknown" }
 
+  /v1/restore/accounts:
+    get:
+      operationId: describeRestoredAccounts
+      tags: [restore]
+      summary: Find out whether the cluster has had accounts before.
+      responses:
+        "200":
+          description: Both fields are false if authentication is off.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [restored, used]
+                properties:
+                  restored: { type: boolean, description: "A restore has added accounts, so no other will." }
+                  used: { type: boolean, description: "The cluster has ACLs or quotas, or has had users." }
+        "401": { $ref: "#/components/responses/Unauthenticated" }
+        "403": { $ref: "#/components/responses/Forbidden" }
+        "421": { $ref: "#/components/responses/Misdirected" }
+        "500": { $ref: "#/components/responses/Internal" }
+        "503": { $ref: "#/components/responses/Unavailable" }
+
   /v1/restore/metadata:
     post:
       operationId: restoreMetadata
@@ -3630,6 +3652,7 @@ paths:
       description: >-
         New topics reject writes until their restore is finished. Nothing that exists is replaced, and
         no committed offset is lowered. Offsets apply only to unfinished topics that the same document lists.
+        Accounts are added only once in a cluster's life, and ignored afterwards.
       requestBody:
         required: true
         content:

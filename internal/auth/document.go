@@ -29,6 +29,9 @@ type document struct {
 	DecoySeed []byte `json:"decoySeed,omitempty"`
 	// Revoked has the IDs of the managed tokens that were revoked last, oldest first.
 	Revoked []string `json:"revokedTokens,omitempty"`
+	// Restored means that a restore has added accounts. It has no feature level: if an older broker
+	// drops it, a restore's plan goes by the restored topics.
+	Restored bool `json:"restored,omitempty"`
 }
 
 type user struct {

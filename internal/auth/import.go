@@ -29,48 +29,83 @@ func (a *Accounts) Export() (exported manifest.Accounts, _ error) {
 // Import adds the users, tokens, ACLs and quotas that are missing. A user that exists here keeps its
 // password and gets no tokens, because it may be another person. Neither does the superuser.
 func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error {
-	if !a.cfg.Enabled {
-		return a.cfg.errDisabled()
+	from, err := a.parseImport(accounts)
+	if err != nil {
+		return err
 	}
-	var from document
-	if err := convertJSON(accounts, &from); err != nil {
+	return a.store.change(ctx, func(d *document) error { return d.addMissing(from) })
+}
+
+// Restore is Import for the accounts of a backup. It takes effect once in a cluster's life, because
+// another restore would bring back what was removed since the first (A15).
+func (a *Accounts) Restore(ctx context.Context, accounts manifest.Accounts) error {
+	from, err := a.parseImport(accounts)
+	if err != nil {
 		return err
 	}
 	return a.store.change(ctx, func(d *document) error {
-		added := map[string]bool{}
-		for name, u := range from.Users {
-			if err := checkUserName(name); err != nil {
-				return err
-			}
-			if _, exists := d.Users[name]; !exists {
-				d.Users[name], added[name] = u, true
-			}
+		if d.Restored {
+			return nil
 		}
-		for id, t := range from.Tokens {
-			if _, exists := d.Tokens[id]; exists || !added[t.User] || t.expired() || d.wasRevoked(id) {
-				continue
-			}
-			d.Tokens[id] = t
-		}
-		for _, acl := range from.ACLs {
-			acl, err := CheckACL(acl)
-			if err != nil {
-				return err
-			}
-			if indexACL(d.ACLs, acl) < 0 {
-				d.ACLs = append(d.ACLs, acl)
-			}
-		}
-		for _, q := range from.Quotas {
-			if err := checkLimits(q); err != nil {
-				return err
-			}
-			if d.indexQuota(q.Principal) < 0 {
-				d.putQuota(q)
-			}
-		}
-		return nil
+		d.Restored = true
+		return d.addMissing(from)
 	})
+}
+
+// History reports whether Restore has taken effect, and whether the cluster has ACLs or quotas or has
+// ever had a user.
+func (a *Accounts) History(ctx context.Context) (restored, used bool, _ error) {
+	s, err := a.store.refresh(ctx)
+	if err != nil {
+		return false, false, err
+	}
+	hadUsers := s.DecoySeed != nil || len(s.Users) > 0 // the seed outlives them
+	return s.Restored, hadUsers || len(s.ACLs) > 0 || len(s.Quotas) > 0, nil
+}
+
+func (a *Accounts) parseImport(accounts manifest.Accounts) (*document, error) {
+	if !a.cfg.Enabled {
+		return nil, a.cfg.errDisabled()
+	}
+	var from document
+	err := convertJSON(accounts, &from)
+	return &from, err
+}
+
+func (d *document) addMissing(from *document) error {
+	added := map[string]bool{}
+	for name, u := range from.Users {
+		if err := checkUserName(name); err != nil {
+			return err
+		}
+		if _, exists := d.Users[name]; !exists {
+			d.Users[name], added[name] = u, true
+		}
+	}
+	for id, t := range from.Tokens {
+		if _, exists := d.Tokens[id]; exists || !added[t.User] || t.expired() || d.wasRevoked(id) {
+			continue
+		}
+		d.Tokens[id] = t
+	}
+	for _, acl := range from.ACLs {
+		acl, err := CheckACL(acl)
+		if err != nil {
+			return err
+		}
+		if indexACL(d.ACLs, acl) < 0 {
+			d.ACLs = append(d.ACLs, acl)
+		}
+	}
+	for _, q := range from.Quotas {
+		if err := checkLimits(q); err != nil {
+			return err
+		}
+		if d.indexQuota(q.Principal) < 0 {
+			d.putQuota(q)
+		}
+	}
+	return nil
 }
 
 // CheckACL returns the canonical form of an ACL that Import accepts.

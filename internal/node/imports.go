@@ -57,6 +57,18 @@ func (t *importTarget) ImportAccounts(ctx context.Context, a manifest.Accounts) 
 	return t.n.accounts.Import(ctx, a)
 }
 
+// restoreTarget implements receiver.Catalog.
+type restoreTarget struct{ *importTarget }
+
+func (t restoreTarget) ImportAccounts(ctx context.Context, a manifest.Accounts) error {
+	return t.n.accounts.Restore(ctx, a)
+}
+
+func (t restoreTarget) AccountsState(ctx context.Context) (receiver.AccountsState, error) {
+	restored, used, err := t.n.accounts.History(ctx)
+	return receiver.AccountsState{Restored: restored, Used: used}, err
+}
+
 func (t *importTarget) Ends(ctx context.Context, topic *topology.Topic) (ends []topology.Offset, _ error) {
 	info, err := t.n.admin.DescribeTopic(ctx, core.Caller{}, topic.Name)
 	if err == nil && info.ID != topic.ID {
@@ -197,7 +209,7 @@ func (t *importTarget) ImportSchemas(ctx context.Context, set core.SchemaSet) er
 
 func (n *node) restoreReceiver() *receiver.Service {
 	s := &receiver.Service{
-		Catalog: n.importTarget, Importer: n.importer, Leader: n.Leader,
+		Catalog: restoreTarget{n.importTarget}, Importer: n.importer, Leader: n.Leader,
 		MaxBytes: n.cfg.MemoryBudget, KeepBackups: n.keepBackups,
 	}
 	if n.guard != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
 	"github.com/skeinmq/skein/internal/archive/objectstore"
+	"github.com/skeinmq/skein/internal/archive/restore/receiver"
 	"github.com/skeinmq/skein/internal/conf"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
@@ -53,6 +54,9 @@ type Target struct {
 	// Schemas includes soft-deleted versions. SchemasErr matters only to a restore of schemas.
 	Schemas    []core.SchemaVersion
 	SchemasErr error
+	// AccountsErr matters only to a restore of accounts.
+	Accounts    receiver.AccountsState
+	AccountsErr error
 }
 
 // Inspect returns the state of the cluster that client is connected to.
@@ -73,6 +77,7 @@ func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
 	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
 	target.NoStore = lacksStore(err)
 	_, target.SchemasErr = client.Call(ctx, http.MethodGet, "/registry/schemas?deleted=true&subjectPrefix=:*:", nil, &target.Schemas)
+	target.Accounts, target.AccountsErr = inspectAccounts(ctx, client)
 	return target, nil
 }
 
@@ -196,8 +201,9 @@ func NewPlan(ctx context.Context, store objectstore.Store, req Request, target T
 	p := &Plan{Cut: info, Shared: c.Document, Partial: req.Topics != nil, Salvage: req.Salvage, Margin: req.Margin, scan: cmp.Or(req.Scan, new(Scan))}
 	p.Shared.Topics, p.Shared.Groups, p.Shared.Schemas = nil, nil, core.SchemaSet{}
 	p.Shared.Schedules = nil
-	if p.Partial || req.SkipAccounts {
-		p.Shared.Accounts = manifest.Accounts{}
+	p.Shared.Accounts = manifest.Accounts{}
+	if err := p.addAccounts(req, c.Document.Accounts, target); err != nil {
+		return nil, err
 	}
 	if err := p.addTopics(req, c, existing); err != nil {
 		return nil, err

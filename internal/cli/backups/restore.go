@@ -42,6 +42,9 @@ cluster needs no access to it. It never overwrites a topic. After an
 interruption, repeat it to resume. If the backup of a topic is damaged, it
 restores the other topics and exits with 1.
 
+Accounts are restored only once, and never into the cluster that made the
+backup, so that a user, token or ACL that was removed there stays removed.
+
 Topics keep at least the retention that they had, and it counts from the restore.
 
 With --topic, it restores only those topics with their groups' offsets and the
@@ -253,7 +256,7 @@ func (a commands) printRestorePlan(w io.Writer, p *restore.Plan, target restore.
 	fmt.Fprintf(&text, "Target:   cluster %s at %s\n", target.Cluster, a.conn.Brokers)
 	fmt.Fprintf(&text, "Groups:   %d\n", len(groupNames(p)))
 	if accounts := p.Shared.Accounts; !accounts.IsZero() {
-		fmt.Fprintf(&text, "Accounts: users %d, tokens %d, ACLs %d, quotas %d; existing ones are kept\n",
+		fmt.Fprintf(&text, "Accounts: users %d, tokens %d, ACLs %d, quotas %d; those that this cluster lacks are added\n",
 			len(accounts.Users), len(accounts.Tokens), len(accounts.ACLs), len(accounts.Quotas))
 	}
 	if versions := p.Shared.Schemas.Versions; len(versions) > 0 && p.Partial {

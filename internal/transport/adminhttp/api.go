@@ -91,6 +91,7 @@ func (a *API) Register(r *httpd.Router) {
 	r.HandleFunc("POST /v1/standby/export", handleJSON(a.export))
 	r.HandleFunc("GET /v1/standby/topics/{topic}/partitions/{partition}", handle(a.exportLedgers))
 
+	r.HandleFunc("GET /v1/restore/accounts", handleCall(a.Restore.DescribeAccounts))
 	r.HandleFunc("POST /v1/restore/metadata", handle(a.restoreMetadata))
 	r.HandleFunc("POST /v1/restore/topics/{topic}/partitions/{partition}", handle(a.restoreRecords))
 	r.HandleFunc("POST /v1/restore/topics/{topic}/finish", handle(a.finishRestore))

@@ -184,6 +184,7 @@ var Routes = map[string]Permission{
 	"POST /v1/backups":       cluster(core.OpAlter),
 	"POST /v1/backups/adopt": cluster(core.OpAlter),
 
+	"GET /v1/restore/accounts":                               cluster(core.OpAlter),
 	"POST /v1/restore/metadata":                              cluster(core.OpAlter),
 	"POST /v1/restore/topics/{topic}/partitions/{partition}": cluster(core.OpAlter),
 	"POST /v1/restore/topics/{topic}/finish":                 cluster(core.OpAlter),

@@ -143,6 +143,7 @@ var httpSteps = []step{
 	{op: "POST /v1/accounts/approve", waits: announces},
 	{op: "PUT /v1/users/alice", body: `{"password":"battery staple"}`, waits: announces},
 	{op: "GET /v1/users"},
+	{op: "GET /v1/restore/accounts"},
 	{op: "POST /v1/tokens", body: `{"user":"alice"}`, keep: "id", waits: announces},
 	{op: "POST /v1/tokens/import", body: `{"user":"alice","secret":"skein_mzxw6ytboi2dkn3q_K5QXG2DJNZTXI33OEBCEGLRAPF","expires":"2030-01-01T00:00:00Z"}`, waits: announces},
 	{op: "GET /v1/tokens"},

@@ -2,7 +2,7 @@
 // sends metadata and record batches, so no request names a store, an address or a path.
 //
 // It keeps no state: the catalog says which topics are being restored, and each high watermark how
-// far (M2). Every operation can be repeated.
+// far (M2). The accounts record their own restore. Every operation can be repeated.
 package receiver
 
 import (
@@ -29,7 +29,9 @@ const (
 
 // Catalog is the cluster's metadata.
 type Catalog interface {
+	// Target's ImportAccounts does nothing if a restore has added accounts before (A15).
 	manifest.Target
+	AccountsState(ctx context.Context) (AccountsState, error)
 	Find(ctx context.Context, name string) (topology.Topic, error)
 	Renew(ctx context.Context, t *topology.Topic) (topology.Topic, error)
 	AddMargins(ctx context.Context, t *topology.Topic, margins []topology.Margins) error
@@ -68,6 +70,20 @@ func (s *Service) audit(c core.Caller, action, name string, detail any, err erro
 	if s.Guard != nil {
 		s.Guard.Restored(c, action, name, detail, err)
 	}
+}
+
+// AccountsState is what a plan must know about the cluster's accounts.
+type AccountsState struct {
+	Restored bool `json:"restored"` // a restore has added some, so no other will
+	Used     bool `json:"used"`     // there are ACLs or quotas, or there have been users
+}
+
+// DescribeAccounts returns the zero state if authentication is off.
+func (s *Service) DescribeAccounts(ctx context.Context, c core.Caller) (AccountsState, error) {
+	if err := s.Authorize(c); err != nil || s.Guard == nil {
+		return AccountsState{}, err
+	}
+	return s.Catalog.AccountsState(ctx)
 }
 
 // Metadata is a part of a cut's document.

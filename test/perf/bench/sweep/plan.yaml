@@ -650,6 +650,7 @@ notMeasured:
     - broker contexts set
     - broker contexts use
   it needs a second cluster:
+    - GET /v1/restore/accounts
     - POST /v1/links/{link}/failover
     - POST /v1/links/{link}/promote
     - POST /v1/links/{link}/sync
