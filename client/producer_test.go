@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"slices"
 	"strings"
@@ -513,6 +514,40 @@ func TestSequencesBeginAgain(t *testing.T) {
 		if n := len(f.records("orders")); n != 2 {
 			t.Errorf("%s: %d records", reason, n)
 		}
+	}
+}
+
+func TestSequencesAndEpochsDoNotRunOut(t *testing.T) {
+	for _, epoch := range []int16{0, math.MaxInt16 - 1} {
+		f := newProduceFake(t, 1)
+		f.create("orders", 1)
+		p := newTestProducer(t, f, ProducerConfig{})
+		send := func() {
+			if _, err := p.Send(inTime(t, 10*time.Second), Record{Topic: "orders"}); err != nil {
+				t.Fatal(err)
+			}
+		}
+		send()
+		p.mu.Lock()
+		q := p.topics["orders"].queues[0]
+		id := newProducerID()
+		q.producer, q.epoch, q.sequence = id, epoch, maxSequence-1
+		p.mu.Unlock()
+		for range 4 {
+			send()
+		}
+
+		p.mu.Lock()
+		hasNextEpoch := q.producer == id && q.epoch == 1
+		hasNextID := q.producer != id && q.epoch == 0
+		isRenewed := hasNextEpoch
+		if epoch > 0 {
+			isRenewed = hasNextID
+		}
+		if stored := len(f.records("orders")); stored != 5 || q.sequence != 2 || !isRenewed {
+			t.Errorf("from epoch %d: %d records, epoch %d, sequence %d", epoch, stored, q.epoch, q.sequence)
+		}
+		p.mu.Unlock()
 	}
 }
 

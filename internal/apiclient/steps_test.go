@@ -58,12 +58,14 @@ func TestSlowNameServer(t *testing.T) {
 	}}
 	server := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer server.Close()
-	var urls []string
-	for _, name := range []string{"a.test", "b.test", "c.test"} {
-		urls = append(urls, strings.Replace(server.URL, "127.0.0.1", name, 1))
+	urlsIn := func(domain string) (urls []string) { // clients would share the lookup of one name
+		for _, host := range []string{"a.", "b.", "c."} {
+			urls = append(urls, strings.Replace(server.URL, "127.0.0.1", host+domain+".test", 1))
+		}
+		return urls
 	}
 	write := func(timeout time.Duration) error {
-		c, err := New(Config{Brokers: strings.Join(urls, ","), Timeout: timeout})
+		c, err := New(Config{Brokers: strings.Join(urlsIn(timeout.String()), ","), Timeout: timeout})
 		if err != nil {
 			return err
 		}
@@ -83,7 +85,7 @@ func TestSlowNameServer(t *testing.T) {
 			t.Errorf("with a short timeout: %v", err)
 		}
 	})
-	library, err := client.New(client.Config{Servers: urls})
+	library, err := client.New(client.Config{Servers: urlsIn("library")})
 	if err == nil {
 		defer library.Close()
 		err = library.Ping(t.Context())
