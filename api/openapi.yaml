@@ -34,6 +34,9 @@ info:
     write has `dryRun`, `validateOnly` or `preview`, or a DELETE has `topic` or `partition`. A stream accepts what
     EventSource polyfills add: `r`, `_`, `padding` and `evs_*`.
 
+    A JSON object that repeats a field gets 400 on every route. So do two spellings of a field, where the route
+    accepts both. Only a record's value may repeat a field.
+
     `Skein-Warning` also reports input that is valid but suspicious. A response has at most six warnings of 400 bytes.
 
     Bodies may be chunked. `deflate` may be zlib or raw, and `snappy` block or framed. JSON may have a byte order
@@ -1644,7 +1647,8 @@ paths:
         may send it to any broker. Send it at least three times per idle timeout.
 
         A body replaces the consumer's report of the records that it fails on or is stuck in. A report lasts for
-        30 seconds, so repeat it. An invalid body is ignored with a warning.
+        30 seconds, so repeat it. An invalid body is ignored with a warning. One that repeats a field gets 400,
+        but the idle timer is reset.
       parameters:
         - $ref: "#/components/parameters/ConsumerID"
         - name: Skein-Worker

@@ -7,8 +7,9 @@
 package manifest
 
 import (
-	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"unicode/utf8"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -98,13 +99,13 @@ func (m Metadata) MarshalJSON() ([]byte, error) {
 	return json.Marshal(binaryMetadata{[]byte(m)})
 }
 
-// UnmarshalJSON implements json.Unmarshaler.
-func (m *Metadata) UnmarshalJSON(b []byte) error {
-	if !bytes.HasPrefix(b, []byte("{")) {
-		return json.Unmarshal(b, (*string)(m))
+// UnmarshalJSONFrom implements jsonv2.UnmarshalerFrom, so that the caller decides about repeated fields.
+func (m *Metadata) UnmarshalJSONFrom(d *jsontext.Decoder) error {
+	if d.PeekKind() != '{' {
+		return jsonv2.UnmarshalDecode(d, (*string)(m))
 	}
 	var binary binaryMetadata
-	err := json.Unmarshal(b, &binary)
+	err := jsonv2.UnmarshalDecode(d, &binary, jsonv2.RejectUnknownMembers(false))
 	*m = Metadata(binary.Bytes)
 	return err
 }

@@ -80,17 +80,11 @@ func (d *Decoder) Decode(b []byte, defaults recordbatch.Record, emit func(record
 
 // The fields seen in an object.
 const (
-	hasKey = 1 << iota
-	hasValue
-	hasText
-	hasHeaders
-	hasTimestamp
-	hasTopic
-	hasPartition
+	hasValue       = 1 << iota
+	hasOption      // key, text, headers or timestamp
+	hasDestination // topic or partition
 	hasOffset
 	hasRecords
-
-	recordFields = hasKey | hasValue | hasText | hasHeaders | hasTimestamp
 )
 
 // object parses a record or an envelope.
@@ -104,32 +98,35 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 	var quoted, text bool
 	outer := d.to
 	defer func() { d.to = outer }()
-	err := s.fields(func(name []byte) (err error) {
-		field := 0
+	err := s.uniqueFields(func(name []byte) (err error) {
 		switch string(name) {
 		case "key":
-			field = hasKey
+			seen |= hasOption
 			if r.Key, err = d.key(); len(r.Key) == 0 {
 				r.Key = nil
 			}
 		case "value":
-			field, quoted = hasValue, s.peek() == '"'
+			seen |= hasValue
+			quoted = s.peek() == '"'
 			r.Value, err = d.value(indented)
 		case "text":
-			field = hasText
+			seen |= hasOption
 			text, err = d.boolean()
 		case "headers":
-			field = hasHeaders
+			seen |= hasOption
 			r.Headers, err = d.headerList()
 		case "timestamp":
-			field = hasTimestamp
+			seen |= hasOption
 			r.Timestamp, err = d.timestamp()
 		case "topic":
-			field, err = hasTopic, d.topic(seen)
+			seen |= hasDestination
+			err = d.topic(seen)
 		case "partition":
-			field, err = hasPartition, d.partition(seen)
+			seen |= hasDestination
+			err = d.partition(seen)
 		case "offset":
-			field, err = hasOffset, s.skip()
+			seen |= hasOffset
+			err = s.skip()
 		case "generation", "deliveries", "receipt", "token", "rangeIndex", "version", "startOffset", "start", "highWatermark", "next", "damaged":
 			err = s.skip()
 		case "id":
@@ -156,16 +153,12 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if seen&field != 0 {
-			return fmt.Errorf("duplicate field %q", name)
-		}
-		seen |= field
 		return nil
 	})
 	switch {
 	case err != nil:
 		return err
-	case seen&hasRecords != 0 && seen&recordFields != 0:
+	case seen&hasRecords != 0 && seen&(hasValue|hasOption) != 0:
 		return errors.New("key, value, text, headers and timestamp belong in each record, not beside the array")
 	case seen&hasRecords != 0:
 		return nil
@@ -175,7 +168,7 @@ func (d *Decoder) object(emit func(recordbatch.Record) error, inEnvelope bool) e
 	if text && quoted {
 		r.Value = s.unescape(r.Value[1 : len(r.Value)-1])
 	}
-	if seen&(hasTopic|hasPartition) != 0 && seen&hasOffset == 0 {
+	if seen&hasDestination != 0 && seen&hasOffset == 0 {
 		d.IgnoredDestination = true
 	}
 	return emit(r)

@@ -16,5 +16,5 @@
 //
 // An envelope is an object with a "records" or "values" array, as polls and reads return it. The
 // fields that say where a record was stored are ignored, so consumed records can be produced again.
-// Any other field is an error.
+// Any other field is an error, and so is a repeated one, except inside V.
 package recordjson

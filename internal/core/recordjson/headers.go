@@ -45,7 +45,7 @@ func (d *Decoder) headerList() ([]recordbatch.RecordHeader, error) {
 	case 'n':
 		err = s.word("null")
 	case '{':
-		err = s.fields(func(name []byte) error {
+		err = s.uniqueFields(func(name []byte) error {
 			value, err := d.scalar()
 			return add(name, value, err)
 		})
@@ -79,7 +79,7 @@ func (d *Decoder) headerPair() (name, value []byte, err error) {
 
 // headerObject parses {"key": "name", "value": value}, as Kafka tools write headers.
 func (d *Decoder) headerObject() (name, value []byte, err error) {
-	err = d.json.fields(func(field []byte) (err error) {
+	err = d.json.uniqueFields(func(field []byte) (err error) {
 		switch string(field) {
 		case "key", "name":
 			name, err = d.json.str()

@@ -49,12 +49,9 @@ func (d *Decoder) proxyRequest(format ProxyFormat, emit func(ProxyRecord) error)
 		return s.unexpected(`{"records": [...]}`)
 	}
 	hasRecords := false
-	err := s.fields(func(name []byte) error {
+	err := s.uniqueFields(func(name []byte) error {
 		switch string(name) {
 		case "records":
-			if hasRecords {
-				return errors.New(`duplicate field "records"`)
-			}
 			hasRecords = true
 			return s.elements(func() error { return d.proxyRecord(format, emit) })
 		case "key_schema", "key_schema_id", "value_schema", "value_schema_id": // for other formats
@@ -75,18 +72,16 @@ func (d *Decoder) proxyRecord(format ProxyFormat, emit func(ProxyRecord) error) 
 		return s.unexpected(`a record such as {"value": ...}`)
 	}
 	var r ProxyRecord
-	seen := 0
-	err := s.fields(func(name []byte) (err error) {
-		var field int
+	hasData := false
+	err := s.uniqueFields(func(name []byte) (err error) {
 		switch string(name) {
 		case "key":
-			field = hasKey
+			hasData = true
 			r.Key, err = d.proxyKey(format)
 		case "value":
-			field = hasValue
+			hasData = true
 			r.Value, err = d.proxyData(format)
 		case "partition":
-			field = hasPartition
 			r.Partition, err = d.proxyPartition()
 		default:
 			return fmt.Errorf("unknown field %.50q; expected key, value or partition", name)
@@ -94,16 +89,12 @@ func (d *Decoder) proxyRecord(format ProxyFormat, emit func(ProxyRecord) error) 
 		if err != nil {
 			return fmt.Errorf("%s: %w", name, err)
 		}
-		if seen&field != 0 {
-			return fmt.Errorf("duplicate field %q", name)
-		}
-		seen |= field
 		return nil
 	})
 	if err != nil {
 		return err
 	}
-	if seen&(hasKey|hasValue) == 0 {
+	if !hasData {
 		return errors.New(`missing field "value"; use null for a record without a value`)
 	}
 	if len(r.Key) == 0 {

@@ -9,6 +9,8 @@ import (
 	"math/bits"
 	"unicode/utf16"
 	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/base/requestjson"
 )
 
 // maxDepth is how deep arrays and objects may nest.
@@ -123,6 +125,21 @@ func (r *scanner) fields(each func(name []byte) error) error {
 		}
 		if err := r.take(':'); err != nil {
 			return err
+		}
+		return each(name)
+	})
+}
+
+// uniqueFields is fields for an object of the record format, which must not repeat a name. The input
+// must be UTF-8, and each must limit the number of fields.
+func (r *scanner) uniqueFields(each func(name []byte) error) error {
+	const separator = 0xff                           // never part of UTF-8
+	names := append(make([]byte, 0, 128), separator) // copies, because each may reset the arena
+	return r.fields(func(name []byte) error {
+		end := len(names)
+		names = append(append(names, name...), separator)
+		if bytes.Contains(names[:end], names[end-1:]) {
+			return fmt.Errorf("%w %.50q", requestjson.ErrDuplicate, name)
 		}
 		return each(name)
 	})

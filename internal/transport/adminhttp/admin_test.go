@@ -37,7 +37,7 @@ func TestRefusals(t *testing.T) {
 		{"no body", "POST /v1/topics", "", 400, "empty; expected a JSON object"},
 		{"no JSON", "POST /v1/topics", "name=a", 400, "malformed JSON at byte 2"},
 		{"half a body", "POST /v1/topics", `{"name":"a"`, 400, "unexpected end"},
-		{"two bodies", "POST /v1/topics", `{"name":"a"}{}`, 400, "data after the JSON value"},
+		{"two bodies", "POST /v1/topics", `{"name":"a"}{}`, 400, "after top-level value"},
 		{"unknown field", "POST /v1/topics", `{"name":"a","partition":3}`, 400, `unknown field "partition"`},
 		{"unknown setting", "POST /v1/topics", `{"name":"a","config":{"ttl":"7d"}}`, 400, `unknown setting "ttl"`},
 		{"a number as word", "POST /v1/topics", `{"name":"a","partitions":"six"}`, 400, "partitions: expected a whole number"},

@@ -7,6 +7,7 @@ import (
 	"net/url"
 	"strconv"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -68,8 +69,10 @@ func (a *API) patchGroup(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer release()
-	var fields httpd.Fields
-	_ = httpd.DecodeJSON(body, &fields) // UpdateGroup reports an invalid body
+	fields, err := httpd.ParseFields(body)
+	if errors.Is(err, requestjson.ErrDuplicate) { // UpdateGroup reports any other mistake
+		return core.Invalid("body: %w", err)
+	}
 	if err := fields.RequireUnits("retryDelay", "retryDelayMax"); err != nil {
 		return err
 	}

@@ -3,11 +3,13 @@ package adminhttp
 import (
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -18,17 +20,27 @@ func whoami(w http.ResponseWriter, r *http.Request) error {
 	return httpd.Respond(w, map[string]string{"principal": cmp.Or(httpd.CallerOf(r).Principal, core.Anonymous)}, nil)
 }
 
-func (a *API) putUser(w http.ResponseWriter, r *http.Request) error {
-	raw, release, err := httpd.ReadBody(w, r, maxBody)
+// readSecretJSON is httpd.ReadJSON for a body with a secret, which most errors could quote. It describes
+// the expected fields instead.
+func readSecretJSON(w http.ResponseWriter, r *http.Request, v any, fields string) error {
+	body, release, err := httpd.ReadBody(w, r, maxBody)
 	if err != nil {
 		return err
 	}
 	defer release()
+	err = httpd.DecodeJSON(body, v)
+	if err != nil && !errors.Is(err, requestjson.ErrDuplicate) {
+		return core.Invalid("body: expected a JSON object with %s", fields)
+	}
+	return err
+}
+
+func (a *API) putUser(w http.ResponseWriter, r *http.Request) error {
 	var body struct {
 		Password string `json:"password"`
 	}
-	if httpd.DecodeJSON(raw, &body) != nil { // its error may quote the password
-		return fmt.Errorf(`%w body: expected a JSON object with only the string "password"`, topology.ErrInvalid)
+	if err := readSecretJSON(w, r, &body, `only the string "password"`); err != nil {
+		return err
 	}
 	return httpd.NoContent(w, a.Security.PutUser(r.Context(), httpd.CallerOf(r), r.PathValue("user"), body.Password))
 }
@@ -94,15 +106,11 @@ func respondWithSecret(w http.ResponseWriter, created any, err error) error {
 }
 
 func (a *API) importToken(w http.ResponseWriter, r *http.Request) error {
-	raw, release, err := httpd.ReadBody(w, r, maxBody)
-	if err != nil {
-		return err
-	}
-	defer release()
+	const fields = `"user", an RFC 3339 time in "expires", and either "secret" or "accessKeyId" and "secretAccessKey"; ` +
+		`only "description" and "dryRun" may be added`
 	var body core.TokenImport
-	if httpd.DecodeJSON(raw, &body) != nil { // its error may quote the secret
-		return fmt.Errorf(`%w body: expected a JSON object with "user", an RFC 3339 time in "expires", and either "secret" or `+
-			`"accessKeyId" and "secretAccessKey"; only "description" and "dryRun" may be added`, topology.ErrInvalid)
+	if err := readSecretJSON(w, r, &body, fields); err != nil {
+		return err
 	}
 	body.User = strings.TrimPrefix(body.User, "User:")
 	info, err := a.Security.ImportToken(r.Context(), httpd.CallerOf(r), body)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -92,7 +93,7 @@ func changeJobs(r *request) (string, error) {
 	if !r.hasConfirmed(r.Queue.ID) {
 		return "", c.plan(ctx, ids)
 	}
-	if err := json.Unmarshal([]byte(r.Get("reviewed")), &c.reviewed); err != nil {
+	if err := requestjson.Unmarshal([]byte(r.Get("reviewed")), &c.reviewed); err != nil {
 		return "", core.Invalid("reviewed jobs: %v", err)
 	}
 	return "", c.apply(ctx, ids)

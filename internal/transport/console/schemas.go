@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/metadata/schema"
@@ -99,8 +100,8 @@ func registerSchema(r *request) (string, error) {
 	if err := r.authorize(core.OpWrite, core.ResourceSubject, v.Subject); err != nil {
 		return "", err
 	}
-	if err := json.Unmarshal([]byte(cmp.Or(r.Get("references"), "[]")), &v.References); err != nil {
-		return "", core.Invalid("references: must be a JSON array of objects with name, subject and version")
+	if err := requestjson.Unmarshal([]byte(cmp.Or(r.Get("references"), "[]")), &v.References); err != nil {
+		return "", core.Invalid("references: must be a JSON array of objects with name, subject and version: %w", err)
 	}
 	if existing, err := r.Registrar.Lookup(r.ctx, r.Caller, v, false, false); err == nil && !r.isConfirmed() {
 		r.warn(fmt.Sprintf("Nothing was registered, because version %d already has this schema.", existing.Version))

@@ -6,6 +6,7 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -48,7 +49,7 @@ func (a *API) reportBlocked(w http.ResponseWriter, r *http.Request, consumer cor
 	var body struct {
 		Blocked []json.RawMessage `json:"blocked"`
 	}
-	if err := json.Unmarshal(raw, &body); err != nil || body.Blocked == nil {
+	if err := requestjson.Unmarshal(raw, &body); err != nil || body.Blocked == nil {
 		return err
 	}
 	items := body.Blocked[:min(len(body.Blocked), core.MaxBlockedRecords)]
@@ -56,7 +57,7 @@ func (a *API) reportBlocked(w http.ResponseWriter, r *http.Request, consumer cor
 	now, host := time.Now(), httpd.WorkerName(r)
 	for i := range items {
 		var item reportedRecord
-		if err := json.Unmarshal(items[i], &item); err != nil {
+		if err := requestjson.Unmarshal(items[i], &item); err != nil {
 			return fmt.Errorf("blocked record %d: %w", i, err)
 		}
 		if !item.hasPosition() {

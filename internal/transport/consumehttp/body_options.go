@@ -22,7 +22,7 @@ func readBodyOptions(w http.ResponseWriter, r *http.Request, q url.Values, names
 		fields, err = parseFields(body)
 	}
 	if err != nil {
-		if err := httpd.NotUnderstood(w, "the body is not a JSON object or a form"); err != nil {
+		if err := httpd.NotDecoded(w, err, "the body is not a JSON object or a form"); err != nil {
 			return err
 		}
 	}
@@ -37,15 +37,14 @@ func readBodyOptions(w http.ResponseWriter, r *http.Request, q url.Values, names
 
 // parseFields parses a JSON object or, as curl -d commit=false sends it, a form.
 func parseFields(body []byte) (httpd.Fields, error) {
-	fields := httpd.Fields{}
 	if text := bytes.TrimSpace(body); len(text) > 0 && (text[0] == '{' || !bytes.Contains(text, []byte("="))) {
-		err := json.Unmarshal(text, &fields)
-		return fields, err
+		return httpd.ParseFields(text)
 	}
 	form, err := url.ParseQuery(string(bytes.TrimSpace(body)))
 	if err != nil {
 		return nil, err
 	}
+	fields := httpd.Fields{}
 	for name := range form {
 		fields[name], _ = json.Marshal(form.Get(name)) // a string always encodes
 	}

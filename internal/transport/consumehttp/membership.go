@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -67,7 +68,10 @@ func (a *API) handleHeartbeat(w http.ResponseWriter, r *http.Request, q url.Valu
 	if err != nil {
 		return err
 	}
-	if err := a.reportBlocked(w, r, consumerOf(r, q)); err != nil { // a report only informs
+	switch err := a.reportBlocked(w, r, consumerOf(r, q)); {
+	case errors.Is(err, requestjson.ErrDuplicate):
+		return core.Invalid("body: %w", err)
+	case err != nil: // a report only informs
 		httpd.Warn(w, "the body was ignored: "+err.Error())
 	}
 	w.Header().Set(assignmentHeader, strconv.FormatUint(assignment, 16))
@@ -141,8 +145,7 @@ func (a *API) readRegistration(w http.ResponseWriter, r *http.Request, q url.Val
 	}
 	defer release()
 
-	var fields httpd.Fields
-	malformed := json.Unmarshal(raw, &fields)
+	fields, malformed := httpd.ParseFields(raw)
 	fields, err = fields.Resolve(w, "id", "consumerId", "group", "groupId", "topics", "topic", "onNewGroup", "from", "ackMode", "idleTimeout")
 	if err != nil {
 		return core.JoinRequest{}, err
@@ -156,7 +159,7 @@ func (a *API) readRegistration(w http.ResponseWriter, r *http.Request, q url.Val
 	case errors.Is(err, core.ErrResetPolicy):
 		return core.JoinRequest{}, err
 	case byQuery && err != nil && len(raw) > 0:
-		err = httpd.NotUnderstood(w, "malformed body: "+err.Error())
+		err = httpd.NotDecoded(w, err, "malformed body: "+err.Error())
 	case byQuery:
 		err = checkNotOverridden(w, reg, inBody, "body")
 	case err != nil:

@@ -2,11 +2,12 @@ package httpd
 
 import (
 	"cmp"
-	"encoding/json"
+	"errors"
 	"fmt"
 	"net/http"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -71,6 +72,14 @@ func NotUnderstood(w http.ResponseWriter, problem string) error {
 	return nil
 }
 
+// NotDecoded is NotUnderstood for a body that failed to decode with err. No route ignores a repeated field.
+func NotDecoded(w http.ResponseWriter, err error, problem string) error {
+	if errors.Is(err, requestjson.ErrDuplicate) {
+		return invalidInput(err.Error())
+	}
+	return NotUnderstood(w, problem)
+}
+
 func invalidInput(problem string) error {
 	return fmt.Errorf("%w request: %s", topology.ErrInvalid, problem)
 }
@@ -87,9 +96,9 @@ func checkDeleteBody(w http.ResponseWriter, r *http.Request) error {
 		return err
 	}
 	defer release()
-	var fields Fields
-	if len(body) > 0 && json.Unmarshal(body, &fields) != nil {
-		return NotUnderstood(w, "a DELETE takes no body")
+	fields, err := ParseFields(body)
+	if len(body) > 0 && err != nil {
+		return NotDecoded(w, err, "a DELETE takes no body")
 	}
 	for name := range fields {
 		if err := checkSafeguard(r, name, fields.Text(name)); err != nil {

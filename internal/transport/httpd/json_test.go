@@ -28,7 +28,7 @@ func TestDecodeJSON(t *testing.T) {
 		``:                `empty; expected`,
 		`x`:               `malformed JSON at byte 1`,
 		`{"name":"a"`:     `unexpected end`,
-		`{"name":"a"} 1`:  `data after the JSON value`,
+		`{"name":"a"} 1`:  `after top-level value`,
 		`[]`:              `the body is a JSON array; expected a JSON object`,
 		`{"name":1}`:      `name is a JSON number; expected a string`,
 		`{"offset":1.5}`:  `offset is a JSON number 1.5; expected a whole number`,

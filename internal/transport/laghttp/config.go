@@ -10,6 +10,7 @@ import (
 	"strings"
 
 	"github.com/rs/zerolog"
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
 
@@ -60,9 +61,14 @@ var levelAliases = map[string]string{"trace": "debug", "warning": "warn"}
 const maxLevelBody = 4 << 10
 
 func (a *API) setLevel(w http.ResponseWriter, r *http.Request) {
-	var body struct{ Level string }
-	if json.NewDecoder(io.LimitReader(r.Body, maxLevelBody)).Decode(&body) != nil {
+	var first json.RawMessage // as in Burrow, whatever follows it is ignored
+	if json.NewDecoder(io.LimitReader(r.Body, maxLevelBody)).Decode(&first) != nil {
 		a.refuse(w, r, http.StatusBadRequest, "could not decode message body")
+		return
+	}
+	var body struct{ Level string }
+	if err := requestjson.Unmarshal(first, &body); err != nil {
+		a.refuse(w, r, http.StatusBadRequest, "could not decode message body: "+err.Error())
 		return
 	}
 	name := strings.ToLower(body.Level)

@@ -21,7 +21,7 @@ func TestExpansionAboveTheLimitIsRejected(t *testing.T) {
 		{"array", "?split=array", typeJSON, "", "[1" + strings.Repeat(",1", 300_000) + "]"},
 		{"frames", "", typeFrames, "", strings.Repeat("\x00\x00\x00\x011", 300_000)},
 		{"records", "", typeRecords, "", strings.Repeat(`{"value":1}`, 150_000)},
-		{"record headers", "", typeRecords, "", strings.Repeat(`{"value":1,"headers":{"a":1`+strings.Repeat(`,"a":1`, 99)+`}}`, 5000)},
+		{"record headers", "", typeRecords, "", strings.Repeat(`{"value":1,"headers":[["a",1]`+strings.Repeat(`,["a",1]`, 99)+`]}`, 5000)},
 		{"repeated key", "?partitionKey=" + strings.Repeat("k", 255), typeLines, "", strings.Repeat("1\n", 100_000)},
 		{"repeated header", "", typeLines, header, strings.Repeat("1\n", 1000)},
 	} {

@@ -3,11 +3,11 @@ package registryhttp
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"net/http"
 	"strconv"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/metadata/registry/subjects"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -85,11 +85,8 @@ func (r *request) decode(v any) error {
 		return err
 	}
 	defer release()
-	if err := json.Unmarshal(body, v); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && wrong.Field != "" {
-			return core.Invalid("body: field %s has the wrong type or range (%s)", wrong.Field, wrong.Value)
-		}
-		return core.Invalid("body: expected a JSON object")
+	if err := requestjson.Unmarshal(body, v); err != nil {
+		return core.Invalid("body: %w", err)
 	}
 	return nil
 }
@@ -101,7 +98,9 @@ func (r *request) schema() (core.SchemaVersion, error) {
 		ID      int32 `json:"id"`
 		Version int32 `json:"version"`
 	}
-	err := r.decode(&body)
+	if err := r.decode(&body); err != nil {
+		return core.SchemaVersion{}, err
+	}
 	for _, part := range []*json.RawMessage{&body.Metadata, &body.RuleSet} {
 		if string(*part) == "null" {
 			*part = nil
@@ -111,11 +110,11 @@ func (r *request) schema() (core.SchemaVersion, error) {
 	case body.ID <= 0 || body.GUID == "": // only an import chooses it
 		body.GUID = ""
 	case invalid != nil:
-		err = core.InvalidSchema.Errorf("Invalid guid %.60q: must be a UUID", body.GUID)
+		return core.SchemaVersion{}, core.InvalidSchema.Errorf("Invalid guid %.60q: must be a UUID", body.GUID)
 	default:
 		body.GUID = guid.String()
 	}
-	return core.SchemaVersion{Subject: r.subject, ID: max(body.ID, 0), Version: max(body.Version, 0), Schema: body.Schema}, err
+	return core.SchemaVersion{Subject: r.subject, ID: max(body.ID, 0), Version: max(body.Version, 0), Schema: body.Schema}, nil
 }
 
 // page returns the part of a list that the request asks for, converted. It is never nil.

@@ -11,6 +11,7 @@ import (
 	"time"
 	"unicode/utf8"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -127,15 +128,15 @@ func (a *API) run(w http.ResponseWriter, r *http.Request) error {
 
 // definition is the body of a PUT.
 type definition struct {
-	Topic    json.RawMessage `json:"topic"`
-	Key      json.RawMessage `json:"key"`
-	Value    json.RawMessage `json:"value"`
-	Text     json.RawMessage `json:"text"`
-	Headers  json.RawMessage `json:"headers"`
-	Every    json.RawMessage `json:"every"`
-	Cron     string          `json:"cron"`
-	TimeZone string          `json:"timeZone"`
-	Paused   *bool           `json:"paused"`
+	Topic    json.RawMessage      `json:"topic"`
+	Key      requestjson.Verbatim `json:"key"`
+	Value    requestjson.Verbatim `json:"value"`
+	Text     json.RawMessage      `json:"text"`
+	Headers  json.RawMessage      `json:"headers"`
+	Every    json.RawMessage      `json:"every"`
+	Cron     string               `json:"cron"`
+	TimeZone string               `json:"timeZone"`
+	Paused   *bool                `json:"paused"`
 
 	SkipIfUnfinished bool `json:"skipIfUnfinished"`
 
@@ -147,7 +148,7 @@ type definition struct {
 // record returns the fields that form a JSON record. They keep their bytes, as a value is stored as written.
 func (d *definition) record() []byte {
 	record := fmt.Appendf(nil, `{"topic":%s,"value":%s`, d.Topic, d.Value)
-	add := func(name string, value json.RawMessage) {
+	add := func(name string, value []byte) {
 		if !isAbsent(value) {
 			record = fmt.Appendf(record, `,%q:%s`, name, value)
 		}
@@ -158,7 +159,7 @@ func (d *definition) record() []byte {
 	return append(record, '}')
 }
 
-func isAbsent(field json.RawMessage) bool { return field == nil || string(field) == "null" }
+func isAbsent(field []byte) bool { return field == nil || string(field) == "null" }
 
 // parseEvery requires a unit. Other routes read a bare number as milliseconds, but a schedule that was
 // meant in seconds would then run a thousand times too often.

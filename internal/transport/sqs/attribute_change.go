@@ -185,8 +185,8 @@ func (a *attributeChange) addRedrivePolicy(value string) error {
 		DeadLetterTargetARN string      `json:"deadLetterTargetArn"`
 		MaxReceiveCount     json.Number `json:"maxReceiveCount"` // it also takes a string
 	}{MaxReceiveCount: "10"}
-	if !decodePolicy(value, &policy) {
-		return invalidRedrivePolicy(value, "It must be a JSON object with deadLetterTargetArn and maxReceiveCount")
+	if err := decodePolicy(value, &policy); err != nil {
+		return invalidRedrivePolicy(value, "It must be a JSON object with deadLetterTargetArn and maxReceiveCount: "+err.Error())
 	}
 	target, ok := nameInARN(policy.DeadLetterTargetARN)
 	if !ok || len(policy.DeadLetterTargetARN) > maxARNBytes {

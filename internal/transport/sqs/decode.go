@@ -4,16 +4,17 @@ import (
 	"bytes"
 	"encoding/json"
 	"encoding/json/jsontext"
-	jsonv2 "encoding/json/v2"
 	"errors"
 	"unicode/utf8"
+
+	"github.com/skeinmq/skein/internal/base/requestjson"
 )
 
 // maxJSONValues bounds the memory of a decoded request. The largest valid one has about 700 values.
 const maxJSONValues = 2000
 
 // strictText makes invalid text an error. encoding/json would silently replace it.
-var strictText = jsonv2.JoinOptions(json.DefaultOptionsV1(), jsontext.AllowInvalidUTF8(false))
+var strictText = jsontext.AllowInvalidUTF8(false)
 
 // decodeJSON parses a JSON body into v, and ignores unknown members.
 func decodeJSON(body []byte, v any) error {
@@ -25,11 +26,8 @@ func decodeJSON(body []byte, v any) error {
 	case countValues(body) > maxJSONValues:
 		return invalidValue("The request has more than %d JSON values.", maxJSONValues)
 	}
-	err := jsonv2.Unmarshal(body, v, strictText)
-	if mismatch, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-		return errSerialization.withMessage("Member %.200q of the request must not be a JSON %.40s.", mismatch.Field, mismatch.Value)
-	}
-	if _, ok := errors.AsType[*json.SyntaxError](err); ok && json.Valid(body) { // only strictText objects
+	err := requestjson.Unmarshal(body, v, strictText)
+	if errors.Is(err, requestjson.ErrMalformed) && json.Valid(body) { // only strictText objects
 		return errInvalidContents.withMessage("A string has half of a surrogate pair, which is not a character.")
 	}
 	if err != nil {

@@ -2,9 +2,10 @@ package sqs
 
 import (
 	"encoding/json"
-	jsonv2 "encoding/json/v2"
+	"errors"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -22,8 +23,8 @@ func (a *attributeChange) addRedriveAllowPolicy(value string) error {
 		Permission string   `json:"redrivePermission"`
 		Sources    []string `json:"sourceQueueArns,omitempty"`
 	}
-	if !decodePolicy(value, &policy) {
-		return invalidAttribute(attrRedriveAllow, value, "It must be a JSON object with redrivePermission, and possibly sourceQueueArns")
+	if err := decodePolicy(value, &policy); err != nil {
+		return invalidAttribute(attrRedriveAllow, value, "It must be a JSON object with redrivePermission, and possibly sourceQueueArns: "+err.Error())
 	}
 	switch policy.Permission {
 	case "allowAll", "denyAll":
@@ -55,11 +56,11 @@ func (a *attributeChange) addRedriveAllowPolicy(value string) error {
 	return nil
 }
 
-// decodePolicy parses the JSON of an attribute into v, and reports whether it is valid and has no other members.
-func decodePolicy(value string, v any) bool {
+// decodePolicy parses the JSON of an attribute into v, and rejects other members.
+func decodePolicy(value string, v any) error {
 	text := []byte(value)
 	if countValues(text) > maxJSONValues {
-		return false
+		return errors.New("too many values")
 	}
-	return jsonv2.Unmarshal(text, v, strictText, jsonv2.RejectUnknownMembers(true)) == nil
+	return requestjson.Unmarshal(text, v, strictText, requestjson.RejectUnknown)
 }

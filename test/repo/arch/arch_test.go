@@ -18,7 +18,7 @@ const module = "github.com/skeinmq/skein"
 // layers gives each package its height. An import goes strictly down, so two packages of one height never import each
 // other: siblings meet only in internal/node.
 var layers = [][]string{
-	{"internal/base/memory", "internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/stopwatch", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/base/spelling", "internal/metadata/schema"},
+	{"internal/base/memory", "internal/base/metric", "internal/base/units", "internal/base/wait", "internal/base/stopwatch", "internal/base/crc32c", "internal/base/binread", "internal/base/pattern", "internal/base/requestjson", "internal/base/spelling", "internal/metadata/schema"},
 	{"internal/core/token", "internal/base/certs", "internal/base/fair", "client"},
 	{"internal/archive/objectstore", "internal/base/spool", "internal/core/topology"},
 	{"internal/interbroker/call", "internal/core/recordbatch", "internal/core/placement", "internal/ownership/history", "internal/ownership/pages", "internal/replication/wire", "internal/replication/statelog/journal"},

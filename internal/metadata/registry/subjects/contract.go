@@ -1,13 +1,12 @@
 package subjects
 
 import (
-	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
-	"strings"
 
+	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core"
 )
 
@@ -53,13 +52,11 @@ func recode(name string, raw json.RawMessage, v any) (json.RawMessage, error) {
 	if len(raw) > maxContractBytes {
 		return nil, tooLarge
 	}
-	d := json.NewDecoder(bytes.NewReader(raw))
-	d.DisallowUnknownFields()
-	if err := d.Decode(v); err != nil {
-		if wrong, ok := errors.AsType[*json.UnmarshalTypeError](err); ok {
-			err = fmt.Errorf("unexpected %s at %q", wrong.Value, wrong.Field)
-		}
-		return nil, core.InvalidSchema.Errorf("Invalid %s: %.200s", name, strings.TrimPrefix(err.Error(), "json: "))
+	switch err := requestjson.Unmarshal(raw, v, requestjson.RejectUnknown); {
+	case errors.Is(err, requestjson.ErrDuplicate):
+		return nil, core.Invalid("%s: %w", name, err)
+	case err != nil:
+		return nil, core.InvalidSchema.Errorf("Invalid %s: %.200v", name, err)
 	}
 	switch encoded, _ := json.Marshal(v); { // strings, lists and maps always encode
 	case len(encoded) > maxContractBytes:
