@@ -56,7 +56,8 @@ info:
 
     With authentication on, clients send an Authorization header or present a TLS client certificate; the
     header takes precedence. Health checks, /metrics and this document are public. Any other route may return
-    429 with `Retry-After` and `Skein-Reason: throttled` for a quota or the login limit. See docs/deploy/security.md.
+    429 with `Retry-After` and `Skein-Reason: throttled` for a rate quota or the login limit, or `connection-quota` after a
+    successful login. See docs/deploy/security.md.
   license:
     name: Apache-2.0
     identifier: Apache-2.0
@@ -1981,7 +1982,9 @@ paths:
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "409":
-          description: The topic already exists with different settings, or the topic limit has been reached.
+          description: >-
+            The topic already exists with different settings (Skein-Reason `topic-exists`), or a limit has been reached.
+            A dry run that exceeds a limit on partitions gets Skein-Reason `partition-limit`.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -2561,7 +2564,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: The group has live members, and neither `force` nor `dryRun` is set.
+          description: The group has live members or the queue is in use (Skein-Reason `queue-in-use`), and neither `force` nor `dryRun` is set.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -3444,6 +3447,7 @@ paths:
       description: |
         The cut has everything that was acknowledged before the request. It is consistent, and the store has all of its objects.
         This can take minutes while records are being uploaded. Returns 503 with the cause if attempts fail for ten seconds.
+        Its Skein-Reason is `store-mismatch` if this broker has found that the object store is not the cluster's.
       responses:
         "200":
           description: The cut can be restored.
@@ -5029,7 +5033,7 @@ components:
       schema: { type: integer, minimum: 1 }
     Reason:
       description: Machine-readable cause.
-      schema: { type: string, enum: [busy, unavailable, shutting-down, withdrawn, disk-full, backlog-full, throttled, sequence-gap] }
+      schema: { type: string, enum: [busy, unavailable, shutting-down, withdrawn, disk-full, backlog-full, throttled, connection-quota, sequence-gap, standby, store-mismatch] }
     Assignment:
       description: A hash of the consumer's partitions as this broker knows them. It changes on a rebalance and when a topic is re-created.
       schema: { type: string }
@@ -5094,7 +5098,9 @@ components:
         text/html:
           schema: { type: string, enum: [OK, Already registered] }
     BadRequest:
-      description: The request is invalid and had no effect. `detail` gives the cause and the allowed values.
+      description: >-
+        The request is invalid and had no effect. `detail` gives the cause and the allowed values. Skein-Reason `no-archive`
+        means that a topic cannot be tiered, because the broker has no object store.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     NotFound:
@@ -5107,8 +5113,8 @@ components:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     QueueConflict:
       description: >-
-        All leases were lost (Skein-Reason `lease-lost`), the queue has other settings or Kafka members, or a consumer
-        group has its name. The request had no effect.
+        All leases were lost (Skein-Reason `lease-lost`), the queue has other settings or Kafka members (`queue-in-use`),
+        or a consumer group has its name. The request had no effect.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     ScheduleNotFound:
@@ -5149,7 +5155,9 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     RestoreMismatch:
-      description: The topic is missing or is not being restored from this cut, or a schema id is taken.
+      description: >-
+        The topic is missing or is not being restored from this cut, or a schema id is taken. With this status or 400,
+        Skein-Reason `schemas-rejected` or `accounts-rejected` names the part of the document that failed.
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Misdirected:
@@ -5170,7 +5178,9 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     Unavailable:
-      description: Temporarily unavailable, for example during shutdown. The request had no effect; retry later.
+      description: >-
+        Temporarily unavailable, for example during shutdown. The request had no effect; retry later. Skein-Reason
+        `standby` means that the queue's jobs run at the source of a link, until that link is promoted or failed over.
       headers:
         Retry-After: { $ref: "#/components/headers/RetryAfter" }
         Skein-Reason: { $ref: "#/components/headers/Reason" }

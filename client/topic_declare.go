@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"sync"
 	"time"
 )
@@ -88,14 +87,11 @@ func (c *Client) writeTopic(ctx context.Context, topic string, s TopicSettings, 
 	return err
 }
 
-// hasMorePartitions is in a broker's response to a count below the topic's, which has no Skein-Reason.
-const hasMorePartitions = "partitions cannot be removed"
-
 // changeTopic lets the broker compare the partition counts, because the topic may grow at any time.
 func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings, onLarger func()) error {
 	path := topicPath(topic)
 	_, err := c.sendChange(ctx, jsonCall(http.MethodPatch, path, s))
-	if !strings.Contains(rejectionIn(err).Detail, hasMorePartitions) {
+	if !isStatus(err, http.StatusBadRequest) || !c.hasMorePartitions(ctx, path, s.Partitions) {
 		return err
 	}
 	onLarger()
@@ -104,4 +100,14 @@ func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings,
 	}
 	_, err = c.sendChange(ctx, jsonCall(http.MethodPatch, path, TopicSettings{Config: s.Config}))
 	return err
+}
+
+// hasMorePartitions reports whether the topic at path is known to have more partitions than declared.
+func (c *Client) hasMorePartitions(ctx context.Context, path string, declared int) bool {
+	res, err := c.sendRepeatable(ctx, &call{method: http.MethodGet, path: path, timeout: attemptTimeout})
+	var current TopicSettings
+	if err != nil || json.Unmarshal(res.body, &current) != nil {
+		return false
+	}
+	return 0 < declared && declared < current.Partitions
 }

@@ -114,6 +114,14 @@ func StatusOf(err error) int {
 	return 0
 }
 
+// ReasonOf returns the Skein-Reason of the *Error in err's chain, or "".
+func ReasonOf(err error) string {
+	if rejected, ok := errors.AsType[*Error](err); ok {
+		return rejected.Reason
+	}
+	return ""
+}
+
 // IsTopicGone reports whether a request for a topic id failed because the topic is missing or has
 // been re-created.
 func IsTopicGone(err error) bool {

@@ -1,11 +1,6 @@
 package apiclient
 
-import (
-	"regexp"
-	"strings"
-
-	"github.com/skeinmq/skein/internal/core/topology"
-)
+import "regexp"
 
 // outageCauses translates the links of an error chain, the most specific first. The chain arrives as
 // text, from a broker of any release.
@@ -24,22 +19,14 @@ var outageCauses = []struct {
 	{regexp.MustCompile(`context deadline exceeded|canceled before it completed`), "the cluster did not respond in time"},
 }
 
-// Outage is the summary of an error that a broker's failure has caused.
-type Outage struct {
-	Why     string // a clause, such as "broker 2 does not respond"
-	InDoubt bool   // a change may have been applied
-}
-
-// ParseOutage summarizes the text of a broker's error. It returns false for other errors, and for
-// those that already explain themselves. isRead means that the request changes nothing.
-func ParseOutage(chain string, isRead bool) (Outage, bool) {
+// OutageCause rewords the text of an error that a broker's failure has caused as a clause, such as
+// "broker 2 does not respond". It returns "" for other errors, and for those that already explain
+// themselves. The result is only for people: the status says whether a change may have been applied.
+func OutageCause(chain string) string {
 	for _, cause := range outageCauses {
-		match := cause.link.FindStringSubmatchIndex(chain)
-		if match == nil {
-			continue
+		if match := cause.link.FindStringSubmatchIndex(chain); match != nil {
+			return string(cause.link.ExpandString(nil, cause.why, chain, match))
 		}
-		unknown := strings.Contains(chain, topology.ErrOutcomeUnknown.Error()) || strings.Contains(chain, "deadline exceeded")
-		return Outage{Why: string(cause.link.ExpandString(nil, cause.why, chain, match)), InDoubt: unknown && !isRead}, true
 	}
-	return Outage{}, false
+	return ""
 }

@@ -7,6 +7,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net/http"
+	"net/http/httputil"
 	"os"
 	"path/filepath"
 	"strings"
@@ -141,6 +143,19 @@ func TestTopicsThatExceedThePartitionLimitTogether(t *testing.T) {
 		if r.code != 1 || !strings.Contains(r.err, "60 partitions together") || strings.Count(mustRun(t, b, "", "topics", "list"), "\n") > 1 {
 			t.Errorf("%s: exit code %d:\n%s%s", line, r.code, r.out, r.err)
 		}
+	}
+}
+
+func TestNoTopicIsCreatedAfterARejectionWithoutAReason(t *testing.T) {
+	t.Parallel()
+	b := nodetest.Start(t, "--max-partitions=50").Proxy()
+	b.Upstream.(*httputil.ReverseProxy).ModifyResponse = func(r *http.Response) error {
+		r.Header.Del("Skein-Reason")
+		return nil
+	}
+	r := run(t, b, "", "topics", "create", "a", "b", "-p", "30")
+	if r.code != 1 || !strings.Contains(r.err, "cannot confirm") || strings.Count(mustRun(t, b, "", "topics", "list"), "\n") > 1 {
+		t.Errorf("exit code %d:\n%s%s", r.code, r.out, r.err)
 	}
 }
 

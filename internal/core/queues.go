@@ -53,7 +53,7 @@ const (
 // Errors of Queues. Both match topology.ErrConflict.
 var (
 	ErrLeaseLost  = fmt.Errorf("%w: the lease was lost", topology.ErrConflict)
-	ErrQueueInUse = fmt.Errorf("%w: the queue is in use", topology.ErrConflict)
+	ErrQueueInUse = topology.WithReason(topology.ReasonQueueInUse, fmt.Errorf("%w: the queue is in use", topology.ErrConflict))
 )
 
 // ReceiveRequest asks for records of the first of its topics that has any. MaxRecords defaults to 1.

@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/archive"
 	"github.com/skeinmq/skein/internal/archive/backup"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
+	"github.com/skeinmq/skein/internal/archive/claim"
 	"github.com/skeinmq/skein/internal/core/manifest"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -80,7 +81,11 @@ func (v backupView) Create(ctx context.Context) (cut.Info, error) {
 	if v.n.backups == nil {
 		return cut.Info{}, fmt.Errorf("%w: backups are off; they need archive-url, and a backup-interval above 0", topology.ErrConflict)
 	}
-	return v.n.backups.Create(ctx)
+	info, err := v.n.backups.Create(ctx)
+	if err != nil && claim.IsRejection(v.n.claim.Err()) {
+		err = topology.WithReason(topology.ReasonStoreMismatch, err)
+	}
+	return info, err
 }
 
 func (v backupView) Adopt(ctx context.Context) error { return v.n.claim.Adopt(ctx) }

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"errors"
 	"sync"
 
 	"github.com/google/uuid"
@@ -77,7 +78,8 @@ func (pr *peers) topic(ctx context.Context, ref topicRef) (*topology.Topic, erro
 // atLeader makes a call at the leader of a partition, and retries during an election.
 func atLeader[Req, Resp any](ctx context.Context, pr *peers, c call.Call[Req, Resp], kind call.Kind, t *topology.Topic, p topology.Partition, r Req) (Resp, error) {
 	patience := leaderWait
-	if t.Import.IsStandby() && t.Import.State == topology.ImportFollowing {
+	isStandby := t.Import.IsStandby() && t.Import.State == topology.ImportFollowing
+	if isStandby {
 		patience = 0 // the leader rejects the request until an operator opens the topic
 	}
 	var result Resp
@@ -85,6 +87,9 @@ func atLeader[Req, Resp any](ctx context.Context, pr *peers, c call.Call[Req, Re
 		result, err = onceAtLeader(ctx, pr, c, t, p, r)
 		return err
 	})
+	if isStandby && errors.Is(err, topology.ErrUnavailable) { // a peer's error has no reason
+		err = topology.WithReason(topology.ReasonStandby, err)
+	}
 	return result, err
 }
 

@@ -215,7 +215,8 @@ func rejection(token string) error {
 	return ErrOtherOwner
 }
 
-func isRejection(err error) bool { return err == ErrOtherStore || err == ErrOtherOwner }
+// IsRejection reports whether a verdict says that the store is not this cluster's.
+func IsRejection(err error) bool { return err == ErrOtherStore || err == ErrOtherOwner }
 
 func notShared(cause error) error {
 	const text = "a majority of the brokers must use the same object store"

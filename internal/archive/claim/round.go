@@ -64,7 +64,7 @@ func (s *Store) Run(ctx context.Context) error {
 		s.mu.Unlock()
 		if verdict == nil {
 			acceptedAt = time.Now()
-		} else if (isRejection(verdict) || time.Since(acceptedAt) > logAfter) && time.Since(loggedAt) > time.Minute {
+		} else if (IsRejection(verdict) || time.Since(acceptedAt) > logAfter) && time.Since(loggedAt) > time.Minute {
 			loggedAt = time.Now()
 			s.cfg.Logger.Error().Err(cmp.Or(err, verdict)).Msg("object store is not accepted; nothing is uploaded, evicted or deleted")
 		}
@@ -205,7 +205,7 @@ func (s *Store) Adopt(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("%w: %v", topology.ErrOutcomeUnknown, err)
 	}
-	if verdict := s.Err(); isRejection(verdict) {
+	if verdict := s.Err(); IsRejection(verdict) {
 		return fmt.Errorf("%w: other brokers use another store; give all the same archive-url, and mount its volume", topology.ErrConflict)
 	} else if verdict != nil {
 		return fmt.Errorf("%w: %v", topology.ErrUnavailable, verdict)

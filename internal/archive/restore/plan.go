@@ -5,7 +5,6 @@ package restore
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"net/http"
 	"slices"
@@ -75,15 +74,10 @@ func Inspect(ctx context.Context, client *apiclient.Client) (Target, error) {
 	}
 	// Any other error of this dry run, such as a lack of permission, says nothing about the store.
 	err = client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: uuid.NewString(), Partitions: 1, Config: map[string]any{"remoteStorage": true}})
-	target.NoStore = lacksStore(err)
+	target.NoStore = apiclient.ReasonOf(err) == topology.ReasonNoArchive
 	_, target.SchemasErr = client.Call(ctx, http.MethodGet, "/registry/schemas?deleted=true&subjectPrefix=:*:", nil, &target.Schemas)
 	target.Accounts, target.AccountsErr = inspectAccounts(ctx, client)
 	return target, nil
-}
-
-func lacksStore(err error) bool {
-	rejected, ok := errors.AsType[*apiclient.Error](err)
-	return ok && strings.Contains(rejected.Detail, "archive-url")
 }
 
 const skipTieringHint = "To keep all records of tiered topics on the disks, use --skip tiering"

@@ -7,7 +7,6 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
-	"strings"
 	"sync/atomic"
 	"time"
 
@@ -187,13 +186,11 @@ func (r *Run) applyShared(ctx context.Context) (err error) {
 	if applied.AccountsIgnored {
 		r.Warn("authentication is off in this cluster, so users, tokens, ACLs and quotas are not restored")
 	}
-	if rejected, ok := errors.AsType[*apiclient.Error](err); ok && !transient(err) {
-		switch part, _, _ := strings.Cut(rejected.Detail, ":"); part {
-		case "accounts":
-			return fmt.Errorf("%w\nTo restore without them, use --skip accounts", err)
-		case "schemas":
-			return fmt.Errorf("%w\n%s", err, skipSchemasHint)
-		}
+	switch apiclient.ReasonOf(err) {
+	case topology.ReasonAccountsRejected:
+		return fmt.Errorf("%w\nTo restore without them, use --skip accounts", err)
+	case topology.ReasonSchemasRejected:
+		return fmt.Errorf("%w\n%s", err, skipSchemasHint)
 	}
 	return err
 }
@@ -215,7 +212,7 @@ func (r *Run) createTopics(ctx context.Context) error {
 		for i, created := range applied.Topics[:min(len(topics), len(applied.Topics))] {
 			topics[i].created = created
 		}
-		if lacksStore(err) { // the plan could not find out
+		if apiclient.ReasonOf(err) == topology.ReasonNoArchive { // the plan could not find out
 			return fmt.Errorf("%w\n%s", err, skipTieringHint)
 		}
 		return err

@@ -14,6 +14,7 @@ import (
 	"github.com/skeinmq/skein/internal/cli/accounts"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 type user struct {
@@ -160,11 +161,10 @@ func (p *planner) passwordMatches(ctx context.Context, u user) (bool, error) {
 	}
 	defer client.Close()
 	principal, err := client.WhoAmI(ctx)
-	status := apiclient.StatusOf(err)
 	switch {
-	case status == http.StatusUnauthorized:
+	case apiclient.StatusOf(err) == http.StatusUnauthorized:
 		return false, nil
-	case status == http.StatusTooManyRequests && strings.Contains(err.Error(), "connection quota"):
+	case apiclient.ReasonOf(err) == topology.ReasonConnectionQuota:
 		return true, nil // the user's applications fill its quota, which applies only after a login
 	}
 	return principal == u.principal(), err

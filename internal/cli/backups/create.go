@@ -3,7 +3,6 @@ package backups
 import (
 	"context"
 	"fmt"
-	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/archive/backup/cut"
@@ -23,9 +22,6 @@ The cut expires like any other.`,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
 			var info cut.Info
 			if err := client.CreateBackup(ctx, &info); err != nil {
-				if strings.Contains(err.Error(), "broker backups adopt") { // it names its remedy, and a retry cannot help
-					return err
-				}
 				return command.Explain(err, "cluster")
 			}
 			return a.PrintResult(asJSON, info, fmt.Sprintf("Took the cut %s of cluster %s.\n", cut.FormatTime(info.Time), info.Cluster))

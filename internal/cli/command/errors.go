@@ -49,8 +49,8 @@ func Explain(err error, what string) error {
 	case errors.Is(err, context.Canceled):
 		return ErrInterrupted
 	case errors.As(err, &rejected):
-		if outage, ok := outageOf(rejected); ok {
-			return fmt.Errorf("%s: %s; %s\nDetail: %w", what, outageText(outage), outageRemedy(outage), err)
+		if cause := outageCause(rejected); cause != "" {
+			return fmt.Errorf("%s: %s\nDetail: %w", what, summarizeOutage(rejected, cause), err)
 		}
 		if hint := hintFor(rejected, what); hint != "" {
 			return fmt.Errorf("%s: %w\n%s", what, err, hint)
@@ -60,32 +60,25 @@ func Explain(err error, what string) error {
 	return err
 }
 
-// outageOf summarizes a response that reports an outage.
-func outageOf(e *apiclient.Error) (apiclient.Outage, bool) {
+// outageCause returns "" unless a response reports an outage with a known cause.
+func outageCause(e *apiclient.Error) string {
 	if e.Status != http.StatusServiceUnavailable && e.Status != http.StatusGatewayTimeout {
-		return apiclient.Outage{}, false
+		return ""
 	}
-	return apiclient.ParseOutage(e.Detail, e.Method == http.MethodGet)
+	return apiclient.OutageCause(e.Detail)
 }
 
-func outageText(o apiclient.Outage) string {
-	if o.InDoubt {
-		return "outcome unknown because " + o.Why
+func summarizeOutage(e *apiclient.Error, cause string) string {
+	if e.Status == http.StatusGatewayTimeout && e.Method != http.MethodGet {
+		return "outcome unknown because " + cause + "; see 'broker cluster status', and check whether the change was applied before you repeat it"
 	}
-	return "unavailable because " + o.Why
-}
-
-func outageRemedy(o apiclient.Outage) string {
-	if o.InDoubt {
-		return "see 'broker cluster status', and check whether the change was applied before you repeat it"
-	}
-	return "retry shortly, and check 'broker cluster status'"
+	return "unavailable because " + cause + "; retry shortly, and check 'broker cluster status'"
 }
 
 func hintFor(e *apiclient.Error, what string) string {
 	kind, name, _ := strings.Cut(what, " ")
 	hasTopic := kind == "group" || kind == "queue" || kind == "schedule"
-	if hasTopic && strings.Contains(e.Detail, topology.ErrUnknownTopic.Error()) {
+	if hasTopic && e.Reason == "unknown-topic" {
 		kind, name = "topic", "NAME"
 	}
 	switch e.Status {
@@ -107,8 +100,11 @@ func hintFor(e *apiclient.Error, what string) string {
 			return "The idempotency key was used with different input or flags; use a new key"
 		}
 	case http.StatusTooManyRequests, http.StatusServiceUnavailable:
-		if strings.Contains(e.Detail, "is a standby of link") { // waiting does not help
+		switch e.Reason { // waiting does not help with these
+		case topology.ReasonStandby:
 			return "This cluster is a standby: send the command to the source cluster, or see 'broker link status'"
+		case topology.ReasonStoreMismatch: // the error names its remedy
+			return ""
 		}
 		return "Retry shortly, and check 'broker cluster status'"
 	case http.StatusInsufficientStorage:

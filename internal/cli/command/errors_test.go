@@ -11,9 +11,25 @@ import (
 func TestStandbyIsNoReasonToRetry(t *testing.T) {
 	var topic topology.Topic
 	topic.Import = topology.TopicImport{State: topology.ImportFollowing, Source: "main", Jobs: true}
-	rejected := &apiclient.Error{Status: 503, Detail: topic.CheckQueues().Error()}
+	rejected := &apiclient.Error{Status: 503, Detail: "reworded", Reason: topology.ReasonOf(topic.CheckQueues())}
 	text := Explain(rejected, "queue q").Error()
 	if strings.Contains(text, "Retry") || !strings.Contains(text, "send the command to the source cluster") {
+		t.Error(text)
+	}
+}
+
+func TestOnlyTheStatusPutsAChangeInDoubt(t *testing.T) {
+	for status, want := range map[int]string{503: "unavailable because", 504: "outcome unknown because"} {
+		err := Explain(&apiclient.Error{Method: "POST", Status: status, Detail: "broker 2 did not respond"}, "topic orders")
+		if !strings.Contains(err.Error(), want) {
+			t.Errorf("status %d: %v", status, err)
+		}
+	}
+}
+
+func TestAnotherStoreIsNoReasonToRetry(t *testing.T) {
+	rejected := &apiclient.Error{Status: 503, Detail: "reworded", Reason: topology.ReasonStoreMismatch}
+	if text := Explain(rejected, "cluster").Error(); text != "cluster: reworded (status 503)" {
 		t.Error(text)
 	}
 }

@@ -120,12 +120,10 @@ func (n *logHandler) Handle(_ context.Context, r slog.Record) error {
 
 // noteFailure notes a failure that is retried. An outage gets a summary, with the error as its detail.
 func (n *logHandler) noteFailure(err error, subject, advice string) {
-	if rejected, ok := errors.AsType[*apiclient.Error](err); ok {
-		if outage, ok := outageOf(rejected); ok {
-			outage.InDoubt = false // the library resolves that, or reports it in the end
-			n.noteRetry(subject+outageText(outage)+"; see 'broker cluster status'", "\nDetail: "+FirstLine(err))
-			return
-		}
+	if rejected, ok := errors.AsType[*apiclient.Error](err); ok && outageCause(rejected) != "" {
+		// The library resolves an unknown outcome, or reports it in the end.
+		n.noteRetry(subject+"unavailable because "+outageCause(rejected)+"; see 'broker cluster status'", "\nDetail: "+FirstLine(err))
+		return
 	}
 	n.noteRetry(FirstLine(err)+advice, "")
 }

@@ -147,7 +147,7 @@ func (a commands) warnStuckLetters(group topology.GroupDetail) {
 
 // liveMembersHint adds a hint to the error for a group that has live members.
 func liveMembersHint(err error, how string) error {
-	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "leased records") {
+	if apiclient.ReasonOf(err) == topology.ReasonQueueInUse {
 		return fmt.Errorf("%w\nSee 'broker queues describe'", err)
 	} else if e, ok := errors.AsType[*apiclient.Error](err); ok && e.Status == 409 {
 		e.Detail, _, _ = strings.Cut(e.Detail, "; stop them") // that advice is for HTTP clients

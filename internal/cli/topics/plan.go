@@ -98,10 +98,15 @@ func checkTotalPartitions(ctx context.Context, client *apiclient.Client, topics 
 		return nil
 	}
 	err := client.ValidateNewTopic(ctx, apiclient.NewTopic{Name: topics[0].Name, Partitions: min(total, token.MaxSize)})
-	if err != nil && strings.Contains(err.Error(), "max-partitions") {
-		return errors.Join(fmt.Errorf("the new topics have %d partitions together: %w", total, err), command.ErrNothingChanged)
+	switch {
+	case err == nil:
+		return nil
+	case apiclient.ReasonOf(err) == topology.ReasonPartitionLimit:
+		err = fmt.Errorf("the new topics have %d partitions together: %w", total, err)
+	default:
+		err = fmt.Errorf("cannot confirm that the %d partitions of the new topics fit: %w", total, err)
 	}
-	return nil
+	return errors.Join(err, command.ErrNothingChanged)
 }
 
 func (w Definition) newTopic() apiclient.NewTopic {

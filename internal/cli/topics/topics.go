@@ -249,7 +249,7 @@ func checkCreations(ctx context.Context, client *apiclient.Client, topics []apic
 
 // conflictHint adds a hint to the error for a topic that exists with other settings.
 func conflictHint(err error, name string) error {
-	if apiclient.StatusOf(err) == 409 && strings.Contains(err.Error(), "exists with") {
+	if apiclient.ReasonOf(err) == topology.ReasonTopicExists {
 		return fmt.Errorf("%w\nSee 'broker topics describe %s'; change settings with 'broker topics config %s'", err, name, name)
 	}
 	return err

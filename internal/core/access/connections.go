@@ -6,6 +6,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // AdmitConn counts c.Conn toward the caller's connections until it closes, or returns a
@@ -50,7 +51,7 @@ func (cc *connCounter) add(principal string, conn core.Conn, quota int) (added b
 			return false, &core.Throttled{Limit: "share of max-connections", RetryAfter: time.Second}
 		}
 	case len(conns) >= quota:
-		return false, &core.Throttled{Limit: "connection quota", RetryAfter: time.Second}
+		return false, topology.WithReason(topology.ReasonConnectionQuota, &core.Throttled{Limit: "connection quota", RetryAfter: time.Second})
 	}
 	if conns == nil {
 		cc.open[principal] = map[core.Conn]fair.Lease{}

@@ -73,8 +73,8 @@ func (t *Topic) CheckQueues() error {
 	case t.Import.State == ImportRestoring, t.Import.IsRetired():
 		return t.CheckOpen()
 	case t.Import.IsStandby():
-		return fmt.Errorf(`%w: topic %s is a standby of link %s; its jobs run at the source until "broker link promote" or "broker link failover"`,
-			ErrUnavailable, t.Name, t.Import.Source)
+		return WithReason(ReasonStandby, fmt.Errorf(`%w: topic %s is a standby of link %s; its jobs run at the source until "broker link promote" or "broker link failover"`,
+			ErrUnavailable, t.Name, t.Import.Source))
 	}
 	return nil
 }

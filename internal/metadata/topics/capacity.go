@@ -178,5 +178,5 @@ func (c *capacity) exceeded(ch charge, pendingTimes int64) (rejections prometheu
 	if limit == "" {
 		return nil, nil
 	}
-	return c.partitionRejections, fmt.Errorf("cannot add %s: %s", units.Count(ch.partitions, "partition"), limit)
+	return c.partitionRejections, topology.WithReason(topology.ReasonPartitionLimit, fmt.Errorf("cannot add %s: %s", units.Count(ch.partitions, "partition"), limit))
 }

@@ -3,6 +3,7 @@ package topics
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"time"
 
@@ -25,7 +26,15 @@ func (c *Catalogue) Create(ctx context.Context, name string, partitions int, cfg
 		return topology.Topic{}, false, err
 	}
 	res, err := c.router.do(ctx, request{Op: opCreate, Name: name, ID: uuid.New(), Partitions: partitions, Config: cfg, Principal: core.CallerFrom(ctx).Principal})
+	if errors.Is(err, topology.ErrConflict) && c.exists(ctx, name) { // a leader's error has no reason
+		err = topology.WithReason(topology.ReasonTopicExists, err)
+	}
 	return res.Topic, res.IsNew, err
+}
+
+func (c *Catalogue) exists(ctx context.Context, name string) bool {
+	_, err := c.Find(ctx, name)
+	return err == nil
 }
 
 // maxOverdraft is how many topics CreateBeyondLimits can add to a cluster or a creator at its limit.

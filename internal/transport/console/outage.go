@@ -1,10 +1,14 @@
 package console
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"net/http"
 
 	"github.com/skeinmq/skein/internal/apiclient"
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // isOutage reports whether err is a failure of the cluster, as opposed to one of the request.
@@ -13,32 +17,29 @@ func isOutage(err error) bool {
 	return status == http.StatusServiceUnavailable || status == http.StatusGatewayTimeout
 }
 
-func parseOutage(err error, isRead bool) (apiclient.Outage, bool) {
+// outageCause returns "" unless err is an outage with a known cause.
+func outageCause(err error) string {
 	if !isOutage(err) {
-		return apiclient.Outage{}, false
+		return ""
 	}
-	return apiclient.ParseOutage(err.Error(), isRead)
+	return apiclient.OutageCause(err.Error())
 }
 
 // Summary describes the page's error in one sentence if it is an outage. Otherwise it returns "".
 func (v view) Summary() string {
-	isRead := v.in.Method != http.MethodPost
-	outage, ok := parseOutage(v.Err, isRead)
+	cause := outageCause(v.Err)
 	switch {
-	case !ok:
+	case cause == "":
 		return ""
-	case outage.InDoubt:
-		return fmt.Sprintf("The outcome is unknown because %s; check whether the change was applied before you repeat it.", outage.Why)
-	case isRead:
-		return fmt.Sprintf("This page is unavailable because %s; try again shortly, and check the Cluster page.", outage.Why)
+	case v.in.Method != http.MethodPost:
+		return fmt.Sprintf("This page is unavailable because %s; try again shortly, and check the Cluster page.", cause)
+	case errors.Is(v.Err, topology.ErrOutcomeUnknown), errors.Is(v.Err, context.DeadlineExceeded):
+		return fmt.Sprintf("The outcome is unknown because %s; check whether the change was applied before you repeat it.", cause)
 	}
-	return fmt.Sprintf("The change failed because %s; try again shortly, and check the Cluster page.", outage.Why)
+	return fmt.Sprintf("The change failed because %s; try again shortly, and check the Cluster page.", cause)
 }
 
 // causeOf returns why a read failed, as a clause if it is an outage.
 func causeOf(err error) string {
-	if outage, ok := parseOutage(err, true); ok {
-		return outage.Why
-	}
-	return err.Error()
+	return cmp.Or(outageCause(err), err.Error())
 }

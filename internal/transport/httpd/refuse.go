@@ -1,6 +1,7 @@
 package httpd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -119,10 +120,14 @@ func SetRetry(h http.Header, after time.Duration, reason string) {
 //
 // A context error is 504 too: the work was given up and may or may not be done. ErrOutcomeUnknown is looked for first,
 // since it often wraps what made it unknown. Anything else is 500 "internal error"; its text goes to the log of the
-// server, once, and not to the client.
+// server, once, and not to the client. A reason from topology.WithReason replaces throttled and unavailable.
 func RefuseError(w http.ResponseWriter, err error) {
 	detail := err.Error()
 	throttled, _ := errors.AsType[*core.Throttled](err)
+	reason := topology.ReasonOf(err)
+	if reason != "" {
+		w.Header().Set(ReasonHeader, reason)
+	}
 	switch {
 	case errors.Is(err, topology.ErrOutcomeUnknown):
 		Refuse(w, http.StatusGatewayTimeout, detail)
@@ -137,7 +142,7 @@ func RefuseError(w http.ResponseWriter, err error) {
 		w.Header().Set(ReasonHeader, ReasonForbidden)
 		Refuse(w, http.StatusForbidden, detail)
 	case throttled != nil:
-		RefuseRetry(w, http.StatusTooManyRequests, detail, throttled.RetryAfter, ReasonThrottled)
+		RefuseRetry(w, http.StatusTooManyRequests, detail, throttled.RetryAfter, cmp.Or(reason, ReasonThrottled))
 	case errors.Is(err, topology.ErrInvalid):
 		Refuse(w, http.StatusBadRequest, detail)
 	case errors.Is(err, topology.ErrUnknownTopic):
@@ -167,7 +172,7 @@ func RefuseError(w http.ResponseWriter, err error) {
 	case errors.Is(err, topology.ErrDiskFull):
 		RefuseRetry(w, http.StatusInsufficientStorage, detail, 10*time.Second, ReasonDiskFull)
 	case errors.Is(err, topology.ErrUnavailable):
-		RefuseRetry(w, http.StatusServiceUnavailable, detail, time.Second, ReasonUnavailable)
+		RefuseRetry(w, http.StatusServiceUnavailable, detail, time.Second, cmp.Or(reason, ReasonUnavailable))
 	case errors.Is(err, context.Canceled), errors.Is(err, context.DeadlineExceeded):
 		Refuse(w, http.StatusGatewayTimeout, topology.ErrOutcomeUnknown.Error()+": the request was canceled before it completed")
 	default:

@@ -148,7 +148,7 @@ func (p *probe) testConnectionQuota(t *testing.T) {
 	first, second := newLogin(t, cfg, false), newLogin(t, cfg, false)
 	for _, request := range []string{produceToApp, "GET /status"} { // the second leaves the fast path
 		p.expect(t, 200, first, addr, request, "1")
-		if h := p.expect(t, 429, second, addr, request, "1").Header; h.Get("Retry-After") != "1" || h.Get("Skein-Reason") != "throttled" {
+		if h := p.expect(t, 429, second, addr, request, "1").Header; h.Get("Retry-After") != "1" || h.Get("Skein-Reason") != "connection-quota" {
 			t.Errorf("%s: %v", request, h)
 		}
 	}

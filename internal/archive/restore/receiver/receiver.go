@@ -103,6 +103,16 @@ type Applied struct {
 	AccountsIgnored bool `json:"accountsIgnored,omitempty"`
 }
 
+// withReason marks the rejection of a part that a restore can skip.
+func withReason(p manifest.Problem) error {
+	reason := map[string]string{"accounts": topology.ReasonAccountsRejected, "schemas": topology.ReasonSchemasRejected}[p.Kind]
+	isRejection := errors.Is(p, topology.ErrInvalid) || errors.Is(p, topology.ErrConflict)
+	if reason == "" || !isRejection {
+		return p
+	}
+	return topology.WithReason(reason, p)
+}
+
 // ApplyMetadata creates the document's topics, closed to writers, and adds everything else in it. It
 // fails with topology.ErrConflict if a name belongs to another topic (A15).
 func (s *Service) ApplyMetadata(ctx context.Context, c core.Caller, m Metadata) (a Applied, err error) {
@@ -138,7 +148,7 @@ func (s *Service) ApplyMetadata(ctx context.Context, c core.Caller, m Metadata) 
 	}
 	result := manifest.Apply(ctx, s.Catalog, m.Source, topology.ImportRestoring, doc)
 	if len(result.Problems) > 0 {
-		return a, result.Problems[0]
+		return a, withReason(result.Problems[0])
 	}
 	if len(result.Behind) > 0 { // a new leader may not know its high watermark yet
 		return a, fmt.Errorf("%w: group %s has an offset above the end of its partition", topology.ErrUnavailable, result.Behind[0])
