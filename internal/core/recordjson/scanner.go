@@ -26,6 +26,9 @@ var ErrSeveralValues = errors.New("more than one JSON value")
 
 // scanner reads JSON (RFC 8259) in place. Like encoding/json it accepts invalid UTF-8 in strings.
 // Unescaped strings are written to arena.
+//
+// It exists for speed. With encoding/json/jsontext in its place, the broker needs 3 to 8% more CPU time
+// to produce NDJSON that has small documents or long strings.
 type scanner struct {
 	b     []byte
 	i     int

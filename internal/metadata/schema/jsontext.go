@@ -3,12 +3,16 @@ package schema
 import (
 	"bytes"
 	"encoding/json"
+	"encoding/json/jsontext"
+	jsonv2 "encoding/json/v2"
 	"errors"
 	"fmt"
 	"iter"
 	"regexp"
+	"slices"
 	"strconv"
 	"strings"
+	"sync"
 	"unicode/utf8"
 )
 
@@ -56,72 +60,47 @@ func memberStep(name string) string {
 // needs no tree in memory and its numbers stay exact.
 type jsonValue []byte
 
+// asWritten leaves repeated members to the callers, reads half of a surrogate pair as U+FFFD, and
+// keeps the escapes in strings, which are part of a stored schema's text.
+var asWritten = jsonv2.JoinOptions(jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true), jsontext.PreserveRawStrings(true))
+
 // compactJSON validates a document, and returns it with the number of its values.
 func compactJSON(text []byte, maxDepth int) (_ jsonValue, values int, _ error) {
 	if !utf8.Valid(text) {
 		return nil, 0, errors.New("invalid JSON: the text is not UTF-8")
 	}
-	var b bytes.Buffer
-	if err := json.Compact(&b, text); err != nil {
-		// Unlike Compact, Unmarshal reports the offset.
-		if syntax, ok := errors.AsType[*json.SyntaxError](json.Unmarshal(text, new(struct{}))); ok {
-			line := 1 + bytes.Count(text[:max(syntax.Offset-1, 0)], []byte("\n"))
-			return nil, 0, fmt.Errorf("invalid JSON on line %d, at byte %d: %w", line, syntax.Offset, err)
-		}
-		return nil, 0, fmt.Errorf("invalid JSON: %w", err)
+	compact, err := jsontext.AppendFormat(nil, text, asWritten)
+	if syntax, ok := errors.AsType[*jsontext.SyntacticError](err); ok {
+		line := 1 + bytes.Count(text[:syntax.ByteOffset], []byte("\n"))
+		return nil, 0, fmt.Errorf("invalid JSON on line %d, at byte %d: %w", line, syntax.ByteOffset+1, syntax.Err)
 	}
-	v := jsonValue(b.Bytes())
-	values = 1
-	for i, depth := 0, 0; i < len(v); i++ {
-		switch v[i] {
-		case '"':
-			i += v[i:].firstLen() - 1
-		case '{', '[':
-			values++
-			if depth++; depth > maxDepth {
-				return nil, 0, tooDeep(maxDepth)
-			}
-		case '}', ']':
-			depth--
-		case ',':
+	d := jsonValue(compact).decoder()
+	defer decoders.Put(d)
+	for {
+		token, err := d.ReadToken()
+		switch {
+		case err != nil: // the end
+			return compact, values, nil
+		case d.StackDepth() > maxDepth:
+			return nil, 0, tooDeep(maxDepth)
+		}
+		container, tokens := d.StackIndex(d.StackDepth())
+		isName := container == '{' && tokens%2 == 1
+		if !isName && token.Kind() != '{' && token.Kind() != '[' { // the end of a container counts
 			values++
 		}
 	}
-	return v, values, nil
 }
 
 func tooDeep(limit int) error { return fmt.Errorf("nested more than %d levels deep", limit) }
 
-// firstLen returns the length of the value at the start of v.
-func (v jsonValue) firstLen() int {
-	depth := 0
-	for i := 0; i < len(v); i++ {
-		switch v[i] {
-		case '"':
-			for i++; v[i] != '"'; i++ {
-				if v[i] == '\\' {
-					i++
-				}
-			}
-			if depth == 0 {
-				return i + 1
-			}
-		case '{', '[':
-			depth++
-		case '}', ']':
-			if depth == 0 {
-				return i
-			}
-			if depth--; depth == 0 {
-				return i + 1
-			}
-		case ',':
-			if depth == 0 {
-				return i
-			}
-		}
-	}
-	return len(v)
+var decoders = sync.Pool{New: func() any { return new(jsontext.Decoder) }}
+
+// decoder returns a decoder from the pool, to which reading v cannot fail. It neither copies nor changes v.
+func (v jsonValue) decoder() *jsontext.Decoder {
+	d := decoders.Get().(*jsontext.Decoder)
+	d.Reset(bytes.NewBuffer(v), asWritten)
+	return d
 }
 
 func (v jsonValue) isObject() bool { return v[0] == '{' }
@@ -134,29 +113,49 @@ func (v jsonValue) isNumber() bool { return v[0] == '-' || '0' <= v[0] && v[0] <
 // members iterates over an object. The names are unquoted.
 func (v jsonValue) members() iter.Seq2[[]byte, jsonValue] {
 	return func(yield func([]byte, jsonValue) bool) {
-		for rest := v[1:]; len(rest) > 1; {
-			name := rest[:rest.firstLen()]
-			rest = rest[len(name)+1:]
-			n := rest.firstLen()
-			if !yield(name.unquote(), rest[:n]) {
+		var name jsonValue
+		for i, element := range v.elements() {
+			if i%2 == 0 {
+				name = element
+			} else if !yield(name.unquote(), element) {
 				return
 			}
-			rest = rest[n+1:]
 		}
 	}
 }
 
-// elements iterates over an array.
+// elements iterates over an array, or over the alternating names and values of an object.
 func (v jsonValue) elements() iter.Seq2[int, jsonValue] {
 	return func(yield func(int, jsonValue) bool) {
-		for i, rest := 0, v[1:]; len(rest) > 1; i++ {
-			n := rest.firstLen()
-			if !yield(i, rest[:n]) {
+		d := v.decoder()
+		defer decoders.Put(d)
+		_, _ = d.ReadToken() // the opening bracket
+		for i := 0; d.PeekKind() != ']' && d.PeekKind() != '}'; i++ {
+			element, err := d.ReadValue()
+			end := int(d.InputOffset())
+			if err != nil || !yield(i, v[end-len(element):end]) {
 				return
 			}
-			rest = rest[n+1:]
 		}
 	}
+}
+
+// pathTo returns the path of the member or element whose token contains an offset.
+func (v jsonValue) pathTo(offset int64) string {
+	d := v.decoder()
+	defer decoders.Put(d)
+	for d.InputOffset() <= min(offset, int64(len(v)-1)) {
+		_, _ = d.ReadToken()
+	}
+	path := "$"
+	for i, step := range slices.Collect(d.StackPointer().Tokens()) {
+		if container, _ := d.StackIndex(i + 1); container == '[' {
+			path += "[" + step + "]"
+		} else {
+			path += memberStep(step)
+		}
+	}
+	return path
 }
 
 // unquote returns the content of a string. The result may alias v.
@@ -164,9 +163,8 @@ func (v jsonValue) unquote() []byte {
 	if bytes.IndexByte(v, '\\') < 0 {
 		return v[1 : len(v)-1]
 	}
-	var s string
-	_ = json.Unmarshal(v, &s) // v is valid
-	return []byte(s)
+	content, _ := jsontext.AppendUnquote(nil, v) // it replaces half of a surrogate pair, and continues
+	return content
 }
 
 // describe names the value in an error message.
@@ -180,43 +178,30 @@ func (v jsonValue) describe() string {
 	return abbreviate(string(v), 50)
 }
 
-// tree converts the value to maps, slices and json.Number. Unlike encoding/json it rejects
-// duplicate members, because readers disagree about which of them counts.
-func (v jsonValue) tree() (any, *FieldError) {
-	switch {
-	case v.isObject():
-		object := map[string]any{}
-		for name, member := range v.members() {
-			value, err := member.tree()
-			if _, ok := object[string(name)]; ok {
-				err = fieldErrorf("duplicate field")
-			}
-			if err != nil {
-				return nil, err.inMember(string(name))
-			}
-			object[string(name)] = value
-		}
-		return object, nil
-	case v.isArray():
-		array := []any{}
-		for i, element := range v.elements() {
-			value, err := element.tree()
-			if err != nil {
-				return nil, err.inElement(i)
-			}
-			array = append(array, value)
-		}
-		return array, nil
-	case v.isString():
-		return string(v.unquote()), nil
-	case v.isBool():
-		return v[0] == 't', nil
-	case v.isNull():
-		return nil, nil
-	case !moderateNumber(v):
-		return nil, fieldErrorf("number %s is out of range", v.describe())
+// exactNumbers decodes the numbers of a tree as json.Number.
+var exactNumbers = jsonv2.WithUnmarshalers(jsonv2.UnmarshalFromFunc(func(d *jsontext.Decoder, node *any) error {
+	if d.PeekKind() != '0' {
+		return errors.ErrUnsupported // selects the default
 	}
-	return json.Number(v), nil
+	number, err := d.ReadValue()
+	if err == nil && !moderateNumber(number) {
+		return fmt.Errorf("number %s is out of range", jsonValue(number).describe())
+	}
+	*node = json.Number(number)
+	return err
+}))
+
+// tree converts the value to maps, slices and json.Number. It rejects duplicate members, because
+// readers disagree about which of them counts.
+func (v jsonValue) tree() (tree any, _ *FieldError) {
+	err := jsonv2.Unmarshal(v, &tree, exactNumbers, jsontext.AllowInvalidUTF8(true))
+	if duplicate, ok := errors.AsType[*jsontext.SyntacticError](err); ok { // v has no other flaw
+		return nil, &FieldError{Path: v.pathTo(duplicate.ByteOffset), Reason: "duplicate field"}
+	}
+	if number, ok := errors.AsType[*jsonv2.SemanticError](err); ok {
+		return nil, &FieldError{Path: v.pathTo(number.ByteOffset), Reason: number.Err.Error()}
+	}
+	return tree, nil
 }
 
 // appendWithoutRepeats appends the value with each member of its objects only once. As in Jackson,

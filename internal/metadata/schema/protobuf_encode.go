@@ -80,25 +80,5 @@ func explainProtoJSON(err error, document jsonValue) *FieldError {
 	} else if token, ok := strings.CutPrefix(reason, "unexpected token "); ok {
 		reason = "expected another type of value, got " + token
 	}
-	return &FieldError{Path: "$" + document.pathTo(offset), Reason: reason}
-}
-
-// pathTo returns the steps to the innermost member or element that contains an offset.
-func (v jsonValue) pathTo(offset int) string {
-	if offset <= 0 || !v.isObject() && !v.isArray() {
-		return ""
-	}
-	for i, start := 0, 1; start < len(v)-1; i++ {
-		step := "[" + strconv.Itoa(i) + "]"
-		if v.isObject() {
-			name := v[start : start+v[start:].firstLen()]
-			step, start = memberStep(string(name.unquote())), start+len(name)+1
-		}
-		end := start + v[start:].firstLen()
-		if offset < end {
-			return step + v[start:end].pathTo(offset-start)
-		}
-		start = end + 1
-	}
-	return ""
+	return &FieldError{Path: document.pathTo(int64(offset)), Reason: reason}
 }
