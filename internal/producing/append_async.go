@@ -29,6 +29,11 @@ func (p *Producer) appendAsync(ctx context.Context, in *core.AppendRequest) erro
 		asyncRequests.Put(req)
 	}()
 	req.in = in
+	reserved := in.BodyBytes + unreservedCost // the workspace covers the rest, and comes after the budget
+	if err := co.budget.Wait(ctx, reserved, in.Stream.MemoryWait); err != nil {
+		return err
+	}
+	defer func() { co.budget.Release(reserved) }()
 	if err := p.prepare(ctx, &req.request); err != nil {
 		return err
 	}
@@ -39,16 +44,13 @@ func (p *Producer) appendAsync(ctx context.Context, in *core.AppendRequest) erro
 	w.records, w.bytes, w.now = req.records, bytesOf(req.records), req.now
 	w.requests, w.source, w.stream, w.tag = 1, &req.recordList, in.Stream, in.Tag
 	w.placedWith = placedWith(&req.topic)
-	w.held = min(w.bytes, in.BodyBytes+unreservedCost) // the workspace covers the rest
+	w.held = min(w.bytes, reserved)
 	req.stamp(g, req.now)
-	if err := co.budget.Wait(ctx, w.held, in.Stream.MemoryWait); err != nil {
+	if err := co.putGroup(g, &req.topic); err != nil {
 		return err
 	}
-	err := co.putGroup(g, &req.topic)
-	if err != nil {
-		co.budget.Release(w.held)
-	}
-	return err
+	reserved -= w.held
+	return nil
 }
 
 // ackList holds the asynchronous appends of one client in one group commit. The client's goroutine

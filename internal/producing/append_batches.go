@@ -71,7 +71,7 @@ func (p *Producer) AppendBatches(ctx context.Context, caller core.Caller, req *c
 	}
 	c.awaitProducerState(ctx)
 	c.joinTransaction(ctx)
-	c.results = inbound{here: make(chan struct{}), results: make([]batchResult, len(req.Batches)), left: len(c.queued)}
+	c.results = inbound{here: make(chan struct{}), isInBudget: true, results: make([]batchResult, len(req.Batches)), left: len(c.queued)}
 	req.Reserved -= c.bytes
 	// Adjacent batches of a range join one group commit.
 	slices.SortStableFunc(c.queued, func(a, b *batch) int { return cmp.Compare(a.dest.start, b.dest.start) })

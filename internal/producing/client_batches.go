@@ -198,9 +198,10 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		return nil
 	}
 	first := true
+	deadline := newWriteDeadline(req.deadline)
 	for delay := minRetryDelay; ; {
 		changed := co.cfg.Router.Changed()
-		route, err := co.awaitLeader(ctx, at.start, req.deadline)
+		route, err := co.awaitLeader(ctx, at.start, deadline.at)
 		if errors.Is(err, topology.ErrNotLeader) {
 			err = errNoLeader(err, int64(at.start))
 		}
@@ -213,7 +214,7 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 					left = append(left, b)
 				}
 			}
-			err = p.tryBatches(ctx, req, body, left, route, first)
+			err = p.tryBatches(ctx, req, body, left, route, first, &deadline)
 			first = false
 			if again = !isUnknown(err); err == nil {
 				again, err = req.batchesLeft(route.Generation.Leader)
@@ -223,14 +224,14 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 				return nil
 			}
 		}
-		left := time.Until(req.deadline)
+		left := time.Until(deadline.at)
 		if !again || left <= 0 || ctx.Err() != nil {
 			return req.batchesFailed(err)
 		}
 		co.metrics.retried.Inc()
 		wait.For(changed, min(delay, left))
 		limit := maxRetryDelay
-		if !route.Here && (errors.Is(err, core.ErrSequenceGap) || errors.Is(err, topology.ErrBusy)) {
+		if !route.Here && errors.Is(err, core.ErrSequenceGap) {
 			limit = maxResendDelay
 		}
 		delay = min(2*delay, limit)
@@ -241,8 +242,7 @@ func (r *request) allDuplicates() bool {
 	return !slices.ContainsFunc(r.batches, func(b clientBatch) bool { return b.code != codeDuplicate })
 }
 
-// maxResendDelay caps the backoff before large batches are resent to a leader that is busy or saw a
-// gap.
+// maxResendDelay caps the backoff before large batches are resent to a leader that saw a gap.
 const maxResendDelay = time.Second
 
 // sequenceByKey derives a producer ID and sequences for the batches from the idempotency key.
@@ -270,31 +270,24 @@ func scopeProducer(req *request, body []byte) {
 // tryBatches makes one attempt to write the batches in left and records their results. An error
 // means that no attempt was made or, if it is topology.ErrOutcomeUnknown, that the attempt timed
 // out.
-func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, left []*clientBatch, route topology.Route, first bool) error {
-	batches := make([]*batch, 0, len(left))
+func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Buffer, left []*clientBatch, route topology.Route, first bool, deadline *writeDeadline) error {
 	size := int64(0)
 	for _, b := range left {
-		sequenced := b.head.ProducerID != noProducer
-		var sealed *memory.Buffer
-		if first || !route.Here {
-			sealed = body.View(body.Bytes[b.from:b.to])
-		} else { // an earlier attempt may still read the bytes, and the log writes the offset into them
-			sealed = copyOf(body.Bytes[b.from:b.to])
-		}
-		batches = append(batches, &batch{
-			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
-			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
-			sentFor: b.sentFor, principal: req.principal,
-			placedWith: req.in.PlacedWith,
-		})
 		size += int64(b.to - b.from)
 	}
 	var results []batchResult
 	var err error
 	if route.Here {
-		results, err = p.commitBatches(ctx, req, batches, size)
+		// An earlier attempt may still read the bytes, and the log writes the offset into them.
+		mustCopy := !first
+		results, err = p.commitBatches(ctx, req, req.sealedBatches(body, left, mustCopy), size)
 	} else {
-		results, err = p.cfg.Coalescer.forwardBatches(req, batches, route)
+		co := p.cfg.Coalescer
+		send := func(until time.Time) resultCode {
+			results = co.forwardBatches(req.sealedBatches(body, left, false), route, until)
+			return results[0].code
+		}
+		err = co.forwardInTurn(ctx, queuedFrame{start: left[0].dest.start, to: route.Generation.Leader, bytes: size, send: send}, deadline)
 	}
 	if err != nil {
 		for _, b := range left {
@@ -316,6 +309,27 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 	return nil
 }
 
+// sealedBatches returns the batches in list for one attempt. They share body unless mustCopy is set.
+func (r *request) sealedBatches(body *memory.Buffer, list []*clientBatch, mustCopy bool) []*batch {
+	batches := make([]*batch, 0, len(list))
+	for _, b := range list {
+		sequenced := b.head.ProducerID != noProducer
+		var sealed *memory.Buffer
+		if mustCopy {
+			sealed = copyOf(body.Bytes[b.from:b.to])
+		} else {
+			sealed = body.View(body.Bytes[b.from:b.to])
+		}
+		batches = append(batches, &batch{
+			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
+			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
+			sentFor: b.sentFor, principal: r.principal,
+			placedWith: r.in.PlacedWith,
+		})
+	}
+	return batches
+}
+
 // commitBatches adds batches of size bytes in total to the local group commit and waits for the
 // results.
 func (p *Producer) commitBatches(ctx context.Context, req *request, batches []*batch, size int64) ([]batchResult, error) {
@@ -329,7 +343,7 @@ func (p *Producer) commitBatches(ctx context.Context, req *request, batches []*b
 		req.in.Reserved = size
 	}
 	req.in.Reserved -= size
-	in := co.submit(batches)
+	in := co.submit(batches, &inbound{isInBudget: true})
 	if err := p.waitDone(ctx, req.draining, in.here); err != nil {
 		return nil, err
 	}
@@ -337,18 +351,18 @@ func (p *Producer) commitBatches(ctx context.Context, req *request, batches []*b
 }
 
 // forwardBatches sends batches to the leader in one frame and waits for the results.
-func (c *Coalescer) forwardBatches(req *request, batches []*batch, route topology.Route) ([]batchResult, error) {
+func (c *Coalescer) forwardBatches(batches []*batch, route topology.Route, until time.Time) []batchResult {
 	to := route.Generation.Leader
 	release := func() { releaseSealed(batches) }
-	results, _, err := c.roundTrip(to, route.Generation.Version, batches, attemptDeadline(req.deadline), release)
+	results, _, err := c.roundTrip(to, route.Generation.Version, batches, until, release)
 	if err == nil {
-		return results, nil
+		return results
 	}
 	code := codeUnknown
 	if errors.Is(err, ErrNotSent) {
 		code = codeNotHere
 	}
-	return slices.Repeat([]batchResult{{code: code}}, len(batches)), nil
+	return slices.Repeat([]batchResult{{code: code}}, len(batches))
 }
 
 // batchesLeft returns the error of the first batch that is not stored, if any, and whether to

@@ -130,6 +130,9 @@ func (w *testCluster) end() {
 		if used := n.co.budget.Used() + n.co.workspace.Used(); used != 0 {
 			w.t.Errorf("broker %d: %d bytes of the budget are held at rest", n.self, used)
 		}
+		if used := n.co.leaderRecords.usedBytes() + n.co.leaderBatches.usedBytes(); used != 0 {
+			w.t.Errorf("broker %d: %d bytes of the leader's pools are held at rest", n.self, used)
+		}
 		if left := n.co.inFlight.Load(); left != 0 {
 			w.t.Errorf("broker %d: %d requests count as in flight at rest, for which rounds would linger", n.self, left)
 		}

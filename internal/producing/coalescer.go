@@ -53,7 +53,7 @@ type CoalescerConfig struct {
 	BatchBytes     int           // uncompressed size at which a batch closes; default 64 KiB
 	CommitBytes    int64         // size at which a group commit closes; default 4 MiB
 	MemoryBudget   int64         // bytes for request bodies and pending writes; default 64 MiB
-	MemoryReserve  int64         // added to MemoryBudget, without enlarging the workspace
+	MemoryReserve  int64         // added to MemoryBudget, without enlarging the other pools
 	Arriving       *fair.Pool    // bodies that MemoryBudget does not count yet, for the metrics; may be nil
 	ProduceTimeout time.Duration // how long after its arrival a request waits for a writable range; default 4s
 	SealerThreads  int           // goroutines that compress closed batches; default GOMAXPROCS
@@ -80,14 +80,18 @@ func (c *CoalescerConfig) setDefaults() {
 // range. Call Run once. All other methods are safe for concurrent use, and writes queued before Run
 // wait for it.
 type Coalescer struct {
-	cfg       CoalescerConfig
-	log       zerolog.Logger
-	metrics   *coalescerMetrics
-	budget    memory.Budget
-	workspace memory.Budget // for decoded records; see recordList
-	inFlight  atomic.Int64  // requests and forwarded frames in group commits
-	lent      lentBuffers
-	fast      fastCommits
+	cfg      CoalescerConfig
+	log      zerolog.Logger
+	metrics  *coalescerMetrics
+	inFlight atomic.Int64 // requests and forwarded frames in group commits
+	lent     lentBuffers
+	fast     fastCommits
+
+	// The memory pools, in the order that memory.go defines.
+	budget        memory.Budget
+	workspace     memory.Budget
+	leaderRecords *leaderPool
+	leaderBatches *leaderPool
 
 	pipelines atomic.Pointer[pipelineSet]
 	rings     chan []token.Range // from SetRanges; capacity 1
@@ -123,6 +127,8 @@ func NewCoalescer(cfg CoalescerConfig) (*Coalescer, error) {
 	c.fast.origin = time.Now()
 	c.budget.Limit = cfg.MemoryBudget + cfg.MemoryReserve
 	c.workspace.Limit = max(workspaceFactor*cfg.MemoryBudget, minWorkspace)
+	c.leaderRecords = newLeaderPool(cfg.Registerer, "leader_record_bytes", cfg.MemoryBudget)
+	c.leaderBatches = newLeaderPool(cfg.Registerer, "leader_batch_bytes", cfg.MemoryBudget)
 	c.sequences = dedup.NewSequences(cfg.Logs, c.tasks.start, cfg.Producers, c.log)
 	c.sequences.Keys = c.keys
 	c.sequences.Creator = cfg.Creator

@@ -701,7 +701,7 @@ func TestSealingIsShared(t *testing.T) {
 func TestMetricsTogether(t *testing.T) {
 	reg := prometheus.NewPedanticRegistry()
 	d := newTestProducer(t, CoalescerConfig{Registerer: reg}, func(cfg *ProducerConfig) { cfg.Registerer = reg })
-	_, err := polar.NewServer(polar.Config{Addr: "127.0.0.1:0", Appender: d.producer, Budget: d.Budget(), Registerer: reg})
+	_, err := polar.NewServer(polar.Config{Addr: "127.0.0.1:0", Appender: d.producer, Registerer: reg})
 	if err != nil {
 		t.Fatal(err)
 	}

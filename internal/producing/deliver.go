@@ -32,8 +32,13 @@ func (g *leaderBatches) sameLeader(o *leaderBatches) bool {
 	return g.here == o.here && g.gen == o.gen && g.to == o.to
 }
 
-// deadline returns when the retries of gc end.
-func (pl *pipeline) deadline(gc *groupCommit) time.Time { return gc.since.Add(pl.c.cfg.ProduceTimeout) }
+// deadline returns when the retries of gc end. Its wait in a burst does not count (forward_queue.go).
+func (pl *pipeline) deadline(gc *groupCommit) time.Time {
+	timeout := pl.c.cfg.ProduceTimeout
+	deadline := newWriteDeadline(gc.since.Add(timeout))
+	deadline.extend(pl.progress.Add(timeout))
+	return deadline.at
+}
 
 // deliver writes the unsettled batches in todo, which belong to gc, locally or through their leaders,
 // and sets every result. It overwrites todo.
@@ -44,11 +49,10 @@ func (pl *pipeline) deadline(gc *groupCommit) time.Time { return gc.since.Add(pl
 // No other attempt of the pipeline runs meanwhile, so the records of a key stay in order.
 func (pl *pipeline) deliver(gc *groupCommit, todo []*batch) {
 	todo = slices.DeleteFunc(todo, isSettled)
-	deadline := pl.deadline(gc)
 	delay, held := minRetryDelay, false
 	for {
 		changed := pl.c.cfg.Router.Changed() // before the routes are read
-		until := attemptDeadline(deadline)
+		until := attemptDeadline(pl.deadline(gc))
 		pl.groupByLeader(todo)
 		pl.more = false
 		for i := range pl.groups {
@@ -63,6 +67,7 @@ func (pl *pipeline) deliver(gc *groupCommit, todo []*batch) {
 		if len(todo) == 0 {
 			return
 		}
+		deadline := pl.deadline(gc)
 		if !time.Now().Before(deadline) {
 			pl.giveUp(todo)
 			return

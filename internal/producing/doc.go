@@ -16,8 +16,8 @@
 //     across leader changes.
 //   - Requests that do not overlap in time never share a batch.
 //   - An unwritable range delays no other. Its requests wait up to the produce timeout.
-//   - Memory is reserved before use (record_list.go). When the budget is exhausted, synchronous
-//     requests and forwarded batches are rejected, and streams wait.
+//   - Memory is reserved before use, from pools whose order keeps brokers from waiting for each
+//     other in a circle (memory.go). A burst waits at the brokers that received it (forward_queue.go).
 //   - Every outcome is written, not written or unknown.
 //   - A forwarded batch is stored once however often it is sent (F15). So is a client batch with a
 //     producer ID, within CoalescerConfig.Producers.

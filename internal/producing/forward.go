@@ -75,6 +75,9 @@ func (pl *pipeline) settleForwarded(g *leaderBatches, n int, at *forwardAttempt,
 		pl.pace.observe(at.took)
 		pl.pace.leaderOverlaps = at.leaderOverlaps
 	}
+	if at.results[0].code == codeBusy { // a leader rejects a frame as a whole
+		pl.progress = time.Now()
+	}
 	for i := range at.results {
 		res := &at.results[i]
 		if overlapped && res.code == codeGap { // the retry shows whether another frame has closed the gap

@@ -14,6 +14,10 @@ type inbound struct {
 	reply func(response []byte)
 	here  chan struct{} // closed instead of calling reply, for a local client
 
+	// At most one of these accounts for the memory of the batches.
+	isInBudget bool         // their bytes are reserved in the budget, and move to their group commits
+	lease      *leaderLease // released with the last result
+
 	overlapping atomic.Bool // the response asks the sender to overlap its frames (P16)
 
 	mu      sync.Mutex
@@ -32,17 +36,21 @@ func (in *inbound) settle(rb *batch) {
 	in.left--
 	done := in.left == 0
 	in.mu.Unlock()
-	switch {
-	case !done:
-	case in.here != nil:
-		close(in.here)
-	default:
-		response := encodeResults(in.results)
-		if in.overlapping.Load() {
-			response[0] = frameResultsOverlapping
-		}
-		in.reply(response)
+	if !done {
+		return
 	}
+	if in.lease != nil {
+		in.lease.release()
+	}
+	if in.here != nil {
+		close(in.here)
+		return
+	}
+	response := encodeResults(in.results)
+	if in.overlapping.Load() {
+		response[0] = frameResultsOverlapping
+	}
+	in.reply(response)
 }
 
 // Receive handles a frame from another broker's Forwarder. It neither blocks nor retains the frame.
@@ -62,21 +70,12 @@ func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
 		reply(encodeResults(nil))
 		return nil
 	}
-	held := int64(0)
-	for i, rb := range batches {
-		size := int64(len(encodings[i]))
-		err := c.checkLocal(rb.dest)
-		if err == nil {
-			err = c.budget.Reserve(size)
-		}
-		if err != nil { // reject the whole frame, to keep each log in order
-			c.budget.Release(held)
-			reply(encodeResults(slices.Repeat([]batchResult{{code: codeOf(err)}}, len(batches))))
-			return nil
-		}
-		held += size
+	lease, err := c.admitFrame(batches, len(frame))
+	if err != nil { // reject the whole frame, to keep each log in order
+		reply(encodeResults(slices.Repeat([]batchResult{{code: codeOf(err)}}, len(batches))))
+		return nil
 	}
-	in := &inbound{reply: reply, results: make([]batchResult, len(batches)), left: len(batches)}
+	in := &inbound{reply: reply, lease: lease, results: make([]batchResult, len(batches)), left: len(batches)}
 	for i, rb := range batches {
 		rb.sealed = copyOf(encodings[i])
 		rb.from, rb.index = in, i
@@ -91,6 +90,16 @@ func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
 	return nil
 }
 
+// admitFrame reserves the memory for a frame, if this broker can write all of its batches now.
+func (c *Coalescer) admitFrame(batches []*batch, frameBytes int) (*leaderLease, error) {
+	for _, rb := range batches {
+		if err := c.checkLocal(rb.dest); err != nil {
+			return nil, err
+		}
+	}
+	return c.leaderBatches.reserve(int64(frameBytes))
+}
+
 // checkLocal returns errNotHere unless this broker can write to the destination now.
 func (c *Coalescer) checkLocal(at *destination) error {
 	if route, ok := c.cfg.Router.Route(at.start); !ok || !route.Here || route.Sealed {
@@ -99,10 +108,12 @@ func (c *Coalescer) checkLocal(at *destination) error {
 	return nil
 }
 
-// submit is putSealed for at least one batch that this broker waits for. The results are in the same
-// order, and complete once inbound.here closes.
-func (c *Coalescer) submit(batches []*batch) *inbound {
-	in := &inbound{here: make(chan struct{}), results: make([]batchResult, len(batches)), left: len(batches)}
+// submit is putSealed for at least one batch that this broker waits for. in names the account of
+// their memory, if they have one. Its results are in the same order, and complete once in.here closes.
+func (c *Coalescer) submit(batches []*batch, in *inbound) *inbound {
+	in.here = make(chan struct{})
+	in.results = make([]batchResult, len(batches))
+	in.left = len(batches)
 	for i, rb := range batches {
 		rb.from, rb.index = in, i
 	}
@@ -110,7 +121,7 @@ func (c *Coalescer) submit(batches []*batch) *inbound {
 	return in
 }
 
-// putSealed adds sealed batches to the filling group commits, which take over their reservation.
+// putSealed adds sealed batches to the filling group commits, which take over their part of the budget.
 func (c *Coalescer) putSealed(batches []*batch) {
 	for len(batches) > 0 {
 		pl, n := c.pipeline(batches[0].dest.start), 1
@@ -139,9 +150,10 @@ func (pl *pipeline) putSealed(batches []*batch) bool {
 	gc.begin()
 	gc.requests++
 	pl.c.inFlight.Add(1)
-	size := sealedBytes(batches)
-	gc.held += size
-	gc.bytes += size
+	for _, rb := range batches {
+		gc.held += rb.budgetBytes()
+		gc.bytes += int64(len(rb.sealed.Bytes))
+	}
 	gc.inbound = append(gc.inbound, batches...)
 	wake := pl.ready(gc)
 	pl.mu.Unlock()
@@ -151,19 +163,19 @@ func (pl *pipeline) putSealed(batches []*batch) bool {
 	return true
 }
 
-func sealedBytes(batches []*batch) int64 {
-	n := int64(0)
-	for _, rb := range batches {
-		n += int64(len(rb.sealed.Bytes))
+// budgetBytes returns how much of the budget an inbound batch holds.
+func (rb *batch) budgetBytes() int64 {
+	if !rb.from.isInBudget {
+		return 0
 	}
-	return n
+	return int64(len(rb.sealed.Bytes))
 }
 
 // rejectUnqueued settles inbound batches that are in no group commit, and releases their
 // reservation.
 func (c *Coalescer) rejectUnqueued(batches []*batch, err error) {
-	c.budget.Release(sealedBytes(batches))
 	for _, rb := range batches {
+		c.budget.Release(rb.budgetBytes())
 		rb.settled, rb.err = true, err
 		rb.sealed.Release()
 		rb.from.settle(rb)
@@ -182,9 +194,8 @@ func (pl *pipeline) rejectQueuedInbound() {
 				kept = append(kept, rb)
 			} else {
 				back = append(back, rb)
-				size := int64(len(rb.sealed.Bytes))
-				gc.held -= size
-				gc.bytes -= size
+				gc.held -= rb.budgetBytes()
+				gc.bytes -= int64(len(rb.sealed.Bytes))
 			}
 		}
 		clear(gc.inbound[len(kept):])

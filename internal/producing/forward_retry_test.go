@@ -135,9 +135,7 @@ func TestEmptiedGroupCommitBeginsAnew(t *testing.T) {
 		ch := sequencedBatch(p, dedup.Batch{ProducerID: 9}, "x")
 		responses := make(chan []byte, 1)
 		ch.from = &inbound{reply: func(a []byte) { responses <- a }, results: make([]batchResult, 1), left: 1}
-		if err := n.co.budget.Reserve(int64(len(ch.sealed.Bytes))); err != nil {
-			t.Fatal(err)
-		}
+		ch.from.lease = fillPool(t, n.co.leaderBatches)
 		n.co.putSealed([]*batch{ch})
 		if results, err := decodeResults(<-responses); err != nil || codes(results) != "2@0" {
 			t.Errorf("the chunk that waited: %v, %v", results, err)

@@ -315,21 +315,19 @@ func TestLeaderChangesInMidRound(t *testing.T) {
 	}
 }
 
-// A broker takes from others only what its memory budget allows, and gives it back.
+// A broker takes from others only what its pool allows, and gives it back.
 func TestReceivedBatchesAreBounded(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(0)
-		if err := n.co.budget.Reserve(8 << 20); err != nil {
-			t.Fatal(err)
-		}
+		others := fillPool(t, n.co.leaderBatches)
 		if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3}, "x"))); got != "3@0" {
-			t.Errorf("past the budget: %s", got)
+			t.Errorf("past the limit: %s", got)
 		}
-		n.co.budget.Release(8 << 20)
+		others.release()
 		if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3}, "x"))); got != "0@0" {
-			t.Errorf("within the budget: %s", got)
+			t.Errorf("within the limit: %s", got)
 		}
 		n.stop()
 		if got := codes(n.send(t, sequencedBatch(p, dedup.Batch{ProducerID: 3, Sequence: 1}, "x"))); got != "4@0" {
@@ -504,13 +502,14 @@ func FuzzKeyedFrame(f *testing.F) {
 	kw.mark.Key, kw.mark.Request, kw.mark.Time = dedup.Digest{1}, dedup.Digest{2}, 1234
 	f.Add(encodeIdempotent(kw))
 	f.Add(encodeIdempotentResult(idempotentResult{base: 7, version: 2, time: 1234, duplicate: true}, codeWritten))
+	unlimited := func(int64) error { return nil }
 	f.Fuzz(func(t *testing.T, frame []byte) {
 		_, _, _ = decodeIdempotentResult(frame)
-		kw, err := decodeIdempotent(t.Context(), frame, testList())
+		kw, err := decodeIdempotent(frame, unlimited)
 		if err != nil {
 			return
 		}
-		again, err := decodeIdempotent(t.Context(), encodeIdempotent(kw), testList())
+		again, err := decodeIdempotent(encodeIdempotent(kw), unlimited)
 		if err != nil || len(again.records) != len(kw.records) || again.destination != kw.destination || again.mark.Key != kw.mark.Key {
 			t.Fatalf("%v: %+v, encoded again %+v", err, kw, again)
 		}

@@ -278,9 +278,6 @@ func (p *Producer) assignedEnds(ctx context.Context, t *topology.Topic, partitio
 	}
 	co := p.cfg.Coalescer
 	empty := recordbatch.AppendHole(nil, 0, 1, co.now())
-	if err := co.budget.Wait(ctx, int64(len(empty)*len(partitions)), workspaceWait); err != nil {
-		return nil, err
-	}
 	probes := make([]*batch, len(partitions))
 	for i, partition := range partitions {
 		dest := destinationIn(t, partition)
@@ -289,7 +286,7 @@ func (p *Producer) assignedEnds(ctx context.Context, t *topology.Topic, partitio
 		route, _ := co.cfg.Router.Route(dest.start) // without one, the probe is rejected
 		probes[i] = &batch{dest: &dest, sealed: copyOf(empty), records: 1, pipelined: true, sentFor: route.Generation.Version}
 	}
-	results := co.submit(probes)
+	results := co.submit(probes, &inbound{}) // the paused writes may hold all memory
 	select {
 	case <-results.here:
 	case <-ctx.Done():

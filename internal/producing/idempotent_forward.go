@@ -26,9 +26,13 @@ type idempotentWrite struct {
 	draining <-chan struct{} // see core.Caller
 	mark     dedup.Mark
 	records  []recordbatch.Record // may have core.NoTimestamp
+	// isDecoded means that the records came from a frame. They get one attempt, which may modify them.
+	isDecoded bool
 
 	known int // see knownPartitions
 	probe int // if nonzero, only look up a request of so many records; records is empty
+
+	frame []byte // see encode
 }
 
 func (r *request) idempotentWrite(g *partitionGroup) *idempotentWrite {
@@ -81,14 +85,14 @@ func (r *request) setStored(g *partitionGroup, res idempotentResult) {
 }
 
 // writeAtLeader writes iw through the current leader. It makes at least one attempt and retries
-// until deadline.
-func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadline time.Time) (idempotentResult, error) {
+// until the deadline.
+func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, until time.Time) (idempotentResult, error) {
 	co := p.cfg.Coalescer
-	var frame []byte
+	deadline := newWriteDeadline(until)
 	inDoubt := false
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		changed := co.cfg.Router.Changed()
-		route, err := co.awaitLeader(ctx, iw.start, deadline)
+		route, err := co.awaitLeader(ctx, iw.start, deadline.at)
 		var res idempotentResult
 		again := err == nil
 		switch {
@@ -99,11 +103,8 @@ func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadl
 			}
 			again = codeOf(err).retry()
 		default:
-			if frame == nil {
-				frame = encodeIdempotent(iw)
-			}
 			var code resultCode
-			if res, code, err = co.forwardIdempotent(route.Generation.Leader, frame, attemptDeadline(deadline)); err == nil {
+			if res, code, err = co.forwardIdempotent(ctx, route.Generation.Leader, iw, &deadline); err == nil {
 				return res, nil
 			}
 			if code == codeMismatch && iw.expected != nil {
@@ -112,7 +113,7 @@ func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadl
 			again = code.retry() || code == codeUnknown
 			inDoubt = inDoubt || code == codeUnknown && iw.probe == 0
 		}
-		left := time.Until(deadline)
+		left := time.Until(deadline.at)
 		if !again || left <= 0 || ctx.Err() != nil {
 			if inDoubt && !isUnknown(err) && !errors.Is(err, core.ErrKeyReused) {
 				err = errRetryFailed(err)
@@ -124,9 +125,37 @@ func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadl
 	}
 }
 
-// forwardIdempotent sends an encoded idempotentWrite to a leader. Every failure code comes with an
-// error.
-func (c *Coalescer) forwardIdempotent(to topology.Ordinal, frame []byte, deadline time.Time) (idempotentResult, resultCode, error) {
+// forwardIdempotent sends iw to a leader in its turn. Every failure code comes with an error.
+func (c *Coalescer) forwardIdempotent(ctx context.Context, to topology.Ordinal, iw *idempotentWrite, deadline *writeDeadline) (res idempotentResult, code resultCode, err error) {
+	send := func(until time.Time) resultCode {
+		res, code, err = c.sendIdempotent(to, iw.encode(), until)
+		return iw.queueCode(code)
+	}
+	if err := c.forwardInTurn(ctx, queuedFrame{start: iw.start, to: to, bytes: bytesOf(iw.records), send: send}, deadline); err != nil {
+		return res, codeUnavailable, err
+	}
+	return res, code, err
+}
+
+// encode returns the frame of iw. It builds it once, and not while iw is queued.
+func (iw *idempotentWrite) encode() []byte {
+	if iw.frame == nil {
+		iw.frame = encodeIdempotent(iw)
+	}
+	return iw.frame
+}
+
+// queueCode returns the result of iw as a queuedFrame reports it. For a shared key, codeBusy may mean
+// that its writer has too many. That can last for minutes, and must not hold up the queue.
+func (iw *idempotentWrite) queueCode(code resultCode) resultCode {
+	if code == codeBusy && iw.mark.Shared {
+		return codeUnavailable
+	}
+	return code
+}
+
+// sendIdempotent makes one attempt for forwardIdempotent.
+func (c *Coalescer) sendIdempotent(to topology.Ordinal, frame []byte, deadline time.Time) (idempotentResult, resultCode, error) {
 	ctx, cancel := context.WithDeadline(context.Background(), deadline)
 	defer cancel()
 	response, err := c.cfg.Forwarder.Forward(ctx, to, [][]byte{frame}, func() {})
@@ -192,9 +221,12 @@ func duplicateOf(entry *dedup.Entry) idempotentResult {
 	return idempotentResult{base: entry.Base, version: entry.Version, time: entry.Time, duplicate: true}
 }
 
-// claimedWrite returns the write for the records of iw, whose key is claimed. It does not modify them.
+// claimedWrite returns the write for the records of iw, whose key is claimed.
 func (c *Coalescer) claimedWrite(at destination, iw *idempotentWrite, mark *dedup.Mark, claim *dedup.Claim) *write {
-	stamped := slices.Clone(iw.records)
+	stamped := iw.records
+	if !iw.isDecoded {
+		stamped = slices.Clone(stamped)
+	}
 	for i := range stamped {
 		if stamped[i].Timestamp == core.NoTimestamp {
 			stamped[i].Timestamp = mark.Time
@@ -207,10 +239,8 @@ func (c *Coalescer) claimedWrite(at destination, iw *idempotentWrite, mark *dedu
 }
 
 // serveIdempotent executes a forwarded idempotentWrite and returns the response.
-func (p *Producer) serveIdempotent(ctx context.Context, frame []byte) []byte {
-	list := &recordList{workspace: &p.cfg.Coalescer.workspace, copied: true}
-	defer list.release()
-	iw, err := decodeIdempotent(ctx, frame, list)
+func (p *Producer) serveIdempotent(ctx context.Context, frame []byte, lease *leaderLease) []byte {
+	iw, err := decodeIdempotent(frame, lease.grow)
 	var res idempotentResult
 	if err == nil {
 		err = p.cfg.Coalescer.requireTopic(ctx, &iw.destination)
@@ -232,6 +262,9 @@ func (p *Producer) respondIdempotent(res idempotentResult, err error) []byte {
 	return encodeIdempotentResult(res, codeOf(err))
 }
 
+// taskBytes is about the memory of the goroutine that serves a frame.
+const taskBytes = 8 << 10
+
 // receiveIdempotent is Receive for an idempotentWrite.
 func (c *Coalescer) receiveIdempotent(frame []byte, reply func([]byte)) error {
 	reject := func(err error) error {
@@ -243,21 +276,24 @@ func (c *Coalescer) receiveIdempotent(frame []byte, reply func([]byte)) error {
 		return reject(topology.ErrShuttingDown)
 	}
 	size := int64(len(frame))
-	if err := c.budget.Reserve(size); err != nil {
+	batchBytes := size + size/4 // the records are encoded again, and batch buffers grow by a quarter
+	lease, err := c.leaderRecords.reserve(taskBytes + size + batchBytes)
+	if err != nil {
 		return reject(err)
 	}
 	own := append([]byte(nil), frame...)
-	started := c.tasks.start(func(ctx context.Context) {
-		defer c.budget.Release(size)
-		if own[0] == frameJoint {
-			reply(p.serveJoint(ctx, own))
-		} else {
-			reply(p.serveIdempotent(ctx, own))
-		}
+	serve := p.serveIdempotent
+	if own[0] == frameJoint {
+		serve = p.serveJoint
+	}
+	started := c.tasks.startCharged(func(ctx context.Context) {
+		response := serve(ctx, own, lease)
+		lease.release() // before the response lets the sender's next frame in
+		reply(response)
 	})
 	if !started {
-		c.budget.Release(size)
-		return reject(topology.ErrBusy)
+		lease.release()
+		return reject(topology.ErrShuttingDown)
 	}
 	return nil
 }

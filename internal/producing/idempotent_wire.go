@@ -2,7 +2,6 @@ package producing
 
 import (
 	"cmp"
-	"context"
 	"encoding/binary"
 	"fmt"
 	"slices"
@@ -71,12 +70,13 @@ func isIdempotentFrame(frame []byte) bool {
 	return frame[0] == frameIdempotent || frame[0] == frameIdempotentV2 || frame[0] == frameSharedKey || frame[0] == frameJoint
 }
 
-// decodeIdempotent reads a frame with a keyed write into list. The result aliases the frame.
+// decodeIdempotent reads a frame with a keyed write. The result aliases the frame. It calls reserve
+// for the memory that it needs besides.
 //
-// Errors: errFrame and those of recordList.fill.
-func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*idempotentWrite, error) {
+// Errors: errFrame and those of reserve.
+func decodeIdempotent(frame []byte, reserve func(int64) error) (*idempotentWrite, error) {
 	r := &binread.BigEndian{Rest: frame}
-	iw := new(idempotentWrite)
+	iw := &idempotentWrite{isDecoded: true}
 	expected := topology.Offset(-1)
 	switch kind := r.Uint8(); kind {
 	case frameIdempotent:
@@ -108,12 +108,9 @@ func decodeIdempotent(ctx context.Context, frame []byte, list *recordList) (*ide
 	if iw.mark.Shared && n+iw.probe != 1 {
 		return nil, fmt.Errorf("%w: a shared key needs exactly one record", errFrame)
 	}
-	if err := list.fill(ctx, 0, func() error { return list.addPlainBatches(r.Rest) }); err != nil {
+	iw.records, err = decodePlainBatches(r.Rest, n, reserve)
+	if err != nil {
 		return nil, err
-	}
-	iw.records = list.records
-	if len(iw.records) != n {
-		return nil, fmt.Errorf("%w: %d records, expected %d", errFrame, len(iw.records), n)
 	}
 	return iw, nil
 }
@@ -145,25 +142,42 @@ func decodeIdempotentResult(response []byte) (res idempotentResult, code resultC
 	return res, code, nil
 }
 
-// addPlainBatches adds the records of consecutive uncompressed batches. They alias b.
-func (l *recordList) addPlainBatches(b []byte) error {
+// decodePlainBatches returns the n records of consecutive uncompressed batches. They alias b.
+func decodePlainBatches(b []byte, n int, reserve func(int64) error) ([]recordbatch.Record, error) {
+	if err := reserve(int64(n) * int64(recordStruct)); err != nil {
+		return nil, err
+	}
+	all := make([]recordbatch.Record, 0, n)
 	var d recordbatch.Decoder
 	for len(b) > 0 {
 		h, err := recordbatch.Check(b)
 		if err != nil || h.Compressed() {
-			return fmt.Errorf("%w: expected an uncompressed batch after %d records", errFrame, l.count)
+			return nil, fmt.Errorf("%w: expected an uncompressed batch after %d records", errFrame, len(all))
 		}
 		records, err := d.Decode(b)
 		if err != nil {
-			return fmt.Errorf("%w: %w", errFrame, err)
+			return nil, fmt.Errorf("%w: %w", errFrame, err)
+		}
+		if len(all)+len(records) > n {
+			return nil, fmt.Errorf("%w: more than %d records", errFrame, n)
+		}
+		headers := 0
+		for i := range records {
+			headers += len(records[i].Headers)
+		}
+		if headers > 0 {
+			if err := reserve(int64(headers * headerStruct)); err != nil {
+				return nil, err
+			}
 		}
 		for _, r := range records {
 			r.Headers = slices.Clone(r.Headers) // the decoder reuses them
-			if err := l.Add(r); err != nil {
-				return err
-			}
+			all = append(all, r)
 		}
 		b = b[h.Size():]
 	}
-	return nil
+	if len(all) != n {
+		return nil, fmt.Errorf("%w: %d records, expected %d", errFrame, len(all), n)
+	}
+	return all, nil
 }

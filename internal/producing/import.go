@@ -28,7 +28,7 @@ func (p *Producer) Import(ctx context.Context, imports []core.Import) {
 		}
 		return
 	}
-	results := &inbound{here: make(chan struct{})}
+	results := &inbound{here: make(chan struct{}), isInBudget: true}
 	var batches []*batch
 	var owners []*core.Import // by batch.index
 	for i := range imports {
@@ -75,7 +75,7 @@ func (c *Coalescer) SkipTo(ctx context.Context, generation topology.Version, log
 		next := from + min(to-from, recordbatch.MaxSpan)
 		rb := &batch{dest: &dest, sealed: memory.NewBuffer(), records: int(next - from), sentFor: generation}
 		rb.sealed.Bytes = recordbatch.AppendHole(rb.sealed.Bytes[:0], from, next, c.now())
-		results := c.submit([]*batch{rb})
+		results := c.submit([]*batch{rb}, &inbound{})
 		select {
 		case <-results.here:
 		case <-ctx.Done():

@@ -22,6 +22,8 @@ type pipeline struct {
 	done  chan struct{} // closed once every queued write is settled
 	wake  chan struct{} // signals the commit loop
 
+	forwards *forwardQueue // for the range's frames that bypass the pipeline
+
 	mu      sync.Mutex
 	stopped bool                            // under mu: the loop is about to end or has ended
 	retired bool                            // under mu: replaced after a ring change
@@ -35,6 +37,7 @@ type pipeline struct {
 	// Owned by the commit loop.
 	lastInFlight int // requests in flight when the last group commit finished
 	lastDone     time.Time
+	progress     time.Time           // when a group commit was last stored whole, or the leader's memory was full
 	reported     map[error]time.Time // when each kind of failure was last logged
 	sequencer    sequencer
 	stats        commitStats // since the last group commit finished
@@ -62,6 +65,7 @@ func newPipeline(c *Coalescer) *pipeline {
 	pl.pace = commitPace{fast: &c.fast, linger: c.cfg.Linger}
 	pl.reported = map[error]time.Time{}
 	pl.window.pl = pl
+	pl.forwards = newForwardQueue(c.cfg.CommitBytes)
 	return pl
 }
 
@@ -362,6 +366,9 @@ func (pl *pipeline) seal(gc *groupCommit, dst []*batch) []*batch {
 func (pl *pipeline) finish(gc *groupCommit) {
 	c := pl.c
 	c.metrics.observe(gc, pl.stats)
+	if pl.stats.failed == 0 {
+		pl.progress = time.Now()
+	}
 	pl.stats = commitStats{}
 	pl.logFailures(gc)
 

@@ -24,8 +24,8 @@ import (
 //  4. The share for the encoded records moves to the group commit that writes them. The rest is released
 //     once the response is sent.
 //
-// Nobody waits for workspace while holding some, so requests cannot deadlock. With a single pool
-// they could: all would hold a body and wait for space to expand it.
+// A list holds no workspace while it waits for some. With a single pool, requests could deadlock:
+// all would hold a body and wait for space to expand it. memory.go has the order of all pools.
 const (
 	workspaceFactor = 3 // size of the workspace in memory budgets
 	minWorkspace    = 32 << 20

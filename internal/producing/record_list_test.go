@@ -70,4 +70,3 @@ func TestStoredBatchReservesBeforeDecompressing(t *testing.T) {
 		t.Errorf("with a full workspace: %v", err)
 	}
 }
-func testList() *recordList { return &recordList{workspace: &memory.Budget{Limit: 1 << 30}} }

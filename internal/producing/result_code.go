@@ -16,7 +16,7 @@ const (
 	codeWritten     resultCode = 0
 	codeDuplicate   resultCode = 1  // stored by an earlier attempt
 	codeNotHere     resultCode = 2  // another broker leads, or the range is between generations
-	codeBusy        resultCode = 3  // out of memory budget
+	codeBusy        resultCode = 3  // the leader's memory is full
 	codeStopping    resultCode = 4  // the broker is shutting down
 	codePending     resultCode = 5  // an earlier attempt is in progress or not on a quorum yet
 	codeBehind      resultCode = 6  // an earlier batch was rejected, or the log must be scanned first

@@ -202,13 +202,14 @@ func (s Sealer) Append(ctx context.Context, generation topology.Version, t *topo
 		return 0, err
 	}
 	co, dest := s.p.cfg.Coalescer, destinationIn(t, p)
-	if err := co.budget.Wait(ctx, int64(len(encoded)), workspaceWait); err != nil {
+	lease, err := co.leaderBatches.await(ctx, int64(len(encoded)), workspaceWait)
+	if err != nil {
 		return 0, err
 	}
 	rb := &batch{
 		dest: &dest, sealed: copyOf(encoded), records: int(h.Records), bytes: int64(recordbatch.DecodedSize(h, encoded)),
 		pipelined: true, decided: true, sentFor: generation,
 	}
-	<-co.submit([]*batch{rb}).here
+	<-co.submit([]*batch{rb}, &inbound{lease: lease}).here
 	return rb.base, rb.err
 }

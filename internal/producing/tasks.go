@@ -20,7 +20,7 @@ func newTasks() *tasks {
 	return &tasks{ctx: ctx, cancel: cancel, slots: make(chan struct{}, maxTasks)}
 }
 
-// maxTasks limits concurrent tasks. Their frames are charged to the memory budget.
+// maxTasks limits the concurrent tasks of start.
 const maxTasks = 1 << 10
 
 // start runs f in a goroutine. It returns false at the limit or after end.
@@ -35,6 +35,18 @@ func (t *tasks) start(f func(ctx context.Context)) bool {
 		defer func() { <-t.slots }()
 		f(t.ctx)
 	})
+	return true
+}
+
+// startCharged is start for a task whose memory is reserved. Its pool bounds such tasks, so they
+// take no slot from the loads that they wait for.
+func (t *tasks) startCharged(f func(ctx context.Context)) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.ctx.Err() != nil {
+		return false
+	}
+	t.all.Go(func() { f(t.ctx) })
 	return true
 }
 

@@ -76,34 +76,29 @@ func (pl *pipeline) repeatsEndedTransaction(rb *batch, stored *dedup.StoredBatch
 // isMarker reports whether rb ends a transaction.
 func (rb *batch) isMarker() bool { return rb.txn != nil && !rb.sequenced }
 
-// AppendMarkers implements txnlog.MarkerAppender. Markers are exempt from min.insync.replicas and may
-// use the disk reserve, because readers wait for them.
+// AppendMarkers implements txnlog.MarkerAppender. Markers are exempt from min.insync.replicas and the
+// memory pools, and may use the disk reserve, because readers and producers wait for them.
 func (c *Coalescer) AppendMarkers(ctx context.Context, m core.TxnMarker, writes []*txnlog.Write) {
 	marker := recordbatch.AppendMarker(nil, m.ProducerID, m.Epoch, m.Commit, c.now())
-	err := c.budget.Wait(ctx, int64(len(marker)*len(writes)), workspaceWait)
-	if err == nil {
-		results := &inbound{here: make(chan struct{}), results: make([]batchResult, len(writes)), left: len(writes)}
-		batches := make([]*batch, len(writes))
-		for i, w := range writes {
-			batches[i] = &batch{
-				dest: &destination{log: w.Log, start: w.Token}, sealed: copyOf(marker), records: 1,
-				txn: new(*w), pipelined: true, quorumOnly: true, from: results, index: i, sentFor: w.Generation,
-			}
-		}
-		slices.SortFunc(batches, func(a, b *batch) int { return cmp.Compare(a.dest.start, b.dest.start) })
-		c.putSealed(batches)
-		select {
-		case <-results.here:
-			for _, rb := range batches {
-				writes[rb.index].Offset, writes[rb.index].Err = rb.base, rb.err
-			}
-			return
-		case <-ctx.Done():
-			err = errCanceled(ctx.Err())
+	results := &inbound{here: make(chan struct{}), results: make([]batchResult, len(writes)), left: len(writes)}
+	batches := make([]*batch, len(writes))
+	for i, w := range writes {
+		batches[i] = &batch{
+			dest: &destination{log: w.Log, start: w.Token}, sealed: copyOf(marker), records: 1,
+			txn: new(*w), pipelined: true, quorumOnly: true, from: results, index: i, sentFor: w.Generation,
 		}
 	}
-	for _, w := range writes {
-		w.Err = fmt.Errorf("write a marker to %s: %w", w.Log, err)
+	slices.SortFunc(batches, func(a, b *batch) int { return cmp.Compare(a.dest.start, b.dest.start) })
+	c.putSealed(batches)
+	select {
+	case <-results.here:
+		for _, rb := range batches {
+			writes[rb.index].Offset, writes[rb.index].Err = rb.base, rb.err
+		}
+	case <-ctx.Done():
+		for _, w := range writes {
+			w.Err = fmt.Errorf("write a marker to %s: %w", w.Log, errCanceled(ctx.Err()))
+		}
 	}
 }
 

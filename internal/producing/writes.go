@@ -142,8 +142,9 @@ func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite
 		byLeader[leader] = append(byLeader[leader], w)
 	}
 	writeAt := func(leader topology.Ordinal) {
-		p.attemptJointly(ctx, leader, byLeader[leader], deadline)
-		p.writeSeparately(ctx, byLeader[leader], ordered, deadline)
+		extended := newWriteDeadline(deadline)
+		p.attemptJointly(ctx, leader, byLeader[leader], &extended)
+		p.writeSeparately(ctx, byLeader[leader], ordered, extended.at)
 	}
 	var forwarded sync.WaitGroup
 	for leader := range byLeader {

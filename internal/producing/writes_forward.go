@@ -26,9 +26,25 @@ func encodeJoint(writes []*jointWrite) []byte {
 	return frame
 }
 
-// forwardJoint runs a joint attempt at another broker.
-func (c *Coalescer) forwardJoint(to topology.Ordinal, writes []*jointWrite, deadline time.Time) {
-	ctx, cancel := context.WithDeadline(context.Background(), attemptDeadline(deadline))
+// forwardJoint runs a joint attempt at another broker. It takes its turn in the first write's range.
+func (c *Coalescer) forwardJoint(ctx context.Context, to topology.Ordinal, writes []*jointWrite, deadline *writeDeadline) {
+	first := writes[0]
+	frame := queuedFrame{start: first.start, to: to}
+	for _, w := range writes {
+		frame.bytes += bytesOf(w.records)
+	}
+	frame.send = func(until time.Time) resultCode {
+		c.sendJoint(to, writes, until)
+		return first.queueCode(codeOf(first.err))
+	}
+	if err := c.forwardInTurn(ctx, frame, deadline); err != nil {
+		failAll(writes, err)
+	}
+}
+
+// sendJoint sends the frame of a joint attempt, and sets the outcomes.
+func (c *Coalescer) sendJoint(to topology.Ordinal, writes []*jointWrite, until time.Time) {
+	ctx, cancel := context.WithDeadline(context.Background(), until)
 	defer cancel()
 	response, err := c.cfg.Forwarder.Forward(ctx, to, [][]byte{encodeJoint(writes)}, func() {})
 	if err != nil {
@@ -55,13 +71,11 @@ func (c *Coalescer) forwardJoint(to topology.Ordinal, writes []*jointWrite, dead
 }
 
 // serveJoint executes a forwarded joint attempt and returns the response.
-func (p *Producer) serveJoint(ctx context.Context, frame []byte) (response []byte) {
+func (p *Producer) serveJoint(ctx context.Context, frame []byte, lease *leaderLease) (response []byte) {
 	var writes []*jointWrite
 	r := &binread.BigEndian{Rest: frame[1:]}
 	for len(r.Rest) > 0 {
-		list := &recordList{workspace: &p.cfg.Coalescer.workspace, copied: true}
-		defer list.release()
-		w, err := p.readJointWrite(ctx, r, list)
+		w, err := p.readJointWrite(ctx, r, lease)
 		if err != nil {
 			return p.respondIdempotent(idempotentResult{}, err)
 		}
@@ -74,10 +88,16 @@ func (p *Producer) serveJoint(ctx context.Context, frame []byte) (response []byt
 	return response
 }
 
-// readJointWrite decodes the next write of a frame into list.
-func (p *Producer) readJointWrite(ctx context.Context, r *binread.BigEndian, list *recordList) (*jointWrite, error) {
+// jointWriteBytes is about the memory of a write's state at the leader, without its record.
+const jointWriteBytes = 1 << 10
+
+// readJointWrite decodes the next write of a frame.
+func (p *Producer) readJointWrite(ctx context.Context, r *binread.BigEndian, lease *leaderLease) (*jointWrite, error) {
+	if err := lease.grow(jointWriteBytes); err != nil {
+		return nil, err
+	}
 	length := r.Count(1)
-	iw, err := decodeIdempotent(ctx, r.Bytes(length), list)
+	iw, err := decodeIdempotent(r.Bytes(length), lease.grow)
 	if err != nil {
 		return nil, err
 	}

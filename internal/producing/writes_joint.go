@@ -3,7 +3,6 @@ package producing
 import (
 	"cmp"
 	"context"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -17,7 +16,7 @@ type jointWrite struct {
 }
 
 // attemptJointly makes one attempt for routed writes that have the same leader.
-func (p *Producer) attemptJointly(ctx context.Context, leader topology.Ordinal, writes []*independentWrite, deadline time.Time) {
+func (p *Producer) attemptJointly(ctx context.Context, leader topology.Ordinal, writes []*independentWrite, deadline *writeDeadline) {
 	joint := make([]*jointWrite, len(writes))
 	for i, w := range writes {
 		joint[i] = &jointWrite{idempotentWrite: w.idempotentWrite(&w.groups[0])}
@@ -26,7 +25,7 @@ func (p *Producer) attemptJointly(ctx context.Context, leader topology.Ordinal, 
 	if leader == co.cfg.Self {
 		p.writeJoint(ctx, joint)
 	} else {
-		co.forwardJoint(leader, joint, deadline)
+		co.forwardJoint(ctx, leader, joint, deadline)
 	}
 	for i, w := range writes {
 		w.err = joint[i].err

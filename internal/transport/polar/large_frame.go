@@ -30,7 +30,7 @@ func (c *conn) handleLargeFrame(h frameHeader) error {
 	body, err := upload.Receive(frame)
 	if err == nil {
 		defer body.Release()
-		err = c.produceLarge(h, body.Bytes)
+		err = c.produce(h, body.Bytes)
 	} else if !errors.Is(err, topology.ErrBusy) && frame.left > 0 {
 		return err
 	}
@@ -39,16 +39,6 @@ func (c *conn) handleLargeFrame(h frameHeader) error {
 		c.reject(h.stream, code, text, ingest.OutcomeOf(err))
 	}
 	return c.discard(frame.left)
-}
-
-// produceLarge is produce, but charges the budget for what exceeds a read buffer.
-func (c *conn) produceLarge(h frameHeader, body []byte) error {
-	excess := int64(frameHeaderSize + len(body) - maxReadBuffer)
-	if err := c.s.cfg.Budget.Wait(c.ctx, excess, c.s.cfg.BusyTimeout); err != nil {
-		return err
-	}
-	defer c.s.cfg.Budget.Release(excess)
-	return c.produce(h, body)
 }
 
 // Read starts with the bytes in the connection's buffer.

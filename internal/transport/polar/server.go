@@ -12,7 +12,6 @@ import (
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/base/certs"
 	"github.com/skeinmq/skein/internal/base/fair"
-	"github.com/skeinmq/skein/internal/base/memory"
 	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/base/spool"
 	"github.com/skeinmq/skein/internal/core"
@@ -28,10 +27,9 @@ type Config struct {
 	Appender        core.Appender
 	Guard           *guard.Guard        // nil if authentication is off
 	Gate            *httpd.Gate         // may be nil
-	Budget          *memory.Budget      // the produce budget, charged for large read buffers
 	Spool           *spool.Spool        // holds large frames until they have arrived; may be nil
-	Bodies          *fair.Pool          // each principal's part of Budget; may be nil
-	Buffers         *fair.Pool          // read buffers, up to the size from which Budget is charged; may be nil
+	Bodies          *fair.Pool          // frames that exceed a read buffer; may be nil
+	Buffers         *fair.Pool          // read buffers; may be nil
 	Pending         *httpd.PendingConns // may be nil
 	MaxRequestBytes int                 // largest body of a frame; default 16 MiB
 	MaxConnections  int                 // further connections are closed at once; default 10000
@@ -75,8 +73,8 @@ type Server struct {
 
 // NewServer checks cfg and fills its defaults. It binds and starts nothing.
 func NewServer(cfg Config) (*Server, error) {
-	if cfg.Addr == "" || cfg.Appender == nil || cfg.Budget == nil {
-		return nil, errors.New("polar: Addr, Appender and Budget are required")
+	if cfg.Addr == "" || cfg.Appender == nil {
+		return nil, errors.New("polar: Addr and Appender are required")
 	}
 	cfg.setDefaults()
 	cfg.TLS.Rejection = string(appendErrorFrame(nil, 0, codeServer, "this port requires TLS"))

@@ -60,7 +60,7 @@ func (d *testServer) ActiveProducers(ctx context.Context, c core.Caller, topic s
 func startServer(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *testServer {
 	t.Helper()
 	d := &testServer{Service: producingtest.Start(t, cc)}
-	cfg := Config{Addr: "127.0.0.1:0", Appender: d, Budget: d.Budget()}
+	cfg := Config{Addr: "127.0.0.1:0", Appender: d}
 	if change != nil {
 		change(&cfg)
 	}
@@ -438,7 +438,7 @@ func TestBinaryLargeFrames(t *testing.T) {
 func TestBinaryBufferIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &testServer{Service: producingtest.Start(t, producing.CoalescerConfig{})}
-		s, err := NewServer(Config{Addr: "none", Appender: d, Budget: d.Budget()})
+		s, err := NewServer(Config{Addr: "none", Appender: d})
 		if err != nil {
 			t.Fatal(err)
 		}

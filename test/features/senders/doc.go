@@ -1,3 +1,3 @@
 // Package senders tests how a broker treats senders that are not Skein's libraries: slow ones on every
-// port, and those that ignore the warnings in its responses. The brokers run in virtual time.
+// port, bursts, and those that ignore the warnings in its responses. The brokers run in virtual time.
 package senders

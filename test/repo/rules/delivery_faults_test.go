@@ -6,6 +6,8 @@ func init() {
 		{"D1", "internal/consuming/poll.go", "if complete {", "if true {", "TestAnAnswerThatWasCutOffIsDeliveredAgain"},
 		{"P18", "internal/producing/writes.go", "key := w.orderKey(0, ordered)", "key := w.orderKey(0, false)", "TestP18OrderSurvivesFaults"},
 		{"P18", "internal/producing/writes_batches.go", "return blocksSuccessors(w.err)", "return false", "TestP18BatchesKeepTheOrderOfEachKey"},
+		{"P23", "internal/producing/idempotent_forward.go", "c.leaderRecords.reserve(", "c.leaderBatches.reserve(", "TestP23RecordsAndBatchesHaveSeparatePools"},
+		{"P23", "internal/producing/deliver.go", "pl.rejectQueuedInbound()", "", "TestP23LeaderChangeClosesNoCircle"},
 		{"D2", "internal/consuming/commit.go", "ses.closed || !d.isCurrent()", "ses.closed", "TestD2AckDoesNotUndoASeek"},
 		{"D3", "internal/consuming/commit.go", "err = cm.store.Flush(ctx, logs)", "", "TestManualCommitsAreDurable"},
 		{"D4", "internal/consuming/implicit_mode.go", " && !ses.explicit.Load()", "", "TestExplicitModeCommitsOnlyByName"},
