@@ -51,6 +51,8 @@ func (n *cluster) makeOwnership() error {
 			CaughtUp:    n.replica.CaughtUp,
 			Rand:        rand.New(rand.NewPCG(rand.Uint64(), rand.Uint64())),
 			ReturnDelay: n.cfg.ReturnDelay, Lease: n.cfg.Lease, FailureTimeout: n.cfg.FailureTimeout,
+
+			CatchUpProgress: n.replica.CatchUpProgress,
 		},
 		State: state, Ledger: n.db, Peers: levelPeers{n.gossip, n.levels}, Replication: n.replica, Now: n.now,
 		Reject: n.gossip.Refuse,

@@ -33,6 +33,9 @@ type Config struct {
 	// CaughtUp reports, without blocking, whether this replica of a generation has the internal logs of
 	// the earlier ones. The default is true.
 	CaughtUp func(topology.GenerationID) bool
+	// CatchUpProgress returns, without blocking, a count that grows while this broker's copies of internal
+	// logs make progress. The default is constant.
+	CatchUpProgress func() int64
 
 	Rand           *rand.Rand    // for backoffs and transaction ids; safety does not depend on it
 	ProposeTimeout time.Duration // for one round trip to the replicas; default 1s
@@ -60,6 +63,9 @@ func (c Config) withDefaults() Config {
 	}
 	if c.CaughtUp == nil {
 		c.CaughtUp = func(topology.GenerationID) bool { return true }
+	}
+	if c.CatchUpProgress == nil {
+		c.CatchUpProgress = func() int64 { return 0 }
 	}
 	return c
 }

@@ -7,12 +7,14 @@ import (
 
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/ownership/history"
 )
 
 // stableTenure is how long a broker must lead a range before its earlier losses are forgotten.
 const stableTenure = time.Minute
 
-// maxCatchUpWait bounds how long a failback waits for the internal logs, which may be unavailable.
+// maxCatchUpWait bounds how long a failback waits without progress for the internal logs, which may be
+// unavailable.
 const maxCatchUpWait = time.Minute
 
 // policy decides when this broker proposes (O7-O10). It runs at the end of every Step and reads only
@@ -21,6 +23,9 @@ type policy struct {
 	*triggers
 
 	tenures map[token.Token]tenure // of the ranges that this incarnation has led, by start
+
+	catchUpProgress int64     // the last value of Config.CatchUpProgress
+	progressAt      time.Time // when that last changed
 }
 
 // tenure delays failback for a broker that keeps losing a range, since each change stalls producers.
@@ -40,6 +45,10 @@ func (p *policy) relevant() []*topology.Generation {
 
 // run starts the attempts that are due, and sends the requests that make other brokers propose.
 func (p *policy) run() {
+	if progress := p.cfg.CatchUpProgress(); progress != p.catchUpProgress {
+		p.catchUpProgress = progress
+		p.progressAt = p.now
+	}
 	relevant := p.relevant()
 	// Voluntary changes run one at a time, so those that a decommissioning broker waits for come first.
 	for _, draining := range [...]bool{true, false} {
@@ -117,6 +126,8 @@ func (p *policy) reasonToLead(g *topology.Generation) reason {
 		return reasonFinish
 	case r == nil && p.shouldRestoreReplicas(g):
 		return reasonReplicas
+	case r == nil && p.shouldAddRecoveredReplicas(g):
+		return reasonReplicas
 	case r == nil && p.handover.renewing[g.ID()]:
 		return reasonCatchUp
 	}
@@ -156,13 +167,26 @@ func (p *policy) shouldFailBack(g *topology.Generation) bool {
 	return !p.now.Before(p.tenures[g.Start].failbackAt) && leader != nil
 }
 
-// awaitsInternalLogs reports whether this broker is copying the internal logs of g, or will once a drain
-// has made it a follower. As the leader, it could serve no group or queue meanwhile.
+// awaitsInternalLogs reports whether this broker is copying the internal logs of g, or will once it
+// has been made a follower. As the leader, it could serve no group or queue meanwhile.
 func (p *policy) awaitsInternalLogs(g *topology.Generation) bool {
-	if !p.members.votes(g) {
-		return p.size.namesDecommissioning(g) && slices.ContainsFunc(g.Replicas, p.members.canLead)
+	waited := p.backoff.age(g.ID())
+	if p.members.votes(g) {
+		stalled := min(waited, p.since(p.progressAt))
+		return !p.cfg.CaughtUp(g.ID()) && stalled < maxCatchUpWait
 	}
-	return !p.cfg.CaughtUp(g.ID()) && p.backoff.age(g.ID()) < maxCatchUpWait
+	if p.size.namesDecommissioning(g) && slices.ContainsFunc(g.Replicas, p.members.canLead) {
+		return true // a drain adds this broker
+	}
+	return waited < maxCatchUpWait && p.wasRecovered(g) // see shouldAddRecoveredReplicas
+}
+
+// wasRecovered reports whether an operator has forced a recovery of a part of g's range (O17). Its
+// logs then have margins, which make a first copy slow.
+func (p *policy) wasRecovered(g *topology.Generation) bool {
+	return slices.ContainsFunc(p.history.Decisions(), func(d *topology.Decision) bool {
+		return d.Next[0].Reason == reasonRecover.name && history.AnyOverlaps(d.Next, g.Range)
+	})
 }
 
 // shouldRestoreReplicas reports whether this broker is g's natural leader and should replace its
@@ -181,6 +205,28 @@ func (p *policy) shouldRestoreReplicas(g *topology.Generation) bool {
 		same = same && named
 	}
 	return !same
+}
+
+// shouldAddRecoveredReplicas reports whether this broker leads a recovered range in place of its natural
+// leader, and should make a natural replica its follower (O8). A recovery drops the lost replicas, so
+// the natural leader could otherwise copy the internal logs only after it has taken the range.
+func (p *policy) shouldAddRecoveredReplicas(g *topology.Generation) bool {
+	natural := p.planner.placement().At(g.Start).Replicas
+	if !p.members.leads(g) || natural[0] == p.cfg.Self || p.planner.awaitsZones() {
+		return false
+	}
+	for _, o := range natural {
+		_, isNamed := g.Replica(o)
+		peer := p.stablePeer(o)
+		if isNamed || peer == nil || peer.stopping || !p.wasRecovered(g) {
+			continue
+		}
+		next := p.planner.successor(reasonReplicas, *g)
+		if _, wouldBeNamed := next.Replica(o); wouldBeNamed {
+			return true
+		}
+	}
+	return false
 }
 
 // recordTenures records the ranges that d gives to this incarnation or takes from it.

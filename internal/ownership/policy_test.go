@@ -337,3 +337,57 @@ func TestO8FailbackWaitsForTheInternalLogs(t *testing.T) {
 		must[topology.Propose](r, 1)
 	}
 }
+
+// O8: the wait for the internal logs lasts while their copy makes progress.
+func TestO8FailbackWaitsWhileTheCopyProgresses(t *testing.T) {
+	r := member(t, 0, 3)
+	progress := int64(0)
+	r.m.cfg.CaughtUp = func(topology.GenerationID) bool { return false }
+	r.m.cfg.CatchUpProgress = func() int64 { return progress }
+	r.see(1, 2)
+	r.ask(1, topology.Commit{Decision: after(r.gen(0), ballot(5, 1), 1)})
+	for range 3 {
+		progress++
+		r.pass(maxCatchUpWait - 2*time.Second)
+	}
+	if len(r.seals) > 0 {
+		t.Fatal("it takes the range during the copy")
+	}
+	r.pass(3 * time.Second)
+	must[topology.Propose](r, 1)
+}
+
+// recoveredBy returns a forced decision after which broker o is the only replica of g's range.
+func recoveredBy(g topology.Generation, o topology.Ordinal) topology.Decision {
+	d := after(g, ballot(5, o), o)
+	next := &d.Next[0]
+	next.Reason = topology.ReasonRecover
+	next.Replicas = next.Replicas[:1]
+	next.Followers = []topology.Ordinal{}
+	return d
+}
+
+// O8: a leader of the last release never adds the natural leader, so that wait must end.
+func TestO8NaturalLeaderWaitsToFollowARecoveredRange(t *testing.T) {
+	r := member(t, 0, 3)
+	r.see(1, 2)
+	r.ask(1, topology.Commit{Decision: recoveredBy(r.gen(0), 1)})
+	r.pass(maxCatchUpWait - 2*time.Second)
+	if _, _, proposed := call[topology.Propose](r, 1); proposed {
+		t.Fatal("it takes a range that it does not follow")
+	}
+	r.pass(3 * time.Second)
+	must[topology.Propose](r, 1)
+}
+
+// O8: the survivor of a recovery adds followers, although it is not the natural leader.
+func TestO8SurvivorAddsTheNaturalReplicas(t *testing.T) {
+	r := member(t, 1, 3)
+	r.ask(2, topology.Commit{Decision: recoveredBy(r.gen(0), 1)})
+	r.see(0, 2)
+	r.pass(3500 * time.Millisecond)
+	g := r.gen(0)
+	if at := r.m.proposer.attempts[g.ID()]; at == nil || at.reason != reasonReplicas {
+		t.Errorf("its attempt is %+v", at)
+	}
+}

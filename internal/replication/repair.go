@@ -46,6 +46,8 @@ type repairer struct {
 
 	copied atomic.Int64 // bytes since nothing was last missing
 
+	internalProgress atomic.Int64 // see Runner.CatchUpProgress
+
 	needed atomic.Pointer[[]topology.Ordinal] // see Runner.NeededBrokers
 
 	mu   sync.Mutex
@@ -224,6 +226,7 @@ func (r *repairer) repairGap(ctx context.Context, l *repairLog, gap data.OffsetR
 		search.Asked(p, err)
 	}
 	for _, piece := range search.Nowhere(left, r.cfg.Margins(l.log)) {
+		r.recordProgress(l.log) // a few misses settle the piece
 		r.losses.RecordMiss(l.log, piece, func() {
 			r.metrics.lost.Add(float64(piece.To - piece.From))
 			r.log.Error().Stringer("topic", l.log.Topic).Int32("partition", int32(l.log.Partition)).
@@ -250,7 +253,14 @@ func (r *repairer) repairFrom(ctx context.Context, f fetch) error {
 	return r.local.fetchPiece(ctx, f, func(bytes int) {
 		r.metrics.repairedBytes.Add(float64(bytes))
 		r.copied.Add(int64(bytes))
+		r.recordProgress(f.Log)
 	})
+}
+
+func (r *repairer) recordProgress(log topology.LogID) {
+	if internal(log) {
+		r.internalProgress.Add(1)
+	}
 }
 
 // Complete reports whether this broker has all records in a part of a log, except lost ones.
@@ -267,3 +277,7 @@ func (r *Runner) HasInternalLogs(start token.Token) bool {
 
 // CaughtUp is HasInternalLogs for a generation that this broker leads or follows. It does not block.
 func (r *Runner) CaughtUp(gen topology.GenerationID) bool { return r.repair.lastScan().complete[gen] }
+
+// CatchUpProgress returns a count that grows whenever the repair of an internal log copies records, or
+// finds that no broker has them. It does not block.
+func (r *Runner) CatchUpProgress() int64 { return r.repair.internalProgress.Load() }

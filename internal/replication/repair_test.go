@@ -99,6 +99,9 @@ func TestP6InternalLogsDoNotWait(t *testing.T) {
 	follow(2)
 	eventually(t, "the positions are there", func() bool { return slow.store.Info(positions).End == 1 })
 	eventually(t, "groups can be served", func() bool { return slow.Status()[0].HasInternalLogs })
+	if slow.CatchUpProgress() == 0 {
+		t.Error("the copy was not reported as progress")
+	}
 	if len(slow.store.Gaps(testLog(0), 10))+len(slow.store.Gaps(testLog(1), 10)) == 0 {
 		t.Error("the logs of users are whole too, so nothing was slow")
 	}

@@ -178,7 +178,7 @@ func (b *broker) start() {
 		Rand: rand.New(rand.NewPCG(s.rng.Uint64(), 7)), Above: b.store.HighestVersion(),
 		Zone: b.zone, ReadyFrom: b.now().UnixMilli(),
 		History: s.cfg.History, PagedFrom: s.cfg.PagedFrom, Logs: spanLogs{b},
-		Former: b.formerDisks(st), Margin: simMargin,
+		Former: b.formerDisks(st), Margin: simMargin, CaughtUp: b.caughtUp,
 	}, st)
 	b.startHealth()
 	b.startReplica()

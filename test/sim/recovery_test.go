@@ -123,3 +123,52 @@ func recoverOutdatedSurvivor(s *Sim, missed int, askSurvivor, merged bool) {
 	next := s.write(at, 20*time.Second)
 	s.expect(next > last && next >= kept+req.Margin, "offset %d follows %d and the lost %d", next, kept, last)
 }
+
+// O8: the empty brokers that start after a recovery follow their ranges first. The survivors lead until
+// the logs are copied, however many brokers are left.
+func TestO8NewBrokersLeadOnlyWithTheLogs(t *testing.T) {
+	integration.Simulation(t)
+	t.Parallel()
+	for _, brokers := range []int{3, 5} {
+		t.Run(fmt.Sprint("brokers=", brokers), func(t *testing.T) {
+			script(t, 3, Config{Brokers: brokers, Partitions: []int{6}, InternalLogs: true}, refillAfterRecovery)
+		})
+	}
+}
+
+func refillAfterRecovery(s *Sim) {
+	s.ready()
+	at := s.natural(2)
+	s.write(at, 10*time.Second)
+	s.wait(time.Second)
+	g := s.latest(at)
+	natural, survivor := s.brokers[g.Leader], s.brokers[g.Replicas[2].Ordinal]
+
+	req := topology.Recover{Margin: 10, Lost: g.Replicas[:2]}
+	for _, r := range req.Lost {
+		s.brokers[r.Ordinal].loseDisk()
+	}
+	s.wait(5 * time.Second)
+	for _, b := range s.brokers {
+		if b.up {
+			req.Heard = b.raiseEnds(req.Heard)
+		}
+	}
+	survivor.owner.ask(survivor.ordinal, req, func(any) {})
+	s.until("the range is closed by force", 20*time.Second, func() bool { return s.latest(at).Reason == topology.ReasonRecover })
+	s.write(at, 20*time.Second)
+
+	s.repairHeld = true
+	for _, r := range req.Lost {
+		s.brokers[r.Ordinal].start()
+	}
+	s.run(40*time.Second, func() bool { return natural.leads(at) })
+	s.expect(!natural.leads(at), "b%d leads a range whose logs it lacks", natural.ordinal)
+	isFollower := slices.Contains(s.latest(at).Followers, natural.ordinal)
+	s.expect(isFollower, "b%d was not made a follower", natural.ordinal)
+	s.write(at, 10*time.Second)
+
+	s.repairHeld = false
+	s.until("the failback", 15*time.Second, func() bool { return natural.leads(at) })
+	s.expect(natural.replica.complete(s.latest(at)), "b%d took the range before it had the logs", natural.ordinal)
+}

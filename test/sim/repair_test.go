@@ -64,6 +64,16 @@ func (r *replica) complete(g topology.Generation) bool {
 	})
 }
 
+// caughtUp implements ownership.Config.CaughtUp.
+func (b *broker) caughtUp(id topology.GenerationID) bool {
+	if !b.s.cfg.InternalLogs {
+		return true
+	}
+	return slices.ContainsFunc(b.replica.gens, func(g topology.Generation) bool {
+		return g.ID() == id && b.replica.complete(g)
+	})
+}
+
 func (b *broker) departed(o topology.Ordinal) bool { return int(o) >= b.size && !b.peers[o].up }
 
 // next asks the next source, or ends the attempt and starts that for the next gap.

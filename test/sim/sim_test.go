@@ -43,6 +43,7 @@ type Config struct {
 	Churn        bool  // topics come and go, and writers pipeline and send malformed batches
 	Overlaps     bool  // a pipeline has several group commits in flight (P16)
 	Retention    bool  // leaders apply the limits that the script gives the topics, and all clocks agree (P21)
+	InternalLogs bool  // all logs count as internal ones, for which a failback waits (O8)
 	Mutation     mutation
 	Script       func(s *Sim) // instead of faults by chance
 
