@@ -167,8 +167,9 @@ type write struct {
 	mark     *dedup.Mark
 	claim    *dedup.Claim // if set, resolved before the group commit is reported as done
 
-	background bool // see BackgroundAppender
-	placedWith int  // see batch.placedWith
+	isForwarded bool // by another broker
+	background  bool // see BackgroundAppender
+	placedWith  int  // see batch.placedWith
 
 	stream *core.AppendStream // set for an asynchronous append
 	tag    uint32

@@ -121,7 +121,7 @@ func (c *Coalescer) submit(batches []*batch, in *inbound) *inbound {
 	return in
 }
 
-// putSealed adds sealed batches to the filling group commits, which take over their part of the budget.
+// putSealed adds sealed batches to queued group commits, which take over their part of the budget.
 func (c *Coalescer) putSealed(batches []*batch) {
 	for len(batches) > 0 {
 		pl, n := c.pipeline(batches[0].dest.start), 1
@@ -134,11 +134,12 @@ func (c *Coalescer) putSealed(batches []*batch) {
 	}
 }
 
-// putSealed adds sealed batches to the filling group commit, or rejects them if the pipeline has
+// putSealed adds sealed batches to a queued group commit, or rejects them if the pipeline has
 // stopped. It does nothing and returns false if the pipeline is retired.
 func (pl *pipeline) putSealed(batches []*batch) bool {
+	isForwarded := batches[0].from.lease != nil
 	pl.mu.Lock()
-	gc, err := pl.open()
+	gc, err := pl.openFor(isForwarded)
 	if err != nil {
 		pl.mu.Unlock()
 		if errors.Is(err, errRetired) {
@@ -151,8 +152,12 @@ func (pl *pipeline) putSealed(batches []*batch) bool {
 	gc.requests++
 	pl.c.inFlight.Add(1)
 	for _, rb := range batches {
+		size := int64(len(rb.sealed.Bytes))
 		gc.held += rb.budgetBytes()
-		gc.bytes += int64(len(rb.sealed.Bytes))
+		gc.bytes += size
+		if isForwarded {
+			gc.forwardedBytes += size
+		}
 	}
 	gc.inbound = append(gc.inbound, batches...)
 	wake := pl.ready(gc)

@@ -25,6 +25,7 @@ type groupCommit struct {
 	few      [8]*batch          // initial storage of inbound
 
 	backgroundBytes int64 // the part of bytes that came from a BackgroundAppender
+	forwardedBytes  int64 // that other brokers have added; it never falls (see pipeline.openFor)
 
 	writers sync.WaitGroup // requests that are copying their records in
 	sealing sync.WaitGroup // closed batches that are not sealed

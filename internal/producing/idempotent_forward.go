@@ -26,8 +26,8 @@ type idempotentWrite struct {
 	draining <-chan struct{} // see core.Caller
 	mark     dedup.Mark
 	records  []recordbatch.Record // may have core.NoTimestamp
-	// isDecoded means that the records came from a frame. They get one attempt, which may modify them.
-	isDecoded bool
+	// isForwarded means that the records came from a frame. They get one attempt, which may modify them.
+	isForwarded bool
 
 	known int // see knownPartitions
 	probe int // if nonzero, only look up a request of so many records; records is empty
@@ -224,7 +224,7 @@ func duplicateOf(entry *dedup.Entry) idempotentResult {
 // claimedWrite returns the write for the records of iw, whose key is claimed.
 func (c *Coalescer) claimedWrite(at destination, iw *idempotentWrite, mark *dedup.Mark, claim *dedup.Claim) *write {
 	stamped := iw.records
-	if !iw.isDecoded {
+	if !iw.isForwarded {
 		stamped = slices.Clone(stamped)
 	}
 	for i := range stamped {
@@ -234,7 +234,7 @@ func (c *Coalescer) claimedWrite(at destination, iw *idempotentWrite, mark *dedu
 	}
 	return &write{
 		destination: at, records: stamped, bytes: bytesOf(stamped), now: c.now(), requests: 1, mark: mark, claim: claim,
-		placedWith: cmp.Or(iw.known, placedInitially),
+		placedWith: cmp.Or(iw.known, placedInitially), isForwarded: iw.isForwarded,
 	}
 }
 

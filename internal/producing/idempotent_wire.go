@@ -76,7 +76,7 @@ func isIdempotentFrame(frame []byte) bool {
 // Errors: errFrame and those of reserve.
 func decodeIdempotent(frame []byte, reserve func(int64) error) (*idempotentWrite, error) {
 	r := &binread.BigEndian{Rest: frame}
-	iw := &idempotentWrite{isDecoded: true}
+	iw := &idempotentWrite{isForwarded: true}
 	expected := topology.Offset(-1)
 	switch kind := r.Uint8(); kind {
 	case frameIdempotent:

@@ -241,6 +241,26 @@ func TestBurstWaitsForASlowLeader(t *testing.T) {
 	})
 }
 
+func TestForwardedWritePassesTheBacklogOfItsLeader(t *testing.T) {
+	forEachFrame(t, func(t *testing.T, w *testCluster, p topology.Partition, write writeFunc) {
+		leader := w.nodes[1]
+		leader.co.cfg.CommitBytes = 64 << 10
+		w.slowDown(700*time.Millisecond, 2*time.Millisecond)
+		var backlog []func() error
+		for range 12 {
+			backlog = append(backlog, leader.put(p, strings.Repeat("x", 64<<10)))
+		}
+		if err := write(w.nodes[0], p, "id", "forwarded"); err != nil {
+			t.Error(err)
+		}
+		for _, wait := range backlog {
+			if err := wait(); err != nil {
+				t.Error(err)
+			}
+		}
+	})
+}
+
 // Without progress, a queue adds nothing to the produce timeout.
 func TestQueuedFramesFailInTimeAtAHungLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

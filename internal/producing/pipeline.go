@@ -72,7 +72,7 @@ func newPipeline(c *Coalescer) *pipeline {
 // put implements Coalescer.put.
 func (pl *pipeline) put(w *write) error {
 	pl.mu.Lock()
-	gc, err := pl.open()
+	gc, err := pl.openFor(w.isForwarded)
 	if err != nil {
 		pl.mu.Unlock()
 		return err
@@ -100,6 +100,22 @@ func (pl *pipeline) open() (*groupCommit, error) {
 	return pl.filling, nil
 }
 
+// openFor is open, but lets a write of another broker pass the backlog of this broker's clients. Its
+// sender cannot see that backlog move, and would time out. Each queued group commit takes CommitBytes
+// of such writes, which keep their order. pl.mu must be held.
+func (pl *pipeline) openFor(isForwarded bool) (*groupCommit, error) {
+	filling, err := pl.open()
+	if err != nil || !isForwarded {
+		return filling, err
+	}
+	for _, gc := range pl.full {
+		if gc.forwardedBytes < pl.c.cfg.CommitBytes {
+			return gc, nil
+		}
+	}
+	return filling, nil
+}
+
 // batchesOf returns the batch list of a destination in gc. pl.mu must be held.
 func (pl *pipeline) batchesOf(gc *groupCommit, at *destination) *logBatches {
 	id := batchKey{at.log, at.pinned, at.expected, at.finishing}
@@ -123,6 +139,9 @@ func (pl *pipeline) admit(gc *groupCommit, w *write) (wake bool) {
 	gc.bytes += w.bytes
 	if w.background {
 		gc.backgroundBytes += w.bytes
+	}
+	if w.isForwarded {
+		gc.forwardedBytes += w.bytes
 	}
 	gc.held += w.held
 	if w.source != nil {

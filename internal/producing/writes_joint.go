@@ -123,7 +123,7 @@ func failAll(writes []*jointWrite, err error) {
 // into the same batch. If the pipeline has ended, their spans stay empty.
 func (pl *pipeline) putRuns(runs [][]*write) {
 	pl.mu.Lock()
-	gc, err := pl.open()
+	gc, err := pl.openFor(runs[0][0].isForwarded)
 	if err != nil {
 		pl.mu.Unlock()
 		return
