@@ -71,7 +71,7 @@ type Batch struct {
 // record is the stored state of a transaction. Without a key it only carries Number.
 type record struct {
 	Request
-	Number    int32                `json:"number"`            // counts the decisions of a partition, modulo 2^31
+	Number    int32                `json:"number"`            // counts the decisions of a partition, and wraps to 1
 	Decided   int64                `json:"decided,omitempty"` // Unix ms
 	Holds     []core.Hold          `json:"holds,omitempty"`
 	Completed int64                `json:"completed,omitempty"` // Unix ms; 0 until step 5
@@ -100,7 +100,7 @@ type waiter struct {
 type Machine struct {
 	cfg    Config
 	log    *journal.Journal
-	number int32 // of the last decision
+	number int32 // of the last decision; 0 means none
 	bytes  int64
 
 	byKey     map[string]*transaction
@@ -260,7 +260,7 @@ func (m *Machine) IsIdle() bool { return len(m.byKey) == m.results.Len() }
 
 // decide is step 2.
 func (m *Machine) decide(t *transaction, now time.Time) {
-	m.number = (m.number + 1) & math.MaxInt32
+	m.number = m.number%math.MaxInt32 + 1
 	t.Number, t.Decided = m.number, now.UnixMilli()
 	m.pending[t.Key] = t
 	m.charge(t, t.backlogSize(), t.resultBytes)

@@ -2,6 +2,7 @@ package redo
 
 import (
 	"errors"
+	"math"
 	"testing"
 	"time"
 
@@ -141,5 +142,29 @@ func TestPendingIsReportedBeforeTheCallerGivesUp(t *testing.T) {
 	d.Repeat(d.now, Request{Key: "k", Digest: "d", ReplyBy: d.now.Add(time.Second)}, func(r core.OutboxResult, _ error) { hurried = r.Pending })
 	if d.advance(time.Second); !hurried || patient.received {
 		t.Errorf("after a second, the request with a deadline is pending: %t; the other has a response: %t", hurried, patient.received)
+	}
+}
+
+// An earlier transaction may complete after the numbers have wrapped. A successor that replays this
+// must not reuse a number.
+func TestNumbersWrap(t *testing.T) {
+	d := newDriver(1<<20, 1<<20)
+	d.number = math.MaxInt32 - 1
+	d.submit("", "last", "")
+	d.submit("", "wrapped", "")
+	d.flush()
+	replayed := append(d.log, d.log[0]) // a later record of the earlier transaction
+
+	successor := newDriver(1<<20, 1<<20)
+	for _, record := range replayed {
+		if err := successor.Apply(record); err != nil {
+			t.Fatal(err)
+		}
+	}
+	successor.submit("", "next", "")
+	for key, want := range map[string]int32{"last": math.MaxInt32, "wrapped": 1, "next": 2} {
+		if got := successor.byKey[key].Number; got != want {
+			t.Errorf("%s has number %d, want %d", key, got, want)
+		}
 	}
 }
