@@ -2,6 +2,7 @@ package groupmachine
 
 import (
 	"maps"
+	"math"
 	"slices"
 	"time"
 
@@ -183,7 +184,7 @@ func (g *group) tryCompleteJoin(now time.Time) {
 	g.Members = slices.DeleteFunc(g.Members, func(mb *member) bool { return !mb.hasJoined() && mb.InstanceID == "" })
 	g.gatherUntil = time.Time{}
 	if len(g.Members) == 0 {
-		g.membership = membership{State: core.GroupEmpty, Generation: g.Generation + 1, ProtocolType: g.ProtocolType}
+		g.membership = membership{State: core.GroupEmpty, Generation: g.nextGeneration(), ProtocolType: g.ProtocolType}
 		g.save(now)
 		return
 	}
@@ -196,7 +197,7 @@ func (g *group) tryCompleteJoin(now time.Time) {
 		}
 		g.Leader = g.Members[first].ID
 	}
-	g.Generation++
+	g.Generation = g.nextGeneration()
 	g.State, g.Protocol = core.GroupCompleting, g.electProtocol()
 	g.save(now) // before any response, so that a successor never reuses the generation (K3)
 	for _, mb := range g.Members {
@@ -264,3 +265,6 @@ func (g *group) describe() core.KafkaGroup {
 	}
 	return d
 }
+
+// nextGeneration wraps to 1, because a negative generation marks a commit from outside the group.
+func (g *group) nextGeneration() int32 { return g.Generation%math.MaxInt32 + 1 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"math"
 	"testing"
 	"time"
 
@@ -284,6 +285,18 @@ func TestK3GenerationIsNeverReused(t *testing.T) {
 	d.expect(a.sync("late").err, core.ErrRebalancing)
 	a.join()
 	d.expect(b.join().value.Generation, int32(3))
+}
+
+func TestGenerationWraps(t *testing.T) {
+	d := newDriver(t)
+	a, b := d.stablePair("", "")
+	d.m.groups["g"].Generation = math.MaxInt32 - 1
+	for _, want := range []int32{math.MaxInt32, 1} {
+		a.join()
+		d.expect(b.join().value.Generation, want)
+		d.expect(a.sync("assignment").err, nil)
+		d.expect(d.commit(a.session(), 1).err, nil)
+	}
 }
 
 func TestK4OffsetsEndWithTheirTopic(t *testing.T) {
