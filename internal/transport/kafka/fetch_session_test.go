@@ -1,6 +1,7 @@
 package kafka
 
 import (
+	"math"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -65,4 +66,19 @@ func TestFetchSessionsAreBoundedAndFair(t *testing.T) {
 			t.Errorf("%d bytes and %d sessions remain", pool.Used(), len(ss.byID))
 		}
 	})
+}
+
+// As in Kafka, epoch 1 follows the highest.
+func TestFetchSessionEpochWraps(t *testing.T) {
+	ss := newFetchSessions(fair.NewPool("test", 1<<20))
+	id := openSession(ss, "", 1)
+	defer ss.close("", id)
+	ss.find("", id).epoch = math.MaxInt32 - 1
+	for _, epoch := range []int32{math.MaxInt32 - 1, math.MaxInt32, 1, 2} {
+		s, err := ss.resume("", sessionRequest(id, epoch, 0))
+		if err != nil {
+			t.Fatalf("epoch %d: %v", epoch, err)
+		}
+		ss.finish(s)
+	}
 }

@@ -2,6 +2,7 @@ package kafka
 
 import (
 	"context"
+	"math"
 	"testing"
 
 	"github.com/google/uuid"
@@ -119,5 +120,22 @@ func TestShareSessionNeedsMemory(t *testing.T) {
 	opened, grown := fetchShare(a, conn, 0, 0), fetchShare(a, conn, 1, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15)
 	if used := a.cfg.Pools.FetchSessions.Used(); opened != nil || grown != kerr.ShareSessionLimitReached || used != 0 || len(conn.shares) != 0 {
 		t.Errorf("got %v and %v, and kept %d bytes", opened, grown, used)
+	}
+}
+
+// As in Kafka, epoch 1 follows the highest.
+func TestShareSessionEpochWraps(t *testing.T) {
+	a, _ := newShareAPI()
+	conn := &session{}
+	if err := fetchShare(a, conn, epochNewSession, 0); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range a.cfg.shares.byKey {
+		s.epoch = math.MaxInt32 - 1
+	}
+	for _, epoch := range []int32{math.MaxInt32 - 1, math.MaxInt32, 1, 2} {
+		if err := fetchShare(a, conn, epoch); err != nil {
+			t.Fatalf("epoch %d: %v", epoch, err)
+		}
 	}
 }
