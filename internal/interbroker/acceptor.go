@@ -173,7 +173,8 @@ func (acc *acceptor) cutInbound(which func(topology.BrokerInfo) bool) {
 	}
 }
 
-// maxInbound limits the gossip connections from one peer. It needs two, and others may be closing.
+// maxInbound limits the gossip connections from one peer. It needs two, two more while it replaces
+// those, and others may be closing.
 const maxInbound = 8
 
 // welcome marks a connection as a peer's, and closes all but that peer's newest maxInbound.
@@ -268,4 +269,15 @@ func (e *env) tune(nc net.Conn) net.Conn {
 		e.log.Debug().Err(err).Msg("set socket options")
 	}
 	return c
+}
+
+// setAckTimeout overrides how long tune lets sent bytes stay unacknowledged.
+func (e *env) setAckTimeout(nc net.Conn, timeout time.Duration) {
+	c, ok := nc.(*net.TCPConn)
+	if !ok {
+		return
+	}
+	if err := setUserTimeout(c, timeout); err != nil {
+		e.log.Debug().Err(err).Msg("set socket options")
+	}
 }

@@ -31,6 +31,9 @@ type Gossiper interface {
 	AcceptConnections() error
 	// OpenConnections starts dialing the listed brokers.
 	OpenConnections()
+	// AwaitFirstContacts returns once each peer either is connected in both directions or has failed a
+	// dial, or after the longest time that a lookup and a handshake may take. Call OpenConnections first.
+	AwaitFirstContacts(ctx context.Context)
 	// Refuse closes all connections of a peer, which must then send a new hello.
 	Refuse(peer topology.Ordinal, why error)
 	// SendGoodbye announces the shutdown. It returns when all live peers have responded or ctx ends.
@@ -52,6 +55,8 @@ type Gossiper interface {
 	// IsHostStopped reports whether a peer appears not to be running, as opposed to unreachable: the
 	// last dial was refused, or its name does not exist. A firewall can cause the same result.
 	IsHostStopped(ordinal topology.Ordinal) bool
+	// DialError returns why the last attempt to connect to a peer that is down has failed, or nil.
+	DialError(ordinal topology.Ordinal) error
 	// Peer returns a peer's last hello and whether the peer is up.
 	Peer(ordinal topology.Ordinal) (info topology.BrokerInfo, up bool)
 	// ReadBrokerIsUp asks a peer whether another broker is up.

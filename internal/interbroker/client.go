@@ -61,25 +61,24 @@ func (c *watchedConn) Close() error {
 	return c.Conn.Close()
 }
 
-// clientConn is one dialed HTTP/2 connection, after the hello.
+// clientConn is one dialed HTTP/2 connection.
 type clientConn struct {
-	cc    *http2.ClientConn
-	nc    *watchedConn
-	slots *callSlots
+	cc *http2.ClientConn
+	nc *watchedConn
+
+	// Set by the hello.
+	route   route
+	peer    topology.BrokerInfo
+	version int
+
+	// Under the lock of its gossipSlot.
+	requests int // since the hello
+	users    int // requests and pings in flight
 }
 
 func (c *clientConn) dead() <-chan struct{} { return c.nc.alive.Done() }
 
-func (c *clientConn) usable() bool { return c.nc.alive.Err() == nil && c.cc.CanTakeNewRequest() }
-
-// isFull reports whether a connection that was not usable only had all of its streams taken.
-func (c *clientConn) isFull() bool {
-	if c.nc.alive.Err() != nil {
-		return false
-	}
-	state := c.cc.State()
-	return !state.Closed && !state.Closing
-}
+func (c *clientConn) isOpen() bool { return c.nc.alive.Err() == nil }
 
 func (c *clientConn) close() {
 	_ = c.cc.Close()
@@ -97,42 +96,34 @@ func newTransport(cfg conf.GossipConfig) *http2.Transport {
 
 // dialHello connects to a peer's gossip port and exchanges hellos. A rejection by either side is a
 // *refusal.
-func (hs *handshaker) dialHello(ctx context.Context, r route) (*clientConn, hello, int, error) {
-	to := r.to
-	addr := discovery.Join(r.host, hs.cfg.GossipPort)
-	nc, err := hs.dial(ctx, r, hs.cfg.GossipPort)
-	if err != nil {
-		return nil, hello{}, 0, err
-	}
-	w := newWatchedConn(nc)
-	stop := context.AfterFunc(ctx, func() { _ = w.Close() })
-	cc, err := hs.transport.NewClientConn(w)
-	if err != nil {
-		stop()
-		_ = w.Close()
-		return nil, hello{}, 0, err
-	}
-	c := &clientConn{cc: cc, nc: w}
-	h, version, err := hs.sayHello(ctx, c, r)
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		c.close()
-		if no := asRefusal(err); no != nil {
-			hs.refused(to, addr, no)
+func (hs *handshaker) dialHello(ctx context.Context, r route, timeout time.Duration) (*clientConn, error) {
+	var c *clientConn
+	var h hello
+	err := hs.dial(ctx, r, hs.cfg.GossipPort, timeout, func(ctx context.Context, nc net.Conn, r route) (err error) {
+		c = &clientConn{nc: newWatchedConn(nc), route: r}
+		c.cc, err = hs.transport.NewClientConn(c.nc)
+		if err != nil {
+			return err
 		}
-		return nil, hello{}, 0, err
+		h, c.version, err = hs.sayHello(ctx, c, r)
+		if no := asRefusal(err); no != nil {
+			hs.refused(r.to, discovery.Join(r.host, hs.cfg.GossipPort), no)
+		}
+		return err
+	})
+	hs.metrics.connect("gossip", err)
+	if err != nil {
+		return nil, err
 	}
-	c.slots = newCallSlots(maxStreams)
+	c.peer = h.Broker
 	if counter := hs.crossZone(h.Broker, gossipPurpose); counter != nil {
-		w.crossZone.Store(&counter)
+		c.nc.crossZone.Store(&counter)
 	}
-	hs.greeted(to, true)
+	hs.greeted(r.to, true)
 	if h.Digest != nil {
-		hs.takeDigest(to, *h.Digest)
+		hs.takeDigest(r.to, *h.Digest)
 	}
-	return c, h, version, nil
+	return c, nil
 }
 
 func (hs *handshaker) sayHello(ctx context.Context, c *clientConn, r route) (hello, int, error) {
@@ -237,14 +228,12 @@ func (ps *peerSet) postCall(ctx context.Context, to topology.Ordinal, name strin
 	s := ps.sessionOf(to)
 	if s == nil || ctx.Err() != nil {
 		send() // it reports that
-	} else if !s.control.slots.run(ctx, name, len(body), send) {
+	} else if !s.slots.run(ctx, name, len(body), send) {
 		ps.metrics.call(name, "refused", 0)
 		err = fmt.Errorf("%s: broker %d: %w: %w (%w)", name, to, topology.ErrUnavailable, errTooManyRequests, ctx.Err())
 	}
 	return answer, err
 }
-
-var errTooManyRequests = errors.New("too many requests are in flight")
 
 // post sends a call and returns the response body. ctx must have a deadline. name labels the metrics.
 func (ps *peerSet) post(ctx context.Context, to topology.Ordinal, name, path string, body []byte, limit int) ([]byte, error) {
@@ -256,12 +245,18 @@ func (ps *peerSet) post(ctx context.Context, to topology.Ordinal, name, path str
 		return nil, notSent(to, name, err)
 	}
 	s := ps.sessionOf(to)
-	if s == nil || !s.control.usable() {
+	if s == nil {
 		ps.metrics.call(name, "down", 0)
-		return nil, notSent(to, name, errors.New("no connection"))
+		return nil, notSent(to, name, errNoConnection)
 	}
+	c, err := s.control.take()
+	if err != nil {
+		ps.metrics.call(name, "down", 0)
+		return nil, notSent(to, name, err)
+	}
+	defer s.control.release(c)
 	defer ps.beginCall(to)()
-	status, answer, err := s.control.exchange(ctx, http.MethodPost, path, body, limit)
+	status, answer, err := c.exchange(ctx, http.MethodPost, path, body, limit)
 	result := "ok"
 	switch {
 	case err != nil && errors.Is(err, topology.ErrTooLarge):

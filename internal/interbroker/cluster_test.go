@@ -196,7 +196,7 @@ func TestBackoffGrowsToItsBound(t *testing.T) {
 // on, as nobody else will begin to.
 func TestDecommissioningBrokerReturnsAtTheLastMoment(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		source := &shrinking{[]string{"a", "b"}, make(chan struct{})}
+		source := &shrinking{[]string{"127.0.0.1", "127.0.0.2"}, make(chan struct{})}
 		members, end := follow(t, source)
 		defer end()
 		close(source.next)

@@ -108,49 +108,51 @@ func (ps *peerSet) greetDataPort(ctx context.Context, info topology.BrokerInfo, 
 	if s == nil {
 		return nil, nil, info, fmt.Errorf("broker %d is down", info.Ordinal)
 	}
-	ctx, cancel := context.WithTimeout(ctx, ps.cfg.FailureTimeout)
-	defer cancel()
 	ours := ps.hello.greet(info.Ordinal)
 	ours.Purpose = purpose
 	ours.Relayed = s.route.isRelayed()
 	return ps.exchangeDataHellos(ctx, s.route, info, ours)
 }
 
-// exchangeDataHellos sends h on a new connection, and checks that the incarnation in info responds. Any
+// exchangeDataHellos sends ours on a new connection, and checks that the incarnation in info responds. Any
 // incarnation will do as a relay.
-func (ps *peerSet) exchangeDataHellos(ctx context.Context, r route, info topology.BrokerInfo, h hello) (net.Conn, *frameReader, topology.BrokerInfo, error) {
-	addr := discovery.Join(r.host, ps.cfg.DataPort)
-	nc, err := ps.hello.dial(ctx, r, ps.cfg.DataPort)
+func (ps *peerSet) exchangeDataHellos(ctx context.Context, r route, info topology.BrokerInfo, ours hello) (net.Conn, *frameReader, topology.BrokerInfo, error) {
+	var conn net.Conn
+	var in *frameReader
+	var theirs hello
+	err := ps.hello.dial(ctx, r, ps.cfg.DataPort, ps.cfg.FailureTimeout, func(_ context.Context, nc net.Conn, r route) (err error) {
+		conn = nc
+		in = newHelloReader(nc)
+		if err := writeHello(nc, ours); err != nil {
+			return err
+		}
+		theirs, err = readHello(in)
+		if err != nil {
+			return err
+		}
+		theirs.Relayed = r.isRelayed()
+		if no := ps.hello.checkDataResponse(theirs, info.Ordinal); no != nil {
+			ps.hello.refused(info.Ordinal, discovery.Join(r.host, ps.cfg.DataPort), no)
+			return no
+		}
+		if ours.Purpose != relayPurpose && !sameRun(theirs.Broker, info) {
+			return errOtherIncarnation
+		}
+		return nil
+	})
 	if err != nil {
 		return nil, nil, info, err
 	}
-	stop := context.AfterFunc(ctx, func() { _ = nc.Close() })
-	isRelay := h.Purpose == relayPurpose
-	in := newHelloReader(nc)
-	if err = writeHello(nc, h); err == nil {
-		h, err = readHello(in)
-		h.Relayed = r.isRelayed()
+	return conn, in, theirs.Broker, nil
+}
+
+// checkDataResponse returns the rejection, by either side, of a dial to the data port.
+func (hs *handshaker) checkDataResponse(h hello, want topology.Ordinal) *refusal {
+	if h.Refused != "" {
+		return &refusal{reason: h.Refused, detail: h.Detail, theirs: true}
 	}
-	if err == nil && h.Refused != "" {
-		err = &refusal{reason: h.Refused, detail: h.Detail, theirs: true}
-	} else if err == nil {
-		if _, no := ps.hello.check(h, info.Ordinal, nil); no != nil {
-			err = no
-		} else if !isRelay && !sameRun(h.Broker, info) {
-			err = errors.New("a different incarnation of the broker responded")
-		}
-	}
-	if !stop() && err == nil {
-		err = ctx.Err()
-	}
-	if err != nil {
-		_ = nc.Close()
-		if no := asRefusal(err); no != nil {
-			ps.hello.refused(info.Ordinal, addr, no)
-		}
-		return nil, nil, info, err
-	}
-	return nc, in, h.Broker, nil
+	_, no := hs.check(h, want, nil)
+	return no
 }
 
 // serveData serves an accepted connection of the data port.

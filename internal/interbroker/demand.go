@@ -21,6 +21,9 @@ import (
 //     the rest of the cluster notices the failure one failure timeout later.
 //
 // Every peer keeps its gossip connection, whose reset reveals a killed process at once.
+//
+// With TLS, a peer has all connections before it is up, and keeps them. It can become a neighbor at any
+// time, and a follower would take a leader that is still in its handshake for a silent one.
 
 const quietTimeouts = 8 // failure timeouts
 
@@ -85,12 +88,36 @@ func (s *dataSlot) arm() (attempted func()) {
 	return sync.OnceFunc(func() { close(dialed) })
 }
 
+func (l *link) keepsDataConnections() bool {
+	return l.peers.opt.TLS.Enabled() || l.peers.isNeighbor(l.to)
+}
+
+// awaitHandshakes waits until the first dial of each further connection has ended, if they use TLS.
+func (l *link) awaitHandshakes(s *session) {
+	if !l.peers.opt.TLS.Enabled() {
+		return
+	}
+	if l.peers.forward != nil {
+		if c, err := s.forwards.takeOrDial(s.ctx); err == nil { // otherwise the first request dials again
+			s.forwards.release(c)
+		}
+	}
+	for p := range l.data {
+		if dialed := l.data[p].dialed.Load(); dialed != nil {
+			select {
+			case <-*dialed:
+			case <-s.control.conn().dead():
+			}
+		}
+	}
+}
+
 // dialOnDemand maintains a data connection whenever it is wanted, until ctx ends.
 func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Purpose, attempted func()) {
 	slot := &l.data[p]
 	defer func() { attempted() }()
 	for ctx.Err() == nil {
-		if !slot.used.Load() && !l.peers.isNeighbor(l.to) {
+		if !slot.used.Load() && !l.keepsDataConnections() {
 			select {
 			case <-slot.wake:
 			case <-ctx.Done():
@@ -102,7 +129,7 @@ func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Pur
 		first := attempted
 		keeper.Go(func() { l.peers.keepData(wanted, peer, p, slot, first) })
 		// A former neighbor keeps its connections for a whole period, for frames in flight.
-		for slot.used.Store(true); slot.used.Swap(l.peers.isNeighbor(l.to)); {
+		for slot.used.Store(true); slot.used.Swap(l.keepsDataConnections()); {
 			if !wait.Sleep(ctx, l.peers.opt.DataIdleTimeout) {
 				break
 			}

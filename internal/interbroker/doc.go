@@ -42,6 +42,8 @@
 //   - A connection's frames arrive in order and checksummed, between Connected and Disconnected.
 //     Send queues are bounded in bytes, and sending never blocks.
 //   - A peer that only another broker can reach is up, through that broker (O23).
+//   - A peer that is up needs no DNS, and slow lookups or TLS handshakes only make connecting slow.
+//   - An HTTP/2 connection is replaced before its stream ids run out, and no request notices.
 //   - Every peer has its own goroutines and connections, so a slow one delays no other.
 //
 // Handlers are set before AcceptConnections. A frame handler that blocks stalls its connection.

@@ -2,7 +2,6 @@ package interbroker
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -39,12 +38,13 @@ func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Req
 	}
 	s := g.peers.sessionOf(to)
 	if s == nil {
-		return fail("down", notSent(to, name, errors.New("no connection")))
+		return fail("down", notSent(to, name, errNoConnection))
 	}
-	c, err := s.forwarding(ctx)
+	c, err := s.forwards.takeOrDial(ctx)
 	if err != nil {
 		return fail("down", notSent(to, name, err))
 	}
+	context.AfterFunc(ctx, func() { s.forwards.release(c) })
 	header := r.Header.Clone()
 	if header == nil {
 		header = http.Header{}

@@ -75,7 +75,8 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 		log:  opt.Logger.With().Str("component", "interbroker").Logger(),
 		self: defaultSelf(discoverer, localDb), calls: map[string]CallHandler{},
 	}
-	hello := &handshaker{env: e, transport: newTransport(config), refusals: map[refusalKey]time.Time{}}
+	names := &resolver{env: e, byPeer: map[topology.Ordinal]*hostLookup{}}
+	hello := &handshaker{env: e, transport: newTransport(config), names: names, refusals: map[refusalKey]time.Time{}}
 	accepted := &acceptor{
 		env: e, hello: hello, conns: map[net.Conn]struct{}{}, gossip: map[*inbound]struct{}{}, data: map[acceptedKey]*dataConn{},
 		tunnels: map[net.Conn]tunnelEnd{},
@@ -167,6 +168,17 @@ func (g *gossiper) AcceptConnections() error {
 func (g *gossiper) IsHostStopped(o topology.Ordinal) bool {
 	l := g.peers.link(o)
 	return l != nil && l.stopped.Load()
+}
+
+// DialError implements Gossiper.
+func (g *gossiper) DialError(o topology.Ordinal) error {
+	l := g.peers.link(o)
+	if l == nil {
+		return nil
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.dialErr
 }
 
 // Refuse implements Gossiper.

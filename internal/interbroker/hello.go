@@ -90,6 +90,7 @@ const (
 	reasonWithdrawn = "withdrawn" // the recipient has a stalled disk (O22)
 	reasonPath      = "path"      // the direct path carries no data (O23)
 	reasonFrame     = "frame"     // only in logs
+	reasonDial      = "dial"      // only to limit the log of failed dials
 )
 
 // refusal is the rejection of a hello.
@@ -110,6 +111,7 @@ func (r *refusal) Error() string {
 type handshaker struct {
 	*env
 	transport *http2.Transport
+	names     *resolver
 
 	mu       sync.Mutex
 	refusals map[refusalKey]time.Time // when each was last logged

@@ -1,11 +1,9 @@
 package interbroker
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"sync"
 	"sync/atomic"
 	"syscall"
@@ -21,6 +19,8 @@ const (
 	downClosed    = "closed"    // the connection was reset, and redialing failed
 	downRestarted = "restarted" // another incarnation responds
 	downRefused   = "refused"   // by Refuse, Withdraw or a check of the path
+
+	downUnreachable = "unreachable" // only in logs: dials keep failing
 )
 
 // link keeps the connections that this broker dials to one peer, in a goroutine of its own.
@@ -51,25 +51,11 @@ type link struct {
 
 	refusal atomic.Pointer[refusal] // of the last dial, or nil
 
-	mu   sync.Mutex
-	sess *session            // under mu: nil while the peer is down
-	info topology.BrokerInfo // under mu: of the last hello
-}
-
-// session lasts from an accepted hello until its control connection ends.
-type session struct {
-	hello   *handshaker
-	route   route
-	info    topology.BrokerInfo
-	version int
-	control *clientConn // ownership, calls, pings
-
-	dialing chan struct{} // held while bulk is dialed
-
-	mu     sync.Mutex
-	bulk   *clientConn // under mu: forwarded requests, nil until the first
-	closed bool        // under mu
-	reason string      // under mu: why it was killed
+	mu      sync.Mutex
+	sess    *session            // under mu: nil while there is none
+	up      bool                // under mu: implies a session
+	info    topology.BrokerInfo // under mu: of the last hello
+	dialErr error               // under mu: of the last attempt; nil during a session
 }
 
 func newLink(peers *peerSet, to topology.Ordinal) *link {
@@ -86,7 +72,7 @@ func newLink(peers *peerSet, to topology.Ordinal) *link {
 func (l *link) state() (topology.BrokerInfo, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.info, l.sess != nil
+	return l.info, l.up
 }
 
 func (l *link) session() *session {
@@ -132,9 +118,7 @@ func (l *link) run() {
 				down = time.Now() // a removed broker that has withdrawn still runs, and must be reported
 			}
 			if err != nil {
-				if asRefusal(err) == nil { // a rejection is logged already
-					l.peers.log.Debug().Err(err).Int("peer", int(l.to)).Msg("dial peer")
-				}
+				l.dialFailed(err, time.Since(down))
 				if !l.pause(backoff.NextWithin()) {
 					return
 				}
@@ -155,6 +139,27 @@ func (l *link) run() {
 	}
 }
 
+// lateTimeouts is after how many failure timeouts a failing dial is worth a warning. Brokers that start
+// or restart together are back sooner.
+const lateTimeouts = 10
+
+// dialFailed records and logs the error of an attempt to connect.
+func (l *link) dialFailed(err error, downFor time.Duration) {
+	l.mu.Lock()
+	l.dialErr = err
+	l.mu.Unlock()
+	if asRefusal(err) != nil {
+		return // a rejection is logged already
+	}
+	isListed := int(l.to) < l.peers.disc.Cluster().Size()
+	isLate := downFor >= lateTimeouts*l.peers.cfg.FailureTimeout
+	if isListed && isLate && l.peers.hello.firstOf(refusalKey{peer: l.to, reason: reasonDial, theirs: true}) {
+		l.peers.log.Warn().Err(err).Int("peer", int(l.to)).Str("reason", downUnreachable).Msg("peer is down")
+		return
+	}
+	l.peers.log.Debug().Err(err).Int("peer", int(l.to)).Msg("dial peer")
+}
+
 // mayBePathFault reports whether a dial has failed in a way that calls for a relay. A relay cannot avoid
 // an invalid certificate, but the attempt makes it check its own path to the peer.
 func mayBePathFault(err error) bool {
@@ -166,8 +171,7 @@ func mayBePathFault(err error) bool {
 
 // isNotRunning reports whether a dial error shows that nothing listens at the address.
 func isNotRunning(err error) bool {
-	dns, ok := errors.AsType[*net.DNSError](err)
-	return ok && dns.IsNotFound || errors.Is(err, syscall.ECONNREFUSED)
+	return isUnknownHost(err) || errors.Is(err, syscall.ECONNREFUSED)
 }
 
 // unlisted removes the link if the peer is not in the broker list and has been silent for long enough.
@@ -210,11 +214,11 @@ func (l *link) find() (*session, error) {
 	l.peers.mu.Lock()
 	came := l.came
 	l.peers.mu.Unlock()
-	s, err := l.connect(route{to: l.to, host: host}, l.peers.cfg.FailureTimeout)
+	s, err := l.connect(l.peers.ctx, route{to: l.to, host: host}, l.peers.cfg.FailureTimeout)
 	if err == nil || came == "" || came == host || isWithdrawal(asRefusal(err)) {
 		return s, err
 	}
-	s, again := l.connect(route{to: l.to, host: came}, l.peers.cfg.FailureTimeout)
+	s, again := l.connect(l.peers.ctx, route{to: l.to, host: came}, l.peers.cfg.FailureTimeout)
 	if again != nil {
 		return nil, err
 	}
@@ -222,21 +226,27 @@ func (l *link) find() (*session, error) {
 	return s, nil
 }
 
-// connect dials the peer and exchanges hellos.
-func (l *link) connect(r route, timeout time.Duration) (*session, error) {
+// connect dials the peer and exchanges hellos. timeout is the short timeout of the dial's steps.
+func (l *link) connect(ctx context.Context, r route, timeout time.Duration) (*session, error) {
 	if l.peers.withdrawal.Load() != nil {
 		l.refusal.Store(nil)
 		return nil, errWithdrawn
 	}
-	ctx, cancel := context.WithTimeout(l.peers.ctx, timeout+l.peers.opt.Patience())
-	defer cancel()
-	c, h, version, err := l.peers.hello.dialHello(ctx, r)
-	l.peers.metrics.connect("gossip", err)
+	c, err := l.peers.hello.dialHello(ctx, r, timeout)
 	l.refusal.Store(asRefusal(err))
 	if err != nil {
 		return nil, err
 	}
-	return &session{hello: l.peers.hello, route: r, info: h.Broker, version: version, control: c, dialing: make(chan struct{}, 1)}, nil
+	return newSession(l.peers.hello, c), nil
+}
+
+// reconnect makes one attempt to replace a session whose control connection was closed. No ping can watch
+// the peer meanwhile, so the whole attempt has the deadline of one.
+func (l *link) reconnect(s *session) (*session, error) {
+	timeout := l.peers.cfg.FailureTimeout - l.peers.cfg.HeartbeatInterval
+	ctx, cancel := context.WithTimeout(l.peers.ctx, timeout+l.peers.opt.Patience())
+	defer cancel()
+	return l.connect(ctx, s.route, timeout)
 }
 
 // serve reports the peer as up until it fails. It returns a session with the peer's next incarnation, if
@@ -245,29 +255,22 @@ func (l *link) serve(s *session) (next *session) {
 	dataCtx, stopData := context.WithCancel(l.peers.ctx)
 	var dialers sync.WaitGroup
 	began := time.Now() // includes the time that listeners take
+	info := s.info
 
-	// A caller that sees the peer as up must wait for a data connection, not fail for lack of one.
-	attempts := map[Purpose]func(){}
+	l.set(s)
+	l.peers.cutOthers(info)
 	for p := Replication; p <= Streaming; p++ {
 		if l.peers.endpoints[p].handler != nil {
-			attempts[p] = l.data[p].arm()
+			// A caller that sees the peer as up must wait for a data connection, not fail for lack of one.
+			attempted := l.data[p].arm()
+			dialers.Go(func() { l.dialOnDemand(dataCtx, info, p, attempted) })
 		}
 	}
-	l.set(s)
-	l.peers.cutOthers(s.info)
-	l.peers.log.Info().Int("peer", int(l.to)).Stringer("run", s.info.Run).Int("version", s.version).Msg("peer is up")
-	if s.route.isRelayed() {
-		l.peers.log.Warn().Int("peer", int(l.to)).Int("via", int(s.route.via.to)).Msg("peer is reachable only through another broker")
-		l.doubtPath()
-	}
-	for _, x := range l.peers.stateListeners() {
-		x.OnHostUp(s.info)
-	}
-	run := s.info // another session may replace s before a dialer starts
-	for p, attempted := range attempts {
-		dialers.Go(func() { l.dialOnDemand(dataCtx, run, p, attempted) })
-	}
-	reason := ""
+	l.awaitHandshakes(s)
+	l.announce(s)
+
+	var reason string
+	var dialErr error
 	for {
 		reason = l.watch(s)
 		s.close()
@@ -275,24 +278,24 @@ func (l *link) serve(s *session) (next *session) {
 			break
 		}
 		// One immediate attempt shows whether only this connection was reset.
-		again, err := l.connect(s.route, l.peers.cfg.FailureTimeout-l.peers.cfg.HeartbeatInterval)
-		if err == nil && sameRun(again.info, s.info) {
-			s, began = again, time.Now()
-			l.set(s)
-			continue
+		next, dialErr = l.reconnect(s)
+		if dialErr != nil {
+			break
 		}
-		if err == nil {
-			next, reason = again, downRestarted
+		if !sameRun(next.info, info) {
+			reason = downRestarted
+			break
 		}
-		break
+		s, next = next, nil
+		began = time.Now()
+		l.set(s)
 	}
-	info := s.info
-	l.set(nil)
+	l.setDown(dialErr)
 	stopData()
 	l.peers.accepted.cutAccepted(func(b topology.BrokerInfo) bool { return sameRun(b, info) })
 	if l.peers.ctx.Err() == nil {
 		l.peers.metrics.downs.WithLabelValues(reason).Inc()
-		l.peers.log.Warn().Int("peer", int(l.to)).Stringer("run", info.Run).Str("reason", reason).Msg("peer is down")
+		l.peers.log.Warn().Err(dialErr).Int("peer", int(l.to)).Stringer("run", info.Run).Str("reason", reason).Msg("peer is down")
 		for _, x := range l.peers.stateListeners() {
 			x.OnHostDown(info)
 		}
@@ -301,16 +304,40 @@ func (l *link) serve(s *session) (next *session) {
 	return next
 }
 
-// set replaces the session that calls use.
+// set replaces the session that calls and dials use.
 func (l *link) set(s *session) {
 	l.mu.Lock()
+	defer l.mu.Unlock()
 	l.sess = s
-	if s != nil {
-		l.info = s.info
-		l.responses.Add(1)
-	}
+	l.info = s.info
+	l.dialErr = nil
+	l.responses.Add(1)
+}
+
+// announce reports the peer as up.
+func (l *link) announce(s *session) {
+	l.mu.Lock()
+	l.up = true
 	l.mu.Unlock()
 	l.peers.metrics.peer(l.to, s)
+	l.peers.log.Info().Int("peer", int(l.to)).Stringer("run", s.info.Run).Int("version", s.version).Msg("peer is up")
+	if s.route.isRelayed() {
+		l.peers.log.Warn().Int("peer", int(l.to)).Int("via", int(s.route.via.to)).Msg("peer is reachable only through another broker")
+		l.doubtPath()
+	}
+	for _, x := range l.peers.stateListeners() {
+		x.OnHostUp(s.info)
+	}
+}
+
+// setDown removes the session. dialErr is nil if there was no attempt to replace it.
+func (l *link) setDown(dialErr error) {
+	l.mu.Lock()
+	l.sess = nil
+	l.up = false
+	l.dialErr = dialErr
+	l.mu.Unlock()
+	l.peers.metrics.peer(l.to, nil)
 }
 
 // watch pings until the peer is down, and returns the reason.
@@ -318,16 +345,20 @@ func (l *link) watch(s *session) (reason string) {
 	// A peer that fails just after one ping is down a failure timeout later.
 	patience := max(l.peers.cfg.FailureTimeout-l.peers.pingInterval(), l.peers.cfg.FailureTimeout/2)
 	for {
+		control := s.control.conn()
 		select {
 		case <-l.ping:
-		case <-s.control.dead():
+		case <-control.dead():
+			if s.control.conn() != control {
+				continue // it was retired
+			}
 			return s.why(downClosed)
 		case <-l.peers.ctx.Done():
 			return downClosed
 		}
 		sent := time.Now()
 		ctx, cancel := context.WithTimeout(l.peers.ctx, patience+l.peers.opt.Patience())
-		err := s.control.cc.Ping(ctx)
+		err := s.control.ping(ctx)
 		cancel()
 		l.peers.opt.OnPing(l.to, time.Since(sent))
 		switch {
@@ -341,72 +372,3 @@ func (l *link) watch(s *session) (reason string) {
 		}
 	}
 }
-
-// kill ends the session for a reason.
-func (s *session) kill(reason string) {
-	s.mu.Lock()
-	s.reason = cmp.Or(s.reason, reason)
-	s.mu.Unlock()
-	s.control.close()
-}
-
-func (s *session) why(otherwise string) string {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return cmp.Or(s.reason, otherwise)
-}
-
-// close closes the connections, which ends the calls in flight.
-func (s *session) close() {
-	s.mu.Lock()
-	s.closed = true
-	bulk := s.bulk
-	s.mu.Unlock()
-	s.control.close()
-	if bulk != nil {
-		bulk.close()
-	}
-}
-
-// forwarding returns the connection for proxied requests, and dials it on first use. It is separate so
-// that large bodies do not delay calls and pings.
-func (s *session) forwarding(ctx context.Context) (*clientConn, error) {
-	select {
-	case s.dialing <- struct{}{}:
-		defer func() { <-s.dialing }()
-	case <-ctx.Done():
-		return nil, ctx.Err()
-	}
-	s.mu.Lock()
-	bulk, closed := s.bulk, s.closed
-	s.mu.Unlock()
-	if closed {
-		return nil, errLinkLost
-	}
-	if bulk != nil && bulk.usable() {
-		return bulk, nil
-	}
-	if bulk != nil && bulk.isFull() { // replacing it would end the requests of all clients
-		return nil, errTooManyRequests
-	}
-	if bulk != nil {
-		bulk.close()
-	}
-	dial, cancel := context.WithTimeout(ctx, s.hello.cfg.FailureTimeout)
-	defer cancel()
-	c, h, _, err := s.hello.dialHello(dial, s.route)
-	s.hello.metrics.connect("gossip", err)
-	if err != nil {
-		return nil, err
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.closed || !sameRun(h.Broker, s.info) {
-		c.close()
-		return nil, errLinkLost
-	}
-	s.bulk = c
-	return c, nil
-}
-
-var errLinkLost = errors.New("the connection was lost")

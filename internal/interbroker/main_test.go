@@ -418,6 +418,8 @@ func (c *faultyConn) Close() error {
 	return c.Conn.Close()
 }
 
+func (c *clientConn) usable() bool { return c.isOpen() && c.cc.CanTakeNewRequest() }
+
 func (n *node) GossipAddr() string { return n.bound(0) }
 func (n *node) DataAddr() string   { return n.bound(1) }
 

@@ -29,6 +29,7 @@ type Options struct {
 	ForwardTimeout  time.Duration // of a forwarded request; default 2m
 	DataIdleTimeout time.Duration // of a data connection to a peer that is no neighbor; default 30s
 	MaxFrameBytes   int           // of the payload of a frame; default 64 MiB
+	StreamIDs       int           // of an HTTP/2 connection; default nearly 2^30
 
 	LowestVersion, HighestVersion int // of the protocol; default lowestVersion and highestVersion
 
@@ -39,7 +40,10 @@ type Options struct {
 	OnPing   func(peer topology.Ordinal, took time.Duration)
 	Patience func() time.Duration
 
-	// Dial and Listen make every connection of this package, below TLS.
+	// LookupHost returns the IP addresses of a broker's host name, in the order in which to try them.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
+
+	// Dial and Listen make every connection of this package, below TLS. Dial gets only IP addresses.
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
 	Listen func(addr string) (net.Listener, error)
 }
@@ -49,6 +53,7 @@ func (o *Options) setDefaults() {
 	o.ForwardTimeout = cmp.Or(o.ForwardTimeout, 2*time.Minute)
 	o.DataIdleTimeout = cmp.Or(o.DataIdleTimeout, 30*time.Second)
 	o.MaxFrameBytes = cmp.Or(o.MaxFrameBytes, 64<<20)
+	o.StreamIDs = cmp.Or(o.StreamIDs, streamIDs)
 	o.LowestVersion = cmp.Or(o.LowestVersion, lowestVersion)
 	o.HighestVersion = cmp.Or(o.HighestVersion, highestVersion)
 	if o.OnPing == nil {
@@ -56,6 +61,9 @@ func (o *Options) setDefaults() {
 	}
 	if o.Patience == nil {
 		o.Patience = func() time.Duration { return 0 }
+	}
+	if o.LookupHost == nil {
+		o.LookupHost = net.DefaultResolver.LookupHost
 	}
 	if o.Dial == nil {
 		o.Dial = func(ctx context.Context, addr string) (net.Conn, error) {

@@ -2,6 +2,7 @@ package interbroker
 
 import (
 	"context"
+	"net"
 	"strings"
 	"time"
 
@@ -25,7 +26,7 @@ const (
 	probePurpose = "probe"
 	probeBytes   = 12 << 10 // more than a jumbo frame, and less than TCP's initial window
 
-	// probeRoundTrips covers the handshakes of TCP and TLS, and the hellos.
+	// probeRoundTrips extends the timeout of a probe on a slow network.
 	probeRoundTrips = 4
 	// hungPings is how many pings may overtake a frame before the path is in doubt.
 	hungPings = 3
@@ -153,7 +154,7 @@ func (l *link) awaitDirectPath(ctx context.Context) {
 // worksDirectly tries both ports.
 func (l *link) worksDirectly(ctx context.Context) bool {
 	direct := l.directRoute()
-	s, err := l.connect(direct, l.peers.cfg.FailureTimeout)
+	s, err := l.connect(ctx, direct, l.peers.cfg.FailureTimeout)
 	if err != nil {
 		return false
 	}
@@ -164,18 +165,15 @@ func (l *link) worksDirectly(ctx context.Context) bool {
 // probe reports whether a route carries large messages to the data port and back.
 func (l *link) probe(ctx context.Context, r route) bool {
 	hs := l.peers.hello
-	timeout := hs.cfg.FailureTimeout*3/2 + hs.opt.Patience() + probeRoundTrips*time.Duration(l.roundTrip.Load())
-	ctx, cancel := context.WithTimeout(ctx, timeout)
-	defer cancel()
-	nc, err := hs.dial(ctx, r, hs.cfg.DataPort)
-	if err != nil {
-		return false
-	}
-	context.AfterFunc(ctx, func() { _ = nc.Close() })
-	if err := writeHello(nc, hs.probeHello(r.to)); err != nil {
-		return false
-	}
-	_, err = readHello(newHelloReader(nc))
+	timeout := hs.cfg.FailureTimeout*3/2 + probeRoundTrips*time.Duration(l.roundTrip.Load())
+	err := hs.dial(ctx, r, hs.cfg.DataPort, timeout, func(_ context.Context, nc net.Conn, r route) error {
+		defer func() { _ = nc.Close() }()
+		if err := writeHello(nc, hs.probeHello(r.to)); err != nil {
+			return err
+		}
+		_, err := readHello(newHelloReader(nc))
+		return err
+	})
 	return err == nil
 }
 

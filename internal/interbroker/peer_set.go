@@ -182,7 +182,8 @@ func (ps *peerSet) vouch(info topology.BrokerInfo) *refusal {
 	if !listed {
 		return nil
 	}
-	again, err := l.connect(route{to: l.to, host: host, via: s.route.via}, ps.cfg.FailureTimeout/2)
+	defer ps.beginCall(l.to)() // a ping ends the dial if the current incarnation hangs
+	again, err := l.connect(s.ctx, route{to: l.to, host: host, via: s.route.via}, ps.cfg.FailureTimeout/2)
 	if err != nil {
 		return nil
 	}

@@ -148,7 +148,10 @@ func TestAResetConnectionIsMadeAgain(t *testing.T) {
 	if w.faults.cut(gossip) == 0 {
 		t.Fatal("no connection to cut")
 	}
-	eventually(t, "another session", func() bool { s := nodes[0].peers.sessionOf(1); return s != nil && s != before && s.control.usable() })
+	eventually(t, "another session", func() bool {
+		s := nodes[0].peers.sessionOf(1)
+		return s != nil && s != before && s.control.conn().usable()
+	})
 	if got := nodes[0].events.all(); len(got) != 1 {
 		t.Errorf("callbacks %v, want the first up only", got)
 	}
@@ -172,9 +175,9 @@ func TestAResetConnectionIsMadeAgainAfterSlowListeners(t *testing.T) {
 	before, began := a.peers.sessionOf(1), time.Now()
 	eventually(t, "the age", func() bool { return time.Since(began) > 3*w.cfg.HeartbeatInterval })
 	w.faults.cut(func(c *faultyConn) bool { return c.from == w.hosts[0] })
-	eventually(t, "its end", func() bool { return !before.control.usable() })
+	eventually(t, "its end", func() bool { return !before.control.conn().usable() })
 	close(slow.goOn)
-	eventually(t, "another session", func() bool { s := a.peers.sessionOf(1); return s != nil && s != before && s.control.usable() })
+	eventually(t, "another session", func() bool { s := a.peers.sessionOf(1); return s != nil && s != before && s.control.conn().usable() })
 	if got := a.events.all(); len(got) != 1 {
 		t.Errorf("callbacks %v, want the first up only", got)
 	}

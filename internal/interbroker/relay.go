@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/discovery"
 )
 
 // A broker that cannot reach a peer connects to it through a third broker (O23). The relay only copies
@@ -28,8 +27,8 @@ const (
 // route is a way to reach a peer.
 type route struct {
 	to   topology.Ordinal
-	host string
-	via  *link // to the relay; nil for a direct route
+	host string // a name or an IP address
+	via  *link  // to the relay; nil for a direct route
 }
 
 func (r route) isRelayed() bool { return r.via != nil }
@@ -81,7 +80,7 @@ func (l *link) findRelayed() *session {
 	}
 	// The peer runs, but it may have started only after the last direct attempt.
 	for _, r := range []route{direct, relayed} {
-		s, err := l.connect(r, l.peers.cfg.FailureTimeout)
+		s, err := l.connect(l.peers.ctx, r, l.peers.cfg.FailureTimeout)
 		if err == nil {
 			return s
 		}
@@ -140,7 +139,7 @@ func (srv *server) serveRelay(nc *accepted, from topology.BrokerInfo, target rel
 
 	ctx, cancel := context.WithTimeout(srv.ctx, srv.cfg.FailureTimeout)
 	defer cancel()
-	out, err := srv.opt.Dial(ctx, discovery.Join(second.host, target.Port))
+	out, _, err := srv.hello.dialTCP(ctx, second, target.Port, srv.cfg.FailureTimeout)
 	if err != nil {
 		return
 	}

@@ -76,7 +76,7 @@ func TestO23RelayWithTLS(t *testing.T) {
 	nodes := w.startAll(setup{before: echoAll, options: Options{TLS: certstest.Endpoint(t)}})
 	peers := nodes[0].peers
 	relayed := route{to: 1, host: w.hosts[1], via: peers.link(2)}
-	s, err := peers.link(1).connect(relayed, patience)
+	s, err := peers.link(1).connect(t.Context(), relayed, patience)
 	if err != nil {
 		t.Fatal(err)
 	}

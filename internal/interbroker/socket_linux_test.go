@@ -1,10 +1,14 @@
 package interbroker
 
 import (
+	"context"
+	"errors"
 	"net"
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/certs/certstest"
+	"github.com/skeinmq/skein/internal/discovery"
 	"golang.org/x/sys/unix"
 )
 
@@ -40,4 +44,42 @@ func TestSocketOptions(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
+}
+
+// A handshake has a long deadline, so only the kernel ends one on a path that drops its packets.
+func TestHandshakeHasAShortAckTimeout(t *testing.T) {
+	w := newWorld(t, 2)
+	options := Options{TLS: certstest.Endpoint(t)}
+	w.start(1, setup{options: options})
+	disc, err := discovery.NewStatic(0, w.hosts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	g := newGossiper(w.cfg, disc, nil, nil, options)
+	defer g.Close()
+
+	var socket *net.TCPConn
+	expectAckTimeout := func(want time.Duration) {
+		raw, err := socket.SyscallConn()
+		if err != nil {
+			t.Fatal(err)
+		}
+		var millis int
+		controlErr := raw.Control(func(fd uintptr) {
+			millis, err = unix.GetsockoptInt(int(fd), unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT)
+		})
+		if err := errors.Join(controlErr, err); err != nil || millis != int(want.Milliseconds()) {
+			t.Errorf("TCP_USER_TIMEOUT is %d ms, want %s: %v", millis, want, err)
+		}
+	}
+	greet := func(_ context.Context, nc net.Conn, _ route) error {
+		socket = withoutTLS(nc).(*net.TCPConn)
+		expectAckTimeout(w.cfg.FailureTimeout)
+		return nil
+	}
+	if err := g.peers.hello.dial(t.Context(), route{to: 1, host: w.hosts[1]}, w.cfg.DataPort, w.cfg.FailureTimeout, greet); err != nil {
+		t.Fatal(err)
+	}
+	defer socket.Close()
+	expectAckTimeout(5 * w.cfg.FailureTimeout)
 }

@@ -271,7 +271,7 @@ func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest)
 	defer s.peers.beginCall(to)()
 	c, ok := s.peers.dataConnection(ctx, to, Streaming)
 	if !ok {
-		return nil, notSent(to, what, errors.New("no connection"))
+		return nil, notSent(to, what, errNoConnection)
 	}
 	body, err := json.Marshal(q)
 	if err != nil {
@@ -289,7 +289,7 @@ func (s *streams) ask(ctx context.Context, to topology.Ordinal, q streamRequest)
 	select {
 	case a := <-ch:
 		if a == nil {
-			return nil, notSent(to, what, errLinkLost)
+			return nil, notSent(to, what, errLostReply)
 		}
 		if a.head.Error != "" || a.head.OutOfRange {
 			a.body.Free()

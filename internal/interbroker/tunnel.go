@@ -23,19 +23,11 @@ func (g *gossiper) HandleTunnel(serve func(net.Conn)) { g.tunnel = serve }
 
 // DialTunnel implements Gossiper.
 func (g *gossiper) DialTunnel(ctx context.Context, to topology.Ordinal) (net.Conn, error) {
-	l := g.peers.link(to)
 	info, up := g.peers.peer(to)
-	if l == nil || !up {
+	if !up {
 		return nil, fmt.Errorf("broker %d is down", to)
 	}
-	select {
-	case l.tunnelDials <- struct{}{}:
-		defer func() { <-l.tunnelDials }()
-	case <-time.After(g.cfg.FailureTimeout):
-		return nil, fmt.Errorf("too many tunnels to broker %d are being opened", to)
-	}
-	nc, _, _, err := g.peers.greetDataPort(ctx, info, tunnelPurpose)
-	g.metrics.connect("data", err)
+	nc, err := g.peers.dialTunnel(ctx, info)
 	if err != nil {
 		return nil, err
 	}
@@ -49,6 +41,35 @@ func (g *gossiper) DialTunnel(ctx context.Context, to topology.Ordinal) (net.Con
 		return nil, fmt.Errorf("broker %d is down", to)
 	}
 	return nc, nil
+}
+
+// dialTunnel waits for its turn and dials, unless the peer goes down first.
+func (ps *peerSet) dialTunnel(ctx context.Context, info topology.BrokerInfo) (net.Conn, error) {
+	l := ps.link(info.Ordinal)
+	s := ps.sessionOf(info.Ordinal)
+	if l == nil || s == nil {
+		return nil, fmt.Errorf("broker %d is down", info.Ordinal)
+	}
+	defer ps.beginCall(l.to)()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer context.AfterFunc(s.ctx, cancel)()
+
+	patience := ps.cfg.FailureTimeout
+	if ps.opt.TLS.Enabled() {
+		patience = ps.handshakeTimeout() // of the dials ahead of this one
+	}
+	select {
+	case l.tunnelDials <- struct{}{}:
+		defer func() { <-l.tunnelDials }()
+	case <-time.After(patience):
+		return nil, fmt.Errorf("too many tunnels to broker %d are being opened", l.to)
+	case <-ctx.Done():
+		return nil, fmt.Errorf("open a tunnel to broker %d: %w", l.to, ctx.Err())
+	}
+	nc, _, _, err := ps.greetDataPort(ctx, info, tunnelPurpose)
+	ps.metrics.connect("data", err)
+	return nc, err
 }
 
 // serveTunnel serves an accepted connection after the hellos. The dialer has waited for the

@@ -39,6 +39,7 @@ type cluster struct {
 	owner      *ownership.Runner
 	events     owner // for replication; set with owner
 	health     *health.Runner
+	fitness    fitness
 	clockWatch *health.Clock
 	quorum     quorumWatch
 

@@ -7,6 +7,7 @@ import (
 	"maps"
 	"math"
 	"strconv"
+	"sync"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -55,7 +56,34 @@ func (n *cluster) healthChanged(a health.Assessment) {
 	} else {
 		n.gossip.Rejoin()
 	}
-	n.owner.SetHealth(ownership.Health{Impaired: a.Impaired, Excused: a.Excused, Unfit: a.Unfit, Sync: a.Sync, Patience: a.Patience})
+	n.fitness.setHealth(n.owner, ownership.Health{Impaired: a.Impaired, Excused: a.Excused, Unfit: a.Unfit, Sync: a.Sync, Patience: a.Patience})
+}
+
+// fitness passes this broker's health to ownership. It is also unfit while it makes its first connections.
+type fitness struct {
+	mu         sync.Mutex // held while ownership is notified, so that the latest state arrives last
+	health     ownership.Health
+	connecting bool
+}
+
+func (f *fitness) setHealth(owner *ownership.Runner, health ownership.Health) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.health = health
+	f.notify(owner)
+}
+
+func (f *fitness) setConnecting(owner *ownership.Runner, connecting bool) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	f.connecting = connecting
+	f.notify(owner)
+}
+
+func (f *fitness) notify(owner *ownership.Runner) {
+	health := f.health
+	health.Unfit = health.Unfit || f.connecting
+	owner.SetHealth(health)
 }
 
 // impairments returns the impaired brokers among this one, its neighbors and the peers that have

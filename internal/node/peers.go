@@ -31,6 +31,7 @@ func (n *cluster) makeGossip() (err error) {
 	options := interbroker.Options{
 		Logger: n.log, Registerer: n.registry, CrossZone: crossZone,
 		TLS: n.tls.peer, Listen: n.options.Listen, Dial: n.options.Dial,
+		LookupHost: n.options.LookupHost, StreamIDs: n.options.PeerStreamIDs,
 	}
 	options.OnPing = func(peer topology.Ordinal, took time.Duration) { n.health.Pinged(peer, took) }
 	options.Patience = func() time.Duration { return n.health.Assessment().Patience }
@@ -38,7 +39,7 @@ func (n *cluster) makeGossip() (err error) {
 		if n.endpoints, err = kube.NewEndpoints(kube.Config{StatefulSet: n.cfg.StatefulSet, Logger: n.log}, n.members.Cluster().Hosts[0]); err != nil {
 			return err
 		}
-		options.Dial = n.endpoints.Dial
+		options.LookupHost = n.endpoints.LookupHost
 	}
 	n.gossip = interbroker.NewGossiper(n.cfg.Gossip(), n.members, n.db, n.store, options)
 	n.calls = call.NewSet(n.members.Self(), n.gossip)
@@ -66,8 +67,14 @@ func (n *cluster) handleCalls(calls map[string]func(context.Context, topology.Or
 }
 
 // runGossip keeps connections to the other brokers until ctx ends.
+//
+// Slow lookups or handshakes connect the peers seconds apart. This broker takes no range until they are
+// over, because a follower that is not connected yet would replace it.
 func (n *cluster) runGossip(ctx context.Context) error {
+	n.fitness.setConnecting(n.owner, true)
 	n.gossip.OpenConnections()
+	n.gossip.AwaitFirstContacts(ctx)
+	n.fitness.setConnecting(n.owner, false)
 	<-ctx.Done()
 	n.gossip.Close()
 	return nil

@@ -39,6 +39,10 @@ type Config struct {
 	// Listen and Dial, if set, replace TCP for all ports and for connections to other brokers.
 	Listen func(addr string) (net.Listener, error)
 	Dial   func(ctx context.Context, addr string) (net.Conn, error)
+	// LookupHost, if set, replaces DNS for the names of other brokers.
+	LookupHost func(ctx context.Context, host string) ([]string, error)
+	// PeerStreamIDs, if set, makes an HTTP/2 connection to a peer run out after so many requests.
+	PeerStreamIDs int
 
 	// WallClock, if set, replaces time.Now for append times and the expiry of stored data.
 	WallClock func() time.Time

@@ -128,6 +128,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 		Decided:         n.replica.Decided,
 		DecidedEnd:      n.views.Led().DecidedEnd,
 		Others:          n.peerStatuses,
+		DialError:       n.gossip.DialError,
 		Troubles:        func() []topology.Trouble { return append(n.troubles(), n.queues.Leader.Troubles()...) },
 		Impairments:     n.impairments,
 		Stalling:        n.stalling,

@@ -62,6 +62,7 @@ func (b *broker) admin() *admin.Admin {
 		StopRequested: func() bool { return false },
 		Produced:      func() (records, bytes int64) { return 0, 0 },
 		Troubles:      b.troubles,
+		DialError:     func(topology.Ordinal) error { return nil },
 		Impairments:   func() map[topology.Ordinal]topology.Impairment { return b.health.assessment.Impaired },
 		Zones:         func() placement.Zones { return b.owner.machine.Zones() },
 		Levels:        func() topology.FeatureLevels { return topology.FeatureLevels{Active: topology.LatestLevel} },

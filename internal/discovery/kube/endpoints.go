@@ -3,6 +3,7 @@ package kube
 import (
 	"context"
 	"encoding/json"
+	"fmt"
 	"maps"
 	"net"
 	"net/url"
@@ -114,25 +115,24 @@ func (e *Endpoints) publish(known map[string]endpointSlice) {
 	e.addresses.Store(&addresses)
 }
 
-// Dial connects to HOST:PORT. A broker without an address is a *net.DNSError, as it would be from DNS.
-// Only while the API server cannot tell does Dial ask DNS.
-func (e *Endpoints) Dial(ctx context.Context, addr string) (nc net.Conn, err error) {
-	host, port, _ := net.SplitHostPort(addr)
-	candidates := []string{host}
-	if strings.HasSuffix(host, "."+e.service+"."+e.api.namespace) {
-		select {
-		case <-e.asked:
-		case <-ctx.Done():
-			return nil, ctx.Err()
-		}
-		if addresses := e.addresses.Load(); addresses != nil {
-			candidates, err = (*addresses)[host], &net.DNSError{Err: "the pod has no address", Name: host, IsNotFound: true}
-		}
+// LookupHost returns the addresses of a host. A broker without one is a *net.DNSError, as it would be
+// from DNS. Only while the API server cannot tell does LookupHost ask DNS.
+func (e *Endpoints) LookupHost(ctx context.Context, host string) ([]string, error) {
+	if !strings.HasSuffix(host, "."+e.service+"."+e.api.namespace) {
+		return net.DefaultResolver.LookupHost(ctx, host)
 	}
-	for _, candidate := range candidates {
-		if nc, err = (&net.Dialer{KeepAlive: -1}).DialContext(ctx, "tcp", net.JoinHostPort(candidate, port)); err == nil {
-			break
-		}
+	select {
+	case <-e.asked:
+	case <-ctx.Done():
+		return nil, fmt.Errorf("list the EndpointSlices for %s: %w", host, ctx.Err())
 	}
-	return nc, err
+	byHost := e.addresses.Load()
+	if byHost == nil {
+		return net.DefaultResolver.LookupHost(ctx, host)
+	}
+	addresses := (*byHost)[host]
+	if len(addresses) == 0 {
+		return nil, &net.DNSError{Err: "the pod has no address", Name: host, IsNotFound: true}
+	}
+	return addresses, nil
 }

@@ -33,11 +33,6 @@ func TestEndpointsReplaceDNS(t *testing.T) {
 	var asked atomic.Int32
 	defer func(r *net.Resolver) { net.DefaultResolver = r }(net.DefaultResolver)
 	net.DefaultResolver = noDNS(&asked)
-	peer, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer peer.Close()
 
 	s := newServer(t, "")
 	var forbidden atomic.Bool
@@ -69,21 +64,18 @@ func TestEndpointsReplaceDNS(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for {
-			nc, err := e.Dial(ctx, fmt.Sprintf("%s.skein-brokers.prod:%d", pod, peer.Addr().(*net.TCPAddr).Port))
-			if err == nil {
-				nc.Close()
-			}
-			if strings.Contains(fmt.Sprint(err), want) {
+			addresses, err := e.LookupHost(ctx, pod+".skein-brokers.prod")
+			if strings.Contains(fmt.Sprint(addresses, err), want) {
 				return
 			} else if !wait.Sleep(ctx, 5*time.Millisecond) {
-				t.Fatalf("%s: %v, want %s", pod, err, want)
+				t.Fatalf("%s: %v, %v, want %s", pod, addresses, err, want)
 			}
 		}
 	}
-	await("skein-0", "<nil>")
+	await("skein-0", "[127.0.0.1] <nil>")
 	await("skein-1", "the pod has no address")
 	s.events <- event("ADDED", slice("b", "skein-1", "127.0.0.1"))
-	await("skein-1", "<nil>")
+	await("skein-1", "[127.0.0.1] <nil>")
 	s.events <- event("DELETED", slice("a", "skein-0", "127.0.0.1"))
 	await("skein-0", "the pod has no address")
 	if asked.Load() > 0 {

@@ -117,6 +117,8 @@ type Config struct {
 	Produced func() (records, bytes int64)
 	// Troubles returns further problems that need an operator.
 	Troubles func() []topology.Trouble
+	// DialError returns why the last attempt to connect to a peer has failed, or nil.
+	DialError func(topology.Ordinal) error
 	// Impairments returns this broker's view of itself and its peers, without blocking. It is optional.
 	Impairments func() map[topology.Ordinal]topology.Impairment
 	// Stalling returns BrokerStatus.Stalling, without blocking. It is optional.

@@ -67,6 +67,9 @@ func (a *Admin) brokers(ctx context.Context, members discovery.Cluster) []topolo
 	for i, host := range members.Hosts {
 		list[i] = topology.BrokerStatus{Ordinal: topology.Ordinal(i), Host: host, Reasons: []string{unreachable}}
 		list[i].Zone = a.cfg.Zones().Of(topology.Ordinal(i))
+		if err := a.cfg.DialError(topology.Ordinal(i)); err != nil {
+			list[i].Reasons = []string{unreachable + " (" + err.Error() + ")"}
+		}
 	}
 	for _, t := range self.Troubles {
 		switch {

@@ -37,6 +37,7 @@ func TestWithdrawnBrokerIsListedWhileDecommissioning(t *testing.T) {
 		StoredBytes:   func() int64 { return 0 },
 		Produced:      func() (int64, int64) { return 0, 0 },
 		StopRequested: func() bool { return false },
+		DialError:     func(topology.Ordinal) error { return nil },
 		Troubles:      func() []topology.Trouble { return nil },
 		Zones:         func() (none placement.Zones) { return none },
 		Ranges:        func() []topology.RangeStatus { return nil },

@@ -319,6 +319,7 @@ func (w *world) config(t *testing.T) admin.Config {
 		Ends:            func(context.Context, topology.Topic) map[topology.Partition]committed.Report { return nil },
 		Others:          func(context.Context) []topology.BrokerStatus { return nil },
 		Produced:        func() (records, bytes int64) { return 0, 0 },
+		DialError:       func(topology.Ordinal) error { return nil },
 		CaughtUp:        func(context.Context) error { return nil },
 		Recover: func(context.Context, topology.Recover) (topology.Recovered, error) {
 			return topology.Recovered{}, topology.ErrConflict
