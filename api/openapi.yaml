@@ -1506,7 +1506,9 @@ paths:
                 description: The PolarStreams binary encoding. See docs/internals/wire.md.
                 type: string
         "204":
-          description: No records. Poll again after Retry-After, or immediately if that header is absent.
+          description: |
+            No records. Poll again after Retry-After, or immediately if that header is absent. With the reason
+            `not-leader`, some partitions were not read, and a `Skein-Warning` names each leader that could not be reached.
           headers:
             Retry-After: { $ref: "#/components/headers/RetryAfter" }
             Skein-Reason:

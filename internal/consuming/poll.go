@@ -49,7 +49,8 @@ type pollResult struct {
 	number         uint64
 	records        int
 
-	reassigned bool // the wait ended early because the assignment changed
+	reassigned  bool               // the wait ended early because the assignment changed
+	unreachable []topology.Ordinal // see core.PollResult
 }
 
 // poll applies q.Ack and builds the next response, waiting up to q.Wait for records. The caller
@@ -292,6 +293,7 @@ func (dp *dispatcher) respond(respond core.Responder[core.PollResult], ses *sess
 		defer p.body.Release()
 	}
 	res := &core.PollResult{Outcome: p.outcome, ID: p.id, Ack: p.ack, Damaged: p.damaged, RetryNow: p.retryNow, Assignment: dp.assigner.hash(ses)}
+	res.Unreachable = p.unreachable
 	if res.Outcome == core.PollRecords && dp.stillLeading(p.response) != nil {
 		dp.markWritten(ses, p.response, false)
 		res.Outcome = core.PollNotLeader

@@ -33,6 +33,8 @@ type fanout struct {
 	ses *session
 	q   pollQuery
 
+	failed []topology.Ordinal // the peers whose branch of the last pollAll ended with an error
+
 	mu      sync.Mutex
 	damaged []core.LostRange // under mu until run returns: skipped by any branch
 }
@@ -47,6 +49,28 @@ func (a *fanout) recordDamage(ranges []core.LostRange) {
 			a.damaged = append(a.damaged, r)
 		}
 	}
+}
+
+// recordFailure keeps the peer of a branch that failed by itself.
+func (a *fanout) recordFailure(b *branch) {
+	if !b.local && b.err != nil && !errors.Is(b.err, context.Canceled) {
+		a.failed = append(a.failed, b.peer)
+	}
+}
+
+// unreachableLeaders returns the leaders of the consumer's partitions that are down, or failed in run.
+func (a *fanout) unreachableLeaders() []topology.Ordinal {
+	leaders := slices.Clone(a.failed)
+	cluster := a.px.cfg.Cluster
+	live := cluster.Peers.Live()
+	for _, start := range a.px.assigner.ownedTokens(a.ses) {
+		leader, err := cluster.Leaders.Leader(start)
+		if err == nil && leader != cluster.Self && !slices.Contains(live, leader) {
+			leaders = append(leaders, leader)
+		}
+	}
+	slices.Sort(leaders)
+	return slices.Compact(leaders)
 }
 
 // run polls the leaders of the consumer's partitions, and restarts if they change during the wait.
@@ -76,6 +100,7 @@ func (a *fanout) run(ctx context.Context) (b branch, peers []topology.Ordinal, u
 // first branch with records, or else the local branch. unreached reports that a peer could not serve.
 func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branch, unreached bool) {
 	began := time.Now()
+	a.failed = nil
 	var first branch
 	turn, hasTurn := a.takeTurn(peers)
 	if hasTurn {
@@ -93,6 +118,7 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branc
 	for i := range len(peers) + 1 {
 		if i == turn && a.q.Wait == 0 {
 			unreached = first.isUnreached()
+			a.recordFailure(&first)
 			continue
 		}
 		n++
@@ -116,6 +142,7 @@ func (a *fanout) pollAll(ctx context.Context, peers []topology.Ordinal) (_ branc
 			cancel()
 		}
 		unreached = unreached || b.isUnreached()
+		a.recordFailure(&b)
 		if b.local && !best.records {
 			best = b
 		}

@@ -6,7 +6,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -41,7 +40,7 @@ type parkedPoll struct {
 	began  time.Time
 	cancel context.CancelFunc
 	done   chan struct{} // closed when result and err are set
-	sent   atomic.Bool   // the request has been written
+	sent   chan struct{} // closed when the request has been written
 	result peerResult    // once done
 	err    error         // once done
 
@@ -49,6 +48,35 @@ type parkedPoll struct {
 	waited bool        // a client's poll is waiting for it
 	ended  bool        // result and err are set; done is about to close
 	expiry *time.Timer // cancels it unless resumed; nil while waited
+}
+
+func (p *parkedPoll) isSent() bool {
+	select {
+	case <-p.sent:
+		return true
+	default:
+		return false
+	}
+}
+
+// minSendTime is how long a request gets to be sent, however short the client's wait.
+const minSendTime = 250 * time.Millisecond
+
+// errPollNotSent means that a poll's wait ended before the peer was asked, as during a slow dial.
+var errPollNotSent = fmt.Errorf("%w: the poll was not sent in time", topology.ErrUnavailable)
+
+// awaitSent returns errPollNotSent unless p is sent within minSendTime of its start.
+func (p *parkedPoll) awaitSent(ctx context.Context) error {
+	select {
+	case <-p.sent:
+	case <-time.After(minSendTime - time.Since(p.began)):
+	case <-ctx.Done():
+		return ctx.Err()
+	}
+	if !p.isSent() {
+		return errPollNotSent
+	}
+	return nil
 }
 
 // parkTimeout is how long a parked poll waits to be resumed.
@@ -70,7 +98,7 @@ func (st *parkedPolls) park(peer topology.Ordinal, p *parkedPoll) (ended bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	p.waited = false
-	if p.ended || !p.sent.Load() || st.byPeer[peer] != p {
+	if p.ended || !p.isSent() || st.byPeer[peer] != p {
 		p.cancel()
 		st.forget(peer, p)
 		return p.ended
@@ -138,13 +166,15 @@ func (fw *forwarder) longPoll(ctx context.Context, peer topology.Ordinal, ses *s
 		ses.parked.drop(peer, p)
 		return p.result, old, p.err
 	case <-over.C:
+		err = p.awaitSent(ctx)
 	case <-ctx.Done():
+		err = ctx.Err()
 	}
 	if ended := ses.parked.park(peer, p); ended && p.err == nil && p.result.Outcome == core.PollRecords {
 		p.result.release()
 		fw.reportDropped(ses, p.result.ID)
 	}
-	return peerResult{PollResult: core.PollResult{Outcome: core.PollEmpty}}, old, ctx.Err()
+	return peerResult{PollResult: core.PollResult{Outcome: core.PollEmpty}}, old, err
 }
 
 // resumeOrStart resumes a matching parked poll or starts a new one.
@@ -161,11 +191,11 @@ func (fw *forwarder) resumeOrStart(peer topology.Ordinal, ses *session, q *pollQ
 		p.cancel() // the new poll also supersedes it at the peer
 	}
 	ctx, cancel := context.WithCancel(core.WithCaller(context.Background(), core.Caller{Principal: ses.owner, Origin: from}))
-	p = &parkedPoll{key: key, began: time.Now(), cancel: cancel, done: make(chan struct{}), waited: true}
+	p = &parkedPoll{key: key, began: time.Now(), cancel: cancel, done: make(chan struct{}), sent: make(chan struct{}), waited: true}
 	st.byPeer[peer] = p
 	ask := *q
 	ask.Wait = fw.reads.Limits.Wait
-	ask.OnSent = func() { p.sent.Store(true) }
+	ask.OnSent = sync.OnceFunc(func() { close(p.sent) })
 	go func() {
 		defer cancel()
 		p.result, p.err = fw.poll(ctx, peer, ses, &ask)

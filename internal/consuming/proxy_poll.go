@@ -48,6 +48,9 @@ func (px *pollProxy) pollAll(ctx context.Context, ses *session, q *pollQuery, re
 	case b.polled.outcome == core.PollUnassigned && len(peers) > 0:
 		b.polled.outcome = core.PollEmpty
 	}
+	if b.polled.outcome == core.PollNotLeader {
+		b.polled.unreachable = a.unreachableLeaders()
+	}
 	return px.dispatcher.respond(respond, ses, &b.polled, b.err)
 }
 

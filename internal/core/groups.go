@@ -80,6 +80,9 @@ type PollResult struct {
 	Assignment uint64 // changes when the consumer's partitions do
 	RetryNow   bool   // the response is empty, but the client need not back off
 	More       bool   // another result may follow; see PollRequest.Follow
+
+	// Unreachable lists the leaders that could not be polled, if Outcome is PollNotLeader.
+	Unreachable []topology.Ordinal
 }
 
 // DefaultGroup is the group of consumers that name none.

@@ -225,6 +225,9 @@ func setPollHeaders(h http.Header, p *core.PollResult) {
 }
 
 // writeEmptyPoll responds with 204 and, depending on the outcome, a retry delay and a reason.
+//
+// A leader that cannot be reached is no 503: the ack was applied and the other partitions were served,
+// and PolarStreams' clients end on a 5xx.
 func writeEmptyPoll(w http.ResponseWriter, p *core.PollResult) {
 	h := w.Header()
 	switch p.Outcome {
@@ -236,6 +239,9 @@ func writeEmptyPoll(w http.ResponseWriter, p *core.PollResult) {
 		httpd.SetRetry(h, 5*time.Second, string(core.PollUnassigned))
 	case core.PollNotLeader:
 		httpd.SetRetry(h, time.Second, string(core.PollNotLeader))
+		for _, leader := range p.Unreachable {
+			httpd.Warn(w, fmt.Sprintf("cannot reach broker %d, which leads partitions of this consumer; they may have records", leader))
+		}
 	case core.PollDraining:
 		httpd.SetRetry(h, time.Second, httpd.ReasonShuttingDown)
 	case core.PollSuperseded:
