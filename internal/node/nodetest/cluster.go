@@ -39,6 +39,7 @@ type Cluster struct {
 	dir    string
 	flags  []string
 	store  objectstore.Store
+	setup  Setup
 	source *Cluster // of its links, or nil
 	epoch  int      // of the broker list
 
@@ -62,6 +63,21 @@ func StartCluster(t testing.TB, size int, flags ...string) *Cluster {
 func StartClusterWithStore(t testing.TB, size int, store objectstore.Store, flags ...string) *Cluster {
 	t.Helper()
 	c := &Cluster{t: t, dir: t.TempDir(), flags: flags, store: store}
+	return c.launch(size)
+}
+
+// Setup changes how the brokers of a Cluster find and reach each other.
+type Setup struct {
+	// Name, if set, returns a broker's entry in the broker list. Configure must then set LookupHost.
+	Name func(i int) string
+	// Configure, if set, is called at each start of a broker.
+	Configure func(*node.Config)
+}
+
+// StartClusterWithSetup is like StartCluster, with a Setup.
+func StartClusterWithSetup(t testing.TB, size int, setup Setup, flags ...string) *Cluster {
+	t.Helper()
+	c := &Cluster{t: t, dir: t.TempDir(), flags: flags, setup: setup}
 	return c.launch(size)
 }
 
@@ -155,6 +171,9 @@ func (c *Cluster) Start(i int, flags ...string) {
 	if c.source != nil {
 		cfg.DialSource = c.dialSource
 	}
+	if c.setup.Configure != nil {
+		c.setup.Configure(&cfg)
+	}
 	identity := []string{
 		"--brokers-file=" + c.listFile(), fmt.Sprint("--ordinal=", i), "--bind=" + host,
 		"--data-dir=" + c.DataDir(i), "--kafka-port=9092",
@@ -203,8 +222,12 @@ func (c *Cluster) Scale(size int) {
 	c.t.Helper()
 	c.epoch++
 	list := fmt.Appendf(nil, "# epoch %d\n", c.epoch)
+	entry := c.Host
+	if c.setup.Name != nil {
+		entry = c.setup.Name
+	}
 	for i := range size {
-		list = fmt.Appendln(list, c.Host(i))
+		list = fmt.Appendln(list, entry(i))
 	}
 	next := c.listFile() + ".next"
 	c.must(os.WriteFile(next, list, 0o600))

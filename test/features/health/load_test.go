@@ -39,6 +39,7 @@ func forEachSeed(t *testing.T, start func(*testing.T, int) cluster, test func(cl
 // ended. It repeats a failed write with the same idempotency key, through the next broker but the victim.
 type load struct {
 	c       cluster
+	brokers int // that take its writes: those that were listed at its start
 	padding string
 	stopped chan struct{}
 	stop    func()
@@ -54,7 +55,7 @@ func (c cluster) startLoad(recordBytes int) *load {
 	c.at(0).Want(201, "POST /v1/topics", fmt.Sprintf(`{"name":"load","partitions":%d}`, partitions))
 	noise := make([]byte, recordBytes)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(noise)
-	l := &load{c: c, padding: fmt.Sprintf("%x", noise), stopped: make(chan struct{})}
+	l := &load{c: c, brokers: c.Size(), padding: fmt.Sprintf("%x", noise), stopped: make(chan struct{})}
 	l.stop = sync.OnceFunc(func() { close(l.stopped) })
 	c.t.Cleanup(func() {
 		l.stop()
@@ -91,7 +92,7 @@ func (l *load) write(partition, n int) {
 	body := fmt.Sprintf(`"<%s>%s"`, key, l.padding)
 	began := time.Now()
 	for turn := n; ; turn++ {
-		broker := turn % l.c.Size()
+		broker := turn % l.brokers
 		if broker == victim {
 			continue
 		}

@@ -1,0 +1,227 @@
+package health
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/certs"
+	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/seeds"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/node"
+	"github.com/skeinmq/skein/internal/node/nodetest"
+)
+
+func startWithSetup(t *testing.T, setup nodetest.Setup, flags ...string) cluster {
+	c := cluster{nodetest.StartClusterWithSetup(t, 3, setup, flags...), t}
+	c.createTopic("jobs")
+	return c
+}
+
+// expectNoFailover requires that no broker has seen a peer go down, and that only scaling has changed
+// leaders after the given number of generations.
+func (c cluster) expectNoFailover(generations int) {
+	c.t.Helper()
+	for _, g := range c.status().Generations[generations:] {
+		switch g.Reason {
+		case "split", "join", "replicas", "return":
+		default:
+			c.t.Errorf("%v has the reason %q", g.ID(), g.Reason)
+		}
+	}
+	for _, b := range c.Running() {
+		if strings.Contains(b.Log(), "peer is down") {
+			c.t.Errorf("broker %d has lost a peer", b.Ordinal())
+		}
+	}
+}
+
+func TestBrokersOutlastTheirStreamIDs(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		const streamIDs = 50
+		c := startWithSetup(t, nodetest.Setup{Configure: func(cfg *node.Config) { cfg.PeerStreamIDs = streamIDs }})
+		generations := len(c.status().Generations)
+		workloads := map[string]workload{"binary": c.binaryWorkload(), "SQS": c.sqsWorkload(), "Kafka": c.kafkaWorkload()}
+		for broker := range c.Size() {
+			workloads[fmt.Sprint("group at ", broker)] = c.httpWorkload(broker)
+			workloads[fmt.Sprint("queue at ", broker)] = c.queueWorkload(broker)
+		}
+		c.runRounds(250, workloads)
+
+		c.expectNoFailover(generations)
+		// The load must have used up the ids of each kind of connection several times.
+		for _, b := range c.Running() {
+			forwards := b.Metric(`skein_peer_calls_total{call="forward",result="ok"}`)
+			calls := b.Metric(`skein_peer_calls_total{call="queues/lease",result="ok"}`)
+			calls += b.Metric(`skein_peer_calls_total{call="queues/settle",result="ok"}`)
+			const peers, ends = 2, 3
+			if min(forwards, calls) < peers*ends*streamIDs {
+				t.Errorf("broker %d has made only %v forwards and %v calls", b.Ordinal(), forwards, calls)
+			}
+		}
+	})
+}
+
+// nameServer resolves the names of brokers. Each lookup takes 5 s, as when the first of two servers is dead.
+type nameServer struct{ isGone atomic.Bool }
+
+func (ns *nameServer) setup() nodetest.Setup {
+	return nodetest.Setup{
+		Name:      func(i int) string { return fmt.Sprintf("broker-%d.test", i) },
+		Configure: func(cfg *node.Config) { cfg.LookupHost = ns.lookupHost },
+	}
+}
+
+func (ns *nameServer) lookupHost(ctx context.Context, host string) ([]string, error) {
+	if !wait.Sleep(ctx, 5*time.Second) {
+		return nil, ctx.Err()
+	}
+	var ordinal int
+	if _, err := fmt.Sscanf(host, "broker-%d.test", &ordinal); err != nil || ns.isGone.Load() {
+		return nil, &net.DNSError{Err: "i/o timeout", Name: host, IsTimeout: true}
+	}
+	return []string{new(nodetest.Cluster).Host(ordinal)}, nil
+}
+
+func TestSlowDNS(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := startWithSetup(t, new(nameServer).setup())
+		c.expectServedAt(0)
+
+		c.Start(victim)
+		c.AwaitSettled()
+		c.expectServedAt(victim)
+
+		for broker := range c.Size() {
+			c.Stop(broker)
+		}
+		for broker := range c.Size() {
+			c.Start(broker)
+		}
+		c.AwaitSettled()
+		for _, size := range []int{5, 3} {
+			c.Scale(size)
+			c.AwaitSettled()
+			c.expectServedAt(size - 1)
+		}
+	})
+}
+
+func TestDNSIsGone(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		ns := new(nameServer)
+		c := startWithSetup(t, ns.setup())
+		generations := len(c.status().Generations)
+		ns.isGone.Store(true)
+		c.runRounds(2*partitions, map[string]workload{"group": c.httpWorkload(0), "queue": c.queueWorkload(1)})
+		c.expectNoFailover(generations)
+
+		c.Kill(victim)
+		nodetest.Await(t, "the status to name the lookup", func() bool {
+			return strings.Contains(fmt.Sprint(c.status().Brokers[victim].Reasons), "lookup broker-1.test: i/o timeout")
+		})
+	})
+}
+
+// slowHandshakes makes the peer ports slow to accept TLS, as on a broker that is short of CPU time.
+type slowHandshakes struct {
+	mu  sync.Mutex
+	rng *rand.Rand
+}
+
+func (s *slowHandshakes) configure(cfg *node.Config) {
+	listen := cfg.Listen
+	cfg.Listen = func(addr string) (net.Listener, error) {
+		ln, err := listen(addr)
+		isPeerPort := strings.HasSuffix(addr, ":9255") || strings.HasSuffix(addr, ":9256")
+		if err != nil || !isPeerPort {
+			return ln, err
+		}
+		return slowListener{ln, s}, nil
+	}
+}
+
+// stepTime returns 1 to 4 s.
+func (s *slowHandshakes) stepTime() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return time.Second + time.Duration(s.rng.Int64N(int64(3*time.Second)))
+}
+
+type slowListener struct {
+	net.Listener
+	handshakes *slowHandshakes
+}
+
+func (l slowListener) Accept() (net.Conn, error) {
+	nc, err := l.Listener.Accept()
+	if err != nil {
+		return nil, err
+	}
+	return &slowConn{Conn: nc, signing: l.handshakes.stepTime(), verifying: l.handshakes.stepTime()}, nil
+}
+
+// slowConn delays the two expensive steps of a server's handshake: before and after its first write.
+type slowConn struct {
+	net.Conn
+	signing, verifying time.Duration
+	hasSigned          atomic.Bool
+}
+
+func (c *slowConn) Write(b []byte) (int, error) {
+	if c.hasSigned.Swap(true) {
+		return c.Conn.Write(b)
+	}
+	time.Sleep(c.signing)
+	defer time.Sleep(c.verifying)
+	return c.Conn.Write(b)
+}
+
+func TestGrowingWithSlowHandshakes(t *testing.T) {
+	integration.Simulation(t)
+	for _, seed := range seeds.Range(1, 1) {
+		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T) {
+				ca, err := certs.NewAuthority("CA", time.Now().Add(time.Hour))
+				if err != nil {
+					t.Fatal(err)
+				}
+				flags := peerFiles{t, t.TempDir(), ca}.issue("all", time.Hour)
+				handshakes := &slowHandshakes{rng: rand.New(rand.NewPCG(seed, 0))}
+				c := startWithSetup(t, nodetest.Setup{Configure: handshakes.configure}, flags...)
+				generations := len(c.status().Generations)
+				l := c.startLoad(100)
+				time.Sleep(2 * time.Second)
+
+				c.Scale(5)
+				nodetest.AwaitWithin(t, time.Minute, "the new brokers to lead", func() bool {
+					l.expectProgress()
+					return c.countLeaders() == 5
+				})
+				c.AwaitSettled()
+				c.expectNoFailover(generations)
+				l.stop()
+				l.expectStored()
+			})
+		})
+	}
+}
+
+func (c cluster) countLeaders() int {
+	leaders := map[topology.Ordinal]bool{}
+	for _, r := range c.status().Ranges {
+		leaders[r.Generation.Leader] = true
+	}
+	return len(leaders)
+}
