@@ -194,3 +194,17 @@ func TestHungPeerEndsItsHandshakes(t *testing.T) {
 		}
 	})
 }
+
+func TestFirstContactsEndWhenPeersAreMutuallyUpOrAbsent(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		w := newBubbleWorld(t, 3) // broker 2 does not run
+		ns := &nameServer{addresses: w.hosts[1:2]}
+		a := w.start(0, setup{hosts: []string{w.hosts[0], "one.test", w.hosts[2]}, options: Options{LookupHost: ns.lookupHost}})
+		b := w.start(1, setup{})
+		began := time.Now()
+		b.AwaitFirstContacts(t.Context())
+		if waited := time.Since(began); !a.IsHostUp(1) || waited > slowLookup+time.Second {
+			t.Errorf("after %s, broker 0 sees broker 1 as up: %v", waited, a.IsHostUp(1))
+		}
+	})
+}

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -44,6 +45,19 @@ func (c cluster) expectNoFailover(generations int) {
 	}
 }
 
+// unsentCalls returns the series that count the peer calls for which there was no connection.
+func (c cluster) unsentCalls() (series []string) {
+	for _, b := range c.Running() {
+		page := c.API(c.t).At("http://"+b.MetricsAddr).Want(200, "GET /metrics", "").Body
+		for line := range strings.Lines(page) {
+			if strings.HasPrefix(line, "skein_peer_calls_total") && strings.Contains(line, `result="down"`) {
+				series = append(series, line)
+			}
+		}
+	}
+	return series
+}
+
 func TestBrokersOutlastTheirStreamIDs(t *testing.T) {
 	integration.Simulation(t)
 	nodetest.Bubble(t, func(t *testing.T) {
@@ -55,8 +69,12 @@ func TestBrokersOutlastTheirStreamIDs(t *testing.T) {
 			workloads[fmt.Sprint("group at ", broker)] = c.httpWorkload(broker)
 			workloads[fmt.Sprint("queue at ", broker)] = c.queueWorkload(broker)
 		}
+		unsent := c.unsentCalls()
 		c.runRounds(250, workloads)
 
+		if now := c.unsentCalls(); !slices.Equal(now, unsent) { // the brokers' retries hide them from clients
+			t.Errorf("calls found no connection: %q, and before the load %q", now, unsent)
+		}
 		c.expectNoFailover(generations)
 		// The load must have used up the ids of each kind of connection several times.
 		for _, b := range c.Running() {
@@ -190,7 +208,7 @@ func (c *slowConn) Write(b []byte) (int, error) {
 
 func TestGrowingWithSlowHandshakes(t *testing.T) {
 	integration.Simulation(t)
-	for _, seed := range seeds.Range(1, 1) {
+	for _, seed := range seeds.Range(2, 1) {
 		t.Run(fmt.Sprint("seed=", seed), func(t *testing.T) {
 			nodetest.Bubble(t, func(t *testing.T) {
 				ca, err := certs.NewAuthority("CA", time.Now().Add(time.Hour))
