@@ -2,6 +2,7 @@ package interbroker
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
@@ -41,6 +42,10 @@ func (g *gossiper) Forward(ctx context.Context, to topology.Ordinal, r *http.Req
 		return fail("down", notSent(to, name, errNoConnection))
 	}
 	c, err := s.forwards.takeOrDial(ctx)
+	if errors.Is(ctx.Err(), context.Canceled) && err != nil { // says nothing about the peer, so it is not counted
+		cancel()
+		return nil, notSent(to, name, err)
+	}
 	if err != nil {
 		return fail("down", notSent(to, name, err))
 	}
