@@ -1,6 +1,6 @@
-//go:build integration || cluster
+//go:build integration
 
-package backups
+package objectstore_test
 
 import (
 	"io"
@@ -18,14 +18,10 @@ import (
 func awaitMetric(t *testing.T, b *nodetest.Broker, sample string) {
 	nodetest.Await(t, sample, func() bool {
 		resp, err := http.Get("http://" + b.MetricsAddr + "/metrics")
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		defer resp.Body.Close()
 		text, err := io.ReadAll(resp.Body)
-		if err != nil {
-			t.Fatal(err)
-		}
+		must(t, err)
 		return strings.Contains(string(text), "\n"+sample)
 	})
 }
