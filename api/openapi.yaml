@@ -3636,18 +3636,17 @@ paths:
     get:
       operationId: describeRestoredAccounts
       tags: [restore]
-      summary: Find out whether the cluster has had accounts before.
+      summary: Find out whether the cluster would take the accounts of a backup.
       responses:
         "200":
-          description: Both fields are false if authentication is off.
+          description: The field is false if authentication is off.
           content:
             application/json:
               schema:
                 type: object
-                required: [restored, used]
+                required: [mayHaveRemovals]
                 properties:
-                  restored: { type: boolean, description: "A restore has added accounts, so no other will." }
-                  used: { type: boolean, description: "The cluster has ACLs or quotas, or has had users." }
+                  mayHaveRemovals: { type: boolean, description: "The cluster may have removed a user, ACL or quota, so it rejects accounts." }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -3662,7 +3661,7 @@ paths:
       description: >-
         New topics reject writes until their restore is finished. Nothing that exists is replaced, and
         no committed offset is lowered. Offsets apply only to unfinished topics that the same document lists.
-        Accounts are added only once in a cluster's life, and ignored afterwards.
+        Accounts get 409 if the cluster may have removed one.
       requestBody:
         required: true
         content:

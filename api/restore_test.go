@@ -24,7 +24,7 @@ func (s *session) restore() {
 	partition := "/v1/restore/topics/restored/partitions/0?topicId=" + topic.ID.String()
 	ends := fmt.Sprintf(`{"topicId":%q,"ends":[5]}`, topic.ID)
 	for _, e := range []exchange{
-		{"GET /v1/restore/accounts", "", nil, "", 200, `"restored":false`},
+		{"GET /v1/restore/accounts", "", nil, "", 200, `"mayHaveRemovals":false`},
 		{metadata, "", json, fmt.Sprintf(document, "cuts/b"), 409, "exists"},
 		{metadata, "", json, fmt.Sprintf(document, "link"), 400, "key of a cut"},
 		{finish, "/v1/restore/topics/restored/finish", json, ends, 503, "has not reached offset 5"},

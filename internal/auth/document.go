@@ -29,9 +29,9 @@ type document struct {
 	DecoySeed []byte `json:"decoySeed,omitempty"`
 	// Revoked has the IDs of the managed tokens that were revoked last, oldest first.
 	Revoked []string `json:"revokedTokens,omitempty"`
-	// Restored means that a restore has added accounts. It has no feature level: if an older broker
-	// drops it, a restore's plan goes by the restored topics.
-	Restored bool `json:"restored,omitempty"`
+	// Removals says whether a user, ACL or quota was ever removed (removals.go). It needs no feature
+	// level, because its absence counts as a removal.
+	Removals string `json:"removals,omitempty"`
 }
 
 type user struct {

@@ -36,31 +36,28 @@ func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error
 	return a.store.change(ctx, func(d *document) error { return d.addMissing(from) })
 }
 
-// Restore is Import for the accounts of a backup. It takes effect once in a cluster's life, because
-// another restore would bring back what was removed since the first (A15).
+// Restore is Import for the accounts of a backup. It returns topology.ErrConflict if the cluster may have
+// removed an account, which the backup could bring back (A15).
 func (a *Accounts) Restore(ctx context.Context, accounts manifest.Accounts) error {
 	from, err := a.parseImport(accounts)
 	if err != nil {
 		return err
 	}
 	return a.store.change(ctx, func(d *document) error {
-		if d.Restored {
-			return nil
+		if d.mayHaveRemovals() {
+			return fmt.Errorf("%w: this cluster may have removed users, ACLs or quotas, which the backup could bring back", topology.ErrConflict)
 		}
-		d.Restored = true
 		return d.addMissing(from)
 	})
 }
 
-// History reports whether Restore has taken effect, and whether the cluster has ACLs or quotas or has
-// ever had a user.
-func (a *Accounts) History(ctx context.Context) (restored, used bool, _ error) {
+// MayHaveRemovals reports whether Restore would be rejected.
+func (a *Accounts) MayHaveRemovals(ctx context.Context) (bool, error) {
 	s, err := a.store.refresh(ctx)
 	if err != nil {
-		return false, false, err
+		return false, err
 	}
-	hadUsers := s.DecoySeed != nil || len(s.Users) > 0 // the seed outlives them
-	return s.Restored, hadUsers || len(s.ACLs) > 0 || len(s.Quotas) > 0, nil
+	return s.mayHaveRemovals(), nil
 }
 
 func (a *Accounts) parseImport(accounts manifest.Accounts) (*document, error) {

@@ -202,6 +202,7 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 	if d.needsDecoySeed() {
 		d.DecoySeed = []byte(rand.Text())
 	}
+	d.recordRemovals(&old.document)
 	encoded, err := json.Marshal(d)
 	if err != nil || bytes.Equal(encoded, old.encoded) {
 		return err

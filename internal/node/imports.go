@@ -65,8 +65,8 @@ func (t restoreTarget) ImportAccounts(ctx context.Context, a manifest.Accounts) 
 }
 
 func (t restoreTarget) AccountsState(ctx context.Context) (receiver.AccountsState, error) {
-	restored, used, err := t.n.accounts.History(ctx)
-	return receiver.AccountsState{Restored: restored, Used: used}, err
+	mayHaveRemovals, err := t.n.accounts.MayHaveRemovals(ctx)
+	return receiver.AccountsState{MayHaveRemovals: mayHaveRemovals}, err
 }
 
 func (t *importTarget) Ends(ctx context.Context, topic *topology.Topic) (ends []topology.Offset, _ error) {

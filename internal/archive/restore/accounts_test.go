@@ -88,8 +88,8 @@ func (c *securedCluster) createAndRemoveAccounts() {
 func TestA15RestoreRevivesNoAccount(t *testing.T) {
 	t.Parallel()
 	t.Run("in the cluster that made the backup", func(t *testing.T) {
-		c := newSecuredCluster(t)
-		c.createAndRemoveAccounts()
+		c := newSecuredCluster(t) // as if release 0.10.0 had removed the accounts, and left no trace
+		c.checkAccounts(false)    // the client learns the cluster's id from a response
 		c.cluster = c.admin.ClusterID()
 		c.doc.Topics, c.logs = nil, nil // their records are stored under the other cluster's id
 		c.addTopic(rand.New(rand.NewPCG(1, 1)), "a", 1, 1)
@@ -109,14 +109,23 @@ func TestA15RestoreRevivesNoAccount(t *testing.T) {
 			must(t, err)
 		}
 		c.restore(restore.Request{}, false)
-		must(t, plannedEarlier.Do(t.Context()))
+		if err := plannedEarlier.Do(t.Context()); err == nil || !strings.Contains(err.Error(), "--skip accounts") {
+			t.Errorf("a restore that was planned before the removal: got %v", err)
+		}
 		c.checkAccounts(false)
 	})
-	t.Run("in a cluster that has no record of that restore", func(t *testing.T) {
+	t.Run("in a cluster that got them otherwise, such as a standby", func(t *testing.T) {
 		c := newSecuredCluster(t)
 		c.cut()
-		c.restore(restore.Request{SkipAccounts: true}, false)
 		c.createAndRemoveAccounts()
+		c.restore(restore.Request{}, false)
+	})
+	t.Run("in a cluster that had only an ACL", func(t *testing.T) {
+		c := newSecuredCluster(t)
+		c.cut()
+		everyone := []core.ACL{{Principal: "*", Resource: core.ResourceTopic, Name: "payroll", Operation: core.OpRead}}
+		must(t, c.admin.AddACLs(t.Context(), everyone))
+		must(t, c.admin.RemoveACLs(t.Context(), everyone))
 		c.restore(restore.Request{}, false)
 	})
 }
@@ -127,6 +136,9 @@ func TestNewClusterGetsTheAccountsAfterAnEarlierRun(t *testing.T) {
 		c := newSecuredCluster(t)
 		c.cut()
 		c.restore(restore.Request{Topics: []string{"a"}}, false)
+		_, err := c.admin.Call(t.Context(), http.MethodPut, "/v1/quotas", map[string]any{"principal": "*", "connections": 100}, nil)
+		must(t, err) // additions do not count
+		c.restore(restore.Request{}, true)
 		c.restore(restore.Request{}, true)
 	})
 	t.Run("that was interrupted", func(t *testing.T) {

@@ -38,7 +38,7 @@ var withoutProbe = map[string][]string{
 		"/registry*", "/ui/schemas", "/ui/schema", "/ui/queue/schedules",
 	},
 	"needs authentication, which test/features/security covers": {
-		"/v1/users", "/v1/tokens", "/v1/acls", "/v1/quotas", "/ui/access/*",
+		"/v1/users", "/v1/tokens", "/v1/acls", "/v1/quotas", "/v1/restore/accounts", "/ui/access/*",
 	},
 	"needs a second cluster or an archive": {
 		"/v1/links", "/ui/cluster/links", "/ui/cluster/backups",

@@ -110,6 +110,8 @@ var unobservedRoutes = anyOf(
 	"/v1/queues/{queue}/records", "/v1/queues/{queue}/activity",
 	// These read the same index as those of queues. The records of the dead-letter topics are compared.
 	"/v1/groups/{group}/dead-letters*",
+	// This describes the history of a cluster, which a move to a restore or a standby leaves behind.
+	"/v1/restore/accounts",
 	// These are constant.
 	"/v1/openapi.yaml", "/v1/topic/{topic}/messages",
 	// These show the same data as an observed route.

@@ -261,6 +261,7 @@ var faults = []fault{
 	{"A15", "internal/archive/restore/receiver/receiver.go", " || t.Import.SourceID != want.ID", "", "TestA15OnlyItsOwnTopicsTakeRecords"},
 	{"A15", "internal/archive/restore/select.go", "ownWanted = err != nil || len(r.wanted(c)) > 0", "ownWanted = false", "TestA15PlanNeverGuessesBetweenClusters"},
 	{"A15", "internal/archive/restore/accounts.go", "p.Cut.Cluster == target.Cluster", "false", "TestA15RestoreRevivesNoAccount"},
+	{"A15", "internal/auth/removals.go", "case d.lacksAccountOf(old):", "case false:", "TestA15DocumentRecordsRemovals"},
 	{"A15", "internal/archive/restore/select.go", "len(choices[name]) > 1", "false", "TestA15PlanNeverGuessesBetweenTopicsOfOneName"},
 	{"A16", "internal/archive/restore/receiver/receiver.go", "if skips {", "if skips && false {", "TestA16LostOffsetsBecomeAMargin"},
 	{"A16", "internal/archive/restore/partition.go", "!p.run.Plan.Salvage", "false", "TestA16A17DamagedTopicStaysClosedUntilSalvaged"},

@@ -2,7 +2,7 @@
 // sends metadata and record batches, so no request names a store, an address or a path.
 //
 // It keeps no state: the catalog says which topics are being restored, and each high watermark how
-// far (M2). The accounts record their own restore. Every operation can be repeated.
+// far (M2). Every operation can be repeated.
 package receiver
 
 import (
@@ -29,7 +29,7 @@ const (
 
 // Catalog is the cluster's metadata.
 type Catalog interface {
-	// Target's ImportAccounts does nothing if a restore has added accounts before (A15).
+	// Target's ImportAccounts is rejected if the cluster may have removed an account (A15).
 	manifest.Target
 	AccountsState(ctx context.Context) (AccountsState, error)
 	Find(ctx context.Context, name string) (topology.Topic, error)
@@ -74,8 +74,8 @@ func (s *Service) audit(c core.Caller, action, name string, detail any, err erro
 
 // AccountsState is what a plan must know about the cluster's accounts.
 type AccountsState struct {
-	Restored bool `json:"restored"` // a restore has added some, so no other will
-	Used     bool `json:"used"`     // there are ACLs or quotas, or there have been users
+	// MayHaveRemovals means that the cluster may have removed a user, ACL or quota, so it takes no accounts.
+	MayHaveRemovals bool `json:"mayHaveRemovals"`
 }
 
 // DescribeAccounts returns the zero state if authentication is off.
