@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"time"
 
 	"github.com/google/uuid"
@@ -51,6 +52,11 @@ func (p *Producer) checkDelayHeaders(ctx context.Context, t *topology.Topic, hea
 		if !isDelayHeader(h.Key) {
 			continue
 		}
+		if h.Key == topology.HeaderDeliverAt {
+			if err := checkNotSeconds(h.Value); err != nil {
+				return fmt.Errorf("header %s: %w", h.Key, err)
+			}
+		}
 		now := time.Now().Truncate(time.Millisecond)
 		end := time.UnixMilli(topology.DelayEnd(h.Key, h.Value, now.UnixMilli()) - 1) // without its rounding
 		if err := p.checkKept(ctx, t, end.Sub(now)); err != nil {
@@ -92,9 +98,21 @@ func checkKafkaHeader(name, value []byte) error {
 		if string(value) == "0" {
 			return nil
 		}
+		if err := checkNotSeconds(value); err != nil {
+			return fmt.Errorf("%w: header %s: %v", recordbatch.ErrNotAllowed, name, err)
+		}
 	}
 	if err := topology.CheckDelayHeader(string(name), value); err != nil {
 		return fmt.Errorf("%w: header %s: %v", recordbatch.ErrNotAllowed, name, err)
+	}
+	return nil
+}
+
+// checkNotSeconds rejects a time in Unix seconds. As milliseconds it is in 1970, so its job would run at once.
+func checkNotSeconds(deliverAt []byte) error {
+	n, err := strconv.ParseInt(string(deliverAt), 10, 64)
+	if err == nil && units.PlausibleEpoch(n, time.Second) {
+		return errors.New(units.EpochWarning(n, time.Millisecond))
 	}
 	return nil
 }

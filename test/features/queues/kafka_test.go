@@ -49,6 +49,7 @@ func kafkaDelay(q *queue) {
 	for _, h := range []kgo.RecordHeader{
 		{Key: "skein-delay", Value: []byte("PT1H")},
 		{Key: "skein-delay"},
+		{Key: "skein-deliver-at", Value: []byte("1900000000")},
 		{Key: "Skein-Delay", Value: []byte("1h")},
 		{Key: "skein-deliver-at", Value: []byte("2030-01-01T10:00+01:00[Europe/Paris]")},
 	} {
