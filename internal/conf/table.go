@@ -192,7 +192,7 @@ var table = slices.Concat(
 				"Bodies that are still arriving may use as much again (16MiB at least). Further requests wait, and then get 429. "+
 				"At least `max-request-bytes`.",
 			func(s *Settings) *int64 { return &s.MemoryBudget })),
-		duration("produce-timeout", "4s", 10*time.Millisecond, 10*time.Minute, "How long a request waits for a leader or a quorum before it fails with 503 (not written) or 504 (outcome unknown).",
+		duration("produce-timeout", "4s", 10*time.Millisecond, 10*time.Minute, "How long a request waits for a leader or a quorum before it fails with 503 (not written) or 504 (outcome unknown). Behind a burst of other writes, it waits up to 16s longer.",
 			func(s *Settings) *time.Duration { return &s.ProduceTimeout }),
 		duration("linger", "500us", 0, time.Second, "Maximum time that a record waits to be batched with others when several requests are in flight. A lone request never waits.", func(s *Settings) *time.Duration { return &s.Linger }),
 		choice("keyless-routing", "spread", []string{"spread", "zone"}, "Where HTTP records without a key go. `spread` rotates through all partitions. `zone` uses those whose leader is in the "+

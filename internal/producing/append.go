@@ -225,7 +225,7 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 	if err := p.prepare(ctx, req); err != nil {
 		return err
 	}
-	req.deadline = time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout)
+	req.deadline = newWriteDeadline(time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout))
 	if req.in.ExpectedOffset != nil {
 		return p.writeConditional(ctx, req)
 	}
@@ -289,7 +289,7 @@ func (p *Producer) claim(ctx context.Context, req *request, g *partitionGroup) (
 	co := p.cfg.Coalescer
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		changed := co.cfg.Router.Changed()
-		route, err := co.awaitLeader(ctx, g.w.start, req.deadline)
+		route, err := co.awaitLeader(ctx, g.w.start, req.deadline.at)
 		switch {
 		case errors.Is(err, topology.ErrNotLeader):
 			return nil, nil, errNoLeader(err, int64(g.token))
@@ -302,7 +302,7 @@ func (p *Producer) claim(ctx context.Context, req *request, g *partitionGroup) (
 		g.w.pinned = route.Generation.Version
 		await := func(done <-chan struct{}) error { return p.waitDone(ctx, req.draining, done) }
 		entry, pending, err := p.claimKey(ctx, &g.w.destination, knownPartitions(&req.topic), &req.mark, len(g.w.records), await)
-		left := time.Until(req.deadline)
+		left := time.Until(req.deadline.at)
 		if !errors.Is(err, topology.ErrUnavailable) || errors.Is(err, errGrown) || isUnknown(err) || left <= 0 || ctx.Err() != nil {
 			return entry, pending, err
 		}

@@ -198,7 +198,7 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		return nil
 	}
 	first := true
-	deadline := newWriteDeadline(req.deadline)
+	deadline := req.deadline
 	for delay := minRetryDelay; ; {
 		changed := co.cfg.Router.Changed()
 		route, err := co.awaitLeader(ctx, at.start, deadline.at)

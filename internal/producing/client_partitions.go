@@ -71,8 +71,8 @@ func (p *Producer) storePartitions(ctx context.Context, req *request, body *memo
 // storeRange writes batches through one leader. It retries only while that leader loads producer
 // state, as it does for the first write to a partition.
 func (p *Producer) storeRange(ctx context.Context, req *request, body *memory.Buffer, batches []*clientBatch, route topology.Route) {
-	deadline := newWriteDeadline(req.deadline)
-	until := time.Now().Add(min(producerStateWait, time.Until(req.deadline)))
+	deadline := req.deadline
+	until := time.Now().Add(min(producerStateWait, time.Until(req.deadline.at)))
 	for delay := minRetryDelay; ; delay *= 2 {
 		err := p.tryBatches(ctx, req, body, batches, route, delay == minRetryDelay, &deadline)
 		batches = slices.DeleteFunc(batches, func(b *clientBatch) bool { return b.stored })

@@ -93,7 +93,7 @@ func (p *Producer) updatePlacement(ctx context.Context, req *request, err error)
 		return false
 	}
 	if req.topic.Config.KeepsKeyOrder() { // the pause does not count against the write
-		req.deadline = time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout)
+		req.deadline = newWriteDeadline(time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout))
 	}
 	return true
 }

@@ -86,9 +86,8 @@ func (r *request) setStored(g *partitionGroup, res idempotentResult) {
 
 // writeAtLeader writes iw through the current leader. It makes at least one attempt and retries
 // until the deadline.
-func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, until time.Time) (idempotentResult, error) {
+func (p *Producer) writeAtLeader(ctx context.Context, iw *idempotentWrite, deadline writeDeadline) (idempotentResult, error) {
 	co := p.cfg.Coalescer
-	deadline := newWriteDeadline(until)
 	inDoubt := false
 	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
 		changed := co.cfg.Router.Changed()

@@ -24,7 +24,7 @@ type request struct {
 
 	topic    topology.Topic
 	now      int64
-	deadline time.Time // for waiting on unwritable ranges
+	deadline writeDeadline // for waiting on unwritable ranges
 	mark     dedup.Mark
 	groups   []partitionGroup
 	slots    []slot // one per record, if there are several groups

@@ -124,7 +124,7 @@ func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite
 		return w.in.UnstableKeys || len(p.earlierCounts(w.request)) > 0
 	})
 	if needsProbes {
-		p.writeSeparately(ctx, writes, ordered, deadline)
+		p.writeSeparately(ctx, writes, ordered, newWriteDeadline(deadline))
 		return
 	}
 
@@ -144,7 +144,7 @@ func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite
 	writeAt := func(leader topology.Ordinal) {
 		extended := newWriteDeadline(deadline)
 		p.attemptJointly(ctx, leader, byLeader[leader], &extended)
-		p.writeSeparately(ctx, byLeader[leader], ordered, extended.at)
+		p.writeSeparately(ctx, byLeader[leader], ordered, extended)
 	}
 	var forwarded sync.WaitGroup
 	for leader := range byLeader {
@@ -188,7 +188,7 @@ func (w *independentWrite) orderKey(record int, ordered bool) orderKey {
 }
 
 // writeSeparately is step 3.
-func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWrite, ordered bool, deadline time.Time) {
+func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWrite, ordered bool, deadline writeDeadline) {
 	chains := map[orderKey][]*independentWrite{}
 	for _, w := range writes {
 		if w.err != nil {
@@ -199,10 +199,14 @@ func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWri
 	var running sync.WaitGroup
 	for _, chain := range chains {
 		running.Go(func() {
+			deadline := deadline
 			for _, w := range chain {
 				p.retryAlone(ctx, w, deadline)
 				if blocksSuccessors(w.err) {
 					return
+				}
+				if w.err == nil { // its successors have waited behind it, as in a queue
+					deadline.extend(time.Now().Add(p.cfg.Coalescer.cfg.ProduceTimeout))
 				}
 			}
 		})
@@ -211,11 +215,11 @@ func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWri
 }
 
 // retryAlone writes w, unless its failure is final or the deadline has passed.
-func (p *Producer) retryAlone(ctx context.Context, w *independentWrite, deadline time.Time) {
+func (p *Producer) retryAlone(ctx context.Context, w *independentWrite, deadline writeDeadline) {
 	code := codeOf(w.err)
 	inDoubt := code == codeUnknown
 	mayPass := code.retry() || inDoubt || mustPlaceAgain(w.err)
-	if !mayPass || !time.Now().Before(deadline) {
+	if !mayPass || !time.Now().Before(deadline.at) {
 		return
 	}
 	w.deadline = deadline

@@ -81,7 +81,7 @@ func (p *Producer) writeSequence(ctx context.Context, rest []*independentWrite, 
 		rest = rest[len(step):]
 
 		if step[0].isBatch() {
-			p.retryAlone(ctx, step[0], deadline)
+			p.retryAlone(ctx, step[0], newWriteDeadline(deadline))
 		} else {
 			p.writeByLeader(ctx, step, ordered, deadline)
 		}
