@@ -101,6 +101,9 @@ func fieldNames(t reflect.Type) (names []string) {
 
 // expected names the JSON that t takes.
 func expected(t reflect.Type) string {
+	if t == reflect.TypeFor[json.Number]() { // its kind is that of a string
+		return "a number"
+	}
 	switch t.Kind() {
 	case reflect.String:
 		return "a string"
