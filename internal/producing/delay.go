@@ -52,11 +52,6 @@ func (p *Producer) checkDelayHeaders(ctx context.Context, t *topology.Topic, hea
 		if !isDelayHeader(h.Key) {
 			continue
 		}
-		if h.Key == topology.HeaderDeliverAt {
-			if err := checkNotSeconds(h.Value); err != nil {
-				return fmt.Errorf("header %s: %w", h.Key, err)
-			}
-		}
 		now := time.Now().Truncate(time.Millisecond)
 		end := time.UnixMilli(topology.DelayEnd(h.Key, h.Value, now.UnixMilli()) - 1) // without its rounding
 		if err := p.checkKept(ctx, t, end.Sub(now)); err != nil {

@@ -185,7 +185,6 @@ func slips(q *queue) {
 	q.wantHeader(r, "Skein-Warning", "added it")
 	q.wantHeader(q.want(200, "PATCH /v1/queues/$Q", `{"deadLetterTopic":"none"}`), "Skein-Warning", "name of a topic")
 	q.want(400, "POST /v1/topic/$Q/messages", "1", "Skein-Header-skein-delay", "10 minutes")
-	q.want(400, "POST /v1/topic/$Q/messages", "1", "Skein-Header-skein-deliver-at", "1900000000") // seconds
 	const record = `{"topic":"$Q","value":1,"headers":[["skein-deliver-at","tomorrow"]]}`
 	for _, path := range []string{"POST /v1/topic/$Q/messages", "POST /v1/transactions"} {
 		q.want(400, path, record, "Content-Type", "application/vnd.skein.records+json")
