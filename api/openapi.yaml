@@ -3646,7 +3646,7 @@ paths:
                 type: object
                 required: [mayHaveRemovals]
                 properties:
-                  mayHaveRemovals: { type: boolean, description: "The cluster may have removed a user, ACL or quota, so it rejects accounts." }
+                  mayHaveRemovals: { type: boolean, description: "The cluster may have removed a user, ACL or quota, or has restored some, so it rejects further ones." }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "421": { $ref: "#/components/responses/Misdirected" }

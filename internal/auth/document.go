@@ -164,6 +164,7 @@ func markUnreviewed(encoded []byte) ([]byte, error) {
 		return nil, fmt.Errorf("decode accounts: %w", err)
 	}
 	d.Unreviewed = true
+	d.Removals = someRemovals // the lost changes may have been removals
 	return json.Marshal(d)
 }
 

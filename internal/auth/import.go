@@ -44,14 +44,20 @@ func (a *Accounts) Restore(ctx context.Context, accounts manifest.Accounts) erro
 		return err
 	}
 	return a.store.change(ctx, func(d *document) error {
-		if d.mayHaveRemovals() {
+		isSafe := !d.mayHaveRemovals()
+		before := d.countAccounts()
+		if err := d.addMissing(from); err != nil {
+			return err
+		}
+		if !isSafe && d.countAccounts() > before { // a repeated request adds nothing
 			return fmt.Errorf("%w: this cluster may have removed users, ACLs or quotas, which the backup could bring back", topology.ErrConflict)
 		}
-		return d.addMissing(from)
+		d.Removals = someRemovals
+		return nil
 	})
 }
 
-// MayHaveRemovals reports whether Restore would be rejected.
+// MayHaveRemovals reports whether Restore would reject an account that the cluster lacks.
 func (a *Accounts) MayHaveRemovals(ctx context.Context) (bool, error) {
 	s, err := a.store.refresh(ctx)
 	if err != nil {

@@ -14,6 +14,7 @@ func TestA15DocumentRecordsRemovals(t *testing.T) {
 		"no account yet":                  {`{}`, `{}`, false},
 		"the first user":                  {`{}`, `{` + ann + `}`, false},
 		"an addition":                     {`{"removals":"none",` + ann + `}`, `{` + ann + `,` + quota + `}`, false},
+		"a widened ACL":                   {`{"removals":"none","acls":[{"name":"t","excludeConfigs":true}]}`, `{"acls":[{"name":"t"}]}`, false},
 		"a removed user":                  {`{"removals":"none",` + ann + `}`, `{}`, true},
 		"a removed quota":                 {`{"removals":"none",` + quota + `}`, `{}`, true},
 		"an addition after a removal":     {`{"removals":"some"}`, `{` + ann + `}`, true},
@@ -32,5 +33,16 @@ func TestA15DocumentRecordsRemovals(t *testing.T) {
 		if got := d.mayHaveRemovals(); got != c.want {
 			t.Errorf("%s: got %t, want %t", name, got, c.want)
 		}
+	}
+}
+
+func TestA15LostChangesCountAsRemovals(t *testing.T) {
+	encoded, err := markUnreviewed([]byte(`{"removals":"none","users":{"ann":{}}}`))
+	wantErr(t, err, nil)
+	var d document
+	wantErr(t, json.Unmarshal(encoded, &d), nil)
+	d.Unreviewed = false // as after the approval
+	if !d.mayHaveRemovals() {
+		t.Error("a restore could bring back what the lost changes removed")
 	}
 }

@@ -32,7 +32,7 @@ func (p *Plan) addAccounts(req Request, accounts manifest.Accounts, target Targe
 	case target.AccountsErr != nil:
 		return fmt.Errorf("find out whether the cluster has removed accounts: %w\nTo restore without them, use --skip accounts", target.AccountsErr)
 	case target.Accounts.MayHaveRemovals:
-		p.Notes = append(p.Notes, "Accounts are not restored, because this cluster may have removed some that the backup would bring back."+remedy)
+		p.Notes = append(p.Notes, "Accounts are not restored, because this cluster already got some from a backup, or may have removed some."+remedy)
 	default:
 		p.Shared.Accounts = accounts
 	}

@@ -120,6 +120,19 @@ func TestA15RestoreRevivesNoAccount(t *testing.T) {
 		c.createAndRemoveAccounts()
 		c.restore(restore.Request{}, false)
 	})
+	t.Run("that the source removed before a backup which was restored", func(t *testing.T) {
+		c := newSecuredCluster(t)
+		c.doc.Accounts.Users["bob"] = []byte("{}")
+		c.cut()
+		older := plan(t, c.store, c.admin, restore.Request{})
+		newer := plan(t, c.store, c.admin, restore.Request{})
+		delete(newer.Plan.Shared.Accounts.Users, "bob")
+		must(t, newer.Do(t.Context()))
+		if older.Do(t.Context()) == nil {
+			t.Error("the older backup was accepted")
+		}
+		c.checkAccounts(true)
+	})
 	t.Run("in a cluster that had only an ACL", func(t *testing.T) {
 		c := newSecuredCluster(t)
 		c.cut()
@@ -138,8 +151,9 @@ func TestNewClusterGetsTheAccountsAfterAnEarlierRun(t *testing.T) {
 		c.restore(restore.Request{Topics: []string{"a"}}, false)
 		_, err := c.admin.Call(t.Context(), http.MethodPut, "/v1/quotas", map[string]any{"principal": "*", "connections": 100}, nil)
 		must(t, err) // additions do not count
+		repeated := plan(t, c.store, c.admin, restore.Request{})
 		c.restore(restore.Request{}, true)
-		c.restore(restore.Request{}, true)
+		must(t, repeated.Do(t.Context()))
 	})
 	t.Run("that was interrupted", func(t *testing.T) {
 		c := newSecuredCluster(t)

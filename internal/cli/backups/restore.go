@@ -42,8 +42,8 @@ cluster needs no access to it. It never overwrites a topic. After an
 interruption, repeat it to resume. If the backup of a topic is damaged, it
 restores the other topics and exits with 1.
 
-Accounts are restored only once, and never into the cluster that made the
-backup, so that a user, token or ACL that was removed there stays removed.
+Accounts are restored only once, and only into another cluster that has never
+removed one, so that a removed user, token or ACL stays removed.
 
 Topics keep at least the retention that they had, and it counts from the restore.
 
