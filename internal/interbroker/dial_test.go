@@ -189,8 +189,10 @@ func TestHungPeerEndsItsHandshakes(t *testing.T) {
 		if a.IsHostUp(1) || len(failures) != 2 {
 			t.Fatalf("after a failure timeout, up is %v and %d of 2 requests have ended", a.IsHostUp(1), len(failures))
 		}
-		if <-failures == nil || <-failures == nil {
-			t.Error("a request to a hung peer succeeded")
+		for range 2 {
+			if <-failures == nil {
+				t.Error("a request to a hung peer succeeded")
+			}
 		}
 	})
 }
