@@ -11,6 +11,7 @@ import (
 	"net/http"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -337,7 +338,10 @@ func (w *world) putQueue() {
 		strings.Join(topics, `","`), pick(w, []string{"earliest", "earliest", "latest"}), 5+w.random.IntN(5))
 	path := "/v1/queues/" + pick(w, modelQueues)
 	if w.request("PUT "+path, body).Status == 409 {
-		w.request("PATCH "+path, body)
+		// A repeated "latest" would not count for a new topic (Q16), so name a time that is new.
+		time.Sleep(time.Millisecond)
+		now := strconv.Quote(time.Now().Format(time.RFC3339Nano))
+		w.request("PATCH "+path, strings.Replace(body, `"latest"`, now, 1))
 	}
 }
 
