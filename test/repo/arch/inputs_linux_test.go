@@ -67,6 +67,8 @@ func TestInputsOfSteps(t *testing.T) {
 			{"simulator", "README.md", false},
 			{"nemesis-single", "internal/cli/topics/topics.go", true},
 			{"nemesis-single", "test/sim/run_test.go", false},
+			{"upgrade", "test/sim/run_test.go", false}, // only the suite below its folder reads every file
+			{"scenarios", "deploy/helm/skein/files/alerts.yaml", true},
 			{"polarstreams", "test/interop/polarstreams/go.mod", true},
 			{"polarstreams", "internal/ownership/doc.go", true},
 		} {
