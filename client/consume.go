@@ -21,7 +21,7 @@ import (
 //
 // When ctx is done or a failure is permanent, the running calls get cfg.StopTimeout to end. Consume then
 // commits, leaves the group, and returns that failure, or else nil. The record of an interrupted call is
-// delivered again.
+// delivered again. It is a permanent failure if 100 calls that ignored their timeout are still running.
 func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(context.Context, *Record) error) (err error) {
 	if handler == nil || cfg.Commit != AutoCommit {
 		return invalid("Consume: handler must not be nil, and Commit must be AutoCommit")
@@ -72,6 +72,7 @@ type recordHandler struct {
 	k         *Consumer
 	handler   func(context.Context, *Record) error
 	abandoned abandonedCalls
+	fail      func(error) // stops Consume, which returns the first such error
 }
 
 var errConsumeStopped = &interruption{"the consumer stopped before the call finished", context.Canceled}
@@ -85,12 +86,16 @@ func (h *recordHandler) run(parent context.Context) error {
 	defer interrupt(nil)
 
 	var turns sync.WaitGroup
-	failed := make(chan error, 1) // the first reason to stop
+	failed := make(chan error, 1)
+	h.fail = func(err error) {
+		trySend(failed, err)
+		stop()
+	}
 	slots := make(chan struct{}, k.cfg.Concurrency)
 	for ctx.Err() == nil {
 		c, err := k.awaitTurn(ctx, slots)
 		if err != nil && ctx.Err() == nil {
-			trySend(failed, err)
+			h.fail(err)
 		}
 		if err != nil {
 			break
@@ -99,8 +104,7 @@ func (h *recordHandler) run(parent context.Context) error {
 		turns.Go(func() {
 			defer func() { <-slots }()
 			if err := t.run(); err != nil {
-				trySend(failed, err)
-				stop()
+				h.fail(err)
 			}
 		})
 	}

@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 	"time"
 )
 
@@ -156,14 +157,10 @@ func (t *turn) awaitLastCall(result <-chan error) error {
 		return explainInterruption(ctx, err)
 	case <-time.After(timeoutGrace):
 	}
-	log := t.k.recordLog(t.call.record)
-	log.Error("a handler ignores the end of its context and is still running")
-	if !t.abandoned.add(result) {
-		log.Error("too many handlers are still running; this one keeps its slot and its partition", "limit", maxAbandoned)
-		select {
-		case <-result:
-		case <-t.callsCtx.Done():
-		}
+	t.k.recordLog(t.call.record).Error("a handler ignores the end of its context and is still running")
+	err := t.abandoned.add(result)
+	if err != nil && t.ctx.Err() == nil {
+		t.fail(fmt.Errorf("client: consume: %w", err))
 	}
 	return context.Cause(ctx)
 }

@@ -13,7 +13,8 @@ const (
 	defaultStopTimeout = 30 * time.Second
 	// timeoutGrace lets a handler clean up before its record can be handled again.
 	timeoutGrace = 6 * time.Second
-	// maxAbandoned handlers may continue after their timeout without holding a slot.
+	// maxAbandoned handlers that ignore their context stop a worker or consumer. Only a restart of the
+	// process frees what they hold.
 	maxAbandoned = 100
 )
 
@@ -60,15 +61,17 @@ func startCall(call func() error, onPanic func(error)) <-chan error {
 // abandonedCalls counts the handlers that continue without a slot.
 type abandonedCalls struct{ count atomic.Int32 }
 
-// add counts a call until it has a result. At the limit it reports false, and the call must keep its slot.
-func (a *abandonedCalls) add(result <-chan error) bool {
-	if a.count.Add(1) > maxAbandoned {
-		a.count.Add(-1)
-		return false
-	}
+var errTooManyAbandoned = fmt.Errorf("%d handlers ignore the end of their context and are still running", maxAbandoned)
+
+// add counts a call until it has a result. It fails if the limit is reached.
+func (a *abandonedCalls) add(result <-chan error) error {
+	count := a.count.Add(1)
 	go func() {
 		<-result
 		a.count.Add(-1)
 	}()
-	return true
+	if count >= maxAbandoned {
+		return errTooManyAbandoned
+	}
+	return nil
 }

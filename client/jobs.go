@@ -157,7 +157,7 @@ func (c *Client) GetJob(ctx context.Context, queue, id string) (JobStatus, error
 // CancelOptions are the options of [Client.CancelJob].
 type CancelOptions struct {
 	// Force also cancels a running job. Its worker loses the lease, and [Client.Work] cancels the
-	// handler's context at the next extension.
+	// handler's context within two seconds.
 	Force bool
 }
 

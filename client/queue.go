@@ -18,6 +18,7 @@ import (
 const (
 	reasonUnknownQueue = "unknown-queue"
 	maxPriorities      = 8
+	maxPostponement    = 7 * 24 * time.Hour
 )
 
 var (
@@ -58,6 +59,7 @@ type Job struct {
 	c       *Client
 	queue   string
 	verdict atomic.Pointer[settlement] // set when a method starts to settle it, and again when it returns
+	slots   *jobSlots                  // of the worker that runs it; nil outside Work
 	trial   chan JobResult             // replaces the broker in TryHandler
 }
 
@@ -96,7 +98,8 @@ func checkTopics(list string) error {
 type delivery struct {
 	jobs     []*Job
 	lease    time.Duration
-	suspect  bool // the only job may have crashed a worker
+	suspect  bool          // the only job may have crashed a worker
+	turn     time.Duration // the suspect's; 0 if the broker names none
 	created  bool
 	lostAcks []*Job
 	ackErr   error // the acks must be repeated
@@ -151,8 +154,8 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 		return d, err
 	}
 
-	ms, _ := strconv.Atoi(res.header.Get("Skein-Lease-Ms"))
-	d.lease = time.Duration(ms) * time.Millisecond
+	d.lease = millisecondsIn(res.header, "Skein-Lease-Ms")
+	d.turn = millisecondsIn(res.header, "Skein-Suspect-Ms")
 	d.created = res.header.Get("Skein-Created") != ""
 	if res.header.Get("Preference-Applied") == "respond-async" {
 		d.ackErr = errAcksPending
@@ -167,6 +170,12 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 	}
 	d.suspect = len(d.jobs) == 1 && res.header.Get("Skein-Suspect") == "true"
 	return d, err
+}
+
+// millisecondsIn returns the duration in a header, or 0 if it has none.
+func millisecondsIn(header http.Header, name string) time.Duration {
+	ms, _ := strconv.Atoi(header.Get(name))
+	return time.Duration(ms) * time.Millisecond
 }
 
 func decodeQueueResponse(res *response, v any) error {
@@ -235,6 +244,16 @@ func (j *Job) Postpone(ctx context.Context, o NackOptions) error {
 	return j.settle(ctx, JobResult{Verdict: JobPostponed, Delay: o.Delay, Reason: o.Reason})
 }
 
+// BackOff is [Job.Postpone] for a service that limits its callers, as with status 429. The call of
+// [Client.Work] that runs the job also takes no other jobs until o.Delay has passed. Its running jobs
+// continue, and so do other workers.
+func (j *Job) BackOff(ctx context.Context, o NackOptions) error {
+	if j.slots != nil && o.Delay <= maxPostponement { // the broker rejects a longer delay
+		j.slots.backOff(o.Delay)
+	}
+	return j.settle(ctx, JobResult{Verdict: JobBackedOff, Delay: o.Delay, Reason: o.Reason})
+}
+
 // DeadLetter gives the job up without further deliveries.
 func (j *Job) DeadLetter(ctx context.Context, reason string) error {
 	return j.settle(ctx, JobResult{Verdict: JobDead, Reason: reason})
@@ -273,7 +292,7 @@ func (j *Job) sendResult(ctx context.Context, r JobResult) error {
 // nackOptions requires a result other than JobAcked.
 func nackOptions(r JobResult) settleOptions {
 	o := settleOptions{Reason: truncateReason(r.Reason), Delay: optionalDuration(r.Delay), Dead: r.Verdict == JobDead}
-	if r.Verdict == JobPostponed {
+	if r.Verdict == JobPostponed || r.Verdict == JobBackedOff {
 		o.Count = new(false)
 	}
 	return o

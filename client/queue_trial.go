@@ -13,6 +13,7 @@ const (
 	JobAcked     JobVerdict = "acked"
 	JobNacked    JobVerdict = "nacked"
 	JobPostponed JobVerdict = "postponed"
+	JobBackedOff JobVerdict = "backed-off"
 	JobDead      JobVerdict = "dead"
 )
 

@@ -22,7 +22,7 @@ type WorkConfig struct {
 	// the queue's setting. It does not limit how long a job may run.
 	Lease time.Duration
 	// StopTimeout is how long running jobs may continue once Work is stopping. Their contexts are then
-	// canceled. The default is 30 seconds.
+	// canceled, and those that fail return to the queue without using up a delivery. The default is 30 seconds.
 	StopTimeout time.Duration
 	// MaxJobs, if positive, makes Work return after this many deliveries.
 	MaxJobs int
@@ -40,16 +40,21 @@ var errWorkStopped = &interruption{"the worker stopped before the job finished",
 // Work receives jobs from a queue and calls handler for each, in its own goroutine. It extends a job's
 // lease while handler runs. If handler returns nil, the job is acknowledged. If it returns an error or
 // panics, the job is nacked with that as the reason. For another outcome, handler calls one of the
-// [Job]'s methods and returns its result. If an outage makes Nack, Postpone or DeadLetter fail, Work
-// repeats that call. After a failed Ack, it nacks the job.
+// [Job]'s methods and returns its result. If an outage makes that call fail, Work repeats it, except
+// that it nacks the job after a failed Ack.
 //
 // Delivery is at least once. If a job's lease is lost or the job is canceled with force, its context is
-// canceled with the cause [ErrLeaseLost], and another worker may be running it. A job that may have
-// crashed a worker runs alone.
+// canceled within two seconds with the cause [ErrLeaseLost], and another worker may be running it. Work
+// continues without a handler that ignores this for the length of a lease. While a job that may have
+// crashed a worker gets its turn, no other job starts.
 //
 // Work creates a missing queue when it starts. It retries transient failures, and waits for a missing
 // topic or a queue that was deleted later. When ctx is done or a failure is permanent, it stops
-// receiving and waits for the running jobs. It then returns that failure, or else nil.
+// receiving and waits for the running jobs. It then returns that failure, or else nil. From the start
+// of a stop, the death of the process costs its jobs nothing.
+//
+// It is a permanent failure if 100 handlers that Work has given up are still running. After a permanent
+// failure, Work waits for a handler only until 6 seconds after StopTimeout.
 //
 // Failed jobs, panics, and a queue that was created or deleted are logged to Config.Logger, or else to
 // slog.Default.
@@ -63,160 +68,163 @@ func (c *Client) Work(ctx context.Context, cfg WorkConfig, handler func(context.
 	cfg.Concurrency = cmp.Or(cfg.Concurrency, 1)
 	cfg.StopTimeout = cmp.Or(cfg.StopTimeout, defaultStopTimeout)
 
-	ctx, stop := context.WithCancel(ctx)
+	ctx, stop := context.WithCancelCause(ctx)
 	lifetime, end := context.WithCancel(context.WithoutCancel(ctx))
 	jobsCtx, interrupt := context.WithCancelCause(lifetime)
 	defer context.AfterFunc(c.tasks.ctx, end)()
 	source := newJobSource(c, cfg)
-	w := &worker{c: c, cfg: cfg, handler: handler, source: source, slots: newJobSlots(source), jobsCtx: jobsCtx}
+	w := &worker{c: c, cfg: cfg, handler: handler, source: source, slots: newJobSlots(source), jobsCtx: jobsCtx, stop: stop}
 
 	var background sync.WaitGroup
 	background.Go(func() { w.slots.keepLeases(lifetime) })
 	background.Go(func() {
 		<-ctx.Done()
+		w.slots.beginStop()
 		_ = pause(lifetime, cfg.StopTimeout)
 		interrupt(errWorkStopped)
 	})
-	err := w.receiveAll(ctx)
-	if err != nil {
-		stop()
-	}
+	w.receiveAll(ctx)
 	w.slots.drain(ctx)
-	stop()
+	stop(nil)
 	source.requests.Wait()
 	end()
 	background.Wait()
-	return err
+	return failureOf(ctx)
 }
 
-// A worker is one call of Work. The contexts that its methods take end when it must stop receiving.
+// A worker is one call of Work. The ctx that its methods take ends when it must stop receiving.
 type worker struct {
 	c         *Client
 	cfg       WorkConfig
 	handler   func(context.Context, *Job) error
 	source    *jobSource
 	slots     *jobSlots
-	jobsCtx   context.Context // the parent of the handlers' contexts
+	jobsCtx   context.Context         // the parent of the handlers' contexts
+	stop      context.CancelCauseFunc // ends ctx
 	started   int
 	abandoned abandonedCalls
 }
 
-// receiveAll returns nil when ctx ends or MaxJobs have started.
-func (w *worker) receiveAll(ctx context.Context) error {
+// A workFailure is the cause of a worker's context if the worker has stopped itself.
+type workFailure struct{ error }
+
+// fail stops the worker, unless it is stopping already.
+func (w *worker) fail(ctx context.Context, err error) {
+	if ctx.Err() == nil {
+		w.source.log.Error("the worker is stopping after a permanent failure", "error", err)
+		w.stop(workFailure{err})
+	}
+}
+
+// failureOf returns the failure that has stopped the worker, if any.
+func failureOf(ctx context.Context) error {
+	if failure, ok := context.Cause(ctx).(workFailure); ok {
+		return fmt.Errorf("client: work: %w", failure.error)
+	}
+	return nil
+}
+
+// receiveAll returns when ctx ends or MaxJobs have started.
+func (w *worker) receiveAll(ctx context.Context) {
 	var retries backoff
 	down := outage{log: w.source.log}
 	for limit := cmp.Or(w.cfg.MaxJobs, math.MaxInt); w.started < limit; {
 		free, acks := w.slots.awaitFree(ctx, w.cfg.Concurrency)
 		if free == 0 {
-			return nil
+			return
 		}
 		d, err := w.source.receive(ctx, min(free, limit-w.started, maxReceipts), acks)
 		w.slots.acked(ctx, acks, d.lostAcks, cmp.Or(err, d.ackErr))
 		switch {
 		case err != nil && ctx.Err() != nil:
-			return nil
+			return
 		case err != nil && !w.source.tolerates(err):
-			w.source.log.Error("the worker is stopping after a permanent failure", "error", err)
-			return fmt.Errorf("client: work: %w", err)
+			w.fail(ctx, err)
+			return
 		case err != nil:
 			w.slots.stopCarrying(ctx)
 			down.failed(err)
 			_ = retries.wait(ctx, err)
 			continue
+		case len(d.jobs) > 0 && !w.takesJobs(ctx):
+			w.slots.giveBack(ctx, d.jobs...)
 		case d.suspect:
-			w.isolate(ctx, d.jobs)
+			w.isolate(ctx, d.jobs[0], cmp.Or(d.turn, 2*w.source.currentLease()))
 		case len(d.jobs) > 0:
-			w.start(ctx, d.jobs)
+			for _, job := range d.jobs {
+				w.start(ctx, job)
+			}
 		case len(acks) == 0: // a broker that is shutting down does not wait
 			_ = pause(ctx, 10*time.Millisecond)
 		}
 		retries.reset()
 		down.reset()
 	}
-	return nil
 }
 
-func (w *worker) start(ctx context.Context, jobs []*Job) {
-	if w.handBack(ctx, jobs) {
-		return
-	}
-	w.started += len(jobs)
-	for _, job := range jobs {
-		jobCtx, cancel := context.WithCancelCause(w.jobsCtx)
-		w.slots.add(job, cancel)
-		w.slots.tasks.Go(func() {
-			err := w.run(jobCtx, job)
-			cancel(nil)
+// takesJobs reports whether the worker is neither stopping nor backing off.
+func (w *worker) takesJobs(ctx context.Context) bool {
+	return ctx.Err() == nil && w.slots.backOffLeft() <= 0
+}
+
+// start runs a job in the background, and reports its result.
+func (w *worker) start(ctx context.Context, job *Job) {
+	w.started++
+	jobCtx, cancel := context.WithCancelCause(w.jobsCtx)
+	w.slots.add(job, cancel)
+	w.slots.tasks.Go(func() {
+		abandoned, err := w.run(ctx, jobCtx, job)
+		cancel(nil)
+		lost := errors.Is(context.Cause(jobCtx), ErrLeaseLost)
+		switch {
+		case lost && abandoned: // a report would let the key's next job start beside the handler
+			w.slots.release(job)
+		case lost:
+			job.logger().Info("a running job was canceled or lost its lease")
+			w.slots.giveBack(ctx, job) // frees the key of a canceled job
+		default:
 			w.slots.finish(ctx, job, err)
-		})
-	}
+		}
+	})
 }
 
-// handBack returns unstarted jobs to the queue if the worker is stopping, and reports whether it has.
-func (w *worker) handBack(ctx context.Context, jobs []*Job) bool {
-	if ctx.Err() == nil {
-		return false
-	}
-	_, err := w.source.settle(context.WithoutCancel(ctx), "nack", jobs, settleOptions{Count: new(false)})
-	if err != nil {
-		w.source.log.Warn("failed to return unstarted jobs; they wait for their leases", "error", err)
-	}
-	return true
-}
-
-// isolate runs a job that may have crashed a worker, with no other job beside it.
-func (w *worker) isolate(ctx context.Context, suspect []*Job) {
-	w.slots.stopCarrying(ctx)
-	var extendAt time.Time
-	for !w.slots.isEmpty() || !w.c.suspectTurn.TryLock() {
-		if w.handBack(ctx, suspect) {
-			return
-		}
-		if time.Now().After(extendAt) {
-			lost, err := w.source.extend(w.jobsCtx, suspect, false)
-			if len(lost) > 0 {
-				return
-			}
-			extendAt = w.source.nextExtension(err)
-		}
-		if pause(w.jobsCtx, workTick) != nil {
-			return
-		}
-	}
-	defer w.c.suspectTurn.Unlock()
-	if !extendAt.IsZero() {
-		lost, err := w.source.extend(w.jobsCtx, suspect, true)
-		if err != nil || len(lost) > 0 {
-			return
-		}
-	}
-	w.start(ctx, suspect)
-	w.slots.drain(ctx)
-}
-
-// run returns the result of the job's handler, or of its timeout.
-func (w *worker) run(ctx context.Context, job *Job) error {
+// run returns the result of the job's handler, or the interruption that the handler has ignored.
+func (w *worker) run(ctx, jobCtx context.Context, job *Job) (abandoned bool, _ error) {
 	var overdue <-chan time.Time
 	if limit := w.cfg.JobTimeout; limit > 0 {
 		var cancel context.CancelFunc
 		cause := &interruption{"the job timed out after " + limit.String(), context.DeadlineExceeded}
-		ctx, cancel = context.WithTimeoutCause(ctx, limit, cause)
+		jobCtx, cancel = context.WithTimeoutCause(jobCtx, limit, cause)
 		defer cancel()
 		overdue = time.After(max(limit, limit+timeoutGrace)) // the sum can overflow
 	}
-	result := startCall(func() error { return w.handler(ctx, job) }, func(err error) {
+	result := startCall(func() error { return w.handler(jobCtx, job) }, func(err error) {
 		job.logger().Error("job panicked", "error", err)
 	})
-
 	select {
 	case err := <-result:
-		return explainInterruption(ctx, err)
+		return false, explainInterruption(jobCtx, err)
+	case <-jobCtx.Done():
+	}
+
+	cause := context.Cause(jobCtx)
+	var ignored <-chan time.Time
+	switch {
+	case errors.Is(cause, ErrLeaseLost):
+		ignored = time.After(w.source.currentLease())
+	case failureOf(ctx) != nil: // no supervisor will kill the process, so Work must return
+		ignored = time.After(timeoutGrace)
+	}
+	select {
+	case err := <-result:
+		return false, explainInterruption(jobCtx, err)
 	case <-overdue:
+	case <-ignored:
 	}
-	job.logger().Error("a handler ignores its timeout and is still running")
-	if !w.abandoned.add(result) {
-		_ = job.Nack(context.WithoutCancel(ctx), NackOptions{Reason: context.Cause(ctx).Error()}) // or its lease ends
-		<-result
+
+	job.logger().Error("a handler ignores the end of its context and is still running", "cause", cause)
+	if err := w.abandoned.add(result); err != nil {
+		w.fail(ctx, err)
 	}
-	return context.Cause(ctx)
+	return true, cause
 }

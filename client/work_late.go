@@ -2,7 +2,6 @@ package client
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"time"
 )
@@ -39,7 +38,7 @@ func (s *jobSource) receiveOrMoveOn(ctx context.Context, r ReceiveRequest, o wor
 		select {
 		case outcomes <- outcome{d, err}:
 		case <-movedOn:
-			s.releaseLate(context.WithoutCancel(ctx), d.jobs)
+			s.giveBack(context.WithoutCancel(ctx), d.jobs)
 		}
 	})
 
@@ -64,15 +63,5 @@ func (s *jobSource) outlastStop(ctx context.Context, began time.Time) (context.C
 	return lasting, func() {
 		stop()
 		cancel()
-	}
-}
-
-func (s *jobSource) releaseLate(ctx context.Context, jobs []*Job) {
-	if len(jobs) == 0 {
-		return
-	}
-	_, err := s.c.sendRepeatable(ctx, settleCall("nack", jobs, settleOptions{Count: new(false)}))
-	if err != nil && !errors.Is(err, ErrLeaseLost) {
-		s.log.Warn("failed to return unstarted jobs; they wait for their leases", "error", err)
 	}
 }

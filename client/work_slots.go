@@ -17,26 +17,42 @@ const maxCarriedAcks = 500
 // acks go in a request of their own. Failures always do. The end of a method's context does not cancel
 // these requests, but limits their retries to Config.RequestTimeout.
 type jobSlots struct {
-	source  *jobSource
-	tasks   sync.WaitGroup // running jobs and reports
-	changed chan struct{}  // wakes the receiver
+	source       *jobSource
+	tasks        sync.WaitGroup // running jobs and reports
+	changed      chan struct{}  // wakes the receiver
+	modesChanged chan struct{}  // wakes keepLeases
 
-	mu       sync.Mutex
-	held     map[*Job]context.CancelCauseFunc // nil once the lease is lost
-	acks     []*Job                           // held jobs whose ack is in no request yet
-	carrying bool                             // the receiver will take acks soon
-	acking   bool
-	extendAt time.Time // zero if no extension is planned
+	mu           sync.Mutex
+	held         map[*Job]*heldJob
+	acks         []*Job // held jobs whose ack is in no request yet
+	carrying     bool   // the receiver will take acks soon
+	acking       bool
+	backOffUntil time.Time
+
+	// These decide how and when the leases are extended.
+	stopping  bool
+	suspect   *Job // waits for its turn or has it; may be nil
+	inTurn    bool
+	lastRound time.Time
 }
 
 func newJobSlots(source *jobSource) *jobSlots {
-	return &jobSlots{source: source, changed: make(chan struct{}, 1), held: map[*Job]context.CancelCauseFunc{}}
+	return &jobSlots{
+		source: source, held: map[*Job]*heldJob{},
+		changed: make(chan struct{}, 1), modesChanged: make(chan struct{}, 1),
+	}
 }
 
 // awaitFree returns the acks for the next receive, and how many slots are free with them. That is 0
-// only if ctx has ended.
+// only if ctx has ended. No slot is free while the worker backs off.
 func (s *jobSlots) awaitFree(ctx context.Context, concurrency int) (free int, acks []*Job) {
 	for ctx.Err() == nil {
+		if left := s.backOffLeft(); left > 0 {
+			s.stopCarrying(ctx)
+			_ = pause(ctx, left)
+			continue
+		}
+
 		s.mu.Lock()
 		s.carrying = true
 		acks = s.takeAcks(maxCarriedAcks)
@@ -70,18 +86,34 @@ func (s *jobSlots) takeAcks(limit int) []*Job {
 	return taken
 }
 
-func (s *jobSlots) add(job *Job, cancel context.CancelCauseFunc) {
+// backOff keeps the worker from taking jobs for at least d.
+func (s *jobSlots) backOff(d time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.held[job] = cancel
-	s.carrying = true
-	s.planExtension(s.source.nextExtension(nil))
+	if d > time.Until(s.backOffUntil) {
+		s.backOffUntil = time.Now().Add(d)
+	}
 }
 
-func (s *jobSlots) isEmpty() bool {
+func (s *jobSlots) backOffLeft() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return len(s.held) == 0
+	return time.Until(s.backOffUntil)
+}
+
+// add holds a job. If its lease is lost, cancel is called.
+func (s *jobSlots) add(job *Job, cancel context.CancelCauseFunc) {
+	job.slots = s
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.held[job] = &heldJob{since: time.Now(), cancel: cancel}
+	s.carrying = true
+}
+
+// giveBack releases jobs, which need not be held, and returns them to the queue in the background.
+func (s *jobSlots) giveBack(ctx context.Context, jobs ...*Job) {
+	s.release(jobs...)
+	s.tasks.Go(func() { s.source.giveBack(context.WithoutCancel(ctx), jobs) })
 }
 
 // drain waits until all jobs have ended and are reported.
@@ -92,6 +124,7 @@ func (s *jobSlots) drain(ctx context.Context) {
 
 // finish settles a job by its handler's result, unless the handler has settled it.
 func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
+	interrupted := errors.Is(failure, errWorkStopped)
 	if own := job.verdict.Load(); own != nil {
 		if own.err == nil {
 			s.release(job)
@@ -99,11 +132,17 @@ func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
 		}
 		// A plain nack would retry a dead letter, or use up a delivery of a postponed job. A failed
 		// Ack is not repeated, because the handler may have undone its work.
-		if own.result.Verdict != JobAcked && !errors.Is(own.err, ErrInvalid) {
+		blamesStop := interrupted && own.result.Verdict == JobNacked
+		if own.result.Verdict != JobAcked && !blamesStop && !errors.Is(own.err, ErrInvalid) {
 			s.report(ctx, job, "nack", nackOptions(own.result))
 			return
 		}
 		failure = cmp.Or(failure, own.err) // an ack now would drop the outputs of a failed Ack
+	}
+	if interrupted {
+		job.logger().Warn("the stop interrupted a job; it will be delivered again")
+		s.report(ctx, job, "nack", settleOptions{Count: new(false)})
+		return
 	}
 	if failure != nil {
 		job.logger().Warn("job failed", "reason", failure.Error())
@@ -191,55 +230,4 @@ func (s *jobSlots) release(jobs ...*Job) {
 		delete(s.held, job)
 	}
 	trySend(s.changed, struct{}{})
-}
-
-// planExtension requires s.mu.
-func (s *jobSlots) planExtension(at time.Time) {
-	if s.extendAt.IsZero() || at.Before(s.extendAt) {
-		s.extendAt = at
-	}
-}
-
-// keepLeases extends the leases until ctx ends.
-func (s *jobSlots) keepLeases(ctx context.Context) {
-	failing := false
-	for pause(ctx, workTick) == nil {
-		for jobs := range slices.Chunk(s.takeDue(), maxReceipts) {
-			lost, err := s.source.extend(ctx, jobs, true)
-			if err != nil && !failing && ctx.Err() == nil {
-				s.source.log.Warn("failed to extend a lease", "error", err)
-			}
-			failing = err != nil
-			s.extended(lost, s.source.nextExtension(err))
-		}
-	}
-}
-
-// takeDue returns the jobs with open leases if it is time to extend them.
-func (s *jobSlots) takeDue() (jobs []*Job) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.extendAt.IsZero() || time.Now().Before(s.extendAt) {
-		return nil
-	}
-	s.extendAt = time.Time{}
-	for job, cancel := range s.held {
-		if cancel != nil && job.verdict.Load() == nil {
-			jobs = append(jobs, job)
-		}
-	}
-	return jobs
-}
-
-func (s *jobSlots) extended(lost []*Job, next time.Time) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.planExtension(next)
-	for _, job := range lost {
-		// A lease that the handler has ended is not lost.
-		if cancel := s.held[job]; cancel != nil && job.verdict.Load() == nil {
-			cancel(ErrLeaseLost)
-			s.held[job] = nil
-		}
-	}
 }

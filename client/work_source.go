@@ -46,14 +46,6 @@ func (s *jobSource) setLease(d time.Duration) {
 	s.lease.Store(int64(cmp.Or(s.cfg.Lease, d, s.currentLease())))
 }
 
-// nextExtension returns when to extend leases again, after an attempt with the given outcome.
-func (s *jobSource) nextExtension(err error) time.Time {
-	if err != nil {
-		return time.Now().Add(workTick)
-	}
-	return time.Now().Add(s.currentLease() / 4)
-}
-
 // receive makes one attempt. After an error, the acks must be repeated.
 func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delivery, error) {
 	r := ReceiveRequest{Queue: s.cfg.Queue, Topic: s.cfg.Topic, MaxRecords: limit, Lease: s.cfg.Lease, Decode: s.cfg.Decode}
@@ -81,7 +73,7 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 	if len(d.jobs) > 0 && time.Since(began) > s.currentLease()/2 {
 		lasting, cancel := s.outlastStop(ctx, began)
 		defer cancel()
-		lost, _ := s.extend(lasting, d.jobs, true) // after a failure, the jobs run and keepLeases tries again
+		lost, _ := s.extend(lasting, d.jobs, modeNormal) // after a failure, the jobs run and keepLeases tries again
 		d.jobs = slices.DeleteFunc(d.jobs, func(job *Job) bool { return slices.Contains(lost, job) })
 		d.suspect = d.suspect && len(d.jobs) > 0
 	}
@@ -116,12 +108,23 @@ func (s *jobSource) announce(ctx context.Context) {
 	s.log.Warn("created the queue", "topic", s.cfg.Topic, "backlog", backlog)
 }
 
-func (s *jobSource) extend(ctx context.Context, jobs []*Job, started bool) (lost []*Job, _ error) {
+func (s *jobSource) extend(ctx context.Context, jobs []*Job, mode leaseMode) (lost []*Job, _ error) {
 	o := extension(s.currentLease())
-	if !started {
+	if mode == modeExempt {
 		o.Started = new(false)
 	}
 	return s.settle(ctx, "extend", jobs, o)
+}
+
+// giveBack returns jobs to the queue without using up their deliveries.
+func (s *jobSource) giveBack(ctx context.Context, jobs []*Job) {
+	if len(jobs) == 0 {
+		return
+	}
+	_, err := s.c.sendRepeatable(ctx, settleCall("nack", jobs, settleOptions{Count: new(false)}))
+	if err != nil && !errors.Is(err, ErrLeaseLost) {
+		s.log.Warn("failed to return jobs to the queue; they wait for their leases", "error", err)
+	}
 }
 
 // settle makes one attempt, and returns the jobs whose leases are lost.

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -103,6 +104,30 @@ func TestQueuesWork(t *testing.T) {
 	var s topology.QueueStatus
 	if b.Do("GET /v1/queues/resize", "", &s); s.Acked != 1 || s.Leased != 0 || s.Backlog != 1 {
 		t.Errorf("counts: %+v", s.QueueCounts)
+	}
+}
+
+func TestQueuesWorkBacksOff(t *testing.T) {
+	t.Parallel()
+	if _, err := exec.LookPath("sh"); err != nil {
+		t.Skip(err)
+	}
+	b := startBroker(t)
+	b.Create("jobs", 1)
+	mustRun(t, b, "75\n0\n", "produce", "jobs")
+	began := time.Now()
+	mustRun(t, b, "", "queues", "work", "resize", "-t", "jobs", "-n", "2", "--back-off", "500ms", "--", "sh", "-c", "exit $(cat)")
+	if took := time.Since(began); took < 500*time.Millisecond {
+		t.Errorf("the second job ran within %v", took)
+	}
+	var job struct{ Deliveries int }
+	if b.Do("GET /v1/queues/resize/jobs/jobs:0:0", "", &job); job.Deliveries != 0 {
+		t.Errorf("the postponed job has used up %d deliveries", job.Deliveries)
+	}
+
+	r := run(t, b, "", "queues", "work", "resize", "-t", "jobs", "--back-off", "1s", "--postpone", "1s", "--", "sh")
+	if !strings.Contains(r.err, "either --postpone or --back-off") {
+		t.Errorf("printed %q", r.err)
 	}
 }
 

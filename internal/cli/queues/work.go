@@ -32,26 +32,33 @@ const (
 	maxKeyVariable = 32 << 10 // a longer variable could keep the command from starting
 )
 
+// A postponement is what exit status 75 does. At most one field is set; without any, it is a failure.
+type postponement struct {
+	delay   time.Duration // of the record
+	backOff time.Duration // of the record and the worker
+}
+
 func (a commands) workCommand() *cobra.Command {
 	var cfg client.WorkConfig
 	var topics []string
-	var postpone time.Duration
+	var postpone postponement
 	c := &cobra.Command{
 		Use: "work QUEUE --topic TOPIC -- COMMAND...", Short: "Run a command for each record",
 		Long: `Run a command for each record, with the value on its stdin, and extend the lease
 while it runs. Exit status 0 acknowledges the record, 65 dead-letters it, and any
 other retries it. The last line of stderr becomes the reason of a failure. With
---postpone, status 75 retries the record without using up a delivery.
+--postpone, status 75 retries the record without using up a delivery. With
+--back-off instead, this worker also takes no other records until then.
 
 The command gets SKEIN_JOB_ID, SKEIN_JOB_TOPIC, SKEIN_JOB_PARTITION,
 SKEIN_JOB_OFFSET, SKEIN_JOB_DELIVERIES, SKEIN_JOB_RECEIPT and, unless the key has a
 NUL byte or over 32 KiB, SKEIN_JOB_KEY.
 
-Each command has its own process group. At a timeout or when the lease is lost,
-the group gets SIGTERM, and SIGKILL within 5 seconds.
+Each command has its own process group. At a timeout, a forced cancel or the loss
+of the lease, the group gets SIGTERM, and SIGKILL within 5 seconds.
 
 After a signal, no more records are received, and running commands may finish.
-A second signal kills them.`,
+A second signal kills them. An interrupted record keeps its delivery.`,
 		Example: `  broker queues work resize --topic jobs --concurrency 8 -- ./resize.sh
   broker queues work resize --topic urgent --topic jobs -- ./resize.sh
   broker queues work mail --topic signups -- sh -c './welcome "$(jq -r .address)"'`,
@@ -68,9 +75,14 @@ A second signal kills them.`,
 				return command.Usagef(c, "--job-timeout must not be negative")
 			}
 			const maxPostpone = time.Duration(topology.MaxRetryDelay)
-			validPostpone := postpone > 0 && postpone <= maxPostpone
-			if c.Flags().Changed("postpone") && !validPostpone {
-				return command.Usagef(c, "--postpone must be positive and at most %s", command.FormatDuration(maxPostpone))
+			for name, delay := range map[string]time.Duration{"postpone": postpone.delay, "back-off": postpone.backOff} {
+				isValid := delay > 0 && delay <= maxPostpone
+				if c.Flags().Changed(name) && !isValid {
+					return command.Usagef(c, "--%s must be positive and at most %s", name, command.FormatDuration(maxPostpone))
+				}
+			}
+			if postpone.delay > 0 && postpone.backOff > 0 {
+				return command.Usagef(c, "give either --postpone or --back-off")
 			}
 			if _, err := exec.LookPath(args[1]); err != nil {
 				return command.Usage(c, err)
@@ -87,15 +99,16 @@ A second signal kills them.`,
 	f.BoolVar(&cfg.Decode, "decode", false, "pass keys and values that have a schema as JSON, and fail a record that cannot be decoded")
 	f.Var(command.DurationFlag(&cfg.Lease, 0), "lease", "how long the records of a crashed worker wait for another (default: the queue's lease)")
 	f.Var(command.DurationFlag(&cfg.JobTimeout, 0), "job-timeout", "how long a command may run (default: no limit)")
-	f.Var(command.DurationFlag(&postpone, 0), "postpone", "how long exit status 75 postpones a record (default: it is a failure)")
+	f.Var(command.DurationFlag(&postpone.delay, 0), "postpone", "how long exit status 75 postpones a record (default: it is a failure)")
+	f.Var(command.DurationFlag(&postpone.backOff, 0), "back-off", "how long exit status 75 postpones a record and pauses this worker (default: it is a failure)")
 	f.Var(command.DurationFlag(&cfg.StopTimeout, 30*time.Second), "stop-timeout", "how long commands may continue after a signal")
-	for _, name := range []string{"lease", "job-timeout", "postpone"} {
+	for _, name := range []string{"lease", "job-timeout", "postpone", "back-off"} {
 		f.Lookup(name).DefValue = "" // their descriptions state the default, which is not "0s"
 	}
 	return c
 }
 
-func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Duration, argv []string) error {
+func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone postponement, argv []string) error {
 	api, err := a.conn.Client(c)
 	if err != nil {
 		return err
@@ -111,7 +124,8 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Du
 	defer lib.Close()
 	ctx, stop := context.WithCancelCause(c.Context())
 	defer stop(nil)
-	var running sync.Map // its keys are the commands' processes
+	var running sync.Map    // its keys are the commands' processes
+	defer killAll(&running) // Work does not wait for a command that ignores a cancel
 	defer killAtSecondSignal(c.Context(), &running)()
 	err = lib.Work(ctx, cfg, func(ctx context.Context, job *client.Job) error {
 		if d := job.Decoded; d != nil && d.Error+d.KeyError != "" {
@@ -137,8 +151,15 @@ func (a commands) work(c *cobra.Command, cfg client.WorkConfig, postpone time.Du
 		if err == nil || errors.Is(err, exec.ErrWaitDelay) { // after SIGTERM, even status 0 is an error
 			return nil
 		}
-		if postpone > 0 && cmd.ProcessState.ExitCode() == exitPostpone {
-			return job.Postpone(ctx, client.NackOptions{Delay: postpone, Reason: stderr.String()})
+		wantsDelay := cmd.ProcessState.ExitCode() == exitPostpone
+		switch {
+		case errors.Is(ctx.Err(), context.Canceled): // a stop or a cancel is no failure of the command
+			a.Notef("Job %s was interrupted: %v", job.ID(), context.Cause(ctx))
+			return err
+		case wantsDelay && postpone.delay > 0:
+			return job.Postpone(ctx, client.NackOptions{Delay: postpone.delay, Reason: stderr.String()})
+		case wantsDelay && postpone.backOff > 0:
+			return job.BackOff(ctx, client.NackOptions{Delay: postpone.backOff, Reason: stderr.String()})
 		}
 		cause := cmp.Or(context.Cause(ctx), err) // a timeout explains more than the signal that it caused
 		a.Notef("Job %s failed on delivery %d: %v", job.ID(), job.Deliveries, cause)
@@ -171,9 +192,7 @@ func killAtSecondSignal(ctx context.Context, running *sync.Map) (stop func()) {
 			if time.Since(first) < signalEcho {
 				continue
 			}
-			for process := range running.Range {
-				_ = signalGroup(process.(*os.Process), syscall.SIGKILL) // it may have ended
-			}
+			killAll(running)
 			os.Exit(128 + int(received.(syscall.Signal))) // as a shell reports a signal
 		}
 	})
@@ -181,6 +200,12 @@ func killAtSecondSignal(ctx context.Context, running *sync.Map) (stop func()) {
 		stopWatching()
 		signal.Stop(signals)
 		close(signals)
+	}
+}
+
+func killAll(running *sync.Map) {
+	for process := range running.Range {
+		_ = signalGroup(process.(*os.Process), syscall.SIGKILL) // it may have ended
 	}
 }
 

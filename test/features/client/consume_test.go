@@ -367,6 +367,27 @@ func TestHandlerTimeoutGivesUpTheCall(t *testing.T) {
 	})
 }
 
+func TestConsumeEndsWhenTooManyCallsHang(t *testing.T) {
+	withScene(t, 1, func(s *scene) {
+		s.create("t", 20, 1)
+		released := make(chan struct{})
+		defer close(released)
+		var calls atomic.Int32
+		m := s.join(client.ConsumerConfig{Concurrency: 20, HandlerTimeout: time.Second}, func(context.Context, *client.Record) error {
+			calls.Add(1)
+			<-released
+			return nil
+		})
+		select {
+		case <-m.done:
+		case <-time.After(2 * time.Minute):
+		}
+		if err := m.stop(); err == nil || !strings.Contains(err.Error(), "100 handlers") || calls.Load() < 100 {
+			t.Errorf("after %d calls, Consume returned %v", calls.Load(), err)
+		}
+	})
+}
+
 func TestSkippingAFailingRecordDisturbsNoOtherCall(t *testing.T) {
 	withScene(t, 1, func(s *scene) {
 		s.create("t", 2, 4)

@@ -95,9 +95,9 @@ func workLosesLease(q *queue) {
 	q.awaitCounts("backlog=1 leased=1")
 }
 
-// A running job may finish after the stop, until StopTimeout.
+// A running job may finish after the stop, until StopTimeout. It then keeps its delivery.
 func workStops(q *queue) {
-	q.create(`"retryDelay":"1h"`)
+	q.create(`"maxDeliveries":1`)
 	q.produce("partition=0", "finishes1", "hangs1", "waits1")
 	for _, timeout := range []time.Duration{time.Hour, time.Millisecond} {
 		ctx, stop := context.WithCancel(q.Context())
@@ -113,7 +113,7 @@ func workStops(q *queue) {
 			q.Errorf("Work returned %v", err)
 		}
 	}
-	if s := q.status(); s.Acked != 1 || s.Delayed != 1 || s.Leased != 0 || s.Backlog != 1 {
+	if s := q.status(); s.Acked != 1 || s.Dead != 0 || s.Leased != 0 || s.Backlog != 2 {
 		q.Errorf("the counts are %+v", s.QueueCounts)
 	}
 }
