@@ -50,6 +50,7 @@
 //
 // [ManualCommit] leaves commits to [Consumer.Commit], and [Consumer.Nack] schedules a failed record
 // for redelivery. [Client.Read] reads one partition from an offset or a time, without a group.
+// [Client.Stream] follows a whole topic or one key in the same way.
 //
 // # Work queues
 //
@@ -59,9 +60,10 @@
 //	err := c.Work(ctx, client.WorkConfig{Queue: "resize", Topic: "images", Concurrency: 8},
 //		func(ctx context.Context, job *client.Job) error { return resize(ctx, job.Value) })
 //
-// [Client.Enqueue] stores a job and returns its id, which [Client.GetJob], [Client.CancelJob] and
-// [Client.RetryJob] take. [Client.ListJobs], [Client.PurgeQueue] and [Client.RetryDeadLetters] act on many
-// jobs, and [Client.PutSchedule] makes the cluster enqueue them at set times.
+// [Client.Enqueue] stores a job and returns its id, which [Client.GetJob], [Client.WaitJob],
+// [Client.CancelJob] and [Client.RetryJob] take. [Client.ListJobs], [Client.PurgeQueue] and
+// [Client.RetryDeadLetters] act on many jobs, and [Client.PutSchedule] makes the cluster enqueue them at
+// set times.
 //
 // # Atomic writes
 //
@@ -98,7 +100,7 @@
 //	Jobs, queues and schedules          likewise; a retry, purge or discard only while it had no effect
 //	Commit, Nack                        for about 10 seconds
 //	Records, Poll, Read, Process, Work  until the context is done
-//	Consume                             likewise
+//	Consume, Stream, WaitJob            likewise
 //	Ping, GrowTopic, Seek, Receive      not at all
 //
 // Retries are reported only to [Config.Logger].

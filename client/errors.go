@@ -154,6 +154,9 @@ func isStatus(err error, status int) bool { return rejectionIn(err).Status == st
 
 func reasonOf(err error) string { return rejectionIn(err).Reason }
 
+// isTransient reports whether a later attempt of the same client may succeed.
+func isTransient(err error) bool { return errors.Is(err, ErrUnavailable) && !errors.Is(err, ErrClosed) }
+
 // isWithdrawn reports whether err comes from a broker that serves no clients until its disk
 // responds. The request had no effect, so it is treated like a failure to connect.
 func isWithdrawn(err error) bool {

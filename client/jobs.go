@@ -104,6 +104,14 @@ const (
 	StateSettled  JobState = "settled" // with an outcome that the queue does not know
 )
 
+func (s JobState) isFinished() bool {
+	switch s {
+	case StateAcked, StateCanceled, StateReplaced, StateDead, StateSettled:
+		return true
+	}
+	return false
+}
+
 // StateRetrying is no job's state. In a [JobFilter], it selects the unfinished jobs that have failed before.
 const StateRetrying JobState = "retrying"
 
@@ -152,6 +160,36 @@ func (j *jobJSON) status() JobStatus {
 // with status 410 if retention has deleted the record.
 func (c *Client) GetJob(ctx context.Context, queue, id string) (JobStatus, error) {
 	return c.sendForJob(ctx, queue, id, &call{method: http.MethodGet, query: url.Values{"raw": {"true"}}})
+}
+
+// jobWait is how long a broker may hold a request of WaitJob. It is below the idle timeout of most proxies.
+const jobWait = 25 * time.Second
+
+// WaitJob is [Client.GetJob] once the job has finished. Check its state: it need not be [StateAcked].
+// WaitJob waits through failovers and outages until ctx is done, and then returns the context's error.
+func (c *Client) WaitJob(ctx context.Context, queue, id string) (JobStatus, error) {
+	down := outage{log: c.importantLog().With("queue", queue, "job", id)}
+	for reached := false; ; {
+		began := time.Now()
+		query := url.Values{"raw": {"true"}, "wait": {jobWait.String()}}
+		job, err := c.sendForJob(ctx, queue, id, &call{method: http.MethodGet, query: query, wait: jobWait, inLoop: true})
+		switch {
+		case err == nil && job.State.isFinished():
+			return job, nil
+		case err == nil:
+			reached = true
+			down.reset()
+		case ctx.Err() != nil:
+			return JobStatus{}, ctx.Err()
+		case isTransient(err), reached && isFromProxy(err):
+			down.failed(err)
+		default:
+			return JobStatus{}, err
+		}
+		if err := pause(ctx, time.Second-time.Since(began)); err != nil {
+			return JobStatus{}, err
+		}
+	}
 }
 
 // CancelOptions are the options of [Client.CancelJob].

@@ -54,11 +54,11 @@ func (p *stallPolicy) mayAbandon(ctx context.Context, r *call) bool {
 	return time.Now().After(p.patientUntil)
 }
 
-// watchForStall takes steps 1 and 2 once progress has not been called for r's stall limit.
-func (c *Client) watchForStall(ctx context.Context, watch *stepWatch, addr string, r *call) (_ context.Context, progress func(), _ context.CancelFunc) {
-	silent, progress, cancel := watch.limit(ctx, r.stallLimit(), errSilent)
+// watchForStall takes steps 1 and 2 once nothing has arrived for r's stall limit.
+func (c *Client) watchForStall(ctx context.Context, watch *stepWatch, addr string, r *call) (context.Context, *stepLimit, context.CancelFunc) {
+	silent, limit, cancel := watch.limit(ctx, r.stallLimit(), errSilent)
 	if r.onStall == nil {
-		return silent, progress, cancel
+		return silent, limit, cancel
 	}
 	context.AfterFunc(silent, func() {
 		if !errors.Is(context.Cause(silent), errSilent) {
@@ -70,7 +70,7 @@ func (c *Client) watchForStall(ctx context.Context, watch *stepWatch, addr strin
 		c.endpoints.skipSeed(addr)
 		r.onStall()
 	})
-	return ctx, progress, cancel
+	return ctx, limit, cancel
 }
 
 // bePatient exempts the requests that start within d from step 1.

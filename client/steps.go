@@ -50,12 +50,13 @@ type stepLimit struct {
 	only     step // empty for all steps
 }
 
-// limit returns a context that ends with cause once a step has lasted for d. Calling progress starts
-// that time again.
-func (w *stepWatch) limit(parent context.Context, d time.Duration, cause error) (_ context.Context, progress func(), _ context.CancelFunc) {
+// limit returns a context that ends with cause once a step has lasted for d. A watchedBody can apply the
+// same limit to the response.
+func (w *stepWatch) limit(parent context.Context, d time.Duration, cause error) (context.Context, *stepLimit, context.CancelFunc) {
 	ctx, timer, cancel := withTimer(parent, d, cause)
-	w.limits = append(w.limits, stepLimit{timer: timer, duration: d})
-	return ctx, func() { timer.Reset(d) }, cancel
+	limit := stepLimit{timer: timer, duration: d}
+	w.limits = append(w.limits, limit)
+	return ctx, &limit, cancel
 }
 
 // limitHandshake returns a context that ends once a TLS handshake has lasted for d.

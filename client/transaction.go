@@ -77,7 +77,8 @@ func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, 
 	if request.wait == 0 {
 		ctx = retryCtx
 	}
-	request.retried = !request.once && request.wait == 0 // after a long wait, no time is left to retry
+	hasTimeToRetry := request.wait == 0 // none is left after a long wait
+	request.retried = request.inLoop || hasTimeToRetry && !request.once
 	failure := &sendError{partition: -1, outcome: ErrNotWritten}
 	for retries := (backoff{}); ; {
 		res, err := c.send(ctx, anySeed, request)
@@ -91,7 +92,7 @@ func (c *Client) sendRepeatable(ctx context.Context, request *call) (*response, 
 		proxyFailed := request.outlastsProxy && isFromProxy(err)
 		mayPass := proxyFailed || errors.Is(err, ErrUnavailable)
 		mayRepeat := !request.once || failure.outcome == ErrNotWritten
-		if !mayPass || !mayRepeat || retries.wait(retryCtx, err) != nil {
+		if request.inLoop || !mayPass || !mayRepeat || retries.wait(retryCtx, err) != nil {
 			return nil, failure
 		}
 	}

@@ -38,6 +38,7 @@ type call struct {
 	timeout time.Duration // for each step (steps.go), if it is shorter than RequestTimeout and not 0
 
 	retried          bool // the caller repeats it after a timeout; see stallPolicy
+	inLoop           bool // sendRepeatable makes one attempt, because the caller has its own retries
 	optional         bool // timeout limits all steps together, because the caller can do without it
 	once             bool // sendRepeatable stops at an attempt whose outcome is unknown
 	outlastsProxy    bool // sendRepeatable retries any error response that is not a broker's
@@ -76,14 +77,16 @@ func (r *call) timeoutHeader(ctx context.Context, cfg *Config, mayAbandon bool) 
 	return strconv.FormatInt(limit.Milliseconds(), 10)
 }
 
-// watchedBody is a response body that calls progress before it waits for more data.
+// watchedBody is a response body with a time limit for each wait for more data. The reader's own time
+// between two reads does not count.
 type watchedBody struct {
 	io.ReadCloser
-	progress func()
+	limit *stepLimit
 }
 
 func (b watchedBody) Read(p []byte) (int, error) {
-	b.progress()
+	b.limit.timer.Reset(b.limit.duration)
+	defer b.limit.timer.Stop()
 	return b.ReadCloser.Read(p)
 }
 
@@ -210,10 +213,10 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	}
 	watch := &stepWatch{current: stepConnect}
 	var cancel context.CancelFunc
-	var progress, notStalled func()
+	var silence, stall *stepLimit
 	mayAbandon := c.stalls.mayAbandon(ctx, r)
 	if mayAbandon {
-		ctx, notStalled, cancel = c.watchForStall(ctx, watch, addr, r)
+		ctx, stall, cancel = c.watchForStall(ctx, watch, addr, r)
 		defer cancel()
 	}
 	if isTLS(addr) {
@@ -223,7 +226,7 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	limit, total := r.timeLimit(&c.cfg), c.cfg.RequestTimeout+r.wait
 	switch {
 	case r.outlastsSlowLink:
-		ctx, progress, cancel = watch.limit(ctx, limit, errSilent)
+		ctx, silence, cancel = watch.limit(ctx, limit, errSilent)
 	case r.optional, limit == total:
 		ctx, cancel = context.WithTimeout(ctx, limit)
 	default:
@@ -279,11 +282,11 @@ func (c *Client) exchange(ctx context.Context, addr string, r *call) (*response,
 	if r.retried && time.Since(connectedAt) > r.stallLimit() {
 		c.stalls.bePatient(patienceAfterSlowResponse)
 	}
-	if notStalled != nil {
-		resp.Body = watchedBody{resp.Body, notStalled}
+	if stall != nil {
+		resp.Body = watchedBody{resp.Body, stall}
 	}
-	if progress != nil {
-		resp.Body = watchedBody{resp.Body, progress}
+	if silence != nil {
+		resp.Body = watchedBody{resp.Body, silence}
 	}
 	for _, warning := range resp.Header.Values("Skein-Warning") {
 		c.log.Warn("broker warning", "warning", warning)
