@@ -36,10 +36,6 @@ func runGoWorker() {
 }
 
 func handleInGo(ctx context.Context, job *client.Job) error {
-	isOpen := func() bool {
-		_, err := os.Stat(os.Getenv("GATE"))
-		return err == nil
-	}
 	fmt.Printf("start %s %s %s\n", job.Value, job.Receipt, job.ID())
 	switch string(job.Value) {
 	case "slow":
@@ -54,7 +50,7 @@ func handleInGo(ctx context.Context, job *client.Job) error {
 	case "hang":
 		time.Sleep(time.Hour)
 	case "wait", "block":
-		for !isOpen() {
+		for !gateIsOpen() {
 			if ctx.Err() != nil {
 				fmt.Println("handler canceled")
 				return ctx.Err()
@@ -62,7 +58,7 @@ func handleInGo(ctx context.Context, job *client.Job) error {
 			time.Sleep(50 * time.Millisecond)
 		}
 	case "postpone":
-		if !isOpen() {
+		if !gateIsOpen() {
 			return job.Postpone(ctx, client.NackOptions{Delay: 50 * time.Millisecond})
 		}
 	}

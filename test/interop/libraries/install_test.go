@@ -23,6 +23,10 @@ func TestMain(m *testing.M) {
 		runGoWorker()
 		return
 	}
+	if os.Getenv(goPlainWorkerEnv) != "" {
+		runPlainGoWorker()
+		return
+	}
 	if os.Getenv(goConsumerEnv) != "" {
 		runGoConsumer()
 		return

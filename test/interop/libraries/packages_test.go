@@ -45,6 +45,7 @@ func TestPackages(t *testing.T) {
 	t.Run("programs", p.testPrograms)
 	t.Run("jobs", p.testJobs)
 	t.Run("scenarios", p.testScenarios)
+	t.Run("bad jobs", p.testBadJobs)
 	t.Run("calls", p.testCalls)
 	t.Run("tours", p.testTours)
 	t.Run("hosts", p.testHosts)

@@ -250,13 +250,13 @@ func gracefulStop(s *scene) {
 	s.wantCounts(counts{Acked: 1, Backlog: 1})
 }
 
+// An interrupted job keeps its only delivery, and is due at once.
 func stopTimeout(s *scene) {
-	s.create(`"retryDelay":"1h"`, "wait")
+	s.create(`"maxDeliveries":1,"retryDelay":"1h"`, "wait")
 	w := s.start("STOP_TIMEOUT=0.2")
 	w.awaitOutput("start wait")
 	w.stop(s.T, syscall.SIGTERM)
-	s.wantCounts(counts{Delayed: 1})
-	s.wantReason("the worker stopped")
+	s.wantCounts(counts{Backlog: 1})
 	s.awaitNoProcess()
 }
 

@@ -61,6 +61,7 @@ type scene struct {
 
 	proxyURL    string
 	proxyStatus atomic.Int32 // unless 0, the proxy itself responds with it
+	suspects    atomic.Int32 // responses that have delivered one
 
 	mu   sync.Mutex
 	seen map[string]int // requests, by the last segment of their path
@@ -90,13 +91,12 @@ func (p *project) newScene(t *testing.T, b *harness.Broker, program []string) *s
 			return
 		}
 		proxy.ServeHTTP(w, r)
+		if w.Header().Get("Skein-Suspect") != "" {
+			s.suspects.Add(1)
+		}
 	}))
 	t.Cleanup(server.Close)
-	t.Cleanup(func() {
-		for _, pid := range s.processes() {
-			_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
-		}
-	})
+	t.Cleanup(s.killProcesses)
 	s.proxyURL = server.URL
 	return s
 }
@@ -122,6 +122,12 @@ func (s *scene) processes() (pids []int) {
 		}
 	}
 	return pids
+}
+
+func (s *scene) killProcesses() {
+	for _, pid := range s.processes() {
+		_ = syscall.Kill(pid, syscall.SIGKILL) // it may have exited
+	}
 }
 
 func (s *scene) awaitNoProcess() {
