@@ -220,9 +220,8 @@ paths:
           description: >-
             1 to 255 bytes. A retry with the same key and body writes nothing and returns the original
             response with Skein-Duplicate. By default, keys are remembered for 10 minutes
-            (idempotency-window), up to 10,000 per partition (idempotency-keys). A full partition forgets the kind of
-            key that it holds most of. Begin a key with `skein-` if it serves only the retries of one request, so that
-            it evicts no lasting keys.
+            (idempotency-window), unless the broker runs out of memory for them. Begin a key with `skein-` if it
+            serves only the retries of one request, so that such keys leave room for the lasting ones.
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: Skein-Header
           in: header

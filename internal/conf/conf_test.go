@@ -54,7 +54,6 @@ func TestDefaults(t *testing.T) {
 		MaxPartitions: 400000, TopicAutoCreate: true, DefaultPartitioner: "murmur2", DefaultPartitions: 12, RetentionAge: 7 * 24 * time.Hour, RetentionBytes: -1, MaxRecordBytes: 1 << 20,
 		MaxRequestBytes: 16 << 20, KafkaFrameBytes: 100 << 20, KafkaBufferedBytes: 100 << 20,
 		MemoryBudget: 64 << 20, ReadMemoryBudget: 64 << 20, Linger: 500 * time.Microsecond, IdempotencyWindow: 10 * time.Minute,
-		IdempotencyKeys:     10_000,
 		ConsumerIdleTimeout: 2 * time.Minute, RejoinGrace: 3 * time.Second, MaxPollWait: 30 * time.Second, CommitInterval: 200 * time.Millisecond,
 		MaxProducers: 50_000,
 		MaxRetries:   1000, PollCompression: "none", KafkaFetchZstd: "auto", KafkaFetchVerify: "auto", MaxGroupOffsets: 250_000, KafkaGroupMemory: 120 << 20, QueueMemory: 64 << 20,

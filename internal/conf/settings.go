@@ -99,7 +99,6 @@ type Settings struct {
 	KeylessInZone      bool          // keyless records prefer leaders in this broker's zone
 	Linger             time.Duration // longest wait for others when several requests are in flight; 0: none
 	IdempotencyWindow  time.Duration // how long a key is remembered
-	IdempotencyKeys    int           // and how many per partition
 	MaxProducers       int           // that number their batches
 
 	// How they are read.

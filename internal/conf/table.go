@@ -199,9 +199,6 @@ var table = slices.Concat(
 			"receiving broker's zone, if there are any.", func(s *Settings, word string) { s.KeylessInZone = word == "zone" }),
 		duration("idempotency-window", "10m", time.Second, 7*day, "How long an `Idempotency-Key` is remembered.",
 			func(s *Settings) *time.Duration { return &s.IdempotencyWindow }),
-		number("idempotency-keys", "10000", 1, 10_000_000, "Maximum idempotency keys remembered per partition. The oldest keys of the kind "+
-			"and principal that hold the most are evicted first, so generated keys do not evict chosen ones.",
-			func(s *Settings) *int { return &s.IdempotencyKeys }),
 		number("max-producers", "50000", 100, 10_000_000, "Maximum producer-partition pairs tracked for sequence number deduplication, at about 0.5 to 5 KiB "+
 			"each. The principal that holds the most loses its least recently used entries first; idle entries expire after a day.",
 			func(s *Settings) *int { return &s.MaxProducers }),

@@ -41,7 +41,7 @@ type Appender interface {
 }
 
 // GeneratedKeyPrefix begins the idempotency keys that Skein and its libraries make up for their own
-// retries. However many there are, they do not evict the keys that applications have chosen.
+// retries. However many there are, they leave half of the memory to the keys that applications choose.
 const GeneratedKeyPrefix = "skein-"
 
 // NewIdempotencyKey returns a random key with GeneratedKeyPrefix.

@@ -1,66 +1,101 @@
 package node_test
 
 import (
-	"crypto/rand"
+	"context"
 	"fmt"
+	"net"
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
-
-	"github.com/google/uuid"
+	"testing/synctest"
+	"time"
 
 	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-func TestChosenKeyOutlastsGeneratedOnes(t *testing.T) {
-	const limit = 40
-	const produce = "POST /v1/topic/t/messages"
-	nodetest.Bubble(t, func(t *testing.T) {
-		c := nodetest.StartCluster(t, 3, fmt.Sprint("--idempotency-keys=", limit))
-		api, library := c.API(t), c.Client(client.Config{})
-		c.Broker(0).Create("t", 1)
-		send := func(key string) (isDuplicate bool) {
-			t.Helper()
-			return api.Want(http.StatusOK, produce, "1", "Idempotency-Key", key).Header.Get("Skein-Duplicate") == "true"
-		}
-		chosen := []string{"receipt-7", uuid.NewString(), rand.Text()}
-		check := func(when string) {
-			t.Helper()
-			for _, key := range chosen {
-				if !send(key) {
-					t.Fatalf("%s, the record with the key %q was stored again", when, key)
-				}
-			}
-		}
-		for _, key := range chosen {
-			send(key)
-		}
-		for range 2 * limit {
-			if _, err := library.Enqueue(t.Context(), client.Record{Topic: "t", Value: []byte("1")}, client.EnqueueOptions{}); err != nil {
-				t.Fatal(err)
-			}
-		}
-		check("after the library's calls")
+// outage loses everything that brokers send to a client, from when it begins until over is closed.
+type outage struct {
+	begun atomic.Bool
+	over  chan struct{}
+}
 
-		chosen = chosen[:1] // the others have the shapes of these
-		hex := func() string { return strings.ReplaceAll(uuid.NewString(), "-", "") }
-		for _, generate := range []func() string{rand.Text, hex, uuid.NewString} {
-			first := generate()
-			send(first)
-			for range 2 * limit {
-				send(generate())
+type outageConn struct {
+	net.Conn
+	outage *outage
+}
+
+func (c outageConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	if c.outage.begun.Load() {
+		<-c.outage.over
+		return 0, net.ErrClosed
+	}
+	return n, err
+}
+
+func TestRetryIsStoredOnceOnAHotPartition(t *testing.T) {
+	integration.Simulation(t)
+	const others, perRequest = 100_000, 125
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 3)
+		api, lost := c.API(t), &outage{over: make(chan struct{})}
+		c.Broker(0).Create("t", 1)
+		library, err := client.New(client.Config{
+			Servers: c.URLs(),
+			DialContext: func(ctx context.Context, network, addr string) (net.Conn, error) {
+				conn, err := c.Dial(ctx, network, addr)
+				if err != nil {
+					return nil, err
+				}
+				return outageConn{conn, lost}, nil
+			},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer library.Close()
+		enqueue := func() string {
+			id, err := library.Enqueue(t.Context(), client.Record{Topic: "t", Value: []byte("1")}, client.EnqueueOptions{})
+			if err != nil {
+				t.Error(err)
 			}
-			check("after keys such as " + first)
-			if send(first) {
-				t.Errorf("the partition remembers more than %d keys such as %s", limit, first)
+			return id
+		}
+		// write sends calls with the keys [from, to), and checks the offset of the first.
+		write := func(from, to, wantOffset int) {
+			t.Helper()
+			var writes []string
+			for n := from; n < to; n++ {
+				writes = append(writes, fmt.Sprintf(`{"record":{"value":1},"idempotencyKey":"skein-%d"}`, n))
 			}
+			body := api.Want(http.StatusOK, "POST /v1/topic/t/writes", "["+strings.Join(writes, ",")+"]").Body
+			first, _, _ := strings.Cut(string(body), "}")
+			if !strings.Contains(first, fmt.Sprintf(`"offset":%d,`, wantOffset)) {
+				t.Errorf("call %d: %s, want offset %d", from, first, wantOffset)
+			}
+		}
+
+		enqueue() // offset 0, and a connection
+		lost.begun.Store(true)
+		retried := make(chan string)
+		go func() { retried <- enqueue() }() // offset 1
+		synctest.Sleep(time.Second)
+		for n := 0; n < others; n += perRequest {
+			write(n, n+perRequest, 2+n)
+		}
+		lost.begun.Store(false)
+		close(lost.over)
+		if id := <-retried; !strings.HasPrefix(id, "t:0:1:") {
+			t.Errorf("the retry returned %s, want offset 1", id)
 		}
 
 		for i := range c.Size() { // one of them leads the partition
 			c.Kill(i)
 			c.AwaitReady()
-			check(fmt.Sprint("without broker ", i))
+			write(0, 1, 2)
 			c.Start(i)
 			c.AwaitSettled()
 		}
@@ -71,6 +106,7 @@ func TestChosenKeyOutlastsGeneratedOnes(t *testing.T) {
 			c.Start(i)
 		}
 		c.AwaitSettled()
-		check("after a restart")
+		write(0, 1, 2)
+		write(others, others+1, 2+others) // nothing was stored twice
 	})
 }

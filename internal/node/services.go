@@ -103,7 +103,7 @@ func (n *services) statelogConfig(component string) statelog.Config {
 func (n *services) makeProducer() (err error) {
 	n.producer, err = producing.NewProducer(producing.ProducerConfig{
 		Coalescer: n.coalescer, Topics: n.catalogue, MaxRequestBytes: int64(n.cfg.MaxRequestBytes),
-		Idempotency:    dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, Keys: n.cfg.IdempotencyKeys},
+		Idempotency:    dedup.KeysConfig{Window: n.cfg.IdempotencyWindow, MemoryBytes: idempotencyKeyBytes(n.cfg.MemoryBudget, conf.MemoryLimit())},
 		SharedKeyBytes: max(n.cfg.MemoryBudget, minPoolBytes),
 		Confirm:        n.Confirm, Transactions: n.txnLogs, LogicalStart: n.views.Evicted().Start,
 		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {

@@ -108,7 +108,7 @@ func TestSharedKeysThrottleApartFromOrdinaryKeys(t *testing.T) {
 		defer w.end()
 		leader, p := w.nodes[0], w.led(0)
 		leader.producer.sharedKeys = dedup.NewSharedKeys(dedup.SharedKeysConfig{Logs: leader, MemoryBytes: limit * 64})
-		leader.producer.keys = dedup.NewKeys(dedup.KeysConfig{Logs: leader, Keys: 2, Shared: true})
+		leader.producer.keys = dedup.NewKeys(dedup.KeysConfig{Logs: leader, MemoryBytes: 4 * 80, Shared: true})
 		group := fixture.KeyOf(t, fixture.TopicA, p)
 		sendOrdinary := func(id string, want sent) {
 			t.Helper()

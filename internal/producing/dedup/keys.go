@@ -21,13 +21,10 @@ import (
 
 // KeysConfig configures Keys. Logs is required.
 type KeysConfig struct {
-	Logs   LogReader
-	Window time.Duration // how long a key is remembered; default 10m
-	Keys   int           // keys remembered per partition; default 10000
-	// TotalKeys limits the keys in memory, at about 150 bytes each; default 200000. Beyond it, idle
-	// partitions are evicted and reloaded on demand.
-	TotalKeys int
-	LoadWait  time.Duration // wait for a partition's keys to load; default 10s
+	Logs        LogReader
+	Window      time.Duration // how long a key is remembered; default 10m
+	MemoryBytes int64         // for the keys of all logs; default 32 MiB
+	LoadWait    time.Duration // wait for a partition's keys to load; default 10s
 
 	Now        func() time.Time
 	Registerer prometheus.Registerer
@@ -37,8 +34,7 @@ type KeysConfig struct {
 
 func (c *KeysConfig) setDefaults() {
 	c.Window = cmp.Or(c.Window, 10*time.Minute)
-	c.Keys = cmp.Or(c.Keys, 10000)
-	c.TotalKeys = cmp.Or(c.TotalKeys, 200000)
+	c.MemoryBytes = cmp.Or(c.MemoryBytes, 32<<20)
 	c.LoadWait = cmp.Or(c.LoadWait, 10*time.Second)
 	if c.Now == nil {
 		c.Now = time.Now
@@ -60,7 +56,6 @@ type Keys struct {
 
 	mu       sync.Mutex
 	tables   map[topology.LogID]*keyTable // under mu
-	evicted  bool                         // under mu: a table has been evicted
 	prunedAt time.Time                    // under mu: last call of pruneAll
 }
 
@@ -74,13 +69,15 @@ type keyIndex interface {
 	restore(key Digest, e Entry, now time.Time)
 	// checkCapacity returns topology.ErrBusy if no more entries may be restored now.
 	checkCapacity() error
-	// prune drops expired entries, and any others that the index need not keep.
+	// prune drops expired entries.
 	prune(now time.Time)
 	// truncate drops the entries that have a record at or above end. It returns false if the index
 	// must be reloaded instead.
 	truncate(end topology.Offset) bool
 	// all yields every entry, in any order.
 	all() iter.Seq2[Digest, Entry]
+	// toSave yields up to limit entries for a snapshot. It returns false if it has more and may omit none.
+	toSave(limit int) (iter.Seq2[Digest, Entry], bool)
 	clear()
 	len() int
 }
@@ -128,7 +125,7 @@ func newKeys(cfg KeysConfig) *Keys {
 	return &Keys{cfg: cfg, started: cfg.Now(), scanWindow: cfg.Window, tables: map[topology.LogID]*keyTable{}}
 }
 
-// NewKeys returns a Keys for ordinary keys. A full partition forgets some early (owner.go).
+// NewKeys returns a Keys for ordinary keys. It forgets some early when its memory is full (keys_budget.go).
 func NewKeys(cfg KeysConfig) *Keys {
 	d := newKeys(cfg)
 	with := metric.With(cfg.Registerer)
@@ -137,25 +134,24 @@ func NewKeys(cfg KeysConfig) *Keys {
 		keys, _ := d.Len()
 		return float64(keys)
 	})
-	evictions := fair.RegisterMetrics(cfg.Registerer, "idempotency_keys", int64(d.cfg.Keys), d.mostRecent)
-	d.newIndex = func() keyIndex { return newEvictingIndex(d.cfg.Keys, d.cfg.Window, evictions) }
+	limit := int(d.cfg.MemoryBytes / keyBytes)
+	budget := &keyBudget{
+		limit: limit, window: d.cfg.Window, now: d.cfg.Now,
+		store: newKeyStore(limit), queues: map[*keyQueue]struct{}{}, arrivals: map[int64]int{},
+	}
+	budget.forgotten = with.Counter("skein_produce_idempotency_keys_forgotten_total", "Idempotency keys evicted from memory before their window ended.")
+	// The pool's metrics count only recent keys, because a busy broker is always full of older ones.
+	budget.forgottenRecent = fair.RegisterMetrics(cfg.Registerer, "idempotency_keys", int64(limit), func() int64 {
+		d.mu.Lock()
+		defer d.mu.Unlock()
+		return budget.recent()
+	})
+	d.newIndex = budget.newIndex
 	return d
 }
 
 // Window returns how long a key is remembered.
 func (d *Keys) Window() time.Duration { return d.cfg.Window }
-
-// mostRecent returns the most keys younger than producerTail that a partition holds. Older ones do
-// not count, because a busy partition is always full of them.
-func (d *Keys) mostRecent() (most int64) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	since := d.cfg.Now().Add(-producerTail).UnixMilli()
-	for _, t := range d.tables {
-		most = max(most, t.index.(*evictingIndex).countSince(since))
-	}
-	return most
-}
 
 // Claim looks up a request that has the given number of records in log, which this broker leads in
 // generation version. It returns either the entry of an earlier attempt or a claim that the caller
@@ -220,7 +216,7 @@ func (d *Keys) lockLoaded(ctx context.Context, log topology.LogID, version topol
 func (d *Keys) table(log topology.LogID) *keyTable {
 	t := d.tables[log]
 	if t == nil {
-		t = &keyTable{log: log, index: d.newIndex(), pending: map[Digest]*Claim{}, rescan: d.evicted || d.cfg.Shared}
+		t = &keyTable{log: log, index: d.newIndex(), pending: map[Digest]*Claim{}, rescan: d.cfg.Shared}
 		d.tables[log] = t
 	}
 	t.lastUsed = d.cfg.Now()
@@ -246,7 +242,7 @@ func (p *Claim) Reserve() error {
 	return p.lease.Grow(1)
 }
 
-// pruneInterval limits how often a full pool prunes all tables.
+// pruneInterval limits how often the writes repeat a search for expired keys.
 const pruneInterval = time.Second
 
 // Abandon releases a claim whose records will never be written.
@@ -332,8 +328,7 @@ func (d *Keys) pruneAll() {
 	}
 }
 
-// Sweep drops expired keys, the keys of logs that this broker no longer leads, and empty tables. It
-// then evicts the least recently used tables down to TotalKeys.
+// Sweep drops expired keys, the keys of logs that this broker no longer leads, and empty tables.
 func (d *Keys) Sweep() {
 	d.releaseFormerLogs()
 	d.mu.Lock()
@@ -344,21 +339,6 @@ func (d *Keys) Sweep() {
 		if d.idle(t) && t.index.len() == 0 && now.Sub(t.lastUsed) > d.cfg.Window {
 			delete(d.tables, log) // a reload would find nothing either
 		}
-	}
-	for total := d.total(); total > d.cfg.TotalKeys; {
-		var oldest *keyTable
-		for _, t := range d.tables {
-			if d.idle(t) && t.index.len() > 0 && (oldest == nil || t.lastUsed.Before(oldest.lastUsed)) {
-				oldest = t
-			}
-		}
-		if oldest == nil {
-			return
-		}
-		total -= oldest.index.len()
-		oldest.index.clear()
-		delete(d.tables, oldest.log)
-		d.evicted = true
 	}
 }
 
@@ -379,17 +359,12 @@ func (d *Keys) releaseFormerLogs() {
 
 func (d *Keys) idle(t *keyTable) bool { return len(t.pending) == 0 && t.loading == nil }
 
-// total returns the number of entries in all tables. d.mu must be held.
-func (d *Keys) total() (keys int) {
-	for _, t := range d.tables {
-		keys += t.index.len()
-	}
-	return keys
-}
-
 // Len returns the number of keys in memory, and the number of logs tracked.
 func (d *Keys) Len() (keys, logs int) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.total(), len(d.tables)
+	for _, t := range d.tables {
+		keys += t.index.len()
+	}
+	return keys, len(d.tables)
 }

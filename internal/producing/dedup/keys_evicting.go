@@ -1,133 +1,134 @@
 package dedup
 
 import (
+	"cmp"
 	"iter"
 	"maps"
+	"math"
+	"slices"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// evictingIndex is the keyIndex of ordinary keys. Beyond its limit, it forgets the oldest keys
-// of the largest owners.
+// evictingIndex is the keyIndex of ordinary keys: one log's part of the keyBudget.
 type evictingIndex struct {
-	limit     int
-	window    time.Duration
-	evictions prometheus.Counter // of keys younger than producerTail
-
-	entries map[Digest]Entry
-	held    map[uint32]int // number of entries by owner
-	squares int            // sum of the squares of held
-	order   []keyAge       // next to evict first, from head on; may include replaced keys
-	head    int
+	budget   *keyBudget
+	id       uint64
+	queues   map[uint32]*keyQueue // by owner; none is empty
+	prunedAt time.Time
 }
 
-type keyAge struct {
-	key  Digest
-	time int64
+func (b *keyBudget) newIndex() keyIndex {
+	b.lastIndex++
+	return &evictingIndex{budget: b, id: b.lastIndex, queues: map[uint32]*keyQueue{}}
 }
 
-func newEvictingIndex(limit int, window time.Duration, evictions prometheus.Counter) *evictingIndex {
-	return &evictingIndex{limit: limit, window: window, evictions: evictions, entries: map[Digest]Entry{}, held: map[uint32]int{}}
+func (x *evictingIndex) len() (keys int) {
+	for _, q := range x.queues {
+		keys += q.len
+	}
+	return keys
 }
 
-func (x *evictingIndex) len() int             { return len(x.entries) }
 func (x *evictingIndex) checkCapacity() error { return nil }
 
-func (x *evictingIndex) all() iter.Seq2[Digest, Entry] { return maps.All(x.entries) }
-
+// get leaves out the owner, which only the key's queue knows.
 func (x *evictingIndex) get(key Digest) (Entry, bool) {
-	e, ok := x.entries[key]
-	return e, ok
+	slot := x.budget.store.find(keyName{x.id, key})
+	if slot == nil {
+		return Entry{}, false
+	}
+	return slot.entry(0), true
+}
+
+func (s *keySlot) entry(owner uint32) Entry {
+	return Entry{request: s.request, owner: owner, Base: s.base, records: int(s.records), Version: s.version, Time: s.time}
 }
 
 func (x *evictingIndex) add(key Digest, e Entry) {
-	x.remove(key)
-	x.entries[key] = e
-	x.count(e.owner, 1)
-	x.order = append(x.order, keyAge{key, e.Time})
+	q := x.queues[e.owner]
+	if q == nil {
+		q = &keyQueue{index: x, owner: e.owner}
+	}
+	x.budget.push(q, keySlot{
+		name: keyName{x.id, key}, request: e.request,
+		base: e.Base, time: e.Time, version: e.Version, records: int32(e.records),
+	})
+	x.budget.fit()
 }
 
-func (x *evictingIndex) restore(key Digest, e Entry, _ time.Time) { x.add(key, e) }
-
-// remove deletes an entry, if there is one.
-func (x *evictingIndex) remove(key Digest) {
-	e, ok := x.entries[key]
-	if !ok {
+// restore skips what it already has, because a scan may overlap the snapshot.
+func (x *evictingIndex) restore(key Digest, e Entry, now time.Time) {
+	if e.Time < now.Add(-x.budget.window).UnixMilli() {
 		return
 	}
-	delete(x.entries, key)
-	x.count(e.owner, -1)
-}
-
-// count changes the number of an owner's entries.
-func (x *evictingIndex) count(owner uint32, by int) {
-	before := x.held[owner]
-	after := before + by
-	x.squares += after*after - before*before
-	x.held[owner] = after
-	if after == 0 {
-		delete(x.held, owner)
+	known, ok := x.get(key)
+	if !ok || known.Base < e.Base {
+		x.add(key, e)
 	}
 }
 
-// isSpared reports whether an owner holds fewer entries than the owner of an average entry. That is
-// never true of the largest. An average over owners would let a few tiny ones expose all others.
-func (x *evictingIndex) isSpared(owner uint32) bool { return x.held[owner]*len(x.entries) < x.squares }
+func (x *evictingIndex) all() iter.Seq2[Digest, Entry] { return x.newest(math.MaxInt) }
+
+func (x *evictingIndex) toSave(limit int) (iter.Seq2[Digest, Entry], bool) {
+	return x.newest(limit), true
+}
+
+// newest yields up to limit entries. The owners share that limit equally, unless they need less.
+func (x *evictingIndex) newest(limit int) iter.Seq2[Digest, Entry] {
+	return func(yield func(Digest, Entry) bool) {
+		shortestFirst := slices.SortedFunc(maps.Values(x.queues), func(a, b *keyQueue) int { return cmp.Compare(a.len, b.len) })
+		left := limit
+		for i, q := range shortestFirst {
+			share := min(q.len, left/(len(shortestFirst)-i))
+			left -= share
+			id := q.first
+			for range q.len - share {
+				id = x.budget.store.at(id).next
+			}
+			for id != 0 {
+				slot := x.budget.store.at(id)
+				if !yield(slot.name.key, slot.entry(q.owner)) {
+					return
+				}
+				id = slot.next
+			}
+		}
+	}
+}
 
 func (x *evictingIndex) clear() {
-	clear(x.entries)
-	clear(x.held)
-	x.squares = 0
-	x.order = nil
-	x.head = 0
+	for _, q := range x.queues {
+		for q.len > 0 {
+			x.budget.remove(q, 0)
+		}
+	}
 }
 
 func (x *evictingIndex) truncate(end topology.Offset) bool {
-	for key, e := range x.entries {
-		if e.Base+topology.Offset(e.records) > end {
-			x.remove(key)
+	for _, q := range x.queues {
+		var kept slotID
+		for id := q.first; id != 0; {
+			slot := *x.budget.store.at(id)
+			if slot.base+topology.Offset(slot.records) > end {
+				x.budget.remove(q, kept)
+			} else {
+				kept = id
+			}
+			id = slot.next
 		}
 	}
 	return true
 }
 
-// prune drops expired and excess entries. The keys that it spares move to the end of the order.
+// prune is called for every write and visits every owner, so it acts only once per pruneInterval.
 func (x *evictingIndex) prune(now time.Time) {
-	oldest := now.Add(-x.window).UnixMilli()
-	for ; x.head < len(x.order); x.head++ {
-		age := x.order[x.head]
-		e, ok := x.entries[age.key]
-		if !ok || e.Time != age.time {
-			continue
-		}
-		if age.time >= oldest {
-			if len(x.entries) <= x.limit {
-				break
-			}
-			if x.isSpared(e.owner) {
-				x.order = append(x.order, age)
-				continue
-			}
-			if now.Sub(time.UnixMilli(age.time)) < producerTail {
-				x.evictions.Inc()
-			}
-		}
-		x.remove(age.key)
+	if now.Sub(x.prunedAt).Abs() < pruneInterval {
+		return
 	}
-	if x.head > len(x.order)/2 {
-		x.order = append([]keyAge(nil), x.order[x.head:]...)
-		x.head = 0
+	x.prunedAt = now
+	for _, q := range x.queues {
+		x.budget.expire(q, now)
 	}
-}
-
-// countSince returns the number of keys that arrived at or after since, in ms.
-func (x *evictingIndex) countSince(since int64) (n int64) {
-	for _, age := range x.order[x.head:] {
-		if age.time >= since {
-			n++
-		}
-	}
-	return n
 }

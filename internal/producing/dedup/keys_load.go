@@ -3,6 +3,8 @@ package dedup
 import (
 	"context"
 	"fmt"
+	"math"
+	"sort"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -129,19 +131,14 @@ func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, ful
 		}
 		d.loads.Inc()
 	}
-	for len(s.saved) > 0 {
-		if err := d.checkScan(t, epoch); err != nil {
-			return err
-		}
-		n := min(len(s.saved), restoreKeys)
-		d.restore(t, epoch, s.saved[:n])
-		s.saved = s.saved[n:]
-	}
 	var found []foundKey
 	var buf []byte
 	var decoder recordbatch.Decoder
 	until := time.Now().Add(d.cfg.LoadWait)
 	for s.next < s.to && ctx.Err() == nil && time.Now().Before(until) {
+		if err := d.restoreSaved(t, epoch, s, s.next); err != nil {
+			return err
+		}
 		info := d.cfg.Logs.Info(log)
 		if s.next < info.Start { // removed by retention
 			s.next = info.Start
@@ -173,6 +170,25 @@ func (d *Keys) read(ctx context.Context, t *keyTable, epoch int, s *keyScan, ful
 		}
 		d.restore(t, epoch, found)
 		s.next = res.Next
+	}
+	if s.next < s.to {
+		return nil
+	}
+	return d.restoreSaved(t, epoch, s, math.MaxInt64)
+}
+
+// restoreSaved restores the keys of the snapshot that lie below an offset. A scan that overlaps the
+// snapshot thus merges the two, oldest first.
+func (d *Keys) restoreSaved(t *keyTable, epoch int, s *keyScan, below topology.Offset) error {
+	left := sort.Search(len(s.saved), func(i int) bool { return s.saved[i].entry.Base >= below })
+	for left > 0 {
+		if err := d.checkScan(t, epoch); err != nil {
+			return err
+		}
+		n := min(left, restoreKeys)
+		d.restore(t, epoch, s.saved[:n])
+		s.saved = s.saved[n:]
+		left -= n
 	}
 	return nil
 }

@@ -12,8 +12,16 @@ import (
 // The window of a busy log holds gigabytes, and its keys lie within compressed records. Each producer
 // snapshot therefore also lists the keys that the leader remembers, and a load scans only what follows.
 
-// maxSnapshotKeys keeps a keySnapshot below 4 MiB. A table with more keys is not saved.
-const maxSnapshotKeys = 1 << 16
+// A log may have more keys than fit into a snapshot. Shared keys are then not saved, and a load scans their
+// whole window. Of ordinary keys the newest are saved, and a load also scans a bounded tail of the log for
+// the others. Scanning their window would stop the writes of the busiest partitions after each failover.
+
+const (
+	// maxSnapshotKeys keeps a keySnapshot below 4 MiB.
+	maxSnapshotKeys = 1 << 16
+	// keyTailBytes is about as much as may follow a full snapshot, so the tail adds nothing to the longest load.
+	keyTailBytes = keySnapshotRatio * 4 << 20
+)
 
 // The values of keySnapshotHeader.Kind.
 const (
@@ -21,7 +29,7 @@ const (
 	sharedKeys   = 2
 )
 
-// keySnapshot has the remembered keys of all requests that begin below End. The fields of
+// keySnapshot has the remembered keys of the requests that begin below End. The fields of
 // keySnapshotHeader and savedKey, in order, are its stored format (docs/internals/formats.md).
 type keySnapshot struct {
 	keySnapshotHeader
@@ -96,15 +104,19 @@ func (d *Keys) capture(log topology.LogID, gen topology.Version, end topology.Of
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	t := d.tables[log]
-	if t == nil || !t.loaded || t.version != gen || t.index.len() > maxSnapshotKeys {
+	if t == nil || !t.loaded || t.version != gen {
+		return s, false
+	}
+	entries, ok := t.index.toSave(maxSnapshotKeys)
+	if !ok {
 		return s, false
 	}
 	for _, claim := range t.pending {
 		end = min(end, claim.floor) // its records may be committed before it is resolved
 	}
 	s.keySnapshotHeader = keySnapshotHeader{Kind: d.kind(), Version: gen, End: end}
-	s.keys = make([]savedKey, 0, t.index.len())
-	for key, e := range t.index.all() {
+	s.keys = make([]savedKey, 0, min(t.index.len(), maxSnapshotKeys))
+	for key, e := range entries {
 		if e.Base < end {
 			s.keys = append(s.keys, savedKey{key, e.request, e.owner, e.Base, int32(e.records), e.Version, e.Time})
 		}
@@ -139,6 +151,20 @@ func (d *Keys) useSnapshot(ctx context.Context, log topology.LogID, scan *keySca
 		entry := Entry{request: k.Request, owner: k.Owner, Base: k.Base, records: int(k.Records), Version: k.Version, Time: k.Time}
 		scan.saved = append(scan.saved, foundKey{k.Key, entry})
 	}
-	scan.next = max(scan.next, s.End)
+	scan.next = max(scan.next, d.scanStart(ctx, log, s, end))
 	return nil
+}
+
+// scanStart returns the offset from which a log that ends at end must be read, in addition to its snapshot.
+func (d *Keys) scanStart(ctx context.Context, log topology.LogID, s keySnapshot, end topology.Offset) topology.Offset {
+	// A list that was cut to the limit may have lost further keys, which had expired or lay beyond its end.
+	mayOmitKeys := s.Kind == ordinaryKeys && len(s.keys) > maxSnapshotKeys/2
+	if !mayOmitKeys {
+		return s.End
+	}
+	tail, err := tailStart(ctx, d.cfg.Logs, log, d.cfg.Logs.Info(log).Start, end, keyTailBytes)
+	if err != nil {
+		return s.End // writes do not wait for the oldest keys
+	}
+	return min(s.End, tail)
 }

@@ -33,7 +33,7 @@ func TestCutForgetsKeys(t *testing.T) {
 
 func TestKeysAndTablesAreBounded(t *testing.T) {
 	now := time.Now()
-	d := NewKeys(KeysConfig{Logs: fixture.NewStore(), Keys: 10, TotalKeys: 25, Window: time.Minute, Now: func() time.Time { return now }})
+	d := NewKeys(KeysConfig{Logs: fixture.NewStore(), MemoryBytes: 25 * keyBytes, Window: time.Minute, Now: func() time.Time { return now }})
 	for p := range topology.Partition(3) {
 		for i := range 100 {
 			_, claim, err := d.Claim(t.Context(), fixture.TopicA.Log(p), 1, &Mark{Key: Digest{byte(i)}, Time: now.UnixMilli()}, 1, nil)

@@ -35,6 +35,16 @@ type LogReader interface {
 	LatestSnapshot(ctx context.Context, log topology.LogID) (producers, keys []byte, _ error)
 }
 
+// tailStart estimates where the last bytes of a log begin, which has the offsets [start, end).
+func tailStart(ctx context.Context, logs LogReader, log topology.LogID, start, end topology.Offset, bytes int64) (topology.Offset, error) {
+	size, err := logs.Size(ctx, log)
+	if err != nil {
+		return 0, err
+	}
+	share := float64(bytes) / float64(max(size, bytes))
+	return end - topology.Offset(share*float64(end-start)), nil
+}
+
 // beginOf returns the end of the previous leaders' writes, which a scan must reach. It fails with
 // topology.ErrUnavailable until the generation is open for replication.
 func beginOf(logs LogReader, log topology.LogID) (topology.Offset, error) {

@@ -101,13 +101,11 @@ func (l *loader) run(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	size, err := l.logs.Size(ctx, l.log)
+	tail, err := tailStart(ctx, l.logs, l.log, info.Start, l.end, tailBytes)
 	if err != nil {
 		return err
 	}
-	share := tailBytes / float64(max(size, tailBytes))
-	tail := topology.Offset(share * float64(l.end-info.Start))
-	begin = max(min(begin, l.end-tail), info.Start)
+	begin = max(min(begin, tail), info.Start)
 	l.state.BlindBelow = begin
 	return l.scan(ctx, begin)
 }

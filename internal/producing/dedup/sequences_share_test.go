@@ -82,35 +82,3 @@ func TestFloodOfProducersSparesOtherTenants(t *testing.T) {
 		}
 	}
 }
-
-func TestFloodOfKeysSparesOtherPrincipals(t *testing.T) {
-	const limit = 10
-	reg, now := prometheus.NewRegistry(), time.Now()
-	d := NewKeys(KeysConfig{Logs: fixture.NewStore(), Keys: limit, Registerer: reg, Now: func() time.Time { return now }})
-	write := func(principal string, n int) (duplicate bool) {
-		mark := &Mark{Key: DigestKey(fmt.Sprint(principal, n)), Time: now.UnixMilli(), Owner: OwnerOf(principal)}
-		entry, claim, err := d.Claim(t.Context(), fixture.TopicA.Log(0), 1, mark, 1, nil)
-		if err != nil {
-			t.Fatal(err)
-		}
-		if claim != nil {
-			claim.Resolve(0, 1, nil)
-		}
-		return entry != nil
-	}
-	write("b", 0)
-	now = now.Add(time.Second)
-	for n := range 10 * limit {
-		write("a", n)
-	}
-	if keys, _ := d.Len(); keys != limit || poolMetric(t, reg, "skein_pool_used", "idempotency_keys") != limit {
-		t.Errorf("%d keys are held, want %d in memory and in the metric", keys, limit)
-	}
-	if !write("b", 0) || !write("a", 10*limit-1) || write("a", 0) {
-		t.Error("the keys of the heaviest principal must be evicted, oldest first")
-	}
-	now = now.Add(d.Window())
-	if write("b", 0) {
-		t.Error("a spared key outlived the window")
-	}
-}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-	"math"
 	"sync/atomic"
 	"time"
 
@@ -56,7 +55,7 @@ func NewSharedKeys(cfg SharedKeysConfig) *Keys {
 	budget.pool.Register(cfg.Registerer)
 	budget.pauses = fair.RegisterMetrics(cfg.Registerer, "inherited_deduplication_ids", limit, budget.overflow.Load)
 
-	d := newKeys(KeysConfig{Logs: cfg.Logs, Window: core.SharedKeyWindow, TotalKeys: math.MaxInt, Now: cfg.Now, Shared: true})
+	d := newKeys(KeysConfig{Logs: cfg.Logs, Window: core.SharedKeyWindow, Now: cfg.Now, Shared: true})
 	d.scanWindow = sharedScanWindow
 	d.budget = budget
 	d.newIndex = func() keyIndex { return newSharedIndex(budget) }

@@ -83,6 +83,10 @@ func (x *sharedIndex) all() iter.Seq2[Digest, Entry] {
 	}
 }
 
+func (x *sharedIndex) toSave(limit int) (iter.Seq2[Digest, Entry], bool) {
+	return x.all(), x.len() <= limit
+}
+
 func (x *sharedIndex) add(key Digest, e Entry) {
 	x.budget.pool.Charge(accountOf(e.owner), 1) // its claim was admitted
 	x.push(key, e, false)

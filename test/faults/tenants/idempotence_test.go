@@ -47,10 +47,10 @@ func TestProducerIDsOfOneTenantDoNotEvictAnothers(t *testing.T) {
 	}
 }
 
-// The keys of a principal survive another's flood, added partitions and a restart of all brokers.
+// The keys of a principal survive another's use of the same keys, added partitions and a restart of all brokers.
 func TestIdempotencyKeysInASharedTopic(t *testing.T) {
 	const kept = 12
-	c := start(t, 3, map[string]string{"SKEIN_IDEMPOTENCY_KEYS": "24"})
+	c := start(t, 3, nil)
 	c.b.createTopic(t, "b.t", 2)
 	sent := 0
 	post := func(i int, header ...string) string {
