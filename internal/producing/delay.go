@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strconv"
 	"time"
 
 	"github.com/google/uuid"
@@ -93,21 +92,9 @@ func checkKafkaHeader(name, value []byte) error {
 		if string(value) == "0" {
 			return nil
 		}
-		if err := checkNotSeconds(value); err != nil {
-			return fmt.Errorf("%w: header %s: %v", recordbatch.ErrNotAllowed, name, err)
-		}
 	}
 	if err := topology.CheckDelayHeader(string(name), value); err != nil {
 		return fmt.Errorf("%w: header %s: %v", recordbatch.ErrNotAllowed, name, err)
-	}
-	return nil
-}
-
-// checkNotSeconds rejects a time in Unix seconds. As milliseconds it is in 1970, so its job would run at once.
-func checkNotSeconds(deliverAt []byte) error {
-	n, err := strconv.ParseInt(string(deliverAt), 10, 64)
-	if err == nil && units.PlausibleEpoch(n, time.Second) {
-		return errors.New(units.EpochWarning(n, time.Millisecond))
 	}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -50,6 +51,11 @@ func CheckDelayHeader(name string, value []byte) error {
 	case HeaderDeliverAt:
 		if DelayEnd(name, value, 0) == 0 {
 			return fmt.Errorf("invalid time %.100q: use RFC 3339 or Unix milliseconds", value)
+		}
+		// As milliseconds, a time in Unix seconds is in 1970, so its job would run at once.
+		n, err := strconv.ParseInt(string(value), 10, 64)
+		if err == nil && units.PlausibleEpoch(n, time.Second) {
+			return errors.New(units.EpochWarning(n, time.Millisecond))
 		}
 	}
 	return nil

@@ -77,6 +77,8 @@ func TestInputMeansWhatTheUserMeant(t *testing.T) {
 		{"time header in upper case", "", records, `{"value":1,"headers":{"SKEIN-DELIVER-AT":"1"}}`, "", "write skein-deliver-at"},
 		{"invalid delay in a record", "", records, `{"value":1}{"value":2,"headers":{"skein-delay":"PT1H"}}`, "", "400 Bad Request"},
 		{"invalid time of delivery", "", "Skein-Header: skein-deliver-at=noon", "1", "", "RFC 3339"},
+		{"time of delivery in seconds", "", "Skein-Header: skein-deliver-at=1900000000", "1", "", "looks like seconds"},
+		{"seconds in a record", "", records, `{"value":1,"headers":{"skein-deliver-at":"1900000000"}}`, "", "looks like seconds"},
 		{"delay as an HTTP header", "", "Skein-Delay: 1h", "1", "", `query parameter \"delay\"`},
 		{"other name for a delay", "runAt=2030-01-01", "", "1", "", `did you mean \"deliverAt\"`},
 		{"foreign origin", "", "Origin: https://other.test", "1", "", "403 Forbidden"},
