@@ -2636,8 +2636,7 @@ paths:
         Resets the record's delivery count. The group's committed offset is unchanged.
 
         Repeating the request has no effect while the record is pending. It gets 404 if the group has not consumed
-        the topic, and 429 beyond max-retries. If an accepted offset turns out to have no readable record, the
-        redelivery is dropped, and counted in skein_retries_dropped_total.
+        the topic, and 429 beyond max-retries.
       requestBody:
         required: true
         content:
@@ -2650,7 +2649,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "410":
-          description: The record is no longer stored, or an open transaction holds it back.
+          description: The record is no longer stored, is damaged or aborted, or an open transaction holds it back.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }

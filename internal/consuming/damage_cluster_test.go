@@ -1,12 +1,14 @@
 package consuming
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
 
@@ -87,6 +89,20 @@ func newDamagedCluster(t *testing.T, records int) *testCluster {
 	}
 	r.set(func() { m.broken[topic.Log(0)], m.lost = data.OffsetRange{To: 1}, true })
 	return r
+}
+
+// Whoever redelivers a dead letter closes it, unless the request fails.
+func TestDamagedRecordIsNotRedelivered(t *testing.T) {
+	r := newDamagedCluster(t, 2)
+	r.brokers[0].register("c", "g", latest, "t")
+	for _, b := range r.brokers[:2] { // the leader and a proxy
+		for offset, want := range []error{topology.ErrGone, nil} {
+			err := b.s.Admin.Redeliver(t.Context(), "g", topology.RedeliverRequest{Topic: "t", Offset: topology.Offset(offset)})
+			if !errors.Is(err, want) {
+				t.Errorf("offset %d at broker %d: got %v, want %v", offset, b.self, err, want)
+			}
+		}
+	}
 }
 
 func TestGroupStreamReportsDamage(t *testing.T) {

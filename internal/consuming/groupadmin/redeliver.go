@@ -74,11 +74,10 @@ func (ad *Admin) redeliverLocal(ctx context.Context, group string, t topology.To
 	if r.Offset < info.Start || r.Offset >= info.HighWatermark {
 		return fmt.Errorf("redeliver %s/%d at %d: %w; the log starts at %d and ends before %d", t.Name, r.Partition, r.Offset, fetch.ErrNoRecord, info.Start, info.HighWatermark)
 	}
-	if t.Config.Compacts() {
-		_, err := ad.cfg.Reads.Reader.CopyRecord(ctx, &t, r.Partition, r.Offset)
-		if err != nil {
-			return fmt.Errorf("redeliver %s/%d at %d: %w", t.Name, r.Partition, r.Offset, err)
-		}
+	// A poll would drop the retry of a record that is damaged, aborted or compacted. By then, the caller
+	// may have closed the dead letter that holds its only copy.
+	if _, err := ad.cfg.Reads.Reader.CopyRecord(ctx, &t, r.Partition, r.Offset); err != nil {
+		return fmt.Errorf("redeliver %s/%d at %d: %w", t.Name, r.Partition, r.Offset, err)
 	}
 	l := tp.Partition(r.Partition)
 	_, subscribed := ad.cfg.Members.Owner(group, t.Name, r.Partition)

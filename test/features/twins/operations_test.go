@@ -369,14 +369,9 @@ func redeliver(g *generator) step {
 	return redeliverFirst(group, g.IntN(group.topic.partitions))
 }
 
-// redeliverFirst waits for the parked polls, which would drop the retry if the offset has an aborted record.
 func redeliverFirst(group reader, partition int) step {
 	const format = `POST /v1/groups/%s/redeliver {"topic":%q,"partition":%d,"offset":0}`
-	request := calls(format, group.name, group.topic.name, partition)
-	return does(func(w *twin) {
-		time.Sleep(parkedPollsEnd)
-		request.do(w)
-	}, "%s", request.text)
+	return calls(format, group.name, group.topic.name, partition)
 }
 
 func deleteGroup(g *generator) step {
