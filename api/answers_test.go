@@ -346,10 +346,10 @@ func (s *session) consume() {
 	const poll, commit, goodbye = "POST /v1/consumer/poll", "POST /v1/consumer/commit", "POST /v1/consumer/goodbye"
 	const nack = "POST /v1/consumer/nack"
 	const me = "?consumerId=c1"
-	html := []string{"Accept", asJSON}
+	plain := []string{"Accept", asJSON}
 	records := []string{"Accept", asRecords}
 	for _, e := range []exchange{
-		{poll, "/v1/consumer/poll" + me, html, "", 409, "Consumer not registered"},
+		{poll, "/v1/consumer/poll" + me, records, "", 409, "Consumer not registered"},
 		{put, "/v1/consumer/register" + me + "&group=billing&topic=orders&onNewGroup=startFromEarliest", nil, "", 200, "OK"},
 		{put, "/v1/consumer/register" + me + "&group=billing&topic=orders", nil, "", 200, "Already registered"},
 		{post, "/v1/consumer/register" + me + "&group=other&topic=orders", nil, "", 400, "different parameters"},
@@ -357,13 +357,14 @@ func (s *session) consume() {
 		{put, "/v1/consumer/register?consumerId=c2&topic=orders&onNewGroup=sometimes", nil, "", 400, "Invalid offset reset policy value"},
 		{post, "", []string{"Content-Type", asJSON}, `{"id":"bound","group":"bound","topics":["orders"],"onNewGroup":1}`, 200, "OK"},
 		{post, "", []string{"Content-Type", asJSON}, `{"id":1}`, 400, "Invalid ConsumerInfo payload"},
-		{poll, "/v1/consumer/poll" + me + "&maxRecords=2&wait=2s", html, "", 200, `"values":[`},
+		{poll, "/v1/consumer/poll" + me + "&maxRecords=2&wait=2s", plain, "", 400, "would omit keys"},
+		{poll, "/v1/consumer/poll" + me + "&maxRecords=2&wait=2s", nil, "", 200, `"records":[`},
 		{poll, "/v1/consumer/poll" + me + "&ack=none", records, "", 200, `"records":[`},
-		{poll, "/v1/consumer/poll" + me + "&wait=forever", html, "", 400, "use a number and a unit"},
+		{poll, "/v1/consumer/poll" + me + "&wait=forever", records, "", 400, "use a number and a unit"},
 	} {
 		s.do(e)
 	}
-	resp, _ := s.do(exchange{poll, "/v1/consumer/poll" + me + "&ack=none&maxRecords=1", html, "", 200, ""})
+	resp, _ := s.do(exchange{poll, "/v1/consumer/poll" + me + "&ack=none&maxRecords=1", records, "", 200, ""})
 	id := resp.Header.Get("Skein-Poll-Id")
 	if resp, _ = s.do(exchange{poll, "/v1/consumer/poll" + me + "&wait=1s&ack=" + id, nil, "", 200, ""}); resp.Header.Get("Skein-Ack") != "committed" {
 		s.t.Errorf("Skein-Ack is %q", resp.Header.Get("Skein-Ack"))

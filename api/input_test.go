@@ -18,7 +18,7 @@ func expect(t *testing.T, b *nodetest.Broker, request, body string, want ...stri
 	if err != nil {
 		t.Fatal(err)
 	}
-	req.Header.Set("Accept", "application/json")
+	req.Header.Set("Accept", "application/json, */*")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		t.Fatal(err)
@@ -33,6 +33,9 @@ func expect(t *testing.T, b *nodetest.Broker, request, body string, want ...stri
 	return resp.Header
 }
 
+// secondRecord ends a poll response that has both records of startWithRecords.
+const secondRecord = `"value":2}]`
+
 func startWithRecords(t *testing.T) *nodetest.Broker {
 	b := nodetest.Start(t)
 	b.Create("t", 3)
@@ -45,7 +48,7 @@ func TestInputOfRegistration(t *testing.T) {
 	const register = "PUT /v1/consumer/register"
 	expect(t, b, register, `{"consumer_id":"c","group.id":"g","topic":"t","ack_mode":"explicit","autoOffsetReset":"earliest","idle_timeout":3600000}`,
 		"Skein-Ack-Mode: explicit", "idleTimeout 1h exceeds")
-	expect(t, b, "POST /v1/consumer/poll?consumerId=c", "", "[1,2]")
+	expect(t, b, "POST /v1/consumer/poll?consumerId=c", "", secondRecord)
 	expect(t, b, register+"?consumerId=d&topic=t&idleTimeout=1h", `{"group":"g"}`, "400 Bad", "in the body belong next to")
 	expect(t, b, register+"?consumerId=e&topic=t", `{"ackMode":`, "400 Bad", "malformed body")
 	expect(t, b, register+"?group=h", `{"id":"f","topics":["t"],"ackMode":"explicit"}`, "400 Bad", "in the query belong next to")
@@ -69,7 +72,7 @@ func TestInputInConsumerBodies(t *testing.T) {
 		{"goodbye?", `{"dryRun":true}`, "400 Bad", 0},
 		{"goodbye?ack=ID&commit=true", `{"commit":false}`, "query also sets", 2},
 		{"goodbye?ack=ID", `bye`, "400 Bad", 0},
-		{"poll?", `{"ack":"none","limit":1}`, "[1]", 0},
+		{"poll?", `{"ack":"none","limit":1}`, `"value":1}]`, 0},
 		{"commit?", `{"ack":"ID"}`, "204 No", 2},
 		{"commit?", `{"ack":"0.abc-1"}`, "409 Conflict", 0},
 		{"commit?", `{"ack":"ID","positions":[]}`, "400 Bad", 0},
@@ -78,7 +81,7 @@ func TestInputInConsumerBodies(t *testing.T) {
 	} {
 		name := fmt.Sprint("c", i)
 		b.Join(name, name, "t")
-		id := expect(t, b, "POST /v1/consumer/poll?consumerId="+name, "", "[1,2]").Get("Skein-Poll-Id")
+		id := expect(t, b, "POST /v1/consumer/poll?consumerId="+name, "", secondRecord).Get("Skein-Poll-Id")
 		expect(t, b, "POST /v1/consumer/"+strings.ReplaceAll(c.route, "ID", id)+"&consumerId="+name, strings.ReplaceAll(c.body, "ID", id), c.response)
 		if got := b.Committed(name, "t", 0); got != c.committed {
 			t.Errorf("%s %s: committed %d, want %d", c.route, c.body, got, c.committed)
@@ -90,7 +93,7 @@ func TestAckThatCannotBeAnID(t *testing.T) {
 	b := startWithRecords(t)
 	b.Join("g", "c", "t")
 	const poll = "POST /v1/consumer/poll?consumerId=c&ack="
-	id := expect(t, b, poll+"none", "", "[1,2]").Get("Skein-Poll-Id")
+	id := expect(t, b, poll+"none", "", secondRecord).Get("Skein-Poll-Id")
 	for _, ack := range []string{"undefined", "null", "None", "$id", "1", id + "%0D", "%22" + id + "%22"} {
 		for _, route := range []string{"poll", "commit", "nack", "goodbye"} {
 			expect(t, b, "POST /v1/consumer/"+route+"?consumerId=c&ack="+ack, "", "400 Bad", "must be the Skein-Poll-Id")
@@ -99,7 +102,7 @@ func TestAckThatCannotBeAnID(t *testing.T) {
 	}
 	expect(t, b, poll+"0.sABC234-1", "", "400 Bad", "or none") // the id of a stream's event
 	for _, unknown := range []string{"0.0123456789ab-1", "0.0123456789ab-1@t/0:1"} {
-		expect(t, b, poll+unknown, "", "200 OK", "Skein-Ack: unknown", "[1,2]")
+		expect(t, b, poll+unknown, "", "200 OK", "Skein-Ack: unknown", secondRecord)
 	}
 }
 
@@ -109,7 +112,7 @@ func TestDefaultAcceptOfAxiosGetsRecords(t *testing.T) {
 	s.b.Join("g", "c", "t")
 	const poll = "/v1/consumer/poll?consumerId=c&ack=none"
 	s.do(exchange{pollOp, poll, []string{"Accept", "application/json, text/plain, */*"}, "", 200, `"key":"ann"`})
-	s.do(exchange{pollOp, poll, []string{"Accept", asJSON}, "", 200, `"values":[7]`})
+	s.do(exchange{pollOp, poll, []string{"Accept", asJSON}, "", 400, asRecords})
 }
 
 func TestInputThatLimitsAWrite(t *testing.T) {

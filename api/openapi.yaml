@@ -1439,8 +1439,8 @@ paths:
           description: >-
             Selects application/vnd.skein.poll+json, which has the poll id in its body. A client that reads
             Skein-Poll-Id may omit it. The first media type in `Accept` then selects the encoding, and the default
-            is application/vnd.skein.records+json. On port 9250, so is a list that begins with application/json and
-            also has the wildcard for all types, as axios sends it.
+            is application/vnd.skein.records+json. Only port 9252 serves application/json, which has no keys or
+            headers. Port 9250 takes the next type of the list that it serves, and otherwise responds with 400.
           schema: { type: string, enum: [json] }
         - $ref: "#/components/parameters/Wait"
         - $ref: "#/components/parameters/MaxBytes"

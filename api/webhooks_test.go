@@ -47,7 +47,7 @@ func TestWebhookKeepsItsSignatureAndBytes(t *testing.T) {
 		{readOp, read + "?raw=true&decode=true", nil, "", 400, "cannot be combined"},
 		{"PUT /v1/consumer/register", "/v1/consumer/register?consumerId=c&topic=t&from=earliest", nil, "", 200, ""},
 		{pollOp, "/v1/consumer/poll?consumerId=c&ack=none&raw=true", nil, "", 200, `"value":"1.10\n","text":true}`},
-		{pollOp, "/v1/consumer/poll?consumerId=c&ack=none&raw=true&chunks=all", []string{"Accept", asJSON}, "", 200, `"1.10\n"`},
+		{pollOp, "/v1/consumer/poll?consumerId=c&ack=none&raw=true&chunks=all", []string{"Accept", asRecords}, "", 200, `"1.10\n"`},
 		{produceOp, hook + ",Authorization", nil, "1", 400, "credentials"},
 		{produceOp, hook + "&keep_header=cookie", nil, "1", 200, "OK"}, // the documented name takes precedence
 		{produceOp, hook + "&bodySHA256=00", nil, "1", 200, "OK"},      // as Twilio adds it

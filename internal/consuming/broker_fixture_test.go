@@ -25,6 +25,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/transport/codec"
 	"github.com/skeinmq/skein/internal/transport/consumehttp"
 	"github.com/skeinmq/skein/internal/transport/httpd"
 )
@@ -251,7 +252,15 @@ const (
 func (w *testBroker) poll(id string, extra ...string) reply {
 	w.t.Helper()
 	q := append([]string{"consumerId=" + url.QueryEscape(id)}, extra...)
-	return w.do(context.Background(), "POST", "/v1/consumer/poll?"+strings.Join(q, "&"), "application/json", "")
+	return w.do(context.Background(), "POST", "/v1/consumer/poll?"+strings.Join(q, "&"), w.jsonType(), "")
+}
+
+// jsonType returns the simplest JSON encoding that the broker's port serves.
+func (w *testBroker) jsonType() string {
+	if w.clientPort {
+		return codec.RecordsType
+	}
+	return codec.JSONType
 }
 
 // jsonBatch is an element of a JSON answer.
@@ -269,9 +278,33 @@ func (r reply) batches(t testing.TB) []jsonBatch {
 	if r.status == http.StatusNoContent {
 		return nil
 	}
+	if r.header.Get("Content-Type") == codec.RecordsType {
+		return r.recordBatches(t)
+	}
 	var list []jsonBatch
 	if err := json.Unmarshal(r.body, &list); err != nil || r.status != 200 {
 		t.Fatalf("answer %d %s: %v", r.status, r.body, err)
+	}
+	return list
+}
+
+// recordBatches is batches for a response of the type codec.RecordsType.
+func (r reply) recordBatches(t testing.TB) (list []jsonBatch) {
+	t.Helper()
+	var batches []struct {
+		Topic, Token string
+		StartOffset  int
+		Records      []struct{ Value json.RawMessage }
+	}
+	if err := json.Unmarshal(r.body, &batches); err != nil {
+		t.Fatalf("response %s: %v", r.body, err)
+	}
+	for _, b := range batches {
+		batch := jsonBatch{Topic: b.Topic, Token: b.Token, StartOffset: strconv.Itoa(b.StartOffset)}
+		for _, record := range b.Records {
+			batch.Values = append(batch.Values, record.Value)
+		}
+		list = append(list, batch)
 	}
 	return list
 }

@@ -18,7 +18,7 @@ const explicitQuery = "group=g&topic=t&from=earliest&ackMode=explicit"
 // mustCall sends a request of consumer c and checks its status.
 func (w *testBroker) mustCall(status int, verb, query, body string) reply {
 	w.t.Helper()
-	r := w.do(w.t.Context(), "POST", "/v1/consumer/"+verb+"?consumerId=c&"+query, "application/json", body)
+	r := w.do(w.t.Context(), "POST", "/v1/consumer/"+verb+"?consumerId=c&"+query, w.jsonType(), body)
 	if r.status != status {
 		w.t.Fatalf("%s?%s: %d %s, want %d", verb, query, r.status, r.body, status)
 	}

@@ -116,10 +116,13 @@ func TestClientPortEncodings(t *testing.T) {
 		"":                codec.RecordsType,
 		"*/*":             codec.RecordsType,
 		"text/html":       codec.RecordsType,
-		codec.JSONType:    codec.JSONType,
 		codec.BinaryType:  codec.BinaryType,
 		codec.BatchType:   codec.BatchType,
 		codec.RecordsType: codec.RecordsType,
+
+		"application/json, text/plain, */*":     codec.RecordsType, // axios
+		"application/json, application/*+json":  codec.RecordsType, // Spring
+		"application/json, " + codec.BinaryType: codec.BinaryType,
 	} {
 		for _, b := range r.brokers[:2] { // the leader and a proxy
 			rep := b.do(t.Context(), "POST", "/v1/consumer/poll?consumerId=c&ack=none", accept, "")
@@ -127,6 +130,24 @@ func TestClientPortEncodings(t *testing.T) {
 				t.Errorf("Accept %q at broker %d: %d with %q, want %q", accept, b.self, rep.status, got, want)
 			}
 		}
+	}
+}
+
+// Plain JSON has no keys. A consumer that acknowledged it would never see them.
+func TestClientPortRejectsPlainJSON(t *testing.T) {
+	w := newTestBroker(t).onClientPort()
+	topic := w.topics.Create("t", 1)
+	w.produce(topic, 0, "0")
+	w.mustCall(http.StatusOK, "register", "group=g&topic=t", "")
+	poll := "/v1/consumer/poll?consumerId=c&ack=" + w.poll("c").header.Get(pollIDHeader)
+	for _, accept := range []string{codec.JSONType, "Application/JSON; charset=utf-8", "application/json, text/plain"} {
+		rep := w.do(t.Context(), "POST", poll, accept, "")
+		if rep.status != http.StatusBadRequest || !strings.Contains(rep.detail(), codec.RecordsType) {
+			t.Errorf("Accept %q: %d %s", accept, rep.status, rep.body)
+		}
+	}
+	if got := w.committed("g", topic, 0); got > 0 {
+		t.Errorf("a rejected poll has committed offset %d", got)
 	}
 }
 

@@ -191,7 +191,7 @@ func (m *model) poll(id string) {
 		q += "&ack=0.abc-1"
 	}
 	req := httptest.NewRequest(http.MethodPost, "/v1/consumer/poll?"+q, nil)
-	req.Header.Set("Accept", "application/json")
+	req.Header.Set("Accept", m.w.jsonType())
 	if rapid.IntRange(0, 4).Draw(m.t, "cut") == 0 {
 		m.w.h.ServeHTTP(&cutWriter{httptest.NewRecorder(), rapid.IntRange(0, 60).Draw(m.t, "bytes")}, req)
 		return // nothing that could be used arrived

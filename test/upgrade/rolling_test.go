@@ -33,6 +33,10 @@ func checkMixedPolls(t *testing.T, c *harness.Cluster) {
 	c.Broker(0).CreateTopic(t, "polled", partitions, "")
 	for _, b := range c.Live() {
 		for _, accept := range []string{codec.RecordsType, codec.JSONType, codec.BinaryType, codec.BatchType} {
+			pollPort := port
+			if accept == codec.JSONType {
+				pollPort = harness.ConsumePort
+			}
 			b.Must(t, 200, "PUT", port, "/v1/consumer/register?consumerId=c&group=polled&topic=polled&from=earliest", "")
 			for p := range partitions {
 				b.Must(t, 200, "POST", port, fmt.Sprint("/v1/topic/polled/messages?partition=", p), "1")
@@ -40,7 +44,7 @@ func checkMixedPolls(t *testing.T, c *harness.Cluster) {
 			for range partitions {
 				var r harness.Response
 				harness.Eventually(t, settle, "a record is polled", func() bool {
-					r, _ = b.Do("POST", port, "/v1/consumer/poll?consumerId=c&ack=none&maxRecords=1&wait=1s", nil, "Accept", accept)
+					r, _ = b.Do("POST", pollPort, "/v1/consumer/poll?consumerId=c&ack=none&maxRecords=1&wait=1s", nil, "Accept", accept)
 					return r.Status == 200
 				})
 				if got := r.Header.Get("Content-Type"); !strings.HasPrefix(got, accept) {

@@ -144,7 +144,7 @@ func (f *fixture) populateGroups() {
 	f.do("POST /v1/topic/events/messages", "1")
 	f.do("PUT /v1/consumer/register?group=mail&consumerId=mailer&topic=events", "")
 	f.do("PATCH /v1/groups/mail/config", `{"maxDeliveries":3,"deadLetterTopic":"dlq.mail"}`)
-	f.do("POST /v1/consumer/poll?consumerId=mailer&wait=10s", "")
+	f.do("POST /v1/consumer/poll?consumerId=mailer&wait=10s&format=json", "")
 	f.do("POST /v1/consumer/nack?consumerId=mailer", `{"dead":true,"records":[{"topic":"events","partition":0,"offset":0}]}`)
 	f.do("POST /v1/consumer/goodbye?consumerId=mailer", "")
 	f.do("POST /v1/topic/events/messages?split=array", "[2,3]")

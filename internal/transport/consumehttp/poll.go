@@ -25,13 +25,16 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	if err := checkPollAck(r, req.Ack); err != nil {
 		return err
 	}
-	caller, accept := a.callerOf(r), a.acceptedType(r)
+	caller := a.callerOf(r)
 	req.Consumer = consumerOf(r, q)
 	if req.MinTurn, err = parsePositive(minTurnHeader, r.Header.Get(minTurnHeader)); err != nil {
 		return err
 	}
 	decode, _ := httpd.ParseBool(q, decodeParam, false)
 	raw, _ := httpd.ParseBool(q, rawParam, false)
+	// Peers ask for plain JSON on behalf of PolarStreams' port.
+	offersPlainJSON := a.polar || caller.Via != nil
+	accept := preferredType(r.Header.Values("Accept"), offersPlainJSON)
 	// Generated clients choose their own Accept header, and drop the headers of a response.
 	enveloped := q.Has("format") || accept == codec.PollEnvelopeType
 	if q.Has("format") && q.Get("format") != "json" {
@@ -43,6 +46,9 @@ func (a *API) handlePoll(w http.ResponseWriter, r *http.Request, q url.Values) e
 	acceptsAny := accept == "" || accept == "*/*"
 	if enveloped || acceptsAny && (decode || raw) {
 		accept = codec.RecordsType
+	}
+	if accept == codec.JSONType && !offersPlainJSON {
+		return core.Invalid("header Accept: a poll in %s would omit keys and headers; accept %s, or add format=json to the query", codec.JSONType, codec.RecordsType)
 	}
 	a.selectEncoding(accept, &req)
 	if caller.Via != nil {
@@ -180,13 +186,21 @@ func parsePrefetched(q url.Values, a *core.Ack) error {
 	return nil
 }
 
-// acceptedType returns the media type that a poll asks for. HTTP libraries such as axios put
-// application/json before */* by default, which is no request for PolarStreams' JSON without keys.
-func (a *API) acceptedType(r *http.Request) string {
-	accept := r.Header.Get("Accept")
-	first := firstType(accept)
-	if !a.polar && first == codec.JSONType && strings.Contains(accept, "*/*") {
-		return codec.RecordsType
+// preferredType returns the first media type of an Accept header. If that is plain JSON and it is not
+// offered, it returns the first alternative that is, if there is one.
+func preferredType(accept []string, offersPlainJSON bool) string {
+	list := strings.Join(accept, ",")
+	first := firstType(list)
+	if first != codec.JSONType || offersPlainJSON {
+		return first
+	}
+	for part := range strings.SplitSeq(list, ",") {
+		switch alternative := firstType(part); alternative {
+		case "*/*", "application/*", "application/*+json":
+			return codec.RecordsType
+		case codec.RecordsType, codec.PollEnvelopeType, codec.BatchType, codec.BinaryType:
+			return alternative
+		}
 	}
 	return first
 }

@@ -146,7 +146,7 @@ func (c *nginxClient) pollUntilKilled() {
 		c.call("PUT", "/v1/consumer/register?consumerId=1&group=g1&topic=product-stock", "")
 	}
 	for ack := "&ack=none"; !c.done(); {
-		resp := c.open("POST", "/v1/consumer/poll?consumerId=1&wait=1s&maxRecords=50"+ack, "", "Accept", "application/json")
+		resp := c.open("POST", "/v1/consumer/poll?consumerId=1&wait=1s&maxRecords=50"+ack, "")
 		if resp.StatusCode != http.StatusOK {
 			c.finish(resp)
 			continue
@@ -158,11 +158,11 @@ func (c *nginxClient) pollUntilKilled() {
 			c.kills++
 			return
 		}
-		var batches []struct{ Values []stockChange }
+		var batches []struct{ Records []struct{ Value stockChange } }
 		c.check(json.Unmarshal([]byte(c.finish(resp).Body), &batches))
 		for _, batch := range batches {
-			for _, change := range batch.Values {
-				c.process(change)
+			for _, record := range batch.Records {
+				c.process(record.Value)
 			}
 		}
 		ack = "&ack=" + resp.Header.Get("Skein-Poll-Id")

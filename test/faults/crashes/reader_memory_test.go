@@ -115,7 +115,7 @@ func (l readerLoad) read(ctx context.Context, broker *harness.Broker, i int) (st
 	if err != nil {
 		return 0, err
 	}
-	req.Header.Set("Accept", "application/json, text/event-stream")
+	req.Header.Set("Accept", "*/*")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return 0, err

@@ -79,7 +79,7 @@ async function inspect(name) {
 }
 
 const join = () => api("PUT", `/v1/consumer/register?consumerId=c1&group=${encodeURIComponent(GROUP)}&topic=orders`);
-const poll = () => api("POST", "/v1/consumer/poll?consumerId=c1&ack=none&wait=10s");
+const poll = () => api("POST", "/v1/consumer/poll?consumerId=c1&ack=none&wait=10s&format=json");
 const lag = async () => (await (await api("GET", "/v1/groups")).json()).groups[0].lag;
 
 test("sign in", async () => {

@@ -443,7 +443,7 @@ func (l *txnLog) checkWakeUps(stable int64, brokers []int, commit func()) {
 		}
 		get := func(method, path string) []string {
 			ready <- struct{}{}
-			r, _ := b.Do(method, harness.AdminPort, path, nil, "Accept", "application/json")
+			r, _ := b.Do(method, harness.AdminPort, path, nil)
 			return labelsIn([]byte(r.Body))
 		}
 		for name, read := range map[string]func() []string{

@@ -42,7 +42,7 @@ func (u aclUser) open(request, body string, header ...string) *http.Response {
 	u.check(err)
 	r.Header.Set("Content-Type", "application/json")
 	if !strings.Contains(path, "/stream") {
-		r.Header.Set("Accept", "application/json")
+		r.Header.Set("Accept", "application/json, */*")
 	}
 	for pair := range slices.Chunk(header, 2) {
 		r.Header.Set(pair[0], pair[1])

@@ -73,7 +73,7 @@ func TestToolsWithLeastPrivilege(t *testing.T) {
 			billing() { curl -sS --cacert "$CA" --oauth2-bearer "$(cat billing.token)" "$@"; }
 			shop -f -d '"by curl"' $U/topic/orders.curl/messages
 			billing -f -X PUT "$U/consumer/register?consumerId=c1&group=billing.curl&topic=orders.curl&from=earliest"
-			billing -f -X POST -H 'Accept: application/json' "$U/consumer/poll?consumerId=c1&wait=20s"
+			billing -f -X POST "$U/consumer/poll?consumerId=c1&wait=20s"
 			billing -d 1 $U/topic/orders.curl/messages`, "by curl", `"status":403`)
 	})
 	t.Run("CLI", func(t *testing.T) {

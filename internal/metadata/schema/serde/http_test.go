@@ -427,9 +427,9 @@ func TestUndecodableRecordsDoNotBlock(t *testing.T) {
 		}
 	}
 
-	// A redelivery is decoded too, and so is the plain JSON encoding.
+	// A redelivery is decoded too.
 	a.do(200, "PUT /v1/consumer/register?onNewGroup=startFromEarliest&consumerId=c&group=g&topic=mixed", "")
-	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1", "", "Accept: application/json"), `"values":[{"id":1}]`)
+	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&maxRecords=1", ""), `"value":{"id":1}`)
 	a.do(204, "POST /v1/consumer/nack?consumerId=c", `{"records":[{"topic":"mixed","partition":0,"offset":0}],"delay":"0s"}`)
 	a.contains(a.do(200, "POST /v1/consumer/poll?decode=true&consumerId=c&ack=none&maxRecords=1&wait=30s", ""), `"deliveries":2`, `"value":{"id":1}`)
 }
