@@ -220,9 +220,8 @@ paths:
           description: >-
             1 to 255 bytes. A retry with the same key and body writes nothing and returns the original
             response with Skein-Duplicate. By default, keys are remembered for 10 minutes
-            (idempotency-window), up to 10,000 per partition (idempotency-keys). A full partition forgets the kind of
-            key that it holds most of. Begin a key with `skein-` if it serves only the retries of one request, so that
-            it evicts no lasting keys.
+            (idempotency-window), unless the broker runs out of memory for them. Begin a key with `skein-` if it
+            serves only the retries of one request, so that such keys leave room for the lasting ones.
           schema: { type: string, minLength: 1, maxLength: 255 }
         - name: Skein-Header
           in: header
@@ -1440,8 +1439,8 @@ paths:
           description: >-
             Selects application/vnd.skein.poll+json, which has the poll id in its body. A client that reads
             Skein-Poll-Id may omit it. The first media type in `Accept` then selects the encoding, and the default
-            is application/vnd.skein.records+json. On port 9250, so is a list that begins with application/json and
-            also has the wildcard for all types, as axios sends it.
+            is application/vnd.skein.records+json. Only port 9252 serves application/json, which has no keys or
+            headers. Port 9250 takes the next type of the list that it serves, and otherwise responds with 400.
           schema: { type: string, enum: [json] }
         - $ref: "#/components/parameters/Wait"
         - $ref: "#/components/parameters/MaxBytes"
@@ -2637,8 +2636,7 @@ paths:
         Resets the record's delivery count. The group's committed offset is unchanged.
 
         Repeating the request has no effect while the record is pending. It gets 404 if the group has not consumed
-        the topic, and 429 beyond max-retries. If an accepted offset turns out to have no readable record, the
-        redelivery is dropped, and counted in skein_retries_dropped_total.
+        the topic, and 429 beyond max-retries.
       requestBody:
         required: true
         content:
@@ -2651,7 +2649,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "410":
-          description: The record is no longer stored, or an open transaction holds it back.
+          description: The record is no longer stored, is damaged or aborted, or an open transaction holds it back.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
