@@ -2534,10 +2534,10 @@ paths:
         log is clamped, which adds `requested` and a warning. If a partition has no leader for produce-timeout, the
         503 says how many moved.
 
-        A queue stands at its oldest unfinished job. Its seek to a time runs the finished jobs from then on again, except
-        the canceled ones, and drops no job. That needs `force` only for leased jobs of a queue with key order. Any other
-        forward seek drops the jobs before the target, and changes no later job. A seek back runs all jobs from the
-        target on again. Repeating a seek to an offset counts as a seek back.
+        A queue stands at its oldest unfinished job. Its seek to a time runs the finished jobs from then on again,
+        and drops no job. That needs `force` only for leased jobs of a queue with key order. Any other
+        forward seek drops the jobs before the target, and changes no later job. A seek back runs the jobs from the
+        target on again. Repeating a seek to an offset counts as a seek back. No seek runs a canceled or purged job.
       parameters:
         - name: partition
           in: query

@@ -12,7 +12,7 @@ import (
 
 // Seek moves a queue, whose position in a partition is its lowest unsettled offset (Q8). A seek to a time
 // only repeats finished jobs (Q15). A forward seek drops the records before its target, and keeps the state
-// of the others. Any other seek delivers all records from its target on again.
+// of the others. Any other seek delivers the records from its target on again. No seek runs a canceled job.
 func (s *Service) Seek(ctx context.Context, queue string, r topology.SeekRequest) ([]topology.PositionChange, error) {
 	status, err := s.describe(ctx, queue)
 	if err != nil {

@@ -229,7 +229,7 @@ func TestQ12BackupKeepsCancels(t *testing.T) {
 	exported, _ := w.q().Export()
 	encoded, err := json.Marshal(exported)
 	w.must(err)
-	w.define(2, 2, "")
+	w = withRecords(t, "", 0, 0, 0)
 	state, err := ParseState(encoded)
 	w.must(err)
 	w.must(w.m.Restore(w.q().Definition, state))

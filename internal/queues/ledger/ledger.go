@@ -177,6 +177,8 @@ func (m *Machine) Define(now time.Time, d *Definition) {
 			q.writeDefinition()
 		}
 		q.commit()
+	case q != nil && !q.Deleted && !d.Deleted && q.ID == d.ID:
+		m.replace(d, q.stateAfterReset(d), parkedSet{})
 	case q != nil && d.Deleted && q.mayHaveFinishedJobs():
 		m.replace(d, &State{Next: max(d.Start, q.next)}, parkedSet{}) // see DeletedEnd
 	default:
