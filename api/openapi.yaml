@@ -2059,7 +2059,8 @@ paths:
         Adding partitions turns on `keepKeyOrder` unless that is false, and then pauses the topic's writes for up
         to 5 seconds. After a 503, the topic has its old count, but it may have the new settings. A compacted topic
         that has records cannot get more partitions, and one that keeps key order cannot begin to be compacted
-        while it has records from before an addition (409).
+        while it has records from before an addition (409). Adding partitions with key order also gets 409 while a
+        queue with key order has a job with a key that is due in over five minutes, or whose backoff is that long.
       requestBody:
         required: true
         content:

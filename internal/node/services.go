@@ -193,6 +193,7 @@ func (n *services) makeQueues() error {
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		Broker:    func() core.Broker { return n.core },
 		IsUser:    n.isOrdinaryUser,
+		Permits:   n.permissions.Permits,
 		CheckPush: webhooks.Check,
 		PushStatus: func(q topology.Queue, owner *core.PushOwner, topic string) topology.PushStatus {
 			return n.push.Status(q, owner, topic)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -111,6 +112,9 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
 		CheckCompactable: func(ctx context.Context, topic string) error { return n.queues.CheckCompactable(ctx, topic) },
+		CheckGrowth: func(ctx context.Context, c core.Caller, t *topology.Topic) error {
+			return n.jobs.CheckGrowth(ctx, c, t)
+		},
 
 		CaughtUp: n.rollout.CheckCaughtUp, StopRequested: n.rollout.StopRequested,
 		Checks: []admin.Check{

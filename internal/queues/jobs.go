@@ -31,6 +31,7 @@ type Jobs struct {
 	purge   call.Call[purgeRequest, purgeResult]
 	workers call.Query[string, workersResult]
 
+	longWait  call.Call[longWaitRequest, longWaitResult]
 	retention call.Call[retentionQuery, core.TopicRetention]
 	history   call.Call[history.Query, history.Report]
 	reports   recentReports
@@ -62,6 +63,7 @@ func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	j.list = call.New(set, "queues/jobs", withReader(s.Leader, handleList))
 	j.purge = call.New(set, "queues/purge", withReader(s.Leader, s.Leader.handlePurge))
 	j.workers = call.NewQuery(set, "queues/workers", s.cfg.Ring, call.InternalLogs, s.handleWorkers)
+	j.longWait = call.New(set, "queues/long-wait", withReader(s.Leader, handleLongWait))
 	j.retention = call.New(set, "queues/retention", s.Leader.handleRetention)
 	j.history = call.New(set, "queues/history", s.Leader.handleHistory)
 	return j

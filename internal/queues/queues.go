@@ -14,6 +14,7 @@ package queues
 
 import (
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/google/uuid"
@@ -84,6 +85,8 @@ type Config struct {
 	Broker func() core.Broker
 	// IsUser reports whether a principal is known to have an account that can be deleted.
 	IsUser func(principal string) bool
+	// Permits implements core.Authorizer.Permits. It decides what an error may name.
+	Permits func(c core.Caller, op core.Operation, resource core.ResourceType, name string) bool
 
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
 	CheckPush func(*topology.Queue) error
@@ -100,6 +103,18 @@ type Topics interface {
 	// Current asks the leader of the name, so its result has every partition.
 	Current(ctx context.Context, name string) (topology.Topic, error)
 	Policy(id uuid.UUID) (data.Policy, bool)
+}
+
+func (cfg *Config) seesQueue(c core.Caller, name string) bool {
+	return cfg.Permits(c, core.OpDescribe, core.ResourceGroup, name)
+}
+
+// queueFor returns the words for a queue in an error, which name it only if c may see it.
+func (cfg *Config) queueFor(c core.Caller, name string) string {
+	if !cfg.seesQueue(c, name) {
+		return "a queue"
+	}
+	return fmt.Sprintf("queue %q", name)
 }
 
 func (cfg *Config) newPool(name string, limit int64) *fair.Pool {

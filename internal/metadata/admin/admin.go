@@ -9,6 +9,7 @@ import (
 	"github.com/rs/zerolog"
 
 	"github.com/skeinmq/skein/internal/core/placement"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -105,6 +106,8 @@ type Config struct {
 	Checks      []Check      // all must pass for readiness
 	// CheckCompactable rejects the compaction of a topic that a queue reads.
 	CheckCompactable func(ctx context.Context, topic string) error
+	// CheckGrowth rejects adding partitions with key order, if that would stop a queue.
+	CheckGrowth func(ctx context.Context, c core.Caller, t *topology.Topic) error
 	// Founding names the brokers that genesis waits for, or returns "".
 	Founding func() string
 

@@ -55,8 +55,8 @@ func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, par
 }
 
 // UpdateTopic implements core.TopicAdmin.
-func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := a.checkPatch(ctx, name, patch); err != nil {
+func (a *Admin) UpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := a.checkPatch(ctx, c, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.Update(ctx, name, patch)
@@ -73,8 +73,8 @@ func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name str
 }
 
 // ValidateUpdateTopic implements core.TopicAdmin.
-func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := a.checkPatch(ctx, name, patch); err != nil {
+func (a *Admin) ValidateUpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := a.checkPatch(ctx, c, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.ValidateUpdate(ctx, name, patch)
@@ -91,14 +91,37 @@ func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name str
 }
 
 // checkPatch has the checks of an update that need more than the catalog.
-func (a *Admin) checkPatch(ctx context.Context, name string, patch topology.TopicPatch) error {
+func (a *Admin) checkPatch(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) error {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return err
 	}
 	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
 		return err
 	}
-	return a.checkMovedKeys(ctx, name, patch)
+	if err := a.checkMovedKeys(ctx, name, patch); err != nil {
+		return err
+	}
+	return a.checkGrowth(ctx, c, name, patch)
+}
+
+// checkGrowth rejects added partitions that would stop the topic's readers, because they cannot be removed.
+func (a *Admin) checkGrowth(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) error {
+	if patch.Partitions == 0 {
+		return nil
+	}
+	t, err := a.cfg.Topics.Current(ctx, name)
+	if err != nil {
+		return err
+	}
+	grows := patch.Partitions > t.Partitions && topology.CheckPartitions(patch.Partitions) == nil
+	if !grows || t.Import.Closed() {
+		return nil // the catalog decides
+	}
+	keepsOrder := patch.Apply(t.Config).KeepKeyOrder
+	if keepsOrder != nil && !*keepsOrder {
+		return nil
+	}
+	return a.cfg.CheckGrowth(ctx, c, &t)
 }
 
 // checkMovedKeys rejects compaction of records whose keys have moved or would move, although Kafka allows it.

@@ -368,6 +368,7 @@ var faults = []fault{
 	{"Q17", "internal/queues/ledger/batches.go", "q.setBlocked(e, isBehind ||", "q.setBlocked(e, isBehind && !q.RunsLatest() ||", "TestLatestJobModel"},
 	{"Q17", "internal/queues/ledger/capacity.go", "return c.jobs.RunsLatest() &&", "return false &&", "TestLatestJobModel"},
 	{"Q17", "internal/queues/ledger/transitions.go", "next.rank = e.rank", "next.rank = next.offset", "TestQ17BusyKeyTakesItsTurnsAndNoMore"},
+	{"Q18", "internal/queues/ledger/long_waits.go", "case r.Key != 0:", "case false:", "TestQ18DelayedJobIsFoundInEveryPlace"},
 	{"Q9", "internal/queues/ledger/leases.go", "e.Lease = 0 //", "e.Due = 0 //", "TestQ9HoldsOutlastLeasesAndVoidTheirReceipts"},
 	{"K1", "internal/replication/statelog/shard.go", "generation, err := s.cfg.Cluster.Serve(", "generation, err := s.cfg.Cluster.Lead(", "TestK1ServesOnlyWithLeaseAndLog"},
 	{"K1", "internal/replication/statelog/shard.go", "AppendIn(ctx, generation,", "AppendIn(ctx, 0,", "TestK1RepeatsWritesInItsGeneration"},
