@@ -1830,7 +1830,7 @@ paths:
         starts at the first record. The broker recognizes one by `Accept: text/event-stream`, `Cache-Control:
         no-cache`, and `Sec-Fetch-Mode` or a `Mozilla/` user agent.
 
-        A stream without a group has at most stream-partitions (256) partitions. It opens with a `position` event,
+        A stream without a group has at most stream-partitions (4,096) partitions. It opens with a `position` event,
         so a client can resume before its first record. On resuming, the start parameters apply only to partitions that
         the ID lacks, and an ID from another topic gets 400 (`topic-changed`). A group member stays for
         3 seconds after its stream closes, and a second stream with its `consumerId` ends the first. A client that
@@ -2061,6 +2061,7 @@ paths:
         that has records cannot get more partitions, and one that keeps key order cannot begin to be compacted
         while it has records from before an addition (409). Adding partitions with key order also gets 409 while a
         queue with key order has a job with a key that is due in over five minutes, or whose backoff is that long.
+        So does a growth past stream-partitions (4,096).
       requestBody:
         required: true
         content:

@@ -59,7 +59,7 @@ func TestDefaults(t *testing.T) {
 		MaxProducers: 50_000,
 		MaxRetries:   1000, PollCompression: "none", KafkaFetchZstd: "auto", KafkaFetchVerify: "auto", MaxGroupOffsets: 250_000, KafkaGroupMemory: 120 << 20, QueueMemory: 64 << 20,
 		TransactionMemory: 60 << 20, TransactionMaxTimeout: 15 * time.Minute, TransactionalIDRetention: 7 * day,
-		LagMaxPartitions: 30_000, LagRefresh: 10 * time.Second, LagPartitionMetrics: true, LagCluster: "skein", LagStopLeast: 30 * time.Second, LagStopMost: 10 * time.Minute, MaxStreams: 1000, StreamPartitions: 256, StreamHeartbeat: 15 * time.Second,
+		LagMaxPartitions: 30_000, LagRefresh: 10 * time.Second, LagPartitionMetrics: true, LagCluster: "skein", LagStopLeast: 30 * time.Second, LagStopMost: 10 * time.Minute, MaxStreams: 1000, StreamPartitions: 4096, StreamHeartbeat: 15 * time.Second,
 		PeerTLS: TLS{PeerName: "peer.skein.internal"},
 		Auth:    Auth{MaxStaleness: 30 * time.Second},
 

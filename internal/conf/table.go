@@ -246,7 +246,7 @@ var table = slices.Concat(
 			func(s *Settings) *time.Duration { return &s.LagStopMost }),
 		number("max-streams", "1000", 1, 1_000_000, "Maximum concurrent server-sent event streams. Further streams are rejected with 429.",
 			func(s *Settings) *int { return &s.MaxStreams }),
-		number("stream-partitions", "256", 1, 4096, "Maximum partitions in a stream without a group. Each event ID encodes the offsets of all of them.",
+		number("stream-partitions", "4096", 1, 4096, "Maximum partitions in a stream without a group. Each event ID encodes the offsets of all of them. No topic grows past it.",
 			func(s *Settings) *int { return &s.StreamPartitions }),
 		duration("stream-heartbeat", "15s", time.Second, 10*time.Minute, "Interval between heartbeats on an idle stream, capped at 1m. Streams can override it.", func(s *Settings) *time.Duration { return &s.StreamHeartbeat }),
 		origins("stream-origins", "Comma-separated web origins that may read streams from a browser, such as `https://shop.example`. "+

@@ -112,6 +112,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
 		CheckCompactable: func(ctx context.Context, topic string) error { return n.queues.CheckCompactable(ctx, topic) },
+		StreamPartitions: n.cfg.StreamPartitions,
 		CheckGrowth: func(ctx context.Context, c core.Caller, t *topology.Topic) error {
 			return n.jobs.CheckGrowth(ctx, c, t)
 		},

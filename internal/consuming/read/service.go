@@ -92,7 +92,7 @@ func New(cfg Config) (*Service, error) {
 	if cfg.Archive == nil {
 		cfg.Archive = fetch.NoArchive{}
 	}
-	cfg.Streams = StreamConfig{cmp.Or(cfg.Streams.Max, 1000), cmp.Or(cfg.Streams.Partitions, 256), cmp.Or(cfg.Streams.Heartbeat, 15*time.Second)}
+	cfg.Streams = StreamConfig{cmp.Or(cfg.Streams.Max, 1000), cmp.Or(cfg.Streams.Partitions, 4096), cmp.Or(cfg.Streams.Heartbeat, 15*time.Second)}
 	memory := cmp.Or(cfg.ResponseMemory, 64<<20)
 	s := &Service{
 		Reader: fetch.NewReader(fetch.Config{

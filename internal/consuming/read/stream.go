@@ -20,7 +20,7 @@ import (
 // idle stream holds no buffer.
 type StreamConfig struct {
 	Max        int           // concurrent streams; default 1,000
-	Partitions int           // limit per stream without a group; default 256
+	Partitions int           // limit per stream without a group; default 4,096, whose event id always fits into a request
 	Heartbeat  time.Duration // interval on an idle stream; default 15s
 }
 
@@ -55,7 +55,7 @@ type Stream struct {
 // OpenStream validates q and admits a stream. The caller must call its ReleaseSlot.
 func (s *Service) OpenStream(c core.Caller, q *core.StreamRequest, sink core.StreamSink) (*Stream, error) {
 	if len(q.Partitions) > s.cfg.Streams.Partitions {
-		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); raise it or, without a feed token, select some with partition=0&partition=1",
+		return nil, fmt.Errorf("%w stream: topic %q has %d partitions and the limit per stream is %d (stream-partitions); without a feed token, select some with partition=0&partition=1",
 			topology.ErrInvalid, q.Topic.Name, len(q.Partitions), s.cfg.Streams.Partitions)
 	}
 	if s.streams.Reserve(c.Principal, 1) != nil {

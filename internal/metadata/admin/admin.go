@@ -8,8 +8,8 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
-	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -108,6 +108,8 @@ type Config struct {
 	CheckCompactable func(ctx context.Context, topic string) error
 	// CheckGrowth rejects adding partitions with key order, if that would stop a queue.
 	CheckGrowth func(ctx context.Context, c core.Caller, t *topology.Topic) error
+	// StreamPartitions is the most partitions that a stream without a group reads.
+	StreamPartitions int
 	// Founding names the brokers that genesis waits for, or returns "".
 	Founding func() string
 

@@ -117,6 +117,10 @@ func (a *Admin) checkGrowth(ctx context.Context, c core.Caller, name string, pat
 	if !grows || t.Import.Closed() {
 		return nil // the catalog decides
 	}
+	if limit := a.cfg.StreamPartitions; t.Partitions <= limit && patch.Partitions > limit {
+		return fmt.Errorf("%w: topic %q can grow to at most %d partitions (stream-partitions), because more would end its feeds "+
+			"and its other streams without a group; create a larger topic instead", topology.ErrConflict, name, limit)
+	}
 	keepsOrder := patch.Apply(t.Config).KeepKeyOrder
 	if keepsOrder != nil && !*keepsOrder {
 		return nil

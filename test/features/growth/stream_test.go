@@ -91,6 +91,22 @@ func TestT9StreamStopsWaitingWithoutKeyOrder(t *testing.T) {
 	})
 }
 
+func TestGrowthEndsNoFeed(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		w := startWorld(t, 1, 1, "")
+		w.Want(200, "POST /v1/topic/t/messages?partitionKey=k", "0")
+		w.Want(200, "PATCH /v1/topics/t", partitionsBody(300))
+		w.Want(200, "POST /v1/topic/t/messages?partitionKey=k", "1")
+		w.wantStreamedRounds(0, "&key=k", 2)
+
+		w.Want(200, "PATCH /v1/topics/t", `{"partitions":4096,"dryRun":true}`)
+		w.Want(409, "PATCH /v1/topics/t", `{"partitions":4097,"config":{"keepKeyOrder":false}}`)
+		if w.growAsKafka("t", 4097) == nil {
+			t.Error("CreatePartitions has ended the topic's feeds")
+		}
+	})
+}
+
 // wantStreamedRounds reads records from the start, and checks that each key's values count up from 0.
 func (w *world) wantStreamedRounds(broker int, filter string, records int) {
 	w.t.Helper()
