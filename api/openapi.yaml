@@ -6163,7 +6163,7 @@ components:
       description: docs/reference/settings.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
       type: object
       properties:
-        from: { type: string, description: "Where the queue starts in the topics that this request adds, or else in its first ones: `earliest`, `latest`, a time, or a duration ago. The default is `earliest`. Adding a topic without it gets 400, also in a receive, if another queue, even a deleted one, has finished or skipped jobs of that topic, or if the stored value would skip records. Repeating the stored value counts as omitting it, unless that is `earliest`." }
+        from: { type: string, description: "Where the queue starts in the topics that this request adds, or else in its first ones: `earliest`, `latest`, a time, or a duration ago. The default is `earliest`. Adding a topic without it gets 400, also in a receive, if another queue reads that topic, if a deleted one has finished jobs of it, or if the stored value would skip records. Repeating the stored value counts as omitting it, unless that is `earliest`." }
         lease: { type: string, description: "The default duration of a lease, `1s` to `12h`." }
         maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: Deliveries after which a record is dead-lettered. 0 is unlimited. }
         maxLeased: { type: integer, minimum: 1, maximum: 50000, description: Open leases per partition. }

@@ -71,7 +71,7 @@ func TestQueuesReplayAndRename(t *testing.T) {
 	wantRun(t, b, 0, "reminder", "jobs list mail --state waiting")
 	wantRun(t, b, 0, "invoice", "jobs list mail --state ready")
 
-	const cause = `queue "mail" has finished or skipped 1 job of topic mails`
+	const cause = "another queue reads topic mails"
 	wantRun(t, b, 1, cause, "queues work renamed --topic mails --num 1 -- true")
 	wantRun(t, b, 1, cause, "queues create renamed -t mails")
 	wantRun(t, b, 0, "", "queues create renamed -t mails --from latest")

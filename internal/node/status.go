@@ -111,7 +111,9 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			Kafka:     func() topology.KafkaAddresses { return n.kafkaAddrs },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
-		CheckCompactable: func(ctx context.Context, topic string) error { return n.queues.CheckCompactable(ctx, topic) },
+		CheckCompactable: func(ctx context.Context, c core.Caller, topic string) error {
+			return n.queues.CheckCompactable(ctx, c, topic)
+		},
 		StreamPartitions: n.cfg.StreamPartitions,
 		CheckGrowth: func(ctx context.Context, c core.Caller, t *topology.Topic) error {
 			return n.jobs.CheckGrowth(ctx, c, t)

@@ -242,7 +242,10 @@ func (co *Coordinator) subscribe(ctx context.Context, sub *catalog.Subscription,
 	t, err := co.cfg.Topics.Find(ctx, name)
 	if r.AllowMissing && errors.Is(err, topology.ErrUnknownTopic) {
 		*sub = catalog.Subscription{Topic: name, Reset: revision} // follow completes it
-		return nil
+		if r.choosesStart(d, name) {
+			return nil
+		}
+		return co.checkOnlyReader(ctx, d, name)
 	}
 	if err != nil {
 		return err

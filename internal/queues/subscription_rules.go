@@ -3,12 +3,10 @@ package queues
 import (
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -37,16 +35,31 @@ func (co *Coordinator) checkSubscription(ctx context.Context, d *catalog.Definit
 	if r.choosesStart(d, t.Name) {
 		return nil
 	}
-	other, jobs, err := co.mostFinished(ctx, t, d)
-	if jobs == 0 {
+	if err := co.checkOnlyReader(ctx, d, t.Name); err != nil {
 		return err
 	}
-	cause := fmt.Sprintf("queue %q has finished or skipped", other)
-	if other == deletedQueues {
-		cause = "a queue that no longer reads it has finished or skipped up to"
+	hasFinished, err := co.hasFinishedJobs(ctx, t, d)
+	if hasFinished {
+		return fromRequired(d, "a queue that no longer reads topic "+t.Name+" has finished jobs of it")
 	}
-	return fmt.Errorf("%w from: queue %q must set it, because %s %s of topic %s; %s",
-		topology.ErrInvalid, d.Name, cause, units.Count(jobs, "job"), t.Name, startChoices(d))
+	return err
+}
+
+// checkOnlyReader rejects d if another queue reads a topic, or will once that exists.
+func (co *Coordinator) checkOnlyReader(ctx context.Context, d *catalog.Definition, topic string) error {
+	all, err := co.QueuesOf(ctx, topic)
+	isOther := func(q topology.QueueStatus) bool { return q.Name != d.Name }
+	if slices.ContainsFunc(all, isOther) {
+		return fromRequired(d, "another queue reads topic "+topic) // the caller may not be allowed to see it
+	}
+	if err != nil {
+		return fmt.Errorf("cannot tell whether another queue reads topic %s: %w", topic, err)
+	}
+	return nil
+}
+
+func fromRequired(d *catalog.Definition, cause string) error {
+	return fmt.Errorf("%w from: queue %q must set it, because %s; %s", topology.ErrInvalid, d.Name, cause, startChoices(d))
 }
 
 // startChoices names the values of from that would count for a new topic of d.
@@ -73,33 +86,27 @@ func (r *changeRequest) choosesStart(d *catalog.Definition, topic string) bool {
 // deletedQueues stands for the name of all queues that no longer read a topic.
 const deletedQueues = ""
 
-// mostFinished returns the queue that has finished the most jobs of t, before d gets that topic. After an
-// error, it has counted only some partitions.
-func (pr *peers) mostFinished(ctx context.Context, t *topology.Topic, d *catalog.Definition) (queue string, jobs int64, _ error) {
+// hasFinishedJobs reports whether a queue that no longer reads t has finished jobs of it, before d gets
+// that topic. After an error, it has asked only some partitions.
+func (pr *peers) hasFinishedJobs(ctx context.Context, t *topology.Topic, d *catalog.Definition) (bool, error) {
 	gathered := pr.inspect.Gather(ctx, call.PartitionsOf(*t), inspectRequest{DefinitionsOnly: true, FinishedIn: t.ID}, leaderWait)
-	finished := map[string]int64{}
-	for _, part := range gathered.Parts {
-		for name, n := range part.Value.Finished {
-			finished[name] += n
-		}
-	}
 	isBeingDropped := slices.ContainsFunc(d.Dropped, func(sub catalog.Subscription) bool { return sub.ID == t.ID })
-	if !isBeingDropped {
-		delete(finished, d.Name) // a concurrent request has just added the topic
-	}
-	for _, name := range slices.Sorted(maps.Keys(finished)) {
-		if finished[name] >= jobs {
-			queue = name
-			jobs = finished[name]
+	for _, part := range gathered.Parts {
+		for name, jobs := range part.Value.Finished {
+			wasJustAdded := name == d.Name && !isBeingDropped // by a concurrent request
+			if jobs > 0 && !wasJustAdded {
+				return true, nil
+			}
 		}
 	}
 	if err := gathered.Err(); err != nil {
-		return queue, jobs, fmt.Errorf("cannot tell whether another queue has finished jobs of topic %s: %w", t.Name, err)
+		return false, fmt.Errorf("cannot tell whether another queue has finished jobs of topic %s: %w", t.Name, err)
 	}
-	return queue, jobs, nil
+	return false, nil
 }
 
 // countFinished returns how many jobs each queue has finished in a topic's partitions in some ranges.
+// A deleted queue has its name until the deletion has reached the ledger.
 func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges call.Ranges) (finished map[string]int64, failure error) {
 	finished = map[string]int64{}
 	t, exists := ld.cfg.Topics.ByID(topic)
@@ -126,12 +133,12 @@ func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges cal
 
 // CheckCompactable returns topology.ErrInvalid if a queue reads a topic, or will once that exists. It
 // ignores share groups, which Kafka allows on a compacted topic.
-func (s *Service) CheckCompactable(ctx context.Context, topic string) error {
+func (s *Service) CheckCompactable(ctx context.Context, c core.Caller, topic string) error {
 	all, err := s.QueuesOf(ctx, topic)
 	for i := range all {
 		if q := &all[i]; !q.Kafka {
-			return fmt.Errorf("%w cleanupPolicy: queue %q reads topic %s, and compaction would delete a job when a later one has its key; "+
-				"remove the topic from the queue first", topology.ErrInvalid, q.Name, topic)
+			return fmt.Errorf("%w cleanupPolicy: %s reads topic %s, and compaction would delete a job when a later one has its key; "+
+				"remove the topic from the queue first", topology.ErrInvalid, s.cfg.queueFor(c, q.Name), topic)
 		}
 	}
 	if err != nil {

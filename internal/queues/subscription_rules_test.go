@@ -45,12 +45,8 @@ func TestQ16FurtherQueueNeedsFrom(t *testing.T) {
 		f.Create("jobs", 3)
 		f.Create("other", 1)
 		jobs := []string{"jobs"}
-		for p, value := range []string{"a", "b", "c"} {
-			f.add(p, value)
-		}
-		leased := f.receiveAll("a", "b", "c")
-		f.must(f.tryChange(core.QueueChange{Name: "in-time", AddTopics: jobs}))
-		f.must(f.settle(core.Settlement{}, leased...))
+		f.must(f.tryWork("q", "jobs", "missing")) // no queue has a job yet
+		f.wantInvalid(f.tryWork("new", "other", "missing"), "another queue reads topic missing")
 
 		f.must(f.tryWork("existing", "other"))
 		for _, err := range []error{
@@ -60,13 +56,13 @@ func TestQ16FurtherQueueNeedsFrom(t *testing.T) {
 			f.tryChange(core.QueueChange{Name: "new", AddTopics: jobs}),
 			f.tryChange(core.QueueChange{Name: "new", Topics: &jobs, Settings: []byte(`{"from":null}`), ValidateOnly: true}),
 		} {
-			f.wantInvalid(err, `queue "q" has finished or skipped 3 jobs`, `"earliest"`, `"latest"`)
+			f.wantInvalid(err, "another queue reads topic", `"earliest"`, `"latest"`)
 		}
 		if _, err := f.Core.Queues.FindQueue(t.Context(), core.Caller{}, "new"); !errors.Is(err, topology.ErrUnknownGroup) {
 			t.Errorf("a rejected queue: got %v", err)
 		}
 
-		f.must(f.tryWork("in-time", "jobs"))
+		f.must(f.tryWork("q", "jobs"))
 		f.must(f.tryChange(core.QueueChange{Name: "existing", AddTopics: jobs, Settings: []byte(`{"from":"earliest"}`)}))
 		f.must(f.tryChange(core.QueueChange{Name: "prepared", Settings: []byte(`{"from":"earliest"}`)}))
 		f.must(f.tryWork("prepared", "jobs"))
@@ -84,7 +80,6 @@ func TestQ16FromDoesNotCountForLaterTopics(t *testing.T) {
 		f.Create("first", 1)
 		f.Create("empty", 1)
 		f.add(0, "a")
-		leased := f.receiveAll("a")
 
 		f.Do("PUT /v1/queues/recent", `{"topics":["first"],"from":"latest"}`, nil)
 		f.Do("PATCH /v1/queues/recent", `{"lease":"1m","from":"latest"}`, nil) // as a declaration repeats it
@@ -97,11 +92,8 @@ func TestQ16FromDoesNotCountForLaterTopics(t *testing.T) {
 		f.wantInvalid(declare("latest"), "must change it", "topic jobs", "the current time")
 		f.must(declare(time.Now().Add(time.Millisecond).Format(time.RFC3339Nano)))
 
-		// "recent" has replaced "q", and has finished no job yet.
-		f.must(f.settle(core.Settlement{}, leased...))
-		f.Do("DELETE /v1/queues/q", "", nil)
 		f.Do("PUT /v1/queues/all", `{"topics":["first"],"from":"earliest"}`, nil)
-		f.wantInvalid(f.tryWork("all", "first", "jobs"), `queue "recent" has finished or skipped 1 job`)
+		f.wantInvalid(f.tryWork("all", "first", "jobs"), "another queue reads topic jobs")
 	})
 }
 
@@ -122,24 +114,13 @@ func TestQ16FinishedJobsOutlastTheirQueue(t *testing.T) {
 
 				leave(f)
 				for _, queue := range []string{"q", "renamed"} {
-					f.wantInvalid(f.tryWork(queue, "jobs"), "no longer reads it has finished or skipped up to 2 jobs", `"earliest"`)
+					f.wantInvalid(f.tryWork(queue, "jobs"), "no longer reads topic jobs has finished jobs", `"earliest"`)
 				}
 				f.must(f.tryChange(core.QueueChange{Name: "q", AddTopics: []string{"jobs"}, Settings: []byte(`{"from":"earliest"}`)}))
 				f.receiveAll("a", "b")
 			})
 		})
 	}
-}
-
-func TestQ16RecordsOutsideAFilterAreNoJobs(t *testing.T) {
-	nodetest.Bubble(t, func(t *testing.T) {
-		f := fixture{nodetest.StartCluster(t, 1).Broker(0), t}
-		f.Create("jobs", 1)
-		f.Do("PUT /v1/queues/q", `{"topics":["jobs"],"filter":["kind=a"]}`, nil)
-		f.add(0, "b")
-		f.receive()
-		f.must(f.tryWork("other", "jobs"))
-	})
 }
 
 func TestQ16NoQueueOnACompactedTopic(t *testing.T) {

@@ -41,7 +41,7 @@ func (a commands) createCommand() *cobra.Command {
 		Long: `Create a queue. It is an error only if it exists with other settings. A queue
 with the default settings needs no creation: its first worker creates it.
 
-Once another queue has finished or skipped jobs of a topic, --from is required:
+If another queue reads a topic, or has finished jobs of it, --from is required:
 earliest runs all retained jobs, and latest only new ones. A topic must not be
 compacted.`,
 		Example: `  broker queues create billing --topic orders --ordering key --max-deliveries 10

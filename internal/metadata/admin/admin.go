@@ -105,7 +105,7 @@ type Config struct {
 	StoredBytes func() int64 // of all segments
 	Checks      []Check      // all must pass for readiness
 	// CheckCompactable rejects the compaction of a topic that a queue reads.
-	CheckCompactable func(ctx context.Context, topic string) error
+	CheckCompactable func(ctx context.Context, c core.Caller, topic string) error
 	// CheckGrowth rejects adding partitions with key order, if that would stop a queue.
 	CheckGrowth func(ctx context.Context, c core.Caller, t *topology.Topic) error
 	// StreamPartitions is the most partitions that a stream without a group reads.

@@ -47,7 +47,7 @@ func (a *Admin) EnsureTopic(ctx context.Context, c core.Caller, name string) (co
 
 // CreateTopic implements core.TopicAdmin.
 func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
-	if err := a.checkCompaction(ctx, name, cfg); err != nil {
+	if err := a.checkCompaction(ctx, c, name, cfg); err != nil {
 		return core.TopicInfo{}, false, err
 	}
 	t, created, err := a.cfg.Topics.Create(core.WithCaller(ctx, c), name, partitions, cfg)
@@ -65,7 +65,7 @@ func (a *Admin) UpdateTopic(ctx context.Context, c core.Caller, name string, pat
 
 // ValidateCreateTopic implements core.TopicAdmin.
 func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
-	if err := a.checkCompaction(ctx, name, cfg); err != nil {
+	if err := a.checkCompaction(ctx, c, name, cfg); err != nil {
 		return core.TopicInfo{}, false, err
 	}
 	t, isNew, err := a.cfg.Topics.ValidateCreate(core.WithCaller(ctx, c), name, partitions, cfg)
@@ -95,7 +95,7 @@ func (a *Admin) checkPatch(ctx context.Context, c core.Caller, name string, patc
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return err
 	}
-	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
+	if err := a.checkCompaction(ctx, c, name, patch.Apply(topology.TopicConfig{})); err != nil {
 		return err
 	}
 	if err := a.checkMovedKeys(ctx, name, patch); err != nil {
@@ -167,14 +167,14 @@ func (a *Admin) checkMovedKeys(ctx context.Context, name string, patch topology.
 }
 
 // checkCompaction rejects settings that would begin to compact the jobs of a queue (Q16).
-func (a *Admin) checkCompaction(ctx context.Context, name string, requested topology.TopicConfig) error {
+func (a *Admin) checkCompaction(ctx context.Context, c core.Caller, name string, requested topology.TopicConfig) error {
 	if !requested.Compacts() {
 		return nil
 	}
 	if t, err := a.cfg.Topics.Find(ctx, name); err == nil && t.Config.Compacts() {
 		return nil
 	}
-	return a.cfg.CheckCompactable(ctx, name)
+	return a.cfg.CheckCompactable(ctx, c, name)
 }
 
 // DeleteTopic implements core.TopicAdmin.

@@ -13,10 +13,11 @@ import (
 )
 
 // remind enqueues a job with a key that is due tomorrow, and returns its id.
-func (w *world) remind() string {
+func (w *world) remind(header ...string) string {
 	w.t.Helper()
 	const job = `{"key":"ann","value":1,"headers":{"skein-delay":"1d"}}`
-	r := w.Want(200, "POST /v1/topic/t/messages", job, "Content-Type", recordsType, "Accept", "application/json")
+	header = append(header, "Content-Type", recordsType, "Accept", "application/json")
+	r := w.Want(200, "POST /v1/topic/t/messages", job, header...)
 	return nodetest.Decode[[]topology.Job](w.t, r)[0].ID
 }
 
