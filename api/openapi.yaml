@@ -6160,7 +6160,7 @@ components:
       properties:
         lost: { type: array, items: { type: string }, description: "Receipts of records that were delivered again, or are dead." }
     QueueSettings:
-      description: docs/reference/settings.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
+      description: docs/reference/settings.md lists the defaults. `delays` and `filter` are fixed once the queue has a topic. Changing `ordering` gets 409 while the queue has an unfinished job.
       type: object
       properties:
         from: { type: string, description: "Where the queue starts in the topics that this request adds, or else in its first ones: `earliest`, `latest`, a time, or a duration ago. The default is `earliest`. Adding a topic without it gets 400, also in a receive, if another queue reads that topic, if a deleted one has finished jobs of it, or if the stored value would skip records. Repeating the stored value counts as omitting it, unless that is `earliest`." }

@@ -190,7 +190,7 @@ func TestApplyChecksEverythingFirst(t *testing.T) {
   - {name: fine}
   - {name: emails, config: {partitioner: crc32}}
 queues:
-  - {name: mailer, ordering: key}
+  - {name: mailer, delays: false}
   - {name: a, topics: [fine], push: nowhere}
   - {name: b, lease: 2d}
   - {name: readers}
@@ -200,7 +200,7 @@ quotas: [{principal: shpo, connections: 1}]`
 	for _, flags := range []string{"--wait 1h", "--check"} {
 		a.wantText(a.apply("admin", file, 1, flags),
 			"skein.yaml:3: topic emails: the partitioner of topic",
-			":5: queue mailer: these settings are fixed once a queue has a topic: ordering: none -> key",
+			":5: queue mailer: these settings are fixed once a queue has a topic: delays: true -> false",
 			":6: queue a: invalid push", ":7: queue b: invalid lease", `"readers" is a consumer group`,
 			":9: schedule s: topic email does not exist", `:10: acls User:shpo: user "shpo" does not exist`,
 			":11: quota User:shpo", "nothing was changed")

@@ -67,6 +67,11 @@ func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revisi
 		}
 		result.Subscribed = len(d.Topics) > len(old.Topics)
 	}
+	if changesOrdering(old, d) {
+		if err := co.checkReordering(ctx, old); err != nil {
+			return changeResult{}, err
+		}
+	}
 	if result.Created = !d.ConfigOnly && (!exists || old.ConfigOnly); result.Created {
 		err = co.cfg.CheckName(ctx, r.Name)
 	}
@@ -154,13 +159,14 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	}
 	slices.Sort(topics)
 	topics = slices.DeleteFunc(slices.Compact(topics), func(name string) bool { return slices.Contains(r.RemoveTopics, name) })
+	takesSameJobs := d.Delays == before.Delays && slices.Equal(d.Filter, before.Filter)
 	switch {
 	case len(topics) > core.MaxQueueTopics:
 		return fmt.Errorf("%w topics: got %d; the limit is %d", topology.ErrInvalid, len(topics), core.MaxQueueTopics)
 	case mustMatch && (!reflect.DeepEqual(d.QueueSettings, before) || !slices.Equal(topics, d.Topics)):
 		return fmt.Errorf("%w: queue %q exists with other topics or settings; update it instead", topology.ErrConflict, d.Name)
-	case len(d.Topics) > 0 && !selectsAlike(&d.QueueSettings, &before):
-		return fmt.Errorf("%w: ordering, delays and filter are fixed once a queue has a topic; create another queue with from=latest once this one is empty", topology.ErrConflict)
+	case len(d.Topics) > 0 && !takesSameJobs:
+		return fmt.Errorf("%w: delays and filter are fixed once a queue has a topic; create another queue with from=latest once this one is empty", topology.ErrConflict)
 	}
 	d.ConfigOnly = d.ConfigOnly && r.ConfigOnly && len(topics) == 0
 	if err := editKafkaConfigs(d, r.KafkaConfigs); err != nil {

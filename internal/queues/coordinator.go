@@ -25,6 +25,8 @@ type Coordinator struct {
 	*peers
 	catalogs *statelog.Driver[*catalog.Machine]
 
+	reordering sync.Map // by queue; see isReordering
+
 	moveSlots    *fair.Pool
 	runningMoves sync.Map // by core.MoveTask.ID
 }
@@ -134,16 +136,27 @@ func (co *Coordinator) handleChange(ctx context.Context, r changeRequest) (resul
 	var old *catalog.Definition
 	for done := false; !done; {
 		current, revision, err := co.stored(ctx, r.Name)
-		if old = current; err == nil {
-			result, err = co.plan(ctx, old, revision, &r)
+		if err != nil {
+			return changeResult{}, err
 		}
+		if co.isReordering(r.Name) {
+			return changeResult{}, errOutdated
+		}
+		old = current
+		result, err = co.plan(ctx, old, revision, &r)
 		if err != nil || result.InUse != "" || r.ValidateOnly {
 			return result, err
 		}
-		if done = result.Definition == old; !done {
-			if done, err = co.put(ctx, old, result.Definition); err != nil {
-				return changeResult{}, err
-			}
+		switch d := result.Definition; {
+		case d == old:
+			done = true
+		case changesOrdering(old, d):
+			done, err = co.putReordered(ctx, old, d)
+		default:
+			done, err = co.put(ctx, old, d)
+		}
+		if err != nil {
+			return changeResult{}, err
 		}
 	}
 	if r.DefinesStarts {
@@ -189,6 +202,9 @@ func (co *Coordinator) reconcile(ctx context.Context) {
 	defer cancel()
 	definitions, _ := co.coordinated(listing) // the other shards have their turn next time
 	for _, d := range definitions {
+		if co.isReordering(d.Name) {
+			continue
+		}
 		attempt, cancel := context.WithTimeout(ctx, call.Timeout)
 		var err error
 		if slices.ContainsFunc(d.Subscriptions, func(sub catalog.Subscription) bool { return co.follow(&sub, 0) }) {

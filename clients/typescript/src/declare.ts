@@ -7,7 +7,7 @@ import { hasStatus, SkeinError } from "./errors.js";
 import { sendChange } from "./limits.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 
-/** A pause is an operator's decision. The others are fixed once a queue has a topic. */
+/** A pause is an operator's decision. The others decide which jobs run, and in which order. */
 const NEVER_RESET = ["paused", "ordering", "delays", "filter"];
 /** Brokers omit these values from the description of a queue. */
 const UNSET_LIMITS = { maxPerKey: 0, maxRate: "none" };

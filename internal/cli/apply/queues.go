@@ -196,7 +196,7 @@ func compareSettings(current topology.Queue, wanted topology.QueueSettings) (det
 	before := settingTexts(current.QueueSettings)
 	after := settingTexts(wanted)
 	var fixed differences
-	for _, key := range []string{"ordering", "delays", "filter"} {
+	for _, key := range []string{"delays", "filter"} {
 		fixed.compare(key, before[key], after[key])
 	}
 	if len(fixed) > 0 && len(current.Topics) > 0 {

@@ -52,10 +52,11 @@ compacted.`,
 func (a commands) configCommand() *cobra.Command {
 	return a.withSettings(http.MethodPatch, &cobra.Command{
 		Use: "config QUEUE", Short: "Show or change a queue's settings",
-		Long: `Show or change a queue's settings. The value "default" resets one. --ordering,
---delays and --filter are fixed once the queue has a topic. --topic replaces the
-queue's topics, and drops its progress in the others. If that drops unfinished
-jobs, the command counts them and asks first.`,
+		Long: `Show or change a queue's settings. The value "default" resets one. --delays and
+--filter are fixed once the queue has a topic, and --ordering can change only
+while it has no unfinished job. --topic replaces the queue's topics, and drops
+its progress in the others. If that drops unfinished jobs, the command counts
+them and asks first.`,
 		Example: `  broker queues config billing --lease 5m --retry-delay default
   broker queues config billing --paused`,
 	})

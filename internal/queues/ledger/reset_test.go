@@ -47,3 +47,17 @@ func TestQ8NewQueueInheritsNoCancel(t *testing.T) {
 	w.m.Define(w.now, successor)
 	w.receive(0)
 }
+
+func TestQ8ChangeOfOrderingKeepsAJobThatWasJustRetried(t *testing.T) {
+	w := withRecords(t, `{"ordering":"latest"}`, 1, 2)
+	for _, d := range w.receive(0, 1) {
+		w.settle(d, core.VerdictAck)
+	}
+	w.must(w.q().Retry(w.records[0], 0))
+	reordered := w.reset(2)
+	reordered.Ordering = topology.OrderingKey
+	w.m.Define(w.now, reordered)
+	w.failover()
+	w.receive(0)
+	w.check(w.status().Acked == 2, "the totals were reset")
+}

@@ -20,7 +20,7 @@ Settings = Mapping[str, object]
 """None restores a default, which only a PATCH can express."""
 
 _NEVER_RESET = ("paused", "ordering", "delays", "filter")
-"""A pause is an operator's decision. The others are fixed once a queue has a topic."""
+"""A pause is an operator's decision. The others decide which jobs run, and in which order."""
 _UNSET_LIMITS = {"maxPerKey": 0, "maxRate": "none"}
 """Brokers omit these values from the description of a queue."""
 _HAS_MORE_PARTITIONS = "partitions cannot be removed"

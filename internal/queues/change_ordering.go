@@ -1,0 +1,108 @@
+package queues
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/queues/catalog"
+)
+
+// The entries of a ledger depend on the queue's ordering, so that can change only while the queue has no
+// unfinished job. No job may start between the check and the change. With the next revision R (Q8):
+//
+//  1. The coordinator stores the old definition again, as revision R+1, but does not copy it to the ledgers.
+//  2. It copies a paused version to them, as revision R.
+//  3. It checks that every partition is empty, and notes where it ends.
+//  4. It stores the change as revision R+2, which resets the partitions to those ends. Jobs that have arrived
+//     since step 3 are behind them, and get the new ordering.
+//
+// If step 4 does not follow, this coordinator or its successor finds R+1 unsynced, and copying it ends the
+// pause. Storing the pause itself would leave the queue paused after a crash.
+
+// changesOrdering reports whether d needs those steps to replace old, which may be nil.
+func changesOrdering(old, d *catalog.Definition) bool {
+	hasLedgers := old != nil && len(old.Topics) > 0
+	return hasLedgers && d.Ordering != old.Ordering
+}
+
+// isReordering reports whether a queue may be between steps 1 and 4. A caller that has read its definition
+// must then not copy that to the ledgers.
+func (co *Coordinator) isReordering(queue string) bool {
+	_, found := co.reordering.Load(queue)
+	return found
+}
+
+// checkReordering rejects a change of the ordering before it pauses the queue.
+func (co *Coordinator) checkReordering(ctx context.Context, old *catalog.Definition) error {
+	if old.SQS != nil && !old.SQS.Created.IsZero() {
+		return fmt.Errorf("%w: the ordering of a queue that SQS has created is fixed", topology.ErrConflict)
+	}
+	_, err := co.partitionsIfEmpty(ctx, old)
+	return err
+}
+
+// putReordered is put for a change of the ordering. It modifies d.
+func (co *Coordinator) putReordered(ctx context.Context, old, d *catalog.Definition) (bool, error) {
+	_, isTaken := co.reordering.LoadOrStore(d.Name, true)
+	if isTaken {
+		return false, errOutdated
+	}
+	defer co.reordering.Delete(d.Name)
+
+	fallback := *old
+	fallback.Revision = d.Revision + 1
+	fallback.Synced = false
+	stored, err := co.put(ctx, old, &fallback)
+	if err != nil || !stored {
+		return false, err
+	}
+
+	paused := *old
+	paused.Revision = d.Revision
+	paused.Paused = true
+	if err := co.sync(ctx, &paused); err != nil {
+		return false, fmt.Errorf("%w: the ordering is unchanged, because a partition is not reachable: %v", topology.ErrUnavailable, err)
+	}
+	partitions, err := co.partitionsIfEmpty(ctx, &paused)
+	if err != nil {
+		return false, err
+	}
+
+	d.Revision += 2
+	for i := range d.Subscriptions {
+		if sub := &d.Subscriptions[i]; slices.Contains(old.Topics, sub.Topic) {
+			resetToEnds(sub, partitions, d.Revision)
+		}
+	}
+	return co.put(ctx, &fallback, d)
+}
+
+// partitionsIfEmpty returns the status of all partitions of d, or topology.ErrConflict if one has an unfinished job.
+func (co *Coordinator) partitionsIfEmpty(ctx context.Context, d *catalog.Definition) ([]topology.QueuePartition, error) {
+	found, err := co.inspectQueue(ctx, d, inspectRequest{Limit: 1})
+	if err != nil {
+		return nil, err
+	}
+	isEmpty := len(found.Entries) == 0 // the counts omit a job whose dead letter is not written yet
+	for _, p := range found.Partitions {
+		isEmpty = isEmpty && p.Backlog+p.Delayed == 0
+	}
+	if !isEmpty {
+		return nil, fmt.Errorf("%w: the ordering of queue %q can change only while it has no unfinished job; "+
+			"let its workers finish them, or cancel them", topology.ErrConflict, d.Name)
+	}
+	return found.Partitions, nil
+}
+
+// resetToEnds starts sub at the ends of its partitions. One that was added since starts at its beginning.
+func resetToEnds(sub *catalog.Subscription, partitions []topology.QueuePartition, revision int64) {
+	sub.Reset = revision
+	sub.Starts = map[topology.Partition]catalog.Start{}
+	for _, p := range partitions {
+		if p.Topic == sub.Topic && p.End > 0 {
+			sub.Starts[p.Partition] = catalog.Start{Offset: p.End, Reset: revision}
+		}
+	}
+}
