@@ -129,6 +129,45 @@ func growUnderFaults(t *testing.T, size int, rng *rand.Rand) {
 	w.check(l, len(faults))
 }
 
+// The first growth needs every broker, and so fails. One of a topic that was created with key order succeeds.
+func TestT7GrowthWithABrokerDownFailsOrKeepsOrder(t *testing.T) {
+	integration.Simulation(t)
+	for down := range 3 {
+		t.Run(fmt.Sprint("broker=", down), func(t *testing.T) {
+			nodetest.Bubble(t, func(t *testing.T) { growWithout(t, down) })
+		})
+	}
+}
+
+func growWithout(t *testing.T, down int) {
+	w := startWorld(t, 3, 3, keepKeyOrder)
+	w.Want(201, "POST /v1/topics", `{"name":"first","partitions":3}`)
+	w.interval = 500 * time.Millisecond
+	l := w.startLoad()
+	time.Sleep(time.Second)
+	w.Kill(down)
+	w.AwaitReady()
+
+	w.Want(503, "PATCH /v1/topics/first", partitionsBody(4))
+	if w.growAsKafka("first", 4) == nil {
+		t.Error("CreatePartitions has succeeded without a broker that it needs")
+	}
+	w.Want(200, "PATCH /v1/topics/t", partitionsBody(4))
+	time.Sleep(time.Second)
+	w.must(w.growAsKafka("t", 7))
+	time.Sleep(time.Second)
+
+	w.Start(down)
+	w.AwaitSettled()
+	time.Sleep(time.Second)
+	l.finish()
+	w.check(l, 2)
+	first := nodetest.Decode[topology.Topic](t, w.Want(200, "GET /v1/topics/first", ""))
+	if first.Partitions != 3 {
+		t.Errorf("the failed growths have left %d partitions", first.Partitions)
+	}
+}
+
 // interrupt calls fault while request runs, or after it if that is faster, and waits for both.
 func interrupt(request func(), after time.Duration, fault func()) {
 	done := make(chan struct{})
