@@ -67,6 +67,9 @@ func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revisi
 		}
 		result.Subscribed = len(d.Topics) > len(old.Topics)
 	}
+	if err := co.checkDeadLetterTopic(ctx, old, d, r); err != nil {
+		return changeResult{}, err
+	}
 	if changesOrdering(old, d) {
 		if err := co.checkReordering(ctx, old); err != nil {
 			return changeResult{}, err

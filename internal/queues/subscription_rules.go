@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -131,9 +132,54 @@ func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges cal
 	return finished, failure
 }
 
-// CheckCompactable returns topology.ErrInvalid if a queue reads a topic, or will once that exists. It
-// ignores share groups, which Kafka allows on a compacted topic.
+// checkDeadLetterTopic rejects a change after which the queue would lose its dead letters (Q16). old is nil
+// for a new queue. A fault that old has already is accepted: rejecting its declaration would stop its
+// workers, and save no letter.
+func (co *Coordinator) checkDeadLetterTopic(ctx context.Context, old, d *catalog.Definition, r *changeRequest) error {
+	letters := d.DeadLetterTopic
+	if letters == "" || r.Delete || r.Restore != nil {
+		return nil
+	}
+	isChosen := old == nil || old.Deleted || old.ConfigOnly || old.DeadLetterTopic != letters
+	wasRead := !isChosen && slices.Contains(old.Topics, letters)
+	if slices.Contains(d.Topics, letters) && !wasRead {
+		return core.Invalid("dead-letter topic %q: the queue reads that topic; choose another", letters)
+	}
+	if !isChosen {
+		return nil
+	}
+
+	t, err := co.cfg.Topics.Current(ctx, letters)
+	switch {
+	case errors.Is(err, topology.ErrUnknownTopic):
+		return nil
+	case err != nil:
+		return fmt.Errorf("cannot tell whether dead-letter topic %s is compacted: %w", letters, err)
+	case t.Config.Compacts():
+		return core.Invalid("dead-letter topic %q: it is compacted, which deletes a letter when a later one has its key; choose another", letters)
+	}
+	return nil
+}
+
+// CheckCompactable returns topology.ErrInvalid if a topic holds the jobs or the dead letters of a queue, or
+// will once it exists.
 func (s *Service) CheckCompactable(ctx context.Context, c core.Caller, topic string) error {
+	if err := s.checkHoldsNoJobs(ctx, c, topic); err != nil {
+		return err
+	}
+	sources, err := s.list(ctx, inspectRequest{DefinitionsOnly: true, DeadLetterTopic: topic})
+	if len(sources) > 0 {
+		return core.Invalid("cleanupPolicy: %s writes its dead letters to topic %s, and compaction would delete a letter when a later one has its key; "+
+			"give the queue another deadLetterTopic first", s.cfg.queueFor(c, sources[0].Name), topic)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot tell whether a queue writes dead letters to topic %s: %w", topic, err)
+	}
+	return nil
+}
+
+// checkHoldsNoJobs ignores share groups, which Kafka allows on a compacted topic.
+func (s *Service) checkHoldsNoJobs(ctx context.Context, c core.Caller, topic string) error {
 	all, err := s.QueuesOf(ctx, topic)
 	for i := range all {
 		if q := &all[i]; !q.Kafka {

@@ -154,6 +154,43 @@ func TestQ16NoQueueOnACompactedTopic(t *testing.T) {
 	}
 }
 
+func TestQ16DeadLetterTopicKeepsItsLetters(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		c := nodetest.StartCluster(t, 1)
+		f := fixture{c.Broker(0), t}
+		api := c.API(t)
+		rejects := func(request, body, cause string) {
+			t.Helper()
+			if r := api.Want(400, request, body); !strings.Contains(r.Body, cause) {
+				t.Errorf("%s %s: got %s", request, body, r.Body)
+			}
+		}
+		const compact = `"config":{"cleanupPolicy":"compact"}`
+		f.Create("jobs", 1)
+		f.Create("letters", 1)
+		api.Want(201, "POST /v1/topics", `{"name":"dlq.table",`+compact+`}`)
+
+		rejects("PUT /v1/queues/q", `{"topics":["jobs"],"deadLetterTopic":"jobs"}`, "reads that topic")
+		rejects("PUT /v1/queues/table", `{"topics":["jobs"]}`, "is compacted")
+		api.Want(201, "PUT /v1/queues/q", `{"topics":["jobs"]}`)
+		rejects("POST /v1/topics", `{"name":"dlq.q",`+compact+`}`, "writes its dead letters")
+		rejects("PATCH /v1/queues/q", `{"deadLetterTopic":"jobs"}`, "reads that topic")
+		rejects("PATCH /v1/queues/q", `{"deadLetterTopic":"dlq.table","dryRun":true}`, "is compacted")
+		api.Want(200, "PATCH /v1/queues/q", `{"deadLetterTopic":"letters"}`)
+		rejects("PATCH /v1/topics/letters", `{`+compact+`}`, "writes its dead letters")
+		f.wantInvalid(f.tryWork("q", "jobs", "letters"), "reads that topic")
+
+		for _, letters := range []string{"jobs", "dlq.table"} {
+			name := "stored-" + letters
+			stored := &topology.Queue{Topics: []string{"jobs"}, QueueSettings: topology.DefaultQueueSettings(name, false)}
+			stored.DeadLetterTopic = letters
+			f.must(f.Core.Queues.(*queues.Service).Import(t.Context(), manifest.Group{Name: name, Queue: stored}))
+			api.Want(200, "PATCH /v1/queues/"+name, `{"addTopics":["jobs"],"deadLetterTopic":"`+letters+`","lease":"1m"}`)
+			f.must(f.tryWork(name, "jobs"))
+		}
+	})
+}
+
 // A restore is the only way left to a queue on a compacted topic.
 func TestStoredQueueOnACompactedTopicRunsAndCountsItsLosses(t *testing.T) {
 	for _, ordering := range []string{topology.OrderingNone, topology.OrderingKey} {

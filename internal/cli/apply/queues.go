@@ -113,10 +113,7 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 	}
 
 	if !isNew {
-		warning, err := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: p.client}, current.Queue, wanted.DeadLetterTopic)
-		if err != nil {
-			return err
-		}
+		warning := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: p.client}, current.Queue, wanted.DeadLetterTopic)
 		if warning != "" {
 			p.warn(fmt.Sprintf("%s: %s", q.object, warning))
 		}

@@ -86,25 +86,21 @@ func (a commands) confirmTopics(ctx context.Context, client *apiclient.Client, n
 	return a.Confirm(ctx, false, question)
 }
 
-// checkDeadLetterTopic warns of the letters that a change leaves behind. It does not ask, because they are kept.
-func (a commands) checkDeadLetterTopic(ctx context.Context, client *apiclient.Client, name string, topics []string, body map[string]any) error {
+// warnOfDeadLetters warns of the letters that a change leaves behind. It does not ask, because they are kept.
+func (a commands) warnOfDeadLetters(ctx context.Context, client *apiclient.Client, name string, body map[string]any) {
 	value, isGiven := body["deadLetterTopic"]
 	if !isGiven {
-		return nil
+		return
 	}
 	q, _, _ := client.Queue(ctx, name) // it may be new; the change reports any other error
-	if len(topics) > 0 {
-		q.Topics = topics
-	}
 	topic, isNamed := value.(string)
 	if !isNamed {
 		topic = topology.DefaultQueueSettings(name, q.Kafka).DeadLetterTopic
 	}
-	warning, err := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: client}, q.Queue, topic)
+	warning := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: client}, q.Queue, topic)
 	if warning != "" {
 		a.Warn(warning)
 	}
-	return err
 }
 
 // withSettings completes c as a command that sends its flags with method, and prints the queue.
@@ -146,9 +142,7 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 				return err
 			}
 		}
-		if err := a.checkDeadLetterTopic(ctx, client, args[0], *topics, body); err != nil {
-			return err
-		}
+		a.warnOfDeadLetters(ctx, client, args[0], body)
 		var raw json.RawMessage
 		if len(body) == 0 && method == http.MethodPatch {
 			_, raw, err = client.Queue(ctx, args[0])

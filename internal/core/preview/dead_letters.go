@@ -3,23 +3,16 @@ package preview
 import (
 	"context"
 	"fmt"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/base/units"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // DeadLetterTopicChange warns of the open letters that q would no longer list with another dead-letter
-// topic, or returns "". It rejects a topic that q reads, because no letter is ever written there.
-func DeadLetterTopicChange(ctx context.Context, src Source, q topology.Queue, topic string) (warning string, _ error) {
-	switch {
-	case topic == q.DeadLetterTopic:
-		return "", nil
-	case slices.Contains(q.Topics, topic):
-		return "", core.Invalid("dead-letter topic %q: the queue reads that topic; choose another", topic)
-	case q.DeadLetterTopic == "":
-		return "", nil
+// topic, or returns "".
+func DeadLetterTopicChange(ctx context.Context, src Source, q topology.Queue, topic string) string {
+	if topic == q.DeadLetterTopic || q.DeadLetterTopic == "" {
+		return ""
 	}
 	counts, err := src.OpenLetters(ctx, q.Name)
 	letters := units.CountThousands(counts.Total, "open dead letter")
@@ -27,8 +20,8 @@ func DeadLetterTopicChange(ctx context.Context, src Source, q topology.Queue, to
 	case err != nil, counts.Next != "":
 		letters = "an unknown number of open dead letters"
 	case counts.Total == 0:
-		return "", nil
+		return ""
 	}
 	return fmt.Sprintf("This leaves %s in %s, where the queue no longer looks. "+
-		"To reach them afterwards, use 'broker queues dead' with --dead-letter-topic %[2]s.", letters, q.DeadLetterTopic), nil
+		"To reach them afterwards, use 'broker queues dead' with --dead-letter-topic %[2]s.", letters, q.DeadLetterTopic)
 }

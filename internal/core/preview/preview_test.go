@@ -46,9 +46,9 @@ func TestPreviewsSayWhatTheyCouldNotRead(t *testing.T) {
 	}
 
 	q := topology.Queue{Name: "q", QueueSettings: topology.DefaultQueueSettings("q", false)}
-	warning, err := DeadLetterTopicChange(t.Context(), outage{}, q, "other")
-	if err != nil || !strings.Contains(warning, "an unknown number of open dead letters in dlq.q") {
-		t.Errorf("dead letters: %q, %v", warning, err)
+	warning := DeadLetterTopicChange(t.Context(), outage{}, q, "other")
+	if !strings.Contains(warning, "an unknown number of open dead letters in dlq.q") {
+		t.Errorf("dead letters: %q", warning)
 	}
 
 	if seek := SeekOf(t.Context(), outage{}, "g", topology.SeekRequest{Topic: "t"}, nil); !seek.RetriesUnknown {

@@ -104,7 +104,7 @@ type Config struct {
 	Broker      Broker
 	StoredBytes func() int64 // of all segments
 	Checks      []Check      // all must pass for readiness
-	// CheckCompactable rejects the compaction of a topic that a queue reads.
+	// CheckCompactable rejects the compaction of a queue's jobs or dead letters.
 	CheckCompactable func(ctx context.Context, c core.Caller, topic string) error
 	// CheckGrowth rejects adding partitions with key order, if that would stop a queue.
 	CheckGrowth func(ctx context.Context, c core.Caller, t *topology.Topic) error

@@ -166,7 +166,7 @@ func (a *Admin) checkMovedKeys(ctx context.Context, name string, patch topology.
 	return nil
 }
 
-// checkCompaction rejects settings that would begin to compact the jobs of a queue (Q16).
+// checkCompaction rejects settings that would begin to compact the jobs or dead letters of a queue (Q16).
 func (a *Admin) checkCompaction(ctx context.Context, c core.Caller, name string, requested topology.TopicConfig) error {
 	if !requested.Compacts() {
 		return nil

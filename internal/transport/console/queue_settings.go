@@ -102,10 +102,7 @@ func updateQueue(r *request) (string, error) {
 	if len(changes) == 0 {
 		return r.finishUnchanged()
 	}
-	warning, err := preview.DeadLetterTopicChange(r.ctx, previewSource{r}, *r.Queue, after.DeadLetterTopic)
-	if err != nil {
-		return "", err
-	}
+	warning := preview.DeadLetterTopicChange(r.ctx, previewSource{r}, *r.Queue, after.DeadLetterTopic)
 	effect := strings.Join(changes, "\n") + "\n\n" + warning
 	if err := r.confirm("Apply changes", strings.TrimSpace(effect), r.Queue.ID, changes, warning == ""); err != nil {
 		return "", err
