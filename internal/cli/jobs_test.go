@@ -39,7 +39,7 @@ func TestJobsGetShowsWhyAJobWaits(t *testing.T) {
 	b := startBroker(t)
 	b.Create("jobs", 1)
 	b.Do("PUT /v1/queues/capped", `{"topics":["jobs"],"maxPerKey":1}`, nil)
-	b.Do("PUT /v1/queues/idle", `{"topics":["jobs"],"paused":true}`, nil)
+	b.Do("PUT /v1/queues/idle", `{"from":"earliest","topics":["jobs"],"paused":true}`, nil)
 	b.Add("jobs", 0, client.Record{Key: []byte("k"), Value: []byte(strings.Repeat("x", 5000))})
 	b.Add("jobs", 0, client.Record{Key: []byte("k"), Value: []byte("second")})
 	b.Do("POST /v1/queues/capped/receive?topic=jobs&wait=20s&lease=10m&maxRecords=2", "", nil)

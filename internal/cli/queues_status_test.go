@@ -18,7 +18,7 @@ func TestQueuesSeek(t *testing.T) {
 	b.Create("b", 1)
 	mustRun(t, b, "1\n2\n3\n", "produce", "a")
 	wantRun(t, b, 0, "", "queues create one -t a")
-	wantRun(t, b, 0, "", "queues create two -t a -t b")
+	wantRun(t, b, 0, "", "queues create two -t a -t b --from earliest")
 	wantRun(t, b, 0, "", "groups seek readers -t a --to earliest")
 
 	wantRun(t, b, 0, "FROM TO a 0 0 2", "queues seek one --to +2 --yes")

@@ -129,7 +129,7 @@ func TestRestoredQueuePushesOnlyOnceResumed(t *testing.T) {
 	f := restoreFrom(t, store, "--webhooks-file", file)
 	// Another queue shows that the broker has started to push.
 	f.add(0, "b")
-	f.Do("PUT /v1/queues/other", `{"topics":["jobs"],"push":"hook"}`, nil)
+	f.Do("PUT /v1/queues/other", `{"from":"earliest","topics":["jobs"],"push":"hook"}`, nil)
 	nodetest.Await(t, "the other queue's pushes", func() bool {
 		var other topology.QueueStatus
 		f.Do("GET /v1/queues/other", "", &other)

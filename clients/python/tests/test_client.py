@@ -264,7 +264,7 @@ class Checks(BrokerCase):
         self.client.declare_queue(queue, queue, lease=timedelta(minutes=1), from_="earliest")
         self.client.declare_queue(queue, queue, max_deliveries=1, dead_letter_topic=self.topic)
         self.assertRaisesRegex(
-            NotWritten, "409", self.client.declare_queue, queue, queue, ordering="key"
+            NotWritten, "409", self.client.declare_queue, queue, queue, delays=False
         )
         reasons = ["CancelledError", "at most 7 days", "caused by KeyError", "raised RetryLater"]
         self.client.produce_batch(queue, map(Message, reasons), partition=0)

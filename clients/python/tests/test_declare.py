@@ -68,7 +68,7 @@ class Declarations(BrokerCase):
         self.assertEqual({name: queue[name] for name in kept}, kept)
         self.assertEqual((queue.get("maxRate"), queue["maxDeliveries"]), (None, 99))
         with self.assertRaisesRegex(NotWritten, "fixed"):
-            self.client.declare_queue(self.topic, self.topic, ordering="none", max_rate=None)
+            self.client.declare_queue(self.topic, self.topic, delays=True, max_rate=None)
 
     def test_a_rejected_creation_is_reported(self) -> None:
         client = self.faulty("pass,409,pass,409")

@@ -80,6 +80,7 @@ class Schemas(GroupCase):
         seen += self.client.read(self.topic, 0, decode=True).records
         seen.append(next(self.client.follow(self.topic, 0, decode=True)))
         seen += self.client.receive(queue + "2", self.topic, wait=10, decode=True)
+        self.client.declare_queue(queue, self.topic, from_="earliest")
         self.client.work(queue, self.topic, take, stop=self.stop, decode=True)
         self.stop.clear()
         consume = self.connect_async().consume

@@ -67,7 +67,7 @@ check("null neither resumes nor throws", async (topic) => {
   assert.deepEqual({ paused, ordering, delays, filter }, kept);
   assert.deepEqual([maxRate, maxDeliveries], [undefined, 9]);
   assert.match(warnings.join(), /retryDelayMax keeps its value/);
-  await assert.rejects(client.declareQueue(topic, topic, { ordering: "none", maxRate: null }), /fixed/);
+  await assert.rejects(client.declareQueue(topic, topic, { delays: true, maxRate: null }), /fixed/);
 });
 
 check("a rejected creation of a queue is reported", async (topic) => {

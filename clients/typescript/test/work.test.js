@@ -65,7 +65,7 @@ check("reasons", async (topic) => {
   const queue = `${topic}.new`;
   await client.declareQueue(queue, queue, { leaseMs: 60_000 });
   await client.declareQueue(queue, queue, { maxDeliveries: 1, deadLetterTopic: topic });
-  await assert.rejects(client.declareQueue(queue, queue, { ordering: "key" }), { status: 409 });
+  await assert.rejects(client.declareQueue(queue, queue, { delays: false }), { status: 409 });
   /** @type {Record<string, () => unknown>} */
   const failures = {
     '{"code":42}': () => ({ code: 42 }),

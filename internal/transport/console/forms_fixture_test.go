@@ -119,7 +119,7 @@ func (f *fixture) populate() {
 func (f *fixture) populateQueues() {
 	f.do("POST /v1/topics", `{"name":"jobs"}`)
 	f.do("PUT /v1/queues/q", `{"topics":["jobs"],"retryDelay":"1h"}`)
-	f.do("PUT /v1/queues/paused", `{"topics":["jobs"],"paused":true}`)
+	f.do("PUT /v1/queues/paused", `{"from":"earliest","topics":["jobs"],"paused":true}`)
 	f.do("POST /v1/topic/jobs/messages?split=array", "[1,2,3,4]")
 	for _, verb := range []string{"ack?", "nack?dead=true&reason=corrupt", "nack?reason=busy"} {
 		f.work("maxRecords=1&wait=10s", verb)

@@ -188,7 +188,7 @@ func TestQueuePagesNeedPermissions(t *testing.T) {
 	t.Parallel()
 	b, v := startSecured(t)
 	admin := visit(t, b)
-	const definition = `{"topics":["t"],"retryDelay":"1h"}`
+	const definition = `{"from":"earliest","topics":["t"],"retryDelay":"1h"}`
 	b.Create("t", 1)
 	b.Do("PUT /v1/queues/q", definition, nil)
 	b.Do("PUT /v1/queues/private", definition, nil)
@@ -240,7 +240,7 @@ func TestReplacedJobs(t *testing.T) {
 	b := nodetest.Start(t)
 	b.Create("t", 1)
 	b.Do("PUT /v1/queues/q", `{"topics":["t"],"ordering":"latest"}`, nil)
-	b.Do("PUT /v1/queues/plain", `{"topics":["t"]}`, nil)
+	b.Do("PUT /v1/queues/plain", `{"from":"earliest","topics":["t"]}`, nil)
 	for i := range 3 {
 		b.Add("t", 0, client.Record{Key: []byte("k"), Value: fmt.Append(nil, "job-", i)})
 	}

@@ -157,7 +157,7 @@ func TestOtherTopicsAreSpared(t *testing.T) { inBothProtocols(t, testOtherTopics
 
 func testOtherTopicsAreSpared(t *testing.T, b *broker) {
 	b.createQueue("shared", nil)
-	b.Do("PUT /v1/queues/audit", `{"topics":["shared"]}`, nil)
+	b.Do("PUT /v1/queues/audit", `{"from":"earliest","topics":["shared"]}`, nil)
 	b.call("DeleteQueue", request{"QueueUrl": "shared"})
 	if !b.hasTopic("shared") {
 		t.Error("a topic that another queue reads was deleted")
@@ -248,7 +248,7 @@ func TestRecreatedQueueStartsEmpty(t *testing.T) {
 	for name, remove := range map[string]func(name string){
 		"native.fifo": func(name string) { b.Do("DELETE /v1/queues/"+name, "", nil) },
 		"queue.fifo": func(name string) {
-			b.Do("PUT /v1/queues/audit", `{"topics":["`+name+`"]}`, nil)
+			b.Do("PUT /v1/queues/audit", `{"from":"earliest","topics":["`+name+`"]}`, nil)
 			deleteQueue(name)
 		},
 		"group.fifo": func(name string) {

@@ -70,7 +70,7 @@ func TestResponses(t *testing.T) {
 			record("PUT /v1/consumer/register?consumerId=c&topic=orders&group="+name, "")
 		}
 		for _, name := range []string{"native", "kafka"} {
-			record("PUT /v1/queues/"+name, `{"topics":["orders"]}`)
+			record("PUT /v1/queues/"+name, `{"from":"earliest","topics":["orders"]}`)
 		}
 		for _, name := range []string{"native", "queue"} {
 			fmt.Fprintf(&got, "OffsetCommit %s\n\t%v\n", name, commitKafka(name))

@@ -21,7 +21,7 @@ func TestPartialGroupListHasAWarning(t *testing.T) {
 	c := start(t, harness.ClusterOptions{Size: 6})
 	b := c.Broker(4)
 	for i := range queues {
-		b.Must(t, http.StatusCreated, "PUT", harness.AdminPort, fmt.Sprint("/v1/queues/queue-", i), fmt.Sprintf(`{"topics":[%q]}`, topic))
+		b.Must(t, http.StatusCreated, "PUT", harness.AdminPort, fmt.Sprint("/v1/queues/queue-", i), fmt.Sprintf(`{"from":"earliest","topics":[%q]}`, topic))
 	}
 	complete := func() bool {
 		out, ok := command(t, b, "groups", "list")

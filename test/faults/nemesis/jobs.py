@@ -20,7 +20,7 @@ from .workload import KAFKA_CONFIG, Workload
 TOPIC, RESULTS, LETTERS, PARTITIONS = "jobs", "job-results", "job-letters", 3
 WORKERS, BOOKERS = "workers", "bookers"
 LEASE_SECONDS, DELAY_SECONDS, KEYS = 3, 1, 40
-SETTINGS = {"topics": [TOPIC], "lease": f"{LEASE_SECONDS}s", "maxDeliveries": 0}
+SETTINGS = {"topics": [TOPIC], "from": "earliest", "lease": f"{LEASE_SECONDS}s", "maxDeliveries": 0}
 TRANSIENT = (0, 409, 421, 429, 503, 504, 507)
 
 

@@ -32,7 +32,7 @@ func TestIdleWorkersFitInASmallBroker(t *testing.T) {
 		names = append(names, strconv.Quote(name))
 	}
 	for i := range queues {
-		c.a.must(t, http.StatusCreated, 0, "PUT", fmt.Sprint("/v1/queues/a.", i), `{"lease":"1h","topics":[`+strings.Join(names, ",")+`]}`)
+		c.a.must(t, http.StatusCreated, 0, "PUT", fmt.Sprint("/v1/queues/a.", i), `{"lease":"1h","from":"earliest","topics":[`+strings.Join(names, ",")+`]}`)
 	}
 
 	before := memoryInUse(t, c.Broker(0))

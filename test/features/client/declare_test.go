@@ -65,9 +65,9 @@ func TestDeclareQueueAddsTopicsAndRemovesNone(t *testing.T) {
 		if !slices.Equal(status.Topics, []string{"bulk", "other", "urgent"}) {
 			t.Errorf("the queue reads %v; error %v", status.Topics, err)
 		}
-		err = c.DeclareQueue(t.Context(), "q", "bulk", client.QueueSettings{Ordering: "key"})
+		err = c.DeclareQueue(t.Context(), "q", "bulk", client.QueueSettings{Filter: []string{"type=a"}})
 		if err == nil || !strings.Contains(err.Error(), "create another queue with from=latest") {
-			t.Errorf("adding key order: %v", err)
+			t.Errorf("adding a filter: %v", err)
 		}
 	})
 }

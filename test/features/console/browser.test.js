@@ -487,7 +487,7 @@ test("find a job, its error and its worker", async () => {
   await submit("Sign in", { user: "admin", password: ADMIN_PASSWORD });
   await api("POST", "/v1/topics", { name: "mail", partitions: 1 });
   await api("PUT", QUEUE_API, { topics: ["mail"], retryDelay: "1h" });
-  await api("PUT", "/v1/queues/audit", { topics: ["mail"] });
+  await api("PUT", "/v1/queues/audit", { topics: ["mail"], from: "earliest" });
   const records = Array.from({ length: 14 }, (_, n) => ({ key: MARKUP, value: { n, note: MARKUP }, headers: n < 12 ? {} : { "skein-delay": "1h" } }));
   await api("POST", "/v1/topic/mail/messages", records, "application/vnd.skein.records+json");
   ids.push(...(await (await api("GET", `${QUEUE_API}/jobs`)).json()).jobs.map((/** @type {{id: string}} */ job) => job.id));

@@ -244,6 +244,7 @@ func TestStatusWithUnreadableSegments(t *testing.T) {
 				}
 			}
 		}
+		c.at(0).Want(201, "PUT /v1/queues/late", `{"from":"earliest","topics":["jobs"]}`)
 		seen := map[int]bool{}
 		for attempt := 0; len(seen) < partitions; attempt++ {
 			r := c.at(0).Do("POST /v1/queues/late/receive?topic=jobs&wait=1s&maxRecords=100", "")

@@ -154,7 +154,7 @@ type queue struct {
 // createQueue takes settings as JSON members. Leases outlast the test.
 func (c *cluster) createQueue(name, topic string, settings ...string) queue {
 	c.t.Helper()
-	members := append([]string{`"lease":"1h"`, fmt.Sprintf(`"topics":[%q]`, topic)}, settings...)
+	members := append([]string{`"lease":"1h"`, `"from":"earliest"`, fmt.Sprintf(`"topics":[%q]`, topic)}, settings...)
 	c.call("PUT /v1/queues/"+name, "{"+strings.Join(members, ",")+"}", nil)
 	return queue{c, name, topic}
 }

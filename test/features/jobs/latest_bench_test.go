@@ -46,7 +46,7 @@ func (c *cluster) fillBacklog(topic string, jobs int) {
 // drainBacklog works off a topic with a new queue. It returns the runs, and the brokers' CPU time.
 func (c *cluster) drainBacklog(topic, name, ordering string, jobs int) (runs int, used time.Duration) {
 	used = c.cpuTimeOf(func() {
-		q := c.createQueue(name, topic, `"from":"earliest"`, fmt.Sprintf(`"ordering":%q`, ordering))
+		q := c.createQueue(name, topic, fmt.Sprintf(`"ordering":%q`, ordering))
 		for progressed := time.Now(); ; {
 			list := q.receive(jobsPerReceive, 100*time.Millisecond)
 			q.settle("ack", list...)

@@ -271,7 +271,7 @@ func delays(q *queue) {
 	q.take("lease=1h", "b1", "b2")
 	q.awaitCounts("backlog=6 leased=6 delayed=1")
 
-	q.want(201, "PUT /v1/queues/$Q-now", `{"topics":["$Q"],"delays":false}`)
+	q.want(201, "PUT /v1/queues/$Q-now", `{"from":"earliest","topics":["$Q"],"delays":false}`)
 	nodetest.Await(q, "a queue without delays to get the record", func() bool {
 		return strings.Contains(q.do("POST /v1/queues/$Q-now/receive?topic=$Q&wait=1s&maxRecords=10", "").Body, "far1")
 	})

@@ -21,7 +21,7 @@ const shortWeek = "--retention-age=2s"
 
 // createPlainQueue creates a queue with the default settings.
 func (c *cluster) createPlainQueue(name, topic string) {
-	c.ok("PUT /v1/queues/"+name, fmt.Sprintf(`{"topics":[%q]}`, topic))
+	c.ok("PUT /v1/queues/"+name, fmt.Sprintf(`{"from":"earliest","topics":[%q]}`, topic))
 }
 
 func (c *cluster) queue(name string) topology.QueueStatus {

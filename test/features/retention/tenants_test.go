@@ -52,7 +52,7 @@ func TestTenantAtItsLimitsFinishesJobsAndSeesWhoKeepsThem(t *testing.T) {
 		c.ok("PUT /v1/quotas", `{"principal":"owner","produceBytesPerSecond":1}`, as("admin")...)
 		c.ok("POST /v1/topics", `{"name":"jobs","partitions":1,"config":{`+keepsJobs+`}}`, as("owner")...)
 		c.ok("PUT /v1/queues/jobs", `{"topics":["jobs"]}`, as("owner")...)
-		c.ok("PUT /v1/queues/forgotten", `{"topics":["jobs"]}`)
+		c.ok("PUT /v1/queues/forgotten", `{"from":"earliest","topics":["jobs"]}`)
 		c.api.Want(409, "POST /v1/topics", `{"name":"dlq.jobs","partitions":1}`, as("owner")...)
 
 		c.produceLarge("jobs")

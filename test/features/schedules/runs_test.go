@@ -93,8 +93,9 @@ func testSkipIfUnfinished(b broker) {
 	wantJobs("before the first worker", 1)
 
 	first := b.lease("q")
+	b.Do("PUT /v1/queues/other", `{"from":"earliest","topics":["work"]}`, nil)
 	second := b.lease("other")
-	b.Do("PUT /v1/queues/filtered", `{"topics":["work"],"filter":["a=b"]}`, nil)
+	b.Do("PUT /v1/queues/filtered", `{"from":"earliest","topics":["work"],"filter":["a=b"]}`, nil)
 	if b.cluster.Size() > 1 {
 		b.cluster.Kill(1)
 		b.cluster.AwaitReady()

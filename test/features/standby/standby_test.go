@@ -157,7 +157,7 @@ func TestDefinitionsFollowTheSource(t *testing.T) {
 		primary := startPrimary(t, 1)
 		primary.createTopic("jobs", 1)
 		for _, name := range []string{"q", "deleted", "taken"} {
-			primary.Want(201, "PUT /v1/queues/"+name, `{"topics":["jobs"]}`)
+			primary.Want(201, "PUT /v1/queues/"+name, `{"from":"earliest","topics":["jobs"]}`)
 			primary.Want(201, "PUT /v1/schedules/"+name, `{"topic":"jobs","value":1,"every":"1d"}`)
 		}
 		primary.enqueue("first", "")

@@ -22,7 +22,7 @@ func TestPartialListKeepsTheReadableQueues(t *testing.T) {
 		api := c.API(t).At(c.URL(4))
 		api.Want(http.StatusCreated, "POST /v1/topics", `{"name":"jobs"}`)
 		for i := range 20 {
-			api.Want(http.StatusCreated, fmt.Sprint("PUT /v1/queues/queue-", i), `{"topics":["jobs"]}`)
+			api.Want(http.StatusCreated, fmt.Sprint("PUT /v1/queues/queue-", i), `{"from":"earliest","topics":["jobs"]}`)
 		}
 		countListed := func() int { return strings.Count(api.Want(http.StatusOK, "GET /v1/groups", "").Body, `"name":"queue-`) }
 

@@ -6,6 +6,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -131,7 +132,33 @@ func addPartitions(g *generator) step {
 		return write(g)
 	}
 	t.partitions += 1 + g.IntN(2)
-	return calls(`PATCH /v1/topics/%s {"partitions":%d}`, t.name, t.partitions)
+	request := "PATCH /v1/topics/" + t.name
+	body := fmt.Sprintf(`{"partitions":%d}`, t.partitions)
+	dryRun := fmt.Sprintf(`{"partitions":%d,"dryRun":true}`, t.partitions)
+	return does(func(w *twin) {
+		w.cancelLongWaits(request, dryRun)
+		w.call(request, body)
+	}, "%s %s", request, body)
+}
+
+var longWait = regexp.MustCompile(`would stop queue "([^"]+)".* job (\S+),`)
+
+// cancelLongWaits cancels each job that the dry run of a growth names (Q18).
+func (w *twin) cancelLongWaits(request, dryRun string) {
+	canceled := map[string]bool{}
+	for {
+		detail := parse(w.send(request, dryRun).Body).get("detail").text()
+		named := longWait.FindStringSubmatch(detail)
+		if named == nil {
+			return
+		}
+		cancel := fmt.Sprintf("POST /v1/queues/%s/jobs/%s/cancel", named[1], named[2])
+		if canceled[cancel] {
+			w.t.Fatalf("a canceled job prevents a growth: %s", detail)
+		}
+		canceled[cancel] = true
+		w.change(cancel, "")
+	}
 }
 
 func configureTopic(g *generator) step {

@@ -199,7 +199,7 @@ func (m *month) replayBesideReminders() {
 func (m *month) tryToRename() {
 	for _, s := range m.services {
 		renamed := m.start(s, "send-"+s.name)
-		cause := fmt.Sprintf("because queue %q has finished", s.name)
+		cause := "because another queue reads topic " + s.name
 		harness.Eventually(m, timeout, "the rejection", func() bool { return strings.Contains(renamed.Output(), cause) })
 		<-renamed.Done()
 		if renamed.cmd.ProcessState.Success() || strings.Contains(renamed.Output(), "sent ") {
