@@ -56,3 +56,21 @@ func TestQ18GrowthThatWouldStopAQueueIsRejected(t *testing.T) {
 		w.Want(200, "PATCH /v1/topics/t", partitionsBody(6))
 	})
 }
+
+// One of the brokers leads the job's partition, and one coordinates its queue.
+func TestQ18UnreachableLeaderDoesNotAllowAGrowth(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		w := startWorld(t, 3, 3, keepKeyOrder)
+		w.Want(201, "PUT /v1/queues/ledger", `{"topics":["t"],"ordering":"key"}`)
+		w.remind()
+		for broker := range w.Size() {
+			w.Isolate(broker)
+			r := w.At(w.URL((broker+1)%w.Size())).Do("PATCH /v1/topics/t", `{"partitions":4,"dryRun":true}`)
+			if r.Status != 409 && r.Status != 503 {
+				t.Errorf("without broker %d: %d %s", broker, r.Status, r.Body)
+			}
+			w.Network.Heal()
+			w.AwaitSettled()
+		}
+	})
+}

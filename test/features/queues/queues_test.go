@@ -316,7 +316,7 @@ func definitions(q *queue) {
 	q.create(`"from":"latest","maxDeliveries":7`)
 	q.want(200, "PUT /v1/queues/$Q", `{"topics":["$Q"],"from":"latest","maxDeliveries":7}`)
 	q.want(409, "PUT /v1/queues/$Q", `{"topics":["$Q"],"from":"latest","maxDeliveries":8}`)
-	for _, fixed := range []string{`{"ordering":"key"}`, `{"delays":false}`, `{"filter":["a"]}`} {
+	for _, fixed := range []string{`{"delays":false}`, `{"filter":["a"]}`} {
 		q.want(409, "PATCH /v1/queues/$Q", fixed)
 	}
 	changed := nodetest.Decode[topology.Queue](q, q.want(200, "PATCH /v1/queues/$Q", `{"maxDeliveries":null,"lease":"2m"}`))

@@ -19,7 +19,7 @@ client.create_topic(NAME)
 for option, configured in CONFIGURED.items():
     queue = f"{NAME}.{option}"
     url = f"{URL}/v1/queues/{queue}"
-    definition = json.dumps({"topics": [NAME], **configured}).encode()
+    definition = json.dumps({"topics": [NAME], "from": "earliest", **configured}).encode()
     urlopen(Request(url, definition, method="PUT")).close()
     try:
         client.declare_queue(queue, NAME, max_deliveries=9, **{option: None})
