@@ -61,24 +61,19 @@ func TestQ8OrderingChangesWhileAQueueIsEmpty(t *testing.T) {
 	})
 }
 
-// Two jobs of a key arrive at each moment of the change, while a worker waits for them.
+// Two jobs of a key arrive at each moment of the change, and a worker asks for them at once.
 func TestQ8JobThatRacesAChangeOfOrderingRunsOnce(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T) {
 		c := nodetest.StartCluster(t, 3)
 		f := fixture{c.Broker(0), t}
 		f.Create("jobs", 3)
 		f.receive()
-		for i := range c.Size() {
-			c.Slow(i, time.Millisecond)
-		}
+		c.Slow(2, 10*time.Millisecond) // the other leaders then wait between the check and the change
 		changes := map[bool]int{}
 		for round := range 40 {
 			changed := make(chan error)
-			go func() {
-				time.Sleep(10 * time.Millisecond)
-				changed <- f.tryOrdering("key")
-			}()
-			time.Sleep(time.Duration(round) * 2 * time.Millisecond)
+			go func() { changed <- f.tryOrdering("key") }()
+			time.Sleep(time.Duration(round) * 5 * time.Millisecond)
 			f.add(round%3, "a1", "a2")
 			first, err := f.tryReceive(t.Context(), 2, 20*time.Second, nil)
 			f.must(err)
