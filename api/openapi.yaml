@@ -1829,7 +1829,7 @@ paths:
         starts at the first record. The broker recognizes one by `Accept: text/event-stream`, `Cache-Control:
         no-cache`, and `Sec-Fetch-Mode` or a `Mozilla/` user agent.
 
-        A stream without a group has at most stream-partitions (256) partitions. It opens with a `position` event,
+        A stream without a group has at most stream-partitions (4,096) partitions. It opens with a `position` event,
         so a client can resume before its first record. On resuming, the start parameters apply only to partitions that
         the ID lacks, and an ID from another topic gets 400 (`topic-changed`). A group member stays for
         3 seconds after its stream closes, and a second stream with its `consumerId` ends the first. A client that
@@ -2058,7 +2058,9 @@ paths:
         Adding partitions turns on `keepKeyOrder` unless that is false, and then pauses the topic's writes for up
         to 5 seconds. After a 503, the topic has its old count, but it may have the new settings. A compacted topic
         that has records cannot get more partitions, and one that keeps key order cannot begin to be compacted
-        while it has records from before an addition (409).
+        while it has records from before an addition (409). Adding partitions with key order also gets 409 while a
+        queue with key order has a job with a key that is due in over five minutes, or whose backoff is that long.
+        So does a growth past stream-partitions (4,096).
       requestBody:
         required: true
         content:
@@ -2533,10 +2535,10 @@ paths:
         log is clamped, which adds `requested` and a warning. If a partition has no leader for produce-timeout, the
         503 says how many moved.
 
-        A queue stands at its oldest unfinished job. Its seek to a time runs the finished jobs from then on again, except
-        the canceled ones, and drops no job. That needs `force` only for leased jobs of a queue with key order. Any other
-        forward seek drops the jobs before the target, and changes no later job. A seek back runs all jobs from the
-        target on again. Repeating a seek to an offset counts as a seek back.
+        A queue stands at its oldest unfinished job. Its seek to a time runs the finished jobs from then on again,
+        and drops no job. That needs `force` only for leased jobs of a queue with key order. Any other
+        forward seek drops the jobs before the target, and changes no later job. A seek back runs the jobs from the
+        target on again. Repeating a seek to an offset counts as a seek back. No seek runs a canceled or purged job.
       parameters:
         - name: partition
           in: query
@@ -6156,10 +6158,10 @@ components:
       properties:
         lost: { type: array, items: { type: string }, description: "Receipts of records that were delivered again, or are dead." }
     QueueSettings:
-      description: docs/reference/settings.md lists the defaults. `ordering`, `delays` and `filter` are fixed once the queue has a topic.
+      description: docs/reference/settings.md lists the defaults. `delays` and `filter` are fixed once the queue has a topic. Changing `ordering` gets 409 while the queue has an unfinished job.
       type: object
       properties:
-        from: { type: string, description: "Where the queue starts in the topics that this request adds, or else in its first ones: `earliest`, `latest`, a time, or a duration ago. The default is `earliest`. Adding a topic without it gets 400, also in a receive, if another queue, even a deleted one, has finished or skipped jobs of that topic, or if the stored value would skip records. Repeating the stored value counts as omitting it, unless that is `earliest`." }
+        from: { type: string, description: "Where the queue starts in the topics that this request adds, or else in its first ones: `earliest`, `latest`, a time, or a duration ago. The default is `earliest`. Adding a topic without it gets 400, also in a receive, if another queue reads that topic, if a deleted one has finished jobs of it, or if the stored value would skip records. Repeating the stored value counts as omitting it, unless that is `earliest`." }
         lease: { type: string, description: "The default duration of a lease, `1s` to `12h`." }
         maxDeliveries: { type: integer, minimum: 0, maximum: 1000, description: Deliveries after which a record is dead-lettered. 0 is unlimited. }
         maxLeased: { type: integer, minimum: 1, maximum: 50000, description: Open leases per partition. }

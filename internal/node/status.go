@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -110,7 +111,13 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			Kafka:     func() topology.KafkaAddresses { return n.kafkaAddrs },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
-		CheckCompactable: func(ctx context.Context, topic string) error { return n.queues.CheckCompactable(ctx, topic) },
+		CheckCompactable: func(ctx context.Context, c core.Caller, topic string) error {
+			return n.queues.CheckCompactable(ctx, c, topic)
+		},
+		StreamPartitions: n.cfg.StreamPartitions,
+		CheckGrowth: func(ctx context.Context, c core.Caller, t *topology.Topic) error {
+			return n.jobs.CheckGrowth(ctx, c, t)
+		},
 
 		CaughtUp: n.rollout.CheckCaughtUp, StopRequested: n.rollout.StopRequested,
 		Checks: []admin.Check{

@@ -2,13 +2,12 @@ package queues
 
 import (
 	"context"
+	"errors"
 	"fmt"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/google/uuid"
-	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -37,16 +36,31 @@ func (co *Coordinator) checkSubscription(ctx context.Context, d *catalog.Definit
 	if r.choosesStart(d, t.Name) {
 		return nil
 	}
-	other, jobs, err := co.mostFinished(ctx, t, d)
-	if jobs == 0 {
+	if err := co.checkOnlyReader(ctx, d, t.Name); err != nil {
 		return err
 	}
-	cause := fmt.Sprintf("queue %q has finished or skipped", other)
-	if other == deletedQueues {
-		cause = "a queue that no longer reads it has finished or skipped up to"
+	hasFinished, err := co.hasFinishedJobs(ctx, t, d)
+	if hasFinished {
+		return fromRequired(d, "a queue that no longer reads topic "+t.Name+" has finished jobs of it")
 	}
-	return fmt.Errorf("%w from: queue %q must set it, because %s %s of topic %s; %s",
-		topology.ErrInvalid, d.Name, cause, units.Count(jobs, "job"), t.Name, startChoices(d))
+	return err
+}
+
+// checkOnlyReader rejects d if another queue reads a topic, or will once that exists.
+func (co *Coordinator) checkOnlyReader(ctx context.Context, d *catalog.Definition, topic string) error {
+	all, err := co.QueuesOf(ctx, topic)
+	isOther := func(q topology.QueueStatus) bool { return q.Name != d.Name }
+	if slices.ContainsFunc(all, isOther) {
+		return fromRequired(d, "another queue reads topic "+topic) // the caller may not be allowed to see it
+	}
+	if err != nil {
+		return fmt.Errorf("cannot tell whether another queue reads topic %s: %w", topic, err)
+	}
+	return nil
+}
+
+func fromRequired(d *catalog.Definition, cause string) error {
+	return fmt.Errorf("%w from: queue %q must set it, because %s; %s", topology.ErrInvalid, d.Name, cause, startChoices(d))
 }
 
 // startChoices names the values of from that would count for a new topic of d.
@@ -73,33 +87,27 @@ func (r *changeRequest) choosesStart(d *catalog.Definition, topic string) bool {
 // deletedQueues stands for the name of all queues that no longer read a topic.
 const deletedQueues = ""
 
-// mostFinished returns the queue that has finished the most jobs of t, before d gets that topic. After an
-// error, it has counted only some partitions.
-func (pr *peers) mostFinished(ctx context.Context, t *topology.Topic, d *catalog.Definition) (queue string, jobs int64, _ error) {
+// hasFinishedJobs reports whether a queue that no longer reads t has finished jobs of it, before d gets
+// that topic. After an error, it has asked only some partitions.
+func (pr *peers) hasFinishedJobs(ctx context.Context, t *topology.Topic, d *catalog.Definition) (bool, error) {
 	gathered := pr.inspect.Gather(ctx, call.PartitionsOf(*t), inspectRequest{DefinitionsOnly: true, FinishedIn: t.ID}, leaderWait)
-	finished := map[string]int64{}
-	for _, part := range gathered.Parts {
-		for name, n := range part.Value.Finished {
-			finished[name] += n
-		}
-	}
 	isBeingDropped := slices.ContainsFunc(d.Dropped, func(sub catalog.Subscription) bool { return sub.ID == t.ID })
-	if !isBeingDropped {
-		delete(finished, d.Name) // a concurrent request has just added the topic
-	}
-	for _, name := range slices.Sorted(maps.Keys(finished)) {
-		if finished[name] >= jobs {
-			queue = name
-			jobs = finished[name]
+	for _, part := range gathered.Parts {
+		for name, jobs := range part.Value.Finished {
+			wasJustAdded := name == d.Name && !isBeingDropped // by a concurrent request
+			if jobs > 0 && !wasJustAdded {
+				return true, nil
+			}
 		}
 	}
 	if err := gathered.Err(); err != nil {
-		return queue, jobs, fmt.Errorf("cannot tell whether another queue has finished jobs of topic %s: %w", t.Name, err)
+		return false, fmt.Errorf("cannot tell whether another queue has finished jobs of topic %s: %w", t.Name, err)
 	}
-	return queue, jobs, nil
+	return false, nil
 }
 
 // countFinished returns how many jobs each queue has finished in a topic's partitions in some ranges.
+// A deleted queue has its name until the deletion has reached the ledger.
 func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges call.Ranges) (finished map[string]int64, failure error) {
 	finished = map[string]int64{}
 	t, exists := ld.cfg.Topics.ByID(topic)
@@ -124,14 +132,59 @@ func (ld *Leader) countFinished(ctx context.Context, topic uuid.UUID, ranges cal
 	return finished, failure
 }
 
-// CheckCompactable returns topology.ErrInvalid if a queue reads a topic, or will once that exists. It
-// ignores share groups, which Kafka allows on a compacted topic.
-func (s *Service) CheckCompactable(ctx context.Context, topic string) error {
+// checkDeadLetterTopic rejects a change after which the queue would lose its dead letters (Q16). old is nil
+// for a new queue. A fault that old has already is accepted: rejecting its declaration would stop its
+// workers, and save no letter.
+func (co *Coordinator) checkDeadLetterTopic(ctx context.Context, old, d *catalog.Definition, r *changeRequest) error {
+	letters := d.DeadLetterTopic
+	if letters == "" || r.Delete || r.Restore != nil {
+		return nil
+	}
+	isChosen := old == nil || old.Deleted || old.ConfigOnly || old.DeadLetterTopic != letters
+	wasRead := !isChosen && slices.Contains(old.Topics, letters)
+	if slices.Contains(d.Topics, letters) && !wasRead {
+		return core.Invalid("dead-letter topic %q: the queue reads that topic; choose another", letters)
+	}
+	if !isChosen {
+		return nil
+	}
+
+	t, err := co.cfg.Topics.Current(ctx, letters)
+	switch {
+	case errors.Is(err, topology.ErrUnknownTopic):
+		return nil
+	case err != nil:
+		return fmt.Errorf("cannot tell whether dead-letter topic %s is compacted: %w", letters, err)
+	case t.Config.Compacts():
+		return core.Invalid("dead-letter topic %q: it is compacted, which deletes a letter when a later one has its key; choose another", letters)
+	}
+	return nil
+}
+
+// CheckCompactable returns topology.ErrInvalid if a topic holds the jobs or the dead letters of a queue, or
+// will once it exists.
+func (s *Service) CheckCompactable(ctx context.Context, c core.Caller, topic string) error {
+	if err := s.checkHoldsNoJobs(ctx, c, topic); err != nil {
+		return err
+	}
+	sources, err := s.list(ctx, inspectRequest{DefinitionsOnly: true, DeadLetterTopic: topic})
+	if len(sources) > 0 {
+		return core.Invalid("cleanupPolicy: %s writes its dead letters to topic %s, and compaction would delete a letter when a later one has its key; "+
+			"give the queue another deadLetterTopic first", s.cfg.queueFor(c, sources[0].Name), topic)
+	}
+	if err != nil {
+		return fmt.Errorf("cannot tell whether a queue writes dead letters to topic %s: %w", topic, err)
+	}
+	return nil
+}
+
+// checkHoldsNoJobs ignores share groups, which Kafka allows on a compacted topic.
+func (s *Service) checkHoldsNoJobs(ctx context.Context, c core.Caller, topic string) error {
 	all, err := s.QueuesOf(ctx, topic)
 	for i := range all {
 		if q := &all[i]; !q.Kafka {
-			return fmt.Errorf("%w cleanupPolicy: queue %q reads topic %s, and compaction would delete a job when a later one has its key; "+
-				"remove the topic from the queue first", topology.ErrInvalid, q.Name, topic)
+			return fmt.Errorf("%w cleanupPolicy: %s reads topic %s, and compaction would delete a job when a later one has its key; "+
+				"remove the topic from the queue first", topology.ErrInvalid, s.cfg.queueFor(c, q.Name), topic)
 		}
 	}
 	if err != nil {

@@ -113,10 +113,7 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 	}
 
 	if !isNew {
-		warning, err := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: p.client}, current.Queue, wanted.DeadLetterTopic)
-		if err != nil {
-			return err
-		}
+		warning := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: p.client}, current.Queue, wanted.DeadLetterTopic)
 		if warning != "" {
 			p.warn(fmt.Sprintf("%s: %s", q.object, warning))
 		}
@@ -196,7 +193,7 @@ func compareSettings(current topology.Queue, wanted topology.QueueSettings) (det
 	before := settingTexts(current.QueueSettings)
 	after := settingTexts(wanted)
 	var fixed differences
-	for _, key := range []string{"ordering", "delays", "filter"} {
+	for _, key := range []string{"delays", "filter"} {
 		fixed.compare(key, before[key], after[key])
 	}
 	if len(fixed) > 0 && len(current.Topics) > 0 {

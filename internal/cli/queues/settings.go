@@ -41,7 +41,7 @@ func (a commands) createCommand() *cobra.Command {
 		Long: `Create a queue. It is an error only if it exists with other settings. A queue
 with the default settings needs no creation: its first worker creates it.
 
-Once another queue has finished or skipped jobs of a topic, --from is required:
+If another queue reads a topic, or has finished jobs of it, --from is required:
 earliest runs all retained jobs, and latest only new ones. A topic must not be
 compacted.`,
 		Example: `  broker queues create billing --topic orders --ordering key --max-deliveries 10
@@ -52,10 +52,11 @@ compacted.`,
 func (a commands) configCommand() *cobra.Command {
 	return a.withSettings(http.MethodPatch, &cobra.Command{
 		Use: "config QUEUE", Short: "Show or change a queue's settings",
-		Long: `Show or change a queue's settings. The value "default" resets one. --ordering,
---delays and --filter are fixed once the queue has a topic. --topic replaces the
-queue's topics, and drops its progress in the others. If that drops unfinished
-jobs, the command counts them and asks first.`,
+		Long: `Show or change a queue's settings. The value "default" resets one. --delays and
+--filter are fixed once the queue has a topic, and --ordering can change only
+while it has no unfinished job. --topic replaces the queue's topics, and drops
+its progress in the others. If that drops unfinished jobs, the command counts
+them and asks first.`,
 		Example: `  broker queues config billing --lease 5m --retry-delay default
   broker queues config billing --paused`,
 	})
@@ -85,25 +86,21 @@ func (a commands) confirmTopics(ctx context.Context, client *apiclient.Client, n
 	return a.Confirm(ctx, false, question)
 }
 
-// checkDeadLetterTopic warns of the letters that a change leaves behind. It does not ask, because they are kept.
-func (a commands) checkDeadLetterTopic(ctx context.Context, client *apiclient.Client, name string, topics []string, body map[string]any) error {
+// warnOfDeadLetters warns of the letters that a change leaves behind. It does not ask, because they are kept.
+func (a commands) warnOfDeadLetters(ctx context.Context, client *apiclient.Client, name string, body map[string]any) {
 	value, isGiven := body["deadLetterTopic"]
 	if !isGiven {
-		return nil
+		return
 	}
 	q, _, _ := client.Queue(ctx, name) // it may be new; the change reports any other error
-	if len(topics) > 0 {
-		q.Topics = topics
-	}
 	topic, isNamed := value.(string)
 	if !isNamed {
 		topic = topology.DefaultQueueSettings(name, q.Kafka).DeadLetterTopic
 	}
-	warning, err := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: client}, q.Queue, topic)
+	warning := preview.DeadLetterTopicChange(ctx, command.PreviewSource{Client: client}, q.Queue, topic)
 	if warning != "" {
 		a.Warn(warning)
 	}
-	return err
 }
 
 // withSettings completes c as a command that sends its flags with method, and prints the queue.
@@ -145,9 +142,7 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 				return err
 			}
 		}
-		if err := a.checkDeadLetterTopic(ctx, client, args[0], *topics, body); err != nil {
-			return err
-		}
+		a.warnOfDeadLetters(ctx, client, args[0], body)
 		var raw json.RawMessage
 		if len(body) == 0 && method == http.MethodPatch {
 			_, raw, err = client.Queue(ctx, args[0])

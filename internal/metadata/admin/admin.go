@@ -8,6 +8,7 @@ import (
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/placement"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -103,8 +104,12 @@ type Config struct {
 	Broker      Broker
 	StoredBytes func() int64 // of all segments
 	Checks      []Check      // all must pass for readiness
-	// CheckCompactable rejects the compaction of a topic that a queue reads.
-	CheckCompactable func(ctx context.Context, topic string) error
+	// CheckCompactable rejects the compaction of a queue's jobs or dead letters.
+	CheckCompactable func(ctx context.Context, c core.Caller, topic string) error
+	// CheckGrowth rejects adding partitions with key order, if that would stop a queue.
+	CheckGrowth func(ctx context.Context, c core.Caller, t *topology.Topic) error
+	// StreamPartitions is the most partitions that a stream without a group reads.
+	StreamPartitions int
 	// Founding names the brokers that genesis waits for, or returns "".
 	Founding func() string
 

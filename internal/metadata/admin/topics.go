@@ -47,7 +47,7 @@ func (a *Admin) EnsureTopic(ctx context.Context, c core.Caller, name string) (co
 
 // CreateTopic implements core.TopicAdmin.
 func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
-	if err := a.checkCompaction(ctx, name, cfg); err != nil {
+	if err := a.checkCompaction(ctx, c, name, cfg); err != nil {
 		return core.TopicInfo{}, false, err
 	}
 	t, created, err := a.cfg.Topics.Create(core.WithCaller(ctx, c), name, partitions, cfg)
@@ -55,8 +55,8 @@ func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, par
 }
 
 // UpdateTopic implements core.TopicAdmin.
-func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := a.checkPatch(ctx, name, patch); err != nil {
+func (a *Admin) UpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := a.checkPatch(ctx, c, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.Update(ctx, name, patch)
@@ -65,7 +65,7 @@ func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, pat
 
 // ValidateCreateTopic implements core.TopicAdmin.
 func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name string, partitions int, cfg topology.TopicConfig) (core.TopicInfo, bool, error) {
-	if err := a.checkCompaction(ctx, name, cfg); err != nil {
+	if err := a.checkCompaction(ctx, c, name, cfg); err != nil {
 		return core.TopicInfo{}, false, err
 	}
 	t, isNew, err := a.cfg.Topics.ValidateCreate(core.WithCaller(ctx, c), name, partitions, cfg)
@@ -73,8 +73,8 @@ func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name str
 }
 
 // ValidateUpdateTopic implements core.TopicAdmin.
-func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
-	if err := a.checkPatch(ctx, name, patch); err != nil {
+func (a *Admin) ValidateUpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if err := a.checkPatch(ctx, c, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}
 	t, err := a.cfg.Topics.ValidateUpdate(ctx, name, patch)
@@ -91,14 +91,41 @@ func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name str
 }
 
 // checkPatch has the checks of an update that need more than the catalog.
-func (a *Admin) checkPatch(ctx context.Context, name string, patch topology.TopicPatch) error {
+func (a *Admin) checkPatch(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) error {
 	if err := topology.CheckTopicName(name, false); err != nil {
 		return err
 	}
-	if err := a.checkCompaction(ctx, name, patch.Apply(topology.TopicConfig{})); err != nil {
+	if err := a.checkCompaction(ctx, c, name, patch.Apply(topology.TopicConfig{})); err != nil {
 		return err
 	}
-	return a.checkMovedKeys(ctx, name, patch)
+	if err := a.checkMovedKeys(ctx, name, patch); err != nil {
+		return err
+	}
+	return a.checkGrowth(ctx, c, name, patch)
+}
+
+// checkGrowth rejects added partitions that would stop the topic's readers, because they cannot be removed.
+func (a *Admin) checkGrowth(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) error {
+	if patch.Partitions == 0 {
+		return nil
+	}
+	t, err := a.cfg.Topics.Current(ctx, name)
+	if err != nil {
+		return err
+	}
+	grows := patch.Partitions > t.Partitions && topology.CheckPartitions(patch.Partitions) == nil
+	if !grows || t.Import.Closed() {
+		return nil // the catalog decides
+	}
+	if limit := a.cfg.StreamPartitions; t.Partitions <= limit && patch.Partitions > limit {
+		return fmt.Errorf("%w: topic %q can grow to at most %d partitions (stream-partitions), because more would end its feeds "+
+			"and its other streams without a group; create a larger topic instead", topology.ErrConflict, name, limit)
+	}
+	keepsOrder := patch.Apply(t.Config).KeepKeyOrder
+	if keepsOrder != nil && !*keepsOrder {
+		return nil
+	}
+	return a.cfg.CheckGrowth(ctx, c, &t)
 }
 
 // checkMovedKeys rejects compaction of records whose keys have moved or would move, although Kafka allows it.
@@ -139,15 +166,15 @@ func (a *Admin) checkMovedKeys(ctx context.Context, name string, patch topology.
 	return nil
 }
 
-// checkCompaction rejects settings that would begin to compact the jobs of a queue (Q16).
-func (a *Admin) checkCompaction(ctx context.Context, name string, requested topology.TopicConfig) error {
+// checkCompaction rejects settings that would begin to compact the jobs or dead letters of a queue (Q16).
+func (a *Admin) checkCompaction(ctx context.Context, c core.Caller, name string, requested topology.TopicConfig) error {
 	if !requested.Compacts() {
 		return nil
 	}
 	if t, err := a.cfg.Topics.Find(ctx, name); err == nil && t.Config.Compacts() {
 		return nil
 	}
-	return a.cfg.CheckCompactable(ctx, name)
+	return a.cfg.CheckCompactable(ctx, c, name)
 }
 
 // DeleteTopic implements core.TopicAdmin.
