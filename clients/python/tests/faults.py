@@ -4,12 +4,20 @@ import json
 import threading
 from collections.abc import Callable
 from contextlib import suppress
+from dataclasses import dataclass
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from itertools import chain, repeat
 
 from brokers import TIMEOUT, Brokers
 
-Fault = Callable[[str, bytes], int | str | threading.Event | None]
+
+@dataclass
+class Suspect:
+    turn: float
+    """In seconds."""
+
+
+Fault = Callable[[str, bytes], int | str | threading.Event | Suspect | None]
 """Takes a request's path and body, and returns what the proxy does:
 
 None, "pass"  forward the request
@@ -18,6 +26,7 @@ None, "pass"  forward the request
 "hints"       forward it, and send interim responses first
 "async"       if it prefers respond-async, say that its acks are unconfirmed, and discard it
 an Event      forward it, and respond once the event is set
+a Suspect     forward it, and mark a response that has the value "suspect" as a suspect's
 "silence"     do nothing until the client disconnects
 "429"         reject it with that status, as a broker would
 429           reject it with that status, as a proxy would
@@ -56,7 +65,7 @@ class _Handler(BaseHTTPRequestHandler):
             self._respond(414, {})
         elif isinstance(step, int):
             self._respond(step, {})
-        elif isinstance(step, threading.Event):
+        elif isinstance(step, threading.Event | Suspect):
             self._forward(step, body)
         elif step.isdecimal():
             problem = json.dumps({"detail": "scripted"}).encode()
@@ -70,9 +79,12 @@ class _Handler(BaseHTTPRequestHandler):
 
     do_GET = do_PUT = do_PATCH = do_POST
 
-    def _forward(self, step: str | threading.Event, body: bytes) -> None:
+    def _forward(self, step: str | threading.Event | Suspect, body: bytes) -> None:
         brokers = self.server.brokers
         response, content = brokers.send(self.command, self.path, body, dict(self.headers))
+        headers = dict(response.getheaders())
+        if isinstance(step, Suspect) and rb"\"suspect\"" in content:
+            headers |= {"Skein-Suspect": "true", "Skein-Suspect-Ms": str(int(step.turn * 1000))}
         if isinstance(step, threading.Event):
             step.wait(TIMEOUT)
         if step == "hints":
@@ -83,7 +95,7 @@ class _Handler(BaseHTTPRequestHandler):
         elif step == "gateway":
             self._respond(503, {})
         else:
-            self._respond(response.status, dict(response.getheaders()), content)
+            self._respond(response.status, headers, content)
 
     def _respond(self, status: int, headers: dict[str, str], content: bytes = b"") -> None:
         headers.pop("Transfer-Encoding", None)

@@ -65,6 +65,17 @@ class Handler(BaseHTTPRequestHandler):
         self.end_headers()
         self.serve_tls()
 
+    def do_GET(self) -> None:
+        """Send one event of a stream, which stays open until the client leaves."""
+        self.send_response_only(200)
+        self.send_header("Content-Type", "text/event-stream")
+        self.end_headers()
+        position = b'"topic":"orders","partition":0,"offset":7,"timestamp":0'
+        self.wfile.write(b'data: {%b,"key":null,"headers":[],"value":null}\n\n' % position)
+        self.rfile.read()
+        self.server.abandoned.set()
+        self.close_connection = True
+
     def do_POST(self) -> None:
         self.rfile.read(int(self.headers["Content-Length"]))
         if "/receive" in self.path:
@@ -113,6 +124,12 @@ class Proxies(unittest.TestCase):
                 self.assertEqual(client.produce("orders", 1).offset, 7)
                 self.assertEqual(client.produce("orders", 2).offset, 7)
                 self.assertEqual(proxy.connections, 1)
+
+    def test_stream(self) -> None:
+        proxy = self.start("socks5")
+        with Client(BROKER) as client:
+            self.assertEqual(next(client.stream("orders")).offset, 7)
+            self.assertTrue(proxy.abandoned.wait(20))
 
     def test_lost_response(self) -> None:
         self.start("socks5")

@@ -252,21 +252,22 @@ class TimeLimit(GroupCase):
         self.assertEqual((canceled, self.committed()), ([1, 2], [0]))
         self.assertRegex(str(logs.output), r"test_turns.py:\d+ in handler")
 
-    def test_abandoned_calls_are_bounded(self) -> None:
+    def test_hung_calls_end_the_consumer(self) -> None:
         self.fill(1)
-        calls = []
         proceed = threading.Event()
+        self.addCleanup(proceed.set)
 
         def handler(record: GroupRecord) -> None:
-            calls.append(record.attempts)
             proceed.wait(2 * TIMEOUT)
 
-        with patch("skeinmq._group.scheduler.MAX_ABANDONED", 1), self.assertLogs("skeinmq") as logs:
-            self.join(handler, handler_timeout=0.2, retry_delay=0)
-            eventually(lambda: "keep their slots" in str(logs.output))
-            self.assertEqual(calls, [1, 2])
-            proceed.set()
-            eventually(lambda: self.committed() == [1])
+        with (
+            patch.multiple("skeinmq._service", _MAX_HUNG=2, _HUNG_SECONDS=0),
+            self.assertRaisesRegex(RuntimeError, "2 handlers still run"),
+        ):
+            self.client.consume(
+                self.topic, self.topic, handler, handler_timeout=0.2, retry_delay=0, stop=self.stop
+            )
+        self.assertEqual(self.committed(), [0])
 
 
 class BlockedProcess(GroupCase):

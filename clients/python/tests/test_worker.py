@@ -9,10 +9,10 @@ import threading
 from typing import Any
 from unittest.mock import patch
 
-from brokers import TIMEOUT, eventually
+from brokers import eventually
 from case import BrokerCase
 
-from skeinmq import Client, DeadLetter, Job, Message, OutcomeUnknown, Postpone
+from skeinmq import DeadLetter, Job, Message, OutcomeUnknown, Postpone
 from skeinmq._threads import Threads
 
 
@@ -20,12 +20,6 @@ class Workers(BrokerCase):
     def unsettled(self) -> list[dict[str, Any]]:
         records = self.brokers.admin("GET", f"/queues/{self.topic}/records")["records"]
         return sorted(records, key=lambda record: record["offset"])
-
-    def make_suspect(self, queue: str) -> None:
-        """Produce a job, and let one of its leases expire."""
-        self.client.declare_queue(queue, queue, max_deliveries=3, retry_delay=0, lease=3600)
-        self.client.produce(queue, 1)
-        self.assertTrue(self.client.receive(queue, queue, wait=30, lease=1))
 
     def test_results_from_a_task_group(self) -> None:
         failures = [
@@ -171,60 +165,6 @@ class Workers(BrokerCase):
         worker = self.in_background(work)
         worker.join(30)
         self.assertFalse(worker.is_alive())
-
-    def test_suspects_of_two_clients_do_not_meet(self) -> None:
-        queues = [self.topic, self.topic + ".other"]
-        running = []
-        waiting = threading.Event()
-
-        def observe(path: str, body: bytes) -> None:
-            if b'"started":false' in body:
-                waiting.set()
-
-        def handler(job: Job) -> None:
-            running.append(job)
-            if len(running) > 1:
-                waiting.set()
-            self.stop.wait()
-
-        def work(client: Client, queue: str) -> None:
-            client.work(queue, queue, handler, stop=self.stop)
-
-        for queue in queues:
-            self.make_suspect(queue)
-            self.in_background(work, self.connect(self.proxy(observe)), queue)
-        self.assertTrue(waiting.wait(TIMEOUT))
-        self.assertLessEqual(len(running), 1)
-
-    def test_suspect_starts_after_a_failed_extension(self) -> None:
-        waiting = threading.Event()
-        failed = threading.Event()
-
-        def fail_once(path: str, body: bytes) -> int | None:
-            if b'"started":false' in body:
-                waiting.set()
-            elif path.endswith("/extend") and not failed.is_set():
-                failed.set()
-                return 502
-            return None
-
-        def handler(job: Job) -> None:
-            if job.value == "slow":
-                waiting.wait()
-            else:
-                self.stop.set()
-
-        self.client.declare_queue(
-            self.topic, self.topic, max_deliveries=3, retry_delay=0, lease=3600
-        )
-        self.client.produce(self.topic, "suspect")
-        self.assertTrue(self.client.receive(self.topic, self.topic, wait=30, lease=3))
-        self.client.produce(self.topic, "slow")
-        client = self.connect(self.proxy(fail_once))
-        self.in_background(
-            lambda: client.work(self.topic, self.topic, handler, concurrency=2, stop=self.stop)
-        )
-        self.assertTrue(self.stop.wait(20))
 
     def test_follow_outlasts_a_proxy(self) -> None:
         statuses = [404, 403]

@@ -2,6 +2,7 @@
 
 from ._async import AsyncClient
 from ._errors import (
+    BackOff,
     DeadLetter,
     JobFinished,
     JobRunning,
@@ -37,6 +38,7 @@ from ._sync import Client
 __all__ = [
     "ActivityMinute",
     "AsyncClient",
+    "BackOff",
     "BatchHook",
     "Client",
     "DeadJob",

@@ -1,13 +1,23 @@
 """The client for asyncio."""
 
 import asyncio
+import contextvars
 import sys
 import time
-from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from collections.abc import (
+    AsyncGenerator,
+    AsyncIterator,
+    Awaitable,
+    Callable,
+    Iterable,
+    Mapping,
+    Sequence,
+)
+from concurrent.futures import Future
 from contextlib import nullcontext, suppress
 from datetime import datetime
 from functools import partial
-from types import ModuleType
+from types import EllipsisType, ModuleType
 from typing import Literal
 
 from . import _calls, _declare, _manage
@@ -51,7 +61,9 @@ from ._status import (
     ScheduleStatus,
     WorkerStatus,
 )
+from ._stream import Stream
 from ._threads import Inbox
+from ._waiting import FINISHED, JobWait
 from ._worker import Worker
 
 _MAX_REQUESTS = 64
@@ -284,8 +296,8 @@ class AsyncClient(BaseClient):
     ) -> None:
         """Like Client.work, with a task for each job. A plain def runs in threads.
 
-        A timeout cancels the job's task. Canceling work cancels all of them, and their jobs are
-        retried. Leases are extended even while the event loop is blocked.
+        A timeout or a forced cancel cancels the job's task. Canceling work cancels all of them, and
+        returns their jobs to the queue. Leases are extended even while the event loop is blocked.
         """
         handler = with_hooks(handler, hooks, has_loop=True)
         session = self._sessions.get()
@@ -342,6 +354,19 @@ class AsyncClient(BaseClient):
     async def get_job(self, queue: str, job_id: str) -> JobStatus:
         """See Client.get_job."""
         return await self._run(_manage.get_job(queue, job_id))
+
+    async def wait_job(self, queue: str, job_id: str, timeout: Duration | None = None) -> JobStatus:
+        """See Client.wait_job. Each waiting call occupies a thread."""
+        wait = JobWait(queue, job_id, timeout)
+        while True:
+            try:
+                job = await self._run(wait.next_call())
+            except SkeinError as error:
+                wait.tolerate(error)
+            else:
+                if job.state in FINISHED:
+                    return job
+            await _sleep(wait.pause())
 
     def list_jobs(
         self,
@@ -518,6 +543,26 @@ class AsyncClient(BaseClient):
             for record in page.records:
                 yield record
 
+    async def stream(
+        self,
+        topic: str,
+        *,
+        from_: str | datetime = "latest",
+        key: str | EllipsisType = ...,
+        headers: Mapping[str, str] | None = None,
+        decode: bool = False,
+    ) -> AsyncGenerator[Record]:
+        """See Client.stream. Each open stream occupies a thread."""
+        session = self._sessions.get()
+        stream = Stream(session, topic, from_, key, headers, decode)
+        try:
+            while True:
+                for record in await _in_thread(session, stream.read):
+                    yield record
+        finally:
+            with suppress(RuntimeError):  # no thread is available while the process exits
+                session.threads.start(stream.close)
+
     async def create_topic(
         self, name: str, partitions: int | None = None, **config: object
     ) -> None:
@@ -559,6 +604,25 @@ async def _repeat[T](attempts: Attempts[T], send: Callable[[Request], Awaitable[
         if pause is None:
             return attempts.result
         await _sleep(pause)
+
+
+async def _in_thread[T](session: Session, function: Callable[[], T]) -> T:
+    """Unlike asyncio.to_thread, this has no limit, and a canceled call does not delay the exit."""
+    if trio := _running_trio():
+        limiter = trio.CapacityLimiter(1)
+        value: T = await trio.to_thread.run_sync(function, abandon_on_cancel=True, limiter=limiter)
+        return value
+    result: Future[T] = Future()
+    result.set_running_or_notify_cancel()
+
+    def run() -> None:
+        try:
+            result.set_result(function())
+        except BaseException as error:
+            result.set_exception(error)
+
+    session.threads.start(partial(contextvars.copy_context().run, run))
+    return await asyncio.wrap_future(result)
 
 
 async def _sleep(seconds: float) -> None:

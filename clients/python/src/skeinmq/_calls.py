@@ -100,6 +100,8 @@ class Call[T]:
     """It is stored after the earlier calls that have one of these."""
     on_late: Callable[[Callable[[], Outcome]], None] | None = None
     """See Request.on_late."""
+    streaming: bool = False
+    """See Request.streaming."""
 
 
 @dataclass
@@ -111,6 +113,8 @@ class Delivery:
     """In seconds."""
     suspect: bool
     """The only job may have crashed a worker."""
+    turn: float
+    """The seconds for which a suspect runs alone, or 0 if the broker names none."""
     created: bool
     lost_acks: list[Job] | None
     """None if the acks are not confirmed yet, and must be repeated."""
@@ -356,6 +360,7 @@ def receive(
             jobs,
             lease=int(headers.get("skein-lease-ms", 0)) / 1000,
             suspect=headers.get("skein-suspect") == "true",
+            turn=int(headers.get("skein-suspect-ms", 0)) / 1000,
             created="skein-created" in headers,
             lost_acks=lost if confirmed else None,
             cluster_id=headers.get("skein-cluster-id", ""),
@@ -382,12 +387,12 @@ def receive(
 
 def _settle(action: str, jobs: Jobs, **fields: object) -> Call[list[Job]]:
     listed, queue = _leases(jobs)
-    nacked = listed if action == "nack" else []
-    _mark(nacked, settled=False)
+    ending = [] if action == "extend" else listed
+    _mark(ending, settled=False)
 
     def parse(response: Response) -> list[Job]:
         lost = set(response.json()["lost"] if response.status != 204 else ())
-        _mark(nacked, settled=True)
+        _mark(ending, settled=True)
         return [job for job in listed if job.receipt in lost]
 
     body = given(fields)

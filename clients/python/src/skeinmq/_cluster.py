@@ -150,6 +150,7 @@ class Attempts[T]:
             address, call.method, target, headers, call.body, timeout, self._patience(left)
         )
         self._request.on_late = call.on_late
+        self._request.streaming = call.streaming
         return self._request
 
     def _patience(self, seconds_left: float) -> Patience:

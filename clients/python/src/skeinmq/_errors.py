@@ -94,6 +94,10 @@ class Postpone(RetryLater):
     """Like RetryLater, but this delivery does not count toward the queue's limit."""
 
 
+class BackOff(Postpone):
+    """Like Postpone, and this worker takes no job until the delay has passed, as after a 429."""
+
+
 def _restore(kind: type[RetryLater], args: tuple[object, ...]) -> RetryLater:
     return kind.__new__(kind, *args)
 

@@ -9,7 +9,7 @@ import ssl
 import threading
 import time
 from collections import defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from contextlib import closing, suppress
 from dataclasses import dataclass, field
 from fnmatch import fnmatchcase
@@ -38,12 +38,13 @@ type Connection = HTTPConnection | ProxyConnection
 DEFAULT_URL = "http://127.0.0.1:9250"
 TLS = str | os.PathLike[str] | ssl.SSLContext
 
-_FAILURES = (OSError, HTTPException, ValueError, OverflowError, MemoryError)
+FAILURES = (OSError, HTTPException, ValueError, OverflowError, MemoryError)
 _CONNECT_TIMEOUT = 3.0
 _MAY_WAIT_FOR_MEMORY_BYTES = 4 << 10
 _IDLE_SECONDS = 30
 """Below the idle timeouts of brokers and of common load balancers."""
 _MAX_IDLE = 64
+_READ_BYTES = 64 << 10
 
 
 def basic_auth(user: str, password: str) -> str:
@@ -199,7 +200,7 @@ class Address:
                     connection.getresponse().close()
         except TimeoutError:
             return False
-        except _FAILURES:  # a draining broker refuses connections, but serves its open requests
+        except FAILURES:  # a draining broker refuses connections, but serves its open requests
             pass
         return True
 
@@ -220,8 +221,26 @@ class Request:
     on_late: Callable[[Callable[[], Outcome]], None] | None = None
     """If set, an abandoned exchange stays open, because its response must not be lost. This gets a
     function that reads on until the timeout, and must see to it that the function is called."""
+    streaming: bool = False
+    """Whether an event stream is left for the caller to read, as Response.events."""
     canceled: bool = False
     sock: socket.socket | None = None
+
+    def stays_open(self, status: int, headers: Mapping[str, str]) -> bool:
+        """Report whether a response is such a stream."""
+        if not self.streaming or status != 200:
+            return False
+        return headers.get("content-type", "").startswith("text/event-stream")
+
+
+@dataclass(slots=True)
+class EventStream:
+    """The body of a response that is still arriving. It owns its connection."""
+
+    address: Address
+    read: Callable[[], bytes]
+    """Returns what has arrived, and nothing at the end. It raises one of FAILURES."""
+    close: Callable[[], None]
 
 
 @dataclass(slots=True)
@@ -233,6 +252,7 @@ class Response:
     parsed: object = None
     """The body as JSON, if it is already parsed."""
     warnings: list[str] = field(default_factory=list)
+    events: EventStream | None = None
 
     def json(self) -> Any:  # noqa: ANN401
         return json.loads(self.body) if self.parsed is None else self.parsed
@@ -274,7 +294,7 @@ class Connections:
         try:
             idle = self._take_idle(address)
             connection = idle or address.connect(self._tls, connect_timeout, handshake_timeout)
-        except _FAILURES as error:
+        except FAILURES as error:
             self._handshakes.record(address, in_time=False)
             return NoResponse(error, sent=False)
         if len(request.body) > _MAY_WAIT_FOR_MEMORY_BYTES:
@@ -283,13 +303,15 @@ class Connections:
             outcome = _send_through(connection, request, handshake_timeout, reused=idle is not None)
             if idle is None:
                 self._handshakes.record(address, connection.connect_seconds < connect_timeout)
+            if isinstance(outcome, Response) and outcome.events is not None:
+                return outcome
             reusable = isinstance(outcome, Response) and connection.sock.fileno() >= 0
             self._release(request, connection, reusable)
             return outcome
         if idle is None:
             self._handshakes.record(address, time.monotonic() - began < connect_timeout)
         reusable = False
-        is_late = False
+        stays_open = False
         try:
             request.sock = connection.sock
             if request.canceled:
@@ -303,23 +325,24 @@ class Connections:
                 abandoned = watched.await_response()
                 if abandoned:
                     request.on_late(partial(self._read_late, request, connection, watched))
-                    is_late = True
+                    stays_open = True
                     return NoResponse(abandoned, sent=True)
-            response = _read(connection, watched)
+            response = _read(connection, watched, request)
+            stays_open = response.events is not None
             reusable = complete and connection.sock is not None
             return response
-        except _FAILURES as error:
+        except FAILURES as error:
             return NoResponse(error, sent=True)
         finally:
-            if not is_late:
+            if not stays_open:
                 self._release(request, connection, reusable)
 
     def _read_late(
         self, request: Request, connection: HTTPConnection, watched: WatchedSocket
     ) -> Outcome:
         try:
-            return _read(connection, watched)
-        except _FAILURES as error:
+            return _read(connection, watched, request)
+        except FAILURES as error:
             return NoResponse(error, sent=True)
         finally:
             self._release(request, connection, reusable=False)
@@ -400,13 +423,19 @@ def _send_through(
             timeout,
             connect_timeout,
             before_send,
+            request.stays_open,
         )
     except Exception as error:  # httpx does not wrap the errors of socksio
         sent = request.sock is not None
         if "CERTIFICATE_VERIFY_FAILED" in str(error):
             return NoResponse(ssl.SSLCertVerificationError(str(error)), sent)
         return NoResponse(error, sent)
-    response = Response(incoming.status_code, dict(incoming.headers), incoming.content)
+    response = Response(incoming.status_code, dict(incoming.headers))
+    if request.stays_open(response.status, response.headers):
+        chunks = connection.chunks(incoming)
+        response.events = EventStream(request.address, lambda: next(chunks, b""), connection.close)
+    else:
+        response.body = incoming.content
     response.warnings = incoming.headers.get_list("Skein-Warning")
     return response
 
@@ -428,14 +457,24 @@ def _write(connection: HTTPConnection, watched: WatchedSocket, request: Request)
     return True
 
 
-def _read(connection: HTTPConnection, watched: WatchedSocket) -> Response:
+def _read(connection: HTTPConnection, watched: WatchedSocket, request: Request) -> Response:
     def response_class(*_: object, method: str) -> HTTPResponse:
         return _FinalResponse(cast(socket.socket, watched), method=method)
 
     connection.response_class = cast(type[HTTPResponse], response_class)
-    with connection.getresponse() as incoming:
-        headers = {name.lower(): value for name, value in incoming.headers.raw_items()}
-        response = Response(incoming.status, headers, incoming.read())
-        if "skein-warning" in headers:
-            response.warnings = incoming.headers.get_all("Skein-Warning", [])
+    incoming = connection.getresponse()
+    headers = {name.lower(): value for name, value in incoming.headers.raw_items()}
+    response = Response(incoming.status, headers)
+    if "skein-warning" in headers:
+        response.warnings = incoming.headers.get_all("Skein-Warning", [])
+
+    def close() -> None:
+        incoming.close()
+        connection.close()
+
+    if request.stays_open(response.status, headers):
+        response.events = EventStream(request.address, partial(incoming.read1, _READ_BYTES), close)
         return response
+    with incoming:
+        response.body = incoming.read()
+    return response

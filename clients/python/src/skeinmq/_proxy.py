@@ -4,7 +4,7 @@ import math
 import socket
 import ssl
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import httpx
@@ -34,8 +34,12 @@ class ProxyConnection:
         timeout: float,
         connect_timeout: float,
         before_send: Callable[[], None],
+        stays_open: Callable[[int, Mapping[str, str]], bool],
     ) -> httpx.Response:
-        """Return a complete response. Nothing goes to the broker until before_send has returned."""
+        """Return a response. Nothing goes to the broker until before_send has returned.
+
+        The response is complete, unless stays_open accepts its status and headers.
+        """
         began = time.monotonic()
 
         def trace(event: str, info: dict[str, Any]) -> None:
@@ -56,7 +60,16 @@ class ProxyConnection:
         )
         try:
             response = self._transport.handle_request(request)
-            response.read()
+            if not stays_open(response.status_code, response.headers):
+                response.read()
         except httpx.TimeoutException as error:
             raise TimeoutError(str(error)) from error
         return response
+
+    @staticmethod
+    def chunks(response: httpx.Response) -> Iterator[bytes]:
+        """Yield the body of an open response as it arrives."""
+        try:
+            yield from response.iter_raw()
+        except httpx.TransportError as error:
+            raise ConnectionError(str(error)) from error

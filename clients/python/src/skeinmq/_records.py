@@ -169,7 +169,7 @@ class Job(Record):
     lease_lost: bool = False
     """Set by work() when the job has timed out, was canceled, or may be with another worker."""
     _settled: bool | None = field(default=None, repr=False)
-    """Whether the handler's own transaction or nack succeeded; None if it has begun neither."""
+    """Whether the handler's own transaction, ack or nack succeeded; None if it has begun none."""
 
     @classmethod
     def for_test(

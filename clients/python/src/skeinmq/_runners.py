@@ -4,13 +4,14 @@ import asyncio
 import contextvars
 import inspect
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from types import CoroutineType
 from typing import TypeGuard
 
 from ._fork import ending_children
 from ._garbage import Collector
-from ._service import Runner, Service
+from ._service import HandlersHung, Runner, Service
 from ._signals import Stop, handling_signals
 from ._source import RECEIVE_WAIT
 from ._threads import RETIRE, Inbox, Threads
@@ -110,8 +111,19 @@ class TaskRunner[Unit](ThreadRunner[Unit]):
                 raise
             if self._tasks:
                 await asyncio.wait(self._tasks.values(), timeout=CANCEL_SECONDS)
+            if isinstance(failure, HandlersHung):
+                self._close_tasks()
             if failure is not None:
                 raise failure
+
+    def _close_tasks(self) -> None:
+        """End the tasks that ignore a cancellation, for which asyncio.run would wait forever."""
+        for task in list(self._tasks.values()):
+            coroutine = task.get_coro()
+            if coroutine is not None:
+                with suppress(Exception):  # from the handler's clean-up
+                    task.get_context().run(coroutine.close)
+            task.cancel()
 
     def start(self, units: list[Unit]) -> None:
         if self._in_loop:

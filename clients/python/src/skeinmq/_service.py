@@ -20,12 +20,38 @@ from ._signals import Signals, Stop
 
 TICK = 0.1
 """Seconds between checks of stop, which cannot be waited for, and of the timeouts."""
-MAX_ABANDONED = 100
-"""Handlers that may continue after their timeout without holding a slot."""
+_MAX_HUNG = 100
+"""The number of hung handlers at which a service ends. Each keeps a thread or task, and more."""
+_HUNG_SECONDS = 5
+"""An abandoned handler is hung after this time. Any number may time out together, and return."""
 _MAX_CONCURRENCY = 1000
 """The receipts that one request can extend."""
 _REPORT_SECONDS = 5
 """How long after the stop timeout a service still waits for its requests."""
+
+
+class HandlersHung(RuntimeError):
+    """A service cannot continue, because too many of its handlers never return."""
+
+
+class AbandonedCalls[Unit]:
+    """The handlers that still run, although their service no longer waits for them."""
+
+    def __init__(self) -> None:
+        self._lock = threading.Lock()
+        self._since: dict[Unit, float] = {}
+
+    def add(self, unit: Unit) -> None:
+        with self._lock:
+            self._since[unit] = time.monotonic()
+
+    def discard(self, unit: Unit) -> None:
+        with self._lock:
+            self._since.pop(unit, None)
+
+    def count_hung(self, now: float) -> int:
+        with self._lock:
+            return sum(now - since >= _HUNG_SECONDS for since in self._since.values())
 
 
 class Runner[Unit](ABC):
@@ -60,6 +86,7 @@ class Service[Unit](ABC):
         self.name = name
         self.session = session
         self.concurrency = concurrency
+        self.abandoned = AbandonedCalls[Unit]()
         self._stop_timeout = time_limit("stop_timeout", stop_timeout)
         self._context = contextvars.copy_context()  # for the token function
         self._stop: Stop | None = None
@@ -143,14 +170,6 @@ class Service[Unit](ABC):
             log.error("%s: stopping after an error: %r", self.name, error)
             self._failure = error
 
-    def log_crowding(self) -> None:
-        log.error(
-            "%s: %d handlers are still running after their timeout, so further ones keep their "
-            "slots; restart the worker",
-            self.name,
-            MAX_ABANDONED,
-        )
-
     def spawn(self, function: Callable[..., object], *args: object) -> None:
         def guarded() -> None:
             try:
@@ -181,6 +200,7 @@ class Service[Unit](ABC):
             now = time.monotonic()
             self._tick(now, now - last)
             last = now
+            self._check_hung(now)
             if self.runner.is_closed():
                 self.interrupt()
             if stop_at is None and self.is_stopping():
@@ -194,6 +214,12 @@ class Service[Unit](ABC):
             if stop_at is not None and now >= stop_at + _REPORT_SECONDS:
                 log.warning("%s: no broker responds, so %s may run again", self.name, self._noun)
                 return
+
+    def _check_hung(self, now: float) -> None:
+        hung = self.abandoned.count_hung(now)
+        if hung >= _MAX_HUNG and not self.is_stopping():
+            text = f"{hung} handlers still run after their timeout or cancel; restart the process"
+            self.fail(HandlersHung(f"{self.name}: {text}"))
 
 
 def check_count(name: str, count: int) -> None:

@@ -57,7 +57,7 @@ class Source:
             self._announce()
         return delivery
 
-    def extend(self, jobs: list[Job], started: bool = True) -> list[Job] | None:
+    def extend(self, jobs: list[Job], started: bool) -> list[Job] | None:
         """Return the jobs whose leases are lost, or None if the attempt failed."""
         call = _calls.extend(jobs, self.own_lease or self.lease, started)
         call.urgent = True

@@ -2,8 +2,10 @@
 
 import inspect
 import time
-from collections.abc import Callable, Generator, Iterable, Iterator, Sequence
+from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
+from contextlib import closing
 from datetime import datetime
+from types import EllipsisType
 from typing import Literal
 
 from . import _calls, _declare, _manage
@@ -45,6 +47,8 @@ from ._status import (
     ScheduleStatus,
     WorkerStatus,
 )
+from ._stream import Stream
+from ._waiting import FINISHED, JobWait
 from ._worker import Worker
 
 
@@ -285,11 +289,13 @@ class Client(BaseClient):
         while the earlier topics have none.
 
         Returning acknowledges the job. An exception retries it after the queue's backoff; see also
-        DeadLetter, RetryLater and Postpone. Leases are extended meanwhile, so lease only sets how
-        long the jobs of a crashed worker wait. It defaults to the queue's setting.
+        DeadLetter, RetryLater, Postpone and BackOff. Leases are extended meanwhile, so lease only
+        sets how long the jobs of a crashed worker wait. It defaults to the queue's setting.
 
-        A job fails when it has run for job_timeout, or for stop_timeout after a stop. Its thread
-        cannot be interrupted, so a long handler should return when job.lease_lost is set.
+        A job fails when it has run for job_timeout. At stop_timeout after a stop, it returns to the
+        queue without using up a delivery. Both set job.lease_lost, as does a forced cancel. A
+        thread cannot be interrupted, so a long handler should then return. Once 100 handlers have
+        ignored that, work raises RuntimeError.
 
         Each job gets a new thread, so it inherits no thread-local state, such as a database
         session. reuse_threads is faster, and replaces a thread only after its job has failed. Set
@@ -365,6 +371,23 @@ class Client(BaseClient):
         """Return a job with its record, or raise UnknownJob. A deleted record has status 410."""
         return self._run(_manage.get_job(queue, job_id))
 
+    def wait_job(self, queue: str, job_id: str, timeout: Duration | None = None) -> JobStatus:
+        """Like get_job, but wait until the job has finished, also through outages.
+
+        Its state is then "acked", "dead", "canceled", "replaced" or "settled". After timeout, it
+        raises TimeoutError.
+        """
+        wait = JobWait(queue, job_id, timeout)
+        while True:
+            try:
+                job = self._run(wait.next_call())
+            except SkeinError as error:
+                wait.tolerate(error)
+            else:
+                if job.state in FINISHED:
+                    return job
+            time.sleep(wait.pause())
+
     def list_jobs(
         self,
         queue: str,
@@ -386,7 +409,7 @@ class Client(BaseClient):
     def cancel_job(self, queue: str, job_id: str, *, force: bool = False) -> JobStatus:
         """Keep a job from running, or raise UnknownJob, JobRunning or JobFinished.
 
-        force also cancels a running job. Its worker sets job.lease_lost at the next extension.
+        force also cancels a running job. Its worker interrupts the handler within two seconds.
         """
         return self._run(_manage.cancel_job(queue, job_id, force))
 
@@ -576,6 +599,25 @@ class Client(BaseClient):
                 log.warning("%s/%d: skipped damaged offsets %s", topic, partition, page.damaged)
             offset, topic_id = page.next, page.topic_id
             yield from page.records
+
+    def stream(
+        self,
+        topic: str,
+        *,
+        from_: str | datetime = "latest",
+        key: str | EllipsisType = ...,
+        headers: Mapping[str, str] | None = None,
+        decode: bool = False,
+    ) -> Generator[Record]:
+        """Yield the records of all partitions as they arrive. After an outage it resumes exactly.
+
+        from_ is "latest", "earliest", a datetime, or an age such as "15m". With key or headers, it
+        yields only the records that have them. If the topic is deleted and created again, it logs
+        that and continues with the new topic's first record.
+        """
+        with closing(Stream(self._sessions.get(), topic, from_, key, headers, decode)) as stream:
+            while True:
+                yield from stream.read()
 
     def create_topic(self, name: str, partitions: int | None = None, **config: object) -> None:
         """Create a topic, unless it exists. If its settings differ, the status is 409."""

@@ -4,9 +4,14 @@
    is reported.
 2. The next receive carries the acks of finished jobs. While the receiver waits for anything but a
    slot, acks go in a request of their own. Failures always do.
-3. The extender renews all leases in one request.
+3. Another thread extends the leases (_leases.py).
+
+A handler is interrupted when its lease is lost, as by a cancel. The job is reported only once the
+handler has returned, because the broker then starts the next job of its key. A handler is abandoned
+at its timeout, at the stop timeout, or one lease after such an interruption, and loses its slot.
 """
 
+import asyncio
 import math
 import threading
 import time
@@ -16,10 +21,20 @@ from functools import partial
 from . import _calls
 from ._calls import Call, Topics
 from ._cluster import ATTEMPT_TIMEOUT, log
-from ._errors import DeadLetter, Postpone, RetryLater, SkeinError, describe, unwrap
+from ._errors import (
+    BackOff,
+    DeadLetter,
+    LeaseLost,
+    Postpone,
+    RetryLater,
+    SkeinError,
+    describe,
+    unwrap,
+)
 from ._fork import ProcessPools
+from ._leases import Leases
 from ._records import Duration, Job, to_seconds
-from ._service import MAX_ABANDONED, TICK, Service, time_limit
+from ._service import TICK, Service, time_limit
 from ._session import Session
 from ._source import RETRY_PAUSE, Source
 from ._trace import trace_fields
@@ -28,7 +43,7 @@ _MAX_CARRIED_ACKS = 500
 _MAX_STALL_LEASE = 600
 
 _suspect_turns = ProcessPools(threading.Lock)
-"""Held by the worker that runs a suspect, so that no two suspects meet in a process."""
+"""Held during a suspect's turn, so that no two suspects meet in a process."""
 
 
 class Worker(Service[Job]):
@@ -59,14 +74,13 @@ class Worker(Service[Job]):
 
         self._lock = threading.RLock()  # guards the rest
         self._changed = threading.Condition(self._lock)  # only the receiver waits for it
-        self._held: set[Job] = set()
+        self._leases = Leases(self._source, self._lock, self.is_stopping)
         self._running: dict[Job, float] = {}  # held jobs without a result, and their deadlines
         self._acks: list[Job] = []  # held jobs whose ack is in no request yet
         self._starting = 0
-        self._abandoned = 0
         self._carrying = False  # the receiver will take _acks soon
         self._acking = False
-        self._extend_at = math.inf
+        self._back_off_until = 0.0
 
     def abort(self) -> None:
         """Stop, and let the leases of the running jobs expire, because the process is ending.
@@ -76,8 +90,7 @@ class Worker(Service[Job]):
         with self._lock:
             for job in self._running:
                 job.lease_lost = True
-            self._held.difference_update(self._running)
-            self._abandoned += len(self._running)
+            self._leases.remove(list(self._running))
             self._running.clear()
         self.interrupt()
 
@@ -87,54 +100,82 @@ class Worker(Service[Job]):
             self._wake_receiver()
 
     def finished(self, job: Job, failure: BaseException | None) -> bool:
+        if failure is not None:
+            failure = unwrap(failure)
         with self._lock:
+            if isinstance(failure, BackOff):
+                until = time.monotonic() + to_seconds("delay", failure.delay)
+                self._back_off_until = max(self._back_off_until, until)
             if self._running.pop(job, None) is None:
-                self._abandoned -= 1
+                self.abandoned.discard(job)
                 return False
-            if failure is None and job._settled is None:
+            if failure is None and job._settled is None and not job.lease_lost:
                 self._acks.append(job)
                 self._flush_acks()
                 self._wake_receiver()
-                return not job.lease_lost
-        if failure is not None:
-            failure = unwrap(failure)
-        if failure is not None and not isinstance(failure, DeadLetter | RetryLater):
-            log.error("queue %s: job %s failed", self._queue, job.id, exc_info=failure)
+                return True
+        canceled_with_worker = self._interrupted and isinstance(failure, asyncio.CancelledError)
         if job._settled:
+            self._log_failure(job, failure)
             self._release([job], [])
+        elif job.lease_lost or canceled_with_worker:  # the handler may have given up by returning
+            self.spawn(self._report, job, partial(_give_back, [job]))
         else:
+            self._log_failure(job, failure)
             self.spawn(self._report, job, partial(self._nack, job, failure))
         return failure is None and job._settled is True
+
+    def _log_failure(self, job: Job, failure: BaseException | None) -> None:
+        if failure is not None and not isinstance(failure, DeadLetter | RetryLater):
+            log.error("queue %s: job %s failed", self._queue, job.id, exc_info=failure)
 
     def _wake_receiver(self) -> None:
         if self._starting == 0:
             self._changed.notify()
 
-    # Timeouts
+    # Interruptions
 
     def _tick(self, now: float, elapsed: float) -> None:
         self._check_stall(elapsed)
-        self._abandon(now, f"the job timed out after {self._job_timeout:g}s")
+        self._interrupt_lost(now)
+        reason = f"the job timed out after {self._job_timeout:g}s"
+        self._abandon(now, reason, lambda job: _calls.nack(job, None, reason))
 
     def _abandon_all(self) -> None:
         self._out_of_time = True
-        self._abandon(math.inf, "the worker stopped before the job finished")
+        reason = "the worker stopped before the job finished"
+        self._abandon(math.inf, reason, lambda job: _give_back([job]))
 
-    def _abandon(self, until: float, reason: str) -> None:
-        """Fail the running jobs whose deadlines are not after until."""
+    def _interrupt_lost(self, now: float) -> None:
+        with self._lock:
+            ended = [job for job in self._running if self._leases.held[job].ended]
+            # A handler that settles its own job ends the lease too.
+            jobs = [job for job in ended if not job.lease_lost and job._settled is None]
+            for job in jobs:
+                job.lease_lost = True
+                self._running[job] = min(self._running[job], now + self._source.lease)
+        for job in jobs:
+            text = "queue %s: job %s was canceled or lost its lease; interrupting its handler"
+            log.warning(text, self._queue, job.id)
+            self.runner.cancel(job)
+
+    def _abandon(self, until: float, reason: str, result: Callable[[Job], Call[list[Job]]]) -> None:
+        """Stop waiting for the running jobs whose deadlines are not after until."""
         with self._lock:
             jobs = [job for job, deadline in self._running.items() if deadline <= until]
             for job in jobs:
                 del self._running[job]
-            crowded = self._abandoned >= MAX_ABANDONED
-            self._abandoned += len(jobs)
+                self._leases.held[job].ended = True
+                self.abandoned.add(job)
         for job in jobs:
+            if job.lease_lost:
+                log.error("queue %s: job %s: its handler ignores lease_lost", self._queue, job.id)
+                self._release([job], [])
+                continue
             log.error("queue %s: job %s: %s", self._queue, job.id, reason)
             job.lease_lost = True
             self.runner.cancel(job)
-            self.spawn(self._report, job, partial(_calls.nack, job, None, reason))
-        if jobs and crowded:
-            self.log_crowding()
+            self.spawn(self._report, job, partial(result, job))
 
     def _check_stall(self, seconds: float) -> None:
         source = self._source
@@ -154,24 +195,29 @@ class Worker(Service[Job]):
     # Receiving
 
     def _begin(self) -> None:
-        self.spawn(self._keep_leases)
+        self.spawn(self._leases.keep, self._done)
 
     def _end(self) -> None:
         self._drain()
         while self._source.late.pending and not self._out_of_time:
             time.sleep(TICK)
 
+    def _takes_jobs(self) -> bool:
+        return not self.is_stopping() and time.monotonic() >= self._back_off_until
+
     def _receive(self) -> None:
         with self._lock:
+            if not self._takes_jobs():
+                self._stop_carrying()
+                self._changed.wait(TICK)
+                return
             self._carrying = True
             acks = self._acks[:_MAX_CARRIED_ACKS]
-            busy = len(self._held) - len(acks) + max(self._abandoned - MAX_ABANDONED, 0)
+            busy = len(self._leases.held) - len(acks)
             if self._starting > 0 or busy >= self.concurrency:
                 woken = self._changed.wait(TICK)
                 if not woken:
                     self._stop_carrying()
-                return
-            if self.is_stopping():
                 return
             del self._acks[: len(acks)]
             if not acks:
@@ -184,68 +230,97 @@ class Worker(Service[Job]):
         if delivery is None:
             self._stop_carrying()
             time.sleep(RETRY_PAUSE)
+        elif not delivery.jobs:
+            return
+        elif not self._takes_jobs():
+            self._hand_back(delivery.jobs)
         elif delivery.suspect:
-            self._isolate(delivery.jobs[0])
-        elif delivery.jobs:
+            self._isolate(delivery.jobs[0], delivery.turn or 2 * self._source.lease)
+        else:
+            with self._lock:
+                self._leases.add(delivery.jobs, time.monotonic())
             self._start(delivery.jobs)
 
     def _start(self, jobs: list[Job]) -> None:
-        if self._hand_back(jobs):
-            return
-        now = time.monotonic()
+        deadline = time.monotonic() + self._job_timeout
         with self._lock:
             self._carrying = True
-            self._held.update(jobs)
-            self._running.update(dict.fromkeys(jobs, now + self._job_timeout))
+            self._running.update(dict.fromkeys(jobs, deadline))
             self._starting += len(jobs)
-            self._extend_at = min(self._extend_at, now + self._source.lease / 4)
         self.runner.start(jobs)
 
-    def _hand_back(self, jobs: list[Job]) -> bool:
-        """Return unstarted jobs if the worker is stopping, and report whether it has."""
-        if not self.is_stopping():
-            return False
+    def _hand_back(self, jobs: list[Job]) -> None:
+        self._stop_carrying()
         try:
-            self._source.send(_calls.nack(jobs, 0, "", count=False))
+            self._source.send(_give_back(jobs))
+        except LeaseLost:
+            pass
         except SkeinError as error:
             log.warning("queue %s: unstarted jobs wait for their leases: %s", self._queue, error)
-        return True
-
-    def _isolate(self, job: Job) -> None:
-        """Run a job that may have crashed a worker, with no other job beside it."""
-        self._stop_carrying()
-        turn = _suspect_turns.get()
-        extend_at = None
-        while self._held or not turn.acquire(blocking=False):
-            if self._hand_back([job]):
-                return
-            if extend_at is None or time.monotonic() >= extend_at:
-                lost = self._source.extend([job], started=False)
-                if lost:
-                    return
-                extend_at = time.monotonic() + self._extend_pause(lost)
-            time.sleep(TICK)
-        try:
-            if extend_at is None or self._resume(job):
-                self._start([job])
-                self._drain()
-        finally:
-            turn.release()
-
-    def _resume(self, job: Job) -> bool:
-        """Mark a waiting suspect as started, and report whether the worker still has its lease."""
-        while not self._hand_back([job]):
-            lost = self._source.extend([job])
-            if lost is not None:
-                return not lost
-            time.sleep(RETRY_PAUSE)
-        return False
+        self._release(jobs, [])
 
     def _drain(self) -> None:
+        self._wait_until(lambda: not self._leases.held)
+
+    def _wait_until(self, condition: Callable[[], bool]) -> None:
         with self._lock:
             self._stop_carrying()
-            while self._held and not self._done.is_set():
+            while not condition() and not self._done.is_set():
                 self._changed.wait(TICK)
+
+    # Suspects
+
+    def _isolate(self, job: Job, turn: float) -> None:
+        """Run a job that may have crashed a worker, so that another crash counts only against it.
+
+        1. The suspect is reserved until each other job has ended, or has run for a turn.
+        2. The remaining jobs are reserved instead. The suspect starts once that is confirmed.
+        3. Its turn ends when it is reported, or after turn seconds. The worker then receives again.
+        """
+        text = "queue %s: job %s may have crashed a worker, so it runs alone for up to %gs"
+        log.warning(text, self._queue, job.id, turn)
+        leases = self._leases
+        with self._lock:
+            leases.add([job], time.monotonic())
+            leases.set_suspect(job)
+            lease = leases.held[job]
+
+        def may_start() -> bool:
+            return self._takes_jobs() and not lease.ended
+
+        def others_are_done() -> bool:
+            others = [held for held in leases.held.values() if held is not lease]
+            return all(held.since + turn <= time.monotonic() for held in others)
+
+        turns = _suspect_turns.get()
+        has_turn = False
+        try:
+            self._wait_until(lambda: others_are_done() or not may_start())
+            while may_start() and not has_turn:
+                has_turn = turns.acquire(timeout=TICK)
+            is_ready = has_turn and self._begin_turn(job, may_start)
+            if not is_ready:
+                self._hand_back([job])
+                return
+            lease.since = time.monotonic()
+            self._start([job])
+            self._wait_until(
+                lambda: job not in leases.held or time.monotonic() >= lease.since + turn
+            )
+        finally:
+            leases.set_suspect(None)
+            if has_turn:
+                turns.release()
+
+    def _begin_turn(self, job: Job, may_start: Callable[[], bool]) -> bool:
+        """Reserve the other jobs instead of the suspect, and report whether it can start."""
+        self._leases.set_suspect(job, in_turn=True)
+        deadline = time.monotonic() + self._source.lease
+        while may_start() and time.monotonic() < deadline:
+            if self._leases.are_confirmed():
+                return may_start()
+            time.sleep(TICK)
+        return False
 
     # Results
 
@@ -300,7 +375,9 @@ class Worker(Service[Job]):
                 if isinstance(error, SkeinError) and error.transient and not self.is_stopping():
                     time.sleep(RETRY_PAUSE)
                     continue
-                log.warning("queue %s: job %s may run again: %s", self._queue, job.id, error)
+                is_expected = job.lease_lost and isinstance(error, LeaseLost)
+                if not is_expected:
+                    log.warning("queue %s: job %s may run again: %s", self._queue, job.id, error)
             self._release([job], [])
             return
 
@@ -309,31 +386,10 @@ class Worker(Service[Job]):
             text = "queue %s: job %s may run again: the lease was lost"
             log.warning(text, self._queue, job.id)
         with self._lock:
-            self._held.difference_update(jobs)
+            self._leases.remove(jobs)
             self._wake_receiver()
 
-    # Leases
 
-    def _extend_pause(self, lost: list[Job] | None) -> float:
-        return RETRY_PAUSE if lost is None else self._source.lease / 4
-
-    def _keep_leases(self) -> None:
-        while not self._done.wait(TICK):
-            now = time.monotonic()
-            with self._lock:
-                if now < self._extend_at:
-                    continue
-                self._extend_at = math.inf
-                jobs = [job for job in self._held if not job.lease_lost and not job._settled]
-            if not jobs:
-                continue
-            lost = self._source.extend(jobs)
-            with self._lock:
-                self._extend_at = min(self._extend_at, now + self._extend_pause(lost))
-                # The lease of any other job was ended by its own result.
-                running = [j for j in lost or () if j in self._running and j._settled is None]
-                for job in running:
-                    job.lease_lost = True
-            for job in running:
-                text = "queue %s: job %s was canceled or lost its lease, but its handler still runs"
-                log.warning(text, self._queue, job.id)
+def _give_back(jobs: list[Job]) -> Call[list[Job]]:
+    """Return the call that makes jobs ready again, without using up their deliveries."""
+    return _calls.nack(jobs, 0, "", count=False)

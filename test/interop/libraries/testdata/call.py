@@ -18,6 +18,9 @@ elif sys.argv[1] == "produce":
         print("outcome unknown")
     except NotWritten:
         print("not written")
+elif sys.argv[1] == "stream":
+    for record in Client(URL).stream(TOPIC, from_="earliest"):
+        print("value", record.text, flush=True)
 else:
     for record in Client(URL).follow(TOPIC, 0, 0):
         print("value", record.text, flush=True)

@@ -48,8 +48,12 @@ def handle(job: Job) -> None:
 async def handle_async(job: Job) -> None:
     say(f"start {job.text} {job.receipt} {job.id}")
     await asyncio.sleep(SECONDS.get(job.text, 0))
-    while job.text == "wait" and not os.path.exists(GATE) and not job.lease_lost:
-        await asyncio.sleep(0.05)
+    try:
+        while job.text == "wait" and not os.path.exists(GATE):
+            await asyncio.sleep(0.05)
+    except asyncio.CancelledError:
+        say("handler canceled")
+        raise
     finish(job)
 
 

@@ -17,7 +17,7 @@ from itertools import islice
 from .._cluster import log
 from .._errors import DeadLetter, Postpone, RetryLater, SkeinError, Skip, describe, unwrap
 from .._fork import current_process
-from .._service import MAX_ABANDONED, Service
+from .._service import Service
 from .._trace import trace_fields
 from .buffer import Batch, Buffer, GroupRecord, Partition, TopicPartition
 from .member import Member
@@ -54,7 +54,6 @@ class Scheduler:
         self.buffer = Buffer(self.lock)
         self.running: dict[TopicPartition, Turn] = {}
         """A turn may have a lost partition of an earlier buffer. It still excludes another turn."""
-        self._abandoned = 0
         self._retries: dict[TopicPartition, Retry] = {}
         self._member_until = 0.0  # the session cannot expire earlier
         self._awake_at = math.inf  # when the timers were last checked
@@ -103,7 +102,7 @@ class Scheduler:
         batch = turn.batch
         with self.lock:
             if turn.abandoned:
-                self._abandoned -= 1
+                self._service.abandoned.discard(turn)
                 return False
             if batch is None:
                 self._end_turn(turn)
@@ -181,8 +180,7 @@ class Scheduler:
             now = time.monotonic()
             if not self._may_start(now):
                 return
-            busy = len(self.running) + max(self._abandoned - MAX_ABANDONED, 0)
-            free = self._service.concurrency - busy
+            free = self._service.concurrency - len(self.running)
             turns: list[Turn] = []
             for partition in self.buffer.partitions.values():
                 if len(turns) >= free:
@@ -239,16 +237,13 @@ class Scheduler:
             if not is_running or now - turn.since < self._handler_timeout:
                 return
             turn.abandoned = True
-            self._abandoned += 1
-            crowded = self._abandoned > MAX_ABANDONED
+            self._service.abandoned.add(turn)
             batch = turn.partition.detach_call()
             if batch.transaction_begun:
                 self.buffer.finish_transacted(turn.partition)
             successor = Turn(turn.partition, batch, turn.record)
             self.running[batch.key] = successor
         self._service.runner.cancel(turn)
-        if crowded:
-            self._service.log_crowding()
         failure = TimeoutError(f"the call timed out after {self._handler_timeout:g}s")
         self._service.spawn(self._handle_failure, successor, batch, turn.since, failure, location)
 
