@@ -27,6 +27,7 @@ import type { DecodeOptions, Job, KeyedMessage, LeasedJob, Message, Page, Produc
 import type { WirePosition, WireRecord } from "./records.js";
 import * as schedules from "./schedules.js";
 import { stream, type StreamOptions } from "./stream.js";
+import { waitJob, type WaitOptions } from "./wait.js";
 import { type Handler, Worker, type WorkOptions } from "./worker.js";
 
 /** Has the broker check JSON against a schema of its registry, and store it in that schema's encoding. */
@@ -312,13 +313,13 @@ export class Client {
 
   /**
    * Calls handler for each job, and extends the job's lease meanwhile. Returning acknowledges the job.
-   * An exception retries it after the queue's backoff; see also DeadLetter, RetryLater and Postpone.
+   * An exception retries it after the queue's backoff; see also DeadLetter, RetryLater, Postpone and BackOff.
    *
    * topic can be an array of up to eight, highest priority first. A topic's jobs then start only while the
    * earlier topics have none.
    *
    * Once stopped, work finishes the running jobs and resolves. It waits through outages, and throws
-   * errors that would persist, such as 403.
+   * errors that would persist, such as 403. It also throws once 100 handlers have ignored their signal.
    */
   async work<T = unknown>(
     queue: string,
@@ -395,7 +396,11 @@ export class Client {
 
   /** Acknowledges jobs. Returns those whose lease was lost, or throws LeaseLost if all were. */
   async ack<J extends Job>(jobs: J | readonly J[]): Promise<J[]> {
-    return this.#cluster.run(settleCall("ack", jobs));
+    const [listed] = listJobs(jobs);
+    this.#mark(listed, false);
+    const lost = await this.#cluster.run(settleCall("ack", listed));
+    this.#mark(listed, true);
+    return lost;
   }
 
   /** Retries or dead-letters jobs. Lost leases are reported as by ack. */
@@ -416,6 +421,14 @@ export class Client {
   /** Returns a job with its record, or throws UnknownJob. A deleted record has status 410. */
   async getJob<T = unknown>(queue: string, id: string): Promise<admin.JobStatus<T>> {
     return this.#cluster.run(admin.getJobCall<T>(queue, id));
+  }
+
+  /**
+   * Like getJob, but waits until the job has finished, also through outages. Its state is then "acked", "dead",
+   * "canceled", "replaced" or "settled".
+   */
+  async waitJob<T = unknown>(queue: string, id: string, options: WaitOptions = {}): Promise<admin.JobStatus<T>> {
+    return waitJob<T>(this.#cluster, queue, id, options);
   }
 
   /** Yields jobs by topic, partition and offset. It fetches them a page at a time, so it is not a snapshot. */

@@ -110,6 +110,11 @@ export class Postpone extends RetryLater {
   override name = "Postpone";
 }
 
+/** Like Postpone, and this worker takes no job until the delay has passed, as after a 429. */
+export class BackOff extends Postpone {
+  override name = "BackOff";
+}
+
 /** Returns the reason for a nack: whatever was thrown, and its causes. */
 export function describe(thrown: unknown, causes = MAX_CAUSES): string {
   try {

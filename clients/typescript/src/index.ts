@@ -22,6 +22,7 @@ export type {
 } from "./dead-letters.js";
 export type { QueueDeclaration, QueueSettings, TopicSettings } from "./declare.js";
 export {
+  BackOff,
   DeadLetter,
   JobFinished,
   JobRunning,
@@ -70,4 +71,5 @@ export type { ScheduleOptions, ScheduleStatus } from "./schedules.js";
 export type { StreamOptions } from "./stream.js";
 export { testJob, testRecord } from "./testing.js";
 export type { TestJobOptions, TestRecordOptions } from "./testing.js";
+export type { WaitOptions } from "./wait.js";
 export type { Handler, WorkOptions } from "./worker.js";

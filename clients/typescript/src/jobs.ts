@@ -52,7 +52,7 @@ export interface JobFilter {
 }
 
 export interface CancelOptions {
-  /** Also cancels a running job. Its handler's signal is aborted at the next extension of the lease. */
+  /** Also cancels a running job. Its handler's signal is aborted within two seconds. */
   force?: boolean;
 }
 

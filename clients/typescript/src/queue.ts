@@ -16,7 +16,7 @@ import type { Trace } from "./trace.js";
 
 const MAX_REASON_BYTES = 1024;
 
-/** By the receipt of each running job: whether its handler's own transaction or nack succeeded, if one has begun. */
+/** By the receipt of each running job: whether its handler's own attempt to settle it succeeded, if one has begun. */
 export type Settlements = Map<string, boolean | undefined>;
 
 /** Returns jobs as a list, and their queue. */
@@ -47,6 +47,8 @@ export interface Delivery<T> {
   leaseMs: number;
   /** The only job may have crashed a worker. */
   suspect: boolean;
+  /** How long a suspect runs alone, or 0 if the broker names no time. */
+  turnMs: number;
   created: boolean;
   /** Undefined if the broker did not wait for the acks, which must then be repeated. */
   lostAcks: Job[] | undefined;
@@ -83,6 +85,7 @@ export function receiveCall<T>(queue: string, topic: Topics, options: Receive): 
       }),
       leaseMs: Number(headers["skein-lease-ms"] ?? 0),
       suspect: headers["skein-suspect"] === "true",
+      turnMs: Number(headers["skein-suspect-ms"] ?? 0),
       created: headers["skein-created"] !== undefined,
       lostAcks: lostAcks(acks, headers),
     }),
@@ -106,6 +109,10 @@ export function settleCall<J extends Job>(
     body: JSON.stringify({ ...fields, receipts: listed.map((job) => job.receipt) }),
     parse: (body?: { lost: string[] }) => listed.filter((job) => body?.lost.includes(job.receipt)),
   };
+}
+
+export function extensionFields(leaseMs: number, started: boolean): object {
+  return { lease: formatMs("leaseMs", leaseMs), started: started ? undefined : false };
 }
 
 export function truncateReason(reason: string): string {

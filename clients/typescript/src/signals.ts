@@ -8,7 +8,7 @@ const ECHO_MS = 500;
 /** How long a program has to end by itself after its workers have stopped. */
 const EXIT_GRACE_MS = 5000;
 
-/** Counts the handlers that still run after a job timeout or a stop timeout. */
+/** Counts the handlers that still run although their worker or consumer no longer waits for them. */
 export const abandoned = { handlers: 0 };
 
 const workers = new Set<() => void>();

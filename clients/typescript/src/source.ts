@@ -4,8 +4,8 @@ import type { Call, Cluster } from "./cluster.js";
 import { SkeinError } from "./errors.js";
 import { ATTEMPT_TIMEOUT_MS, LONG_POLL_MS } from "./http.js";
 import { LateReceives } from "./late.js";
-import { formatMs, topicList, type Topics } from "./options.js";
-import { backlogCall, type Delivery, receiveCall, settleCall } from "./queue.js";
+import { topicList, type Topics } from "./options.js";
+import { backlogCall, type Delivery, extensionFields, receiveCall, settleCall } from "./queue.js";
 import type { Job } from "./records.js";
 
 export const RETRY_PAUSE_MS = 250;
@@ -81,7 +81,7 @@ export class Source<T> {
 
   /** Returns the jobs whose leases are lost, or undefined if the attempt failed. */
   async extend(jobs: Job[], started = true): Promise<Job[] | undefined> {
-    const fields = { lease: formatMs("leaseMs", this.leaseMs), started: started ? undefined : false };
+    const fields = extensionFields(this.leaseMs, started);
     const timeoutMs = Math.min(Math.max(this.leaseMs / 4, 1000), ATTEMPT_TIMEOUT_MS);
     try {
       return await this.send(settleCall("extend", jobs, fields), timeoutMs);

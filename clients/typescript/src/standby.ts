@@ -133,6 +133,7 @@ function shareTLSOptions(): void {
 /** One worker's or consumer's use of the thread. */
 export class Standby {
   readonly #id = ++lastId;
+  #hasOrder = false;
 
   constructor(onFailure: (failure: string) => void) {
     users.set(this.#id, onFailure);
@@ -145,6 +146,8 @@ export class Standby {
 
   /** Replaces the previous order. */
   set(order: Order | undefined): void {
+    if (!order && !this.#hasOrder) return;
+    this.#hasOrder = order !== undefined;
     if (order?.urls.some((url) => url.startsWith("https:"))) shareTLSOptions();
     thread?.postMessage(JSON.stringify({ id: this.#id, order }));
   }

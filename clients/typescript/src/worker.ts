@@ -4,30 +4,23 @@
 //    is reported.
 // 2. The next receive carries the acks of finished jobs. While the worker waits for anything but a
 //    slot, acks go in a request of their own. Failures always do.
-// 3. A timer enforces the timeouts, and renews all leases in one request. While a handler blocks the
-//    event loop, a standby thread renews them.
+// 3. A timer enforces the timeouts, and extends the leases (leases.ts).
+//
+// A handler's signal is aborted when its lease is lost, as by a cancel. The job is reported only once the
+// handler has returned, because the broker then starts the next job of its key. A handler is abandoned at
+// its timeout, at the stop timeout, or one lease after such an abort. It then loses its slot.
 
 import { type Call, type Cluster, sleep } from "./cluster.js";
-import { DeadLetter, describe, LeaseLost, Postpone, RetryLater, SkeinError } from "./errors.js";
+import { BackOff, DeadLetter, describe, LeaseLost, Postpone, RetryLater, SkeinError } from "./errors.js";
 import { type Hook, withHooks } from "./hooks.js";
 import { ATTEMPT_TIMEOUT_MS } from "./http.js";
+import { type Lease, Leases, TICK_MS } from "./leases.js";
 import { Lifetime } from "./lifetime.js";
 import { host } from "./node.js";
-import {
-  checkCount,
-  checkFlag,
-  checkHandler,
-  checkLimit,
-  checkOptions,
-  formatMs,
-  segment,
-  type Topics,
-} from "./options.js";
+import { checkCount, checkFlag, checkHandler, checkLimit, checkOptions, type Topics } from "./options.js";
 import { type Delivery, nackCall, settleCall, type Settlements } from "./queue.js";
 import type { DecodeOptions, Job, LeasedJob } from "./records.js";
-import { abandoned } from "./signals.js";
 import { RETRY_PAUSE_MS, Source } from "./source.js";
-import { Standby } from "./standby.js";
 import { traceOf } from "./trace.js";
 
 /**
@@ -43,7 +36,7 @@ export interface WorkOptions extends DecodeOptions {
   leaseMs?: number;
   /** How long a job may run before it fails. The default is no limit. */
   jobTimeoutMs?: number;
-  /** How long jobs may continue after a stop before they fail. The default is no limit. */
+  /** How long jobs may continue after a stop before they return to the queue. The default is no limit. */
   stopTimeoutMs?: number;
   /** Run around each job's handler. The first is the outermost. */
   hooks?: readonly Hook[];
@@ -54,23 +47,23 @@ export interface WorkOptions extends DecodeOptions {
 /** The receipts that one request can extend. */
 const MAX_CONCURRENCY = 1000;
 const MAX_CARRIED_ACKS = 500;
-const TICK_MS = 100;
 
-/** A job that holds a slot. */
-interface Slot {
+/** A call of the handler for which the worker waits. */
+interface Run {
   abort: AbortController;
   deadline: number;
-  /** It has no result yet. */
-  running: boolean;
-  /** Its lease must not be extended. */
-  givenUp: boolean;
 }
 
-/** The clusters of the clients that are running a suspect. Those of two queues must not meet. */
+/** The clusters of the clients in which a suspect has its turn. Those of two queues must not meet. */
 const isolating = new WeakSet<Cluster>();
 
 function nameOf(job: Job): string {
   return `job ${job.topic}:${job.partition}:${job.offset}:${job.timestamp}`;
+}
+
+/** Returns the call that makes jobs ready again, without using up their deliveries. */
+function giveBackCall(jobs: Job[]): Call<unknown> {
+  return nackCall(jobs, "", { delayMs: 0, count: false });
 }
 
 /** One call of Client.work. */
@@ -82,19 +75,18 @@ export class Worker<T> {
   readonly #concurrency: number;
   readonly #jobTimeoutMs: number;
   readonly #lifetime: Lifetime;
-  #standby: Standby | undefined;
+  readonly #leases: Leases;
 
-  readonly #held = new Map<Job, Slot>();
+  /** Held jobs without a result. */
+  readonly #running = new Map<Job, Run>();
   /** Held jobs whose ack is in no request yet. */
   readonly #acks: Job[] = [];
   /** A receive will take #acks soon. */
   #carrying = false;
   #acking = false;
   #wake = (): void => {};
-  #extendAt = Infinity;
-  #extending = false;
+  #backOffUntil = 0;
   #lastTick = performance.now();
-  #orderedAt = 0;
 
   constructor(
     cluster: Cluster,
@@ -118,6 +110,7 @@ export class Worker<T> {
     this.#concurrency = concurrency;
     this.#jobTimeoutMs = checkLimit("jobTimeoutMs", options.jobTimeoutMs);
     this.#lifetime = new Lifetime(options);
+    this.#leases = new Leases(cluster, this.#source, settlements, this.#lifetime, this.#jobTimeoutMs);
   }
 
   run(): Promise<void> {
@@ -126,17 +119,15 @@ export class Worker<T> {
   }
 
   async #loop(): Promise<void> {
-    const onFailure = (failure: string): void =>
-      this.#cluster.warnOnce(`queue ${this.#source.queue}: the standby thread cannot extend leases: ${failure}`);
-    if (!this.#cluster.hasOwnFetch) this.#standby = new Standby(onFailure); // a thread cannot call that function
+    this.#leases.startStandby();
     const timer = setInterval(() => this.#tick(), TICK_MS);
     try {
       while (!this.#lifetime.stopping) await this.#receive();
     } finally {
       this.#lifetime.stop();
-      await this.#drain();
+      await this.#waitUntil(() => this.#leases.held.size === 0);
       clearInterval(timer);
-      this.#standby?.close();
+      this.#leases.close();
       await this.#awaitLateReceives();
     }
   }
@@ -145,17 +136,28 @@ export class Worker<T> {
     while (this.#source.late.isPending && !this.#lifetime.isOverdue(performance.now())) await sleep(TICK_MS);
   }
 
+  /** Resolves at the next tick, or earlier if a job has ended. */
   #nextChange(): Promise<void> {
     return new Promise((resolve) => (this.#wake = resolve));
   }
 
+  async #waitUntil(condition: () => boolean): Promise<void> {
+    this.#stopCarrying();
+    while (!condition()) await this.#nextChange();
+  }
+
   // Receiving
 
+  get #takesJobs(): boolean {
+    return !this.#lifetime.stopping && performance.now() >= this.#backOffUntil;
+  }
+
   async #receive(): Promise<void> {
+    if (!this.#takesJobs) return this.#waitUntil(() => this.#takesJobs || this.#lifetime.stopping);
     this.#carrying = true;
     const carried = Math.min(this.#acks.length, MAX_CARRIED_ACKS);
     // Jobs whose acks are being repeated still hold their slots, so more than all slots can be taken.
-    const free = this.#concurrency - this.#held.size + carried;
+    const free = this.#concurrency - this.#leases.held.size + carried;
     if (free <= 0) {
       if (carried > 0) this.#stopCarrying();
       return this.#nextChange();
@@ -171,88 +173,113 @@ export class Worker<T> {
     }
     if (!delivery) {
       this.#stopCarrying();
-      await sleep(RETRY_PAUSE_MS, this.#lifetime.signal);
-    } else if (delivery.jobs.length > 0) {
-      await (delivery.suspect ? this.#isolate(delivery.jobs) : this.#start(delivery.jobs));
+      return sleep(RETRY_PAUSE_MS, this.#lifetime.signal);
     }
+    const [first] = delivery.jobs;
+    if (!first) return;
+    if (!this.#takesJobs) return this.#handBack(delivery.jobs);
+    if (delivery.suspect) return this.#isolate(first, delivery.turnMs || 2 * this.#source.leaseMs);
+    const starts = delivery.jobs.map((received) => ({ received, job: { ...received } }));
+    const jobs = starts.map(({ job }) => job);
+    this.#leases.add(jobs, performance.now());
+    return this.#start(starts);
   }
 
   async #handBack(jobs: Job[]): Promise<void> {
+    this.#stopCarrying();
     try {
-      await this.#source.send(nackCall(jobs, "", { count: false }));
+      await this.#source.send(giveBackCall(jobs));
     } catch (error) {
-      this.#source.warn(`unstarted jobs wait for their leases: ${String(error)}`);
+      if (!(error instanceof LeaseLost)) this.#source.warn(`unstarted jobs wait for their leases: ${String(error)}`);
     }
+    this.#release(jobs);
   }
 
-  async #start(jobs: LeasedJob<T>[]): Promise<void> {
-    if (this.#lifetime.stopping) return this.#handBack(jobs);
-    const now = performance.now();
-    const starts = jobs.map((received) => {
-      const job = { ...received }; // the handler may change its copy
-      const slot = { abort: new AbortController(), deadline: now + this.#jobTimeoutMs, running: true, givenUp: false };
-      this.#held.set(job, slot);
-      this.#settlements.set(job.receipt, undefined);
-      return () => this.#handle(received, job, slot);
-    });
+  /** The handler gets each job as it was received, and may change it. The worker keeps a copy. */
+  async #start(starts: { received: LeasedJob<T>; job: Job }[]): Promise<void> {
+    const deadline = performance.now() + this.#jobTimeoutMs;
     this.#carrying = true;
-    this.#planExtension(now + this.#source.leaseMs / 4); // before a handler can block
-    for (const start of starts) void start();
+    const calls = starts.map(({ received, job }) => {
+      const run = { abort: new AbortController(), deadline };
+      this.#running.set(job, run);
+      this.#settlements.set(job.receipt, undefined);
+      return () => this.#handle(received, job, run.abort.signal);
+    });
+    for (const call of calls) void call();
 
     // Handlers that wait for nothing end meanwhile, so their acks go with the next receive.
-    if (this.#held.size < this.#concurrency && host.setImmediate) await new Promise<void>(host.setImmediate);
+    if (this.#leases.held.size < this.#concurrency && host.setImmediate) await new Promise<void>(host.setImmediate);
   }
 
-  /** Runs a job that may have crashed a worker, with no other job beside it. */
-  async #isolate(suspect: LeasedJob<T>[]): Promise<void> {
-    this.#stopCarrying();
-    let extendAt: number | undefined;
-    while (this.#held.size > 0 || isolating.has(this.#cluster)) {
-      if (this.#lifetime.stopping) return this.#handBack(suspect);
-      if (extendAt === undefined || performance.now() >= extendAt) {
-        const lost = await this.#source.extend(suspect, false);
-        if (lost?.length) return;
-        extendAt = performance.now() + this.#extendPauseMs(lost);
-      }
-      await sleep(TICK_MS);
+  // Suspects
+
+  /**
+   * Runs a job that may have crashed a worker, so that another crash counts only against it.
+   *
+   * 1. The suspect is reserved until each other job has ended, or has run for a turn.
+   * 2. The remaining jobs are reserved instead. The suspect starts once the broker confirms that.
+   * 3. Its turn ends when it is reported, or after turnMs. The worker then receives again.
+   */
+  async #isolate(received: LeasedJob<T>, turnMs: number): Promise<void> {
+    const job = { ...received };
+    const leases = this.#leases;
+    this.#source.warn(`${nameOf(job)} may have crashed a worker, so it runs alone for up to ${turnMs / 1000}s`);
+    leases.add([job], performance.now());
+    const lease = leases.held.get(job) as Lease;
+    const mayStart = (): boolean => this.#takesJobs && !lease.ended;
+    const hasHadTurn = (held: Lease): boolean => performance.now() >= held.since + turnMs;
+    const mustWait = (): boolean =>
+      isolating.has(this.#cluster) || [...leases.held.values()].some((held) => held !== lease && !hasHadTurn(held));
+
+    // No other worker may take the turn between the last check and its beginning.
+    while (mayStart() && mustWait()) {
+      leases.setSuspect(job);
+      this.#stopCarrying();
+      await this.#nextChange();
+    }
+    if (!mayStart()) {
+      await this.#handBack([job]);
+      return leases.setSuspect(undefined);
     }
     isolating.add(this.#cluster);
     try {
-      const lost = extendAt === undefined ? [] : await this.#source.extend(suspect);
-      if (lost?.length === 0) await this.#start(suspect);
-      await this.#drain();
+      leases.setSuspect(job, true);
+      const deadline = performance.now() + this.#source.leaseMs;
+      await this.#waitUntil(() => leases.areConfirmed || !mayStart() || performance.now() >= deadline);
+      if (!leases.areConfirmed || !mayStart()) return await this.#handBack([job]);
+      lease.since = performance.now();
+      await this.#start([{ received, job }]);
+      await this.#waitUntil(() => !leases.held.has(job) || hasHadTurn(lease));
     } finally {
+      leases.setSuspect(undefined);
       isolating.delete(this.#cluster);
     }
   }
 
-  async #drain(): Promise<void> {
-    this.#stopCarrying();
-    while (this.#held.size > 0) await this.#nextChange();
-  }
-
   // Results
 
-  async #handle(received: LeasedJob<T>, job: Job, slot: Slot): Promise<void> {
+  async #handle(received: LeasedJob<T>, job: Job, signal: AbortSignal): Promise<void> {
     let nack: Call<unknown> | undefined;
-    this.#renewOrder();
+    this.#leases.renewOrder();
     try {
-      await this.#handler(received, slot.abort.signal);
+      await this.#handler(received, signal);
     } catch (error) {
-      if (slot.running) nack = this.#nackFor(job, error);
+      if (error instanceof BackOff) {
+        this.#backOffUntil = Math.max(this.#backOffUntil, performance.now() + error.delayMs);
+      }
+      if (!signal.aborted) nack = this.#nackFor(job, error);
     }
-    this.#renewOrder();
-    if (!slot.running) {
-      abandoned.handlers--; // it has timed out
-      return;
-    }
-    slot.running = false;
+    this.#leases.renewOrder();
+    const wasAwaited = this.#running.delete(job);
+    if (!wasAwaited) return this.#lifetime.onAbandonedReturned(job);
 
     const settled = this.#settlements.get(job.receipt);
     // An ack would then drop the job or its outputs.
     if (settled === false) nack ??= nackCall(job, "its transaction or nack failed");
     if (settled) {
       this.#release([job]);
+    } else if (signal.aborted) {
+      await this.#report(job, giveBackCall([job]), { wasAborted: true }); // it may have given up by returning
     } else if (nack) {
       await this.#report(job, nack);
     } else {
@@ -301,7 +328,7 @@ export class Worker<T> {
   }
 
   /** Sends a result, through any outage unless the worker is stopping. */
-  async #report(job: Job, result: Call<unknown>): Promise<void> {
+  async #report(job: Job, result: Call<unknown>, { wasAborted = false } = {}): Promise<void> {
     for (;;) {
       try {
         await this.#source.send(result);
@@ -310,7 +337,8 @@ export class Worker<T> {
           await sleep(RETRY_PAUSE_MS);
           continue;
         }
-        this.#source.warn(`${nameOf(job)} may run again: ${String(error)}`);
+        const isExpected = wasAborted && error instanceof LeaseLost;
+        if (!isExpected) this.#source.warn(`${nameOf(job)} may run again: ${String(error)}`);
       }
       return this.#release([job]);
     }
@@ -318,26 +346,33 @@ export class Worker<T> {
 
   #release(jobs: Job[]): void {
     for (const job of jobs) {
-      this.#held.delete(job);
+      this.#leases.held.delete(job);
       this.#settlements.delete(job.receipt);
     }
     this.#wake();
   }
 
-  // Timeouts and leases
+  // Interruptions
 
   #tick(): void {
     const now = performance.now();
     const lateMs = now - this.#lastTick - TICK_MS;
     this.#lastTick = now;
     if (lateMs > TICK_MS) this.#afterBlock(lateMs);
+    this.#lifetime.checkHung(now);
     const stopIsOverdue = this.#lifetime.isOverdue(now);
-    for (const [job, slot] of this.#held) {
-      if (!slot.running) continue;
-      if (now >= slot.deadline) this.#abandon(job, slot, `the job timed out after ${this.#jobTimeoutMs / 1000}s`);
-      else if (stopIsOverdue) this.#abandon(job, slot, "the worker stopped before the job finished");
+    for (const [job, run] of this.#running) {
+      if (now >= run.deadline) {
+        const reason = `the job timed out after ${this.#jobTimeoutMs / 1000}s`;
+        this.#abandon(job, run, reason, nackCall(job, reason));
+      } else if (stopIsOverdue) {
+        this.#abandon(job, run, "the worker stopped before the job finished", giveBackCall([job]));
+      } else {
+        this.#abortIfLost(job, run, now);
+      }
     }
-    if (now >= this.#extendAt && !this.#extending) void this.#extend(now);
+    this.#leases.tick(now);
+    this.#wake();
   }
 
   /**
@@ -345,84 +380,38 @@ export class Worker<T> {
    * time. Otherwise jobs that block in turn would all time out, although each is fast enough.
    */
   #afterBlock(blockedMs: number): void {
-    const shareMs = blockedMs / this.#held.size;
-    for (const slot of this.#held.values()) slot.deadline += blockedMs - shareMs;
-    this.#renewOrder();
+    const shareMs = blockedMs / this.#leases.held.size;
+    for (const run of this.#running.values()) run.deadline += blockedMs - shareMs;
+    this.#leases.renewOrder();
     if (blockedMs + TICK_MS > this.#source.leaseMs * 0.75) this.#warnBlocked();
   }
 
   #warnBlocked(): void {
-    const effect = this.#standby?.available ? "other jobs had to wait" : "jobs may run again";
+    const effect = this.#leases.hasStandby ? "other jobs had to wait" : "jobs may run again";
     this.#cluster.warnOnce(
       `queue ${this.#source.queue}: the event loop was blocked for most of a lease, so ${effect}; ` +
         "move long computations to a worker thread, or set a longer lease",
     );
   }
 
-  #abandon(job: Job, slot: Slot, reason: string): void {
-    abandoned.handlers++;
-    slot.running = false;
-    slot.givenUp = true;
-    slot.abort.abort(new DOMException(reason, "TimeoutError"));
+  #abortIfLost(job: Job, run: Run, now: number): void {
+    if (!this.#leases.held.get(job)?.ended || run.abort.signal.aborted) return;
+    // A handler that settles its own job ends the lease too.
+    if (this.#settlements.get(job.receipt) !== undefined) return;
+    run.deadline = Math.min(run.deadline, now + this.#source.leaseMs);
+    run.abort.abort(new LeaseLost("the job was canceled, or its lease was lost"));
+  }
+
+  #abandon(job: Job, run: Run, reason: string, result: Call<unknown>): void {
+    this.#running.delete(job);
+    this.#leases.end(job);
+    this.#lifetime.onAbandoned(job);
+    if (run.abort.signal.aborted) {
+      this.#source.warn(`${nameOf(job)}: its handler ignores its signal`);
+      return this.#release([job]);
+    }
+    run.abort.abort(new DOMException(reason, "TimeoutError"));
     this.#source.warn(`${nameOf(job)}: ${reason}`);
-    void this.#report(job, nackCall(job, reason));
-  }
-
-  #openLeases(): Job[] {
-    const open: Job[] = [];
-    for (const [job, slot] of this.#held) {
-      if (!slot.givenUp && !this.#settlements.get(job.receipt)) open.push(job);
-    }
-    return open;
-  }
-
-  #extendPauseMs(lost: Job[] | undefined): number {
-    return lost ? this.#source.leaseMs / 4 : RETRY_PAUSE_MS;
-  }
-
-  async #extend(now: number): Promise<void> {
-    const jobs = this.#openLeases();
-    this.#extending = true;
-    const lost = jobs.length > 0 ? await this.#source.extend(jobs) : [];
-    this.#extending = false;
-    for (const job of lost ?? []) {
-      const slot = this.#held.get(job);
-      // A lease that the job's own result has ended is not lost.
-      if (!slot?.running || this.#settlements.get(job.receipt) !== undefined) continue;
-      slot.givenUp = true;
-      slot.abort.abort(new LeaseLost("the lease was lost"));
-    }
-    this.#extendAt = Infinity;
-    if (this.#held.size > 0) this.#planExtension(now + this.#extendPauseMs(lost));
-    else this.#standby?.set(undefined);
-  }
-
-  /** Has all leases extended by the given time, or soon after it by the standby thread. */
-  #planExtension(at: number): void {
-    this.#extendAt = Math.min(this.#extendAt, at);
-    this.#orderStandby();
-  }
-
-  /** Shows the standby thread that no single handler has blocked the event loop up to the job timeout. */
-  #renewOrder(): void {
-    const expires = this.#jobTimeoutMs !== Infinity && this.#held.size > 0;
-    if (expires && performance.now() - this.#orderedAt > TICK_MS) this.#orderStandby();
-  }
-
-  #orderStandby(): void {
-    const { queue, leaseMs } = this.#source;
-    const now = performance.now();
-    const epoch = Date.now() - now;
-    this.#orderedAt = now;
-    const receipts = this.#openLeases().map((job) => job.receipt);
-    if (receipts.length === 0) return this.#standby?.set(undefined);
-    this.#standby?.set({
-      from: epoch + this.#extendAt + leaseMs / 8,
-      until: Math.min(epoch + now + this.#jobTimeoutMs, Number.MAX_SAFE_INTEGER), // JSON has no Infinity
-      urls: this.#cluster.urls(`/queues/${segment(queue)}/extend`),
-      authorization: this.#source.authorization,
-      intervalMs: leaseMs / 4,
-      body: { receipts, lease: formatMs("leaseMs", leaseMs) },
-    });
+    void this.#report(job, result, { wasAborted: true });
   }
 }

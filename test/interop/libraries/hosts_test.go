@@ -65,7 +65,7 @@ func endsDespiteHungHandler(s *scene) {
 	w.awaitOutput("start linger")
 	check(s.T, w.cmd.Process.Signal(syscall.SIGTERM))
 	s.awaitNoProcess()
-	s.wantCounts(counts{Delayed: 1})
+	s.wantCounts(counts{Backlog: 1})
 }
 
 // Jobs that block the event loop one after another neither time out nor lose their leases, although

@@ -20,8 +20,9 @@ export function consume<T>(
   const member = new Member(cluster, settings);
   const warn: Warn = (text, cause) => member.warn(text, cause);
   const retries = new Retries(settings, member);
-  const context = { settings, member, retries, watchdog: new Watchdog(settings, member, retries), handler };
-  return lifetime.run("records", warn, () => new Session(context, lifetime).run());
+  const watchdog = new Watchdog(settings, member, retries);
+  const context = { settings, member, retries, watchdog, lifetime, handler };
+  return lifetime.run("records", warn, () => new Session(context).run());
 }
 
 /** A call of the iterator's handler, which lasts until the loop asks for the next record. */

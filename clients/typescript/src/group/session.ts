@@ -62,10 +62,10 @@ export class Session<T> {
   #longPollsFrom = 0;
   #wake = (): void => {};
 
-  constructor(context: Context<T>, lifetime: Lifetime) {
+  constructor(context: Context<T>) {
     this.#context = context;
     this.#member = context.member;
-    this.#lifetime = lifetime;
+    this.#lifetime = context.lifetime;
     this.#buffer = new RecordBuffer(context.settings.maxRecords);
     this.#slots = new Slots(context, this, this.#buffer);
   }
@@ -145,6 +145,7 @@ export class Session<T> {
 
   #tick(): void {
     const now = performance.now();
+    this.#lifetime.checkHung(now);
     if (this.#lifetime.stopping) this.requestReset();
     if (this.#lifetime.isOverdue(now)) this.#slots.abandonAll();
     this.#watch(now);

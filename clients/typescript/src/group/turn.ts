@@ -1,9 +1,9 @@
 // Calls the handler for the records of one partition, in order.
 
 import { hasStatus, LeaseLost } from "../errors.js";
+import type { Lifetime } from "../lifetime.js";
 import { checkHandlerResult } from "../options.js";
 import { isUndecodable } from "../records.js";
-import { abandoned } from "../signals.js";
 import { type Chunk, offsetAt, type Partition } from "./buffer.js";
 import { HandlerCall, nameOf } from "./call.js";
 import { positionOf } from "./commit.js";
@@ -32,6 +32,7 @@ export interface Context<T> {
   member: Member;
   retries: Retries;
   watchdog: Watchdog;
+  lifetime: Lifetime;
   handler: BatchHandler<T>;
 }
 
@@ -91,7 +92,7 @@ export class Turn<T> {
 
   #giveUp(call: HandlerCall, reason: DOMException): void {
     call.running = false;
-    abandoned.handlers++;
+    this.#context.lifetime.onAbandoned(call);
     this.#abort.abort(reason);
   }
 
@@ -117,7 +118,7 @@ export class Turn<T> {
         failure = { error };
       }
       if (!call.running) {
-        abandoned.handlers--;
+        this.#context.lifetime.onAbandonedReturned(call);
         return;
       }
       call.running = false;
