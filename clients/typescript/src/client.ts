@@ -21,6 +21,7 @@ import { LateReceives } from "./late.js";
 import { Lifetime } from "./lifetime.js";
 import { paginate } from "./manage.js";
 import { checkHandler, checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
+import { openOutput, type Output, type OutputState, watchOutput } from "./output.js";
 import { listJobs, nackCall, receiveCall, type ReceiveOptions, settleCall, type Settlements } from "./queue.js";
 import { decodePosition, decodeRecord, encodeKeyedMessage, encodeMessage, encodingQuery, toBytes } from "./records.js";
 import type { DecodeOptions, Job, KeyedMessage, LeasedJob, Message, Page, Produced, SkeinRecord } from "./records.js";
@@ -328,6 +329,22 @@ export class Client {
     options: WorkOptions = {},
   ): Promise<void> {
     await new Worker(this.#cluster, this.#settlements, queue, topic, handler, options).run();
+  }
+
+  /**
+   * Returns a running job's output, whose text starts with what its earlier attempts wrote. The text is stored in
+   * topic, with the job's id as the key.
+   */
+  async openOutput(topic: string, job: LeasedJob): Promise<Output> {
+    return openOutput(this, topic, job);
+  }
+
+  /**
+   * Yields the whole text of a job's output whenever it has grown, or the job has ended. The last is the job's
+   * result. A feed token for the job's id is enough for it.
+   */
+  watchOutput(topic: string, id: string, options: { signal?: AbortSignal } = {}): AsyncGenerator<OutputState> {
+    return watchOutput(this, topic, id, options);
   }
 
   /**

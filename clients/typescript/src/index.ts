@@ -53,6 +53,7 @@ export type {
   WorkerStatus,
 } from "./jobs.js";
 export type { Topics } from "./options.js";
+export type { Output, OutputState } from "./output.js";
 export type { ReceiveOptions } from "./queue.js";
 export type {
   Data,

@@ -27,7 +27,7 @@ class Scene {
   stop = new AbortController();
   proceed = Promise.withResolvers();
   turnMs = HOUR_MS;
-  /** @type {(action: string) => unknown} */
+  /** @type {(action: string) => void | Promise<void>} */
   onRequest = () => {};
   working = Promise.resolve();
 
@@ -172,6 +172,7 @@ check("only an ordinary failure in a stop uses up a delivery", async (topic) => 
 
 check("a canceled job is reported after its handler has returned", async (topic) => {
   const scene = new Scene(topic);
+  /** @type {unknown} */
   let reason;
   /** @type {import("skeinmq").Handler<unknown, LeasedJob>} */
   const handler = async (job, signal) => {

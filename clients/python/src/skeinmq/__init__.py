@@ -18,6 +18,7 @@ from ._errors import (
 )
 from ._group.buffer import GroupRecord
 from ._hooks import BatchHook, Hook, RecordHook
+from ._output import AsyncOutput, Output
 from ._records import Job, Message, Page, Position, Record
 from ._status import (
     ActivityMinute,
@@ -38,6 +39,7 @@ from ._sync import Client
 __all__ = [
     "ActivityMinute",
     "AsyncClient",
+    "AsyncOutput",
     "BackOff",
     "BatchHook",
     "Client",
@@ -57,6 +59,7 @@ __all__ = [
     "Message",
     "NotWritten",
     "OutcomeUnknown",
+    "Output",
     "Page",
     "Position",
     "Postpone",

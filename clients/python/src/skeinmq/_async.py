@@ -33,6 +33,7 @@ from ._hooks import BatchHook, Hook, RecordHook, with_hooks
 from ._http import Outcome, Request
 from ._late import LateReceives
 from ._manage import Part, Resolution
+from ._output import AsyncOutput
 from ._records import (
     Data,
     Duration,
@@ -305,6 +306,12 @@ class AsyncClient(BaseClient):
             session, queue, topic, concurrency, lease, job_timeout, stop_timeout, decode
         )
         await TaskRunner(worker, handler, reuse_threads).serve_async(stop)
+
+    async def open_output(self, topic: str, job: Job) -> AsyncOutput:
+        """See Client.open_output."""
+        output = AsyncOutput(self, topic, job)
+        await output._resume()
+        return output
 
     async def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
         """See Client.declare_queue."""

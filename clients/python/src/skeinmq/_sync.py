@@ -20,6 +20,7 @@ from ._group.retries import OnExhausted, RetryPolicy
 from ._hooks import BatchHook, Hook, RecordHook, with_hooks
 from ._late import LateReceives
 from ._manage import Part, Resolution
+from ._output import Output
 from ._records import (
     Data,
     Duration,
@@ -317,6 +318,15 @@ class Client(BaseClient):
             session, queue, topic, concurrency, lease, job_timeout, stop_timeout, decode
         )
         ThreadRunner(worker, handler, reuse_threads).serve(stop)
+
+    def open_output(self, topic: str, job: Job) -> Output:
+        """Return a running job's output, whose text starts with what its earlier attempts wrote.
+
+        The text is stored in topic, with the job's id as the key. A web page can watch it grow.
+        """
+        output = Output(self, topic, job)
+        output._resume()
+        return output
 
     def declare_queue(self, queue: str, topic: Topics, **settings: object) -> None:
         """Create a queue on a topic, or change the given settings of an existing queue.
