@@ -316,7 +316,7 @@ class Checks(BrokerCase):
             await worker
 
         self.assertRaises(asyncio.CancelledError, asyncio.run, main())
-        self.assertEqual(self.client.receive(self.topic, self.topic, wait=30)[0].deliveries, 2)
+        self.assertEqual(self.client.receive(self.topic, self.topic, wait=30)[0].deliveries, 1)
 
     def test_held_gil_is_named(self) -> None:
         def handler(job: Job) -> None:

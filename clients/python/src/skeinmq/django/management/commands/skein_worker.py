@@ -28,7 +28,12 @@ class Command(BaseCommand):
         add("--backend", default=DEFAULT_TASK_BACKEND_ALIAS, help="its name in TASKS")
         add("--concurrency", type=int, default=4, help="tasks at once in each queue (default: 4)")
         add("--job-timeout", type=float, metavar="SECONDS", help="fail a task that takes longer")
-        add("--stop-timeout", type=float, metavar="SECONDS", help="the same after a signal")
+        add(
+            "--stop-timeout",
+            type=float,
+            metavar="SECONDS",
+            help="after a signal, return a task that takes longer to its queue",
+        )
 
     def handle(self, *args: str, **options: Any) -> None:  # noqa: ANN401
         backend = _find_backend(options["backend"])
