@@ -21,12 +21,14 @@ import { LateReceives } from "./late.js";
 import { Lifetime } from "./lifetime.js";
 import { paginate } from "./manage.js";
 import { checkHandler, checkOptions, formatMs, segment, type Topics, trimKey } from "./options.js";
+import { openOutput, type Output, type OutputState, watchOutput } from "./output.js";
 import { listJobs, nackCall, receiveCall, type ReceiveOptions, settleCall, type Settlements } from "./queue.js";
 import { decodePosition, decodeRecord, encodeKeyedMessage, encodeMessage, encodingQuery, toBytes } from "./records.js";
 import type { DecodeOptions, Job, KeyedMessage, LeasedJob, Message, Page, Produced, SkeinRecord } from "./records.js";
 import type { WirePosition, WireRecord } from "./records.js";
 import * as schedules from "./schedules.js";
 import { stream, type StreamOptions } from "./stream.js";
+import { waitJob, type WaitOptions } from "./wait.js";
 import { type Handler, Worker, type WorkOptions } from "./worker.js";
 
 /** Has the broker check JSON against a schema of its registry, and store it in that schema's encoding. */
@@ -312,13 +314,13 @@ export class Client {
 
   /**
    * Calls handler for each job, and extends the job's lease meanwhile. Returning acknowledges the job.
-   * An exception retries it after the queue's backoff; see also DeadLetter, RetryLater and Postpone.
+   * An exception retries it after the queue's backoff; see also DeadLetter, RetryLater, Postpone and BackOff.
    *
    * topic can be an array of up to eight, highest priority first. A topic's jobs then start only while the
    * earlier topics have none.
    *
    * Once stopped, work finishes the running jobs and resolves. It waits through outages, and throws
-   * errors that would persist, such as 403.
+   * errors that would persist, such as 403. It also throws once 100 handlers have ignored their signal.
    */
   async work<T = unknown>(
     queue: string,
@@ -327,6 +329,22 @@ export class Client {
     options: WorkOptions = {},
   ): Promise<void> {
     await new Worker(this.#cluster, this.#settlements, queue, topic, handler, options).run();
+  }
+
+  /**
+   * Returns a running job's output, whose text starts with what its earlier attempts wrote. The text is stored in
+   * topic, with the job's id as the key.
+   */
+  async openOutput(topic: string, job: LeasedJob): Promise<Output> {
+    return openOutput(this, topic, job);
+  }
+
+  /**
+   * Yields the whole text of a job's output whenever it has grown, or the job has ended. The last is the job's
+   * result. A feed token for the job's id is enough for it.
+   */
+  watchOutput(topic: string, id: string, options: { signal?: AbortSignal } = {}): AsyncGenerator<OutputState> {
+    return watchOutput(this, topic, id, options);
   }
 
   /**
@@ -396,7 +414,11 @@ export class Client {
 
   /** Acknowledges jobs. Returns those whose lease was lost, or throws LeaseLost if all were. */
   async ack<J extends Job>(jobs: J | readonly J[]): Promise<J[]> {
-    return this.#cluster.run(settleCall("ack", jobs));
+    const [listed] = listJobs(jobs);
+    this.#mark(listed, false);
+    const lost = await this.#cluster.run(settleCall("ack", listed));
+    this.#mark(listed, true);
+    return lost;
   }
 
   /** Retries or dead-letters jobs. Lost leases are reported as by ack. */
@@ -417,6 +439,14 @@ export class Client {
   /** Returns a job with its record, or throws UnknownJob. A deleted record has status 410. */
   async getJob<T = unknown>(queue: string, id: string): Promise<admin.JobStatus<T>> {
     return this.#cluster.run(admin.getJobCall<T>(queue, id));
+  }
+
+  /**
+   * Like getJob, but waits until the job has finished, also through outages. Its state is then "acked", "dead",
+   * "canceled", "replaced" or "settled".
+   */
+  async waitJob<T = unknown>(queue: string, id: string, options: WaitOptions = {}): Promise<admin.JobStatus<T>> {
+    return waitJob<T>(this.#cluster, queue, id, options);
   }
 
   /** Yields jobs by topic, partition and offset. It fetches them a page at a time, so it is not a snapshot. */
