@@ -31,9 +31,10 @@ type Gossiper interface {
 	AcceptConnections() error
 	// OpenConnections starts dialing the listed brokers.
 	OpenConnections()
-	// AwaitFirstContacts returns once each peer either is connected in both directions or has failed a
-	// dial, or after the longest time that a lookup and a handshake may take. Call OpenConnections first.
-	AwaitFirstContacts(ctx context.Context)
+	// AwaitFirstContacts returns once each peer is connected in both directions, has failed a dial, or is
+	// down for the connected range leaders. It waits no longer than a lookup and a handshake may take.
+	// leaders must return a new slice each time. Call OpenConnections first.
+	AwaitFirstContacts(ctx context.Context, leaders func() []topology.Ordinal)
 	// Refuse closes all connections of a peer, which must then send a new hello.
 	Refuse(peer topology.Ordinal, why error)
 	// SendGoodbye announces the shutdown. It returns when all live peers have responded or ctx ends.

@@ -24,6 +24,7 @@ import (
 //     peer verifies this broker's certificate only after the handshake has ended here.
 //
 // A peer that hangs is found by the pings of its session, whose end cancels its other dials.
+// Without a session, the pings of other brokers find it: see first_contact.go.
 
 // greetFunc exchanges the hellos on a new connection, which is closed if ctx ends first. A direct route
 // has the IP address of the connection.

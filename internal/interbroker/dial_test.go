@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
@@ -204,9 +205,58 @@ func TestFirstContactsEndWhenPeersAreMutuallyUpOrAbsent(t *testing.T) {
 		a := w.start(0, setup{hosts: []string{w.hosts[0], "one.test", w.hosts[2]}, options: Options{LookupHost: ns.lookupHost}})
 		b := w.start(1, setup{})
 		began := time.Now()
-		b.AwaitFirstContacts(t.Context())
+		b.AwaitFirstContacts(t.Context(), leaders())
 		if waited := time.Since(began); !a.IsHostUp(1) || waited > slowLookup+time.Second {
 			t.Errorf("after %s, broker 0 sees broker 1 as up: %v", waited, a.IsHostUp(1))
 		}
 	})
+}
+
+func leaders(list ...topology.Ordinal) func() []topology.Ordinal {
+	return func() []topology.Ordinal { return slices.Clone(list) }
+}
+
+func TestFirstContactsDoNotWaitForAHungPeer(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
+		w := newBubbleWorld(t, 3)
+		secured := setup{options: Options{TLS: certstest.Endpoint(t)}}
+		w.startAll(secured)[0].stop()
+		w.faults.setStall(w.hosts[2], true)
+
+		began := time.Now()
+		w.start(0, secured).AwaitFirstContacts(t.Context(), leaders(1, 2))
+		if waited := time.Since(began); waited > w.cfg.FailureTimeout+2*w.cfg.HeartbeatInterval {
+			t.Errorf("waited for %s", waited)
+		}
+	})
+}
+
+// Broker 0 knows broker 1 only by a name that is slow to resolve, and connects to broker 2 at once.
+func TestFirstContactsWaitForASlowPeerUnlessALeaderSeesItDown(t *testing.T) {
+	for name, test := range map[string]struct{ isLeader, seesItUp, mustWait bool }{
+		"a leader sees it up":       {isLeader: true, seesItUp: true, mustWait: true},
+		"a leader sees it down":     {isLeader: true},
+		"another peer sees it down": {mustWait: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
+				w := newBubbleWorld(t, 3)
+				if !test.seesItUp {
+					w.faults.memory.Cut(w.hosts[1], w.hosts[2])
+				}
+				w.start(1, setup{})
+				w.start(2, setup{})
+				ns := &nameServer{addresses: w.hosts[1:2]}
+				a := w.start(0, setup{hosts: []string{w.hosts[0], "one.test", w.hosts[2]}, options: Options{LookupHost: ns.lookupHost}})
+				known := leaders(1)
+				if test.isLeader {
+					known = leaders(1, 2)
+				}
+				a.AwaitFirstContacts(t.Context(), known)
+				if hasWaited := a.IsHostUp(1); hasWaited != test.mustWait {
+					t.Errorf("it has waited for the slow peer: %v", hasWaited)
+				}
+			})
+		})
+	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -73,11 +74,20 @@ func (n *cluster) handleCalls(calls map[string]func(context.Context, topology.Or
 func (n *cluster) runGossip(ctx context.Context) error {
 	n.fitness.setConnecting(n.owner, true)
 	n.gossip.OpenConnections()
-	n.gossip.AwaitFirstContacts(ctx)
+	n.gossip.AwaitFirstContacts(ctx, func() []topology.Ordinal { return leadersOf(n.owner.Routes()) })
 	n.fitness.setConnecting(n.owner, false)
 	<-ctx.Done()
 	n.gossip.Close()
 	return nil
+}
+
+// leadersOf returns each leader of the routes once.
+func leadersOf(routes []ownership.Route) (list []topology.Ordinal) {
+	for _, route := range routes {
+		list = append(list, route.Generation.Leader)
+	}
+	slices.Sort(list)
+	return slices.Compact(list)
 }
 
 // neighbors returns the replicas of the ranges that self replicates.

@@ -238,6 +238,41 @@ func TestGrowingWithSlowHandshakes(t *testing.T) {
 	}
 }
 
+// The kernel of a frozen broker accepts connections, so the handshakes with it last until their deadline.
+func TestFrozenPeerDoesNotDelayAFailback(t *testing.T) {
+	integration.Simulation(t)
+	nodetest.Bubble(t, func(t *testing.T) {
+		const restarted, frozen = 2, 1 // broker 0 takes over the ranges of the first
+		var isFrozen atomic.Bool
+		freezable := func(cfg *node.Config) {
+			dial := cfg.Dial
+			cfg.Dial = func(ctx context.Context, addr string) (net.Conn, error) {
+				if isFrozen.Load() && strings.HasPrefix(addr, new(nodetest.Cluster).Host(frozen)+":") {
+					unanswered, _ := net.Pipe()
+					return unanswered, nil
+				}
+				return dial(ctx, addr)
+			}
+		}
+		ca, err := certs.NewAuthority("CA", time.Now().Add(time.Hour))
+		if err != nil {
+			t.Fatal(err)
+		}
+		flags := peerFiles{t, t.TempDir(), ca}.issue("all", time.Hour)
+		c := startWithSetup(t, nodetest.Setup{Configure: freezable}, flags...)
+		c.Stop(restarted)
+		isFrozen.Store(true)
+		c.Isolate(frozen)
+
+		c.Start(restarted)
+		nodetest.AwaitWithin(t, recoveryTime, "the restarted broker to take its ranges back", func() bool {
+			return slices.ContainsFunc(c.status().Ranges, func(r topology.RangeStatus) bool {
+				return r.Generation.Leader == restarted && r.Generation.Reason == "return"
+			})
+		})
+	})
+}
+
 func (c cluster) countLeaders() int {
 	leaders := map[topology.Ordinal]bool{}
 	for _, r := range c.status().Ranges {
