@@ -104,10 +104,21 @@ type AppendRequest struct {
 
 	WantReceipts bool
 
+	// Sender, if set, replaces the end of the context as the sign that the client has given up. A write
+	// that is still queued for its leader then fails, and is not written.
+	Sender Sender
+
 	// Stream makes the call asynchronous: unless Append fails, one AppendAck with this Tag follows.
 	// It requires SameKey, and excludes Batches, IdempotencyKey and WantReceipts.
 	Stream *AppendStream
 	Tag    uint32
+}
+
+// Sender is the client of an AppendRequest.
+type Sender interface {
+	// Watch returns a context that ends when the client has given up. The first call may start a
+	// goroutine, so call it only before a wait. It is safe for concurrent use until Append returns.
+	Watch() context.Context
 }
 
 // WritesRequest holds independent writes to one topic.

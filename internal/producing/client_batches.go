@@ -287,7 +287,8 @@ func (p *Producer) tryBatches(ctx context.Context, req *request, body *memory.Bu
 			results = co.forwardBatches(req.sealedBatches(body, left, false), route, until)
 			return results[0].code
 		}
-		err = co.forwardInTurn(ctx, queuedFrame{start: left[0].dest.start, to: route.Generation.Leader, bytes: size, send: send}, deadline)
+		frame := queuedFrame{start: left[0].dest.start, to: route.Generation.Leader, bytes: size, sender: req.in.Sender, send: send}
+		err = co.forwardInTurn(ctx, frame, deadline)
 	}
 	if err != nil {
 		for _, b := range left {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"golang.org/x/sync/semaphore"
@@ -21,6 +22,10 @@ import (
 //
 // The produce timeout is meant for a range that takes no writes. It therefore restarts whenever the
 // writes ahead in a queue are stored, or the leader reports that its memory is full.
+//
+// A write whose client has given up leaves the queue, or else the client's retry would wait behind it.
+// That is a timeout like any other: its successors wait for its sequence or fail with it, as they would
+// if its deadline had passed.
 
 // maxQueueTime is the most that a queue adds to the produce timeout. By default, their sum is well
 // below ProducerConfig.ResponseTimeout.
@@ -44,8 +49,14 @@ func (d *writeDeadline) extend(to time.Time) {
 	d.at = wait.Later(d.at, to)
 }
 
-// errNoTurn means that a frame was not sent, because the leader changed or the deadline passed
-// while it was queued.
+// expire ends the retries now, and for good.
+func (d *writeDeadline) expire() {
+	d.at = time.Now()
+	d.latest = d.at
+}
+
+// errNoTurn means that a frame was not sent, because the leader changed, the deadline passed or the
+// client gave up while it was queued.
 var errNoTurn = fmt.Errorf("%w: the range leader has not responded to earlier writes", topology.ErrUnavailable)
 
 // forwardQueue admits the frames of a range in order of arrival. It is safe for concurrent use.
@@ -75,28 +86,39 @@ func (q *forwardQueue) lastProgress() time.Time {
 
 // queuedFrame is a frame that waits in a forwardQueue.
 type queuedFrame struct {
-	start token.Token // of its range
-	to    topology.Ordinal
-	bytes int64
+	start  token.Token // of its range
+	to     topology.Ordinal
+	bytes  int64
+	sender core.Sender // may be nil
 
 	// send makes one attempt, which ends at until. It returns codeBusy only if the leader had no
 	// memory for the frame.
 	send func(until time.Time) resultCode
 }
 
+// whileWanted returns the context of a wait, which ends when the client of f gives up. ctx is that of
+// its request.
+func (f *queuedFrame) whileWanted(ctx context.Context) context.Context {
+	if f.sender == nil {
+		return ctx
+	}
+	return f.sender.Watch()
+}
+
 // forwardInTurn sends f once it fits into the window of its range. While the leader has no memory,
-// f keeps its turn and is sent again. deadline is extended for both waits.
+// f keeps its turn and is sent again. deadline is extended for both waits, and expires if the client
+// gives up during one.
 //
-// It returns errNoTurn if it never sent f. ctx does not end the wait for a turn, because a client
-// that has closed its side may still expect the response.
+// It returns errNoTurn if it never sent f.
 func (c *Coalescer) forwardInTurn(ctx context.Context, f queuedFrame, deadline *writeDeadline) error {
 	q := c.pipeline(f.start).forwards
 	weight := min(f.bytes, q.windowBytes)
 	isQueued := !q.window.TryAcquire(weight)
 	if isQueued {
-		waiting, cancel := context.WithDeadline(context.Background(), deadline.latest)
+		waiting, cancel := context.WithDeadline(f.whileWanted(ctx), deadline.latest)
 		defer cancel()
 		if err := q.window.Acquire(waiting, weight); err != nil {
+			deadline.expire()
 			return errNoTurn
 		}
 		deadline.extend(q.lastProgress().Add(c.cfg.ProduceTimeout))
@@ -115,7 +137,10 @@ func (c *Coalescer) forwardInTurn(ctx context.Context, f queuedFrame, deadline *
 			return nil
 		}
 		deadline.extend(time.Now().Add(c.cfg.ProduceTimeout))
-		if !wait.Sleep(ctx, delay) || !c.maySend(f, deadline.at) {
+		if !wait.Sleep(f.whileWanted(ctx), delay) {
+			deadline.expire()
+		}
+		if !c.maySend(f, deadline.at) {
 			return nil
 		}
 		c.metrics.retried.Inc()

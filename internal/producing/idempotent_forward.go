@@ -24,6 +24,7 @@ import (
 type idempotentWrite struct {
 	destination
 	draining <-chan struct{} // see core.Caller
+	sender   core.Sender     // may be nil
 	mark     dedup.Mark
 	records  []recordbatch.Record // may have core.NoTimestamp
 	// isForwarded means that the records came from a frame. They get one attempt, which may modify them.
@@ -36,7 +37,10 @@ type idempotentWrite struct {
 }
 
 func (r *request) idempotentWrite(g *partitionGroup) *idempotentWrite {
-	return &idempotentWrite{destination: g.w.destination, draining: r.draining, mark: r.mark.Clone(), records: g.w.records, known: knownPartitions(&r.topic)}
+	return &idempotentWrite{
+		destination: g.w.destination, draining: r.draining, sender: r.in.Sender,
+		mark: r.mark.Clone(), records: g.w.records, known: knownPartitions(&r.topic),
+	}
 }
 
 // idempotentResult is the result of an idempotentWrite.
@@ -130,7 +134,8 @@ func (c *Coalescer) forwardIdempotent(ctx context.Context, to topology.Ordinal, 
 		res, code, err = c.sendIdempotent(to, iw.encode(), until)
 		return iw.queueCode(code)
 	}
-	if err := c.forwardInTurn(ctx, queuedFrame{start: iw.start, to: to, bytes: bytesOf(iw.records), send: send}, deadline); err != nil {
+	frame := queuedFrame{start: iw.start, to: to, bytes: bytesOf(iw.records), sender: iw.sender, send: send}
+	if err := c.forwardInTurn(ctx, frame, deadline); err != nil {
 		return res, codeUnavailable, err
 	}
 	return res, code, err

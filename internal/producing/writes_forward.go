@@ -29,7 +29,7 @@ func encodeJoint(writes []*jointWrite) []byte {
 // forwardJoint runs a joint attempt at another broker. It takes its turn in the first write's range.
 func (c *Coalescer) forwardJoint(ctx context.Context, to topology.Ordinal, writes []*jointWrite, deadline *writeDeadline) {
 	first := writes[0]
-	frame := queuedFrame{start: first.start, to: to}
+	frame := queuedFrame{start: first.start, to: to, sender: first.sender}
 	for _, w := range writes {
 		frame.bytes += bytesOf(w.records)
 	}
