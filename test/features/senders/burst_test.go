@@ -3,6 +3,8 @@
 package senders
 
 import (
+	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"math/rand/v2"
@@ -13,6 +15,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
@@ -52,6 +55,15 @@ func (w burstWrite) postMessage(query string, header ...string) error {
 
 func (w burstWrite) postKeyed() error { return w.postMessage("?partitionKey=" + w.id) }
 
+func (w burstWrite) produce(producer *kgo.Client) error {
+	return producer.ProduceSync(producer.Context(), &kgo.Record{Topic: w.topic, Key: []byte(w.id), Value: []byte(w.value)}).FirstErr()
+}
+
+func (w burstWrite) number() int {
+	n, _ := strconv.Atoi(w.id)
+	return n
+}
+
 // record returns the members of the write's JSON record, with its topic.
 func (w burstWrite) record() string {
 	return fmt.Sprintf(`"topic":%q,"key":%q,"value":%q`, w.topic, w.id, w.value)
@@ -62,6 +74,71 @@ type burstWay struct {
 	topic  string
 	create func(t *testing.T, c *nodetest.Cluster, topic string) // nil creates a plain topic
 	write  func(w burstWrite) error
+	count  func() int // of the stored records; nil counts the topic's offsets
+}
+
+// kafkaTransactor adds concurrent writes to one transaction, which the last of them commits.
+type kafkaTransactor struct {
+	client *kgo.Client
+
+	mu      wait.Mutex
+	writers int // under mu
+}
+
+func (k *kafkaTransactor) write(w burstWrite) error {
+	if err := k.join(); err != nil {
+		return err
+	}
+	err := w.produce(k.client)
+	return errors.Join(err, k.leave())
+}
+
+func (k *kafkaTransactor) join() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	if k.writers == 0 {
+		if err := k.client.BeginTransaction(); err != nil {
+			return err
+		}
+	}
+	k.writers++
+	return nil
+}
+
+func (k *kafkaTransactor) leave() error {
+	k.mu.Lock()
+	defer k.mu.Unlock()
+	k.writers--
+	if k.writers > 0 {
+		return nil
+	}
+	return k.client.EndTransaction(k.client.Context(), kgo.TryCommit)
+}
+
+// kafkaTransactions has several producers, so that some commit while the others still write.
+func kafkaTransactions(c *nodetest.Cluster, topic string) burstWay {
+	transactors := make([]kafkaTransactor, 5)
+	for i := range transactors {
+		transactors[i].client = burstProducer(c, kgo.TransactionalID(fmt.Sprint("burst-", i)))
+	}
+	write := func(w burstWrite) error { return transactors[w.number()%len(transactors)].write(w) }
+
+	reader := sync.OnceValue(func() *kgo.Client {
+		return c.Kafka(kgo.ConsumeTopics(topic), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	})
+	committed := 0
+	count := func() int {
+		ctx, cancel := context.WithTimeout(reader().Context(), time.Second)
+		defer cancel()
+		committed += reader().PollFetches(ctx).NumRecords()
+		return committed
+	}
+	return burstWay{topic: topic, write: write, count: count}
+}
+
+func burstProducer(c *nodetest.Cluster, options ...kgo.Opt) *kgo.Client {
+	return c.Kafka(append(options, kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(128<<10),
+		kgo.BrokerMaxWriteBytes(burstBudget/2), kgo.RecordRetries(0))...)
 }
 
 func createSQSQueue(attributes map[string]string) func(*testing.T, *nodetest.Cluster, string) {
@@ -73,8 +150,7 @@ func createSQSQueue(attributes map[string]string) func(*testing.T, *nodetest.Clu
 }
 
 func burstWays(c *nodetest.Cluster) []burstWay {
-	producer := c.Kafka(kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.ProducerBatchMaxBytes(128<<10),
-		kgo.BrokerMaxWriteBytes(burstBudget/2), kgo.RecordRetries(0))
+	producer := burstProducer(c)
 	return []burstWay{
 		{topic: "plain", write: func(w burstWrite) error { return w.postMessage("") }},
 		{topic: "keyed", write: burstWrite.postKeyed},
@@ -89,16 +165,14 @@ func burstWays(c *nodetest.Cluster) []burstWay {
 			b.SetCompression(false)
 			b.Reset(now)
 			b.Append(&recordbatch.Record{Timestamp: now, Value: []byte(w.value)})
-			n, _ := strconv.Atoi(w.id)
-			path := fmt.Sprintf("POST /v1/topic/%s/messages?partition=%d", w.topic, n%burstPartitions)
+			path := fmt.Sprintf("POST /v1/topic/%s/messages?partition=%d", w.topic, w.number()%burstPartitions)
 			return w.post(path, string(b.Seal(nil)), "Content-Type", "application/vnd.skein.recordbatch")
 		}},
 		{topic: "transactions", write: func(w burstWrite) error {
 			return w.post("POST /v1/transactions", "{"+w.record()+"}", "Content-Type", "application/vnd.skein.records+json")
 		}},
-		{topic: "kafka", write: func(w burstWrite) error {
-			return producer.ProduceSync(producer.Context(), &kgo.Record{Topic: w.topic, Key: []byte(w.id), Value: []byte(w.value)}).FirstErr()
-		}},
+		{topic: "kafka", write: func(w burstWrite) error { return w.produce(producer) }},
+		kafkaTransactions(c, "kafka-transactions"),
 		{topic: "sqs", create: createSQSQueue(nil), write: func(w burstWrite) error {
 			_, err := w.api.SQS("SendMessage", sqstest.Request{"QueueUrl": w.topic, "MessageBody": w.value})
 			return err
@@ -203,6 +277,13 @@ func (b *burster) burst(ways ...burstWay) {
 		return
 	}
 	for _, way := range ways {
-		nodetest.Await(t, "all records of "+way.topic, func() bool { return c.Broker(0).Count(way.topic) == b.written[way.topic] })
+		nodetest.Await(t, "all records of "+way.topic, func() bool { return b.stored(way) == b.written[way.topic] })
 	}
+}
+
+func (b *burster) stored(way burstWay) int {
+	if way.count != nil {
+		return way.count()
+	}
+	return b.c.Broker(0).Count(way.topic)
 }
