@@ -226,8 +226,9 @@ func setPollHeaders(h http.Header, p *core.PollResult) {
 
 // writeEmptyPoll responds with 204 and, depending on the outcome, a retry delay and a reason.
 //
-// A leader that cannot be reached is no 503: the ack was applied and the other partitions were served,
-// and PolarStreams' clients end on a 5xx.
+// A leader that cannot be reached is no 503, because the ack was applied and the other partitions were
+// served. After a 503, the libraries ignore the headers, back off and leave this broker, which would
+// delay those partitions. PolarStreams' client would pass the error to its application.
 func writeEmptyPoll(w http.ResponseWriter, p *core.PollResult) {
 	h := w.Header()
 	switch p.Outcome {
