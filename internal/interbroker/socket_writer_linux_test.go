@@ -30,8 +30,10 @@ func TestEncryptedWriteResumesAfterAFullSocket(t *testing.T) {
 	defer in.Close()
 	endpoint := certstest.Endpoint(t)
 	server := endpoint.Server(in)
-	go server.Handshake()
+	go server.Write([]byte{0}) // a dialer reads the hello, and with it the session ticket
 	client, err := endpoint.Client(t.Context(), out)
+	check(err)
+	_, err = io.ReadFull(client, make([]byte, 1))
 	check(err)
 
 	want := make([]byte, 8<<20)

@@ -42,7 +42,7 @@ func (e Endpoint) Server(nc net.Conn) *Conn {
 // Client performs the handshake on a connection to a peer. It closes nc on failure.
 func (e Endpoint) Client(ctx context.Context, nc net.Conn) (*Conn, error) {
 	c := &Conn{Conn: nc, endpoint: e, wire: wire{Conn: nc}}
-	session := tls.Client(&c.wire, e.Source.current.Load().config)
+	session := tls.Client(&c.wire, e.Source.current.Load().clientConfig(nc.RemoteAddr()))
 	c.handshake.Do(func() { c.err = session.HandshakeContext(ctx) })
 	if err := c.err; err != nil {
 		_ = nc.Close()

@@ -30,6 +30,7 @@ func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
 	if previous != nil && previous.digest == s.digest {
 		return previous, nil
 	}
+	s.peerSessions = tls.NewLRUClientSessionCache(maxPeerSessions)
 
 	if s.chain, err = parseCertificates(certPEM); err != nil {
 		return nil, fmt.Errorf("%s: %w", c.CertFile, err)
@@ -75,7 +76,6 @@ func (c Config) load(previous *snapshot) (_ *snapshot, err error) {
 		s.config.MinVersion = tls.VersionTLS13
 		s.config.ClientAuth = tls.RequireAndVerifyClientCert
 		s.config.ServerName = c.PeerName
-		s.config.SessionTicketsDisabled = true
 		s.config.VerifyConnection = func(state tls.ConnectionState) error { return c.checkPeerName(state.PeerCertificates[0]) }
 	}
 	s.configH2 = s.config.Clone()

@@ -50,6 +50,8 @@ type snapshot struct {
 	chain, cas []*x509.Certificate
 	config     *tls.Config
 	configH2   *tls.Config // also offers HTTP/2
+
+	peerSessions tls.ClientSessionCache // by host
 }
 
 // NewSource loads and validates the files.
