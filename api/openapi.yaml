@@ -2071,6 +2071,12 @@ paths:
                 partitions: { type: integer, minimum: 1, maximum: 12288, description: The new count. It cannot decrease. }
                 config: { $ref: "#/components/schemas/TopicPatch" }
                 dryRun: { type: boolean, description: "Return the topic as it would be, with recordsToDelete, and change nothing." }
+                declaration:
+                  type: boolean
+                  description: |
+                    Set it in a request that is repeated without a person. `partitions` and the settings that delete
+                    records are then minimums, and `kept` names the settings that stay higher. Another cleanup policy
+                    gets 409 if each of the two deletes records that the other keeps.
               additionalProperties: false
       responses:
         "200":
@@ -2082,7 +2088,7 @@ paths:
         "403": { $ref: "#/components/responses/Forbidden" }
         "404": { $ref: "#/components/responses/NotFound" }
         "409":
-          description: The topic is at a limit, or compaction would meet keys that have moved to another partition.
+          description: The topic is at a limit, compaction would meet keys that have moved to another partition, or a declaration has a conflicting cleanup policy.
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
         "413": { $ref: "#/components/responses/TooLarge" }
@@ -5836,6 +5842,10 @@ components:
             text: { type: string }
             time: { $ref: "#/components/schemas/Time" }
             broker: { type: integer, description: The broker that received the request and logged its sender. }
+        kept:
+          type: array
+          items: { type: string }
+          description: After a declaration, the settings that stay as they were, because the declared values keep fewer records.
         recordsToDelete:
           type: integer
           format: int64

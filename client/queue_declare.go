@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 )
 
@@ -21,7 +22,7 @@ type QueueSettings struct {
 	MaxRate         string         `json:"maxRate,omitempty"`       // deliveries, such as "100/1m", or "none"
 	RetryDelay      *time.Duration `json:"-"`                       // doubles with each delivery
 	RetryDelayMax   time.Duration  `json:"-"`
-	DeadLetterTopic *string        `json:"deadLetterTopic,omitempty"` // "" drops dead jobs
+	DeadLetterTopic *string        `json:"deadLetterTopic,omitempty"` // "" drops dead jobs, but only in a new queue
 	Ordering        string         `json:"ordering,omitempty"`        // none, key, or latest to run only a key's latest job
 	Delays          *bool          `json:"delays,omitempty"`
 	Filter          []string       `json:"filter,omitempty"` // required headers, as NAME or NAME=VALUE
@@ -43,17 +44,25 @@ func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueS
 		settings.RetryDelay = s.RetryDelay.String()
 	}
 
-	compare := func(current []byte) difference { return compareQueue(topics, settings, current) }
+	warnOfDeadLetters := sync.OnceFunc(func() {
+		c.importantLog().Warn("the queue keeps its dead-letter topic, although none is declared", "queue", queue)
+	})
+	compare := func(current []byte) difference { return compareQueue(topics, settings, current, warnOfDeadLetters) }
 	write := func() error { return c.writeQueue(ctx, queue, topics, settings) }
 	return c.declare(ctx, queuePath(queue), compare, write)
 }
 
-func compareQueue(topics []string, settings queueChange, description []byte) difference {
+// compareQueue calls onDeadLetters if the queue has a dead-letter topic that the settings would remove.
+func compareQueue(topics []string, settings queueChange, description []byte, onDeadLetters func()) difference {
 	current := map[string]any{"maxRate": "none"} // brokers omit it while it is unset
 	if json.Unmarshal(description, &current) != nil {
 		return difference{found: true}
 	}
-	d := compareSettings(settings, current)
+	deadLetterTopic, _ := current["deadLetterTopic"].(string)
+	if settings.dropsDeadJobs() && deadLetterTopic != "" {
+		onDeadLetters()
+	}
+	d := compareSettings(settings.forExistingQueue(), current)
 	subscribed, _ := current["topics"].([]any)
 	for _, name := range topics {
 		d.found = d.found || !slices.Contains(subscribed, any(name))
@@ -69,7 +78,7 @@ func (c *Client) writeQueue(ctx context.Context, queue string, topics []string, 
 		return err
 	}
 
-	change := settings
+	change := settings.forExistingQueue()
 	change.AddTopics = topics
 	err = c.sendCreatingTopics(ctx, jsonCall(http.MethodPatch, queuePath(queue), change), topics)
 	if isStatus(err, http.StatusNotFound) {
@@ -90,9 +99,21 @@ type queueChange struct {
 	RetryDelayMax string   `json:"retryDelayMax,omitempty"`
 }
 
+func (q queueChange) dropsDeadJobs() bool {
+	return q.DeadLetterTopic != nil && *q.DeadLetterTopic == ""
+}
+
+// forExistingQueue leaves a dead-letter topic in place, because an operator may have added it to save jobs.
+func (q queueChange) forExistingQueue() queueChange {
+	if q.dropsDeadJobs() {
+		q.DeadLetterTopic = nil
+	}
+	return q
+}
+
 // sendCreatingTopics creates the topics and repeats the request, if that fails for lack of one.
 func (c *Client) sendCreatingTopics(ctx context.Context, request *call, topics []string) error {
-	_, err := c.sendChange(ctx, request)
+	err := c.sendChange(ctx, request)
 	if !errors.Is(err, ErrUnknownTopic) {
 		return err
 	}
@@ -102,6 +123,5 @@ func (c *Client) sendCreatingTopics(ctx context.Context, request *call, topics [
 			return err
 		}
 	}
-	_, err = c.sendChange(ctx, request)
-	return err
+	return c.sendChange(ctx, request)
 }

@@ -7,6 +7,7 @@ import (
 	"net/http"
 	"net/url"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 )
@@ -23,7 +24,8 @@ type TopicSettings struct {
 }
 
 // DeclareTopic creates a topic, or changes the given settings of an existing one. It fails if one of them
-// cannot be applied, such as another partitioner. Lowering a limit logs a warning with its old value.
+// cannot be applied, such as another partitioner. The settings that delete records, such as retentionMs, are
+// minimums: a topic that keeps more stays as it is, and a warning is logged.
 // If nothing differs, the caller needs only the permission to describe the topic.
 func (c *Client) DeclareTopic(ctx context.Context, topic string, s TopicSettings) error {
 	err := checkTopic(topic)
@@ -87,27 +89,28 @@ func (c *Client) writeTopic(ctx context.Context, topic string, s TopicSettings, 
 	return err
 }
 
-// changeTopic lets the broker compare the partition counts, because the topic may grow at any time.
+// changeTopic lets the broker decide which values stay, because an operator may raise one at any time.
 func (c *Client) changeTopic(ctx context.Context, topic string, s TopicSettings, onLarger func()) error {
-	path := topicPath(topic)
-	_, err := c.sendChange(ctx, jsonCall(http.MethodPatch, path, s))
-	if !isStatus(err, http.StatusBadRequest) || !c.hasMorePartitions(ctx, path, s.Partitions) {
+	change := struct {
+		TopicSettings
+		Declaration bool `json:"declaration"`
+	}{s, true}
+	res, err := c.sendRepeatable(ctx, jsonCall(http.MethodPatch, topicPath(topic), change))
+	if err != nil {
 		return err
 	}
-	onLarger()
-	if len(s.Config) == 0 {
-		return nil
+	var result struct {
+		Partitions      int
+		Kept            []string
+		EffectiveConfig map[string]json.RawMessage
 	}
-	_, err = c.sendChange(ctx, jsonCall(http.MethodPatch, path, TopicSettings{Config: s.Config}))
-	return err
-}
-
-// hasMorePartitions reports whether the topic at path is known to have more partitions than declared.
-func (c *Client) hasMorePartitions(ctx context.Context, path string, declared int) bool {
-	res, err := c.sendRepeatable(ctx, &call{method: http.MethodGet, path: path, timeout: attemptTimeout})
-	var current TopicSettings
-	if err != nil || json.Unmarshal(res.body, &current) != nil {
-		return false
+	_ = json.Unmarshal(res.body, &result) // only warnings depend on it
+	if s.Partitions > 0 && result.Partitions > s.Partitions {
+		onLarger()
 	}
-	return 0 < declared && declared < current.Partitions
+	for _, name := range result.Kept {
+		value := strings.Trim(string(result.EffectiveConfig[name]), `"`)
+		c.importantLog().Warn("the topic keeps more records than declared", "topic", topic, "setting", name, "value", value)
+	}
+	return nil
 }

@@ -94,7 +94,7 @@ func TestTopicsApply(t *testing.T) {
 	}
 	var out strings.Builder
 	out.WriteString("$ --dry-run\n" + mustRun(t, b, "", "topics", "apply", "-f", file, "--dry-run"))
-	out.WriteString("$ first\n" + mustRun(t, b, "", "topics", "apply", "-f", file))
+	out.WriteString("$ first\n" + mustRun(t, b, "", "topics", "apply", "-f", file, "--yes"))
 	out.WriteString("$ again\n" + mustRun(t, b, topicsFile, "topics", "apply", "-f", "-"))
 	out.WriteString("$ json\n" + mustRun(t, b, `{"topics":[{"name":"events","config":{"segmentAge":"default"}}]}`, "topics", "apply", "-f", "-", "--json"))
 	golden(t, "topics-apply", out.String())

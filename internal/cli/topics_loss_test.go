@@ -45,7 +45,14 @@ func TestScriptsLearnWhatAChangeDeletes(t *testing.T) {
 		}
 		r := run(t, b, file, strings.Fields(line)...)
 		if c.loss != "" {
-			if r.code != 1 || !strings.Contains(r.err, "pass --yes") {
+			code, want := 0, "keeps "+c.key
+			switch {
+			case strings.HasPrefix(line, "topics config"):
+				code, want = 1, "pass --yes"
+			case c.value == "compact":
+				code, want = 1, "another cleanup policy"
+			}
+			if r.code != code || !strings.Contains(r.err, want) {
 				t.Errorf("%s with %s, without --yes: %+v", line, file, r)
 			}
 			r = run(t, b, file, strings.Fields(line+" --yes")...)
@@ -53,6 +60,30 @@ func TestScriptsLearnWhatAChangeDeletes(t *testing.T) {
 		if r.code != 0 || !strings.Contains(r.out+r.err, c.change) || !strings.Contains(r.out+r.err, c.loss) {
 			t.Errorf("%s with %s: %+v", line, file, r)
 		}
+	}
+}
+
+// The lower values would delete nothing yet, because the topic is empty and no job is dead.
+func TestUnattendedFileKeepsLaterValues(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	const file = `{topics: [{name: t, partitions: 1, config: {retention: 1h, segmentAge: %s}}], queues: [{name: q, topics: t, deadLetterTopic: none}]}`
+	mustRun(t, b, fmt.Sprintf(file, "1h"), "apply", "-f", "-", "--wait", "20s")
+	mustRun(t, b, "", "topics", "config", "t", "--retention", "30d")
+	mustRun(t, b, "", "queues", "config", "q", "--dead-letter-topic", "saved")
+
+	edited := fmt.Sprintf(file, "2h")
+	r := run(t, b, edited, "apply", "-f", "-")
+	hasWarned := strings.Contains(r.err, "topic t keeps retention 30d") && strings.Contains(r.err, "keeps its dead-letter topic saved")
+	if r.code != 0 || r.out != "Topic t changed: segment-age 1h -> 2h.\nQueue q unchanged.\n" || !hasWarned {
+		t.Errorf("without --yes: %+v", r)
+	}
+	if r := run(t, b, edited, "apply", "-f", "-", "--check"); r.code != 3 {
+		t.Errorf("the later values are no drift: %+v", r)
+	}
+	out := mustRun(t, b, edited, "apply", "-f", "-", "--yes")
+	if !strings.Contains(out, "retention 30d -> 1h") || !strings.Contains(out, "deadLetterTopic: saved -> none") {
+		t.Errorf("with --yes: %s", out)
 	}
 }
 

@@ -34,6 +34,9 @@ type TopicInfo struct {
 	// that are outside the retention limits in EffectiveConfig.
 	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
 
+	// Kept is set after a declaration. It names the settings that stay, because the declared ones keep fewer records.
+	Kept []string `json:"kept,omitempty"`
+
 	// ProduceWarning is set by DescribeTopic if a broker has reported one recently.
 	ProduceWarning *ProduceWarning `json:"produceWarning,omitempty"`
 }

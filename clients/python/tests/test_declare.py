@@ -6,7 +6,6 @@ from datetime import timedelta
 from typing import Any
 from unittest.mock import patch
 
-from brokers import eventually
 from case import BrokerCase
 
 from skeinmq import Client, NotWritten
@@ -97,21 +96,30 @@ class Declarations(BrokerCase):
         texts = [call.args[0] % call.args[1:] for call in warning.call_args_list]
         return [text.partition("lowered ")[2] for text in texts]
 
-    def test_a_lower_limit_of_a_topic_is_logged(self) -> None:
+    def test_settings_that_delete_records_are_minimums(self) -> None:
         client = self.connect(self.brokers.urls[0])
-
-        def declare(**config: object) -> list[str]:
-            return self.lowered(lambda: client.declare_topic(self.topic, None, **config))
-
-        self.assertEqual(declare(retentionMs="1s", retainUnsettled=True), [])  # it is empty
-        self.assertEqual(declare(retentionMs=-1), [])
-        self.assertEqual(declare(retentionMs=None), ["retentionMs from -1 to 604800000"])
-        self.assertEqual(declare(retainUnsettled=False), ["retainUnsettled from True to False"])
-        client.produce(self.topic, 1)
         path = f"/topics/{self.topic}"
-        eventually(lambda: self.brokers.admin("GET", path)["logs"][0]["highWatermark"])
-        self.assertEqual(declare(retentionMs="1h"), ["retentionMs from 604800000 to 3600000"])
-        self.assertEqual(declare(retentionMs="1h"), [])
+        with self.assertNoLogs("skeinmq", "WARNING"):  # the topic is unused
+            client.declare_topic(self.topic, retentionMs="1h", retainUnsettled=True)
+        self.brokers.admin("PATCH", path, {"config": {"retentionMs": "30d"}})
+        with self.assertLogs("skeinmq", "WARNING") as logs:
+            client.declare_topic(self.topic, retention="1h", retainUnsettled=None, segmentMs=5000)
+        self.assertIn("retentionMs stays at 2592000000", logs.output[0])
+        self.assertIn("retainUnsettled stays at True", logs.output[1])
+        config = self.brokers.admin("GET", path)["config"]
+        wanted = {"retentionMs": 30 * 86_400_000, "retainUnsettled": True, "segmentMs": 5000}
+        self.assertEqual({name: config[name] for name in wanted}, wanted)
+
+    def test_a_queue_keeps_its_dead_letter_topic(self) -> None:
+        path = f"/queues/{self.topic}"
+        self.client.declare_queue(self.topic, self.topic, dead_letter_topic="")
+        self.assertFalse(self.brokers.admin("GET", path).get("deadLetterTopic"))
+        self.brokers.admin("PATCH", path, {"deadLetterTopic": "saved"})
+        with self.assertLogs("skeinmq", "WARNING") as logs:
+            self.client.declare_queue(self.topic, self.topic, dead_letter_topic="", lease=5)
+        self.assertIn("keeps its dead-letter topic", logs.output[0])
+        queue = self.brokers.admin("GET", path)
+        self.assertEqual((queue["deadLetterTopic"], queue["lease"]), ("saved", "5s"))
 
     def test_a_lower_limit_of_a_queue_is_logged(self) -> None:
         def declare(**settings: object) -> list[str]:

@@ -585,7 +585,8 @@ export class Client {
 
   /**
    * Creates a topic, or applies the given settings to an existing one. In config, null restores a default.
-   * A topic with more partitions keeps them, with a warning. Another value for a setting that cannot change throws.
+   * partitions is a minimum, and so are the settings that delete records, such as retentionMs. A topic with a higher
+   * value keeps it, with a warning. Another value for a setting that cannot change throws.
    * If nothing differs, the caller needs only the permission to describe the topic.
    */
   async declareTopic(name: string, settings: TopicSettings = {}): Promise<void> {

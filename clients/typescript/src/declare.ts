@@ -3,7 +3,8 @@
 
 import type { Cluster } from "./cluster.js";
 import { compareSettings, type Difference, DIFFERENT, writeIfDifferent } from "./difference.js";
-import { hasStatus, SkeinError } from "./errors.js";
+import { hasStatus, type SkeinError } from "./errors.js";
+import { stringifyJSON } from "./json.js";
 import { sendChange } from "./limits.js";
 import { checkOptions, formatMs, segment, topicList, type Topics } from "./options.js";
 
@@ -11,8 +12,6 @@ import { checkOptions, formatMs, segment, topicList, type Topics } from "./optio
 const NEVER_RESET = ["paused", "ordering", "delays", "filter"];
 /** Brokers omit these values from the description of a queue. */
 const UNSET_LIMITS = { maxPerKey: 0, maxRate: "none" };
-/** This rejection has no Skein-Reason. */
-const HAS_MORE_PARTITIONS = "partitions cannot be removed";
 
 /** A setting that is left out keeps its value, or has its default in a new queue. */
 export interface QueueSettings {
@@ -30,7 +29,7 @@ export interface QueueSettings {
   /** The first backoff, which doubles with each delivery. */
   retryDelayMs?: number;
   retryDelayMaxMs?: number;
-  /** "" drops dead jobs. */
+  /** "" drops dead jobs. A declaration applies that only to a new queue. */
   deadLetterTopic?: string;
   /** "key" runs the jobs of each key in order, and "latest" runs only its latest job. */
   ordering?: "none" | "key" | "latest";
@@ -53,6 +52,14 @@ export interface TopicSettings {
   config?: Record<string, unknown>;
 }
 
+/** The response to a declaration of an existing topic. */
+interface DeclaredTopic {
+  partitions: number;
+  effectiveConfig: Record<string, number | string | boolean | undefined>;
+  /** The settings that stay, because their declared values keep fewer records. */
+  kept?: string[];
+}
+
 /** Returns the status of a success or of an expected rejection. */
 async function send(
   cluster: Cluster,
@@ -62,15 +69,11 @@ async function send(
   ...expected: number[]
 ): Promise<number> {
   try {
-    return (await sendChange(cluster, method, path, body)).status;
+    return await sendChange(cluster, method, path, body);
   } catch (error) {
     if (hasStatus(error, ...expected)) return error.status;
     throw error;
   }
-}
-
-function hasDetail(error: unknown, text: string): boolean {
-  return error instanceof SkeinError && error.message.includes(text);
 }
 
 function withoutNulls(settings: object): object {
@@ -146,13 +149,15 @@ export async function declareTopic(cluster: Cluster, name: string, settings: Top
     return compareSettings(config, current.config);
   }
 
+  /** Lets the broker decide which values stay, because an operator may raise one at any time. */
   async function change(changes: object): Promise<void> {
-    try {
-      await send(cluster, "PATCH", path, { partitions, config: changes });
-    } catch (error) {
-      if (!hasDetail(error, HAS_MORE_PARTITIONS)) throw error;
-      warnOfPartitions();
-      if (Object.keys(changes).length > 0) await send(cluster, "PATCH", path, { config: changes });
+    const body = stringifyJSON({ partitions, config: changes, declaration: true });
+    const parse = (description: DeclaredTopic): DeclaredTopic => description;
+    const topic = await cluster.run({ method: "PATCH", path, body, parse });
+    if (partitions !== undefined && topic.partitions > partitions) warnOfPartitions();
+    for (const setting of topic.kept ?? []) {
+      const value = topic.effectiveConfig[setting] ?? "its default";
+      cluster.warnOnce(`topic ${name}: ${setting} stays at ${value}, because the declared value deletes records`);
     }
   }
 
@@ -185,12 +190,15 @@ export async function declareQueue(
   );
   const { leaseMs, retryDelayMs, retryDelayMaxMs, ...rest } = settings;
   const effective = Object.entries(rest).filter(([name, value]) => value !== null || !NEVER_RESET.includes(name));
-  const changes = {
+  const definition = {
     ...Object.fromEntries(effective),
     lease: durationSetting("leaseMs", leaseMs),
     retryDelay: durationSetting("retryDelayMs", retryDelayMs),
     retryDelayMax: durationSetting("retryDelayMaxMs", retryDelayMaxMs),
   };
+  // An existing queue keeps its dead-letter topic, which an operator may have added to save jobs.
+  const dropsDeadJobs = settings.deadLetterTopic === "";
+  const changes = dropsDeadJobs ? { ...definition, deadLetterTopic: undefined } : definition;
 
   const path = `/queues/${segment(queue)}`;
   const topics = topicList(topic);
@@ -206,12 +214,16 @@ export async function declareQueue(
     return send(cluster, method, path, body, ...expected);
   }
 
-  function compare(current: { topics: string[] }): Difference {
+  function compare(current: { topics: string[]; deadLetterTopic?: string }): Difference {
+    if (dropsDeadJobs && current.deadLetterTopic) {
+      cluster.warnOnce(`queue ${queue}: it keeps its dead-letter topic, although none is declared`);
+    }
     const hasTopics = topics.every((name) => current.topics.includes(name));
     return hasTopics ? compareSettings(changes, { ...UNSET_LIMITS, ...current }) : DIFFERENT;
   }
 
-  const create: Create = (...expected) => sendCreatingTopics("PUT", { ...withoutNulls(changes), topics }, ...expected);
+  const creation = { ...withoutNulls(definition), topics };
+  const create: Create = (...expected) => sendCreatingTopics("PUT", creation, ...expected);
   const change: Change = (body) => sendCreatingTopics("PATCH", { ...body, addTopics: topics });
   const write = (): Promise<void> => createOrChange(cluster, `queue ${queue}`, create, change, changes);
   await writeIfDifferent(cluster, path, compare, write);

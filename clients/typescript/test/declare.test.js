@@ -85,15 +85,34 @@ check("the ordering latest replaces earlier jobs", async (topic) => {
   assert.equal((await client.describeQueue(topic)).replaced, 1);
 });
 
-check("a declaration that lowers a limit logs the old value", async (topic) => {
+check("the settings that delete records are minimums", async (topic) => {
   const { watched, warnings } = watchedClient();
   for (const retentionMs of ["1s", -1, null]) await watched.declareTopic(topic, { config: { retentionMs } });
   for (const retainUnsettled of [true, false]) await watched.declareTopic(topic, { config: { retainUnsettled } });
+  const { config } = await api("GET", `/topics/${topic}`);
+  assert.deepEqual([config.retentionMs, config.retainUnsettled], [-1, true]);
+  assert.deepEqual(warnings, [
+    `topic ${topic}: retentionMs stays at -1, because the declared value deletes records`,
+    `topic ${topic}: retainUnsettled stays at true, because the declared value deletes records`,
+  ]);
+});
+
+check("a declared queue keeps its dead-letter topic", async (topic) => {
+  const { watched, warnings } = watchedClient();
+  await watched.declareQueue(topic, topic, { deadLetterTopic: "" });
+  assert.ok(!(await api("GET", `/queues/${topic}`)).deadLetterTopic);
+  await api("PATCH", `/queues/${topic}`, { deadLetterTopic: "saved" });
+  await watched.declareQueue(topic, topic, { deadLetterTopic: "", leaseMs: 5000 });
+  const { deadLetterTopic, lease } = await api("GET", `/queues/${topic}`);
+  assert.deepEqual([deadLetterTopic, lease], ["saved", "5s"]);
+  assert.deepEqual(warnings, [`queue ${topic}: it keeps its dead-letter topic, although none is declared`]);
+});
+
+check("a declaration that lowers a queue's limit logs the old value", async (topic) => {
+  const { watched, warnings } = watchedClient();
   for (const maxDeliveries of [0, 3, 3, 4]) await watched.declareQueue(topic, topic, { maxDeliveries });
   for (const maxRate of ["100/1m", "2/1s", "900/1d", null]) await watched.declareQueue(topic, topic, { maxRate });
   assert.deepEqual(warnings, [
-    `topic ${topic}: the declaration lowered retentionMs from -1 to 604800000`,
-    `topic ${topic}: the declaration lowered retainUnsettled from true to false`,
     `queue ${topic}: the declaration lowered maxDeliveries from 0 to 3`,
     `queue ${topic}: the declaration lowered maxRate from none to 100/1m`,
     `queue ${topic}: the declaration lowered maxRate from 2/1s to 900/1d`,

@@ -29,8 +29,9 @@ that matches the cluster writes nothing. The ACLs of a principal under "acls" ar
 replaced. No topic, queue, schedule, user or token is ever deleted.
 
 A key without a value is an error; "default" or null resets a setting. A
-partition count is a minimum. A change that deletes records says how many, and
-the command asks first.
+partition count is a minimum. The command asks before it lowers a setting that
+deletes records. Without a terminal or --yes, such a setting keeps its value,
+with a warning.
 
   topics:
     - name: emails
@@ -85,7 +86,7 @@ func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	flags.BoolVar(&a.dryRun, "dry-run", false, "show the changes without applying them")
 	flags.BoolVar(&a.check, "check", false, "like --dry-run, but exit with 3 if the cluster differs from the files")
 	flags.BoolVar(&a.asJSON, "json", false, "print the changes as JSON")
-	command.YesFlag(c, &a.yes)
+	topics.LowerFlag(c, &a.yes)
 	flags.Var(command.DurationFlag(&a.wait, 0), "wait", "how long to keep trying while the cluster is starting or unavailable")
 	return c
 }
@@ -143,15 +144,23 @@ func isTransient(err error) bool {
 
 // attempt makes a new plan, and shows or executes it.
 func (a *applier) attempt(ctx context.Context, client *apiclient.Client, cfg *config) error {
-	p := &planner{cfg: cfg, client: client, conn: a.conn, warn: a.Warn}
+	isPreview := a.dryRun || a.check
+	unattended := !isPreview && !a.yes && !a.CanAsk()
+	p := &planner{cfg: cfg, client: client, conn: a.conn, warn: a.Warn, unattended: unattended}
 	if err := p.plan(ctx); err != nil {
 		return err
 	}
-	if a.dryRun || a.check {
+	if isPreview {
 		return a.preview(p.steps)
 	}
 	if err := topics.ConfirmLoss(ctx, a.Env, p.topicChanges, a.yes); err != nil {
 		return err
+	}
+	for _, name := range p.lossyQueues {
+		question := fmt.Sprintf("Queue %s would drop its dead jobs from now on. Apply?", command.PrintableID(name))
+		if err := a.Confirm(ctx, a.yes, question); err != nil {
+			return err
+		}
 	}
 	for _, s := range p.steps {
 		if err := a.execute(ctx, s); err != nil {

@@ -17,12 +17,15 @@ type planner struct {
 	client *apiclient.Client
 	conn   *command.Connection
 	warn   func(string)
+	// unattended means that nobody can confirm a change, so the plan must have none that deletes data.
+	unattended bool
 
 	accounts accountState
 
 	steps        []step
 	unfinished   []user // that get their passwords after their ACLs
 	topicChanges []topics.Change
+	lossyQueues  []string // that would lose their dead-letter topics
 	problems     []error
 	aborted      error // a failure that is no entry's fault
 }

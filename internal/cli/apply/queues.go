@@ -89,6 +89,16 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 	if err != nil {
 		return err
 	}
+	endsDeadLetters := !isNew && wanted.DeadLetterTopic == "" && current.DeadLetterTopic != ""
+	if endsDeadLetters && p.unattended {
+		p.warn(fmt.Sprintf("%s keeps its dead-letter topic %s, because it would otherwise drop dead jobs; "+
+			"write that topic in the file, or remove it with 'broker queues config'", q.object, current.DeadLetterTopic))
+		wanted.DeadLetterTopic = current.DeadLetterTopic
+		q.settings = maps.Clone(q.settings)
+		delete(q.settings, "deadLetterTopic")
+	} else if endsDeadLetters {
+		p.lossyQueues = append(p.lossyQueues, q.Name)
+	}
 	details, err := compareSettings(current.Queue, wanted)
 	if err != nil {
 		return err

@@ -19,11 +19,11 @@ func (cfg *config) parseTopic(m *yamlfile.Mapping) {
 }
 
 func (p *planner) planTopic(ctx context.Context, t topic) error {
-	planned, err := t.definition.Plan(ctx, p.client, true)
+	planned, err := t.definition.Plan(ctx, p.client, p.unattended)
 	if err != nil {
 		return err
 	}
-	planned.WarnOfExtraPartitions(p.warn)
+	planned.WarnOfDifferences(p.warn)
 	p.topicChanges = append(p.topicChanges, planned)
 	c := change{object: t.object, Action: planned.Action, Topic: &planned}
 	p.add(c, func(ctx context.Context) error { return planned.Apply(ctx, p.client) })

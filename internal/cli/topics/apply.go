@@ -24,9 +24,10 @@ may hold several documents separated by "---".
 A partition count is a minimum. A smaller topic gains partitions, which moves keys
 between them, and a larger one gets a warning.
 
-Every topic is checked before the first is changed. A change that deletes records
-says how many, and the command asks first. 'broker apply' reads the
-same files, and also sets up queues, schedules, users, ACLs and quotas.
+Every topic is checked before the first is changed. The command asks before it
+lowers a setting that deletes records. Without a terminal or --yes, such a setting
+keeps its value, with a warning. 'broker apply' reads the same files, and also
+sets up queues, schedules, users, ACLs and quotas.
 
   topics:
     - name: orders
@@ -55,12 +56,13 @@ same files, and also sets up queues, schedules, users, ACLs and quotas.
 			if err != nil {
 				return err
 			}
-			changes, err := planTopics(c.Context(), client, wanted)
+			unattended := !dryRun && !yes && !a.CanAsk()
+			changes, err := planTopics(c.Context(), client, wanted, unattended)
 			if err != nil {
 				return err
 			}
 			for _, change := range changes {
-				change.WarnOfExtraPartitions(a.Warn)
+				change.WarnOfDifferences(a.Warn)
 			}
 			if dryRun {
 				return a.printPlan(changes, asJSON)
@@ -74,8 +76,13 @@ same files, and also sets up queues, schedules, users, ACLs and quotas.
 	c.Flags().StringArrayVarP(&files, "file", "f", nil, "YAML or JSON `FILE`; - is stdin (repeatable)")
 	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the changes and how many records they would delete, without applying them")
 	c.Flags().BoolVar(&asJSON, "json", false, "print the changes as JSON")
-	command.YesFlag(c, &yes)
+	LowerFlag(c, &yes)
 	return c
+}
+
+// LowerFlag adds --yes to a command that applies files.
+func LowerFlag(c *cobra.Command, yes *bool) {
+	c.Flags().BoolVarP(yes, "yes", "y", false, "lower the settings that delete records, without asking")
 }
 
 // applyTopics makes the planned changes.

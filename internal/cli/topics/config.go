@@ -88,7 +88,11 @@ can get more partitions only while it is empty.`,
 // After an error, the changes hold what is known.
 func planConfig(ctx context.Context, client *apiclient.Client, wanted []Definition) (changes []Change, _ error) {
 	err := command.CheckEach(wanted, func(w Definition) error {
-		change, err := w.Plan(ctx, client, false)
+		var change Change
+		existing, _, err := client.Topic(ctx, w.name)
+		if err == nil {
+			change, err = planUpdate(ctx, client, existing, w)
+		}
 		if err == nil && change.ExtraPartitions > 0 {
 			err = fmt.Errorf("topic %s has %d partitions, but %d are specified; partitions cannot be removed",
 				w.name, change.existing.Partitions, w.partitions)
@@ -130,6 +134,9 @@ func (a commands) configureTopics(ctx context.Context, client *apiclient.Client,
 		topic, _, err := client.Topic(ctx, w.name)
 		if err != nil {
 			return command.Explain(err, "topic "+w.name)
+		}
+		if changes != nil && topic.Import.State == topology.ImportFollowing {
+			a.Warn(fmt.Sprintf("topic %s is a mirror, so link %s restores each setting that its source has; change those there", w.name, topic.Import.Source))
 		}
 		if w.partitions != 0 {
 			a.Notef("Topic %s now has %d partitions. %s", w.name, topic.Partitions, effectOnKeys(topic))

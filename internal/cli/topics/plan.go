@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -28,19 +27,22 @@ type Change struct {
 	Previous map[string]any `json:"previous,omitempty"`
 	// ExtraPartitions is how many more partitions the topic has than its definition.
 	ExtraPartitions int `json:"extraPartitions,omitempty"`
+	// Kept names the settings that stay as they are, because nobody has confirmed their lower values.
+	Kept []string `json:"kept,omitempty"`
 
 	preview.RecordLoss
 
-	created  apiclient.NewTopic // for the action create
-	existing core.TopicInfo     // for the other actions
-	next     map[string]any     // the effective settings afterward; empty if the broker has no dry runs
+	created  apiclient.NewTopic   // for the action create
+	existing core.TopicInfo       // for the other actions
+	next     topology.TopicConfig // the effective settings afterward
+	lowered  []string             // the settings of a file that need a confirmation
 }
 
 // planTopics returns the change for each wanted topic, after the broker has validated all of them.
-func planTopics(ctx context.Context, client *apiclient.Client, wanted []Definition) ([]Change, error) {
+func planTopics(ctx context.Context, client *apiclient.Client, wanted []Definition, unattended bool) ([]Change, error) {
 	changes := []Change{}
 	err := command.CheckEach(wanted, func(w Definition) error {
-		change, err := w.Plan(ctx, client, true)
+		change, err := w.Plan(ctx, client, unattended)
 		changes = append(changes, change)
 		return command.Explain(err, "topic "+w.name)
 	})
@@ -48,21 +50,6 @@ func planTopics(ctx context.Context, client *apiclient.Client, wanted []Definiti
 		err = CheckNewTopics(ctx, client, changes)
 	}
 	return changes, err
-}
-
-// Plan returns the change that makes the cluster match w, after the broker has validated it. A missing
-// topic is an error unless create is set.
-func (w Definition) Plan(ctx context.Context, client *apiclient.Client, create bool) (Change, error) {
-	existing, _, err := client.Topic(ctx, w.name)
-	if create && apiclient.StatusOf(err) == http.StatusNotFound {
-		topic := w.newTopic()
-		change := Change{Name: w.name, Action: "create", Config: topic.Config, created: topic}
-		return change, client.ValidateNewTopic(ctx, topic)
-	}
-	if err != nil {
-		return Change{}, err
-	}
-	return planUpdate(ctx, client, existing, w)
 }
 
 // Apply makes the change.
@@ -144,7 +131,7 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 	if err != nil {
 		return change, err
 	}
-	change.next = configValues(after.EffectiveConfig)
+	change.next = after.EffectiveConfig
 	change.RecordLoss = preview.TopicChange(existing, after, change.Config)
 	return change, nil
 }
@@ -162,26 +149,21 @@ func effectiveValues(config topology.TopicConfig) map[string]any {
 	return values
 }
 
-// WarnOfExtraPartitions calls warn if the topic has more partitions than its definition.
-func (c Change) WarnOfExtraPartitions(warn func(string)) {
-	if c.ExtraPartitions > 0 {
-		warn(fmt.Sprintf("topic %s keeps its %d partitions, because partitions cannot be removed; write \"partitions: %[2]d\" in the file",
-			c.Name, c.existing.Partitions))
-	}
-}
-
-// ConfirmLoss asks whether to make the changes that may delete stored records, if there are any.
+// ConfirmLoss asks whether to make the changes that may delete records, if there are any.
 func ConfirmLoss(ctx context.Context, env *command.Env, changes []Change, yes bool) error {
-	var question strings.Builder
+	var previews strings.Builder
 	for _, c := range changes {
-		if c.MayDelete() {
-			fmt.Fprintln(&question, c.Preview())
+		if c.MayDelete() || len(c.lowered) > 0 {
+			fmt.Fprintln(&previews, c.Preview())
 		}
 	}
-	if question.Len() == 0 {
+	switch {
+	case previews.Len() == 0:
 		return nil
+	case slices.ContainsFunc(changes, Change.MayDelete):
+		return env.Confirm(ctx, yes, previews.String()+"Apply, and delete these records?")
 	}
-	return env.Confirm(ctx, yes, question.String()+"Apply, and delete these records?")
+	return env.Confirm(ctx, yes, previews.String()+"Apply, and keep fewer records from now on?")
 }
 
 // printPlan prints the result of a dry run.
@@ -199,6 +181,9 @@ func (c Change) Preview() string {
 	if c.ExtraPartitions > 0 {
 		declared := c.existing.Partitions - c.ExtraPartitions
 		lines = append(lines, fmt.Sprintf("It has %d partitions instead of %d.", c.existing.Partitions, declared))
+	}
+	if len(c.lowered) > 0 {
+		lines = append(lines, "Without a confirmation, these stay as they are: "+strings.Join(c.lowered, ", ")+".")
 	}
 	return strings.Join(lines, "\n  ")
 }
@@ -235,7 +220,7 @@ func (c Change) details() string {
 	own := configValues(c.existing.Config)
 	for _, field := range slices.Sorted(maps.Keys(c.Config)) {
 		s, _ := findSetting(field) // every field of a change comes from topicSettings
-		text := preview.SettingValue(s, c.Config[field], c.next[field], noLimit)
+		text := preview.SettingValue(s, c.Config[field], s.Value(c.next), noLimit)
 		if c.Action != "create" {
 			text = preview.SettingValue(s, own[field], c.Previous[field], noLimit) + " -> " + text
 		}

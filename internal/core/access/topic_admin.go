@@ -40,6 +40,7 @@ func (w topicAdmin) requirePatch(c core.Caller, name string, patch topology.Topi
 		gr, err := w.g.require(c, core.OpAlter, core.ResourceTopic, name)
 		patch.Partitions = 0
 		patch.FromKafka = false
+		patch.IsDeclaration = false
 		if len(patch.Kafka) == 0 {
 			patch.Kafka = nil
 		}

@@ -98,18 +98,20 @@ func TopicChange(before, after core.TopicInfo, config map[string]any) RecordLoss
 
 // retainsLess reports whether retention can delete a record under after that it keeps under before.
 func retainsLess(before, after topology.TopicConfig) bool {
-	hasLimit := isLimit(after.RetentionMS) || isLimit(after.RetentionBytes)
 	switch {
-	case !after.Deletes() || !hasLimit:
+	case !after.Deletes() || !hasLimit(after):
 		return false
-	case !before.Deletes():
-		return true
-	case before.RetainsUnsettled() && !after.RetainsUnsettled():
-		return true
-	case !before.ExpiresUnsettled() && after.ExpiresUnsettled():
+	case !before.Deletes(), releasesJobs(before, after):
 		return true
 	}
 	return isLower(after.RetentionMS, before.RetentionMS) || isLower(after.RetentionBytes, before.RetentionBytes)
+}
+
+// releasesJobs reports whether retention waits for fewer unfinished jobs under after.
+func releasesJobs(before, after topology.TopicConfig) bool {
+	endsRetaining := before.RetainsUnsettled() && !after.RetainsUnsettled()
+	beginsExpiring := !before.ExpiresUnsettled() && after.ExpiresUnsettled()
+	return endsRetaining || beginsExpiring
 }
 
 // compactsMore is like retainsLess for compaction.
@@ -121,6 +123,10 @@ func compactsMore(before, after topology.TopicConfig) bool {
 		return true
 	}
 	return isLower(after.MinCompactionLagMS, before.MinCompactionLagMS) || isLower(after.DeleteRetentionMS, before.DeleteRetentionMS)
+}
+
+func hasLimit(c topology.TopicConfig) bool {
+	return isLimit(c.RetentionMS) || isLimit(c.RetentionBytes)
 }
 
 func isLimit(value *int64) bool { return value != nil && *value >= 0 }

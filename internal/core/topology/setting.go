@@ -144,6 +144,9 @@ func (s Setting) Set(p *TopicPatch, value any) {
 	}
 }
 
+// Omit makes p leave the setting as it is.
+func (s Setting) Omit(p *TopicPatch) { s.fieldOf(p).SetZero() }
+
 // IsChangedBy reports whether p sets the setting or restores its default.
 func (s Setting) IsChangedBy(p TopicPatch) bool { return s.fieldOf(&p).FieldByName("Set").Bool() }
 

@@ -71,6 +71,8 @@ type TopicPatch struct {
 	// FromKafka marks a request of Kafka's protocol. As in Kafka, it may grow a compacted topic or compact
 	// one that has grown. Its growth does not need every broker unless the topic has keepKeyOrder.
 	FromKafka bool `json:"-"`
+	// IsDeclaration makes the partition count and the settings that delete records minimums.
+	IsDeclaration bool `json:"-"`
 }
 
 // UnmarshalJSON reads a JSON object. Errors name the setting that is wrong or unknown and what is allowed.

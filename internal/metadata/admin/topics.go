@@ -55,7 +55,10 @@ func (a *Admin) CreateTopic(ctx context.Context, c core.Caller, name string, par
 }
 
 // UpdateTopic implements core.TopicAdmin.
-func (a *Admin) UpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+func (a *Admin) UpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if patch.IsDeclaration {
+		return a.declare(ctx, c, name, patch, a.UpdateTopic)
+	}
 	if err := a.checkPatch(ctx, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}
@@ -73,7 +76,10 @@ func (a *Admin) ValidateCreateTopic(ctx context.Context, c core.Caller, name str
 }
 
 // ValidateUpdateTopic implements core.TopicAdmin.
-func (a *Admin) ValidateUpdateTopic(ctx context.Context, _ core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+func (a *Admin) ValidateUpdateTopic(ctx context.Context, c core.Caller, name string, patch topology.TopicPatch) (core.TopicInfo, error) {
+	if patch.IsDeclaration {
+		return a.declare(ctx, c, name, patch, a.ValidateUpdateTopic)
+	}
 	if err := a.checkPatch(ctx, name, patch); err != nil {
 		return core.TopicInfo{}, err
 	}

@@ -111,7 +111,7 @@ func (c *Config) patched(t topology.Topic, patch topology.TopicPatch) (topology.
 		t.RecordGrowth(c.now())
 		t.InitialPartitions, t.Partitions = cmp.Or(t.InitialPartitions, t.Partitions), patch.Partitions
 	case patch.Partitions != 0 && patch.Partitions < t.Partitions:
-		// The declarations of the Python and TypeScript libraries, and of Go's in 0.10.0, recognize the last four words.
+		// The declarations of the libraries of 0.10.0 recognize the last four words.
 		return t, fmt.Errorf("%w partitions: %d; topic %q has %d, and partitions cannot be removed", topology.ErrInvalid, patch.Partitions, t.Name, t.Partitions)
 	}
 	return t, cmp.Or(topology.CheckPartitions(t.Partitions), topology.CheckTopicChange(old, t.Config, c.MaxRecordBytes), c.checkLocalLimits(old, t.Config))

@@ -74,9 +74,10 @@ func (a *API) ensureTopic(w http.ResponseWriter, r *http.Request) error {
 
 func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	var body struct {
-		Partitions *json.RawMessage `json:"partitions"`
-		Config     topicSettings    `json:"config"`
-		DryRun     bool             `json:"dryRun"`
+		Partitions  *json.RawMessage `json:"partitions"`
+		Config      topicSettings    `json:"config"`
+		DryRun      bool             `json:"dryRun"`
+		Declaration bool             `json:"declaration"`
 	}
 	err := httpd.ReadJSON(w, r, maxBody, &body)
 	if err == nil && body.Config == nil && body.Partitions == nil {
@@ -92,6 +93,7 @@ func (a *API) patchTopic(w http.ResponseWriter, r *http.Request) error {
 	if patch.Partitions, err = parsePartitions(body.Partitions); err != nil {
 		return err
 	}
+	patch.IsDeclaration = body.Declaration
 	update := a.Topics.UpdateTopic
 	if body.DryRun {
 		update = a.Topics.ValidateUpdateTopic

@@ -104,9 +104,9 @@ func testUpgradeAndReturn(t *testing.T, r *release) {
 			t.Errorf("with the tag %s, the record is gone:\n%s", tag, out)
 		}
 	}
-	change("--wait", "dev", "1h")
-	r.expectRetention("orders", "1h")
-	change("--no-hooks", "old", "1h")
-	change("--wait", "dev", "2h")
-	r.expectRetention("orders", "2h")
+	change("--wait", "dev", "10d")
+	r.expectRetention("orders", "10d")
+	change("--no-hooks", "old", "10d")
+	change("--wait", "dev", "20d")
+	r.expectRetention("orders", "20d")
 }

@@ -86,10 +86,10 @@ func TestUpgradesApplyOnlyTheirChanges(t *testing.T) {
 			t.Errorf("the record is gone:\n%s", out)
 		}
 
-		t.Log("a changed entry is applied, also when it returns to an earlier value")
-		for _, retention := range []string{"2h", "1h"} {
-			r.upgrade(Chart(), "apply: {topics: ["+topicWithRetention(retention)+"]}", "--reuse-values")
-			r.expectRetention("orders", retention)
+		t.Log("a changed entry is applied, but lowers no retention")
+		for _, step := range [][2]string{{"2h", "30d"}, {"40d", "40d"}, {"1h", "40d"}} {
+			r.upgrade(Chart(), "apply: {topics: ["+topicWithRetention(step[0])+"]}", "--reuse-values")
+			r.expectRetention("orders", step[1])
 		}
 		r.expectLogin("shop", "by-hand", leaked)
 	})
@@ -255,9 +255,9 @@ func TestTemplateIntoKubectl(t *testing.T) {
 			return log
 		}
 		deploy(chart060(t), "1h", "released", 1)
-		for _, retention := range []string{"2h", "3h", "2h"} {
-			if log := deploy(Chart(), retention, "released", 1); !strings.Contains(log, "orders changed") {
-				t.Errorf("the retention %s was not applied:\n%s", retention, log)
+		for _, step := range [][2]string{{"2h", "orders changed"}, {"3h", "orders changed"}, {"2h", "keeps retention 3h"}} {
+			if log := deploy(Chart(), step[0], "released", 1); !strings.Contains(log, step[1]) {
+				t.Errorf("with the retention %s, the log lacks %q:\n%s", step[0], step[1], log)
 			}
 		}
 		deploy(Chart(), "2h", "released", 0)

@@ -36,6 +36,7 @@ func TestDeclareTopicAppliesOrRejectsEachSetting(t *testing.T) {
 			{settings{Partitions: 1}, settings{Partitions: 3, Config: hour}, false},
 			{settings{Partitions: 2, Config: config{"retentionMs": nil}}, settings{Partitions: 3, Config: config{}}, false},
 			{settings{Partitions: 2, Config: hour}, settings{Partitions: 3, Config: hour}, false},
+			{settings{Partitions: 2, Config: config{"retention": "1m"}}, settings{Partitions: 3, Config: hour}, false},
 			{settings{Config: config{"partitioner": "crc32"}}, settings{Partitions: 3, Config: hour}, true},
 			{settings{Config: config{"colour": "red"}}, settings{Partitions: 3, Config: hour}, true},
 			{settings{Config: config{"retentionMs": nil}}, settings{Partitions: 3, Config: config{}}, false},
@@ -100,9 +101,6 @@ func TestDeclarationLogsTheOldValueOfALowerLimit(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T) {
 		cluster := nodetest.StartCluster(t, 1)
 		c := cluster.Client(client.Config{})
-		topic := func(setting string, value any) error {
-			return c.DeclareTopic(t.Context(), "t", client.TopicSettings{Config: map[string]any{setting: value}})
-		}
 		queue := func(s client.QueueSettings) error { return c.DeclareQueue(t.Context(), "q", "t", s) }
 		want := func(err error, warnings ...string) {
 			t.Helper()
@@ -116,15 +114,40 @@ func TestDeclarationLogsTheOldValueOfALowerLimit(t *testing.T) {
 		want(queue(client.QueueSettings{MaxRate: "100/1m"}), `queue=q setting=maxRate old="" new=100/1m`)
 		want(queue(client.QueueSettings{MaxRate: "2/1s", MaxDeliveries: new(4)}))
 		want(queue(client.QueueSettings{MaxRate: "900/1d"}), "queue=q setting=maxRate old=2/1s new=900/1d")
+	})
+}
 
-		want(topic("retentionMs", time.Hour)) // the topic is empty, and had the default
-		want(topic("retentionMs", -1))
-		want(topic("retentionMs", nil), "topic=t setting=retentionMs old=-1 new=604800000")
-		want(topic("retainUnsettled", true))
-		want(topic("retainUnsettled", false), "topic=t setting=retainUnsettled old=true new=false")
+func TestDeclarationKeepsWhatWouldDeleteData(t *testing.T) {
+	logged := watchDefaultLog(t, "the topic keeps more records than declared")
+	nodetest.Bubble(t, func(t *testing.T) {
+		cluster := nodetest.StartCluster(t, 1)
+		c := cluster.Client(client.Config{})
+		declare := func(setting string, value any, warnings ...string) {
+			t.Helper()
+			err := c.DeclareTopic(t.Context(), "t", client.TopicSettings{Config: map[string]any{setting: value}})
+			if got := logged.take(); err != nil || !slices.Equal(got, warnings) {
+				t.Errorf("%s=%v: got %q and error %v, want %q", setting, value, got, err, warnings)
+			}
+		}
+		noDeadLetters := client.QueueSettings{DeadLetterTopic: new("")}
+		noError(t, c.DeclareQueue(t.Context(), "q", "t", noDeadLetters))
+
+		declare("retentionMs", time.Hour) // the topic is unused, and had the default
+		declare("retentionMs", -1)
+		declare("retentionMs", nil, "topic=t setting=retentionMs value=-1")
+		declare("retainUnsettled", true)
+		declare("retainUnsettled", false, "topic=t setting=retainUnsettled value=true")
 		cluster.Broker(0).Add("t", 0, client.Record{Value: []byte("1")})
-		want(topic("retentionMs", time.Hour), "topic=t setting=retentionMs old=604800000 new=3600000")
-		want(topic("retentionMs", time.Hour))
+		declare("deleteRetentionMs", 0, "topic=t setting=deleteRetentionMs value=86400000")
+
+		var queue struct{ DeadLetterTopic, Lease string }
+		cluster.Broker(0).Do("PATCH /v1/queues/q", `{"deadLetterTopic":"saved"}`, nil)
+		noDeadLetters.Lease = 5 * time.Second
+		noError(t, c.DeclareQueue(t.Context(), "q", "t", noDeadLetters))
+		cluster.Broker(0).Do("GET /v1/queues/q", "", &queue)
+		if queue.DeadLetterTopic != "saved" || queue.Lease != "5s" {
+			t.Errorf("the queue has %+v", queue)
+		}
 	})
 }
 

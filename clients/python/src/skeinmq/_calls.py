@@ -487,9 +487,12 @@ def create_topic(name: str, partitions: int | None, config: Mapping[str, object]
     return Call("POST", "/topics", lambda _: None, body=body)
 
 
-def change_topic(name: str, partitions: int | None, config: Mapping[str, object]) -> Call[None]:
-    body = dump(_topic_fields(partitions, config))
-    return Call("PATCH", f"/topics/{segment(name)}", lambda _: None, body=body)
+def declare_topic(
+    name: str, partitions: int | None, config: Mapping[str, object]
+) -> Call[dict[str, Any]]:
+    """Change an existing topic. Its result is the topic's description."""
+    body = dump({**_topic_fields(partitions, config), "declaration": True})
+    return Call("PATCH", f"/topics/{segment(name)}", lambda r: dict(r.json()), body=body)
 
 
 def look_up_topic_config(name: str) -> Call[dict[str, object]]:

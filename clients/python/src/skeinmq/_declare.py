@@ -21,14 +21,13 @@ Settings = Mapping[str, object]
 
 _NEVER_RESET = ("paused", "ordering", "delays", "filter")
 """A pause is an operator's decision. The others are fixed once a queue has a topic."""
+_DEAD_LETTER_TOPIC = ("dead_letter_topic", "deadLetterTopic")
 _UNSET_LIMITS = {"maxPerKey": 0, "maxRate": "none"}
 """Brokers omit these values from the description of a queue."""
-_HAS_MORE_PARTITIONS = "partitions cannot be removed"
-"""This rejection has no Skein-Reason."""
 
 
 def declare_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
-    change = _calls.change_topic(name, partitions, config)
+    change = _calls.declare_topic(name, partitions, config)
 
     def compare(current: dict[str, Any]) -> Difference:
         if partitions is not None and not 0 < partitions <= current["partitions"]:
@@ -51,14 +50,15 @@ def _warn_of_partitions(session: Session, name: str, declared: int | None) -> No
 
 
 def _change_topic(session: Session, name: str, partitions: int | None, config: Settings) -> None:
-    try:
-        send_change(session, _calls.change_topic(name, partitions, config))
-    except SkeinError as error:
-        if _HAS_MORE_PARTITIONS not in str(error):
-            raise
+    """Let the broker decide which values stay, because an operator may raise one at any time."""
+    topic = session.run(_calls.declare_topic(name, partitions, config))
+    if partitions is not None and partitions < topic["partitions"]:
         _warn_of_partitions(session, name, partitions)
-        if config:
-            send_change(session, _calls.change_topic(name, None, config))
+    for setting in topic.get("kept", []):
+        value = topic["effectiveConfig"].get(setting, "its default")
+        session.cluster.warn_once(
+            f"topic {name}: {setting} stays at {value}, because the declared value deletes records"
+        )
 
 
 def declare_queue(session: Session, queue: str, topic: Topics, settings: Settings) -> None:
@@ -68,9 +68,17 @@ def declare_queue(session: Session, queue: str, topic: Topics, settings: Setting
         for name, value in settings.items()
         if value is not None or name not in _NEVER_RESET
     }
+    # An existing queue keeps its dead-letter topic, which an operator may have added to save jobs.
+    no_dead_letters = [name for name in _DEAD_LETTER_TOPIC if changes.get(name) == ""]
+    for name in no_dead_letters:
+        del changes[name]
     change = _calls.change_queue("PATCH", queue, changes)
 
     def compare(current: dict[str, Any]) -> Difference:
+        if no_dead_letters and current.get("deadLetterTopic"):
+            session.cluster.warn_once(
+                f"queue {queue}: it keeps its dead-letter topic, although none is declared"
+            )
         if not set(topics) <= set(current["topics"]):
             return Difference(found=True)
         return compare_settings(json.loads(change.body), _UNSET_LIMITS | current)

@@ -587,8 +587,8 @@ class Client(BaseClient):
         Other settings stay, and None restores a default if the broker accepts it. Another value for
         a setting that cannot change raises NotWritten.
 
-        partitions is a minimum. A smaller topic grows. A larger one keeps its partitions, and a
-        warning is logged.
+        partitions is a minimum, and so are the settings that delete records, such as retentionMs.
+        A topic with a higher value keeps it, and a warning is logged.
 
         If nothing differs, the caller needs only the permission to describe the topic.
         """

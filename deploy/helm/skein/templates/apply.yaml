@@ -54,7 +54,6 @@ spec:
         - apply
         - --file=/etc/skein/skein.yaml
         - --wait=20m
-        - --yes
         - --broker=http{{ if $secured }}s{{ end }}://{{ $name }}.{{ .Release.Namespace }}:9250
         {{- if $secured }}
         - --ca-file=/etc/skein/ca.crt
