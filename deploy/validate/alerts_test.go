@@ -68,7 +68,7 @@ func TestAlertValues(t *testing.T) {
 	if r := rules[0]; r.Expr != `skein_peer_up{job="mq"} == 0` || r.Annotations["runbook_url"] != "https://example.com/mq#a-broker-is-down" {
 		t.Errorf("first rule = %+v", r)
 	}
-	if _, err := Chart(chart, "skein", "prod", openValues(t, "alerts: {enabled: true, disabled: [Typo]}")); err == nil || !strings.Contains(err.Error(), "Typo") {
+	if _, err := Chart(chart, "skein", "prod", templateValues(t, "alerts: {enabled: true, disabled: [Typo]}")); err == nil || !strings.Contains(err.Error(), "Typo") {
 		t.Errorf("disabling an unknown alert: error = %v", err)
 	}
 }

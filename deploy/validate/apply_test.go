@@ -94,7 +94,7 @@ func TestPasswordFilesDoNotDependOnTheOrder(t *testing.T) {
 // kubectl can neither change a Job's pod nor run it again.
 func TestJobNameWithoutACluster(t *testing.T) {
 	jobName := func(text string) string {
-		manifest, err := Chart(chart, "skein", "prod", openValues(t, text))
+		manifest, err := Chart(chart, "skein", "prod", templateValues(t, text))
 		list := objects(t, must(t, manifest, err))
 		return list[slices.IndexFunc(list, func(o Object) bool { return o.Kind == "Job" })].Name
 	}
@@ -120,7 +120,7 @@ func TestApplyRejectsBlankKeys(t *testing.T) {
 		"acls: [{principal: a, deny: }]":                        "apply.acls[0].deny",
 		"quotas: [{principal: a, produceRate: }]":               "apply.quotas[0].produceRate",
 	} {
-		_, err := Chart(chart, "skein", "prod", openValues(t, managed+"apply: {"+text+"}"))
+		_, err := Chart(chart, "skein", "prod", templateValues(t, managed+"apply: {"+text+"}"))
 		if err == nil || !strings.Contains(err.Error(), want+" has no value") {
 			t.Errorf("%s: got %v, want an error for %s", text, err, want)
 		}

@@ -91,7 +91,7 @@ func TestIncompleteArchiveValues(t *testing.T) {
 		"settings: {archive-session-token: s}":                        "use archive.secret",
 		"settings: {archive-secret-key: s}":                           "use archive.secret",
 	} {
-		if _, err := Chart(chart, "skein", "prod", openValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", templateValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
 		}
 	}

@@ -208,6 +208,26 @@ func TestUpgradeCompletesARollback(t *testing.T) {
 	}
 }
 
+// Helm deletes an object that has the name of a hook.
+func TestHooksReplaceNoForeignSecret(t *testing.T) {
+	for _, name := range []string{"skein-admin", "skein-user-shop", "skein-applied"} {
+		in := newInstallation(t)
+		in.create("Secret", name, "data: {admin-password: c2VjcmV0}", "kubectl")
+		_, err := in.render(shop("1d"))
+		if !strings.Contains(fmt.Sprint(err), "the Secret "+name) {
+			t.Errorf("with a Secret %s: %v", name, err)
+		}
+	}
+}
+
+// With --yes, a sync would lower a retention that an operator has raised.
+func TestJobConfirmsNothing(t *testing.T) {
+	args := applyPod(t, release{}.upgrade(t, chart, shop("1d"))).Spec.Containers[0].Args
+	if slices.Contains(args, "--yes") {
+		t.Errorf("the Job runs %q", args)
+	}
+}
+
 func TestChangedSecretsAreApplied(t *testing.T) {
 	own := func(secret string) string {
 		return secured("users: [{name: shop}, {name: worker, passwordSecret: " + secret + "}]")

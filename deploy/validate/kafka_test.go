@@ -138,7 +138,7 @@ func TestInvalidKafkaValues(t *testing.T) {
 		{"kafka: {enabled: false, " + external + "}", "needs kafka.enabled"},
 		{"replicas: null\nkafka: {" + external + "}", "needs a replica count"},
 	} {
-		if _, err := Chart(chart, "skein", "prod", openValues(t, tc.values)); err == nil || !strings.Contains(err.Error(), tc.want) {
+		if _, err := Chart(chart, "skein", "prod", templateValues(t, tc.values)); err == nil || !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: error = %v, want %q", tc.values, err, tc.want)
 		}
 	}

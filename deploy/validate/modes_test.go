@@ -140,16 +140,16 @@ func TestForgottenValuesReplaceNoCertificate(t *testing.T) {
 // Argo CD and `helm template` cannot tell an open cluster from a new one, nor keep a generated Secret.
 func TestNothingIsGeneratedWithoutACluster(t *testing.T) {
 	for text, want := range map[string]string{
-		"{}": "set security.adminSecret, security.tlsSecret, security.peerTLSSecret. For an open one, set security.enabled=false",
+		"": "set security.adminSecret, security.tlsSecret, security.peerTLSSecret. For an open one, set security.enabled=false",
 		"security: {enabled: true, certManager: {enabled: true}}": "set security.adminSecret.",
 		"security: {adminSecret: a, tlsSecret: b}":                "set security.peerTLSSecret.",
 		managed + "apply: {users: [{name: shop}]}":                "set the passwordSecret of shop.",
 	} {
-		if _, err := Chart(chart, "skein", "prod", values(t, text)); !strings.Contains(fmt.Sprint(err), want) {
+		if _, err := Chart(chart, "skein", "prod", values(t, "replicas: 3\n"+text)); !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("%s: got %v, want %q", text, err, want)
 		}
 	}
-	manifest, err := Chart(chart, "skein", "prod", values(t, "security: {"+existing+"}"))
+	manifest, err := Chart(chart, "skein", "prod", values(t, "replicas: 3\nsecurity: {"+existing+"}"))
 	if !strings.Contains(string(must(t, manifest, err)), "skein/security: required") {
 		t.Error("a cluster with its own Secrets is not secured")
 	}

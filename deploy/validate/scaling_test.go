@@ -18,7 +18,7 @@ func TestDrainAndRestartTimeouts(t *testing.T) {
 		"drainSeconds: 600":  {"600s", "600s", "660"},
 		"drainSeconds: 3600": {"3600s", "3600s", "3660"},
 	} {
-		manifest, err := Chart(chart, "skein", "prod", openValues(t, text))
+		manifest, err := Chart(chart, "skein", "prod", templateValues(t, text))
 		flat := strings.Join(strings.Fields(string(must(t, manifest, err))), " ")
 		for _, part := range []string{
 			`SKEIN_DRAIN_TIMEOUT value: "` + want[0] + `"`,

@@ -31,7 +31,7 @@ func TestInvalidSettingsAreRejected(t *testing.T) {
 		"heartbeat-interval: 600ms":                 "failure-timeout must be at least twice heartbeat-interval",
 		"max-record-bytes: 1MiB, memory-budget: 1M": "memory-budget",
 	} {
-		if _, err := Chart(chart, "skein", "prod", openValues(t, "settings: {"+settings+"}")); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", templateValues(t, "settings: {"+settings+"}")); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", settings, err, want)
 		}
 	}
@@ -55,7 +55,7 @@ func TestValidSettingsAreRendered(t *testing.T) {
 		"pprof: 'on'":                   "on",
 		"allowed-origins: 'https://a.example, http://b.example:8080'": "https://a.example, http://b.example:8080",
 	} {
-		manifest, err := Chart(chart, "skein", "prod", openValues(t, "settings: {"+settings+"}"))
+		manifest, err := Chart(chart, "skein", "prod", templateValues(t, "settings: {"+settings+"}"))
 		name, _, _ := strings.Cut(settings, ":")
 		variable := "SKEIN_" + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
 		if err != nil || !strings.Contains(string(manifest), variable+"\n              value: \""+want+"\"\n") {
@@ -70,7 +70,7 @@ func TestRequestsStayWithinLimits(t *testing.T) {
 		"memory: 1G, cpu: 0.1":  "cpu: 0.1\n              memory: 512Mi",
 		"memory: 2Gi, cpu: '2'": "cpu: 250m\n              memory: 512Mi",
 	} {
-		manifest, err := Chart(chart, "skein", "prod", openValues(t, "resources: {limits: {"+limits+"}}"))
+		manifest, err := Chart(chart, "skein", "prod", templateValues(t, "resources: {limits: {"+limits+"}}"))
 		if !strings.Contains(string(must(t, manifest, err)), "requests:\n              "+want) {
 			t.Errorf("with the limits %s, the requests are not %q", limits, want)
 		}
@@ -85,7 +85,7 @@ func TestPeerPortsNeedTLSOrAStatement(t *testing.T) {
 		login + ", peer-tls-cert-file: /a":  true,
 		"peer-tls-mode: required":           false,
 	} {
-		_, err := Chart(chart, "skein", "prod", openValues(t, "settings: {"+settings+"}"))
+		_, err := Chart(chart, "skein", "prod", templateValues(t, "settings: {"+settings+"}"))
 		if (err == nil) != wantValid {
 			t.Errorf("%s: got %v, want valid %t", settings, err, wantValid)
 		}

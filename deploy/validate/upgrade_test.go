@@ -104,9 +104,27 @@ func TestReplicasNeverShrinkByAccident(t *testing.T) {
 	}
 }
 
+// Any count that the chart chose without seeing the cluster could undo a scaling.
+func TestTemplateChoosesNoCount(t *testing.T) {
+	_, err := Chart(chart, "skein", "prod", openValues(t, "{}"))
+	if !strings.Contains(fmt.Sprint(err), "replicas=auto could shrink it") {
+		t.Errorf("with the default: %v", err)
+	}
+	for text, want := range map[string]any{
+		"replicas: 6":    6.0,
+		"replicas: null": nil,
+		"autoscaling: {enabled: true, minReplicas: 4}": 4.0,
+	} {
+		manifest, err := Chart(chart, "skein", "prod", openValues(t, text))
+		if got := statefulSetSpec(t, manifest, err)["replicas"]; got != want {
+			t.Errorf("%s renders the count %v, want %v", text, got, want)
+		}
+	}
+}
+
 // Kubernetes rejects an upgrade that changes these fields from what chart 0.1.0 rendered.
 func TestImmutableFieldsAreUnchanged(t *testing.T) {
-	manifest, err := Chart(chart, "skein", "prod", openValues(t, "{}"))
+	manifest, err := Chart(chart, "skein", "prod", templateValues(t, "{}"))
 	spec := statefulSetSpec(t, manifest, err)
 	for field, want := range values(t, `
 serviceName: skein-brokers
@@ -137,7 +155,7 @@ func TestValuesReachThePod(t *testing.T) {
 		{"memoryTarget: 'off'", `GOMEMLIMIT value: "off"`, true},
 		{"settings: {shutdown-quorum-timeout: 0}", `SKEIN_SHUTDOWN_QUORUM_TIMEOUT value: "0"`, true},
 	} {
-		manifest, err := Chart(chart, "skein", "prod", openValues(t, tc.values))
+		manifest, err := Chart(chart, "skein", "prod", templateValues(t, tc.values))
 		text := strings.Join(strings.Fields(string(must(t, manifest, err))), " ")
 		if strings.Contains(text, tc.text) != tc.present {
 			t.Errorf("%s: presence of %s should be %v", tc.values, tc.text, tc.present)

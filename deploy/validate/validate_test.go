@@ -67,6 +67,16 @@ func openValues(t *testing.T, text string) map[string]any {
 	return v
 }
 
+// templateValues is openValues with the count that a rendering without a cluster needs.
+func templateValues(t *testing.T, text string) map[string]any {
+	t.Helper()
+	v := openValues(t, text)
+	if _, isSet := v["replicas"]; !isSet && v["autoscaling"] == nil {
+		v["replicas"] = 3
+	}
+	return v
+}
+
 func must(t *testing.T, manifest []byte, err error) []byte {
 	t.Helper()
 	if err != nil {
@@ -87,11 +97,11 @@ func objects(t *testing.T, manifest []byte) []Object {
 func TestGolden(t *testing.T) {
 	for name, render := range map[string]func() ([]byte, error){
 		"kustomization":  func() ([]byte, error) { return Kustomization(kustomization) },
-		"chart":          func() ([]byte, error) { return Chart(chart, "skein", "prod", openValues(t, "{}")) },
-		"chart-with-all": func() ([]byte, error) { return Chart(chart, "orders", "prod", openValues(t, all)) },
-		"chart-secured":  func() ([]byte, error) { return Chart(chart, "skein", "prod", openValues(t, managed)) },
+		"chart":          func() ([]byte, error) { return Chart(chart, "skein", "prod", templateValues(t, "{}")) },
+		"chart-with-all": func() ([]byte, error) { return Chart(chart, "orders", "prod", templateValues(t, all)) },
+		"chart-secured":  func() ([]byte, error) { return Chart(chart, "skein", "prod", templateValues(t, managed)) },
 		"chart-least": func() ([]byte, error) {
-			return Chart(chart, "skein", "prod", openValues(t, "{replicas: 1, networkPolicy: false, disruptionBudget: false}"))
+			return Chart(chart, "skein", "prod", templateValues(t, "{replicas: 1, networkPolicy: false, disruptionBudget: false}"))
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -134,7 +144,7 @@ func TestChartAndKustomizationAgree(t *testing.T) {
 		}
 		return list
 	}
-	fromChart, fromKustomization := byName(Chart(chart, "skein", "prod", openValues(t, "{}"))), byName(Kustomization(kustomization))
+	fromChart, fromKustomization := byName(Chart(chart, "skein", "prod", templateValues(t, "{}"))), byName(Kustomization(kustomization))
 	for name, object := range fromChart {
 		if other := fromKustomization[name]; !reflect.DeepEqual(object, other) {
 			a, _ := yaml.Marshal(object)
@@ -179,7 +189,7 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		"name: Skein":                              "name",
 		"serviceMonitor: {enabled: 'yes please'}":  "enabled",
 	} {
-		if _, err := Chart(chart, "skein", "prod", openValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", templateValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
@@ -193,7 +203,7 @@ func TestNamesOfReleases(t *testing.T) {
 		{"orders", "name: broker", "broker"},
 		{strings.Repeat("long-", 10), "{}", strings.TrimSuffix(strings.Repeat("long-", 9), "-")},
 	} {
-		manifest, err := Chart(chart, tc.release, "prod", openValues(t, tc.values))
+		manifest, err := Chart(chart, tc.release, "prod", templateValues(t, tc.values))
 		i := slices.IndexFunc(objects(t, must(t, manifest, err)), func(o Object) bool { return o.Kind == "StatefulSet" && o.Name == tc.want })
 		if i < 0 {
 			t.Errorf("release %s with %s makes no StatefulSet %s", tc.release, tc.values, tc.want)

@@ -22,7 +22,7 @@ func TestErrorsNameTheRemedy(t *testing.T) {
 		"ingress: {enabled: true, host: 'https://mq.example.com'}":    "host",
 		"security: {" + existing + ", certManager: {commonName: mq}}": "commonName needs security.certManager.enabled=true",
 	} {
-		if _, err := Chart(chart, "skein", "prod", openValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
+		if _, err := Chart(chart, "skein", "prod", templateValues(t, text)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want an error with %q", text, err, want)
 		}
 	}

@@ -2,10 +2,11 @@
 enabled: true
 
 # Number of brokers. Three or more tolerate the loss of one. See docs/deploy/kubernetes.md.
-#   auto  3 on install; an upgrade keeps the current count, including after `kubectl scale`
+#   auto  3 on install; an upgrade keeps the current count, including after `kubectl scale`.
+#         Argo CD and `helm template` cannot see that count, so they need a number or autoscaling
 #   N     scale to N brokers
 #   0     stop all brokers without changing the cluster's size, for example for a backup
-#   null  like auto, but `helm template` omits the field instead of rendering 3
+#   null  like auto, but `helm template` omits the field instead of failing
 replicas: auto
 
 # Let a HorizontalPodAutoscaler set the number of brokers. It needs `replicas: auto`, and the custom

@@ -113,7 +113,7 @@ func TestUpgradeLocksOutNoClient(t *testing.T) {
 		t.Log("an upgrade stops, whether or not it sees the StatefulSet")
 		r.fail(r.upgradeCommand(Chart(), oneBroker), remedy)
 		r.fail(r.upgradeCommand(Chart(), "{}", "--reset-then-reuse-values"), remedy)
-		r.fail(r.helmCommand("template", "skein", Chart()), remedy)
+		r.fail(r.helmCommand("template", "skein", Chart(), "--set", "replicas=1"), remedy)
 		r.deleteStatefulSet()
 		r.fail(r.upgradeCommand(Chart(), oneBroker), remedy)
 		r.upgrade(old, "{}", "--reuse-values")
@@ -159,7 +159,7 @@ func testUpgradeOpensNothing(t *testing.T, r *release, rotate func(*release)) {
 	r.admin("hello\n", "produce greetings")
 	first := r.password("skein-admin")
 	r.fail(r.upgradeCommand(Chart(), oneBroker+"security: {enabled: false}"), "Set security.enabled=true")
-	r.fail(r.helmCommand("template", "skein", Chart(), "--set", "security.enabled=true"), "security.adminSecret")
+	r.fail(r.helmCommand("template", "skein", Chart(), "--set", "replicas=1,security.enabled=true"), "security.adminSecret")
 
 	t.Log("without the StatefulSet, an upgrade needs the release's values")
 	r.deleteStatefulSet()

@@ -101,11 +101,11 @@ func TestGoInstallOfATag(t *testing.T) {
 func checkChart(t *testing.T, registry, image string) {
 	dir := t.TempDir()
 	run(t, dir, "helm", "pull", "--plain-http", "--untar", "--version", version, "oci://"+registry+"/charts/skein")
-	manifests := run(t, dir, "helm", "template", "skein", "./skein", "--set", "security.enabled=false")
+	manifests := run(t, dir, "helm", "template", "skein", "./skein", "--set", "replicas=3,security.enabled=false")
 	wantContains(t, "the chart", manifests, fmt.Sprintf("image: %q", image))
 	wantContains(t, "the chart", manifests, fmt.Sprintf("app.kubernetes.io/version: %q", version))
 
-	manifests = run(t, dir, "helm", "template", "skein", "./skein", "--set", "security.enabled=false,image.tag=patched")
+	manifests = run(t, dir, "helm", "template", "skein", "./skein", "--set", "replicas=3,security.enabled=false,image.tag=patched")
 	wantContains(t, "the chart with another tag", manifests, fmt.Sprintf("image: %q", registry+"/skein:patched"))
 }
 

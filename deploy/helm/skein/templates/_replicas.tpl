@@ -5,7 +5,8 @@ Brokers treat a lower count as an order to decommission, so it is compared with 
 A number may shrink the cluster only if the chart set the current size, which the annotation
 skein/chart-replicas records. If no broker is running, the volume claims indicate the size.
 
-Without cluster access (helm template), every lookup is empty and nothing can be checked.
+Without cluster access (helm template), every lookup is empty and nothing can be checked. auto would
+then shrink a larger cluster, so it is allowed only with an autoscaler, which owns the count.
 */}}
 {{- define "skein.replicas" -}}
 {{- $name := include "skein.name" . -}}
@@ -20,8 +21,10 @@ Without cluster access (helm template), every lookup is empty and nothing can be
 {{- if or $auto (kindIs "invalid" .Values.replicas) -}}
   {{- if $live -}}
     {{- $running -}}
-  {{- else if or $auto (include "skein.seesCluster" .) -}}
+  {{- else if or (include "skein.seesCluster" .) (and $auto $autoscaling) -}}
     {{- max 3 $volumes ($autoscaling.minReplicas | default 0) -}}
+  {{- else if $auto -}}
+    {{- fail "the chart cannot see the cluster, as in Argo CD and `helm template`, so replicas=auto could shrink it. Set replicas to the current number of brokers, or to 3 for a new cluster. For a preview, use --dry-run=server; see docs/deploy/gitops.md" -}}
   {{- end -}}
 {{- else -}}
   {{- $wanted := int .Values.replicas -}}

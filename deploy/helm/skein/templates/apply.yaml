@@ -195,6 +195,11 @@ spec:
   template:
     {{- $pod | nindent 4 }}
 {{- if $seesCluster }}
+{{- /* Helm deletes any object that has the name of a hook. */}}
+{{- $record := lookup "v1" "Secret" .Release.Namespace (print $name "-applied") }}
+{{- if and $record (ne (dig "metadata" "labels" "app.kubernetes.io/name" "" $record) "skein") }}
+  {{- fail (printf "the Secret %s-applied is not the chart's, which needs that name. Rename the Secret" $name) }}
+{{- end }}
 ---
 # Records that the Job has succeeded.
 apiVersion: v1

@@ -34,6 +34,10 @@ revision, so no revision may be able to write a password that was replaced:
 {{- define "skein.generatedPassword" }}
   {{- $root := index . 0 }}{{ $name := index . 1 }}
   {{- $live := lookup "v1" "Secret" $root.Release.Namespace $name }}
+  {{- if and $live.data (not (hasKey $live.data "password")) }}
+    {{- /* Helm would delete the Secret before it runs the hook, and Kubernetes would then reject the hook's copy. */}}
+    {{- fail (printf "the Secret %s exists and has no key \"password\". Add that key, or name another Secret in security.adminSecret or the user's passwordSecret" $name) }}
+  {{- end }}
   {{- $data := $live.data | default (dict "password" (randAlphaNum 32 | b64enc)) }}
   {{- $secret := dict "root" $root "name" $name "data" $data }}
   {{- $isCopy := not (dig "metadata" "annotations" "helm.sh/hook" "" $live) }}
