@@ -32,6 +32,9 @@ type document struct {
 	// Removals says whether a user, ACL or quota was ever removed (removals.go). It needs no feature
 	// level, because its absence counts as a removal.
 	Removals string `json:"removals,omitempty"`
+	// RemovedACLs has the digests of the allows that were removed last, oldest first (removals.go). It needs
+	// no feature level, because a link of 0.10.0 copies every ACL anyway.
+	RemovedACLs []string `json:"removedAcls,omitempty"`
 }
 
 type user struct {

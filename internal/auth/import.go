@@ -28,12 +28,27 @@ func (a *Accounts) Export() (exported manifest.Accounts, _ error) {
 
 // Import adds the users, tokens, ACLs and quotas that are missing. A user that exists here keeps its
 // password and gets no tokens, because it may be another person. Neither does the superuser.
+// An ACL that this cluster has removed stays removed.
 func (a *Accounts) Import(ctx context.Context, accounts manifest.Accounts) error {
 	from, err := a.parseImport(accounts)
 	if err != nil {
 		return err
 	}
-	return a.store.change(ctx, func(d *document) error { return d.addMissing(from) })
+	return a.store.change(ctx, func(d *document) error {
+		wanted := *from
+		_, wanted.ACLs = d.splitRemoved(from.ACLs)
+		return d.addMissing(&wanted)
+	})
+}
+
+// RemovedACLs returns those of acls that Import leaves out.
+func (a *Accounts) RemovedACLs(acls []core.ACL) ([]core.ACL, error) {
+	s, err := a.store.latest()
+	if err != nil {
+		return nil, err
+	}
+	removed, _ := s.splitRemoved(acls)
+	return removed, nil
 }
 
 // Restore is Import for the accounts of a backup. It returns topology.ErrConflict if the cluster may have

@@ -1,6 +1,9 @@
 package auth
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -52,14 +55,65 @@ func (d *document) lacksAccountOf(old *document) bool {
 			return true
 		}
 	}
-	acls := map[core.ACL]bool{}
-	for _, acl := range d.ACLs {
-		acls[withoutOptions(acl)] = true
-	}
 	quotas := map[string]bool{}
 	for _, q := range d.Quotas {
 		quotas[q.Principal] = true
 	}
-	return slices.ContainsFunc(old.ACLs, func(acl core.ACL) bool { return !acls[withoutOptions(acl)] }) ||
+	return len(missingACLs(old.ACLs, d.ACLs)) > 0 ||
 		slices.ContainsFunc(old.Quotas, func(q core.Quota) bool { return !quotas[q.Principal] })
+}
+
+// A link repeats the ACLs of its source at every sync. So that this undoes no revocation, the document
+// remembers a removed allow until somebody adds it here again. A deny may return, because it can limit
+// the allows that are copied with it.
+
+const maxRemovedACLs = 1000
+
+// aclDigest identifies a canonical ACL in document.RemovedACLs.
+func aclDigest(acl core.ACL) string {
+	encoded, _ := json.Marshal(withoutOptions(acl)) // strings and bools always encode
+	sum := sha256.Sum256(encoded)
+	return hex.EncodeToString(sum[:8])
+}
+
+// recordRemovedACLs updates RemovedACLs in d, which is an edited copy of old.
+func (d *document) recordRemovedACLs(old *document) {
+	added := map[string]bool{}
+	for _, acl := range missingACLs(d.ACLs, old.ACLs) {
+		added[aclDigest(acl)] = true
+	}
+	digests := slices.Clone(old.RemovedACLs) // snapshots share the old slice
+	digests = slices.DeleteFunc(digests, func(digest string) bool { return added[digest] })
+	for _, acl := range missingACLs(old.ACLs, d.ACLs) {
+		if !acl.Deny {
+			digests = append(digests, aclDigest(acl))
+		}
+	}
+	d.RemovedACLs = digests[max(len(digests)-maxRemovedACLs, 0):]
+}
+
+// missingACLs returns the elements of acls that others lacks.
+func missingACLs(acls, others []core.ACL) []core.ACL {
+	has := map[core.ACL]bool{}
+	for _, acl := range others {
+		has[withoutOptions(acl)] = true
+	}
+	return slices.DeleteFunc(slices.Clone(acls), func(acl core.ACL) bool { return has[withoutOptions(acl)] })
+}
+
+// splitRemoved separates the ACLs that this cluster has removed from the others.
+func (d *document) splitRemoved(acls []core.ACL) (removed, others []core.ACL) {
+	if len(d.RemovedACLs) == 0 {
+		return nil, acls
+	}
+	digests := slices.Sorted(slices.Values(d.RemovedACLs))
+	for _, acl := range acls {
+		canonical, _ := CheckACL(acl) // the import rejects an invalid one
+		if _, isRemoved := slices.BinarySearch(digests, aclDigest(canonical)); isRemoved {
+			removed = append(removed, acl)
+		} else {
+			others = append(others, acl)
+		}
+	}
+	return removed, others
 }

@@ -203,6 +203,7 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 		d.DecoySeed = []byte(rand.Text())
 	}
 	d.recordRemovals(&old.document)
+	d.recordRemovedACLs(&old.document)
 	encoded, err := json.Marshal(d)
 	if err != nil || bytes.Equal(encoded, old.encoded) {
 		return err

@@ -88,8 +88,11 @@ type Config struct {
 	Confirm   func(ctx context.Context, start token.Token, since time.Time) error
 	ClusterID func() uuid.UUID
 	// Authorize checks a permission on the cluster. It is nil if authentication is off.
-	Authorize  func(core.Caller, core.Operation) error
-	Registerer prometheus.Registerer
+	Authorize func(core.Caller, core.Operation) error
+	// RemovedACLs returns the ACLs that the Catalog does not import, because this cluster has removed them.
+	// It is required with Authorize.
+	RemovedACLs func([]core.ACL) ([]core.ACL, error)
+	Registerer  prometheus.Registerer
 }
 
 // Service runs the links of one broker, and implements report.Admin.

@@ -262,7 +262,7 @@ func (y *syncer) copyParts(ctx context.Context, d *source.Description, requested
 	result.Problems = slices.Concat(result.Problems, schemas.problems, ofTopics)
 }
 
-// copyACLs adds the source's ACLs while the link has a mirror.
+// copyACLs adds the source's ACLs while the link has a mirror, except those that were removed here.
 func (y *syncer) copyACLs(ctx context.Context, d *source.Description, result *synced) {
 	cfg := &y.s.cfg
 	if n := len(d.Accounts.ACLs); n > 0 && cfg.Authorize == nil {
@@ -274,6 +274,14 @@ func (y *syncer) copyACLs(ctx context.Context, d *source.Description, result *sy
 	result.Notes = append(result.Notes, `users, tokens and quotas; "broker link check" shows whom this cluster would lock out`)
 	accounts := manifest.Accounts{ACLs: slices.DeleteFunc(d.Accounts.ACLs, y.opensOtherTopic)}
 	result.addProblems(manifest.Apply(ctx, cfg.Catalog, y.Name, topology.ImportFollowing, &manifest.Document{Accounts: accounts}))
+	removed, err := cfg.RemovedACLs(accounts.ACLs)
+	if err != nil {
+		result.Problems = append(result.Problems, fmt.Sprintf("accounts: %v", err))
+	}
+	for _, acl := range removed {
+		result.Notes = append(result.Notes, fmt.Sprintf(`the ACL that allows %s to %s %s %q, because it was removed here; "broker acls add" restores it`,
+			acl.Principal, acl.Operation, acl.Resource, acl.Name))
+	}
 }
 
 // copyMargins includes the topics that are open, which may have reached a margin since the last sync.

@@ -46,6 +46,7 @@ func (n *services) makeLinks() (err error) {
 	}
 	if n.guard != nil {
 		cfg.Authorize = n.authorizeCluster
+		cfg.RemovedACLs = n.accounts.RemovedACLs
 	}
 	if n.cfg.LinksFile != "" {
 		if cfg.Links, err = source.Load(n.cfg.LinksFile); err != nil {

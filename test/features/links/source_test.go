@@ -6,6 +6,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -97,6 +98,37 @@ func TestACLsAreCopied(t *testing.T) {
 	b.expect("the groups of HTTP and Go consumers are not copied", "status")
 	if acls, err := b.Core.SecurityAdmin.ListACLs(t.Context(), admin); err != nil || len(acls) != 1 || acls[0] != read {
 		t.Errorf("%+v, %v", acls, err)
+	}
+}
+
+func TestRemovedACLStaysRemoved(t *testing.T) {
+	t.Parallel()
+	auth, login := authentication(t)
+	source := nodetest.Start(t, auth...)
+	admin := core.Caller{Principal: core.Superuser}
+	source.Create("t", 1)
+	allow := core.ACL{Principal: "Cert:ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpRead}
+	deny := core.ACL{Principal: "Cert:ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpWrite, Deny: true}
+	must(t, source.Core.SecurityAdmin.AddACLs(t.Context(), admin, []core.ACL{allow, deny}))
+	b := startTarget(t, source.KafkaAddr, login, auth...)
+	wantAfterSync := func(want int) {
+		t.Helper()
+		b.expect("", "sync", "old")
+		acls, err := b.Core.SecurityAdmin.ListACLs(t.Context(), admin)
+		if err != nil || len(acls) != want || !slices.Contains(acls, deny) {
+			t.Fatalf("got %+v and the error %v, want %d ACLs with the deny", acls, err, want)
+		}
+	}
+	wantAfterSync(2)
+
+	must(t, b.Core.SecurityAdmin.RemoveACLs(t.Context(), admin, []core.ACL{allow, deny}))
+	wantAfterSync(1)
+	b.expect(`allows Cert:ann to read topic "t", because it was removed here`, "status")
+
+	must(t, b.Core.SecurityAdmin.AddACLs(t.Context(), admin, []core.ACL{allow}))
+	wantAfterSync(2)
+	if status := b.link("status"); strings.Contains(status, "removed here") {
+		t.Errorf("the restored ACL still counts as removed:\n%s", status)
 	}
 }
 
