@@ -108,7 +108,7 @@ check("a declared queue keeps its dead-letter topic", async (topic) => {
   assert.deepEqual(warnings, [`queue ${topic}: it keeps its dead-letter topic, although none is declared`]);
 });
 
-check("a declaration that lowers a queue's limit logs the old value", async (topic) => {
+check("a declaration that lowers a limit of a queue logs the old value", async (topic) => {
   const { watched, warnings } = watchedClient();
   for (const maxDeliveries of [0, 3, 3, 4]) await watched.declareQueue(topic, topic, { maxDeliveries });
   for (const maxRate of ["100/1m", "2/1s", "900/1d", null]) await watched.declareQueue(topic, topic, { maxRate });

@@ -39,7 +39,7 @@ var callScenarios = map[string]func(*scene){
 	"default":            declaration(`"retentionMs":"30d"`, `"retentionMs":"default"`, ""),
 	"null":               declaration(`"retentionMs":"30d"`, `"retention":null`, "retentionMs"),
 	"starts deleting":    declaration(`"cleanupPolicy":"compact"`, `"cleanup.policy":"delete,compact"`, "cleanupPolicy"),
-	"starts compacting":  declaration(`"cleanupPolicy":"delete"`, `"cleanup_policy":"compact"`, "cleanupPolicy"),
+	"starts compacting":  declaration(`"cleanupPolicy":"none"`, `"cleanup_policy":"compact"`, "cleanupPolicy"),
 	"stops deleting":     declaration(`"cleanupPolicy":"compact,delete"`, `"cleanupPolicy":"compact"`, ""),
 	"keeps longer":       declaration(`"retentionMs":"7d"`, `"retention":"30d","cleanupPolicy":"none"`, ""),
 	"503 of a proxy":     storedBehindProxyError(http.StatusServiceUnavailable),
@@ -64,20 +64,20 @@ func (s *scene) callCommand(env []string, args ...string) []string {
 	return slices.Concat([]string{"SKEIN_URL=" + s.proxyURL, "QUEUE=" + s.queue}, env, s.program, args)
 }
 
-var loweredSetting = regexp.MustCompile(`the declaration lowered (?:a limit .*setting=)?(\w+)`)
+var keptSetting = regexp.MustCompile(`keeps more records than declared .*setting=(\w+)|(\w+) stays at`)
 
-// declaration changes an operator's settings, and must warn of exactly the setting lowered.
-func declaration(operators, declared, lowered string) func(*scene) {
+// declaration meets an operator's settings, and must warn that exactly the setting kept stays.
+func declaration(operators, declared, kept string) func(*scene) {
 	return func(s *scene) {
 		s.broker.Must(s, http.StatusOK, "PATCH", harness.AdminPort, "/v1/topics/"+s.queue, `{"config":{`+operators+`}}`)
 		s.broker.MustProduce(s, s.queue, "key", "1")
 		out := s.project.run(s.T, s.callCommand(nil, "declare", "{"+declared+"}")...)
 		var got []string
-		for _, match := range loweredSetting.FindAllStringSubmatch(out, -1) {
-			got = append(got, match[1])
+		for _, match := range keptSetting.FindAllStringSubmatch(out, -1) {
+			got = append(got, match[1]+match[2])
 		}
-		if strings.Join(got, ",") != lowered {
-			s.Errorf("want a warning of %q, got:\n%s", lowered, out)
+		if strings.Join(got, ",") != kept {
+			s.Errorf("want a warning of %q, got:\n%s", kept, out)
 		}
 	}
 }
