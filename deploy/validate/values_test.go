@@ -48,7 +48,7 @@ func TestCommonNameOfTheClientCertificate(t *testing.T) {
 // Flux appends a digest to the version, and a parent chart passes its condition and global values.
 func TestChartAsOthersPackageIt(t *testing.T) {
 	version := "0.7.0+" + strings.Repeat("ab", 32)
-	given := openValues(t, oneTopic+"enabled: true\nglobal: {storageClass: fast}\ndashboard: {enabled: true}")
+	given := templateValues(t, oneTopic+"enabled: true\nglobal: {storageClass: fast}\ndashboard: {enabled: true}")
 	manifest, err := renderChart(chart, "skein", "prod", given, func(c *helmchart.Chart, v common.Values) (map[string]string, error) {
 		c.Metadata.Version = version
 		c.Metadata.AppVersion = "0.7.0+build"
