@@ -152,7 +152,10 @@ func TestDeleteUserLeavesOnlyRevocations(t *testing.T) {
 	}
 	wantErr(t, a.DeleteUser(ctx, root, "alice"), nil)
 	left := a.store.copy.Load()
-	want, _ := json.Marshal(document{DecoySeed: left.DecoySeed, Revoked: []string{tokenID(secret)}, Removals: someRemovals})
+	acl, _ := CheckACL(readACL("alice", "t"))
+	want, _ := json.Marshal(document{
+		DecoySeed: left.DecoySeed, Revoked: []string{tokenID(secret)}, Removals: someRemovals, RemovedACLs: []string{aclDigest(acl)},
+	})
 	if string(left.encoded) != string(want) {
 		t.Errorf("still stored: %s", left.encoded)
 	}

@@ -108,8 +108,8 @@ func TestRemovedACLStaysRemoved(t *testing.T) {
 	admin := core.Caller{Principal: core.Superuser}
 	source.Create("t", 1)
 	allow := core.ACL{Principal: "Cert:ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpRead}
-	deny := core.ACL{Principal: "Cert:ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpWrite, Deny: true}
-	must(t, source.Core.SecurityAdmin.AddACLs(t.Context(), admin, []core.ACL{allow, deny}))
+	deny := core.ACL{Principal: "Cert:ann", Resource: core.ResourceTopic, Name: "t", Operation: core.OpWrite, Deny: true, ExcludeConfigs: true}
+	must(t, source.Core.SecurityAdmin.AddKafkaACLs(t.Context(), admin, []core.ACL{allow, deny}))
 	b := startTarget(t, source.KafkaAddr, login, auth...)
 	wantAfterSync := func(want int) {
 		t.Helper()
