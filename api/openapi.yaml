@@ -5305,6 +5305,15 @@ components:
       properties:
         time: { type: string, format: date-time, description: When the source was last read. }
         problems: { type: array, items: { type: string } }
+        topicProblems:
+          type: array
+          description: Those of `problems` that concern a single topic.
+          items:
+            type: object
+            required: [topic, text]
+            properties:
+              topic: { type: string }
+              text: { type: string }
         notes: { type: array, items: { type: string }, description: What does not carry over. }
         schemas: { type: string, format: date-time, description: When the source's schema registry was last copied entirely. }
         jobs: { type: string, format: date-time, description: When the definitions of all queues and schedules were last copied. }

@@ -37,7 +37,7 @@ const undecided = "the source may have deleted it, but a failover would still op
 // followDeletions retires the standby topics that the source has deleted, and sets the Cluster of the
 // topics in d. It fails if d describes another cluster or an earlier state of this one (M6). Of the
 // latter, it mirrors the new topics, and nothing else may be copied.
-func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (problems []string, _ error) {
+func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (problems []report.TopicProblem, _ error) {
 	if !y.Jobs {
 		return nil, nil
 	}
@@ -69,9 +69,9 @@ func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (pr
 		d.Topics = slices.DeleteFunc(d.Topics, func(t manifest.Topic) bool { return known[t.Name] })
 		var copied synced
 		y.copyTopics(ctx, d, &copied)
-		problems = append(problems, copied.Problems...)
+		problems = append(problems, copied.TopicProblems...)
 		if len(problems) > 0 { // it may be the cause
-			err = fmt.Errorf("%w; %s", err, problems[0])
+			err = fmt.Errorf("%w; %s", err, problems[0].Text)
 		}
 		return nil, err
 	}
@@ -79,18 +79,18 @@ func (y *syncer) followDeletions(ctx context.Context, d *source.Description) (pr
 		if _, err := y.s.cfg.Catalog.MoveImport(ctx, &t, topology.ImportRetiring); err != nil {
 			y.mu.Lock()
 			defer y.mu.Unlock()
-			problems = append(problems, report.OfTopic(t.Name, undecided, err))
+			problems = append(problems, report.ProblemOf(t.Name, undecided, err))
 		}
 	})
 	for _, o := range y.s.finishRetirements(ctx, y.Name) {
-		problems = append(problems, report.OfTopic(o.Topic, "%s", o.Problem))
+		problems = append(problems, report.ProblemOf(o.Topic, "%s", o.Problem))
 	}
-	slices.Sort(problems)
+	slices.SortFunc(problems, func(a, b report.TopicProblem) int { return cmp.Compare(a.Text, b.Text) })
 	return problems, nil
 }
 
 // findDeleted performs step 2. It also records the topics that show a rollback of the source.
-func (y *syncer) findDeleted(ctx context.Context, unlisted []topology.Topic) (deleted []topology.Topic, problems []string) {
+func (y *syncer) findDeleted(ctx context.Context, unlisted []topology.Topic) (deleted []topology.Topic, problems []report.TopicProblem) {
 	// Topics that never get a proof must not use up the time of the others.
 	rand.Shuffle(len(unlisted), func(i, j int) { unlisted[i], unlisted[j] = unlisted[j], unlisted[i] })
 	ctx, cancel := context.WithTimeout(ctx, proofTimeout)
@@ -105,7 +105,7 @@ func (y *syncer) findDeleted(ctx context.Context, unlisted []topology.Topic) (de
 			signs[t.ID] = report.OfTopic(t.Name, "the source never had what is mirrored")
 		case err != nil:
 			signs[t.ID] = y.topicSigns[t.ID] // only an answer withdraws a sign
-			problems = append(problems, report.OfTopic(t.Name, undecided, err))
+			problems = append(problems, report.ProblemOf(t.Name, undecided, err))
 		case isDeleted:
 			deleted = append(deleted, t)
 		}

@@ -63,6 +63,7 @@ func (p *part) pass(ctx context.Context, src *source.Source, topics *source.Desc
 	defer cancel()
 	result.described = p.describe(src, reading, topics)
 	result.Problems = slices.Clone(result.described.Problems)
+	result.TopicProblems = result.described.TopicProblems
 	result.Notes = slices.Clone(result.described.Notes)
 
 	writing, cancel := context.WithTimeout(ctx, syncTimeout) // what was read in time is still imported
@@ -96,18 +97,21 @@ func (r *synced) add(part *partResult) {
 		r.Time = part.Time
 	}
 	r.Problems = append(r.Problems, part.Problems...)
+	r.TopicProblems = slices.Concat(r.TopicProblems, part.TopicProblems)
 	r.Notes = append(r.Notes, part.Notes...)
 }
 
 // addProblems includes the problems of an import in r.
 func (r *synced) addProblems(applied manifest.Result) {
+	var ofTopics []report.TopicProblem
 	for _, p := range applied.Problems {
-		problem := p.Error()
 		if p.Kind == "topic" {
-			problem = report.OfTopic(p.Name, "%v", p.Err)
+			ofTopics = append(ofTopics, report.ProblemOf(p.Name, "%v", p.Err))
+		} else {
+			r.Problems = append(r.Problems, p.Error())
 		}
-		r.Problems = append(r.Problems, problem)
 	}
+	r.AddTopicProblems(ofTopics...)
 }
 
 // importInShares calls apply for all items, and joins its results in their order.

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/links/source"
 )
 
@@ -47,4 +48,18 @@ func TestM15SlowPartHoldsUpOnlyARequestedSync(t *testing.T) {
 			t.Error("a promotion relies on an earlier pass")
 		}
 	})
+}
+
+func TestObstacleDoesNotDependOnText(t *testing.T) {
+	const unmatched = "no such topic"
+	result := synced{Unmatched: []string{unmatched}}
+	result.Problems = []string{unmatched}
+	result.AddTopicProblems(report.TopicProblem{Topic: "a", Text: "denied"})
+	if a, b := result.obstacle("a"), result.obstacle("b"); a != "denied" || b != "" {
+		t.Errorf("the obstacles are %q and %q, want only one for the first topic", a, b)
+	}
+	result.Problems = append(result.Problems, "topic c: as a broker of 0.10.0 reports it")
+	if result.obstacle("b") == "" {
+		t.Error("a problem without a topic does not hold up every promotion")
+	}
 }

@@ -103,7 +103,7 @@ func (s *Service) Links(ctx context.Context, c core.Caller) ([]report.Link, erro
 		for _, b := range brokers {
 			if sync := b[name].Sync; sync != nil && !sync.Time.Before(link.Sync.Time) {
 				link.Sync = *sync
-				link.Sync.Problems = slices.Concat(sync.Problems, s.learnMirrors(ctx, b[name].Counts))
+				link.Sync.AddTopicProblems(s.learnMirrors(ctx, b[name].Counts)...)
 			}
 		}
 		links[name] = link
@@ -156,13 +156,13 @@ func (s *Service) collect(ctx context.Context, r statusRequest) (all []map[strin
 }
 
 // learnMirrors fetches the topics and partitions that a sync has added, if this broker missed their broadcast.
-func (s *Service) learnMirrors(ctx context.Context, counts map[string]int) (problems []string) {
+func (s *Service) learnMirrors(ctx context.Context, counts map[string]int) (problems []report.TopicProblem) {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	for name, count := range counts {
 		if t, _ := s.cfg.Catalog.Lookup(name); !isMirror(&t) || t.Partitions < count {
 			if _, err := s.cfg.Catalog.Current(ctx, name); errors.Is(err, topology.ErrUnavailable) {
-				problems = append(problems, report.OfTopic(name, "this status omits some of its partitions: %v", err))
+				problems = append(problems, report.ProblemOf(name, "this status omits some of its partitions: %v", err))
 			}
 		}
 	}

@@ -83,7 +83,7 @@ func TestStatusCoversWhatItsSyncHasAdded(t *testing.T) {
 	} {
 		t.Run(missed, func(t *testing.T) {
 			link := statusAt(t, catalogView{known: stale}, synced)
-			if len(link.Sync.TopicProblems()) != 1 {
+			if len(link.Sync.TopicProblems) != 1 {
 				t.Errorf("without the topic's leader, want a problem: %+v", link)
 			}
 			link = statusAt(t, catalogView{known: stale, leader: synced}, synced)

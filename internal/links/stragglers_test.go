@@ -45,7 +45,9 @@ func TestStoredOpenTopicWithoutImportEndsReportsLaterWrites(t *testing.T) {
 		if err := client.ProduceSync(t.Context(), &kgo.Record{Topic: "t"}).FirstErr(); err != nil {
 			t.Fatal(err)
 		}
-		got := strings.Join(y.stragglers(t.Context(), []manifest.Topic{{Name: "t", Partitions: 1}}), "; ")
+		var result synced
+		result.AddTopicProblems(y.stragglers(t.Context(), []manifest.Topic{{Name: "t", Partitions: 1}})...)
+		got := strings.Join(result.Problems, "; ")
 		if !strings.Contains(got, want) || want == "" && got != "" {
 			t.Errorf("got %q, want %q", got, want)
 		}

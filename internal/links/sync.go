@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -54,15 +53,19 @@ type synced struct {
 	// Running names, by topic, a schedule or a push queue that is active at the source, or a group whose
 	// offsets are held back (M16) or left alone by default.
 	Running map[string]string `json:"running,omitempty"`
+	// Unmatched repeats those of Problems that report a pattern without a topic.
+	Unmatched []string `json:"unmatched,omitempty"`
 }
 
 // obstacle returns why a promotion of topic would lose metadata, which is not copied afterwards (M10).
 // Only the problems of other topics do not count: a group that could not be read may have any offsets.
 func (r *synced) obstacle(topic string) string {
+	unrelated := map[string]bool{}
+	for _, p := range r.TopicProblems {
+		unrelated[p.Text] = p.Topic != topic
+	}
 	for _, p := range r.Problems {
-		subject := report.TopicOf(p)
-		isGeneral := subject == "" && !strings.HasPrefix(p, "topics:")
-		if subject == topic || isGeneral {
+		if !unrelated[p] && !slices.Contains(r.Unmatched, p) {
 			return p
 		}
 	}
@@ -182,6 +185,7 @@ func (y *syncer) failedSync(failure error) report.Sync {
 // shortened returns a copy of r for display.
 func shortened(r report.Sync) *report.Sync {
 	r.Problems, r.Notes = shorten(r.Problems), shorten(r.Notes)
+	r.TopicProblems = r.TopicProblems[:min(len(r.TopicProblems), maxListed)]
 	return &r
 }
 
@@ -211,8 +215,9 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 	if err != nil {
 		return result, err
 	}
-	d.Problems = append(d.Problems, deletionProblems...)
-	result.Sync = report.Sync{Time: began, Problems: slices.Clone(d.Problems), Notes: slices.Clone(d.Notes)}
+	result.Sync = report.Sync{Time: began, Problems: slices.Clone(d.Problems), TopicProblems: d.TopicProblems, Notes: slices.Clone(d.Notes)}
+	result.Unmatched = d.Unmatched
+	result.AddTopicProblems(deletionProblems...)
 	y.copyTopics(ctx, d, &result)
 	y.copyParts(ctx, d, requested, &result)
 	return result, nil
@@ -220,7 +225,7 @@ func (y *syncer) copyMetadata(ctx context.Context, requested bool) (result synce
 
 // copyTopics creates or updates the mirrors of the topics in d.
 func (y *syncer) copyTopics(ctx context.Context, d *source.Description, result *synced) {
-	result.Problems = append(result.Problems, y.amendImports(ctx, d)...)
+	result.AddTopicProblems(y.amendImports(ctx, d)...)
 	if !d.IsSupportedSkein() {
 		y.keepRetainUnsettled(d.Topics)
 	}
@@ -259,7 +264,8 @@ func (y *syncer) copyParts(ctx context.Context, d *source.Description, requested
 	result.add(acls)
 	result.Schemas = schemas.copied
 	result.Notes = append(result.Notes, schemas.notes...)
-	result.Problems = slices.Concat(result.Problems, schemas.problems, ofTopics)
+	result.Problems = append(result.Problems, schemas.problems...)
+	result.AddTopicProblems(ofTopics...)
 }
 
 // copyACLs adds the source's ACLs while the link has a mirror, except those that were removed here.
@@ -285,11 +291,11 @@ func (y *syncer) copyACLs(ctx context.Context, d *source.Description, result *sy
 }
 
 // copyMargins includes the topics that are open, which may have reached a margin since the last sync.
-func (y *syncer) copyMargins(ctx context.Context, atSource []manifest.Topic) (problems []string) {
+func (y *syncer) copyMargins(ctx context.Context, atSource []manifest.Topic) (problems []report.TopicProblem) {
 	for _, want := range atSource {
 		if t, _ := y.s.cfg.Catalog.Lookup(want.Name); t.Import.Source == y.Name && want.Margins != nil {
 			if err := y.s.cfg.Margins.Copy(ctx, t, *want.Margins); err != nil {
-				problems = append(problems, report.OfTopic(t.Name, "copy its margins: %v", err))
+				problems = append(problems, report.ProblemOf(t.Name, "copy its margins: %v", err))
 			}
 		}
 	}
@@ -299,7 +305,7 @@ func (y *syncer) copyMargins(ctx context.Context, atSource []manifest.Topic) (pr
 // amendImports records the topic IDs that the source has gained, its producer scopes, and whether the
 // topics are standbys. Unless a topic was recreated, it gives d the ID that is known here, which
 // manifest.Apply compares.
-func (y *syncer) amendImports(ctx context.Context, d *source.Description) (problems []string) {
+func (y *syncer) amendImports(ctx context.Context, d *source.Description) (problems []report.TopicProblem) {
 	for i := range d.Topics {
 		want := &d.Topics[i]
 		want.Jobs = y.Jobs && d.IsSupportedSkein()
@@ -315,7 +321,7 @@ func (y *syncer) amendImports(ctx context.Context, d *source.Description) (probl
 			continue
 		}
 		if _, err := y.s.cfg.Catalog.AmendImport(ctx, &t, amended); err != nil {
-			problems = append(problems, report.OfTopic(t.Name, "%v", err))
+			problems = append(problems, report.ProblemOf(t.Name, "%v", err))
 		} else {
 			want.ID = amended.SourceID
 		}
@@ -339,12 +345,12 @@ func (l *link) opensOtherTopic(acl core.ACL) bool {
 }
 
 // stragglers reports the topics that are open here, and have more at the source than was mirrored (M10).
-func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (problems []string) {
+func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (problems []report.TopicProblem) {
 	var names []string
 	for _, want := range atSource {
 		if t, _ := y.s.cfg.Catalog.Lookup(want.Name); t.Import.Source == y.Name && t.Import.State == topology.ImportDone && !source.Recreated(t.Import.SourceID, want.ID) {
 			if names = append(names, t.Name); want.Partitions > t.Partitions {
-				problems = append(problems, report.OfTopic(t.Name, "the source has %d partitions, and only %d were mirrored before the topic was opened here", want.Partitions, t.Partitions))
+				problems = append(problems, report.ProblemOf(t.Name, "the source has %d partitions, and only %d were mirrored before the topic was opened here", want.Partitions, t.Partitions))
 			}
 		}
 	}
@@ -360,7 +366,7 @@ func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (pro
 			ends[p], unread = topology.Offset(listed[name][int32(p)].Offset), cmp.Or(unread, listed[name][int32(p)].Err)
 		}
 		if y.firstEnds[name] = first[name]; err != nil || unread != nil || len(ends) == 0 {
-			problems = append(problems, report.OfTopic(name, "cannot tell whether a producer still writes to the source: %v", cmp.Or(err, unread, topology.ErrUnknownTopic)))
+			problems = append(problems, report.ProblemOf(name, "cannot tell whether a producer still writes to the source: %v", cmp.Or(err, unread, topology.ErrUnknownTopic)))
 			continue
 		} else if first[name] == nil {
 			y.firstEnds[name] = ends
@@ -376,7 +382,7 @@ func (y *syncer) stragglers(ctx context.Context, atSource []manifest.Topic) (pro
 			}
 		}
 		if left > 0 {
-			problems = append(problems, report.OfTopic(name, "the source has %d offsets that were not mirrored, such as %s; check whether a producer still writes there", left, where))
+			problems = append(problems, report.ProblemOf(name, "the source has %d offsets that were not mirrored, such as %s; check whether a producer still writes there", left, where))
 		}
 	}
 	return problems

@@ -151,10 +151,9 @@ func checkAllMirrored(ctx context.Context, client *apiclient.Client, name string
 		return fmt.Errorf("the link's other topics are unknown: %w", err)
 	}
 	var missing []string
-	for _, problem := range links[0].Sync.Problems {
-		topic := report.TopicOf(problem)
-		if topic != "" && !slices.ContainsFunc(links[0].Topics, func(t report.Topic) bool { return t.Name == topic }) {
-			missing = append(missing, problem)
+	for _, problem := range links[0].Sync.TopicProblems {
+		if !slices.ContainsFunc(links[0].Topics, func(t report.Topic) bool { return t.Name == problem.Topic }) {
+			missing = append(missing, problem.Text)
 		}
 	}
 	if len(missing) == 0 {
@@ -233,7 +232,7 @@ func describeStandby(text *strings.Builder, l report.Link) {
 	default:
 		fmt.Fprintf(text, "Topics, queues and schedules are as of %s; what the source created, changed or deleted later is lost.\n",
 			copied.UTC().Format(time.RFC3339))
-		if len(l.Sync.TopicProblems()) > 0 {
+		if len(l.Sync.TopicProblems) > 0 {
 			text.WriteString("The topics under Problems may be older, or missing with all their records, queues and schedules.\n")
 		}
 	}

@@ -4,7 +4,7 @@ package report
 import (
 	"context"
 	"fmt"
-	"strings"
+	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -46,6 +46,8 @@ type Sync struct {
 	Time     time.Time `json:"time,omitzero"` // when the source was last read
 	Problems []string  `json:"problems,omitempty"`
 	Notes    []string  `json:"notes,omitempty"` // what does not carry over
+	// TopicProblems repeats those of Problems that concern a single topic. Brokers of 0.10.0 omit it.
+	TopicProblems []TopicProblem `json:"topicProblems,omitempty"`
 	// Schemas is when the source's registry was last copied entirely.
 	Schemas time.Time `json:"schemas,omitzero"`
 	// Jobs is when the definitions of all queues and schedules were last copied.
@@ -58,32 +60,31 @@ type Sync struct {
 	Active []string `json:"active,omitempty"`
 }
 
-const topicPrefix = "topic "
+// TopicProblem is a problem that concerns a single topic.
+type TopicProblem struct {
+	Topic string `json:"topic"`
+	Text  string `json:"text"` // as in Sync.Problems
+}
 
-// OfTopic formats a problem or a note that concerns a single topic. A promotion depends on TopicOf
-// recognizing it, also in the reports of other releases.
+// OfTopic formats a problem or a note that concerns a single topic. Brokers and commands of 0.10.0
+// recognize it by its beginning.
 func OfTopic(topic, format string, args ...any) string {
-	return topicPrefix + topic + ": " + fmt.Sprintf(format, args...)
+	return "topic " + topic + ": " + fmt.Sprintf(format, args...)
 }
 
-// TopicOf returns the topic of a result of OfTopic, or "" for any other text.
-func TopicOf(problem string) string {
-	rest, hasPrefix := strings.CutPrefix(problem, topicPrefix)
-	topic, _, hasText := strings.Cut(rest, ": ")
-	if !hasPrefix || !hasText {
-		return ""
-	}
-	return topic
+// ProblemOf returns a problem of a topic.
+func ProblemOf(topic, format string, args ...any) TopicProblem {
+	return TopicProblem{Topic: topic, Text: OfTopic(topic, format, args...)}
 }
 
-// TopicProblems returns the problems that concern a single topic.
-func (s Sync) TopicProblems() (problems []string) {
-	for _, problem := range s.Problems {
-		if TopicOf(problem) != "" {
-			problems = append(problems, problem)
-		}
+// AddTopicProblems adds to both lists of problems. It does not write to slices that copies of s share.
+func (s *Sync) AddTopicProblems(problems ...TopicProblem) {
+	texts := slices.Clip(s.Problems)
+	for _, p := range problems {
+		texts = append(texts, p.Text)
 	}
-	return problems
+	s.Problems = texts
+	s.TopicProblems = slices.Concat(s.TopicProblems, problems)
 }
 
 // Topic is a topic that a link created.

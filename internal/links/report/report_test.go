@@ -2,17 +2,10 @@ package report
 
 import "testing"
 
-// Brokers and commands of other releases write and read the same text.
-func TestTopicOfReadsWhatOfTopicWrites(t *testing.T) {
+// Brokers and commands of 0.10.0 find the topic in the text.
+func TestProblemOfKeepsTheReleasedText(t *testing.T) {
 	const released = "topic a.b: read its configs: denied"
-	if got := OfTopic("a.b", "read its configs: %s", "denied"); got != released {
-		t.Errorf("wrote %q, want %q", got, released)
-	}
-	for problem, want := range map[string]string{
-		released: "a.b", `topics: "a" matches no topic`: "", "group g: topic a: denied": "", "topic a is unknown": "",
-	} {
-		if got := TopicOf(problem); got != want {
-			t.Errorf("%q concerns topic %q, want %q", problem, got, want)
-		}
+	if got := ProblemOf("a.b", "read its configs: %s", "denied"); got.Text != released || got.Topic != "a.b" {
+		t.Errorf("got %+v, want the text %q", got, released)
 	}
 }

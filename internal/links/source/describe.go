@@ -75,8 +75,10 @@ type Description struct {
 	Jobs      *manifest.Jobs // nil unless the link copies them, and could read them
 	// ProducerScopes has the topology.TopicImport.ProducerScopes for each topic of a Skein source.
 	ProducerScopes map[string]string
-	Problems       []string // items that could not be read, and are missing from the document
-	Notes          []string // what does not carry over
+	Problems       []string              // items that could not be read, and are missing from the document
+	TopicProblems  []report.TopicProblem // those of Problems that concern a single topic
+	Unmatched      []string              // those of Problems that report a pattern without a topic
+	Notes          []string              // what does not carry over
 	// Held has, by group, the topics whose retries the source has not listed. Its offsets there are 0 (M16).
 	Held map[string][]string
 	// OmitsJobs means that the source is Skein, and the link does not state "jobs". Problems says so.
@@ -94,6 +96,8 @@ type Description struct {
 func (d *Description) part() *Description {
 	part := *d
 	part.Problems = nil
+	part.TopicProblems = nil
+	part.Unmatched = nil
 	part.Notes = nil
 	return &part
 }
@@ -140,7 +144,9 @@ func (d *Description) problem(format string, args ...any) {
 }
 
 func (d *Description) topicProblem(topic, format string, args ...any) {
-	d.Problems = append(d.Problems, report.OfTopic(topic, format, args...))
+	problem := report.ProblemOf(topic, format, args...)
+	d.Problems = append(d.Problems, problem.Text)
+	d.TopicProblems = append(d.TopicProblems, problem)
 }
 
 func (d *Description) topicNote(topic, format string, args ...any) {
@@ -212,8 +218,9 @@ func (s *Source) DescribeTopics(ctx context.Context) (*Description, error) {
 		}
 	}
 	for _, item := range s.Topics.unmatched(names) {
-		d.problem("topics: %q matches no topic that the link may describe", item)
+		d.Unmatched = append(d.Unmatched, fmt.Sprintf("topics: %q matches no topic that the link may describe", item))
 	}
+	d.Problems = append(d.Problems, d.Unmatched...)
 	d.noteUnselected("topics", unselected)
 	if len(found) == 0 {
 		return d, nil

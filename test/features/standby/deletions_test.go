@@ -163,8 +163,8 @@ func TestUncopiedTopicIsStillReportedAfterTheSourceIsLost(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(sync.Problems), "cannot reach") {
 			t.Fatalf("the loss of the source is not among the problems %q", sync.Problems)
 		}
-		problems := sync.TopicProblems()
-		if len(problems) != 1 || !strings.HasPrefix(problems[0], "topic taken:") {
+		problems := sync.TopicProblems
+		if len(problems) != 1 || problems[0].Topic != "taken" {
 			t.Errorf("the problems are %q", sync.Problems)
 		}
 	})
