@@ -886,6 +886,13 @@ paths:
       summary: Get the state and the record of a job.
       description: An id that names no job of the queue gets 404 with Skein-Reason `unknown-job`.
       parameters:
+        - name: wait
+          in: query
+          description: >-
+            How long to wait for the job to finish: a duration (500ms, 10s) or integer milliseconds. The default is
+            0, and the limit max-poll-wait (30s). The response can come earlier, so check its `state`, and repeat
+            the request at most once a second.
+          schema: { type: string }
         - $ref: "#/components/parameters/Decode"
         - $ref: "#/components/parameters/Raw"
       responses:

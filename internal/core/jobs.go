@@ -76,6 +76,9 @@ type JobRequest struct {
 	Queue    string
 	ID       topology.JobID
 	Encoding Encoding // gets one record, and returns Job.Record
+	// Wait is how long to wait for the job to finish. The result can come earlier. It lacks a record of more
+	// than a few KiB, so that callers who wake together need little memory.
+	Wait time.Duration
 }
 
 // JobListRequest asks for the jobs in a state.

@@ -186,6 +186,7 @@ func (n *services) makeQueues() error {
 	n.queues = queues.New(queues.Config{
 		Config: logs, Ring: n.leadership, CheckJoined: n.checkJoined,
 		Topics: n.catalogue, Records: n.views.Client(), Reads: n.reads, DeadLetters: deadLetterWriter{n: n, forQueues: true}, MemoryBytes: n.cfg.QueueMemory,
+		MaxJobWaits:  max(1, n.files.connections(n.cfg.MaxConnections)/2), // each takes a connection
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
 		IsFull:       n.isFull, IsShort: n.diskPressure.IsShort, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,

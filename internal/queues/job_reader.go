@@ -124,6 +124,7 @@ func (r *jobReader) submit(ctx context.Context, fn func(*ledger.Queue)) error {
 			outdated = nil
 			fn(q)
 			q.StoreReplacements()
+			q.StoreEndings()
 		}
 	})
 	err := stored.wait(ctx)

@@ -34,6 +34,18 @@ func copyRecord(r *recordbatch.Record) *jobRecord {
 	return copied
 }
 
+// bytes returns the size of the content. r may be nil.
+func (r *jobRecord) bytes() int {
+	if r == nil {
+		return 0
+	}
+	size := len(r.Key) + len(r.Value)
+	for _, h := range r.Headers {
+		size += len(h[0]) + len(h[1])
+	}
+	return size
+}
+
 // record returns a new record each time, because decoding by a schema changes it.
 func (f *foundJob) record() recordbatch.Record {
 	r := recordbatch.Record{Offset: f.Entry.Offset, Timestamp: f.Timestamp, Key: f.Record.Key, Value: f.Record.Value}

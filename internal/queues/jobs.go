@@ -22,8 +22,9 @@ const letterTimeout = 3 * time.Second
 // Jobs implements core.Jobs (Q12). A job's id names its partition, whose leader reads the record and asks
 // the ledger for its state, so no index is needed. Lists and purges pass over the partitions.
 type Jobs struct {
-	peers *peers
-	cfg   JobsConfig
+	peers   *peers
+	cfg     JobsConfig
+	waiters *jobWaiters
 
 	*call.Set
 	job     call.Call[jobRequest, jobResult]
@@ -56,9 +57,9 @@ type Letters interface {
 // NewJobs returns the Jobs of a Service.
 func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	set := call.NewSet(s.cfg.Self, s.cfg.Cluster)
-	j := &Jobs{peers: s.peers, cfg: cfg, Set: set}
+	j := &Jobs{peers: s.peers, cfg: cfg, waiters: s.waiters, Set: set}
 	j.reports.byTopic = map[uuid.UUID]recentReport{}
-	j.job = call.New(set, "queues/job", withReader(s.Leader, j.handleJob))
+	j.job = call.New(set, "queues/job", withReader(s.Leader, j.handleAwaitedJob))
 	j.list = call.New(set, "queues/jobs", withReader(s.Leader, handleList))
 	j.purge = call.New(set, "queues/purge", withReader(s.Leader, s.Leader.handlePurge))
 	j.workers = call.NewQuery(set, "queues/workers", s.cfg.Ring, call.InternalLogs, s.handleWorkers)
@@ -79,6 +80,8 @@ type jobRequest struct {
 	Retry  *time.Duration `json:"retry,omitempty"` // the delay
 	// Seen is a condition of Retry.
 	Seen *core.JobProgress `json:"seen,omitempty"`
+
+	Watch *watchRequest `json:"watch,omitempty"` // for a caller that waits
 }
 
 // rejection says why a leader has not carried out a jobRequest.
@@ -96,12 +99,18 @@ type jobResult struct {
 	Job      foundJob  `json:"job"`
 	Rejected rejection `json:"rejected,omitempty"`
 	Detail   string    `json:"detail,omitempty"` // of rejectedUnknown
+	// WatchedBy is the leader, if it keeps the watch of the request.
+	WatchedBy *topology.Ordinal `json:"watchedBy,omitempty"`
 }
 
 // Job implements core.Jobs.
-func (j *Jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (topology.Job, error) {
+func (j *Jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (job topology.Job, err error) {
 	ctx = core.WithCaller(ctx, c)
-	job, err := j.run(ctx, call.Read, r.Queue, r.ID, jobRequest{}, &r.Encoding)
+	if r.Wait > 0 {
+		job, err = j.await(ctx, c, &r)
+	} else {
+		job, err = j.run(ctx, call.Read, r.Queue, r.ID, jobRequest{}, &r.Encoding)
+	}
 	if err != nil {
 		return job, err
 	}
@@ -158,13 +167,22 @@ func (j *Jobs) findLetters(ctx context.Context, c core.Caller, queue, fullID str
 	}
 }
 
-// run completes r, and sends it to the job's leader. The result has the record if there is an encoding.
+// run carries out r for a job. The result has the record if there is an encoding.
 func (j *Jobs) run(ctx context.Context, kind call.Kind, queue string, id topology.JobID, r jobRequest, encoding *core.Encoding) (topology.Job, error) {
+	t, result, err := j.ask(ctx, kind, queue, id, r)
+	if err != nil {
+		return topology.Job{}, err
+	}
+	return j.interpret(ctx, t, id.Partition, &r, result, encoding)
+}
+
+// ask completes r, and sends it to the job's leader.
+func (j *Jobs) ask(ctx context.Context, kind call.Kind, queue string, id topology.JobID, r jobRequest) (*topology.Topic, *jobResult, error) {
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout+leaderWait)
 	defer cancel()
 	t, err := j.topicOf(ctx, queue, id)
 	if err != nil {
-		return topology.Job{}, err
+		return nil, nil, err
 	}
 	r.queuePartition = newQueuePartition(ctx, queue, &t, id.Partition)
 	r.Offset = id.Offset
@@ -172,14 +190,18 @@ func (j *Jobs) run(ctx context.Context, kind call.Kind, queue string, id topolog
 		r.Timestamp = &id.Timestamp
 	}
 	result, err := atLeader(ctx, j.peers, j.job, kind, &t, id.Partition, r)
-	if err != nil {
-		return topology.Job{}, err
-	}
+	return &t, &result, err
+}
+
+// interpret turns a leader's result into a job, and its rejection into an error.
+func (j *Jobs) interpret(ctx context.Context, t *topology.Topic, p topology.Partition, r *jobRequest, result *jobResult, encoding *core.Encoding) (topology.Job, error) {
 	if result.Rejected == rejectedUnknown {
 		return topology.Job{}, fmt.Errorf("%w: %s", core.ErrUnknownJob, result.Detail)
 	}
 
-	job, err := j.present(ctx, &t, id.Partition, &result.Job, encoding)
+	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
+	defer cancel()
+	job, err := j.present(ctx, t, p, &result.Job, encoding)
 	switch {
 	case err != nil:
 		return job, err

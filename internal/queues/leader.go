@@ -27,6 +27,7 @@ type Leader struct {
 	feeds      feedSet
 	dispatcher *dispatch.Dispatcher // the Service uses it too, so that all receivers wait in one line
 	rotations  rotations
+	waker      *waker
 	rates      *ratelimit.Gate
 	keyOrder   *keyorder.Gate
 	pulls      singleflight.Group
@@ -53,6 +54,7 @@ func newLeader(pr *peers, memory *fair.Pool) *Leader {
 		partitions: partitionSet{open: map[topology.LogID]*partition{}},
 		feeds:      feedSet{cluster: cfg.Cluster, self: cfg.Self, topics: map[uuid.UUID]*topicFeeds{}},
 		unfinished: make(chan struct{}, 1),
+		waker:      newWaker(pr),
 		memory:     memory,
 		cache:      cfg.newPool("queue_cache_bytes", cfg.Reads.Reader.Memory.Limit/4),
 		parked:     cfg.newBudget("queue_parked_bytes", cfg.MemoryBytes),
@@ -75,6 +77,9 @@ func (ld *Leader) tick(ctx context.Context) {
 	for _, pt := range ld.partitions.all() {
 		pt.expireCursors(false)
 		pt.restores.expire()
+		if ld.cfg.TopicDeleted(pt.log.Topic) {
+			pt.watches.wakeAll()
+		}
 	}
 	ld.exports.expire()
 	ld.updateFloors(ctx)

@@ -32,6 +32,7 @@ func (ld *Leader) maintain(ctx context.Context) {
 				pt.maintained = end
 				ld.maintainPartition(ctx, pt, t, unfinished)
 			}
+			ld.findWatchedSuccessors(ctx, pt, t)
 		})
 		select {
 		case <-ld.unfinished:

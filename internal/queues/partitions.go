@@ -41,6 +41,7 @@ type partition struct {
 	maintained topology.Offset // the high watermark at the last turn; only maintain uses it
 	retention  retentionState
 	restores   restoreBuffers
+	watches    *jobWatches
 }
 
 type partitionSet struct {
@@ -74,7 +75,7 @@ func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, err
 	if pt = ps.open[t.Log(p)]; pt != nil {
 		return pt, nil
 	}
-	pt = &partition{log: t.Log(p), token: t.PartitionToken(p)}
+	pt = &partition{log: t.Log(p), token: t.PartitionToken(p), watches: newJobWatches(ld.waker)}
 	pt.shard = statelog.NewShard(&ld.cfg.Config, &statelog.Spec[*ledger.Machine]{
 		Name: feature, Topic: topology.Topic{ID: topology.LedgersTopic(t.ID), FixedLayout: t.Layout()},
 		Perform: func(ctx context.Context, effect any) error {
@@ -91,6 +92,7 @@ func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, err
 				Self: ld.cfg.Self, Memory: ld.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { ld.feeds.mark(pt.log, queue) },
 				OnEvents:   func(q *topology.Queue, events []history.Event) { ld.history.Record(q, pt.log, events) },
 				OnReplaced: func(q *topology.Queue, jobs int64) { ld.history.CountReplaced(time.Now(), q, jobs) },
+				OnEnd:      pt.watches.wake,
 			})
 		},
 	}, p)

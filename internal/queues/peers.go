@@ -38,6 +38,7 @@ type calls struct {
 	restore call.Call[restoreRequest, call.None]
 	tokens  call.Call[ratelimit.Request, ratelimit.Grant]
 
+	wake      call.Call[[]uint64, call.None]
 	repeat    call.Call[repeatRequest, repeatResult]
 	holdOrder call.Query[keyorder.Hold, call.None]
 }

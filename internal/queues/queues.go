@@ -56,6 +56,7 @@ type Config struct {
 	Reads       *read.Service
 	DeadLetters deadletter.Writer
 	MemoryBytes int64 // for definitions and entries; parked entries and surveys each get as much, and marks half
+	MaxJobWaits int64 // callers that may wait for jobs at this broker
 
 	// CheckJoined returns topology.ErrUnavailable until this broker has joined its cluster.
 	CheckJoined func() error
@@ -123,6 +124,7 @@ type Service struct {
 
 	cached      *catalog.Cache
 	seen        seenWorkers
+	waiters     *jobWaiters
 	held        heldMetrics
 	subscribing singleflight.Group
 }
@@ -141,6 +143,7 @@ func New(cfg Config) *Service {
 		held:        newHeldMetrics(ld),
 		cached:      catalog.NewCache(cfg.newPool("queue_cached_definitions", catalog.MaxCached), pr.tasks.start),
 		seen:        seenWorkers{pool: cfg.newPool("queue_workers", maxSeenWorkers), byKey: map[workerKey]*seenWorker{}},
+		waiters:     newJobWaiters(cfg.newPool("queue_job_waits", cfg.MaxJobWaits)),
 	}
 	pr.coordinatorOf = func(queue string) call.Led { return co.catalogs.ShardOf(queue) }
 	pr.onChange = s.cached.Forget
@@ -164,6 +167,7 @@ func New(cfg Config) *Service {
 		restore: call.New(set, "queues/restore", ld.handleRestore).WithTimeout(restoreTimeout),
 		tokens:  call.NewFrom(set, "queues/tokens", co.handleTokens),
 
+		wake:      call.New(set, "queues/wake", s.waiters.handleWake),
 		repeat:    call.New(set, "queues/repeat", withReader(ld, ld.handleRepeat)),
 		holdOrder: call.NewQuery(set, "queues/hold-order", cfg.Ring, call.Lease, ld.keyOrder.ApplyHold),
 	}

@@ -36,6 +36,11 @@ func (w jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (topolo
 		return topology.Job{}, err
 	}
 	job, err := w.next.Job(ctx, c, r)
+	if r.Wait > 0 { // the caller may have lost its permission meanwhile
+		if err := w.authorizeView(c, r.Queue, r.ID.Topic); err != nil {
+			return topology.Job{}, err
+		}
+	}
 	charge(job)
 	return job, err
 }

@@ -37,7 +37,7 @@ const (
 	deletionMemory = time.Hour
 )
 
-// Config configures a Machine. Only OnEvents and OnReplaced are optional.
+// Config configures a Machine. Only OnEvents, OnReplaced and OnEnd are optional.
 type Config struct {
 	Self        topology.Ordinal
 	Memory      *fair.Pool // shared by the machines of a broker, and charged to each queue's creator
@@ -52,6 +52,8 @@ type Config struct {
 	OnEvents func(*topology.Queue, []history.Event)
 	// OnReplaced gets the number of jobs that an operation has replaced, under the same rules.
 	OnReplaced func(_ *topology.Queue, jobs int64)
+	// OnEnd is called when jobs at the offsets [from, to) may have finished, under the same rules.
+	OnEnd func(queue string, from, to topology.Offset)
 }
 
 // Definition is a queue's definition, as it applies to one partition. It is immutable.
@@ -253,6 +255,7 @@ func (m *Machine) Start(now time.Time) {
 func (m *Machine) Close(err error) {
 	for _, q := range m.queues {
 		q.capacity.charge(charges{})
+		q.outcomes.endings.reportAll()
 	}
 	m.log.Abort(err)
 }
@@ -265,6 +268,7 @@ func (q *Queue) close() {
 	}
 	heap.Init(&q.m.timers)
 	q.entries.active = nil
+	q.outcomes.endings.reportAll()
 	q.capacity.charge(charges{})
 }
 

@@ -239,6 +239,7 @@ func runModel(t *testing.T, ordering string, seed uint64) {
 		m.keyFloor = max(m.keyFloor, m.q().DurableKeyFloor())
 		m.checkAccounts()
 		m.checkInvariants()
+		m.checkEndings()
 	}
 	for round := 0; m.status().Start < topology.Offset(len(m.records)); round++ {
 		m.check(round < 5000, "the queue does not drain")

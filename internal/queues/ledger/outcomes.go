@@ -40,6 +40,7 @@ type outcomes struct {
 	ackedAt int64
 	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
 	recentlyDead []topology.Offset
+	endings      endings
 
 	tracked  bool // from is set; see trackOutcomes
 	from     topology.Offset
@@ -59,6 +60,7 @@ func (o *outcomes) isDirty() bool { return o.fromChanged || len(o.changes)+len(o
 
 // end counts and marks the ending of a job. now is in Unix ms.
 func (o *outcomes) end(offset topology.Offset, outcome markKind, now int64) {
+	o.endings.report(offset)
 	switch outcome {
 	case acked:
 		o.totals.Acked++
@@ -135,6 +137,7 @@ func (d *Definition) ackMark() markKind {
 
 // raise forgets that the unmarked jobs below an offset were acknowledged.
 func (o *outcomes) raise(to topology.Offset) {
+	o.endings.reportRange(0, to) // the caller may have dropped some
 	if o.tracked && to > o.from {
 		o.from = to
 		o.fromChanged = true

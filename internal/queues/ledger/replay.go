@@ -83,6 +83,7 @@ func (m *Machine) install(d *Definition, s *State, parked parkedSet) *Queue {
 	q.replay = replay{jobTable: &q.jobTable}
 	q.entries = entrySet{active: map[topology.Offset]*entry{}, parked: parked, holds: map[string][]*entry{}, timers: &m.timers}
 	q.entries.alarm.queue = q
+	q.outcomes.endings = endings{queue: d.Name, notify: m.cfg.OnEnd}
 	q.replay.load(s)
 	m.queues[d.Name] = q
 	return q

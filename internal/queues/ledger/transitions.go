@@ -280,6 +280,7 @@ func (q *Queue) confirmLatest(e *entry) {
 // It keeps its Since too, unless it arrived during that job's delay.
 func (q *Queue) takeOver(e *entry, r Seen, arrived int64) {
 	q.countReplaced()
+	q.outcomes.endings.report(e.offset)
 	if e.Since > arrived {
 		e.Since = r.Since
 	}
@@ -305,6 +306,7 @@ func (q *Queue) giveWay(e, next *entry) {
 // replace ends a job that is not running, because its key has a later one.
 func (q *Queue) replace(e *entry) {
 	q.countReplaced()
+	q.outcomes.endings.report(e.offset)
 	q.settle(e)
 }
 

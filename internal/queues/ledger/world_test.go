@@ -23,6 +23,7 @@ type world struct {
 	self     topology.Ordinal
 	m        *Machine
 	woken    bool
+	watched  watchedJobs
 	records  []Seen  // by offset
 	arrived  []int64 // Unix ms, by offset
 	aborted  map[topology.Offset]bool
@@ -41,6 +42,7 @@ func emptyWorld(t testing.TB, memory int64) *world {
 		t: t, now: time.UnixMilli(1_800_000_000_000),
 		pool: fair.NewPool("test", memory), parked: NewBudget("parked", memory), surveys: NewBudget("surveys", memory),
 		outcomes: NewBudget("outcomes", memory), appended: map[string]int64{}, aborted: map[topology.Offset]bool{},
+		watched: watchedJobs{},
 	}
 }
 
@@ -70,7 +72,7 @@ func (w *world) load() {
 	w.letters = nil
 	w.m = New(Config{
 		Self: w.self, Memory: w.pool, Parked: w.parked, Surveys: w.surveys, Outcomes: w.outcomes, MinLogBytes: 4 << 10,
-		OnReady: func(string) { w.woken = true },
+		OnReady: func(string) { w.woken = true }, OnEnd: w.watched.wake,
 	})
 	for _, r := range w.log {
 		w.m.Journal().ReplayedAt = w.appended[string(r)]

@@ -17,15 +17,36 @@ import (
 const defaultListedJobs = 100
 
 func (a *API) getJob(w http.ResponseWriter, r *http.Request) error {
-	id, options, err := readJobRequest(w, r, "raw", "decode")
+	id, options, err := readJobRequest(w, r, "wait", "raw", "decode")
 	if err != nil {
 		return err
 	}
 	req := core.JobRequest{Queue: r.PathValue("queue"), ID: id, Encoding: codec.RecordJSON}
-	if _, err := a.Reads.ParseRead(options, &req.Encoding); err != nil {
+	limits, err := a.Reads.ParseRead(options, &req.Encoding)
+	if err != nil {
 		return err
 	}
+	if limits.Wait > 0 {
+		return a.awaitJob(w, r, req, limits.Wait)
+	}
 	job, err := a.Jobs.Job(r.Context(), httpd.CallerOf(r), req)
+	return respondWithJob(w, job, err)
+}
+
+// awaitJob holds no memory for its response while it waits. A large record therefore needs another read.
+func (a *API) awaitJob(w http.ResponseWriter, r *http.Request, req core.JobRequest, wait time.Duration) error {
+	httpd.ReleaseResponse(w)
+	waiting := req
+	waiting.Wait = wait
+	job, err := a.Jobs.Job(r.Context(), httpd.CallerOf(r), waiting)
+	if err != nil || job.Record != nil {
+		return respondWithJob(w, job, err)
+	}
+
+	if err := httpd.AdmitResponse(w, r); err != nil {
+		return err
+	}
+	job, err = a.Jobs.Job(r.Context(), httpd.CallerOf(r), req)
 	return respondWithJob(w, job, err)
 }
 

@@ -35,6 +35,8 @@ var scenarios = map[string]func(*queue){
 	"priorities": priorities, "priorities while waiting": prioritiesWhileWaiting, "late priority": latePriority,
 	"removed priority": removedPriority, "Work with priorities": workWithPriorities, "paused while waiting": pausedWhileWaiting,
 	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
+	"wait for an outcome": waitForOutcome, "wait for a removal": waitForRemoval, "wait for a successor": waitForSuccessor,
+	"wait for an unfinished job": waitForUnfinishedJob,
 }
 
 func TestQueuesOnOneBroker(t *testing.T) {

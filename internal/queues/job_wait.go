@@ -1,0 +1,137 @@
+package queues
+
+import (
+	"context"
+	"math/rand/v2"
+	"sync"
+	"time"
+
+	"github.com/skeinmq/skein/internal/base/fair"
+	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
+)
+
+// A caller waits for the end of a job at the broker that it has contacted (Q12):
+//
+//  1. That broker reads the job at its leader. If it is unfinished, the read leaves a watch there
+//     (job_watches.go). No call stays open for it.
+//  2. When the ledger reports that the job may have ended, the leader drops the watch and wakes the caller.
+//  3. The caller reads the job again. It also does so when the partition's leader changes, and for the last
+//     time when its wait ends.
+//
+// A response always comes from a read, which waits for a quorum. A wake-up is only a hint: a needless one costs
+// a read, and a lost one delays the response until the wait ends.
+//
+// A long poll at the leader would need no second call. But it would hold a stream between the brokers for
+// each caller, and could not be ended early by the caller's broker.
+
+// jobWaiters holds the callers that wait at this broker. It is safe for concurrent use.
+type jobWaiters struct {
+	pool *fair.Pool
+
+	mu     sync.Mutex
+	lastID uint64 // starts at random, because watches outlast a restart of this broker; it may wrap
+	byID   map[uint64]*jobWaiter
+}
+
+type jobWaiter struct {
+	id    uint64
+	share fair.Lease
+	woken chan struct{}
+}
+
+func newJobWaiters(pool *fair.Pool) *jobWaiters {
+	return &jobWaiters{pool: pool, lastID: rand.Uint64(), byID: map[uint64]*jobWaiter{}}
+}
+
+// join returns nil if the principal has used up its share. Otherwise the caller must leave.
+func (ws *jobWaiters) join(principal string) *jobWaiter {
+	w := &jobWaiter{share: ws.pool.Lease(principal), woken: make(chan struct{}, 1)}
+	if w.share.Grow(1) != nil {
+		return nil
+	}
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	ws.lastID++
+	w.id = ws.lastID
+	ws.byID[w.id] = w
+	return w
+}
+
+func (ws *jobWaiters) leave(w *jobWaiter) {
+	w.share.Release()
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	delete(ws.byID, w.id)
+}
+
+func (ws *jobWaiters) handleWake(_ context.Context, ids []uint64) (call.None, error) {
+	ws.mu.Lock()
+	defer ws.mu.Unlock()
+	for _, id := range ids {
+		if w := ws.byID[id]; w != nil {
+			wait.Signal(w.woken)
+		}
+	}
+	return call.None{}, nil
+}
+
+// await returns a job once it has finished, or when the wait ends. It returns at once if either broker has
+// no capacity for the wait, or the leader ignores watches.
+func (j *Jobs) await(ctx context.Context, c core.Caller, r *core.JobRequest) (topology.Job, error) {
+	cfg := &j.peers.cfg
+	watch := watchRequest{Broker: cfg.Self}
+	deadline := time.Now()
+	w := j.waiters.join(c.Principal)
+	if w != nil {
+		defer j.waiters.leave(w)
+		watch.Waiter = w.id
+		deadline = deadline.Add(min(r.Wait, cfg.Reads.Limits.Wait))
+	}
+
+	for {
+		watch.For = time.Until(deadline)
+		if isClosed(c.Draining) {
+			watch.For = 0
+		}
+		request := jobRequest{Listed: true, Watch: new(watch)}
+		t, result, err := j.ask(ctx, call.Read, r.Queue, r.ID, request)
+		if err != nil {
+			return topology.Job{}, err
+		}
+		if result.WatchedBy == nil {
+			return j.interpret(ctx, t, r.ID.Partition, &request, result, &r.Encoding)
+		}
+
+		parked, cancel := context.WithDeadline(ctx, deadline)
+		j.park(parked, w, c.Draining, t.PartitionToken(r.ID.Partition), *result.WatchedBy)
+		cancel()
+		if err := ctx.Err(); err != nil {
+			return topology.Job{}, err
+		}
+	}
+}
+
+// park returns when w is woken, when leader no longer leads the partition, or when draining or ctx ends.
+func (j *Jobs) park(ctx context.Context, w *jobWaiter, draining <-chan struct{}, partition token.Token, leader topology.Ordinal) {
+	cluster := j.peers.cfg.Cluster
+	for {
+		changed := cluster.Changed()
+		current, err := cluster.Leader(partition)
+		if err != nil || current != leader {
+			return
+		}
+		select {
+		case <-changed:
+		case <-w.woken:
+			return
+		case <-draining:
+			return
+		case <-ctx.Done():
+			return
+		}
+	}
+}
