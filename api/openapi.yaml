@@ -6264,6 +6264,16 @@ components:
             compacted: { type: boolean, description: "The topic is compacted, which deletes a job when a later one has its key. Set its `cleanupPolicy` to `delete`." }
             backlogFull: { type: boolean, description: "Producers get 507, because the records from `start` on exceed `retentionBytes`, or have expired while disk space is short." }
             lastReceive: { $ref: "#/components/schemas/Time" }
+            oldestLease:
+              type: object
+              description: The job that has been running longest, if any is running.
+              required: [offset, seconds]
+              properties:
+                offset: { $ref: "#/components/schemas/Offset" }
+                worker: { type: string }
+                seconds: { type: number, description: Since its delivery. }
+                blocksKey: { type: boolean, description: Later jobs of its key wait for it. }
+            longestRunSeconds: { type: integer, format: int64, description: "The longest that a job has run before its ack, rounded up. It is halved for each week in which jobs were shorter, and absent while it is unknown." }
             waitsFor: { $ref: "#/components/schemas/Waits" }
             keyStart: { type: integer, format: int64, description: "With key order, after partitions were added: the first unfinished job that other partitions may wait for. The default is `start`." }
             next: { type: integer, format: int64, description: "Likewise, the first offset that the queue has not examined. `waitsFor` applies from there. The default is `start`." }

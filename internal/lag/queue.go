@@ -125,6 +125,9 @@ type queueTopic struct {
 	busy     time.Time // since when some partition has had work
 	failures int64     // records that are being retried, or were given up since the last success
 	recent   int64     // acknowledgements in the windows
+
+	oldestLease time.Duration // how long a job has been running
+	longestRun  time.Duration // of a job that has succeeded; 0 if unknown
 }
 
 func sumQueue(parts []*partition) (t queueTopic) {
@@ -147,6 +150,10 @@ func sumQueue(parts []*partition) (t queueTopic) {
 		}
 		t.Add(&q.QueueCounts)
 		t.asked, t.acked, t.died = wait.Later(t.asked, q.LastReceive), wait.Later(t.acked, q.acked), wait.Later(t.died, q.died)
+		t.longestRun = max(t.longestRun, time.Duration(q.LongestRunSeconds)*time.Second)
+		if q.OldestLease != nil {
+			t.oldestLease = max(t.oldestLease, duration(q.OldestLease.Seconds))
+		}
 		t.paced = t.paced || q.Limit == topology.LimitRate
 		t.limit, t.recent = max(t.limit, q.Limit), t.recent+q.Acked-p.commits[0].Offset
 	}
@@ -197,7 +204,9 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	unacked := limits.waitOf(wait.Later(t.acked, t.busy), t.first, now)
 	stalled := unacked > grace
 	unacked = unacked.Round(time.Second)
-	stuck := stalled && overdue && !t.paced && !t.waitsForKeys()
+	// A long job explains why nothing is acknowledged. judgeOldestLease decides whether it is too long.
+	runsLongJob := t.oldestLease > grace/2
+	stuck := stalled && overdue && !t.paced && !t.waitsForKeys() && !runsLongJob
 	asking := t.latest.Push || now.Sub(t.asked) <= grace
 	missesAcks := !t.acked.After(t.first) && now.Sub(t.acked) <= grace // they came just before the first sample
 	mostlyFails := t.failures > t.recent && !missesAcks
@@ -225,18 +234,15 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 	case stuck && t.Leased > 0:
 		return Warn, fmt.Sprintf("workers hold %s and have acknowledged none for %s, while %d wait",
 			units.Count(t.Leased, "record"), unacked, t.Backlog-t.Leased)
-	case t.Leased > 0 && min(unacked.Seconds(), t.OldestSeconds) > limits.StopAfterMost.Seconds():
-		return Warn, fmt.Sprintf("workers hold %s and have acknowledged none for %s", units.Count(t.Leased, "record"), unacked)
 	}
 	return OK, ""
 }
 
 // evaluate finds the trouble of one partition that progress on the others would hide.
-func (q *queueState) evaluate(limits Limits) (Status, string) {
+func (q *queueState) evaluate() (Status, string) {
 	// Without leases, no acknowledgement will lift the limit.
 	full := q.Limit != "" && q.Leased == 0 && q.Runnable == 0 && !q.Paused
 	heldBack := q.Limit != "" && q.Backlog > max(q.Runnable, q.Leased) && !q.Paused
-	unacked := q.At.Sub(wait.Later(q.acked, q.idle)).Round(time.Second)
 	switch {
 	case full && q.Backlog > 0:
 		return Stall, fmt.Sprintf("%s cannot be delivered; the limit %s is reached", units.Count(q.Backlog, "record"), q.Limit)
@@ -251,10 +257,6 @@ func (q *queueState) evaluate(limits Limits) (Status, string) {
 		return Warn, fmt.Sprintf("new records will not be delivered; the limit %s is reached", q.Limit)
 	case heldBack && isMemoryLimit(q.Limit):
 		return Warn, fmt.Sprintf("records wait for memory; the limit %s is reached", q.Limit)
-	case q.Limit == topology.LimitRate:
-		return OK, "" // however long ago the last job was
-	case heldBack && unacked > limits.StopAfterMost:
-		return Warn, fmt.Sprintf("partition %d has acknowledged nothing for %s; the limit %s is reached", q.Partition, unacked, q.Limit)
 	}
 	return OK, ""
 }
@@ -297,7 +299,10 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 					out.Cause += fmt.Sprintf("; the limit %s is reached", q.Limit)
 				}
 			}
-			if own, why := q.evaluate(s.cfg.Limits); own >= out.Status {
+			if own, why := t.judgeOldestLease(q, s.cfg.Limits); own != OK && own >= out.Status {
+				out.Status, out.Cause = own, why
+			}
+			if own, why := q.evaluate(); own >= out.Status {
 				out.Status, out.Cause = own, why
 			}
 		}

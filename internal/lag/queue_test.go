@@ -39,7 +39,7 @@ func TestQueueVerdicts(t *testing.T) {
 			a.Backlog, a.OldestSeconds, a.LastReceive, b.Backlog, b.Leased, b.LastReceive = 9, age(i), time.Time{}, 4, 4, time.Time{}
 			b.Acked = i
 		}, OK, ""},
-		"all workers hang": {func(i int64, a, b *QueueSample) {
+		"workers that never finish a job": {func(i int64, a, b *QueueSample) {
 			a.Backlog, a.Leased, a.OldestSeconds = 10, 1, age(i)
 			a.LastReceive, b.LastReceive = time.Time{}, time.Time{}
 		}, Warn, "acknowledged none for 3m10s, while 9 wait"},
@@ -130,12 +130,6 @@ func TestQueueVerdicts(t *testing.T) {
 	}
 }
 
-func TestHungWorkerWithoutBacklogWarnsEventually(t *testing.T) {
-	w := newWorld(t, Config{})
-	w.sampleQueue(70, func(i int64, a, _ *QueueSample) { a.Backlog, a.Leased, a.OldestSeconds = 1, 1, float64(10*i) })
-	w.expect(Warn, "a lease outlasts lag-stop-most")
-}
-
 // A monitor that has restarted, or has taken the queue over, has only one sample.
 func TestFirstSampleOfAnOldQueue(t *testing.T) {
 	const hour = 3_600_000 // ms
@@ -144,7 +138,10 @@ func TestFirstSampleOfAnOldQueue(t *testing.T) {
 		status Status
 	}{
 		"stalled": {func(a, _ *QueueSample) { a.Backlog, a.Runnable, a.OldestSeconds = 9, 9, 3600 }, Stall},
-		"hung":    {func(a, _ *QueueSample) { a.Backlog, a.Leased, a.OldestSeconds = 1, 1, 3600 }, Warn},
+		"hung": {func(a, _ *QueueSample) {
+			a.LongestRunSeconds = 1
+			a.run(time.Hour)
+		}, Warn},
 		"failing": {func(a, _ *QueueSample) { a.Delayed, a.Retrying = 9, 9 }, Stall},
 		"draining": {func(a, _ *QueueSample) {
 			a.Backlog, a.Runnable, a.Retrying, a.OldestSeconds, a.AckedAt = 900, 900, 20, 3600, a.At.UnixMilli()
@@ -187,20 +184,6 @@ func TestDeathsWarnUntilTheNextSuccess(t *testing.T) {
 	w.expect(Warn, "nothing has happened since")
 	w.sampleQueue(1, func(_ int64, a, _ *QueueSample) { a.Acked, a.Dead = 6, 2 })
 	w.expect(OK, "the next job succeeds")
-}
-
-func TestHungPartitionWarnsWhileAnotherFlows(t *testing.T) {
-	w := newWorld(t, Config{})
-	var acked int64
-	hung := func(_ int64, a, b *QueueSample) {
-		a.Backlog, a.Leased, a.Runnable, a.Limit = 50, 1, 1, "maxLeased"
-		acked++
-		b.Acked = acked
-	}
-	w.sampleQueue(20, hung)
-	w.expect(OK, "a long job holds the partition's only lease")
-	w.sampleQueue(50, hung)
-	w.expect(Warn, "the job outlasts lag-stop-most")
 }
 
 func TestQueueAndGroupOfOneNameShareNoWindow(t *testing.T) {

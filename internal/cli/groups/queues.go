@@ -68,10 +68,10 @@ func (a commands) queuesStatusCommand() *cobra.Command {
 		Long: `Show the status of all queues, or of one queue and its partitions:
 
   OK     workers keep up or catch up
-  WARN   the backlog grows, jobs fail, or a limit holds them back
+  WARN   the backlog grows, jobs fail or hang, or a limit holds them back
   ERR    at least one partition has one of the following statuses
   STOP   jobs are ready, but no worker asks for them or the queue is paused
-  STALL  no job succeeds, or none can be delivered
+  STALL  no job succeeds or can be delivered, or a hung job blocks others
 
 The status is UNKNOWN instead of OK if you may not describe one of its topics.
 

@@ -107,6 +107,9 @@ func (a commands) describeCommand() *cobra.Command {
 			if len(p.WaitsFor) > 0 {
 				note += "; " + p.WaitsFor.String()
 			}
+			if p.OldestLease != nil {
+				note += "; " + oldestLeaseNote(&p)
+			}
 			if p.Compacted {
 				note += "; compaction deletes jobs"
 			}
@@ -122,6 +125,16 @@ func (a commands) describeCommand() *cobra.Command {
 		_, err := fmt.Fprint(a.Out, settingsTable(q.Queue), "\n", t)
 		return err
 	})
+}
+
+func oldestLeaseNote(p *topology.QueuePartition) string {
+	lease := p.OldestLease
+	id := topology.JobID{Topic: p.Topic, Partition: p.Partition, Offset: lease.Offset}
+	note := fmt.Sprintf("job %s running for %s", id, command.FormatDuration(time.Duration(lease.Seconds)*time.Second))
+	if lease.Worker != "" {
+		note += " at " + command.EscapeControls(lease.Worker)
+	}
+	return note
 }
 
 func (a commands) deleteCommand() *cobra.Command {

@@ -382,6 +382,19 @@ type QueuePartition struct {
 	// Read them with FirstInKeyOrder and FirstUnscanned.
 	KeyStart Offset `json:"keyStart,omitempty"`
 	Next     Offset `json:"next,omitempty"`
+
+	OldestLease *OldestLease `json:"oldestLease,omitempty"` // nil if no job is running
+	// LongestRunSeconds is the longest that a job has run before its ack, rounded up. It is halved for each
+	// week in which jobs were shorter. 0 means that it is unknown.
+	LongestRunSeconds int64 `json:"longestRunSeconds,omitempty"`
+}
+
+// OldestLease is the job of a partition that has been running longest.
+type OldestLease struct {
+	Offset    Offset  `json:"offset"`
+	Worker    string  `json:"worker,omitempty"`
+	Seconds   float64 `json:"seconds"`             // since its delivery
+	BlocksKey bool    `json:"blocksKey,omitempty"` // later jobs of its key wait for it
 }
 
 // FirstInKeyOrder returns the offset of the first job that other partitions may wait for (T9).

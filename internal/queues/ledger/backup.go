@@ -14,6 +14,7 @@ var errState = fmt.Errorf("%w ledger: not the state of a queue in a backup", top
 // in it, but keep their counts. It stays valid when the queue changes.
 func (t *jobTable) Export() (_ State, lowest topology.Offset) {
 	s := t.wholeState()
+	s.LongestRun = longestRun{} // a Change could not keep it current
 	lowest = min(s.Next, t.entries.parked.first())
 	for i := range s.Runs {
 		s.Runs[i].endDelivery()

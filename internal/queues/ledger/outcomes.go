@@ -41,6 +41,7 @@ type outcomes struct {
 	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
 	recentlyDead []topology.Offset
 	endings      endings
+	longestRun   longestRun
 
 	tracked  bool // from is set; see trackOutcomes
 	from     topology.Offset
@@ -52,6 +53,8 @@ type outcomes struct {
 	fromChanged   bool
 	changes       []mark
 	newlyDetached []mark
+
+	longestRunChanged bool // the same record has the ack that changed it
 }
 
 func (o *outcomes) bytes() int64 { return markBytes * int64(len(o.marks)+len(o.detached)) }
@@ -193,17 +196,24 @@ func (o *outcomes) addChanges(s *State) {
 	if o.fromChanged {
 		s.OutcomesFrom = new(o.from)
 	}
+	if o.longestRunChanged {
+		s.LongestRun = o.longestRun
+	}
 }
 
 // addAll adds everything to a whole state.
 func (o *outcomes) addAll(s *State) {
 	s.Marks = append(storeMarks(o.marks), storeMarks(o.detached)...)
+	s.LongestRun = o.longestRun
 	if o.tracked {
 		s.OutcomesFrom = new(o.from)
 	}
 }
 
 func (o *outcomes) load(s *State) {
+	if s.LongestRun.Seconds > 0 {
+		o.longestRun = s.LongestRun
+	}
 	if s.OutcomesFrom != nil {
 		o.tracked = true
 		o.from = max(o.from, *s.OutcomesFrom)

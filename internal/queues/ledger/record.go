@@ -28,6 +28,7 @@ type State struct {
 	// A change has these only if it changes them.
 	OutcomesFrom *topology.Offset `json:"outcomesFrom,omitempty"`
 	Marks        []storedMark     `json:"marks,omitempty"` // to be applied in this order
+	LongestRun   longestRun       `json:"longestRun,omitzero"`
 }
 
 type totals struct {
@@ -146,6 +147,7 @@ func (q *Queue) write(r record) {
 	q.outcomes.changes = nil
 	q.outcomes.newlyDetached = nil
 	q.outcomes.fromChanged = false
+	q.outcomes.longestRunChanged = false
 }
 
 func (m *Machine) snapshot() {

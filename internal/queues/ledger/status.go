@@ -29,6 +29,8 @@ func (q *Queue) Status(start, end topology.Offset, margins topology.Margins) top
 	s.Replaced = q.outcomes.totals.Replaced
 	s.Resolved = q.outcomes.totals.Resolved
 	s.Leased = int64(q.entries.running)
+	s.OldestLease = q.oldestLease()
+	s.LongestRunSeconds = q.outcomes.longestRun.Seconds
 	if s.DeadLetterError = q.letters.err; q.letters.err != "" {
 		s.StuckDeadLetters = len(q.letters.queued) + q.letters.writing
 	}

@@ -95,6 +95,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	switch v := s.Verdict; {
 	case v == core.VerdictAck:
 		q.report(e, history.Acked)
+		q.noteRun(e)
 		q.finish(e, q.ackMark())
 	case v == core.VerdictDead:
 		q.failForGood(e, s.Reason, s.Failure)

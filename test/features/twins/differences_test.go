@@ -58,6 +58,8 @@ var allowed = []struct {
 	{"can be omitted by a poll that several brokers serve; the lag has the loss", []string{threeBrokers, scale}, anyOf("skipped *")},
 	{"depends on the order of dead letters", nil, anyOf("*.letter.offset")},
 	{"depends on how far a queue has read ahead", nil, anyOf("*.successors", "*.lastReceive", "*.partitions*.keyStart", "*.partitions*.next")},
+	{"is the run time of a job, which faults lengthen and a restore forgets", nil, anyOf("*.longestRunSeconds")},
+	{"depends on which of the jobs that one operation leases came first", nil, anyOf("*.oldestLease.offset")},
 	{"is a sample that the lag monitor has happened to take", nil, anyOf(
 		"*/lag *.window.*", "*.complete", "GET /v3/* .topics.*.offsets.*", "GET /v3/* .status.*.start.*",
 		"GET /v3/* *.end.lag", "GET /v3/* *.end.timestamp", "GET /v3/* *.end.observedAt",
@@ -144,6 +146,14 @@ func withoutIDs(text string) string {
 		text = jobTimestamps.ReplaceAllString(text, "$1")
 	}
 	return text
+}
+
+var hungJobs = regexp.MustCompile(`:\d+ has been running`)
+
+// withoutTiming removes the durations from a cause, and which job of a partition was leased first.
+func withoutTiming(cause string) string {
+	cause = hungJobs.ReplaceAllString(cause, " has been running")
+	return durations.ReplaceAllString(cause, "")
 }
 
 func withoutLetterIDs(text string) string { return letterIDs.ReplaceAllString(text, `"$1"`) }
@@ -764,7 +774,7 @@ func isKnownFault(field, a, b string) bool {
 // areCloseInTime allows for the time that an operation takes, and for the moments of samples.
 func (c comparison) areCloseInTime(field, a, b string) bool {
 	if strings.HasSuffix(field, ".cause") {
-		return durations.ReplaceAllString(a, "") == durations.ReplaceAllString(b, "")
+		return withoutTiming(a) == withoutTiming(b)
 	}
 	if sharesOfRetention.MatchString(field) { // they are rounded to 0.001, which is ten minutes
 		first, _ := strconv.ParseFloat(a, 64)
