@@ -31,6 +31,16 @@ func (c *Client) Job(ctx context.Context, queue, id string, query url.Values) (j
 	return job, err
 }
 
+// AwaitJob is like Job, but the broker may wait for the job to finish.
+func (c *Client) AwaitJob(ctx context.Context, queue, id string, wait time.Duration) (job topology.Job, err error) {
+	query := url.Values{}
+	if wait > 0 {
+		query.Set("wait", wait.String())
+	}
+	_, err = c.do(ctx, request{method: http.MethodGet, path: jobPath(queue, id), query: query, out: &job, wait: wait, idempotent: true})
+	return job, err
+}
+
 // Jobs returns a page of a queue's jobs. query has the parameters, such as state and after.
 func (c *Client) Jobs(ctx context.Context, queue string, query url.Values) (page topology.JobPage, err error) {
 	_, err = c.do(ctx, request{method: http.MethodGet, path: QueuePath(queue) + "/jobs", query: query, out: &page, idempotent: true})

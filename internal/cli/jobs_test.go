@@ -5,6 +5,7 @@ package cli
 import (
 	"net/http"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -71,4 +72,31 @@ func TestJobsRetryReadsLocalTime(t *testing.T) {
 	}
 	wantRun(t, b, 2, "invalid time", "jobs retry q --deliver-at 15m", id)
 	wantRun(t, b, 2, "looks like seconds", "jobs retry q --deliver-at 1798268895", id)
+}
+
+func TestJobsWait(t *testing.T) {
+	t.Parallel()
+	b := startBroker(t)
+	b.Create("jobs", 1)
+	b.Do("PUT /v1/queues/q", `{"topics":["jobs"],"lease":"1h"}`, nil)
+	b.Add("jobs", 0, client.Record{Value: []byte("good")}, client.Record{Value: []byte("bad")})
+	var leased []struct{ Receipt string }
+	b.Do("POST /v1/queues/q/receive?topic=jobs&wait=20s&maxRecords=2", "", &leased)
+	wantRun(t, b, 0, "job jobs:0:0 running for", "queues describe q")
+	wantRun(t, b, 1, "is still leased after the timeout", "jobs wait q jobs:0:0 --timeout 50ms")
+	wantRun(t, b, 1, "no such job", "jobs wait q jobs:0:9")
+
+	b.Do("POST /v1/queues/q/nack?dead=true&reason=broken&receipt="+leased[1].Receipt, "", nil)
+	var hasFailed atomic.Bool
+	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+		if !r.URL.Query().Has("wait") || hasFailed.Swap(true) {
+			return false
+		}
+		b.Do("POST /v1/queues/q/ack?receipt="+leased[0].Receipt, "", nil)
+		nodetest.Reject(w, http.StatusServiceUnavailable, "no leader")
+		return true
+	})
+	wantRun(t, b, 0, "is acked.", "jobs wait q jobs:0:0")
+	wantRun(t, b, 1, "is dead: broken", "jobs wait q jobs:0:0 jobs:0:1")
+	wantRun(t, b, 1, `"state": "dead"`, "jobs wait q jobs:0:1 --json")
 }

@@ -1,4 +1,4 @@
-// Package jobs implements "broker jobs": finding, canceling and retrying single jobs of a queue.
+// Package jobs implements "broker jobs": finding, awaiting, canceling and retrying single jobs of a queue.
 package jobs
 
 import (
@@ -23,13 +23,13 @@ type commands struct {
 // Command returns "broker jobs".
 func Command(env *command.Env, conn *command.Connection) *cobra.Command {
 	a := commands{env, conn}
-	c := command.Group("jobs", "Find, cancel and retry the jobs of a queue",
-		`Find, cancel and retry the jobs of a queue. A job's id is
+	c := command.Group("jobs", "Find, await, cancel and retry the jobs of a queue",
+		`Find, await, cancel and retry the jobs of a queue. A job's id is
 TOPIC:PARTITION:OFFSET:TIMESTAMP, and the timestamp may be left out. Producers
 get it in their receipt, and workers with the job.
 
 To act on many jobs, see 'broker queues purge' and 'broker queues dead'.`,
-		a.listCommand(), a.getCommand(), a.cancelCommand(), a.retryCommand())
+		a.listCommand(), a.getCommand(), a.waitCommand(), a.cancelCommand(), a.retryCommand())
 	c.Aliases = []string{"job"}
 	return c
 }
