@@ -22,6 +22,9 @@ const (
 	maxCursorReads = 64
 )
 
+// oneJobBytes is the size of a read for a single record. A read returns at least one batch of any size.
+const oneJobBytes = 1 << 10
+
 // A cursor reads one partition for one queue, and keeps what it has read. A thousand receives of one
 // record each would otherwise decode a batch a thousand times.
 //
@@ -43,6 +46,7 @@ type cursor struct {
 	closed    bool // it has left partition.cursors
 
 	behindSince time.Time // see holdsBack
+	readsOneJob bool      // so reading ahead would be wasted
 }
 
 // cachedRead covers consecutive offsets.
@@ -164,6 +168,9 @@ func (c *cursor) spanAt(ctx context.Context, at topology.Offset) (*span, error) 
 		if sp := r.find(at); sp != nil {
 			return sp, nil
 		}
+	}
+	if c.readsOneJob {
+		c.readBytes = oneJobBytes
 	}
 	res, err := c.leader.cfg.Reads.Reader.CopyBatches(ctx, c.topic, c.pt.log.Partition, at, c.readBytes)
 	if out, ok := errors.AsType[*topology.OutOfRange](err); ok && at < out.Start {

@@ -28,6 +28,16 @@ import (
 // A long poll at the leader would need no second call. But it would hold a stream between the brokers for
 // each caller, and could not be ended early by the caller's broker.
 
+const (
+	// manyWaiters is the number of callers from which a broker batches their reads, except after a wake-up.
+	manyWaiters = 256
+	// readLinger is how long such a read waits for others.
+	readLinger = 100 * time.Millisecond
+)
+
+// readBatcher batches reads by their leader.
+type readBatcher = batcher[topology.Ordinal, jobRequest, *jobResult]
+
 // jobWaiters holds the callers that wait at this broker. It is safe for concurrent use.
 type jobWaiters struct {
 	pool *fair.Pool
@@ -92,13 +102,13 @@ func (j *Jobs) await(ctx context.Context, c core.Caller, r *core.JobRequest) (to
 		deadline = deadline.Add(min(r.Wait, cfg.Reads.Limits.Wait))
 	}
 
-	for {
+	for isWoken := false; ; {
 		watch.For = time.Until(deadline)
 		if isClosed(c.Draining) {
 			watch.For = 0
 		}
 		request := jobRequest{Listed: true, Watch: new(watch)}
-		t, result, err := j.ask(ctx, call.Read, r.Queue, r.ID, request)
+		t, result, err := j.readAwaited(ctx, r, request, isWoken)
 		if err != nil {
 			return topology.Job{}, err
 		}
@@ -108,11 +118,40 @@ func (j *Jobs) await(ctx context.Context, c core.Caller, r *core.JobRequest) (to
 
 		parked, cancel := context.WithDeadline(ctx, deadline)
 		j.park(parked, w, c.Draining, t.PartitionToken(r.ID.Partition), *result.WatchedBy)
+		isWoken = parked.Err() == nil
 		cancel()
 		if err := ctx.Err(); err != nil {
 			return topology.Job{}, err
 		}
 	}
+}
+
+// readAwaited is like ask. A batched read also spares the queue's coordinator, because a ledger has a queue
+// only while that reads its topic.
+func (j *Jobs) readAwaited(ctx context.Context, r *core.JobRequest, request jobRequest, isUrgent bool) (*topology.Topic, *jobResult, error) {
+	if !isUrgent && j.waiters.pool.Used() >= manyWaiters {
+		t, result := j.readInBatch(ctx, r, request)
+		if result != nil && result.Rejected == "" {
+			return t, result, nil
+		}
+	}
+	return j.ask(ctx, call.Read, r.Queue, r.ID, request)
+}
+
+// readInBatch returns no result after any failure.
+func (j *Jobs) readInBatch(ctx context.Context, r *core.JobRequest, request jobRequest) (*topology.Topic, *jobResult) {
+	cfg := &j.peers.cfg
+	t, exists := cfg.Topics.Lookup(r.ID.Topic)
+	if !exists || int(r.ID.Partition) >= t.Partitions {
+		return nil, nil
+	}
+	leader, err := cfg.Cluster.Leader(t.PartitionToken(r.ID.Partition))
+	if err != nil {
+		return nil, nil
+	}
+	request.address(ctx, r.Queue, &t, r.ID)
+	result, _ := j.reads.do(ctx, leader, request)
+	return &t, result
 }
 
 // park returns when w is woken, when leader no longer leads the partition, or when draining or ctx ends.

@@ -61,6 +61,7 @@ func newJobWatches(wk *waker) *jobWatches {
 // handleAwaitedJob is handleJob for any request. It leaves the watch before it reads the job's state, so
 // that no ending can fall between the two.
 func (j *Jobs) handleAwaitedJob(ctx context.Context, reader *jobReader, r jobRequest) (jobResult, error) {
+	reader.cursor.readsOneJob = true
 	if r.Watch == nil {
 		return j.handleJob(ctx, reader, r)
 	}
@@ -87,6 +88,22 @@ func (j *Jobs) handleAwaitedJob(ctx context.Context, reader *jobReader, r jobReq
 		result.Job.Record = nil
 	}
 	return result, err
+}
+
+// handleAwaitedJobs runs a batch of reads. The result of one that fails is nil.
+func (j *Jobs) handleAwaitedJobs(ctx context.Context, requests []jobRequest) ([]*jobResult, error) {
+	results := make([]*jobResult, len(requests))
+	var reads sync.WaitGroup
+	for i, r := range requests {
+		reads.Go(func() {
+			result, err := j.job.At(ctx, j.peers.cfg.Self, r)
+			if err == nil {
+				results[i] = &result
+			}
+		})
+	}
+	reads.Wait()
+	return results, nil
 }
 
 // add returns nil if r needs no watch, or its principal has used up its share.

@@ -25,9 +25,11 @@ type Jobs struct {
 	peers   *peers
 	cfg     JobsConfig
 	waiters *jobWaiters
+	reads   readBatcher
 
 	*call.Set
 	job     call.Call[jobRequest, jobResult]
+	awaited call.Call[[]jobRequest, []*jobResult]
 	list    call.Call[listRequest, listResult]
 	purge   call.Call[purgeRequest, purgeResult]
 	workers call.Query[string, workersResult]
@@ -60,6 +62,8 @@ func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	j := &Jobs{peers: s.peers, cfg: cfg, waiters: s.waiters, Set: set}
 	j.reports.byTopic = map[uuid.UUID]recentReport{}
 	j.job = call.New(set, "queues/job", withReader(s.Leader, j.handleAwaitedJob))
+	j.awaited = call.New(set, "queues/awaited", j.handleAwaitedJobs)
+	j.reads = readBatcher{linger: readLinger, run: j.awaited.At}
 	j.list = call.New(set, "queues/jobs", withReader(s.Leader, handleList))
 	j.purge = call.New(set, "queues/purge", withReader(s.Leader, s.Leader.handlePurge))
 	j.workers = call.NewQuery(set, "queues/workers", s.cfg.Ring, call.InternalLogs, s.handleWorkers)
@@ -82,6 +86,15 @@ type jobRequest struct {
 	Seen *core.JobProgress `json:"seen,omitempty"`
 
 	Watch *watchRequest `json:"watch,omitempty"` // for a caller that waits
+}
+
+// address names the job.
+func (r *jobRequest) address(ctx context.Context, queue string, t *topology.Topic, id topology.JobID) {
+	r.queuePartition = newQueuePartition(ctx, queue, t, id.Partition)
+	r.Offset = id.Offset
+	if id.HasTimestamp {
+		r.Timestamp = &id.Timestamp
+	}
 }
 
 // rejection says why a leader has not carried out a jobRequest.
@@ -184,11 +197,7 @@ func (j *Jobs) ask(ctx context.Context, kind call.Kind, queue string, id topolog
 	if err != nil {
 		return nil, nil, err
 	}
-	r.queuePartition = newQueuePartition(ctx, queue, &t, id.Partition)
-	r.Offset = id.Offset
-	if id.HasTimestamp {
-		r.Timestamp = &id.Timestamp
-	}
+	r.address(ctx, queue, &t, id)
 	result, err := atLeader(ctx, j.peers, j.job, kind, &t, id.Partition, r)
 	return &t, &result, err
 }

@@ -25,7 +25,7 @@ func (s *Service) Settle(ctx context.Context, _ core.Caller, r core.SettleReques
 	if err = cmp.Or(s.check(r.Queue), err, checkSettlement(&r.Settlement)); err != nil {
 		return nil, err
 	}
-	indexes, err := s.settleAll(ctx, call.Idempotent, settleRequest{Queue: r.Queue, Settlement: r.Settlement}, receipts)
+	indexes, err := s.settleReceipts(ctx, &r, receipts)
 	if err != nil {
 		return nil, err
 	}

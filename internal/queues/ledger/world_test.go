@@ -72,8 +72,9 @@ func (w *world) load() {
 	w.letters = nil
 	w.m = New(Config{
 		Self: w.self, Memory: w.pool, Parked: w.parked, Surveys: w.surveys, Outcomes: w.outcomes, MinLogBytes: 4 << 10,
-		OnReady: func(string) { w.woken = true }, OnEnd: w.watched.wake,
+		OnReady: func(string) { w.woken = true },
 	})
+	w.m.cfg.OnEnd = w.watched.wake
 	for _, r := range w.log {
 		w.m.Journal().ReplayedAt = w.appended[string(r)]
 		if err := w.m.Apply(r); err != nil {

@@ -4,7 +4,9 @@ package queues
 
 import (
 	"fmt"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -146,6 +148,49 @@ func waitForUnfinishedJob(q *queue) {
 	q.want(400, "GET /v1/queues/$Q/jobs/"+id+"?wait=soon", "")
 	if waited := time.Since(began); waited > 25*time.Second {
 		q.Errorf("requests that had nothing to wait for took %s", waited)
+	}
+}
+
+// Each broker has enough callers to batch their reads.
+func manyCallersWait(q *queue) {
+	q.create(`"lease":"1h"`)
+	first := q.enqueue("partition=0", "first")
+	second := q.enqueue("partition=1", "second")
+	many := q.waitFor(first, slices.Repeat(q.c.URLs(), 300)...)
+	q.wantState("ready", "GET", second+"?wait=1s")
+	q.wantReason(404, "unknown-job", "GET /v1/queues/$Q/jobs/$Q:0:99?wait=1s")
+	q.wantReason(404, "unknown-queue", "GET /v1/queues/typo/jobs/"+second+"?wait=1s")
+
+	late := q.waitFor(second)
+	q.wantState("canceled", "POST", second+"/cancel")
+	late.want(200, "canceled")
+	many.wantWaiting()
+	q.wantState("canceled", "POST", first+"/cancel")
+	many.want(200, "canceled")
+}
+
+// The extensions share a batch. Each worker must learn only of its own canceled job.
+func workersExtendTogether(q *queue) {
+	const workers = 4
+	q.create(`"lease":"1h"`)
+	var extending sync.WaitGroup
+	var jobs [workers][]job
+	for i := range workers {
+		q.produce(fmt.Sprint("partition=", i%3), "a", "b", "c", "d")
+		jobs[i] = q.take("", "a", "b", "c", "d")
+		q.wantState("canceled", "POST", jobs[i][i].ID+"/cancel?force=true")
+	}
+	for i, own := range jobs {
+		extending.Go(func() {
+			r := q.api.At(q.c.URL(0)).Do(q.expand("POST /v1/queues/$Q/extend?lease=2h&"+receipts(own...)), "")
+			if want := fmt.Sprintf(`{"lost":[%q]}`, own[i].Receipt); strings.TrimSpace(r.Body) != want {
+				q.Errorf("worker %d got %d %s, want %s", i, r.Status, r.Body, want)
+			}
+		})
+	}
+	extending.Wait()
+	if due := q.job(jobs[3][0].ID).Due; time.Until(due) < 90*time.Minute {
+		q.Errorf("an extended lease ends at %s", due)
 	}
 }
 

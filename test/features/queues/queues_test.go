@@ -36,7 +36,7 @@ var scenarios = map[string]func(*queue){
 	"removed priority": removedPriority, "Work with priorities": workWithPriorities, "paused while waiting": pausedWhileWaiting,
 	"delay headers": delayHeaders, "counts without a worker": countsWithoutAWorker, "redelivery markers": redeliveryMarkers,
 	"wait for an outcome": waitForOutcome, "wait for a removal": waitForRemoval, "wait for a successor": waitForSuccessor,
-	"wait for an unfinished job": waitForUnfinishedJob,
+	"wait for an unfinished job": waitForUnfinishedJob, "many callers wait": manyCallersWait, "workers extend together": workersExtendTogether,
 }
 
 func TestQueuesOnOneBroker(t *testing.T) {
