@@ -40,6 +40,8 @@ type outcomes struct {
 	ackedAt int64
 	// recentlyDead tells a late ack from a repeated one after the entry has gone (Q2). It is not stored.
 	recentlyDead []topology.Offset
+	endings      endings
+	longestRun   longestRun
 
 	tracked  bool // from is set; see trackOutcomes
 	from     topology.Offset
@@ -51,6 +53,8 @@ type outcomes struct {
 	fromChanged   bool
 	changes       []mark
 	newlyDetached []mark
+
+	longestRunChanged bool // the same record has the ack that changed it
 }
 
 func (o *outcomes) bytes() int64 { return markBytes * int64(len(o.marks)+len(o.detached)) }
@@ -59,6 +63,7 @@ func (o *outcomes) isDirty() bool { return o.fromChanged || len(o.changes)+len(o
 
 // end counts and marks the ending of a job. now is in Unix ms.
 func (o *outcomes) end(offset topology.Offset, outcome markKind, now int64) {
+	o.endings.report(offset)
 	switch outcome {
 	case acked:
 		o.totals.Acked++
@@ -135,6 +140,7 @@ func (d *Definition) ackMark() markKind {
 
 // raise forgets that the unmarked jobs below an offset were acknowledged.
 func (o *outcomes) raise(to topology.Offset) {
+	o.endings.reportRange(0, to) // the caller may have dropped some
 	if o.tracked && to > o.from {
 		o.from = to
 		o.fromChanged = true
@@ -190,17 +196,24 @@ func (o *outcomes) addChanges(s *State) {
 	if o.fromChanged {
 		s.OutcomesFrom = new(o.from)
 	}
+	if o.longestRunChanged {
+		s.LongestRun = o.longestRun
+	}
 }
 
 // addAll adds everything to a whole state.
 func (o *outcomes) addAll(s *State) {
 	s.Marks = append(storeMarks(o.marks), storeMarks(o.detached)...)
+	s.LongestRun = o.longestRun
 	if o.tracked {
 		s.OutcomesFrom = new(o.from)
 	}
 }
 
 func (o *outcomes) load(s *State) {
+	if s.LongestRun.Seconds > 0 {
+		o.longestRun = s.LongestRun
+	}
 	if s.OutcomesFrom != nil {
 		o.tracked = true
 		o.from = max(o.from, *s.OutcomesFrom)

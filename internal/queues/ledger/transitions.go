@@ -95,6 +95,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 	switch v := s.Verdict; {
 	case v == core.VerdictAck:
 		q.report(e, history.Acked)
+		q.noteRun(e)
 		q.finish(e, q.ackMark())
 	case v == core.VerdictDead:
 		q.failForGood(e, s.Reason, s.Failure)
@@ -280,6 +281,7 @@ func (q *Queue) confirmLatest(e *entry) {
 // It keeps its Since too, unless it arrived during that job's delay.
 func (q *Queue) takeOver(e *entry, r Seen, arrived int64) {
 	q.countReplaced()
+	q.outcomes.endings.report(e.offset)
 	if e.Since > arrived {
 		e.Since = r.Since
 	}
@@ -305,6 +307,7 @@ func (q *Queue) giveWay(e, next *entry) {
 // replace ends a job that is not running, because its key has a later one.
 func (q *Queue) replace(e *entry) {
 	q.countReplaced()
+	q.outcomes.endings.report(e.offset)
 	q.settle(e)
 }
 
