@@ -564,6 +564,9 @@ paths:
             Skein-Suspect:
               description: The only record may have crashed earlier workers. Run it while no other job is running.
               schema: { type: string, const: "true" }
+            Skein-Suspect-Ms:
+              description: How long that record needs to run alone, at most an hour. Without this header, allow it two leases.
+              schema: { type: integer }
             Skein-Created: { $ref: "#/components/headers/QueueCreated" }
             Skein-Lost-Acks: { $ref: "#/components/headers/LostAcks" }
             Preference-Applied: { $ref: "#/components/headers/AcksPending" }

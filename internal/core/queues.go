@@ -96,7 +96,9 @@ type ReceiveResult struct {
 
 	Lease time.Duration // that was granted
 	// Suspect means that the only record may crash its worker, and must run without any other (Q5).
-	Suspect  bool
+	Suspect bool
+	// Turn is how long a suspect needs to run like that, or 0 if that is unknown.
+	Turn     time.Duration
 	Created  QueueCreation
 	LostAcks []int // indexes in ReceiveRequest.Acks, ascending
 	// AcksPending means that the outcome of the acks is unknown, and that the caller must repeat them.
@@ -222,6 +224,8 @@ type LeaseHolder struct {
 	Worker  string // a name for operators; at most topology.MaxWorkerName bytes
 	// Lingers means that a record whose last lease expires can be acknowledged until a receive reaches it.
 	Lingers bool
+	// TimesOut means that an expired lease is the holder's ordinary way to fail a job, and no crash (Q5).
+	TimesOut bool
 }
 
 // LeaseRequest asks for records from several partitions. MaxRecords is strict. The first record may

@@ -89,6 +89,10 @@ func (ld *Leader) open(t *topology.Topic, p topology.Partition) (*partition, err
 			return ledger.New(ledger.Config{
 				Parked: ld.parked, Surveys: ld.surveys, Outcomes: ld.outcomes,
 				Self: ld.cfg.Self, Memory: ld.memory, MinLogBytes: minLogBytes, OnReady: func(queue string) { ld.feeds.mark(pt.log, queue) },
+				IsServing: func() bool {
+					_, err := ld.cfg.Cluster.Serve(pt.token)
+					return err == nil
+				},
 				OnEvents:   func(q *topology.Queue, events []history.Event) { ld.history.Record(q, pt.log, events) },
 				OnReplaced: func(q *topology.Queue, jobs int64) { ld.history.CountReplaced(time.Now(), q, jobs) },
 			})

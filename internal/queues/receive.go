@@ -217,6 +217,7 @@ func (rc *receiver) respond(ctx context.Context, result *core.ReceiveResult, lea
 		result.Records = count
 		result.Lease = leased.Lease
 		result.Suspect = leased.Suspect
+		result.Turn = leased.Turn
 	}
 	if _, err := respond(result); err != nil {
 		return 0, err

@@ -39,6 +39,7 @@ type leaseResult struct {
 	// With records:
 	Lease   time.Duration `json:"lease,omitempty"`
 	Suspect bool          `json:"suspect,omitempty"`
+	Turn    time.Duration `json:"turn,omitempty"` // of the suspect
 	// RepeatedID is the id of the leases that leaseRequest.Repeat has found.
 	RepeatedID uint64 `json:"repeatedId,omitempty"`
 
@@ -55,9 +56,10 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 	}
 	tk := &take{
 		leader: ld, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
-		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above, ignoreSuspects: r.IgnoreSuspects,
+		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above,
 	}
 	tk.holder.Lingers = r.Lingers
+	tk.holder.TimesOut = r.IgnoreSuspects
 	tk.keyBatches = r.KeyBatches
 	ctx = core.WithCaller(ctx, tk.caller)
 	if r.Repeat {
@@ -89,6 +91,7 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 	if len(result.Partitions) > 0 {
 		result.Lease = result.Partitions[0].Lease
 		result.Suspect = tk.suspect
+		result.Turn = tk.turn
 		return result, nil
 	}
 	if r.Lingers { // only without records, whose leases the wait would shorten

@@ -34,12 +34,12 @@ type take struct {
 	push   *topology.Queue // core.LeaseRequest.Push
 	above  []uuid.UUID     // leaseRequest.Above
 
-	ignoreSuspects bool
-	keyBatches     bool
+	keyBatches bool
 
 	records, bytes int // that may still be taken
 	leased         []leasedPartition
-	suspect        bool // the only leased record is one
+	suspect        bool          // the only leased record is one
+	turn           time.Duration // of that suspect
 	created        core.QueueCreation
 	letters        letterWait
 }
@@ -56,7 +56,7 @@ func (tk *take) plan(q *ledger.Queue, want int) ledger.Plan {
 		return q.PlanBatches(want)
 	}
 	plan := q.Plan(want)
-	if tk.ignoreSuspects {
+	if tk.holder.TimesOut {
 		plan.IgnoreSuspects()
 	}
 	return plan
@@ -171,6 +171,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		tk.records -= len(g.Offsets)
 		tk.bytes -= size
 		tk.suspect = plan.Alone
+		tk.turn = plan.Turn
 		return nil
 	}
 }

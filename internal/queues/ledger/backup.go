@@ -31,6 +31,7 @@ func (f *fields) endDelivery() {
 	}
 	f.Lease = 0
 	f.Session = 0
+	f.TimesOut = false
 	f.Hold = ""
 	f.Worker = ""
 	f.Started = 0

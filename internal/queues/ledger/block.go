@@ -44,11 +44,31 @@ const (
 	columnCount
 )
 
-// The bits of columnFlags.
+// The bits of columnFlags. A reader rejects unknown columns, but ignores unknown bits.
 const (
 	flagNacked = 1 << iota
 	flagExpired
+	flagTimesOut
+
+	crashesShift = 3
+	crashesMask  = 7
+	turnShift    = 6
 )
+
+// packFlags returns the value of columnFlags.
+func (f *fields) packFlags() uint64 {
+	flags := uint64(f.Crashes&crashesMask)<<crashesShift | uint64(f.Turn)<<turnShift
+	if f.Nacked {
+		flags |= flagNacked
+	}
+	if f.Expired {
+		flags |= flagExpired
+	}
+	if f.TimesOut {
+		flags |= flagTimesOut
+	}
+	return flags
+}
 
 // encodeBlock packs items, which ascend by offset (docs/internals/formats.md). Each stores only the
 // columns in which it differs from the previous one.
@@ -71,15 +91,10 @@ func encodeBlock(items []item) []byte {
 			columnLease:      it.Lease,
 			columnReason:     reasons.number(it.Reason),
 			columnDeliveries: uint64(it.Deliveries),
+			columnFlags:      it.packFlags(),
 			columnBehind:     uint64(it.Behind),
 			columnSession:    uint64(it.Session),
 			columnTenant:     it.Tenant,
-		}
-		if it.Nacked {
-			row[columnFlags] |= flagNacked
-		}
-		if it.Expired {
-			row[columnFlags] |= flagExpired
 		}
 		rows = appendRow(rows, &row, &previous)
 		previous = row
@@ -152,6 +167,9 @@ func decodeBlock(encoded []byte) ([]item, error) {
 			State:      waiting,
 			Nacked:     row[columnFlags]&flagNacked != 0,
 			Expired:    row[columnFlags]&flagExpired != 0,
+			TimesOut:   row[columnFlags]&flagTimesOut != 0,
+			Crashes:    uint8(row[columnFlags] >> crashesShift & crashesMask),
+			Turn:       int32(row[columnFlags] >> turnShift),
 			Deliveries: int32(row[columnDeliveries]),
 			Session:    int32(row[columnSession]),
 			Behind:     int32(row[columnBehind]),

@@ -32,6 +32,9 @@ type fields struct {
 	Nacked     bool   `json:"nacked,omitempty"`    // the worker has given up Lease, or an operator has retried the job
 	Expired    bool   `json:"expired,omitempty"`   // a lease has expired since a worker last reported a result
 	Unstarted  bool   `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
+	Crashes    uint8  `json:"crashes,omitempty"`   // since a worker last reported a result (crashes.go)
+	TimesOut   bool   `json:"timesOut,omitempty"`  // of the holder of Lease; see core.LeaseHolder
+	Turn       int32  `json:"turn,omitempty"`      // of a suspect, in ms
 	Deliveries int32  `json:"deliveries,omitempty"`
 	Session    int32  `json:"session,omitempty"` // 1 + the broker whose Kafka session has Lease
 	Behind     int32  `json:"behind,omitempty"`  // >= the later records of Key below next
@@ -96,6 +99,9 @@ type entry struct {
 	rank   topology.Offset // orders fresh jobs: its offset, or the rank of a job that it has replaced
 	timer  int32           // its index in Machine.timers, while it is leased or waiting
 	dirty  bool
+
+	// excused means that the brokers may have kept the worker from extending its lease (crashes.go).
+	excused bool
 
 	blocked bool // it is ready, but waits for those ahead of it in its batch, or is Unchecked
 

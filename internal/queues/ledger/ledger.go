@@ -12,7 +12,8 @@
 // Only unsettled records take state, so one that is stuck blocks no other (Q4). A window of offsets,
 // as Kafka has, would need no entries for delayed records, but stops at the oldest unsettled one.
 //
-// transitions.go has every change of a job's state, and turns.go chooses the next job.
+// transitions.go has every change of a job's state, and turns.go chooses the next job. crashes.go finds the
+// jobs that crash their workers.
 // Most waiting entries are packed (parking.go). Jobs without an entry are counted by a survey (survey.go).
 // Marks record the jobs that ended without an ack (outcomes.go). latest.go replaces jobs with later ones.
 package ledger
@@ -45,6 +46,8 @@ type Config struct {
 	Surveys     *Budget    // and for surveys
 	Outcomes    *Budget    // and for marks
 	MinLogBytes int        // before a snapshot
+	// IsServing reports whether requests can reach the Machine. Its timers also run while they cannot.
+	IsServing func() bool
 	// OnReady is called when Plan may have more for a queue. It must not block or call the Machine.
 	OnReady func(queue string)
 	// OnEvents gets the starts and ends of deliveries, before they are stored. The same rules apply, and it
@@ -291,6 +294,7 @@ func (m *Machine) Tick(now time.Time) {
 			e.queue.entries.stopAlarm()
 			e.queue.woken = true
 		case e.State == leased:
+			e.excused = e.excused || !m.cfg.IsServing()
 			e.queue.expire(e)
 		default:
 			e.queue.readySince(e, e.fields, e.Due)

@@ -166,7 +166,7 @@ func TestQ5FailuresBackOffAndEndInALetter(t *testing.T) {
 
 func TestQ5SuspectsAreDeliveredAlone(t *testing.T) {
 	w := withRecords(t, "", 0, 0)
-	for range 3 {
+	for range suspectCrashes {
 		w.receive(0, 1)
 		w.advance(time.Minute)
 	}

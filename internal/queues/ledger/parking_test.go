@@ -175,7 +175,7 @@ func TestParkedSetAgainstAMap(t *testing.T) {
 }
 
 func TestBlockFormat(t *testing.T) {
-	full := fields{State: waiting, Nacked: true, Expired: true, Deliveries: 2, Session: 3, Behind: 4, Since: 5, Due: 12, Lease: 8, Key: 9, Tenant: 11, Reason: "no"}
+	full := fields{State: waiting, Nacked: true, Expired: true, TimesOut: true, Crashes: 2, Turn: 1, Deliveries: 2, Session: 3, Behind: 4, Since: 5, Due: 12, Lease: 8, Key: 9, Tenant: 11, Reason: "no"}
 	for field, value := range reflect.ValueOf(full).Fields() {
 		neverWaits := field.Name == "Hold" || field.Name == "Unstarted" || field.Name == "Worker" || field.Name == "Started"
 		isDropped := field.Name == "Failure" // it would take many times the memory of the rest
@@ -185,7 +185,7 @@ func TestBlockFormat(t *testing.T) {
 		}
 	}
 	items := []item{{6, fields{State: waiting, Since: 10, Due: 10}}, {7, full}}
-	const want = "010a01026e6f" + "0106" + "ff0f" + "000207090801020304030b"
+	const want = "010a01026e6f" + "0106" + "ff0f" + "000207090801025704030b"
 	encoded := encodeBlock(items)
 	if decoded, err := decodeBlock(encoded); hex.EncodeToString(encoded) != want || !slices.Equal(decoded, items) {
 		t.Errorf("encoded %x, want %s; decoded %+v, %v", encoded, want, decoded, err)

@@ -2,18 +2,20 @@ package ledger
 
 import (
 	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// suspectDeliveries is how often a record whose leases expire is delivered along with others, at most.
-const suspectDeliveries = 3
+// sharedExpiries is how often a share consumer gets a record whose leases expire along with others, at most.
+const sharedExpiries = 3
 
 // Plan is what a queue can deliver now, and what it must read to deliver more.
 type Plan struct {
 	*Definition
 	Ready   []topology.Offset // in the order of their turns; a driver that takes fewer takes the first
 	Alone   bool              // Ready is one record, which must not share a response (Q5)
+	Turn    time.Duration     // of that record, if it is a suspect (crashes.go)
 	Limit   string            // the limit that was reached, if any
 	Overdue bool              // further entries are due, but still parked
 
@@ -33,6 +35,7 @@ type Plan struct {
 func (p *Plan) IgnoreSuspects() {
 	p.Ready = p.withSuspects
 	p.Alone = false
+	p.Turn = 0
 }
 
 // Plan plans a response of up to want records.
@@ -67,10 +70,13 @@ func (q *Queue) Plan(want int) Plan {
 		p.Ready[i] = e.offset
 	}
 	p.withSuspects = p.Ready
-	suspect := slices.IndexFunc(picked, q.isSuspect)
-	if suspect >= 0 {
-		p.Ready = p.Ready[:max(suspect, 1)]
-		p.Alone = suspect == 0
+	switch i := slices.IndexFunc(picked, q.goesAlone); {
+	case i == 0:
+		p.Ready = p.Ready[:1]
+		p.Alone = true
+		p.Turn = time.Duration(picked[0].Turn) * time.Millisecond
+	case i > 0:
+		p.Ready = p.Ready[:i]
 	}
 	return p
 }
@@ -84,14 +90,15 @@ func (d *Definition) lineOf(e *entry) kind {
 	return e.kind()
 }
 
-// isSuspect reports whether a job must not share a response, because it could use up the deliveries of
+// goesAlone reports whether a job must not share a response, because it could use up the deliveries of
 // its neighbors (Q5).
-func (d *Definition) isSuspect(e *entry) bool {
-	// The job may make workers crash. A first expiry is no sign of that: it hits all jobs of a killed worker.
-	isAtRisk := e.Deliveries >= suspectDeliveries || d.hasLeftAtMost(e, 2)
-	if e.Expired && isAtRisk {
-		return true
+func (d *Definition) goesAlone(e *entry) bool {
+	if e.Session == 0 {
+		return e.isSuspect()
 	}
-	// Kafka clients release whole prefetched batches when they close.
-	return e.Session != 0 && e.Deliveries > 1 && d.hasLeftAtMost(e, 1)
+	// Kafka clients prefetch batches, which expire or are released as a whole.
+	if e.Expired {
+		return e.Deliveries >= sharedExpiries || d.hasLeftAtMost(e, 2)
+	}
+	return e.Deliveries > 1 && d.hasLeftAtMost(e, 1)
 }

@@ -17,9 +17,9 @@ import (
 //	ready           a worker receives it                leased          start
 //	ready, waiting  an operator retries it              ready, waiting  move
 //	waiting         it falls due                        ready           readySince
-//	leased          extension                           leased          apply
+//	leased          extension                           leased          extend
 //	leased          nack                                ready, waiting  apply
-//	leased          the lease ends                      ready           expire, giveBack
+//	leased          the lease ends                      ready           expire, crash, timeOut
 //	leased          a new leader starts                 leased, ready   inherit
 //	leased          a transaction takes it              held            hold
 //	leased, held    release, abort                      ready, waiting  release
@@ -68,6 +68,7 @@ func (q *Queue) start(e *entry, holder core.LeaseHolder, lease time.Duration) {
 	f.Worker = holder.Worker
 	f.Started = q.m.now
 	f.Lingers = holder.Lingers
+	f.TimesOut = holder.TimesOut
 	f.Nacked = false
 	f.Unstarted = false
 	f.Session = 0
@@ -100,24 +101,39 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 		q.failForGood(e, s.Reason, s.Failure)
 	case f.Nacked: // a repeat
 	case extends(v):
-		f.State = leased
-		f.Due = q.deadline(delay)
-		f.Unstarted = v == core.VerdictReserve
-		q.set(e, f)
+		q.extend(e, q.deadline(delay), v == core.VerdictReserve)
 	case v == core.VerdictRelease:
 		q.release(e, delay, s.Reason)
 	case v == core.VerdictExpire:
 		e.Lingers = e.Lingers && s.Lingers
-		q.giveBack(e)
+		e.TimesOut = true // its worker is alive
+		q.expire(e)
 	case q.hasLeftAtMost(e, 0):
 		q.failForGood(e, s.Reason, s.Failure)
 	default:
 		f.Nacked = true
-		f.Expired = false
+		f.forgetCrashes()
 		f.Reason = s.Reason
 		f.Failure = q.reportFailure(e, s.Failure)
 		q.readyAfter(e, f, delay)
 	}
+}
+
+// extend moves the end of a lease. Unless the job is unstarted, its expiry then counts.
+func (q *Queue) extend(e *entry, due int64, unstarted bool) {
+	f := e.fields
+	isLate := f.State != leased
+	if isLate && f.Crashes > 0 { // the worker has not crashed after all
+		f.Crashes--
+	}
+	beginsTurn := f.isSuspect() && f.Unstarted && !unstarted
+	if beginsTurn {
+		f.Started = q.m.now
+	}
+	f.State = leased
+	f.Due = due
+	f.Unstarted = unstarted
+	q.set(e, f)
 }
 
 // expire ends a lease whose worker has reported nothing.
@@ -126,28 +142,39 @@ func (q *Queue) expire(e *entry) {
 	switch {
 	case f.Unstarted:
 		q.release(e, 0, "")
+	case q.countsCrashes(e):
+		q.crash(e)
 	case q.hasLeftAtMost(e, 0) && !f.Lingers:
 		q.failForGood(e, reasonExpired, nil)
 	default:
-		f.Expired = true
-		f.Reason = reasonExpired
-		f.Failure = q.reportFailure(e, nil)
-		q.readySince(e, f, min(f.Due, q.m.now))
+		q.timeOut(e)
 	}
 }
 
-// giveBack ends a lease early. The delivery counts, but e does not become a suspect, because its worker is
-// alive.
-func (q *Queue) giveBack(e *entry) {
-	f := e.fields
-	if f.Unstarted || q.hasLeftAtMost(e, 0) {
-		q.expire(e)
-		return
+// crash ends a lease whose worker may have crashed (crashes.go).
+func (q *Queue) crash(e *entry) {
+	isToBlame := e.isSuspect() && !e.excused
+	if !e.excused {
+		e.countCrash()
 	}
-	f.Expired = false
+	switch {
+	case isToBlame && q.hasCrashedTooOften(e):
+		q.failForGood(e, fmt.Sprintf(reasonCrashes, e.Crashes), nil)
+	case q.hasLeftAtMost(e, 0):
+		q.report(e, history.Failed)
+		q.release(e, 0, reasonExpired)
+	default:
+		q.timeOut(e)
+	}
+}
+
+// timeOut makes a job whose lease has expired ready at once. The delivery counts.
+func (q *Queue) timeOut(e *entry) {
+	f := e.fields
+	f.Expired = true
 	f.Reason = reasonExpired
 	f.Failure = q.reportFailure(e, nil)
-	q.readyAfter(e, f, 0)
+	q.readySince(e, f, min(f.Due, q.m.now))
 }
 
 // release ends a delivery without counting it. A reason means that it failed.
@@ -161,7 +188,7 @@ func (q *Queue) release(e *entry, delay time.Duration, reason string) {
 		f.Failure = nil
 	}
 	if delay > 0 { // its worker has run it, and postpones it
-		f.Expired = false
+		f.forgetCrashes()
 	}
 	q.readyAfter(e, f, delay)
 }
@@ -180,6 +207,7 @@ func (q *Queue) inherit(e *entry) {
 	}
 	f.Due = max(f.Due, q.m.now+failoverGrace.Milliseconds())
 	q.set(e, f)
+	e.excused = true
 }
 
 // hold reserves a delivery for a transaction (Q9).
@@ -511,6 +539,7 @@ func (q *Queue) set(e *entry, f fields) {
 	s.unlink(e)
 	e.fields = f
 	e.blocked = false
+	e.excused = false
 	q.link(e)
 	q.orderBatch(key)
 	q.touch(e)

@@ -9,7 +9,7 @@ import (
 
 func TestQ5SuspectsAreIsolatedWithUnlimitedDeliveries(t *testing.T) {
 	w := withRecords(t, `{"maxDeliveries":0}`, 0, 0)
-	for range suspectDeliveries {
+	for range suspectCrashes {
 		w.receive(0, 1)
 		w.advance(time.Minute)
 	}

@@ -32,6 +32,8 @@ type world struct {
 	letters  []journal.Effect
 	leases   uint64
 	batches  bool // receivers use PlanBatches
+	isCutOff bool // the leader has lost its quorum
+	timesOut bool // leases have core.LeaseHolder.TimesOut
 	lingers  bool // their leases have core.LeaseHolder.Lingers
 }
 
@@ -70,7 +72,8 @@ func (w *world) load() {
 	w.letters = nil
 	w.m = New(Config{
 		Self: w.self, Memory: w.pool, Parked: w.parked, Surveys: w.surveys, Outcomes: w.outcomes, MinLogBytes: 4 << 10,
-		OnReady: func(string) { w.woken = true },
+		OnReady:   func(string) { w.woken = true },
+		IsServing: func() bool { return !w.isCutOff },
 	})
 	for _, r := range w.log {
 		w.m.Journal().ReplayedAt = w.appended[string(r)]
@@ -161,7 +164,8 @@ type delivery struct {
 
 func (w *world) lease(p Plan, session bool) (list []delivery) {
 	w.leases++
-	for _, run := range w.q().Lease(&Grant{Reset: p.Reset, Offsets: p.Ready, Holder: core.LeaseHolder{ID: w.leases, Session: session, Lingers: w.lingers}}) {
+	holder := core.LeaseHolder{ID: w.leases, Session: session, Lingers: w.lingers, TimesOut: w.timesOut || w.batches || w.lingers}
+	for _, run := range w.q().Lease(&Grant{Reset: p.Reset, Offsets: p.Ready, Holder: holder}) {
 		for offset := run.From; offset < run.To; offset++ {
 			list = append(list, delivery{Ref{offset, w.leases}, run.Deliveries})
 		}

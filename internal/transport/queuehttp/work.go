@@ -79,6 +79,9 @@ func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *cor
 	if res.Suspect {
 		h.Set("Skein-Suspect", "true")
 	}
+	if res.Turn > 0 {
+		h.Set("Skein-Suspect-Ms", strconv.FormatInt(res.Turn.Milliseconds(), 10))
+	}
 	if res.AcksPending {
 		h.Set("Preference-Applied", respondAsync)
 	}

@@ -230,10 +230,15 @@ func (m *model) randomSteps(n int) {
 	}
 }
 
-// crashWorkers lets a few leases of each queue expire.
+// crashWorkers lets a few leases of each queue expire. A run calls it twice, so no job is a suspect yet, and
+// a last delivery is repeated.
 func (m *model) crashWorkers() {
 	for _, q := range m.queues {
-		q.end(q.take(2), "extend?lease=1s", due)
+		jobs := q.take(2)
+		for _, j := range jobs {
+			j.Deliveries = min(j.Deliveries, maxDeliveries-1)
+		}
+		q.end(jobs, "extend?lease=1s", due)
 	}
 	for _, q := range m.queues {
 		q.awaitStatus(settleTime, func(s topology.QueueStatus) bool { return int(s.Leased) == q.view().leased })

@@ -40,10 +40,13 @@ func (q *queue) receiveBesideTraffic(query string) nodetest.Response {
 func suspect(q *queue) {
 	q.create(`"maxDeliveries":2`)
 	q.produce("partition=0", "a1")
-	q.take("lease=1s", "a1")
-	q.awaitCounts("backlog=1")
+	for range 2 {
+		q.take("lease=1s", "a1")
+		q.awaitCounts("backlog=1")
+	}
 	r := q.receiveBesideTraffic("")
 	q.wantHeader(r, "Skein-Suspect", "true")
+	q.wantHeader(r, "Skein-Suspect-Ms", "2002") // twice the lease, which is rounded up
 	jobs := nodetest.Decode[[]job](q, r)
 	if len(jobs) != 1 {
 		q.Fatalf("the suspect came with others: %+v", jobs)

@@ -158,12 +158,14 @@ func deadLetters(q *queue) {
 	q.letters().wantNone()
 }
 
-// After an expiry, a record's last deliveries are alone in their response (Q5).
+// After two crashes a record is alone in its response, and only then does a crash kill it (Q5).
 func expiredDeliveries(q *queue) {
 	q.create(`"maxDeliveries":2`)
 	q.produce("partition=0", "a1", "a2")
-	q.take("lease=1s", "a1", "a2")
-	nodetest.Await(q, "both leases to end", func() bool { return q.status().Leased == 0 })
+	for range 2 {
+		q.take("lease=1s", "a1", "a2")
+		nodetest.Await(q, "both leases to end", func() bool { return q.status().Leased == 0 })
+	}
 	poison := q.receive("wait=30s&maxRecords=10&lease=1s")
 	if len(poison) != 1 || poison[0].Value != "a1" {
 		q.Fatalf("received %+v, want only a1", poison)

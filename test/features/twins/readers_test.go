@@ -254,7 +254,7 @@ func (w *twin) work(q reader, h handler) {
 		for _, job := range parse(r.Body).list() {
 			d := deliveryOf(job, job)
 			w.noteDelivery(q, d)
-			f := h.fateOf(d.value)
+			f := w.crashOnce(q, d, h.fateOf(d.value))
 			w.settleJob(q.name, job.get("receipt").text(), d, f)
 			hasSucceeded = hasSucceeded || f == succeed || f == transact
 			hasFailed = hasFailed || slices.Contains([]fate{die, retrySoon, retryLater, crash}, f) // any attempt can be the last
@@ -263,6 +263,20 @@ func (w *twin) work(q reader, h handler) {
 			w.history[mixedOutcomes(q.name)] = hasFailed
 		}
 	}
+}
+
+// crashOnce turns a job's later crashes into failures. A lease that expires after a change of leader is no
+// crash, so the twins could disagree on whether the job is a suspect.
+func (w *twin) crashOnce(q reader, d delivery, f fate) fate {
+	if f != crash {
+		return f
+	}
+	hasCrashed := "a crash of " + d.value + " in " + q.name
+	if w.history[hasCrashed] {
+		return retrySoon
+	}
+	w.history[hasCrashed] = true
+	return crash
 }
 
 func (w *twin) settleJob(queue, receipt string, d delivery, f fate) {
