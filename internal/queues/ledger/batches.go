@@ -179,14 +179,16 @@ func (q *Queue) orderBatch(key uint64) {
 	if key == 0 {
 		return
 	}
-	if len(q.entries.batches.byKey[key]) == 0 { // the usual case needs no list
+	isStopping := q.entries.stops.holds(key)
+	if len(q.entries.batches.byKey[key]) == 0 && !isStopping { // the usual case needs no list
 		if head := q.chains.heads[key]; head != nil {
 			q.setBlocked(head, head.awaitsCheck())
 		}
 		return
 	}
 	for i, e := range q.batchOf(key) {
-		isBehind := i > 0 && e.State == ready
+		followsOther := i > 0 || isStopping
+		isBehind := followsOther && e.State == ready
 		q.setBlocked(e, isBehind || e.awaitsCheck())
 	}
 	q.contest(key)

@@ -27,7 +27,7 @@ func (w *world) checkBatches(q *Queue) {
 	for _, e := range q.entries.active {
 		batch := recount.byKey[e.orderKey()]
 		isFirst := len(batch) == 0 || batch[0] == e
-		mayStart := isFirst && !e.Unchecked
+		mayStart := isFirst && !e.Unchecked && !q.entries.stops.holds(e.orderKey())
 		w.check(slices.Equal(batch, q.entries.batches.byKey[e.orderKey()]), "a batch differs from a recount")
 		w.check(e.blocked == (e.State == ready && !mayStart), "the wrong entries are blocked")
 	}

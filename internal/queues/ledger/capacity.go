@@ -36,9 +36,10 @@ type capacity struct {
 // charges are the bytes that a queue holds of each pool.
 type charges struct{ entries, parked, survey, outcomes int64 }
 
-// bytes returns the memory of the active entries, with their tenants and successors.
+// bytes returns the memory of the active entries, with their tenants and successors, and of the stops.
 func (c *capacity) bytes() int64 {
-	return c.jobs.entries.bytes + c.jobs.entries.turns.bytes() + c.jobs.chains.bytes
+	s := &c.jobs.entries
+	return s.bytes + s.turns.bytes() + s.stops.bytes() + c.jobs.chains.bytes
 }
 
 func (c *capacity) recharge() {

@@ -17,6 +17,8 @@ const (
 	held    // by the transaction in Hold
 	dead    // since Due; its letter is not written yet
 	seeking // settled, but it stands for its key until the next record of that key is found (Q6)
+
+	stopping // it is no job, but a stop (stopping.go); never stored
 )
 
 // Estimated memory of an entry without its strings, and of a remembered successor.
@@ -103,7 +105,7 @@ type entry struct {
 	// excused means that the brokers may have kept the worker from extending its lease (crashes.go).
 	excused bool
 
-	blocked bool // it is ready, but waits for those ahead of it in its batch, or is Unchecked
+	blocked bool // it is ready, but waits for those ahead of it in its batch or for a stop, or is Unchecked
 
 	// While it is ready or running:
 	returned bool // it was returning when it became ready
@@ -138,7 +140,7 @@ func emptied(list []*entry) []*entry {
 
 func byOffset(a, b *entry) int { return cmp.Compare(a.offset, b.offset) }
 
-// timers is a heap of the leased and waiting entries of all queues, by Due.
+// timers is a heap of the leased, waiting and stopping entries of all queues, by Due.
 type timers []*entry
 
 func (t timers) Len() int           { return len(t) }

@@ -17,6 +17,7 @@ type entrySet struct {
 
 	turns   turns
 	batches batchSet
+	stops   stopSet
 	holds   map[string][]*entry
 	timers  *timers // shared by the queues of a Machine
 	alarm   entry   // stands for the parked entries in timers
@@ -101,6 +102,10 @@ func (s *entrySet) setLimit(limit int) {
 			e.tenant = nil
 			s.turns.add(e)
 		}
+	}
+	for _, e := range s.stops.sorted() {
+		e.tenant = nil
+		s.turns.add(e)
 	}
 }
 

@@ -16,6 +16,11 @@ func (w *world) checkInvariants() {
 func (w *world) checkEntrySet(s *entrySet) {
 	recount := entrySet{holds: map[string][]*entry{}, timers: new(timers)}
 	recount.setLimit(s.turns.limit)
+	for _, e := range s.stops.sorted() {
+		clone := *e
+		clone.tenant = nil
+		recount.turns.add(&clone)
+	}
 	parked := parkedReader{set: &s.parked}
 	for _, e := range s.sorted() {
 		_, isParked := parked.find(e.offset)

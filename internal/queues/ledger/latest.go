@@ -138,8 +138,11 @@ func (q *Queue) checkRetried(p *Page) {
 	q.commit()
 }
 
-// isBehindEarlierJob reports whether the next job of a key waits for one that has stayed ahead.
+// isBehindEarlierJob reports whether the next job of a key waits for one that has stayed ahead, or is stopping.
 func (t *jobTable) isBehindEarlierJob(it *item) bool {
+	if t.entries.stops.holds(it.orderKey()) {
+		return true
+	}
 	if !t.RunsLatest() {
 		return false
 	}

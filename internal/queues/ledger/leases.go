@@ -106,6 +106,9 @@ func (q *Queue) current(r Ref) *entry {
 // Settle applies s to each delivery, and returns the indexes of those that are lost.
 func (q *Queue) Settle(refs []Ref, s core.Settlement) (lost []int) {
 	for i, r := range refs {
+		if !extends(s.Verdict) {
+			q.confirmStop(r)
+		}
 		e := q.current(r)
 		other := q.entries.active[r.Offset] // current has unparked it
 		isSettled := other == nil && r.Offset < q.next || other != nil && other.State == seeking

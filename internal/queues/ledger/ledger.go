@@ -13,7 +13,7 @@
 // as Kafka has, would need no entries for delayed records, but stops at the oldest unsettled one.
 //
 // transitions.go has every change of a job's state, and turns.go chooses the next job. crashes.go finds the
-// jobs that crash their workers.
+// jobs that crash their workers, and stopping.go waits for the handlers of canceled ones.
 // Most waiting entries are packed (parking.go). Jobs without an entry are counted by a survey (survey.go).
 // Marks record the jobs that ended without an ack (outcomes.go). latest.go replaces jobs with later ones.
 package ledger
@@ -293,6 +293,8 @@ func (m *Machine) Tick(now time.Time) {
 		case e == &e.queue.entries.alarm:
 			e.queue.entries.stopAlarm()
 			e.queue.woken = true
+		case e.State == stopping:
+			e.queue.endStop(e)
 		case e.State == leased:
 			e.excused = e.excused || !m.cfg.IsServing()
 			e.queue.expire(e)

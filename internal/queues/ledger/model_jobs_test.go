@@ -29,7 +29,6 @@ func (m *model) cancelOne() {
 	m.onConfirm(func() {
 		if f := &m.fates[r.Offset]; f.retries == retries {
 			f.canceled = true
-			f.leasedUntil, f.lease = time.Time{}, 0
 		}
 	})
 }

@@ -22,6 +22,7 @@ type fate struct {
 	acked       bool // and that was confirmed
 	canceled    bool // confirmed, and not retried since
 	replaced    bool // a response has shown that
+	reported    bool // a worker has sent a verdict or begun a transaction since its last delivery
 	retries     int
 	leasedUntil time.Time
 	lease       uint64
@@ -57,19 +58,21 @@ func (m *model) receiveSome() {
 	list := m.lease(p, false)
 	for _, d := range list {
 		f, r := &m.fates[d.Offset], m.records[d.Offset]
+		f.reported = false
 		m.check(!f.acked, fmt.Sprint("delivered after its confirmed ack: ", d))
 		m.check(!f.canceled, fmt.Sprint("delivered after its confirmed cancel: ", d))
 		m.check(!at.Before(f.leasedUntil), fmt.Sprint("delivered within a lease: ", d))
 		isDue := at.UnixMilli() >= r.Since || f.retries > 0
 		m.check(isDue && d.count <= m.q().MaxDeliveries, fmt.Sprint("delivered early or too often: ", d))
+		isLeased := func(other Seen) bool {
+			f := &m.fates[other.Offset]
+			isRunning := !f.ended || f.canceled && !f.reported
+			return other.Key == r.Key && isRunning && at.Before(f.leasedUntil)
+		}
+		m.check(r.Key == 0 || !slices.ContainsFunc(m.records, isLeased), fmt.Sprint("its key has a lease: ", d))
 		overtaken := func(earlier Seen) bool { return earlier.Key == r.Key && !m.fates[earlier.Offset].ended }
 		if m.q().RunsLatest() {
 			m.check(!f.replaced, fmt.Sprint("delivered after it was shown as replaced: ", d))
-			isLeased := func(other Seen) bool {
-				f := &m.fates[other.Offset]
-				return other.Key == r.Key && !f.ended && at.Before(f.leasedUntil)
-			}
-			m.check(r.Key == 0 || !slices.ContainsFunc(m.records, isLeased), fmt.Sprint("its key has a lease: ", d))
 		} else {
 			m.check(r.Key == 0 || !slices.ContainsFunc(m.records[:d.Offset], overtaken), fmt.Sprint("overtook its key: ", d))
 		}
@@ -94,7 +97,10 @@ func (m *model) settleOne() {
 		m.open = slices.Delete(m.open, i, i+1)
 	}
 	f := func() *fate { return &m.fates[d.Offset] }
-	switch n := m.r.IntN(10); {
+	const extension = 7
+	n := m.r.IntN(10)
+	f().reported = f().reported || n != extension
+	switch {
 	case n < 5:
 		if m.q().current(d.Ref) != nil {
 			f().ended = true
@@ -103,11 +109,11 @@ func (m *model) settleOne() {
 		if m.settle(d, core.VerdictAck) {
 			m.onConfirm(func() { f().acked = true })
 		}
-	case n < 7:
+	case n < extension:
 		if m.settle(d, []core.Verdict{core.VerdictNack, core.VerdictNack, core.VerdictRelease, core.VerdictDead}[m.r.IntN(4)]) {
 			m.endLease(d)
 		}
-	case n < 8:
+	case n == extension:
 		if m.settle(d, core.VerdictExtend) {
 			m.onConfirm(func() {
 				if f().lease == d.Lease {

@@ -62,6 +62,8 @@ type record struct {
 	Parts      int             `json:"parts,omitempty"`
 	From       topology.Offset `json:"from,omitempty"` // Next before the change
 	Departures departures      `json:"departures,omitzero"`
+	// Stops are not in State, because leases have no meaning in a backup or a standby.
+	Stops []stop `json:"stops,omitempty"`
 	State
 }
 
@@ -91,18 +93,19 @@ func (t *jobTable) wholeState() State {
 
 // flush writes the changes since the last record, if there are any.
 func (q *Queue) flush() {
-	if len(q.dirty) == 0 && q.next == q.storedNext && !q.outcomes.isDirty() {
+	stops := q.entries.stops.changes
+	if len(q.dirty)+len(stops) == 0 && q.next == q.storedNext && !q.outcomes.isDirty() {
 		return
 	}
 	slices.SortStableFunc(q.dirty, byOffset) // an offset's removal stays before its new entry
 	change := q.state(q.dirty)
 	q.outcomes.addChanges(&change)
-	q.write(record{From: q.storedNext, State: change})
+	q.write(record{From: q.storedNext, Stops: stops, State: change})
 }
 
 // writeState writes the whole queue.
 func (q *Queue) writeState() {
-	q.write(record{Definition: q.Definition, State: q.wholeState()})
+	q.write(record{Definition: q.Definition, Stops: q.entries.stops.stored(), State: q.wholeState()})
 }
 
 // writeDefinition writes a change of the settings, without repeating parked entries.
@@ -143,6 +146,7 @@ func (q *Queue) write(r record) {
 	}
 	q.dirty = emptied(q.dirty)
 	q.storedNext = q.next
+	q.entries.stops.changes = nil
 	q.outcomes.changes = nil
 	q.outcomes.newlyDetached = nil
 	q.outcomes.fromChanged = false

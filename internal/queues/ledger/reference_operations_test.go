@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -25,6 +26,8 @@ func (m *reference) step() {
 		{10, m.enqueue},
 		{20, func() { m.receive(1 + m.r.IntN(5)) }},
 		{20, m.reportOne},
+		{3, m.cancelRunning},
+		{3, m.reportCanceled},
 		{3, m.transact},
 		{3, m.repeatReceive},
 		{3, m.saturate},
@@ -171,6 +174,7 @@ func (m *reference) saturate() {
 
 func (m *reference) elapse(d time.Duration) {
 	m.advance(d)
+	maps.DeleteFunc(m.stopping, func(_ delivery, end int64) bool { return end <= m.now.UnixMilli() })
 	for _, d := range slices.Clone(m.open) {
 		if m.rows[d.Offset].due <= m.now.UnixMilli() {
 			m.stop(d.Offset, "")
@@ -182,6 +186,7 @@ func (m *reference) cancelJob(r Seen) {
 	err := m.q().Cancel(r, true)
 	if m.rows[r.Offset].outcome == "" {
 		m.must(err)
+		m.awaitHandler(r.Offset)
 		m.stop(r.Offset, topology.StateCanceled)
 	}
 }
@@ -318,6 +323,7 @@ func (m *reference) rejoinKeyOrder(from topology.Offset, before []Job) {
 		job.unordered = false
 		job.placeless = false
 	}
+	clear(m.stopping)
 	m.restartTurns()
 }
 
@@ -368,5 +374,6 @@ func (m *reference) restore() {
 		m.stop(d.Offset, "")
 		m.rows[d.Offset].due = 0 // interrupted jobs go first
 	}
+	clear(m.stopping)
 	m.restartTurns()
 }

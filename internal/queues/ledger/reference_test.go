@@ -32,6 +32,7 @@ type row struct {
 	due       int64               // Unix ms; while it is running, the end of its lease
 	running   bool
 	returning bool
+	isSQS     bool    // its last receiver is an SQS client
 	unordered bool    // it was revived, and may have left key order
 	placeless bool    // it was revived after it had run, and so has left key order
 	waited    float64 // turns, while it was runnable; the length of a turn changes with maxPerKey
@@ -56,7 +57,8 @@ type reference struct {
 	r        *rand.Rand
 	rows     []row
 	open     []delivery
-	limit    int // maxPerKey
+	stopping map[delivery]int64 // the leases of canceled jobs whose workers have not reported, with their ends
+	limit    int                // maxPerKey
 	start    topology.Offset
 	acked    int64
 	replaced int64
@@ -100,6 +102,7 @@ func newReference(t *testing.T, config referenceConfig, seed uint64) *reference 
 	ordering := map[string]string{"plain": "none", "capped": "none", "ordered": "key", "latest": "latest"}[config.mode]
 	settings := fmt.Sprintf(`{"ordering":%q,"maxDeliveries":0,"lease":%q}`, ordering, referenceLease)
 	m := &reference{world: newWorld(t, settings), referenceConfig: config, r: rand.New(rand.NewPCG(seed, 0))}
+	m.stopping = map[delivery]int64{}
 	m.changeLimit(2)
 	switch config.memory {
 	case "low":
@@ -120,6 +123,12 @@ func (m *reference) runnable() (offsets []topology.Offset) {
 	}
 	now := m.now.UnixMilli()
 	var isTaken [referenceKeys + 1]bool
+	for d := range m.stopping {
+		running[m.lineOf(d.Offset).tenant]++
+		if m.keepsKeyOrder() {
+			isTaken[m.records[d.Offset].Key] = true
+		}
+	}
 	for i, job := range m.rows[:m.end()] {
 		if job.outcome != "" {
 			continue
@@ -173,6 +182,7 @@ func (m *reference) receive(want int) []delivery {
 		job := &m.rows[d.Offset]
 		job.running = true
 		job.returning = true
+		job.isSQS = m.batches
 		job.waited = 0
 		job.due = m.after(referenceLease)
 		m.open = append(m.open, d)
@@ -188,6 +198,7 @@ func (m *reference) checkDelivery(d delivery) {
 	if m.mode == "latest" && key != 0 {
 		m.checkLatest(d)
 	}
+	m.checkStopped(d)
 	if m.mode == "ordered" && key != 0 && !job.unordered {
 		m.checkExclusive(d)
 		for i, earlier := range m.rows[:d.Offset] {
@@ -198,11 +209,6 @@ func (m *reference) checkDelivery(d delivery) {
 				m.t.Fatalf("key order is broken: job %d overtook %d", d.Offset, i)
 			}
 		}
-	}
-	tenant := m.lineOf(d.Offset).tenant
-	others := slices.DeleteFunc(slices.Clone(m.open), func(o delivery) bool { return m.lineOf(o.Offset).tenant != tenant })
-	if tenant != 0 && len(others) >= m.limit {
-		m.t.Fatalf("the cap is exceeded: job %d runs beside %v", d.Offset, others)
 	}
 }
 

@@ -13,6 +13,7 @@ type replay struct {
 	*jobTable
 	rewound  bool                     // records were lost
 	replaced map[topology.Offset]bool // loaded since repack
+	stops    map[Ref]stop
 }
 
 // Apply implements statelog.Machine.
@@ -71,6 +72,7 @@ func (m *Machine) Apply(encoded []byte) error {
 	default: // records were lost (P4), so nothing from next on is known to be settled
 		q.replay.loadAfterLoss(&r, q.next)
 	}
+	q.replay.loadStops(r.Stops)
 	q.outcomes.ackedAt = ackedAt
 	q.departures = departures{Before: r.Departures.After, After: r.Departures.After}
 	return nil
@@ -171,6 +173,7 @@ func (q *Queue) index() {
 	q.outcomes.reattachUnreached(q.next)
 	q.capacity.inherit()
 	q.chains = newKeyChains()
+	q.indexStops()
 	for _, e := range q.entries.sorted() {
 		if e.offset < q.next {
 			e.queue = q

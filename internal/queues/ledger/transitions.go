@@ -39,6 +39,7 @@ import (
 //
 // A verdict also applies after its lease has expired, until the next delivery (Q2). A job passes its key
 // on when it finishes, but its lane as soon as it starts. In a batch, it passes its key when the next job starts.
+// A job that is canceled while it runs passes its key on too, but blocks it for a while (stopping.go).
 // A job that lingers is killed when its turn comes, instead of when its last lease ends.
 
 // admit gives a job that has no entry one, without a key.
@@ -415,6 +416,7 @@ func (q *Queue) cancel(r Seen) {
 	}
 	if e.isRunning() {
 		q.report(e, history.Canceled)
+		q.leaveStop(e)
 	}
 	q.finish(e, markCanceled)
 }

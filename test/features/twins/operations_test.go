@@ -468,8 +468,14 @@ func (g *generator) actOnJob(action, state string) step {
 			ids = w.get(path + "/dead-letters").get("letters").each("id")
 		}
 		slices.Sort(ids)
-		if len(ids) > 0 {
-			w.call(fmt.Sprintf("POST %s/jobs/%s/%s", path, ids[n%len(ids)], action), "")
+		if len(ids) == 0 {
+			return
+		}
+		job := path + "/jobs/" + ids[n%len(ids)]
+		result := w.call("POST "+job+"/"+action, "")
+		// The worker obeys a cancel. Until it does, a key waits only in the partition that it had.
+		if receipt := w.receipts[job]; receipt != "" && result.get("state").text() == "canceled" {
+			w.send("POST "+path+"/ack?receipt="+receipt, "")
 		}
 	}, "%s a %s job of %s", action, state, path)
 }

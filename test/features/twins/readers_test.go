@@ -254,6 +254,7 @@ func (w *twin) work(q reader, h handler) {
 		for _, job := range parse(r.Body).list() {
 			d := deliveryOf(job, job)
 			w.noteDelivery(q, d)
+			w.receipts["/v1/queues/"+q.name+"/jobs/"+job.get("id").text()] = job.get("receipt").text()
 			f := w.crashOnce(q, d, h.fateOf(d.value))
 			w.settleJob(q.name, job.get("receipt").text(), d, f)
 			hasSucceeded = hasSucceeded || f == succeed || f == transact

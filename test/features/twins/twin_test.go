@@ -94,6 +94,7 @@ type twin struct {
 
 	members     map[string]member // by group
 	delivered   map[string]bool   // by reader and value
+	receipts    map[string]string // of the last delivery, by the path of its job
 	gaps        map[string]int    // by partition, such as "orders 1"; see countGaps
 	kafkaClient *kgo.Client       // nil until it is needed
 	transaction *kgo.Client       // nil unless one is open
@@ -111,6 +112,7 @@ func startTwin(t *testing.T, brokers int, s settings, store objectstore.Store) *
 		facts:     facts{},
 		members:   map[string]member{},
 		delivered: map[string]bool{},
+		receipts:  map[string]string{},
 		gaps:      map[string]int{},
 	}
 }
