@@ -66,6 +66,23 @@ func (w *world) work(batch, failures int) int {
 	return len(succeeded)
 }
 
+// BenchmarkExtend extends 1,600 leases once a second, in requests of 16. An operation is one request.
+func BenchmarkExtend(b *testing.B) {
+	w := newWorld(b, "")
+	w.produceMany(1600, 0, 0)
+	var refs []Ref
+	for _, d := range w.lease(w.prepare(1600, MaxPage), false) {
+		refs = append(refs, d.Ref)
+	}
+	b.ReportAllocs()
+	for i := 0; b.Loop(); i++ {
+		first := i * 16 % len(refs)
+		w.q().Settle(refs[first:first+16], core.Settlement{Verdict: core.VerdictExtend})
+		w.write()
+		w.advance(10 * time.Millisecond)
+	}
+}
+
 // BenchmarkReplace works off a backlog of 1,000 keys, of which only the latest jobs run. An operation is a job.
 func BenchmarkReplace(b *testing.B) {
 	w := newWorld(b, latestOnly)

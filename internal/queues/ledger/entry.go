@@ -104,6 +104,8 @@ type entry struct {
 
 	// excused means that the brokers may have kept the worker from extending its lease (crashes.go).
 	excused bool
+	// storedDue, unless it is 0, is the deadline of its lease in the log. It is at least Due (Queue.extend).
+	storedDue int64
 
 	blocked bool // it is ready, but waits for those ahead of it in its batch or for a stop, or is Unchecked
 
@@ -115,6 +117,13 @@ type entry struct {
 	// successors holds the next records of Key. If it has fewer than Behind, it has all below known.
 	successors []Seen
 	known      topology.Offset
+}
+
+// stored returns the fields for a record.
+func (e *entry) stored() fields {
+	f := e.fields
+	f.Due = cmp.Or(e.storedDue, f.Due)
+	return f
 }
 
 func (e *entry) takesTurns() bool {

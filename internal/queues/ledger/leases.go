@@ -19,6 +19,9 @@ const unreadableDelay = 500 * time.Millisecond
 // closeDelay outlasts the fetches that a Kafka client leaves waiting when it stops polling.
 const closeDelay = time.Second
 
+// maxLeasePeriod is how much longer than it was granted an extended lease can last after a failover.
+const maxLeasePeriod = 30 * time.Second
+
 // Grant is the outcome of reading the records of a Plan.
 type Grant struct {
 	Reset   int64             // of the Plan's Definition
@@ -87,6 +90,12 @@ func (q *Queue) dueAfter(delay time.Duration) int64 {
 // deadline rounds up, so that no lease is shorter than it was granted.
 func (q *Queue) deadline(lease time.Duration) int64 {
 	return q.m.now + 1 + cmp.Or(lease, time.Duration(q.Definition.Lease)).Milliseconds()
+}
+
+// storedDeadline returns the end of the period in which an extended lease ends.
+func storedDeadline(due int64, lease time.Duration) int64 {
+	period := min(lease, maxLeasePeriod).Milliseconds()
+	return due - due%period + period
 }
 
 // Ref identifies a delivery.

@@ -88,6 +88,56 @@ func TestQ2NewLeaderExtendsLeases(t *testing.T) {
 	w.check(w.receive(0)[0].count == 2, "the count did not survive")
 }
 
+func TestQ2FewExtensionsAreWritten(t *testing.T) {
+	w := withRecords(t, "", 0, 0)
+	list := w.receive(0, 1)
+	writes := 0
+	for range 300 {
+		w.write()
+		w.advance(time.Second)
+		for _, d := range list {
+			w.check(w.settle(d, core.VerdictExtend), "the lease was lost")
+		}
+		if w.m.Journal().HasUnwritten() {
+			writes++
+		}
+	}
+	if writes != 11 {
+		t.Errorf("%d of 300 extensions were written, want the first and one in each 30 seconds", writes)
+	}
+	w.advance(30*time.Second + time.Millisecond) // the leader knows the exact deadline
+	w.receive(0, 1)
+}
+
+func TestQ2FailoverShortensNoExtendedLease(t *testing.T) {
+	for extensions := range 70 {
+		w := withRecords(t, "", 0)
+		d := w.receive(0)[0]
+		for range extensions {
+			w.advance(time.Second)
+			w.settle(d, core.VerdictExtend)
+		}
+		if extensions%2 == 1 {
+			w.q().writeState()
+		}
+		w.failover()
+		w.advance(30 * time.Second)
+		w.receive()
+		w.advance(maxLeasePeriod + time.Millisecond)
+		w.receive(0)
+	}
+}
+
+func TestQ2ShortenedLeaseIsStoredExactly(t *testing.T) {
+	w := withRecords(t, "", 0)
+	d := w.receive(0)[0]
+	w.extend(d, time.Hour)
+	w.extend(d, 7*time.Second)
+	w.failover()
+	w.advance(7*time.Second + time.Millisecond)
+	w.receive(0)
+}
+
 func TestQ2SessionLeasesEndWhenThePartitionMoves(t *testing.T) {
 	w := withRecords(t, "", 0)
 	w.lease(w.prepare(1, 1), true)

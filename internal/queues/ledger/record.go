@@ -70,7 +70,7 @@ type record struct {
 func (t *jobTable) state(entries []*entry) State {
 	s := State{Next: t.next, totals: t.outcomes.totals}
 	for _, e := range entries {
-		s.addEntry(e.offset, e.fields)
+		s.addEntry(e.offset, e.stored())
 	}
 	return s
 }

@@ -26,6 +26,7 @@ func (m *reference) step() {
 		{10, m.enqueue},
 		{20, func() { m.receive(1 + m.r.IntN(5)) }},
 		{20, m.reportOne},
+		{4, m.extendAll},
 		{3, m.cancelRunning},
 		{3, m.reportCanceled},
 		{3, m.transact},
@@ -142,6 +143,16 @@ func (m *reference) reportOne() {
 		m.report(d, core.VerdictRelease, m.someDelay())
 	default:
 		m.report(d, core.VerdictAck, 0)
+	}
+}
+
+// extendAll extends the leases every second for a while, as the libraries do.
+func (m *reference) extendAll() {
+	for range m.r.IntN(5) {
+		for _, d := range m.open {
+			m.report(d, core.VerdictExtend, referenceLease)
+		}
+		m.elapse(time.Second)
 	}
 }
 
@@ -358,7 +369,11 @@ func (m *reference) changeLeader() {
 	m.failover()
 	for _, d := range m.open {
 		job := &m.rows[d.Offset]
-		job.due = max(job.due, m.now.Add(failoverGrace).UnixMilli())
+		earliest := max(job.due, m.now.Add(failoverGrace).UnixMilli())
+		latest := max(earliest, job.due+maxLeasePeriod.Milliseconds())
+		job.due = m.q().Job(m.records[d.Offset]).Due.UnixMilli()
+		m.check(job.due >= earliest, fmt.Sprint("a failover has shortened the lease of ", d))
+		m.check(job.due <= latest, fmt.Sprint("a failover has added too much to the lease of ", d))
 	}
 	m.restartTurns()
 }

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"cmp"
+	"container/heap"
 	"fmt"
 	"time"
 
@@ -102,7 +104,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 		q.failForGood(e, s.Reason, s.Failure)
 	case f.Nacked: // a repeat
 	case extends(v):
-		q.extend(e, q.deadline(delay), v == core.VerdictReserve)
+		q.extend(e, cmp.Or(delay, time.Duration(q.Definition.Lease)), v == core.VerdictReserve)
 	case v == core.VerdictRelease:
 		q.release(e, delay, s.Reason)
 	case v == core.VerdictExpire:
@@ -121,7 +123,20 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 }
 
 // extend moves the end of a lease. Unless the job is unstarted, its expiry then counts.
-func (q *Queue) extend(e *entry, due int64, unstarted bool) {
+//
+// Workers extend every second, to learn of cancels. The log therefore gets a deadline that is rounded up,
+// and nothing more until an extension passes that. All leases of one length pass it together, so they share
+// their records. A new leader knows only the later deadline, and so ends no lease early (Q2).
+func (q *Queue) extend(e *entry, lease time.Duration, unstarted bool) {
+	due := q.deadline(lease)
+	lengthens := due >= e.Due
+	isStored := due <= e.storedDue && unstarted == e.Unstarted
+	if lengthens && isStored {
+		e.Due = due
+		heap.Fix(q.entries.timers, int(e.timer))
+		return
+	}
+
 	f := e.fields
 	isLate := f.State != leased
 	if isLate && f.Crashes > 0 { // the worker has not crashed after all
@@ -135,6 +150,9 @@ func (q *Queue) extend(e *entry, due int64, unstarted bool) {
 	f.Due = due
 	f.Unstarted = unstarted
 	q.set(e, f)
+	if lengthens {
+		e.storedDue = storedDeadline(due, lease)
+	}
 }
 
 // expire ends a lease whose worker has reported nothing.
@@ -542,6 +560,7 @@ func (q *Queue) set(e *entry, f fields) {
 	e.fields = f
 	e.blocked = false
 	e.excused = false
+	e.storedDue = 0
 	q.link(e)
 	q.orderBatch(key)
 	q.touch(e)

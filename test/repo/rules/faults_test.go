@@ -318,6 +318,8 @@ var faults = []fault{
 	{"Q1", "internal/queues/ledger/replay.go", "if r.Key != 0 {", "if false {", "TestQ1NoLossSkipsAJob"},
 	{"Q2", "internal/queues/ledger/leases.go", "e != nil && e.Lease == r.Lease && r.Lease != 0", "e != nil && r.Lease != 0", "TestQ2ReceiptLastsUntilTheNextLease"},
 	{"Q2", "internal/queues/ledger/transitions.go", "m.now+failoverGrace.Milliseconds()", "m.now", "TestQ2NewLeaderExtendsLeases"},
+	{"Q2", "internal/queues/ledger/entry.go", "cmp.Or(e.storedDue, f.Due)", "cmp.Or(f.Due, e.storedDue)", "TestQ2FailoverShortensNoExtendedLease"},
+	{"Q2", "internal/queues/ledger/transitions.go", "if lengthens && isStored {", "if false && isStored {", "TestQ2FewExtensionsAreWritten"},
 	{"Q3", "internal/queues/ledger/leases.go", "q.finish(e, markLost)", "q.outcomes.countLost(1, q.m.now)", "TestQ3OffsetsWithoutRecordsAreSettled"},
 	{"Q4", "internal/queues/ledger/capacity.go", "case guaranteed > 0:", "case false:", "TestQ4FullMemoryLeavesEveryQueueSomeEntries"},
 	{"Q5", "internal/queues/ledger/dead_letters.go", "call.Err == nil:", "true:", "TestQ5FailuresBackOffAndEndInALetter"},
