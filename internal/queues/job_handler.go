@@ -29,8 +29,10 @@ func (j *Jobs) handleJob(ctx context.Context, reader *jobReader, r jobRequest) (
 		}
 	}
 
-	if !r.Cancel { // a job that is canceled in time replaces nothing
+	if !r.Cancel {
 		reader.findSuccessors(ctx)
+	} else if err := reader.awaitSuccessors(ctx, r.Offset+1); err != nil {
+		return result, err
 	}
 	var outcome error
 	describeJob := func(q *ledger.Queue) {

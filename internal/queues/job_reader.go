@@ -38,7 +38,7 @@ func newQueuePartition(ctx context.Context, queue string, t *topology.Topic, p t
 func (qp queuePartition) target() queuePartition { return qp }
 
 // A jobReader reads the jobs of one queue in a partition that this broker leads, for one request. It does
-// not move the queue's scan, or delay its receivers, except in findSuccessors.
+// not move the queue's scan, or delay its receivers, except in findSuccessors and awaitSuccessors.
 type jobReader struct {
 	pt         *partition
 	topic      *topology.Topic
@@ -146,6 +146,19 @@ func (r *jobReader) findSuccessors(ctx context.Context) {
 	if r.definition.RunsLatest() {
 		_, _, _ = r.cursor.leader.scan(ctx, r.pt, r.topic, r.definition.Name, 1)
 	}
+}
+
+// awaitSuccessors precedes a cancel of the jobs below end, whose effect must not depend on how far the scan
+// has come. It returns errScanning until that has passed them, or can go no further.
+func (r *jobReader) awaitSuccessors(ctx context.Context, end topology.Offset) error {
+	if !r.definition.RunsLatest() {
+		return nil
+	}
+	plan, _, err := r.cursor.leader.scan(ctx, r.pt, r.topic, r.definition.Name, 1)
+	if errors.Is(err, errScanning) && plan.Next < end {
+		return err
+	}
+	return nil
 }
 
 // complete adds to a job what this broker remembers of its last delivery.

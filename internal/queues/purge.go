@@ -163,6 +163,9 @@ func (ld *Leader) handlePurge(ctx context.Context, reader *jobReader, r purgeReq
 		return purgeResult{End: reader.purgeEnd(ctx)}, nil
 	}
 
+	if err := reader.awaitSuccessors(ctx, *r.End); err != nil {
+		return purgeResult{}, err
+	}
 	result := purgeResult{Next: max(r.From, reader.start()), End: *r.End}
 	began := time.Now()
 	for step := 0; result.Next < result.End && time.Since(began) < walkSlice; step++ {

@@ -111,16 +111,21 @@ func (c *capacity) checkRoom() error {
 // parkingRoom returns how many more entries the queue may have to park.
 func (c *capacity) parkingRoom() int { return c.m.cfg.Parked.room(c.jobs.Definition, c.parkedShare) }
 
-// returnRoom returns how many more returning jobs may be active. It is negative if too many are. The rest
-// of the queue's capacity is left to fresh jobs.
-func (c *capacity) returnRoom() int {
+// returnShare returns how many returning jobs may be active. The rest of the queue's capacity is left to
+// fresh jobs.
+func (c *capacity) returnShare() int {
 	pool := c.m.cfg.Memory
-	share := minEntries
-	if pool.Allows(c.jobs.Creator, MaxPage*entryBytes) {
-		share = max(minEntries, min(maxShare, int(pool.Limit()/8/entryBytes)))
+	if !pool.Allows(c.jobs.Creator, MaxPage*entryBytes) {
+		return minEntries
 	}
-	return share - c.jobs.entries.returned
+	return max(minEntries, min(maxShare, int(pool.Limit()/8/entryBytes)))
 }
+
+// returnRoom returns how many more returning jobs may be active. It is negative if too many are.
+func (c *capacity) returnRoom() int { return c.returnShare() - c.jobs.entries.returned }
+
+// hasTooManyAhead reports whether too many returning jobs outlast their successors (Q17). They cannot be parked.
+func (c *capacity) hasTooManyAhead() bool { return c.jobs.entries.returnsAhead > c.returnShare()/2 }
 
 // hasEnoughReturns reports whether further returning jobs should wait for their turn in parked blocks.
 // With MaxPerKey, any of them may belong to a tenant whose turn is next.

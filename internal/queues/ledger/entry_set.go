@@ -26,6 +26,7 @@ type entrySet struct {
 	waiting       int
 	returned      int // ready or running, and not for the first time
 	returnedReady int
+	returnsAhead  int // see fields.returnsAhead
 	blocked       int
 	bytes         int64
 
@@ -91,6 +92,9 @@ func (s *entrySet) count(e *entry, sign int) {
 	}
 	if e.returned && e.takesTurns() {
 		s.returned += sign
+	}
+	if e.returnsAhead() {
+		s.returnsAhead += sign
 	}
 }
 

@@ -32,7 +32,7 @@ func (w *world) checkEntrySet(s *entrySet) {
 	counters := func(s *entrySet) []int {
 		t := &s.turns
 		return []int{
-			s.running, s.waiting, s.blocked, s.returned, s.returnedReady, int(s.bytes), len(s.holds),
+			s.running, s.waiting, s.blocked, s.returned, s.returnedReady, s.returnsAhead, int(s.bytes), len(s.holds),
 			t.ready, t.startable, t.startableFresh, len(t.tenants), t.rounds[fresh].length + t.rounds[returning].length,
 		}
 	}

@@ -24,6 +24,7 @@ var (
 func (q *Queue) Cancel(r Seen, force bool) error {
 	defer q.commit()
 	q.trackOutcomes()
+	q.replaceOutdatedOf(r.Key)
 	job := q.Job(r)
 	switch {
 	case job.State == topology.StateCanceled:

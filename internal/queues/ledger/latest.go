@@ -12,9 +12,9 @@ import (
 //  1. The scan runs ahead of delivery, and makes each job the head of its key. No head counts successors.
 //  2. If the old head and the new job are both due, the new one takes over the entry and its place in line.
 //     That is all that a job of a backlog costs, and it keeps a busy key from going to the back forever.
-//  3. An old head that was still delayed when the new job arrived is replaced.
+//  3. An old head whose own delay had not ended when the new job arrived is replaced.
 //  4. Any other stays ahead of the new head, as in a batch (batches.go), and so blocks it. It is replaced
-//     once it isOutdated.
+//     once it is idle, and the new head is due.
 //  5. A finished job that is retried becomes the head too, but is blocked until Reexamine has read the log
 //     behind it. If that has a later job of its key, it is replaced.
 //
@@ -58,7 +58,7 @@ func (q *Queue) examineLatest(r Seen, arrived int64) {
 func (q *Queue) vacate(head *entry, arrived int64) {
 	switch {
 	case head == nil:
-	case head.isIdle() && head.Since > arrived:
+	case head.isIdle() && head.kind() == fresh && head.Since > arrived:
 		q.replace(head)
 	default:
 		q.stayAhead(head)
@@ -68,11 +68,22 @@ func (q *Queue) vacate(head *entry, arrived int64) {
 // isIdle reports whether a job is unfinished, and nobody has it.
 func (f *fields) isIdle() bool { return f.State == ready || f.State == waiting }
 
-// isOutdated reports whether e must give way to the next job of its key. A job that is due for its first
-// delivery outlasts a delayed one. Otherwise a key whose jobs are always delayed might never get a turn.
+// returnsAhead reports whether a job waits for another delivery, although its key has a later job.
+func (f *fields) returnsAhead() bool { return f.Batch != 0 && f.isIdle() && f.kind() == returning }
+
+// isOutdated reports whether e must give way to the next job of its key. A job that has been due gives way
+// only to one that is due. Otherwise tomorrow's job would cancel today's retry, and a key whose jobs are
+// always delayed might never get a turn.
 func (q *Queue) isOutdated(e, next *entry) bool {
-	isSpared := e.kind() == fresh && next.isDelayed(q.m.now)
-	return e.isIdle() && !isSpared
+	switch {
+	case !e.isIdle():
+		return false
+	case e.Unchecked: // the check of step 5 would find next
+		return true
+	case e.returnsAhead() && q.capacity.hasTooManyAhead():
+		return true
+	}
+	return !next.isDelayed(q.m.now)
 }
 
 // contest notes a key of which an entry may be outdated. Replacing it at once would change entries in the
@@ -104,6 +115,14 @@ func (q *Queue) replaceOutdated() {
 		}
 	}
 	q.contested = nil
+}
+
+// replaceOutdatedOf is like replaceOutdated, but also notices that the parked head of a key has fallen due.
+func (q *Queue) replaceOutdatedOf(key uint64) {
+	if q.RunsLatest() {
+		q.head(key)
+		q.replaceOutdated()
+	}
 }
 
 // hasLaterEntry reports whether a later job of r's key is unfinished. It unparks the key's head.

@@ -97,10 +97,11 @@ func (m *reference) noteReplaced() {
 			m.t.Fatalf("job %d is replaced, although it is running or the last of its key: %+v", job.Offset, *own)
 		}
 		mayReplace := func(offset topology.Offset) bool {
-			return m.arrived[offset] < own.due || m.rows[offset].due <= now
+			debounces := !own.returning && m.arrived[offset] < own.due
+			return debounces || m.rows[offset].due <= now
 		}
-		if !own.returning && !slices.ContainsFunc(later, mayReplace) {
-			m.t.Fatalf("job %d was due, and is replaced by delayed ones: %v", job.Offset, later)
+		if !own.revived && !slices.ContainsFunc(later, mayReplace) {
+			m.t.Fatalf("job %d has been due, and is replaced by delayed ones: %v", job.Offset, later)
 		}
 		own.outcome = topology.StateReplaced
 		m.replaced++
@@ -122,7 +123,7 @@ func (m *reference) checkLatest(d delivery) {
 		}
 		// Without memory the queue does not read ahead, which costs extra runs.
 		isKnown := later.outcome == "" && m.memory != "full"
-		outdates := later.due <= m.now.UnixMilli() || m.rows[d.Offset].returning
+		outdates := later.due <= m.now.UnixMilli()
 		if isKnown && outdates {
 			m.t.Fatalf("job %d runs, although job %d should have replaced it", d.Offset, offset)
 		}

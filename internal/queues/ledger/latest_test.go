@@ -1,10 +1,12 @@
 package ledger
 
 import (
+	"fmt"
 	"slices"
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -41,6 +43,67 @@ func TestQ17RunningJobBlocksOnlyTheLatest(t *testing.T) {
 		w.writeLetters(nil)
 		w.check(w.receive(2)[0].count == 1, "the successor does not start without deliveries")
 		w.wantOutcomes(end, "replaced", "leased", "leased", "leased")
+	}
+}
+
+func TestQ17DueJobGivesWayOnlyToOneThatIsDue(t *testing.T) {
+	const day = 24 * time.Hour
+	ends := map[string]func(*world, delivery){
+		"failure":      func(w *world, d delivery) { w.settle(d, core.VerdictNack) },
+		"postponement": func(w *world, d delivery) { w.settle(d, core.VerdictRelease) },
+		"crash":        func(*world, delivery) {},
+	}
+	for name, end := range ends {
+		for _, scansInTime := range []bool{true, false} {
+			t.Run(fmt.Sprint(name, ",", scansInTime), func(t *testing.T) {
+				w := withRecords(t, latestOnly, 1)
+				d := w.receive(0)[0]
+				w.produce(1, day)
+				if scansInTime {
+					w.receive()
+				}
+				end(w, d)
+				w.advance(time.Minute)
+				w.failover()
+				w.advance(time.Minute)
+				d = w.receive(0)[0]
+
+				w.q().Settle([]Ref{d.Ref}, core.Settlement{Verdict: core.VerdictNack, Delay: new(2 * day)})
+				w.wantOutcomes("waiting", "waiting")
+				w.advance(day)
+				w.receive(1)
+				w.wantOutcomes("replaced", "leased")
+			})
+		}
+	}
+}
+
+func TestQ17RetriesAheadOfDelayedJobsAreBounded(t *testing.T) {
+	const keys = 100
+	w := newWorld(t, latestOnly)
+	w.pool.Charge("other", fair.Bound(w.pool.Limit()))
+	for key := range uint64(keys) {
+		w.produce(1+key, 0)
+		w.produce(1+key, time.Hour)
+		w.settle(w.receive(topology.Offset(2 * key))[0], core.VerdictNack)
+	}
+	kept := keys - w.status().Replaced
+	w.check(kept == minEntries/2, fmt.Sprint(kept, " retries have kept their entries"))
+}
+
+// A paused queue unparks no job when it falls due.
+func TestQ17CancelDoesNotDependOnParking(t *testing.T) {
+	for _, parks := range []bool{false, true} {
+		w := withRecords(t, `{"ordering":"latest","paused":true}`, 1)
+		if parks {
+			w.pool.Charge("other", w.pool.Limit()/2)
+		}
+		w.produce(1, time.Minute)
+		w.receive()
+		w.advance(time.Hour)
+		w.receive()
+		w.must(w.cancel(1))
+		w.wantOutcomes("replaced", "canceled")
 	}
 }
 

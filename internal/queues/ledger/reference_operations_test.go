@@ -194,6 +194,8 @@ func (m *reference) elapse(d time.Duration) {
 }
 
 func (m *reference) cancelJob(r Seen) {
+	m.q().replaceOutdatedOf(r.Key) // as Cancel does, but while the job still counts as a successor
+	m.noteReplaced()
 	err := m.q().Cancel(r, true)
 	if m.rows[r.Offset].outcome == "" {
 		m.must(err)
@@ -215,7 +217,7 @@ func (m *reference) isAccepted(err error) bool {
 func (m *reference) comeBack(offset topology.Offset, delay time.Duration) {
 	job := &m.rows[offset]
 	if m.mode == "latest" { // where no job leaves its key's order
-		*job = row{due: m.after(delay), returning: true}
+		*job = row{due: m.after(delay), returning: true, revived: job.revived || job.outcome != ""}
 		return
 	}
 	hasRun := job.outcome == topology.StateAcked || job.outcome == topology.StateDead

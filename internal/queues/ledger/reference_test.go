@@ -33,6 +33,7 @@ type row struct {
 	running   bool
 	returning bool
 	isSQS     bool    // its last receiver is an SQS client
+	revived   bool    // where only the latest job runs: it had finished, and has not run since
 	unordered bool    // it was revived, and may have left key order
 	placeless bool    // it was revived after it had run, and so has left key order
 	waited    float64 // turns, while it was runnable; the length of a turn changes with maxPerKey
@@ -182,6 +183,7 @@ func (m *reference) receive(want int) []delivery {
 		job := &m.rows[d.Offset]
 		job.running = true
 		job.returning = true
+		job.revived = false
 		job.isSQS = m.batches
 		job.waited = 0
 		job.due = m.after(referenceLease)

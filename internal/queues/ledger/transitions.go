@@ -473,7 +473,9 @@ func (q *Queue) leaveLane(e *entry) {
 
 // stayAhead passes on the key of an unfinished job, which still blocks the later ones (batches.go).
 func (q *Queue) stayAhead(e *entry) {
+	q.entries.count(e, -1)
 	e.Batch = e.Key
+	q.entries.count(e, 1)
 	q.entries.batches.add(e)
 	q.departures.After++
 	q.passKey(e)

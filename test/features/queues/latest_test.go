@@ -14,7 +14,7 @@ import (
 func TestLatestJobs(t *testing.T) {
 	scenarios := map[string]func(*queue){
 		"states": replacedJobs, "backlog": replacedBacklog, "cancel": canceledSuccessor, "dead letters": staleLetters,
-		"added partitions": retryAfterGrowth, "seek": seekInLatest,
+		"added partitions": retryAfterGrowth, "seek": seekInLatest, "cancel unread": cancelUnread, "purge unread": purgeUnread,
 	}
 	for name, run := range scenarios {
 		scenarios[name] = func(q *queue) {
@@ -72,6 +72,22 @@ func canceledSuccessor(q *queue) {
 	q.wantState("canceled", "POST", q.enqueue("partitionKey=a", "second")+"/cancel")
 	q.settle("nack?delay=0s", running)
 	q.takeOne("first", 2)
+}
+
+// No worker or lookup makes the queue read these jobs before the cancel.
+func cancelUnread(q *queue) {
+	first := q.enqueue("partitionKey=a&delay=1h", "first")
+	second := q.enqueue("partitionKey=a&delay=1h", "second")
+	q.wantState("canceled", "POST", second+"/cancel")
+	q.wantState("replaced", "GET", first)
+}
+
+func purgeUnread(q *queue) {
+	first := q.enqueue("partitionKey=a&delay=1h", "first")
+	second := q.enqueue("partitionKey=a", "second")
+	q.want(200, "POST /v1/queues/$Q/purge", "")
+	q.wantState("replaced", "GET", first)
+	q.wantState("canceled", "GET", second)
 }
 
 func staleLetters(q *queue) {

@@ -499,14 +499,8 @@ func dropOrRepeatJobs(g *generator) step {
 	return pick(g, purge, purge, g.seek(q), g.seek(q), calls("DELETE /v1/queues/%s", q.name))
 }
 
-// purgeQueue first lists the jobs, so that the queue has read them all. The manual says that a purged job
-// replaces an earlier one only if the queue has read it.
 func purgeQueue(name string, scheduled bool) step {
-	request := fmt.Sprintf("POST /v1/queues/%s/purge?scheduled=%t", name, scheduled)
-	return does(func(w *twin) {
-		w.get("/v1/queues/" + name + "/jobs?limit=1000")
-		w.call(request, "")
-	}, "%s", request)
+	return calls("POST /v1/queues/%s/purge?scheduled=%t", name, scheduled)
 }
 
 // SQS
