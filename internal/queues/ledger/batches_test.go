@@ -84,6 +84,7 @@ func (m *reference) repeatReceive() {
 		for offset := run.From; offset < run.To; offset++ {
 			got = append(got, delivery{Ref{offset, id}, run.Deliveries})
 			m.rows[offset].due = m.after(referenceLease)
+			m.rows[offset].inherited = false
 		}
 	}
 	if !slices.Equal(got, want) {

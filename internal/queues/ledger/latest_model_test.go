@@ -28,6 +28,7 @@ func TestLatestJobModel(t *testing.T) {
 			memory: []string{"ample", "low", "full"}[seed%3],
 			paced:  seed/3%2 == 1,
 			sqs:    seed/6%2 == 1,
+			long:   seed/30%2 == 1,
 		}
 		t.Run(fmt.Sprintf("%s,seed=%d", config.memory, seed), func(t *testing.T) {
 			m := newReference(t, config, uint64(seed))

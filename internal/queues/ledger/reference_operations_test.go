@@ -19,6 +19,10 @@ func (m *reference) step() {
 	}
 	stored := m.committed(m.records[m.start:])
 	r := stored[m.r.IntN(len(stored))]
+	long := 0
+	if m.long {
+		long = 1
+	}
 	operations := []struct {
 		weight int
 		run    func()
@@ -26,9 +30,10 @@ func (m *reference) step() {
 		{10, m.enqueue},
 		{20, func() { m.receive(1 + m.r.IntN(5)) }},
 		{20, m.reportOne},
-		{4, m.extendAll},
-		{3, m.cancelRunning},
-		{3, m.reportCanceled},
+		{6 * long, m.extendAll},
+		{5 * long, m.crashWorkers},
+		{4 * long, m.cancelRunning},
+		{3 * long, m.reportCanceled},
 		{3, m.transact},
 		{3, m.repeatReceive},
 		{3, m.saturate},
@@ -106,16 +111,26 @@ func (m *reference) report(d delivery, v core.Verdict, delay time.Duration) {
 	}
 	lost := m.q().Settle(refs, core.Settlement{Verdict: v, Delay: &delay})
 	m.check(len(lost) == 0, "a lease was lost")
-	m.rows[d.Offset].due = m.after(delay)
+	job := &m.rows[d.Offset]
+	job.due = m.after(delay)
 	switch v {
-	case core.VerdictExtend:
+	case core.VerdictExtend, core.VerdictReserve:
+		job.unstarted = v == core.VerdictReserve
+		job.inherited = false
 	case core.VerdictAck:
 		m.stop(d.Offset, topology.StateAcked)
 	case core.VerdictDead:
-		m.stop(d.Offset, topology.StateDead)
-		m.writeLetters(nil)
-	default:
-		m.stop(d.Offset, "")
+		m.die(d.Offset)
+	case core.VerdictExpire:
+		m.expireLease(d.Offset, true)
+	case core.VerdictNack:
+		job.crashes = 0
+		m.fail(d.Offset)
+	case core.VerdictRelease:
+		if delay > 0 {
+			job.crashes = 0
+		}
+		m.uncount(d.Offset, delay)
 	}
 }
 
@@ -146,16 +161,6 @@ func (m *reference) reportOne() {
 	}
 }
 
-// extendAll extends the leases every second for a while, as the libraries do.
-func (m *reference) extendAll() {
-	for range m.r.IntN(5) {
-		for _, d := range m.open {
-			m.report(d, core.VerdictExtend, referenceLease)
-		}
-		m.elapse(time.Second)
-	}
-}
-
 func (m *reference) transact() {
 	if len(m.open) == 0 {
 		return
@@ -165,11 +170,10 @@ func (m *reference) transact() {
 	m.prepare(1, MaxPage)
 	m.checkInvariants()
 	m.q().Resolve("t", commits)
-	m.rows[d.Offset].due = m.after(0)
 	if commits {
 		m.stop(d.Offset, topology.StateAcked)
 	} else {
-		m.stop(d.Offset, "")
+		m.uncount(d.Offset, 0)
 	}
 }
 
@@ -188,7 +192,7 @@ func (m *reference) elapse(d time.Duration) {
 	maps.DeleteFunc(m.stopping, func(_ delivery, end int64) bool { return end <= m.now.UnixMilli() })
 	for _, d := range slices.Clone(m.open) {
 		if m.rows[d.Offset].due <= m.now.UnixMilli() {
-			m.stop(d.Offset, "")
+			m.expireLease(d.Offset, m.rows[d.Offset].isSQS)
 		}
 	}
 }
@@ -216,12 +220,21 @@ func (m *reference) isAccepted(err error) bool {
 
 func (m *reference) comeBack(offset topology.Offset, delay time.Duration) {
 	job := &m.rows[offset]
-	if m.mode == "latest" { // where no job leaves its key's order
-		*job = row{due: m.after(delay), returning: true, revived: job.revived || job.outcome != ""}
+	outcome := job.outcome
+	job.outcome = ""
+	job.due = m.after(delay)
+	job.returning = true
+	job.waited = 0
+	if outcome == "" {
 		return
 	}
-	hasRun := job.outcome == topology.StateAcked || job.outcome == topology.StateDead
-	*job = row{due: m.after(delay), returning: true, unordered: job.unordered || job.outcome != "", placeless: job.placeless || hasRun}
+	job.attempts = attempts{}
+	if m.mode == "latest" { // where no job leaves its key's order
+		job.revived = true
+		return
+	}
+	job.unordered = true
+	job.placeless = job.placeless || outcome == topology.StateAcked || outcome == topology.StateDead
 }
 
 func (m *reference) retry(r Seen) {
@@ -335,7 +348,9 @@ func (m *reference) rejoinKeyOrder(from topology.Offset, before []Job) {
 		}
 		job.unordered = false
 		job.placeless = false
+		job.attempts = attempts{}
 	}
+	m.reloadLeases(false)
 	clear(m.stopping)
 	m.restartTurns()
 }
@@ -369,14 +384,7 @@ func (m *reference) changeLimit(limit int) {
 func (m *reference) changeLeader() {
 	m.q().flush() // expiries are stored with the next change
 	m.failover()
-	for _, d := range m.open {
-		job := &m.rows[d.Offset]
-		earliest := max(job.due, m.now.Add(failoverGrace).UnixMilli())
-		latest := max(earliest, job.due+maxLeasePeriod.Milliseconds())
-		job.due = m.q().Job(m.records[d.Offset]).Due.UnixMilli()
-		m.check(job.due >= earliest, fmt.Sprint("a failover has shortened the lease of ", d))
-		m.check(job.due <= latest, fmt.Sprint("a failover has added too much to the lease of ", d))
-	}
+	m.reloadLeases(true)
 	m.restartTurns()
 }
 

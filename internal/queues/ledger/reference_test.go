@@ -28,11 +28,11 @@ const (
 const stateDropped = topology.StateSettled
 
 type row struct {
+	attempts
 	outcome   topology.QueueState // empty until it finishes
 	due       int64               // Unix ms; while it is running, the end of its lease
 	running   bool
 	returning bool
-	isSQS     bool    // its last receiver is an SQS client
 	revived   bool    // where only the latest job runs: it had finished, and has not run since
 	unordered bool    // it was revived, and may have left key order
 	placeless bool    // it was revived after it had run, and so has left key order
@@ -50,21 +50,23 @@ type referenceConfig struct {
 	memory string // ample; low, which parks every waiting job and remembers one successor; or full
 	paced  bool   // the driver takes only a part of each plan, as with maxRate
 	sqs    bool   // most receives take batches, and earlier receipts work
+	long   bool   // workers extend and crash, running jobs are canceled, and deliveries may be limited
 }
 
 type reference struct {
 	*world
 	referenceConfig
-	r        *rand.Rand
-	rows     []row
-	open     []delivery
-	stopping map[delivery]int64 // the leases of canceled jobs whose workers have not reported, with their ends
-	limit    int                // maxPerKey
-	start    topology.Offset
-	acked    int64
-	replaced int64
-	mayLose  int64
-	lineWait map[lineID]int // deliveries since the last turn
+	r             *rand.Rand
+	rows          []row
+	open          []delivery
+	stopping      map[delivery]int64 // the leases of canceled jobs whose workers have not reported, with their ends
+	limit         int                // maxPerKey
+	maxDeliveries int
+	start         topology.Offset
+	acked         int64
+	replaced      int64
+	mayLose       int64
+	lineWait      map[lineID]int // deliveries since the last turn
 }
 
 // Every job has the state that the model expects, and a runnable one gets its turn (Q3).
@@ -75,16 +77,17 @@ func TestReferenceModel(t *testing.T) {
 		301,  // a seek repeats a job that ran before the end of its delay
 		1878, // with full memory, jobs that had just failed overtook the parked ones
 	}
-	for _, n := range seeds.Range(0, 60) {
+	for _, n := range seeds.Range(0, 72) {
 		seed := int(n)
 		list = append(list, seed)
 	}
 	for _, seed := range list {
-		config := referenceConfig{ // each field has a digit of its own, so 36 seeds cover all combinations
+		config := referenceConfig{ // each field has a digit of its own, so 72 seeds cover all combinations
 			mode:   []string{"plain", "ordered", "capped"}[seed%3],
 			memory: []string{"ample", "low", "full"}[seed/3%3],
 			paced:  seed/9%2 == 1,
 			sqs:    seed/18%2 == 1,
+			long:   seed/36%2 == 1,
 		}
 		t.Run(fmt.Sprintf("%s,%s,seed=%d", config.mode, config.memory, seed), func(t *testing.T) {
 			m := newReference(t, config, uint64(seed))
@@ -101,9 +104,11 @@ func TestReferenceModel(t *testing.T) {
 
 func newReference(t *testing.T, config referenceConfig, seed uint64) *reference {
 	ordering := map[string]string{"plain": "none", "capped": "none", "ordered": "key", "latest": "latest"}[config.mode]
-	settings := fmt.Sprintf(`{"ordering":%q,"maxDeliveries":0,"lease":%q}`, ordering, referenceLease)
-	m := &reference{world: newWorld(t, settings), referenceConfig: config, r: rand.New(rand.NewPCG(seed, 0))}
-	m.stopping = map[delivery]int64{}
+	m := &reference{referenceConfig: config, r: rand.New(rand.NewPCG(seed, 0)), stopping: map[delivery]int64{}}
+	if config.long && !config.sqs { // the letters of a batch wait for each other, which the rows do not show
+		m.maxDeliveries = []int{2, 4, 30}[m.r.IntN(3)]
+	}
+	m.world = newWorld(t, fmt.Sprintf(`{"ordering":%q,"maxDeliveries":%d,"lease":%q}`, ordering, m.maxDeliveries, referenceLease))
 	m.changeLimit(2)
 	switch config.memory {
 	case "low":
@@ -168,6 +173,7 @@ func (m *reference) receive(want int) []delivery {
 	m.noteReplaced()
 	runnable := m.runnable()
 	m.checkFollowers(runnable, plan)
+	m.checkSuspects(plan)
 	if m.paced && len(plan.Ready) > 1 {
 		plan.Ready = plan.Ready[:1+m.r.IntN(len(plan.Ready))]
 	}
@@ -184,7 +190,8 @@ func (m *reference) receive(want int) []delivery {
 		job.running = true
 		job.returning = true
 		job.revived = false
-		job.isSQS = m.batches
+		job.attempts = attempts{deliveries: job.deliveries + 1, crashes: job.crashes, isSQS: m.batches}
+		m.check(d.count == job.deliveries, fmt.Sprint("a delivery has the wrong number: ", d))
 		job.waited = 0
 		job.due = m.after(referenceLease)
 		m.open = append(m.open, d)
