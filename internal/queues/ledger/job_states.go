@@ -91,7 +91,8 @@ func (t *jobTable) withoutEntry(r Seen, at place) topology.QueueEntry {
 			shown.State = topology.StateWaiting
 			shown.Due = shown.Since
 		}
-		if t.isSuccessor(r) && !t.leavesLane(r) {
+		isBehindHead := t.isSuccessor(r) && !t.leavesLane(r)
+		if isBehindHead || t.entries.stops.holds(r.Key) {
 			shown.State = topology.StateBlocked
 		}
 	case kind == markDead:

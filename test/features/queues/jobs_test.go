@@ -108,6 +108,7 @@ func cancelAndRetry(q *queue) {
 	q.wantReason(409, "job-running", "POST /v1/queues/$Q/jobs/"+first+"/retry")
 	q.wantState("canceled", "POST", first+"/cancel?force=true")
 	q.wantState("blocked", "GET", third) // until the worker reports
+	q.wantNone()
 	q.wantLost(leased)
 	q.settle("ack", q.takeOne("third", 1))
 	q.wantReason(409, "job-finished", "POST /v1/queues/$Q/jobs/"+third+"/cancel")
