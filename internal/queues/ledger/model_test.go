@@ -254,6 +254,7 @@ func runModel(t *testing.T, ordering string, seed uint64) {
 		m.finishLetters(nil)
 		m.advance(5 * time.Second)
 	}
+	m.advance(time.Minute) // the lease of a canceled job ends, if its worker has not reported
 	m.checkEnded()
 	m.checkJobs()
 	s := m.status()
