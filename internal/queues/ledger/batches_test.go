@@ -27,7 +27,7 @@ func (w *world) checkBatches(q *Queue) {
 	for _, e := range q.entries.active {
 		batch := recount.byKey[e.orderKey()]
 		isFirst := len(batch) == 0 || batch[0] == e
-		mayStart := isFirst && !e.Unchecked
+		mayStart := isFirst && !e.Unchecked && !q.entries.stops.holds(e.orderKey())
 		w.check(slices.Equal(batch, q.entries.batches.byKey[e.orderKey()]), "a batch differs from a recount")
 		w.check(e.blocked == (e.State == ready && !mayStart), "the wrong entries are blocked")
 	}
@@ -84,6 +84,7 @@ func (m *reference) repeatReceive() {
 		for offset := run.From; offset < run.To; offset++ {
 			got = append(got, delivery{Ref{offset, id}, run.Deliveries})
 			m.rows[offset].due = m.after(referenceLease)
+			m.rows[offset].inherited = false
 		}
 	}
 	if !slices.Equal(got, want) {

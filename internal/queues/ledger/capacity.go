@@ -36,9 +36,10 @@ type capacity struct {
 // charges are the bytes that a queue holds of each pool.
 type charges struct{ entries, parked, survey, outcomes int64 }
 
-// bytes returns the memory of the active entries, with their tenants and successors.
+// bytes returns the memory of the active entries, with their tenants and successors, and of the stops.
 func (c *capacity) bytes() int64 {
-	return c.jobs.entries.bytes + c.jobs.entries.turns.bytes() + c.jobs.chains.bytes
+	s := &c.jobs.entries
+	return s.bytes + s.turns.bytes() + s.stops.bytes() + c.jobs.chains.bytes
 }
 
 func (c *capacity) recharge() {
@@ -110,16 +111,21 @@ func (c *capacity) checkRoom() error {
 // parkingRoom returns how many more entries the queue may have to park.
 func (c *capacity) parkingRoom() int { return c.m.cfg.Parked.room(c.jobs.Definition, c.parkedShare) }
 
-// returnRoom returns how many more returning jobs may be active. It is negative if too many are. The rest
-// of the queue's capacity is left to fresh jobs.
-func (c *capacity) returnRoom() int {
+// returnShare returns how many returning jobs may be active. The rest of the queue's capacity is left to
+// fresh jobs.
+func (c *capacity) returnShare() int {
 	pool := c.m.cfg.Memory
-	share := minEntries
-	if pool.Allows(c.jobs.Creator, MaxPage*entryBytes) {
-		share = max(minEntries, min(maxShare, int(pool.Limit()/8/entryBytes)))
+	if !pool.Allows(c.jobs.Creator, MaxPage*entryBytes) {
+		return minEntries
 	}
-	return share - c.jobs.entries.returned
+	return max(minEntries, min(maxShare, int(pool.Limit()/8/entryBytes)))
 }
+
+// returnRoom returns how many more returning jobs may be active. It is negative if too many are.
+func (c *capacity) returnRoom() int { return c.returnShare() - c.jobs.entries.returned }
+
+// hasTooManyAhead reports whether too many returning jobs outlast their successors (Q17). They cannot be parked.
+func (c *capacity) hasTooManyAhead() bool { return c.jobs.entries.returnsAhead > c.returnShare()/2 }
 
 // hasEnoughReturns reports whether further returning jobs should wait for their turn in parked blocks.
 // With MaxPerKey, any of them may belong to a tenant whose turn is next.

@@ -17,6 +17,8 @@ const (
 	held    // by the transaction in Hold
 	dead    // since Due; its letter is not written yet
 	seeking // settled, but it stands for its key until the next record of that key is found (Q6)
+
+	stopping // it is no job, but a stop (stopping.go); never stored
 )
 
 // Estimated memory of an entry without its strings, and of a remembered successor.
@@ -32,6 +34,9 @@ type fields struct {
 	Nacked     bool   `json:"nacked,omitempty"`    // the worker has given up Lease, or an operator has retried the job
 	Expired    bool   `json:"expired,omitempty"`   // a lease has expired since a worker last reported a result
 	Unstarted  bool   `json:"unstarted,omitempty"` // while leased: the worker has only reserved the record
+	Crashes    uint8  `json:"crashes,omitempty"`   // since a worker last reported a result (crashes.go)
+	TimesOut   bool   `json:"timesOut,omitempty"`  // of the holder of Lease; see core.LeaseHolder
+	Turn       int32  `json:"turn,omitempty"`      // of a suspect, in ms
 	Deliveries int32  `json:"deliveries,omitempty"`
 	Session    int32  `json:"session,omitempty"` // 1 + the broker whose Kafka session has Lease
 	Behind     int32  `json:"behind,omitempty"`  // >= the later records of Key below next
@@ -97,7 +102,12 @@ type entry struct {
 	timer  int32           // its index in Machine.timers, while it is leased or waiting
 	dirty  bool
 
-	blocked bool // it is ready, but waits for those ahead of it in its batch, or is Unchecked
+	// excused means that the brokers may have kept the worker from extending its lease (crashes.go).
+	excused bool
+	// storedDue, unless it is 0, is the deadline of its lease in the log. It is at least Due (Queue.extend).
+	storedDue int64
+
+	blocked bool // it is ready, but waits for those ahead of it in its batch or for a stop, or is Unchecked
 
 	// While it is ready or running:
 	returned bool // it was returning when it became ready
@@ -107,6 +117,13 @@ type entry struct {
 	// successors holds the next records of Key. If it has fewer than Behind, it has all below known.
 	successors []Seen
 	known      topology.Offset
+}
+
+// stored returns the fields for a record.
+func (e *entry) stored() fields {
+	f := e.fields
+	f.Due = cmp.Or(e.storedDue, f.Due)
+	return f
 }
 
 func (e *entry) takesTurns() bool {
@@ -132,7 +149,7 @@ func emptied(list []*entry) []*entry {
 
 func byOffset(a, b *entry) int { return cmp.Compare(a.offset, b.offset) }
 
-// timers is a heap of the leased and waiting entries of all queues, by Due.
+// timers is a heap of the leased, waiting and stopping entries of all queues, by Due.
 type timers []*entry
 
 func (t timers) Len() int           { return len(t) }

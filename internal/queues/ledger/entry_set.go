@@ -17,6 +17,7 @@ type entrySet struct {
 
 	turns   turns
 	batches batchSet
+	stops   stopSet
 	holds   map[string][]*entry
 	timers  *timers // shared by the queues of a Machine
 	alarm   entry   // stands for the parked entries in timers
@@ -25,6 +26,7 @@ type entrySet struct {
 	waiting       int
 	returned      int // ready or running, and not for the first time
 	returnedReady int
+	returnsAhead  int // see fields.returnsAhead
 	blocked       int
 	bytes         int64
 
@@ -91,6 +93,9 @@ func (s *entrySet) count(e *entry, sign int) {
 	if e.returned && e.takesTurns() {
 		s.returned += sign
 	}
+	if e.returnsAhead() {
+		s.returnsAhead += sign
+	}
 }
 
 // setLimit starts the turns over with another MaxPerKey.
@@ -101,6 +106,10 @@ func (s *entrySet) setLimit(limit int) {
 			e.tenant = nil
 			s.turns.add(e)
 		}
+	}
+	for _, e := range s.stops.sorted() {
+		e.tenant = nil
+		s.turns.add(e)
 	}
 }
 

@@ -16,6 +16,11 @@ func (w *world) checkInvariants() {
 func (w *world) checkEntrySet(s *entrySet) {
 	recount := entrySet{holds: map[string][]*entry{}, timers: new(timers)}
 	recount.setLimit(s.turns.limit)
+	for _, e := range s.stops.sorted() {
+		clone := *e
+		clone.tenant = nil
+		recount.turns.add(&clone)
+	}
 	parked := parkedReader{set: &s.parked}
 	for _, e := range s.sorted() {
 		_, isParked := parked.find(e.offset)
@@ -27,7 +32,7 @@ func (w *world) checkEntrySet(s *entrySet) {
 	counters := func(s *entrySet) []int {
 		t := &s.turns
 		return []int{
-			s.running, s.waiting, s.blocked, s.returned, s.returnedReady, int(s.bytes), len(s.holds),
+			s.running, s.waiting, s.blocked, s.returned, s.returnedReady, s.returnsAhead, int(s.bytes), len(s.holds),
 			t.ready, t.startable, t.startableFresh, len(t.tenants), t.rounds[fresh].length + t.rounds[returning].length,
 		}
 	}

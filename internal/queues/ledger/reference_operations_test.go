@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"time"
 
@@ -18,6 +19,10 @@ func (m *reference) step() {
 	}
 	stored := m.committed(m.records[m.start:])
 	r := stored[m.r.IntN(len(stored))]
+	long := 0
+	if m.long {
+		long = 1
+	}
 	operations := []struct {
 		weight int
 		run    func()
@@ -25,6 +30,10 @@ func (m *reference) step() {
 		{10, m.enqueue},
 		{20, func() { m.receive(1 + m.r.IntN(5)) }},
 		{20, m.reportOne},
+		{6 * long, m.extendAll},
+		{5 * long, m.crashWorkers},
+		{4 * long, m.cancelRunning},
+		{3 * long, m.reportCanceled},
 		{3, m.transact},
 		{3, m.repeatReceive},
 		{3, m.saturate},
@@ -102,16 +111,26 @@ func (m *reference) report(d delivery, v core.Verdict, delay time.Duration) {
 	}
 	lost := m.q().Settle(refs, core.Settlement{Verdict: v, Delay: &delay})
 	m.check(len(lost) == 0, "a lease was lost")
-	m.rows[d.Offset].due = m.after(delay)
+	job := &m.rows[d.Offset]
+	job.due = m.after(delay)
 	switch v {
-	case core.VerdictExtend:
+	case core.VerdictExtend, core.VerdictReserve:
+		job.unstarted = v == core.VerdictReserve
+		job.inherited = false
 	case core.VerdictAck:
 		m.stop(d.Offset, topology.StateAcked)
 	case core.VerdictDead:
-		m.stop(d.Offset, topology.StateDead)
-		m.writeLetters(nil)
-	default:
-		m.stop(d.Offset, "")
+		m.die(d.Offset)
+	case core.VerdictExpire:
+		m.expireLease(d.Offset, true)
+	case core.VerdictNack:
+		job.crashes = 0
+		m.fail(d.Offset)
+	case core.VerdictRelease:
+		if delay > 0 {
+			job.crashes = 0
+		}
+		m.uncount(d.Offset, delay)
 	}
 }
 
@@ -151,11 +170,10 @@ func (m *reference) transact() {
 	m.prepare(1, MaxPage)
 	m.checkInvariants()
 	m.q().Resolve("t", commits)
-	m.rows[d.Offset].due = m.after(0)
 	if commits {
 		m.stop(d.Offset, topology.StateAcked)
 	} else {
-		m.stop(d.Offset, "")
+		m.uncount(d.Offset, 0)
 	}
 }
 
@@ -171,17 +189,21 @@ func (m *reference) saturate() {
 
 func (m *reference) elapse(d time.Duration) {
 	m.advance(d)
+	maps.DeleteFunc(m.stopping, func(_ delivery, end int64) bool { return end <= m.now.UnixMilli() })
 	for _, d := range slices.Clone(m.open) {
 		if m.rows[d.Offset].due <= m.now.UnixMilli() {
-			m.stop(d.Offset, "")
+			m.expireLease(d.Offset, m.rows[d.Offset].isSQS)
 		}
 	}
 }
 
 func (m *reference) cancelJob(r Seen) {
+	m.q().replaceOutdatedOf(r.Key) // as Cancel does, but while the job still counts as a successor
+	m.noteReplaced()
 	err := m.q().Cancel(r, true)
 	if m.rows[r.Offset].outcome == "" {
 		m.must(err)
+		m.awaitHandler(r.Offset)
 		m.stop(r.Offset, topology.StateCanceled)
 	}
 }
@@ -198,12 +220,21 @@ func (m *reference) isAccepted(err error) bool {
 
 func (m *reference) comeBack(offset topology.Offset, delay time.Duration) {
 	job := &m.rows[offset]
-	if m.mode == "latest" { // where no job leaves its key's order
-		*job = row{due: m.after(delay), returning: true}
+	outcome := job.outcome
+	job.outcome = ""
+	job.due = m.after(delay)
+	job.returning = true
+	job.waited = 0
+	if outcome == "" {
 		return
 	}
-	hasRun := job.outcome == topology.StateAcked || job.outcome == topology.StateDead
-	*job = row{due: m.after(delay), returning: true, unordered: job.unordered || job.outcome != "", placeless: job.placeless || hasRun}
+	job.attempts = attempts{}
+	if m.mode == "latest" { // where no job leaves its key's order
+		job.revived = true
+		return
+	}
+	job.unordered = true
+	job.placeless = job.placeless || outcome == topology.StateAcked || outcome == topology.StateDead
 }
 
 func (m *reference) retry(r Seen) {
@@ -317,7 +348,10 @@ func (m *reference) rejoinKeyOrder(from topology.Offset, before []Job) {
 		}
 		job.unordered = false
 		job.placeless = false
+		job.attempts = attempts{}
 	}
+	m.reloadLeases(false)
+	clear(m.stopping)
 	m.restartTurns()
 }
 
@@ -350,10 +384,7 @@ func (m *reference) changeLimit(limit int) {
 func (m *reference) changeLeader() {
 	m.q().flush() // expiries are stored with the next change
 	m.failover()
-	for _, d := range m.open {
-		job := &m.rows[d.Offset]
-		job.due = max(job.due, m.now.Add(failoverGrace).UnixMilli())
-	}
+	m.reloadLeases(true)
 	m.restartTurns()
 }
 
@@ -368,5 +399,6 @@ func (m *reference) restore() {
 		m.stop(d.Offset, "")
 		m.rows[d.Offset].due = 0 // interrupted jobs go first
 	}
+	clear(m.stopping)
 	m.restartTurns()
 }

@@ -1,6 +1,8 @@
 package ledger
 
 import (
+	"cmp"
+	"container/heap"
 	"fmt"
 	"time"
 
@@ -17,9 +19,9 @@ import (
 //	ready           a worker receives it                leased          start
 //	ready, waiting  an operator retries it              ready, waiting  move
 //	waiting         it falls due                        ready           readySince
-//	leased          extension                           leased          apply
+//	leased          extension                           leased          extend
 //	leased          nack                                ready, waiting  apply
-//	leased          the lease ends                      ready           expire, giveBack
+//	leased          the lease ends                      ready           expire, crash, timeOut
 //	leased          a new leader starts                 leased, ready   inherit
 //	leased          a transaction takes it              held            hold
 //	leased, held    release, abort                      ready, waiting  release
@@ -39,6 +41,7 @@ import (
 //
 // A verdict also applies after its lease has expired, until the next delivery (Q2). A job passes its key
 // on when it finishes, but its lane as soon as it starts. In a batch, it passes its key when the next job starts.
+// A job that is canceled while it runs passes its key on too, but blocks it for a while (stopping.go).
 // A job that lingers is killed when its turn comes, instead of when its last lease ends.
 
 // admit gives a job that has no entry one, without a key.
@@ -68,6 +71,7 @@ func (q *Queue) start(e *entry, holder core.LeaseHolder, lease time.Duration) {
 	f.Worker = holder.Worker
 	f.Started = q.m.now
 	f.Lingers = holder.Lingers
+	f.TimesOut = holder.TimesOut
 	f.Nacked = false
 	f.Unstarted = false
 	f.Session = 0
@@ -101,23 +105,54 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 		q.failForGood(e, s.Reason, s.Failure)
 	case f.Nacked: // a repeat
 	case extends(v):
-		f.State = leased
-		f.Due = q.deadline(delay)
-		f.Unstarted = v == core.VerdictReserve
-		q.set(e, f)
+		q.extend(e, cmp.Or(delay, time.Duration(q.Definition.Lease)), v == core.VerdictReserve)
 	case v == core.VerdictRelease:
 		q.release(e, delay, s.Reason)
 	case v == core.VerdictExpire:
 		e.Lingers = e.Lingers && s.Lingers
-		q.giveBack(e)
+		e.TimesOut = true // its worker is alive
+		q.expire(e)
 	case q.hasLeftAtMost(e, 0):
 		q.failForGood(e, s.Reason, s.Failure)
 	default:
 		f.Nacked = true
-		f.Expired = false
+		f.forgetCrashes()
 		f.Reason = s.Reason
 		f.Failure = q.reportFailure(e, s.Failure)
 		q.readyAfter(e, f, delay)
+	}
+}
+
+// extend moves the end of a lease. Unless the job is unstarted, its expiry then counts.
+//
+// Workers extend every second, to learn of cancels. The log therefore gets a deadline that is rounded up,
+// and nothing more until an extension passes that. All leases of one length pass it together, so they share
+// their records. A new leader knows only the later deadline, and so ends no lease early (Q2).
+func (q *Queue) extend(e *entry, lease time.Duration, unstarted bool) {
+	due := q.deadline(lease)
+	lengthens := due >= e.Due
+	isStored := due <= e.storedDue && unstarted == e.Unstarted
+	if lengthens && isStored {
+		e.Due = due
+		heap.Fix(q.entries.timers, int(e.timer))
+		return
+	}
+
+	f := e.fields
+	isLate := f.State != leased
+	if isLate && f.Crashes > 0 { // the worker has not crashed after all
+		f.Crashes--
+	}
+	beginsTurn := f.isSuspect() && f.Unstarted && !unstarted
+	if beginsTurn {
+		f.Started = q.m.now
+	}
+	f.State = leased
+	f.Due = due
+	f.Unstarted = unstarted
+	q.set(e, f)
+	if lengthens {
+		e.storedDue = storedDeadline(due, lease)
 	}
 }
 
@@ -127,28 +162,39 @@ func (q *Queue) expire(e *entry) {
 	switch {
 	case f.Unstarted:
 		q.release(e, 0, "")
+	case q.countsCrashes(e):
+		q.crash(e)
 	case q.hasLeftAtMost(e, 0) && !f.Lingers:
 		q.failForGood(e, reasonExpired, nil)
 	default:
-		f.Expired = true
-		f.Reason = reasonExpired
-		f.Failure = q.reportFailure(e, nil)
-		q.readySince(e, f, min(f.Due, q.m.now))
+		q.timeOut(e)
 	}
 }
 
-// giveBack ends a lease early. The delivery counts, but e does not become a suspect, because its worker is
-// alive.
-func (q *Queue) giveBack(e *entry) {
-	f := e.fields
-	if f.Unstarted || q.hasLeftAtMost(e, 0) {
-		q.expire(e)
-		return
+// crash ends a lease whose worker may have crashed (crashes.go).
+func (q *Queue) crash(e *entry) {
+	isToBlame := e.isSuspect() && !e.excused
+	if !e.excused {
+		e.countCrash()
 	}
-	f.Expired = false
+	switch {
+	case isToBlame && q.hasCrashedTooOften(e):
+		q.failForGood(e, fmt.Sprintf(reasonCrashes, e.Crashes), nil)
+	case q.hasLeftAtMost(e, 0):
+		q.report(e, history.Failed)
+		q.release(e, 0, reasonExpired)
+	default:
+		q.timeOut(e)
+	}
+}
+
+// timeOut makes a job whose lease has expired ready at once. The delivery counts.
+func (q *Queue) timeOut(e *entry) {
+	f := e.fields
+	f.Expired = true
 	f.Reason = reasonExpired
 	f.Failure = q.reportFailure(e, nil)
-	q.readyAfter(e, f, 0)
+	q.readySince(e, f, min(f.Due, q.m.now))
 }
 
 // release ends a delivery without counting it. A reason means that it failed.
@@ -162,7 +208,7 @@ func (q *Queue) release(e *entry, delay time.Duration, reason string) {
 		f.Failure = nil
 	}
 	if delay > 0 { // its worker has run it, and postpones it
-		f.Expired = false
+		f.forgetCrashes()
 	}
 	q.readyAfter(e, f, delay)
 }
@@ -181,6 +227,7 @@ func (q *Queue) inherit(e *entry) {
 	}
 	f.Due = max(f.Due, q.m.now+failoverGrace.Milliseconds())
 	q.set(e, f)
+	e.excused = true
 }
 
 // hold reserves a delivery for a transaction (Q9).
@@ -390,6 +437,7 @@ func (q *Queue) cancel(r Seen) {
 	}
 	if e.isRunning() {
 		q.report(e, history.Canceled)
+		q.leaveStop(e)
 	}
 	q.finish(e, markCanceled)
 }
@@ -428,7 +476,9 @@ func (q *Queue) leaveLane(e *entry) {
 
 // stayAhead passes on the key of an unfinished job, which still blocks the later ones (batches.go).
 func (q *Queue) stayAhead(e *entry) {
+	q.entries.count(e, -1)
 	e.Batch = e.Key
+	q.entries.count(e, 1)
 	q.entries.batches.add(e)
 	q.departures.After++
 	q.passKey(e)
@@ -514,6 +564,8 @@ func (q *Queue) set(e *entry, f fields) {
 	s.unlink(e)
 	e.fields = f
 	e.blocked = false
+	e.excused = false
+	e.storedDue = 0
 	q.link(e)
 	q.orderBatch(key)
 	q.touch(e)

@@ -490,8 +490,14 @@ func (g *generator) actOnJob(action, state string) step {
 			ids = w.get(path + "/dead-letters").get("letters").each("id")
 		}
 		slices.Sort(ids)
-		if len(ids) > 0 {
-			w.call(fmt.Sprintf("POST %s/jobs/%s/%s", path, ids[n%len(ids)], action), "")
+		if len(ids) == 0 {
+			return
+		}
+		job := path + "/jobs/" + ids[n%len(ids)]
+		result := w.call("POST "+job+"/"+action, "")
+		// The worker obeys a cancel. Until it does, a key waits only in the partition that it had.
+		if receipt := w.receipts[job]; receipt != "" && result.get("state").text() == "canceled" {
+			w.send("POST "+path+"/ack?receipt="+receipt, "")
 		}
 	}, "%s a %s job of %s", action, state, path)
 }
@@ -515,14 +521,8 @@ func dropOrRepeatJobs(g *generator) step {
 	return pick(g, purge, purge, g.seek(q), g.seek(q), calls("DELETE /v1/queues/%s", q.name))
 }
 
-// purgeQueue first lists the jobs, so that the queue has read them all. The manual says that a purged job
-// replaces an earlier one only if the queue has read it.
 func purgeQueue(name string, scheduled bool) step {
-	request := fmt.Sprintf("POST /v1/queues/%s/purge?scheduled=%t", name, scheduled)
-	return does(func(w *twin) {
-		w.get("/v1/queues/" + name + "/jobs?limit=1000")
-		w.call(request, "")
-	}, "%s", request)
+	return calls("POST /v1/queues/%s/purge?scheduled=%t", name, scheduled)
 }
 
 // SQS
