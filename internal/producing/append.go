@@ -132,12 +132,9 @@ func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendReq
 	return res, err
 }
 
-// explain adds the causes that a leader's result cannot carry: the queue behind a full backlog, or that the
-// topic was recreated while the request ran.
+// explain adds the cause that a leader's result cannot carry: that the topic was recreated while the
+// request ran.
 func (p *Producer) explain(ctx context.Context, req *request, err error) error {
-	if errors.Is(err, topology.ErrBacklogFull) {
-		return p.nameHolder(ctx, req.topic, err)
-	}
 	if errors.Is(err, topology.ErrUnknownTopic) && !isUnknown(err) && req.topic.ID != uuid.Nil && req.in.TopicID == uuid.Nil {
 		return checkRecreated(ctx, p.cfg.Topics, &req.topic, err)
 	}

@@ -1,9 +1,6 @@
 package producing
 
 import (
-	"context"
-	"errors"
-	"fmt"
 	"slices"
 
 	"github.com/google/uuid"
@@ -27,19 +24,6 @@ func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition,
 		return nil
 	}
 	return p.cfg.AdmitJobs(*t, partition, finishing)
-}
-
-// nameHolder adds to a topology.ErrBacklogFull the queue that keeps most of t, unless it names one.
-func (p *Producer) nameHolder(ctx context.Context, t topology.Topic, err error) error {
-	_, isNamed := errors.AsType[topology.HeldByError](err)
-	if isNamed || p.cfg.JobRetention == nil {
-		return err
-	}
-	report, _ := p.cfg.JobRetention(ctx, &t) // the error is true without the name
-	if len(report.Queues) == 0 {
-		return err
-	}
-	return fmt.Errorf("queue %q: %w", report.Queues[0].Queue, err)
 }
 
 // admitBacklog checks rb, which follows the rejected batches of its group commit. Space that is freed

@@ -27,14 +27,15 @@ type heldLog struct {
 	letters string // the topic that the queue's letters are filling; empty if retention waits for its jobs
 }
 
+// Error names neither the queue nor its letters' topic, because a producer may have no right to see them.
 func (h heldLog) Error() string {
 	if h.letters == "" {
 		return h.Unwrap().Error()
 	}
-	return fmt.Sprintf("dead letters of queue %q are filling topic %s; fix its workers or delete it, and give that topic a retention", h.queue, h.letters)
+	return "the dead letters of a queue are filling the disk; 'broker cluster status' names the queue and the cure"
 }
 
-func (h heldLog) Unwrap() error { return topology.HeldByError{Queue: h.queue} }
+func (heldLog) Unwrap() error { return topology.ErrBacklogFull }
 
 // heldLogs is immutable.
 type heldLogs map[topology.LogID]heldLog
@@ -73,7 +74,7 @@ func (ld *Leader) updateFloors(ctx context.Context) {
 	ld.retaining.Set(float64(retaining))
 }
 
-// CheckSpace returns a topology.HeldByError if retention waits for a queue in a log that this broker leads,
+// CheckSpace returns topology.ErrBacklogFull if retention waits for a queue in a log that this broker leads,
 // and space is short. It is cheap enough for every batch.
 func (ld *Leader) CheckSpace(log topology.LogID) error {
 	h, isHeld := (*ld.held.Load())[log]

@@ -54,10 +54,3 @@ func (backlogFull) Error() string {
 }
 
 func (backlogFull) Unwrap() error { return ErrDiskFull }
-
-// HeldByError is an ErrBacklogFull that names the queue whose jobs keep the records.
-type HeldByError struct{ Queue string }
-
-func (e HeldByError) Error() string { return fmt.Sprintf("queue %q: %v", e.Queue, ErrBacklogFull) }
-
-func (HeldByError) Unwrap() error { return ErrBacklogFull }

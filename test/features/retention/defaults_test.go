@@ -182,11 +182,13 @@ func testForgottenQueue(c *cluster, smallDisks int) {
 			broker.Want(507, "POST /v1/topic/orders/messages", "1"),
 			broker.Want(507, "POST /v1/topic/orders/messages", "1", "Idempotency-Key", "a"),
 			broker.Want(507, "POST /v1/transactions", `{"topic":"orders","value":1}`),
-			broker.Want(200, "GET /v1/cluster", ""),
 		} {
-			if !strings.Contains(r.Body, "typo") {
-				c.t.Errorf("the queue is not named in %s", r.Body)
+			if strings.Contains(r.Body, "typo") || !strings.Contains(r.Body, "broker topics retention") {
+				c.t.Errorf("a producer must learn the command, but not the queue: %s", r.Body)
 			}
+		}
+		if status := broker.Want(200, "GET /v1/cluster", "").Body; !strings.Contains(status, "typo") {
+			c.t.Errorf("the queue is not named in %s", status)
 		}
 	}
 	if !c.queue("typo").Partitions[0].BacklogFull || c.queue("orders").Partitions[0].BacklogFull {
