@@ -308,7 +308,7 @@ func (w *world) config(t *testing.T) admin.Config {
 			},
 			Kafka: zero[topology.KafkaAddresses],
 		},
-		CheckCompactable: func(context.Context, string) error { return nil },
+		CheckCompactable: func(context.Context, core.Caller, string) error { return nil },
 
 		Archive: noArchive{}, Zones: zero[placement.Zones], Founding: zero[string], StopRequested: zero[bool],
 		Ranges: zero[[]topology.RangeStatus], Troubles: zero[[]topology.Trouble], Decided: zero[map[topology.LogID]topology.OffsetSpan],
