@@ -3652,10 +3652,10 @@ paths:
     get:
       operationId: describeRestoredAccounts
       tags: [restore]
-      summary: Find out whether the cluster would take the accounts of a backup.
+      summary: Find out whether the cluster has removed accounts, which a backup or a file could bring back.
       responses:
         "200":
-          description: The field is false if authentication is off.
+          description: The fields are false or absent if authentication is off.
           content:
             application/json:
               schema:
@@ -3663,6 +3663,8 @@ paths:
                 required: [mayHaveRemovals]
                 properties:
                   mayHaveRemovals: { type: boolean, description: "The cluster may have removed a user, ACL or quota, or has restored some, so it rejects further ones." }
+                  removedUsers: { type: array, items: { type: string }, description: "Digests of the last 1,000 users that were deleted and not created again. `broker apply` reads them." }
+                  removedAcls: { type: array, items: { type: string }, description: "Likewise for allowing ACLs. `broker link check` reads them too." }
         "401": { $ref: "#/components/responses/Unauthenticated" }
         "403": { $ref: "#/components/responses/Forbidden" }
         "421": { $ref: "#/components/responses/Misdirected" }
@@ -6187,7 +6189,7 @@ components:
       properties:
         lost: { type: array, items: { type: string }, description: "Receipts of records that were delivered again, or are dead." }
     QueueSettings:
-      description: docs/reference/settings.md lists the defaults. `delays` and `filter` are fixed once the queue has a topic. Changing `ordering` gets 409 while the queue has an unfinished job.
+      description: docs/reference/settings.md lists the defaults. `delays` and `filter` are fixed once the queue has a topic. Changing `ordering` gets 409 while the queue has an unfinished job, or if it needs `force`.
       type: object
       properties:
         from: { type: string, description: "Where the queue starts in the topics that this request adds, or else in its first ones: `earliest`, `latest`, a time, or a duration ago. The default is `earliest`. Adding a topic without it gets 400, also in a receive, if another queue reads that topic, if a deleted one has finished jobs of it, or if the stored value would skip records. Repeating the stored value counts as omitting it, unless that is `earliest`." }
@@ -6225,6 +6227,7 @@ components:
           properties:
             topics: { type: array, maxItems: 1000, items: { type: string }, description: Replaces the queue's topics. A removed topic's progress is dropped. }
             addTopics: { type: array, maxItems: 1000, items: { type: string }, description: "Adds topics and keeps the others, also those that a concurrent request adds." }
+            force: { type: boolean, description: "Lets a PATCH replace an `ordering` that a request has named. Leave it out of requests that are repeated without a person." }
             dryRun: { type: boolean, description: "Change nothing, and respond with 200 and the queue as it would be, or with the error." }
     Queue:
       allOf:

@@ -34,7 +34,7 @@ queues: [{name: reindex, topics: [changes], ordering: latest}]`
 	a.apply("admin", file, 0, "")
 	a.apply("admin", file, 0, "--check")
 	a.wantText(a.run("admin", 0, "queues config reindex --json"), `"ordering": "latest"`)
-	a.wantText(a.apply("admin", "queues: [{name: reindex, ordering: key}]", 0, ""), "ordering: latest -> key")
+	a.wantText(a.apply("admin", "queues: [{name: reindex, ordering: key}]", 0, "--yes"), "ordering: latest -> key")
 	a.broker.Do("POST /v1/topic/changes/messages", "1", nil)
-	a.wantText(a.apply("admin", file, 1, ""), "no unfinished job", "nothing was changed")
+	a.wantText(a.apply("admin", file, 1, "--yes"), "no unfinished job", "nothing was changed")
 }

@@ -40,6 +40,7 @@ func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revisi
 	if q := r.Restore; q != nil && !exists {
 		d.QueueSettings, d.Creator, d.Kafka, d.KafkaConfigs = q.QueueSettings, q.Creator, q.Kafka, q.KafkaConfigs
 		d.SQS = q.SQS
+		d.NoOrderingIsChosen = !q.ConfigOnly && q.Ordering == topology.OrderingNone // a copy cannot tell
 		d.Paused = d.Paused || d.Push != ""
 	}
 	if r.Delete || len(r.Starts) > 0 && !r.Force && exists {
@@ -71,8 +72,9 @@ func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revisi
 		return changeResult{}, err
 	}
 	if changesOrdering(old, d) {
-		if err := co.checkReordering(ctx, old); err != nil {
-			return changeResult{}, err
+		result.InUse, err = co.checkReordering(ctx, old)
+		if err != nil || result.InUse != "" {
+			return result, err
 		}
 	}
 	if result.Created = !d.ConfigOnly && (!exists || old.ConfigOnly); result.Created {
@@ -133,12 +135,17 @@ func (co *Coordinator) edit(ctx context.Context, d *catalog.Definition, revision
 	if d.QueueSettings, err = d.Patched(r.Settings, defaults); err != nil {
 		return err
 	}
-	var given struct{ From json.RawMessage }
+	var given struct{ From, Ordering json.RawMessage }
 	_ = json.Unmarshal(r.Settings, &given) // Patched has validated them
 	if given.From != nil {
 		// A declaration repeats its from, which was chosen for the queue's earlier topics.
 		isRepeated := len(d.Topics) > 0 && d.From == before.From && d.From != topology.SeekEarliest
 		d.FromIsGiven = string(given.From) != "null" && !isRepeated
+	}
+	if given.Ordering != nil {
+		if err := chooseOrdering(d, before.Ordering, given.Ordering, r); err != nil {
+			return err
+		}
 	}
 	if err := editSQS(d, &before, r.SQS); err != nil {
 		return err

@@ -2,9 +2,12 @@ package queues
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"slices"
 
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/queues/catalog"
 )
@@ -27,6 +30,24 @@ func changesOrdering(old, d *catalog.Definition) bool {
 	return hasLedgers && d.Ordering != old.Ordering
 }
 
+// chooseOrdering checks and records the ordering that r has just given to d, whose former one is before.
+//
+// A declaration is repeated at every start of its program, so it may be older than an operator's decision.
+// Without Force, a request can therefore give an ordering only to a queue for which nobody has chosen one,
+// such as a queue that a worker has created.
+func chooseOrdering(d *catalog.Definition, before string, given json.RawMessage, r *changeRequest) error {
+	wasChosen := before != topology.OrderingNone || d.NoOrderingIsChosen
+	isChanged := d.Ordering != before
+	mayReplace := r.Force || r.Mode == core.QueueCreate // a creation has a conflict of its own
+	if wasChosen && isChanged && !mayReplace {
+		return fmt.Errorf("%w: the ordering %q was chosen for queue %q; declare that one, "+
+			"or change it with 'broker queues config --ordering' or with force", topology.ErrConflict, before, d.Name)
+	}
+	isChoice := wasChosen || string(given) != "null"
+	d.NoOrderingIsChosen = isChoice && d.Ordering == topology.OrderingNone
+	return nil
+}
+
 // isReordering reports whether a queue may be between steps 1 and 4. A caller that has read its definition
 // must then not copy that to the ledgers.
 func (co *Coordinator) isReordering(queue string) bool {
@@ -34,14 +55,22 @@ func (co *Coordinator) isReordering(queue string) bool {
 	return found
 }
 
-// checkReordering rejects a change of the ordering before it pauses the queue.
-func (co *Coordinator) checkReordering(ctx context.Context, old *catalog.Definition) error {
+// checkReordering rejects a change of the ordering before it pauses the queue. Unfinished jobs
+// yield a value for changeResult.InUse.
+func (co *Coordinator) checkReordering(ctx context.Context, old *catalog.Definition) (inUse string, _ error) {
 	if old.SQS != nil && !old.SQS.Created.IsZero() {
-		return fmt.Errorf("%w: the ordering of a queue that SQS has created is fixed", topology.ErrConflict)
+		return "", fmt.Errorf("%w: the ordering of a queue that SQS has created is fixed", topology.ErrConflict)
 	}
 	_, err := co.partitionsIfEmpty(ctx, old)
-	return err
+	if errors.Is(err, errUnfinishedJobs) {
+		return unfinishedJobs, nil
+	}
+	return "", err
 }
+
+const unfinishedJobs = "its ordering can change only while it has no unfinished job; let its workers finish them, or cancel them"
+
+var errUnfinishedJobs = fmt.Errorf("%w: %s", core.ErrQueueInUse, unfinishedJobs)
 
 // putReordered is put for a change of the ordering. It modifies d.
 func (co *Coordinator) putReordered(ctx context.Context, old, d *catalog.Definition) (bool, error) {
@@ -79,7 +108,7 @@ func (co *Coordinator) putReordered(ctx context.Context, old, d *catalog.Definit
 	return co.put(ctx, &fallback, d)
 }
 
-// partitionsIfEmpty returns the status of all partitions of d, or topology.ErrConflict if one has an unfinished job.
+// partitionsIfEmpty returns the status of all partitions of d, or errUnfinishedJobs.
 func (co *Coordinator) partitionsIfEmpty(ctx context.Context, d *catalog.Definition) ([]topology.QueuePartition, error) {
 	found, err := co.inspectQueue(ctx, d, inspectRequest{Limit: 1})
 	if err != nil {
@@ -90,8 +119,7 @@ func (co *Coordinator) partitionsIfEmpty(ctx context.Context, d *catalog.Definit
 		isEmpty = isEmpty && p.Backlog+p.Delayed == 0
 	}
 	if !isEmpty {
-		return nil, fmt.Errorf("%w: the ordering of queue %q can change only while it has no unfinished job; "+
-			"let its workers finish them, or cancel them", topology.ErrConflict, d.Name)
+		return nil, errUnfinishedJobs
 	}
 	return found.Partitions, nil
 }

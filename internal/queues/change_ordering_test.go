@@ -15,7 +15,7 @@ import (
 )
 
 func (f fixture) tryOrdering(ordering string) error {
-	return f.tryChange(core.QueueChange{Name: "q", Settings: fmt.Appendf(nil, `{"ordering":%q}`, ordering)})
+	return f.tryChange(core.QueueChange{Name: "q", Force: true, Settings: fmt.Appendf(nil, `{"ordering":%q}`, ordering)})
 }
 
 func TestQ8OrderingChangesWhileAQueueIsEmpty(t *testing.T) {
@@ -57,6 +57,27 @@ func TestQ8OrderingChangesWhileAQueueIsEmpty(t *testing.T) {
 		f.receive("a4")
 		if s := f.status(); s.Acked != 3 || s.Canceled != 1 || s.Paused {
 			t.Errorf("the status is %+v", s)
+		}
+	})
+}
+
+func TestQ8DeclarationReplacesNoChosenOrdering(t *testing.T) {
+	nodetest.Bubble(t, func(t *testing.T) {
+		f := fixture{nodetest.StartCluster(t, 1).Broker(0), t}
+		f.Create("jobs", 1)
+		declare := func(ordering string) error {
+			return f.tryChange(core.QueueChange{Name: "q", Settings: []byte(`{"ordering":` + ordering + `}`)})
+		}
+		f.receive() // a worker creates the queue
+		f.must(declare("null"))
+		f.must(declare(`"latest"`))
+		for _, step := range []struct{ chosen, declared string }{{"key", `"latest"`}, {"key", "null"}, {"none", `"latest"`}} {
+			f.must(f.tryOrdering(step.chosen))
+			f.must(declare(`"` + step.chosen + `"`))
+			err := declare(step.declared)
+			if got := f.status().Ordering; got != step.chosen || !errors.Is(err, topology.ErrConflict) {
+				t.Errorf("%+v: the ordering is %s, and the declaration returned %v", step, got, err)
+			}
 		}
 	})
 }

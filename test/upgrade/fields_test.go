@@ -94,6 +94,8 @@ var fields = map[string]fate{
 	"queue.deleted":         ofTheCluster,
 	"queue.synced":          ofTheCluster,
 
+	"queue.noOrderingIsChosen": leftOut("the ordering of every copy counts as chosen"),
+
 	"queue.sqs.attributes": carried,
 	"queue.sqs.tags":       carried,
 	"queue.sqs.created":    carried,

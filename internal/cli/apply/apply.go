@@ -30,8 +30,8 @@ replaced. No topic, queue, schedule, user or token is ever deleted.
 
 A key without a value is an error; "default" or null resets a setting. A
 partition count is a minimum. The command asks before it lowers a setting that
-deletes records. Without a terminal or --yes, such a setting keeps its value,
-with a warning.
+deletes records, replaces a queue's ordering, or brings back a removed user or
+ACL. Without a terminal or --yes, it leaves out such a change, with a warning.
 
   topics:
     - name: emails
@@ -156,8 +156,7 @@ func (a *applier) attempt(ctx context.Context, client *apiclient.Client, cfg *co
 	if err := topics.ConfirmLoss(ctx, a.Env, p.topicChanges, a.yes); err != nil {
 		return err
 	}
-	for _, name := range p.lossyQueues {
-		question := fmt.Sprintf("Queue %s would drop its dead jobs from now on. Apply?", command.PrintableID(name))
+	for _, question := range p.questions {
 		if err := a.Confirm(ctx, a.yes, question); err != nil {
 			return err
 		}

@@ -17,7 +17,7 @@ type planner struct {
 	client *apiclient.Client
 	conn   *command.Connection
 	warn   func(string)
-	// unattended means that nobody can confirm a change, so the plan must have none that deletes data.
+	// unattended means that nobody can confirm a change, so the plan must have none that needs that.
 	unattended bool
 
 	accounts accountState
@@ -25,7 +25,7 @@ type planner struct {
 	steps        []step
 	unfinished   []user // that get their passwords after their ACLs
 	topicChanges []topics.Change
-	lossyQueues  []string // that would lose their dead-letter topics
+	questions    []string // that a person must confirm, besides those about topics
 	problems     []error
 	aborted      error // a failure that is no entry's fault
 }

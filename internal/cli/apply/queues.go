@@ -97,7 +97,13 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 		q.settings = maps.Clone(q.settings)
 		delete(q.settings, "deadLetterTopic")
 	} else if endsDeadLetters {
-		p.lossyQueues = append(p.lossyQueues, q.Name)
+		p.questions = append(p.questions, fmt.Sprintf("Queue %s would drop its dead jobs from now on. Apply?", command.PrintableID(q.Name)))
+	}
+	if !isNew && wanted.Ordering != current.Ordering {
+		wanted.Ordering, err = p.planOrdering(ctx, &q, current.Ordering, wanted.Ordering)
+		if err != nil {
+			return err
+		}
 	}
 	details, err := compareSettings(current.Queue, wanted)
 	if err != nil {
@@ -146,6 +152,30 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 	body["dryRun"] = true // the broker checks permissions, webhooks and the name
 	_, err = p.client.Call(ctx, method, apiclient.QueuePath(q.Name), body, nil)
 	return err
+}
+
+// planOrdering returns the ordering that an existing queue will have, and adapts q to that. Replacing one
+// that somebody has chosen needs a confirmation, because the file may be older than that choice.
+func (p *planner) planOrdering(ctx context.Context, q *queue, current, wanted string) (string, error) {
+	body := maps.Clone(q.settings)
+	body["dryRun"] = true
+	_, err := p.client.Call(ctx, http.MethodPatch, apiclient.QueuePath(q.Name), body, nil)
+	hasJobs := apiclient.ReasonOf(err) == topology.ReasonQueueInUse // the broker checks the choice first
+	isChosen := apiclient.StatusOf(err) == http.StatusConflict && !hasJobs
+	if !isChosen {
+		return wanted, err
+	}
+
+	q.settings = maps.Clone(q.settings)
+	if p.unattended {
+		p.warn(fmt.Sprintf("%s keeps its ordering %s, because that may be a later decision; "+
+			"write that ordering in the file, or change it with 'broker queues config'", q.object, current))
+		delete(q.settings, "ordering")
+		return current, nil
+	}
+	p.questions = append(p.questions, fmt.Sprintf("Queue %s would change its ordering from %s to %s. Apply?", command.PrintableID(q.Name), current, wanted))
+	q.settings["force"] = true
+	return wanted, nil
 }
 
 func (p *planner) writeQueue(ctx context.Context, method string, q queue, addedTopics []string) error {

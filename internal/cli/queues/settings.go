@@ -142,6 +142,9 @@ func (a commands) withSettings(method string, c *cobra.Command) *cobra.Command {
 				return err
 			}
 		}
+		if _, setsOrdering := body["ordering"]; setsOrdering && method == http.MethodPatch {
+			body["force"] = true // this is an operator's decision, and no declaration
+		}
 		a.warnOfDeadLetters(ctx, client, args[0], body)
 		var raw json.RawMessage
 		if len(body) == 0 && method == http.MethodPatch {

@@ -38,6 +38,9 @@ type Definition struct {
 	// FromIsGiven means that a request has set From, which may equal its default. It is stored only
 	// while the queue has no topic.
 	FromIsGiven bool `json:"fromIsGiven,omitempty"`
+	// NoOrderingIsChosen means that the ordering none is a decision, and not just the default. It needs no
+	// feature level, because release 0.10.0 changes no ordering of a queue that has a topic.
+	NoOrderingIsChosen bool `json:"noOrderingIsChosen,omitempty"`
 
 	PushOwner *core.PushOwner `json:"pushOwner,omitempty"`
 	Moves     []core.MoveTask `json:"moves,omitempty"`     // newest first

@@ -48,7 +48,8 @@ func (a *API) change(w http.ResponseWriter, r *http.Request) error {
 	topicsErr := takeField(fields, "topics", &change.Topics, names)
 	addedErr := takeField(fields, "addTopics", &change.AddTopics, names)
 	dryRunErr := takeField(fields, "dryRun", &change.ValidateOnly, "true or false")
-	if err := cmp.Or(topicsErr, addedErr, dryRunErr); err != nil {
+	forceErr := takeField(fields, "force", &change.Force, "true or false")
+	if err := cmp.Or(topicsErr, addedErr, dryRunErr, forceErr); err != nil {
 		return err
 	}
 	if err := fields.RequireUnits("lease", "retryDelay", "retryDelayMax"); err != nil {

@@ -44,7 +44,7 @@ func replacedJobs(q *queue) {
 	q.wantState("ready", "POST", third+"/retry")
 	q.takeOne("third", 1)
 
-	q.want(409, "PATCH /v1/queues/$Q", `{"ordering":"key"}`)
+	q.want(409, "PATCH /v1/queues/$Q", `{"ordering":"key","force":true}`)
 	q.want(400, "PATCH /v1/queues/$Q", `{"maxPerKey":1}`)
 }
 
