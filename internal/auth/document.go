@@ -35,6 +35,8 @@ type document struct {
 	// RemovedACLs has the digests of the allows that were removed last, oldest first (removals.go). It needs
 	// no feature level, because a link of 0.10.0 copies every ACL anyway.
 	RemovedACLs []string `json:"removedAcls,omitempty"`
+	// RemovedUsers is the same for users. It needs no feature level, because 0.10.0 applies every user anyway.
+	RemovedUsers []string `json:"removedUsers,omitempty"`
 }
 
 type user struct {

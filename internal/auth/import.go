@@ -81,6 +81,15 @@ func (a *Accounts) MayHaveRemovals(ctx context.Context) (bool, error) {
 	return s.mayHaveRemovals(), nil
 }
 
+// Removed returns what the cluster has removed last. The caller must not modify it.
+func (a *Accounts) Removed(ctx context.Context) (Removed, error) {
+	s, err := a.store.refresh(ctx)
+	if err != nil {
+		return Removed{}, err
+	}
+	return Removed{Users: s.RemovedUsers, ACLs: s.RemovedACLs}, nil
+}
+
 func (a *Accounts) parseImport(accounts manifest.Accounts) (*document, error) {
 	if !a.cfg.Enabled {
 		return nil, a.cfg.errDisabled()

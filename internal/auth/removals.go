@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"encoding/json"
+	"maps"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -63,17 +64,39 @@ func (d *document) lacksAccountOf(old *document) bool {
 		slices.ContainsFunc(old.Quotas, func(q core.Quota) bool { return !quotas[q.Principal] })
 }
 
-// A link repeats the ACLs of its source at every sync. So that this undoes no revocation, the document
-// remembers a removed allow until somebody adds it here again. A deny may return, because it can limit
-// the allows that are copied with it.
+// A link repeats the ACLs of its source at every sync, and "broker apply" the users and ACLs of a file. So
+// that this undoes no revocation, the document remembers a removed user or allow until somebody adds it
+// here again. A deny may return, because it can limit the allows that come with it.
 
-const maxRemovedACLs = 1000
+// maxRemoved applies to users and to ACLs separately.
+const maxRemoved = 1000
+
+// Removed has the digests of the users and the allows that a cluster has removed.
+type Removed struct {
+	Users []string `json:"removedUsers"`
+	ACLs  []string `json:"removedAcls"`
+}
+
+// HasUser reports whether the user was deleted, and not created again.
+func (r Removed) HasUser(name string) bool {
+	return slices.Contains(r.Users, shortDigest([]byte(name)))
+}
+
+// HasACL reports whether acl is an allow that was removed, and not added again.
+func (r Removed) HasACL(acl core.ACL) bool {
+	canonical, _ := CheckACL(acl) // an invalid one was never stored
+	return slices.Contains(r.ACLs, aclDigest(canonical))
+}
+
+func shortDigest(data []byte) string {
+	sum := sha256.Sum256(data)
+	return hex.EncodeToString(sum[:8])
+}
 
 // aclDigest identifies a canonical ACL in document.RemovedACLs.
 func aclDigest(acl core.ACL) string {
 	encoded, _ := json.Marshal(withoutOptions(acl)) // strings and bools always encode
-	sum := sha256.Sum256(encoded)
-	return hex.EncodeToString(sum[:8])
+	return shortDigest(encoded)
 }
 
 // recordRemovedACLs updates RemovedACLs in d, which is an edited copy of old.
@@ -89,7 +112,25 @@ func (d *document) recordRemovedACLs(old *document) {
 			digests = append(digests, aclDigest(acl))
 		}
 	}
-	d.RemovedACLs = digests[max(len(digests)-maxRemovedACLs, 0):]
+	d.RemovedACLs = digests[max(len(digests)-maxRemoved, 0):]
+}
+
+// recordRemovedUsers updates RemovedUsers in d, which is an edited copy of old.
+func (d *document) recordRemovedUsers(old *document) {
+	added := map[string]bool{}
+	for name := range d.Users {
+		if _, existed := old.Users[name]; !existed {
+			added[shortDigest([]byte(name))] = true
+		}
+	}
+	digests := slices.Clone(old.RemovedUsers) // snapshots share the old slice
+	digests = slices.DeleteFunc(digests, func(digest string) bool { return added[digest] })
+	for _, name := range slices.Sorted(maps.Keys(old.Users)) {
+		if _, exists := d.Users[name]; !exists {
+			digests = append(digests, shortDigest([]byte(name)))
+		}
+	}
+	d.RemovedUsers = digests[max(len(digests)-maxRemoved, 0):]
 }
 
 // missingACLs returns the elements of acls that others lacks.

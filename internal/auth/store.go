@@ -204,6 +204,7 @@ func (s *store) tryChange(ctx context.Context, edit func(*document) error) error
 	}
 	d.recordRemovals(&old.document)
 	d.recordRemovedACLs(&old.document)
+	d.recordRemovedUsers(&old.document)
 	encoded, err := json.Marshal(d)
 	if err != nil || bytes.Equal(encoded, old.encoded) {
 		return err

@@ -155,6 +155,7 @@ func TestDeleteUserLeavesOnlyRevocations(t *testing.T) {
 	acl, _ := CheckACL(readACL("alice", "t"))
 	want, _ := json.Marshal(document{
 		DecoySeed: left.DecoySeed, Revoked: []string{tokenID(secret)}, Removals: someRemovals, RemovedACLs: []string{aclDigest(acl)},
+		RemovedUsers: []string{shortDigest([]byte("alice"))},
 	})
 	if string(left.encoded) != string(want) {
 		t.Errorf("still stored: %s", left.encoded)

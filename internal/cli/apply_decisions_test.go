@@ -33,3 +33,32 @@ func TestApplyReplacesAChosenOrderingOnlyIfConfirmed(t *testing.T) {
 	addJob()
 	a.wantText(a.apply("admin", "queues: [{name: q, ordering: default}]", 0, ""), "keeps its ordering latest")
 }
+
+func TestApplyBringsBackRemovedAccountsOnlyIfConfirmed(t *testing.T) {
+	a := newApplyTest(t)
+	const file = changedUser + shopAccess
+	const revocation = "acls remove shop --operation write --topic *"
+	a.apply("admin", file, 0, "")
+	a.run("admin", 0, revocation)
+	a.writes.Store(0)
+	a.wantText(a.apply("admin", file, 0, ""), "left out: allow write on topic *", "broker acls add")
+	a.wantWrites(0)
+	a.apply("admin", file, 3, "--check")
+	a.run("admin", 0, strings.Replace(revocation, "remove", "add", 1))
+	a.apply("admin", file, 0, "--check")
+
+	a.run("admin", 0, "users delete shop --yes")
+	a.writes.Store(0)
+	a.wantText(a.apply("admin", file, 0, ""), "user shop was deleted", "broker users create")
+	a.env["SKEIN_NEW_USER_ACCESS_FILE"] = a.save("all.yaml", shopAccess)
+	a.wantText(a.apply("admin", changedUser, 0, ""), "user shop was deleted")
+	a.wantWrites(0)
+	a.apply("admin", file, 3, "--check")
+	a.apply("admin", file, 0, "--yes")
+	a.apply("admin", file, 0, "--check")
+
+	a.run("admin", 0, "users delete shop --yes")
+	a.run("admin", 0, "users create shop --new-password-file", a.save("by-hand.txt", "by hand"))
+	a.wantText(a.apply("admin", file, 0, ""), "User shop changed", "+ deny write on topic payroll", "left out: allow")
+	a.run("shop", 0, "whoami")
+}

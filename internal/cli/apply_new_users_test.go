@@ -58,11 +58,11 @@ func TestApplyCompletesANewUser(t *testing.T) {
 	const writes = 4 // the user, its quota, its ACLs and its password
 	for succeeding := range int32(writes) {
 		writesLeft.Store(succeeding)
-		a.wantText(a.apply("admin", changedUser, 1, ""), "no quorum")
+		a.wantText(a.apply("admin", changedUser, 1, "--yes"), "no quorum") // the last round has deleted the user
 		a.wantText(a.run("shop", 1, "whoami"), "401")
 
 		writesLeft.Store(writes + 1)
-		a.wantText(a.apply("admin", changedUser, 0, ""), "User shop created")
+		a.wantText(a.apply("admin", changedUser, 0, "--yes"), "User shop created")
 		a.apply("admin", changedUser+shopAccess, 0, "--check")
 		a.call("admin", "admin-password", http.MethodDelete, "/v1/users/shop", "")
 	}

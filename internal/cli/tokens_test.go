@@ -87,7 +87,6 @@ func TestApplyRevivesNoRevokedToken(t *testing.T) {
 	a.wantWrites(0)
 }
 
-// The Helm chart's Job applies such a file when a deleted user and its token are declared again.
 func TestApplyRevivesNoTokenOfADeletedUser(t *testing.T) {
 	a := newApplyTest(t)
 	a.generateToken("shop.token")
@@ -95,11 +94,12 @@ func TestApplyRevivesNoTokenOfADeletedUser(t *testing.T) {
 	a.apply("admin", file, 0, "")
 	a.run("admin", 0, "users delete shop --yes")
 	a.wantWrites(3)
-	a.wantText(a.apply("admin", file, 1, ""), "skein.yaml:2", "was revoked", "broker tokens generate")
+	a.wantText(a.apply("admin", file, 0, ""), "user shop was deleted")
+	a.wantText(a.apply("admin", file, 1, "--yes"), "skein.yaml:2", "was revoked", "broker tokens generate")
 	a.wantWrites(0)
 
 	a.generateToken("shop.token")
-	a.apply("admin", file, 0, "")
+	a.apply("admin", file, 0, "--yes")
 	a.wantWrites(2)
 }
 

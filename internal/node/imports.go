@@ -66,7 +66,11 @@ func (t restoreTarget) ImportAccounts(ctx context.Context, a manifest.Accounts) 
 
 func (t restoreTarget) AccountsState(ctx context.Context) (receiver.AccountsState, error) {
 	mayHaveRemovals, err := t.n.accounts.MayHaveRemovals(ctx)
-	return receiver.AccountsState{MayHaveRemovals: mayHaveRemovals}, err
+	if err != nil {
+		return receiver.AccountsState{}, err
+	}
+	removed, err := t.n.accounts.Removed(ctx)
+	return receiver.AccountsState{MayHaveRemovals: mayHaveRemovals, RemovedUsers: removed.Users, RemovedACLs: removed.ACLs}, err
 }
 
 func (t *importTarget) Ends(ctx context.Context, topic *topology.Topic) (ends []topology.Offset, _ error) {

@@ -97,8 +97,10 @@ func (p *planner) planACLs(ctx context.Context) {
 			result.ACLs = append(result.ACLs, acl)
 		}
 	}
+	wanted := map[string][]core.ACL{}
 	for _, set := range p.cfg.acls {
-		result.ACLs = append(result.ACLs, set.acls...)
+		wanted[set.Name] = p.wantedACLs(set, current[set.Name])
+		result.ACLs = append(result.ACLs, wanted[set.Name]...)
 	}
 	for _, u := range p.cfg.users {
 		if len(current[u.principal()]) > 0 && !p.cfg.defines(kindACLs, u.principal()) {
@@ -109,7 +111,7 @@ func (p *planner) planACLs(ctx context.Context) {
 	var changes []change
 	var all aclDiff
 	for _, set := range p.cfg.acls {
-		diff := compareACLs(current[set.Name], set.acls)
+		diff := compareACLs(current[set.Name], wanted[set.Name])
 		p.check(set.entry, func() error { return p.checkACLs(diff, &result) })
 		if len(diff.added) > 0 {
 			p.warnOfUnknownQueues(ctx, set)

@@ -40,6 +40,9 @@ func parseConnections(text string) (int, error) {
 }
 
 func (p *planner) planQuota(q quota) error {
+	if p.leavesOut(q.Name) {
+		return nil
+	}
 	var current core.Quota
 	for _, existing := range p.accounts.quotas {
 		if existing.Principal == q.Name {

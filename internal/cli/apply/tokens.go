@@ -44,6 +44,9 @@ func (cfg *config) parseToken(m *yamlfile.Mapping) {
 }
 
 func (p *planner) planToken(ctx context.Context, t token) error {
+	if p.leavesOut("User:" + t.User) {
+		return nil
+	}
 	i := slices.IndexFunc(p.accounts.tokens, func(other core.TokenInfo) bool { return other.ID == t.Name })
 	exists := i >= 0
 	if !t.Expires.After(time.Now()) {

@@ -12,6 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/cli/accounts"
+	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -60,6 +61,8 @@ type accountState struct {
 	tokens []core.TokenInfo
 	acls   []core.ACL
 	quotas []core.Quota
+
+	removed auth.Removed
 }
 
 func (s accountState) hasUser(name string) bool {
@@ -90,6 +93,10 @@ func (p *planner) loadAccounts(ctx context.Context) (err error) {
 		return err
 	}
 	p.accounts.quotas, _, err = p.client.Quotas(ctx)
+	if err != nil {
+		return err
+	}
+	p.accounts.removed, err = accounts.ReadRemoved(ctx, p.client)
 	return err
 }
 
@@ -103,8 +110,14 @@ func (p *planner) requireUser(principal string) error {
 }
 
 func (p *planner) planUser(ctx context.Context, u user) error {
+	if p.leavesOut(u.principal()) {
+		return nil
+	}
 	if u.password == "" {
 		return p.planChartUser(u)
+	}
+	if p.accounts.isDeleted(u.principal()) {
+		p.questions = append(p.questions, fmt.Sprintf("User %s was deleted. Create it again?", command.PrintableID(u.Name)))
 	}
 	if u.password != strings.TrimSpace(u.password) {
 		p.warn(fmt.Sprintf("the password of %s starts or ends with white space, which counts as part of it", u.object))

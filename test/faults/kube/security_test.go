@@ -185,7 +185,7 @@ func testUpgradeOpensNothing(t *testing.T, r *release, rotate func(*release)) {
 	r.expectSecured()
 }
 
-func TestOnlyADeletedUserGetsItsAccessAgain(t *testing.T) {
+func TestRemovedAccessReturnsOnlyByHand(t *testing.T) {
 	forEachHelm(t, func(t *testing.T, r *release) {
 		const values = oneBroker + `
 apply:
@@ -218,7 +218,13 @@ apply:
 		r.admin("", "users delete shop --yes")
 		r.upgrade(Chart(), values)
 		r.expectLogin("shop", "", "second")
-		rotate("third")
+		r.editSecret("skein-user-shop", "third")
+		r.upgrade(Chart(), values)
+		r.expectLogin("shop", "", "second", "third")
+
+		r.admin("by-hand", "users create shop --new-password-file -")
+		r.admin("", "apply --yes --file "+tempFile(t, []byte(values)))
+		rotate("fourth")
 		if got := access(); got != declared {
 			t.Errorf("the user returns with\n%s\nwant\n%s", got, declared)
 		}

@@ -14,13 +14,23 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// oldFile is older than the decisions of the test.
+// oldFile is older than the decisions of the test. It takes the path of a password.
 const oldFile = `
 topics:
   - {name: orders, partitions: 1, config: {retention: 1h}}
   - {name: jobs, partitions: 1}
+  - {name: edits, partitions: 1}
 queues:
   - {name: work, topics: [jobs], deadLetterTopic: none}
+  - {name: index, topics: [edits], ordering: latest}
+users:
+  - {name: ann, passwordFile: %[1]q}
+  - {name: bob, passwordFile: %[1]q}
+acls:
+  - {principal: ann, operations: [read], topics: [orders]}
+  - {principal: bob, operations: [read], topics: [orders]}
+quotas:
+  - {principal: bob, connections: 5}
 `
 
 // run returns the output of a command that must succeed. No argument in line may have a space.
@@ -50,18 +60,14 @@ func jobCommand(t *testing.T, file string) string {
 	return strings.NewReplacer(" - ", " ", "/etc/skein/skein.yaml", file).Replace(args)
 }
 
-// A cluster has taken over two topics through a link that still mirrors a third. An operator then makes
+// A cluster has taken over three topics through a link that still mirrors a fourth. An operator then makes
 // decisions, and everything that is older is replayed. deploy/validate covers the chart's number of brokers.
 func TestOldStatementsUndoNoDecision(t *testing.T) {
 	t.Parallel()
-	file := tempFile(t, oldFile)
+	file := tempFile(t, fmt.Sprintf(oldFile, tempFile(t, "a password")))
 	old := startCluster(t, 1)
 	old.run("", "apply --wait 1m -f "+file)
 	old.run("", "topics create mirrored -p 1")
-	old.addUsers()
-	for _, user := range []string{"ann", "bob"} {
-		old.run("", "acls add "+user+" --operation read --topic orders")
-	}
 	old.run(strings.Repeat("order\n", 20), "produce orders")
 	old.run("canceled\nwaiting\n", "produce jobs")
 
@@ -72,7 +78,7 @@ func TestOldStatementsUndoNoDecision(t *testing.T) {
 	c := startCluster(t, 1, "SKEIN_LINKS_FILE="+tempFile(t, links), "SKEIN_ARCHIVE_URL="+archive)
 	c.addUsers()
 	harness.Eventually(t, timeout, "the link's first sync", func() bool { return c.command(nil, "link", "sync", "old").Run() == nil })
-	c.run("", "link promote old orders jobs --quiet-period 1s")
+	c.run("", "link promote old orders jobs edits --quiet-period 1s")
 	if acls := c.run("", "acls list"); !strings.Contains(acls, "ann") {
 		t.Fatalf("the link has not copied the ACLs:\n%s", acls)
 	}
@@ -84,6 +90,7 @@ func TestOldStatementsUndoNoDecision(t *testing.T) {
 	c.run("", "acls remove ann --operation read --topic orders")
 	c.run("", "topics config orders --retention 30d --partitions 2")
 	c.run("", "queues config work --dead-letter-topic saved")
+	c.run("", "queues config index --ordering key")
 	c.run("", "jobs cancel work jobs:0:0 --yes")
 
 	for _, statement := range []struct {
@@ -112,6 +119,10 @@ func (c cluster) startProgram() {
 	orders := client.TopicSettings{Partitions: 1, Config: map[string]any{"retentionMs": "1h"}}
 	must(c.t, program.DeclareTopic(c.t.Context(), "orders", orders))
 	must(c.t, program.DeclareQueue(c.t.Context(), "work", "jobs", client.QueueSettings{DeadLetterTopic: new("")}))
+	err = program.DeclareQueue(c.t.Context(), "index", "edits", client.QueueSettings{Ordering: "latest"})
+	if !strings.Contains(fmt.Sprint(err), "queues config --ordering") {
+		c.t.Errorf("the declaration of the old ordering returned %v", err)
+	}
 }
 
 func (c cluster) checkDecisions() {
@@ -122,9 +133,10 @@ func (c cluster) checkDecisions() {
 		}
 	}
 	for line, want := range map[string]string{
-		"queues config work":     "saved",
-		"jobs get work jobs:0:0": "canceled (it will not run)",
-		"jobs get work jobs:0:1": "ready (a worker can take it)",
+		"queues config work":         "saved",
+		"queues config index --json": `"ordering": "key"`,
+		"jobs get work jobs:0:0":     "canceled (it will not run)",
+		"jobs get work jobs:0:1":     "ready (a worker can take it)",
 	} {
 		if out := c.run("", line); !strings.Contains(out, want) {
 			c.t.Errorf("%s lacks %q:\n%s", line, want, out)

@@ -76,6 +76,9 @@ func (s *Service) audit(c core.Caller, action, name string, detail any, err erro
 type AccountsState struct {
 	// MayHaveRemovals means that the cluster may have removed a user, ACL or quota, so it takes no accounts.
 	MayHaveRemovals bool `json:"mayHaveRemovals"`
+	// These are the digests of auth.Removed, for the commands that compare a file or a link with the cluster.
+	RemovedUsers []string `json:"removedUsers,omitempty"`
+	RemovedACLs  []string `json:"removedAcls,omitempty"`
 }
 
 // DescribeAccounts returns the zero state if authentication is off.
