@@ -62,3 +62,24 @@ func TestApplyBringsBackRemovedAccountsOnlyIfConfirmed(t *testing.T) {
 	a.wantText(a.apply("admin", file, 0, ""), "User shop changed", "+ deny write on topic payroll", "left out: allow")
 	a.run("shop", 0, "whoami")
 }
+
+func TestApplyChecksQueuesAgainstItsOtherEntries(t *testing.T) {
+	a := newApplyTest(t)
+	a.apply("admin", "topics: [old]", 0, "")
+	a.writes.Store(0)
+	const topics = "topics: [new, {name: table, config: {cleanupPolicy: compact}}, {name: old, config: {cleanupPolicy: compact}}]\n"
+	for file, want := range map[string]string{
+		topics + "queues: [{name: a, topics: new}, {name: b, topics: new}]":      "queue a also reads topic new",
+		"queues: [{name: a, topics: old, from: latest}, {name: b, topics: old}]": "queue a also reads topic old",
+		topics + "queues: [{name: a, topics: table}]":                            "topic table would be compacted",
+		topics + "queues: [{name: a, topics: old}]":                              "topic old would be compacted",
+		topics + "queues: [{name: a, topics: new, deadLetterTopic: table}]":      "dead-letter topic table would be compacted",
+		topics + "queues: [{name: a, topics: new, deadLetterTopic: new}]":        "would read its dead-letter topic",
+	} {
+		for _, flags := range []string{"--dry-run", "--yes"} {
+			a.wantText(a.apply("admin", file, 1, flags), want, "nothing was changed")
+		}
+	}
+	a.wantWrites(0)
+	a.apply("admin", topics+"queues: [{name: a, topics: new}, {name: b, topics: new, from: earliest}, {name: c, topics: new, from: latest}]", 0, "")
+}

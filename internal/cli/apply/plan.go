@@ -25,7 +25,8 @@ type planner struct {
 	steps        []step
 	unfinished   []user // that get their passwords after their ACLs
 	topicChanges []topics.Change
-	questions    []string // that a person must confirm, besides those about topics
+	questions    []string          // that a person must confirm, besides those about topics
+	readers      map[string]string // by topic, a queue to which an earlier step adds it
 	problems     []error
 	aborted      error // a failure that is no entry's fault
 }
@@ -35,6 +36,7 @@ type planner struct {
 // Accounts follow topics and queues, because an application that gained access earlier would create
 // those with default settings. The caller's own password is last, because it ends the caller's login.
 func (p *planner) plan(ctx context.Context) error {
+	p.readers = map[string]string{}
 	if err := p.loadAccounts(ctx); err != nil {
 		return command.Explain(err, "accounts")
 	}

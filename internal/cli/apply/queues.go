@@ -115,6 +115,9 @@ func (p *planner) planQueue(ctx context.Context, q queue) error {
 		}
 	}
 	added := without(q.topics, current.Topics)
+	if err := p.checkAgainstPlan(q, current.Queue, wanted, added, isNew); err != nil {
+		return err
+	}
 	existingTopics := slices.Clone(current.Topics)
 	for _, name := range added {
 		exists, err := p.requireTopic(ctx, name)

@@ -78,6 +78,12 @@ func (w Definition) without(fields []string) Definition {
 	return w
 }
 
+// Compacts reports whether the change creates a compacted topic, or changes one that is compacted afterward.
+func (c Change) Compacts() bool {
+	created := Definition{config: c.created.Config}.valuesOver(topology.TopicConfig{})
+	return created.Compacts() || c.next.Compacts()
+}
+
 // WarnOfDifferences calls warn for each part of the topic's definition that the change leaves out.
 func (c Change) WarnOfDifferences(warn func(string)) {
 	if c.ExtraPartitions > 0 {
