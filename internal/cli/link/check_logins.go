@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/skeinmq/skein/internal/cli/accounts"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/links/source"
 	"github.com/spf13/cobra"
@@ -24,7 +25,11 @@ func (a commands) readStandby(c *cobra.Command) (*source.Accounts, error) {
 		return nil, err
 	}
 	defer client.Close()
-	return source.ReadAccounts(c.Context(), client)
+	removed, err := accounts.ReadRemoved(c.Context(), client)
+	if err != nil {
+		return nil, err
+	}
+	return source.ReadAccounts(c.Context(), client, removed.HasACL)
 }
 
 // requireLogins fails unless it is known that no client would be locked out.

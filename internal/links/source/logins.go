@@ -41,14 +41,18 @@ type Accounts struct {
 	hasACLs   bool // they could be listed
 	isOpen    bool // authentication is off
 	isKafka   bool
+
+	isRemoved func(core.ACL) bool // set for a target
 }
 
-// ReadAccounts needs alter on the cluster.
-func ReadAccounts(ctx context.Context, client *apiclient.Client) (*Accounts, error) {
+// ReadAccounts returns the accounts of a link's target, and needs alter on the cluster. isRemoved reports
+// whether the target has removed an ACL, so that a link does not copy it.
+func ReadAccounts(ctx context.Context, client *apiclient.Client, isRemoved func(core.ACL) bool) (*Accounts, error) {
 	a, err := readUsersAndACLs(ctx, client)
 	if err != nil {
 		return nil, err
 	}
+	a.isRemoved = isRemoved
 	a.tokens, _, err = client.Tokens(ctx)
 	if err != nil {
 		return nil, err
@@ -212,6 +216,15 @@ func (l *Logins) compare(clients map[string]bool, target *Accounts, c *Check) {
 		isGranted := granted[principal] || isGrantedToAll
 		if clients[principal] && !isGranted {
 			l.LockedOut = append(l.LockedOut, Lockout{Principal: principal, Reason: "it has no ACL for a topic there, and the link would copy none"})
+		}
+	}
+	for _, acl := range c.copiedACLs {
+		_, isClient := clients[acl.Principal]
+		concernsClient := isClient || acl.Principal == core.AnyPrincipal
+		if concernsClient && target.isRemoved(acl) {
+			reason := fmt.Sprintf(`its ACL to %s %s %q was removed there, so the link does not copy it; "broker acls add" restores it`,
+				acl.Operation, acl.Resource, acl.Name)
+			l.LockedOut = append(l.LockedOut, Lockout{Principal: acl.Principal, Reason: reason})
 		}
 	}
 	for _, t := range l.Tokens {

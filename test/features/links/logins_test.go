@@ -59,6 +59,28 @@ func TestCheckNamesWhomTheStandbyWouldLockOut(t *testing.T) {
 	b.expect("The standby has every user and token", strict...)
 }
 
+func TestCheckNamesAnACLThatOnlyTheSourceHasGrantedAgain(t *testing.T) {
+	t.Parallel()
+	auth, login := authentication(t)
+	ctx, admin := t.Context(), core.Caller{Principal: core.Superuser}
+	read := []core.ACL{{Principal: "Cert:etl", Resource: core.ResourceTopic, Name: "t", Operation: core.OpRead}}
+	source := nodetest.Start(t, auth...)
+	source.Create("t", 1)
+	must(t, source.Core.SecurityAdmin.AddACLs(ctx, admin, read))
+	b := startTarget(t, source.KafkaAddr, login+", http-servers: '"+source.URL+"'", auth...)
+	check := b.checkAsAdmin(auth)
+	strict := append(check, "--fail-on-lockout")
+	b.expect("", "sync", "old")
+	b.expect("The standby has every user and token", strict...)
+
+	standby := b.Core.SecurityAdmin
+	must(t, standby.RemoveACLs(ctx, admin, read))
+	b.expect(`Cert:etl: its ACL to read topic "t" was removed there`, check...)
+	b.expect("error: the standby would lock out", strict...)
+	must(t, standby.AddACLs(ctx, admin, read))
+	b.expect("The standby has every user and token", strict...)
+}
+
 func TestCheckNamesTheAnonymousClientsOfAnOpenSource(t *testing.T) {
 	t.Parallel()
 	auth, _ := authentication(t)

@@ -37,9 +37,9 @@ var layers = [][]string{
 	{"internal/consuming/read", "internal/consuming/groupstate", "internal/consuming/keyorder"},
 	{"internal/consuming/blocked", "internal/consuming/groupadmin", "internal/queues/dlq", "internal/consuming/redelivery"},
 	{"internal/metadata/admin", "internal/metadata/growth", "internal/metadata/clusterretention", "internal/archive/backup", "internal/links", "internal/auth", "internal/consuming/kafkagroups", "internal/queues", "internal/transactions", "internal/auth/oidc", "internal/transactions/outbox", "internal/transport/producehttp", "internal/transport/polar", "internal/transport/kafka", "internal/transport/consumehttp", "internal/transport/adminhttp", "internal/transport/queuehttp", "internal/schedules", "internal/transport/schedulehttp", "internal/transport/sqs", "internal/metadata/registry", "internal/transport/registryhttp", "internal/transport/console", "internal/lag/native", "internal/lag/notify", "internal/transport/laghttp", "internal/replication/compaction", "internal/replication/scrub", "internal/consuming", "internal/health", "internal/interbroker", "internal/ownership", "internal/producing", "internal/replication", "internal/metadata/topics", "internal/discovery/kube", "internal/lag/zookeeper"},
-	{"internal/cli/accounts", "internal/cli/backups", "internal/cli/bench", "internal/cli/cluster", "internal/cli/groups", "internal/cli/jobs", "internal/cli/link", "internal/cli/queues", "internal/cli/records", "internal/cli/schedules", "internal/cli/schemas", "internal/cli/topics", "internal/cli/transactions"},
+	{"internal/cli/accounts", "internal/cli/backups", "internal/cli/bench", "internal/cli/cluster", "internal/cli/groups", "internal/cli/jobs", "internal/cli/queues", "internal/cli/records", "internal/cli/schedules", "internal/cli/schemas", "internal/cli/topics", "internal/cli/transactions"},
 	{"internal/views/groups", "internal/queues/push", "internal/views/reads", "internal/views/logview", "internal/views/retention", "internal/views/diskpressure", "internal/node/lifecycle", "internal/views/lagview"},
-	{"internal/cli/apply", "internal/views/archiveview"},
+	{"internal/cli/apply", "internal/cli/link", "internal/views/archiveview"},
 	{"internal/cli", "internal/monitor", "internal/node"},
 	{"cmd/broker", "examples/go/http", "examples/go/kafka"},
 }
