@@ -29,8 +29,8 @@ func (a commands) queuesSeekCommand() *cobra.Command {
 A seek to a time runs the finished jobs from then on again, except the canceled
 ones. It drops no job. A seek to latest or a later offset drops the jobs before
 the target, including waiting ones. A seek to earliest or an earlier offset runs
-all jobs from there on again. If a seek drops jobs, the command counts them and
-asks first.
+the jobs from there on again, except the canceled and purged ones. If a seek
+drops jobs, the command counts them and asks first.
 
 ` + seekTargets + `
 
