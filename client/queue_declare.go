@@ -31,8 +31,8 @@ type QueueSettings struct {
 
 // DeclareQueue creates a queue on a topic, or changes the given settings of an existing queue. A missing
 // topic is created with the defaults. Changing Delays or Filter fails with status 409, and so does
-// changing Ordering while the queue has unfinished jobs. topic can list several topics, as in
-// [WorkConfig]. They are added to those that the queue already reads.
+// changing Ordering, unless nobody has chosen one and the queue has no unfinished job. topic can list
+// several topics, as in [WorkConfig]. They are added to those that the queue already reads.
 // Lowering a limit logs a warning with its old value. If nothing differs, the caller needs only the
 // permission to describe the queue.
 func (c *Client) DeclareQueue(ctx context.Context, queue, topic string, s QueueSettings) error {

@@ -395,8 +395,8 @@ export class Client {
 
   /**
    * Creates a queue, or adds the topics to an existing queue and changes the given settings. A missing topic is
-   * created with the defaults. Changing delays or filter fails with status 409, and so does changing ordering while
-   * the queue has unfinished jobs.
+   * created with the defaults. Changing delays or filter fails with status 409, and so does changing ordering, unless
+   * nobody has chosen one and the queue has no unfinished job.
    * If nothing differs, the caller needs only the permission to describe the queue.
    */
   async declareQueue(queue: string, topic: Topics, settings: QueueDeclaration = {}): Promise<void> {

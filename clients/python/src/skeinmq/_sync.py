@@ -334,8 +334,8 @@ class Client(BaseClient):
         The settings are lease, max_deliveries, retry_delay, retry_delay_max, dead_letter_topic,
         max_leased, max_per_key, max_rate (such as "100/1m"), ordering, delays, filter, paused and
         from_. A missing topic is created with the defaults. An existing queue gains the topics, and
-        keeps its others. Changing delays or filter fails with 409, and so does changing ordering
-        while the queue has unfinished jobs.
+        keeps its others. Changing delays or filter fails with 409, and so does changing ordering,
+        unless nobody has chosen one and the queue has no unfinished job.
 
         ordering="key" runs the jobs of each key in order, and "latest" runs only its latest job.
 
