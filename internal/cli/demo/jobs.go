@@ -45,12 +45,18 @@ func (w worker) run(ctx context.Context, cfg client.Config) error {
 	return nil
 }
 
-// prepareJobs sets up the mailer and its schedules.
+// prepareJobs creates the queues, and the mailer's schedules.
 func prepareJobs(ctx context.Context, api *apiclient.Client) error {
-	settings := map[string]any{"topics": []string{customerMail}, "retryDelay": "1m", "maxDeliveries": 4, "maxRate": "20/s"}
-	_, err := api.Call(ctx, http.MethodPut, apiclient.QueuePath("mailer"), settings, nil)
-	if err != nil && apiclient.StatusOf(err) != http.StatusConflict {
-		return err
+	queues := map[string]map[string]any{
+		"shipping": {"topics": []string{orders}, "from": "earliest"},
+		"receipts": {"topics": []string{orders}, "from": "earliest"},
+		"mailer":   {"topics": []string{customerMail}, "retryDelay": "1m", "maxDeliveries": 4, "maxRate": "20/s"},
+	}
+	for name, settings := range queues {
+		_, err := api.Call(ctx, http.MethodPut, apiclient.QueuePath(name), settings, nil)
+		if err != nil && apiclient.StatusOf(err) != http.StatusConflict {
+			return err
+		}
 	}
 	schedules := map[string]apiclient.NewSchedule{
 		"stock-report":  {Every: "30s", Value: mail{To: "warehouse@example.com", Template: "stock-report"}.encode()},
