@@ -271,6 +271,32 @@ func TestConsumeGroupWaitsForWhatIsThere(t *testing.T) {
 	}
 }
 
+// A new member can appear in its group's description before its partitions do.
+func TestConsumeGroupWaitsForItsAssignment(t *testing.T) {
+	t.Parallel()
+	b := stocked(t)
+	var described atomic.Int32
+	b.Inject(func(w http.ResponseWriter, r *http.Request) bool {
+		switch {
+		case described.Load() >= 2:
+			return false
+		case r.URL.Path == "/v1/consumer/poll":
+			w.WriteHeader(http.StatusNoContent)
+		case r.URL.Path == "/v1/groups/g":
+			described.Add(1)
+			w.Header().Set("Content-Type", "application/json")
+			_, _ = w.Write([]byte(`{"name":"g","members":[{"id":"c"}],"partitions":[]}`))
+		default:
+			return false
+		}
+		return true
+	})
+	r := run(t, b, "", "consume", "orders", "-g", "g", "--consumer-id", "c", "-f", "%o")
+	if len(r.out) != 8 || r.code != 0 {
+		t.Errorf("exit code %d, stdout %q, stderr %q; want 8 records", r.code, r.out, r.err)
+	}
+}
+
 func TestConsumeGroupWithoutPartitions(t *testing.T) {
 	t.Parallel()
 	b := stocked(t)

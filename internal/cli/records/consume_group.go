@@ -165,11 +165,15 @@ func (r *consumer) atEnd(ctx context.Context, idleSince time.Time) (bool, error)
 			others++
 		}
 	}
+	isUnassigned := own == 0 && others == 0 // the topics exist, so their lag is not known yet
 	switch {
 	case own == 0 && others > 0:
 		r.Notef("Nothing to read: all partitions are assigned to other members; see 'broker groups describe %s'.", r.flags.group)
-	case behind > 0 && time.Since(idleSince) < deliveryTimeout:
+	case (behind > 0 || isUnassigned) && time.Since(idleSince) < deliveryTimeout:
 		return false, nil
+	case isUnassigned:
+		return true, fmt.Errorf("no partition was assigned within %s; see 'broker groups describe %s' and 'broker cluster status'",
+			command.FormatDuration(deliveryTimeout), r.flags.group)
 	case behind > 0:
 		return true, fmt.Errorf("%d pending records were not delivered within %s; see 'broker groups describe %s' and 'broker cluster status'",
 			behind, command.FormatDuration(deliveryTimeout), r.flags.group)
