@@ -566,6 +566,9 @@ paths:
             Skein-Suspect-Ms:
               description: How long that record needs to run alone, at most an hour. Without this header, allow it two leases.
               schema: { type: integer }
+            Skein-At-Most-Once:
+              description: The queue has `maxDeliveries` 1. Once a job has started, do not extend it with `started=false`, and count its nack if you interrupt it.
+              schema: { type: string, const: "true" }
             Skein-Created: { $ref: "#/components/headers/QueueCreated" }
             Skein-Lost-Acks: { $ref: "#/components/headers/LostAcks" }
             Preference-Applied: { $ref: "#/components/headers/AcksPending" }

@@ -96,13 +96,14 @@ func checkTopics(list string) error {
 
 // A delivery is the response to a receive.
 type delivery struct {
-	jobs     []*Job
-	lease    time.Duration
-	suspect  bool          // the only job may have crashed a worker
-	turn     time.Duration // the suspect's; 0 if the broker names none
-	created  bool
-	lostAcks []*Job
-	ackErr   error // the acks must be repeated
+	jobs       []*Job
+	lease      time.Duration
+	suspect    bool          // the only job may have crashed a worker
+	turn       time.Duration // the suspect's; 0 if the broker names none
+	atMostOnce bool          // the queue repeats no job that has started
+	created    bool
+	lostAcks   []*Job
+	ackErr     error // the acks must be repeated
 }
 
 // workerOptions are what Work adds to a receive.
@@ -156,6 +157,7 @@ func (c *Client) receive(ctx context.Context, r ReceiveRequest, o workerOptions)
 
 	d.lease = millisecondsIn(res.header, "Skein-Lease-Ms")
 	d.turn = millisecondsIn(res.header, "Skein-Suspect-Ms")
+	d.atMostOnce = res.header.Get("Skein-At-Most-Once") == "true"
 	d.created = res.header.Get("Skein-Created") != ""
 	if res.header.Get("Preference-Applied") == "respond-async" {
 		d.ackErr = errAcksPending

@@ -22,7 +22,8 @@ type WorkConfig struct {
 	// the queue's setting. It does not limit how long a job may run.
 	Lease time.Duration
 	// StopTimeout is how long running jobs may continue once Work is stopping. Their contexts are then
-	// canceled, and those that fail return to the queue without using up a delivery. The default is 30 seconds.
+	// canceled, and those that fail return to the queue without using up a delivery, unless the queue allows
+	// only one. The default is 30 seconds.
 	StopTimeout time.Duration
 	// MaxJobs, if positive, makes Work return after this many deliveries.
 	MaxJobs int
@@ -51,7 +52,8 @@ var errWorkStopped = &interruption{"the worker stopped before the job finished",
 // Work creates a missing queue when it starts. It retries transient failures, and waits for a missing
 // topic or a queue that was deleted later. When ctx is done or a failure is permanent, it stops
 // receiving and waits for the running jobs. It then returns that failure, or else nil. From the start
-// of a stop, the death of the process costs its jobs nothing.
+// of a stop, the death of the process costs its jobs nothing. But a queue with one delivery repeats no
+// job that has started.
 //
 // It is a permanent failure if 100 handlers that Work has given up are still running. After a permanent
 // failure, Work waits for a handler only until 6 seconds after StopTimeout.

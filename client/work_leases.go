@@ -38,13 +38,15 @@ func (h *heldJob) isOpen(job *Job) bool { return !h.lost && job.verdict.Load() =
 func (s *jobSlots) modeOf(job *Job) leaseMode {
 	isWaitingSuspect := job == s.suspect && !s.inTurn
 	isBesideSuspect := job != s.suspect && s.inTurn
-	if s.stopping || isWaitingSuspect || isBesideSuspect {
+	isBlameless := s.stopping || isBesideSuspect
+	mayRepeat := !s.source.atMostOnce.Load()
+	if isWaitingSuspect || (isBlameless && mayRepeat) {
 		return modeExempt
 	}
 	return modeNormal
 }
 
-// beginStop exempts all jobs, because a SIGKILL may follow.
+// beginStop exempts the jobs, because a SIGKILL may follow.
 func (s *jobSlots) beginStop() {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -139,7 +139,7 @@ func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
 		}
 		failure = cmp.Or(failure, own.err) // an ack now would drop the outputs of a failed Ack
 	}
-	if interrupted {
+	if interrupted && !s.source.atMostOnce.Load() {
 		job.logger().Warn("the stop interrupted a job; it will be delivered again")
 		s.report(ctx, job, "nack", settleOptions{Count: new(false)})
 		return

@@ -25,6 +25,8 @@ type jobSource struct {
 	log   *slog.Logger
 	lease atomic.Int64 // the latest one, in nanoseconds
 
+	atMostOnce atomic.Bool // as of the latest jobs
+
 	requests sync.WaitGroup // receives, which may outlast the call that made them
 
 	// Only the receiver uses these.
@@ -65,6 +67,9 @@ func (s *jobSource) receive(ctx context.Context, limit int, acks []*Job) (delive
 	s.joined = true
 	s.removed = false
 	s.setLease(d.lease)
+	if len(d.jobs) > 0 {
+		s.atMostOnce.Store(d.atMostOnce)
+	}
 	if d.created {
 		s.announce(ctx)
 	}

@@ -346,6 +346,21 @@ func TestWorkStopCostsAJobNothing(t *testing.T) {
 	})
 }
 
+func TestWorkStopRepeatsNoJobOfAQueueWithOneDelivery(t *testing.T) {
+	withTimeline(t, WorkConfig{StopTimeout: 10 * time.Second}, func(l *timeline) {
+		l.ready <- func(w http.ResponseWriter) {
+			w.Header().Set("Skein-At-Most-Once", "true")
+			fmt.Fprint(w, fakeJobs("a:1h", "b:nack"))
+		}
+		l.at(5)
+		l.stop()
+		l.at(20)
+		l.want("14s extend a b", "15s nack a")
+		l.want("15s nack b")
+		l.wantNo("exempt", "release")
+	})
+}
+
 func TestWorkLetsNoExtensionUndoAStop(t *testing.T) {
 	withTimeline(t, WorkConfig{}, func(l *timeline) {
 		l.set(func() { l.extendDelay = 500 * time.Millisecond })

@@ -15,6 +15,7 @@ package queues
 import (
 	"context"
 	"fmt"
+	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -138,6 +139,7 @@ type Service struct {
 	Leader      *Leader
 
 	cached      *catalog.Cache
+	atMostOnce  sync.Map // the results being sent for which IsAtMostOnce holds
 	seen        seenWorkers
 	waiters     *jobWaiters
 	extensions  extensionBatcher

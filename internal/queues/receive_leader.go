@@ -40,6 +40,8 @@ type leaseResult struct {
 	Lease   time.Duration `json:"lease,omitempty"`
 	Suspect bool          `json:"suspect,omitempty"`
 	Turn    time.Duration `json:"turn,omitempty"` // of the suspect
+	// AtMostOnce means that the queue repeats no job that has started.
+	AtMostOnce bool `json:"atMostOnce,omitempty"`
 	// RepeatedID is the id of the leases that leaseRequest.Repeat has found.
 	RepeatedID uint64 `json:"repeatedId,omitempty"`
 
@@ -92,6 +94,7 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 		result.Lease = result.Partitions[0].Lease
 		result.Suspect = tk.suspect
 		result.Turn = tk.turn
+		result.AtMostOnce = tk.atMostOnce
 		return result, nil
 	}
 	if r.Lingers { // only without records, whose leases the wait would shorten

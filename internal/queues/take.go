@@ -40,6 +40,7 @@ type take struct {
 	leased         []leasedPartition
 	suspect        bool          // the only leased record is one
 	turn           time.Duration // of that suspect
+	atMostOnce     bool          // the queue repeats no job
 	created        core.QueueCreation
 	letters        letterWait
 }
@@ -172,6 +173,7 @@ func (tk *take) tryFrom(ctx context.Context, t *topology.Topic, f *feed, mark ui
 		tk.bytes -= size
 		tk.suspect = plan.Alone
 		tk.turn = plan.Turn
+		tk.atMostOnce = plan.IsAtMostOnce()
 		return nil
 	}
 }

@@ -173,6 +173,15 @@ class Stops(WorkerCase):
         self.assertEqual(self.state(long.id), ("ready", 0))
         self.assertEqual(self.state(failing.id), ("waiting", 1))
 
+    def test_queue_with_one_delivery_repeats_no_job(self) -> None:
+        self.client.declare_queue(self.topic, self.topic, max_deliveries=1)
+        self.work(self.hang, stop_timeout=1)
+        job = self.start("long")
+        self.stop.set()
+        eventually(lambda: self.state(job.id)[0] != "leased")
+        self.assertEqual(self.state(job.id)[0], "dead")
+        self.assertFalse(self.has_reserved())
+
     def test_canceling_work_uses_up_no_delivery(self) -> None:
         job_id = self.client.produce(self.topic, 1).id
         client = self.connect_async()

@@ -115,10 +115,12 @@ export class Leases {
     if (expires && performance.now() - this.#orderedAt > TICK_MS) this.#orderStandby();
   }
 
-  /** Reports whether the end of the process would be no fault of the job. */
+  /** Reports whether the end of the process should cost the job nothing. */
   #shouldReserve(job: Job): boolean {
-    if (this.#lifetime.stopping) return true;
-    return this.#inTurn ? job !== this.#suspect : job === this.#suspect;
+    if (job === this.#suspect && !this.#inTurn) return true;
+    if (this.#source.atMostOnce) return false;
+    const isBesideSuspect = this.#inTurn && job !== this.#suspect;
+    return this.#lifetime.stopping || isBesideSuspect;
   }
 
   #open(): [Job, Lease][] {

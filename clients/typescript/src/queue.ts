@@ -49,6 +49,8 @@ export interface Delivery<T> {
   suspect: boolean;
   /** How long a suspect runs alone, or 0 if the broker names no time. */
   turnMs: number;
+  /** The queue repeats no job that has started. */
+  atMostOnce: boolean;
   created: boolean;
   /** Undefined if the broker did not wait for the acks, which must then be repeated. */
   lostAcks: Job[] | undefined;
@@ -86,6 +88,7 @@ export function receiveCall<T>(queue: string, topic: Topics, options: Receive): 
       leaseMs: Number(headers["skein-lease-ms"] ?? 0),
       suspect: headers["skein-suspect"] === "true",
       turnMs: Number(headers["skein-suspect-ms"] ?? 0),
+      atMostOnce: headers["skein-at-most-once"] === "true",
       created: headers["skein-created"] !== undefined,
       lostAcks: lostAcks(acks, headers),
     }),

@@ -16,6 +16,8 @@ export class Source<T> {
   readonly queue: string;
   /** The latest lease. */
   leaseMs: number;
+  /** The queue repeats no job that has started, as of the latest jobs. */
+  atMostOnce = false;
   /** The credentials of the latest request. */
   authorization: string | undefined;
   readonly late: LateReceives;
@@ -69,6 +71,7 @@ export class Source<T> {
     this.#removed = this.#failing = false;
     this.leaseMs = delivery.leaseMs || this.leaseMs;
     const { jobs } = delivery;
+    if (jobs.length > 0) this.atMostOnce = delivery.atMostOnce;
     if (delivery.created) await this.#announce();
 
     // After a slow transfer or a blocked event loop, another worker may have these jobs by now.

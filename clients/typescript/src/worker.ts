@@ -366,7 +366,8 @@ export class Worker<T> {
         const reason = `the job timed out after ${this.#jobTimeoutMs / 1000}s`;
         this.#abandon(job, run, reason, nackCall(job, reason));
       } else if (stopIsOverdue) {
-        this.#abandon(job, run, "the worker stopped before the job finished", giveBackCall([job]));
+        const reason = "the worker stopped before the job finished";
+        this.#abandon(job, run, reason, this.#source.atMostOnce ? nackCall(job, reason) : giveBackCall([job]));
       } else {
         this.#abortIfLost(job, run, now);
       }

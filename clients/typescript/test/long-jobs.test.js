@@ -154,6 +154,17 @@ check("the standby thread reserves during a stop", async (topic) => {
   assert.ok(!scene.extensions(job).includes(true));
 });
 
+check("a stop repeats no job of a queue with one delivery", async (topic) => {
+  const scene = new Scene(topic);
+  await client.declareQueue(topic, topic, { maxDeliveries: 1 });
+  await scene.work(scene.hang, { stopTimeoutMs: 1000 });
+  const job = await scene.start("long");
+  scene.stop.abort();
+  await scene.working;
+  assert.equal((await client.getJob(topic, job.id)).state, "dead");
+  assert.ok(!scene.extensions(job).includes(false));
+});
+
 check("only an ordinary failure in a stop uses up a delivery", async (topic) => {
   const scene = new Scene(topic);
   /** @param {LeasedJob} job */

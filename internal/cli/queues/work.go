@@ -58,7 +58,8 @@ Each command has its own process group. At a timeout, a forced cancel or the los
 of the lease, the group gets SIGTERM, and SIGKILL within 5 seconds.
 
 After a signal, no more records are received, and running commands may finish.
-A second signal kills them. An interrupted record keeps its delivery.`,
+A second signal kills them. An interrupted record keeps its delivery, unless the
+queue allows only one.`,
 		Example: `  broker queues work resize --topic jobs --concurrency 8 -- ./resize.sh
   broker queues work resize --topic urgent --topic jobs -- ./resize.sh
   broker queues work mail --topic signups -- sh -c './welcome "$(jq -r .address)"'`,

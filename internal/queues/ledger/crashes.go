@@ -28,10 +28,12 @@ const reasonCrashes = "the lease expired %d times in a row; the job may crash it
 
 func (f *fields) isSuspect() bool { return f.Crashes >= suspectCrashes }
 
-// countsCrashes reports whether those rules apply to a lease. Kafka, SQS and webhooks have their own. A
-// queue with one delivery repeats no job, whatever has ended its lease.
+// IsAtMostOnce reports whether the queue repeats no job that has started, whatever has ended its lease.
+func (d *Definition) IsAtMostOnce() bool { return d.MaxDeliveries == 1 }
+
+// countsCrashes reports whether those rules apply to a lease. Kafka, SQS and webhooks have their own.
 func (d *Definition) countsCrashes(e *entry) bool {
-	return e.Session == 0 && !e.TimesOut && d.MaxDeliveries != 1
+	return e.Session == 0 && !e.TimesOut && !d.IsAtMostOnce()
 }
 
 // countCrash is step 1, for a lease that has expired. A job that crashes its worker does so after about

@@ -29,6 +29,7 @@ type API struct {
 	DeadLetters  core.DeadLetters
 	Reads        Reads
 	FeatureLevel func() topology.FeatureLevel
+	IsAtMostOnce func(*core.ReceiveResult) bool
 }
 
 // Register adds the routes to r.

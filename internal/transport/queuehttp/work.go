@@ -37,7 +37,7 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 	req.Acks = options[ackOption]
 	req.AsyncAcks = prefersAsync(r.Header)
 	return a.Queues.Receive(r.Context(), httpd.CallerOf(r), req, func(res *core.ReceiveResult) (int, error) {
-		setReceiveHeaders(w, &req, res)
+		a.setReceiveHeaders(w, &req, res)
 		if res.Records == 0 {
 			w.WriteHeader(http.StatusNoContent)
 			return 0, nil
@@ -71,7 +71,7 @@ func receivedTopics(options url.Values) (topics []string) {
 }
 
 // setReceiveHeaders reports what the body, an array of records, has no place for.
-func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *core.ReceiveResult) {
+func (a *API) setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *core.ReceiveResult) {
 	h := w.Header()
 	if res.Lease > 0 {
 		h.Set("Skein-Lease-Ms", strconv.FormatInt(res.Lease.Milliseconds(), 10))
@@ -81,6 +81,9 @@ func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *cor
 	}
 	if res.Turn > 0 {
 		h.Set("Skein-Suspect-Ms", strconv.FormatInt(res.Turn.Milliseconds(), 10))
+	}
+	if a.IsAtMostOnce(res) {
+		h.Set("Skein-At-Most-Once", "true")
 	}
 	if res.AcksPending {
 		h.Set("Preference-Applied", respondAsync)

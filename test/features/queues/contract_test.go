@@ -45,6 +45,7 @@ func suspect(q *queue) {
 		q.awaitCounts("backlog=1")
 	}
 	r := q.receiveBesideTraffic("")
+	q.wantHeader(r, "Skein-At-Most-Once", "")
 	q.wantHeader(r, "Skein-Suspect", "true")
 	q.wantHeader(r, "Skein-Suspect-Ms", "2002") // twice the lease, which is rounded up
 	jobs := nodetest.Decode[[]job](q, r)
@@ -93,6 +94,9 @@ func postpone(q *queue) {
 	q.create(`"maxDeliveries":1`)
 	q.produce("", "a1")
 	q.settle("nack?count=false", q.takeOne("a1", 1))
+	r := q.want(200, receivePath+"wait=30s", "")
+	q.wantHeader(r, "Skein-At-Most-Once", "true")
+	q.settle("nack?count=false", nodetest.Decode[[]job](q, r)...)
 	j := q.takeOne("a1", 1)
 	q.want(400, "POST /v1/queues/$Q/nack?count=false&dead=true", receipts(j))
 	q.settle("nack?count=false&delay=1h", j)

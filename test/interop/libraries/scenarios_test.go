@@ -35,6 +35,7 @@ var scenarios = []struct {
 	{"new queue", newQueue},
 	{"stop", gracefulStop},
 	{"stop timeout", stopTimeout},
+	{"stop with one delivery", stopWithOneDelivery},
 	{"second signal", secondSignal},
 	{"postpone", postpone},
 	{"priorities", priorities},
@@ -252,12 +253,20 @@ func gracefulStop(s *scene) {
 
 // An interrupted job keeps its only delivery, and is due at once.
 func stopTimeout(s *scene) {
-	s.create(`"maxDeliveries":1,"retryDelay":"1h"`, "wait")
+	s.create(`"maxDeliveries":2,"retryDelay":"1h"`, "wait")
 	w := s.start("STOP_TIMEOUT=0.2")
 	w.awaitOutput("start wait")
 	w.stop(s.T, syscall.SIGTERM)
 	s.wantCounts(counts{Backlog: 1})
 	s.awaitNoProcess()
+}
+
+func stopWithOneDelivery(s *scene) {
+	s.create(`"maxDeliveries":1`, "wait")
+	w := s.start("STOP_TIMEOUT=0.2")
+	w.awaitOutput("start wait")
+	w.stop(s.T, syscall.SIGTERM)
+	harness.Eventually(s, timeout, "the job is dead", func() bool { return s.counts() == counts{Dead: 1} })
 }
 
 func secondSignal(s *scene) {

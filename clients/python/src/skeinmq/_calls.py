@@ -115,6 +115,8 @@ class Delivery:
     """The only job may have crashed a worker."""
     turn: float
     """The seconds for which a suspect runs alone, or 0 if the broker names none."""
+    at_most_once: bool
+    """The queue repeats no job that has started."""
     created: bool
     lost_acks: list[Job] | None
     """None if the acks are not confirmed yet, and must be repeated."""
@@ -361,6 +363,7 @@ def receive(
             lease=int(headers.get("skein-lease-ms", 0)) / 1000,
             suspect=headers.get("skein-suspect") == "true",
             turn=int(headers.get("skein-suspect-ms", 0)) / 1000,
+            at_most_once=headers.get("skein-at-most-once") == "true",
             created="skein-created" in headers,
             lost_acks=lost if confirmed else None,
             cluster_id=headers.get("skein-cluster-id", ""),

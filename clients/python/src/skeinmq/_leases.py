@@ -78,12 +78,13 @@ class Leases:
                 done.wait(RETRY_PAUSE - TICK)
 
     def _should_reserve(self, job: Job) -> bool:
-        """Report whether the end of the process would be no fault of the job."""
-        if self._is_stopping():
+        """Report whether the end of the process should cost the job nothing."""
+        if job is self._suspect and not self._in_turn:
             return True
-        if self._in_turn:
-            return job is not self._suspect
-        return job is self._suspect
+        if self._source.at_most_once:
+            return False
+        is_beside_suspect = self._in_turn and job is not self._suspect
+        return self._is_stopping() or is_beside_suspect
 
     def _open(self) -> list[tuple[Job, Lease]]:
         return [

@@ -28,6 +28,8 @@ class Source:
         """The latest lease, in seconds."""
         self.own_lease = lease
         """Replaces the queue's setting."""
+        self.at_most_once = False
+        """The queue repeats no job that has started, as of the latest jobs."""
         self.late = LateReceives(session, delays_exit=False)
         self._topics = _calls.topic_list(topic)
         self._names = ", ".join(self._topics)
@@ -53,6 +55,8 @@ class Source:
         self._cluster_id = delivery.cluster_id
         self._removed = self._failing = False
         self.lease = delivery.lease or self.lease
+        if delivery.jobs:
+            self.at_most_once = delivery.at_most_once
         if delivery.created:
             self._announce()
         return delivery

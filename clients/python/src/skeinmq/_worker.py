@@ -41,6 +41,7 @@ from ._trace import trace_fields
 
 _MAX_CARRIED_ACKS = 500
 _MAX_STALL_LEASE = 600
+_STOPPED = "the worker stopped before the job finished"
 
 _suspect_turns = ProcessPools(threading.Lock)
 """Held during a suspect's turn, so that no two suspects meet in a process."""
@@ -119,7 +120,7 @@ class Worker(Service[Job]):
             self._log_failure(job, failure)
             self._release([job], [])
         elif job.lease_lost or canceled_with_worker:  # the handler may have given up by returning
-            self.spawn(self._report, job, partial(_give_back, [job]))
+            self.spawn(self._report, job, partial(self._nack_interrupted, job))
         else:
             self._log_failure(job, failure)
             self.spawn(self._report, job, partial(self._nack, job, failure))
@@ -143,8 +144,7 @@ class Worker(Service[Job]):
 
     def _abandon_all(self) -> None:
         self._out_of_time = True
-        reason = "the worker stopped before the job finished"
-        self._abandon(math.inf, reason, lambda job: _give_back([job]))
+        self._abandon(math.inf, _STOPPED, self._nack_interrupted)
 
     def _interrupt_lost(self, now: float) -> None:
         with self._lock:
@@ -365,6 +365,11 @@ class Worker(Service[Job]):
             reason = str(failure) or f"the handler raised {type(failure).__name__}"
             return _calls.nack(job, failure.delay, reason, trace=trace)
         return _calls.nack(job, None, describe(failure), trace=trace)
+
+    def _nack_interrupted(self, job: Job) -> Call[list[Job]]:
+        if self._source.at_most_once:
+            return _calls.nack(job, None, _STOPPED)
+        return _give_back([job])
 
     def _report(self, job: Job, result: Callable[[], Call[list[Job]]]) -> None:
         """Send a result, through any outage unless the worker is stopping."""
