@@ -7,18 +7,20 @@ import "time"
 //
 //  1. A crash is the expiry of a lease whose job had started. A job counts its crashes until a worker
 //     reports a result.
-//  2. From its second crash on, it is a suspect. It is alone in its response, and its worker gives it a turn
+//  2. From its third crash on, it is a suspect. It is alone in its response, and its worker gives it a turn
 //     in which no other job can be blamed.
 //  3. Only the crash of a suspect can be fatal: its sixth, or that of its last delivery. Any other job
 //     gets its last delivery again.
 //
 // An expiry is no crash if the holder has rules of its own, or if the brokers may have caused it.
 //
+// Suspects run one at a time, so two kills of a worker, as by a failed rollout, must not make any.
+//
 // Counting deliveries would need no state of its own. But a job that has only failed during an outage would
 // then be a suspect after one kill, and one that does crash would do so until its deliveries are used up.
 
 const (
-	suspectCrashes = 2
+	suspectCrashes = 3
 	fatalCrashes   = 6
 	maxTurn        = time.Hour
 )

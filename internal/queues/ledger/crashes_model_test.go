@@ -60,7 +60,7 @@ func (m *reference) expireLease(offset topology.Offset, isOrdinary bool) {
 	if !job.inherited {
 		job.crashes++
 	}
-	hasCrashedAlone := !job.inherited && job.crashes > 2
+	hasCrashedAlone := !job.inherited && job.crashes > 3
 	isSixth := job.crashes >= 6 && m.maxDeliveries > 0
 	switch {
 	case hasCrashedAlone && (isSixth || m.isLastDelivery(offset)):
@@ -72,7 +72,7 @@ func (m *reference) expireLease(offset topology.Offset, isOrdinary bool) {
 	}
 }
 
-// checkSuspects expects a job to be alone in its response after two crashes, and only then.
+// checkSuspects expects a job to be alone in its response after three crashes, and only then.
 func (m *reference) checkSuspects(plan Plan) {
 	if m.batches {
 		return
@@ -80,7 +80,7 @@ func (m *reference) checkSuspects(plan Plan) {
 	for _, offset := range plan.Ready {
 		crashes := m.rows[offset].crashes
 		isAlone := plan.Alone && len(plan.Ready) == 1 && plan.Turn >= 2*referenceLease
-		m.check(isAlone == (crashes >= 2), fmt.Sprintf("job %d has had %d crashes, and is planned with %v", offset, crashes, plan.Ready))
+		m.check(isAlone == (crashes >= 3), fmt.Sprintf("job %d has had %d crashes, and is planned with %v", offset, crashes, plan.Ready))
 	}
 }
 

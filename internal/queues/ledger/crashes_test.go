@@ -40,7 +40,7 @@ func (w *world) wantTurn(want time.Duration) {
 func TestQ5OnlyTheCrashingJobDies(t *testing.T) {
 	const culprit = 1
 	for _, c := range []struct{ maxDeliveries, failures, crashes int }{
-		{30, 0, 6}, {30, 10, 6}, {30, 28, 3}, {30, 29, 3}, {5, 0, 5}, {3, 0, 3}, {2, 0, 3}, {2, 1, 3},
+		{30, 0, 6}, {30, 10, 6}, {30, 28, 4}, {30, 29, 4}, {5, 0, 5}, {3, 0, 4}, {2, 0, 4}, {2, 1, 4},
 	} {
 		t.Run(fmt.Sprintf("%+v", c), func(t *testing.T) {
 			w := withRecords(t, fmt.Sprintf(`{"maxDeliveries":%d}`, c.maxDeliveries), 0, 0, 0)
@@ -67,10 +67,11 @@ func TestQ5OnlyTheCrashingJobDies(t *testing.T) {
 	}
 }
 
-func TestQ5OneKillSuspectsNobody(t *testing.T) {
+func TestQ5TwoKillsSuspectNobody(t *testing.T) {
 	w := withRecords(t, thirtyDeliveries, 0, 0)
-	for range 10 {
+	for range 5 {
 		w.failWith(0, 1)
+		w.crashWith(0, 1)
 		w.crashWith(0, 1)
 	}
 	w.receive(0, 1)
@@ -170,8 +171,9 @@ func TestQ5TurnIsTwiceTheLastRun(t *testing.T) {
 		}
 		w.settle(d, v)
 	}
-	w.crashWith(0)
-	w.crashWith(0)
+	for range suspectCrashes {
+		w.crashWith(0)
+	}
 	w.wantTurn(time.Minute)
 
 	d := w.receive(0)[0]
@@ -188,8 +190,9 @@ func TestQ5TurnIsTwiceTheLastRun(t *testing.T) {
 func TestQ5SuspectSurvivesParkingFailoverAndBackup(t *testing.T) {
 	w := withRecords(t, thirtyDeliveries, 0)
 	w.pool.Charge("other", w.pool.Limit()/2) // every waiting job is parked
-	w.crashWith(0)
-	w.crashWith(0)
+	for range suspectCrashes {
+		w.crashWith(0)
+	}
 	w.must(w.q().Retry(w.records[0], time.Second))
 	w.check(w.q().entries.parked.count() == 1, "the job is not parked")
 	w.q().writeState()

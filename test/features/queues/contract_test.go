@@ -40,7 +40,7 @@ func (q *queue) receiveBesideTraffic(query string) nodetest.Response {
 func suspect(q *queue) {
 	q.create(`"maxDeliveries":2`)
 	q.produce("partition=0", "a1")
-	for range 2 {
+	for range 3 {
 		q.take("lease=1s", "a1")
 		q.awaitCounts("backlog=1")
 	}

@@ -160,11 +160,11 @@ func deadLetters(q *queue) {
 	q.letters().wantNone()
 }
 
-// After two crashes a record is alone in its response, and only then does a crash kill it (Q5).
+// After three crashes a record is alone in its response, and only then does a crash kill it (Q5).
 func expiredDeliveries(q *queue) {
 	q.create(`"maxDeliveries":2`)
 	q.produce("partition=0", "a1", "a2")
-	for range 2 {
+	for range 3 {
 		q.take("lease=1s", "a1", "a2")
 		nodetest.Await(q, "both leases to end", func() bool { return q.status().Leased == 0 })
 	}

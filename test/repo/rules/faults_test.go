@@ -326,7 +326,7 @@ var faults = []fault{
 	{"Q5", "internal/queues/ledger/plan.go", "return e.isSuspect()", "return false", "TestQ5SuspectsAreDeliveredAlone"},
 	{"Q5", "internal/queues/ledger/crashes.go", "e.Crashes >= fatalCrashes || ", "", "TestQ5OnlyTheCrashingJobDies"},
 	{"Q5", "internal/queues/ledger/transitions.go", "case isToBlame &&", "case (isToBlame || true) &&", "TestQ5OnlyTheCrashingJobDies"},
-	{"Q5", "internal/queues/ledger/crashes.go", "f.Crashes = 0", "f.Crashes = min(f.Crashes, 1)", "TestQ5OneKillSuspectsNobody"},
+	{"Q5", "internal/queues/ledger/crashes.go", "f.Crashes = 0", "f.Crashes = min(f.Crashes, 1)", "TestQ5TwoKillsSuspectNobody"},
 	{"Q5", "internal/queues/ledger/transitions.go", "if !e.excused {", "if true {", "TestQ5ExpiriesThatAreNoCrashes"},
 	{"Q6", "internal/queues/ledger/scan.go", "if first == nil {", "if first == nil || len(first.successors) == maxSuccessors {", "TestQ6StuckKeyTakesOneEntry"},
 	{"Q6", "internal/queues/ledger/batches.go", "i > 0 || isStopping", "i > 0 || isStopping || slices.ContainsFunc(q.batchOf(key), (*entry).isRunning)", "TestQ6JobWaitsOnlyForThoseAheadOfIt"},
