@@ -128,7 +128,7 @@ type Client struct {
 
 	receiveHeader http.Header // names the worker; not modified
 
-	suspectTurn sync.Mutex // held by the worker that runs a suspect, so that those of two queues never meet
+	turns suspectTurns
 
 	mu        sync.Mutex
 	consumers map[*Consumer]struct{} // open consumers; guarded by mu

@@ -36,8 +36,9 @@ func (h *heldJob) isOpen(job *Job) bool { return !h.lost && job.verdict.Load() =
 
 // modeOf returns how a job must be extended. It requires s.mu.
 func (s *jobSlots) modeOf(job *Job) leaseMode {
-	isWaitingSuspect := job == s.suspect && !s.inTurn
-	isBesideSuspect := job != s.suspect && s.inTurn
+	inTurn := s.source.c.turns.current.Load()
+	isWaitingSuspect := job == s.suspect
+	isBesideSuspect := inTurn != nil && job != inTurn
 	isBlameless := s.stopping || isBesideSuspect
 	mayRepeat := !s.source.atMostOnce.Load()
 	if isWaitingSuspect || (isBlameless && mayRepeat) {
@@ -68,6 +69,10 @@ func (s *jobSlots) modesAreConfirmed() bool {
 
 // keepLeases extends the leases until ctx ends.
 func (s *jobSlots) keepLeases(ctx context.Context) {
+	workers := &s.source.c.turns.workers
+	workers.Store(s, nil)
+	defer workers.Delete(s)
+
 	ticker := time.NewTicker(workTick)
 	defer ticker.Stop()
 	failing := false

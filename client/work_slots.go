@@ -31,8 +31,7 @@ type jobSlots struct {
 
 	// These decide how and when the leases are extended.
 	stopping  bool
-	suspect   *Job // waits for its turn or has it; may be nil
-	inTurn    bool
+	suspect   *Job // waits for its turn; may be nil
 	lastRound time.Time
 }
 

@@ -2,15 +2,33 @@ package client
 
 import (
 	"context"
+	"sync"
+	"sync/atomic"
 	"time"
 )
+
+// suspectTurns is shared by the workers of a client, because a crash ends the jobs of them all.
+type suspectTurns struct {
+	current atomic.Pointer[Job] // the suspect that has its turn, or nil
+	workers sync.Map            // the keys are *jobSlots
+}
+
+// modesAreConfirmed reports whether the brokers know the mode of every worker's jobs.
+func (t *suspectTurns) modesAreConfirmed() bool {
+	for s := range t.workers.Range {
+		if !s.(*jobSlots).modesAreConfirmed() {
+			return false
+		}
+	}
+	return true
+}
 
 // isolate gives a turn to a suspect, which is a job that may have crashed its workers. If it crashes this
 // one too, that must count against no other job. The worker receives nothing until isolate returns.
 //
 //  1. The suspect waits until each other job has ended, or has run for the length of a turn. It is
 //     exempt meanwhile; see [leaseMode].
-//  2. The jobs that still run become exempt, and the suspect ceases to be.
+//  2. The jobs that still run in any of the client's workers become exempt, and the suspect ceases to be.
 //  3. Once the broker has confirmed that, the suspect starts.
 //  4. The turn ends with the suspect, or after its length. All jobs are then extended normally.
 //
@@ -25,17 +43,19 @@ func (w *worker) isolate(ctx context.Context, suspect *Job, turn time.Duration) 
 	s.setSuspect(suspect)
 	defer s.setSuspect(nil)
 
-	takeTurn := func() bool { return s.othersHaveRunFor(turn) && w.c.suspectTurn.TryLock() }
+	turns := &w.c.turns
+	takeTurn := func() bool { return s.othersHaveRunFor(turn) && turns.current.CompareAndSwap(nil, suspect) }
 	if !s.await(waiting, takeTurn) {
 		s.giveBack(ctx, suspect)
 		return
 	}
-	defer w.c.suspectTurn.Unlock()
+	defer turns.current.Store(nil)
+	s.setSuspect(nil) // it no longer waits
 
-	s.beginTurn()
+	// The other workers notice the turn at their next tick.
 	confirming, cancel := context.WithTimeout(waiting, w.c.cfg.RequestTimeout)
 	defer cancel()
-	confirmed := s.await(confirming, s.modesAreConfirmed)
+	confirmed := s.await(confirming, turns.modesAreConfirmed)
 	if !confirmed || !w.takesJobs(waiting) {
 		s.giveBack(ctx, suspect)
 		return
@@ -48,19 +68,11 @@ func (w *worker) isolate(ctx context.Context, suspect *Job, turn time.Duration) 
 	s.await(running, func() bool { return !s.holds(suspect) })
 }
 
-// setSuspect makes a held job wait for its turn. With nil, it ends the wait or the turn.
+// setSuspect makes a held job wait for its turn. With nil, it ends the wait.
 func (s *jobSlots) setSuspect(job *Job) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.suspect = job
-	s.inTurn = false
-	trySend(s.modesChanged, struct{}{})
-}
-
-func (s *jobSlots) beginTurn() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.inTurn = true
 	trySend(s.modesChanged, struct{}{})
 }
 

@@ -313,6 +313,32 @@ func TestWorkStartsNoSuspectBeforeItsNeighboursAreExempt(t *testing.T) {
 	})
 }
 
+func TestWorkExemptsTheJobsOfOtherWorkersDuringATurn(t *testing.T) {
+	withTimeline(t, WorkConfig{Concurrency: 1}, func(l *timeline) {
+		l.deliver("a:hang")
+		l.at(5)
+		ctx, stop := context.WithCancel(l.Context())
+		var other sync.WaitGroup
+		defer other.Wait()
+		defer stop()
+		other.Go(func() { _ = l.client.Work(ctx, WorkConfig{Queue: "other", Topic: "t"}, l.handle) })
+		l.at(5.25)
+
+		l.deliverSuspect("s:3s", "10000")
+		l.at(8)
+		l.mu.Lock()
+		exempted := slices.Index(l.events, "5.3s exempt a")
+		started := slices.IndexFunc(l.events, func(e string) bool { return strings.HasSuffix(e, "start s") })
+		l.mu.Unlock()
+		if exempted < 0 || started < exempted {
+			l.Errorf("the neighbor was exempted at event %d, and the suspect started at %d", exempted, started)
+		}
+		l.wantNo("6s extend a", "7s extend a")
+		l.at(12)
+		l.want("11s extend a")
+	})
+}
+
 func TestWorkReturnsAWaitingSuspect(t *testing.T) {
 	for want, event := range map[string]func(*timeline){
 		"2.5s release s": func(l *timeline) { l.stop() },

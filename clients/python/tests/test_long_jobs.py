@@ -132,6 +132,17 @@ class Suspects(WorkerCase):
         eventually(lambda: "suspect" in self.started)
         self.assertTrue(self.extensions(self.started["suspect"])[-1])
 
+    def test_jobs_of_other_workers_are_reserved_during_a_turn(self) -> None:
+        self.work(self.hang)
+        neighbor = self.start("neighbor")
+        at_start = []
+        other = self.topic + ".other"
+        self.client.produce(other, "suspect")
+        self.work(lambda _: at_start.append(self.extensions(neighbor)[-1:]), queue=other)
+        eventually(lambda: at_start)
+        self.assertEqual(at_start, [[False]])
+        eventually(lambda: self.extensions(neighbor)[-1])
+
     def test_suspects_of_two_clients_do_not_meet(self) -> None:
         other = self.topic + ".other"
         self.client.produce(other, "suspect")

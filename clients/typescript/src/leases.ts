@@ -30,9 +30,23 @@ export interface Lease {
   ended: boolean;
 }
 
+/** The turns of suspects. The workers of a client share them, because a crash ends all their jobs. */
+export class Turns {
+  /** The suspect that has its turn. */
+  current: Job | undefined;
+  readonly workers = new Set<Leases>();
+
+  get areConfirmed(): boolean {
+    return [...this.workers].every((leases) => leases.areConfirmed);
+  }
+}
+
+const turnsOf = new WeakMap<Cluster, Turns>();
+
 /** The jobs that hold a worker's slots. */
 export class Leases {
   readonly held = new Map<Job, Lease>();
+  readonly turns: Turns;
   readonly #cluster: Cluster;
   readonly #source: Source<unknown>;
   readonly #settlements: Settlements;
@@ -40,8 +54,7 @@ export class Leases {
   readonly #jobTimeoutMs: number;
   /** By whether its order reserves the jobs. */
   readonly #standbys = new Map<boolean, Standby>();
-  #suspect: Job | undefined;
-  #inTurn = false;
+  #waiting: Job | undefined;
   #extending = false;
   #retryAt = 0;
   #orderedAt = 0;
@@ -58,6 +71,8 @@ export class Leases {
     this.#settlements = settlements;
     this.#lifetime = lifetime;
     this.#jobTimeoutMs = jobTimeoutMs;
+    this.turns = turnsOf.get(cluster) ?? new Turns();
+    turnsOf.set(cluster, this.turns);
   }
 
   get hasStandby(): boolean {
@@ -69,7 +84,8 @@ export class Leases {
     return this.#open().every(([job, lease]) => lease.reserved === this.#shouldReserve(job));
   }
 
-  startStandby(): void {
+  start(): void {
+    this.turns.workers.add(this);
     if (this.#cluster.hasOwnFetch) return; // a thread cannot call that function
     const onFailure = (failure: string): void =>
       this.#cluster.warnOnce(`queue ${this.#source.queue}: the standby thread cannot extend leases: ${failure}`);
@@ -77,6 +93,7 @@ export class Leases {
   }
 
   close(): void {
+    this.turns.workers.delete(this);
     for (const standby of this.#standbys.values()) standby.close();
     this.#standbys.clear();
   }
@@ -92,10 +109,9 @@ export class Leases {
     if (lease) lease.ended = true;
   }
 
-  /** Names the suspect that waits for its turn, or has it. */
-  setSuspect(job: Job | undefined, inTurn = false): void {
-    this.#suspect = job;
-    this.#inTurn = inTurn;
+  /** Names the suspect that waits for its turn. */
+  setWaiting(job: Job | undefined): void {
+    this.#waiting = job;
     this.#orderStandby();
     this.tick(performance.now());
   }
@@ -117,9 +133,9 @@ export class Leases {
 
   /** Reports whether the end of the process should cost the job nothing. */
   #shouldReserve(job: Job): boolean {
-    if (job === this.#suspect && !this.#inTurn) return true;
+    if (job === this.#waiting) return true;
     if (this.#source.atMostOnce) return false;
-    const isBesideSuspect = this.#inTurn && job !== this.#suspect;
+    const isBesideSuspect = this.turns.current !== undefined && job !== this.turns.current;
     return this.#lifetime.stopping || isBesideSuspect;
   }
 

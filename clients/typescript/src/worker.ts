@@ -54,9 +54,6 @@ interface Run {
   deadline: number;
 }
 
-/** The clusters of the clients in which a suspect has its turn. Those of two queues must not meet. */
-const isolating = new WeakSet<Cluster>();
-
 function nameOf(job: Job): string {
   return `job ${job.topic}:${job.partition}:${job.offset}:${job.timestamp}`;
 }
@@ -119,7 +116,7 @@ export class Worker<T> {
   }
 
   async #loop(): Promise<void> {
-    this.#leases.startStandby();
+    this.#leases.start();
     const timer = setInterval(() => this.#tick(), TICK_MS);
     try {
       while (!this.#lifetime.stopping) await this.#receive();
@@ -217,42 +214,42 @@ export class Worker<T> {
    * Runs a job that may have crashed a worker, so that another crash counts only against it.
    *
    * 1. The suspect is reserved until each other job has ended, or has run for a turn.
-   * 2. The remaining jobs are reserved instead. The suspect starts once the broker confirms that.
+   * 2. The jobs of all the client's workers are reserved instead. The suspect starts once the broker confirms that.
    * 3. Its turn ends when it is reported, or after turnMs. The worker then receives again.
    */
   async #isolate(received: LeasedJob<T>, turnMs: number): Promise<void> {
     const job = { ...received };
     const leases = this.#leases;
+    const { turns } = leases;
     this.#source.warn(`${nameOf(job)} may have crashed a worker, so it runs alone for up to ${turnMs / 1000}s`);
     leases.add([job], performance.now());
     const lease = leases.held.get(job) as Lease;
     const mayStart = (): boolean => this.#takesJobs && !lease.ended;
     const hasHadTurn = (held: Lease): boolean => performance.now() >= held.since + turnMs;
     const mustWait = (): boolean =>
-      isolating.has(this.#cluster) || [...leases.held.values()].some((held) => held !== lease && !hasHadTurn(held));
+      turns.current !== undefined || [...leases.held.values()].some((held) => held !== lease && !hasHadTurn(held));
 
     // No other worker may take the turn between the last check and its beginning.
     while (mayStart() && mustWait()) {
-      leases.setSuspect(job);
+      leases.setWaiting(job);
       this.#stopCarrying();
       await this.#nextChange();
     }
     if (!mayStart()) {
       await this.#handBack([job]);
-      return leases.setSuspect(undefined);
+      return leases.setWaiting(undefined);
     }
-    isolating.add(this.#cluster);
+    turns.current = job;
     try {
-      leases.setSuspect(job, true);
+      leases.setWaiting(undefined);
       const deadline = performance.now() + this.#source.leaseMs;
-      await this.#waitUntil(() => leases.areConfirmed || !mayStart() || performance.now() >= deadline);
-      if (!leases.areConfirmed || !mayStart()) return await this.#handBack([job]);
+      await this.#waitUntil(() => turns.areConfirmed || !mayStart() || performance.now() >= deadline);
+      if (!turns.areConfirmed || !mayStart()) return await this.#handBack([job]);
       lease.since = performance.now();
       await this.#start([{ received, job }]);
       await this.#waitUntil(() => !leases.held.has(job) || hasHadTurn(lease));
     } finally {
-      leases.setSuspect(undefined);
-      isolating.delete(this.#cluster);
+      turns.current = undefined; // each worker notices at its next tick
     }
   }
 

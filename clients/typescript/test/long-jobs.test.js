@@ -59,6 +59,7 @@ class Scene {
     });
     const proxied = new Client(proxy, { token, warn: (text) => this.warnings.push(text) });
     this.working = proxied.work(topic, topic, handler, { ...options, signal: this.stop.signal });
+    return proxied;
   }
 
   /** Produces a job, and waits until hang has it. */
@@ -124,6 +125,23 @@ check("a suspect waits for a younger job", async (topic) => {
   scene.proceed.resolve(undefined);
   await until(() => scene.started.has("suspect"));
   assert.equal(scene.extensions(scene.job("suspect")).at(-1), true);
+});
+
+check("the jobs of other workers are reserved during a turn", async (topic) => {
+  const scene = new Scene(topic);
+  const proxied = await scene.work(scene.hang);
+  const neighbor = await scene.start("neighbor");
+  const other = `${topic}.other`;
+  await client.produce(other, "suspect");
+  const stop = new AbortController();
+  let neighborWasStarted;
+  const handler = () => {
+    neighborWasStarted = scene.extensions(neighbor).at(-1);
+    stop.abort();
+  };
+  await proxied.work(other, other, handler, { signal: stop.signal });
+  assert.equal(neighborWasStarted, false);
+  await until(() => scene.extensions(neighbor).at(-1));
 });
 
 check("a stop reserves after an extension in flight", async (topic) => {

@@ -15,6 +15,7 @@ import time
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from ._fork import ProcessPools
 from ._records import Job
 from ._service import TICK
 from ._source import RETRY_PAUSE, Source
@@ -33,6 +34,22 @@ class Lease:
     """It was lost or given up, and is no longer extended."""
 
 
+class Turns:
+    """The turns of suspects. All workers share them, because a crash ends the whole process."""
+
+    def __init__(self) -> None:
+        self.lock = threading.Lock()
+        """Held during a turn, so that no two suspects meet."""
+        self.current: Job | None = None
+        self.workers: set[Leases] = set()
+
+    def are_confirmed(self) -> bool:
+        return all(leases.are_confirmed() for leases in self.workers.copy())
+
+
+_turns = ProcessPools(Turns)
+
+
 class Leases:
     """The jobs that hold a worker's slots. The worker's lock guards the attributes."""
 
@@ -40,11 +57,11 @@ class Leases:
         self, source: Source, lock: threading.RLock, is_stopping: Callable[[], bool]
     ) -> None:
         self.held: dict[Job, Lease] = {}
+        self.turns = _turns.get()
         self._source = source
         self._lock = lock
         self._is_stopping = is_stopping
-        self._suspect: Job | None = None
-        self._in_turn = False
+        self._waiting: Job | None = None
         self._changed = threading.Event()
 
     def add(self, jobs: list[Job], now: float) -> None:
@@ -55,11 +72,10 @@ class Leases:
         for job in jobs:
             self.held.pop(job, None)
 
-    def set_suspect(self, job: Job | None, in_turn: bool = False) -> None:
-        """Name the suspect that waits for its turn, or has it."""
+    def set_waiting(self, job: Job | None) -> None:
+        """Name the suspect that waits for its turn."""
         with self._lock:
-            self._suspect = job
-            self._in_turn = in_turn
+            self._waiting = job
         self._changed.set()
 
     def are_confirmed(self) -> bool:
@@ -68,6 +84,7 @@ class Leases:
             return all(lease.reserved == self._should_reserve(job) for job, lease in self._open())
 
     def keep(self, done: threading.Event) -> None:
+        self.turns.workers.add(self)
         while not done.is_set():
             self._changed.wait(TICK)
             self._changed.clear()
@@ -76,14 +93,16 @@ class Leases:
             results = [self._extend(reserve) for reserve in (True, False)]
             if not all(results):
                 done.wait(RETRY_PAUSE - TICK)
+        self.turns.workers.remove(self)
 
     def _should_reserve(self, job: Job) -> bool:
         """Report whether the end of the process should cost the job nothing."""
-        if job is self._suspect and not self._in_turn:
+        if job is self._waiting:
             return True
         if self._source.at_most_once:
             return False
-        is_beside_suspect = self._in_turn and job is not self._suspect
+        suspect = self.turns.current
+        is_beside_suspect = suspect is not None and job is not suspect
         return self._is_stopping() or is_beside_suspect
 
     def _open(self) -> list[tuple[Job, Lease]]:

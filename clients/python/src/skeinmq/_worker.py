@@ -31,7 +31,6 @@ from ._errors import (
     describe,
     unwrap,
 )
-from ._fork import ProcessPools
 from ._leases import Leases
 from ._records import Duration, Job, to_seconds
 from ._service import TICK, Service, time_limit
@@ -42,9 +41,6 @@ from ._trace import trace_fields
 _MAX_CARRIED_ACKS = 500
 _MAX_STALL_LEASE = 600
 _STOPPED = "the worker stopped before the job finished"
-
-_suspect_turns = ProcessPools(threading.Lock)
-"""Held during a suspect's turn, so that no two suspects meet in a process."""
 
 
 class Worker(Service[Job]):
@@ -274,7 +270,7 @@ class Worker(Service[Job]):
         """Run a job that may have crashed a worker, so that another crash counts only against it.
 
         1. The suspect is reserved until each other job has ended, or has run for a turn.
-        2. The remaining jobs are reserved instead. The suspect starts once that is confirmed.
+        2. All workers' jobs are reserved instead. The suspect starts once that is confirmed.
         3. Its turn ends when it is reported, or after turn seconds. The worker then receives again.
         """
         text = "queue %s: job %s may have crashed a worker, so it runs alone for up to %gs"
@@ -282,7 +278,7 @@ class Worker(Service[Job]):
         leases = self._leases
         with self._lock:
             leases.add([job], time.monotonic())
-            leases.set_suspect(job)
+            leases.set_waiting(job)
             lease = leases.held[job]
 
         def may_start() -> bool:
@@ -292,12 +288,12 @@ class Worker(Service[Job]):
             others = [held for held in leases.held.values() if held is not lease]
             return all(held.since + turn <= time.monotonic() for held in others)
 
-        turns = _suspect_turns.get()
+        turns = leases.turns
         has_turn = False
         try:
             self._wait_until(lambda: others_are_done() or not may_start())
             while may_start() and not has_turn:
-                has_turn = turns.acquire(timeout=TICK)
+                has_turn = turns.lock.acquire(timeout=TICK)
             is_ready = has_turn and self._begin_turn(job, may_start)
             if not is_ready:
                 self._hand_back([job])
@@ -308,16 +304,18 @@ class Worker(Service[Job]):
                 lambda: job not in leases.held or time.monotonic() >= lease.since + turn
             )
         finally:
-            leases.set_suspect(None)
             if has_turn:
-                turns.release()
+                turns.current = None
+                turns.lock.release()
+            leases.set_waiting(None)
 
     def _begin_turn(self, job: Job, may_start: Callable[[], bool]) -> bool:
         """Reserve the other jobs instead of the suspect, and report whether it can start."""
-        self._leases.set_suspect(job, in_turn=True)
+        self._leases.turns.current = job
+        self._leases.set_waiting(None)
         deadline = time.monotonic() + self._source.lease
         while may_start() and time.monotonic() < deadline:
-            if self._leases.are_confirmed():
+            if self._leases.turns.are_confirmed():
                 return may_start()
             time.sleep(TICK)
         return False
