@@ -40,3 +40,15 @@ class Outputs(BrokerCase):
         result = {"end": "acked", "result": "one two three"}
         self.assertEqual(self.stored(9, answers)[7:], [result, "bill"])
         self.assertEqual(self.client.wait_job(self.topic, job.id).state, "acked")
+
+    def test_no_attempt_begins_after_a_cancel(self) -> None:
+        answers = self.topic + ".answers"
+        self.client.create_topic(answers, 1)
+        self.client.produce(self.topic, "question")
+        job = self.receive()
+        self.client.cancel_job(self.topic, job.id, force=True)
+        self.client.produce(answers, {"end": "canceled"}, key=job.id)
+
+        self.assertRaises(LeaseLost, self.client.open_output, answers, job)
+        self.assertRaises(LeaseLost, asyncio.run, self.connect_async().open_output(answers, job))
+        self.assertEqual(self.stored(1, answers), [{"end": "canceled"}])

@@ -333,7 +333,7 @@ export class Client {
 
   /**
    * Returns a running job's output, whose text starts with what its earlier attempts wrote. The text is stored in
-   * topic, with the job's id as the key.
+   * topic, with the job's id as the key. Throws LeaseLost if the job has finished, as by a cancel.
    */
   async openOutput(topic: string, job: LeasedJob): Promise<Output> {
     return openOutput(this, topic, job);

@@ -11,10 +11,12 @@
 // decides, so all readers agree even if a replaced worker still writes. Python's _output.py has the same rules.
 
 import type { Client } from "./client.js";
+import { LeaseLost } from "./errors.js";
 import type { JobState } from "./jobs.js";
 import { randomId } from "./json.js";
 import { checkOptions } from "./options.js";
 import type { LeasedJob, Message } from "./records.js";
+import { FINISHED } from "./wait.js";
 
 /** What a job has written so far. */
 export interface OutputState {
@@ -66,6 +68,10 @@ export interface Output {
 export async function openOutput(client: Client, topic: string, job: LeasedJob): Promise<Output> {
   const key = job.id;
   if (typeof key !== "string") throw new TypeError("expected the job that the handler got, with its id");
+  // An attempt that began after the job's end would undo that.
+  const { state } = await client.getJob(job.queue, key);
+  if (FINISHED.includes(state)) throw new LeaseLost(`job ${key} is already ${state}`);
+
   const attempt = randomId();
   const beginning = await client.produce(topic, { attempt }, { key });
   const replay = new Replay();

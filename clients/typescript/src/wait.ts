@@ -13,7 +13,7 @@ export interface WaitOptions {
   signal?: AbortSignal;
 }
 
-const FINISHED: JobState[] = ["acked", "dead", "canceled", "replaced", "settled"];
+export const FINISHED: JobState[] = ["acked", "dead", "canceled", "replaced", "settled"];
 /** How long a broker holds each request. */
 const WAIT_MS = 30_000;
 /** A broker may respond early. */

@@ -21,6 +21,7 @@ check("attempts continue the output", async (topic) => {
   await assert.rejects(first.output.commit(), LeaseLost);
   await client.cancelJob(topic, id, { force: true });
   await client.produce(answers, { end: "canceled" }, { key: id });
+  await assert.rejects(client.openOutput(answers, second.job), LeaseLost);
   await second.output.write("late ");
   await assert.rejects(client.nack(second.job), LeaseLost);
   await client.retryJob(topic, id);

@@ -20,6 +20,7 @@ from typing import TYPE_CHECKING
 
 from ._errors import LeaseLost
 from ._records import Job, Message, Position, Record
+from ._waiting import FINISHED
 
 if TYPE_CHECKING:
     from ._async import AsyncClient
@@ -36,6 +37,11 @@ class _Attempt:
         self._job = job
         self._id = os.urandom(8).hex()
         self._replayed_attempt: str | None = None
+
+    def _check_unfinished(self, state: str) -> None:
+        """Keep the attempt from beginning after the job's end, which that would undo."""
+        if state in FINISHED:
+            raise LeaseLost(f"job {self._job.id} is already {state}")
 
     def _start_time(self, beginning: Position) -> datetime:
         """Return a time before the first record. A job's own timestamp may be in the future."""
@@ -71,6 +77,7 @@ class Output(_Attempt):
 
     def _resume(self) -> None:
         key = self._job.id
+        self._check_unfinished(self._client.get_job(self._job.queue, key).state)
         beginning = self._client.produce(self._topic, {"attempt": self._id}, key=key)
         stream = self._client.stream(self._topic, key=key, from_=self._start_time(beginning))
         with closing(stream):
@@ -96,6 +103,8 @@ class AsyncOutput(_Attempt):
 
     async def _resume(self) -> None:
         key = self._job.id
+        status = await self._client.get_job(self._job.queue, key)
+        self._check_unfinished(status.state)
         beginning = await self._client.produce(self._topic, {"attempt": self._id}, key=key)
         stream = self._client.stream(self._topic, key=key, from_=self._start_time(beginning))
         async with aclosing(stream):
