@@ -221,7 +221,7 @@ func (t *queueTopic) evaluate(g *group, limits Limits) (Status, string) {
 		if busy != "" && busy != t.latest.Topic {
 			return Warn, fmt.Sprintf("workers are busy with topic %s, which may have a higher priority; backlog is %d", busy, t.Backlog)
 		}
-		return Stop, fmt.Sprintf("no worker asks for records; backlog is %d", t.Backlog)
+		return Stop, fmt.Sprintf("no worker asks for records: none is running, or all back off; backlog is %d", t.Backlog)
 	case stalled && failing && t.failures >= stallFailures:
 		return Stall, fmt.Sprintf("%d records have failed, and none has succeeded for %s", t.failures, unacked)
 	case stuck && asking && t.limit != "":

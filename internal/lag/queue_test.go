@@ -96,7 +96,7 @@ func TestQueueVerdicts(t *testing.T) {
 		"a few failures among many successes": {func(i int64, a, _ *QueueSample) { a.Acked, a.Dead, a.Retrying = 1000*i, 10*i, 20 }, OK, ""},
 		"no workers": {func(i int64, a, b *QueueSample) {
 			a.Backlog, a.OldestSeconds, a.LastReceive, b.LastReceive = 7, age(i), time.Time{}, time.Time{}
-		}, Stop, "no worker asks for records; backlog is 7"},
+		}, Stop, "no worker asks for records: none is running, or all back off; backlog is 7"},
 		"paused": {func(_ int64, a, b *QueueSample) { a.Backlog, a.Paused, b.Paused = 1, true, true }, Stop, "paused"},
 		"a limit": {func(i int64, a, _ *QueueSample) {
 			a.Backlog, a.Leased, a.Limit, a.OldestSeconds = 50, 10, "maxLeased", age(i)
