@@ -45,7 +45,9 @@ func suspect(q *queue) {
 		q.awaitCounts("backlog=1")
 	}
 	r := q.receiveBesideTraffic("")
-	q.wantHeader(r, "Skein-At-Most-Once", "")
+	if r.Header.Get("Skein-At-Most-Once") != "" {
+		q.Error("a queue with two deliveries claims to repeat no job")
+	}
 	q.wantHeader(r, "Skein-Suspect", "true")
 	q.wantHeader(r, "Skein-Suspect-Ms", "2002") // twice the lease, which is rounded up
 	jobs := nodetest.Decode[[]job](q, r)
