@@ -97,7 +97,7 @@ func workLosesLease(q *queue) {
 
 // A running job may finish after the stop, until StopTimeout. It then keeps its delivery.
 func workStops(q *queue) {
-	q.create(`"maxDeliveries":1`)
+	q.create(`"maxDeliveries":2`)
 	q.produce("partition=0", "finishes1", "hangs1", "waits1")
 	for _, timeout := range []time.Duration{time.Hour, time.Millisecond} {
 		ctx, stop := context.WithCancel(q.Context())
@@ -115,6 +115,11 @@ func workStops(q *queue) {
 	}
 	if s := q.status(); s.Acked != 1 || s.Dead != 0 || s.Leased != 0 || s.Backlog != 2 {
 		q.Errorf("the counts are %+v", s.QueueCounts)
+	}
+	for _, j := range q.take("lease=1h", "hangs1", "waits1") {
+		if j.Deliveries != 1 {
+			q.Errorf("the stop has used up a delivery: %+v", j)
+		}
 	}
 }
 

@@ -257,7 +257,7 @@ func stopTimeout(s *scene) {
 	w := s.start("STOP_TIMEOUT=0.2")
 	w.awaitOutput("start wait")
 	w.stop(s.T, syscall.SIGTERM)
-	s.wantCounts(counts{Backlog: 1})
+	s.wantCounts(counts{Backlog: 1}) // a counted nack would delay it
 	s.awaitNoProcess()
 }
 
