@@ -31,8 +31,7 @@ type jobSlots struct {
 
 	// These decide how and when the leases are extended.
 	stopping  bool
-	suspect   *Job // waits for its turn or has it; may be nil
-	inTurn    bool
+	suspect   *Job // waits for its turn; may be nil
 	lastRound time.Time
 }
 
@@ -139,7 +138,7 @@ func (s *jobSlots) finish(ctx context.Context, job *Job, failure error) {
 		}
 		failure = cmp.Or(failure, own.err) // an ack now would drop the outputs of a failed Ack
 	}
-	if interrupted {
+	if interrupted && !s.source.atMostOnce.Load() {
 		job.logger().Warn("the stop interrupted a job; it will be delivered again")
 		s.report(ctx, job, "nack", settleOptions{Count: new(false)})
 		return

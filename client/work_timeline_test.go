@@ -313,6 +313,32 @@ func TestWorkStartsNoSuspectBeforeItsNeighboursAreExempt(t *testing.T) {
 	})
 }
 
+func TestWorkExemptsTheJobsOfOtherWorkersDuringATurn(t *testing.T) {
+	withTimeline(t, WorkConfig{Concurrency: 1}, func(l *timeline) {
+		l.deliver("a:hang")
+		l.at(5)
+		ctx, stop := context.WithCancel(l.Context())
+		var other sync.WaitGroup
+		defer other.Wait()
+		defer stop()
+		other.Go(func() { _ = l.client.Work(ctx, WorkConfig{Queue: "other", Topic: "t"}, l.handle) })
+		l.at(5.25)
+
+		l.deliverSuspect("s:3s", "10000")
+		l.at(8)
+		l.mu.Lock()
+		exempted := slices.Index(l.events, "5.3s exempt a")
+		started := slices.IndexFunc(l.events, func(e string) bool { return strings.HasSuffix(e, "start s") })
+		l.mu.Unlock()
+		if exempted < 0 || started < exempted {
+			l.Errorf("the neighbor was exempted at event %d, and the suspect started at %d", exempted, started)
+		}
+		l.wantNo("6s extend a", "7s extend a")
+		l.at(12)
+		l.want("11s extend a")
+	})
+}
+
 func TestWorkReturnsAWaitingSuspect(t *testing.T) {
 	for want, event := range map[string]func(*timeline){
 		"2.5s release s": func(l *timeline) { l.stop() },
@@ -343,6 +369,21 @@ func TestWorkStopCostsAJobNothing(t *testing.T) {
 		l.want("250ms exempt a b c", "2s nack c", "10s exempt a b", "10.25s release a")
 		l.want("10.25s release b")
 		l.wantNo("extend", "nack a", "nack b")
+	})
+}
+
+func TestWorkStopRepeatsNoJobOfAQueueWithOneDelivery(t *testing.T) {
+	withTimeline(t, WorkConfig{StopTimeout: 10 * time.Second}, func(l *timeline) {
+		l.ready <- func(w http.ResponseWriter) {
+			w.Header().Set("Skein-At-Most-Once", "true")
+			fmt.Fprint(w, fakeJobs("a:1h", "b:nack"))
+		}
+		l.at(5)
+		l.stop()
+		l.at(20)
+		l.want("14s extend a b", "15s nack a")
+		l.want("15s nack b")
+		l.wantNo("exempt", "release")
 	})
 }
 

@@ -132,6 +132,17 @@ class Suspects(WorkerCase):
         eventually(lambda: "suspect" in self.started)
         self.assertTrue(self.extensions(self.started["suspect"])[-1])
 
+    def test_jobs_of_other_workers_are_reserved_during_a_turn(self) -> None:
+        self.work(self.hang)
+        neighbor = self.start("neighbor")
+        at_start = []
+        other = self.topic + ".other"
+        self.client.produce(other, "suspect")
+        self.work(lambda _: at_start.append(self.extensions(neighbor)[-1:]), queue=other)
+        eventually(lambda: at_start)
+        self.assertEqual(at_start, [[False]])
+        eventually(lambda: self.extensions(neighbor)[-1])
+
     def test_suspects_of_two_clients_do_not_meet(self) -> None:
         other = self.topic + ".other"
         self.client.produce(other, "suspect")
@@ -172,6 +183,15 @@ class Stops(WorkerCase):
         worker.join(TIMEOUT)
         self.assertEqual(self.state(long.id), ("ready", 0))
         self.assertEqual(self.state(failing.id), ("waiting", 1))
+
+    def test_queue_with_one_delivery_repeats_no_job(self) -> None:
+        self.client.declare_queue(self.topic, self.topic, max_deliveries=1)
+        self.work(self.hang, stop_timeout=1)
+        job = self.start("long")
+        self.stop.set()
+        eventually(lambda: self.state(job.id)[0] != "leased")
+        self.assertEqual(self.state(job.id)[0], "dead")
+        self.assertFalse(self.has_reserved())
 
     def test_canceling_work_uses_up_no_delivery(self) -> None:
         job_id = self.client.produce(self.topic, 1).id

@@ -59,6 +59,7 @@ class Scene {
     });
     const proxied = new Client(proxy, { token, warn: (text) => this.warnings.push(text) });
     this.working = proxied.work(topic, topic, handler, { ...options, signal: this.stop.signal });
+    return proxied;
   }
 
   /** Produces a job, and waits until hang has it. */
@@ -126,6 +127,23 @@ check("a suspect waits for a younger job", async (topic) => {
   assert.equal(scene.extensions(scene.job("suspect")).at(-1), true);
 });
 
+check("the jobs of other workers are reserved during a turn", async (topic) => {
+  const scene = new Scene(topic);
+  const proxied = await scene.work(scene.hang);
+  const neighbor = await scene.start("neighbor");
+  const other = `${topic}.other`;
+  await client.produce(other, "suspect");
+  const stop = new AbortController();
+  let neighborWasStarted;
+  const handler = () => {
+    neighborWasStarted = scene.extensions(neighbor).at(-1);
+    stop.abort();
+  };
+  await proxied.work(other, other, handler, { signal: stop.signal });
+  assert.equal(neighborWasStarted, false);
+  await until(() => scene.extensions(neighbor).at(-1));
+});
+
 check("a stop reserves after an extension in flight", async (topic) => {
   const scene = new Scene(topic);
   scene.onRequest = async (action) => {
@@ -152,6 +170,17 @@ check("the standby thread reserves during a stop", async (topic) => {
   const job = await scene.start("blocking");
   await until(() => scene.extensions(job).length >= 4);
   assert.ok(!scene.extensions(job).includes(true));
+});
+
+check("a stop repeats no job of a queue with one delivery", async (topic) => {
+  const scene = new Scene(topic);
+  await client.declareQueue(topic, topic, { maxDeliveries: 1 });
+  await scene.work(scene.hang, { stopTimeoutMs: 1000 });
+  const job = await scene.start("long");
+  scene.stop.abort();
+  await scene.working;
+  assert.equal((await client.getJob(topic, job.id)).state, "dead");
+  assert.ok(!scene.extensions(job).includes(false));
 });
 
 check("only an ordinary failure in a stop uses up a delivery", async (topic) => {

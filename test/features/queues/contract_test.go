@@ -40,11 +40,14 @@ func (q *queue) receiveBesideTraffic(query string) nodetest.Response {
 func suspect(q *queue) {
 	q.create(`"maxDeliveries":2`)
 	q.produce("partition=0", "a1")
-	for range 2 {
+	for range 3 {
 		q.take("lease=1s", "a1")
 		q.awaitCounts("backlog=1")
 	}
 	r := q.receiveBesideTraffic("")
+	if r.Header.Get("Skein-At-Most-Once") != "" {
+		q.Error("a queue with two deliveries claims to repeat no job")
+	}
 	q.wantHeader(r, "Skein-Suspect", "true")
 	q.wantHeader(r, "Skein-Suspect-Ms", "2002") // twice the lease, which is rounded up
 	jobs := nodetest.Decode[[]job](q, r)
@@ -93,6 +96,9 @@ func postpone(q *queue) {
 	q.create(`"maxDeliveries":1`)
 	q.produce("", "a1")
 	q.settle("nack?count=false", q.takeOne("a1", 1))
+	r := q.want(200, receivePath+"wait=30s", "")
+	q.wantHeader(r, "Skein-At-Most-Once", "true")
+	q.settle("nack?count=false", nodetest.Decode[[]job](q, r)...)
 	j := q.takeOne("a1", 1)
 	q.want(400, "POST /v1/queues/$Q/nack?count=false&dead=true", receipts(j))
 	q.settle("nack?count=false&delay=1h", j)
