@@ -93,6 +93,8 @@ type ReceiveResult struct {
 	Payload // set if there are records
 	Records int
 	Paused  bool // the queue is known to be paused
+	// AtMostOnce means that the queue repeats no job that has started.
+	AtMostOnce bool
 
 	Lease time.Duration // that was granted
 	// Suspect means that the only record may crash its worker, and must run without any other (Q5).

@@ -15,7 +15,6 @@ package queues
 import (
 	"context"
 	"fmt"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
@@ -139,7 +138,6 @@ type Service struct {
 	Leader      *Leader
 
 	cached      *catalog.Cache
-	atMostOnce  sync.Map // the results being sent for which IsAtMostOnce holds
 	seen        seenWorkers
 	waiters     *jobWaiters
 	extensions  extensionBatcher

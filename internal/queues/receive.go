@@ -218,22 +218,12 @@ func (rc *receiver) respond(ctx context.Context, result *core.ReceiveResult, lea
 		result.Lease = leased.Lease
 		result.Suspect = leased.Suspect
 		result.Turn = leased.Turn
-		if leased.AtMostOnce {
-			rc.s.atMostOnce.Store(result, nil)
-			defer rc.s.atMostOnce.Delete(result)
-		}
+		result.AtMostOnce = leased.AtMostOnce
 	}
 	if _, err := respond(result); err != nil {
 		return 0, err
 	}
 	return result.Records, nil
-}
-
-// IsAtMostOnce reports whether a result's jobs are from a queue that repeats none. Only the responder
-// that has got the result may ask.
-func (s *Service) IsAtMostOnce(result *core.ReceiveResult) bool {
-	_, ok := s.atMostOnce.Load(result)
-	return ok
 }
 
 func isPermanent(err error) bool { return err != nil && !call.Retryable(err) }

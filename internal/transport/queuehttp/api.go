@@ -29,7 +29,6 @@ type API struct {
 	DeadLetters  core.DeadLetters
 	Reads        Reads
 	FeatureLevel func() topology.FeatureLevel
-	IsAtMostOnce func(*core.ReceiveResult) bool
 }
 
 // Register adds the routes to r.

@@ -37,7 +37,7 @@ func (a *API) receive(w http.ResponseWriter, r *http.Request) error {
 	req.Acks = options[ackOption]
 	req.AsyncAcks = prefersAsync(r.Header)
 	return a.Queues.Receive(r.Context(), httpd.CallerOf(r), req, func(res *core.ReceiveResult) (int, error) {
-		a.setReceiveHeaders(w, &req, res)
+		setReceiveHeaders(w, &req, res)
 		if res.Records == 0 {
 			w.WriteHeader(http.StatusNoContent)
 			return 0, nil
@@ -71,7 +71,7 @@ func receivedTopics(options url.Values) (topics []string) {
 }
 
 // setReceiveHeaders reports what the body, an array of records, has no place for.
-func (a *API) setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *core.ReceiveResult) {
+func setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest, res *core.ReceiveResult) {
 	h := w.Header()
 	if res.Lease > 0 {
 		h.Set("Skein-Lease-Ms", strconv.FormatInt(res.Lease.Milliseconds(), 10))
@@ -82,7 +82,7 @@ func (a *API) setReceiveHeaders(w http.ResponseWriter, req *core.ReceiveRequest,
 	if res.Turn > 0 {
 		h.Set("Skein-Suspect-Ms", strconv.FormatInt(res.Turn.Milliseconds(), 10))
 	}
-	if a.IsAtMostOnce(res) {
+	if res.AtMostOnce {
 		h.Set("Skein-At-Most-Once", "true")
 	}
 	if res.AcksPending {
