@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/queues/ledger"
 	"github.com/skeinmq/skein/internal/replication/statelog"
 )
@@ -35,6 +36,15 @@ func (s *Service) WrapAppender(wrap func(statelog.Appender) statelog.Appender) {
 // WrapCluster replaces the view of leadership. The service must be idle.
 func (s *Service) WrapCluster(wrap func(statelog.Cluster) statelog.Cluster) {
 	s.cfg.Cluster = wrap(s.cfg.Cluster)
+}
+
+// WrapTransport replaces the transport of the calls that extend leases and read jobs. The service must be idle.
+func (s *Service) WrapTransport(j *Jobs, wrap func(call.Transport) call.Transport) {
+	set := call.NewSet(s.cfg.Self, wrap(s.cfg.Cluster))
+	s.settle = call.New(set, "queues/settle", s.Leader.handleSettle)
+	s.find = call.New(set, "queues/find", s.Coordinator.handleFind)
+	j.job = call.New(set, "queues/job", withReader(s.Leader, j.handleAwaitedJob))
+	j.awaited = call.New(set, "queues/awaited", j.handleAwaitedJobs)
 }
 
 // AroundPlanSeek makes each seek call fn before and after it resolves its targets. The service must be idle.

@@ -2,6 +2,7 @@ package queues
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
 	"sync"
 	"time"
@@ -25,14 +26,21 @@ import (
 // A response always comes from a read, which waits for a quorum. A wake-up is only a hint: a needless one costs
 // a read, and a lost one delays the response until the wait ends.
 //
+// Waiting callers share the connections between brokers, and their processors, with the workers. However many
+// of them are due at once, a broker therefore has only a few calls in flight for them, and the callers queue.
+//
 // A long poll at the leader would need no second call. But it would hold a stream between the brokers for
 // each caller, and could not be ended early by the caller's broker.
 
 const (
-	// manyWaiters is the number of callers from which a broker batches their reads, except after a wake-up.
+	// manyWaiters is the number of callers from which a broker batches their reads.
 	manyWaiters = 256
 	// readLinger is how long such a read waits for others.
 	readLinger = 100 * time.Millisecond
+	// maxBatchReads is the size of a batch of them.
+	maxBatchReads = 128
+	// maxSingleReads is the size of the pool queue_job_wait_reads.
+	maxSingleReads = 16
 )
 
 // readBatcher batches reads by their leader.
@@ -102,13 +110,13 @@ func (j *Jobs) await(ctx context.Context, c core.Caller, r *core.JobRequest) (to
 		deadline = deadline.Add(min(r.Wait, cfg.Reads.Limits.Wait))
 	}
 
-	for isWoken := false; ; {
+	for {
 		watch.For = time.Until(deadline)
 		if isClosed(c.Draining) {
 			watch.For = 0
 		}
 		request := jobRequest{Listed: true, Watch: new(watch)}
-		t, result, err := j.readAwaited(ctx, r, request, isWoken)
+		t, result, err := j.readAwaited(ctx, r, request)
 		if err != nil {
 			return topology.Job{}, err
 		}
@@ -118,7 +126,6 @@ func (j *Jobs) await(ctx context.Context, c core.Caller, r *core.JobRequest) (to
 
 		parked, cancel := context.WithDeadline(ctx, deadline)
 		j.park(parked, w, c.Draining, t.PartitionToken(r.ID.Partition), *result.WatchedBy)
-		isWoken = parked.Err() == nil
 		cancel()
 		if err := ctx.Err(); err != nil {
 			return topology.Job{}, err
@@ -128,13 +135,21 @@ func (j *Jobs) await(ctx context.Context, c core.Caller, r *core.JobRequest) (to
 
 // readAwaited is like ask. A batched read also spares the queue's coordinator, because a ledger has a queue
 // only while that reads its topic.
-func (j *Jobs) readAwaited(ctx context.Context, r *core.JobRequest, request jobRequest, isUrgent bool) (*topology.Topic, *jobResult, error) {
-	if !isUrgent && j.waiters.pool.Used() >= manyWaiters {
-		t, result := j.readInBatch(ctx, r, request)
-		if result != nil && result.Rejected == "" {
-			return t, result, nil
-		}
+func (j *Jobs) readAwaited(ctx context.Context, r *core.JobRequest, request jobRequest) (*topology.Topic, *jobResult, error) {
+	if j.waiters.pool.Used() < manyWaiters {
+		return j.ask(ctx, call.Read, r.Queue, r.ID, request)
 	}
+	t, result := j.readInBatch(ctx, r, request)
+	if result != nil && result.Rejected == "" {
+		return t, result, nil
+	}
+
+	// Only a read of its own waits for an election, and finds the precise error.
+	principal := core.CallerFrom(ctx).Principal
+	if err := j.singleReads.Wait(ctx, principal, 1, call.Timeout+leaderWait); err != nil {
+		return nil, nil, err
+	}
+	defer j.singleReads.Release(principal, 1)
 	return j.ask(ctx, call.Read, r.Queue, r.ID, request)
 }
 
@@ -150,8 +165,19 @@ func (j *Jobs) readInBatch(ctx context.Context, r *core.JobRequest, request jobR
 		return nil, nil
 	}
 	request.address(ctx, r.Queue, &t, r.ID)
-	result, _ := j.reads.do(ctx, leader, request)
+	read := j.reads.add(leader, request, 1)
+	result, _ := read()
 	return &t, result
+}
+
+func (j *Jobs) sendReads(ctx context.Context, leader topology.Ordinal, requests []jobRequest) ([]*jobResult, error) {
+	ctx, cancel := context.WithTimeout(ctx, batchTimeout)
+	defer cancel()
+	results, err := j.awaited.At(ctx, leader, requests)
+	if err == nil && len(results) != len(requests) {
+		return nil, fmt.Errorf("broker %d returned %d results for %d reads", leader, len(results), len(requests))
+	}
+	return results, err
 }
 
 // park returns when w is woken, when leader no longer leads the partition, or when draining or ctx ends.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/fair"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -26,6 +27,8 @@ type Jobs struct {
 	cfg     JobsConfig
 	waiters *jobWaiters
 	reads   readBatcher
+	// singleReads bounds the reads for waiting callers that follow a failed batch.
+	singleReads *fair.Pool
 
 	*call.Set
 	job     call.Call[jobRequest, jobResult]
@@ -64,7 +67,8 @@ func NewJobs(s *Service, cfg JobsConfig) *Jobs {
 	j.reports.byTopic = map[uuid.UUID]recentReport{}
 	j.job = call.New(set, "queues/job", withReader(s.Leader, j.handleAwaitedJob))
 	j.awaited = call.New(set, "queues/awaited", j.handleAwaitedJobs)
-	j.reads = readBatcher{linger: readLinger, run: j.awaited.At}
+	j.reads = readBatcher{tasks: &s.tasks, linger: readLinger, timeout: call.Timeout, maxSize: maxBatchReads, run: j.sendReads}
+	j.singleReads = s.cfg.newPool("queue_job_wait_reads", maxSingleReads)
 	j.list = call.New(set, "queues/jobs", withReader(s.Leader, handleList))
 	j.purge = call.New(set, "queues/purge", withReader(s.Leader, s.Leader.handlePurge))
 	j.workers = call.NewQuery(set, "queues/workers", s.cfg.Ring, call.InternalLogs, s.handleWorkers)

@@ -140,7 +140,7 @@ type Service struct {
 	cached      *catalog.Cache
 	seen        seenWorkers
 	waiters     *jobWaiters
-	extensions  extensionBatcher
+	extender    *extender
 	held        heldMetrics
 	subscribing singleflight.Group
 }
@@ -160,7 +160,7 @@ func New(cfg Config) *Service {
 		cached:      catalog.NewCache(cfg.newPool("queue_cached_definitions", catalog.MaxCached), pr.tasks.start),
 		seen:        seenWorkers{pool: cfg.newPool("queue_workers", maxSeenWorkers), byKey: map[workerKey]*seenWorker{}},
 		waiters:     newJobWaiters(cfg.newPool("queue_job_waits", cfg.MaxJobWaits)),
-		extensions:  extensionBatcher{linger: extensionLinger, run: pr.extendAll},
+		extender:    newExtender(pr),
 	}
 	pr.coordinatorOf = func(queue string) call.Led { return co.catalogs.ShardOf(queue) }
 	pr.onChange = s.cached.Forget

@@ -157,11 +157,19 @@ func (pr *peers) settleAll(ctx context.Context, kind call.Kind, r settleRequest,
 		}
 		return failure
 	})
-	if err != nil && applied && !call.Unknown(err) {
-		err = fmt.Errorf("%w: only some of the receipts were applied: %v", topology.ErrOutcomeUnknown, err)
+	if applied {
+		err = partlyApplied(err)
 	}
 	slices.Sort(lost)
 	return lost, err
+}
+
+// partlyApplied returns the error of a request whose other receipts were applied. err may be nil.
+func partlyApplied(err error) error {
+	if err == nil || call.Unknown(err) {
+		return err
+	}
+	return fmt.Errorf("%w: only some of the receipts were applied: %v", topology.ErrOutcomeUnknown, err)
 }
 
 // worse returns the first error, but prefers an unknown outcome.
@@ -221,8 +229,8 @@ func (ld *Leader) handleSettle(ctx context.Context, r settleRequest) (lost []int
 			letters.wait(ctx)
 		}
 		return lost, nil
-	} else if applied && len(r.Partitions) > 1 && !call.Unknown(failure) {
-		failure = fmt.Errorf("%w: only some of the receipts were applied: %v", topology.ErrOutcomeUnknown, failure)
+	} else if applied && len(r.Partitions) > 1 {
+		failure = partlyApplied(failure)
 	}
 	return nil, failure
 }
