@@ -111,19 +111,24 @@ func (c *cluster) close() {
 	_ = os.RemoveAll(c.dir)
 }
 
-// connection is the HTTP client of one worker or caller.
+func newRequest(ctx context.Context, method, url, body string) (*http.Request, error) {
+	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	if err == nil && body != "" {
+		r.Header.Set("Content-Type", "application/json")
+	}
+	return r, err
+}
+
+// connection is an HTTP client with connections of its own.
 type connection struct{ *http.Client }
 
 func newConnection() connection { return connection{&http.Client{Transport: new(http.Transport)}} }
 
 // send returns the body of a successful response.
 func (c connection) send(ctx context.Context, method, url, body string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
+	r, err := newRequest(ctx, method, url, body)
 	if err != nil {
 		return nil, err
-	}
-	if body != "" {
-		r.Header.Set("Content-Type", "application/json")
 	}
 	response, err := c.Do(r)
 	if err != nil {

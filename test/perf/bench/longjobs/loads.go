@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log"
 	"math/rand/v2"
+	"net/http"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -82,13 +83,8 @@ func (b *bench) extendAll(ctx context.Context, workers []worker) {
 		}
 		body := `{"receipts":["` + strings.Join(receipts, `","`) + `"]}`
 		delay := extendInterval * time.Duration(i) / time.Duration(len(workers))
-		go b.repeat(ctx, delay, &b.extensions, func(c connection) error {
-			lost, err := c.send(ctx, "POST", b.url(i, "/v1/queues/long/extend"), body)
-			if len(lost) > 0 && err == nil {
-				return fmt.Errorf("a worker has lost leases: %s", lost)
-			}
-			return err
-		})
+		r := &repeater{method: "POST", url: b.url(i, "/v1/queues/long/extend"), body: body, want: http.StatusNoContent}
+		go b.repeat(ctx, delay, &b.extensions, r)
 	}
 }
 
@@ -98,22 +94,18 @@ func (b *bench) awaitAll(ctx context.Context, workers []worker) {
 	for i, job := range slices.Concat(workers...) {
 		url := b.url(i, fmt.Sprintf("/v1/queues/long/jobs/%s?wait=%s", job.ID, longPoll))
 		delay := longPoll * time.Duration(i) / time.Duration(b.jobs)
-		go b.repeat(ctx, delay, &b.responses, func(c connection) error {
-			_, err := c.send(ctx, "GET", url, "")
-			return err
-		})
+		go b.repeat(ctx, delay, &b.responses, &repeater{method: "GET", url: url, want: http.StatusOK})
 	}
 	sleep(ctx, longPoll)
 }
 
 // repeat sends requests on one connection, at most once a second, until ctx ends. It logs the first
 // failure of each measurement.
-func (b *bench) repeat(ctx context.Context, delay time.Duration, successes *atomic.Int64, request func(connection) error) {
-	c := newConnection()
-	defer c.CloseIdleConnections()
+func (b *bench) repeat(ctx context.Context, delay time.Duration, successes *atomic.Int64, r *repeater) {
+	defer r.close()
 	for sleep(ctx, delay) {
 		began := time.Now()
-		err := request(c)
+		err := r.send(ctx)
 		switch {
 		case err == nil:
 			successes.Add(1)
