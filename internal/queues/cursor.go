@@ -23,7 +23,8 @@ const (
 )
 
 // oneJobBytes is the size of a read for a single record. A read returns at least one batch of any size.
-const oneJobBytes = 1 << 10
+// The store scans from its last index entry in steps of this size, so a smaller one takes many system calls.
+const oneJobBytes = 8 << 10
 
 // A cursor reads one partition for one queue, and keeps what it has read. A thousand receives of one
 // record each would otherwise decode a batch a thousand times.

@@ -162,6 +162,14 @@ func (r *jobReader) awaitSuccessors(ctx context.Context, end topology.Offset) er
 	return nil
 }
 
+// isKnownUnfinished reports whether the ledger alone shows that a job has not finished. That spares the read
+// of its record, and the wait for a quorum.
+func (r *jobReader) isKnownUnfinished(ctx context.Context, offset topology.Offset) bool {
+	isKnown := false
+	err := r.with(ctx, func(q *ledger.Queue) { isKnown = q.IsKnownUnfinished(offset) })
+	return isKnown && err == nil
+}
+
 // complete adds to a job what this broker remembers of its last delivery.
 func (r *jobReader) complete(job *topology.QueueEntry) {
 	r.cursor.leader.history.Complete(&r.definition.Queue, r.pt.log, job)

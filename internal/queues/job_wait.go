@@ -23,8 +23,8 @@ import (
 //  3. The caller reads the job again. It also does so when the partition's leader changes, and for the last
 //     time when its wait ends.
 //
-// A response always comes from a read, which waits for a quorum. A wake-up is only a hint: a needless one costs
-// a read, and a lost one delays the response until the wait ends.
+// A response always comes from a read that leaves no watch, and that waits for a quorum.
+// A wake-up is only a hint: a needless one costs a read, and a lost one delays the response until the wait ends.
 //
 // Waiting callers share the connections between brokers, and their processors, with the workers. However many
 // of them are due at once, a broker therefore has only a few calls in flight for them, and the callers queue.

@@ -66,15 +66,13 @@ func (j *Jobs) handleAwaitedJob(ctx context.Context, reader *jobReader, r jobReq
 		return j.handleJob(ctx, reader, r)
 	}
 	watches := reader.pt.watches
-	select {
-	case watches.reads <- struct{}{}:
-		defer func() { <-watches.reads }()
-	case <-ctx.Done():
-		return jobResult{}, fmt.Errorf("%w: other waiting callers are reading the partition", topology.ErrUnavailable)
+	watch := watches.add(&r, reader.definition.RunsLatest())
+	if watch != nil && reader.isKnownUnfinished(ctx, r.Offset) {
+		// The caller responds only after another read, which also checks the id's timestamp.
+		return jobResult{WatchedBy: new(j.peers.cfg.Self)}, nil
 	}
 
-	watch := watches.add(&r, reader.definition.RunsLatest())
-	result, err := j.handleJob(ctx, reader, r)
+	result, err := j.readInTurn(ctx, reader, r)
 	isUnfinished := err == nil && result.Rejected == "" && !result.Job.Entry.State.IsFinished()
 	switch {
 	case watch == nil:
@@ -88,6 +86,18 @@ func (j *Jobs) handleAwaitedJob(ctx context.Context, reader *jobReader, r jobReq
 		result.Job.Record = nil
 	}
 	return result, err
+}
+
+// readInTurn is handleJob within the limit of maxAwaitedReads.
+func (j *Jobs) readInTurn(ctx context.Context, reader *jobReader, r jobRequest) (jobResult, error) {
+	reads := reader.pt.watches.reads
+	select {
+	case reads <- struct{}{}:
+		defer func() { <-reads }()
+		return j.handleJob(ctx, reader, r)
+	case <-ctx.Done():
+		return jobResult{}, fmt.Errorf("%w: other waiting callers are reading the partition", topology.ErrUnavailable)
+	}
 }
 
 // handleAwaitedJobs runs a batch of reads. The result of one that fails is nil.

@@ -20,6 +20,9 @@ func (w watchedJobs) wake(_ string, from, to topology.Offset) {
 // checkEndings requires a report for each job that has finished since its last call.
 func (w *world) checkEndings() {
 	for _, job := range w.q().Jobs(w.records) {
+		if job.State.IsFinished() && w.q().IsKnownUnfinished(job.Offset) {
+			w.t.Fatalf("job %d is %s, but its callers would wait", job.Offset, job.State)
+		}
 		if !job.State.IsFinished() {
 			w.watched[job.Offset] = true
 		} else if w.watched[job.Offset] {

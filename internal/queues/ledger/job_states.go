@@ -47,6 +47,13 @@ func (t *jobTable) Jobs(records []Seen) []Job {
 // Job returns the state of one record.
 func (t *jobTable) Job(r Seen) Job { return t.Jobs([]Seen{r})[0] }
 
+// IsKnownUnfinished reports whether a job has an unpacked entry that is unfinished. The state of any other job
+// may depend on its record.
+func (t *jobTable) IsKnownUnfinished(offset topology.Offset) bool {
+	e := t.entries.active[offset]
+	return e != nil && e.State != dead && e.State != seeking
+}
+
 func (t *jobTable) jobOf(it item) Job {
 	if it.State == waiting && it.Due <= *t.now {
 		it.State = ready
