@@ -87,8 +87,9 @@ func waitForOutcome(q *queue) {
 	waiting.want(200, "dead")
 
 	waiting = q.waitFor(q.enqueue("partition=0", "expired"))
-	q.take("lease=1s", "expired")
-	q.take("lease=1s", "expired")
+	for range 3 { // only a suspect dies of a crash, and a job is one after its second
+		q.take("lease=1s", "expired")
+	}
 	waiting.want(200, "dead")
 }
 
