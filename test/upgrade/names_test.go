@@ -60,7 +60,7 @@ func hasHiddenFlag(binary, name string) bool {
 }
 
 // removedNames are the last release's names whose removal has an upgrade step in the changelog.
-var removedNames []string
+var removedNames = []string{`  "idempotency-keys"`, "serve --idempotency-keys"}
 
 // kafkaVersions lists each version of each request that a broker advertises.
 func kafkaVersions(t *testing.T, binary string) (names []string) {
