@@ -409,9 +409,11 @@ func (l *txnLog) checkEnds(b *harness.Broker, last, opened *kgo.Record) {
 func (l *txnLog) checkRetries(b *harness.Broker, committed, aborted int64) {
 	t := l.t
 	b.Must(t, http.StatusOK, "PATCH", harness.AdminPort, "/v1/groups/sought/config", `{"maxDeliveries":1}`)
-	for _, offset := range []int64{aborted, committed} {
-		b.Must(t, http.StatusNoContent, "POST", harness.AdminPort, "/v1/groups/sought/redeliver", fmt.Sprintf(`{"topic":"t","partition":0,"offset":%d}`, offset))
+	redeliver := func(offset int64, wantStatus int) {
+		b.Must(t, wantStatus, "POST", harness.AdminPort, "/v1/groups/sought/redeliver", fmt.Sprintf(`{"topic":"t","partition":0,"offset":%d}`, offset))
 	}
+	redeliver(aborted, http.StatusGone)
+	redeliver(committed, http.StatusNoContent)
 	b.Register(t, "retrier", "sought", "t")
 	records, id, err := b.Poll("retrier", "wait=30s")
 	if err != nil || len(records) != 1 || records[0].Offset != committed {
