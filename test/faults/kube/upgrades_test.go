@@ -255,12 +255,16 @@ func TestTemplateIntoKubectl(t *testing.T) {
 			return log
 		}
 		deploy(chart060(t), "1h", "released", 1)
-		for _, step := range [][2]string{{"2h", "orders changed"}, {"3h", "orders changed"}, {"2h", "keeps retention 3h"}} {
-			if log := deploy(Chart(), step[0], "released", 1); !strings.Contains(log, step[1]) {
-				t.Errorf("with the retention %s, the log lacks %q:\n%s", step[0], step[1], log)
+		for _, retention := range []string{"2h", "3h"} {
+			if log := deploy(Chart(), retention, "released", 1); !strings.Contains(log, "orders changed") {
+				t.Errorf("the retention %s was not applied:\n%s", retention, log)
 			}
 		}
-		deploy(Chart(), "2h", "released", 0)
-		deploy(Chart(), "2h", "dev", 1)
+		deploy(Chart(), "3h", "released", 0)
+		deploy(Chart(), "3h", "dev", 1)
+		if log := deploy(Chart(), "2h", "dev", 1); !strings.Contains(log, "keeps retention 3h") {
+			t.Errorf("the retention was lowered:\n%s", log)
+		}
+		deploy(Chart(), "2h", "dev", 0)
 	})
 }
