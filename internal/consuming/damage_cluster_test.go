@@ -91,7 +91,7 @@ func newDamagedCluster(t *testing.T, records int) *testCluster {
 	return r
 }
 
-// Whoever redelivers a dead letter closes it, unless the request fails.
+// A successful redelivery closes the dead letter, so a failed one must return an error.
 func TestDamagedRecordIsNotRedelivered(t *testing.T) {
 	r := newDamagedCluster(t, 2)
 	r.brokers[0].register("c", "g", latest, "t")

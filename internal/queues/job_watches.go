@@ -31,7 +31,7 @@ type watchRequest struct {
 	For    time.Duration    `json:"for"` // not positive for the last read of a wait, which leaves no watch
 }
 
-// jobWatch ends when its caller is woken, or expires. Whoever removes it from jobWatches releases its share.
+// jobWatch ends when its caller is woken, or expires. Removing it from jobWatches must release its share.
 type jobWatch struct {
 	watchRequest
 	queue  string
