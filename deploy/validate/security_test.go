@@ -156,6 +156,11 @@ func TestGeneratedSecrets(t *testing.T) {
 	if first.verify(t, "SKEIN_TLS", peerCA, "", x509.ExtKeyUsageAny) == nil {
 		t.Error("the client and peer ports share a CA")
 	}
+	for _, variable := range []string{"SKEIN_TLS_KEY_FILE", "SKEIN_PEER_TLS_KEY_FILE"} {
+		if !strings.Contains(string(first.file(t, variable)), "BEGIN EC PRIVATE KEY") {
+			t.Errorf("%s is no ECDSA key", variable)
+		}
+	}
 
 	scaled := first.upgrade(t, chart, "replicas: 12")
 	for key := range first {

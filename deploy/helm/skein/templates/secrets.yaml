@@ -117,7 +117,10 @@ locking out the clients of an open cluster that the chart cannot see.
       {{- $live := lookup "v1" "Secret" $.Release.Namespace $name }}
       {{- $data := $live.data }}
       {{- if ne $checksum (dig "metadata" "annotations" "skein/certificate-checksum" "" $live) }}
-        {{- $new := genSignedCert $name $spec.ipAddresses $spec.dnsNames 3650 (buildCustomCert $caCert (get $ca "tls.key")) }}
+        {{- /* An RSA signature costs so much that a broker with little CPU time misses its heartbeats. */}}
+        {{- $key := genPrivateKey "ecdsa" }}
+        {{- $issuer := buildCustomCert $caCert (get $ca "tls.key") }}
+        {{- $new := genSignedCertWithKey $name $spec.ipAddresses $spec.dnsNames 3650 $issuer $key }}
         {{- $data = dict "tls.crt" (b64enc $new.Cert) "tls.key" (b64enc $new.Key) "ca.crt" $caCert }}
       {{- end }}
       {{- include "skein.generatedSecret" (dict "root" $ "name" $name "data" $data "annotations" (dict "skein/certificate-checksum" $checksum)) }}
