@@ -24,15 +24,16 @@ func TestConsumeSearch(t *testing.T) {
 		})
 	}
 	for flags, want := range map[string]result{
-		"--contains D22":                                           {"d22 ", "Found 1 in 6 records.\n", 0},
-		"--contains none":                                          {"", "Found 0 in 6 records.\n", 0},
-		"--key 0015":                                               {"d21 ", "Found 1 in 6 records.\n", 0},
-		"--header odd=true -n 2":                                   {"d21 d23 ", "Found 2 in 3 records; stopped before the end.\n", 0},
-		"--header odd --header other":                              {"", "Found 0 in 6 records.\n", 0},
-		"--contains d2 --scan-limit 2":                             {"d20 d21 ", "Found 2 in 2 records; stopped at --scan-limit.\n", 0},
-		"--contains d24 --scan-limit 6":                            {"d24 ", "Found 1 in 6 records.\n", 0},
-		"--until 2024-12-22T00:00:00Z":                             {"d20 d21 ", "Found 2 in 6 records.\n", 0},
-		"--key 0015 --follow -n 1":                                 {"d21 ", "Found 1 in 2 records; stopped before the end.\n", 0},
+		"--contains D22":                {"d22 ", "Found 1 in 6 records.\n", 0},
+		"--contains none":               {"", "Found 0 in 6 records.\n", 0},
+		"--key 0015":                    {"d21 ", "Found 1 in 6 records.\n", 0},
+		"--key 0015\u200b":              {"d21 ", `Searched for records where the key is "0015\u200b" or "0015".` + "\nFound 1 in 6 records.\n", 0},
+		"--header odd=true -n 2":        {"d21 d23 ", "Found 2 in 3 records; stopped before the end.\n", 0},
+		"--header odd --header other":   {"", "Found 0 in 6 records.\n", 0},
+		"--contains d2 --scan-limit 2":  {"d20 d21 ", "Found 2 in 2 records; stopped at --scan-limit.\n", 0},
+		"--contains d24 --scan-limit 6": {"d24 ", "Found 1 in 6 records.\n", 0},
+		"--until 2024-12-22T00:00:00Z":  {"d20 d21 ", "Found 2 in 6 records.\n", 0},
+		"--key 0015 --follow -n 1":      {"d21 ", "Found 1 in 2 records; stopped before the end.\n", 0},
 		"--from 2024-12-23T00:00:00Z --until 2024-12-25T00:00:00Z": {"d23 d24 ", "Found 2 in 4 records.\n", 0},
 	} {
 		if got := run(t, b, "", append([]string{"consume", "orders", "-f", "%v "}, strings.Fields(flags)...)...); got != want {

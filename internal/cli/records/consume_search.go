@@ -25,7 +25,7 @@ type searchFlags struct {
 
 func (f *searchFlags) register(fs *pflag.FlagSet) {
 	fs.StringVar(&f.contains, "contains", "", "print only records with this `TEXT` in the value, key or a header value, in any case")
-	fs.StringVarP(&f.key, "key", "k", "", "print only records with exactly this `KEY`")
+	fs.StringVarP(&f.key, "key", "k", "", "print only records with this whole `KEY`")
 	fs.StringArrayVarP(&f.headers, "header", "H", nil, "print only records with this header: `NAME` or NAME=VALUE (repeatable)")
 	fs.StringVar(&f.until, "until", "", "print only records with a timestamp before this `TIME` or age")
 	fs.Int64Var(&f.scanLimit, "scan-limit", 0, "stop after reading this many records, matching or not (default: no limit)")
@@ -33,7 +33,7 @@ func (f *searchFlags) register(fs *pflag.FlagSet) {
 
 // recordSearch is the state of a filtered read.
 type recordSearch struct {
-	matcher  *search.Matcher
+	matcher  *search.Typed
 	record   recordbatch.Record // scratch
 	scanned  int64
 	atLimit  bool
@@ -64,7 +64,7 @@ func (r *consumer) prepareSearch() (err error) {
 		}
 	}
 	r.search = &recordSearch{}
-	r.search.matcher, err = search.New(q)
+	r.search.matcher, err = search.NewTyped(q)
 	return err
 }
 
@@ -106,8 +106,14 @@ func (r *consumer) matches(record *client.Record) (bool, error) {
 
 // reportSearch prints the totals of a search, and whether it left records unread.
 func (r *consumer) reportSearch(complete bool) {
-	switch s := r.search; {
-	case s == nil || s.scanned == 0 && !complete:
+	s := r.search
+	if s == nil || s.scanned == 0 && !complete {
+		return
+	}
+	if s.matcher.IsAmbiguous() {
+		r.Notef("Searched for records where %s.", s.matcher)
+	}
+	switch {
 	case s.atLimit:
 		r.Notef("Found %d in %s; stopped at --scan-limit.", r.printed, units.Count(s.scanned, "record"))
 	case complete:

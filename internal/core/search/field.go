@@ -4,19 +4,13 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"math/big"
 	"regexp"
 	"strconv"
 	"strings"
 )
 
-const (
-	// maxPathSteps bounds how often a value is parsed.
-	maxPathSteps = 16
-	// Numbers of up to maxNumberBytes are distinct at numberPrecision bits.
-	maxNumberBytes  = 128
-	numberPrecision = 512
-)
+// maxPathSteps bounds how often a value is parsed.
+const maxPathSteps = 16
 
 const (
 	// Unquoted text has no spaces or quotation marks, including those that word processors insert.
@@ -28,24 +22,48 @@ const (
 var (
 	pathStep  = regexp.MustCompile(stepPattern)
 	condition = regexp.MustCompile(`^(?:\$\.)?((?:` + stepPattern + `|\[\d+\])(?:\.(?:` + stepPattern + `)|\[\d+\])*)[` + space + `]*(==?|!=|<=?|>=?)[` + space + `]*([^` + space + `=!<>].*)$`)
-	bareWord  = regexp.MustCompile(`^[^` + notInWords + `{\[]+$`)
-	// mistyped matches words that were probably meant as a number or a constant.
-	mistyped = regexp.MustCompile(`(?i)^(true|false|null|none|[-+−–]?[\d.,_]+)$`)
+)
+
+// relations has the words for each operator.
+var relations = map[string]string{
+	"=": "is", "==": "is", "!=": "is not", "<": "is less than", "<=": "is at most", ">": "is greater than", ">=": "is at least",
+}
+
+// Fit says how well a condition on a field suits some records. A poor one suggests a mistake in it.
+type Fit int
+
+// Fits, from worst to best.
+const (
+	FitUntested     Fit = iota // there was no record, or no such condition
+	FitAbsent                  // no record has the field
+	FitIncomparable            // its values are of another kind, such as numbers for a word
+	FitCompared
 )
 
 // field is a condition on one field of a JSON value.
 type field struct {
+	name     string   // the path as it was given
 	path     []string // object keys and array indexes
 	operator string
-	operand  any // nil, bool, string or *big.Float
+	operand  operand
+	fit      Fit // the best so far
 }
 
+// parseField cleans only a condition that is invalid as it is, because quoted text may hold any character.
 func parseField(text string) (*field, error) {
-	parts := condition.FindStringSubmatch(strings.TrimSpace(text))
+	f, err := parseCondition(strings.TrimSpace(text))
+	if err != nil {
+		return parseCondition(Clean(text))
+	}
+	return f, nil
+}
+
+func parseCondition(text string) (_ *field, err error) {
+	parts := condition.FindStringSubmatch(text)
 	if parts == nil {
 		return nil, errors.New(`must be a path, one of = != < <= > >=, and a value, as in item.quantity >= 2 or "first name" = "Ann"`)
 	}
-	f := &field{path: pathStep.FindAllString(parts[1], -1), operator: parts[2]}
+	f := &field{name: parts[1], path: pathStep.FindAllString(parts[1], -1), operator: parts[2]}
 	if len(f.path) > maxPathSteps {
 		return nil, fmt.Errorf("the path has more than %d steps", maxPathSteps)
 	}
@@ -54,34 +72,20 @@ func parseField(text string) (*field, error) {
 			return nil, fmt.Errorf("%s is not a JSON string", step)
 		}
 	}
-	var ok bool
-	switch f.operand, ok = parseScalar([]byte(parts[3])); {
-	case !ok && bareWord.MatchString(parts[3]) && !mistyped.MatchString(parts[3]):
-		f.operand = parts[3]
-	case !ok:
-		return nil, errors.New("the value must be a JSON number, true, false, null, one word, or text in straight double quotes")
-	case (f.operand == nil || f.operand == true || f.operand == false) && strings.ContainsAny(f.operator, "<>"):
-		return nil, fmt.Errorf("%s compares only numbers and text", f.operator)
+	f.operand, err = parseOperand(parts[3])
+	if err != nil {
+		return nil, err
+	}
+	if f.operand.isSymbol && !f.isEquality() {
+		return nil, fmt.Errorf("%s compares only numbers, times and text", f.operator)
 	}
 	return f, nil
 }
 
-// parseScalar decodes JSON other than an object or array.
-func parseScalar(text []byte) (value any, ok bool) {
-	if n := parseNumber(string(text)); n != nil {
-		return n, true
-	}
-	ok = strings.ContainsAny(string(text[:1]), `"tfn`) && json.Unmarshal(text, &value) == nil
-	return value, ok
-}
+func (f *field) isEquality() bool { return !strings.ContainsAny(f.operator, "<>") }
 
-// parseNumber returns nil unless text is a JSON number.
-func parseNumber(text string) *big.Float {
-	if len(text) > maxNumberBytes || !json.Valid([]byte(text)) {
-		return nil
-	}
-	n, _, _ := big.ParseFloat(text, 10, numberPrecision, big.ToNearestEven)
-	return n
+func (f *field) String() string {
+	return fmt.Sprintf("the field %s %s %s", f.name, relations[f.operator], f.operand.describe(f.isEquality()))
 }
 
 // find returns the field's JSON, or nil if document is not JSON or lacks the field.
@@ -101,37 +105,19 @@ func (f *field) find(document json.RawMessage) json.RawMessage {
 }
 
 func (f *field) match(document []byte) bool {
-	text := f.find(document)
-	if text == nil {
+	value := f.find(document)
+	if value == nil {
+		f.fit = max(f.fit, FitAbsent)
 		return false
 	}
-	value, isScalar := parseScalar(text)
-	order, ok := f.compare(value)
-	if !isScalar || !ok {
+	order, ok := f.operand.compare(value, f.isEquality())
+	if !ok {
+		f.fit = max(f.fit, FitIncomparable)
 		return f.operator == "!="
 	}
+	f.fit = FitCompared
 	if f.operator == "!=" {
 		return order != 0
 	}
 	return strings.Contains(f.operator, []string{"<", "=", ">"}[order+1])
-}
-
-// compare orders value against the operand, if that is possible. A number also compares with a
-// string of digits, which is how Protobuf's JSON spells 64-bit integers.
-func (f *field) compare(value any) (order int, ok bool) {
-	text, isText := value.(string)
-	switch operand := f.operand.(type) {
-	case string:
-		return strings.Compare(text, operand), isText
-	case *big.Float:
-		n, _ := value.(*big.Float)
-		if isText {
-			n = parseNumber(text)
-		}
-		if n == nil {
-			return 0, false
-		}
-		return n.Cmp(operand), true
-	}
-	return 0, value == f.operand
 }

@@ -1,4 +1,5 @@
-// Package search selects records by their content and timestamp, for the console and "broker consume".
+// Package search selects records by their content and timestamp. A Matcher takes its texts exactly, for
+// the filters of queues and streams. Typed serves the searches of the console and "broker consume".
 //
 // A query matches records as those two show them: binary content also matches its hexadecimal form,
 // and callers decode keys and values that have a schema before they call Match.
@@ -63,6 +64,16 @@ func New(q Query) (*Matcher, error) {
 	if !q.Since.IsZero() && !q.Until.IsZero() && !q.Since.Before(q.Until) {
 		return nil, fmt.Errorf("the end time %s is not after the start time %s", q.Until.Format(time.RFC3339), q.Since.Format(time.RFC3339))
 	}
+	if q.Field != "" {
+		if _, err := parseField(q.Field); err != nil {
+			return nil, fmt.Errorf("field %.60q: %w", q.Field, err)
+		}
+	}
+	return compile(q), nil
+}
+
+// compile requires a valid Query.Field.
+func compile(q Query) *Matcher {
 	m := &Matcher{
 		query: q, binary: parseHex(q.Contains), binaryKey: parseHex(q.Key),
 		unicode: strings.ContainsFunc(q.Contains, func(r rune) bool { return r >= utf8.RuneSelf }),
@@ -75,12 +86,9 @@ func New(q Query) (*Matcher, error) {
 		m.spellings = append(m.spellings, bytes.Clone(m.toLower([]byte(text))))
 	}
 	if q.Field != "" {
-		var err error
-		if m.field, err = parseField(q.Field); err != nil {
-			return nil, fmt.Errorf("field %.60q: %w", q.Field, err)
-		}
+		m.field, _ = parseField(q.Field)
 	}
-	return m, nil
+	return m
 }
 
 var (
@@ -153,13 +161,15 @@ func (m *Matcher) isKey(key []byte) bool {
 
 func equalsBinary(field, want []byte) bool { return bytes.Equal(field, want) && IsBinary(field) }
 
+var headerSeparators = []string{"=", ":", ": "}
+
 // isHeader compares without parsing text, because names and values may contain the separators.
 func isHeader(h recordbatch.RecordHeader, text string) bool {
 	rest, ok := strings.CutPrefix(text, h.Key)
 	if !ok || rest == "" {
 		return ok
 	}
-	for _, separator := range []string{"=", ":", ": "} {
+	for _, separator := range headerSeparators {
 		if value, ok := strings.CutPrefix(rest, separator); ok && (value == string(h.Value) || IsBinary(h.Value) && equalsBinary(h.Value, parseHex(value))) {
 			return true
 		}
