@@ -5905,7 +5905,7 @@ components:
           description: This broker has yet to copy the partition's last records. The offsets are the leader's, or at least those of the last leader change.
         endUnknown:
           type: boolean
-          description: The offsets are lower bounds, because this broker lacks records and the leader did not respond.
+          description: The offsets are lower bounds, because the leader did not respond.
         sizeUnknown:
           type: boolean
           description: The size, segments and times do not describe the partition, because neither this broker nor its leader has reported a complete copy.
@@ -5944,7 +5944,7 @@ components:
         topics: { type: [array, "null"], items: { type: string } }
         lag: { type: integer, format: int64, minimum: 0, description: Records not consumed yet. }
         incomplete: { type: boolean, description: "Some of the group's partitions cannot be read, so its lag is unknown and `lag` must be ignored." }
-        lagUnknown: { type: boolean, description: "The lag of some partitions is unknown (see GroupPartition), or the caller may not describe their topic, so `lag` covers only the others." }
+        lagUnknown: { type: boolean, description: "The lag of some partitions is unknown (see GroupPartition), a Kafka group's members have left without a commit, or the caller may not describe a topic, so `lag` covers only the others." }
         kafka: { $ref: "#/components/schemas/KafkaGroup" }
         queue: { $ref: "#/components/schemas/QueueSettings", description: "Present for a work queue, whose lag is its backlog." }
       additionalProperties: false

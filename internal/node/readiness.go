@@ -41,16 +41,23 @@ func (w *quorumWatch) observe(ranges []replication.RangeStatus) {
 	}
 }
 
-func (w *quorumWatch) reachesQuorum() bool {
-	reached := slices.ContainsFunc(w.n.owner.Routes(), func(r ownership.Route) bool {
-		up := 0
-		for _, replica := range r.Generation.Replicas {
-			if w.n.gossip.IsHostUp(replica.Ordinal) {
-				up++
-			}
+// reachesMajority reports whether most replicas of a range are up.
+func (w *quorumWatch) reachesMajority(g topology.Generation) bool {
+	up := 0
+	for _, replica := range g.Replicas {
+		if w.n.gossip.IsHostUp(replica.Ordinal) {
+			up++
 		}
-		return up >= topology.Majority(len(r.Generation.Replicas))
-	})
+	}
+	return up >= topology.Majority(len(g.Replicas))
+}
+
+func (w *quorumWatch) reachesLeader(g topology.Generation) bool {
+	return w.n.gossip.IsHostUp(g.Leader) && w.reachesMajority(g)
+}
+
+func (w *quorumWatch) reachesQuorum() bool {
+	reached := slices.ContainsFunc(w.n.owner.Routes(), func(r ownership.Route) bool { return w.reachesMajority(r.Generation) })
 	if reached {
 		w.joined.Store(true)
 	}

@@ -88,9 +88,22 @@ func (h history) Leader(start token.Token) (topology.Generation, bool) {
 	return r.Generation, ok && !r.Sealed
 }
 
+// reachableHistory names no leader that is down, or whose followers are. Its generation accepts no
+// writes, and may have ended without this broker.
+type reachableHistory struct {
+	history
+	quorum *quorumWatch
+}
+
+func (h reachableHistory) Leader(start token.Token) (topology.Generation, bool) {
+	g, isOpen := h.history.Leader(start)
+	return g, isOpen && h.quorum.reachesLeader(g)
+}
+
 func (n *services) makeAdmin() (*admin.Admin, error) {
 	return admin.New(admin.Config{
-		Topics: growingCatalog{n.catalogue, n.growth}, Logs: n.views.Led(), Archive: n.views.Evicted(), Groups: &n.groups, Ownership: history{n.owner}, Members: n.members,
+		Topics: growingCatalog{n.catalogue, n.growth}, Logs: n.views.Led(), Archive: n.views.Evicted(), Groups: &n.groups, Members: n.members,
+		Ownership: reachableHistory{history{n.owner}, &n.quorum},
 		Broker: admin.Broker{
 			Version: n.options.Version, Disk: n.db.Identity().Disk, FormerDisks: n.owner.Digest().Former, Run: n.run, Started: n.started,
 			Ports: func() map[string]int {

@@ -178,7 +178,7 @@ func (a commands) describeRing(ranges []topology.RangeStatus) string {
 	t := command.NewTable(">FROM TOKEN", ">TO", ">LEADER", "FOLLOWERS", ">VERSION", "STATE", ">SINCE", "WHY")
 	for _, r := range ranges {
 		g := r.Generation
-		t.Row(command.Decimal(g.Start), command.Decimal(g.End), command.Decimal(g.Leader), ordinals(g.Followers), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason)
+		t.Row(command.Decimal(g.Start), command.Decimal(g.End), leaderText(r), ordinals(g.Followers), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason)
 	}
 	return t.String()
 }
@@ -202,6 +202,14 @@ func ordinals(list []topology.Ordinal) string {
 		texts[i] = command.Decimal(o)
 	}
 	return strings.Join(texts, " ")
+}
+
+// leaderText names no leader for a range that waits, whose latest known one may be long gone.
+func leaderText(r topology.RangeStatus) string {
+	if r.State == topology.RangeWaiting {
+		return "-"
+	}
+	return command.Decimal(r.Generation.Leader)
 }
 
 func stateText(r topology.RangeStatus) string {
@@ -307,7 +315,7 @@ func (a commands) describeCluster(cluster core.ClusterInfo, withLegend bool) str
 		t := command.NewTable(">FROM TOKEN", ">LEADER", ">VERSION", "STATE", ">SINCE", "WHY", "REPLICAS")
 		for _, r := range cluster.Ranges {
 			g := r.Generation
-			t.Row(command.Decimal(g.Start), command.Decimal(g.Leader), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason, replicasText(r))
+			t.Row(command.Decimal(g.Start), leaderText(r), command.Decimal(g.Version), stateText(r), a.Ago(time.UnixMilli(g.Timestamp)), g.Reason, replicasText(r))
 		}
 		fmt.Fprint(out, t)
 		describePowerLoss(out, cluster.Ranges)

@@ -195,8 +195,8 @@ func (a *Admin) topicInfo(t topology.Topic) core.TopicInfo {
 	return core.TopicInfo{Topic: t, EffectiveConfig: a.cfg.Topics.EffectiveConfig(t)}
 }
 
-// describe reports the local offsets and size of each partition. It asks the leaders about partitions that
-// this broker does not replicate or is still repairing, and about those with transactions.
+// describe reports the offsets and size of each partition. A follower cannot tell how far it is behind, so
+// it asks the leader. The local log suffices for a partition that this broker leads, unless it has transactions.
 func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 	v := a.topicInfo(t)
 	// Checked before the sizes are read, because a copy can finish in between.
@@ -223,19 +223,17 @@ func (a *Admin) describe(ctx context.Context, t topology.Topic) core.TopicInfo {
 			l.Oldest = time.Time{} // the oldest record is not local
 		}
 		// A leader's log has nothing beyond the decided end until its own high watermark moves.
-		leads := l.Leader != nil && *l.Leader == self
-		current := replicates && (!l.Repairing || leads)
-		knowsStart := leads || l.Start == local // a follower's logical start may be too low (A3)
-		knowsSize := holdsAll[p]
-		if current && knowsStart && knowsSize && txnIndexes[p].End == 0 {
+		leads := replicates && l.Leader != nil && *l.Leader == self
+		if leads && holdsAll[p] && txnIndexes[p].End == 0 {
 			continue
 		}
 		there, ok := leaderEnds()[p]
+		isBehind := there.HighWatermark > l.HighWatermark && there.Size != nil
 		if raiseOffsets(l, there.Start, there.HighWatermark); l.Start >= local {
 			l.Oldest = oldest
 		}
-		l.EndUnknown = !ok && !current
-		if !knowsSize {
+		l.EndUnknown = !ok && !leads
+		if !holdsAll[p] || l.EndUnknown || isBehind {
 			applySize(l, there.Size)
 		}
 		if there.Stable < there.HighWatermark {

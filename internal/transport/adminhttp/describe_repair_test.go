@@ -20,7 +20,9 @@ func TestDescribeDuringRepair(t *testing.T) {
 		reported          ends
 		want              string // start, highWatermark, repairing, endUnknown
 	}{
-		"a follower in sync":          {decided: 9, want: "2 9 <nil> <nil>"},
+		"a follower in sync":          {decided: 9, reported: ends{1: {Bounds: committed.Plain(data.LogInfo{Start: 2, HighWatermark: 9})}}, want: "2 9 <nil> <nil>"},
+		"a follower that is behind":   {decided: 9, reported: ends{1: {Bounds: committed.Plain(data.LogInfo{Start: 2, HighWatermark: 30})}}, want: "2 30 <nil> <nil>"},
+		"a follower that is cut off":  {decided: 9, want: "2 9 <nil> true"},
 		"a follower":                  {decided: 20, reported: ends{1: {Bounds: committed.Plain(data.LogInfo{Start: 4, HighWatermark: 30})}}, want: "4 30 true <nil>"},
 		"a follower without a leader": {decided: 20, want: "2 20 true true"},
 		"a leader":                    {leads: true, decided: 20, want: "2 20 true <nil>"},
