@@ -29,12 +29,17 @@ type QueueSample struct {
 	// These stand in for the samples that a monitor has missed. They are Unix ms, or 0 if unknown.
 	AckedAt int64 // no job was acknowledged later
 	BusyAt  int64 // some job has been due, running or retrying ever since
+
+	DroppedAt int64 // when a job last died without a dead letter, in Unix ms; 0 if unknown
 }
 
 func (QueueSample) observation() {}
 
 // stallFailures is the number of failed records from which a queue without any success is stalled.
 const stallFailures = 5
+
+// dropWarning is how long a partition has the status Warn after a job has died without a dead letter.
+const dropWarning = 10 * time.Minute
 
 // isMemoryLimit reports whether a QueuePartition.Limit bounds memory. A healthy queue reaches only the
 // others, which are its settings.
@@ -100,7 +105,9 @@ func (s *State) takeQueueSample(o *QueueSample, now time.Time) {
 	if o.FirstInKeyOrder() != q.FirstInKeyOrder() || q.FirstInKeyOrder() >= q.End {
 		q.advanced = o.At
 	}
+	droppedAt := max(q.DroppedAt, o.DroppedAt) // a new leader does not know it
 	q.QueueSample = *o
+	q.DroppedAt = droppedAt
 	p.follows = o.WaitsFor
 	// Workers that wait for the rate have nothing to acknowledge.
 	workersIdle := o.Backlog == 0 || o.Limit == topology.LimitRate && o.Leased == 0
@@ -304,6 +311,10 @@ func (s *State) judgeQueue(g *group, topic string) (list []PartitionStatus) {
 			}
 			if own, why := q.evaluate(); own >= out.Status {
 				out.Status, out.Cause = own, why
+			}
+			if out.Status == OK && q.At.Sub(time.UnixMilli(q.DroppedAt)) < dropWarning {
+				out.Status = Warn
+				out.Cause = fmt.Sprintf("jobs die, and are dropped because the queue has no dead-letter topic; %d dead in all", t.Dead)
 			}
 		}
 		list = append(list, out)

@@ -90,8 +90,12 @@ func TestQueueVerdicts(t *testing.T) {
 		"all jobs fail at the rate": {func(i int64, a, _ *QueueSample) {
 			a.Backlog, a.Runnable, a.Retrying, a.Limit = 100, 1, i, "maxRate"
 		}, Stall, "records have failed"},
-		"a full partition without due jobs":   {func(_ int64, a, _ *QueueSample) { a.Limit = "queue-memory" }, Warn, "the limit queue-memory"},
-		"a recent loss":                       {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-time.Minute) }, Warn, "has lost 20"},
+		"a full partition without due jobs": {func(_ int64, a, _ *QueueSample) { a.Limit = "queue-memory" }, Warn, "the limit queue-memory"},
+		"a recent loss":                     {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-time.Minute) }, Warn, "has lost 20"},
+		"a dropped job":                     {func(i int64, a, _ *QueueSample) { a.Acked, a.Dead, a.DroppedAt = 9*i, 1, a.At.UnixMilli() }, Warn, "are dropped"},
+		"a job dropped long ago": {func(i int64, a, _ *QueueSample) {
+			a.Acked, a.Dead, a.DroppedAt = 9*i, 1, a.At.Add(-dropWarning).UnixMilli()
+		}, OK, ""},
 		"an old loss":                         {func(_ int64, a, _ *QueueSample) { a.Lost, a.LostAt = 20, a.At.Add(-lossWarning) }, OK, ""},
 		"a few failures among many successes": {func(i int64, a, _ *QueueSample) { a.Acked, a.Dead, a.Retrying = 1000*i, 10*i, 20 }, OK, ""},
 		"no workers": {func(i int64, a, b *QueueSample) {

@@ -34,6 +34,16 @@ func (s Status) String() string {
 	return statusNames[s]
 }
 
+var statusLabels = map[Status]string{
+	Unknown: "Unknown", NotFound: "No data", OK: "Healthy", Warn: "Warning", Err: "Failing", Stop: "Stopped", Stall: "Stalled", Rewind: "Rewound",
+}
+
+// PausedLabel replaces the Label of a queue that is paused.
+const PausedLabel = "Paused"
+
+// Label returns the name that the console and the CLI show. For a group, they show its worst partition's.
+func (s Status) Label() string { return statusLabels[s] }
+
 // MarshalText writes the name.
 func (s Status) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 

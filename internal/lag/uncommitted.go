@@ -1,6 +1,10 @@
 package lag
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/skeinmq/skein/internal/core/topology"
+)
 
 // Until a Kafka member commits on a partition, only that member knows where it reads. It may be stuck on
 // the first record, may have started at the end, or may never commit. Its lag there is unknown.
@@ -34,6 +38,12 @@ func (g GroupStatus) WithUnknownLag() GroupStatus {
 // HasUnknownLag reports whether WithUnknownLag has found a partition, so that the totals are lower bounds.
 func (g GroupStatus) HasUnknownLag() bool {
 	return slices.ContainsFunc(g.Partitions, func(p PartitionStatus) bool { return p.Status == Unknown })
+}
+
+// HasLeftNoTrace reports whether g is a Kafka group whose members have gone without any commit. Nobody
+// knows what they have read, so its lag is unknown.
+func HasLeftNoTrace(g topology.GroupSummary) bool {
+	return g.Kafka != nil && g.Members == 0 && len(g.Topics) == 0
 }
 
 func isUncommitted(p PartitionStatus) bool {

@@ -18,7 +18,7 @@ const (
 	markLifetime     = 3 * announceInterval
 )
 
-// mark says that a group's partition is blocked while its committed offset is below End.
+// mark says that a group's partition is blocked while its committed offset, or a retry, is below End.
 type mark struct {
 	Group     string             `json:"group"`
 	Topic     string             `json:"topic"`

@@ -13,13 +13,22 @@ type Failures struct {
 	// A member has reported that it is blocked below blockedEnd. That counts until blockedUntil, in Unix ms.
 	blockedEnd   topology.Offset
 	blockedUntil int64
+	// blockedOnRetry means that the report is about a redelivery, which lies below the committed offset.
+	blockedOnRetry bool
 	// RetriedInPlace means that the record of that report keeps failing, and is not merely slow.
 	RetriedInPlace bool
 }
 
-// IsBlocked reports whether a member fails on a record or is stuck in one, at this committed offset.
-func (f *Failures) IsBlocked(committed topology.Offset, now int64) bool {
-	return now < f.blockedUntil && committed < f.blockedEnd
+// IsBlocked reports whether a member fails on a record or is stuck in one, given the group's
+// committed offset and its number of pending retries.
+func (f *Failures) IsBlocked(committed topology.Offset, retries int, now int64) bool {
+	if now >= f.blockedUntil {
+		return false
+	}
+	if f.blockedOnRetry {
+		return retries > 0
+	}
+	return committed < f.blockedEnd
 }
 
 // MarkBlocked records a member's report. It ignores a group that has no offset here.
@@ -27,7 +36,9 @@ func (l *Log) MarkBlocked(group string, end topology.Offset, until int64, failin
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	entry, stored := l.getLocked(group)
-	if !stored || end <= entry.Offset { // an outdated report must not replace a current one
+	isPassed := end <= entry.Offset
+	isOutdated := isPassed && !l.hasRetryBelow(group, end)
+	if !stored || isOutdated { // an outdated report must not replace a current one
 		return
 	}
 	if l.failuresOf(group) == nil {
@@ -36,7 +47,18 @@ func (l *Log) MarkBlocked(group string, end topology.Offset, until int64, failin
 	f := l.failures[group]
 	f.blockedEnd = end
 	f.blockedUntil = until
+	f.blockedOnRetry = isPassed
 	f.RetriedInPlace = failing
+}
+
+// hasRetryBelow reports whether a record below end awaits its redelivery. The caller holds mu.
+func (l *Log) hasRetryBelow(group string, end topology.Offset) bool {
+	for offset, r := range l.retriesOf(group).byOffset {
+		if offset < end && !r.Done {
+			return true
+		}
+	}
+	return false
 }
 
 // failuresOf returns the counts of group, or nil if it has had no retries. The caller holds mu.

@@ -30,7 +30,8 @@ type Event struct {
 	Since  int64  `json:"since,omitempty"`
 	Worker string `json:"worker,omitempty"`
 
-	// Only Dead has these. They are too large to send, and other brokers find them in the dead letter.
+	// Dead has these, and so has Failed if the job can be replaced. They are too large to send. Other
+	// brokers find those of a dead job in its letter.
 	Reason  string            `json:"-"`
 	Failure *topology.Failure `json:"-"`
 }

@@ -58,17 +58,23 @@ func (q *Queue) reportReplaced() {
 }
 
 // reportFailure returns what to store of the failure. given is from the worker, or nil.
-func (q *Queue) reportFailure(e *entry, given *topology.Failure) *topology.Failure {
-	if e.isRunning() { // otherwise this delivery has failed already
-		q.report(e, history.Failed)
+func (q *Queue) reportFailure(e *entry, reason string, given *topology.Failure) *topology.Failure {
+	failure := given
+	if e.Worker != "" {
+		failure = new(topology.Failure)
+		if given != nil {
+			*failure = *given
+		}
+		failure.Worker = e.Worker
 	}
-	if e.Worker == "" {
-		return given
+	if !e.isRunning() { // this delivery has failed already
+		return failure
 	}
-	var failure topology.Failure
-	if given != nil {
-		failure = *given
+	event := q.eventOf(e, history.Failed)
+	if q.RunsLatest() { // a successor may replace the job, and with it the entry that holds the error
+		event.Reason = reason
+		event.Failure = failure
 	}
-	failure.Worker = e.Worker
-	return &failure
+	q.m.events.add(q, event)
+	return failure
 }

@@ -119,6 +119,8 @@ type Queue struct {
 	contested     map[uint64]bool // see contest
 	newlyReplaced int64           // for OnReplaced
 
+	droppedAt int64 // see Activity; not stored
+
 	woken    bool // OnReady is due
 	parksAll bool // of the entries that have begun to wait, however few are waiting
 }

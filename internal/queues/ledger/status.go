@@ -83,6 +83,8 @@ func (t *jobTable) Finished() int64 {
 type Activity struct {
 	AckedAt int64 // no job was acknowledged later
 	BusyAt  int64 // some job has been due, running or retrying ever since
+	// DroppedAt is when a job last died without a dead letter under this leader, or 0.
+	DroppedAt int64
 }
 
 // Activity returns the activity of a queue that has the given status.
@@ -98,7 +100,8 @@ func (q *Queue) Activity(status *topology.QueuePartition) Activity {
 			busy = min(busy, b.since)
 		}
 	}
-	return Activity{AckedAt: q.outcomes.ackedAt, BusyAt: max(busy, q.Reset)} // its jobs can be older than the queue
+	busy = max(busy, q.Reset) // its jobs can be older than the queue
+	return Activity{AckedAt: q.outcomes.ackedAt, BusyAt: busy, DroppedAt: q.droppedAt}
 }
 
 // tally counts the jobs that have an entry. It takes their successors to be due if they are.

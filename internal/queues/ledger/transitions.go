@@ -118,7 +118,7 @@ func (q *Queue) apply(e *entry, s core.Settlement) {
 		f.Nacked = true
 		f.forgetCrashes()
 		f.Reason = s.Reason
-		f.Failure = q.reportFailure(e, s.Failure)
+		f.Failure = q.reportFailure(e, s.Reason, s.Failure)
 		q.readyAfter(e, f, delay)
 	}
 }
@@ -193,7 +193,7 @@ func (q *Queue) timeOut(e *entry) {
 	f := e.fields
 	f.Expired = true
 	f.Reason = reasonExpired
-	f.Failure = q.reportFailure(e, nil)
+	f.Failure = q.reportFailure(e, reasonExpired, nil)
 	q.readySince(e, f, min(f.Due, q.m.now))
 }
 
@@ -399,7 +399,7 @@ func (q *Queue) readySince(e *entry, f fields, due int64) {
 
 // failForGood ends the last delivery of a job. given is from its worker, or nil.
 func (q *Queue) failForGood(e *entry, reason string, given *topology.Failure) {
-	failure := q.reportFailure(e, given)
+	failure := q.reportFailure(e, reason, given)
 	q.kill(e, reason, failure)
 }
 
@@ -407,6 +407,7 @@ func (q *Queue) failForGood(e *entry, reason string, given *topology.Failure) {
 func (q *Queue) kill(e *entry, reason string, failure *topology.Failure) {
 	q.reportDeath(e, reason, failure)
 	if q.DeadLetterTopic == "" {
+		q.droppedAt = q.m.now
 		q.finish(e, markDead)
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
+	"github.com/skeinmq/skein/internal/lag"
 )
 
 const (
@@ -82,6 +83,9 @@ func (d *Directory) Groups(ctx context.Context) ([]topology.GroupSummary, error)
 		patience = 0 // the native groups have used it up
 	}
 	kafka, err := d.Kafka.Groups(ctx, patience)
+	for i, g := range kafka {
+		kafka[i].LagUnknown = g.LagUnknown || lag.HasLeftNoTrace(g)
+	}
 	return merge(native, kafka), cmp.Or(partial, partialList(err))
 }
 

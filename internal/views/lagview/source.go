@@ -71,7 +71,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		}
 		f := p.Failures
 		s.Failures = lag.Failures{Retries: int64(p.Retries), DeadLetters: f.DeadLetters, Streak: f.Streak, First: f.First, Last: f.Last}
-		s.Failures.Blocked = f.IsBlocked(p.Offset, now)
+		s.Failures.Blocked = f.IsBlocked(p.Offset, p.Retries, now)
 		s.Failures.RetriedInPlace = s.Failures.Blocked && f.RetriedInPlace
 		if next := s.Margins.Skip(p.Offset); p.Offset != lag.Unknown && next < p.End {
 			if p.Backlog.Since == 0 {
@@ -158,6 +158,7 @@ func (l Source) queueProgress(ctx context.Context, name string, ranges call.Rang
 				Margins: t.MarginsOf(p.Partition),
 				Queue: &lag.QueueSample{
 					QueuePartition: p, Group: q.Name, At: time.Now(), Paused: q.Paused, Push: q.Push != "", AckedAt: a.AckedAt, BusyAt: a.BusyAt,
+					DroppedAt: a.DroppedAt,
 				},
 			})
 		}

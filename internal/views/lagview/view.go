@@ -174,6 +174,10 @@ func (v ListedView) Group(ctx context.Context, group string) (lag.GroupStatus, b
 	}
 	lag.Summarize(&g, false)
 	g.Cause = "no committed offsets yet"
+	if lag.HasLeftNoTrace(detail.Summary()) {
+		g.Status = lag.Unknown
+		g.Cause = "lag unknown: the members have left without a commit"
+	}
 	g.Incomplete = detail.Incomplete
 	return v.withoutHiddenTopics(ctx, g), true
 }
