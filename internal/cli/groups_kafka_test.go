@@ -34,8 +34,8 @@ func TestStaticMemberWithoutCommits(t *testing.T) {
 	mustRun(t, b, "1\n", "produce", "orders")
 	want(`billing +1 +unknown `, "list")
 	want(`(?s)Lag +unknown\n.*orders +0 +- +1 +unknown `, "describe", "billing")
-	want(`billing +UNKNOWN +unknown +unknown `, "lag")
-	want(`(?s)Status +UNKNOWN\nLag +unknown\n.*orders +0 +UNKNOWN +unknown `, "lag", "billing")
+	want(`billing +Unknown +unknown +unknown `, "lag")
+	want(`(?s)Status +Unknown\nLag +unknown\n.*orders +0 +Unknown +unknown `, "lag", "billing")
 
 	heartbeat(core.ConsumerHeartbeat{Epoch: core.LeaveTemporarily, RebalanceTimeout: -1})
 	want(`host-1 .* stopped\n`, "describe", "billing")

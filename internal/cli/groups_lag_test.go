@@ -38,9 +38,9 @@ func TestLagShowsFailingRecords(t *testing.T) {
 	}
 	nodetest.Await(t, "the failures are shown", func() bool {
 		one := strings.Join(strings.Fields(run(t, b, "", "groups", "lag", "failing").out), " ")
-		return strings.Contains(one, "Status WARN Lag 0") && strings.Contains(one, "Pending retries 2")
+		return strings.Contains(one, "Status Warning Lag 0") && strings.Contains(one, "Pending retries 2")
 	})
-	if all := strings.Join(strings.Fields(mustRun(t, b, "", "groups", "lag")), " "); !strings.Contains(all, "failing WARN 0 0.0 1 2 0 records are failing") {
+	if all := strings.Join(strings.Fields(mustRun(t, b, "", "groups", "lag")), " "); !strings.Contains(all, "failing Warning 0 0.0 1 2 0 records are failing") {
 		t.Error(all)
 	}
 	description := strings.Join(strings.Fields(mustRun(t, b, "", "groups", "describe", "failing")), " ")

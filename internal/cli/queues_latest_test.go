@@ -21,7 +21,7 @@ func TestQueuesWorkRunsTheLatestJobOfAKey(t *testing.T) {
 	}
 	wantRun(t, b, 0, "2 replaced", "queues describe reindex")
 	wantRun(t, b, 0, "2 replaced", "queues list")
-	wantRun(t, b, 0, "State replaced (skipped for a later job of its key)", "jobs get reindex changes:0:0")
+	wantRun(t, b, 0, "State replaced (by a later job of its key)", "jobs get reindex changes:0:0")
 	wantRun(t, b, 0, "changes:0:1", "jobs list reindex --state replaced")
 	wantRun(t, b, 0, "will not run: a later job of its key has replaced it", "jobs retry reindex changes:0:1")
 }

@@ -52,7 +52,7 @@ func TestQueuesStatus(t *testing.T) {
 		t.Errorf("the same records have %d bytes for the queue, and %d for a group", queue.Bytes, group.Bytes)
 	}
 
-	wantRun(t, b, 0, "Status ERR Backlog 3 Leased 0 Waiting 0", "queues status resize")
+	wantRun(t, b, 0, "Status Paused Backlog 3 Leased 0 Waiting 0", "queues status resize")
 	all := mustRun(t, b, "", "queues", "status")
 	if !strings.Contains(all, "the queue is paused") || strings.Contains(all, "readers") {
 		t.Errorf("want only the paused queue in:\n%s", all)

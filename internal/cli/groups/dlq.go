@@ -206,7 +206,7 @@ func (d *dlq) print(ctx context.Context) error {
 			LetterLocation: l.Letter, Timestamp: l.DiedAt.UnixMilli(), Origin: originOf(l.ID), Deliveries: l.Deliveries,
 			Reason: l.Error, Key: l.Key, SentBack: l.Closed != "", Discarded: l.Closed == core.LetterDiscarded,
 		}
-		row := []string{l.Letter.String(), letter.Origin.String(), strconv.Itoa(l.Deliveries), cellText(l.Key.Bytes()), oneLine(l.Error)}
+		row := []string{l.Letter.String(), letter.Origin.String(), strconv.Itoa(l.Deliveries), keyText(l.Key.Bytes()), oneLine(l.Error)}
 		if d.values {
 			letter.Value = l.Value
 			letter.Text = l.Text
@@ -253,6 +253,15 @@ func cellText(b []byte, err error) string {
 		return "-"
 	}
 	return oneLine(string(b))
+}
+
+// keyText quotes a key whose spaces a table would hide.
+func keyText(key []byte, err error) string {
+	text := cellText(key, err)
+	if text == "" || strings.Trim(text, " ") != text {
+		return `"` + text + `"`
+	}
+	return text
 }
 
 // oneLine escapes control characters, which would break a table.

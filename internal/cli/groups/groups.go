@@ -13,6 +13,7 @@ import (
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/command"
 	"github.com/skeinmq/skein/internal/core/topology"
+	"github.com/skeinmq/skein/internal/lag"
 	"github.com/spf13/cobra"
 )
 
@@ -64,14 +65,14 @@ func (a commands) groupsDescribeCommand() *cobra.Command {
 
 func (a commands) describeGroup(group topology.GroupDetail) error {
 	out := bufio.NewWriter(a.Out)
-	var lag, retries int64
-	isPartial := group.OmitsTopics || group.Incomplete
+	var total, retries int64
+	isPartial := group.OmitsTopics || group.Incomplete || lag.HasLeftNoTrace(group.Summary())
 	for _, p := range group.Partitions {
-		lag += p.Lag
+		total += p.Lag
 		isPartial = isPartial || p.LagUnknown
 		retries += int64(p.Retries)
 	}
-	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", command.LowerBound(command.Thousands(lag), lag, isPartial)}}
+	rows := [][2]string{{"Name", group.Name}, {"Members", strconv.Itoa(len(group.Members))}, {"Lag", command.LowerBound(command.Thousands(total), total, isPartial)}}
 	if retries > 0 { // they are not lag, but the group has not finished them
 		rows = append(rows, [2]string{"Pending retries", command.Thousands(retries)})
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/lag"
 )
 
 func (a commands) groupsLagCommand() *cobra.Command {
@@ -18,15 +19,19 @@ func (a commands) groupsLagCommand() *cobra.Command {
 		Use: "lag [GROUP]", Short: "Show consumer lag and status",
 		Long: `Show the lag status of all groups, or of one group and its partitions:
 
-  OK      keeping up or catching up
-  WARN    lag is growing, a partition has long waited for its turn, records are
-          failing, or retention overtakes the group
-  ERR     at least one partition has one of the following statuses
-  STOP    records have waited too long, and the partition has no consumer
-  STALL   members are alive, but the offset does not advance or every record fails
-  REWIND  the committed offset moved backward
-  UNKNOWN a Kafka member holds a partition with records, and has never committed
-          there, or you may not describe a topic; this raises no alert`,
+  Healthy  keeping up or catching up
+  Warning  lag is growing, a partition has long waited for its turn, records are
+           failing, or retention overtakes the group
+  Stopped  records have waited too long, and the partition has no consumer
+  Stalled  members are alive, but the offset does not advance or every record
+           fails
+  Rewound  the committed offset moved backward
+  Unknown  a Kafka group has never committed on a partition with records, or you
+           may not describe a topic; this raises no alert
+
+A group has the status of its worst partition. --json prints the codes OK, WARN,
+STOP, STALL, REWIND and UNKNOWN. There, a stopped, stalled or rewound group is
+ERR.`,
 		Example: `  broker groups lag
   broker groups lag billing --watch
   broker groups lag billing --json | jq .seconds`,
@@ -66,7 +71,7 @@ func lagOfAll(ctx context.Context, client *apiclient.Client) (command.Snapshot, 
 		verdict, raw, err := client.GroupLag(ctx, g.Name)
 		if cause, isUnknown := whyUnknown(err); isUnknown {
 			list = append(list, unknownStatus(g.Name, cause))
-			t.Row(g.Name, unknown, summaryLag(g), "-", strconv.Itoa(g.Members), "-", "-", cause)
+			t.Row(g.Name, unknownLabel, summaryLag(g), "-", strconv.Itoa(g.Members), "-", "-", cause)
 			continue
 		}
 		switch {
@@ -75,7 +80,7 @@ func lagOfAll(ctx context.Context, client *apiclient.Client) (command.Snapshot, 
 			if g.Queue != nil {
 				cause = whyNoVerdict(ctx, client, g.Topics)
 			}
-			t.Row(g.Name, "-", summaryLag(g), "-", strconv.Itoa(g.Members), "-", "-", cause)
+			t.Row(g.Name, lag.NotFound.Label(), summaryLag(g), "-", strconv.Itoa(g.Members), "-", "-", cause)
 			continue
 		case err != nil:
 			return command.Snapshot{}, command.Explain(err, "group "+g.Name)
@@ -85,7 +90,8 @@ func lagOfAll(ctx context.Context, client *apiclient.Client) (command.Snapshot, 
 		age := bounded(verdict, seconds(verdict.Seconds), verdict.Lag)
 		retries := command.LowerBound(command.Decimal(verdict.Retries), verdict.Retries, verdict.OmitsTopics)
 		letters := command.LowerBound(command.Decimal(verdict.RecentDeadLetters), verdict.RecentDeadLetters, verdict.OmitsTopics)
-		t.Row(g.Name, verdict.Status, records, age, strconv.Itoa(verdict.Members), retries, letters, verdict.Cause)
+		isPaused := g.Queue != nil && g.Queue.Paused
+		t.Row(g.Name, groupLabel(verdict, isPaused), records, age, strconv.Itoa(verdict.Members), retries, letters, verdict.Cause)
 	}
 	return command.Snapshot{JSON: map[string]any{"groups": list}, State: t, Text: t.String()}, nil
 }
@@ -99,15 +105,16 @@ func (a commands) lagOf(ctx context.Context, client *apiclient.Client, name stri
 	if g.Queue == nil {
 		blocked = fetchBlocked(ctx, client, name, g.Members)
 	}
+	isPaused := g.Queue != nil && isQueuePaused(ctx, client, name)
 	g.Queue = nil // its counts are not printed, so --watch must not react to them
-	text := describeLag(g) + a.blockedText(blocked, "\n")
-	return command.Snapshot{JSON: raw, State: []any{g, blocked.state()}, Text: text, Warning: blocked.warning()}, nil
+	text := describeLag(g, isPaused) + a.blockedText(blocked, "\n")
+	return command.Snapshot{JSON: raw, State: []any{g, isPaused, blocked.state()}, Text: text, Warning: blocked.warning()}, nil
 }
 
-func describeLag(g apiclient.GroupLag) string {
+func describeLag(g apiclient.GroupLag, isPaused bool) string {
 	rows := [][2]string{
 		{"Name", g.Group},
-		{"Status", g.Status},
+		{"Status", groupLabel(g, isPaused)},
 		{"Lag", bounded(g, command.Thousands(g.Lag), g.Lag)},
 		{"Seconds", bounded(g, seconds(g.Seconds), g.Lag)},
 		{"Members", strconv.Itoa(g.Members)},
@@ -136,7 +143,7 @@ func describeLag(g apiclient.GroupLag) string {
 		if isLagUnknown(p) {
 			records, size, age = unknown, "-", "-"
 		}
-		t.Row(p.Topic, strconv.Itoa(p.Partition), p.Status, records, size, age, strconv.FormatInt(p.End, 10), p.Member, p.Cause)
+		t.Row(p.Topic, strconv.Itoa(p.Partition), partitionLabel(p, isPaused), records, size, age, strconv.FormatInt(p.End, 10), p.Member, p.Cause)
 	}
 	return fmt.Sprint(command.Fields(rows...), "\n", t)
 }

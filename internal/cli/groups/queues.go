@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/lag"
 	"github.com/spf13/cobra"
 )
 
@@ -67,13 +68,16 @@ func (a commands) queuesStatusCommand() *cobra.Command {
 		Use: "status [QUEUE]", Aliases: []string{"lag"}, Short: "Show whether queues keep up, and why not",
 		Long: `Show the status of all queues, or of one queue and its partitions:
 
-  OK     workers keep up or catch up
-  WARN   the backlog grows, jobs fail or hang, or a limit holds them back
-  ERR    at least one partition has one of the following statuses
-  STOP   jobs are ready, but no worker asks for them or the queue is paused
-  STALL  no job succeeds or can be delivered, or a hung job blocks others
+  Healthy  workers keep up or catch up
+  Warning  the backlog grows, jobs fail, hang or are dropped, or a limit holds
+           them back
+  Paused   the queue delivers no jobs until it is resumed
+  Stopped  jobs are ready, but no worker asks for them
+  Stalled  no job succeeds or can be delivered, or a hung job blocks others
+  Unknown  you may not describe one of its topics, and the others are healthy
 
-The status is UNKNOWN instead of OK if you may not describe one of its topics.
+--json prints the codes that 'broker groups lag --help' lists. There, a paused
+queue with jobs is stopped.
 
 BYTES is an estimate, because jobs finish in any order.`,
 		Example: `  broker queues status
@@ -94,12 +98,12 @@ func statusOfQueues(ctx context.Context, client *apiclient.Client) (command.Snap
 		verdict, raw, err := client.GroupLag(ctx, q.Name)
 		if cause, isUnknown := whyUnknown(err); isUnknown {
 			list = append(list, unknownStatus(q.Name, cause))
-			t.Row(command.PrintableID(q.Name), unknown, unknown, "-", cause)
+			t.Row(command.PrintableID(q.Name), unknownLabel, unknown, "-", cause)
 			continue
 		}
 		switch {
 		case apiclient.StatusOf(err) == http.StatusNotFound:
-			verdict = apiclient.GroupLag{Status: "-", Lag: q.Backlog, Seconds: q.OldestSeconds, OmitsTopics: q.Incomplete}
+			verdict = apiclient.GroupLag{Status: lag.NotFound.String(), Lag: q.Backlog, Seconds: q.OldestSeconds, OmitsTopics: q.Incomplete}
 			verdict.Cause = whyNoVerdict(ctx, client, q.Topics)
 		case err != nil:
 			return command.Snapshot{}, command.Explain(err, "queue "+q.Name)
@@ -107,7 +111,7 @@ func statusOfQueues(ctx context.Context, client *apiclient.Client) (command.Snap
 			list = append(list, raw)
 		}
 		backlog := bounded(verdict, command.Decimal(verdict.Lag), verdict.Lag)
-		t.Row(command.PrintableID(q.Name), verdict.Status, backlog, bounded(verdict, jobAge(verdict.Seconds), verdict.Lag), verdict.Cause)
+		t.Row(command.PrintableID(q.Name), groupLabel(verdict, q.Paused), backlog, bounded(verdict, jobAge(verdict.Seconds), verdict.Lag), verdict.Cause)
 	}
 	return command.Snapshot{JSON: map[string]any{"queues": list}, State: t, Text: t.String()}, nil
 }
@@ -118,7 +122,8 @@ func statusOfQueue(ctx context.Context, client *apiclient.Client, name string) (
 		return command.Snapshot{}, command.Explain(err, "queue "+name)
 	}
 	if verdict.Queue != nil {
-		return command.Snapshot{JSON: raw, State: verdict, Text: describeQueueStatus(verdict)}, nil
+		isPaused := isQueuePaused(ctx, client, name)
+		return command.Snapshot{JSON: raw, State: []any{verdict, isPaused}, Text: describeQueueStatus(verdict, isPaused)}, nil
 	}
 
 	q, _, err := client.Queue(ctx, name)
@@ -126,6 +131,12 @@ func statusOfQueue(ctx context.Context, client *apiclient.Client, name string) (
 		return command.Snapshot{}, command.Explain(err, "queue "+name)
 	}
 	return command.Snapshot{}, fmt.Errorf("queue %s has no status: %s", name, cmp.Or(verdict.Cause, whyNoVerdict(ctx, client, q.Topics)))
+}
+
+// isQueuePaused is false after an error. The verdict's cause then still names a pause that holds jobs back.
+func isQueuePaused(ctx context.Context, client *apiclient.Client, name string) bool {
+	q, _, err := client.Queue(ctx, name)
+	return err == nil && q.Paused
 }
 
 // whyNoVerdict explains why the lag monitor does not know a queue with these topics.
@@ -139,11 +150,11 @@ func whyNoVerdict(ctx context.Context, client *apiclient.Client, topics []string
 	return "the lag monitor is off, or has not sampled it"
 }
 
-func describeQueueStatus(verdict apiclient.GroupLag) string {
+func describeQueueStatus(verdict apiclient.GroupLag, isPaused bool) string {
 	count := func(n int64) string { return bounded(verdict, command.Thousands(n), n) }
 	rows := [][2]string{
 		{"Name", command.PrintableID(verdict.Group)},
-		{"Status", verdict.Status},
+		{"Status", groupLabel(verdict, isPaused)},
 		{"Backlog", count(verdict.Lag)},
 		{"Leased", count(verdict.Queue.Leased)},
 		{"Waiting", count(verdict.Queue.Delayed)},
@@ -159,7 +170,7 @@ func describeQueueStatus(verdict apiclient.GroupLag) string {
 			t.Row(p.Topic, command.Decimal(p.Partition), "-", "-", "-", "-", "not sampled yet")
 			continue
 		}
-		t.Row(p.Topic, command.Decimal(p.Partition), p.Status, command.Decimal(p.Lag), lagBytes(p), jobAge(p.Seconds), p.Cause)
+		t.Row(p.Topic, command.Decimal(p.Partition), partitionLabel(p, isPaused), command.Decimal(p.Lag), lagBytes(p), jobAge(p.Seconds), p.Cause)
 	}
 	return fmt.Sprint(command.Fields(rows...), "\n", t)
 }

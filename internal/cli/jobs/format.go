@@ -29,7 +29,7 @@ var meanings = map[topology.QueueState]string{
 	topology.StateBlocked:  "behind an earlier job of its key",
 	topology.StateAcked:    "it has succeeded",
 	topology.StateCanceled: "it will not run",
-	topology.StateReplaced: "skipped for a later job of its key",
+	topology.StateReplaced: "by a later job of its key",
 	topology.StateDead:     "given up",
 	topology.StateSettled:  "finished or skipped; the queue does not know which",
 }

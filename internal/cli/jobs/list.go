@@ -33,7 +33,7 @@ lists the unfinished ones.
   acked     it has succeeded
   dead      the queue has given up on it
   canceled  it will not run
-  replaced  skipped for a later job of its key
+  replaced  a later job of its key has taken its place
   blocked   behind an earlier job of its key
   held      a transaction is acknowledging it
 

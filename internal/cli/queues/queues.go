@@ -52,13 +52,16 @@ func counts(c topology.QueueCounts, isPartial bool, note string, cells ...string
 		note += "; omits partitions without a leader, or that you may not describe"
 	}
 	if c.Runnable < c.Backlog {
-		note += fmt.Sprintf("; %d runnable", c.Runnable)
+		note += fmt.Sprintf("; %d can start", c.Runnable-c.Leased)
 	}
 	if c.Estimated {
 		note += "; estimated"
 	}
 	if c.RetentionUsed >= 0.8 {
 		note += fmt.Sprintf("; oldest job at %.0f%% of retention", 100*c.RetentionUsed)
+	}
+	if c.Resolved > 0 {
+		note += fmt.Sprintf("; %d of the dead were retried or discarded", c.Resolved)
 	}
 	if c.Canceled > 0 {
 		note += fmt.Sprintf("; %d canceled", c.Canceled)

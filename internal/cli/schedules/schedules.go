@@ -7,6 +7,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
@@ -134,11 +135,11 @@ func describeReaders(ctx context.Context, client *apiclient.Client, topic string
 	return cmp.Or(strings.Join(names, ", "), "none that you may see reads this topic")
 }
 
-// printableJSON escapes the characters that JSON allows in a string, but a terminal would interpret.
+// printableJSON escapes the characters that JSON allows in a string, but a terminal would interpret or hide.
 func printableJSON(text json.RawMessage) string {
 	var out strings.Builder
 	for _, r := range string(text) {
-		if 0x7f <= r && r <= 0x9f {
+		if 0x7f <= r && r <= 0xffff && !strconv.IsPrint(r) {
 			fmt.Fprintf(&out, `\u%04x`, r)
 		} else {
 			out.WriteRune(r)
