@@ -30,6 +30,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		return n.listeners.pools.http.Pending.Connections(), nil
 	})
 	cfg.Connections = atAllBrokers(n, connections)
+	cfg.ReachesQuorum = n.quorum.reachesQuorum
 	cfg.ProduceWarning = n.produceWarnings.Latest
 	usage := call.NewQuery(n.calls, "console/topics", n.leadership, call.Lease, n.admin.TopicUsage)
 	cfg.TopicUsage = func(ctx context.Context) []call.Part[map[uuid.UUID]topology.TopicUsage] {

@@ -64,3 +64,20 @@ func TestAccountsAreManaged(t *testing.T) {
 		admin.want("GET "+path, 200, "No matching")
 	}
 }
+
+func TestLinkToTheACLsOfAUserShowsNoOthers(t *testing.T) {
+	t.Parallel()
+	b, _ := startSecured(t)
+	for _, user := range []string{"ann", "anna"} {
+		b.Do("PUT /v1/users/"+user, `{"password":"pw"}`, nil)
+		b.Do("POST /v1/acls", `{"acls":[{"principal":"`+user+`","resource":"topic","name":"t","operation":"read"}]}`, nil)
+	}
+	admin := visit(t, b)
+	links, _ := admin.collect("/ui/access/users", `href="([^"]*)" title="Show its ACLs">ann<`)
+	if len(links) != 1 {
+		t.Fatalf("got the links %q, want one", links)
+	}
+	if principals, _ := admin.collect(links[0], `class="name">(User:\w+)`); strings.Join(principals, " ") != "User:ann" {
+		t.Errorf("the link shows the ACLs of %q", principals)
+	}
+}

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math"
 	"net/url"
-	"reflect"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,7 +15,6 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -40,7 +38,8 @@ type recordsView struct {
 	Missing   bool   // the record that a link names is not stored
 	Next      string // URL that continues the scan or the tail, or empty
 	Damaged   bool
-	Undecoded bool      // the schema registry was unavailable
+	Undecoded bool // the schema registry was unavailable
+	Reading   reading
 	Search    *progress // nil without a filter
 	Tail      *tail     // nil unless the page is a live tail
 
@@ -78,6 +77,9 @@ type progress struct {
 }
 
 func showRecords(r *request) (any, error) {
+	if r.Form.Has("tail") { // the button that starts a live tail with the form's conditions
+		return redirect(r.With("from", "live", "tail", "", "offset", "", "time", "", "until", "")), nil
+	}
 	s, err := newScan(r, r.Get("topic"))
 	if err != nil {
 		return nil, err
@@ -87,33 +89,14 @@ func showRecords(r *request) (any, error) {
 	if err != nil {
 		return recordsView{}, err
 	}
-	m, err := search.New(q)
+	s.filter, err = compileQuery(q)
 	if err != nil {
-		return recordsView{}, core.Invalid("search: %v", err)
-	}
-	if q.Contains != "" || q.Key != "" || q.Field != "" || q.Headers != nil || !q.Since.IsZero() || !q.Until.IsZero() {
-		s.match = orTrimmed(q, m)
+		return recordsView{}, err
 	}
 	if r.Get("from") == "live" {
 		return follow(s, q)
 	}
 	return browse(s, cmp.Or(r.Get("from"), "newest"), q)
-}
-
-// orTrimmed extends m, the matcher of q, to the texts of q without the spaces that pasting tends to add.
-func orTrimmed(q search.Query, m *search.Matcher) func(*recordbatch.Record) bool {
-	trim := func(text string) string { return cmp.Or(strings.TrimSpace(text), text) }
-	trimmed := q
-	trimmed.Contains = trim(q.Contains)
-	trimmed.Key = trim(q.Key)
-	if q.Headers != nil {
-		trimmed.Headers = []string{trim(q.Headers[0])}
-	}
-	if reflect.DeepEqual(trimmed, q) {
-		return m.Match
-	}
-	other, _ := search.New(trimmed) // it is valid if q is
-	return func(rec *recordbatch.Record) bool { return m.Match(rec) || other.Match(rec) }
 }
 
 // IsRecordLink reports whether the URL names one record. The search form always sends the field "q".
@@ -128,20 +111,6 @@ func (r *request) Position() url.Values {
 		return nil
 	}
 	return r.Form
-}
-
-func readQuery(r *request) (q search.Query, err error) {
-	q = search.Query{Contains: r.Get("q"), Key: r.Get("key"), Field: strings.TrimSpace(r.Get("field"))}
-	if header := r.Get("header"); header != "" {
-		q.Headers = []string{header}
-	}
-	if r.Get("from") == "time" {
-		q.Since, err = r.time("time")
-	}
-	if err == nil && r.Get("until") != "" {
-		q.Until, err = r.time("until")
-	}
-	return q, err
 }
 
 // browse runs one step of a scan. Its whole state is in the URL, so any broker can continue it: the
@@ -182,10 +151,10 @@ func browse(s *scan, from string, q search.Query) (v recordsView, _ error) {
 	} else {
 		next = append(next, "start", formatCursor(spans, startOf))
 	}
-	if s.match != nil {
+	if s.filter != nil {
 		v.Search = &progress{Scanned: scanned + s.scanned, Found: found + int64(len(s.rows)), AtLimit: s.scanned == s.maxRecords}
 		v.Search.Total = v.Search.Scanned + v.Unread
-		next = append(next, "scanned", v.Search.Scanned, "found", v.Search.Found)
+		next = append(next, "scanned", v.Search.Scanned, "found", v.Search.Found, "fit", v.Reading.fit)
 		v.Search.HasGaps = v.Damaged || v.Undecoded || r.Form.Has("gaps")
 		if v.Search.HasGaps {
 			next = append(next, "gaps", true)
@@ -218,7 +187,7 @@ func (s *scan) step(spans []span) (recordsView, error) {
 	}
 	return recordsView{
 		Rows: s.rows, Unread: s.countUnread(spans), Withheld: s.withheld,
-		Damaged: s.damaged, Undecoded: s.decoder.unavailable, Unavailable: unread,
+		Damaged: s.damaged, Undecoded: s.decoder.unavailable, Unavailable: unread, Reading: newReading(s),
 	}, nil
 }
 
@@ -253,8 +222,9 @@ func selectSpans(s *scan, from string, since time.Time) (spans []span, err error
 	only, badPartition := rd.r.partition()
 	starts, badStart := parseCursor(rd.r.Get("start"))
 	ends, badEnd := parseCursor(rd.r.Get("end"))
+	began, badBegan := rd.r.numberOr("began", 0)
 	first, count := topology.Partition(0), rd.topic.Partitions
-	switch err = cmp.Or(err, badPartition, badStart, badEnd); {
+	switch err = cmp.Or(err, badPartition, badStart, badEnd, badBegan); {
 	case err != nil:
 		return nil, err
 	case only != nil:
@@ -273,10 +243,15 @@ func selectSpans(s *scan, from string, since time.Time) (spans []span, err error
 		if i < len(ends) {
 			sp.to = ends[i]
 		}
-		if i < len(starts) {
+		switch hasStart := i < len(starts); {
+		case hasStart && starts[i] != unplaced:
 			sp.from = max(sp.from, starts[i])
-		} else if from == "time" {
+		case from == "time":
+			sp.from = unplaced
 			probe = core.Start{Kind: core.FromTime, Time: since, RecordTime: true}
+		case hasStart:
+			sp.from = unplaced
+			probe = core.Start{Kind: core.FromTime, Time: time.UnixMilli(began)}
 		}
 		probes.Go(func() error {
 			ctx, cancel := context.WithTimeout(rd.r.ctx, probeTimeout)
@@ -313,6 +288,10 @@ func (rd *reader) clip(sp span, probe core.Start) (_ span, withheld int64, _ err
 	return sp, res.withheld, nil
 }
 
+// unplaced stands in a cursor for a partition that has been unavailable since the first step. It starts
+// at the search's time, or at the time "began" of a live tail.
+const unplaced topology.Offset = -1
+
 func startOf(sp span) topology.Offset { return sp.from }
 func endOf(sp span) topology.Offset   { return sp.to }
 
@@ -326,8 +305,8 @@ func formatCursor(spans []span, offsetOf func(span) topology.Offset) string {
 
 func parseCursor(text string) (offsets []topology.Offset, _ error) {
 	for field := range strings.FieldsSeq(text) {
-		n, err := strconv.ParseUint(field, 10, 63)
-		if err != nil {
+		n, err := strconv.ParseInt(field, 10, 64)
+		if err != nil || topology.Offset(n) < unplaced {
 			return nil, core.Invalid("cursor: %.40q is not an offset", field)
 		}
 		offsets = append(offsets, topology.Offset(n))

@@ -22,6 +22,9 @@ type clusterView struct {
 	ReplicaLag int64
 	Rate       *rate // nil until the second reading
 	Chart      *chart
+
+	// These totals are lower bounds, because a broker or a range's leader has not reported.
+	IsStoredPartial, IsLagPartial, IsRatePartial bool
 }
 
 type brokerRow struct {
@@ -30,6 +33,8 @@ type brokerRow struct {
 	Share      float64 // percent of the ring that it leads
 	ReplicaLag int64
 	DiskUsed   int64
+
+	IsLagPartial bool
 }
 
 // copyRow is a broker that is copying older records.
@@ -50,6 +55,9 @@ type rangeRow struct {
 	Zone      string // of the leader
 	ZoneIndex int
 }
+
+// IsLed reports whether the generation's leader has reported the range, and reaches a quorum of it.
+func (r rangeRow) IsLed() bool { return r.State == topology.RangeOpen && r.Health.Tone != "bad" }
 
 func showCluster(r *request) (any, error) {
 	v, err := loadCluster(r)
@@ -91,6 +99,8 @@ func (v *clusterView) addBroker(b *brokerRow) {
 	if b.Repair != nil && b.Repair.MissingRecords > 0 {
 		v.Copies = append(v.Copies, copyRow{*b.Repair, b.Ordinal})
 	}
+	v.IsStoredPartial = v.IsStoredPartial || b.Usage == nil
+	v.IsRatePartial = v.IsRatePartial || b.Rate == nil
 	if u := b.Usage; u != nil {
 		v.Stored += u.StoredBytes
 		b.DiskUsed = u.DiskBytes - u.FreeBytes
@@ -111,18 +121,36 @@ func (v *clusterView) broker(o topology.Ordinal) *brokerRow {
 }
 
 func (v *clusterView) addRange(s topology.RangeStatus) {
-	leader, health := v.broker(s.Generation.Leader), rangeHealth(s)
-	from, to := turns(s.Generation.Range)
-	leader.Share += 100 * (to - from)
-	for _, replica := range s.Replicas {
-		behind := replica.LagRecords + max(replica.Missing, 0)
-		v.broker(replica.Ordinal).ReplicaLag += behind
-		v.ReplicaLag += behind
+	health := rangeHealth(s)
+	row := rangeRow{RangeStatus: s, Arc: arcOf(s.Generation.Range), Health: health}
+	if row.IsLed() {
+		leader := v.broker(s.Generation.Leader)
+		from, to := turns(s.Generation.Range)
+		leader.Share += 100 * (to - from)
+		row.Zone = leader.Zone
+		row.ZoneIndex = slices.Index(v.Zones, leader.Zone)
 	}
+	v.addReplicaLag(row)
 	if health.Tone == "bad" || health.Tone == "warn" && v.Health.Tone == "ok" {
 		v.Health = health
 	}
-	v.Ranges = append(v.Ranges, rangeRow{s, arcOf(s.Generation.Range), health, leader.Zone, slices.Index(v.Zones, leader.Zone)})
+	v.Ranges = append(v.Ranges, row)
+}
+
+func (v *clusterView) addReplicaLag(r rangeRow) {
+	isKnown := map[topology.Ordinal]bool{}
+	for _, replica := range r.Replicas {
+		behind := replica.LagRecords + max(replica.Missing, 0)
+		v.broker(replica.Ordinal).ReplicaLag += behind
+		v.ReplicaLag += behind
+		isKnown[replica.Ordinal] = r.IsLed() && replica.Missing >= 0
+	}
+	for _, o := range r.Generation.Ordinals() {
+		if !isKnown[o] {
+			v.broker(o).IsLagPartial = true
+			v.IsLagPartial = true
+		}
+	}
 }
 
 func rangeHealth(s topology.RangeStatus) badge {

@@ -55,6 +55,8 @@ type Config struct {
 	Connections     func(context.Context) []call.Result[httpd.Connections]
 	TopicUsage      func(context.Context) []call.Part[map[uuid.UUID]topology.TopicUsage]
 	DeadLetterTopic func(group string) (_ string, known bool)
+	// ReachesQuorum reports whether most replicas of any range are up, as far as this broker can tell.
+	ReachesQuorum func() bool
 	// ProduceWarning returns a topic's recent warning, or nil. It checks no permissions.
 	ProduceWarning func(topic uuid.UUID) *core.ProduceWarning
 	// Subscription returns what a native consumer reads. Its polls name only its id.

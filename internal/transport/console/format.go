@@ -8,6 +8,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/core/token"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 )
 
@@ -47,6 +48,11 @@ func formatAge(seconds float64) string {
 
 func formatTime(unixMilli int64) string { return time.UnixMilli(unixMilli).UTC().Format(time.DateTime) }
 
+// formatTimestamp is formatTime for the times of records and jobs, many of which share a second.
+func formatTimestamp(unixMilli int64) string {
+	return time.UnixMilli(unixMilli).UTC().Format(time.DateTime + ".000")
+}
+
 // formatWords turns a constant such as FULL_TRANSITIVE into words.
 func formatWords(s string) string {
 	first := min(len(s), 1)
@@ -63,14 +69,21 @@ func formatRange(r token.Range) string {
 type badge struct{ Label, Tone string }
 
 func verdictOf(s lag.Status) badge {
-	return map[lag.Status]badge{
-		lag.Unknown:  {"Unknown", ""},
-		lag.NotFound: {"No data", ""},
-		lag.OK:       {"Healthy", "ok"},
-		lag.Warn:     {"Warning", "warn"},
-		lag.Err:      {"Failing", "bad"},
-		lag.Stop:     {"Stopped", "bad"},
-		lag.Stall:    {"Stalled", "bad"},
-		lag.Rewind:   {"Rewound", "bad"},
-	}[s]
+	switch {
+	case s == lag.OK:
+		return badge{s.Label(), "ok"}
+	case s == lag.Warn:
+		return badge{s.Label(), "warn"}
+	case s > lag.Warn:
+		return badge{s.Label(), "bad"}
+	}
+	return badge{s.Label(), ""}
+}
+
+// verdictOfReader is verdictOf for a group, or for a queue with the given settings.
+func verdictOfReader(s lag.Status, queue *topology.QueueSettings) badge {
+	if queue != nil && queue.Paused {
+		return badge{lag.PausedLabel, "warn"}
+	}
+	return verdictOf(s)
 }

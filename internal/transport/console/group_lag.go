@@ -20,10 +20,23 @@ type groupView struct {
 
 	Blocked   blockedView
 	WorkQueue *queueView // nil for a consumer group
+
+	Letters     *letterCount // of a native group
+	LeftNoTrace bool         // see lag.HasLeftNoTrace
+}
+
+// Verdict returns the name of the group's status, or of a partition's.
+func (v groupView) Verdict(s lag.Status) badge {
+	if v.WorkQueue != nil {
+		return verdictOfReader(s, v.WorkQueue.Settings)
+	}
+	return verdictOf(s)
 }
 
 // IsPartial reports whether the totals are only lower bounds.
-func (v groupView) IsPartial() bool { return v.OmitsTopics || v.HasUnknownLag() }
+func (v groupView) IsPartial() bool {
+	return v.OmitsTopics || v.Incomplete || v.LeftNoTrace || v.HasUnknownLag()
+}
 
 // IsBlank reports whether nothing is known about the lag.
 func (v groupView) IsBlank() bool { return v.IsPartial() && v.Lag == 0 }
@@ -57,7 +70,10 @@ func showGroup(r *request) (any, error) {
 		return nil, err
 	}
 	g = g.WithUnknownLag()
-	mayMissTrouble := g.Incomplete || g.OmitsTopics
+	blocked := loadBlocked(r, detail)
+	g = withFailingRecords(g, blocked.Rows)
+	leftNoTrace := lag.HasLeftNoTrace(detail.Summary())
+	mayMissTrouble := g.Incomplete || g.OmitsTopics || leftNoTrace
 	if mayMissTrouble && g.Status <= lag.OK {
 		g.Status = lag.Unknown
 	}
@@ -65,7 +81,7 @@ func showGroup(r *request) (any, error) {
 	if source := r.Lag[r.Cluster()]; source != nil {
 		history = source.History(r.ctx, r.Group())
 	}
-	v := groupView{GroupStatus: g, Chart: newChart(lagSeries(g, history, time.Now().UnixMilli()))}
+	v := groupView{GroupStatus: g, Blocked: blocked, LeftNoTrace: leftNoTrace, Chart: newChart(lagSeries(g, history, time.Now().UnixMilli()))}
 	rows := make([]lagRow, len(g.Partitions))
 	for i, partition := range g.Partitions {
 		rows[i], v.Largest = lagRow{partition}, max(v.Largest, partition.Lag)
@@ -73,9 +89,29 @@ func showGroup(r *request) (any, error) {
 	slices.SortStableFunc(rows, func(a, b lagRow) int { return cmp.Compare(b.Status, a.Status) })
 	v.Troubled = slices.DeleteFunc(slices.Clone(rows), func(p lagRow) bool { return p.Status <= lag.OK })
 	v.List = paginate(r, rows)
-	v.Blocked = loadBlocked(r, detail)
+	if isNative := r.Broker != nil && detail.Kafka == nil && detail.Queue == nil; isNative {
+		letters, cancel := newLetterCounter(r)
+		defer cancel()
+		v.Letters = new(letters.ofGroup(r.Group()))
+	}
 	v.WorkQueue, err = loadQueue(r, g, detail)
 	return v, err
+}
+
+// withFailingRecords warns at once of the failures that the page lists. The monitor waits until they last.
+func withFailingRecords(g lag.GroupStatus, blocked []blockedRow) lag.GroupStatus {
+	for i := range g.Partitions {
+		p := &g.Partitions[i]
+		isFailing := slices.ContainsFunc(blocked, func(b blockedRow) bool {
+			return b.Topic == p.Topic && int32(b.Partition) == p.Partition && b.Error != "" && !b.Passed
+		})
+		if isFailing && p.Status <= lag.OK {
+			p.Status = lag.Warn
+			p.Cause = "a record is failing, and blocks the handler"
+			g.Status = max(g.Status, lag.Warn)
+		}
+	}
+	return g
 }
 
 // loadLag falls back to the committed offsets if a broker's lag monitor is off or has no verdict.

@@ -64,7 +64,10 @@ func withWorstStatus(g lag.GroupStatus) lag.GroupStatus {
 type groupRow struct {
 	topology.GroupSummary
 	Verdict lag.GroupStatus
+	Letters letterCount // counted only if the monitor has seen any
 }
+
+func (g groupRow) Status() badge { return verdictOfReader(g.Verdict.Status, g.Queue) }
 
 type groupsView struct {
 	list[groupRow]
@@ -102,7 +105,24 @@ func showGroups(r *request) (any, error) {
 	if source := r.Lag[r.Cluster()]; source != nil {
 		addVerdicts(r.ctx, source, v.Rows)
 	}
+	if r.Broker != nil {
+		addLetterCounts(r, v.Rows)
+	}
 	return v, err
+}
+
+func addLetterCounts(r *request, rows []groupRow) {
+	letters, cancel := newLetterCounter(r)
+	defer cancel()
+	for i, row := range rows {
+		switch {
+		case row.Verdict.DeadLetters == 0:
+		case row.Queue != nil:
+			rows[i].Letters = letters.ofQueue(row.Name, row.Queue.DeadLetterTopic)
+		default:
+			rows[i].Letters = letters.ofGroup(row.Name)
+		}
+	}
 }
 
 func addVerdicts(ctx context.Context, source LagSource, rows []groupRow) {

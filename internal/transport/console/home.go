@@ -53,10 +53,24 @@ func (c *checkup) report(b badge, kind string, name any, cause, url string) {
 	c.findings = append(c.findings, finding{b, kind, fmt.Sprint(name), cause, url})
 }
 
+// skip notes what was not checked. It shows an error among args as its cause.
 func (c *checkup) skip(format string, args ...any) {
+	for i, arg := range args {
+		if err, ok := arg.(error); ok {
+			args[i] = describeGap(err)
+		}
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.Unchecked = append(c.Unchecked, fmt.Sprintf(format, args...))
+}
+
+// describeGap returns why a check is incomplete, as a clause.
+func describeGap(err error) string {
+	if errors.Is(err, core.ErrPartialList) {
+		err = core.ErrPartialList
+	}
+	return causeOf(err)
 }
 
 func showHome(r *request) (any, error) {
@@ -77,17 +91,14 @@ func showHome(r *request) (any, error) {
 	var wg sync.WaitGroup
 	if r.Can(core.OpDescribe, core.ResourceCluster) {
 		wg.Go(c.checkCluster)
-		wg.Go(c.checkLinks)
 	} else {
 		c.skip("Brokers, disks, backups and links: you may not describe the cluster.")
 	}
-	if r.canListTokens() {
-		wg.Go(c.checkTokens)
+	if r.LacksQuorum() { // each check would wait for its timeout
+		c.skip("Groups, queues, schedules, dead letters, links and tokens: too few brokers can reach each other.")
+	} else {
+		c.checkWorkloads(topics)
 	}
-	wg.Go(c.checkSchedules)
-	groups := c.listGroups()
-	wg.Go(func() { c.checkVerdicts(groups) })
-	c.checkDeadLetters(groups, topics)
 	wg.Wait()
 	slices.Sort(c.Unchecked)
 	slices.SortFunc(c.findings, func(a, b finding) int { // "bad" sorts before "warn"
@@ -95,6 +106,22 @@ func showHome(r *request) (any, error) {
 	})
 	c.List = paginate(r, c.findings)
 	return c, nil
+}
+
+// checkWorkloads runs the checks that need the ranges' leaders.
+func (c *checkup) checkWorkloads(topics []core.TopicInfo) {
+	var wg sync.WaitGroup
+	if c.r.Can(core.OpDescribe, core.ResourceCluster) {
+		wg.Go(c.checkLinks)
+	}
+	if c.r.canListTokens() {
+		wg.Go(c.checkTokens)
+	}
+	wg.Go(c.checkSchedules)
+	groups := c.listGroups()
+	wg.Go(func() { c.checkVerdicts(groups) })
+	c.checkDeadLetters(groups, topics)
+	wg.Wait()
 }
 
 func (c *checkup) checkCluster() {
@@ -191,7 +218,7 @@ func (c *checkup) checkSchedules() {
 	var active []core.ScheduleStatus
 	after, err := eachSchedule(c.r, core.ScheduleQuery{Limit: core.MaxSchedulePage}, func(s core.ScheduleStatus) bool {
 		if s.Error != "" {
-			c.report(badge{"Failing", "bad"}, "Schedule", s.Name, s.Error, link("/ui/queues/schedules", "q", s.Name))
+			c.report(badge{"Failing", "bad"}, "Schedule", s.Name, s.Error, link("/ui/queues/schedules", "only", s.Name))
 		} else if !s.Paused && s.StandbyOf == "" {
 			active = append(active, s)
 		}
@@ -217,7 +244,7 @@ func (c *checkup) checkRuns(schedules []core.ScheduleStatus) {
 		if problem == topology.ProblemUnknown {
 			unknown++
 		} else if problem != "" {
-			c.report(problemBadges[problem], "Schedule", s.Name, string(problem), link("/ui/queues/schedules", "q", s.Name))
+			c.report(problemBadges[problem], "Schedule", s.Name, string(problem), link("/ui/queues/schedules", "only", s.Name))
 		}
 	}
 	if unknown > 0 {
@@ -266,7 +293,7 @@ func (c *checkup) checkVerdicts(groups []topology.GroupSummary) {
 		}
 		for _, g := range rows {
 			v, url := g.Verdict, link("/ui/group", "group", g.Name)
-			verdict := verdictOf(v.Status)
+			verdict := g.Status()
 			if g.Queue != nil {
 				url = link("/ui/queue", "queue", g.Name)
 			}

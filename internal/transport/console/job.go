@@ -23,6 +23,8 @@ type jobRow struct {
 	Queue, ID string
 	Record    *record   // nil if it was not read
 	DiedAt    time.Time // set if the row comes from a dead letter
+	// IsDiscarded means that a dead job's letter was discarded.
+	IsDiscarded bool
 	// Note says why Record is missing, unless the page shows no records.
 	Note string
 	// letterURL is set for a dead letter that no job's page shows.
@@ -54,28 +56,42 @@ type jobStatus struct {
 }
 
 var jobStatuses = map[topology.QueueState]jobStatus{
-	topology.StateReady:    {badge{"Ready", ""}, "It is due, and waits for a worker."},
+	topology.StateReady:    {badge{"Ready", ""}, "It is due, and a worker can take it."},
 	topology.StateLeased:   {badge{"Leased", "active"}, "A worker is running it."},
-	topology.StateWaiting:  {badge{"Waiting", "warn"}, "It has failed, and waits for its next delivery."},
+	topology.StateWaiting:  {badge{"Waiting", ""}, "It is not due yet."},
 	topology.StateHeld:     {badge{"Held", "active"}, "A transaction is acknowledging it."},
-	topology.StateBlocked:  {badge{"Blocked", ""}, "It waits for an earlier job of its key."},
+	topology.StateBlocked:  {badge{"Blocked", ""}, "It is behind an earlier job of its key."},
 	topology.StateAcked:    {badge{"Acked", "ok"}, "A worker has acknowledged it."},
 	topology.StateCanceled: {badge{"Canceled", ""}, "It was canceled or purged, and will not run."},
-	topology.StateReplaced: {badge{"Replaced", ""}, "It was skipped for a later job of its key."},
+	topology.StateReplaced: {badge{"Replaced", ""}, "A later job of its key has taken its place."},
 	topology.StateDead:     {badge{"Dead", "bad"}, "The queue has given up on it."},
 	topology.StateSettled:  {badge{"Settled", ""}, "It was finished or skipped. The queue does not know which."},
 }
 
+func jobStateOf(state topology.QueueState) badge { return jobStatuses[state].badge }
+
 const mayContinue = "A handler may continue until it notices that its lease is lost."
 
 func (j jobRow) Status() jobStatus {
-	if isScheduled(&j.QueueEntry) {
-		return jobStatus{badge{"Waiting", ""}, "Its delay has not ended."}
-	}
 	if j.WasInterrupted() {
 		return jobStatus{badge{"Canceled", ""}, "It was canceled while it ran. " + mayContinue}
 	}
 	return jobStatuses[j.State]
+}
+
+// IsRetrying reports whether a job has failed, and awaits another delivery. That is no state of its own.
+func (j jobRow) IsRetrying() bool {
+	isIdle := !j.State.IsFinished() && !j.State.IsRunning()
+	return isIdle && (j.Deliveries > 0 || j.Reason != "")
+}
+
+// SuccessorsURL lists the later jobs of a replaced job's key. It is empty if the key is too long to search for.
+func (j jobRow) SuccessorsURL() string {
+	if j.State != topology.StateReplaced || j.Record == nil || j.Record.Key.Truncated {
+		return ""
+	}
+	next := topology.JobID{Topic: j.Topic, Partition: j.Partition, Offset: j.Offset + 1}
+	return link("/ui/queue/jobs", "queue", j.Queue, "state", topology.StateAll, "topic", j.Topic, "key", j.Record.Key, "after", next)
 }
 
 // DueAt returns when an unfinished job becomes due, or became so.
@@ -212,6 +228,9 @@ func showJob(r *request) (any, error) {
 	letter, err := findLetter(reader, id)
 	v.LetterErr = err
 	if letter == nil {
+		rows := []jobRow{v.jobRow}
+		markDiscarded(r, rows)
+		v.jobRow = rows[0]
 		return v, nil
 	}
 	v.DiedAt = letter.DiedAt
@@ -243,4 +262,38 @@ func findLetter(reader *jobReader, id topology.JobID) (*jobRow, error) {
 		err = errors.New("the dead letters are still being read")
 	}
 	return nil, err
+}
+
+// markDiscarded sets IsDiscarded. It only adds a detail, so it leaves out the letters that it cannot read.
+func markDiscarded(r *request, rows []jobRow) {
+	q := core.DeadLetterQuery{Queue: r.Queue.Name, WithClosed: true}
+	for _, row := range rows {
+		if id, err := topology.ParseJobID(row.ID); err == nil && row.State == topology.StateDead {
+			q.IDs = append(q.IDs, id)
+		}
+	}
+	if len(q.IDs) == 0 || !r.permits(core.OpRead, core.ResourceTopic, r.Queue.DeadLetterTopic) {
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.ctx, listTime)
+	defer cancel()
+	latest := map[string]core.DeadLetter{} // by job
+	for {
+		page, err := r.Broker.DeadLetters.ListDeadLetters(ctx, r.Caller, q, core.MaxDeadLetterPage)
+		if err != nil || ctx.Err() != nil {
+			return
+		}
+		for _, l := range page.Letters {
+			if id := l.Job.String(); !l.DiedAt.Before(latest[id].DiedAt) {
+				latest[id] = l
+			}
+		}
+		if page.Next == "" {
+			break
+		}
+		q.After = page.Next
+	}
+	for i, row := range rows {
+		rows[i].IsDiscarded = latest[row.ID].Closed == core.LetterDiscarded
+	}
 }

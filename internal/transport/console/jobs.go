@@ -81,7 +81,8 @@ func (v jobsView) IsFinished() bool { return topology.QueueState(v.State).IsFini
 type jobFilter struct {
 	scheduled                          bool
 	worker, errorGroup, location, text string
-	payload                            *search.Matcher // of text, or nil
+	payload                            *search.Typed   // of text, or nil
+	key                                *search.Matcher // or nil
 }
 
 // matches takes a nil record for a job whose payload is unknown.
@@ -95,6 +96,8 @@ func (f jobFilter) matches(r *request, job *topology.Job, rec *decodedRecord) bo
 		return false
 	case f.location != "" && job.Failure.Where() != f.location:
 		return false
+	case f.key != nil && (rec == nil || !f.key.Match(&rec.Record)):
+		return false
 	case f.text == "" || r.matches(job.Reason):
 		return true
 	case job.Failure != nil && r.matches(job.Failure.Location, job.Failure.Trace):
@@ -104,7 +107,7 @@ func (f jobFilter) matches(r *request, job *topology.Job, rec *decodedRecord) bo
 }
 
 func showJobs(r *request) (any, error) {
-	id, err := topology.ParseJobIDIn(r.Queue.Name, r.Get("q"))
+	id, err := topology.ParseJobIDIn(r.Queue.Name, search.Clean(r.Get("q")))
 	isSearchByID := err == nil && slices.Contains(r.Queue.Topics, id.Topic)
 	if isSearchByID && !r.isPost() {
 		return redirect(link("/ui/queue/job", "queue", r.Queue.Name, "id", id)), nil
@@ -115,10 +118,14 @@ func showJobs(r *request) (any, error) {
 	}
 
 	filter := jobFilter{worker: r.Get("worker"), errorGroup: r.Get("error"), location: r.Get("location"), text: strings.TrimSpace(r.Get("q"))}
-	if filter.text != "" {
-		filter.payload, err = search.New(search.Query{Contains: filter.text})
+	filter.payload, err = compileQuery(search.Query{Contains: filter.text})
+	if err != nil {
+		return nil, err
+	}
+	if key := r.Get("key"); key != "" {
+		filter.key, err = search.New(search.Query{Key: key})
 		if err != nil {
-			return nil, core.Invalid("search: %v", err)
+			return nil, core.Invalid("key: %v", err)
 		}
 	}
 	req := core.JobListRequest{Queue: r.Queue.Name, After: r.Get("after"), Encoding: &codec.RecordJSON}
@@ -143,6 +150,7 @@ func showJobs(r *request) (any, error) {
 		return nil, err
 	}
 
+	markDiscarded(r, v.Rows)
 	v.Selectable = r.Can(core.OpRead, core.ResourceGroup)
 	v.States = stateChoices(r, v.State, statusOfListedJobs(r))
 	return v, nil
@@ -205,7 +213,7 @@ func (v *jobsView) read(r *request, req core.JobListRequest, filter jobFilter) e
 			}
 			if filter.matches(r, job, rec) {
 				v.Rows = append(v.Rows, reader.row(job, rec))
-			} else if rec == nil && filter.text != "" {
+			} else if rec == nil && (filter.payload != nil || filter.key != nil) {
 				v.Unsearched++
 			}
 		}

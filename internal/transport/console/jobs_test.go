@@ -248,7 +248,7 @@ func TestReplacedJobs(t *testing.T) {
 	v := visit(t, b)
 
 	v.await("/ui/queue?queue=q", "0 canceled, 2 replaced.")
-	v.want("GET /ui/queue/jobs?queue=q&q=t:0:0", 200, "It was skipped for a later job of its key.")
+	v.want("GET /ui/queue/jobs?queue=q&q=t:0:0", 200, "A later job of its key has taken its place.")
 	if got, _ := v.collect("/ui/queue/jobs?queue=q&state=replaced", `</span> job-(\d+)<`); !slices.Equal(got, numbers(0, 2)) {
 		t.Errorf("the replaced jobs are %v", got)
 	}

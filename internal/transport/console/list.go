@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/search"
 )
 
 const pageSize = 50
@@ -47,8 +48,23 @@ func showList[T any](r *request, all func(context.Context, core.Caller) ([]T, er
 	return searched(r, entries, names), nil
 }
 
-// matches reports whether any name contains the search text, ignoring case.
+// matches reports whether any name contains the search text, ignoring case. A link to the entries of one
+// name sets "only" instead, which must equal it.
 func (r *request) matches(names ...string) bool {
-	text := strings.ToLower(strings.TrimSpace(r.Get("q")))
-	return slices.ContainsFunc(names, func(name string) bool { return strings.Contains(strings.ToLower(name), text) })
+	if only := r.Get("only"); only != "" {
+		return slices.Contains(names, only)
+	}
+	if strings.TrimSpace(r.Get("q")) == "" {
+		return len(names) > 0
+	}
+	if r.readings == nil {
+		r.readings = search.Readings(strings.ToLower(strings.TrimSpace(r.Get("q"))))
+	}
+	for _, name := range names {
+		name = strings.ToLower(name)
+		if slices.ContainsFunc(r.readings, func(text string) bool { return strings.Contains(name, text) }) {
+			return true
+		}
+	}
+	return false
 }

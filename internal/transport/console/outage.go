@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -41,5 +42,8 @@ func (v view) Summary() string {
 
 // causeOf returns why a read failed, as a clause if it is an outage.
 func causeOf(err error) string {
-	return cmp.Or(outageCause(err), err.Error())
+	return cmp.Or(outageCause(err), strings.TrimPrefix(err.Error(), topology.ErrUnavailable.Error()+": "))
 }
+
+// LacksQuorum reports whether the cluster is down, or may be making progress without this broker.
+func (r *request) LacksQuorum() bool { return r.ReachesQuorum != nil && !r.ReachesQuorum() }

@@ -4,7 +4,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 )
@@ -43,10 +42,12 @@ type queueView struct {
 	Oldest   []jobRow
 	Activity *activityView
 
-	// These are nil if they are unknown.
-	Workers     *int64
-	OpenLetters *core.DeadLetterCounts
+	Workers *int64       // nil if it is unknown
+	Letters *letterCount // nil without a dead-letter topic
 }
+
+// Startable counts the jobs that further workers could take now.
+func (v *queueView) Startable() int64 { return v.Runnable - v.Leased }
 
 // loadQueue returns nil for a consumer group.
 func loadQueue(r *request, g lag.GroupStatus, detail topology.GroupDetail) (*queueView, error) {
@@ -81,13 +82,10 @@ func (v *queueView) addWorkersAndLetters(r *request) {
 	if err == nil {
 		v.Workers = new(int64(len(workers)))
 	}
-	topic := v.Settings.DeadLetterTopic
-	if topic == "" || !r.permits(core.OpRead, core.ResourceTopic, topic) {
-		return
-	}
-	counts, err := r.Broker.DeadLetters.CountDeadLetters(r.ctx, r.Caller, core.DeadLetterQuery{Queue: r.Group()})
-	if err == nil && counts.Next == "" {
-		v.OpenLetters = &counts
+	if topic := v.Settings.DeadLetterTopic; topic != "" {
+		letters, cancel := newLetterCounter(r)
+		defer cancel()
+		v.Letters = new(letters.ofQueue(r.Group(), topic))
 	}
 }
 

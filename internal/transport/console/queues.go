@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
 )
@@ -13,7 +14,10 @@ import (
 type queueRow struct {
 	topology.QueueStatus
 	Verdict lag.GroupStatus
+	Letters letterCount
 }
+
+func (q queueRow) Status() badge { return verdictOfReader(q.Verdict.Status, &q.QueueSettings) }
 
 func showQueues(r *request) (any, error) {
 	all, err := r.Broker.Queues.ListQueues(r.ctx, r.Caller, "")
@@ -43,6 +47,14 @@ func showQueues(r *request) (any, error) {
 			l.Rows[i].Verdict = g.Verdict
 		}
 	}
+	letters, cancel := newLetterCounter(r)
+	defer cancel()
+	for i, q := range l.Rows {
+		l.Rows[i].Letters.IsPartial = q.Incomplete
+		if q.Dead > 0 {
+			l.Rows[i].Letters = letters.ofQueue(q.Name, q.DeadLetterTopic)
+		}
+	}
 	return l, err
 }
 
@@ -56,7 +68,7 @@ type foundJob struct {
 // showFoundJob looks for a job in the queues that read its topic. Each of them runs it separately.
 func showFoundJob(r *request) (any, error) {
 	none := list[foundJob]{}
-	text := r.Get("id")
+	text := search.Clean(r.Get("id"))
 	id, err := topology.ParseJobID(text)
 	isMessageID := topology.IsMessageID(text)
 	if err != nil && !isMessageID {

@@ -39,7 +39,7 @@ func TestLinkToARecord(t *testing.T) {
 	b.Add("t", 1, client.Record{Key: []byte("k"), Value: []byte("1")}, client.Record{Key: []byte("k "), Value: []byte("2")})
 	v := visit(t, b)
 	const link = "GET /ui/topic?topic=t&partition=1&from=offset&offset=0"
-	page := v.want(link, 200, `href="/ui/topic?from=live&topic=t"`)
+	page := v.want(link, 200, "Live tail")
 	if strings.Contains(page, `value="1" placeholder="All"`) || strings.Contains(page, "no readable record") {
 		t.Errorf("the next search covers one partition, or the record is said to be missing:\n%s", page)
 	}

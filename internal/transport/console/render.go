@@ -23,9 +23,10 @@ var files embed.FS
 var templates = sync.OnceValue(func() *template.Template {
 	return template.Must(template.New("").Funcs(template.FuncMap{
 		"link": link, "count": formatCount, "size": formatSize, "age": formatAge, "time": formatTime,
-		"setting": formatSetting, "verdict": verdictOf, "arc": formatRange, "color": colorOf,
+		"setting": formatSetting, "arc": formatRange, "color": colorOf,
 		"format": formatName, "words": formatWords, "relative": formatRelative, "countOf": countOf,
 		"cause": causeOf, "digest": digest, "target": targetOf, "encodeACL": encodeACL, "now": time.Now,
+		"timestamp": formatTimestamp, "marked": markInvisible, "jobState": jobStateOf,
 		"float":  func(n int64) float64 { return float64(n) },
 		"millis": func(n int64) time.Duration { return time.Duration(n) * time.Millisecond },
 		"deref":  func(n *int64) int64 { return *n },

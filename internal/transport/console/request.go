@@ -32,6 +32,8 @@ type request struct {
 	ctx    context.Context
 	w      http.ResponseWriter
 	in     *http.Request
+
+	readings []string // of the search text in lower case; see matches
 }
 
 // readForm adds the body of a POST to r.Form. Its memory stays charged until release.

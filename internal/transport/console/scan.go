@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/skeinmq/skein/internal/core/recordbatch"
+	"github.com/skeinmq/skein/internal/core/search"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -40,7 +40,7 @@ func (s span) unread() bool { return s.from < s.to }
 type scan struct {
 	*reader
 	decoder     decoder
-	match       func(*recordbatch.Record) bool // nil matches all
+	filter      *search.Typed // nil matches all
 	newestFirst bool
 	maxRows     int
 	maxRecords  int64
@@ -102,7 +102,7 @@ type entry struct {
 
 // run consumes records from spans. After an error, the rows and the spans are still consistent.
 func (s *scan) run(spans []span) error {
-	if s.match == nil {
+	if s.filter == nil {
 		return s.merge(spans)
 	}
 	return s.r.Searches.run(s.r.ctx, s.r.Caller.Principal, func() error { return s.merge(spans) })
@@ -110,7 +110,7 @@ func (s *scan) run(spans []span) error {
 
 func (s *scan) merge(spans []span) error {
 	window := 1 + s.maxRows/max(len(spans), 1)
-	if s.match != nil {
+	if s.filter != nil {
 		window = 256
 	}
 	maxBytes := min(fetchBytes, readAheadBytes/max(len(spans), 1))
@@ -123,7 +123,7 @@ func (s *scan) merge(spans []span) error {
 		var next *source
 		for _, src := range sources {
 			for len(src.entries) == 0 && src.unread() && s.failed[src.partition] == nil {
-				if s.match != nil && !deadline.IsZero() && time.Now().After(deadline) {
+				if s.filter != nil && !deadline.IsZero() && time.Now().After(deadline) {
 					return nil
 				}
 				err := confirmOutage(func() error { return s.readAhead(src, maxBytes) })
@@ -201,7 +201,7 @@ func (s *scan) readAhead(src *source, maxBytes int) error {
 	src.entries = make([]entry, 0, len(res.records))
 	s.decoder.decodeAll(s.r.ctx, s.topic.Name, res.records, func(rec *decodedRecord) bool {
 		e := entry{offset: rec.Offset, timestamp: rec.Timestamp, cost: costOf(&rec.Record)}
-		if s.match == nil || s.match(&rec.Record) {
+		if s.filter == nil || s.filter.Match(&rec.Record) {
 			e.row, wanted = new(newRecord(s.topic.Name, src.partition, rec)), wanted-1
 		}
 		src.entries, bytes = append(src.entries, e), bytes+e.cost

@@ -35,8 +35,6 @@ func (run recentRun) Status() badge {
 		return badge{"Deleted", ""}
 	case topology.RunUnknown:
 		return badge{"Unknown", "warn"}
-	case topology.StateWaiting:
-		return badge{"Waiting", ""}
 	case topology.StateRetrying:
 		return badge{"Retrying", "warn"}
 	}
@@ -124,7 +122,7 @@ func showSchedules(r *request) (any, error) {
 	if r.Queue != nil && len(r.Queue.Topics) == 1 {
 		q.Topic = r.Queue.Topics[0]
 	}
-	isFilteredHere := r.Get("q") != "" || (r.Queue != nil && q.Topic == "")
+	isFilteredHere := r.Get("q") != "" || r.Get("only") != "" || (r.Queue != nil && q.Topic == "")
 	if isFilteredHere {
 		q.Limit = core.MaxSchedulePage
 	}

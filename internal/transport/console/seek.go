@@ -118,7 +118,7 @@ func readSeek(r *request) (req topology.SeekRequest, warning string, err error) 
 		return req, "", err
 	case topology.SeekTime:
 		text := r.typed("time")
-		t, warning, err := preview.SeekTime(text, time.UTC, time.Now())
+		t, warning, err := preview.SeekTime(text, time.UTC, time.Now().Truncate(time.Millisecond))
 		if err != nil {
 			return req, "", core.Invalid("time: %v", err)
 		}

@@ -61,8 +61,16 @@ func sessionOf(r *request) string {
 	return ""
 }
 
-// setSession sets the cookie, or deletes it if secret is empty.
-func setSession(r *request, secret string) { r.setCookie(sessionCookie, secret, 0) }
+// setSession sets the cookie, or deletes it if secret is empty. It deletes the outcomes of the previous
+// session, which may hold a new password or token.
+func setSession(r *request, secret string) {
+	r.setCookie(sessionCookie, secret, 0)
+	for _, c := range r.in.Cookies() {
+		if strings.HasPrefix(c.Name, outcomeCookie) {
+			r.setCookie(c.Name, "", 0)
+		}
+	}
+}
 
 // usesTLS reports whether the browser uses HTTPS, possibly to a proxy that terminates it.
 func usesTLS(r *http.Request) bool {
@@ -92,6 +100,11 @@ func signIn(r *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	if previous := sessionOf(r); previous != "" && previous != secret {
+		if err := closeSession(r); err != nil {
+			r.warn("This browser's previous session stays valid until it expires, because " + causeOf(err) + ".")
+		}
+	}
 	r.Guard.Authorizer.SignedIn(r.Caller)
 	setSession(r, secret)
 	return localURL(r.Get("next")), nil
@@ -109,14 +122,21 @@ func localURL(next string) string {
 
 func signOut(r *request) (string, error) {
 	setSession(r, "")
-	cr := core.Credentials{Token: sessionOf(r), RemoteAddr: r.in.RemoteAddr}
-	principal, _ := r.Guard.Authenticator.Authenticate(r.ctx, cr) // only for the audit log
-	err := r.Sessions.CloseSession(r.ctx, cr.Token)
-	if principal != "" {
-		r.Guard.Authorizer.SignedOut(core.Caller{Principal: principal, Login: &cr}, err)
-	}
-	if err != nil {
+	if err := closeSession(r); err != nil {
 		return "", fmt.Errorf("signed out of this browser, but cannot revoke the session: %w", err)
 	}
 	return signInPath, nil
+}
+
+// closeSession revokes the session of the request's cookie.
+func closeSession(r *request) error {
+	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
+	defer cancel()
+	cr := core.Credentials{Token: sessionOf(r), RemoteAddr: r.in.RemoteAddr}
+	principal, _ := r.Guard.Authenticator.Authenticate(ctx, cr) // only for the audit log
+	err := r.Sessions.CloseSession(ctx, cr.Token)
+	if principal != "" {
+		r.Guard.Authorizer.SignedOut(core.Caller{Principal: principal, Login: &cr}, err)
+	}
+	return err
 }

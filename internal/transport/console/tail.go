@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"math"
 	"slices"
+	"strconv"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/search"
 )
@@ -27,10 +29,13 @@ type tail struct {
 // follow runs one update of a live tail. The first shows the newest records. Each later one continues
 // forwards from the cursor "start", so that a tail catches up after a pause or a burst.
 //
-// The URL also carries the tail: "recreated", "skipped", and in "gap" the cursor of the first skip.
+// The URL also carries the tail: "began", "recreated", "skipped", and in "gap" the cursor of the first skip.
 func follow(s *scan, q search.Query) (recordsView, error) {
 	r := s.r
 	isFirst := r.Get("start") == ""
+	if isFirst {
+		r.Form.Set("began", strconv.FormatInt(time.Now().UnixMilli(), 10))
+	}
 	if s.isRecreated() { // the new topic is read from its start
 		r.Form.Del("start")
 		r.Form.Del("gap")
@@ -47,11 +52,13 @@ func follow(s *scan, q search.Query) (recordsView, error) {
 		return recordsView{}, err
 	}
 	for i := range min(len(cursor), len(spans)) {
-		skipped += int64(spans[i].from - cursor[i]) // retention has overtaken the tail
+		if cursor[i] != unplaced {
+			skipped += int64(spans[i].from - cursor[i]) // retention has overtaken the tail
+		}
 	}
 
 	maxBacklog := int64(maxTailBacklog)
-	if s.match != nil {
+	if s.filter != nil {
 		maxBacklog = maxFilteredTailBacklog
 	}
 	s.newestFirst = isFirst || s.countUnread(spans) > maxBacklog
@@ -72,8 +79,11 @@ func follow(s *scan, q search.Query) (recordsView, error) {
 		}
 		v.Unread = 0
 		for i, sp := range selected {
-			if s.failed[sp.partition] == nil {
+			switch {
+			case s.failed[sp.partition] == nil:
 				spans[i].from = max(sp.from, sp.to)
+			case isFirst:
+				spans[i].from = unplaced
 			}
 		}
 	} else {
@@ -85,9 +95,9 @@ func follow(s *scan, q search.Query) (recordsView, error) {
 	}
 	v.Tail = &tail{
 		Recreated: r.Form.Has("recreated"), Skipped: skipped,
-		SkippedURL: r.With("id", s.topic.ID, "from", "oldest", "start", gap, "gap", "", "skipped", "", "recreated", ""),
+		SkippedURL: r.With("id", s.topic.ID, "from", "oldest", "start", gap, "gap", "", "skipped", "", "recreated", "", "fit", ""),
 	}
 	v.Next = r.With("id", s.topic.ID, "start", formatCursor(spans, startOf), "until", formatInstant(q.Until),
-		"gap", gap, "skipped", skipped, "recreated", r.Get("recreated"))
+		"gap", gap, "skipped", skipped, "recreated", r.Get("recreated"), "began", r.Get("began"), "fit", v.Reading.fit)
 	return v, nil
 }

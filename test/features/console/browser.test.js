@@ -191,7 +191,7 @@ test("find a topic's readers, and the connected clients", async () => {
 
 test("tail", async () => {
   await page.goto("/ui/topic?topic=orders");
-  await follow("Live tail");
+  await follow("Live tail", "button");
   for (const orderId of [2, 3]) {
     await api("POST", "/v1/topic/orders/messages", { orderId, note: MARKUP });
     await see(`"orderId":${orderId}`);

@@ -55,6 +55,7 @@ function patchFrom(page, id) {
  */
 async function refresh(live) {
   const fresh = await load(live.dataset.next ?? location.href, "live");
+  patchFrom(fresh.ownerDocument, "quorum");
   if (!live.dataset.next) {
     const headingOf = (/** @type {Document} */ page) => page.getElementById("heading")?.textContent;
     if (headingOf(document) !== headingOf(fresh.ownerDocument)) document.getElementById("outcome")?.remove(); // it is out of date
