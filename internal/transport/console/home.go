@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/lag"
@@ -160,7 +161,8 @@ func (c *checkup) checkBroker(b topology.BrokerStatus) {
 	} else if b.Run == nil {
 		c.report(badge{"Unreachable", "bad"}, "Broker", b.Ordinal, b.Host+" does not respond", "/ui/cluster")
 	} else if !b.Ready {
-		c.report(badge{"Not ready", "warn"}, "Broker", b.Ordinal, cmp.Or(b.Reasons...), "/ui/cluster")
+		reason := cmp.Or(b.Reasons...)
+		c.report(badge{"Not ready", "warn"}, "Broker", b.Ordinal, cmp.Or(apiclient.OutageCause(reason), reason), "/ui/cluster")
 	}
 	if u := b.Usage; u == nil {
 		c.skip("The disk of broker %d: the broker did not report it.", b.Ordinal)

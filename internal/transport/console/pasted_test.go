@@ -49,8 +49,8 @@ func TestSearchReadsItsInputAsMeant(t *testing.T) {
 		v.want(search("field", text), 400, "the value must be one number")
 	}
 
-	v.want(search("key", "order-8\u200b"), 200, `where the key is "order-8\u200b" or "order-8".`)
-	v.want(search("field", `total>"199"`), 200, "where the field total is greater than 199, as a number or as text.")
+	v.want(search("key", "order-8\u200b"), 200, `Read as: the key is "order-8\u200b" or "order-8".`)
+	v.want(search("field", `total>"199"`), 200, "Read as: the field total is greater than 199, as a number or as text.")
 	v.want(search("field", "Customer.id = 7"), 200, "None of the compared records has this field")
 	v.want(search("field", "total > 199EUR"), 200, "cannot be compared with this value")
 	v.want("GET /ui/topics?q="+url.QueryEscape("\ufeff“t”"), 200, "topic=t")
