@@ -1,6 +1,7 @@
 package producing
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -234,7 +235,13 @@ func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, roun
 		return
 	}
 	for _, a := range round {
-		a.Base = n.Info(a.Log).End
+		end := n.Info(a.Log).End
+		if a.Placed && a.Base != end {
+			a.Err = &topology.OffsetMismatch{Expected: a.Base, End: end}
+			n.release(a.Batch)
+			continue
+		}
+		a.Base = end
 		recordbatch.SetPosition(a.Batch, a.Base, gen.Version)
 		h, _ := recordbatch.ParseHeader(a.Batch)
 		w.logs[a.Log] = append(w.logs[a.Log], a.Batch...)
@@ -265,7 +272,7 @@ func (n *testBroker) Append(ctx context.Context, gen topology.GenerationID, roun
 		time.Sleep(time.Millisecond)
 	}
 	for _, a := range round {
-		a.Err = err
+		a.Err = cmp.Or(a.Err, err)
 	}
 }
 
