@@ -243,144 +243,65 @@ func (p *Producer) write(ctx context.Context, req *request) error {
 			return err
 		}
 	}
-	if req.in.IdempotencyKey != "" {
-		if err := p.claimAll(ctx, req); err != nil {
-			return err
-		}
+	if req.in.IdempotencyKey == "" {
+		p.queuePlain(req)
+		waiter := spanWaiter{p: p}
+		waiter.awaitPlain(ctx, req)
+	} else if err := p.writeIdempotentGroups(ctx, req); err != nil {
+		return err
 	}
-	err := p.putAll(ctx, req)
-	if req.in.IdempotencyKey != "" {
-		p.forwardGroups(ctx, req)
-	}
-	return p.await(ctx, req, err)
+	return req.outcome()
 }
 
-// claimAll claims the idempotency key in each group's log, or finds the group to be a duplicate.
-// Claims are taken in partition order, so two requests with the same key cannot deadlock.
-func (p *Producer) claimAll(ctx context.Context, req *request) error {
+// queuePlain queues the groups of a request without an idempotency key. If one fails, so do the rest.
+func (p *Producer) queuePlain(req *request) {
+	var err error
 	for i := range req.groups {
 		g := &req.groups[i]
-		entry, pending, err := p.claim(ctx, req, g)
-		if err != nil {
-			for j := range req.groups[:i] {
-				req.groups[j].abandon()
+		if err == nil {
+			req.stamp(g, req.now)
+			req.lendMemory(g, i == 0)
+			g.w.now = req.now
+			g.w.placedWith = placedWith(&req.topic)
+			if i == 0 {
+				g.w.requests = 1
 			}
-			return err
+			err = p.cfg.Coalescer.putGroup(g, &req.topic)
 		}
-		if g.remote {
-			continue
-		}
-		if entry != nil {
-			g.earlier, req.duplicate = *entry, true
-			g.stored = true
-			continue
-		}
-		g.w.mark, g.w.claim = &req.mark, pending
+		g.err = err
+		g.queued = err == nil
 	}
-	return nil
-}
-
-// claim claims the key for g, or marks g as led by another broker. It retries until the request's
-// deadline while the range is between generations or the keys are loading.
-func (p *Producer) claim(ctx context.Context, req *request, g *partitionGroup) (*dedup.Entry, *dedup.Claim, error) {
-	co := p.cfg.Coalescer
-	for delay := minRetryDelay; ; delay = min(2*delay, maxRetryDelay) {
-		changed := co.cfg.Router.Changed()
-		route, err := co.awaitLeader(ctx, g.w.start, req.deadline.at)
-		switch {
-		case errors.Is(err, topology.ErrNotLeader):
-			return nil, nil, errNoLeader(err, int64(g.token))
-		case err != nil:
-			return nil, nil, err
-		case !route.Here || g.w.expected != nil: // writeAtLeader also confirms a mismatch
-			g.remote = true
-			return nil, nil, nil
-		}
-		g.w.pinned = route.Generation.Version
-		await := func(done <-chan struct{}) error { return p.waitDone(ctx, req.draining, done) }
-		entry, pending, err := p.claimKey(ctx, &g.w.destination, knownPartitions(&req.topic), &req.mark, len(g.w.records), await)
-		left := time.Until(req.deadline.at)
-		if !errors.Is(err, topology.ErrUnavailable) || errors.Is(err, errGrown) || isUnknown(err) || left <= 0 || ctx.Err() != nil {
-			return entry, pending, err
-		}
-		wait.For(changed, min(delay, left))
+	if req.groups[0].queued {
+		req.in.Reserved = 0 // the group commit releases it
 	}
 }
 
-// putAll queues the local groups. After an error, the remaining groups are not queued.
-func (p *Producer) putAll(ctx context.Context, req *request) error {
-	co := p.cfg.Coalescer
-	counted := 1
+// spanWaiter waits for several queued writes in turn. Once a wait has failed, it waits no more.
+type spanWaiter struct {
+	p      *Producer
+	gaveUp error
+}
+
+// await returns the outcome of a queued write.
+func (sw *spanWaiter) await(ctx context.Context, draining <-chan struct{}, s span) error {
+	if s.isDone() {
+		return s.err()
+	}
+	if sw.gaveUp == nil {
+		sw.gaveUp = sw.p.waitDone(ctx, draining, s.done())
+	}
+	if sw.gaveUp != nil {
+		return sw.gaveUp
+	}
+	return s.err()
+}
+
+// awaitPlain sets the outcomes of the groups that queuePlain has queued.
+func (sw *spanWaiter) awaitPlain(ctx context.Context, req *request) {
 	for i := range req.groups {
-		g := &req.groups[i]
-		if g.remote {
-			continue
+		if g := &req.groups[i]; g.queued {
+			g.err = sw.await(ctx, req.draining, g.w.span)
 		}
-		if g.stored {
-			req.stamp(g, g.earlier.Time)
-			continue
-		}
-		req.stamp(g, req.now)
-		w := &g.w
-		w.now, w.held, w.requests, w.source = req.now, req.in.Reserved, counted, &req.recordList
-		w.placedWith = placedWith(&req.topic)
-		if err := co.putGroup(g, &req.topic); err != nil {
-			for j := i; j < len(req.groups); j++ {
-				req.groups[j].abandon()
-			}
-			return err
-		}
-		g.queued = true
-		req.in.Reserved, counted = 0, 0
-	}
-	return nil
-}
-
-// await waits for the queued groups and returns the outcome of the request. failed is the error of
-// putAll.
-func (p *Producer) await(ctx context.Context, req *request, failed error) error {
-	written, unknown := false, error(nil)
-	for i := range req.groups {
-		g := &req.groups[i]
-		if g.stored {
-			written = true
-		}
-		switch {
-		case g.failed == nil:
-		case isUnknown(g.failed):
-			unknown = g.failed
-		case failed == nil:
-			failed = g.failed
-		}
-		if !g.queued {
-			continue
-		}
-		if err := p.waitDone(ctx, req.draining, g.w.span.done()); err != nil {
-			req.inUse = true
-			return err
-		}
-		err := g.w.span.err()
-		if g.w.pinned != 0 && codeOf(err).retry() && !isUnknown(err) { // nothing was written
-			p.sendGroup(ctx, req, g)
-			err = g.failed
-			req.duplicate = req.duplicate || g.duplicate
-		}
-		switch {
-		case err == nil:
-			written = true
-		case isUnknown(err):
-			unknown = err
-		case failed == nil:
-			failed = err
-		}
-	}
-	switch {
-	case unknown != nil:
-		return unknown
-	case failed != nil && written:
-		return errPartial(failed)
-	default:
-		return failed
 	}
 }
 

@@ -160,13 +160,10 @@ func (p *Producer) ledHere(t *topology.Topic, partition topology.Partition) (des
 		return destination{}, 0, fmt.Errorf("%w: %s has no partition %d", topology.ErrUnknownTopic, t.Name, partition)
 	}
 	dest := destinationIn(t, partition)
-	route, ok := p.cfg.Coalescer.cfg.Router.Route(dest.start)
-	if !ok || !route.Here || route.Sealed {
-		// A retriable condition that can come and go within a generation does not belong here:
-		// dedup.Sequences must see such a rejection to give the next batches the same error.
-		return destination{}, 0, errNotHere
-	}
-	return dest, route.Generation.Version, nil
+	// A retriable condition that can come and go within a generation does not belong here:
+	// dedup.Sequences must see such a rejection to give the next batches the same error.
+	generation, err := p.cfg.Coalescer.ledGeneration(&dest)
+	return dest, generation, err
 }
 
 // ActiveProducers implements core.Appender.

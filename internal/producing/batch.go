@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/base/memory"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -128,48 +129,38 @@ func (s span) version() topology.Version { return s.first.version }
 // done returns a channel that closes when the results are set.
 func (s span) done() <-chan struct{} { return s.first.commit.done }
 
-// append adds the records of w and sets w.span. It appends the batches that filled up to closed,
-// for the caller to seal.
-func (b *logBatches) append(gc *groupCommit, w *write, limit int, closed []*batch) []*batch {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	w.span, w.at = span{}, nil
-	whole := w.isAtomic()
-	if whole && b.open != nil && !fitsAll(b.open.builder, len(w.records), w.bytes, limit) {
-		closed = append(closed, b.close())
+// isDone reports whether the results are set.
+func (s span) isDone() bool {
+	select {
+	case <-s.done():
+		return true
+	default:
+		return false
 	}
-	for i := range w.records {
-		rec := &w.records[i]
-		if b.open != nil && !whole && !fits(b.open.builder, rec, limit) {
-			closed = append(closed, b.close())
-		}
-		if b.open == nil {
-			b.begin(gc, w.now)
-		}
-		b.add(w, rec)
-	}
-	if b.open.builder.Size() >= limit {
-		closed = append(closed, b.close())
-	}
-	return closed
 }
 
-// appendRun is append for writes of one record each, which go into one batch regardless of its size.
-func (b *logBatches) appendRun(gc *groupCommit, run []*write, limit int) (closed []*batch) {
+// append adds the records of the writes and sets their spans. Several writes go into one batch. It
+// appends the batches that filled up to closed, for the caller to seal.
+func (b *logBatches) append(gc *groupCommit, writes []*write, limit int, closed []*batch) []*batch {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	var bytes int64
-	for _, w := range run {
-		bytes += w.bytes
-	}
-	if b.open != nil && !fitsAll(b.open.builder, len(run), bytes, limit) {
+	whole := len(writes) > 1 || writes[0].isAtomic()
+	if whole && b.open != nil && !fitsAll(b.open.builder, writes, limit) {
 		closed = append(closed, b.close())
 	}
-	if b.open == nil {
-		b.begin(gc, run[0].now)
-	}
-	for _, w := range run {
-		b.add(w, &w.records[0])
+	for _, w := range writes {
+		w.span = span{}
+		w.at = nil
+		for i := range w.records {
+			rec := &w.records[i]
+			if b.open != nil && !whole && !fits(b.open.builder, rec, limit) {
+				closed = append(closed, b.close())
+			}
+			if b.open == nil {
+				b.begin(gc, w.now)
+			}
+			b.add(w, rec)
+		}
 	}
 	if b.open.builder.Size() >= limit {
 		closed = append(closed, b.close())
@@ -195,9 +186,15 @@ func (w *write) isAtomic() bool {
 	return w.mark != nil && w.bytes <= maxAtomicBytes && len(w.records) <= recordbatch.MaxRecords
 }
 
-// fitsAll reports whether so many records, of that total size, fit into b.
-func fitsAll(b *recordbatch.Builder, records int, bytes int64, limit int) bool {
-	hasSpace := int64(b.Size())+bytes <= int64(limit) && b.Count()+records <= recordbatch.MaxRecords
+// fitsAll reports whether the records of all writes fit into b.
+func fitsAll(b *recordbatch.Builder, writes []*write, limit int) bool {
+	bytes := int64(b.Size())
+	records := b.Count()
+	for _, w := range writes {
+		bytes += w.bytes
+		records += len(w.records)
+	}
+	hasSpace := bytes <= int64(limit) && records <= recordbatch.MaxRecords
 	return b.Count() == 0 || hasSpace
 }
 
@@ -208,6 +205,11 @@ func fits(b *recordbatch.Builder, r *recordbatch.Record, limit int) bool {
 // add appends rec to the open batch as the next record of w.
 func (b *logBatches) add(w *write, rec *recordbatch.Record) {
 	c := b.open
+	if w.mark != nil && rec.Timestamp == core.NoTimestamp {
+		stamped := *rec // a retry may find an earlier attempt, whose time then counts
+		stamped.Timestamp = w.mark.Time
+		rec = &stamped
+	}
 	if w.span.first == nil {
 		w.span.first, w.span.index = c, c.builder.Count()
 	}

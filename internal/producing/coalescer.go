@@ -158,13 +158,13 @@ func (c *Coalescer) Run(ctx context.Context) error {
 type write struct {
 	destination
 	records  []recordbatch.Record
-	bytes    int64       // approximate size of records
-	now      int64       // append time, ms
-	held     int64       // bytes of the budget that move to the group commit
-	source   *recordList // if set, its reservation for the encoded records moves to the group commit
-	requests int         // 1 for a request's first write, 0 for the others
-	spread   bool        // see core.AppendRequest.SpreadKeyless
-	mark     *dedup.Mark
+	bytes    int64        // approximate size of records
+	now      int64        // append time, ms
+	held     int64        // bytes of the budget that move to the group commit
+	source   *recordList  // if set, its reservation for the encoded records moves to the group commit
+	requests int          // 1 for a request's first write, 0 for the others
+	spread   bool         // see core.AppendRequest.SpreadKeyless
+	mark     *dedup.Mark  // if set, its time replaces core.NoTimestamp
 	claim    *dedup.Claim // if set, resolved before the group commit is reported as done
 
 	isForwarded bool // by another broker
@@ -175,21 +175,34 @@ type write struct {
 	tag    uint32
 	acks   *ackList // set by put if stream is
 
-	span span   // set by put
-	at   *batch // the batch that put is filling
+	span span        // set by put
+	list *logBatches // that put adds the records to
+	at   *batch      // the batch that put is filling
 }
 
-// put copies the records of w, at least one, into the filling group commit of their range. Wait on
-// w.span.done for the outcome. Calls from one goroutine keep their order within a log.
+// put copies the records of each write, at least one, into the filling group commit of their range. Wait
+// on its span for the outcome. Calls from one goroutine keep their order within a log.
 //
-// After topology.ErrShuttingDown nothing was added, and the caller still owns w.held.
-func (c *Coalescer) put(w *write) error {
-	w.finishing = w.finishesJobs()
-	for {
-		if err := c.pipeline(w.start).put(w); !errors.Is(err, errRetired) {
+// Adjacent writes for one range join one group commit. Those for one destination share a batch,
+// regardless of its size.
+//
+// After topology.ErrShuttingDown, a write without a span was not added, and the caller still owns its held.
+func (c *Coalescer) put(writes ...*write) error {
+	for len(writes) > 0 {
+		pipelines := c.pipelines.Load()
+		pl := pipelines.of(writes[0].start)
+		n := 1
+		for n < len(writes) && pipelines.of(writes[n].start) == pl {
+			n++
+		}
+		err := pl.put(writes[:n])
+		if err == nil {
+			writes = writes[n:]
+		} else if !errors.Is(err, errRetired) {
 			return err
 		}
 	}
+	return nil
 }
 
 // now returns the append time in ms.

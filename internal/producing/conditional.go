@@ -68,8 +68,8 @@ func (p *Producer) confirmMismatch(ctx context.Context, at *destination, err err
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), co.cfg.ProduceTimeout/2)
 	defer cancel()
 	leads := func() bool {
-		route, ok := co.cfg.Router.Route(at.start)
-		return ok && route.Here && !route.Sealed && route.Generation.Version == at.pinned
+		generation, err := co.ledGeneration(at)
+		return err == nil && generation == at.pinned
 	}
 	if confirm := p.cfg.Confirm; confirm != nil {
 		if err := confirm(ctx, at.start, since); err != nil {

@@ -2,8 +2,8 @@
 //
 // A write takes these steps:
 //
-//  1. Producer resolves the topic, decodes and partitions the records, and claims the idempotency
-//     key if there is one (append.go).
+//  1. Producer resolves the topic, and decodes and partitions the records (append.go). Those with an
+//     idempotency key then go to their leaders, which claim the key (idempotent.go).
 //  2. Coalescer copies the records into the open batch of their log, in the pipeline of their range.
 //  3. A pipeline writes the batches of all its logs as one group commit while the next one fills.
 //     If commits are slow, several are in flight (overlap.go).

@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // inbound collects the results for the batches of one forwarded frame or local client request.
@@ -58,8 +60,9 @@ func (in *inbound) settle(rb *batch) {
 // frames may be queued out of order, which their sequences reveal (P16). For a malformed frame Receive
 // returns an error and does not call reply.
 func (c *Coalescer) Receive(frame []byte, reply func(response []byte)) error {
-	if isIdempotentFrame(frame) {
-		return c.receiveIdempotent(frame, reply)
+	if isAttemptFrame(frame) {
+		c.receiveAttempt(frame, reply)
+		return nil
 	}
 	batches, encodings, err := decodeForward(frame)
 	if err != nil {
@@ -102,10 +105,17 @@ func (c *Coalescer) admitFrame(batches []*batch, frameBytes int) (*leaderLease, 
 
 // checkLocal returns errNotHere unless this broker can write to the destination now.
 func (c *Coalescer) checkLocal(at *destination) error {
-	if route, ok := c.cfg.Router.Route(at.start); !ok || !route.Here || route.Sealed {
-		return errNotHere
+	_, err := c.ledGeneration(at)
+	return err
+}
+
+// ledGeneration returns the generation in which this broker can write to the destination, or errNotHere.
+func (c *Coalescer) ledGeneration(at *destination) (topology.Version, error) {
+	route, ok := c.cfg.Router.Route(at.start)
+	if !ok || !route.Here || route.Sealed {
+		return 0, errNotHere
 	}
-	return nil
+	return route.Generation.Version, nil
 }
 
 // submit is putSealed for at least one batch that this broker waits for. in names the account of

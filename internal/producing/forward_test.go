@@ -497,21 +497,30 @@ func FuzzForwardResponse(f *testing.F) {
 }
 
 func FuzzKeyedFrame(f *testing.F) {
-	kw := &idempotentWrite{destination: destinationIn(&fixture.TopicA, 5), records: []recordbatch.Record{{Key: []byte("k"), Value: []byte("v"), Timestamp: core.NoTimestamp},
-		{Timestamp: 5, Headers: []recordbatch.RecordHeader{{Key: "h", Value: []byte("x")}}}}}
-	kw.mark.Key, kw.mark.Request, kw.mark.Time = dedup.Digest{1}, dedup.Digest{2}, 1234
-	f.Add(encodeIdempotent(kw))
-	f.Add(encodeIdempotentResult(idempotentResult{base: 7, version: 2, time: 1234, duplicate: true}, codeWritten))
+	seed := &partitionGroup{w: write{
+		destination: destinationIn(&fixture.TopicA, 5),
+		mark:        &dedup.Mark{Key: dedup.Digest{1}, Request: dedup.Digest{2}, Time: 1234},
+		records: []recordbatch.Record{
+			{Key: []byte("k"), Value: []byte("v"), Timestamp: core.NoTimestamp},
+			{Timestamp: 5, Headers: []recordbatch.RecordHeader{{Key: "h", Value: []byte("x")}}},
+		},
+	}}
+	f.Add(encodeGroup(seed))
+	f.Add(appendIdempotentResult(nil, idempotentResult{base: 7, version: 2, time: 1234, duplicate: true}, codeWritten))
 	unlimited := func(int64) error { return nil }
 	f.Fuzz(func(t *testing.T, frame []byte) {
-		_, _, _ = decodeIdempotentResult(frame)
-		kw, err := decodeIdempotent(frame, unlimited)
+		decodeResultAt(frame, 0, 1)
+		g, err := decodeGroup(frame, unlimited)
 		if err != nil {
 			return
 		}
-		again, err := decodeIdempotent(encodeIdempotent(kw), unlimited)
-		if err != nil || len(again.records) != len(kw.records) || again.destination != kw.destination || again.mark.Key != kw.mark.Key {
-			t.Fatalf("%v: %+v, encoded again %+v", err, kw, again)
+		decodedAgain, err := decodeGroup(encodeGroup(g), unlimited)
+		if err != nil {
+			t.Fatalf("%+v, encoded again: %v", g, err)
+		}
+		kw, again := &g.w, &decodedAgain.w
+		if len(again.records) != len(kw.records) || again.destination != kw.destination || again.mark.Key != kw.mark.Key {
+			t.Fatalf("%+v, encoded again %+v", kw, again)
 		}
 		for i := range kw.records {
 			a, b := &kw.records[i], &again.records[i]

@@ -155,7 +155,7 @@ func (p *Producer) writeAcrossGrowths(ctx context.Context, req *request, counts 
 	found := false
 	for i := range req.groups {
 		if g := &req.groups[i]; g.stored {
-			req.stamp(g, g.earlier.Time)
+			req.stamp(g, g.result.time)
 			found = true
 		}
 	}

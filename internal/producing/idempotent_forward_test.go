@@ -180,8 +180,8 @@ func TestKeyIsHeld(t *testing.T) {
 		}
 		w.forwardFault = nil
 		if err := w.nodes[0].co.Receive([]byte{frameIdempotent, 1, 2}, func(a []byte) {
-			if _, code, err := decodeIdempotentResult(a); err != nil || code != codeInvalid {
-				t.Errorf("malformed: code %d, %v", code, err)
+			if _, code := decodeResultAt(a, 0, 1); code != codeInvalid {
+				t.Errorf("malformed: code %d", code)
 			}
 		}); err != nil {
 			t.Error(err)

@@ -28,7 +28,7 @@ import (
 // errGrown means that the sender of a write does not know the topic's current partition count.
 var errGrown = fmt.Errorf("%w: partitions were added to the topic", topology.ErrUnavailable)
 
-// knownPartitions returns the count that claimKey compares, or 0 if t has no recorded growth.
+// knownPartitions returns the count that a leader compares, or 0 if t has no recorded growth.
 func knownPartitions(t *topology.Topic) int {
 	if t.Growths == nil {
 		return 0
@@ -117,15 +117,21 @@ func (p *Producer) earlierCounts(req *request) (counts []int) {
 
 // routeFor groups the records, and sets the stored key, for the given partition count.
 func (r *request) routeFor(partitions int) {
-	current, history := r.topic, r.topic.GrowthHistory()
-	r.topic, r.groups = current.WithPartitions(partitions), r.groups[:0]
+	current := r.topic
+	r.topic = current.WithPartitions(partitions)
+	r.groups = r.groups[:0]
 	r.route()
 	r.topic = current
+	for i := range r.groups {
+		r.groups[i].w.mark = &r.mark
+		r.groups[i].known = knownPartitions(&current)
+	}
 	if r.in.SharedKey { // any attempt is a match, so rule 3 does not apply
 		r.mark.Key = dedup.DigestSharedKey(r.in.IdempotencyKey)
 		return
 	}
 	r.mark.Key = dedup.DigestKey(dedup.ScopeKey(r.principal, r.in.IdempotencyKey))
+	history := current.GrowthHistory()
 	if !r.in.HasPartition && len(history) > 0 && partitions > history[0].From {
 		r.mark.Key = r.mark.Key.ForPartitions(partitions)
 	}
@@ -144,35 +150,4 @@ func (p *Producer) learnGrowth(ctx context.Context, t *topology.Topic, partition
 	}
 	*t = now
 	return true
-}
-
-// claimKey is Keys.Claim for a write whose sender knows the given partition count. The count is
-// checked after the claim, so a concurrent probe either waits for the claim or causes errGrown.
-func (p *Producer) claimKey(ctx context.Context, at *destination, known int, mark *dedup.Mark, records int,
-	await func(done <-chan struct{}) error) (*dedup.Entry, *dedup.Claim, error) {
-	entry, claim, err := p.keysFor(mark).Claim(ctx, at.log, at.pinned, mark, records, await)
-	if entry != nil && mark.Shared && p.cfg.PurgedEnd != nil {
-		mark.Floor, err = p.cfg.PurgedEnd(ctx, at.log)
-		if err != nil {
-			return nil, nil, err
-		}
-		entry, claim, err = p.sharedKeys.Claim(ctx, at.log, at.pinned, mark, records, await)
-	}
-	if claim != nil {
-		if t, _ := p.cfg.Topics.Lookup(at.name); t.ID == at.log.Topic && known < knownPartitions(&t) {
-			claim.Abandon()
-			return nil, nil, errGrown
-		}
-	}
-	if entry != nil {
-		route, ok := p.cfg.Coalescer.cfg.Router.Route(at.start)
-		if !ok {
-			return nil, nil, errMoved
-		}
-		rule := p.cfg.Coalescer.copyRule(at, route.Generation.ID())
-		if err := rule.confirm(ctx, entry.Base+topology.Offset(records), entry.Version, time.Now()); err != nil {
-			return nil, nil, err
-		}
-	}
-	return entry, claim, err
 }

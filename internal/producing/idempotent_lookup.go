@@ -9,7 +9,6 @@ import (
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/producing/dedup"
 	"golang.org/x/sync/errgroup"
 )
 
@@ -34,24 +33,23 @@ func (p *Producer) findStored(ctx context.Context, req *request) (bool, error) {
 			req.addOtherPartitions(partitions)
 		}
 		err := p.probeGroups(ctx, req)
-		stored, reused := 0, false
-		for i, g := range req.groups {
-			if g.stored && len(g.w.records) == len(req.records) {
-				req.groups[0], req.groups = req.groups[i], req.groups[:1]
-				req.groups[0].w.records, stored, routed = req.records, 1, 1
-				break
+		stored := 0
+		reused := false
+		for _, g := range req.groups {
+			if g.stored && len(g.w.records) == len(req.records) { // this partition has the whole request
+				g.w.records = req.records
+				req.groups = append(req.groups[:0], g)
+				return true, req.outcome()
 			}
-			if reused = reused || errors.Is(g.failed, core.ErrKeyReused); g.stored {
+			reused = reused || errors.Is(g.err, core.ErrKeyReused)
+			if g.stored {
 				stored++
 			}
 		}
 		switch {
 		case stored == routed:
-			for i := range req.groups[:routed] {
-				req.stamp(&req.groups[i], req.groups[i].earlier.Time)
-			}
-			req.groups, req.duplicate = req.groups[:routed], true
-			return true, nil
+			req.groups = req.groups[:routed]
+			return true, req.outcome()
 		case reused && unstable && !req.in.SameKey:
 			return false, errRekeyed // the key schema is part of the fingerprint
 		case reused:
@@ -73,7 +71,9 @@ func (r *request) addOtherPartitions(n int) {
 			return cmp.Compare(g.w.log.Partition, p)
 		}); !has {
 			g := r.addGroup()
-			g.w.destination, g.w.records = destinationIn(&r.topic, p), r.records
+			g.w.destination = destinationIn(&r.topic, p)
+			g.w.records = r.records
+			g.known = knownPartitions(&r.topic)
 		}
 	}
 }
@@ -84,12 +84,13 @@ func (p *Producer) probeGroups(ctx context.Context, req *request) error {
 	all.SetLimit(maxProbes)
 	for i := range req.groups {
 		g := &req.groups[i]
-		iw := req.idempotentWrite(g)
-		iw.probe, iw.records = len(iw.records), nil
 		all.Go(func() error {
-			res, err := p.writeAtLeader(ctx, iw, req.deadline)
-			g.stored, g.earlier, g.failed = res.duplicate, dedup.Entry{Base: res.base, Version: res.version, Time: res.time}, err
-			return err
+			records := g.w.records
+			g.probe = len(records)
+			g.w.records = nil
+			p.writeAlone(ctx, req, g)
+			g.w.records = records
+			return g.err
 		})
 	}
 	return all.Wait()

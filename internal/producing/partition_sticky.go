@@ -47,7 +47,8 @@ func (c *Coalescer) putKeyless(w *write, t *topology.Topic) error {
 	if err != nil {
 		return err
 	}
-	pl.fill(gc, b, wake, w)
+	w.list = b
+	pl.fill(gc, wake, w)
 	return nil
 }
 

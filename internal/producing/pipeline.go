@@ -69,18 +69,21 @@ func newPipeline(c *Coalescer) *pipeline {
 	return pl
 }
 
-// put implements Coalescer.put.
-func (pl *pipeline) put(w *write) error {
+// put implements Coalescer.put for the writes of one range.
+func (pl *pipeline) put(writes []*write) error {
 	pl.mu.Lock()
-	gc, err := pl.openFor(w.isForwarded)
+	gc, err := pl.openFor(writes[0].isForwarded)
 	if err != nil {
 		pl.mu.Unlock()
 		return err
 	}
-	b := pl.batchesOf(gc, &w.destination)
-	wake := pl.admit(gc, w)
+	wake := false
+	for _, w := range writes {
+		w.list = pl.batchesOf(gc, &w.destination)
+		wake = pl.admit(gc, w)
+	}
 	pl.mu.Unlock()
-	pl.fill(gc, b, wake, w)
+	pl.fill(gc, wake, writes...)
 	return nil
 }
 
@@ -157,14 +160,25 @@ func (pl *pipeline) admit(gc *groupCommit, w *write) (wake bool) {
 	return pl.ready(gc)
 }
 
-// fill copies the records of w into b and passes the batches that close to the sealers.
-func (pl *pipeline) fill(gc *groupCommit, b *logBatches, wake bool, w *write) {
-	var few [4]*batch
-	pl.startSealing(gc, b.append(gc, w, pl.c.cfg.BatchBytes, few[:0]))
-	if w.stream != nil {
-		w.acks.add(w)
+// fill copies the records of admitted writes into their lists, and passes the batches that close to the
+// sealers.
+func (pl *pipeline) fill(gc *groupCommit, wake bool, writes ...*write) {
+	for rest := writes; len(rest) > 0; {
+		list := rest[0].list
+		n := 1
+		for n < len(rest) && rest[n].list == list {
+			n++
+		}
+		var few [4]*batch
+		pl.startSealing(gc, list.append(gc, rest[:n], pl.c.cfg.BatchBytes, few[:0]))
+		rest = rest[n:]
 	}
-	gc.writers.Done()
+	for _, w := range writes {
+		if w.stream != nil {
+			w.acks.add(w)
+		}
+	}
+	gc.writers.Add(-len(writes))
 	if wake {
 		pl.signal()
 	}

@@ -26,10 +26,12 @@ func (r *receipts) At(i int) core.Receipt {
 	if len(r.groups) > 1 {
 		g, i = &r.groups[r.slots[i].group], int(r.slots[i].index)
 	}
-	base, version := g.earlier.Base, g.earlier.Version
+	base := g.result.base
+	version := g.result.version
 	timestamp := g.w.records[i].Timestamp
 	if !g.stored {
-		base, version = g.w.span.offset(), g.w.span.version()
+		base = g.w.span.offset()
+		version = g.w.span.version()
 		timestamp = cmp.Or(g.w.span.first.appendTime, timestamp)
 	}
 	return core.Receipt{

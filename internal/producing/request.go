@@ -45,19 +45,54 @@ type partitionGroup struct {
 	w       write
 	token   token.Token // of the first key
 	keyless bool        // keyless records, for any partition
-	stored  bool        // already stored; earlier has the location
-	earlier dedup.Entry
-	queued  bool
+	queued  bool        // w is or was in a group commit of this broker
+	err     error       // the outcome
 
-	remote    bool  // another broker leads the range and checks the idempotency key
-	duplicate bool  // that leader had the records already
-	failed    error // that leader's error
+	// With an idempotency key (idempotent.go).
+	known  int        // see knownPartitions
+	probe  int        // if nonzero, only look up a group of so many records; w.records is empty meanwhile
+	code   resultCode // of the last attempt; unlike err, it always shows a lost response
+	stored bool       // result has the location
+	result idempotentResult
 }
 
-func (g *partitionGroup) abandon() {
-	if g.w.claim != nil && !g.queued {
-		g.w.claim.Abandon()
-		g.w.claim = nil
+// lendMemory lets g move its part of the request's memory into its group commit. The first group takes
+// the reservation of the body, which the caller must clear once that group is queued.
+func (r *request) lendMemory(g *partitionGroup, isFirst bool) {
+	g.w.source = &r.recordList
+	g.w.held = 0
+	if isFirst {
+		g.w.held = r.in.Reserved
+	}
+}
+
+// outcome combines the outcomes of the groups, which all have one, and prepares their receipts.
+func (r *request) outcome() error {
+	written := false
+	var unknown, failed error
+	for i := range r.groups {
+		g := &r.groups[i]
+		if g.stored {
+			r.stamp(g, g.result.time)
+			r.duplicate = r.duplicate || g.result.duplicate
+		}
+		switch {
+		case g.err == nil:
+			written = true
+		case isUnknown(g.err):
+			unknown = g.err
+			r.inUse = r.inUse || (g.queued && !g.w.span.isDone())
+		case failed == nil:
+			failed = g.err
+		}
+	}
+	switch {
+	case unknown != nil:
+		return unknown
+	case failed != nil && written:
+		return errPartial(failed)
+	default:
+		return failed
 	}
 }
 

@@ -15,7 +15,7 @@ import (
 // Independent writes each have their own outcome and idempotency key, but travel together (P18):
 //
 //  1. Each write is validated and routed as if it had come alone.
-//  2. The writes for one leader get a joint attempt (writes_joint.go). It puts those of a partition
+//  2. The writes for one leader get a joint attempt (idempotent.go). It puts those of a partition
 //     into one record batch, so none is stored without its predecessors.
 //  3. A write that this attempt leaves unsettled continues alone, with the usual retries. In an
 //     ordered request it first waits for its predecessor, and fails if that one did.
@@ -99,14 +99,14 @@ func (p *Producer) writePlain(ctx context.Context, writes []*independentWrite) {
 		w.route()
 		w.err = p.cfg.Coalescer.checkLeader(&w.groups[0])
 		if w.err == nil {
-			w.err = p.putAll(ctx, w.request)
+			p.queuePlain(w.request)
 		}
 	}
 	waiter := spanWaiter{p: p}
 	for _, w := range writes {
 		if w.err == nil {
-			w.err = waiter.await(ctx, w.draining, w.groups[0].w.span)
-			w.inUse = waiter.gaveUp != nil
+			waiter.awaitPlain(ctx, w.request)
+			w.err = w.outcome()
 		}
 	}
 	var pauseEnd time.Time // shared, so that the waits do not add up
@@ -154,6 +154,26 @@ func (p *Producer) writeByLeader(ctx context.Context, writes []*independentWrite
 	}
 	writeAt(co.cfg.Self)
 	forwarded.Wait()
+}
+
+// attemptJointly makes one attempt for routed writes that have the same leader.
+func (p *Producer) attemptJointly(ctx context.Context, leader topology.Ordinal, writes []*independentWrite, deadline *writeDeadline) {
+	if len(writes) == 0 {
+		return
+	}
+	a := idempotentAttempt{isJoint: true, reportsAppendTime: true, draining: writes[0].draining, sender: writes[0].in.Sender}
+	a.groups = make([]*partitionGroup, len(writes))
+	for i, w := range writes {
+		a.groups[i] = &w.groups[0]
+	}
+	if co := p.cfg.Coalescer; leader == co.cfg.Self {
+		p.attemptHere(ctx, &a)
+	} else {
+		co.forwardIdempotent(ctx, leader, &a, deadline)
+	}
+	for _, w := range writes {
+		w.err = w.outcome()
+	}
 }
 
 // leaderOrSelf returns the leader of a destination. Without one it returns this broker, where an
@@ -214,39 +234,17 @@ func (p *Producer) writeSeparately(ctx context.Context, writes []*independentWri
 	running.Wait()
 }
 
-// retryAlone writes w, unless its failure is final or the deadline has passed.
+// retryAlone writes w, unless its failure is final, the deadline has passed or it is still queued.
 func (p *Producer) retryAlone(ctx context.Context, w *independentWrite, deadline writeDeadline) {
 	code := codeOf(w.err)
 	inDoubt := code == codeUnknown
 	mayPass := code.retry() || inDoubt || mustPlaceAgain(w.err)
-	if !mayPass || !time.Now().Before(deadline.at) {
+	if !mayPass || w.inUse || !time.Now().Before(deadline.at) {
 		return
 	}
 	w.deadline = deadline
 	w.err = p.writeIdempotent(ctx, w.request)
-	isDecided := w.err == nil || errors.Is(w.err, core.ErrKeyReused)
-	if inDoubt && !isDecided && !isUnknown(w.err) {
-		w.err = errRetryFailed(w.err)
+	if inDoubt {
+		w.err = afterLostResponse(w.err)
 	}
-}
-
-// spanWaiter waits for several queued writes in turn. Once a wait has failed, it waits no more.
-type spanWaiter struct {
-	p      *Producer
-	gaveUp error
-}
-
-func (sw *spanWaiter) await(ctx context.Context, draining <-chan struct{}, s span) error {
-	select {
-	case <-s.done():
-		return s.err()
-	default:
-	}
-	if sw.gaveUp == nil {
-		sw.gaveUp = sw.p.waitDone(ctx, draining, s.done())
-	}
-	if sw.gaveUp != nil {
-		return sw.gaveUp
-	}
-	return s.err()
 }
