@@ -16,13 +16,20 @@ import (
 // Appender writes records to topics. Every produce protocol goes through it, so a wrapper
 // sees the caller and topic of each write before the topic is looked up or auto-created.
 type Appender interface {
-	// Append returns once the records are on a quorum or, with r.Stream, once they are queued.
-	// It does not retain r. The records of consecutive calls keep their order within a partition.
+	// Append returns once the records are on a quorum. It does not retain r. The records of
+	// consecutive calls keep their order within a partition.
 	// A missing topic is created, if that is enabled, only after the records prove valid.
 	//
 	// After topology.ErrOutcomeUnknown some or all records may have been written. After any other
 	// error none were.
 	Append(ctx context.Context, c Caller, r *AppendRequest) (AppendResult, error)
+
+	// AppendEncoded is Append for record batches that the client has encoded.
+	AppendEncoded(ctx context.Context, c Caller, r *EncodedRequest) (AppendResult, error)
+
+	// AppendPipelined is Append, but returns once the records are queued. Unless it fails, r.Stream
+	// later gets one AppendAck.
+	AppendPipelined(ctx context.Context, c Caller, r *PipelinedRequest) error
 
 	// AppendWrites appends records that each succeed or fail alone, as with Append, but that share
 	// group commits. It returns a result for each write.
@@ -47,8 +54,8 @@ const GeneratedKeyPrefix = "skein-"
 // NewIdempotencyKey returns a random key with GeneratedKeyPrefix.
 func NewIdempotencyKey() string { return GeneratedKeyPrefix + rand.Text() }
 
-// AppendRequest requires Topic and either Records or Batches.
-type AppendRequest struct {
+// AppendTarget is where an append goes. Topic is required.
+type AppendTarget struct {
 	Topic string
 	// TopicID, if set, is the ID that the topic must have. Such a request never creates a topic.
 	TopicID uuid.UUID
@@ -57,61 +64,80 @@ type AppendRequest struct {
 	// Partition overrides routing by key if HasPartition is set.
 	Partition    topology.Partition
 	HasPartition bool
-	// SpreadKeyless sends records without a key to all partitions in turn. Otherwise they prefer the
-	// partitions that this broker leads.
-	SpreadKeyless bool
+}
+
+// AppendOptions are common to the appends that wait for their outcome.
+type AppendOptions struct {
+	AppendTarget
 	// IdempotencyKey, if set, makes a retry return the result of the first attempt. Keys and
 	// producer IDs are scoped to the caller's principal.
 	IdempotencyKey string
-	// SharedKey makes IdempotencyKey a deduplication id: it is shared by all principals, ignores the content,
-	// and matches for SharedKeyWindow. It requires a single record.
-	SharedKey bool
-	// Rejection, if set, is the result unless an earlier attempt stored the records. Nothing is
-	// written, so Records need no values. It requires Records, IdempotencyKey and MustExist.
-	Rejection error
-	// UnstableKeys means that an earlier attempt may have had other record keys, despite the same
-	// fingerprint. The IdempotencyKey is then looked up in every partition.
-	UnstableKeys bool
-	// ExpectedOffset, if set, is the offset that the first record must get. Otherwise Append fails
-	// with *topology.OffsetMismatch. It requires Records for one partition, and excludes Stream.
-	ExpectedOffset *topology.Offset
-	// Delay, if set, is how long the headers of Records delay their delivery to queues (Q7). It must
-	// end within the topic's retention.
-	Delay *time.Duration
-
-	Records RecordSource
-	// SameKey promises that all Records have the same key, which saves sorting them by partition.
-	SameKey bool
-
-	// Batches are consecutive encoded record batches, which are validated and then stored without
-	// re-encoding. They require a partition. They are copied unless they are the content of Buffer,
-	// in which case the Appender takes a reference and modifies their headers.
-	Batches []byte
-	Buffer  *memory.Buffer
-	// BatchPartitions replaces Partition with one partition per batch, in ascending order. Each batch
-	// then gets a single attempt, and Append succeeds even if some fail: see Receipt.Err. It requires
-	// TopicID, WantReceipts and producer IDs.
-	BatchPartitions []topology.Partition
-	// PlacedWith, if positive, is the partition count by which the client has placed the keys of Batches.
-	// If the topic keeps key order and has grown since, Append fails with ErrPartitionsAdded.
-	PlacedWith int
+	WantReceipts   bool
 
 	// Reserved is how many bytes of the produce memory budget the caller holds for this request.
-	// Append subtracts the share that moves to the pending write. The caller releases the rest.
+	// The Appender subtracts the share that moves to the pending write. The caller releases the rest.
 	Reserved int64
 	// BodyBytes is the size of the encoded input, for memory accounting.
 	BodyBytes int64
 
-	WantReceipts bool
-
 	// Sender, if set, replaces the end of the context as the sign that the client has given up. A write
 	// that is still queued for its leader then fails, and is not written.
 	Sender Sender
+}
 
-	// Stream makes the call asynchronous: unless Append fails, one AppendAck with this Tag follows.
-	// It requires SameKey, and excludes Batches, IdempotencyKey and WantReceipts.
-	Stream *AppendStream
-	Tag    uint32
+// AppendRequest holds records that the broker partitions and encodes. Records is required.
+type AppendRequest struct {
+	AppendOptions
+	Records RecordSource
+	// SameKey promises that all Records have the same key, which saves sorting them by partition.
+	SameKey bool
+	// SpreadKeyless sends records without a key to all partitions in turn. Otherwise they prefer the
+	// partitions that this broker leads.
+	SpreadKeyless bool
+	// Delay, if set, is how long the headers of Records delay their delivery to queues (Q7). It must
+	// end within the topic's retention.
+	Delay *time.Duration
+	// ExpectedOffset, if set, is the offset that the first record must get. Otherwise Append fails
+	// with *topology.OffsetMismatch. All Records must belong to one partition.
+	ExpectedOffset *topology.Offset
+
+	// The remaining fields qualify IdempotencyKey, and require it.
+
+	// SharedKey makes it a deduplication id: it is shared by all principals, ignores the content, and
+	// matches for SharedKeyWindow. It is for a single record without ExpectedOffset.
+	SharedKey bool
+	// Rejection, if set, is the result unless an earlier attempt stored the records. Nothing is
+	// written, so Records need no values. It also requires MustExist.
+	Rejection error
+	// UnstableKeys means that an earlier attempt may have had other record keys, despite the same
+	// fingerprint. The IdempotencyKey is then looked up in every partition.
+	UnstableKeys bool
+}
+
+// EncodedRequest holds record batches for one topic, which are validated and then stored without
+// re-encoding. It requires Batches, and a Partition or BatchPartitions.
+type EncodedRequest struct {
+	AppendOptions
+	// Batches are consecutive batches. They are copied unless they are the content of Buffer, in
+	// which case the Appender takes a reference and modifies their headers.
+	Batches []byte
+	Buffer  *memory.Buffer
+	// BatchPartitions has one partition per batch, in ascending order. Each batch then gets a single
+	// attempt, and the call succeeds even if some fail: see Receipt.Err. It requires TopicID,
+	// WantReceipts and producer IDs.
+	BatchPartitions []topology.Partition
+	// PlacedWith, if positive, is the partition count by which the client has placed the keys. If the
+	// topic keeps key order and has grown since, the call fails with ErrPartitionsAdded.
+	PlacedWith int
+}
+
+// PipelinedRequest holds records that all have the same key. Records and Stream are required.
+type PipelinedRequest struct {
+	AppendTarget
+	Records   RecordSource
+	BodyBytes int64 // size of the encoded input, for memory accounting
+	Stream    *AppendStream
+	Tag       uint32 // identifies the request in its AppendAck
 }
 
 // Sender is the client of an AppendRequest.
@@ -123,7 +149,7 @@ type Sender interface {
 
 // WritesRequest holds independent writes to one topic.
 type WritesRequest struct {
-	// Writes is not empty. Each has Records, and none of Rejection, ExpectedOffset and Stream. Writes with
+	// Writes is not empty. None has a Rejection or an ExpectedOffset. Writes with
 	// SharedKey have one record each, and are one sequence, which ends at its first invalid write.
 	Writes []*AppendRequest
 	// Ordered keeps the order of writes with the same key, or without a key and with the same Partition,
@@ -194,12 +220,12 @@ func (rs Records) Decode(to RecordSink, maxRecordBytes int) error {
 // Fingerprint implements RecordSource.
 func (rs Records) Fingerprint() (int, []recordbatch.Record) { return 0, rs }
 
-// AppendStream is a series of pipelined appends, usually a connection. Its Append calls must not
-// overlap.
+// AppendStream is a series of pipelined appends, usually a connection. Its calls of
+// AppendPipelined must not overlap.
 type AppendStream struct {
-	// MemoryWait is how long Append waits for memory before it fails with topology.ErrBusy.
+	// MemoryWait is how long a call waits for memory before it fails with topology.ErrBusy.
 	MemoryWait time.Duration
-	// OnAcks receives the stream's outcomes of one group commit, possibly before Append returns.
+	// OnAcks receives the stream's outcomes of one group commit, possibly before AppendPipelined returns.
 	// Calls may overlap. It must not block or retain the slice.
 	OnAcks func([]AppendAck)
 }
@@ -257,7 +283,7 @@ var (
 	// ErrPartitionsAdded means that a batch was placed with an earlier partition count, and that no
 	// attempt has stored it or the batches behind it. Earlier batches of the request may be stored.
 	ErrPartitionsAdded = fmt.Errorf("%w: partitions were added to the topic; place the records again", topology.ErrConflict)
-	// ErrTopicChanged means that the topic's ID differs from AppendRequest.TopicID.
+	// ErrTopicChanged means that the topic's ID differs from AppendTarget.TopicID.
 	ErrTopicChanged = fmt.Errorf("%w: the topic was deleted and recreated", topology.ErrConflict)
 )
 

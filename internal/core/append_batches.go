@@ -18,7 +18,7 @@ type BatchesRequest struct {
 	// Buffer contains the Bytes of all batches. The Appender takes its own references and modifies
 	// the batch headers.
 	Buffer *memory.Buffer
-	// Reserved is as in AppendRequest.
+	// Reserved is as in AppendOptions.
 	Reserved int64
 	// QuorumOnly acknowledges on a majority, whatever the topics' min.insync.replicas.
 	QuorumOnly bool

@@ -115,16 +115,29 @@ func (p *Producer) Run(ctx context.Context) error {
 
 // Append implements core.Appender.
 func (p *Producer) Append(ctx context.Context, c core.Caller, in *core.AppendRequest) (core.AppendResult, error) {
-	if in.Stream != nil {
-		return core.AppendResult{}, p.appendAsync(ctx, in)
-	}
 	req := requests.Get().(*request)
-	req.in, req.principal, req.draining = in, c.Principal, c.Draining
+	req.in = in
+	return p.respond(ctx, c, req)
+}
+
+// AppendEncoded implements core.Appender.
+func (p *Producer) AppendEncoded(ctx context.Context, c core.Caller, in *core.EncodedRequest) (core.AppendResult, error) {
+	req := requests.Get().(*request)
+	req.encoded = in
+	req.converted.AppendOptions = in.AppendOptions
+	req.in = &req.converted
+	return p.respond(ctx, c, req)
+}
+
+// respond runs req and returns its result. It frees req, unless that holds the receipts.
+func (p *Producer) respond(ctx context.Context, c core.Caller, req *request) (core.AppendResult, error) {
+	req.principal = c.Principal
+	req.draining = c.Draining
 	err := p.run(ctx, req)
 	err = p.explain(ctx, req, err)
 	res := core.AppendResult{Duplicate: req.duplicate}
 	res.Leader, res.HasLeader = p.leaderOf(req)
-	if err == nil && in.WantReceipts {
+	if err == nil && req.in.WantReceipts {
 		res.Receipts = (*receipts)(req)
 	} else {
 		req.free()
@@ -162,7 +175,7 @@ func (p *Producer) prepare(ctx context.Context, req *request) (err error) {
 	req.workspace = &p.cfg.Coalescer.workspace
 	known := req.topic.ID != uuid.Nil
 	limit := min(p.cfg.Topics.EffectiveMaxRecordBytes(req.topic)+req.slack, maxClientRecordBytes)
-	if len(req.in.Batches) > 0 {
+	if req.encoded != nil {
 		err = p.parseBatches(ctx, req, limit)
 	} else {
 		err = req.decode(ctx, limit)
@@ -226,7 +239,7 @@ func (p *Producer) run(ctx context.Context, req *request) error {
 	if req.in.ExpectedOffset != nil {
 		return p.writeConditional(ctx, req)
 	}
-	if len(req.in.Batches) > 0 {
+	if req.encoded != nil {
 		return p.writeBatches(ctx, req)
 	}
 	if req.in.IdempotencyKey != "" {

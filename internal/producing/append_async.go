@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
-// asyncRequest is the scratch space of appendAsync. Each call overwrites the few fields that it
+// asyncRequest is the scratch space of AppendPipelined. Each call overwrites the few fields that it
 // uses, which is cheaper than resetting a whole request.
 type asyncRequest struct {
 	request
@@ -16,19 +16,21 @@ type asyncRequest struct {
 
 var asyncRequests = sync.Pool{New: func() any { return new(asyncRequest) }}
 
-// appendAsync queues a request that has a core.AppendStream. The group commit acknowledges it.
-func (p *Producer) appendAsync(ctx context.Context, in *core.AppendRequest) error {
-	if !in.SameKey || len(in.Batches) > 0 || in.IdempotencyKey != "" || in.WantReceipts {
-		return core.Invalid("request: a pipelined append requires SameKey, and excludes Batches, IdempotencyKey and WantReceipts")
-	}
+// AppendPipelined implements core.Appender. The group commit acknowledges the request.
+func (p *Producer) AppendPipelined(ctx context.Context, _ core.Caller, in *core.PipelinedRequest) error {
 	req := asyncRequests.Get().(*asyncRequest)
 	co, g, w := p.cfg.Coalescer, &req.only, &req.only.w
 	defer func() {
 		req.release()
-		req.in, w.records, g.keyless = nil, nil, false
+		req.converted.Records = nil
+		w.records = nil
+		g.keyless = false
 		asyncRequests.Put(req)
 	}()
-	req.in = in
+	req.converted.AppendTarget = in.AppendTarget
+	req.converted.Records = in.Records
+	req.converted.SameKey = true
+	req.in = &req.converted
 	reserved := in.BodyBytes + unreservedCost // the workspace covers the rest, and comes after the budget
 	if err := co.budget.Wait(ctx, reserved, in.Stream.MemoryWait); err != nil {
 		return err

@@ -44,12 +44,18 @@ func TestAppendInProcess(t *testing.T) {
 		res.Receipts.Release()
 	}
 	for name, r := range map[string]*core.AppendRequest{
-		"no records":                  {Topic: "a"},
-		"negative partition":          {Topic: "a", Records: records, Partition: -1, HasPartition: true},
-		"batches without a partition": {Topic: "a", Batches: []byte(fixture.Batch(0, "x"))},
-		"pipelined with mixed keys":   {Topic: "a", Records: records, Stream: &core.AppendStream{}},
+		"no records":         {Topic: "a"},
+		"negative partition": {Topic: "a", Records: records, Partition: -1, HasPartition: true},
 	} {
 		if _, err := d.producer.Append(t.Context(), core.Caller{}, r); !errors.Is(err, topology.ErrInvalid) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	for name, r := range map[string]*core.EncodedRequest{
+		"no batches":                  {Topic: "a", HasPartition: true},
+		"batches without a partition": {Topic: "a", Batches: []byte(fixture.Batch(0, "x"))},
+	} {
+		if _, err := d.producer.AppendEncoded(t.Context(), core.Caller{}, r); !errors.Is(err, topology.ErrInvalid) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -58,14 +64,14 @@ func TestAppendInProcess(t *testing.T) {
 func TestPipelinedAppendsAreAcknowledgedInOrder(t *testing.T) {
 	const n = 100
 	d, acks := newTestProducer(t, CoalescerConfig{}, nil), make(chan core.AppendAck, n)
-	r := &core.AppendRequest{Topic: "a", Partition: 3, HasPartition: true, Records: make(core.Records, 2), SameKey: true}
+	r := &core.PipelinedRequest{Topic: "a", Partition: 3, HasPartition: true, Records: make(core.Records, 2)}
 	r.Stream = &core.AppendStream{OnAcks: func(list []core.AppendAck) {
 		for _, a := range list {
 			acks <- a
 		}
 	}}
 	for r.Tag = range n {
-		if _, err := d.producer.Append(t.Context(), core.Caller{}, r); err != nil {
+		if err := d.producer.AppendPipelined(t.Context(), core.Caller{}, r); err != nil {
 			t.Fatal(err)
 		}
 	}

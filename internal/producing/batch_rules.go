@@ -85,7 +85,7 @@ func (p *Producer) recodeBatches(ctx context.Context, req *request, to recordbat
 	size := 0
 	for i := range req.batches {
 		b := &req.batches[i]
-		size += b.to - b.from + recordbatch.DecodedSize(b.head, req.in.Batches[b.from:b.to])
+		size += b.to - b.from + recordbatch.DecodedSize(b.head, req.encoded.Batches[b.from:b.to])
 	}
 	if err := req.reserve(ctx, 3*int64(min(size, p.maxUnpacked()))); err != nil {
 		return nil, err
@@ -97,7 +97,7 @@ func (p *Producer) recodeBatches(ctx context.Context, req *request, to recordbat
 	for i := range req.batches {
 		b, from := &req.batches[i], len(body.Bytes)
 		var err error
-		body.Bytes, b.head, err = d.Recode(body.Bytes, b.head, req.in.Batches[b.from:b.to], to)
+		body.Bytes, b.head, err = d.Recode(body.Bytes, b.head, req.encoded.Batches[b.from:b.to], to)
 		if b.from, b.to = from, len(body.Bytes); err == nil && b.to > p.maxUnpacked() {
 			err = fmt.Errorf("the batches exceed %d bytes (max-request-bytes) in the topic's compression.type: %w", p.maxUnpacked(), topology.ErrTooLarge)
 		}

@@ -63,7 +63,10 @@ func (p *Producer) maxUnpacked() int {
 
 // parseBatches validates each batch of req. limit is the largest record.
 func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) error {
-	partitions := req.in.BatchPartitions
+	if len(req.encoded.Batches) == 0 {
+		return core.Invalid("body: no records")
+	}
+	partitions := req.encoded.BatchPartitions
 	if len(partitions) > 0 {
 		if err := req.checkBatchPartitions(); err != nil {
 			return err
@@ -81,7 +84,7 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 	limits.CheckHeader = func(name, value []byte) error { return p.checkEncodedHeader(ctx, req, name, value) }
 	partition, first := req.in.Partition, 0 // first is the index of the partition's first batch
 	defer req.release()
-	for at := 0; at < len(req.in.Batches); {
+	for at := 0; at < len(req.encoded.Batches); {
 		n := len(req.batches)
 		if n < len(partitions) && partitions[n] != partition {
 			partition, first = partitions[n], n
@@ -89,9 +92,9 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		if n-first == dedup.MaxInFlight {
 			return core.Invalid("body: more than %d batches for one partition", dedup.MaxInFlight)
 		}
-		h, size, err := d.Inspect(req.in.Batches[at:], limits)
+		h, size, err := d.Inspect(req.encoded.Batches[at:], limits)
 		if err == nil {
-			err = checkProducer(h, req.in, req.batches[first:])
+			err = checkProducer(h, req.encoded, req.batches[first:])
 		}
 		if err == nil {
 			err = checkTimes(h)
@@ -100,7 +103,7 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 		case errors.Is(err, topology.ErrTooLarge), errors.Is(err, topology.ErrBusy):
 			return fmt.Errorf("batch %d of the body: %w", n, err)
 		case errors.Is(err, recordbatch.ErrShort):
-			return core.Invalid("batch %d of the body: truncated at byte %d of %d", n, len(req.in.Batches)-at, len(req.in.Batches))
+			return core.Invalid("batch %d of the body: truncated at byte %d of %d", n, len(req.encoded.Batches)-at, len(req.encoded.Batches))
 		case err != nil:
 			return core.Invalid("batch %d of the body: %w", n, err)
 		}
@@ -115,7 +118,7 @@ func (p *Producer) parseBatches(ctx context.Context, req *request, limit int) er
 
 // checkProducer rejects a producer ID that is outside the client range or differs from that of the
 // partition's earlier batches.
-func checkProducer(h recordbatch.Header, in *core.AppendRequest, earlier []clientBatch) error {
+func checkProducer(h recordbatch.Header, in *core.EncodedRequest, earlier []clientBatch) error {
 	switch {
 	case h.ProducerID == noProducer && len(in.BatchPartitions) > 0:
 		return errors.New("batchPartitions requires a producer id")
@@ -148,10 +151,10 @@ func checkTimes(h recordbatch.Header) error {
 // writeBatches writes a request that has encoded batches.
 func (p *Producer) writeBatches(ctx context.Context, req *request) error {
 	// Without the setting the count does not matter, so the write must not depend on the name's leader.
-	if req.topic.Config.KeepsKeyOrder() && req.in.PlacedWith > req.topic.Partitions {
-		current, err := p.cfg.Topics.FindPartition(ctx, req.topic, topology.Partition(req.in.PlacedWith-1))
+	if req.topic.Config.KeepsKeyOrder() && req.encoded.PlacedWith > req.topic.Partitions {
+		current, err := p.cfg.Topics.FindPartition(ctx, req.topic, topology.Partition(req.encoded.PlacedWith-1))
 		if errors.Is(err, topology.ErrInvalid) {
-			return core.Invalid("batches: placed with %d partitions, but topic %s has %d", req.in.PlacedWith, current.Name, current.Partitions)
+			return core.Invalid("batches: placed with %d partitions, but topic %s has %d", req.encoded.PlacedWith, current.Name, current.Partitions)
 		}
 		if err != nil {
 			return err
@@ -173,16 +176,16 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 		}
 		b.dest = at
 	}
-	body := req.in.Buffer
+	body := req.encoded.Buffer
 	if codec := codecOf(&req.topic); codec != recordbatch.AnyCodec {
 		var err error
 		if body, err = p.recodeBatches(ctx, req, codec); err != nil {
 			return err
 		}
 	} else if body == nil {
-		body = memory.NewBody(int64(len(req.in.Batches)))
-		body.Grow(len(req.in.Batches))
-		body.Bytes = append(body.Bytes[:0], req.in.Batches...)
+		body = memory.NewBody(int64(len(req.encoded.Batches)))
+		body.Grow(len(req.encoded.Batches))
+		body.Bytes = append(body.Bytes[:0], req.encoded.Batches...)
 	} else {
 		body.Retain()
 	}
@@ -192,7 +195,7 @@ func (p *Producer) storeBatches(ctx context.Context, req *request) error {
 	} else if req.principal != "" && req.batches[0].head.ProducerID != noProducer {
 		scopeProducer(req, body.Bytes)
 	}
-	if len(req.in.BatchPartitions) > 0 {
+	if len(req.encoded.BatchPartitions) > 0 {
 		p.storePartitions(ctx, req, body)
 		req.duplicate = req.allDuplicates()
 		return nil
@@ -325,7 +328,7 @@ func (r *request) sealedBatches(body *memory.Buffer, list []*clientBatch, mustCo
 			dest: b.dest, sealed: sealed, records: int(b.head.Records), bytes: b.bytes,
 			sequenced: sequenced, inDoubt: sequenced, // the client may have sent it to any broker before
 			sentFor: b.sentFor, principal: r.principal,
-			placedWith: r.in.PlacedWith,
+			placedWith: r.encoded.PlacedWith,
 		})
 	}
 	return batches
@@ -336,14 +339,14 @@ func (r *request) sealedBatches(body *memory.Buffer, list []*clientBatch, mustCo
 func (p *Producer) commitBatches(ctx context.Context, req *request, batches []*batch, size int64) ([]batchResult, error) {
 	co := p.cfg.Coalescer
 	// The request's reservation moves to the group commit. A retry reserves again.
-	if req.in.Reserved < size {
-		if err := co.budget.Reserve(size - req.in.Reserved); err != nil {
+	if req.encoded.Reserved < size {
+		if err := co.budget.Reserve(size - req.encoded.Reserved); err != nil {
 			releaseSealed(batches)
 			return nil, err
 		}
-		req.in.Reserved = size
+		req.encoded.Reserved = size
 	}
-	req.in.Reserved -= size
+	req.encoded.Reserved -= size
 	in := co.submit(batches, &inbound{isInBudget: true})
 	if err := p.waitDone(ctx, req.draining, in.here); err != nil {
 		return nil, err
@@ -397,7 +400,7 @@ func (r *request) batchError(b *clientBatch, leader topology.Ordinal) error {
 		return core.ErrKeyReused // the key already covers other batches
 	case b.code == codeStale:
 		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrStaleSequence, h.ProducerID, h.ProducerEpoch, h.BaseSequence)
-	case b.code == codeGrown && r.in.PlacedWith > 0:
+	case b.code == codeGrown && r.encoded.PlacedWith > 0:
 		return core.ErrPartitionsAdded
 	case b.code == codeGap:
 		return fmt.Errorf("%w: producer %d, epoch %d, sequence %d", core.ErrSequenceGap, h.ProducerID, h.ProducerEpoch, h.BaseSequence)

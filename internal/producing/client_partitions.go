@@ -16,7 +16,7 @@ import (
 
 // checkBatchPartitions validates the options of a request with BatchPartitions.
 func (r *request) checkBatchPartitions() error {
-	switch in := r.in; {
+	switch in := r.encoded; {
 	case in.TopicID == uuid.Nil || !in.WantReceipts:
 		return core.Invalid("batchPartitions: requires topicId and Accept: application/json")
 	case in.HasPartition || in.IdempotencyKey != "":
@@ -60,7 +60,7 @@ func (p *Producer) storePartitions(ctx context.Context, req *request, body *memo
 	if len(attempts) == 0 {
 		return
 	}
-	var others sync.WaitGroup // only the local attempt modifies req.in
+	var others sync.WaitGroup // only the local attempt modifies req.encoded
 	for _, a := range attempts[1:] {
 		others.Go(func() { p.storeRange(ctx, req, body, a.batches, a.route) })
 	}

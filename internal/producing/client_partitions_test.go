@@ -78,7 +78,7 @@ func TestBatchPartitionsAcrossRanges(t *testing.T) {
 		var res core.AppendResult
 		for range 2 { // the second request is a retry
 			var err error
-			if res, err = w.nodes[0].producer.Append(t.Context(), core.Caller{}, &req); err != nil {
+			if res, err = w.nodes[0].producer.AppendEncoded(t.Context(), core.Caller{}, &req); err != nil {
 				t.Fatal(err)
 			}
 			defer res.Receipts.Release()
@@ -117,7 +117,7 @@ func TestBatchPartitionsWithHungLeader(t *testing.T) {
 		}
 		req := batchPerPartition(topic)
 		for attempt := range 2 { // the second is a retry
-			res, err := w.nodes[(hung+1)%3].producer.Append(t.Context(), core.Caller{}, &req)
+			res, err := w.nodes[(hung+1)%3].producer.AppendEncoded(t.Context(), core.Caller{}, &req)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -131,8 +131,8 @@ func TestBatchPartitionsWithHungLeader(t *testing.T) {
 	})
 }
 
-func batchPerPartition(topic topology.Topic) core.AppendRequest {
-	req := core.AppendRequest{Topic: topic.Name, TopicID: topic.ID, WantReceipts: true}
+func batchPerPartition(topic topology.Topic) core.EncodedRequest {
+	req := core.EncodedRequest{Topic: topic.Name, TopicID: topic.ID, WantReceipts: true}
 	for p := range topology.Partition(topic.Partitions) {
 		req.BatchPartitions = append(req.BatchPartitions, p)
 		req.Batches = append(req.Batches, fixture.SealBatch(time.Now().UnixMilli(), 9, 0, 0, fmt.Sprint(p))...)

@@ -23,9 +23,6 @@ import (
 
 // writeConditional writes a request that has an expected offset.
 func (p *Producer) writeConditional(ctx context.Context, req *request) error {
-	if len(req.in.Batches) > 0 {
-		return core.Invalid("expectedOffset: not supported with record batches; send the records as JSON")
-	}
 	if len(req.records) > recordbatch.MaxRecords || bytesOf(req.records) > maxAtomicBytes {
 		return fmt.Errorf("a request with expectedOffset holds at most %d records and %d bytes: %w", recordbatch.MaxRecords, maxAtomicBytes, topology.ErrTooLarge)
 	}

@@ -46,9 +46,9 @@ func (w *testCluster) fillLeader(t *testing.T) (release func()) {
 	}
 }
 
-func sequencedRequest(p topology.Partition, sequence int32, value string) *core.AppendRequest {
+func sequencedRequest(p topology.Partition, sequence int32, value string) *core.EncodedRequest {
 	sealed := fixture.SealBatch(fixture.BatchTime, 9, 0, sequence, value)
-	return &core.AppendRequest{Topic: fixture.TopicA.Name, Partition: p, HasPartition: true, Batches: sealed}
+	return &core.EncodedRequest{Topic: fixture.TopicA.Name, Partition: p, HasPartition: true, Batches: sealed}
 }
 
 // abandonedWrites has a request for each kind of frame that is queued. It returns the error of each write.
@@ -65,7 +65,7 @@ var abandonedWrites = map[string]func(*testBroker, topology.Partition, core.Send
 	"client batch": func(n *testBroker, p topology.Partition, sender core.Sender) []error {
 		in := sequencedRequest(p, 0, "abandoned")
 		in.Sender = sender
-		return []error{n.append(in)}
+		return []error{n.appendEncoded(in)}
 	},
 	"ordered writes": func(n *testBroker, p topology.Partition, sender core.Sender) (errs []error) {
 		r := core.WritesRequest{Ordered: true}
@@ -126,26 +126,26 @@ func TestSuccessorOfAnAbandonedBatchWaitsForItsRetry(t *testing.T) {
 		w := newTestCluster(t, 3, 1)
 		defer w.end()
 		n, p := w.nodes[0], w.led(1)
-		if err := n.append(sequencedRequest(p, 0, "0")); err != nil {
+		if err := n.appendEncoded(sequencedRequest(p, 0, "0")); err != nil {
 			t.Fatal(err)
 		}
 		release := w.fillWindow(p)
 		var successor sync.WaitGroup
 		successor.Go(func() {
 			time.Sleep(clientPatience / 2)
-			if err := n.append(sequencedRequest(p, 2, "2")); err != nil {
+			if err := n.appendEncoded(sequencedRequest(p, 2, "2")); err != nil {
 				t.Error(err)
 			}
 		})
 		abandoned := sequencedRequest(p, 1, "1")
 		abandoned.Sender = newImpatientSender(t)
-		if err := n.append(abandoned); !errors.Is(err, errNoTurn) {
+		if err := n.appendEncoded(abandoned); !errors.Is(err, errNoTurn) {
 			t.Errorf("the abandoned batch got %v", err)
 		}
 
 		release()
 		time.Sleep(clientPatience / 4)
-		if err := n.append(sequencedRequest(p, 1, "1")); err != nil {
+		if err := n.appendEncoded(sequencedRequest(p, 1, "1")); err != nil {
 			t.Error(err)
 		}
 		successor.Wait()

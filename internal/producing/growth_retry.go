@@ -37,7 +37,7 @@ func mustPlaceAgain(err error) bool { return errors.Is(err, errGrown) || errors.
 // holdWhileGrowing delays a request until its topic is not growing, unless the client chooses partitions
 // for reasons of its own.
 func (p *Producer) holdWhileGrowing(ctx context.Context, req *request) error {
-	isManual := len(req.in.Batches) > 0 && req.in.PlacedWith == 0
+	isManual := req.encoded != nil && req.encoded.PlacedWith == 0
 	if !req.topic.IsGrowing() || isManual {
 		return nil
 	}

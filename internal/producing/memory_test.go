@@ -52,6 +52,11 @@ func (n *testBroker) append(in *core.AppendRequest) error {
 	return err
 }
 
+func (n *testBroker) appendEncoded(in *core.EncodedRequest) error {
+	_, err := n.producer.AppendEncoded(n.w.t.Context(), core.Caller{}, in)
+	return err
+}
+
 // forwardedWrites has a write for each kind of frame.
 var forwardedWrites = map[string]writeFunc{
 	"plain": func(n *testBroker, p topology.Partition, _, value string) error {
@@ -69,7 +74,7 @@ var forwardedWrites = map[string]writeFunc{
 		b.SetCompression(false)
 		b.Reset(fixture.BatchTime)
 		b.Append(&recordbatch.Record{Timestamp: fixture.BatchTime, Value: []byte(value)})
-		return n.append(&core.AppendRequest{Topic: fixture.TopicA.Name, Partition: p, HasPartition: true, Batches: b.Seal(nil)})
+		return n.appendEncoded(&core.EncodedRequest{Topic: fixture.TopicA.Name, Partition: p, HasPartition: true, Batches: b.Seal(nil)})
 	},
 }
 
@@ -177,11 +182,11 @@ func TestP23StreamHoldsNoWorkspaceWhileItWaitsForTheBudget(t *testing.T) {
 		defer w.end()
 		n := w.nodes[0]
 		release := fillBudget(t, &n.co.budget)
-		in := requestFor(w.led(0), "", strings.Repeat("x", 64<<10))
-		in.BodyBytes = 64 << 10
+		plain := requestFor(w.led(0), "", strings.Repeat("x", 64<<10))
+		in := &core.PipelinedRequest{AppendTarget: plain.AppendTarget, Records: plain.Records, BodyBytes: 64 << 10}
 		in.Stream = &core.AppendStream{MemoryWait: time.Second, OnAcks: func([]core.AppendAck) {}}
 		result := make(chan error)
-		go func() { result <- n.append(in) }()
+		go func() { result <- n.producer.AppendPipelined(t.Context(), core.Caller{}, in) }()
 		synctest.Wait()
 		if used := n.co.workspace.Used(); used != 0 {
 			t.Errorf("it holds %d bytes", used)

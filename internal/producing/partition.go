@@ -61,8 +61,9 @@ func destinationIn(t *topology.Topic, p topology.Partition) destination {
 
 // highestPartition returns the highest partition that the request names, if it names any.
 func (r *request) highestPartition() (p topology.Partition, given bool) {
-	if n := len(r.in.BatchPartitions); n > 0 {
-		return r.in.BatchPartitions[n-1], true
+	if r.encoded != nil && len(r.encoded.BatchPartitions) > 0 {
+		partitions := r.encoded.BatchPartitions
+		return partitions[len(partitions)-1], true
 	}
 	return r.in.Partition, r.in.HasPartition
 }

@@ -60,7 +60,9 @@ func TestStoredBatchReservesBeforeDecompressing(t *testing.T) {
 	d := batchProducer(t)
 	req := new(request)
 	defer req.free()
-	req.workspace, req.in = &d.workspace, &core.AppendRequest{HasPartition: true, Batches: fixture.SealBatch(fixture.BatchTime, 0, 0, 0, strings.Repeat("x", 100_000))}
+	req.workspace = &d.workspace
+	req.in = &core.AppendRequest{HasPartition: true}
+	req.encoded = &core.EncodedRequest{Batches: fixture.SealBatch(fixture.BatchTime, 0, 0, 0, strings.Repeat("x", 100_000))}
 	if err := d.workspace.Reserve(d.workspace.Limit - 50_000); err != nil {
 		t.Fatal(err)
 	}

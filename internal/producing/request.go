@@ -13,14 +13,16 @@ import (
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
-// request is the state of one Append call.
+// request is the state of one call of Append, AppendEncoded or AppendPipelined.
 type request struct {
 	recordList
 
-	in        *core.AppendRequest // valid until Append returns
-	principal string              // scopes idempotency keys and producer IDs
-	draining  <-chan struct{}     // see core.Caller
-	slack     int                 // bytes by which records may exceed the topic's limit
+	in        *core.AppendRequest  // valid until the call returns
+	encoded   *core.EncodedRequest // likewise; nil unless the call is AppendEncoded
+	converted core.AppendRequest   // in, for a call that takes another type
+	principal string               // scopes idempotency keys and producer IDs
+	draining  <-chan struct{}      // see core.Caller
+	slack     int                  // bytes by which records may exceed the topic's limit
 
 	topic    topology.Topic
 	now      int64

@@ -16,35 +16,67 @@ type appender struct {
 	next core.Appender
 }
 
-func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendRequest) (core.AppendResult, error) {
+func (a appender) Append(ctx context.Context, c core.Caller, r *core.AppendRequest) (res core.AppendResult, err error) {
+	cost := appendCost{bytes: chargedBytes(r.BodyBytes, r.Records)}
+	cost.isExempt = r.Rejection != nil // it writes nothing, and may follow a call that has used up the quota
+	err = a.guard(ctx, c, &r.AppendTarget, cost, func() error {
+		res, err = a.next.Append(ctx, c, r)
+		return err
+	})
+	return res, err
+}
+
+func (a appender) AppendEncoded(ctx context.Context, c core.Caller, r *core.EncodedRequest) (res core.AppendResult, err error) {
+	cost := appendCost{bytes: max(int(r.BodyBytes), len(r.Batches))}
+	err = a.guard(ctx, c, &r.AppendTarget, cost, func() error {
+		res, err = a.next.AppendEncoded(ctx, c, r)
+		return err
+	})
+	return res, err
+}
+
+func (a appender) AppendPipelined(ctx context.Context, c core.Caller, r *core.PipelinedRequest) error {
+	cost := appendCost{bytes: chargedBytes(r.BodyBytes, r.Records)}
+	if r.Stream != nil { // waiting slows its connection down
+		cost.patience = r.Stream.MemoryWait
+	}
+	return a.guard(ctx, c, &r.AppendTarget, cost, func() error { return a.next.AppendPipelined(ctx, c, r) })
+}
+
+// appendCost is what an append takes from the produce quota.
+type appendCost struct {
+	bytes    int
+	patience time.Duration // how long it waits for the quota
+	isExempt bool          // it takes nothing, and creates no topic
+}
+
+// guard calls write if c may write to the target and is within its quota. The topic must exist during
+// that call, unless c may create it.
+func (a appender) guard(ctx context.Context, c core.Caller, target *core.AppendTarget, cost appendCost, write func() error) error {
 	gr, err := a.g.grantsOf(c)
 	if err != nil {
-		return core.AppendResult{}, err
+		return err
 	}
-	ops := gr.on(core.ResourceTopic, r.Topic)
+	ops := gr.on(core.ResourceTopic, target.Topic)
 	if !ops.has(core.OpWrite) {
-		return core.AppendResult{}, a.g.deny(c, core.OpWrite, core.ResourceTopic, r.Topic)
+		return a.g.deny(c, core.OpWrite, core.ResourceTopic, target.Topic)
 	}
-	if r.Rejection != nil { // it writes nothing, and may follow a call that has used up the quota
-		return a.next.Append(ctx, c, r)
+	if cost.isExempt {
+		return write()
 	}
-	var patience time.Duration
-	if r.Stream != nil { // waiting slows its connection down
-		patience = r.Stream.MemoryWait
+	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, cost.bytes, cost.patience); err != nil {
+		return err
 	}
-	if err := a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, chargedBytes(r), patience); err != nil {
-		return core.AppendResult{}, err
+	if ops.has(core.OpCreate) || !a.g.cfg.AutoCreate || target.MustExist || target.TopicID != uuid.Nil {
+		return write()
 	}
-	if ops.has(core.OpCreate) || !a.g.cfg.AutoCreate || r.MustExist || r.TopicID != uuid.Nil {
-		return a.next.Append(ctx, c, r)
-	}
-	r.MustExist = true
-	res, err := a.next.Append(ctx, c, r)
-	r.MustExist = false // transports reuse requests
+	target.MustExist = true
+	err = write()
+	target.MustExist = false // transports reuse requests
 	if errors.Is(err, topology.ErrUnknownTopic) && !errors.Is(err, topology.ErrOutcomeUnknown) {
-		err = a.g.deny(c, core.OpCreate, core.ResourceTopic, r.Topic)
+		return a.g.deny(c, core.OpCreate, core.ResourceTopic, target.Topic)
 	}
-	return res, err
+	return err
 }
 
 func (a appender) AppendWrites(ctx context.Context, c core.Caller, r core.WritesRequest) []core.WriteResult {
@@ -67,7 +99,7 @@ func (a appender) AppendWrites(ctx context.Context, c core.Caller, r core.Writes
 			return core.FailWrites(nil, total, core.Invalid("request: all writes must have the same topic"))
 		}
 		w.MustExist = w.MustExist || deniesCreation
-		throttled = a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, chargedBytes(w), 0)
+		throttled = a.admit(ctx, c, gr.quota.ProduceBytesPerSecond, chargedBytes(w.BodyBytes, w.Records), 0)
 		if throttled != nil {
 			r.Writes = r.Writes[:i]
 			break
@@ -88,9 +120,9 @@ func (a appender) AppendWrites(ctx context.Context, c core.Caller, r core.Writes
 
 // chargedBytes returns the size of a request's input. Decoded records are measured here, because they
 // have no encoded size.
-func chargedBytes(r *core.AppendRequest) int {
-	size := max(int(r.BodyBytes), len(r.Batches))
-	if records, ok := r.Records.(core.Records); ok && size == 0 {
+func chargedBytes(bodyBytes int64, source core.RecordSource) int {
+	size := int(bodyBytes)
+	if records, ok := source.(core.Records); ok && size == 0 {
 		for i := range records {
 			size += records[i].Bytes()
 		}

@@ -15,23 +15,39 @@ import (
 
 type nopAppender struct{}
 
+func (nopAppender) AppendEncoded(context.Context, core.Caller, *core.EncodedRequest) (core.AppendResult, error) {
+	return core.AppendResult{}, nil
+}
+
+func (nopAppender) AppendPipelined(context.Context, core.Caller, *core.PipelinedRequest) error {
+	return nil
+}
+
 func (nopAppender) Append(context.Context, core.Caller, *core.AppendRequest) (core.AppendResult, error) {
 	return core.AppendResult{}, nil
 }
 
-// newAppend returns a function that appends a request under a produce quota.
-func newAppend(perSecond int64) func(core.Caller, *core.AppendRequest) error {
+// newAppender returns an appender with a produce quota.
+func newAppender(perSecond int64) appender {
 	g := newTestGuard(core.ACL{Principal: "*", Operation: "write", Resource: "topic", Name: "t"})
 	g.setQuota(core.Quota{ProduceBytesPerSecond: perSecond})
-	return func(c core.Caller, r *core.AppendRequest) error {
-		_, err := appender{g.Guard, nopAppender{}}.Append(context.Background(), c, r)
-		return err
-	}
+	return appender{g.Guard, nopAppender{}}
+}
+
+// newAppend returns a function that appends a request under a produce quota.
+func newAppend(perSecond int64) func(core.Caller, *core.AppendRequest) error {
+	return newAppender(perSecond).send
+}
+
+func (a appender) send(c core.Caller, r *core.AppendRequest) error {
+	_, err := a.Append(context.Background(), c, r)
+	return err
 }
 
 func TestProduceQuota(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		send, large := newAppend(1000), &core.AppendRequest{Topic: "t", BodyBytes: 4000}
+		a := newAppender(1000)
+		send, large := a.send, &core.AppendRequest{Topic: "t", BodyBytes: 4000}
 		proxied := core.Caller{Principal: alice.Principal, Via: new(topology.Ordinal)}
 		for _, c := range []core.Caller{alice, proxied, {Principal: "User:bob"}} {
 			if err := send(c, large); err != nil {
@@ -47,9 +63,16 @@ func TestProduceQuota(t *testing.T) {
 			t.Fatal(err)
 		}
 		start := time.Now()
-		large.Stream = &core.AppendStream{MemoryWait: time.Minute}
-		if err := send(alice, large); err != nil || time.Since(start) != 4*time.Second {
+		pipelined := &core.PipelinedRequest{Topic: "t", BodyBytes: 4000, Stream: &core.AppendStream{MemoryWait: time.Minute}}
+		if err := a.AppendPipelined(t.Context(), alice, pipelined); err != nil || time.Since(start) != 4*time.Second {
 			t.Errorf("pipelined append: got %v after %v, want success after 4s", err, time.Since(start))
+		}
+		time.Sleep(3 * time.Second)
+		encoded := &core.EncodedRequest{Topic: "t", Batches: make([]byte, 4000)}
+		for _, isThrottled := range []bool{false, true} {
+			if _, err := a.AppendEncoded(t.Context(), alice, encoded); errors.As(err, new(*core.Throttled)) != isThrottled {
+				t.Errorf("encoded append: got %v, want throttled=%t", err, isThrottled)
+			}
 		}
 	})
 }

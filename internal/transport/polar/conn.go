@@ -37,8 +37,8 @@ type conn struct {
 	framesThen uint64    // value of frames when the deadline was set
 	frameSince time.Time // when the deadline was set
 	caller     core.Caller
-	request    core.AppendRequest // reused, which also saves allocating an unchanged topic name
-	body       produceBody        // the source of request
+	request    core.PipelinedRequest // reused, which also saves allocating an unchanged topic name
+	body       produceBody           // the source of request
 
 	pending  atomic.Int64  // frames awaiting a response
 	capacity chan struct{} // signals that pending fell
@@ -60,9 +60,9 @@ func newConn(ctx context.Context, s *Server, nc net.Conn) *conn {
 		capacity: make(chan struct{}, 1),
 		work:     make(chan struct{}, 1),
 	}
-	c.request = core.AppendRequest{
-		Records: &c.body, SameKey: true,
-		Stream: &core.AppendStream{MemoryWait: s.cfg.BusyTimeout, OnAcks: c.onAcks},
+	c.request = core.PipelinedRequest{
+		Records: &c.body,
+		Stream:  &core.AppendStream{MemoryWait: s.cfg.BusyTimeout, OnAcks: c.onAcks},
 	}
 	return c
 }
@@ -229,7 +229,7 @@ func (c *conn) produce(h frameHeader, body []byte) (err error) {
 	}
 	r.Tag, r.BodyBytes = uint32(h.stream), int64(len(body))
 	c.pending.Add(1)
-	if _, err = c.s.cfg.Appender.Append(c.ctx, c.caller, r); err != nil {
+	if err = c.s.cfg.Appender.AppendPipelined(c.ctx, c.caller, r); err != nil {
 		c.pending.Add(-1)
 	}
 	return err

@@ -36,31 +36,24 @@ type testServer struct {
 	stop   func()
 }
 
-// Append counts the requests that the service has queued.
-func (d *testServer) Append(ctx context.Context, c core.Caller, r *core.AppendRequest) (core.AppendResult, error) {
-	res, err := d.Producer.Append(ctx, c, r)
+// countingAppender counts the requests that the service has queued.
+type countingAppender struct {
+	core.Appender
+	queued *atomic.Int64
+}
+
+func (a countingAppender) AppendPipelined(ctx context.Context, c core.Caller, r *core.PipelinedRequest) error {
+	err := a.Appender.AppendPipelined(ctx, c, r)
 	if err == nil {
-		d.queued.Add(1)
+		a.queued.Add(1)
 	}
-	return res, err
-}
-
-func (d *testServer) AppendBatches(ctx context.Context, c core.Caller, r *core.BatchesRequest) (core.PendingBatches, error) {
-	return d.Producer.AppendBatches(ctx, c, r)
-}
-
-func (d *testServer) AppendWrites(context.Context, core.Caller, core.WritesRequest) []core.WriteResult {
-	panic("the binary protocol has no independent writes")
-}
-
-func (d *testServer) ActiveProducers(ctx context.Context, c core.Caller, topic string, p topology.Partition) ([]core.ActiveProducer, error) {
-	return d.Producer.ActiveProducers(ctx, c, topic, p)
+	return err
 }
 
 func startServer(t testing.TB, cc producing.CoalescerConfig, change func(*Config)) *testServer {
 	t.Helper()
 	d := &testServer{Service: producingtest.Start(t, cc)}
-	cfg := Config{Addr: "127.0.0.1:0", Appender: d}
+	cfg := Config{Addr: "127.0.0.1:0", Appender: countingAppender{d.Producer, &d.queued}}
 	if change != nil {
 		change(&cfg)
 	}
@@ -438,7 +431,7 @@ func TestBinaryLargeFrames(t *testing.T) {
 func TestBinaryBufferIsGivenBack(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := &testServer{Service: producingtest.Start(t, producing.CoalescerConfig{})}
-		s, err := NewServer(Config{Addr: "none", Appender: d})
+		s, err := NewServer(Config{Addr: "none", Appender: countingAppender{d.Producer, &d.queued}})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,6 +22,6 @@ func (r *request) setPlacement(placedWith string) error {
 	if err != nil {
 		return core.Invalid("%s %.40q: must be a partition count, or 0", headerPlacedWith, placedWith)
 	}
-	r.PlacedWith = int(partitions)
+	r.encoded.PlacedWith = int(partitions)
 	return nil
 }

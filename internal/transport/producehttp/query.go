@@ -70,7 +70,7 @@ func (r *request) setParameter(name, value string) (err error) {
 			return core.Invalid("partition %.40q: must be a partition number of the topic", value)
 		}
 		r.Partition, r.HasPartition = topology.Partition(p), true
-	case name == "batchPartitions" && r.BatchPartitions == nil:
+	case name == "batchPartitions" && r.encoded.BatchPartitions == nil:
 		return r.setBatchPartitions(value)
 	case name == "timestamp" && r.timestamp == core.NoTimestamp:
 		return r.setTimestamp(value)
@@ -104,10 +104,10 @@ const maxBatchPartitions = 256
 func (r *request) setBatchPartitions(list string) error {
 	for item := range strings.SplitSeq(list, ",") {
 		p, err := strconv.ParseUint(item, 10, 31)
-		if err != nil || len(r.BatchPartitions) == maxBatchPartitions {
+		if err != nil || len(r.encoded.BatchPartitions) == maxBatchPartitions {
 			return core.Invalid("batchPartitions %.40q: must be up to %d partition numbers, separated by commas", list, maxBatchPartitions)
 		}
-		r.BatchPartitions = append(r.BatchPartitions, topology.Partition(p))
+		r.encoded.BatchPartitions = append(r.encoded.BatchPartitions, topology.Partition(p))
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ func (r *request) appendReceipts(b []byte, flush func([]byte)) []byte {
 			b = fmt.Appendf(b, `,"error":%s,"outcomeUnknown":%t}`, text, errors.Is(at.Err, topology.ErrOutcomeUnknown))
 			continue
 		}
-		if r.BatchPartitions != nil {
+		if r.encoded.BatchPartitions != nil {
 			b = strconv.AppendInt(append(b, `,"leader":`...), int64(at.Leader), 10)
 		}
 		b = strconv.AppendInt(append(b, `,"offset":`...), int64(at.Offset), 10)

@@ -122,10 +122,12 @@ func (r *request) checkBatchOptions() error {
 	switch {
 	case r.Delay != nil:
 		return core.Invalid("delay: not allowed with %s; give each record the header skein-delay", typeBatches)
-	case !r.HasPartition && r.BatchPartitions == nil:
+	case !r.HasPartition && r.encoded.BatchPartitions == nil:
 		return core.Invalid("query: %s requires the partition parameter", typeBatches)
 	case r.key != nil || r.timestamp != core.NoTimestamp || len(r.headers) > 0 || r.keepHeaders != nil:
 		return core.Invalid("request: %s carries the key, timestamp and headers in each record; partitionKey, timestamp, keepHeaders and Skein-Header are not allowed", typeBatches)
+	case r.ExpectedOffset != nil:
+		return core.Invalid("expectedOffset: not supported with record batches; send the records as JSON")
 	}
 	return nil
 }
