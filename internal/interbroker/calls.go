@@ -66,13 +66,13 @@ func (srv *server) serveUp(ctx context.Context, from topology.BrokerInfo, body [
 // SendGoodbye implements Gossiper.
 func (g *gossiper) SendGoodbye(ctx context.Context) {
 	var all sync.WaitGroup
-	for _, l := range g.peers.allLinks() {
-		if l.session() == nil {
+	for _, rp := range g.peers.allRemotes() {
+		if rp.session() == nil {
 			continue
 		}
 		all.Go(func() {
-			if _, err := send[struct{}](ctx, g, l.to, "goodbye", pathGoodbye, originMessage{g.me}, maxCall); err != nil {
-				g.log.Debug().Err(err).Int("peer", int(l.to)).Msg("goodbye")
+			if _, err := send[struct{}](ctx, g, rp.to, "goodbye", pathGoodbye, originMessage{g.me}, maxCall); err != nil {
+				g.log.Debug().Err(err).Int("peer", int(rp.to)).Msg("goodbye")
 			}
 		})
 	}

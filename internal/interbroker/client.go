@@ -277,8 +277,8 @@ func (ps *peerSet) post(ctx context.Context, to topology.Ordinal, name, path str
 }
 
 func (ps *peerSet) sessionOf(to topology.Ordinal) *session {
-	if l := ps.link(to); l != nil {
-		return l.session()
+	if rp := ps.remote(to); rp != nil {
+		return rp.session()
 	}
 	return nil
 }

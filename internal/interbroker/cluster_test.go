@@ -57,7 +57,7 @@ func TestTheListOfBrokersChanges(t *testing.T) {
 	}
 	w.together(a)
 	c.stop()
-	eventually(t, "the end of the link", func() bool { return a.peers.link(2) == nil })
+	eventually(t, "the removal of the peer", func() bool { return a.peers.remote(2) == nil })
 }
 
 // shrinking is a source whose list gets shorter by one when it is told to.
@@ -223,7 +223,7 @@ func TestDecommissioningBrokerReturnsAtTheLastMoment(t *testing.T) {
 			t.Error("it said hello, and was not dialed again")
 		}
 		time.Sleep(2 * leftPatience * time.Second)
-		if g.peers.link(1) != nil {
+		if g.peers.remote(1) != nil {
 			t.Error("it is dialed for ever")
 		}
 		g.Close()

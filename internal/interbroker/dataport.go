@@ -57,8 +57,8 @@ func (ps *peerSet) keepData(ctx context.Context, info topology.BrokerInfo, p Pur
 		if asRefusal(err) == nil { // a rejection is logged already
 			ps.log.Debug().Err(err).Int("peer", int(info.Ordinal)).Stringer("purpose", p).Msg("data connection")
 		}
-		if l := ps.link(info.Ordinal); l != nil {
-			l.doubtPath()
+		if rp := ps.remote(info.Ordinal); rp != nil {
+			rp.requestPathCheck()
 		}
 		if time.Since(began) > ps.cfg.FailureTimeout {
 			backoff.Reset()
@@ -182,7 +182,7 @@ func (srv *server) serveData(nc *accepted) {
 		peer, no = h.Broker.Ordinal, &refusal{reason: reasonMalformed, detail: fmt.Sprintf("no handler for %q data connections", clip(h.Purpose))}
 	default:
 		peer = h.Broker.Ordinal
-		_, no = srv.hello.check(h, -1, srv.peers.vouch)
+		_, no = srv.hello.check(h, -1, srv.peers.checkIncarnation)
 	}
 	if no != nil {
 		srv.hello.refused(peer, nc.RemoteAddr().String(), no)

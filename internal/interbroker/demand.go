@@ -41,11 +41,11 @@ func (ps *peerSet) setNeighbors(neighbors []topology.Ordinal) {
 	ps.neighbors.Store(&neighbors)
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	for _, l := range ps.links {
-		l.suspect.Store(true)
-		if ps.isNeighbor(l.to) {
-			for p := range l.data {
-				l.data[p].want()
+	for _, rp := range ps.remotes {
+		rp.suspect.Store(true)
+		if ps.isNeighbor(rp.to) {
+			for p := range rp.data {
+				rp.data[p].want()
 			}
 		}
 	}
@@ -65,11 +65,11 @@ func (s *dataSlot) want() {
 
 // dataConnection returns the connection to a peer, and dials it if it was idle.
 func (ps *peerSet) dataConnection(ctx context.Context, to topology.Ordinal, p Purpose) (Conn, bool) {
-	l := ps.link(to)
-	if l == nil {
+	rp := ps.remote(to)
+	if rp == nil {
 		return nil, false
 	}
-	slot := &l.data[p]
+	slot := &rp.data[p]
 	slot.want()
 	if dialed := slot.dialed.Load(); dialed != nil && slot.conn.Load() == nil {
 		select {
@@ -88,22 +88,22 @@ func (s *dataSlot) arm() (attempted func()) {
 	return sync.OnceFunc(func() { close(dialed) })
 }
 
-func (l *link) keepsDataConnections() bool {
-	return l.peers.opt.TLS.Enabled() || l.peers.isNeighbor(l.to)
+func (rp *remotePeer) keepsDataConnections() bool {
+	return rp.peers.opt.TLS.Enabled() || rp.peers.isNeighbor(rp.to)
 }
 
 // awaitHandshakes waits until the first dial of each further connection has ended, if they use TLS.
-func (l *link) awaitHandshakes(s *session) {
-	if !l.peers.opt.TLS.Enabled() {
+func (rp *remotePeer) awaitHandshakes(s *session) {
+	if !rp.peers.opt.TLS.Enabled() {
 		return
 	}
-	if l.peers.forward != nil {
+	if rp.peers.forward != nil {
 		if c, err := s.forwards.takeOrDial(s.ctx); err == nil { // otherwise the first request dials again
 			s.forwards.release(c)
 		}
 	}
-	for p := range l.data {
-		if dialed := l.data[p].dialed.Load(); dialed != nil {
+	for p := range rp.data {
+		if dialed := rp.data[p].dialed.Load(); dialed != nil {
 			select {
 			case <-*dialed:
 			case <-s.control.conn().dead():
@@ -113,11 +113,11 @@ func (l *link) awaitHandshakes(s *session) {
 }
 
 // dialOnDemand maintains a data connection whenever it is wanted, until ctx ends.
-func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Purpose, attempted func()) {
-	slot := &l.data[p]
+func (rp *remotePeer) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Purpose, attempted func()) {
+	slot := &rp.data[p]
 	defer func() { attempted() }()
 	for ctx.Err() == nil {
-		if !slot.used.Load() && !l.keepsDataConnections() {
+		if !slot.used.Load() && !rp.keepsDataConnections() {
 			select {
 			case <-slot.wake:
 			case <-ctx.Done():
@@ -127,10 +127,10 @@ func (l *link) dialOnDemand(ctx context.Context, peer topology.BrokerInfo, p Pur
 		wanted, stop := context.WithCancel(ctx)
 		var keeper sync.WaitGroup
 		first := attempted
-		keeper.Go(func() { l.peers.keepData(wanted, peer, p, slot, first) })
+		keeper.Go(func() { rp.peers.keepData(wanted, peer, p, slot, first) })
 		// A former neighbor keeps its connections for a whole period, for frames in flight.
-		for slot.used.Store(true); slot.used.Swap(l.keepsDataConnections()); {
-			if !wait.Sleep(ctx, l.peers.opt.DataIdleTimeout) {
+		for slot.used.Store(true); slot.used.Swap(rp.keepsDataConnections()); {
+			if !wait.Sleep(ctx, rp.peers.opt.DataIdleTimeout) {
 				break
 			}
 		}
@@ -146,15 +146,15 @@ func (e *env) pingInterval() time.Duration {
 	return max(e.cfg.HeartbeatInterval, e.cfg.FailureTimeout/5)
 }
 
-// schedulePings tells the links when to ping, with one timer for all of them.
+// schedulePings tells each remotePeer when to ping, with one timer for all of them.
 func (ps *peerSet) schedulePings() {
 	every := ps.pingInterval()
 	quietBeats := int(quietTimeouts * ps.cfg.FailureTimeout / every)
 	for beat := 1; wait.Sleep(ps.ctx, wait.UntilAligned(every)); beat++ {
 		ps.mu.Lock()
-		for _, l := range ps.links {
-			if l.suspect.Swap(false) || l.calls.Load() > 0 || ps.isNeighbor(l.to) || beat%quietBeats == 0 {
-				wait.Signal(l.ping)
+		for _, rp := range ps.remotes {
+			if rp.suspect.Swap(false) || rp.calls.Load() > 0 || ps.isNeighbor(rp.to) || beat%quietBeats == 0 {
+				wait.Signal(rp.ping)
 			}
 		}
 		ps.mu.Unlock()
@@ -163,10 +163,10 @@ func (ps *peerSet) schedulePings() {
 
 // beginCall has a peer pinged until end is called, so that its failure ends the call.
 func (ps *peerSet) beginCall(to topology.Ordinal) (end func()) {
-	l := ps.link(to)
-	if l == nil {
+	rp := ps.remote(to)
+	if rp == nil {
 		return func() {}
 	}
-	l.calls.Add(1)
-	return func() { l.calls.Add(-1) }
+	rp.calls.Add(1)
+	return func() { rp.calls.Add(-1) }
 }

@@ -21,10 +21,10 @@ func (g *gossiper) AwaitFirstContacts(ctx context.Context, leaders func() []topo
 	mutual := map[topology.Ordinal]bool{}
 	for {
 		var pending []topology.Ordinal
-		for _, l := range g.peers.allLinks() {
-			mutual[l.to] = mutual[l.to] || g.isMutuallyUp(ctx, l.to)
-			if !mutual[l.to] && g.DialError(l.to) == nil {
-				pending = append(pending, l.to)
+		for _, rp := range g.peers.allRemotes() {
+			mutual[rp.to] = mutual[rp.to] || g.isMutuallyUp(ctx, rp.to)
+			if !mutual[rp.to] && g.DialError(rp.to) == nil {
+				pending = append(pending, rp.to)
 			}
 		}
 		witnesses := slices.DeleteFunc(leaders(), func(o topology.Ordinal) bool { return !mutual[o] || !g.IsHostUp(o) })

@@ -81,7 +81,7 @@ func newGossiper(config conf.GossipConfig, discoverer discovery.Discoverer, loca
 		env: e, hello: hello, conns: map[net.Conn]struct{}{}, gossip: map[*inbound]struct{}{}, data: map[acceptedKey]*dataConn{},
 		tunnels: map[net.Conn]tunnelEnd{},
 	}
-	peers := &peerSet{env: e, hello: hello, accepted: accepted, links: map[topology.Ordinal]*link{}}
+	peers := &peerSet{env: e, hello: hello, accepted: accepted, remotes: map[topology.Ordinal]*remotePeer{}}
 	g := &gossiper{env: e, accepted: accepted, peers: peers, streams: newStreams(peers, datalog)}
 	g.server = &server{
 		env: e, hello: hello, accepted: accepted, peers: peers,
@@ -166,19 +166,19 @@ func (g *gossiper) AcceptConnections() error {
 
 // IsHostStopped implements Gossiper.
 func (g *gossiper) IsHostStopped(o topology.Ordinal) bool {
-	l := g.peers.link(o)
-	return l != nil && l.stopped.Load()
+	rp := g.peers.remote(o)
+	return rp != nil && rp.stopped.Load()
 }
 
 // DialError implements Gossiper.
 func (g *gossiper) DialError(o topology.Ordinal) error {
-	l := g.peers.link(o)
-	if l == nil {
+	rp := g.peers.remote(o)
+	if rp == nil {
 		return nil
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.dialErr
+	rp.mu.Lock()
+	defer rp.mu.Unlock()
+	return rp.dialErr
 }
 
 // Refuse implements Gossiper.

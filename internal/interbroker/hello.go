@@ -140,8 +140,8 @@ func (hs *handshaker) greetWithDigest(to topology.Ordinal) hello {
 }
 
 // check validates a peer's hello and returns the protocol version to use. If this broker dialed, want is
-// the expected ordinal. Otherwise want is negative, and vouch must accept the peer too.
-func (hs *handshaker) check(h hello, want topology.Ordinal, vouch func(topology.BrokerInfo) *refusal) (version int, no *refusal) {
+// the expected ordinal. Otherwise want is negative, and checkIncarnation must accept the peer too.
+func (hs *handshaker) check(h hello, want topology.Ordinal, checkIncarnation func(topology.BrokerInfo) *refusal) (version int, no *refusal) {
 	self := hs.self()
 	version = min(h.Highest, hs.opt.HighestVersion)
 	switch {
@@ -164,7 +164,7 @@ func (hs *handshaker) check(h hello, want topology.Ordinal, vouch func(topology.
 			self.Ordinal, h.Broker.Ordinal)}
 	}
 	if want < 0 {
-		if no := vouch(h.Broker); no != nil {
+		if no := checkIncarnation(h.Broker); no != nil {
 			return 0, no
 		}
 	}

@@ -76,7 +76,7 @@ func newMetrics(reg prometheus.Registerer) *metrics {
 	return m
 }
 
-// peer exports the state of a link. s is nil while the peer is down.
+// peer exports the state of a remotePeer. s is nil while the peer is down.
 func (m *metrics) peer(o topology.Ordinal, s *session) {
 	m.up.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(s != nil))
 	m.relayed.WithLabelValues(strconv.Itoa(int(o))).Set(metric.Of(s != nil && s.route.isRelayed()))

@@ -28,120 +28,120 @@ const (
 
 	// probeRoundTrips extends the timeout of a probe on a slow network.
 	probeRoundTrips = 4
-	// hungPings is how many pings may overtake a frame before the path is in doubt.
+	// hungPings is how many pings may overtake a frame before the path is checked.
 	hungPings = 3
 	// passesToReturn is how many consecutive checks of the direct path end the use of a relay.
 	passesToReturn = 5
 )
 
-// doubtPath requests a check. It does not block.
-func (l *link) doubtPath() { wait.Signal(l.doubt) }
+// requestPathCheck wakes checkPath. It does not block.
+func (rp *remotePeer) requestPathCheck() { wait.Signal(rp.pathCheck) }
 
 // pinged records a successful ping, and looks for frames that it has overtaken.
-func (l *link) pinged(took time.Duration) {
-	l.responses.Add(1)
-	l.roundTrip.Store(int64(took))
-	for p := range l.data {
-		c := l.data[p].conn.Load()
+func (rp *remotePeer) pinged(took time.Duration) {
+	rp.responses.Add(1)
+	rp.roundTrip.Store(int64(took))
+	for p := range rp.data {
+		c := rp.data[p].conn.Load()
 		if c == nil {
 			continue
 		}
 		if pings := c.unanswered.Load(); pings > hungPings {
 			c.unanswered.Store(0)
-			l.doubtPath()
+			rp.requestPathCheck()
 		} else if pings > 0 {
 			c.unanswered.CompareAndSwap(pings, pings+1)
 		}
 	}
 }
 
-func (l *link) isPathBroken() bool {
-	_, broken := l.peers.brokenPaths.Load(l.to)
+func (rp *remotePeer) isPathBroken() bool {
+	_, broken := rp.peers.brokenPaths.Load(rp.to)
 	return broken
 }
 
 // directRoute returns the route to the peer's current address.
-func (l *link) directRoute() route {
-	if s := l.session(); s != nil && !s.route.isRelayed() {
+func (rp *remotePeer) directRoute() route {
+	if s := rp.session(); s != nil && !s.route.isRelayed() {
 		return s.route
 	}
-	host, _ := l.peers.host(l.to)
-	return route{to: l.to, host: host}
+	host, _ := rp.peers.host(rp.to)
+	return route{to: rp.to, host: host}
 }
 
-// checkPath checks the direct path whenever it is in doubt, and while it is not in use, until ctx ends.
-func (l *link) checkPath(ctx context.Context) {
-	defer l.peers.brokenPaths.Delete(l.to)
+// checkPath checks the direct path on request, and while it is not in use, until ctx ends.
+func (rp *remotePeer) checkPath(ctx context.Context) {
+	defer rp.peers.brokenPaths.Delete(rp.to)
 	for {
 		select {
-		case <-l.doubt:
+		case <-rp.pathCheck:
 		case <-ctx.Done():
 			return
 		}
-		l.awaitDirectPath(ctx)
+		rp.awaitDirectPath(ctx)
 
-		peer, _ := l.state()
-		direct := l.directRoute()
-		if l.carriesNoWork(ctx, direct) {
-			l.avoidPath(ctx, peer, direct)
+		peer, _ := rp.state()
+		direct := rp.directRoute()
+		if rp.carriesNoWork(ctx, direct) {
+			rp.avoidPath(ctx, peer, direct)
 		}
-		wait.Sleep(ctx, l.peers.cfg.FailureTimeout/2)
+		wait.Sleep(ctx, rp.peers.cfg.FailureTimeout/2)
 	}
 }
 
 // carriesNoWork performs step 2.
-func (l *link) carriesNoWork(ctx context.Context, direct route) bool {
-	if !l.carriesOnlyPings(ctx, direct) {
+func (rp *remotePeer) carriesNoWork(ctx context.Context, direct route) bool {
+	if !rp.carriesOnlyPings(ctx, direct) {
 		return false
 	}
-	third, ok := l.thirdBroker()
-	anotherPathWorks := ok && l.probe(ctx, third)
+	third, ok := rp.thirdBroker()
+	anotherPathWorks := ok && rp.probe(ctx, third)
 	if !anotherPathWorks {
 		return false
 	}
-	return l.carriesOnlyPings(ctx, direct)
+	return rp.carriesOnlyPings(ctx, direct)
 }
 
 // carriesOnlyPings reports whether a probe fails while the peer responds. The failure detector handles a
 // peer that does not.
-func (l *link) carriesOnlyPings(ctx context.Context, direct route) bool {
-	responses := l.responses.Load()
-	earliestEnd := time.Now().Add(l.peers.cfg.FailureTimeout)
-	if l.probe(ctx, direct) {
+func (rp *remotePeer) carriesOnlyPings(ctx context.Context, direct route) bool {
+	responses := rp.responses.Load()
+	earliestEnd := time.Now().Add(rp.peers.cfg.FailureTimeout)
+	if rp.probe(ctx, direct) {
 		return false
 	}
 	running := wait.Sleep(ctx, time.Until(earliestEnd))
-	if s := l.session(); s != nil && s.route.isRelayed() {
+	if s := rp.session(); s != nil && s.route.isRelayed() {
 		return false // the responses came through a relay, which must not be interrupted
 	}
-	return running && l.responses.Load() != responses
+	return running && rp.responses.Load() != responses
 }
 
 // avoidPath performs step 3. It also returns when the peer has stopped or restarted.
-func (l *link) avoidPath(ctx context.Context, peer topology.BrokerInfo, direct route) {
-	l.peers.brokenPaths.Store(l.to, peer.Run)
-	l.peers.log.Warn().Int("peer", int(l.to)).Msg("path to peer carries pings but no data; closing its connections")
-	l.peers.disconnect(l.to)
-	for wait.Sleep(ctx, l.peers.cfg.FailureTimeout) {
-		current, _ := l.state()
-		if l.stopped.Load() || !sameRun(current, peer) || l.probe(ctx, direct) {
+func (rp *remotePeer) avoidPath(ctx context.Context, peer topology.BrokerInfo, direct route) {
+	rp.peers.brokenPaths.Store(rp.to, peer.Run)
+	rp.peers.log.Warn().Int("peer", int(rp.to)).Msg("path to peer carries pings but no data; closing its connections")
+	rp.peers.disconnect(rp.to)
+	for wait.Sleep(ctx, rp.peers.cfg.FailureTimeout) {
+		current, _ := rp.state()
+		if rp.stopped.Load() || !sameRun(current, peer) || rp.probe(ctx, direct) {
 			break
 		}
 	}
-	l.peers.brokenPaths.Delete(l.to)
-	l.dialNow()
+	rp.peers.brokenPaths.Delete(rp.to)
+	rp.dialNow()
 }
 
 // awaitDirectPath ends a relayed session once the direct path works reliably. It returns when there is
 // no such session.
-func (l *link) awaitDirectPath(ctx context.Context) {
-	for passes := 0; ctx.Err() == nil; wait.Sleep(ctx, l.peers.cfg.FailureTimeout) {
-		s := l.session()
+func (rp *remotePeer) awaitDirectPath(ctx context.Context) {
+	for passes := 0; ctx.Err() == nil; wait.Sleep(ctx, rp.peers.cfg.FailureTimeout) {
+		s := rp.session()
 		if s == nil || !s.route.isRelayed() {
 			return
 		}
 		passes++
-		if !l.worksDirectly(ctx) {
+		if !rp.worksDirectly(ctx) {
 			passes = 0
 		}
 		if passes == passesToReturn {
@@ -152,20 +152,20 @@ func (l *link) awaitDirectPath(ctx context.Context) {
 }
 
 // worksDirectly tries both ports.
-func (l *link) worksDirectly(ctx context.Context) bool {
-	direct := l.directRoute()
-	s, err := l.connect(ctx, direct, l.peers.cfg.FailureTimeout)
+func (rp *remotePeer) worksDirectly(ctx context.Context) bool {
+	direct := rp.directRoute()
+	s, err := rp.connect(ctx, direct, rp.peers.cfg.FailureTimeout)
 	if err != nil {
 		return false
 	}
 	s.close()
-	return l.probe(ctx, direct)
+	return rp.probe(ctx, direct)
 }
 
 // probe reports whether a route carries large messages to the data port and back.
-func (l *link) probe(ctx context.Context, r route) bool {
-	hs := l.peers.hello
-	timeout := hs.cfg.FailureTimeout*3/2 + probeRoundTrips*time.Duration(l.roundTrip.Load())
+func (rp *remotePeer) probe(ctx context.Context, r route) bool {
+	hs := rp.peers.hello
+	timeout := hs.cfg.FailureTimeout*3/2 + probeRoundTrips*time.Duration(rp.roundTrip.Load())
 	err := hs.dial(ctx, r, hs.cfg.DataPort, timeout, func(_ context.Context, nc net.Conn, r route) error {
 		defer func() { _ = nc.Close() }()
 		if err := writeHello(nc, hs.probeHello(r.to)); err != nil {

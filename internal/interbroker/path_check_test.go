@@ -15,7 +15,7 @@ func TestO23EndOfACommonFaultBreaksNoPath(t *testing.T) {
 			a := w.startAll(setup{})[0]
 			w.faults.memory.LimitPackets(w.hosts[0], w.hosts[1], 8950)
 			w.faults.memory.LimitPackets(w.hosts[0], w.hosts[2], 8950)
-			a.peers.link(1).doubtPath()
+			a.peers.remote(1).requestPathCheck()
 			time.Sleep(timeouts * w.cfg.FailureTimeout)
 
 			w.faults.memory.Heal()
@@ -36,7 +36,7 @@ func TestO23RelayedPeerKeepsItsOrdinal(t *testing.T) {
 		a.expectRelayed(t)
 
 		second := topology.BrokerInfo{Ordinal: 1, Disk: uuid.New(), Run: uuid.New()}
-		no := a.peers.vouch(second)
+		no := a.peers.checkIncarnation(second)
 		if no == nil || no.reason != reasonTwice {
 			t.Errorf("the rejection of a second broker 1 is %v, want %s", no, reasonTwice)
 		}

@@ -14,17 +14,17 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// peerSet keeps a link to every other broker, and sends calls over them.
+// peerSet keeps connections to every other broker, and sends calls over them.
 type peerSet struct {
 	*env
 	hello     *handshaker
 	accepted  *acceptor
 	neighbors atomic.Pointer[[]topology.Ordinal] // nil means all peers
 
-	mu     sync.Mutex
-	opened bool
-	links  map[topology.Ordinal]*link
-	states []PeerStateListener
+	mu      sync.Mutex
+	opened  bool
+	remotes map[topology.Ordinal]*remotePeer
+	states  []PeerStateListener
 }
 
 func (ps *peerSet) addListener(l PeerStateListener) {
@@ -42,7 +42,7 @@ func (ps *peerSet) stateListeners() []PeerStateListener {
 // followInterval is how often the broker list is checked.
 const followInterval = 500 * time.Millisecond
 
-// open starts a link to each other broker, and then follows the broker list.
+// open starts dialing each other broker, and then follows the broker list.
 func (ps *peerSet) open() {
 	ps.mu.Lock()
 	was := ps.opened
@@ -60,7 +60,7 @@ func (ps *peerSet) open() {
 	})
 }
 
-// follow starts the missing links to the first n brokers.
+// follow starts dialing those of the first n brokers that have no remotePeer.
 func (ps *peerSet) follow(n int) {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
@@ -69,27 +69,27 @@ func (ps *peerSet) follow(n int) {
 	}
 }
 
-// begin starts the link to a broker, unless there is one. The caller holds mu.
+// begin starts the remotePeer of a broker, unless it has one. The caller holds mu.
 func (ps *peerSet) begin(o topology.Ordinal) {
-	if o == ps.me || ps.links[o] != nil {
+	if o == ps.me || ps.remotes[o] != nil {
 		return
 	}
-	l := newLink(ps, o)
-	if ps.work.start(l.run) {
-		ps.links[o] = l
+	rp := newRemotePeer(ps, o)
+	if ps.work.start(rp.run) {
+		ps.remotes[o] = rp
 	}
 }
 
-func (ps *peerSet) link(o topology.Ordinal) *link {
+func (ps *peerSet) remote(o topology.Ordinal) *remotePeer {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	return ps.links[o]
+	return ps.remotes[o]
 }
 
-func (ps *peerSet) allLinks() []*link {
+func (ps *peerSet) allRemotes() []*remotePeer {
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
-	return slices.Collect(maps.Values(ps.links))
+	return slices.Collect(maps.Values(ps.remotes))
 }
 
 // isUp reports whether a peer is up.
@@ -103,8 +103,8 @@ func (ps *peerSet) peer(o topology.Ordinal) (topology.BrokerInfo, bool) {
 	if o == ps.me {
 		return ps.self(), true
 	}
-	if l := ps.link(o); l != nil {
-		return l.state()
+	if rp := ps.remote(o); rp != nil {
+		return rp.state()
 	}
 	return topology.BrokerInfo{Ordinal: o}, false
 }
@@ -136,19 +136,20 @@ func (ps *peerSet) heard(info topology.BrokerInfo, from net.Addr) {
 	if known && ps.opened {
 		ps.begin(info.Ordinal)
 	}
-	l := ps.links[info.Ordinal]
-	if l != nil {
-		l.hello, l.came = time.Now(), hostOf(from)
+	rp := ps.remotes[info.Ordinal]
+	if rp != nil {
+		rp.hello = time.Now()
+		rp.helloSource = hostOf(from)
 	}
 	ps.mu.Unlock()
-	if l == nil {
+	if rp == nil {
 		return
 	}
-	if s := l.session(); s == nil {
-		l.dialNow()
+	if s := rp.session(); s == nil {
+		rp.dialNow()
 	} else if supersedes(info, s.info) {
 		s.kill(downRestarted)
-		l.dialNow()
+		rp.dialNow()
 	}
 }
 
@@ -162,19 +163,19 @@ func hostOf(from net.Addr) string {
 	return ""
 }
 
-// vouch rejects a hello from a new incarnation while the current one still responds at the listed address.
+// checkIncarnation rejects a hello from a new incarnation while the current one still responds at the listed address.
 // The broker list defines identity, so a second process with that ordinal displaces nothing.
-func (ps *peerSet) vouch(info topology.BrokerInfo) *refusal {
-	l := ps.link(info.Ordinal)
-	if l == nil {
+func (ps *peerSet) checkIncarnation(info topology.BrokerInfo) *refusal {
+	rp := ps.remote(info.Ordinal)
+	if rp == nil {
 		return nil
 	}
-	if s := l.session(); s == nil || sameRun(s.info, info) {
+	if s := rp.session(); s == nil || sameRun(s.info, info) {
 		return nil
 	}
-	l.vouching.Lock() // concurrent hellos dial one at a time
-	defer l.vouching.Unlock()
-	s := l.session()
+	rp.incarnationCheck.Lock() // concurrent hellos dial one at a time
+	defer rp.incarnationCheck.Unlock()
+	s := rp.session()
 	if s == nil || sameRun(s.info, info) || ps.ctx.Err() != nil {
 		return nil
 	}
@@ -182,8 +183,8 @@ func (ps *peerSet) vouch(info topology.BrokerInfo) *refusal {
 	if !listed {
 		return nil
 	}
-	defer ps.beginCall(l.to)() // a ping ends the dial if the current incarnation hangs
-	again, err := l.connect(s.ctx, route{to: l.to, host: host, via: s.route.via}, ps.cfg.FailureTimeout/2)
+	defer ps.beginCall(rp.to)() // a ping ends the dial if the current incarnation hangs
+	again, err := rp.connect(s.ctx, route{to: rp.to, host: host, via: s.route.via}, ps.cfg.FailureTimeout/2)
 	if err != nil {
 		return nil
 	}

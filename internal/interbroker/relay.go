@@ -27,8 +27,8 @@ const (
 // route is a way to reach a peer.
 type route struct {
 	to   topology.Ordinal
-	host string // a name or an IP address
-	via  *link  // to the relay; nil for a direct route
+	host string      // a name or an IP address
+	via  *remotePeer // to the relay; nil for a direct route
 }
 
 func (r route) isRelayed() bool { return r.via != nil }
@@ -41,21 +41,21 @@ type relayTarget struct {
 
 // hop returns the direct route to the peer, if that can be one of the two hops of a relayed route. A
 // withdrawn broker has no sessions, but still relays (O22): that needs no disk.
-func (l *link) hop() (route, bool) {
-	if s := l.session(); s != nil {
+func (rp *remotePeer) hop() (route, bool) {
+	if s := rp.session(); s != nil {
 		return s.route, !s.route.isRelayed()
 	}
-	direct := l.directRoute()
-	eitherHasWithdrawn := l.peers.withdrawal.Load() != nil || isWithdrawal(l.refusal.Load())
+	direct := rp.directRoute()
+	eitherHasWithdrawn := rp.peers.withdrawal.Load() != nil || isWithdrawal(rp.refusal.Load())
 	return direct, eitherHasWithdrawn && direct.host != ""
 }
 
-// thirdBroker returns the route to a peer other than l's, each in turn, or false if none can relay.
-func (l *link) thirdBroker() (route, bool) {
+// thirdBroker returns the route to a peer other than rp's, each in turn, or false if none can relay.
+func (rp *remotePeer) thirdBroker() (route, bool) {
 	var candidates []route
-	for _, other := range l.peers.allLinks() {
+	for _, other := range rp.peers.allRemotes() {
 		r, ok := other.hop()
-		if ok && other != l {
+		if ok && other != rp {
 			candidates = append(candidates, r)
 		}
 	}
@@ -63,24 +63,24 @@ func (l *link) thirdBroker() (route, bool) {
 		return route{}, false
 	}
 	slices.SortFunc(candidates, func(a, b route) int { return cmp.Compare(a.to, b.to) })
-	return candidates[l.turn.Add(1)%uint32(len(candidates))], true
+	return candidates[rp.turn.Add(1)%uint32(len(candidates))], true
 }
 
 // findRelayed tries to connect through one other broker. It returns nil if that fails.
-func (l *link) findRelayed() *session {
-	third, ok := l.thirdBroker()
+func (rp *remotePeer) findRelayed() *session {
+	third, ok := rp.thirdBroker()
 	if !ok {
 		return nil
 	}
-	direct := l.directRoute()
+	direct := rp.directRoute()
 	relayed := direct
-	relayed.via = l.peers.link(third.to)
-	if !relayed.isRelayed() || !l.probe(l.peers.ctx, relayed) {
+	relayed.via = rp.peers.remote(third.to)
+	if !relayed.isRelayed() || !rp.probe(rp.peers.ctx, relayed) {
 		return nil
 	}
 	// The peer runs, but it may have started only after the last direct attempt.
 	for _, r := range []route{direct, relayed} {
-		s, err := l.connect(l.peers.ctx, r, l.peers.cfg.FailureTimeout)
+		s, err := rp.connect(rp.peers.ctx, r, rp.peers.cfg.FailureTimeout)
 		if err == nil {
 			return s
 		}
@@ -88,16 +88,16 @@ func (l *link) findRelayed() *session {
 	return nil
 }
 
-// dialThrough returns a connection that the peer of l relays to a target.
-func (l *link) dialThrough(ctx context.Context, target relayTarget) (net.Conn, error) {
-	first, ok := l.hop()
+// dialThrough returns a connection that the peer of rp relays to a target.
+func (rp *remotePeer) dialThrough(ctx context.Context, target relayTarget) (net.Conn, error) {
+	first, ok := rp.hop()
 	if !ok {
 		return nil, errors.New("the relay is down")
 	}
-	h := l.peers.hello.greet(l.to)
+	h := rp.peers.hello.greet(rp.to)
 	h.Purpose = relayPurpose
 	h.Target = &target
-	nc, in, _, err := l.peers.exchangeDataHellos(ctx, first, topology.BrokerInfo{Ordinal: l.to}, h)
+	nc, in, _, err := rp.peers.exchangeDataHellos(ctx, first, topology.BrokerInfo{Ordinal: rp.to}, h)
 	if err != nil {
 		return nil, errors.New("relay: " + err.Error()) // its type must not pass for the target's response
 	}
@@ -123,8 +123,8 @@ func (c relayedConn) CloseWrite() error {
 
 // serveRelay connects an admitted peer to its target. If it cannot, it sends no hello.
 func (srv *server) serveRelay(nc *accepted, from topology.BrokerInfo, target relayTarget) {
-	source := srv.peers.link(from.Ordinal)
-	onward := srv.peers.link(target.To)
+	source := srv.peers.remote(from.Ordinal)
+	onward := srv.peers.remote(target.To)
 	isPeerPort := target.Port == srv.cfg.GossipPort || target.Port == srv.cfg.DataPort
 	if source == nil || onward == nil || !isPeerPort {
 		return
@@ -135,7 +135,7 @@ func (srv *server) serveRelay(nc *accepted, from topology.BrokerInfo, target rel
 	if !ok || relayed > maxRelayed {
 		return
 	}
-	onward.doubtPath() // the fault may be at the target
+	onward.requestPathCheck() // the fault may be at the target
 
 	ctx, cancel := context.WithTimeout(srv.ctx, srv.cfg.FailureTimeout)
 	defer cancel()
@@ -182,14 +182,14 @@ type PathFault struct {
 
 // PathFaults implements Gossiper.
 func (g *gossiper) PathFaults() (faults []PathFault) {
-	for _, l := range g.peers.allLinks() {
-		s := l.session()
+	for _, rp := range g.peers.allRemotes() {
+		s := rp.session()
 		switch {
 		case s != nil && s.route.isRelayed():
-			faults = append(faults, PathFault{Peer: l.to, Relayed: true, Via: s.route.via.to})
-		case l.isPathBroken():
-			fault := PathFault{Peer: l.to}
-			if no := l.refusal.Load(); no != nil && no.reason == reasonTLS {
+			faults = append(faults, PathFault{Peer: rp.to, Relayed: true, Via: s.route.via.to})
+		case rp.isPathBroken():
+			fault := PathFault{Peer: rp.to}
+			if no := rp.refusal.Load(); no != nil && no.reason == reasonTLS {
 				fault.TLSError = no.detail
 			}
 			faults = append(faults, fault)

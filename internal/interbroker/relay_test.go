@@ -75,8 +75,8 @@ func TestO23RelayWithTLS(t *testing.T) {
 	w := newWorld(t, 3)
 	nodes := w.startAll(setup{before: echoAll, options: Options{TLS: certstest.Endpoint(t)}})
 	peers := nodes[0].peers
-	relayed := route{to: 1, host: w.hosts[1], via: peers.link(2)}
-	s, err := peers.link(1).connect(t.Context(), relayed, patience)
+	relayed := route{to: 1, host: w.hosts[1], via: peers.remote(2)}
+	s, err := peers.remote(1).connect(t.Context(), relayed, patience)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +119,7 @@ func TestO23RelayConnectsOnlyToPeerPorts(t *testing.T) {
 		}
 		defer other.Close()
 		for _, target := range []relayTarget{{To: 1, Port: 80}, {To: 7, Port: w.cfg.DataPort}} {
-			if _, err := a.peers.link(2).dialThrough(t.Context(), target); err == nil {
+			if _, err := a.peers.remote(2).dialThrough(t.Context(), target); err == nil {
 				t.Errorf("%+v was relayed", target)
 			}
 		}

@@ -146,7 +146,7 @@ func (srv *server) serveHello(w http.ResponseWriter, r *http.Request, in *inboun
 		refuse(-1, http.StatusBadRequest, &refusal{reason: reasonMalformed, detail: err.Error()})
 		return
 	}
-	_, no := srv.hello.check(h, -1, srv.peers.vouch)
+	_, no := srv.hello.check(h, -1, srv.peers.checkIncarnation)
 	if no != nil {
 		refuse(h.Broker.Ordinal, http.StatusForbidden, no)
 		return

@@ -39,9 +39,9 @@ func (hs *handshaker) handshake(c *accepted) bool {
 // TLSFailures implements Gossiper.
 func (g *gossiper) TLSFailures() map[topology.Ordinal]string {
 	failures := map[topology.Ordinal]string{}
-	for _, l := range g.peers.allLinks() {
-		if no := l.refusal.Load(); no != nil && no.reason == reasonTLS {
-			failures[l.to] = no.detail
+	for _, rp := range g.peers.allRemotes() {
+		if no := rp.refusal.Load(); no != nil && no.reason == reasonTLS {
+			failures[rp.to] = no.detail
 		}
 	}
 	return failures

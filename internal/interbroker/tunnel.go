@@ -45,12 +45,12 @@ func (g *gossiper) DialTunnel(ctx context.Context, to topology.Ordinal) (net.Con
 
 // dialTunnel waits for its turn and dials, unless the peer goes down first.
 func (ps *peerSet) dialTunnel(ctx context.Context, info topology.BrokerInfo) (net.Conn, error) {
-	l := ps.link(info.Ordinal)
+	rp := ps.remote(info.Ordinal)
 	s := ps.sessionOf(info.Ordinal)
-	if l == nil || s == nil {
+	if rp == nil || s == nil {
 		return nil, fmt.Errorf("broker %d is down", info.Ordinal)
 	}
-	defer ps.beginCall(l.to)()
+	defer ps.beginCall(rp.to)()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(s.ctx, cancel)()
@@ -60,12 +60,12 @@ func (ps *peerSet) dialTunnel(ctx context.Context, info topology.BrokerInfo) (ne
 		patience = ps.handshakeTimeout() // of the dials ahead of this one
 	}
 	select {
-	case l.tunnelDials <- struct{}{}:
-		defer func() { <-l.tunnelDials }()
+	case rp.tunnelDials <- struct{}{}:
+		defer func() { <-rp.tunnelDials }()
 	case <-time.After(patience):
-		return nil, fmt.Errorf("too many tunnels to broker %d are being opened", l.to)
+		return nil, fmt.Errorf("too many tunnels to broker %d are being opened", rp.to)
 	case <-ctx.Done():
-		return nil, fmt.Errorf("open a tunnel to broker %d: %w", l.to, ctx.Err())
+		return nil, fmt.Errorf("open a tunnel to broker %d: %w", rp.to, ctx.Err())
 	}
 	nc, _, _, err := ps.greetDataPort(ctx, info, tunnelPurpose)
 	ps.metrics.connect("data", err)

@@ -17,8 +17,8 @@ func (g *gossiper) Withdraw(detail string) {
 	everyone := func(topology.BrokerInfo) bool { return true }
 	g.accepted.cutInbound(everyone)
 	g.accepted.cutAccepted(everyone)
-	for _, l := range g.peers.allLinks() {
-		if s := l.session(); s != nil {
+	for _, rp := range g.peers.allRemotes() {
+		if s := rp.session(); s != nil {
 			s.kill(downRefused)
 		}
 	}
@@ -29,17 +29,17 @@ func (g *gossiper) Rejoin() {
 	if g.withdrawal.Swap(nil) == nil {
 		return
 	}
-	for _, l := range g.peers.allLinks() {
-		l.dialNow()
+	for _, rp := range g.peers.allRemotes() {
+		rp.dialNow()
 	}
 }
 
 // WithdrawnPeers implements Gossiper.
 func (g *gossiper) WithdrawnPeers() map[topology.Ordinal]string {
 	withdrawn := map[topology.Ordinal]string{}
-	for _, l := range g.peers.allLinks() {
-		if no := l.refusal.Load(); isWithdrawal(no) {
-			withdrawn[l.to] = no.detail
+	for _, rp := range g.peers.allRemotes() {
+		if no := rp.refusal.Load(); isWithdrawal(no) {
+			withdrawn[rp.to] = no.detail
 		}
 	}
 	return withdrawn
