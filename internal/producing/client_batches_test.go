@@ -178,6 +178,7 @@ func TestBatchesThatAreRejected(t *testing.T) {
 		{"no partition", "", good, nil, 400, "requires the partition"},
 		{"partition that is no number", "?partition=x", good, nil, 400, "must be a partition number"},
 		{"partition that the topic has not", "?partition=12", good, nil, 400, "numbered 0 to 11"},
+		{"expected offset", "?partition=0&expectedOffset=0", good, nil, 400, "expectedOffset: not supported with record batches"},
 		{"no body", "?partition=0", nil, nil, 400, "empty"},
 		{"cut short", "?partition=0", good[:len(good)-1], nil, 400, "truncated"},
 		{"something behind", "?partition=0", append(slices.Clone(good), 0), nil, 400, "batch 1 of the body"},
