@@ -143,29 +143,14 @@ func (p *Producer) writeRejected(ctx context.Context, req *request, err error) e
 // are final, so every attempt arrives at the same remainder for the next count.
 func (p *Producer) writeAcrossGrowths(ctx context.Context, req *request, counts []int) error {
 	if len(counts) == 0 {
-		req.routeFor(req.topic.Partitions)
-		if err := req.place(); err != nil {
-			return err
-		}
-		return p.write(ctx, req)
+		return p.writeWithCount(ctx, req, req.topic.Partitions)
 	}
 	req.routeFor(counts[0])
-	err := p.probeGroups(ctx, req)
-	isStored := func(g *partitionGroup) bool { return g.stored }
-	found := false
-	for i := range req.groups {
-		if g := &req.groups[i]; g.stored {
-			req.stamp(g, g.result.time)
-			found = true
-		}
-	}
-	req.duplicate = req.duplicate || found
-	if err != nil && found {
-		return errPartial(err)
-	}
-	if err != nil {
+	_ = p.probeGroups(ctx, req) // the groups have its failures too
+	if err := req.outcome(); err != nil {
 		return err
 	}
+	isStored := func(g *partitionGroup) bool { return g.stored }
 	return req.writeRest(isStored, func(rest *request) error { return p.writeAcrossGrowths(ctx, rest, counts[1:]) })
 }
 

@@ -72,36 +72,32 @@ func (p *Producer) attemptIdempotent(ctx context.Context, req *request) error {
 	if stored, err := p.findStored(ctx, req); stored || err != nil {
 		return err
 	}
-	if req.in.SharedKey {
-		return p.writeShared(ctx, req)
+	counts := p.earlierCounts(req)
+	// KeyOrder counts also once the setting is off, because an earlier attempt may have had it. If a
+	// shared key expired after its probe, the record must not go to a partition that its group has left.
+	if req.topic.KeyOrder != nil || req.in.SharedKey {
+		return p.writeAcrossGrowths(ctx, req, counts)
 	}
-	if req.topic.KeyOrder != nil { // also once the setting is off, because an earlier attempt may have had it
-		return p.writeAcrossGrowths(ctx, req, p.earlierCounts(req))
+	for _, partitions := range counts {
+		req.routeFor(partitions)
+		err := p.probeGroups(ctx, req)
+		if slices.ContainsFunc(req.groups, func(g partitionGroup) bool { return g.stored }) {
+			return p.writeWithCount(ctx, req, partitions)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	if err := p.routeIdempotent(ctx, req); err != nil {
-		return err
-	}
+	return p.writeWithCount(ctx, req, req.topic.Partitions)
+}
+
+// writeWithCount routes req by the given partition count, and writes it.
+func (p *Producer) writeWithCount(ctx context.Context, req *request, partitions int) error {
+	req.routeFor(partitions)
 	if err := req.place(); err != nil {
 		return err
 	}
 	return p.write(ctx, req)
-}
-
-// routeIdempotent groups the records by the partition count of an earlier attempt, if there was
-// one, and otherwise by the current count.
-func (p *Producer) routeIdempotent(ctx context.Context, req *request) error {
-	for _, partitions := range p.earlierCounts(req) {
-		req.routeFor(partitions)
-		err := p.probeGroups(ctx, req)
-		if slices.ContainsFunc(req.groups, func(g partitionGroup) bool { return g.stored }) {
-			req.routeFor(partitions) // without the results of the probes
-			return nil
-		} else if err != nil {
-			return err
-		}
-	}
-	req.routeFor(req.topic.Partitions)
-	return nil
 }
 
 // earlierCounts returns the former partition counts by which an attempt of req may have been routed.

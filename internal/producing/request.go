@@ -80,7 +80,7 @@ func (r *request) outcome() error {
 		}
 		switch {
 		case g.err == nil:
-			written = true
+			written = written || g.stored || g.queued // neither, after a probe that found nothing
 		case isUnknown(g.err):
 			unknown = g.err
 			r.inUse = r.inUse || (g.queued && !g.w.span.isDone())

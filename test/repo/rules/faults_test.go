@@ -248,7 +248,7 @@ var faults = []fault{
 	{"T5", "internal/producing/idempotent_leader.go", "g.known < knownPartitions(&t)", "g.known < 0", "TestKeysWhilePartitionsAreAdded"},
 	{"T7", "internal/core/topology/key_order.go", "range boundaries[:i+1]", "range boundaries[i : i+1]", "TestT7WaitsCoverEveryEarlierPartitionOfAKey"},
 	{"T7", "internal/metadata/growth/upkeep.go", "starts[topology.Partition(p)] < end", "starts[topology.Partition(p)] < end-1", "TestT7BoundariesGoWithTheirRecords"},
-	{"T8", "internal/producing/idempotent_growth.go", "if req.topic.KeyOrder != nil {", "if false {", "TestT8RetryPlacesOnlyItsMissingRecordsAgain"},
+	{"T8", "internal/producing/idempotent_growth.go", "if req.topic.KeyOrder != nil || ", "if ", "TestT8RetryPlacesOnlyItsMissingRecordsAgain"},
 	{"T8", "internal/producing/growth_fence.go", "if ft.succeeded < ft.needs[gen] {", "if false {", "TestT8StaleLeaderRejectsAnEarlierCount"},
 	{"T8", "internal/producing/growth_fence.go", "hasNewGeneration && current.IsGrowing()", "hasNewGeneration && false", "TestT8NewLeaderWaitsForTheEndOfAGrowth"},
 	{"T6", "internal/metadata/topics/snapshot.go", "len(members) < s.cfg.Brokers()-1", "len(members) < 0", "TestT6NeededTombstonesStay"},
