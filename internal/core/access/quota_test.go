@@ -67,7 +67,7 @@ func TestProduceQuota(t *testing.T) {
 		if err := a.AppendPipelined(t.Context(), alice, pipelined); err != nil || time.Since(start) != 4*time.Second {
 			t.Errorf("pipelined append: got %v after %v, want success after 4s", err, time.Since(start))
 		}
-		time.Sleep(3 * time.Second)
+		time.Sleep(4 * time.Second) // pays for the pipelined append
 		encoded := &core.EncodedRequest{Topic: "t", Batches: make([]byte, 4000)}
 		for _, isThrottled := range []bool{false, true} {
 			if _, err := a.AppendEncoded(t.Context(), alice, encoded); errors.As(err, new(*core.Throttled)) != isThrottled {
