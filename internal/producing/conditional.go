@@ -23,9 +23,6 @@ import (
 
 // writeConditional writes a request that has an expected offset.
 func (p *Producer) writeConditional(ctx context.Context, req *request) error {
-	if len(req.in.Batches) > 0 {
-		return core.Invalid("expectedOffset: not supported with record batches; send the records as JSON")
-	}
 	if len(req.records) > recordbatch.MaxRecords || bytesOf(req.records) > maxAtomicBytes {
 		return fmt.Errorf("a request with expectedOffset holds at most %d records and %d bytes: %w", recordbatch.MaxRecords, maxAtomicBytes, topology.ErrTooLarge)
 	}
@@ -68,8 +65,8 @@ func (p *Producer) confirmMismatch(ctx context.Context, at *destination, err err
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), co.cfg.ProduceTimeout/2)
 	defer cancel()
 	leads := func() bool {
-		route, ok := co.cfg.Router.Route(at.start)
-		return ok && route.Here && !route.Sealed && route.Generation.Version == at.pinned
+		generation, err := co.ledGeneration(at)
+		return err == nil && generation == at.pinned
 	}
 	if confirm := p.cfg.Confirm; confirm != nil {
 		if err := confirm(ctx, at.start, since); err != nil {

@@ -13,14 +13,16 @@ import (
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
-// request is the state of one Append call.
+// request is the state of one call of Append, AppendEncoded or AppendPipelined.
 type request struct {
 	recordList
 
-	in        *core.AppendRequest // valid until Append returns
-	principal string              // scopes idempotency keys and producer IDs
-	draining  <-chan struct{}     // see core.Caller
-	slack     int                 // bytes by which records may exceed the topic's limit
+	in        *core.AppendRequest  // valid until the call returns
+	encoded   *core.EncodedRequest // likewise; nil unless the call is AppendEncoded
+	converted core.AppendRequest   // in, for a call that takes another type
+	principal string               // scopes idempotency keys and producer IDs
+	draining  <-chan struct{}      // see core.Caller
+	slack     int                  // bytes by which records may exceed the topic's limit
 
 	topic    topology.Topic
 	now      int64
@@ -45,19 +47,54 @@ type partitionGroup struct {
 	w       write
 	token   token.Token // of the first key
 	keyless bool        // keyless records, for any partition
-	stored  bool        // already stored; earlier has the location
-	earlier dedup.Entry
-	queued  bool
+	queued  bool        // w is or was in a group commit of this broker
+	err     error       // the outcome
 
-	remote    bool  // another broker leads the range and checks the idempotency key
-	duplicate bool  // that leader had the records already
-	failed    error // that leader's error
+	// With an idempotency key (idempotent.go).
+	known  int        // see knownPartitions
+	probe  int        // if nonzero, only look up a group of so many records; w.records is empty meanwhile
+	code   resultCode // of the last attempt; unlike err, it always shows a lost response
+	stored bool       // result has the location
+	result idempotentResult
 }
 
-func (g *partitionGroup) abandon() {
-	if g.w.claim != nil && !g.queued {
-		g.w.claim.Abandon()
-		g.w.claim = nil
+// lendMemory lets g move its part of the request's memory into its group commit. The first group takes
+// the reservation of the body, which the caller must clear once that group is queued.
+func (r *request) lendMemory(g *partitionGroup, isFirst bool) {
+	g.w.source = &r.recordList
+	g.w.held = 0
+	if isFirst {
+		g.w.held = r.in.Reserved
+	}
+}
+
+// outcome combines the outcomes of the groups, which all have one, and prepares their receipts.
+func (r *request) outcome() error {
+	written := false
+	var unknown, failed error
+	for i := range r.groups {
+		g := &r.groups[i]
+		if g.stored {
+			r.stamp(g, g.result.time)
+			r.duplicate = r.duplicate || g.result.duplicate
+		}
+		switch {
+		case g.err == nil:
+			written = written || g.stored || g.queued // neither, after a probe that found nothing
+		case isUnknown(g.err):
+			unknown = g.err
+			r.inUse = r.inUse || (g.queued && !g.w.span.isDone())
+		case failed == nil:
+			failed = g.err
+		}
+	}
+	switch {
+	case unknown != nil:
+		return unknown
+	case failed != nil && written:
+		return errPartial(failed)
+	default:
+		return failed
 	}
 }
 
