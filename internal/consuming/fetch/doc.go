@@ -1,4 +1,4 @@
-// Package fetch reads committed records into responses. It bounds the memory of all responses
+// Package fetch reads committed records into responses (fill.go). It bounds the memory of all responses
 // (memory_budget.go), keeps catch-up reads from delaying tail reads (Slot), and takes ranges
 // that are missing locally from other replicas (reader.go). It knows nothing of groups, and the
 // caller supplies the encoding.

@@ -7,6 +7,7 @@ import (
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
@@ -46,12 +47,13 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 	b := NewResponse(e)
 	work := b.Begin(mem)
 	work.NoWait = true
+	sink := &eventSink{Response: b, work: work, topic: t}
 	var failed error
 	for _, p := range ready {
 		if len(b.Bytes) >= capacity || ctx.Err() != nil {
 			break
 		}
-		if err := rd.readPartitionEvents(ctx, t, p, min(share, capacity-len(b.Bytes)), leads, work, b); err != nil {
+		if err := rd.readPartitionEvents(ctx, sink, p, min(share, capacity-len(b.Bytes)), leads); err != nil {
 			failed = err
 		}
 	}
@@ -64,9 +66,12 @@ func (rd *Reader) fillEvents(ctx context.Context, t *topology.Topic, e core.Enco
 }
 
 // readPartitionEvents appends up to about capacity bytes of events from one partition.
-func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p core.PartitionPosition, capacity int, leads func(topology.Partition) bool, work *Scratch, b *Response) error {
+func (rd *Reader) readPartitionEvents(ctx context.Context, b *eventSink, from core.PartitionPosition, capacity int, leads func(topology.Partition) bool) error {
+	b.at = from
+	b.end = len(b.Bytes) + capacity
+	t, p, work := b.topic, &b.at, b.work
 	log, led := t.Log(p.Partition), leads(p.Partition)
-	for end := len(b.Bytes) + capacity; len(b.Bytes) < end; {
+	for len(b.Bytes) < b.end {
 		r, err := rd.Read(ctx, work, t, p.Partition, p.Next, min(capacity, 128<<10), &Slot{})
 		if out, ok := errors.AsType[*topology.OutOfRange](err); ok {
 			if !led || !leads(p.Partition) {
@@ -86,7 +91,7 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p 
 			return fmt.Errorf("read %s/%d at %d: %w", t.Name, p.Partition, p.Next, err)
 		}
 		before := p.Next
-		if !appendEvents(t, &p, &r.ReadResult, end, work, b) {
+		if !b.fill(&r.ReadResult) {
 			return nil
 		}
 		if r.Next > p.Next {
@@ -100,42 +105,51 @@ func (rd *Reader) readPartitionEvents(ctx context.Context, t *topology.Topic, p 
 	return nil
 }
 
-// appendEvents appends the records and skipped ranges of r, and reports whether all fit. The last
-// record may extend past end. p passes only the offsets that an event reports.
-func appendEvents(t *topology.Topic, p *core.PartitionPosition, r *data.ReadResult, end int, work *Scratch, b *Response) bool {
+// eventSink appends the events of one partition at a time.
+type eventSink struct {
+	*Response
+	work  *Scratch
+	topic *topology.Topic
+
+	at  core.PartitionPosition // passes only the offsets that an event reports
+	end int                    // of the partition's share in Bytes; the last record may extend past it
+}
+
+// fill appends the records and damaged ranges of r in order, and reports whether all fit.
+func (s *eventSink) fill(r *data.ReadResult) bool {
 	damaged := r.Damaged
-	skipTo := func(limit topology.Offset) {
-		for len(damaged) > 0 && damaged[0].From <= limit {
-			if d := damaged[0]; d.To > p.Next {
-				b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, max(d.From, p.Next), d.To, core.SkipDamaged)
-				p.Next = d.To
-			}
-			damaged = damaged[1:]
-		}
-	}
 	for i := range r.Batches {
-		h := &r.Batches[i].Header
-		skipTo(h.BaseOffset)
-		list, err := work.Decode(&r.Batches[i])
-		if errors.Is(err, ErrNoMemory) {
+		damaged = s.skipDamaged(damaged, r.Batches[i].Header.BaseOffset)
+		if !s.work.Fill(s, &r.Batches[i], &s.at.Next) {
 			return false
 		}
-		if err != nil { // the checksum is valid, so the batch was stored corrupt
-			b.Bytes = core.AppendSkipped(b.Bytes, p.Partition, max(p.Next, h.BaseOffset), h.Next(), core.SkipDamaged)
-			p.Next = h.Next()
-			continue
-		}
-		for j := range list {
-			if list[j].Offset < p.Next {
-				continue
-			}
-			if len(b.Bytes) >= end || !work.ApplySchemas(t.Name, list[j:], 0) || !work.ReserveRecords(list[j:j+1]) {
-				return false
-			}
-			b.appendOne(t, p.Partition, h.Version, list[j:j+1])
-			p.Next = list[j].Offset + 1
-		}
 	}
-	skipTo(r.Next)
+	s.skipDamaged(damaged, r.Next)
 	return true
+}
+
+// skipDamaged reports the ranges that begin at or before limit, and returns the others.
+func (s *eventSink) skipDamaged(damaged []data.OffsetRange, limit topology.Offset) []data.OffsetRange {
+	for len(damaged) > 0 && damaged[0].From <= limit {
+		if d := damaged[0]; d.To > s.at.Next {
+			s.SkipCorrupt(data.OffsetRange{From: max(d.From, s.at.Next), To: d.To})
+			s.at.Next = d.To
+		}
+		damaged = damaged[1:]
+	}
+	return damaged
+}
+
+// SkipCorrupt implements Sink.
+func (s *eventSink) SkipCorrupt(r data.OffsetRange) {
+	s.Bytes = core.AppendSkipped(s.Bytes, s.at.Partition, r.From, r.To, core.SkipDamaged)
+}
+
+// TakeRecords implements Sink.
+func (s *eventSink) TakeRecords(h *recordbatch.Header, records []recordbatch.Record) (n int, more bool) {
+	if len(s.Bytes) >= s.end || !s.work.ApplySchemas(s.topic.Name, records, 0) || !s.work.ReserveRecords(records[:1]) {
+		return 0, false
+	}
+	s.appendOne(s.topic, s.at.Partition, h.Version, records[:1])
+	return 1, true
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 )
@@ -88,13 +89,15 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 	work := p.Begin(mem)
 	defer work.Release()
 	log := p.topic.Log(p.partition)
-	bytes, records := mem.ResponseBytes(q.MaxBytes), q.MaxRecords
+	p.work = work
+	p.bytesLeft = mem.ResponseBytes(q.MaxBytes)
+	p.recordsLeft = q.MaxRecords
 	bounds := rd.EstimateBounds(ctx, log, rd.cfg.Logs.Info(log))
 	p.start, p.end = bounds.Start, bounds.Stable
 	p.withheld = int64(bounds.HighWatermark - bounds.Stable)
-	for records > 0 && bytes > 0 && p.next < p.end {
+	for p.recordsLeft > 0 && p.bytesLeft > 0 && p.next < p.end {
 		before := p.next
-		if err := rd.extendPage(ctx, p, log, work, &bytes, &records); err != nil {
+		if err := rd.extendPage(ctx, p, log); err != nil {
 			return err
 		}
 		if p.full || p.next == before || work.Exhausted() {
@@ -105,13 +108,14 @@ func (rd *Reader) fillPage(ctx context.Context, p *page, q *core.FetchRequest, m
 }
 
 // extendPage reads once, and sets p.full when what it read does not all fit.
-func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, work *Scratch, bytes, records *int) error {
+func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID) error {
+	work := p.work
 	turn := Slot{Semaphore: rd.CatchUp}
 	if err := turn.Acquire(ctx, p.Len() >= CatchUpBytes); err != nil {
 		return err
 	}
 	defer turn.Release()
-	r, err := rd.Read(ctx, work, p.topic, p.partition, p.next, min(*bytes, ReadBytes), &turn)
+	r, err := rd.Read(ctx, work, p.topic, p.partition, p.next, min(p.bytesLeft, ReadBytes), &turn)
 	if _, whole := p.Encoder.(core.BatchEncoder); whole && p.resolved && err == nil && len(r.Batches) > 0 && r.Batches[0].Header.BaseOffset < p.next {
 		r.Batches, err = work.trimFirst(r.Batches, p.next)
 	}
@@ -124,20 +128,23 @@ func (rd *Reader) extendPage(ctx context.Context, p *page, log topology.LogID, w
 	}
 	p.damaged = append(p.damaged, r.Damaged...)
 	for i := range r.Batches {
-		if p.full = !p.take(&r.Batches[i], work, bytes, records); p.full {
+		isExhausted := p.count > 0 && work.Exhausted()
+		p.full = isExhausted || !work.Fill(p, &r.Batches[i], &p.next)
+		if p.full {
 			if r.Remote {
 				rd.KeepRemote(log, p.next, r.Batches[i:])
 			}
 			return nil
 		}
 	}
-	if p.next = max(p.next, r.Next); r.Blocked {
+	p.next = max(p.next, r.Next)
+	if r.Blocked {
 		p.end = p.next
 	}
 	return nil
 }
 
-// page is a fetch response under construction.
+// page is a fetch response under construction. Its first record or batch is limited only by memory.
 type page struct {
 	*Response
 	topic     *topology.Topic
@@ -150,75 +157,52 @@ type page struct {
 	count     int // records
 	full      bool
 	resolved  bool // the client did not name the first offset, so it cannot skip earlier records
+
+	work        *Scratch
+	bytesLeft   int
+	recordsLeft int
 }
 
-// skipCorrupt handles an error from decoding c, and reports whether the page may continue.
-func (p *page) skipCorrupt(c *data.Batch, err error) bool {
-	if errors.Is(err, ErrNoMemory) {
-		return false
+// SkipCorrupt implements Sink.
+func (p *page) SkipCorrupt(r data.OffsetRange) { p.damaged = append(p.damaged, r) }
+
+// TakeRecords implements Sink.
+func (p *page) TakeRecords(h *recordbatch.Header, records []recordbatch.Record) (n int, more bool) {
+	if p.exceeds(1, 0) || !p.work.ApplySchemas(p.topic.Name, records, 0) {
+		return 0, false
 	}
-	p.damaged = append(p.damaged, data.OffsetRange{From: max(p.next, c.Header.BaseOffset), To: c.Header.Next()})
-	p.next = c.Header.Next()
-	return true
+	cost := p.Cost(&records[0])
+	if p.exceeds(1, cost) || !p.work.ReserveRecords(records[:1]) {
+		return 0, false
+	}
+	p.appendOne(p.topic, p.partition, h.Version, records[:1])
+	p.charge(1, cost)
+	return 1, true
 }
 
-// takeBatch adds a dense batch and reports whether it fit.
-func (p *page) takeBatch(encoder core.BatchEncoder, c *data.Batch, work *Scratch, bytes, records *int) bool {
-	if p.count > 0 && (int(c.Header.Records) > *records || len(c.Bytes) > *bytes) || !work.Reserve(len(c.Bytes), len(c.Bytes)) {
-		return false
+// TakeBatch implements BatchSink.
+func (p *page) TakeBatch(e core.BatchEncoder, batch data.Batch, from topology.Offset) (next topology.Offset) {
+	h, size := &batch.Header, len(batch.Bytes)
+	if p.exceeds(int(h.Records), size) || !p.work.Reserve(size, size) {
+		return from
 	}
 	p.Run = core.BatchRun{
-		Topic: p.topic, Partition: p.partition, Version: c.Header.Version,
-		First: max(p.next, c.Header.BaseOffset), Next: c.Header.Next(), Deliveries: 1, Batch: c.Bytes, Stored: p.Pin(c),
+		Topic: p.topic, Partition: p.partition, Version: h.Version,
+		First: max(from, h.BaseOffset), Next: h.Next(), Deliveries: 1, Batch: batch.Bytes, Stored: p.Pin(&batch),
 	}
-	if !encoder.AppendBatch(&p.Run) {
-		return false
+	if !e.AppendBatch(&p.Run) {
+		return from
 	}
-	p.count += int(c.Header.Records)
-	*records -= int(c.Header.Records)
-	*bytes -= len(c.Bytes)
-	p.next = c.Header.Next()
-	return true
+	p.charge(int(h.Records), size)
+	return h.Next()
 }
 
-// take adds the records of a batch from p.next on and reports whether all of them fit. The first
-// record of a page is limited only by memory.
-func (p *page) take(c *data.Batch, work *Scratch, bytes, records *int) bool {
-	if p.count > 0 && work.Exhausted() {
-		return false
-	}
-	if encoder, ok := p.Encoder.(core.BatchEncoder); ok {
-		for run, err := range work.Dense(c, p.next) {
-			if err != nil {
-				return p.skipCorrupt(c, err)
-			}
-			if !p.takeBatch(encoder, &run, work, bytes, records) {
-				return false
-			}
-		}
-		return true
-	}
-	list, err := work.Decode(c)
-	if err != nil {
-		return p.skipCorrupt(c, err)
-	}
-	for i := range list {
-		r := &list[i]
-		if r.Offset < p.next {
-			continue
-		}
-		if p.count > 0 && *records <= 0 || !work.ApplySchemas(p.topic.Name, list[i:], 0) {
-			return false
-		}
-		cost := p.Cost(r)
-		if p.count > 0 && cost > *bytes || !work.ReserveRecords(list[i:i+1]) {
-			return false
-		}
-		p.appendOne(p.topic, p.partition, c.Header.Version, list[i:i+1])
-		p.count++
-		*records--
-		*bytes -= cost
-		p.next = r.Offset + 1
-	}
-	return true
+func (p *page) exceeds(records, bytes int) bool {
+	return p.count > 0 && (records > p.recordsLeft || bytes > p.bytesLeft)
+}
+
+func (p *page) charge(records, bytes int) {
+	p.count += records
+	p.recordsLeft -= records
+	p.bytesLeft -= bytes
 }
