@@ -13,13 +13,6 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// assigner recomputes partition assignments on demand. The results live in each subscription.
-type assigner struct {
-	*env
-
-	assign func(topic string, partitions int, members []string) []int32 // replaced in tests
-}
-
 // rebalance tracks whether a group's assignment is current. It is computed lazily by a poll,
 // so a burst of joins costs one computation. group.mu guards it but is released during the
 // computation, which can be slow and would block the record store's callbacks.
@@ -92,11 +85,8 @@ func (o *owners) mask(member string) []uint64 {
 // owners start at the committed offset, after a handover. The caller holds group.mu.
 func (sub *subscription) install(members []string, byIndex []int32, now time.Time) (moved int) {
 	o := &sub.owners
-	for p, c := range sub.cursors {
-		if ownerOf(byIndex, members, p) != o.of(p) {
-			sub.beginHandover(p, c, now)
-		}
-	}
+	hasMoved := func(p topology.Partition) bool { return ownerOf(byIndex, members, p) != o.of(p) }
+	sub.cursors.Rebalance(hasMoved, now)
 	for p := range topology.Partition(len(o.byIndex)) {
 		if before, after := o.of(p), ownerOf(byIndex, members, p); before != "" && after != "" && before != after {
 			moved++
@@ -109,7 +99,7 @@ func (sub *subscription) install(members []string, byIndex []int32, now time.Tim
 // reassign updates the assignment of sub to reflect at least the membership at the time of the
 // call, which takes at most two computations. The caller holds group.mu and must recheck its state
 // afterwards, because the lock is released during any computation.
-func (as *assigner) reassign(sub *subscription) {
+func (sub *subscription) reassign() {
 	g := sub.group
 	for wanted := sub.owners.changes; sub.bound && sub.owners.current < wanted; {
 		if c := sub.owners.computing; c != nil {
@@ -118,12 +108,12 @@ func (as *assigner) reassign(sub *subscription) {
 			g.mu.Lock()
 			continue
 		}
-		as.compute(g)
+		g.assign()
 	}
 }
 
-// compute assigns all bound topics of g. The caller holds group.mu, which is released meanwhile.
-func (as *assigner) compute(g *group) {
+// assign assigns all bound topics of g. The caller holds group.mu, which is released meanwhile.
+func (g *group) assign() {
 	var (
 		feeds  []*feed
 		counts []int
@@ -131,11 +121,13 @@ func (as *assigner) compute(g *group) {
 	)
 	for _, name := range slices.Sorted(maps.Keys(g.subs)) {
 		if sub := g.subs[name]; sub.bound {
-			feeds, counts = append(feeds, sub.feed), append(counts, sub.topic.Partitions)
+			feeds = append(feeds, sub.feed)
+			counts = append(counts, sub.topic.Partitions)
 			topics = append(topics, assign.Topic{Members: g.subscribers(name)})
 		}
 	}
-	changes, done := g.rebalance.changes, make(chan struct{})
+	changes := g.rebalance.changes
+	done := make(chan struct{})
 	g.rebalance.computing = done
 	func() {
 		g.mu.Unlock()
@@ -145,36 +137,36 @@ func (as *assigner) compute(g *group) {
 			close(done)
 		}()
 		for i, f := range feeds {
-			topics[i].Owners = as.assign(f.sub.name, counts[i], topics[i].Members)
+			topics[i].Owners = g.table.assign(f.sub.name, counts[i], topics[i].Members)
 		}
 		assign.Balance(topics)
 	}()
 	g.rebalance.current = changes
 	for i, f := range feeds {
 		if sub := f.sub; sub.bound && sub.topic.ID == f.topic { // otherwise the topic was deleted meanwhile
-			moved := sub.install(topics[i].Members, topics[i].Owners, as.cfg.Now())
-			as.metrics.reassigned(moved)
-			as.logMoved(sub, moved)
+			moved := sub.install(topics[i].Members, topics[i].Owners, g.table.cfg.Now())
+			g.table.metrics.reassigned(moved)
+			sub.logMoved(moved)
 		}
 	}
 }
 
-func (as *assigner) logMoved(sub *subscription, moved int) {
+func (sub *subscription) logMoved(moved int) {
 	if moved > 0 {
-		as.log.Debug().Str("group", sub.group.name).Str("topic", sub.name).Uint64("epoch", sub.group.epoch).
+		sub.group.table.log.Debug().Str("group", sub.group.name).Str("topic", sub.name).Uint64("epoch", sub.group.epoch).
 			Int("members", len(sub.owners.members)).Int("moved", moved).Msg("partitions reassigned")
 	}
 }
 
-// assignmentHash caches the result of assigner.hash.
-type assignmentHash struct {
+// cachedHash caches the result of session.assignmentHash.
+type cachedHash struct {
 	changes uint64 // rebalance.changes before it was computed
 	value   uint64 // 0 if nothing is cached
 }
 
-// hash returns a hash of the partitions assigned to the member of ses. It is equal on all brokers
+// assignmentHash returns a hash of the partitions assigned to the member of ses. It is equal on all brokers
 // that know the same members and topics.
-func (as *assigner) hash(ses *session) uint64 {
+func (ses *session) assignmentHash() uint64 {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -189,7 +181,8 @@ func (as *assigner) hash(ses *session) uint64 {
 		if !sub.bound {
 			continue
 		}
-		if as.reassign(sub); !sub.bound || ses.closed {
+		sub.reassign()
+		if !sub.bound || ses.closed {
 			continue
 		}
 		mask := sub.owners.mask(ses.member.id)
@@ -200,18 +193,18 @@ func (as *assigner) hash(ses *session) uint64 {
 		_, _ = sum.Write(sub.topic.ID[:])  // lets clients notice a re-created topic
 		_ = binary.Write(sum, binary.BigEndian, mask)
 	}
-	ses.assignment = assignmentHash{changes, sum.Sum64()}
+	ses.assignment = cachedHash{changes, sum.Sum64()}
 	return ses.assignment.value
 }
 
 // ownedTokens returns the start tokens of the partitions assigned to the member of ses.
-func (as *assigner) ownedTokens(ses *session) []token.Token {
+func (ses *session) ownedTokens() []token.Token {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var list []token.Token
 	for _, sub := range ses.subs {
-		as.reassign(sub)
+		sub.reassign()
 		if !sub.bound {
 			continue
 		}

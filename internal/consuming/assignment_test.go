@@ -17,7 +17,7 @@ func TestAdvancesDoNotWaitForAssignments(t *testing.T) {
 		w := newTestBroker(t)
 		topic := w.topics.Create("t", 12_288)
 		computed, advanced := 0, 0
-		w.s.assigner.assign = func(name string, partitions int, members []string) []int32 {
+		w.s.members.assign = func(name string, partitions int, members []string) []int32 {
 			computed++
 			g := w.s.members.liveGroups()[0]
 			if !g.mu.TryLock() {
@@ -66,7 +66,7 @@ func TestAssignmentsOfManyPollsAreMerged(t *testing.T) {
 		}
 		release := make(chan struct{})
 		var computed atomic.Int32
-		w.s.assigner.assign = func(name string, partitions int, members []string) []int32 {
+		w.s.members.assign = func(name string, partitions int, members []string) []int32 {
 			if computed.Add(1) == 1 {
 				<-release
 			}
@@ -101,8 +101,8 @@ func TestATopicThatGoesWhileItIsAssigned(t *testing.T) {
 	topic := w.topics.Create("t", 3)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
-	w.s.assigner.assign = func(name string, partitions int, members []string) []int32 {
-		w.s.assigner.assign = assign.Partitions
+	w.s.members.assign = func(name string, partitions int, members []string) []int32 {
+		w.s.members.assign = assign.Partitions
 		w.topics.Delete(topic.ID)
 		if err := w.s.ForgetTopic(topic.ID); err != nil {
 			t.Error(err)

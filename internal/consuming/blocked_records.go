@@ -7,7 +7,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// This file connects package blocked to sessions and cursors.
+// This file connects package blocked to sessions.
 
 // ReportBlocked implements core.BlockedRecords.
 func (co *Coordinator) ReportBlocked(ctx context.Context, c core.Caller, consumer core.Consumer, records []topology.BlockedRecord) error {
@@ -27,34 +27,4 @@ func (co *Coordinator) ListBlocked(ctx context.Context, _ core.Caller, group str
 // SkipRecord implements core.BlockedRecords.
 func (co *Coordinator) SkipRecord(ctx context.Context, _ core.Caller, group string, r topology.SkipRequest) error {
 	return co.blocked.Skip(ctx, group, r)
-}
-
-// IsMember implements blocked.Members.
-func (ms *membership) IsMember(name, id string) bool {
-	g := ms.groupOrEmpty(name)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.members[id] != nil
-}
-
-// Revoke implements blocked.Members.
-func (ms *membership) Revoke(name string, t *topology.Topic, p topology.Partition, change func(delivered topology.Offset) (topology.Offset, error)) error {
-	g, unlock := ms.lockGroup(name)
-	defer unlock()
-	sub := g.subs[t.Name]
-	if sub == nil || !sub.bound || sub.topic.ID != t.ID {
-		_, err := change(0)
-		return err
-	}
-	var delivered topology.Offset
-	if c := sub.cursors[p]; c != nil {
-		delivered = c.next
-	}
-	committed, err := change(delivered)
-	if err != nil {
-		return err
-	}
-	sub.seek(p, committed)
-	g.wakeAll()
-	return nil
 }

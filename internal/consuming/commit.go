@@ -5,17 +5,15 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 
-	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// committer commits and nacks the records that this broker delivered. Every commit by a consumer
-// passes checkHeld, and commitOffset then writes it to the offset store.
+// committer commits and nacks the records that this broker delivered, and stores the results.
 type committer struct {
 	*env
 	events eventAcker
@@ -27,283 +25,234 @@ type eventAcker interface {
 	nackEvent(ctx context.Context, ses *session, n core.NackRequest) error
 }
 
+// errNotReceived rejects a commit without a poll id while receipt of the response is unconfirmed (D5).
+var errNotReceived = fmt.Errorf("commit: cannot confirm that the client received the last response; pass its Skein-Poll-Id as ack: %w", topology.ErrUnavailable)
+
 // commit commits the response that ack refers to, or part of it, and returns once that and the
-// session's earlier commits are durable (D3). It returns the deliveries that ses no longer holds. If
+// session's earlier commits are durable (D3). It returns the revoked partitions as topic/partition. If
 // that is all of them, the error is core.ErrRevoked or a lease error.
 //
 // Other errors: core.ErrNotRegistered, core.ErrUnknownPoll, topology.ErrInvalid, and those of the
 // Appender.
-func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
+func (cm *committer) commit(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) ([]string, error) {
 	if isEventID(ack.ID) {
 		return nil, cm.events.ackEvent(ctx, ses, ack.ID, part)
 	}
+	rejected, err := cm.commitAndFlush(ctx, ses, ack, part)
+	names := make([]string, len(rejected))
+	for i, p := range rejected {
+		names[i] = p.String()
+	}
+	return names, err
+}
+
+func (cm *committer) commitAndFlush(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (rejected []core.PartitionName, err error) {
 	g := ses.group
+	last := &ses.deliveries.LastCommit
 	g.mu.Lock()
 	if ack.Kind == core.AckLast && ses.acksImplicitly(ctx) {
-		if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
+		if err := ses.awaitReceipt(ctx, ses.latest); err != nil {
 			g.mu.Unlock()
 			return nil, err
 		}
 	}
 	ses.unflushed.dropFinished()
-	previous := ses.committed
+	previous := last.Number
 	rejected, err = cm.commitInMemory(ctx, ses, ack, part)
-	number := ses.committed
+	number := last.Number
 	isNewResponse := number != previous
 	if isNewResponse {
 		rejected = append(rejected, ses.unflushed.dropFailed(cm.store)...)
-		ses.rejected = rejected
+		last.Rejected = rejected
 	}
 	flushing := maps.Clone(ses.unflushed)
-	logs := slices.Collect(maps.Keys(flushing))
 	g.mu.Unlock()
+
 	commitsNothing := part.Check || len(part.Release) > 0 // a failed flush is reported only once
-	if err != nil || len(logs) == 0 || commitsNothing {
+	if err != nil || len(flushing) == 0 || commitsNothing {
 		return rejected, err
 	}
+	logs := slices.Collect(maps.Keys(flushing))
 	err = cm.store.Flush(ctx, logs)
+
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if err != nil && isNewResponse && ses.committed == number {
+	if err != nil && isNewResponse && last.Number == number {
 		moved := ses.unflushed.dropMoved(flushing, cm.store)
 		if len(moved) > 0 {
 			rejected = append(rejected, moved...)
-			ses.rejected = rejected
+			last.Rejected = rejected
 			err = nil
 		}
 	}
-	if offsets.IsPermanent(err) {
-		ses.lost, ses.committed = true, 0 // records will be redelivered, so a repeated commit must fail
+	if offsets.IsPermanent(err) { // the records will be redelivered, so a repeated commit must fail
+		ses.deliveries.ForgetCommit()
 	}
 	ses.unflushed.flushed(logs, err)
 	return rejected, err
 }
 
 // commitInMemory applies a commit without flushing it. The caller holds group.mu.
-func (cm *committer) commitInMemory(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (rejected []delivery, err error) {
-	a := ses.latest
-	switch {
-	case ack.Kind == core.AckID && part.IsWhole():
-		a = ses.response(ack.ID)
-	case ack.Kind == core.AckID:
-		a = ses.responseContaining(ack.ID)
-	}
+func (cm *committer) commitInMemory(ctx context.Context, ses *session, ack core.Ack, part core.PartialCommit) (rejected []core.PartitionName, err error) {
+	consumer := ses.deliveries
 	switch {
 	case ses.closed:
 		return nil, core.ErrNotRegistered
 	case ack.Kind == core.AckNone:
-		ses.releaseAll()
+		consumer.ReleaseAll()
 		return nil, nil
 	case ses.lacksAck(ctx, ack) && part.IsWhole():
 		return nil, errBareCommit
 	case ses.lacksAck(ctx, ack):
-		open := ses.responses()
-		if len(open) == 0 {
-			return nil, errNothingUnacked
-		}
-		return nil, cm.commitPartial(ses, open[len(open)-1], part)
-	case ack.Kind == core.AckID && a == nil:
-		switch n := ses.numberOf(ack.ID); {
-		case n > 0 && n == ses.committed:
-			return ses.rejected, nil
-		case n > 0 && n == ses.empty:
-			return nil, nil
-		case ses.isOlder(ack.ID):
-			return nil, core.ErrStalePoll
-		}
-		return nil, core.ErrUnknownPoll
-	case ack.Kind == core.AckLast && a != nil && a.stale && part.IsWhole():
-		return nil, core.ErrRevoked // the consumer re-registered; the records are redelivered
-	case ack.Kind == core.AckLast && a != nil && !a.received(core.CallerFrom(ctx).Conn):
-		return nil, errNotReceived
-	case ses.lost && a == nil:
-		ses.lost = false
-		return nil, core.ErrRevoked
-	case part.Check:
-		return cm.revokedIn(ses, a), nil
-	case len(part.Release) > 0:
-		return nil, ses.releaseFrom(part.Release)
-	case !part.IsWhole():
-		return nil, cm.commitPartial(ses, a, part)
-	case a == nil:
-		return nil, nil
+		return nil, cm.commitPart(ses, consumer.Newest(), part)
+	case ack.Kind == core.AckLast:
+		return cm.commitImplicitly(ctx, ses, part)
 	}
-	rejected, err = cm.commitResponses(ses, a, offsets.ByCommit)
-	ses.lost = ack.Kind == core.AckLast && errors.Is(err, topology.ErrUnavailable) // the client will retry
+	r := consumer.Find(ack.ID)
+	if !part.IsWhole() {
+		r = consumer.FindContaining(ack.ID)
+	}
+	if r != nil {
+		if part.IsWhole() {
+			consumer.Lost = false
+		}
+		return cm.commitResponse(ses, r, part)
+	}
+	switch n := consumer.NumberOf(ack.ID); {
+	case n > 0 && n == consumer.LastCommit.Number:
+		return consumer.LastCommit.Rejected, nil
+	case consumer.WasEmpty(n):
+		return nil, nil
+	case ses.isOlder(ack.ID):
+		return nil, core.ErrStalePoll
+	}
+	return nil, core.ErrUnknownPoll
+}
+
+// commitImplicitly commits all or part of the latest response. The caller holds group.mu.
+func (cm *committer) commitImplicitly(ctx context.Context, ses *session, part core.PartialCommit) (rejected []core.PartitionName, err error) {
+	consumer, latest := ses.deliveries, ses.latest()
+	switch {
+	case latest == nil && consumer.Lost:
+		consumer.Lost = false
+		return nil, core.ErrRevoked
+	case latest == nil && part.IsWhole():
+		return nil, nil
+	case latest == nil:
+		return cm.commitResponse(ses, nil, part)
+	case latest.stale && part.IsWhole():
+		return nil, core.ErrRevoked // the consumer re-registered; the records are redelivered
+	case !latest.received(core.CallerFrom(ctx).Conn):
+		return nil, errNotReceived
+	}
+	rejected, err = cm.commitResponse(ses, &latest.Response, part)
+	if part.IsWhole() {
+		consumer.Lost = errors.Is(err, topology.ErrUnavailable) // the client will retry
+	}
 	return rejected, err
 }
 
-// commitResponses commits the open responses of ses up to a, in memory, and closes them. It returns the
-// deliveries that ses no longer holds, and an error if that is all of them. The caller holds
-// group.mu.
-func (cm *committer) commitResponses(ses *session, a *response, why offsets.Reason) (rejected []delivery, err error) {
-	list := ses.responses()
-	n := slices.Index(list, a) + 1
-	if n == 0 {
-		return nil, nil
-	}
-	ses.closeOldest(n)
-	var last error
-	done := 0
-	for _, a := range list[:n] {
-		for i := range a.deliveries {
-			d := &a.deliveries[i]
-			if d.shortened && d.to <= d.cursor.committed { // the next owner may have taken over
-				done++
-				continue
-			}
-			if err := cm.checkHeld(d, ses); err != nil {
-				d.rewind()
-				rejected, last = append(rejected, *d), err
-				continue
-			}
-			cm.commitOffset(ses, d, d.to, why)
-			done++
-		}
-	}
-	cm.metrics.committed(why, done, len(rejected))
-	if done == 0 {
-		return rejected, last
-	}
-	ses.committed, ses.rejected = a.number, rejected
-	return rejected, nil
-}
-
-// commitPartial atomically commits part of the open responses up to last. The rest stays open. The
-// caller holds group.mu.
-func (cm *committer) commitPartial(ses *session, last *response, part core.PartialCommit) error {
-	list := ses.responses()
-	open := byPartition(list[:slices.Index(list, last)+1])
-	if len(open) == 0 {
-		return errNothingUnacked
-	}
-	var again []*delivery // retries to commit
-	for _, p := range part.Records {
-		d := last.retryAt(&p)
-		if d == nil {
-			return ses.notDeliveredError(&p)
-		}
-		if err := cm.checkHeld(d, ses); err != nil {
-			return err
-		}
-		again = append(again, d)
-	}
-	for _, p := range part.Offsets {
-		at := open[topicPartition{p.Topic, p.Partition}]
-		if at != nil && part.Records != nil {
-			at.retried = nil
-		}
-		if at == nil || len(at.all()) == 0 {
-			return ses.notDeliveredError(&p)
-		}
-		for _, d := range at.all() {
-			if err := cm.checkHeld(d, ses); err != nil {
-				return err
-			}
-		}
-		if from, to := at.bounds(); p.Offset < from || p.Offset > to {
-			return fmt.Errorf("%w commit: offset %d of %s/%d is outside the delivered range, %d to %d",
-				topology.ErrInvalid, p.Offset, p.Topic, p.Partition, from, to)
-		}
-		for _, d := range at.retried {
-			if d.to <= p.Offset {
-				again = append(again, d)
-			}
-		}
-	}
-	for _, d := range again {
-		cm.commitOffset(ses, d, d.to, offsets.ByCommit)
-	}
-	for _, p := range part.Offsets {
-		if d := open[topicPartition{p.Topic, p.Partition}].run; d != nil && p.Offset >= d.cursor.committed {
-			cm.commitOffset(ses, d, min(p.Offset, d.to), offsets.ByCommit)
-		}
-	}
-	cm.metrics.committed(offsets.ByCommit, len(part.Offsets)+len(part.Records), 0)
-	return nil
-}
-
-// commitOffset commits d up to offset. Only a reset can move the offset backwards. The caller holds
-// group.mu and has called checkHeld.
-func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Offset, why offsets.Reason) {
-	if d.retry != nil {
-		cm.commitRetry(ses, d, why)
-		return
-	}
-	if offset <= d.cursor.committed && d.cursor.stored && why != offsets.ByReset {
-		return
-	}
-	d.sub.commitTo(d.partition, d.cursor, offset)
-	l := cm.store.Set(d.sub.offsets, d.partition, ses.group.name, offsets.Change{Entry: offsets.Entry{
-		Offset: offset, Version: d.version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: why, Member: ses.id, Epoch: ses.group.epoch,
-	}})
-	if _, failed := d.nacked[offset-1]; len(d.nacked) < d.records && (offset == d.to || !failed) {
-		l.CountSuccess(ses.group.name)
-	}
-	ses.unflushed.add(l, d, why == offsets.ByCommit)
-}
-
-// checkHeld returns nil if ses may still commit d (D2). core.ErrRevoked is final: the records were
-// released, their handover has timed out, or the leader or generation is new, and they will be redelivered.
-// topology.ErrUnavailable means that this broker has no lease now, or that a transaction holds earlier
-// records (H1). The caller holds group.mu.
-func (cm *committer) checkHeld(d *delivery, ses *session) error {
-	sub := d.sub
-	if ses.closed || !d.isCurrent() {
-		return core.ErrRevoked
-	}
-	v, err := cm.cluster.Lease.Serve(d.start)
-	if errors.Is(err, clusterview.ErrLeaseRenewing) {
-		err = nil // the offset log fences the commit, and a rejection would cause duplicates
-	}
-	switch {
-	case errors.Is(err, topology.ErrNotLeader), err == nil && v != d.cursor.version:
-		return fmt.Errorf("%w (the leader of %s/%d changed; its records will be redelivered)", core.ErrRevoked, sub.name, d.partition)
-	case err != nil:
-		return fmt.Errorf("commit %s/%d: %w", sub.name, d.partition, err)
-	case sub.hold(d.partition) != nil:
-		return errPartitionHeld
-	}
-	return nil
-}
-
-// revokedIn returns the deliveries of a that ses can no longer commit, as after a seek. The caller
+// commitResponse applies a commit request to r, which may be nil unless part is whole. The caller
 // holds group.mu.
-func (cm *committer) revokedIn(ses *session, a *response) (revoked []delivery) {
-	for _, d := range a.deliveries {
-		err := cm.checkHeld(&d, ses)
-		if errors.Is(err, core.ErrRevoked) && !d.shortened {
-			revoked = append(revoked, d)
-		}
+func (cm *committer) commitResponse(ses *session, r *deliveries.Response, part core.PartialCommit) (rejected []core.PartitionName, err error) {
+	switch {
+	case part.Check:
+		return r.Revoked(), nil
+	case len(part.Release) > 0:
+		return nil, ses.deliveries.ReleaseFrom(part.Release)
+	case !part.IsWhole():
+		return nil, cm.commitPart(ses, r, part)
 	}
-	return revoked
+	return cm.commitUpTo(ses, r, offsets.ByCommit)
 }
 
-// commitRetry settles the retry in d unless it was nacked again. The caller holds group.mu and has
-// called checkHeld.
-func (cm *committer) commitRetry(ses *session, d *delivery, why offsets.Reason) {
-	offset := d.to - 1
-	if !d.isRetryInFlight() {
-		return // nacked since, and possibly redelivered
+// commitUpTo commits and closes the open responses up to last, in memory. The caller holds group.mu.
+func (cm *committer) commitUpTo(ses *session, last *deliveries.Response, why offsets.Reason) (rejected []core.PartitionName, err error) {
+	committed, rejected, err := ses.deliveries.Commit(last, why, func(w deliveries.Write) { cm.write(ses, w) })
+	cm.metrics.committed(why, committed, len(rejected))
+	return rejected, err
+}
+
+// commitPart commits part of the open responses up to last, in memory. The caller holds group.mu.
+func (cm *committer) commitPart(ses *session, last *deliveries.Response, part core.PartialCommit) error {
+	err := ses.deliveries.CommitPart(last, part, func(w deliveries.Write) { cm.write(ses, w) })
+	if err == nil {
+		cm.metrics.committed(offsets.ByCommit, len(part.Offsets)+len(part.Records), 0)
 	}
-	delete(d.cursor.retries, offset)
-	d.sub.moveTo(d.partition, d.cursor, d.cursor.next)
-	l := d.sub.offsets.Lookup(d.partition)
+	return err
+}
+
+// commitIfReceived commits the latest response in memory if the client is known to have it.
+func (cm *committer) commitIfReceived(ses *session) {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
+	if latest := ses.latest(); latest.received(nil) {
+		_, _ = cm.commitUpTo(ses, &latest.Response, offsets.ByPoll)
+	}
+}
+
+// settleLatest is like commitIfReceived, but first waits briefly for the receipt. With durable set, it
+// is a commit request, which fails if the receipt of a direct response is unconfirmed.
+func (cm *committer) settleLatest(ctx context.Context, ses *session, durable bool) (rejected []string, _ error) {
+	g := ses.group
+	g.mu.Lock()
+	if err := ses.awaitReceipt(ctx, ses.latest); err != nil {
+		g.mu.Unlock()
+		return nil, err
+	}
+	latest := ses.latest()
+	isDirect, isReceived := latest.isDirect(), latest.received(nil)
+	if isReceived && !durable {
+		_, _ = cm.commitUpTo(ses, &latest.Response, offsets.ByPoll)
+	}
+	g.mu.Unlock()
+	switch {
+	case durable && isReceived:
+		return cm.commit(ctx, ses, core.Ack{Kind: core.AckLast}, core.PartialCommit{})
+	case durable && isDirect:
+		return nil, errNotReceived
+	}
+	return nil, nil
+}
+
+// write passes a commit to the offset store, without flushing it. The caller holds group.mu.
+func (cm *committer) write(ses *session, w deliveries.Write) {
+	g := ses.group
+	sub := g.subs[w.Topic]
+	var l *offsets.Log
+	if w.IsRetry {
+		l = cm.settleRetry(sub, w.Partition, w.Offset)
+	} else {
+		entry := offsets.Entry{Offset: w.Offset, Version: w.Version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: w.Reason, Member: ses.id, Epoch: g.epoch}
+		l = cm.store.Set(sub.offsets, w.Partition, g.name, offsets.Change{Entry: entry})
+	}
+	if w.Success {
+		l.CountSuccess(g.name)
+	}
+	if l != nil {
+		ses.unflushed.add(l, w.PartitionName, w.Reason == offsets.ByCommit)
+	}
+}
+
+// settleRetry settles a stored retry. It returns the partition's log, or nil if that is not loaded.
+func (cm *committer) settleRetry(sub *subscription, p topology.Partition, offset topology.Offset) *offsets.Log {
+	group := sub.group.name
+	l := sub.offsets.Lookup(p)
 	if l == nil {
-		return
+		return nil
 	}
-	if r := l.Retry(ses.group.name, offset); r != nil && !r.Done {
-		l.CountSuccess(ses.group.name)
-		cm.takeOverImport(l, d)
-		cm.store.SettleRetry(l, ses.group.name, r)
+	if r := l.Retry(group, offset); r != nil && !r.Done {
+		l.CountSuccess(group)
+		cm.takeOverImport(sub, l)
+		cm.store.SettleRetry(l, group, r)
 	}
-	ses.unflushed.add(l, d, why == offsets.ByCommit)
+	return l
 }
 
 // takeOverImport marks an imported offset as consumed here, because a link would otherwise undo the
 // change to a retry that follows (M16). The caller holds group.mu.
-func (cm *committer) takeOverImport(l *offsets.Log, d *delivery) {
-	group := d.sub.group.name
+func (cm *committer) takeOverImport(sub *subscription, l *offsets.Log) {
+	group := sub.group.name
 	entry, exists := l.Get(group)
 	if !exists || entry.IsConsumed() {
 		return
@@ -312,89 +261,12 @@ func (cm *committer) takeOverImport(l *offsets.Log, d *delivery) {
 	if t.Import.Closed() {
 		entry.Reason = offsets.ByCommit
 		entry.Timestamp = cm.cfg.Now().UnixMilli()
-		cm.store.Set(d.sub.offsets, d.partition, group, offsets.Change{Entry: entry})
+		cm.store.Set(sub.offsets, l.Source.Partition, group, offsets.Change{Entry: entry})
 	}
 }
-
-// storeCursor stores the committed offset of c if the group has none on p, because every retry needs
-// one beside it. The caller holds group.mu.
-func (cm *committer) storeCursor(sub *subscription, p topology.Partition, c *cursor) {
-	if !c.stored {
-		c.stored = true
-		cm.store.Set(sub.offsets, p, sub.group.name, offsets.Change{Entry: offsets.Entry{
-			Offset: c.committed, Timestamp: cm.cfg.Now().UnixMilli(), Reason: offsets.ByRegister, Epoch: sub.group.epoch,
-		}})
-	}
-}
-
-// recordAck records which broker forwarded the latest ack. The caller holds group.mu.
-func (cm *committer) recordAck(ctx context.Context, ses *session) {
-	ses.ackedBy, ses.ackedAt = peerOf(ctx), cm.cfg.Now()
-}
-
-// errNothingUnacked means that a commit names offsets, but all deliveries were already committed or
-// released, for example after an idle timeout.
-var errNothingUnacked = fmt.Errorf("%w: this consumer has no unacknowledged records", core.ErrUnknownPoll)
 
 // isOlder reports whether id names a local poll before the latest one. The caller holds group.mu.
 func (ses *session) isOlder(id string) bool {
-	n := ses.numberOf(id)
+	n := ses.deliveries.NumberOf(id)
 	return n > 0 && n < ses.polls
-}
-
-// notDeliveredError returns the error for a commit on a partition without open deliveries.
-func (ses *session) notDeliveredError(p *core.PartitionOffset) error {
-	if slices.Contains(ses.topics, p.Topic) { // released, for example by a rebalance
-		return fmt.Errorf("%w: this consumer has no unacknowledged records on %s/%d", core.ErrUnknownPoll, p.Topic, p.Partition)
-	}
-	return fmt.Errorf("%w commit: this consumer is not registered for topic %.250q", topology.ErrInvalid, p.Topic)
-}
-
-// retryAt returns the redelivery of record p in a, or nil.
-func (a *response) retryAt(p *core.PartitionOffset) *delivery {
-	for i := range a.deliveries {
-		if d := &a.deliveries[i]; d.retry != nil && d.to-1 == p.Offset && d.partition == p.Partition && d.sub.name == p.Topic {
-			return d
-		}
-	}
-	return nil
-}
-
-type topicPartition struct {
-	topic     string
-	partition topology.Partition
-}
-
-// partitionDeliveries holds the open deliveries of one partition.
-type partitionDeliveries struct {
-	run     *delivery   // nil when there are only retries
-	retried []*delivery // one record each
-}
-
-func (o *partitionDeliveries) all() []*delivery {
-	if o.run == nil {
-		return o.retried
-	}
-	return append(slices.Clone(o.retried), o.run)
-}
-
-// bounds returns the inclusive range of offsets that a commit may name.
-func (o *partitionDeliveries) bounds() (from, to topology.Offset) {
-	from, to = math.MaxInt64, 0
-	if o.run != nil {
-		from, to = o.run.cursor.committed, o.run.to
-	}
-	for _, d := range o.retried {
-		from, to = min(from, d.to), max(to, d.to)
-	}
-	return from, to
-}
-
-// partitionNames formats each delivery as topic/partition.
-func partitionNames(list []delivery) []string {
-	out := make([]string, 0, len(list))
-	for i := range list {
-		out = append(out, fmt.Sprintf("%s/%d", list[i].sub.name, list[i].partition))
-	}
-	return out
 }

@@ -72,8 +72,7 @@ func (ar *ackRouter) commitResponse(ctx context.Context, ses *session, q core.Ac
 	case q.Kind == core.AckLast && !p.IsWhole() && !ses.hasDirectResponse():
 		return nil, ar.settlePartial(ctx, ses, p)
 	}
-	list, err := ar.commits.commit(ctx, ses, q, p)
-	return partitionNames(list), err
+	return ar.commits.commit(ctx, ses, q, p)
 }
 
 // commitOnLeave is commit for a leaving consumer, with a short timeout for settling at peers.
@@ -114,7 +113,7 @@ func (ar *ackRouter) splitByLeader(ctx context.Context, ses *session, all core.P
 	for i, p := range slices.Concat(all.Offsets, all.Records) {
 		t, err := ar.cluster.FindPartition(ctx, p.Topic, p.Partition)
 		if isAbsent(err) {
-			return nil, ses.notDeliveredError(&p)
+			return nil, ses.deliveries.NotDelivered(p)
 		}
 		if err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
@@ -183,22 +182,23 @@ func (ar *ackRouter) locate(ctx context.Context, ses *session, q core.Ack, forge
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if q.Kind == core.AckLast {
-		if err := ses.awaitReceipt(ctx, &ses.relayed); err != nil {
+		relayed := func() *transfer { return ses.relayed }
+		if err := ses.awaitReceipt(ctx, relayed); err != nil {
 			return "", 0, false, err
 		}
 	}
 	if ses.relayed != nil && ses.relayed.stale && q.Kind == core.AckLast {
 		ses.relayed = nil
 	}
-	a := ses.relayed
+	relayed := ses.relayed
 	if forget {
 		ses.relayed = nil
 	}
 	switch {
-	case q.Kind == core.AckLast && a != nil && !a.received(core.CallerFrom(ctx).Conn):
+	case q.Kind == core.AckLast && relayed != nil && !relayed.received(core.CallerFrom(ctx).Conn):
 		return "", 0, true, nil
-	case q.Kind == core.AckLast && a != nil:
-		id = a.id
+	case q.Kind == core.AckLast && relayed != nil:
+		id = relayed.ID
 	case q.Kind == core.AckID:
 		id = q.ID
 	default:
@@ -226,7 +226,7 @@ func ignoreConflict(err error) error {
 func (ses *session) forgetRelayed(id string) {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	if ses.relayed != nil && ses.relayed.id == id {
+	if ses.relayed != nil && ses.relayed.ID == id {
 		ses.relayed = nil
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"maps"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -16,8 +17,7 @@ type unflushedLogs map[*offsets.Log]unflushedChanges
 
 // unflushedChanges are a session's changes to one log.
 type unflushedChanges struct {
-	sub       *subscription
-	partition topology.Partition
+	partition core.PartitionName
 	last      uint64 // see offsets.Log.LastChange
 	// deferred means that some change did not come from a commit request. Only the result of a later one
 	// tells the client whether it is durable.
@@ -25,13 +25,13 @@ type unflushedChanges struct {
 	failed   bool // a commit request has returned an error for these changes
 }
 
-// add records a change to l for the partition of d.
-func (u *unflushedLogs) add(l *offsets.Log, d *delivery, byCommitRequest bool) {
+// add records a change to l, the offsets log of a partition.
+func (u *unflushedLogs) add(l *offsets.Log, partition core.PartitionName, byCommitRequest bool) {
 	if *u == nil {
 		*u = unflushedLogs{}
 	}
 	deferred := (*u)[l].deferred || !byCommitRequest
-	(*u)[l] = unflushedChanges{sub: d.sub, partition: d.partition, last: l.LastChange(), deferred: deferred}
+	(*u)[l] = unflushedChanges{partition: partition, last: l.LastChange(), deferred: deferred}
 }
 
 // dropFinished drops the logs that have nothing left to flush for the session.
@@ -63,14 +63,14 @@ func (u unflushedLogs) flushed(logs []*offsets.Log, err error) {
 // dropFailed gives up on the commit requests that have failed, and whose generations have ended. It is for
 // a client that commits a newer response, and so no longer repeats them. That client may take its commit
 // to be cumulative, so the result names their partitions, except those that it has committed again.
-func (u unflushedLogs) dropFailed(store *offsets.Store) (rejected []delivery) {
+func (u unflushedLogs) dropFailed(store *offsets.Store) (rejected []core.PartitionName) {
 	for l, changes := range u {
 		if !changes.failed || changes.deferred || store.IsLed(l) {
 			continue
 		}
 		delete(u, l)
 		if !u.hasPartition(l.Source) {
-			rejected = append(rejected, delivery{sub: changes.sub, partition: changes.partition})
+			rejected = append(rejected, changes.partition)
 		}
 	}
 	return rejected
@@ -79,7 +79,7 @@ func (u unflushedLogs) dropFailed(store *offsets.Store) (rejected []delivery) {
 // dropMoved handles a failed flush of the logs in flushing. If some are durable and all others have moved
 // meanwhile, it gives up on those and returns their partitions. The commit then has the result that it
 // would have had just after the move. Otherwise it returns nil, and the commit fails.
-func (u unflushedLogs) dropMoved(flushing unflushedLogs, store *offsets.Store) (rejected []delivery) {
+func (u unflushedLogs) dropMoved(flushing unflushedLogs, store *offsets.Store) (rejected []core.PartitionName) {
 	failed := maps.Clone(flushing)
 	failed.dropFinished()
 	if len(failed) == len(flushing) {
@@ -92,7 +92,7 @@ func (u unflushedLogs) dropMoved(flushing unflushedLogs, store *offsets.Store) (
 	}
 	for l, changes := range failed {
 		delete(u, l)
-		rejected = append(rejected, delivery{sub: changes.sub, partition: changes.partition})
+		rejected = append(rejected, changes.partition)
 	}
 	return rejected
 }

@@ -12,7 +12,6 @@ import (
 // request and decides whether this broker serves it alone or with its peers.
 type Coordinator struct {
 	*env
-	assigner   *assigner
 	commits    *committer
 	members    *membership
 	registrar  *registrar
@@ -35,7 +34,7 @@ func (co *Coordinator) Heartbeat(ctx context.Context, c core.Caller, consumer co
 		return 0, err
 	}
 	defer leave()
-	return co.assigner.hash(ses), nil
+	return ses.assignmentHash(), nil
 }
 
 // Touch implements core.Groups.
@@ -128,8 +127,7 @@ func (co *Coordinator) Commit(ctx context.Context, c core.Caller, r core.CommitR
 	if co.shouldRoute(ctx, ses) {
 		return co.acks.commit(ctx, ses, r.Ack, r.Part)
 	}
-	list, err := co.commits.commit(ctx, ses, r.Ack, r.Part)
-	return partitionNames(list), err
+	return co.commits.commit(ctx, ses, r.Ack, r.Part)
 }
 
 // Nack implements core.Offsets.

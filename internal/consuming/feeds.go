@@ -43,21 +43,6 @@ func (fi *feedIndex) isFollower(f *feed, p topology.Partition) bool {
 	return errors.Is(err, topology.ErrNotLeader)
 }
 
-// clear clears the ready bit of p until the next append. The caller holds group.mu, and reads the
-// partition afterwards.
-func (fi *feedIndex) clear(f *feed, p topology.Partition) {
-	f.ready[p/64].And(^(uint64(1) << (p % 64)))
-	fi.watchers.add(f, p)
-}
-
-// ignore clears the ready bit of p, which a peer leads, until LeadershipChanged sets it again.
-func (fi *feedIndex) ignore(f *feed, p topology.Partition, start token.Token) {
-	fi.clear(f, p)
-	if _, err := fi.cluster.Lease.Serve(start); !errors.Is(err, topology.ErrNotLeader) {
-		f.set(p) // leadership arrived concurrently; restore the bit
-	}
-}
-
 // markNonEmpty marks all non-empty partitions ready. Polls check whether the records are new.
 func (fi *feedIndex) markNonEmpty(f *feed, t topology.Topic) {
 	for p := range topology.Partition(t.Partitions) {
@@ -170,5 +155,21 @@ func (fs *feeds) change(topic uuid.UUID, fn func([]*feed) []*feed) {
 		fs.byTopic.Store(topic, list)
 	} else {
 		fs.byTopic.Delete(topic)
+	}
+}
+
+// clearReady clears the ready bit of p until the next append. The caller holds group.mu, and reads the
+// partition afterwards.
+func (sub *subscription) clearReady(p topology.Partition) {
+	sub.feed.ready[p/64].And(^(uint64(1) << (p % 64)))
+	sub.group.table.feeds.watchers.add(sub.feed, p)
+}
+
+// ignore clears the ready bit of p, which a peer leads, until the leadership changes. The caller holds
+// group.mu.
+func (sub *subscription) ignore(p topology.Partition, start token.Token) {
+	sub.clearReady(p)
+	if _, err := sub.Lease(start); !errors.Is(err, topology.ErrNotLeader) {
+		sub.MarkReady(p) // leadership arrived concurrently
 	}
 }

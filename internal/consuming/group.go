@@ -6,11 +6,14 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
+
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 )
 
 // group is the in-memory state of a consumer group. It exists only while the group has members;
 // committed offsets outlive it.
 type group struct {
+	table   *membership
 	name    string
 	waiting atomic.Int32 // number of blocked polls; wakeups are skipped at 0
 
@@ -30,13 +33,13 @@ type member struct {
 	topics       map[string]int // sessions per topic, including disconnected ones
 }
 
-func newGroup(name string) *group {
-	return &group{name: name, members: map[string]*member{}, subs: map[string]*subscription{}}
+func newGroup(table *membership, name string) *group {
+	return &group{table: table, name: name, members: map[string]*member{}, subs: map[string]*subscription{}}
 }
 
 // add adds ses to its member and returns the number of new subscriptions. The caller holds mu and
 // has set the identity fields of ses.
-func (g *group) add(ses *session) (begun int) {
+func (g *group) add(ses *session, pollIDPrefix string) (begun int) {
 	m := g.members[ses.id]
 	if m == nil {
 		m = &member{id: ses.id, topics: map[string]int{}}
@@ -45,6 +48,7 @@ func (g *group) add(ses *session) (begun int) {
 	ses.member = m
 	m.sessions = append(m.sessions, ses)
 	changed := false
+	var topics []*deliveries.Topic
 	seen := make(map[*subscription]struct{}, len(ses.topics))
 	for _, name := range ses.topics {
 		sub := g.subs[name]
@@ -57,13 +61,16 @@ func (g *group) add(ses *session) (begun int) {
 		if _, twice := seen[sub]; !twice {
 			seen[sub] = struct{}{}
 			ses.subs = append(ses.subs, sub)
+			topics = append(topics, sub.cursors)
 		}
-		if m.topics[name]++; m.topics[name] == 1 {
+		m.topics[name]++
+		if m.topics[name] == 1 {
 			sub.members++
 			sub.owners.changed()
 			changed = true
 		}
 	}
+	ses.deliveries = deliveries.NewConsumer(pollIDPrefix, topics)
 	if changed {
 		g.changed()
 	}
@@ -73,7 +80,7 @@ func (g *group) add(ses *session) (begun int) {
 // end closes ses and releases its responses, but keeps its subscriptions. The caller holds mu.
 func (g *group) end(ses *session) {
 	ses.closed = true
-	ses.releaseAll()
+	ses.deliveries.ReleaseAll()
 	m := ses.member
 	m.sessions = slices.DeleteFunc(m.sessions, func(o *session) bool { return o == ses })
 	m.wake(nil)
@@ -88,14 +95,16 @@ func (g *group) withdraw(ses *session) (ended []*subscription) {
 	}
 	changed := false
 	for _, name := range ses.topics {
-		if m.topics[name]--; m.topics[name] > 0 {
+		m.topics[name]--
+		if m.topics[name] > 0 {
 			continue
 		}
 		delete(m.topics, name)
 		changed = true
 		sub := g.subs[name]
 		sub.owners.changed()
-		if sub.members--; sub.members == 0 {
+		sub.members--
+		if sub.members == 0 {
 			delete(g.subs, name)
 			ended = append(ended, sub)
 		}

@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -26,7 +27,7 @@ func (w *testBroker) post(action, query, body string) reply {
 // partition.
 func busyWorker(t *testing.T) (w *testBroker, pollID string) {
 	w = newTestBroker(t)
-	w.s.assigner.assign = newestOwnsAll
+	w.s.members.assign = newestOwnsAll
 	topic := w.topics.Create("t", 1)
 	w.register("a", "g", earliest, "t")
 	w.produce(topic, 0, "0")
@@ -43,9 +44,9 @@ func (w *testBroker) outwaitHandovers(name string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for _, sub := range g.subs {
-		w.s.assigner.reassign(sub)
-		for p := range sub.cursors {
-			sub.awaitsHandover(p, func() time.Time { return time.Now().Add(2 * handoverTimeout) })
+		sub.reassign()
+		for p := range topology.Partition(sub.topic.Partitions) {
+			sub.cursors.AwaitsHandover(p, time.Now().Add(2*deliveries.HandoverTimeout))
 		}
 	}
 }
@@ -89,7 +90,7 @@ func TestD7ImplicitAckEndsAHandover(t *testing.T) {
 }
 
 func TestD7HandoverEndsWithTheSessionOrItsTimeout(t *testing.T) {
-	for alive, bound := range map[bool]time.Duration{true: handoverTimeout, false: 2*time.Minute + 30*time.Second} {
+	for alive, bound := range map[bool]time.Duration{true: deliveries.HandoverTimeout, false: 2*time.Minute + 30*time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			w, id := busyWorker(t)
 			for end := time.Now().Add(bound); time.Now().Before(end); w.s.members.expireIdle() {
@@ -155,7 +156,7 @@ func TestD7PollsLeaveOutAnImpairedFormerLeader(t *testing.T) {
 func TestD7UnseenResponseDoesNotDelayAHandover(t *testing.T) {
 	r := newTestCluster(t)
 	for _, m := range r.brokers {
-		m.s.assigner.assign = newestOwnsAll
+		m.s.members.assign = newestOwnsAll
 	}
 	topic, proxy := r.topics.Create("t", 1), r.brokers[1]
 	proxy.register("a", "g", earliest, "t")

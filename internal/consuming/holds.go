@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
@@ -17,21 +15,11 @@ import (
 // its records there (H1). Resolve then commits or releases them (H3).
 type Holder struct {
 	*env
-	commits *committer
 	members *membership
 }
 
-var (
-	errPartitionHeld = fmt.Errorf("%w: an earlier transaction of the group on this partition is not complete", topology.ErrUnavailable)
-
-	// In implicit mode, the poll after a failed transaction would acknowledge its input.
-	errImplicitHold = core.Invalid("transaction: the poll acknowledges implicitly; poll on the client port, 9250 by default")
-)
-
-// hold returns the group's hold on p, or nil. The caller holds group.mu, and sub is bound.
-func (sub *subscription) hold(p topology.Partition) *offsets.Hold {
-	return sub.offsets.Lookup(p).Hold(sub.group.name)
-}
+// In implicit mode, the poll after a failed transaction would acknowledge its input.
+var errImplicitHold = core.Invalid("transaction: the poll acknowledges implicitly; poll on the client port, 9250 by default")
 
 // Deliverer returns the broker that delivered a poll.
 func (h *Holder) Deliverer(pollID string) (topology.Ordinal, error) {
@@ -77,65 +65,20 @@ func lostPoll(cause error) error {
 	return fmt.Errorf("%w: the consumer no longer holds this poll: %v", topology.ErrConflict, cause)
 }
 
-// takeResponses closes the responses up to pollID, and returns their deliveries. The caller holds
-// group.mu.
-func (h *Holder) takeResponses(ses *session, pollID string) ([]*partitionDeliveries, error) {
-	open := ses.responses()
-	n := slices.Index(open, ses.response(pollID)) + 1
-	if n == 0 {
-		return nil, core.ErrUnknownPoll
-	}
-	for _, a := range open[:n] {
-		for i := range a.deliveries {
-			err := h.commits.checkHeld(&a.deliveries[i], ses)
-			if err != nil {
-				return nil, err
-			}
-		}
-	}
-	ses.closeOldest(n)
-	return slices.Collect(maps.Values(byPartition(open[:n]))), nil
-}
-
-// takePart returns the uncommitted records of one partition below end, or only the last of them if
-// that is a retry. The response stays open. A second transaction for these records still fails: at
-// first on the hold, and then because they are committed or rewound. The caller holds group.mu.
-func (h *Holder) takePart(ses *session, pollID string, end core.PartitionOffset) ([]*partitionDeliveries, error) {
-	open := ses.responses()
-	n := slices.Index(open, ses.responseContaining(pollID)) + 1
-	d := findDelivery(open[:n], end.Topic, end.Partition, end.Offset-1)
-	if d == nil {
-		return nil, core.ErrRevoked
-	}
-	err := h.commits.checkHeld(d, ses)
-	if err != nil {
-		return nil, err
-	}
-	if _, nacked := d.nacked[end.Offset-1]; nacked {
-		return nil, core.ErrRevoked
-	}
-	if d.retry != nil {
-		return []*partitionDeliveries{{retried: []*delivery{d}}}, nil
-	}
-	run := *d
-	run.to = end.Offset
-	return []*partitionDeliveries{{run: &run}}, nil
-}
-
 // placeInMemory places the holds for pollID, and returns them with the log of each.
 func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds []core.Hold, logs []*offsets.Log, err error) {
 	g := ses.group
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	var taken []*partitionDeliveries
 	responseID, end, isPartial := core.ParsePartialPollID(pollID)
-	if a := ses.responseContaining(responseID); a != nil && a.implicit {
+	if r := ses.deliveries.FindContaining(responseID); r != nil && r.Implicit {
 		return nil, nil, errImplicitHold
 	}
+	var taken map[core.PartitionName]offsets.Hold
 	if isPartial {
-		taken, err = h.takePart(ses, responseID, end)
+		taken, err = ses.deliveries.HoldPart(responseID, end)
 	} else {
-		taken, err = h.takeResponses(ses, pollID)
+		taken, err = ses.deliveries.Hold(pollID)
 	}
 	if errors.Is(err, core.ErrRevoked) || errors.Is(err, core.ErrUnknownPoll) {
 		return nil, nil, lostPoll(err)
@@ -143,20 +86,13 @@ func (h *Holder) placeInMemory(ses *session, pollID, transaction string) (holds 
 	if err != nil {
 		return nil, nil, err
 	}
-	for _, at := range taken {
-		hold := &offsets.Hold{Transaction: transaction, PollID: pollID}
-		if at.run != nil {
-			hold.Offset, hold.Version = at.run.to, at.run.version
-		}
-		for _, d := range at.retried {
-			if d.isRetryInFlight() {
-				hold.Retries = append(hold.Retries, d.to-1)
-			}
-		}
-		d := at.all()[0]
-		l := d.sub.offsets.Partition(d.partition)
-		h.store.SetHold(l, g.name, hold)
-		holds = append(holds, core.Hold{RoutedPartition: core.Routed(&d.sub.topic, d.partition), Group: g.name, Transaction: transaction, PollID: pollID})
+	for at, hold := range taken {
+		hold.Transaction = transaction
+		hold.PollID = pollID
+		sub := g.subs[at.Topic]
+		l := sub.offsets.Partition(at.Partition)
+		h.store.SetHold(l, g.name, &hold)
+		holds = append(holds, core.Hold{RoutedPartition: core.Routed(&sub.topic, at.Partition), Group: g.name, Transaction: transaction, PollID: pollID})
 		logs = append(logs, l)
 	}
 	return holds, logs, nil
@@ -188,26 +124,13 @@ func (h *Holder) resolveInMemory(l *offsets.Log, id core.Hold, commit bool) {
 	if hold != nil && commit {
 		l.CountSuccess(id.Group)
 	}
-	p := id.Partition
-	if hold == nil || sub == nil || !sub.bound || sub.topic.ID != id.TopicID || int(p) >= sub.topic.Partitions {
+	if hold == nil || !sub.has(id.TopicID, id.Partition) {
 		return
 	}
-	switch c := sub.cursors[p]; {
-	case c == nil:
-	case commit:
-		for _, offset := range hold.Retries {
-			delete(c.retries, offset)
-		}
-		c.next = max(c.next, hold.Offset)
-		sub.commitTo(p, c, max(c.committed, hold.Offset))
-	default:
-		sub.rewind(p, c)
-	}
+	sub.cursors.Resolve(id.Partition, hold, commit)
 	if commit {
 		h.metrics.committed(offsets.ByCommit, 1, 0)
 	}
-	sub.feed.set(p)
-	sub.wakeOwner(p, nil)
 }
 
 // List returns the holds on the loaded partitions that this broker leads. A poll loads its partitions.

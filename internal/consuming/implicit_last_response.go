@@ -26,17 +26,17 @@ import (
 func (ses *session) knowsLast() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	return ses.awaiting > 0 || !ses.lacksLast.Load() && !ses.lost
+	return ses.awaiting > 0 || !ses.lacksLast.Load() && !ses.deliveries.Lost
 }
 
 // markOvertaken records that the consumer polled another broker after this one's open response.
 func (ses *session) markOvertaken() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	ses.lost = false
+	ses.deliveries.Lost = false
 	ses.lacksLast.Store(true)
-	if ses.latest != nil {
-		ses.latest.overtaken = true
+	if latest := ses.latest(); latest != nil {
+		latest.overtaken = true
 	}
 }
 
@@ -44,7 +44,8 @@ func (ses *session) markOvertaken() {
 func (ses *session) isOvertaken() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	return ses.relayed == nil && ses.latest != nil && ses.latest.overtaken
+	latest := ses.latest()
+	return ses.relayed == nil && latest != nil && latest.overtaken
 }
 
 // hasLastPerBroker reports whether the consumer polls each broker separately, and so keeps a last
@@ -67,8 +68,8 @@ func (ar *ackRouter) advanceEpoch(ses *session) {
 func (ses *session) markStale() {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	for _, a := range ses.responses() {
-		a.stale = true
+	if latest := ses.latest(); latest != nil {
+		latest.stale = true
 	}
 	if ses.relayed != nil {
 		ses.relayed.stale = true
@@ -95,11 +96,11 @@ func (ses *session) currentEpoch() int64 {
 }
 
 // hasDirectResponse reports whether this broker's latest open response went directly to the consumer
-// and is not stale. For a proxied response, only the proxying broker knows whether it arrived.
+// and is not stale.
 func (ses *session) hasDirectResponse() bool {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	return ses.latest != nil && !ses.latest.proxied && !ses.latest.stale
+	return ses.latest().isDirect()
 }
 
 // relayedIsStale reports whether the relayed response can no longer be committed implicitly.

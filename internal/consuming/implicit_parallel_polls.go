@@ -31,7 +31,7 @@ func (ses *session) awaits() (responded func()) {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		ses.awaiting--
-		ses.lost = false
+		ses.deliveries.Lost = false
 		ses.lacksLast.Store(false)
 	})
 }
@@ -129,7 +129,7 @@ func (ar *ackRouter) directPollWindow(ses *session, since time.Time) time.Durati
 		return directPollGrace
 	case ses.pollsInParallel(now):
 		return ses.lastDirectPoll.Add(directPollGrace).Sub(now) // above 0
-	case ses.latest == nil || ses.latest.proxied:
+	case ses.latest() == nil || ses.latest().Proxied:
 		return 0 // no direct response to protect
 	case ses.lastDirectPoll.After(since):
 		return max(directPollGrace, ar.reads.Limits.Wait)

@@ -10,7 +10,7 @@ import (
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
-	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -82,27 +82,7 @@ func (ar *ackRouter) settleLocal(ctx context.Context, ses *session, durable bool
 	if !durable && ar.directPollWindow(ses, ar.cfg.Now()) > 0 {
 		return nil, nil // the next direct poll commits it
 	}
-	g := ses.group
-	g.mu.Lock()
-	if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
-		g.mu.Unlock()
-		return nil, err
-	}
-	a := ses.latest
-	mine := a != nil && a.received(nil)
-	if a != nil && !mine && durable && !a.proxied && !a.stale {
-		g.mu.Unlock()
-		return nil, errNotReceived
-	}
-	if mine && !durable {
-		_, _ = ar.commits.commitResponses(ses, a, offsets.ByPoll)
-	}
-	g.mu.Unlock()
-	if mine && durable {
-		list, err := ar.commits.commit(ctx, ses, core.Ack{Kind: core.AckLast}, core.PartialCommit{})
-		return partitionNames(list), err
-	}
-	return nil, nil
+	return ar.commits.settleLatest(ctx, ses, durable)
 }
 
 // settlePartial commits part of a consumer's last response at the peer that delivered it.
@@ -123,7 +103,7 @@ func (ar *ackRouter) settlePartial(ctx context.Context, ses *session, part core.
 	if failed != nil {
 		return failed
 	}
-	return errNothingUnacked
+	return deliveries.ErrNothingOpen
 }
 
 // settlePartialLocal commits part of this broker's last response to ses. It responds with false if

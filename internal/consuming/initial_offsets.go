@@ -106,25 +106,40 @@ func (bd *binder) initEach(ctx context.Context, name string, since time.Time, t 
 	return errors.Join(undecided, bd.store.Flush(ctx, logs))
 }
 
-// loadPartition loads the offsets for a claim and stores an initial offset if needed. It blocks on
+// isLoaded reports whether p can be read in a generation without loadPartition: its offsets are loaded,
+// and the group has an initial offset. The caller holds group.mu.
+func (sub *subscription) isLoaded(p topology.Partition, version topology.Version) bool {
+	if !sub.offsets.IsLoaded(p, version) {
+		return false
+	}
+	cursor := sub.cursors.Cursor(p)
+	hasCursor := cursor != nil && cursor.Version == version
+	if hasCursor || sub.sparse {
+		return true
+	}
+	_, isStored := sub.Stored(p)
+	return isStored
+}
+
+// loadPartition loads the offsets of p, and stores an initial offset if needed. It blocks on
 // I/O.
-func (bd *binder) loadPartition(ctx context.Context, cl *claim) error {
-	if _, err := bd.store.Load(cl.offsets, cl.partition); err != nil {
+func (bd *binder) loadPartition(ctx context.Context, sub *subscription, t topology.Topic, tp *offsets.Topic, p topology.Partition) error {
+	if _, err := bd.store.Load(tp, p); err != nil {
 		return err
 	}
-	g := cl.sub.group
+	g := sub.group
 	g.mu.Lock()
-	pol, since := cl.sub.initialPolicy, cl.sub.since
-	sparse := cl.sub.sparse
+	pol, since := sub.initialPolicy, sub.since
+	sparse := sub.sparse
 	g.mu.Unlock()
 	if sparse {
 		return nil
 	}
-	err := bd.initEach(ctx, g.name, since, cl.topic, []topology.Partition{cl.partition}, func(log topology.LogID) (topology.Offset, error) {
+	err := bd.initEach(ctx, g.name, since, t, []topology.Partition{p}, func(log topology.LogID) (topology.Offset, error) {
 		return bd.offsetAtRegistration(ctx, log, pol, since)
 	})
 	if err != nil {
-		return fmt.Errorf("initialize the offset of group %q on %s/%d: %w", g.name, cl.topic.Name, cl.partition, err)
+		return fmt.Errorf("initialize the offset of group %q on %s/%d: %w", g.name, t.Name, p, err)
 	}
 	return nil
 }

@@ -76,30 +76,3 @@ func hasRecordIn(b data.Batch, r data.OffsetRange) bool {
 	records, _ := new(recordbatch.Decoder).Decode(b.Bytes) // a poll also skips a corrupt batch
 	return len(records) > 0 && records[len(records)-1].Offset >= r.From
 }
-
-// keyOrderLimit returns the first offset of a claim that the group must not get yet. It covers the
-// records that were read before the call.
-func (c *collector) keyOrderLimit(ctx context.Context, log topology.LogID, t *readProgress) (topology.Offset, error) {
-	limit, err := c.dp.keyOrder.Limit(ctx, keyorder.Reader{Name: c.ses.group.name}, log, t.next)
-	t.waits = err == nil && limit <= t.next
-	return limit, err
-}
-
-// cutAt drops the part of a read from limit on. No batch with records spans a boundary.
-func cutAt(r *fetch.Result, from, limit topology.Offset) {
-	if r.Next <= limit {
-		return
-	}
-	r.Next = max(from, limit)
-	isBeyond := func(b data.Batch) bool { return limit <= from || b.Header.BaseOffset >= limit }
-	if i := slices.IndexFunc(r.Batches, isBeyond); i >= 0 {
-		r.Batches = r.Batches[:i]
-	}
-	var damaged []data.OffsetRange
-	for _, d := range r.Damaged {
-		if d.From < r.Next {
-			damaged = append(damaged, data.OffsetRange{From: d.From, To: min(d.To, r.Next)})
-		}
-	}
-	r.Damaged = damaged
-}

@@ -18,11 +18,10 @@ import (
 // membership is the table of groups and sessions on this broker. It does no I/O.
 type membership struct {
 	*env
-	idle     *groupstate.IdleClock
-	assigner *assigner
-	feeds    *feedIndex
-	probes   *prober
-	pools    memberPools
+	idle   *groupstate.IdleClock
+	feeds  *feedIndex
+	pools  memberPools
+	assign func(topic string, partitions int, members []string) []int32 // replaced in tests
 
 	mu           sync.RWMutex
 	groups       map[string]*group // those with members
@@ -193,20 +192,21 @@ func (ms *membership) admit(r registration) (ses, old *session, err error) {
 	}
 	g := ms.groups[r.Group]
 	if g == nil {
-		g = newGroup(r.Group)
+		g = newGroup(ms, r.Group)
 		ms.groups[r.Group] = g
 	}
 	ses = &session{
 		id: r.ID, owner: r.owner, group: g, conn: r.Conn, client: r.Client, topics: slices.Clone(r.Topics), policy: r.Policy, registered: registered,
 		liveness:  liveness{timeout: r.IdleTimeout},
 		routing:   routing{polledPeers: map[topology.Ordinal]struct{}{}},
-		unacked:   unacked{pollIDPrefix: ms.newPollIDPrefix()},
 		pollState: pollState{gate: make(chan struct{}, 1), wake: make(chan struct{}, 1), sequences: map[topology.Ordinal]int64{}},
 		parked:    parkedPolls{byPeer: map[topology.Ordinal]*parkedPoll{}, reports: map[topology.Ordinal]*time.Timer{}},
 	}
 	ses.explicit.Store(r.Explicit)
+	prefix := ms.newPollIDPrefix()
 	g.mu.Lock()
-	ms.feeds.unbound.Add(int64(g.add(ses)))
+	begun := g.add(ses, prefix)
+	ms.feeds.unbound.Add(int64(begun))
 	ms.reconnect(ses)
 	if r.fromPeer {
 		ses.epoch = r.epoch

@@ -10,7 +10,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// This file implements groupadmin.Members, which keeps group.mu within this package.
+// This file implements the views of membership that the packages below have. They never see group.mu.
 
 // Describe implements groupadmin.Members.
 func (ms *membership) Describe(name string) (a groupadmin.Assignment, ok bool) {
@@ -22,7 +22,7 @@ func (ms *membership) Describe(name string) (a groupadmin.Assignment, ok bool) {
 	defer g.mu.Unlock()
 	subs := g.sortedSubs()
 	for _, sub := range subs {
-		ms.assigner.reassign(sub)
+		sub.reassign()
 	}
 	a.Epoch, a.Owners = g.epoch, map[topology.LogID]string{}
 	count := map[string]int{}
@@ -81,7 +81,7 @@ func (ms *membership) Owner(name, topic string, p topology.Partition) (member st
 	if sub == nil {
 		return "", false
 	}
-	ms.assigner.reassign(sub) // a member that hangs sends no poll that would do so
+	sub.reassign() // a member that hangs sends no poll that would do so
 	return sub.owners.of(p), sub.bound
 }
 
@@ -89,13 +89,15 @@ func (ms *membership) Owner(name, topic string, p topology.Partition) (member st
 func (ms *membership) Seek(name string, t *topology.Topic, changes []topology.PositionChange, force bool, store func()) (live int) {
 	g, unlock := ms.lockGroup(name)
 	defer unlock()
-	if live = g.live(); live > 0 && !force {
+	live = g.live()
+	if live > 0 && !force {
 		return live
 	}
 	store()
-	if sub := g.subs[t.Name]; sub != nil && sub.bound && sub.topic.ID == t.ID {
-		for _, c := range changes {
-			sub.seek(c.Partition, c.To)
+	sub := g.subs[t.Name]
+	for _, c := range changes {
+		if sub.has(t.ID, c.Partition) { // the cursor of a partition that was just added will start at the stored offset
+			sub.cursors.Seek(c.Partition, c.To)
 		}
 	}
 	g.wakeAll()
@@ -140,4 +142,34 @@ func (ms *membership) DeleteOffsets(name string, stored []offsets.GroupOffset) (
 		return nil, fmt.Errorf("%w: group %q has live members", topology.ErrConflict, name)
 	}
 	return logs, nil
+}
+
+// IsMember implements blocked.Members.
+func (ms *membership) IsMember(name, id string) bool {
+	g := ms.groupOrEmpty(name)
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.members[id] != nil
+}
+
+// Revoke implements blocked.Members.
+func (ms *membership) Revoke(name string, t *topology.Topic, p topology.Partition, change func(delivered topology.Offset) (topology.Offset, error)) error {
+	g, unlock := ms.lockGroup(name)
+	defer unlock()
+	sub := g.subs[t.Name]
+	if !sub.has(t.ID, p) {
+		_, err := change(0)
+		return err
+	}
+	var delivered topology.Offset
+	if c := sub.cursors.Cursor(p); c != nil {
+		delivered = c.Next()
+	}
+	committed, err := change(delivered)
+	if err != nil {
+		return err
+	}
+	sub.cursors.Seek(p, committed)
+	g.wakeAll()
+	return nil
 }

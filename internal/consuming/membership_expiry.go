@@ -38,7 +38,7 @@ func (ms *membership) expireSession(ses *session, now time.Time) {
 		ses.group.mu.Unlock()
 		ms.keepExpired(l)
 	}
-	ms.probes.sessionFailed(ses)
+	ses.fail()
 	gone, off := ms.detach(ses)
 	ms.mu.Unlock()
 	ms.afterDetach(ses, "idle", gone, off)
@@ -61,7 +61,7 @@ type expiredSession struct {
 func snapshotSession(ses *session) *expiredSession {
 	l := &expiredSession{
 		registration: registration{owner: ses.owner, JoinRequest: core.JoinRequest{ID: ses.id, Group: ses.group.name, Topics: ses.topics, Policy: ses.policy, Conn: ses.conn, Client: ses.client}},
-		hadUnacked:   len(ses.responses()) > 0 || ses.lost,
+		hadUnacked:   len(ses.deliveries.Responses()) > 0 || ses.deliveries.Lost,
 		fresh:        map[string]bool{},
 	}
 	for _, sub := range ses.subs {
@@ -74,7 +74,7 @@ func snapshotSession(ses *session) *expiredSession {
 
 // resume restores the state of l into a new session. The caller holds group.mu.
 func (ses *session) resume(l *expiredSession) {
-	ses.lost = l.hadUnacked
+	ses.deliveries.Lost = l.hadUnacked
 	for _, sub := range ses.subs {
 		if l.fresh[sub.name] && !sub.bound {
 			sub.fresh = true

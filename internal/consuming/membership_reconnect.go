@@ -12,7 +12,7 @@ import (
 
 // disconnect ends a session whose connection closed, and starts its grace period if there is one.
 func (ms *membership) disconnect(ses *session) {
-	ms.probes.sessionFailed(ses)
+	ses.fail()
 	ms.mu.Lock()
 	if ms.cfg.RejoinGrace <= 0 || !ms.pools.disconnected.Allows(ses.owner, 1) {
 		gone, off := ms.detach(ses)

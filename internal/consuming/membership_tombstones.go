@@ -14,7 +14,7 @@ import (
 type leaveNotice struct {
 	consumerKey
 	At     int64 `json:"at"`               // ms since the epoch
-	Failed bool  `json:"failed,omitempty"` // not a clean leave; see sessionFailed
+	Failed bool  `json:"failed,omitempty"` // not a clean leave; see session.fail
 }
 
 // tombstone records a leave, so that gossip from a broker that missed it cannot revive the member.
@@ -49,7 +49,7 @@ func (ms *membership) applyLeave(g leaveNotice) {
 	ms.addTombstone(g)
 	if ses, err := ms.find(g.consumerKey, nil); err == nil && ses.registeredMS() <= g.At {
 		if g.Failed {
-			ms.probes.sessionFailed(ses)
+			ses.fail()
 		}
 		ms.remove(ses, "goodbye through another broker")
 	}

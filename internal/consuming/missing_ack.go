@@ -68,30 +68,18 @@ func (ses *session) reportOpen() (report openResponses) {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
 	if ses.relayed != nil {
-		report.Sent = append(report.Sent, ses.relayed.id)
+		report.Sent = append(report.Sent, ses.relayed.ID)
 	}
-	for _, a := range ses.responses() {
-		if a.number <= ses.isolation.beforeRegister {
+	for _, r := range ses.deliveries.Responses() {
+		if ses.deliveries.PredatesRegistration(r) {
 			continue
 		}
-		if !a.proxied {
-			report.Sent = append(report.Sent, a.id)
+		if !r.Proxied {
+			report.Sent = append(report.Sent, r.ID)
 		}
-		if slices.ContainsFunc(a.deliveries, delivery.isUnsettled) {
-			report.Unsettled = append(report.Unsettled, a.id)
+		if r.NeedsAck() {
+			report.Unsettled = append(report.Unsettled, r.ID)
 		}
 	}
 	return report
-}
-
-// isUnsettled reports whether the consumer still holds a record of d that it has neither committed nor
-// nacked. The caller holds group.mu.
-func (d delivery) isUnsettled() bool {
-	switch {
-	case !d.isCurrent():
-		return false
-	case d.retry != nil:
-		return d.isRetryInFlight()
-	}
-	return d.cursor.committed < d.to && len(d.nacked) < d.records
 }

@@ -1,9 +1,6 @@
 package consuming
 
 import (
-	"context"
-
-	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
 
@@ -35,13 +32,9 @@ func (s *Service) defineCalls(set *call.Set) peerCalls {
 		member:   call.New(set, "consumers/scoped-member", s.registrar.handleMember),
 		open:     call.New(set, "consumers/open", s.acks.handleOpen),
 		history:  call.New(set, "consumers/before", s.binder.handleHistory).WithTimeout(s.cluster.PeerTimeout),
-		probe:    call.NewFrom(set, "consumers/probe", s.handleProbe),
+		probe:    call.NewFrom(set, "consumers/probe", s.dispatcher.handleProbe),
 	}
 }
 
 // Calls returns the handlers of the calls between brokers.
 func (s *Service) Calls() call.Handlers { return s.calls.set.Calls() }
-
-func (s *Service) handleProbe(_ context.Context, from topology.Ordinal, c probeCall) (bool, error) {
-	return s.probes.objects(s.members.groupOrEmpty(c.Group), from, c), nil
-}

@@ -3,11 +3,11 @@ package consuming
 import (
 	"context"
 	"errors"
-	"fmt"
 	"slices"
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/consuming/redelivery"
@@ -18,10 +18,8 @@ import (
 // dispatcher serves polls from the partitions that this broker leads.
 type dispatcher struct {
 	*env
-	assigner   *assigner
-	feeds      *feedIndex
+	members    *membership
 	commits    *committer
-	probes     *prober
 	binder     *binder
 	redelivery *redelivery.Scheduler
 }
@@ -39,7 +37,7 @@ type pollResult struct {
 	outcome        core.PollOutcome
 	ack            core.AckResult
 	id             string          // poll id
-	response       *response       // with records only
+	response       *transfer       // with records only
 	body           *fetch.Response // with records only; to be released
 	damaged        []core.LostRange
 	waited         time.Duration
@@ -78,7 +76,7 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	}
 	var assigned uint64
 	if q.Local && q.Wait > 0 {
-		assigned = dp.assigner.hash(ses)
+		assigned = ses.assignmentHash()
 	}
 	for recheck := firstRecheck; ; ready = true {
 		if q.Local && q.continues == 0 && dp.clusterGrew(ses) {
@@ -106,7 +104,7 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 		if err != nil || limit == 0 || p.leadersChanged {
 			break
 		}
-		if q.Local && dp.assigner.hash(ses) != assigned {
+		if q.Local && ses.assignmentHash() != assigned {
 			p.outcome, p.reassigned = core.PollEmpty, true
 			break
 		}
@@ -117,8 +115,10 @@ func (dp *dispatcher) poll(ctx context.Context, ses *session, q *pollQuery) (pol
 	}
 	p.waited = w.waited
 	if err == nil && p.outcome != core.PollSuperseded {
-		p.id = ses.pollID(number)
-		ses.recordResult(number, p.outcome == core.PollRecords)
+		p.id = ses.deliveries.PollID(number)
+		ses.group.mu.Lock()
+		ses.deliveries.EndPoll(number, p.outcome == core.PollRecords)
+		ses.group.mu.Unlock()
 	}
 	p.retryNow = q.Wait > 0 && p.outcome == core.PollEmpty && !p.leadersChanged || p.reassigned
 	return p, err
@@ -208,44 +208,40 @@ func (dp *dispatcher) applyAck(ctx context.Context, ses *session, ack core.Ack) 
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if ack.Kind == core.AckLast {
-		if err := ses.awaitReceipt(ctx, &ses.latest); err != nil {
+		if err := ses.awaitReceipt(ctx, ses.latest); err != nil {
 			return "", err
 		}
 	}
 	if ses.closed {
 		return "", core.ErrNotRegistered
 	}
-	ses.lost = false
-	a := ses.latest
-	if ack.Kind == core.AckID {
-		a = ses.response(ack.ID)
-	}
-	defer ses.keepPrefetched(ack.Prefetched)
-	defer dp.countRestart(ses, ack)
+	consumer := ses.deliveries
+	consumer.Lost = false
+	var acked *deliveries.Response
 	switch {
-	case ack.Kind == core.AckID && a != nil, ack.Kind == core.AckLast && a != nil && a.received(core.CallerFrom(ctx).Conn):
-		dp.commits.recordAck(ctx, ses)
-		if rejected, _ := dp.commits.commitResponses(ses, a, offsets.ByPoll); len(rejected) > 0 {
-			return core.AckPartial, nil
-		}
-		return core.AckCommitted, nil
 	case ack.Kind == core.AckID:
-		switch n := ses.numberOf(ack.ID); {
-		case n == 0:
-			return core.AckUnknown, nil
-		case n == ses.empty && len(ses.responses()) == 0:
-			return core.AckCommitted, nil // the response was empty
-		case n == ses.committed && len(ses.rejected) > 0:
-			return core.AckPartial, nil
-		case n == ses.empty, n == ses.committed:
-			return core.AckRepeated, nil
-		case ses.responseContaining(ack.ID) != nil:
-			return core.AckPartial, nil // merged into a newer response and committed with it
-		}
-		return core.AckUnknown, nil
-	default:
-		return "", nil
+		acked = consumer.Find(ack.ID)
+	case ack.Kind == core.AckLast && ses.latest().received(core.CallerFrom(ctx).Conn):
+		acked = consumer.Latest()
 	}
+	var result core.AckResult
+	switch {
+	case acked != nil:
+		ses.ackedBy = peerOf(ctx)
+		ses.ackedAt = dp.cfg.Now()
+		rejected, _ := dp.commits.commitUpTo(ses, acked, offsets.ByPoll)
+		result = core.AckCommitted
+		if len(rejected) > 0 {
+			result = core.AckPartial
+		}
+	case ack.Kind == core.AckID:
+		result = consumer.RepeatedAck(ack.ID)
+	}
+	if ack.Kind != core.AckID && len(ack.Prefetched) == 0 {
+		ses.countRestart()
+	}
+	consumer.KeepUpTo(consumer.NewestOf(ack.Prefetched))
+	return result, nil
 }
 
 // gather fills p.body from the partitions that ses owns and opens the response. Without records it
@@ -264,10 +260,7 @@ func (dp *dispatcher) gather(ctx context.Context, ses *session, number uint64, q
 
 // gatherInto is one attempt of gather. It releases body and mem unless it finds records.
 func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint64, q *pollQuery, body *fetch.Response, mem *fetch.Reservation, p *pollResult) (core.PollOutcome, error) {
-	c := newCollector(dp, ses, number, body, q, mem)
-	c.response.conn, c.response.proxied, c.response.proxy, c.response.created = core.CallerFrom(ctx).Conn, fromPeer(ctx), peerOf(ctx), dp.cfg.Now()
-	c.response.implicit = ses.acksImplicitly(ctx)
-	c.response.stale = !c.response.implicit && !c.response.proxied
+	c := newCollector(ctx, dp, ses, number, body, q, mem)
 	defer func() {
 		c.work.Release()
 		if p.response != nil {
@@ -277,7 +270,8 @@ func (dp *dispatcher) gatherInto(ctx context.Context, ses *session, number uint6
 		}
 	}()
 	c.collect(ctx)
-	p.records, p.renewing = q.MaxRecords-c.records, errors.Is(c.notLed, clusterview.ErrLeaseRenewing)
+	p.records = q.MaxRecords - c.records
+	p.renewing = errors.Is(c.notLed, clusterview.ErrLeaseRenewing)
 	p.damaged = slices.Compact(append(p.damaged, c.damaged...))
 	var err error
 	p.response, p.outcome, err = c.finish(ctx)
@@ -292,17 +286,17 @@ func (dp *dispatcher) respond(respond core.Responder[core.PollResult], ses *sess
 	if p.body != nil {
 		defer p.body.Release()
 	}
-	res := &core.PollResult{Outcome: p.outcome, ID: p.id, Ack: p.ack, Damaged: p.damaged, RetryNow: p.retryNow, Assignment: dp.assigner.hash(ses)}
+	res := &core.PollResult{Outcome: p.outcome, ID: p.id, Ack: p.ack, Damaged: p.damaged, RetryNow: p.retryNow, Assignment: ses.assignmentHash()}
 	res.Unreachable = p.unreachable
-	if res.Outcome == core.PollRecords && dp.stillLeading(p.response) != nil {
-		dp.markWritten(ses, p.response, false)
+	if res.Outcome == core.PollRecords && !dp.stillLeads(p.response) {
+		ses.markWritten(p.response, false)
 		res.Outcome = core.PollNotLeader
 	}
 	dp.metrics.polled(res.Outcome, p.waited)
 	complete := false
 	if res.Outcome == core.PollRecords {
 		res.Payload = p.body.Payload()
-		defer func() { dp.markWritten(ses, p.response, complete) }()
+		defer func() { ses.markWritten(p.response, complete) }()
 	}
 	complete = dp.send(respond, res)
 	return nil
@@ -317,32 +311,28 @@ func (dp *dispatcher) send(respond core.Responder[core.PollResult], res *core.Po
 	return err == nil
 }
 
-// markWritten records the end of the write of a, and releases its records if it was incomplete (D1).
-func (dp *dispatcher) markWritten(ses *session, a *response, complete bool) {
-	g := ses.group
-	g.mu.Lock()
-	defer g.mu.Unlock()
+// markWritten records the end of the write of t, and releases its records if it was incomplete (D1).
+func (ses *session) markWritten(t *transfer, complete bool) {
+	ses.group.mu.Lock()
+	defer ses.group.mu.Unlock()
 	if complete {
-		a.written = true
-	} else if ses.latest == a {
-		ses.abandon(a)
+		t.written = true
+	} else if ses.latest() == t {
+		ses.abandon(t)
 	}
-	close(a.done)
+	close(t.done)
 }
 
-// stillLeading checks the lease of every partition in a just before it is written (P8).
-func (dp *dispatcher) stillLeading(a *response) error {
-	for i := range a.deliveries {
-		d := &a.deliveries[i]
-		v, err := dp.cluster.Lease.Serve(d.start)
-		if err == nil && v != d.cursor.version {
-			err = topology.ErrNotLeader
-		}
-		if err != nil {
-			return fmt.Errorf("deliver %s/%d: %w", d.sub.name, d.partition, err)
+// stillLeads checks the lease of every partition in t just before it is written (P8).
+func (dp *dispatcher) stillLeads(t *transfer) bool {
+	for i := range t.Deliveries {
+		cursor := t.Deliveries[i].Cursor
+		version, err := dp.cluster.Lease.Serve(cursor.Start)
+		if err != nil || version != cursor.Version {
+			return false
 		}
 	}
-	return nil
+	return true
 }
 
 // waiter lets a poll wait for records.
@@ -415,16 +405,5 @@ func (w *waiter) sleep(ctx context.Context, now core.PollOutcome, limit time.Dur
 		return false, core.PollDraining, nil
 	case <-ctx.Done():
 		return false, now, ctx.Err()
-	}
-}
-
-// countRestart is called before a poll releases the responses that ack leaves unacknowledged. If
-// they predate the last registration, the consumer has restarted. The caller holds group.mu.
-func (dp *dispatcher) countRestart(ses *session, ack core.Ack) {
-	if len(ack.Prefetched) > 0 || ack.Kind == core.AckID {
-		return
-	}
-	if open := ses.responses(); len(open) > 0 && open[0].number <= ses.isolation.beforeRegister {
-		dp.probes.countTimeout(ses)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/core"
 )
@@ -31,7 +32,7 @@ func (dp *dispatcher) respondAndFollow(ctx context.Context, respond core.Respond
 		q.MaxBytes -= res.Len()
 		q.MaxRecords -= p.records
 		q.Wait = until.Sub(dp.cfg.Now())
-		res.More = res.Outcome == core.PollRecords && results < maxPrefetched && q.MaxBytes > 0 && q.MaxRecords > 0 && q.Wait > 0
+		res.More = res.Outcome == core.PollRecords && results < deliveries.MaxPrefetched && q.MaxBytes > 0 && q.MaxRecords > 0 && q.Wait > 0
 		n, err := respond(res)
 		more = res.More && err == nil
 		return n, err
@@ -48,10 +49,7 @@ func (dp *dispatcher) respondAndFollow(ctx context.Context, respond core.Respond
 func (ses *session) keepOpen() (ready bool) {
 	ses.group.mu.Lock()
 	defer ses.group.mu.Unlock()
-	if ses.latest != nil {
-		ses.prefetched, ses.latest = append(ses.prefetched, ses.latest), nil
-		ses.mergeOldest()
-	}
+	ses.deliveries.KeepAll()
 	for _, sub := range ses.subs {
 		if !sub.bound {
 			continue

@@ -6,6 +6,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
@@ -19,7 +20,7 @@ func TestFollowingPollEnds(t *testing.T) {
 		atSecond func(w *testBroker, id string) error // runs while the second result is written
 		want     int                                  // deliveries
 	}{
-		{name: "delivery limit", want: maxPrefetched},
+		{name: "delivery limit", want: deliveries.MaxPrefetched},
 		{name: "maxRecords", limits: core.FetchLimits{MaxRecords: 3}, want: 3},
 		{name: "maxBytes", limits: core.FetchLimits{MaxBytes: 1}, want: 1},
 		{name: "window", want: 3, atSecond: func(*testBroker, string) error {

@@ -2,79 +2,100 @@ package consuming
 
 import (
 	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// readRetry is a retry that was appended to a response.
-type readRetry struct {
-	retry   *offsets.Retry
-	version topology.Version
+// claimRetries selects the retries to deliver under cl and the offsets that normal reading skips.
+// The caller holds group.mu.
+func (c *collector) claimRetries(cl *claim, now time.Time) {
+	l := cl.offsets.Lookup(cl.partition)
+	if l == nil {
+		return
+	}
+	group := c.ses.group.name
+	cl.due, cl.excluded = l.Due(group, now.UnixMilli())
+	cl.due = slices.DeleteFunc(cl.due, func(r *offsets.Retry) bool {
+		dead, undecided := c.dp.settings.IsDead(offsets.GroupLog{Log: l, Group: group}, r)
+		if dead || undecided || cl.IsUnsettledRetry(r.Offset) {
+			return true
+		}
+		if c.withholds(r) {
+			cl.sub.MarkReady(cl.partition)
+			return true
+		}
+		return false
+	})
 }
 
-func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress, r *offsets.Retry) error {
+// fillRetries appends the due retries, each as a separate delivery.
+func (c *collector) fillRetries(ctx context.Context, cl *claim, t *readProgress) {
+	for _, r := range cl.due {
+		if c.full || ctx.Err() != nil {
+			t.more = true
+			return
+		}
+		fits, err := c.appendRetry(ctx, cl, t, r)
+		switch {
+		case err == nil && !fits:
+			c.full = true
+			t.more = true
+		case errors.Is(err, fetch.ErrNoRecord):
+			if l := cl.offsets.Lookup(cl.partition); l != nil && l.Retry(c.ses.group.name, r.Offset) == r {
+				c.dp.redelivery.DropRetry(l, c.ses.group.name, &cl.topic, r)
+			}
+		case err != nil:
+			c.fail(fmt.Errorf("read %s/%d at %d: %w", cl.topic.Name, cl.partition, r.Offset, err))
+			t.failed = true
+		}
+	}
+}
+
+// appendRetry appends the record of r, and reports whether it fit.
+func (c *collector) appendRetry(ctx context.Context, cl *claim, t *readProgress, r *offsets.Retry) (fits bool, _ error) {
 	if c.records <= 0 || c.bytes <= 0 || c.isExhausted() {
-		c.full, t.more = true, true
-		return nil
+		return false, nil
 	}
-	var (
-		cost    int
-		version topology.Version
-	)
-	if f, ok := c.body.Encoder.(core.BatchEncoder); ok {
+	if e, ok := c.body.Encoder.(core.BatchEncoder); ok {
 		batch, err := c.dp.reader.BatchAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
-		if err != nil {
-			return err
+		if err != nil || !c.reserveBatch(len(batch.Bytes)) {
+			return false, err
 		}
-		cost, version = len(batch.Bytes), batch.Header.Version
-		if cost > c.bytes && !c.isEmpty() || !c.work.Reserve(cost, cost+fetch.MaxRecordEnvelope) || !f.AppendBatch(&core.BatchRun{
+		version := batch.Header.Version
+		run := core.BatchRun{
 			Topic: &cl.topic, Partition: cl.partition, Version: version, First: r.Offset, Next: r.Offset + 1, Deliveries: r.NextDelivery(), Batch: batch.Bytes,
-		}) {
-			c.full, t.more = true, true
-			return nil
 		}
-	} else {
-		record, v, err := c.dp.reader.RecordAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
-		if err != nil {
-			return err
+		if !e.AppendBatch(&run) {
+			return false, nil
 		}
-		one := []recordbatch.Record{*record}
-		n, b := c.fitting(cl.topic.Name, one, t)
-		if n == 0 {
-			c.full, t.more = true, true
-			return nil
-		}
-		before := c.body.Mark()
-		c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: v, Deliveries: r.NextDelivery(), Records: one})
-		if c.body.Mark() == before {
-			return fetch.ErrNoRecord // not representable in this encoding; it would retry forever
-		}
-		cost, version = b, v
+		t.Retries = append(t.Retries, deliveries.ReadRetry{Retry: r, Version: version})
+		c.charge(1, len(batch.Bytes))
+		return true, nil
 	}
-	t.retries = append(t.retries, readRetry{r, version})
-	t.bytes += cost
-	c.bytes -= cost
-	c.records--
-	return nil
-}
 
-// recordRetries turns the appended retries into deliveries. The caller holds group.mu and has
-// validated the claim.
-func (c *collector) recordRetries(cl *claim, t *readProgress) {
-	cur := cl.cursor
-	for _, a := range t.retries {
-		if cur.retries == nil {
-			cur.retries = map[topology.Offset]*offsets.Retry{}
-		}
-		cur.retries[a.retry.Offset] = a.retry
-		c.response.deliveries = append(c.response.deliveries, delivery{
-			sub: cl.sub, partition: cl.partition, start: cl.topic.PartitionToken(cl.partition), cursor: cur, epoch: cl.epoch,
-			to: a.retry.Offset + 1, version: a.version, retry: a.retry,
-		})
+	record, version, err := c.dp.reader.RecordAt(ctx, &cl.topic, cl.partition, r.Offset, c.work)
+	if err != nil {
+		return false, err
 	}
-	cl.sub.moveTo(cl.partition, cur, cur.next)
+	one := []recordbatch.Record{*record}
+	n, cost := c.fitting(cl.topic.Name, one, t)
+	if n == 0 {
+		return false, nil
+	}
+	before := c.body.Mark()
+	c.body.Append(&core.RecordRun{Topic: &cl.topic, Partition: cl.partition, Version: version, Deliveries: r.NextDelivery(), Records: one})
+	if c.body.Mark() == before {
+		return false, fetch.ErrNoRecord // not representable in this encoding; it would retry forever
+	}
+	t.Retries = append(t.Retries, deliveries.ReadRetry{Retry: r, Version: version})
+	c.charge(1, cost)
+	return true, nil
 }

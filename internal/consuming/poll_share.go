@@ -119,7 +119,7 @@ func (c *collector) readyPartitions() map[topology.LogID]topology.Offset {
 				continue
 			}
 			if c.dp.cluster.Leads(sub.topic, p) {
-				ready[sub.topic.Log(p)] = c.nextOffset(sub, p)
+				ready[sub.topic.Log(p)] = nextOffset(sub, p)
 			}
 		}
 	}
@@ -127,12 +127,12 @@ func (c *collector) readyPartitions() map[topology.LogID]topology.Offset {
 }
 
 // nextOffset returns where the group would continue to read p. The caller holds group.mu.
-func (c *collector) nextOffset(sub *subscription, p topology.Partition) topology.Offset {
-	if cur := sub.cursors[p]; cur != nil {
-		return cur.next
+func nextOffset(sub *subscription, p topology.Partition) topology.Offset {
+	if cursor := sub.cursors.Cursor(p); cursor != nil {
+		return cursor.Next()
 	}
-	stored, _ := c.dp.store.Get(sub.offsets, p, sub.group.name)
-	return stored.Offset
+	stored, _ := sub.Stored(p)
+	return stored
 }
 
 // hasPassed reports whether s has visited a partition, in a session with so many topics.

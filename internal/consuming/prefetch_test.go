@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
@@ -77,7 +78,7 @@ func TestManyPrefetchedResponses(t *testing.T) {
 	topic := w.topics.Create("t", 3)
 	w.register("c", "g", earliest, "t")
 	ids := []string{"none"}
-	for i := range 3 * maxPrefetched {
+	for i := range 3 * deliveries.MaxPrefetched {
 		w.produce(topic, topology.Partition(i%3), fmt.Sprint(i))
 		q := "ack=none"
 		if i > 0 {
@@ -93,18 +94,18 @@ func TestManyPrefetchedResponses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(ses.prefetched); n > maxPrefetched {
-		t.Errorf("%d answers are kept, more than %d", n, maxPrefetched)
+	if n := len(ses.deliveries.Responses()) - 1; n > deliveries.MaxPrefetched {
+		t.Errorf("%d answers are kept before the latest, more than %d", n, deliveries.MaxPrefetched)
 	}
-	if r := w.poll("c", "ack="+ids[2], "ahead="+ids[len(ids)-1]); r.header.Get(ackHeader) != "partial" || len(ses.responses()) < maxPrefetched {
-		t.Errorf("ack of an old answer: %s, %d are open", r.header.Get(ackHeader), len(ses.responses()))
+	if r := w.poll("c", "ack="+ids[2], "ahead="+ids[len(ids)-1]); r.header.Get(ackHeader) != "partial" || len(ses.deliveries.Responses()) < deliveries.MaxPrefetched {
+		t.Errorf("ack of an old answer: %s, %d are open", r.header.Get(ackHeader), len(ses.deliveries.Responses()))
 	}
 	if r := w.poll("c", "ack="+ids[len(ids)-1]); r.status != http.StatusNoContent || r.header.Get(ackHeader) != "committed" {
 		t.Errorf("ack: %d, %s", r.status, r.header.Get(ackHeader))
 	}
 	for p := range topology.Partition(3) {
-		if got := w.committed("g", topic, p); got != maxPrefetched {
-			t.Errorf("partition %d is committed up to %d, want %d", p, got, maxPrefetched)
+		if got := w.committed("g", topic, p); got != deliveries.MaxPrefetched {
+			t.Errorf("partition %d is committed up to %d, want %d", p, got, deliveries.MaxPrefetched)
 		}
 	}
 }
@@ -118,7 +119,7 @@ func TestPartsOfOldResponses(t *testing.T) {
 		w.produce(topic, 0, v)
 	}
 	old := w.poll("c", "ack=none", "chunks=all")
-	for i, id := 0, old.id(); i < 2*maxPrefetched; i++ {
+	for i, id := 0, old.id(); i < 2*deliveries.MaxPrefetched; i++ {
 		w.produce(topic, 1, fmt.Sprint(i))
 		id = w.poll("c", "ack=none", "ahead="+id).id()
 	}

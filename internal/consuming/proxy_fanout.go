@@ -3,6 +3,7 @@ package consuming
 import (
 	"context"
 	"errors"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -63,7 +64,7 @@ func (a *fanout) unreachableLeaders() []topology.Ordinal {
 	leaders := slices.Clone(a.failed)
 	cluster := a.px.cfg.Cluster
 	live := cluster.Peers.Live()
-	for _, start := range a.px.assigner.ownedTokens(a.ses) {
+	for _, start := range a.ses.ownedTokens() {
 		leader, err := cluster.Leaders.Leader(start)
 		if err == nil && leader != cluster.Self && !slices.Contains(live, leader) {
 			leaders = append(leaders, leader)
@@ -198,7 +199,45 @@ func (a *fanout) drop(b *branch) {
 		b.remote.release()
 		a.px.peers.reportDropped(a.ses, b.remote.ID)
 	} else {
-		a.px.dispatcher.markWritten(a.ses, b.polled.response, false)
+		a.ses.markWritten(b.polled.response, false)
 		b.polled.body.Release()
+	}
+}
+
+// releaseAtFormerLeaders polls each peer that this broker has polled for the consumer, but that no
+// longer leads any of its partitions. A response from there may never have reached the consumer, and
+// would delay a handover until it times out: only the next poll at a broker releases it.
+func (a *fanout) releaseAtFormerLeaders(ctx context.Context, leaders []topology.Ordinal) {
+	ses, g := a.ses, a.ses.group
+	g.mu.Lock()
+	for _, peer := range leaders {
+		ses.polledPeers[peer] = struct{}{}
+	}
+	var former []topology.Ordinal
+	if len(ses.polledPeers) > len(leaders) {
+		former = slices.DeleteFunc(slices.Collect(maps.Keys(ses.polledPeers)), func(o topology.Ordinal) bool { return slices.Contains(leaders, o) })
+	}
+	g.mu.Unlock()
+	for i, peer := range former {
+		if prefetchedFrom(a.q.Ack, peer) != nil {
+			continue // the consumer is still processing a response from there
+		}
+		if a.px.cluster.IsImpaired(peer) {
+			continue // it would delay every poll, and the loss of its ranges ends its handovers
+		}
+		if a.px.cluster.IsUp(peer) {
+			ctx, cancel := context.WithTimeout(ctx, a.px.cluster.PeerTimeout)
+			b := a.pollOne(ctx, former, i, 0)
+			cancel()
+			if b.records { // the peer has not learned of the change yet
+				a.drop(&b)
+			}
+			if b.err != nil || b.records || b.remote.Outcome == core.PollSuperseded {
+				continue
+			}
+		}
+		g.mu.Lock()
+		delete(ses.polledPeers, peer)
+		g.mu.Unlock()
 	}
 }

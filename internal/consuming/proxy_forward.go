@@ -18,7 +18,6 @@ import (
 // forwarder sends the requests of consumers to peers, with deadlines and bounded memory.
 type forwarder struct {
 	*env
-	assigner *assigner
 
 	sequence atomic.Int64 // of the last proxied poll
 }
@@ -101,7 +100,7 @@ func (fw *forwarder) leadersFor(ses *session) (peers []topology.Ordinal, missing
 		return nil, false
 	}
 	live := fw.cfg.Cluster.Peers.Live()
-	for _, start := range fw.assigner.ownedTokens(ses) {
+	for _, start := range ses.ownedTokens() {
 		leader, err := fw.cfg.Cluster.Leaders.Leader(start)
 		switch {
 		case err != nil:

@@ -48,14 +48,14 @@ func (px *pollProxy) isOvertaken(ctx context.Context, ses *session, ahead []stri
 		g := ses.group
 		g.mu.Lock()
 		defer g.mu.Unlock()
-		a := ses.latest
+		latest := ses.latest()
 		switch {
 		case ses.ackedBy != from && ses.ackedAt.After(began):
 			return false, true
-		case a == nil || a.proxy == from || a.number <= ses.newestOf(ahead):
+		case latest == nil || latest.proxy == from || latest.Number <= ses.deliveries.NewestOf(ahead):
 			return false, false
 		}
-		return px.cfg.Now().Sub(a.created) < px.cfg.AckGrace, false
+		return px.cfg.Now().Sub(latest.created) < px.cfg.AckGrace, false
 	}
 	for {
 		if pending, late := waits(); !pending {

@@ -11,7 +11,6 @@ import (
 // it remembers whether a proxied response was written completely.
 type pollProxy struct {
 	*env
-	assigner   *assigner
 	commits    *committer
 	binder     *binder
 	dispatcher *dispatcher
@@ -80,24 +79,26 @@ func (px *pollProxy) pollLocal(ctx context.Context, ses *session, q *pollQuery, 
 func (px *pollProxy) relay(ctx context.Context, ses *session, from *peerResult, respond core.Responder[core.PollResult]) {
 	defer from.release()
 	g := ses.group
-	a := &response{id: from.ID, conn: core.CallerFrom(ctx).Conn, done: make(chan struct{}), stale: !ses.acksImplicitly(ctx)}
+	t := &transfer{conn: core.CallerFrom(ctx).Conn, done: make(chan struct{}), stale: !ses.acksImplicitly(ctx)}
+	t.ID = from.ID
 	g.mu.Lock()
-	ses.relayed = a
+	ses.relayed = t
 	g.mu.Unlock()
 	complete := false
 	defer func() {
 		g.mu.Lock()
 		defer g.mu.Unlock()
 		if complete {
-			a.written = true
-		} else if ses.relayed == a {
+			t.written = true
+		} else if ses.relayed == t {
 			ses.relayed = nil // the next poll releases it
 		}
-		close(a.done)
+		close(t.done)
 	}()
-	from.Assignment = px.assigner.hash(ses)
+	from.Assignment = ses.assignmentHash()
 	px.metrics.polled(core.PollRecords, 0)
-	if complete = px.dispatcher.send(respond, &from.PollResult); !complete {
+	complete = px.dispatcher.send(respond, &from.PollResult)
+	if !complete {
 		px.peers.reportDropped(ses, from.ID)
 	}
 }

@@ -255,7 +255,7 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 				t.Fatalf("round %d: %s, %d buffers", i, p.outcome, held())
 			}
 			p.body.Release()
-			w.s.dispatcher.markWritten(ses, p.response, true)
+			ses.markWritten(p.response, true)
 		}
 	})
 }

@@ -49,10 +49,8 @@ type Service struct {
 	Holder      *Holder
 
 	*env
-	assigner   *assigner
 	feeds      *feedIndex
 	commits    *committer
-	probes     *prober
 	members    *membership
 	binder     *binder
 	registrar  *registrar
@@ -88,13 +86,11 @@ func New(cfg Config) (*Service, error) {
 	e.ledger, e.settings = state.Ledger, state.Settings
 
 	// Each component uses only earlier ones, except that event ids lead back to their stream.
-	s.assigner = &assigner{env: e, assign: assign.Partitions}
 	s.feeds = &feedIndex{env: e, watchers: watchers{byLog: map[topology.LogID][]*feed{}}, rebind: make(chan struct{}, 1)}
 	e.keyOrder = s.newKeyOrder(calls)
 	s.commits = &committer{env: e}
-	s.probes = &prober{env: e, assigner: s.assigner, commits: s.commits}
 	s.members = &membership{
-		env: e, idle: state.Idle, assigner: s.assigner, feeds: s.feeds, probes: s.probes,
+		env: e, idle: state.Idle, assign: assign.Partitions, feeds: s.feeds,
 		pools:  newMemberPools(cfg.MaxConsumers, cfg.Registerer),
 		groups: map[string]*group{}, byID: map[consumerKey]*session{}, byConn: map[core.Conn]*session{},
 		expired: map[core.Conn]*expiredSession{}, disconnected: map[*session]time.Time{}, tombstones: map[consumerKey]tombstone{},
@@ -106,16 +102,15 @@ func New(cfg Config) (*Service, error) {
 		OnDue: s.feeds.retriesDue, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
 	s.dispatcher = &dispatcher{
-		env: e, assigner: s.assigner, feeds: s.feeds, commits: s.commits,
-		probes: s.probes, binder: s.binder, redelivery: s.redelivery,
+		env: e, members: s.members, commits: s.commits, binder: s.binder, redelivery: s.redelivery,
 	}
-	s.peers = &forwarder{env: e, assigner: s.assigner}
+	s.peers = &forwarder{env: e}
 	s.acks = &ackRouter{
 		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers,
 	}
 	s.proxy = &pollProxy{
-		env: e, assigner: s.assigner, commits: s.commits, binder: s.binder, dispatcher: s.dispatcher,
+		env: e, commits: s.commits, binder: s.binder, dispatcher: s.dispatcher,
 		peers: s.peers, acks: s.acks,
 	}
 	s.Admin = groupadmin.New(groupadmin.Config{
@@ -124,7 +119,7 @@ func New(cfg Config) (*Service, error) {
 	})
 	s.expiry = state.Expirer(s.members)
 	s.Streamer = &Streamer{
-		env: e, commits: s.commits, probes: s.probes, members: s.members, registrar: s.registrar,
+		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, peers: s.peers, groupStreams: map[string]*groupStream{},
 	}
 	s.blocked = blocked.New(blocked.Config{
@@ -132,10 +127,10 @@ func New(cfg Config) (*Service, error) {
 		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Registerer: cfg.Registerer, HasConsumed: s.Admin.HasConsumed,
 	})
 	s.Coordinator = &Coordinator{
-		env: e, assigner: s.assigner, commits: s.commits, members: s.members, registrar: s.registrar,
+		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
 		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, blocked: s.blocked,
 	}
-	s.Holder = &Holder{env: e, commits: s.commits, members: s.members}
+	s.Holder = &Holder{env: e, members: s.members}
 	s.commits.events, e.calls = s.Streamer, s.defineCalls(calls)
 	cfg.Logs.OnAdvance(s.feeds.advanced)
 	return s, nil

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -35,9 +36,12 @@ type session struct {
 	epoch         int64     // Unix ms, strictly increasing; advanced by a registration or a release
 	closed        bool      // the consumer left, expired or lost its connection
 	cancelOnClose func()    // cancels the close callback of conn
-	assignment    assignmentHash
-	isolation     isolation
-	unacked
+	failed        bool      // it ended by a timeout or crash
+	assignment    cachedHash
+	deliveries    *deliveries.Consumer // the pointer is immutable
+	sent          *transfer            // the last response with records from this broker's partitions; see latest
+	relayed       *transfer            // the last response, if it came from a peer
+	unflushed     unflushedLogs        // that the next durable commit must flush
 	pollState
 	routing
 }

@@ -14,7 +14,7 @@ import (
 
 // A group stream commits only what its client acknowledges:
 //
-//  1. The stream polls every broker with ack=none and keeps all written responses open (delivery.go).
+//  1. The stream polls every broker with ack=none and keeps all written responses open (package deliveries).
 //     It stops polling a broker whose share of the ackWindow is full.
 //  2. The client passes an event id as the ack of a commit. Like a poll id, the event id starts with
 //     a broker ordinal, so any broker routes the commit to the one that serves the stream.
@@ -103,9 +103,7 @@ func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, p
 	var rejected []string
 	switch {
 	case source == s.cluster.Self:
-		var list []delivery
-		list, err = s.commits.commit(ctx, ses, core.Ack{Kind: core.AckID, ID: pollID}, part)
-		rejected = partitionNames(list)
+		rejected, err = s.commits.commit(ctx, ses, core.Ack{Kind: core.AckID, ID: pollID}, part)
 	case !s.cluster.IsUp(source):
 		return core.ErrRevoked
 	default:

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/sse"
 )
@@ -121,7 +122,7 @@ func TestExplicitStreamAckFarBehind(t *testing.T) {
 		topic := w.topics.Create("t", 1)
 		r, _ := w.pipeStream(explicitStream, "")
 		var ids []string
-		for range 2 * maxPrefetched {
+		for range 2 * deliveries.MaxPrefetched {
 			w.produce(topic, 0, "1")
 			ids = append(ids, r.next().id)
 		}

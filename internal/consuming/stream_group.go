@@ -14,14 +14,13 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// A group stream is a group member that polls every live broker and reads ahead (delivery.go). Its
+// A group stream is a group member that polls every live broker and reads ahead (package deliveries). Its
 // acknowledgements are described in stream_ack.go.
 
 // Streamer implements core.Streams. It leaves the streams without a group to package read.
 type Streamer struct {
 	*env
 	commits    *committer
-	probes     *prober
 	members    *membership
 	registrar  *registrar
 	dispatcher *dispatcher
@@ -242,14 +241,14 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 	case err != nil:
 		return streamBatchResult{}, err
 	case p.outcome == core.PollRecords:
-		if err := s.dispatcher.stillLeading(p.response); err != nil {
-			s.dispatcher.markWritten(ses, p.response, false)
+		if !s.dispatcher.stillLeads(p.response) {
+			ses.markWritten(p.response, false)
 			p.body.Release()
 			return streamBatchResult{body: withDamage(nil, p.damaged), reason: core.PollNotLeader}, nil
 		}
 		_, parts := p.body.Finish()
 		return streamBatchResult{id: p.id, body: withDamage(parts[0], p.damaged), reason: p.outcome, done: func(complete bool) {
-			s.dispatcher.markWritten(ses, p.response, complete)
+			ses.markWritten(p.response, complete)
 			p.body.Release()
 		}}, nil
 	}
@@ -334,7 +333,7 @@ func (s *Streamer) Stream(request context.Context, c core.Caller, q *core.Stream
 	bye, done := context.WithTimeout(context.WithoutCancel(request), goodbyeTimeout)
 	defer done()
 	if why == read.EndClient {
-		s.probes.sessionFailed(ses)
+		ses.fail()
 	}
 	s.members.remove(ses, "its stream ended")
 	s.registrar.announceLeave(bye, ses)

@@ -1,14 +1,19 @@
 package consuming
 
 import (
+	"errors"
+	"math/bits"
 	"sync/atomic"
 	"time"
 
 	"github.com/google/uuid"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/clusterview"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -31,13 +36,12 @@ type subscription struct {
 	feed    *feed
 
 	history       topicHistory
-	since         time.Time        // first member's registration, by its broker's clock
-	initialPolicy core.ResetPolicy // for partitions that binding left without an offset
-	fresh         bool             // the topic is newer than the subscription, so it is read from the start
-	policy        core.ResetPolicy // of the first member that registered
-	unacked       []uint64
-	cursors       map[topology.Partition]*cursor
-	members       int // subscribed members
+	since         time.Time         // first member's registration, by its broker's clock
+	initialPolicy core.ResetPolicy  // for partitions that binding left without an offset
+	fresh         bool              // the topic is newer than the subscription, so it is read from the start
+	policy        core.ResetPolicy  // of the first member that registered
+	cursors       *deliveries.Topic // the pointer is immutable
+	members       int               // subscribed members
 	owners        owners
 }
 
@@ -50,35 +54,17 @@ type feed struct {
 	watching []bool          // by partition; under watchers.mu
 }
 
-// cursor is a group's progress on a partition. Records in [committed, next) were delivered to
-// holder and are unacknowledged. group.mu guards it.
-type cursor struct {
-	committed topology.Offset // <= next
-	next      topology.Offset
-	holder    *session         // the last reader, or nil after a rewind
-	epoch     uint64           // incremented by each rewind, which invalidates earlier deliveries
-	version   topology.Version // generation in which it was created
-	stored    bool             // the group has a stored offset
-	waits     bool             // the last read found that other partitions must be finished first (T9)
-
-	retries map[topology.Offset]*offsets.Retry // in flight to holder, as last delivered; may be nil
-
-	handoverBy time.Time // set while holder has unacknowledged records from before a change of owner
-}
-
-// isSettled reports whether no record of the partition is unacknowledged.
-func (c *cursor) isSettled() bool { return c.next == c.committed && len(c.retries) == 0 }
-
 func newSubscription(g *group, name string, p core.ResetPolicy, since time.Time) *subscription {
-	return &subscription{group: g, name: name, policy: p, since: since, owners: owners{rebalance: &g.rebalance}}
+	sub := &subscription{group: g, name: name, policy: p, since: since, owners: owners{rebalance: &g.rebalance}}
+	sub.cursors = deliveries.NewTopic(name, sub)
+	return sub
 }
 
 // bind attaches sub to t. The caller holds group.mu. It must then register the feed, and only after
 // that mark the non-empty partitions.
 func (sub *subscription) bind(t topology.Topic, tp *offsets.Topic) {
-	sub.offsets, sub.unacked = tp, nil
+	sub.offsets = tp
 	sub.resize(t)
-	sub.cursors = map[topology.Partition]*cursor{}
 	sub.owners.reset()
 	sub.bound = true
 	sub.initialPolicy = sub.policy
@@ -93,7 +79,7 @@ func (sub *subscription) resize(t topology.Topic) {
 	words := (t.Partitions + 63) / 64
 	sub.topic = t
 	sub.feed = &feed{sub: sub, topic: t.ID, layout: t.Layout(), ready: make([]atomic.Uint64, words), watching: make([]bool, t.Partitions)}
-	sub.unacked = append(sub.unacked, make([]uint64, words-len(sub.unacked))...)
+	sub.cursors.Grow(t.Partitions)
 	sub.owners.changed()
 }
 
@@ -104,64 +90,15 @@ func (f *feed) isSet(p topology.Partition) bool { return f.ready[p/64].Load()&(1
 func (sub *subscription) unbind() {
 	sub.bound = false
 	sub.fresh = true
-	sub.feed, sub.cursors = nil, nil
+	sub.feed = nil
+	sub.cursors.Reset()
 	sub.owners.reset()
 }
 
 func (f *feed) set(p topology.Partition) { f.ready[p/64].Or(1 << (p % 64)) }
 
-// cursor returns the cursor of p for version, creating it from the stored offset if necessary. The
-// caller holds group.mu; sub must be bound and p loaded in version.
-func (sub *subscription) cursor(s *offsets.Store, p topology.Partition, version topology.Version) *cursor {
-	c := sub.cursors[p]
-	if c != nil && c.version == version {
-		return c
-	}
-	pos, ok := s.Get(sub.offsets, p, sub.group.name)
-	turn := uint64(0)
-	if c != nil {
-		turn = c.epoch + 1
-	}
-	// Without a stored offset the group starts at the beginning: see binder.bind.
-	c = &cursor{committed: pos.Offset, next: pos.Offset, stored: ok, version: version, epoch: turn}
-	sub.cursors[p] = c
-	sub.unacked[p/64] &^= 1 << (p % 64)
-	return c
-}
-
-// rewind releases all unacknowledged records of p. The caller holds group.mu.
-func (sub *subscription) rewind(p topology.Partition, c *cursor) {
-	c.epoch++
-	c.holder = nil
-	if !c.isSettled() {
-		c.next, c.retries = c.committed, nil
-		c.waits = false // that was found at a later offset
-		sub.feed.set(p)
-	}
-	sub.unacked[p/64] &^= 1 << (p % 64)
-	sub.endHandover(p, c)
-}
-
-// moveTo sets the next offset to read. The caller holds group.mu.
-func (sub *subscription) moveTo(p topology.Partition, c *cursor, next topology.Offset) {
-	c.next = next
-	if !c.isSettled() {
-		sub.unacked[p/64] |= 1 << (p % 64)
-	} else {
-		sub.unacked[p/64] &^= 1 << (p % 64)
-		sub.endHandover(p, c)
-	}
-}
-
-// commitTo sets the committed offset, which must not exceed c.next. The caller holds group.mu.
-func (sub *subscription) commitTo(p topology.Partition, c *cursor, offset topology.Offset) {
-	c.committed = offset
-	c.stored = true
-	sub.moveTo(p, c, c.next)
-}
-
-// wakeOwner wakes the sessions of the owner of p, except by. The caller holds group.mu.
-func (sub *subscription) wakeOwner(p topology.Partition, by *session) {
+// wakeOwnerExcept wakes the sessions of the owner of p, except by. The caller holds group.mu.
+func (sub *subscription) wakeOwnerExcept(p topology.Partition, by *session) {
 	if !sub.bound || sub.owners.stale() {
 		sub.group.wakeAll()
 		return
@@ -199,15 +136,63 @@ func (sub *subscription) isBound() bool {
 	return sub.bound
 }
 
-// seek moves the cursor of p and releases its deliveries. The caller holds group.mu.
-func (sub *subscription) seek(p topology.Partition, to topology.Offset) {
-	if int(p) >= sub.topic.Partitions {
-		return // just added; its cursor will start at the stored offset
+// has reports whether sub is bound to a topic, and knows its partition p. sub may be nil. The caller
+// holds group.mu.
+func (sub *subscription) has(topic uuid.UUID, p topology.Partition) bool {
+	return sub != nil && sub.bound && sub.topic.ID == topic && int(p) < sub.topic.Partitions
+}
+
+// Lease implements deliveries.Host. A lease that is being renewed counts: the offset log fences a
+// commit, and a rejection would cause duplicates.
+func (sub *subscription) Lease(start token.Token) (topology.Version, error) {
+	version, err := sub.group.table.cluster.Lease.Serve(start)
+	if errors.Is(err, clusterview.ErrLeaseRenewing) {
+		return version, nil
 	}
-	if c := sub.cursors[p]; c != nil {
-		sub.rewind(p, c)
-		c.next = to
-		sub.commitTo(p, c, to)
+	return version, err
+}
+
+// Stored implements deliveries.Host.
+func (sub *subscription) Stored(p topology.Partition) (topology.Offset, bool) {
+	entry, ok := sub.group.table.store.Get(sub.offsets, p, sub.group.name)
+	return entry.Offset, ok
+}
+
+// HasHold implements deliveries.Host.
+func (sub *subscription) HasHold(p topology.Partition) bool {
+	return sub.offsets.Lookup(p).Hold(sub.group.name) != nil
+}
+
+// MarkReady implements deliveries.Host.
+func (sub *subscription) MarkReady(p topology.Partition) { sub.feed.set(p) }
+
+// WakeOwner implements deliveries.Host.
+func (sub *subscription) WakeOwner(p topology.Partition) { sub.wakeOwnerExcept(p, nil) }
+
+// storeCursor stores the committed offset of c if the group has none on its partition. It precedes
+// the write of a retry. The caller holds group.mu.
+func (sub *subscription) storeCursor(c *deliveries.Cursor) {
+	committed, isNew := c.MarkStored()
+	if !isNew {
+		return
 	}
-	sub.feed.set(p)
+	g := sub.group
+	entry := offsets.Entry{Offset: committed, Timestamp: g.table.cfg.Now().UnixMilli(), Reason: offsets.ByRegister, Epoch: g.epoch}
+	g.table.store.Set(sub.offsets, c.Partition, g.name, offsets.Change{Entry: entry})
+}
+
+// nextCandidate returns the first partition >= p in mask that is ready or has unacknowledged
+// records, or a number above any partition.
+func (sub *subscription) nextCandidate(mask []uint64, p int) int {
+	unsettled := sub.cursors.Unsettled()
+	for w := p / 64; w < len(mask); w++ {
+		word := mask[w] & (sub.feed.ready[w].Load() | unsettled[w])
+		if w == p/64 {
+			word &= ^uint64(0) << (p % 64)
+		}
+		if word != 0 {
+			return w*64 + bits.TrailingZeros64(word)
+		}
+	}
+	return 1 << 30
 }

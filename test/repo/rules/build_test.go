@@ -19,13 +19,13 @@ import (
 // brokenEnv names the variable that tells a test binary which fault is in force, by its place in faults.
 const brokenEnv = "SKEIN_TEST_FAULT"
 
-// build makes the test binary of tested, with all the faults of pkg in it.
+// build makes the test binary of tested, with all the faults whose tests are in pkg.
 func build(t *testing.T, pkg, tested string) string {
 	t.Helper()
 	dir := t.TempDir()
 	overlay := struct{ Replace map[string]string }{map[string]string{}}
 	write := func(name, text string) {
-		path := filepath.Join(dir, filepath.Base(name))
+		path := filepath.Join(dir, strings.ReplaceAll(name, "/", "_"))
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			t.Fatal(err)
 		}
@@ -33,7 +33,7 @@ func build(t *testing.T, pkg, tested string) string {
 	}
 	byFile := map[string][]int{}
 	for i, f := range faults {
-		if filepath.Dir(f.file) == pkg {
+		if f.testPackage() == pkg {
 			byFile[f.file] = append(byFile[f.file], i)
 		}
 	}
@@ -43,8 +43,9 @@ func build(t *testing.T, pkg, tested string) string {
 			t.Fatal(err)
 		}
 		write(file, text)
+		broken := filepath.Dir(file)
+		write(broken+"/zz_fault.go", fmt.Sprintf("package %s\n\nimport \"os\"\n\nvar faultInForce = os.Getenv(%q)\n", filepath.Base(broken), brokenEnv))
 	}
-	write(pkg+"/zz_fault.go", fmt.Sprintf("package %s\n\nimport \"os\"\n\nvar faultInForce = os.Getenv(%q)\n", filepath.Base(pkg), brokenEnv))
 	text, err := json.Marshal(overlay)
 	if err != nil {
 		t.Fatal(err)
@@ -130,11 +131,11 @@ func withFaults(file string, list []int) (string, error) {
 	return out.String() + copies.String(), nil
 }
 
-// packages are those that have faults, sorted.
+// packages are those that have the tests of faults, sorted.
 func packages() []string {
 	var list []string
 	for _, f := range faults {
-		list = append(list, filepath.Dir(f.file))
+		list = append(list, f.testPackage())
 	}
 	slices.Sort(list)
 	return slices.Compact(list)

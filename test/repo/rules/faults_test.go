@@ -301,7 +301,7 @@ var faults = []fault{
 	{"G4", "internal/metadata/registry/subjects/machine.go", "journal.Hold(m.journal, reply)(Page", "reply(Page", "TestFailovers"},
 	{"G5", "internal/metadata/registry/subjects/contexts.go", "return rest == name", "return rest == name && rest == subject", "TestG5SharedIDs"},
 	{"G6", "internal/metadata/registry/subjects/follow.go", "int64(highest)+IDMargin+int64(spread)", "int64(highest)", "TestG6FailoverAndFailbackKeepEveryID"},
-	{"H1", "internal/consuming/poll_collect.go", "if sub.hold(p) != nil {", "if false {", "TestH1HeldRecordsAreNotRedelivered"},
+	{"H1", "internal/consuming/deliveries/transitions.go", "if t.host.HasHold(p) {", "if false {", "TestH1HeldRecordsAreNotRedelivered"},
 	{"H2", "internal/transactions/outbox/target.go", "if blind || from < end {", "if blind {", "TestH2NewLeaderFindsAnOldWrite"},
 	{"H2", "internal/transactions/outbox/target.go", "err == nil || isUnknown(err)", "err == nil", "TestH2WriteInDoubtIsNotRepeated"},
 	{"H3", "internal/consuming/offsets/commit.go", "return 3", "return 0", "TestH3HoldIsRemovedLast"},

@@ -19,13 +19,25 @@ import (
 	"github.com/skeinmq/skein/test/harness"
 )
 
-// fault is a mistake that breaks a rule: in one function of a file, a text is replaced by another. The test of the same package
-// must fail then.
+// fault is a mistake that breaks a rule: in one function of a file, a text is replaced by another. The test, which is in
+// testPackage, must fail then.
 type fault struct {
 	rule        string
 	file        string
 	is, becomes string
 	test        string
+}
+
+// testedByParent are parts of a service whose tests need all of that service.
+var testedByParent = []string{"internal/consuming/deliveries"}
+
+// testPackage returns the directory of the fault's test.
+func (f fault) testPackage() string {
+	dir := filepath.Dir(f.file)
+	if slices.Contains(testedByParent, dir) {
+		return filepath.Dir(dir)
+	}
+	return dir
 }
 
 // definition matches the bold id with which a paragraph or list item defines a rule.
@@ -69,7 +81,7 @@ func TestEachRuleHasAFault(t *testing.T) {
 		if pages[f.rule] == "" {
 			t.Errorf("a fault in %s breaks %s, which no page defines", f.file, f.rule)
 		}
-		pkg := filepath.Dir(f.file)
+		pkg := f.testPackage()
 		switch text := sourceOf(t, pkg, f.test); {
 		case text == "":
 			t.Errorf("there is no %s in %s, which a fault names for %s", f.test, pkg, f.rule)
@@ -164,7 +176,7 @@ func TestBrokenRulesAreNoticed(t *testing.T) {
 			binary := build(t, pkg, pkg)
 			var tests []string
 			for _, f := range faults {
-				if filepath.Dir(f.file) == pkg {
+				if f.testPackage() == pkg {
 					tests = append(tests, f.test)
 				}
 			}
@@ -172,7 +184,7 @@ func TestBrokenRulesAreNoticed(t *testing.T) {
 				t.Fatalf("with nothing broken:\n%s", out)
 			}
 			for i, f := range faults {
-				if filepath.Dir(f.file) != pkg {
+				if f.testPackage() != pkg {
 					continue
 				}
 				if _, passes := run(t, binary, pkg, fmt.Sprint(i), f.test); passes {
