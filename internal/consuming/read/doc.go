@@ -8,7 +8,7 @@
 // # Shared readers
 //
 // A partitionReader turns partitions into events. A stream without a group either runs its own, or
-// follows a feed, which runs one for all streams of a topic at this broker:
+// follows a sharedReader, which runs one for all streams of a topic at this broker:
 //
 //	local log --+                                       +--> queue --> stream
 //	leader 1  --+--> partitionReader --> audienceIndex --+--> queue --> stream
@@ -16,20 +16,20 @@
 //
 // A stream changes between the two in these steps:
 //
-//  1. It subscribes, and remembers the feed's position. The feed queues its records from there on.
+//  1. It subscribes, and remembers the shared reader's position. Its records are queued from there on.
 //  2. Its own reader continues until it has reached that position. The target does not move, so a
 //     stream can join while records keep arriving.
 //  3. It joins: it stops its reader and writes its queue, without the records that it has sent.
-//  4. The feed drops it if its queue or the pool of all queues is full, or if the feed has
+//  4. It is dropped if its queue or the pool of all queues is full, or if the shared reader has
 //     skipped records, pauses or stops. The queue is freed, and the stream starts again at step 1.
 //
-// Invariant: each record that a subscribed stream wants, from its position in step 1 to the feed's
-// current position, is in its queue or was taken from there. So a joined stream that has written what
-// it took may advance to the start of its queue, or with an empty queue to the feed's position. That
-// is how an idle stream has a current event id without being woken, and where a dropped stream resumes.
+// Invariant: each record that a subscribed stream wants, from its position in step 1 to the shared
+// reader's current position, is in its queue or was taken from there. So a joined stream that has written
+// what it took may advance to the start of its queue, or with an empty queue to that current position.
+// That is how an idle stream has a current event id without being woken, and where a dropped stream resumes.
 //
-// The feed never waits for a stream. It copies the matching events instead of lending out its batch,
-// because a stalled client would otherwise hold memory that the reader needs. It matches records by
-// their JSON, so a leader needs to know nothing of the streams. The feed's writers send the queues of
-// joined streams (feed_writers.go).
+// The shared reader never waits for a stream. It copies the matching events instead of lending out its
+// batch, because a stalled client would otherwise hold memory that the reader needs. It matches records by
+// their JSON, so a leader needs to know nothing of the streams. Its writers send the queues of joined
+// streams (shared_writers.go).
 package read

@@ -79,9 +79,9 @@ type Service struct {
 	startQuery   singleflight.Group // see sharedLogStart
 	startQueries atomic.Uint64      // how many have begun
 
-	queued  *fair.Pool // bytes in the queues of feeds, by topic
-	feedsMu sync.Mutex
-	feeds   map[feedKey]*feed // under feedsMu
+	queued   *fair.Pool // bytes in the queues of shared readers, by topic
+	sharedMu sync.Mutex
+	shared   map[sharingKey]*sharedReader // under sharedMu
 }
 
 // New validates cfg and returns a Service. It subscribes to cfg.Cluster.Logs.
@@ -110,7 +110,7 @@ func New(cfg Config) (*Service, error) {
 		SendFileBytes: cmp.Or(cfg.MaxBytes, 8<<20),
 
 		queued: fair.NewPool("shared_stream_bytes", memory/4),
-		feeds:  map[feedKey]*feed{},
+		shared: map[sharingKey]*sharedReader{},
 	}
 	s.metrics = newMetrics(cfg.Registerer, s)
 	s.visitors = visitors{

@@ -38,9 +38,9 @@ func (s *Service) Stream(ctx context.Context, c core.Caller, q *core.StreamReque
 	if err != nil {
 		return err
 	}
-	ps := &partitionStream{st: st, member: s.enterFeed(st, q)}
+	ps := &partitionStream{st: st, member: s.enterShared(st, q)}
 	ps.member.writeOrWake = ps.writeOrWake
-	defer s.exitFeed(ps.member)
+	defer s.exitShared(ps.member)
 	ps.partitionReader = &partitionReader{
 		s: s, topic: &st.Topic, encoding: q.Encoding, all: q.AllPartitions, sink: st, visitor: v,
 		id: core.StreamPosition{Topic: core.TopicPrefix(st.Topic.ID), Partitions: positions}, checked: ps.member.wake,
@@ -55,11 +55,11 @@ type partitionStream struct {
 
 	st     *Stream
 	member *member
-	isIdle bool  // it has joined its feed, and written all that it took from its queue
-	err    error // of a feed's writer; it ends the stream
+	isIdle bool  // it has joined its shared reader, and written all that it took from its queue
+	err    error // of a shared reader's writer; it ends the stream
 }
 
-// run alternates between the stream's own reader and its feed, and returns why the stream ended.
+// run alternates between the stream's own reader and its shared reader, and returns why the stream ended.
 func (ps *partitionStream) run(ctx context.Context) (why string) {
 	for _, growth := range ps.topic.Boundaries() {
 		why = ps.readUntil(ctx, growth)
@@ -99,7 +99,7 @@ func (ps *partitionStream) topicKeeps(growth topology.Boundary) bool {
 	return slices.ContainsFunc(current.Boundaries(), func(b topology.Boundary) bool { return slices.Equal(b.Ends, growth.Ends) })
 }
 
-// readAlone runs the stream's own reader until the stream ends or can join its feed.
+// readAlone runs the stream's own reader until the stream ends or can join its shared reader.
 func (ps *partitionStream) readAlone(ctx context.Context) (why string) {
 	if ps.member.tryJoin(ps.position()) {
 		return ""
@@ -114,11 +114,11 @@ func (ps *partitionStream) readAlone(ctx context.Context) (why string) {
 	}
 }
 
-// catchUp runs the stream's own reader, once it is among the next few of its feed to start. After a
+// catchUp runs the stream's own reader, once it is among the next few of its shared reader to start. After a
 // restart, thousands of streams are slightly behind. Started together, their long polls would keep the
 // brokers too busy for any to catch up.
 func (ps *partitionStream) catchUp(ctx context.Context) {
-	starting := ps.member.feed.starting
+	starting := ps.member.shared.starting
 	select {
 	case starting <- struct{}{}:
 	case <-ctx.Done():
@@ -131,7 +131,7 @@ func (ps *partitionStream) catchUp(ctx context.Context) {
 	ps.loops(ctx)
 }
 
-// follow writes the events that the feed queues, until the stream ends or the feed drops it.
+// follow writes the events that the shared reader queues, until the stream ends or the shared reader drops it.
 func (ps *partitionStream) follow(ctx context.Context) (why string) {
 	ps.s.metrics.sharedStreams.Inc()
 	defer ps.s.metrics.sharedStreams.Dec()
@@ -154,7 +154,7 @@ func (ps *partitionStream) follow(ctx context.Context) (why string) {
 	return why
 }
 
-// writeOrWake lets a feed's writer send the queue of an idle stream. Any other stream is woken instead.
+// writeOrWake lets a shared reader's writer send the queue of an idle stream. Any other stream is woken instead.
 func (ps *partitionStream) writeOrWake() {
 	if !ps.st.writing.TryLock() {
 		wait.Signal(ps.member.wake)
@@ -180,7 +180,7 @@ func (ps *partitionStream) writeQueue(queue []*delivery) (err error) {
 			err = ps.st.write(d.events)
 		}
 		queue[i] = nil
-		ps.member.feed.release(d)
+		ps.member.shared.release(d)
 	}
 	if err != nil || len(queue) == 0 {
 		return err
@@ -188,7 +188,7 @@ func (ps *partitionStream) writeQueue(queue []*delivery) (err error) {
 	return ps.st.out.Flush()
 }
 
-// AppendID implements Tracker. The id of a heartbeat passes the records that the feed has found not to match.
+// AppendID implements Tracker. The id of a heartbeat passes the records that the shared reader has found not to match.
 func (ps *partitionStream) AppendID(b []byte) []byte {
 	if ps.isIdle {
 		ps.advance(ps.member.resumePosition())

@@ -14,7 +14,7 @@ import (
 )
 
 // A shared reader fetches and encodes every record. A filtered stream's own reader leaves the records
-// that do not match at their leader, which is much cheaper on a busy topic. A feed therefore runs only
+// that do not match at their leader, which is much cheaper on a busy topic. It therefore runs only
 // for two streams without a filter, or for eight streams of any kind. Below crowdWeight, it also pauses
 // if it fetches maxExcess bytes in a lagInterval more than its subscribers' own readers would.
 const (
@@ -26,7 +26,7 @@ const (
 	maxExcess = 4 * StreamBatch
 )
 
-// At most maxStarting streams of a feed start their own readers at a time. Each counts until it has
+// At most maxStarting streams of a shared reader start their own readers at a time. Each counts until it has
 // joined, but at most for startingTime, so that slow clients and long backlogs keep no others waiting.
 const (
 	maxStarting  = 128
@@ -34,32 +34,32 @@ const (
 )
 
 const (
-	// pauseTime is how long a feed stops if it lags, or exceeds maxExcess.
+	// pauseTime is how long a shared reader stops if it lags, or exceeds maxExcess.
 	pauseTime = 5 * time.Second
 
 	lagInterval = time.Second
-	// maxLaggingWeight is the default of max-streams. If a feed's members weigh more, they wait for it
+	// maxLaggingWeight is the default of max-streams. If a shared reader's members weigh more, they wait for it
 	// when it lags, because their own readers would overload the brokers.
 	maxLaggingWeight = 1000
 )
 
-// feedKey identifies the streams that can share a reader.
-type feedKey struct {
+// sharingKey identifies the streams that can share a reader.
+type sharingKey struct {
 	topic       uuid.UUID
 	name        string // differs once the topic is retired
 	partitions  string // empty for all
 	raw, decode bool
 }
 
-// feed is the reader that such streams share. The package comment describes it.
-type feed struct {
+// sharedReader reads for such streams. The package comment describes it.
+type sharedReader struct {
 	s        *Service
-	key      feedKey
+	key      sharingKey
 	starting chan struct{} // semaphore; see maxStarting
 	turn     chan struct{} // held by run, so that a new reader waits for the one that is stopping
 
-	weight atomic.Int64 // of all members; changes under Service.feedsMu
-	stop   func()       // ends the reader; nil if none was started; under Service.feedsMu
+	weight atomic.Int64 // of all members; changes under Service.sharedMu
+	stop   func()       // ends the reader; nil if none was started; under Service.sharedMu
 
 	mu        sync.Mutex
 	reader    *partitionReader // nil unless it is running; its position moves only under mu
@@ -74,10 +74,10 @@ type feed struct {
 	readBytes   atomic.Int64 // since the last check of watchLag
 }
 
-// enterFeed makes st a member of its feed, and starts the feed's reader if it has become worthwhile.
-// The caller must call exitFeed.
-func (s *Service) enterFeed(st *Stream, q *core.StreamRequest) *member {
-	key := feedKey{topic: q.Topic.ID, name: q.Topic.Name, raw: q.Encoding.Raw, decode: q.Encoding.NewDecoder != nil}
+// enterShared makes st a member of its shared reader, and starts the shared reader's reader if it has become worthwhile.
+// The caller must call exitShared.
+func (s *Service) enterShared(st *Stream, q *core.StreamRequest) *member {
+	key := sharingKey{topic: q.Topic.ID, name: q.Topic.Name, raw: q.Encoding.Raw, decode: q.Encoding.NewDecoder != nil}
 	if !q.AllPartitions {
 		key.partitions = fmt.Sprint(q.Partitions)
 	}
@@ -86,109 +86,109 @@ func (s *Service) enterFeed(st *Stream, q *core.StreamRequest) *member {
 		m.weight = filteredWeight
 	}
 
-	s.feedsMu.Lock()
-	defer s.feedsMu.Unlock()
-	f := s.feeds[key]
-	if f == nil {
-		f = &feed{s: s, key: key, starting: make(chan struct{}, maxStarting), turn: make(chan struct{}, 1)}
-		f.audiences = audienceIndex{members: map[*member]struct{}{}, byName: map[string]*audience{}, byTerm: map[string][]*audience{}}
-		s.feeds[key] = f
+	s.sharedMu.Lock()
+	defer s.sharedMu.Unlock()
+	sr := s.shared[key]
+	if sr == nil {
+		sr = &sharedReader{s: s, key: key, starting: make(chan struct{}, maxStarting), turn: make(chan struct{}, 1)}
+		sr.audiences = audienceIndex{members: map[*member]struct{}{}, byName: map[string]*audience{}, byTerm: map[string][]*audience{}}
+		s.shared[key] = sr
 	}
-	m.feed = f
-	weight := f.weight.Add(m.weight)
-	if weight >= sharingWeight && f.stop == nil {
-		r := &partitionReader{s: s, topic: new(q.Topic), encoding: q.Unfiltered, all: q.AllPartitions, sink: f}
+	m.shared = sr
+	weight := sr.weight.Add(m.weight)
+	if weight >= sharingWeight && sr.stop == nil {
+		r := &partitionReader{s: s, topic: new(q.Topic), encoding: q.Unfiltered, all: q.AllPartitions, sink: sr}
 		r.id.Topic = core.TopicPrefix(q.Topic.ID)
 		for _, p := range q.Partitions {
 			r.id.Partitions = append(r.id.Partitions, core.PartitionPosition{Partition: p})
 		}
 		// The reader outlives this stream and its credentials. Each member is authorized by itself.
 		ctx := core.WithCaller(context.Background(), core.BrokerCaller)
-		f.stop = start(ctx, func(ctx context.Context) { f.run(ctx, r) })
+		sr.stop = start(ctx, func(ctx context.Context) { sr.run(ctx, r) })
 	}
 	return m
 }
 
-// exitFeed removes m from its feed, and stops the feed's reader if too few members remain.
-func (s *Service) exitFeed(m *member) {
-	f := m.feed
-	f.mu.Lock()
-	f.drop(m, nil)
-	f.mu.Unlock()
+// exitShared removes m from its shared reader, and stops the shared reader's reader if too few members remain.
+func (s *Service) exitShared(m *member) {
+	sr := m.shared
+	sr.mu.Lock()
+	sr.drop(m, nil)
+	sr.mu.Unlock()
 
 	var stop func()
-	s.feedsMu.Lock()
-	weight := f.weight.Add(-m.weight)
+	s.sharedMu.Lock()
+	weight := sr.weight.Add(-m.weight)
 	if weight < sharingWeight {
-		stop = f.stop
-		f.stop = nil
+		stop = sr.stop
+		sr.stop = nil
 	}
 	if weight == 0 {
-		delete(s.feeds, f.key)
+		delete(s.shared, sr.key)
 	}
-	s.feedsMu.Unlock()
+	s.sharedMu.Unlock()
 	if stop != nil {
 		stop()
 	}
 }
 
 // run reads from the ends of r's partitions until ctx ends. While it pauses, the members read by themselves.
-func (f *feed) run(ctx context.Context, r *partitionReader) {
+func (sr *sharedReader) run(ctx context.Context, r *partitionReader) {
 	select {
-	case f.turn <- struct{}{}:
+	case sr.turn <- struct{}{}:
 	case <-ctx.Done(): // its successor may have taken the turn first
 		return
 	}
-	defer func() { <-f.turn }()
+	defer func() { <-sr.turn }()
 
 	for pause := time.Duration(0); wait.Sleep(ctx, pause); {
 		pause = StreamCheckInterval
 		ends, err := r.ends(ctx)
 		if err == nil {
 			r.advance(ends)
-			f.read(ctx, r)
+			sr.read(ctx, r)
 			pause = pauseTime
 		}
 	}
 }
 
-// read runs r until ctx ends or the feed pauses, and then drops all members.
-func (f *feed) read(ctx context.Context, r *partitionReader) {
+// read runs r until ctx ends or the shared reader pauses, and then drops all members.
+func (sr *sharedReader) read(ctx context.Context, r *partitionReader) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	f.mu.Lock()
-	f.reader = r
-	f.pause = cancel
-	f.excessBytes = 0
-	f.mu.Unlock()
+	sr.mu.Lock()
+	sr.reader = r
+	sr.pause = cancel
+	sr.excessBytes = 0
+	sr.mu.Unlock()
 
-	stop := start(ctx, func(ctx context.Context) { f.watchLag(ctx, r) })
+	stop := start(ctx, func(ctx context.Context) { sr.watchLag(ctx, r) })
 	r.loops(ctx)
 	stop()
 
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.dropAll(r.position())
-	f.reader = nil
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	sr.dropAll(r.position())
+	sr.reader = nil
 }
 
-// watchLag pauses the feed if r takes over lagInterval to reach where the logs ended. r gets one batch
+// watchLag pauses the shared reader if r takes over lagInterval to reach where the logs ended. r gets one batch
 // per round trip, so it can be slower than readers whose leaders filter for them. After the pause, the
-// feed takes no subscribers until r has been seen to keep up.
-func (f *feed) watchLag(ctx context.Context, r *partitionReader) {
+// shared reader takes no subscribers until r has been seen to keep up.
+func (sr *sharedReader) watchLag(ctx context.Context, r *partitionReader) {
 	var ends position
 	for wait.Sleep(ctx, lagInterval) {
-		isBusy := f.readBytes.Swap(0) >= StreamBatch/4 // otherwise its speed is not what holds it back
-		f.mu.Lock()
-		f.excessBytes = 0
+		isBusy := sr.readBytes.Swap(0) >= StreamBatch/4 // otherwise its speed is not what holds it back
+		sr.mu.Lock()
+		sr.excessBytes = 0
 		if !isBusy || ends != nil {
 			isBehind := isBusy && !r.position().hasReached(ends)
-			f.isLagging = isBehind && f.weight.Load() <= maxLaggingWeight
-			if f.isLagging {
-				f.pause()
+			sr.isLagging = isBehind && sr.weight.Load() <= maxLaggingWeight
+			if sr.isLagging {
+				sr.pause()
 			}
 		}
-		f.mu.Unlock()
+		sr.mu.Unlock()
 		ends = nil
 		if isBusy {
 			ends, _ = r.ends(ctx) // without them, the next check changes nothing
@@ -197,37 +197,37 @@ func (f *feed) watchLag(ctx context.Context, r *partitionReader) {
 }
 
 // Deliver implements eventSink. It never waits for a member.
-func (f *feed) Deliver(_ context.Context, body []byte) bool {
-	f.readBytes.Add(int64(len(body)))
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.excessBytes += len(body)
-	f.dispatch(body)
-	f.ensureWriter()
-	isWasteful := f.excessBytes > maxExcess && f.audiences.weight < crowdWeight
-	if isWasteful && !f.isLagging { // a feed that lags has no subscribers while it tries to keep up
-		f.pause()
+func (sr *sharedReader) Deliver(_ context.Context, body []byte) bool {
+	sr.readBytes.Add(int64(len(body)))
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	sr.excessBytes += len(body)
+	sr.dispatch(body)
+	sr.ensureWriter()
+	isWasteful := sr.excessBytes > maxExcess && sr.audiences.weight < crowdWeight
+	if isWasteful && !sr.isLagging { // a shared reader that lags has no subscribers while it tries to keep up
+		sr.pause()
 	}
 	return true
 }
 
 // Finish implements eventSink. A member that is not subscribed has its own reader, which notices too.
-func (f *feed) Finish(why string) {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for m := range f.audiences.members {
+func (sr *sharedReader) Finish(why string) {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	for m := range sr.audiences.members {
 		m.st.Finish(why)
 	}
 }
 
 // dispatch moves the reader past a batch, and queues its records for the members that want them. The
 // caller holds mu.
-func (f *feed) dispatch(body []byte) {
-	from := f.reader.position()
-	if !f.s.queued.Allows(f.key.name, int64(len(body))) {
-		for m := range f.audiences.members {
+func (sr *sharedReader) dispatch(body []byte) {
+	from := sr.reader.position()
+	if !sr.s.queued.Allows(sr.key.name, int64(len(body))) {
+		for m := range sr.audiences.members {
 			if len(m.queue) > 0 { // the slow members make room for the others
-				f.drop(m, from)
+				sr.drop(m, from)
 			}
 		}
 	}
@@ -235,37 +235,37 @@ func (f *feed) dispatch(body []byte) {
 	for rest := body; len(rest) > 0; {
 		it, next, err := core.NextEvent(rest)
 		if err != nil {
-			panic("read: a feed received events that were neither built locally nor checked")
+			panic("read: a shared reader received events that were neither built locally nor checked")
 		}
 		event := rest[:len(rest)-len(next)]
 		rest = next
 		switch {
 		case it.Kind == core.EventAdvance:
-			f.reader.Moved(it)
+			sr.reader.Moved(it)
 		case it.Kind == core.EventSkipped: // each member must report the part that it has missed
-			f.reader.Moved(it)
-			f.dropAll(from)
-		case f.reader.Take(it):
-			err = f.audiences.match(it.Data, func(a *audience) {
+			sr.reader.Moved(it)
+			sr.dropAll(from)
+		case sr.reader.Take(it):
+			err = sr.audiences.match(it.Data, func(a *audience) {
 				if a.pending == nil {
 					a.pending = &delivery{from: from}
 					matched = append(matched, a)
 				}
-				f.add(a.pending, event)
+				sr.add(a.pending, event)
 			})
 			if err != nil { // the members' own readers filter records before they are encoded
-				f.dropAll(from)
+				sr.dropAll(from)
 			}
 		}
 	}
 	for _, a := range matched {
-		f.enqueue(a)
+		sr.enqueue(a)
 	}
 }
 
 // dropAll drops every subscribed member. The caller holds mu.
-func (f *feed) dropAll(at position) {
-	for m := range f.audiences.members {
-		f.drop(m, at)
+func (sr *sharedReader) dropAll(at position) {
+	for m := range sr.audiences.members {
+		sr.drop(m, at)
 	}
 }

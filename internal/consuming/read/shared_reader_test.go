@@ -89,9 +89,9 @@ func (w *testBroker) open(keys []int) (clients []*client) {
 	return clients
 }
 
-func (w *testBroker) onlyFeed() *feed { return slices.Collect(maps.Values(w.s.feeds))[0] }
+func (w *testBroker) onlyShared() *sharedReader { return slices.Collect(maps.Values(w.s.shared))[0] }
 
-// settle lets every stream that has caught up join its feed.
+// settle lets every stream that has caught up join its shared reader.
 func settle() {
 	time.Sleep(2 * StreamCheckInterval)
 	synctest.Wait()
@@ -172,7 +172,7 @@ func TestOvertakenReaderStopsWhileItsSuccessorRuns(t *testing.T) {
 		log := new(w.topics.Create("activity", 1)).Log(0)
 		clients := w.openKeys(sharingWeight)
 
-		stop := start(t.Context(), func(ctx context.Context) { w.onlyFeed().run(ctx, nil) })
+		stop := start(t.Context(), func(ctx context.Context) { w.onlyShared().run(ctx, nil) })
 		synctest.Wait()
 		stop()
 
@@ -218,13 +218,13 @@ func TestFullPoolOfQueuesLosesNoRecord(t *testing.T) {
 	})
 }
 
-func TestLaggingFeedDelaysNoStream(t *testing.T) {
+func TestLaggingSharedReaderDelaysNoStream(t *testing.T) {
 	for _, streams := range []int{sharingWeight, crowdWeight} {
-		t.Run(fmt.Sprint(streams), func(t *testing.T) { testLaggingFeed(t, streams) })
+		t.Run(fmt.Sprint(streams), func(t *testing.T) { testLaggingSharedReader(t, streams) })
 	}
 }
 
-func testLaggingFeed(t *testing.T, streams int) {
+func testLaggingSharedReader(t *testing.T, streams int) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		r.leaders = [3]topology.Ordinal{1, 1, 1}
@@ -250,8 +250,8 @@ func testLaggingFeed(t *testing.T, streams int) {
 
 		time.Sleep(pauseTime + 3*lagInterval)
 		settle()
-		if n := len(w.onlyFeed().audiences.members); n != streams {
-			t.Errorf("the feed has %d subscribers after the load has ended", n)
+		if n := len(w.onlyShared().audiences.members); n != streams {
+			t.Errorf("the shared reader has %d subscribers after the load has ended", n)
 		}
 	})
 }
@@ -281,7 +281,7 @@ func TestOnlyACrowdSharesABusyTopicThatItDoesNotWant(t *testing.T) {
 					time.Sleep(c.interval)
 					synctest.Wait()
 				}
-				if isShared := len(w.onlyFeed().audiences.members) > 0; isShared != c.isShared {
+				if isShared := len(w.onlyShared().audiences.members) > 0; isShared != c.isShared {
 					t.Errorf("the streams share a reader: %v, want %v", isShared, c.isShared)
 				}
 				r.produceKey(log, 1, 10)
@@ -293,7 +293,7 @@ func TestOnlyACrowdSharesABusyTopicThatItDoesNotWant(t *testing.T) {
 	}
 }
 
-func TestFeedPausesForStalledStreams(t *testing.T) {
+func TestSharedReaderPausesForStalledStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newTestCluster(t)
 		r.leaders = [3]topology.Ordinal{1, 1, 1}
@@ -303,20 +303,20 @@ func TestFeedPausesForStalledStreams(t *testing.T) {
 		stalled.resumed = make(chan struct{})
 
 		const records = 30
-		feed := w.onlyFeed()
+		shared := w.onlyShared()
 		for range records {
 			r.logs.Add(log, recordbatch.Record{Key: []byte("0"), Value: []byte(strings.Repeat("x", StreamBatch))})
 			synctest.Wait()
 		}
-		if read := feed.readBytes.Load(); read > 3*maxQueued {
-			t.Errorf("the feed read %d bytes for too few streams", read)
+		if read := shared.readBytes.Load(); read > 3*maxQueued {
+			t.Errorf("the shared reader read %d bytes for too few streams", read)
 		}
 
 		close(stalled.resumed)
 		time.Sleep(pauseTime)
 		settle()
-		if n := len(strings.Fields(stalled.offsets())); n != records || len(feed.audiences.members) != sharingWeight {
-			t.Errorf("afterwards the stream has %d of %d records, and the feed %d subscribers", n, records, len(feed.audiences.members))
+		if n := len(strings.Fields(stalled.offsets())); n != records || len(shared.audiences.members) != sharingWeight {
+			t.Errorf("afterwards the stream has %d of %d records, and the shared reader %d subscribers", n, records, len(shared.audiences.members))
 		}
 	})
 }

@@ -1,6 +1,6 @@
 package read
 
-// A feed's writers send the queued events of idle streams. Waking each stream's own goroutine for every
+// A shared reader's writers send the queued events of idle streams. Waking each stream's own goroutine for every
 // event would cost about as much as the write itself.
 //
 // A write can block for as long as its client stalls. So before a writer takes on a member, it makes sure
@@ -8,36 +8,36 @@ package read
 // free, and does the same. No member therefore waits for the client of another.
 
 // markReady has a writer visit m. The caller holds mu, and must call ensureWriter.
-func (f *feed) markReady(m *member) {
+func (sr *sharedReader) markReady(m *member) {
 	if !m.isReady {
 		m.isReady = true
-		f.ready = append(f.ready, m)
+		sr.ready = append(sr.ready, m)
 	}
 }
 
 // ensureWriter starts a writer if members are ready, unless one is starting. The caller holds mu.
-func (f *feed) ensureWriter() {
-	if len(f.ready) > 0 && !f.isWriterStarting {
-		f.isWriterStarting = true
-		go f.writeReady()
+func (sr *sharedReader) ensureWriter() {
+	if len(sr.ready) > 0 && !sr.isWriterStarting {
+		sr.isWriterStarting = true
+		go sr.writeReady()
 	}
 }
 
 // writeReady visits the ready members until none is left. It blocks only while it holds the lock of a
 // stream, which waits for it before it ends.
-func (f *feed) writeReady() {
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	f.isWriterStarting = false
-	for len(f.ready) > 0 {
-		m := f.ready[0]
-		f.ready[0] = nil
-		f.ready = f.ready[1:]
+func (sr *sharedReader) writeReady() {
+	sr.mu.Lock()
+	defer sr.mu.Unlock()
+	sr.isWriterStarting = false
+	for len(sr.ready) > 0 {
+		m := sr.ready[0]
+		sr.ready[0] = nil
+		sr.ready = sr.ready[1:]
 		m.isReady = false
-		f.ensureWriter()
+		sr.ensureWriter()
 
-		f.mu.Unlock()
+		sr.mu.Unlock()
 		m.writeOrWake()
-		f.mu.Lock()
+		sr.mu.Lock()
 	}
 }

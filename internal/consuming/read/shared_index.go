@@ -8,7 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/search"
 )
 
-// audience is the subscribed members of a feed that have the same filter.
+// audience is the subscribed members of a shared reader that have the same filter.
 type audience struct {
 	name    string // see core.Encoding.Filter
 	filter  core.RecordFilter
