@@ -17,13 +17,13 @@ func TestAdvancesDoNotWaitForAssignments(t *testing.T) {
 		w := newTestBroker(t)
 		topic := w.topics.Create("t", 12_288)
 		computed, advanced := 0, 0
-		w.s.members.assign = func(name string, partitions int, members []string) []int32 {
+		w.s.members.Table.AssignPartitions = func(name string, partitions int, members []string) []int32 {
 			computed++
-			g := w.s.members.liveGroups()[0]
-			if !g.mu.TryLock() {
+			g := w.s.members.Table.LiveGroups()[0]
+			if !g.TryLock() {
 				t.Fatal("the lock of the group is held while its partitions are assigned")
 			}
-			g.mu.Unlock()
+			g.Unlock()
 			w.produce(topic, topology.Partition(computed), `1`)
 			advanced++
 			return assign.Partitions(name, partitions, members)
@@ -48,7 +48,7 @@ func TestAdvancesDoNotWaitForAssignments(t *testing.T) {
 			t.Errorf("%d computations for 999 members that came one after the other, want 1", computed-before)
 		}
 		for p := range topology.Partition(topic.Partitions) {
-			if w.s.members.groups["g"].subs["t"].owners.of(p) == "" {
+			if w.s.members.Table.Group("g").Subs["t"].Owners.Of(p) == "" {
 				t.Fatalf("partition %d has no owner", p)
 			}
 		}
@@ -66,7 +66,7 @@ func TestAssignmentsOfManyPollsAreMerged(t *testing.T) {
 		}
 		release := make(chan struct{})
 		var computed atomic.Int32
-		w.s.members.assign = func(name string, partitions int, members []string) []int32 {
+		w.s.members.Table.AssignPartitions = func(name string, partitions int, members []string) []int32 {
 			if computed.Add(1) == 1 {
 				<-release
 			}
@@ -101,8 +101,8 @@ func TestATopicThatGoesWhileItIsAssigned(t *testing.T) {
 	topic := w.topics.Create("t", 3)
 	w.produce(topic, 0, `1`)
 	w.register("c", "g", earliest, "t")
-	w.s.members.assign = func(name string, partitions int, members []string) []int32 {
-		w.s.members.assign = assign.Partitions
+	w.s.members.Table.AssignPartitions = func(name string, partitions int, members []string) []int32 {
+		w.s.members.Table.AssignPartitions = assign.Partitions
 		w.topics.Delete(topic.ID)
 		if err := w.s.ForgetTopic(topic.ID); err != nil {
 			t.Error(err)

@@ -139,7 +139,7 @@ func BenchmarkAdvance(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		w.s.feeds.advanced(topic.Log(3), 1)
+		w.s.members.Notifier.Advanced(topic.Log(3), 1)
 	}
 }
 

@@ -16,7 +16,7 @@ func (co *Coordinator) ReportBlocked(ctx context.Context, c core.Caller, consume
 		return err
 	}
 	defer leave()
-	return co.blocked.Report(ses.owner, ses.group.name, ses.id, ses.topics, records)
+	return co.blocked.Report(ses.Owner, ses.Group.Name, ses.ID, ses.Topics, records)
 }
 
 // ListBlocked implements core.BlockedRecords.

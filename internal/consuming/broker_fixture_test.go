@@ -22,6 +22,8 @@ import (
 	_ "github.com/skeinmq/skein/internal/base/testgc"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/consumingtest"
+	"github.com/skeinmq/skein/internal/consuming/members"
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -400,4 +402,24 @@ func listGroups(t testing.TB, s *Service) []topology.GroupSummary {
 		t.Errorf("list groups: %v", err)
 	}
 	return list
+}
+
+// session returns the session of a consumer that registered by id.
+func (w *testBroker) session(id string) (*proxy.RoutedSession, error) {
+	ses, err := w.s.members.Table.Find(members.Key{ID: id}, nil)
+	if err != nil {
+		return nil, err
+	}
+	return proxy.SessionOf(ses), nil
+}
+
+// tableSize counts the entries of a broker's table of members.
+type tableSize struct{ groups, sessions, expired, disconnected int }
+
+func (w *testBroker) tableSize() (size tableSize) {
+	table := w.s.members.Table
+	size.groups, size.sessions = table.Counts()
+	size.expired = int(table.Pools.Expired.Used())
+	size.disconnected = int(table.Pools.Disconnected.Used())
+	return size
 }

@@ -411,7 +411,7 @@ func (m *ringModel) drain() {
 	}
 	time.Sleep(5 * time.Minute) // some brokers may not have heard of a goodbye
 	for _, b := range m.r.brokers {
-		b.s.members.expireIdle()
+		b.s.members.Table.ExpireIdle()
 		b.register("last", "g", earliest, "t")
 	}
 	c := &ringMember{id: "last"}

@@ -33,7 +33,7 @@ func TestPollThroughAnyBroker(t *testing.T) {
 				topic := r.topics.Create("t", 12)
 				r.brokers[0].register("c", "g", earliest, "t")
 				for _, m := range r.brokers {
-					if _, err := m.s.members.find(consumerKey{ID: "c"}, nil); err != nil {
+					if _, err := m.session("c"); err != nil {
 						t.Fatalf("broker %d does not know the consumer: %v", m.self, err)
 					}
 				}
@@ -58,10 +58,10 @@ func TestPollThroughAnyBroker(t *testing.T) {
 // quiet is what the brokers know of a consumer that has polled none of them for a while.
 func (r *testCluster) quiet(id string) {
 	for _, m := range r.brokers {
-		if ses, err := m.s.members.find(consumerKey{ID: id}, nil); err == nil {
-			ses.group.mu.Lock()
-			ses.lastDirectPoll = time.Time{}
-			ses.group.mu.Unlock()
+		if ses, err := m.session(id); err == nil {
+			ses.Group.Lock()
+			ses.LastDirectPoll = time.Time{}
+			ses.Group.Unlock()
 		}
 	}
 }
@@ -152,7 +152,7 @@ func TestMembershipIsRepaired(t *testing.T) {
 		known := func(id string, want ...bool) {
 			t.Helper()
 			for i, m := range r.brokers {
-				if _, err := m.s.members.find(consumerKey{ID: id}, nil); (err == nil) != want[i] {
+				if _, err := m.session(id); (err == nil) != want[i] {
 					t.Errorf("broker %d knows %s: %v", i, id, err)
 				}
 			}
@@ -273,13 +273,13 @@ func TestQuietMembersAreRarelyGossiped(t *testing.T) {
 		}
 		time.Sleep(time.Until(died.Add(2*time.Minute - time.Second)))
 		for i, m := range r.brokers {
-			if n := len(m.s.registrar.memberInfos(nil)); n != members {
+			if n := len(m.s.members.Registrar.DescribeAll(nil)); n != members {
 				t.Errorf("broker %d has let %d members go too early", i, members-n)
 			}
 		}
 		time.Sleep(8 * time.Second)
 		for i, m := range r.brokers {
-			if n := len(m.s.registrar.memberInfos(nil)); n > 0 {
+			if n := len(m.s.members.Registrar.DescribeAll(nil)); n > 0 {
 				t.Errorf("broker %d still knows %d members that died", i, n)
 			}
 		}
@@ -399,8 +399,8 @@ func FuzzPeerCalls(f *testing.F) {
 		if h := r.brokers[0].s.Calls()[name]; h != nil {
 			_, _ = h(t.Context(), 1, body)
 		}
-		for _, m := range r.brokers[0].s.registrar.memberInfos(nil) {
-			if err := m.check(r.brokers[0].s.cfg.MaxTopics); err != nil {
+		for _, m := range r.brokers[0].s.members.Registrar.DescribeAll(nil) {
+			if err := m.Check(r.brokers[0].s.cfg.MaxTopics); err != nil {
 				t.Error(err)
 			}
 		}
@@ -553,7 +553,7 @@ func TestLeaveWhileABrokerIsSilent(t *testing.T) {
 		t.Errorf("%d %s %v", rep.status, rep.body, rep.header)
 	}
 	for i, m := range r.brokers[:2] {
-		if _, err := m.s.members.find(consumerKey{ID: "c"}, nil); err == nil {
+		if _, err := m.session("c"); err == nil {
 			t.Errorf("broker %d still knows the member", i)
 		}
 	}

@@ -2,7 +2,6 @@ package consuming
 
 import (
 	"fmt"
-	"maps"
 	"net/http"
 	"slices"
 	"testing"
@@ -13,8 +12,8 @@ import (
 
 // expireSessions times out every consumer at this broker alone, as a pause of the process would.
 func (m *clusterBroker) expireSessions() {
-	for _, ses := range slices.Collect(maps.Values(m.s.members.byID)) {
-		m.s.members.expireSession(ses, time.Now().Add(time.Hour))
+	for _, ses := range m.s.members.Table.SessionsByID() {
+		m.s.members.Table.ExpireSession(ses, time.Now().Add(time.Hour))
 	}
 }
 

@@ -14,10 +14,9 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/keyorder"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/consuming/read"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/deadletter"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // Config configures a Service. The fields up to Forwarder are required; any other zero field selects
@@ -31,7 +30,7 @@ type Config struct {
 	Appender    offsets.Appender
 	KV          offsets.KV // keys begin with p/, r/, a/ or o/
 	Generations offsets.Generations
-	Forwarder   Forwarder
+	Forwarder   proxy.Forwarder
 
 	// Background writes the commits that polls made. If nil, Appender does.
 	Background offsets.Appender
@@ -86,15 +85,6 @@ func (c *Config) applyDefaults() error {
 		c.Now = time.Now
 	}
 	return nil
-}
-
-// Forwarder runs core operations on a peer, which serves them from its own partitions. reserve is
-// called with the size of a response before it is read, and may reject it. An unreachable peer
-// yields topology.ErrUnavailable.
-type Forwarder interface {
-	Poll(ctx context.Context, to topology.Ordinal, r core.PollRequest, reserve func(bytes int) error) (core.PollResult, error)
-	Commit(ctx context.Context, to topology.Ordinal, r core.CommitRequest) (rejected []string, err error)
-	Nack(ctx context.Context, to topology.Ordinal, consumer core.Consumer, r core.NackRequest) error
 }
 
 // Topics is the topic catalog.

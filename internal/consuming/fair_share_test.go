@@ -73,7 +73,7 @@ func TestConsumerSlotsHaveAShare(t *testing.T) {
 		r.brokers[0].expectAs(200, "a", fmt.Sprint("goodbye?consumerId=", i))
 	}
 	for _, m := range r.brokers {
-		for _, pool := range []*fair.Pool{m.s.members.pools.sessions, m.s.members.pools.subscriptions} {
+		for _, pool := range []*fair.Pool{m.s.members.Table.Pools.Sessions, m.s.members.Table.Pools.Subscriptions} {
 			if held := pool.Held("a"); held != 0 {
 				t.Errorf("broker %d still charges a %d", m.self, held)
 			}
@@ -83,7 +83,7 @@ func TestConsumerSlotsHaveAShare(t *testing.T) {
 
 func TestSubscriptionsHaveAShare(t *testing.T) {
 	w := newTestBroker(t)
-	w.s.members.pools.subscriptions = fair.NewPool("small", 20_000)
+	w.s.members.Table.Pools.Subscriptions = fair.NewPool("small", 20_000)
 	var topics string
 	for i := range 20 {
 		topics += fmt.Sprint("&topic=t", i)

@@ -27,7 +27,7 @@ func (w *testBroker) post(action, query, body string) reply {
 // partition.
 func busyWorker(t *testing.T) (w *testBroker, pollID string) {
 	w = newTestBroker(t)
-	w.s.members.assign = newestOwnsAll
+	w.s.members.Table.AssignPartitions = newestOwnsAll
 	topic := w.topics.Create("t", 1)
 	w.register("a", "g", earliest, "t")
 	w.produce(topic, 0, "0")
@@ -40,13 +40,13 @@ func busyWorker(t *testing.T) (w *testBroker, pollID string) {
 
 // outwaitHandovers lets the handovers of a group time out.
 func (w *testBroker) outwaitHandovers(name string) {
-	g := w.s.members.group(name)
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for _, sub := range g.subs {
-		sub.reassign()
-		for p := range topology.Partition(sub.topic.Partitions) {
-			sub.cursors.AwaitsHandover(p, time.Now().Add(2*deliveries.HandoverTimeout))
+	g := w.s.members.Table.Group(name)
+	g.Lock()
+	defer g.Unlock()
+	for _, sub := range g.Subs {
+		sub.Reassign()
+		for p := range topology.Partition(sub.Topic.Partitions) {
+			sub.Cursors.AwaitsHandover(p, time.Now().Add(2*deliveries.HandoverTimeout))
 		}
 	}
 }
@@ -93,7 +93,7 @@ func TestD7HandoverEndsWithTheSessionOrItsTimeout(t *testing.T) {
 	for alive, bound := range map[bool]time.Duration{true: deliveries.HandoverTimeout, false: 2*time.Minute + 30*time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			w, id := busyWorker(t)
-			for end := time.Now().Add(bound); time.Now().Before(end); w.s.members.expireIdle() {
+			for end := time.Now().Add(bound); time.Now().Before(end); w.s.members.Table.ExpireIdle() {
 				w.want(w.poll("b", "ack=none"))
 				if alive {
 					w.post("heartbeat", "consumerId=a", "")
@@ -156,7 +156,7 @@ func TestD7PollsLeaveOutAnImpairedFormerLeader(t *testing.T) {
 func TestD7UnseenResponseDoesNotDelayAHandover(t *testing.T) {
 	r := newTestCluster(t)
 	for _, m := range r.brokers {
-		m.s.members.assign = newestOwnsAll
+		m.s.members.Table.AssignPartitions = newestOwnsAll
 	}
 	topic, proxy := r.topics.Create("t", 1), r.brokers[1]
 	proxy.register("a", "g", earliest, "t")

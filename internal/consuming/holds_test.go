@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/leader"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -190,7 +191,7 @@ func TestImplicitPollCannotBeHeld(t *testing.T) {
 		b.produce(r.topics.Create("t", 1), 0, "0")
 		b.register("c", "g", earliest, "t")
 		_, err := r.brokers[0].s.Holder.Place(t.Context(), "", "c", b.poll("c").id(), "key")
-		if !errors.Is(err, errImplicitHold) {
+		if !errors.Is(err, leader.ErrImplicitHold) {
 			t.Errorf("poll through broker %d: %v", entry, err)
 		}
 	}

@@ -6,22 +6,23 @@ import (
 	"testing/synctest"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // askFirst makes the next poll of consumer c at m start with the given leader.
 func (m *clusterBroker) askFirst(leader int) {
-	ses, err := m.s.members.find(consumerKey{ID: "c"}, nil)
+	ses, err := m.session("c")
 	if err != nil {
 		m.t.Fatal(err)
 	}
-	var furthest rotation
+	var furthest proxy.Rotation
 	for _, b := range m.r.brokers {
-		if other, err := b.s.members.find(consumerKey{ID: "c"}, nil); err == nil {
-			furthest = max(furthest, other.currentRotation())
+		if other, err := b.session("c"); err == nil {
+			furthest = max(furthest, other.CurrentRotation())
 		}
 	}
-	ses.observeRotation(furthest + furthest.distance(topology.Ordinal(leader)))
+	ses.ObserveRotation(furthest + furthest.Distance(topology.Ordinal(leader)))
 }
 
 // The consumer declines a response from partition 0 and then accepts one from partition 1. Whichever
@@ -48,7 +49,7 @@ func TestImplicitCommitSkipsSupersededResponses(t *testing.T) {
 						third.poll("c") // must not fall back to the response before the committed one
 					}
 					r.expectOffset(topic, 0, 0)
-					if accept != "poll" { // a poll may defer its commit: see directPollGrace
+					if accept != "poll" { // a poll may defer its commit: see DirectPollGrace
 						r.expectOffset(topic, 1, 1)
 					}
 				})

@@ -7,6 +7,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -47,7 +48,7 @@ func TestPollsOfAllBrokersConcurrently(t *testing.T) {
 		if len(all) != 3 || len(slices.Compact(all)) != 3 {
 			t.Errorf("each record is to come once: %v", all)
 		}
-		time.Sleep(directPollGrace + directReportTTL)
+		time.Sleep(proxy.DirectPollGrace + proxy.DirectReportTTL)
 		r.produceAll(topic, "w")
 		all = nil
 		for range 6 {
@@ -199,7 +200,7 @@ func TestPollElsewhereThanBefore(t *testing.T) {
 					t.Errorf("acks %v: broker %d delivers %v, want %s", acks, other.self, got, value)
 				}
 				took := time.Since(produced)
-				if limit := directPollGrace; acks && took > 0 || took > limit {
+				if limit := proxy.DirectPollGrace; acks && took > 0 || took > limit {
 					t.Errorf("acks %v: the record came after %v", acks, took)
 				}
 			}
@@ -207,7 +208,7 @@ func TestPollElsewhereThanBefore(t *testing.T) {
 	}
 }
 
-// One that asks each broker itself without acks, and works longer through one answer than directPollGrace, is neither given that again
+// One that asks each broker itself without acks, and works longer through one answer than DirectPollGrace, is neither given that again
 // through a poll of another broker that was waiting all the time, nor taken to have dealt with it.
 func TestSlowPollsOfEachBroker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -19,7 +19,8 @@ import (
 func (s *Service) newKeyOrder(calls *call.Set) *keyorder.Gate {
 	var finished call.Query[keyorder.Query, []topology.PartitionEnd]
 	gate := keyorder.New(keyorder.Config{
-		Topics: s.cfg.Topics, Lead: s.cluster.Leadership.Lead, HasFinished: s.hasFinished, Wake: s.feeds.wakeGroup,
+		Topics: s.cfg.Topics, Lead: s.cluster.Leadership.Lead, HasFinished: s.hasFinished,
+		Wake: func(log topology.LogID, group string) { s.members.Notifier.WakeGroup(log, group) },
 		Ask: func(ctx context.Context, want call.Want, q keyorder.Query) call.Gathered[[]topology.PartitionEnd] {
 			return finished.Gather(ctx, want, q, 0)
 		},

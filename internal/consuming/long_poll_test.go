@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/fetch"
+	"github.com/skeinmq/skein/internal/consuming/members"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -323,7 +324,7 @@ func TestASlowReader(t *testing.T) {
 		}
 		// The slow one asks again before it has read: the answer does not count, its records come again.
 		r := w.poll("slow")
-		if d := time.Since(started); d != writeGrace {
+		if d := time.Since(started); d != members.WriteGrace {
 			t.Errorf("the next poll took %s", d)
 		}
 		for _, c := range r.batches(t) {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/members"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -55,8 +56,8 @@ func TestAConnectionThatWasIdleGoesOn(t *testing.T) {
 	for range 3 {
 		w.want(w.pollConn(conn), "t@0=1")
 		pass(11 * time.Second)
-		w.s.members.expireIdle()
-		if n := len(w.s.members.groups); n != 0 {
+		w.s.members.Table.ExpireIdle()
+		if n := w.tableSize().groups; n != 0 {
 			t.Fatalf("%d groups after the only member was idle", n)
 		}
 	}
@@ -72,7 +73,7 @@ func TestAConnectionThatWasIdleGoesOn(t *testing.T) {
 		t.Errorf("commit: %d %s", r.status, r.body)
 	}
 	pass(11 * time.Second)
-	w.s.members.expireIdle()
+	w.s.members.Table.ExpireIdle()
 	if r := w.do(conn, "POST", "/v1/consumer/commit", "", ""); r.status != 204 {
 		t.Errorf("commit of nothing by one that was idle: %d %s", r.status, r.body)
 	}
@@ -87,12 +88,12 @@ func TestWhatIsKeptOfIdleConnections(t *testing.T) {
 		ctx, closed = w.conn()
 		w.registerConn(ctx, "c", 1, "t")
 		pass(11 * time.Second)
-		w.s.members.expireIdle()
+		w.s.members.Table.ExpireIdle()
 		return ctx, closed
 	}
 	kept := func(want int) {
 		t.Helper()
-		if n := len(w.s.members.expired); n != want {
+		if n := w.tableSize().expired; n != want {
 			t.Errorf("%d are kept, want %d", n, want)
 		}
 	}
@@ -104,7 +105,7 @@ func TestWhatIsKeptOfIdleConnections(t *testing.T) {
 	conn, closed := idle()
 	w.registerConn(conn, "other", 1, "t")
 	kept(0)
-	if ses, err := w.s.members.find(consumerKey{ID: ""}, w.s.members.liveGroups()[0].members["other"].sessions[0].conn); err != nil || ses.id != "other" {
+	if ses, err := w.s.members.Table.Find(members.Key{ID: ""}, w.s.members.Table.LiveGroups()[0].Members["other"].Sessions[0].Conn); err != nil || ses.ID != "other" {
 		t.Errorf("registered is %v, %v", ses, err)
 	}
 	closed()
@@ -133,7 +134,7 @@ func TestATopicThatCameWhileAConnectionWasIdle(t *testing.T) {
 	defer closed()
 	w.registerConn(conn, "c", 0, "t")
 	pass(11 * time.Second)
-	w.s.members.expireIdle()
+	w.s.members.Table.ExpireIdle()
 	topic := w.topics.Create("t", 1)
 	w.produce(topic, 0, `1`)
 	w.produce(topic, 0, `2`)
@@ -147,7 +148,7 @@ func TestAConnectionThatCannotBeRegisteredAgainYet(t *testing.T) {
 	conn, closed := w.conn()
 	w.registerConn(conn, "c", 1, "t")
 	pass(11 * time.Second)
-	w.s.members.expireIdle()
+	w.s.members.Table.ExpireIdle()
 	w.produce(topic, 0, `1`)
 	w.lead.set(1, topology.ErrUnavailable)
 	if r := w.pollConn(conn); r.status != 503 {
@@ -156,7 +157,7 @@ func TestAConnectionThatCannotBeRegisteredAgainYet(t *testing.T) {
 	w.lead.set(1, nil)
 	w.want(w.pollConn(conn), "t@0=1")
 	closed()
-	if n := len(w.s.members.expired) + len(w.s.members.byConn) + len(w.s.members.groups); n != 0 {
+	if n := w.tableSize().expired + w.tableSize().sessions + w.tableSize().groups; n != 0 {
 		t.Errorf("%d entries are left of a connection that closed", n)
 	}
 }
@@ -170,7 +171,7 @@ func TestRequestsConcurrentlyOverAnIdleConnection(t *testing.T) {
 	w.registerConn(conn, "c", 1, "t")
 	for range 20 {
 		pass(11 * time.Second)
-		w.s.members.expireIdle()
+		w.s.members.Table.ExpireIdle()
 		var wg sync.WaitGroup
 		for range 4 {
 			wg.Go(func() {
@@ -180,7 +181,7 @@ func TestRequestsConcurrentlyOverAnIdleConnection(t *testing.T) {
 			})
 		}
 		wg.Wait()
-		if n, kept := len(w.s.members.byConn), len(w.s.members.expired); n != 1 || kept != 0 {
+		if n, kept := w.tableSize().sessions, w.tableSize().expired; n != 1 || kept != 0 {
 			t.Fatalf("%d registrations, %d kept", n, kept)
 		}
 	}

@@ -43,7 +43,7 @@ func TestAMemberThatComesBackHasItsPartitions(t *testing.T) {
 			opened := w.pollConn(a).values(t)
 			closeA()
 			pass(c.away)
-			w.s.members.expireIdle()
+			w.s.members.Table.ExpireIdle()
 			if same := maps.Equal(before, ownersOf(w)); same != c.back {
 				t.Errorf("the owners after %s are the same: %v", c.away, same)
 			}
@@ -59,8 +59,8 @@ func TestAMemberThatComesBackHasItsPartitions(t *testing.T) {
 			again, closeAgain := w.conn()
 			defer closeAgain()
 			w.registerConn(again, "a", 1, "t")
-			if len(w.s.members.disconnected) > 0 {
-				t.Errorf("%d sessions are away after all are back", len(w.s.members.disconnected))
+			if w.tableSize().disconnected > 0 {
+				t.Errorf("%d sessions are away after all are back", w.tableSize().disconnected)
 			}
 			if !maps.Equal(before, ownersOf(w)) { // a function of the members
 				t.Error("the owners are others than before")
@@ -112,9 +112,9 @@ func TestDisconnectedMemberIsNotLive(t *testing.T) {
 	if err := w.s.Admin.DeleteGroup(t.Context(), "g"); err != nil {
 		t.Errorf("delete while the only member is away: %v", err)
 	}
-	if n := len(w.s.members.groups) + len(w.s.members.disconnected); n != 0 {
+	if n := w.tableSize().groups + w.tableSize().disconnected; n != 0 {
 		t.Errorf("%d of the group are left", n)
 	}
 	pass(time.Minute)
-	w.s.members.expireIdle()
+	w.s.members.Table.ExpireIdle()
 }

@@ -165,7 +165,7 @@ func TestClientPortRegistration(t *testing.T) {
 	}
 	w.want(w.poll("c"), "t@0=0", "t@1=1")
 
-	if members := w.s.registrar.memberInfos(nil); members[0].Explicit {
+	if members := w.s.members.Registrar.DescribeAll(nil); members[0].Explicit {
 		t.Error("peers are told that the consumer asked for explicit mode")
 	}
 	w.mustCall(http.StatusOK, "register", "topic=t&ackMode=explicit", "")

@@ -136,11 +136,11 @@ func (m *model) step() {
 	}
 }
 
-// retriesDue does what Run does when retries are due.
+// RetriesDue does what Run does when retries are due.
 func (m *model) tellDue() {
 	due, _ := m.w.s.store.TakeDue(m.now.UnixMilli())
 	for _, w := range due {
-		m.w.s.feeds.retriesDue(w)
+		m.w.s.members.Notifier.RetriesDue(w)
 	}
 }
 

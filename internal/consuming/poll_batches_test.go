@@ -117,13 +117,13 @@ func TestAssignmentReportsARebalance(t *testing.T) {
 	waiting := make(chan reply, 1)
 	go func() { waiting <- r.brokers[1].pollItems("a", "local=true", "wait=20s") }()
 	waitUntil(t, func() bool {
-		ses, err := r.brokers[1].s.members.find(consumerKey{ID: "a"}, nil)
+		ses, err := r.brokers[1].session("a")
 		if err != nil {
 			return false
 		}
-		ses.group.mu.Lock()
-		defer ses.group.mu.Unlock()
-		return ses.sleeping
+		ses.Group.Lock()
+		defer ses.Group.Unlock()
+		return ses.Sleeping
 	})
 	r.brokers[2].register("b", "g", earliest, "t")
 	shared := assignment(r.brokers[0], "a")

@@ -14,6 +14,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/consuming/assign"
 	"github.com/skeinmq/skein/internal/consuming/consumingtest"
+	"github.com/skeinmq/skein/internal/consuming/leader"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
@@ -36,7 +37,7 @@ func TestLongPollsGoOnBehindWhatTheySkip(t *testing.T) {
 			t.Errorf("%d after %s", r.status, time.Since(started))
 		}
 		w.pollBinary("c", "")
-		for range maxSkips + 5 {
+		for range leader.MaxSkips + 5 {
 			w.produce(topic, 0, "")
 		}
 		w.produce(topic, 0, "y")
@@ -45,7 +46,7 @@ func TestLongPollsGoOnBehindWhatTheySkip(t *testing.T) {
 		if r.status != 200 || time.Since(started) != 0 {
 			t.Fatalf("%d after %s", r.status, time.Since(started))
 		}
-		if items := codectest.ParseBinary(t, r.body); len(items) != 1 || items[0].Start != 2+maxSkips+5 || items[0].Values[0] != "y" {
+		if items := codectest.ParseBinary(t, r.body); len(items) != 1 || items[0].Start != 2+leader.MaxSkips+5 || items[0].Values[0] != "y" {
 			t.Errorf("items %+v", items)
 		}
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/consuming/deliveries"
+	"github.com/skeinmq/skein/internal/consuming/leader"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
@@ -24,7 +25,7 @@ func TestFollowingPollEnds(t *testing.T) {
 		{name: "maxRecords", limits: core.FetchLimits{MaxRecords: 3}, want: 3},
 		{name: "maxBytes", limits: core.FetchLimits{MaxBytes: 1}, want: 1},
 		{name: "window", want: 3, atSecond: func(*testBroker, string) error {
-			time.Sleep(followWindow)
+			time.Sleep(leader.FollowWindow)
 			return nil
 		}},
 		{name: "failed write", want: 1, atSecond: func(*testBroker, string) error { return io.ErrClosedPipe }},

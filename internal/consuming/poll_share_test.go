@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/leader"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
 )
@@ -119,7 +120,7 @@ func TestPrefetchingPollsKeepTheirBatchSize(t *testing.T) {
 		want           int
 	}{
 		{"maxRecords=1000", "", 1000},
-		{"maxBytes=200000", "", libraryBatchRecords},
+		{"maxBytes=200000", "", leader.LibraryBatchRecords},
 		{"maxRecords=1200", "1", 100},
 		{"maxRecords=1200", "300", 300},
 	} {

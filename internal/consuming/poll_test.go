@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/skeinmq/skein/internal/consuming/leader"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -199,7 +200,7 @@ func TestManyWaitingBatchesComeTogether(t *testing.T) {
 	topic := w.topics.Create("t", 2)
 	w.register("c", "g", earliest, "t")
 	w.produce(topic, 1, `"of another partition"`)
-	const written = backlogThreshold + 44
+	const written = leader.BacklogThreshold + 44
 	for i := range written {
 		w.produce(topic, 0, strconv.Itoa(i))
 	}

@@ -52,6 +52,7 @@ type storeWorld struct {
 	fs    *memfs.FS
 	kv    *memfs.KV
 	store *data.Store
+	ahead time.Duration // of the service's clock
 }
 
 func newStoreWorld(t *testing.T, seed uint64) *storeWorld {
@@ -80,6 +81,7 @@ func (w *storeWorld) start() {
 		Topics: w.topics, Logs: store, viewConfig: viewConfig{Leadership: w.lead},
 		Config: Config{Appender: &storeAppender{store: store, lead: w.lead}, KV: w.kv, SnapshotAfter: 12},
 	}
+	w.cfg.Config.Now = func() time.Time { return time.Now().Add(w.ahead) }
 	w.open()
 }
 
@@ -218,7 +220,7 @@ func TestNacksSurvivePowerCuts(t *testing.T) {
 				}
 			}
 		}
-		w.s.cfg.Now = func() time.Time { return time.Now().Add(200 * time.Hour) }
+		w.ahead = 200 * time.Hour
 		w.register("c", "g", latest, "t")
 		for r := w.poll("c"); r.status == 200; r = w.poll("c") {
 			for _, v := range r.values(t) {

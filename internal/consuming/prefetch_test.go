@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/consuming/deliveries"
+	"github.com/skeinmq/skein/internal/consuming/members"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
@@ -90,15 +91,15 @@ func TestManyPrefetchedResponses(t *testing.T) {
 		}
 		ids = append(ids, r.id())
 	}
-	ses, err := w.s.members.find(consumerKey{ID: "c"}, nil)
+	ses, err := w.session("c")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(ses.deliveries.Responses()) - 1; n > deliveries.MaxPrefetched {
+	if n := len(ses.Deliveries.Responses()) - 1; n > deliveries.MaxPrefetched {
 		t.Errorf("%d answers are kept before the latest, more than %d", n, deliveries.MaxPrefetched)
 	}
-	if r := w.poll("c", "ack="+ids[2], "ahead="+ids[len(ids)-1]); r.header.Get(ackHeader) != "partial" || len(ses.deliveries.Responses()) < deliveries.MaxPrefetched {
-		t.Errorf("ack of an old answer: %s, %d are open", r.header.Get(ackHeader), len(ses.deliveries.Responses()))
+	if r := w.poll("c", "ack="+ids[2], "ahead="+ids[len(ids)-1]); r.header.Get(ackHeader) != "partial" || len(ses.Deliveries.Responses()) < deliveries.MaxPrefetched {
+		t.Errorf("ack of an old answer: %s, %d are open", r.header.Get(ackHeader), len(ses.Deliveries.Responses()))
 	}
 	if r := w.poll("c", "ack="+ids[len(ids)-1]); r.status != http.StatusNoContent || r.header.Get(ackHeader) != "committed" {
 		t.Errorf("ack: %d, %s", r.status, r.header.Get(ackHeader))
@@ -232,7 +233,7 @@ func TestPrefetchOfThreeBrokers(t *testing.T) {
 				o.upTo[p] = topology.Offset(it.Next)
 				n += int(it.Next - it.First)
 			}
-			giver, ok := brokerOf(o.id)
+			giver, ok := members.BrokerOf(o.id)
 			if !ok {
 				rt.Fatalf("poll id %q names no broker", o.id)
 			}

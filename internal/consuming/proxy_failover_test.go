@@ -158,7 +158,7 @@ func TestMembersAreKnownWhenBrokersMeet(t *testing.T) {
 		r.set(func() { r.down[1] = false })
 		r.brokers[1].s.PeerUp()
 		synctest.Wait()
-		if _, err := r.brokers[1].s.members.find(consumerKey{ID: "c"}, nil); err != nil {
+		if _, err := r.brokers[1].session("c"); err != nil {
 			t.Error("the broker does not know the consumer yet")
 		}
 	})

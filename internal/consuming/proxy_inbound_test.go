@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/leader"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
@@ -86,23 +87,23 @@ func TestDroppedResponseIsReleasedAtOnce(t *testing.T) {
 			r.brokers[0].want(rep, "t@"+strconv.Itoa(i)+"="+strconv.Itoa(i))
 			ack = rep.header.Get(pollIDHeader)
 		}
-		ses, err := r.brokers[1].s.members.find(consumerKey{ID: "c"}, nil)
+		ses, err := r.brokers[1].session("c")
 		if err != nil {
 			t.Fatal(err)
 		}
-		ses.group.mu.Lock()
-		ses.sequences = map[topology.Ordinal]int64{2: 1}
-		ses.group.mu.Unlock()
+		ses.Group.Lock()
+		ses.Sequences = map[topology.Ordinal]int64{2: 1}
+		ses.Group.Unlock()
 		r.brokers[0].poll("c", "ack="+ack)
 		r.brokers[0].produce(topic, 0, "2")
-		taken, err := r.brokers[1].s.peers.poll(t.Context(), 0, ses, &pollQuery{PollRequest: core.PollRequest{
+		taken, err := r.brokers[1].s.proxy.Peers.Poll(t.Context(), 0, ses, &leader.Query{PollRequest: core.PollRequest{
 			FetchLimits: core.FetchLimits{MaxBytes: 1 << 20, MaxRecords: 100}, Encoding: codec.PollJSON, AcksByID: true,
 		}})
 		if err != nil || taken.Outcome != core.PollRecords {
 			t.Fatalf("%s %v", taken.Outcome, err)
 		}
-		taken.release()
-		r.brokers[1].s.peers.reportDropped(ses, taken.ID)
+		taken.Release()
+		r.brokers[1].s.proxy.Peers.ReportDropped(ses, taken.ID)
 		synctest.Wait()
 		began := time.Now()
 		r.brokers[2].want(r.brokers[2].poll("c", "ack=none"), "t@2=2")

@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -51,14 +52,12 @@ func TestPollsAtTheTailStay(t *testing.T) {
 		})
 
 		// Whoever does not come again leaves nothing that waits.
-		time.Sleep(2 * parkTimeout)
-		ses, err := r.brokers[0].s.members.find(consumerKey{ID: "c"}, nil)
+		time.Sleep(2 * proxy.ParkTimeout)
+		ses, err := r.brokers[0].session("c")
 		if err != nil {
 			t.Fatal(err)
 		}
-		ses.parked.mu.Lock()
-		defer ses.parked.mu.Unlock()
-		if n := len(ses.parked.byPeer); n > 0 {
+		if n := len(ses.LongPolls()); n > 0 {
 			t.Errorf("%d polls wait on", n)
 		}
 	})
@@ -70,20 +69,18 @@ func TestOldPollIsNotResumed(t *testing.T) {
 		r := newTestCluster(t)
 		topic := r.topics.Create("t", 3)
 		r.brokers[0].register("c", "g", earliest, "t")
-		ses, err := r.brokers[0].s.members.find(consumerKey{ID: "c"}, nil)
+		ses, err := r.brokers[0].session("c")
 		if err != nil {
 			t.Fatal(err)
 		}
-		var previous *parkedPoll
+		var previous time.Time
 		ack := "ack=none"
 		for i := range 2 {
 			done := make(chan reply)
 			go func() { done <- r.brokers[0].poll("c", "wait=5s", ack) }()
-			time.Sleep(maxResumeAge)
-			ses.parked.mu.Lock()
-			current := ses.parked.byPeer[2]
-			ses.parked.mu.Unlock()
-			if current == nil || current == previous {
+			time.Sleep(proxy.MaxResumeAge)
+			current := ses.LongPolls()[2]
+			if !current.After(previous) {
 				t.Errorf("poll %d did not send a new request to the idle broker", i)
 			}
 			previous = current
@@ -288,18 +285,18 @@ func TestAnAckCountsThoughAnotherPollHasCome(t *testing.T) {
 		r.brokers[0].produce(topic, 0, "0")
 		first := r.brokers[1].poll("c", "ack=none")
 		r.brokers[1].want(first, "t@0=0")
-		ses, err := r.brokers[0].s.members.find(consumerKey{ID: "c"}, nil)
+		ses, err := r.brokers[0].session("c")
 		if err != nil {
 			t.Fatal(err)
 		}
-		ses.gate <- struct{}{} // a poll that reads
+		ses.Gate <- struct{}{} // a poll that reads
 		done := make(chan reply)
 		go func() { done <- r.brokers[2].poll("c", "ack="+first.header.Get(pollIDHeader)) }()
 		synctest.Wait()
-		ses.group.mu.Lock()
-		ses.polls++ // another one comes
-		ses.group.mu.Unlock()
-		<-ses.gate
+		ses.Group.Lock()
+		ses.Polls++ // another one comes
+		ses.Group.Unlock()
+		<-ses.Gate
 		if got := (<-done).header.Get(ackHeader); got != string(core.AckCommitted) {
 			t.Errorf("the ack is %q", got)
 		}

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 )
 
 // wantLeadersInTurn checks that no leader is passed over while all three have records. poll returns a
@@ -35,7 +37,7 @@ func TestLeadersTakeTurnsBehindALoadBalancer(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			rng := rand.New(rand.NewPCG(1, 0))
 			wantLeadersInTurn(t, "ackMode="+mode, func(r *testCluster) reply {
-				time.Sleep(2 * directPollGrace)
+				time.Sleep(2 * proxy.DirectPollGrace)
 				b := r.brokers[rng.IntN(len(r.brokers))]
 				rep := b.poll("c")
 				b.mustCall(http.StatusNoContent, "commit", "ack="+rep.header.Get(pollIDHeader), "")
@@ -49,15 +51,15 @@ func TestLeadersTakeTurnsBehindALoadBalancer(t *testing.T) {
 func TestLeadersTakeTurnsAtTheTail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		wantLeadersInTurn(t, "ackMode=explicit", func(r *testCluster) reply {
-			time.Sleep(maxTurnInterval)
+			time.Sleep(proxy.MaxTurnInterval)
 			b := r.brokers[0]
-			ses, err := b.s.members.find(consumerKey{ID: "c"}, nil)
+			ses, err := b.session("c")
 			if err != nil {
 				t.Fatal(err)
 			}
-			ses.group.mu.Lock()
-			ses.atTail = true
-			ses.group.mu.Unlock()
+			ses.Group.Lock()
+			ses.AtTail = true
+			ses.Group.Unlock()
 			rep := b.poll("c", "wait=1s")
 			b.mustCall(http.StatusNoContent, "commit", "ack="+rep.header.Get(pollIDHeader), "")
 			return rep

@@ -88,11 +88,11 @@ func TestAConnectionRegistersAgain(t *testing.T) {
 	w.want(poll(), "a@1=2")
 	register("b") // the new one takes its place
 	w.want(poll(), "b@0=3")
-	if n := len(w.s.members.byConn); n != 1 {
+	if n := w.tableSize().sessions; n != 1 {
 		t.Errorf("%d registrations of one connection", n)
 	}
 	closed()
-	if n, g := len(w.s.members.byConn), len(w.s.members.groups); n != 0 || g != 0 {
+	if n, g := w.tableSize().sessions, w.tableSize().groups; n != 0 || g != 0 {
 		t.Errorf("%d registrations and %d groups after the connection closed", n, g)
 	}
 }

@@ -4,7 +4,7 @@ import "testing"
 
 func TestD7ReleaseGivesBackOnlyTheRest(t *testing.T) {
 	w := newTestBroker(t)
-	w.s.members.assign = newestOwnsAll
+	w.s.members.Table.AssignPartitions = newestOwnsAll
 	topic := w.topics.Create("t", 1)
 	w.register("a", "g", earliest, "t")
 	w.produce(topic, 0, "0", "1", "2")

@@ -14,6 +14,8 @@ import (
 	"weak"
 
 	"github.com/skeinmq/skein/internal/consuming/consumingtest"
+	"github.com/skeinmq/skein/internal/consuming/leader"
+	"github.com/skeinmq/skein/internal/consuming/members"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -193,18 +195,19 @@ func TestTopicsThatAreNamedTwice(t *testing.T) {
 	topic := w.topics.Create("t", 1)
 	w.register("a", "g", earliest, "t", "u", "t")
 	w.register("b", "g", earliest, "t")
-	g := w.s.members.groups["g"]
-	if n := len(w.s.members.byID[consumerKey{ID: "a"}].subs); n != 2 {
+	g := w.s.members.Table.Group("g")
+	ses, _ := w.session("a")
+	if n := len(ses.Subs); n != 2 {
 		t.Errorf("%d subscriptions, want 2", n)
 	}
 	for _, id := range []string{"a", "b"} {
 		w.produce(topic, 0, `1`)
-		if g.subs["t"] == nil {
+		if g.Subs["t"] == nil {
 			t.Fatalf("the subscription ended before %s left", id)
 		}
 		w.do(context.Background(), "POST", "/v1/consumer/goodbye?consumerId="+id, "", "")
 	}
-	if n := len(g.subs) + len(w.s.feeds.watchers.byLog) + len(w.s.feeds.byTopic.of(topic.ID)) + int(w.s.feeds.unbound.Load()); n != 0 {
+	if n := len(g.Subs) + len(w.s.members.Notifier.Watchers(topic.Log(0))) + w.s.members.Notifier.Subscriptions(topic.ID); n != 0 {
 		t.Errorf("%d subscriptions are left of members that left", n)
 	}
 }
@@ -233,11 +236,11 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 			}
 			return n
 		}
-		ses := w.s.members.byID[consumerKey{ID: "c"}]
+		ses, _ := w.session("c")
 		for i := range 3 {
-			got := make(chan pollResult, 1)
+			got := make(chan leader.Result, 1)
 			go func() {
-				p, err := w.s.dispatcher.poll(withImplicitAcks(t.Context()), ses, &pollQuery{PollRequest: core.PollRequest{
+				p, err := w.s.leader.Dispatcher.Poll(members.WithImplicitAcks(t.Context()), ses.LocalSession, &leader.Query{PollRequest: core.PollRequest{
 					FetchLimits: core.FetchLimits{Wait: 30 * time.Second, MaxBytes: 1 << 20, MaxRecords: 10}, Encoding: tracked,
 				}})
 				if err != nil {
@@ -251,11 +254,11 @@ func TestPollsThatWaitHoldNoBuffers(t *testing.T) {
 			}
 			w.produce(topic, 0, fmt.Sprint(i))
 			p := <-got
-			if p.outcome != core.PollRecords || held() != 1 {
-				t.Fatalf("round %d: %s, %d buffers", i, p.outcome, held())
+			if p.Outcome != core.PollRecords || held() != 1 {
+				t.Fatalf("round %d: %s, %d buffers", i, p.Outcome, held())
 			}
-			p.body.Release()
-			ses.markWritten(p.response, true)
+			p.Body.Release()
+			ses.MarkWritten(p.Transfer, true)
 		}
 	})
 }
@@ -268,8 +271,8 @@ func TestAppendsSkipGroupsThatDoNotPoll(t *testing.T) {
 	}
 	w.produce(topic, 0, "0")
 	w.want(w.poll("active"), "t@0=0")
-	if feeds := w.s.feeds.watchers.byLog[topic.Log(0)]; len(feeds) != 1 || feeds[0].sub.group.name != "active" {
-		t.Errorf("the next append notifies %d groups, want only the active one", len(feeds))
+	if groups := w.s.members.Notifier.Watchers(topic.Log(0)); len(groups) != 1 || groups[0] != "active" {
+		t.Errorf("the next append notifies %d groups, want only the active one", len(groups))
 	}
 	w.want(w.poll("late"), "t@0=0")
 	w.produce(topic, 0, "1")

@@ -3,42 +3,29 @@ package consuming
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/rs/zerolog"
 
-	"github.com/skeinmq/skein/internal/base/wait"
-	"github.com/skeinmq/skein/internal/consuming/assign"
+	"github.com/skeinmq/skein/internal/base/metric"
 	"github.com/skeinmq/skein/internal/consuming/blocked"
 	"github.com/skeinmq/skein/internal/consuming/clusterview"
 	"github.com/skeinmq/skein/internal/consuming/fetch"
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/consuming/groupstate"
 	"github.com/skeinmq/skein/internal/consuming/keyorder"
+	"github.com/skeinmq/skein/internal/consuming/leader"
+	"github.com/skeinmq/skein/internal/consuming/members"
 	"github.com/skeinmq/skein/internal/consuming/offsets"
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/consuming/redelivery"
-	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 )
-
-// env holds the dependencies that all components share. It does not change after New.
-type env struct {
-	cfg      *Config
-	log      zerolog.Logger
-	metrics  *metrics
-	cluster  *clusterview.View
-	reads    *read.Service
-	store    *offsets.Store
-	reader   *fetch.Reader
-	ledger   *groupstate.Ledger
-	settings *groupstate.Settings
-	keyOrder *keyorder.Gate
-	calls    peerCalls
-}
 
 // Service assembles the native consumer groups of a broker and runs its background work. Its exported
 // components serve requests. All methods are safe for concurrent use.
@@ -46,21 +33,30 @@ type Service struct {
 	Coordinator *Coordinator
 	Streamer    *Streamer
 	Admin       *groupadmin.Admin
-	Holder      *Holder
+	Holder      *leader.Holder
 
 	*env
-	feeds      *feedIndex
-	commits    *committer
-	members    *membership
-	binder     *binder
-	registrar  *registrar
+	calls      *call.Set
 	redelivery *redelivery.Scheduler
-	dispatcher *dispatcher
-	peers      *forwarder
-	acks       *ackRouter
-	proxy      *pollProxy
-	blocked    *blocked.Service
 	expiry     *groupstate.Expirer
+}
+
+// env has the parts that Service, Coordinator and Streamer share. It does not change after New.
+type env struct {
+	cfg      *Config
+	log      zerolog.Logger
+	cluster  *clusterview.View
+	reads    *read.Service
+	reader   *fetch.Reader
+	store    *offsets.Store
+	ledger   *groupstate.Ledger
+	settings *groupstate.Settings
+	keyOrder *keyorder.Gate
+	blocked  *blocked.Service
+
+	members members.Members
+	leader  leader.Leader
+	proxy   proxy.Proxy
 }
 
 // New validates cfg and returns a Service. It subscribes to cfg.Logs but starts no goroutines.
@@ -68,73 +64,78 @@ func New(cfg Config) (*Service, error) {
 	if err := cfg.applyDefaults(); err != nil {
 		return nil, err
 	}
-	e := &env{cfg: &cfg, log: cfg.Logger, cluster: cfg.Cluster, reads: cfg.Reads, reader: cfg.Reads.Reader}
-	s := &Service{env: e}
-	e.metrics = newMetrics(cfg.Registerer, s)
-	e.store = offsets.New(offsets.Config{
-		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, Background: cfg.Background, KV: cfg.KV, Leadership: cfg.Cluster.Leadership,
-		Generations: cfg.Generations, Ring: cfg.Ring, Self: cfg.Cluster.Self, ReadLog: e.reader.ReadLog, IsSoleReplica: cfg.Cluster.IsSoleReplica,
-		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
-		OnWrite: e.metrics.offsetWrite, OnSnapshot: e.metrics.snapshots.Inc, Logger: cfg.Logger,
-	})
-	calls := call.NewSet(cfg.Cluster.Self, cfg.Cluster.Peers)
+	e := &env{cfg: &cfg, log: cfg.Logger, cluster: cfg.Cluster, reads: cfg.Reads, reader: cfg.Reads.Reader, store: newStore(&cfg)}
+	s := &Service{
+		Coordinator: &Coordinator{env: e},
+		Streamer:    &Streamer{env: e, groupStreams: map[string]*groupStream{}},
+		env:         e,
+		calls:       call.NewSet(cfg.Cluster.Self, cfg.Cluster.Peers),
+	}
 	state := groupstate.New(groupstate.Config{
-		Cluster: cfg.Cluster, Calls: calls, Store: e.store, KV: cfg.KV,
+		Cluster: cfg.Cluster, Calls: s.calls, Store: s.store, KV: cfg.KV,
 		Retention: cfg.GroupRetention, IdleTimeout: cfg.IdleTimeout, AppendTimeout: cfg.AppendTimeout,
 		MaxOffsets: cfg.MaxOffsets, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
-	e.ledger, e.settings = state.Ledger, state.Settings
-
-	// Each component uses only earlier ones, except that event ids lead back to their stream.
-	s.feeds = &feedIndex{env: e, watchers: watchers{byLog: map[topology.LogID][]*feed{}}, rebind: make(chan struct{}, 1)}
-	e.keyOrder = s.newKeyOrder(calls)
-	s.commits = &committer{env: e}
-	s.members = &membership{
-		env: e, idle: state.Idle, assign: assign.Partitions, feeds: s.feeds,
-		pools:  newMemberPools(cfg.MaxConsumers, cfg.Registerer),
-		groups: map[string]*group{}, byID: map[consumerKey]*session{}, byConn: map[core.Conn]*session{},
-		expired: map[core.Conn]*expiredSession{}, disconnected: map[*session]time.Time{}, tombstones: map[consumerKey]tombstone{},
-	}
-	s.binder = &binder{env: e, feeds: s.feeds, members: s.members}
-	s.registrar = &registrar{env: e, members: s.members, binder: s.binder, peerUp: make(chan struct{}, 1)}
+	s.ledger = state.Ledger
+	s.settings = state.Settings
+	s.keyOrder = s.newKeyOrder(s.calls)
+	s.members = members.New(members.Config{
+		Cluster: cfg.Cluster, Calls: s.calls, Topics: cfg.Topics, Logs: cfg.Logs, Reader: s.reader, Store: s.store,
+		Ledger: s.ledger, Settings: s.settings, Idle: state.Idle, KeyOrder: s.keyOrder,
+		Attach: proxy.Attach, CheckGroupName: cfg.CheckGroupName,
+		IdleTimeout: cfg.IdleTimeout, RejoinGrace: cfg.RejoinGrace, GossipInterval: cfg.GossipInterval,
+		MaxConsumers: cfg.MaxConsumers, MaxTopics: cfg.MaxTopics, MaxRetries: cfg.MaxRetries,
+		Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
+	})
 	s.redelivery = redelivery.New(redelivery.Config{
-		Cluster: cfg.Cluster, Store: e.store, Reader: e.reader, Settings: e.settings, DeadLetters: cfg.DeadLetters,
-		OnDue: s.feeds.retriesDue, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
+		Cluster: cfg.Cluster, Store: s.store, Reader: s.reader, Settings: s.settings, DeadLetters: cfg.DeadLetters,
+		OnDue: s.members.Notifier.RetriesDue, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
 	})
-	s.dispatcher = &dispatcher{
-		env: e, members: s.members, commits: s.commits, binder: s.binder, redelivery: s.redelivery,
-	}
-	s.peers = &forwarder{env: e}
-	s.acks = &ackRouter{
-		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
-		dispatcher: s.dispatcher, peers: s.peers,
-	}
-	s.proxy = &pollProxy{
-		env: e, commits: s.commits, binder: s.binder, dispatcher: s.dispatcher,
-		peers: s.peers, acks: s.acks,
-	}
+	s.leader = leader.New(leader.Config{
+		Cluster: cfg.Cluster, Calls: s.calls, Topics: cfg.Topics, Logs: cfg.Logs, Reads: cfg.Reads, Store: s.store,
+		Ledger: s.ledger, Settings: s.settings, KeyOrder: s.keyOrder, Redelivery: s.redelivery, Members: s.members, Events: s.Streamer,
+		MaxRetries: cfg.MaxRetries, ListedBrokers: cfg.ListedBrokers, Now: cfg.Now, Logger: cfg.Logger, Registerer: cfg.Registerer,
+	})
+	s.proxy = proxy.New(proxy.Config{
+		Cluster: cfg.Cluster, Calls: s.calls, Forwarder: cfg.Forwarder, Reads: cfg.Reads, Members: s.members, Leader: s.leader,
+		AppendTimeout: cfg.AppendTimeout, AckGrace: cfg.AckGrace, Now: cfg.Now, Logger: cfg.Logger,
+	})
+	s.Holder = s.leader.Holder
 	s.Admin = groupadmin.New(groupadmin.Config{
-		Cluster: cfg.Cluster, Ring: cfg.Ring, Calls: calls, Reads: cfg.Reads, Store: e.store, State: state, Members: s.members,
-		KeyOrder: e.keyOrder, Backlog: cfg.Backlog, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
+		Cluster: cfg.Cluster, Ring: cfg.Ring, Calls: s.calls, Reads: cfg.Reads, Store: s.store, State: state, Members: s.members.Table,
+		KeyOrder: s.keyOrder, Backlog: cfg.Backlog, MaxRetries: cfg.MaxRetries, Now: cfg.Now, Logger: cfg.Logger,
 	})
-	s.expiry = state.Expirer(s.members)
-	s.Streamer = &Streamer{
-		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
-		dispatcher: s.dispatcher, peers: s.peers, groupStreams: map[string]*groupStream{},
-	}
+	s.expiry = state.Expirer(s.members.Table)
 	s.blocked = blocked.New(blocked.Config{
-		Cluster: cfg.Cluster, Calls: calls, Store: e.store, State: state, Members: s.members,
+		Cluster: cfg.Cluster, Calls: s.calls, Store: s.store, State: state, Members: s.members.Table,
 		MaxRetries: cfg.MaxRetries, Now: cfg.Now, Registerer: cfg.Registerer, HasConsumed: s.Admin.HasConsumed,
 	})
-	s.Coordinator = &Coordinator{
-		env: e, commits: s.commits, members: s.members, registrar: s.registrar,
-		dispatcher: s.dispatcher, acks: s.acks, proxy: s.proxy, blocked: s.blocked,
-	}
-	s.Holder = &Holder{env: e, members: s.members}
-	s.commits.events, e.calls = s.Streamer, s.defineCalls(calls)
-	cfg.Logs.OnAdvance(s.feeds.advanced)
+	cfg.Logs.OnAdvance(s.members.Notifier.Advanced)
 	return s, nil
 }
+
+// newStore returns the offset store, with its metrics.
+func newStore(cfg *Config) *offsets.Store {
+	with := metric.With(cfg.Registerer)
+	writes := with.CounterVec("skein_consume_position_writes_total", "Writes to offsets logs by result: ok, error. One write may hold the offsets of many groups.", "result")
+	snapshots := with.Counter("skein_consume_snapshots_total", "Snapshots written to compact offsets logs.")
+	countWrite := func(err error) {
+		result := "ok"
+		if err != nil {
+			result = "error"
+		}
+		writes.WithLabelValues(result).Inc()
+	}
+	return offsets.New(offsets.Config{
+		Topics: cfg.Topics, Logs: cfg.Logs, Appender: cfg.Appender, Background: cfg.Background, KV: cfg.KV, Leadership: cfg.Cluster.Leadership,
+		Generations: cfg.Generations, Ring: cfg.Ring, Self: cfg.Cluster.Self, ReadLog: cfg.Reads.Reader.ReadLog, IsSoleReplica: cfg.Cluster.IsSoleReplica,
+		AppendTimeout: cfg.AppendTimeout, SnapshotAfter: cfg.SnapshotAfter,
+		OnWrite: countWrite, OnSnapshot: snapshots.Inc, Logger: cfg.Logger,
+	})
+}
+
+// Calls returns the handlers of the calls between brokers.
+func (s *Service) Calls() call.Handlers { return s.calls.Calls() }
 
 // Periods of Run.
 const (
@@ -151,14 +152,14 @@ func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topolo
 }
 
 // Wake makes the polls of a log try again.
-func (s *Service) Wake(log topology.LogID) { s.feeds.advanced(log, 0) }
+func (s *Service) Wake(log topology.LogID) { s.members.Notifier.Advanced(log, 0) }
 
 // Run flushes commits, expires idle consumers, binds new topics and compacts offsets logs until ctx
 // ends. It then flushes the remaining commits and saves the cache. Cancel ctx after the listeners
 // have drained and before the Appender stops.
 func (s *Service) Run(ctx context.Context) error {
 	var spreading sync.WaitGroup
-	spreading.Go(func() { s.registrar.run(ctx) })
+	spreading.Go(func() { s.members.Registrar.Run(ctx) })
 	spreading.Go(func() { s.settings.Run(ctx) })
 	spreading.Go(func() { s.redelivery.Run(ctx) })
 	spreading.Go(func() { s.expiry.Run(ctx) })
@@ -186,21 +187,21 @@ func (s *Service) Run(ctx context.Context) error {
 		case <-commit:
 			commit = nil
 			s.store.FlushOrRetry(ctx)
-		case <-s.feeds.rebind:
+		case <-s.members.Notifier.Rebind:
 			if bind == nil {
 				bind = time.After(time.Until(bound.Add(bindInterval)))
 			}
 		case <-bind:
 			bind = nil
-			s.binder.bindNew(ctx)
+			s.members.Binder.BindNew(ctx)
 			bound = time.Now()
 		case <-sweep.C:
-			s.members.expireIdle()
-			s.binder.bindNew(ctx)
+			s.members.Table.ExpireIdle()
+			s.members.Binder.BindNew(ctx)
 			s.store.Compact(ctx)
 			s.saveCache()
 		case <-unbind.C:
-			s.binder.unbindDeleted()
+			s.members.Binder.UnbindDeleted()
 		}
 	}
 }
@@ -227,9 +228,7 @@ func (s *Service) shutdown() error {
 // ForgetTopic drops all offsets on a deleted topic. It waits for writes to its offsets logs, so
 // that their data can be removed afterwards (T3).
 func (s *Service) ForgetTopic(topic uuid.UUID) error {
-	for _, f := range s.feeds.byTopic.of(topic) {
-		s.feeds.detachIfDeleted(f.sub)
-	}
+	s.members.Notifier.TopicDeleted(topic)
 	return s.store.ForgetTopic(topic)
 }
 
@@ -239,18 +238,34 @@ func (s *Service) LeadershipChanged() {
 	s.store.LeadershipChanged()
 	s.Admin.LeadershipChanged()
 	s.redelivery.LeadershipChanged()
-	s.binder.wakeAll()
+	s.members.Binder.WakeAll()
 }
 
 // PeerUp reports that a peer has come up. It wakes waiting polls and triggers membership gossip. It
 // does not block.
 func (s *Service) PeerUp() {
-	wait.Signal(s.registrar.peerUp)
+	s.members.Registrar.PeerUp()
 	s.LeadershipChanged()
 }
 
 func (s *Service) cancelParkedPolls() {
-	for _, ses := range s.members.sessionsByID() {
-		ses.parked.cancelAll()
+	for _, ses := range s.members.Table.SessionsByID() {
+		ses.Attachment.Cancel()
 	}
+}
+
+// PartitionsAdded reports that some topic has grown. It does not block.
+func (s *Service) PartitionsAdded() {
+	s.store.PartitionsAdded()
+	s.Admin.PartitionsAdded()
+	s.members.Binder.PartitionsAdded()
+}
+
+// Subscription returns the group and the topics of a principal's consumer, if it is registered.
+func (s *Service) Subscription(principal, id string) (group string, topics []string) {
+	ses, err := s.members.Table.Find(members.Key{ID: id, Owner: principal}, nil)
+	if err != nil {
+		return "", nil
+	}
+	return ses.Group.Name, slices.Clone(ses.Topics)
 }

@@ -8,6 +8,8 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/skeinmq/skein/internal/consuming/leader"
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -19,7 +21,7 @@ import (
 //  2. The client passes an event id as the ack of a commit. Like a poll id, the event id starts with
 //     a broker ordinal, so any broker routes the commit to the one that serves the stream.
 //  3. That broker turns the event and all earlier ones into ordinary commits at the source brokers,
-//     which check that the consumer still holds the records.
+//     which check that the consumer still has the records.
 //  4. A new connection has a new window. Its first polls release all open responses, so it resumes
 //     at the committed offsets. Last-Event-ID is ignored: it proves receipt, not processing.
 //
@@ -91,10 +93,10 @@ func (g *groupStream) commitRuns(ctx context.Context, source topology.Ordinal, r
 	return complete, nil
 }
 
-// isRevoked reports whether a commit or nack failed because the consumer no longer holds the
+// isRevoked reports whether a commit or nack failed because the consumer no longer has the
 // records, so that a retry cannot succeed. An offset is invalid once the group has moved past it.
 func isRevoked(err error) bool {
-	return err != nil && (ignoreConflict(err) == nil || errors.Is(err, topology.ErrInvalid) || errors.Is(err, core.ErrNotRegistered))
+	return err != nil && (proxy.IgnoreConflict(err) == nil || errors.Is(err, topology.ErrInvalid) || errors.Is(err, core.ErrNotRegistered))
 }
 
 // commitPoll commits all or part of a response of source. It fails if any partition is rejected.
@@ -103,11 +105,11 @@ func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, p
 	var rejected []string
 	switch {
 	case source == s.cluster.Self:
-		rejected, err = s.commits.commit(ctx, ses, core.Ack{Kind: core.AckID, ID: pollID}, part)
+		rejected, err = s.leader.Committer.Commit(ctx, ses.LocalSession, core.Ack{Kind: core.AckID, ID: pollID}, part)
 	case !s.cluster.IsUp(source):
 		return core.ErrRevoked
 	default:
-		rejected, err = s.peers.commit(ctx, source, ses, pollID, part)
+		rejected, err = s.proxy.Peers.Commit(ctx, source, ses, pollID, part)
 	}
 	if err == nil && len(rejected) > 0 {
 		return core.ErrRevoked
@@ -116,9 +118,9 @@ func (g *groupStream) commitPoll(ctx context.Context, source topology.Ordinal, p
 }
 
 // streamOfEvent returns the stream of ses that sent an event id, and the number of the event.
-func (s *Streamer) streamOfEvent(ses *session, id string) (*groupStream, int64, error) {
+func (s *Streamer) streamOfEvent(ses *leader.LocalSession, id string) (*groupStream, int64, error) {
 	s.mu.RLock()
-	g := s.groupStreams[streamKey(ses.owner, ses.group.name, ses.id)]
+	g := s.groupStreams[streamKey(ses.Owner, ses.Group.Name, ses.ID)]
 	s.mu.RUnlock()
 	if g != nil {
 		if event, ok := g.window.event(id); ok {
@@ -128,8 +130,8 @@ func (s *Streamer) streamOfEvent(ses *session, id string) (*groupStream, int64, 
 	return nil, 0, errUnknownEvent
 }
 
-// ackEvent durably commits an event and all earlier events of its stream.
-func (s *Streamer) ackEvent(ctx context.Context, ses *session, id string, part core.PartialCommit) error {
+// AckEvent durably commits an event and all earlier events of its stream.
+func (s *Streamer) AckEvent(ctx context.Context, ses *leader.LocalSession, id string, part core.PartialCommit) error {
 	if !part.IsWhole() {
 		return fmt.Errorf("%w commit: an event id cannot be combined with a body", topology.ErrInvalid)
 	}
@@ -147,9 +149,9 @@ func (s *Streamer) ackEvent(ctx context.Context, ses *session, id string, part c
 	return nil
 }
 
-// nackEvent nacks the record of a single event. If all earlier events are acknowledged, the event
+// NackEvent nacks the record of a single event. If all earlier events are acknowledged, the event
 // also leaves the window; otherwise it leaves with the next ack that covers it.
-func (s *Streamer) nackEvent(ctx context.Context, ses *session, n core.NackRequest) error {
+func (s *Streamer) NackEvent(ctx context.Context, ses *leader.LocalSession, n core.NackRequest) error {
 	if len(n.Records) > 0 {
 		return fmt.Errorf("%w nack: an event id cannot be combined with records", topology.ErrInvalid)
 	}
@@ -164,9 +166,9 @@ func (s *Streamer) nackEvent(ctx context.Context, ses *session, n core.NackReque
 	n.Ack = run.pollID
 	n.Records = []core.NackRecord{{Topic: g.st.Topic.Name, Partition: run.partition, Offset: run.offsetOf(event)}}
 	if source == s.cluster.Self {
-		err = s.commits.nack(ctx, ses, n)
+		err = s.leader.Committer.Nack(ctx, ses, n)
 	} else {
-		err = s.peers.nack(ctx, source, ses, n)
+		err = s.proxy.Peers.Nack(ctx, source, proxy.SessionOf(ses.Session), n)
 	}
 	if isRevoked(err) {
 		err = errEventsMoved

@@ -121,12 +121,12 @@ func (r *testCluster) settled(group string, t topology.Topic) {
 func (r *testCluster) members(group string) int {
 	n := 0
 	for _, m := range r.brokers {
-		for _, g := range m.s.members.liveGroups() {
-			g.mu.Lock()
-			if g.name == group {
-				n = max(n, len(g.members))
+		for _, g := range m.s.members.Table.LiveGroups() {
+			g.Lock()
+			if g.Name == group {
+				n = max(n, len(g.Members))
 			}
-			g.mu.Unlock()
+			g.Unlock()
 		}
 	}
 	return n

@@ -9,6 +9,9 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/leader"
+	"github.com/skeinmq/skein/internal/consuming/members"
+	"github.com/skeinmq/skein/internal/consuming/proxy"
 	"github.com/skeinmq/skein/internal/consuming/read"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -20,11 +23,6 @@ import (
 // Streamer implements core.Streams. It leaves the streams without a group to package read.
 type Streamer struct {
 	*env
-	commits    *committer
-	members    *membership
-	registrar  *registrar
-	dispatcher *dispatcher
-	peers      *forwarder
 
 	mu           sync.RWMutex
 	groupStreams map[string]*groupStream // by streamKey
@@ -39,7 +37,8 @@ func (s *Streamer) FetchEvents(ctx context.Context, c core.Caller, r core.Events
 type groupStream struct {
 	s          *Streamer
 	st         *read.Stream
-	reg        registration
+	owner      string
+	reg        core.JoinRequest
 	cancel     func()        // ends the stream when it is superseded
 	superseded chan struct{} // closed by takeOver
 	started    int64         // Unix ns; a consumer's newest stream wins
@@ -47,7 +46,7 @@ type groupStream struct {
 	window     *ackWindow
 
 	mu      sync.Mutex
-	ses     *session                      // under mu
+	ses     *proxy.RoutedSession          // under mu
 	leave   func()                        // under mu: lets ses expire again
 	running map[topology.Ordinal]struct{} // under mu
 }
@@ -58,7 +57,7 @@ const goodbyeTimeout = 5 * time.Second
 // awaitReconnect waits RejoinGrace for a disconnected client to reconnect through any broker, and
 // returns true if it did not. Leaving at once could race with the next stream and cause its records
 // to be redelivered.
-func (g *groupStream) awaitReconnect(ctx context.Context, ses *session) (gone bool) {
+func (g *groupStream) awaitReconnect(ctx context.Context, ses *proxy.RoutedSession) (gone bool) {
 	g.st.ReleaseSlot()
 	timer := time.NewTimer(g.s.cfg.RejoinGrace)
 	defer timer.Stop()
@@ -68,7 +67,7 @@ func (g *groupStream) awaitReconnect(ctx context.Context, ses *session) (gone bo
 	case <-g.superseded:
 		return false
 	}
-	return ses.isNewestStream(g.started)
+	return ses.IsNewestStream(g.started)
 }
 
 func streamKey(owner, group, consumer string) string {
@@ -79,15 +78,16 @@ func streamKey(owner, group, consumer string) string {
 func (g *groupStream) join(ctx context.Context) error {
 	s := g.s
 	for {
-		if _, err := s.registrar.register(ctx, g.reg); err != nil {
+		if _, err := s.members.Registrar.Join(ctx, g.owner, g.reg); err != nil {
 			return err
 		}
-		ses, err := s.members.find(g.reg.key(), nil)
+		ses, err := s.members.Table.Find(members.Key{ID: g.reg.ID, Owner: g.owner}, nil)
 		if err == nil {
-			if leave, ok := s.members.enter(ctx, ses); ok {
-				ses.isNewestStream(g.started) // marks the session as streaming before any peer is polled
+			if leave, ok := s.members.Table.Enter(ctx, ses); ok {
+				ses.IsNewestStream(g.started) // marks the session as streaming before any peer is polled
 				g.mu.Lock()
-				g.ses, g.leave = ses, sync.OnceFunc(leave)
+				g.ses = proxy.SessionOf(ses)
+				g.leave = sync.OnceFunc(leave)
 				g.mu.Unlock()
 				return nil
 			}
@@ -100,7 +100,7 @@ func (g *groupStream) join(ctx context.Context) error {
 
 // rejoin registers the consumer again after ses was closed, for example by an earlier stream's
 // leave.
-func (g *groupStream) rejoin(ctx context.Context, ses *session) error {
+func (g *groupStream) rejoin(ctx context.Context, ses *proxy.RoutedSession) error {
 	g.renewing.Lock()
 	defer g.renewing.Unlock()
 	g.mu.Lock()
@@ -113,7 +113,7 @@ func (g *groupStream) rejoin(ctx context.Context, ses *session) error {
 	return g.join(ctx)
 }
 
-func (g *groupStream) session() *session {
+func (g *groupStream) session() *proxy.RoutedSession {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.ses
@@ -135,7 +135,7 @@ func (g *groupStream) loops(ctx context.Context) {
 			g.mu.Unlock()
 			if !is {
 				running.Go(func() {
-					g.poll(ctx, peer, func(ctx context.Context, q *pollQuery) (streamBatchResult, error) { return g.pollPeer(ctx, peer, q) })
+					g.poll(ctx, peer, func(ctx context.Context, q *leader.Query) (streamBatchResult, error) { return g.pollPeer(ctx, peer, q) })
 				})
 			}
 		}
@@ -144,7 +144,7 @@ func (g *groupStream) loops(ctx context.Context) {
 			if !g.st.TopicExists() {
 				g.st.Finish(read.EndTopic)
 			}
-			if !g.session().isNewestStream(g.started) { // with a full window, no poll would notice
+			if !g.session().IsNewestStream(g.started) { // with a full window, no poll would notice
 				g.st.Finish(read.EndSuperseded)
 			}
 			_ = g.commitAcked(ctx) // retries acks that failed; the client has had the error
@@ -163,11 +163,11 @@ type streamBatchResult struct {
 }
 
 // poll is the loop that polls one broker.
-func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(context.Context, *pollQuery) (streamBatchResult, error)) {
+func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(context.Context, *leader.Query) (streamBatchResult, error)) {
 	s := g.s
 	var written []string // the id of the newest written response, if there is one
 	for ctx.Err() == nil {
-		q := pollQuery{PollRequest: core.PollRequest{
+		q := leader.Query{PollRequest: core.PollRequest{
 			FetchLimits: core.FetchLimits{Wait: read.StreamWait, MaxBytes: read.StreamBatch},
 			Encoding:    g.st.Encoding, Batching: core.BatchesAll, Ack: core.Ack{Kind: core.AckNone, Prefetched: written},
 			StreamStart: g.started, AcksByID: true,
@@ -225,12 +225,12 @@ func (g *groupStream) deliver(ctx context.Context, source topology.Ordinal, p *s
 	return ctx.Err() == nil && g.st.Deliver(ctx, p.body) // a dropped batch must not be followed by another
 }
 
-func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchResult, error) {
+func (g *groupStream) pollLocal(ctx context.Context, q *leader.Query) (streamBatchResult, error) {
 	s, ses := g.s, g.session()
-	if !ses.isNewestStream(g.started) {
+	if !ses.IsNewestStream(g.started) {
 		return streamBatchResult{reason: core.PollSuperseded}, nil
 	}
-	p, err := s.dispatcher.poll(ctx, ses, q)
+	p, err := s.leader.Dispatcher.Poll(ctx, ses.LocalSession, q)
 	switch {
 	case errors.Is(err, core.ErrNotRegistered):
 		if err := g.rejoin(ctx, ses); err != nil && ctx.Err() == nil && !errors.Is(err, topology.ErrUnavailable) {
@@ -240,19 +240,19 @@ func (g *groupStream) pollLocal(ctx context.Context, q *pollQuery) (streamBatchR
 		return streamBatchResult{}, err
 	case err != nil:
 		return streamBatchResult{}, err
-	case p.outcome == core.PollRecords:
-		if !s.dispatcher.stillLeads(p.response) {
-			ses.markWritten(p.response, false)
-			p.body.Release()
-			return streamBatchResult{body: withDamage(nil, p.damaged), reason: core.PollNotLeader}, nil
+	case p.Outcome == core.PollRecords:
+		if !s.leader.Dispatcher.StillLeads(p.Transfer) {
+			ses.MarkWritten(p.Transfer, false)
+			p.Body.Release()
+			return streamBatchResult{body: withDamage(nil, p.Damaged), reason: core.PollNotLeader}, nil
 		}
-		_, parts := p.body.Finish()
-		return streamBatchResult{id: p.id, body: withDamage(parts[0], p.damaged), reason: p.outcome, done: func(complete bool) {
-			ses.markWritten(p.response, complete)
-			p.body.Release()
+		_, parts := p.Body.Finish()
+		return streamBatchResult{id: p.ID, body: withDamage(parts[0], p.Damaged), reason: p.Outcome, done: func(complete bool) {
+			ses.MarkWritten(p.Transfer, complete)
+			p.Body.Release()
 		}}, nil
 	}
-	return streamBatchResult{body: withDamage(nil, p.damaged), reason: p.outcome}, nil
+	return streamBatchResult{body: withDamage(nil, p.Damaged), reason: p.Outcome}, nil
 }
 
 // withDamage prepends a skip event for each damaged or removed range.
@@ -271,20 +271,20 @@ func withDamage(b []byte, list []core.LostRange) []byte {
 	return append(head, b...)
 }
 
-func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *pollQuery) (streamBatchResult, error) {
+func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *leader.Query) (streamBatchResult, error) {
 	s, r := g.s, q.PollRequest
-	a, err := s.peers.pollOnce(ctx, peer, g.session(), r)
+	result, err := s.proxy.Peers.PollOnce(ctx, peer, g.session(), r)
 	if errors.Is(err, core.ErrPeerConflict) {
-		s.peers.introduce(ctx, peer, g.session())
+		s.members.Registrar.Introduce(ctx, peer, g.session().Session)
 	}
-	if err != nil || a.Outcome != core.PollRecords {
-		return streamBatchResult{body: withDamage(nil, a.Damaged), reason: a.Outcome}, err
+	if err != nil || result.Outcome != core.PollRecords {
+		return streamBatchResult{body: withDamage(nil, result.Damaged), reason: result.Outcome}, err
 	}
-	if a.ContentType != r.Encoding.MediaType || core.CheckEvents(a.Parts[0]) != nil {
-		a.release()
+	if result.ContentType != r.Encoding.MediaType || core.CheckEvents(result.Parts[0]) != nil {
+		result.Release()
 		return streamBatchResult{}, fmt.Errorf("response from broker %d: %w", peer, core.ErrMalformedEvents)
 	}
-	return streamBatchResult{id: a.ID, body: withDamage(a.Parts[0], a.Damaged), reason: core.PollRecords, done: func(bool) { a.release() }}, nil
+	return streamBatchResult{id: result.ID, body: withDamage(result.Parts[0], result.Damaged), reason: core.PollRecords, done: func(bool) { result.Release() }}, nil
 }
 
 // Stream implements core.Streams.
@@ -309,8 +309,8 @@ func (s *Streamer) Stream(request context.Context, c core.Caller, q *core.Stream
 		window:     newAckWindow(s.cluster.Self, min(cmp.Or(q.MaxUnacked, defaultMaxUnacked), highestMaxUnacked)),
 		running:    map[topology.Ordinal]struct{}{},
 	}
-	g.reg.owner = c.Principal
-	g.reg.JoinRequest = core.JoinRequest{ID: q.Consumer, Group: q.Group, Topics: []string{st.Topic.Name}, Policy: q.Policy, Explicit: true}
+	g.owner = c.Principal
+	g.reg = core.JoinRequest{ID: q.Consumer, Group: q.Group, Topics: []string{st.Topic.Name}, Policy: q.Policy, Explicit: true}
 	defer s.takeOver(g)()
 	if err := g.join(ctx); err != nil {
 		return err
@@ -327,23 +327,27 @@ func (s *Streamer) Stream(request context.Context, c core.Caller, q *core.Stream
 	ses, leave := g.ses, g.leave
 	g.mu.Unlock()
 	leave()
-	if why == read.EndClient && !g.awaitReconnect(request, ses) || why == read.EndSuperseded {
+	isContinued := why == read.EndSuperseded
+	if why == read.EndClient {
+		isContinued = !g.awaitReconnect(request, ses)
+	}
+	if isContinued {
 		return nil // another request continues the membership
 	}
 	bye, done := context.WithTimeout(context.WithoutCancel(request), goodbyeTimeout)
 	defer done()
 	if why == read.EndClient {
-		ses.fail()
+		ses.Fail()
 	}
-	s.members.remove(ses, "its stream ended")
-	s.registrar.announceLeave(bye, ses)
+	s.members.Table.Remove(ses.Session, "its stream ended")
+	s.members.Registrar.AnnounceLeave(bye, ses.Session)
 	return nil
 }
 
 // takeOver makes g its consumer's stream at this broker until unregister is called, and ends the
 // previous one.
 func (s *Streamer) takeOver(g *groupStream) (unregister func()) {
-	key := streamKey(g.reg.owner, g.reg.Group, g.reg.ID)
+	key := streamKey(g.owner, g.reg.Group, g.reg.ID)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if old := s.groupStreams[key]; old != nil {

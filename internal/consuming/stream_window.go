@@ -10,6 +10,7 @@ import (
 	"sync"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/consuming/leader"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -19,12 +20,6 @@ const (
 	defaultMaxUnacked = 1000
 	highestMaxUnacked = 10_000
 )
-
-// eventIDMarker follows the broker ordinal in an event id. Poll ids have a hex digit in place of s.
-const eventIDMarker = ".s"
-
-// isEventID reports whether an ack names an event of a group stream.
-func isEventID(id string) bool { return strings.Contains(id, eventIDMarker) }
 
 // ackWindow numbers the events of a group stream from 1 and remembers the records behind
 // those that are not committed yet. It is the read.Tracker of such a stream.
@@ -61,7 +56,7 @@ func (r *eventRun) offsetOf(event int64) topology.Offset {
 
 func newAckWindow(self topology.Ordinal, limit int) *ackWindow {
 	return &ackWindow{
-		prefix: fmt.Sprintf("%d%s%.12s-", self, eventIDMarker, rand.Text()), limit: limit,
+		prefix: fmt.Sprintf("%d%s%.12s-", self, leader.EventIDMarker, rand.Text()), limit: limit,
 		committing: make(chan struct{}, 1), pending: map[topology.Ordinal][]eventRun{}, freed: make(chan struct{}),
 	}
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/consuming/members"
 	"github.com/skeinmq/skein/internal/core/deadletter"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec"
@@ -131,7 +132,7 @@ func TestOnlyPoisonRecordsAreDeadLettered(t *testing.T) {
 					}
 				}
 				for _, letter := range yard.letters[:yard.count()] {
-					if string(letter.Value) != "poison" || letterHeader(letter, deadletter.HeaderReason) != timeoutReason {
+					if string(letter.Value) != "poison" || letterHeader(letter, deadletter.HeaderReason) != members.TimeoutReason {
 						t.Errorf("dead letter %q: %s", letter.Value, letterHeader(letter, deadletter.HeaderReason))
 					}
 				}

@@ -29,7 +29,7 @@ type fault struct {
 }
 
 // testedByParent are parts of a service whose tests need all of that service.
-var testedByParent = []string{"internal/consuming/deliveries"}
+var testedByParent = []string{"internal/consuming/deliveries", "internal/consuming/members", "internal/consuming/leader", "internal/consuming/proxy"}
 
 // testPackage returns the directory of the fault's test.
 func (f fault) testPackage() string {
