@@ -18,6 +18,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// place3 is a record.
+type place3 struct {
+	partition topology.Partition
+	offset    int
+}
+
 // ringModel is what a test knows of a group on a ring of brokers, and of what its members have said.
 type ringModel struct {
 	t       *testing.T
