@@ -67,7 +67,8 @@ func (g *groupStream) commitRuns(ctx context.Context, source topology.Ordinal, r
 			if err != nil && !isRevoked(err) {
 				return false, err
 			}
-			runs, complete = runs[i+1:], err == nil
+			runs = runs[i+1:]
+			complete = err == nil
 		}
 		break
 	}

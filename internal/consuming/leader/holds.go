@@ -18,7 +18,8 @@ type Holder struct {
 	*env
 }
 
-// In implicit mode, the poll after a failed transaction would acknowledge its input.
+// ErrImplicitHold rejects a transaction in implicit mode, where the poll after a failed one would
+// acknowledge its input.
 var ErrImplicitHold = core.Invalid("transaction: the poll acknowledges implicitly; poll on the client port, 9250 by default")
 
 // Deliverer returns the broker that delivered a poll.

@@ -225,7 +225,10 @@ func (c *collector) reset(ctx context.Context, cl *claim, t *readProgress, out *
 const BacklogThreshold = 256
 
 func allowsManyBatches(c core.Batching, waiting topology.Offset) bool {
-	return c == core.BatchesAll || c == core.BatchesAuto && waiting > BacklogThreshold
+	if c == core.BatchesAuto {
+		return waiting > BacklogThreshold
+	}
+	return c == core.BatchesAll
 }
 
 // resetOffset returns where to resume from an offset past the end of the log (P9): at the end if

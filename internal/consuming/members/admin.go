@@ -24,7 +24,8 @@ func (tb *Table) Describe(name string) (a groupadmin.Assignment, ok bool) {
 	for _, sub := range subs {
 		sub.Reassign()
 	}
-	a.Epoch, a.Owners = g.Epoch, map[topology.LogID]string{}
+	a.Epoch = g.Epoch
+	a.Owners = map[topology.LogID]string{}
 	count := map[string]int{}
 	for _, sub := range subs {
 		if !sub.Bound {

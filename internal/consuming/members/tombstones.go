@@ -56,7 +56,8 @@ func (tb *Table) applyLeave(g leaveNotice) {
 }
 
 func (tb *Table) handleLeave(_ context.Context, g leaveNotice) (_ call.None, err error) {
-	if err = g.check(); err == nil {
+	err = g.check()
+	if err == nil {
 		tb.applyLeave(g)
 	}
 	return call.None{}, err

@@ -34,7 +34,8 @@ func (ar *Acks) Commit(ctx context.Context, ses *RoutedSession, q core.Ack, p co
 	case ses.LacksAck(ctx, q) && !p.IsWhole():
 		return nil, ar.commitByLeader(ctx, ses, p)
 	case q.Kind == core.AckLast && p.IsWhole():
-		if all, err = ar.settlePeers(ctx, ses, settleRequest{Durable: true}); err != nil {
+		all, err = ar.settlePeers(ctx, ses, settleRequest{Durable: true})
+		if err != nil {
 			return nil, fmt.Errorf("commit: %w", err)
 		}
 		if !all.knowsLast {

@@ -37,7 +37,8 @@ func (ar *Acks) nackByLeader(ctx context.Context, ses *RoutedSession, n core.Nac
 		}
 		broker := ar.cfg.Cluster.Self
 		if !ar.cfg.Cluster.Leads(t, r.Partition) {
-			if broker, err = ar.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition)); err != nil {
+			broker, err = ar.cfg.Cluster.Leaders.Leader(t.PartitionToken(r.Partition))
+			if err != nil {
 				return fmt.Errorf("nack of %s/%d: %w", t.Name, r.Partition, err)
 			}
 		}
