@@ -18,6 +18,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
+// place3 is a record.
+type place3 struct {
+	partition topology.Partition
+	offset    int
+}
+
 // ringModel is what a test knows of a group on a ring of brokers, and of what its members have said.
 type ringModel struct {
 	t       *testing.T
@@ -411,7 +417,7 @@ func (m *ringModel) drain() {
 	}
 	time.Sleep(5 * time.Minute) // some brokers may not have heard of a goodbye
 	for _, b := range m.r.brokers {
-		b.s.members.expireIdle()
+		b.s.members.Table.ExpireIdle()
 		b.register("last", "g", earliest, "t")
 	}
 	c := &ringMember{id: "last"}

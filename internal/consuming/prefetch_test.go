@@ -10,6 +10,8 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/skeinmq/skein/internal/base/integration"
+	"github.com/skeinmq/skein/internal/consuming/deliveries"
+	"github.com/skeinmq/skein/internal/consuming/members"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/transport/codec/codectest"
 )
@@ -77,7 +79,7 @@ func TestManyPrefetchedResponses(t *testing.T) {
 	topic := w.topics.Create("t", 3)
 	w.register("c", "g", earliest, "t")
 	ids := []string{"none"}
-	for i := range 3 * maxPrefetched {
+	for i := range 3 * deliveries.MaxPrefetched {
 		w.produce(topic, topology.Partition(i%3), fmt.Sprint(i))
 		q := "ack=none"
 		if i > 0 {
@@ -89,22 +91,22 @@ func TestManyPrefetchedResponses(t *testing.T) {
 		}
 		ids = append(ids, r.id())
 	}
-	ses, err := w.s.members.find(consumerKey{ID: "c"}, nil)
+	ses, err := w.session("c")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := len(ses.prefetched); n > maxPrefetched {
-		t.Errorf("%d answers are kept, more than %d", n, maxPrefetched)
+	if n := len(ses.Deliveries.Responses()) - 1; n > deliveries.MaxPrefetched {
+		t.Errorf("%d answers are kept before the latest, more than %d", n, deliveries.MaxPrefetched)
 	}
-	if r := w.poll("c", "ack="+ids[2], "ahead="+ids[len(ids)-1]); r.header.Get(ackHeader) != "partial" || len(ses.responses()) < maxPrefetched {
-		t.Errorf("ack of an old answer: %s, %d are open", r.header.Get(ackHeader), len(ses.responses()))
+	if r := w.poll("c", "ack="+ids[2], "ahead="+ids[len(ids)-1]); r.header.Get(ackHeader) != "partial" || len(ses.Deliveries.Responses()) < deliveries.MaxPrefetched {
+		t.Errorf("ack of an old answer: %s, %d are open", r.header.Get(ackHeader), len(ses.Deliveries.Responses()))
 	}
 	if r := w.poll("c", "ack="+ids[len(ids)-1]); r.status != http.StatusNoContent || r.header.Get(ackHeader) != "committed" {
 		t.Errorf("ack: %d, %s", r.status, r.header.Get(ackHeader))
 	}
 	for p := range topology.Partition(3) {
-		if got := w.committed("g", topic, p); got != maxPrefetched {
-			t.Errorf("partition %d is committed up to %d, want %d", p, got, maxPrefetched)
+		if got := w.committed("g", topic, p); got != deliveries.MaxPrefetched {
+			t.Errorf("partition %d is committed up to %d, want %d", p, got, deliveries.MaxPrefetched)
 		}
 	}
 }
@@ -118,7 +120,7 @@ func TestPartsOfOldResponses(t *testing.T) {
 		w.produce(topic, 0, v)
 	}
 	old := w.poll("c", "ack=none", "chunks=all")
-	for i, id := 0, old.id(); i < 2*maxPrefetched; i++ {
+	for i, id := 0, old.id(); i < 2*deliveries.MaxPrefetched; i++ {
 		w.produce(topic, 1, fmt.Sprint(i))
 		id = w.poll("c", "ack=none", "ahead="+id).id()
 	}
@@ -231,7 +233,7 @@ func TestPrefetchOfThreeBrokers(t *testing.T) {
 				o.upTo[p] = topology.Offset(it.Next)
 				n += int(it.Next - it.First)
 			}
-			giver, ok := brokerOf(o.id)
+			giver, ok := members.BrokerOf(o.id)
 			if !ok {
 				rt.Fatalf("poll id %q names no broker", o.id)
 			}
