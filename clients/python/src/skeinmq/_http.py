@@ -464,6 +464,9 @@ def _read(connection: HTTPConnection, watched: WatchedSocket, request: Request) 
     connection.response_class = cast(type[HTTPResponse], response_class)
     incoming = connection.getresponse()
     headers = {name.lower(): value for name, value in incoming.headers.raw_items()}
+    for name in ("skein-refused", "skein-damaged"):  # a line for each partition
+        if name in headers:
+            headers[name] = ", ".join(incoming.headers.get_all(name, []))
     response = Response(incoming.status, headers)
     if "skein-warning" in headers:
         response.warnings = incoming.headers.get_all("Skein-Warning", [])

@@ -78,6 +78,8 @@ export class Leader {
   advanced = false;
   /** A handler has committed some of its records with a transaction. */
   hasTransactions = false;
+  /** It may still have a forgotten redelivery open, which only a reset without a running call releases. */
+  isUnsettled = false;
   /** The commit in flight. It never rejects. */
   committing: Promise<unknown> | undefined;
 
@@ -237,7 +239,11 @@ export class RecordBuffer {
     this.#remove(partition);
 
     const redeliveries = chunks.filter(({ redelivery }) => redelivery);
-    if (partition.revoked || redeliveries.length === 0) return;
+    if (redeliveries.length === 0) return;
+    if (partition.revoked) {
+      leader.isUnsettled = true;
+      return;
+    }
     partition.chunks = redeliveries;
     partition.size = redeliveries.reduce((sum, chunk) => sum + chunk.size, 0);
     partition.end = { offset: 0n, sequence: 0 };

@@ -41,6 +41,17 @@ async function commitParts(member: Member, leader: Leader): Promise<void> {
   }
 }
 
+/** Marks the partitions whose next record is a revoked redelivery. It has no offset that a commit could verify. */
+export async function checkRedeliveries(member: Member, partitions: Partition[]): Promise<void> {
+  for (const partition of partitions) {
+    const [chunk] = partition.chunks;
+    if (!chunk?.redelivery || partition.revoked) continue;
+    const revoked = await member.isRevoked(chunk.response.id, partition.name);
+    const isWaiting = partition.chunks[0] === chunk && !partition.transacting;
+    if (revoked && isWaiting) partition.revoked = true;
+  }
+}
+
 /** Gives back the uncommitted records of partitions. Returns false if the leader has refused that, or is too old. */
 export function release(member: Member, leader: Leader, partitions: Partition[]): Promise<boolean> {
   // The offset of the first unfinished record would keep the transaction markers before it.

@@ -208,6 +208,21 @@ export class Member {
     }
   }
 
+  /** Reports whether the broker has taken back a partition's records in a response. */
+  async isRevoked(ack: string, partition: string): Promise<boolean> {
+    try {
+      const refused = await this.#post("commit", {
+        query: { ack },
+        body: JSON.stringify({ check: true }),
+        parse: (_, { headers }) => headers["skein-refused"]?.split(",") ?? [],
+      });
+      return refused.some((name) => name.trim() === partition);
+    } catch (error) {
+      if (hasStatus(error, 400, 409)) return true;
+      throw error;
+    }
+  }
+
   deadLetter(ack: string, record: Position, { reason, attempts, location }: Cause): Promise<void> {
     const headers: Record<string, string> = { "Nack-Attempts": String(attempts) };
     if (location) headers["Nack-Location"] = encodeURIComponent(location.toWellFormed()); // it may be truncated

@@ -23,7 +23,7 @@ import { LONG_POLL_MS } from "../http.js";
 import type { Lifetime } from "../lifetime.js";
 import { RETRY_PAUSE_MS } from "../source.js";
 import { type Leader, type Partition, type PollPlan, RecordBuffer } from "./buffer.js";
-import { commit, release } from "./commit.js";
+import { checkRedeliveries, commit, release } from "./commit.js";
 import type { Member } from "./member.js";
 import { Slots } from "./slots.js";
 import type { Context } from "./turn.js";
@@ -146,7 +146,8 @@ export class Session<T> {
   #tick(): void {
     const now = performance.now();
     this.#lifetime.checkHung(now);
-    if (this.#lifetime.stopping) this.requestReset();
+    const maySettle = this.#slots.isIdle && this.#leaders.some((leader) => leader.isUnsettled);
+    if (maySettle || this.#lifetime.stopping) this.requestReset();
     if (this.#lifetime.isOverdue(now)) this.#slots.abandonAll();
     this.#watch(now);
     const heartbeatIsDue = now >= this.#heartbeatAt;
@@ -313,6 +314,8 @@ export class Session<T> {
     let outcome: CommitOutcome = "done";
     try {
       await commit(this.#member, leader);
+      const pending = [...this.#buffer.pending].filter((partition) => partition.leader === leader);
+      await checkRedeliveries(this.#member, pending);
       if (idle.length > 0) outcome = await this.#release(leader, idle);
     } catch (error) {
       outcome = "failed";

@@ -115,6 +115,8 @@ class Partition:
     lost: bool = False
     draining: bool = False
     """It starts no call. After its running one, it is committed, released and forgotten."""
+    out_of_order_revoked: bool = False
+    """The broker has taken back one of its out-of-order records, as for a skip."""
 
     @property
     def is_open(self) -> bool:
@@ -214,6 +216,11 @@ class Buffer:
         self.finished_out_of_order: list[tuple[Batch, int]] = []
         self.dropped: dict[TopicPartition, str] = {}
         """The partitions of a response that was not accepted, with its id, until their release."""
+        self.unsettled: set[str] = set()
+        """The sources that may still have a forgotten out-of-order record open.
+
+        A commit of whole responses would pass that record. Only a full reset releases it.
+        """
         self.has_transactions = False
         """A handler has committed records by itself."""
         self.closing: str | None = None
@@ -283,6 +290,7 @@ class Buffer:
         self.finished_out_of_order = [
             item for item in self.finished_out_of_order if source_of(item[0].poll_id) in kept
         ]
+        self.unsettled &= kept
         self.dropped.clear()
         for partition in self.partitions.values():
             partition.draining = True
@@ -292,7 +300,12 @@ class Buffer:
         """Drop a released partition. Out-of-order records cannot be released, so they stay."""
         successor = Partition(partition.key)
         for batch in partition.batches:
-            if batch.out_of_order and source_of(batch.poll_id) in self.newest:
+            source = source_of(batch.poll_id)
+            if not batch.out_of_order or source not in self.newest:
+                continue
+            if partition.out_of_order_revoked:
+                self.unsettled.add(source)
+            else:
                 kept = Batch(batch.key, batch.consumer_id, batch.poll_id, True, size=batch.size)
                 kept.take(map(copy.copy, batch.records))
                 successor.append(kept)

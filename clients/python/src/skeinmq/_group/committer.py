@@ -20,8 +20,8 @@ class Committer:
     def commit(self, buffer: Buffer, verify: bool = False) -> None:
         """Make one attempt at each source, and raise if any has failed.
 
-        verify also commits unchanged positions. Only that reveals a seek or a new leader to a
-        member that is busy with earlier records.
+        verify also commits unchanged positions, and checks the out-of-order records. Only that
+        reveals a seek, a skip or a new leader to a member that is busy with earlier records.
         """
         failure = None
         with self._lock:
@@ -30,6 +30,8 @@ class Committer:
             for source in sources:
                 try:
                     self._commit_out_of_order(buffer, source)
+                    if verify:
+                        self._check_out_of_order(buffer, source)
                     self._commit_source(buffer, source, verify)
                 except SkeinError as error:
                     failure = error
@@ -101,6 +103,7 @@ class Committer:
             poll_id = buffer.newest[source]
             partitions = buffer.partitions.values()
             busy = any(source_of(b.poll_id) == source for p in partitions for b in p.batches)
+            busy = busy or source in buffer.unsettled
             positions = {p: p.position for p in partitions if p.is_open and p.source == source}
             if not busy and buffer.closed.get(source) == poll_id:
                 return
@@ -169,6 +172,20 @@ class Committer:
                     buffer.lose([partition])
                 else:
                     partition.committed = positions[partition.key]
+
+    def _check_out_of_order(self, buffer: Buffer, source: str) -> None:
+        """Check the partitions whose next record has no position that a commit could verify."""
+        with buffer.lock:
+            heads = {p: p.batches[0] for p in buffer.partitions.values() if p.batches}
+        for partition, batch in heads.items():
+            if not batch.out_of_order or source_of(batch.poll_id) != source:
+                continue
+            revoked = self._member.is_revoked(batch.poll_id, batch.key)
+            with buffer.lock:
+                is_waiting = partition.batches and not partition.in_transaction
+                if revoked and is_waiting:
+                    partition.out_of_order_revoked = True
+                    buffer.lose([partition])
 
     def _commit_out_of_order(self, buffer: Buffer, source: str) -> None:
         with buffer.lock:

@@ -93,6 +93,9 @@ class Consumer(Service[Turn]):
 
     def _receive(self) -> None:
         try:
+            may_settle = self._buffer.unsettled and not self.scheduler.running
+            if may_settle:
+                self._buffer.stale = True
             if self._buffer.stale:
                 self._reset()
             elif not self._registered:

@@ -172,6 +172,14 @@ class Member:
         body = {"positions": _encode(positions), "records": _encode(out_of_order)}
         return self._try_commit(poll_id, body) is not None
 
+    def is_revoked(self, poll_id: str, partition: TopicPartition) -> bool:
+        """Report whether the broker has taken back a partition's records in a response."""
+        response = self._try_commit(poll_id, {"check": True})
+        if response is None:
+            return True
+        refused = response.headers.get("skein-refused", "").split(",")
+        return str(partition) in map(str.strip, refused)
+
     def _try_commit(self, poll_id: str, body: object) -> Response | None:
         try:
             return self._post("commit", {"ack": poll_id}, body)

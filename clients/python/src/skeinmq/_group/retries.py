@@ -37,7 +37,7 @@ class Retry:
 
     def limit(self, offset: int, max_records: int) -> int:
         """Return the most records for a call. A failed batch is repeated without newer ones."""
-        if offset < self.isolate_below:
+        if self.offset <= offset < self.isolate_below:
             return 1
         return self.records if offset == self.offset else max_records
 
