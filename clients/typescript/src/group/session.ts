@@ -25,7 +25,7 @@ import { RETRY_PAUSE_MS } from "../source.js";
 import { type Leader, type Partition, type PollPlan, RecordBuffer } from "./buffer.js";
 import { checkRedeliveries, commit, release } from "./commit.js";
 import type { Member } from "./member.js";
-import { Slots } from "./slots.js";
+import { Slots, type SlotsOwner } from "./slots.js";
 import type { Context } from "./turn.js";
 import { TICK_MS } from "./watchdog.js";
 
@@ -42,7 +42,7 @@ const SHORT_POLLS_MS = 1000;
 /** A broker refuses a release if it does not have the response open. */
 type CommitOutcome = "done" | "refused" | "failed";
 
-export class Session<T> {
+export class Session<T> implements SlotsOwner {
   readonly #context: Context<T>;
   readonly #member: Member;
   readonly #lifetime: Lifetime;
@@ -87,7 +87,6 @@ export class Session<T> {
     if (this.#failure) throw this.#failure.error;
   }
 
-  /** Reports whether any partition may start a record. */
   isActive(now: number): boolean {
     return !this.#resetting && !this.#lifetime.stopping && now < this.#member.confirmedUntil;
   }
@@ -103,12 +102,10 @@ export class Session<T> {
     this.#wake();
   }
 
-  /** Has a partition's unfinished records delivered again, while the other partitions continue. */
   giveBack(partition: Partition): void {
     this.#buffer.leaving.add(partition);
   }
 
-  /** freed means that the buffer has shrunk. */
   onTurnEnded(partition: Partition, freed: boolean): void {
     if (this.#resetting) this.requestReset();
     else if (freed || this.#buffer.leaving.has(partition)) this.#wake();

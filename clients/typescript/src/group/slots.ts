@@ -4,8 +4,17 @@ import { sleep } from "../cluster.js";
 import { host } from "../node.js";
 import type { Partition, RecordBuffer } from "./buffer.js";
 import type { HandlerCall } from "./call.js";
-import type { Session } from "./session.js";
-import { type Context, Turn } from "./turn.js";
+import { type Context, Turn, type TurnOwner } from "./turn.js";
+
+/** What the slots need from their session. */
+export interface SlotsOwner extends TurnOwner {
+  /** Reports whether any partition may start a record. */
+  isActive(now: number): boolean;
+  /** freed means that the buffer has shrunk. */
+  onTurnEnded(partition: Partition, freed: boolean): void;
+  /** Ends the consumer with an error. */
+  fail(error: unknown): void;
+}
 
 function yieldToEventLoop(): Promise<void> {
   return host.setImmediate ? new Promise(host.setImmediate) : sleep(0);
@@ -13,12 +22,12 @@ function yieldToEventLoop(): Promise<void> {
 
 export class Slots<T> {
   readonly #context: Context<T>;
-  readonly #session: Session<T>;
+  readonly #session: SlotsOwner;
   readonly #buffer: RecordBuffer;
   /** By the partition's name. A call can outlast its partition in the buffer, and delays that partition's next call. */
   readonly #turns = new Map<string, Turn<T>>();
 
-  constructor(context: Context<T>, session: Session<T>, buffer: RecordBuffer) {
+  constructor(context: Context<T>, session: SlotsOwner, buffer: RecordBuffer) {
     this.#context = context;
     this.#session = session;
     this.#buffer = buffer;

@@ -10,7 +10,6 @@ import { positionOf } from "./commit.js";
 import type { Cause, Member } from "./member.js";
 import { ConsumedRecord, type GroupRecord } from "./record.js";
 import { type Retries, type Retry, timeoutError } from "./retries.js";
-import type { Session } from "./session.js";
 import type { Settings } from "./settings.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -36,6 +35,15 @@ export interface Context<T> {
   handler: BatchHandler<T>;
 }
 
+/** What a turn needs from its session. */
+export interface TurnOwner {
+  mayStart(partition: Partition, now: number): boolean;
+  /** Has a partition's unfinished records delivered again, while the other partitions continue. */
+  giveBack(partition: Partition): void;
+  /** Has all unfinished records delivered again. */
+  requestReset(): void;
+}
+
 /** A wrapper, because a handler can throw undefined. */
 type Failure = { error: unknown };
 
@@ -43,13 +51,13 @@ type Failure = { error: unknown };
 export class Turn<T> {
   readonly partition: Partition;
   readonly #context: Context<T>;
-  readonly #session: Session<T>;
+  readonly #session: TurnOwner;
   readonly #abort = new AbortController();
   #call: HandlerCall | undefined;
   /** Settles the result of run, also while a call that was given up continues. */
   #end: (conclusion?: Promise<void>) => void = () => {};
 
-  constructor(context: Context<T>, session: Session<T>, partition: Partition) {
+  constructor(context: Context<T>, session: TurnOwner, partition: Partition) {
     this.#context = context;
     this.#session = session;
     this.partition = partition;
