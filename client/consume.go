@@ -22,10 +22,29 @@ import (
 // When ctx is done or a failure is permanent, the running calls get cfg.StopTimeout to end. Consume then
 // commits, leaves the group, and returns that failure, or else nil. The record of an interrupted call is
 // delivered again. It is a permanent failure if 100 calls that ignored their timeout are still running.
-func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(context.Context, *Record) error) (err error) {
-	if handler == nil || cfg.Commit != AutoCommit {
-		return invalid("Consume: handler must not be nil, and Commit must be AutoCommit")
+func (c *Client) Consume(ctx context.Context, cfg ConsumerConfig, handler func(context.Context, *Record) error) error {
+	if handler == nil {
+		return invalid("Consume: handler must not be nil")
 	}
+	if cfg.hasBatchOptions() {
+		return invalid("Consume: MaxBatchRecords and MaxBatchWait apply only to ConsumeBatches")
+	}
+	return c.consume(ctx, cfg, func(ctx context.Context, records []*Record, failures int) error {
+		return handler(ctx, records[0].forHandler(failures))
+	})
+}
+
+// A callFunc passes records to the application's handler. They have failed so many times before.
+type callFunc func(ctx context.Context, records []*Record, failures int) error
+
+// forHandler returns a copy of r, because a handler may modify it.
+func (r *Record) forHandler(failures int) *Record {
+	copied := *r
+	copied.Failures = failures
+	return &copied
+}
+
+func (c *Client) consume(ctx context.Context, cfg ConsumerConfig, handler callFunc) (err error) {
 	if err := cfg.checkConsumeOptions(); err != nil {
 		return err
 	}
@@ -55,6 +74,8 @@ func (k *Consumer) hasHandler() bool { return k.cfg.Concurrency > 0 }
 // checkConsumeOptions also applies their defaults.
 func (cfg *ConsumerConfig) checkConsumeOptions() error {
 	switch {
+	case cfg.Commit != AutoCommit:
+		return invalid("Consume: Commit must be AutoCommit")
 	case cfg.Concurrency < 0, cfg.MaxAttempts < 0, cfg.HandlerTimeout < 0, cfg.StopTimeout < 0:
 		return invalid("Consume: Concurrency, MaxAttempts, HandlerTimeout and StopTimeout must not be negative")
 	case cfg.OnExhausted < ExhaustedDeadLetter, cfg.OnExhausted > ExhaustedStop:
@@ -67,10 +88,10 @@ func (cfg *ConsumerConfig) checkConsumeOptions() error {
 	return nil
 }
 
-// A recordHandler is one call of Consume.
+// A recordHandler is one call of Consume or ConsumeBatches.
 type recordHandler struct {
 	k         *Consumer
-	handler   func(context.Context, *Record) error
+	handler   callFunc
 	abandoned abandonedCalls
 	fail      func(error) // stops Consume, which returns the first such error
 }

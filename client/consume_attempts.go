@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"slices"
 	"strconv"
 	"time"
 )
@@ -55,6 +56,7 @@ func (e *delayError) Unwrap() error { return e.error }
 // redelivery of that record. Consumer.mu guards it.
 type attempts struct {
 	offset   int64
+	records  int       // of the latest call, which a retry repeats without newer ones
 	first    time.Time // when the first call began; zero if no record is being handled
 	failures int
 	failure  string // the text of the latest one
@@ -78,19 +80,20 @@ func (a *attempts) beginCall(offset int64) {
 	}
 }
 
-// handleFailure stores the history of r after a failed call, and applies the policy. It returns the
+// handleFailure stores the history of records after a failed call, and applies the policy. It returns the
 // results of [turn.supervise].
-func (h *recordHandler) handleFailure(ctx context.Context, c *cursor, p *partitionState, r *Record, history attempts, failure error) (retryAt time.Time, _ error) {
+func (h *recordHandler) handleFailure(ctx context.Context, c *cursor, p *partitionState, records []*Record, history attempts, failure error) (retryAt time.Time, _ error) {
 	k := h.k
 	k.mu.Lock()
 	p.attempts = history
 	k.mu.Unlock()
 
-	finished, err := h.applyPolicy(ctx, r, history, failure)
+	finished, err := h.applyPolicy(ctx, p, records, history, failure)
 	if finished {
 		return time.Time{}, nil
 	}
-	k.putBack(c, r.Decoded.failed()) // the broker may be able to decode it next time
+	isUndecoded := slices.ContainsFunc(records, func(r *Record) bool { return r.Decoded.failed() })
+	k.putBack(c, len(records), isUndecoded) // the broker may be able to decode it next time
 	return history.retryAt, err
 }
 
@@ -128,9 +131,13 @@ func isPostponed(failure error) bool {
 
 // applyPolicy reports whether a failed record is finished, because it was skipped or dead-lettered. An
 // error stops Consume.
-func (h *recordHandler) applyPolicy(ctx context.Context, r *Record, history attempts, failure error) (finished bool, _ error) {
+func (h *recordHandler) applyPolicy(ctx context.Context, p *partitionState, records []*Record, history attempts, failure error) (finished bool, _ error) {
+	r := records[0]
 	cfg := &h.k.cfg
 	log := h.k.recordLog(r).With("attempt", history.failures, "error", failure)
+	if len(records) > 1 {
+		log = log.With("records", len(records))
+	}
 	exhausted := cfg.MaxAttempts > 0 && history.failures >= cfg.MaxAttempts
 
 	action := cfg.OnExhausted
@@ -149,10 +156,17 @@ func (h *recordHandler) applyPolicy(ctx context.Context, r *Record, history atte
 		return false, nil
 	}
 
-	switch action {
-	case ExhaustedStop:
+	switch {
+	case action == ExhaustedStop:
 		return false, fmt.Errorf("client: consume %s: attempt %d failed: %w", r.id(), history.failures, failure)
-	case ExhaustedSkip:
+	case len(records) > 1:
+		log.Warn("failed to handle a batch; will retry its records one by one")
+		h.k.mu.Lock()
+		defer h.k.mu.Unlock()
+		p.attempts = attempts{}
+		p.singleCalls = len(records)
+		return false, nil
+	case action == ExhaustedSkip:
 		log.Warn("skipped a record")
 		return true, nil
 	}
@@ -178,30 +192,43 @@ func (k *Consumer) recordLog(r *Record) *slog.Logger {
 	return k.importantLog().With("topic", r.Topic, "partition", r.Partition, "offset", r.Offset)
 }
 
-// putBack undoes the last take of c. The record is returned again, unless the member loses it first. With
-// refetch, the broker delivers it again.
-func (k *Consumer) putBack(c *cursor, refetch bool) {
+// putBack undoes the last n takes of c. The records are returned again, unless the member loses them first.
+// With refetch, the broker delivers them again.
+func (k *Consumer) putBack(c *cursor, n int, refetch bool) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	for range n {
+		if c.cur != nil && c.cur.returned == 0 {
+			k.endTurn(c)
+		}
+		c.untake()
+	}
+	b := c.cur
+	leftOutOfRelease := b.response.pollSeq < b.partition.minPollSeq
+	if leftOutOfRelease || refetch {
+		k.giveBack(b.partition)
+	}
+}
+
+// untake undoes the last take of c. The caller holds Consumer.mu.
+func (c *cursor) untake() {
 	b := c.latest()
-	c.cur = b
-	c.returned = nil
+	if c.cur == nil {
+		c.cur = b
+		c.returned = c.returned[:len(c.returned)-1]
+	}
 	p := b.partition
 	b.returned--
 	if b.span.retry {
 		b.span.state = retryFetched
 		delete(p.owedRetries, b.span.next)
-	} else {
-		end := b.first
-		if b.returned > 0 {
-			end = b.records[b.returned-1].Offset + 1
-		}
-		b.span.returned = end
-		p.returned = end
-		p.owed = min(p.owed, end)
+		return
 	}
-	leftOutOfRelease := b.response.pollSeq < p.minPollSeq
-	if leftOutOfRelease || refetch {
-		k.giveBack(p)
+	end := b.first
+	if b.returned > 0 {
+		end = b.records[b.returned-1].Offset + 1
 	}
+	b.span.returned = end
+	p.returned = end
+	p.owed = min(p.owed, end)
 }

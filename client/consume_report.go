@@ -20,6 +20,7 @@ const (
 // A blockedRecord holds up its partition. Heartbeats report it, so that an operator can find the cause.
 type blockedRecord struct {
 	wireOffset
+	Records   int    `json:"records"`
 	Attempts  int    `json:"attempts"`
 	ElapsedMs int64  `json:"elapsedMs"`
 	Error     string `json:"error,omitempty"`
@@ -58,6 +59,7 @@ func (k *Consumer) blockedRecords() []blockedRecord {
 		}
 		blocked := blockedRecord{
 			wireOffset: wireOffset{p.Topic, p.Partition, a.offset},
+			Records:    a.records,
 			Attempts:   a.failures,
 			ElapsedMs:  time.Since(a.first).Milliseconds(),
 			Error:      a.failure,

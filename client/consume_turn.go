@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// A turn passes consecutive records of one batch to the handler of Consume. It has two goroutines, so that
-// a call that hangs can be given up:
+// A turn passes consecutive records of one batch to the handler of Consume, or makes one call of
+// ConsumeBatches. It has two goroutines, so that a call that hangs can be given up:
 //
 //  1. The worker (callUntilOver) makes the calls. It finishes a record only as it begins the next, so it
 //     leaves the last call's outcome open.
@@ -27,9 +27,9 @@ type turn struct {
 	call   handlerCall // the latest
 }
 
-// A handlerCall is one attempt at a record.
+// A handlerCall is one attempt at a record, or at consecutive ones.
 type handlerCall struct {
-	record  *Record
+	records []*Record
 	history attempts
 	ctx     context.Context
 	cancel  context.CancelFunc
@@ -54,7 +54,9 @@ func (t *turn) run() (err error) {
 	k.mu.Lock()
 	if mayCall && retryAt.IsZero() {
 		b.partition.attempts = attempts{}
+		b.partition.singleCalls = max(0, b.partition.singleCalls-1)
 	}
+	b.partition.gatherUntil = time.Time{}
 	k.markProcessed(t.cursor)
 	b.notBefore = retryAt
 	k.endTurn(t.cursor)
@@ -71,12 +73,16 @@ func (t *turn) hasNext() bool {
 	return !isStopping && !t.isOver && t.cursor.cur != nil && t.batch.isWanted()
 }
 
-// beginCall takes the next record. The caller holds mu.
+// beginCall takes the next records. The caller holds mu.
 func (t *turn) beginCall() {
-	r := t.cursor.take()
-	history := &t.batch.partition.attempts
-	history.beginCall(r.Offset)
-	t.call = handlerCall{record: r, history: *history, ctx: t.callsCtx, cancel: func() {}}
+	p := t.batch.partition
+	records := append(t.call.records[:0], t.cursor.take())
+	p.attempts.beginCall(records[0].Offset)
+	if t.k.takesBatches() {
+		records = t.k.takeMore(t.cursor, records, t.k.callLimit(p))
+	}
+	p.attempts.records = len(records)
+	t.call = handlerCall{records: records, history: p.attempts, ctx: t.callsCtx, cancel: func() {}}
 	if limit := t.k.cfg.HandlerTimeout; limit > 0 {
 		timedOut := &interruption{"the call timed out after " + limit.String(), context.DeadlineExceeded}
 		t.call.ctx, t.call.cancel = context.WithTimeoutCause(t.callsCtx, limit, timedOut)
@@ -88,20 +94,20 @@ func (t *turn) beginCall() {
 func (t *turn) supervise() (retryAt time.Time, _ error) {
 	defer func() { t.call.cancel() }()
 	if t.call.history.began.IsZero() { // the record was redelivered during its delay
-		t.k.putBack(t.cursor, false)
+		t.k.putBack(t.cursor, len(t.call.records), false)
 		return t.call.history.retryAt, nil
 	}
 
 	result := startCall(t.callUntilOver, func(err error) {
-		t.k.recordLog(t.call.record).Error("a handler panicked", "location", locationOf(err))
+		t.k.recordLog(t.call.records[0]).Error("a handler panicked", "location", locationOf(err))
 	})
 	failure := t.awaitLastCall(result)
-	r, history := t.call.record, t.call.history
+	records, history := t.call.records, t.call.history
 	if failure != nil {
-		return t.handleFailure(t.callsCtx, t.cursor, t.batch.partition, r, history.after(failure), failure)
+		return t.handleFailure(t.callsCtx, t.cursor, t.batch.partition, records, history.after(failure), failure)
 	}
 	if history.failures > 0 {
-		t.k.recordLog(r).Info("a record succeeded after failures", "attempt", history.failures+1)
+		t.k.recordLog(records[0]).Info("a record succeeded after failures", "attempt", history.failures+1)
 	}
 	return time.Time{}, nil
 }
@@ -109,10 +115,8 @@ func (t *turn) supervise() (retryAt time.Time, _ error) {
 // callUntilOver returns the result of the turn's last call. A call that fails or follows a failure is the last.
 func (t *turn) callUntilOver() error {
 	for {
-		copied := *t.call.record // the handler may modify it
-		copied.Failures = t.call.history.failures
-		err := t.handler(t.call.ctx, &copied)
-		if err != nil || t.call.history.failures > 0 {
+		err := t.handler(t.call.ctx, t.call.records, t.call.history.failures)
+		if err != nil || t.call.history.failures > 0 || t.k.takesBatches() {
 			return err
 		}
 		if !t.advance() {
@@ -157,7 +161,7 @@ func (t *turn) awaitLastCall(result <-chan error) error {
 		return explainInterruption(ctx, err)
 	case <-time.After(timeoutGrace):
 	}
-	t.k.recordLog(t.call.record).Error("a handler ignores the end of its context and is still running")
+	t.k.recordLog(t.call.records[0]).Error("a handler ignores the end of its context and is still running")
 	err := t.abandoned.add(result)
 	if err != nil && t.ctx.Err() == nil {
 		t.fail(fmt.Errorf("client: consume: %w", err))

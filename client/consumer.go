@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net/http"
 	"slices"
 	"strings"
 	"sync"
@@ -93,7 +94,8 @@ type ConsumerConfig struct {
 	OnAssigned func([]TopicPartition)
 	OnLost     func([]TopicPartition)
 
-	// The remaining fields are options of [Client.Consume]. [Client.Consumer] rejects them.
+	// The remaining fields are options of [Client.Consume] and [Client.ConsumeBatches]. [Client.Consumer]
+	// rejects them.
 
 	// Concurrency is how many calls run at a time, each on another partition. The default is 1.
 	Concurrency int
@@ -111,6 +113,11 @@ type ConsumerConfig struct {
 	// StopTimeout is how long running calls may continue once Consume is stopping. Their contexts are then
 	// canceled, and Consume waits 6 more seconds at most. The default is 30 seconds.
 	StopTimeout time.Duration
+
+	// MaxBatchRecords limits a call of ConsumeBatches. The default is 500. A partition with fewer records
+	// waits up to MaxBatchWait for more, by default not at all. Consume rejects both.
+	MaxBatchRecords int
+	MaxBatchWait    time.Duration
 }
 
 const (
@@ -235,6 +242,10 @@ type partitionState struct {
 	buffered int             // memory of the unprocessed batches when they are decoded; 0 if there are none
 	hadTurn  bool            // since buffered was last 0
 	attempts attempts
+
+	queued      int       // unreturned records in queue
+	gatherUntil time.Time // ends the wait for more, and outlasts a reset; zero if none has begun
+	singleCalls int       // so many records are passed one by one, to find the one that failed their batch
 }
 
 // Consumer returns a new member of a consumer group. The member registers and fetches in the
@@ -243,6 +254,9 @@ type partitionState struct {
 func (c *Client) Consumer(cfg ConsumerConfig) (*Consumer, error) {
 	if cfg.hasConsumeOptions() {
 		return nil, invalid("Consumer: Concurrency, MaxAttempts, OnExhausted, HandlerTimeout and StopTimeout apply only to Consume")
+	}
+	if cfg.hasBatchOptions() {
+		return nil, invalid("Consumer: MaxBatchRecords and MaxBatchWait apply only to ConsumeBatches")
 	}
 	return c.newConsumer(cfg)
 }
@@ -337,7 +351,16 @@ func (k *Consumer) commitAndLeave(ctx context.Context) error {
 	delete(k.c.consumers, k)
 	k.c.mu.Unlock()
 	var failed error
-	if k.cfg.Commit == AutoCommit {
+	switch {
+	case k.hasHandler():
+		// Records that a seek, a skip or a failover has revoked are no failure of Consume.
+		failed = k.commitProcessed(ctx, nil)
+		wasRevoked := errors.Is(failed, errRevoked) || isStatus(failed, http.StatusConflict)
+		if wasRevoked && !errors.Is(failed, ErrUnavailable) {
+			k.importantLog().Warn("handled records were revoked, and may be delivered again", "error", failed)
+			failed = nil
+		}
+	case k.cfg.Commit == AutoCommit:
 		k.mu.Lock()
 		owed := k.processedProgress()
 		k.mu.Unlock()

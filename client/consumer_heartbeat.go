@@ -75,7 +75,7 @@ const maxChecks = 8
 func (s *source) checkResponses(ctx context.Context) {
 	k := s.k
 	k.mu.Lock()
-	open := slices.DeleteFunc(s.unprocessedResponses(), func(pending *pendingResponse) bool {
+	open := slices.DeleteFunc(s.oldestResponses(), func(pending *pendingResponse) bool {
 		return pending.discarded || time.Since(pending.received) < heartbeatInterval/2
 	})
 	slices.SortStableFunc(open, func(a, b *pendingResponse) int { return a.checkedAt.Compare(b.checkedAt) })
@@ -98,6 +98,28 @@ func (s *source) checkResponses(ctx context.Context) {
 		}
 	}
 	s.freeMemory()
+}
+
+// oldestResponses leaves out the unprocessed responses that only continue partitions of earlier ones. A
+// broker revokes all responses of a partition together. The caller holds Consumer.mu.
+func (s *source) oldestResponses() []*pendingResponse {
+	type run struct {
+		origin    *origin
+		partition *partitionState
+	}
+	seen := map[run]bool{}
+	return slices.DeleteFunc(s.unprocessedResponses(), func(pending *pendingResponse) bool {
+		onlyContinues := pending.decoded
+		for _, sp := range pending.spans {
+			if sp.unprocessed == 0 {
+				continue
+			}
+			at := run{pending.origin, sp.partition}
+			onlyContinues = onlyContinues && seen[at]
+			seen[at] = !sp.shortened // a check no longer reports a released span
+		}
+		return onlyContinues
+	})
 }
 
 // dropRevoked drops the unreturned records of the named partitions, so that concurrent calls on others

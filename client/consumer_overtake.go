@@ -18,6 +18,8 @@ import (
 //  3. A stored batch is never split, so large ones can fill the memory before every partition has one.
 //     The partitions that have had a turn then give their records back. The broker continues with the
 //     others.
+//
+// A partition that is gathering a batch is not paused, so the same polls bring its further records.
 const (
 	overtakeInterval = 100 * time.Millisecond // after a poll that returned nothing
 	// bufferedResponses times MaxBytes bounds the unprocessed responses of a source.
@@ -26,6 +28,8 @@ const (
 	maxPauseLength = 6000
 	// mergeRisk is half the number of open responses above which a broker merges the oldest.
 	mergeRisk = 16
+	// backlogBytes is the size of a response after which a member that gathers batches polls again at once.
+	backlogBytes = 16 << 10
 )
 
 // requestOtherPartitions lets each source overtake once. The caller holds mu.
@@ -55,20 +59,32 @@ func (s *source) overtake(r *pollRequest) bool {
 		return false
 	}
 	buffered := s.bufferedPartitions()
-	if len(k.owned) > 0 && !slices.ContainsFunc(k.owned, k.hasNoRecords) {
+	paused := slices.DeleteFunc(buffered, k.isGathering)
+	anyGathers := len(paused) < len(buffered)
+	if len(k.owned) > 0 && !anyGathers && !slices.ContainsFunc(k.owned, k.hasNoRecords) {
 		return false
 	}
 
 	s.othersWanted = false
-	s.overtakeAt = time.Now().Add(overtakeInterval)
+	s.overtakeAt = time.Now().Add(max(overtakeInterval, min(k.cfg.MaxBatchWait/10, time.Second)))
 	for _, o := range s.origins {
 		o.prepareForMerge()
 	}
 	share := s.memoryLimit() / 2 / max(1, len(k.owned))
 	r.maxBytes = max(1, min(share, k.cfg.MaxBytes/2))
-	r.pause = pauseList(buffered)
+	r.pause = pauseList(paused)
 	r.overtakes = true
 	return true
+}
+
+// paceOvertaking allows the next poll after a response with records. A member that gathers batches keeps
+// every response open, so it does not hurry after a small one.
+func (s *source) paceOvertaking(r *pollRequest, bytes int) {
+	s.k.mu.Lock()
+	defer s.k.mu.Unlock()
+	if s.k.cfg.MaxBatchWait == 0 || bytes >= min(backlogBytes, r.maxBytes/2) {
+		s.overtakeAt = time.Time{}
+	}
 }
 
 // hasNoRecords reports whether no batch of a partition is unprocessed. The caller holds mu.

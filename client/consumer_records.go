@@ -207,7 +207,12 @@ func (k *Consumer) begin(c *cursor, b *fetchedBatch) {
 	if b.first < p.returned || p.returned < 0 {
 		p.committed, p.requested = -1, nil // the broker rewound the partition
 	}
-	p.returned, p.processed = b.first, b.first
+	// A commit may pass a gap before b only once the records before that gap are processed.
+	isEarlier := func(other *fetchedBatch) bool { return other.partition == p && !other.span.retry && other.isHeld() }
+	if b.first < p.returned || !slices.ContainsFunc(c.returned, isEarlier) {
+		p.processed = b.first
+	}
+	p.returned = b.first
 }
 
 // isWanted reports whether the records of b should still be returned. The caller holds Consumer.mu.

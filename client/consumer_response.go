@@ -129,7 +129,6 @@ func (s *source) track(res *response, pollSeq uint64) ([]item, *pendingResponse,
 			k.giveUp(sp.partition)
 		}
 	}
-	s.overtakeAt = time.Time{}
 	k.decoding++
 	return items, pending, nil
 }
@@ -171,6 +170,7 @@ func (s *source) feedItem(ctx context.Context, it *item, pending *pendingRespons
 
 // feedBatch passes a batch to the consumer. It reports false if the rest of its response must not be fed.
 func (k *Consumer) feedBatch(ctx context.Context, batch *fetchedBatch) (bool, error) {
+	batch.count = len(batch.records)
 	batch.memory = batch.label(batch.records)
 	if !k.add(batch) {
 		return false, nil

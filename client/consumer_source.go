@@ -115,6 +115,7 @@ type fetchedBatch struct {
 	records     []Record // nil while it waits for its turn in stored form
 	stored      []byte   // nil if the records cannot be decoded again
 	item        *item
+	count       int       // of records
 	memory      int       // of records, in bytes; positive
 	notBefore   time.Time // when its next record is retried
 	partition   *partitionState
@@ -511,6 +512,7 @@ func (s *source) receive(ctx context.Context, to target, r *pollRequest, res *re
 		return err
 	}
 	s.follow.delivered(now, len(res.body))
+	s.paceOvertaking(r, len(res.body))
 	select {
 	case s.responses <- queuedResponse{items, pending}: // blocks only behind discarded responses
 		return nil

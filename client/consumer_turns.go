@@ -86,7 +86,8 @@ func (k *Consumer) beginTurn(ctx context.Context, c *cursor, wait bool) bool {
 
 	for k.failure == nil && ctx.Err() == nil {
 		feeding := k.decoding > 0
-		if sharing && feeding {
+		needsAll := sharing || k.takesBatches()
+		if needsAll && feeding {
 			k.awaitBatch(ctx, time.Time{})
 			continue
 		}
@@ -136,6 +137,7 @@ func (k *Consumer) enqueue(b *fetchedBatch, index int) {
 		k.waiting = append(k.waiting, p)
 	}
 	p.queue = slices.Insert(p.queue, index, b)
+	p.queued += b.count - b.returned
 
 	exceedsLimit := k.queuedMemory > 0 && k.queuedMemory+b.memory > maxQueuedMemory
 	if exceedsLimit && b.stored != nil {
@@ -151,6 +153,7 @@ func (k *Consumer) pop(p *partitionState) *fetchedBatch {
 	b := p.queue[0]
 	p.queue[0] = nil
 	p.queue = p.queue[1:]
+	p.queued -= b.count - b.returned
 	if b.records != nil {
 		k.queuedMemory -= b.memory
 	}
@@ -158,7 +161,7 @@ func (k *Consumer) pop(p *partitionState) *fetchedBatch {
 }
 
 // dequeue returns a batch of the ready partition that has waited longest. If none is ready, it returns
-// the time of the next retry, or zero.
+// the time at which the next retry or gathered batch is due, or zero.
 func (k *Consumer) dequeue() (_ *fetchedBatch, retryAt time.Time) {
 	for i := 0; i < len(k.waiting); {
 		p := k.waiting[i]
@@ -168,6 +171,9 @@ func (k *Consumer) dequeue() (_ *fetchedBatch, retryAt time.Time) {
 			continue
 		}
 		due := p.queue[0].notBefore
+		if k.isGathering(p) {
+			due = p.gatherUntil
+		}
 		switch {
 		case k.running[p] != nil:
 		case time.Until(due) <= 0:

@@ -33,6 +33,8 @@
 //	cfg := client.ConsumerConfig{Group: "billing", Topics: []string{"orders"}}
 //	err := c.Consume(ctx, cfg, func(ctx context.Context, rec *client.Record) error { return bill(ctx, rec) })
 //
+// [Client.ConsumeBatches] passes several records to each call, and can wait for them.
+//
 // A [Consumer] is such a member for a loop of your own. By default, a record counts as processed when the
 // loop asks for the next one, and is committed soon afterwards:
 //

@@ -15,8 +15,8 @@ import (
 	"github.com/skeinmq/skein/internal/base/seeds"
 )
 
-// Members with slow and failing calls come and go under live traffic. No record may be skipped. With even
-// seeds no broker fails, and then none may be repeated either.
+// Members with slow and failing calls come and go under live traffic, and some gather batches. No record may
+// be skipped. With even seeds no broker fails, and then none may be repeated either.
 func TestConsumeThroughRandomEvents(t *testing.T) {
 	integration.Simulation(t)
 	const partitions = 8
@@ -49,7 +49,15 @@ func TestConsumeThroughRandomEvents(t *testing.T) {
 					return nil
 				}
 
-				live := []*member{s.join(client.ConsumerConfig{Concurrency: 3}, handler)}
+				config := func(concurrency int) client.ConsumerConfig {
+					cfg := client.ConsumerConfig{Concurrency: concurrency}
+					if events.IntN(2) == 0 {
+						cfg.MaxBatchRecords = 2 + events.IntN(20)
+						cfg.MaxBatchWait = time.Duration(events.IntN(4)) * time.Second
+					}
+					return cfg
+				}
+				live := []*member{s.join(config(3), handler)}
 				brokersFail := seed%2 == 1
 				for step := range 24 {
 					time.Sleep(time.Duration(events.IntN(1000)) * time.Millisecond)
@@ -59,7 +67,7 @@ func TestConsumeThroughRandomEvents(t *testing.T) {
 					case brokersFail && step == 12:
 						s.cluster.Kill(1 + events.IntN(2))
 					case event == 0:
-						live = append(live, s.join(client.ConsumerConfig{Concurrency: events.IntN(5)}, handler))
+						live = append(live, s.join(config(events.IntN(5)), handler))
 					case event == 1 && len(live) > 1:
 						live[0].cancel()
 						live = live[1:]

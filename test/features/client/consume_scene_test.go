@@ -112,7 +112,8 @@ func (s *scene) produce(topic string, partitions, records int, value []byte) {
 	s.check(producer.Close(s.Context()))
 }
 
-// join starts a member. By default it reads the topic t.
+// join starts a member. By default it reads the topic t. With MaxBatchRecords, a call succeeds if handler does
+// for each of its records.
 func (s *scene) join(cfg client.ConsumerConfig, handler func(context.Context, *client.Record) error) *member {
 	cfg.Group = "g"
 	if cfg.Topics == nil {
@@ -123,13 +124,22 @@ func (s *scene) join(cfg client.ConsumerConfig, handler func(context.Context, *c
 	s.members = append(s.members, m)
 	go func() {
 		defer close(m.done)
-		m.err = s.client.Consume(ctx, cfg, func(ctx context.Context, r *client.Record) error {
-			err := handler(ctx, r)
-			if err == nil {
+		handleAll := func(ctx context.Context, records []*client.Record) error {
+			for _, r := range records {
+				if err := handler(ctx, r); err != nil {
+					return err
+				}
+			}
+			for _, r := range records {
 				s.note(r)
 			}
-			return err
-		})
+			return nil
+		}
+		if cfg.MaxBatchRecords > 0 {
+			m.err = s.client.ConsumeBatches(ctx, cfg, handleAll)
+			return
+		}
+		m.err = s.client.Consume(ctx, cfg, func(ctx context.Context, r *client.Record) error { return handleAll(ctx, []*client.Record{r}) })
 	}()
 	return m
 }

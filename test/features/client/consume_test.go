@@ -83,6 +83,7 @@ func TestConsumeRejectsInvalidOptions(t *testing.T) {
 		"OnExhausted":    {MaxAttempts: 1, OnExhausted: 7},
 		"HandlerTimeout": {HandlerTimeout: -1},
 		"StopTimeout":    {StopTimeout: -1},
+		"MaxBatchWait":   {MaxBatchWait: time.Second},
 	} {
 		cfg.Group = "g"
 		cfg.Topics = []string{"t"}
@@ -415,6 +416,17 @@ func TestSkippingAFailingRecordDisturbsNoOtherCall(t *testing.T) {
 		if slowCalls.Load() != 1 {
 			t.Errorf("the slow record had %d calls", slowCalls.Load())
 		}
+	})
+}
+
+func TestStopSucceedsAfterAHandledRecordWasRevoked(t *testing.T) {
+	withScene(t, 1, func(s *scene) {
+		s.create("t", 1, 1)
+		m := s.join(client.ConsumerConfig{}, taking(5*time.Second))
+		time.Sleep(time.Second)
+		s.broker.Do("POST /v1/groups/g/skip", `{"topic":"t","partition":0,"offset":0}`, nil)
+		time.Sleep(time.Minute)
+		s.check(m.stop())
 	})
 }
 
