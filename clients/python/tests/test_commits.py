@@ -46,6 +46,21 @@ class Commits(unittest.TestCase):
         self.assertEqual(self.member.release.call_args, call("0.a-2", [neighbor.key]))
         self.assertFalse(slow.lost)
 
+    def test_response_with_a_forgotten_redelivery_is_not_committed_whole(self) -> None:
+        batch = Batch(TopicPartition("test", 0), "member", "0.a-1", out_of_order=True)
+        batch.take([GroupRecord.for_test(None)])
+        self.buffer.add("0.a-1", [batch])
+        slow = self.receive("0.a-2", 1, 0)
+        self.member.is_revoked.return_value = True  # perhaps for an older record of the response
+        self.committer.commit(self.buffer, verify=True)
+        self.committer.drain(self.buffer, [slow])
+        self.committer.release_drained(self.buffer, [self.buffer.partitions[batch.key]])
+        self.assertEqual(self.buffer.partitions[batch.key].count, 0)
+        self.buffer.finish(slow, 1)
+        self.committer.commit(self.buffer)
+        self.member.commit.assert_called_with("0.a-2", {slow.key: 1}, {})
+        self.member.commit_responses.assert_not_called()
+
     def test_response_stays_open_while_a_transaction_holds_its_partition(self) -> None:
         self.transact(self.receive("0.a-1", 0, 0))
         self.member.commit.side_effect = UNAVAILABLE

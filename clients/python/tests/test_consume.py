@@ -198,6 +198,7 @@ class Handlers(GroupCase):
             "session_timeout": 1,
             "retry_delay": -1,
             "max_records": 0,
+            "max_wait": -1,
             "handler_timeout": 0,
         }
         mistakes: dict[str, Any] = {"concurrency": 2.0, "max_attempts": "3", "on_exhausted": "skip"}

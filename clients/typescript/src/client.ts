@@ -376,9 +376,10 @@ export class Client {
     options: ConsumeBatchesOptions & HookOptions<BatchHook> = {},
   ): Promise<void> {
     checkHandler(handler);
-    const { maxRecords = 500, ...rest } = options;
+    const { maxRecords = 500, maxWaitMs, ...rest } = options;
     const handle = withHooks<GroupRecord<T>[]>(handler, options.hooks);
-    await consume(this.#cluster, resolveSettings(group, topic, rest, maxRecords), new Lifetime(options), handle);
+    const settings = resolveSettings(group, topic, rest, maxRecords, maxWaitMs);
+    await consume(this.#cluster, settings, new Lifetime(options), handle);
   }
 
   /**

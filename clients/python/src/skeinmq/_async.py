@@ -247,6 +247,7 @@ class AsyncClient(BaseClient):
         handler: Callable[[list[GroupRecord]], object],
         *,
         max_records: int = 500,
+        max_wait: Duration = 0,
         from_: Start = "earliest",
         concurrency: int = 1,
         max_attempts: int | None = None,
@@ -263,7 +264,9 @@ class AsyncClient(BaseClient):
         """See Client.consume_batches."""
         member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
-        consumer = Consumer(member, policy, concurrency, handler_timeout, stop_timeout, max_records)
+        consumer = Consumer(
+            member, policy, concurrency, handler_timeout, stop_timeout, max_records, max_wait
+        )
         await Handling(consumer, handler, hooks, batches=True).serve_async(stop)
 
     def records(

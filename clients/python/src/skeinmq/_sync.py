@@ -226,6 +226,7 @@ class Client(BaseClient):
         handler: Callable[[list[GroupRecord]], object],
         *,
         max_records: int = 500,
+        max_wait: Duration = 0,
         from_: Start = "earliest",
         concurrency: int = 1,
         max_attempts: int | None = None,
@@ -241,14 +242,18 @@ class Client(BaseClient):
     ) -> None:
         """Like consume, with up to max_records consecutive records of one partition in a call.
 
-        A call gets the records that have arrived, and never waits for more. Hooks get the list too.
+        A partition that has fewer records waits up to max_wait for more, or until the member holds
+        32 MiB. Records that still wait at a stop or a rebalance are delivered again.
+
         A failed batch is retried whole. Before anything is skipped or dead-lettered, its records
-        are passed again one by one.
+        are passed again one by one. Hooks get the list too.
         """
         _require_sync(handler)
         member = Member(self._sessions.get(), group, topic, from_, session_timeout, decode)
         policy = RetryPolicy(max_attempts, on_exhausted, retry_delay, retry_delay_max)
-        consumer = Consumer(member, policy, concurrency, handler_timeout, stop_timeout, max_records)
+        consumer = Consumer(
+            member, policy, concurrency, handler_timeout, stop_timeout, max_records, max_wait
+        )
         Handling(consumer, handler, hooks, batches=True).serve(stop)
 
     def records(

@@ -78,7 +78,10 @@ export class Leader {
   advanced = false;
   /** A handler has committed some of its records with a transaction. */
   hasTransactions = false;
-  /** It may still have a forgotten redelivery open, which only a reset without a running call releases. */
+  /**
+   * It may have a redelivery of a released partition open. Only a reset without a running call releases that, and
+   * the partition's next owner waits until then.
+   */
   isUnsettled = false;
   /** The commit in flight. It never rejects. */
   committing: Promise<unknown> | undefined;
@@ -96,6 +99,8 @@ export class Partition {
   /** Those with unfinished records, oldest first. */
   chunks: Chunk[] = [];
   size = 0;
+  /** The number of unfinished records. */
+  count = 0;
   /** The offset after the last record that arrived in order, and the sequence of its response. */
   end = { offset: 0n, sequence: 0 };
   /** A transaction is committing it, so no other request may. */
@@ -141,6 +146,7 @@ export class Partition {
       const taken = Math.min(count, chunk.records.length - chunk.next);
       count -= taken;
       chunk.next += taken;
+      this.count -= taken;
       this.leader.advanced = true;
       if (chunk.next < chunk.records.length) return;
       this.chunks.shift();
@@ -174,6 +180,10 @@ function namesToPause(partitions: Partition[]): string[] {
   return names;
 }
 
+function sizeOf(partitions: Partition[]): number {
+  return partitions.reduce((sum, partition) => sum + partition.size, 0);
+}
+
 export class RecordBuffer {
   /** By the broker in their poll ids. */
   readonly leaders = new Map<string, Leader>();
@@ -190,12 +200,15 @@ export class RecordBuffer {
     this.#batchSize = batchSize;
   }
 
-  /** Returns undefined while the buffer is full. */
-  planPoll(): PollPlan | undefined {
-    const pending = [...this.pending];
-    const size = pending.reduce((sum, partition) => sum + partition.size, 0);
-    if (size >= MAX_SIZE) return undefined;
-    const probe = size >= PREFETCH_SIZE;
+  get isHalfFull(): boolean {
+    return sizeOf([...this.pending]) >= MAX_SIZE / 2;
+  }
+
+  /** Returns undefined while the buffer is full. The gathering partitions get more records, whatever they have. */
+  planPoll(gathering: ReadonlySet<Partition>): PollPlan | undefined {
+    if (sizeOf([...this.pending]) >= MAX_SIZE) return undefined;
+    const pending = [...this.pending].filter((partition) => !gathering.has(partition));
+    const probe = sizeOf(pending) >= PREFETCH_SIZE;
     const filled = probe ? pending : pending.filter((partition) => partition.size >= PARTITION_SIZE);
     filled.sort((a, b) => b.size - a.size);
     const paused = [...new Set([...this.leaving, ...filled])];
@@ -240,12 +253,11 @@ export class RecordBuffer {
 
     const redeliveries = chunks.filter(({ redelivery }) => redelivery);
     if (redeliveries.length === 0) return;
-    if (partition.revoked) {
-      leader.isUnsettled = true;
-      return;
-    }
+    leader.isUnsettled = true;
+    if (partition.revoked) return;
     partition.chunks = redeliveries;
     partition.size = redeliveries.reduce((sum, chunk) => sum + chunk.size, 0);
+    partition.count = redeliveries.length;
     partition.end = { offset: 0n, sequence: 0 };
     this.partitions.set(partition.name, partition);
     this.pending.add(partition);
@@ -301,6 +313,7 @@ export class RecordBuffer {
     for (const record of batch.records) chunk.records.push(record);
     chunk.size += recordSize * batch.records.length;
     partition.size += recordSize * batch.records.length;
+    partition.count += batch.records.length;
     if (redelivery) return;
     partition.end = { offset: offsetAt(chunk, chunk.records.length - 1) + 1n, sequence: response.sequence };
     leader.open.add(partition);

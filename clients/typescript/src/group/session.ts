@@ -180,7 +180,7 @@ export class Session<T> implements SlotsOwner {
       if (outcomes.some((outcome) => outcome !== "done")) this.requestReset();
       if (this.#resetting) return;
     }
-    const plan = this.#buffer.planPoll();
+    const plan = this.#buffer.planPoll(this.#slots.gathering(performance.now()));
     if (!plan || this.#isPremature(plan)) return this.#nextChange();
     try {
       await this.#poll(plan);

@@ -36,6 +36,11 @@ export interface ConsumeOptions extends RecordsOptions {
 export interface ConsumeBatchesOptions extends ConsumeOptions {
   /** The largest batch, up to 10,000. The default is 500. */
   maxRecords?: number;
+  /**
+   * How long a partition with fewer records waits for more. The wait ends early once the member holds 16 MiB.
+   * Records that still wait at a stop or a rebalance are delivered again. The default is 0.
+   */
+  maxWaitMs?: number;
 }
 
 /** Adds hooks to the options of a consumer. H is RecordHook or BatchHook. */
@@ -72,6 +77,7 @@ export function resolveSettings(
   topic: string | readonly string[],
   options: ConsumeOptions & { hooks?: unknown },
   maxRecords: number,
+  maxWaitMs = 0,
 ): Settings {
   checkOptions(
     options,
@@ -93,7 +99,8 @@ export function resolveSettings(
   const topics = [topic].flat();
   if (!isName(group)) throw new TypeError("expected the name of a group");
   if (topics.length === 0 || !topics.every(isName)) throw new TypeError("expected a topic, or an array of topics");
-  for (const [name, ms] of Object.entries({ sessionTimeoutMs, retryDelayMs, retryDelayMaxMs })) formatMs(name, ms);
+  const durations = { sessionTimeoutMs, retryDelayMs, retryDelayMaxMs, maxWaitMs };
+  for (const [name, ms] of Object.entries(durations)) formatMs(name, ms);
   if (sessionTimeoutMs < MIN_SESSION_TIMEOUT_MS)
     throw new RangeError(`sessionTimeoutMs must be at least ${MIN_SESSION_TIMEOUT_MS}`);
   if (options.onExhausted && options.maxAttempts === undefined) throw new TypeError("onExhausted needs maxAttempts");
@@ -110,5 +117,6 @@ export function resolveSettings(
     retryDelayMs,
     retryDelayMaxMs,
     maxRecords: checkCount("maxRecords", maxRecords, 10_000),
+    maxWaitMs,
   };
 }

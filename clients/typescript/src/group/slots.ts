@@ -26,6 +26,8 @@ export class Slots<T> {
   readonly #buffer: RecordBuffer;
   /** By the partition's name. A call can outlast its partition in the buffer, and delays that partition's next call. */
   readonly #turns = new Map<string, Turn<T>>();
+  /** When each partition's wait for a batch ends, by its name. It outlasts a reset, so that rebalances delay no call. */
+  readonly #deadlines = new Map<string, number>();
 
   constructor(context: Context<T>, session: SlotsOwner, buffer: RecordBuffer) {
     this.#context = context;
@@ -51,12 +53,29 @@ export class Slots<T> {
     return hasTurn && !partition.revoked && partition.chunks.length > 0;
   }
 
+  /** Returns the partitions that wait for more records, and starts the waits of those that have just begun to. */
+  gathering(now: number): Set<Partition> {
+    const { retries, settings } = this.#context;
+    const waiting = new Set<Partition>();
+    if (settings.maxWaitMs === 0 || this.#buffer.isHalfFull) return waiting;
+    for (const partition of this.#buffer.pending) {
+      const isFixed = partition.chunks[0]?.redelivery || retries.of(partition);
+      if (isFixed || this.#turns.has(partition.name)) continue;
+      const deadline = this.#deadlines.get(partition.name) ?? now + settings.maxWaitMs;
+      this.#deadlines.set(partition.name, deadline);
+      if (now < deadline && partition.count < settings.maxRecords) waiting.add(partition);
+    }
+    return waiting;
+  }
+
   /** Starts the turns for which there are slots. */
   dispatch(): void {
     const now = performance.now();
     if (!this.#session.isActive(now)) return;
+    const gathering = this.gathering(now);
     for (const partition of this.#buffer.pending) {
       if (this.isFull) return;
+      if (gathering.has(partition)) continue;
       if (this.#turns.has(partition.name) || !this.#session.mayStart(partition, now)) continue;
       const dueAt = this.#context.retries.of(partition)?.dueAt ?? 0;
       if (dueAt <= now) void this.#run(partition);
@@ -92,6 +111,7 @@ export class Slots<T> {
     await yieldToEventLoop();
     await turn.run().catch((error: unknown) => this.#session.fail(error));
     this.#turns.delete(partition.name);
+    this.#deadlines.delete(partition.name);
     this.#buffer.pending.delete(partition);
     if (partition.chunks.length > 0) this.#buffer.pending.add(partition);
     this.dispatch();

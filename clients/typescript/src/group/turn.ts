@@ -135,6 +135,7 @@ export class Turn<T> {
       // A handler may give up by returning.
       if (failure || call.transactions || signal.aborted) return this.#conclude(call, failure, signal.aborted);
       this.#finish(call, retry);
+      if (settings.maxWaitMs > 0) return; // the next batch must be gathered first
     }
   }
 

@@ -111,6 +111,8 @@ class Partition:
     """One of them is later than the last commit of whole responses, and may not be complete."""
     size: int = 0
     """The sum of its batches' sizes."""
+    count: int = 0
+    """The number of their records."""
     has_turn: bool = False
     lost: bool = False
     draining: bool = False
@@ -130,6 +132,7 @@ class Partition:
     def append(self, batch: Batch) -> None:
         self.batches.append(batch)
         self.size += batch.size
+        self.count += len(batch.records)
 
     def join_batches(self, records: int) -> None:
         """Extend the first batch by the following ones, until it has that many records."""
@@ -167,6 +170,7 @@ class Partition:
         freed = batch.size * count // len(records)
         batch.size -= freed
         self.size -= freed
+        self.count -= count
         last = records.popleft()
         while count > 1:  # faster than a range for the usual single record
             last = records.popleft()
@@ -217,9 +221,10 @@ class Buffer:
         self.dropped: dict[TopicPartition, str] = {}
         """The partitions of a response that was not accepted, with its id, until their release."""
         self.unsettled: set[str] = set()
-        """The sources that may still have a forgotten out-of-order record open.
+        """The sources that may have an out-of-order record of a released partition open.
 
-        A commit of whole responses would pass that record. Only a full reset releases it.
+        Only a full reset releases that record, and the partition's next owner waits until then.
+        If the record was forgotten, a commit of whole responses would pass it.
         """
         self.has_transactions = False
         """A handler has committed records by itself."""
@@ -234,13 +239,16 @@ class Buffer:
     def is_full(self) -> bool:
         return self.size() >= _MAX_BYTES
 
+    def is_half_full(self) -> bool:
+        return self.size() >= _MAX_BYTES // 2
+
     def share(self) -> int:
         """Return the bytes at which a partition pauses, which also limit a response.
 
         The second half of the buffer is given out in small equal parts. It thus does not fill,
         which would stop the polls for partitions that have nothing.
         """
-        if self.size() < _MAX_BYTES // 2:
+        if not self.is_half_full():
             return _MAX_PARTITION_BYTES
         return min(_MAX_BYTES // 4 // len(self.partitions), _MAX_PARTITION_BYTES)
 
@@ -303,9 +311,8 @@ class Buffer:
             source = source_of(batch.poll_id)
             if not batch.out_of_order or source not in self.newest:
                 continue
-            if partition.out_of_order_revoked:
-                self.unsettled.add(source)
-            else:
+            self.unsettled.add(source)
+            if not partition.out_of_order_revoked:
                 kept = Batch(batch.key, batch.consumer_id, batch.poll_id, True, size=batch.size)
                 kept.take(map(copy.copy, batch.records))
                 successor.append(kept)

@@ -22,7 +22,7 @@ import time
 
 from .._cluster import log
 from .._errors import SkeinError
-from .._records import Duration
+from .._records import Duration, to_seconds
 from .._service import TICK, Service, check_count, time_limit
 from .._source import RETRY_PAUSE
 from .buffer import Buffer, Partition, TopicPartition
@@ -56,12 +56,14 @@ class Consumer(Service[Turn]):
         handler_timeout: Duration | None = None,
         stop_timeout: Duration | None = None,
         max_records: int = 1,
+        max_wait: Duration = 0,
     ) -> None:
         check_count("concurrency", concurrency)
         check_count("max_records", max_records)
         super().__init__(member.session, f"group {member.group}", concurrency, stop_timeout)
         limit = time_limit("handler_timeout", handler_timeout)
-        self.scheduler = Scheduler(self, member, policy, max_records, limit)
+        wait = to_seconds("max_wait", max_wait)
+        self.scheduler = Scheduler(self, member, policy, max_records, limit, wait)
         self._member = member
         self._max_records = max_records
         self._committer = Committer(member)
@@ -147,7 +149,9 @@ class Consumer(Service[Turn]):
 
     def _paused(self, share: int) -> list[TopicPartition]:
         """Return the fullest first, because a poll can name only so many."""
-        paused = [p for p in self._buffer.partitions.values() if self._is_paused(p, share)]
+        gathering = self.scheduler.gathering(time.monotonic())
+        partitions = self._buffer.partitions.values()
+        paused = [p for p in partitions if p.key not in gathering and self._is_paused(p, share)]
         paused.sort(key=lambda partition: partition.size, reverse=True)
         return [partition.key for partition in paused]
 

@@ -20,6 +20,7 @@ from .._fork import current_process
 from .._service import Service
 from .._trace import trace_fields
 from .buffer import Batch, Buffer, GroupRecord, Partition, TopicPartition
+from .gathering import Gathering
 from .member import Member
 from .reports import Blocked, blocked_records, log_if_long
 from .retries import Retry, RetryPolicy
@@ -38,6 +39,7 @@ class Scheduler:
         policy: RetryPolicy,
         max_records: int,
         handler_timeout: float,
+        max_wait: float = 0,
     ) -> None:
         self._service = service
         self._name = service.name
@@ -55,6 +57,7 @@ class Scheduler:
         self.running: dict[TopicPartition, Turn] = {}
         """A turn may have a lost partition of an earlier buffer. It still excludes another turn."""
         self._retries: dict[TopicPartition, Retry] = {}
+        self._gathering = Gathering(max_records, max_wait)
         self._member_until = 0.0  # the session cannot expire earlier
         self._awake_at = math.inf  # when the timers were last checked
         self._stalled_at = 0.0
@@ -78,7 +81,7 @@ class Scheduler:
             yield self._next_call(turn, now)
             now = time.monotonic()
             succeeded = self.returned(turn, now)
-            if not succeeded:
+            if not succeeded or self._gathering.max_wait:  # the next batch must be gathered first
                 return
 
     def returned(self, turn: Turn, now: float) -> bool:
@@ -181,11 +184,12 @@ class Scheduler:
             if not self._may_start(now):
                 return
             free = self._service.concurrency - len(self.running)
+            gathering = self.gathering(now)
             turns: list[Turn] = []
             for partition in self.buffer.partitions.values():
                 if len(turns) >= free:
                     break
-                if self._is_ready(partition, now):
+                if partition.key not in gathering and self._is_ready(partition, now):
                     partition.has_turn = True
                     turns.append(Turn(partition))
                     self.running[partition.key] = turns[-1]
@@ -196,6 +200,11 @@ class Scheduler:
                     self._service.runner.start(turns)
             except RuntimeError as error:  # no thread is available
                 self._service.fail(error)
+
+    def gathering(self, now: float) -> set[TopicPartition]:
+        """Return the partitions that wait for more records. The caller holds the lock."""
+        exempt = self.running.keys() | self._retries.keys()
+        return self._gathering.waiting(self.buffer, exempt, now)
 
     def _is_ready(self, partition: Partition, now: float) -> bool:
         if not partition.batches or partition.draining or partition.key in self.running:
@@ -213,6 +222,7 @@ class Scheduler:
                 turn.batch.handling = 0
             turn.partition.has_turn = False
             self.running.pop(turn.partition.key, None)
+            self._gathering.restart(turn.partition.key)
             self.turn_ended.notify()
             self.schedule()
 
