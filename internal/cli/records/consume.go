@@ -49,7 +49,8 @@ func (a commands) consumeCommand() *cobra.Command {
 
 With --group, the command joins a consumer group and resumes from its committed
 offsets; --from applies only where there are none. Offsets are committed after
-records are printed, so a crash can repeat records but does not skip them.
+records are printed, so a crash can repeat records but does not skip them. On
+Linux, a pipe's reader must also have read them. It can still fail after that.
 
 Without --group, it reads the partitions directly from --from or --offset and
 commits nothing. Existing records are merged by timestamp, and each partition

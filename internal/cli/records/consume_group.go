@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
+	"syscall"
 	"time"
 
 	"github.com/skeinmq/skein/client"
@@ -114,7 +115,7 @@ func (r *consumer) poll(ctx context.Context, k *client.Consumer, commits *commit
 }
 
 // outputPace keeps polls small while the output is slow, because a rebalance or a seek takes effect only
-// between polls. They grow gradually, since a pipe accepts its first 64 KiB at once.
+// between polls. They grow gradually, since a reader buffers its first input at once.
 type outputPace struct {
 	quick int // records printed since the output last blocked
 }
@@ -129,14 +130,22 @@ func (p *outputPace) observe(records int, took time.Duration) {
 	}
 }
 
-// printAll prints records and flushes the output. The caller checks whether they reach --num.
+// printAll prints records, and returns once they may be committed. The caller checks whether they reach
+// --num.
 func (r *consumer) printAll(ctx context.Context, records []*client.Record) error {
 	for _, record := range records {
 		if err := r.print(ctx, record); err != nil && !errors.Is(err, errLimitReached) {
 			return err
 		}
 	}
-	return r.flush()
+	if err := r.flush(); err != nil {
+		return err
+	}
+	err := awaitPipeReader(ctx, r.Out)
+	if errors.Is(err, syscall.EPIPE) {
+		return fmt.Errorf("%w: %w", errOutput, err)
+	}
+	return err
 }
 
 // atEnd reports whether this member's partitions have no lag. An empty poll does not show that,
