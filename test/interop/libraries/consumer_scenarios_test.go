@@ -22,6 +22,12 @@ var consumerScenarios = []struct {
 	fault func(*testing.T, *harness.Cluster)
 	shape groupShape
 }{
+	{name: "events at a hanging call", run: throughEvents(hangs, singly), shape: eventsShape},
+	{name: "events at a hanging batch", run: throughEvents(hangs, inBatches), shape: eventsShape},
+	{name: "events at a slow call", run: throughEvents(isSlow, singly), shape: eventsShape},
+	{name: "events at a slow batch", run: throughEvents(isSlow, inBatches), shape: eventsShape},
+	{name: "events at a failing call", run: throughEvents(fails, singly), shape: eventsShape},
+	{name: "events at a failing batch", run: throughEvents(fails, inBatches), shape: eventsShape},
 	{name: "failing handler", run: failingHandler},
 	{name: "slow handler", run: slowHandler},
 	{name: "crash", run: crashedMember},
@@ -32,6 +38,9 @@ var consumerScenarios = []struct {
 	{name: "quiet topic", run: backlogBesideQuietTopic, shape: groupShape{12, 20_000, 50 * time.Millisecond}},
 	{name: "uneven traffic", run: unevenTraffic, shape: groupShape{groupPartitions, 1, 50 * time.Millisecond}},
 	{name: "cost per call", run: costPerCall, shape: groupShape{partitions: groupPartitions, backlog: 1}},
+	{name: "gathering by time", run: gatherByTime, shape: gatheringShape},
+	{name: "gathering by size", run: gatherBySize, shape: gatheringShape},
+	{name: "gathering through events", run: gatherThroughEvents, shape: gatheringShape},
 	{name: "joining a backlog", run: joinBacklog},
 	{name: "stop", run: stoppedMember},
 	{name: "seek", run: forcedSeek},
@@ -124,8 +133,7 @@ func forcedSeek(s *groupScene) {
 	m := s.join()
 	s.await("the member is busy", func() bool { return m.calls > 3 })
 	seek := func(offset int) {
-		body := fmt.Sprintf(`{"topic":%q,"to":"offset","offset":%d,"force":true}`, s.name, offset)
-		s.broker().Must(s, http.StatusOK, "POST", harness.AdminPort, "/v1/groups/"+s.name+"/seek", body)
+		s.post(http.StatusOK, "seek", fmt.Sprintf(`"to":"offset","offset":%d,"force":true`, offset))
 	}
 
 	const last = groupBacklog - 1

@@ -26,6 +26,7 @@ var reactionLimit = flag.Duration("reaction-limit", 15*time.Second, "for a consu
 // consumerPrograms returns the command of each consumer. It reads $TOPICS as the group $GROUP, in batches
 // if $BATCHES is set. Its handler requests $HANDLER/TOPIC/PARTITION/OFFSET,OFFSET..., and fails unless the
 // status is 204. The test thus sees every call, and decides how it ends. Each runs two calls at a time.
+// $HANDLER_TIMEOUT and $BATCH_WAIT set those options, in seconds.
 func consumerPrograms(t *testing.T) map[string][]string {
 	self, err := os.Executable()
 	check(t, err)
@@ -36,6 +37,12 @@ func consumerPrograms(t *testing.T) map[string][]string {
 		"go":         {goConsumerEnv + "=1", self},
 	}
 }
+
+// These statuses make a handler give up its records.
+const (
+	statusSkip       = http.StatusGone
+	statusDeadLetter = http.StatusUnprocessableEntity
+)
 
 const (
 	groupPartitions = 4
@@ -68,6 +75,8 @@ type groupScene struct {
 	batches    bool
 	quietTopic string                                // a second topic, whose records are only counted
 	intercept  func(partition, offset int) (ok bool) // runs in each handler; may be nil
+	// respond decides each call. The default is handle.
+	respond func(m *groupMember, topic string, partition int, offsets []int) (status int)
 
 	mu       sync.Mutex
 	draining bool
@@ -87,6 +96,7 @@ type groupMember struct {
 func (p *project) newGroupScene(t *testing.T, c *harness.Cluster, scenario, language string, shape groupShape) *groupScene {
 	shape = cmp.Or(shape, groupShape{groupPartitions, groupBacklog, handlerTime})
 	s := &groupScene{T: t, project: p, cluster: c, language: language, groupShape: shape}
+	s.respond = s.handle
 	s.next = make([]int, s.partitions)
 	s.reached = make([]int, s.partitions)
 	s.running = make([]bool, s.partitions)
@@ -117,11 +127,18 @@ func (s *groupScene) produceTo(topic string, partition, n int) {
 
 // join starts a member, and requires it to work soon after it has registered.
 func (s *groupScene) join() *groupMember {
+	m := s.register()
+	s.awaitReaction("the new member works", func() bool { return m.calls > 0 })
+	return m
+}
+
+// register starts a member, and waits until the group has it.
+func (s *groupScene) register() *groupMember {
 	m := &groupMember{}
 	routes := http.NewServeMux()
 	routes.HandleFunc("/{topic}/{partition}/{offsets}", func(w http.ResponseWriter, r *http.Request) {
 		numbers := s.parseNumbers(r.PathValue("partition") + "," + r.PathValue("offsets"))
-		w.WriteHeader(s.handle(m, r.PathValue("topic"), numbers[0], numbers[1:]))
+		w.WriteHeader(s.respond(m, r.PathValue("topic"), numbers[0], numbers[1:]))
 	})
 	handler := httptest.NewServer(routes)
 	s.Cleanup(handler.Close)
@@ -138,7 +155,6 @@ func (s *groupScene) join() *groupMember {
 		members, _ := s.describe()
 		return members > before
 	})
-	s.awaitReaction("the new member works", func() bool { return m.calls > 0 })
 	return m
 }
 
@@ -210,6 +226,13 @@ func (s *groupScene) describe() (members, committed int) {
 		committed += p.Committed
 	}
 	return len(group.Members), committed
+}
+
+// post makes an operator's request about the group. fields are the JSON fields after the topic.
+func (s *groupScene) post(status int, action, fields string) {
+	s.Helper()
+	body := fmt.Sprintf(`{"topic":%q,%s}`, s.name, fields)
+	s.broker().Must(s, status, "POST", harness.AdminPort, "/v1/groups/"+s.name+"/"+action, body)
 }
 
 // await waits for a condition, which runs with s.mu held.

@@ -3,6 +3,7 @@
 package libraries
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -36,56 +37,50 @@ func runGoConsumer() {
 	member := client.ConsumerConfig{
 		Group: os.Getenv("GROUP"), Topics: strings.Split(os.Getenv("TOPICS"), ","), SessionTimeout: 30 * time.Second,
 	}
-	var cleanStop error
+	member.Concurrency = 2
+	member.HandlerTimeout = secondsIn("HANDLER_TIMEOUT")
 	if os.Getenv("BATCHES") != "" {
-		cleanStop = context.Canceled
-		err = pollBatches(ctx, c, member)
+		member.MaxBatchWait = secondsIn("BATCH_WAIT")
+		err = c.ConsumeBatches(ctx, member, callHandler)
 	} else {
-		member.Concurrency = 2
-		err = c.Consume(ctx, member, func(_ context.Context, r *client.Record) error { return callHandler([]*client.Record{r}) })
+		err = c.Consume(ctx, member, func(ctx context.Context, r *client.Record) error { return callHandler(ctx, []*client.Record{r}) })
 	}
-	if !errors.Is(err, cleanStop) {
+	if err != nil {
 		log.Fatal(err)
 	}
 }
 
-// pollBatches makes a call for each partition in a poll.
-func pollBatches(ctx context.Context, c *client.Client, cfg client.ConsumerConfig) error {
-	member, err := c.Consumer(cfg)
+// secondsIn returns 0 for a variable that is not set.
+func secondsIn(variable string) time.Duration {
+	d, err := time.ParseDuration(cmp.Or(os.Getenv(variable), "0") + "s")
 	if err != nil {
-		return err
+		log.Fatal(err)
 	}
-	defer member.Close(ctx)
-	for {
-		records, err := member.Poll(ctx, 500)
-		if err != nil {
-			return err
-		}
-		batches := map[client.TopicPartition][]*client.Record{}
-		for _, r := range records {
-			at := client.TopicPartition{Topic: r.Topic, Partition: r.Partition}
-			batches[at] = append(batches[at], r)
-		}
-		for _, batch := range batches {
-			if err := callHandler(batch); err != nil {
-				return err
-			}
-		}
-	}
+	return d
 }
 
-func callHandler(batch []*client.Record) error {
+func callHandler(ctx context.Context, batch []*client.Record) error {
 	var offsets []string
 	for _, r := range batch {
 		offsets = append(offsets, strconv.FormatInt(r.Offset, 10))
 	}
-	response, err := http.Get(fmt.Sprintf("%s/%s/%d/%s", os.Getenv("HANDLER"), batch[0].Topic, batch[0].Partition, strings.Join(offsets, ",")))
+	url := fmt.Sprintf("%s/%s/%d/%s", os.Getenv("HANDLER"), batch[0].Topic, batch[0].Partition, strings.Join(offsets, ","))
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+	if err != nil {
+		return err
+	}
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return err
 	}
 	defer response.Body.Close()
-	if response.StatusCode != http.StatusNoContent {
-		return errors.New(response.Status)
+	switch response.StatusCode {
+	case http.StatusNoContent:
+		return nil
+	case statusSkip:
+		return client.ErrSkip
+	case statusDeadLetter:
+		return client.ErrDeadLetter
 	}
-	return nil
+	return errors.New(response.Status)
 }
