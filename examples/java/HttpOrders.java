@@ -30,25 +30,29 @@ void consume() throws IOException, InterruptedException {
   var json = new JsonMapper();
   var me = "?consumerId=" + UUID.randomUUID();
   var ack = "none";
-  while (running) {
-    var response = send(post("consumer/poll" + me + "&wait=2s&ack=" + ack, ""));
-    switch (response.statusCode()) {
-      case 409 -> check(send(post("consumer/register" + me + subscription, ""))); // new or expired
-      case 204 ->
-          Thread.sleep(1000 * response.headers().firstValueAsLong("Retry-After").orElse(0));
-      default -> {
-        check(response);
-        for (var batch : json.readTree(response.body())) {
-          for (var record : batch.get("records")) {
-            IO.println(record.path("key").asString() + " " + record.get("value"));
+  try {
+    while (running) {
+      var response = send(post("consumer/poll" + me + "&wait=2s&ack=" + ack, ""));
+      switch (response.statusCode()) {
+        case 409 -> check(send(post("consumer/register" + me + subscription, ""))); // new or expired
+        case 204 ->
+            Thread.sleep(1000 * response.headers().firstValueAsLong("Retry-After").orElse(0));
+        default -> {
+          check(response);
+          for (var batch : json.readTree(response.body())) {
+            for (var record : batch.get("records")) {
+              IO.println(record.path("key").asString() + " " + record.get("value"));
+            }
           }
+          // The next request commits these records.
+          ack = response.headers().firstValue("Skein-Poll-Id").orElseThrow();
         }
-        // The next request commits these records.
-        ack = response.headers().firstValue("Skein-Poll-Id").orElseThrow();
       }
     }
+  } finally {
+    // After an exception, ack does not name the unfinished response, so the next run gets it again.
+    send(post("consumer/goodbye" + me + "&ack=" + ack, ""));
   }
-  check(send(post("consumer/goodbye" + me + "&ack=" + ack, "")));
 }
 
 HttpRequest.Builder post(String path, String body) {

@@ -1,8 +1,10 @@
 // Produces an order and consumes the topic with the Apache Kafka client.
 
+import org.apache.kafka.clients.consumer.CommitFailedException;
 import org.apache.kafka.clients.consumer.KafkaConsumer;
 import org.apache.kafka.clients.producer.KafkaProducer;
 import org.apache.kafka.clients.producer.ProducerRecord;
+import org.apache.kafka.common.errors.RebalanceInProgressException;
 import org.apache.kafka.common.serialization.StringDeserializer;
 import org.apache.kafka.common.serialization.StringSerializer;
 
@@ -31,13 +33,23 @@ void produce() throws Exception {
 
 void consume() {
   Map<String, Object> config = Map.of(
-      "bootstrap.servers", brokers, "group.id", "java-kafka", "auto.offset.reset", "earliest");
+      "bootstrap.servers", brokers,
+      "group.id", "java-kafka",
+      "auto.offset.reset", "earliest",
+      // Otherwise, close() commits the whole poll, even after an exception at its first record.
+      "enable.auto.commit", false);
   var text = new StringDeserializer();
   try (var consumer = new KafkaConsumer<>(config, text, text)) {
     consumer.subscribe(List.of("orders"));
     while (running) {
-      for (var record : consumer.poll(Duration.ofSeconds(1))) {
+      var records = consumer.poll(Duration.ofSeconds(1));
+      for (var record : records) {
         IO.println(record.key() + " " + record.value());
+      }
+      try {
+        consumer.commitSync(records.nextOffsets());
+      } catch (CommitFailedException | RebalanceInProgressException e) {
+        System.err.println("records may be delivered again: " + e);
       }
     }
   }

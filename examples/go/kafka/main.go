@@ -48,7 +48,9 @@ func run(ctx context.Context) error {
 			return err
 		}
 		for record := range fetches.RecordsAll() {
-			fmt.Printf("%s %s\n", record.Key, record.Value)
+			if _, err := fmt.Printf("%s %s\n", record.Key, record.Value); err != nil {
+				return err
+			}
 			c.MarkCommitRecords(record) // committed in the background and on Close
 		}
 	}

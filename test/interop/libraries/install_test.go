@@ -116,6 +116,15 @@ func (w worker) awaitOutput(text string) {
 	w.Await("it prints "+text, func() bool { return strings.Contains(w.Output(), text) })
 }
 
+func (w worker) hasEnded() bool {
+	select {
+	case <-w.Done():
+		return true
+	default:
+		return false
+	}
+}
+
 // stop sends a signal, and requires a clean exit.
 func (w worker) stop(t *testing.T, signal os.Signal) {
 	t.Helper()

@@ -26,7 +26,8 @@ const recipePartitions = 3
 func TestRecipes(t *testing.T) {
 	checkStopTimeouts(t)
 	p := newProject(t, harness.Root())
-	p.installKafkaClients(t)
+	p.installPythonKafkaClient(t)
+	p.installNodeKafkaClient(t)
 
 	t.Run("secured", func(t *testing.T) {
 		t.Parallel()
@@ -129,8 +130,19 @@ func (s *recipeScene) start(recipes []recipe) {
 	}
 }
 
-// prepare saves a recipe, and creates its topics. Its names get a suffix.
+// prepare saves a recipe, and creates its topics.
 func (s *recipeScene) prepare(original recipe, suffix string) *runningRecipe {
+	r := s.save(original, suffix)
+	for _, topic := range []string{r.topic, r.output} {
+		if topic != "" {
+			s.broker.CreateTopic(s, topic, recipePartitions, `{"partitioner":"murmur2"}`)
+		}
+	}
+	return r
+}
+
+// save makes a recipe ready to run. Its names get a suffix.
+func (s *recipeScene) save(original recipe, suffix string) *runningRecipe {
 	r := &runningRecipe{recipe: original}
 	extension := filepath.Ext(cmp.Or(r.block, r.page))
 	source := r.source(s.T)
@@ -156,11 +168,6 @@ func (s *recipeScene) prepare(original recipe, suffix string) *runningRecipe {
 		r.command = []string{"python3", file}
 	default:
 		r.command = []string{"node", file}
-	}
-	for _, topic := range []string{r.topic, r.output} {
-		if topic != "" {
-			s.broker.CreateTopic(s, topic, recipePartitions, `{"partitioner":"murmur2"}`)
-		}
 	}
 	return r
 }

@@ -68,12 +68,7 @@ func (s *recipeScene) signalAgain() {
 	r.awaitOutput("hanging")
 	harness.Eventually(s, timeout, "a further signal ends the worker", func() bool {
 		_ = r.cmd.Process.Signal(syscall.SIGTERM) // it may have ended
-		select {
-		case <-r.Done():
-			return true
-		default:
-			return false
-		}
+		return r.hasEnded()
 	})
 }
 

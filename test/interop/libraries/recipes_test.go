@@ -86,6 +86,15 @@ func (r recipe) source(t *testing.T) string {
 	return ""
 }
 
+// replaceOnce edits a program, which must have the old text.
+func replaceOnce(t *testing.T, source, old, edited string) string {
+	t.Helper()
+	if !strings.Contains(source, old) {
+		t.Fatalf("the program lacks %q:\n%s", old, source)
+	}
+	return strings.Replace(source, old, edited, 1)
+}
+
 // goMain runs a fragment after the guide's own way to connect, and ends as the guide advises.
 const goMain = `package main
 
@@ -139,12 +148,16 @@ func withLogin(t *testing.T, source, extension string) string {
 	return fmt.Sprintf(goMain, connect(goGuide), source)
 }
 
-// installKafkaClients makes the clients of the examples available to the project's programs.
-func (p *project) installKafkaClients(t *testing.T) {
+// installPythonKafkaClient makes the client of an example available to the project's programs.
+func (p *project) installPythonKafkaClient(t *testing.T) {
 	examples := filepath.Join(harness.Root(), "examples")
 	python := harness.Install(t, "python3 -m pip install --no-compile --target . -r requirements.txt", examples+"/python/requirements.txt")
 	p.python += string(os.PathListSeparator) + python
+}
 
+// installNodeKafkaClient does the same for JavaScript.
+func (p *project) installNodeKafkaClient(t *testing.T) {
+	examples := filepath.Join(harness.Root(), "examples")
 	// The package's binaries are not in the registry. Dynamic linking builds librdkafka without downloads.
 	const build = `
 		export npm_config_build_from_source=true npm_config_nodedir="$(node -p 'path.resolve(process.execPath, "../..")')"
