@@ -64,7 +64,7 @@ func (p *project) followGuide(t *testing.T, path string) {
 	r := p.newGuideReader(t, harness.Start(t, harness.Options{}))
 
 	var prelude string
-	var saved worker
+	var saved []worker
 	marked := 0
 	for _, step := range tutorialStep.FindAllStringSubmatch(string(page), -1) {
 		action, argument := step[1], step[2]
@@ -83,10 +83,10 @@ func (p *project) followGuide(t *testing.T, path string) {
 			marked++
 		case "save":
 			check(t, os.WriteFile(filepath.Join(r.workDir, argument), []byte(text), 0o644))
-			saved = p.start(t, r.shell("exec python3 "+argument)...)
+			saved = append(saved, p.start(t, r.shell("exec python3 "+argument)...))
 			marked++
 		case "output":
-			saved.awaitOutput(text)
+			saved[len(saved)-1].awaitOutput(text)
 		case "run":
 			printed := p.run(t, r.shell(text)...)
 			if !strings.Contains(printed, argument) {
@@ -105,8 +105,8 @@ func (p *project) followGuide(t *testing.T, path string) {
 			t.Fatalf("unknown action %q", action)
 		}
 	}
-	if saved.Process != nil {
-		saved.stop(t, syscall.SIGTERM)
+	for _, program := range saved {
+		program.stop(t, syscall.SIGTERM)
 	}
 	if blocks := len(programBlock.FindAll(page, -1)); marked == 0 || marked != blocks {
 		t.Errorf("%d of %d blocks are marked", marked, blocks)

@@ -37,6 +37,7 @@ func TestPackages(t *testing.T) {
 	t.Run("tutorials", p.testTutorials)
 	t.Run("guides", p.testGuides)
 	t.Run("projection", p.testProjection)
+	t.Run("archive", p.testArchive)
 	t.Run("examples", p.testExamples)
 	t.Run("fixtures", p.testFixtures)
 	t.Run("pytest", p.testPytest)
