@@ -23,9 +23,9 @@ import { LONG_POLL_MS } from "../http.js";
 import type { Lifetime } from "../lifetime.js";
 import { RETRY_PAUSE_MS } from "../source.js";
 import { type Leader, type Partition, type PollPlan, RecordBuffer } from "./buffer.js";
-import { commit, release } from "./commit.js";
+import { checkRedeliveries, commit, release } from "./commit.js";
 import type { Member } from "./member.js";
-import { Slots } from "./slots.js";
+import { Slots, type SlotsOwner } from "./slots.js";
 import type { Context } from "./turn.js";
 import { TICK_MS } from "./watchdog.js";
 
@@ -42,7 +42,7 @@ const SHORT_POLLS_MS = 1000;
 /** A broker refuses a release if it does not have the response open. */
 type CommitOutcome = "done" | "refused" | "failed";
 
-export class Session<T> {
+export class Session<T> implements SlotsOwner {
   readonly #context: Context<T>;
   readonly #member: Member;
   readonly #lifetime: Lifetime;
@@ -87,7 +87,6 @@ export class Session<T> {
     if (this.#failure) throw this.#failure.error;
   }
 
-  /** Reports whether any partition may start a record. */
   isActive(now: number): boolean {
     return !this.#resetting && !this.#lifetime.stopping && now < this.#member.confirmedUntil;
   }
@@ -103,12 +102,10 @@ export class Session<T> {
     this.#wake();
   }
 
-  /** Has a partition's unfinished records delivered again, while the other partitions continue. */
   giveBack(partition: Partition): void {
     this.#buffer.leaving.add(partition);
   }
 
-  /** freed means that the buffer has shrunk. */
   onTurnEnded(partition: Partition, freed: boolean): void {
     if (this.#resetting) this.requestReset();
     else if (freed || this.#buffer.leaving.has(partition)) this.#wake();
@@ -146,7 +143,8 @@ export class Session<T> {
   #tick(): void {
     const now = performance.now();
     this.#lifetime.checkHung(now);
-    if (this.#lifetime.stopping) this.requestReset();
+    const maySettle = this.#slots.isIdle && this.#leaders.some((leader) => leader.isUnsettled);
+    if (maySettle || this.#lifetime.stopping) this.requestReset();
     if (this.#lifetime.isOverdue(now)) this.#slots.abandonAll();
     this.#watch(now);
     const heartbeatIsDue = now >= this.#heartbeatAt;
@@ -182,7 +180,7 @@ export class Session<T> {
       if (outcomes.some((outcome) => outcome !== "done")) this.requestReset();
       if (this.#resetting) return;
     }
-    const plan = this.#buffer.planPoll();
+    const plan = this.#buffer.planPoll(this.#slots.gathering(performance.now()));
     if (!plan || this.#isPremature(plan)) return this.#nextChange();
     try {
       await this.#poll(plan);
@@ -313,6 +311,8 @@ export class Session<T> {
     let outcome: CommitOutcome = "done";
     try {
       await commit(this.#member, leader);
+      const pending = [...this.#buffer.pending].filter((partition) => partition.leader === leader);
+      await checkRedeliveries(this.#member, pending);
       if (idle.length > 0) outcome = await this.#release(leader, idle);
     } catch (error) {
       outcome = "failed";

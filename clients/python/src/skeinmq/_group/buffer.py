@@ -111,10 +111,14 @@ class Partition:
     """One of them is later than the last commit of whole responses, and may not be complete."""
     size: int = 0
     """The sum of its batches' sizes."""
+    count: int = 0
+    """The number of their records."""
     has_turn: bool = False
     lost: bool = False
     draining: bool = False
     """It starts no call. After its running one, it is committed, released and forgotten."""
+    out_of_order_revoked: bool = False
+    """The broker has taken back one of its out-of-order records, as for a skip."""
 
     @property
     def is_open(self) -> bool:
@@ -128,6 +132,7 @@ class Partition:
     def append(self, batch: Batch) -> None:
         self.batches.append(batch)
         self.size += batch.size
+        self.count += len(batch.records)
 
     def join_batches(self, records: int) -> None:
         """Extend the first batch by the following ones, until it has that many records."""
@@ -165,6 +170,7 @@ class Partition:
         freed = batch.size * count // len(records)
         batch.size -= freed
         self.size -= freed
+        self.count -= count
         last = records.popleft()
         while count > 1:  # faster than a range for the usual single record
             last = records.popleft()
@@ -214,6 +220,12 @@ class Buffer:
         self.finished_out_of_order: list[tuple[Batch, int]] = []
         self.dropped: dict[TopicPartition, str] = {}
         """The partitions of a response that was not accepted, with its id, until their release."""
+        self.unsettled: set[str] = set()
+        """The sources that may have an out-of-order record of a released partition open.
+
+        Only a full reset releases that record, and the partition's next owner waits until then.
+        If the record was forgotten, a commit of whole responses would pass it.
+        """
         self.has_transactions = False
         """A handler has committed records by itself."""
         self.closing: str | None = None
@@ -227,13 +239,16 @@ class Buffer:
     def is_full(self) -> bool:
         return self.size() >= _MAX_BYTES
 
+    def is_half_full(self) -> bool:
+        return self.size() >= _MAX_BYTES // 2
+
     def share(self) -> int:
         """Return the bytes at which a partition pauses, which also limit a response.
 
         The second half of the buffer is given out in small equal parts. It thus does not fill,
         which would stop the polls for partitions that have nothing.
         """
-        if self.size() < _MAX_BYTES // 2:
+        if not self.is_half_full():
             return _MAX_PARTITION_BYTES
         return min(_MAX_BYTES // 4 // len(self.partitions), _MAX_PARTITION_BYTES)
 
@@ -283,6 +298,7 @@ class Buffer:
         self.finished_out_of_order = [
             item for item in self.finished_out_of_order if source_of(item[0].poll_id) in kept
         ]
+        self.unsettled &= kept
         self.dropped.clear()
         for partition in self.partitions.values():
             partition.draining = True
@@ -292,7 +308,11 @@ class Buffer:
         """Drop a released partition. Out-of-order records cannot be released, so they stay."""
         successor = Partition(partition.key)
         for batch in partition.batches:
-            if batch.out_of_order and source_of(batch.poll_id) in self.newest:
+            source = source_of(batch.poll_id)
+            if not batch.out_of_order or source not in self.newest:
+                continue
+            self.unsettled.add(source)
+            if not partition.out_of_order_revoked:
                 kept = Batch(batch.key, batch.consumer_id, batch.poll_id, True, size=batch.size)
                 kept.take(map(copy.copy, batch.records))
                 successor.append(kept)
