@@ -33,12 +33,22 @@ type TopicInfo struct {
 	// RecordsToDelete is set by ValidateUpdateTopic if all leaders responded. It counts the offsets
 	// that are outside the retention limits in EffectiveConfig.
 	RecordsToDelete *int64 `json:"recordsToDelete,omitempty"`
+	// Expired divides RecordsToDelete by partition. It omits the partitions that have none.
+	Expired []ExpiredRecords `json:"expired,omitempty"`
 
 	// Kept is set after a declaration. It names the settings that stay, because the declared ones keep fewer records.
 	Kept []string `json:"kept,omitempty"`
 
 	// ProduceWarning is set by DescribeTopic if a broker has reported one recently.
 	ProduceWarning *ProduceWarning `json:"produceWarning,omitempty"`
+}
+
+// ExpiredRecords counts the oldest records of a partition, which are outside the retention limits.
+type ExpiredRecords struct {
+	Partition topology.Partition `json:"partition"`
+	Records   int64              `json:"records"`
+	// BySize is how many of them exceed the size limit, which waits for no queue without retainUnsettled.
+	BySize int64 `json:"bySize"`
 }
 
 // ProduceWarning says that a request was rejected, or probably not stored as its sender meant.

@@ -30,6 +30,11 @@ func (s PreviewSource) Group(ctx context.Context, name string) (topology.GroupDe
 	return group, err
 }
 
+func (s PreviewSource) Queue(ctx context.Context, name string) (topology.Queue, error) {
+	status, _, err := s.Client.Queue(ctx, name)
+	return status.Queue, err
+}
+
 func (s PreviewSource) Schedules(ctx context.Context, topic string) (names []string, _ error) {
 	page, err := s.Client.SchedulePage(ctx, topic, "", false)
 	for _, schedule := range page.Schedules {
@@ -38,6 +43,6 @@ func (s PreviewSource) Schedules(ctx context.Context, topic string) (names []str
 	return names, err
 }
 
-func (s PreviewSource) OpenLetters(ctx context.Context, queue string) (core.DeadLetterCounts, error) {
-	return s.Client.CountDeadLetters(ctx, core.DeadLetterQuery{Queue: queue})
+func (s PreviewSource) OpenLetters(ctx context.Context, q core.DeadLetterQuery) (core.DeadLetterCounts, error) {
+	return s.Client.CountDeadLetters(ctx, q)
 }

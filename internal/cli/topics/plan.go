@@ -133,6 +133,7 @@ func planUpdate(ctx context.Context, client *apiclient.Client, existing core.Top
 	}
 	change.next = after.EffectiveConfig
 	change.RecordLoss = preview.TopicChange(existing, after, change.Config)
+	change.AddReaders(ctx, command.PreviewSource{Client: client}, after)
 	return change, nil
 }
 

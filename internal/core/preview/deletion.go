@@ -12,15 +12,17 @@ import (
 // maxNamed bounds the readers, and the schedules, that a preview names. Each reader costs a query of all brokers.
 const maxNamed = 10
 
-// TopicDeletion lists what goes with a topic: its records, its readers' unfinished work, and its
-// schedules. It also returns the number of records. It fails if the topic cannot be described.
+// TopicDeletion lists what goes with a topic: its records, the open dead letters among them, its readers'
+// unfinished work, and its schedules. It also returns the number of records. It fails if the topic
+// cannot be described.
 func TopicDeletion(ctx context.Context, src Source, name string) (items []string, records int64, _ error) {
 	topic, err := src.Topic(ctx, name)
 	if err != nil {
 		return nil, 0, err
 	}
 	count := countRecords(topic)
-	return slices.Concat([]string{count.String()}, readersOf(ctx, src, name), schedulesOf(ctx, src, name)), count.n, nil
+	items = slices.Concat([]string{count.String()}, lettersIn(ctx, src, name), readersOf(ctx, src, name), schedulesOf(ctx, src, name))
+	return items, count.n, nil
 }
 
 func readersOf(ctx context.Context, src Source, topic string) (items []string) {
@@ -37,13 +39,16 @@ func readersOf(ctx context.Context, src Source, topic string) (items []string) {
 		if err != nil {
 			detail = topology.GroupDetail{Queue: g.Queue, Incomplete: true}
 		}
-		kind := "group"
-		if g.Queue != nil {
-			kind = "queue"
-		}
-		items = append(items, fmt.Sprintf("%s of %s %q", Unfinished(detail, topic), kind, g.Name))
+		items = append(items, Unfinished(detail, topic)+" of "+nameOf(g))
 	}
 	return items
+}
+
+func nameOf(g topology.GroupSummary) string {
+	if g.Queue != nil {
+		return fmt.Sprintf("queue %q", g.Name)
+	}
+	return fmt.Sprintf("group %q", g.Name)
 }
 
 func schedulesOf(ctx context.Context, src Source, topic string) (items []string) {
@@ -62,10 +67,7 @@ func schedulesOf(ctx context.Context, src Source, topic string) (items []string)
 
 // Unfinished describes what a group or queue has yet to process in a topic, or in all if topic is "".
 func Unfinished(group topology.GroupDetail, topic string) string {
-	noun := "unfinished record"
-	if group.Queue != nil {
-		noun = "unfinished job"
-	}
+	noun := unfinishedNoun(group.Queue != nil)
 	unfinished, isUnknown := CountUnfinished(group, topic)
 	if isUnknown {
 		return "an unknown number of " + noun + "s"
@@ -84,11 +86,23 @@ func CountUnfinished(group topology.GroupDetail, topic string) (unfinished int64
 		case topic != "" && p.Topic != topic:
 		case p.LagUnknown:
 			isUnknown = true
-		case p.Queue != nil:
-			unfinished += p.Queue.Backlog + p.Queue.Delayed
 		default:
-			unfinished += p.Lag + int64(p.Retries)
+			unfinished += unfinishedIn(p)
 		}
 	}
 	return unfinished, isUnknown
+}
+
+func unfinishedIn(p topology.GroupPartition) int64 {
+	if p.Queue != nil {
+		return p.Queue.Backlog + p.Queue.Delayed
+	}
+	return p.Lag + int64(p.Retries)
+}
+
+func unfinishedNoun(isQueue bool) string {
+	if isQueue {
+		return "unfinished job"
+	}
+	return "unfinished record"
 }

@@ -18,8 +18,9 @@ type Source interface {
 	// error, it may return a part of the list.
 	Groups(ctx context.Context, topic string) ([]topology.GroupSummary, error)
 	Group(ctx context.Context, name string) (topology.GroupDetail, error)
+	Queue(ctx context.Context, name string) (topology.Queue, error)
 	// Schedules returns the first page of the names of a topic's schedules.
 	Schedules(ctx context.Context, topic string) ([]string, error)
-	// OpenLetters counts a queue's dead letters. The count is a lower bound if it has a cursor.
-	OpenLetters(ctx context.Context, queue string) (core.DeadLetterCounts, error)
+	// OpenLetters counts dead letters. The count is a lower bound if it has a cursor.
+	OpenLetters(ctx context.Context, q core.DeadLetterQuery) (core.DeadLetterCounts, error)
 }

@@ -25,11 +25,15 @@ func (outage) Group(context.Context, string) (topology.GroupDetail, error) {
 	return topology.GroupDetail{}, topology.ErrUnavailable
 }
 
+func (outage) Queue(context.Context, string) (topology.Queue, error) {
+	return topology.Queue{}, topology.ErrUnavailable
+}
+
 func (outage) Schedules(context.Context, string) ([]string, error) {
 	return nil, topology.ErrUnavailable
 }
 
-func (outage) OpenLetters(context.Context, string) (core.DeadLetterCounts, error) {
+func (outage) OpenLetters(context.Context, core.DeadLetterQuery) (core.DeadLetterCounts, error) {
 	return core.DeadLetterCounts{}, topology.ErrUnavailable
 }
 

@@ -70,6 +70,11 @@ type RecordLoss struct {
 	// RecordsToCompact counts the records that the change exposes to compaction.
 	RecordsToCompact int64 `json:"recordsToCompact,omitempty"`
 
+	// AddReaders sets these.
+	Victims []Victim `json:"-"`
+	held    int64    // the part of RecordsToDelete that stays until queues have finished their jobs
+	letters []string // the open dead letters in the topic
+
 	byRetention  bool
 	byCompaction bool
 	isMirror     bool
@@ -176,9 +181,18 @@ func (l RecordLoss) Sentences(verb string) (sentences []string) {
 		const format = "This %s nothing while the topic is a mirror, and the link restores the source's settings. If the mirror is opened first, it loses up to %s of its %s."
 		sentences = append(sentences, fmt.Sprintf(format, verb, units.Thousands(*l.RecordsToDelete), records))
 	case isCounted:
-		sentences = append(sentences, fmt.Sprintf("This %s up to %s of its %s.", verb, units.Thousands(*l.RecordsToDelete), records))
+		sentences = append(sentences, fmt.Sprintf("This %s up to %s of its %s.", verb, units.Thousands(*l.RecordsToDelete-l.held), records))
 	case l.byRetention:
 		sentences = append(sentences, fmt.Sprintf("The cluster could not count how many of its %s this %s.", records, verb))
+	}
+	for _, v := range l.Victims {
+		sentences = append(sentences, v.String())
+	}
+	if l.held > 0 {
+		sentences = append(sentences, fmt.Sprintf("Unfinished jobs keep %s until they have finished.", units.CountThousands(l.held, "further expired record")))
+	}
+	for _, letters := range l.letters {
+		sentences = append(sentences, "The topic holds "+letters+".")
 	}
 	switch {
 	case l.byCompaction && l.records.isPartial:

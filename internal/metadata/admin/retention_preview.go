@@ -4,13 +4,18 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
+	"golang.org/x/sync/errgroup"
 )
+
+// concurrentCounts is how many partitions a dry run asks about at once.
+const concurrentCounts = 16
 
 // expiredQuery asks a leader how many records of its partitions are outside the given limits.
 type expiredQuery struct {
@@ -47,25 +52,43 @@ func (a *Admin) handleExpired(ctx context.Context, q expiredQuery) (int64, error
 }
 
 // countExpired asks the leaders of t how many records are outside its effective retention limits.
-func (a *Admin) countExpired(ctx context.Context, t core.TopicInfo) (total int64, _ error) {
-	config := t.EffectiveConfig
-	if !config.Deletes() {
-		return 0, nil
+func (a *Admin) countExpired(ctx context.Context, t core.TopicInfo) ([]core.ExpiredRecords, error) {
+	if !t.EffectiveConfig.Deletes() {
+		return nil, nil
 	}
-	led := map[topology.Ordinal][]topology.Partition{}
+	counts := make([]core.ExpiredRecords, t.Partitions)
+	calls, ctx := errgroup.WithContext(ctx)
+	calls.SetLimit(concurrentCounts)
 	for p := range topology.Partition(t.Partitions) {
-		g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p))
-		if !ok {
-			return 0, fmt.Errorf("partition %d has no leader", p)
-		}
-		led[g.Leader] = append(led[g.Leader], p)
+		calls.Go(func() (err error) {
+			counts[p], err = a.countExpiredIn(ctx, &t, p)
+			return err
+		})
 	}
-	for leader, partitions := range led {
-		n, err := a.expiredCall.At(ctx, leader, expiredQuery{t.ID, partitions, max(0, *config.RetentionMS), max(0, *config.RetentionBytes), t.Margins})
-		if err != nil {
-			return 0, fmt.Errorf("broker %d: %w", leader, err)
-		}
-		total += n
+	if err := calls.Wait(); err != nil {
+		return nil, err
 	}
-	return total, nil
+	return slices.DeleteFunc(counts, func(c core.ExpiredRecords) bool { return c.Records == 0 }), nil
+}
+
+func (a *Admin) countExpiredIn(ctx context.Context, t *core.TopicInfo, p topology.Partition) (count core.ExpiredRecords, err error) {
+	g, ok := a.cfg.Ownership.Leader(t.PartitionToken(p))
+	if !ok {
+		return count, fmt.Errorf("partition %d has no leader", p)
+	}
+	q := expiredQuery{
+		Topic: t.ID, Partitions: []topology.Partition{p}, Margins: t.Margins,
+		RetentionMS: max(0, *t.EffectiveConfig.RetentionMS), RetentionBytes: max(0, *t.EffectiveConfig.RetentionBytes),
+	}
+	count.Partition = p
+	count.Records, err = a.expiredCall.At(ctx, g.Leader, q)
+	if err == nil && count.Records > 0 && q.RetentionBytes > 0 {
+		q.RetentionMS = 0
+		count.BySize, err = a.expiredCall.At(ctx, g.Leader, q)
+	}
+	if err != nil {
+		return count, fmt.Errorf("broker %d: %w", g.Leader, err)
+	}
+	count.BySize = min(count.BySize, count.Records) // records may have arrived between the calls
+	return count, nil
 }

@@ -88,10 +88,14 @@ func (a *Admin) ValidateUpdateTopic(ctx context.Context, c core.Caller, name str
 		return core.TopicInfo{}, err
 	}
 	info := a.topicInfo(t)
-	if n, err := a.countExpired(ctx, info); err == nil {
-		info.RecordsToDelete = &n
-	} else {
+	info.Expired, err = a.countExpired(ctx, info)
+	if err != nil {
 		a.log.Debug().Err(err).Str("topic", name).Msg("could not count the records that a change would delete")
+		return info, nil
+	}
+	info.RecordsToDelete = new(int64)
+	for _, p := range info.Expired {
+		*info.RecordsToDelete += p.Records
 	}
 	return info, nil
 }

@@ -22,6 +22,10 @@ func (s previewSource) Group(ctx context.Context, name string) (topology.GroupDe
 	return s.r.Broker.GroupAdmin.DescribeGroup(ctx, s.r.Caller, name)
 }
 
+func (s previewSource) Queue(ctx context.Context, name string) (topology.Queue, error) {
+	return s.r.Broker.Queues.FindQueue(ctx, s.r.Caller, name)
+}
+
 func (s previewSource) Schedules(ctx context.Context, topic string) (names []string, _ error) {
 	page, err := s.r.Broker.Schedules.ListSchedules(ctx, s.r.Caller, core.ScheduleQuery{Topic: topic, Limit: pageSize})
 	for _, schedule := range page.Schedules {
@@ -30,6 +34,6 @@ func (s previewSource) Schedules(ctx context.Context, topic string) (names []str
 	return names, err
 }
 
-func (s previewSource) OpenLetters(ctx context.Context, queue string) (core.DeadLetterCounts, error) {
-	return s.r.Broker.DeadLetters.CountDeadLetters(ctx, s.r.Caller, core.DeadLetterQuery{Queue: queue})
+func (s previewSource) OpenLetters(ctx context.Context, q core.DeadLetterQuery) (core.DeadLetterCounts, error) {
+	return s.r.Broker.DeadLetters.CountDeadLetters(ctx, s.r.Caller, q)
 }
