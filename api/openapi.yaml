@@ -962,7 +962,8 @@ paths:
         letter is closed, unless the dead-letter topic is unavailable. A leased job
         gets 409 with Skein-Reason `job-running`. After status 504, get the job before you repeat the request,
         or it may run twice. With `ordering: latest`, a finished job runs only if its key has no later job that
-        is not canceled, and otherwise ends as `replaced`. It gets 409 if partitions were added since it was stored.
+        is not canceled. Otherwise a dead or replaced job is returned as `replaced`, and any other gets 409 with
+        `job-finished`. It also gets 409 if partitions were added since it was stored.
       parameters:
         - { name: delay, in: query, description: "How long the job waits, such as `10m`.", schema: { type: string } }
         - { name: deliverAt, in: query, description: "When the job is due: RFC 3339, or Unix milliseconds.", schema: { type: string } }
@@ -991,13 +992,18 @@ paths:
       tags: [queues]
       summary: Cancel the backlog of a queue.
       description: >-
-        Cancels the jobs that are due or wait for a retry, and that exist when the request starts. Leased jobs
+        Cancels the jobs that are due for their first delivery when the request starts. Leased jobs
         continue. It reads the whole backlog, so allow it time. After status 504 it may have canceled some jobs,
         and can be repeated.
       parameters:
         - { name: topic, in: query, description: Purge only this topic., schema: { type: string } }
         - { name: scheduled, in: query, description: Also cancel the jobs whose delay has not ended., schema: { type: boolean, default: false } }
+        - { name: retrying, in: query, description: "Also cancel the jobs that were delivered before, or that somebody has retried.", schema: { type: boolean, default: false } }
         - { name: dryRun, in: query, description: Only count the jobs., schema: { type: boolean, default: false } }
+        - name: snapshot
+          in: query
+          description: From a dry run. Only jobs that it has counted are canceled. After a seek back, the request can get 409. Send a long one as a field of a JSON body.
+          schema: { type: string }
       responses:
         "200":
           description: The counts.
@@ -5874,6 +5880,16 @@ components:
           type: integer
           format: int64
           description: After a dry run, the number of records outside the retention limits. Absent if a leader did not respond, or if no reachable broker has some of the records.
+        expired:
+          type: array
+          description: "`recordsToDelete` by partition, without the partitions that have none."
+          items:
+            type: object
+            required: [partition, records, bySize]
+            properties:
+              partition: { type: integer }
+              records: { type: integer, format: int64 }
+              bySize: { type: integer, format: int64, description: The part of `records` that exceeds `retentionBytes`. }
         logs:
           description: Partition details. Present only when describing a single topic.
           type: array
@@ -6402,11 +6418,13 @@ components:
         incomplete: { type: boolean, description: The recent jobs of a broker that did not respond are missing. }
     Purge:
       type: object
-      required: [purged, scheduled, running]
+      required: [purged, scheduled, retrying, running]
       properties:
         purged: { type: integer, format: int64, description: "Jobs that were canceled, or in a dry run would be." }
         scheduled: { type: integer, format: int64, description: Waiting jobs that were kept because their delay has not ended. }
+        retrying: { type: integer, format: int64, description: "Jobs that were kept because they were delivered before, or retried." }
         running: { type: integer, format: int64, description: Leased jobs that were kept. }
+        snapshot: { type: string, description: "After a dry run, identifies the counted jobs." }
     TopicRetention:
       type: object
       required: [topic, retainUnsettled, heldBytes, largestPartitionBytes, deadBytes, queues, unreportedPartitions]
@@ -6546,10 +6564,11 @@ components:
       properties:
         deadLetterTopic: { type: string, description: Empty if the queue drops its dead jobs. }
         dryRun: { type: boolean }
-        matched: { type: integer, format: int64, description: The sum of the other counts. }
+        matched: { type: integer, format: int64, description: "The sum of the other counts, except `replaced`." }
         retried: { type: integer, format: int64 }
         produced: { type: integer, format: int64, description: Jobs that were appended again as copies. }
-        finished: { type: integer, format: int64, description: "Jobs that were acknowledged, canceled or replaced since they died, and do not run again. A dry run counts them as retried." }
+        finished: { type: integer, format: int64, description: "Jobs that were acknowledged, canceled or replaced since they died, and do not run again." }
+        replaced: { type: integer, format: int64, description: The part of `finished` whose keys have later jobs. }
         discarded: { type: integer, format: int64 }
         skipped: { type: integer, format: int64, description: "Letters that cannot be retried, and stay open." }
         skippedLetters:

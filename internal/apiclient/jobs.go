@@ -64,13 +64,21 @@ func (c *Client) RetryJob(ctx context.Context, queue, id string, query url.Value
 type PurgeOptions struct {
 	Topic     string // empty means all
 	Scheduled bool
+	Retrying  bool
 	DryRun    bool
+	Snapshot  string // of a dry run; see core.PurgeRequest
 }
 
 // Purge cancels the jobs of a queue that are not running.
 func (c *Client) Purge(ctx context.Context, queue string, o PurgeOptions) (counts topology.Purge, err error) {
 	query := params{"topic": o.Topic, "scheduled": strconv.FormatBool(o.Scheduled), "dryRun": strconv.FormatBool(o.DryRun)}.values()
+	if o.Retrying {
+		query.Set("retrying", "true")
+	}
 	r := request{method: http.MethodPost, path: QueuePath(queue) + "/purge", query: query, out: &counts, wait: purgeWait, idempotent: o.DryRun}
+	if o.Snapshot != "" { // it can be too long for a URL
+		r.body, _ = json.Marshal(map[string]string{"snapshot": o.Snapshot}) // a string always encodes
+	}
 	_, err = c.do(ctx, r)
 	return counts, err
 }

@@ -267,12 +267,13 @@ type DeadLetterResult struct {
 	Topic  string `json:"deadLetterTopic"`
 	DryRun bool   `json:"dryRun"`
 
-	Matched  int64 `json:"matched"` // the sum of the other counts
+	Matched  int64 `json:"matched"` // the sum of the other counts, except Replaced
 	Retried  int64 `json:"retried"`
 	Produced int64 `json:"produced"`
-	// Finished counts the jobs that were acknowledged or canceled after they died. Their letters are
-	// closed, and they do not run again. A dry run counts them as Retried.
+	// Finished counts the jobs that were acknowledged, canceled or replaced after they died. Their letters
+	// are closed, and they do not run again.
 	Finished       int64           `json:"finished"`
+	Replaced       int64           `json:"replaced,omitempty"` // the part of Finished whose keys have later jobs (Q17)
 	Discarded      int64           `json:"discarded"`
 	Skipped        int64           `json:"skipped"`
 	SkippedLetters []SkippedLetter `json:"skippedLetters"`
@@ -293,6 +294,7 @@ func (r *DeadLetterResult) Add(next DeadLetterResult) {
 	r.Retried += next.Retried
 	r.Produced += next.Produced
 	r.Finished += next.Finished
+	r.Replaced += next.Replaced
 	r.Discarded += next.Discarded
 	r.Skipped += next.Skipped
 	r.SkippedLetters = append(r.SkippedLetters, next.SkippedLetters...)

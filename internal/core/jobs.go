@@ -21,7 +21,7 @@ type Jobs interface {
 	CancelJob(ctx context.Context, c Caller, queue string, id topology.JobID, force bool) (topology.Job, error)
 	// RetryJob makes a job due after a delay, whether it is waiting or finished. Repeating it after an
 	// unknown outcome can run the job twice, unless o.Seen is set. With ErrJobRunning and ErrJobMovedOn it
-	// returns the job too.
+	// returns the job too. So it does with ErrJobFinished, if the job has a successor (Q17).
 	RetryJob(ctx context.Context, c Caller, queue string, id topology.JobID, o RetryOptions) (topology.Job, error)
 	// Purge cancels the jobs that exist when it starts. After an error it may have canceled some.
 	Purge(ctx context.Context, c Caller, r PurgeRequest) (topology.Purge, error)
@@ -79,6 +79,8 @@ type JobRequest struct {
 	// Wait is how long to wait for the job to finish. The result can come earlier. It lacks a record of more
 	// than a few KiB, so that callers who wake together need little memory.
 	Wait time.Duration
+	// CheckReplaced asks for Job.ReplacedBy. It has no effect with Wait.
+	CheckReplaced bool
 }
 
 // JobListRequest asks for the jobs in a state.
@@ -97,7 +99,9 @@ type PurgeRequest struct {
 	Queue     string   `json:"-"`
 	Topics    []string `json:"topics,omitempty"`    // nil means all of the queue's
 	Scheduled bool     `json:"scheduled,omitempty"` // also the jobs whose delay has not ended
+	Retrying  bool     `json:"retrying,omitempty"`  // also those that were delivered before, or retried
 	DryRun    bool     `json:"dryRun,omitempty"`
-	// Ends, if set, is that of a dry run. The purge then spares the jobs that have arrived since.
-	Ends string `json:"-"`
+	// Snapshot, if set, is that of a dry run. The purge then cancels only jobs that it would have canceled at
+	// that time. It fails with topology.ErrConflict if a seek has reset the queue since.
+	Snapshot string `json:"-"`
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/uuid"
 
+	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -24,6 +25,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 		Throughput: &n.throughput, TopicDefaults: n.topicDefaults,
 		Decoder: n.decoder, Schemas: n.schemas.Cache(), Registry: n.schemas.Schemas(),
 		DeadLetterTopic: n.consumers.Admin.DeadLetterTopic, Subscription: n.consumers.Subscription,
+		CanonicalPrincipal: auth.CanonicalPrincipal, CanonicalACL: auth.CanonicalACL,
 		Searches: console.NewSearchPool(runtime.GOMAXPROCS(0), n.registry),
 	}
 	connections := call.New(n.calls, "console/connections", func(context.Context, call.None) (httpd.Connections, error) {

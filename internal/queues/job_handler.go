@@ -34,6 +34,17 @@ func (j *Jobs) handleJob(ctx context.Context, reader *jobReader, r jobRequest) (
 	} else if err := reader.awaitSuccessors(ctx, r.Offset+1); err != nil {
 		return result, err
 	}
+	if reader.definition.RunsLatest() && (r.CheckReplaced || r.Retry != nil) {
+		limit := replacementPreviewTime
+		if r.Retry != nil {
+			limit = replacementCheckTime
+		}
+		result.ReplacedBy = reader.findReplacements(ctx, []ledger.Seen{stored.seen}, limit)[r.Offset]
+		stored, err = reader.job(ctx, r.Offset) // the search has released the record
+		if err != nil {
+			return jobResult{}, err
+		}
+	}
 	var outcome error
 	describeJob := func(q *ledger.Queue) {
 		result.Job = foundJob{Entry: q.Job(stored.seen).QueueEntry, Timestamp: stored.record.Timestamp}
@@ -47,7 +58,7 @@ func (j *Jobs) handleJob(ctx context.Context, reader *jobReader, r jobRequest) (
 		case r.Retry != nil:
 			outcome = checkRevival(reader.topic, r.Partition, q, stored.seen)
 			if outcome == nil {
-				outcome = q.Retry(stored.seen, *r.Retry)
+				outcome = retryUnlessReplaced(q, stored.seen, *r.Retry, result.ReplacedBy != 0)
 			}
 		}
 		describeJob(q)
@@ -78,6 +89,19 @@ func (j *Jobs) handleJob(ctx context.Context, reader *jobReader, r jobRequest) (
 		return jobResult{}, outcome
 	}
 	return result, nil
+}
+
+// retryUnlessReplaced leaves a finished job that has a successor as it is, so that it keeps its outcome and
+// is not counted again (Q17). A dead one is retried, and so replaced, because that closes its letter.
+func retryUnlessReplaced(q *ledger.Queue, job ledger.Seen, delay time.Duration, hasSuccessor bool) error {
+	state := q.Job(job).State
+	switch {
+	case !hasSuccessor, !state.IsFinished(), state == topology.StateDead:
+		return q.Retry(job, delay)
+	case state == topology.StateReplaced:
+		return nil
+	}
+	return ledger.ErrFinished
 }
 
 func (r *jobReader) progressOf(job topology.QueueEntry) core.JobProgress {

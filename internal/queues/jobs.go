@@ -84,6 +84,8 @@ type jobRequest struct {
 	Offset    topology.Offset `json:"offset"`
 	Timestamp *int64          `json:"timestamp,omitempty"`
 	Listed    bool            `json:"listed,omitempty"` // omit a record that is too large for a list
+	// CheckReplaced asks for jobResult.ReplacedBy, which a retry always has.
+	CheckReplaced bool `json:"checkReplaced,omitempty"`
 
 	Cancel bool           `json:"cancel,omitempty"`
 	Force  bool           `json:"force,omitempty"`
@@ -118,6 +120,8 @@ type jobResult struct {
 	Job      foundJob  `json:"job"`
 	Rejected rejection `json:"rejected,omitempty"`
 	Detail   string    `json:"detail,omitempty"` // of rejectedUnknown
+	// ReplacedBy is the offset of topology.Job.ReplacedBy, or 0.
+	ReplacedBy topology.Offset `json:"replacedBy,omitempty"`
 	// WatchedBy is the leader, if it keeps the watch of the request.
 	WatchedBy *topology.Ordinal `json:"watchedBy,omitempty"`
 }
@@ -128,7 +132,7 @@ func (j *Jobs) Job(ctx context.Context, c core.Caller, r core.JobRequest) (job t
 	if r.Wait > 0 {
 		job, err = j.await(ctx, c, &r)
 	} else {
-		job, err = j.run(ctx, call.Read, r.Queue, r.ID, jobRequest{}, &r.Encoding)
+		job, err = j.run(ctx, call.Read, r.Queue, r.ID, jobRequest{CheckReplaced: r.CheckReplaced}, &r.Encoding)
 	}
 	if err != nil {
 		return job, err
@@ -217,6 +221,9 @@ func (j *Jobs) interpret(ctx context.Context, t *topology.Topic, p topology.Part
 	ctx, cancel := context.WithTimeout(ctx, call.Timeout)
 	defer cancel()
 	job, err := j.present(ctx, t, p, &result.Job, encoding)
+	if result.ReplacedBy != 0 {
+		job.ReplacedBy = topology.JobID{Topic: t.Name, Partition: p, Offset: result.ReplacedBy}.String()
+	}
 	switch {
 	case err != nil:
 		return job, err
@@ -228,6 +235,8 @@ func (j *Jobs) interpret(ctx context.Context, t *topology.Topic, p topology.Part
 		return job, fmt.Errorf("%w: %v, so not even force can cancel it now", core.ErrJobRunning, ledger.ErrPinned)
 	case result.Rejected == rejectedMovedOn:
 		return job, core.ErrJobMovedOn
+	case result.Rejected == rejectedFinished && job.ReplacedBy != "":
+		return job, fmt.Errorf("%w, and cannot run again, because its key has the later job %s", core.ErrJobFinished, job.ReplacedBy)
 	case result.Rejected == rejectedFinished:
 		return job, fmt.Errorf("%w: its state is %s", core.ErrJobFinished, job.State)
 	}

@@ -3,13 +3,10 @@ package queues
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"sync"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -37,13 +34,23 @@ type purgeResult struct {
 	topology.Purge
 	Next topology.Offset `json:"next"`
 	End  topology.Offset `json:"end"`
+	// Start answers a request without End. A leader that omits it ignores KeepRetrying, At and Counted.
+	Start *ledger.PurgeStart `json:"start,omitempty"`
+	// Exceptions are those of a dry run.
+	Exceptions ledger.PurgeExceptions `json:"exceptions,omitzero"`
 }
 
 // purgedPartition is one partition of a purge, at the broker that the client asked.
 type purgedPartition struct {
 	topic *topology.Topic
 	purgeRequest
+	start ledger.PurgeStart
+
+	counts     topology.Purge
+	exceptions ledger.PurgeExceptions // of a dry run
 }
+
+var errCannotSpare = fmt.Errorf("%w: a leader of an older release would cancel retrying jobs too; finish the upgrade first", topology.ErrUnavailable)
 
 // Purge implements core.Jobs. It first fixes the end of every partition, so that it spares the jobs that
 // arrive while it runs, and changes nothing unless all partitions have a leader.
@@ -55,25 +62,29 @@ func (j *Jobs) Purge(ctx context.Context, c core.Caller, r core.PurgeRequest) (t
 	}
 	err = forEach(ctx, partitions, func(ctx context.Context, p *purgedPartition) error {
 		result, err := atLeader(ctx, j.peers, j.purge, call.Read, p.topic, p.Partition, p.purgeRequest)
+		if err != nil {
+			return err
+		}
 		p.End = &result.End
-		return err
+		if result.Start != nil {
+			p.start = *result.Start
+			p.At = p.start.At
+		} else if !r.Retrying || r.Snapshot != "" {
+			return errCannotSpare
+		}
+		return nil
 	})
+	if err == nil && r.Snapshot != "" {
+		err = applySnapshot(partitions, r.Snapshot)
+	}
 	if err != nil {
 		return total, err
-	}
-
-	if r.Ends != "" {
-		if err := limitEnds(partitions, r.Ends); err != nil {
-			return total, err
-		}
 	}
 
 	kind := call.Idempotent
 	if r.DryRun {
 		kind = call.Read
-		total.Ends = formatEnds(partitions)
 	}
-	var mu sync.Mutex
 	err = forEach(ctx, partitions, func(ctx context.Context, p *purgedPartition) error {
 		for p.From < *p.End {
 			result, err := atLeader(ctx, j.peers, j.purge, kind, p.topic, p.Partition, p.purgeRequest)
@@ -81,44 +92,21 @@ func (j *Jobs) Purge(ctx context.Context, c core.Caller, r core.PurgeRequest) (t
 				return err
 			}
 			p.From = result.Next
-			mu.Lock()
-			total.Add(result.Purge)
-			mu.Unlock()
+			p.counts.Add(result.Purge)
+			p.exceptions.Add(result.Exceptions)
 		}
 		return nil
 	})
-	if err != nil && !r.DryRun {
+	for _, p := range partitions {
+		total.Add(p.counts)
+	}
+	switch {
+	case err == nil && r.DryRun:
+		total.Snapshot = takeSnapshot(partitions)
+	case err != nil && !r.DryRun:
 		err = fmt.Errorf("%w: the purge stopped after at least %d jobs, and can be repeated: %v", topology.ErrOutcomeUnknown, total.Purged, err)
 	}
 	return total, err
-}
-
-// purgeEnds has the ends of the partitions of each topic. A topic that is created again has another id.
-type purgeEnds map[uuid.UUID][]topology.Offset
-
-func formatEnds(partitions []*purgedPartition) string {
-	ends := purgeEnds{}
-	for _, p := range partitions {
-		ends[p.topic.ID] = append(ends[p.topic.ID], *p.End)
-	}
-	text, _ := json.Marshal(ends) // ids and numbers always encode
-	return string(text)
-}
-
-// limitEnds lowers the ends to the result of formatEnds. A partition that this lacks is not purged.
-func limitEnds(partitions []*purgedPartition, text string) error {
-	var ends purgeEnds
-	if err := json.Unmarshal([]byte(text), &ends); err != nil {
-		return core.Invalid("ends: %v", err)
-	}
-	for _, p := range partitions {
-		var limit topology.Offset
-		if known := ends[p.topic.ID]; int(p.Partition) < len(known) {
-			limit = known[p.Partition]
-		}
-		*p.End = min(*p.End, limit)
-	}
-	return nil
 }
 
 func (j *Jobs) planPurge(ctx context.Context, r *core.PurgeRequest) (partitions []*purgedPartition, _ error) {
@@ -126,7 +114,7 @@ func (j *Jobs) planPurge(ctx context.Context, r *core.PurgeRequest) (partitions 
 	if err != nil {
 		return nil, err
 	}
-	options := ledger.PurgeOptions{Scheduled: r.Scheduled, DryRun: r.DryRun}
+	options := ledger.PurgeOptions{Scheduled: r.Scheduled, KeepRetrying: !r.Retrying, DryRun: r.DryRun}
 	for _, name := range topics {
 		t, err := j.peers.cfg.Topics.Current(ctx, name)
 		if errors.Is(err, topology.ErrUnknownTopic) {
@@ -137,7 +125,7 @@ func (j *Jobs) planPurge(ctx context.Context, r *core.PurgeRequest) (partitions 
 		}
 		for p := range topology.Partition(t.Partitions) {
 			request := purgeRequest{queuePartition: newQueuePartition(ctx, r.Queue, &t, p), PurgeOptions: options}
-			partitions = append(partitions, &purgedPartition{&t, request})
+			partitions = append(partitions, &purgedPartition{topic: &t, purgeRequest: request})
 		}
 	}
 	return partitions, nil
@@ -160,7 +148,9 @@ func forEach[P any](ctx context.Context, partitions []P, fn func(context.Context
 
 func (ld *Leader) handlePurge(ctx context.Context, reader *jobReader, r purgeRequest) (purgeResult, error) {
 	if r.End == nil {
-		return purgeResult{End: reader.purgeEnd(ctx)}, nil
+		result := purgeResult{End: reader.purgeEnd(ctx)}
+		err := reader.with(ctx, func(q *ledger.Queue) { result.Start = new(q.PurgeStart()) })
+		return result, err
 	}
 
 	if err := reader.awaitSuccessors(ctx, *r.End); err != nil {
@@ -178,11 +168,15 @@ func (ld *Leader) handlePurge(ctx context.Context, reader *jobReader, r purgeReq
 		}
 	}
 	ld.continueLater(reader.pt) // keys pass through their canceled jobs
-	return result, reader.submit(ctx, func(q *ledger.Queue) {
-		if !r.DryRun {
-			q.DropBlockedLetters(result.End)
+	err := reader.submit(ctx, func(q *ledger.Queue) {
+		if result.Next >= result.End {
+			result.Add(q.PurgeBlockedLetters(result.End, r.PurgeOptions))
 		}
 	})
+	if err != nil {
+		return purgeResult{}, err
+	}
+	return result, nil
 }
 
 // purgeEnd returns where a purge stops. It includes the jobs behind an open transaction, whose producers
@@ -234,11 +228,18 @@ func (p *purgeResult) addStep(ctx context.Context, reader *jobReader, options le
 	options.BeyondLimit = page.To > limit
 	var counts topology.Purge
 	var rejected error
-	err = reader.with(ctx, func(q *ledger.Queue) { counts, rejected = q.Purge(page, options) })
+	var exceptions ledger.PurgeExceptions
+	err = reader.with(ctx, func(q *ledger.Queue) {
+		counts, rejected = q.Purge(page, options)
+		if options.DryRun {
+			exceptions = q.PurgeExceptions(page, options.At)
+		}
+	})
 	if err != nil || rejected != nil {
 		return cmp.Or(err, rejected)
 	}
 	p.Add(counts)
+	p.Exceptions.Add(exceptions)
 	p.Next = page.To
 	return nil
 }

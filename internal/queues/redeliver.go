@@ -70,6 +70,8 @@ type retryRequest struct {
 	queuePartition
 	Jobs   []deadJob `json:"jobs"`
 	DryRun bool      `json:"dryRun,omitempty"`
+	// KnowsReplaced means that the caller understands deadletter.Replaced. Any other gets Finished instead.
+	KnowsReplaced bool `json:"knowsReplaced,omitempty"`
 }
 
 type deadJob struct {
@@ -79,7 +81,7 @@ type deadJob struct {
 
 // Retry makes dead jobs of topic t ready again, outside key order, and returns the outcome for each.
 // The outcomes are valid after an error too, which says why some are deferred. A deferred job may have
-// been retried. A dry run only checks that the records exist.
+// been retried. A dry run predicts the outcomes.
 func (r *Retrier) Retry(ctx context.Context, queue string, t *topology.Topic, jobs []topology.JobID, dryRun bool) ([]deadletter.Outcome, error) {
 	byPartition := map[topology.Partition][]int{}
 	for i, job := range jobs {
@@ -91,7 +93,7 @@ func (r *Retrier) Retry(ctx context.Context, queue string, t *topology.Topic, jo
 	var calls errgroup.Group
 	calls.SetLimit(retryCalls)
 	for p, indexes := range byPartition {
-		req := retryRequest{queuePartition: newQueuePartition(ctx, queue, t, p), DryRun: dryRun}
+		req := retryRequest{queuePartition: newQueuePartition(ctx, queue, t, p), DryRun: dryRun, KnowsReplaced: true}
 		for _, i := range indexes {
 			req.Jobs = append(req.Jobs, deadJob{jobs[i].Offset, jobs[i].Timestamp})
 		}
@@ -141,9 +143,6 @@ func handleRetry(ctx context.Context, reader *jobReader, req retryRequest) ([]de
 	if err != nil {
 		return nil, err
 	}
-	if req.DryRun {
-		return outcomes, nil
-	}
 
 	var records []ledger.Seen
 	var indexes []int
@@ -157,7 +156,12 @@ func handleRetry(ctx context.Context, reader *jobReader, req retryRequest) ([]de
 		return outcomes, nil
 	}
 	var results []error
-	if err := reader.submit(ctx, func(q *ledger.Queue) { results = q.RetryDead(records) }); err != nil {
+	if req.DryRun {
+		results, err = predictRetries(ctx, reader, records)
+	} else {
+		err = reader.submit(ctx, func(q *ledger.Queue) { results = q.RetryDead(records) })
+	}
+	if err != nil {
 		return nil, err
 	}
 	if reader.definition.RunsLatest() {
@@ -167,6 +171,8 @@ func handleRetry(ctx context.Context, reader *jobReader, req retryRequest) ([]de
 	for j, err := range results {
 		switch i := indexes[j]; {
 		case err == nil:
+		case errors.Is(err, errHasSuccessor) && req.KnowsReplaced:
+			outcomes[i] = deadletter.Replaced
 		case errors.Is(err, ledger.ErrFinished):
 			outcomes[i] = deadletter.Finished
 		case errors.Is(err, topology.ErrGone):
@@ -176,21 +182,40 @@ func handleRetry(ctx context.Context, reader *jobReader, req retryRequest) ([]de
 			cause = err
 		}
 	}
-	retriedAny := slices.Contains(outcomes, deadletter.Retried) || slices.Contains(outcomes, deadletter.Finished)
-	if outcomes[0] == deadletter.Deferred && !retriedAny {
+	closesLetter := func(o deadletter.Outcome) bool { return o != deadletter.Deferred && o != deadletter.Gone }
+	if outcomes[0] == deadletter.Deferred && !slices.ContainsFunc(outcomes, closesLetter) {
 		return nil, cause
 	}
 	return outcomes, nil
 }
 
-// reportReplaced changes the result of each retried job that a successor has replaced to ErrFinished (Q17).
+var errHasSuccessor = fmt.Errorf("%w: its key has a later job", ledger.ErrFinished)
+
+// predictRetries returns what RetryDead would, and errHasSuccessor for the jobs that would then be replaced.
+func predictRetries(ctx context.Context, reader *jobReader, records []ledger.Seen) ([]error, error) {
+	replacements := reader.findReplacements(ctx, records, replacementPreviewTime)
+	results := make([]error, len(records))
+	err := reader.with(ctx, func(q *ledger.Queue) {
+		for i, record := range records {
+			state := q.Job(record).State
+			if state == topology.StateAcked || state == topology.StateCanceled {
+				results[i] = ledger.ErrFinished
+			} else if replacements[record.Offset] != 0 {
+				results[i] = errHasSuccessor
+			}
+		}
+	})
+	return results, err
+}
+
+// reportReplaced changes the result of each job that a successor has replaced to errHasSuccessor (Q17).
 // In a long log the check goes on in the background, so a job that counts as retried can still be replaced.
 func reportReplaced(ctx context.Context, reader *jobReader, records []ledger.Seen, results []error) {
 	reader.findSuccessors(ctx)
 	_ = reader.with(ctx, func(q *ledger.Queue) { // the retries are stored in any case
 		for i, record := range records {
-			if results[i] == nil && q.Job(record).State == topology.StateReplaced {
-				results[i] = ledger.ErrFinished
+			if q.Job(record).State == topology.StateReplaced {
+				results[i] = errHasSuccessor
 			}
 		}
 	})

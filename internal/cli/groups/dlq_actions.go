@@ -61,7 +61,7 @@ func (d *dlq) resolve(ctx context.Context) error {
 		defer d.Notef("A response was lost, so further letters may have been closed.")
 	}
 	if done.Finished > 0 {
-		defer d.Notef("%d of these jobs were acknowledged or canceled after they died, and do not run again.", done.Finished)
+		defer d.Notef("%d of these jobs were acknowledged, canceled or replaced after they died, and do not run again.", done.Finished)
 	}
 	results, failures := d.results(ctx, &done)
 	err = errors.Join(failures, err)

@@ -153,7 +153,7 @@ func (a commands) retryCommand() *cobra.Command {
 		Use: "retry QUEUE ID...", Aliases: []string{"run"}, Short: "Run jobs now, or at another time",
 		Long: `Run jobs now, or at another time. A waiting job keeps its count of deliveries.
 A finished job, whether dead, canceled or acknowledged, starts again. With the
-ordering latest, it is replaced instead if a later job of its key exists.
+ordering latest, it does not run if a later job of its key exists.
 
 A dead job's letter is closed. 'broker queues dead retry' retries many at once.`,
 		Example: `  broker jobs retry resize images:4:17 images:4:18

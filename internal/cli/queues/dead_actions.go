@@ -184,7 +184,8 @@ func summarize(r *apiclient.DeadLetterResult, queue string) string {
 	}
 	add(r.Retried, "retry", "retried", "job", "")
 	add(r.Produced, "produce", "produced", "job", " again, as a copy in the topic")
-	add(r.Finished, "close", "closed", "letter", " without a retry (job already finished)")
+	add(r.Finished-r.Replaced, "close", "closed", "letter", " without a retry (job already finished)")
+	add(r.Replaced, "close", "closed", "letter", " without a retry (its key has a later job)")
 	add(r.Discarded, "discard", "discarded", "dead letter", "")
 	add(r.Skipped, "skip", "skipped", "letter", " that cannot be retried")
 	if len(parts) == 0 {

@@ -15,11 +15,12 @@ func (a commands) purgeCommand() *cobra.Command {
 	var yes, asJSON bool
 	c := &cobra.Command{
 		Use: "purge QUEUE", Short: "Cancel a queue's backlog",
-		Long: `Cancel the jobs that are due, and those that wait for a retry. Leased jobs
-continue. Jobs that wait for their delay stay, unless you add --scheduled.
+		Long: `Cancel the jobs that are due for their first delivery. Jobs that wait for their
+delay stay, unless you add --scheduled. Jobs that were delivered before, or that
+somebody has retried, stay unless you add --retrying. Leased jobs continue.
 Workers need not stop. Other queues on the same topics keep their jobs.
 
-It counts the jobs and asks first.`,
+It counts the jobs and asks first. It then cancels none but those.`,
 		Example: "  broker queues purge resize --dry-run\n  broker queues purge resize --yes",
 		Args:    cobra.ExactArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
@@ -28,6 +29,7 @@ It counts the jobs and asks first.`,
 			if err != nil {
 				return err
 			}
+			counts.Snapshot = "" // no flag takes it
 			text := purgeText("Canceled", "Kept", counts)
 			if options.DryRun {
 				text = purgeText("Would cancel", "Would keep", counts)
@@ -38,6 +40,7 @@ It counts the jobs and asks first.`,
 	fs := c.Flags()
 	fs.StringVar(&options.Topic, "topic", "", "purge only the jobs of this topic")
 	fs.BoolVar(&options.Scheduled, "scheduled", false, "also cancel the jobs that wait for their delay")
+	fs.BoolVar(&options.Retrying, "retrying", false, "also cancel the jobs that were delivered before, or retried")
 	fs.BoolVar(&options.DryRun, "dry-run", false, "only count the jobs")
 	command.YesFlag(c, &yes)
 	fs.BoolVar(&asJSON, "json", false, "print the counts as JSON")
@@ -57,12 +60,13 @@ func (a commands) purge(ctx context.Context, client *apiclient.Client, queue str
 		if err := a.Confirm(ctx, false, question); err != nil {
 			return counts, err
 		}
+		options.Snapshot = counts.Snapshot
 	}
 	counts, err := client.Purge(ctx, queue, options)
 	return counts, explain(err, queue)
 }
 
 func purgeText(cancels, keeps string, counts topology.Purge) string {
-	return fmt.Sprintf("%s %s. %s %s waiting and %s leased.",
-		cancels, command.Count(counts.Purged, "job"), keeps, command.Thousands(counts.Scheduled), command.Thousands(counts.Running))
+	return fmt.Sprintf("%s %s. %s %s delayed, %s retrying and %s leased.", cancels, command.Count(counts.Purged, "job"),
+		keeps, command.Thousands(counts.Scheduled), command.Thousands(counts.Retrying), command.Thousands(counts.Running))
 }

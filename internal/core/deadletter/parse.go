@@ -125,4 +125,5 @@ const (
 	Retried                 // the job will run
 	Finished                // it was acknowledged or canceled after it died
 	Gone                    // its record no longer exists
+	Replaced                // it does not run, because its key has a later job (Q17)
 )

@@ -122,6 +122,9 @@ type Job struct {
 	Record json.RawMessage `json:"record,omitempty"`
 	// Incomplete means that the job is dead, and that its letter could not be read.
 	Incomplete bool `json:"incomplete,omitempty"`
+	// ReplacedBy is the id of a later job of its key, because of which a retry would not run this finished
+	// job (Q17). It is empty unless it was requested, and found in time.
+	ReplacedBy string `json:"-"`
 }
 
 // JobPage is a part of a list of jobs.
@@ -137,15 +140,17 @@ type JobPage struct {
 type Purge struct {
 	Purged    int64 `json:"purged"`    // canceled, or in a dry run to be canceled
 	Scheduled int64 `json:"scheduled"` // kept, because their delay has not ended
+	Retrying  int64 `json:"retrying"`  // kept, because they were delivered before, or somebody has retried them
 	Running   int64 `json:"running"`   // kept, because a worker has them
-	// Ends says where the partitions ended at a dry run.
-	Ends string `json:"-"`
+	// Snapshot identifies the jobs that a dry run has counted.
+	Snapshot string `json:"snapshot,omitempty"`
 }
 
 // Add adds the counts of o.
 func (p *Purge) Add(o Purge) {
 	p.Purged += o.Purged
 	p.Scheduled += o.Scheduled
+	p.Retrying += o.Retrying
 	p.Running += o.Running
 }
 

@@ -70,6 +70,8 @@ type letter struct {
 	entry
 	fate   fate
 	reason core.SkipReason // if it is skipped
+	// isReplaced means that it is finished because its key has a later job.
+	isReplaced bool
 }
 
 func (l *letter) skip(reason core.SkipReason) {
@@ -210,8 +212,9 @@ func (b *batch) retryTopic(ctx context.Context, name string, letters []*letter) 
 		switch outcomes[i] {
 		case deadletter.Retried:
 			l.fate = retried
-		case deadletter.Finished:
+		case deadletter.Finished, deadletter.Replaced:
 			l.fate = finished
+			l.isReplaced = outcomes[i] == deadletter.Replaced
 		case deadletter.Gone:
 			gone = append(gone, l)
 		}
@@ -378,6 +381,9 @@ func (b *batch) report(res *resolveResult) {
 			sum.Produced++
 		case finished:
 			sum.Finished++
+			if l.isReplaced {
+				sum.Replaced++
+			}
 		case discarded:
 			sum.Discarded++
 		case skipped:

@@ -98,13 +98,8 @@ func (q *Queue) startLetters() {
 	}
 }
 
-// DropBlockedLetters gives up on the letters of the jobs below end, if letters fail for lack of space.
+// dropBlockedLetters gives up on the letters of the jobs below end, if letters fail for lack of space.
 // Their records would keep retention from freeing any.
-func (q *Queue) DropBlockedLetters(end topology.Offset) {
-	q.dropBlockedLetters(end)
-	q.commit()
-}
-
 func (q *Queue) dropBlockedLetters(end topology.Offset) {
 	if !q.letters.lacksSpace {
 		return

@@ -13,6 +13,8 @@ type Job struct {
 	topology.QueueEntry
 	place    place
 	retrying bool
+	// returning means that the job was delivered before, or that an operator has retried it.
+	returning bool
 }
 
 // Matches reports whether a list of the given state includes j.
@@ -38,6 +40,7 @@ func (t *jobTable) Jobs(records []Seen) []Job {
 			jobs[i] = t.jobOf(it)
 		} else {
 			jobs[i].QueueEntry = t.withoutEntry(r, at)
+			jobs[i].returning = t.outcomes.marks.at(r.Offset).kind == markRescheduled
 		}
 		jobs[i].place = at
 	}
@@ -59,6 +62,7 @@ func (t *jobTable) jobOf(it item) Job {
 		it.State = ready
 	}
 	job := Job{QueueEntry: it.shown(), retrying: it.isRetrying()}
+	job.returning = job.retrying || it.kind() == returning
 	job.Failure = it.Failure
 	if it.State == ready && t.isBehindEarlierJob(&it) {
 		job.State = topology.StateBlocked

@@ -223,6 +223,30 @@ func TestQ12PurgeSparesScheduledAndRunningJobs(t *testing.T) {
 	w.check(w.status().Delayed == 0, "a parked job was left")
 }
 
+func TestQ12PurgeCancelsOnlyWhatItsDryRunHasCounted(t *testing.T) {
+	const running, retrying, restored, postponed, due, delayed = 0, 1, 2, 3, 4, 5
+	for keepRetrying, want := range map[bool][]int{true: {due}, false: {retrying, postponed, due}} {
+		w := withRecords(t, `{"retryDelay":"1h"}`, 0, 0, 0, 0, 0)
+		w.produce(0, time.Second)
+		w.must(w.cancel(restored))
+		w.must(w.q().Retry(w.records[postponed], time.Hour))
+		leases := w.lease(w.prepare(2, MaxPage), false)
+		w.settle(leases[retrying], core.VerdictNack)
+		options := PurgeOptions{KeepRetrying: keepRetrying, At: w.q().PurgeStart().At, Counted: new(PurgeExceptions)}
+		w.walk("", MaxPage, func(p *Page) { options.Counted.Add(w.q().PurgeExceptions(p, options.At)) })
+
+		w.advance(2 * time.Second)
+		w.settle(leases[running], core.VerdictNack)
+		w.must(w.q().Retry(w.records[restored], time.Hour))
+		w.failover()
+		w.purge(options)
+		for offset := range delayed + 1 {
+			state := w.q().Job(w.records[offset]).State
+			w.check((state == topology.StateCanceled) == slices.Contains(want, offset), fmt.Sprint("job ", offset, " is ", state))
+		}
+	}
+}
+
 func TestQ12BackupKeepsCancels(t *testing.T) {
 	w := withRecords(t, "", 0, 0, 0)
 	w.must(w.cancel(1))

@@ -55,7 +55,7 @@ func deleteUser(r *request, name string) (string, error) {
 	if err == nil {
 		err = r.Broker.SecurityAdmin.DeleteUser(r.ctx, r.Caller, name)
 	}
-	return r.finishDeletion(err, "/ui/access/users", "User deleted.")
+	return r.finishDeletion(err, "/ui/access/users", "User "+name)
 }
 
 func changeUser(r *request) (string, error) {
@@ -64,13 +64,21 @@ func changeUser(r *request) (string, error) {
 	}
 	name := cmp.Or(r.Get("edit"), r.typed("user"))
 	if password := r.in.PostForm.Get("password"); password != "" {
-		return r.finish(putUser(r, name, password), "/ui/access/users", "Password saved.")
+		notice := "Password saved."
+		if r.Get("edit") == "" {
+			notice = "User " + name + " is created."
+		}
+		return r.finish(putUser(r, name, password), "/ui/access/users", notice)
 	}
 	if r.Caller.Principal == "User:"+name {
 		return "", core.Invalid("password: enter your own, because the change signs you out before a generated one is shown")
 	}
 	password := r.derive("password")[:26]
-	if err := putUser(r, name, password); err != nil {
+	err := putUser(r, name, password)
+	if errors.Is(err, topology.ErrConflict) && hasPassword(r, name, password) {
+		err = nil // only this form can have generated it
+	}
+	if err != nil {
 		return "", err
 	}
 	r.Secret = &secret{"The password of " + name, password, r.Caller.Principal}
@@ -89,18 +97,24 @@ func putUser(r *request, name, password string) error {
 	case err == nil:
 		err = r.checkShown(u.Updated)
 	}
-	if err == nil {
-		return r.Broker.SecurityAdmin.PutUser(r.ctx, r.Caller, name, password)
+	if err != nil {
+		return err
 	}
-	// The recent change that causes the conflict may be this form's own.
-	if time.Since(u.Updated) < outcomeLifetime {
-		login := core.Credentials{User: name, Password: password, RemoteAddr: r.in.RemoteAddr}
-		if _, wrong := r.Guard.Authenticator.Authenticate(r.ctx, login); wrong == nil {
-			return nil
-		}
-	}
-	return err
+	return r.Broker.SecurityAdmin.PutUser(r.ctx, r.Caller, name, password)
 }
+
+// hasPassword reports whether a user was recently given this password.
+func hasPassword(r *request, name, password string) bool {
+	u, err := findUser(r, name)
+	if err != nil || time.Since(u.Updated) >= outcomeLifetime {
+		return false
+	}
+	_, err = r.Guard.Authenticator.Authenticate(r.ctx, core.Credentials{User: name, Password: password, RemoteAddr: r.in.RemoteAddr})
+	return err == nil
+}
+
+// HadPassword reports whether the page shows a form again whose password it cannot repeat.
+func (r *request) HadPassword() bool { return r.in.PostForm.Get("password") != "" }
 
 // encodeACL identifies an ACL in a form.
 func encodeACL(a core.ACL) (string, error) {
@@ -139,7 +153,7 @@ func changeACLs(r *request) (string, error) {
 		if err := r.confirm("Remove ACL", effect); err != nil {
 			return "", err
 		}
-		return r.finishDeletion(r.Broker.SecurityAdmin.RemoveACLs(r.ctx, r.Caller, []core.ACL{a}), "", "ACL removed.")
+		return r.finishDeletion(r.Broker.SecurityAdmin.RemoveACLs(r.ctx, r.Caller, []core.ACL{a}), "", "The ACL")
 	}
 	effect, err := units.ParseEnum(r.Get("effect"), "allow", "deny")
 	if err != nil {
@@ -152,7 +166,18 @@ func changeACLs(r *request) (string, error) {
 	if a.Name != "*" {
 		a.Name, a.Prefix = strings.CutSuffix(a.Name, "*")
 	}
-	return r.finish(r.Broker.SecurityAdmin.AddACLs(r.ctx, r.Caller, []core.ACL{a}), "", "ACL added.")
+	before, err := r.Broker.SecurityAdmin.ListACLs(r.ctx, r.Caller)
+	if err == nil {
+		err = r.Broker.SecurityAdmin.AddACLs(r.ctx, r.Caller, []core.ACL{a})
+	}
+	if err != nil {
+		return "", err
+	}
+	stored, _ := r.CanonicalACL(a) // AddACLs has accepted it
+	if slices.Contains(before, stored) {
+		return r.finishUnchanged("", "The ACL already exists.")
+	}
+	return r.finish(nil, "", "ACL added.")
 }
 
 func showTokens(r *request) (any, error) {
@@ -161,10 +186,7 @@ func showTokens(r *request) (any, error) {
 
 func changeTokens(r *request) (string, error) {
 	if id := r.Get("delete"); id != "" {
-		if err := r.confirm("Revoke token", "Clients that use the token "+id+" will lose access."); err != nil {
-			return "", err
-		}
-		return r.finishDeletion(r.Broker.SecurityAdmin.RevokeToken(r.ctx, r.Caller, id), "", "Token revoked.")
+		return revokeToken(r, id)
 	}
 	ttl, err := units.ParseDuration(r.typed("ttl"))
 	if err != nil || ttl <= 0 {
@@ -184,6 +206,33 @@ func changeTokens(r *request) (string, error) {
 	}
 	r.Secret = &secret{"The new token of " + token.User, token.Secret, r.Caller.Principal}
 	return "", nil
+}
+
+func revokeToken(r *request, id string) (string, error) {
+	all, err := r.Broker.SecurityAdmin.ListTokens(r.ctx, r.Caller)
+	if err != nil {
+		return "", err
+	}
+	const gone = "The token was already revoked, or has expired."
+	i := slices.IndexFunc(all, func(t core.TokenInfo) bool { return t.ID == id })
+	if i < 0 {
+		return r.finishUnchanged("", gone)
+	}
+	t := all[i]
+	lastUse := "none recorded"
+	if !t.LastUsed.IsZero() {
+		lastUse = formatTime(t.LastUsed.UnixMilli()) + " UTC"
+	}
+	effect := fmt.Sprintf("Clients that use the token %s will lose access. This cannot be undone.\n\nUser: %s\nDescription: %s\nLast use: %s",
+		id, t.User, cmp.Or(t.Description, "none"), lastUse)
+	if err := r.confirm("Revoke token", effect, t.User); err != nil {
+		return "", err
+	}
+	err = r.Broker.SecurityAdmin.RevokeToken(r.ctx, r.Caller, id)
+	if errors.Is(err, topology.ErrNotFound) {
+		return r.finishUnchanged("", gone)
+	}
+	return r.finish(err, "", "The token "+id+" of "+t.User+" is revoked.")
 }
 
 // quotaRow has the limits as the form takes them. An empty one is not set.
@@ -242,23 +291,29 @@ func changeQuota(r *request) (string, error) {
 		}
 		action, effect, notice = "Replace quota", fmt.Sprintf("It will be: %s.", newQuotaRow(q)), "Quota saved."
 	}
+	principal, err := r.CanonicalPrincipal(q.Principal)
+	if err != nil {
+		return "", err
+	}
+	q.Principal = principal
 	all, err := r.Broker.SecurityAdmin.ListQuotas(r.ctx, r.Caller)
 	if err != nil {
 		return "", err
 	}
-	for _, old := range all {
-		if old.Principal != q.Principal && old.Principal != "User:"+q.Principal {
-			continue
-		}
-		q.Principal = old.Principal
-		if q == old {
-			break
-		}
-		if err := r.confirm(action, fmt.Sprintf("The quota of %s is: %s.\n%s", old.Principal, newQuotaRow(old), effect), old); err != nil {
+
+	const next = "/ui/access/quotas"
+	i := slices.IndexFunc(all, func(old core.Quota) bool { return old.Principal == principal })
+	switch {
+	case i < 0 && q.IsEmpty():
+		return r.finishUnchanged(next, principal+" has no quota.")
+	case i >= 0 && all[i] == q:
+		return r.finishUnchanged(next, principal+" already has this quota.")
+	case i >= 0:
+		if err := r.confirm(action, fmt.Sprintf("The quota of %s is: %s.\n%s", principal, newQuotaRow(all[i]), effect), all[i]); err != nil {
 			return "", err
 		}
 	}
-	return r.finish(r.Broker.SecurityAdmin.PutQuota(r.ctx, r.Caller, q), "/ui/access/quotas", notice)
+	return r.finish(r.Broker.SecurityAdmin.PutQuota(r.ctx, r.Caller, q), next, notice)
 }
 
 func readQuota(r *request) (core.Quota, error) {

@@ -51,7 +51,7 @@ func TestAccountsAreManaged(t *testing.T) {
 	admin.want("POST /ui/access/quotas principal=ann_1", 400, "at least one limit")
 	admin.want("POST /ui/access/quotas principal=ann_1&produce=fast", 400, "produce rate")
 	admin.want("POST /ui/access/quotas principal=ann_1&produce=10MiB/s&connections=3", 200, "10MiB/s")
-	for _, c := range [][2]string{{"acls", "ACL removed"}, {"quotas", "Quota deleted"}, {"tokens", "Token revoked"}, {"users", "User deleted"}} {
+	for _, c := range [][2]string{{"acls", "The ACL is deleted"}, {"quotas", "Quota deleted"}, {"tokens", "of ann_1 is revoked"}, {"users", "User ann_1 is deleted"}} {
 		list, notice := c[0], c[1]
 		path := "/ui/access/" + list + "?q=ann_1"
 		entries, _ := admin.collect(path, `name="delete" value="(.*?)">`)

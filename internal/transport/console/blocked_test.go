@@ -29,12 +29,16 @@ func TestBlockedRecordIsShownToReadersAndSkipped(t *testing.T) {
 	for _, text := range []string{"no card 4242", "app.py:12", "4 attempts", "127.0.0.1"} {
 		v.want("GET /ui/group?group=billing", 200, text)
 	}
-	v.want(skip, 200, "will continue after offset 0")
-	v.want(skip+"&confirmed=", 200, "has passed the record")
+	v.want(skip, 200, "gives up 1 record: offset 0")
+	deadLetter := v.review("/ui/group/skip?group=billing", "topic=orders&partition=0&offset=0&do=dead-letter", "becomes a dead letter")
+	v.want(strings.Replace(skip, "offset=0", "offset=1", 1), 400, "blocked at 1 record from offset 0")
+	v.want(strings.Replace(skip, "offset=0", "offset=2", 1), 400, "the partition ends before offset 2")
+	v.want(skip+"&confirmed=", 200, "Skipped the record at offset 0")
 	if page := v.want("GET /ui/group?group=billing", 200, "restart the member"); strings.Contains(page, "/ui/group/skip") {
 		t.Error("a skipped record can be skipped again")
 	}
-	v.want(skip+"&confirmed=", 200, "has passed the record")
+	v.want(deadLetter, 409, "nor written a dead letter")
+	v.want(skip, 409, "already passed offset 0")
 	if got := b.Committed("billing", "orders", 0); got != 1 {
 		t.Errorf("the committed offset is %d, want 1", got)
 	}

@@ -59,6 +59,9 @@ type Config struct {
 	ProduceWarning func(topic uuid.UUID) *core.ProduceWarning
 	// Subscription returns what a native consumer reads. Its polls name only its id.
 	Subscription func(principal, id string) (group string, topics []string)
+	// CanonicalPrincipal and CanonicalACL return their arguments as SecurityAdmin would store them.
+	CanonicalPrincipal func(string) (string, error)
+	CanonicalACL       func(core.ACL) (core.ACL, error)
 	// TopicDefaults returns the partition count and the effective settings of a new topic.
 	TopicDefaults func() core.TopicInfo
 	Backups       Backups // nil without an object store

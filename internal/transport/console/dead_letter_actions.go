@@ -65,9 +65,6 @@ func resolveLetters(r *request) (string, error) {
 	a.After = r.Get("reviewed")
 	result, err := a.run(ctx)
 	isComplete := err == nil && result.Next == ""
-	if isComplete {
-		a.addOtherRequests(&result)
-	}
 	done := a.describeDone(&result)
 	skipped := a.describeSkipped(&result, isComplete)
 	if err == nil && !isComplete {
@@ -76,15 +73,17 @@ func resolveLetters(r *request) (string, error) {
 		return "", &confirmation{Action: "Continue", Effect: strings.Join(lines, "\n"), Identity: a.queueID}
 	}
 	r.Outcome = done
+	if isComplete && len(done) == 0 {
+		r.warn(nothingChanged)
+	}
 	r.warn(skipped...)
 	switch {
 	case call.Unknown(err):
 		return "", fmt.Errorf("%w: further letters may or may not have been changed, and it is safe to repeat this (%v)", topology.ErrOutcomeUnknown, err)
 	case err != nil:
 		return "", fmt.Errorf("the remaining letters were not changed: %w", err)
-	case len(done) == 0:
-		r.report("Nothing was changed.")
 	}
+	a.warnOfOtherRequests(&result)
 	return "", nil
 }
 
@@ -101,23 +100,15 @@ func (a letterAction) run(ctx context.Context) (sum core.DeadLetterResult, _ err
 	}
 }
 
-// addOtherRequests adds the letters that were closed since the review by other requests, such as a first
-// click. So a form that is sent twice reports the same both times.
-func (a letterAction) addOtherRequests(result *core.DeadLetterResult) {
+// warnOfOtherRequests names the reviewed letters that were closed by other requests, such as a first click.
+func (a letterAction) warnOfOtherRequests(own *core.DeadLetterResult) {
 	a.WithClosed = true
 	closed, _ := countLetters(a.r, a.DeadLetterQuery) // even after an error, these are lower bounds
-	retried := max(closed.Retried-result.Retried-result.Produced-result.Finished, 0)
-	discarded := max(closed.Discarded-result.Discarded, 0)
-	result.Matched += retried + discarded
-	opposite, verb := discarded, "discarded"
-	if a.Discard {
-		result.Discarded += discarded
-		opposite, verb = retried, "retried"
-	} else {
-		result.Retried += retried
+	if n := closed.Retried - own.Retried - own.Produced - own.Finished; n > 0 {
+		a.r.warn("Another request has retried " + countOf(n, "dead letter") + " since your review.")
 	}
-	if opposite > 0 {
-		a.r.warn("Another request has " + verb + " " + countOf(opposite, "dead letter") + " since your review.")
+	if n := closed.Discarded - own.Discarded; n > 0 {
+		a.r.warn("Another request has discarded " + countOf(n, "dead letter") + " since your review.")
 	}
 }
 
@@ -132,12 +123,12 @@ func (a letterAction) review(ctx context.Context) error {
 	skipped := a.describeSkipped(&plan, isCounted)
 	changes := plan.Matched - plan.Skipped
 	if isCounted && changes == 0 {
-		a.r.report("Nothing was changed: no open dead letter qualifies.")
+		a.r.warn(nothingChanged + " No open dead letter qualifies.")
 		a.r.warn(skipped...)
 		return nil
 	}
 
-	amount := countOf(changes, "dead letter")
+	amount := countOf(changes-plan.Finished, "dead letter")
 	if !isCounted {
 		amount = "at least " + amount
 	}
@@ -160,6 +151,13 @@ func (a letterAction) review(ctx context.Context) error {
 		action = "Redeliver dead letters"
 		effect = "This redelivers " + amount + ". Only this group receives the records again, and one that fails again gets a new letter."
 	}
+	if plan.Finished == changes && plan.Finished > 0 {
+		action = "Close dead letters"
+		effect = "No job will run."
+	}
+	for _, closed := range describeFinished(&plan) {
+		effect += " It closes " + closed + "."
+	}
 	if plan.Produced > 0 {
 		effect += " The topic gets a copy of " + countOf(plan.Produced, "job") + " whose record is gone. Other queues pass over it, but consumer groups receive it."
 	}
@@ -178,9 +176,22 @@ func (a letterAction) describeDone(result *core.DeadLetterResult) (lines []strin
 	} else {
 		add(result.Retried+result.Produced, "job", "Retried %s.")
 	}
-	add(result.Finished, "dead letter", "Closed %s whose job has finished since.")
+	for _, closed := range describeFinished(result) {
+		lines = append(lines, "Closed "+closed+".")
+	}
 	add(result.Discarded, "dead letter", "Discarded %s.")
 	return lines
+}
+
+// describeFinished names the letters that a retry closes without running their jobs.
+func describeFinished(result *core.DeadLetterResult) (letters []string) {
+	if result.Replaced > 0 {
+		letters = append(letters, countOf(result.Replaced, "dead letter")+" without a retry, because a later job of its key replaces the job")
+	}
+	if finished := result.Finished - result.Replaced; finished > 0 {
+		letters = append(letters, countOf(finished, "dead letter")+" whose job has finished since")
+	}
+	return letters
 }
 
 // describeSkipped explains the letters that stay open, and the selected ones that are not open.

@@ -4,6 +4,7 @@ package console_test
 
 import (
 	"fmt"
+	"regexp"
 	"sync"
 	"testing"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
-func TestRetryThatIsSentTwiceReportsAllItsJobs(t *testing.T) {
+func TestRetryThatIsSentTwiceReportsEachJobOnce(t *testing.T) {
 	t.Parallel()
 	b, v := startQueue(t, 8)
 	work(t, b, 8, "nack?dead=true")
@@ -20,11 +21,19 @@ func TestRetryThatIsSentTwiceReportsAllItsJobs(t *testing.T) {
 	retry := v.review(letters, "do=retry-all", "retries 8 dead letters")
 	discard := v.review(letters, "do=discard-all", "discards 8 dead letters")
 	var clicks sync.WaitGroup
-	for range 2 {
-		clicks.Go(func() { visit(t, b).want(retry, 200, "Retried 8 jobs.") })
+	var pages [2]string
+	for i := range pages {
+		clicks.Go(func() { pages[i] = visit(t, b).want(retry, 200, "") })
 	}
 	clicks.Wait()
-	v.want(retry, 200, "Retried 8 jobs.")
+	reported := 0
+	for _, count := range regexp.MustCompile(`Retried (\d) job`).FindAllStringSubmatch(pages[0]+pages[1], -1) {
+		reported += int(count[1][0] - '0')
+	}
+	if reported != 8 {
+		t.Errorf("the two results report %d retried jobs, want 8", reported)
+	}
+	v.want(retry, 200, "Another request has retried 8 dead letters")
 	v.want(discard, 200, "Another request has retried 8 dead letters")
 }
 
@@ -51,7 +60,7 @@ func TestGroupLettersAreRedeliveredOnceOrDiscarded(t *testing.T) {
 	secondTab := v.review(letters, "do=retry&selected=t:0:0", "redelivers 1 dead letter")
 	v.want(firstTab, 200, "Scheduled 1 record for redelivery")
 	b.Do("POST /v1/groups/g/seek", `{"topic":"t","to":"earliest"}`, nil) // which replaces the redelivery
-	v.want(secondTab, 200, "Scheduled 1 record for redelivery")
+	v.want(secondTab, 200, "Another request has retried 1 dead letter")
 	v.want(v.review(letters, "do=discard&selected=t:0:1", "discards 1 dead letter"), 200, "Discarded 1 dead letter")
 	if retries := b.Group("g").Partitions[0].Retries; retries != 0 {
 		t.Errorf("the second tab or the discard has redelivered %d records", retries)

@@ -26,7 +26,7 @@ func deleteTopic(r *request) (string, error) {
 	if err == nil {
 		err = r.Broker.TopicAdmin.DeleteTopic(r.ctx, r.Caller, name)
 	}
-	return r.finishDeletion(err, "/ui/topics", "Topic "+name+" is deleted.")
+	return r.finishDeletion(err, "/ui/topics", "Topic "+name)
 }
 
 func reviewTopicDeletion(r *request, t topology.Topic) error {
@@ -64,7 +64,7 @@ func deleteQueue(r *request) (string, error) {
 	if err == nil {
 		err = r.Broker.Queues.DeleteQueue(r.ctx, r.Caller, name)
 	}
-	return r.finishDeletion(err, "/ui/queues", "Queue "+name+" is deleted.")
+	return r.finishDeletion(err, "/ui/queues", "Queue "+name)
 }
 
 func deleteGroup(r *request) (string, error) {
@@ -84,7 +84,7 @@ func deleteGroup(r *request) (string, error) {
 		}
 		err = r.Broker.GroupAdmin.DeleteGroup(r.ctx, r.Caller, name)
 	}
-	return r.finishDeletion(err, "/ui/groups", "Group "+name+" is deleted.")
+	return r.finishDeletion(err, "/ui/groups", "Group "+name)
 }
 
 // describeForDeletion returns an incomplete description with an error.

@@ -33,12 +33,7 @@ func (r *request) edit(name, current string) (text string, isEdited bool) {
 	return "", false
 }
 
-// finishUnchanged ends a form whose settings already have their values, as after a repeated confirmation.
-func (r *request) finishUnchanged() (string, error) {
-	if r.isConfirmed() {
-		return r.finish(nil, "", settingsSaved)
-	}
-	return r.finish(nil, "", "The settings already have these values.")
-}
-
-const settingsSaved = "Settings saved."
+const (
+	settingsSaved     = "Settings saved."
+	settingsUnchanged = "The settings already have these values."
+)

@@ -7,10 +7,13 @@ package console
 //     user saw as a condition, or a request that sets an absolute value.
 //  2. A review carries a digest of its object's identity, and so does a form that needs no review.
 //     If the object has another identity by then, the user is asked again. So is a user whose change
-//     would now lose over twice what its review said. An exact count would never hold under traffic.
+//     would now lose more than its review allowed. A deletion's review allows twice its count, and says
+//     so, because an exact count would never hold under traffic.
 //  3. A change runs to its end even if the browser leaves, as it does on a second click.
-//  4. A successful change ends in a redirect, which carries an outcome. That describes the resulting
-//     state, so it is also true of a repetition.
+//  4. A successful change ends in a redirect, which carries an outcome. That reports the service's
+//     answer. Unless a key or a secret of step 1 proves that an earlier request was this form's, a
+//     change that finds its work done says that it has changed nothing.
+//  5. A change that fails shows its form again, with every field as it was sent.
 
 import (
 	"cmp"
@@ -91,7 +94,7 @@ func (r *request) checkShown(identity any) error {
 // confirmation interrupts a change with a review, which submits the same form again.
 type confirmation struct {
 	Action, Effect string
-	Option         *option
+	Options        []option
 	// Identity is what must stay the same until the user confirms, such as an id and the old values.
 	Identity any
 	// Loss counts the records or jobs that the change destroys.
@@ -104,6 +107,12 @@ type option struct {
 	Required    bool // without it, nothing would change
 }
 
+// lossMargin is how many times its reviewed Loss a change may destroy.
+const lossMargin = 2
+
+// MaxLoss returns the largest Loss that confirming c accepts.
+func (c *confirmation) MaxLoss() int64 { return lossMargin * c.Loss }
+
 func (c *confirmation) Error() string { return c.Action + " needs confirmation" }
 
 // confirm returns nil if the user has confirmed a review of this identity, and otherwise a review.
@@ -111,10 +120,10 @@ func (r *request) confirm(action, effect string, identity ...any) error {
 	return r.review(&confirmation{Action: action, Effect: effect, Identity: identity})
 }
 
-// review is confirm for a question with an option or a loss.
+// review is confirm for a question with options or a loss.
 func (r *request) review(question *confirmation) error {
 	reviewedLoss, _ := strconv.ParseInt(r.in.PostForm.Get(lossField), 10, 64) // 0 if it is absent
-	if r.hasConfirmed(question.Identity) && question.Loss <= 2*reviewedLoss {
+	if r.hasConfirmed(question.Identity) && question.Loss <= lossMargin*reviewedLoss {
 		return nil
 	}
 	if r.in.PostForm.Get(confirmedField) != "" {
@@ -128,21 +137,18 @@ func (r *request) hasConfirmed(identity any) bool {
 	return r.in.PostForm.Get(confirmedField) == digest(identity)
 }
 
-// isConfirmed reports whether the form comes from any review.
-func (r *request) isConfirmed() bool { return r.in.PostForm.Has(confirmedField) }
+// IsChecked reports whether the form was sent with a checkbox of this name.
+func (r *request) IsChecked(name string) bool { return r.in.PostForm.Has(name) }
 
-// findsDeleted reports whether err says that the object of a confirmed deletion is gone, as it is when
-// the form arrives again.
-func (r *request) findsDeleted(err error) bool {
-	return r.isConfirmed() && statusOf(err) == http.StatusNotFound
-}
+// IsSelected reports whether the form was sent with the checkbox of a job.
+func (r *request) IsSelected(id string) bool { return slices.Contains(r.in.PostForm["selected"], id) }
 
-// finishDeletion is finish for a deletion, which succeeds if a repetition has overtaken it.
-func (r *request) finishDeletion(err error, next, notice string) (string, error) {
-	if r.findsDeleted(err) {
-		err = nil
+// finishDeletion is finish for the deletion of what subject names, such as "Topic t".
+func (r *request) finishDeletion(err error, next, subject string) (string, error) {
+	if statusOf(err) == http.StatusNotFound {
+		return r.finishUnchanged(next, subject+" no longer exists.")
 	}
-	return r.finish(err, next, notice)
+	return r.finish(err, next, subject+" is deleted.")
 }
 
 // Carried returns the hidden fields of a review. Its URL has the others.
@@ -150,8 +156,9 @@ func (r *request) Carried(question *confirmation) url.Values {
 	query := r.in.URL.Query()
 	fields := maps.Clone(r.Form)
 	maps.DeleteFunc(fields, func(name string, values []string) bool {
-		isOption := question.Option != nil && name == question.Option.Name
-		return isOption || name == idField || name == confirmedField || slices.Equal(values, query[name])
+		isOption := slices.ContainsFunc(question.Options, func(o option) bool { return o.Name == name })
+		isOfEarlierReview := name == idField || name == confirmedField || name == lossField
+		return isOption || isOfEarlierReview || slices.Equal(values, query[name])
 	})
 	if question.Loss > 0 {
 		fields.Set(lossField, strconv.FormatInt(question.Loss, 10))
@@ -184,6 +191,15 @@ func (p page) post(r *request) (any, error) {
 		r.formID = ""
 		return question, nil
 	}
-	data, _ := p.show(r) // it keeps the id, because the outcome may be unknown
+	data, showErr := p.show(r) // it keeps the id, because the outcome may be unknown
+	hasSecret := r.Get("password") != "" || r.Get("token") != ""
+	if data == nil && isOutage(showErr) && !hasSecret {
+		fields := maps.Clone(r.in.PostForm)
+		fields.Del(idField)
+		return unsentForm(fields), err
+	}
 	return data, err
 }
+
+// unsentForm holds the fields of a form whose page cannot be shown during an outage.
+type unsentForm url.Values

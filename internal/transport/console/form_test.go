@@ -14,8 +14,9 @@ import (
 
 const formID = "&form-id=ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
-// doubleClick sends a request twice at once, and once more afterwards.
-func (v *visitor) doubleClick(request, text string, between func()) {
+// doubleClick sends a request twice at once, and once more afterwards. text is on the first two pages, and
+// later on the third.
+func (v *visitor) doubleClick(request, text, later string, between func()) {
 	v.t.Helper()
 	var clicks sync.WaitGroup
 	for range 2 {
@@ -23,7 +24,7 @@ func (v *visitor) doubleClick(request, text string, between func()) {
 	}
 	clicks.Wait()
 	between()
-	v.want(request, 200, text)
+	v.want(request, 200, later)
 }
 
 func TestDoubleClickTakesEffectOnce(t *testing.T) {
@@ -31,18 +32,18 @@ func TestDoubleClickTakesEffectOnce(t *testing.T) {
 	b, v := startQueue(t, 1)
 	work(t, b, 1, "ack?")
 	rerun := v.review("/ui/queue/jobs?queue=q", "do=rerun&selected=t:0:0", "t:0:0:")
-	v.doubleClick(rerun, "Queued 1 job to run again", func() { work(t, b, 1, "ack?") })
+	v.doubleClick(rerun, "t:0:0", "since your review, and its state is acked", func() { work(t, b, 1, "ack?") })
 	v.want("GET /v1/queues/q/jobs/t:0:0", 200, `"state":"acked"`)
 
-	v.doubleClick("POST /ui/topic/produce?topic=t value=a"+formID, "Record produced", func() {})
+	v.doubleClick("POST /ui/topic/produce?topic=t value=a"+formID, "Record produced at offset 1 ", "Record produced at offset 1 ", func() {})
 	b.Do("PUT /v1/schedules/s", `{"topic":"t","value":1,"every":"24h"}`, nil)
-	v.doubleClick(v.review("/ui/queues/schedules", "do=run&schedule=s", "one job"), "Run requested", func() {})
+	v.doubleClick(v.review("/ui/queues/schedules", "do=run&schedule=s", "one job"), "has written the job t:0:2:", "already been run since your review", func() {})
 	if got := b.Count("t"); got != 3 {
 		t.Errorf("the topic has %d records, want the first job and one from each form", got)
 	}
 
 	v.want("POST /ui/topic/produce?topic=t value=b"+formID, 200, "Record produced")
-	v.want(v.review("/ui/queues/schedules", "do=run&schedule=s", "one job"), 200, "Run requested")
+	v.want(v.review("/ui/queues/schedules", "do=run&schedule=s", "one job"), 200, "has written the job t:0:4:")
 	if got := b.Count("t"); got != 5 {
 		t.Errorf("the topic has %d records, want 5: other content and a new review are no repetitions", got)
 	}

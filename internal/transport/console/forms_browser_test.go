@@ -60,6 +60,7 @@ type action struct {
 	label  string // the text of its button
 	url    string
 	fields url.Values // nil for a GET
+	text   string     // of its form
 }
 
 // variable matches the timestamps and random ids that differ between fixtures.
@@ -152,7 +153,7 @@ func (b *browser) fill(d document, form *html.Node) (actions []action) {
 			sent.Set(name, valueOf(button))
 		}
 		if method == "post" {
-			actions = append(actions, action{textOf(button), target.RequestURI(), sent})
+			actions = append(actions, action{textOf(button), target.RequestURI(), sent, textOf(form)})
 		} else if textOf(button) == "Preview" { // the other queries only filter their page
 			actions = append(actions, action{url: target.Path + "?" + sent.Encode()})
 		}

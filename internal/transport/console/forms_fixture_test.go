@@ -203,6 +203,7 @@ func (f *fixture) state() map[string]string {
 	for _, path := range []string{
 		"/v1/topics", "/v1/topics/jobs", "/v1/topics/events", "/v1/topics/dlq.q", "/v1/topics/dlq.mail",
 		"/v1/queues/q", "/v1/queues/paused", "/v1/queues/q/jobs?state=all", "/v1/queues/q/dead-letters",
+		"/v1/queues/sync", "/v1/queues/sync/jobs?state=all",
 		"/v1/groups/mail", "/v1/groups/billing", "/v1/schedules", "/v1/transactions/tx", "/registry/schemas",
 		"/v1/users", "/v1/tokens", "/v1/acls", "/v1/quotas",
 	} {

@@ -18,6 +18,9 @@ import (
 // These buttons act on no existing object, so they work whatever has become of the fixture.
 var objectless = []string{"Create topic", "Create user", "Create token", "Add ACL", "Check compatibility", "Sign in", "Use token", "Sign out"}
 
+// A repetition of these forms is recognized, and has the same result. Any other says that it has changed nothing.
+var keyed = []string{"Produce record", "Create user", "Set password", "Create token", "Sign in", "Use token", "Sign out"}
+
 // TestEveryForm finds the forms by crawling. If it cannot reach or send a new one, give the fixture an
 // object for it, and fixture.typed its input.
 func TestEveryForm(t *testing.T) {
@@ -89,7 +92,13 @@ func (f *fixture) sendTwice(tr trail) (first action) {
 	f.produce()
 	before = f.state()
 	again := b.do(a)
-	if again.status != d.status || again.outcome != d.outcome || again.url.Path != d.url.Path {
+	isRecognized := again.status == d.status && again.outcome == d.outcome && again.url.Path == d.url.Path
+	admitsNoChange := again.status < 500 && again.outcome == "" && again.problems != ""
+	isRight := admitsNoChange
+	if slices.Contains(keyed, first.label) {
+		isRight = isRecognized
+	}
+	if !isRight {
 		f.t.Errorf("%v\nfirst: %v\nagain: %v", tr, d, again)
 	}
 	f.checkState(tr, "sent again", before)

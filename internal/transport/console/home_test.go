@@ -91,7 +91,7 @@ func TestRedeliverAllSendsOnlyReviewedLetters(t *testing.T) {
 	}
 	fail()
 	v.awaitHome("1 not redelivered")
-	v.want(confirmed, 200, "Scheduled 2 records")
+	v.want(confirmed, 200, "Another request has retried 2 dead letters")
 	v.want("GET "+letters, 200, "All errors (1)")
 
 	b.Do("DELETE /v1/topics/t", "", nil)

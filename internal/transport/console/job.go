@@ -99,7 +99,7 @@ func oldestJobs(r *request, state topology.QueueState, limit int) ([]jobRow, err
 }
 
 func findJob(ctx context.Context, r *request, queue string, id topology.JobID) (topology.Job, error) {
-	return r.Broker.Jobs.Job(ctx, r.Caller, core.JobRequest{Queue: queue, ID: id, Encoding: codec.RecordJSON})
+	return r.Broker.Jobs.Job(ctx, r.Caller, core.JobRequest{Queue: queue, ID: id, Encoding: codec.RecordJSON, CheckReplaced: true})
 }
 
 // jobReader prepares the jobs of one request for display.
@@ -175,6 +175,8 @@ type jobView struct {
 	// Limit names the limit that holds back the partition of a ready job.
 	Limit    string
 	LimitErr error // why that is unknown
+	// IsOutdated means that a later job of its key keeps a finished job from running again.
+	IsOutdated bool
 }
 
 // HasLetter reports whether the job has an open dead letter.
@@ -199,7 +201,7 @@ func showJob(r *request) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	v := jobView{jobRow: reader.row(&job, rec)}
+	v := jobView{jobRow: reader.row(&job, rec), IsOutdated: job.ReplacedBy != ""}
 	if job.State == topology.StateReady {
 		v.Limit, v.LimitErr = findLimit(r, id)
 	}

@@ -9,6 +9,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/skeinmq/skein/internal/base/requestjson"
 	"github.com/skeinmq/skein/internal/core"
@@ -30,7 +31,7 @@ var jobActions = map[string]jobAction{
 		accepts: func(s topology.QueueState) bool { return s == topology.StateWaiting },
 	},
 	"rerun": {
-		name: "Run again", effect: "This runs %s again, starting with no deliveries.", done: "Queued %s to run again.",
+		name: "Run again", effect: "This runs %s again, starting with no deliveries. It closes the open dead letter of each that has one.", done: "Queued %s to run again.",
 		accepts: topology.QueueState.IsFinished,
 	},
 	"cancel": {
@@ -68,9 +69,22 @@ type jobChange struct {
 
 	// reviewed has the jobs that the action accepts, by id. A job that advances after the review is not
 	// retried, so a second request cannot run it twice.
-	reviewed map[string]core.JobProgress
+	reviewed map[string]reviewedJob
 	skipped  []string // a sentence for each of the other jobs
 }
+
+// reviewedJob is a job as its review has shown it.
+type reviewedJob struct {
+	core.JobProgress
+	Since    time.Time `json:"since"` // a retry changes it
+	IsLeased bool      `json:"isLeased,omitempty"`
+}
+
+func reviewOf(job *topology.Job) reviewedJob {
+	return reviewedJob{JobProgress: core.ProgressOf(&job.QueueEntry), Since: job.Since, IsLeased: job.State.IsRunning()}
+}
+
+var errAlreadyCanceled = errors.New("it was already canceled")
 
 func changeJobs(r *request) (string, error) {
 	action, known := jobActions[r.Get("do")]
@@ -89,7 +103,7 @@ func changeJobs(r *request) (string, error) {
 	}
 	ctx, cancel := r.actionContext()
 	defer cancel()
-	c := &jobChange{jobAction: action, r: r, queue: r.Queue.Name, reviewed: map[string]core.JobProgress{}}
+	c := &jobChange{jobAction: action, r: r, queue: r.Queue.Name, reviewed: map[string]reviewedJob{}}
 	if !r.hasConfirmed(r.Queue.ID) {
 		return "", c.plan(ctx, ids)
 	}
@@ -111,16 +125,18 @@ func (c *jobChange) plan(ctx context.Context, ids []topology.JobID) error {
 			return fmt.Errorf("nothing was changed, because job %s could not be read: %w", id, err)
 		case !c.accepts(job.State):
 			c.skip(id, stateOf(&job))
+		case job.ReplacedBy != "":
+			c.skip(id, "it would not run, because its key has the later job "+job.ReplacedBy)
 		case job.State.IsRunning():
 			running = append(running, job.ID)
-			c.reviewed[job.ID] = core.ProgressOf(&job.QueueEntry)
+			c.reviewed[job.ID] = reviewOf(&job)
 		default:
 			idle = append(idle, job.ID)
-			c.reviewed[job.ID] = core.ProgressOf(&job.QueueEntry)
+			c.reviewed[job.ID] = reviewOf(&job)
 		}
 	}
 	if len(c.reviewed) == 0 {
-		c.r.report("Nothing was changed.")
+		c.r.warn(nothingChanged)
 		c.r.warn(c.skipped...)
 		return nil
 	}
@@ -154,7 +170,7 @@ func (c *jobChange) ask(idle, running []string) error {
 	if len(running) > 0 {
 		const byForce = "A leased job is canceled only by force. Its worker loses the lease, but what it has done is not undone. "
 		lines = append(lines, byForce+mayContinue, strings.Join(running, "\n"))
-		question.Option = &option{Name: "force", Label: "Force: cancel " + countOf(len(running), "leased job"), Required: len(idle) == 0}
+		question.Options = []option{{Name: "force", Label: "Force: cancel " + countOf(len(running), "leased job"), Required: len(idle) == 0}}
 	}
 	question.Effect = strings.Join(append(lines, c.skipped...), "\n\n")
 	return c.r.review(question)
@@ -163,6 +179,7 @@ func (c *jobChange) ask(idle, running []string) error {
 // apply tries every job, since each may have another leader, and reports what became of it.
 func (c *jobChange) apply(ctx context.Context, ids []topology.JobID) error {
 	var changed int
+	var isForced bool
 	var failure, unknown error
 	var problems []string
 	for _, id := range ids {
@@ -174,11 +191,12 @@ func (c *jobChange) apply(ctx context.Context, ids []topology.JobID) error {
 		switch {
 		case err == nil && job.State == topology.StateReplaced:
 			problems = append(problems, fmt.Sprintf("Job %s will not run: a later job of its key has replaced it.", id))
-		case errors.Is(err, core.ErrJobMovedOn) && job.State == topology.StateCanceled:
-			c.skip(id, stateOf(&job))
-		case err == nil || errors.Is(err, core.ErrJobMovedOn):
+		case err == nil:
 			changed++
-		case errors.Is(err, core.ErrJobRunning) || errors.Is(err, core.ErrJobFinished) || isMissingJob(err):
+			isForced = isForced || c.forces(id)
+		case errors.Is(err, core.ErrJobMovedOn):
+			c.skip(id, "it has run, ended or been retried since your review, and "+stateOf(&job))
+		case errors.Is(err, errAlreadyCanceled), errors.Is(err, core.ErrJobRunning), errors.Is(err, core.ErrJobFinished), isMissingJob(err):
 			c.skip(id, strings.TrimPrefix(err.Error(), topology.ErrConflict.Error()+": "))
 		case call.Unknown(err):
 			unknown = fmt.Errorf("%w: check the state of these jobs before you repeat this", topology.ErrOutcomeUnknown)
@@ -190,18 +208,36 @@ func (c *jobChange) apply(ctx context.Context, ids []topology.JobID) error {
 	}
 	if changed > 0 {
 		c.r.report(c.done, countOf(changed, "job"))
+	} else if unknown == nil {
+		c.r.warn(nothingChanged)
 	}
-	if changed > 0 && c.r.in.PostForm.Has("force") {
+	if isForced {
 		c.r.warn(mayContinue)
 	}
 	c.r.warn(append(problems, c.skipped...)...)
 	return cmp.Or(unknown, failure)
 }
 
+// forces reports whether the user has agreed to end the lease of a job.
+func (c *jobChange) forces(id topology.JobID) bool {
+	return c.r.IsChecked("force") && c.reviewed[id.String()].IsLeased
+}
+
 func (c *jobChange) applyTo(ctx context.Context, id topology.JobID) (topology.Job, error) {
 	r := c.r
-	if c.cancels {
-		return r.Broker.Jobs.CancelJob(ctx, r.Caller, c.queue, id, r.in.PostForm.Has("force"))
+	reviewed := c.reviewed[id.String()]
+	if !c.cancels {
+		return r.Broker.Jobs.RetryJob(ctx, r.Caller, c.queue, id, core.RetryOptions{Seen: &reviewed.JobProgress})
 	}
-	return r.Broker.Jobs.RetryJob(ctx, r.Caller, c.queue, id, core.RetryOptions{Seen: new(c.reviewed[id.String()])})
+	job, err := findJob(ctx, r, c.queue, id)
+	wasRetried := !job.State.IsFinished() && !job.Since.Equal(reviewed.Since)
+	switch {
+	case err != nil:
+		return job, err
+	case job.State == topology.StateCanceled:
+		return job, errAlreadyCanceled
+	case wasRetried:
+		return job, core.ErrJobMovedOn
+	}
+	return r.Broker.Jobs.CancelJob(ctx, r.Caller, c.queue, id, c.forces(id))
 }

@@ -108,7 +108,7 @@ func TestRunNowDoesNotRepeatAJobThatFinishedDuringTheReview(t *testing.T) {
 	both := v.review(jobs, "do=run&selected=t:0:0&selected=t:0:1&selected=t:0:9", "ends the wait of 2 jobs")
 	v.want(v.review(jobs, "do=run&selected=t:0:0", "ends the wait of 1 job"), 200, "The wait of 1 job has ended")
 	work(t, b, 1, "ack?")
-	v.want(both, 200, "The wait of 2 jobs has ended")
+	v.want(both, 200, "since your review, and its state is acked")
 	v.want("GET /ui/queue/job?queue=q&id=t:0:0", 200, "A worker has acknowledged it")
 	v.want("POST "+jobs+" do=cancel", 400, "select at least one job")
 	v.want("POST "+jobs+" do=cancel&selected=t:0:1&confirmed=", 403, "cross-origin", "Sec-Fetch-Site", "cross-site")
@@ -130,7 +130,7 @@ func TestLetterActionsTakeOnlyReviewedLetters(t *testing.T) {
 	work(t, b, 1, "nack?dead=true&reason=later")
 	v.await(letters, "later (1)")
 	v.want(all, 200, "Discarded 51 dead letters")
-	v.want(all, 200, "Discarded 51 dead letters")
+	v.want(all, 200, "Another request has discarded 51 dead letters")
 	v.want("GET "+letters, 200, "All errors (1)")
 	v.want("POST "+letters+"&error=corrupt do=retry-all", 200, "Nothing was changed")
 
@@ -252,8 +252,12 @@ func TestReplacedJobs(t *testing.T) {
 	if got, _ := v.collect("/ui/queue/jobs?queue=q&state=replaced", `</span> job-(\d+)<`); !slices.Equal(got, numbers(0, 2)) {
 		t.Errorf("the replaced jobs are %v", got)
 	}
-	rerun := v.review("/ui/queue/jobs?queue=q&state=replaced", "do=rerun&selected=t:0:1", "runs 1 job again")
-	v.want(rerun, 200, "will not run: a later job of its key has replaced it")
+	v.want("POST /ui/queue/jobs?queue=q&state=all do=rerun&selected=t:0:1", 200, "would not run, because its key has the later job t:0:2")
+	for id, want := range map[string]bool{"t:0:1": false, "t:0:2": true} {
+		if isOffered := strings.Contains(v.want("GET /ui/queue/job?queue=q&id="+id, 200, ""), "Run again"); isOffered != want {
+			t.Errorf("the page of %s offers to run it again: %t", id, isOffered)
+		}
+	}
 	v.want("GET /ui/queue/settings?queue=q", 200, "only the latest job of a key runs")
 	for queue, isLatest := range map[string]bool{"q": true, "plain": false} {
 		hasFilter := strings.Contains(v.want("GET /ui/queue/jobs?queue="+queue, 200, ""), "state=replaced")

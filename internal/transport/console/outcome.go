@@ -43,6 +43,14 @@ func (r *request) finish(err error, next, notice string) (string, error) {
 	return next, err
 }
 
+// finishUnchanged ends a form that has had no effect. The page next shows the reason, which is a sentence.
+func (r *request) finishUnchanged(next, reason string) (string, error) {
+	r.warn(nothingChanged + " " + reason)
+	return next, nil
+}
+
+const nothingChanged = "Nothing was changed."
+
 // encode shortens the outcome until it fits in a cookie.
 func (o outcome) encode() string {
 	warnings := o.Warnings

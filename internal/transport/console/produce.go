@@ -24,11 +24,28 @@ type LatestSchemas interface {
 type produceView struct {
 	Key, Value *schema.Schema
 	TopicID    uuid.UUID
-	Warning    error
+	Warning    error // why a schema is unknown
+
+	// KeyAs and ValueAs are the selected encodings. KeyAs is empty if there is no choice.
+	KeyAs, ValueAs string
 }
 
 // HasProtobuf reports whether the form needs a field for the message name.
 func (v produceView) HasProtobuf() bool { return v.Value != nil && v.Value.Format() == schema.Protobuf }
+
+// OffersSchema reports whether the value can be sent with a schema. A form keeps that choice when the schema
+// is unknown or gone, because as text it would store its JSON unencoded.
+func (v produceView) OffersSchema() bool {
+	return v.Value != nil || v.Warning != nil || v.ValueAs == "schema"
+}
+
+// Label names the choice of a schema, which may be nil.
+func (produceView) Label(s *schema.Schema) string {
+	if s == nil {
+		return "The topic's schema (enter JSON)"
+	}
+	return formatName(s.Format()) + " (enter JSON)"
+}
 
 func showProduce(r *request) (any, error) {
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, r.Get("topic"))
@@ -49,6 +66,14 @@ func showProduce(r *request) (any, error) {
 		return s
 	}
 	v.Key, v.Value = latest("key"), latest("value")
+	v.KeyAs = r.Get("keyAs")
+	v.ValueAs = r.Get("as")
+	if v.KeyAs == "" && (v.Key != nil || v.Warning != nil) {
+		v.KeyAs = "schema"
+		if r.isPost() { // the form had no such field, so its key is text
+			v.KeyAs = "text"
+		}
+	}
 	return v, nil
 }
 
@@ -111,7 +136,11 @@ func produce(r *request) (string, error) {
 	}
 	defer res.Receipts.Release()
 	at := res.Receipts.At(0)
-	return r.finish(nil, recordURL(t.Name, at.Partition, at.Offset), "Record produced.")
+	next := recordURL(t.Name, at.Partition, at.Offset)
+	if !r.permits(core.OpRead, core.ResourceTopic, t.Name) {
+		next = ""
+	}
+	return r.finish(nil, next, fmt.Sprintf("Record produced at offset %d of partition %d.", at.Offset, at.Partition))
 }
 
 func readRecord(r *request) (recordbatch.Record, error) {

@@ -1,6 +1,7 @@
 package console
 
 import (
+	"context"
 	"fmt"
 
 	"github.com/skeinmq/skein/internal/core"
@@ -19,49 +20,77 @@ func changeQueue(r *request) (string, error) {
 	}
 	switch r.Get("do") {
 	case "pause":
-		return r.finish(patchQueue(r, `{"paused":true}`), "", "Queue paused. Leased jobs finish, and no others start.")
+		return setPaused(r, true, "Queue paused. Leased jobs finish, and no others start.", "The queue is already paused.")
 	case "resume":
-		return r.finish(patchQueue(r, `{"paused":false}`), "", "Queue resumed.")
+		return setPaused(r, false, "Queue resumed.", "The queue is not paused.")
 	case "purge":
 		return "", purge(r)
 	}
 	return "", errUnknownButton
 }
 
-func patchQueue(r *request, settings string) error {
-	_, _, err := r.Broker.Queues.ChangeQueue(r.ctx, r.Caller, core.QueueChange{Name: r.Queue.Name, Settings: []byte(settings)})
-	return err
+func setPaused(r *request, paused bool, done, unchanged string) (string, error) {
+	change := core.QueueChange{Name: r.Queue.Name, Settings: fmt.Appendf(nil, `{"paused":%t}`, paused)}
+	_, _, err := r.Broker.Queues.ChangeQueue(r.ctx, r.Caller, change)
+	if err == nil && r.Queue.Paused == paused {
+		return r.finishUnchanged("", unchanged)
+	}
+	return r.finish(err, "", done)
 }
 
+// purge cancels only jobs that its review has counted. The form's field "snapshot" identifies those.
 func purge(r *request) error {
 	ctx, cancel := r.actionContext()
 	defer cancel()
-	req := core.PurgeRequest{Queue: r.Queue.Name, DryRun: !r.hasConfirmed(r.Queue.ID)}
-	if !req.DryRun {
-		req.Ends = r.Get("ends")
-		req.Scheduled = r.in.PostForm.Has("scheduled")
+	req := core.PurgeRequest{Queue: r.Queue.Name, Snapshot: r.in.PostForm.Get("snapshot")}
+	if !r.hasConfirmed(r.Queue.ID) || req.Snapshot == "" {
+		return reviewPurge(ctx, r)
 	}
+	req.Scheduled = r.IsChecked("scheduled")
+	req.Retrying = r.IsChecked("retrying")
 	counts, err := r.Broker.Jobs.Purge(ctx, r.Caller, req)
 	switch {
-	case err != nil && req.DryRun && ctx.Err() != nil:
-		return fmt.Errorf("%w: the backlog could not be counted in time, and nothing was changed; use broker queues purge", topology.ErrUnavailable)
 	case err != nil:
 		return err // it has the count of a purge that stopped
-	case req.DryRun:
-		return askToPurge(r, counts)
+	case counts.Purged == 0:
+		r.warn(nothingChanged + " No job that you chose to cancel is still as you reviewed it. Kept " + describeKept(counts) + ".")
+	default:
+		r.report("Canceled %s. Kept %s.", countOf(counts.Purged, "job"), describeKept(counts))
 	}
-	r.report("Backlog purged. Kept %s waiting and %s leased.", formatCount(counts.Scheduled), formatCount(counts.Running))
 	return nil
 }
 
-func askToPurge(r *request, counts topology.Purge) error {
-	r.Form.Set("ends", counts.Ends)
-	question := &confirmation{Action: "Purge queue", Identity: r.Queue.ID}
-	question.Effect = fmt.Sprintf("This cancels %s of %s: those that are due or wait for a retry. It keeps %s waiting and %s leased.\n\n"+
-		"Jobs that arrive from now on are kept, but those that become due before you confirm are not. Other queues on the same topics keep theirs.",
-		countOf(counts.Purged, "job"), r.Queue.Name, formatCount(counts.Scheduled), formatCount(counts.Running))
-	if counts.Scheduled > 0 {
-		question.Option = &option{Name: "scheduled", Label: "Also cancel " + countOf(counts.Scheduled, "waiting job")}
+func describeKept(counts topology.Purge) string {
+	return fmt.Sprintf("%s delayed, %s retrying and %s leased", formatCount(counts.Scheduled), formatCount(counts.Retrying), formatCount(counts.Running))
+}
+
+// reviewPurge returns nil, and says why, if there is nothing to cancel.
+func reviewPurge(ctx context.Context, r *request) error {
+	counts, err := r.Broker.Jobs.Purge(ctx, r.Caller, core.PurgeRequest{Queue: r.Queue.Name, DryRun: true})
+	if err != nil && ctx.Err() != nil {
+		return fmt.Errorf("%w: the backlog could not be counted in time, and nothing was changed; use broker queues purge", topology.ErrUnavailable)
 	}
+	if err != nil {
+		return err
+	}
+	question := &confirmation{Action: "Purge queue", Identity: r.Queue.ID}
+	if counts.Scheduled > 0 {
+		question.Options = append(question.Options, option{Name: "scheduled", Label: "Also cancel " + countOf(counts.Scheduled, "delayed job")})
+	}
+	if counts.Retrying > 0 {
+		label := "Also cancel " + countOf(counts.Retrying, "retrying job") + " (delivered before, or retried by hand)"
+		question.Options = append(question.Options, option{Name: "retrying", Label: label})
+	}
+	if counts.Purged == 0 && len(question.Options) == 0 {
+		r.warn(nothingChanged + " The queue has no backlog, apart from " + countOf(counts.Running, "leased job") + ".")
+		return nil
+	}
+	if counts.Purged == 0 && len(question.Options) == 1 {
+		question.Options[0].Required = true
+	}
+	r.Form.Set("snapshot", counts.Snapshot)
+	question.Effect = fmt.Sprintf("This cancels %s of %s: those that are due for their first delivery. It keeps %s.\n\n"+
+		"Jobs that arrive, fall due or are retried from now on are kept too. Other queues on the same topics keep theirs.",
+		countOf(counts.Purged, "job"), r.Queue.Name, describeKept(counts))
 	return r.review(question)
 }

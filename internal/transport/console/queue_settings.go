@@ -100,7 +100,7 @@ func updateQueue(r *request) (string, error) {
 		}
 	}
 	if len(changes) == 0 {
-		return r.finishUnchanged()
+		return r.finishUnchanged("", settingsUnchanged)
 	}
 	warning := preview.DeadLetterTopicChange(r.ctx, previewSource{r}, *r.Queue, after.DeadLetterTopic)
 	effect := strings.Join(changes, "\n") + "\n\n" + warning

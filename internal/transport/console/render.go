@@ -84,6 +84,8 @@ func (p page) respond(r *request, data any, err error) {
 		return
 	case *confirmation:
 		body = "confirm"
+	case unsentForm:
+		body = "resend"
 	case nil:
 		body = "unavailable"
 	}

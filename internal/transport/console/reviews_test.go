@@ -48,7 +48,7 @@ func TestTopicSettingsKeepTheChangesOfOthers(t *testing.T) {
 	confirm := v.review(settings, form, "Maximum record size: 1MiB (default) → 512KiB</p>")
 	b.Do("PATCH /v1/topics/t", `{"config":{"retentionMs":"365d"}}`, nil)
 	v.want(confirm, 200, "Settings saved")
-	v.want(confirm, 200, "Settings saved")
+	v.want(confirm, 200, "already have these values")
 	var got core.TopicInfo
 	b.Do("GET /v1/topics/t", "", &got)
 	if *got.Config.RetentionMS != 365*86_400_000 || *got.Config.MaxRecordBytes != 512<<10 || got.Partitions != 2 {
@@ -103,9 +103,8 @@ func TestAnotherUsersTopicIsNotCreatedAgain(t *testing.T) {
 	b.Do("POST /v1/topics", `{"name":"wide","partitions":37}`, nil)
 	v.want("POST /ui/topics/new topic=short", 409, "already exists")
 	v.want("POST /ui/topics/new topic=wide", 409, "already exists")
-	for range 2 {
-		v.want("POST /ui/topics/new topic=mine", 200, "Topic created")
-	}
+	v.want("POST /ui/topics/new topic=mine", 200, "Topic created")
+	v.want("POST /ui/topics/new topic=mine", 409, "already exists")
 }
 
 func TestTopicReviewSaysWhatIsLost(t *testing.T) {
@@ -182,7 +181,7 @@ func TestDeletionsNameTheirLossAndSpareASuccessor(t *testing.T) {
 
 			confirm := v.review(path, "", "This deletes")
 			v.want(confirm, 200, "is deleted")
-			v.want(confirm, 200, "is deleted")
+			v.want(confirm, 200, "no longer exists")
 			v.want("GET /v1/"+c.remove, 404, "")
 		})
 	}
@@ -209,8 +208,8 @@ func TestSeekMovesToThePreviewedOffsets(t *testing.T) {
 		end := b.Count("t")
 		confirm := v.previewSeek("/ui/group/seek?topic=t&group="+group+"&"+target, fmt.Sprintf("Skips up to %d<", end))
 		addRecords(b, "t", 0, 2)
-		for range 2 {
-			v.want(confirm, 200, "Offsets moved")
+		for _, result := range []string{fmt.Sprintf("skips up to %d records", end), "already there"} {
+			v.want(confirm, 200, result)
 			if got := b.Committed(group, "t", 0); got != end {
 				t.Errorf("%s: the group is at %d, want %d", target, got, end)
 			}
@@ -219,8 +218,8 @@ func TestSeekMovesToThePreviewedOffsets(t *testing.T) {
 
 	confirm := v.previewSeek("/ui/queue/seek?queue=q&topic=t&to=latest", "Skips up to 9<")
 	addRecords(b, "t", 0, 2)
-	v.want(confirm, 200, "Offsets moved")
-	v.want(confirm, 200, "Offsets moved")
+	v.want(confirm, 200, "skips up to 9 jobs")
+	v.want(confirm, 200, "already there")
 	var q topology.QueueStatus
 	b.Do("GET /v1/queues/q", "", &q)
 	if q.Backlog != 2 {
@@ -245,7 +244,7 @@ func TestQueueSeekToATimeRepeatsNoEarlierJob(t *testing.T) {
 	b, v := startQueue(t, 3)
 	confirm := v.previewSeek("/ui/queue/seek?queue=q&topic=t&to=time&time=2099-01-01", ">None<")
 	work(t, b, 3, "ack?")
-	v.want(confirm, 200, "Offsets moved")
+	v.want(confirm, 200, "already there")
 	if got := b.Committed("q", "t", 0); got != 3 {
 		t.Errorf("the queue is at %d, want 3", got)
 	}

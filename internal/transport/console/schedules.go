@@ -74,6 +74,7 @@ func newScheduleRow(r *request, s core.ScheduleStatus, outcomes topology.Schedul
 	// With write alone it also depends on the schedule's creator, which core checks.
 	row.CanRun = r.permits(core.OpWrite, core.ResourceTopic, s.Topic)
 	row.CanChange = row.CanRun || r.permits(core.OpAlter, core.ResourceTopic, s.Topic)
+	row.CanRun = row.CanRun && s.StandbyOf == "" // a mirror takes no records
 	row.Problem = outcomes.Problem(row.SkippedAt())
 	if s.Last.Tick != 0 {
 		row.LastURL = scheduledJobURL(r, s.Last.JobID().String())
@@ -165,12 +166,11 @@ func (s scheduleRow) Identity() any { return scheduleIdentity(&s.Schedule) }
 func scheduleIdentity(s *core.Schedule) any { return []any{s.ScheduleDefinition, s.Creator.Principal} }
 
 func changeSchedule(r *request) (string, error) {
-	const deleted = "Schedule deleted."
 	schedules := r.Broker.Schedules
 	target := core.ScheduleTarget{Name: r.Get("schedule")}
 	s, err := schedules.DescribeSchedule(r.ctx, r.Caller, target.Name)
-	if r.Get("do") == "delete" && r.findsDeleted(err) {
-		return r.finish(nil, "", deleted)
+	if r.Get("do") == "delete" && err != nil {
+		return r.finishDeletion(err, "", "Schedule "+target.Name)
 	}
 	if err != nil {
 		return "", err
@@ -182,29 +182,48 @@ func changeSchedule(r *request) (string, error) {
 	switch r.Get("do") {
 	case "pause":
 		_, err := schedules.PauseSchedule(r.ctx, r.Caller, target, true)
-		return r.finish(err, "", "Schedule paused.")
+		if err == nil && s.Paused {
+			return r.finishUnchanged("", "Schedule "+s.Name+" is already paused.")
+		}
+		return r.finish(err, "", "Schedule "+s.Name+" is paused.")
 	case "resume":
 		_, err := schedules.PauseSchedule(r.ctx, r.Caller, target, false)
-		return r.finish(err, "", "Schedule resumed. The runs of the pause are skipped.")
+		if err == nil && !s.Paused {
+			return r.finishUnchanged("", "Schedule "+s.Name+" is not paused.")
+		}
+		return r.finish(err, "", "Schedule "+s.Name+" is resumed. The runs of the pause are skipped.")
 	case "run":
 		if !r.hasConfirmed(identity) {
 			r.Form.Set("seen", fmt.Sprint(s.Last.Tick))
 			effect := "The schedule " + s.Name + " will write one job to " + s.Topic + " now, even if it is paused or its last job is unfinished."
 			return "", r.review(&confirmation{Action: "Run now", Effect: effect, Identity: identity})
 		}
-		seen, err := r.number("seen", 64)
-		if err == nil {
-			target.SeenRun = &seen
-			_, err = schedules.RunSchedule(r.ctx, r.Caller, target)
-		}
-		return r.finish(err, "", "Run requested. Its job appears under Recent jobs.")
+		return runSchedule(r, &s.Schedule)
 	case "delete":
 		effect := "The schedule " + s.Name + " will write no further jobs. Those that it has written stay.\n\n" +
 			"An application that sets it at its start creates it again. A pause outlasts that."
 		if err := r.confirm("Delete schedule", effect, identity); err != nil {
 			return "", err
 		}
-		return r.finishDeletion(schedules.DeleteSchedule(r.ctx, r.Caller, target), "", deleted)
+		return r.finishDeletion(schedules.DeleteSchedule(r.ctx, r.Caller, target), "", "Schedule "+s.Name)
 	}
 	return "", errUnknownButton
+}
+
+// runSchedule writes no job if somebody has run the schedule since the form's field "seen".
+func runSchedule(r *request, s *core.Schedule) (string, error) {
+	seen, err := r.number("seen", 64)
+	if err != nil {
+		return "", err
+	}
+	for _, run := range s.Runs() {
+		if run.Manual && run.Tick > seen {
+			return r.finishUnchanged("", fmt.Sprintf("The schedule has already been run since your review, and has written the job %s.", run.JobID()))
+		}
+	}
+	id, err := r.Broker.Schedules.RunSchedule(r.ctx, r.Caller, core.ScheduleTarget{Name: s.Name, SeenRun: &seen})
+	if id == "" {
+		return r.finish(err, "", "Run requested. Its job appears under Recent jobs.")
+	}
+	return r.finish(err, "", "The schedule has written the job "+id+".")
 }

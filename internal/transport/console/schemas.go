@@ -103,9 +103,9 @@ func registerSchema(r *request) (string, error) {
 	if err := requestjson.Unmarshal([]byte(cmp.Or(r.Get("references"), "[]")), &v.References); err != nil {
 		return "", core.Invalid("references: must be a JSON array of objects with name, subject and version: %w", err)
 	}
-	if existing, err := r.Registrar.Lookup(r.ctx, r.Caller, v, false, false); err == nil && !r.isConfirmed() {
+	if existing, err := r.Registrar.Lookup(r.ctx, r.Caller, v, false, false); err == nil {
 		r.warn(fmt.Sprintf("Nothing was registered, because version %d already has this schema.", existing.Version))
-		return versionURL(existing), nil
+		return versionURL(r, existing), nil
 	}
 	reasons, err := r.Registrar.Check(r.ctx, r.Caller, v, 0)
 	if err != nil {
@@ -118,9 +118,13 @@ func registerSchema(r *request) (string, error) {
 		return "", err
 	}
 	v, err = r.Registrar.Register(r.ctx, r.Caller, v, false)
-	return r.finish(err, versionURL(v), fmt.Sprintf("The schema is registered as version %d.", v.Version))
+	return r.finish(err, versionURL(r, v), fmt.Sprintf("The schema is registered as version %d.", v.Version))
 }
 
-func versionURL(v core.SchemaVersion) string {
+// versionURL returns the page of a version, or the list of subjects if the caller may not read it.
+func versionURL(r *request, v core.SchemaVersion) string {
+	if !r.permits(core.OpRead, core.ResourceSubject, v.Subject) {
+		return "/ui/schemas"
+	}
 	return link("/ui/schema", "schema", v.Subject, "version", v.Version)
 }

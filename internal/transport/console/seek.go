@@ -2,6 +2,7 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -31,38 +32,55 @@ type seekView struct {
 type seekPlan struct {
 	preview.Seek
 	Warnings []string
-	// Subject identifies the topic, any queue, and the kind of seek. Identity is the rest of what must
-	// not change between the preview and the seek.
-	Subject, Identity []any
+	// Subject identifies the topic, any queue, and the kind of seek.
+	Subject []any
 }
 
-// Offsets encodes each partition's committed offset and target for readOffsets.
+// previewedPartition is a row of a preview, as its form posts it.
+type previewedPartition struct {
+	from, to topology.Offset
+	preview.Effect
+}
+
+const previewedFormat = "%d:%d:%d:%d:%d"
+
+// Offsets encodes each partition's committed offset, target and effect for readPreviewed.
 func (p seekPlan) Offsets() string {
 	var text strings.Builder
 	for _, c := range p.Partitions {
 		from := cmp.Or(c.From, new(topology.Offset))
-		fmt.Fprintf(&text, "%d:%d:%d ", c.Partition, *from, c.To)
+		fmt.Fprintf(&text, previewedFormat+" ", c.Partition, *from, c.To, c.Skipped, c.Replayed)
 	}
 	return text.String()
 }
 
-func readOffsets(text string) (from, targets map[topology.Partition]topology.Offset, _ error) {
-	from = map[topology.Partition]topology.Offset{}
-	targets = map[topology.Partition]topology.Offset{}
+func readPreviewed(text string) (map[topology.Partition]previewedPartition, error) {
+	previewed := map[topology.Partition]previewedPartition{}
 	for field := range strings.FieldsSeq(text) {
 		var p topology.Partition
-		var committed, target topology.Offset
-		if _, err := fmt.Sscanf(field, "%d:%d:%d", &p, &committed, &target); err != nil {
-			return nil, nil, core.Invalid("offsets %.40q: preview the seek again", field)
+		var row previewedPartition
+		if _, err := fmt.Sscanf(field, previewedFormat, &p, &row.from, &row.to, &row.Skipped, &row.Replayed); err != nil {
+			return nil, core.Invalid("offsets %.40q: preview the seek again", field)
 		}
-		from[p], targets[p] = committed, target
+		previewed[p] = row
 	}
-	return from, targets, nil
+	return previewed, nil
 }
 
-// hasEffect is false if the group or queue is where the seek would put it. A group's total would not
+// exceeds reports whether the seek would skip or replay more in some partition than was previewed.
+func (p seekPlan) exceeds(previewed map[topology.Partition]previewedPartition) bool {
+	return slices.ContainsFunc(p.Partitions, func(c preview.PartitionSeek) bool {
+		shown := previewed[c.Partition]
+		return c.Skipped > shown.Skipped || c.Replayed > shown.Replayed
+	})
+}
+
+// IsOffered reports whether the seek would move an offset, or discard a group's retries.
+func (p seekPlan) IsOffered() bool { return p.HasEffect() || p.Total.Skipped > 0 }
+
+// HasEffect is false if the group or queue is where the seek would put it. A group's total would not
 // show that, because it counts the redeliveries that outlast a seek.
-func (p seekPlan) hasEffect() bool {
+func (p seekPlan) HasEffect() bool {
 	if p.IsQueue {
 		return p.Total != (preview.Effect{})
 	}
@@ -77,6 +95,21 @@ func skipsNothing(g topology.GroupDetail, req topology.SeekRequest) bool {
 	return req.IsReplay(time.Now())
 }
 
+// describedGroup is a preview.Source whose group stays as it was before a seek.
+type describedGroup struct {
+	previewSource
+	detail topology.GroupDetail
+}
+
+func (s describedGroup) Group(context.Context, string) (topology.GroupDetail, error) {
+	return s.detail, nil
+}
+
+// effectOf counts what the changes of a seek, or of its dry run, do to g.
+func effectOf(r *request, g topology.GroupDetail, req topology.SeekRequest, changes []topology.PositionChange) preview.Seek {
+	return preview.SeekOf(r.ctx, describedGroup{previewSource{r}, g}, g.Name, req, changes)
+}
+
 func planSeek(r *request, g topology.GroupDetail, req topology.SeekRequest) (seekPlan, error) {
 	t, err := r.Broker.Fetcher.FindTopic(r.ctx, r.Caller, req.Topic)
 	if err != nil {
@@ -87,21 +120,15 @@ func planSeek(r *request, g topology.GroupDetail, req topology.SeekRequest) (see
 	if err != nil {
 		return seekPlan{}, err
 	}
-	plan := seekPlan{Seek: preview.SeekOf(r.ctx, previewSource{r}, g.Name, req, changes)}
+	plan := seekPlan{Seek: effectOf(r, g, req, changes)}
 	plan.Subject = []any{t.ID, skipsNothing(g, req)}
 	plan.Warnings = req.Warnings(changes)
-	if g.Queue == nil {
-		plan.Identity = groupIdentity(g)
-	} else {
+	if g.Queue != nil {
 		q, err := r.Broker.Queues.FindQueue(r.ctx, r.Caller, g.Name)
 		if err != nil {
 			return plan, err
 		}
 		plan.Subject = append(plan.Subject, q.ID)
-	}
-	plan.Identity = append(plan.Identity, plan.hasEffect())
-	for _, c := range plan.Partitions { // a consumer that passes its target turns a skip into a replay
-		plan.Identity = append(plan.Identity, c.Partition, c.Replayed > 0)
 	}
 	return plan, nil
 }
@@ -166,14 +193,17 @@ func showSeek(r *request) (any, error) {
 	return v, nil
 }
 
-// seek moves the group to the previewed offsets. If that would now have another effect than the preview
-// showed, it fails, and the page shows a new preview.
+var errSeekHasGrown = fmt.Errorf("%w: the seek would now skip or replay more than its preview said, so nothing was done; "+
+	"check the new counts, and either stop the consumers or allow the counts to grow", topology.ErrConflict)
+
+// seek moves the group to the previewed offsets. If that would now do more than the preview showed, it
+// fails, and the page shows a new preview.
 func seek(r *request) (string, error) {
 	req, _, err := readSeek(r)
 	if err != nil {
 		return "", err
 	}
-	from, targets, err := readOffsets(r.Get("offsets"))
+	previewed, err := readPreviewed(r.Get("offsets"))
 	if err != nil {
 		return "", err
 	}
@@ -181,14 +211,14 @@ func seek(r *request) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	hasMovedBack := false
-	for _, p := range g.Partitions {
-		if p.Topic == req.Topic && p.Committed != nil && *p.Committed < from[p.Partition] {
-			hasMovedBack = true
-		}
-	}
+	hasMovedBack := slices.ContainsFunc(g.Partitions, func(p topology.GroupPartition) bool {
+		return p.Topic == req.Topic && p.Committed != nil && *p.Committed < previewed[p.Partition].from
+	})
 	if !skipsNothing(g, req) {
-		req.Previewed = targets
+		req.Previewed = map[topology.Partition]topology.Offset{}
+		for p, row := range previewed {
+			req.Previewed[p] = row.to
+		}
 	}
 	plan, err := planSeek(r, g, req)
 	if err != nil {
@@ -198,12 +228,35 @@ func seek(r *request) (string, error) {
 		return "", err
 	}
 
-	isAsPreviewed := r.hasConfirmed(plan.Identity) && !hasMovedBack
+	next := link("/ui/group", "group", g.Name)
+	isAsPreviewed := r.hasConfirmed(plan.HasEffect()) && !hasMovedBack
+	hasArrived := !plan.HasEffect() && !isAsPreviewed
 	switch {
-	case isAsPreviewed:
-		_, err = r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, g.Name, req)
-	case plan.hasEffect(): // otherwise it is there already, as when the form is sent twice
-		err = errChanged
+	case hasArrived, !plan.IsOffered():
+		return r.finishUnchanged(next, "The offsets are already there.")
+	case !isAsPreviewed:
+		return "", errChanged
+	case plan.exceeds(previewed) && !r.IsChecked("grow"):
+		return "", errSeekHasGrown
 	}
-	return r.finish(err, link("/ui/group", "group", g.Name), "Offsets moved.")
+	changes, err := r.Broker.GroupAdmin.SeekGroup(r.ctx, r.Caller, g.Name, req)
+	if err != nil {
+		return "", err
+	}
+	return r.finish(nil, next, describeSeek(effectOf(r, g, req, changes)))
+}
+
+func describeSeek(done preview.Seek) string {
+	noun := "record"
+	if done.IsQueue {
+		noun = "job"
+	}
+	text := "Offsets moved."
+	if done.Total.Skipped > 0 {
+		text += " That skips up to " + countOf(done.Total.Skipped, noun) + "."
+	}
+	if done.Total.Replayed > 0 {
+		text += " That replays up to " + countOf(done.Total.Replayed, noun) + "."
+	}
+	return text
 }

@@ -21,7 +21,7 @@ func TestReplayLeavesAGroupThatIsBehind(t *testing.T) {
 	b.Do("POST /v1/groups/g/seek", `{"topic":"t","to":"offset","offset":1}`, nil)
 
 	const replay = "/ui/group/seek?group=g&topic=t&to=time&time=2020-01-01"
-	v.want(v.previewSeek(replay, "Unchanged: behind that time"), 200, "Offsets moved")
+	v.want(v.previewSeek(replay, "Unchanged: behind that time"), 200, "already there")
 	if got := b.Committed("g", "t", 0); got != 1 {
 		t.Errorf("the group is at %d, want 1", got)
 	}

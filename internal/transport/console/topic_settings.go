@@ -2,11 +2,10 @@ package console
 
 import (
 	"cmp"
+	"context"
 	"fmt"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/preview"
@@ -139,19 +138,24 @@ func createTopic(r *request) (string, error) {
 	name := r.typed("topic")
 	config := patch.Apply(topology.TopicConfig{})
 	t, created, err := r.Broker.TopicAdmin.CreateTopic(r.ctx, r.Caller, name, patch.Partitions, config)
+	if err != nil {
+		return "", err
+	}
+	if !created {
+		return "", fmt.Errorf("%w: topic %q already exists, and was left as it is", topology.ErrConflict, name)
+	}
+	return r.finish(nil, firstPageOf(r, t.Topic), "Topic created with "+countOf(t.Partitions, "partition")+".")
+}
 
-	// The service has compared only the fields that were filled in.
-	defaults := r.TopicDefaults()
-	hasOwnValue := func(s topology.Setting) bool {
-		value := s.Value(t.Config)
-		return s.Value(config) == nil && value != nil && value != s.Value(defaults.EffectiveConfig)
+// firstPageOf returns a page for a new topic that the caller can open.
+func firstPageOf(r *request, t topology.Topic) string {
+	switch {
+	case !r.permits(core.OpDescribe, core.ResourceTopic, t.Name):
+		return "/ui/topics"
+	case !r.permits(core.OpRead, core.ResourceTopic, t.Name), t.Partitions > maxBrowsePartitions:
+		return link("/ui/topic/partitions", "topic", t.Name)
 	}
-	isSame := t.Partitions == cmp.Or(patch.Partitions, defaults.Partitions) && !slices.ContainsFunc(formSettings, hasOwnValue)
-	mayBeRepetition := isSame && time.Since(t.Created) < outcomeLifetime
-	if err == nil && !created && !mayBeRepetition {
-		err = fmt.Errorf("%w: topic %q already exists", topology.ErrConflict, name)
-	}
-	return r.finish(err, link("/ui/topic", "topic", name), "Topic created.")
+	return link("/ui/topic", "topic", t.Name)
 }
 
 func showSettings(r *request) (any, error) {
@@ -180,7 +184,7 @@ func updateTopic(r *request) (string, error) {
 		return "", err
 	}
 	if len(config) == 0 && patch.Partitions == 0 {
-		return r.finishUnchanged()
+		return r.finishUnchanged("", settingsUnchanged)
 	}
 	after, err := r.Broker.TopicAdmin.ValidateUpdateTopic(r.ctx, r.Caller, t.Name, patch)
 	if err != nil {
@@ -188,12 +192,19 @@ func updateTopic(r *request) (string, error) {
 	}
 	changes := describePatch(patch, t, after)
 	loss := preview.TopicChange(t, after, config)
+	ctx, cancel := context.WithTimeout(r.ctx, checkTimeout)
+	defer cancel()
+	loss.AddReaders(ctx, previewSource{r}, after)
 	action := "Apply changes"
 	if loss.MayDelete() {
 		action = "Apply and delete records"
 	}
 	effect := strings.Join(changes, "\n") + "\n\n" + strings.Join(loss.Sentences("would delete"), " ")
-	question := &confirmation{Action: action, Effect: strings.TrimSpace(effect), Identity: []any{t.ID, changes, action}, Loss: loss.AtMost()}
+	identity := []any{t.ID, changes, action}
+	for _, victim := range loss.Victims {
+		identity = append(identity, victim.Name)
+	}
+	question := &confirmation{Action: action, Effect: strings.TrimSpace(effect), Identity: identity, Loss: loss.AtMost()}
 	if err := r.review(question); err != nil {
 		return "", err
 	}

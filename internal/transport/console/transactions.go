@@ -37,7 +37,6 @@ func (r *request) CanAbort(id string) bool {
 }
 
 func abortTransaction(r *request) (string, error) {
-	const aborted = "Transaction aborted."
 	id := r.Get("id")
 	if err := r.authorize(core.OpWrite, core.ResourceTransactionalID, id); err != nil {
 		return "", err
@@ -50,7 +49,7 @@ func abortTransaction(r *request) (string, error) {
 		}
 		_, err = r.Broker.Transactions.Abort(r.ctx, r.Caller, id)
 		if !errors.Is(err, core.ErrNoOpenTransaction) {
-			return r.finish(err, "", aborted)
+			return r.finish(err, "", "Transaction aborted.")
 		}
 		t, err = r.Broker.Transactions.Describe(r.ctx, r.Caller, id)
 	}
@@ -59,7 +58,7 @@ func abortTransaction(r *request) (string, error) {
 	}
 	isAborted := t.State == core.TxnPrepareAbort || t.State == core.TxnCompleteAbort
 	if isAborted && r.hasConfirmed([]any{t.Started.UnixMilli()}) {
-		return r.finish(nil, "", aborted)
+		return r.finishUnchanged("", "The transaction was already aborted.")
 	}
 	return "", fmt.Errorf("%w: %w", topology.ErrConflict, core.ErrNoOpenTransaction)
 }

@@ -150,15 +150,16 @@ func (a *API) listJobs(w http.ResponseWriter, r *http.Request) error {
 }
 
 func (a *API) purge(w http.ResponseWriter, r *http.Request) error {
-	options, err := readOptions(w, r, "topic", "scheduled", "dryRun")
+	options, err := readOptions(w, r, "topic", "scheduled", "retrying", "dryRun", "snapshot")
 	if err != nil {
 		return err
 	}
 	if topics, given := options[topicOption]; given && len(topics) == 0 { // it would select every topic
 		return core.Invalid("topics: must not be empty; omit it to purge all topics")
 	}
-	req := core.PurgeRequest{Queue: r.PathValue("queue"), Topics: options["topic"]}
+	req := core.PurgeRequest{Queue: r.PathValue("queue"), Topics: options["topic"], Snapshot: options.Get("snapshot")}
 	req.Scheduled = flagOf(options, "scheduled", false)
+	req.Retrying = flagOf(options, "retrying", false)
 	req.DryRun = flagOf(options, "dryRun", false)
 	counts, err := a.Jobs.Purge(r.Context(), httpd.CallerOf(r), req)
 	return httpd.Respond(w, counts, err)

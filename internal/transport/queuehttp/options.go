@@ -34,7 +34,7 @@ func isList(option string) bool {
 
 func isFlag(option string) bool {
 	switch option {
-	case "all", "byLocation", "closed", "count", "create", "dead", "dryRun", "force", "onlyThisQueue", "produce", "raw", "records", "scheduled", "started":
+	case "all", "byLocation", "closed", "count", "create", "dead", "dryRun", "force", "onlyThisQueue", "produce", "raw", "records", "retrying", "scheduled", "started":
 		return true
 	}
 	return false

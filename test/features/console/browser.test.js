@@ -41,6 +41,7 @@ async function api(method, path, data, type = "application/json") {
 /** @param {string | RegExp} name */
 async function follow(name, role = /** @type {"link" | "button"} */ ("link")) {
   await Promise.all([page.waitForEvent("load"), page.getByRole(role, { name, exact: true }).first().click()]);
+  await page.mouse.move(0, 0); // a row under the pointer would hold back the refresh
 }
 
 /**
@@ -602,17 +603,18 @@ test("pause, limit and purge a queue", async () => {
   assert.deepEqual([paused, maxRate], [false, "100/1m"]);
 
   await submit("Purge backlog");
-  await see("This cancels 8 jobs");
+  await see("This cancels 2 jobs");
+  await page.getByLabel("Also cancel 6 retrying jobs").check();
   await inspect("confirm-purge");
   await submit("Purge queue");
-  await see("Backlog purged. Kept 1 waiting and 0 leased.");
+  await see("Canceled 8 jobs. Kept 1 delayed, 0 retrying and 0 leased.");
   await api("POST", `${QUEUE_API}/jobs/${ids[10]}/retry`);
   await page.reload(); // must not send the form again
   assert.deepEqual(await statesOf(10, 11, 13), ["ready", "canceled", "waiting"]);
   await submit("Purge backlog");
-  await page.getByLabel("Also cancel 1 waiting job").check();
+  await page.getByLabel("Also cancel 1 delayed job").check();
   await submit("Purge queue");
-  assert.deepEqual(await statesOf(13), ["canceled"]);
+  assert.deepEqual(await statesOf(10, 13), ["ready", "canceled"]);
 });
 
 test("pause and delete a schedule", async () => {
@@ -629,18 +631,33 @@ test("pause and delete a schedule", async () => {
   await follow("Queues");
   await follow("Schedules");
   await inRow(MARKUP, "Resume");
-  await see("Schedule resumed.");
+  await see("is resumed.");
   await inRow("nightly", "Run now");
   await submit("Run now");
-  await see("Run requested.");
+  await see("The schedule has written the job");
   await inRow(MARKUP, "Delete");
   await inspect("confirm-schedule");
   await submit("Delete schedule");
   assert.deepEqual((await (await api("GET", "/v1/schedules")).json()).schedules.map((/** @type {{name: string}} */ s) => s.name), ["nightly"]);
 });
 
+test("a refresh moves no other row under the pointer or the focus", async () => {
+  const pause = page.getByRole("row").filter({ hasText: "nightly" }).getByText("Pause", { exact: true });
+  for (const [i, engage] of [() => pause.hover(), () => pause.focus()].entries()) {
+    await follow("Schedules");
+    await engage();
+    const before = await pause.boundingBox();
+    await api("PUT", `/v1/schedules/earlier-${i}`, { topic: "mail", value: "report", every: "24h" });
+    await see("It updates when the pointer and the focus have left the row.");
+    assert.deepEqual(await pause.boundingBox(), before);
+    if (SCREENSHOTS) await page.screenshot({ path: `${SCREENSHOTS}/held-${i}.png` });
+    await page.getByRole("heading").first().click();
+    await see(`earlier-${i}`);
+  }
+});
+
 test("trace a failure, and see the recent past", async () => {
-  await api("POST", `${QUEUE_API}/purge`);
+  await api("POST", `${QUEUE_API}/purge?retrying=true`);
   const records = Array.from({ length: 6 }, (_, n) => ({ value: { user: n } }));
   await api("POST", "/v1/topic/mail/messages", records, "application/vnd.skein.records+json");
   const location = `shop/mail.py:12 in ${MARKUP}`;

@@ -138,6 +138,7 @@ func unknownJobs(q *queue) {
 		"GET jobs/17", "GET jobs/$Q:0:-1", "GET jobs/$Q:0:1:x", "GET jobs?state=done", "GET jobs?limit=0", "GET jobs?after=x", "GET jobs?topic=other",
 		"POST jobs/$Q:0:1/cancel?forse=true", "POST jobs/$Q:0:1/retry?delay=3651d", "POST jobs/$Q:0:1/retry?delay=-1s",
 		"POST jobs/$Q:0:1/retry?deliverAt=1798268895", "POST purge?dry=true", "POST purge?topic=", "POST purge?topic=other",
+		"POST purge?snapshot=x",
 	} {
 		q.want(400, strings.Replace(request, " ", " /v1/queues/$Q/", 1), "")
 	}
@@ -157,15 +158,21 @@ func purge(q *queue) {
 	q.produce("partition=0&delay=1h", "reminder")
 	q.produce("partition=2", "b1")
 
+	var snapshot string
 	wantCounts := func(query string, want topology.Purge) {
 		q.Helper()
-		if got := nodetest.Decode[topology.Purge](q, q.want(200, "POST /v1/queues/$Q/purge?"+query, "")); got != want {
+		got := nodetest.Decode[topology.Purge](q, q.want(200, "POST /v1/queues/$Q/purge?"+query, ""))
+		snapshot, got.Snapshot = got.Snapshot, ""
+		if got != want {
 			q.Fatalf("purge?%s counted %+v, want %+v", query, got, want)
 		}
 	}
-	wantCounts("dryRun=true", topology.Purge{Purged: 1502, Scheduled: 1, Running: 1})
-	wantCounts("", topology.Purge{Purged: 1502, Scheduled: 1, Running: 1})
+	wantCounts("dryRun=true", topology.Purge{Purged: 1501, Scheduled: 1, Retrying: 1, Running: 1})
+	q.produce("partition=2", "b2")
+	wantCounts("snapshot="+snapshot, topology.Purge{Purged: 1501, Scheduled: 1, Retrying: 1, Running: 1})
+	q.settle("ack", q.takeOne("b2", 1))
 	q.wantNone()
+	wantCounts("retrying=true", topology.Purge{Purged: 1, Scheduled: 1, Running: 1})
 	q.awaitCounts("backlog=1 leased=1 delayed=1")
 	wantCounts("scheduled=true", topology.Purge{Purged: 1, Running: 1})
 	q.settle("ack", jobs[0])

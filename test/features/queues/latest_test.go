@@ -42,7 +42,14 @@ func replacedJobs(q *queue) {
 	q.wantReason(409, "job-finished", "POST /v1/queues/$Q/jobs/"+first+"/cancel")
 	q.wantNone()
 	q.wantState("ready", "POST", third+"/retry")
-	q.takeOne("third", 1)
+	q.settle("ack", q.takeOne("third", 1))
+
+	q.enqueue("partitionKey=a", "fourth")
+	q.wantReason(409, "job-finished", "POST /v1/queues/$Q/jobs/"+third+"/retry")
+	q.wantState("acked", "GET", third)
+	if replaced := q.status().Replaced; replaced != 2 {
+		q.Errorf("%d jobs count as replaced, want 2", replaced)
+	}
 
 	q.want(409, "PATCH /v1/queues/$Q", `{"ordering":"key","force":true}`)
 	q.want(400, "PATCH /v1/queues/$Q", `{"maxPerKey":1}`)
@@ -95,6 +102,7 @@ func staleLetters(q *queue) {
 	q.kill("broken", "a1", "b1")
 	q.produce("", "a2")
 	q.settle("ack", q.takeOne("a2", 1))
+	q.resolve("retry?all=true&dryRun=true", "retried=1 finished=1")
 	q.resolve("retry?all=true", "retried=1 finished=1")
 	q.takeOne("b1", 1)
 	q.wantNone()

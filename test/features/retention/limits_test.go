@@ -42,7 +42,7 @@ var endings = []struct {
 func (c *cluster) cancel(q string) {
 	c.ok("POST /v1/queues/"+q+"/jobs/"+q+":0:0/cancel?force=true", "")
 }
-func (c *cluster) purge(q string) { c.ok("POST /v1/queues/"+q+"/purge", "") }
+func (c *cluster) purge(q string) { c.ok("POST /v1/queues/"+q+"/purge?retrying=true", "") }
 
 func (c *cluster) seek(q string) {
 	c.ok("POST /v1/groups/"+q+"/seek", fmt.Sprintf(`{"topic":%q,"to":"latest","force":true}`, q))

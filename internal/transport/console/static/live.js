@@ -50,23 +50,76 @@ function patchFrom(page, id) {
 }
 
 /**
+ * Updates the heading and the live region of a page's main element.
+ * @param {Element} main
+ * @param {Element} fresh is another main element, which this takes apart
+ */
+function patchMain(main, fresh) {
+  const headingOf = (/** @type {Element} */ root) => root.querySelector("#heading")?.textContent;
+  if (headingOf(main) !== headingOf(fresh)) main.querySelector("#outcome")?.remove(); // it is out of date
+  for (const selector of ["#heading", "#live"]) {
+    const [old, replacement] = [main.querySelector(selector), fresh.querySelector(selector)];
+    if (old && replacement) patch(old, replacement);
+  }
+}
+
+/** @param {Element} main */
+const rowsOf = (main) => [...main.querySelectorAll("#live :is(tr, li):has(a, button)")];
+
+/**
+ * Identifies a row by its name, its first link and the object that its form changes.
+ * @param {Element} row
+ */
+function keyOf(row) {
+  const fields = [...row.querySelectorAll("[type=hidden]:not([name=form-id])")].map((field) => field.getAttribute("value"));
+  return JSON.stringify([row.querySelector("td")?.firstChild?.textContent, row.querySelector("a")?.getAttribute("href"), fields]);
+}
+
+/**
+ * Reports whether an update would move or rewrite a row that has the pointer or the focus. It tries the
+ * update on a copy, which the browser lays out but never paints.
+ * @param {Element} main
+ * @param {Element} fresh
+ */
+function disturbsUser(main, fresh) {
+  const rows = rowsOf(main);
+  const inUse = rows.filter((row) => row.matches(":hover, :focus-within"));
+  if (inUse.length === 0) return false;
+
+  const copyOf = (/** @type {Element} */ root) => document.importNode(root, true);
+  const topOf = (/** @type {Element} */ row, /** @type {Element} */ root) => row.getBoundingClientRect().top - root.getBoundingClientRect().top;
+  const trial = copyOf(main);
+  const copies = rowsOf(trial);
+  patchMain(trial, copyOf(fresh));
+  main.after(trial);
+  const stays = inUse.every((row) => {
+    // A row that is replaced by an equal one loses the focus, and what was typed.
+    const candidates = row.matches(":focus-within") ? [copies[rows.indexOf(row)]] : rowsOf(trial);
+    return candidates.some((copy) => copy.isConnected && keyOf(copy) === keyOf(row) && Math.abs(topOf(copy, trial) - topOf(row, main)) < 1);
+  });
+  trial.remove();
+  return !stays;
+}
+
+/**
  * Reloads the live region. A region with a cursor in data-next is a tail, which gains rows instead.
+ * Returns false if it has held back the update.
  * @param {HTMLElement} live
  */
 async function refresh(live) {
   const fresh = await load(live.dataset.next ?? location.href, "live");
   if (!live.dataset.next) {
-    const headingOf = (/** @type {Document} */ page) => page.getElementById("heading")?.textContent;
-    if (headingOf(document) !== headingOf(fresh.ownerDocument)) document.getElementById("outcome")?.remove(); // it is out of date
-    patchFrom(fresh.ownerDocument, "heading");
-    patch(live, fresh);
-    return;
+    const [main, freshMain] = [live.closest("main"), fresh.closest("main")];
+    if (!main || !freshMain || disturbsUser(main, freshMain)) return false;
+    patchMain(main, freshMain);
+    return true;
   }
   patchFrom(fresh.ownerDocument, "omissions");
   live.dataset.seconds = fresh.dataset.seconds; // 0 while the tail catches up
   live.dataset.next = fresh.dataset.next;
   live.prepend(...fresh.children);
   [...live.children].slice(MAX_TAIL_ROWS).forEach((row) => row.remove());
+  return true;
 }
 
 /** @param {HTMLElement} warning */
@@ -78,8 +131,9 @@ async function keepLive(warning) {
     if (paused || document.hidden) continue;
     const started = performance.now();
     try {
-      await refresh(live);
-      warning.hidden = true;
+      const isCurrent = await refresh(live);
+      warning.textContent = "This page is out of date. It updates when the pointer and the focus have left the row.";
+      warning.hidden = isCurrent;
     } catch (error) {
       warning.textContent = `This page is out of date and keeps retrying. ${messageOf(error)}`;
       warning.hidden = false;
