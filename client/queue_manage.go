@@ -51,6 +51,7 @@ func (c *Client) setPaused(ctx context.Context, queue string, paused bool) error
 type PurgeOptions struct {
 	Topic     string // purge only this topic
 	Scheduled bool   // also cancel the jobs whose delay has not ended
+	Retrying  bool   // also cancel the jobs that were delivered before, or retried
 	DryRun    bool   // only count
 }
 
@@ -58,11 +59,12 @@ type PurgeOptions struct {
 type PurgeResult struct {
 	Purged    int64 // canceled, or in a dry run would be
 	Scheduled int64 // kept, because their delay has not ended
+	Retrying  int64 // kept, because they were delivered before, or retried
 	Running   int64 // kept, because a worker has them
 }
 
-// PurgeQueue cancels the jobs that are due or wait for a retry. It reads the whole backlog, and waits up
-// to ten minutes for that.
+// PurgeQueue cancels the jobs that are due for their first delivery. It reads the whole backlog, and waits
+// up to ten minutes for that.
 //
 // After [ErrOutcomeUnknown], some jobs may be canceled. The request is not repeated then, because it
 // would also cancel the jobs that have arrived since.
@@ -70,6 +72,9 @@ func (c *Client) PurgeQueue(ctx context.Context, queue string, o PurgeOptions) (
 	query := queryOf(map[string]string{
 		"topic": o.Topic, "scheduled": strconv.FormatBool(o.Scheduled), "dryRun": strconv.FormatBool(o.DryRun),
 	})
+	if o.Retrying {
+		query.Set("retrying", "true")
+	}
 	request := &call{method: http.MethodPost, path: "/purge", query: query, wait: purgeWait, once: !o.DryRun}
 	return c.manageQueue[PurgeResult](ctx, queue, request)
 }

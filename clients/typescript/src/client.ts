@@ -483,8 +483,8 @@ export class Client {
   }
 
   /**
-   * Cancels the jobs that are due or wait for a retry. It reads the whole backlog, and waits up to ten minutes for
-   * that. After OutcomeUnknown, some jobs may be canceled. It is not repeated then, because it would cancel newer ones.
+   * Cancels the jobs that are due for their first delivery. It reads the whole backlog, and waits up to ten minutes
+   * for that. After OutcomeUnknown, some may be canceled. It is not repeated then, because it would cancel newer ones.
    */
   async purgeQueue(queue: string, options: admin.PurgeOptions = {}): Promise<admin.PurgeResult> {
     return this.#cluster.run(admin.purgeCall(queue, options));

@@ -90,6 +90,8 @@ export interface PurgeOptions {
   topic?: string;
   /** Also cancels the jobs whose delay has not ended. */
   scheduled?: boolean;
+  /** Also cancels the jobs that were delivered before, or retried. */
+  retrying?: boolean;
   /** Only counts. */
   dryRun?: boolean;
 }
@@ -99,6 +101,8 @@ export interface PurgeResult {
   purged: number;
   /** Kept, because their delay has not ended. */
   scheduled: number;
+  /** Kept, because they were delivered before, or retried. */
+  retrying: number;
   /** Kept, because a worker has them. */
   running: number;
 }
@@ -179,15 +183,25 @@ export function pauseCall(queue: string, paused: boolean): Call<void> {
 }
 
 export function purgeCall(queue: string, options: PurgeOptions): Call<PurgeResult> {
-  checkOptions(options, "topic", "scheduled", "dryRun");
-  const { topic, scheduled, dryRun } = options;
+  checkOptions(options, "topic", "scheduled", "retrying", "dryRun");
+  const { topic, scheduled, retrying, dryRun } = options;
   return {
     method: "POST",
     path: `/queues/${segment(queue)}/purge`,
-    query: { topic, scheduled: flag("scheduled", scheduled), dryRun: flag("dryRun", dryRun) },
+    query: {
+      topic,
+      scheduled: flag("scheduled", scheduled),
+      retrying: flag("retrying", retrying),
+      dryRun: flag("dryRun", dryRun),
+    },
     workMs: PURGE_MS,
     once: !dryRun,
-    parse: (counts: PurgeResult) => ({ purged: counts.purged, scheduled: counts.scheduled, running: counts.running }),
+    parse: (counts: PurgeResult) => ({
+      purged: counts.purged,
+      scheduled: counts.scheduled,
+      retrying: counts.retrying ?? 0,
+      running: counts.running,
+    }),
   };
 }
 

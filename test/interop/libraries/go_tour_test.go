@@ -115,8 +115,8 @@ func (t goTour) jobs(ctx context.Context) {
 	fmt.Printf("counts: paused %t, backlog %d, delayed %d, acked %d, canceled %d\n", c.Paused, c.Backlog, c.Delayed, c.Acked, c.Canceled)
 	must(0, t.ResumeQueue(ctx, q))
 	purge := must(t.PurgeQueue(ctx, q, client.PurgeOptions{DryRun: true}))
-	fmt.Printf("dry purge: %d purged, %d scheduled\n", purge.Purged, purge.Scheduled)
-	purge = must(t.PurgeQueue(ctx, q, client.PurgeOptions{Topic: q, Scheduled: true}))
+	fmt.Printf("dry purge: %d purged, %d retrying\n", purge.Purged, purge.Retrying)
+	purge = must(t.PurgeQueue(ctx, q, client.PurgeOptions{Topic: q, Scheduled: true, Retrying: true}))
 	fmt.Printf("purge: %d purged, %d scheduled\n", purge.Purged, purge.Scheduled)
 }
 

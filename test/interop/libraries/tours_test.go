@@ -31,7 +31,7 @@ retry with a lost response: outcome unknown
 list: waiting job 1, ready job 2, ready job 3
 list acked: 1
 counts: paused true, backlog 2, delayed 1, acked 1, canceled 1
-dry purge: 2 purged, 1 scheduled
+dry purge: 1 purged, 2 retrying
 purge: 3 purged, 0 scheduled
 dead letters: job 4 boom 4, job 5 boom 5, job 6 corrupt
 groups: 12 boom *, 1 corrupt

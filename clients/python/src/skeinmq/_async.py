@@ -419,10 +419,11 @@ class AsyncClient(BaseClient):
         *,
         topic: str | None = None,
         scheduled: bool = False,
+        retrying: bool = False,
         dry_run: bool = False,
     ) -> PurgeResult:
         """See Client.purge_queue."""
-        return await self._run(_manage.purge_queue(queue, topic, scheduled, dry_run))
+        return await self._run(_manage.purge_queue(queue, topic, scheduled, retrying, dry_run))
 
     async def get_queue_activity(self, queue: str) -> QueueActivity:
         """See Client.get_queue_activity."""

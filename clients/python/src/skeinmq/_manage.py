@@ -149,9 +149,17 @@ def get_queue_activity(queue: str) -> Call[QueueActivity]:
     return _call("GET", f"/queues/{segment(queue)}/activity", decode, {})
 
 
-def purge_queue(queue: str, topic: str | None, scheduled: bool, dry_run: bool) -> Call[PurgeResult]:
+def _purge_result(item: Item) -> PurgeResult:
+    return _decode(PurgeResult, item, retrying=item.get("retrying", 0))
+
+
+def purge_queue(
+    queue: str, topic: str | None, scheduled: bool, retrying: bool, dry_run: bool
+) -> Call[PurgeResult]:
     query: Query = {"topic": topic, "scheduled": _flag(scheduled), "dryRun": _flag(dry_run)}
-    call = _call("POST", f"/queues/{segment(queue)}/purge", partial(_decode, PurgeResult), query)
+    if retrying:
+        query["retrying"] = "true"
+    call = _call("POST", f"/queues/{segment(queue)}/purge", _purge_result, query)
     call.work_time = _PURGE_SECONDS
     call.once = not dry_run
     return call

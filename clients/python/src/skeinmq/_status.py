@@ -117,6 +117,8 @@ class PurgeResult:
     """Canceled, or in a dry run would be."""
     scheduled: int
     """Kept, because their delay has not ended."""
+    retrying: int
+    """Kept, because they were delivered before, or retried."""
     running: int
     """Kept, because a worker has them."""
 

@@ -458,14 +458,17 @@ class Client(BaseClient):
         *,
         topic: str | None = None,
         scheduled: bool = False,
+        retrying: bool = False,
         dry_run: bool = False,
     ) -> PurgeResult:
-        """Cancel the jobs that are due or wait for a retry, and with scheduled also delayed ones.
+        """Cancel the jobs that are due for their first delivery.
+
+        scheduled adds the delayed jobs, and retrying those that were delivered before, or retried.
 
         It reads the whole backlog, and waits up to ten minutes for that. After OutcomeUnknown, some
         jobs may be canceled. It is not repeated then, because it would cancel newer jobs too.
         """
-        return self._run(_manage.purge_queue(queue, topic, scheduled, dry_run))
+        return self._run(_manage.purge_queue(queue, topic, scheduled, retrying, dry_run))
 
     def get_queue_activity(self, queue: str) -> QueueActivity:
         """Return a queue's throughput and timings for the last hour."""

@@ -77,8 +77,8 @@ async function jobs() {
   console.log(`counts: paused ${paused}, backlog ${backlog}, delayed ${delayed}, acked ${acked}, canceled ${canceled}`);
   await client.resumeQueue(Q);
   let purge = await client.purgeQueue(Q, { dryRun: true });
-  console.log(`dry purge: ${purge.purged} purged, ${purge.scheduled} scheduled`);
-  purge = await client.purgeQueue(Q, { topic: Q, scheduled: true });
+  console.log(`dry purge: ${purge.purged} purged, ${purge.retrying} retrying`);
+  purge = await client.purgeQueue(Q, { topic: Q, scheduled: true, retrying: true });
   console.log(`purge: ${purge.purged} purged, ${purge.scheduled} scheduled`);
 }
 

@@ -94,8 +94,8 @@ def jobs() -> None:
     print(f"counts: paused {flag(c.paused)}, backlog {c.backlog}, delayed {c.delayed}, {totals}")
     client.resume_queue(Q)
     purge = client.purge_queue(Q, dry_run=True)
-    print(f"dry purge: {purge.purged} purged, {purge.scheduled} scheduled")
-    purge = client.purge_queue(Q, topic=Q, scheduled=True)
+    print(f"dry purge: {purge.purged} purged, {purge.retrying} retrying")
+    purge = client.purge_queue(Q, topic=Q, scheduled=True, retrying=True)
     print(f"purge: {purge.purged} purged, {purge.scheduled} scheduled")
 
 
