@@ -194,7 +194,7 @@ func (f *fixture) checkEdits(tr trail) {
 }
 
 // volatile matches what changes without a form, and the sessions of the sign-in forms.
-var volatile = regexp.MustCompile(`,?\{"id":"console-[^}]*\},?|,?"(\w*Seconds|lastUsed|lastSeen|retentionUsed)":[^,}]*`)
+var volatile = regexp.MustCompile(`,?\{"id":"console-[^}]*\},?|,?"(\w*Seconds|lastUsed|lastSeen|lastReceive|retentionUsed)":[^,}]*`)
 
 // state returns everything that forms can change, by the path of the API that shows it.
 func (f *fixture) state() map[string]string {
