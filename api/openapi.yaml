@@ -4760,7 +4760,7 @@ components:
     bearer:
       type: http
       scheme: bearer
-      description: An API token, or a JWT from the configured OIDC issuer. The stream route also accepts a feed token.
+      description: An API token, or a JWT from the configured OIDC issuer or from Kubernetes. The stream route also accepts a feed token.
     cookie:
       type: apiKey
       in: cookie
@@ -6836,12 +6836,17 @@ components:
       description: >-
         `User:NAME` or just `NAME` for an existing user, `Cert:NAME`, `OIDC:SUBJECT`, `User:ANONYMOUS`, or `*` for every
         authenticated principal. It can also be a certificate's subject, as in `User:CN=app,O=example`.
+        An ACL that allows can name a group of the OIDC issuer, as `Group:NAME`.
     Identity:
       type: object
       additionalProperties: false
       required: [principal]
       properties:
         principal: { $ref: "#/components/schemas/Principal" }
+        groups:
+          type: array
+          items: { type: string }
+          description: The groups of a JWT, without `Group:`. Absent for other credentials.
     User:
       type: object
       additionalProperties: false

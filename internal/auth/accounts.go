@@ -61,7 +61,7 @@ type Cluster interface {
 
 // Issuer verifies JWTs.
 type Issuer interface {
-	Verify(ctx context.Context, jwt string) (subject string, expires time.Time, err error)
+	Verify(ctx context.Context, jwt string) (core.VerifiedJWT, error)
 	Run(ctx context.Context)
 }
 

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto"
 	"crypto/hmac"
-	"crypto/sha256"
 	"crypto/x509"
 	"fmt"
 	"strings"
@@ -16,10 +15,7 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-const (
-	tokenPrefix  = "skein_"         // an API token is skein_ID_RANDOM
-	jwtCacheTime = 30 * time.Second // adds to how long a withdrawn signing key stays in effect
-)
+const tokenPrefix = "skein_" // an API token is skein_ID_RANDOM
 
 var errBadToken = &core.RejectedToken{
 	Rejection: fmt.Errorf("%w: the token is unknown, expired or revoked", topology.ErrUnauthenticated),
@@ -36,7 +32,7 @@ type authenticator struct {
 	superuser superuser
 	logins    *logins
 	issuer    Issuer
-	jwts      cache[digest, verifiedJWT]
+	jwts      cache[jwtKey, jwtLogin]
 
 	feedKeys cache[digest, []byte]
 	feeds    cache[digest, verifiedFeed] // by the hash of the token
@@ -45,12 +41,6 @@ type authenticator struct {
 
 	uses          tokenUses
 	expiredLogins *prometheus.CounterVec
-}
-
-type verifiedJWT struct {
-	principal string
-	until     time.Time // of the cache entry
-	expires   time.Time
 }
 
 // Authenticate implements core.Authenticator. Only passwords are rate limited, because the other
@@ -77,7 +67,7 @@ func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (
 	case strings.HasPrefix(cr.Token, tokenPrefix):
 		return a.tokenPrincipal(s.Tokens[tokenID(cr.Token)], cr.Token)
 	case cr.Token != "":
-		return a.jwt(ctx, cr.Token)
+		return a.jwtPrincipal(ctx, s, cr.Token)
 	}
 	return certificatePrincipal(cr.Certificate)
 }
@@ -85,7 +75,7 @@ func (a *authenticator) Authenticate(ctx context.Context, cr core.Credentials) (
 // Expiry implements core.Authenticator.
 func (a *authenticator) Expiry(cr core.Credentials) time.Time {
 	if !strings.HasPrefix(cr.Token, tokenPrefix) {
-		v, _ := a.jwts.get(sha256.Sum256([]byte(cr.Token)))
+		v, _ := a.jwts.get(keyOf(cr.Token))
 		return v.expires
 	}
 	t, local := a.localSessions.get(tokenID(cr.Token))
@@ -180,31 +170,6 @@ func (a *authenticator) checkExpiry(t apiToken, rejection error) error {
 		a.expiredLogins.WithLabelValues(lifeLabel(t.TokenInfo)).Inc()
 	}
 	return &core.ExpiredToken{TokenInfo: t.TokenInfo, Rejection: rejection}
-}
-
-func (a *authenticator) jwt(ctx context.Context, jwt string) (string, error) {
-	switch {
-	case strings.Count(jwt, ".") != 2:
-		return "", &core.RejectedToken{Rejection: errBadToken, Reason: "malformed"}
-	case len(jwt) > maxJWTBytes:
-		return "", &core.RejectedToken{Rejection: errBadToken, Reason: "too-long"}
-	case a.issuer == nil:
-		return "", &core.RejectedToken{Rejection: errBadToken, Reason: "no-issuer"}
-	}
-	key, now := sha256.Sum256([]byte(jwt)), time.Now()
-	if v, ok := a.jwts.get(key); ok && now.Before(v.until) {
-		return v.principal, nil
-	}
-	subject, expires, err := a.issuer.Verify(ctx, jwt)
-	if err != nil {
-		return "", err
-	}
-	principal, err := externalPrincipal(oidcPrefix, "JWT subject", subject)
-	if err != nil {
-		return "", &core.RejectedToken{Rejection: err, Reason: "subject"}
-	}
-	a.jwts.put(key, verifiedJWT{principal, now.Add(min(jwtCacheTime, expires.Sub(now))), expires})
-	return principal, nil
 }
 
 // certificatePrincipal checks the expiry again, because a connection can outlive its certificate.

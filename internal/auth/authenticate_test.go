@@ -102,12 +102,12 @@ type onceIssuer struct {
 	used bool
 }
 
-func (i *onceIssuer) Verify(context.Context, string) (string, time.Time, error) {
+func (i *onceIssuer) Verify(context.Context, string) (core.VerifiedJWT, error) {
 	if i.used {
-		return "", time.Time{}, topology.ErrUnauthenticated
+		return core.VerifiedJWT{}, topology.ErrUnauthenticated
 	}
 	i.used = true
-	return "admin", time.Now().Add(time.Second), nil
+	return core.VerifiedJWT{Subject: "admin", Expires: time.Now().Add(time.Second)}, nil
 }
 
 func TestCertificatesAndCachedJWTsExpire(t *testing.T) {

@@ -179,6 +179,7 @@ type snapshot struct {
 	encoded []byte
 	digest  digest
 	policy  core.Policy
+	allowed map[string]bool // the principals that an ACL allows something
 }
 
 // openPolicy is what anonymous callers may do while authentication is optional.
@@ -196,6 +197,12 @@ func newSnapshot(encoded []byte, optional bool) (*snapshot, error) {
 		return nil, fmt.Errorf("decode accounts: %w", err)
 	}
 	s.policy = core.Policy{ACLs: s.ACLs, Quotas: s.Quotas}
+	s.allowed = map[string]bool{}
+	for _, acl := range s.ACLs {
+		if !acl.Deny {
+			s.allowed[acl.Principal] = true
+		}
+	}
 	if optional {
 		// Stored ACLs for Anonymous wait for required mode: Policy could not honor a deny while
 		// the accounts are unavailable.

@@ -31,14 +31,16 @@ import (
 //     visitor from using its token to guess the password.
 //  2. The token names the credential that created it, its parent, and has a MAC of what the accounts
 //     store for that parent. It is valid only while they store the same, and the parent has not expired.
-//  3. The accounts store nothing for a JWT or a certificate. Its expiry limits that of the token.
+//  3. The accounts store nothing for a JWT or a certificate. Its expiry limits that of the token,
+//     which therefore cannot outlive the groups that it carries.
 //  4. The holder acts as the parent's principal, so ACLs apply as they change.
 //
 // A key that is derived from the parent's own secret would need no shared one. But the token would have
 // to carry what the accounts lack, so any visitor with a backup could sign.
 type feedClaims struct {
 	Principal string    `json:"sub"`
-	Subject   string    `json:"dn,omitempty"` // of a parent certificate
+	Subject   string    `json:"dn,omitempty"`     // of a parent certificate
+	Groups    []string  `json:"groups,omitempty"` // of a parent JWT
 	Topic     string    `json:"topic"`
 	TopicID   uuid.UUID `json:"topicId"`
 	Key       string    `json:"key"`
@@ -83,6 +85,7 @@ func (m manager) CreateFeedToken(ctx context.Context, c core.Caller, scope core.
 	}
 
 	claims := feedClaims{Principal: c.Principal, Subject: c.Origin.Subject, Topic: scope.Topic, TopicID: scope.TopicID, Key: scope.Key}
+	claims.Groups = c.Origin.Groups.Names()
 	if strings.HasPrefix(c.Login.Token, tokenPrefix) {
 		claims.ParentID = tokenID(c.Login.Token)
 	}
@@ -231,7 +234,7 @@ func (a *authenticator) verifyFeed(s *snapshot, admin *superuserLogin, secret st
 	}
 	scope := core.FeedScope{Topic: claims.Topic, TopicID: claims.TopicID, Key: claims.Key}
 	return verifiedFeed{
-		grant:    &core.FeedGrant{FeedScope: scope, Principal: claims.Principal, Subject: claims.Subject},
+		grant:    &core.FeedGrant{FeedScope: scope, Principal: claims.Principal, Subject: claims.Subject, Groups: core.NewUserGroups(claims.Groups...)},
 		expires:  earlier(time.Unix(claims.Expires, 0), s.Tokens[claims.ParentID].Expires),
 		accounts: s.digest,
 		password: admin.sessionKey,

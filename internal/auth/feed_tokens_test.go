@@ -33,8 +33,8 @@ func createFeedToken(t *testing.T, a *Accounts, parent core.Credentials) core.Fe
 // tenMinuteIssuer accepts any JWT, until ten minutes after it was created.
 type tenMinuteIssuer struct{ created time.Time }
 
-func (i tenMinuteIssuer) Verify(context.Context, string) (string, time.Time, error) {
-	return "backend", i.created.Add(10 * time.Minute), nil
+func (i tenMinuteIssuer) Verify(context.Context, string) (core.VerifiedJWT, error) {
+	return core.VerifiedJWT{Subject: "backend", Expires: i.created.Add(10 * time.Minute)}, nil
 }
 
 func (tenMinuteIssuer) Run(context.Context) {}

@@ -307,7 +307,7 @@ func (m manager) ListQuotas(_ context.Context, c core.Caller) ([]core.Quota, err
 
 // PutQuota replaces or removes a principal's quota.
 func (m manager) PutQuota(ctx context.Context, c core.Caller, q core.Quota) (err error) {
-	q.Principal, err = normalizePrincipal(q.Principal)
+	q.Principal, err = normalizeQuotaPrincipal(q.Principal)
 	if err := cmp.Or(m.admit(c), err, checkLimits(q)); err != nil {
 		return err
 	}
@@ -324,7 +324,7 @@ func (m manager) PutQuota(ctx context.Context, c core.Caller, q core.Quota) (err
 
 // ChangeQuota implements core.SecurityAdmin.
 func (m manager) ChangeQuota(ctx context.Context, c core.Caller, change core.QuotaChange) error {
-	principal, err := normalizePrincipal(change.Principal)
+	principal, err := normalizeQuotaPrincipal(change.Principal)
 	if err := cmp.Or(m.admit(c), err); err != nil {
 		return err
 	}

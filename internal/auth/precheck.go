@@ -16,8 +16,14 @@ func CheckPassword(password string) error {
 	return checkText("password", password, 1, maxPasswordBytes)
 }
 
-// CanonicalPrincipal returns a principal as ACLs and quotas store it.
+// CanonicalPrincipal returns a principal as ACLs store it.
 func CanonicalPrincipal(principal string) (string, error) { return normalizePrincipal(principal) }
+
+// CheckQuotaPrincipal returns the error with which PutQuota would reject a principal.
+func CheckQuotaPrincipal(principal string) error {
+	_, err := normalizeQuotaPrincipal(principal)
+	return err
+}
 
 // CanonicalACL returns an ACL as AddACLs would store it.
 func CanonicalACL(acl core.ACL) (core.ACL, error) { return normalizeACL(acl, strict) }

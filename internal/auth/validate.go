@@ -29,7 +29,6 @@ const (
 const (
 	userPrefix = "User:"
 	certPrefix = "Cert:"
-	oidcPrefix = "OIDC:"
 )
 
 // operations lists what can be granted on each resource type.
@@ -108,10 +107,10 @@ func normalizePrincipal(p string) (string, error) {
 	if !typed {
 		kind, name = "User", p
 	}
-	prefix, err := units.ParseEnum(kind+":", userPrefix, certPrefix, oidcPrefix)
+	prefix, err := units.ParseEnum(kind+":", userPrefix, certPrefix, core.OIDCPrefix, core.GroupPrefix)
 	switch {
 	case err != nil, name == "", name != strings.TrimSpace(name):
-		return "", invalid("principal %q: must be NAME, User:NAME, Cert:NAME, OIDC:SUBJECT or *", p)
+		return "", invalid("principal %q: must be NAME, User:NAME, Cert:NAME, OIDC:SUBJECT, Group:NAME or *", p)
 	case strings.HasSuffix(name, "*"):
 		return "", invalid("principal %q: patterns are not supported; * alone matches every authenticated principal", p)
 	case prefix != userPrefix:
@@ -127,6 +126,15 @@ func normalizePrincipal(p string) (string, error) {
 		return "", invalid("principal %q: ACLs and quotas do not apply to the superuser", p)
 	}
 	return prefix + name, checkUserName(name)
+}
+
+// normalizeQuotaPrincipal is normalizePrincipal for a quota.
+func normalizeQuotaPrincipal(p string) (string, error) {
+	p, err := normalizePrincipal(p)
+	if err == nil && strings.HasPrefix(p, core.GroupPrefix) {
+		return "", invalid("principal %q: a group cannot have a quota; set one for a member, or the default for *", p)
+	}
+	return p, err
 }
 
 // checkExists rejects a misspelled user, whose deny or quota would silently have no effect.
@@ -179,6 +187,9 @@ func normalizeACL(a core.ACL, mode validation) (_ core.ACL, err error) {
 		if a.Principal, err = normalizePrincipal(a.Principal); err != nil {
 			return a, err
 		}
+	}
+	if a.Deny && strings.HasPrefix(a.Principal, core.GroupPrefix) {
+		return a, invalid("principal %q: a group can only be allowed, because a token may omit it; deny its members instead", a.Principal)
 	}
 	resource, err := units.ParseEnum(string(a.Resource), kafkaResources...)
 	if err != nil || mode == strict && !slices.Contains(resources, resource) {

@@ -21,6 +21,7 @@ type Auth struct {
 
 	OIDCIssuer, OIDCAudience  string
 	OIDCCAFile, OIDCTokenFile string
+	OIDCGroupsClaim           string
 }
 
 // Enabled reports whether the broker checks credentials and ACLs.
@@ -46,9 +47,12 @@ var authSettings = section("Authentication", everyone,
 		func(s *Settings) *string { return &s.Auth.OIDCIssuer }),
 	text("oidc-audience", "", "any text", "Value that the `aud` claim of a JWT must contain. Required with `oidc-issuer`.",
 		func(s *Settings) *string { return &s.Auth.OIDCAudience }),
+	text("oidc-groups-claim", "groups", "any text", "Claim in which the issuer lists the groups that ACLs can name.",
+		func(s *Settings) *string { return &s.Auth.OIDCGroupsClaim }),
 	text("oidc-ca-file", "", "a path", "PEM file with the CAs that verify the issuer's certificate, instead of the system's.",
 		func(s *Settings) *string { return &s.Auth.OIDCCAFile }),
-	text("oidc-token-file", "", "a path", "File with a bearer token for fetching the issuer's keys, which Kubernetes requires.",
+	text("oidc-token-file", "", "a path", "File with a bearer token for fetching the keys of an issuer that is a Kubernetes cluster. "+
+		"That issuer is then the only one.",
 		func(s *Settings) *string { return &s.Auth.OIDCTokenFile }),
 )
 

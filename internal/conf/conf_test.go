@@ -60,7 +60,7 @@ func TestDefaults(t *testing.T) {
 		TransactionMemory: 60 << 20, TransactionMaxTimeout: 15 * time.Minute, TransactionalIDRetention: 7 * day,
 		LagMaxPartitions: 30_000, LagRefresh: 10 * time.Second, LagPartitionMetrics: true, LagCluster: "skein", LagStopLeast: 30 * time.Second, LagStopMost: 10 * time.Minute, MaxStreams: 1000, StreamPartitions: 4096, StreamHeartbeat: 15 * time.Second,
 		PeerTLS: TLS{PeerName: "peer.skein.internal"},
-		Auth:    Auth{MaxStaleness: 30 * time.Second},
+		Auth:    Auth{MaxStaleness: 30 * time.Second, OIDCGroupsClaim: "groups"},
 
 		LogLevel: "info", LogFormat: "json", BackupInterval: 30 * time.Second, BackupRetention: 24 * time.Hour, ShutdownTimeout: 25 * time.Second,
 	}

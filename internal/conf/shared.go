@@ -12,6 +12,7 @@ func (s Settings) Shared() map[string]string {
 	shared := map[string]string{}
 	for name, value := range map[string]any{
 		"auth": cmp.Or(s.Auth.Mode, AuthOff), "oidc-issuer": strconv.Quote(s.Auth.OIDCIssuer), "oidc-audience": strconv.Quote(s.Auth.OIDCAudience),
+		"oidc-groups-claim": strconv.Quote(s.Auth.OIDCGroupsClaim),
 
 		"tls-cert-file": setOrUnset(s.TLS.CertFile != ""), "peer-tls-cert-file": setOrUnset(s.PeerTLS.CertFile != ""),
 		"kafka-port": setOrUnset(s.Kafka.Enabled), "kafka-external-port": setOrUnset(s.KafkaExternal.Enabled),

@@ -13,7 +13,7 @@ import (
 type Caller struct {
 	// Principal is the authenticated user. It is empty for an anonymous caller.
 	Principal string
-	// Origin selects the ACLs that name a host or a certificate's subject.
+	// Origin selects the ACLs that name a host, a certificate's subject or a user group.
 	Origin Origin
 	// Login holds the credentials that Principal came from, so that a change to the accounts can
 	// verify them again. It is nil for in-process callers, proxied requests and produce fast paths.
@@ -45,6 +45,8 @@ type Origin struct {
 	Addr netip.Addr // invalid if unknown
 	// Subject is the distinguished name of the certificate that the principal came from, or empty.
 	Subject string
+	// Groups come from the JWT that the principal came from. They end with it, so they are never stored.
+	Groups UserGroups
 }
 
 // Conn is a client connection. Requests that share a connection have equal Conn values.

@@ -21,7 +21,8 @@ type FeedScope struct {
 type FeedGrant struct {
 	FeedScope
 	Principal string
-	Subject   string // see Origin
+	Subject   string     // see Origin
+	Groups    UserGroups // see Origin
 }
 
 // FeedToken is a new feed token. Secret must not be logged.

@@ -13,7 +13,7 @@ import (
 // Well-known principals. Others are "User:NAME" for a password or API token, "Cert:NAME" for a
 // client certificate and "OIDC:SUBJECT" for a JWT, so that no issuer can impersonate another. As in
 // Kafka, ACLs and quotas can also name a certificate's subject, as in "User:CN=app,O=example". That
-// is unambiguous, because user names have no "=".
+// is unambiguous, because user names have no "=". An ACL can also name a user group; see GroupPrefix.
 const (
 	// Anonymous names a caller without credentials in ACLs and quotas.
 	Anonymous = "User:ANONYMOUS"
@@ -22,6 +22,9 @@ const (
 	// AnyPrincipal matches every authenticated principal, but not Anonymous.
 	AnyPrincipal = "*"
 )
+
+// OIDCPrefix begins the principal of a JWT.
+const OIDCPrefix = "OIDC:"
 
 // Credentials are what a client presented. A certificate counts only if there is nothing else.
 type Credentials struct {
@@ -68,6 +71,8 @@ type Authenticator interface {
 	Authenticate(ctx context.Context, cr Credentials) (principal string, err error)
 	// Expiry returns when a token that was just authenticated expires, and zero for other credentials.
 	Expiry(cr Credentials) time.Time
+	// Groups returns the groups of a JWT that was just authenticated, and none for other credentials.
+	Groups(cr Credentials) UserGroups
 	// AccessKeyOwner returns the principal of a valid SQS key, or "" if requests with that key count
 	// as unsigned. It lets a transport reject a request before it reads the body, and authenticates
 	// nobody: only the signature does.

@@ -109,3 +109,13 @@ type RejectedToken struct {
 
 func (e *RejectedToken) Error() string { return e.Rejection.Error() }
 func (e *RejectedToken) Unwrap() error { return e.Rejection }
+
+// VerifiedJWT is what a trusted issuer has stated in a JWT.
+type VerifiedJWT struct {
+	Subject string
+	Groups  []string
+	Expires time.Time // when the token stops being accepted
+	// NeedsACL is set if the issuer is trusted without being configured. The subject may then log in only
+	// if an ACL names it, because an ACL for AnyPrincipal was not written with it in mind.
+	NeedsACL bool
+}

@@ -29,6 +29,7 @@ func (n *services) makeAccess() {
 		Connections: newPool(n.registry, "connections", max(1, n.files.connections(n.cfg.MaxConnections)*3/5)),
 	})
 	n.permissions = n.acls
+	n.namedGroups = n.acls.NamedGroups
 	n.guard = &guard.Guard{Authenticator: n.accounts, Feeds: n.accounts, Authorizer: n.acls, Policy: n.accounts.Policy}
 }
 

@@ -27,10 +27,11 @@ func (n *services) makeAccounts() (err error) {
 	if cfg.Optional {
 		cfg.Logger.Warn().Msg("auth is optional; clients without credentials have full access to data")
 	}
-	if cfg.Enabled && s.OIDCIssuer != "" {
-		cfg.Issuer, err = oidc.New(oidc.Config{
-			URL: s.OIDCIssuer, Audience: s.OIDCAudience, CAFile: s.OIDCCAFile, TokenFile: s.OIDCTokenFile, Logger: cfg.Logger,
-		})
+	if cfg.Enabled {
+		cfg.Issuer, err = oidc.Trust(oidc.Config{
+			URL: s.OIDCIssuer, Audience: s.OIDCAudience, GroupsClaim: s.OIDCGroupsClaim,
+			CAFile: s.OIDCCAFile, TokenFile: s.OIDCTokenFile, Logger: cfg.Logger,
+		}, oidc.OwnPod(n.cfg.StatefulSet))
 		if err != nil {
 			return err
 		}

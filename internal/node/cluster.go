@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/ageclock"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
@@ -44,6 +45,9 @@ type cluster struct {
 	quorum     quorumWatch
 
 	clusterRetention *clusterretention.Service
+
+	// namedGroups returns the groups of a caller that a peer needs to know. It is nil if authentication is off.
+	namedGroups func(core.Caller) core.UserGroups
 
 	views      *logview.Sources
 	leadership *reads.Leadership
@@ -170,7 +174,11 @@ func (n *cluster) Call(ctx context.Context, to topology.Ordinal, name string, bo
 
 // Forward proxies a client request to a peer, on behalf of the caller in ctx.
 func (n *cluster) Forward(ctx context.Context, to topology.Ordinal, r *http.Request) (*http.Response, error) {
-	return n.gossip.Forward(ctx, to, forPeer(ctx, r))
+	caller := core.CallerFrom(ctx)
+	if n.namedGroups != nil {
+		caller.Origin.Groups = n.namedGroups(caller)
+	}
+	return n.gossip.Forward(ctx, to, forPeer(ctx, r, caller))
 }
 
 // ring implements groupadmin.Ring.

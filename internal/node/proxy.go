@@ -12,6 +12,9 @@ import (
 )
 
 // These headers carry the percent-encoded caller of a proxied request. Only the peer port reads them.
+//
+// The caller's groups follow its principal, as further values of that header. A broker that knows no groups
+// ignores those, and removes them from a client's request. It would pass on a header of their own, forged.
 const (
 	principalHeader = "Skein-Principal"
 	addrHeader      = "Skein-Client-Address"
@@ -19,14 +22,16 @@ const (
 )
 
 // forPeer returns a copy of r with the caller's principal in place of the client's credentials.
-func forPeer(ctx context.Context, r *http.Request) *http.Request {
+func forPeer(ctx context.Context, r *http.Request, c core.Caller) *http.Request {
 	r = r.Clone(ctx)
 	for _, name := range []string{"Authorization", "Proxy-Authorization", "Cookie", principalHeader, addrHeader, subjectHeader} {
 		r.Header.Del(name)
 	}
-	c := core.CallerFrom(ctx)
 	if c.Principal != "" {
 		r.Header.Set(principalHeader, url.PathEscape(c.Principal))
+		for _, group := range c.Origin.Groups.Names() {
+			r.Header.Add(principalHeader, url.PathEscape(group))
+		}
 	}
 	if c.Origin.Addr.IsValid() {
 		r.Header.Set(addrHeader, c.Origin.Addr.String())
@@ -46,8 +51,20 @@ func fromPeers(router http.Handler) http.Handler {
 			c.Principal, _ = url.PathUnescape(r.Header.Get(principalHeader)) // anonymous if malformed
 			c.Origin.Addr, _ = netip.ParseAddr(r.Header.Get(addrHeader))
 			c.Origin.Subject, _ = url.PathUnescape(r.Header.Get(subjectHeader))
+			c.Origin.Groups = groupsIn(r.Header)
 			r = r.WithContext(httpd.WithPeer(core.WithCaller(r.Context(), c), from))
 		}
 		router.ServeHTTP(w, r)
 	})
+}
+
+func groupsIn(h http.Header) core.UserGroups {
+	var names []string
+	for i, value := range h.Values(principalHeader) {
+		name, err := url.PathUnescape(value)
+		if i > 0 && err == nil {
+			names = append(names, name)
+		}
+	}
+	return core.NewUserGroups(names...)
 }

@@ -104,7 +104,8 @@ security:
     # Common name of that certificate, for issuers that require one, such as Vault.
     commonName: ""
 
-  # Let pods log in with projected service-account tokens.
+  # A service account that an ACL names can log in without these values. They make Kubernetes the only
+  # issuer, in place of settings.oidc-issuer, and an ACL for * then applies to every pod.
   serviceAccountTokens:
     enabled: false
     # From `kubectl get --raw /.well-known/openid-configuration`.
@@ -128,7 +129,8 @@ apply:
   quotas: []     # - {principal: shop, produceRate: 10MiB}
 
 storage:
-  # Volume size per broker and storage class (empty for the default). Both are immutable.
+  # Volume size per broker and storage class (empty for the default). Both are immutable,
+  # so choose a class that encrypts before you install.
   size: 20Gi
   class: ""
 

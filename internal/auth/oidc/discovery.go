@@ -17,30 +17,43 @@ import (
 
 const maxResponseBytes = 1 << 20
 
-// fetchKeys reads the discovery document and returns the entries of the key set that it points to.
+// fetchKeys returns the entries of the issuer's key set.
 func fetchKeys(ctx context.Context, cfg Config) ([]json.RawMessage, error) {
 	c, err := newClient(cfg)
 	if err != nil {
 		return nil, err
+	}
+	url, err := c.findKeys(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	var published struct{ Keys []json.RawMessage }
+	if err := c.get(ctx, url, &published); err != nil {
+		return nil, err
+	}
+	if len(published.Keys) == 0 {
+		return nil, fmt.Errorf("GET %s: the response lists no keys", url)
+	}
+	return published.Keys, nil
+}
+
+// findKeys returns the URL of the key set. It ignores the discovery document of an API server, which may
+// point to a public host that must not get the broker's token.
+func (c *client) findKeys(ctx context.Context, cfg Config) (string, error) {
+	if cfg.apiServer != "" {
+		return cfg.apiServer + "/openid/v1/jwks", nil
 	}
 	var provider struct {
 		IssuerURL string `json:"issuer"`
 		JWKSURL   string `json:"jwks_uri"`
 	}
 	if err := c.get(ctx, strings.TrimSuffix(cfg.URL, "/")+"/.well-known/openid-configuration", &provider); err != nil {
-		return nil, err
+		return "", err
 	}
 	if provider.IssuerURL != cfg.URL {
-		return nil, fmt.Errorf("oidc-issuer is %q, but the issuer calls itself %q", cfg.URL, provider.IssuerURL)
+		return "", fmt.Errorf("oidc-issuer is %q, but the issuer calls itself %q", cfg.URL, provider.IssuerURL)
 	}
-	var published struct{ Keys []json.RawMessage }
-	if err := c.get(ctx, provider.JWKSURL, &published); err != nil {
-		return nil, err
-	}
-	if len(published.Keys) == 0 {
-		return nil, fmt.Errorf("GET %s: the response lists no keys", provider.JWKSURL)
-	}
-	return published.Keys, nil
+	return provider.JWKSURL, nil
 }
 
 // client sends its token only over TLS and follows no redirects.
@@ -50,9 +63,10 @@ type client struct {
 }
 
 func newClient(cfg Config) (*client, error) {
-	c := &client{transport: http.Transport{
-		Proxy: http.ProxyFromEnvironment, DisableKeepAlives: true, TLSHandshakeTimeout: fetchTimeout,
-	}}
+	c := &client{transport: http.Transport{DisableKeepAlives: true, TLSHandshakeTimeout: fetchTimeout}}
+	if cfg.apiServer == "" {
+		c.transport.Proxy = http.ProxyFromEnvironment
+	}
 	if cfg.CAFile != "" {
 		pem, err := os.ReadFile(cfg.CAFile)
 		if err != nil {

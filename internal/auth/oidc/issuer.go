@@ -1,4 +1,4 @@
-// Package oidc verifies JWTs from one OpenID Connect issuer, such as a Kubernetes API server.
+// Package oidc verifies the JWTs of a company's OpenID Connect issuer, and those of Kubernetes.
 package oidc
 
 import (
@@ -31,8 +31,8 @@ const (
 var (
 	errNoKeys     = fmt.Errorf("%w: this broker has no current keys of the OIDC issuer", topology.ErrUnavailable)
 	errUnknownKey = fmt.Errorf("%w: the JWT's key is unknown, and this broker cannot fetch the issuer's keys right now", topology.ErrUnavailable)
-	errMalformed  = rejected("malformed", "", "is malformed, or not from the configured issuer")
-	errSignature  = rejected("signature", "", "is not signed by the configured issuer")
+	errMalformed  = rejected("malformed", "", "is malformed")
+	errSignature  = rejected("signature", "", "is not signed by its issuer")
 )
 
 var algorithms = []jose.SignatureAlgorithm{
@@ -47,9 +47,14 @@ func rejected(reason, claim, message string) error {
 // Config describes an issuer. Its files are read again for every fetch.
 type Config struct {
 	URL, Audience string
+	GroupsClaim   string // if it is empty, tokens have no groups
 	CAFile        string // replaces the system roots if set
 	TokenFile     string // bearer token for discovery and keys, if set
 	Logger        zerolog.Logger
+
+	// apiServer is the URL of a Kubernetes API server that has the keys. The issuer's own URL is then only
+	// a name, which need not be reachable.
+	apiServer string
 }
 
 // Issuer caches an issuer's keys. Forged tokens cause at most one fetch per minFetchInterval, and a
@@ -96,31 +101,51 @@ func (i *Issuer) refresh(ctx context.Context) {
 		keys, err = i.keys.Load().next(entries)
 	}
 	if keys == nil {
-		i.cfg.Logger.Warn().Err(err).Msg("failed to fetch the OIDC issuer's keys; keeping the previous ones")
+		i.cfg.Logger.Warn().Err(err).Str("issuer", i.cfg.URL).Msg("failed to fetch the OIDC issuer's keys; keeping the previous ones")
 		return
 	}
 	if err != nil {
-		i.cfg.Logger.Warn().Err(err).Msg("ignoring invalid keys of the OIDC issuer")
+		i.cfg.Logger.Warn().Err(err).Str("issuer", i.cfg.URL).Msg("ignoring invalid keys of the OIDC issuer")
 	}
 	i.keys.Store(keys)
 }
 
-// Verify checks the signature, issuer, audience and validity period, and returns when the token stops
-// being accepted. Errors match topology.ErrUnauthenticated or ErrUnavailable, and their text contains
-// nothing from the token.
-func (i *Issuer) Verify(ctx context.Context, token string) (subject string, expires time.Time, _ error) {
+// Verify checks the signature, issuer, audience and validity period. Errors match
+// topology.ErrUnauthenticated or ErrUnavailable, and their text contains nothing from the token.
+func (i *Issuer) Verify(ctx context.Context, token string) (core.VerifiedJWT, error) {
 	jws, err := jose.ParseSignedCompact(token, algorithms)
 	if err != nil {
-		return "", time.Time{}, errMalformed
+		return core.VerifiedJWT{}, errMalformed
 	}
 	// The claims come first, so that only a token that could be valid causes a fetch.
-	if subject, expires, err = i.checkClaims(jws.UnsafePayloadWithoutVerification()); err == nil {
+	payload := jws.UnsafePayloadWithoutVerification()
+	subject, expires, err := i.checkClaims(payload)
+	if err == nil {
 		err = i.checkSignature(ctx, jws)
 	}
 	if err != nil {
-		return "", time.Time{}, err
+		return core.VerifiedJWT{}, err
 	}
-	return subject, expires, nil
+	return core.VerifiedJWT{Subject: subject, Groups: i.groupsIn(payload), Expires: expires}, nil
+}
+
+// groupsIn reads a list of strings, or the single string that some issuers write for one group. Other
+// values are no error, because fewer groups only mean fewer rights.
+func (i *Issuer) groupsIn(payload []byte) (groups []string) {
+	var claims map[string]any
+	if i.cfg.GroupsClaim == "" || json.Unmarshal(payload, &claims) != nil {
+		return nil
+	}
+	values, isList := claims[i.cfg.GroupsClaim].([]any)
+	if !isList {
+		values = []any{claims[i.cfg.GroupsClaim]}
+	}
+	for _, value := range values {
+		if name, ok := value.(string); ok {
+			groups = append(groups, name)
+		}
+	}
+	return groups
 }
 
 func (i *Issuer) checkSignature(ctx context.Context, jws *jose.JSONWebSignature) error {
@@ -159,7 +184,7 @@ func (i *Issuer) checkClaims(payload []byte) (subject string, expires time.Time,
 	case errors.Join(err, errExpiry, errNotBefore) != nil:
 		err = errMalformed
 	case c.Issuer != i.cfg.URL:
-		err = &core.RejectedToken{Rejection: errMalformed, Reason: "issuer", Claim: c.Issuer}
+		err = rejected("issuer", c.Issuer, "is not from an issuer that this cluster trusts")
 	case !c.Audience.Contains(i.cfg.Audience):
 		err = rejected("audience", fmt.Sprint(c.Audience), fmt.Sprintf("is not for the audience %q", i.cfg.Audience))
 	case now.After(expires.Add(clockSkew)):

@@ -83,8 +83,8 @@ func (i *testIssuer) verify(key jose.JSONWebKey, overrides object, want error) {
 	claims := object{"iss": i.cfg.URL, "aud": "skein", "sub": "app", "exp": time.Now().Unix() + 3600}
 	maps.Copy(claims, overrides)
 	token := must(jwt.Signed(signer).Claims(claims).Serialize())
-	if subject, _, err := i.Verify(i.t.Context(), token); !errors.Is(err, want) || err == nil && subject != "app" {
-		i.t.Errorf("key %q, claims %v: got %q, %v; want error %v", key.KeyID, overrides, subject, err, want)
+	if got, err := i.Verify(i.t.Context(), token); !errors.Is(err, want) || err == nil && got.Subject != "app" {
+		i.t.Errorf("key %q, claims %v: got %q, %v; want error %v", key.KeyID, overrides, got.Subject, err, want)
 	}
 }
 

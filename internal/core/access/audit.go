@@ -23,10 +23,11 @@ const (
 type auditLog struct {
 	log                               zerolog.Logger
 	denials, anonymousDenials, logins floodLimit
+	namedGroups                       func(core.Caller) core.UserGroups
 }
 
-func newAuditLog(log zerolog.Logger) *auditLog {
-	a := &auditLog{log: log.Level(zerolog.InfoLevel)}
+func newAuditLog(log zerolog.Logger, namedGroups func(core.Caller) core.UserGroups) *auditLog {
+	a := &auditLog{log: log.Level(zerolog.InfoLevel), namedGroups: namedGroups}
 	for _, f := range []*floodLimit{&a.denials, &a.anonymousDenials, &a.logins} {
 		f.lines = rate.NewLimiter(auditLinesPerSecond, auditBurst)
 	}
@@ -56,7 +57,7 @@ func (a *auditLog) denied(c core.Caller, op core.Operation, resource core.Resour
 	if c.Principal == "" {
 		limit = &a.anonymousDenials
 	}
-	withSubject(a.warn(limit), c, name).Str("operation", string(op)).Str("resource", string(resource)).Msg("access denied")
+	a.withSubject(a.warn(limit), c, name).Str("operation", string(op)).Str("resource", string(resource)).Msg("access denied")
 }
 
 // outcomeOf omits the text of err, which may quote a secret.
@@ -72,7 +73,7 @@ func outcomeOf(err error) string {
 
 // changed records a permitted change.
 func (a *auditLog) changed(c core.Caller, action, name string, detail any, err error) {
-	e := withSubject(a.log.Info(), c, name).Str("action", action).Str("outcome", outcomeOf(err))
+	e := a.withSubject(a.log.Info(), c, name).Str("action", action).Str("outcome", outcomeOf(err))
 	if detail != nil && !errors.Is(err, topology.ErrInvalid) {
 		e.Interface("detail", detail)
 	}
@@ -100,12 +101,12 @@ func (g *Guard) LoginFailed(cr core.Credentials, cause error) {
 
 // SignedIn audits a sign-in to the console. c.Login must be set.
 func (g *Guard) SignedIn(c core.Caller) {
-	withLogin(withSubject(g.audit.log.Info(), c, ""), c.Login).Msg("signed in")
+	withLogin(g.audit.withSubject(g.audit.log.Info(), c, ""), c.Login).Msg("signed in")
 }
 
 // SignedOut audits a sign-out, with the result of revoking the session. c.Login must be set.
 func (g *Guard) SignedOut(c core.Caller, err error) {
-	withLogin(withSubject(g.audit.log.Info(), c, ""), c.Login).Str("outcome", outcomeOf(err)).Msg("signed out")
+	withLogin(g.audit.withSubject(g.audit.log.Info(), c, ""), c.Login).Str("outcome", outcomeOf(err)).Msg("signed out")
 }
 
 func withLogin(e *zerolog.Event, cr *core.Credentials) *zerolog.Event {
@@ -124,8 +125,11 @@ func withLogin(e *zerolog.Event, cr *core.Credentials) *zerolog.Event {
 	return e.Str("method", method).Str("remote", cr.RemoteAddr)
 }
 
-func withSubject(e *zerolog.Event, c core.Caller, name string) *zerolog.Event {
+func (a *auditLog) withSubject(e *zerolog.Event, c core.Caller, name string) *zerolog.Event {
 	e.Str("principal", principalOf(c))
+	if groups := a.namedGroups(c); e.Enabled() && !groups.IsZero() {
+		e.Strs("groups", groups.Names())
+	}
 	if c.Via != nil {
 		e.Int("via", int(*c.Via))
 	}

@@ -46,13 +46,15 @@ type Guard struct {
 
 // New returns a Guard. It needs no goroutine of its own.
 func New(cfg Config) *Guard {
-	return &Guard{
-		cfg: cfg, audit: newAuditLog(cfg.Audit),
+	g := &Guard{
+		cfg:      cfg,
 		produced: byteMeter{name: "produce quota", buckets: map[string]*rate.Limiter{}},
 		fetched:  byteMeter{name: "fetch quota", buckets: map[string]*rate.Limiter{}},
 		feeds:    byteMeter{buckets: map[string]*rate.Limiter{}},
 		conns:    connCounter{pool: cfg.Connections, open: map[string]map[core.Conn]fair.Lease{}},
 	}
+	g.audit = newAuditLog(cfg.Audit, g.NamedGroups)
+	return g
 }
 
 // Wrap returns b with every operation checked.
@@ -174,19 +176,27 @@ func (g *Guard) grantsOf(c core.Caller) (grants, error) {
 	if c.Principal == core.Superuser { // needs no policy, so that it can recover a lost quorum
 		return grants{superuser: true}, nil
 	}
-	p, err := g.cfg.Policy()
-	if err != nil || p == nil {
-		return grants{}, errNoPolicy
-	}
-	x := g.index.Load()
-	if x == nil || x.source != p {
-		x = g.reindex(p)
+	x, err := g.currentIndex()
+	if err != nil {
+		return grants{}, err
 	}
 	gr := x.grantsOf(principalOf(c), c.Origin)
 	if c.Via != nil {
 		gr.quota = core.Quota{}
 	}
 	return gr, nil
+}
+
+func (g *Guard) currentIndex() (*index, error) {
+	p, err := g.cfg.Policy()
+	if err != nil || p == nil {
+		return nil, errNoPolicy
+	}
+	x := g.index.Load()
+	if x == nil || x.source != p {
+		x = g.reindex(p)
+	}
+	return x, nil
 }
 
 func (g *Guard) reindex(p *core.Policy) *index {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"net/netip"
 	"slices"
+	"strings"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -159,10 +160,12 @@ type index struct {
 	networks map[string][]netip.Prefix // of each principal's scopes
 	quotas   map[string]core.Quota
 	reserved rules // the ACLs of all principals for schedules
+	groups   *groupIndex
 }
 
 func newIndex(p *core.Policy) *index {
 	x := &index{source: p, rules: map[scope]rules{}, networks: map[string][]netip.Prefix{}, quotas: map[string]core.Quota{}, reserved: rules{}}
+	x.groups = &groupIndex{acls: map[string][]core.ACL{}}
 	for _, acl := range p.ACLs {
 		s := scope{principal: acl.Principal}
 		if acl.Host != "" {
@@ -178,6 +181,9 @@ func newIndex(p *core.Policy) *index {
 		if acl.Resource == core.ResourceSchedule {
 			x.reserved.add(acl)
 		}
+		if name, isGroup := strings.CutPrefix(acl.Principal, core.GroupPrefix); isGroup {
+			x.groups.acls[name] = append(x.groups.acls[name], acl)
+		}
 	}
 	for _, q := range p.Quotas {
 		x.quotas[q.Principal] = q
@@ -191,6 +197,11 @@ func (x *index) grantsOf(principal string, from core.Origin) grants {
 	if principal != core.Anonymous {
 		gr.shared = x.rules[scope{principal: core.AnyPrincipal}]
 		x.addHostRules(&gr, core.AnyPrincipal, from.Addr)
+	}
+	member := x.groups.membershipOf(from.Groups)
+	gr.ofGroups = member.anyHost
+	for _, group := range member.withHosts {
+		x.addHostRules(&gr, group, from.Addr)
 	}
 	quota, hasQuota := x.quotas[principal]
 	if from.Subject != "" {
@@ -228,6 +239,7 @@ func (x *index) addHostRules(gr *grants, principal string, addr netip.Addr) {
 type grants struct {
 	superuser   bool
 	own, shared rules
+	ofGroups    rules   // for the caller's user groups
 	narrow      []rules // for the caller's host or certificate subject
 	denying     []rules // only their denies count
 	reserved    rules   // as in index
@@ -258,6 +270,7 @@ func (gr *grants) on(resource core.ResourceType, name string) opSet {
 
 func (gr *grants) match(resource core.ResourceType, name string) effect {
 	e := gr.own[resource].match(name).plus(gr.shared[resource].match(name))
+	e = e.plus(gr.ofGroups[resource].match(name))
 	for _, r := range gr.narrow {
 		e = e.plus(r[resource].match(name))
 	}
@@ -270,7 +283,7 @@ func (gr *grants) match(resource core.ResourceType, name string) effect {
 // covers reports whether any of the ACLs is for a type of resource.
 func (gr *grants) covers(resource core.ResourceType) bool {
 	has := func(r rules) bool { return r[resource] != nil }
-	return has(gr.own) || has(gr.shared) || slices.ContainsFunc(gr.narrow, has)
+	return has(gr.own) || has(gr.shared) || has(gr.ofGroups) || slices.ContainsFunc(gr.narrow, has)
 }
 
 // mayNameSchedule reports whether the caller may set a schedule with this name. A name is free for

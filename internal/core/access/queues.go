@@ -105,7 +105,10 @@ func (w queues) authorizeTopics(ctx context.Context, c core.Caller, r *core.Queu
 	if !redirects && q.Push == "" {
 		return nil // each worker needs read itself
 	}
-	return w.g.authorizeSources(c, r.Name, q.Topics)
+	if err := w.g.authorizeSources(c, r.Name, q.Topics); err != nil || push == "" {
+		return err
+	}
+	return w.g.authorizePushOwner(c, r.Name, slices.Concat(named, q.Topics))
 }
 
 func (w queues) DeleteQueue(ctx context.Context, c core.Caller, name string) error {

@@ -132,6 +132,9 @@ func (s schedules) PutSchedule(ctx context.Context, c core.Caller, r core.Schedu
 	if err != nil {
 		return status, false, err
 	}
+	if err := s.g.requireOwn(c, "a schedule", core.OpWrite, core.ResourceTopic, r.Definition.Topic); err != nil {
+		return status, false, err
+	}
 	if !gr.mayNameSchedule(r.Name) {
 		return status, false, s.g.deny(c, core.OpWrite, core.ResourceSchedule, r.Name)
 	}

@@ -86,6 +86,12 @@ func (w securityAdmin) CreateFeedToken(ctx context.Context, c core.Caller, scope
 		return core.FeedToken{}, err
 	}
 	scope.TopicID = t.ID
+	if !c.Origin.Groups.IsZero() { // the token carries them, and its holder can read it
+		c.Origin.Groups, err = w.g.readersAmong(c, scope.Topic)
+		if err != nil {
+			return core.FeedToken{}, err
+		}
+	}
 	return w.next.CreateFeedToken(ctx, c, scope, ttl)
 }
 

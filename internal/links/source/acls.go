@@ -113,9 +113,11 @@ func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL,
 	}
 	const anyone = "User:*"
 	users, distrusted := map[string]bool{}, map[string]bool{}
+	hasGroups := false
 	for _, b := range all {
 		if b.PermissionType == kmsg.ACLPermissionTypeAllow {
 			users[b.Principal] = users[b.Principal] || mirrored(b)
+			hasGroups = hasGroups || d.skein && isUserGroup(b.Principal)
 		} else if _, err := convert(b); err != nil {
 			distrusted[b.Principal] = true
 			distrusted[anyone] = true // its allows include this principal
@@ -126,7 +128,9 @@ func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL,
 	_, public := users[anyone] // an allow for everyone needs every deny that limits it
 	for _, b := range all {
 		allow := b.PermissionType == kmsg.ACLPermissionTypeAllow
-		relevant := users[b.Principal] || users[anyone] || b.Principal == anyone
+		// A person has the ACLs of several principals, and only tokens show which belong together.
+		mayCombine := hasGroups && (isUserGroup(b.Principal) || strings.HasPrefix(b.Principal, core.OIDCPrefix))
+		relevant := users[b.Principal] || users[anyone] || b.Principal == anyone || mayCombine
 		if allow && (!relevant || b.ResourceType == kmsg.ACLResourceTypeTopic && !mirrored(b)) {
 			continue
 		}
@@ -135,6 +139,8 @@ func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL,
 		case err == nil && !allow && !relevant && !public:
 			continue
 		case err != nil || !allow:
+		case isUserGroup(b.Principal) && !d.skein:
+			err = errors.New("the group may have other members here")
 		case distrusted[b.Principal] || distrusted[""]:
 			err = errors.New("a deny that may apply to the principal cannot be copied")
 		case b.ResourceType == kmsg.ACLResourceTypeCluster && b.Operation != kmsg.ACLOperationIdempotentWrite:
@@ -147,3 +153,5 @@ func (d *Description) selectACLs(all []binding, convert func(binding) (core.ACL,
 		}
 	}
 }
+
+func isUserGroup(principal string) bool { return strings.HasPrefix(principal, core.GroupPrefix) }

@@ -179,3 +179,24 @@ func TestUndescribedTopicHasAProblem(t *testing.T) {
 		t.Errorf("problems: %q", d.Problems)
 	}
 }
+
+func TestACLsOfUserGroups(t *testing.T) {
+	const topic, group, allow, deny = kmsg.ACLResourceTypeTopic, kmsg.ACLResourceTypeGroup, kmsg.ACLPermissionTypeAllow, kmsg.ACLPermissionTypeDeny
+	all := []binding{
+		{Principal: "Group:analysts", ResourceType: topic, ResourceName: "t", PermissionType: allow},
+		{Principal: "Group:staff", ResourceType: group, ResourceName: "g", PermissionType: allow},
+		{Principal: "Group:staff", ResourceType: topic, ResourceName: "other", PermissionType: allow},
+		{Principal: "OIDC:eve", ResourceType: topic, ResourceName: "t", PermissionType: deny},
+	}
+	for fromSkein, want := range map[bool][]string{true: {"Group:analysts t", "Group:staff g", "OIDC:eve t"}, false: nil} {
+		d := &Description{Document: manifest.Document{Topics: []manifest.Topic{{Name: "t"}}}, skein: fromSkein}
+		d.selectACLs(all, func(b binding) (core.ACL, error) { return core.ACL{Name: b.Principal + " " + b.ResourceName}, nil })
+		var got []string
+		for _, a := range d.Accounts.ACLs {
+			got = append(got, a.Name)
+		}
+		if !slices.Equal(got, want) {
+			t.Errorf("from Skein %t: copied %q, want %q", fromSkein, got, want)
+		}
+	}
+}

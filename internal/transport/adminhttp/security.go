@@ -17,7 +17,16 @@ import (
 )
 
 func whoami(w http.ResponseWriter, r *http.Request) error {
-	return httpd.Respond(w, map[string]string{"principal": cmp.Or(httpd.CallerOf(r).Principal, core.Anonymous)}, nil)
+	caller := httpd.CallerOf(r)
+	var identity struct {
+		Principal string   `json:"principal"`
+		Groups    []string `json:"groups,omitzero"` // also if a JWT has none
+	}
+	identity.Principal = cmp.Or(caller.Principal, core.Anonymous)
+	if strings.HasPrefix(caller.Principal, core.OIDCPrefix) {
+		identity.Groups = append([]string{}, caller.Origin.Groups.Names()...)
+	}
+	return httpd.Respond(w, identity, nil)
 }
 
 // readSecretJSON is httpd.ReadJSON for a body with a secret, which most errors could quote. It describes

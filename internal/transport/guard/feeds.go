@@ -43,6 +43,7 @@ func (g *Guard) admitFeed(c core.Caller, cr core.Credentials, topic string) (cor
 	c.Principal = grant.Principal
 	c.Origin = originOf(cr, c.Origin)
 	c.Origin.Subject = grant.Subject
+	c.Origin.Groups = grant.Groups
 	c.Feed = &grant.FeedScope
 	return c, g.Authorizer.Authorize(c, core.OpRead, core.ResourceTopic, topic)
 }

@@ -10,6 +10,7 @@ import (
 	"errors"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/certs"
@@ -50,6 +51,9 @@ func (g *Guard) Admit(ctx context.Context, c core.Caller, cr core.Credentials, p
 		return c, err
 	}
 	c.Origin = originOf(cr, c.Origin)
+	if strings.HasPrefix(c.Principal, core.OIDCPrefix) {
+		c.Origin.Groups = g.Authenticator.Groups(cr)
+	}
 	if err := g.Authorizer.AdmitConn(c); err != nil {
 		return c, err
 	}

@@ -33,6 +33,8 @@ func (e expiring) AccessKeyOwner(string) (string, error) { return "", core.ErrBa
 
 func (e expiring) Expiry(core.Credentials) time.Time { return e.deadline }
 
+func (expiring) Groups(core.Credentials) core.UserGroups { return core.UserGroups{} }
+
 func (expiring) AdmitConn(core.Caller) error         { return nil }
 func (expiring) LoginFailed(core.Credentials, error) {}
 

@@ -61,7 +61,8 @@ func (r *router) relay(ctx context.Context, h header, prefix []byte, size int) (
 	if err != nil {
 		return false, err
 	}
-	if t := r.tunnel; t != nil && t.to != to {
+	// A renewed token may have other groups than the one that opened the tunnel.
+	if t := r.tunnel; t != nil && (t.to != to || t.groups != r.c.session.caller.Origin.Groups) {
 		if err := t.awaitResponses(r.c.reading); err != nil {
 			return false, err
 		}

@@ -16,6 +16,7 @@ import (
 type relayedClient struct {
 	Principal       string         `json:"principal,omitempty"`
 	Subject         string         `json:"subject,omitempty"`
+	Groups          []string       `json:"groups,omitempty"` // all, because the ACLs may change while the tunnel lasts
 	Address         netip.AddrPort `json:"address"`
 	Software        string         `json:"software,omitempty"`
 	SoftwareVersion string         `json:"softwareVersion,omitempty"`
@@ -23,11 +24,12 @@ type relayedClient struct {
 
 func describeClient(s *session) relayedClient {
 	address, _ := netip.ParseAddrPort(s.remoteAddr.String())
-	return relayedClient{s.caller.Principal, s.caller.Origin.Subject, address, s.software, s.softwareVersion}
+	origin := s.caller.Origin
+	return relayedClient{s.caller.Principal, origin.Subject, origin.Groups.Names(), address, s.software, s.softwareVersion}
 }
 
 func (r relayedClient) session(conn core.Conn) session {
-	origin := core.Origin{Addr: r.Address.Addr().Unmap().WithZone(""), Subject: r.Subject}
+	origin := core.Origin{Addr: r.Address.Addr().Unmap().WithZone(""), Subject: r.Subject, Groups: core.NewUserGroups(r.Groups...)}
 	return session{
 		caller: core.Caller{Principal: r.Principal, Origin: origin, Conn: conn}, remoteAddr: net.TCPAddrFromAddrPort(r.Address),
 		software: r.Software, softwareVersion: r.SoftwareVersion, relayed: true, login: login{done: true},

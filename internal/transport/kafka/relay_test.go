@@ -223,7 +223,7 @@ func TestN4RelayKeepsTheClientsIdentity(t *testing.T) {
 	address := netip.MustParseAddrPort("192.0.2.1:4000")
 	want := session{
 		caller: core.Caller{
-			Principal: "shop", Origin: core.Origin{Addr: address.Addr(), Subject: "CN=shop"},
+			Principal: "shop", Origin: core.Origin{Addr: address.Addr(), Subject: "CN=shop", Groups: core.NewUserGroups("a", "b")},
 			Login: &core.Credentials{Password: "secret"},
 		},
 		remoteAddr: net.TCPAddrFromAddrPort(address), software: "librdkafka", softwareVersion: "2.0.2",

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
@@ -29,10 +30,11 @@ var errTunnelEnded = fmt.Errorf("%w: the relay has ended", errReconnect)
 
 // tunnel carries the requests of one client connection to another broker.
 type tunnel struct {
-	to    topology.Ordinal
-	nc    net.Conn
-	in    *bufio.Reader // reads nc
-	close func()        // call it once
+	to     topology.Ordinal
+	groups core.UserGroups // of the client, as the target knows them
+	nc     net.Conn
+	in     *bufio.Reader // reads nc
+	close  func()        // call it once
 
 	pending   atomic.Int32  // requests whose response has not been sent to the client
 	idle      chan struct{} // signals that pending has reached 0
@@ -54,7 +56,7 @@ func (s *Server) openTunnel(ctx context.Context, to topology.Ordinal, client *se
 	}
 	m.relaysOut.Inc()
 	ctx, cancel := context.WithCancel(ctx)
-	t := &tunnel{to: to, idle: make(chan struct{}, 1), ended: make(chan struct{}), close: func() {
+	t := &tunnel{to: to, groups: client.caller.Origin.Groups, idle: make(chan struct{}, 1), ended: make(chan struct{}), close: func() {
 		cancel()
 		m.relaysOut.Dec()
 		s.cfg.ConnLimit.Leave()
