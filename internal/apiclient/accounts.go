@@ -12,10 +12,21 @@ import (
 	"github.com/skeinmq/skein/internal/core"
 )
 
+// Identity is what a client authenticates as.
+type Identity struct {
+	Principal string
+	Groups    []string // nil unless the credentials are a JWT
+}
+
+// Identity returns the client's identity.
+func (c *Client) Identity(ctx context.Context) (Identity, json.RawMessage, error) {
+	return getRaw[Identity](ctx, c, "/v1/whoami")
+}
+
 // WhoAmI returns the principal that the client authenticates as.
 func (c *Client) WhoAmI(ctx context.Context) (string, error) {
-	v, err := get[struct{ Principal string }](ctx, c, "/v1/whoami")
-	return v.Principal, err
+	identity, _, err := c.Identity(ctx)
+	return identity.Principal, err
 }
 
 // Users lists the users.

@@ -18,7 +18,8 @@ import (
 func (a commands) aclsCommand() *cobra.Command {
 	return command.Group("acls", "Manage access control lists",
 		`An operation needs a matching allow and no matching deny. A PRINCIPAL is a user name,
-Cert:NAME, OIDC:SUBJECT, ANONYMOUS, or '*' for everyone who is authenticated.`,
+Cert:NAME, OIDC:SUBJECT, Group:NAME for the members of a group at your identity provider,
+ANONYMOUS, or '*' for everyone who is authenticated. A group cannot be denied.`,
 		command.List(a.conn, "acls", (*apiclient.Client).ACLs, aclTable),
 		a.aclChangeCommand("add", "Allow or deny operations", (*apiclient.Client).AddACLs),
 		a.aclChangeCommand("remove", "Remove the ACLs that the same flags added", (*apiclient.Client).RemoveACLs))
@@ -36,7 +37,7 @@ func ParsePrincipal(arg string) string {
 		return core.Anonymous
 	}
 	kind, name, _ := strings.Cut(arg, ":")
-	if kind, err := units.ParseEnum(kind, "User", "Cert", "OIDC"); err == nil {
+	if kind, err := units.ParseEnum(kind, "User", "Cert", "OIDC", "Group"); err == nil {
 		return kind + ":" + name
 	}
 	return arg

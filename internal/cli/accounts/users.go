@@ -16,19 +16,33 @@ import (
 )
 
 func (a commands) whoamiCommand() *cobra.Command {
-	return &cobra.Command{
+	c := &cobra.Command{
 		Use: "whoami", Short: "Print the principal that your credentials identify",
-		Example: `  broker whoami --context prod`,
+		Long:    "Print the principal that your credentials identify. The groups of a JWT follow on stderr, as ACLs name them.",
+		Example: "  broker whoami --context prod\n  broker whoami --token-file ann.token --json",
 		Args:    cobra.NoArgs,
-		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			principal, err := client.WhoAmI(ctx)
-			if err != nil {
-				return command.Explain(err, "whoami")
-			}
-			_, err = fmt.Fprintln(a.Out, principal)
-			return err
-		}),
 	}
+	asJSON := c.Flags().Bool("json", false, "print JSON")
+	c.RunE = a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
+		identity, raw, err := client.Identity(ctx)
+		if err != nil {
+			return command.Explain(err, "whoami")
+		}
+		if *asJSON {
+			return a.PrintJSON(raw)
+		}
+		if _, err := fmt.Fprintln(a.Out, identity.Principal); err != nil {
+			return err
+		}
+		for _, group := range identity.Groups {
+			a.Notef("%s%s", core.GroupPrefix, group)
+		}
+		if identity.Groups != nil && len(identity.Groups) == 0 {
+			a.Notef("This token has no groups. They come only from the claim that oidc-groups-claim names, and never from Kubernetes.")
+		}
+		return nil
+	})
+	return c
 }
 
 func (a commands) usersCommand() *cobra.Command {

@@ -182,7 +182,7 @@ func (p *planner) checkACLs(diff aclDiff, result *core.Policy) error {
 			return err
 		}
 	}
-	if diff.mayLockOut(p.accounts.caller, result) {
+	if diff.mayLockOut(p.accounts.caller, p.accounts.groups, result) {
 		return fmt.Errorf("you are %s, and could lose alter on the cluster, which managing ACLs needs; "+
 			"keep that permission for all hosts, or apply the file as admin", p.accounts.caller)
 	}
@@ -191,10 +191,12 @@ func (p *planner) checkACLs(diff aclDiff, result *core.Policy) error {
 
 // mayLockOut reports whether d could end the caller's permission to manage ACLs. The address and the
 // certificate subject that the broker sees are unknown here, so ACLs for those do not count as keeping it.
-func (d aclDiff) mayLockOut(caller string, result *core.Policy) bool {
+func (d aclDiff) mayLockOut(caller string, groups []string, result *core.Policy) bool {
 	concernsCaller := func(acl core.ACL) bool {
 		mayBeOwnSubject := strings.HasPrefix(caller, "Cert:") && strings.Contains(acl.Principal, "=")
-		matches := acl.Principal == caller || acl.Principal == core.AnyPrincipal || mayBeOwnSubject
+		group, isGroup := strings.CutPrefix(acl.Principal, core.GroupPrefix)
+		isOwnGroup := isGroup && slices.Contains(groups, group)
+		matches := acl.Principal == caller || acl.Principal == core.AnyPrincipal || mayBeOwnSubject || isOwnGroup
 		coversAlter := acl.Operation == core.OpAlter || acl.Operation == core.OpAll
 		return matches && coversAlter && acl.Resource == core.ResourceCluster
 	}
@@ -203,7 +205,8 @@ func (d aclDiff) mayLockOut(caller string, result *core.Policy) bool {
 		return false
 	}
 	guard := access.New(access.Config{Policy: func() (*core.Policy, error) { return result, nil }, Audit: zerolog.Nop()})
-	return !guard.Permits(core.Caller{Principal: caller}, core.OpAlter, core.ResourceCluster, "")
+	origin := core.Origin{Groups: core.NewUserGroups(groups...)}
+	return !guard.Permits(core.Caller{Principal: caller, Origin: origin}, core.OpAlter, core.ResourceCluster, "")
 }
 
 // writeACLs orders its requests so that every intermediate state is safe. An operation that both the

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/skeinmq/skein/internal/auth"
 	"github.com/skeinmq/skein/internal/base/units"
 	"github.com/skeinmq/skein/internal/cli/yamlfile"
 	"github.com/skeinmq/skein/internal/core"
@@ -22,6 +23,7 @@ func (cfg *config) parseQuota(m *yamlfile.Mapping) {
 		FetchBytesPerSecond:   yamlfile.Parsed(m, "fetchRate", parseByteRate),
 		Connections:           yamlfile.Parsed(m, "connections", parseConnections),
 	}
+	m.Check("principal", auth.CheckQuotaPrincipal(limits.Principal))
 	cfg.quotas = append(cfg.quotas, quota{cfg.define(m, kindQuota, limits.Principal), limits})
 }
 

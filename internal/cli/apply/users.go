@@ -56,7 +56,8 @@ func parsePrincipal(m *yamlfile.Mapping) string {
 
 // accountState is the cluster's accounts at the start of a plan.
 type accountState struct {
-	caller string // the principal that runs the command
+	caller string   // the principal that runs the command
+	groups []string // of the caller
 	users  []core.UserInfo
 	tokens []core.TokenInfo
 	acls   []core.ACL
@@ -74,10 +75,12 @@ func (p *planner) loadAccounts(ctx context.Context) (err error) {
 	if len(p.cfg.users)+len(p.cfg.tokens)+len(p.cfg.acls)+len(p.cfg.quotas) == 0 {
 		return nil
 	}
-	p.accounts.caller, err = p.client.WhoAmI(ctx)
+	identity, _, err := p.client.Identity(ctx)
 	if err != nil {
 		return err
 	}
+	p.accounts.caller = identity.Principal
+	p.accounts.groups = identity.Groups
 	p.accounts.users, _, err = p.client.Users(ctx)
 	if err != nil {
 		return err
