@@ -72,7 +72,17 @@ func usesTLS(r *http.Request) bool {
 	return httpd.ConnOf(r.Context()).Encrypted() || strings.HasPrefix(r.Header.Get("X-Forwarded-Proto"), "https")
 }
 
-func showSignIn(*request) (any, error) { return struct{}{}, nil }
+// showSignIn says why the token of an authenticating proxy is rejected, which has led the browser here.
+func showSignIn(r *request) (any, error) {
+	cr, _ := guard.ParseAuthorization(core.Credentials{}, r.in.Header.Get("Authorization"))
+	if r.Guard == nil || cr.Token == "" {
+		return struct{}{}, nil
+	}
+	return struct{}{}, admit(r, cr)
+}
+
+// HasSession reports whether the caller has signed in here. Signing out would not end a proxy's login.
+func (r *request) HasSession() bool { return sessionOf(r) != "" }
 
 func signIn(r *request) (string, error) {
 	form := r.in.PostForm
