@@ -144,22 +144,33 @@ func (n *Node) prepare(i int, o *harness.Options) {
 		n.addresses[p.Metadata.UID] = n.Cluster.Net.Readdress(n.t, i, Most+1+len(n.addresses))
 	}
 	o.Host, o.Binary = n.addresses[p.Metadata.UID], n.images[p.Spec.Containers[0].Image]
+	env := p.mount(n.t, n.Plane, mounts, o.Host)
+	maps.Copy(env, n.env)
+	harness.Pod{Name: p.Metadata.Name, Account: n.account, Resolv: n.dns.resolvConf, APIHost: n.Plane.host, APIPort: n.Plane.port}.Become(o, env)
+}
+
+// mount writes the Secrets of a pod into the directory mounts, and returns its environment.
+func (p *pod) mount(t testing.TB, plane *Plane, mounts, ip string) map[string]string {
+	check := func(err error) {
+		if err != nil {
+			t.Errorf("the node: %v", err)
+		}
+	}
 	for _, v := range p.Spec.Volumes {
 		if v.Secret.SecretName != "" {
-			n.must(os.MkdirAll(filepath.Join(mounts, v.Name), 0o700))
-			for name, content := range n.Plane.secret(n.t, v.Secret.SecretName) {
-				n.must(os.WriteFile(filepath.Join(mounts, v.Name, name), content, 0o600))
+			check(os.MkdirAll(filepath.Join(mounts, v.Name), 0o700))
+			for name, content := range plane.secret(t, v.Secret.SecretName) {
+				check(os.WriteFile(filepath.Join(mounts, v.Name, name), content, 0o600))
 			}
 		}
 	}
 	env := map[string]string{}
 	for _, e := range p.Spec.Containers[0].Env {
 		if env[e.Name] = strings.Replace(e.Value, "/etc/skein", mounts, 1); e.ValueFrom.FieldRef.FieldPath == "status.podIP" {
-			env[e.Name] = o.Host
+			env[e.Name] = ip
 		}
 	}
-	maps.Copy(env, n.env)
-	harness.Pod{Name: p.Metadata.Name, Account: n.account, Resolv: n.dns.resolvConf, APIHost: n.Plane.host, APIPort: n.Plane.port}.Become(o, env)
+	return env
 }
 
 func (n *Node) address(p *pod) string {
