@@ -1953,6 +1953,8 @@ paths:
       operationId: listTopics
       tags: [topics]
       summary: List topics in name order, excluding internal topics.
+      parameters:
+        - { name: usage, in: query, description: Add each topic's `usage`., schema: { type: boolean } }
       responses:
         "200":
           description: The topics.
@@ -5213,7 +5215,7 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     DiskFull:
-      description: Free disk space is below the reserve. The request had no effect; retry when space is available.
+      description: A disk is full, or the topic takes too much space. The request had no effect; retry when space is available.
       headers:
         Retry-After: { $ref: "#/components/headers/RetryAfter" }
         Skein-Reason: { $ref: "#/components/headers/Reason" }
@@ -5800,6 +5802,13 @@ components:
         id: { $ref: "#/components/schemas/UUID" }
         partitions: { type: integer, minimum: 1 }
         initialPartitions: { type: integer, minimum: 1, description: "The count at creation, if partitions were added." }
+        usage:
+          type: object
+          description: Only in a list that asks for it, and absent if the leader of some partition has not responded.
+          required: [bytes, recordsPerSecond]
+          properties:
+            bytes: { type: integer, format: int64, description: "One copy on the brokers' disks, without the archive." }
+            recordsPerSecond: { type: number, description: Written over the last minute. }
         growths:
           type: array
           description: When partitions were added, oldest first. Holds the first and the latest 63.
@@ -6290,7 +6299,7 @@ components:
             limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `maxPerKey`, `maxRate`, `entries` or `queue-memory`." }
             retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
             compacted: { type: boolean, description: "The topic is compacted, which deletes a job when a later one has its key. Set its `cleanupPolicy` to `delete`." }
-            backlogFull: { type: boolean, description: "Producers get 507, because the records from `start` on exceed `retentionBytes`, or have expired while disk space is short." }
+            backlogFull: { type: boolean, description: "Producers get 507, because the records from `start` on exceed `retentionBytes`, or the queue's jobs or dead letters take too much of a disk." }
             lastReceive: { $ref: "#/components/schemas/Time" }
             oldestLease:
               type: object

@@ -14,6 +14,25 @@ func (c *Client) Topics(ctx context.Context) ([]core.TopicInfo, json.RawMessage,
 	return list.Topics, raw, err
 }
 
+// ListedTopic is a topic with its size and write rate.
+type ListedTopic struct {
+	core.TopicInfo
+	Usage *struct { // nil if it is unknown
+		Bytes            int64
+		RecordsPerSecond float64
+	}
+}
+
+// TopicsWithUsage is like Topics, but the broker asks all leaders for the topics' usage.
+func (c *Client) TopicsWithUsage(ctx context.Context) ([]ListedTopic, json.RawMessage, error) {
+	type response struct{ Topics []ListedTopic }
+	list, raw, err := getRaw[response](ctx, c, "/v1/topics?usage=true")
+	if StatusOf(err) == http.StatusBadRequest { // during an upgrade, from a broker that lacks the parameter
+		list, raw, err = getRaw[response](ctx, c, "/v1/topics")
+	}
+	return list.Topics, raw, err
+}
+
 // Topic describes a topic and its partitions.
 func (c *Client) Topic(ctx context.Context, name string) (core.TopicInfo, json.RawMessage, error) {
 	return getRaw[core.TopicInfo](ctx, c, "/v1/topics/"+url.PathEscape(name))

@@ -11,6 +11,7 @@ import (
 	"net/http/httputil"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 	"time"
@@ -40,7 +41,8 @@ func TestSlipsChangeNothing(t *testing.T) {
 	mustRun(t, b, "", "topics", "create", "wide", "--partitions", "12")
 	mustRun(t, b, "", "groups", "seek", "billing", "--topic", "orders", "--to", "1")
 	state := func() string {
-		return mustRun(t, b, "", "topics", "list", "--json") + mustRun(t, b, "", "consume", "orders") + mustRun(t, b, "", "groups", "list") +
+		topics := regexp.MustCompile(`"recordsPerSecond": ?[\d.]+`).ReplaceAllString(mustRun(t, b, "", "topics", "list", "--json"), "") // it decays
+		return topics + mustRun(t, b, "", "consume", "orders") + mustRun(t, b, "", "groups", "list") +
 			mustRun(t, b, "", "groups", "config", "billing")
 	}
 	before := state()

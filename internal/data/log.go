@@ -40,6 +40,7 @@ type log struct {
 	newest     int64           // append time of the last batch, ms
 	bytes      int64           // of all segments; see grow
 	hole       int64           // deallocated part of bytes; see trimmedStart
+	written    int64           // bytes appended in this run
 	reclaimed  topology.Offset // start for which retention.reclaim has nothing left to do
 	segCount   int32
 	last       checkpoint.Tail
@@ -121,6 +122,7 @@ func (l *log) publish(seg *segment.Segment, h recordbatch.Header, pos int64) {
 	l.newest = h.AppendTime()
 	l.native.add(h, l.rewrites)
 	end := pos + int64(h.Size())
+	l.written += int64(h.Size())
 	l.grow(max(0, end-seg.Size))
 	seg.Size = max(seg.Size, end)
 	l.end = max(l.end, h.Next())

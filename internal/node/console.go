@@ -6,8 +6,6 @@ import (
 	"runtime"
 	"slices"
 
-	"github.com/google/uuid"
-
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
@@ -31,10 +29,7 @@ func (n *node) withConsole(api http.Handler) http.Handler {
 	})
 	cfg.Connections = atAllBrokers(n, connections)
 	cfg.ProduceWarning = n.produceWarnings.Latest
-	usage := call.NewQuery(n.calls, "console/topics", n.leadership, call.Lease, n.admin.TopicUsage)
-	cfg.TopicUsage = func(ctx context.Context) []call.Part[map[uuid.UUID]topology.TopicUsage] {
-		return usage.Gather(ctx, call.All, call.None{}, 0).Parts
-	}
+	cfg.TopicUsage = n.topicUsage
 	if n.cfg.SchemaRegistry.URL == "" {
 		cfg.Registrar = n.schemas
 	}

@@ -174,10 +174,13 @@ func (n *logs) makeTxnLogs() error {
 }
 
 func (n *logs) makeArchiver() (err error) {
-	n.diskPressure = diskpressure.New(diskpressure.Config{Disk: n.store, Calls: n.calls, Live: n.Live, Route: n.owner.Route})
+	n.diskPressure = diskpressure.New(diskpressure.Config{
+		Self: n.members.Self(), Disk: n.store, Topics: n.catalogue, Calls: n.calls, Live: n.Live, Ring: n.owner,
+	})
+	n.registry.MustRegister(n.diskPressure)
 	n.archiveLogs = archiveview.New(archiveview.Config{
 		Views: n.views, Topics: n.catalogue, Owner: n.owner, Writer: n.coalescer, Transactions: n.txnLogs, Calls: n.calls,
-		Live: n.Live, Replicas: n.Replicas, IsShort: n.diskPressure.IsShort,
+		Live: n.Live, Replicas: n.Replicas, IsFilling: n.diskPressure.IsFilling,
 		ConfirmLed: n.leadership.ConfirmLed, AdvanceStart: n.starts.Advance, IdempotencyWindow: n.cfg.IdempotencyWindow,
 		Incomplete: n.replica.IncompleteLogs, BeforeRetain: n.retention.RetentionLimit, KeepSharedKeys: n.keepSharedKeys,
 	})

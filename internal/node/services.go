@@ -109,7 +109,7 @@ func (n *services) makeProducer() (err error) {
 		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {
 			return n.queues.Leader.AdmitRecords(&t, p, finishing)
 		},
-		CheckSpace: func(log topology.LogID) error { return n.queues.Leader.CheckSpace(log) },
+		CheckSpace: n.diskPressure.CheckSpace,
 		JobRetention: func(ctx context.Context, t *topology.Topic) (core.TopicRetention, error) {
 			return n.jobs.RecentRetention(ctx, t)
 		},
@@ -189,7 +189,7 @@ func (n *services) makeQueues() error {
 		MaxJobWaits:  max(1, n.files.connections(n.cfg.MaxConnections)/2), // each takes a connection
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
-		IsFull:       n.isFull, IsShort: n.diskPressure.IsShort, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
+		IsFull:       n.isFull, Space: n.diskPressure, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		Broker:    func() core.Broker { return n.core },

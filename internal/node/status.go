@@ -136,7 +136,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 		DecidedEnd:      n.views.Led().DecidedEnd,
 		Others:          n.peerStatuses,
 		DialError:       n.gossip.DialError,
-		Troubles:        func() []topology.Trouble { return append(n.troubles(), n.queues.Leader.Troubles()...) },
+		Troubles:        func() []topology.Trouble { return append(n.troubles(), n.diskPressure.Troubles()...) },
 		Impairments:     n.impairments,
 		Stalling:        n.stalling,
 		Ends:            n.consumers.Admin.Ends,

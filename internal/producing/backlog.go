@@ -8,8 +8,9 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 )
 
-// checkBacklog returns topology.ErrBacklogFull if unsettled jobs fill a partition that this broker leads (Q10).
-// A mirror or a restore takes all that its source holds.
+// checkBacklog returns an error that matches topology.ErrDiskFull if a partition that this broker leads
+// takes too much space, of its disks or of its retentionBytes (Q10). A mirror or a restore takes all that
+// its source holds.
 func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition, finishing bool) error {
 	if t.Import.Closed() {
 		return nil

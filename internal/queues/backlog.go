@@ -3,49 +3,40 @@ package queues
 import (
 	"context"
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
+	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/queues/ledger"
 )
 
-// Retention that waits must not fill the disks (Q10). A leader therefore rejects the records of a partition
-// in these cases, and takes those of all others:
-//
-//   - Retention waits for a queue there, and a replica is short of space.
-//   - A replica is short of space, and a queue there is turning its jobs into letters that never expire.
-//   - The topic has retainUnsettled, and the records from the floor on exceed its retentionBytes.
-
-// heldLog is a partition whose records a queue keeps, as jobs or as dead letters.
-type heldLog struct {
-	topic   string
-	token   token.Token
-	queue   string
-	letters string // the topic that the queue's letters are filling; empty if retention waits for its jobs
+// Space is the cluster's policy for disk space, which keeps retention that waits from filling the disks
+// (Q10). Its methods do not block.
+type Space interface {
+	// SetOverdue replaces what retention waits for in the partitions that this broker leads.
+	SetOverdue([]Overdue)
+	// IsFilling reports whether a replica of a range has little disk space left.
+	IsFilling(start token.Token) bool
+	// IsStopped reports whether a partition rejects records, because its topic takes too much space.
+	IsStopped(*topology.Topic, topology.Partition) bool
+	// IsFlooding reports whether a topic rejects records, because a queue's dead letters do.
+	IsFlooding(queue string, topic uuid.UUID) bool
 }
 
-// Error names neither the queue nor its letters' topic, because a producer may have no right to see them.
-func (h heldLog) Error() string {
-	if h.letters == "" {
-		return h.Unwrap().Error()
-	}
-	return "the dead letters of a queue are filling the disk; 'broker cluster status' names the queue and the cure"
+// Overdue is the expired offsets [From, To) of a log, which retention would delete but for a queue's jobs.
+type Overdue struct {
+	Log      topology.LogID
+	Token    token.Token
+	Queue    string // empty if retainUnsettled keeps the records for a future queue
+	From, To topology.Offset
 }
 
-func (heldLog) Unwrap() error { return topology.ErrBacklogFull }
-
-// heldLogs is immutable.
-type heldLogs map[topology.LogID]heldLog
-
-// updateFloors publishes the floors and the held logs, because admitting records must not wait for a ledger.
+// updateFloors publishes the floors and the overdue records, because admitting records must not wait for a ledger.
 func (ld *Leader) updateFloors(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, maintenanceInterval)
 	defer cancel()
-	held := heldLogs{}
-	retaining := 0
+	var overdue []Overdue
 	ld.eachServed(func(pt *partition, t *topology.Topic) {
 		start := ld.cfg.Records.Info(pt.log).Start
 		if !t.Config.RetainsUnsettled() && pt.retention.wanted(t).start <= start {
@@ -59,50 +50,14 @@ func (ld *Leader) updateFloors(ctx context.Context) {
 			return
 		}
 		pt.retention.floor.Store(&floor)
-		if !pt.retention.waitsAt(t, pt.log.Partition, max(floor, start)) {
-			return
-		}
-		if queue != "" {
-			held[pt.log] = heldLog{topic: t.Name, queue: queue, token: pt.token}
-		}
-		if queue != "" || t.Config.RetainsUnsettled() {
-			retaining++
+		from := max(floor, start)
+		isAwaited := queue != "" || t.Config.RetainsUnsettled()
+		if isAwaited && pt.retention.waitsAt(t, pt.log.Partition, from) {
+			overdue = append(overdue, Overdue{Log: pt.log, Token: pt.token, Queue: queue, From: from, To: pt.retention.wanted(t).start})
 		}
 	})
-	ld.holdLetterSources(ctx, held)
-	ld.held.Store(&held)
-	ld.retaining.Set(float64(retaining))
-}
-
-// CheckSpace returns topology.ErrBacklogFull if retention waits for a queue in a log that this broker leads,
-// and space is short. It is cheap enough for every batch.
-func (ld *Leader) CheckSpace(log topology.LogID) error {
-	h, isHeld := (*ld.held.Load())[log]
-	if !isHeld || !ld.cfg.IsShort(h.token) {
-		return nil
-	}
-	return fmt.Errorf("%s/%d: disk space is short: %w", h.topic, log.Partition, h)
-}
-
-// Troubles names the queues because of which CheckSpace rejects records.
-func (ld *Leader) Troubles() (list []topology.Trouble) {
-	for _, h := range *ld.held.Load() {
-		if !ld.cfg.IsShort(h.token) {
-			continue
-		}
-		rejects := fmt.Sprintf("disk space is short, so it rejects writes to some partitions of %s, because ", h.topic)
-		trouble := topology.Trouble{
-			What: rejects + fmt.Sprintf("unfinished jobs of queue %q keep expired records there", h.queue),
-			Do:   "Finish the jobs that 'broker topics retention' names, delete the queue if nobody uses it, or add disk space.",
-		}
-		if h.letters != "" {
-			trouble.What = rejects + fmt.Sprintf("dead letters of queue %q are filling topic %s", h.queue, h.letters)
-			trouble.Do = "Fix the queue's workers or delete it. Then give that topic a retention, or add disk space."
-		}
-		list = append(list, trouble)
-	}
-	slices.SortFunc(list, func(a, b topology.Trouble) int { return strings.Compare(a.What, b.What) })
-	return slices.Compact(list)
+	ld.cfg.Space.SetOverdue(overdue)
+	ld.retaining.Set(float64(len(overdue)))
 }
 
 // minBacklogAllowance is the least by which the writes that finish jobs may exceed retentionBytes. The
@@ -153,12 +108,12 @@ func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, d *ledger.
 	policy, _ := ld.cfg.Topics.Policy(t.ID)
 	if t.Config.WaitsFor(&d.Queue) {
 		status.Retaining = pt.retention.waitsAt(t, pt.log.Partition, status.Start)
-		status.BacklogFull = status.Retaining && ld.cfg.IsShort(pt.token)
+		status.BacklogFull = status.Retaining && ld.cfg.Space.IsStopped(t, pt.log.Partition)
 		policy.RetentionAge = 0
 		policy.Grace.Limit = 0
 	}
-	if (*ld.held.Load())[pt.log].queue == d.Name {
-		status.BacklogFull = ld.cfg.IsShort(pt.token)
+	if ld.cfg.Space.IsFlooding(d.Name, t.ID) {
+		status.BacklogFull = true
 	}
 	if t.Config.RetainsUnsettled() {
 		status.BacklogFull = status.BacklogFull || ld.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)

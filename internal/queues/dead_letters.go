@@ -44,9 +44,6 @@ func (ld *Leader) writeLetter(ctx context.Context, log topology.LogID, l *ledger
 		return err
 	}
 	_, err = letter.Write(ctx, ld.cfg.DeadLetters, l.Queue.DeadLetterTopic)
-	if err == nil {
-		ld.countLetter(t, log.Partition, l.Queue, record.Bytes())
-	}
 	return err
 }
 

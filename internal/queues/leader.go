@@ -32,8 +32,7 @@ type Leader struct {
 	keyOrder   *keyorder.Gate
 	pulls      singleflight.Group
 	opened     atomic.Pointer[openedRanges]
-	held       atomic.Pointer[heldLogs] // as of updateFloors
-	unfinished chan struct{}            // wakes maintain
+	unfinished chan struct{} // wakes maintain
 
 	memory    *fair.Pool // of entries; shared with the Coordinator's definitions
 	cache     *fair.Pool // of cursors
@@ -43,8 +42,6 @@ type Leader struct {
 	history   *history.Store
 	exports   exportCache
 	retaining prometheus.Gauge
-
-	shortageLetters shortageLetters
 }
 
 func newLeader(pr *peers, memory *fair.Pool) *Leader {
@@ -63,8 +60,6 @@ func newLeader(pr *peers, memory *fair.Pool) *Leader {
 		exports:    exportCache{memory: cfg.newPool("queue_export_bytes", cfg.MemoryBytes), last: map[exportKey]*ledgerExport{}},
 		history:    history.New(time.Now(), cfg.MemoryBytes/4, cfg.Registerer),
 	}
-	ld.shortageLetters.bytes = map[uuid.UUID]int{}
-	ld.held.Store(new(heldLogs))
 	ld.retaining = metric.With(cfg.Registerer).Gauge("skein_queue_retaining_partitions",
 		"Partitions led by this broker whose retention waits for a queue's unsettled jobs.")
 	ld.rates = ratelimit.NewGate(pr.askTokens, ld.feeds.mark)

@@ -67,8 +67,8 @@ type Config struct {
 	TopicDeleted func(uuid.UUID) bool
 	// IsFull reports whether a range that this broker leads rejects records for lack of disk space.
 	IsFull func(start token.Token) bool
-	// IsShort reports whether a replica of such a range has little disk space left. It must not block.
-	IsShort func(start token.Token) bool
+	// Space decides which topics stop taking records before that.
+	Space Space
 	// Age returns the age of a stored time, which a wrong clock does not overstate.
 	Age func(time.Time) time.Duration
 	// Backlog returns the stored bytes of a log from an offset on, including those that only the archive

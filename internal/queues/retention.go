@@ -129,7 +129,7 @@ func (ld *Leader) release(ctx context.Context, pt *partition, t *topology.Topic,
 // shortage of space ends that early, because the dead letter has a copy.
 func (ld *Leader) deadHistory(pt *partition, t *topology.Topic) time.Duration {
 	policy, _ := ld.cfg.Topics.Policy(t.ID)
-	if ld.cfg.IsFull(pt.token) || ld.cfg.IsShort(pt.token) || ld.exceedsBytes(pt.log, 0, policy.RetentionBytes) {
+	if ld.cfg.IsFull(pt.token) || ld.cfg.Space.IsFilling(pt.token) || ld.exceedsBytes(pt.log, 0, policy.RetentionBytes) {
 		return 0
 	}
 	if policy.RetentionAge <= 0 { // no record expires by age, as for a while after a restore

@@ -108,7 +108,7 @@ func hintFor(e *apiclient.Error, what string) string {
 		}
 		return "Retry shortly, and check 'broker cluster status'"
 	case http.StatusInsufficientStorage:
-		return "The broker's disk is full: free space, lower a topic's retention ('broker topics config') or delete a topic; see 'broker cluster status'"
+		return "Space is short: 'broker cluster status' names the disk and its largest topics. Lower a retention ('broker topics config'), delete a topic or add space"
 	case http.StatusMisdirectedRequest:
 		return "Another broker is the leader: add it with --broker HOST:PORT,HOST:PORT"
 	case http.StatusInternalServerError:

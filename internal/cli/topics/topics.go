@@ -40,24 +40,27 @@ func (a commands) topicsListCommand() *cobra.Command {
 	var asJSON, internal bool
 	c := &cobra.Command{
 		Use: "list", Aliases: []string{"ls"}, Short: "List topics",
+		Long: `List topics with their size and write rate. The size is that of one copy on the
+brokers' disks, without the archive. The rate covers the last minute.`,
 		Example: `  broker topics list
   broker topics list --json | jq -r '.topics[].name'`,
 		Args: cobra.NoArgs,
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, _ []string) error {
-			topics, raw, err := client.Topics(ctx)
+			topics, raw, err := client.TopicsWithUsage(ctx)
 			if err != nil {
 				return command.Explain(err, "topics")
 			}
 			if asJSON {
 				return a.PrintJSON(raw)
 			}
-			t := command.NewTable("NAME", ">PARTITIONS", ">RETENTION", "ID")
+			t := command.NewTable("NAME", ">PARTITIONS", ">SIZE", ">RECORDS/S", ">RETENTION", "ID")
 			for _, topic := range topics {
 				if internal || !topology.IsInternalTopic(topic.Name) {
-					t.Row(topic.Name, command.Decimal(topic.Partitions), retentionOf(topic), topic.ID.String())
+					size, rate := usageOf(topic)
+					t.Row(topic.Name, command.Decimal(topic.Partitions), size, rate, retentionOf(topic.TopicInfo), topic.ID.String())
 				}
 			}
-			if n := len(slices.DeleteFunc(topics, func(t core.TopicInfo) bool { return t.Import.State != topology.ImportRestoring })); n > 0 {
+			if n := len(slices.DeleteFunc(topics, func(t apiclient.ListedTopic) bool { return t.Import.State != topology.ImportRestoring })); n > 0 {
 				defer a.Notef("Topics with an unfinished restore: %d, such as %s. They reject writes until 'broker restore' completes.", n, topics[0].Name)
 			}
 			return t.Write(a.Out)
@@ -66,6 +69,18 @@ func (a commands) topicsListCommand() *cobra.Command {
 	c.Flags().BoolVar(&asJSON, "json", false, "print JSON")
 	c.Flags().BoolVar(&internal, "internal", false, "include internal topics")
 	return c
+}
+
+func usageOf(t apiclient.ListedTopic) (size, rate string) {
+	if t.Usage == nil {
+		return "unknown", "unknown"
+	}
+	size = command.FormatBytes(t.Usage.Bytes)
+	perSecond := t.Usage.RecordsPerSecond
+	if perSecond > 0 && perSecond < 10 { // a slow topic must not seem idle
+		return size, fmt.Sprintf("%.2f", perSecond)
+	}
+	return size, command.Thousands(int64(perSecond))
 }
 
 func retentionOf(t core.TopicInfo) string {

@@ -5,10 +5,12 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/google/uuid"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/rs/zerolog"
 	"github.com/skeinmq/skein/internal/archive/restore/receiver"
 	"github.com/skeinmq/skein/internal/core"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/discovery"
 	"github.com/skeinmq/skein/internal/links/report"
 	"github.com/skeinmq/skein/internal/transport/httpd"
@@ -29,6 +31,9 @@ type API struct {
 
 	Transactions core.Transactions
 
+	// TopicUsage sums up what the leaders report of all topics. It checks no permissions.
+	TopicUsage func(context.Context) map[uuid.UUID]topology.TopicUsage
+
 	// CheckBrokerList returns why Members may be out of date, or nil.
 	CheckBrokerList func(context.Context) error
 
@@ -42,7 +47,7 @@ type API struct {
 
 // Register adds the routes of the client port.
 func (a *API) Register(r *httpd.Router) {
-	r.HandleFunc("GET /v1/topics", handleList("topics", a.Metadata.ListTopics))
+	r.HandleFunc("GET /v1/topics", handle(a.listTopics))
 	r.HandleFunc("POST /v1/topics", handleJSON(a.createTopic))
 	r.HandleFunc("GET /v1/topics/{topic}", handleNamed("topic", a.Metadata.DescribeTopic))
 	r.HandleFunc("PUT /v1/topics/{topic}", handle(a.ensureTopic))

@@ -53,7 +53,7 @@ type Config struct {
 	// Connections queries every broker, and TopicUsage the leaders. They check no permissions. Nor does
 	// DeadLetterTopic, which returns a native group's setting.
 	Connections     func(context.Context) []call.Result[httpd.Connections]
-	TopicUsage      func(context.Context) []call.Part[map[uuid.UUID]topology.TopicUsage]
+	TopicUsage      func(context.Context) map[uuid.UUID]topology.TopicUsage
 	DeadLetterTopic func(group string) (_ string, known bool)
 	// ProduceWarning returns a topic's recent warning, or nil. It checks no permissions.
 	ProduceWarning func(topic uuid.UUID) *core.ProduceWarning

@@ -79,15 +79,10 @@ func showTopics(r *request) (any, error) {
 			readers[topic] = append(readers[topic], g.Name)
 		}
 	}
-	brokers := r.TopicUsage(r.ctx)
+	usage := r.TopicUsage(r.ctx)
 	rows := make([]*usageRow, len(all))
 	for i, t := range all {
-		var sum topology.TopicUsage
-		for _, b := range brokers {
-			u := b.Value[t.ID]
-			sum.Partitions, sum.Records, sum.Bytes, sum.Recent = sum.Partitions+u.Partitions, sum.Records+u.Records, sum.Bytes+u.Bytes, sum.Recent+u.Recent
-		}
-		rows[i] = &usageRow{t, sum, readers[t.Name]}
+		rows[i] = &usageRow{t, usage[t.ID], readers[t.Name]}
 	}
 	if key := topicOrders[r.Get("sort")]; key != nil {
 		slices.SortStableFunc(rows, func(a, b *usageRow) int { return cmp.Compare(key(b), key(a)) })

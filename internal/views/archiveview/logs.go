@@ -35,8 +35,8 @@ type Config struct {
 
 	Live, Replicas func() []topology.Ordinal                            // see claim.Cluster
 	ConfirmLed     func(context.Context, []topology.GenerationID) error // see backup.Ring
-	// IsShort reports whether a replica of a range has little disk space left.
-	IsShort func(start token.Token) bool
+	// IsFilling reports whether a replica of a range has little disk space left.
+	IsFilling func(start token.Token) bool
 	// Incomplete lists the logs that this broker leads without having all of their records.
 	Incomplete func() []topology.LogID
 	// AdvanceStart makes a local start durable on a quorum (P9).
@@ -85,7 +85,7 @@ func (l *Logs) Led() (led []archive.Log) {
 			if log.Tiered {
 				route, _ := l.cfg.Owner.Route(t.PartitionToken(p))
 				log.Replicas = route.Generation.Replicas
-				log.Pressed = l.cfg.IsShort(t.PartitionToken(p))
+				log.Pressed = l.cfg.IsFilling(t.PartitionToken(p))
 			}
 			led = append(led, log)
 		}

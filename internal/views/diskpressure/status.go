@@ -1,0 +1,112 @@
+package diskpressure
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/google/uuid"
+
+	"github.com/skeinmq/skein/internal/base/units"
+	"github.com/skeinmq/skein/internal/core/topology"
+)
+
+// namedTopics is how many of a disk's topics its status names.
+const namedTopics = 3
+
+// Troubles describes this broker's disk if that is strained, and the floods of dead letters that it stops.
+// Every cure that it suggests works on a full disk.
+func (m *Monitor) Troubles() (list []topology.Trouble) {
+	v := m.verdict.Load()
+	for _, f := range v.floods {
+		source, _ := m.cfg.Topics.ByID(f.source)
+		target, _ := m.cfg.Topics.ByID(f.target)
+		list = append(list, topology.Trouble{
+			What: fmt.Sprintf("it rejects writes to %s, because dead letters of %q are filling topic %s", source.Name, f.reader, target.Name),
+			Do: fmt.Sprintf("Fix or delete that group or queue. Then add disk space, or run 'broker topics config %s --retention AGE', "+
+				"which also deletes older letters that are still open.", target.Name),
+		})
+	}
+	slices.SortFunc(list, func(a, b topology.Trouble) int { return strings.Compare(a.What, b.What) })
+
+	if v.reports[m.cfg.Self].Strained {
+		list = append(list, m.diskTrouble(v))
+	}
+	return list
+}
+
+func (m *Monitor) diskTrouble(v *verdict) topology.Trouble {
+	what := "expired records that unfinished jobs keep take over half of its disk space"
+	if v.disk.isFull || v.disk.isShort() {
+		what = fmt.Sprintf("its disk space is short: %s of %s is available, and records take %s",
+			units.RoundSize(v.disk.available), units.RoundSize(v.disk.total), units.RoundSize(v.disk.stored))
+	}
+	if len(v.topics) == 0 {
+		return topology.Trouble{What: what, Do: enlargeCure}
+	}
+
+	var largest, stopped []string
+	for _, f := range v.topics[:min(namedTopics, len(v.topics))] {
+		t, _ := m.cfg.Topics.ByID(f.topic)
+		largest = append(largest, fmt.Sprintf("%s (%s, %s)", t.Name, units.RoundSize(f.bytes), m.describeKeeper(v, f)))
+		if v.reports[m.cfg.Self].Objections[f.topic] != "" {
+			stopped = append(stopped, t.Name)
+		}
+	}
+	what += ". Its largest topics are " + strings.Join(largest, ", ")
+	if len(stopped) > 0 {
+		what += ". Producers of " + strings.Join(stopped, ", ") + " get 507"
+	}
+	return topology.Trouble{What: what, Do: m.cure(v)}
+}
+
+// describeKeeper says why a topic's records are still there.
+func (m *Monitor) describeKeeper(v *verdict, f footprint) string {
+	if f.isKeptByJobs() {
+		keeper := "retainUnsettled keeps"
+		if queue := largestKeeper(v.overdue, f.topic); queue != "" {
+			keeper = fmt.Sprintf("unfinished jobs of queue %q keep", queue)
+		}
+		return fmt.Sprintf("of which %s %s beyond the retention", keeper, units.RoundSize(f.overdue))
+	}
+	policy, _ := m.cfg.Topics.Policy(f.topic)
+	var limits []string
+	if age := max(policy.RetentionAge, policy.Grace.Limit); age > 0 {
+		limits = append(limits, units.FormatDays(age))
+	}
+	if policy.RetentionBytes > 0 {
+		limits = append(limits, units.RoundSize(policy.RetentionBytes)+" per partition")
+	}
+	if len(limits) == 0 {
+		return "no retention limit"
+	}
+	return "retention " + strings.Join(limits, " or ")
+}
+
+// largestKeeper returns the queue that keeps the most expired records of a topic.
+func largestKeeper(list []overdue, topic uuid.UUID) string {
+	var largest overdue
+	for _, o := range list {
+		if o.Topic == topic && o.Bytes > largest.Bytes {
+			largest = o
+		}
+	}
+	return largest.Queue
+}
+
+const enlargeCure = "Enlarge the disk, or remove other files from it."
+
+// cure addresses the largest topic, unless that is too small to matter.
+func (m *Monitor) cure(v *verdict) string {
+	largest := v.topics[0]
+	t, _ := m.cfg.Topics.ByID(largest.topic)
+	switch {
+	case largest.bytes <= v.disk.negligibleBytes():
+		return enlargeCure
+	case largest.isKeptByJobs():
+		return fmt.Sprintf("Finish or cancel the jobs that 'broker topics retention %[1]s' names, delete their queue if nobody uses it, "+
+			"or enlarge the disk. 'broker topics config %[1]s --retain-unsettled=false' lets them expire.", t.Name)
+	}
+	return fmt.Sprintf("Delete the oldest records with 'broker topics config %s --retention AGE', delete a topic, or enlarge the disk. "+
+		"Retention also deletes open dead letters, and waits for unfinished jobs.", t.Name)
+}
