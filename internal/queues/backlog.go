@@ -24,12 +24,12 @@ type Space interface {
 	IsFlooding(queue string, topic uuid.UUID) bool
 }
 
-// Overdue is the expired offsets [From, To) of a log, which retention would delete but for a queue's jobs.
+// Overdue is a log in which retention waits for a queue's jobs.
 type Overdue struct {
-	Log      topology.LogID
-	Token    token.Token
-	Queue    string // empty if retainUnsettled keeps the records for a future queue
-	From, To topology.Offset
+	Log   topology.LogID
+	Token token.Token
+	Queue string          // empty if retainUnsettled keeps the records for a future queue
+	From  topology.Offset // the first that is kept
 }
 
 // updateFloors publishes the floors and the overdue records, because admitting records must not wait for a ledger.
@@ -53,7 +53,7 @@ func (ld *Leader) updateFloors(ctx context.Context) {
 		from := max(floor, start)
 		isAwaited := queue != "" || t.Config.RetainsUnsettled()
 		if isAwaited && pt.retention.waitsAt(t, pt.log.Partition, from) {
-			overdue = append(overdue, Overdue{Log: pt.log, Token: pt.token, Queue: queue, From: from, To: pt.retention.wanted(t).start})
+			overdue = append(overdue, Overdue{Log: pt.log, Token: pt.token, Queue: queue, From: from})
 		}
 	})
 	ld.cfg.Space.SetOverdue(overdue)

@@ -43,8 +43,14 @@ type reporter struct {
 	wake        chan struct{} // this broker's report has changed
 
 	// Only run uses these. They are from its last round.
-	sizes       map[queues.Overdue]int64 // measuring reads the log
+	sizes       map[queues.Overdue]measurement
 	wasStrained bool
+}
+
+// measurement is the size of a log's overdue records. It is reused for a while, because it reads the log.
+type measurement struct {
+	bytes int64
+	at    time.Time
 }
 
 func newReporter(m *Monitor) *reporter {
@@ -119,20 +125,16 @@ func (r *reporter) measureOverdue(negligibleBytes int64) map[topology.Ordinal][]
 		queue   string
 	}
 	shares := map[share]int64{}
-	sizes := map[queues.Overdue]int64{}
+	sizes := map[queues.Overdue]measurement{}
 	for _, o := range *r.monitor.overdue.Load() {
-		size, isKnown := r.sizes[o]
-		if !isKnown {
-			var err error
-			size, err = r.monitor.cfg.Disk.SizeOf(o.Log, data.OffsetRange{From: o.From, To: o.To})
-			if err != nil {
-				continue // the topic's whole size still counts once the disk is short
-			}
+		size := r.sizes[o]
+		if time.Since(size.at) >= data.RetainInterval {
+			size = measurement{r.expiredBytes(o, negligibleBytes), time.Now()}
 		}
 		sizes[o] = size
 		route, _ := r.monitor.cfg.Ring.Route(o.Token)
 		for _, replica := range route.Generation.Replicas {
-			shares[share{replica.Ordinal, o.Log.Topic, o.Queue}] += size
+			shares[share{replica.Ordinal, o.Log.Topic, o.Queue}] += size.bytes
 		}
 	}
 	r.sizes = sizes
@@ -144,4 +146,23 @@ func (r *reporter) measureOverdue(negligibleBytes int64) map[topology.Ordinal][]
 		}
 	}
 	return byReplica
+}
+
+// expiredBytes returns 0 if the log is tiny or unreadable. It still counts in full once the disk is short.
+func (r *reporter) expiredBytes(o queues.Overdue, negligibleBytes int64) int64 {
+	store := r.monitor.cfg.Disk
+	info := store.Info(o.Log)
+	isTiny := info.Bytes < negligibleBytes/16 // a topic has many logs
+	if isTiny {
+		return 0
+	}
+	policy, _ := r.monitor.cfg.Topics.Policy(o.Log.Topic)
+	expiry, err := store.Expiry(data.ExpiryQuery{
+		Log: o.Log, Part: topology.OffsetSpan{From: o.From, To: info.HighWatermark}, RetentionMS: policy.RetentionAge.Milliseconds(),
+	})
+	if err != nil || expiry.Start <= o.From {
+		return 0
+	}
+	bytes, _ := store.SizeOf(o.Log, data.OffsetRange{From: o.From, To: expiry.Start})
+	return bytes
 }
