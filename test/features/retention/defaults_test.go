@@ -143,7 +143,7 @@ func TestSizeLimitDeletesOnlyItsExcess(t *testing.T) {
 
 func TestForgottenQueueStopsOnlyItsOwnPartitions(t *testing.T) {
 	integration.Simulation(t)
-	for _, disks := range []struct{ brokers, small int }{{1, 1}, {3, 3}, {3, 1}} {
+	for _, disks := range []struct{ brokers, small int }{{1, 1}, {3, 3}, {3, 2}} {
 		t.Run(fmt.Sprintf("%d small of %d", disks.small, disks.brokers), func(t *testing.T) {
 			run(t, disks.brokers, func(c *cluster) { testForgottenQueue(c, disks.small) }, shortWeek)
 		})

@@ -31,7 +31,7 @@ var allowed = []struct {
 		"metric skein_localdb_*", "metric skein_logs", "metric skein_log_open_files", "metric skein_log_tail_cache_bytes",
 		"metric skein_scrub_*", "metric skein_produce_idempotency_keys", "metric skein_produce_producers", "metric skein_lag_windows",
 		"metric skein_lag_ends_timestamp_seconds", "metric skein_compaction_pending_logs", "metric skein_consume_answers_in_flight_bytes",
-		"metric skein_http_requests_running",
+		"metric skein_http_requests_running", "metric skein_topic_stored_bytes",
 	)},
 	{"describes the cluster's brokers", []string{threeBrokers, scale}, anyOf(
 		"metric skein_cluster_brokers", "metric skein_peer_*", "metric skein_clock_offset_seconds", "metric skein_broker_impaired",
