@@ -338,8 +338,8 @@ tests:
       - {series: 'skein_topic_held_bytes{job="skein",instance="a",topic="t"}', values: 10x10}
       - {series: 'skein_topic_held_bytes{job="skein",instance="a",topic="u"}', values: 10x10}
       - {series: 'skein_topic_held_bytes{job="skein",instance="b",topic="t"}', values: 10x10}
-      - {series: 'skein_disk_free_bytes{job="skein",instance="a"}', values: 50x10}
-      - {series: 'skein_disk_free_bytes{job="skein",instance="b"}', values: 50x10}
+      - {series: 'skein_disk_total_bytes{job="skein",instance="a"}', values: 100x10}
+      - {series: 'skein_disk_total_bytes{job="skein",instance="b"}', values: 100x10}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertname=~"SkeinJobs.*",alertstate="firing"})
         eval_time: 8m
@@ -352,7 +352,7 @@ tests:
     input_series:
       - {series: 'skein_topic_held_limit_ratio{job="skein",instance="a",topic="t"}', values: 0.8x10 stale _ 0.8x4 0x10}
       - {series: 'skein_topic_held_bytes{job="skein",instance="a",topic="t"}', values: 20x10 stale _ 0 20x3 0x10}
-      - {series: 'skein_disk_free_bytes{job="skein",instance="a"}', values: 50x10 stale _ 50x15}
+      - {series: 'skein_disk_total_bytes{job="skein",instance="a"}', values: 100x10 stale _ 100x15}
     promql_expr_test:
       - expr: count by (alertname) (ALERTS{alertname=~"SkeinJobs.*",alertstate="firing"})
         eval_time: 13m

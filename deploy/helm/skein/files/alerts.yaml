@@ -261,12 +261,12 @@ groups:
           runbook_url: https://github.com/skeinmq/skein/blob/main/docs/troubleshooting.md#jobs-hold-too-much-space
 
       # A broker reports the partitions that it leads, and stores about twice as much for other leaders.
-      # It leads none just after a restart, which must not resolve the alert.
+      # It leads none just after a restart, which must not resolve the alert. Writes stop at half of the disk.
       - alert: SkeinJobsFillDisk
         expr: >-
-          sum without (topic) (skein_topic_held_bytes{job="skein"}) > skein_disk_free_bytes{job="skein"} / 3
+          sum without (topic) (skein_topic_held_bytes{job="skein"}) > skein_disk_total_bytes{job="skein"} / 8
           or sum without (topic) (max_over_time(skein_topic_held_bytes{job="skein"}[5m]))
-          > last_over_time(skein_disk_free_bytes{job="skein"}[5m]) / 3
+          > last_over_time(skein_disk_total_bytes{job="skein"}[5m]) / 8
           and ignoring (alertname, alertstate, severity) ALERTS{alertname="SkeinJobsFillDisk", alertstate="firing"}
         for: 5m
         labels: {severity: warning}
