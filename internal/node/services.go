@@ -195,6 +195,7 @@ func (n *services) makeQueues() error {
 		Broker:    func() core.Broker { return n.core },
 		IsUser:    n.isOrdinaryUser,
 		Permits:   n.permissions.Permits,
+		Authorize: n.permissions.Authorize,
 		CheckPush: webhooks.Check,
 		PushStatus: func(q topology.Queue, owner *core.PushOwner, topic string) topology.PushStatus {
 			return n.push.Status(q, owner, topic)

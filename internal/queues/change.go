@@ -57,6 +57,9 @@ func (co *Coordinator) plan(ctx context.Context, old *catalog.Definition, revisi
 	} else if err := co.edit(ctx, d, revision, r); err != nil {
 		return result, err
 	}
+	if topic := co.deniedTopic(old, d, r); topic != "" {
+		return changeResult{Denied: topic}, nil
+	}
 	followRestoredTopic(d, r)
 	succeedTombstone(d, old, revision, r)
 	if exists && reflect.DeepEqual(d, old) {

@@ -144,7 +144,7 @@ func (co *Coordinator) handleChange(ctx context.Context, r changeRequest) (resul
 		}
 		old = current
 		result, err = co.plan(ctx, old, revision, &r)
-		if err != nil || result.InUse != "" || r.ValidateOnly {
+		if err != nil || result.InUse != "" || result.Denied != "" || r.ValidateOnly {
 			return result, err
 		}
 		switch d := result.Definition; {

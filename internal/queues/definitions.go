@@ -29,6 +29,8 @@ type changeRequest struct {
 	Resync    bool   `json:"resync,omitempty"` // copy the definition to the ledgers even if they should have it
 	// AllowMissing also adds topics that do not exist yet.
 	AllowMissing bool `json:"allowMissing,omitempty"`
+	// ReadOnly lists the topics of the request to which its caller may not attach a queue (attach.go).
+	ReadOnly []string `json:"readOnly,omitempty"`
 	// Forward lists the partitions of Starts that keep their state from the new start on.
 	Forward []topology.Partition `json:"forward,omitempty"`
 	// Restore, if set, has the settings for a queue that does not exist yet.
@@ -47,6 +49,7 @@ type changeResult struct {
 	Created    bool                `json:"created,omitempty"`
 	Subscribed bool                `json:"subscribed,omitempty"` // the queue has more topics than before
 	InUse      string              `json:"inUse,omitempty"`      // the reason for core.ErrQueueInUse
+	Denied     string              `json:"denied,omitempty"`     // a topic of ReadOnly that the change would attach
 }
 
 func (pr *peers) submitChange(ctx context.Context, r changeRequest) (changeResult, error) {
@@ -65,7 +68,7 @@ func (pr *peers) submitChange(ctx context.Context, r changeRequest) (changeResul
 
 // ChangeQueue implements core.Queues.
 func (s *Service) ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChange) (_ topology.Queue, created bool, _ error) {
-	result, err := s.submitChange(ctx, changeRequest{QueueChange: r, Principal: c.Principal})
+	result, err := s.submitFor(ctx, c, s.withCaller(c, changeRequest{QueueChange: r}))
 	if err != nil {
 		return topology.Queue{}, false, err
 	}

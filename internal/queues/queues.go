@@ -86,8 +86,10 @@ type Config struct {
 	Broker func() core.Broker
 	// IsUser reports whether a principal is known to have an account that can be deleted.
 	IsUser func(principal string) bool
-	// Permits implements core.Authorizer.Permits. It decides what an error may name.
+	// Permits implements core.Authorizer.Permits. It decides what an error may name, and who may attach a queue.
 	Permits func(c core.Caller, op core.Operation, resource core.ResourceType, name string) bool
+	// Authorize implements core.Authorizer.Authorize. It audits a denial.
+	Authorize func(c core.Caller, op core.Operation, resource core.ResourceType, name string) error
 
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
 	CheckPush func(*topology.Queue) error

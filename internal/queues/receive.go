@@ -135,6 +135,7 @@ func (rc *receiver) askFor(ctx context.Context, source dispatch.Source, mode lea
 		MustExist: mode.MustExist, Repeat: mode.Repeat, KeyBatches: rc.KeyBatches, Lingers: rc.Lingers,
 		Worker: rc.Worker, Above: rc.topicsAbove(t.Name), IgnoreSuspects: rc.IgnoreSuspects,
 	}
+	r.ReadOnly = !r.MustExist && !rc.s.cfg.mayAttach(rc.caller, t.Name)
 	began := time.Now()
 	var result leaseResult
 	if rc.acks.claim() {

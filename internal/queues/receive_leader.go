@@ -21,7 +21,8 @@ type leaseRequest struct {
 	MaxRecords int             `json:"maxRecords"`
 	MaxBytes   int             `json:"maxBytes"`
 	MustExist  bool            `json:"mustExist,omitempty"`
-	Acks       []partitionRefs `json:"acks,omitempty"` // in the same topic
+	ReadOnly   bool            `json:"readOnly,omitempty"` // the caller may not attach a queue to the topic
+	Acks       []partitionRefs `json:"acks,omitempty"`     // in the same topic
 	Worker     string          `json:"worker,omitempty"`
 	Above      []uuid.UUID     `json:"above,omitempty"` // the receive's topics of higher priority
 
@@ -58,7 +59,7 @@ func (ld *Leader) handleLease(ctx context.Context, r leaseRequest) (result lease
 	}
 	tk := &take{
 		leader: ld, caller: core.Caller{Principal: r.Principal}, queue: r.Queue, holder: core.LeaseHolder{ID: r.ID, Worker: r.Worker}, lease: r.Lease,
-		create: !r.MustExist, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above,
+		create: !r.MustExist, readOnly: r.ReadOnly, records: r.MaxRecords, bytes: r.MaxBytes, above: r.Above,
 	}
 	tk.holder.Lingers = r.Lingers
 	tk.holder.TimesOut = r.IgnoreSuspects

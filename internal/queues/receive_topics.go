@@ -89,14 +89,14 @@ func (rc *receiver) subscribeAll(ctx context.Context) (bool, error) {
 	if !slices.ContainsFunc(rc.resolve(ctx), exists) {
 		return false, nil // the search reports it
 	}
-	r := changeRequest{
+	r := s.withCaller(rc.caller, changeRequest{
 		QueueChange: core.QueueChange{Name: rc.Queue, Mode: core.QueueEnsure, AddTopics: rc.Topics},
-		Principal:   rc.caller.Principal, Pull: true, AllowMissing: true,
-	}
+		Pull:        true, AllowMissing: true,
+	})
 	done := make(chan error, 1)
 	s.tasks.start(func(ctx context.Context) {
-		_, err, _ := s.subscribing.Do(fmt.Sprintf("%q %q", r.Name, r.AddTopics), func() (any, error) {
-			result, err := s.submitChange(ctx, r)
+		_, err, _ := s.subscribing.Do(fmt.Sprintf("%q %q %q", r.Name, r.AddTopics, r.ReadOnly), func() (any, error) {
+			result, err := s.submitFor(ctx, rc.caller, r)
 			rc.noteCreation(result.creation())
 			return nil, err
 		})

@@ -101,13 +101,17 @@ func (ld *Leader) handleDefine(ctx context.Context, r defineRequest) (none call.
 
 // pull gets a queue's definition for the partitions of t that this broker leads. A leader never guesses
 // where a queue starts (Q8).
-func (ld *Leader) pull(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create bool) (created core.QueueCreation, _ error) {
-	_, err, _ := ld.pulls.Do(fmt.Sprint(t.ID, create, queue), func() (any, error) {
+func (ld *Leader) pull(ctx context.Context, c core.Caller, t *topology.Topic, queue string, create, readOnly bool) (created core.QueueCreation, _ error) {
+	_, err, _ := ld.pulls.Do(fmt.Sprint(t.ID, create, readOnly, queue), func() (any, error) {
 		if !create {
 			return nil, ld.pullExisting(ctx, t, queue)
 		}
 		change := core.QueueChange{Name: queue, Mode: core.QueueEnsure, AddTopics: []string{t.Name}}
-		result, err := ld.submitChange(ctx, changeRequest{QueueChange: change, Principal: c.Principal, Pull: true})
+		r := changeRequest{QueueChange: change, Principal: c.Principal, Pull: true}
+		if readOnly {
+			r.ReadOnly = change.AddTopics
+		}
+		result, err := ld.submitFor(ctx, c, r)
 		if err != nil {
 			return nil, err
 		}

@@ -24,15 +24,16 @@ var errTooLate = fmt.Errorf("%w: the partition was not ready in time", topology.
 
 // take is one request's leases on the partitions that this broker leads.
 type take struct {
-	leader *Leader
-	caller core.Caller
-	queue  string
-	holder core.LeaseHolder
-	lease  time.Duration // 0 means the queue's
-	lacks  recordbatch.CodecSet
-	create bool            // the queue, or its subscription
-	push   *topology.Queue // core.LeaseRequest.Push
-	above  []uuid.UUID     // leaseRequest.Above
+	leader   *Leader
+	caller   core.Caller
+	queue    string
+	holder   core.LeaseHolder
+	lease    time.Duration // 0 means the queue's
+	lacks    recordbatch.CodecSet
+	create   bool            // the queue, or its subscription
+	readOnly bool            // the caller may not attach a queue to the topic
+	push     *topology.Queue // core.LeaseRequest.Push
+	above    []uuid.UUID     // leaseRequest.Above
 
 	keyBatches bool
 
@@ -77,7 +78,7 @@ func (tk *take) from(ctx context.Context, t *topology.Topic, f *feed, result *co
 	if !errors.Is(result.Err, errNoQueue) {
 		return
 	}
-	created, err := tk.leader.pull(ctx, tk.caller, t, tk.queue, tk.create)
+	created, err := tk.leader.pull(ctx, tk.caller, t, tk.queue, tk.create, tk.readOnly)
 	tk.created = cmp.Or(tk.created, created)
 	if err != nil {
 		result.Err = err

@@ -180,6 +180,9 @@ func (p *probe) testMatrix(t *testing.T) {
 					p.send(t, p.admin, addr, "DELETE /v1/schedules/app", "")
 					p.expect(t, 201, permitted[onApp(core.ResourceTopic, core.OpWrite)], addr, "PUT /v1/schedules/app", sampleSchedule)
 				}
+				if route == "POST /v1/queues/{queue}/receive" { // a reader may not attach the queue
+					p.expect(t, sample.status, p.admin, addr, request, "")
+				}
 				if route == "POST /v1/acls/remove" {
 					p.expect(t, 204, p.admin, addr, "POST /v1/acls", spareACL)
 				}
