@@ -20,6 +20,7 @@ func (n *services) makeLag() (err error) {
 		return nil
 	}
 	source := lagview.Source{Self: n.members.Self(), Ring: n.leadership, Logs: n.views.Led(), Native: n.consumers.Admin, Queues: n.queues.Leader, Topics: n.catalogue}
+	source.Backlogs = &lagview.Backlogs{}
 	if servesKafka(&n.cfg) {
 		source.Kafka = n.kafkaGroups
 	}

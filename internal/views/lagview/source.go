@@ -32,6 +32,8 @@ type Source struct {
 	Kafka  *kafkagroups.Coordinator // nil without a Kafka listener
 	Queues *queues.Leader
 	Topics *topics.Catalogue
+
+	Backlogs *Backlogs
 }
 
 // Logs is implemented by logview.Led.
@@ -53,11 +55,10 @@ func (l Source) Sample(ctx context.Context, yield func(native.Standing)) error {
 func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges, yield func(native.Standing)) error {
 	isGroup := false              // the name is that of a consumer group
 	now := time.Now().UnixMilli() // taken first, so that any missed commit is newer
-	backlogs := backlogs{}
 	policies := map[uuid.UUID]data.Policy{}
 	measuring, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
-	report := func(p groupadmin.Progress) {
+	report := func(p groupadmin.Progress, isNative bool) {
 		if p.Topic.Import.IsRetired() { // nobody is expected to consume it
 			return
 		}
@@ -75,7 +76,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 		s.Failures.RetriedInPlace = s.Failures.Blocked && f.RetriedInPlace
 		if next := s.Margins.Skip(p.Offset); p.Offset != lag.Unknown && next < p.End {
 			if p.Backlog.Since == 0 {
-				p.Backlog = backlogs.of(measuring, l.Logs, p.Topic.Log(p.Partition), next)
+				p.Backlog = l.Backlogs.of(measuring, l.Logs, &p.Topic, p.Partition, next, topology.OffsetSpan{From: p.Start, To: p.End})
 			}
 			s.Bytes, s.Since = p.Backlog.Bytes, p.Backlog.Since
 		}
@@ -84,12 +85,16 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 			policy, _ = l.Topics.Policy(p.Topic.ID)
 			policies[p.Topic.ID] = policy
 		}
+		if isNative && p.Topic.Config.RetentionMS == nil { // the default age waits for the group (P21)
+			policy.RetentionAge = 0
+			policy.Grace = data.Grace{}
+		}
 		s.Retention = retention(&p, &s, policy)
 		isGroup = true
 		yield(s)
 	}
-	nativeErr := l.Native.Progress(ctx, group, ranges, report)
-	kafkaErr := l.kafkaProgress(ctx, group, ranges, kafkagroups.WithBacklogs, report)
+	nativeErr := l.Native.Progress(ctx, group, ranges, func(p groupadmin.Progress) { report(p, true) })
+	kafkaErr := l.kafkaProgress(ctx, group, ranges, kafkagroups.WithBacklogs, func(p groupadmin.Progress) { report(p, false) })
 	if group != "" && isGroup {
 		return cmp.Or(nativeErr, kafkaErr)
 	}
@@ -98,7 +103,7 @@ func (l Source) Standings(ctx context.Context, group string, ranges call.Ranges,
 			// Jobs finish in any order, so the newest records stand in for the backlog. Measuring from
 			// Start would count all finished jobs after one that waits.
 			from := max(q.Start, t.MarginsOf(q.Partition).Shift(q.End, -q.Backlog))
-			q.Bytes = backlogs.of(measuring, l.Logs, t.Log(q.Partition), from).Bytes
+			q.Bytes = l.Backlogs.of(measuring, l.Logs, t, q.Partition, from, topology.OffsetSpan{From: q.Start, To: q.End}).Bytes
 		}
 		yield(s)
 	})
@@ -201,27 +206,4 @@ func (l Source) kafkaProgress(ctx context.Context, group string, ranges call.Ran
 		}
 	})
 	return cmp.Or(err, incomplete)
-}
-
-// backlogs caches EstimateBacklog, which reads the log, for groups at the same offset.
-type backlogs map[logOffset]committed.Backlog
-
-const maxCachedBacklogs = 1 << 15
-
-type logOffset struct {
-	log    topology.LogID
-	offset topology.Offset
-}
-
-// of returns the backlog from offset on. If it is unknown, the monitor estimates the age.
-func (c backlogs) of(ctx context.Context, logs Logs, log topology.LogID, offset topology.Offset) committed.Backlog {
-	b, ok := c[logOffset{log, offset}]
-	if !ok {
-		b = logs.EstimateBacklog(ctx, log, offset)
-		if len(c) == maxCachedBacklogs {
-			clear(c)
-		}
-		c[logOffset{log, offset}] = b
-	}
-	return b
 }
