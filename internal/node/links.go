@@ -8,6 +8,7 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/groupadmin"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/manifest"
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/interbroker/call"
 	"github.com/skeinmq/skein/internal/links"
 	"github.com/skeinmq/skein/internal/links/source"
@@ -29,6 +30,23 @@ var LinkConverter = source.Converter{
 	},
 }
 
+// mirrorConfigs is LinkConverter.Configs, except that an age which the source's topic inherits stays a default
+// if this cluster has the same one. As a topic's own limit, it would not wait for groups after a failover (P21).
+func (n *services) mirrorConfigs(own, inherited map[string]string) (_ topology.TopicConfig, unused map[string]string) {
+	config, unused := LinkConverter.Configs(own, inherited)
+	defaults := n.catalogue.EffectiveConfig(topology.Topic{})
+	isDefault := func(name string, value, fallback *int64) bool {
+		return own[name] == "" && value != nil && *value > 0 && *value == *fallback
+	}
+	if isDefault("retention.ms", config.RetentionMS, defaults.RetentionMS) {
+		config.RetentionMS = nil
+	}
+	if isDefault("delete.retention.ms", config.DeleteRetentionMS, defaults.DeleteRetentionMS) {
+		config.DeleteRetentionMS = nil
+	}
+	return config, unused
+}
+
 // makeLinks also runs without a links file, because a failover must work after a link was removed.
 func (n *services) makeLinks() (err error) {
 	cfg := links.Config{
@@ -36,6 +54,7 @@ func (n *services) makeLinks() (err error) {
 		Converter: LinkConverter, Margins: n.margins(), Catalog: n.importTarget, Importer: n.importer, Led: importLogs{n}, Copies: n.views.Consumed(),
 		Ring: n.leadership, Confirm: n.Confirm, ClusterID: n.owner.ClusterID, Registerer: n.registry, FetchMemory: n.cfg.MemoryBudget / 2,
 	}
+	cfg.Converter.Configs = n.mirrorConfigs
 	cfg.Recoveries = n.owner.Recoveries
 	jobs := queues.NewStandby(n.queues)
 	n.handleCalls(jobs.Calls())

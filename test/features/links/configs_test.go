@@ -82,6 +82,25 @@ func TestEachTopicSettingIsCopiedOrListed(t *testing.T) {
 	}
 }
 
+// Only a default age waits for groups, so a mirror must not turn one into its own limit without need.
+func TestMirrorInheritsAnAgeThatIsTheDefaultHere(t *testing.T) {
+	integration.Test(t)
+	t.Parallel()
+	source := nodetest.Start(t)
+	source.Create("t", 1)
+	b := startTarget(t, source.KafkaAddr, "")
+	b.expect("", "sync", "old")
+	if c := b.topic().Config; c.RetentionMS != nil || c.DeleteRetentionMS != nil {
+		t.Errorf("the mirror has its own ages: %v, %v", c.RetentionMS, c.DeleteRetentionMS)
+	}
+
+	source.Do("PATCH /v1/topics/t", `{"config":{"retentionMs":"7d"}}`, nil)
+	b.expect("", "sync", "old")
+	if b.topic().Config.RetentionMS == nil {
+		t.Error("the mirror lacks the source's own limit")
+	}
+}
+
 func TestMirrorOfKafkaKeepsItsOwnRetainUnsettled(t *testing.T) {
 	t.Parallel()
 	fake, _ := startFake(t)
