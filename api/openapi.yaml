@@ -513,8 +513,9 @@ paths:
       tags: [queues]
       summary: Lease records from a queue.
       description: >-
-        Creates the queue, or adds the topic to it, if necessary. The topic must exist. No other worker gets a
-        record during its lease. Unless it is acknowledged, it is delivered again afterwards. If the queue is deleted
+        Creates the queue, or adds the topic to it, if necessary, which needs `write` or `alter` on the topic.
+        The topic must exist. No other worker gets a record during its lease.
+        Unless it is acknowledged, it is delivered again afterwards. If the queue is deleted
         or loses the topic while the request waits, it gets 404 with Skein-Reason `unknown-queue`.
       parameters:
         - name: topic
@@ -5081,7 +5082,8 @@ components:
     Skipped:
       description: >-
         Offsets that retention deleted before the group read them, as `topic/partition:from-to` with `to`
-        exclusive, separated by commas.
+        exclusive, separated by commas. On a compacted topic, a range can also mean that tombstones within
+        it were removed. Its remaining records are delivered.
       schema: { type: string }
     NoStore:
       schema: { type: string, const: no-store }
@@ -5718,7 +5720,7 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: How long compaction keeps a tombstone. Defaults to one day.
+          description: How long compaction keeps a tombstone. By default, for one day and until every consumer group has read it.
         minCompactionLagMs:
           type: integer
           format: int64
@@ -7112,6 +7114,7 @@ components:
         highWatermark: { type: integer, format: int64, minimum: 0 }
         bytes: { type: integer, format: int64, minimum: 0 }
         lacks: { type: integer, format: int64, minimum: 0, description: Number of records between `start` and `end` that are missing or damaged on this disk. }
+        expired: { type: integer, format: int64, minimum: 1, description: "The part of `bytes` that is kept only for consumer groups, and goes when space is low." }
         recent: { type: integer, format: int64, minimum: 1, description: "Number of a topic's records that were appended in the last minute, if this replica knows of any." }
         topicPartitions: { type: integer, minimum: 1, description: The topic's partition count. Present with `recent`. }
         decided: { $ref: "#/components/schemas/OffsetRange", description: "The log's bounds at the last change of leader, if this broker is a replica." }

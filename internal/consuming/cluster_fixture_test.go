@@ -412,6 +412,10 @@ func (m *clusterBroker) OffsetForTime(id topology.LogID, t time.Time) (topology.
 
 func (m *clusterBroker) InternalTopics() []uuid.UUID { return m.r.logs.InternalTopics() }
 
+func (m *clusterBroker) Compaction(id topology.LogID) topology.Compaction {
+	return m.r.logs.Compaction(id)
+}
+
 func (m *clusterBroker) SetStart(id topology.LogID, start topology.Offset) error {
 	return m.r.logs.SetStart(id, start)
 }

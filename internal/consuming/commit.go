@@ -235,7 +235,7 @@ func (cm *committer) commitOffset(ses *session, d *delivery, offset topology.Off
 	}
 	d.sub.commitTo(d.partition, d.cursor, offset)
 	l := cm.store.Set(d.sub.offsets, d.partition, ses.group.name, offsets.Change{Entry: offsets.Entry{
-		Offset: offset, Version: d.version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: why, Member: ses.id, Epoch: ses.group.epoch,
+		Offset: offset, Version: d.version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: why, Member: ses.id,
 	}})
 	if _, failed := d.nacked[offset-1]; len(d.nacked) < d.records && (offset == d.to || !failed) {
 		l.CountSuccess(ses.group.name)
@@ -322,7 +322,7 @@ func (cm *committer) storeCursor(sub *subscription, p topology.Partition, c *cur
 	if !c.stored {
 		c.stored = true
 		cm.store.Set(sub.offsets, p, sub.group.name, offsets.Change{Entry: offsets.Entry{
-			Offset: c.committed, Timestamp: cm.cfg.Now().UnixMilli(), Reason: offsets.ByRegister, Epoch: sub.group.epoch,
+			Offset: c.committed, Timestamp: cm.cfg.Now().UnixMilli(), Reason: offsets.ByRegister,
 		}})
 	}
 }

@@ -408,8 +408,7 @@ func (c *collector) reset(ctx context.Context, cl *claim, t *readProgress, out *
 		Int64("position", int64(t.next)).Int64("offset", int64(to)).Int64("start", int64(out.Start)).Int64("end", int64(out.End)).
 		Msg("committed offset is out of range; resetting it")
 	c.dp.metrics.resets.Inc()
-	hasPosition := cl.stored || t.next > 0 // otherwise the group starts at the log start
-	if hasPosition && t.next < out.Start {
+	if t.next < out.Start { // an omitted offset stands for 0
 		t.removed = data.OffsetRange{From: t.next, To: out.Start}
 	}
 	t.next = to
@@ -587,6 +586,7 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 	if t.removed.From < t.removed.To {
 		c.recordRemoved(cl, t.removed)
 	}
+	c.reportMissedTombstones(cl, t)
 	hasRecords := t.next != end && !t.waits // a partition that waits is woken, and needs no share of responses
 	if hasRecords || t.failed || t.more {
 		cl.feed.set(cl.partition)

@@ -35,7 +35,7 @@ func (s *Store) Retain() []topology.LogID {
 	moved := s.retention.advanceStarts(s.retention.judge(led, expiry.startAfterSegments))
 	trimmed := s.retention.advanceStarts(s.retention.judge(led, expiry.trimmedStart))
 	moved = append(moved, trimmed...)
-	if err := s.retention.reclaim(limited); err != nil {
+	if err := s.retention.reclaim(limited, largeHoles); err != nil {
 		s.logger.Warn().Err(err).Msg("retention could not free the space of a partly expired segment")
 	}
 	slices.SortFunc(moved, topology.CompareLogs)
@@ -166,12 +166,20 @@ type hole struct {
 	rewrites uint32          // likewise
 }
 
+// holeSizes selects the holes that are worth a checkpoint.
+type holeSizes int
+
+const (
+	largeHoles holeSizes = iota // an eighth of their log, unless the disk is full
+	anyHole
+)
+
 // reclaim frees the disk space below the starts of the logs. The next call retries what failed.
-func (r *retention) reclaim(logs []*log) error {
+func (r *retention) reclaim(logs []*log, sizes holeSizes) error {
 	var holes []hole
 	var errs []error
 	for _, l := range logs {
-		h, err := l.findHole()
+		h, err := l.findHole(sizes)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", l.id, err))
 		} else if h.size > 0 {
@@ -204,11 +212,11 @@ func (l *log) mayReclaim() bool {
 	return l.reclaimed != l.start && l.bytes > int64(l.cfg.IndexInterval)
 }
 
-// findHole returns the hole to punch, or a zero hole if it would free less than an eighth of the
-// log. Replicas roll segments independently, so a follower usually holds a little below its start.
-func (l *log) findHole() (hole, error) {
+// findHole returns the hole to punch, or a zero hole if it is too small. Replicas roll segments
+// independently, so a follower usually holds a little below its start.
+func (l *log) findHole(sizes holeSizes) (hole, error) {
 	l.mu.Lock()
-	start, rewrites, skip := l.start, l.rewrites, !l.mayReclaim()
+	start, rewrites, skip := l.start, l.rewrites, sizes == largeHoles && !l.mayReclaim()
 	l.mu.Unlock()
 	if skip {
 		return hole{}, nil
@@ -230,7 +238,7 @@ func (l *log) findHole() (hole, error) {
 		at.pos -= at.pos % maxFolioBytes // see Pin
 	}
 	worthwhile := (l.bytes - bytesBefore - v.seg.Hole) / 8
-	if l.reserve.LastUsage().Full { // workers may need the space to finish the later records
+	if sizes == anyHole || l.reserve.LastUsage().Full { // workers may need the space to finish the later records
 		worthwhile = 0
 	}
 	if at.pos-v.seg.Hole <= worthwhile {

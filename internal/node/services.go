@@ -275,10 +275,21 @@ func (n *services) makeSchemas() (err error) {
 
 // makeRetention fills in n.retention. The store, the archiver and the cleaner already hold its methods.
 func (n *services) makeRetention() error {
+	n.reclaimer = retention.NewReclaimer(retention.ReclaimerConfig{
+		Disk: n.store, Topics: n.catalogue, Calls: n.calls, Leader: n.Leader, Copies: n.Copies, Logger: n.component("retention"),
+		HasQueue: func(topic uuid.UUID) bool { return len(n.store.TopicInfo(topology.LedgersTopic(topic))) > 0 },
+	})
 	n.retention = retention.Guard{
 		Topics: n.catalogue, IdempotencyWindow: n.cfg.IdempotencyWindow,
 		Leads: n.replica.Leads, ExceedsBytes: n.views.Led().ExceedsBytes, IsFull: n.isFull,
 		LocalStart: func(log topology.LogID) topology.Offset { return n.store.Info(log).Start },
+		Start:      func(log topology.LogID) topology.Offset { return n.views.Client().Info(log).Start },
+		Horizon:    func(log topology.LogID) topology.Offset { return n.store.Compaction(log).Horizon },
+		BytesFrom: func(log topology.LogID, from topology.Offset) int64 {
+			bytes, _ := n.archiver.Backlog(log, from)
+			return bytes
+		},
+		Released: n.reclaimer.Released, Unread: n.consumers.Unread(n.calls).First,
 		SharedKeys: n.keepSharedKeys, Retries: n.consumers.BeforeRetain, Jobs: n.queues.Leader.BeforeRetain, SaveKeys: n.producer.SaveKeys,
 		Transactions: n.txnLogs.CompactionLimit, Archive: n.archiver.Horizon, MayRetain: n.archiver.MayRetain,
 	}

@@ -111,6 +111,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			Kafka:     func() topology.KafkaAddresses { return n.kafkaAddrs },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
+		ExpiredBytes: func(t *topology.Topic, p topology.Partition) int64 { return n.reclaimer.ExpiredBytes(t, p) },
 		CheckCompactable: func(ctx context.Context, c core.Caller, topic string) error {
 			return n.queues.CheckCompactable(ctx, c, topic)
 		},

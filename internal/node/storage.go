@@ -43,8 +43,9 @@ type storage struct {
 	db        *localdb.DB
 	store     *data.Store
 	diskReads stopwatch.Set
-	objects   objectstore.Store // nil without an object store
-	retention retention.Guard   // filled in by makeRetention
+	objects   objectstore.Store    // nil without an object store
+	retention retention.Guard      // filled in by makeRetention
+	reclaimer *retention.Reclaimer // likewise
 }
 
 func (n *storage) component(name string) zerolog.Logger {
@@ -118,7 +119,7 @@ func (n *storage) openDisk() error {
 		Reserve:       reserve,
 		MaxOpenFiles:  n.files.segments,
 		Policy:        n.later.policy,
-		Retains:       n.retention.MayExpire,
+		Retains:       n.retention.MayTrim,
 		BeforeRetain:  n.retention.LocalRetentionLimit,
 		Logger:        n.log,
 		Registerer:    n.registry,

@@ -35,7 +35,7 @@ ACL. Without a terminal or --yes, it leaves out such a change, with a warning.
 
   topics:
     - name: emails
-      config: {retention: 7d}
+      partitions: 12
   queues:
     - {name: mailer, topics: [emails]}
   schedules:

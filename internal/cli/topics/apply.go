@@ -33,7 +33,7 @@ sets up queues, schedules, users, ACLs and quotas.
     - name: orders
       partitions: 12
       config:
-        retention: 7d          # or retentionMs: 604800000
+        retention: 30d         # or retentionMs: 2592000000
         retentionBytes: 10GiB
         maxRecordBytes: 1MiB
         segmentBytes: 128MiB

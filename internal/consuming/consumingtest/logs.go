@@ -247,3 +247,6 @@ func (f *Logs) Counts() (reads, appends int) {
 func (*Logs) ReadHeaders(topology.LogID, data.HeaderRead) []data.Batch { return nil }
 
 func (f *Logs) HighWatermark(id topology.LogID) topology.Offset { return f.Info(id).HighWatermark }
+
+// Compaction reports that no log was compacted.
+func (*Logs) Compaction(topology.LogID) topology.Compaction { return topology.Compaction{} }

@@ -21,7 +21,8 @@ func (s *Store) Set(tp *Topic, p topology.Partition, group string, c Change) *Lo
 	if !c.Deleted && c.Settings == nil {
 		info := s.cfg.Logs.Info(l.Source)
 		c.End = info.HighWatermark
-		c.Overrun = l.overrunAt(group, c.Entry, info.Start)
+		c.Overrun = l.takeMissed(group, l.overrunAt(group, c.Entry, info.Start))
+		c.Reservation = s.reservationFor(l, group, c.Entry, info.Start)
 	}
 	l.set(group, c)
 	s.markDirty(l)

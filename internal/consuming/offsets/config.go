@@ -41,6 +41,7 @@ type Config struct {
 // Logs is the storage that holds the offsets logs.
 type Logs interface {
 	Info(log topology.LogID) data.LogInfo
+	Compaction(log topology.LogID) topology.Compaction
 	SetStart(log topology.LogID, start topology.Offset) error
 	// InternalTopics includes the topic id of every offsets log that Info reports as written.
 	InternalTopics() []uuid.UUID

@@ -18,7 +18,8 @@ type Entry struct {
 	Timestamp int64            // when it was committed, ms since the epoch
 	Reason    Reason
 	Member    string // committing member, or ""
-	Epoch     uint64 // of the group, as the committing broker counts it
+
+	Reservation Reservation // Store.Set decides it
 
 	// For lag monitoring. These are not stored, so a leadership change loses them.
 	End      topology.Offset  // the high watermark at that moment; 0 when not known
@@ -56,7 +57,7 @@ const entryFormat = 1
 
 // AppendEntry appends the encoding of p as a record value (docs/internals/formats.md):
 //
-//	format:1 = 1 | reason:1 | offset:uvarint | version:uvarint | timestamp:uvarint | epoch:uvarint | member length:uvarint | member
+//	format:1 = 1 | reason:1 | offset:uvarint | version:uvarint | timestamp:uvarint | reservation:uvarint | member length:uvarint | member
 //
 // Varints are unsigned, little-endian and minimal. The record key is the group name. A null value
 // deletes the offset.
@@ -65,7 +66,7 @@ func AppendEntry(b []byte, p Entry) []byte {
 	b = binary.AppendUvarint(b, uint64(p.Offset))
 	b = binary.AppendUvarint(b, uint64(p.Version))
 	b = binary.AppendUvarint(b, uint64(p.Timestamp))
-	b = binary.AppendUvarint(b, p.Epoch)
+	b = binary.AppendUvarint(b, uint64(p.Reservation))
 	b = binary.AppendUvarint(b, uint64(len(p.Member)))
 	return append(b, p.Member...)
 }
@@ -82,8 +83,8 @@ func DecodeEntry(b []byte) (Entry, error) {
 		Offset:    topology.Offset(d.Next(math.MaxInt64)),
 		Version:   topology.Version(d.Next(math.MaxUint32)),
 		Timestamp: int64(d.Next(math.MaxInt64)),
-		Epoch:     d.Next(math.MaxUint64),
 	}
+	p.Reservation = Reservation(d.Next(math.MaxUint64))
 	p.Member = d.Text(MaxMemberName)
 	if d.Failed || len(d.Rest) > 0 || !utf8.ValidString(p.Member) {
 		return Entry{}, fmt.Errorf("%w: invalid or truncated field", errCorruptEntry)

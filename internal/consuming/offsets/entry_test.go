@@ -15,12 +15,12 @@ import (
 
 func drawPosition(t *rapid.T) Entry {
 	return Entry{
-		Offset:    topology.Offset(rapid.Int64Range(0, math.MaxInt64).Draw(t, "offset")),
-		Version:   topology.Version(rapid.Uint32().Draw(t, "version")),
-		Timestamp: rapid.Int64Range(0, math.MaxInt64).Draw(t, "timestamp"),
-		Reason:    Reason(rapid.Uint8().Draw(t, "reason")),
-		Epoch:     rapid.Uint64().Draw(t, "epoch"),
-		Member:    rapid.StringN(0, -1, MaxMemberName).Draw(t, "member"),
+		Offset:      topology.Offset(rapid.Int64Range(0, math.MaxInt64).Draw(t, "offset")),
+		Version:     topology.Version(rapid.Uint32().Draw(t, "version")),
+		Timestamp:   rapid.Int64Range(0, math.MaxInt64).Draw(t, "timestamp"),
+		Reason:      Reason(rapid.Uint8().Draw(t, "reason")),
+		Reservation: Reservation(rapid.Uint64().Draw(t, "reservation")),
+		Member:      rapid.StringN(0, -1, MaxMemberName).Draw(t, "member"),
 	}
 }
 
@@ -42,7 +42,7 @@ func TestEntriesSurviveTheirEncoding(t *testing.T) {
 
 // The stored form must stay readable: these bytes were written by version 1.
 func TestEntryFormatIsPinned(t *testing.T) {
-	p := Entry{Offset: 300, Version: 7, Timestamp: 1700000000000, Reason: ByCommit, Member: "c1", Epoch: 4}
+	p := Entry{Offset: 300, Version: 7, Timestamp: 1700000000000, Reason: ByCommit, Member: "c1", Reservation: 4}
 	const want = "0103ac020780d095ffbc3104026331"
 	if got := hex.EncodeToString(AppendEntry(nil, p)); got != want {
 		t.Errorf("encoded as %s, want %s", got, want)
@@ -67,7 +67,7 @@ func TestCorruptEntriesAreRejected(t *testing.T) {
 }
 
 func FuzzDecodePosition(f *testing.F) {
-	f.Add(AppendEntry(nil, Entry{Offset: 300, Version: 7, Timestamp: 1700000000000, Reason: ByCommit, Member: "c1", Epoch: 4}))
+	f.Add(AppendEntry(nil, Entry{Offset: 300, Version: 7, Timestamp: 1700000000000, Reason: ByCommit, Member: "c1", Reservation: 4}))
 	f.Add([]byte{1, 2, 0, 0, 0, 0, 0})
 	f.Add([]byte{1, 1, 0x80})
 	f.Fuzz(func(t *testing.T, b []byte) {

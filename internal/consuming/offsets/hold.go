@@ -88,6 +88,7 @@ func (s *Store) SetHold(l *Log, group string, h *Hold) {
 // With commit, it also commits the held records at time now, in Unix ms. No flush sees a part of this.
 func (s *Store) ResolveHold(l *Log, group, transaction, pollID string, commit bool, now int64) *Hold {
 	end := s.cfg.Logs.Info(l.Source).HighWatermark
+	horizon := s.cfg.Logs.Compaction(l.Source).Horizon
 	defer s.markDirty(l)
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -100,9 +101,12 @@ func (s *Store) ResolveHold(l *Log, group, transaction, pollID string, commit bo
 	if !commit {
 		return h
 	}
-	committed, _ := l.getLocked(group)
+	committed, stored := l.getLocked(group)
+	if !stored {
+		committed.Reservation = reserve(horizon)
+	}
 	if h.Offset > committed.Offset {
-		committed = Entry{Offset: h.Offset, Version: h.Version, Timestamp: now, Reason: ByCommit, Epoch: committed.Epoch, End: end}
+		committed = Entry{Offset: h.Offset, Version: h.Version, Timestamp: now, Reason: ByCommit, Reservation: committed.Reservation.renewed(), End: end}
 		l.setLocked(group, Change{Entry: committed})
 	}
 	for _, offset := range h.Retries {

@@ -37,10 +37,11 @@ type Log struct {
 	retries map[string]*retries // by group, including unwritten changes; may be nil
 	listed  map[string]bool     // the groups for which index names this log
 
-	failures      map[string]*Failures    // by group; not stored
-	suspects      map[string]suspectRange // by group; not stored
-	expiringBelow atomic.Int64            // retention is waiting to remove the records below this offset
-	expiringAt    atomic.Int64            // when it last asked, ms since the epoch
+	failures      map[string]*Failures        // by group; not stored
+	suspects      map[string]suspectRange     // by group; not stored
+	missed        map[string]topology.Overrun // by group, until its next commit; not stored; may be nil
+	expiringBelow atomic.Int64                // retention is waiting to remove the records below this offset
+	expiringAt    atomic.Int64                // when it last asked, ms since the epoch
 }
 
 // Change sets or deletes an offset, a retry, a hold or settings, depending on its key (retry.go).
@@ -327,6 +328,7 @@ func (l *Log) dropPassed(group string, c *Change) {
 	if all {
 		l.dropHold(group)
 		delete(l.failures, group)
+		delete(l.missed, group)
 	}
 	if all || c.Offset >= l.suspects[group].end {
 		delete(l.suspects, group)

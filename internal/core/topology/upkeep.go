@@ -43,6 +43,9 @@ type Holding struct {
 	Bytes         int64  `json:"bytes"`
 	Lacks         int64  `json:"lacks"` // records from Start to End that are not on this disk, or damaged
 
+	// Expired is the part of Bytes that is kept only for consumer groups, and goes when space is low.
+	Expired int64 `json:"expired,omitempty"`
+
 	// Recent counts the records that were appended within RateWindow. Unless it is 0, TopicPartitions is
 	// the topic's partition count. Internal logs have neither.
 	Recent          int64 `json:"recent,omitempty"`

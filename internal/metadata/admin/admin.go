@@ -104,6 +104,8 @@ type Config struct {
 	Broker      Broker
 	StoredBytes func() int64 // of all segments
 	Checks      []Check      // all must pass for readiness
+	// ExpiredBytes returns topology.Holding.Expired for this broker's copy of a partition; nil means 0.
+	ExpiredBytes func(t *topology.Topic, p topology.Partition) int64
 	// CheckCompactable rejects the compaction of a queue's jobs or dead letters.
 	CheckCompactable func(ctx context.Context, c core.Caller, topic string) error
 	// CheckGrowth rejects adding partitions with key order, if that would stop a queue.

@@ -53,6 +53,9 @@ func (a *Admin) ListLogs(_ context.Context, _ core.Caller, after *topology.LogID
 		for _, g := range a.cfg.Logs.Gaps(id, info.End) {
 			h.Lacks += int64(max(0, min(g.To, info.End)-max(g.From, info.Start)))
 		}
+		if !id.IsInternal() && a.cfg.ExpiredBytes != nil {
+			h.Expired = a.cfg.ExpiredBytes(t.Topic, id.Partition)
+		}
 		if !id.IsInternal() {
 			h.Recent = a.recentRecords(t.Topic, id, info.Newest, info.HighWatermark)
 		}

@@ -12,7 +12,9 @@ import (
 
 // checkSpace adds a risk for each broker that has no space for its copy. It does not count on the
 // logs that a broker gives up, because those are deleted only after other copies have finished.
-func (p *Plan) checkSpace(v *View) {
+//
+// Expired records give way to a copy, so neither those on the broker count, nor those that it would fetch.
+func (p *Plan) checkSpace(v *View, expired map[topology.Ordinal]int64) {
 	for i := range p.Copies {
 		c := &p.Copies[i]
 		s := v.Surveys[c.Broker]
@@ -20,12 +22,16 @@ func (p *Plan) checkSpace(v *View) {
 			continue // the broker is new, or down, which is a risk of its own
 		}
 		available := s.Repair.AvailableBytes
-		c.Shortfall = topology.RepairShortfall(s.Usage.DiskBytes, available, c.Bytes)
+		for _, h := range v.Logs[c.Broker] {
+			available += h.Expired
+		}
+		needed := c.Bytes - expired[c.Broker]
+		c.Shortfall = topology.RepairShortfall(s.Usage.DiskBytes, available, needed)
 		if c.Shortfall > 0 {
 			p.Risks = append(p.Risks, Risk{Where: fmt.Sprintf("broker %d", c.Broker), What: fmt.Sprintf(
 				"the change does not fit: the broker must copy %s and leave space for producers, but has %s available; "+
 					"free at least %s first, or the copy cannot finish",
-				units.RoundSize(c.Bytes), units.RoundSize(available), units.RoundSize(c.Shortfall))})
+				units.RoundSize(needed), units.RoundSize(available), units.RoundSize(c.Shortfall))})
 		}
 	}
 }

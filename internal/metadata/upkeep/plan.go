@@ -89,6 +89,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 	target := placement.New(zones)
 	all := v.holders()
 	fetches := map[topology.Ordinal]int64{}
+	expired := map[topology.Ordinal]int64{} // the part of fetches
 	for _, piece := range target.Pieces(startsOf(open)) {
 		g, _ := covering(open, piece.Start)
 		to := target.At(piece.Start).Replicas
@@ -104,6 +105,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 			for _, h := range logs {
 				if n := h.Bytes - all[h.Log][o].Bytes; n > 0 {
 					fetches[o] += n
+					expired[o] += min(n, max(0, h.Expired-all[h.Log][o].Expired))
 				}
 			}
 		}
@@ -118,7 +120,7 @@ func PlanScale(v View, n int, addedZones ...string) (Plan, error) {
 		p.CopyAfter += fetches[o]
 		p.Copies = append(p.Copies, Copy{Broker: o, Bytes: fetches[o]})
 	}
-	p.checkSpace(&v)
+	p.checkSpace(&v, expired)
 	p.NarrowTopics = all.narrowTopics(n)
 	p.pauses(&v, func(at token.Token) bool {
 		return slices.ContainsFunc(p.Moves, func(m Move) bool { return m.From != m.To && m.Contains(at) })

@@ -89,6 +89,26 @@ func TestPlans(t *testing.T) {
 	}
 }
 
+func TestExpiredRecordsMakeNoCopyTooLarge(t *testing.T) {
+	for _, isExpired := range []bool{false, true} {
+		v := viewOf(t, upkeeptest.NewCluster(4))
+		for o, s := range v.Surveys {
+			s.Usage = &topology.BrokerUsage{DiskBytes: 200_000}
+			s.Repair = &topology.RepairStatus{AvailableBytes: 10_000}
+			v.Surveys[o] = s
+			for i, h := range v.Logs[o] {
+				if isExpired {
+					v.Logs[o][i].Expired = h.Bytes / 2
+				}
+			}
+		}
+		p, err := PlanScale(v, 3)
+		if fits := len(p.Risks) == 0; err != nil || fits != isExpired {
+			t.Errorf("with expired records: %t; got the risks %v, %v", isExpired, p.Risks, err)
+		}
+	}
+}
+
 func TestPlansRefuse(t *testing.T) {
 	v := viewOf(t, upkeeptest.NewCluster(3))
 	for _, n := range []int{-1, 0, token.MaxSize + 1} {

@@ -4,6 +4,7 @@
 package archiveview
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/views/logview"
+	"github.com/skeinmq/skein/internal/views/retention"
 )
 
 // Config holds the components of the broker. All are required.
@@ -71,6 +73,9 @@ func (l *Logs) Led() (led []archive.Log) {
 			log.Retention = archive.Limits{Age: policy.RetentionAge, Bytes: policy.RetentionBytes}
 		}
 		log.Local.Age, log.Local.Bytes, log.Tiered = l.cfg.Topics.LocalRetention(&t)
+		if log.Tiered && log.Retention.Age > 0 && retention.WaitsForGroups(&t) { // what groups hold needs no disk (P21)
+			log.Local.Age = min(cmp.Or(log.Local.Age, log.Retention.Age), log.Retention.Age)
+		}
 		for p := range topology.Partition(t.Partitions) {
 			var err error
 			if log.Generation, err = l.cfg.Owner.Lead(t.PartitionToken(p)); err != nil {

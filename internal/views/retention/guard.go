@@ -1,5 +1,6 @@
 // Package retention decides which records may be deleted. The store, the archiver and the cleaner
 // find what a topic's settings let them remove, and ask a Guard how much of that is still needed.
+// A Reclaimer ends the holds of consumer groups when a disk is low on space.
 package retention
 
 import (
@@ -35,6 +36,11 @@ type Guard struct {
 	LocalStart        func(topology.LogID) topology.Offset
 	IsFull            func(token.Token) bool // the range rejects records for lack of space
 
+	Start, Horizon func(topology.LogID) topology.Offset // the first includes evicted records
+	BytesFrom      func(log topology.LogID, from topology.Offset) int64
+	Released       func(topology.LogID) Release
+	Unread         func(t *topology.Topic, p topology.Partition, floor, want topology.Offset) topology.Offset // see offsets.Unread
+
 	SharedKeys, Retries, Jobs, Cuts, Archive Limit
 
 	SaveKeys     func(t *topology.Topic, p topology.Partition, want topology.Offset) (saved topology.Offset, loaded bool)
@@ -61,12 +67,14 @@ type keeper struct {
 // asking has effects: it writes dead letters, snapshots and checkpoints.
 func (g *Guard) keepers() []keeper {
 	return []keeper{
+		{byRetention, g.unreadRecords},
 		{byRetention, g.sharedKeys},
 		{byRetention, g.retriesAndJobs},
 		{byRetention, g.idempotencyKeys},
 		{byCompaction, g.transactions},
 		{byCompaction, g.cuts}, // after transactions, which may wait: a cut captured meanwhile has a higher end
 		{ofTombstones, g.archive},
+		{ofTombstones, g.unreadTombstones},
 	}
 }
 
@@ -113,9 +121,13 @@ func (g *Guard) RetentionLimit(log topology.LogID, want topology.Offset) topolog
 	r := request{ctx: context.Background(), log: log, want: want}
 	r.topic, _ = g.Topics.ByID(log.Topic)
 	r.policy, _ = g.Topics.Policy(log.Topic)
-	r.tooLarge = r.policy.RetentionBytes > 0 && g.ExceedsBytes(log, r.policy.RetentionBytes)
+	r.tooLarge = g.isTooLarge(log, r.policy)
 	limit, _ := g.limit(byRetention, r) // the next pass asks again
 	return limit
+}
+
+func (g *Guard) isTooLarge(log topology.LogID, p data.Policy) bool {
+	return p.RetentionBytes > 0 && g.ExceedsBytes(log, p.RetentionBytes)
 }
 
 // LocalRetentionLimit is RetentionLimit for the store, which must leave a log with a logical start to

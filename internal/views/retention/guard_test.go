@@ -33,6 +33,9 @@ type broker struct {
 	keysUnread       bool
 	noBackups        bool
 	retentionAge     time.Duration
+	retentionBytes   int64 // with tooLarge; default 1
+	config           topology.TopicConfig
+	released         Release
 	start            topology.Offset
 	transactionsErr  error
 	logicalStartFrom int // the call of MayRetain from which the log has a logical start; 0 means never
@@ -54,13 +57,13 @@ func (b *broker) ByID(id uuid.UUID) (topology.Topic, bool) {
 	if b.internal {
 		return topology.Topic{ID: uuid.UUID{2}, Partitions: 1}, false
 	}
-	return topology.Topic{ID: id, Partitions: 1}, true
+	return topology.Topic{ID: id, Partitions: 1, Config: b.config}, true
 }
 
 func (b *broker) Policy(uuid.UUID) (data.Policy, bool) {
 	p := data.Policy{RetentionAge: b.retentionAge}
 	if b.tooLarge {
-		p.RetentionBytes = 1
+		p.RetentionBytes = max(b.retentionBytes, 1)
 	}
 	return p, true
 }
@@ -85,10 +88,20 @@ func (b *broker) guard() *Guard {
 		ExceedsBytes:      func(topology.LogID, int64) bool { return true }, // also the limit 0, which means none
 		LocalStart:        func(topology.LogID) topology.Offset { return b.start },
 		IsFull:            func(token.Token) bool { return b.full },
-		SharedKeys:        b.component("shared keys"),
-		Retries:           b.component("retries"),
-		Jobs:              b.component("jobs"),
-		Archive:           b.component("archive"),
+		Start:             func(topology.LogID) topology.Offset { return b.start },
+		Horizon:           func(topology.LogID) topology.Offset { return 0 },
+		BytesFrom:         func(_ topology.LogID, from topology.Offset) int64 { return int64(2*all - from/10*10) }, // batches of ten
+		Released:          func(topology.LogID) Release { return b.released },
+		Unread: func(_ *topology.Topic, _ topology.Partition, floor, want topology.Offset) topology.Offset {
+			if from, ok := b.needs["groups"]; ok {
+				return max(floor, min(want, from))
+			}
+			return want
+		},
+		SharedKeys: b.component("shared keys"),
+		Retries:    b.component("retries"),
+		Jobs:       b.component("jobs"),
+		Archive:    b.component("archive"),
 		SaveKeys: func(_ *topology.Topic, _ topology.Partition, want topology.Offset) (topology.Offset, bool) {
 			return b.component("keys")(testLog, want), !b.keysUnread
 		},
@@ -180,6 +193,40 @@ func TestRetriesAndJobsKeepRecords(t *testing.T) {
 			component + ", full disk":  {broker{needs: needs, full: true}, limits{kept, all, all}},
 			component + ", size limit": {broker{needs: needs, tooLarge: true}, limits{kept, all, all}},
 		}.check(t)
+	}
+}
+
+func TestP21GroupsKeepUnreadRecords(t *testing.T) {
+	const age = 2 * time.Hour
+	needs := needing("groups")
+	own := new(int64(1))
+	cases{
+		"default limits":             {broker{needs: needs, retentionAge: age}, limits{kept, all, 0}},
+		"own age":                    {broker{needs: needs, retentionAge: age, config: topology.TopicConfig{RetentionMS: own}}, limits{all, all, 0}},
+		"own tombstone age":          {broker{needs: needs, retentionAge: age, config: topology.TopicConfig{DeleteRetentionMS: own}}, limits{kept, all, all}},
+		"size limit below the group": {broker{needs: needs, retentionAge: age, tooLarge: true, retentionBytes: 175}, limits{kept, all, 0}},
+		"size limit above the group": {broker{needs: needs, retentionAge: age, tooLarge: true, retentionBytes: 135}, limits{60, all, 0}},
+		"size limit beyond the age":  {broker{needs: needs, retentionAge: age, tooLarge: true}, limits{all, all, 0}},
+		"released records":           {broker{needs: needs, retentionAge: age, released: Release{Below: 70}}, limits{70, all, 0}},
+		"released tombstones":        {broker{needs: needs, retentionAge: age, released: Release{Tombstones: true}}, limits{kept, all, all}},
+	}.check(t)
+}
+
+func TestStoreSkipsOnlyALogThatIsHeldAtItsStart(t *testing.T) {
+	for name, c := range map[string]struct {
+		broker broker
+		want   bool
+	}{
+		"held":         {broker{start: kept}, false},
+		"read further": {broker{start: kept - 1}, true},
+		"released":     {broker{start: kept, released: Release{Below: all}}, true},
+		"too large":    {broker{start: kept, tooLarge: true}, true},
+	} {
+		c.broker.needs = needing("groups")
+		c.broker.retentionAge = time.Hour
+		if got := c.broker.guard().MayTrim(testLog); got != c.want {
+			t.Errorf("%s: got %v, want %v", name, got, c.want)
+		}
 	}
 }
 

@@ -5,6 +5,7 @@ package crashes
 import (
 	"os"
 	"slices"
+	"strconv"
 	"testing"
 	"time"
 
@@ -42,6 +43,37 @@ func TestCostsAgainstLastRelease(t *testing.T) {
 		time.Sleep(30 * time.Second)
 		wantNoRegression(t, old.CPU(t)-oldBefore, current.CPU(t)-currentBefore)
 	})
+
+	// Every partition has an expired record that its group has not read, which is the most work for retention.
+	t.Run("idle CPU time with groups", func(t *testing.T) {
+		old := startWithIdleGroups(t, released)
+		current := startWithIdleGroups(t, "")
+		awaitRetention(t, old, "probe")
+		awaitRetention(t, current, "probe")
+		time.Sleep(time.Minute) // until checkpoints and the lag monitor have caught up
+		oldBefore := old.CPU(t)
+		currentBefore := current.CPU(t)
+		time.Sleep(2 * time.Minute)
+		oldUsed := old.CPU(t) - oldBefore
+		used := current.CPU(t) - currentBefore
+		t.Logf("%v, and %v in the last release", used, oldUsed)
+		if used > oldUsed*6/5 {
+			t.Error("that is more than 1.2 times as much")
+		}
+	})
+}
+
+// startWithIdleGroups starts a broker with 10,000 partitions and 2,000 groups.
+func startWithIdleGroups(t *testing.T, binary string) *harness.Broker {
+	const topics, partitions = 2000, 5
+	b := harness.Start(t, harness.Options{Binary: binary, Dir: smallDisk(t, 4096), Env: shortDefaultAge})
+	for i := range topics {
+		name := "topic-" + strconv.Itoa(i)
+		b.CreateTopic(t, name, partitions, "")
+		abandon(t, b, name)
+		writeToPartitions(t, b, name, partitions, partitions)
+	}
+	return b
 }
 
 // wantNoRegression allows half as much again, plus a few clock ticks.

@@ -52,7 +52,7 @@ func TestGuidesKeepTheCount(t *testing.T) {
 		expect(4)
 
 		t.Log("the file is edited, and the command repeated")
-		values = strings.Replace(values, "retention: 7d", "retention: 8d", 1)
+		values = strings.Replace(values, "- name: emails\n", "- name: emails\n      config: {retention: 8d}\n", 1)
 		r.succeed(r.guide(page, "--install", values))
 		r.expectRetention("emails", "8d")
 		expect(4)

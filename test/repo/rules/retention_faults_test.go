@@ -6,6 +6,8 @@ func init() {
 	faults = append(faults, []fault{
 		{"P21", guard, "g.Leads(log) && ", "", "TestP21OnlyAnInformedLeaderDeletes"},
 		{"P21", guard, "g.Topics.HasCaughtUp(t.Name)", "(g.Topics.HasCaughtUp(t.Name) || true)", "TestP21OnlyAnInformedLeaderDeletes"},
+		{"P21", guard, "{byRetention, g.unreadRecords},", "", "TestP21GroupsKeepUnreadRecords"},
+		{"P21", guard, "{ofTombstones, g.unreadTombstones},", "", "TestP21GroupsKeepUnreadRecords"},
 		{"P17", guard, "{byRetention, g.sharedKeys},", "", "TestP17SharedKeysKeepRecords"},
 		{"P17", guard, "if r.tooLarge { ", "if false { ", "TestP17SharedKeysKeepRecords"},
 		{"Q10", guard, "g.Retries(r.log, r.want)", "r.want", "TestRetriesAndJobsKeepRecords"},
