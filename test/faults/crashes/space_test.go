@@ -225,7 +225,8 @@ func TestDeadLettersStopTheirSourceAndAreNamed(t *testing.T) {
 				if strings.Contains(rejection.Body, "dlq.w") {
 					t.Errorf("the producer learns of another topic: %s", rejection.Body)
 				}
-				return u.size("dlq.w") > spaceDiskMiB<<20*2/3 && u.size("orders") < 4*recordBytes
+				const shortBytes = spaceDiskMiB<<20/100*8 + 2<<20 // with the free half of the reserve
+				return u.size("orders") < 4*recordBytes && free(t, disk) < shortBytes
 			})
 			u.mustWrite("payments", 8)
 			u.call("POST /v1/"+name+"s/w/dead-letters/discard?all=true", "") // which frees nothing
