@@ -513,8 +513,9 @@ paths:
       tags: [queues]
       summary: Lease records from a queue.
       description: >-
-        Creates the queue, or adds the topic to it, if necessary. The topic must exist. No other worker gets a
-        record during its lease. Unless it is acknowledged, it is delivered again afterwards. If the queue is deleted
+        Creates the queue, or adds the topic to it, if necessary, which needs `write` or `alter` on the topic.
+        The topic must exist. No other worker gets a record during its lease.
+        Unless it is acknowledged, it is delivered again afterwards. If the queue is deleted
         or loses the topic while the request waits, it gets 404 with Skein-Reason `unknown-queue`.
       parameters:
         - name: topic
@@ -1959,6 +1960,8 @@ paths:
       operationId: listTopics
       tags: [topics]
       summary: List topics in name order, excluding internal topics.
+      parameters:
+        - { name: usage, in: query, description: Add each topic's `usage`., schema: { type: boolean } }
       responses:
         "200":
           description: The topics.
@@ -5087,7 +5090,8 @@ components:
     Skipped:
       description: >-
         Offsets that retention deleted before the group read them, as `topic/partition:from-to` with `to`
-        exclusive, separated by commas.
+        exclusive, separated by commas. On a compacted topic, a range can also mean that tombstones within
+        it were removed. Its remaining records are delivered.
       schema: { type: string }
     NoStore:
       schema: { type: string, const: no-store }
@@ -5219,7 +5223,7 @@ components:
       content:
         application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
     DiskFull:
-      description: Free disk space is below the reserve. The request had no effect; retry when space is available.
+      description: A disk is full, or the topic takes too much space. The request had no effect; retry when space is available.
       headers:
         Retry-After: { $ref: "#/components/headers/RetryAfter" }
         Skein-Reason: { $ref: "#/components/headers/Reason" }
@@ -5724,7 +5728,7 @@ components:
           type: integer
           format: int64
           minimum: 0
-          description: How long compaction keeps a tombstone. Defaults to one day.
+          description: How long compaction keeps a tombstone. By default, for one day and until every consumer group has read it.
         minCompactionLagMs:
           type: integer
           format: int64
@@ -5806,6 +5810,13 @@ components:
         id: { $ref: "#/components/schemas/UUID" }
         partitions: { type: integer, minimum: 1 }
         initialPartitions: { type: integer, minimum: 1, description: "The count at creation, if partitions were added." }
+        usage:
+          type: object
+          description: Only in a list that asks for it, and absent if the leader of some partition has not responded.
+          required: [bytes, recordsPerSecond]
+          properties:
+            bytes: { type: integer, format: int64, description: "One copy on the brokers' disks, without the archive." }
+            recordsPerSecond: { type: number, description: Written over the last minute. }
         growths:
           type: array
           description: When partitions were added, oldest first. Holds the first and the latest 63.
@@ -6306,7 +6317,7 @@ components:
             limit: { type: string, description: "The limit that stops deliveries: `maxLeased`, `maxPerKey`, `maxRate`, `entries` or `queue-memory`." }
             retaining: { type: boolean, description: Retention is waiting for the record at `start`. }
             compacted: { type: boolean, description: "The topic is compacted, which deletes a job when a later one has its key. Set its `cleanupPolicy` to `delete`." }
-            backlogFull: { type: boolean, description: "Producers get 507, because the records from `start` on exceed `retentionBytes`, or have expired while disk space is short." }
+            backlogFull: { type: boolean, description: "Producers get 507, because the records from `start` on exceed `retentionBytes`, or the queue's jobs or dead letters take too much of a disk." }
             lastReceive: { $ref: "#/components/schemas/Time" }
             oldestLease:
               type: object
@@ -7136,6 +7147,7 @@ components:
         highWatermark: { type: integer, format: int64, minimum: 0 }
         bytes: { type: integer, format: int64, minimum: 0 }
         lacks: { type: integer, format: int64, minimum: 0, description: Number of records between `start` and `end` that are missing or damaged on this disk. }
+        expired: { type: integer, format: int64, minimum: 1, description: "The part of `bytes` that is kept only for consumer groups, and goes when space is low." }
         recent: { type: integer, format: int64, minimum: 1, description: "Number of a topic's records that were appended in the last minute, if this replica knows of any." }
         topicPartitions: { type: integer, minimum: 1, description: The topic's partition count. Present with `recent`. }
         decided: { $ref: "#/components/schemas/OffsetRange", description: "The log's bounds at the last change of leader, if this broker is a replica." }

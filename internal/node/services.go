@@ -109,7 +109,7 @@ func (n *services) makeProducer() (err error) {
 		AdmitJobs: func(t topology.Topic, p topology.Partition, finishing bool) error {
 			return n.queues.Leader.AdmitRecords(&t, p, finishing)
 		},
-		CheckSpace: func(log topology.LogID) error { return n.queues.Leader.CheckSpace(log) },
+		CheckSpace: n.diskPressure.CheckSpace,
 		JobRetention: func(ctx context.Context, t *topology.Topic) (core.TopicRetention, error) {
 			return n.jobs.RecentRetention(ctx, t)
 		},
@@ -189,12 +189,13 @@ func (n *services) makeQueues() error {
 		MaxJobWaits:  max(1, n.files.connections(n.cfg.MaxConnections)/2), // each takes a connection
 		HasLogs:      func(id uuid.UUID) bool { return len(n.store.TopicInfo(id)) > 0 },
 		TopicDeleted: func(id uuid.UUID) bool { return n.catalogue.Known(id) == topics.Deleted },
-		IsFull:       n.isFull, IsShort: n.diskPressure.IsShort, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
+		IsFull:       n.isFull, Space: n.diskPressure, Age: n.ages.Age, CheckName: n.groups.CheckQueueName, PlanSeek: n.consumers.Admin.PlanSeek,
 		Members: func(queue string) []topology.GroupMember { return n.shareGroups.Members(queue) },
 		Backlog: n.archiver.Backlog, Compaction: n.store.Compaction,
 		Broker:    func() core.Broker { return n.core },
 		IsUser:    n.isOrdinaryUser,
 		Permits:   n.permissions.Permits,
+		Authorize: n.permissions.Authorize,
 		CheckPush: webhooks.Check,
 		PushStatus: func(q topology.Queue, owner *core.PushOwner, topic string) topology.PushStatus {
 			return n.push.Status(q, owner, topic)
@@ -274,10 +275,21 @@ func (n *services) makeSchemas() (err error) {
 
 // makeRetention fills in n.retention. The store, the archiver and the cleaner already hold its methods.
 func (n *services) makeRetention() error {
+	n.reclaimer = retention.NewReclaimer(retention.ReclaimerConfig{
+		Disk: n.store, Topics: n.catalogue, Calls: n.calls, Leader: n.Leader, Copies: n.Copies, Logger: n.component("retention"),
+		HasQueue: func(topic uuid.UUID) bool { return len(n.store.TopicInfo(topology.LedgersTopic(topic))) > 0 },
+	})
 	n.retention = retention.Guard{
 		Topics: n.catalogue, IdempotencyWindow: n.cfg.IdempotencyWindow,
 		Leads: n.replica.Leads, ExceedsBytes: n.views.Led().ExceedsBytes, IsFull: n.isFull,
 		LocalStart: func(log topology.LogID) topology.Offset { return n.store.Info(log).Start },
+		Start:      func(log topology.LogID) topology.Offset { return n.views.Client().Info(log).Start },
+		Horizon:    func(log topology.LogID) topology.Offset { return n.store.Compaction(log).Horizon },
+		BytesFrom: func(log topology.LogID, from topology.Offset) int64 {
+			bytes, _ := n.archiver.Backlog(log, from)
+			return bytes
+		},
+		Released: n.reclaimer.Released, Unread: n.consumers.Unread(n.calls).First,
 		SharedKeys: n.keepSharedKeys, Retries: n.consumers.BeforeRetain, Jobs: n.queues.Leader.BeforeRetain, SaveKeys: n.producer.SaveKeys,
 		Transactions: n.txnLogs.CompactionLimit, Archive: n.archiver.Horizon, MayRetain: n.archiver.MayRetain,
 	}

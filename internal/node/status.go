@@ -124,6 +124,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			Kafka:     func() topology.KafkaAddresses { return n.kafkaAddrs },
 			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
 		},
+		ExpiredBytes: func(t *topology.Topic, p topology.Partition) int64 { return n.reclaimer.ExpiredBytes(t, p) },
 		CheckCompactable: func(ctx context.Context, c core.Caller, topic string) error {
 			return n.queues.CheckCompactable(ctx, c, topic)
 		},
@@ -149,7 +150,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 		DecidedEnd:      n.views.Led().DecidedEnd,
 		Others:          n.peerStatuses,
 		DialError:       n.gossip.DialError,
-		Troubles:        func() []topology.Trouble { return append(n.troubles(), n.queues.Leader.Troubles()...) },
+		Troubles:        func() []topology.Trouble { return append(n.troubles(), n.diskPressure.Troubles()...) },
 		Impairments:     n.impairments,
 		Stalling:        n.stalling,
 		Ends:            n.consumers.Admin.Ends,

@@ -67,8 +67,8 @@ type Config struct {
 	TopicDeleted func(uuid.UUID) bool
 	// IsFull reports whether a range that this broker leads rejects records for lack of disk space.
 	IsFull func(start token.Token) bool
-	// IsShort reports whether a replica of such a range has little disk space left. It must not block.
-	IsShort func(start token.Token) bool
+	// Space decides which topics stop taking records before that.
+	Space Space
 	// Age returns the age of a stored time, which a wrong clock does not overstate.
 	Age func(time.Time) time.Duration
 	// Backlog returns the stored bytes of a log from an offset on, including those that only the archive
@@ -86,8 +86,10 @@ type Config struct {
 	Broker func() core.Broker
 	// IsUser reports whether a principal is known to have an account that can be deleted.
 	IsUser func(principal string) bool
-	// Permits implements core.Authorizer.Permits. It decides what an error may name.
+	// Permits implements core.Authorizer.Permits. It decides what an error may name, and who may attach a queue.
 	Permits func(c core.Caller, op core.Operation, resource core.ResourceType, name string) bool
+	// Authorize implements core.Authorizer.Authorize. It audits a denial.
+	Authorize func(c core.Caller, op core.Operation, resource core.ResourceType, name string) error
 
 	// CheckPush rejects a queue that may not push its topics to the webhook that it names.
 	CheckPush func(*topology.Queue) error

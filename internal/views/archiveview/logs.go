@@ -4,6 +4,7 @@
 package archiveview
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -22,6 +23,7 @@ import (
 	"github.com/skeinmq/skein/internal/producing"
 	"github.com/skeinmq/skein/internal/transactions/txnlog"
 	"github.com/skeinmq/skein/internal/views/logview"
+	"github.com/skeinmq/skein/internal/views/retention"
 )
 
 // Config holds the components of the broker. All are required.
@@ -35,8 +37,8 @@ type Config struct {
 
 	Live, Replicas func() []topology.Ordinal                            // see claim.Cluster
 	ConfirmLed     func(context.Context, []topology.GenerationID) error // see backup.Ring
-	// IsShort reports whether a replica of a range has little disk space left.
-	IsShort func(start token.Token) bool
+	// IsFilling reports whether a replica of a range has little disk space left.
+	IsFilling func(start token.Token) bool
 	// Incomplete lists the logs that this broker leads without having all of their records.
 	Incomplete func() []topology.LogID
 	// AdvanceStart makes a local start durable on a quorum (P9).
@@ -71,6 +73,9 @@ func (l *Logs) Led() (led []archive.Log) {
 			log.Retention = archive.Limits{Age: policy.RetentionAge, Bytes: policy.RetentionBytes}
 		}
 		log.Local.Age, log.Local.Bytes, log.Tiered = l.cfg.Topics.LocalRetention(&t)
+		if log.Tiered && log.Retention.Age > 0 && retention.WaitsForGroups(&t) { // what groups hold needs no disk (P21)
+			log.Local.Age = min(cmp.Or(log.Local.Age, log.Retention.Age), log.Retention.Age)
+		}
 		for p := range topology.Partition(t.Partitions) {
 			var err error
 			if log.Generation, err = l.cfg.Owner.Lead(t.PartitionToken(p)); err != nil {
@@ -85,7 +90,7 @@ func (l *Logs) Led() (led []archive.Log) {
 			if log.Tiered {
 				route, _ := l.cfg.Owner.Route(t.PartitionToken(p))
 				log.Replicas = route.Generation.Replicas
-				log.Pressed = l.cfg.IsShort(t.PartitionToken(p))
+				log.Pressed = l.cfg.IsFilling(t.PartitionToken(p))
 			}
 			led = append(led, log)
 		}
