@@ -46,6 +46,8 @@ type Guard struct {
 	SaveKeys     func(t *topology.Topic, p topology.Partition, want topology.Offset) (saved topology.Offset, loaded bool)
 	Transactions func(ctx context.Context, log topology.LogID, want topology.Offset) (topology.Offset, error)
 	MayRetain    func(log topology.LogID, start topology.Offset) bool // see archive.Archiver
+
+	held heldLogs
 }
 
 // A deletion is one of the ways in which records go.

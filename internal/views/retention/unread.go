@@ -2,6 +2,8 @@ package retention
 
 import (
 	"sort"
+	"sync"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core/topology"
 )
@@ -13,17 +15,54 @@ func WaitsForGroups(t *topology.Topic) bool { return t.Config.RetentionMS == nil
 // MayTrim is MayExpire for the store. It also excludes a log whose first record a group holds, which would
 // otherwise be read in every pass only to find that nothing may go.
 func (g *Guard) MayTrim(log topology.LogID) bool {
+	t, isUserTopic := g.Topics.ByID(log.Topic)
+	released := g.Released(log).Below
+	if released == 0 && g.held.has(log, t.Updated) {
+		return false
+	}
 	if !g.MayExpire(log) {
 		return false
 	}
-	t, isUserTopic := g.Topics.ByID(log.Topic)
 	policy, _ := g.Topics.Policy(log.Topic)
 	if !isUserTopic || policy.RetentionAge <= 0 || !WaitsForGroups(&t) {
 		return true
 	}
 	start := g.Start(log)
-	isHeld := g.Released(log).Below <= start && g.Unread(&t, log.Partition, start, start+1) == start
-	return !isHeld || g.isTooLarge(log, policy)
+	if released > start || g.Unread(&t, log.Partition, start, start+1) > start {
+		return true
+	}
+	if policy.RetentionBytes <= 0 { // otherwise the next write may exceed it
+		g.held.add(log, t.Updated)
+	}
+	return g.isTooLarge(log, policy)
+}
+
+// heldLife is how long MayTrim assumes that a group has not moved on, which bounds the cost of idle holds.
+const heldLife = time.Minute
+
+// heldLogs remembers the logs that were recently found to be held. The zero value is empty.
+type heldLogs struct {
+	mu      sync.Mutex
+	updated map[topology.LogID]time.Time // when the log's topic had last changed
+	since   time.Time                    // no entry is older
+}
+
+func (h *heldLogs) add(log topology.LogID, updated time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	if time.Since(h.since) > heldLife {
+		h.updated = make(map[topology.LogID]time.Time, len(h.updated))
+		h.since = time.Now()
+	}
+	h.updated[log] = updated
+}
+
+// has is false once the topic has changed, so that a new limit applies at once.
+func (h *heldLogs) has(log topology.LogID, updated time.Time) bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	known, ok := h.updated[log]
+	return ok && known.Equal(updated) && time.Since(h.since) <= heldLife
 }
 
 // unreadRecords keeps the records that a native group has not read, unless a size limit or a disk that is
