@@ -145,6 +145,11 @@ const (
 	finalTimeout   = 10 * time.Second      // for the flush at shutdown
 )
 
+// Unread returns what retention asks for the records that groups have not read. It adds a call to calls.
+func (s *Service) Unread(calls *call.Set) *offsets.Unread {
+	return offsets.NewUnread(s.store, calls, s.cluster.Leaders.Leader)
+}
+
 // BeforeRetain returns how far retention may move the start of log toward start. Records that
 // await redelivery are dead-lettered first.
 func (s *Service) BeforeRetain(log topology.LogID, start topology.Offset) topology.Offset {

@@ -252,6 +252,7 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 	if t.removed.From < t.removed.To {
 		c.recordRemoved(cl, t.removed)
 	}
+	c.reportMissedTombstones(cl, t)
 	hasRecords := t.Next != end && !t.Waits // a partition that waits is woken, and needs no share of responses
 	if hasRecords || t.failed || t.more {
 		sub.MarkReady(cl.partition)
@@ -324,6 +325,17 @@ func (c *collector) recordRemoved(cl *claim, r data.OffsetRange) {
 	c.removedBytes += len(lost.String())
 	if c.removedBytes >= maxRemovedBytes {
 		c.full = true
+	}
+}
+
+// reportMissedTombstones adds a removed range to the response if a read has passed offsets whose
+// tombstones compaction may have removed before the group saw them.
+func (c *collector) reportMissedTombstones(cl *claim, t *readProgress) {
+	read := topology.OffsetSpan{From: max(cl.From, t.removed.To), To: t.Next}
+	now := c.dp.cfg.Now().UnixMilli()
+	missed, ok := c.dp.cfg.Store.NoteRead(cl.offsets, cl.partition, c.ses.Group.Name, read, t.Records, now)
+	if ok {
+		c.recordRemoved(cl, data.OffsetRange{From: missed.From, To: missed.To})
 	}
 }
 

@@ -227,7 +227,7 @@ func (cm *Committer) write(ses *LocalSession, w deliveries.Write) {
 	if w.IsRetry {
 		l = cm.settleRetry(sub, w.Partition, w.Offset)
 	} else {
-		entry := offsets.Entry{Offset: w.Offset, Version: w.Version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: w.Reason, Member: ses.ID, Epoch: g.Epoch}
+		entry := offsets.Entry{Offset: w.Offset, Version: w.Version, Timestamp: cm.cfg.Now().UnixMilli(), Reason: w.Reason, Member: ses.ID}
 		l = cm.cfg.Store.Set(sub.Offsets, w.Partition, g.Name, offsets.Change{Entry: entry})
 	}
 	if w.Success {

@@ -208,8 +208,7 @@ func (c *collector) reset(ctx context.Context, cl *claim, t *readProgress, out *
 		Int64("position", int64(t.Next)).Int64("offset", int64(to)).Int64("start", int64(out.Start)).Int64("end", int64(out.End)).
 		Msg("committed offset is out of range; resetting it")
 	c.dp.metrics.resets.Inc()
-	hasPosition := cl.HasStored || t.Next > 0 // otherwise the group starts at the log start
-	if hasPosition && t.Next < out.Start {
+	if t.Next < out.Start { // an omitted offset stands for 0
 		t.removed = data.OffsetRange{From: t.Next, To: out.Start}
 	}
 	t.Next = to
