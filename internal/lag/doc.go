@@ -6,5 +6,5 @@
 // status: stuck.go has the rule for STOP and STALL, trend.go that for WARN, and strict.go Burrow's.
 //
 // The subpackages hold the sources and the notifiers. docs/reference/lag.md states the
-// rules, and maps Burrow's names to these.
+// rules, and docs/internals/lag-evaluation.md maps Burrow's names to these.
 package lag

@@ -1,5 +1,5 @@
 // Package replication copies a leader's record batches to its followers and reports when they are
-// committed (docs/internals/design.md, P1 to P16). Package ownership decides which generations exist.
+// committed (docs/internals/design.md, P1 to P15). Package ownership decides which generations exist.
 //
 // [Core] is a pure state machine: Step takes an [Event] and returns [Effect] values. Its parts are
 // listed in core.go. [Runner] carries the effects out with a store, connections and a clock, and
