@@ -173,7 +173,7 @@ func purge(q *queue) {
 	q.settle("ack", q.takeOne("b2", 1))
 	q.wantNone()
 	wantCounts("retrying=true", topology.Purge{Purged: 1, Scheduled: 1, Running: 1})
-	q.awaitCounts("backlog=1 leased=1 delayed=1")
+	q.awaitCounts("backlog=1 leased=1 delayed=1 acked=1")
 	wantCounts("scheduled=true", topology.Purge{Purged: 1, Running: 1})
 	q.settle("ack", jobs[0])
 	q.produce("", "later")
