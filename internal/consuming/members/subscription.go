@@ -141,6 +141,6 @@ func (sub *Subscription) StoreCursor(c *deliveries.Cursor) {
 		return
 	}
 	g := sub.Group
-	entry := offsets.Entry{Offset: committed, Timestamp: g.table.cfg.Now().UnixMilli(), Reason: offsets.ByRegister, Epoch: g.Epoch}
+	entry := offsets.Entry{Offset: committed, Timestamp: g.table.cfg.Now().UnixMilli(), Reason: offsets.ByRegister}
 	g.table.cfg.Store.Set(sub.Offsets, c.Partition, g.Name, offsets.Change{Entry: entry})
 }
