@@ -43,9 +43,8 @@ type ProducerConfig struct {
 	// records. It is required if a topic can have retainUnsettled, and called only for such a topic.
 	AdmitJobs func(t topology.Topic, p topology.Partition, finishing bool) error
 
-	// CheckSpace returns topology.ErrBacklogFull if a queue keeps expired records of a log that this broker
-	// leads while disk space is short. JobRetention reports what the queues of a topic keep. Both are nil if
-	// there are no queues.
+	// CheckSpace returns an error if a log that this broker leads takes no records because disk space is short.
+	// JobRetention reports what the queues of a topic keep. Both may be nil.
 	CheckSpace   func(topology.LogID) error
 	JobRetention func(context.Context, *topology.Topic) (core.TopicRetention, error)
 
