@@ -36,7 +36,7 @@ func clientOfPartialCluster(t *testing.T) *apiclient.Client {
 
 func TestLagOfAllShowsAnUnknownGroup(t *testing.T) {
 	snapshot, err := lagOfAll(t.Context(), clientOfPartialCluster(t))
-	if err != nil || !regexp.MustCompile(`\ng +unknown +unknown .*no leader`).MatchString(snapshot.Text) {
+	if err != nil || !regexp.MustCompile(`\ng +Unknown +unknown .*no leader`).MatchString(snapshot.Text) {
 		t.Errorf("got %v and:\n%s", err, snapshot.Text)
 	}
 }
