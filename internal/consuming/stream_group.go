@@ -210,6 +210,7 @@ func (g *groupStream) poll(ctx context.Context, o topology.Ordinal, ask func(con
 			if !g.st.Deliver(ctx, p.body) {
 				return
 			}
+			s.proxy.Acks.ConfirmLosses(ctx, g.session(), p.id)
 			wait.Sleep(ctx, read.StreamRetryDelay) // a failing read may report the same range again
 		case s.cfg.Now().Sub(asked) < read.StreamRetryDelay/4: // returned without waiting; avoid a busy loop
 			wait.Sleep(ctx, read.StreamRetryDelay)
@@ -244,7 +245,7 @@ func (g *groupStream) pollLocal(ctx context.Context, q *leader.Query) (streamBat
 		if !s.leader.Dispatcher.StillLeads(p.Transfer) {
 			ses.MarkWritten(p.Transfer, false)
 			p.Body.Release()
-			return streamBatchResult{body: withDamage(nil, p.Damaged), reason: core.PollNotLeader}, nil
+			return streamBatchResult{id: p.ID, body: withDamage(nil, p.Damaged), reason: core.PollNotLeader}, nil
 		}
 		_, parts := p.Body.Finish()
 		return streamBatchResult{id: p.ID, body: withDamage(parts[0], p.Damaged), reason: p.Outcome, done: func(complete bool) {
@@ -252,7 +253,7 @@ func (g *groupStream) pollLocal(ctx context.Context, q *leader.Query) (streamBat
 			p.Body.Release()
 		}}, nil
 	}
-	return streamBatchResult{body: withDamage(nil, p.Damaged), reason: p.Outcome}, nil
+	return streamBatchResult{id: p.ID, body: withDamage(nil, p.Damaged), reason: p.Outcome}, nil
 }
 
 // withDamage prepends a skip event for each damaged or removed range.
@@ -278,7 +279,7 @@ func (g *groupStream) pollPeer(ctx context.Context, peer topology.Ordinal, q *le
 		s.members.Registrar.Introduce(ctx, peer, g.session().Session)
 	}
 	if err != nil || result.Outcome != core.PollRecords {
-		return streamBatchResult{body: withDamage(nil, result.Damaged), reason: result.Outcome}, err
+		return streamBatchResult{id: result.ID, body: withDamage(nil, result.Damaged), reason: result.Outcome}, err
 	}
 	if result.ContentType != r.Encoding.MediaType || core.CheckEvents(result.Parts[0]) != nil {
 		result.Release()

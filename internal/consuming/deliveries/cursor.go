@@ -35,6 +35,8 @@ type Topic struct {
 	cursors map[topology.Partition]*Cursor
 	// unsettled has a bit for each partition, which is set exactly if its cursor is not settled.
 	unsettled []uint64
+	// losses has the lost ranges that must still be reported. They outlive cursors and consumers.
+	losses map[topology.Partition][]loss
 }
 
 // NewTopic returns a Topic without partitions.

@@ -53,6 +53,7 @@ import (
 func (t *Topic) Reset() {
 	t.cursors = nil
 	t.unsettled = nil
+	t.losses = nil
 }
 
 // Grow gives t so many partitions. Cursors and deliveries stay valid.
@@ -244,6 +245,7 @@ func (c *Consumer) release(r *Response) {
 // Commit commits the open responses up to last, and closes them. It returns how many deliveries it has
 // committed, and the partitions of the others. If it has committed none, err is the reason.
 func (c *Consumer) Commit(last *Response, why offsets.Reason, store func(Write)) (committed int, rejected []core.PartitionName, err error) {
+	c.confirmUpTo(last)
 	for _, r := range c.closeUpTo(last) {
 		for i := range r.Deliveries {
 			d := &r.Deliveries[i]
@@ -288,6 +290,7 @@ func (c *Consumer) closeUpTo(last *Response) []*Response {
 
 // CommitPart commits some offsets and retries of the open responses up to last, all or none.
 func (c *Consumer) CommitPart(last *Response, part core.PartialCommit, store func(Write)) error {
+	c.confirmUpTo(last)
 	open := byPartition(c.upTo(last))
 	if len(open) == 0 {
 		return ErrNothingOpen
@@ -459,6 +462,7 @@ func (t *Topic) AwaitsHandover(p topology.Partition, now time.Time) bool {
 
 // Seek moves the cursor of p to an offset that the caller has stored.
 func (t *Topic) Seek(p topology.Partition, to topology.Offset) {
+	delete(t.losses, p)
 	if c := t.cursors[p]; c != nil {
 		c.rewind()
 		c.next = to
@@ -481,6 +485,7 @@ func (c *Consumer) Hold(pollID string) (map[core.PartitionName]offsets.Hold, err
 			}
 		}
 	}
+	c.confirmUpTo(last)
 	holds := map[core.PartitionName]offsets.Hold{}
 	for name, at := range byPartition(c.closeUpTo(last)) {
 		holds[name] = at.asHold()
@@ -502,6 +507,7 @@ func (c *Consumer) HoldPart(pollID string, end core.PartitionOffset) (map[core.P
 	if d.isNacked(end.Offset - 1) {
 		return nil, core.ErrRevoked
 	}
+	c.confirmUpTo(c.FindContaining(pollID))
 	hold := offsets.Hold{Offset: end.Offset, Version: d.version}
 	if d.retry != nil {
 		hold = partitionDeliveries{retries: []*Delivery{d}}.asHold()

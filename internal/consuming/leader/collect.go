@@ -14,7 +14,6 @@ import (
 	"github.com/skeinmq/skein/internal/consuming/offsets"
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
-	"github.com/skeinmq/skein/internal/data"
 )
 
 // collector builds one response. It claims each partition in turn, reads it without a lock, and
@@ -249,10 +248,8 @@ func (c *collector) recordDelivery(cl *claim, t *readProgress, end topology.Offs
 		ses.Signal()
 		return
 	}
-	if t.removed.From < t.removed.To {
-		c.recordRemoved(cl, t.removed)
-	}
-	c.reportMissedTombstones(cl, t)
+	c.addLosses(cl, t)
+	c.nameLosses(cl)
 	hasRecords := t.Next != end && !t.Waits // a partition that waits is woken, and needs no share of responses
 	if hasRecords || t.failed || t.more {
 		sub.MarkReady(cl.partition)
@@ -312,36 +309,4 @@ func (c *collector) finish(ctx context.Context) (*members.Transfer, core.PollOut
 		return nil, core.PollUnassigned, nil
 	}
 	return nil, core.PollEmpty, nil
-}
-
-// maxRemovedBytes bounds the header that lists a response's removed ranges.
-const maxRemovedBytes = 600
-
-// recordRemoved reports records that retention has deleted. Once the response can name no more, it
-// ends, and the other partitions' losses are left to the next poll.
-func (c *collector) recordRemoved(cl *claim, r data.OffsetRange) {
-	lost := core.LostRange{Topic: cl.topic.Name, Partition: cl.partition, From: r.From, To: r.To, Removed: true}
-	c.damaged = append(c.damaged, lost)
-	c.removedBytes += len(lost.String())
-	if c.removedBytes >= maxRemovedBytes {
-		c.full = true
-	}
-}
-
-// reportMissedTombstones adds a removed range to the response if a read has passed offsets whose
-// tombstones compaction may have removed before the group saw them.
-func (c *collector) reportMissedTombstones(cl *claim, t *readProgress) {
-	read := topology.OffsetSpan{From: max(cl.From, t.removed.To), To: t.Next}
-	now := c.dp.cfg.Now().UnixMilli()
-	missed, ok := c.dp.cfg.Store.NoteRead(cl.offsets, cl.partition, c.ses.Group.Name, read, t.Records, now)
-	if ok {
-		c.recordRemoved(cl, data.OffsetRange{From: missed.From, To: missed.To})
-	}
-}
-
-func (c *collector) recordDamage(cl *claim, ranges ...data.OffsetRange) {
-	for _, r := range ranges {
-		c.damaged = append(c.damaged, core.LostRange{Topic: cl.topic.Name, Partition: cl.partition, From: r.From, To: r.To})
-		c.dp.cfg.Reads.LogDamage(c.ses.Group.Name, cl.topic.Name, cl.partition, r)
-	}
 }

@@ -112,6 +112,7 @@ func (cm *Committer) commitInMemory(ctx context.Context, ses *LocalSession, ack 
 	case ack.Kind == core.AckLast:
 		return cm.commitImplicitly(ctx, ses, part)
 	}
+	consumer.ConfirmLosses(ack.ID)
 	r := consumer.Find(ack.ID)
 	if !part.IsWhole() {
 		r = consumer.FindContaining(ack.ID)

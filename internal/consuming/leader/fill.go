@@ -36,7 +36,9 @@ func (c *collector) appendBatches(batches []data.Batch) bool {
 }
 
 // SkipCorrupt implements fetch.Sink.
-func (c *collector) SkipCorrupt(r data.OffsetRange) { c.recordDamage(&c.claim, r) }
+func (c *collector) SkipCorrupt(r data.OffsetRange) {
+	c.progress.damaged = append(c.progress.damaged, r)
+}
 
 // TakeRecords implements fetch.Sink. It takes one run, or omits one record that has a retry.
 func (c *collector) TakeRecords(h *recordbatch.Header, records []recordbatch.Record) (n int, more bool) {

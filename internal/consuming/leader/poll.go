@@ -43,6 +43,7 @@ type Result struct {
 	renewing       bool // a partition awaits the renewal of its lease
 	Number         uint64
 	records        int
+	isProxied      bool // a peer relays the result, and confirms its losses
 
 	reassigned  bool               // the wait ended early because the assignment changed
 	Unreachable []topology.Ordinal // see core.PollResult
@@ -61,7 +62,7 @@ func (dp *Dispatcher) Poll(ctx context.Context, ses *LocalSession, q *Query) (Re
 		return Result{}, err
 	}
 	defer func() { <-ses.Gate }()
-	p := Result{Number: number, Outcome: core.PollEmpty}
+	p := Result{Number: number, Outcome: core.PollEmpty, isProxied: members.FromPeer(ctx)}
 	w := waiter{dp: dp, ses: ses, number: number, until: dp.cfg.Now().Add(q.Wait)}
 	w.begin(q.Wait > 0)
 	defer w.end()

@@ -18,10 +18,11 @@ import (
 type readProgress struct {
 	deliveries.Read
 	bytes   int
-	size    core.Mark        // end of the body before this read
-	removed data.OffsetRange // unread records that retention has deleted; may be empty
-	failed  bool             // there may be more, but it cannot be read
-	more    bool             // more retries are due
+	size    core.Mark          // end of the body before this read
+	removed data.OffsetRange   // unread records that retention has deleted; may be empty
+	damaged []data.OffsetRange // records that no replica can read
+	failed  bool               // there may be more, but it cannot be read
+	more    bool               // more retries are due
 
 	many bool // more than one record batch is allowed
 	turn turn
@@ -106,7 +107,7 @@ func (c *collector) readOnce(ctx context.Context, cl *claim, log topology.LogID,
 		c.scanned += r.Batches[i].Header.Size()
 	}
 	before := t.Next
-	c.recordDamage(cl, r.Damaged...)
+	t.damaged = append(t.damaged, r.Damaged...)
 	whole := c.appendBatches(r.Batches)
 	if whole {
 		t.Next = max(t.Next, r.Next)

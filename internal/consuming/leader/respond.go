@@ -26,6 +26,10 @@ func (dp *Dispatcher) Respond(respond core.Responder[core.PollResult], ses *Loca
 		defer func() { ses.MarkWritten(p.Transfer, complete) }()
 	}
 	complete = dp.Send(respond, res)
+	needsConfirmation := len(p.Damaged) > 0 && res.Outcome != core.PollRecords // no commit will follow
+	if complete && needsConfirmation && !p.isProxied {
+		ses.ConfirmLosses(p.ID)
+	}
 	return nil
 }
 

@@ -39,17 +39,42 @@ type fanout struct {
 
 	mu      sync.Mutex
 	damaged []core.LostRange // under mu until run returns: skipped by any branch
+	namedBy []string         // likewise: the poll ids of the responses that named them
 }
 
-// recordDamage keeps the ranges that a branch skipped. Its broker may have committed past them, so
-// they are reported even if another branch provides the response.
-func (f *fanout) recordDamage(ranges []core.LostRange) {
+// recordDamage keeps the ranges that a branch skipped. They are reported even if another branch
+// provides the response.
+func (f *fanout) recordDamage(pollID string, ranges []core.LostRange) {
+	if len(ranges) == 0 {
+		return
+	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
+	f.namedBy = append(f.namedBy, pollID)
 	for _, r := range ranges {
 		if !slices.Contains(f.damaged, r) {
 			f.damaged = append(f.damaged, r)
 		}
+	}
+}
+
+// confirmingLosses wraps respond. After a complete write, it confirms the losses of the branches that
+// the client cannot commit.
+func (f *fanout) confirmingLosses(ctx context.Context, respond core.Responder[core.PollResult]) core.Responder[core.PollResult] {
+	return func(res *core.PollResult) (int, error) {
+		isAwaited := ctx.Err() == nil && res.Outcome != core.PollSuperseded
+		n, err := respond(res)
+		if err != nil || !isAwaited {
+			return n, err
+		}
+		var confirming sync.WaitGroup
+		for _, id := range f.namedBy {
+			if id != res.ID || res.Outcome != core.PollRecords {
+				confirming.Go(func() { f.px.acks.ConfirmLosses(ctx, f.ses, id) })
+			}
+		}
+		confirming.Wait()
+		return n, nil
 	}
 }
 
@@ -162,7 +187,7 @@ func (f *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 	if turn == len(peers) {
 		b := branch{local: true}
 		b.polled, b.err = f.px.dispatcher.Poll(ctx, f.ses.LocalSession, &q)
-		f.recordDamage(b.polled.Damaged)
+		f.recordDamage(b.polled.ID, b.polled.Damaged)
 		b.records = b.err == nil && b.polled.Outcome == core.PollRecords
 		return b
 	}
@@ -175,7 +200,7 @@ func (f *fanout) pollOne(ctx context.Context, peers []topology.Ordinal, turn int
 			f.ses.parked.cancel(b.peer) // this poll releases and rereads its records
 			b.remote, b.err = f.px.peers.Poll(ctx, b.peer, f.ses, &q)
 		}
-		f.recordDamage(b.remote.Damaged)
+		f.recordDamage(b.remote.ID, b.remote.Damaged)
 		b.records = b.err == nil && b.remote.Outcome == core.PollRecords
 		if rest := until.Sub(f.px.cfg.Now()); old && !b.records && rest > 0 && ctx.Err() == nil {
 			q.Wait = rest // the parked poll ended before this one's deadline

@@ -34,6 +34,9 @@ func (px *Poller) PollAll(ctx context.Context, ses *RoutedSession, q *leader.Que
 	f.q.AcksByID = q.Ack.Kind != core.AckLast
 	b, peers, unreached := f.run(ctx)
 	responded()
+	if len(f.damaged) > 0 {
+		respond = f.confirmingLosses(ctx, respond)
+	}
 	b.polled.Ack = acked
 	b.polled.Damaged = f.damaged
 	foundNothing := b.polled.Outcome == core.PollEmpty || b.polled.Outcome == core.PollUnassigned
