@@ -85,7 +85,7 @@ func codeOf(err error) resultCode {
 var causes = map[resultCode]error{
 	codeBusy: topology.ErrBusy, codeStopping: topology.ErrUnavailable, codePending: dedup.ErrPending,
 	codeBehind: dedup.ErrBehind, codeGap: dedup.ErrGap, codeStale: dedup.ErrStale, codeNoTopic: topology.ErrUnknownTopic, codeLearning: errLearning,
-	codeFull: topology.ErrDiskFull, codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
+	codeUnavailable: topology.ErrUnavailable, codeUnknown: topology.ErrOutcomeUnknown,
 	codeKeyReused: core.ErrKeyReused, codeInvalid: errFrame, codeGrown: errGrown, codeFewReplicas: topology.ErrNotEnoughReplicas,
 	codePaused: errPaused,
 }
@@ -101,6 +101,9 @@ func (c resultCode) err(leader topology.Ordinal) error {
 		return fmt.Errorf("%w: broker %d does not lead the range now", topology.ErrUnavailable, leader)
 	case c == codeBacklogFull:
 		return fmt.Errorf("%w: reported by the range leader, broker %d; see 'broker cluster status'", topology.ErrBacklogFull, leader)
+	case c == codeFull: // the code does not say whether only the largest topics are rejected
+		return fmt.Errorf("%w for this topic or for all topics, according to the range leader, broker %d; "+
+			"'broker cluster status' names the cause and the cure", topology.ErrDiskFull, leader)
 	case causes[c] == nil:
 		return fmt.Errorf("the range leader, broker %d, could not write the records", leader)
 	}
