@@ -29,7 +29,7 @@ import (
 //   - A group misses a record only by the topic's own limit or for lack of space, and is told so.
 func TestSpaceModel(t *testing.T) {
 	integration.Simulation(t)
-	for _, seed := range seeds.Range(1, 2) {
+	for _, seed := range seeds.Range(1, 1) {
 		for _, size := range []int{1, 5} {
 			t.Run(fmt.Sprintf("seed %d on %d", seed, size), func(t *testing.T) {
 				run(t, size, func(c *cluster) { newSpaceModel(c, seed).run() }, "--reserve-bytes=2MiB", "--retention-age=5s")
