@@ -34,7 +34,7 @@ var (
 	exact      = regexp.MustCompile(`^(\d|Broker \d)`)
 )
 
-func textOf(markup string) string {
+func visibleText(markup string) string {
 	return strings.Join(strings.Fields(html.UnescapeString(tags.ReplaceAllString(markup, " "))), " ")
 }
 
@@ -42,7 +42,7 @@ func textOf(markup string) string {
 func exactFigures(page string) map[string][]string {
 	found := map[string][]string{}
 	add := func(heading, markup string) {
-		if text := textOf(markup); exact.MatchString(text) {
+		if text := visibleText(markup); exact.MatchString(text) {
 			found[heading] = append(found[heading], text)
 		}
 	}
@@ -55,7 +55,7 @@ func exactFigures(page string) map[string][]string {
 		for _, row := range rows[1:] {
 			cells := strings.Split(row, "<td")[1:]
 			for i := range min(len(cells), len(headings)) {
-				add(textOf("<"+headings[i]), "<"+cells[i])
+				add(visibleText("<"+headings[i]), "<"+cells[i])
 			}
 		}
 	}
@@ -114,7 +114,7 @@ func TestStaleBrokerClaimsNothingThatItCannotKnow(t *testing.T) {
 		v.want("POST /ui/topic/delete?topic=t", 200, "10 or more records")
 		_, page := v.get("/ui/cluster/plan?change=restart&broker=0")
 		if !strings.Contains(page, "Writes stop") || len(exactFigures(page)) > 0 {
-			t.Errorf("the plan promises a quorum, or has figures: %s", textOf(page))
+			t.Errorf("the plan promises a quorum, or has figures: %s", visibleText(page))
 		}
 		for _, l := range nodetest.Decode[core.TopicInfo](t, api.At(c.URL(0)).Want(200, "GET /v1/topics/t", "")).Logs {
 			if l.Leader != nil || !l.EndUnknown || !l.SizeUnknown {
@@ -125,7 +125,7 @@ func TestStaleBrokerClaimsNothingThatItCannotKnow(t *testing.T) {
 		began := time.Now()
 		overview := v.want("GET /ui/", 200, "too few brokers can reach each other")
 		if took := time.Since(began); took > 2*time.Second || strings.Contains(overview, "unavailable:") {
-			t.Errorf("the overview took %s, or has a raw error:\n%s", took, textOf(overview))
+			t.Errorf("the overview took %s, or has a raw error:\n%s", took, visibleText(overview))
 		}
 	})
 }
@@ -146,7 +146,7 @@ func TestTailThatOpensDuringAnOutageShowsOnlyNewRecords(t *testing.T) {
 		tail := &liveTail{visitor: visitAt(t, c, 0), next: "/ui/topic?topic=t&from=live"}
 		tail.catchUp()
 		if !strings.Contains(tail.page, "unavailable because") {
-			t.Fatalf("the tail has read every partition:\n%s", textOf(tail.page))
+			t.Fatalf("the tail has read every partition:\n%s", visibleText(tail.page))
 		}
 		c.Network.Heal()
 		c.AwaitSettled()
@@ -185,7 +185,7 @@ func TestSearchOfDamagedRecordsIsIncomplete(t *testing.T) {
 		for _, from := range []string{"newest", "oldest"} {
 			page := visitAt(t, c, 0).want("GET /ui/topic?topic=t&q=needle&from="+from, 200, "Search incomplete")
 			if !strings.Contains(page, "Damaged records were skipped") || !strings.Contains(page, "Found 0 in 2 records") {
-				t.Errorf("from %s: %s", from, textOf(page))
+				t.Errorf("from %s: %s", from, visibleText(page))
 			}
 		}
 	})
