@@ -35,6 +35,18 @@ func (s *groupScene) gather(wait time.Duration) (sizes *[]int) {
 	return sizes
 }
 
+// largeMegabytes is more than any library gathers.
+const largeMegabytes = 40
+
+// produceLarge adds largeMegabytes to one partition, in fewer records than a full batch. It leaves s.end alone.
+func (s *groupScene) produceLarge(partition int) {
+	path := fmt.Sprintf("/v1/topic/%s/messages?split=lines&partition=%d", s.name, partition)
+	large := strings.Repeat("x", 1<<19) + "\n"
+	for range largeMegabytes {
+		s.broker().Must(s, http.StatusOK, "POST", harness.AdminPort, path, large+large)
+	}
+}
+
 // A batch spans more responses than a broker keeps apart, and more time than any member's session.
 func gatherByTime(s *groupScene) {
 	const wait = 35 * time.Second
@@ -72,15 +84,38 @@ func gatherBySize(s *groupScene) {
 	s.produce(2 * fullBatch)
 	s.awaitReaction("full batches are handled", func() bool { return slices.Min(s.next) == 2*fullBatch })
 
-	const megabytes = 40
-	large := strings.Repeat("x", 1<<19) + "\n"
-	for range megabytes {
-		s.broker().Must(s, http.StatusOK, "POST", harness.AdminPort, "/v1/topic/"+s.name+"/messages?split=lines&partition=0", large+large)
-	}
+	s.produceLarge(0)
 	s.await("large records are handled", func() bool { return len(*sizes) > 2 })
 	s.stopInBacklog(m)
-	if got := (*sizes)[:3]; got[0] != fullBatch || got[1] != fullBatch || got[2] < megabytes/2 {
+	if got := (*sizes)[:3]; got[0] != fullBatch || got[1] != fullBatch || got[2] < largeMegabytes/2 {
 		s.Errorf("%s: the calls had %v records", s.name, *sizes)
+	}
+}
+
+// A partition that holds much, and keeps failing, does not end the waits of a healthy one.
+func gatherBesideFailure(s *groupScene) {
+	const healthy, failing = 0, 1
+	sizes := s.gather(time.Hour)
+	hasFailed := false
+	s.intercept = func(partition, _ int) bool {
+		s.mu.Lock()
+		defer s.mu.Unlock()
+		hasFailed = hasFailed || partition == failing
+		return partition == healthy
+	}
+	m := s.register()
+	s.produceLarge(failing)
+	s.await("the large batch fails", func() bool { return hasFailed })
+
+	for range 10 {
+		s.produceTo(s.name, healthy, 1)
+		time.Sleep(300 * time.Millisecond) // so that they arrive in separate responses
+	}
+	s.produceTo(s.name, healthy, fullBatch)
+	s.await("the healthy partition fills a batch", func() bool { return s.next[healthy] >= fullBatch })
+	m.stop(s.T, syscall.SIGTERM)
+	if !slices.Equal(*sizes, []int{fullBatch}) {
+		s.Errorf("%s: the calls had %v records, want one full batch", s.name, *sizes)
 	}
 }
 

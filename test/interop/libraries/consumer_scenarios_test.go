@@ -40,6 +40,7 @@ var consumerScenarios = []struct {
 	{name: "cost per call", run: costPerCall, shape: groupShape{partitions: groupPartitions, backlog: 1}},
 	{name: "gathering by time", run: gatherByTime, shape: gatheringShape},
 	{name: "gathering by size", run: gatherBySize, shape: gatheringShape},
+	{name: "gathering beside a failure", run: gatherBesideFailure, shape: gatheringShape},
 	{name: "gathering through events", run: gatherThroughEvents, shape: gatheringShape},
 	{name: "joining a backlog", run: joinBacklog},
 	{name: "stop", run: stoppedMember},

@@ -200,13 +200,13 @@ export class RecordBuffer {
     this.#batchSize = batchSize;
   }
 
-  get isHalfFull(): boolean {
-    return sizeOf([...this.pending]) >= MAX_SIZE / 2;
+  get freeSpace(): number {
+    return MAX_SIZE - sizeOf([...this.pending]);
   }
 
   /** Returns undefined while the buffer is full. The gathering partitions get more records, whatever they have. */
   planPoll(gathering: ReadonlySet<Partition>): PollPlan | undefined {
-    if (sizeOf([...this.pending]) >= MAX_SIZE) return undefined;
+    if (this.freeSpace <= 0) return undefined;
     const pending = [...this.pending].filter((partition) => !gathering.has(partition));
     const probe = sizeOf(pending) >= PREFETCH_SIZE;
     const filled = probe ? pending : pending.filter((partition) => partition.size >= PARTITION_SIZE);

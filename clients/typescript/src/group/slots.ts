@@ -20,6 +20,20 @@ function yieldToEventLoop(): Promise<void> {
   return host.setImmediate ? new Promise(host.setImmediate) : sleep(0);
 }
 
+/**
+ * Returns the smallest partitions that together hold less than space. Waiting records thus take at most half of what the
+ * others leave, and never fill the buffer. A failing partition that holds much shortens only the waits of other large ones.
+ */
+function smallestWithin(partitions: Partition[], space: number): Set<Partition> {
+  const smallest = new Set<Partition>();
+  for (const partition of partitions.sort((a, b) => a.size - b.size)) {
+    space -= partition.size;
+    if (space <= 0) break;
+    smallest.add(partition);
+  }
+  return smallest;
+}
+
 export class Slots<T> {
   readonly #context: Context<T>;
   readonly #session: SlotsOwner;
@@ -56,16 +70,16 @@ export class Slots<T> {
   /** Returns the partitions that wait for more records, and starts the waits of those that have just begun to. */
   gathering(now: number): Set<Partition> {
     const { retries, settings } = this.#context;
-    const waiting = new Set<Partition>();
-    if (settings.maxWaitMs === 0 || this.#buffer.isHalfFull) return waiting;
+    if (settings.maxWaitMs === 0) return new Set();
+    const waiting: Partition[] = [];
     for (const partition of this.#buffer.pending) {
       const isFixed = partition.chunks[0]?.redelivery || retries.of(partition);
       if (isFixed || this.#turns.has(partition.name)) continue;
       const deadline = this.#deadlines.get(partition.name) ?? now + settings.maxWaitMs;
       this.#deadlines.set(partition.name, deadline);
-      if (now < deadline && partition.count < settings.maxRecords) waiting.add(partition);
+      if (now < deadline && partition.count < settings.maxRecords) waiting.push(partition);
     }
-    return waiting;
+    return smallestWithin(waiting, this.#buffer.freeSpace);
   }
 
   /** Starts the turns for which there are slots. */

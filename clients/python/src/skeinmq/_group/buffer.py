@@ -239,8 +239,8 @@ class Buffer:
     def is_full(self) -> bool:
         return self.size() >= _MAX_BYTES
 
-    def is_half_full(self) -> bool:
-        return self.size() >= _MAX_BYTES // 2
+    def free_space(self) -> int:
+        return _MAX_BYTES - self.size()
 
     def share(self) -> int:
         """Return the bytes at which a partition pauses, which also limit a response.
@@ -248,7 +248,7 @@ class Buffer:
         The second half of the buffer is given out in small equal parts. It thus does not fill,
         which would stop the polls for partitions that have nothing.
         """
-        if not self.is_half_full():
+        if self.size() < _MAX_BYTES // 2:
             return _MAX_PARTITION_BYTES
         return min(_MAX_BYTES // 4 // len(self.partitions), _MAX_PARTITION_BYTES)
 
