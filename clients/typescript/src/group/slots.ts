@@ -21,8 +21,9 @@ function yieldToEventLoop(): Promise<void> {
 }
 
 /**
- * Returns the smallest partitions that together hold less than space. Waiting records thus take at most half of what the
- * others leave, and never fill the buffer. A failing partition that holds much shortens only the waits of other large ones.
+ * Returns the smallest partitions that together hold less than space. Waiting records thus take at most half of what
+ * the others leave, and never fill the buffer. A failing partition that holds much shortens only the waits of other
+ * large ones.
  */
 function smallestWithin(partitions: Partition[], space: number): Set<Partition> {
   const smallest = new Set<Partition>();
