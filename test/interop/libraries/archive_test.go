@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
+	"reflect"
 	"slices"
 	"strings"
 	"syscall"
@@ -22,12 +23,23 @@ var archiveWait = flag.Duration("archive-wait", 2*time.Second, "replaces the min
 
 const archivePartitions = 3
 
+// archiveSamples are the fields of records that an archive could alter, drop or fail on.
+var archiveSamples = []string{
+	`"key":"p-1","headers":[["a","1"],["a","2"]],"text":true,"value":"{\"price\": 12345678901234567.89}"`,
+	`"key":null,"headers":[],"text":true,"value":"1e400"`,
+	`"key":"é","headers":[["a",null]],"text":true,"value":"not JSON\n\u2028é"`,
+	`"key":{"$base64":"/w=="},"headers":[["a",{"$base64":"/g=="}]],"value":{"$base64":"/wA="}`,
+	`"key":"p-1","headers":[],"value":null`,
+	`"key":null,"headers":[],"text":true,"value":"null"`,
+	`"key":null,"headers":[],"text":true,"value":""`,
+}
+
 // testArchive runs the consuming guide's recipe that writes a topic into files, under live traffic and
 // through crashes.
 func (p *project) testArchive(t *testing.T) {
 	b := harness.Start(t, harness.Options{})
 	b.CreateTopic(t, "parcels", archivePartitions, "")
-	s := &archiveScene{T: t, reader: p.newGuideReader(t, b), broker: b}
+	s := &archiveScene{T: t, reader: p.newGuideReader(t, b), broker: b, created: time.Now()}
 
 	const periods = 3
 	began := time.Now()
@@ -72,9 +84,10 @@ func (p *project) testArchive(t *testing.T) {
 
 type archiveScene struct {
 	*testing.T
-	reader *guideReader
-	broker *harness.Broker
-	end    int // of each partition
+	reader  *guideReader
+	broker  *harness.Broker
+	created time.Time
+	end     int // of each partition
 }
 
 // start runs the recipe with one edit.
@@ -87,11 +100,17 @@ func (s *archiveScene) start(old, edited string) worker {
 	return s.reader.start(s.T, s.reader.shell("exec python3 "+file)...)
 }
 
-// produce adds a record to each partition. Its value is its offset.
+// record returns the JSON record at an offset of each partition.
+func (s *archiveScene) record(offset int) string {
+	timestamp := s.created.UnixMilli() + int64(offset)
+	return fmt.Sprintf(`{"offset":%d,"timestamp":%d,%s}`, offset, timestamp, archiveSamples[offset%len(archiveSamples)])
+}
+
+// produce adds a record to each partition.
 func (s *archiveScene) produce() {
 	for partition := range archivePartitions {
 		path := fmt.Sprint("/v1/topic/parcels/messages?partition=", partition)
-		s.broker.Must(s, http.StatusOK, "POST", harness.AdminPort, path, fmt.Sprint(s.end))
+		s.broker.Must(s, http.StatusOK, "POST", harness.AdminPort, path, s.record(s.end), "Content-Type", "application/vnd.skein.records+json")
 	}
 	s.end++
 }
@@ -119,18 +138,20 @@ func (s *archiveScene) fewestFiles() int {
 	return slices.Min(counts)
 }
 
-// offsets returns those in a partition's files, in the order of the files' names.
+// offsets returns those in a partition's files, in the order of the files' names. It checks each record.
 func (s *archiveScene) offsets(partition int) (offsets []int) {
 	for _, file := range s.files(partition) {
 		text, err := os.ReadFile(file)
 		check(s.T, err)
 		for line := range strings.Lines(string(text)) {
-			var row struct{ Offset, Value int }
-			check(s.T, json.Unmarshal([]byte(line), &row))
-			if row.Value != row.Offset {
-				s.Fatalf("%s has the line %s", file, line)
+			var got, want map[string]any
+			check(s.T, json.Unmarshal([]byte(line), &got))
+			offset := int(got["offset"].(float64))
+			check(s.T, json.Unmarshal([]byte(s.record(offset)), &want))
+			if !reflect.DeepEqual(got, want) {
+				s.Fatalf("%s has the line %s, want %s", file, line, s.record(offset))
 			}
-			offsets = append(offsets, row.Offset)
+			offsets = append(offsets, offset)
 		}
 	}
 	return offsets
