@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"path/filepath"
 	"time"
 
 	"github.com/skeinmq/skein/internal/auth"
@@ -31,6 +32,7 @@ func (n *services) makeAccounts() (err error) {
 		cfg.Issuer, err = oidc.Trust(oidc.Config{
 			URL: s.OIDCIssuer, Audience: s.OIDCAudience, GroupsClaim: s.OIDCGroupsClaim,
 			CAFile: s.OIDCCAFile, TokenFile: s.OIDCTokenFile, Logger: cfg.Logger,
+			ProviderFile: filepath.Join(n.cfg.DataDir, "oidc-provider"),
 		}, oidc.OwnPod(n.cfg.StatefulSet))
 		if err != nil {
 			return err

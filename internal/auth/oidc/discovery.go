@@ -46,6 +46,9 @@ func (c *client) findKeys(ctx context.Context, cfg Config) (string, error) {
 	var provider struct {
 		IssuerURL string `json:"issuer"`
 		JWKSURL   string `json:"jwks_uri"`
+
+		AuthorizationURL string `json:"authorization_endpoint"` // some Kubernetes clusters have a URN
+		TokenURL         string `json:"token_endpoint"`
 	}
 	if err := c.get(ctx, strings.TrimSuffix(cfg.URL, "/")+"/.well-known/openid-configuration", &provider); err != nil {
 		return "", err
@@ -53,7 +56,18 @@ func (c *client) findKeys(ctx context.Context, cfg Config) (string, error) {
 	if provider.IssuerURL != cfg.URL {
 		return "", fmt.Errorf("oidc-issuer is %q, but the issuer calls itself %q", cfg.URL, provider.IssuerURL)
 	}
+	if cfg.onDiscovery != nil {
+		kind := kindKeySet
+		if isWebURL(provider.AuthorizationURL) || isWebURL(provider.TokenURL) {
+			kind = kindProvider
+		}
+		cfg.onDiscovery(kind)
+	}
 	return provider.JWKSURL, nil
+}
+
+func isWebURL(s string) bool {
+	return strings.HasPrefix(s, "https://") || strings.HasPrefix(s, "http://")
 }
 
 // client sends its token only over TLS and follows no redirects.

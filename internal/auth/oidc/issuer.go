@@ -50,11 +50,14 @@ type Config struct {
 	GroupsClaim   string // if it is empty, tokens have no groups
 	CAFile        string // replaces the system roots if set
 	TokenFile     string // bearer token for discovery and keys, if set
+	ProviderFile  string // where a pod remembers that the issuer is no Kubernetes cluster
 	Logger        zerolog.Logger
 
 	// apiServer is the URL of a Kubernetes API server that has the keys. The issuer's own URL is then only
 	// a name, which need not be reachable.
 	apiServer string
+	// onDiscovery, if set, is called for each discovery document, before its keys are used.
+	onDiscovery func(issuerKind)
 }
 
 // Issuer caches an issuer's keys. Forged tokens cause at most one fetch per minFetchInterval, and a

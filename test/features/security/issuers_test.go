@@ -95,7 +95,7 @@ func startCompany(t testing.TB) (_ *mockIssuer, settings map[string]string) {
 	i := startMockIssuer(t, "/keys")
 	i.defaults = claims{"iss": i.URL, "aud": "skein", "sub": "ann"}
 	i.mux.HandleFunc("/.well-known/openid-configuration", func(w http.ResponseWriter, _ *http.Request) {
-		fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":"%[1]s/keys"}`, i.URL)
+		fmt.Fprintf(w, `{"issuer":%q,"jwks_uri":"%[1]s/keys","authorization_endpoint":"%[1]s/login"}`, i.URL)
 	})
 	return i, map[string]string{"SKEIN_OIDC_ISSUER": i.URL, "SKEIN_OIDC_AUDIENCE": "skein", "SKEIN_OIDC_CA_FILE": i.caFile}
 }
