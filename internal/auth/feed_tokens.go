@@ -39,8 +39,9 @@ import (
 // to carry what the accounts lack, so any visitor with a backup could sign.
 type feedClaims struct {
 	Principal string    `json:"sub"`
-	Subject   string    `json:"dn,omitempty"`     // of a parent certificate
-	Groups    []string  `json:"groups,omitempty"` // of a parent JWT
+	Subject   string    `json:"dn,omitempty"`       // of a parent certificate
+	Groups    []string  `json:"groups,omitempty"`   // of a parent JWT
+	NeedsACL  bool      `json:"needsAcl,omitempty"` // as a parent JWT does
 	Topic     string    `json:"topic"`
 	TopicID   uuid.UUID `json:"topicId"`
 	Key       string    `json:"key"`
@@ -86,6 +87,7 @@ func (m manager) CreateFeedToken(ctx context.Context, c core.Caller, scope core.
 
 	claims := feedClaims{Principal: c.Principal, Subject: c.Origin.Subject, Topic: scope.Topic, TopicID: scope.TopicID, Key: scope.Key}
 	claims.Groups = c.Origin.Groups.Names()
+	claims.NeedsACL = m.auth.needsACL(c.Principal, c.Login.Token)
 	if strings.HasPrefix(c.Login.Token, tokenPrefix) {
 		claims.ParentID = tokenID(c.Login.Token)
 	}
@@ -230,6 +232,9 @@ func (a *authenticator) verifyFeed(s *snapshot, admin *superuserLogin, secret st
 	}
 	parentMAC := s.parentMAC(key, &claims)
 	if parentMAC == nil || !hmac.Equal(claims.ParentMAC, parentMAC) {
+		return verifiedFeed{}, errBadToken
+	}
+	if claims.NeedsACL && !s.allowed[claims.Principal] {
 		return verifiedFeed{}, errBadToken
 	}
 	scope := core.FeedScope{Topic: claims.Topic, TopicID: claims.TopicID, Key: claims.Key}

@@ -91,3 +91,13 @@ func (a *authenticator) Groups(cr core.Credentials) core.UserGroups {
 	login, _ := a.jwts.get(keyOf(cr.Token))
 	return login.groups
 }
+
+// needsACL reports whether a login that has just succeeded depends on an ACL for its principal. If the
+// cache has already dropped it, every service account does.
+func (a *authenticator) needsACL(principal, jwt string) bool {
+	login, ok := a.jwts.get(keyOf(jwt))
+	if !ok {
+		return strings.HasPrefix(principal, core.OIDCPrefix+"system:serviceaccount:")
+	}
+	return login.needsACL
+}

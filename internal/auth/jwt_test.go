@@ -50,7 +50,13 @@ func TestPodNeedsAnACLOfItsOwn(t *testing.T) {
 	wantRejected(t, a, pod, topology.ErrUnauthenticated)
 	wantErr(t, a.AddACLs(ctx, root, own), nil)
 	wantPrincipal(t, a, pod, "OIDC:"+subject)
+	feed := createFeedToken(t, a, pod).Secret
+	_, err := a.AuthenticateFeed(feed)
+	wantErr(t, err, nil)
+
 	wantErr(t, a.RemoveACLs(ctx, root, own), nil)
+	_, err = a.AuthenticateFeed(feed)
+	wantErr(t, err, topology.ErrUnauthenticated)
 	wantRejected(t, a, pod, topology.ErrUnauthenticated) // although the token is cached
 }
 
