@@ -147,7 +147,10 @@ func (w groupAdmin) authorizePatch(ctx context.Context, c core.Caller, group str
 	for _, m := range d.Members {
 		sources = append(sources, m.Topics...)
 	}
-	return w.g.authorizeSources(c, group, sources)
+	if err := w.g.authorizeSources(c, group, sources); err != nil {
+		return err
+	}
+	return w.g.requireOwnDeadLetters(c, group, *change.DeadLetterTopic, sources)
 }
 
 // authorizeDeadLetters checks that the caller may write to target, and create it if it is missing. A target
@@ -161,7 +164,7 @@ func (g *Guard) authorizeDeadLetters(ctx context.Context, c core.Caller, topics 
 		return g.Authorize(c, core.OpCreate, core.ResourceTopic, target)
 	}
 	isCreator := t.Creator != "" && t.Creator == c.Principal
-	isDefault := target == topology.DefaultGroupSettings(group).DeadLetterTopic
+	isDefault := !isCustomDeadLetterTopic(group, target)
 	if err != nil || isCreator || isDefault || t.Config.RetentionMS != nil {
 		return err
 	}

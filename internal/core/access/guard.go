@@ -72,7 +72,7 @@ func (g *Guard) Wrap(b core.Broker, subs Subscriptions) core.Broker {
 		Queues:        queues{g, b.Queues, b.Fetcher},
 		DeadLetters:   deadLetters{g, b.DeadLetters, b.Queues, b.GroupAdmin},
 		KafkaGroups:   kafkaGroups{g, b.KafkaGroups},
-		ShareGroups:   shareGroups{g, b.ShareGroups},
+		ShareGroups:   shareGroups{g, b.ShareGroups, b.Queues},
 		Jobs:          jobs{g, b.Jobs, b.Queues},
 		SQSQueues:     sqsQueues{g, b.SQSQueues},
 		QueueLeases:   queueLeases{g, b.QueueLeases},

@@ -24,18 +24,13 @@ func (g *Guard) pushOwner(c core.Caller) *core.PushOwner {
 // authorizePushOwner rejects a caller whose push AuthorizePush would stop at once, because it has its
 // permissions only through its groups.
 func (g *Guard) authorizePushOwner(c core.Caller, queue string, topics []string) error {
-	const work = "a push"
-	for _, topic := range topics {
-		if err := g.requireOwn(c, work, core.OpRead, core.ResourceTopic, topic); err != nil {
-			return err
-		}
+	if err := g.requireOwn(c, workPush, core.OpRead, core.ResourceTopic, topics...); err != nil {
+		return err
 	}
-	alone := c
-	alone.Origin.Groups = core.UserGroups{}
-	if g.Permits(alone, core.OpAlter, core.ResourceGroup, queue) {
+	if g.Permits(withoutGroups(c), core.OpAlter, core.ResourceGroup, queue) {
 		return nil
 	}
-	return g.requireOwn(c, work, core.OpRead, core.ResourceGroup, queue)
+	return g.requireOwn(c, workPush, core.OpRead, core.ResourceGroup, queue)
 }
 
 // AuthorizePush returns nil if a queue may still push a topic's records. It runs for every record, so it

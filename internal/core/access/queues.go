@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"slices"
+	"time"
 
 	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -17,15 +18,37 @@ type queues struct {
 	topics core.Fetcher
 }
 
+// receiveLookupTimeout bounds how long a receive waits for its queue's definition.
+const receiveLookupTimeout = time.Second
+
 func (w queues) Receive(ctx context.Context, c core.Caller, r core.ReceiveRequest, respond core.Responder[core.ReceiveResult]) error {
 	check := func() error { return w.g.authorizeConsume(c, r.Queue, r.Topics...) }
 	return whilePermitted(ctx, check, func(ctx context.Context) error {
+		if err := w.authorizeSubscribing(ctx, c, &r); err != nil {
+			return err
+		}
 		respond, err := meterFetch(w.g, c, &r.FetchLimits, respond)
 		if err != nil {
 			return err
 		}
 		return w.next.Receive(ctx, c, r, respond)
 	})
+}
+
+// authorizeSubscribing checks the topics that a receive would add. Delivery must not depend on the
+// queue's coordinator, so a receive that cannot reach it goes on and adds nothing.
+func (w queues) authorizeSubscribing(ctx context.Context, c core.Caller, r *core.ReceiveRequest) error {
+	if r.MustExist || c.Origin.Groups.IsZero() {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, receiveLookupTimeout)
+	defer cancel()
+	err := w.g.authorizeAddedTopics(ctx, c, w.next, r.Queue, r.Topics)
+	if errors.Is(err, topology.ErrForbidden) {
+		return err
+	}
+	r.MustExist = err != nil
+	return nil
 }
 
 // Settle checks no topic. A receipt cannot be guessed, and only a reader of its topic has received it.
@@ -70,14 +93,17 @@ func (w queues) ChangeQueue(ctx context.Context, c core.Caller, r core.QueueChan
 // authorizeTopics requires read on the topics that a change names. One that replaces the queue's topics,
 // sends their records elsewhere or resumes a push requires it on all of them. It sets r.PushOwner.
 func (w queues) authorizeTopics(ctx context.Context, c core.Caller, r *core.QueueChange) error {
-	named := slices.Concat(r.AddTopics, r.RemoveTopics)
+	wanted := slices.Clone(r.AddTopics)
 	if r.Topics != nil {
-		named = append(named, *r.Topics...)
+		wanted = append(wanted, *r.Topics...)
 	}
 	for _, start := range r.Starts {
-		named = append(named, start.Topic)
+		wanted = append(wanted, start.Topic)
 	}
-	if err := w.g.authorizeRead(c, named...); err != nil {
+	if err := w.g.authorizeRead(c, slices.Concat(wanted, r.RemoveTopics)...); err != nil {
+		return err
+	}
+	if err := w.g.authorizeAddedTopics(ctx, c, w.next, r.Name, wanted); err != nil {
 		return err
 	}
 	var targets map[string]any               // a struct would also match other spellings, and the last would win
@@ -105,10 +131,14 @@ func (w queues) authorizeTopics(ctx context.Context, c core.Caller, r *core.Queu
 	if !redirects && q.Push == "" {
 		return nil // each worker needs read itself
 	}
-	if err := w.g.authorizeSources(c, r.Name, q.Topics); err != nil || push == "" {
+	if err := w.g.authorizeSources(c, r.Name, q.Topics); err != nil {
 		return err
 	}
-	return w.g.authorizePushOwner(c, r.Name, slices.Concat(named, q.Topics))
+	sources := slices.Concat(wanted, q.Topics)
+	if err := w.g.requireOwnDeadLetters(c, r.Name, letters, sources); err != nil || push == "" {
+		return err
+	}
+	return w.g.authorizePushOwner(c, r.Name, sources)
 }
 
 func (w queues) DeleteQueue(ctx context.Context, c core.Caller, name string) error {

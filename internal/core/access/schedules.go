@@ -127,16 +127,29 @@ func (s schedules) redact(c core.Caller, status *core.ScheduleStatus) {
 	}
 }
 
-func (s schedules) PutSchedule(ctx context.Context, c core.Caller, r core.SchedulePut) (status core.ScheduleStatus, created bool, err error) {
-	gr, err := s.g.require(c, core.OpWrite, core.ResourceTopic, r.Definition.Topic)
+// authorizePut checks that c may write to topic and use the name, also without its groups.
+func (s schedules) authorizePut(c core.Caller, name, topic string) error {
+	gr, err := s.g.require(c, core.OpWrite, core.ResourceTopic, topic)
 	if err != nil {
-		return status, false, err
+		return err
 	}
-	if err := s.g.requireOwn(c, "a schedule", core.OpWrite, core.ResourceTopic, r.Definition.Topic); err != nil {
-		return status, false, err
+	if err := s.g.requireOwn(c, workSchedule, core.OpWrite, core.ResourceTopic, topic); err != nil {
+		return err
 	}
-	if !gr.mayNameSchedule(r.Name) {
-		return status, false, s.g.deny(c, core.OpWrite, core.ResourceSchedule, r.Name)
+	own, err := s.g.grantsOf(withoutGroups(c))
+	if err != nil || own.mayNameSchedule(name) {
+		return err
+	}
+	denial := s.g.deny(c, core.OpWrite, core.ResourceSchedule, name)
+	if gr.mayNameSchedule(name) {
+		return outlivesToken(denial, workSchedule)
+	}
+	return denial
+}
+
+func (s schedules) PutSchedule(ctx context.Context, c core.Caller, r core.SchedulePut) (status core.ScheduleStatus, created bool, err error) {
+	if err := s.authorizePut(c, r.Name, r.Definition.Topic); err != nil {
+		return status, false, err
 	}
 	r.Creator = *s.g.pushOwner(c)
 	if s.g.cfg.AutoCreate {

@@ -9,8 +9,9 @@ import (
 
 // shareGroups wraps core.ShareGroups with the permissions that Kafka requires.
 type shareGroups struct {
-	g    *Guard
-	next core.ShareGroups
+	g      *Guard
+	next   core.ShareGroups
+	queues core.Queues
 }
 
 func (w shareGroups) Heartbeat(ctx context.Context, c core.Caller, r core.ShareHeartbeat) (core.ConsumerAssignment, error) {
@@ -24,6 +25,9 @@ func (w shareGroups) Heartbeat(ctx context.Context, c core.Caller, r core.ShareH
 		if gr.hidesTopic(topic) {
 			return core.ConsumerAssignment{}, fmt.Errorf("%w: %w", core.ErrHiddenTopic, w.g.deny(c, core.OpDescribe, core.ResourceTopic, topic))
 		}
+	}
+	if err := w.g.authorizeAddedTopics(ctx, c, w.queues, r.Group, r.Topics); err != nil {
+		return core.ConsumerAssignment{}, err
 	}
 	return w.next.Heartbeat(ctx, c, r)
 }

@@ -1,13 +1,10 @@
 package access
 
 import (
-	"errors"
-	"fmt"
 	"slices"
 	"sync"
 
 	"github.com/skeinmq/skein/internal/core"
-	"github.com/skeinmq/skein/internal/core/topology"
 )
 
 // maxMembershipWeight bounds a groupIndex's cache, in ACLs and group names.
@@ -109,18 +106,4 @@ func (g *Guard) readersAmong(c core.Caller, topic string) (core.UserGroups, erro
 		return !gr.on(core.ResourceTopic, topic).has(core.OpRead)
 	})
 	return core.NewUserGroups(names...), nil
-}
-
-// requireOwn rejects a permission that c has only through its groups. It guards work that goes on after
-// c's token has expired, when its groups are unknown. work is a phrase such as "a schedule".
-func (g *Guard) requireOwn(c core.Caller, work string, op core.Operation, resource core.ResourceType, name string) error {
-	if c.Origin.Groups.IsZero() {
-		return nil
-	}
-	c.Origin.Groups = core.UserGroups{}
-	err := g.Authorize(c, op, resource, name)
-	if errors.Is(err, topology.ErrForbidden) {
-		return fmt.Errorf("%w; %s outlives your token, so the ACLs of your groups do not count for it", err, work)
-	}
-	return err
 }
