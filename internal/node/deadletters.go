@@ -86,12 +86,7 @@ func (d deadLetterWriter) Write(ctx context.Context, group, topic, key string, r
 	if err != nil {
 		return fmt.Errorf("find or create dead-letter topic %q: %w", topic, err)
 	}
-	if err := d.n.producer.Write(ctx, topic, key, record); err != nil {
-		return err
-	}
-	target, _ := d.n.catalogue.Lookup(topic)
-	d.n.diskPressure.CountLetter(group, &record, target.ID)
-	return nil
+	return d.n.producer.Write(ctx, topic, key, record)
 }
 
 // create acts for the group's owner, so that the topic counts toward that principal's partition limit.

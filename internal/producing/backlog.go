@@ -10,12 +10,14 @@ import (
 
 // checkBacklog returns an error that matches topology.ErrDiskFull if a partition that this broker leads
 // takes too much space, of its disks or of its retentionBytes (Q10). A mirror or a restore takes all that
-// its source holds.
-func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition, finishing bool) error {
+// its source holds. Of the records that finish jobs, a stopped topic rejects only dead letters, which
+// could otherwise fill the disk.
+func (p *Producer) checkBacklog(t *topology.Topic, partition topology.Partition, finishing, isLetter bool) error {
 	if t.Import.Closed() {
 		return nil
 	}
-	if p.cfg.CheckSpace != nil && !finishing {
+	isExempt := finishing && !isLetter
+	if p.cfg.CheckSpace != nil && !isExempt {
 		err := p.cfg.CheckSpace(t.Log(partition))
 		if err != nil {
 			return err
@@ -40,11 +42,17 @@ func (pl *pipeline) admitBacklog(rb *batch, t *topology.Topic, rejected []*batch
 	if i := slices.IndexFunc(rejected, func(earlier *batch) bool { return earlier.dest.log == rb.dest.log }); i >= 0 {
 		return rejected[i].err
 	}
-	return pl.c.producer.Load().checkBacklog(t, rb.dest.log.Partition, rb.dest.finishing)
+	return pl.c.producer.Load().checkBacklog(t, rb.dest.log.Partition, rb.dest.finishing, rb.dest.isLetter)
 }
 
 // finishesJobs reports whether w holds dead letters or their markers. Those have idempotency keys, so
 // their leader sees their records even if they were forwarded.
 func (w *write) finishesJobs() bool {
 	return w.mark != nil && len(w.records) > 0 && deadletter.IsGenuine(&w.records[0])
+}
+
+// closesLetters reports whether w, which finishes jobs, holds markers.
+func (w *write) closesLetters() bool {
+	_, isMarker := deadletter.ParseMarker(&w.records[0])
+	return isMarker
 }

@@ -73,6 +73,7 @@ type destination struct {
 	imported bool // each batch has its offset and append time already
 	// finishing lets the records use the allowances of a full disk and a full backlog (Q10).
 	finishing bool
+	isLetter  bool // the finishing records are dead letters, which a stopped topic rejects
 }
 
 // logBatches lists the batches of one log in one group commit. Only the last may be open.

@@ -38,6 +38,7 @@ type batchKey struct {
 	pinned    topology.Version
 	expected  *topology.Offset
 	finishing bool
+	isLetter  bool
 }
 
 func newGroupCommit() *groupCommit {

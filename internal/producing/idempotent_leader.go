@@ -61,6 +61,7 @@ func (p *Producer) claimAndQueue(ctx context.Context, a *idempotentAttempt) erro
 			g.w.now = co.now()
 			g.w.placedWith = cmp.Or(g.known, placedInitially)
 			g.w.finishing = !a.isJoint && g.w.finishesJobs() // the writes of a log must share their batch
+			g.w.isLetter = g.w.finishing && !g.w.closesLetters()
 			g.w.requests = 0
 			if a.isJoint || len(claimed) == 0 {
 				g.w.requests = 1

@@ -121,7 +121,7 @@ func (pl *pipeline) openFor(isForwarded bool) (*groupCommit, error) {
 
 // batchesOf returns the batch list of a destination in gc. pl.mu must be held.
 func (pl *pipeline) batchesOf(gc *groupCommit, at *destination) *logBatches {
-	id := batchKey{at.log, at.pinned, at.expected, at.finishing}
+	id := batchKey{at.log, at.pinned, at.expected, at.finishing, at.isLetter}
 	b := gc.logs[id]
 	if b == nil {
 		b = &logBatches{destination: *at, payoff: pl.c.payoffs.of(at.log.Topic), codec: pl.c.codecAt(at)}

@@ -188,7 +188,7 @@ func (s Sealer) CheckReplicas(ctx context.Context, t *topology.Topic, p topology
 // CheckBacklog returns topology.ErrBacklogFull if unsettled jobs fill a partition that this broker
 // leads (Q10). A transaction that is finishing jobs has an allowance.
 func (s Sealer) CheckBacklog(t *topology.Topic, p topology.Partition, finishing bool) error {
-	return s.p.checkBacklog(t, p, finishing)
+	return s.p.checkBacklog(t, p, finishing, false)
 }
 
 // Append writes a batch from Seal, in the given generation only and without deduplication.

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/skeinmq/skein/internal/core/token"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/queues/ledger"
@@ -20,8 +19,6 @@ type Space interface {
 	IsFilling(start token.Token) bool
 	// IsStopped reports whether a partition rejects records, because its topic takes too much space.
 	IsStopped(*topology.Topic, topology.Partition) bool
-	// IsFlooding reports whether a topic rejects records, because a queue's dead letters do.
-	IsFlooding(queue string, topic uuid.UUID) bool
 }
 
 // Overdue is a log in which retention waits for a queue's jobs.
@@ -111,9 +108,6 @@ func (ld *Leader) describeRetention(pt *partition, t *topology.Topic, d *ledger.
 		status.BacklogFull = status.Retaining && ld.cfg.Space.IsStopped(t, pt.log.Partition)
 		policy.RetentionAge = 0
 		policy.Grace.Limit = 0
-	}
-	if ld.cfg.Space.IsFlooding(d.Name, t.ID) {
-		status.BacklogFull = true
 	}
 	if t.Config.RetainsUnsettled() {
 		status.BacklogFull = status.BacklogFull || ld.exceedsBytes(pt.log, status.Start, policy.RetentionBytes)

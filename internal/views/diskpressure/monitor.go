@@ -56,7 +56,6 @@ type Config struct {
 type Monitor struct {
 	cfg      Config
 	reporter *reporter
-	letters  letterCounts
 	overdue  atomic.Pointer[[]queues.Overdue] // of the partitions that this broker leads
 	verdict  atomic.Pointer[verdict]
 	wake     chan struct{} // a peer's report has changed
@@ -79,7 +78,6 @@ type verdict struct {
 
 	reports    map[topology.Ordinal]report // of all brokers, including this one
 	objectedTo map[uuid.UUID]bool          // by any of them
-	floods     []flood
 }
 
 // New returns a Monitor, which rejects nothing until Run is running.
@@ -90,7 +88,6 @@ func New(cfg Config) *Monitor {
 		filling: map[topology.Ordinal]time.Time{},
 		reports: map[topology.Ordinal]received{},
 	}
-	m.letters.bytes = map[flood]int64{}
 	m.overdue.Store(new([]queues.Overdue))
 	m.verdict.Store(new(verdict))
 	m.reporter = newReporter(m)
@@ -155,7 +152,6 @@ func (m *Monitor) judge() *verdict {
 			v.objectedTo[topic] = true
 		}
 	}
-	v.floods = m.letters.floods(v)
 	return v
 }
 
@@ -221,12 +217,11 @@ func (m *Monitor) IsFilling(start token.Token) bool {
 }
 
 // CheckSpace returns an error that matches topology.ErrDiskFull if a log that this broker leads takes
-// no records from producers. It is cheap enough for every batch. The error names no queue and no other
-// topic, because the producer may have no right to see them.
+// no records from producers and no dead letters. It is cheap enough for every batch. The error names no
+// queue and no other topic, because the producer may have no right to see them.
 func (m *Monitor) CheckSpace(log topology.LogID) error {
 	v := m.verdict.Load()
-	isFlooding := slices.ContainsFunc(v.floods, func(f flood) bool { return f.source == log.Topic })
-	if !isFlooding && !v.objectedTo[log.Topic] {
+	if !v.objectedTo[log.Topic] {
 		return nil
 	}
 	t, _ := m.cfg.Topics.ByID(log.Topic)
@@ -236,8 +231,6 @@ func (m *Monitor) CheckSpace(log topology.LogID) error {
 		return fmt.Errorf("%s/%d: %w", t.Name, log.Partition, topology.ErrBacklogFull)
 	case why != "":
 		return fmt.Errorf("%s/%d: %w for the topics that take the most space; %s", t.Name, log.Partition, topology.ErrDiskFull, advice)
-	case isFlooding:
-		return fmt.Errorf("%s/%d: %w for topics whose dead letters take the most space; %s", t.Name, log.Partition, topology.ErrDiskFull, advice)
 	}
 	return nil
 }

@@ -6,8 +6,8 @@
 //     short or full replica of three therefore stops nothing.
 //  3. Otherwise it objects to the topics that take the most of it, and the leaders of all its ranges
 //     reject their writes. Stopping only the ranges that lack a majority would let the others fill it.
-//  4. Dead letters are never rejected, because their jobs could then not finish. If they keep filling
-//     a stopped topic, the topic that they come from is stopped too.
+//  4. That includes dead letters, which then wait in their group or queue. The topic that they come
+//     from is judged by its own size. Otherwise any reader could stop its producers.
 //
 // Before that, a disk is filling. Leaders then give up the records that nobody was promised, such as
 // the local copies of archived ones.
@@ -55,7 +55,7 @@ func (d disk) isShort() bool   { return d.isBelow(shortPercent) }
 // not depend on what else the logs hold, so records that would give way cannot cause it.
 func (d disk) isOverrun(overdue int64) bool { return overdue > (d.stored+d.available)/2 }
 
-// negligibleBytes is the amount of overdue records or dead letters for which no topic is blamed.
+// negligibleBytes is the amount of records for which no topic is blamed.
 func (d disk) negligibleBytes() int64 { return min(1<<20, d.total/1000) }
 
 // footprint is the space that a topic takes on one disk.

@@ -2,7 +2,6 @@ package diskpressure
 
 import (
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/google/uuid"
@@ -14,25 +13,13 @@ import (
 // namedTopics is how many of a disk's topics its status names.
 const namedTopics = 3
 
-// Troubles describes this broker's disk if that is strained, and the floods of dead letters that it stops.
-// Every cure that it suggests works on a full disk.
-func (m *Monitor) Troubles() (list []topology.Trouble) {
+// Troubles describes this broker's disk if that is strained. Every cure that it suggests works on a full disk.
+func (m *Monitor) Troubles() []topology.Trouble {
 	v := m.verdict.Load()
-	for _, f := range v.floods {
-		source, _ := m.cfg.Topics.ByID(f.source)
-		target, _ := m.cfg.Topics.ByID(f.target)
-		list = append(list, topology.Trouble{
-			What: fmt.Sprintf("it rejects writes to %s, because dead letters of %q are filling topic %s", source.Name, f.reader, target.Name),
-			Do: fmt.Sprintf("Fix or delete that group or queue. Then add disk space, or run 'broker topics config %s --retention AGE', "+
-				"which also deletes older letters that are still open.", target.Name),
-		})
+	if !v.reports[m.cfg.Self].Strained {
+		return nil
 	}
-	slices.SortFunc(list, func(a, b topology.Trouble) int { return strings.Compare(a.What, b.What) })
-
-	if v.reports[m.cfg.Self].Strained {
-		list = append(list, m.diskTrouble(v))
-	}
-	return list
+	return []topology.Trouble{m.diskTrouble(v)}
 }
 
 func (m *Monitor) diskTrouble(v *verdict) topology.Trouble {
@@ -55,7 +42,7 @@ func (m *Monitor) diskTrouble(v *verdict) topology.Trouble {
 	}
 	what += ". Its largest topics are " + strings.Join(largest, ", ")
 	if len(stopped) > 0 {
-		what += ". Producers of " + strings.Join(stopped, ", ") + " get 507"
+		what += ". Producers of " + strings.Join(stopped, ", ") + " get 507, and any dead letters that go there wait"
 	}
 	return topology.Trouble{What: what, Do: m.cure(v)}
 }
@@ -106,6 +93,12 @@ func (m *Monitor) cure(v *verdict) string {
 	case largest.isKeptByJobs():
 		return fmt.Sprintf("Finish or cancel the jobs that 'broker topics retention %[1]s' names, delete their queue if nobody uses it, "+
 			"or enlarge the disk. 'broker topics config %[1]s --retain-unsettled=false' lets them expire.", t.Name)
+	case t.Config.Compacts() && !t.Config.Deletes():
+		return fmt.Sprintf("Enlarge the disk, or delete a topic. 'broker topics config %s --cleanup-policy compact,delete --retention AGE' "+
+			"also frees space, but deletes every key that was not written within that age.", t.Name)
+	case !t.Config.Deletes():
+		return fmt.Sprintf("Delete the oldest records with 'broker topics config %s --cleanup-policy delete --retention AGE', "+
+			"delete a topic, or enlarge the disk.", t.Name)
 	}
 	return fmt.Sprintf("Delete the oldest records with 'broker topics config %s --retention AGE', delete a topic, or enlarge the disk. "+
 		"Retention also deletes open dead letters, and waits for unfinished jobs.", t.Name)

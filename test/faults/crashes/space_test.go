@@ -196,7 +196,7 @@ func TestDistantJobLeavesRoomForANeighborsBurst(t *testing.T) {
 	u.awaitWrites("reminders")
 }
 
-func TestDeadLettersStopTheirSourceAndAreNamed(t *testing.T) {
+func TestDeadLettersAreStoppedAndNamed(t *testing.T) {
 	readers := map[string]func(u spaceUser) (reject func()){
 		"queue": func(u spaceUser) func() {
 			u.createQueue("w", "orders")
@@ -220,22 +220,32 @@ func TestDeadLettersStopTheirSourceAndAreNamed(t *testing.T) {
 			u, disk := startOnSmallDisk(t)
 			u.CreateTopic(t, "payments", 1, "")
 			reject := startReader(u)
-			harness.Eventually(t, 3*time.Minute, "the letters stop their source", func() bool {
-				rejection := u.writeUntilRejected("orders", reject)
-				if strings.Contains(rejection.Body, "dlq.w") {
-					t.Errorf("the producer learns of another topic: %s", rejection.Body)
+			describe := "GET /v1/" + name + "s/w"
+			isStuck := func() bool { return strings.Contains(u.call(describe, "").Body, "disk is full") }
+			// A real disk takes far longer to fill than records take to expire, so let those expire on the way.
+			for written := 0; !isStuck(); written++ {
+				if written == spaceDiskMiB<<20/recordBytes {
+					t.Fatal("no dead letter was rejected")
 				}
-				const shortBytes = spaceDiskMiB<<20/100*8 + 2<<20 // with the free half of the reserve
-				return u.size("orders") < 4*recordBytes && free(t, disk) < shortBytes
-			})
+				const nearlyShortBytes = spaceDiskMiB << 20 / 8
+				if free(t, disk) < nearlyShortBytes {
+					harness.Eventually(t, time.Minute, "the records of orders expire", func() bool {
+						return u.size("orders") < 16*recordBytes || isStuck()
+					})
+				}
+				u.mustWrite("orders", 1)
+				reject()
+			}
+			u.mustWrite("orders", 4)
 			u.mustWrite("payments", 8)
 			u.call("POST /v1/"+name+"s/w/dead-letters/discard?all=true", "") // which frees nothing
-			u.awaitTrouble(0, "largest topics are dlq.w (", "no retention limit", "broker topics config dlq.w --retention")
+			u.awaitTrouble(0, "largest topics are dlq.w (", "no retention limit", "Producers of dlq.w get 507", "broker topics config dlq.w --retention")
 
 			fill(t, filepath.Join(disk, "foreign"))
 			u.awaitTrouble(0, "its disk is full", "largest topics are dlq.w (")
 			u.call("PATCH /v1/topics/dlq.w", `{"config":`+shortRetention+`}`)
 			u.awaitWrites("orders")
+			harness.Eventually(t, time.Minute, "no letter is stuck", func() bool { return !isStuck() })
 		})
 	}
 }

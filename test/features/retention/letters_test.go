@@ -100,34 +100,92 @@ func TestExistingDeadLetterTopicExpiresOnlyIfItSaysSo(t *testing.T) {
 	}, shortWeek)
 }
 
-// A worker gives up on every job. Its letters never expire, but they stop only its own topic.
-func TestDeadLettersDoNotFillTheDisk(t *testing.T) {
+// maxLargeRecords is twice what fits the small disks of these tests.
+const maxLargeRecords = 400
+
+func (c *cluster) mustProduceLarge(topic string) {
+	c.t.Helper()
+	if status := c.produceLarge(topic); status != http.StatusOK {
+		c.t.Fatalf("write to %s: status %d", topic, status)
+	}
+}
+
+// fillUntil takes one step a second until isDone.
+func (c *cluster) fillUntil(description string, isDone func() bool, step func()) {
+	c.t.Helper()
+	for steps := 0; !isDone(); steps++ {
+		if steps == maxLargeRecords {
+			c.t.Fatalf("gave up waiting for %s", description)
+		}
+		step()
+		time.Sleep(time.Second)
+	}
+}
+
+func (c *cluster) wantStatus(part string) {
+	c.t.Helper()
+	c.await("a status with "+part, func() bool { return strings.Contains(c.ok("GET /v1/cluster", "").Body, part) })
+}
+
+// A worker gives up on every job. Its letters never expire, so their topic is stopped and the jobs wait.
+func TestJobsWaitForAStoppedDeadLetterTopic(t *testing.T) {
 	integration.Simulation(t)
 	onOneAndThree(t, func(c *cluster) {
 		c.createTopic("mails", "")
 		c.createPlainQueue("mails", "mails")
-		c.createTopic("stream", "")
 		c.setFreeSpace(0, 48<<20)
-		for rejected := 0; rejected < 20; {
-			if c.produceLarge("mails") == http.StatusOK {
-				c.kill("mails")
-				rejected = 0
-			} else {
-				rejected++
-			}
-			c.produce("stream")
-			time.Sleep(time.Second)
+		var dead int64
+		failJob := func() {
+			c.mustProduceLarge("mails")
+			c.kill("mails")
+			dead++
 		}
-		if status := c.ok("GET /v1/cluster", "").Body; !strings.Contains(status, "are filling topic dlq.mails") {
-			c.t.Errorf("the status does not name the letters: %s", status)
-		}
-		if !c.queue("mails").Partitions[0].BacklogFull {
-			c.t.Error("the queue's status does not show the rejections")
-		}
+		c.fillUntil("blocked letters", func() bool { return c.lettersAreBlocked("mails") }, failJob)
+		failJob()
+		time.Sleep(passes)
 
-		c.configure("dlq.mails", `"retentionMs":2000`)
-		c.await("writes to resume", func() bool { return c.produceLarge("mails") == http.StatusOK })
+		c.wantStatus("Producers of dlq.mails get 507, and any dead letters that go there wait")
+		written := c.letters("mails")
+		q := c.queue("mails")
+		if written+int64(q.StuckDeadLetters) != dead || !strings.Contains(q.DeadLetterError, "dlq.mails") {
+			c.t.Errorf("%d jobs have died and %d have letters, but the queue has %+v", dead, written, q.QueueCounts)
+		}
+		c.ok("POST /v1/queues/mails/dead-letters/discard?all=true", "") // writes markers
+		c.wantLetters("mails", 0)
+		c.produce("mails")
+		c.transact("mails", "dlq.mails")
+
+		c.setFreeSpace(0, 1<<30)
+		c.await("the remaining letters", func() bool { return c.letters("mails") == dead-written })
 	}, shortWeek)
+}
+
+func TestReaderCannotStopATopicWithDeadLetters(t *testing.T) {
+	integration.Simulation(t)
+	run(t, 1, func(c *cluster) {
+		c.createTopic("orders", "")
+		c.addUser("reader")
+		c.allow("reader", "read", "topic", "orders")
+		c.allow("reader", "all", "group", "rd")
+		reader := as("reader")
+		c.ok("PUT /v1/consumer/register?consumerId=c&group=rd&topic=orders&onNewGroup=startFromEarliest", "", reader...)
+		c.ok("PATCH /v1/groups/rd/config", `{"maxDeliveries":1}`, reader...)
+		c.setFreeSpace(0, 48<<20)
+
+		ack := "none"
+		rejectRecord := func() {
+			c.mustProduceLarge("orders")
+			ack = c.ok("POST /v1/consumer/poll?consumerId=c&wait=20s&ack="+ack, "", reader...).Header.Get("Skein-Poll-Id")
+			c.ok("POST /v1/consumer/nack?consumerId=c", fmt.Sprintf(`{"ack":%q,"dead":true}`, ack), reader...)
+		}
+		namesCause := func() bool { return strings.Contains(c.ok("GET /v1/groups/rd", "").Body, "disk is full") }
+		c.fillUntil("a stuck letter", namesCause, rejectRecord)
+		c.wantStatus("Producers of dlq.rd get 507")
+		for range 40 { // more than the disk has left
+			rejectRecord()
+			time.Sleep(5 * time.Second) // records expire meanwhile
+		}
+	}, withAccounts(t, shortWeek)...)
 }
 
 func TestCopyOfADeadJobNeedsWriteOnItsTopic(t *testing.T) {

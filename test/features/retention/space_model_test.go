@@ -22,10 +22,9 @@ import (
 
 // The model fills disks with a random mix of topics, one step a second, and knows what was accepted:
 //
-//   - A topic is rejected only if it holds a tenth of what the largest holds on some disk. Its dead
-//     letters count as its own.
+//   - A topic is rejected only if it holds a tenth of what the largest holds on some disk.
 //   - Light topics take every write, so no range loses its majority to full disks.
-//   - Every accepted job is finished in the end, is still delayed, or has an open letter.
+//   - Every accepted job is finished in the end, is still delayed, or has or awaits an open letter.
 //   - A group misses a record only by the topic's own limit or for lack of space, and is told so.
 func TestSpaceModel(t *testing.T) {
 	integration.Simulation(t)
@@ -64,6 +63,8 @@ type modelTopic struct {
 	delayed  int
 	settled  map[string]bool // by job id
 	dead     int64
+
+	hadStuckLetters bool
 }
 
 type spaceModel struct {
@@ -139,11 +140,14 @@ func (m *spaceModel) run() {
 			if t.habit.hasQueue() && t.habit != absentWorkers {
 				m.work(t, "0s")
 			}
+			if t.habit == failingJobs && m.queue(t.name).StuckDeadLetters > 0 {
+				t.hadStuckLetters = true
+			}
 		}
 		if step%5 == 0 {
 			m.checkEarlyLoss()
 		}
-		if m.topics[0].rejected > 0 {
+		if m.topics[0].rejected > 0 || m.topics[0].hadStuckLetters {
 			remaining--
 		}
 		time.Sleep(time.Second)
@@ -160,7 +164,9 @@ func (m *spaceModel) run() {
 
 func (m *spaceModel) write(t *modelTopic) {
 	value := make([]byte, 50+m.random.IntN(100))
-	if !t.isLight {
+	// A small topic takes every write, so jobs that wait for their letters would fill the rest of the disk.
+	isThrottled := t.hadStuckLetters && !m.isLarge(t)
+	if !t.isLight && !isThrottled {
 		value = make([]byte, 64<<10+m.random.IntN(192<<10))
 	}
 	_, _ = m.payloads.Read(value) // it never fails
@@ -181,7 +187,7 @@ func (m *spaceModel) write(t *modelTopic) {
 	}
 }
 
-// isLarge reports whether the files of a topic and its letters take a tenth of the largest on some disk.
+// isLarge reports whether the files of a topic take a tenth of the largest on some disk.
 func (m *spaceModel) isLarge(t *modelTopic) bool {
 	topics := nodetest.Decode[struct{ Topics []core.TopicInfo }](m.t, m.ok("GET /v1/topics", "")).Topics
 	for broker := range m.Size() {
@@ -189,8 +195,8 @@ func (m *spaceModel) isLarge(t *modelTopic) bool {
 		for _, info := range topics {
 			bytes := directorySize(filepath.Join(m.DataDir(broker), "data", "logs", info.ID.String()))
 			largest = max(largest, bytes)
-			if strings.TrimPrefix(info.Name, "dlq.") == t.name {
-				own += bytes
+			if info.Name == t.name {
+				own = bytes
 			}
 		}
 		if own > 0 && own*10 >= largest {
@@ -241,7 +247,9 @@ func (m *spaceModel) checkJobs(t *modelTopic) {
 	if len(t.settled)+t.delayed != accepted || q.Delayed != int64(t.delayed) || q.Lost != 0 {
 		m.t.Errorf("%s accepted %d jobs and delivered %d; its queue has %+v", t.name, accepted, len(t.settled), q.QueueCounts)
 	}
-	m.wantLetters(t.name, t.dead)
+	m.await("a written or stuck letter for each dead job of "+t.name, func() bool {
+		return m.letters(t.name)+int64(m.queue(t.name).StuckDeadLetters) == t.dead
+	})
 }
 
 // checkEarlyLoss fails if the default age has deleted an unread record while every disk had room.
