@@ -236,6 +236,8 @@ func TestDeadLettersAreStoppedAndNamed(t *testing.T) {
 				u.mustWrite("orders", 1)
 				reject()
 			}
+			// The disk must stay short when the rest of orders expires.
+			must(t, os.WriteFile(filepath.Join(disk, "foreign"), make([]byte, 24*recordBytes), 0o644))
 			u.mustWrite("orders", 4)
 			u.mustWrite("payments", 8)
 			u.call("POST /v1/"+name+"s/w/dead-letters/discard?all=true", "") // which frees nothing

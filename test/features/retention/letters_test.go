@@ -110,16 +110,21 @@ func (c *cluster) mustProduceLarge(topic string) {
 	}
 }
 
-// fillUntil takes one step a second until isDone.
-func (c *cluster) fillUntil(description string, isDone func() bool, step func()) {
+// fillUntilStuck takes one step a second until letters are stuck, even after retention has freed what it can.
+func (c *cluster) fillUntilStuck(areStuck func() bool, step func()) {
 	c.t.Helper()
-	for steps := 0; !isDone(); steps++ {
-		if steps == maxLargeRecords {
-			c.t.Fatalf("gave up waiting for %s", description)
-		}
+	for range maxLargeRecords {
 		step()
 		time.Sleep(time.Second)
+		if !areStuck() {
+			continue
+		}
+		time.Sleep(passes)
+		if areStuck() {
+			return
+		}
 	}
+	c.t.Fatal("no dead letter was rejected")
 }
 
 func (c *cluster) wantStatus(part string) {
@@ -133,16 +138,16 @@ func TestJobsWaitForAStoppedDeadLetterTopic(t *testing.T) {
 	onOneAndThree(t, func(c *cluster) {
 		c.createTopic("mails", "")
 		c.createPlainQueue("mails", "mails")
-		c.setFreeSpace(0, 48<<20)
+		c.setFreeSpace(0, 32<<20)
 		var dead int64
 		failJob := func() {
 			c.mustProduceLarge("mails")
 			c.kill("mails")
 			dead++
 		}
-		c.fillUntil("blocked letters", func() bool { return c.lettersAreBlocked("mails") }, failJob)
+		c.fillUntilStuck(func() bool { return c.lettersAreBlocked("mails") }, failJob)
 		failJob()
-		time.Sleep(passes)
+		time.Sleep(2 * time.Second)
 
 		c.wantStatus("Producers of dlq.mails get 507, and any dead letters that go there wait")
 		written := c.letters("mails")
@@ -170,7 +175,7 @@ func TestReaderCannotStopATopicWithDeadLetters(t *testing.T) {
 		reader := as("reader")
 		c.ok("PUT /v1/consumer/register?consumerId=c&group=rd&topic=orders&onNewGroup=startFromEarliest", "", reader...)
 		c.ok("PATCH /v1/groups/rd/config", `{"maxDeliveries":1}`, reader...)
-		c.setFreeSpace(0, 48<<20)
+		c.setFreeSpace(0, 40<<20)
 
 		ack := "none"
 		rejectRecord := func() {
@@ -179,12 +184,19 @@ func TestReaderCannotStopATopicWithDeadLetters(t *testing.T) {
 			c.ok("POST /v1/consumer/nack?consumerId=c", fmt.Sprintf(`{"ack":%q,"dead":true}`, ack), reader...)
 		}
 		namesCause := func() bool { return strings.Contains(c.ok("GET /v1/groups/rd", "").Body, "disk is full") }
-		c.fillUntil("a stuck letter", namesCause, rejectRecord)
-		c.wantStatus("Producers of dlq.rd get 507")
+		for steps := 0; !namesCause(); steps++ {
+			if steps == maxLargeRecords {
+				c.t.Fatal("no dead letter was rejected")
+			}
+			rejectRecord()
+			time.Sleep(time.Second)
+		}
 		for range 40 { // more than the disk has left
 			rejectRecord()
-			time.Sleep(5 * time.Second) // records expire meanwhile
+			time.Sleep(2 * time.Second) // records expire meanwhile
 		}
+		rejectRecord()
+		c.wantStatus("Producers of dlq.rd get 507")
 	}, withAccounts(t, shortWeek)...)
 }
 
