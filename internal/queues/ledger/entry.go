@@ -40,7 +40,7 @@ type fields struct {
 	Deliveries int32  `json:"deliveries,omitempty"`
 	Session    int32  `json:"session,omitempty"` // 1 + the broker whose Kafka session has Lease
 	Behind     int32  `json:"behind,omitempty"`  // >= the later records of Key below next
-	Since      int64  `json:"since,omitempty"`   // the append time, or the end of the record's delay
+	Since      int64  `json:"since,omitempty"`   // the append time, or the end of the record's or an operator's delay
 	Due        int64  `json:"due,omitempty"`
 	Lease      uint64 `json:"lease,omitempty"`  // of the last delivery; 0 if no receipt is valid
 	Key        uint64 `json:"key,omitempty"`    // 0 for a record outside key order

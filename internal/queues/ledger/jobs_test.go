@@ -247,6 +247,27 @@ func TestQ12PurgeCancelsOnlyWhatItsDryRunHasCounted(t *testing.T) {
 	}
 }
 
+func TestQ12PurgeSparesAFailedJobThatIsRetriedAfterItsDryRun(t *testing.T) {
+	const failed, postponed = 0, 1 // jobs 2 and 3 are the same, but nobody retries them afterwards
+	for delay, state := range map[time.Duration]string{0: "ready", time.Minute: "waiting", time.Hour: "waiting"} {
+		w := withRecords(t, `{"retryDelay":"10m"}`, 0, 0, 0, 0)
+		for _, d := range w.receive(0, 1, 2, 3) {
+			w.settle(d, core.VerdictNack)
+		}
+		w.must(w.q().Retry(w.records[postponed], time.Hour))
+		w.must(w.q().Retry(w.records[postponed+2], time.Hour))
+		options := PurgeOptions{At: w.q().PurgeStart().At, Counted: new(PurgeExceptions)}
+		w.walk("", MaxPage, func(p *Page) { options.Counted.Add(w.q().PurgeExceptions(p, options.At)) })
+
+		w.advance(time.Second)
+		w.must(w.q().Retry(w.records[failed], delay))
+		w.must(w.q().Retry(w.records[postponed], delay))
+		w.failover()
+		w.purge(options)
+		w.wantStates(state + " " + state + " canceled canceled")
+	}
+}
+
 func TestQ12BackupKeepsCancels(t *testing.T) {
 	w := withRecords(t, "", 0, 0, 0)
 	w.must(w.cancel(1))

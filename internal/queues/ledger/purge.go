@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/skeinmq/skein/internal/core/topology"
@@ -31,17 +32,30 @@ type PurgeOptions struct {
 	BeyondLimit bool `json:"-"`
 }
 
-// PurgeExceptions are ascending offsets that a dry run has found.
+// PurgeExceptions are jobs that a dry run has found.
 type PurgeExceptions struct {
-	Running   []topology.Offset `json:"running,omitempty"`   // not counted, whatever becomes of them
-	Postponed []topology.Offset `json:"postponed,omitempty"` // counted, although their Since is later
+	// Running ascends. These jobs were not counted, whatever becomes of them.
+	Running []topology.Offset `json:"running,omitempty"`
+	// Postponed jobs were counted, although their Since is later. The value is by how many ms, so that a
+	// further retry shows.
+	Postponed map[topology.Offset]int64 `json:"postponed,omitempty"`
 }
 
 // Add adds the exceptions of later offsets.
 func (x *PurgeExceptions) Add(later PurgeExceptions) {
 	x.Running = append(x.Running, later.Running...)
-	x.Postponed = append(x.Postponed, later.Postponed...)
-	x.Postponed = x.Postponed[:min(len(x.Postponed), maxPostponed)]
+	for _, offset := range slices.Sorted(maps.Keys(later.Postponed)) {
+		x.addPostponed(offset, later.Postponed[offset])
+	}
+}
+
+func (x *PurgeExceptions) addPostponed(offset topology.Offset, by int64) {
+	if x.Postponed == nil {
+		x.Postponed = map[topology.Offset]int64{}
+	}
+	if len(x.Postponed) < maxPostponed {
+		x.Postponed[offset] = by
+	}
 }
 
 // PurgeStart is the state of a queue when a purge begins.
@@ -64,7 +78,7 @@ func (q *Queue) PurgeExceptions(p *Page, at int64) (x PurgeExceptions) {
 		case job.State.IsRunning():
 			x.Running = append(x.Running, job.Offset)
 		case job.returning && job.Since.UnixMilli() > at:
-			x.Postponed = append(x.Postponed, job.Offset)
+			x.addPostponed(job.Offset, job.Since.UnixMilli()-at)
 		}
 	}
 	return x
@@ -79,8 +93,8 @@ func (o *PurgeOptions) sparesReturning(offset topology.Offset, since, now int64)
 		return false
 	}
 	_, wasRunning := slices.BinarySearch(o.Counted.Running, offset)
-	_, wasPostponed := slices.BinarySearch(o.Counted.Postponed, offset)
-	isStillPostponed := wasPostponed && since > now
+	by, wasPostponed := o.Counted.Postponed[offset]
+	isStillPostponed := wasPostponed && since == o.At+by && since > now
 	hasComeBack := since > o.At && !isStillPostponed
 	return wasRunning || hasComeBack
 }

@@ -239,11 +239,12 @@ func (q *Queue) hold(e *entry, id string) {
 	q.set(e, f)
 }
 
-// move gives a ready or waiting job the delay that an operator has chosen.
+// move gives a ready or waiting job the delay that an operator has chosen. The new Since tells a
+// confirmed purge or cancel that the job was retried after its review.
 func (q *Queue) move(e *entry, delay time.Duration) {
 	f := e.fields
+	f.Since = q.dueAfter(delay)
 	if !f.isRetrying() {
-		f.Since = q.dueAfter(delay)
 		f.Nacked = true
 	}
 	q.readyAfter(e, f, delay)
