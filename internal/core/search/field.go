@@ -72,7 +72,7 @@ func parseCondition(text string) (_ *field, err error) {
 			return nil, fmt.Errorf("%s is not a JSON string", step)
 		}
 	}
-	f.operand, err = parseOperand(parts[3])
+	f.operand, err = parseOperand(parts[3], f.isEquality())
 	if err != nil {
 		return nil, err
 	}

@@ -1,6 +1,7 @@
 package search
 
 import (
+	"errors"
 	"testing"
 
 	"github.com/skeinmq/skein/internal/core/recordbatch"
@@ -36,6 +37,46 @@ func TestField(t *testing.T) {
 	} {
 		if _, err := New(Query{Field: text}); err == nil {
 			t.Errorf("%s was accepted", text)
+		}
+	}
+}
+
+func TestDateStandsForItsWholeDay(t *testing.T) {
+	for _, noon := range []string{`"2026-01-31T12:00:00Z"`, "1769860800000", `"2026-02-01T01:00:00+13:00"`} {
+		r := recordbatch.Record{Value: []byte(`{"at":` + noon + `}`)}
+		for condition, want := range map[string]bool{
+			"<= 2026-01-31": true, ">= 2026-01-31": true, "< 2026-01-31": false, "> 2026-01-31": false,
+			"<= 2026-01-30": false, "> 2026-01-30": true, "< 2026-02-01": true, "> 2026-01-31 00:00": true,
+		} {
+			m, err := New(Query{Field: "at " + condition})
+			if err != nil || m.Match(&r) != want {
+				t.Errorf("%s %s: want %v; error %v", noon, condition, want, err)
+			}
+		}
+	}
+}
+
+func TestMistypedTimesAreNotComparedAsText(t *testing.T) {
+	for condition, want := range map[string]error{
+		"= 2026-1-31": errDate, "> 30-01-2026": errDate, "= 2026-02-30": errDate, "= 2026-01-31T25:00": errDate, "= 31-Jan-2026": errDate,
+		"> 15m": errQuantity, "> -15m": errQuantity, "<= 2026-01": errQuantity, "< 09:00": errQuantity,
+	} {
+		if _, err := New(Query{Field: "at " + condition}); !errors.Is(err, want) {
+			t.Errorf("%s: got %v, want %v", condition, err, want)
+		}
+	}
+
+	r := recordbatch.Record{Value: []byte(`{"at":"2026-01-31T12:00:00Z","ttl":"15m","code":"2026-1-31"}`)}
+	for condition, want := range map[string]Fit{
+		"at < yesterday": FitIncomparable, "at = 15m": FitIncomparable, `at < "30-01-2026"`: FitIncomparable,
+		"ttl = 15m": FitCompared, `ttl > "14m"`: FitCompared, `code = "2026-1-31"`: FitCompared,
+	} {
+		m, err := NewTyped(Query{Field: condition})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := m.Match(&r); got != (want == FitCompared) || m.FieldFit() != want {
+			t.Errorf("%s: the match is %v with the fit %v, want the fit %v", condition, got, m.FieldFit(), want)
 		}
 	}
 }

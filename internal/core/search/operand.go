@@ -27,8 +27,14 @@ var (
 	// mistyped matches words that were probably meant as a number, a date or a constant.
 	mistyped  = regexp.MustCompile(`(?i)^(true|false|null|none|[-+]?[\d._]+|\d+/\d+/\d+)$`)
 	startsDay = regexp.MustCompile(`^\d{4}-\d\d-\d\d`)
+	// dateLike matches a date in any order of its parts, with or without a time.
+	dateLike = regexp.MustCompile(`(?i)^(\d{4}[-/.]\d\d?[-/.]\d\d?|\d\d?[-/.](\d\d?|[a-z]{3})[-/.]\d{4})([T ]\d.*)?$`)
+	// quantity matches words such as 15m and 10kg, whose order as text is not that of their amounts.
+	quantity = regexp.MustCompile(`^[-+]?\d`)
 
-	errOperand = errors.New("the value must be one number such as 199.5, date such as 2026-01-31, word, text in double quotes, true, false or null")
+	errOperand  = errors.New("the value must be one number such as 199.5, date such as 2026-01-31, word, text in double quotes, true, false or null")
+	errDate     = errors.New("a date must be a valid year-month-day, such as 2026-01-31 or 2026-01-31 09:00; put other text in double quotes")
+	errQuantity = errors.New("the value is neither a number nor a date such as 2026-01-31 09:00, and ages and units are not supported; to compare it as text, put it in double quotes")
 )
 
 // operand is the value that a condition compares fields with. Its author cannot see how a field is
@@ -43,7 +49,7 @@ type operand struct {
 	isSymbol bool       // it is true, false or null
 }
 
-func parseOperand(source string) (operand, error) {
+func parseOperand(source string, isEquality bool) (operand, error) {
 	o := operand{text: source, isText: true}
 	_, isTime := parseTime(source)
 	switch {
@@ -57,8 +63,12 @@ func parseOperand(source string) (operand, error) {
 			return o, errOperand
 		}
 	case isTime:
+	case dateLike.MatchString(source):
+		return o, errDate
 	case !bareWord.MatchString(source), mistyped.MatchString(source):
 		return o, errOperand
+	case !isEquality && quantity.MatchString(source):
+		return o, errQuantity
 	}
 	o.cleaned = Clean(o.text)
 	o.number = parseNumber(o.cleaned)
@@ -102,21 +112,23 @@ func (o *operand) compare(value []byte, isEquality bool) (order int, ok bool) {
 	text := string(value)
 	isText := value[0] == '"' && json.Unmarshal(value, &text) == nil
 	number := parseNumber(text)
+	at, isTime := parseTime(text)
 	switch {
 	case text == o.text, text == o.cleaned:
 		return 0, true
 	case o.isSymbol:
 		return 1, text == "true" || text == "false" || o.text == "null"
+	case isTime && o.time.IsZero(): // as text, "yesterday" would follow every time
+		return 0, false
 	case isText && o.isText && isEquality && o.time.IsZero(): // the versions "1.1" and "1.10" differ
 		return 1, true
 	case number != nil && o.number != nil:
 		return number.Cmp(o.number), true
 	case !o.time.IsZero():
-		at, isTime := parseTime(text)
 		if number != nil {
 			at, isTime = timeOfNumber(number)
 		}
-		if o.isDate && isEquality {
+		if o.isDate {
 			at = at.Truncate(day)
 		}
 		return at.Compare(o.time), isTime
@@ -128,6 +140,8 @@ func (o *operand) describe(isEquality bool) string {
 	switch {
 	case o.isDate && isEquality:
 		return "on " + o.cleaned + " UTC"
+	case o.isDate:
+		return "the whole day " + o.cleaned + " UTC"
 	case !o.time.IsZero():
 		return formatTime(o.time)
 	case !o.isText:

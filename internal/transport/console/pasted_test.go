@@ -45,14 +45,16 @@ func TestSearchReadsItsInputAsMeant(t *testing.T) {
 			}
 		}
 	}
-	for _, text := range []string{"customer.id=7;", "total > $199", "customer.id=7&&total=1000", "total > 1,000", "total > 01/02/2026"} {
+	for _, text := range []string{"customer.id=7;", "total > $199", "customer.id=7&&total=1000", "total > 1,000"} {
 		v.want(search("field", text), 400, "the value must be one number")
 	}
+	v.want(search("field", "total > 01/02/2026"), 400, "a date must be a valid year-month-day")
+	v.want(search("field", "total > 199EUR"), 400, "units are not supported")
 
 	v.want(search("key", "order-8\u200b"), 200, `Read as: the key is "order-8\u200b" or "order-8".`)
 	v.want(search("field", `total>"199"`), 200, "Read as: the field total is greater than 199, as a number or as text.")
 	v.want(search("field", "Customer.id = 7"), 200, "None of the compared records has this field")
-	v.want(search("field", "total > 199EUR"), 200, "cannot be compared with this value")
+	v.want(search("field", "total > EUR199"), 200, "cannot be compared with this value")
 	v.want("GET /ui/topics?q="+url.QueryEscape("\ufeff“t”"), 200, "topic=t")
 
 	page := v.want("GET /ui/topic?topic=t&from=newest&key=order-8&tail=", 200, "data-next")
