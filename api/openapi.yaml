@@ -1003,7 +1003,7 @@ paths:
         - { name: dryRun, in: query, description: Only count the jobs., schema: { type: boolean, default: false } }
         - name: snapshot
           in: query
-          description: From a dry run. Only jobs that it has counted are canceled. After a seek back, the request can get 409. Send a long one as a field of a JSON body.
+          description: From a dry run. Only jobs that it has counted are canceled, and the counts of kept jobs are then lower bounds. After a seek back, the request can get 409. Send a long one as a field of a JSON body.
           schema: { type: string }
       responses:
         "200":
@@ -6358,7 +6358,7 @@ components:
         offset: { $ref: "#/components/schemas/Offset" }
         state: { $ref: "#/components/schemas/QueueState" }
         deliveries: { type: integer, minimum: 0 }
-        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay." }
+        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay or of the one that a retry by hand has set." }
         due: { type: string, format: date-time, description: When its lease or its wait ends. }
         reason: { type: string, description: Of its last failure. }
         successors: { type: integer, description: Later records of its key that wait for it. }
@@ -6383,7 +6383,7 @@ components:
           type: string
           enum: [ready, leased, waiting, blocked, held, acked, canceled, replaced, dead, settled]
         deliveries: { type: integer, minimum: 0 }
-        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay. A job that replaces a due one keeps that one's time." }
+        since: { type: string, format: date-time, description: "When it was stored, or the end of its delay or of the one that a retry by hand has set. A job that replaces a due one keeps that one's time." }
         due: { type: string, format: date-time, description: When its lease or its wait ends. }
         reason: { type: string, description: Of its last failure. }
         successors: { type: integer, description: Later jobs of its key that wait for it. }

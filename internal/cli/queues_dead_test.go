@@ -62,6 +62,8 @@ func TestQueuesDead(t *testing.T) {
 	wantRun(t, b, 0, "Queue q: would retry 4 jobs.", "queues dead retry q --all --dry-run")
 	wantRun(t, b, 0, "Queue q: retried 2 jobs.", "queues dead retry q --error", "timeout after *")
 	wantRun(t, b, 1, "discarded 1 dead letter. broker: no open dead letter was selected for "+ids[0], "queues dead discard q --yes", ids[0], ids[3])
+	wantRun(t, b, 0, ids[3]+" dead (discarded) 1", "jobs list q --state dead")
+	wantRun(t, b, 0, ids[2]+" dead 1", "jobs list q --state dead")
 
 	b.Do("PATCH /v1/queues/q", `{"topics":[]}`, nil)
 	wantRun(t, b, 1, "cannot retry 1 letter ("+ids[2]+"): the queue no longer reads", "queues dead retry q --all")

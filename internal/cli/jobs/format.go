@@ -35,7 +35,7 @@ var meanings = map[topology.QueueState]string{
 }
 
 // table has a column for the last delivery only in the lists that are about it.
-func (a commands) table(jobs []topology.Job, state topology.QueueState) *command.Table {
+func (a commands) table(jobs []topology.Job, state topology.QueueState, discarded map[string]bool) *command.Table {
 	columns := []string{"ID", "STATE", ">DELIVERIES", "DUE", "WORKER", "VALUE", "ERROR"}
 	if state.IsRunning() || state.IsFinished() || state == topology.StateRecent || state == topology.StateAll {
 		columns = append(columns, "LAST RUN")
@@ -54,9 +54,13 @@ func (a commands) table(jobs []topology.Job, state topology.QueueState) *command
 		if record, _ := apiclient.JobRecord(job); record != nil {
 			value = shorten(valueText(record), cellWidth)
 		}
+		label := string(job.State)
+		if discarded[job.ID] {
+			label += " (discarded)"
+		}
 		firstLine, _, _ := strings.Cut(job.Reason, "\n")
 		cells := []string{
-			job.ID, string(job.State), deliveries, due, cmp.Or(command.EscapeControls(job.Worker), "-"), value,
+			job.ID, label, deliveries, due, cmp.Or(command.EscapeControls(job.Worker), "-"), value,
 			shorten(command.EscapeControls(firstLine), cellWidth), a.lastRun(job),
 		}
 		t.Row(cells[:len(columns)]...)

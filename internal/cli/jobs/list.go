@@ -3,10 +3,12 @@ package jobs
 import (
 	"context"
 	"fmt"
+	"slices"
 	"strconv"
 
 	"github.com/skeinmq/skein/internal/apiclient"
 	"github.com/skeinmq/skein/internal/cli/command"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/spf13/cobra"
 )
@@ -31,7 +33,7 @@ lists the unfinished ones.
   waiting   for its delay or a retry
   leased    a worker is running it
   acked     it has succeeded
-  dead      the queue has given up on it
+  dead      the queue has given up on it; "discarded" marks a discarded letter
   canceled  it will not run
   replaced  a later job of its key has taken its place
   blocked   behind an earlier job of its key
@@ -90,7 +92,7 @@ func (a commands) list(ctx context.Context, client *apiclient.Client, queue stri
 	case len(jobs) == 0:
 		a.Notef("No such jobs.")
 	default:
-		err = a.table(jobs, state).Write(a.Out)
+		err = a.table(jobs, state, a.findDiscarded(ctx, client, queue, jobs)).Write(a.Out)
 	}
 	if hasMore && state == topology.StateRecent {
 		a.Notef("There are more jobs. List all with --limit 0.")
@@ -98,6 +100,32 @@ func (a commands) list(ctx context.Context, client *apiclient.Client, queue stri
 		a.Notef("There are more jobs. Continue with --after %s, or list all with --limit 0.", jobs[len(jobs)-1].ID)
 	}
 	return err
+}
+
+// findDiscarded returns the ids of the dead jobs whose latest letters were discarded. A failure becomes
+// a note, because the jobs are still worth showing.
+func (a commands) findDiscarded(ctx context.Context, client *apiclient.Client, queue string, jobs []topology.Job) map[string]bool {
+	query := core.DeadLetterQuery{Queue: queue, IsGroup: true, WithClosed: true} // only that route lists closed letters
+	for i := range jobs {
+		id, err := topology.ParseJobID(jobs[i].ID)
+		if err == nil && jobs[i].State == topology.StateDead {
+			query.IDs = append(query.IDs, id)
+		}
+	}
+	if len(query.IDs) == 0 {
+		return nil
+	}
+	list, err := client.DeadLetters(ctx, query, 0, false)
+	if err != nil {
+		a.Notef("Discarded jobs are not marked, because the dead letters could not be read: %s", command.FirstLine(err))
+		return nil
+	}
+	slices.SortStableFunc(list.Letters, func(x, y apiclient.DeadLetter) int { return x.DiedAt.Compare(y.DiedAt) })
+	discarded := map[string]bool{}
+	for _, letter := range list.Letters {
+		discarded[letter.ID] = letter.Closed == core.LetterDiscarded
+	}
+	return discarded
 }
 
 // fetchJobs returns one job beyond the limit, if there is one.

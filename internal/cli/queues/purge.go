@@ -25,7 +25,7 @@ It counts the jobs and asks first. It then cancels none but those.`,
 		Args:    cobra.ExactArgs(1),
 		RunE: a.conn.Run(func(ctx context.Context, client *apiclient.Client, args []string) error {
 			queue := args[0]
-			counts, err := a.purge(ctx, client, queue, options, yes)
+			counts, err := a.purge(ctx, client, queue, &options, yes)
 			if err != nil {
 				return err
 			}
@@ -33,6 +33,8 @@ It counts the jobs and asks first. It then cancels none but those.`,
 			text := purgeText("Canceled", "Kept", counts)
 			if options.DryRun {
 				text = purgeText("Would cancel", "Would keep", counts)
+			} else if options.Snapshot != "" { // the other counts omit the jobs outside it
+				text = fmt.Sprintf("Canceled %s. Any others were kept.", command.Count(counts.Purged, "job"))
 			}
 			return a.PrintResult(asJSON, counts, text+"\n")
 		}),
@@ -47,10 +49,10 @@ It counts the jobs and asks first. It then cancels none but those.`,
 	return c
 }
 
-// purge asks before it cancels jobs, unless yes is set.
-func (a commands) purge(ctx context.Context, client *apiclient.Client, queue string, options apiclient.PurgeOptions, yes bool) (topology.Purge, error) {
+// purge asks before it cancels jobs, unless yes is set. It then sets options.Snapshot.
+func (a commands) purge(ctx context.Context, client *apiclient.Client, queue string, options *apiclient.PurgeOptions, yes bool) (topology.Purge, error) {
 	if !options.DryRun && !yes {
-		preview := options
+		preview := *options
 		preview.DryRun = true
 		counts, err := client.Purge(ctx, queue, preview)
 		if err != nil || counts.Purged == 0 { // a purge now could only cancel jobs that nobody confirmed
@@ -62,11 +64,12 @@ func (a commands) purge(ctx context.Context, client *apiclient.Client, queue str
 		}
 		options.Snapshot = counts.Snapshot
 	}
-	counts, err := client.Purge(ctx, queue, options)
+	counts, err := client.Purge(ctx, queue, *options)
 	return counts, explain(err, queue)
 }
 
 func purgeText(cancels, keeps string, counts topology.Purge) string {
-	return fmt.Sprintf("%s %s. %s %s delayed, %s retrying and %s leased.", cancels, command.Count(counts.Purged, "job"),
-		keeps, command.Thousands(counts.Scheduled), command.Thousands(counts.Retrying), command.Thousands(counts.Running))
+	return fmt.Sprintf("%s %s. %s %s waiting for a first delivery, %s delivered before or retried by hand, and %s leased.",
+		cancels, command.Count(counts.Purged, "job"), keeps,
+		command.Thousands(counts.Scheduled), command.Thousands(counts.Retrying), command.Thousands(counts.Running))
 }

@@ -21,8 +21,8 @@ func awaitNextMillisecond(t *testing.T) {
 func TestPurgeCancelsOnlyReviewedJobs(t *testing.T) {
 	t.Parallel()
 	for options, result := range map[string]string{
-		"":             "Canceled 1 job. Kept 0 delayed, 3 retrying and 0 leased.",
-		"&retrying=on": "Canceled 2 jobs. Kept 0 delayed, 2 retrying and 0 leased.",
+		"":             "Canceled 1 job.",
+		"&retrying=on": "Canceled 2 jobs.",
 	} {
 		b, v := startQueue(t, 4)
 		work(t, b, 1, "nack?reason=busy")
@@ -43,6 +43,51 @@ func TestPurgeCancelsOnlyReviewedJobs(t *testing.T) {
 		b.Do("POST /v1/groups/q/seek", `{"topic":"t","to":"earliest"}`, nil)
 		v.want(purge, 409, "a seek has moved the queue")
 	}
+}
+
+func TestConfirmationsSpareAFailedJobThatWasRetried(t *testing.T) {
+	t.Parallel()
+	for delay, state := range map[string]string{"0s": "ready", "1h": "waiting"} {
+		b, v := startQueue(t, 1)
+		work(t, b, 1, "nack?delay=10m")
+		purge := v.review("/ui/queue?queue=q", "do=purge", "Also cancel 1 job delivered before") + "&retrying=on"
+		cancel := v.review("/ui/queue/jobs?queue=q", "do=cancel&selected=t:0:0", "cancels 1 job")
+		awaitNextMillisecond(t)
+		b.Do("POST /v1/queues/q/jobs/t:0:0/retry?delay="+delay, "", nil)
+		v.want(purge, 200, "Nothing was changed")
+		v.want(cancel, 200, "since your review, and its state is "+state)
+	}
+}
+
+func TestPurgeClaimsNoCountThatOtherPagesContradict(t *testing.T) {
+	t.Parallel()
+	b, v := startQueue(t, 3)
+	work(t, b, 2, "nack?dead=true")
+	v.await("/ui/queue/dead-letters?queue=q", "All errors (2)")
+	purge := v.review("/ui/queue?queue=q", "do=purge", "This cancels 1 job of q")
+	b.Do("POST /v1/queues/q/dead-letters/retry?all=true", "", nil)
+	v.want(purge, 200, "Canceled 1 job. Any others were kept.")
+
+	v.want("GET /ui/queue/jobs?queue=q", 200, "Retrying <strong>0</strong>")
+	v.review("/ui/queue?queue=q", "do=purge", "It keeps 0 waiting for a first delivery, 2 delivered before or retried by hand, and 0 leased.")
+}
+
+func TestJobListOffersOnlyActionsThatFitARow(t *testing.T) {
+	t.Parallel()
+	b, v := startQueue(t, 1)
+	wantButtons := func(want string) {
+		t.Helper()
+		got, _ := v.collect("/ui/queue/jobs?queue=q&state=all", `name="do" value="(run|rerun|cancel)"`)
+		if strings.Join(got, " ") != want {
+			t.Errorf("the actions are %q, want %q", got, want)
+		}
+	}
+	wantButtons("cancel")
+	work(t, b, 1, "nack?")
+	wantButtons("run cancel")
+	b.Do("POST /v1/queues/q/jobs/t:0:0/retry", "", nil)
+	work(t, b, 1, "ack?")
+	wantButtons("rerun")
 }
 
 func TestCancelSparesAJobThatWasRestored(t *testing.T) {

@@ -77,6 +77,11 @@ type jobsView struct {
 // IsFinished reports whether the list holds finished jobs.
 func (v jobsView) IsFinished() bool { return topology.QueueState(v.State).IsFinished() }
 
+// Offers reports whether an action of jobActions accepts any of the listed jobs.
+func (v jobsView) Offers(action string) bool {
+	return slices.ContainsFunc(v.Rows, func(j jobRow) bool { return jobActions[action].accepts(j.State) })
+}
+
 // jobFilter holds the conditions that core.Jobs cannot apply.
 type jobFilter struct {
 	scheduled                          bool

@@ -48,20 +48,27 @@ func purge(r *request) error {
 	}
 	req.Scheduled = r.IsChecked("scheduled")
 	req.Retrying = r.IsChecked("retrying")
-	counts, err := r.Broker.Jobs.Purge(ctx, r.Caller, req)
+	counts, err := r.Broker.Jobs.Purge(ctx, r.Caller, req) // its other counts omit the jobs outside the snapshot
 	switch {
 	case err != nil:
 		return err // it has the count of a purge that stopped
 	case counts.Purged == 0:
-		r.warn(nothingChanged + " No job that you chose to cancel is still as you reviewed it. Kept " + describeKept(counts) + ".")
+		r.warn(nothingChanged + " No job that you chose to cancel is still as you reviewed it.")
 	default:
-		r.report("Canceled %s. Kept %s.", countOf(counts.Purged, "job"), describeKept(counts))
+		r.report("Canceled %s. Any others were kept.", countOf(counts.Purged, "job"))
 	}
 	return nil
 }
 
+// A purge selects by these descriptions. Neither is the set that other pages count as Waiting or Retrying.
+const (
+	scheduledJobs = " waiting for a first delivery"
+	returningJobs = " delivered before or retried by hand"
+)
+
 func describeKept(counts topology.Purge) string {
-	return fmt.Sprintf("%s delayed, %s retrying and %s leased", formatCount(counts.Scheduled), formatCount(counts.Retrying), formatCount(counts.Running))
+	return fmt.Sprintf("%s, %s, and %s leased",
+		formatCount(counts.Scheduled)+scheduledJobs, formatCount(counts.Retrying)+returningJobs, formatCount(counts.Running))
 }
 
 // reviewPurge returns nil, and says why, if there is nothing to cancel.
@@ -75,10 +82,11 @@ func reviewPurge(ctx context.Context, r *request) error {
 	}
 	question := &confirmation{Action: "Purge queue", Identity: r.Queue.ID}
 	if counts.Scheduled > 0 {
-		question.Options = append(question.Options, option{Name: "scheduled", Label: "Also cancel " + countOf(counts.Scheduled, "delayed job")})
+		label := "Also cancel " + countOf(counts.Scheduled, "job") + scheduledJobs
+		question.Options = append(question.Options, option{Name: "scheduled", Label: label})
 	}
 	if counts.Retrying > 0 {
-		label := "Also cancel " + countOf(counts.Retrying, "retrying job") + " (delivered before, or retried by hand)"
+		label := "Also cancel " + countOf(counts.Retrying, "job") + returningJobs
 		question.Options = append(question.Options, option{Name: "retrying", Label: label})
 	}
 	if counts.Purged == 0 && len(question.Options) == 0 {

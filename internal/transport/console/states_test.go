@@ -21,7 +21,7 @@ import (
 func (v *visitor) lacks(path, text, unwanted string) {
 	v.t.Helper()
 	if page := v.want("GET "+path, 200, text); strings.Contains(page, unwanted) {
-		v.t.Errorf("%s has %q: %s", path, unwanted, textOf(page))
+		v.t.Errorf("%s has %q: %s", path, unwanted, visibleText(page))
 	}
 }
 
@@ -110,7 +110,7 @@ func TestClosedLettersAreNotCounted(t *testing.T) {
 	v.want("GET /ui/queues", 200, `data-label="Dead letters">1`)
 	const tag = `<span class="tag">discarded<`
 	if page := v.want("GET /ui/queue/jobs?queue=q&state=dead", 200, "job-1"); strings.Count(page, tag) != 1 {
-		t.Errorf("want one of two dead jobs marked as discarded: %s", textOf(page))
+		t.Errorf("want one of two dead jobs marked as discarded: %s", visibleText(page))
 	}
 	v.want("GET /ui/queue/job?queue=q&id=t:0:0", 200, tag)
 }
@@ -129,6 +129,7 @@ func TestReplacedJobKeepsItsErrorAndLeadsToItsSuccessor(t *testing.T) {
 	const page = "/ui/queue/job?queue=q&id=t:0:0"
 	v.await(page, ">Replaced<")
 	v.want("GET "+page, 200, `<pre class="failure">timeout<`)
+	v.want("GET /ui/queue/jobs?queue=q&state=all", 200, `<p class="failure">timeout<`)
 	v.want("GET /v1/queues/q/jobs/t:0:0", 200, `"location":"index.py:7"`)
 	links, _ := v.collect(page, `href="([^"]*)">Show its successors`)
 	if len(links) != 1 {

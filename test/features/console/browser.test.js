@@ -604,15 +604,15 @@ test("pause, limit and purge a queue", async () => {
 
   await submit("Purge backlog");
   await see("This cancels 2 jobs");
-  await page.getByLabel("Also cancel 6 retrying jobs").check();
+  await page.getByLabel("Also cancel 6 jobs delivered before").check();
   await inspect("confirm-purge");
   await submit("Purge queue");
-  await see("Canceled 8 jobs. Kept 1 delayed, 0 retrying and 0 leased.");
+  await see("Canceled 8 jobs. Any others were kept.");
   await api("POST", `${QUEUE_API}/jobs/${ids[10]}/retry`);
   await page.reload(); // must not send the form again
   assert.deepEqual(await statesOf(10, 11, 13), ["ready", "canceled", "waiting"]);
   await submit("Purge backlog");
-  await page.getByLabel("Also cancel 1 delayed job").check();
+  await page.getByLabel("Also cancel 1 job waiting for a first delivery").check();
   await submit("Purge queue");
   assert.deepEqual(await statesOf(10, 13), ["ready", "canceled"]);
 });
