@@ -129,6 +129,7 @@ func TestReplacedJobKeepsItsErrorAndLeadsToItsSuccessor(t *testing.T) {
 	const page = "/ui/queue/job?queue=q&id=t:0:0"
 	v.await(page, ">Replaced<")
 	v.want("GET "+page, 200, `<pre class="failure">timeout<`)
+	v.want("GET /ui/queue/jobs?queue=q&state=all", 200, `<p class="failure">timeout<`)
 	v.want("GET /v1/queues/q/jobs/t:0:0", 200, `"location":"index.py:7"`)
 	links, _ := v.collect(page, `href="([^"]*)">Show its successors`)
 	if len(links) != 1 {
