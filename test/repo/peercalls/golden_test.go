@@ -91,7 +91,7 @@ var otherMessages = map[string]struct{ pkg, name string }{
 	"ownership-fetch-decisions": {"topology", "FetchDecisions"}, "ownership-decisions": {"topology", "Decisions"},
 	"ownership-step-down": {"topology", "StepDown"}, "ownership-split-start": {"topology", "SplitStart"},
 	"ranges-request": {"call", "rangesRequest"}, "ranges-response": {"call", "rangesResponse"},
-	"settle-response": {"consuming", "settleResponse"}, "standing-gob": {"native", "Standing"},
+	"settle-response": {"proxy", "settleResponse"}, "standing-gob": {"native", "Standing"},
 	"backlogs-hint": {"groupadmin", "backlogsHint"},
 }
 
