@@ -252,14 +252,17 @@ func (k *Consumer) wantedSources(ctx context.Context) (want []target, settled bo
 	if len(want) == 0 {
 		return through, false
 	}
-	k.lookUpTopics(ctx, len(want) < len(set.ordinals))
+	anyDown := len(want) < len(set.ordinals)
+	k.lookUpTopics(ctx, anyDown)
 	for _, name := range k.cfg.Topics {
 		_, t := k.c.leader(name, 0)
 		if t == nil {
 			continue
 		}
 		for _, leader := range t.leaders {
-			if leader >= 0 && !slices.Contains(want, target(leader)) {
+			isUnreachable := leader >= 0 && !slices.Contains(want, target(leader))
+			mayBeDown := leader < 0 && anyDown // brokers name no leader that they cannot reach
+			if isUnreachable || mayBeDown {
 				return through, false
 			}
 		}
