@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/guard"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
@@ -168,18 +169,24 @@ func (w *twin) hasPendingCompaction() bool {
 // countOutdatedEmptyLogs counts the compacted logs that are empty at a broker, and empty with a later end
 // at their leaders.
 func (w *twin) countOutdatedEmptyLogs(b *nodetest.Broker) (count int) {
-	logsAt := func(b *nodetest.Broker, topic string) []value {
-		return parse(w.cluster.API(w.t).At(b.URL).Want(200, "GET /v1/topics/"+topic, "").Body).get("logs").list()
-	}
-	isEmpty := func(log value) bool { return log.get("start").number() == log.get("end").number() }
+	// A topic's description has the leaders' offsets, at any broker.
+	var own topology.Holdings
+	b.Do(fmt.Sprintf("GET /v1/brokers/%d/logs", b.Ordinal()), "", &own)
 	for _, t := range w.get("/v1/topics").get("topics").list() {
 		if !strings.Contains(t.get("config").get("cleanupPolicy").text(), "compact") {
 			continue
 		}
 		name := t.get("name").text()
-		for partition, own := range logsAt(b, name) {
-			led := logsAt(w.cluster.Broker(own.get("leader").number()), name)[partition]
-			if isEmpty(own) && isEmpty(led) && own.get("end").number() < led.get("end").number() {
+		leaders := w.get("/v1/topics/" + name).get("logs").list()
+		for _, h := range own.Logs {
+			if h.Name != name || h.Positions {
+				continue
+			}
+			led := leaders[h.Log.Partition]
+			end := max(h.End, h.Decided.To)
+			isEmptyHere := max(h.Start, h.Decided.From) == end
+			isEmptyThere := led.get("start").number() == led.get("end").number()
+			if isEmptyHere && isEmptyThere && int(end) < led.get("end").number() {
 				count++
 			}
 		}
