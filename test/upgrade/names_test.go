@@ -34,7 +34,7 @@ func testNames(t *testing.T, old, current release) {
 			return regexp.MustCompile(`(?m)^  "[a-z0-9-]+"`).FindAllString(readFile(t, r.src, "deploy/helm/skein/files/settings.json"), -1)
 		},
 		"metric": func(r release) []string {
-			return regexp.MustCompile("(?m)^\\| `(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/metrics.md"), -1)
+			return regexp.MustCompile("`(skein|burrow)_\\w+`").FindAllString(readFile(t, r.src, "docs/reference/metrics.md"), -1)
 		},
 	}
 	for kind, list := range kinds {

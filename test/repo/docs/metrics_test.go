@@ -209,20 +209,37 @@ func usesOfMetrics(t *testing.T, metricsPage string) string {
 	return text.String()
 }
 
-// metricsTables lists the metrics that uses names, and then the others.
+// metricsTables describes the metrics that uses names, and then lists the names of the others.
 func metricsTables(found map[string]metric, uses string) string {
 	const head = "| Metric | Type | Labels | Description |\n|---|---|---|---|\n"
-	var used, diagnostic strings.Builder
+	var used strings.Builder
+	var diagnostic []string
 	for _, name := range slices.Sorted(maps.Keys(found)) {
-		table := &diagnostic
-		if regexp.MustCompile(name + `(_bucket|_sum|_count)?\b`).MatchString(uses) {
-			table = &used
+		if !regexp.MustCompile(name + `(_bucket|_sum|_count)?\b`).MatchString(uses) {
+			diagnostic = append(diagnostic, name)
+			continue
 		}
 		m := found[name]
 		labels := strings.Join(slices.Sorted(maps.Keys(m.labels)), ", ")
-		fmt.Fprintf(table, "| `%s` | %s | %s | %s |\n", name, m.kind, labels, strings.ReplaceAll(m.help, "|", "\\|"))
+		fmt.Fprintf(&used, "| `%s` | %s | %s | %s |\n", name, m.kind, labels, strings.ReplaceAll(m.help, "|", "\\|"))
 	}
 	return "\n## Metrics for alerts and dashboards\n\nThe chart's alerts, its dashboard or the guides use these.\n\n" + head + used.String() +
-		"\n## Metrics for diagnosis\n\nThese help to find the cause of a problem. They follow the implementation, so build no alert on them.\n\n" +
-		head + diagnostic.String() + "\n"
+		"\n## Metrics for diagnosis\n\nThese help to find the cause of a problem. They follow the implementation, so build no alert on them.\n" +
+		"`/metrics` has the type and description of each.\n" + listByArea(diagnostic) + "\n\n"
+}
+
+// listByArea returns a list of sorted metric names, with one item for each word that follows "skein_".
+func listByArea(names []string) string {
+	var list strings.Builder
+	previous := ""
+	for _, name := range names {
+		area := strings.Split(name, "_")[1]
+		separator := ", "
+		if area != previous {
+			separator = "\n- "
+		}
+		fmt.Fprintf(&list, "%s`%s`", separator, name)
+		previous = area
+	}
+	return list.String()
 }
