@@ -42,19 +42,13 @@ Start with these 16. The sections below have the others too, with their defaults
 
 ## Flags and variables
 
-A flag takes precedence over a non-empty variable, which takes precedence over the default. An invalid
-value stops startup with an error that names the setting, the value, its source and the allowed values:
-
-    invalid setting flush = "sometimes" (SKEIN_FLUSH); allowed: always or interval
+A flag takes precedence over a non-empty variable, which takes precedence over the default. An invalid value stops startup.
 
 The default of a setting that deletes data applies only to a new cluster. Later, an unset one [keeps its value](../operate/cluster.md#change-the-default-retention).
 
-An unknown flag or ` + "`SKEIN_`" + ` variable also stops ` + "`broker serve`" + `, and the error names the nearest setting. The broker ignores the
-[variables of the CLI](cli.md), and those that Kubernetes injects, such as a ` + "`tcp://`" + ` URL in ` + "`SKEIN_PRODUCER_PORT`" + ` for a service named
-` + "`skein-producer`" + `.
+An unknown flag or ` + "`SKEIN_`" + ` variable also stops ` + "`broker serve`" + `. The broker ignores the [variables of the CLI](cli.md), and those that Kubernetes injects.
 
-Durations (` + "`50ms`" + `, ` + "`1.5d`" + `, ` + "`2w`" + `), sizes (` + "`64MiB`" + `, ` + "`1Gi`" + `, ` + "`10MB`" + `) and keywords use the same
-[value syntax](cli.md#value-syntax) as the command line.
+Durations, sizes and keywords use the same [value syntax](cli.md#value-syntax) as the command line.
 `
 
 const hiddenHead = `# Hidden settings
