@@ -23,7 +23,7 @@ func unhex(t testing.TB, s string) []byte {
 	return b
 }
 
-// The worked frames of docs/internals/wire.md 4.1.
+// Example frames for docs/internals/wire.md 4.1.
 func TestFramesOfTheWirePage(t *testing.T) {
 	if got, want := appendFrameHeader(nil, 0, opStartup, 0), unhex(t, "01 00 00 00 01 00 00 00 00 cc 12 29 5d"); !bytes.Equal(got, want) {
 		t.Errorf("startup is % x, want % x", got, want)

@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The values of docs/internals/wire.md 6.1 and 6.3, computed by the published clients' own code.
+// Values for docs/internals/wire.md 6.1 and 6.3, computed by the published clients' own code.
 func TestTokenOfKnownKeys(t *testing.T) {
 	for key, want := range map[string]token.Token{
 		"abcd":            -5153323217664422577,

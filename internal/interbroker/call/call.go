@@ -13,7 +13,7 @@
 // However long a handler is prepared to wait, the caller therefore gets its response or its error.
 //
 // A call's name and the JSON encoding of its two types are wire format. test/repo/peercalls pins them,
-// and docs/internals/interbroker.md describes them.
+// and docs/internals/interbroker.md says how they travel.
 package call
 
 import (
