@@ -62,15 +62,16 @@ func (q *Queue) head(key uint64) *entry {
 func (q *Queue) unpark(it item) *entry {
 	e := q.newEntry(it.offset)
 	e.fields = it.fields
-	if e.Due <= q.m.now {
-		e.setReady(e.Due)
-	}
 	q.activate(e)
 	return e
 }
 
 // activate links an entry that was parked or loaded. It knows none of its successors.
+// One that is due does not wait for the next Tick, because later jobs could be unparked and leased first.
 func (q *Queue) activate(e *entry) {
+	if e.State == waiting && e.Due <= q.m.now {
+		e.setReady(e.Due)
+	}
 	e.known = e.offset + 1
 	e.rank = e.offset
 	if e.Unchecked {

@@ -76,6 +76,8 @@ func TestReferenceModel(t *testing.T) {
 		293,  // a job has waited long when maxPerKey is removed
 		301,  // a seek repeats a job that ran before the end of its delay
 		1878, // with full memory, jobs that had just failed overtook the parked ones
+
+		1799530979987, // after a failover, parked retries overtook an earlier one that was loaded as waiting
 	}
 	for _, n := range seeds.Range(0, 72) {
 		seed := int(n)
