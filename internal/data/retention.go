@@ -31,16 +31,30 @@ type retention struct {
 // has moved. It removes entire segments first, then trims oversized ones (see trimmedStart).
 func (s *Store) Retain() []topology.LogID {
 	limited := s.retention.candidates()
-	led := slices.DeleteFunc(slices.Clone(limited), func(l *log) bool { return s.cfg.Retains != nil && !s.cfg.Retains(l.id) })
+	led := sortedWhere(limited, s.retention.mayMove)
 	moved := s.retention.advanceStarts(s.retention.judge(led, expiry.startAfterSegments))
 	trimmed := s.retention.advanceStarts(s.retention.judge(led, expiry.trimmedStart))
 	moved = append(moved, trimmed...)
-	if err := s.retention.reclaim(limited, largeHoles); err != nil {
+	if err := s.retention.reclaim(sortedWhere(limited, (*log).mayHaveHole), largeHoles); err != nil {
 		s.logger.Warn().Err(err).Msg("retention could not free the space of a partly expired segment")
 	}
 	slices.SortFunc(moved, topology.CompareLogs)
 	return slices.Compact(moved)
 }
+
+// sortedWhere filters before it sorts, because consumer groups may hold thousands of expired logs.
+func sortedWhere(logs []*log, keep func(*log) bool) (kept []*log) {
+	for _, l := range logs {
+		if keep(l) {
+			kept = append(kept, l)
+		}
+	}
+	slices.SortFunc(kept, (*log).compare)
+	return kept
+}
+
+// mayMove reports whether this broker decides where l starts.
+func (r *retention) mayMove(l *log) bool { return r.cfg.Retains == nil || r.cfg.Retains(l.id) }
 
 // RetainFrom is like Retain for one log, whose records below a committed offset have expired according
 // to its other copies. The local copy may end before that offset, or not exist.
@@ -73,7 +87,6 @@ func (r *retention) candidates() (candidates []*log) {
 			l.mu.Unlock()
 		}
 	}
-	slices.SortFunc(candidates, (*log).compare)
 	return candidates
 }
 
@@ -212,15 +225,19 @@ func (l *log) mayReclaim() bool {
 	return l.reclaimed != l.start && l.bytes > int64(l.cfg.IndexInterval)
 }
 
+// mayHaveHole is mayReclaim for callers that do not hold l.mu.
+func (l *log) mayHaveHole() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.mayReclaim()
+}
+
 // findHole returns the hole to punch, or a zero hole if it is too small. Replicas roll segments
 // independently, so a follower usually holds a little below its start.
 func (l *log) findHole(sizes holeSizes) (hole, error) {
 	l.mu.Lock()
-	start, rewrites, skip := l.start, l.rewrites, sizes == largeHoles && !l.mayReclaim()
+	start, rewrites := l.start, l.rewrites
 	l.mu.Unlock()
-	if skip {
-		return hole{}, nil
-	}
 	v, bytesBefore, err := l.firstSegment(start)
 	if err != nil || v.handle == nil {
 		return hole{}, err

@@ -1,10 +1,6 @@
 package data
 
-import (
-	"slices"
-
-	"github.com/skeinmq/skein/internal/core/topology"
-)
+import "github.com/skeinmq/skein/internal/core/topology"
 
 // Retain lets a log exceed its limits for a while, so that it can remove whole segments. A disk that is
 // low on space cannot wait for that.
@@ -12,7 +8,7 @@ import (
 // RetainNow moves the starts of some logs to the first batch within their limits, as far as
 // Config.BeforeRetain allows. It frees only whole segments.
 func (s *Store) RetainNow(ids []topology.LogID) {
-	led := slices.DeleteFunc(s.lookupAll(ids), func(l *log) bool { return s.cfg.Retains != nil && !s.cfg.Retains(l.id) })
+	led := sortedWhere(s.lookupAll(ids), s.retention.mayMove)
 	s.retention.advanceStarts(s.retention.judge(led, expiry.exactStart))
 }
 

@@ -63,7 +63,7 @@ func (v view) scrubDisk(from topology.Offset, maxBytes int) (ScrubResult, error)
 	if err != nil || start.pos >= v.synced {
 		return res, nil
 	}
-	file, err := vfs.OpenUncached(v.log.dir.FS, v.log.dir.SegmentPath(v.log.id, v.base))
+	file, err := vfs.OpenUncached(v.log.dir.FS, v.log.dir.SegmentPath(v.log.id, v.base), v.synced)
 	if errors.Is(err, fs.ErrNotExist) {
 		return res, err
 	} else if err != nil {

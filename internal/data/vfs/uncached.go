@@ -16,13 +16,14 @@ type UncachedReader struct {
 	at     int64
 }
 
-// OpenUncached opens a file. It fails if the file system lacks direct I/O.
-func OpenUncached(fsys FS, name string) (*UncachedReader, error) {
+// OpenUncached opens a file, whose size bounds the read buffer. It fails if the file system lacks direct I/O.
+func OpenUncached(fsys FS, name string, size int64) (*UncachedReader, error) {
 	f, err := fsys.Open(name, os.O_RDONLY|Direct)
 	if err != nil {
 		return nil, err
 	}
-	return &UncachedReader{file: f, window: AlignedBuffer(uncachedWindow)[:0]}, nil
+	blocks := min(size/BlockSize+1, uncachedWindow/BlockSize)
+	return &UncachedReader{file: f, window: AlignedBuffer(int(blocks) * BlockSize)[:0]}, nil
 }
 
 // ReadAt implements io.ReaderAt.
@@ -31,7 +32,7 @@ func (r *UncachedReader) ReadAt(b []byte, off int64) (n int, _ error) {
 		pos := off + int64(n)
 		if pos < r.at || pos >= r.at+int64(len(r.window)) {
 			r.at = pos - pos%BlockSize
-			got, err := r.file.ReadAt(r.window[:uncachedWindow], r.at)
+			got, err := r.file.ReadAt(r.window[:cap(r.window)], r.at)
 			// After a short read, the unaligned attempt to read the rest may fail instead of reporting the end.
 			if r.window = r.window[:got]; pos >= r.at+int64(got) {
 				return n, cmp.Or(err, io.EOF)

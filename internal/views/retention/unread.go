@@ -15,26 +15,28 @@ func WaitsForGroups(t *topology.Topic) bool { return t.Config.RetentionMS == nil
 // MayTrim is MayExpire for the store. It also excludes a log whose first record a group holds, which would
 // otherwise be read in every pass only to find that nothing may go.
 func (g *Guard) MayTrim(log topology.LogID) bool {
+	if g.wasHeld(log) || !g.MayExpire(log) {
+		return false
+	}
 	t, isUserTopic := g.Topics.ByID(log.Topic)
-	released := g.Released(log).Below
-	if released == 0 && g.held.has(log, t.Updated) {
-		return false
-	}
-	if !g.MayExpire(log) {
-		return false
-	}
 	policy, _ := g.Topics.Policy(log.Topic)
 	if !isUserTopic || policy.RetentionAge <= 0 || !WaitsForGroups(&t) {
 		return true
 	}
 	start := g.Start(log)
-	if released > start || g.Unread(&t, log.Partition, start, start+1) > start {
+	if g.Released(log).Below > start || g.Unread(&t, log.Partition, start, start+1) > start {
 		return true
 	}
 	if policy.RetentionBytes <= 0 { // otherwise the next write may exceed it
 		g.held.add(log, t.Updated)
 	}
 	return g.isTooLarge(log, policy)
+}
+
+// wasHeld reports whether a group recently held the start of a log, and no disk has ended that hold.
+func (g *Guard) wasHeld(log topology.LogID) bool {
+	t, _ := g.Topics.ByID(log.Topic)
+	return g.Released(log).Below == 0 && g.held.has(log, t.Updated)
 }
 
 // heldLife is how long MayTrim assumes that a group has not moved on, which bounds the cost of idle holds.
