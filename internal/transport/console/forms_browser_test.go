@@ -36,6 +36,13 @@ func newBrowser(t *testing.T, c *nodetest.Cluster, typed func(action, field stri
 	return b
 }
 
+// signIn gives the browser a session of its own, without which no page offers to sign out.
+func (b *browser) signIn() *browser {
+	form, _ := b.do(action{url: "/ui/sign-in"}).find(func(a action) bool { return a.label == "Sign in" })
+	b.do(form)
+	return b
+}
+
 // RoundTrip sends each request to the next broker.
 func (b *browser) RoundTrip(in *http.Request) (*http.Response, error) {
 	b.turn++

@@ -27,7 +27,7 @@ func TestEveryForm(t *testing.T) {
 	nodetest.Bubble(t, func(t *testing.T) {
 		f := startFixture(t)
 		f.populate()
-		trails := newBrowser(t, f.Cluster, f.typed).crawl("/ui/", "/ui/sign-in")
+		trails := newBrowser(t, f.Cluster, f.typed).signIn().crawl("/ui/", "/ui/sign-in")
 		t.Logf("found %d forms", len(trails))
 
 		var sent []action
@@ -58,6 +58,9 @@ func (f *fixture) prepare(b *browser, tr trail, needsReview bool) action {
 // sendTwice sends a form after another user has edited its object, and again after more traffic.
 func (f *fixture) sendTwice(tr trail) (first action) {
 	b := newBrowser(f.t, f.Cluster, f.typed)
+	if strings.HasSuffix(tr.String(), " Sign out") {
+		b.signIn()
+	}
 	first = b.open(tr)
 	if !first.fields.Has("form-id") {
 		f.t.Errorf("%v has no id", tr)

@@ -379,7 +379,7 @@ test("a form takes effect once, through a double click, Back and a reload", asyn
   await page.goto("/ui/topic/produce?topic=once");
   await page.fill("[name=value]", "one");
   await page.getByRole("button", { name: "Produce record" }).dblclick({ delay: 30 });
-  await see("Record produced.");
+  await see("Record produced at offset 0 of partition 0.");
   await page.reload();
   assert.equal(await page.locator("#outcome").count(), 0);
   assert.equal((await (await api("GET", "/v1/topics/once")).json()).logs[0].end, 1);
