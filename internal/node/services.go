@@ -182,6 +182,9 @@ func (n *services) makeQueues() error {
 	if err != nil {
 		return err
 	}
+	if n.options.DialWebhook != nil {
+		webhooks.DialWith(n.options.DialWebhook)
+	}
 	logs := n.statelogConfig("queues")
 	n.queues = queues.New(queues.Config{
 		Config: logs, Ring: n.leadership, CheckJoined: n.checkJoined,

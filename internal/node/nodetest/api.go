@@ -46,6 +46,11 @@ func (a *API) At(server string) *API {
 	return &API{Servers: func() []string { return []string{server} }, t: a.t, http: a.http}
 }
 
+// Through returns a client of the same brokers that sends its requests with client.
+func (a *API) Through(client *http.Client) *API {
+	return &API{Servers: a.Servers, t: a.t, http: client}
+}
+
 // OnPolarStreamsPort returns a client of the same brokers' consumer ports, on which consumers
 // acknowledge implicitly.
 func (a *API) OnPolarStreamsPort() *API {

@@ -16,6 +16,7 @@ type Machine struct {
 	dir      string
 	skew     atomic.Int64
 	capacity atomic.Int64 // 0 if the disk is the real one
+	other    atomic.Int64 // the bytes of other programs' files, which are not part of capacity
 
 	mu       sync.Mutex
 	logBytes int64
@@ -36,6 +37,10 @@ func (m *Machine) now() time.Time { return time.Now().Add(time.Duration(m.skew.L
 // SetFreeSpace resizes the disk so that it has that many free bytes now. The broker sees the free space
 // follow the lengths of its log files, but no system call fails.
 func (m *Machine) SetFreeSpace(bytes int64) { m.capacity.Store(m.usedBytes(0) + bytes) }
+
+// SetOtherFiles sets how much of a disk that SetFreeSpace has sized belongs to other programs. It
+// changes the disk's size, and not its free space.
+func (m *Machine) SetOtherFiles(bytes int64) { m.other.Store(bytes) }
 
 // usedBytes has the current size of the reserve file, and that of the logs as of at most maxAge ago.
 func (m *Machine) usedBytes(maxAge time.Duration) int64 {
@@ -82,5 +87,6 @@ func (l limitedFS) Space(dir string) (vfs.Space, error) {
 	if capacity == 0 {
 		return l.hostFS.Space(dir)
 	}
-	return vfs.Space{Total: capacity, Free: max(0, capacity-l.machine.usedBytes(time.Second))}, nil
+	free := max(0, capacity-l.machine.usedBytes(time.Second))
+	return vfs.Space{Total: capacity + l.machine.other.Load(), Free: free}, nil
 }

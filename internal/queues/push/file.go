@@ -3,6 +3,7 @@ package push
 import (
 	"bytes"
 	"cmp"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -67,6 +68,13 @@ func (all Webhooks) Check(q *topology.Queue) error {
 		}
 	}
 	return nil
+}
+
+// DialWith makes the webhooks reach their receivers over a simulated network.
+func (all Webhooks) DialWith(dial func(ctx context.Context, network, addr string) (net.Conn, error)) {
+	for _, w := range all {
+		w.transport.DialContext = dial
+	}
 }
 
 // entry is a webhook as the file spells it.
