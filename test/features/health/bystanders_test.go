@@ -3,178 +3,396 @@
 package health
 
 import (
+	"bufio"
 	"context"
 	"encoding/binary"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
 	"io"
+	"net"
 	"net/http"
 	"strings"
-	"sync"
 	"time"
 
+	"github.com/skeinmq/skein/client"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 	"github.com/skeinmq/skein/internal/transport/sqs/sqstest"
 	"github.com/twmb/franz-go/pkg/kgo"
 )
 
-// A workload writes its nth record and reads it back. It repeats no request that has failed.
-type workload func(n int) error
+// The bystanders' topics, which nuisances share where they can.
+const (
+	eventsTopic  = "events"
+	tasksTopic   = "tasks"
+	orderedTopic = "ordered"
+	ticksTopic   = "ticks"
+	sqsQueue     = "sqs"
 
-// runRounds runs the workloads concurrently, each for the given number of records.
-func (c cluster) runRounds(rounds int, workloads map[string]workload) {
-	var running sync.WaitGroup
-	defer running.Wait()
-	for name, round := range workloads {
-		running.Go(func() {
-			for n := range rounds {
-				if err := round(n); err != nil {
-					c.t.Errorf("%s, record %d: %v", name, n, err)
-					return
-				}
-				time.Sleep(50 * time.Millisecond)
+	sharedPartitions = 3 // of the first three: one in each range
+)
+
+// The names of the bystanders, and of their groups, queues and schedules.
+const (
+	// These write to eventsTopic.
+	httpProducer      = "http-producer"
+	binaryProducer    = "binary-producer"
+	kafkaProducer     = "kafka-producer"
+	kafkaTransactions = "kafka-transactions"
+	goProducer        = "go-producer"
+	feedProducer      = "feed-producer"
+
+	// These read eventsTopic.
+	httpConsumer    = "http-consumer"
+	kafkaConsumer   = "kafka-consumer"
+	committedReader = "committed-reader" // a Kafka client with read_committed and without a group
+	goConsumer      = "go-consumer"
+	feed            = "feed" // the records of feedProducer's key
+
+	// These write to tasksTopic, and run its jobs.
+	enqueuer   = "enqueuer"
+	httpWorker = "http-worker"
+	goWorker   = "go-worker"
+	webhook    = "webhook"
+
+	orderedProducer = "ordered-producer"
+	orderedWorker   = "ordered-worker" // its queue has key order
+	sqsSender       = "sqs-sender"
+	sqsReceiver     = "sqs-receiver"
+	schedule        = "schedule"
+)
+
+// A bystander is a healthy client with default settings. It has either produce or consume.
+type bystander struct {
+	name  string
+	topic string
+	key   string // if set, the only key that it writes or reads
+
+	produce produceFunc
+	consume consumeFunc
+}
+
+// A produceFunc makes one attempt to write a record.
+type produceFunc func(ctx context.Context, key, value string) error
+
+// A consumeFunc passes what it receives to receive. It is called again whenever it returns.
+type consumeFunc func(ctx context.Context, receive func(string)) error
+
+func (s *scene) createSharedTopics() {
+	for _, topic := range []string{eventsTopic, tasksTopic, orderedTopic} {
+		s.do("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":%d}`, topic, sharedPartitions))
+	}
+	s.do("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":1}`, ticksTopic))
+	const queue = `{"topics":[%q],"from":"earliest"%s}`
+	s.do("PUT /v1/queues/"+goWorker, fmt.Sprintf(queue, tasksTopic, ""))
+	s.do("PUT /v1/queues/"+httpWorker, fmt.Sprintf(queue, tasksTopic, ""))
+	s.do("PUT /v1/queues/"+webhook, fmt.Sprintf(queue, tasksTopic, `,"push":"`+webhook+`"`))
+	s.do("PUT /v1/queues/"+orderedWorker, fmt.Sprintf(queue, orderedTopic, `,"ordering":"key"`))
+	_, err := s.operator.SQS("CreateQueue", sqstest.Request{"QueueName": sqsQueue})
+	s.must(err)
+}
+
+// requestTimeout is that of the bystanders without a library. It outlasts their long polls of 20 s.
+const requestTimeout = 30 * time.Second
+
+func (s *scene) newBystanders() []bystander {
+	p := s.bystanders
+	api := p.api.Through(&http.Client{Transport: p.http.Transport, Timeout: requestTimeout})
+	library := p.client(client.Config{})
+	readCommitted := kgo.FetchIsolationLevel(kgo.ReadCommitted())
+	return []bystander{
+		{name: httpProducer, topic: eventsTopic, produce: produceOverHTTP(api, eventsTopic)},
+		{name: binaryProducer, topic: eventsTopic, produce: (&binaryClient{p: p}).produce},
+		{name: kafkaProducer, topic: eventsTopic, produce: produceOverKafka(p.kafka())},
+		{name: kafkaTransactions, topic: eventsTopic, produce: transactOverKafka(p)},
+		{name: goProducer, topic: eventsTopic, produce: s.produceInGo(library)},
+		{name: feedProducer, topic: eventsTopic, key: feed, produce: produceOverHTTP(api, eventsTopic)},
+
+		{name: httpConsumer, topic: eventsTopic, consume: consumeOverHTTP(api)},
+		{name: kafkaConsumer, topic: eventsTopic, consume: consumeOverKafka(p, kgo.ConsumerGroup(kafkaConsumer))},
+		{name: committedReader, topic: eventsTopic, consume: consumeOverKafka(p, readCommitted)},
+		{name: goConsumer, topic: eventsTopic, consume: consumeInGo(library)},
+		{name: feed, topic: eventsTopic, key: feed, consume: followFeed(p)},
+
+		{name: enqueuer, topic: tasksTopic, produce: enqueueInGo(library)},
+		{name: httpWorker, topic: tasksTopic, consume: workOverHTTP(api, httpWorker, tasksTopic)},
+		{name: goWorker, topic: tasksTopic, consume: s.superviseWorker},
+		{name: webhook, topic: tasksTopic, consume: s.receivePushes},
+
+		{name: orderedProducer, topic: orderedTopic, produce: produceOverHTTP(api, orderedTopic)},
+		{name: orderedWorker, topic: orderedTopic, consume: workOverHTTP(api, orderedWorker, orderedTopic)},
+		{name: sqsSender, topic: sqsQueue, produce: sendOverSQS(api)},
+		{name: sqsReceiver, topic: sqsQueue, consume: receiveOverSQS(api)},
+		{name: schedule, topic: ticksTopic, produce: s.watchSchedule(library)},
+	}
+}
+
+func produceOverHTTP(api *nodetest.API, topic string) produceFunc {
+	return func(_ context.Context, key, value string) error {
+		_, err := send(api, fmt.Sprintf("POST /v1/topic/%s/messages?partitionKey=%s", topic, key), value)
+		return err
+	}
+}
+
+// binaryClient writes with PolarStreams' binary protocol. After a failure, it connects to the next broker.
+type binaryClient struct {
+	p     *process
+	conn  net.Conn
+	dials int
+}
+
+func (c *binaryClient) produce(ctx context.Context, _, value string) (err error) {
+	const opStartup, opReady, opProduce, opProduced = 1, 2, 4, 5
+	if c.conn == nil {
+		c.dials++
+		c.conn, err = c.p.dial(ctx, "tcp", c.p.s.Broker(c.dials%c.p.s.Size()).BinaryAddr)
+		if err != nil {
+			return err
+		}
+		err = c.exchange(opStartup, opReady, nil)
+	}
+	if err == nil {
+		body := append([]byte{0, byte(len(eventsTopic))}, eventsTopic...)
+		body = binary.BigEndian.AppendUint32(body, uint32(len(value)))
+		err = c.exchange(opProduce, opProduced, append(body, value...))
+	}
+	if err != nil {
+		c.conn.Close()
+		c.conn = nil
+	}
+	return err
+}
+
+func (c *binaryClient) exchange(op, wantOp byte, body []byte) error {
+	_ = c.conn.SetDeadline(time.Now().Add(requestTimeout))
+	frame := binary.BigEndian.AppendUint32([]byte{1, 0, 0, 1, op}, uint32(len(body)))
+	frame = binary.BigEndian.AppendUint32(frame, crc32.ChecksumIEEE(frame))
+	if _, err := c.conn.Write(append(frame, body...)); err != nil {
+		return err
+	}
+	var header [13]byte
+	_, err := io.ReadFull(c.conn, header[:])
+	if err == nil && header[4] != wantOp {
+		err = fmt.Errorf("response with opcode %d, want %d", header[4], wantOp)
+	}
+	return err
+}
+
+func produceOverKafka(c *kgo.Client) produceFunc {
+	return func(ctx context.Context, key, value string) error {
+		return c.ProduceSync(ctx, &kgo.Record{Topic: eventsTopic, Key: []byte(key), Value: []byte(value)}).FirstErr()
+	}
+}
+
+// transactOverKafka writes each record in a transaction, whose markers are calls between brokers.
+func transactOverKafka(p *process) produceFunc {
+	c := p.kafka(kgo.TransactionalID(kafkaTransactions))
+	return func(ctx context.Context, key, value string) error {
+		err := c.BeginTransaction()
+		if err == nil {
+			err = produceOverKafka(c)(ctx, key, value)
+		}
+		if err == nil {
+			err = c.EndTransaction(ctx, kgo.TryCommit)
+		}
+		if err != nil && ctx.Err() == nil { // the new client's epoch aborts the transaction
+			c = p.kafka(kgo.TransactionalID(kafkaTransactions))
+		}
+		return err
+	}
+}
+
+func (s *scene) produceInGo(c *client.Client) produceFunc {
+	producer, err := c.Producer(client.ProducerConfig{})
+	s.must(err)
+	return func(ctx context.Context, key, value string) error {
+		_, err := producer.Send(ctx, client.Record{Topic: eventsTopic, Key: []byte(key), Value: []byte(value)})
+		return err
+	}
+}
+
+func consumeOverHTTP(api *nodetest.API) consumeFunc {
+	register := fmt.Sprintf("PUT /v1/consumer/register?consumerId=%s&group=%[1]s&topic=%s", httpConsumer, eventsTopic)
+	ack := "" // empty until it has registered
+	return func(_ context.Context, receive func(string)) error {
+		if ack == "" {
+			if _, err := send(api, register, ""); err != nil {
+				return err
 			}
+			ack = "none"
+		}
+		r, err := send(api, fmt.Sprintf("POST /v1/consumer/poll?consumerId=%s&wait=20s&ack=%s", httpConsumer, ack), "")
+		switch r.Status {
+		case http.StatusOK:
+			receive(r.Body)
+			ack = r.Header.Get("Skein-Poll-Id")
+		case http.StatusConflict:
+			ack = ""
+		}
+		return err
+	}
+}
+
+func consumeOverKafka(p *process, option kgo.Opt) consumeFunc {
+	c := p.kafka(kgo.ConsumeTopics(eventsTopic), option)
+	return func(ctx context.Context, receive func(string)) error {
+		fetches := c.PollFetches(ctx)
+		fetches.EachRecord(func(r *kgo.Record) { receive(string(r.Value)) })
+		return fetches.Err()
+	}
+}
+
+func consumeInGo(c *client.Client) consumeFunc {
+	return func(ctx context.Context, receive func(string)) error {
+		cfg := client.ConsumerConfig{Group: goConsumer, Topics: []string{eventsTopic}}
+		return c.Consume(ctx, cfg, func(_ context.Context, r *client.Record) error {
+			receive(string(r.Value))
+			return nil
 		})
 	}
 }
 
-func (c cluster) createTopic(name string) {
-	c.at(0).Want(201, "POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":%d}`, name, partitions))
-}
-
-func recordText(n int) string { return fmt.Sprintf(`"record %d"`, n) }
-
-// expect sends a request whose response must have the status and contain the text.
-func expect(api *nodetest.API, status int, text, request, body string) (nodetest.Response, error) {
-	r, err := api.Try(request, body)
-	if err == nil && (r.Status != status || !strings.Contains(r.Body, text)) {
-		err = fmt.Errorf("%s: status %d, want %d with %s: %v %s", request, r.Status, status, text, r.Header, r.Body)
-	}
-	return r, err
-}
-
-func writeRecord(api *nodetest.API, topic string, n int) error {
-	request := fmt.Sprintf("POST /v1/topic/%s/messages?partition=%d", topic, n%partitions)
-	_, err := expect(api, http.StatusOK, "", request, recordText(n))
-	return err
-}
-
-// groupWorkload polls through one broker, which proxies the polls to the others.
-func (c cluster) groupWorkload(topic string, broker int, write workload) workload {
-	c.createTopic(topic)
-	api := c.at(broker)
-	api.Want(200, fmt.Sprintf("PUT /v1/consumer/register?consumerId=%s&group=%[1]s&topic=%[1]s", topic), "")
-	ack := "none"
-	return func(n int) error {
-		if err := write(n); err != nil {
+// followFeed reads server-sent events, and resumes as a browser does.
+func followFeed(p *process) consumeFunc {
+	lastID := ""
+	return func(ctx context.Context, receive func(string)) error {
+		url := fmt.Sprintf("%s/v1/topic/%s/stream?from=earliest&key=%s", p.api.Next(), eventsTopic, feed)
+		request, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
+		if err != nil {
 			return err
 		}
-		poll := fmt.Sprintf("POST /v1/consumer/poll?consumerId=%s&wait=10s&ack=%s", topic, ack)
-		r, err := expect(api, http.StatusOK, recordText(n), poll, "")
-		ack = r.Header.Get("Skein-Poll-Id")
+		if lastID != "" {
+			request.Header.Set("Last-Event-ID", lastID)
+		}
+		response, err := p.http.Do(request)
+		if err != nil {
+			return err
+		}
+		defer response.Body.Close()
+		lines := bufio.NewScanner(response.Body)
+		for lines.Scan() {
+			receive(lines.Text())
+			if id, ok := strings.CutPrefix(lines.Text(), "id: "); ok {
+				lastID = id
+			}
+		}
+		return fmt.Errorf("the stream with status %d has ended: %v", response.StatusCode, lines.Err())
+	}
+}
+
+func enqueueInGo(c *client.Client) produceFunc {
+	return func(ctx context.Context, key, value string) error {
+		_, err := c.Enqueue(ctx, client.Record{Topic: tasksTopic, Key: []byte(key), Value: []byte(value)}, client.EnqueueOptions{})
 		return err
 	}
 }
 
-func (c cluster) httpWorkload(broker int) workload {
-	topic := fmt.Sprint("http-", broker)
-	api := c.API(c.t)
-	return c.groupWorkload(topic, broker, func(n int) error { return writeRecord(api, topic, n) })
-}
-
-// binaryWorkload writes with PolarStreams' binary protocol.
-func (c cluster) binaryWorkload() workload {
-	const opStartup, opReady, opProduce, opProduced = 1, 2, 4, 5
-	nc, err := c.Dial(c.t.Context(), "tcp", c.Broker(1).BinaryAddr)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	c.t.Cleanup(func() { nc.Close() })
-	exchange := func(op, wantOp byte, body []byte) error {
-		frame := binary.BigEndian.AppendUint32([]byte{1, 0, 0, 1, op}, uint32(len(body)))
-		frame = binary.BigEndian.AppendUint32(frame, crc32.ChecksumIEEE(frame))
-		if _, err := nc.Write(append(frame, body...)); err != nil {
+// workOverHTTP acknowledges each job singly.
+func workOverHTTP(api *nodetest.API, queue, topic string) consumeFunc {
+	return func(_ context.Context, receive func(string)) error {
+		r, err := send(api, fmt.Sprintf("POST /v1/queues/%s/receive?topic=%s&wait=20s", queue, topic), "")
+		if r.Status != http.StatusOK {
 			return err
 		}
-		var header [13]byte
-		_, err := io.ReadFull(nc, header[:])
-		if err == nil && header[4] != wantOp {
-			err = fmt.Errorf("response with opcode %d, want %d", header[4], wantOp)
+		var jobs []struct{ Receipt string }
+		if err := json.Unmarshal([]byte(r.Body), &jobs); err != nil {
+			return err
 		}
-		return err
+		for _, job := range jobs {
+			if _, err := send(api, fmt.Sprintf("POST /v1/queues/%s/ack?receipt=%s", queue, job.Receipt), ""); err != nil {
+				return err
+			}
+		}
+		receive(r.Body)
+		return nil
 	}
-	if err := exchange(opStartup, opReady, nil); err != nil {
-		c.t.Fatal(err)
-	}
-	return c.groupWorkload("binary", 2, func(n int) error {
-		body := binary.BigEndian.AppendUint32([]byte("\x00\x06binary"), uint32(len(recordText(n))))
-		return exchange(opProduce, opProduced, append(body, recordText(n)...))
+}
+
+// superviseWorker runs one process of goWorker, until Work returns or the process is killed.
+func (s *scene) superviseWorker(ctx context.Context, receive func(string)) error {
+	p := s.newProcess()
+	defer wait.Sleep(ctx, s.stage.restartDelay)
+	defer p.kill()
+	s.mu.Lock()
+	s.workers = append(s.workers, p)
+	s.mu.Unlock()
+
+	c := p.client(client.Config{WorkerName: p.host})
+	ended := make(chan error, 1)
+	p.run(func() {
+		ended <- c.Work(p.ctx, s.stage.worker, func(ctx context.Context, job *client.Job) error {
+			s.mu.Lock()
+			handler := s.handlers[string(job.Value)]
+			s.mu.Unlock()
+			if handler != nil {
+				return handler(ctx, job)
+			}
+			receive(string(job.Value))
+			return nil
+		})
 	})
+	select {
+	case err := <-ended:
+		fmt.Fprintln(&p.log, "Work has returned:", err)
+		return fmt.Errorf("the worker has ended: %v", err)
+	case <-p.ctx.Done():
+		return errors.New("the worker was killed")
+	}
 }
 
-// queueWorkload receives and acknowledges each job singly.
-func (c cluster) queueWorkload(broker int) workload {
-	topic := fmt.Sprint("queue-", broker)
-	c.createTopic(topic)
-	api := c.at(broker)
-	return func(n int) error {
-		if err := writeRecord(api, topic, n); err != nil {
-			return err
-		}
-		receive := fmt.Sprintf("POST /v1/queues/%s/receive?topic=%[1]s&wait=10s", topic)
-		r, err := expect(api, http.StatusOK, recordText(n), receive, "")
-		if err != nil {
-			return err
-		}
-		receipt := nodetest.Decode[[]struct{ Receipt string }](c.t, r)[0].Receipt
-		_, err = expect(api, http.StatusNoContent, "", fmt.Sprintf("POST /v1/queues/%s/ack?receipt=%s", topic, receipt), "")
+func (s *scene) receivePushes(ctx context.Context, receive func(string)) error {
+	s.receiver.HandleFunc("/"+webhook, func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		receive(string(body))
+	})
+	<-ctx.Done()
+	return nil
+}
+
+func sendOverSQS(api *nodetest.API) produceFunc {
+	return func(_ context.Context, _, value string) error {
+		_, err := api.SQS("SendMessage", sqstest.Request{"QueueUrl": sqsQueue, "MessageBody": value})
 		return err
 	}
 }
 
-func (c cluster) sqsWorkload() workload {
-	api := c.API(c.t)
-	if _, err := api.SQS("CreateQueue", sqstest.Request{"QueueName": "sqs"}); err != nil {
-		c.t.Fatal(err)
-	}
-	return func(n int) error {
-		if _, err := api.SQS("SendMessage", sqstest.Request{"QueueUrl": "sqs", "MessageBody": recordText(n)}); err != nil {
-			return err
-		}
-		r, err := api.SQS("ReceiveMessage", sqstest.Request{"QueueUrl": "sqs", "WaitTimeSeconds": 10})
+func receiveOverSQS(api *nodetest.API) consumeFunc {
+	return func(_ context.Context, receive func(string)) error {
+		r, err := api.SQS("ReceiveMessage", sqstest.Request{"QueueUrl": sqsQueue, "WaitTimeSeconds": 20})
 		if err != nil {
 			return err
 		}
-		if len(r.Messages) != 1 || r.Messages[0].Body != recordText(n) {
-			return fmt.Errorf("received %+v", r.Messages)
-		}
-		_, err = api.SQS("DeleteMessage", sqstest.Request{"QueueUrl": "sqs", "ReceiptHandle": r.Messages[0].ReceiptHandle})
-		return err
-	}
-}
-
-// kafkaWorkload writes in transactions, whose markers are calls between brokers. Unlike the other
-// clients, franz-go retries, as the protocol requires.
-func (c cluster) kafkaWorkload() workload {
-	c.createTopic("kafka")
-	producer := c.Kafka(kgo.TransactionalID("kafka"), kgo.RecordPartitioner(kgo.ManualPartitioner()))
-	consumer := c.Kafka(kgo.ConsumeTopics("kafka"), kgo.FetchIsolationLevel(kgo.ReadCommitted()))
-	return func(n int) error {
-		ctx, cancel := context.WithTimeout(c.t.Context(), 10*time.Second)
-		defer cancel()
-		if err := producer.BeginTransaction(); err != nil {
-			return err
-		}
-		record := &kgo.Record{Topic: "kafka", Partition: int32(n % partitions), Value: []byte(recordText(n))}
-		produceErr := producer.ProduceSync(ctx, record).FirstErr()
-		if err := errors.Join(produceErr, producer.EndTransaction(ctx, kgo.TryCommit)); err != nil {
-			return err
-		}
-		fetches := consumer.PollFetches(ctx)
-		if records := fetches.Records(); len(records) != 1 || string(records[0].Value) != recordText(n) {
-			return fmt.Errorf("fetched %d records: %v", len(records), fetches.Errors())
+		for _, m := range r.Messages {
+			if _, err := api.SQS("DeleteMessage", sqstest.Request{"QueueUrl": sqsQueue, "ReceiptHandle": m.ReceiptHandle}); err != nil {
+				return err
+			}
+			receive(m.Body)
 		}
 		return nil
+	}
+}
+
+// watchSchedule sets a schedule. Its operation is to see that the latest tick was written.
+func (s *scene) watchSchedule(c *client.Client) produceFunc {
+	const interval = 3 * time.Second
+	_, err := c.PutSchedule(s.t.Context(), schedule, client.Schedule{Topic: ticksTopic, Value: []byte("1"), Every: interval})
+	s.must(err)
+	return func(ctx context.Context, _, _ string) error {
+		due := time.Now().Add(-interval)
+		for {
+			status, err := c.GetSchedule(ctx, schedule)
+			switch {
+			case err != nil:
+				return err
+			case !status.LastRun.Before(due):
+				return nil
+			case status.Error != "":
+				return errors.New(status.Error)
+			case !wait.Sleep(ctx, time.Second):
+				return ctx.Err()
+			}
+		}
 	}
 }

@@ -25,7 +25,7 @@ import (
 
 func startWithSetup(t *testing.T, setup nodetest.Setup, flags ...string) cluster {
 	c := cluster{nodetest.StartClusterWithSetup(t, 3, setup, flags...), t}
-	c.createTopic("jobs")
+	c.Broker(0).Create("jobs", partitions)
 	return c
 }
 
@@ -60,53 +60,25 @@ func (c cluster) unsentCalls() (series []string) {
 	return series
 }
 
-func TestBrokersOutlastTheirStreamIDs(t *testing.T) {
-	integration.Simulation(t)
-	nodetest.Bubble(t, func(t *testing.T) {
-		const streamIDs = 50
-		c := startWithSetup(t, nodetest.Setup{Configure: func(cfg *node.Config) { cfg.PeerStreamIDs = streamIDs }})
-		generations := len(c.status().Generations)
-		workloads := map[string]workload{"binary": c.binaryWorkload(), "SQS": c.sqsWorkload(), "Kafka": c.kafkaWorkload()}
-		for broker := range c.Size() {
-			workloads[fmt.Sprint("group at ", broker)] = c.httpWorkload(broker)
-			workloads[fmt.Sprint("queue at ", broker)] = c.queueWorkload(broker)
-		}
-		unsent := c.unsentCalls()
-		c.runRounds(250, workloads)
+// brokerName is the format of the names that a nameServer resolves.
+const brokerName = "broker-%d.test"
 
-		if now := c.unsentCalls(); !slices.Equal(now, unsent) { // the brokers' retries hide them from clients
-			t.Errorf("calls found no connection: %q, and before the load %q", now, unsent)
-		}
-		c.expectNoFailover(generations)
-		// The load must have used up the ids of each kind of connection several times.
-		for _, b := range c.Running() {
-			forwards := b.Metric(`skein_peer_calls_total{call="forward",result="ok"}`)
-			calls := b.Metric(`skein_peer_calls_total{call="queues/lease",result="ok"}`)
-			calls += b.Metric(`skein_peer_calls_total{call="queues/settle",result="ok"}`)
-			const peers, ends = 2, 3
-			if min(forwards, calls) < peers*ends*streamIDs {
-				t.Errorf("broker %d has made only %v forwards and %v calls", b.Ordinal(), forwards, calls)
-			}
-		}
-	})
-}
-
-// nameServer resolves the names of brokers. Each lookup takes 5 s, as when the first of two servers is dead.
-type nameServer struct{ isGone atomic.Bool }
+// nameServer takes 5 s for each lookup, as when the first of two servers is dead, unless it is healthy.
+type nameServer struct{ isHealthy, isGone atomic.Bool }
 
 func (ns *nameServer) setup() nodetest.Setup {
 	return nodetest.Setup{
-		Name:      func(i int) string { return fmt.Sprintf("broker-%d.test", i) },
+		Name:      func(i int) string { return fmt.Sprintf(brokerName, i) },
 		Configure: func(cfg *node.Config) { cfg.LookupHost = ns.lookupHost },
 	}
 }
 
 func (ns *nameServer) lookupHost(ctx context.Context, host string) ([]string, error) {
-	if !wait.Sleep(ctx, 5*time.Second) {
+	if !ns.isHealthy.Load() && !wait.Sleep(ctx, 5*time.Second) {
 		return nil, ctx.Err()
 	}
 	var ordinal int
-	if _, err := fmt.Sscanf(host, "broker-%d.test", &ordinal); err != nil || ns.isGone.Load() {
+	if _, err := fmt.Sscanf(host, brokerName, &ordinal); err != nil || ns.isGone.Load() {
 		return nil, &net.DNSError{Err: "i/o timeout", Name: host, IsTimeout: true}
 	}
 	return []string{new(nodetest.Cluster).Host(ordinal)}, nil
@@ -134,23 +106,6 @@ func TestSlowDNS(t *testing.T) {
 			c.AwaitSettled()
 			c.expectServedAt(size - 1)
 		}
-	})
-}
-
-func TestDNSIsGone(t *testing.T) {
-	integration.Simulation(t)
-	nodetest.Bubble(t, func(t *testing.T) {
-		ns := new(nameServer)
-		c := startWithSetup(t, ns.setup())
-		generations := len(c.status().Generations)
-		ns.isGone.Store(true)
-		c.runRounds(2*partitions, map[string]workload{"group": c.httpWorkload(0), "queue": c.queueWorkload(1)})
-		c.expectNoFailover(generations)
-
-		c.Kill(victim)
-		nodetest.Await(t, "the status to name the lookup", func() bool {
-			return strings.Contains(fmt.Sprint(c.status().Brokers[victim].Reasons), "lookup broker-1.test: i/o timeout")
-		})
 	})
 }
 
