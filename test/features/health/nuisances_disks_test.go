@@ -13,6 +13,8 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/data/vfs"
+	"github.com/skeinmq/skein/internal/node"
 )
 
 // diskNuisances returns the nuisances that use up disk space.
@@ -43,13 +45,13 @@ func (p *process) writeLarge(topic string) error {
 	return err
 }
 
-// keepWritingLarge writes 1 MiB a second, and less after a failure. It returns the latest failure.
+// keepWritingLarge writes 512 KiB a second, and less after a failure. It returns the latest failure.
 func (p *process) keepWritingLarge(topic string) (lastFailure func() string) {
 	var mu sync.Mutex
 	var failure string
 	p.run(func() {
 		for pause := time.Duration(0); wait.Sleep(p.ctx, pause); {
-			pause = time.Second / 4
+			pause = time.Second / 2
 			if err := p.writeLarge(topic); err != nil {
 				mu.Lock()
 				failure = err.Error()
@@ -65,10 +67,34 @@ func (p *process) keepWritingLarge(topic string) (lastFailure func() string) {
 	}
 }
 
+// withSmallJournals sizes the journals for smallDisk. Those for the real disk would fill it.
+func (st *stage) withSmallJournals() {
+	st.configure = append(st.configure, func(cfg *node.Config) {
+		if cfg.FS == nil {
+			cfg.FS = smallFS{}
+		}
+	})
+}
+
+type smallFS struct{ vfs.OS }
+
+func (smallFS) Space(string) (vfs.Space, error) {
+	return vfs.Space{Total: smallDisk, Free: smallDisk}, nil
+}
+
+// useSmallDisks leaves smallDisk bytes free on each disk. Other files take twice as much, so that the
+// brokers find a disk short a few seconds before it is full.
 func (s *scene) useSmallDisks() {
 	for i := range s.Size() {
+		s.Machine(i).SetOtherFiles(2 * smallDisk)
 		s.Machine(i).SetFreeSpace(smallDisk)
 	}
+}
+
+// fillWithOtherFiles gives 96% of a disk to other programs.
+func (s *scene) fillWithOtherFiles(broker int) {
+	s.Machine(broker).SetOtherFiles(960 << 20)
+	s.Machine(broker).SetFreeSpace(40 << 20)
 }
 
 // hasNoShortDisk checks that the status has cleared.
@@ -80,7 +106,7 @@ func hasNoShortDisk(s *scene) error {
 	return err
 }
 
-// otherFilesOnOneDisk take 96% of it, while the bystanders' topic has jobs that are delayed beyond its retention.
+// otherFilesOnOneDisk make it short, while the bystanders' topic has jobs that are delayed beyond its retention.
 func otherFilesOnOneDisk() nuisance {
 	return nuisance{
 		name:    "other-files-on-one-disk",
@@ -91,8 +117,7 @@ func otherFilesOnOneDisk() nuisance {
 			for partition := range sharedPartitions {
 				s.enqueue(`"reminder"`, fmt.Sprint("delay=30d&partition=", partition))
 			}
-			s.Machine(victim).SetOtherFiles(960 << 20)
-			s.Machine(victim).SetFreeSpace(40 << 20)
+			s.fillWithOtherFiles(victim)
 		},
 		lasts:    20 * time.Second,
 		named:    shows("GET /v1/cluster", "disk space"),
@@ -109,9 +134,14 @@ func reminderKeepsItsTopic() nuisance {
 	var lastFailure func() string
 	var id string
 	return nuisance{
-		name:    "reminder-keeps-its-topic",
-		uses:    []string{usesDisk, ticksTopic},
-		prepare: (*scene).useSmallDisks,
+		name:  "reminder-keeps-its-topic",
+		uses:  []string{usesDisk, ticksTopic},
+		setup: (*stage).withSmallJournals,
+		prepare: func(s *scene) {
+			for broker := range s.Size() {
+				s.Machine(broker).SetFreeSpace(smallDisk)
+			}
+		},
 		start: func(s *scene) {
 			s.do("POST /v1/topics", `{"name":"`+topic+`","partitions":1,"config":`+shortRetention+`}`)
 			s.do("PUT /v1/queues/"+topic, `{"topics":["`+topic+`"]}`)
@@ -124,7 +154,8 @@ func reminderKeepsItsTopic() nuisance {
 			}
 		},
 		named: func(s *scene) error {
-			return errors.Join(contains("the error", lastFailure(), topic), shows("GET /v1/topics/"+topic+"/retention", id)(s))
+			namesJob := shows("GET /v1/topics/"+topic+"/retention", `"job":"`+topic+`:0:0"`)
+			return errors.Join(contains("the error", lastFailure(), "unfinished jobs"), namesJob(s))
 		},
 		cure: func(s *scene) {
 			producer.kill()
@@ -142,6 +173,7 @@ func deadLettersFillTheDisk(kind string, reject func(p *process, name string)) n
 	return nuisance{
 		name:    "dead-letters-of-a-" + kind,
 		uses:    []string{usesDisk},
+		setup:   (*stage).withSmallJournals,
 		prepare: (*scene).useSmallDisks,
 		start: func(s *scene) {
 			s.do("POST /v1/topics", `{"name":"`+name+`","partitions":1,"config":`+shortRetention+`}`)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/skeinmq/skein/client"
 	"github.com/skeinmq/skein/internal/base/wait"
+	"github.com/skeinmq/skein/internal/core"
 	"github.com/skeinmq/skein/internal/node/nodetest"
 )
 
@@ -214,27 +215,33 @@ func growthBeforeReminders(ordering string, reminders int) nuisance {
 }
 
 // readerAttachesAQueue may only read the schedule's topic. Its queue would keep the records beyond
-// the topic's size limit, and so stop the writes.
+// their retention, on disks that are short already.
 func readerAttachesAQueue() nuisance {
 	var response nodetest.Response
 	return nuisance{
 		name:  "reader-attaches-a-queue",
-		uses:  []string{ticksTopic},
+		uses:  []string{usesDisk, ticksTopic},
 		setup: (*stage).withAccounts,
 		prepare: func(s *scene) {
 			s.addUser("reader")
 			s.allow("reader", "read", "topic", ticksTopic)
 			s.allow("reader", "all", "group", "curious")
-			s.do("PATCH /v1/topics/"+ticksTopic, `{"config":{"retentionBytes":1048576}}`)
+			s.do("PATCH /v1/topics/"+ticksTopic, `{"config":`+shortRetention+`}`)
+			for broker := range s.Size() {
+				s.fillWithOtherFiles(broker)
+			}
 		},
 		start: func(s *scene) {
 			response = s.operator.Do("POST /v1/queues/curious/receive?topic="+ticksTopic, "", as("reader")...)
-			owner := s.newProcess()
-			for range 8 {
-				_ = owner.writeLarge(ticksTopic) // if it fails, so does the schedule
-			}
 		},
 		lasts: 20 * time.Second,
 		named: func(*scene) error { return contains("the error", response.Body, "declare the queue") },
+		caughtUp: func(s *scene) error {
+			topic := nodetest.Decode[core.TopicInfo](s.t, s.do("GET /v1/topics/"+ticksTopic, ""))
+			if topic.Logs[0].Start == 0 {
+				return errors.New("retention has deleted no tick")
+			}
+			return nil
+		},
 	}
 }

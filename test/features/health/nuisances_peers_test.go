@@ -68,7 +68,7 @@ func restartsWithSlowDNS() nuisance {
 		},
 		waits: failover,
 		cure: func(s *scene) {
-			s.AwaitSettled()
+			s.AwaitReady()
 			ns.repair(s)
 		},
 	}
@@ -105,7 +105,7 @@ func brokerDiesWithoutDNS() nuisance {
 		cure: func(s *scene) {
 			ns.repair(s)
 			s.Start(victim)
-			s.AwaitSettled()
+			s.AwaitReady()
 		},
 	}
 }
@@ -221,7 +221,7 @@ func burstThroughEveryBroker() nuisance {
 	)
 	return nuisance{
 		name:  "burst-through-every-broker",
-		flags: []string{"--memory-budget=4MiB"},
+		flags: []string{"--memory-budget=4MiB", "--max-request-bytes=4MiB"},
 		uses:  []string{usesDisk, usesQuorum},
 		start: func(s *scene) {
 			s.do("POST /v1/topics", fmt.Sprintf(`{"name":%q,"partitions":%d}`, topic, sharedPartitions))

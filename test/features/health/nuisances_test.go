@@ -148,6 +148,7 @@ func drawPair(rng *rand.Rand, size int) (a, b string) {
 func runNuisances(t *testing.T, size int, seed uint64, names ...string) {
 	nodetest.Bubble(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
+		began := time.Now()
 		rows := selectNuisances(t, names)
 		s := newScene(t, size, rng, rows)
 		defer s.close()
@@ -189,6 +190,7 @@ func runNuisances(t *testing.T, size int, seed uint64, names ...string) {
 		s.expect("catching up of the bystanders", func(*scene) error { return p.checkNobodyWaits() })
 		p.endAllowances()
 		p.awaitRounds(2)
+		t.Logf("%d rounds in %v", p.endedRounds(), time.Since(began).Round(time.Second))
 		if s.isAlone && rows[0].strict {
 			s.expectNoFailover(generations)
 		}
