@@ -289,23 +289,32 @@ func enqueueInGo(c *client.Client) produceFunc {
 	}
 }
 
-// workOverHTTP acknowledges each job singly.
+// workOverHTTP acknowledges each job singly. A job counts once that has succeeded.
 func workOverHTTP(api *nodetest.API, queue, topic string) consumeFunc {
+	var held []json.RawMessage // kept across a transient failure
 	return func(_ context.Context, receive func(string)) error {
-		r, err := send(api, fmt.Sprintf("POST /v1/queues/%s/receive?topic=%s&wait=20s", queue, topic), "")
-		if r.Status != http.StatusOK {
-			return err
-		}
-		var jobs []struct{ Receipt string }
-		if err := json.Unmarshal([]byte(r.Body), &jobs); err != nil {
-			return err
-		}
-		for _, job := range jobs {
-			if _, err := send(api, fmt.Sprintf("POST /v1/queues/%s/ack?receipt=%s", queue, job.Receipt), ""); err != nil {
+		if len(held) == 0 {
+			r, err := send(api, fmt.Sprintf("POST /v1/queues/%s/receive?topic=%s&wait=20s", queue, topic), "")
+			if r.Status != http.StatusOK {
+				return err
+			}
+			if err := json.Unmarshal([]byte(r.Body), &held); err != nil {
 				return err
 			}
 		}
-		receive(r.Body)
+		for ; len(held) > 0; held = held[1:] {
+			var job struct{ Receipt string }
+			if err := json.Unmarshal(held[0], &job); err != nil {
+				return err
+			}
+			r, err := send(api, fmt.Sprintf("POST /v1/queues/%s/ack?receipt=%s", queue, job.Receipt), "")
+			if isTransient(r.Status) {
+				return err
+			}
+			if err == nil { // otherwise the lease is lost, and the job comes again
+				receive(string(held[0]))
+			}
+		}
 		return nil
 	}
 }
@@ -359,16 +368,21 @@ func sendOverSQS(api *nodetest.API) produceFunc {
 }
 
 func receiveOverSQS(api *nodetest.API) consumeFunc {
+	var held []sqstest.Message // kept until they are deleted
 	return func(_ context.Context, receive func(string)) error {
-		r, err := api.SQS("ReceiveMessage", sqstest.Request{"QueueUrl": sqsQueue, "WaitTimeSeconds": 20})
-		if err != nil {
-			return err
-		}
-		for _, m := range r.Messages {
-			if _, err := api.SQS("DeleteMessage", sqstest.Request{"QueueUrl": sqsQueue, "ReceiptHandle": m.ReceiptHandle}); err != nil {
+		if len(held) == 0 {
+			r, err := api.SQS("ReceiveMessage", sqstest.Request{"QueueUrl": sqsQueue, "WaitTimeSeconds": 20})
+			if err != nil {
 				return err
 			}
-			receive(m.Body)
+			held = r.Messages
+		}
+		for ; len(held) > 0; held = held[1:] {
+			_, err := api.SQS("DeleteMessage", sqstest.Request{"QueueUrl": sqsQueue, "ReceiptHandle": held[0].ReceiptHandle})
+			if err != nil {
+				return err
+			}
+			receive(held[0].Body)
 		}
 		return nil
 	}

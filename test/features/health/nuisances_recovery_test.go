@@ -53,7 +53,8 @@ func emptyBrokersAfterARecovery() nuisance {
 			s.AwaitSettled()
 			readers.kill()
 		},
-		cure: func(s *scene) { s.Network.Heal() },
+		waits: failover, // the ranges move to the new brokers
+		cure:  func(s *scene) { s.Network.Heal() },
 	}
 }
 

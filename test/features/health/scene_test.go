@@ -154,12 +154,14 @@ func (s *scene) do(request, body string, header ...string) nodetest.Response {
 		if err == nil {
 			return r
 		}
-		isTransient := slices.Contains([]int{0, 429, 503, 504}, r.Status)
-		if !isTransient || time.Since(began) > checkTimeout {
+		if !isTransient(r.Status) || time.Since(began) > checkTimeout {
 			s.t.Fatal(err)
 		}
 	}
 }
+
+// isTransient reports whether a request should be repeated. A status of 0 means no response.
+func isTransient(status int) bool { return slices.Contains([]int{0, 429, 503, 504}, status) }
 
 // send returns an error unless the response has a status of 2xx.
 func send(api *nodetest.API, request, body string, header ...string) (nodetest.Response, error) {
