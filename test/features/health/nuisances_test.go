@@ -106,7 +106,13 @@ func clusterSizes(n nuisance) []int {
 var fixedPairs = []struct {
 	size int
 	a, b string
-}{}
+}{
+	{1, "crashing-job", "reader-attaches-a-queue"},
+	{1, "killed-worker-with-a-hung-job", "reminder-keeps-its-topic"},
+	{1, "growth-with-ordering-key", "connections-go-silent"},
+	{3, "burst-through-every-broker", "killed-worker"},
+	{3, "dns-is-gone", "jobs-that-ignore-their-timeout"},
+}
 
 func TestPairsOfNuisances(t *testing.T) {
 	integration.Simulation(t)
