@@ -379,10 +379,12 @@ func receiveOverSQS(api *nodetest.API) consumeFunc {
 		}
 		for ; len(held) > 0; held = held[1:] {
 			_, err := api.SQS("DeleteMessage", sqstest.Request{"QueueUrl": sqsQueue, "ReceiptHandle": held[0].ReceiptHandle})
-			if err != nil {
+			switch {
+			case err == nil:
+				receive(held[0].Body)
+			case sqstest.CodeOf(err) != "ReceiptHandleIsInvalid": // with that code, the message comes again
 				return err
 			}
-			receive(held[0].Body)
 		}
 		return nil
 	}

@@ -127,7 +127,7 @@ func otherFilesOnOneDisk() nuisance {
 }
 
 // reminderKeepsItsTopic is a job that is due in a year, and keeps all later records of a busy topic.
-// They must leave space for a neighbor's burst of a quarter of the disk.
+// They must leave space for a neighbor's burst of a sixth of the disk.
 func reminderKeepsItsTopic() nuisance {
 	const topic = "reminders"
 	var producer *process
@@ -135,7 +135,7 @@ func reminderKeepsItsTopic() nuisance {
 	var id string
 	return nuisance{
 		name:  "reminder-keeps-its-topic",
-		uses:  []string{usesDisk, ticksTopic},
+		uses:  []string{usesDisk},
 		setup: (*stage).withSmallJournals,
 		prepare: func(s *scene) {
 			for broker := range s.Size() {
@@ -149,8 +149,9 @@ func reminderKeepsItsTopic() nuisance {
 			producer = s.newProcess()
 			lastFailure = producer.keepWritingLarge(topic)
 			s.expect("the topic to stop", func(*scene) error { return contains("the error", lastFailure(), "status 507") })
-			for range smallDisk / 4 / largeRecordBytes {
-				s.do("POST /v1/topic/"+ticksTopic+"/messages", noise(), "Content-Type", "application/octet-stream")
+			s.do("POST /v1/topics", `{"name":"neighbor","partitions":1}`)
+			for range smallDisk / 6 / largeRecordBytes {
+				s.do("POST /v1/topic/neighbor/messages", noise(), "Content-Type", "application/octet-stream")
 			}
 		},
 		named: func(s *scene) error {

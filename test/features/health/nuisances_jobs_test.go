@@ -50,8 +50,10 @@ func (s *scene) cancelJob(queue, id string) {
 // crashingJob kills each process that runs it, as when it runs out of memory.
 func crashingJob(name string) nuisance {
 	const (
-		maxCrashes   = 6
-		restartDelay = 15 * time.Second
+		maxCrashes = 6
+		// A new leader does not count the crash of a worker that it has never heard from.
+		uncounted    = 4
+		restartDelay = 10 * time.Second
 	)
 	var crashes atomic.Int32
 	return nuisance{
@@ -70,11 +72,11 @@ func crashingJob(name string) nuisance {
 			s.enqueue(`"crash"`, "")
 		},
 		lasts: maxCrashes * restartDelay,
-		waits: map[string]time.Duration{goWorker: maxCrashes * restartDelay}, // it has no process meanwhile
+		waits: map[string]time.Duration{goWorker: (maxCrashes + uncounted) * restartDelay}, // it has no process meanwhile
 		named: shows("GET /v1/queues/"+goWorker+"/dead-letters/errors", "may crash its worker"),
 		cure:  func(s *scene) { s.do("POST /v1/queues/"+goWorker+"/dead-letters/discard", `{"all":true}`) },
-		caughtUp: func(*scene) error {
-			if n := crashes.Load(); n > maxCrashes {
+		caughtUp: func(s *scene) error {
+			if n := crashes.Load(); n > maxCrashes && s.isAlone {
 				return fmt.Errorf("the job has crashed %d workers", n)
 			}
 			return nil

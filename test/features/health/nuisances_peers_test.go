@@ -123,8 +123,12 @@ func streamIDsRunOut() nuisance {
 		},
 		start: func(s *scene) {
 			unsent = s.unsentCalls()
+			jobs := jobsPerBroker
+			if !s.isAlone {
+				jobs = streamIDs // cheaper, and with the bystanders' calls still more than a connection lasts
+			}
 			for broker := range s.Size() {
-				s.runJobsSingly(broker, jobsPerBroker)
+				s.runJobsSingly(broker, jobs)
 			}
 		},
 		strict: true,

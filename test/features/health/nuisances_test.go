@@ -6,6 +6,7 @@ import (
 	"flag"
 	"fmt"
 	"math/rand/v2"
+	"runtime/debug"
 	"slices"
 	"strings"
 	"testing"
@@ -152,6 +153,7 @@ func drawPair(rng *rand.Rand, size int) (a, b string) {
 //
 // The seed selects the bystanders' keys, the moments of the starts, and the order of the cures.
 func runNuisances(t *testing.T, size int, seed uint64, names ...string) {
+	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	nodetest.Bubble(t, func(t *testing.T) {
 		rng := rand.New(rand.NewPCG(seed, 0))
 		began := time.Now()

@@ -43,6 +43,7 @@ type progress struct {
 	mu         sync.Mutex
 	accounts   []*account
 	rounds     int // that have ended
+	awaited    int // the count of rounds for which the test waits
 	phase      string
 	phaseBegan time.Time
 	strict     bool // no attempt may fail
@@ -93,21 +94,33 @@ func (p *progress) run(ctx context.Context) {
 	defer close(p.done)
 	const step = 100 * time.Millisecond
 	for {
-		next := p.beginRound()
+		began := time.Now()
+		p.beginRound()
 		for hasEnded := false; !hasEnded; hasEnded = p.endRound(step) {
 			if !wait.Sleep(ctx, step) {
 				return
 			}
 		}
-		if !wait.Sleep(ctx, time.Until(next)) {
-			return
+		for time.Since(began) < p.interval() {
+			if !wait.Sleep(ctx, step) {
+				return
+			}
 		}
 	}
 }
 
-// beginRound returns the time of the next one. Rounds become rarer as a phase lasts, so that a
-// nuisance of many minutes costs little more than a short one.
-func (p *progress) beginRound() (next time.Time) {
+// interval returns the least time from the start of one round to the next. Rounds that nobody awaits
+// become rarer as a phase lasts, so that a long nuisance costs little more than a short one.
+func (p *progress) interval() time.Duration {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.rounds < p.awaited {
+		return time.Second
+	}
+	return min(max(time.Second, time.Since(p.phaseBegan)/5), 20*time.Second)
+}
+
+func (p *progress) beginRound() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, a := range p.accounts {
@@ -122,7 +135,6 @@ func (p *progress) beginRound() (next time.Time) {
 		a.owed[value] = time.Now()
 		p.s.bystanders.run(func() { a.write(p.s.bystanders.ctx, key, value) })
 	}
-	return time.Now().Add(min(max(time.Second, time.Since(p.phaseBegan)/5), 20*time.Second))
 }
 
 // endRound charges the time that has elapsed to those who are late, and reports whether the round has ended.
@@ -197,7 +209,11 @@ func (p *progress) checkNobodyWaits() error {
 }
 
 func (p *progress) awaitRounds(n int) {
-	for last := p.endedRounds() + n; p.endedRounds() < last; time.Sleep(retryDelay) {
+	p.mu.Lock()
+	last := p.rounds + n
+	p.awaited = last
+	p.mu.Unlock()
+	for ; p.endedRounds() < last; time.Sleep(retryDelay) {
 		p.endTestIfStopped()
 	}
 	p.endTestIfStopped()
