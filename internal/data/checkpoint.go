@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"sync"
 	"time"
 
 	"github.com/google/uuid"
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/checkpoint"
 	"github.com/skeinmq/skein/internal/data/journal"
@@ -36,7 +36,7 @@ type checkpointer struct {
 	boot   string        // boot id of the machine
 	due    chan struct{} // asks Run for a checkpoint
 
-	flushMu sync.Mutex
+	flushMu wait.Mutex
 	unsaved map[topology.LogID]checkpoint.Log // durable states that are not stored yet
 	savedAt time.Time                         // when states were last stored; FlushInterval only
 	purged  []uuid.UUID                       // dropped topics whose files are durably gone
@@ -248,7 +248,7 @@ func (c *checkpointer) flushAll(list []*logFlush) {
 		}
 	}
 	all := segments > manySegments && c.fs.CanSyncAll()
-	pool := syncPool{workers: 1}
+	pool := workerPool{workers: 1}
 	if segments > fewSegments && !all {
 		pool.workers = c.cfg.workers
 	}
@@ -313,7 +313,7 @@ func (c *checkpointer) syncTopicDirs(list []*logFlush) {
 		return
 	}
 	errs := make([]error, len(topics))
-	pool := syncPool{workers: 1, slowWorkers: c.cfg.slowWorkers}
+	pool := workerPool{workers: 1, slowWorkers: c.cfg.slowWorkers}
 	pool.run(len(topics), func(i int) { errs[i] = c.fs.SyncDir(c.dir.TopicPath(topics[i])) })
 	root := c.fs.SyncDir(c.dir.LogsPath())
 	for _, f := range list {

@@ -11,13 +11,12 @@ import (
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/journal"
 	"github.com/skeinmq/skein/internal/data/segment"
-	"golang.org/x/sync/errgroup"
 )
 
 // committer runs group commits, one at a time under commitMu:
 //
 //  1. Reserve journal space. If both files are full, run a checkpoint first.
-//  2. Group the batches into one part for each log, and check disk space (P5).
+//  2. Verify the batches, group them into one part for each log, and check disk space (P5).
 //  3. Choose each part's segment, assign offsets, and write the batches to the page cache.
 //  4. With FlushAlways, write one journal record with all batches, and sync only that. A large,
 //     "direct" commit instead syncs its segments and journals their locations.
@@ -25,6 +24,7 @@ import (
 //
 // Readers see a batch only after step 4, and the batches of one log succeed or fail together. A
 // failed segment write fails its log alone; a failed journal write fails all, with unknown outcome.
+// A large commit verifies, writes and syncs on several goroutines: see commit_parallel.go.
 // Syncing each segment was rejected because it costs one fsync per log: see
 // docs/internals/adr/0001-commit-journal.md.
 type committer struct {
@@ -33,8 +33,9 @@ type committer struct {
 	writes      *writeState
 	checkpoints *checkpointer
 
-	parts     []part // of the commit in progress
-	journaled bool   // its journal record holds the batches
+	headers   []recordbatch.Header // of the commit in progress, by append
+	parts     []part
+	journaled bool // its journal record holds the batches
 }
 
 // Append is one record batch of a group commit. Commit sets Err, and Base to its first offset.
@@ -70,6 +71,7 @@ type part struct {
 	headers []recordbatch.Header
 	bufs    [][]byte
 	err     error
+	damage  error // why the log needs a repair, after a failed write or sync
 }
 
 var errClosed = errors.New("the store is closed")
@@ -111,11 +113,7 @@ func (c *committer) commit(appends []*Append) {
 			p.err = c.prepare(p)
 		}
 	}
-	for i := range c.parts {
-		if p := &c.parts[i]; p.err == nil {
-			p.err = c.write(p)
-		}
-	}
+	c.writeParts()
 	if c.cfg.Flush == FlushAlways {
 		c.writeJournal()
 	}
@@ -194,14 +192,13 @@ func (c *committer) reserveJournal(appends []*Append) error {
 }
 
 func (c *committer) gather(appends []*Append) {
+	c.verify(appends)
 	c.parts = c.parts[:0]
-	for _, a := range appends {
-		if a.Err = nil; !a.Placed {
+	for i, a := range appends {
+		if !a.Placed {
 			a.Base = 0
 		}
-		h, err := checkBatch(a.Batch)
-		if err != nil {
-			a.Err = fmt.Errorf("append to %s: %w", a.Log, err)
+		if a.Err != nil {
 			continue
 		}
 		l := c.logs.getOrCreate(a.Log)
@@ -214,7 +211,7 @@ func (c *committer) gather(appends []*Append) {
 		}
 		p := &c.parts[l.slot-1]
 		p.appends = append(p.appends, a)
-		p.headers = append(p.headers, h)
+		p.headers = append(p.headers, c.headers[i])
 		p.size += int64(len(a.Batch))
 	}
 }
@@ -275,7 +272,6 @@ func (c *committer) writeJournal() {
 	kind := byte(journal.KindBatches)
 	if !c.journaled {
 		kind = journal.KindExtents
-		c.syncParts()
 	}
 	j := c.writes.journal
 	j.Begin(kind)
@@ -360,46 +356,26 @@ var ErrMisplaced = errors.New("record batch is misplaced")
 // At that size, one fsync per log is cheaper than writing every byte twice.
 const defaultDirectBytes = 512 << 10
 
-// commitWorkers is how many segments a direct commit syncs at once. Producers wait for all of them,
-// so on a slow disk each further round adds a sync to their latency.
-const commitWorkers = 16
+// DirectBytesPerLog is how much the logs of a large commit must average for it to be written only once.
+const DirectBytesPerLog = defaultDirectBytes / 4
 
 // preferDirect reports whether the gathered commit is cheaper without the journal.
 // During a checkpoint its syncs would queue behind the checkpoint's, so it must be four times larger.
 func (c *committer) preferDirect() bool {
-	var total int64
-	for i := range c.parts {
-		total += c.parts[i].size
-	}
+	total := c.size()
 	if c.writes.checkpointing {
 		total /= 4
 	}
 	return total >= c.cfg.directBytes/4*int64(max(4, len(c.parts)))
 }
 
-// syncParts makes the written batches durable in their segments. After a failure they count as not
-// written, since no journal record names them, and the log is repaired.
-func (c *committer) syncParts() {
-	errs := make([]error, len(c.parts))
-	var workers errgroup.Group
-	workers.SetLimit(c.cfg.commitWorkers)
+// isDirect reports whether the commit is made durable by syncing its segments.
+func (c *committer) isDirect() bool { return c.cfg.Flush == FlushAlways && !c.journaled }
+
+// size returns the bytes of all parts.
+func (c *committer) size() (total int64) {
 	for i := range c.parts {
-		if p := &c.parts[i]; p.err == nil {
-			workers.Go(func() error {
-				if errs[i] = p.handle.Flush(); errs[i] == nil && p.seg.Fresh {
-					errs[i] = c.dir.SyncDirs(p.log.id, p.log.newDir)
-				}
-				p.flushed = errs[i] == nil
-				return nil
-			})
-		}
+		total += c.parts[i].size
 	}
-	_ = workers.Wait()
-	for i, err := range errs {
-		if p := &c.parts[i]; err != nil {
-			c.metrics.failures.Inc()
-			c.writes.fail(p.log, err)
-			p.err = notWritten(p.log, err)
-		}
-	}
+	return total
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data"
 	"github.com/skeinmq/skein/internal/data/memfs"
@@ -115,6 +116,43 @@ func TestDirectCommitFailsAfterAFailedCheckpointSync(t *testing.T) {
 	r.open()
 	if values, damaged := readAll(t, r.store, logID(0)); len(values) != 101 || len(damaged) > 0 {
 		t.Errorf("%d records, damaged %v", len(values), damaged)
+	}
+}
+
+// A commit that is too large for the journal does not wait for a fill of its log, as under repair. The
+// power fails at each of their steps in turn.
+func TestOversizedCommitDuringAFill(t *testing.T) {
+	const gap, large = 10, 4000 // records
+	for step, finished := 1, false; !finished; step++ {
+		fs := &syncHookFS{}
+		r := newRig(t, func(cfg *data.Config) { fs.FS, cfg.FS, cfg.SegmentBytes = cfg.FS, fs, 1<<20 })
+		log := logID(0)
+		r.store.Commit([]*data.Append{{Log: log, Version: 1, Batch: r.batch("live", 1), Placed: true, Base: gap}})
+		missed := r.batch("missed", gap)
+		recordbatch.SetPosition(missed, 0, 1)
+		oversized := &data.Append{Log: log, Version: 1, Batch: r.batch("large", large), Err: errors.New("not committed")}
+		fs.beforeSync = func(name string, _ int64) {
+			if strings.HasSuffix(name, "/00000000000000000000.log") {
+				fs.beforeSync = nil
+				r.store.Commit([]*data.Append{oversized})
+			}
+		}
+		r.fs.CrashAt(step)
+		fillErr := r.store.Fill(log, [][]byte{missed})
+		if finished = !r.fs.Crashed(); finished {
+			must(t, errors.Join(fillErr, oversized.Err))
+		}
+		fs.beforeSync = nil
+		r.fs.Crash()
+		r.open()
+		values, damaged := readAll(t, r.store, log)
+		isLost := values[gap] == "" || fillErr == nil && values[0] == "" || oversized.Err == nil && values[gap+large] == ""
+		if isLost || len(damaged) > 0 {
+			t.Fatalf("step %d: %d records, damaged %v; fill: %v; commit: %v", step, len(values), damaged, fillErr, oversized.Err)
+		}
+		if rep := r.store.Report(); rep.JournalBytes > large {
+			t.Fatalf("the commit was journaled: %+v", rep)
+		}
 	}
 }
 

@@ -133,23 +133,61 @@ func (c *committer) write(p *part) error {
 	}
 	err := p.handle.FlushBuffer()
 	if err == nil {
-		err = p.handle.WriteV(p.bufs, p.pos)
+		err = c.copyBatches(p)
 	}
 	if err == nil {
-		if c.cfg.Flush == FlushAlways && !c.journaled { // the disk works while the next part is copied
-			p.handle.StartWriteback(p.pos, p.size)
-		}
 		return nil
 	}
 	c.metrics.failures.Inc()
 	truncateErr := p.handle.Truncate(p.pos)
 	if truncateErr != nil || !vfs.IsNoSpace(err) {
-		c.writes.fail(l, errors.Join(err, truncateErr))
+		p.damage = errors.Join(err, truncateErr)
 	}
 	if truncateErr != nil && c.cfg.Flush == FlushInterval {
 		return fmt.Errorf("append to %s: %w: %w", l.id, topology.ErrOutcomeUnknown, err)
 	}
 	return notWritten(l, err)
+}
+
+// copyBatches writes the batches of p to the page cache. A direct commit does that in pieces, so that
+// the disk works on one while the next is copied.
+func (c *committer) copyBatches(p *part) error {
+	if !c.isDirect() {
+		return p.handle.WriteV(p.bufs, p.pos)
+	}
+	pos := p.pos
+	for rest := p.bufs; len(rest) > 0; {
+		n, size := 0, int64(0)
+		for n < len(rest) && size < c.pieceBytes() {
+			size += int64(len(rest[n]))
+			n++
+		}
+		if err := p.handle.WriteV(rest[:n], pos); err != nil {
+			return err
+		}
+		rest = rest[n:]
+		if len(rest) > 0 { // the sync starts the last one
+			p.handle.StartWriteback(pos, size)
+		}
+		pos += size
+	}
+	return nil
+}
+
+// sync makes the written batches of p durable in their segment. After a failure they count as not
+// written, since no journal record names them.
+func (c *committer) sync(p *part) error {
+	err := p.handle.Flush()
+	if err == nil && p.seg.Fresh {
+		err = c.dir.SyncDirs(p.log.id, p.log.newDir)
+	}
+	if err != nil {
+		c.metrics.failures.Inc()
+		p.damage = err
+		return notWritten(p.log, err)
+	}
+	p.flushed = true
+	return nil
 }
 
 func (c *committer) publish(p *part) {

@@ -101,8 +101,8 @@ type Config struct {
 
 	directBytes   int64 // see defaultDirectBytes
 	workers       int   // concurrent segment syncs of a checkpoint; default 4
-	commitWorkers int   // and of a direct commit; default 16
-	slowWorkers   int   // and of a small checkpoint on a slow disk; default 64
+	commitWorkers int   // goroutines of a large commit; default 16
+	slowWorkers   int   // concurrent syncs of a small checkpoint on a slow disk; default 64
 	sortEntries   int   // entries that a compaction sort holds in memory; tests lower it
 }
 

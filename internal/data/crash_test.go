@@ -145,14 +145,23 @@ func (s *sim) newBatch(tag string) []byte {
 
 // commit appends a group commit.
 func (s *sim) commit() {
+	logs := make([]topology.LogID, 1+s.rng.IntN(6))
+	for i := range logs {
+		logs[i] = s.someLog()
+	}
+	s.commitTo(logs)
+}
+
+// commitTo appends a group commit with a batch for each element of logs, and returns the outcomes.
+func (s *sim) commitTo(logs []topology.LogID) []*data.Append {
 	var round []*data.Append
 	var tags []string
 	next := map[topology.LogID]topology.Offset{}
 	var size int64
-	for range 1 + s.rng.IntN(6) {
+	for _, log := range logs {
 		s.serial++
 		tags = append(tags, fmt.Sprint("c", s.serial))
-		a := &data.Append{Log: s.someLog(), Version: s.version, Batch: s.newBatch(tags[len(tags)-1]), Internal: s.rng.IntN(5) == 0}
+		a := &data.Append{Log: log, Version: s.version, Batch: s.newBatch(tags[len(tags)-1]), Internal: s.rng.IntN(5) == 0}
 		if size += int64(len(a.Batch)) + 200; s.commitLimit > 0 && size > s.commitLimit {
 			break
 		}
@@ -188,6 +197,7 @@ func (s *sim) commit() {
 			s.fatalf("%s: %v", a.Log, a.Err)
 		}
 	}
+	return round
 }
 
 // interleavingFS runs group commits in the middle of the simulation's checkpoints.

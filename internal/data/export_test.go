@@ -30,6 +30,9 @@ func IndexFile(base int64, entries [][3]int64) []byte {
 // SerialFlush lets checkpoints flush one segment after the other, in an order that a seed replays.
 func SerialFlush(cfg *Config) { *cfg = cfg.Sequential() }
 
+// ParallelCommits undoes SerialFlush for commits.
+func ParallelCommits(cfg *Config) { cfg.commitWorkers = commitWorkers }
+
 // JournalSpace returns the size of the largest journal record that needs no checkpoint.
 func (s *Store) JournalSpace() int64 { return s.writes.journal.Available() }
 

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
-	"sync"
 	"sync/atomic"
 
 	"github.com/skeinmq/skein/internal/base/wait"
@@ -17,7 +16,7 @@ import (
 type writeState struct {
 	*env
 
-	commitMu   sync.Mutex
+	commitMu   wait.Mutex
 	journal    *journal.Journal
 	dirty      []*log // logs for the next checkpoint
 	failing    []*log // logs that reject appends until repaired

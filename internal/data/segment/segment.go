@@ -6,9 +6,9 @@ package segment
 
 import (
 	"bytes"
-	"sync"
 	"sync/atomic"
 
+	"github.com/skeinmq/skein/internal/base/wait"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/data/index"
 )
@@ -29,7 +29,7 @@ type Segment struct {
 	handle    *Handle
 	drops     int // counts Cache.Drop calls; guarded by Cache.mu, like handle
 
-	flushMu  sync.Mutex
+	flushMu  wait.Mutex
 	flushErr error // see Handle.Flush
 }
 

@@ -14,15 +14,15 @@ const (
 	slowFlushWorkers = 64
 )
 
-// syncPool runs the syncs of a checkpoint. Fills and truncations wait for those, and so does the
-// leader change that needs them.
-type syncPool struct {
+// workerPool runs the parts of a commit, or the syncs of a checkpoint. Fills and truncations wait for
+// the latter, and so does the leader change that needs them.
+type workerPool struct {
 	workers     int // at the start
 	slowWorkers int // after slowFlush, if that is more
 }
 
 // run calls job for each index below n, and waits for all calls.
-func (p syncPool) run(n int, job func(i int)) {
+func (p workerPool) run(n int, job func(i int)) {
 	var next atomic.Int64
 	drained := make(chan struct{})
 	signalDrained := sync.OnceFunc(func() { close(drained) })
