@@ -82,7 +82,8 @@ func (n *logs) makeWriter() (err error) {
 		Learn: func(ctx context.Context, topic uuid.UUID, name string) error {
 			return n.catalogue.Fetch(ctx, topic, name)
 		},
-		Linger:         cmp.Or(n.cfg.Linger, -1), // negative means none
+		Linger:         cmp.Or(n.cfg.Linger, -1),    // negative means none
+		OverlapBytes:   n.cfg.ReplicationWindow / 2, // the slowest replica may trail by the other half
 		Producers:      n.cfg.MaxProducers,
 		MemoryBudget:   n.cfg.MemoryBudget,
 		MemoryReserve:  reserve,

@@ -29,6 +29,8 @@ type testCluster struct {
 	rng   *rand.Rand
 	nodes []*testBroker
 
+	options []func(*CoalescerConfig)
+
 	mu        sync.Mutex
 	gens      []topology.Route // under mu: the latest of each range; Here is not set
 	changed   chan struct{}
@@ -83,8 +85,8 @@ type testBroker struct {
 }
 
 // newTestCluster makes n brokers, each of which leads its range.
-func newTestCluster(t testing.TB, n int, seed uint64) *testCluster {
-	w := &testCluster{t: t, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
+func newTestCluster(t testing.TB, n int, seed uint64, options ...func(*CoalescerConfig)) *testCluster {
+	w := &testCluster{t: t, options: options, rng: rand.New(rand.NewPCG(seed, 1)), changed: make(chan struct{}), logs: map[topology.LogID][]byte{}, ends: map[topology.LogID]topology.Offset{}}
 	for i, r := range token.Ranges(n) {
 		w.gens = append(w.gens, topology.Route{Generation: topology.Generation{Range: r, Version: 1, Leader: topology.Ordinal(token.Ring(n)[i])}})
 	}
@@ -97,7 +99,11 @@ func newTestCluster(t testing.TB, n int, seed uint64) *testCluster {
 // start makes a process of a broker.
 func (w *testCluster) start(self topology.Ordinal) *testBroker {
 	n := &testBroker{w: w, self: self}
-	co, err := newTestCoalescer(CoalescerConfig{Replicator: n, Router: n, Forwarder: n, Self: self, Size: len(w.gens), Logs: n, Linger: -1, MemoryBudget: 8 << 20})
+	cfg := CoalescerConfig{Replicator: n, Router: n, Forwarder: n, Self: self, Size: len(w.gens), Logs: n, Linger: -1, MemoryBudget: 8 << 20}
+	for _, option := range w.options {
+		option(&cfg)
+	}
+	co, err := newTestCoalescer(cfg)
 	if err != nil {
 		w.t.Fatal(err)
 	}

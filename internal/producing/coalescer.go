@@ -52,6 +52,7 @@ type CoalescerConfig struct {
 	Linger         time.Duration // longest wait to fill a group commit under load; default 500µs, negative disables
 	BatchBytes     int           // uncompressed size at which a batch closes; default 64 KiB
 	CommitBytes    int64         // size at which a group commit closes; default 4 MiB
+	OverlapBytes   int64         // of the full group commits that a range has in flight; default 8 MiB
 	MemoryBudget   int64         // bytes for request bodies and pending writes; default 64 MiB
 	MemoryReserve  int64         // added to MemoryBudget, without enlarging the other pools
 	Arriving       *fair.Pool    // bodies that MemoryBudget does not count yet, for the metrics; may be nil
@@ -69,6 +70,7 @@ func (c *CoalescerConfig) setDefaults() {
 	c.Linger = cmp.Or(c.Linger, 500*time.Microsecond)
 	c.BatchBytes = cmp.Or(c.BatchBytes, 64<<10)
 	c.CommitBytes = cmp.Or(c.CommitBytes, 4<<20)
+	c.OverlapBytes = cmp.Or(c.OverlapBytes, 8<<20)
 	c.MemoryBudget = cmp.Or(c.MemoryBudget, 64<<20)
 	c.ProduceTimeout = cmp.Or(c.ProduceTimeout, 4*time.Second)
 	c.Size = cmp.Or(c.Size, 1)

@@ -9,8 +9,8 @@ import (
 	"github.com/skeinmq/skein/internal/producing/dedup"
 )
 
-// When commits are slow, a pipeline overlaps the first attempts of several group commits, so that a
-// write waits only for the disks (P16):
+// When commits are slow or full, a pipeline overlaps the first attempts of several group commits, so
+// that a write waits only for the disks (P16):
 //
 //  1. A group commit starts while others are in flight if all their batches are ordered, and its own
 //     go to the same leader and generation. Local batches are ordered once they have offsets.
@@ -27,8 +27,8 @@ import (
 // Forwarder. Overlapping only group commits without a common log would need none of these rules, but
 // would not help a busy partition.
 const (
-	// maxOverlap is the most group commits that a pipeline has in flight. Their starts are spread
-	// evenly over the duration of a commit.
+	// maxOverlap is the most group commits that a pipeline has in flight. Unless they are full, their
+	// starts are spread evenly over the duration of a commit.
 	maxOverlap = 8
 	// stallAfter is the age of an attempt at which no other starts behind it. Later writes then stay
 	// queued, and can be rejected with a known outcome. Where commits usually take about that long, the
@@ -111,6 +111,9 @@ func (w *overlapWindow) startLocal(f *flight, until time.Time) {
 	}
 	f.collect = func() {
 		defer cancel()
+		if pl.isFull(f.gc) {
+			pl.pace.observeFull(time.Since(f.started))
+		}
 		pl.settleLocal(ctx, f.gen, attempt)
 	}
 	go func() {
@@ -177,7 +180,11 @@ func (w *overlapWindow) next(ctx context.Context, timer *time.Timer) *groupCommi
 		default:
 		}
 		var due <-chan time.Time
-		if ctx.Err() == nil && w.isOpen() && pl.hasQueued() {
+		isOpen := ctx.Err() == nil && w.isOpen()
+		if isOpen && w.admitsFull() && pl.hasFull() {
+			return pl.take()
+		}
+		if isOpen && w.admitsPartial() && pl.hasQueued() {
 			left := time.Until(newest.started.Add(pl.pace.interval()))
 			if left <= 0 {
 				return pl.take()
@@ -198,14 +205,28 @@ func (w *overlapWindow) next(ctx context.Context, timer *time.Timer) *groupCommi
 // isOpen reports whether a group commit may follow those in flight, of which there is at least one.
 func (w *overlapWindow) isOpen() bool {
 	oldest, newest := w.flights[0], w.flights[len(w.flights)-1]
-	if w.paused || !newest.ordered.Load() || !w.pl.pace.isSlow() || time.Since(oldest.started) >= w.pl.pace.stallAge() {
+	if w.paused || !newest.ordered.Load() {
 		return false
 	}
-	bytes := int64(0)
+	return len(w.flights) < maxOverlap && time.Since(oldest.started) < w.pl.pace.stallAge()
+}
+
+// admitsPartial reports whether an open window takes a group commit that could still grow.
+func (w *overlapWindow) admitsPartial() bool {
+	return w.pl.pace.isSlow() && w.bytes() < w.pl.c.cfg.CommitBytes
+}
+
+// admitsFull reports whether an open window takes a full group commit, which waiting would not make
+// cheaper. Only a leader sends several, because it has each forwarding broker's as well.
+func (w *overlapWindow) admitsFull() bool {
+	return w.flights[0].here && w.bytes()/w.pl.c.cfg.CommitBytes < w.pl.pace.fullCommits
+}
+
+func (w *overlapWindow) bytes() (total int64) {
 	for _, f := range w.flights {
-		bytes += f.gc.bytes
+		total += f.gc.bytes
 	}
-	return len(w.flights) < maxOverlap && bytes < w.pl.c.cfg.CommitBytes
+	return total
 }
 
 // finishOldest takes the results of the oldest attempt, which has ended.

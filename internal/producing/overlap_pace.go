@@ -15,6 +15,10 @@ const (
 	fastMemory     = time.Minute
 )
 
+// promptFullCommit is the longest that a full group commit may take for more of them to overlap. On a
+// slow link or disk they would only queue, and on a link ahead of the heartbeats that extend the lease.
+const promptFullCommit = 100 * time.Millisecond
+
 // fastCommits remembers a broker's latest fast commit. It is safe for concurrent use.
 type fastCommits struct {
 	origin time.Time
@@ -33,6 +37,9 @@ type commitPace struct {
 	typical time.Duration // moving average of the attempts that wrote records; 0 before the first
 
 	leaderOverlaps bool // as of the latest such attempt, if that was forwarded
+
+	fullCommits    int64 // how many full group commits may be in flight; from 1 to maxFullCommits
+	maxFullCommits int64
 }
 
 // observe takes the duration of an attempt that wrote records. Rejections and duplicates wait for
@@ -47,6 +54,15 @@ func (p *commitPace) observe(took time.Duration) {
 		p.typical = took
 	}
 	p.typical += (took - p.typical) / 8
+}
+
+// observeFull takes the duration of a full group commit's local attempt.
+func (p *commitPace) observeFull(took time.Duration) {
+	if took <= promptFullCommit {
+		p.fullCommits = min(p.fullCommits+1, p.maxFullCommits)
+	} else {
+		p.fullCommits = max(p.fullCommits/2, 1)
+	}
 }
 
 func (p *commitPace) isSlow() bool {

@@ -14,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus/testutil"
 	"github.com/skeinmq/skein/internal/base/integration"
 	"github.com/skeinmq/skein/internal/base/seeds"
+	"github.com/skeinmq/skein/internal/core/recordbatch"
 	"github.com/skeinmq/skein/internal/core/topology"
 	"github.com/skeinmq/skein/internal/producing/fixture"
 )
@@ -24,8 +25,8 @@ const (
 	slowRoundTrip = 15 * time.Millisecond
 )
 
-func newSlowCluster(t *testing.T, seed uint64) *testCluster {
-	w := newTestCluster(t, 3, seed)
+func newSlowCluster(t *testing.T, seed uint64, options ...func(*CoalescerConfig)) *testCluster {
+	w := newTestCluster(t, 3, seed, options...)
 	w.slowDown(slowSync, slowRoundTrip)
 	return w
 }
@@ -191,6 +192,56 @@ func TestP16ForwardersOverlapWithTheirLeader(t *testing.T) {
 	if leaderFirst > everywhere*11/10 || max(leaderFirst, forwardersFirst) > nowhere {
 		t.Error("brokers that disagree about overlapping slow the writes down")
 	}
+}
+
+// burstOfFullCommits queues a group commit for each value at the leader of range 0. It returns the
+// most that were in flight together.
+func (w *testCluster) burstOfFullCommits(values []string) (most int) {
+	w.appendFault = func(topology.Ordinal) appendFault {
+		most = max(most, len(w.slow.inFlight)+1)
+		return appendFine
+	}
+	var waits []func() error
+	for _, v := range values {
+		waits = append(waits, w.nodes[0].put(w.led(0), v))
+	}
+	for _, wait := range waits {
+		if err := wait(); err != nil {
+			w.t.Error(err)
+		}
+	}
+	return most
+}
+
+func TestP16FullCommitsOverlapUnlessTheyQueue(t *testing.T) {
+	for name, test := range map[string]struct {
+		sync time.Duration
+		want int
+	}{
+		"fast disk": {300 * time.Microsecond, fullCommitsInFlight},
+		"slow disk": {2 * promptFullCommit, 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newTestCluster(t, 3, 1, withFullCommits)
+			defer w.end()
+			w.slowDown(test.sync, 100*time.Microsecond)
+			values := numbered("v", 15)
+			if most := w.burstOfFullCommits(values); most != test.want {
+				t.Errorf("%s: %d group commits were in flight, want %d", name, most, test.want)
+			}
+			if got := w.values(fixture.TopicA.Log(w.led(0))); !slices.Equal(got, values) {
+				t.Errorf("%s: stored %v, want %v", name, got, values)
+			}
+		})
+	}
+}
+
+const fullCommitsInFlight = 4
+
+// withFullCommits makes every write fill a group commit.
+func withFullCommits(cfg *CoalescerConfig) {
+	cfg.CommitBytes = bytesOf([]recordbatch.Record{{Value: []byte("v0")}})
+	cfg.OverlapBytes = fullCommitsInFlight*cfg.CommitBytes + cfg.CommitBytes/2
 }
 
 // The third of six frames or appends fails. The others must neither overtake it nor fail with it.
@@ -375,7 +426,11 @@ func TestP16OverlapUnderFaults(t *testing.T) {
 			return
 		}
 		synctest.Test(t, func(t *testing.T) {
-			w := newSlowCluster(t, seed)
+			var options []func(*CoalescerConfig)
+			if seed%5 == 0 {
+				options = append(options, withFullCommits)
+			}
+			w := newSlowCluster(t, seed, options...)
 			defer w.end()
 			appendFaults := []appendFault{appendUnable, appendTruncated, appendTruncated}
 			forwardFaults := []forwardFault{forwardUnsent, forwardLost, forwardDropped, forwardUnanswered, forwardLate, forwardOvertaken}

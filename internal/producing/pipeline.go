@@ -58,11 +58,13 @@ const (
 	waitRequest                     // any request
 	waitLinger                      // enough requests or bytes
 	waitForeground                  // a write that is not in the background
+	waitFull                        // a full group commit
 )
 
 func newPipeline(c *Coalescer) *pipeline {
 	pl := &pipeline{c: c, acks: map[*core.AppendStream]*ackList{}, done: make(chan struct{}), wake: make(chan struct{}, 1), filling: newGroupCommit(), sequencer: newSequencer()}
-	pl.pace = commitPace{fast: &c.fast, linger: c.cfg.Linger}
+	pl.pace = commitPace{fast: &c.fast, linger: c.cfg.Linger, fullCommits: 1}
+	pl.pace.maxFullCommits = max(c.cfg.OverlapBytes/c.cfg.CommitBytes, 1)
 	pl.reported = map[error]time.Time{}
 	pl.window.pl = pl
 	pl.forwards = newForwardQueue(c.cfg.CommitBytes)
@@ -95,13 +97,15 @@ func (pl *pipeline) open() (*groupCommit, error) {
 	if pl.stopped {
 		return nil, topology.ErrShuttingDown
 	}
-	if gc := pl.filling; gc.bytes >= pl.c.cfg.CommitBytes {
+	if gc := pl.filling; pl.isFull(gc) {
 		pl.full = append(pl.full, gc)
 		pl.filling = newGroupCommit()
 		clear(pl.acks)
 	}
 	return pl.filling, nil
 }
+
+func (pl *pipeline) isFull(gc *groupCommit) bool { return gc.bytes >= pl.c.cfg.CommitBytes }
 
 // openFor is open, but lets a write of another broker pass the backlog of this broker's clients. Its
 // sender cannot see that backlog move, and would time out. Each queued group commit takes CommitBytes
@@ -206,6 +210,8 @@ func (pl *pipeline) ready(gc *groupCommit) bool {
 		return len(pl.full) > 0 || !gc.isBackground()
 	case waitLinger:
 		return len(pl.full) > 0 || gc.requests >= pl.target || gc.bytes >= pl.lingerBytes(gc)
+	case waitFull:
+		return pl.isFull(gc)
 	default:
 		return false
 	}
@@ -235,7 +241,7 @@ func (pl *pipeline) run(ctx context.Context) {
 		if gc == nil {
 			return
 		}
-		if pl.pace.isSlow() {
+		if pl.pace.isSlow() || pl.isFull(gc) {
 			pl.window.run(ctx, gc, timer)
 		} else {
 			pl.commit(gc)
@@ -280,6 +286,18 @@ func (pl *pipeline) hasQueued() bool {
 	}
 	pl.waits = waitNothing
 	return true
+}
+
+// hasFull reports whether a full group commit waits to be written. If not, the request that fills one
+// signals the commit loop.
+func (pl *pipeline) hasFull() bool {
+	pl.mu.Lock()
+	defer pl.mu.Unlock()
+	if len(pl.full) > 0 || pl.isFull(pl.filling) {
+		return true
+	}
+	pl.waits = waitFull
+	return false
 }
 
 // take closes and returns the oldest queued group commit.
