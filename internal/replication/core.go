@@ -36,7 +36,7 @@ func NewCore(config CoreConfig) *Core {
 	cfg, step, gens, backoff := &c.cfg, &c.step, &c.gens, &diskBackoff{}
 	c.gens = generationTable{cfg: cfg, step: step, byID: map[topology.GenerationID]*generation{}, closed: map[token.Token]topology.Version{}}
 	c.layouts = layoutCache{topics: cfg.Topics, known: cfg.Layouts}
-	c.writes = writeQueue{step: step, layouts: &c.layouts}
+	c.writes = writeQueue{step: step, layouts: &c.layouts, maxDirectBytes: int(min(cfg.Window/2, maxGatherBytes))}
 	c.commits = committer{step: step}
 	c.leader = leader{
 		cfg: cfg, step: step, gens: gens, conns: c.conns, layouts: &c.layouts, untruncated: c.untruncated, writes: &c.writes,

@@ -263,6 +263,16 @@ func (f *frame) gather(s *Store) (bytes int) {
 	return bytes
 }
 
+func (f *frame) measure(logs map[*span]bool) (bytes int) {
+	for i := range f.items {
+		if it := &f.items[i]; it.write {
+			logs[it.l] = true
+			bytes += len(f.appends[i].Batch)
+		}
+	}
+	return bytes
+}
+
 // stored acknowledges a frame, unless the generation was sealed meanwhile: the promise is final (O1).
 func (fo *follower) stored(f *frame) {
 	g := f.g

@@ -57,6 +57,16 @@ func (r *groupCommit) gather(s *Store) (bytes int) {
 	return bytes
 }
 
+func (r *groupCommit) measure(logs map[*span]bool) (bytes int) {
+	for i := range r.batches {
+		if b := &r.batches[i]; !b.stored {
+			logs[b.l] = true
+			bytes += b.size
+		}
+	}
+	return bytes
+}
+
 // committer moves a leader's high watermarks, and resolves and recycles its group commits.
 type committer struct {
 	step *step

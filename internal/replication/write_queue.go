@@ -9,14 +9,20 @@ import (
 	"github.com/skeinmq/skein/internal/data"
 )
 
-// gatherBytes is the size at which a Store takes no further item.
-const gatherBytes = 8 << 20
+const (
+	// gatherBytes is the size at which a Store takes no further item. The journal holds such a commit.
+	gatherBytes = 8 << 20
+	// maxGatherBytes replaces it for a commit that bypasses the journal, or half of the window does.
+	maxGatherBytes = 32 << 20
+)
 
 // writeQueue batches local writes. The next Store fills while one runs, so all logs and leaders share
 // a flush (P5). Only one runs at a time, so no batch is written after its predecessor has failed.
 type writeQueue struct {
 	step    *step
 	layouts *layoutCache
+
+	maxDirectBytes int // as gatherBytes, for a direct commit
 
 	waiting    []writeItem
 	inflight   []writeItem // the items of effect
@@ -27,7 +33,8 @@ type writeQueue struct {
 
 // writeItem is a leader's groupCommit or a follower's frame.
 type writeItem interface {
-	gather(s *Store) (bytes int) // adds the writable batches to s
+	gather(s *Store) (bytes int)             // adds the writable batches to s
+	measure(logs map[*span]bool) (bytes int) // adds the logs that gather may write
 	generation() *generation
 }
 
@@ -45,6 +52,11 @@ func (q *writeQueue) start() (emitted bool) {
 	for bytes := 0; taken < len(q.waiting) && bytes < gatherBytes; taken++ {
 		bytes += q.waiting[taken].gather(s)
 	}
+	if taken < len(q.waiting) {
+		for end := q.longestDirect(); taken < end; taken++ {
+			q.waiting[taken].gather(s)
+		}
+	}
 	q.inflight = append(q.inflight, q.waiting[:taken]...)
 	q.waiting = slices.Delete(q.waiting, 0, taken)
 	if len(s.Appends) == 0 {
@@ -55,6 +67,19 @@ func (q *writeQueue) start() (emitted bool) {
 	q.layouts.unsaved = q.layouts.unsaved[:0]
 	q.step.emit(s)
 	return true
+}
+
+// longestDirect returns the most waiting items that form a direct commit, or 0. The disk idles during
+// the two syncs of such a commit, and a larger one also spares more logs the journal.
+func (q *writeQueue) longestDirect() (items int) {
+	logs := map[*span]bool{}
+	for i, bytes := 0, 0; i < len(q.waiting) && bytes < q.maxDirectBytes; i++ {
+		bytes += q.waiting[i].measure(logs)
+		if bytes >= len(logs)*data.DirectBytesPerLog {
+			items = i + 1
+		}
+	}
+	return items
 }
 
 func (q *writeQueue) finish() {
