@@ -28,7 +28,8 @@ func host(name string, memory int64) system {
 			}
 			return name, nil
 		},
-		memoryLimit: func() int64 { return memory },
+		memoryLimit:   func() int64 { return memory },
+		machineMemory: func() int64 { return 16 << 30 },
 	}
 }
 
@@ -45,7 +46,7 @@ func TestDefaults(t *testing.T) {
 	want := Settings{
 		Ordinal: 0, Hosts: []string{"127.0.0.1"}, DrainTimeout: 10 * time.Minute,
 		HeartbeatInterval: 100 * time.Millisecond, FailureTimeout: time.Second, Lease: time.Second, ReturnDelay: 3 * time.Second,
-		ReplicationWindow: 16 << 20, RepairRate: 32 << 20, DrainRate: 1 << 30, ProduceTimeout: 4 * time.Second,
+		ReplicationWindow: 16 << 20, DrainRate: 1 << 30, ProduceTimeout: 4 * time.Second,
 		ClientPort: 9250, ProducerPort: 9251, ConsumerPort: 9252, MetricsPort: 9253, ProducerBinaryPort: 9254, GossipPort: 9255,
 		GossipDataPort: 9256, MaxConnections: 10_000, Loopback: true,
 		ProxyProtocol: ProxyProtocol{Ports: strings.Split(proxyPorts, ",")},
@@ -212,12 +213,10 @@ func TestResolvedSizes(t *testing.T) {
 	}{
 		"budget of a small pod":      {nil, 128 << 20, func(s Settings) bool { return s.MemoryBudget == 32<<20 }},
 		"read budget of a small pod": {nil, 128 << 20, func(s Settings) bool { return s.ReadMemoryBudget == 16<<20 }},
-		"budget of a large pod":      {nil, 8 << 30, func(s Settings) bool { return s.MemoryBudget == 64<<20 }},
 		"budget holds one request":   {nil, 32 << 20, func(s Settings) bool { return s.MemoryBudget == 16<<20 }},
 		"budget given":               {map[string]string{"SKEIN_MEMORY_BUDGET": "1GiB"}, 128 << 20, func(s Settings) bool { return s.MemoryBudget == 1<<30 }},
 		"window of a tiny pod":       {nil, 16 << 20, func(s Settings) bool { return s.ReplicationWindow == 1<<20 }},
 		"window of a small pod":      {nil, 128 << 20, func(s Settings) bool { return s.ReplicationWindow == 4<<20 }},
-		"window of a large pod":      {nil, 8 << 30, func(s Settings) bool { return s.ReplicationWindow == 16<<20 }},
 		"window given":               {map[string]string{"SKEIN_REPLICATION_WINDOW": "3MiB"}, 128 << 20, func(s Settings) bool { return s.ReplicationWindow == 3<<20 }},
 		"partitions of one broker":   {nil, 0, func(s Settings) bool { return s.DefaultPartitions == 12 }},
 		"partitions of four brokers": {map[string]string{"SKEIN_BROKERS": "a,b,c,d", "SKEIN_ORDINAL": "0"}, 0, func(s Settings) bool { return s.DefaultPartitions == 24 }},

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"math"
 	"net"
 	"net/netip"
 	"os"
@@ -60,13 +59,14 @@ func (v *flagValue) Type() string {
 // the default. flags may be nil or lack some of them; env is os.LookupEnv, or what stands for it. An error wraps
 // topology.ErrInvalid and is one line: the setting, the value, where it came from and what is allowed.
 func Load(flags *pflag.FlagSet, env func(name string) (string, bool)) (Settings, error) {
-	return load(flags, env, system{hostname: os.Hostname, memoryLimit: MemoryLimit})
+	return load(flags, env, system{hostname: os.Hostname, memoryLimit: MemoryLimit, machineMemory: machineMemory})
 }
 
 // system is what else the settings depend on.
 type system struct {
-	hostname    func() (string, error)
-	memoryLimit func() int64
+	hostname      func() (string, error)
+	memoryLimit   func() int64 // 0 if there is none
+	machineMemory func() int64 // 0 if unknown
 }
 
 func load(flags *pflag.FlagSet, env func(string) (string, bool), sys system) (Settings, error) {
@@ -248,18 +248,9 @@ func (s *Settings) resolveBind(map[string]value, system) error {
 	return nil
 }
 
-// Bounds of the buffers that are found by themselves, and which part of the memory limit they take: one in so many.
 const (
-	mostBudget      = 64 << 20
-	budgetShare     = 4
-	readBudgetShare = 8
-
 	kafkaRequestBytes = 100 << 20 // Kafka's default socket.request.max.bytes
 	bufferedShare     = 4         // a request, its decoded strings and its response may each have this size
-
-	leastWindow = 1 << 20
-	mostWindow  = 16 << 20
-	windowShare = 32
 )
 
 func (s *Settings) resolveSizes(given map[string]value, sys system) error {
@@ -267,16 +258,15 @@ func (s *Settings) resolveSizes(given map[string]value, sys system) error {
 		return refuse("max-record-bytes", given["max-record-bytes"],
 			"must not exceed max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))
 	}
-	limit := sys.memoryLimit()
-	limit = cmp.Or(max(limit, 0), math.MaxInt64)
-	s.MemoryBudget = cmp.Or(s.MemoryBudget, max(min(mostBudget, limit/budgetShare), int64(s.MaxRequestBytes)))
+	memory := sys.brokerMemory()
+	s.MemoryBudget = cmp.Or(s.MemoryBudget, max(writeBudget.of(memory), int64(s.MaxRequestBytes)))
 	s.KafkaFrameBytes = s.MaxRequestBytes
 	if given["max-request-bytes"].source == "" {
 		s.KafkaFrameBytes = max(s.MaxRequestBytes, kafkaRequestBytes)
 	}
-	s.KafkaBufferedBytes = int(min(int64(s.KafkaFrameBytes), 2*s.MemoryBudget, limit/bufferedShare))
-	s.ReadMemoryBudget = cmp.Or(s.ReadMemoryBudget, min(mostBudget, limit/readBudgetShare))
-	s.ReplicationWindow = cmp.Or(s.ReplicationWindow, max(min(mostWindow, limit/windowShare), leastWindow))
+	s.KafkaBufferedBytes = int(min(int64(s.KafkaFrameBytes), 2*s.MemoryBudget, memory/bufferedShare))
+	s.ReadMemoryBudget = cmp.Or(s.ReadMemoryBudget, readBudget.of(memory))
+	s.ReplicationWindow = cmp.Or(s.ReplicationWindow, max(window.of(memory), leastWindow))
 	if s.MemoryBudget < int64(s.MaxRequestBytes) {
 		return refuse("memory-budget", given["memory-budget"],
 			"must be at least max-request-bytes, which is "+units.FormatSize(int64(s.MaxRequestBytes)))

@@ -1,6 +1,7 @@
 package conf
 
 import (
+	"fmt"
 	"math"
 	"os"
 	"path"
@@ -32,6 +33,14 @@ func runtimeLimit() int64 {
 func ownCgroupLimit() int64 {
 	groups, _ := os.ReadFile("/proc/self/cgroup")
 	return cgroupLimit(string(groups), os.ReadFile)
+}
+
+// machineMemory returns the bytes of physical memory, or 0 on systems other than Linux.
+func machineMemory() int64 {
+	info, _ := os.ReadFile("/proc/meminfo")
+	var kib int64
+	_, _ = fmt.Sscanf(string(info), "MemTotal: %d kB", &kib)
+	return kib << 10
 }
 
 // heapPercent is the part of the memory of a control group that is the process's own. The kernel takes from the rest for it: buffers of

@@ -32,7 +32,7 @@ type Settings struct {
 	ReturnDelay       time.Duration // a natural leader that is back takes over after this long
 	ReplicationWindow int64         // bytes in flight to a follower, above which it is served from disk
 	DrainRate         int64         // repair bytes per second while a broker is decommissioning
-	RepairRate        int64         // bytes a second that a replica fetches to be whole again
+	RepairRate        int64         // bytes a second that a replica fetches for repair; 0 follows the write rate
 
 	// Where it listens. Port 0 takes a free one.
 

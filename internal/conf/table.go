@@ -116,10 +116,12 @@ var table = slices.Concat(
 		duration("lease", "1s", 50*time.Millisecond, 10*time.Minute, "A leader that has not heard from a quorum of replicas for this long stops serving consumer groups until the quorum responds. This is a maximum: while replicas respond promptly, the lease lasts three times `heartbeat-interval`.", func(s *Settings) *time.Duration { return &s.Lease }),
 		duration("return-delay", "3s", 0, time.Hour, "How long a returning broker waits before it resumes leadership of its ranges.",
 			func(s *Settings) *time.Duration { return &s.ReturnDelay }),
-		automatic("0 for 1/32 of the container or process memory limit, up to 16MiB", size("replication-window", "0", 1<<20, 1<<40,
+		automatic("0 for a share of the broker's memory, usually 16MiB and up to 64MiB", size("replication-window", "0", 1<<20, 1<<40,
 			"Maximum bytes in flight to a follower. A follower that lags further catches up from disk independently.",
 			func(s *Settings) *int64 { return &s.ReplicationWindow })),
-		size("repair-rate", "32MiB", 1<<10, 1<<40, "Bytes per second that a broker fetches to repair its replicas after downtime or disk loss.", func(s *Settings) *int64 { return &s.RepairRate }),
+		automatic("0 for half of the broker's recent write rate, and at least 32MiB", size("repair-rate", "0", 1<<10, 1<<40,
+			"Bytes per second that a broker fetches to repair its replicas after downtime or disk loss.",
+			func(s *Settings) *int64 { return &s.RepairRate })),
 		size("drain-rate", "1GiB", 1<<10, 1<<40, "Bytes per second that a broker fetches while another broker is decommissioning. "+
 			"The higher of this and `repair-rate` applies.", func(s *Settings) *int64 { return &s.DrainRate }),
 	),
@@ -187,7 +189,7 @@ var table = slices.Concat(
 	section(producing, everyone,
 		size("max-request-bytes", "16MiB", 1<<10, 512<<20, "Maximum request body size after decompression. For Kafka clients it limits the request as sent, and only if it is set; otherwise their limit is 100MiB.",
 			func(s *Settings) *int { return &s.MaxRequestBytes }),
-		automatic("0 for 1/4 of the container or process memory limit, up to 64MiB", size("memory-budget", "0", 1<<20, 1<<40,
+		automatic("0 for a share of the broker's memory, usually 64MiB and up to 512MiB", size("memory-budget", "0", 1<<20, 1<<40,
 			"Memory for the bodies of produce requests; their parsed records may use three times as much again (32MiB at least). "+
 				"Bodies that are still arriving may use as much again (16MiB at least). Further requests wait, and then get 429. "+
 				"At least `max-request-bytes`.",
@@ -212,7 +214,7 @@ var table = slices.Concat(
 			func(s *Settings) *time.Duration { return &s.MaxPollWait }),
 		automatic("0 for 2MiB, or up to 8MiB for a Go client", size("max-poll-bytes", "0", 1<<10, 512<<20, "Maximum poll response size. A larger record batch is returned on its own. A response may also end once 64MiB were decompressed for it.",
 			func(s *Settings) *int { return &s.MaxPollBytes })),
-		automatic("0 for 1/8 of the container or process memory limit, up to 64MiB", size("read-memory-budget", "0", 1<<20, 1<<40,
+		automatic("0 for a share of the broker's memory, usually 64MiB and up to 512MiB", size("read-memory-budget", "0", 1<<20, 1<<40,
 			"Memory for responses to polls, reads and streams; responses proxied from other brokers get half as much again, "+
 				"and events that wait for streams a quarter. "+
 				"As it fills, responses shrink. Then requests queue for up to 5s and are rejected with 429.",

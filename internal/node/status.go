@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -122,7 +123,7 @@ func (n *services) makeAdmin() (*admin.Admin, error) {
 			Dir: n.cfg.DataDir, Flush: flushPolicy(&n.cfg).String(),
 			Settings:  func() map[string]string { return n.settingsInEffect().Shared() },
 			Kafka:     func() topology.KafkaAddresses { return n.kafkaAddrs },
-			DrainRate: max(n.cfg.DrainRate, n.cfg.RepairRate), DrainTimeout: n.cfg.DrainTimeout,
+			DrainRate: max(n.cfg.DrainRate, cmp.Or(n.cfg.RepairRate, replication.BaseRepairRate)), DrainTimeout: n.cfg.DrainTimeout,
 		},
 		ExpiredBytes: func(t *topology.Topic, p topology.Partition) int64 { return n.reclaimer.ExpiredBytes(t, p) },
 		CheckCompactable: func(ctx context.Context, c core.Caller, topic string) error {

@@ -100,7 +100,7 @@ type Config struct {
 	Lease          time.Duration // default 1s
 	Heartbeat      time.Duration // default 100ms
 	FailureTimeout time.Duration // default 1s
-	RepairRate     int64         // bytes a second that repair fetches (P6); default 32 MiB
+	RepairRate     int64         // bytes a second that repair fetches (P6); by default it follows the write rate
 	FlushOnSeal    bool          // the store acknowledges from the page cache (P5)
 
 	// DrainRate returns the repair rate, in bytes per second, while a decommissioning broker waits
@@ -123,7 +123,6 @@ func (cfg *Config) setDefaults() {
 	if cfg.Now == nil {
 		cfg.Now = BootClock()
 	}
-	cfg.RepairRate = cmp.Or(max(cfg.RepairRate, 0), 32<<20)
 	if cfg.DrainRate == nil {
 		cfg.DrainRate = func() int64 { return 0 }
 	}

@@ -40,6 +40,7 @@ type repairer struct {
 	// These concern user logs.
 	copies   logCopies
 	pacer    pacer
+	writes   writeRate
 	override atomic.Int64 // the rate set at run time, or 0
 	speed    atomic.Int64 // bytes per second, recently
 	noSource atomic.Bool  // the latest pass received nothing

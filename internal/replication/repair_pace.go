@@ -1,8 +1,12 @@
 package replication
 
 import (
+	"math"
 	"sync"
+	"sync/atomic"
 	"time"
+
+	"github.com/skeinmq/skein/internal/data"
 )
 
 const (
@@ -66,7 +70,48 @@ func (r *repairer) rate() int64 {
 	if override := r.override.Load(); override > 0 {
 		return override
 	}
-	return max(r.cfg.RepairRate, r.cfg.DrainRate())
+	return max(r.configuredRate(), r.cfg.DrainRate())
+}
+
+// BaseRepairRate is the default rate of repair on a broker with few writes, in bytes per second.
+const BaseRepairRate = 32 << 20
+
+// configuredRate returns RepairRate, or by default half of the recent write rate. What a broker has
+// missed then takes twice as long to repair as its absence lasted, at any load. The disk has sustained
+// that write rate, so repair leaves producers at least half of what it can do.
+func (r *repairer) configuredRate() int64 {
+	if r.cfg.RepairRate > 0 {
+		return r.cfg.RepairRate
+	}
+	return max(BaseRepairRate, r.writes.peak.Load()/2)
+}
+
+// peakMemory is the time constant with which a peak of the write rate fades. Repair thus keeps its pace
+// when the burst that a broker missed has ended.
+const peakMemory = 5 * time.Minute
+
+// writeRate measures the bytes that a broker stores as a leader or follower.
+type writeRate struct {
+	bytes atomic.Int64 // since the last sample
+	peak  atomic.Int64 // bytes per second
+}
+
+// add counts the batches that were stored.
+func (w *writeRate) add(batches []*data.Append) {
+	var bytes int64
+	for _, a := range batches {
+		if a.Err == nil {
+			bytes += int64(len(a.Batch))
+		}
+	}
+	w.bytes.Add(bytes)
+}
+
+// sample ends an interval of the given length. Calls must not overlap.
+func (w *writeRate) sample(elapsed time.Duration) {
+	latest := float64(w.bytes.Swap(0)) / elapsed.Seconds()
+	faded := float64(w.peak.Load()) * math.Exp(-elapsed.Seconds()/peakMemory.Seconds())
+	w.peak.Store(int64(max(latest, faded)))
 }
 
 // SetRepairRate replaces RepairRate and DrainRate, also for a running copy. 0 restores them.
@@ -79,7 +124,7 @@ func (r *Runner) SetRepairRate(bytesPerSecond int64) {
 func (r *repairer) maxBacklog() int64 {
 	rate := r.override.Load()
 	if rate == 0 {
-		rate = r.cfg.RepairRate
+		rate = r.configuredRate()
 	}
 	return max(rate, readBytes)
 }

@@ -116,6 +116,34 @@ func TestP6RateAndProgress(t *testing.T) {
 	})
 }
 
+func TestP6DefaultRateFollowsTheWrites(t *testing.T) {
+	r := &repairer{cfg: &Config{DrainRate: func() int64 { return 0 }}}
+	write := func(bytesPerSecond int64, seconds int) {
+		for range seconds {
+			r.writes.bytes.Add(bytesPerSecond)
+			r.writes.sample(time.Second)
+		}
+	}
+	want := func(when string, lowest, highest int64) {
+		t.Helper()
+		if rate := r.rate(); rate < lowest || rate > highest {
+			t.Errorf("%s: the rate is %d, want %d to %d", when, rate, lowest, highest)
+		}
+	}
+	write(mib, 10)
+	want("with few writes", BaseRepairRate, BaseRepairRate)
+	write(500*mib, 1)
+	want("under load", 250*mib, 250*mib)
+	write(0, 60)
+	want("a minute after the load", 200*mib, 250*mib)
+	write(0, 900)
+	want("long after the load", BaseRepairRate, BaseRepairRate)
+
+	r.cfg.RepairRate = mib
+	write(500*mib, 1)
+	want("with a setting", mib, mib)
+}
+
 func TestP6CopyLeavesSpaceForProducers(t *testing.T) {
 	for name, tc := range map[string]struct {
 		available int64

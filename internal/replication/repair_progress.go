@@ -86,7 +86,7 @@ func (r *repairer) status() topology.RepairStatus {
 	return s
 }
 
-// trackSpeed updates the missing records and the speed of a running copy every second.
+// trackSpeed updates the write rate every second, and the missing records and speed of a running copy.
 func (r *repairer) trackSpeed(ctx context.Context) {
 	type sample struct {
 		at    time.Time
@@ -95,6 +95,8 @@ func (r *repairer) trackSpeed(ctx context.Context) {
 	}
 	samples := []sample{{at: time.Now()}}
 	for wait.Sleep(ctx, time.Second) {
+		previous := samples[len(samples)-1]
+		r.writes.sample(time.Since(previous.at))
 		latest := sample{time.Now(), r.pacer.paid(), r.rate()}
 		if r.lastScan().missing == 0 {
 			samples = append(samples[:0], latest)
@@ -102,7 +104,8 @@ func (r *repairer) trackSpeed(ctx context.Context) {
 			r.copied.Store(0)
 			continue
 		}
-		if previous := samples[len(samples)-1]; previous.limit != latest.limit {
+		// The default limit drifts with the write rate, which does not outdate the samples.
+		if change := latest.limit - previous.limit; max(change, -change) > previous.limit/8 {
 			samples = append(samples[:0], previous)
 		}
 		oldest := samples[0]

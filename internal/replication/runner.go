@@ -320,6 +320,7 @@ func (r *Runner) store(e *Store) {
 		}
 	} else {
 		r.cfg.Store.Commit(e.Appends)
+		r.repair.writes.add(e.Appends)
 	}
 	for _, a := range e.Followed {
 		if errors.Is(a.Err, data.ErrMisplaced) { // the batch belongs in a gap of the open span
