@@ -124,7 +124,7 @@ paths:
         (`ce-id` becomes `ce_id`) and its `content-type`. CloudEvents may also be sent in structured or batch
         mode. The `partitionkey` of a CloudEvent is the default key.
 
-        A request whose records need more than 2.625 times memory-budget (168 MiB by default, about a million
+        A request whose records need more than 2.625 times memory-budget (usually 168 MiB, about a million
         small records) gets 413. A request that cannot reserve its memory within 2 seconds gets 429.
 
         200 means that a quorum of replicas has written the records and, with flush=always, synced them to
