@@ -12,7 +12,9 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"syscall"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/sasl/plain"
@@ -92,7 +94,17 @@ func startCluster(binary, dir string, p *plan) (*cluster, error) {
 	c.names["url"] = addresses.URL
 	c.names["sqs_url"] = addresses.URL + "/000000000000"
 	c.names["metrics_url"] = addresses.MetricsURL
+	c.names["thousand"] = randomRecords(1000)
 	return c, nil
+}
+
+// randomRecords returns JSON values of about 200 bytes.
+func randomRecords(count int) string {
+	var records strings.Builder
+	for i := range count {
+		fmt.Fprintf(&records, `{"n":%d,"id":%q,"text":%q} `, i, rand.Text(), strings.Repeat(rand.Text(), 6))
+	}
+	return records.String()
 }
 
 func (c *cluster) stop() {
@@ -132,6 +144,7 @@ func (c *cluster) populate(ctx context.Context, size int) error {
 	if err := c.writeApplyFiles(size); err != nil {
 		return err
 	}
+	c.names["recent"] = time.Now().UTC().Format(time.RFC3339Nano)
 	return c.newScript(0).run(ctx, c.plan.Finish...)
 }
 

@@ -18,6 +18,7 @@ import (
 func discover(ctx context.Context, c *cluster) (all []row, _ error) {
 	sources := map[string]func(context.Context, *cluster) ([]row, error){
 		"routes": routes, "commands": commands, "console pages": pages, "Kafka requests": kafkaRequests, "SQS operations": sqsOperations,
+		"library calls": libraryCalls,
 	}
 	for kind, source := range sources {
 		rows, err := source(ctx, c)

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"bufio"
 	"bytes"
 	"context"
 	"encoding/json"
@@ -24,24 +25,40 @@ var httpMethods = []string{http.MethodGet, http.MethodHead, http.MethodPost, htt
 func (c *cluster) execute(ctx context.Context, step string) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
+	step, expected, _ := strings.Cut(step, " => ")
+	response, err := c.dispatch(ctx, step, expected)
+	if err == nil && !bytes.Contains(response, []byte(expected)) {
+		err = fmt.Errorf("the response lacks %q", expected)
+	}
+	return response, err
+}
+
+// dispatch reads an event stream up to the expected text, and any other response to its end.
+func (c *cluster) dispatch(ctx context.Context, step, expected string) ([]byte, error) {
 	kind, rest, _ := strings.Cut(step, " ")
 	target, body, _ := strings.Cut(rest, " ")
 	switch {
 	case kind == "broker":
 		return c.command(ctx, rest)
+	case kind == "go":
+		return c.callGo(ctx, rest)
+	case kind == "node":
+		return c.callScript(ctx, "node", "call.js", rest)
+	case kind == "python":
+		return c.callScript(ctx, "python3", "call.py", rest)
 	case kind == "kafka":
 		return c.kafkaRequest(ctx, target, body)
 	case kind == "sqs":
 		header := http.Header{"Content-Type": {"application/x-amz-json-1.0"}, "X-Amz-Target": {"AmazonSQS." + target}}
-		return c.request(ctx, http.MethodPost, "/", header, body)
+		return c.request(ctx, http.MethodPost, "/", header, body, expected)
 	case slices.Contains(httpMethods, kind):
 		header := http.Header{"Content-Type": {"application/json"}, "Authorization": {c.authorization}}
-		return c.request(ctx, kind, target, header, body)
+		return c.request(ctx, kind, target, header, body, expected)
 	}
 	return nil, fmt.Errorf("unknown kind of step %q", kind)
 }
 
-func (c *cluster) request(ctx context.Context, method, target string, header http.Header, body string) ([]byte, error) {
+func (c *cluster) request(ctx context.Context, method, target string, header http.Header, body, expected string) ([]byte, error) {
 	if strings.HasPrefix(target, "/") {
 		target = c.url + target
 	}
@@ -56,13 +73,22 @@ func (c *cluster) request(ctx context.Context, method, target string, header htt
 	}
 	defer response.Body.Close()
 	if strings.HasPrefix(response.Header.Get("Content-Type"), "text/event-stream") {
-		return nil, nil // it has no end, so the row is the cost of opening it
+		return readUntil(response.Body, expected)
 	}
 	content, err := io.ReadAll(response.Body)
 	if err == nil && response.StatusCode >= http.StatusBadRequest {
 		err = fmt.Errorf("%s: %s", response.Status, content)
 	}
 	return content, err
+}
+
+// readUntil returns the first line that contains text. Without a text, it reads nothing.
+func readUntil(stream io.Reader, text string) (line []byte, err error) {
+	lines := bufio.NewReader(stream)
+	for err == nil && !bytes.Contains(line, []byte(text)) {
+		line, err = lines.ReadBytes('\n')
+	}
+	return line, err
 }
 
 // command runs the broker's binary. The text after " < " is its input.
@@ -72,6 +98,10 @@ func (c *cluster) command(ctx context.Context, line string) ([]byte, error) {
 	cmd.Dir = c.dir
 	cmd.Env = []string{"HOME=" + c.dir, "PATH=/usr/bin:/bin", "SKEIN_BROKER=" + c.url, "SKEIN_TOKEN=" + c.token}
 	cmd.Stdin = strings.NewReader(input)
+	return outputOf(cmd)
+}
+
+func outputOf(cmd *exec.Cmd) ([]byte, error) {
 	var stderr bytes.Buffer
 	cmd.Stderr = &stderr
 	output, err := cmd.Output()

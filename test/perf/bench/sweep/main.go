@@ -1,9 +1,9 @@
-// Command sweep measures what every route, command and console page costs a broker, in a small
-// cluster and in one with ten times the objects:
+// Command sweep measures what every route, command, console page and library call costs a broker,
+// in a small cluster and in one with ten times the objects:
 //
 //	go -C test/perf/bench run ./sweep
 //
-// It needs Linux. README.md describes the method.
+// It needs Linux, npm and pip. README.md describes the method.
 package main
 
 import (
@@ -85,6 +85,9 @@ func run() error {
 	rows = slices.DeleteFunc(plan.apply(rows), func(r row) bool { return !filter.MatchString(r.name) })
 	if len(rows) == 0 {
 		return errors.New("no row matches -only")
+	}
+	if err := installLibraries(ctx, dir, rows); err != nil {
+		return err
 	}
 
 	log.Printf("measuring %d rows", len(rows))

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -35,13 +36,15 @@ func newBench(clusters [2]*cluster, rowTime time.Duration) (*bench, error) {
 type sample struct {
 	usage
 	elapsed time.Duration
-	peak    int64 // RSS in bytes
+	peak    int64         // RSS in bytes
+	library time.Duration // the CPU time of a library call
 }
 
 // A result has a row's cost in the small and the large cluster, or the reason why it has none.
 type result struct {
 	row
 	costs   [2]sample
+	first   time.Duration // the large broker's CPU time in the first run, which finds the caches cold
 	failure error
 }
 
@@ -59,6 +62,7 @@ func (b *bench) measureAll(ctx context.Context, rows []row) (results []result) {
 		isSuspect := r.failure == nil && r.exceedsLimit() && r.costs[1].cpu < costlyRow
 		if isSuspect || errors.Is(r.failure, errBelowIdle) {
 			results[i] = b.measure(ctx, r.row, recheckRuns)
+			results[i].first = r.first
 		}
 	}
 	return results
@@ -92,17 +96,21 @@ func (b *bench) measure(ctx context.Context, r row, minRuns int) result {
 // summarize takes the lower quartiles of the samples and their highest peak, and subtracts the idle CPU time.
 func (b *bench) summarize(r row, samples [2][]sample) result {
 	measured := result{row: r}
+	first := samples[1][0]
+	measured.first = max(0, first.cpu-b.idle[1].during(first.elapsed))
 	for i := range samples {
 		cost := &measured.costs[i]
-		var cpu, elapsed []time.Duration
+		var cpu, elapsed, library []time.Duration
 		var written []int64
 		for _, s := range samples[i] {
 			cpu = append(cpu, s.cpu)
 			elapsed = append(elapsed, s.elapsed)
+			library = append(library, s.library)
 			written = append(written, s.written)
 			cost.peak = max(cost.peak, s.peak)
 		}
 		cost.cpu = lowerQuartile(cpu) - b.idle[i].during(lowerQuartile(elapsed))
+		cost.library = lowerQuartile(library)
 		cost.written = lowerQuartile(written)
 		if cost.cpu <= 0 {
 			measured.failure = errBelowIdle
@@ -133,6 +141,10 @@ func (c *cluster) runOnce(ctx context.Context, r row) (sample, error) {
 		time.Sleep(settleTime)
 	}
 	measured, err := c.observe(func() error { return s.run(ctx, r.Run) })
+	if err == nil && r.library() != "" {
+		printed := s.responses[len(s.responses)-1]
+		measured.library, err = time.ParseDuration(strings.TrimSpace(string(printed)))
+	}
 	if err != nil {
 		return sample{}, err
 	}
@@ -150,5 +162,5 @@ func (c *cluster) observe(fn func() error) (sample, error) {
 	elapsed := time.Since(start)
 	peak, peakErr := c.peakMemory()
 	used := usage{after.cpu - before.cpu, after.written - before.written}
-	return sample{used, elapsed, peak}, errors.Join(err, resetErr, beforeErr, afterErr, peakErr)
+	return sample{usage: used, elapsed: elapsed, peak: peak}, errors.Join(err, resetErr, beforeErr, afterErr, peakErr)
 }

@@ -26,6 +26,7 @@ type plan struct {
 	Finish      []string
 	Temporary   map[string]struct{ Create, Remove []string }
 	Recipes     map[string]recipe
+	Calls       map[string]recipe
 	NotMeasured map[string][]string `yaml:"notMeasured"`
 }
 

@@ -5,9 +5,13 @@
 #   broker ARGS [< INPUT]    a command
 #   kafka NAME JSON          a request, with the field names of franz-go's kmsg
 #   sqs OPERATION JSON
+#   go|node|python CALL      a call of a library, as libraries.go describes
+#
+# After " => " follows a text that the response must contain. An event stream is read up to it.
 #
 # $name is one of the names below, a temporary object, or a field of the latest response that has it.
 # ${name...} lists all values of that field, and $n numbers the repetition.
+# $thousand is that many records, and $recent the time between "population" and "finish".
 
 # The objects that rows ask about, by the name of a path parameter or a command's argument.
 names:
@@ -48,6 +52,10 @@ setup:
   - POST /v1/topics {"name":"tasks","partitions":3}
   - POST /v1/topics {"name":"inbox","partitions":3}
   - PUT /v1/queues/workers {"topics":["tasks"]}
+  - POST /v1/topics {"name":"history","partitions":3}
+  - POST /v1/topics {"name":"chores","partitions":3}
+  - PUT /v1/queues/veterans {"topics":["chores"]}
+  - PUT /v1/queues/laggards {"topics":["chores"],"from":"earliest"}
   - POST /v1/tokens {"user":"operator"}
 
 # Each entry runs as often as the cluster's size, divided by "every".
@@ -86,6 +94,12 @@ population:
       - POST /v1/topic/tasks/messages?split=json&partition=0 $ten $ten $ten $ten $ten
       - POST /v1/queues/workers/receive?topic=tasks&maxRecords=50&wait=10s
       - POST /v1/queues/workers/ack {"receipts":[${receipt...}]}
+  - inOrder: true # a long history, for the rows whose names end with "history"
+    steps:
+      - POST /v1/topic/history/messages?split=json&partition=0&key=user-$n $thousand
+      - POST /v1/topic/chores/messages?split=json&partition=0 $thousand
+      - POST /v1/queues/veterans/receive?topic=chores&maxRecords=1000&wait=10s => "n":999,
+      - POST /v1/queues/veterans/ack {"receipts":[${receipt...}]}
 
 # The same backlog and dead letters in both clusters, so that the responses are alike.
 finish:
@@ -97,6 +111,11 @@ finish:
   - POST /v1/topic/tasks/messages?split=json&partition=0 $ten $ten
   - POST /v1/queues/workers/receive?topic=tasks&maxRecords=10&wait=10s
   - POST /v1/queues/workers/nack {"receipts":[${receipt...}],"dead":true,"reason":"failed"}
+  - POST /v1/topic/history/messages?split=json&partition=0 $thousand
+  - POST /v1/topic/history/messages?partition=0&key=ann "needle"
+  - &addChore POST /v1/topic/chores/messages?partition=0 "needle"
+  - &takeChore POST /v1/queues/veterans/receive?topic=chores&wait=10s => needle
+  - &ackChore POST /v1/queues/veterans/ack {"receipts":["$receipt"]}
   - POST /v1/backups
 
 # A row that names one of these gets it for one run. A request that can change its object gets a spare.
@@ -229,6 +248,8 @@ recipes:
     run: PUT /v1/topics/$new_topic
   PATCH /v1/topics/{topic}:
     run: PATCH /v1/topics/$spare_topic {"config":{"retention":"30d"}}
+  GET /v1/topics, with sizes:
+    run: GET /v1/topics?usage=true => "usage"
   GET /v1/groups/{group}, of Kafka:
     run: GET /v1/groups/$kafka_group
   GET /v1/groups/{group}, of a queue:
@@ -346,6 +367,87 @@ recipes:
       - DELETE /registry/subjects/:.spare:s?permanent=true
     run: DELETE /registry/contexts/.spare
 
+  # The first request of a stream, a search, a consumer or a worker, behind the long history
+  GET /v1/topic/{topic}/stream, from the end of a history:
+    run: GET /v1/topic/history/stream => position
+  GET /v1/topic/{topic}/stream, from a time in a history:
+    run: GET /v1/topic/history/stream?from=$recent => needle
+  GET /v1/topic/{topic}/stream, from a record's time in a history:
+    run: GET /v1/topic/history/stream?time=$recent&clock=record => needle
+  GET /v1/topic/{topic}/stream, of a key from a time in a history:
+    run: GET /v1/topic/history/stream?key=ann&from=$recent => needle
+  GET /v1/topic/{topic}/stream, of a key in a whole history:
+    run: GET /v1/topic/history/stream?key=ann&from=1d => needle
+  GET /v1/topic/{topic}/stream, of a new group before a history:
+    run: GET /v1/topic/history/stream?group=$new_member&consumerId=$new_member&maxUnacked=1 => "offset"
+  GET /v1/topic/{topic}/partitions/{partition}/records, from a time in a history:
+    run: GET /v1/topic/history/partitions/0/records?time=$recent&maxRecords=1
+  POST /v1/consumer/register, at the end of a history:
+    run: POST /v1/consumer/register?consumerId=$new_member&group=$new_member&topic=history&from=latest
+  POST /v1/consumer/poll, the first before a history:
+    before: ["POST /v1/consumer/register?consumerId=$new_member&group=$new_member&topic=history&from=earliest"]
+    run: POST /v1/consumer/poll?consumerId=$new_member&format=json&maxRecords=10&wait=10s => "offset"
+  POST /v1/groups/{group}/seek, to a time in a history:
+    before: ['POST /v1/groups/$spare_group/seek {"topic":"history","to":"latest"}']
+    run: &seekToRecent POST /v1/groups/$spare_group/seek {"topic":"history","to":"time","time":"$recent"}
+  POST /v1/groups/{group}/seek, of a queue to a time in a history:
+    before: [*addChore, *takeChore, *ackChore, "GET /v1/topic/chores/partitions/0/records?last=1"]
+    run: POST /v1/groups/veterans/seek {"topic":"chores","to":"time","time":"$timestamp","force":true}
+    after: [*takeChore, *ackChore]
+  POST /v1/groups/{group}/seek, of a queue past a history:
+    before: [&createBehind 'PUT /v1/queues/$new_queue {"topics":["chores"],"from":"earliest"}']
+    run: POST /v1/groups/$new_queue/seek {"topic":"chores","to":"latest"}
+  POST /v1/groups/{group}/seek, of a queue back over a history:
+    before: ['PUT /v1/queues/$new_queue {"topics":["chores"],"from":"latest"}']
+    run: POST /v1/groups/$new_queue/seek {"topic":"chores","to":"earliest"}
+  POST /v1/queues/{queue}/receive, after a history:
+    before: [*addChore]
+    run: *takeChore
+    after: [*ackChore]
+  POST /v1/queues/{queue}/receive, the first before a history:
+    before: [*createBehind]
+    run: POST /v1/queues/$new_queue/receive?topic=chores&wait=10s => receipt
+  GET /v1/queues/{queue}/jobs/{id}, waiting for a finished job after a history:
+    before: &finishChore [*addChore, *takeChore, *ackChore, "GET /v1/queues/veterans/jobs?state=recent&limit=1"]
+    run: GET /v1/queues/veterans/jobs/$id?wait=10s => acked
+  GET /v1/queues/{queue}/jobs/{id}, waiting in vain behind a history:
+    before: *finishChore
+    run: GET /v1/queues/laggards/jobs/$id?wait=100ms
+  POST /v1/queues/{queue}/purge, a dry run after a history:
+    run: &countChores POST /v1/queues/veterans/purge?dryRun=true
+  POST /v1/queues/{queue}/purge, of a snapshot after a history:
+    before: [*addChore, *countChores]
+    run: POST /v1/queues/veterans/purge?snapshot=$snapshot => "purged":1,
+  POST /v1/queues/{queue}/purge, of a snapshot of a whole history:
+    before: [*createBehind, "POST /v1/queues/$new_queue/purge?dryRun=true"]
+    run: POST /v1/queues/$new_queue/purge?snapshot=$snapshot
+    scope: all
+  kafka ListOffsets, of the highest timestamp in a history:
+    run: kafka ListOffsets {"Topics":[{"Topic":"history","Partitions":[{"CurrentLeaderEpoch":-1,"Timestamp":-3}]}]}
+  page /ui/topic, the newest of a history:
+    run: GET /ui/topic?topic=history
+  page /ui/topic, a search from a time in a history:
+    run: GET /ui/topic?topic=history&from=time&time=$recent&q=eedl => needle
+  page /ui/topic, a search for a key in a whole history:
+    run: GET /ui/topic?topic=history&key=ann => needle
+  page /ui/topic, a search for a text in a whole history:
+    run: GET /ui/topic?topic=history&q=eedl => needle
+    scope: all
+  page /ui/queue/jobs, a search after a history:
+    run: GET /ui/queue/jobs?queue=veterans&q=eedl
+  broker consume, a search from a time in a history:
+    run: broker consume history --from $recent --contains needle => needle
+    scope: one
+  broker consume, a search for a key in a whole history:
+    run: broker consume history --key ann => needle
+    scope: one
+  broker consume, a search for a text in a whole history:
+    run: broker consume history --contains needle => needle
+  broker queues work, after a history:
+    before: [*addChore]
+    run: broker queues work veterans --topic chores --num 1 -- true
+    scope: one
+
   # Commands
   broker acls add:
     run: broker acls add $user --topic inbox --operation read
@@ -382,6 +484,10 @@ recipes:
   broker jobs get, without its queue:
     before: *findJob
     run: broker jobs get $id
+  broker jobs wait:
+    before: *finishChore
+    run: broker jobs wait veterans $id
+    scope: one
   broker jobs cancel:
     before: *findSpareJob
   broker jobs retry:
@@ -610,8 +716,27 @@ recipes:
       - *move
     run: sqs CancelMessageMoveTask {"TaskHandle":"$TaskHandle"}
 
+# Each of these is a row for each library.
+calls:
+  wait, after a history:
+    before: *finishChore
+    run: wait veterans $id
+  stream, from a time in a history:
+    run: stream history $recent
+  batches, from a time in a history:
+    before: [*seekToRecent]
+    run: batches $spare_group history
+  work, after a history:
+    before: [*addChore]
+    run: work veterans chores
+  output, after a history:
+    before: [*addChore]
+    run: output veterans chores history
+
 # The rows that are left out, by reason.
 notMeasured:
+  the library has no such call:
+    - go output, after a history
   it is not administrative:
     - kafka SASLHandshake
     - kafka SASLAuthenticate

@@ -30,8 +30,11 @@ func (c *cluster) usage() (usage, error) {
 
 // cpuTime reads the broker's CPU clock, which counts nanoseconds instead of 10 ms ticks.
 func (c *cluster) cpuTime() (time.Duration, error) {
+	return readClock(int32(^c.process.Process.Pid<<3 | 2)) // as clock_getcpuclockid(3) computes it
+}
+
+func readClock(clock int32) (time.Duration, error) {
 	var t unix.Timespec
-	clock := int32(^c.process.Process.Pid<<3 | 2) // as clock_getcpuclockid(3) computes it
 	err := unix.ClockGettime(clock, &t)
 	return time.Duration(t.Nano()), os.NewSyscallError("read a CPU clock", err)
 }

@@ -28,11 +28,16 @@ func report(out io.Writer, results []result) error {
 
 	table := tabwriter.NewWriter(out, 0, 0, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintf(table, "Measured: %d rows, of which %d exceed their limit. Not measured: %d.\n\n", len(measured), over, len(others))
-	fmt.Fprintln(table, "Growth\tLimit\tCPU ms\tlarge\tBytes\tlarge\tPeak MiB\tlarge\t  Row")
+	fmt.Fprintln(table, "Growth\tLimit\tCPU ms\tlarge\tfirst\tLibrary ms\tBytes\tlarge\tPeak MiB\tlarge\t  Row")
 	for _, r := range measured {
 		small, large := r.costs[0], r.costs[1]
-		fmt.Fprintf(table, "%.2f\t%g\t%.2f\t%.2f\t%d\t%d\t%d\t%d\t  %s\n", r.growth(), r.Scope.limit(),
-			small.cpu.Seconds()*1000, large.cpu.Seconds()*1000, small.written, large.written, small.peak>>20, large.peak>>20, r.name)
+		library := ""
+		if r.library() != "" {
+			library = fmt.Sprintf("%.2f", large.library.Seconds()*1000)
+		}
+		fmt.Fprintf(table, "%.2f\t%g\t%.2f\t%.2f\t%.2f\t%s\t%d\t%d\t%d\t%d\t  %s\n", r.growth(), r.Scope.limit(),
+			small.cpu.Seconds()*1000, large.cpu.Seconds()*1000, r.first.Seconds()*1000, library,
+			small.written, large.written, small.peak>>20, large.peak>>20, r.name)
 	}
 	if len(others) > 0 {
 		fmt.Fprintln(table, "\nNot measured:")

@@ -81,6 +81,16 @@ func TestRecipesNameExistingRoutes(t *testing.T) {
 	}
 }
 
+func TestStreamIsReadUpToTheExpectedText(t *testing.T) {
+	const events = "event: position\ndata: {}\n\ndata: needle\n\ndata: later\n\n"
+	if line, err := readUntil(strings.NewReader(events), "needle"); err != nil || string(line) != "data: needle\n" {
+		t.Errorf("got %q, %v", line, err)
+	}
+	if _, err := readUntil(strings.NewReader(events), "absent"); err == nil {
+		t.Error("a stream that ends without the text is no error")
+	}
+}
+
 func TestRareBurstsAreNotSubtractedFromShortRows(t *testing.T) {
 	var trace idleTrace
 	for ms := range time.Duration(1000) {
