@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"encoding/json"
+	"encoding/json/jsontext"
 	"errors"
 	"time"
 	"unicode/utf8"
@@ -113,7 +114,7 @@ func unwrapJSON(text json.RawMessage, isWrapped bool) ([]byte, error) {
 		return text, nil
 	}
 	var b jsonBytes
-	err := json.Unmarshal(text, &b)
+	err := b.UnmarshalJSON(text) // text is valid JSON, so it need not be checked again
 	return b, err
 }
 
@@ -129,15 +130,14 @@ func (pairs jsonHeaders) headers() (headers []Header) {
 // jsonBytes is null, a string or {"$base64":"…"}.
 type jsonBytes []byte
 
-func (b *jsonBytes) UnmarshalJSON(data []byte) (err error) {
+func (b *jsonBytes) UnmarshalJSON(data []byte) error {
 	if data[0] == '"' {
-		var text string
-		err = json.Unmarshal(data, &text)
-		*b = []byte(text)
-		return err
+		// In valid JSON, the only error is invalid UTF-8. That is replaced, as by json.Unmarshal.
+		*b, _ = jsontext.AppendUnquote(make([]byte, 0, len(data)), data)
+		return nil
 	}
 	var wrapped map[string][]byte
-	err = json.Unmarshal(data, &wrapped)
+	err := json.Unmarshal(data, &wrapped)
 	*b = wrapped["$base64"]
 	return err
 }
