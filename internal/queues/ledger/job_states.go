@@ -1,6 +1,7 @@
 package ledger
 
 import (
+	"iter"
 	"math"
 	"slices"
 	"time"
@@ -30,19 +31,33 @@ func (j *Job) Matches(state topology.QueueState) bool {
 	return j.State == state
 }
 
-// Jobs returns the states of records, which ascend. It leaves parked entries packed.
-func (t *jobTable) Jobs(records []Seen) []Job {
-	parked := parkedReader{set: &t.entries.parked}
-	jobs := make([]Job, len(records))
-	for i, r := range records {
-		at, it := t.locate(r, &parked)
-		if at.hasEntry() {
-			jobs[i] = t.jobOf(it)
-		} else {
-			jobs[i].QueueEntry = t.withoutEntry(r, at)
-			jobs[i].returning = t.outcomes.marks.at(r.Offset).kind == markRescheduled
+// eachJob yields records, which ascend, with their states. It leaves parked entries packed. The loop must not
+// change the queue.
+func (t *jobTable) eachJob(records []Seen) iter.Seq2[Seen, Job] {
+	return func(yield func(Seen, Job) bool) {
+		parked := parkedReader{set: &t.entries.parked}
+		for _, r := range records {
+			var job Job
+			at, it := t.locate(r, &parked)
+			if at.hasEntry() {
+				job = t.jobOf(it)
+			} else {
+				job.QueueEntry = t.withoutEntry(r, at)
+				job.returning = t.outcomes.marks.at(r.Offset).kind == markRescheduled
+			}
+			job.place = at
+			if !yield(r, job) {
+				return
+			}
 		}
-		jobs[i].place = at
+	}
+}
+
+// Jobs returns the states of records, which ascend.
+func (t *jobTable) Jobs(records []Seen) []Job {
+	jobs := make([]Job, 0, len(records))
+	for _, job := range t.eachJob(records) {
+		jobs = append(jobs, job)
 	}
 	return jobs
 }

@@ -223,6 +223,23 @@ func TestQ12PurgeSparesScheduledAndRunningJobs(t *testing.T) {
 	w.check(w.status().Delayed == 0, "a parked job was left")
 }
 
+func TestDryRunOfAPurgeAllocatesNothingPerJob(t *testing.T) {
+	w := withRecords(t, `{}`)
+	for range MaxPage {
+		w.produce(0, 0)
+	}
+	q := w.q()
+	page := &Page{To: MaxPage, Records: w.records}
+	var counts topology.Purge
+	allocations := testing.AllocsPerRun(10, func() {
+		counts, _ = q.Purge(page, PurgeOptions{DryRun: true})
+		q.PurgeExceptions(page, q.PurgeStart().At)
+	})
+	if counts.Purged != MaxPage || allocations > 0 {
+		t.Errorf("counted %d jobs with %v allocations, want %d with none", counts.Purged, allocations, MaxPage)
+	}
+}
+
 func TestQ12PurgeCancelsOnlyWhatItsDryRunHasCounted(t *testing.T) {
 	const running, retrying, restored, postponed, due, delayed = 0, 1, 2, 3, 4, 5
 	for keepRetrying, want := range map[bool][]int{true: {due}, false: {retrying, postponed, due}} {

@@ -72,7 +72,7 @@ func (q *Queue) PurgeStart() PurgeStart {
 
 // PurgeExceptions returns those of p, for a dry run that began at the given time.
 func (q *Queue) PurgeExceptions(p *Page, at int64) (x PurgeExceptions) {
-	for _, job := range q.Jobs(p.Records) {
+	for _, job := range q.eachJob(p.Records) {
 		switch {
 		case job.State.IsFinished():
 		case job.State.IsRunning():
@@ -108,7 +108,7 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 	var victims []Seen
 	var offsets []topology.Offset
 	lacksEntry := false
-	for i, job := range q.Jobs(p.Records) {
+	for r, job := range q.eachJob(p.Records) {
 		since := job.Since.UnixMilli()
 		isScheduled := !job.returning && since > options.At
 		switch {
@@ -119,13 +119,15 @@ func (q *Queue) Purge(p *Page, options PurgeOptions) (counts topology.Purge, _ e
 			counts.Retrying++
 		case isScheduled && !options.Scheduled:
 			counts.Scheduled++
+		case options.DryRun:
+			counts.Purged++
 		default:
-			victims = append(victims, p.Records[i])
+			counts.Purged++
+			victims = append(victims, r)
 			offsets = append(offsets, job.Offset)
 			lacksEntry = lacksEntry || !job.place.hasEntry()
 		}
 	}
-	counts.Purged = int64(len(victims))
 	if options.DryRun {
 		return counts, nil
 	}
